@@ -11,8 +11,9 @@
 
 enum {
     SIM_TOKENS = 8,         /* beyond so many, clients revoke tokens instead of adding them */
-    SIM_SETUP_CHANGES = 25, /* the first changes come quickly, and only build up */
-    SIM_SETUP_SHARE = 500,
+    SIM_SETUP_CHANGES = 20, /* the first changes come quickly, and only build up */
+    SIM_SETUP_SHARE = 700,
+    SIM_LEASE_SHARE = 300,
 };
 
 /* ---- encoding ---- */
@@ -88,11 +89,11 @@ static struct identity any_identity(struct sim *s)
     uint64_t how = prng_below(&s->users, 16);
     if (how == 0)
         return (struct identity){0};
-    if (how == 1 || u->id == 0)
+    if (how == 1 || (u->id == 0 && !t))
         return (struct identity){.user = AUTH_MEMBER};
-    if (how == 2 && t) /* the token may be another user's */
+    if (how == 2 && t && u->id != 0) /* the token may be another user's */
         return (struct identity){u->id, t->id};
-    if (how < 9 && t)
+    if ((how < 9 || u->id == 0) && t)
         return (struct identity){t->user, t->id};
     return (struct identity){u->id, how < 13 ? u->password : 0};
 }
@@ -104,7 +105,7 @@ void sim_draw_identity(struct sim *s, struct sim_client *c, struct sim_record *r
         return;
     if (s->calm || s->only_writes || c->number == SIM_PROBE)
         c->who = (struct identity){.user = AUTH_MEMBER};
-    else if (prng_chance(&s->users, 1, c->denied ? 2 : 16))
+    else if (prng_chance(&s->users, 1, c->denied || c->who.user <= AUTH_MEMBER ? 3 : 16))
         c->who = any_identity(s);
     c->denied = false;
     r->who = c->who;
@@ -148,25 +149,23 @@ static void prepare(const struct sim_rules *now, struct sim_auth_change *c)
         c->action = AUTH_ROLE_GRANT;
 }
 
-bool sim_draw_auth_change(struct sim *s, struct sim_record *r)
+static void draw_change(struct sim *s, struct sim_record *r, bool early)
 {
     struct prng *g = &s->users;
-    bool early = s->model.auth.count < SIM_SETUP_CHANGES;
     uint32_t tokens;
-    if (!sim_has(s, SIM_WITH_USERS) || !sim_model_upgraded(s) || s->only_writes ||
-        !sim_chance(g, early ? SIM_SETUP_SHARE : s->plan.auth_share))
-        return false;
     struct sim_step step = sim_step_of(TXN_THEN, TXN_AUTH, SIM_NO_KEY);
     struct sim_auth_change *c = &step.change;
     const struct sim_token *t = any_token(s, &tokens);
     bool builds = early || prng_chance(g, 1, 2);
     c->action = any_action(s, builds);
-    c->user = (uint8_t)prng_below(g, SIM_USERS);
+    c->user = (uint8_t)(early ? sim_draw(g, 1, SIM_USERS - 2) : prng_below(g, SIM_USERS));
     c->role = (uint8_t)(prng_chance(g, 1, 16) ? 0 : sim_draw(g, 1, SIM_ROLES - 2));
-    c->span = (uint8_t)prng_below(g, SIM_SPANS);
+    c->span = (uint8_t)(prng_chance(g, 1, 16) ? 0 : sim_draw(g, 1, SIM_SPANS - 2));
     c->access = (uint8_t)sim_min(sim_draw(g, AUTH_READ, 3), AUTH_READ | AUTH_WRITE);
     c->secret = prng_chance(g, 3, 4);
     c->token = t && prng_chance(g, 7, 8) ? t->id : present(s)->since;
+    if (early && !present(s)->enabled)
+        c->action = AUTH_ENABLE;
     if (builds)
         prepare(present(s), c);
     if (tokens >= SIM_TOKENS && (c->action == AUTH_TOKEN_ADD || c->action == AUTH_LOGIN))
@@ -175,5 +174,30 @@ bool sim_draw_auth_change(struct sim *s, struct sim_record *r)
     if (s->calm || prng_chance(g, own ? 1 : 7, 8))
         r->who = (struct identity){.user = AUTH_MEMBER};
     sim_txn_set(s, r, &step, 1);
-    return true;
+}
+
+/* A member attaches any key to a lease, so that users who renew it often have rights to only some. */
+static void draw_shared_lease(struct sim *s, struct sim_record *r)
+{
+    struct sim_step step = sim_step_of(TXN_THEN, TXN_RENEW, SIM_NO_KEY);
+    step.lease = sim_draw_lease(s);
+    if (prng_chance(&s->users, 1, 2)) {
+        step.kind = TXN_PUT;
+        step.key = r->key;
+        r->who = (struct identity){.user = AUTH_MEMBER};
+        r->value_bytes = sizeof(uint64_t);
+    }
+    sim_txn_set(s, r, &step, 1);
+}
+
+bool sim_draw_auth(struct sim *s, struct sim_record *r)
+{
+    bool early = s->model.auth.count < SIM_SETUP_CHANGES;
+    if (!sim_has(s, SIM_WITH_USERS) || !sim_model_upgraded(s) || s->only_writes)
+        return false;
+    if (sim_chance(&s->users, early ? SIM_SETUP_SHARE : s->plan.auth_share))
+        draw_change(s, r, early);
+    else if (s->model.leases.count > 0 && sim_chance(&s->users, SIM_LEASE_SHARE))
+        draw_shared_lease(s, r);
+    return r->txn != NULL;
 }

@@ -72,7 +72,8 @@ struct slice sim_role_name(uint32_t role);
 struct span sim_right_span(const struct sim *s, uint32_t span);
 void sim_auth_encode(const struct sim *s, const struct sim_auth_change *c, struct buf *steps);
 void sim_draw_identity(struct sim *s, struct sim_client *c, struct sim_record *r);
-bool sim_draw_auth_change(struct sim *s, struct sim_record *r); /* returns whether it did */
+/* May draw a change, or the use of a lease that users share. Returns whether it did. */
+bool sim_draw_auth(struct sim *s, struct sim_record *r);
 /* Returns the number for the client id of a new session: its own, or that of another user's session. */
 uint32_t sim_draw_session_name(struct sim *s, uint32_t session, uint64_t user);
 

@@ -124,8 +124,7 @@ void sim_request_draw(struct sim *s, struct sim_client *c, struct sim_record *r,
         draw_probe(c, r);
     } else if (!sim_is_locker(s, c->number) && asks_for_upgrade(s)) {
         r->kind = SIM_UPGRADE;
-    } else if (sim_draw_advance(s, r) ||
-               (!sim_is_locker(s, c->number) && sim_draw_auth_change(s, r))) {
+    } else if (sim_draw_advance(s, r) || (!sim_is_locker(s, c->number) && sim_draw_auth(s, r))) {
         if (r->txn && sim_has(s, SIM_WITH_SESSIONS) &&
             sim_chance(&s->client, s->plan.session_share))
             join_session(s, c, r);
