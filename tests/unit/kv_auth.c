@@ -85,7 +85,7 @@ static const struct line {
     const char *write;
     struct auth_change change;
 } story[] = {
-    {.want = AUTH_NO_ADMIN, .change = {AUTH_ENABLE}},
+    {.want = AUTH_NO_ADMIN, .change = {.action = AUTH_ENABLE}},
     {.change = {AUTH_USER_ADD, USER("ann"), .secret = TEXT("hash")}}, /* 3 */
     {.want = AUTH_USER_EXISTS, .change = {AUTH_USER_ADD, USER("ann")}},
     {.want = AUTH_NO_ROLE, .change = {AUTH_USER_GRANT, USER("ann"), ROLE("r")}},
@@ -106,7 +106,7 @@ static const struct line {
     {{ADMIN, 0}, .change = {AUTH_USER_GRANT, USER("bob"), ROLE("s")}},
     {{0}, ERR_UNAUTHENTICATED, .write = "set a 1"},
     {{BOB, ANN_TOKEN}, ERR_UNAUTHENTICATED, .write = "set b 1"},
-    {{ANN, 0}, ERR_FORBIDDEN, .change = {AUTH_DISABLE}},
+    {{ANN, 0}, ERR_FORBIDDEN, .change = {.action = AUTH_DISABLE}},
     {{ANN, 0}, ERR_FORBIDDEN, .write = "set c 1"},
     {{ANN, 0}, ERR_FORBIDDEN, .write = "add a 1"},
     {{ANN, 0}, ERR_FORBIDDEN, .write = "put a 1 former"},
@@ -131,7 +131,7 @@ static const struct line {
     {{ANN, 0}, ERR_SEQ_REUSED, .write = "client=c seq=1 set b 4"},
     {{ADMIN, 0},
      AUTH_RIGHT_NOT_GRANTED,
-     .change = {AUTH_ROLE_REVOKE, ROLE("s"), .span = {TEXT("b")}, AUTH_READ}},
+     .change = {AUTH_ROLE_REVOKE, ROLE("s"), .span = {.key = TEXT("b")}, AUTH_READ}},
     {{ADMIN, 0},
      .change = {AUTH_ROLE_REVOKE, ROLE("s"), .span = {TEXT("b"), TEXT("\0")}, AUTH_WRITE}},
     {{BOB, 0}, ERR_FORBIDDEN, .write = "client=c seq=1 set b 4"},
@@ -139,7 +139,7 @@ static const struct line {
     {{ADMIN, 0}, AUTH_BUILT_IN, .change = {AUTH_ROLE_REMOVE, ROLE("admin")}},
     {{ADMIN, 0},
      AUTH_BUILT_IN,
-     .change = {AUTH_ROLE_SET, ROLE("monitor"), .span = {TEXT("a")}, AUTH_READ}},
+     .change = {AUTH_ROLE_SET, ROLE("monitor"), .span = {.key = TEXT("a")}, AUTH_READ}},
     {{ADMIN, 0}, AUTH_ROLE_NOT_GRANTED, .change = {AUTH_USER_REVOKE, USER("bob"), ROLE("r")}},
     /* A new password ends the logins, but not the other tokens. */
     {{ANN, ANN_LOGIN}, .write = "set a 5"},
@@ -153,14 +153,14 @@ static const struct line {
     /* A role or user with a former name inherits nothing. */
     {{ADMIN, 0}, .change = {AUTH_ROLE_REMOVE, ROLE("r")}},
     {{ADMIN, 0}, .change = {AUTH_ROLE_ADD, ROLE("r")}},
-    {{ADMIN, 0}, .change = {AUTH_ROLE_SET, ROLE("r"), .span = {TEXT("a")}, AUTH_WRITE}},
+    {{ADMIN, 0}, .change = {AUTH_ROLE_SET, ROLE("r"), .span = {.key = TEXT("a")}, AUTH_WRITE}},
     {{ANN, 0}, ERR_FORBIDDEN, .write = "set a 6"},
     {{ADMIN, 0}, .change = {AUTH_USER_REMOVE, USER("bob")}},
     {{ADMIN, 0}, .change = {AUTH_USER_ADD, USER("bob")}},
     {{BOB, 0}, ERR_UNAUTHENTICATED, .write = "get b"},
-    {{ADMIN, 0}, .change = {AUTH_DISABLE}},
+    {{ADMIN, 0}, .change = {.action = AUTH_DISABLE}},
     {{0}, .write = "if value a 5; if value b 4; if value c 1; put z 1"},
-    {.change = {AUTH_ENABLE}},
+    {.change = {.action = AUTH_ENABLE}},
     {{0}, ERR_UNAUTHENTICATED, .write = "set a 1"},
 };
 
@@ -210,10 +210,10 @@ static void test_flaws(void)
         {AUTH_DISABLE, ROLE("r")},
         {AUTH_TOKEN_ADD, USER("a"), .secret = TEXT("short")},
         {AUTH_TOKEN_ADD, USER("a"), .secret = HASH, .number = UINT64_MAX},
-        {AUTH_ROLE_SET, ROLE("r"), .span = {TEXT("a")}, AUTH_ADMIN},
+        {AUTH_ROLE_SET, ROLE("r"), .span = {.key = TEXT("a")}, AUTH_ADMIN},
         {AUTH_ROLE_SET, ROLE("r"), .span = {TEXT(""), TEXT("a")}, AUTH_READ},
         {AUTH_ROLE_SET, ROLE("r"), .span = {TEXT("a"), TEXT("a")}, AUTH_READ},
-        {AUTH_ROLE_SET, ROLE("r"), .span = {{long_text, sizeof(long_text)}}, AUTH_READ},
+        {AUTH_ROLE_SET, ROLE("r"), .span = {.key = {long_text, sizeof(long_text)}}, AUTH_READ},
     };
     for (size_t i = 0; i < COUNT(flawed); i++)
         ok(auth_change_flaw(&flawed[i]), "flawed change %zu is refused", i);

@@ -26,7 +26,7 @@ enum {
 static const unsigned allowed[API_OPS] = {
     [API_READY] = ALL,
     [API_READY_WATCH] = ALL,
-    [API_CLOCK] = ALL, /* only from members */
+    [API_CLOCK] = ALL,  /* only from members */
     [API_ROSTER] = ALL, /* clients of etcd list the members before they log in */
     [API_LEADER] = USERS,
     [API_STATUS] = MONITORS,
