@@ -5,7 +5,9 @@
 #include <string.h>
 
 #include "lib/client/etcd.h"
+#include "lib/client/etcd_rpc.h"
 
+enum { LOGIN_MS = 10000 }; /* a busy node takes its time to verify a password */
 enum { CALL_MS = 2000, FAULT_MS = 1000, PATH_BYTES = 256, BODY_BYTES = 1024 };
 
 static int open_client(struct fleet *c, enum client_protocol protocol, struct client **client,
@@ -15,7 +17,7 @@ static int open_client(struct fleet *c, enum client_protocol protocol, struct cl
     buf_init(&urls, (size_t)FLEET_NODES_MAX * (LIMIT_URL_BYTES + 1));
     fleet_urls(c, 0, protocol != CLIENT_HTTP, &urls);
     struct client_options options = {.endpoints = (const char *)urls.data,
-                                     .timeout_ms = CALL_MS,
+                                     .timeout_ms = credentials_usual.user[0] ? LOGIN_MS : CALL_MS,
                                      .protocol = protocol,
                                      .stop = fleet_interrupted,
                                      .argument = c,
@@ -99,6 +101,11 @@ int admin_etcd_cluster(struct fleet *c, uint64_t *cluster, struct err *err)
     if (code != 0)
         return code;
     code = client_etcd_probe(client, cluster, err);
+    const char *header = client_etcd_authorization(client);
+    pthread_mutex_lock(&c->lock);
+    snprintf(c->etcd_token, sizeof(c->etcd_token), "%s",
+             header ? header + strlen(ETCD_TOKEN_HEADER) : "");
+    pthread_mutex_unlock(&c->lock);
     client_free(client);
     return code;
 }
