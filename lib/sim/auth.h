@@ -86,6 +86,8 @@ int sim_may_use(const struct sim *s, const struct sim_rules *rules, struct ident
 int sim_may_write(const struct sim *s, const struct sim_rules *rules,
                   const struct sim_record *r);                  /* it ignores the keys of leases */
 int sim_model_admit(struct sim *s, const struct sim_record *r); /* for the entry being applied */
+bool sim_model_may_use_leases(struct sim *s,
+                              const struct sim_record *r); /* unless it is replayed */
 enum auth_refusal sim_model_auth_change(struct sim *s, const struct sim_auth_change *c);
 
 /* audit_auth.c */

@@ -281,6 +281,15 @@ static void apply_anew(struct sim *s, const struct command *c, struct sim_sessio
         known->result.status = SESSION_WAITS;
 }
 
+static bool admit_leases(struct sim *s, uint64_t record, struct sim_expected *out)
+{
+    if (sim_model_may_use_leases(s, &s->model.records[record]))
+        return true;
+    out->status = ERR_FORBIDDEN;
+    out->is_txn = true;
+    return false;
+}
+
 static void apply_in_session(struct sim *s, const struct entry *e, const struct command *c,
                              uint64_t record, struct sim_expected *out)
 {
@@ -302,7 +311,7 @@ static void apply_in_session(struct sim *s, const struct entry *e, const struct 
         out->replayed = true;
         known->used_ms = s->model.entry.time_ms;
         known->used = e->index;
-    } else {
+    } else if (admit_leases(s, record, out)) {
         apply_anew(s, c, known, record, out);
     }
     s->model.now.sessions_sum += sim_session_sum(number, known);
@@ -318,7 +327,7 @@ static void apply_request(struct sim *s, const struct entry *e, const struct com
         out->is_txn = c->op == COMMAND_TXN;
     else if (c->client.len > 0)
         apply_in_session(s, e, c, record, out);
-    else
+    else if (admit_leases(s, record, out))
         apply_write(s, c, e->index, record, out);
 }
 

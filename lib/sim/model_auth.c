@@ -175,16 +175,22 @@ int sim_model_admit(struct sim *s, const struct sim_record *r)
     int status = sim_may_write(s, rules, r);
     s->model.entry.who = r->who;
     s->model.entry.owner = x.admin ? 0 : r->who.user;
-    for (uint32_t i = 0; status == 0 && !x.admin && r->kind == SIM_TXN && i < r->txn->count; i++) {
-        const struct sim_step *step = &r->txn->steps[i];
-        if (step->kind != TXN_GRANT && !may_use_lease(s, &x, r->who.user, step->lease))
-            status = ERR_FORBIDDEN;
-    }
     if (status != 0 && r->kind == SIM_PUT && r->condition == CONDITION_NONE && r->session == 0)
         MARK(PLAIN_PUT_DENIED);
     if (status != 0 && r->applied > 0)
         MARK(RETRY_DENIED);
     return status;
+}
+
+bool sim_model_may_use_leases(struct sim *s, const struct sim_record *r)
+{
+    const struct sender x = sender_of(s, rules_after(s, s->model.auth.count), r->who);
+    for (uint32_t i = 0; !x.admin && r->kind == SIM_TXN && i < r->txn->count; i++) {
+        const struct sim_step *step = &r->txn->steps[i];
+        if (step->kind != TXN_GRANT && !may_use_lease(s, &x, r->who.user, step->lease))
+            return false;
+    }
+    return true;
 }
 
 /* ---- changes ---- */
