@@ -1,6 +1,9 @@
 /* Validates the requests of the KV service, and translates them into queries and steps. */
+#include <stdlib.h>
+
 #include "lib/api_etcd/errors_internal.h"
 #include "lib/api_etcd/kv_messages.h"
+#include "lib/base/mem.h"
 
 /* A step is larger than the operation that it encodes, but txn_check admits only a few thousand. */
 enum { STEPS_BYTES = ETCD_MESSAGE_BYTES + (1 << 20) };
@@ -217,9 +220,49 @@ static int add_txn(const struct level *l, struct slice request, struct err *err)
     return appended(txn_step_append(l->steps, &step), err);
 }
 
+static int by_bytes(const void *one, const void *other)
+{
+    return slice_compare(*(const struct slice *)one, *(const struct slice *)other);
+}
+
+/* A scan also passes keys that have been deleted. Their number differs between members, so applying a
+ * transaction cannot charge for them. This bounds how often each of them is passed instead. */
+static int check_overlap(struct slice steps, struct err *err)
+{
+    enum { OVERLAP_MAX = 16, SPANS_MAX = 3 * TXN_STEPS_MAX /* txn_check refuses more */ };
+    struct slice *starts = NULL, *ends = NULL;
+    size_t count = 0, bounded = 0, ended = 0, i = 0;
+    struct txn_step s;
+    for (struct txn_walk walk = {.rest = {steps}}; count < SPANS_MAX && txn_walk_next(&walk, &s);) {
+        const struct state_scan scan = span_scan(span_of(s.key, s.end));
+        if (s.end.len == 0 || (scan.end.len > 0 && slice_compare(scan.start, scan.end) >= 0))
+            continue;
+        if (!starts) {
+            starts = mem_alloc(sizeof(*starts) * 2 * SPANS_MAX);
+            ends = starts + SPANS_MAX;
+        }
+        starts[count++] = scan.start;
+        if (scan.end.len > 0)
+            ends[bounded++] = scan.end;
+    }
+    if (count > OVERLAP_MAX) {
+        qsort(starts, count, sizeof(*starts), by_bytes);
+        qsort(ends, bounded, sizeof(*ends), by_bytes);
+    }
+    for (; count > OVERLAP_MAX && i < count && i - ended <= OVERLAP_MAX; i++)
+        while (ended < bounded && slice_compare(ends[ended], starts[i]) <= 0)
+            ended++;
+    mem_free(starts);
+    if (i - ended <= OVERLAP_MAX)
+        return 0;
+    return err_set(err, ERR_BAD_REQUEST,
+                   "at most %d ranges of a transaction may cover the same key", OVERLAP_MAX);
+}
+
 int etcd_txn_steps(struct slice request, struct etcd_txn_steps *out, struct err *err)
 {
     *out = (struct etcd_txn_steps){.serializable = true};
     buf_init(&out->steps, STEPS_BYTES);
-    return add_txn(&(struct level){out, &out->steps, ETCD_TXN_OPS_MAX, 0}, request, err);
+    int code = add_txn(&(struct level){out, &out->steps, ETCD_TXN_OPS_MAX, 0}, request, err);
+    return code ? code : check_overlap(slice_of(out->steps.data, out->steps.len), err);
 }

@@ -131,7 +131,8 @@ struct txn_step txn_step_at(struct slice steps, uint32_t position, char name[TXN
  * those that it keeps or returns as former ones. A range is charged all rows of its span that existed
  * before the transaction, and those that earlier operations have put there, whatever its limit and
  * filters are; their values count unless it does not need them. A row also costs its key, and counts
- * as a row, if its span has an `end`. The first row that costs any bytes always fits.
+ * as a row, if its span has an `end`. The first row that costs any bytes always fits. The spans of
+ * the ranges of the past may also have at most 10,000 keys in the present.
  *
  * The apply_result of a transaction has one of these statuses, besides those of sessions:
  *

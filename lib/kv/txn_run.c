@@ -15,6 +15,7 @@ struct run {
     uint32_t position; /* of the step of the outermost level that is running */
     struct txn_budget read;
     uint64_t cleared_rows, cleared_bytes; /* the keys that its spans with an end have passed */
+    uint32_t present_rows; /* the keys that the spans of its ranges of the past have now */
 };
 
 /* ---- reads ---- */
@@ -33,6 +34,12 @@ static int charge_row(void *charge, const struct row *row)
     return txn_charge(c->budget, c->span, &charged);
 }
 
+static int count_present(void *run, const struct row *row)
+{
+    (void)row;
+    return ++((struct run *)run)->present_rows > TXN_RANGE_ROWS ? ERR_TOO_LARGE : 0;
+}
+
 static int run_range(struct run *r, const struct txn_step *s)
 {
     struct draft *d = r->draft;
@@ -42,6 +49,9 @@ static int run_range(struct run *r, const struct txn_step *s)
         return ERR_FUTURE_VERSION;
     if (q.at > 0 && q.at < state_compacted(&d->header))
         return ERR_COMPACTED;
+    /* A scan of the past also passes every key that has been created since. */
+    if (q.at > 0 && q.span.end.len > 0 && txn_visit(d, q.span, 0, ROW_BARE, count_present, r) != 0)
+        return ERR_TOO_LARGE;
     int status = txn_visit(d, q.span, q.at, c.values ? ROW_VALUE : ROW_BARE, charge_row, &c);
     return status != 0 || q.at > 0 ? status : draft_visit_puts(d, q.span, charge_row, &c);
 }

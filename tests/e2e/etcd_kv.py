@@ -119,6 +119,11 @@ def limits(leader, follower, _):
         return [get(b"a")] * 63 + [{"request_txn": {"success": [get(b"a")] * count}}]
     follower.Txn(success=beside_64(64))
     refused(Code.INVALID_ARGUMENT, "too many operations", follower.Txn, success=beside_64(65))
+    for span in prefix(b"none"), {"key": b"none", "range_end": b"\0"}:
+        follower.Txn(success=[get(**span)] * 16 + [get(b"z", range_end=b"a"), get(b"a", range_end=span["key"])])
+        refused(Code.INVALID_ARGUMENT, "cover the same key", follower.Txn, compare=[span],
+                failure=[{"request_txn": {"success": [{"request_delete_range": span}] * 16}}])
+    follower.Txn(success=[{"request_delete_range": prefix(b"none%d" % i)} for i in range(128)])
     nested = {}
     for _ in range(32):
         nested = {"success": [{"request_txn": nested}]}
@@ -134,7 +139,11 @@ def limits(leader, follower, _):
 
 def many_keys(leader, follower, _):
     keys, span = [b"many/%05d" % i for i in range(10_100)], prefix(b"many")
+    before = leader.Put(key=b"before").header.revision
     leader.fill(keys, lambda key: key[::-1])
+    assert follower.Range(**span, revision=before).count == 0
+    follower.Txn(success=[get(keys[0], range_end=keys[1000], revision=before)])
+    refused(Code.INVALID_ARGUMENT, "10,000 keys", follower.Txn, success=[put(b"before"), get(**span, revision=before)])
     whole = follower.Range(**span)
     assert [kv.key for kv in whole.kvs] == keys and whole.count == len(keys) and not whole.more
 
