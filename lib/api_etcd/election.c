@@ -1,5 +1,6 @@
 /* etcd's Election service, apart from Campaign, which is in contender.c. */
 #include "lib/api_etcd/handlers_internal.h"
+#include "lib/api_etcd/kv_messages.h"
 #include "lib/api_etcd/queue_internal.h"
 #include "lib/server/watch.h"
 
@@ -74,25 +75,26 @@ void etcd_resign(struct etcd_exchange *x, struct slice request)
 
 /* ---- Leader ---- */
 
+_Static_assert((int)ETCD_RANGE_KVS == (int)ETCD_LEADER_KV, "a range's row is a LeaderResponse");
+
+/* This is no transaction, because the values of all candidates could exceed what one may read. */
 static void find_leader(struct etcd_task *t, const struct etcd_queue *queue,
                         etcd_task_answer *answered)
 {
-    const struct range_query first = {.span = queue->keys, .limit = 1, .order = FIELD_CREATED};
-    buf_clear(&t->steps);
-    txn_range_append(&t->steps, TXN_THEN, &first);
-    etcd_task_prepare_txn(t);
+    struct api_request *q = etcd_task_prepare(t, API_RANGE);
+    t->call.rows = &etcd_range_rows;
+    q->range = (struct range_query){.span = queue->keys, .limit = 1, .order = FIELD_CREATED};
+    q->read.consistency = server_strong_consistency(t->x->api->server);
     etcd_task_submit(t, answered);
 }
 
 static void leader_found(struct etcd_task *t, const struct api_response *response)
 {
-    struct slice results = response->results;
-    struct row row;
     if (response->error) {
         etcd_task_fail_error(t, response->error);
-    } else if (etcd_queue_next_row(&results, &row)) {
-        etcd_key_value(ETCD_LEADER_KV, &row, &t->reply);
-        etcd_task_reply(t, response->written->version);
+    } else if (response->range.count > 0) {
+        buf_append(&t->reply, response->range.rows->data, response->range.rows->len);
+        etcd_task_reply(t, response->index);
     } else {
         etcd_task_fail(t, GRPC_UNKNOWN, "election: no leader");
     }
@@ -201,8 +203,6 @@ static void watch_queue(struct etcd_task *t)
 static void leader_read(struct etcd_task *t, const struct api_response *response)
 {
     struct observer *o = (struct observer *)t;
-    struct slice results = response->results;
-    struct row row;
     if (o->leaving) {
         etcd_task_refuse(t, ETCD_STOPPED);
         return;
@@ -212,12 +212,14 @@ static void leader_read(struct etcd_task *t, const struct api_response *response
             etcd_task_fail_error(t, response->error);
         return;
     }
-    o->from = response->written->version + 1;
+    o->from = response->index + 1;
     buf_clear(&o->leader);
-    if (etcd_queue_next_row(&results, &row)) {
-        buf_append(&o->leader, row.key.data, row.key.len);
-        etcd_key_value(ETCD_LEADER_KV, &row, &t->reply);
-        tell(o, response->written->version);
+    if (response->range.count > 0) {
+        const struct buf *row = response->range.rows;
+        const struct slice key = key_of(slice_of(row->data, row->len));
+        buf_append(&o->leader, key.data, key.len);
+        buf_append(&t->reply, row->data, row->len);
+        tell(o, response->index);
     }
     etcd_task_continue(t, watch_queue);
 }

@@ -225,6 +225,13 @@ def election(first, second, third):
     assert rival.next()["leader"]["key"] == b64(rival.key) and observed() == "rival"
     refused(Call(second, "election/proclaim", leader=leader, value=b64("d")).next(), 2, "election: not leader")
 
+    # The values of the candidates are larger than what a transaction may read.
+    for i in range(4):
+        call(first, "kv/put", key=b64(f"vote/large{i}"), value=b64("v" * 1_200_000))
+    assert call(third, "election/leader", name=name)["kv"]["key"] == b64(rival.key)
+    call(first, "kv/deleterange", key=b64(rival.key))
+    assert observer.next()["result"]["kv"]["key"] == b64("vote/large0")
+
 
 # ---- faults
 
