@@ -214,7 +214,7 @@ void etcd_call_init(struct api_call *call, const struct etcd_exchange *x, enum a
         .responder = responder};
 }
 
-/* ---- unary calls that find no leader ---- */
+/* ---- unary calls that find no leader, or a busy one ---- */
 
 static void serve_again(void *exchange)
 {
@@ -227,11 +227,13 @@ static void serve_again(void *exchange)
 }
 
 /* etcd keeps a call waiting during an election, and so its clients do not repeat a write that has
- * failed. The last attempt leaves time for an answer, so that it does not end as a timeout. */
+ * failed. The same holds for a burst of range deletes, each of which reserves memory for its worst case.
+ * The last attempt leaves time for an answer, so that it does not end as a timeout. */
 bool etcd_postpone(struct etcd_exchange *x, const struct api_error *e)
 {
     struct etcd_api *api = x->api;
     bool passes = e->code == ERR_NO_LEADER || e->code == ERR_SHUTTING_DOWN; /* the leader's stop */
+    passes |= e->code == ERR_OVERLOADED && (x->method->access & API_WRITES);
     if (!passes || e->outcome == OUTCOME_UNKNOWN || x->method->shape != ETCD_UNARY || api->quiet)
         return false;
     uint64_t patience_ms = timeout_within(x->timeout_ms);

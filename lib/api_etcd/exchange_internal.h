@@ -163,8 +163,9 @@ void etcd_call_init(struct api_call *call, const struct etcd_exchange *x, enum a
 int etcd_header(const struct etcd_api *api, kv_version revision, struct buf *out);
 uint64_t etcd_member_id(raft_id id); /* never 0 for a member */
 
-/* If a unary call has failed without effect for want of a leader, arranges for it to be served again
- * and returns true. Its handler must then let go of the exchange as if it had ended. */
+/* If a unary call has failed without effect for want of a leader, or a write because the leader is busy,
+ * arranges for it to be served again and returns true. Its handler must then let go of the exchange as
+ * if it had ended. */
 bool etcd_postpone(struct etcd_exchange *x, const struct api_error *e);
 /* The timer's callback, which ends the streams that require a leader if there is none. */
 void etcd_check_leader(void *api);

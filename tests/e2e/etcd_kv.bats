@@ -42,6 +42,12 @@ check() { # CHECK
     check format_2
 }
 
+@test "a burst of range deletes waits for room in the write buffer" {
+    unset E2E_DIR
+    start_etcd_cluster 1 --write-buffer 8MiB
+    check burst
+}
+
 # bats test_tags=long
 @test "a range above 1 GiB is refused, and so are several large ones at once" {
     unset E2E_DIR

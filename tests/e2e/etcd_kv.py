@@ -221,6 +221,13 @@ def format_2(*nodes):
     assert (kv.value, kv.version, kv.create_revision) == (b"1", 1, kv.mod_revision)
 
 
+def burst(*nodes):
+    """The write buffer has room for the worst case of only a few range deletes."""
+    wire = pb.DeleteRangeRequest(**prefix(b"burst")).SerializeToString()
+    calls = [nodes[0].channel.unary_unary("/etcdserverpb.KV/DeleteRange").future(wire) for _ in range(30)]
+    assert [call.code() for call in calls] == [Code.OK] * 30
+
+
 def huge(node):
     value = b"v" * MIB
     for i in range(1030):
