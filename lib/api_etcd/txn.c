@@ -23,6 +23,7 @@ struct write_call {
     struct etcd_exchange *exchange;
     body_writer *body; /* NULL if the response has only a header */
     struct buf steps;
+    struct buf trial; /* see submit_trial */
 };
 
 static struct slice steps_of(const struct write_call *c)
@@ -89,6 +90,7 @@ static bool done(struct api_call *call, const struct api_response *response)
     else
         etcd_fail_error(c->exchange, e);
     buf_release(&c->steps);
+    buf_release(&c->trial);
     mem_free(c);
     return true;
 }
@@ -100,14 +102,16 @@ static bool gone(const struct api_call *call)
 
 /* ---- requests ---- */
 
+static const struct api_responder responder = {.done = done, .gone = gone};
+
 static struct write_call *call_new(struct etcd_exchange *x, enum api_op op, body_writer *body)
 {
-    static const struct api_responder responder = {.done = done, .gone = gone};
     struct write_call *c = mem_alloc(sizeof(*c));
     etcd_call_init(&c->call, x, op, &responder);
     c->exchange = x;
     c->body = body;
     buf_init(&c->steps, ETCD_MESSAGE_BYTES);
+    buf_init(&c->trial, TXN_BYTES_MAX);
     return c;
 }
 
@@ -160,6 +164,39 @@ void etcd_delete_range(struct etcd_exchange *x, struct slice request)
         submit_step(x, &step);
 }
 
+static bool tried(struct api_call *call, const struct api_response *response)
+{
+    struct write_call *c = (struct write_call *)call;
+    const struct api_error *e = response->error;
+    /* A revision that cannot be read may belong to a branch that will not run. */
+    if (e && e->code != ERR_COMPACTED && e->code != ERR_FUTURE_VERSION)
+        return done(call, response);
+    etcd_call_init(call, c->exchange, API_TXN, &responder);
+    call->request.txn.encoded = steps_of(c);
+    server_submit(c->exchange->api->server, call);
+    return true;
+}
+
+/* A read gives up if the past takes too long to rebuild, but applying an entry cannot. The ranges of the
+ * past in a write are therefore first counted by a read, which may refuse the write. */
+static void submit_trial(struct server *server, struct write_call *c)
+{
+    static const struct api_responder trial = {.done = tried, .gone = gone};
+    struct txn_walk walk = {.rest = {steps_of(c)}};
+    struct txn_step s;
+    for (int count = 0; count < TXN_STEPS_MAX && txn_walk_next(&walk, &s);) {
+        if (s.kind != TXN_RANGE || s.number == 0)
+            continue;
+        const struct range_query q = {.span = {s.key, s.end}, .at = s.number, .count_only = true};
+        txn_range_append(&c->trial, TXN_THEN, &q);
+        count++;
+    }
+    c->call.responder = &trial;
+    c->call.request.txn.encoded = slice_of(c->trial.data, c->trial.len);
+    c->call.request.read.consistency = server_strong_consistency(server);
+    server_submit(server, &c->call);
+}
+
 void etcd_txn(struct etcd_exchange *x, struct slice request)
 {
     struct server *server = x->api->server;
@@ -179,7 +216,10 @@ void etcd_txn(struct etcd_exchange *x, struct slice request)
                                                ? server_consistency_at(server, API_STALE, t.newest)
                                                : server_strong_consistency(server);
     }
-    server_submit(server, &c->call);
+    if (!reads && t.newest > 0)
+        submit_trial(server, c);
+    else
+        server_submit(server, &c->call);
 }
 
 /* Compaction frees nothing, so `physical` has nothing to wait for. */

@@ -94,6 +94,11 @@ static int base_get_past(struct state *s, const struct lookup *l, struct row *ro
     const struct history_base *history = s->base->history;
     kv_version landmark;
     struct err detail;
+    if (s->past_effort_max > 0 && ++s->past_keys + s->steps_back > s->past_effort_max) {
+        return err_set(err, ERR_TOO_LARGE,
+                       "too much has changed since the revision that the transaction reads; read "
+                       "it with a Range outside a transaction");
+    }
     int code = history->landmark(history->self, l->key, l->at, &landmark, &detail);
     if (code == 0)
         return walk_back(s, l, landmark, row, err);

@@ -48,6 +48,10 @@ struct state {
     bool viewed;             /* the present operation has called the base's `view` */
     kv_version base_version; /* the version that the base then showed */
     uint32_t steps_back;     /* the events that it has looked up to read the past */
+    uint32_t past_keys;      /* the keys whose past it has looked up in the base */
+    /* If not 0, a read fails once the sum of those two exceeds this. They differ between members, so it
+     * is never set while an entry is applied. */
+    uint32_t past_effort_max;
 
     struct { /* read by state_limits on other threads */
         _Atomic uint64_t bytes, rows, overflow, applied, flushed;
@@ -78,7 +82,7 @@ void txn_apply(struct draft *d, const struct command *c, struct apply_result *re
 static inline void state_begin(struct state *s)
 {
     s->viewed = false;
-    s->steps_back = 0;
+    s->steps_back = s->past_keys = 0;
 }
 /* Must precede the first use of the base after state_begin. It sets `base_version`. */
 int state_view(struct state *s, struct err *err);

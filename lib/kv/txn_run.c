@@ -395,6 +395,8 @@ int txn_read(struct state *s, struct slice steps, struct apply_result *result, s
     struct draft *d = draft_for_reading(s, err);
     ASSERT(txn_only_reads(steps));
     *result = (struct apply_result){.index = s->applied};
+    s->past_effort_max = 5 * TXN_RANGE_ROWS;
     txn_apply(d, &c, result);
+    s->past_effort_max = 0;
     return d->code != 0 ? d->code : txn_results_at(d, steps, result, d->version, out, err);
 }

@@ -48,6 +48,12 @@ check() { # CHECK
     check burst
 }
 
+@test "a transaction is refused if the past that it reads takes too long to rebuild" {
+    unset E2E_DIR
+    start_etcd_cluster 1
+    check deleted_since
+}
+
 # bats test_tags=long
 @test "a range above 1 GiB is refused, and so are several large ones at once" {
     unset E2E_DIR

@@ -228,6 +228,18 @@ def burst(*nodes):
     assert [call.code() for call in calls] == [Code.OK] * 30
 
 
+def deleted_since(node):
+    span, before = prefix(b"gone"), node.Put(key=b"before").header.revision
+    node.fill([b"gone/%04d" % i for i in range(3000)])
+    node.DeleteRange(**span)
+    reads = [get(**span, revision=before)] * 16
+    eventually(lambda: "too much has changed" in error_of(node.Txn, success=reads)[1])  # It takes a flush.
+    refused(Code.INVALID_ARGUMENT, "too much has changed", node.Txn, success=[put(b"after"), *reads])
+    assert node.Range(key=b"after").count == node.Range(**span, revision=before).count == 0
+    node.Txn(success=[put(b"after"), reads[0]], failure=[get(b"a", revision=before + 10**6)])
+    assert node.Range(key=b"after").kvs[0].version == 1
+
+
 def huge(node):
     value = b"v" * MIB
     for i in range(1030):
