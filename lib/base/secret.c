@@ -97,3 +97,18 @@ bool secret_token_parse(const char *text, size_t len, uint64_t *id, uint8_t hash
     hash_text(separator + 1, hash);
     return true;
 }
+
+size_t secret_token_find(const void *text, size_t len)
+{
+    const char *chars = text;
+    for (size_t i = 0; i + TOKEN_PREFIX_BYTES + 2 + SECRET_TEXT_BYTES <= len; i++) {
+        size_t id = i + TOKEN_PREFIX_BYTES, end = id;
+        if (memcmp(chars + i, TOKEN_PREFIX, TOKEN_PREFIX_BYTES) != 0)
+            continue;
+        while (end < len && chars[end] >= '0' && chars[end] <= '9')
+            end++;
+        if (end > id && len - end > SECRET_TEXT_BYTES && chars[end] == '_')
+            return end + 1;
+    }
+    return len;
+}

@@ -39,5 +39,7 @@ void secret_token_format(const struct secret_token *t, uint64_t id, char out[SEC
 /* Returns false unless the text has the form of a token. */
 bool secret_token_parse(const char *text, size_t len, uint64_t *id,
                         uint8_t hash[SECRET_HASH_BYTES]);
+/* Returns the offset of the SECRET of the first token within the text, or `len` if it has none. */
+size_t secret_token_find(const void *text, size_t len);
 
 #endif

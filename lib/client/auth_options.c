@@ -9,6 +9,7 @@
 #include <strings.h>
 #include <sys/stat.h>
 
+#include "lib/base/secret.h"
 #include "lib/net/url.h"
 
 struct auth_options auth_options;
@@ -59,6 +60,8 @@ int auth_options_login(const struct auth_login *l, struct credentials *c, struct
                        "--%suser takes only a name, without a colon; give the password with "
                        "--%spassword-file or %s",
                        l->lead, l->lead, l->variable);
+    if (secret_token_find(l->user, strlen(l->user)) < strlen(l->user))
+        return err_set(err, ERR_USAGE, "--%suser takes a name, not a token", l->lead);
     if (!auth_name_valid(slice_str(l->user)))
         return err_set(err, ERR_USAGE,
                        "--%suser: a name has 1 to %d bytes and no control characters", l->lead,

@@ -122,6 +122,21 @@ static int open_path(const char *path)
     return open(path, O_WRONLY | O_APPEND | O_CREAT | O_NONBLOCK | O_NOCTTY | O_CLOEXEC, 0600);
 }
 
+/* A full disk may have left an incomplete line to an earlier process. `fd` cannot be read. */
+static bool ends_within_line(const char *path, int fd)
+{
+    struct stat st;
+    char last = '\n';
+    if (fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) || st.st_size == 0)
+        return false;
+    int reader = open(path, O_RDONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
+    if (reader < 0)
+        return false;
+    bool torn = pread(reader, &last, 1, st.st_size - 1) == 1 && last != '\n';
+    close(reader);
+    return torn;
+}
+
 /* ---- the thread ---- */
 
 static void warn(const char *event, int error)
@@ -146,7 +161,8 @@ static bool reopen_if_asked(struct audit_file *f)
                 before.st_dev == after.st_dev && before.st_ino == after.st_ino;
     close(f->fd);
     f->fd = fd;
-    f->torn &= same;
+    if (!same)
+        f->torn = ends_within_line(f->path, fd);
     log_info("audit reopened", "%s", "");
     return !same;
 }
@@ -299,6 +315,7 @@ int audit_file_open(const char *path, const char *node, struct audit_file **out,
     f->path = path;
     f->node = node;
     f->fd = fd;
+    f->torn = ends_within_line(path, fd);
     pthread_mutex_init(&f->mutex, NULL);
     buf_init(&f->line, LINE_BYTES);
     int code = worker_start(&options, &f->worker, err);

@@ -4,9 +4,11 @@
  * validated, so its texts may have any length and any bytes.
  */
 #include <inttypes.h>
+#include <string.h>
 
 #include "lib/api/watch.h"
 #include "lib/base/hash.h"
+#include "lib/base/secret.h"
 #include "lib/member/member.h"
 #include "lib/server/audit_internal.h"
 
@@ -40,9 +42,17 @@ static void put_escaped(struct buf *line, struct slice text)
         buf_append(line, text.data + plain, text.len - plain);
 }
 
+/* A token that was typed in the place of a name or a key is cut off before its secret. */
+static size_t shown_length(struct slice text)
+{
+    const size_t reach = AUDIT_TEXT_BYTES + SECRET_TOKEN_BYTES;
+    size_t len = secret_token_find(text.data, text.len < reach ? text.len : reach);
+    return len < AUDIT_TEXT_BYTES ? len : AUDIT_TEXT_BYTES;
+}
+
 void audit_text(struct buf *line, const char *name, struct slice text)
 {
-    struct slice shown = {text.data, text.len < AUDIT_TEXT_BYTES ? text.len : AUDIT_TEXT_BYTES};
+    struct slice shown = {text.data, shown_length(text)};
     for (int i = 0; i < 3 && shown.len < text.len && (text.data[shown.len] & 0xc0) == 0x80; i++)
         shown.len--;
     bool is_text = shown.len == 0 || utf8_valid(shown.data, shown.len);
@@ -269,7 +279,8 @@ static void put_member_change(struct buf *line, const struct api_change_request 
     put_given(line, "member", c->member);
     if (c->node) {
         audit_text(line, "new_member", slice_str(c->node->name));
-        audit_text(line, "url", slice_str(c->node->url));
+        if (!strchr(c->node->url, '@')) /* such a URL is invalid, and may hold a password */
+            audit_text(line, "url", slice_str(c->node->url));
     }
     if (c->force)
         buf_append_str(line, ",\"force\":true");

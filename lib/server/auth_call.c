@@ -97,6 +97,14 @@ static bool is_text(struct slice s)
     return s.len == 0 || utf8_valid(s.data, s.len);
 }
 
+#define TOKEN_AS_NAME "a token was given where the name of a user or role belongs"
+
+/* Such a name is refused before a message can quote it, or the log can store it. */
+static bool has_token(struct slice name)
+{
+    return secret_token_find(name.data, name.len) < name.len;
+}
+
 /* ---- reads ---- */
 
 static enum auth_refusal find_subject(const struct auth *auth, const struct api_request *q)
@@ -134,6 +142,10 @@ void auth_read_serve(struct server *s, struct api_call *call)
         api_refuse(call, ERR_BAD_REQUEST,
                    "a name must have 1 to %d bytes of UTF-8, and no control characters",
                    AUTH_NAME_BYTES);
+        return;
+    }
+    if (has_token(name)) {
+        api_refuse(call, ERR_BAD_REQUEST, TOKEN_AS_NAME);
         return;
     }
     struct inner_call *inner = mem_alloc(sizeof(*inner));
@@ -262,6 +274,8 @@ static const char *request_flaw(const struct api_request *q, const struct auth_c
         return flaw;
     if (!is_text(c->user) || !is_text(c->role))
         return "a name must be valid UTF-8";
+    if (has_token(c->user) || has_token(c->role))
+        return TOKEN_AS_NAME;
     if (c->action == AUTH_LOGIN && q->caller.credentials.proof != API_PASSWORD)
         return "a login needs a user name and a password";
     bool sets_password = c->action == AUTH_USER_ADD || c->action == AUTH_USER_PASSWORD;

@@ -173,9 +173,24 @@ long_batch() {
     assert_recorded '.keys[0].key == "ann/unsure"' '[.event, .outcome, .version]' '["change","unknown",null]'
 }
 
+@test "a secret in the place of a name, a key or an address is neither quoted nor recorded" {
+    local command
+    for command in 'token create' 'token list' 'user add' 'user show' 'user grant ann' 'get a --user'; do
+        # shellcheck disable=SC2086 # several words
+        run secure_ctl "$ADMIN_TOKEN" $command "$ANN"
+        assert_failure 2
+        refute_output --partial "${ANN: -20}"
+    done
+    run secure_ctl "$ANN" put "misplaced/$ANN" x
+    assert_recorded '.keys[0].key // "" | startswith("misplaced/")' '.keys[0].key' "\"misplaced/${ANN:0:-43}\""
+    run secure_ctl "$ADMIN_TOKEN" member add misplaced "https://ann:ann-password@127.0.0.1:$(node_file node1 port '')"
+    assert_recorded '.new_member == "misplaced"' '[.url, .outcome]' '[null,"not_applied"]'
+}
+
 @test "no line of the tests above has a value, a password, a token or a hash" {
     lines | jq -e . >/dev/null
-    refute grep -F -e secret- -e c2VjcmV0 -e ann-password -e argon2 -e rkv_ -e "${ANN: -20}" "${AUDIT_FILES[@]}"
+    refute grep -E 'rkv_([^0-9]|[0-9]+_[^"])' "${AUDIT_FILES[@]}"
+    refute grep -F -e secret- -e c2VjcmV0 -e ann-password -e argon2 -e "${ANN: -20}" "${AUDIT_FILES[@]}"
 }
 
 # ---- the file ----
@@ -196,7 +211,7 @@ long_batch() {
 @test "the file is appended to, reopened on SIGHUP, kept if that fails, and flushed at a stop" {
     cd "$BATS_TEST_TMPDIR"
     mkdir logs
-    echo '{"event":"earlier"}' >logs/audit
+    printf '{"event":"earlier"}' >logs/audit # a full disk has cut off the end of the line
     start_solo "$PWD/logs/audit"
     http PUT solo /kv/1 --data-binary x
     assert_recorded '.op == "put"' '[.user, .auth]' '[null,"none"]'
@@ -210,7 +225,7 @@ long_batch() {
     wait_until "$E2E_WAIT_SECONDS" metric_is raftkv_audit_failing 0
     http PUT solo /kv/3 --data-binary x
     stop_node solo
-    assert_equal "$(jq -r '.keys[0].key // .event' old/audit | xargs)" 'earlier start 1 2'
+    assert_equal "$(jq -Rr 'fromjson | .keys[0].key // .event' old/audit | xargs)" 'earlier start 1 2'
     assert_equal "$(jq -r '.keys[0].key // .event' logs/audit | xargs)" '3 stop'
 }
 
@@ -232,6 +247,7 @@ long_batch() {
 @test "a line that is cut off by a full disk spoils no other" {
     cd "$BATS_TEST_TMPDIR"
     truncate -s 1G audit # beyond the size of every other file of the node
+    echo >>audit
     start_solo "$PWD/audit"
     http PUT solo /kv/1 --data-binary x
     wait_until "$E2E_WAIT_SECONDS" metric_is 'raftkv_audit_lines_total{event="change"}' 1
@@ -240,7 +256,7 @@ long_batch() {
     wait_until "$E2E_WAIT_SECONDS" metric_is raftkv_audit_failing 1
     prlimit --pid "$(pid_of solo)" --fsize=unlimited:
     stop_node solo
-    assert_equal "$(tail -c +$((2 ** 30 + 1)) audit | jq -Rr '(fromjson | .changes // .event)? // length' | xargs)" \
+    assert_equal "$(tail -c +$((2 ** 30 + 2)) audit | jq -Rr '(fromjson | .changes // .event)? // length' | xargs)" \
         'start change 20 1 stop'
 }
 
