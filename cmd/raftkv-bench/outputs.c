@@ -72,6 +72,14 @@ static bool anything_answered(const struct bench_report *report)
     return false;
 }
 
+static bool anything_forbidden(const struct bench_report *report)
+{
+    for (unsigned op = 0; op < BENCH_OPS; op++)
+        if (report->stats.ops[op].errors[ERR_FORBIDDEN - ERR_FIRST_] > 0)
+            return true;
+    return false;
+}
+
 int outputs_judge(struct slo_set *slo, const struct bench_report *report)
 {
     enum slo_verdict verdict = slo_judge(slo, &report->stats, report->measured_us);
@@ -85,6 +93,13 @@ int outputs_judge(struct slo_set *slo, const struct bench_report *report)
         return EXIT_INCONCLUSIVE;
     if (anything_answered(report))
         return EXIT_DONE;
+    if (anything_forbidden(report)) {
+        struct err err;
+        err_set(&err, ERR_FORBIDDEN,
+                "the user has no right to the keys of this load; choose others with --key-prefix "
+                "('raftkv-ctl auth status' shows your rights)");
+        return command_failed(&load_command, &err);
+    }
     fprintf(stderr, "raftkv-bench: no request was answered during the measurement\n");
     return EXIT_UNAVAILABLE;
 }

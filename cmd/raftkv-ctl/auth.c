@@ -264,15 +264,21 @@ static int show(struct ctl *c, const struct verb *v, const char *name)
     return EXIT_DONE;
 }
 
+/* What to do about a token that may exist, but has not reached the user. */
+static void note_lost_token(const struct verb *v)
+{
+    ctl_note("%s", v->of == &auth_command
+                       ? "if authentication is enabled now, run 'token create admin' with a "
+                         "member's certificate as --tls-cert and --tls-key"
+                       : "if 'token list' shows a new token, revoke it; it cannot be shown");
+}
+
 static int change_failed(const struct ctl *c, const struct verb *v, const char *const *argv,
                          int code, const struct err *err)
 {
     int status = ctl_failed(c, code, err, v->name);
     if (code == ERR_UNKNOWN && !v->done)
-        ctl_note("%s", v->of == &auth_command
-                           ? "if authentication is enabled now, run 'token create admin' with a "
-                             "member's certificate as --tls-cert and --tls-key"
-                           : "if 'token list' shows a new token, revoke it; it cannot be shown");
+        note_lost_token(v);
     if (code == ERR_NOT_FOUND && v->names == 2 && strcmp(argv[1], "root") == 0)
         ctl_note("etcd's role root is called " AUTH_ADMIN_NAME " here");
     return status;
@@ -298,6 +304,10 @@ static int change(struct ctl *c, const struct verb *v, const char *const *argv, 
         ctl_print_body(c);
     else
         printf("%s\n", v->done ? v->done : token);
+    if (!v->done && fflush(stdout) != 0) {
+        ctl_note("the change was applied, but its token could not be written");
+        note_lost_token(v);
+    }
     return EXIT_DONE;
 }
 

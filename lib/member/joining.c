@@ -72,7 +72,13 @@ static void answered(void *member, const struct http_result *result)
         j->added = true;
         snprintf(why, sizeof(why), "added; waiting for the leader's first message");
     } else if (api_error_decode(result->body, &e, NULL) == 0) {
-        snprintf(why, sizeof(why), "refused: %.200s", e.message);
+        /* A node cannot follow the advice for clients, which is to give a token. */
+        bool anonymous = e.code == ERR_UNAUTHENTICATED && strstr(e.message, "token");
+        snprintf(why, sizeof(why), "refused: %.200s",
+                 anonymous ? "authentication is enabled, so this node and the members need "
+                             "members' certificates (--tls-cert, --tls-key, --tls-ca) and "
+                             "https:// addresses"
+                           : e.message);
         if (e.code == ERR_BAD_REQUEST && !me->replica)
             ask_why(me);
     } else {

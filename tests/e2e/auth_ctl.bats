@@ -257,6 +257,8 @@ who() { "$@" -o json auth status | jq -r .user; }
     fails 2 'not one of read, write, readwrite' admin role grant shop all a
     fails 2 '--ttl cannot be used with list' admin token list --ttl 1h
     fails 2 'no control characters' admin role add $'a\nb'
+    unwritten() { admin "$@" >/dev/full; }
+    fails 70 'its token could not be written' unwritten token create shop
 }
 
 # bats test_tags=long

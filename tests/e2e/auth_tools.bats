@@ -80,6 +80,8 @@ check() { "$RAFTKV_BIN/raftkv-check" "$@"; }
     done
     RAFTKV_TOKEN=$ADMIN_TOKEN bench --endpoints "$(secure_endpoints)" --target leader -w get |
         jq -e '.operations.get.answered == 20'
+    RAFTKV_TOKEN=$ANN run -6 bench --endpoints "$(secure_endpoints)"
+    assert_output --partial 'no right to the keys'
     run -2 bench --local 1 --user ann
     assert_output --partial '--user has no effect'
 }
