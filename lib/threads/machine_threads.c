@@ -188,6 +188,7 @@ static void run_machine_work(struct machine *m, struct work *w)
             state_reset(m->state, &m->image.image);
             m->sessions_digest = state_sessions_digest(m->state);
             machine_sessions_forget(m);
+            buf_release(&m->start_auth);
             if (machine_auth_changes(m, &m->start_auth, &err) != 0)
                 m->options.fatal(m->options.argument, &err);
         }
