@@ -235,7 +235,10 @@ static int add_request(struct builder *b, const struct api_request *q)
 int api_steps_build(const struct api_request *q, uint64_t value_bytes_max, struct buf *steps,
                     struct api_error *e)
 {
-    struct builder b = {value_bytes_max, q->etcd_limits, steps, e, .named = false};
+    struct builder b = {.value_bytes_max = value_bytes_max,
+                        .etcd_limits = q->etcd_limits,
+                        .out = steps,
+                        .error = e};
     struct err err;
     buf_init(steps, TXN_BYTES_MAX);
     int code = add_fences(&b, q);
@@ -248,7 +251,8 @@ int api_steps_build(const struct api_request *q, uint64_t value_bytes_max, struc
 int api_steps_check(const struct api_request *q, struct slice steps, uint64_t value_bytes_max,
                     struct api_error *e)
 {
-    struct builder b = {value_bytes_max, q->etcd_limits, NULL, e, .named = false};
+    struct builder b = {
+        .value_bytes_max = value_bytes_max, .etcd_limits = q->etcd_limits, .error = e};
     struct txn_step step;
     struct err err;
     int code = 0;

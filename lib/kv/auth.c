@@ -171,7 +171,8 @@ static bool decode_user(struct slice value, struct auth_user *u)
     struct slice name = reader_bytes(&r, reader_u8(&r)), password = reader_bytes(&r, reader_u8(&r));
     while (r.left > 0 && !r.failed && u->role_count < AUTH_USER_ROLES_MAX)
         u->roles[u->role_count++] = reader_u64(&r);
-    if (r.failed || r.left > 0 || !auth_name_valid(name) || password.len > AUTH_PASSWORD_BYTES)
+    if (!name.data || !password.data || r.failed || r.left > 0 || !auth_name_valid(name) ||
+        password.len > AUTH_PASSWORD_BYTES)
         return false;
     memcpy(u->name, name.data, name.len);
     memcpy(u->password, password.data, password.len);
