@@ -15,8 +15,9 @@ static int build(const char *body, struct buf *steps, struct api_error *e)
     if (code != 0)
         api_error_from(e, &err, OUTCOME_NONE);
     else
-        code = api_steps_build(&(struct api_request){.op = API_TXN, .txn = {txn.steps, txn.count}},
-                               4, steps, e);
+        code = api_steps_build(
+            &(struct api_request){.op = API_TXN, .txn = {.steps = txn.steps, .count = txn.count}},
+            4, steps, e);
     api_txn_release(&txn);
     return code;
 }
