@@ -173,9 +173,10 @@ static void call_write(struct sim_node *n, struct sim_op *op, bool forwarded)
     enum command_need need = sim_need(r);
     enum replica_route route =
         replica_route_write(n->replica, bytes, need, forwarded, &leader, &op->answer);
-    /* A healthy node refuses a transaction in format 2, and a write that was forwarded to it after
-     * it stopped leading. */
+    /* A healthy node refuses a transaction in format 2, a write to which its sender has no right, and
+     * a write that was forwarded to it after it stopped leading. */
     if ((r->kind != SIM_TXN || sim_model_upgraded(n->sim)) &&
+        sim_may_write(n->sim, sim_rules_at(n->sim, n->sim->model.applied), r) == 0 &&
         (!forwarded || raft_state(replica_raft(n->replica)) == RAFT_LEADER))
         sim_health_asked(n);
     audit_route(n, bytes, need, forwarded, route, &op->answer);
