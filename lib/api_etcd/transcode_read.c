@@ -9,7 +9,7 @@
 
 struct reader {
     struct buf *out;
-    struct buf mended, decoded; /* of the current bytes field */
+    struct buf normalized, decoded; /* of the current bytes field */
     unsigned depth;
     bool full;         /* `out` is */
     const char *fault; /* the innermost field that could not be read */
@@ -84,7 +84,7 @@ static bool read_enum(struct json_text *t, const char *const *values, uint64_t *
 
 /* Rewrites the other forms of base64 that etcd accepts into the strict one. They may have line breaks,
  * the alphabet for URLs, no padding, or unused bits that are set. */
-static struct slice mend_base64(struct slice text, struct buf *out)
+static struct slice normalize_base64(struct slice text, struct buf *out)
 {
     static const char alphabet[] =
         "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
@@ -125,7 +125,7 @@ static bool read_bytes(struct reader *r, struct json_text *t, struct slice *out)
     if (!json_text_string(t, &text))
         return false;
     return decode_base64(text, &r->decoded, out) ||
-           decode_base64(mend_base64(text, &r->mended), &r->decoded, out) ||
+           decode_base64(normalize_base64(text, &r->normalized), &r->decoded, out) ||
            json_text_fail(t, "expected base64");
 }
 
@@ -249,13 +249,13 @@ int transcode_from_json(struct slice *text, const struct protobuf_message *m, st
     struct json_text t;
     struct buf unescaped;
     buf_init(&unescaped, text->len);
-    buf_init(&r.mended, text->len + 4);
+    buf_init(&r.normalized, text->len + 4);
     buf_init(&r.decoded, text->len + 4);
     json_text_init(&t, text->len ? *text : slice_str(""), &unescaped);
     bool good = read_message(&r, &t, m);
     *text = slice_of(t.at, (size_t)(t.end - t.at));
     buf_release(&unescaped);
-    buf_release(&r.mended);
+    buf_release(&r.normalized);
     buf_release(&r.decoded);
     if (r.full)
         return err_set(err, ERR_TOO_LARGE, "the message is larger than %zu bytes", out->max);
