@@ -159,6 +159,8 @@ static uint64_t commit_limit_us(const struct replica *replica)
     return timeouts * replica->options.raft.election_timeout_us;
 }
 
+/* Followers learn only from this that their leader refuses writes. Every lasting refusal in
+ * replica_route_write, except for disk space, therefore needs its counterpart here. */
 enum replica_obstacle replica_obstacle(const struct replica *replica, uint64_t now_us)
 {
     const struct replica_options *o = &replica->options;
@@ -166,6 +168,10 @@ enum replica_obstacle replica_obstacle(const struct replica *replica, uint64_t n
         return REPLICA_NO_OBSTACLE;
     if (raft_handing_over(replica->raft))
         return REPLICA_HANDS_OVER;
+    if (replica->shutting_down)
+        return REPLICA_STOPPING;
+    if (replica->stalled)
+        return REPLICA_STALLED;
     if (!raft_leader_ready(replica->raft))
         return REPLICA_NOT_READY;
     if (replica->commit_waits_us > 0 &&

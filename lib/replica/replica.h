@@ -363,6 +363,8 @@ uint64_t replica_cluster_time_ms(const struct replica *replica, uint64_t now_us)
 enum replica_obstacle {
     REPLICA_NO_OBSTACLE,
     REPLICA_HANDS_OVER,  /* it is transferring leadership, or is about to step down */
+    REPLICA_STOPPING,    /* it is shutting down, and no transfer is in progress */
+    REPLICA_STALLED,     /* it is stalled, and stays leader because it is the only voter */
     REPLICA_BUFFER_FULL, /* its write buffer is full */
     REPLICA_BACKLOG,     /* too many entries are not applied yet */
     REPLICA_NOT_READY,   /* no entry of its term is committed yet */

@@ -69,6 +69,10 @@ void audit_route(struct sim_node *n, size_t bytes, enum command_need need, bool 
              route != REPLICA_REFUSE ||
                  (a->outcome == OUTCOME_NOT_APPLIED && a->retryable == !raft_removed(r)),
              "refuses a write with the wrong outcome or retryable flag");
+    /* A lack of space or memory may concern this write alone; health.c checks that over time. */
+    if (leads && route == REPLICA_REFUSE && a->code != ERR_DISK_FULL && a->code != ERR_OVERLOADED)
+        SIM_MUST(n, replica_obstacle(n->replica, sim_clock(n)) != REPLICA_NO_OBSTACLE,
+                 "refuses all writes as leader, but reports no obstacle");
 }
 
 /* In format 2, a leader may put off what depends on the format only while it has writes that are

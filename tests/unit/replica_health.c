@@ -481,6 +481,62 @@ static void obstacles_are_named(void)
     rig_free(r);
 }
 
+/* Returns whether node 2 calls itself writable after the next heartbeat of node 1, the leader. */
+static bool follower_is_writable(struct rig *r, struct health_view *leader)
+{
+    struct health_view follower;
+    health_turn(leader, r->now_us);
+    health_init(&follower, rig_replica(r, 2), 2, RIG_ELECTION);
+    health_told(&follower, &leader->troubles);
+    struct health_verdict v = health_judge(&follower, &(struct health_facts){0}, r->now_us);
+    CHECK(v.ready);
+    return v.writable;
+}
+
+/* A transfer may fail, or a member may be elected after it has begun to stop. */
+static void stopping_leader_is_blocked(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+    struct health_view h;
+    rig_elect(r, 1);
+    rig_run(r, 2 * RIG_HEARTBEAT);
+    health_init(&h, rig_replica(r, 1), 1, RIG_ELECTION);
+    replica_shutdown(rig_replica(r, 3));
+    CHECK_EQ(obstacle(r, 3), REPLICA_NO_OBSTACLE);
+    CHECK(follower_is_writable(r, &h));
+    replica_shutdown(rig_replica(r, 1));
+    CHECK_EQ(hasty_put(r), ERR_SHUTTING_DOWN);
+    CHECK_EQ(obstacle(r, 1), REPLICA_STOPPING);
+    CHECK(!follower_is_writable(r, &h));
+    rig_free(r);
+}
+
+/* The only voter has no successor. Its log still works, so no entry waits for its commit. */
+static void stalled_only_voter_is_blocked(void)
+{
+    struct raft_change change = {.kind = RAFT_ADD_LEARNER, .id = 2};
+    struct member_address learner = {.id = 2, .name = "n2", .url = "http://n2"};
+    struct rig *r = rig_new((struct rig_plan){.voters = 1, .spares = 1});
+    struct health_view h;
+    rig_elect(r, 1);
+    rig_start(r, 2);
+    REQUIRE(replica_change(rig_replica(r, 1), &change, &learner, r->now_us, NULL) == 0);
+    rig_run(r, 2 * RIG_ELECTION);
+    health_init(&h, rig_replica(r, 1), 1, RIG_ELECTION);
+    CHECK(follower_is_writable(r, &h));
+    r->nodes[1].hold.machine = true;
+    hasty_put(r);
+    rig_run(r, 2 * RIG_ELECTION);
+    CHECK_EQ(hasty_put(r), ERR_NO_LEADER);
+    CHECK_EQ(obstacle(r, 1), REPLICA_STALLED);
+    CHECK(!follower_is_writable(r, &h));
+    r->nodes[1].hold.machine = false;
+    rig_run(r, RIG_ELECTION);
+    CHECK(follower_is_writable(r, &h));
+    rig_put_now(r, 1, "k", "v");
+    rig_free(r);
+}
+
 static void former_leader_is_not_blocked(void)
 {
     struct rig *r = rig_new((struct rig_plan){0});
@@ -520,5 +576,7 @@ static const struct test_case cases[] = {
     {"a leader hands over if a snapshot waits for its hung flush", hung_flush_withholds_snapshot},
     {"a leader names what keeps writes from committing", obstacles_are_named},
     {"… which is forgotten when another member leads", former_leader_is_not_blocked},
+    {"no follower is writable while its leader shuts down", stopping_leader_is_blocked},
+    {"no learner is writable while the only voter is stalled", stalled_only_voter_is_blocked},
 };
 CASES_MAIN(cases)
