@@ -283,8 +283,8 @@ bench:
 
 bench-peers:
 	+@$(submake) all tools
-	@mkdir -p $(BUILD)/bench
-	@RAFTKV_BIN=$(BUILD)/bin RESULTS=$(BUILD)/bench/peers.jsonl tests/measure/bench_peers.sh | tee $(BUILD)/bench/peers.txt
+	@PATH="$$PATH:$(CURDIR)/build/etcd/usr/bin" RAFTKV_BIN=$(BUILD)/bin RESULTS=$(BUILD)/bench/peers.jsonl \
+		tests/measure/bench_peers.sh
 
 soak:
 	+@$(submake) all
@@ -313,7 +313,7 @@ help:
 	@echo 'make test-all     the long version: a clang build, each sanitizer, Kubernetes and Patroni, the Debian package, soak'
 	@echo 'make sim          the simulator for SIM_TIME=60s, in a profile-guided build of its own'
 	@echo 'make bench        raftkv-bench on one node and three, BENCH_TIME=10s each; figures in $(BUILD)/bench'
-	@echo 'make bench-peers  the same work on this node, etcd and Redis, in turn (ROUNDS=5); skipped without them'
+	@echo 'make bench-peers  RaftKV, etcd and Redis in turn (ROUNDS=3), as the page $(BUILD)/bench/peers.html; skipped without them'
 	@echo 'make soak N=10    rounds of the tests with new seeds'
 	@echo 'make fuzz         libFuzzer, FUZZ_SECONDS=10 each'
 	@echo 'make museum       known bugs put back one by one, and caught; BUGS="18 54" for some'

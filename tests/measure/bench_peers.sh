@@ -1,284 +1,228 @@
 #!/usr/bin/env bash
-# The same work on this node, on etcd and on Redis (appendfsync always), in turn on the same machine: medians of several
-# rounds, and ratios with their spread. Loads from wrk, h2load (gRPC frames) and redis-benchmark, so that no client of
-# ours favours us. Values of 100 bytes; of 100,000 keys, written before, one is drawn each time (etcd: always the same one, since h2load
-# sends one body). Reads come first, so that none runs beside what writes leave to be done. etcd has no reads by lease, its others stand there.
-# "constant" sends one reply to whatever comes (tests/tools/constant.c): what load and kernel leave to any node.
-# Usage: tests/measure/bench_peers.sh [SECONDS [DIRECTORY]]; ROUNDS: how many (5); RESULTS: where the figures go as JSON lines;
-# WORK=grpc: only this node's gRPC, beside its HTTP and etcd, all by h2load and with one key. Instead of latencies, whose log
-# slows h2load down, it has the CPU time that a call takes of h2load and of all members.
-# STREAMS, with that: calls at once on a connection (1), which HTTP/1.1 sends as a pipeline.
-# RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh; peers take the ports from RAFTKV_PORT+20 on.
-set -eu
+# Runs the same work on RaftKV, on etcd and on Redis (appendfsync always), in turn and for several rounds. The results are
+# JSON lines, from which bench_peers_page.py prints a summary and writes a page. The page describes the method.
+# Usage: tests/measure/bench_peers.sh [SECONDS [DIRECTORY]]: the length of a measurement (2), and where the stores keep data.
+#   ROUNDS      the number of rounds (3)
+#   RESULTS     the file for the results (build/bench/peers.jsonl). The page has the same name with .html.
+#   WORK=grpc   compares RaftKV's gRPC with its HTTP and with etcd, all loaded by h2load with one key. It records no
+#               latencies, because their log slows h2load down.
+#   STREAMS     with WORK=grpc, the concurrent calls on a connection (1), which HTTP/1.1 sends as a pipeline
+#   RAFTKV_BIN, RAFTKV_PORT: as in nodes.bash. The servers take ports up to RAFTKV_PORT+33.
+# The status is 1 if a request failed, and 3 if the hypervisor stole so much CPU time that no round counts.
+set -euo pipefail
+export LC_ALL=C
 
-seconds=${1:-5} rounds=${ROUNDS:-5} work=${WORK:-all} streams=1
+seconds=${1:-2} rounds=${ROUNDS:-3} work=${WORK:-all} streams=1 keys=100000
+results=${RESULTS:-build/bench/peers.jsonl}
 [ "$work" != grpc ] || streams=${STREAMS:-1}
+here=$(dirname "$0")
 # shellcheck source=tests/measure/nodes.bash
-. "$(dirname "$0")/nodes.bash"
-results=${RESULTS:-$dir/results}
-: >"$results"
+. "$here/nodes.bash"
+# shellcheck source=tests/measure/bench_peers.bash
+. "$here/bench_peers.bash"
+redis_port=$((base + 25)) constant_port=$((base + 26))
+value=$(printf 'x%.0s' {1..100})
 
-missing=''
-for program in etcd redis-server redis-benchmark h2load; do
-    command -v "$program" >/dev/null || missing+=" $program"
-done
-if [ -n "$missing" ]; then
-    echo "bench-peers: skipped, not installed:$missing (packages etcd-server, redis-server, redis-tools, nghttp2-client)"
-    exit 0
-fi
-[ -x "$bin/../tests/tools/constant" ] || {
-    echo "bench-peers: tests/tools/constant is not built: make tools" >&2
-    exit 1
-}
-
-peer_pids=()
-peer_base=$((base + 20))
-grpc_base=$((base + 10))
-
-await() { # COMMAND...: until it succeeds
-    local i
-    for ((i = 0; i < 300; i++)); do
-        ! "$@" >"$dir/answer" 2>&1 || return 0
-        sleep 0.05
+check_setup() {
+    local number program programs=(etcd h2load python3) missing=''
+    for number in "$seconds" "$rounds" "$streams"; do
+        [[ $number =~ ^[1-9][0-9]*$ ]] || fail "SECONDS, ROUNDS and STREAMS must be positive integers, not '$number'"
     done
-    echo "bench-peers: no success: $*" >&2
-    cat "$dir/answer" >&2
-    exit 1
-}
-
-result() { # WORK SYSTEM RATE P50_MS P99_MS
-    jq -nc --arg work "$1" --arg system "$2" --argjson rate "$3" --argjson p50 "$4" --argjson p99 "$5" \
-        '{work: $work, system: $system, rate: $rate, p50_ms: $p50, p99_ms: $p99}' >>"$results"
-}
-
-# ---- this node
-
-wrk_run() { # WORK SYSTEM METHOD CONNECTIONS QUERY
-    local out
-    out=$(METHOD=$3 ORDER=random QUERY=$5 wrk -t1 -c"$4" -d"${seconds}s" --latency -s "$dir/load.lua" "$url")
-    # shellcheck disable=SC2046 # three numbers
-    result "$1" "$2" $(awk '
-        function ms(t) { return t ~ /us$/ ? t / 1000 : t ~ /ms$/ ? t + 0 : t * 1000 }
-        $1 == "50%" { p50 = ms($2) } $1 == "99%" { p99 = ms($2) } $1 == "Requests/sec:" { rate = $2 }
-        /Non-2xx|Socket errors/ { print; exit 1 }
-        END { print rate, p50, p99 }' <<<"$out")
-}
-
-ours() { # NODES
-    local keys=0
-    start_nodes "$1"
-    while [ "$keys" -lt 100000 ]; do
-        METHOD=POST ORDER=order wrk -t1 -c16 -d3s -s "$dir/load.lua" "$url" >"$dir/answer"
-        sleep 5 # the state is flushed, and counted then
-        keys=$(curl -sf "$url/node" | jq .storage.keys)
+    [[ $work =~ ^(all|grpc)$ ]] || fail "WORK must be all or grpc, not '$work'"
+    [ "$work" = grpc ] || programs+=(wrk redis-server redis-benchmark redis-cli)
+    for program in "${programs[@]}"; do
+        command -v "$program" >/dev/null || missing+=" $program"
     done
-    METHOD=GET ORDER=order wrk -t1 -c64 -d3s -s "$dir/load.lua" "$url" >"$dir/answer" # each key was read
-    wrk_run "get $1x64" raftkv GET 64 ''
-    if [ "$1" -eq 3 ]; then
-        wrk_run "lease get $1x64" raftkv GET 64 '?consistency=lease'
-        curl -sfi "$url/kv/key100?consistency=lease" >"$dir/reply"
+    if [ -n "$missing" ]; then
+        echo "bench-peers: skipped, not installed:$missing" \
+            "(packages etcd-server, nghttp2-client, python3, wrk, redis-server, redis-tools)"
+        exit 0
     fi
-    wrk_run "put $1x64" raftkv PUT 64 ''
-    wrk_run "put $1x1" raftkv PUT 1 ''
-    if [ "$1" -eq 1 ]; then
-        wrk_run "batches of 100 1x64" raftkv POST 64 ''
-    else
-        wrk_run "put $1x256" raftkv PUT 256 ''
-    fi
-    stop_nodes
+    [ "$work" = grpc ] || [ -x "$bin/../tests/tools/constant" ] || fail 'tests/tools/constant is not built: make tools'
 }
 
-ours_grpc() { # NODES
-    start_nodes "$1"
-    local service=http://127.0.0.1:$((grpc_base + ${url##*:} - base))/raftkv.v1.RaftKVService
-    await curl -sf -X PUT -d "$value" "$url/kv/key100"
-    grpc_run "get $1x64" raftkv "$service/Get" "$dir/range" 64
-    h2load_run "get $1x64" 'raftkv HTTP' -c64 --h1 "$url/kv/key100"
-    grpc_run "put $1x64" raftkv "$service/Put" "$dir/put" 64
-    h2load_run "put $1x64" 'raftkv HTTP' -c64 --h1 -H ':method: PUT' -d "$dir/value" "$url/kv/key100"
-    stop_nodes
-    rm -r "${dir:?}/$1"-n?
+# Writes the bodies for h2load, and the requests that fill RaftKV and Redis with the keys that redis-benchmark draws.
+# RaftKV's PutRequest and GetRequest are the same bytes as etcd's PutRequest and RangeRequest.
+write_inputs() {
+    printf %s "$value" >"$dir/value"
+    printf '\0\0\0\0\x78\x0a\x10%s\x12\x64%s' key:000000000100 "$value" >"$dir/put"
+    printf '\0\0\0\0\x12\x0a\x10%s' key:000000000100 >"$dir/range"
+    awk -v dir="$dir" -v keys="$keys" -v value="$value" 'BEGIN {
+        for (i = 0; i < keys; i++) {
+            printf "SET key:%012d %s\r\n", i, value >(dir "/fill-redis")
+            printf "%s{\"op\":\"put\",\"key\":\"key:%012d\",\"value\":\"%s\"}%s", i % 1000 ? "," : "{\"ops\":[",
+                i, value, i % 1000 == 999 ? "]}" : "" >(dir "/fill-raftkv-" int(i / 1000))
+        }
+    }'
 }
 
-constant() { # behind ours 3
-    local url=http://127.0.0.1:$((peer_base + 6))
-    "$bin/../tests/tools/constant" $((peer_base + 6)) "$dir/reply" &
-    peer_pids+=($!)
-    await curl -sf "$url"
-    wrk_run 'lease get 3x64' constant GET 64 ''
-    stop_peers
+discard_servers() { # with their data, so that each round starts from the same state
+    { kill -KILL "${pids[@]}" && wait; } 2>/dev/null
+    pids=()
+    rm -rf "$dir"/[13]-n? "$dir"/etcd-? "$dir/appendonlydir"
 }
 
-# ---- gRPC: PutRequest and RangeRequest in a frame; PutRequest and GetRequest of this node are the same bytes
+# ---- RaftKV
 
-grpc() { # FILE FIELDS: a frame with that message
-    local bytes=$2
-    {
-        printf '\0'
-        # shellcheck disable=SC2059 # bytes in octal
-        printf "$(printf '\\%03o' 0 0 0 ${#bytes})"
-        printf %s "$bytes"
-    } >"$1"
+fill_raftkv() {
+    local file calls=()
+    for file in "$dir"/fill-raftkv-*; do
+        calls+=(--next -sS --fail-with-body -H 'Content-Type: application/json' --data-binary "@$file" "$url/batch")
+    done
+    curl --fail-early "${calls[@]:1}" >"$dir/answer" || fail "RaftKV did not take the keys: $(tail -c 300 "$dir/answer")"
 }
 
-data_bytes() { # of all answers, from what h2load prints
-    sed -n 's/^traffic:.*(\([0-9]*\)) data$/\1/p'
+keys_flushed() {
+    [ "$(curl -sf "$url/node" | jq .storage.keys)" = "$keys" ]
 }
 
-answers() { # of h2load's last run
-    sed -n 's/^requests:.* \([0-9]*\) succeeded.*/\1/p' "$dir/summary"
-}
-
-# An error has HTTP status 200 too, but no message. No answer is shorter than the first: the numbers in them only grow.
-grpc_run() { # WORK SYSTEM URL FILE CONNECTIONS
-    local call=(-d "$4" -H 'content-type: application/grpc' -H 'te: trailers' "$3") first all count
-    first=$(h2load -n1 "${call[@]}" | data_bytes)
-    h2load_run "$1" "$2" -c"$5" "${call[@]}"
-    all=$(data_bytes <"$dir/summary")
-    count=$(answers)
-    if ((first == 0 || count == 0 || all < count * first)); then
-        echo "bench-peers: $1, $2: calls failed: $count answers have $all bytes, the first had $first" >&2
-        exit 1
-    fi
-}
-
-h2load_summary() { # ARGUMENT...
-    local TIMEFORMAT='%U + %S' LC_ALL=C
-    { time h2load -m"$streams" -t1 -D "$seconds" "$@" >"$dir/summary" 2>&1 || true; } 2>"$dir/cpu"
-    grep -q ' 0 failed, 0 errored, 0 timeout' "$dir/summary" || { cat "$dir/summary" >&2; exit 1; }
-}
-
-members_cpu() { # seconds
-    printf '/proc/%s/stat\n' "${pids[@]}" "${peer_pids[@]}" | xargs cat |
-        awk -v ticks="$(getconf CLK_TCK)" '{ sum += $14 + $15 } END { print sum / ticks }'
-}
-
-h2load_costs() { # WORK SYSTEM ARGUMENT...
+# wrk takes a redirection for a success, so the node must have led throughout.
+measure_raftkv() { # WORK SYSTEM ARGUMENT...: those of wrk_load
     local before
-    before=$(members_cpu)
-    h2load_summary "${@:3}"
-    jq -nc --arg work "$1" --arg system "$2" "$(answers) as \$n | {\$work, \$system, rate: (\$n / $seconds),
-        load_us: (($(<"$dir/cpu")) * 1e6 / \$n), members_us: (($(members_cpu) - $before) * 1e6 / \$n)}" >>"$results"
+    before=$(curl -sf "$url/status" | jq -ce '{leader, term}')
+    measure "$1" "$2" wrk_load "${@:3}"
+    [ "$(curl -sf "$url/status" | jq -c '{leader, term}')" = "$before" ] || fail "$1: RaftKV held an election"
 }
 
-h2load_latencies() { # WORK SYSTEM ARGUMENT...
-    h2load_summary --log-file="$dir/h2load" "${@:3}"
-    # Start in us, status, time in us: only what ended within the time.
-    # shellcheck disable=SC2046
-    result "$1" "$2" $(cut -f3 "$dir/h2load" | sort -n | awk -v seconds="$seconds" '
-        { t[NR] = $1 } END { print NR / seconds, t[int(NR * 0.5) + 1] / 1000, t[int(NR * 0.99) + 1] / 1000 }')
-    rm "$dir/h2load"
+start_filled() { # NODES
+    start_nodes "$1"
+    fill_raftkv
+    stop_nodes # which flushes the keys
+    start_nodes "$1"
+    await keys_flushed
+    wrk_load 2 64 GET >"$dir/answer" # fills the read cache
 }
 
-h2load_run() { # WORK SYSTEM ARGUMENT...
-    if [ "$work" = grpc ]; then h2load_costs "$@"; else h2load_latencies "$@"; fi
+run_raftkv() { # NODES
+    start_filled "$1"
+    curl -sfi "$url/kv/key:000000000100" >"$dir/reply"
+    measure_raftkv "get $1x64" raftkv "$seconds" 64 GET
+    [ "$1" -eq 1 ] || measure_raftkv "lease get $1x64" raftkv "$seconds" 64 GET '?consistency=lease'
+    measure_raftkv "put $1x1" raftkv "$seconds" 1 PUT
+    measure_raftkv "put $1x64" raftkv "$seconds" 64 PUT
+    if [ "$1" -eq 1 ]; then
+        measure_raftkv "batches of 100 $1x64" raftkv "$seconds" 64 POST
+    else
+        measure_raftkv "put $1x256" raftkv "$seconds" 256 PUT
+    fi
+    discard_servers
 }
 
-etcd_nodes() { # NODES
-    local i list=''
+# Only the CPU times of these runs are used, for the calculation for more cores.
+run_raftkv_threads() { # NODES
+    local node_options=(--io-threads 1) half=$(((seconds + 1) / 2))
+    start_filled "$1"
+    measure_raftkv "get $1x64" 'raftkv I/O thread' "$half" 64 GET
+    measure_raftkv "put $1x64" 'raftkv I/O thread' "$half" 64 PUT
+    discard_servers
+}
+
+run_raftkv_grpc() { # NODES
+    local grpc_base=$((base + 10)) i
     for ((i = 1; i <= $1; i++)); do
-        list+=${list:+,}e$i=http://127.0.0.1:$((peer_base + 10 + i))
+        require_port $((10 + i))
     done
+    start_nodes "$1"
+    local service=http://127.0.0.1:$((grpc_base + ${url##*:} - base))/raftkv.v1.RaftKVService key=$url/kv/key:000000000100
+    await curl -sf -X PUT -d "$value" "$key"
+    measure "get $1x64" raftkv grpc_load 64 "$service/Get" "$dir/range"
+    measure "get $1x64" 'raftkv HTTP' h2load_load -c64 --h1 "$key"
+    measure "put $1x64" raftkv grpc_load 64 "$service/Put" "$dir/put"
+    measure "put $1x64" 'raftkv HTTP' h2load_load -c64 --h1 -H ':method: PUT' -d "$dir/value" "$key"
+    discard_servers
+}
+
+run_constant() { # answers with the reply that run_raftkv saved
+    url=http://127.0.0.1:$constant_port
+    require_port $((constant_port - base))
+    "$bin/../tests/tools/constant" "$constant_port" "$dir/reply" &
+    pids=($!)
+    await curl -sf "$url"
+    measure 'get 1x64' constant wrk_load "$seconds" 64 GET
+    discard_servers
+}
+
+# ---- etcd
+
+find_etcd_leader() { # MEMBERS: sets url
+    local i
     for ((i = 1; i <= $1; i++)); do
-        etcd --name "e$i" --data-dir "$dir/etcd-$1-$i" --log-level error --logger zap \
-            --listen-client-urls "http://127.0.0.1:$((peer_base + i))" \
-            --advertise-client-urls "http://127.0.0.1:$((peer_base + i))" \
-            --listen-peer-urls "http://127.0.0.1:$((peer_base + 10 + i))" \
-            --initial-advertise-peer-urls "http://127.0.0.1:$((peer_base + 10 + i))" \
-            --initial-cluster "$list" >"$dir/etcd.log" 2>&1 &
-        peer_pids+=($!)
+        url=http://127.0.0.1:$((base + 20 + i))
+        ! curl -sf -d '{}' "$url/v3/maintenance/status" | jq -e '.leader == .header.member_id' || return 0
     done
-    await curl -sf "http://127.0.0.1:$((peer_base + 1))/health"
+    return 1
 }
 
-stop_peers() {
-    kill -TERM "${peer_pids[@]}"
-    wait "${peer_pids[@]}" || true
-    peer_pids=()
+# h2load abandons the calls that are in flight when its time is up. etcd may count those as failed, but no others.
+measure_etcd() { # WORK CONNECTIONS METHOD FILE
+    local failed
+    measure "$1" etcd grpc_load "$2" "$url/etcdserverpb.KV/$3" "$4"
+    abandoned=$((abandoned + $(awk '$1 == "requests:" { print $4 - $6 }' "$dir/output")))
+    failed=$(curl -sf "$url/metrics" | awk '/^grpc_server_handled_total/ && !/"OK"/ { n += $NF } END { print n + 0 }')
+    ((failed <= abandoned)) || fail "$1: $failed calls of etcd failed, and h2load abandoned only $abandoned"
 }
 
-# Loads the leader: whom h2load asks first is a follower two times in three.
-etcd_leads_first() {
-    local id
-    id=$(curl -sf -X POST "http://127.0.0.1:$((peer_base + 1))/v3/maintenance/status" -d '{}' | jq -r '.header.member_id')
-    for ((i = 1; i <= 3; i++)); do
-        curl -sf -X POST "http://127.0.0.1:$((peer_base + i))/v3/maintenance/transfer-leadership" \
-            -d "{\"targetID\":\"$id\"}" >"$dir/answer" 2>&1 || true
-    done
-    [ "$(curl -sf -X POST "http://127.0.0.1:$((peer_base + 1))/v3/maintenance/status" -d '{}' | jq -r '.leader')" = "$id" ]
-}
-
-theirs_etcd() { # NODES
-    local url=http://127.0.0.1:$((peer_base + 1))/etcdserverpb.KV
-    etcd_nodes "$1"
-    [ "$1" -eq 1 ] || await etcd_leads_first
-    h2load -c1 -n1 -d "$dir/put" -H 'content-type: application/grpc' -H 'te: trailers' \
-        "$url/Put" >"$dir/answer"
-    grpc_run "get $1x64" etcd "$url/Range" "$dir/range" 64
-    grpc_run "put $1x64" etcd "$url/Put" "$dir/put" 64
-    [ "$work" = grpc ] || grpc_run "put $1x1" etcd "$url/Put" "$dir/put" 1
-    stop_peers
-    rm -rf "$dir"/etcd-*
+# etcd is not filled, since large transactions leave its reads slower than they otherwise are.
+run_etcd() { # MEMBERS
+    local abandoned=0
+    start_etcd "$1"
+    await find_etcd_leader "$1"
+    curl -sf -d "{\"key\":\"$(printf key:000000000100 | base64)\",\"value\":\"$(base64 -w0 "$dir/value")\"}" \
+        "$url/v3/kv/put" >"$dir/answer"
+    measure_etcd "get $1x64" 64 Range "$dir/range"
+    [ "$work" = grpc ] || measure_etcd "put $1x1" 1 Put "$dir/put"
+    measure_etcd "put $1x64" 64 Put "$dir/put"
+    discard_servers
 }
 
 # ---- Redis
 
-redis_run() { # WORK TEST CONNECTIONS REQUESTS
-    # shellcheck disable=SC2046
-    result "$1" redis $(redis-benchmark -p $((peer_base + 5)) -t "$2" -r 100000 -d 100 -c "$3" -n "$4" --csv |
-        awk -F'","' 'NR == 2 { print $2, $5, $7 }')
+redis() {
+    redis-cli -h 127.0.0.1 -p "$redis_port" "$@"
 }
 
-theirs_redis() {
-    redis-server --port $((peer_base + 5)) --bind 127.0.0.1 --dir "$dir" --appendonly yes --appendfsync always \
+# redis-benchmark takes no duration, so a short trial finds the number of requests that lasts as long.
+measure_redis() { # WORK CONNECTIONS TEST
+    redis_load $((500 + 200 * $2)) "$2" "$3" >"$dir/trial"
+    measure "$1" redis redis_load "$(jq ".requests / .seconds * $seconds | ceil" "$dir/trial")" "$2" "$3"
+}
+
+run_redis() {
+    require_port $((redis_port - base))
+    redis-server --port "$redis_port" --bind 127.0.0.1 --dir "$dir" --appendonly yes --appendfsync always \
         --save '' --daemonize no >"$dir/redis.log" 2>&1 &
-    peer_pids+=($!)
-    await redis-cli -p $((peer_base + 5)) ping
-    redis-benchmark -p $((peer_base + 5)) -t set -r 100000 -d 100 -c 64 -n 200000 -q >"$dir/answer"
-    redis_run 'get 1x64' get 64 $((seconds * 80000))
-    redis_run 'put 1x64' set 64 $((seconds * 50000))
-    redis_run 'put 1x1' set 1 $((seconds * 4000))
-    stop_peers
-    rm -rf "$dir/appendonlydir"
+    pids=($!)
+    await redis ping
+    redis --pipe <"$dir/fill-redis" >"$dir/answer" || fail 'Redis did not take the keys:' "$dir/answer"
+    measure_redis 'get 1x64' 64 get
+    measure_redis 'put 1x1' 1 set
+    measure_redis 'put 1x64' 64 set
+    discard_servers
 }
 
-stop_all() {
-    [ ${#peer_pids[@]} -eq 0 ] || kill -KILL "${peer_pids[@]}" 2>/dev/null || true
-    cleanup
-}
-trap stop_all EXIT
-
-value=$(printf 'x%.0s' {1..100})
-printf %s "$value" >"$dir/value"
-grpc "$dir/put" $'\x0a\x06key100\x12\x64'"$value"
-grpc "$dir/range" $'\x0a\x06key100'
+check_setup
+page=${results%.jsonl}.html
+mkdir -p "$(dirname "$results")"
+rm -f "$page" # a failed run must not leave the page of an earlier one
+record_machine
+write_inputs
 for ((round = 1; round <= rounds; round++)); do
-    echo "round $round of $rounds" >&2
+    echo "round $round of $rounds"
     if [ "$work" = grpc ]; then
-        for count in 1 3; do
-            ours_grpc $count
-            theirs_etcd $count
-        done
-        continue
+        run_raftkv_grpc 1
+        run_etcd 1
+        run_raftkv_grpc 3
+        run_etcd 3
+    else
+        run_raftkv 1
+        run_redis
+        run_constant
+        run_etcd 1
+        run_raftkv 3
+        run_etcd 3
+        run_raftkv_threads 1
+        run_raftkv_threads 3
     fi
-    ours 1
-    theirs_redis
-    theirs_etcd 1
-    ours 3
-    constant
-    theirs_etcd 3
 done
-
-# Each round's ratio by itself: what drifts from round to round is in both.
-jq -rs '
-. + map(select(.system == "etcd" and .work == "get 3x64") | .work = "lease get 3x64") |
-def median: sort | .[(length - 1) / 2 | floor];
-def ratios($a; $b): [range([$a, $b | length] | min) as $i | $a[$i] / $b[$i]];
-def shown: (. * 100 | round) / 100;
-[ ["work", "system", "rate/s", if .[0].load_us then "h2load us", "members us" else "P50 ms", "P99 ms" end, "raftkv is x", "least", "most"] ] + [
-    (group_by(.work)[] | select(any(.system == "raftkv")) | . as $rows | ($rows | map(select(.system == "raftkv") | .rate)) as $ours
-        | group_by(.system)[] | (map(.rate)) as $theirs | ratios($ours; $theirs) as $r
-        | [.[0].work, .[0].system, (map(.rate) | median | round), (map(.p50_ms // .load_us) | median | shown), (map(.p99_ms // .members_us) | median | shown)]
-        + (if .[0].system == "raftkv" or ($r | length) == 0 then ["", "", ""] else
-            [($r | median | shown), ($r | min | shown), ($r | max | shown)] end))
-] | .[] | @tsv' "$results" | column -t -s $'\t'
+echo '{"kind":"end"}' >>"$results"
+"$here/bench_peers_page.py" "$results" "$page"

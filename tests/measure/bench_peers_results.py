@@ -1,0 +1,269 @@
+"""Reads the JSON lines of bench_peers.sh, and derives the tables that the terminal and the page show."""
+
+import json
+import math
+import statistics
+from collections.abc import Callable
+from dataclasses import dataclass, fields
+from pathlib import Path
+
+ROUND_STEAL_MAX, MEASUREMENT_STEAL_MAX = 0.05, 0.10
+STEAL_RULE = (f"A round does not count if the hypervisor stole more than {ROUND_STEAL_MAX:.0%} of the CPU time during "
+              f"its measurements, or more than {MEASUREMENT_STEAL_MAX:.0%} during one of them.")
+OURS, THREADED, CONSTANT = "raftkv", "raftkv I/O thread", "constant"
+NAMES = {OURS: "RaftKV", "raftkv HTTP": "RaftKV, HTTP", THREADED: "RaftKV, one I/O thread", "redis": "Redis",
+         CONSTANT: "constant reply"}
+WORKS = {
+    "get 1x64": "GET, one node",
+    "put 1x64": "PUT, one node",
+    "get 3x64": "linearizable GET, three nodes",
+    "put 3x64": "PUT, three nodes",
+    "lease get 3x64": "GET with a read lease, three nodes",
+    "put 1x1": "PUT, one node, 1 connection",
+    "put 3x1": "PUT, three nodes, 1 connection",
+    "put 3x256": "PUT, three nodes, 256 connections",
+    "batches of 100 1x64": "batches of 100 PUTs, one node",
+}
+RATIO_TARGETS = [("put 1x64", "redis", 1.1), ("get 1x64", "redis", 1.35), ("put 3x64", "etcd", 5),
+                 ("get 3x64", "etcd", 6.5)]
+PUT_RATE_TARGET, PUT_P99_MS_TARGET = 30000, 6.3
+IO_THREADS = 4  # the default of a node on eight cores or more
+
+
+@dataclass
+class Run:
+    date: str
+    mode: str
+    seconds: int
+    rounds: int
+    streams: int
+    cpu: str
+    cores: int
+    kernel: str
+    file_system: str
+    sync_ms: float
+    versions: list[str]
+
+
+@dataclass
+class Measurement:
+    round: int
+    work: str
+    system: str
+    requests: int
+    seconds: float
+    load_cpu_s: float
+    servers_cpu_s: float
+    threads_cpu_s: dict[str, float]
+    peak_kib: int
+    ticks: int
+    stolen_ticks: int
+    other_ticks: int
+    p50_ms: float = math.nan
+    p99_ms: float = math.nan
+
+    def __post_init__(self) -> None:
+        for field in fields(self):
+            if field.type in (int, float) and not isinstance(getattr(self, field.name), (int, float)):
+                raise ValueError(f"{field.name} is not a number")
+        if min(self.requests, self.seconds, self.ticks, self.load_cpu_s) <= 0:
+            raise ValueError("requests, seconds, ticks and load_cpu_s must be positive")
+
+    def us_each(self, cpu_s: float) -> float:
+        return cpu_s * 1e6 / self.requests
+
+
+@dataclass
+class Spread:
+    median: float
+    least: float
+    most: float
+
+    @staticmethod
+    def of(values: list[float]) -> "Spread":
+        return Spread(statistics.median(values), min(values), max(values))
+
+    def text(self, form: str) -> str:
+        return f"{self.median:{form}} ({self.least:{form}} to {self.most:{form}})"
+
+
+@dataclass
+class Figures:
+    """One system under one workload: the medians of the rounds."""
+    system: str
+    rate: Spread
+    p50_ms: float
+    p99_ms: float
+    servers_us: float
+    load_us: float
+    peak_mib: float
+
+
+@dataclass
+class Table:
+    heads: list[str]
+    rows: list[list[str]]
+
+
+def steal(measurements: list[Measurement]) -> float:
+    return sum(m.stolen_ticks for m in measurements) / sum(m.ticks for m in measurements)
+
+
+def other_work(measurements: list[Measurement]) -> float:
+    return max(0, sum(m.other_ticks for m in measurements)) / sum(m.ticks for m in measurements)
+
+
+def round_counts(measurements: list[Measurement]) -> bool:
+    return steal(measurements) <= ROUND_STEAL_MAX and all(steal([m]) <= MEASUREMENT_STEAL_MAX for m in measurements)
+
+
+def title(work: str) -> str:
+    return WORKS.get(work, work)
+
+
+def name(system: str) -> str:
+    return NAMES.get(system, system)
+
+
+def number(value: float, form: str) -> str:
+    return "" if math.isnan(value) else format(value, form)
+
+
+class Results:
+    def __init__(self, run: Run, measurements: list[Measurement]) -> None:
+        self.run, self.all = run, measurements
+        self.rounds = {n: [m for m in measurements if m.round == n] for n in sorted({m.round for m in measurements})}
+        self.counted = [n for n, members in self.rounds.items() if round_counts(members)]
+        # If no round counts, the figures of all are shown under a warning, and no target is judged.
+        self.shown = [m for m in measurements if m.round in self.counted] or measurements
+        self.works = list(dict.fromkeys([work for work in WORKS if self.series(work, OURS)]
+                                        + [m.work for m in self.shown]))
+
+    def series(self, work: str, system: str) -> list[Measurement]:
+        return [m for m in self.shown if (m.work, m.system) == (work, system)]
+
+    def median(self, work: str, system: str, value: Callable[[Measurement], float]) -> float:
+        return statistics.median(map(value, self.series(work, system)))
+
+    def figures_of(self, work: str, system: str) -> Figures:
+        return Figures(system, Spread.of([m.requests / m.seconds for m in self.series(work, system)]),
+                       self.median(work, system, lambda m: m.p50_ms), self.median(work, system, lambda m: m.p99_ms),
+                       self.median(work, system, lambda m: m.us_each(m.servers_cpu_s)),
+                       self.median(work, system, lambda m: m.us_each(m.load_cpu_s)),
+                       self.median(work, system, lambda m: m.peak_kib / 1024))
+
+    def figures(self, work: str) -> list[Figures]:
+        systems = dict.fromkeys(m.system for m in self.shown if m.work == work and m.system != THREADED)
+        return [self.figures_of(work, system) for system in sorted(systems, key=lambda system: system == CONSTANT)]
+
+    def ratio(self, work: str, system: str) -> Spread | None:
+        """Divides the rates within each round, so that a drift between the rounds cancels out."""
+        theirs = {m.round: m.requests / m.seconds for m in self.series(work.removeprefix("lease "), system)}
+        ratios = [m.requests / m.seconds / theirs[m.round] for m in self.series(work, OURS) if m.round in theirs]
+        return Spread.of(ratios) if ratios else None
+
+    def verdict(self) -> str:
+        stolen = (f"The hypervisor stole {steal(self.all):.1%} of the CPU time in all, and other programs and kernel "
+                  f"threads used {other_work(self.all):.1%}.")
+        if not self.counted:
+            return f"This run does not count, because every round lost too much CPU time. {stolen}"
+        dropped = "".join(f" Round {n} does not count and is left out." for n in self.rounds if n not in self.counted)
+        return f"Rounds that count: {len(self.counted)} of {len(self.rounds)}. {stolen}{dropped}"
+
+    def figures_table(self) -> Table:
+        return Table(["workload", "system", "requests/s", "P50, ms", "P99, ms", "servers, µs", "load, µs", "peak, MiB"],
+                     [[title(work), name(f.system), f"{f.rate.median:,.0f}", number(f.p50_ms, ".2f"),
+                       number(f.p99_ms, ".2f"), f"{f.servers_us:.1f}", f"{f.load_us:.1f}", f"{f.peak_mib:.0f}"]
+                      for work in self.works for f in self.figures(work)])
+
+    def ratios_table(self) -> Table:
+        others = [system for system in dict.fromkeys(m.system for m in self.shown) if system not in (OURS, THREADED)]
+        return Table(["workload", "compared with", "ratio (range of the rounds)"],
+                     [[title(work), name(system), ratio.text(".2f")]
+                      for work in self.works for system in others if (ratio := self.ratio(work, system))])
+
+    def targets_table(self) -> Table:
+        table = Table(["figure", "result", "measured (range)", "target"], [])
+        if self.run.mode == "grpc":
+            return table
+
+        def add(figure: str, met: bool, measured: str, target: str) -> None:
+            table.rows.append([figure, "not judged" if not self.counted else "met" if met else "missed", measured,
+                               target])
+
+        for work, system, target in RATIO_TARGETS:
+            if ratio := self.ratio(work, system):
+                add(f"{title(work)}, times {name(system)}", ratio.median >= target, ratio.text(".2f"),
+                    f"at least {target}")
+        if self.series("put 3x64", OURS):
+            rate = self.figures_of("put 3x64", OURS).rate
+            p99 = Spread.of([m.p99_ms for m in self.series("put 3x64", OURS)])
+            add("PUT, three nodes, requests/s", rate.median > PUT_RATE_TARGET, rate.text(",.0f"),
+                f"over {PUT_RATE_TARGET:,}")
+            add("PUT, three nodes, P99 in ms", p99.median <= PUT_P99_MS_TARGET, p99.text(".2f"),
+                f"at most {PUT_P99_MS_TARGET}")
+        table.rows.append(["GET at 10 million keys, against 100,000", "not measured", "see scale.sh keys",
+                           "at least 0.6"])
+        return table
+
+    def limits_table(self) -> Table:
+        table = Table(["workload", "measured/s", "limit of the cores", "limit of the load generator",
+                       "constant reply"], [])
+        if not self.series("get 1x64", CONSTANT):
+            return table
+        ceiling = self.figures_of("get 1x64", CONSTANT).rate.median
+        for work in self.works:
+            if self.series(work, OURS) and work.endswith("x64") and not work.startswith("batches"):
+                f = self.figures_of(work, OURS)
+                rates = [f.rate.median, self.run.cores * 1e6 / (f.servers_us + f.load_us), 1e6 / f.load_us, ceiling]
+                table.rows.append([title(work), *(f"{rate:,.0f}" for rate in rates)])
+        return table
+
+    def calculated_row(self, work: str) -> list[str]:
+        series = self.series(work, THREADED)
+        threads = {thread: statistics.median(m.us_each(m.threads_cpu_s.get(thread, 0)) for m in series)
+                   for thread in sorted({thread for m in series for thread in m.threads_cpu_s})}
+        loop, io = threads.pop("loop", 0), threads.pop("raftkv-io", 0)
+        total = self.median(work, THREADED, lambda m: m.us_each(m.servers_cpu_s + m.load_cpu_s))
+        costs = {"event loop": loop, "I/O threads": io / IO_THREADS, **threads}
+        bounds = [max({**costs, "cores": total / cores}.items(), key=lambda cost: cost[1]) for cores in (8, 16)]
+        return [title(work), *(f"{round(1e6 / us, -3):,.0f} ({limit})" for limit, us in bounds),
+                *(f"{us:.1f}" for us in (loop, io, max(threads.values(), default=0), total))]
+
+    def calculated_table(self) -> Table:
+        return Table(["workload", "8 cores, calculated (limit)", "16 cores, calculated (limit)", "event loop, µs",
+                      "I/O, µs", "next thread, µs", "all with load, µs"],
+                     [self.calculated_row(work) for work in self.works if self.series(work, THREADED)])
+
+    def rounds_table(self) -> Table:
+        return Table(["round", "result", "stolen", "most stolen in a measurement", "other programs"],
+                     [[str(n), "counts" if n in self.counted else "does not count", f"{steal(members):.1%}",
+                       f"{max(steal([m]) for m in members):.1%}", f"{other_work(members):.1%}"]
+                      for n, members in self.rounds.items()])
+
+    def steal_table(self) -> Table:
+        return Table(["round", "workload", "system", "requests/s", "stolen", "other programs"],
+                     [[str(m.round), title(m.work), name(m.system), f"{m.requests / m.seconds:,.0f}",
+                       f"{steal([m]):.1%}", f"{other_work([m]):.1%}"] for m in self.all])
+
+
+def read(path: Path) -> Results:
+    """Raises ValueError unless the file holds one complete run."""
+    run, measurements, ended = None, [], False
+    for line_number, line in enumerate(path.read_text(encoding="utf-8").splitlines(), 1):
+        try:
+            record = dict(json.loads(line))
+            kind = record.pop("kind", None)
+            if kind == "run" and run is None:
+                run = Run(**record)
+            elif kind == "measurement" and not ended:
+                measurements.append(Measurement(**record))
+            elif kind == "end":
+                ended = True
+            else:
+                raise ValueError(f"a record of the kind {kind!r} is not expected here")
+        except (TypeError, ValueError) as error:
+            raise ValueError(f"{path}, line {line_number}: {error}") from None
+    if run is None or not measurements or not ended:
+        raise ValueError(f"{path} does not hold a complete run")
+    return Results(run, measurements)
