@@ -26,6 +26,7 @@ struct set {
     raft_index written; /* the last entry that wrote a key of this set */
     struct item *items[WAYS];
     uint32_t tags[WAYS]; /* bits of the keys' hashes, so most mismatches need not load the item */
+    uint32_t refused[2]; /* the tags of the last keys that a full cache did not admit */
 };
 
 struct place {
@@ -232,6 +233,19 @@ bool read_cache_find(struct read_cache *c, struct slice key, struct read_answer 
     return false;
 }
 
+/* Storing a response and evicting another costs more than a lookup, and is wasted if most keys are read
+ * only once in a long while. A full cache therefore admits a key only when it is offered again soon. */
+static bool admits(const struct read_cache *c, struct place p, size_t bytes)
+{
+    struct set *s = p.set;
+    if ((!s->items[WAYS - 1] && c->stats.bytes + bytes <= c->bytes_max) || s->refused[0] == p.tag ||
+        s->refused[1] == p.tag)
+        return true;
+    s->refused[1] = s->refused[0];
+    s->refused[0] = p.tag;
+    return false;
+}
+
 void read_cache_keep(struct read_cache *c, struct slice key, const struct read_answer *a,
                      struct slice body)
 {
@@ -246,6 +260,8 @@ void read_cache_keep(struct read_cache *c, struct slice key, const struct read_a
         if (p.set->tags[way] == p.tag && p.set->items[way]->raw == a->raw &&
             is_of(p.set->items[way], key))
             return; /* a concurrent read has cached it already */
+    if (!admits(c, p, sizeof(*i) + key.len + body.len))
+        return;
     drop(c, p.set, WAYS - 1);
     i = mem_alloc(sizeof(*i) + key.len + body.len);
     *i = (struct item){.version = a->version,

@@ -16,6 +16,7 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/store/kv_file_internal.h"
+#include "lib/store/page_cache.h"
 
 enum { GET, FORWARD, REVERSE, REVERSE_FROM_END, QUERIES };
 enum { BLOCKS, LANDMARK, KEY_FORWARD, KEY_REVERSE, KEY_LAST, HISTORY_QUERIES };
@@ -264,8 +265,11 @@ int kv_reader_open(struct data_dir *dir, uint64_t generation, struct kv_reader *
     int code = sq_open(path, SQ_READ | SQ_SHARED | SQ_SUMS, &r->db, err);
     if (code == 0)
         code = kv_file_check(r->db, err);
-    if (code == 0)
+    if (code == 0) {
+        page_cache_selective(true);
         code = kv_cache_set(r->db, LIMIT_READER_CACHE_KIB, err);
+        page_cache_selective(false);
+    }
     if (code == 0) {
         int rc = sqlite3_create_function(r->db, "superseded", 2, SQLITE_UTF8, &r->rows, superseded,
                                          NULL, NULL);

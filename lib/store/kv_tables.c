@@ -416,7 +416,7 @@ static int system_flush(struct kv_flush *f, const struct memtable *m, struct err
 }
 
 int kv_tables_flush(struct kv_tables *t, struct kv_head *head, const struct memtable *m,
-                    struct err *err)
+                    uint64_t trim_budget, struct err *err)
 {
     struct kv_flush f = {.tables = t,
                          .head = head,
@@ -427,7 +427,12 @@ int kv_tables_flush(struct kv_tables *t, struct kv_head *head, const struct memt
     f.bodies = mem_alloc((size_t)events * KV_BODY_BYTES_MAX);
     buf_init(&f.former_value, LIMIT_VALUE_BYTES_CEILING);
     t->flush = &f;
+    /* Old events go before new ones are added, so that their pages are used again. That is done after the
+     * rows, which may be more than SQLite's cache holds: if a page is changed again after it has left the
+     * cache, the commit reads and rewrites all of the WAL behind it. */
     int code = rows_flush(&f, m, err);
+    if (code == 0 && f.upgraded)
+        code = kv_tables_trim(t, head, trim_budget, err);
     if (code == 0)
         code = events_flush(&f, events, err);
     if (code == 0 && f.upgraded)

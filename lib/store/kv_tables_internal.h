@@ -53,9 +53,9 @@ void kv_tables_close(struct kv_tables *t);
 /* Prepares the statements of format 3, which the file must have, unless that was done before. */
 int kv_tables_upgraded(struct kv_tables *t, struct err *err);
 /* Writes the rows, system rows and events of a memtable. The file and `head` must already have
- * the memtable's format. */
+ * the memtable's format. In format 3 it also calls kv_tables_trim with `trim_budget`. */
 int kv_tables_flush(struct kv_tables *t, struct kv_head *head, const struct memtable *m,
-                    struct err *err);
+                    uint64_t trim_budget, struct err *err);
 
 /*
  * The next three functions stop when they have done about `budget` bytes of work, which is an

@@ -465,13 +465,10 @@ static uint64_t tidy_budget(const struct kv_writer *w)
     return atomic_load(&w->scarce) ? TIDY_SCARCE_BYTES : TIDY_BYTES;
 }
 
-/* Takes the memtable's header, and switches the file if that is the first in format 3. Events are
- * then trimmed before any are added, so that their pages are used again. The budget grows with the
- * memtable, so that trimming keeps up. */
+/* Takes the memtable's header, and switches the file if that is the first in format 3. */
 static int header_flush(struct kv_writer *w, struct kv_head *head, const struct memtable *m,
                         struct err *err)
 {
-    uint64_t each = atomic_load(&w->scarce) ? TRIM_SCARCE_ROW_BYTES : TRIM_ROW_BYTES;
     int code = 0;
     kv_head_set_header(head, memtable_header(m));
     if (!state_upgraded(&head->header))
@@ -481,11 +478,14 @@ static int header_flush(struct kv_writer *w, struct kv_head *head, const struct 
         head->unmoved[0] = 0; /* the lowest key */
         head->unmoved_len = head->keys > 0;
     }
-    if (code == 0)
-        code = kv_tables_upgraded(&w->tables, err);
-    if (code == 0)
-        code = kv_tables_trim(&w->tables, head, tidy_budget(w) + memtable_row_count(m) * each, err);
-    return code;
+    return code ? code : kv_tables_upgraded(&w->tables, err);
+}
+
+/* The budget grows with the memtable, so that trimming keeps up. */
+static uint64_t trim_budget(const struct kv_writer *w, const struct memtable *m)
+{
+    uint64_t each = atomic_load(&w->scarce) ? TRIM_SCARCE_ROW_BYTES : TRIM_ROW_BYTES;
+    return tidy_budget(w) + memtable_row_count(m) * each;
 }
 
 int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest *digest,
@@ -504,8 +504,14 @@ int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest
     code = begin_flush(w, err);
     if (code == 0)
         code = header_flush(w, head, m, err);
+    /* If disk space is scarce, the rows must find the pages of old events free too. */
+    uint64_t budget = trim_budget(w, m);
+    if (code == 0 && state_upgraded(&head->header) && atomic_load(&w->scarce)) {
+        code = kv_tables_trim(&w->tables, head, budget, err);
+        budget = 0;
+    }
     if (code == 0)
-        code = kv_tables_flush(&w->tables, head, m, err);
+        code = kv_tables_flush(&w->tables, head, m, budget, err);
     for (uint32_t i = 0; code == 0 && i < memtable_session_count(m); i++) {
         bool gone;
         const struct session *s = memtable_session(m, i, &gone);

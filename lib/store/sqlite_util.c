@@ -9,6 +9,7 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/store/fault_internal.h"
+#include "lib/store/page_cache.h"
 #include "lib/store/page_sum.h"
 #include "lib/store/store_internal.h"
 #include "lib/store/wal_seal.h"
@@ -19,6 +20,7 @@ static void start_once(void)
     /* Turn memory statistics off, because they take a global mutex for every allocation. */
     int code = sqlite3_config(SQLITE_CONFIG_MEMSTATUS, 0);
     ASSERT(code == SQLITE_OK || code == SQLITE_MISUSE); /* MISUSE: SQLite was already initialized */
+    page_cache_install();
     write_pace_install();
     if (fault_vfs_on())
         ASSERT(fault_vfs_register(NULL) == 0);

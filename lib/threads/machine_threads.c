@@ -13,9 +13,10 @@
 #include "lib/threads/machine_internal.h"
 
 enum {
-    /* A slice of reads ends after MACHINE_SLICE_READS reads or MACHINE_SLICE_US. */
+    /* A slice of reads ends after MACHINE_SLICE_READS reads or MACHINE_SLICE_US. Slices are short, so
+     * that the event loop answers one while the next is evaluated. */
     MACHINE_SLICE_READS = 64,
-    MACHINE_SLICE_US = 5000,
+    MACHINE_SLICE_US = 200,
     MACHINE_SPACE_MS = 50, /* the interval between retries while the disk is full */
     /* At shutdown, applying stops after this long, and the next start replays the rest. */
     MACHINE_LAST_APPLIES_US = 1000000,

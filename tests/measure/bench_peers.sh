@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs the same work on RaftKV, on etcd and on Redis (appendfsync always), in turn and for several rounds. The results are
 # JSON lines, from which bench_peers_page.py prints a summary and writes a page. The page describes the method.
-# Usage: tests/measure/bench_peers.sh [SECONDS [DIRECTORY]]: the length of a measurement (2), and where the stores keep data.
+# Usage: tests/measure/bench_peers.sh [SECONDS [DIRECTORY]]: the length of a measurement (5, so that it includes a flush),
+# and where the stores keep data.
 #   ROUNDS      the number of rounds (3)
 #   RESULTS     the file for the results (build/bench/peers.jsonl). The page has the same name with .html.
 #   WORK=grpc   compares RaftKV's gRPC with its HTTP and with etcd, all loaded by h2load with one key. It records no
@@ -12,7 +13,7 @@
 set -euo pipefail
 export LC_ALL=C
 
-seconds=${1:-2} rounds=${ROUNDS:-3} work=${WORK:-all} streams=1 keys=100000
+seconds=${1:-5} rounds=${ROUNDS:-3} work=${WORK:-all} streams=1 keys=100000
 results=${RESULTS:-build/bench/peers.jsonl}
 [ "$work" != grpc ] || streams=${STREAMS:-1}
 here=$(dirname "$0")

@@ -120,6 +120,7 @@ static void test_bounds(void)
     for (int i = 0; i < 5000; i++) {
         snprintf(key, sizeof key, "key%d", i);
         keep(key, false, 1, 1, body);
+        keep(key, false, 1, 1, body);
         read_cache_stats(cache, &f);
         if (f.bytes > SPACE / 16) {
             break;
@@ -132,6 +133,16 @@ static void test_bounds(void)
         found += *find(key, false) != '\0';
     }
     ok(found > 100, "%u of those before are, too", found);
+    unsigned after = 0;
+    for (int i = 0; i < 5000; i++) {
+        snprintf(key, sizeof key, "one%d", i + 1000);
+        keep(key, false, 1, 1, body);
+    }
+    for (int i = 0; i < 5000; i++) {
+        snprintf(key, sizeof key, "key%d", i);
+        after += *find(key, false) != '\0';
+    }
+    is_u64(after, found, "keys that are read only once evict nothing");
     char *large = mem_alloc(SPACE / 16);
     memset(large, 'x', SPACE / 16 - 1);
     large[SPACE / 16 - 1] = '\0';
