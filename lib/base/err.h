@@ -42,6 +42,8 @@
     X(OVERFLOW, "overflow", 409, 3)             /* the sum does not fit into 64 bits */            \
     X(LEASE_EXISTS, "lease_exists", 409, 4)     /* the id that a grant asks for is taken */        \
     X(FUTURE_VERSION, "future_version", 400, 2) /* the cluster has not reached that version */     \
+    X(INDEX_EXISTS, "index_exists", 409, 4)     /* the name is taken by a different index */       \
+    X(INDEX_BUILDING, "index_building", 409, 4) /* the index cannot be used yet */                 \
     /* The remaining codes are internal, and never appear in the API. */                           \
     X(USAGE, "usage", 400, 2)             /* invalid command line */                               \
     X(IO, "io", 500, 70)                  /* a system call failed */                               \

@@ -42,8 +42,10 @@ static void apply_lone(struct draft *d, struct entry *e, const struct command *c
     result->timestamp_ms = c->wall_ms;
     if (result->existed)
         draft_key_goes(d, c->key, row.lease);
-    /* Deleting a missing key writes no row. */
-    if (d->code == 0 && (!w.deleted || result->existed))
+    if (w.deleted && !result->existed) /* deleting a missing key writes no row */
+        return;
+    draft_index_key(d, c->key, c->value);
+    if (d->code == 0)
         draft_write_through(d, &w);
 }
 
@@ -175,6 +177,7 @@ static void run(struct draft *d, struct entry *e, const struct command *c,
         deadlines_expire(d);
         trim_history(d, c->keep_ms, c->keep_bytes);
         break;
+    case COMMAND_INDEX_STEP: index_step(d); break;
     }
 }
 

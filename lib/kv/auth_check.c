@@ -211,6 +211,7 @@ static bool may_run(const struct auth *a, const struct powers *p, struct identit
     case TXN_NOTHING:
     case TXN_NESTED: return true;
     case TXN_COMPACT:
+    case TXN_INDEX:
     case TXN_ADVANCE: return has_any(p, AUTH_ADMIN);
     case TXN_AUTH:
         return auth_change_decode(s->value, &change) && auth_check_change(a, who, &change) == 0;
@@ -256,6 +257,7 @@ int auth_check_command(const struct auth *a, const struct command *c)
     case COMMAND_TXN: return auth_check_steps(a, c->who, c->steps);
     case COMMAND_EXPIRE_SESSIONS:
     case COMMAND_UPGRADE:
+    case COMMAND_INDEX_STEP:
     case COMMAND_TICK: return 0; /* only the leader makes these */
     }
     return ERR_FORBIDDEN;

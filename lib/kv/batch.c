@@ -42,6 +42,7 @@ static void evaluate(struct draft *d, struct place *places, uint32_t count,
     for (uint32_t i = 0; i < count; i++) {
         struct place *p = &places[i];
         p->newest = overlay_find(&d->state->overlay[TABLE_KEYS], p->write.key, p->hash);
+        draft_index_key(d, p->write.key, p->write.value);
         if (p->write.op != COMMAND_DELETE)
             continue;
         struct row row =

@@ -12,6 +12,7 @@
  *                  [seq u64] if client_len > 0, client, steps (see txn.c)
  *     tick       = keep_ms u64, keep_bytes u64
  *     upgrade    = nothing
+ *     index step = nothing
  *
  * The format is 1, plus 1 if `since u64` follows, plus 2 if `user u64, credential u64` follow after that.
  *
@@ -153,16 +154,21 @@ static const char *txn_flaw(const struct command *c)
     return session_flaw(c);
 }
 
+static bool is_housekeeping(enum command_op op)
+{
+    return op == COMMAND_EXPIRE_SESSIONS || op == COMMAND_UPGRADE || op == COMMAND_TICK ||
+           op == COMMAND_INDEX_STEP;
+}
+
 const char *command_flaw(const struct command *c)
 {
     if (c->has_since && c->seq != 1)
         return "only the first write of a session has a starting version";
-    if (c->who.user == 0
-            ? c->who.credential != 0
-            : c->op == COMMAND_EXPIRE_SESSIONS || c->op == COMMAND_UPGRADE || c->op == COMMAND_TICK)
+    if (c->who.user == 0 ? c->who.credential != 0 : is_housekeeping(c->op))
         return "only the write of a user has an identity";
     switch (c->op) {
     case COMMAND_UPGRADE:
+    case COMMAND_INDEX_STEP:
     case COMMAND_TICK: return NULL;
     case COMMAND_TXN: return txn_flaw(c);
     case COMMAND_PUT:
@@ -183,14 +189,14 @@ size_t command_encoded_bytes(const struct command *c)
 {
     size_t bytes =
         COMMON_BYTES + (c->has_since ? sizeof(c->since) : 0) + (c->who.user ? IDENTITY_BYTES : 0);
-    if (c->op == COMMAND_UPGRADE || c->op == COMMAND_TICK)
-        return bytes + (c->op == COMMAND_TICK ? TICK_BYTES : 0);
     if (c->op == COMMAND_EXPIRE_SESSIONS) {
         bytes += 1;
         for (uint32_t i = 0; i < c->expire_count; i++)
             bytes += 1 + c->expire[i].len;
         return bytes;
     }
+    if (is_housekeeping(c->op))
+        return bytes + (c->op == COMMAND_TICK ? TICK_BYTES : 0);
     bytes += c->client.len > 0 ? 8 + c->client.len : 0;
     if (c->op == COMMAND_TXN)
         return bytes + TXN_BYTES + (c->queue != QUEUE_NONE ? sizeof(c->waiter) : 0) + c->steps.len;
@@ -278,6 +284,7 @@ void command_encode(const struct command *c, uint8_t *out)
     case COMMAND_EXPIRE_SESSIONS: out = put_expire(out, c); break;
     case COMMAND_TXN: out = put_txn(out, c); break;
     case COMMAND_TICK: out = put_u64(put_u64(out, c->keep_ms), c->keep_bytes); break;
+    case COMMAND_INDEX_STEP:
     case COMMAND_UPGRADE: break;
     }
     if (c->has_since)
@@ -392,6 +399,7 @@ static void decode_fields(struct reader *r, struct command *c)
         c->keep_ms = reader_u64(r);
         c->keep_bytes = reader_u64(r);
         break;
+    case COMMAND_INDEX_STEP:
     case COMMAND_UPGRADE: break;
     default: decode_write(r, c); break;
     }
@@ -424,6 +432,7 @@ uint32_t command_weight(const struct entry *e)
         return e->size;
     decode_fields(&r, &c);
     uint32_t rows = c.write_count + txn_rows(c.steps) + (c.queue != QUEUE_NONE ? WAITER_ROWS : 0) +
-                    (c.op == COMMAND_TICK ? COMMAND_TICK_ROWS : 0);
+                    (c.op == COMMAND_TICK ? COMMAND_TICK_ROWS : 0) +
+                    (c.op == COMMAND_INDEX_STEP ? 2 * COMMAND_TICK_ROWS : 0);
     return e->size + rows * COMMAND_ROW_BYTES;
 }

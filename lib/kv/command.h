@@ -31,6 +31,7 @@ enum command_op {
     /* Records the cluster time, ends the leases and waiters that are due by then, and trims the
      * history. */
     COMMAND_TICK = 7,
+    COMMAND_INDEX_STEP = 8, /* builds or drops a part of an index; see index.h */
 };
 
 /*

@@ -35,6 +35,7 @@ void command_changes(const struct entry *e, command_change_visitor *visit, void 
         break;
     case COMMAND_UPGRADE: visit(argument, &any); break; /* every row gains fields */
     case COMMAND_EXPIRE_SESSIONS:
+    case COMMAND_INDEX_STEP:
     case COMMAND_TICK: break;
     }
 }
@@ -54,7 +55,8 @@ enum command_need command_need(const struct command *c)
     for (struct txn_walk walk = {.rest = {c->steps}}; txn_walk_next(&walk, &step);) {
         if (step.kind == TXN_RENEW)
             return COMMAND_RENEWS;
-        if (step.kind == TXN_PUT || step.kind == TXN_ADD || step.kind == TXN_GRANT)
+        if (step.kind == TXN_PUT || step.kind == TXN_ADD || step.kind == TXN_GRANT ||
+            (step.kind == TXN_INDEX && step.value.len > 0))
             return COMMAND_ADDS;
     }
     return COMMAND_FREES;

@@ -37,7 +37,7 @@ void draft_discard(struct draft *d)
     d->count = d->put_count = d->step = 0;
     d->step_changes = false;
     d->header = d->state->header;
-    d->turn = d->event_bytes = 0;
+    d->turn = d->event_bytes = d->index_rows = 0;
 }
 
 struct draft *draft_begin(struct state *s, kv_version version, struct err *err)
@@ -183,6 +183,8 @@ static void stage(struct draft *d, struct memwrite w)
         ASSERT(d->put_count < LIMIT_BATCH_WRITES);
         d->puts[d->put_count++] = r;
     }
+    if (w.table == TABLE_KEYS)
+        draft_index_key(d, w.row.key, w.row.value);
 }
 
 void draft_put(struct draft *d, enum table table, struct slice key, struct slice value,
@@ -232,6 +234,8 @@ static void write_table(struct draft *d, enum table table)
             draft_write_through(d, w);
             if (table == TABLE_SYSTEM && w->row.key.data[0] == SYSTEM_AUTH)
                 state_auth_write(d->state, w);
+            if (table == TABLE_SYSTEM && w->row.key.data[0] == SYSTEM_INDEX)
+                index_catalog_forget(&d->state->indexes);
         }
     }
 }

@@ -14,6 +14,7 @@
  *   'q' key                 first waiter, last waiter, length
  *   'd' deadline 'l'|'w' id (empty) the leases and waiters in the order of their deadlines
  *   'a' ...                 users, roles and tokens; see auth_internal.h
+ *   'i' ..., 'x' ...        secondary indexes; see index_internal.h
  *   'g' version             the cluster time and history_bytes at the end of a group of events
  */
 #ifndef RAFTKV_KV_DRAFT_INTERNAL_H
@@ -30,6 +31,8 @@ enum system_kind {
     SYSTEM_DEADLINE = 'd',
     SYSTEM_GROUP = 'g',
     SYSTEM_AUTH = 'a',
+    SYSTEM_INDEX = 'i',
+    SYSTEM_INDEXED = 'x',
 };
 
 struct draft_row;
@@ -43,8 +46,9 @@ struct draft {
     struct state_header header;
     uint64_t turn; /* as in apply_result */
     uint64_t event_bytes;
-    uint16_t step;     /* as in struct event */
-    bool step_changes; /* the present operation has changed a key */
+    uint64_t index_rows; /* the entries and lists of indexes that it has changed */
+    uint16_t step;       /* as in struct event */
+    bool step_changes;   /* the present operation has changed a key */
     int code;
     struct err *err;
 
@@ -147,6 +151,13 @@ int auth_admit(struct draft *d, const struct command *c);
 int auth_admit_leases(struct draft *d, const struct command *c);
 uint64_t auth_lease_owner(struct draft *d); /* for a lease that the sender is granted */
 enum auth_refusal auth_run(struct draft *d, const struct auth_change *c); /* returns 0 on success */
+
+/* ---- index_write.c ---- */
+
+/* Updates the indexes for a key that gets this value, which is empty if the key is deleted. draft_put and
+ * draft_delete call it themselves. */
+void draft_index_key(struct draft *d, struct slice key, struct slice value);
+bool draft_indexed_enough(const struct draft *d); /* see state_options.index_rows_max */
 
 /* ---- lock.c ---- */
 

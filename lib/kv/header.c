@@ -11,6 +11,7 @@ static const size_t fields[] = {
     FIELD(last_lease),    FIELD(leases),      FIELD(waiters),      FIELD(due_ms),
     FIELD(history_bytes), FIELD(floor_bytes), FIELD(open_version), FIELD(open_ms),
     FIELD(open_last_ms),  FIELD(open_bytes),  FIELD(oldest_ms),    FIELD(compacted),
+    FIELD(indexes),       FIELD(building),    FIELD(dropping),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 
@@ -41,6 +42,8 @@ int state_header_decode(struct slice in, struct state_header *h, struct err *err
     if (h->floor == 0 || h->floor_bytes > h->open_bytes || h->open_bytes > h->history_bytes ||
         (h->open_version > 0) != (h->open_bytes < h->history_bytes))
         return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about the history");
+    if (h->building > h->indexes || h->dropping > h->indexes - h->building)
+        return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about indexes");
     return 0;
 }
 

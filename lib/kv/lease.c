@@ -205,12 +205,17 @@ bool lease_first_key(struct draft *d, uint64_t id, struct slice from, struct sys
     return key->len > 0;
 }
 
-/* Deletes the listed keys, and the lease too unless it has more. Returns the number of keys. */
+/* Deletes the listed keys, and the lease too unless it has more. Returns the number of keys. If
+ * indexes make it stop early, it sets keys->more. */
 static uint64_t end(struct draft *d, uint64_t id, uint64_t lease[LEASE_NUMBERS],
-                    const struct row_list *keys)
+                    struct row_list *keys)
 {
     uint64_t deleted = 0;
     for (uint32_t i = 0; i < keys->count; i++) {
+        if (draft_indexed_enough(d)) {
+            keys->more = true;
+            break;
+        }
         struct slice key = hinted_key(d, id, &keys->rows[i]);
         draft_delete(d, TABLE_SYSTEM, keys->rows[i].key, false);
         if (key.len > 0) {
@@ -259,7 +264,7 @@ static bool expire(struct draft *d, uint64_t id, bool first, struct budget *budg
         for (uint32_t i = 0; i < keys.count; i++)
             budget->bytes -=
                 keys.rows[i].key.len < budget->bytes ? keys.rows[i].key.len : budget->bytes;
-        if (keys.more)
+        if (keys.more || draft_indexed_enough(d))
             budget->rows = 0;
     }
     row_list_release(&keys);

@@ -30,6 +30,8 @@ const struct state_options state_options_default = {
     .group_ms = 1000,
     .group_bytes = 256 << 10,
     .history_min_ms = 1000,
+    .index_rows_max = 65536,
+    .index_visits_max = 2048,
 };
 
 /* ---- creation and reset ---- */
@@ -86,6 +88,7 @@ static void unload(struct state *s)
         memtable_free(s->retired, NULL);
     s->retired = NULL;
     shared_membership_unref(s->membership);
+    index_catalog_forget(&s->indexes);
     for (int table = 0; table < TABLES; table++)
         hash_index_release(&s->overlay[table]);
     sessions_release(&s->sessions);
@@ -101,6 +104,7 @@ struct state *state_new(const struct state_options *options, const struct state_
     s->base = base;
     draft_init(&s->draft, s);
     s->auth.copy = auth_new();
+    index_parser_init(&s->indexes.parser);
     buf_init(&s->auth.changes, STATE_AUTH_BYTES_MAX);
     load(s, image);
     return s;
@@ -113,6 +117,7 @@ void state_free(struct state *s)
     unload(s);
     draft_release(&s->draft);
     auth_free(s->auth.copy);
+    index_parser_release(&s->indexes.parser);
     buf_release(&s->auth.changes);
     mem_free(s);
 }

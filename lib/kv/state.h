@@ -41,7 +41,7 @@ struct row {
 };
 
 /* The longest key in the system table, which holds rows that clients cannot see; see draft_internal.h. */
-enum { SYSTEM_KEY_BYTES = LIMIT_KEY_BYTES + 32 };
+enum { SYSTEM_KEY_BYTES = LIMIT_KEY_BYTES + 288 };
 
 enum { STATE_FORMAT_2 = 2, STATE_FORMAT_3 = 3 };
 /* The message of ERR_UPGRADE_PENDING. */
@@ -64,9 +64,10 @@ struct state_header {
     uint64_t open_bytes;                 /* history_bytes before it */
     uint64_t oldest_ms;   /* when the oldest closed group ended; only if open_bytes > floor_bytes */
     kv_version compacted; /* the argument of the last TXN_COMPACT; see state_compacted */
+    uint64_t indexes, building, dropping; /* all indexes, and those in these two states */
 };
 
-enum { STATE_HEADER_BYTES = 16 * 8 };
+enum { STATE_HEADER_BYTES = 19 * 8 };
 void state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_BYTES]);
 int state_header_decode(struct slice in, struct state_header *h, struct err *err);
 static inline bool state_upgraded(const struct state_header *h)
@@ -164,12 +165,17 @@ struct state_options {
     uint64_t session_ttl_ms; /* in cluster time; default 24 h */
     uint32_t txn_rows_max;   /* the keys that the ranges of an entry delete, and that they read */
     uint64_t txn_bytes_max;  /* the values that a transaction reads; one is always allowed */
-    uint32_t tick_rows_max;  /* the leases, waiters and keys that one tick ends */
+    uint32_t
+        tick_rows_max; /* the leases, waiters and keys that one tick ends, or one step indexes */
     uint32_t leases_max, waiters_max;
     uint64_t waiter_ms; /* a waiter that is not heard from for this long loses its place */
     /* A group of events is closed after this time or at this size. */
     uint64_t group_ms, group_bytes;
     uint64_t history_min_ms; /* events are kept this long, unless they are far too large */
+    /* An entry that deletes keys which it does not name stops once it has changed this many rows of
+     * indexes. A key can have hundreds in each index. */
+    uint32_t index_rows_max;
+    uint32_t index_visits_max; /* the entries that one call of a lookup passes */
 };
 
 /* The options that nodes use. All nodes must apply an entry in the same way, so the options from

@@ -7,6 +7,7 @@
  *              read, and txn_result.c rebuilds their results with the help of txn_view.c
  *   lease.c    leases, and the deadlines that they share with the waiters of lock.c
  *   auth*.c    users, roles and tokens, and the check of each write
+ *   index*.c   secondary indexes
  *   trim.c     the groups in which the history is trimmed
  *   row.c      one key, now or in the past; scan.c reads ranges, and events.c the history
  */
@@ -17,6 +18,7 @@
 #include <stdatomic.h>
 
 #include "lib/kv/draft_internal.h"
+#include "lib/kv/index_internal.h"
 #include "lib/kv/memtable_internal.h"
 #include "lib/kv/session_internal.h"
 #include "lib/kv/state.h"
@@ -50,6 +52,7 @@ struct state {
         bool followed;      /* state_auth_changes has been called */
         struct buf changes; /* the rows that it will return next */
     } auth;
+    struct index_catalog indexes;
     struct draft draft; /* the changes of the entry that is being applied */
 
     bool viewed;             /* the present operation has called the base's `view` */

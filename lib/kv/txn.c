@@ -40,6 +40,7 @@ const struct txn_traits txn_traits[TXN_KINDS] = {
     [TXN_COMPACT] = {.has = ALONE | HAS_NUMBER},
     [TXN_ADVANCE] = {.has = ALONE | HAS_NUMBER},
     [TXN_AUTH] = {.has = ALONE | HAS_VALUE},
+    [TXN_INDEX] = {.has = ALONE | NEEDS_KEY | HAS_VALUE},
 };
 
 const char *const txn_part_names[TXN_PARTS] = {"fence", "if", "then", "else"};
@@ -181,6 +182,8 @@ static uint32_t rows_of(const struct txn_step *s)
     uint32_t rows = (uint32_t)(leased * LEASE_ROWS + txn_step_writes_key(s));
     if (s->kind == TXN_AUTH)
         return AUTH_ROLE_RIGHTS_MAX;
+    if (s->kind == TXN_INDEX)
+        return 2 * COMMAND_TICK_ROWS;
     if (s->kind == TXN_REVOKE)
         return rows + TXN_RANGE_ROWS / 2;
     if (txn_step_deletes_range(s))

@@ -54,7 +54,8 @@ enum txn_kind {
     /* number: this entry gets that version, unless its own is higher, and the history begins there.
      * It is refused if a key exists, or if one has ever been written in format 3. */
     TXN_ADVANCE,
-    TXN_AUTH, /* see auth_change_append; it cannot have fences either */
+    TXN_AUTH,  /* see auth_change_append; it cannot have fences either */
+    TXN_INDEX, /* see index_create_append */
     TXN_KINDS
 };
 
@@ -153,7 +154,9 @@ struct txn_step txn_step_at(struct slice steps, uint32_t position, char name[TXN
  *   ERR_FUTURE_VERSION       A range or a compaction names a version that does not exist yet.
  *   ERR_TOO_LARGE            The transaction would read or delete more than state_options.txn_rows_max
  *                            keys in spans, read more than txn_bytes_max, delete more than
- *                            COMMAND_DELETED_BYTES of keys, or exceed the number of leases or waiters.
+ *                            COMMAND_DELETED_BYTES of keys, go on deleting keys in spans after it has
+ *                            changed index_rows_max rows of indexes, or exceed the number of leases or
+ *                            waiters.
  *
  * In each case `version` is the version of the entry.
  */

@@ -7,6 +7,7 @@
  */
 #include <stdlib.h>
 
+#include "lib/kv/index.h"
 #include "lib/kv/lease.h"
 #include "lib/kv/txn_internal.h"
 
@@ -61,6 +62,7 @@ static const char *step_flaw(const struct txn_step *s)
 {
     unsigned has = txn_traits[s->kind].has;
     struct auth_change change;
+    struct index_definition index;
     if (!(has & CONDITION) != (s->part >= TXN_THEN))
         return has & CONDITION ? "an operation is expected" : "a condition is expected";
     if ((has & NEEDS_KEY) && s->key.len == 0)
@@ -83,6 +85,8 @@ static const char *step_flaw(const struct txn_step *s)
         return "the version must be at most 2^52";
     if (s->kind == TXN_AUTH && !auth_change_decode(s->value, &change))
         return "the change to users or roles is malformed";
+    if (s->kind == TXN_INDEX && !index_step_decode(s, &index))
+        return "the definition of the index is malformed";
     return NULL;
 }
 

@@ -107,6 +107,7 @@ struct slice txn_number_text(uint64_t number, char out[TXN_NUMBER_BYTES]);
  *   add                   the sum, created, writes, lease
  *   range delete, revoke  the number of keys, whether there are more
  *   renew                 the TTL
+ *   index                 its id, whether anything has changed
  */
 struct txn_numbers {
     uint8_t *bytes;

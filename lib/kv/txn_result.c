@@ -183,6 +183,7 @@ static void from_numbers(struct builder *b, const struct txn_step *s)
     case TXN_CLEAR:
     case TXN_RENEW: r->number = next_number(numbers); break;
     case TXN_DELETE_RANGE:
+    case TXN_INDEX:
     case TXN_REVOKE:
         r->number = next_number(numbers);
         r->flag = next_number(numbers) != 0;

@@ -167,10 +167,11 @@ static void run_delete_range(struct run *r, const struct txn_step *s)
     const struct state_scan scan = {
         .start = s->key, .end = s->value, .limit = d->state->options.txn_rows_max};
     struct row_list keys = draft_scan(d, TABLE_KEYS, ROW_BARE, &scan);
-    for (uint32_t i = 0; i < keys.count; i++)
-        delete_key(d, keys.rows[i].key, keys.rows[i].lease);
-    txn_numbers_add(&r->numbers, keys.count);
-    txn_numbers_add(&r->numbers, keys.more);
+    uint32_t deleted = 0;
+    for (; deleted < keys.count && !draft_indexed_enough(d); deleted++)
+        delete_key(d, keys.rows[deleted].key, keys.rows[deleted].lease);
+    txn_numbers_add(&r->numbers, deleted);
+    txn_numbers_add(&r->numbers, keys.more || deleted < keys.count);
     row_list_release(&keys);
 }
 
@@ -201,7 +202,8 @@ static int clear_span(struct run *r, const struct txn_step *s, uint64_t *deleted
                      ? ERR_TOO_LARGE
                      : 0;
     for (uint32_t i = 0; i < keys.count && status == 0; i++)
-        status = clear_key(r, s, keys.rows[i].key, deleted);
+        status = draft_indexed_enough(r->draft) ? ERR_TOO_LARGE
+                                                : clear_key(r, s, keys.rows[i].key, deleted);
     row_list_release(&keys);
     return status;
 }
@@ -288,8 +290,10 @@ static int run_operation(struct run *r, const struct txn_step *s)
         status = lease_grant(d, s->ttl_ms, (struct slice){NULL, 0}, &number);
         break;
     case TXN_RENEW: status = lease_renew(d, s->lease, &number); break;
+    case TXN_INDEX:
     case TXN_REVOKE:
-        status = lease_revoke(d, s->lease, &number, &more);
+        status = s->kind == TXN_INDEX ? index_run(d, s, &number, &more)
+                                      : lease_revoke(d, s->lease, &number, &more);
         txn_numbers_add(&r->numbers, number);
         number = more;
         break;

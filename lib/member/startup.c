@@ -21,6 +21,7 @@ enum {
     /* Time that backpressure bridges; longer than a flush on a busy disk. */
     MEMBER_BRAKE_US = 4000000,
     MEMBER_FLUSH_TIMEOUT_US = 2 * MEMBER_BRAKE_US,
+    MEMBER_INDEX_PAUSE_US = 80000, /* about ten times as long as a step and its flush take */
     MEMBER_PROBE_IDLE_US = 5000000,
     MEMBER_MEMTABLES = 6,     /* the write buffer holds at least this many memtables */
     MEMBER_DRIFT_PPM = 10000, /* assumed clock drift; 1 % is far more than a quartz clock has */
@@ -92,6 +93,7 @@ static void replica_limits(const struct member *me, struct replica_options *o)
         .history_ms = me->options.history_ms,
         .history_bytes = me->options.history_bytes,
         .history_min_ms = state_options_default.history_min_ms,
+        .index_pause_us = MEMBER_INDEX_PAUSE_US,
     };
 }
 

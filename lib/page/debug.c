@@ -55,6 +55,7 @@ static struct summary txn_summary(const struct command *c)
         [TXN_COMPACT] = "compact",
         [TXN_ADVANCE] = "advance",
         [TXN_AUTH] = "auth",
+        [TXN_INDEX] = "index",
         [TXN_GRANT] = "grant",
         [TXN_RENEW] = "renew",
         [TXN_REVOKE] = "revoke",
@@ -83,6 +84,7 @@ static struct summary summary_of(const struct command *c)
     case COMMAND_EXPIRE_SESSIONS: return (struct summary){0};
     case COMMAND_UPGRADE: return (struct summary){.op = "upgrade"};
     case COMMAND_TICK: return (struct summary){.op = "tick"};
+    case COMMAND_INDEX_STEP: return (struct summary){.op = "index_step"};
     case COMMAND_TXN: return txn_summary(c);
     case COMMAND_BATCH: command_write_next(&writes, &first); break;
     case COMMAND_PUT:

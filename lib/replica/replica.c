@@ -219,6 +219,13 @@ static void trim_cache(struct replica *replica, raft_index durable)
                        replica->options.cache_bytes_max + replica->pending_bytes);
 }
 
+uint64_t replica_apply_ahead_bytes(const struct replica *replica)
+{
+    enum { INDEXED_SHARE = 64 };
+    uint64_t bytes = replica->options.apply_ahead_bytes;
+    return replica->header.indexes > 0 ? bytes / INDEXED_SHARE + 1 : bytes;
+}
+
 /* On every node, entries are handed to the state machine only up to min(commit index, own
  * durable index). */
 void replica_hand_out(struct replica *replica, uint64_t now_us)
@@ -227,14 +234,14 @@ void replica_hand_out(struct replica *replica, uint64_t now_us)
     raft_index commit = raft_commit_index(replica->raft);
     raft_index limit = commit < durable ? commit : durable;
     struct entry *batch[REPLICA_APPLY_BATCH];
+    uint64_t ahead_bytes = replica_apply_ahead_bytes(replica);
     if (limit > replica->applied + REPLICA_AHEAD_ENTRIES)
         limit = replica->applied + REPLICA_AHEAD_ENTRIES;
     while (replica->handed < limit && replica->install == INSTALL_NONE &&
-           !replica_overlay_full(replica) &&
-           replica->handed_bytes < replica->options.apply_ahead_bytes) {
+           !replica_overlay_full(replica) && replica->handed_bytes < ahead_bytes) {
         size_t n = 0;
         while (n < REPLICA_APPLY_BATCH && replica->handed + n < limit &&
-               replica->handed_bytes < replica->options.apply_ahead_bytes) {
+               replica->handed_bytes < ahead_bytes) {
             struct entry *e = log_cache_get(&replica->cache, replica->handed + n + 1);
             if (!e)
                 break;
@@ -390,6 +397,7 @@ uint64_t replica_wake_us(const struct replica *replica)
     wake = min_u64(wake, replica_requests_wake_us(replica));
     wake = min_u64(wake, replica_peers_wake_us(replica));
     wake = min_u64(wake, replica_ticks_wake_us(replica));
+    wake = min_u64(wake, replica_index_wake_us(replica));
     if (!replica->stalled && writes_hang(replica))
         wake = min_u64(wake, replica->persist_since_us + replica_write_limit_us(replica) + 1);
     if (!replica->stalled && replica->applied < replica->handed)
@@ -418,6 +426,7 @@ void replica_turn(struct replica *replica, uint64_t now_us, uint64_t wall_ms)
     replica->wall_ms = wall_ms;
     replica_requests_turn(replica, now_us);
     replica_ticks_turn(replica, now_us); /* after the renewals that have arrived */
+    replica_index_turn(replica, now_us);
 }
 
 /* Cluster time is the value in the last applied entry plus the monotonic time since this leader was

@@ -206,6 +206,8 @@ struct replica_options {
     uint64_t sending_bytes_max;
     /* The history that this member keeps as leader, and state_options.history_min_ms. */
     uint64_t history_ms, history_bytes, history_min_ms;
+    uint64_t
+        index_pause_us; /* between two steps of building or dropping an index, if clients write */
 };
 
 struct replica_start {
@@ -451,6 +453,9 @@ bool replica_stalled(const struct replica *replica);
 const struct membership *replica_membership(const struct replica *replica);
 const struct member_address *replica_address(const struct replica *replica, raft_id id);
 raft_index replica_applied_index(const struct replica *replica);
+/* Returns options.apply_ahead_bytes, or less while indexes exist: their entries can take a hundred times
+ * the memory of the value that they are made from. */
+uint64_t replica_apply_ahead_bytes(const struct replica *replica);
 /* Returns the state's header as of the applied index. Its `shift` converts between log indexes and
  * versions. */
 const struct state_header *replica_header(const struct replica *replica);

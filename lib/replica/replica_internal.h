@@ -213,7 +213,10 @@ struct replica {
      * cluster time of that proposal. If that was refused, the next attempt waits a while. */
     raft_index ticking;
     uint64_t ticked_ms;
-    uint64_t elected_ms; /* the cluster time at its election */
+    raft_index
+        index_step; /* the last step of an index that it has proposed; 0 if that was refused */
+    uint64_t index_step_us; /* the time from which the pause before the next one counts */
+    uint64_t elected_ms;    /* the cluster time at its election */
     bool tick_refused;
 
     /* Freshness, for stale reads with a bound. fresh_us is when this node requested the latest
@@ -388,5 +391,10 @@ void replica_mark_diverged(struct replica *replica, uint64_t now_us);
 void replica_ticks_begin(struct replica *replica); /* this node has become the leader */
 uint64_t replica_ticks_wake_us(const struct replica *replica);
 void replica_ticks_turn(struct replica *replica, uint64_t now_us);
+bool replica_may_propose(const struct replica *replica); /* an entry of its own */
+
+/* index_steps.c */
+uint64_t replica_index_wake_us(const struct replica *replica);
+void replica_index_turn(struct replica *replica, uint64_t now_us);
 
 #endif

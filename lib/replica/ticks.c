@@ -30,7 +30,7 @@ static uint64_t sooner(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
-static bool may_propose(const struct replica *replica)
+bool replica_may_propose(const struct replica *replica)
 {
     return raft_leader_ready(replica->raft) && !raft_handing_over(replica->raft) &&
            replica->install == INSTALL_NONE;
@@ -40,7 +40,7 @@ void replica_sessions_expired(struct replica *replica, char (*ids)[COMMAND_CLIEN
                               size_t count, uint64_t now_us)
 {
     struct command command = {.op = COMMAND_EXPIRE_SESSIONS};
-    if (count == 0 || !may_propose(replica) || replica->expiring > replica->applied)
+    if (count == 0 || !replica_may_propose(replica) || replica->expiring > replica->applied)
         return;
     command.expire_count = (uint32_t)(count < COMMAND_EXPIRE_MAX ? count : COMMAND_EXPIRE_MAX);
     for (uint32_t i = 0; i < command.expire_count; i++)
@@ -63,7 +63,7 @@ const struct state_header *replica_header(const struct replica *replica)
 
 void replica_ticks_begin(struct replica *replica)
 {
-    replica->ticking = replica->ticked_ms = 0;
+    replica->ticking = replica->ticked_ms = replica->index_step = 0;
     replica->tick_refused = false;
     replica->elected_ms = replica->cluster_time_ms;
     replica->may_change_rules = raft_last_index(replica->raft) - 1; /* the last one is its no-op */
@@ -87,8 +87,8 @@ static uint64_t due_ms(const struct replica *replica)
 {
     const struct state_header *h = &replica->header;
     const struct replica_options *o = &replica->options;
-    if (!state_upgraded(h) || !may_propose(replica) || replica->ticking > replica->applied ||
-        replica->stalled || replica->shutting_down)
+    if (!state_upgraded(h) || !replica_may_propose(replica) ||
+        replica->ticking > replica->applied || replica->stalled || replica->shutting_down)
         return UINT64_MAX;
     uint64_t pause_ms = later(o->history_min_ms, 1), short_ms = later(pause_ms / DEADLINE_TICKS, 1);
     uint64_t due = state_trim_due_ms(h, o->history_ms, history_bytes(replica), o->history_min_ms);

@@ -119,6 +119,7 @@ static void step_note(struct data_directory *d, struct data_line *line, const st
     case TXN_COMPACT:
     case TXN_ADVANCE:
     case TXN_AUTH:
+    case TXN_INDEX:
     case TXN_NOTHING:
     case TXN_GET:
     case TXN_GRANT:
@@ -149,6 +150,7 @@ static void command_note(struct data_directory *d, struct data_line *line, const
             name_note(d, line, data_client_name(c->expire[i]));
         return;
     case COMMAND_TICK: line->deletes = DATA_DELETES_LEASED; return;
+    case COMMAND_INDEX_STEP:
     case COMMAND_UPGRADE: return;
     }
     if (c->client.len > 0)

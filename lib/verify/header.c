@@ -39,6 +39,9 @@ size_t header_compare(const struct state_header *first, const struct state_heade
         FIELD(open_bytes),
         FIELD(oldest_ms),
         FIELD(compacted),
+        FIELD(indexes),
+        FIELD(building),
+        FIELD(dropping),
 #undef FIELD
     };
     _Static_assert(sizeof(all) / sizeof(all[0]) == HEADER_FIELDS, "every field is compared");

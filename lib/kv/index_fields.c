@@ -1,0 +1,341 @@
+/* Finds and encodes the fields of a value, by the rules in index.h. */
+#include <nettle/sha2.h>
+#include <string.h>
+
+#include "lib/base/check.h"
+#include "lib/base/hash.h"
+#include "lib/base/json_text.h"
+#include "lib/kv/index_internal.h"
+#include "lib/kv/wire_internal.h"
+
+enum {
+    NEGATIVE = 1,
+    ZERO,
+    POSITIVE,
+    EXPONENT_BIAS = 0x8000,
+    /* No value has enough digits to bring a larger exponent back into range. */
+    EXPONENT_CEILING = 1000000000,
+    LONG_STRING = 0xff,
+    LEN_BYTES = 2,
+    LIST_BYTES = 1 + INDEX_ELEMENTS_MAX * (LEN_BYTES + INDEX_FIELD_BYTES),
+};
+_Static_assert(1 + 2 + INDEX_DIGITS_MAX + 1 <= INDEX_FIELD_BYTES, "a number fits");
+
+/* ---- one field ---- */
+
+void index_string_field(struct slice text, struct index_field *out)
+{
+    bool whole = text.len <= INDEX_STRING_BYTES;
+    out->len = whole ? text.len : INDEX_STRING_BYTES;
+    for (size_t i = 0; i < out->len; i++)
+        out->data[i] = (uint8_t)(text.data[i] + 1);
+    out->data[out->len++] = whole ? 0 : LONG_STRING;
+    if (whole)
+        return;
+    struct sha256_ctx hash;
+    uint8_t digest[SHA256_DIGEST_SIZE];
+    sha256_init(&hash);
+    sha256_update(&hash, text.len, text.data);
+    sha256_digest(&hash, sizeof(digest), digest);
+    memcpy(out->data + out->len, digest, INDEX_HASH_BYTES);
+    out->len += INDEX_HASH_BYTES;
+}
+
+struct number {
+    bool negative;
+    struct slice whole, fraction; /* the digits before and after the point */
+    int64_t exponent;
+};
+
+static bool take_byte(struct slice *rest, uint8_t one, uint8_t other)
+{
+    if (rest->len == 0 || (rest->data[0] != one && rest->data[0] != other))
+        return false;
+    *rest = slice_of(rest->data + 1, rest->len - 1);
+    return true;
+}
+
+static bool take_digits(struct slice *rest, struct slice *digits)
+{
+    size_t len = 0;
+    while (len < rest->len && rest->data[len] >= '0' && rest->data[len] <= '9')
+        len++;
+    *digits = slice_of(rest->data, len);
+    if (len > 0)
+        *rest = slice_of(rest->data + len, rest->len - len);
+    return len > 0;
+}
+
+static bool take_number(struct slice *rest, struct number *n)
+{
+    struct slice digits;
+    *n = (struct number){.negative = take_byte(rest, '-', '-')};
+    if (!take_digits(rest, &n->whole) || (n->whole.len > 1 && n->whole.data[0] == '0') ||
+        (take_byte(rest, '.', '.') && !take_digits(rest, &n->fraction)))
+        return false;
+    if (!take_byte(rest, 'e', 'E'))
+        return true;
+    bool negative = rest->len > 0 && rest->data[0] == '-';
+    take_byte(rest, '+', '-');
+    if (!take_digits(rest, &digits))
+        return false;
+    for (size_t i = 0; i < digits.len && n->exponent < EXPONENT_CEILING; i++)
+        n->exponent = n->exponent * 10 + (digits.data[i] - '0');
+    n->exponent = negative ? -n->exponent : n->exponent;
+    return true;
+}
+
+static uint8_t digit_at(const struct number *n, size_t i)
+{
+    return i < n->whole.len ? n->whole.data[i] : n->fraction.data[i - n->whole.len];
+}
+
+static bool number_field(const struct number *n, struct index_field *out)
+{
+    size_t first = 0, end = n->whole.len + n->fraction.len;
+    while (first < end && digit_at(n, first) == '0')
+        first++;
+    while (first < end && digit_at(n, end - 1) == '0')
+        end--;
+    out->data[0] = first == end ? ZERO : n->negative ? NEGATIVE : POSITIVE;
+    out->len = 1;
+    if (first == end)
+        return true;
+    int64_t exponent = n->exponent + (int64_t)n->whole.len - (int64_t)first - 1;
+    if (end - first > INDEX_DIGITS_MAX || exponent > INDEX_EXPONENT_MAX ||
+        exponent < -INDEX_EXPONENT_MAX)
+        return false;
+    be16enc(out->data + 1, (uint16_t)(exponent + EXPONENT_BIAS));
+    for (out->len = 3; first < end; first++)
+        out->data[out->len++] = digit_at(n, first);
+    out->data[out->len++] = 0;
+    for (size_t i = 1; n->negative && i < out->len; i++)
+        out->data[i] = (uint8_t)~out->data[i];
+    return true;
+}
+
+bool index_number_field(struct slice text, struct index_field *out)
+{
+    struct number n;
+    return take_number(&text, &n) && text.len == 0 && number_field(&n, out);
+}
+
+/* ---- JSON Pointers ---- */
+
+bool index_path_valid(struct slice path)
+{
+    if (path.len == 0)
+        return true;
+    if (path.len > INDEX_PATH_BYTES || path.data[0] != '/' || !utf8_valid(path.data, path.len))
+        return false;
+    for (size_t i = 0; i < path.len; i++)
+        if (path.data[i] == '~' &&
+            (i + 1 == path.len || (path.data[i + 1] != '0' && path.data[i + 1] != '1')))
+            return false;
+    return true;
+}
+
+/* Returns whether the first token of a valid path is `name`, and if so sets `*rest` to the others. */
+static bool path_enters(struct slice path, struct slice name, struct slice *rest)
+{
+    size_t at = 1, matched = 0;
+    for (; at < path.len && path.data[at] != '/'; at++) {
+        uint8_t c = path.data[at];
+        if (c == '~')
+            c = path.data[++at] == '0' ? '~' : '/';
+        if (matched == name.len || name.data[matched++] != c)
+            return false;
+    }
+    *rest = slice_of(path.data + at, path.len - at);
+    return matched == name.len;
+}
+
+/* ---- the fields of a value ---- */
+
+struct search {
+    struct index_parser *parser;
+    enum index_type type;
+    bool truncated;
+    uint32_t count;
+    /* The fields that have been found, in ascending order. They point into parser->fields. */
+    struct slice found[INDEX_ELEMENTS_MAX];
+};
+
+/* How a JSON value relates to the pointer. */
+enum role {
+    ROLE_ASIDE,   /* it is only checked */
+    ROLE_ON_PATH, /* it is named, or may contain the value that is */
+    ROLE_ELEMENT, /* of the array that is named */
+};
+
+struct place {
+    struct search *search;
+    enum role role;
+    struct slice path; /* for ROLE_ON_PATH: the rest of the pointer */
+    unsigned depth;    /* the arrays and objects around it */
+    uint32_t elements; /* if it is an array: those that have been read */
+};
+
+static void note_field(struct search *s, const struct index_field *field)
+{
+    const struct slice bytes = slice_of(field->data, field->len);
+    struct buf *fields = &s->parser->fields;
+    uint32_t low = 0, high = s->count;
+    while (low < high) {
+        uint32_t middle = (low + high) / 2;
+        int order = slice_compare(s->found[middle], bytes);
+        if (order == 0)
+            return;
+        if (order < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    s->truncated |= s->count == INDEX_ELEMENTS_MAX;
+    if (s->truncated)
+        return;
+    memmove(s->found + low + 1, s->found + low, (s->count++ - low) * sizeof(s->found[0]));
+    s->found[low] = slice_of(fields->data + fields->len, bytes.len);
+    buf_append(fields, bytes.data, bytes.len);
+}
+
+static void forget_fields(struct search *s)
+{
+    s->count = 0;
+    s->truncated = false;
+    buf_clear(&s->parser->fields);
+}
+
+static bool read_value(struct place *p, struct json_text *t);
+
+static bool read_member(void *object, struct json_text *t, struct slice name)
+{
+    const struct place *p = object;
+    struct place member = {.search = p->search, .depth = p->depth + 1};
+    if (p->role == ROLE_ON_PATH && p->path.len > 0 && path_enters(p->path, name, &member.path)) {
+        member.role = ROLE_ON_PATH;
+        forget_fields(p->search); /* those of an earlier member of this name */
+    }
+    return read_value(&member, t);
+}
+
+static bool read_element(void *array, struct json_text *t)
+{
+    struct place *p = array;
+    struct place element = {.search = p->search, .depth = p->depth + 1};
+    if (p->role == ROLE_ON_PATH && p->path.len == 0) {
+        element.role = ROLE_ELEMENT;
+    } else if (p->role == ROLE_ON_PATH) {
+        uint8_t digits[10], *end = digits + sizeof(digits), *first = end;
+        for (uint32_t n = p->elements++; first == end || n > 0; n /= 10)
+            *--first = (uint8_t)('0' + n % 10);
+        if (path_enters(p->path, slice_of(first, (size_t)(end - first)), &element.path))
+            element.role = ROLE_ON_PATH;
+    }
+    return read_value(&element, t);
+}
+
+/* Checks a string or number, and notes it if it is a field. */
+static bool read_scalar(const struct place *p, struct json_text *t, enum index_type type)
+{
+    struct search *s = p->search;
+    bool wanted = type == s->type && !s->truncated &&
+                  (p->role == ROLE_ELEMENT || (p->role == ROLE_ON_PATH && p->path.len == 0));
+    struct slice text = slice_of(t->at, (size_t)(t->end - t->at));
+    struct index_field field;
+    struct number n;
+    if (type == INDEX_STRING) {
+        if (!json_text_string(t, &text))
+            return false;
+        if (wanted)
+            index_string_field(text, &field);
+    } else {
+        if (!take_number(&text, &n))
+            return false;
+        t->at = text.data;
+        wanted = wanted && number_field(&n, &field);
+    }
+    if (wanted)
+        note_field(s, &field);
+    return true;
+}
+
+static bool read_value(struct place *p, struct json_text *t)
+{
+    bool ignored;
+    if (json_text_null(t)) /* this also passes white space */
+        return true;
+    switch (t->at < t->end ? *t->at : 0) {
+    case '{': return p->depth < INDEX_DEPTH_MAX && json_text_object(t, read_member, p);
+    case '[': return p->depth < INDEX_DEPTH_MAX && json_text_array(t, read_element, p);
+    case '"': return read_scalar(p, t, INDEX_STRING);
+    case 't':
+    case 'f': return json_text_bool(t, &ignored);
+    default: return read_scalar(p, t, INDEX_NUMBER);
+    }
+}
+
+void index_parser_init(struct index_parser *p)
+{
+    buf_init(&p->text, LIMIT_VALUE_BYTES_CEILING);
+    buf_init(&p->fields, LIST_BYTES);
+    buf_init(&p->list, LIST_BYTES);
+}
+
+void index_parser_release(struct index_parser *p)
+{
+    buf_release(&p->text);
+    buf_release(&p->fields);
+    buf_release(&p->list);
+}
+
+struct slice index_list_of(struct index_parser *p, const struct index_definition *definition,
+                           struct slice value)
+{
+    static const uint8_t mark[] = {0xef, 0xbb, 0xbf};
+    struct search s; /* `found` is large, and is filled as needed */
+    struct place root = {.search = &s, .role = ROLE_ON_PATH, .path = definition->path};
+    struct json_text t;
+    if (value.len == 0)
+        return value;
+    if (value.len >= sizeof(mark) && memcmp(value.data, mark, sizeof(mark)) == 0)
+        value = slice_of(value.data + sizeof(mark), value.len - sizeof(mark));
+    s.parser = p;
+    s.type = definition->type;
+    forget_fields(&s);
+    int code = buf_reserve(&p->fields, LIST_BYTES); /* so that it never moves */
+    ASSERT(code == 0);
+    json_text_init(&t, value, &p->text);
+    if (!read_value(&root, &t) || !json_text_end(&t) || s.count == 0)
+        return slice_of(NULL, 0);
+    buf_clear(&p->list);
+    buf_append_byte(&p->list, s.truncated);
+    for (uint32_t i = 0; i < s.count; i++) {
+        uint8_t len[LEN_BYTES];
+        le16enc(len, (uint16_t)s.found[i].len);
+        buf_append(&p->list, len, sizeof(len));
+        buf_append(&p->list, s.found[i].data, s.found[i].len);
+    }
+    return slice_of(p->list.data, p->list.len);
+}
+
+/* ---- lists ---- */
+
+struct index_list index_list_read(struct slice list)
+{
+    if (list.len == 0)
+        return (struct index_list){.rest = list};
+    struct index_list l = {slice_of(list.data + 1, list.len - 1), list.data[0] != 0, false};
+    l.single = l.rest.len >= LEN_BYTES && l.rest.len - LEN_BYTES == le16dec(l.rest.data);
+    return l;
+}
+
+bool index_list_next(struct index_list *list, struct slice *field)
+{
+    struct reader r = reader_of(list->rest);
+    *field = reader_bytes(&r, reader_u16(&r));
+    if (r.failed || field->len == 0 || field->len > INDEX_FIELD_BYTES)
+        return false;
+    list->rest = slice_of(r.at, r.left);
+    return true;
+}

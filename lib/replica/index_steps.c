@@ -1,0 +1,42 @@
+/*
+ * The entries with which a leader builds and drops indexes. The state's header says whether work is
+ * left, so a new leader continues by itself.
+ *
+ * Only one step is in the log unapplied. Steps follow each other at once while clients do not write.
+ * Otherwise they pause, so that those writes keep most of their throughput.
+ */
+#include "lib/replica/replica_internal.h"
+
+enum {
+    STEP_BYTES = 16 << 20, /* the disk space that a step may take if keys are long */
+    BUFFER_SHARE = 4,      /* steps wait while more than 1/N of the write buffer is in use */
+};
+
+static bool has_space(const struct replica *replica)
+{
+    bool frees = replica->header.dropping > 0; /* index_step does that work first */
+    uint64_t most = 2 * replica->state_bytes + replica->overlay_bytes;
+    uint64_t bytes = frees ? 0 : most < STEP_BYTES ? most : STEP_BYTES;
+    return replica_has_space(replica, bytes, frees) && replica_others_have_space(replica, frees);
+}
+
+uint64_t replica_index_wake_us(const struct replica *replica)
+{
+    if (replica->header.building + replica->header.dropping == 0 || !replica_may_propose(replica) ||
+        replica->index_step > replica->applied || replica->stalled || replica->shutting_down ||
+        replica->overlay_bytes > replica->options.overlay_bytes_max / BUFFER_SHARE)
+        return UINT64_MAX;
+    bool alone = replica->index_step == raft_last_index(replica->raft);
+    return replica->index_step_us + (alone ? 0 : replica->options.index_pause_us);
+}
+
+void replica_index_turn(struct replica *replica, uint64_t now_us)
+{
+    struct command step;
+    if (replica_index_wake_us(replica) > now_us)
+        return;
+    step = (struct command){.op = COMMAND_INDEX_STEP};
+    replica->index_step = has_space(replica) ? replica_propose_own(replica, &step, now_us) : 0;
+    replica->index_step_us =
+        now_us + (replica->index_step == 0 ? replica->options.raft.heartbeat_interval_us : 0);
+}
