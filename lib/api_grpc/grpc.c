@@ -47,6 +47,8 @@ static const struct {
     {ERR_LEASE_UNKNOWN, GRPC_NOT_FOUND},
     {ERR_NOT_A_NUMBER, GRPC_FAILED_PRECONDITION},
     {ERR_OVERFLOW, GRPC_OUT_OF_RANGE},
+    {ERR_INDEX_EXISTS, GRPC_ALREADY_EXISTS},
+    {ERR_INDEX_BUILDING, GRPC_FAILED_PRECONDITION},
 };
 
 static enum grpc_status status_of(const struct api_error *e)

@@ -5,6 +5,7 @@
  *   messages.c  the table of methods, and the responses of raftkv.proto
  *   requests.c  the requests of raftkv.proto
  *   watch.c     the stream of a watch
+ *   indexes.c   the messages about indexes
  *   auth.c      the messages of AuthService
  *   health.c    the messages of grpc.health.v1
  *
@@ -22,6 +23,15 @@ grpc_decoder grpc_decode_put, grpc_decode_delete, grpc_decode_get, grpc_decode_s
     grpc_decode_txn, grpc_decode_range, grpc_decode_lease, grpc_decode_watch;
 api_watch_encoder grpc_encode_event;
 extern const struct api_row_encoder grpc_rows;
+
+int grpc_take_read_options(struct grpc_exchange *x, uint64_t consistency, uint64_t min_index,
+                           struct err *err);
+/* Takes the session and the fences. */
+int grpc_take_write_options(struct grpc_exchange *x, struct slice message, struct slice client,
+                            uint64_t seq, struct err *err);
+
+grpc_decoder grpc_decode_index_change, grpc_decode_index_list;
+grpc_encoder grpc_encode_indexes;
 
 void grpc_identify(struct grpc_exchange *x); /* fills in the caller */
 void grpc_answer_error(const struct grpc_exchange *x, const struct api_error *e);

@@ -94,7 +94,9 @@ static int encode_written(const struct grpc_exchange *x, const struct api_respon
         [API_DELETE_RANGE] = &proto_range_response,
         [API_LEASE_GRANT] = &proto_lease_response,
         [API_LEASE_RENEW] = &proto_lease_response,
-        [API_LEASE_REVOKE] = &proto_range_response};
+        [API_LEASE_REVOKE] = &proto_range_response,
+        [API_INDEX_CREATE] = &proto_index_response,
+        [API_INDEX_DROP] = &proto_index_response};
     const struct txn_result *first = response->first;
     struct proto_written w = {.version = response->written->version,
                               .timestamp = response->written->timestamp_ms,
@@ -256,6 +258,9 @@ static const struct grpc_method methods[] = {
     {RAFTKV "LeaseRevoke", API_LEASE_REVOKE, grpc_decode_lease, encode_written, 0, false},
     {RAFTKV "LeaseList", API_LEASE_LIST, grpc_decode_lease, encode_leases, 0, false},
     {RAFTKV "LeaseShow", API_LEASE_SHOW, grpc_decode_lease, encode_leases, 0, false},
+    {RAFTKV "IndexCreate", API_INDEX_CREATE, grpc_decode_index_change, encode_written, 0, false},
+    {RAFTKV "IndexDrop", API_INDEX_DROP, grpc_decode_index_change, encode_written, 0, false},
+    {RAFTKV "IndexList", API_INDEX_LIST, grpc_decode_index_list, grpc_encode_indexes, 0, false},
     {RAFTKV "GetClusterStatus", API_STATUS, decode_nothing, encode_cluster, 0, false},
     {RAFTKV "GetNodeInfo", API_NODE, decode_nothing, encode_node, 0, false},
     {RAFTKV "GetIndex", API_READY, decode_nothing, encode_index, 0, false},

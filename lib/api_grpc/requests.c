@@ -19,8 +19,8 @@ static int check_version(const char *name, uint64_t version, struct err *err)
                    version, API_NUMBER_MAX);
 }
 
-static int take_read_options(struct grpc_exchange *x, uint64_t consistency, uint64_t min_index,
-                             struct err *err)
+int grpc_take_read_options(struct grpc_exchange *x, uint64_t consistency, uint64_t min_index,
+                           struct err *err)
 {
     static const enum api_consistency modes[] = {API_CONSISTENCY_DEFAULT, API_LINEARIZABLE,
                                                  API_READ_LEASE, API_STALE};
@@ -75,9 +75,8 @@ static int take_fences(struct grpc_exchange *x, struct slice message, uint64_t c
     return 0;
 }
 
-/* Takes the session and the fences. */
-static int take_write_options(struct grpc_exchange *x, struct slice message, struct slice client,
-                              uint64_t seq, struct err *err)
+int grpc_take_write_options(struct grpc_exchange *x, struct slice message, struct slice client,
+                            uint64_t seq, struct err *err)
 {
     struct api_session *session = &x->call.request.session;
     struct proto_guards m = {.fences = 0};
@@ -128,7 +127,7 @@ int grpc_decode_put(struct grpc_exchange *x, struct slice message, struct err *e
     q->ttl_ms = m.ttl_ms;
     q->lease = m.lease;
     q->wait_ms = m.wait_ms.value;
-    code = code ? code : take_write_options(x, message, m.client, m.seq, err);
+    code = code ? code : grpc_take_write_options(x, message, m.client, m.seq, err);
     code = code ? code : take_condition(q, &m.if_version, m.if_absent, err);
     if (code != 0 || !m.wait_ms.has)
         return code;
@@ -144,7 +143,7 @@ int grpc_decode_delete(struct grpc_exchange *x, struct slice message, struct err
     struct proto_delete_request m = {.seq = 0};
     int code = protobuf_decode(message, &proto_delete_request, &m, err);
     q->key = m.key;
-    code = code ? code : take_write_options(x, message, m.client, m.seq, err);
+    code = code ? code : grpc_take_write_options(x, message, m.client, m.seq, err);
     if (code == 0 && m.if_version.has && m.if_version.value == 0)
         return err_set(
             err, ERR_BAD_REQUEST,
@@ -157,7 +156,7 @@ int grpc_decode_get(struct grpc_exchange *x, struct slice message, struct err *e
     struct proto_get_request m = {.min_index = 0};
     int code = protobuf_decode(message, &proto_get_request, &m, err);
     x->call.request.key = m.key;
-    code = code ? code : take_read_options(x, m.consistency, m.min_index, err);
+    code = code ? code : grpc_take_read_options(x, m.consistency, m.min_index, err);
     return code ? code : take_at(&x->call.request.read, &m.at, m.at_now, err);
 }
 
@@ -175,8 +174,10 @@ int grpc_decode_scan(struct grpc_exchange *x, struct slice message, struct err *
                                              .cursor = if_given(m.cursor),
                                              .reverse = m.reverse ? API_YES : API_UNSET,
                                              .keys_only = m.keys_only ? API_YES : API_UNSET,
-                                             .limit = m.limit};
-    code = code ? code : take_read_options(x, m.consistency, m.min_index, err);
+                                             .limit = m.limit,
+                                             .index = if_given(m.index),
+                                             .bounds = {m.eq, m.gt, m.gte, m.lt, m.lte}};
+    code = code ? code : grpc_take_read_options(x, m.consistency, m.min_index, err);
     return code ? code : take_at(&x->call.request.read, &m.at, m.at_now, err);
 }
 
@@ -186,7 +187,7 @@ int grpc_decode_range(struct grpc_exchange *x, struct slice message, struct err 
     int code = protobuf_decode(message, &proto_range_request, &m, err);
     x->call.request.scan =
         (struct api_scan){.prefix = m.prefix, .start = if_given(m.start), .end = if_given(m.end)};
-    return code ? code : take_write_options(x, message, m.client, m.seq, err);
+    return code ? code : grpc_take_write_options(x, message, m.client, m.seq, err);
 }
 
 int grpc_decode_watch(struct grpc_exchange *x, struct slice message, struct err *err)
@@ -280,8 +281,8 @@ int grpc_decode_txn(struct grpc_exchange *x, struct slice message, struct err *e
     struct api_request *q = &x->call.request;
     struct proto_txn_request m = {.seq = 0};
     int code = protobuf_decode(message, &proto_txn_request, &m, err);
-    code = code ? code : take_read_options(x, m.consistency, m.min_index, err);
-    code = code ? code : take_write_options(x, message, m.client, m.seq, err);
+    code = code ? code : grpc_take_read_options(x, m.consistency, m.min_index, err);
+    code = code ? code : grpc_take_write_options(x, message, m.client, m.seq, err);
     if (code != 0)
         return code;
     if (m.else_nothing && m.else_ops > 0)
@@ -318,10 +319,10 @@ int grpc_decode_lease(struct grpc_exchange *x, struct slice message, struct err 
     q->lease = m.lease;
     q->ttl_ms = m.ttl_ms;
     if (q->op != API_LEASE_LIST && q->op != API_LEASE_SHOW)
-        return take_write_options(x, message, m.client, m.seq, err);
+        return grpc_take_write_options(x, message, m.client, m.seq, err);
     if (message.len > LIMIT_QUERY_BYTES)
         return err_set(err, ERR_TOO_LARGE, "the request is too large; the limit is %d bytes",
                        LIMIT_QUERY_BYTES);
     q->scan = (struct api_scan){.cursor = if_given(m.cursor), .limit = m.limit};
-    return take_read_options(x, m.consistency, m.min_index, err);
+    return grpc_take_read_options(x, m.consistency, m.min_index, err);
 }

@@ -48,7 +48,13 @@ static const struct protobuf_field scan_request_fields[] = {
     PROTOBUF_FIELD(9, UINT, proto_scan_request, min_index),
     PROTOBUF_FIELD(10, OPTIONAL, proto_scan_request, at),
     PROTOBUF_FIELD(11, BOOL, proto_scan_request, at_now),
-    PROTOBUF_FIELD(12, BOOL, proto_scan_request, count)};
+    PROTOBUF_FIELD(12, BOOL, proto_scan_request, count),
+    PROTOBUF_FIELD(13, STRING, proto_scan_request, index),
+    PROTOBUF_FIELD(14, STRING, proto_scan_request, eq),
+    PROTOBUF_FIELD(15, STRING, proto_scan_request, gt),
+    PROTOBUF_FIELD(16, STRING, proto_scan_request, gte),
+    PROTOBUF_FIELD(17, STRING, proto_scan_request, lt),
+    PROTOBUF_FIELD(18, STRING, proto_scan_request, lte)};
 static const struct protobuf_field page_end_fields[] = {
     PROTOBUF_FIELD(2, STRING, proto_page_end, next), PROTOBUF_FIELD(3, UINT, proto_page_end, index),
     PROTOBUF_FIELD(4, UINT, proto_page_end, count)};
@@ -201,6 +207,24 @@ static const struct protobuf_field lease_fields[] = {
 static const struct protobuf_field lease_key_fields[] = {
     PROTOBUF_FIELD(1, BYTES, proto_lease_key, key),
     PROTOBUF_FIELD(2, UINT, proto_lease_key, waiters)};
+static const struct protobuf_field index_fields[] = {
+    PROTOBUF_FIELD(1, STRING, proto_index, name), PROTOBUF_FIELD(2, BYTES, proto_index, prefix),
+    PROTOBUF_FIELD(3, STRING, proto_index, path), PROTOBUF_FIELD(4, UINT, proto_index, type),
+    PROTOBUF_FIELD(5, UINT, proto_index, id),     PROTOBUF_FIELD(6, UINT, proto_index, state),
+    PROTOBUF_FIELD(7, UINT, proto_index, done),   PROTOBUF_FIELD(8, UINT, proto_index, truncated)};
+static const struct protobuf_field index_create_request_fields[] = {
+    PROTOBUF_FIELD(1, STRING, proto_index, name),    PROTOBUF_FIELD(2, BYTES, proto_index, prefix),
+    PROTOBUF_FIELD(3, STRING, proto_index, path),    PROTOBUF_FIELD(4, UINT, proto_index, type),
+    PROTOBUF_FIELD(12, STRING, proto_index, client), PROTOBUF_FIELD(13, UINT, proto_index, seq)};
+static const struct protobuf_field index_drop_request_fields[] = {
+    PROTOBUF_FIELD(1, STRING, proto_index, name), PROTOBUF_FIELD(12, STRING, proto_index, client),
+    PROTOBUF_FIELD(13, UINT, proto_index, seq)};
+static const struct protobuf_field index_list_request_fields[] = {
+    PROTOBUF_FIELD(1, STRING, proto_index, name), PROTOBUF_FIELD(3, UINT, proto_index, consistency),
+    PROTOBUF_FIELD(4, UINT, proto_index, min_index)};
+static const struct protobuf_field index_response_fields[] = {
+    PROTOBUF_FIELD(1, UINT, proto_written, number), PROTOBUF_FIELD(2, UINT, proto_written, version),
+    PROTOBUF_FIELD(3, BOOL, proto_written, replayed), PROTOBUF_FIELD(4, BOOL, proto_written, more)};
 
 const struct protobuf_message proto_put_request = PROTOBUF_MESSAGE(put_request_fields),
                               proto_put_response = PROTOBUF_MESSAGE(put_response_fields),
@@ -236,4 +260,12 @@ const struct protobuf_message proto_put_request = PROTOBUF_MESSAGE(put_request_f
                               proto_lease_show_request =
                                   PROTOBUF_MESSAGE(lease_show_request_fields),
                               proto_lease = PROTOBUF_MESSAGE(lease_fields),
-                              proto_lease_key = PROTOBUF_MESSAGE(lease_key_fields);
+                              proto_lease_key = PROTOBUF_MESSAGE(lease_key_fields),
+                              proto_index = PROTOBUF_MESSAGE(index_fields),
+                              proto_index_create_request =
+                                  PROTOBUF_MESSAGE(index_create_request_fields),
+                              proto_index_drop_request =
+                                  PROTOBUF_MESSAGE(index_drop_request_fields),
+                              proto_index_list_request =
+                                  PROTOBUF_MESSAGE(index_list_request_fields),
+                              proto_index_response = PROTOBUF_MESSAGE(index_response_fields);

@@ -41,7 +41,7 @@ struct proto_delete_request {
 /* The response to any write. */
 struct proto_written {
     uint64_t version, timestamp, created, writes, lease;
-    uint64_t number; /* the sum, the number of deleted keys, or the TTL */
+    uint64_t number; /* the sum, the number of deleted keys, the TTL, or an index's id */
     bool deleted, succeeded, more, replayed, results_gone;
 };
 
@@ -61,6 +61,7 @@ struct proto_item {
 
 struct proto_scan_request {
     struct slice prefix, start, end, cursor;
+    struct slice index, eq, gt, gte, lt, lte;
     uint64_t limit, consistency, min_index;
     struct protobuf_optional at;
     bool reverse, keys_only, at_now, count;
@@ -131,6 +132,12 @@ struct proto_lease_key {
     uint64_t waiters;
 };
 
+/* Also the request of any call on indexes. */
+struct proto_index {
+    struct slice name, prefix, path, client;
+    uint64_t type, id, state, done, truncated, consistency, min_index, seq;
+};
+
 struct proto_member {
     struct slice name, id, url, role, state;
     bool reachable;
@@ -155,6 +162,7 @@ extern const struct protobuf_message proto_put_request, proto_put_response, prot
     proto_add_request, proto_add_response, proto_range_request, proto_range_response,
     proto_watch_request, proto_event, proto_watch_end, proto_grant_request, proto_lease_request,
     proto_lease_response, proto_lease_list_request, proto_lease_show_request, proto_lease,
-    proto_lease_key;
+    proto_lease_key, proto_index, proto_index_create_request, proto_index_drop_request,
+    proto_index_list_request, proto_index_response;
 
 #endif

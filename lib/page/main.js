@@ -213,6 +213,7 @@ async function watchAsAdmin() {
     if (recording.frames.length > 0) {
         followKeys();
         pollLeases();
+        pollIndexes();
     }
 }
 

@@ -43,4 +43,5 @@ function watchAsUser() {
         listKeys();
     followKeys();
     showChanges();
+    pollIndexes();
 }

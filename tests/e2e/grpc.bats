@@ -43,9 +43,10 @@ grpc_coordination() { # WHAT ARGUMENT…
     PYTHONPATH=$BATS_TEST_TMPDIR /usr/bin/python3 -B "$REPO/tests/e2e/grpc_coordination.py" "$@"
 }
 
-@test "transactions, past versions, leases, locks, fences and watches, through every member" {
+@test "transactions, past versions, leases, locks, fences, watches and indexes, through every member" {
     start_speaking node1 node2
     grpc_coordination coordination "${grpc[@]}"
+    grpc_coordination indexes "${grpc[1]}"
 }
 
 @test "bounds: a watch splits large versions, waits for its reader, and ends when it is cancelled" {

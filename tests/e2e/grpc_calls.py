@@ -28,6 +28,9 @@ METHODS = {
     "LeaseRevoke": (pb.LeaseRequest, pb.LeaseRevokeResponse),
     "LeaseList": (pb.LeaseListRequest, pb.LeaseListResponse),
     "LeaseShow": (pb.LeaseShowRequest, pb.LeaseShowResponse),
+    "IndexCreate": (pb.IndexCreateRequest, pb.IndexResponse),
+    "IndexDrop": (pb.IndexDropRequest, pb.IndexResponse),
+    "IndexList": (pb.IndexListRequest, pb.IndexListResponse),
     "GetClusterStatus": (pb.Empty, pb.ClusterStatus),
     "GetNodeInfo": (pb.Empty, pb.NodeInfo),
 }

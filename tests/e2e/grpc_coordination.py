@@ -250,6 +250,34 @@ def no_room(address):
     assert kv.Get(key=b"n").value == b"136"
 
 
+def indexes(address):
+    kv = Client(address)
+    kv.Txn(then_ops=[put(b"u/%d" % i, b'{"age":%d,"tags":["","t%d"]}' % (-i, i % 2)) for i in range(5)])
+    age = dict(name="age", prefix=b"u/", path="/age", type=pb.INDEX_NUMBER)
+    made = kv.IndexCreate(**age, client="indexes", seq=1)
+    assert made.changed and made.id == made.version and kv.IndexCreate(**age, client="indexes", seq=1).replayed
+    assert not kv.IndexCreate(**age).changed
+    assert fails(Status.ALREADY_EXISTS, kv.IndexCreate, name="age")["raftkv-error"] == "index_exists"
+    for bad in dict(name=""), dict(name="x", path="age"), dict(name="x", type=2):
+        fails(Status.INVALID_ARGUMENT, kv.IndexCreate, **bad)
+    kv.IndexCreate(name="tags", path="/tags")
+    assert list(kv.IndexList(name="age").indexes) == [pb.Index(**age, id=made.id, state=pb.INDEX_READY, done=5)]
+    assert [index.name for index in kv.IndexList().indexes] == ["age", "tags"]
+
+    def found(**fields):
+        return b" ".join(item.key for item in kv.Scan(**fields).items)
+
+    assert found(index="age", gt="-3", lte="-1.0") == b"u/2 u/1" and found(index="age", gte="-1", lt="0") == b"u/1"
+    assert found(index="tags", eq="t1", reverse=True) == b"u/3 u/1"
+    assert kv.Scan(index="tags", eq="", count=True).count == 5 and found(index="tags", lt="") == b""
+    assert found(cursor=kv.Scan(index="age", limit=3).next) == b"u/1 u/0"
+    for bad in dict(index="age", eq="old"), dict(eq="t1"), dict(index="age", prefix=b"u/"):
+        fails(Status.INVALID_ARGUMENT, kv.Scan, **bad)
+    assert kv.IndexDrop(name="age").id == made.id
+    for call, field in (kv.IndexDrop, "name"), (kv.IndexList, "name"), (kv.Scan, "index"):
+        fails(Status.NOT_FOUND, call, **{field: "age"})
+
+
 def upgrade(address, url):
     kv = Client(address)
     old = kv.Put(key=b"k", client="c", seq=1, since=1)
@@ -260,7 +288,7 @@ def upgrade(address, url):
 
     for call, fields in ((kv.Txn, dict(then_ops=[put(b"k")])), (kv.Add, dict(key=b"n")), (watch, {}),
                          (kv.Put, dict(key=b"k", fences=[dict(key=b"f")])), (kv.Get, dict(key=b"k", at_now=True)),
-                         (kv.LeaseList, {}), (kv.Scan, dict(count=True))):
+                         (kv.LeaseList, {}), (kv.Scan, dict(count=True)), (kv.IndexList, {})):
         assert fails(Status.FAILED_PRECONDITION, call, **fields)["raftkv-error"] == "upgrade_pending"
     request = urllib.request.Request(url + "/upgrade", b"{}", {"Content-Type": "application/json"})
     urllib.request.urlopen(request).close()

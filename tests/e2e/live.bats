@@ -20,7 +20,7 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     refused 403 forbidden not_applied
 }
 
-@test "the page shows leases and locks, and follows keys, from the upgrade on" {
+@test "the page shows leases and locks, follows keys and uses indexes, from the upgrade on" {
     start_node node1 --data-format 2
     wait_ready
     put node1 old 'of format 2'

@@ -347,6 +347,34 @@ def locks():
     sees("#leases td", "^service/a")
 
 
+def lookups():
+    assert texts("#lookup", "hidden") == [True]
+    for i in range(12):
+        kv("PUT", f"u/{i:02}", json.dumps({"age": i, "name": "<img src=x>&é"}).encode())
+    api("PUT", "/indexes/age", b'{"prefix":"u/","path":"/age","type":"number"}')
+    api("PUT", "/indexes/name", b'{"prefix":"u/","path":"/name"}')
+    sees("#index option", "^age\nname$")
+    sees("#indexed", "^The numbers at /age in the values of the keys that begin with u/")
+    enter("#from", "old" + Keys.ENTER)
+    sees("#found caption", "must be a number")
+    enter("#from", "9")
+    enter("#to", "10" + Keys.ENTER)
+    sees("#found button", "^u/09\nu/10$")
+    picture("lookup-phone", 360, "dark")
+    find("#index").send_keys("name")
+    find("#to").clear()
+    enter("#from", "<img src=x>&é" + Keys.ENTER)
+    sees("#found button", "^u/00\n(.*\n){8}u/09$")
+    picture("lookup", height=2200)
+    press("Later matches")
+    sees("#found button", "^u/10\nu/11$")
+    press("u/11")
+    sees("#value", '"age": 11', "value")
+    press("Earlier matches")
+    sees("#found button", "^u/00")
+    assert not texts("img")
+
+
 def following():
     enter("#prefix", "f/" + Keys.ENTER)
     until(lambda: js("follower.subject.endsWith(' f/') && follower.next"))
@@ -396,6 +424,7 @@ def coordination():
     until(lambda: texts("#upgrade", "hidden") == [True])
     locks()
     following()
+    lookups()
 
 
 def upgrade():

@@ -43,10 +43,10 @@ static void check_change(const struct auth_change *c)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static const char *const names[] = {
-        KV "Put",        KV "Get",        KV "Delete",      KV "Scan",
-        KV "Txn",        KV "Add",        KV "DeleteRange", KV "Watch",
-        KV "LeaseGrant", KV "LeaseRenew", KV "LeaseRevoke", KV "LeaseList",
-        KV "LeaseShow",  AUTH "Login",    AUTH "Read",      AUTH "Change"};
+        KV "Put",         KV "Get",         KV "Delete",    KV "Scan",       KV "Txn",
+        KV "Add",         KV "DeleteRange", KV "Watch",     KV "LeaseGrant", KV "LeaseRenew",
+        KV "LeaseRevoke", KV "LeaseList",   KV "LeaseShow", AUTH "Login",    AUTH "Read",
+        AUTH "Change",    KV "IndexCreate", KV "IndexDrop", KV "IndexList"};
     struct grpc_exchange *x = mem_zalloc(sizeof(*x));
     struct grpc_call call = {.method = NULL};
     struct api_watch watch = {.from = 0};
