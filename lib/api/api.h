@@ -10,6 +10,7 @@
 
 #include "lib/api/caller.h"
 #include "lib/api/types.h"
+#include "lib/kv/index.h"
 #include "lib/kv/txn.h"
 
 /* Each operation has a row in lib/server/operations.c. */
@@ -32,6 +33,9 @@ enum api_op {
     API_LEASE_REVOKE, /* lease */
     API_LEASE_LIST,   /* `read`, and cursor and limit of `scan` */
     API_LEASE_SHOW,   /* the same, and lease */
+    API_INDEX_CREATE, /* index; the response's `first` is as index_create_append describes */
+    API_INDEX_DROP,   /* index.name */
+    API_INDEX_LIST,   /* `read`, and index.name, which is empty for all indexes */
     API_COMMAND,      /* between members: a transaction in the form of the log */
     API_CLOCK,        /* between members: the leader's cluster time */
     API_WATCH,
@@ -111,6 +115,10 @@ struct api_scan {
     uint64_t limit, max_bytes; /* 0: the default */
     bool digest;               /* return the sum of the rows' digests instead of the rows */
     bool diverged_too;         /* a node whose state has diverged answers too */
+    /* A lookup names an index instead of a range, and may have bounds as in struct index_query. For
+     * both, data is NULL if they are not given. The cursor of a lookup is sufficient by itself. */
+    struct slice index;
+    struct slice bounds[INDEX_BOUNDS];
 };
 
 struct api_change_request {
@@ -188,6 +196,7 @@ struct api_request {
             uint32_t count;
         } batch;
         struct api_scan scan;
+        struct index_definition index;
         struct api_watch *watch;          /* see watch.h */
         struct api_change_request change; /* membership changes, leadership transfer */
         raft_index digest_at;             /* for API_NODE; 0: the last flush */
@@ -242,6 +251,11 @@ struct api_response {
             kv_version version; /* the id of what it has created */
             const char *token;  /* NULL unless it has created one */
         } auth_change;
+        /* If the request names an index, the list has exactly that one. */
+        struct {
+            const struct index *list;
+            size_t count;
+        } indexes;
         const struct api_leases *leases; /* list, show */
         uint64_t cluster_time_ms;        /* clock; 0: not known */
         const struct api_status *status; /* status, members, changes, leadership transfer */
