@@ -36,6 +36,7 @@ enum api_op {
     API_INDEX_CREATE, /* index; the response's `first` is as index_create_append describes */
     API_INDEX_DROP,   /* index.name */
     API_INDEX_LIST,   /* `read`, and index.name, which is empty for all indexes */
+    API_LOOKUP,       /* what the server calls an API_SCAN or API_COUNT that uses an index */
     API_COMMAND,      /* between members: a transaction in the form of the log */
     API_CLOCK,        /* between members: the leader's cluster time */
     API_WATCH,

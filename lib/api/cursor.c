@@ -6,7 +6,9 @@
  *   at 8, only with CURSOR_AT | crc 4
  *
  * The prefix is not stored separately, because `after`, like every key of the scan, begins with
- * it.
+ * it. The cursor of a lookup in an index has these fields instead:
+ *
+ *   CURSOR_LOOKUP 1 | flags 1 | the cursor of state_index_page | crc 4
  *
  * The CRC32C covers all preceding bytes and detects accidental corruption. It does not prevent
  * forgery, which is harmless: a cursor can express nothing that the other parameters cannot. In
@@ -21,9 +23,11 @@
 #include "lib/api/types.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/index.h"
 
 enum {
     CURSOR_VERSION = 1,
+    CURSOR_LOOKUP = 0x88, /* it makes the text begin with 'i', whereas a scan's begins with 'A' */
     CURSOR_REVERSE = 1,
     CURSOR_KEYS_ONLY = 2,
     CURSOR_AT = 4,
@@ -32,9 +36,15 @@ enum {
     CURSOR_HEAD_BYTES = 2 + 2 * CURSOR_FIELDS,
     CURSOR_CRC_BYTES = 4,
     CURSOR_RAW_MAX = CURSOR_HEAD_BYTES + 3 * LIMIT_KEY_BYTES + CURSOR_AT_BYTES + CURSOR_CRC_BYTES,
+    CURSOR_DECODED_MAX = (LIMIT_CURSOR_BYTES + 3) / 4 * 3,
+    LOOKUP_HEAD_BYTES = 2,
+    LOOKUP_RAW_MAX = LOOKUP_HEAD_BYTES + INDEX_CURSOR_BYTES + CURSOR_CRC_BYTES,
 };
+_Static_assert(LOOKUP_RAW_MAX <= CURSOR_RAW_MAX, "the cursor of a lookup fits too");
 _Static_assert(LIMIT_KEY_BYTES <= UINT16_MAX, "lengths have two bytes");
 _Static_assert((CURSOR_RAW_MAX + 2) / 3 * 4 <= LIMIT_CURSOR_BYTES, "the longest cursor fits");
+
+static const char bad[] = "parameter 'cursor' is not valid";
 
 static void put16(uint8_t *at, size_t v)
 {
@@ -53,39 +63,17 @@ static bool starts_with(struct slice text, struct slice prefix)
            (prefix.len == 0 || memcmp(text.data, prefix.data, prefix.len) == 0);
 }
 
+/* ---- the text ---- */
+
 static uint32_t cursor_crc(uint64_t restored, const uint8_t *raw, size_t len)
 {
     uint64_t began = htole64(restored);
     return crc32c(restored ? crc32c(0, &began, sizeof(began)) : 0, raw, len);
 }
 
-int scan_cursor_encode(const struct state_scan *scan, uint64_t restored, struct slice last_key,
-                       struct buf *out)
+/* Appends the text of the fields. `raw` must have room for the CRC after them. */
+static int seal(uint8_t *raw, size_t len, uint64_t restored, struct buf *out)
 {
-    ASSERT(last_key.len > 0 && last_key.len <= LIMIT_KEY_BYTES);
-    ASSERT(starts_with(last_key, scan->prefix));
-    if (scan->start.len > LIMIT_KEY_BYTES || scan->end.len > LIMIT_KEY_BYTES)
-        return ERR_TOO_LARGE;
-    uint8_t raw[CURSOR_RAW_MAX];
-    raw[0] = CURSOR_VERSION;
-    raw[1] = (uint8_t)((scan->reverse ? CURSOR_REVERSE : 0) |
-                       (scan->keys_only ? CURSOR_KEYS_ONLY : 0) | (scan->at ? CURSOR_AT : 0));
-    put16(raw + 2, scan->prefix.len);
-    put16(raw + 4, scan->start.len);
-    put16(raw + 6, scan->end.len);
-    put16(raw + 8, last_key.len);
-    size_t len = CURSOR_HEAD_BYTES;
-    const struct slice parts[] = {scan->start, scan->end, last_key};
-    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
-        if (parts[i].len > 0)
-            memcpy(raw + len, parts[i].data, parts[i].len);
-        len += parts[i].len;
-    }
-    if (scan->at) {
-        uint64_t at = htole64(scan->at);
-        memcpy(raw + len, &at, sizeof(at));
-        len += sizeof(at);
-    }
     uint32_t crc = htole32(cursor_crc(restored, raw, len));
     memcpy(raw + len, &crc, sizeof(crc));
     len += sizeof(crc);
@@ -119,6 +107,55 @@ static int decode_text(struct slice text, uint8_t *raw, size_t *len)
     return base64_decode(raw, len, padded, padded_len);
 }
 
+/* Checks the CRC, and sets `*len` to the size of the fields, which is at least `head_bytes`. */
+static int unseal(struct slice text, uint64_t restored, size_t head_bytes,
+                  uint8_t raw[CURSOR_DECODED_MAX], size_t *len, struct err *err)
+{
+    uint32_t crc;
+    if (text.len == 0 || text.len > LIMIT_CURSOR_BYTES || decode_text(text, raw, len) < 0 ||
+        *len < head_bytes + CURSOR_CRC_BYTES)
+        return err_set(err, ERR_BAD_REQUEST, bad);
+    *len -= CURSOR_CRC_BYTES;
+    memcpy(&crc, raw + *len, sizeof(crc));
+    if (le32toh(crc) == cursor_crc(restored, raw, *len))
+        return 0;
+    return err_set(
+        err, ERR_BAD_REQUEST,
+        "%s: it is damaged, or is from before the cluster was restored; start the scan again", bad);
+}
+
+/* ---- scans ---- */
+
+int scan_cursor_encode(const struct state_scan *scan, uint64_t restored, struct slice last_key,
+                       struct buf *out)
+{
+    ASSERT(last_key.len > 0 && last_key.len <= LIMIT_KEY_BYTES);
+    ASSERT(starts_with(last_key, scan->prefix));
+    if (scan->start.len > LIMIT_KEY_BYTES || scan->end.len > LIMIT_KEY_BYTES)
+        return ERR_TOO_LARGE;
+    uint8_t raw[CURSOR_RAW_MAX];
+    raw[0] = CURSOR_VERSION;
+    raw[1] = (uint8_t)((scan->reverse ? CURSOR_REVERSE : 0) |
+                       (scan->keys_only ? CURSOR_KEYS_ONLY : 0) | (scan->at ? CURSOR_AT : 0));
+    put16(raw + 2, scan->prefix.len);
+    put16(raw + 4, scan->start.len);
+    put16(raw + 6, scan->end.len);
+    put16(raw + 8, last_key.len);
+    size_t len = CURSOR_HEAD_BYTES;
+    const struct slice parts[] = {scan->start, scan->end, last_key};
+    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
+        if (parts[i].len > 0)
+            memcpy(raw + len, parts[i].data, parts[i].len);
+        len += parts[i].len;
+    }
+    if (scan->at) {
+        uint64_t at = htole64(scan->at);
+        memcpy(raw + len, &at, sizeof(at));
+        len += sizeof(at);
+    }
+    return seal(raw, len, restored, out);
+}
+
 static void cursor_init(struct scan_cursor *c)
 {
     *c = (struct scan_cursor){0};
@@ -138,20 +175,13 @@ void scan_cursor_release(struct scan_cursor *c)
 
 int scan_cursor_decode(struct slice text, uint64_t restored, struct scan_cursor *c, struct err *err)
 {
-    static const char bad[] = "parameter 'cursor' is not valid";
-    uint8_t raw[(LIMIT_CURSOR_BYTES + 3) / 4 * 3];
+    uint8_t raw[CURSOR_DECODED_MAX];
     size_t len;
-    if (text.len == 0 || text.len > LIMIT_CURSOR_BYTES || decode_text(text, raw, &len) < 0 ||
-        len < CURSOR_HEAD_BYTES + CURSOR_CRC_BYTES)
-        return err_set(err, ERR_BAD_REQUEST, bad);
-    len -= CURSOR_CRC_BYTES;
-    uint32_t crc;
-    memcpy(&crc, raw + len, sizeof(crc));
-    if (le32toh(crc) != cursor_crc(restored, raw, len))
-        return err_set(
-            err, ERR_BAD_REQUEST,
-            "%s: it is damaged, or is from before the cluster was restored; start the scan again",
-            bad);
+    int code = unseal(text, restored, CURSOR_HEAD_BYTES, raw, &len, err);
+    if (code != 0)
+        return code;
+    if (raw[0] == CURSOR_LOOKUP)
+        return err_set(err, ERR_BAD_REQUEST, "%s: it belongs to a lookup in an index", bad);
     if (raw[0] != CURSOR_VERSION)
         return err_set(err, ERR_BAD_REQUEST,
                        "%s: it has format version %u, not %d; start the scan again", bad, raw[0],
@@ -178,7 +208,7 @@ int scan_cursor_decode(struct slice text, uint64_t restored, struct scan_cursor 
         return err_set(err, ERR_BAD_REQUEST, bad);
 
     cursor_init(c);
-    int code = buf_append(&c->prefix, after.data, prefix_len);
+    code = buf_append(&c->prefix, after.data, prefix_len);
     ASSERT(code == 0);
     code = buf_append(&c->start, start.data, start.len);
     ASSERT(code == 0);
@@ -189,5 +219,44 @@ int scan_cursor_decode(struct slice text, uint64_t restored, struct scan_cursor 
     c->reverse = raw[1] & CURSOR_REVERSE;
     c->keys_only = raw[1] & CURSOR_KEYS_ONLY;
     c->at = at;
+    return 0;
+}
+
+/* ---- lookups ---- */
+
+bool cursor_is_lookup(struct slice text)
+{
+    return text.len > 0 && text.data[0] == 'i';
+}
+
+int lookup_cursor_encode(const struct index_query *query, uint64_t restored, struct slice next,
+                         struct buf *out)
+{
+    uint8_t raw[LOOKUP_RAW_MAX];
+    ASSERT(next.len > 0 && next.len <= INDEX_CURSOR_BYTES);
+    raw[0] = CURSOR_LOOKUP;
+    raw[1] = (uint8_t)((query->reverse ? CURSOR_REVERSE : 0) |
+                       (query->keys_only ? CURSOR_KEYS_ONLY : 0));
+    memcpy(raw + LOOKUP_HEAD_BYTES, next.data, next.len);
+    return seal(raw, LOOKUP_HEAD_BYTES + next.len, restored, out);
+}
+
+int lookup_cursor_decode(struct slice text, uint64_t restored, struct index_query *query,
+                         struct buf *storage, struct err *err)
+{
+    uint8_t raw[CURSOR_DECODED_MAX];
+    size_t len;
+    buf_init(storage, INDEX_CURSOR_BYTES);
+    int code = unseal(text, restored, LOOKUP_HEAD_BYTES + 1, raw, &len, err);
+    if (code != 0)
+        return code;
+    if (raw[0] != CURSOR_LOOKUP)
+        return err_set(err, ERR_BAD_REQUEST, "%s: it does not belong to a lookup in an index", bad);
+    if (raw[1] & ~(CURSOR_REVERSE | CURSOR_KEYS_ONLY) ||
+        buf_append(storage, raw + LOOKUP_HEAD_BYTES, len - LOOKUP_HEAD_BYTES) != 0)
+        return err_set(err, ERR_BAD_REQUEST, bad);
+    query->cursor = slice_of(storage->data, storage->len);
+    query->reverse = raw[1] & CURSOR_REVERSE;
+    query->keys_only = raw[1] & CURSOR_KEYS_ONLY;
     return 0;
 }

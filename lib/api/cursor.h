@@ -1,4 +1,4 @@
-/* The cursor with which a client continues a scan. It is the same text in every protocol. */
+/* The cursor with which a client continues a scan or a lookup. It is the same in every protocol. */
 #ifndef RAFTKV_API_CURSOR_H
 #define RAFTKV_API_CURSOR_H
 
@@ -20,5 +20,14 @@ int scan_cursor_encode(const struct state_scan *scan, uint64_t restored, struct 
 int scan_cursor_decode(struct slice text, uint64_t restored, struct scan_cursor *c,
                        struct err *err);
 void scan_cursor_release(struct scan_cursor *c);
+
+/* The cursor of a lookup holds its direction, keys_only, and `next` of state_index_page. */
+struct index_query;
+bool cursor_is_lookup(struct slice text); /* it need not be valid */
+int lookup_cursor_encode(const struct index_query *query, uint64_t restored, struct slice next,
+                         struct buf *out);
+/* Sets those three fields of the query. The caller must release `storage`, also after an error. */
+int lookup_cursor_decode(struct slice text, uint64_t restored, struct index_query *query,
+                         struct buf *storage, struct err *err);
 
 #endif

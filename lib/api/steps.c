@@ -207,6 +207,14 @@ static int add_alone(struct builder *b, struct txn_step step)
     return add(b, &step);
 }
 
+static int add_index(struct builder *b, const struct api_request *q)
+{
+    struct err err;
+    int code = q->op == API_INDEX_CREATE ? index_create_append(b->out, &q->index, &err)
+                                         : index_drop_append(b->out, q->index.name, &err);
+    return code ? bad(b, "", err.text) : 0;
+}
+
 static int add_request(struct builder *b, const struct api_request *q)
 {
     switch (q->op) {
@@ -228,6 +236,8 @@ static int add_request(struct builder *b, const struct api_request *q)
         return add_alone(b, (struct txn_step){.kind = TXN_RENEW, .lease = q->lease});
     case API_LEASE_REVOKE:
         return add_alone(b, (struct txn_step){.kind = TXN_REVOKE, .lease = q->lease});
+    case API_INDEX_CREATE:
+    case API_INDEX_DROP: return add_index(b, q);
     default: return bad(b, "", "this request is not a transaction");
     }
 }

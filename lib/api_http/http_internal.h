@@ -10,6 +10,7 @@
  *   kv_encode.c     their responses
  *   txn_decode.c    transactions, range deletes and the calls on leases
  *   txn_encode.c    their responses
+ *   indexes.c       the requests and responses of /indexes
  *   forwarded.c     the routes that only followers use
  *   admin_decode.c  requests about the cluster and the node
  *   admin_encode.c  their responses
@@ -114,6 +115,10 @@ http_encoder encode_txn, encode_add, encode_result, encode_leases, encode_advanc
  * `e`. */
 struct api_response txn_without_results(const struct api_request *q,
                                         const struct api_response *response, struct api_error *e);
+
+/* ---- indexes.c ---- */
+http_decoder decode_index_change, decode_index_read;
+http_encoder encode_index_change, encode_indexes;
 
 /* ---- forwarded.c ---- */
 http_decoder decode_command;

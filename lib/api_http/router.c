@@ -337,7 +337,8 @@ static int check_headers(const struct http_request *r, const struct http_route *
         return err_set(err, ERR_BAD_REQUEST, "If-Match and If-None-Match are not supported here");
     if ((route->body == BODY_SMALL || route->body == BODY_BATCH) &&
         (!content_is_json(http_request_header(r, "Content-Type", &count)) || count > 1))
-        return err_set(err, ERR_BAD_REQUEST, "a POST needs Content-Type: application/json");
+        return err_set(err, ERR_BAD_REQUEST, "a %s needs Content-Type: application/json",
+                       method_name(r->method));
     return 0;
 }
 

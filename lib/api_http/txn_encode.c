@@ -52,7 +52,7 @@ void encode_advance(const struct http_exchange *x, const struct api_response *re
                     struct reply *reply)
 {
     (void)x;
-    api_advanced_encode(response->written->version, reply->body);
+    api_version_encode(response->written->version, reply->body);
 }
 
 void encode_leases(const struct http_exchange *x, const struct api_response *response,

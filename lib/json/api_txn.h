@@ -34,7 +34,7 @@ int api_txn_reply_encode(const struct api_response *response, struct buf *out);
 int api_result_encode(const struct txn_result *result, kv_version version, struct buf *out);
 /* Encodes what is left of any other write's response when its results are gone. */
 int api_results_gone_encode(const struct apply_result *written, struct buf *out);
-int api_advanced_encode(kv_version version, struct buf *out);
+int api_version_encode(kv_version version, struct buf *out);
 int api_count_encode(uint64_t count, kv_version index, struct buf *out);
 int api_lease_list_encode(const struct api_leases *page, kv_version index, struct buf *out);
 int api_lease_encode(const struct api_leases *page, kv_version index, struct buf *out);

@@ -71,7 +71,7 @@ int api_results_gone_encode(const struct apply_result *written, struct buf *out)
     return code ? code : buf_append_str(out, ",\"results_gone\":true}");
 }
 
-int api_advanced_encode(kv_version version, struct buf *out)
+int api_version_encode(kv_version version, struct buf *out)
 {
     return finish(out, json_put_u64_after(out, "{\"version\":", version));
 }

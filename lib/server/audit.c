@@ -117,7 +117,7 @@ void audit_call(struct server *s, const struct api_call *call, const struct api_
         return;
     audit_word(line, "event", refused ? "refusal" : q->op == API_BACKUP_READ ? "backup" : "change");
     put_caller(s, line, &q->caller, served);
-    audit_word(line, "op", operations[q->op].name);
+    audit_word(line, "op", operations[operation_of(q)].name);
     if (call->decoded)
         audit_subject(line, call, response, refused);
     audit_word(line, "outcome", !e ? "ok" : unknown ? "unknown" : "not_applied");

@@ -11,6 +11,7 @@
 #include "lib/base/secret.h"
 #include "lib/member/member.h"
 #include "lib/server/audit_internal.h"
+#include "lib/server/server_internal.h"
 
 /* ---- fields ---- */
 
@@ -221,7 +222,7 @@ static void put_keys(struct buf *line, const struct api_call *call,
     case API_ADD: list_key(&k, "add", q->key); break;
     case API_SCAN:
     case API_COUNT:
-        if (!scan->cursor.data)
+        if (!scan->cursor.data && operation_of(q) != API_LOOKUP)
             list_range(&k, "read", scan->prefix, scan->start, scan->end);
         break;
     case API_DELETE_RANGE: list_range(&k, "delete", scan->prefix, scan->start, scan->end); break;
@@ -312,12 +313,25 @@ static void put_write(struct buf *line, const struct api_request *q,
         audit_number(line, "version", response->written->version);
 }
 
+static void put_index_change(struct buf *line, const struct api_request *q,
+                             const struct api_response *response)
+{
+    put_given(line, "index_name", q->index.name);
+    if (q->op == API_INDEX_CREATE) {
+        audit_text(line, "prefix", q->index.prefix);
+        audit_text(line, "pointer", q->index.path);
+        if (q->index.type < INDEX_TYPES)
+            audit_word(line, "type", index_type_names[q->index.type]);
+    }
+    put_write(line, q, response);
+}
+
 void audit_subject(struct buf *line, const struct api_call *call,
                    const struct api_response *response, bool refusal)
 {
     const struct api_request *q = &call->request;
     put_keys(line, call, response, refusal);
-    switch (q->op) {
+    switch (operation_of(q)) {
     case API_PUT:
     case API_DELETE:
     case API_BATCH:
@@ -331,6 +345,12 @@ void audit_subject(struct buf *line, const struct api_call *call,
     case API_LEASE_RENEW:
     case API_LEASE_REVOKE: put_write(line, q, response); break;
     case API_LEASE_SHOW: audit_id(line, "lease", q->lease); break;
+    case API_INDEX_CREATE:
+    case API_INDEX_DROP: put_index_change(line, q, response); break;
+    case API_INDEX_LIST: put_given(line, "index_name", q->index.name); break;
+    case API_LOOKUP: /* its bounds are parts of values */
+        put_given(line, "index_name", q->scan.index);
+        break;
     case API_ADMIT: put_given(line, "path", q->key); break;
     case API_AUTH_READ:
         put_given(line, q->auth_read.subject == API_AUTH_ROLE ? "role" : "target_user",

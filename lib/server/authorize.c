@@ -24,8 +24,12 @@ const enum rule rules[API_OPS] = {
     [API_LEASE_GRANT] = RULE_WRITE,
     [API_LEASE_RENEW] = RULE_WRITE,
     [API_LEASE_REVOKE] = RULE_WRITE,
-    [API_LEASE_LIST] = RULE_LEASE_READ,
-    [API_LEASE_SHOW] = RULE_LEASE_READ,
+    [API_LEASE_LIST] = RULE_SOME_KEY,
+    [API_LEASE_SHOW] = RULE_SOME_KEY,
+    [API_INDEX_CREATE] = RULE_WRITE,
+    [API_INDEX_DROP] = RULE_WRITE,
+    [API_INDEX_LIST] = RULE_USER, /* the state leaves out those that the user may not read */
+    [API_LOOKUP] = RULE_SOME_KEY,
     [API_COMMAND] = RULE_WRITE,
     [API_CLOCK] = RULE_OPEN, /* it is admitted only from members */
     [API_WATCH] = RULE_WATCH,
@@ -126,7 +130,7 @@ static bool concerns_self(const struct auth *auth, const struct api_request *q)
 static int check_user(const struct authority *a, const struct api_request *q)
 {
     const struct identity who = q->caller.who;
-    switch (rules[q->op]) {
+    switch (rules[operation_of(q)]) {
     case RULE_OPEN:
     case RULE_USER: return 0;
     case RULE_MONITOR:
@@ -137,7 +141,7 @@ static int check_user(const struct authority *a, const struct api_request *q)
     case RULE_RANGE: return auth_check_span(a->auth, who, AUTH_READ, q->range.span);
     case RULE_WATCH: return check_watch(a->auth, q);
     case RULE_WRITE: return check_write(a->auth, q);
-    case RULE_LEASE_READ: return auth_check(a->auth, who, AUTH_READ);
+    case RULE_SOME_KEY: return auth_check(a->auth, who, AUTH_READ);
     case RULE_AUTH_READ: return concerns_self(a->auth, q) ? 0 : ERR_FORBIDDEN;
     case RULE_AUTH_CHANGE: return auth_check_change(a->auth, who, &q->auth_change.change);
     case RULE_ADMIN:
@@ -148,19 +152,20 @@ static int check_user(const struct authority *a, const struct api_request *q)
 
 static const char *lack_of(const struct api_request *q)
 {
-    switch (rules[q->op]) {
+    switch (rules[operation_of(q)]) {
     case RULE_MONITOR:
     case RULE_METRICS: return "this needs the role monitor or admin";
     case RULE_STATED:
         return q->needs == AUTH_MONITOR ? "this needs the role monitor or admin"
                                         : "this needs the role admin";
     case RULE_GET: return "no role of the user may read this key";
-    case RULE_LEASE_READ: return "no role of the user may read any key";
+    case RULE_SOME_KEY: return "no role of the user may read any key";
     case RULE_SCAN:
     case RULE_RANGE:
     case RULE_WATCH: return "the user's roles do not allow reading the whole range";
     case RULE_WRITE:
-        if (q->op == API_COMPACT || q->op == API_ADVANCE)
+        if (q->op == API_COMPACT || q->op == API_ADVANCE || q->op == API_INDEX_CREATE ||
+            q->op == API_INDEX_DROP)
             break;
         return "the user's roles do not allow this; a write needs the right to write its keys, and "
                "to read those that it tests or returns";
@@ -171,7 +176,7 @@ static const char *lack_of(const struct api_request *q)
 
 int authorize(const struct authority *a, const struct api_request *q, struct err *err)
 {
-    enum rule rule = rules[q->op];
+    enum rule rule = rules[operation_of(q)];
     if (rule == RULE_NONE)
         return err_set(err, ERR_FORBIDDEN, "this operation has no rule that allows it");
     if (rule == RULE_OPEN || (rule == RULE_METRICS && a->open_health))

@@ -17,8 +17,8 @@ enum rule {
     RULE_SCAN,
     RULE_RANGE,
     RULE_WATCH,
-    RULE_WRITE,      /* what its command needs; see auth_check_command */
-    RULE_LEASE_READ, /* the right to read some key; the handler applies state_check_lease */
+    RULE_WRITE,    /* what its command needs; see auth_check_command */
+    RULE_SOME_KEY, /* the right to read some key; the state checks the lease or the index */
     RULE_AUTH_READ,
     RULE_AUTH_CHANGE,
 };

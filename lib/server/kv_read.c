@@ -103,7 +103,7 @@ static void respond(struct server *s, struct kv_read *r)
         api_timing_set(&timings, API_TIMING_READ, now_us - r->handed_us);
         response.timings = &timings;
     }
-    if (r->code == ERR_NOT_FOUND) {
+    if (r->code == ERR_NOT_FOUND && !r->err) {
         response.error = &absent;
     } else if (r->code != 0) {
         api_error_set(&e, r->code, OUTCOME_NONE, "%s", r->err ? r->err->text : "");

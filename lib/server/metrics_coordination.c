@@ -1,5 +1,17 @@
-/* The metrics of the history, leases, locks and watches. */
+/* The metrics of the history, leases, locks, watches and indexes. */
 #include "lib/server/metrics_internal.h"
+
+static void indexes(const struct state_header *h, struct samples *out)
+{
+    const uint64_t counts[INDEX_STATES] = {[INDEX_BUILDING] = h->building,
+                                           [INDEX_READY] = h->indexes - h->building - h->dropping,
+                                           [INDEX_DROPPING] = h->dropping};
+    for (enum index_state state = 0; state < INDEX_STATES; state++) {
+        const struct metric m = {"raftkv_indexes", "gauge", "secondary indexes in each state",
+                                 (double)counts[state]};
+        metrics_add_labelled(out, &m, "state", index_state_names[state]);
+    }
+}
 
 static void replicated(const struct server *s, const struct state_header *h, struct samples *out)
 {
@@ -18,6 +30,7 @@ static void replicated(const struct server *s, const struct state_header *h, str
          (double)h->waiters},
     };
     metrics_add(out, table, sizeof(table) / sizeof(table[0]));
+    indexes(h, out);
 }
 
 void metrics_coordination(const struct server *s, struct samples *out)

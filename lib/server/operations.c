@@ -29,6 +29,10 @@ const struct operation operations[API_OPS] = {
     [API_LEASE_REVOKE] = {"lease_revoke", WRITE, ROUTE_HERE, 0, true, txn_serve, NULL},
     [API_LEASE_LIST] = {"lease_list", API_READS, ROUTE_HERE, .serve = lease_read},
     [API_LEASE_SHOW] = {"lease_show", API_READS, ROUTE_HERE, .serve = lease_read},
+    [API_INDEX_CREATE] = {"index_create", API_WRITES, ROUTE_HERE, 0, true, txn_serve, NULL},
+    [API_INDEX_DROP] = {"index_drop", API_WRITES, ROUTE_HERE, 0, true, txn_serve, NULL},
+    [API_INDEX_LIST] = {"index_list", API_READS, ROUTE_HERE, .serve = index_list_serve},
+    [API_LOOKUP] = {"lookup", API_READS, ROUTE_HERE, 0, true, lookup_serve, NULL},
     [API_COMMAND] = {"command", API_WRITES | API_MEMBERS_ONLY, ROUTE_HERE,
                      .serve = txn_serve_forwarded},
     [API_CLOCK] = {"clock", API_READS | API_MEMBERS_ONLY, ROUTE_HERE, .serve = lease_clock},
@@ -62,3 +66,14 @@ const struct operation operations[API_OPS] = {
     [API_FAULT_REMOVE] = {"fault_remove", INJECT, ROUTE_HERE, .serve_member = member_fault_remove},
     [API_FAULT_CLEAR] = {"fault_clear", INJECT, ROUTE_HERE, .serve_member = member_fault_clear},
 };
+
+/* A bound without an index is a lookup too, so that it is refused and never ignored. */
+enum api_op operation_of(const struct api_request *q)
+{
+    if (q->op != API_SCAN && q->op != API_COUNT)
+        return q->op;
+    bool looks_up = q->scan.index.data || cursor_is_lookup(q->scan.cursor);
+    for (enum index_bound b = 0; b < INDEX_BOUNDS; b++)
+        looks_up |= q->scan.bounds[b].data != NULL;
+    return looks_up ? API_LOOKUP : q->op;
+}

@@ -160,5 +160,6 @@ void read_evaluate(struct replica_request *request, struct state *state)
     if (r->code == ERR_CORRUPT)
         member_fatal(r->request.server->member, &err);
     mem_free(r->err);
-    r->err = r->code != 0 && r->code != ERR_NOT_FOUND ? mem_dup(&err, sizeof(err)) : NULL;
+    bool missing_key = r->code == ERR_NOT_FOUND && r->key_len > 0;
+    r->err = r->code != 0 && !missing_key ? mem_dup(&err, sizeof(err)) : NULL;
 }

@@ -43,6 +43,19 @@ static bool choice_differs(enum api_choice given, bool cursor)
     return given != API_UNSET && (given == API_YES) != cursor;
 }
 
+static int disagree(struct err *err)
+{
+    return err_set(err, ERR_BAD_REQUEST,
+                   "a parameter differs from the scan that the cursor continues; repeat the "
+                   "original parameters, or leave them out");
+}
+
+int scan_check_choices(const struct api_scan *q, bool reverse, bool keys_only, struct err *err)
+{
+    bool differ = choice_differs(q->reverse, reverse) || choice_differs(q->keys_only, keys_only);
+    return differ ? disagree(err) : 0;
+}
+
 /* A cursor holds the bounds and the direction. Arguments that are given with it must agree with
  * them. */
 static int take_bounds(const struct api_scan *q, raft_index restored, struct scan_cursor *c,
@@ -58,13 +71,9 @@ static int take_bounds(const struct api_scan *q, raft_index restored, struct sca
     }
     int code = scan_cursor_decode(q->cursor, restored, c, err);
     if (code == 0 && (bound_differs(q->prefix, &c->prefix) || bound_differs(q->start, &c->start) ||
-                      bound_differs(q->end, &c->end) || choice_differs(q->reverse, c->reverse) ||
-                      choice_differs(q->keys_only, c->keys_only))) {
-        return err_set(err, ERR_BAD_REQUEST,
-                       "a parameter differs from the scan that the cursor continues; repeat the "
-                       "original parameters, or leave them out");
-    }
-    return code;
+                      bound_differs(q->end, &c->end)))
+        return disagree(err);
+    return code ? code : scan_check_choices(q, c->reverse, c->keys_only, err);
 }
 
 static int take_version(struct api_request *q, const struct scan_cursor *c, struct err *err)
@@ -94,18 +103,26 @@ static int check_count(const struct api_scan *q, struct err *err)
                    "count cannot be combined with %s, because it covers the whole range", name);
 }
 
+int scan_limits(const struct api_request *q, struct state_scan *page, struct err *err)
+{
+    const struct api_scan *arguments = &q->scan;
+    int code = check_number("limit", arguments->limit, LIMIT_PAGE_ITEMS, err);
+    code = code ? code : check_number("max_bytes", arguments->max_bytes, API_PAGE_BYTES, err);
+    page->limit = arguments->limit ? (uint32_t)arguments->limit : SCAN_DEFAULT_ROWS;
+    page->bytes_max = arguments->max_bytes ? arguments->max_bytes : API_PAGE_BYTES;
+    return code == 0 && q->op == API_COUNT ? check_count(arguments, err) : code;
+}
+
 int scan_new(struct api_request *q, raft_index restored, struct scan **out, struct err *err)
 {
     const struct api_scan *arguments = &q->scan;
     struct scan *scan = mem_zalloc(sizeof(*scan));
     const struct scan_cursor *c = &scan->bounds;
+    struct state_scan page = {0};
     int code = check_bound("prefix", arguments->prefix, err);
     code = code ? code : check_bound("start", arguments->start, err);
     code = code ? code : check_bound("end", arguments->end, err);
-    code = code ? code : check_number("limit", arguments->limit, LIMIT_PAGE_ITEMS, err);
-    code = code ? code : check_number("max_bytes", arguments->max_bytes, API_PAGE_BYTES, err);
-    if (code == 0 && q->op == API_COUNT)
-        code = check_count(arguments, err);
+    code = code ? code : scan_limits(q, &page, err);
     code = code ? code : take_bounds(arguments, restored, &scan->bounds, err);
     code = code ? code : take_version(q, c, err);
     if (code == 0 && arguments->digest && c->keys_only)
@@ -126,8 +143,8 @@ int scan_new(struct api_request *q, raft_index restored, struct scan **out, stru
         .after = bytes_of(&c->after),
         .reverse = c->reverse,
         .keys_only = c->keys_only || q->op == API_COUNT,
-        .limit = arguments->limit ? (uint32_t)arguments->limit : SCAN_DEFAULT_ROWS,
-        .bytes_max = arguments->max_bytes ? arguments->max_bytes : API_PAGE_BYTES,
+        .limit = page.limit,
+        .bytes_max = page.bytes_max,
     };
     *out = scan;
     return 0;

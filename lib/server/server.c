@@ -11,7 +11,8 @@
 /* A forwarded write is counted only on the node that received it from the client. */
 static struct operation_meters *client_meters(const struct server *s, const struct api_request *q)
 {
-    return q->caller.member && (operations[q->op].access & API_WRITES) ? NULL : s->meters[q->op];
+    bool forwarded = q->caller.member && (operations[q->op].access & API_WRITES);
+    return forwarded ? NULL : s->meters[operation_of(q)];
 }
 
 static void finish(void *server, struct api_call *call, struct api_response *response)
@@ -48,7 +49,7 @@ void server_finish_here(struct server *s, struct api_call *call, struct api_resp
 {
     const struct api_request *q = &call->request;
     struct operation_meters *meters =
-        s->meters[q->op == API_COMMAND ? q->command.counted_as : q->op];
+        s->meters[q->op == API_COMMAND ? q->command.counted_as : operation_of(q)];
     if (meters)
         hist_record(&meters->served, now_us - q->received_us);
     api_finish(call, response);
@@ -180,7 +181,7 @@ static int check_limits(const struct server *s, const struct api_call *call, str
 
 void server_execute(struct server *s, struct api_call *call)
 {
-    const struct operation *op = &operations[call->request.op];
+    const struct operation *op = &operations[operation_of(&call->request)];
     if (op->serve)
         op->serve(s, call);
     else

@@ -14,6 +14,7 @@
  *   lock.c        requests that wait for a lock
  *   lease_read.c  the list of leases, and the keys of one
  *   kv_read.c     the path of a read; get, scan and count; scan.c checks a scan's arguments
+ *   index_read.c  lookups in an index, and the list of indexes
  *   range_read.c  ranges with the options of etcd's API
  *   read_state.c  the part of a read that runs on the state machine thread
  *   watchdog.c    reads that the state machine does not answer in time
@@ -59,6 +60,8 @@ struct operation {
 };
 
 extern const struct operation operations[API_OPS];
+/* Returns the operation by which a request is authorized, served, measured and audited. */
+enum api_op operation_of(const struct api_request *q);
 
 /* ---- state ---- */
 
@@ -293,6 +296,10 @@ void kv_read_refused(struct kv_read *r, const struct replica_answer *a);
 void kv_read_abandon(struct kv_read *r, int code, const char *why);
 void kv_read_turn(struct server *s); /* ends the reads that the cache has answered */
 
+/* ---- index_read.c ---- */
+void lookup_serve(struct server *s, struct api_call *call); /* a page or a count */
+void index_list_serve(struct server *s, struct api_call *call);
+
 /* ---- range_read.c ---- */
 struct ranges *ranges_new(void);
 void ranges_free(struct ranges *all);
@@ -302,6 +309,10 @@ void range_read(struct server *s, struct api_call *call);
 /* If the cursor has a version, this sets `at` in the request. */
 int scan_new(struct api_request *q, raft_index restored, struct scan **out, struct err *err);
 void scan_free(void *scan);
+/* Checks the arguments that a lookup has too, and sets `limit` and `bytes_max` of `page`. */
+int scan_limits(const struct api_request *q, struct state_scan *page, struct err *err);
+/* Refuses `reverse` and `keys_only` if they differ from these values of the cursor. */
+int scan_check_choices(const struct api_scan *q, bool reverse, bool keys_only, struct err *err);
 
 /* ---- read_state.c ---- */
 void read_evaluate(struct replica_request *request,

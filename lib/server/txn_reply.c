@@ -106,9 +106,13 @@ static const char *excess_of(const struct txn_step *step)
 {
     if (step->kind == TXN_GET || step->kind == TXN_VALUE)
         return "the values that the transaction reads are too large in total";
+    if (step->kind == TXN_INDEX)
+        return "a cluster may have at most 32 indexes, including those that are being dropped";
     if (step->kind == TXN_CLEAR || step->kind == TXN_NESTED) {
-        return "one write may delete at most 10,000 keys with 1 MiB of names, and read at most "
-               "10,000 keys or 4 MiB; 'raftkv-ctl delete --prefix' deletes more in several steps";
+        return "one write may delete at most 10,000 keys with 1 MiB of names (fewer if they have "
+               "many "
+               "indexed fields), and read at most 10,000 keys or 4 MiB; 'raftkv-ctl delete "
+               "--prefix' deletes more in several steps";
     }
     if (step->kind == TXN_COMPARE || step->kind == TXN_RANGE || step->flags != 0)
         return "a transaction may read at most 10,000 keys or 4 MiB";
@@ -130,7 +134,11 @@ static bool describe_step(const struct api_request *q, struct slice steps,
     case ERR_LEASE_EXISTS: what = "a lease with this id exists already"; break;
     case ERR_NOT_A_NUMBER: what = "the key's value is not a decimal 64-bit integer"; break;
     case ERR_OVERFLOW: what = "the sum does not fit into a signed 64-bit integer"; break;
-    case ERR_NOT_FOUND: what = "no such key"; break;
+    case ERR_NOT_FOUND: what = step.kind == TXN_INDEX ? "no such index" : "no such key"; break;
+    case ERR_INDEX_EXISTS:
+        what =
+            "an index with this name exists, and has another prefix, path or type; drop it first";
+        break;
     case ERR_FUTURE_VERSION: what = "the cluster has not reached that version"; break;
     case ERR_TOO_LARGE: what = excess_of(&step); break;
     case ERR_COMPACTED:

@@ -45,6 +45,9 @@ static const unsigned allowed[API_OPS] = {
     [API_TXN] = WRITES,
     [API_DELETE_RANGE] = WRITES,
     [API_COMMAND] = WRITES,
+    /* The state machine checks the prefix of an index. */
+    [API_INDEX_LIST] = USERS,
+    [API_LOOKUP] = READS | 1 << STRANGER,
     /* The state machine checks the keys of a lease. API_ADD and API_LOCK need both rights. */
     [API_LEASE_LIST] = READS | 1 << STRANGER,
     [API_LEASE_SHOW] = READS | 1 << STRANGER,
@@ -121,6 +124,11 @@ static struct api_request request_for(enum api_op op)
     case API_COUNT:
     case API_DELETE_RANGE: q.scan = (struct api_scan){.prefix = step.key}; break;
     case API_RANGE: q.range = (struct range_query){.span = {step.key, slice_str("l")}}; break;
+    case API_LOOKUP: q = (struct api_request){API_SCAN, .scan.index = step.key}; break;
+    case API_INDEX_CREATE:
+    case API_INDEX_DROP:
+        q.index = (struct index_definition){step.key, step.key, .type = INDEX_STRING};
+        break;
     case API_WATCH: q.watch = &watch; break;
     case API_COMMAND: q.command.command = &command; break;
     case API_COMPACT:

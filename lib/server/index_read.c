@@ -1,0 +1,228 @@
+/*
+ * Lookups in an index, and the list of indexes.
+ *
+ * Only the state knows the prefix of an index, so it checks the caller's right to that prefix, at the
+ * version that it reads. The guard treats its refusal like one of its own, and tries again after it has
+ * caught up with the leader.
+ */
+#include <string.h>
+
+#include "lib/base/mem.h"
+#include "lib/server/server_internal.h"
+
+/* ---- lookups ---- */
+
+struct lookup_read {
+    struct index_query query; /* its slices point into `cursor` and `texts` */
+    raft_index restored;
+    struct buf cursor;
+    uint64_t rows;
+    struct index_count *count; /* NULL for a page */
+    uint8_t texts[];
+};
+
+static void lookup_free(void *argument)
+{
+    struct lookup_read *l = argument;
+    buf_release(&l->cursor);
+    mem_free(l->count);
+    mem_free(l);
+}
+
+static int page_row(void *read, const struct row *row)
+{
+    struct kv_read *r = read;
+    struct lookup_read *l = r->query;
+    return r->encoder->page_row(&r->body, row, l->query.keys_only, l->rows++ == 0);
+}
+
+static int evaluate_page(struct kv_read *r, struct state *state, struct err *err)
+{
+    struct lookup_read *l = r->query;
+    struct buf next, text;
+    buf_init(&next, INDEX_CURSOR_BYTES);
+    buf_init(&text, LIMIT_CURSOR_BYTES);
+    l->rows = 0;
+    int code = r->encoder->page_begin ? r->encoder->page_begin(&r->body) : 0;
+    code = code ? code : state_index_page(state, &l->query, page_row, r, &next, err);
+    if (code == 0 && next.len > 0)
+        code = lookup_cursor_encode(&l->query, l->restored, slice_of(next.data, next.len), &text);
+    const struct api_page_end end = {
+        .next = (const char *)text.data, .index = r->seen, .rows = l->rows};
+    code = code ? code : r->encoder->page_end(&end, &r->body);
+    buf_release(&next);
+    buf_release(&text);
+    return code;
+}
+
+/* Unlike the count of a scan, this one reflects the version of its last slice. */
+static int evaluate_count(struct kv_read *r, struct state *state, struct err *err)
+{
+    struct lookup_read *l = r->query;
+    if (!l->count) /* allocated late, because many reads may be waiting */
+        l->count = mem_alloc(sizeof(*l->count));
+    if (!r->continued)
+        *l->count = (struct index_count){0};
+    int code = l->count->complete ? 0 : state_index_count(state, &l->query, l->count, err);
+    if (code != 0)
+        return code;
+    r->seen = l->count->version;
+    r->rest = l->count->complete ? READ_DONE : READ_CONTINUES;
+    return 0;
+}
+
+static void respond_lookup(struct kv_read *r, struct api_response *response)
+{
+    const struct lookup_read *l = r->query;
+    if (l->count)
+        response->count = l->count->keys;
+    else
+        response->page = &r->body;
+}
+
+static int check_arguments(const struct api_request *q, struct err *err)
+{
+    const struct api_scan *a = &q->scan;
+    const char *foreign = a->prefix.data  ? "prefix"
+                          : a->start.data ? "start"
+                          : a->end.data   ? "end"
+                          : a->digest     ? "digest"
+                                          : NULL;
+    if (!a->index.data && !cursor_is_lookup(a->cursor))
+        return err_set(err, ERR_BAD_REQUEST, "'eq', 'gt', 'gte', 'lt' and 'lte' need 'index'");
+    if (a->index.data && a->index.len == 0)
+        return err_set(err, ERR_BAD_REQUEST, "'index' must be the name of an index");
+    if (foreign)
+        return err_set(err, ERR_BAD_REQUEST, "'%s' does not apply to a lookup in an index",
+                       foreign);
+    if (q->read.has_at)
+        return err_set(err, ERR_BAD_REQUEST,
+                       "'at' does not apply to a lookup, because an index has no history");
+    return 0;
+}
+
+static struct slice copy_text(struct slice text, uint8_t **at)
+{
+    if (!text.data)
+        return text;
+    const struct slice copy = slice_of(memcpy(*at, text.data, text.len), text.len);
+    *at += text.len;
+    return copy;
+}
+
+static struct lookup_read *lookup_new(const struct api_request *q, const struct state_scan *page)
+{
+    const struct api_scan *a = &q->scan;
+    size_t bytes = a->index.len;
+    for (enum index_bound b = 0; b < INDEX_BOUNDS; b++)
+        bytes += a->bounds[b].len;
+    struct lookup_read *l = mem_zalloc(sizeof(*l) + bytes);
+    uint8_t *at = l->texts;
+    l->query = (struct index_query){.who = q->caller.who,
+                                    .name = copy_text(a->index, &at),
+                                    .reverse = a->reverse == API_YES,
+                                    .keys_only = a->keys_only == API_YES,
+                                    .limit = page->limit,
+                                    .bytes_max = page->bytes_max};
+    for (enum index_bound b = 0; b < INDEX_BOUNDS; b++)
+        l->query.bounds[b] = copy_text(a->bounds[b], &at);
+    return l;
+}
+
+static int take_cursor(struct lookup_read *l, const struct api_scan *a, struct err *err)
+{
+    int code = lookup_cursor_decode(a->cursor, l->restored, &l->query, &l->cursor, err);
+    return code ? code : scan_check_choices(a, l->query.reverse, l->query.keys_only, err);
+}
+
+void lookup_serve(struct server *s, struct api_call *call)
+{
+    static const struct read_kind page = {evaluate_page, respond_lookup, lookup_free, true};
+    static const struct read_kind count = {evaluate_count, respond_lookup, lookup_free, true};
+    const struct api_request *q = &call->request;
+    struct state_scan limits;
+    struct err err;
+    if (check_arguments(q, &err) != 0 || scan_limits(q, &limits, &err) != 0) {
+        kv_read_reject(s, call, &err);
+        return;
+    }
+    struct lookup_read *l = lookup_new(q, &limits);
+    l->restored = member_restored(s->member)->begins;
+    if (q->scan.cursor.data && take_cursor(l, &q->scan, &err) != 0) {
+        lookup_free(l);
+        kv_read_reject(s, call, &err);
+        return;
+    }
+    kv_read_submit(s, call, q->op == API_COUNT ? &count : &page, l);
+}
+
+/* ---- the list of indexes ---- */
+
+struct listing {
+    struct identity who;
+    struct index list[INDEXES_MAX];
+    uint8_t *texts[INDEXES_MAX]; /* what the definitions point to */
+    size_t count;
+    size_t name_len; /* 0: all indexes */
+    uint8_t name[];
+};
+
+static void listing_clear(struct listing *l)
+{
+    while (l->count > 0)
+        mem_free(l->texts[--l->count]);
+}
+
+static void listing_free(void *listing)
+{
+    listing_clear(listing);
+    mem_free(listing);
+}
+
+/* A name is free only once its index is being dropped, so the last index of a name is the live one, if
+ * there is any. */
+static void take_index(void *listing, const struct index *index)
+{
+    struct listing *l = listing;
+    const struct index_definition *from = &index->definition;
+    if (l->name_len > 0 && slice_compare(from->name, slice_of(l->name, l->name_len)) != 0)
+        return;
+    if (l->name_len > 0)
+        listing_clear(l);
+    uint8_t *at = l->texts[l->count] =
+        mem_alloc(from->name.len + from->prefix.len + from->path.len);
+    struct index *copy = &l->list[l->count++];
+    *copy = *index;
+    copy->position = (struct slice){0};
+    copy->definition.name = copy_text(from->name, &at);
+    copy->definition.prefix = copy_text(from->prefix, &at);
+    copy->definition.path = copy_text(from->path, &at);
+}
+
+static int evaluate_listing(struct kv_read *r, struct state *state, struct err *err)
+{
+    struct listing *l = r->query;
+    listing_clear(l);
+    int code = state_indexes(state, l->who, take_index, l, err);
+    if (code == 0 && l->name_len > 0 && l->count == 0)
+        return err_set(err, ERR_NOT_FOUND, "no such index");
+    return code;
+}
+
+static void respond_listing(struct kv_read *r, struct api_response *response)
+{
+    const struct listing *l = r->query;
+    response->indexes.list = l->list;
+    response->indexes.count = l->count;
+}
+
+void index_list_serve(struct server *s, struct api_call *call)
+{
+    static const struct read_kind kind = {evaluate_listing, respond_listing, listing_free, true};
+    const struct slice name = call->request.index.name;
+    struct listing *l = mem_zalloc(sizeof(*l) + name.len);
+    uint8_t *at = l->name;
+    l->who = call->request.caller.who;
+    l->name_len = copy_text(name, &at).len;
+    kv_read_submit(s, call, &kind, l);
+}
