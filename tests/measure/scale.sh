@@ -84,9 +84,10 @@ restart() { # SIGNAL: of the one node, until it serves
 for_keys() {
     start_nodes 1
     fill "$1"
-    measure 'PUT ' -w put --keys "$1"
-    measure 'GET ' -w get --keys "$1"
+    measure 'GET ' -w get --keys "$1" --warmup "${time}s"
     measure 'scan' -w scan --scan-length 100 --keys "$1"
+    measure 'PUT ' -w put --keys "$1" --warmup "$((2 * time))s" # until the flusher has its share of the work
+    measure 'GET while the PUTs are flushed' -w get --keys "$1"
     measure '1,000 clients, mixed' -w mixed --keys "$1" -c 1000
     echo "  $(memory_mib) resident with them, $(du -sm "$dir/1-n1" | cut -f1) MiB of files"
     restart KILL
