@@ -37,6 +37,15 @@ void secret_random(void *out, size_t len)
     ASSERT(n == (ssize_t)len);
 }
 
+void secret_hash(const void *data, size_t len, uint8_t out[SECRET_HASH_BYTES])
+{
+    struct sha256_ctx context;
+    sha256_init(&context);
+    sha256_update(&context, len, data);
+    sha256_digest(&context, SECRET_HASH_BYTES, out);
+    secret_wipe(&context, sizeof(context));
+}
+
 void secret_keyed_hash(const uint8_t key[SECRET_KEY_BYTES], const void *data, size_t len,
                        uint8_t out[SECRET_HASH_BYTES])
 {
@@ -48,15 +57,6 @@ void secret_keyed_hash(const uint8_t key[SECRET_KEY_BYTES], const void *data, si
 }
 
 /* ---- tokens ---- */
-
-static void hash_text(const char *text, uint8_t hash[SECRET_HASH_BYTES])
-{
-    struct sha256_ctx context;
-    sha256_init(&context);
-    sha256_update(&context, SECRET_TEXT_BYTES, (const uint8_t *)text);
-    sha256_digest(&context, SECRET_HASH_BYTES, hash);
-    secret_wipe(&context, sizeof(context));
-}
 
 void secret_token_init(struct secret_token *t)
 {
@@ -70,7 +70,7 @@ void secret_token_init(struct secret_token *t)
     size_t len = base64_encode_update(&work.encoder, work.padded, sizeof(work.random), work.random);
     base64_encode_final(&work.encoder, work.padded + len);
     memcpy(t->text, work.padded, sizeof(t->text));
-    hash_text(t->text, t->hash);
+    secret_hash(t->text, SECRET_TEXT_BYTES, t->hash);
     secret_wipe(&work, sizeof(work));
 }
 
@@ -94,7 +94,7 @@ bool secret_token_parse(const char *text, size_t len, uint64_t *id, uint8_t hash
             __builtin_add_overflow(*id, *digit - '0', id))
             return false;
     }
-    hash_text(separator + 1, hash);
+    secret_hash(separator + 1, SECRET_TEXT_BYTES, hash);
     return true;
 }
 

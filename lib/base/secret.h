@@ -24,6 +24,7 @@ bool secret_equal(const void *a, const void *b, size_t len);
 void secret_wipe(void *data, size_t len);
 /* Takes at most 256 random bytes from the operating system. */
 void secret_random(void *out, size_t len);
+void secret_hash(const void *data, size_t len, uint8_t out[SECRET_HASH_BYTES]); /* SHA-256 */
 /* HMAC-SHA-256 (RFC 2104). */
 void secret_keyed_hash(const uint8_t key[SECRET_KEY_BYTES], const void *data, size_t len,
                        uint8_t out[SECRET_HASH_BYTES]);

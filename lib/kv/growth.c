@@ -1,6 +1,9 @@
 /* Estimates of the overflow pages that rows take in a state file. */
 #include "lib/kv/growth.h"
 
+#include <string.h>
+
+#include "lib/kv/index_internal.h"
 #include "lib/kv/txn_internal.h"
 
 /* The numbers are rounded towards more pages. */
@@ -43,8 +46,30 @@ uint64_t growth_of_system_row(size_t key_len, size_t value_len)
     return overflow(key_len + value_len + GROWTH_INDEX_FIELDS);
 }
 
+/* A value has several fields only if it has an array, and a comma lies between any two of them. Each
+ * field is stored with the key in an entry, and again in the key's list. */
+static uint64_t growth_of_indexing(size_t key_len, struct slice value, uint64_t indexes)
+{
+    if (indexes == 0 || value.len == 0)
+        return 0;
+    const uint8_t *at = memchr(value.data, '[', value.len), *end = value.data + value.len;
+    uint64_t fields = 1;
+    while (at && fields < INDEX_ELEMENTS_MAX && (at = memchr(at + 1, ',', (size_t)(end - at - 1))))
+        fields++;
+    size_t field_len = value.len < INDEX_FIELD_BYTES ? value.len : INDEX_FIELD_BYTES;
+    uint64_t row = key_len + GROWTH_SYSTEM_FIELDS + growth_of_system_row(key_len, field_len);
+    uint64_t all_fields = fields * field_len < value.len ? fields * field_len : value.len;
+    return indexes * ((fields + 1) * row + 2 * all_fields);
+}
+
+static uint64_t growth_of_write(struct slice key, struct slice value, bool deleted,
+                                uint64_t indexes)
+{
+    return growth_of_key(key.len, value.len, deleted) + growth_of_indexing(key.len, value, indexes);
+}
+
 /* Both branches of a transaction are counted. */
-struct growth growth_of_command(const struct command *c)
+struct growth growth_of_command(const struct command *c, uint64_t indexes)
 {
     struct growth g = {0};
     struct command_write w;
@@ -52,9 +77,9 @@ struct growth growth_of_command(const struct command *c)
     unsigned kept = 0;
     struct slice writes = c->writes;
     if (c->op == COMMAND_PUT || c->op == COMMAND_DELETE)
-        g.overflow_bytes = growth_of_key(c->key.len, c->value.len, c->op == COMMAND_DELETE);
+        g.overflow_bytes = growth_of_write(c->key, c->value, c->op == COMMAND_DELETE, indexes);
     while (c->op == COMMAND_BATCH && command_write_next(&writes, &w))
-        g.overflow_bytes += growth_of_key(w.key.len, w.value.len, w.op == COMMAND_DELETE);
+        g.overflow_bytes += growth_of_write(w.key, w.value, w.op == COMMAND_DELETE, indexes);
     if (c->op != COMMAND_TXN)
         return g;
     for (struct txn_walk walk = {.rest = {c->steps}}; txn_walk_next(&walk, &s);) {
@@ -68,7 +93,7 @@ struct growth growth_of_command(const struct command *c)
         if (c->queue == QUEUE_WAIT)
             system_rows += GROWTH_WAITER_ROWS;
         g.overflow_bytes +=
-            growth_of_key(s.key.len, s.value.len, s.kind == TXN_DELETE || s.kind == TXN_CLEAR) +
+            growth_of_write(s.key, s.value, s.kind == TXN_DELETE || s.kind == TXN_CLEAR, indexes) +
             system_rows * growth_of_system_row(s.key.len, GROWTH_SYSTEM_FIELDS);
     }
     return g;

@@ -15,9 +15,11 @@ uint64_t growth_of_key(size_t key_len, size_t value_len, bool deleted);
 uint64_t growth_of_system_row(size_t key_len, size_t value_len);
 
 struct growth {
-    uint64_t overflow_bytes; /* for the keys that the commands name */
-    uint64_t sweeps; /* range deletes and revocations, which delete keys that they do not name */
+    uint64_t
+        overflow_bytes; /* for the keys that the commands name, and for their rows in indexes */
+    uint64_t sweeps;    /* range deletes and revocations, which delete keys that they do not name */
 };
-struct growth growth_of_command(const struct command *c);
+/* `indexes` is their number in the state. Each is assumed to cover all keys. */
+struct growth growth_of_command(const struct command *c, uint64_t indexes);
 
 #endif

@@ -1,10 +1,10 @@
 /* Finds and encodes the fields of a value, by the rules in index.h. */
-#include <nettle/sha2.h>
 #include <string.h>
 
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
 #include "lib/base/json_text.h"
+#include "lib/base/secret.h"
 #include "lib/kv/index_internal.h"
 #include "lib/kv/wire_internal.h"
 
@@ -32,11 +32,8 @@ void index_string_field(struct slice text, struct index_field *out)
     out->data[out->len++] = whole ? 0 : LONG_STRING;
     if (whole)
         return;
-    struct sha256_ctx hash;
-    uint8_t digest[SHA256_DIGEST_SIZE];
-    sha256_init(&hash);
-    sha256_update(&hash, text.len, text.data);
-    sha256_digest(&hash, sizeof(digest), digest);
+    uint8_t digest[SECRET_HASH_BYTES];
+    secret_hash(text.data, text.len, digest);
     memcpy(out->data + out->len, digest, INDEX_HASH_BYTES);
     out->len += INDEX_HASH_BYTES;
 }

@@ -32,11 +32,9 @@ async function pollIndexes() {
     if (document.hidden || !upgraded() || performance.now() < lookup.pollAt)
         return;
     lookup.pollAt = Infinity;
-    const answer = await call('GET', 'indexes?consistency=stale').catch(() => undefined);
-    lookup.pollAt = performance.now() + INDEXES_POLL_MS;
-    if (!answer)
-        return;
-    lookup.indexes = /** @type {Index[]} */ (answer.indexes).filter(({state}) => state !== 'dropping');
+    const answer = await call('GET', 'indexes?consistency=stale').catch(() => lookup);
+    const indexes = /** @type {Index[]} */ (answer.indexes).filter(({state}) => state !== 'dropping');
+    Object.assign(lookup, {indexes, pollAt: performance.now() + INDEXES_POLL_MS});
     showIndexes();
 }
 

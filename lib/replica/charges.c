@@ -16,7 +16,8 @@ enum {
 
 struct growth replica_growth(const struct replica *replica, const struct command *command)
 {
-    return state_upgraded(&replica->header) ? growth_of_command(command) : (struct growth){0};
+    return state_upgraded(&replica->header) ? growth_of_command(command, replica->header.indexes)
+                                            : (struct growth){0};
 }
 
 void replica_charge(struct replica *replica, struct growth growth, raft_index index)

@@ -206,8 +206,8 @@ struct replica_options {
     uint64_t sending_bytes_max;
     /* The history that this member keeps as leader, and state_options.history_min_ms. */
     uint64_t history_ms, history_bytes, history_min_ms;
-    uint64_t
-        index_pause_us; /* between two steps of building or dropping an index, if clients write */
+    /* The pause between two steps of building or dropping an index, if clients write. */
+    uint64_t index_pause_us;
 };
 
 struct replica_start {
