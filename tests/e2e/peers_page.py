@@ -48,7 +48,7 @@ def figures_follow_from_the_rounds_that_count() -> None:
                "2.0%. Round 3 does not count and is left out.")
     assert verdict in terminal and verdict in page, terminal
     require_rows(page,
-                 "3|does not count|5.1%|5.1%|2.0%",
+                 "3|does not count|5.1%|5.1%|2.0%|2.0%",
                  "2|PUT, one node|RaftKV|60,000|10.0%|2.0%",
                  "PUT, one node|RaftKV|50,000|1.50|6.40|20.8|10.4|50",
                  "PUT, one node, times Redis|met|1.25 (1.00 to 1.50)|at least 1.1",
@@ -67,6 +67,15 @@ def one_disturbed_measurement_spoils_its_round() -> None:
     require_rows(page, "PUT, one node, times Redis|not judged|2.00 (2.00 to 2.00)|at least 1.1")
 
 
+def other_programs_spoil_a_round_too() -> None:
+    _, page = make(0, measured(1, "put 1x64", "raftkv", 30000),
+                   measured(1, "put 1x64", "redis", 40000) | {"other_ticks": 150},
+                   measured(2, "put 1x64", "raftkv", 30000),
+                   measured(2, "put 1x64", "redis", 10000) | {"other_ticks": 151}, END)
+    require_rows(page, "2|does not count|0.0%|0.0%|8.6%|15.1%",
+                 "PUT, one node, times Redis|missed|0.75 (0.75 to 0.75)|at least 1.1")
+
+
 def text_stays_text_and_the_page_needs_no_other_file() -> None:
     _, page = make(0, measured(1, "<work>", "<system>", 1000), END)
     require_rows(page, "CPU|&lt;script&gt;cpu&lt;/script&gt;", "kernel|a&amp;b")
@@ -82,5 +91,6 @@ def bad_results_give_an_error_and_no_page() -> None:
 
 figures_follow_from_the_rounds_that_count()
 one_disturbed_measurement_spoils_its_round()
+other_programs_spoil_a_round_too()
 text_stays_text_and_the_page_needs_no_other_file()
 bad_results_give_an_error_and_no_page()

@@ -9,7 +9,7 @@
 #               latencies, because their log slows h2load down.
 #   STREAMS     with WORK=grpc, the concurrent calls on a connection (1), which HTTP/1.1 sends as a pipeline
 #   RAFTKV_BIN, RAFTKV_PORT: as in nodes.bash. The servers take ports up to RAFTKV_PORT+33.
-# The status is 1 if a request failed, and 3 if the hypervisor stole so much CPU time that no round counts.
+# The status is 1 if a request failed, and 3 if the hypervisor or other programs took so much CPU time that no round counts.
 set -euo pipefail
 export LC_ALL=C
 

@@ -36,10 +36,10 @@ MARKS = {"met": "good", "counts": "good", "missed": "bad", "does not count": "ba
 TARGETS = "The targets are set for two cores and 64 connections. The median of the rounds decides."
 RATIOS = ("RaftKV's throughput as a multiple of the other system's in the same round. etcd has no read lease, so its "
           "linearizable reads stand in for those.")
-LIMITS = ("RaftKV's requests a second, beside three upper bounds. The limit of the cores is their number divided by "
+LIMITS = ("RaftKV's requests a second, beside two upper bounds. The limit of the cores is their number divided by "
           "the CPU time that the servers and the load generator spend on a request. The load generator has one thread, "
           "so its own time is a second limit. The constant reply is the measured rate of a server that reads a request "
-          "and sends fixed bytes (tests/tools/constant.c).")
+          "and sends fixed bytes (tests/tools/constant.c). It varies like any measurement, so RaftKV can exceed it.")
 CALCULATED = ("These requests a second are calculated upper bounds, and were not measured. They follow from the CPU "
               "time of each thread for one request, measured here with --io-threads 1. No thread can use more than "
               f"one core, the {IO_THREADS} I/O threads that a node starts on such a machine share their work evenly, "

@@ -8,8 +8,10 @@ from dataclasses import dataclass, fields
 from pathlib import Path
 
 ROUND_STEAL_MAX, MEASUREMENT_STEAL_MAX = 0.05, 0.10
+MEASUREMENT_OTHER_MAX = 0.15  # The kernel's threads work for the servers too, so this is more lenient.
 STEAL_RULE = (f"A round does not count if the hypervisor stole more than {ROUND_STEAL_MAX:.0%} of the CPU time during "
-              f"its measurements, or more than {MEASUREMENT_STEAL_MAX:.0%} during one of them.")
+              f"its measurements, or more than {MEASUREMENT_STEAL_MAX:.0%} during one of them, or if other programs "
+              f"and kernel threads used more than {MEASUREMENT_OTHER_MAX:.0%} during one of them.")
 OURS, THREADED, CONSTANT = "raftkv", "raftkv I/O thread", "constant"
 NAMES = {OURS: "RaftKV", "raftkv HTTP": "RaftKV, HTTP", THREADED: "RaftKV, one I/O thread", "redis": "Redis",
          CONSTANT: "constant reply"}
@@ -114,7 +116,8 @@ def other_work(measurements: list[Measurement]) -> float:
 
 
 def round_counts(measurements: list[Measurement]) -> bool:
-    return steal(measurements) <= ROUND_STEAL_MAX and all(steal([m]) <= MEASUREMENT_STEAL_MAX for m in measurements)
+    return steal(measurements) <= ROUND_STEAL_MAX and all(
+        steal([m]) <= MEASUREMENT_STEAL_MAX and other_work([m]) <= MEASUREMENT_OTHER_MAX for m in measurements)
 
 
 def title(work: str) -> str:
@@ -236,9 +239,11 @@ class Results:
                      [self.calculated_row(work) for work in self.works if self.series(work, THREADED)])
 
     def rounds_table(self) -> Table:
-        return Table(["round", "result", "stolen", "most stolen in a measurement", "other programs"],
+        return Table(["round", "result", "stolen", "most stolen in a measurement", "other programs",
+                      "most of those in a measurement"],
                      [[str(n), "counts" if n in self.counted else "does not count", f"{steal(members):.1%}",
-                       f"{max(steal([m]) for m in members):.1%}", f"{other_work(members):.1%}"]
+                       f"{max(steal([m]) for m in members):.1%}", f"{other_work(members):.1%}",
+                       f"{max(other_work([m]) for m in members):.1%}"]
                       for n, members in self.rounds.items()])
 
     def steal_table(self) -> Table:
