@@ -11,7 +11,8 @@
  *
  * The cache is set-associative. Each 64-byte set has four items, most recently used first, and a
  * full set evicts its last item. Above `bytes_max`, the sets take turns to evict their last
- * item. A key that would evict another is admitted only when it is offered for the second time. The cache is used only on the event loop's thread, does no I/O and reads no clock.
+ * item. A key that would evict another is admitted only when it is offered for the second time.
+ * The cache is used only on the event loop's thread, does no I/O and reads no clock.
  */
 #ifndef RAFTKV_POLICY_READ_CACHE_H
 #define RAFTKV_POLICY_READ_CACHE_H
