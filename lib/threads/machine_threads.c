@@ -14,9 +14,11 @@
 
 enum {
     /* A slice of reads ends after MACHINE_SLICE_READS reads or MACHINE_SLICE_US. Slices are short, so
-     * that the event loop answers one while the next is evaluated. */
+     * that the event loop answers one while the next is evaluated. After longer applies a slice may
+     * last as long as they did, up to MACHINE_SLICE_MAX_US, so that reads do not starve. */
     MACHINE_SLICE_READS = 64,
     MACHINE_SLICE_US = 200,
+    MACHINE_SLICE_MAX_US = 5000,
     MACHINE_SPACE_MS = 50, /* the interval between retries while the disk is full */
     /* At shutdown, applying stops after this long, and the next start replays the rest. */
     MACHINE_LAST_APPLIES_US = 1000000,
@@ -205,9 +207,17 @@ static void run_first(struct machine *m, struct work_list *list, struct work_lis
     STAILQ_INSERT_TAIL(finished, w, link);
 }
 
-static void run_slice(struct machine *m, struct work_list *finished)
+static uint64_t slice_end_us(uint64_t batch_start_us)
 {
-    uint64_t end_us = STAILQ_EMPTY(&m->reads) ? 0 : clock_now_us() + MACHINE_SLICE_US;
+    uint64_t now_us = clock_now_us(), waited_us = now_us - batch_start_us;
+    if (waited_us < MACHINE_SLICE_US)
+        return now_us + MACHINE_SLICE_US;
+    return now_us + (waited_us < MACHINE_SLICE_MAX_US ? waited_us : MACHINE_SLICE_MAX_US);
+}
+
+static void run_slice(struct machine *m, uint64_t batch_start_us, struct work_list *finished)
+{
+    uint64_t end_us = STAILQ_EMPTY(&m->reads) ? 0 : slice_end_us(batch_start_us);
     for (unsigned n = 1; !STAILQ_EMPTY(&m->reads) && n <= MACHINE_SLICE_READS; n++) {
         run_first(m, &m->reads, finished);
         if (clock_now_us() >= end_us)
@@ -219,6 +229,7 @@ bool machine_state_batch(void *self, struct work_list *list)
 {
     struct machine *m = self;
     struct work_list finished = STAILQ_HEAD_INITIALIZER(finished);
+    uint64_t start_us = clock_now_us();
     struct work *w;
     while ((w = STAILQ_FIRST(list)) != NULL) {
         if (w->kind == MACHINE_READ) {
@@ -230,7 +241,7 @@ bool machine_state_batch(void *self, struct work_list *list)
             run_first(m, &m->reads, &finished);
         run_first(m, list, &finished);
     }
-    run_slice(m, &finished);
+    run_slice(m, start_us, &finished);
     pthread_mutex_lock(&m->mutex);
     state_limits(m->state, &m->limits);
     m->sessions = state_session_count(m->state);

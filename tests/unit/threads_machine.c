@@ -290,6 +290,47 @@ static void applies_go_before_reads(void)
     data_dir_close(f.dir);
 }
 
+static void apply_next(size_t count)
+{
+    apply(f.posted + 1, count);
+    f.posted += count;
+}
+
+/* Outlasts the shortest slice while another apply arrives. The event loop is idle meanwhile. */
+static void evaluate_slowly(struct replica_request *r, struct state *state)
+{
+    uint64_t end_us = clock_now_us() + 250;
+    evaluate_applied(r, state);
+    apply_next(1);
+    machine_hand_over(f.machine);
+    while (clock_now_us() < end_us) {
+    }
+}
+
+/* A busy machine can end any one slice early, so there are several tries. */
+static void reads_get_their_share(void)
+{
+    bool one_slice = false;
+
+    begin_with(NEVER_MS, 1000, 0);
+    for (int try = 0; try < 50 && !one_slice; try++) {
+        struct machine_read first = {.work.done = read_done, .evaluate = evaluate_slowly};
+        struct machine_read second = {.work.done = read_done, .evaluate = evaluate_applied};
+        evaluated = 0;
+        for (int i = 0; i < 200; i++)
+            apply_next(64);
+        f.awaited = f.posted + 1;
+        machine_post_read(f.machine, &first);
+        machine_post_read(f.machine, &second);
+        machine_hand_over(f.machine);
+        loop_run(f.loop);
+        REQUIRE(evaluated == 2);
+        one_slice = seen_at[0] == seen_at[1];
+    }
+    CHECK(one_slice);
+    end(1, f.posted);
+}
+
 static void closing(void)
 {
     begin(NEVER_MS);
@@ -569,6 +610,7 @@ static const struct test_case cases[] = {
     {"stopped, and no WAL is left", no_wal_is_left},
     {"stopped while many reads wait", reads_at_the_end},
     {"applies go before reads", applies_go_before_reads},
+    {"long applies are followed by a long slice of reads", reads_get_their_share},
     {"stopped while the files are being closed", closing},
     {"stopped while other files are being opened", opening},
     {"told to open other files when it stops", asked_to_open_at_the_end},
