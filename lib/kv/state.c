@@ -10,7 +10,7 @@
 enum {
     /* The number of full memtables that the overlay's hash index holds without growing. */
     OVERLAY_TABLES_EXPECTED = 4,
-    UNSORTED_TABLES = 2, /* the rows of this many full memtables may wait unsorted */
+    UNSORTED_TABLES = 2, /* the rows or bytes of this many full memtables may wait unsorted */
     /* Rows dropped with each apply. Dropping 8,192 at once would pause for over 1 ms. */
     RETIRED_ROWS_A_STEP = 32,
 };
@@ -151,11 +151,12 @@ static void freeze(struct state *s)
         s->frozen_rows_most = m->row_count;
     sessions_frozen(&s->sessions);
     m->sessions_digest = s->sessions.digest;
-    /* Keep the next memtable sorted if this one was scanned, or if many rows wait for the flusher,
-     * because a scan would otherwise have to sort them all. That doubles the cost of applying a put,
-     * so a flusher that is only briefly behind does not count. */
+    /* Keep the next memtable sorted if this one was scanned, or if much waits for the flusher,
+     * because a scan would otherwise have to sort it all. That doubles the cost of applying a put,
+     * so a flusher that is only briefly behind does not count. Long keys take longer to sort. */
     bool in_order = m->rows[TABLE_KEYS].scanned ||
-                    s->frozen_rows >= (uint64_t)UNSORTED_TABLES * s->options.memtable_rows_max;
+                    s->frozen_rows / UNSORTED_TABLES >= s->options.memtable_rows_max ||
+                    s->frozen_bytes / UNSORTED_TABLES >= s->options.memtable_bytes_max;
     struct memtable *active =
         memtable_new(++s->table_number, m->last + 1, in_order, state_upgraded(&s->header));
     /* This macro evaluates its arguments repeatedly. */

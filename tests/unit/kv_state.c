@@ -6,6 +6,7 @@
 
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
+#include "lib/kv/state_internal.h"
 #include "tests/support/kv_maker.h"
 #include "tests/unit/tap.h"
 
@@ -502,6 +503,30 @@ static void test_order(void)
     kv_rig_release(&rig);
 }
 
+/* The first scan sorts all unsorted memtables, and nothing is applied meanwhile. */
+static void test_unsorted_is_bounded(void)
+{
+    for (int by_bytes = 0; by_bytes < 2; by_bytes++) {
+        struct kv_rig rig;
+        struct state_options options = kv_rig_options();
+        struct state_limits limits = {0};
+        if (by_bytes)
+            options.memtable_bytes_max = 4096;
+        else
+            options.memtable_rows_max = 20;
+        kv_rig_init(&rig, &options);
+        for (int i = 0; i < 200 && !state_active(rig.state)->rows[TABLE_KEYS].in_order; i++) {
+            char key[16];
+            (void)snprintf(key, sizeof(key), "k%d", i);
+            (void)kv_rig_apply(&rig, make_put(key, "v"));
+        }
+        state_limits(rig.state, &limits);
+        is_u64(limits.frozen, 2, "two memtables that are full of %s stay unsorted",
+               by_bytes ? "bytes" : "rows");
+        kv_rig_release(&rig);
+    }
+}
+
 static void test_freeze_by_itself(void)
 {
     struct kv_rig rig;
@@ -802,6 +827,7 @@ int main(void)
     test_err_alone();
     test_freeze();
     test_order();
+    test_unsorted_is_bounded();
     test_freeze_by_itself();
     test_freeze_where_asked();
     test_many_memtables();
