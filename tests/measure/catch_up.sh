@@ -44,6 +44,17 @@ fill_caches() {
     echo "read caches have $(($(metric_of 1 read_cache_bytes) >> 20)) MiB"
 }
 
+# Each flush empties the page cache of the reader, so that is filled while the flush is slow.
+fill_page_cache() {
+    local query='prefix=small' cursor
+    while :; do
+        cursor=$(curl -sSf "$slow_url/kv?consistency=stale&$query" | jq -er '.next // "" | @uri') ||
+            fail "n$slow cannot be scanned"
+        [ -n "$cursor" ] || break
+        query=cursor=$cursor
+    done
+}
+
 fall_behind() {
     await_leader $((base + 1))
     slow=$(((${url##*:} - base) % 3 + 1))
@@ -51,6 +62,7 @@ fall_behind() {
     curl -sSf --json '{"kind":"fsync-delay","file":"kv.db","delay_ms":10000}' "$slow_url/faults" >"$dir/answer"
     fill_bytes "$size" || fail "writes failed: $(<"$dir/fill")"
     goal=$(metric_of $((${url##*:} - base)) raft_applied_index)
+    fill_page_cache
     judge "is slow, at $(metric_of $slow raft_applied_index) of $goal"
 }
 
