@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "lib/api_grpc/grpc_internal.h"
+#include "lib/api_grpc/reflection.h"
 #include "lib/base/mem.h"
 
 enum {
@@ -244,6 +245,11 @@ static void handle(void *server, struct grpc_call *call)
 {
     static const struct api_responder responder = {.done = done, .event = event, .gone = gone};
     const struct grpc_method *method = grpc_method_find(call->method);
+    if (!method) { /* reflection: the TLS settings treat it as a read, and it needs no user */
+        if (!turned_away(server, call, API_GET))
+            grpc_reflection_serve(call);
+        return;
+    }
     if (turned_away(server, call, method->op))
         return;
     if (method->op == API_WATCH) {
@@ -272,7 +278,7 @@ static void handle(void *server, struct grpc_call *call)
 
 static bool has(const char *method)
 {
-    return grpc_method_find(method) != NULL;
+    return grpc_method_find(method) != NULL || grpc_reflection_has(method);
 }
 
 int grpc_api_listen(struct loop *loop, struct server *server,
@@ -288,6 +294,7 @@ int grpc_api_listen(struct loop *loop, struct server *server,
                                                  .connections_max = options->connections_max,
                                                  .message_max = data_bytes + GRPC_OVERHEAD_BYTES,
                                                  .has = has,
+                                                 .streams = grpc_reflection_has,
                                                  .handle = handle,
                                                  .self = server};
     return grpc_server_start(loop, &listener, out, err);

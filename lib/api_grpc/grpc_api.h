@@ -1,4 +1,4 @@
-/* The gRPC front end: raftkv.proto and grpc.health.v1. Loop thread only. */
+/* The gRPC front end: raftkv.proto, grpc.health.v1 and server reflection. Loop thread only. */
 #ifndef RAFTKV_API_GRPC_GRPC_API_H
 #define RAFTKV_API_GRPC_GRPC_API_H
 

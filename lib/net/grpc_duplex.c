@@ -1,7 +1,7 @@
 /*
- * Streamed requests. Messages are delivered as they become complete. While the handler holds the call
- * they stay in the stream's buffer and the client gets no new credit, so the undelivered input is at
- * most one message and one flow control window.
+ * Streamed requests. Messages are delivered as they become complete. While the handler holds the call,
+ * or a message waits for the inflater, they stay in the stream's buffer and the client gets no new
+ * credit, so the undelivered input is at most one message and one flow control window.
  */
 #include "lib/base/check.h"
 #include "lib/base/limits.h"
@@ -14,6 +14,7 @@ void grpc_duplex_begin(struct grpc_stream *s)
     s->in.max = 2 * (s->in.max + STREAM_WINDOW);
     s->server->options.handle(s->server->options.self, &s->call);
     ASSERT(s->answered || s->flow);
+    grpc_duplex_dismiss(s);
 }
 
 static void fail(struct grpc_stream *s, enum grpc_status status, const char *why)
@@ -28,6 +29,31 @@ static void renew_deadline(struct grpc_stream *s)
     s->in_due_us = loop_now_us(s->server->loop) + QUIET_US;
 }
 
+static bool may_deliver(const struct grpc_stream *s)
+{
+    return !s->answered && !s->held && !s->awaits_inflater;
+}
+
+static void pass_on(struct grpc_stream *s, const uint8_t *prefix, struct slice message)
+{
+    s->in_at += PREFIX_BYTES + grpc_prefix_length(prefix);
+    renew_deadline(s);
+    s->flow->message(&s->call, message);
+}
+
+static void pass_on_inflated(struct grpc_stream *s, const uint8_t *prefix)
+{
+    struct buf inflated;
+    struct err err;
+    buf_init(&inflated, 0);
+    enum grpc_status status = grpc_inflate(s, prefix, &inflated, &err);
+    if (status != GRPC_OK)
+        fail(s, status, err.text);
+    else if (!s->awaits_inflater)
+        pass_on(s, prefix, slice_of(inflated.data, inflated.len));
+    buf_release(&inflated);
+}
+
 /* Delivers the next message, or ends the call because of it. Returns false if it is incomplete. */
 static bool deliver_one(struct grpc_stream *s)
 {
@@ -37,18 +63,14 @@ static bool deliver_one(struct grpc_stream *s)
         return false;
     const uint8_t *prefix = s->in.data + s->in_at;
     size_t len = grpc_prefix_length(prefix);
-    if (prefix[0] != 0) {
-        s->encoded = true;
-        fail(s, GRPC_UNIMPLEMENTED, grpc_compressed);
-    } else if (len > s->server->options.message_max) {
+    if (len > s->server->options.message_max)
         fail(s, GRPC_RESOURCE_EXHAUSTED, grpc_too_large(s, prefix, text));
-    } else if (len > left - PREFIX_BYTES) {
+    else if (len > left - PREFIX_BYTES)
         return false;
-    } else {
-        s->in_at += PREFIX_BYTES + len;
-        renew_deadline(s);
-        s->flow->message(&s->call, slice_of(prefix + PREFIX_BYTES, len));
-    }
+    else if (prefix[0] != 0)
+        pass_on_inflated(s, prefix);
+    else
+        pass_on(s, prefix, slice_of(prefix + PREFIX_BYTES, len));
     return true;
 }
 
@@ -66,10 +88,10 @@ static void drop_delivered(struct grpc_stream *s)
 
 void grpc_duplex_deliver(struct grpc_stream *s)
 {
-    while (!s->answered && !s->held && deliver_one(s))
+    while (may_deliver(s) && deliver_one(s))
         continue;
     drop_delivered(s);
-    if (s->answered || s->held)
+    if (!may_deliver(s))
         return;
     if (!s->ended) {
         nghttp2_session_consume_stream(s->connection->session, s->id, s->withheld);
@@ -119,8 +141,20 @@ void grpc_duplex_release(struct grpc_connection *c)
     }
 }
 
+void grpc_duplex_resume(struct grpc_stream *s)
+{
+    renew_deadline(s);
+    grpc_duplex_deliver(s);
+}
+
+void grpc_duplex_dismiss(struct grpc_stream *s)
+{
+    if (s->server->quiet && s->duplex && !s->answered && s->flow->dispensable)
+        fail(s, GRPC_UNAVAILABLE, "this node is shutting down");
+}
+
 void grpc_duplex_look(struct grpc_stream *s, uint64_t now_us)
 {
-    if (!s->answered && !s->held && s->in.len > 0 && now_us > s->in_due_us)
+    if (may_deliver(s) && s->in.len > 0 && now_us > s->in_due_us)
         fail(s, GRPC_DEADLINE_EXCEEDED, grpc_request_late);
 }

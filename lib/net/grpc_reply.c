@@ -61,6 +61,7 @@ void grpc_stream_leave(struct grpc_stream *s)
         TAILQ_REMOVE(&s->connection->deferred, s, deferred_link);
     if (s->released)
         TAILQ_REMOVE(&s->connection->released, s, released_link);
+    grpc_inflate_leave(s);
     s->connection->answer_bytes -= s->out_counted;
     s->connection->lasting -= s->lasting;
     s->server->lasting -= s->lasting;
@@ -158,8 +159,8 @@ static void begin(struct grpc_stream *s)
     nghttp2_data_provider data = {.source.ptr = s, .read_callback = on_out};
     size_t count = 2;
     bool alone = s->answered && s->out.len == 0;
-    if (s->encoded) /* as gRPC's compression.md requires */
-        headers[count++] = fixed_header("grpc-accept-encoding", "identity");
+    if (s->encoding != ENCODING_IDENTITY) /* as gRPC's compression.md requires */
+        headers[count++] = fixed_header("grpc-accept-encoding", "identity,gzip");
     if (alone)
         count += trailers_of(s->end, headers + count);
     s->begun = true;

@@ -8,7 +8,6 @@
 #include "lib/net/grpc_server_internal.h"
 
 const char grpc_too_much[] = "this node is receiving too much request data; try again later",
-           grpc_compressed[] = "compressed messages are not supported",
            grpc_request_late[] = "timed out waiting for the rest of the request";
 
 bool grpc_count_in(struct grpc_stream *s)
@@ -100,6 +99,13 @@ static bool is_name(const uint8_t *name, size_t len, const char *wanted)
     return len == strlen(wanted) && memcmp(name, wanted, len) == 0;
 }
 
+static enum grpc_encoding encoding_of(const uint8_t *name, size_t len)
+{
+    if (is_name(name, len, "identity"))
+        return ENCODING_IDENTITY;
+    return is_name(name, len, "gzip") ? ENCODING_GZIP : ENCODING_UNKNOWN;
+}
+
 /* Another subtype, such as +json, names another encoding of the messages. */
 static bool is_protobuf(const char *content_type)
 {
@@ -167,7 +173,7 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
     } else if (is_name(name, name_len, "content-type")) {
         s->grpc = is_protobuf((const char *)value);
     } else if (is_name(name, name_len, "grpc-encoding")) {
-        s->encoded = !is_name(value, value_len, "identity");
+        s->encoding = encoding_of(value, value_len);
     } else if (is_name(name, name_len, "raftkv-cluster")) {
         if (s->call.cluster)
             grpc_refuse(s, GRPC_INVALID_ARGUMENT, "raftkv-cluster is given more than once");
@@ -228,8 +234,8 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
     return 0;
 }
 
-/* Unsupported calls are refused as soon as their headers arrive, because a streaming client,
- * such as one for reflection, does not end its request until it gets a response. */
+/* Unsupported calls are refused as soon as their headers arrive, because a streaming client
+ * may not end its request until it gets a response. */
 static void headers_ended(struct grpc_stream *s)
 {
     const struct grpc_server_options *o = &s->server->options;
@@ -247,6 +253,28 @@ static void headers_ended(struct grpc_stream *s)
         grpc_duplex_begin(s);
 }
 
+void grpc_hand_over(struct grpc_stream *s)
+{
+    size_t start = PREFIX_BYTES;
+    if (s->in.data[0] != 0) {
+        struct buf inflated;
+        struct err err;
+        buf_init(&inflated, 0);
+        enum grpc_status status = grpc_inflate(s, s->in.data, &inflated, &err);
+        if (status != GRPC_OK)
+            grpc_refuse(s, status, err.text);
+        if (status != GRPC_OK || s->awaits_inflater)
+            return;
+        buf_release(&s->in);
+        s->in = inflated;
+        start = 0;
+        grpc_count_in(s); /* grpc_inflate has checked the limit */
+    }
+    s->handed = true;
+    s->call.message = slice_of(s->in.data + start, s->in.len - start);
+    s->server->options.handle(s->server->options.self, &s->call);
+}
+
 /* Unless its requests are streamed, a call has exactly one. */
 static void request_ended(struct grpc_stream *s)
 {
@@ -255,20 +283,12 @@ static void request_ended(struct grpc_stream *s)
         grpc_duplex_deliver(s);
     if (s->handed)
         return;
-    if (s->in.len < PREFIX_BYTES) {
+    if (s->in.len < PREFIX_BYTES)
         grpc_refuse(s, GRPC_INVALID_ARGUMENT, "the request has no message");
-        return;
-    }
-    s->encoded |= s->in.data[0] != 0;
-    if (s->in.data[0] != 0)
-        grpc_refuse(s, GRPC_UNIMPLEMENTED, grpc_compressed);
     else if (grpc_prefix_length(s->in.data) != s->in.len - PREFIX_BYTES)
         grpc_refuse(s, GRPC_INVALID_ARGUMENT, "the request must have exactly one complete message");
-    if (s->refused)
-        return;
-    s->handed = true;
-    s->call.message = slice_of(s->in.data + PREFIX_BYTES, s->in.len - PREFIX_BYTES);
-    s->server->options.handle(s->server->options.self, &s->call);
+    else
+        grpc_hand_over(s);
 }
 
 void grpc_leave(struct grpc_connection *c, uint32_t why)

@@ -7,6 +7,7 @@
 #include "lib/base/limits.h"
 #include "lib/base/mem.h"
 #include "lib/net/grpc_server_internal.h"
+#include "lib/net/gzip.h"
 
 void grpc_mark(struct grpc_connection *c)
 {
@@ -95,10 +96,8 @@ static void tell_end(struct grpc_connection *c)
     connection_shut(c->connection);
 }
 
-/* Runs once in each loop iteration, after all replies of that iteration. */
-static void flush_all(void *server)
+static void flush_all(struct grpc_server *s)
 {
-    struct grpc_server *s = server;
     struct grpc_connection *c;
     while ((c = TAILQ_FIRST(&s->dirty)) != NULL) {
         grpc_duplex_release(c);
@@ -115,6 +114,13 @@ static void flush_all(void *server)
             tell_end(c);
         read_on(c);
     }
+}
+
+/* Runs once in each loop iteration, after all replies of that iteration. */
+static void end_turn(void *server)
+{
+    grpc_inflate_turn(server);
+    flush_all(server);
 }
 
 static void on_input(void *connection, struct slice bytes)
@@ -224,6 +230,7 @@ static struct grpc_connection *connection_begin(struct grpc_server *s)
     TAILQ_INIT(&c->streams);
     TAILQ_INIT(&c->deferred);
     TAILQ_INIT(&c->released);
+    TAILQ_INIT(&c->compressed);
     TAILQ_INSERT_TAIL(&s->connections, c, link);
     s->connection_count++;
     return c;
@@ -331,7 +338,8 @@ int grpc_server_start(struct loop *l, const struct grpc_server_options *options,
     buf_init(&s->frames, OUT_BYTES + (64 << 10)); /* with space for one more frame */
     TAILQ_INIT(&s->connections);
     TAILQ_INIT(&s->dirty);
-    loop_hook_add(l, LOOP_LAST, flush_all, s);
+    TAILQ_INIT(&s->inflater.waiting);
+    loop_hook_add(l, LOOP_LAST, end_turn, s);
     s->look = loop_timer_new(l, look, s);
     loop_timer_at(s->look, loop_now_us(l) + LOOK_US);
     int code = set_up(s) ? start_listening(s, err)
@@ -373,7 +381,12 @@ void grpc_server_quiesce(struct grpc_server *s)
     s->quiet = true;
     listen_no_more(s);
     TAILQ_FOREACH(c, &s->connections, link)
-    grpc_leave(c, NGHTTP2_NO_ERROR);
+    {
+        struct grpc_stream *stream;
+        grpc_leave(c, NGHTTP2_NO_ERROR);
+        TAILQ_FOREACH(stream, &c->streams, link)
+        grpc_duplex_dismiss(stream);
+    }
 }
 
 void grpc_server_stop(struct grpc_server *s)
@@ -386,7 +399,8 @@ void grpc_server_stop(struct grpc_server *s)
         connection_free(TAILQ_FIRST(&s->connections));
     io_threads_free(s->own_threads);
     buf_release(&s->frames);
-    loop_hook_remove(s->loop, LOOP_LAST, flush_all, s);
+    gzip_free(s->inflater.gzip);
+    loop_hook_remove(s->loop, LOOP_LAST, end_turn, s);
     loop_timer_free(s->look);
     nghttp2_session_callbacks_del(s->callbacks);
     nghttp2_option_del(s->option);

@@ -12,6 +12,9 @@
  * reading earlier responses, the response is discarded, and the call is passed to the handler
  * again when memory is available.
  *
+ * Requests may be compressed with gzip. The handler gets them inflated, and the limits apply to both
+ * forms. Responses are never compressed.
+ *
  * The server limits connections, calls per connection, headers, message size, buffered bytes in
  * both directions, bursts of resets and settings, and the time for which a connection may be
  * idle or not read. A call that exceeds a limit ends with RESOURCE_EXHAUSTED or UNAVAILABLE,
@@ -115,6 +118,8 @@ struct grpc_flow {
     /* Only for streamed requests. The message is valid until the function returns. Both may reply. */
     void (*message)(struct grpc_call *call, struct slice message);
     void (*half_closed)(struct grpc_call *call); /* all messages have been delivered */
+    /* Only for streamed requests: grpc_server_quiesce ends the call with UNAVAILABLE. */
+    bool dispensable;
 };
 void grpc_follow(struct grpc_call *call, const struct grpc_flow *flow);
 /* While a call is held, no request is delivered, and the client gets no flow control credit. */

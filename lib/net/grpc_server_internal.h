@@ -5,6 +5,7 @@
  *   grpc_server.c   the server's life cycle, and the output and timeouts of connections
  *   grpc_request.c  incoming frames, until a call is passed to the handler
  *   grpc_duplex.c   streamed requests, after that
+ *   grpc_inflate.c  compressed requests
  *   grpc_reply.c    responses, until the client has received them
  */
 #ifndef RAFTKV_NET_GRPC_SERVER_INTERNAL_H
@@ -41,6 +42,7 @@ enum {
     /* The number of calls that a connection may cancel in a burst, and then per second. */
     RESETS_BURST = 1000,
     RESETS_RATE = 200,
+    INFLATE_US = 5000, /* the time for inflating requests in one loop iteration */
     LOOK_US = 1000000,
     SPARE_US = 1000000,  /* a connection that is idle this long may be closed to admit a new one */
     QUIET_US = 30000000, /* the timeout for progress of a transfer, and for the first frame */
@@ -57,6 +59,16 @@ enum {
 TAILQ_HEAD(grpc_connections, grpc_connection);
 TAILQ_HEAD(grpc_streams, grpc_stream);
 
+struct grpc_inflater {
+    struct gzip *gzip;               /* NULL until it is needed */
+    struct grpc_stream *stream;      /* the call whose message is partly inflated, or NULL */
+    struct buf out;                  /* that part */
+    struct grpc_connections waiting; /* those whose list `compressed` is not empty */
+    uint64_t spent_us;               /* in this loop iteration */
+};
+
+enum grpc_encoding { ENCODING_IDENTITY, ENCODING_GZIP, ENCODING_UNKNOWN };
+
 struct grpc_server {
     struct loop *loop;
     struct grpc_server_options options;
@@ -69,6 +81,7 @@ struct grpc_server {
     nghttp2_option *option;
     struct grpc_connections connections; /* least recently used first */
     struct grpc_connections dirty;       /* connections that have output to send */
+    struct grpc_inflater inflater;
     unsigned connection_count, pending, lasting;
     uint64_t body_bytes, answer_bytes;
     bool quiet;   /* GOAWAY has been sent */
@@ -79,12 +92,14 @@ struct grpc_stream;
 struct grpc_connection {
     TAILQ_ENTRY(grpc_connection) link;
     TAILQ_ENTRY(grpc_connection) dirty_link;
+    TAILQ_ENTRY(grpc_connection) compressed_link;
     struct grpc_server *server;
     struct connection *connection;
     nghttp2_session *session;
     struct grpc_streams streams;
     struct grpc_streams deferred; /* reads among `streams` that wait for memory for a response */
     struct grpc_streams released; /* those that are no longer held, and may have requests waiting */
+    struct grpc_streams compressed; /* those that wait for the inflater */
     /* when output last progressed by LIMIT_HTTP_PACE_BYTES, or none was waiting */
     uint64_t moved_us;
     size_t moved;           /* bytes sent since moved_us */
@@ -118,7 +133,6 @@ struct grpc_stream {
     size_t due_at;
     bool post, grpc, handed, lasting, answered, refused, begun, ended;
     bool foreign;       /* the request is not gRPC */
-    bool encoded;       /* the client compresses, and is told that this is not supported */
     bool told;          /* the status has been sent */
     struct buf in, out; /* the request so far, and the messages to send */
     size_t out_at;      /* the offset of the first unsent byte in `out` */
@@ -127,6 +141,10 @@ struct grpc_stream {
     uint8_t lead[PREFIX_BYTES];
     size_t lead_left;
     bool cut; /* it is answered, but the handler still holds the call */
+    /* Compressed requests. */
+    enum grpc_encoding encoding;
+    bool awaits_inflater;
+    TAILQ_ENTRY(grpc_stream) compressed_link;
     /* Streamed requests. */
     bool duplex, held, released, end_delivered;
     TAILQ_ENTRY(grpc_stream) released_link;
@@ -158,13 +176,15 @@ void grpc_frames(nghttp2_session_callbacks *callbacks);
  * may repeat them. */
 void grpc_leave(struct grpc_connection *c, uint32_t why);
 
+/* Passes a call whose only request has arrived to the handler, after inflating it if necessary. */
+void grpc_hand_over(struct grpc_stream *s);
 /* Counts the stream's buffered input. Returns false if all buffered requests exceed their limit. */
 bool grpc_count_in(struct grpc_stream *s);
 uint32_t grpc_prefix_length(const uint8_t *prefix);
 enum { TOO_LARGE_BYTES = 96 };
 const char *grpc_too_large(const struct grpc_stream *s, const uint8_t *prefix,
                            char out[TOO_LARGE_BYTES]); /* returns `out` */
-extern const char grpc_too_much[], grpc_compressed[], grpc_request_late[];
+extern const char grpc_too_much[], grpc_request_late[];
 
 /* ---- grpc_duplex.c ---- */
 void grpc_duplex_begin(struct grpc_stream *s);
@@ -172,8 +192,20 @@ void grpc_duplex_data(struct grpc_stream *s, struct slice bytes);
 /* Delivers the complete messages, and then the end of the requests, until the call is held. */
 void grpc_duplex_deliver(struct grpc_stream *s);
 void grpc_duplex_release(struct grpc_connection *c); /* does so for the list `released` */
+void grpc_duplex_resume(struct grpc_stream *s);      /* does so after a wait for the inflater */
+/* Ends the call if the server is quiet and the call's flow is `dispensable`. */
+void grpc_duplex_dismiss(struct grpc_stream *s);
 /* Ends the call if a message has stopped arriving. */
 void grpc_duplex_look(struct grpc_stream *s, uint64_t now_us);
+
+/* ---- grpc_inflate.c ---- */
+/* Inflates the complete message at `prefix`, whose flag is not 0, into `out`, which must be empty.
+ * Returns GRPC_OK, or the status with which the call must end. If it sets s->awaits_inflater, there is
+ * no result yet, and grpc_inflate_turn makes the caller ask again. */
+enum grpc_status grpc_inflate(struct grpc_stream *s, const uint8_t *prefix, struct buf *out,
+                              struct err *err);
+void grpc_inflate_turn(struct grpc_server *server); /* runs once in each loop iteration */
+void grpc_inflate_leave(struct grpc_stream *s);     /* the stream is being closed */
 
 /* ---- grpc_reply.c ---- */
 /* Ends a call with an error of the server's own, which says that the call had no effect. */

@@ -43,6 +43,10 @@ refused() { # TEXT COMMAND…
     clients credentials
 }
 
+@test "reflection needs no credentials" {
+    clients reflection
+}
+
 @test "AuthService reads and changes users, roles and tokens" {
     clients management
 }

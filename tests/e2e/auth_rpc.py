@@ -227,4 +227,10 @@ def services():
     assert refusal(next, observer) == refusal(waiter.result) == DENIED
 
 
+def reflection():
+    ask = own.stream_stream("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo")
+    for who in None, "nobody:wrong":
+        assert b"raftkv.v1.AuthService" in next(ask(iter([b"\x3a\x00"]), timeout=PATIENCE, metadata=proof(who)))
+
+
 globals()[scene]()

@@ -143,7 +143,7 @@ grpc_coordination() { # WHAT ARGUMENT…
 
 @test "an unknown method is refused before its request ends" {
     start_speaking node1
-    grpc_calls reflection "${grpc[0]}"
+    grpc_calls unknown_stream "${grpc[0]}"
 }
 
 @test "an idle client makes room for a new one" {

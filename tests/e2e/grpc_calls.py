@@ -90,6 +90,11 @@ class Frames:
             count -= head[3] == kind
         return payload
 
+    def accept_settings(self):
+        """Until then, a call may send only 64 KiB."""
+        self.until(SETTINGS)
+        self.send(SETTINGS, 0, b"", flags=1)
+
     def settle(self):
         self.send(PING, 0, bytes(8))
         self.until(PING)
@@ -210,8 +215,7 @@ def cut_short(address):
 def stalled(address):
     """Requests that stand still have all the room there is."""
     kv, line = Client(address), Frames(address)
-    line.until(SETTINGS)
-    line.send(SETTINGS, 0, b"", flags=1)
+    line.accept_settings()
     for _ in range(256):
         stream = line.begin("Put")
         for _ in range(64):
@@ -264,11 +268,11 @@ def large_watches(address):
     assert kv.Put(key=b"k", value=bytes(1 << 20)).version
 
 
-def reflection(address):
-    """Tools ask for it first, and keep their side of the call open."""
+def unknown_stream(address):
+    """The client keeps its side of the call open."""
     kv, requests = Client(address), queue.Queue()
     requests.put(b"\x3a\x01*")
-    ask = kv.channel.stream_stream("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo")
+    ask = kv.channel.stream_stream("/grpc.reflection.v2.ServerReflection/ServerReflectionInfo")
     fails(grpc.StatusCode.UNIMPLEMENTED, next, ask(iter(requests.get, None), timeout=20))
     requests.put(None)
 

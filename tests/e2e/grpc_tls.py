@@ -37,5 +37,17 @@ refused(channel("stranger"), Code.UNAUTHENTICATED, "wrong authority")
 refused(channel("expired"), Code.UNAUTHENTICATED, "expired")
 refused(channel("far"), Code.PERMISSION_DENIED, "wrong name")
 refused(grpc.insecure_channel(address), Code.INVALID_ARGUMENT, "requires TLS")
+
+
+def services(through):
+    ask = through.stream_stream("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo")
+    try:
+        return next(ask(iter([b"\x3a\x00"]), timeout=20))
+    except grpc.RpcError as error:
+        return error.code()
+
+
+assert b"raftkv.v1.RaftKVService" in services(channel("alice"))
+assert services(channel(None)) == Code.UNAUTHENTICATED  # --open-health does not open reflection
 serving = b"\x08\x01"
 assert channel(None).unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=20) == serving

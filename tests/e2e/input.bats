@@ -129,16 +129,12 @@ END
     grpc_input metadata
 }
 
-@test "gRPC: compressed messages and messages that are not protobuf are refused" {
+@test "gRPC: messages that are not protobuf are refused" {
     printf '\0\0\0\0\3\n\1k' >plain
-    printf '\1\0\0\0\3\n\1k' >compressed
     run grpc_get plain 'content-type: application/grpc+proto'
     assert_output --partial 'grpc-status: 0'
     run grpc_get plain 'content-type: application/grpc+json'
     assert_output --partial ':status: 415'
-    run grpc_get compressed 'content-type: application/grpc' 'grpc-encoding: gzip'
-    assert_output --partial 'grpc-status: 12'
-    assert_output --partial 'grpc-accept-encoding: identity'
 }
 
 @test "gRPC: a client that keeps reading gets all its large answers" {

@@ -103,7 +103,10 @@ static void on_half_closed(struct grpc_call *call)
 
 static void handle(void *self, struct grpc_call *call)
 {
-    static const struct grpc_flow flow = {on_drained, on_gone, on_message, on_half_closed};
+    static const struct grpc_flow flow = {.drained = on_drained,
+                                          .gone = on_gone,
+                                          .message = on_message,
+                                          .half_closed = on_half_closed};
     (void)self;
     handled = true;
     if (streamed) {
@@ -188,12 +191,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     if (!loop) {
         static const uint8_t seed[] = "\1" GRPC_CALL("\6", "\1", "x"),
-                             stream[] = "\5" GRPC_STREAM("x");
+                             stream[] = "\5" GRPC_STREAM("x"), compressed[] = "\1" GRPC_COMPRESSED;
         start();
         visit(seed, sizeof(seed) - 1);
         FUZZ_CHECK(handled); /* else nothing behind nghttp2 is tested */
         visit(stream, sizeof(stream) - 1);
         FUZZ_CHECK(delivered > 0);
+        handled = false;
+        for (int i = 0; i < 10 && !handled; i++) /* a stall can outlast the connection */
+            visit(compressed, sizeof(compressed) - 1);
+        FUZZ_CHECK(handled);
     }
     visit(data, size);
     return 0;

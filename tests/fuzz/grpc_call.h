@@ -14,5 +14,10 @@
     "\0\0\x25\1\4\0\0\0\1\x83\x86\1\1n\4\4/S/C\0\1m\3yes\x0f\x10\20application/grpc"               \
     "\0\0\x09\0\0\0\0\0\1\0\0\0\0\1h\0\0\0"                                                        \
     "\0\0\x09\0\1\0\0\0\1\0\1x\0\0\0\0\1" last
+/* A call with one compressed message, "x". */
+#define GRPC_GZIP_X "\x1f\x8b\x08\0\0\0\0\0\0\3\xab\0\0\x83\x16\xdc\x8c\1\0\0\0"
+#define GRPC_COMPRESSED                                                                            \
+    "\0\0\x32\1\4\0\0\0\1\x83\x86\1\1n\4\4/S/C\0\15grpc-encoding\4gzip\x0f\x10\20application/grpc" \
+    "\0\0\x1a\0\1\0\0\0\1\1\0\0\0\x15" GRPC_GZIP_X
 
 #endif

@@ -459,6 +459,14 @@ static void grpc_seeds(void)
     seed('\1', once, sizeof(once) - 1);
     seed('\1', kept, sizeof(kept) - 1);
     seed('\3', kept, sizeof(kept) - 1);
+    seed('\1', GRPC_COMPRESSED, sizeof(GRPC_COMPRESSED) - 1);
+    seed('\5', GRPC_COMPRESSED, sizeof(GRPC_COMPRESSED) - 1);
+    begin("fuzz_gzip");
+    seed('\0', GRPC_GZIP_X GRPC_GZIP_X, 2 * (sizeof(GRPC_GZIP_X) - 1));
+    begin("fuzz_grpc_reflection");
+    seed_text('\12', "\1h\32\14raftkv.proto");
+    seed_text('\42', "\16raftkv.v1.Item");
+    seed_text('\62', "\16raftkv.v1.Item");
     begin("fuzz_grpc_requests");
     seed('\0', "\x0a\1k\x12\1v\x20\1\x2a\1c\x30\1\x38\xe8\7\x48\1\x70\1\x7a\5\x0a\1f\x10\7", 27);
     seed('\4', "\x0a\5\x0a\1k\x10\7\x12\x08\x08\1\x12\1k\x1a\1v\x1a\5\x08\4\x12\1k", 24);

@@ -14,7 +14,7 @@ for i in "${!layers[@]}"; do rank[${layers[i]}]=$i; done
 # library, listed in `system` below.
 declare -A owner=(
     [jansson]="json" [sqlite3]="store" [uv]="net" [openssl/]="net" [nghttp2/]="net" [curl/]="net client bench"
-    [isa-l]="base" [xxhash]="base" [nettle/]="base" [systemd/]="node" [zlib]="base store" [bsd/]="any"
+    [isa-l]="base" [xxhash]="base" [nettle/]="base" [systemd/]="node" [zlib]="base store net" [bsd/]="any"
     [argon2]="server"
 )
 system='^(assert|ctype|dirent|dlfcn|endian|errno|fcntl|float|getopt|inttypes|libgen|limits|locale|math|netdb|poll|pthread|regex|sched|semaphore|setjmp|signal|spawn|stdalign|stdarg|stdatomic|stdbool|stddef|stdint|stdio|stdlib|string|strings|termios|time|ucontext|unistd|wchar|arpa/inet|execinfo|net/if|netinet/(in|tcp|ip)|sys/(epoll|eventfd|file|inotify|ioctl|mman|param|prctl|queue|quota|random|resource|select|signalfd|socket|stat|statfs|statvfs|syscall|sysinfo|time|timerfd|types|uio|un|utsname|vfs|wait)|linux/[a-z_/]+)\.h$'

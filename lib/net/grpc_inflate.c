@@ -1,0 +1,139 @@
+/*
+ * Compressed requests (https://github.com/grpc/grpc/blob/master/doc/compression.md).
+ *
+ * A few kilobytes can stand for megabytes, so the limits on input do not limit this work. The server
+ * therefore inflates one message at a time, and for at most INFLATE_US in each loop iteration. Other
+ * messages wait in their compressed form, and their connections take turns.
+ */
+#include "lib/base/clock.h"
+#include "lib/net/grpc_server_internal.h"
+#include "lib/net/gzip.h"
+
+static void enqueue(struct grpc_stream *s)
+{
+    struct grpc_connection *c = s->connection;
+    if (TAILQ_EMPTY(&c->compressed))
+        TAILQ_INSERT_TAIL(&s->server->inflater.waiting, c, compressed_link);
+    TAILQ_INSERT_TAIL(&c->compressed, s, compressed_link);
+    s->awaits_inflater = true;
+    loop_again(s->server->loop);
+}
+
+/* Also moves the connection behind the others. */
+static void dequeue(struct grpc_stream *s)
+{
+    struct grpc_connection *c = s->connection;
+    struct grpc_connections *waiting = &s->server->inflater.waiting;
+    s->awaits_inflater = false;
+    TAILQ_REMOVE(&c->compressed, s, compressed_link);
+    TAILQ_REMOVE(waiting, c, compressed_link);
+    if (!TAILQ_EMPTY(&c->compressed))
+        TAILQ_INSERT_TAIL(waiting, c, compressed_link);
+}
+
+static void vacate(struct grpc_inflater *f)
+{
+    f->stream = NULL;
+    buf_release(&f->out);
+}
+
+static void occupy(struct grpc_inflater *f, struct grpc_stream *s)
+{
+    if (!f->gzip)
+        f->gzip = gzip_new();
+    gzip_reset(f->gzip);
+    buf_init(&f->out, s->server->options.message_max);
+    f->stream = s;
+}
+
+/* Continues the inflater's message until it is done, or the time of this iteration is used up. */
+static int run(struct grpc_inflater *f, struct slice in, bool *done, struct err *err)
+{
+    uint64_t before_us = f->spent_us, began_us = clock_now_us();
+    int code = 0;
+    while (code == 0 && !*done && f->spent_us < INFLATE_US) {
+        code = gzip_step(f->gzip, in, &f->out, done, err);
+        f->spent_us = before_us + clock_now_us() - began_us;
+    }
+    return code;
+}
+
+static enum grpc_status check_flag(const struct grpc_stream *s, uint8_t flag, struct err *err)
+{
+    if (flag != 1) {
+        err_set(err, ERR_BAD_REQUEST, "the compression flag of a message must be 0 or 1");
+        return GRPC_INTERNAL;
+    }
+    if (s->encoding == ENCODING_IDENTITY) {
+        err_set(err, ERR_BAD_REQUEST,
+                "a message has the compression flag, but grpc-encoding names no compression");
+        return GRPC_INTERNAL;
+    }
+    if (s->encoding == ENCODING_UNKNOWN) {
+        err_set(err, ERR_BAD_REQUEST,
+                "the compression that grpc-encoding names is not supported; use gzip or identity");
+        return GRPC_UNIMPLEMENTED;
+    }
+    return GRPC_OK;
+}
+
+enum grpc_status grpc_inflate(struct grpc_stream *s, const uint8_t *prefix, struct buf *out,
+                              struct err *err)
+{
+    struct grpc_inflater *f = &s->server->inflater;
+    enum grpc_status status = check_flag(s, prefix[0], err);
+    bool done = false;
+    int code = 0;
+    if (status != GRPC_OK)
+        return status;
+    if (!f->stream && f->spent_us < INFLATE_US)
+        occupy(f, s);
+    if (f->stream == s)
+        code = run(f, slice_of(prefix + PREFIX_BYTES, grpc_prefix_length(prefix)), &done, err);
+    if (code == 0 && !done) {
+        enqueue(s);
+        return GRPC_OK;
+    }
+    if (code == ERR_TOO_LARGE) {
+        err_set(err, code, "grpc: received message larger than max (%zu) after decompression",
+                f->out.max);
+        status = GRPC_RESOURCE_EXHAUSTED;
+    } else if (code != 0) {
+        status = GRPC_INTERNAL;
+    } else if (f->out.len >= SMALL_BYTES && s->server->body_bytes + f->out.len > BODIES_BYTES) {
+        err_set(err, ERR_OVERLOADED, "%s", grpc_too_much);
+        status = GRPC_UNAVAILABLE;
+    } else {
+        *out = f->out;
+        buf_init(&f->out, 0);
+    }
+    vacate(f);
+    return status;
+}
+
+void grpc_inflate_turn(struct grpc_server *server)
+{
+    struct grpc_inflater *f = &server->inflater;
+    f->spent_us = 0;
+    while (f->spent_us < INFLATE_US && !TAILQ_EMPTY(&f->waiting)) {
+        struct grpc_stream *s =
+            f->stream ? f->stream : TAILQ_FIRST(&TAILQ_FIRST(&f->waiting)->compressed);
+        dequeue(s);
+        loop_again(server->loop); /* for the hooks that dispatch what the handler causes */
+        grpc_mark(s->connection);
+        if (s->duplex)
+            grpc_duplex_resume(s);
+        else
+            grpc_hand_over(s);
+        if (f->stream == s && !s->awaits_inflater) /* the call has been answered or held */
+            vacate(f);
+    }
+}
+
+void grpc_inflate_leave(struct grpc_stream *s)
+{
+    if (s->awaits_inflater)
+        dequeue(s);
+    if (s->server->inflater.stream == s)
+        vacate(&s->server->inflater);
+}

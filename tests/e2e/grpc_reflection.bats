@@ -1,0 +1,83 @@
+# Server reflection on the gRPC port, and the generator of its descriptors. The tests share one node.
+# shellcheck disable=SC2030,SC2031,SC2154
+load helper
+
+setup_file() {
+    local from=$REPO/lib/api_grpc
+    export E2E_DIR=$BATS_FILE_TMPDIR GRPC_PORT
+    free_port GRPC_PORT
+    start_node node1 --grpc-port "$GRPC_PORT"
+    cd "$BATS_FILE_TMPDIR" || return
+    protoc --python_out=. -I "$from" raftkv.proto reflection.proto
+    mkdir -p protos/grpc/{health/v1,reflection/v1,reflection/v1alpha}
+    cp "$from/raftkv.proto" protos
+    cp "$from/health.proto" protos/grpc/health/v1
+    cp "$from/reflection.proto" protos/grpc/reflection/v1
+    sed 's/^package .*v1/&alpha/' "$from/reflection.proto" >protos/grpc/reflection/v1alpha/reflection.proto
+    protoc -o protoc.pb -I protos protos/raftkv.proto protos/grpc/*/*/*.proto
+    wait_ready node1
+}
+
+clients() { # CHECK [ARGUMENT]
+    PYTHONPATH=$BATS_FILE_TMPDIR /usr/bin/python3 -B "$REPO/tests/e2e/grpc_reflect.py" "$1" "127.0.0.1:$GRPC_PORT" "${@:2}"
+}
+
+generate() { # DECLARATIONS
+    printf 'syntax = "proto3";\npackage a.b;\n%s\n' "$1" >t.proto
+    LC_ALL=C awk -f "$REPO/lib/api_grpc/descriptors.awk" name=t.proto t.proto
+}
+
+@test "every file is what protoc makes of it, and every symbol is found" {
+    clients descriptors
+}
+
+@test "a client makes calls with what it has learned" {
+    clients calls
+}
+
+@test "unknown names get an error response, and a malformed request ends the call" {
+    clients errors
+}
+
+@test "bounds: requests wait while their client does not read" {
+    clients unread "$(pid_of node1)"
+}
+
+@test "grpcurl lists, describes and calls" {
+    command -v grpcurl >/dev/null || skip "grpcurl is not installed"
+    local address=127.0.0.1:$GRPC_PORT options=(-plaintext -max-time "$E2E_WAIT_SECONDS")
+    run -0 grpcurl "${options[@]}" "$address" list
+    assert_line raftkv.v1.RaftKVService
+    run -0 grpcurl "${options[@]}" "$address" describe raftkv.v1.PutRequest
+    assert_line '  optional uint64 if_version = 3;'
+    grpcurl "${options[@]}" -d '{"key": "Zw==", "value": "dg=="}' "$address" raftkv.v1.RaftKVService/Put
+    run -0 curl -s "$(url_of node1)/kv/g"
+    assert_output --partial '"value":"v"'
+}
+
+@test "the generator agrees with protoc on forms that raftkv.proto does not have" {
+    cd "$BATS_TEST_TMPDIR"
+    generate 'message M{optional E e_1_x=536870911;oneof o{sint32 s=2;M.N n=3;}message N{enum E{Z=0;}E e=1;.a.b.E f=2;b.M m=3;}
+        oneof p{double d=4;}optional fixed32 Up_=5;repeated sfixed64 r=6;}enum E{Y=0;X=300;}
+        service S{rpc R(stream M)returns(M.N);}' >tables.c
+    protoc -o t.pb t.proto
+    # protoc wraps the descriptor in a set, which adds a tag and two bytes of length.
+    assert_equal "$(grep -o '0x..' tables.c | cut -c3- | xargs)" "$(od -An -v -j3 -tx1 t.pb | xargs)"
+}
+
+@test "the generator refuses what it cannot translate" {
+    local wrong
+    cd "$BATS_TEST_TMPDIR"
+    for wrong in 'import "x.proto";' 'option go_package = "x";' 'message M { map<string, string> m = 1; }' \
+        'message M { reserved 2; }' 'message M { bool b = 1 [deprecated = true]; }' 'message M { N n = 1; }' \
+        'message M {} enum M {}' 'enum E { A = 010; }' 'message M { oneof o {' '/* comment */'; do
+        run -1 generate "$wrong"
+        assert_output --regexp '^t\.proto:3: '
+    done
+}
+
+# This test is the last, because it stops the node.
+@test "a node that stops ends the calls" {
+    clients stop "$(pid_of node1)"
+    wait_exit node1
+}
