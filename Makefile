@@ -293,11 +293,11 @@ soak:
 		RAFTKV_TEST_TOOLS=$(abspath $(BUILD)/san/tests/tools) JOBS=$(JOBS) E2E_FILES='$(e2e_files)' \
 		tests/soak.sh $(N) $(BUILD)/reports/soak.txt $(call unit_programs,san)
 
-include lib/api_grpc/descriptors.mk
 include tests/lint/lint.mk
 -include tests/fuzz/fuzz.mk
 include tests/museum/museum.mk
 include cmd/install.mk
+include lib/api_grpc/descriptors.mk
 
 # --- the rest
 format:

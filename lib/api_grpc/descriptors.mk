@@ -7,7 +7,7 @@ described := name=raftkv.proto lib/api_grpc/raftkv.proto \
 $(OUT)/generated/descriptors.c: $(addprefix lib/api_grpc/descriptors.,awk mk) $(filter lib/%,$(described))
 	@mkdir -p $(@D)
 	$(if $(V),,@echo "  GEN   $(@:$(OUT)/%=%)")
-	$(Q)LC_ALL=C awk -f $< $(described) >$@
+	$(Q)rm -f $@ && LC_ALL=C awk -f $< $(described) >$@
 
 $(OUT)/generated/descriptors.o: $(OUT)/generated/descriptors.c lib/api_grpc/descriptors.h lib/base/buf.h $(OUT)/flags
 	$(Q)$(CC) $(ALL_CFLAGS) -c -o $@ $<

@@ -8,6 +8,8 @@
  *   auth.c      the messages of AuthService
  *   health.c    the messages of grpc.health.v1
  *
+ * Server reflection does not reach the server, and has a header of its own, reflection.h.
+ *
  * UNAVAILABLE is used only for calls that had no effect, because client libraries retry such
  * calls automatically. A write that may have been applied ends with UNKNOWN or
  * DEADLINE_EXCEEDED, and has the trailer raftkv-outcome.
