@@ -297,6 +297,7 @@ include tests/lint/lint.mk
 -include tests/fuzz/fuzz.mk
 include tests/museum/museum.mk
 include cmd/install.mk
+include lib/api_grpc/descriptors.mk
 
 # --- the rest
 format:
