@@ -37,7 +37,7 @@ install: all install-files
 install-files:
 	$(call placed_files,place)
 	$(Q)install -D -m 644 -t '$(to)/share/raftkv' lib/api_grpc/raftkv.proto cmd/raftkv-node/systemd/node.json \
-		examples/deploy/monitoring/*
+		lib/api_http/openapi.json examples/deploy/monitoring/*
 	$(Q)install -D -t '$(doc)/examples' $(filter-out %/demo.sh,$(wildcard examples/*.sh))
 	$(Q)install -D -m 644 -t '$(doc)/scenarios' tests/scenarios/*.txt
 	$(Q)install -d '$(DESTDIR)$(UNITDIR)'

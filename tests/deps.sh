@@ -13,7 +13,7 @@ packages=(
     clang libclang-rt-dev bats bats-assert bats-support gojq perl sqlite3 wrk git util-linux
     chromium chromium-driver python3-selenium eslint node-typescript
     protobuf-compiler-grpc python3-grpcio python3-h11 openssl python3-protobuf nghttp2-client
-    etcd-client python3-etcd3
+    etcd-client python3-etcd3 python3-jsonschema
     shellcheck cppcheck flake8 clang-format clang-tidy strace procps iproute2
     bash-completion zsh fish python3-pexpect systemd
     lintian mmdebstrap buildah systemd-container python3-kubernetes python3-yaml
@@ -36,7 +36,22 @@ unpack() { # DIRECTORY FILE_IN_IT PACKAGE…
     "${root[@]}" rm -r "$to/packages"
 }
 
+# Debian has a validator of OpenAPI 3.1 only since release 13. Elsewhere, the same version comes from conda-forge.
+fetch_openapi_validator() {
+    local to
+    to=$(cd "$(dirname "$0")/.." && pwd)/build/openapi
+    if [ -e "$to/bin/openapi-spec-validator" ] || /usr/bin/python3 -c 'import openapi_spec_validator' 2>/dev/null; then
+        return 0
+    elif apt-cache show python3-openapi-spec-validator 2>/dev/null | grep -q '^Version:'; then
+        "${root[@]}" env DEBIAN_FRONTEND=noninteractive \
+            apt-get install -q -y --no-install-recommends python3-openapi-spec-validator
+    else
+        micromamba create -q -y -p "$to" -c conda-forge python=3.12 openapi-spec-validator=0.7.1 >/dev/null
+    fi
+}
+
 fetch_servers() {
+    fetch_openapi_validator || echo "deps: no OpenAPI validator (it needs Debian 13 or micromamba): its test is skipped" >&2
     unpack proxies usr/sbin/varnishd haproxy nginx-light varnish || echo "deps: no proxies: tests with them are skipped" >&2
     unpack prometheus usr/bin/prometheus prometheus || echo "deps: no Prometheus: tests with it are skipped" >&2
     command -v etcd >/dev/null || unpack etcd usr/bin/etcd etcd-server ||

@@ -15,6 +15,7 @@
  *   admin_encode.c  their responses
  *   auth_routes.c   users, roles and tokens
  *   prometheus.c    the text of /metrics
+ *   openapi.c       the description of the public routes, which is openapi.json
  *   link.c          the other direction: requests that are forwarded to the leader
  *   relay.c         /node and /backup of another member
  */
@@ -140,6 +141,9 @@ struct auth_route {
 };
 extern const struct auth_route auth_routes[];
 extern const size_t auth_route_count;
+
+/* ---- openapi.c ---- */
+void serve_openapi(void *api, struct http_request *r, struct slice none);
 
 /* ---- relay.c ---- */
 void relay_node(void *api, struct http_request *r, struct slice member);

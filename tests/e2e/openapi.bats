@@ -1,0 +1,64 @@
+# The OpenAPI document is valid, omits nothing that the node knows, and agrees with what a cluster answers.
+load helper
+load etcd
+load auth
+
+DOCUMENT=$REPO/lib/api_http/openapi.json
+
+check() { # CHECK [ARGUMENT…]
+    /usr/bin/python3 -B "$REPO/tests/e2e/openapi_complete.py" "$1" "$DOCUMENT" "${@:2}"
+}
+
+@test "a node serves the document of its release, also before it has a cluster" {
+    start_standby node1
+    http GET node1 /openapi.json
+    assert_equal "$http_status $(http_header Content-Type)" '200 application/json'
+    cmp "$DOCUMENT" "${http_headers%.headers}.body"
+    assert_equal "$(jq -r .info.version "$DOCUMENT")" "$(ask node1 /node | jq -r .version)"
+}
+
+@test "openapi-spec-validator accepts the document as OpenAPI 3.1, and refuses a damaged one" {
+    local python=$REPO/build/openapi/bin/python3
+    [ -e "$python" ] || python=/usr/bin/python3
+    [ "$python" != /usr/bin/python3 ] || "$python" -c 'import openapi_spec_validator' || skip "no validator: make deps"
+    "$python" -m openapi_spec_validator --schema 3.1 "$DOCUMENT"
+    jq '.paths["/livez"].get.operationId = "getKey"' "$DOCUMENT" >"$BATS_TEST_TMPDIR/damaged.json"
+    run "$python" -m openapi_spec_validator --schema 3.1 "$BATS_TEST_TMPDIR/damaged.json"
+    assert_failure
+    assert_output --partial getKey
+}
+
+@test "the document has valid examples, no unused components, and responses that allow later fields" {
+    check tidiness
+}
+
+@test "the document has every public route and error code of the node's tables, and no others" {
+    # The tool must mount the same tables as the node.
+    assert_equal "$(grep -o '\w*_routes(' "$REPO/tests/tools/http-surface.c" | grep -v print_ | sort -u)" \
+        "$(grep -B1 'http_api_mount(' "$REPO/lib/node/node.c" | grep -o '\w*_routes(' | sort -u)"
+    "$RAFTKV_TEST_TOOLS/http-surface" >"$BATS_TEST_TMPDIR/surface"
+    check routes <"$BATS_TEST_TMPDIR/surface"
+    check errors <"$BATS_TEST_TMPDIR/surface"
+}
+
+@test "each operation takes exactly the query parameters that the document lists" {
+    start_cluster 1 --enable-faults
+    check parameters "$REPO/lib" node1 "$(url_of node1)"
+}
+
+@test "the check of responses notices an undocumented field, header, type, status or code" {
+    check strictness
+}
+
+@test "a cluster answers every operation as the document says" {
+    local name urls=()
+    start_secure_cluster 2 --enable-faults --data-format 2
+    for name in node3 node4; do
+        start_secure_node "$name" --standby
+        wait_until "$E2E_WAIT_SECONDS" as - GET "$name" /livez 2>/dev/null
+    done
+    for name in node{1..4}; do
+        urls+=("$(secure_url_of "$name")")
+    done
+    /usr/bin/python3 -B "$REPO/tests/e2e/openapi_calls.py" "$DOCUMENT" "$CERTS/ca.crt" "${urls[@]}"
+}

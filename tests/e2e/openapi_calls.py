@@ -1,0 +1,247 @@
+"""Exercises every operation of the OpenAPI document: openapi_calls.py DOCUMENT CA URL1 URL2 URL3 URL4
+
+node1 and node2 are a new cluster in data format 2, with TLS and fault injection. node3 and node4 are on standby.
+"""
+import sys
+
+from openapi_check import Client, Document, require, wait_for
+
+BINARY = "/w=="  # the byte 0xff
+
+
+def find_leader(call):
+    """Sends further requests to the leader, and returns the name of a follower."""
+    call.node = call("GET /leader")["leader"]
+    return "node2" if call.node == "node1" else "node1"
+
+
+def standby(call):
+    call("GET /readyz", expect="no_leader", node="node3")
+    call("GET /readyz?verbose=true", expect=503, node="node3")
+    call("GET /health", expect=503, node="node3")
+    for path in "/leader", "/kv/a?timeout=10ms":
+        call(f"GET {path}", expect="no_leader", node="node3")
+    for path in "/status", "/members", "/node", "/livez", "/openapi.json", "/debug/raft", "/debug/cluster":
+        call(f"GET {path}", node="node3")
+
+
+def format_2(call):
+    call("GET /kv")
+    for request in ("GET /kv/a?at=1", "GET /kv?count=true", "GET /watch", "GET /leases", "GET /leases/1",
+                    "GET /indexes", "GET /indexes/i", "DELETE /indexes/i", "PUT /kv/a?ttl=1m", "DELETE /kv?prefix=a",
+                    "DELETE /leases/1", "DELETE /users/ann"):
+        call(request, expect="upgrade_pending")
+    call("PUT /indexes/i", {"prefix": "", "path": ""}, "upgrade_pending")
+    call("POST /leases", {"ttl": "1m"}, "upgrade_pending")
+    call("POST /upgrade", {})
+    call("POST /advance", {"version": 1000})
+
+
+def keys(call):
+    version = call("PUT /kv/a/1?timings&timeout=10s", b"one", headers={"If-None-Match": "*"})["version"]
+    tag = f'"{version}"'
+    call("PUT /kv/a/1", b"", "precondition_failed", {"If-None-Match": "*"})
+    call("PUT /kv/a/1", b"", "precondition_failed", {"RaftKV-If": "a%2F1=1"})
+    call("PUT /kv/%FF", b"\xff", headers={"RaftKV-If": f"a%2F1={version}"})
+    call(f"GET /kv/a%2F1?timings&consistency=stale&max_stale_ms=9000&min_index={version}")
+    call("GET /kv/%FF?at=now")
+    call("HEAD /kv/a/1")
+    call("GET /kv/a/1", expect=304, headers={"If-None-Match": tag})
+    call("GET /kv/none", expect="not_found")
+    call("GET /kv/a/1?at=1", expect="compacted")
+    call("PUT /kv/lock?ttl=1m&wait=1s", b"me", headers={"If-None-Match": "*"})
+    call("PUT /kv/lock?ttl=1m&wait=0s", b"you", "precondition_failed", {"If-None-Match": "*"})
+    call("GET /kv/lock?raw=true")
+    call("POST /kv/n?add=-2&ttl=1m")
+    call("POST /kv/a/1?add=1", expect="not_a_number")
+    call(f"POST /kv/n?add={-2 ** 63}", expect="overflow")
+    cursor = call("GET /kv?limit=1&max_bytes=100&start=a&end=z&reverse=true&keys_only=true")["next"]
+    for query in f"cursor={cursor}", "timings", "count=true&prefix=a", "digest=true&fenced=true&consistency=stale":
+        call(f"GET /kv?{query}")
+    call("GET /kv?at=1", expect="compacted")
+    call("DELETE /kv/a/1", expect="precondition_failed", headers={"If-Match": '"1"'})
+    call("DELETE /kv/a/1", headers={"If-Match": tag})
+    call("DELETE /kv?prefix=a/")
+    call("POST /advance", {"version": 2000}, "conflict")
+
+
+def sessions(call):
+    def session(seq, client="c"):
+        return {"RaftKV-Client": client, "RaftKV-Seq": str(seq), "RaftKV-Since": since}
+
+    since = call.last.headers["raftkv-index"]
+    for seq in 1, 2, 2:
+        call("PUT /kv/s", b"1", headers=session(seq))
+    require("raftkv-replayed" in call.last.headers, "the retry was not recognized")
+    call("PUT /kv/s", b"1", "seq_old", session(1))
+    call("DELETE /kv/s", None, "seq_reused", session(2))
+    call("POST /kv/s?add=1", None, "session_unknown", session(2, "other"))
+
+
+def transactions(call):
+    call("POST /batch", {"ops": [{"op": "put", "key": "b", "value_base64": BINARY}, {"op": "delete", "key": "s"},
+                                 {"op": "delete", "key_base64": BINARY}]})
+    call("POST /batch", {"ops": []}, "bad_request")
+    call("POST /txn", {"if": [{"key": "b", "present": True}, {"key": "t", "version": 0}],
+                       "then": [{"op": "put", "key": "t", "value": "1", "ttl": "1m"}, {"op": "get", "key": "t"},
+                                {"op": "add", "key": "n", "by": 1}, {"op": "get", "key": "none"},
+                                {"op": "get", "key": "b"}, {"op": "delete", "key_base64": BINARY}]})
+    failing = {"if": [{"key": "t", "value": "2"}, {"key": "b", "absent": True}], "then": [{"op": "get", "key": "t"}]}
+    call("POST /txn?consistency=lease", {**failing, "else": []})
+    call("POST /txn", failing, "precondition_failed")
+    call("POST /txn", {"then": [{"op": "add", "key": "b", "by": 1}]}, "not_a_number")
+    call("POST /txn", {"then": [{"op": "put", "key": "t", "value": "", "lease": "1"}]}, "lease_unknown")
+
+
+def leases(call):
+    lease = call("POST /leases", {"ttl": "1m"}, 201)["lease"]
+    call(f"PUT /kv/leased?lease={lease}", b"")
+    call(f"POST /leases/{lease}/renew")
+    call(f"GET /leases/{lease}")
+    call("GET /leases?cursor=" + call("GET /leases?limit=1")["next"])
+    call(f"DELETE /leases/{lease}")
+    for request in "GET /leases/{}", "DELETE /leases/{}", "POST /leases/{}/renew", "PUT /kv/leased?lease={}":
+        call(request.format(lease), expect="lease_unknown")
+
+
+def watches(call):
+    version = call("PUT /kv/w?ttl=1s", b"1")["version"]
+    require(call(f"GET /watch?key=w&from={version + 1}&before=true&wait=20s")["events"], "the lease has not ended")
+    for accept in "application/json", "application/x-ndjson", "text/event-stream":
+        for query in "from=0", "from=1001&before=true", "prefix=w&values=false&from=1001":
+            call(f"GET /watch?{query}&wait=0s", headers={"Accept": accept})
+    call("GET /watch?wait=0s", headers={"Last-Event-ID": str(version)})
+    call("GET /watch?from=1", expect="compacted")
+
+
+def indexes(call):
+    definition = {"prefix": "u/", "path": "/age", "type": "number"}
+    call("POST /batch", {"ops": [{"op": "put", "key": f"u/{n}", "value": f'{{"age":{n}}}'} for n in range(3)]})
+    call("PUT /indexes/age", definition, 201)
+    call("PUT /indexes/age", definition, 200, {"RaftKV-Client": "i", "RaftKV-Seq": "1"})
+    call("PUT /indexes/age", {"prefix": "", "path": ""}, "index_exists")
+    call("PUT /indexes/binary", {"prefix_base64": BINARY, "path": ""}, 201)
+    wait_for(lambda: call("GET /indexes/age")["state"] == "ready")
+    call("GET /indexes?timings")
+    cursor = call("GET /kv?index=age&gte=0&lt=9&limit=1")["next"]
+    for query in f"cursor={cursor}", "index=age&eq=1&keys_only=true", "index=age&gt=0&lte=2&count=true":
+        call(f"GET /kv?{query}")
+    call("DELETE /indexes/age")
+    for request in "GET /kv?index=age", "GET /indexes/none", "DELETE /indexes/age":
+        call(request, expect="not_found")
+
+
+def common_errors(call):
+    call("PUT /kv/a?redirect=true", b"", 307, node=find_leader(call))
+    call("PUT /kv/a", b"", 415, {"Content-Encoding": "gzip"})
+    call("PUT /kv/" + "k" * 5000, b"", "too_large")
+    call("POST /kv/a", expect="method_not_allowed")
+    call(f"GET /kv/a?min_index={2 ** 40}&timeout=10ms", expect="timeout")
+    call("GET /kv", headers={"RaftKV-Cluster": call.last.headers["raftkv-cluster"]})
+    for operation in call.document.operations:
+        request, body = call.example(operation)
+        call(request, body, "forbidden", {"Origin": "null"})
+        call(request, body, "wrong_cluster", {"RaftKV-Cluster": "0" * 32})
+        if operation.path != "/":
+            call(*call.example(operation, "color=red"), "bad_request")
+
+
+def reports(call):
+    follower = find_leader(call)
+    for path in ("/", "/openapi.json", "/livez", "/readyz", "/readyz?verbose=true", "/health", "/metrics", "/status",
+                 "/members", "/node?digest_at=1", f"/members/{follower}/node", "/debug/raft", "/debug/log",
+                 "/debug/trace", "/debug/cluster", "/debug/cluster/trace"):
+        call(f"GET {path}")
+        call(f"HEAD {path}")
+    call("GET /members/none/node", expect="not_found")
+
+
+def backups(call):
+    for prefix in "", f"/members/{find_leader(call)}":
+        index = call(f"GET {prefix}/node")["index"]["last"] + 10
+        backup = f"{prefix}/backup?index={index}"
+        call(f"GET {backup}")
+        call(f"GET {prefix}/backup?index={index + 1}", expect="overloaded")
+        wait_for(lambda: call("PUT /kv/a", b"") and call(f"GET {backup}")["state"] == "ready")
+        call(f"GET {backup}&offset=0")
+        call(f"DELETE {backup}")
+        call(f"GET {backup}&offset=0", expect="not_found")
+        call(f"GET {prefix}/backup?index=1", expect="conflict")
+
+
+def faults(call):
+    follower = find_leader(call)
+    for fault in ({"kind": "drop", "peer": "nobody", "per_mille": 1}, {"kind": "clock-offset", "offset_ms": -1},
+                  {"kind": "fsync-delay", "delay_ms": 1, "file": "kv.db"}, {"kind": "clock-rate", "ppm": 1},
+                  {"kind": "crash", "point": "before-install", "after": 1000}, {"kind": "pause"}):
+        last = call("POST /faults", fault, node=follower)["id"]
+    for path in "/kv/a", "/readyz", "/health":
+        call(f"GET {path}", expect="shutting_down", node=follower)
+    for request in "GET /debug/raft", "GET /faults", f"DELETE /faults/{last}", "DELETE /faults":
+        call(request, node=follower)
+    call(f"DELETE /faults/{last}", expect="not_found", node=follower)
+
+
+def members(call):
+    def change(request, body=None):
+        call(request, body)
+        wait_for(lambda: not call("GET /members")["change"])
+
+    def node(name):
+        return {"name": name, "url": call.urls[name]}
+
+    call("POST /leader", {"to": find_leader(call)})
+    change("POST /members", {**node("node3"), "auto_promote": False})
+    call("POST /members", {**node("node4"), "name": "node1"}, "conflict")
+    change("POST /members/node3/promote", {})
+    change("POST /members/node3/replace", node("node4"))
+    change("DELETE /members/node4?force=true")
+    call("DELETE /members/none", expect="not_found")
+    call("POST /members/none/promote", {}, "not_found")
+    call("POST /leader", {"to": "none"}, "not_found")
+
+
+def users(call):
+    call("GET /auth")
+    call("POST /users", {"name": "ann", "password": "first"}, 201)
+    call("POST /users", {"name": "ann"}, "conflict")
+    call("POST /users/ann/password", {"password": "second"})
+    call("POST /roles", {"name": "app"}, 201)
+    call("PUT /users/ann/roles/app")
+    for keys in {"prefix": "a/"}, {"key_base64": BINARY}, {"start": "m", "end": "p"}:
+        call("POST /roles/app/grant", {"access": "read", **keys})
+    token = call("POST /tokens", {"user": "ann", "ttl": "1h"}, 201)["id"]
+    admin = call("POST /auth/enable", {})["token"]
+    for operation in call.document.operations:
+        call(*call.example(operation), 200 if operation.fields.get("security") == [] else "unauthenticated")
+    call.token = call("POST /auth/login", {"user": "ann", "password": "second"})["token"]
+    call("GET /auth")
+    call("GET /users", expect="forbidden")
+    call.token = admin
+    for path in "/users", "/users/ann", "/roles", "/roles/app", "/tokens", "/tokens?user=ann":
+        call(f"GET {path}")
+    call("DELETE /roles/admin", expect="conflict")
+    call("POST /users/ann/password", {"password": None})
+    for expect in 200, "not_found":
+        call("POST /roles/app/revoke", {"access": "read", "prefix": "a/"}, expect)
+        for path in f"/tokens/{token}", "/users/ann/roles/app":
+            call(f"DELETE {path}", expect=expect)
+    for expect in 200, "not_found":
+        for request in "GET /roles/app", "GET /tokens?user=ann", "DELETE /roles/app", "DELETE /users/ann":
+            call(request, expect=expect)
+    call("POST /auth/disable", {})
+
+
+def main(document, ca, *urls):
+    call = Client(Document(document), {f"node{i + 1}": url for i, url in enumerate(urls)}, ca)
+    find_leader(call)
+    for part in (standby, format_2, keys, sessions, transactions, leases, watches, indexes, common_errors, reports,
+                 backups, faults, members, users):
+        part(call)
+    successes = {(o.id, int(status), kind) for o in call.document.operations
+                 for status, response in o.responses.items() if status.startswith("2") for kind in response["content"]}
+    require(successes <= call.seen, f"never exercised: {sorted(successes - call.seen)}")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
