@@ -18,14 +18,16 @@ check() { # CHECK [ARGUMENT…]
 }
 
 @test "openapi-spec-validator accepts the document as OpenAPI 3.1, and refuses a damaged one" {
-    local python=$REPO/build/openapi/bin/python3
-    [ -e "$python" ] || python=/usr/bin/python3
-    [ "$python" != /usr/bin/python3 ] || "$python" -c 'import openapi_spec_validator' || skip "no validator: make deps"
-    "$python" -m openapi_spec_validator --schema 3.1 "$DOCUMENT"
-    jq '.paths["/livez"].get.operationId = "getKey"' "$DOCUMENT" >"$BATS_TEST_TMPDIR/damaged.json"
-    run "$python" -m openapi_spec_validator --schema 3.1 "$BATS_TEST_TMPDIR/damaged.json"
+    local python=$REPO/build/openapi/bin/python3 damaged=$BATS_TEST_TMPDIR/damaged.json
+    if [ ! -e "$python" ]; then
+        python=/usr/bin/python3
+        "$python" -c 'import openapi_spec_validator' || skip "no openapi-spec-validator: make deps"
+    fi
+    jq '{openapi, info, paths: {"/livez": (.paths["/livez"] | .get.color = "")}}' "$DOCUMENT" >"$damaged"
+    run "$python" -m openapi_spec_validator --schema 3.1 "$DOCUMENT" "$damaged"
     assert_failure
-    assert_output --partial getKey
+    assert_line --index 0 "$DOCUMENT: OK"
+    assert_output --partial "'color' was unexpected"
 }
 
 @test "the document has valid examples, no unused components, and responses that allow later fields" {
