@@ -171,7 +171,7 @@ def backups(call):
 
 def faults(call):
     follower = find_leader(call)
-    for fault in ({"kind": "drop", "peer": "nobody", "per_mille": 1}, {"kind": "clock-offset", "offset_ms": -1},
+    for fault in ({"kind": "drop", "peer": call.node, "per_mille": 1}, {"kind": "clock-offset", "offset_ms": -1},
                   {"kind": "fsync-delay", "delay_ms": 1, "file": "kv.db"}, {"kind": "clock-rate", "ppm": 1},
                   {"kind": "crash", "point": "before-install", "after": 1000}, {"kind": "pause"}):
         last = call("POST /faults", fault, node=follower)["id"]

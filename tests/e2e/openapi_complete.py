@@ -24,6 +24,7 @@ NOT_PUBLIC = {
     "DELETE /debug/members/{}/faults",
 }
 ONLY_IN_OTHER_APIS = {"lease_exists", "future_version"}  # no HTTP request chooses a lease's id, or compacts
+KNOWN_BUT_REFUSED = {"endBackup": {"offset"}, "endMemberBackup": {"offset"}}  # they share a decoder with GET
 
 
 def same(node, document, what):
@@ -71,6 +72,7 @@ def parameters(document, sources, name, url):
                 known.add(name)
             else:
                 require(f"unknown parameter '{name}'".encode() in reply.data, f"{operation.id}, {name}: {reply}")
+        known -= KNOWN_BUT_REFUSED.get(operation.id, set())
         same(known, set(operation.parameters_in("query")), f"parameters of {operation.id}")
 
 

@@ -8,7 +8,11 @@
 
 #include "lib/api_http/http_internal.h"
 #include "lib/page/page.h"
+
+/* Both private headers have a tag of this name. */
+#define operation_route server_operation_route
 #include "lib/server/server_internal.h"
+#undef operation_route
 
 static void print_routes(void)
 {
