@@ -25,6 +25,7 @@ teardown() {
         cmp "$REPO/man/$program.1" "$root/opt/raftkv/share/man/man1/$program.1"
         bash -n "$root/opt/raftkv/share/bash-completion/completions/$program"
     done
+    cmp "$REPO/lib/api_http/openapi.json" "$root/opt/raftkv/share/raftkv/openapi.json"
     start_node node1
     wait_ready node1
     (

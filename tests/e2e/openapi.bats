@@ -1,4 +1,5 @@
 # The OpenAPI document is valid, omits nothing that the node knows, and agrees with what a cluster answers.
+# shellcheck disable=SC2154 # set by http
 load helper
 load etcd
 load auth

@@ -190,11 +190,11 @@ class Client:
         self.seen = set()  # of (operation id, status, media type)
         self.last = None
         self.connections = {}
+        tls = ssl.create_default_context(cafile=ca) if ca else None
         for name, url in urls.items():
             address = urllib.parse.urlsplit(url).netloc
-            self.connections[name] = (
-                http.client.HTTPSConnection(address, timeout=WAIT_SECONDS, context=ssl.create_default_context(cafile=ca))
-                if ca else http.client.HTTPConnection(address, timeout=WAIT_SECONDS))
+            self.connections[name] = (http.client.HTTPSConnection(address, timeout=WAIT_SECONDS, context=tls) if tls
+                                      else http.client.HTTPConnection(address, timeout=WAIT_SECONDS))
 
     def send(self, request, body=None, headers=None, node=None):
         """Sends a request such as "GET /kv", and checks nothing. A dictionary is sent as JSON."""
@@ -228,7 +228,7 @@ class Client:
                 require(error.get("retryable") and error.get("outcome") != "unknown" and time.monotonic() < deadline,
                         f"expected {expect}")
             except Mismatch as mismatch:
-                raise Mismatch(f"{request[:200]}: {mismatch}\n{reply.status} {reply.headers}\n{reply.data[:2000]}") from None
+                raise Mismatch(f"{request[:200]}: {mismatch}\n{str(reply)[:2000]}") from None
             time.sleep(0.02)
 
     def example(self, operation, query=""):

@@ -61,8 +61,8 @@ def parameters(document, sources, name, url):
     the request either way, and its message tells whether it knows the name."""
     client = Client(document, {name: url})
     texts = [text for path in pathlib.Path(sources).glob("*/*.c") if "query_parameter" in (text := path.read_text())]
-    names = {name for text in texts for name in re.findall(r'"([a-z_]+)"', text)}
-    require({"prefix", "digest_at", "force"} <= names, "the sources declare parameters in another way")
+    names = set(re.findall(r'"(\w+)"', " ".join(re.findall(r"\.name = ([^}]*)", " ".join(texts)))))
+    require({"prefix", "digest_at", "add", "gte"} <= names, "the sources declare parameters in another way")
     names.update(*(o.parameters_in("query") for o in document.operations))
     for operation in document.operations:
         known = set()
