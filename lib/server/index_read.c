@@ -48,7 +48,7 @@ static int evaluate_page(struct kv_read *r, struct state *state, struct err *err
     if (code == 0 && next.len > 0)
         code = lookup_cursor_encode(&l->query, l->restored, slice_of(next.data, next.len), &text);
     const struct api_page_end end = {
-        .next = (const char *)text.data, .index = r->seen, .rows = l->rows};
+        .next = text.len > 0 ? (const char *)text.data : NULL, .index = r->seen, .rows = l->rows};
     code = code ? code : r->encoder->page_end(&end, &r->body);
     buf_release(&next);
     buf_release(&text);
