@@ -229,7 +229,8 @@ static struct slice listed_key(const struct search *x, const struct row *entry)
     const struct slice place = place_of(entry);
     size_t key_len = entry->value.len == INDEX_ENTRY_VALUE_BYTES ? le16dec(entry->value.data) : 0;
     struct system_bytes name;
-    if (key_len == 0 || key_len > LIMIT_KEY_BYTES || key_len >= place.len) {
+    if (key_len == 0 || key_len > LIMIT_KEY_BYTES || key_len >= place.len ||
+        place.len > PLACE_BYTES) {
         system_broken(x->draft, "an entry of an index is malformed");
         return slice_of(NULL, 0);
     }
@@ -244,14 +245,21 @@ static struct slice listed_key(const struct search *x, const struct row *entry)
 
 /* ---- a page ---- */
 
+struct page {
+    const struct index_query *query;
+    range_emitter *emit;
+    void *argument;
+    uint32_t rows;
+    uint64_t bytes;
+};
+
 /* Emits the rows of the entries, and sets `*passed` to the number of entries that it has dealt with. */
-static int emit_rows(const struct search *x, const struct index_query *q,
-                     const struct row_list *entries, range_emitter *emit, void *argument,
+static int emit_rows(const struct search *x, struct page *p, const struct row_list *entries,
                      uint32_t *passed)
 {
+    const struct index_query *q = p->query;
     struct draft *d = x->draft;
-    uint64_t bytes = 0;
-    for (*passed = 0; *passed < entries->count && d->code == 0; ++*passed) {
+    for (*passed = 0; *passed < entries->count && p->rows < q->limit && d->code == 0; ++*passed) {
         const struct slice key = listed_key(x, &entries->rows[*passed]);
         if (key.len == 0)
             continue;
@@ -263,31 +271,44 @@ static int emit_rows(const struct search *x, const struct index_query *q,
         }
         if (q->keys_only)
             row.value = slice_of(NULL, 0);
-        if (bytes > 0 && bytes + row.key.len + row.value.len > q->bytes_max)
+        if (p->rows > 0 && p->bytes + row.key.len + row.value.len > q->bytes_max)
             break;
-        bytes += row.key.len + row.value.len;
-        int code = emit(argument, &row);
+        p->bytes += row.key.len + row.value.len;
+        p->rows++;
+        int code = p->emit(p->argument, &row);
         if (code != 0)
             return code;
     }
     return d->code;
 }
 
+/* An entry yields no row if its key is listed at another field. The page then reads further entries, in
+ * batches that double. */
 int state_index_page(struct state *s, const struct index_query *q, range_emitter *emit,
                      void *argument, struct buf *next, struct err *err)
 {
-    const uint32_t most = s->options.index_visits_max;
+    struct page page = {q, emit, argument, 0, 0};
     struct search x;
-    uint32_t passed;
+    uint8_t place[PLACE_BYTES];
+    uint32_t left = s->options.index_visits_max, batch = q->limit, passed;
+    bool more = true, full = false;
     buf_clear(next);
     int code = search_begin(&x, s, q, q->cursor, err);
-    if (code != 0)
-        return code;
-    struct row_list entries = scan_entries(&x, q->reverse, q->limit < most ? q->limit : most);
-    code = emit_rows(&x, q, &entries, emit, argument, &passed);
-    if (code == 0 && (entries.more || passed < entries.count))
-        cursor_encode(&x, place_of(&entries.rows[passed - 1]), next);
-    row_list_release(&entries);
+    for (; code == 0 && more && !full; batch *= 2) {
+        batch = batch < left ? batch : left;
+        struct row_list entries = scan_entries(&x, q->reverse, batch);
+        code = emit_rows(&x, &page, &entries, &passed);
+        if (code == 0 && passed > 0) { /* listed_key has checked its length */
+            const struct slice last = place_of(&entries.rows[passed - 1]);
+            x.after = slice_of(memcpy(place, last.data, last.len), last.len);
+        }
+        left -= passed;
+        more = entries.more || passed < entries.count;
+        full = passed < entries.count || page.rows == q->limit || left == 0;
+        row_list_release(&entries);
+    }
+    if (code == 0 && more)
+        cursor_encode(&x, x.after, next);
     return code;
 }
 
