@@ -37,9 +37,8 @@ int api_index_decode(struct slice body, struct index_definition *definition, str
     if (code == 0) { /* decoding never makes a text longer, so both fit */
         buf_append(bytes, prefix.data, prefix.len);
         buf_append(bytes, path.data, path.len);
-        const uint8_t *data = bytes->data ? bytes->data : (const uint8_t *)"";
-        definition->prefix = slice_of(data, prefix.len);
-        definition->path = slice_of(data + prefix.len, path.len);
+        definition->prefix = slice_of(bytes->data, prefix.len);
+        definition->path = slice_of(bytes->data + prefix.len, path.len);
     }
     buf_release(&prefix);
     json_decref(root);

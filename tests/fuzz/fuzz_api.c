@@ -3,6 +3,7 @@
 #include "lib/base/mem.h"
 #include "lib/json/api.h"
 #include "lib/json/api_auth.h"
+#include "lib/json/api_index.h"
 #include "lib/json/walk.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -183,10 +184,29 @@ static void fuzz_any(struct slice body)
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
 }
 
+static void fuzz_lookup_cursor(struct slice text)
+{
+    struct index_query query = {0};
+    struct buf storage, again;
+    struct err err = {0};
+    int code = lookup_cursor_decode(text, 0, &query, &storage, &err);
+    buf_init(&again, LIMIT_CURSOR_BYTES);
+    if (code != 0) {
+        fuzz_check_error(code, ERR_BAD_REQUEST, &err);
+    } else {
+        FUZZ_CHECK(cursor_is_lookup(text));
+        FUZZ_CHECK(lookup_cursor_encode(&query, 0, query.cursor, &again) == 0);
+        FUZZ_CHECK(slice_compare(slice_of_buf(&again), text) == 0);
+    }
+    buf_release(&again);
+    buf_release(&storage);
+}
+
 static void fuzz_cursor(struct slice text)
 {
     struct scan_cursor c;
     struct err err = {0};
+    fuzz_lookup_cursor(text);
     int code = scan_cursor_decode(text, 0, &c, &err);
     if (code != 0) {
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
@@ -319,6 +339,25 @@ static void fuzz_auth(struct slice body)
     }
 }
 
+/* A definition that can be created can be shown. */
+static void fuzz_index(struct slice body)
+{
+    struct index index = {.definition.name = slice_str("name")};
+    struct buf bytes, steps, text;
+    struct err err = {0};
+    buf_init(&steps, TXN_BYTES_MAX);
+    buf_init(&text, TEXT_MAX);
+    int code = api_index_decode(body, &index.definition, &bytes, &err);
+    code = code ? code : index_create_append(&steps, &index.definition, &err);
+    if (code != 0)
+        fuzz_check_error(code, ERR_BAD_REQUEST, &err);
+    else
+        FUZZ_CHECK(api_index_encode(&index, &text) == 0);
+    buf_release(&bytes);
+    buf_release(&steps);
+    buf_release(&text);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     uint8_t choice = fuzz_choose(&data, &size);
@@ -337,6 +376,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     case 'C': fuzz_cursor_raw(body); break;
     case 'q': fuzz_quote(body); break;
     case 'b': fuzz_batch(body); break;
+    case 'x': fuzz_index(body); break;
     default: return -1;
     }
     return 0;

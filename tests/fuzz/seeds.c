@@ -162,6 +162,8 @@ static void api_seeds(struct buf *b)
     scan_cursor_encode(&scan, 0, slice_str("ab"), b);
     seed_buf('c', b);
     seed('C', "\1\3\1\0\1\0\1\0\2\0abab", 14);
+    seed('C', "\x88\3\7\0\0\0\0\0\0\0\0\0\0\0b\0k", 17);
+    seed_text('x', "{\"prefix_base64\":\"Yf8=\",\"path\":\"/a~1b\",\"type\":\"number\"}");
     seed('q', "a\"\\\0\xc3\xa9\xff", 7);
     seed_text('b', "{\"ops\":[{\"op\":\"put\",\"key\":\"b\",\"value\":\"\\u00e9\"},"
                    "{\"op\":\"delete\",\"key_base64\":\"YQ==\"}]}");
