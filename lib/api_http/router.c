@@ -5,6 +5,7 @@
 
 #include "lib/api_http/watch_internal.h"
 #include "lib/base/check.h"
+#include "lib/base/log.h"
 #include "lib/base/mem.h"
 
 enum {
@@ -390,6 +391,8 @@ static void add_entry(struct http_api *api, const struct router_entry *e)
 {
     ASSERT(api->entry_count < ROUTER_ENTRIES_MAX);
     api->entries[api->entry_count++] = *e;
+    /* tests/e2e/openapi.bats compares these lines with the OpenAPI document. */
+    log_debug("route", "method=%s path=%s", method_name(e->route.method), e->route.path);
 }
 
 /* The need applies only to a large body; see admission.c. */

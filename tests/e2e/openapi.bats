@@ -36,12 +36,10 @@ check() { # CHECK [ARGUMENT…]
 }
 
 @test "the document has every public route and error code of the node's tables, and no others" {
-    # The tool must mount the same tables as the node.
-    assert_equal "$(grep -o '\w*_routes(' "$REPO/tests/tools/http-surface.c" | grep -v print_ | sort -u)" \
-        "$(grep -B1 'http_api_mount(' "$REPO/lib/node/node.c" | grep -o '\w*_routes(' | sort -u)"
-    "$RAFTKV_TEST_TOOLS/http-surface" >"$BATS_TEST_TMPDIR/surface"
-    check routes <"$BATS_TEST_TMPDIR/surface"
-    check errors <"$BATS_TEST_TMPDIR/surface"
+    start_standby node1 --log-level debug
+    stop_node node1
+    check routes "$(log_of node1)"
+    check errors "$REPO/lib/base/err.h"
 }
 
 @test "each operation takes exactly the query parameters that the document lists" {

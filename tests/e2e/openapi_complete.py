@@ -32,22 +32,20 @@ def same(node, document, what):
                               f"and the node lacks {sorted(document - node)}")
 
 
-def surface(kind):
-    """Reads the output of tests/tools/http-surface."""
-    return [line.split()[1:] for line in sys.stdin if line.startswith(kind)]
-
-
-def routes(document):
+def routes(document, log):
+    """The debug log of a node has a line for each route in its router."""
     def shape(method, path):
         return method + " " + re.sub(r"{\w+}|\*", "{}", path)
 
-    known = {shape(*route) for route in surface("route")}
+    known = {shape(*route) for route in re.findall(r"route .*method=(\w+) path=(\S+)", pathlib.Path(log).read_text())}
     require(NOT_PUBLIC <= known, f"the node lacks {sorted(NOT_PUBLIC - known)}")
     same(known - NOT_PUBLIC, {shape(o.method, o.path) for o in document.operations}, "routes")
 
 
-def errors(document):
-    known = {(int(status), code) for code, status in surface("error") if code not in ONLY_IN_OTHER_APIS}
+def errors(document, header):
+    table = pathlib.Path(header).read_text().partition("The remaining codes are internal")[0]
+    known = {(int(status), code) for code, status in re.findall(r'X\(\w+,\W*"(\w+)",\W*(\d+)', table)
+             if code not in ONLY_IN_OTHER_APIS}
     listed = document.source["components"]["schemas"]["ErrorDetails"]["properties"]["code"]["x-extensible-enum"]
     same({code for _, code in known}, set(listed), "error codes")
     # The listener refuses malformed HTTP with bad_request, and with statuses of its own.
