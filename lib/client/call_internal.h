@@ -35,6 +35,8 @@ struct call {
      * does not use `target`. */
     struct slice key;
     const struct client_scan *scan;
+    /* An error with this code is a result of the state machine, and so settles the write; 0: none. */
+    int evaluated;
     enum etcd_rpc rpc; /* if set, `body` is a message for this method of etcd's API */
     /* Validates the body of a successful reply and fills in the fields of `reply`. May be NULL. */
     int (*accept)(const struct call *call, struct client_reply *reply, struct err *err);
@@ -65,6 +67,8 @@ void target_number(struct buf *b, const char *name, uint64_t value, const char *
 int target_read(struct buf *b, const struct client *c, uint64_t at, struct err *err);
 /* Appends prefix, and start and end if they are set. */
 int target_range(struct buf *b, const struct client_range *range, struct err *err);
+/* Appends the index of a lookup, and those of its bounds that are set. */
+int target_lookup(struct buf *b, const struct client_scan *lookup, struct err *err);
 /* Executes the call with this target, unless `code` already is an error. Releases the target. */
 int client_call_target(struct client *c, struct call *call, struct buf *target, int code,
                        struct client_reply *reply, struct err *err);

@@ -63,6 +63,15 @@ int target_range(struct buf *b, const struct client_range *range, struct err *er
     return code;
 }
 
+int target_lookup(struct buf *b, const struct client_scan *lookup, struct err *err)
+{
+    int code = target_parameter(b, "index", slice_str(lookup->index), err);
+    for (size_t i = 0; code == 0 && i < INDEX_BOUNDS; i++)
+        if (lookup->bounds[i].data)
+            code = target_parameter(b, index_bound_names[i], lookup->bounds[i], err);
+    return code;
+}
+
 int client_call_target(struct client *c, struct call *call, struct buf *target, int code,
                        struct client_reply *reply, struct err *err)
 {
@@ -192,22 +201,37 @@ int client_get(struct client *c, struct slice key, bool raw, struct client_reply
     return client_get_at(c, key, 0, raw, reply, err);
 }
 
-int client_count(struct client *c, const struct client_range *range, uint64_t at,
-                 struct client_reply *reply, struct err *err)
+/* Exactly one of `range` and `lookup` is set. */
+static int count_keys(struct client *c, const struct client_range *range,
+                      const struct client_scan *lookup, uint64_t at, struct client_reply *reply,
+                      struct err *err)
 {
     struct buf target;
     struct call call = {
         .kind = CALL_READ, .method = "GET", .format3 = true, .accept = accept_count};
     target_init(&target, "/kv?count");
-    int code = target_range(&target, range, err);
+    int code = range ? target_range(&target, range, err) : target_lookup(&target, lookup, err);
     code = code ? code : target_read(&target, c, at, err);
     return client_call_target(c, &call, &target, code, reply, err);
+}
+
+int client_count(struct client *c, const struct client_range *range, uint64_t at,
+                 struct client_reply *reply, struct err *err)
+{
+    return count_keys(c, range, NULL, at, reply, err);
+}
+
+int client_lookup_count(struct client *c, const struct client_scan *lookup,
+                        struct client_reply *reply, struct err *err)
+{
+    return count_keys(c, NULL, lookup, 0, reply, err);
 }
 
 /* Appends the query parameters of a scan's first page: bounds, direction and keys_only. */
 static int scan_bounds(const struct client_scan *scan, struct buf *b, struct err *err)
 {
-    int code = target_range(b, &(struct client_range){scan->prefix, scan->start, scan->end}, err);
+    const struct client_range range = {scan->prefix, scan->start, scan->end};
+    int code = scan->index ? target_lookup(b, scan, err) : target_range(b, &range, err);
     if (code == 0 && scan->reverse)
         ASSERT(buf_append_str(b, "&reverse") == 0);
     if (code == 0 && scan->keys_only)
@@ -223,7 +247,7 @@ int client_scan(struct client *c, const struct client_scan *scan, struct client_
     struct buf target;
     struct call call = {.kind = CALL_READ,
                         .method = "GET",
-                        .format3 = scan->at > 0,
+                        .format3 = scan->at > 0 || scan->index,
                         .scan = scan,
                         .accept = page ? accept_page : accept_object,
                         .page = page};

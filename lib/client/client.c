@@ -280,6 +280,9 @@ static void try_once(struct trial *t)
     } else {
         verdict_of(&wire.exchange, is_write(t->call), &t->verdict);
     }
+    if (t->verdict.kind == VERDICT_REFUSED && t->verdict.answered &&
+        t->verdict.code == t->call->evaluated)
+        t->verdict.evaluated = true;
     if (t->verdict.kind == VERDICT_DONE && t->call->accept &&
         t->call->accept(t->call, t->reply, &why) != 0)
         verdict_garbled(why.text, &t->verdict);

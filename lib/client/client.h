@@ -29,8 +29,9 @@
  * unknown outcome, only a result from the state machine (success or a failed condition) settles
  * the write.
  *
- * Transactions, leases and locks are declared in coordinate.h, and watches in watch.h. They need
- * format 3, as do fences and reads at a version, and fail with ERR_UPGRADE_PENDING without it.
+ * Transactions, leases and locks are declared in coordinate.h, watches in watch.h, and indexes in
+ * indexes.h. They need format 3, as do fences and reads at a version, and fail with
+ * ERR_UPGRADE_PENDING without it.
  *
  * etcd's API has no sessions, so with CLIENT_ETCD a write that may have been applied is never sent
  * again. It supports put, get, unconditional delete, forward scans and watches of a prefix, and the
@@ -54,6 +55,7 @@
 #include "lib/base/limits.h"
 #include "lib/json/api.h"
 #include "lib/kv/command.h"
+#include "lib/kv/index.h"
 
 struct client;
 struct credentials;
@@ -163,11 +165,19 @@ struct client_scan { /* a slice whose data is NULL is not set */
     const char *cursor;
     uint32_t limit; /* 0 uses the node's default */
     bool reverse, keys_only;
+    /* If set, the scan is a lookup in the index of this name (CLIENT_HTTP only), and has no prefix,
+     * start, end or `at`. Keep it set when there is a cursor. A page of a lookup may be empty although
+     * more follow. */
+    const char *index;
+    struct slice bounds[INDEX_BOUNDS]; /* as in struct index_query */
 };
 /* Fetches one page, and leaves its JSON in the reply. If `page` is not NULL, also decodes it
  * there; free it with api_page_release. */
 int client_scan(struct client *c, const struct client_scan *scan, struct client_reply *reply,
                 struct api_page *page, struct err *err);
+/* Sets reply->count to the number of keys that a lookup selects. Uses only `index` and `bounds`. */
+int client_lookup_count(struct client *c, const struct client_scan *lookup,
+                        struct client_reply *reply, struct err *err);
 
 /* GETs a JSON object, such as /status or /members, from the first endpoint that answers. */
 int client_read(struct client *c, const char *path, struct client_reply *reply, struct err *err);
