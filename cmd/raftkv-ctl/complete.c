@@ -1,6 +1,6 @@
 /*
- * Shell completions specific to raftkv-ctl: keys, leases, members, users and faults. If a request
- * fails, nothing is offered and no error is printed.
+ * Shell completions specific to raftkv-ctl: keys, leases, indexes, members, users and faults. If a
+ * request fails, nothing is offered and no error is printed.
  */
 #include "lib/base/complete.h"
 
@@ -11,6 +11,7 @@
 #include "cmd/raftkv-ctl/ctl.h"
 #include "lib/client/auth.h"
 #include "lib/client/coordinate.h"
+#include "lib/client/indexes.h"
 #include "lib/json/api_faults.h"
 
 enum { KEYS_OFFERED = 200, FAULTS_MAX = 256 };
@@ -49,6 +50,17 @@ static void offer_leases(struct ctl *c, struct completion *to)
     for (size_t i = 0; i < page.count; i++)
         complete_offer(to, slice_of(id, decimal(page.leases[i].id, id)), NULL);
     reply_leases_release(&page);
+}
+
+static void offer_indexes(struct ctl *c, struct completion *to)
+{
+    struct reply_indexes all;
+    if (client_indexes(c->client, NULL, &c->reply, &all, NULL) != 0)
+        return;
+    for (size_t i = 0; i < all.count; i++)
+        if (all.list[i].state != INDEX_DROPPING)
+            complete_offer(to, slice_str(all.list[i].name), NULL);
+    reply_indexes_release(&all);
 }
 
 static void offer_subjects(struct ctl *c, struct completion *to, enum reply_auth_kind kind)
@@ -163,6 +175,7 @@ static const struct {
     {"ID", NULL, offer_members},
     {"NAME", &lock_command, offer_keys},
     {"LEASE", NULL, offer_leases},
+    {"INDEX", NULL, offer_indexes},
     {"USER", NULL, offer_users},
     {"ROLE", NULL, offer_roles},
     {"ACCESS", NULL, offer_accesses},

@@ -39,7 +39,8 @@ extern const struct ctl_command put_command, get_command, delete_command, batch_
     scan_command, member_command, leader_command, status_command, node_command, health_command,
     doctor_command, fault_command, backup_command, certs_command, txn_command, add_command,
     lease_command, lock_command, watch_command, dump_command, load_command, upgrade_command,
-    import_etcd_command, auth_command, user_command, role_command, token_command;
+    import_etcd_command, auth_command, user_command, role_command, token_command, index_command,
+    find_command;
 
 static inline struct slice ctl_body(const struct ctl *c)
 {

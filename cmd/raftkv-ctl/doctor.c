@@ -11,6 +11,7 @@
 #include "lib/base/mem.h"
 #include "lib/client/auth.h"
 #include "lib/client/credentials.h"
+#include "lib/client/indexes.h"
 #include "lib/client/tls_options.h"
 #include "lib/json/walk.h"
 #include "lib/net/url.h"
@@ -323,36 +324,74 @@ static void examine_setup(struct doctor *d)
 
 /* A pending upgrade is not a finding, because a cluster may stay in format 2 on purpose. */
 static const char upgrade_note[] =
-    "the cluster uses data format 2, which has no transactions, watches, leases or locks; once "
+    "the cluster uses data format 2, which has no transactions, watches, leases, locks or indexes; "
+    "once "
     "every member runs this release and none needs to go back, run: raftkv-ctl upgrade";
 static const char write_note[] =
     "not checked: whether a write commits; the leader says so, but the trial needs the rights to "
     "read and write the key raftkv-probe";
 
+/* A note does not count as a finding. Its text must need no escapes in JSON. */
+static void note(const struct doctor *d, unsigned *count, const char *text)
+{
+    if (d->c->output == OUTPUT_JSON)
+        printf("%s\"%s\"", *count ? "," : ",\"notes\":[", text);
+    else
+        printf("note: %s\n", text);
+    ++*count;
+}
+
+/* An index is no reason to stop a rolling restart, because the next leader continues to build it. */
+static void note_indexes(struct doctor *d, unsigned *count)
+{
+    struct reply_indexes all;
+    struct err text;
+    if (doctor_ask(d, d->health.leader, client_fetch_from, "/indexes", &text) != 0 ||
+        reply_indexes_decode(slice_of(d->reply.body.data, d->reply.body.len), false, &all, NULL) !=
+            0)
+        return;
+    for (size_t i = 0; i < all.count; i++) {
+        const struct reply_index *index = &all.list[i];
+        if (index->state == INDEX_BUILDING)
+            err_set(&text, 0,
+                    "index %s refuses lookups until it is built; %" PRIu64 " keys are done",
+                    index->name, index->done);
+        else if (index->state == INDEX_READY && index->truncated > 0)
+            err_set(&text, 0,
+                    "index %s has only the first %d distinct elements of some arrays; see: "
+                    "raftkv-ctl index show %s",
+                    index->name, INDEX_ELEMENTS_MAX, index->name);
+        else
+            continue;
+        note(d, count, text.text);
+    }
+    reply_indexes_release(&all);
+}
+
 static void examine(struct doctor *d)
 {
+    unsigned notes = 0;
     ask_leader(d);
     doctor_examine_members(d);
     doctor_examine_endpoints(d);
-    examine_change(d, examine_writes(d));
+    bool commits = examine_writes(d);
+    examine_change(d, commits);
     examine_encryption(d);
     if (d->count == 0)
         examine_setup(d);
-    /* Format 2 has no users, so there is at most one note. */
-    bool pending = d->status.member_count > 0 && d->status.format == 2;
-    const char *note = pending ? upgrade_note : d->write_denied ? write_note : NULL;
-    if (d->c->output == OUTPUT_JSON) {
+    if (d->c->output == OUTPUT_JSON)
         printf("{\"findings\":[%s]", d->found.data ? (const char *)d->found.data : "");
-        if (note)
-            printf(",\"notes\":[\"%s\"]", note);
-        printf("}\n");
-        return;
-    }
-    if (d->count == 0)
+    else if (d->count == 0)
         printf("nothing is wrong: leader %s, members %" PRIu32 ", of which %d may fail\n",
                d->status.leader, d->status.member_count, d->status.fault_tolerance);
-    if (note)
-        printf("note: %s\n", note);
+    if (d->status.member_count > 0 && d->status.format == 2)
+        note(d, &notes, upgrade_note);
+    if (d->write_denied)
+        note(d, &notes, write_note);
+    if (commits && d->status.format >= 3)
+        note_indexes(d, &notes);
+    if (d->c->output == OUTPUT_JSON)
+        printf("%s}\n", notes > 0 ? "]" : "");
 }
 
 static int run_doctor(struct ctl *c, int argc, const char *const *argv)

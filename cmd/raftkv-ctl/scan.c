@@ -1,4 +1,4 @@
-/* The scan command, which prints keys in order and fetches them one page at a time. */
+/* The scan and find commands, which print keys in order and fetch them one page at a time. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -11,6 +11,30 @@ enum { PAGE_ITEMS = 1000 };
 static const char *scan_start, *scan_end;
 static uint64_t scan_limit, scan_at;
 static bool scan_reverse, scan_keys_only, scan_null, scan_count;
+static const char *find_bounds[INDEX_BOUNDS];
+
+/* clang-format off */
+#define FLAG(name_, letter_, variable, help_) \
+    {.name = (name_), .letter = (letter_), .type = OPT_FLAG, .value = &(variable), .help = (help_)}
+#define BOUND(name_, bound, help_) \
+    {.name = (name_), .type = OPT_STRING, .value = &find_bounds[bound], .argument = "VALUE", \
+     .help = (help_)}
+#define OUTPUT_OPTIONS \
+    {.name = "limit", .type = OPT_UINT, .value = &scan_limit, .argument = "N", \
+     .help = "print at most N keys", .min = 1, .max = UINT64_MAX}, \
+    FLAG("reverse", 0, scan_reverse, "print keys in descending order"), \
+    FLAG("keys-only", 0, scan_keys_only, "print keys without their values"), \
+    FLAG("null", '0', scan_null, "end each key and value with a NUL"), \
+    FLAG("count", 0, scan_count, "print only the number of keys")
+/* clang-format on */
+
+static const struct opt find_options[] = {
+    BOUND("gt", INDEX_GT, "the field is greater than VALUE"),
+    BOUND("gte", INDEX_GTE, "the field is at least VALUE"),
+    BOUND("lt", INDEX_LT, "the field is less than VALUE"),
+    BOUND("lte", INDEX_LTE, "the field is at most VALUE"),
+    OUTPUT_OPTIONS,
+};
 
 static const struct opt scan_options[] = {
     {
@@ -27,40 +51,7 @@ static const struct opt scan_options[] = {
         .argument = "KEY",
         .help = "end of the key range (exclusive)",
     },
-    {
-        .name = "limit",
-        .type = OPT_UINT,
-        .value = &scan_limit,
-        .argument = "N",
-        .help = "print at most N keys",
-        .min = 1,
-        .max = UINT64_MAX,
-    },
-    {
-        .name = "reverse",
-        .type = OPT_FLAG,
-        .value = &scan_reverse,
-        .help = "print keys in descending order",
-    },
-    {
-        .name = "keys-only",
-        .type = OPT_FLAG,
-        .value = &scan_keys_only,
-        .help = "print keys without their values",
-    },
-    {
-        .name = "null",
-        .letter = '0',
-        .type = OPT_FLAG,
-        .value = &scan_null,
-        .help = "end each key and value with a NUL",
-    },
-    {
-        .name = "count",
-        .type = OPT_FLAG,
-        .value = &scan_count,
-        .help = "print only the number of keys",
-    },
+    OUTPUT_OPTIONS,
     {
         .name = "at",
         .type = OPT_UINT,
@@ -89,15 +80,23 @@ static void print_page(const struct api_page *page)
     }
 }
 
+static int scan_failed(const struct ctl *c, const struct client_scan *scan, int code,
+                       const struct err *err)
+{
+    char shown[SHOWN_KEY_BYTES];
+    return ctl_failed(c, code, err, scan->index ? shown_key(scan->index, shown) : NULL);
+}
+
 static int count_keys(struct ctl *c, const struct client_scan *scan)
 {
     struct client_range range = {scan->prefix, scan->start, scan->end};
     struct err err;
     if (scan_limit > 0 || scan_null)
         return command_usage(c->command, "--count cannot be combined with --limit or -0");
-    int code = client_count(c->client, &range, scan->at, &c->reply, &err);
+    int code = scan->index ? client_lookup_count(c->client, scan, &c->reply, &err)
+                           : client_count(c->client, &range, scan->at, &c->reply, &err);
     if (code != 0)
-        return ctl_failed(c, code, &err, NULL);
+        return scan_failed(c, scan, code, &err);
     if (c->output == OUTPUT_JSON)
         ctl_print_body(c);
     else
@@ -105,17 +104,13 @@ static int count_keys(struct ctl *c, const struct client_scan *scan)
     return EXIT_DONE;
 }
 
-static int run_scan(struct ctl *c, int argc, const char *const *argv)
+static int print_keys(struct ctl *c, struct client_scan scan)
 {
     struct err err;
-    struct client_scan scan = {.prefix = slice_str(argc > 0 ? argv[0] : ""),
-                               .start = scan_start ? slice_str(scan_start) : slice_of(NULL, 0),
-                               .end = scan_end ? slice_str(scan_end) : slice_of(NULL, 0),
-                               .at = scan_at,
-                               .reverse = scan_reverse,
-                               .keys_only = scan_keys_only};
     uint64_t left = scan_limit;
     char *cursor = NULL;
+    scan.reverse = scan_reverse;
+    scan.keys_only = scan_keys_only;
     if (scan_count)
         return count_keys(c, &scan);
     if (scan_null && c->output == OUTPUT_JSON)
@@ -126,7 +121,7 @@ static int run_scan(struct ctl *c, int argc, const char *const *argv)
         int code = client_scan(c->client, &scan, &c->reply, &page, &err);
         if (code != 0) {
             mem_free(cursor);
-            return ctl_failed(c, code, &err, NULL);
+            return scan_failed(c, &scan, code, &err);
         }
         if (c->output == OUTPUT_JSON)
             ctl_print_body(c);
@@ -145,6 +140,36 @@ static int run_scan(struct ctl *c, int argc, const char *const *argv)
     return EXIT_DONE;
 }
 
+static struct slice if_given(const char *text)
+{
+    return text ? slice_str(text) : slice_of(NULL, 0);
+}
+
+static int run_scan(struct ctl *c, int argc, const char *const *argv)
+{
+    return print_keys(c, (struct client_scan){.prefix = slice_str(argc > 0 ? argv[0] : ""),
+                                              .start = if_given(scan_start),
+                                              .end = if_given(scan_end),
+                                              .at = scan_at});
+}
+
+static int run_find(struct ctl *c, int argc, const char *const *argv)
+{
+    struct client_scan lookup = {.index = argv[0]};
+    int lower = !!find_bounds[INDEX_GT] + !!find_bounds[INDEX_GTE];
+    int upper = !!find_bounds[INDEX_LT] + !!find_bounds[INDEX_LTE];
+    if (argc > 1 && lower + upper > 0)
+        return command_usage(c->command,
+                             "VALUE cannot be combined with --gt, --gte, --lt or --lte");
+    if (lower > 1 || upper > 1)
+        return command_usage(c->command, "%s cannot be combined",
+                             lower > 1 ? "--gt and --gte" : "--lt and --lte");
+    find_bounds[INDEX_EQ] = argc > 1 ? argv[1] : NULL;
+    for (size_t i = 0; i < INDEX_BOUNDS; i++)
+        lookup.bounds[i] = if_given(find_bounds[i]);
+    return print_keys(c, lookup);
+}
+
 const struct ctl_command scan_command = {
     .command =
         {
@@ -161,4 +186,24 @@ const struct ctl_command scan_command = {
             .operands_max = 1,
         },
     .run = run_scan,
+};
+
+const struct ctl_command find_command = {
+    .command =
+        {
+            .name = "find",
+            .usage = "[options] INDEX [VALUE]",
+            .summary = "print the keys whose indexed field has a value, or is in a range",
+            .footer = "The output is that of scan, in the order of the field. Without VALUE or a "
+                      "bound, it has\n"
+                      "every key in the index.\n\n"
+                      "  raftkv-ctl find by-email ann@example.com\n"
+                      "  raftkv-ctl find by-age --gte 18 --lt 65 --count\n",
+            .options = find_options,
+            .option_count = sizeof(find_options) / sizeof(find_options[0]),
+            .operands_min = 1,
+            .operands_max = 2,
+            .negative_operands = true,
+        },
+    .run = run_find,
 };

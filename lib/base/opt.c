@@ -488,6 +488,12 @@ static int take_letters(struct parser *p, const char *arg, bool *help)
     return 0;
 }
 
+static bool is_negative_operand(const struct opt_set *set, const char *arg)
+{
+    return set->negative_operands && isdigit((unsigned char)arg[1]) &&
+           (arg[2] != '\0' || !opt_find_letter(set, arg[1]));
+}
+
 int opt_parse(const struct opt_set *set, int argc, char **argv, bool stop_at_operand,
               const char **operands, int *operand_count, bool *help, bool *seen, struct err *err)
 {
@@ -501,8 +507,7 @@ int opt_parse(const struct opt_set *set, int argc, char **argv, bool stop_at_ope
     while (p.next < argc) {
         const char *arg = argv[p.next++];
         int code = 0;
-        if (ended || arg[0] != '-' || arg[1] == '\0' ||
-            (set->negative_operands && isdigit((unsigned char)arg[1]))) {
+        if (ended || arg[0] != '-' || arg[1] == '\0' || is_negative_operand(set, arg)) {
             ended = ended || stop_at_operand;
             operands[count++] = arg;
         } else if (strcmp(arg, "--") == 0) {

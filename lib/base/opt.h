@@ -59,7 +59,7 @@ struct opt_set {
     const struct opt *options;
     size_t option_count;
     const char *footer;     /* printed after the options; NULL: none */
-    bool negative_operands; /* an argument such as -5 is an operand */
+    bool negative_operands; /* an argument such as -5 is an operand, unless it is an option */
 };
 
 /*

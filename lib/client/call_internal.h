@@ -35,8 +35,9 @@ struct call {
      * does not use `target`. */
     struct slice key;
     const struct client_scan *scan;
-    /* An error with this code is a result of the state machine, and so settles the write; 0: none. */
-    int evaluated;
+    /* For this call, a refusal with this code is a result of the state machine, and so settles earlier
+     * attempts too. 0: none. */
+    int settling;
     enum etcd_rpc rpc; /* if set, `body` is a message for this method of etcd's API */
     /* Validates the body of a successful reply and fills in the fields of `reply`. May be NULL. */
     int (*accept)(const struct call *call, struct client_reply *reply, struct err *err);

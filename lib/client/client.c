@@ -280,9 +280,6 @@ static void try_once(struct trial *t)
     } else {
         verdict_of(&wire.exchange, is_write(t->call), &t->verdict);
     }
-    if (t->verdict.kind == VERDICT_REFUSED && t->verdict.answered &&
-        t->verdict.code == t->call->evaluated)
-        t->verdict.evaluated = true;
     if (t->verdict.kind == VERDICT_DONE && t->call->accept &&
         t->call->accept(t->call, t->reply, &why) != 0)
         verdict_garbled(why.text, &t->verdict);
@@ -418,7 +415,8 @@ static int conclude(struct trial *t, struct err *err)
     const struct verdict *v = &t->verdict;
     if (v->kind == VERDICT_DONE)
         return 0;
-    if (t->maybe_applied && !(v->evaluated && t->call->kind != CALL_CHANGE)) {
+    bool settles = v->kind == VERDICT_REFUSED && v->answered && v->code == t->call->settling;
+    if (t->maybe_applied && !((v->evaluated || settles) && t->call->kind != CALL_CHANGE)) {
         t->reply->outcome = OUTCOME_UNKNOWN;
         if (client_denied(v->code) && !client_denied(t->unsettled.verdict.code))
             return err_set(err, ERR_UNKNOWN,

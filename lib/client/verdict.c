@@ -89,7 +89,7 @@ static bool maybe_applied(const struct api_error *e, int status)
 static bool is_evaluated(const struct api_error *e)
 {
     return e->code == ERR_PRECONDITION_FAILED || e->code == ERR_NOT_A_NUMBER ||
-           e->code == ERR_OVERFLOW ||
+           e->code == ERR_OVERFLOW || e->code == ERR_INDEX_EXISTS ||
            (e->code == ERR_LEASE_UNKNOWN && e->outcome != OUTCOME_UNKNOWN);
 }
 

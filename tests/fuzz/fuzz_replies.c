@@ -2,6 +2,7 @@
  * every input. */
 #include "lib/base/mem.h"
 #include "lib/json/client_auth.h"
+#include "lib/json/client_indexes.h"
 #include "lib/json/client_replies.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -39,6 +40,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct reply_leases leases;
     struct reply_events events;
     struct reply_auth auth;
+    struct reply_indexes indexes;
+    uint64_t version;
+    bool created;
     char *cursor, token[REPLY_TOKEN_BYTES];
     int64_t number;
     if (accepted(dump_line_decode(text, &item, &err)))
@@ -58,6 +62,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     for (enum reply_auth_kind kind = REPLY_CALLER; kind <= REPLY_TOKENS; kind++)
         if (accepted(reply_auth_decode(text, kind, &auth, &err)))
             reply_auth_release(&auth);
+    for (int single = 0; single < 2; single++)
+        if (accepted(reply_indexes_decode(text, single, &indexes, &err)))
+            reply_indexes_release(&indexes);
+    accepted(reply_index_change_decode(text, &version, &created, &err));
     accepted(reply_token_decode(text, token, &err));
     request_txn_writes(text);
     reply_integer(text, &number);
