@@ -10,14 +10,14 @@ split_page() { # PAGE SED_ARGUMENT…
             END { print n }'
 }
 
-run_page() { # PAGE NUMBER: it has more commands than that
+run_page() { # PAGE NUMBER [SED_ARGUMENT…]: it has more commands than that
     local port free ports=() count i pattern
     cd "$BATS_TEST_TMPDIR" || return
     for port in 5001 5002 5003 5004 5005 5006; do
         free_port free
         ports+=(-e "s/\b$port\b/$free/g")
     done
-    count=$(split_page "$1" "${ports[@]}")
+    count=$(split_page "$1" "${@:3}" "${ports[@]}")
     [ "$count" -gt "$2" ]
     # timeout signals its whole process group, which includes the nodes.
     # shellcheck disable=SC2016 # the inner shell expands them
