@@ -24,6 +24,7 @@ struct call {
     bool pinned;        /* one attempt at one endpoint */
     bool any_status;    /* a node's reply is a success whatever its HTTP status */
     bool format3;       /* a node of an earlier release does not know this request */
+    bool unfenced;      /* it has a session, but writes no key or lease, so it takes no fences */
     bool stream;        /* the reply is a stream of JSON lines; see wire_stream */
     bool waits;         /* it may wait for a lock; requires pass_timeout */
     uint32_t wait_ms;   /* how long, in addition to the client's timeout */
@@ -47,7 +48,7 @@ struct call {
 
 static inline bool call_is_fenced(const struct call *call)
 {
-    return call->kind == CALL_WRITE || call->kind == CALL_RENEW;
+    return (call->kind == CALL_WRITE || call->kind == CALL_RENEW) && !call->unfenced;
 }
 
 static inline struct slice reply_body(const struct client_reply *reply)

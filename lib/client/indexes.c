@@ -24,7 +24,7 @@ static int call_index(struct client *c, struct call *call,
 {
     struct buf target, body;
     int code = check_definition(definition, err);
-    call->format3 = true;
+    call->format3 = call->unfenced = true;
     buf_init(&body, BODY_BYTES);
     if (code == 0 && call->content_type) {
         ASSERT(request_index_encode(definition, &body) == 0);

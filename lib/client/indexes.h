@@ -1,6 +1,6 @@
 /*
  * The client's calls for secondary indexes. They follow the rules of client.h, and need CLIENT_HTTP.
- * Lookups are client_scan and client_lookup_count.
+ * Fences do not apply to them. Lookups are client_scan and client_lookup_count.
  */
 #ifndef RAFTKV_CLIENT_INDEXES_H
 #define RAFTKV_CLIENT_INDEXES_H

@@ -23,7 +23,7 @@ numbered() { # PREFIX COUNT: the field /n counts down to 1 as the keys ascend
     }' | raftkv-ctl load - >/dev/null
 }
 
-found() { raftkv-ctl find --keys-only "$@" | paste -sd' '; }
+found() { { raftkv-ctl find --keys-only "$@" || echo failed; } | paste -sd' '; }
 
 described() { # STATE [PATH]: the reply to GET /indexes/x
     printf '{"name":"x","id":"7","prefix":"p/","path":"%s","type":"string","state":"%s","done":1024,"truncated":0}' "${2:-/a}" "$1"
@@ -50,15 +50,15 @@ expected_status() { echo 0; }
     assert_output 'exists already'
     raftkv-ctl -o json index create life --prefix "$prefix" --path /a~1b | jq -e '.state == "ready"'
     run -4 raftkv-ctl index create life --prefix "$prefix" --path /other
-    assert_equal "$(found life 'x y&z')" "${prefix}a"
+    run -0 raftkv-ctl find --keys-only life 'x y&z'
+    assert_output "${prefix}a"
     run -0 raftkv-ctl index list
     assert_line --regexp '^life +ready +string +0 +"life\\xff/" +"/a~1b"$'
     run -0 raftkv-ctl index show life
     assert_line 'prefix     life\xff/'
     assert_line 'state      ready'
     assert_equal "$(raftkv-ctl __complete find li) $(raftkv-ctl __complete index drop li)" $'words\nlife words\nlife'
-    run -3 raftkv-ctl --if absent=5 index drop life
-    run -0 raftkv-ctl index drop life
+    run -0 raftkv-ctl lock migration -- raftkv-ctl index drop life
     assert_output dropped
     run -1 raftkv-ctl index drop life
     run -1 raftkv-ctl index show life
@@ -68,7 +68,7 @@ expected_status() { echo 0; }
 @test "find pages, limits, reverses and counts as scan does" {
     numbered page/ 2500
     raftkv-ctl index create page --prefix page/ --path /n --type number
-    diff <(raftkv-ctl find page) <(raftkv-ctl scan --reverse page/)
+    diff <(raftkv-ctl find page 2>&1) <(raftkv-ctl scan --reverse page/)
     cmp <(raftkv-ctl find page -0 --reverse --limit 1500) <(raftkv-ctl scan -0 --limit 1500 page/)
     assert_equal "$(raftkv-ctl -o json find page --gt 400 | jq '.items | length' | paste -sd' ')" '1000 1000 100'
     assert_equal "$(raftkv-ctl find page --count --gte 2 --lt 2500)" 2498
