@@ -228,7 +228,8 @@ static void reply_seeds(void)
         "{\"tokens\":[{\"id\":\"9\",\"user\":\"u\",\"created\":1,\"expires\":null,\"login\":false}]"
         ",\"token\":\"t\"}",
         "{\"indexes\":[{\"name\":\"i\",\"id\":\"7\",\"prefix\":\"p\",\"path\":\"/a\",\"type\":"
-        "\"number\",\"state\":\"ready\",\"done\":1,\"truncated\":0}],\"version\":7,\"created\":true}",
+        "\"number\",\"state\":\"ready\",\"done\":1,\"truncated\":0}],\"version\":7,\"created\":"
+        "true}",
     };
     begin("fuzz_replies");
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++)

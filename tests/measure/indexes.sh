@@ -63,10 +63,13 @@ await() { # COMMAND...: until it succeeds, for ten minutes at most
 
 no_index() { ctl -o json index list | jq -e '.indexes == []'; }
 
+commit_index() { curl -sf "$url/status" | jq .index.commit; }
+commits_beyond() { (($(commit_index) > $1)); }
+
 # Otherwise a load would pay for the flush of the one before it.
 flushed() {
     local i commit
-    commit=$(curl -sf "$url/status" | jq .index.commit)
+    commit=$(commit_index)
     for i in "${!pids[@]}"; do
         (($(metric_of "$i" flushed_index) >= commit)) || return
     done
@@ -98,6 +101,7 @@ run_round() {
     fill users # restores the fields that the lookups ask for
     measure 'PUT elsewhere, no index' put other 64
     begin_load put other 64 86400
+    await commits_beyond $(($(commit_index) + 10)) # without writes, building would not pause
     ctl index create email --prefix users/ --path /email >"$dir/answer"
     kill -INT "$wrk"
     end_load 'PUT elsewhere, building'
