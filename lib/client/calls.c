@@ -201,7 +201,7 @@ int client_get(struct client *c, struct slice key, bool raw, struct client_reply
     return client_get_at(c, key, 0, raw, reply, err);
 }
 
-/* Exactly one of `range` and `lookup` is set. */
+/* Counts the keys of `lookup` or, if that is NULL, of `range`. */
 static int count_keys(struct client *c, const struct client_range *range,
                       const struct client_scan *lookup, uint64_t at, struct client_reply *reply,
                       struct err *err)
@@ -210,7 +210,7 @@ static int count_keys(struct client *c, const struct client_range *range,
     struct call call = {
         .kind = CALL_READ, .method = "GET", .format3 = true, .accept = accept_count};
     target_init(&target, "/kv?count");
-    int code = range ? target_range(&target, range, err) : target_lookup(&target, lookup, err);
+    int code = lookup ? target_lookup(&target, lookup, err) : target_range(&target, range, err);
     code = code ? code : target_read(&target, c, at, err);
     return client_call_target(c, &call, &target, code, reply, err);
 }
@@ -224,7 +224,7 @@ int client_count(struct client *c, const struct client_range *range, uint64_t at
 int client_lookup_count(struct client *c, const struct client_scan *lookup,
                         struct client_reply *reply, struct err *err)
 {
-    return count_keys(c, NULL, lookup, 0, reply, err);
+    return count_keys(c, &(struct client_range){0}, lookup, 0, reply, err);
 }
 
 /* Appends the query parameters of a scan's first page: bounds, direction and keys_only. */

@@ -140,6 +140,20 @@ who() { "$@" -o json auth status | jq -r .user; }
     fails 1 'lease' shop lease show "$lease"
 }
 
+@test "only an admin manages indexes, and a user sees those within their rights" {
+    shop put shop/indexed '{"a":"x"}'
+    fails 6 admin shop index create mine --prefix shop/indexed --path /a
+    prints 'created, ready' admin index create mine --prefix shop/indexed --path /a
+    admin index create wider --all --path /a
+    prints shop/indexed shop find mine x --keys-only
+    fails 6 'whole prefix' shop find wider x
+    shop -o json index list | jq -e '[.indexes[].name] == ["mine"]'
+    fails 6 admin shop index drop mine
+    admin index drop mine
+    admin index drop wider
+    shop delete shop/indexed
+}
+
 @test "the command of a lock or watch inherits the credentials, however they were given" {
     local inner='cd / && raftkv-ctl put shop/held yes >/dev/null && printenv RAFTKV_TOKEN_FILE'
     echo "$SHOP" >token
