@@ -6,11 +6,12 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/kv/index.h"
 
-static const char *const kinds[TXN_KINDS] = {"",        "version", "present", "value",  "compare",
-                                             "nothing", "get",     "put",     "delete", "add",
-                                             "read",    "clear",   "nested",  "range",  "grant",
-                                             "renew",   "revoke",  "compact", "advance"};
+static const char *const kinds[TXN_KINDS] = {
+    "",      "version", "present", "value",   "compare", "nothing", "get",
+    "put",   "delete",  "add",     "read",    "clear",   "nested",  "range",
+    "grant", "renew",   "revoke",  "compact", "advance", "auth",    "index"};
 static const char *const queues[] = {"", "wait", "last", "leave"};
 static const char *const fields[ROW_FIELDS] = {"KEY",     "WRITES", "CREATED",
                                                "VERSION", "VALUE",  "LEASE"};
@@ -19,7 +20,7 @@ static const char *const relations[TXN_RELATIONS] = {"is", "above", "below", "no
 struct parsed {
     struct txn_step step;
     struct range_query query;
-    const char *words[4]; /* its kind and its arguments */
+    const char *words[5]; /* its kind and its arguments */
 };
 
 static int position_in(const char *const *names, int count, const char *word)
@@ -118,10 +119,20 @@ static void append_step(struct parsed *p, struct buf *out)
     ASSERT(code == 0);
 }
 
+static void append_index(const struct parsed *p, struct buf *out)
+{
+    const struct index_definition d = {
+        bytes_in(p->words[1]), bytes_in(p->words[2]), bytes_in(p->words[3]),
+        (enum index_type)position_in(index_type_names, INDEX_TYPES, p->words[4])};
+    int code =
+        p->words[2] ? index_create_append(out, &d, NULL) : index_drop_append(out, d.name, NULL);
+    ASSERT(code == 0);
+}
+
 static void finish_step(struct command *c, struct parsed *p, struct buf *out)
 {
-    static const char *const lone[] = {"", "set", "unset", "", "", "upgrade", "", "tick"};
-    int op = position_in(lone, COMMAND_TICK + 1, p->words[0]);
+    static const char *const lone[] = {"", "set", "unset", "", "", "upgrade", "", "tick", "step"};
+    int op = position_in(lone, COMMAND_INDEX_STEP + 1, p->words[0]);
     c->op = op > 0 ? (enum command_op)op : COMMAND_TXN;
     if (c->op == COMMAND_TICK) {
         c->keep_ms = p->words[1] ? number_in(p->words[1]) : UINT64_MAX;
@@ -129,6 +140,8 @@ static void finish_step(struct command *c, struct parsed *p, struct buf *out)
     } else if (c->op != COMMAND_TXN) {
         c->key = bytes_in(p->words[1]);
         c->value = bytes_in(p->words[2]);
+    } else if (strcmp(p->words[0], kinds[TXN_INDEX]) == 0) {
+        append_index(p, out);
     } else {
         append_step(p, out);
     }
@@ -152,7 +165,7 @@ static char *take_level(struct command *c, char *text, struct buf *out)
             if (value) {
                 *value = '\0';
                 take_setting(c, &p, word, value + 1);
-            } else if (*word != '\0' && !take_keyword(&p, word) && count < 4) {
+            } else if (*word != '\0' && !take_keyword(&p, word) && count < 5) {
                 p.words[count++] = word;
             }
             if (end == '{') {

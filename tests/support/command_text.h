@@ -1,14 +1,15 @@
 /*
  * Commands and their results as short texts, for tests that are tables.
  *
- * A command is one of "upgrade", "tick [KEEP_MS KEEP_BYTES]", "set KEY VALUE" and "unset KEY" (a lone
- * put and delete), or a transaction. That is a list of steps separated by ";". A step is "fence",
- * "if" or "else" (or nothing, for "then"), a kind, and its arguments:
+ * A command is one of "upgrade", "tick [KEEP_MS KEEP_BYTES]", "step" (of an index), "set KEY VALUE" and
+ * "unset KEY" (a lone put and delete), or a transaction. That is a list of steps separated by ";". A
+ * step is "fence", "if" or "else" (or nothing, for "then"), a kind, and its arguments:
  *
  *   version KEY N   present KEY   value KEY V   nothing   get KEY   put KEY V   delete KEY
  *   add KEY N       range START END ("-" is unbounded)    grant     renew       revoke
  *   compact V       advance V     clear SPAN    read SPAN (a TXN_RANGE)
  *   compare SPAN FIELD RELATION OPERAND         { STEPS } (a nested transaction)
+ *   index NAME PREFIX PATH TYPE ("-" is empty)  index NAME (drops it)
  *
  * A span is "KEY", "KEY..END" or "KEY..". The fields are KEY, WRITES, CREATED, VERSION, VALUE and
  * LEASE, and the relations are "is", "above", "below" and "not". The flags are "former", "keep_value"

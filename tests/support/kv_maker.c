@@ -345,6 +345,24 @@ struct apply_result kv_rig_apply(struct kv_rig *rig, struct command c)
     return result;
 }
 
+struct apply_result kv_rig_apply_failing(struct kv_rig *rig, struct command c)
+{
+    struct apply_result result;
+    struct err err = {0};
+    struct entry *e = make_entry(&c, ++rig->index, rig->term);
+    int code = ERR_IO;
+    for (uint64_t n = 1; code == ERR_IO; n++) {
+        rig->trap.fail_at = rig->trap.calls + n;
+        code = state_apply(rig->state, e, &result, &err);
+    }
+    if (code != 0)
+        check_failed(err.text, __FILE__, __LINE__);
+    ASSERT(rig->trap.calls < rig->trap.fail_at); /* no error was ignored */
+    rig->trap.fail_at = 0;
+    entry_unref(e);
+    return result;
+}
+
 bool kv_rig_flush_oldest(struct kv_rig *rig)
 {
     const struct memtable *m = state_oldest_frozen(rig->state);

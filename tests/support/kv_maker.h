@@ -56,6 +56,8 @@ struct state_options kv_rig_options(
 void kv_rig_init(struct kv_rig *rig, const struct state_options *options);
 void kv_rig_release(struct kv_rig *rig);
 struct apply_result kv_rig_apply(struct kv_rig *rig, struct command c); /* must succeed */
+/* The first read of the base fails, then in a new attempt the second, and so on, until it succeeds. */
+struct apply_result kv_rig_apply_failing(struct kv_rig *rig, struct command c);
 bool kv_rig_flush_oldest(struct kv_rig *rig); /* false: nothing is frozen */
 void kv_rig_flush(struct kv_rig *rig);        /* freezes and flushes all */
 void kv_rig_restart(struct kv_rig *rig); /* a new state from what was flushed, which must be all */

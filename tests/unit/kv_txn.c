@@ -259,23 +259,6 @@ static void describe(struct state *s, const struct command *c, const struct appl
     buf_release(&results);
 }
 
-/* With `failing`, the first read of the base fails, then in a new attempt the second, and so on. */
-static struct apply_result apply(struct kv_rig *rig, const struct command *c, bool failing)
-{
-    struct apply_result result;
-    struct err err;
-    struct entry *e = make_entry(c, ++rig->index, rig->term);
-    int code = ERR_IO;
-    for (uint64_t n = 1; code == ERR_IO; n++) {
-        rig->trap.fail_at = failing ? rig->trap.calls + n : 0;
-        code = state_apply(rig->state, e, &result, &err);
-    }
-    rig->trap.fail_at = 0;
-    must(code == 0);
-    entry_unref(e);
-    return result;
-}
-
 static void run_script(const char *name, const struct line *script, int mode, bool failing)
 {
     struct state_options options = kv_rig_options();
@@ -292,7 +275,8 @@ static void run_script(const char *name, const struct line *script, int mode, bo
     buf_init(&got, 1000);
     for (; script->command && same; script++) {
         command_text_parse(&t, script->command);
-        struct apply_result result = apply(&rig, &t.command, failing);
+        struct apply_result result =
+            (failing ? kv_rig_apply_failing : kv_rig_apply)(&rig, t.command);
         kv_rig_settle(&rig, mode);
         buf_clear(&got);
         describe(rig.state, &t.command, &result, &got);
