@@ -142,7 +142,7 @@ struct kv_eyes {
 
 /* Checks a state file: its pages, format, meta rows, and all other tables. Keys must be in order
  * and within the limits, versions and times must be possible, sessions must have correct CRCs,
- * and the digest of the contents must equal the stored digest. */
+ * the digest of the contents must equal the stored digest, and indexes must match the keys. */
 void kv_inspect(const struct inspection *in, const char *name, const struct kv_eyes *eyes,
                 struct kv_facts *out);
 

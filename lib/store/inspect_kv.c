@@ -5,6 +5,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/index_verify.h"
 #include "lib/store/inspect_internal.h"
 #include "lib/store/kv_audit.h"
 #include "lib/store/wal_scan.h"
@@ -17,7 +18,7 @@ struct look {
     struct kv_facts *facts;
     const struct kv_eyes *eyes;
     sqlite3 *db;
-    unsigned told;
+    unsigned told, index_faults;
     unsigned wrong_pages;
     struct kv_head head; /* only the applied index and the fields of format 3 */
     struct kv_audit audit;
@@ -287,6 +288,7 @@ static bool status_is_possible(int status, uint64_t format)
     case ERR_COMPACTED:
     case ERR_LEASE_EXISTS:
     case ERR_FUTURE_VERSION:
+    case ERR_INDEX_EXISTS:
     case ERR_TOO_LARGE: return format == STATE_FORMAT_3;
     default: return false;
     }
@@ -327,6 +329,47 @@ static void sessions_read(struct look *l)
         l->facts->whole = false;
         read_failed(l, &err);
     }
+}
+
+/* ---- indexes ---- */
+
+static void wrong_index(void *self, const struct index_fault *fault)
+{
+    struct look *l = self;
+    struct buf place;
+    if (l->index_faults++ >= INSPECT_FINDINGS_MAX) {
+        if (l->index_faults == INSPECT_FINDINGS_MAX + 1)
+            inspect_tell(l->in, FINDING_WRONG, l->file,
+                         "the indexes have more faults, which are not listed");
+        return;
+    }
+    buf_init(&place, 2 * SHOWN_KEY_BYTES);
+    if (fault->index.len > 0)
+        buf_printf(&place, "index '%.*s'", (int)fault->index.len, (const char *)fault->index.data);
+    else
+        buf_append_str(&place, fault->key.len > 0 ? "table system" : "table meta");
+    if (fault->key.len > 0) {
+        buf_append_str(&place, ", key ");
+        inspect_show_key(fault->key, &place);
+    }
+    inspect_tell(l->in, FINDING_WRONG, l->file, "%s: %s", (const char *)place.data, fault->what);
+    buf_release(&place);
+}
+
+/* This must come last, because it closes the connection. */
+static void indexes_check(struct look *l)
+{
+    struct kv_reader *reader = NULL;
+    struct state_base base;
+    struct err err = {0};
+    int code = kv_reader_adopt(l->in->copy, l->db, &reader, &err);
+    l->db = NULL;
+    if (code == 0) {
+        kv_reader_base(reader, &base);
+        code = index_verify(&base, &l->facts->header, wrong_index, l, &err);
+    }
+    told_ok(l, code, &err);
+    kv_reader_close(reader);
 }
 
 /* ---- the file ---- */
@@ -411,6 +454,8 @@ void kv_inspect(const struct inspection *in, const char *name, const struct kv_e
             other_tables_read(&l);
         digest_check(&l);
         sessions_read(&l);
+        if (out->format == STATE_FORMAT_3 && out->whole)
+            indexes_check(&l);
     }
     sq_close(l.db);
 }

@@ -60,6 +60,8 @@ int kv_cache_set(sqlite3 *db, int kib, struct err *err);
 /* Opens a connection and starts a read transaction (snapshot.c). The caller closes `*db`, even
  * after an error. */
 int kv_file_view(struct data_dir *dir, uint64_t generation, sqlite3 **db, struct err *err);
+/* Makes a reader of a connection that is open already. It takes `db` over, even after an error. */
+int kv_reader_adopt(struct data_dir *dir, sqlite3 *db, struct kv_reader **out, struct err *err);
 /* Fills in `info` from table meta, and sets its `bytes` and `crc` to 0. */
 int snapshot_info_read(sqlite3 *db, struct snapshot_info *info, struct err *err);
 /* Changes page 1 to say that the database has no WAL, as a copy needs, and updates its checksum. */

@@ -253,39 +253,48 @@ static int reader_view(void *self, raft_index *applied, struct err *err)
     return code;
 }
 
-int kv_reader_open(struct data_dir *dir, uint64_t generation, struct kv_reader **out,
-                   struct err *err)
+int kv_reader_adopt(struct data_dir *dir, sqlite3 *db, struct kv_reader **out, struct err *err)
 {
     struct kv_reader *r = mem_zalloc(sizeof(*r));
-    char name[KV_NAME_BYTES];
-    kv_file_name(generation, name);
-    char *path = data_dir_join(dir, name);
     r->dir = dir;
+    r->db = db;
     r->rows.reader = r->system.reader = r;
-    int code = sq_open(path, SQ_READ | SQ_SHARED | SQ_SUMS, &r->db, err);
+    int rc =
+        sqlite3_create_function(db, "superseded", 2, SQLITE_UTF8, &r->rows, superseded, NULL, NULL);
+    int code = rc == SQLITE_OK ? sq_meta_open(&r->meta, db, err) : sq_fail(db, rc, err);
     if (code == 0)
-        code = kv_file_check(r->db, err);
-    if (code == 0) {
-        page_cache_selective(true);
-        code = kv_cache_set(r->db, LIMIT_READER_CACHE_KIB, err);
-        page_cache_selective(false);
-    }
-    if (code == 0) {
-        int rc = sqlite3_create_function(r->db, "superseded", 2, SQLITE_UTF8, &r->rows, superseded,
-                                         NULL, NULL);
-        code = rc == SQLITE_OK ? sq_meta_open(&r->meta, r->db, err) : sq_fail(r->db, rc, err);
-    }
+        code = sq_prepare(db, "BEGIN", &r->begin, err);
     if (code == 0)
-        code = sq_prepare(r->db, "BEGIN", &r->begin, err);
-    if (code == 0)
-        code = sq_prepare(r->db, "COMMIT", &r->commit, err);
-    mem_free(path);
+        code = sq_prepare(db, "COMMIT", &r->commit, err);
     if (code) {
         kv_reader_close(r);
         return code;
     }
     *out = r;
     return 0;
+}
+
+int kv_reader_open(struct data_dir *dir, uint64_t generation, struct kv_reader **out,
+                   struct err *err)
+{
+    sqlite3 *db = NULL;
+    char name[KV_NAME_BYTES];
+    kv_file_name(generation, name);
+    char *path = data_dir_join(dir, name);
+    int code = sq_open(path, SQ_READ | SQ_SHARED | SQ_SUMS, &db, err);
+    mem_free(path);
+    if (code == 0)
+        code = kv_file_check(db, err);
+    if (code == 0) {
+        page_cache_selective(true);
+        code = kv_cache_set(db, LIMIT_READER_CACHE_KIB, err);
+        page_cache_selective(false);
+    }
+    if (code) {
+        sq_close(db);
+        return code;
+    }
+    return kv_reader_adopt(dir, db, out, err);
 }
 
 void kv_reader_close(struct kv_reader *r)

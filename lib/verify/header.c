@@ -7,11 +7,17 @@
 
 const char *verify_format(const struct state_header *h, char out[VERIFY_FORMAT_BYTES])
 {
+    char indexes[48] = "", busy[80] = "";
+    if (h->indexes > 0)
+        snprintf(indexes, sizeof(indexes), ", %" PRIu64 " indexes", h->indexes);
+    if (h->building > 0 || h->dropping > 0)
+        snprintf(busy, sizeof(busy), " (%" PRIu64 " building, %" PRIu64 " dropping)", h->building,
+                 h->dropping);
     if (state_upgraded(h))
         snprintf(out, VERIFY_FORMAT_BYTES,
                  "format %" PRIu64 ", %" PRIu64 " leases, %" PRIu64
-                 " lock waiters, history from version %" PRIu64,
-                 h->format, h->leases, h->waiters, h->floor);
+                 " lock waiters, history from version %" PRIu64 "%s%s",
+                 h->format, h->leases, h->waiters, h->floor, indexes, busy);
     else
         snprintf(out, VERIFY_FORMAT_BYTES, "format %d", STATE_FORMAT_2);
     return out;
