@@ -3,7 +3,8 @@
 #include "lib/base/mem.h"
 #include "lib/kv/auth.h"
 #include "lib/kv/base_map.h"
-#include "lib/kv/txn.h"
+#include "lib/kv/index.h"
+#include "lib/kv/index_verify.h"
 #include "tests/fuzz/fuzz.h"
 
 static void apply(struct state *s, const struct command *c, struct apply_result *result)
@@ -41,6 +42,31 @@ static void secure(struct state *s)
     change(s, (struct auth_change){AUTH_ENABLE, .secret = hash});
 }
 
+/* The index "i" covers all numbers. It is still being built, because a step passes only two keys. */
+static void add_index(struct state *s)
+{
+    const struct index_definition numbers = {.name = slice_str("i"), .type = INDEX_NUMBER};
+    struct command put = {.op = COMMAND_PUT, .who.user = AUTH_MEMBER, .value = slice_str("[1,2]")};
+    struct apply_result result;
+    struct buf steps;
+    for (const char *key = "bxy"; *key; key++) {
+        put.key = slice_of(key, 1);
+        apply(s, &put, &result);
+    }
+    buf_init(&steps, TXN_BYTES_MAX);
+    FUZZ_CHECK(index_create_append(&steps, &numbers, NULL) == 0);
+    apply(s, &(struct command){.op = COMMAND_TXN, .who = put.who, .steps = {steps.data, steps.len}},
+          &result);
+    FUZZ_CHECK(result.status == 0 && state_header(s)->building == 1);
+    buf_release(&steps);
+}
+
+static void no_fault(void *unused, const struct index_fault *fault)
+{
+    (void)unused;
+    check_failed(fault->what, __FILE__, __LINE__);
+}
+
 static void follow(struct state *s, struct auth *copy)
 {
     struct buf changes;
@@ -65,7 +91,7 @@ static void apply_checked(struct state *s, struct auth *copy, const struct comma
                (auth_command_changes_rights(c) && result->status == 0 && !result->replayed));
 }
 
-/* The rows that a change has written can be loaded again. */
+/* The rows that a change has written can be loaded again, and the indexes match the keys. */
 static void reload(struct state *s, struct base_map *map, struct auth *copy)
 {
     struct state_image image;
@@ -74,13 +100,15 @@ static void reload(struct state *s, struct base_map *map, struct auth *copy)
     for (const struct memtable *m; (m = state_oldest_frozen(s)) != NULL; state_flushed(s, m))
         base_map_flush(map, m);
     base_map_image(map, &image);
+    FUZZ_CHECK(index_verify(base_map_base(map), &image.header, no_fault, NULL, NULL) == 0);
     state_reset(s, &image);
     follow(s, copy);
     FUZZ_CHECK(auth_version(copy) == before);
 }
 
-/* Any transaction that can be decoded can be applied, here twice, and has well-formed results. */
-static void fuzz_txn(const struct command *c)
+/* Any command that can be decoded can be applied, here twice, and a transaction has well-formed results.
+ * An odd wall clock chooses a state with an index. */
+static void fuzz_apply(const struct command *c)
 {
     struct state_options options = state_options_default;
     struct base_map *map = base_map_new();
@@ -89,18 +117,23 @@ static void fuzz_txn(const struct command *c)
     struct apply_result result;
     struct buf results;
     options.memtable_rows_max = 16;
+    options.tick_rows_max = 2;
     base_map_image(map, &image);
     struct state *s = state_new(&options, base_map_base(map), &image);
     apply(s, &(struct command){.op = COMMAND_UPGRADE}, &result);
     if (c->who.user != 0)
         secure(s);
+    if (c->wall_ms % 2 == 1)
+        add_index(s);
     apply_checked(s, copy, c, &result);
     apply(s, &(struct command){.op = COMMAND_PUT, .who.user = AUTH_MEMBER, .key = slice_str("d")},
           &result);
     apply_checked(s, copy, c, &result);
     buf_init(&results, TXN_RESULTS_BYTES_MAX);
-    FUZZ_CHECK(txn_results(s, c->steps, &result, &results, NULL) == 0);
-    FUZZ_CHECK(txn_results_fit(c->steps, &result, slice_of(results.data, results.len)));
+    if (c->op == COMMAND_TXN) {
+        FUZZ_CHECK(txn_results(s, c->steps, &result, &results, NULL) == 0);
+        FUZZ_CHECK(txn_results_fit(c->steps, &result, slice_of(results.data, results.len)));
+    }
     buf_release(&results);
     reload(s, map, copy);
     auth_free(copy);
@@ -122,8 +155,7 @@ static void fuzz_one_command(struct slice in)
     command_encode(&c, again);
     FUZZ_CHECK(memcmp(again, in.data, in.len) == 0);
     mem_free(again);
-    if (c.op == COMMAND_TXN)
-        fuzz_txn(&c);
+    fuzz_apply(&c);
 }
 
 static void fuzz_membership(struct slice in)

@@ -311,6 +311,10 @@ static void command_seeds(struct buf *b)
         "revoke lease=2",
         "grant ttl=1000 lease=5",
         "compact 1",
+        "step",
+        "client=c seq=1 index n a /0 number",
+        "index i",
+        "index i - - string",
         "advance 100",
         "if compare a.. VALUE not 1; put a 1 former; else clear a..c former; else put d keep_value "
         "keep_lease",
@@ -319,6 +323,8 @@ static void command_seeds(struct buf *b)
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
         struct command_text t;
         command_text_parse(&t, texts[i]);
+        command_seed(&t.command);
+        t.command.wall_ms = 1;
         command_seed(&t.command);
         t.command.who = (struct identity){2, 6};
         if (t.command.op == COMMAND_TXN)
@@ -360,6 +366,22 @@ static void command_seeds(struct buf *b)
     entry_unref(entries[0]);
     entry_unref(entries[1]);
     seed('E', "\3abc\0\5defgh\21\7", 13);
+}
+
+static void index_seeds(void)
+{
+    static const char definition[] = "by-email\n\0\2\0u//a~1b/0";
+    static const char cursor[] = "\200\2\0\0\0\0\0\0\0\2\0\2\0b\0c\1b\0b";
+    begin("fuzz_index");
+    seed_text(
+        'v', "/f\n{\"f\":[\"a\",1,\"b\"]}\n{\"f\":\"b\",\"\\u0066\":[\"\\ud83d\\ude00\",-0.5e+3]}");
+    seed_text('v', "/a~1b/1/~0\n\n\xef\xbb\xbf{\"a/b\":[null,{\"~\":\"\\n\"},true,false]}");
+    seed_text('v', "\n1e9999\n [ 0 , -0.0 , 12E-10000 , \"é\" , [ ] , { } ] ");
+    seed('d', definition, sizeof(definition) - 1);
+    seed_text('d', "name");
+    seed('l', cursor, sizeof(cursor) - 1);
+    seed_text('l', "\1a");
+    seed_text('l', "\162-1\n1.5");
 }
 
 /* A block has no choice; its first byte is the version of its first event. */
@@ -518,6 +540,7 @@ int main(int argc, char **argv)
     etcd_reply_seeds();
     http_seeds();
     command_seeds(&b);
+    index_seeds();
     block_seeds();
     wal_seeds();
     file_seeds();
