@@ -154,7 +154,7 @@ static void full_disk(void)
     replica_disk_space(rig_replica(r, 1), 1 << 30, 1 << 30, r->now_us);
     rig_run(r, RIG_HEARTBEAT + PAUSE);
     CHECK(steps_in_log(r, 1) == 1 && header_of(r, 1)->building == 0);
-    replica_disk_space(rig_replica(r, 1), 0, 32 << 20, r->now_us);
+    replica_disk_space(rig_replica(r, 1), 1, 32 << 20, r->now_us);
     run(r, "index n");
     rig_run(r, PAUSE);
     CHECK(steps_in_log(r, 1) == 2 && header_of(r, 1)->indexes == 0);
