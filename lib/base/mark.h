@@ -81,6 +81,22 @@
     X(RETRY_DENIED, "a write has been applied, and its retry is no longer allowed")                \
     X(CLIENT_ID_SHARED, "two users have sessions with the same client id")                         \
     X(USERS_INSTALLED, "a snapshot changes the users of a node")                                   \
+    X(INDEX_WRITE_BEHIND, "a key is written after the building of an index has passed it")         \
+    X(INDEX_DROPPED_EARLY, "an index is dropped while it is being built")                          \
+    X(INDEX_NAME_REUSED, "an index gets the name of one that is still being dropped")              \
+    X(INDEXES_FULL, "an index is refused, because there are too many")                             \
+    X(INDEX_STEP_IDLE, "a step finds that a drop has left it no work")                             \
+    X(INDEX_WORK_INHERITED, "a new leader goes on building or dropping an index")                  \
+    X(INDEX_WORK_INSTALLED, "a snapshot has an index that is being built or dropped")              \
+    X(INDEX_WITHOUT_SPACE, "all disks fill up while an index is built or dropped")                 \
+    X(INDEX_TRUNCATED, "a value has more fields than an index takes")                              \
+    X(INDEXED_KEY_EXPIRES, "a lease runs out with a key that is in an index")                      \
+    X(INDEX_STOPS_RANGE, "a range delete stops, because it has changed many rows of indexes")      \
+    X(INDEX_STOPS_LEASE, "the end of a lease is divided for the same reason")                      \
+    X(LOOKUP_KEY_AGAIN, "a lookup passes a key that it lists at a lower field")                    \
+    X(LOOKUP_LOSES_INDEX, "the index of a lookup is missing at its next page")                     \
+    X(COUNT_CORRECTED, "a write changes the part of an index that a count has passed")             \
+    X(COUNT_COMPACTED, "the history no longer reaches back to the last slice of a count")          \
     X(RESTORED, "a backup is restored")                                                            \
     X(DIVERGED, "a node whose state has diverged is quarantined")                                  \
     X(HEALED, "a snapshot repairs a node that had diverged")                                       \

@@ -133,7 +133,7 @@ static void begins_to_lead(struct sim_node *n, uint64_t now_us)
 {
     struct ledger *l = &n->ledger;
     l->led_us = now_us;
-    l->own_bytes = l->own_footprint = 0;
+    l->own_bytes = l->own_footprint = l->index_step = 0;
     for (raft_id id = 1; id <= SIM_NODES_MAX; id++)
         l->peers[id].condition = PEER_SOUND;
     l->led_ms = l->time_ms;

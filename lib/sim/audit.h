@@ -7,6 +7,7 @@
  * - audit_peers.c: appends in flight, refusals of peers' requests, and disk space
  * - audit_charges.c: the disk space that is reserved for values that puts keep
  * - audit_auth.c: users and their rights (auth.h)
+ * - audit_indexes.c: the steps that build and drop indexes (indexes.h)
  * - audit_log.c: log compaction, and which snapshots are accepted
  * - audit_health.c: memory use while nothing commits, and hung disks
  * - audit_digests.c: detection of diverged members
@@ -68,6 +69,8 @@ struct ledger {
     bool has_leases;                   /* as of `applied` */
     bool overdrawn; /* it has accepted a renewal beyond the limits of other writes */
     bool truncated, members_changed;
+    raft_index index_step; /* the last step of an index that it has proposed in its term */
+    uint64_t index_step_us;
 
     uint64_t space, delete_space, handed_over_us;
     struct ledger_charge charge;

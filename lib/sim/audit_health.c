@@ -65,21 +65,25 @@ uint64_t audit_pending_max(const struct sim_node *n)
 
 /* The memory bound applies whether or not clients are still waiting. It allows for two extra
  * entries: admission counts only a write's key and value, so the last write may exceed the
- * limit, and so may an entry that expires sessions. In format 3 there may also be a tick. */
+ * limit, and so may an entry that expires sessions. In format 3 there may also be a tick, and a step of an index. */
 void audit_own_written(struct sim_node *n, const struct entry *e)
 {
     struct ledger *l = &n->ledger;
     struct command own;
     if (raft_state(replica_raft(n->replica)) != RAFT_LEADER)
         return;
-    if (!sim_check_proposed(n, e) && command_decode(slice_of(e->data, e->size), &own, NULL) == 0)
+    if (!sim_check_proposed(n, e) && command_decode(slice_of(e->data, e->size), &own, NULL) == 0) {
         audit_time(n, &own);
+        if (own.op == COMMAND_INDEX_STEP)
+            audit_index_step(n, e->index);
+    }
     l->largest_bytes = sim_max(l->largest_bytes, e->size);
     l->own_bytes += e->size;
     l->own_footprint += entry_footprint(command_weight(e));
     SIM_MUST(n,
              l->own_bytes <= audit_pending_max(n) + n->options.cache_bytes_max +
-                                 (2 + sim_model_upgraded(n->sim)) * l->largest_bytes,
+                                 (2u + sim_model_upgraded(n->sim) + (l->index_step > l->applied)) *
+                                     l->largest_bytes,
              "lets its unapplied log grow beyond the memory bound");
 }
 

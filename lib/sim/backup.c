@@ -72,14 +72,17 @@ static void alter(struct prng *g, struct sim_record *r, uint64_t *record)
         r->txn = mem_dup(r->txn, sizeof(*r->txn) + r->txn->count * sizeof(r->txn->steps[0]));
         if (!alter_step(&r->txn->steps[prng_below(g, r->txn->count)]))
             r->kind = SIM_PUT;
-    } else if (how == 0 && r->value_bytes > 0 && sim_need(r) == COMMAND_ADDS)
+    } else if (how == 0 && r->value_bytes > 0 && sim_need(r) == COMMAND_ADDS) {
+        r->document = NULL;
+        r->value_bytes = (uint32_t)sim_max(r->value_bytes, sizeof(*record));
         ++*record;
-    else if (how == 1 && r->condition == CONDITION_VERSION)
+    } else if (how == 1 && r->condition == CONDITION_VERSION) {
         r->expected++;
-    else if (how == 1 && r->kind == SIM_PUT)
+    } else if (how == 1 && r->kind == SIM_PUT) {
         r->condition = r->condition == CONDITION_NONE ? CONDITION_ABSENT : CONDITION_NONE;
-    else
+    } else {
         r->key = (r->key + 1) % (SIM_KEYS_MAX - r->span);
+    }
 }
 
 static struct digest sessions_now(struct state *state)
@@ -194,6 +197,8 @@ static void restore(struct sim *s)
                   image.header.forgotten >= sim_model_version_of(s, b->index) &&
                   sim_model_read_leases(s, state, b->index) == 0),
              "restores a backup with its former history or sessions, or without its leases");
+    SIM_MUST(n, sim_model_read_indexes(s, state, b->index) == 0,
+             "restores a backup without its indexes");
     struct auth *users = auth_new();
     audit_auth_load(n, users, state, b->index);
     auth_free(users);

@@ -19,11 +19,11 @@ static bool fails(struct sim_base *b, struct err *err)
     return true;
 }
 
-_Static_assert((int)SIM_VALUE_BYTES <= (int)SYSTEM_KEY_BYTES, "a copy has space for any value");
+_Static_assert((int)SIM_VALUE_BYTES <= (int)SIM_ROW_BYTES, "a copy has space for any value");
 
-static struct slice copy(struct slice from, uint8_t to[SYSTEM_KEY_BYTES])
+static struct slice copy(struct slice from, uint8_t to[SIM_ROW_BYTES])
 {
-    ASSERT(from.len <= SYSTEM_KEY_BYTES);
+    ASSERT(from.len <= SIM_ROW_BYTES);
     if (from.len > 0)
         memcpy(to, from.data, from.len);
     return slice_of(to, from.len);

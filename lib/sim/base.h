@@ -7,9 +7,11 @@
 
 struct sim_node;
 
+enum { SIM_ROW_BYTES = 3072 }; /* the longest row is the list of a key's fields in an index */
+
 /* Holds a copy of a row, which the next one overwrites. */
 struct sim_row_space {
-    uint8_t key[SYSTEM_KEY_BYTES], value[SYSTEM_KEY_BYTES];
+    uint8_t key[SIM_ROW_BYTES], value[SIM_ROW_BYTES];
 };
 
 struct sim_table {
@@ -27,7 +29,7 @@ struct sim_base {
     struct history_base history;
     struct event event; /* the event at the cursor, as the map returned it */
     struct sim_row_space event_row, event_former;
-    uint8_t landmark[SYSTEM_KEY_BYTES];
+    uint8_t landmark[SIM_ROW_BYTES];
     uint32_t fails_in; /* reads until one fails; 0: none fails */
     bool failed;
 };

@@ -166,6 +166,8 @@ void sim_calm(struct sim *s)
         wiped |= s->nodes[id].wiped ? witness_bit(id) : 0;
     sim_health_calm(s, sets, wiped);
     serve(s, sets.members & ~wiped);
+    sim_indexes_finish(s, s->plan.index_pause_us + s->plan.flush_us + SIM_PROMPT_US,
+                       " in the calm phase");
     sim_locks_calm(s);
     sim_leftovers_end(s);
     if (s->plan.session_ttl_ms < SIM_SESSION_MS)

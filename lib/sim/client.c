@@ -368,6 +368,7 @@ static void begin(struct sim *s, struct sim_client *c)
     if (enough || (s->quiet && !awake))
         return;
     sim_request_draw(s, c, &r, reads);
+    sim_draw_document(s, &r);
     c->record = sim_model_record(s, &r);
     s->result->requests++;
     c->tries = 0;
@@ -424,8 +425,8 @@ static void written(struct sim *s, struct sim_client *c, struct sim_op *op)
 
 static void note_answer(struct sim *s, const struct sim_op *op, const struct sim_record *r)
 {
-    static const char *const kinds[] = {"put", "delete", "batch", "txn",   "upgrade",
-                                        "get", "scan",   "look",  "leases"};
+    static const char *const kinds[] = {"put", "delete", "batch", "txn",    "upgrade",
+                                        "get", "scan",   "look",  "leases", "lookup"};
     int code = op->answer.code ? op->answer.code : op->answer.result.status;
     if (op->answer.code != 0)
         sim_note(s, op->at, "client %u, %s k%02u: %s", r->client, kinds[r->kind], r->key,

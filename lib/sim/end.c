@@ -80,7 +80,7 @@ void sim_freeze(struct sim *s, uint32_t nodes)
 
 /* The time bound for progress. It allows for split elections, for timeouts of lost replies and
  * snapshots, and for a client that asks the wrong nodes first. */
-static uint64_t bound_us(const struct sim *s)
+uint64_t sim_progress_us(const struct sim *s)
 {
     uint64_t append_bytes = SIM_VALUE_BYTES * s->plan.value_scale / 3 * 4;
     return 20 * s->plan.election_us +
@@ -100,11 +100,11 @@ void sim_write_succeeds(struct sim *s, const char *when)
     s->quiet = false;
     s->only_writes = true;
     sim_clients_go_on(s);
-    sim_run_until(s, s->now_us + bound_us(s), has_succeeded);
+    sim_run_until(s, s->now_us + sim_progress_us(s), has_succeeded);
     if (!has_succeeded(s) && s->setup.until_us == 0)
         sim_violated(s,
                      "Liveness: a majority is healthy, but no write succeeds for %" PRIu64 " ms%s",
-                     bound_us(s) / 1000, when);
+                     sim_progress_us(s) / 1000, when);
 }
 
 /* Whether the cluster has converged: every member that still exists has applied the leader's
@@ -164,14 +164,18 @@ static void describe_missing(struct sim *s, char *out, size_t bytes)
 
 void sim_everybody_agrees(struct sim *s)
 {
-    sim_run_until(s, s->now_us + 2 * bound_us(s), agree);
+    uint64_t steps;
+    do { /* the steps of indexes keep the log growing, but each brings their end nearer */
+        steps = s->model.catalogs.steps;
+        sim_run_until(s, s->now_us + 2 * sim_progress_us(s), agree);
+    } while (!agree(s) && s->model.catalogs.steps > steps);
     if (s->setup.until_us > 0 || agree(s))
         return;
     char missing[SIM_TEXT_BYTES / 2];
     describe_missing(s, missing, sizeof(missing));
     sim_violated(s,
                  "Liveness: all nodes are healthy, but have not converged after %" PRIu64 " ms: %s",
-                 2 * bound_us(s) / 1000, missing);
+                 2 * sim_progress_us(s) / 1000, missing);
 }
 
 /* Uses the committed log, because there may be no leader at the moment. A change that was in
@@ -195,11 +199,11 @@ static void everybody_serves(struct sim *s, uint32_t frozen)
         if (!is_member(s, id) || frozen >> id & 1 || s->nodes[id].wiped)
             continue;
         sim_probe(s, id, reads);
-        sim_run_until(s, s->now_us + bound_us(s), has_served_or_left);
+        sim_run_until(s, s->now_us + sim_progress_us(s), has_served_or_left);
         if (!has_served_or_left(s) && s->setup.until_us == 0)
             sim_violated(s,
                          "Liveness: n%" PRIu64 " is healthy, but serves no %s for %" PRIu64 " ms%s",
-                         id, reads ? "read" : "write", bound_us(s) / 1000,
+                         id, reads ? "read" : "write", sim_progress_us(s) / 1000,
                          frozen ? ", while a minority is frozen" : "");
         sim_probe_end(s);
     }
@@ -226,7 +230,7 @@ bool sim_join(struct sim *s)
     if (s->joiner == 0)
         return false;
     add(s, s->joiner);
-    sim_run_until(s, s->now_us + bound_us(s), joiner_votes);
+    sim_run_until(s, s->now_us + sim_progress_us(s), joiner_votes);
     return joiner_votes(s);
 }
 
@@ -237,16 +241,16 @@ static void newcomers(struct sim *s)
     s->joiner = silent ? sim_new_member(s) : 0;
     if (s->joiner == 0)
         return;
-    s->nodes[silent].paused_until_us = s->now_us + 4 * bound_us(s);
+    s->nodes[silent].paused_until_us = s->now_us + 4 * sim_progress_us(s);
     sim_node_due(&s->nodes[silent], SIM_DUE_WAKE, s->nodes[silent].due_us[SIM_DUE_WAKE]);
     add(s, silent);
     add(s, s->joiner);
-    sim_run_until(s, s->now_us + 2 * bound_us(s), joiner_votes);
+    sim_run_until(s, s->now_us + 2 * sim_progress_us(s), joiner_votes);
     if (!joiner_votes(s) && s->setup.until_us == 0)
         sim_violated(s,
                      "Liveness: n%" PRIu64 " was added, but is not a voter after %" PRIu64
                      " ms, while n%" PRIu64 " does not answer",
-                     s->joiner, 2 * bound_us(s) / 1000, silent);
+                     s->joiner, 2 * sim_progress_us(s) / 1000, silent);
     sim_heal_node(&s->nodes[silent]);
     sim_everybody_agrees(s);
 }
@@ -319,6 +323,7 @@ void sim_end(struct sim *s)
     sim_everybody_agrees(s);
     if (s->setup.until_us > 0)
         return;
+    sim_indexes_end(s);
     everybody_serves(s, 0);
     sim_everybody_agrees(s);
     if (sim_has(s, SIM_WITH_NEWCOMERS))

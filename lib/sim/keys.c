@@ -58,9 +58,13 @@ uint32_t sim_key_number(struct slice text)
     return key;
 }
 
-/* A value consists of its record's number, repeated. */
-static struct slice value_make(uint64_t record, uint32_t bytes, uint8_t out[SIM_VALUE_BYTES])
+/* Unless a value is a document, it consists of its record's number, repeated. */
+static struct slice value_make(const struct sim_record *r, uint64_t record,
+                               uint8_t out[SIM_VALUE_BYTES])
 {
+    const uint32_t bytes = r->value_bytes;
+    if (r->document)
+        return sim_document_text(r->document);
     ASSERT(bytes <= SIM_VALUE_BYTES);
     for (uint32_t i = 0; i < bytes; i += sizeof(record))
         memcpy(out + i, &record, sizeof(record));
@@ -73,15 +77,15 @@ struct slice sim_value_text(const struct sim *s, struct sim_value value,
     if (value.numeric)
         return slice_of(out,
                         (size_t)snprintf((char *)out, SIM_VALUE_BYTES, "%" PRId64, value.number));
-    return value_make(value.record, value.record ? s->model.records[value.record].value_bytes : 0,
-                      out);
+    return value.record > 0 ? value_make(&s->model.records[value.record], value.record, out)
+                            : slice_of(out, 0);
 }
 
 bool sim_value_is(const struct sim *s, struct slice text, struct sim_value value)
 {
     uint8_t digits[SIM_VALUE_BYTES];
     const size_t word = sizeof(value.record);
-    if (value.numeric)
+    if (value.numeric || s->model.records[value.record].document)
         return slice_compare(text, sim_value_text(s, value, digits)) == 0;
     if (text.len != s->model.records[value.record].value_bytes)
         return false;
@@ -112,7 +116,7 @@ void sim_command_make(const struct sim *s, struct sim_command *out, const struct
                       uint64_t record)
 {
     struct command *c = &out->command;
-    struct slice value = value_make(record, r->value_bytes, out->value);
+    struct slice value = value_make(r, record, out->value);
     *c = (struct command){.condition = r->condition,
                           .expected = r->expected,
                           .seq = r->seq,

@@ -113,6 +113,7 @@ static struct sim_version version_add(struct sim *s, uint32_t key, struct sim_ve
     next.timestamp_ms = s->model.entry.wall_ms;
     next.step = s->model.entry.step;
     s->model.entry.changed |= 1u << key;
+    sim_model_index_write(s, key, &next);
     v->items = sim_space(v->items, &v->space, v->count + 1, sizeof(v->items[0]));
     return v->items[v->count++] = next;
 }
@@ -368,6 +369,8 @@ static void apply_command(struct sim *s, const struct entry *e, struct sim_expec
     if (c.op == COMMAND_TICK) {
         sim_model_tick(s);
         sim_model_trim(s, c.keep_bytes);
+    } else if (c.op == COMMAND_INDEX_STEP) {
+        sim_model_index_step(s);
     } else if (c.op == COMMAND_EXPIRE_SESSIONS) {
         expire(s, &c);
     } else {
@@ -392,7 +395,8 @@ void sim_model_apply(struct sim *s, const struct entry *e)
     ASSERT(e->index == m->applied + 1);
     m->results = sim_space(m->results, &m->results_space, e->index + 1, sizeof(m->results[0]));
     struct sim_expected out = {.term = e->term, .crc = e->crc};
-    m->entry = (struct sim_moment){.index = e->index, .version = e->index + m->now.header.shift};
+    m->entry = (struct sim_moment){
+        .index = e->index, .term = e->term, .version = e->index + m->now.header.shift};
     m->now.is_tick = false;
     if (e->kind == RAFT_NORMAL)
         apply_command(s, e, &out);
@@ -525,8 +529,14 @@ void sim_model_free(struct sim *s)
     struct sim_model *m = &s->model;
     for (uint32_t i = 0; i < SIM_KEYS_MAX; i++)
         mem_free(m->keys[i].items);
-    for (uint64_t i = 1; i <= m->record_count; i++)
+    for (uint64_t i = 1; i <= m->record_count; i++) {
         mem_free(m->records[i].txn);
+        mem_free(m->records[i].document);
+    }
+    for (size_t i = 0; i < m->catalogs.count; i++)
+        mem_free(m->catalogs.items[i].items);
+    mem_free(m->catalogs.items);
+    mem_free(m->catalogs.places);
     mem_free(m->outcomes.items);
     mem_free(m->history.changes);
     mem_free(m->history.groups);

@@ -5,11 +5,13 @@
  * - model_state.c: compares states, reads and files with the model
  * - model_txn.h: transactions, leases, locks and history
  * - auth.h: users, roles and tokens
+ * - indexes.h: secondary indexes
  */
 #ifndef RAFTKV_SIM_MODEL_H
 #define RAFTKV_SIM_MODEL_H
 
 #include "lib/replica/replica.h"
+#include "lib/sim/indexes.h"
 #include "lib/sim/model_txn.h"
 #include "lib/sim/sim.h"
 
@@ -29,6 +31,7 @@ enum sim_op_kind {
     SIM_SCAN,
     SIM_LOOK,   /* a transaction that only reads */
     SIM_LEASES, /* reads all leases and queues */
+    SIM_LOOKUP, /* in an index */
 };
 
 static inline bool sim_kind_writes(enum sim_op_kind kind)
@@ -81,8 +84,10 @@ struct sim_record {
     raft_index min_index;
     kv_version at; /* not 0: it reads the past */
     struct sim_scan scan;
+    struct sim_query query;
     uint32_t value_bytes;
-    raft_index floor; /* the model's floor when the request began */
+    struct sim_document *document; /* its value, or NULL */
+    raft_index floor;              /* the model's floor when the request began */
     uint64_t asked_us;
     raft_index applied; /* the first entry that contains it; 0: none yet */
     bool forgotten;     /* it was applied, and then its session was reopened in format 2 */
@@ -129,7 +134,7 @@ struct sim_after { /* the state after an entry, except for the rows */
     uint64_t time_ms, sessions_sum, members_sum;
     uint64_t record; /* the last write that had a session */
     uint32_t sessions;
-    uint32_t auth_changes;      /* so far */
+    uint32_t auth_changes, index_changes; /* so far */
     struct state_header header; /* the part that the model computes; see sim_model_header */
     uint64_t header_sum, leases_sum;
     bool is_tick;
@@ -151,6 +156,7 @@ struct sim_model {
     struct sim_leases leases;
     struct sim_history history;
     struct sim_auth auth;
+    struct sim_catalogs catalogs;
     struct sim_session *sessions; /* by number */
     uint32_t session_count, sessions_space;
     struct sim_record *records; /* by number */

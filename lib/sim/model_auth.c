@@ -131,6 +131,7 @@ static bool may_step(const struct sender *x, const struct sim_step *step)
     case TXN_NESTED: return true;
     case TXN_COMPACT:
     case TXN_ADVANCE:
+    case TXN_INDEX:
     case TXN_AUTH: return false;
     default: return has(x, AUTH_READ, step->key, end);
     }

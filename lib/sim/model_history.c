@@ -122,6 +122,9 @@ void sim_model_header(const struct sim_node *n, const struct state_header *h, ra
              "has leases or waiters that do not follow from the log");
     SIM_MUST(n, w->leases + w->waiters == 0 || h->due_ms <= w->due_ms,
              "does not know when its next lease or waiter is due");
+    SIM_MUST(n,
+             h->indexes == w->indexes && h->building == w->building && h->dropping == w->dropping,
+             "has indexes, or states of them, that do not follow from the log");
     uint64_t sum = hash64(h, sizeof(*h), 0);
     if (index > history->checked) {
         check_trimming(n, h, index);

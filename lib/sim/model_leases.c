@@ -88,6 +88,10 @@ static uint32_t lease_end(struct sim *s, struct sim_lease *l, uint32_t most)
     l->ended = true;
     l->own = false;
     for (; l->keys != 0 && most > 0; most--) {
+        if (sim_model_indexed_enough(s)) {
+            MARK(INDEX_STOPS_LEASE);
+            break;
+        }
         uint32_t key = (uint32_t)__builtin_ctz(l->keys);
         l->keys &= l->keys - 1;
         if (sim_model_version(s, key, UINT64_MAX).lease == l->id)
@@ -105,8 +109,10 @@ static uint32_t lease_end(struct sim *s, struct sim_lease *l, uint32_t most)
 
 uint32_t sim_model_revoke(struct sim *s, struct sim_lease *l, bool *more)
 {
-    *more = (uint32_t)__builtin_popcount(l->keys) > s->plan.bounds.txn_rows_max;
-    return lease_end(s, l, s->plan.bounds.txn_rows_max);
+    const uint64_t id = l->id;
+    uint32_t deleted = lease_end(s, l, s->plan.bounds.txn_rows_max);
+    *more = lease_of(s, id) != NULL;
+    return deleted;
 }
 
 /* ---- queues ---- */
@@ -194,8 +200,8 @@ void sim_model_tick(struct sim *s)
     const uint32_t most = s->plan.bounds.tick_rows_max;
     struct sim_lease *l;
     struct sim_waiter *w;
-    for (uint32_t left = most;
-         left > 0 && next_due(&s->model.leases, &l, &w) <= s->model.entry.time_ms;) {
+    for (uint32_t left = most; left > 0 && !sim_model_indexed_enough(s) &&
+                               next_due(&s->model.leases, &l, &w) <= s->model.entry.time_ms;) {
         uint32_t rows = l && l->keys != 0 ? (uint32_t)__builtin_popcount(l->keys) : 1;
         if (rows > left && left < most)
             return;

@@ -22,6 +22,7 @@ static bool row_is(const struct sim *s, const struct row *row, const struct sim_
     case TXN_NESTED:
     case TXN_COMPACT:
     case TXN_ADVANCE:
+    case TXN_INDEX:
     case TXN_AUTH: return true;
     case TXN_GRANT:
     case TXN_RENEW:
@@ -48,8 +49,11 @@ static bool outcome_is(const struct sim *s, const struct txn_result *got,
                        const struct sim_outcome *want)
 {
     const struct sim_step *step = want->step;
+    char name[SIM_INDEX_NAME_BYTES];
+    const struct slice key =
+        step->kind == TXN_INDEX ? sim_index_name(step->index.name, name) : sim_key(step->key);
     return got->part == step->part && got->kind == step->kind && got->flag == want->flag &&
-           got->number == want->number && slice_compare(got->row.key, sim_key(step->key)) == 0 &&
+           got->number == want->number && slice_compare(got->row.key, key) == 0 &&
            row_is(s, &got->row, want) && rows_are(s, got->rows, want);
 }
 

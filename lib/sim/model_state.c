@@ -247,6 +247,8 @@ void sim_model_state(struct sim_node *n)
                  (sim_model_scan(s, n->state, index, &sim_scan_all, h->floor) == 0 &&
                   sim_model_read_leases(s, n->state, index) == 0),
              "fails to read its oldest version or its leases");
+    SIM_MUST(n, sim_model_read_indexes(s, n->state, index) == 0, "fails to read its indexes");
+    sim_model_index_rows(n);
 }
 
 /* The model keeps individual sessions only for its latest index, so nodes that lag are not

@@ -180,16 +180,20 @@ static int clear(struct run *x, struct sim_outcome *o)
 {
     const uint32_t keys = sim_span_keys(o->step);
     const struct sim_rows rows = sim_view_rows(x->sim, x->now, keys);
-    bool former = o->step->flags & TXN_FORMER;
-    if (o->step->end != SIM_NO_KEY)
-        x->cleared += sim_view_rows(x->sim, x->before, keys).count;
+    const struct sim_rows listed = sim_view_rows(x->sim, x->before, keys);
+    bool former = o->step->flags & TXN_FORMER, has_end = o->step->end != SIM_NO_KEY;
+    if (has_end)
+        x->cleared += listed.count;
     if (x->cleared > x->sim->plan.bounds.txn_rows_max ||
         (former && !may_read(x, o->step, x->now, keys, true)))
         return ERR_TOO_LARGE;
     if (x->now.own & keys)
         MARK(CLEARED_TWICE);
-    for (uint32_t i = 0; i < rows.count; i++)
-        o->number += sim_model_delete(x->sim, rows.keys[i], false);
+    for (uint32_t i = 0; i < listed.count; i++) {
+        if (has_end && sim_model_indexed_enough(x->sim))
+            return ERR_TOO_LARGE;
+        o->number += sim_model_delete(x->sim, listed.keys[i], false);
+    }
     if (former)
         o->rows = rows;
     return 0;
@@ -198,11 +202,13 @@ static int clear(struct run *x, struct sim_outcome *o)
 static void delete_range(struct run *x, struct sim_outcome *o)
 {
     for (uint32_t key = o->step->key % SIM_NO_KEY; key < o->step->end; key++) {
-        if (o->number < x->sim->plan.bounds.txn_rows_max)
+        if (o->number < x->sim->plan.bounds.txn_rows_max && !sim_model_indexed_enough(x->sim))
             o->number += sim_model_delete(x->sim, key, false);
         else
             o->flag |= find(x, key).version > 0;
     }
+    if (o->flag && o->number < x->sim->plan.bounds.txn_rows_max)
+        MARK(INDEX_STOPS_RANGE);
 }
 
 static int call_lease(struct run *x, struct sim_outcome *o)
@@ -284,6 +290,7 @@ static int operate(struct run *x, struct sim_outcome *o)
     case TXN_NESTED: return decide_nested(x, o);
     case TXN_COMPACT: return compact(x, o->step->number);
     case TXN_ADVANCE: return advance(x, o->step->number);
+    case TXN_INDEX: return sim_model_index_change(x->sim, &o->step->index, &o->number, &o->flag);
     default: return call_lease(x, o);
     }
 }

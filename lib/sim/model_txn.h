@@ -31,11 +31,13 @@ struct sim_version {
 /* The entry that the model is applying. */
 struct sim_moment {
     raft_index index;
+    raft_term term;
     kv_version version;
     uint64_t time_ms, wall_ms;
     uint64_t asked_us, written_us; /* when its request reached the leader, and it reached a disk */
     uint32_t changed;              /* the set of keys that it has changed so far */
     uint16_t step;                 /* the number of its operations that have done so */
+    uint32_t index_rows;           /* the entries and lists of indexes that it has changed */
     struct identity who;
     uint64_t owner; /* of the leases that it grants */
 };

@@ -60,6 +60,10 @@ struct sim_plan {
     struct state_options bounds; /* only those from txn_rows_max on are set */
     uint32_t auth_share;         /* of the requests, those that change users, roles or tokens */
     struct sim_span spans[SIM_SPANS];
+    uint32_t index_share; /* of the requests, those that create or drop an index */
+    uint32_t crowd_share; /* of the puts, those with about as many fields as a key can have */
+    uint32_t index_names;
+    uint64_t index_pause_us;
     uint32_t fault_count;
     struct sim_fault faults[SIM_FAULTS_MAX];
 };

@@ -101,6 +101,7 @@ static void draw_read(struct sim *s, struct sim_record *r)
     if (r->kind == SIM_SCAN)
         draw_scan(s, &r->scan);
     sim_draw_later_read(s, r);
+    sim_draw_lookup(s, r);
 }
 
 static void draw_probe(const struct sim_client *c, struct sim_record *r)
@@ -124,7 +125,8 @@ void sim_request_draw(struct sim *s, struct sim_client *c, struct sim_record *r,
         draw_probe(c, r);
     } else if (!sim_is_locker(s, c->number) && asks_for_upgrade(s)) {
         r->kind = SIM_UPGRADE;
-    } else if (sim_draw_advance(s, r) || (!sim_is_locker(s, c->number) && sim_draw_auth(s, r))) {
+    } else if (sim_draw_advance(s, r) ||
+               (!sim_is_locker(s, c->number) && (sim_draw_index(s, r) || sim_draw_auth(s, r)))) {
         if (r->txn && sim_has(s, SIM_WITH_SESSIONS) &&
             sim_chance(&s->client, s->plan.session_share))
             join_session(s, c, r);

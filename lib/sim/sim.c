@@ -180,6 +180,7 @@ static void do_event(struct sim *s, const struct sim_event *e)
     case SIM_BACKUP: sim_backup_event(s); break;
     case SIM_RIVAL: sim_fault_rival(s, e->index); break;
     case SIM_WATCH: sim_watcher_event(s, e->index); break;
+    case SIM_SEEK: sim_seeker_event(s, e->index); break;
     case SIM_STRAY: sim_snapshot_stray(s); break;
     case SIM_RESTART:
         if (s->nodes[e->index].life == e->generation)
@@ -247,10 +248,10 @@ static struct sim *make(const struct sim_setup *setup, struct sim_result *result
     memset(s->turns, 0xff, sizeof(s->turns)); /* no node has a job yet */
     prng_seed(&g, setup->seed ^ 0x5eed);
     struct prng *const streams[] = {
-        &s->net,        &s->disk,          &s->state,   &s->client,  &s->fault,    &s->admin,
-        &s->clock,      &s->batches,       &s->options, &s->returns, &s->restarts, &s->copies,
-        &s->limits,     &s->errors,        &s->backups, &s->rivals,  &s->moves,    &s->txns,
-        &s->locks.prng, &s->watchers.prng, &s->users};
+        &s->net,        &s->disk,          &s->state,   &s->client,      &s->fault,    &s->admin,
+        &s->clock,      &s->batches,       &s->options, &s->returns,     &s->restarts, &s->copies,
+        &s->limits,     &s->errors,        &s->backups, &s->rivals,      &s->moves,    &s->txns,
+        &s->locks.prng, &s->watchers.prng, &s->users,   &s->indexes.prng};
     for (size_t i = 0; i < sizeof(streams) / sizeof(streams[0]); i++)
         prng_seed(streams[i], prng_next(&g));
     s->model.now.header = s->model.history.header = sim_first_header(&s->plan);
@@ -279,6 +280,7 @@ static void whole_run(struct sim *s)
     sim_nodes_make(s);
     sim_clients_make(s);
     sim_watchers_make(s);
+    sim_seekers_make(s);
     sim_faults_make(s);
     sim_older_make(s);
     sim_snapshot_stray(s);

@@ -18,6 +18,7 @@
  * - requests.c: what clients ask for
  * - txn.h, locks.h, watchers.h: the clients of format 3
  * - auth.h: users, roles and tokens
+ * - indexes.h: secondary indexes
  * - forward.c: the transport of the real forwarder
  * - cache.c: GETs through the real read cache
  * - keys.c: the keys, values and commands that clients write
@@ -111,6 +112,7 @@ enum sim_event_kind {
     SIM_BACKUP,
     SIM_STRAY,
     SIM_WATCH, /* a watcher reads; index names it */
+    SIM_SEEK,  /* a seeker reads; index names it */
     SIM_RIVAL, /* a new leader is cut off */
 };
 
@@ -520,6 +522,7 @@ struct sim {
     struct sim_backup backup;
     struct sim_locks locks;
     struct sim_watchers watchers;
+    struct sim_indexes indexes;
     struct sim_model model;
     struct sim_check check;
 };
@@ -803,6 +806,7 @@ void sim_check_free(struct sim *s);
 
 /* end.c */
 void sim_end(struct sim *s);
+uint64_t sim_progress_us(const struct sim *s); /* the time bound for progress */
 void sim_everybody_agrees(struct sim *s);
 /* Returns a set of as many nodes as a majority can do without. It includes the set `first` if
  * possible, and adds no node of the set `never`. */

@@ -13,7 +13,9 @@
 enum {
     SIM_FAILING_AFTER = 5,
     SIM_FLUSH_AGAIN_US = 200000,
-    SIM_ENTRY_ROWS = 8 * SIM_KEYS_MAX, /* the most that an entry writes, with the system table */
+    SIM_ENTRY_ROWS =
+        8 *
+        SIM_KEYS_MAX, /* the most that an entry writes, with the system table but without indexes */
 };
 
 /* ---- queues ---- */
@@ -156,6 +158,7 @@ static int read_state(struct sim_node *n, const struct sim_record *r, raft_index
     case SIM_SCAN: return sim_model_scan(n->sim, n->state, index, &r->scan, r->at);
     case SIM_LOOK: return upgraded ? sim_model_look(n, r->txn) : 0;
     case SIM_LEASES: return upgraded ? sim_model_read_leases(n->sim, n->state, index) : 0;
+    case SIM_LOOKUP: return sim_model_lookup(n->sim, n->state, index, &r->query, r->who);
     default: return sim_model_get(n, r->key, r->at);
     }
 }
@@ -182,6 +185,8 @@ static void tell_overlay(struct sim_node *n)
                  (limits.flushed < limits.applied || limits.overlay_bytes == 0),
              "miscounts the contents of its write buffer");
     uint32_t entry_rows = state_upgraded(state_header(n->state)) ? SIM_ENTRY_ROWS : SIM_SPAN_MAX;
+    if (n->sim->model.catalogs.count > 0)
+        entry_rows += n->sim->model.catalogs.rows_max + INDEXES_MAX;
     SIM_MUST(n,
              limits.memtable_rows < n->sim->plan.memtable_rows + entry_rows &&
                  (limits.frozen > 0 ||
@@ -306,6 +311,8 @@ void sim_state_open(struct sim_node *n)
     sim_model_state(n);
     if (n->auth && auth_version(n->auth) != sim_rules_at(n->sim, image.applied)->version)
         MARK(USERS_INSTALLED);
+    if (n->auth && image.header.building + image.header.dropping > 0)
+        MARK(INDEX_WORK_INSTALLED);
     n->auth = n->auth ? n->auth : auth_new();
     audit_auth_load(n, n->auth, n->state, image.applied);
 }
@@ -351,6 +358,9 @@ static bool flush_one(struct sim_node *n)
     }
     mem_free(changes);
     base_map_flush(n->map, m);
+    if (sim_catalog_at(n->sim, memtable_first_index(m) - 1).items !=
+        sim_catalog_at(n->sim, memtable_last_index(m)).items)
+        sim_model_index_rows(n);
     sim_backup_flushed(n, m);
     return true;
 }

@@ -70,6 +70,8 @@ void sim_txn_encode(const struct sim *s, const struct sim_txn *t, struct buf *ou
     for (const struct sim_step *x = t->steps; x < t->steps + t->count; x = sim_step_after(x)) {
         if (x->kind == TXN_AUTH)
             sim_auth_encode(s, &x->change, out);
+        else if (x->kind == TXN_INDEX)
+            sim_index_encode(&x->index, out);
         else
             encode_step(s, x, out);
     }
@@ -81,7 +83,8 @@ enum command_need sim_txn_need(const struct sim_txn *t)
     for (const struct sim_step *x = t->steps; x < t->steps + t->count; x++) {
         if (x->kind == TXN_RENEW)
             need = COMMAND_RENEWS;
-        else if (x->kind == TXN_PUT || x->kind == TXN_ADD || x->kind == TXN_GRANT)
+        else if (x->kind == TXN_PUT || x->kind == TXN_ADD || x->kind == TXN_GRANT ||
+                 (x->kind == TXN_INDEX && !x->index.drops))
             need = COMMAND_ADDS;
     }
     return t->queue == QUEUE_LEAVE ? COMMAND_FREES : need;

@@ -6,6 +6,7 @@
 #include "lib/sim/auth.h"
 
 struct sim;
+struct sim_document;
 struct sim_record;
 
 /* A value is either a decimal number or the value of the record that wrote it (keys.c). */
@@ -13,6 +14,11 @@ struct sim_value {
     uint64_t record; /* the record that wrote it; 0: there is no value */
     bool numeric;
     int64_t number;
+};
+
+struct sim_definition { /* of an index, by the numbers of its name, its prefix and its path */
+    uint8_t name, prefix, path, type;
+    bool drops;
 };
 
 struct sim_step {
@@ -28,6 +34,7 @@ struct sim_step {
     uint32_t inner;           /* TXN_NESTED: the number of following steps that are inside it */
     struct range_query query; /* TXN_RANGE; its span is not set */
     struct sim_auth_change change; /* TXN_AUTH */
+    struct sim_definition index;   /* TXN_INDEX */
 };
 
 enum { SIM_STEPS_MAX = 56 };
