@@ -5,8 +5,8 @@
 
 enum {
     SIM_RUSH_US = 3000000,
-    SIM_LOADED_STEPS = 3,
-    SIM_DELETE_SPACE_BYTES = 1 << 20,
+    SIM_LOADED_STEPS = 6,
+    SIM_LOAD_THINK_US = 1000,
 };
 
 /* ---- each step ---- */
@@ -84,6 +84,16 @@ static void make_work(struct sim *s)
     s->indexes.rush = false;
 }
 
+static void constant_writes(struct sim *s)
+{
+    const uint64_t think_us = s->plan.think_us;
+    make_work(s);
+    s->plan.think_us = SIM_LOAD_THINK_US;
+    for (uint32_t i = 0; i < SIM_LOADED_STEPS; i++)
+        await_step(s, sim_progress_us(s), ", while clients write");
+    s->plan.think_us = think_us;
+}
+
 static void set_space(struct sim *s, uint64_t space, uint64_t delete_space)
 {
     for (raft_id id = 1; id <= s->node_count; id++) {
@@ -103,7 +113,7 @@ static void full_disks(struct sim *s)
     MARK(INDEX_WITHOUT_SPACE);
     set_space(s, 0, 0);
     sim_run_until(s, s->now_us + 2 * s->plan.election_us, NULL);
-    set_space(s, 0, SIM_DELETE_SPACE_BYTES);
+    set_space(s, 0, UINT64_MAX);
     while (!has_no_drops(s))
         await_step(s, sim_progress_us(s), ", while there is disk space for deletes");
     sim_run_until(s, s->now_us + 2 * s->plan.election_us, NULL);
@@ -117,9 +127,7 @@ void sim_indexes_end(struct sim *s)
     sim_indexes_finish(s, sim_progress_us(s), "");
     if (prng_chance(&s->indexes.prng, 1, 2))
         return;
-    make_work(s);
-    for (uint32_t i = 0; i < SIM_LOADED_STEPS; i++)
-        await_step(s, sim_progress_us(s), ", while clients write");
+    constant_writes(s);
     make_work(s);
     s->quiet = true;
     if (!has_no_work(s))

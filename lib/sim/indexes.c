@@ -108,8 +108,11 @@ void sim_draw_lookup(struct sim *s, struct sim_record *r)
 /* A count cannot go back to an earlier state, and no lookup goes on after an error. */
 static void seek(struct sim_node *n, struct sim_lookup *l)
 {
-    if (l->ended || state_version(n->state) < l->count.version)
+    if (l->ended || state_version(n->state) < l->count.version) {
         *l = (struct sim_lookup){.query = any_query(n->sim), .who.user = AUTH_MEMBER};
+        if (prng_chance(&n->sim->indexes.prng, 1, 2)) /* more entries take more calls */
+            l->query.bounds = 0;
+    }
     sim_base_risk(n);
     int code = sim_model_lookup_call(n->sim, n->state, state_applied(n->state), l);
     if (sim_base_failed(n, code))
@@ -129,7 +132,8 @@ void sim_seeker_event(struct sim *s, uint32_t number)
     struct sim_node *n = &s->nodes[x->node];
     if (sim_runs(n) && !n->installing)
         seek(n, &x->lookup);
-    uint64_t away_us = prng_chance(g, 1, 50) ? SIM_SEEK_AWAY_US : SIM_SEEK_US;
+    uint64_t away_us =
+        prng_chance(g, 1, x->lookup.ended ? 100 : 20) ? SIM_SEEK_AWAY_US : SIM_SEEK_US;
     sim_push(s, sim_draw(g, s->now_us, away_us), SIM_SEEK, number, 0);
 }
 

@@ -314,15 +314,14 @@ static void draw_users(struct sim_plan *p, struct prng *g, const struct sim_setu
 static void draw_indexes(struct sim_plan *p, struct prng *g, const struct sim_setup *setup)
 {
     p->bounds.index_rows_max = (uint32_t)ONE_OF(g, 1, 4, 20, 65536);
-    p->bounds.index_visits_max = (uint32_t)ONE_OF(g, 1, 3, 8, 2048);
+    p->bounds.index_visits_max = (uint32_t)ONE_OF(g, 1, 1, 2, 5, 2048);
     if (!draw_later_trait(p, g, setup, SIM_WITH_INDEXES, 1))
         return;
     bool many = prng_chance(g, 1, 16);
-    bool crowds =
-        prng_chance(g, 1, 2) && !many && p->value_scale == 1 && p->bounds.tick_rows_max > 5;
+    bool crowds = !many && p->value_scale == 1 && p->bounds.tick_rows_max > 5;
     p->index_names = many ? 2 * INDEXES_MAX : (uint32_t)ONE_OF(g, 1, 2, 4);
     p->index_share = many ? 300 : (uint32_t)ONE_OF(g, 10, 40, 150);
-    p->crowd_share = crowds ? 20 : 0;
+    p->crowd_share = crowds ? 30 : 0;
     p->index_pause_us = ONE_OF(g, 0, 5000, 80000, 300000);
     p->value_bytes = (uint32_t)sim_max(p->value_bytes, 60);
 }
