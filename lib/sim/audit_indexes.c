@@ -84,14 +84,17 @@ static void make_work(struct sim *s)
     s->indexes.rush = false;
 }
 
+/* Flushes may be slower than the writes, so that the write buffer is never empty. */
 static void constant_writes(struct sim *s)
 {
     const uint64_t think_us = s->plan.think_us;
     make_work(s);
     s->plan.think_us = SIM_LOAD_THINK_US;
+    s->flush_lag_us = prng_below(&s->indexes.prng, 2) * s->plan.election_us;
     for (uint32_t i = 0; i < SIM_LOADED_STEPS; i++)
         await_step(s, sim_progress_us(s), ", while clients write");
     s->plan.think_us = think_us;
+    s->flush_lag_us = 0;
 }
 
 static void set_space(struct sim *s, uint64_t space, uint64_t delete_space)

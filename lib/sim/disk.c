@@ -55,6 +55,8 @@ void sim_disk_put(struct sim_node *n, struct entry *e)
 uint64_t sim_disk_lag_us(const struct sim_node *n, enum sim_file file)
 {
     const struct sim_plan *p = &n->sim->plan;
+    if (file == SIM_STATE_FILE && n->sim->flush_lag_us > 0)
+        return n->sim->flush_lag_us;
     return n->id == p->laggard && file == p->lagging && !n->sim->calm ? p->lag_us : 0;
 }
 

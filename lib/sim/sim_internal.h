@@ -517,6 +517,7 @@ struct sim {
     uint32_t prompt;         /* set of nodes that must not wait for a timer (calm.c) */
     uint64_t enough_records; /* the record count at which that check ends */
     bool cuts_wait;          /* replicas are not told of checkpoints, so they do not compact */
+    uint64_t flush_lag_us;   /* the extra delay of each flush on all nodes (audit_indexes.c) */
     bool diverged;           /* some node has reported a diverged digest */
     uint64_t time_max_ms;    /* the highest cluster time that any leader has issued */
     struct sim_backup backup;
