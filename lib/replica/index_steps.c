@@ -4,12 +4,16 @@
  *
  * Only one step is in the log unapplied. Steps follow each other at once while clients do not write.
  * Otherwise they pause, so that those writes keep most of their throughput.
+ *
+ * While flushes are behind, steps slow down further. They stop only if the write buffer is full, because
+ * constant writes can keep it nearly full for ever.
  */
 #include "lib/replica/replica_internal.h"
 
 enum {
     STEP_BYTES = 16 << 20, /* the disk space that a step may take if keys are long */
-    BUFFER_SHARE = 4,      /* steps wait while more than 1/N of the write buffer is in use */
+    BUFFER_SHARE = 4,      /* flushes are behind if more than 1/N of the write buffer is in use */
+    BEHIND_PAUSE_US = 1000000,
 };
 
 static bool has_space(const struct replica *replica)
@@ -24,8 +28,10 @@ uint64_t replica_index_wake_us(const struct replica *replica)
 {
     if (replica->header.building + replica->header.dropping == 0 || !replica_may_propose(replica) ||
         replica->index_step > replica->applied || replica->stalled || replica->shutting_down ||
-        replica->overlay_bytes > replica->options.overlay_bytes_max / BUFFER_SHARE)
+        replica->overlay_bytes > replica->options.overlay_bytes_max)
         return UINT64_MAX;
+    if (replica->overlay_bytes > replica->options.overlay_bytes_max / BUFFER_SHARE)
+        return replica->index_step_us + BEHIND_PAUSE_US;
     bool alone = replica->index_step == raft_last_index(replica->raft);
     return replica->index_step_us + (alone ? 0 : replica->options.index_pause_us);
 }

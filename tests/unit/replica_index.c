@@ -121,10 +121,16 @@ static void full_write_buffer(void)
 {
     struct rig *r = filled(false);
     const uint64_t quarter = r->options.overlay_bytes_max / 4;
+    begin_building(r);
     replica_overlay(rig_replica(r, 1), quarter + 1, r->now_us);
-    run(r, "index n k - number");
-    rig_run(r, SECOND);
-    CHECK_EQ(steps_in_log(r, 1), 0);
+    r->nodes[1].hold.machine = false;
+    rig_run(r, SECOND - 1);
+    CHECK_EQ(steps_in_log(r, 1), 1);
+    rig_run(r, 1);
+    CHECK_EQ(steps_in_log(r, 1), 2);
+    replica_overlay(rig_replica(r, 1), r->options.overlay_bytes_max + 1, r->now_us);
+    rig_run(r, 2 * SECOND);
+    CHECK_EQ(steps_in_log(r, 1), 2);
     replica_overlay(rig_replica(r, 1), quarter, r->now_us);
     rig_run(r, 1);
     CHECK_EQ(steps_in_log(r, 1), STEPS);
@@ -165,7 +171,8 @@ static const struct test_case cases[] = {
     {"steps follow each other at once while nobody writes, and then end", idle_cluster},
     {"only one step is in the log unapplied", one_at_a_time},
     {"a write after a step makes the next one wait", writes_make_it_pause},
-    {"steps wait while a quarter of the write buffer is in use", full_write_buffer},
+    {"steps slow down when flushes are behind, and stop when the write buffer is full",
+     full_write_buffer},
     {"a new leader continues the work", new_leader_continues},
     {"building waits for disk space, but dropping does not", full_disk},
 };
