@@ -5,7 +5,7 @@
  *
  * - audit.c: client requests, cluster time, the state machine, stalls and the disk
  * - audit_peers.c: appends in flight, refusals of peers' requests, and disk space
- * - audit_charges.c: the disk space that is reserved for values that puts keep
+ * - audit_charges.c: the disk space that is reserved for values that puts keep, and for indexes
  * - audit_auth.c: users and their rights (auth.h)
  * - audit_indexes.c: the steps that build and drop indexes (indexes.h)
  * - audit_log.c: log compaction, and which snapshots are accepted
