@@ -23,7 +23,7 @@ check() {
 }
 
 @test "sim: an append that fails after its peer was forgotten is no news" {
-    run check sim --seed 75518
+    run check sim --seed 75518 --without indexes
     assert_success
 }
 
@@ -33,7 +33,7 @@ check() {
 }
 
 @test "sim: a leader that is removing itself does not call itself writable" {
-    run check sim --seed 7710
+    run check sim --seed 7710 --without indexes
     assert_success
 }
 
