@@ -112,20 +112,30 @@ struct load {
     uint64_t hashes[LIMIT_BATCH_WRITES]; /* of its keys */
 };
 
+/* A batch whose keys have too many indexed fields is refused, and is then sent in two halves. */
+static int send_writes(struct ctl *c, struct slice writes, uint32_t count, struct err *err)
+{
+    struct slice rest = writes;
+    struct command_write w;
+    struct buf body;
+    if (count == 1 && command_write_next(&rest, &w))
+        return client_put(c->client, w.key, w.value, CONDITION_NONE, 0, &c->reply, err);
+    buf_init(&body, 2 * BATCH_BYTES + LIMIT_BATCH_WRITES * API_BATCH_OP_BYTES);
+    ASSERT(api_batch_encode(writes, &body) == 0);
+    int code = client_batch(c->client, slice_of(body.data, body.len), &c->reply, err);
+    buf_release(&body);
+    if (code != ERR_TOO_LARGE)
+        return code;
+    for (uint32_t i = 0; i < count / 2; i++)
+        command_write_next(&rest, &w);
+    code = send_writes(c, slice_of(writes.data, writes.len - rest.len), count / 2, err);
+    return code != 0 ? code : send_writes(c, rest, count - count / 2, err);
+}
+
 static int flush(struct load *l, struct err *err)
 {
-    struct slice writes = slice_of(l->writes.data, l->writes.len);
-    struct command_write w;
-    int code = 0;
-    if (l->count == 1 && command_write_next(&writes, &w)) {
-        code = client_put(l->c->client, w.key, w.value, CONDITION_NONE, 0, &l->c->reply, err);
-    } else if (l->count > 1) {
-        struct buf body;
-        buf_init(&body, 2 * BATCH_BYTES + LIMIT_BATCH_WRITES * API_BATCH_OP_BYTES);
-        ASSERT(api_batch_encode(writes, &body) == 0);
-        code = client_batch(l->c->client, slice_of(body.data, body.len), &l->c->reply, err);
-        buf_release(&body);
-    }
+    const struct slice writes = slice_of(l->writes.data, l->writes.len);
+    int code = l->count > 0 ? send_writes(l->c, writes, l->count, err) : 0;
     if (code == 0) {
         progress_add(&l->progress, l->count);
         l->written = l->line;

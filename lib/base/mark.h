@@ -93,6 +93,7 @@
     X(INDEXED_KEY_EXPIRES, "a lease runs out with a key that is in an index")                      \
     X(INDEX_STOPS_RANGE, "a range delete stops, because it has changed many rows of indexes")      \
     X(INDEX_STOPS_LEASE, "the end of a lease is divided for the same reason")                      \
+    X(INDEX_REFUSES, "a batch or transaction is refused for the same reason")                      \
     X(LOOKUP_KEY_AGAIN, "a lookup passes a key that it lists at a lower field")                    \
     X(LOOKUP_LOSES_INDEX, "the index of a lookup is missing at its next page")                     \
     X(COUNT_CORRECTED, "a write changes the part of an index that a count has passed")             \

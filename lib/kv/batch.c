@@ -36,11 +36,14 @@ static uint32_t read_writes(const struct hash_index *overlay, struct slice write
     return count;
 }
 
-static void evaluate(struct draft *d, struct place *places, uint32_t count,
-                     uint8_t existed[BATCH_EXISTED_BYTES])
+/* Returns 0, or the status that refuses the batch. */
+static int evaluate(struct draft *d, struct place *places, uint32_t count,
+                    uint8_t existed[BATCH_EXISTED_BYTES])
 {
     for (uint32_t i = 0; i < count; i++) {
         struct place *p = &places[i];
+        if (draft_indexed_too_much(d))
+            return ERR_TOO_LARGE;
         p->newest = overlay_find(&d->state->overlay[TABLE_KEYS], p->write.key, p->hash);
         draft_index_key(d, p->write.key, p->write.value);
         if (p->write.op != COMMAND_DELETE)
@@ -52,6 +55,7 @@ static void evaluate(struct draft *d, struct place *places, uint32_t count,
             draft_key_goes(d, p->write.key, row.lease);
         }
     }
+    return 0;
 }
 
 /* Each row gets its own entry, which holds only its key and value. If rows pointed into the
@@ -74,8 +78,12 @@ void batch_apply(struct draft *d, const struct command *c, struct apply_result *
     ASSERT(c->write_count <= LIMIT_BATCH_WRITES);
     memset(result->batch_existed, 0, sizeof(result->batch_existed));
     uint32_t count = read_writes(&d->state->overlay[TABLE_KEYS], c->writes, places);
-    evaluate(d, places, count, result->batch_existed);
-    if (d->code != 0)
+    result->status = evaluate(d, places, count, result->batch_existed);
+    if (result->status != 0) {
+        memset(result->batch_existed, 0, sizeof(result->batch_existed));
+        draft_discard(d);
+    }
+    if (result->status != 0 || d->code != 0)
         return;
     for (uint32_t i = 0; i < count; i++)
         if (places[i].write.op == COMMAND_PUT || batch_existed(result->batch_existed, i))

@@ -13,9 +13,9 @@ static const struct slice nothing = {NULL, 0};
 
 /* ---- one key ---- */
 
-static void write_row(struct draft *d, struct slice name, struct slice value)
+static void write_row(struct draft *d, struct slice key, struct slice name, struct slice value)
 {
-    d->index_rows++;
+    d->index_rows += 1 + key.len / INDEX_ROW_KEY_BYTES;
     if (value.len > 0)
         draft_put(d, TABLE_SYSTEM, name, value, 0);
     else
@@ -35,7 +35,8 @@ static void change_entries(struct draft *d, uint64_t id, struct slice key, struc
         int order = !has_come ? -1 : !has_gone ? 1 : slice_compare(gone, come);
         index_row_name(&name, id, INDEX_ENTRIES, order < 0 ? gone : come);
         if (order != 0 || before.single != after.single)
-            write_row(d, system_append(&name, key), slice_of(value, order < 0 ? 0 : sizeof(value)));
+            write_row(d, key, system_append(&name, key),
+                      slice_of(value, order < 0 ? 0 : sizeof(value)));
         if (order <= 0)
             has_gone = index_list_next(&before, &gone);
         if (order >= 0)
@@ -70,7 +71,7 @@ static void index_key(struct draft *d, const struct index *index, struct slice k
     const struct index_list before = index_list_read(former), after = index_list_read(list);
     struct index counted;
     change_entries(d, index->id, key, before, after);
-    write_row(d, name, list);
+    write_row(d, key, name, list);
     if (before.truncated != after.truncated && load(d, index->id, &counted)) {
         counted.truncated += after.truncated ? 1 : UINT64_MAX;
         index_store(d, &counted);
@@ -89,6 +90,11 @@ void draft_index_key(struct draft *d, struct slice key, struct slice value)
 bool draft_indexed_enough(const struct draft *d)
 {
     return d->index_rows >= d->state->options.index_rows_max;
+}
+
+bool draft_indexed_too_much(const struct draft *d)
+{
+    return d->index_rows >= d->state->options.index_rows_ceiling;
 }
 
 /* ---- steps ---- */

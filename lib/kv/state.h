@@ -173,8 +173,11 @@ struct state_options {
     uint64_t group_ms, group_bytes;
     uint64_t history_min_ms; /* events are kept this long, unless they are far too large */
     /* An entry that deletes keys which it does not name stops once it has changed this many rows of
-     * indexes. A key can have hundreds in each index. */
+     * indexes. A key can have hundreds in each index. A row counts once more for each
+     * INDEX_ROW_KEY_BYTES of its key. */
     uint32_t index_rows_max;
+    /* A batch or transaction is refused if it names a further key to write after this many. */
+    uint32_t index_rows_ceiling;
     uint32_t index_visits_max; /* the entries that one call of a lookup passes */
 };
 

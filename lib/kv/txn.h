@@ -155,8 +155,8 @@ struct txn_step txn_step_at(struct slice steps, uint32_t position, char name[TXN
  *   ERR_TOO_LARGE            The transaction would read or delete more than state_options.txn_rows_max
  *                            keys in spans, read more than txn_bytes_max, delete more than
  *                            COMMAND_DELETED_BYTES of keys, go on deleting keys in spans after it has
- *                            changed index_rows_max rows of indexes, or exceed the number of leases or
- *                            waiters.
+ *                            changed index_rows_max rows of indexes, write a key after index_rows_ceiling
+ *                            such rows, or exceed the number of leases or waiters.
  *
  * In each case `version` is the version of the entry.
  */

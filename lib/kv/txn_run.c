@@ -266,6 +266,8 @@ static int run_operation(struct run *r, const struct txn_step *s)
     uint64_t number = 0;
     bool more = false;
     int status = 0;
+    if (txn_step_writes_key(s) && draft_indexed_too_much(d))
+        return ERR_TOO_LARGE;
     switch (s->kind) {
     case TXN_GET:
         row = draft_get(d, TABLE_KEYS, s->key, ROW_VALUE);

@@ -116,6 +116,7 @@ void describe_refusal(const struct api_request *q, const struct apply_result *re
         e->version = result->version;
         describe_failed_condition(q, result->version, e);
         break;
+    case ERR_TOO_LARGE: snprintf(e->message, sizeof(e->message), INDEX_ROWS_EXCESS); break;
     case ERR_SEQ_REUSED:
         snprintf(e->message, sizeof(e->message),
                  "this sequence number was already used for a different request");

@@ -249,6 +249,8 @@ void kv_write_answered(struct kv_request *w, const struct replica_answer *a);
 /* Describes why the state machine has refused a committed write. */
 void describe_refusal(const struct api_request *q, const struct apply_result *result,
                       struct api_error *e);
+#define INDEX_ROWS_EXCESS                                                                          \
+    "the keys have too many indexed fields for one write; send fewer at a time"
 /* `version` is the key's current version, or 0 if the key does not exist. */
 void describe_failed_condition(const struct api_request *q, uint64_t version, struct api_error *e);
 

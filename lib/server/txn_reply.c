@@ -104,16 +104,22 @@ static struct api_found *describe_misses(const struct api_request *q, struct sli
 
 static const char *excess_of(const struct txn_step *step)
 {
+    bool writes = step->kind == TXN_PUT || step->kind == TXN_ADD || step->kind == TXN_DELETE;
     if (step->kind == TXN_GET || step->kind == TXN_VALUE)
         return "the values that the transaction reads are too large in total";
     if (step->kind == TXN_INDEX)
         return "a cluster may have at most 32 indexes, including those that are being dropped";
     if (step->kind == TXN_CLEAR || step->kind == TXN_NESTED) {
         return "one write may delete at most 10,000 keys with 1 MiB of names (fewer if they have "
-               "many "
-               "indexed fields), and read at most 10,000 keys or 4 MiB; 'raftkv-ctl delete "
+               "many indexed fields), and read at most 10,000 keys or 4 MiB; 'raftkv-ctl delete "
                "--prefix' deletes more in several steps";
     }
+    if (writes && step->flags != 0)
+        return "the transaction reads more than 10,000 keys or 4 MiB, or " INDEX_ROWS_EXCESS;
+    if (writes && step->ttl_ms > 0)
+        return "the cluster has reached its limit on leases, or " INDEX_ROWS_EXCESS;
+    if (writes)
+        return INDEX_ROWS_EXCESS;
     if (step->kind == TXN_COMPARE || step->kind == TXN_RANGE || step->flags != 0)
         return "a transaction may read at most 10,000 keys or 4 MiB";
     return "the cluster has reached its limit on leases or on waiters for locks";

@@ -107,6 +107,7 @@ void sim_model_index_step(struct sim *s);
 void sim_model_index_write(struct sim *s, uint32_t key, const struct sim_version *next);
 /* Whether the entry has changed so many rows of indexes that it must stop deleting keys. */
 bool sim_model_indexed_enough(const struct sim *s);
+bool sim_model_indexed_too_much(const struct sim *s); /* or is refused if it names another key */
 
 /* model_lookups.c; these return the state machine's code, or 0 for a refusal that the model expects */
 int sim_model_lookup_call(struct sim *s, struct state *state, raft_index index,

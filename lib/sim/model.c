@@ -142,6 +142,14 @@ bool sim_model_delete(struct sim *s, uint32_t key, bool expired)
     return true;
 }
 
+void sim_model_undo(struct sim *s, const struct sim_leases *before)
+{
+    struct sim_model *m = &s->model;
+    m->leases = *before;
+    for (; m->entry.changed != 0; m->entry.changed &= m->entry.changed - 1)
+        m->keys[__builtin_ctz(m->entry.changed)].count--;
+}
+
 /* ---- applying ---- */
 
 static bool holds(const struct command *c, uint64_t version)
@@ -155,6 +163,7 @@ static void apply_batch(struct sim *s, const struct command *c, raft_index index
                         struct sim_expected *out)
 {
     const struct sim_record *r = &s->model.records[record];
+    const struct sim_leases before = s->model.leases;
     struct slice rest = c->writes;
     struct command_write w;
     uint32_t i = 0;
@@ -163,13 +172,19 @@ static void apply_batch(struct sim *s, const struct command *c, raft_index index
         if (i >= r->span || !sim_key_is(w.key, r->key + i) || (w.op == COMMAND_DELETE) != deletes)
             sim_violated(s, "entry %" PRIu64 " contains a different batch than its client sent",
                          index);
-        if (!deletes)
+        if (sim_model_indexed_too_much(s))
+            out->status = ERR_TOO_LARGE;
+        else if (!deletes)
             sim_model_put(s, r->key + i, (struct sim_value){.record = record}, 0);
         else if (sim_model_delete(s, r->key + i, false))
             out->batch_existed |= 1u << i;
     }
     if (i != r->span)
         sim_violated(s, "entry %" PRIu64 " contains only part of a batch", index);
+    if (out->status != 0) {
+        sim_model_undo(s, &before);
+        out->version = out->timestamp_ms = out->batch_existed = 0;
+    }
 }
 
 static void apply_lone(struct sim *s, const struct command *c, uint64_t record,

@@ -192,6 +192,8 @@ kv_version sim_model_version_of(const struct sim *s, raft_index index); /* of an
 struct sim_version sim_model_put(struct sim *s, uint32_t key, struct sim_value value,
                                  uint64_t lease);
 bool sim_model_delete(struct sim *s, uint32_t key, bool expired);
+/* Takes back the entry's changes of keys, and returns the leases to what they were `before`. */
+void sim_model_undo(struct sim *s, const struct sim_leases *before);
 bool sim_model_upgraded(const struct sim *s);
 void sim_model_end(struct sim *s);
 void sim_model_free(struct sim *s);

@@ -102,7 +102,8 @@ static void count_change(struct sim *s, const struct sim_index *x, uint32_t key,
     }
     uint32_t differ = a.count + b.count - 2 * common;
     if (differ > 0 || a.truncated != b.truncated)
-        count_rows(s, 1 + differ + ((a.count == 1) != (b.count == 1) ? common : 0));
+        count_rows(s, (1 + differ + ((a.count == 1) != (b.count == 1) ? common : 0)) *
+                          (1 + (uint32_t)sim_key(key).len / INDEX_ROW_KEY_BYTES));
     if (b.truncated)
         MARK(INDEX_TRUNCATED);
 }
@@ -126,6 +127,14 @@ void sim_model_index_write(struct sim *s, uint32_t key, const struct sim_version
 bool sim_model_indexed_enough(const struct sim *s)
 {
     return s->model.entry.index_rows >= s->plan.bounds.index_rows_max;
+}
+
+bool sim_model_indexed_too_much(const struct sim *s)
+{
+    if (s->model.entry.index_rows < s->plan.bounds.index_rows_ceiling)
+        return false;
+    MARK(INDEX_REFUSES);
+    return true;
 }
 
 /* ---- steps ---- */

@@ -272,7 +272,12 @@ static int decide_nested(struct run *x, struct sim_outcome *o)
 
 static int operate(struct run *x, struct sim_outcome *o)
 {
-    switch (o->step->kind) {
+    const enum txn_kind kind = o->step->kind;
+    bool names_key = kind == TXN_PUT || kind == TXN_ADD || kind == TXN_DELETE ||
+                     (kind == TXN_CLEAR && o->step->end == SIM_NO_KEY);
+    if (names_key && sim_model_indexed_too_much(x->sim))
+        return ERR_TOO_LARGE;
+    switch (kind) {
     case TXN_GET:
         o->row = find(x, o->step->key);
         o->flag = o->row.version > 0;
@@ -338,9 +343,7 @@ static void run_atomically(struct run *x)
         return;
     if (m->entry.changed != 0)
         MARK(TXN_UNDONE);
-    m->leases = before;
-    for (; m->entry.changed != 0; m->entry.changed &= m->entry.changed - 1)
-        m->keys[__builtin_ctz(m->entry.changed)].count--;
+    sim_model_undo(x->sim, &before);
 }
 
 /* The reason for a refusal takes the place of the step. */

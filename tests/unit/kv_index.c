@@ -102,6 +102,23 @@ static const struct line range_deletes[] = {
     {0},
 };
 
+/* An entry that has changed 20 rows is refused if it goes on to write a key. */
+#define NINE "[1,2,3,4,5,6,7,8,9]"
+
+static const struct line refusals[] = {
+    {"index n - - number", "ok 2 yes | n#2 ready 0"},
+    {"put a " NINE "; put b " NINE "; put c 1", "too_large"},
+    {"find n", ""},
+    {"put c 1; put a " NINE "; put b " NINE, "ok"}, /* the last key may pass the bound */
+    {"delete a; delete b; delete c", "too_large"},
+    {"delete a; delete b; clear c", "too_large"},
+    {"delete a; delete b; add c 1", "too_large"},
+    {"find n eq 1", "a b c"},
+    {"set d [1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18,19,20,21]", "ok"},
+    {"find n eq 21", "d"},
+    {0},
+};
+
 static const struct line revocations[] = {
     {"index n - - number", "ok 2 yes | n#2 ready 0"},
     {"grant ttl=9000", "ok 9000"},
@@ -148,6 +165,7 @@ static void begin(struct kv_rig *rig)
     options.memtable_rows_max = 4096;
     options.tick_rows_max = options.index_visits_max = 2;
     options.index_rows_max = 5;
+    options.index_rows_ceiling = 20;
     kv_rig_init(rig, &options);
     kv_rig_apply(rig, (struct command){.op = COMMAND_UPGRADE});
 }
@@ -338,6 +356,31 @@ static void too_many(void)
     ok(end(&rig), "all indexes have the key");
 }
 
+/* A new field for the first key changes three rows, and each of those counts nine times. */
+static void long_keys_in_a_batch(void)
+{
+    static uint8_t keys[3][LIMIT_KEY_BYTES] = {{'a'}, {'b'}, {'c'}};
+    struct command batch = {.op = COMMAND_BATCH};
+    struct kv_rig rig;
+    struct buf writes;
+    begin(&rig);
+    buf_init(&writes, LIMIT_BATCH_BYTES);
+    run(&rig, "index n - - number");
+    for (; batch.write_count < 3; buf_clear(&writes)) {
+        const uint32_t count = ++batch.write_count;
+        for (uint32_t i = 0; i < count; i++) {
+            const struct command_write w = {
+                COMMAND_PUT, {keys[i], LIMIT_KEY_BYTES}, slice_of(&"0123"[count], 1)};
+            must(command_write_append(&writes, &w) == 0);
+        }
+        batch.writes = slice_of(writes.data, writes.len);
+        is_i64(kv_rig_apply(&rig, batch).status, count == 1 ? 0 : ERR_TOO_LARGE,
+               "a batch of %u long keys", count);
+    }
+    ok(end(&rig), "a batch that is refused leaves no entries");
+    buf_release(&writes);
+}
+
 static void note_truncated(void *count, const struct index *index)
 {
     *(uint64_t *)count = index->truncated;
@@ -473,6 +516,7 @@ int main(void)
     } scripts[] = {{"creating and dropping", life},
                    {"bounds", bounds},
                    {"range deletes and clears", range_deletes},
+                   {"refusals", refusals},
                    {"revocations", revocations},
                    {"expiries", expiries},
                    {"steps over keys with many fields", wide_steps}};
@@ -482,6 +526,7 @@ int main(void)
                        mode == KV_MODES);
     definitions();
     too_many();
+    long_keys_in_a_batch();
     truncated_values();
     stored_rows();
     lookup_errors();
