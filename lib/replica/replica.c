@@ -192,6 +192,11 @@ static bool keeps_up(const struct replica *replica)
            replica->persist_issued - replica->persist_done <= RAFT_WRITES_MAX;
 }
 
+static uint64_t min_u64(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
 /* Returns true if the write buffer is over its limit. This check is for members that receive or
  * replay entries faster than their disk can flush them. A leader's admission control
  * (replica_route_write) lets it pass the limit only by one write and by renewals of leases. Those
@@ -219,13 +224,6 @@ static void trim_cache(struct replica *replica, raft_index durable)
                        replica->options.cache_bytes_max + replica->pending_bytes);
 }
 
-uint64_t replica_apply_ahead_bytes(const struct replica *replica)
-{
-    enum { INDEXED_SHARE = 64 };
-    uint64_t bytes = replica->options.apply_ahead_bytes;
-    return replica->header.indexes > 0 ? bytes / INDEXED_SHARE + 1 : bytes;
-}
-
 /* On every node, entries are handed to the state machine only up to min(commit index, own
  * durable index). */
 void replica_hand_out(struct replica *replica, uint64_t now_us)
@@ -234,20 +232,13 @@ void replica_hand_out(struct replica *replica, uint64_t now_us)
     raft_index commit = raft_commit_index(replica->raft);
     raft_index limit = commit < durable ? commit : durable;
     struct entry *batch[REPLICA_APPLY_BATCH];
-    uint64_t ahead_bytes = replica_apply_ahead_bytes(replica);
     if (limit > replica->applied + REPLICA_AHEAD_ENTRIES)
         limit = replica->applied + REPLICA_AHEAD_ENTRIES;
     while (replica->handed < limit && replica->install == INSTALL_NONE &&
-           !replica_overlay_full(replica) && replica->handed_bytes < ahead_bytes) {
-        size_t n = 0;
-        while (n < REPLICA_APPLY_BATCH && replica->handed + n < limit &&
-               replica->handed_bytes < ahead_bytes) {
-            struct entry *e = log_cache_get(&replica->cache, replica->handed + n + 1);
-            if (!e)
-                break;
-            batch[n++] = entry_ref(e);
-            replica->handed_bytes += command_weight(e);
-        }
+           !replica_overlay_full(replica) && !replica_handed_enough(replica)) {
+        bool idle = replica->handed == replica->applied;
+        size_t n = replica_take_entries(replica, batch,
+                                        min_u64(limit - replica->handed, REPLICA_APPLY_BATCH));
         if (n == 0) {
             if (replica->apply_read == 0) {
                 replica->apply_read = ++replica->next_log_read;
@@ -256,9 +247,8 @@ void replica_hand_out(struct replica *replica, uint64_t now_us)
             }
             break;
         }
-        if (replica->handed == replica->applied)
+        if (idle)
             replica->apply_since_us = now_us;
-        replica->handed += n;
         replica->io.apply(replica->io.self, batch, n);
     }
     replica_reads_ready(replica, now_us);
@@ -278,8 +268,12 @@ void replica_log_read(struct replica *replica, uint64_t id, int code, struct ent
         return;
     }
     replica->apply_read = 0;
-    if (code == 0 && replica->install == INSTALL_NONE && count > 0 &&
-        entries[0]->index == replica->handed + 1) {
+    bool follows = code == 0 && replica->install == INSTALL_NONE && count > 0 &&
+                   entries[0]->index == replica->handed + 1;
+    if (follows && replica->header.indexes > 0) {
+        replica_keep_read(replica, entries, count);
+        entries = NULL;
+    } else if (follows) {
         for (size_t i = 0; i < count; i++)
             replica->handed_bytes += command_weight(entries[i]);
         if (replica->handed == replica->applied)
@@ -384,11 +378,6 @@ void replica_overlay(struct replica *replica, uint64_t bytes, uint64_t now_us)
 }
 
 /* ---- time ---- */
-
-static uint64_t min_u64(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
 
 uint64_t replica_wake_us(const struct replica *replica)
 {
@@ -523,6 +512,7 @@ void replica_free(struct replica *replica)
         return;
     replica_requests_free(replica);
     replica_peers_free(replica);
+    replica_keep_read(replica, NULL, 0);
     log_cache_release(&replica->cache);
     log_marks_release(&replica->marks);
     mem_free(replica->raft);

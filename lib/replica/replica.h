@@ -453,9 +453,9 @@ bool replica_stalled(const struct replica *replica);
 const struct membership *replica_membership(const struct replica *replica);
 const struct member_address *replica_address(const struct replica *replica, raft_id id);
 raft_index replica_applied_index(const struct replica *replica);
-/* Returns options.apply_ahead_bytes, or less while indexes exist: their entries can take a hundred times
- * the memory of the value that they are made from. */
-uint64_t replica_apply_ahead_bytes(const struct replica *replica);
+/* Returns whether the state machine has as many unapplied entries as it may. That is
+ * options.apply_ahead_bytes, or much less while indexes exist. */
+bool replica_handed_enough(const struct replica *replica);
 /* Returns the state's header as of the applied index. Its `shift` converts between log indexes and
  * versions. */
 const struct state_header *replica_header(const struct replica *replica);

@@ -171,6 +171,8 @@ struct replica {
     uint64_t apply_since_us; /* like persist_since_us, for applies */
     uint64_t apply_read;     /* id of the log read in progress for it; 0: none */
     uint64_t next_log_read;
+    struct entry **read; /* the result of such a read, until all of it is handed over */
+    size_t read_count;
 
     /* Client requests. */
     struct replica_list write_batch; /* writes in REPLICA_BATCHED */
@@ -392,6 +394,13 @@ void replica_ticks_begin(struct replica *replica); /* this node has become the l
 uint64_t replica_ticks_wake_us(const struct replica *replica);
 void replica_ticks_turn(struct replica *replica, uint64_t now_us);
 bool replica_may_propose(const struct replica *replica); /* an entry of its own */
+
+/* apply_pace.c */
+/* Takes the entries for one call of the state machine, and counts them as handed. Returns 0 if the next
+ * one is not in memory. */
+size_t replica_take_entries(struct replica *replica, struct entry **batch, size_t most);
+/* Takes over the array and its references, and releases the former ones. */
+void replica_keep_read(struct replica *replica, struct entry **entries, size_t count);
 
 /* index_steps.c */
 uint64_t replica_index_wake_us(const struct replica *replica);

@@ -391,7 +391,9 @@ static void check_memory(const struct sim_node *n, const struct raft *r)
              "exceeds its memory bound with entries that are already on its disk");
     SIM_MUST(n,
              n->handed >= sim_min(raft_commit_index(r), durable) || full ||
-                 l->handed_bytes >= replica_apply_ahead_bytes(n->replica) ||
+                 l->handed_bytes >= n->options.apply_ahead_bytes ||
+                 (replica_header(n->replica)->indexes > 0 && n->handed > l->applied &&
+                  replica_handed_enough(n->replica)) ||
                  n->handed - l->applied == REPLICA_AHEAD_ENTRIES || n->disk.read_count > 0 ||
                  replica_installing(n->replica),
              "does not apply entries that are committed and on its disk");

@@ -167,6 +167,41 @@ static void full_disk(void)
     rig_free(r);
 }
 
+static uint64_t unapplied_in_machine(struct rig *r, raft_id id)
+{
+    const raft_index before = replica_applied_index(rig_replica(r, id));
+    replica_overlay(rig_replica(r, id), 2 * r->options.overlay_bytes_max, r->now_us);
+    r->nodes[id].hold.machine = false;
+    rig_settle(r);
+    return replica_applied_index(rig_replica(r, id)) - before;
+}
+
+/* The write buffer fills up as soon as the state machine continues, so it gets no further entries. */
+static void few_entries_ahead(void)
+{
+    enum { INDEXES = 8, PUTS = 400 };
+    struct replica_options options = rig_options();
+    char text[40];
+    options.apply_ahead_bytes = 16 << 20;
+    struct rig *r = rig_new((struct rig_plan){.options = &options});
+    rig_elect(r, 1);
+    run(r, "upgrade");
+    for (int i = 0; i < INDEXES; i++) {
+        snprintf(text, sizeof(text), "index n%d k - number", i);
+        run(r, text);
+    }
+    rig_run(r, 2 * RIG_HEARTBEAT);
+    r->nodes[2].hold.machine = true;
+    for (int i = 0; i < PUTS; i++)
+        run(r, "set k 1");
+    rig_run(r, 2 * RIG_HEARTBEAT);
+    CHECK_EQ(unapplied_in_machine(r, 2), 1024 / INDEXES);
+    replica_overlay(rig_replica(r, 2), 0, r->now_us);
+    rig_settle(r);
+    CHECK_EQ(replica_applied_index(rig_replica(r, 2)), replica_applied_index(rig_replica(r, 1)));
+    rig_free(r);
+}
+
 static const struct test_case cases[] = {
     {"steps follow each other at once while nobody writes, and then end", idle_cluster},
     {"only one step is in the log unapplied", one_at_a_time},
@@ -175,5 +210,6 @@ static const struct test_case cases[] = {
      full_write_buffer},
     {"a new leader continues the work", new_leader_continues},
     {"building waits for disk space, but dropping does not", full_disk},
+    {"with indexes, the state machine gets few entries ahead", few_entries_ahead},
 };
 CASES_MAIN(cases)

@@ -1,0 +1,68 @@
+/*
+ * How many entries the state machine is given ahead of those that it has applied.
+ *
+ * What is handed over is applied even if the write buffer fills up meanwhile, and a call that takes longer
+ * than an election timeout is a stall. Without indexes, the weight of the entries bounds both memory and
+ * time. But under an index, even the smallest entry can change hundreds of rows for each key, so the
+ * limits are then divided among the indexes, and one call takes only a part of them.
+ *
+ * Reading so few entries from the disk at a time would keep a member from ever catching up. A read
+ * therefore has its usual size, and its entries wait here.
+ */
+#include "lib/base/mem.h"
+#include "lib/replica/replica_internal.h"
+
+enum {
+    INDEXED_SHARE = 64,     /* of options.apply_ahead_bytes, with one index */
+    INDEXED_ENTRIES = 1024, /* likewise */
+    INDEXED_CALLS = 4,
+};
+
+static bool reaches_limit(const struct replica *replica, uint64_t entries, uint64_t bytes)
+{
+    uint64_t indexes = replica->header.indexes;
+    return entries * indexes >= INDEXED_ENTRIES ||
+           bytes * indexes * INDEXED_SHARE >= replica->options.apply_ahead_bytes;
+}
+
+bool replica_handed_enough(const struct replica *replica)
+{
+    return replica->handed_bytes >= replica->options.apply_ahead_bytes ||
+           reaches_limit(replica, replica->handed - replica->applied, replica->handed_bytes);
+}
+
+static struct entry *next_entry(const struct replica *replica)
+{
+    raft_index index = replica->handed + 1;
+    raft_index first = replica->read_count > 0 ? replica->read[0]->index : 0;
+    return index >= first && index - first < replica->read_count
+               ? replica->read[index - first]
+               : log_cache_get(&replica->cache, index);
+}
+
+size_t replica_take_entries(struct replica *replica, struct entry **batch, size_t most)
+{
+    uint64_t bytes = 0;
+    size_t n = 0;
+    for (struct entry *e; n < most && !replica_handed_enough(replica) &&
+                          !reaches_limit(replica, INDEXED_CALLS * n, INDEXED_CALLS * bytes) &&
+                          (e = next_entry(replica));) {
+        uint32_t weight = command_weight(e);
+        batch[n++] = entry_ref(e);
+        bytes += weight;
+        replica->handed_bytes += weight;
+        replica->handed++;
+    }
+    if (replica->read_count > 0 && replica->read[replica->read_count - 1]->index <= replica->handed)
+        replica_keep_read(replica, NULL, 0);
+    return n;
+}
+
+void replica_keep_read(struct replica *replica, struct entry **entries, size_t count)
+{
+    for (size_t i = 0; i < replica->read_count; i++)
+        entry_unref(replica->read[i]);
+    mem_free(replica->read);
+    replica->read = entries;
+    replica->read_count = count;
+}
