@@ -46,12 +46,24 @@ uint64_t growth_of_system_row(size_t key_len, size_t value_len)
     return overflow(key_len + value_len + GROWTH_INDEX_FIELDS);
 }
 
+struct indexing {
+    uint64_t indexes;
+    uint64_t field_bytes;
+    uint64_t row_bytes;          /* without the fields */
+    uint64_t row_most, key_most; /* the most of those for one counted row, and for one key */
+};
+
+static uint64_t larger(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
 /* A value has several fields only if it has an array, and a comma lies between any two of them. Each
  * field is stored with the key in an entry, and again in the key's list. */
-static uint64_t growth_of_indexing(size_t key_len, struct slice value, uint64_t indexes)
+static void add_indexing(struct indexing *x, size_t key_len, struct slice value)
 {
-    if (indexes == 0 || value.len == 0)
-        return 0;
+    if (x->indexes == 0 || value.len == 0)
+        return;
     const uint8_t *at = memchr(value.data, '[', value.len), *end = value.data + value.len;
     uint64_t fields = 1;
     while (at && fields < INDEX_ELEMENTS_MAX && (at = memchr(at + 1, ',', (size_t)(end - at - 1))))
@@ -59,17 +71,29 @@ static uint64_t growth_of_indexing(size_t key_len, struct slice value, uint64_t 
     size_t field_len = value.len < INDEX_FIELD_BYTES ? value.len : INDEX_FIELD_BYTES;
     uint64_t row = key_len + GROWTH_SYSTEM_FIELDS + growth_of_system_row(key_len, field_len);
     uint64_t all_fields = fields * field_len < value.len ? fields * field_len : value.len;
-    return indexes * ((fields + 1) * row + 2 * all_fields);
+    uint64_t row_bytes = x->indexes * (fields + 1) * row;
+    x->field_bytes += x->indexes * 2 * all_fields;
+    x->row_bytes += row_bytes;
+    x->row_most = larger(x->row_most, row / (1 + key_len / INDEX_ROW_KEY_BYTES) + 1);
+    x->key_most = larger(x->key_most, row_bytes);
+}
+
+/* An entry that would write more rows than the ceiling is refused. */
+static uint64_t growth_of_indexing(const struct indexing *x)
+{
+    uint64_t most = state_options_default.index_rows_ceiling * x->row_most + x->key_most;
+    return x->field_bytes + (x->row_bytes < most ? x->row_bytes : most);
 }
 
 static uint64_t growth_of_write(struct slice key, struct slice value, bool deleted,
-                                uint64_t indexes)
+                                struct indexing *x)
 {
-    return growth_of_key(key.len, value.len, deleted) + growth_of_indexing(key.len, value, indexes);
+    add_indexing(x, key.len, value);
+    return growth_of_key(key.len, value.len, deleted);
 }
 
 /* Both branches of a transaction are counted. */
-struct growth growth_of_command(const struct command *c, uint64_t indexes)
+static struct growth growth_of_writes(const struct command *c, struct indexing *x)
 {
     struct growth g = {0};
     struct command_write w;
@@ -77,9 +101,9 @@ struct growth growth_of_command(const struct command *c, uint64_t indexes)
     unsigned kept = 0;
     struct slice writes = c->writes;
     if (c->op == COMMAND_PUT || c->op == COMMAND_DELETE)
-        g.overflow_bytes = growth_of_write(c->key, c->value, c->op == COMMAND_DELETE, indexes);
+        g.overflow_bytes = growth_of_write(c->key, c->value, c->op == COMMAND_DELETE, x);
     while (c->op == COMMAND_BATCH && command_write_next(&writes, &w))
-        g.overflow_bytes += growth_of_write(w.key, w.value, w.op == COMMAND_DELETE, indexes);
+        g.overflow_bytes += growth_of_write(w.key, w.value, w.op == COMMAND_DELETE, x);
     if (c->op != COMMAND_TXN)
         return g;
     for (struct txn_walk walk = {.rest = {c->steps}}; txn_walk_next(&walk, &s);) {
@@ -93,8 +117,16 @@ struct growth growth_of_command(const struct command *c, uint64_t indexes)
         if (c->queue == QUEUE_WAIT)
             system_rows += GROWTH_WAITER_ROWS;
         g.overflow_bytes +=
-            growth_of_write(s.key, s.value, s.kind == TXN_DELETE || s.kind == TXN_CLEAR, indexes) +
+            growth_of_write(s.key, s.value, s.kind == TXN_DELETE || s.kind == TXN_CLEAR, x) +
             system_rows * growth_of_system_row(s.key.len, GROWTH_SYSTEM_FIELDS);
     }
+    return g;
+}
+
+struct growth growth_of_command(const struct command *c, uint64_t indexes)
+{
+    struct indexing x = {.indexes = indexes};
+    struct growth g = growth_of_writes(c, &x);
+    g.overflow_bytes += growth_of_indexing(&x);
     return g;
 }

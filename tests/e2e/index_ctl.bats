@@ -214,3 +214,11 @@ building_has_begun() { raftkv-ctl -o json index show big | jq -e '.state == "bui
     assert_output 'exists already, ready'
     assert_equal "$(raftkv-ctl find big --count) $(found big 1)" '200000 big/199999'
 }
+
+# bats test_tags=long
+@test "load divides a batch whose keys have too many indexed fields" {
+    raftkv-ctl index create wide --prefix wide/ --path '' --type number
+    jq -nc 'range(60) | {key: "wide/\(.)\("x" * 4088)", value: ([range(256)] | tojson)}' >"$BATS_TEST_TMPDIR/dump"
+    assert_equal "$(raftkv-ctl load --timeout 60s "$BATS_TEST_TMPDIR/dump")" 60
+    assert_equal "$(raftkv-ctl find --timeout 60s wide 255 --count)" 60
+}

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/kv/growth.h"
 #include "lib/kv/index_internal.h"
 #include "lib/kv/index_verify.h"
 #include "tests/support/command_text.h"
@@ -381,6 +382,27 @@ static void long_keys_in_a_batch(void)
     buf_release(&writes);
 }
 
+/* Without the ceiling, these values could take 500 MB in indexes. */
+static void charge_of_a_batch(void)
+{
+    uint8_t value[INDEX_ELEMENTS_MAX];
+    struct command batch = {.op = COMMAND_BATCH, .write_count = LIMIT_BATCH_WRITES};
+    struct buf writes;
+    buf_init(&writes, LIMIT_BATCH_BYTES);
+    memset(value, ',', sizeof(value));
+    value[0] = '[';
+    for (uint64_t i = 0; i < LIMIT_BATCH_WRITES; i++) {
+        const struct command_write w = {
+            COMMAND_PUT, slice_of(&i, sizeof(i)), {value, sizeof(value)}};
+        must(command_write_append(&writes, &w) == 0);
+    }
+    batch.writes = slice_of(writes.data, writes.len);
+    uint64_t bytes = growth_of_command(&batch, INDEXES_MAX).overflow_bytes;
+    ok(bytes > 16 << 20 && bytes < 32 << 20,
+       "a batch is charged only for the rows that it may write");
+    buf_release(&writes);
+}
+
 static void note_truncated(void *count, const struct index *index)
 {
     *(uint64_t *)count = index->truncated;
@@ -526,6 +548,7 @@ int main(void)
                        mode == KV_MODES);
     definitions();
     too_many();
+    charge_of_a_batch();
     long_keys_in_a_batch();
     truncated_values();
     stored_rows();
