@@ -5,6 +5,7 @@
 
 #include "lib/api_http/watch_internal.h"
 #include "lib/base/check.h"
+#include "lib/base/log.h"
 #include "lib/base/mem.h"
 
 enum {
@@ -390,6 +391,8 @@ static void add_entry(struct http_api *api, const struct router_entry *e)
 {
     ASSERT(api->entry_count < ROUTER_ENTRIES_MAX);
     api->entries[api->entry_count++] = *e;
+    /* tests/e2e/openapi.bats compares these lines with the OpenAPI document. */
+    log_debug("route", "method=%s path=%s", method_name(e->route.method), e->route.path);
 }
 
 /* The need applies only to a large body; see admission.c. */
@@ -417,6 +420,7 @@ struct http_api *http_api_new(struct loop *loop, struct server *server,
     static const struct http_route own[] = {
         {HTTP_GET, "/livez", BODY_NONE, API_BEFORE_CLUSTER | API_WHILE_PAUSED | API_OPEN_HEALTH,
          serve_livez, ROUTE_OPEN},
+        {HTTP_GET, "/openapi.json", BODY_NONE, API_BEFORE_CLUSTER, serve_openapi, ROUTE_OPEN},
         {HTTP_GET, "/watch", BODY_NONE, API_READS, serve_watch, ROUTE_USER},
         {HTTP_GET, "/members/{id}/node", BODY_NONE, API_READS, relay_node, ROUTE_MONITOR},
         {HTTP_GET, "/members/{id}/backup", BODY_NONE, API_READS, relay_backup, ROUTE_ADMIN},

@@ -24,6 +24,7 @@ struct call {
     bool pinned;        /* one attempt at one endpoint */
     bool any_status;    /* a node's reply is a success whatever its HTTP status */
     bool format3;       /* a node of an earlier release does not know this request */
+    bool unfenced;      /* it has a session, but writes no key or lease, so it takes no fences */
     bool stream;        /* the reply is a stream of JSON lines; see wire_stream */
     bool waits;         /* it may wait for a lock; requires pass_timeout */
     uint32_t wait_ms;   /* how long, in addition to the client's timeout */
@@ -35,6 +36,9 @@ struct call {
      * does not use `target`. */
     struct slice key;
     const struct client_scan *scan;
+    /* For this call, a refusal with this code is a result of the state machine, and so settles earlier
+     * attempts too. 0: none. */
+    int settling;
     enum etcd_rpc rpc; /* if set, `body` is a message for this method of etcd's API */
     /* Validates the body of a successful reply and fills in the fields of `reply`. May be NULL. */
     int (*accept)(const struct call *call, struct client_reply *reply, struct err *err);
@@ -44,7 +48,7 @@ struct call {
 
 static inline bool call_is_fenced(const struct call *call)
 {
-    return call->kind == CALL_WRITE || call->kind == CALL_RENEW;
+    return (call->kind == CALL_WRITE || call->kind == CALL_RENEW) && !call->unfenced;
 }
 
 static inline struct slice reply_body(const struct client_reply *reply)
@@ -65,6 +69,8 @@ void target_number(struct buf *b, const char *name, uint64_t value, const char *
 int target_read(struct buf *b, const struct client *c, uint64_t at, struct err *err);
 /* Appends prefix, and start and end if they are set. */
 int target_range(struct buf *b, const struct client_range *range, struct err *err);
+/* Appends the index of a lookup, and those of its bounds that are set. */
+int target_lookup(struct buf *b, const struct client_scan *lookup, struct err *err);
 /* Executes the call with this target, unless `code` already is an error. Releases the target. */
 int client_call_target(struct client *c, struct call *call, struct buf *target, int code,
                        struct client_reply *reply, struct err *err);
