@@ -96,7 +96,7 @@ void sim_seeker_event(struct sim *s, uint32_t number);
 /* model_indexes.c */
 struct sim_catalog sim_catalog_at(const struct sim *s, raft_index index);
 /* Returns the index of that name which is not being dropped, or NULL. */
-struct sim_index *sim_index_named(struct sim_catalog c, uint32_t name);
+const struct sim_index *sim_index_named(struct sim_catalog c, uint32_t name);
 /* The fields that the index holds for a key, of which `v` is the present version. */
 void sim_index_fields(const struct sim *s, const struct sim_index *x, uint32_t key,
                       const struct sim_version *v, struct sim_fields *out);

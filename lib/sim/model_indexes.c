@@ -27,11 +27,13 @@ static struct sim_catalog latest(const struct sim *s)
     return catalog_after(s, s->model.catalogs.count);
 }
 
-struct sim_index *sim_index_named(struct sim_catalog c, uint32_t name)
+const struct sim_index *sim_index_named(struct sim_catalog c, uint32_t name)
 {
-    for (uint32_t i = 0; i < c.count; i++)
-        if (c.items[i].definition.name == name && c.items[i].state != INDEX_DROPPING)
-            return &c.items[i];
+    for (uint32_t i = 0; i < c.count; i++) {
+        const struct sim_index *x = c.items + i;
+        if (x->definition.name == name && x->state != INDEX_DROPPING)
+            return x;
+    }
     return NULL;
 }
 
