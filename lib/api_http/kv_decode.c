@@ -308,8 +308,12 @@ enum {
     S_AT,
     S_COUNTS,
     S_INDEX,
-    S_BOUNDS,
-    S_COUNT = S_BOUNDS + INDEX_BOUNDS
+    S_EQ, /* the bounds are in the order of enum index_bound */
+    S_GT,
+    S_GTE,
+    S_LT,
+    S_LTE,
+    S_COUNT
 };
 
 static int decode_choice(const struct query_parameter *p, enum api_choice *out, struct err *err)
@@ -328,7 +332,7 @@ static int decode_range(struct api_scan *s, const struct query_parameter *p, str
     s->cursor = given_bytes(&p[S_CURSOR]);
     s->index = given_bytes(&p[S_INDEX]);
     for (int bound = 0; bound < INDEX_BOUNDS; bound++)
-        s->bounds[bound] = given_bytes(&p[S_BOUNDS + bound]);
+        s->bounds[bound] = given_bytes(&p[S_EQ + bound]);
     int code = query_number(&p[S_LIMIT], LIMIT_PAGE_ITEMS, &s->limit, err);
     code = code ? code : query_number(&p[S_MAX_BYTES], API_PAGE_BYTES, &s->max_bytes, err);
     code = code ? code : decode_choice(&p[S_REVERSE], &s->reverse, err);
@@ -357,11 +361,11 @@ int decode_scan(struct http_exchange *x, struct slice argument, struct err *err)
         [S_AT] = {.name = "at"},
         [S_COUNTS] = {.name = "count"},
         [S_INDEX] = {.name = "index"},
-        [S_BOUNDS + INDEX_EQ] = {.name = "eq"},
-        [S_BOUNDS + INDEX_GT] = {.name = "gt"},
-        [S_BOUNDS + INDEX_GTE] = {.name = "gte"},
-        [S_BOUNDS + INDEX_LT] = {.name = "lt"},
-        [S_BOUNDS + INDEX_LTE] = {.name = "lte"},
+        [S_EQ] = {.name = "eq"},
+        [S_GT] = {.name = "gt"},
+        [S_GTE] = {.name = "gte"},
+        [S_LT] = {.name = "lt"},
+        [S_LTE] = {.name = "lte"},
     };
     struct api_request *q = &x->call.request;
     bool counts = false;
