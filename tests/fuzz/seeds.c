@@ -229,6 +229,9 @@ static void reply_seeds(void)
         "\"access\":\"read\",\"start\":\"a\",\"end_base64\":\"/w==\"}]}",
         "{\"tokens\":[{\"id\":\"9\",\"user\":\"u\",\"created\":1,\"expires\":null,\"login\":false}]"
         ",\"token\":\"t\"}",
+        "{\"indexes\":[{\"name\":\"i\",\"id\":\"7\",\"prefix\":\"p\",\"path\":\"/a\",\"type\":"
+        "\"number\",\"state\":\"ready\",\"done\":1,\"truncated\":0}],\"version\":7,\"created\":"
+        "true}",
     };
     begin("fuzz_replies");
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++)
@@ -313,6 +316,10 @@ static void command_seeds(struct buf *b)
         "revoke lease=2",
         "grant ttl=1000 lease=5",
         "compact 1",
+        "step",
+        "client=c seq=1 index n a /0 number",
+        "index i",
+        "index i - - string",
         "advance 100",
         "if compare a.. VALUE not 1; put a 1 former; else clear a..c former; else put d keep_value "
         "keep_lease",
@@ -321,6 +328,8 @@ static void command_seeds(struct buf *b)
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
         struct command_text t;
         command_text_parse(&t, texts[i]);
+        command_seed(&t.command);
+        t.command.wall_ms = 1;
         command_seed(&t.command);
         t.command.who = (struct identity){2, 6};
         if (t.command.op == COMMAND_TXN)
@@ -362,6 +371,22 @@ static void command_seeds(struct buf *b)
     entry_unref(entries[0]);
     entry_unref(entries[1]);
     seed('E', "\3abc\0\5defgh\21\7", 13);
+}
+
+static void index_seeds(void)
+{
+    static const char definition[] = "by-email\n\0\2\0u//a~1b/0";
+    static const char cursor[] = "\200\2\0\0\0\0\0\0\0\2\0\2\0b\0c\1b\0b";
+    begin("fuzz_index");
+    seed_text(
+        'v', "/f\n{\"f\":[\"a\",1,\"b\"]}\n{\"f\":\"b\",\"\\u0066\":[\"\\ud83d\\ude00\",-0.5e+3]}");
+    seed_text('v', "/a~1b/1/~0\n\n\xef\xbb\xbf{\"a/b\":[null,{\"~\":\"\\n\"},true,false]}");
+    seed_text('v', "\n1e9999\n [ 0 , -0.0 , 12E-10000 , \"é\" , [ ] , { } ] ");
+    seed('d', definition, sizeof(definition) - 1);
+    seed_text('d', "name");
+    seed('l', cursor, sizeof(cursor) - 1);
+    seed_text('l', "\1a");
+    seed_text('l', "\162-1\n1.5");
 }
 
 /* A block has no choice; its first byte is the version of its first event. */
@@ -461,6 +486,14 @@ static void grpc_seeds(void)
     seed('\1', once, sizeof(once) - 1);
     seed('\1', kept, sizeof(kept) - 1);
     seed('\3', kept, sizeof(kept) - 1);
+    seed('\1', GRPC_COMPRESSED, sizeof(GRPC_COMPRESSED) - 1);
+    seed('\5', GRPC_COMPRESSED, sizeof(GRPC_COMPRESSED) - 1);
+    begin("fuzz_gzip");
+    seed('\0', GRPC_GZIP_X GRPC_GZIP_X, 2 * (sizeof(GRPC_GZIP_X) - 1));
+    begin("fuzz_grpc_reflection");
+    seed_text('\12', "\1h\32\14raftkv.proto");
+    seed_text('\42', "\16raftkv.v1.Item");
+    seed_text('\62', "\16raftkv.v1.Item");
     begin("fuzz_grpc_requests");
     seed('\0', "\x0a\1k\x12\1v\x20\1\x2a\1c\x30\1\x38\xe8\7\x48\1\x70\1\x7a\5\x0a\1f\x10\7", 27);
     seed('\4', "\x0a\5\x0a\1k\x10\7\x12\x08\x08\1\x12\1k\x1a\1v\x1a\5\x08\4\x12\1k", 24);
@@ -520,6 +553,7 @@ int main(int argc, char **argv)
     etcd_reply_seeds();
     http_seeds();
     command_seeds(&b);
+    index_seeds();
     block_seeds();
     wal_seeds();
     file_seeds();
