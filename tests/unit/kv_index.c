@@ -120,9 +120,10 @@ static const struct line expiries[] = {
     {"put a [1,2,3,4] ttl=1000; put b 5 ttl=1000", "ok"},
     {"at=5000 tick", "ok"},
     {"find n", "b"},
-    {"tick", "ok"},
+    {"renew lease=4", "ok 1000"}, /* the tick has not begun to end the next lease */
+    {"at=7000 tick", "ok"},
     {"grant ttl=1000", "ok 1000"},
-    {"put c [1,2,3,4] lease=6; put d 5 lease=6", "ok"},
+    {"put c [1,2,3,4] lease=7; put d 5 lease=7", "ok"},
     {"at=9000 tick", "ok"},
     {"find n", "d"},
     {"tick", "ok"},
