@@ -3,6 +3,7 @@
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "lib/base/check.h"
@@ -37,7 +38,7 @@ void buf_release(struct buf *b)
     b->cap = 0;
 }
 
-int buf_reserve(struct buf *b, size_t more)
+static inline int reserve(struct buf *b, size_t more)
 {
     ASSERT(b->len <= b->max);
     if (more > b->max - b->len)
@@ -50,10 +51,26 @@ int buf_reserve(struct buf *b, size_t more)
         cap *= 2;
     if (cap > b->max)
         cap = b->max;
-    b->data = mem_realloc(b->cap ? b->data : NULL, cap + 1);
+    uint8_t *data = realloc(b->cap ? b->data : NULL, cap + 1);
+    if (!data)
+        return ERR_AGAIN;
+    b->data = data;
     b->data[b->len] = 0;
     b->cap = cap;
     return 0;
+}
+
+int buf_try_reserve(struct buf *b, size_t more)
+{
+    return reserve(b, more);
+}
+
+int buf_reserve(struct buf *b, size_t more)
+{
+    int code = reserve(b, more);
+    if (code == ERR_AGAIN)
+        mem_exhausted();
+    return code;
 }
 
 int buf_append(struct buf *b, const void *data, size_t len)

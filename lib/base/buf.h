@@ -32,6 +32,8 @@ int buf_printf(struct buf *b, const char *fmt, ...) __attribute__((format(printf
 int buf_reserve(struct buf *b, size_t more);   /* makes space for `more` bytes after len */
 void buf_consume(struct buf *b, size_t n);     /* drops the first n bytes */
 uint8_t *buf_take(struct buf *b, size_t *len); /* the caller gets the memory, for mem_free */
+/* Like buf_reserve, but returns ERR_AGAIN if there is no memory. */
+int buf_try_reserve(struct buf *b, size_t more);
 
 struct slice slice_of(const void *data, size_t len);
 struct slice slice_str(const char *s);

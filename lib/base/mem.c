@@ -6,11 +6,16 @@
 
 #include "lib/base/check.h"
 
+void mem_exhausted(void)
+{
+    check_failed(MEM_EXHAUSTED, __FILE__, __LINE__);
+}
+
 void *mem_alloc(size_t size)
 {
     void *p = malloc(size ? size : 1);
     if (!p)
-        check_failed("out of memory", __FILE__, __LINE__);
+        mem_exhausted();
     return p;
 }
 
@@ -24,7 +29,7 @@ void *mem_calloc(size_t n, size_t size)
     /* glibc's calloc fails if the product overflows, which is also reported as out of memory. */
     void *p = n && size ? calloc(n, size) : calloc(1, 1);
     if (!p)
-        check_failed("out of memory", __FILE__, __LINE__);
+        mem_exhausted();
     return p;
 }
 
@@ -32,7 +37,7 @@ void *mem_realloc(void *old, size_t size)
 {
     void *p = realloc(old, size ? size : 1);
     if (!p)
-        check_failed("out of memory", __FILE__, __LINE__);
+        mem_exhausted();
     return p;
 }
 

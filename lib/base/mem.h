@@ -1,7 +1,7 @@
 /*
  * Memory allocation. These functions abort the process instead of returning NULL: a node that
  * cannot allocate memory within its own limits cannot keep its guarantees either, and it
- * recovers from the log on disk.
+ * recovers from the log on disk. In libraftkv they end only the call; see lib/public/guard_internal.h.
  */
 #ifndef RAFTKV_BASE_MEM_H
 #define RAFTKV_BASE_MEM_H
@@ -9,6 +9,10 @@
 #include <stddef.h>
 
 enum { CACHE_LINE_BYTES = 64 }; /* the processor's cache line, for prefetching */
+
+#define MEM_EXHAUSTED "out of memory"
+/* Fails like an assertion whose expression is MEM_EXHAUSTED. */
+_Noreturn void mem_exhausted(void) __attribute__((cold));
 
 void *mem_alloc(size_t size) __attribute__((malloc, alloc_size(1), returns_nonnull));
 void *mem_zalloc(size_t size) __attribute__((malloc, alloc_size(1), returns_nonnull));

@@ -161,7 +161,7 @@ static bool waiting_ends(void *trial)
     if (client_is_stopped(c))
         return true;
     if (clock_now_us() - t->checked_us < (uint64_t)CHECK_EVERY_MS * 1000 ||
-        (!c->side_wire && wire_new(&c->side_wire, NULL) != 0))
+        (!c->side_wire && wire_new(c->tls, &c->side_wire, NULL) != 0))
         return false;
     struct wire_name name = c->endpoints[c->at].name;
     struct wire_request like = {.timeout_ms = t->silence_ms,

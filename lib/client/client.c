@@ -14,6 +14,7 @@
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
+#include "lib/base/secret.h"
 #include "lib/client/trial_internal.h"
 #include "lib/net/http_server.h"
 #include "lib/net/url.h"
@@ -38,7 +39,7 @@ static int add_endpoint(struct client *c, const char *text, size_t len, struct e
     char *item = mem_zalloc(len + 1), url[LIMIT_URL_BYTES + 1];
     struct err why;
     memcpy(item, text, len);
-    int code = url_complete(item, client_default_port(c->protocol), url, &why);
+    int code = (c->tls ? url_complete_tls : url_complete)(item, client_default_port(c->protocol), url, &why);
     if (code != 0)
         code = err_set(err, ERR_USAGE, "endpoint \"%s\": %s", item, why.text);
     else
@@ -97,6 +98,7 @@ int client_new(const struct client_options *options, struct client **out, struct
     c->consistency = options->consistency ? mem_strdup(options->consistency) : NULL;
     c->protocol = options->protocol;
     c->etcd_cluster = options->etcd_cluster;
+    c->tls = options->tls;
     c->stop = options->stop;
     c->argument = options->argument;
     if (options->cluster) {
@@ -111,7 +113,7 @@ int client_new(const struct client_options *options, struct client **out, struct
     session_renew(c);
     int code = add_endpoints(c, options->endpoints, err);
     if (code == 0)
-        code = wire_new(&c->wire, err);
+        code = wire_new(c->tls, &c->wire, err);
     if (code != 0) {
         client_free(c);
         return code;
@@ -130,6 +132,7 @@ void client_free(struct client *c)
     for (size_t i = 0; i < c->endpoint_count; i++)
         mem_free(c->endpoints[i].url);
     mem_free(c->consistency);
+    secret_wipe(c, sizeof(*c));
     mem_free(c);
 }
 
@@ -142,6 +145,11 @@ const char *client_endpoint(const struct client *c, size_t i)
 {
     ASSERT(i < c->endpoint_count);
     return c->endpoints[i].url;
+}
+
+const char *client_cluster(const struct client *c)
+{
+    return c->cluster_leads ? c->cluster : "";
 }
 
 static void turn(struct client *c)

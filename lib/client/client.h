@@ -57,6 +57,7 @@
 
 struct client;
 struct credentials;
+struct tls;
 
 enum client_protocol {
     CLIENT_HTTP,
@@ -74,6 +75,8 @@ struct client_options {
     uint64_t seen;           /* a version of that cluster that the caller has seen; 0: none */
     enum client_protocol protocol;
     const struct credentials *credentials; /* copied; NULL: credentials_usual */
+    /* It must outlive the client, and makes https the default scheme. NULL: that of the process. */
+    struct tls *tls;
     uint64_t etcd_cluster; /* with CLIENT_ETCD, replies from other clusters are ignored; 0: any */
     /* Optional. Polled while a call waits; returning true ends the call as if it had timed out. */
     bool (*stop)(void *argument);
@@ -116,6 +119,8 @@ int client_new(const struct client_options *options, struct client **out, struct
 void client_free(struct client *c);
 size_t client_endpoint_count(const struct client *c);
 const char *client_endpoint(const struct client *c, size_t i);
+/* Returns the id of the cluster to which all calls go, or "" while that is not decided. */
+const char *client_cluster(const struct client *c);
 /* Makes the next call start at the next endpoint, for a caller that wants another node's answer.
  * If no node that knows a leader has answered yet, the client also forgets the cluster id, so
  * the next endpoint may belong to another cluster. */

@@ -15,6 +15,7 @@ struct endpoint {
 struct client {
     struct wire *wire;
     struct wire *side_wire; /* checks a node while a request waits there; NULL until needed */
+    struct tls *tls;
     struct endpoint endpoints[LIMIT_ENDPOINTS];
     size_t endpoint_count;
     size_t at; /* the endpoint to try next: the last one that answered, if any did */

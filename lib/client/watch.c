@@ -171,13 +171,26 @@ static void leave_stream(struct client_watch *w)
     client_turn(w->c);
 }
 
+/* Returns ERR_TIMEOUT only if the stream has not been silent for too long. */
+static int await_line(struct client_watch *w, uint64_t until_us, struct slice *line)
+{
+    uint64_t now_us = clock_now_us(), silence_us = (uint64_t)w->options.silence_ms * 1000;
+    uint64_t wait_us = until_us > now_us ? until_us - now_us : 0;
+    wait_us = wait_us < silence_us ? wait_us : silence_us;
+    int code = wire_stream_line(w->c->wire, (uint32_t)((wait_us + 999) / 1000), line);
+    bool silent = clock_now_us() - wire_stream_heard_us(w->c->wire) >= silence_us;
+    return code == ERR_TIMEOUT && silent ? ERR_UNREACHABLE : code;
+}
+
 /* Returns ERR_AGAIN if the stream is over and another node may continue it. */
-static int read_line(struct client_watch *w, struct client_reply *reply,
+static int read_line(struct client_watch *w, uint64_t until_us, struct client_reply *reply,
                      struct reply_events *events, struct err *err)
 {
     struct slice line;
     struct err why;
-    int code = wire_stream_line(w->c->wire, w->options.silence_ms, &line);
+    int code = await_line(w, until_us, &line);
+    if (code == ERR_TIMEOUT)
+        return code;
     if (code == ERR_TOO_LARGE)
         return err_set(err, code, "the events of one version exceed the limit of %d bytes",
                        LIMIT_CLIENT_REPLY_BYTES);
@@ -204,7 +217,7 @@ static int read_line(struct client_watch *w, struct client_reply *reply,
     return code;
 }
 
-int client_watch_next(struct client_watch *w, struct client_reply *reply,
+int client_watch_next_until(struct client_watch *w, uint64_t until_us, struct client_reply *reply,
                       struct reply_events *events, struct err *err)
 {
     if (w->next == 0)
@@ -218,11 +231,21 @@ int client_watch_next(struct client_watch *w, struct client_reply *reply,
             if (code != 0)
                 return code;
         }
-        int code = read_line(w, reply, events, err);
+        int code = read_line(w, until_us, reply, events, err);
+        if (code == ERR_TIMEOUT && clock_now_us() >= until_us)
+            return err_set(err, ERR_AGAIN, "no event has arrived");
+        if (code == ERR_TIMEOUT)
+            continue;
         if (code != 0)
             leave_stream(w);
         if (code != ERR_AGAIN)
             return code;
     }
     return err_set(err, ERR_TIMEOUT, "the watch was stopped");
+}
+
+int client_watch_next(struct client_watch *w, struct client_reply *reply,
+                      struct reply_events *events, struct err *err)
+{
+    return client_watch_next_until(w, UINT64_MAX, reply, events, err);
 }

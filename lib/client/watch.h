@@ -42,5 +42,9 @@ void client_watch_free(struct client_watch *w);
  */
 int client_watch_next(struct client_watch *w, struct client_reply *reply,
                       struct reply_events *events, struct err *err);
+/* The same, but it returns ERR_AGAIN if the stream has nothing to read at `until_us` (clock_now_us).
+ * The stream then stays open. Opening a stream takes as long as the client's timeout allows. */
+int client_watch_next_until(struct client_watch *w, uint64_t until_us, struct client_reply *reply,
+                            struct reply_events *events, struct err *err);
 
 #endif

@@ -29,6 +29,7 @@ struct stream {
     bool ended;  /* no more bytes will arrive */
     size_t read; /* the bytes of wire.body that were returned */
     size_t seen; /* the bytes that were searched for the end of the next line */
+    uint64_t heard_us;
     struct curl_slist *headers;
     struct wire_request request;
     struct wire_reply reply;
@@ -41,7 +42,7 @@ struct wire {
     struct buf body;
     const struct wire_request *request; /* set while an exchange is in progress */
     struct wire_reply *reply;
-    bool over_limit, silent;
+    bool over_limit, out_of_memory, silent;
     bool passed_over;                    /* an address was skipped in the last libcurl call */
     char address[WIRE_ADDRESS_BYTES];    /* the address that the request was sent to */
     char opened[WIRE_ADDRESS_BYTES];     /* the address for which the last socket was opened */
@@ -67,13 +68,19 @@ static int on_send(void *argument, char *remote, char *local, int remote_port, i
     return CURL_PREREQFUNC_OK;
 }
 
+/* It must return to libcurl even without memory, because libraftkv continues after that failure. */
 static size_t on_body(char *data, size_t size, size_t count, void *argument)
 {
     struct wire *w = argument;
-    if (buf_append(&w->body, data, size * count) != 0) {
-        w->over_limit = true;
+    int code = buf_try_reserve(&w->body, size * count);
+    if (code != 0) {
+        w->over_limit = code == ERR_TOO_LARGE;
+        w->out_of_memory = !w->over_limit;
         return 0;
     }
+    buf_append(&w->body, data, size * count);
+    if (w->request->stream)
+        w->stream.heard_us = clock_now_us();
     return size * count;
 }
 
@@ -160,7 +167,7 @@ static size_t on_header(char *line, size_t size, size_t count, void *argument)
     return len;
 }
 
-int wire_new(struct wire **out, struct err *err)
+int wire_new(struct tls *tls, struct wire **out, struct err *err)
 {
     CURLM *multi;
     int code = curl_usual_multi(&(struct curl_usual_pool){.multiplex = true}, &multi, err);
@@ -174,6 +181,7 @@ int wire_new(struct wire **out, struct err *err)
         .header = on_header,
         .body = on_body,
         .detail = w->detail,
+        .tls = tls,
         .large_replies = true, /* fewer, larger reads, because each read also costs a poll */
     };
     w->curl = curl_usual_easy(&w->receiver);
@@ -193,7 +201,7 @@ void wire_free(struct wire *w)
     mem_free(w);
 }
 
-#define SET(option, value) ASSERT(curl_easy_setopt(w->curl, option, value) == CURLE_OK)
+#define SET(option, value) curl_usual_check(curl_easy_setopt(w->curl, option, value))
 
 /* ---- addresses ---- */
 
@@ -374,6 +382,8 @@ static CURLcode perform(struct wire *w)
         w->passed_over = false;
         if (curl_multi_perform(w->multi, &running) != CURLM_OK)
             return CURLE_FAILED_INIT;
+        if (w->out_of_memory)
+            mem_exhausted();
         w->stream.ended = running == 0;
         if (has_line(w))
             return CURLE_OK;
@@ -550,13 +560,19 @@ int wire_stream_line(struct wire *w, uint32_t silence_ms, struct slice *line)
         s->seen -= s->read;
         s->read = 0;
         s->request.silence_ms = silence_ms;
+        w->silent = false;
         if (s->ended || perform(w) != CURLE_OK || !has_line(w))
-            return w->over_limit ? ERR_TOO_LARGE : ERR_UNREACHABLE;
+            return w->over_limit ? ERR_TOO_LARGE : w->silent ? ERR_TIMEOUT : ERR_UNREACHABLE;
     }
     *line = slice_of(w->body.data + s->read, s->seen - s->read);
     s->seen += !s->request.grpc;
     s->read = s->seen;
     return 0;
+}
+
+uint64_t wire_stream_heard_us(const struct wire *w)
+{
+    return w->stream.heard_us;
 }
 
 void wire_stream_close(struct wire *w)

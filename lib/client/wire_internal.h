@@ -80,7 +80,9 @@ struct wire_reply {
 };
 
 struct wire;
-int wire_new(struct wire **out, struct err *err);
+struct tls;
+/* `tls` must outlive the wire. NULL selects that of the process. */
+int wire_new(struct tls *tls, struct wire **out, struct err *err);
 void wire_free(struct wire *w);
 /* Estimates the number of nodes behind the name, which is at least 1. One IPv4 and one IPv6
  * address together count as one node. */
@@ -97,8 +99,9 @@ void wire_exchange(struct wire *w, const struct wire_request *request, struct wi
 uint64_t wire_stream(const struct wire *w);
 /* Waits for the next line of the stream, or in gRPC its next frame, which is valid until the next call.
  * Returns ERR_TOO_LARGE if it exceeds the limit of a reply, and ERR_UNREACHABLE if the stream has
- * ended, is silent for `silence_ms`, or is stopped. */
+ * ended. After ERR_TIMEOUT, because it is silent for `silence_ms` or is stopped, it can be read again. */
 int wire_stream_line(struct wire *w, uint32_t silence_ms, struct slice *line);
+uint64_t wire_stream_heard_us(const struct wire *w); /* when its last byte was read */
 void wire_stream_close(struct wire *w);
 
 #endif

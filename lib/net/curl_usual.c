@@ -6,6 +6,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
+#include "lib/base/mem.h"
 #include "lib/net/curl_tls.h"
 #include "lib/net/tls.h"
 #include "lib/net/url.h"
@@ -63,29 +64,41 @@ int curl_usual_multi(const struct curl_usual_pool *pool, CURLM **out, struct err
 
 /* ---- easy handles ---- */
 
-#define SET(option, value) ASSERT(curl_easy_setopt(easy, option, value) == CURLE_OK)
+void curl_usual_check(CURLcode code)
+{
+    if (code == CURLE_OUT_OF_MEMORY)
+        mem_exhausted();
+    ASSERT(code == CURLE_OK);
+}
+
+#define SET(option, value) curl_usual_check(curl_easy_setopt(easy, option, value))
 
 static struct tls *process_tls;
 static bool own_authorities; /* they replace the system's */
 
-void curl_usual_tls(struct tls *tls)
+static bool has_authorities(struct tls *tls)
 {
     struct tls_status status = {0};
     if (tls)
         tls_status(tls, &status);
-    process_tls = tls;
-    own_authorities = status.validity[TLS_CA].until_s != 0;
+    return status.validity[TLS_CA].until_s != 0;
 }
 
-static void configure_tls(CURL *easy)
+void curl_usual_tls(struct tls *tls)
+{
+    process_tls = tls;
+    own_authorities = has_authorities(tls);
+}
+
+static void configure_tls(CURL *easy, struct tls *tls)
 {
     SET(CURLOPT_SSL_VERIFYPEER, 1L);
     SET(CURLOPT_SSL_VERIFYHOST, 2L);
     SET(CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
     SET(CURLOPT_SSL_SESSIONID_CACHE, 0L); /* a resumed session checks no certificate */
     SET(CURLOPT_SSL_CTX_FUNCTION, curl_tls_prepare);
-    SET(CURLOPT_SSL_CTX_DATA, process_tls);
-    if (!own_authorities)
+    SET(CURLOPT_SSL_CTX_DATA, tls ? tls : process_tls);
+    if (!(tls ? has_authorities(tls) : own_authorities))
         return;
     /* tls_connect supplies the authorities, so libcurl must neither load nor keep the system's. */
     SET(CURLOPT_CAINFO, NULL);
@@ -105,7 +118,7 @@ static void configure(CURL *easy, const struct curl_usual_receiver *receiver)
     SET(CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
     SET(CURLOPT_NETRC, (long)CURL_NETRC_IGNORED);
     SET(CURLOPT_TCP_NODELAY, 1L);
-    configure_tls(easy);
+    configure_tls(easy, receiver->tls);
 
     SET(CURLOPT_BUFFERSIZE, (long)(receiver->large_replies ? LARGE_RECEIVE_BYTES : RECEIVE_BYTES));
     SET(CURLOPT_ERRORBUFFER, receiver->detail);
@@ -121,7 +134,8 @@ static void configure(CURL *easy, const struct curl_usual_receiver *receiver)
 CURL *curl_usual_easy(const struct curl_usual_receiver *receiver)
 {
     CURL *easy = curl_easy_init();
-    ASSERT(easy);
+    if (!easy)
+        mem_exhausted();
     configure(easy, receiver);
     return easy;
 }
@@ -190,6 +204,7 @@ void curl_usual_http2(CURL *easy, const char *url)
 struct curl_slist *curl_usual_append(struct curl_slist *list, const char *line)
 {
     struct curl_slist *longer = curl_slist_append(list, line);
-    ASSERT(longer);
+    if (!longer)
+        mem_exhausted();
     return longer;
 }

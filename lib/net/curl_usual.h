@@ -46,7 +46,11 @@ struct curl_usual_receiver {
     curl_write_callback body;
     char *detail;       /* receives CURL_ERROR_SIZE bytes of error text; may be NULL */
     bool large_replies; /* trades an expensive buffer for fewer reads */
+    struct tls *tls;    /* replaces that of curl_usual_tls, unless it is NULL */
 };
+
+/* Asserts that curl_easy_setopt has succeeded. */
+void curl_usual_check(CURLcode code);
 
 /* Creates a configured easy handle, which the caller frees with curl_easy_cleanup. */
 CURL *curl_usual_easy(const struct curl_usual_receiver *receiver);

@@ -103,7 +103,7 @@ bool url_valid(const char *url, struct err *err)
 
 static const char blanks[] = " \t\r\n";
 
-int url_complete(const char *text, unsigned port, char out[LIMIT_URL_BYTES + 1], struct err *err)
+static int complete(const char *prefix, const char *text, unsigned port, char out[LIMIT_URL_BYTES + 1], struct err *err)
 {
     char whole[LIMIT_URL_BYTES + 16] = "", behind[16] = "";
     text += strspn(text, blanks);
@@ -120,10 +120,20 @@ int url_complete(const char *text, unsigned port, char out[LIMIT_URL_BYTES + 1],
         snprintf(behind, sizeof(behind), ":%u", port);
     bool fits = len <= LIMIT_URL_BYTES; /* otherwise url_valid rejects `text` as too long */
     if (fits)
-        snprintf(whole, sizeof(whole), "%s%.*s%s", has_scheme ? "" : default_prefix, (int)len, text,
+        snprintf(whole, sizeof(whole), "%s%.*s%s", has_scheme ? "" : prefix, (int)len, text,
                  behind);
     if (!url_valid(fits ? whole : text, err))
         return ERR_BAD_REQUEST;
     memcpy(out, whole, strlen(whole) + 1); /* a valid URL fits */
     return 0;
+}
+
+int url_complete(const char *text, unsigned port, char out[LIMIT_URL_BYTES + 1], struct err *err)
+{
+    return complete(default_prefix, text, port, out, err);
+}
+
+int url_complete_tls(const char *text, unsigned port, char out[LIMIT_URL_BYTES + 1], struct err *err)
+{
+    return complete(URL_PREFIX_TLS, text, port, out, err);
 }
