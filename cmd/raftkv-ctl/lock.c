@@ -2,30 +2,24 @@
  * The lock command, which runs CMD while it holds a key with a lease.
  *
  * The main thread supervises CMD and never waits for the network, so it can always stop CMD in
- * time. One thread renews the lease, and another watches the key. All times count from when the
- * last successful renewal was sent, because the cluster cannot have started the TTL earlier.
+ * time. One thread renews the lease, and another watches the key; see lib/client/hold.h.
  */
 #include <inttypes.h>
 #include <pthread.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/wait.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "cmd/raftkv-ctl/child.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/client/coordinate.h"
-#include "lib/client/watch.h"
+#include "lib/client/hold.h"
 #include "lib/kv/lease.h"
 
 enum {
     GRACE_MAX_US = 10 * 1000 * 1000, /* between SIGTERM and SIGKILL */
-    RETRY_US = 50 * 1000,
-    WATCH_AFTER_US = 200 * 1000, /* a short command ends before its key is watched */
-    WATCH_RETRY_US = 1000 * 1000,
     RELEASE_LOST_MS = 1000,
     HOLDER_BYTES = 320,
 };
@@ -60,21 +54,13 @@ static const struct opt lock_options[] = {
     },
 };
 
-struct hold {
+struct locker {
     struct ctl *c; /* its client belongs to the renewing thread while that runs */
-    struct slice key;
     const char *shown;
     bool refusal_noted;
     sigset_t interrupts; /* blocked until CMD starts, so that they leave no lock behind */
-    uint64_t version, lease;
     char cluster[HEX128_BYTES];
-    _Atomic uint64_t renewed_us;
-    atomic_bool taken;  /* the key is no longer ours */
-    atomic_bool denied; /* a renewal was refused for lack of credentials or rights */
-    atomic_bool over;   /* the threads must end */
-    pthread_mutex_t mutex;
-    pthread_cond_t ended;
-    struct err trouble; /* why the last renewal failed; read it after the threads have ended */
+    struct hold hold;
 };
 
 static uint64_t ttl_us(void)
@@ -87,103 +73,33 @@ static uint64_t grace_us(void)
     return ttl_us() / 8 < GRACE_MAX_US ? ttl_us() / 8 : GRACE_MAX_US;
 }
 
-/* The margin allows for clocks that run at different rates, and for the delivery of the signal. */
-static uint64_t kill_time_us(uint64_t renewed_us)
-{
-    return renewed_us + ttl_us() - ttl_us() / 25;
-}
-
 /* ---- the threads ---- */
 
-static bool is_over(void *hold)
+static void wake(void *unused)
 {
-    return ((struct hold *)hold)->over;
+    (void)unused;
+    job_wake();
 }
 
-/* Returns false if the thread must end. It sleeps in steps, because the timeout does not count the
- * time in which the machine is suspended. */
-static bool sleep_until(struct hold *h, uint64_t until_us)
+static void *keep_renewing(void *locker)
 {
-    pthread_mutex_lock(&h->mutex);
-    for (uint64_t now_us; !h->over && (now_us = clock_now_us()) < until_us;) {
-        struct timespec at;
-        clock_gettime(CLOCK_MONOTONIC, &at);
-        uint64_t us = until_us - now_us < 1000000 ? until_us - now_us : 1000000;
-        uint64_t ns = (uint64_t)at.tv_nsec + us * 1000;
-        at.tv_sec += (time_t)(ns / 1000000000);
-        at.tv_nsec = (long)(ns % 1000000000);
-        pthread_cond_clockwait(&h->ended, &h->mutex, CLOCK_MONOTONIC, &at);
-    }
-    pthread_mutex_unlock(&h->mutex);
-    return !h->over;
-}
-
-/* The renewal is behind the lock's own fence, so it also shows whether the key is still ours. */
-static int renew(struct hold *h, struct err *err)
-{
-    int code = client_lease_renew(h->c->client, h->lease, &h->c->reply, err);
-    if (code == 0)
-        h->renewed_us = h->c->reply.sent_us;
-    if (code == ERR_LEASE_UNKNOWN || code == ERR_PRECONDITION_FAILED)
-        h->taken = true;
-    h->denied = client_denied(code);
-    return code;
-}
-
-static void *keep_renewing(void *hold)
-{
-    struct hold *h = hold;
-    uint64_t third_ms = lock_ttl_ms / 3, at_us = h->renewed_us + third_ms * 1000;
-    struct err err;
-    client_set_timeout(h->c->client,
-                       (uint32_t)(third_ms < h->c->timeout_ms ? third_ms : h->c->timeout_ms));
-    while (!h->taken && !h->denied && sleep_until(h, at_us)) {
-        int code = renew(h, &err);
-        if (code == 0 || !h->over)
-            err_set(&h->trouble, code, "%s", code == 0 ? "" : err.text);
-        at_us = code == 0 ? h->renewed_us + third_ms * 1000 : clock_now_us() + RETRY_US;
-        job_wake();
-    }
+    struct locker *h = locker;
+    hold_keep_renewing(&h->hold, h->c->client, &h->c->reply);
     return NULL;
 }
 
-/* Notices a deleted or overwritten key at once, and not only at the next renewal. */
-static void *keep_watching(void *hold)
+static void *keep_watching(void *locker)
 {
-    struct hold *h = hold;
+    struct locker *h = locker;
     struct client_options options = {.endpoints = h->c->endpoints,
                                      .timeout_ms = (uint32_t)h->c->timeout_ms,
-                                     .cluster = h->cluster[0] ? h->cluster : NULL,
-                                     .stop = is_over,
-                                     .argument = h};
-    struct client_watch_options wanted = {.key = h->key, .from = h->version + 1, .no_values = true};
+                                     .cluster = h->cluster[0] ? h->cluster : NULL};
     struct client_reply reply;
     struct client *client;
-    if (!sleep_until(h, clock_now_us() + WATCH_AFTER_US) ||
-        client_new(&options, &client, NULL) != 0)
+    if (client_new(&options, &client, NULL) != 0)
         return NULL;
-    struct client_watch *watch = client_watch_new(client, &wanted);
     client_reply_init(&reply);
-    for (uint64_t at_us = 0; !h->taken && sleep_until(h, at_us);) {
-        struct reply_events events;
-        int code = client_watch_next(watch, &reply, &events, NULL);
-        if (code == 0 && events.count > 0) {
-            h->taken = true;
-            job_wake();
-        }
-        if (code == 0)
-            reply_events_release(&events);
-        else
-            at_us = clock_now_us() + WATCH_RETRY_US;
-        if (client_denied(code)) /* the next renewal decides */
-            break;
-        if (code == ERR_COMPACTED) { /* the renewals cover the gap */
-            client_watch_free(watch);
-            wanted.from = CLIENT_NOW;
-            watch = client_watch_new(client, &wanted);
-        }
-    }
-    client_watch_free(watch);
+    hold_keep_watching(&h->hold, client, &reply);
     client_reply_release(&reply);
     client_free(client);
     return NULL;
@@ -194,7 +110,7 @@ static void *keep_watching(void *hold)
 static const int interrupts[] = {SIGHUP, SIGINT, SIGTERM};
 
 /* A signal that was ignored or blocked when this process started does not interrupt it. */
-static void block_interrupts(struct hold *h)
+static void block_interrupts(struct locker *h)
 {
     sigset_t blocked;
     sigprocmask(SIG_BLOCK, NULL, &blocked);
@@ -208,9 +124,9 @@ static void block_interrupts(struct hold *h)
     sigprocmask(SIG_BLOCK, &h->interrupts, NULL);
 }
 
-static bool is_interrupted(void *hold)
+static bool is_interrupted(void *locker)
 {
-    const struct hold *h = hold;
+    const struct locker *h = locker;
     sigset_t pending;
     sigpending(&pending);
     for (size_t i = 0; i < sizeof(interrupts) / sizeof(interrupts[0]); i++)
@@ -220,9 +136,9 @@ static bool is_interrupted(void *hold)
 }
 
 /* The client polls this between its attempts, which is when a refusal can be seen. */
-static bool tend_wait(void *hold)
+static bool tend_wait(void *locker)
 {
-    struct hold *h = hold;
+    struct locker *h = locker;
     if (h->c->reply.status == err_http_status(ERR_OVERLOADED) && !h->refusal_noted) {
         h->refusal_noted = true;
         ctl_note("lock %s: a node is overloaded or has too many waiters; trying again", h->shown);
@@ -230,7 +146,7 @@ static bool tend_wait(void *hold)
     return is_interrupted(h);
 }
 
-static int not_acquired(struct hold *h, int code, struct err *err, const char *shown)
+static int not_acquired(struct locker *h, int code, struct err *err, const char *shown)
 {
     struct ctl *c = h->c;
     char holder[SHOWN_KEY_BYTES];
@@ -241,7 +157,7 @@ static int not_acquired(struct hold *h, int code, struct err *err, const char *s
     }
     if (code != ERR_PRECONDITION_FAILED || reply_fence_failed(ctl_body(c)))
         return ctl_failed(c, code, err, shown);
-    if (client_get(c->client, h->key, true, &c->reply, NULL) == 0)
+    if (client_get(c->client, h->hold.key, true, &c->reply, NULL) == 0)
         ctl_note("lock %s: not acquired: it is held by %s", shown,
                  shown_bytes(ctl_body(c), holder));
     else
@@ -249,48 +165,37 @@ static int not_acquired(struct hold *h, int code, struct err *err, const char *s
     return err_exit_status(code);
 }
 
-static int acquire(struct hold *h, struct err *err)
+static int acquire(struct locker *h, struct err *err)
 {
     struct ctl *c = h->c;
     char host[256] = "", holder[HOLDER_BYTES];
     gethostname(host, sizeof(host) - 1);
     snprintf(holder, sizeof(holder), "%s:%d", host, (int)getpid());
     struct slice value = slice_str(lock_value ? lock_value : holder);
-    struct client_life life = {.ttl_ms = lock_ttl_ms};
     client_set_stop(c->client, tend_wait, h);
-    int code = client_lock(c->client, h->key, value, life, lock_wait_ms, &c->reply, err);
+    int code = hold_acquire(&h->hold, c->client, value, lock_wait_ms, &c->reply, err);
     client_set_stop(c->client, NULL, NULL);
-    if (code == ERR_UNKNOWN && is_interrupted(h)) {
-        code = client_lock_settle(c->client, h->key, value, life, &c->reply, err);
-        if (code != 0 && code != ERR_PRECONDITION_FAILED && code != ERR_LEASE_UNKNOWN)
-            code = ERR_UNKNOWN;
-    }
     if (code != 0)
         return code;
-    h->version = c->reply.version;
-    h->lease = c->reply.lease;
-    h->renewed_us = c->reply.sent_us;
     snprintf(h->cluster, sizeof(h->cluster), "%s", c->reply.cluster);
     return 0;
 }
 
 /* Prepares CMD's environment, and makes sure that the lease has time left. */
-static int prepare(struct hold *h, struct err *err)
+static int prepare(struct locker *h, struct err *err)
 {
     struct ctl *c = h->c;
-    int code = ctl_fence_add(c, h->key, h->version, err);
+    int code = ctl_fence_add(c, h->hold.key, h->hold.version, err);
     child_export(c);
-    child_export_number("RAFTKV_LOCK_VERSION", h->version);
-    child_export_number("RAFTKV_LOCK_LEASE", h->lease);
-    client_fences_clear(c->client);
-    code = code ? code : client_fence_add(c->client, h->key, h->version, err);
-    if (code != 0 || clock_now_us() - h->renewed_us < ttl_us() / 3)
+    child_export_number("RAFTKV_LOCK_VERSION", h->hold.version);
+    child_export_number("RAFTKV_LOCK_LEASE", h->hold.lease);
+    if (code != 0 || clock_now_us() - h->hold.renewed_us < ttl_us() / 3)
         return code;
     struct err why;
-    if (renew(h, &why) == 0 && clock_now_us() < kill_time_us(h->renewed_us) - grace_us())
+    if (hold_renew(&h->hold, c->client, &c->reply, &why) == 0 && clock_now_us() < hold_deadline_us(&h->hold) - grace_us())
         return 0;
     c->reply.outcome = OUTCOME_NOT_APPLIED;
-    if (h->denied)
+    if (h->hold.denied)
         return err_set(err, why.code, "%s", why.text);
     return err_set(
         err, ERR_UNREACHABLE,
@@ -298,17 +203,17 @@ static int prepare(struct hold *h, struct err *err)
         "started");
 }
 
-static int release(struct hold *h, uint32_t timeout_ms, struct err *err)
+static int release(struct locker *h, uint32_t timeout_ms, struct err *err)
 {
     struct ctl *c = h->c;
     client_fences_clear(c->client);
     client_set_stop(c->client, NULL, NULL);
     client_set_timeout(c->client, timeout_ms);
-    return client_delete(c->client, h->key, CONDITION_VERSION, h->version, &c->reply, err);
+    return client_delete(c->client, h->hold.key, CONDITION_VERSION, h->hold.version, &c->reply, err);
 }
 
 /* Leaves no lock behind after an interrupt. `code` is the result of acquire. */
-static void withdraw(struct hold *h, int code, struct err *err)
+static void withdraw(struct locker *h, int code, struct err *err)
 {
     if (code == ERR_UNKNOWN)
         not_acquired(h, code, err, h->shown);
@@ -323,16 +228,16 @@ static void withdraw(struct hold *h, int code, struct err *err)
 
 /* Returns when CMD has ended. After a signal, the rest of its group must end too, because it may be
  * doing CMD's work. Returns false if the lock was lost meanwhile. */
-static bool supervise(struct hold *h, struct job *job, const char *shown)
+static bool supervise(struct locker *h, struct job *job, const char *shown)
 {
-    uint64_t kill_us = kill_time_us(h->renewed_us);
+    uint64_t kill_us = hold_deadline_us(&h->hold);
     bool held = true;
     while (!job->ended) {
-        if (kill_us != kill_time_us(h->renewed_us) && clock_now_us() < kill_us - grace_us()) {
-            kill_us = kill_time_us(h->renewed_us);
+        if (kill_us != hold_deadline_us(&h->hold) && clock_now_us() < kill_us - grace_us()) {
+            kill_us = hold_deadline_us(&h->hold);
             job_kill_at(job, kill_us);
         }
-        held = !h->taken && !h->denied && clock_now_us() < kill_us - grace_us();
+        held = !h->hold.taken && !h->hold.denied && clock_now_us() < kill_us - grace_us();
         if (!held)
             break;
         job_wait(job, kill_us - grace_us());
@@ -347,8 +252,8 @@ static bool supervise(struct hold *h, struct job *job, const char *shown)
     if (!held) {
         job_signal(job, SIGTERM);
         ctl_note("lock %s: lost, because %s; stopping the command", shown,
-                 h->taken    ? "the key was deleted or overwritten"
-                 : h->denied ? "the user may no longer renew it"
+                 h->hold.taken    ? "the key was deleted or overwritten"
+                 : h->hold.denied ? "the user may no longer renew it"
                              : "it could not be renewed in time");
     }
     while (job_has_processes(job) && clock_now_us() < kill_us)
@@ -369,21 +274,17 @@ static void pass_interrupt_back(const struct job *job)
     }
 }
 
-static int run_held(struct hold *h, struct job *job, const char *shown)
+static int run_held(struct locker *h, struct job *job, const char *shown)
 {
     pthread_t renewer, watcher;
     struct err err;
-    client_set_stop(h->c->client, is_over, h);
     ASSERT(pthread_create(&renewer, NULL, keep_renewing, h) == 0);
     ASSERT(pthread_create(&watcher, NULL, keep_watching, h) == 0);
     bool held = supervise(h, job, shown), had_terminal = job_end(job);
-    pthread_mutex_lock(&h->mutex);
-    h->over = true;
-    pthread_cond_broadcast(&h->ended);
-    pthread_mutex_unlock(&h->mutex);
+    hold_end(&h->hold);
     pthread_join(renewer, NULL);
-    if (!held && !h->taken && h->trouble.code != 0)
-        ctl_note("lock %s: the last renewal failed: %s", shown, h->trouble.text);
+    if (!held && !h->hold.taken && h->hold.trouble.code != 0)
+        ctl_note("lock %s: the last renewal failed: %s", shown, h->hold.trouble.text);
     int code = release(h, held ? (uint32_t)h->c->timeout_ms : RELEASE_LOST_MS, &err);
     pthread_join(watcher, NULL);
     if (held && code == ERR_PRECONDITION_FAILED) {
@@ -399,10 +300,7 @@ static int run_held(struct hold *h, struct job *job, const char *shown)
 
 static int run_lock(struct ctl *c, int argc, const char *const *argv)
 {
-    struct hold h = {.c = c,
-                     .key = slice_str(argv[0]),
-                     .mutex = PTHREAD_MUTEX_INITIALIZER,
-                     .ended = PTHREAD_COND_INITIALIZER};
+    struct locker h = {.c = c};
     char shown[SHOWN_KEY_BYTES];
     struct job job;
     struct err err;
@@ -410,6 +308,7 @@ static int run_lock(struct ctl *c, int argc, const char *const *argv)
         return command_usage(c->command, "expected NAME, then --, and then the command to run");
     shown_key(argv[0], shown);
     h.shown = shown;
+    hold_init(&h.hold, slice_str(argv[0]), lock_ttl_ms, wake, NULL);
     block_interrupts(&h);
     int acquired = acquire(&h, &err), code = acquired ? acquired : prepare(&h, &err);
     if (is_interrupted(&h))
@@ -417,7 +316,7 @@ static int run_lock(struct ctl *c, int argc, const char *const *argv)
     sigprocmask(SIG_UNBLOCK, &h.interrupts, NULL); /* an interrupt ends the process here */
     if (acquired != 0)
         return not_acquired(&h, code, &err, shown);
-    code = code ? code : job_start(&job, argv + 1, kill_time_us(h.renewed_us), &err);
+    code = code ? code : job_start(&job, argv + 1, hold_deadline_us(&h.hold), &err);
     if (code == 0)
         return run_held(&h, &job, shown);
     int status = ctl_failed(c, code, &err, shown);

@@ -1,0 +1,142 @@
+/* The renewal of a lock, and the watch of its key; see hold.h. */
+#include "lib/client/hold.h"
+
+#include <time.h>
+
+#include "lib/base/clock.h"
+#include "lib/client/coordinate.h"
+#include "lib/client/trial_internal.h"
+#include "lib/client/watch.h"
+
+enum {
+    RETRY_US = 50 * 1000,
+    WATCH_AFTER_US = 200 * 1000, /* a short hold ends before its key is watched */
+    WATCH_RETRY_US = 1000 * 1000,
+};
+
+void hold_init(struct hold *h, struct slice key, uint64_t ttl_ms, void (*changed)(void *argument),
+               void *argument)
+{
+    *h = (struct hold){.key = key,
+                       .ttl_ms = ttl_ms,
+                       .changed = changed,
+                       .argument = argument,
+                       .mutex = PTHREAD_MUTEX_INITIALIZER,
+                       .ended = PTHREAD_COND_INITIALIZER};
+}
+
+int hold_acquire(struct hold *h, struct client *c, struct slice value, uint64_t wait_ms,
+                 struct client_reply *reply, struct err *err)
+{
+    struct client_life life = {.ttl_ms = h->ttl_ms};
+    int code = client_lock(c, h->key, value, life, wait_ms, reply, err);
+    if (code == ERR_UNKNOWN && client_is_stopped(c)) {
+        bool (*stop)(void *argument) = c->stop;
+        c->stop = NULL;
+        code = client_lock_settle(c, h->key, value, life, reply, err);
+        c->stop = stop;
+        if (code != 0 && code != ERR_PRECONDITION_FAILED && code != ERR_LEASE_UNKNOWN)
+            code = ERR_UNKNOWN;
+    }
+    if (code != 0)
+        return code;
+    h->version = reply->version;
+    h->lease = reply->lease;
+    h->renewed_us = reply->sent_us;
+    return 0;
+}
+
+int hold_renew(struct hold *h, struct client *c, struct client_reply *reply, struct err *err)
+{
+    client_fences_clear(c);
+    int code = client_fence_add(c, h->key, h->version, err);
+    code = code ? code : client_lease_renew(c, h->lease, reply, err);
+    if (code == 0)
+        h->renewed_us = reply->sent_us;
+    if (code == ERR_LEASE_UNKNOWN || code == ERR_PRECONDITION_FAILED)
+        h->taken = true;
+    h->denied = client_denied(code);
+    return code;
+}
+
+/* The margin allows for clocks that run at different rates, and for the holder's reaction. */
+uint64_t hold_deadline_us(const struct hold *h)
+{
+    uint64_t ttl_us = h->ttl_ms * 1000;
+    return h->renewed_us + ttl_us - ttl_us / 25;
+}
+
+/* It sleeps in steps, because the timeout does not count the time in which the machine is
+ * suspended. */
+bool hold_sleep_until(struct hold *h, uint64_t until_us)
+{
+    pthread_mutex_lock(&h->mutex);
+    for (uint64_t now_us; !h->over && (now_us = clock_now_us()) < until_us;) {
+        struct timespec at;
+        clock_gettime(CLOCK_MONOTONIC, &at);
+        uint64_t us = until_us - now_us < 1000000 ? until_us - now_us : 1000000;
+        uint64_t ns = (uint64_t)at.tv_nsec + us * 1000;
+        at.tv_sec += (time_t)(ns / 1000000000);
+        at.tv_nsec = (long)(ns % 1000000000);
+        pthread_cond_clockwait(&h->ended, &h->mutex, CLOCK_MONOTONIC, &at);
+    }
+    pthread_mutex_unlock(&h->mutex);
+    return !h->over;
+}
+
+void hold_end(struct hold *h)
+{
+    pthread_mutex_lock(&h->mutex);
+    h->over = true;
+    pthread_cond_broadcast(&h->ended);
+    pthread_mutex_unlock(&h->mutex);
+}
+
+static bool is_over(void *hold)
+{
+    return ((struct hold *)hold)->over;
+}
+
+void hold_keep_renewing(struct hold *h, struct client *c, struct client_reply *reply)
+{
+    uint64_t third_ms = h->ttl_ms / 3, at_us = h->renewed_us + third_ms * 1000;
+    struct err err;
+    client_set_stop(c, is_over, h);
+    if (third_ms < c->timeout_ms)
+        client_set_timeout(c, (uint32_t)third_ms);
+    while (!h->taken && !h->denied && hold_sleep_until(h, at_us)) {
+        int code = hold_renew(h, c, reply, &err);
+        if (code == 0 || !h->over)
+            err_set(&h->trouble, code, "%s", code == 0 ? "" : err.text);
+        at_us = code == 0 ? h->renewed_us + third_ms * 1000 : clock_now_us() + RETRY_US;
+        h->changed(h->argument);
+    }
+}
+
+/* Notices a deleted or overwritten key at once, and not only at the next renewal. */
+void hold_keep_watching(struct hold *h, struct client *c, struct client_reply *reply)
+{
+    struct client_watch_options wanted = {.key = h->key, .from = h->version + 1, .no_values = true};
+    struct client_watch *watch = client_watch_new(c, &wanted);
+    client_set_stop(c, is_over, h);
+    for (uint64_t at_us = clock_now_us() + WATCH_AFTER_US; !h->taken && hold_sleep_until(h, at_us);) {
+        struct reply_events events;
+        int code = client_watch_next(watch, reply, &events, NULL);
+        if (code == 0 && events.count > 0) {
+            h->taken = true;
+            h->changed(h->argument);
+        }
+        if (code == 0)
+            reply_events_release(&events);
+        else
+            at_us = clock_now_us() + WATCH_RETRY_US;
+        if (client_denied(code)) /* the next renewal decides */
+            break;
+        if (code == ERR_COMPACTED) { /* the renewals cover the gap */
+            client_watch_free(watch);
+            wanted.from = CLIENT_NOW;
+            watch = client_watch_new(c, &wanted);
+        }
+    }
+    client_watch_free(watch);
+}

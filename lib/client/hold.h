@@ -1,0 +1,54 @@
+/*
+ * Takes a lock and keeps it, for raftkv-ctl lock and libraftkv. The holder runs hold_keep_renewing
+ * and hold_keep_watching on two threads, each with a client of its own.
+ *
+ * All times count from when the last successful renewal was sent, because the cluster cannot have
+ * started the TTL earlier.
+ */
+#ifndef RAFTKV_CLIENT_HOLD_H
+#define RAFTKV_CLIENT_HOLD_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "lib/client/client.h"
+
+struct hold {
+    struct slice key;
+    uint64_t ttl_ms;
+    uint64_t version, lease; /* the version is the fencing token */
+    _Atomic uint64_t renewed_us;
+    atomic_bool taken;  /* the key is no longer ours */
+    atomic_bool denied; /* a renewal was refused for lack of credentials or rights */
+    atomic_bool over;   /* the threads must end */
+    struct err trouble; /* why the last renewal failed; read it after the threads have ended */
+    void (*changed)(void *argument);
+    void *argument;
+    pthread_mutex_t mutex;
+    pthread_cond_t ended;
+};
+
+/* The key must outlive the hold. The two threads call `changed` when `renewed_us`, `taken` or
+ * `denied` may have changed. */
+void hold_init(struct hold *h, struct slice key, uint64_t ttl_ms, void (*changed)(void *argument),
+               void *argument);
+/* Like client_lock. If the client's `stop` ends the wait, it also leaves the queue, and succeeds if
+ * the lock had been granted by then. */
+int hold_acquire(struct hold *h, struct client *c, struct slice value, uint64_t wait_ms,
+                 struct client_reply *reply, struct err *err);
+/* Renews the lease behind the lock's own fence, which replaces the client's fences. It therefore
+ * also shows whether the key is still ours. */
+int hold_renew(struct hold *h, struct client *c, struct client_reply *reply, struct err *err);
+/* Returns the time (clock_now_us) until which the lease is certain to last. */
+uint64_t hold_deadline_us(const struct hold *h);
+
+/* These return when the hold has ended or the lock is lost. Both replace the client's `stop`, and
+ * the first may shorten its timeout. */
+void hold_keep_renewing(struct hold *h, struct client *c, struct client_reply *reply);
+void hold_keep_watching(struct hold *h, struct client *c, struct client_reply *reply);
+/* Returns false as soon as the hold has ended. */
+bool hold_sleep_until(struct hold *h, uint64_t until_us);
+/* Ends the renewals and the watch, but does not release the lock. Any thread may call it. */
+void hold_end(struct hold *h);
+
+#endif
