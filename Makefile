@@ -1,7 +1,8 @@
 # RaftKV. `make help` lists the targets.
 #
-# Sources are found by wildcard: lib/*/*.c is libraftkv.a, a directory cmd/X with C files is the
-# program X, each tests/unit/*.c and tests/tools/*.c a program of its own with tests/support/*.c.
+# Sources are found by wildcard: lib/public is libraftkv.so, the rest of lib/*/*.c is libinternal.a, a
+# directory cmd/X with C files is the program X,
+# each tests/unit/*.c and tests/tools/*.c a program of its own with tests/support/*.c.
 #
 # VARIANT says how to build, and where: release (into $(BUILD)), and below it san (address and
 # undefined behaviour sanitizers: unit tests run here), asan, ubsan, tsan, cov. All but release
@@ -89,23 +90,26 @@ LIBS := $(if $(filter release ubsan cov,$(VARIANT)),-ljemalloc) $(PKG_LIBS) -lis
 
 # --- what there is. ONLY="base raft" leaves out all but those layers and their unit tests.
 ONLY ?=
-lib_sources := $(sort $(wildcard lib/*/*.c))
+public_sources := $(sort $(wildcard lib/public/*.c))
+lib_sources := $(filter-out $(public_sources),$(sort $(wildcard lib/*/*.c)))
 cmd_sources := $(sort $(wildcard cmd/raftkv-*/*.c))
 support_sources := $(sort $(wildcard tests/support/*.c))
 unit_sources := $(sort $(wildcard tests/unit/*.c))
 tool_sources := $(sort $(wildcard tests/tools/*.c))
 fuzz_sources := $(sort $(wildcard tests/fuzz/*.c))
+library_test_sources := $(sort $(wildcard tests/library/*.c))
 headers := $(sort $(wildcard lib/*/*.h cmd/*/*.h tests/*/*.h))
 ifneq ($(ONLY),)
 lib_sources := $(filter $(ONLY:%=lib/%/%),$(lib_sources))
 unit_sources := $(filter $(ONLY:%=tests/unit/%_%),$(unit_sources))
 headers := $(filter $(ONLY:%=lib/%/%) tests/%,$(headers))
+public_sources :=
 cmd_sources :=
 tool_sources :=
 fuzz_sources :=
 endif
 sources := $(lib_sources) $(cmd_sources) $(support_sources) $(unit_sources) $(tool_sources) \
-	$(fuzz_sources)
+	$(fuzz_sources) $(public_sources) $(library_test_sources)
 programs := $(sort $(notdir $(patsubst %/,%,$(dir $(cmd_sources)))))
 # Those that take longest first, so that nobody waits for one alone in the end.
 e2e_files := $(wildcard $(patsubst %,tests/e2e/%.bats,faults disk snapshots members cluster backup space check_run \
@@ -113,9 +117,9 @@ e2e_files := $(wildcard $(patsubst %,tests/e2e/%.bats,faults disk snapshots memb
 e2e_files += $(filter-out $(e2e_files),$(sort $(wildcard tests/e2e/*.bats)))
 shell_files := $(sort $(wildcard cmd/*.sh tests/*.sh tests/*/*.sh tests/*/*.bash \
 	tests/*/*.bats cmd/*/*.bash debian/*rm debian/*inst examples/*.sh examples/*/*.sh .ci/run))
-man_pages := $(wildcard man/*.[17])
+man_pages := $(wildcard man/*.[137])
 
-archive := $(OUT)/lib/libraftkv.a
+archive := $(OUT)/lib/libinternal.a
 support := $(OUT)/lib/libtest.a
 binaries := $(programs:%=$(OUT)/bin/%)
 units := $(unit_sources:%.c=$(OUT)/%)
@@ -131,13 +135,13 @@ tools: $(tools)
 # --- rules
 $(OUT)/flags: FORCE
 	@mkdir -p $(@D)
-	@printf '%s\n' '$(subst ','\'',$(CC) $(ALL_CFLAGS) | $(ALL_LDFLAGS) $(LIBS))' | \
-		cmp -s - $@ || printf '%s\n' '$(subst ','\'',$(CC) $(ALL_CFLAGS) | $(ALL_LDFLAGS) $(LIBS))' >$@
+	@printf '%s\n' '$(subst ','\'',$(CC) $(ALL_CFLAGS) | $(library_cflags) | $(ALL_LDFLAGS) $(LIBS))' | \
+		cmp -s - $@ || printf '%s\n' '$(subst ','\'',$(CC) $(ALL_CFLAGS) | $(library_cflags) | $(ALL_LDFLAGS) $(LIBS))' >$@
 
 $(OUT)/obj/%.o: %.c $(OUT)/flags
 	@mkdir -p $(@D)
 	$(if $(V),,@echo "  CC    $(@:$(OUT)/%=%)")
-	$(Q)$(CC) $(ALL_CFLAGS) -MMD -MP -c -o $@ $<
+	$(Q)$(CC) $(ALL_CFLAGS) $(if $(filter $(library_layers:%=lib/%/%),$<),$(library_cflags)) -MMD -MP -c -o $@ $<
 
 # Files that are a part of an object (lib/base/embed.h).
 embedded := $(shell grep -H '^EMBED' $(lib_sources) | sed 's/\.c:.*"\(.*\)".*/.o:\1/')
@@ -147,10 +151,10 @@ $(foreach rule,$(embedded),$(eval $(OUT)/obj/$(rule)))
 $(OUT)/lib/%.members: FORCE
 	@mkdir -p $(@D)
 	@echo '$(members)' | cmp -s - $@ || echo '$(members)' >$@
-$(OUT)/lib/libraftkv.members: members = $(lib_sources)
+$(OUT)/lib/libinternal.members: members = $(lib_sources)
 $(OUT)/lib/libtest.members: members = $(support_sources)
 
-$(archive): $(call objects,$(lib_sources)) $(OUT)/lib/libraftkv.members
+$(archive): $(call objects,$(lib_sources)) $(OUT)/lib/libinternal.members
 $(support): $(call objects,$(support_sources)) $(OUT)/lib/libtest.members
 $(archive) $(support):
 	$(if $(V),,@echo "  AR    $(@:$(OUT)/%=%)")
@@ -293,6 +297,7 @@ soak:
 		RAFTKV_TEST_TOOLS=$(abspath $(BUILD)/san/tests/tools) JOBS=$(JOBS) E2E_FILES='$(e2e_files)' \
 		tests/soak.sh $(N) $(BUILD)/reports/soak.txt $(call unit_programs,san)
 
+include lib/public/library.mk
 include tests/lint/lint.mk
 -include tests/fuzz/fuzz.mk
 include tests/museum/museum.mk
@@ -306,7 +311,7 @@ clean:
 	rm -rf $(BUILD)
 
 help:
-	@echo 'make [all]        programs into $(BUILD)/bin, library into $(BUILD)/lib'
+	@echo 'make [all]        programs into $(BUILD)/bin, libraftkv into $(BUILD)/lib'
 	@echo 'make deps         install with apt-get what builds and tests need; before demo, all or install what those do'
 	@echo 'make demo         the tour on three nodes'
 	@echo 'make test         lint, unit tests (address and undefined sanitizers), end-to-end tests'
@@ -319,7 +324,7 @@ help:
 	@echo 'make museum       known bugs put back one by one, and caught; BUGS="18 54" for some'
 	@echo 'make lint         layers, symbols, format, clang-tidy, cppcheck, shellcheck, tables'
 	@echo 'make asan|ubsan|tsan|cov   all tests with that instrumentation; totals in $(BUILD)/reports'
-	@echo 'make install      PREFIX=$(PREFIX) DESTDIR=$(DESTDIR); make uninstall takes it back'
+	@echo 'make install      PREFIX=$(PREFIX) LIBDIR=$(LIBDIR) DESTDIR=$(DESTDIR); make uninstall takes it back'
 	@echo 'make format       clang-format -i on every source'
 	@echo 'make clean        remove $(BUILD)'
 	@echo 'Variables: BUILD CC CFLAGS LDFLAGS JOBS V=1 SANITIZE=address,undefined|thread|…'

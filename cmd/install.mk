@@ -1,8 +1,11 @@
 # make install, make uninstall. Neither touches /etc or /var.
 UNITDIR ?= $(PREFIX)/lib/systemd/system
+LIBDIR ?= $(PREFIX)/lib
 ZSHDIR ?= $(PREFIX)/share/zsh/site-functions
 
 to = $(DESTDIR)$(PREFIX)
+libdir = $(DESTDIR)$(LIBDIR)
+version = $(shell sed -n 's/.*RAFTKV_VERSION "\(.*\)"/\1/p' lib/base/version.h)
 doc = $(to)/share/doc/raftkv
 page_of = $(to)/share/man/man$(patsubst .%,%,$(suffix $(1)))/$(notdir $(1))
 
@@ -12,6 +15,7 @@ $(foreach page,$(man_pages),$(call $(1),$(page),$(call page_of,$(page))))
 $(foreach program,$(programs),
 $(call $(1),cmd/completion/raftkv.bash,$(to)/share/bash-completion/completions/$(program))
 $(call $(1),cmd/completion/raftkv.fish,$(to)/share/fish/vendor_completions.d/$(program).fish))
+$(call $(1),lib/public/raftkv.h,$(to)/include/raftkv.h)
 $(call $(1),cmd/completion/raftkv.zsh,$(DESTDIR)$(ZSHDIR)/_raftkv)
 $(call $(1),cmd/raftkv-node/systemd/raftkv.sysusers,$(to)/lib/sysusers.d/raftkv.conf)
 endef
@@ -28,17 +32,26 @@ endef
 place_unit = $(Q)umask 022 && sed 's|@BINDIR@|$(PREFIX)/bin|; s|@DESCRIPTION@|$(2)|; s|@OPTIONS@|$(3)|' \
 	cmd/raftkv-node/systemd/raftkv.service.in >'$(DESTDIR)$(UNITDIR)/$(1).service'
 
-.PHONY: install-files
-install: all install-files
+.PHONY: install-files install-library
+install: all install-files install-library
 	$(Q)install -D -t '$(to)/bin' $(binaries)
 	@echo 'Installed below $(to). To run it as a service: man raftkv-service'
+	@echo 'If programs do not find $(soname), run ldconfig, or add $(LIBDIR) to LD_LIBRARY_PATH.'
 
-# All but the programs. The demo is left out: its keys are the source tree.
+install-library: $(library)
+	$(Q)install -D -m 644 -t '$(libdir)' $(library)
+	$(Q)ln -sf $(soname) '$(libdir)/libraftkv.so'
+	$(Q)install -d '$(libdir)/pkgconfig'
+	$(Q)umask 022 && sed 's|@PREFIX@|$(PREFIX)|; s|@LIBDIR@|$(LIBDIR:$(PREFIX)/%=$${prefix}/%)|; s|@VERSION@|$(version)|' \
+		lib/public/raftkv.pc.in >'$(libdir)/pkgconfig/raftkv.pc'
+
+# All but the programs and the library. The demo is left out: its keys are the source tree.
 install-files:
 	$(call placed_files,place)
 	$(Q)install -D -m 644 -t '$(to)/share/raftkv' lib/api_grpc/raftkv.proto cmd/raftkv-node/systemd/node.json \
 		examples/deploy/monitoring/*
 	$(Q)install -D -t '$(doc)/examples' $(filter-out %/demo.sh,$(wildcard examples/*.sh))
+	$(Q)install -m 644 -t '$(doc)/examples' examples/*.c
 	$(Q)install -D -m 644 -t '$(doc)/scenarios' tests/scenarios/*.txt
 	$(Q)install -d '$(DESTDIR)$(UNITDIR)'
 	$(call place_unit,raftkv,RaftKV member,--config /etc/raftkv/node.json)
@@ -47,4 +60,5 @@ install-files:
 uninstall:
 	$(call placed_files,unplace)
 	$(Q)rm -f $(programs:%='$(to)/bin/%') $(patsubst %,'$(DESTDIR)$(UNITDIR)/%.service',raftkv raftkv@)
+	$(Q)rm -f $(patsubst %,'$(libdir)/%',$(soname) libraftkv.so pkgconfig/raftkv.pc)
 	$(Q)rm -rf '$(doc)' '$(to)/share/raftkv'

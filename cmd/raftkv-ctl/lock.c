@@ -192,7 +192,8 @@ static int prepare(struct locker *h, struct err *err)
     if (code != 0 || clock_now_us() - h->hold.renewed_us < ttl_us() / 3)
         return code;
     struct err why;
-    if (hold_renew(&h->hold, c->client, &c->reply, &why) == 0 && clock_now_us() < hold_deadline_us(&h->hold) - grace_us())
+    if (hold_renew(&h->hold, c->client, &c->reply, &why) == 0 &&
+        clock_now_us() < hold_deadline_us(&h->hold) - grace_us())
         return 0;
     c->reply.outcome = OUTCOME_NOT_APPLIED;
     if (h->hold.denied)
@@ -209,7 +210,8 @@ static int release(struct locker *h, uint32_t timeout_ms, struct err *err)
     client_fences_clear(c->client);
     client_set_stop(c->client, NULL, NULL);
     client_set_timeout(c->client, timeout_ms);
-    return client_delete(c->client, h->hold.key, CONDITION_VERSION, h->hold.version, &c->reply, err);
+    return client_delete(c->client, h->hold.key, CONDITION_VERSION, h->hold.version, &c->reply,
+                         err);
 }
 
 /* Leaves no lock behind after an interrupt. `code` is the result of acquire. */
@@ -254,7 +256,7 @@ static bool supervise(struct locker *h, struct job *job, const char *shown)
         ctl_note("lock %s: lost, because %s; stopping the command", shown,
                  h->hold.taken    ? "the key was deleted or overwritten"
                  : h->hold.denied ? "the user may no longer renew it"
-                             : "it could not be renewed in time");
+                                  : "it could not be renewed in time");
     }
     while (job_has_processes(job) && clock_now_us() < kill_us)
         job_wait(job, kill_us);

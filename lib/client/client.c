@@ -39,7 +39,8 @@ static int add_endpoint(struct client *c, const char *text, size_t len, struct e
     char *item = mem_zalloc(len + 1), url[LIMIT_URL_BYTES + 1];
     struct err why;
     memcpy(item, text, len);
-    int code = (c->tls ? url_complete_tls : url_complete)(item, client_default_port(c->protocol), url, &why);
+    int code = (c->tls ? url_complete_tls : url_complete)(item, client_default_port(c->protocol),
+                                                          url, &why);
     if (code != 0)
         code = err_set(err, ERR_USAGE, "endpoint \"%s\": %s", item, why.text);
     else

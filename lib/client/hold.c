@@ -119,7 +119,8 @@ void hold_keep_watching(struct hold *h, struct client *c, struct client_reply *r
     struct client_watch_options wanted = {.key = h->key, .from = h->version + 1, .no_values = true};
     struct client_watch *watch = client_watch_new(c, &wanted);
     client_set_stop(c, is_over, h);
-    for (uint64_t at_us = clock_now_us() + WATCH_AFTER_US; !h->taken && hold_sleep_until(h, at_us);) {
+    for (uint64_t at_us = clock_now_us() + WATCH_AFTER_US;
+         !h->taken && hold_sleep_until(h, at_us);) {
         struct reply_events events;
         int code = client_watch_next(watch, reply, &events, NULL);
         if (code == 0 && events.count > 0) {

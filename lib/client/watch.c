@@ -218,7 +218,7 @@ static int read_line(struct client_watch *w, uint64_t until_us, struct client_re
 }
 
 int client_watch_next_until(struct client_watch *w, uint64_t until_us, struct client_reply *reply,
-                      struct reply_events *events, struct err *err)
+                            struct reply_events *events, struct err *err)
 {
     if (w->next == 0)
         return read_state(w, reply, events, err);

@@ -103,7 +103,8 @@ bool url_valid(const char *url, struct err *err)
 
 static const char blanks[] = " \t\r\n";
 
-static int complete(const char *prefix, const char *text, unsigned port, char out[LIMIT_URL_BYTES + 1], struct err *err)
+static int complete(const char *prefix, const char *text, unsigned port,
+                    char out[LIMIT_URL_BYTES + 1], struct err *err)
 {
     char whole[LIMIT_URL_BYTES + 16] = "", behind[16] = "";
     text += strspn(text, blanks);
@@ -133,7 +134,8 @@ int url_complete(const char *text, unsigned port, char out[LIMIT_URL_BYTES + 1],
     return complete(default_prefix, text, port, out, err);
 }
 
-int url_complete_tls(const char *text, unsigned port, char out[LIMIT_URL_BYTES + 1], struct err *err)
+int url_complete_tls(const char *text, unsigned port, char out[LIMIT_URL_BYTES + 1],
+                     struct err *err)
 {
     return complete(URL_PREFIX_TLS, text, port, out, err);
 }

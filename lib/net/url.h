@@ -37,7 +37,8 @@ bool url_valid(const char *url, struct err *err);
  * too, `port` is used. Trailing slashes and surrounding white space are dropped. */
 int url_complete(const char *text, unsigned port, char out[LIMIT_URL_BYTES + 1], struct err *err);
 /* The same, but a missing scheme always means https. */
-int url_complete_tls(const char *text, unsigned port, char out[LIMIT_URL_BYTES + 1], struct err *err);
+int url_complete_tls(const char *text, unsigned port, char out[LIMIT_URL_BYTES + 1],
+                     struct err *err);
 /* Chooses whether a missing scheme means https for url_complete; at first it means http. A program
  * that was given TLS files calls this before it reads an address or starts a thread. */
 void url_default_tls(bool tls);

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the container image, and with it the Debian package, in a bare Debian 12. Then lintian looks at the package, and
-# machines.bats runs both. Needs root and Debian's package mirror, but no daemon; installs nothing on this machine.
+# Builds the container image, and with it the Debian packages, in a bare Debian 12. Then lintian looks at the packages, and
+# machines.bats runs the server. Needs root and Debian's package mirror, but no daemon; installs nothing on this machine.
 #
 #     package.sh [BUILD]    the package is left in BUILD/package
 set -euo pipefail
@@ -34,17 +34,17 @@ build() {
         -f examples/deploy/container/Containerfile -t raftkv .
     buildah inspect --type image raftkv | jq .OCIv1.config >"$ROOM/image.json"
     mv "$(buildah mount "$(buildah from --pull-never raftkv)")" "$ROOM/image"
-    cp "$ROOM"/image/usr/src/raftkv_*.deb "$ROOM"
+    cp "$ROOM"/image/usr/src/*raftkv*.deb "$ROOM"
     rm -r "$ROOM"/{storage,run}
 }
 
 mkdir -p "$ROOM"
-rm -rf "$ROOM"/{storage,run,source,image,raftkv_*}
+rm -rf "$ROOM"/{storage,run,source,image,raftkv_*,libraftkv*}
 echo "package: building, see $ROOM/log"
 build >"$ROOM/log"
 git ls-files -co --exclude-standard | tar -cf - -T - | tar -xf - -C "$ROOM" --one-top-level=source
 (cd "$ROOM" && dpkg-source -b source)
-lintian --allow-root --fail-on error,warning --display-info "$ROOM"/raftkv_*.{deb,dsc}
+lintian --allow-root --fail-on error,warning --display-info "$ROOM"/raftkv_*.{deb,dsc} "$ROOM"/libraftkv*.deb
 
 # Machines have no way out, so they get beforehand what the package depends on.
 needed=systemd,dbus,curl,$(dpkg-deb -f "$ROOM"/raftkv_*.deb Depends | sed -E 's/ [(|][^,]*//g; s/ //g')

@@ -41,9 +41,9 @@ teardown() {
     assert_equal "$(ls "$root")" opt
     run "$root/opt/raftkv/bin/raftkv-check" scenario "$root/opt/raftkv/share/doc/raftkv/scenarios/learner-stands.txt"
     assert_success
-    assert_equal "$(ls "$root/opt/raftkv")" $'bin\nlib\nshare'
+    assert_equal "$(ls "$root/opt/raftkv")" $'bin\ninclude\nlib\nshare'
     env -u MAKEFLAGS -u MAKELEVEL -u VARIANT make -s -C "$REPO" uninstall PREFIX=/opt/raftkv DESTDIR="$root"
-    assert_equal "$(find "$root" -type f)" ''
+    assert_equal "$(find "$root" ! -type d)" ''
 }
 
 # ---- completion

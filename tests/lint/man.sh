@@ -67,7 +67,7 @@ for program in "$@"; do
             complain "$page has other words for $option than $name --help: \"$words\""
     done < <(options_of <<<"$all")
 done
-for page in man/*.[17]; do
+for page in man/*.[137]; do
     [ -f "$page" ] || continue
     foreign=$(sed -n 's/^\.\\" Options of other programs://p' "$page" | tr '\n' ' ')
     while read -r option; do
@@ -75,7 +75,7 @@ for page in man/*.[17]; do
         grep -qxF -e "$option" "$known" || complain "$page names $option, which no program has"
     done < <(plain <(grep -v 'curl ' "$page") | grep -oE -- '(^| |,|\()--[a-z][a-z0-9-]*' | grep -oE -- '--.*' | sort -u)
     text=$(plain "$page")
-    for other in man/*.[17]; do
+    for other in man/*.[137]; do
         name=$(basename "${other%.?}")
         [[ $other == "$page" || ${text##*SEE ALSO} == *"$name (${other##*.})"* ]] ||
             complain "$page does not name $name(${other##*.}) in SEE ALSO"
