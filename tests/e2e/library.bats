@@ -13,7 +13,7 @@ setup_file() {
     manage PUT /indexes/by-n '{"prefix":"s/","path":"/n","type":"number"}'
     "$RAFTKV_BIN/raftkv-ctl" certs --dir "$BATS_FILE_TMPDIR/other" --node node >/dev/null
     ENDPOINTS=$(secure_endpoints)
-    export ENDPOINTS=${ENDPOINTS//https:\/\//} TOKEN=$ADMIN_TOKEN CA=$CERTS/ca.crt CERT=$CERTS/node.crt KEY=$CERTS/node.key \
+    export ENDPOINTS=${ENDPOINTS//https:\/\//} TOKEN=$ADMIN_TOKEN CA=$CERTS/ca.crt OWN_CRT=$CERTS/node.crt OWN_KEY=$CERTS/node.key \
         OTHER_CA=$BATS_FILE_TMPDIR/other/ca.crt
 }
 

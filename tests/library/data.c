@@ -88,7 +88,7 @@ static const char *rest_of(raftkv_iter *iter)
 
 static void test_scans(raftkv *kv)
 {
-    char key[8], value[16];
+    char key[16], value[32];
     const raftkv_item *item;
     raftkv_iter *iter;
     uint64_t last = 0;

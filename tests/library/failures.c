@@ -130,7 +130,7 @@ static void test_handles_differ(raftkv *kv)
     gives(use_get(other), OK);
     gives(use_put(other), FORBIDDEN);
     gives(raftkv_set_token(other, NULL), OK);
-    gives(raftkv_set_tls(other, variable("CA"), variable("CERT"), variable("KEY")), OK);
+    gives(raftkv_set_tls(other, variable("CA"), variable("OWN_CRT"), variable("OWN_KEY")), OK);
     gives(use_put(other), OK);
     gives(raftkv_set_tls(other, variable("OTHER_CA"), NULL, NULL), OK);
     gives(use_put(other), TLS_FAILED);
