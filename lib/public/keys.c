@@ -123,6 +123,8 @@ int raftkv_put(raftkv *kv, const void *key, size_t key_len, const void *value, s
 
 static int delete_key(raftkv *kv, struct slice key, const raftkv_options *o, int *existed)
 {
+    if (condition_of(o) == CONDITION_ABSENT)
+        return err_set(&kv->err, RAFTKV_INVALID, "RAFTKV_OPT_IF_VERSION cannot be 0 for a delete");
     int code = begin_write(kv, key, o, OPTION(IF_VERSION));
     code = code ? code
                 : client_delete(kv->client, key, condition_of(o),

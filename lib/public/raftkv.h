@@ -161,7 +161,7 @@ int raftkv_get(raftkv *kv, const void *key, size_t key_len, const raftkv_options
 /* Takes IF_VERSION, TTL_MS or LEASE, and fences. */
 int raftkv_put(raftkv *kv, const void *key, size_t key_len, const void *value, size_t value_len,
                const raftkv_options *options, uint64_t *version);
-/* Takes IF_VERSION and fences. It also succeeds if the key is absent. */
+/* Takes IF_VERSION, but not 0, and fences. It also succeeds if the key is absent. */
 int raftkv_delete(raftkv *kv, const void *key, size_t key_len, const raftkv_options *options,
                   int *existed);
 /* Takes fences. The value is a decimal integer, and an absent key counts as 0. */

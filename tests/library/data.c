@@ -45,7 +45,7 @@ static void test_keys(raftkv *kv)
     raftkv_item_free(item);
     gives(raftkv_add(kv, TEXT("k"), 1, NULL, &sum), NOT_A_NUMBER);
     gives(raftkv_delete(kv, TEXT("k"), only(RAFTKV_OPT_IF_VERSION, first), NULL), CONDITION_FAILED);
-    gives(raftkv_delete(kv, TEXT("k"), only(RAFTKV_OPT_IF_VERSION, 0), NULL), CONDITION_FAILED);
+    gives(raftkv_delete(kv, TEXT("k"), only(RAFTKV_OPT_IF_VERSION, 0), NULL), INVALID);
     gives(raftkv_delete(kv, TEXT("k"), only(RAFTKV_OPT_IF_VERSION, second), &existed), OK);
     is_i64(existed, 1, "the key existed");
     gives(raftkv_delete(kv, TEXT("k"), NULL, &existed), OK);
