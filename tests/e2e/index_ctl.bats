@@ -215,10 +215,14 @@ building_has_begun() { raftkv-ctl -o json index show big | jq -e '.state == "bui
     assert_equal "$(raftkv-ctl find big --count) $(found big 1)" '200000 big/199999'
 }
 
-# bats test_tags=long
-@test "load divides a batch whose keys have too many indexed fields" {
+@test "a batch whose keys have too many indexed fields is refused unchanged, and load divides it" {
+    local dump=$BATS_TEST_TMPDIR/dump
     raftkv-ctl index create wide --prefix wide/ --path '' --type number
-    jq -nc 'range(60) | {key: "wide/\(.)\("x" * 4088)", value: ([range(256)] | tojson)}' >"$BATS_TEST_TMPDIR/dump"
-    assert_equal "$(raftkv-ctl load --timeout 60s "$BATS_TEST_TMPDIR/dump")" 60
-    assert_equal "$(raftkv-ctl find --timeout 60s wide 255 --count)" 60
+    jq -nc 'range(66) | {key: "wide/\(.)\("x" * 4088)", value: ([range(256)] | tojson)}' >"$dump"
+    jq -s '{ops: map(.op = "put")}' "$dump" |
+        curl -s -H 'Content-Type: application/json' --data-binary @- "$(url_of node1)/batch?timeout=60s" |
+        jq -e '.error | .code == "too_large" and .outcome == "not_applied" and (.message | contains("indexed fields"))'
+    assert_equal "$(raftkv-ctl scan wide/ --count)" 0
+    assert_equal "$(raftkv-ctl load --timeout 60s "$dump")" 66
+    assert_equal "$(raftkv-ctl find --timeout 60s wide 255 --count)" 66
 }

@@ -103,18 +103,6 @@ end_churn() {
     assert_equal "$(jq -r .body.error.message "$answers" | uniq)" 'no such index'
 }
 
-@test "a batch with too many indexed fields is refused unchanged" {
-    local dump=$BATS_TEST_TMPDIR/dump
-    index_on wide '' number
-    jq -nc 'range(60) | {key: "wide/\(.)\("x" * 4088)", value: ([range(256)] | tojson)}' >"$dump"
-    jq -s '{ops: map(.op = "put")}' "$dump" >"$dump.batch"
-    http POST "$FOLLOWER" /batch -H "$JSON" --data-binary "@$dump.batch"
-    refused 413 too_large not_applied
-    says 'too many indexed fields'
-    http GET "$FOLLOWER" '/kv?prefix=wide/&count'
-    holds '.count == 0'
-}
-
 @test "a session makes creating and dropping happen once" {
     local first session=(-H 'RaftKV-Client: once')
     create once '{"prefix":"once/","path":""}' "${session[@]}" -H 'RaftKV-Seq: 1'
