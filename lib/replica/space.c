@@ -91,11 +91,13 @@ bool replica_has_space(const struct replica *replica, size_t bytes, bool deletes
 
 /* ---- appends ---- */
 
-static bool only_deletes(const struct entry *e)
+/* A step builds an index unless one is being dropped, which only the state can tell. */
+static bool only_deletes(const struct replica *replica, const struct entry *e)
 {
     struct command command;
     return command_decode(slice_of(e->data, e->size), &command, NULL) == 0 &&
-           command_need(&command) != COMMAND_ADDS;
+           command_need(&command) != COMMAND_ADDS &&
+           (command.op != COMMAND_INDEX_STEP || replica->header.dropping > 0);
 }
 
 static struct growth entry_growth(const struct replica *replica, const struct entry *e)
@@ -117,7 +119,7 @@ static bool has_place(const struct replica *replica, const struct entry *e, stru
     if (e->kind != RAFT_NORMAL || (replica->space > 0 && ahead <= replica->space / REPLICA_COPIES))
         return true;
     if (replica->delete_space > 0 && ahead <= replica->delete_space / REPLICA_COPIES &&
-        only_deletes(e))
+        only_deletes(replica, e))
         return true;
     return replica->delete_space > REPLICA_DELETES &&
            ahead + e->size + growth.overflow_bytes <=

@@ -189,11 +189,12 @@ static bool is_stranger(const struct sim_node *n, const struct raft_message *m)
                                     m->from);
 }
 
-static bool only_deletes(const struct entry *e)
+static bool only_deletes(const struct sim_node *n, const struct entry *e)
 {
     struct command c; /* model.c checks command_need independently */
     return command_decode(slice_of(e->data, e->size), &c, NULL) == 0 &&
-           command_need(&c) != COMMAND_ADDS;
+           command_need(&c) != COMMAND_ADDS &&
+           (c.op != COMMAND_INDEX_STEP || replica_header(n->replica)->dropping > 0);
 }
 
 static void check_refusal(const struct sim_node *n, const struct peer_message *m)
@@ -204,7 +205,7 @@ static void check_refusal(const struct sim_node *n, const struct peer_message *m
                     n->ledger.delete_space < UINT64_MAX;
     /* The ledger does not count the size of unapplied entries against the space. */
     if (no_space && n->options.trailing_bytes == UINT64_MAX)
-        no_space = audit_charges_fill(n, 0, only_deletes(e));
+        no_space = audit_charges_fill(n, 0, only_deletes(n, e));
     SIM_MUST(n,
              n->installing || no_space || (e && audit_log_hangs(n)) ||
                  (m->message.type == RAFT_APPEND && replica_installing(n->replica)),
@@ -279,7 +280,7 @@ void audit_write(struct sim_node *n, const struct replica_write *w)
         audit_own_written(n, e);
         SIM_MUST(n,
                  !l->at_once || l->space > 0 || l->delete_space == UINT64_MAX || l->truncated ||
-                     (l->delete_space > 0 && only_deletes(e)),
+                     (l->delete_space > 0 && only_deletes(n, e)),
                  "accepts an entry for which it has no disk space");
     }
 }

@@ -167,6 +167,22 @@ static void full_disk(void)
     rig_free(r);
 }
 
+static void full_follower(void)
+{
+    struct rig *r = filled(true);
+    r->nodes[1].hold.machine = true;
+    submit(r, "index n k - number");
+    rig_settle(r);
+    replica_disk_space(rig_replica(r, 3), 0, 1 << 20, r->now_us);
+    r->nodes[1].hold.machine = false;
+    rig_run(r, SECOND);
+    CHECK(steps_in_log(r, 1) == 1 && steps_in_log(r, 3) == 0);
+    replica_disk_space(rig_replica(r, 3), 1 << 30, 1 << 30, r->now_us);
+    rig_run(r, SECOND);
+    CHECK(steps_in_log(r, 3) == 1 && header_of(r, 3)->building == 0);
+    rig_free(r);
+}
+
 static const struct test_case cases[] = {
     {"steps follow each other at once while nobody writes, and then end", idle_cluster},
     {"only one step is in the log unapplied", one_at_a_time},
@@ -175,5 +191,6 @@ static const struct test_case cases[] = {
      full_write_buffer},
     {"a new leader continues the work", new_leader_continues},
     {"building waits for disk space, but dropping does not", full_disk},
+    {"a follower with space only for deletes does not build", full_follower},
 };
 CASES_MAIN(cases)
