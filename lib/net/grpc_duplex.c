@@ -4,6 +4,7 @@
  * credit, so the undelivered input is at most one message and one flow control window.
  */
 #include "lib/base/check.h"
+#include "lib/base/clock.h"
 #include "lib/base/limits.h"
 #include "lib/net/grpc_server_internal.h"
 
@@ -125,26 +126,31 @@ void grpc_hold(struct grpc_call *call, bool held)
         return;
     s->released = true;
     renew_deadline(s);
-    TAILQ_INSERT_TAIL(&s->connection->released, s, released_link);
+    TAILQ_INSERT_TAIL(&s->server->released, s, released_link);
     grpc_mark(s->connection);
-}
-
-void grpc_duplex_release(struct grpc_connection *c)
-{
-    struct grpc_stream *s;
-    while ((s = TAILQ_FIRST(&c->released)) != NULL) {
-        TAILQ_REMOVE(&c->released, s, released_link);
-        s->released = false;
-        if (s->in.len > 0 || s->ended)
-            loop_again(c->server->loop); /* for the hooks that dispatch what the callbacks cause */
-        grpc_duplex_deliver(s);
-    }
 }
 
 void grpc_duplex_resume(struct grpc_stream *s)
 {
     renew_deadline(s);
     grpc_duplex_deliver(s);
+}
+
+/* Held requests have piled up over many iterations, so the limits on input do not limit this work. */
+void grpc_duplex_turn(struct grpc_server *server)
+{
+    if (TAILQ_EMPTY(&server->released))
+        return;
+    uint64_t until_us = clock_now_us() + TURN_US;
+    do {
+        struct grpc_stream *s = TAILQ_FIRST(&server->released);
+        TAILQ_REMOVE(&server->released, s, released_link);
+        s->released = false;
+        if (s->in.len > 0 || s->ended)
+            loop_again(server->loop); /* for the hooks that dispatch what the callbacks cause */
+        grpc_mark(s->connection);
+        grpc_duplex_resume(s);
+    } while (!TAILQ_EMPTY(&server->released) && clock_now_us() < until_us);
 }
 
 void grpc_duplex_dismiss(struct grpc_stream *s)

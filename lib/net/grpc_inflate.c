@@ -2,8 +2,9 @@
  * Compressed requests (https://github.com/grpc/grpc/blob/master/doc/compression.md).
  *
  * A few kilobytes can stand for megabytes, so the limits on input do not limit this work. The server
- * therefore inflates one message at a time, and for at most INFLATE_US in each loop iteration. Other
- * messages wait in their compressed form, and their connections take turns.
+ * therefore inflates one message at a time, and stops after TURN_US in each loop iteration. That
+ * includes the handler's time, because decoding may cost more than inflating. Every message waits for
+ * its turn in its compressed form, and the connections take turns, one message each.
  */
 #include "lib/base/clock.h"
 #include "lib/net/grpc_server_internal.h"
@@ -49,12 +50,10 @@ static void occupy(struct grpc_inflater *f, struct grpc_stream *s)
 /* Continues the inflater's message until it is done, or the time of this iteration is used up. */
 static int run(struct grpc_inflater *f, struct slice in, bool *done, struct err *err)
 {
-    uint64_t before_us = f->spent_us, began_us = clock_now_us();
-    int code = 0;
-    while (code == 0 && !*done && f->spent_us < INFLATE_US) {
+    int code;
+    do
         code = gzip_step(f->gzip, in, &f->out, done, err);
-        f->spent_us = before_us + clock_now_us() - began_us;
-    }
+    while (code == 0 && !*done && clock_now_us() < f->until_us);
     return code;
 }
 
@@ -86,8 +85,6 @@ enum grpc_status grpc_inflate(struct grpc_stream *s, const uint8_t *prefix, stru
     int code = 0;
     if (status != GRPC_OK)
         return status;
-    if (!f->stream && f->spent_us < INFLATE_US)
-        occupy(f, s);
     if (f->stream == s)
         code = run(f, slice_of(prefix + PREFIX_BYTES, grpc_prefix_length(prefix)), &done, err);
     if (code == 0 && !done) {
@@ -114,10 +111,13 @@ enum grpc_status grpc_inflate(struct grpc_stream *s, const uint8_t *prefix, stru
 void grpc_inflate_turn(struct grpc_server *server)
 {
     struct grpc_inflater *f = &server->inflater;
-    f->spent_us = 0;
-    while (f->spent_us < INFLATE_US && !TAILQ_EMPTY(&f->waiting)) {
-        struct grpc_stream *s =
-            f->stream ? f->stream : TAILQ_FIRST(&TAILQ_FIRST(&f->waiting)->compressed);
+    if (TAILQ_EMPTY(&f->waiting))
+        return;
+    f->until_us = clock_now_us() + TURN_US;
+    do {
+        if (!f->stream)
+            occupy(f, TAILQ_FIRST(&TAILQ_FIRST(&f->waiting)->compressed));
+        struct grpc_stream *s = f->stream;
         dequeue(s);
         loop_again(server->loop); /* for the hooks that dispatch what the handler causes */
         grpc_mark(s->connection);
@@ -127,7 +127,7 @@ void grpc_inflate_turn(struct grpc_server *server)
             grpc_hand_over(s);
         if (f->stream == s && !s->awaits_inflater) /* the call has been answered or held */
             vacate(f);
-    }
+    } while (!TAILQ_EMPTY(&f->waiting) && clock_now_us() < f->until_us);
 }
 
 void grpc_inflate_leave(struct grpc_stream *s)

@@ -60,7 +60,7 @@ void grpc_stream_leave(struct grpc_stream *s)
     if (s->deferred_bytes > 0)
         TAILQ_REMOVE(&s->connection->deferred, s, deferred_link);
     if (s->released)
-        TAILQ_REMOVE(&s->connection->released, s, released_link);
+        TAILQ_REMOVE(&s->server->released, s, released_link);
     grpc_inflate_leave(s);
     s->connection->answer_bytes -= s->out_counted;
     s->connection->lasting -= s->lasting;

@@ -100,7 +100,6 @@ static void flush_all(struct grpc_server *s)
 {
     struct grpc_connection *c;
     while ((c = TAILQ_FIRST(&s->dirty)) != NULL) {
-        grpc_duplex_release(c);
         TAILQ_REMOVE(&s->dirty, c, dirty_link);
         c->dirty = false;
         if (c->told_us == 0)
@@ -119,8 +118,12 @@ static void flush_all(struct grpc_server *s)
 /* Runs once in each loop iteration, after all replies of that iteration. */
 static void end_turn(void *server)
 {
-    grpc_inflate_turn(server);
-    flush_all(server);
+    struct grpc_server *s = server;
+    grpc_duplex_turn(s);
+    grpc_inflate_turn(s);
+    flush_all(s);
+    if (!TAILQ_EMPTY(&s->released))
+        loop_again(s->loop);
 }
 
 static void on_input(void *connection, struct slice bytes)
@@ -229,7 +232,6 @@ static struct grpc_connection *connection_begin(struct grpc_server *s)
     c->moved_us = c->took_us = c->used_us = loop_now_us(s->loop);
     TAILQ_INIT(&c->streams);
     TAILQ_INIT(&c->deferred);
-    TAILQ_INIT(&c->released);
     TAILQ_INIT(&c->compressed);
     TAILQ_INSERT_TAIL(&s->connections, c, link);
     s->connection_count++;
@@ -338,6 +340,7 @@ int grpc_server_start(struct loop *l, const struct grpc_server_options *options,
     buf_init(&s->frames, OUT_BYTES + (64 << 10)); /* with space for one more frame */
     TAILQ_INIT(&s->connections);
     TAILQ_INIT(&s->dirty);
+    TAILQ_INIT(&s->released);
     TAILQ_INIT(&s->inflater.waiting);
     loop_hook_add(l, LOOP_LAST, end_turn, s);
     s->look = loop_timer_new(l, look, s);

@@ -42,7 +42,8 @@ enum {
     /* The number of calls that a connection may cancel in a burst, and then per second. */
     RESETS_BURST = 1000,
     RESETS_RATE = 200,
-    INFLATE_US = 5000, /* the time for inflating requests in one loop iteration */
+    /* The time in one loop iteration for compressed requests, and again for those that were held. */
+    TURN_US = 5000,
     LOOK_US = 1000000,
     SPARE_US = 1000000,  /* a connection that is idle this long may be closed to admit a new one */
     QUIET_US = 30000000, /* the timeout for progress of a transfer, and for the first frame */
@@ -64,7 +65,7 @@ struct grpc_inflater {
     struct grpc_stream *stream;      /* the call whose message is partly inflated, or NULL */
     struct buf out;                  /* that part */
     struct grpc_connections waiting; /* those whose list `compressed` is not empty */
-    uint64_t spent_us;               /* in this loop iteration */
+    uint64_t until_us;               /* when the current turn ends */
 };
 
 enum grpc_encoding { ENCODING_IDENTITY, ENCODING_GZIP, ENCODING_UNKNOWN };
@@ -81,6 +82,7 @@ struct grpc_server {
     nghttp2_option *option;
     struct grpc_connections connections; /* least recently used first */
     struct grpc_connections dirty;       /* connections that have output to send */
+    struct grpc_streams released; /* calls that are no longer held, and may have requests waiting */
     struct grpc_inflater inflater;
     unsigned connection_count, pending, lasting;
     uint64_t body_bytes, answer_bytes;
@@ -97,8 +99,7 @@ struct grpc_connection {
     struct connection *connection;
     nghttp2_session *session;
     struct grpc_streams streams;
-    struct grpc_streams deferred; /* reads among `streams` that wait for memory for a response */
-    struct grpc_streams released; /* those that are no longer held, and may have requests waiting */
+    struct grpc_streams deferred;   /* reads among `streams` that wait for memory for a response */
     struct grpc_streams compressed; /* those that wait for the inflater */
     /* when output last progressed by LIMIT_HTTP_PACE_BYTES, or none was waiting */
     uint64_t moved_us;
@@ -191,8 +192,9 @@ void grpc_duplex_begin(struct grpc_stream *s);
 void grpc_duplex_data(struct grpc_stream *s, struct slice bytes);
 /* Delivers the complete messages, and then the end of the requests, until the call is held. */
 void grpc_duplex_deliver(struct grpc_stream *s);
-void grpc_duplex_release(struct grpc_connection *c); /* does so for the list `released` */
-void grpc_duplex_resume(struct grpc_stream *s);      /* does so after a wait for the inflater */
+void grpc_duplex_resume(struct grpc_stream *s); /* does so after a wait for a turn */
+/* Resumes the calls in the list `released` for TURN_US. It runs once in each loop iteration. */
+void grpc_duplex_turn(struct grpc_server *server);
 /* Ends the call if the server is quiet and the call's flow is `dispensable`. */
 void grpc_duplex_dismiss(struct grpc_stream *s);
 /* Ends the call if a message has stopped arriving. */

@@ -57,6 +57,7 @@ message() { printf '\n\1k'; }
 
 @test "a message may have several members, but nothing else" {
     answered 0 'status: 200' 1 gzip < <(printf '\n' | gzip && printf '\1k' | gzip)
+    answered 0 'status: 200' 1 gzip < <(gzip </dev/null && message | gzip && gzip </dev/null)
     answered 13 'is truncated' 1 gzip </dev/null
     answered 13 'is truncated' 1 gzip < <(message | gzip | head -c -1)
     answered 13 'incorrect data check' 1 gzip < <(message | gzip | head -c -8 && printf '1234\3\0\0\0')
@@ -70,6 +71,10 @@ message() { printf '\n\1k'; }
 
 @test "bounds: many bombs do not hold up other calls" {
     clients flood
+}
+
+@test "bounds: streams take turns with their compressed messages" {
+    clients turns
 }
 
 # This test is the last, because its reads hold their memory until the node notices that their client has gone.

@@ -152,6 +152,21 @@ def flood():
     assert refused < count / 2, refused
 
 
+def turns():
+    """The messages of one stream do not keep the inflater from another stream."""
+    line, path, count = Compressing(etcd_address), "/etcdserverpb.Watch/Watch", 30
+    progress = b"\x1a\0"  # a request that gets one response
+    line.request(path, framed(gzip.compress(progress + b"\x7a\x80\x80\x50" + bytes(5 << 18))) * count, False)
+    other = line.request(path, framed(gzip.compress(progress)), False)
+    before = 0
+    for kind, _, stream, payload in line.frames():
+        if kind == DATA and stream == other:
+            break
+        while kind == DATA and payload:
+            before, payload = before + 1, payload[5 + int.from_bytes(payload[1:5], "big"):]
+    assert before < count / 2, before
+
+
 def accounting():
     """Reads that wait hold 2 MiB each once they are inflated, so 128 of them fill the 256 MiB for requests."""
     own = connect(own_address)

@@ -13,7 +13,7 @@ import grpc
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
 import reflection_pb2 as pb
-from grpc_calls import DATA, HEADERS, Frames, fails
+from grpc_calls import DATA, HEADERS, PING, SETTINGS, WINDOW, Frames, fails
 
 Code = grpc.StatusCode
 PATIENCE = 60
@@ -125,6 +125,34 @@ def unread(pid):
     line.until(HEADERS)
     line.settle()
     assert resident_kib() - before < 50000 and Reflection().services()
+
+
+def piled_up(count):
+    """Returns a connection with `count` requests that wait, because its client allows no response."""
+    line, request = Frames(sys.argv[2]), pb.ServerReflectionRequest(file_by_filename="x").SerializeToString()
+    line.send(SETTINGS, 0, struct.pack(">HI", 4, 0))  # the initial window
+    stream = line.begin("ServerReflectionInfo", "/grpc.reflection.v1.ServerReflection/")
+    line.send(DATA, stream, (struct.pack(">BI", 0, len(request)) + request) * count)
+    line.settle()
+    return line
+
+
+def backlog():
+    """When the clients begin to read, the node also reads new input before it has answered everything."""
+    count = 2000
+    lines = [piled_up(count) for _ in range(50)]
+    for line in lines:
+        for stream in 0, line.stream:
+            line.send(WINDOW, stream, struct.pack(">I", 1 << 30))
+        line.file.flush()
+    line.until(DATA)
+    line.send(PING, 0, bytes(8))
+    line.file.flush()
+    responses = 1
+    while (head := line.file.read(9))[3] != PING:
+        line.file.read(int.from_bytes(head[:3], "big"))
+        responses += head[3] == DATA
+    assert responses < count, responses
 
 
 def stop(pid):

@@ -43,6 +43,10 @@ generate() { # DECLARATIONS
     clients unread "$(pid_of node1)"
 }
 
+@test "bounds: requests that have piled up do not hold up the node" {
+    clients backlog
+}
+
 @test "grpcurl lists, describes and calls" {
     command -v grpcurl >/dev/null || skip "grpcurl is not installed"
     local address=127.0.0.1:$GRPC_PORT options=(-plaintext -max-time "$E2E_WAIT_SECONDS")
