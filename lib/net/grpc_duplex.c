@@ -161,6 +161,13 @@ void grpc_duplex_dismiss(struct grpc_stream *s)
 
 void grpc_duplex_look(struct grpc_stream *s, uint64_t now_us)
 {
-    if (may_deliver(s) && s->in.len > 0 && now_us > s->in_due_us)
+    if (s->answered || s->in.len == 0 || now_us <= s->in_due_us)
+        return;
+    if (may_deliver(s))
         fail(s, GRPC_DEADLINE_EXCEEDED, grpc_request_late);
+    else if (s->held && s->flow->dispensable)
+        fail(s, GRPC_DEADLINE_EXCEEDED, "timed out waiting for the client to read a response");
+    else
+        return;
+    drop_delivered(s);
 }

@@ -197,7 +197,7 @@ void grpc_duplex_resume(struct grpc_stream *s); /* does so after a wait for a tu
 void grpc_duplex_turn(struct grpc_server *server);
 /* Ends the call if the server is quiet and the call's flow is `dispensable`. */
 void grpc_duplex_dismiss(struct grpc_stream *s);
-/* Ends the call if a message has stopped arriving. */
+/* Ends the call if a message has stopped arriving, or if it is `dispensable` and stays held. */
 void grpc_duplex_look(struct grpc_stream *s, uint64_t now_us);
 
 /* ---- grpc_inflate.c ---- */

@@ -8,6 +8,7 @@ import queue
 import signal
 import struct
 import sys
+import time
 
 import grpc
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
@@ -153,6 +154,19 @@ def backlog():
         line.file.read(int.from_bytes(head[:3], "big"))
         responses += head[3] == DATA
     assert responses < count, responses
+
+
+def stalled():
+    """The call ends with its first response unread, instead of keeping its requests in memory."""
+    line, responses = piled_up(3), 0
+    time.sleep(33)  # the client cannot see the timeout until it reads
+    line.send(WINDOW, line.stream, struct.pack(">I", 1 << 20))
+    line.send(DATA, line.stream, b"", flags=1)
+    line.file.flush()
+    while (head := line.file.read(9))[3] != HEADERS or not head[4] & 1:
+        line.file.read(int.from_bytes(head[:3], "big"))
+        responses += head[3] == DATA
+    assert responses == 1, responses
 
 
 def stop(pid):

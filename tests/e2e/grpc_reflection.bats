@@ -47,6 +47,11 @@ generate() { # DECLARATIONS
     clients backlog
 }
 
+# bats test_tags=long
+@test "bounds: requests do not wait for ever for a client that does not read" {
+    clients stalled
+}
+
 @test "grpcurl lists, describes and calls" {
     command -v grpcurl >/dev/null || skip "grpcurl is not installed"
     local address=127.0.0.1:$GRPC_PORT options=(-plaintext -max-time "$E2E_WAIT_SECONDS")
