@@ -178,8 +178,10 @@ static void change_refuse(struct change_call *c, const struct err *err)
 static void applied(void *server, struct api_call *inner, struct api_response *outcome)
 {
     struct change_call *c = (struct change_call *)inner;
-    struct api_response response = {
-        .error = outcome->error, .redirect = outcome->redirect, .index = outcome->index};
+    struct api_response response = {.error = outcome->error,
+                                    .redirect = outcome->redirect,
+                                    .timings = outcome->timings,
+                                    .index = outcome->index};
     const struct apply_result *result = outcome->written;
     char token[SECRET_TOKEN_BYTES];
     struct api_error e;

@@ -206,15 +206,16 @@ def users(call):
     call("POST /users", {"name": "ann", "password": "first"}, 201)
     call("POST /users", {"name": "ann"}, "conflict")
     call("POST /users/ann/password", {"password": "second"})
-    call("POST /roles", {"name": "app"}, 201)
+    call("POST /roles?timings", {"name": "app"}, 201)
+    require("commit;dur=" in call.last.headers.get("server-timing", ""), "a change of roles has no timings")
     call("PUT /users/ann/roles/app")
     for keys in {"prefix": "a/"}, {"key_base64": BINARY}, {"start": "m", "end": "p"}:
         call("POST /roles/app/grant", {"access": "read", **keys})
-    token = call("POST /tokens", {"user": "ann", "ttl": "1h"}, 201)["id"]
-    admin = call("POST /auth/enable", {})["token"]
+    token = call("POST /tokens?timings", {"user": "ann", "ttl": "1h"}, 201)["id"]
+    admin = call("POST /auth/enable?timings", {})["token"]
     for operation in call.document.operations:
         call(*call.example(operation), 200 if operation.fields.get("security") == [] else "unauthenticated")
-    call.token = call("POST /auth/login", {"user": "ann", "password": "second"})["token"]
+    call.token = call("POST /auth/login?timings", {"user": "ann", "password": "second"})["token"]
     call("GET /auth")
     call("GET /users", expect="forbidden")
     call.token = admin
