@@ -8,12 +8,13 @@ import queue
 import signal
 import struct
 import sys
+import time
 
 import grpc
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
 import reflection_pb2 as pb
-from grpc_calls import DATA, HEADERS, Frames, fails
+from grpc_calls import DATA, HEADERS, PING, SETTINGS, WINDOW, Frames, fails
 
 Code = grpc.StatusCode
 PATIENCE = 60
@@ -125,6 +126,47 @@ def unread(pid):
     line.until(HEADERS)
     line.settle()
     assert resident_kib() - before < 50000 and Reflection().services()
+
+
+def piled_up(count):
+    """Returns a connection with `count` requests that wait, because its client allows no response."""
+    line, request = Frames(sys.argv[2]), pb.ServerReflectionRequest(file_by_filename="x").SerializeToString()
+    line.send(SETTINGS, 0, struct.pack(">HI", 4, 0))  # the initial window
+    stream = line.begin("ServerReflectionInfo", "/grpc.reflection.v1.ServerReflection/")
+    line.send(DATA, stream, (struct.pack(">BI", 0, len(request)) + request) * count)
+    line.settle()
+    return line
+
+
+def backlog():
+    """When the clients begin to read, the node also reads new input before it has answered everything."""
+    count = 2000
+    lines = [piled_up(count) for _ in range(50)]
+    for line in lines:
+        for stream in 0, line.stream:
+            line.send(WINDOW, stream, struct.pack(">I", 1 << 30))
+        line.file.flush()
+    line.until(DATA)
+    line.send(PING, 0, bytes(8))
+    line.file.flush()
+    responses = 1
+    while (head := line.file.read(9))[3] != PING:
+        line.file.read(int.from_bytes(head[:3], "big"))
+        responses += head[3] == DATA
+    assert responses < count, responses
+
+
+def stalled():
+    """The call ends with its first response unread, instead of keeping its requests in memory."""
+    line, responses = piled_up(3), 0
+    time.sleep(33)  # the client cannot see the timeout until it reads
+    line.send(WINDOW, line.stream, struct.pack(">I", 1 << 20))
+    line.send(DATA, line.stream, b"", flags=1)
+    line.file.flush()
+    while (head := line.file.read(9))[3] != HEADERS or not head[4] & 1:
+        line.file.read(int.from_bytes(head[:3], "big"))
+        responses += head[3] == DATA
+    assert responses == 1, responses
 
 
 def stop(pid):
