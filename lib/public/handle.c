@@ -7,6 +7,7 @@
 #include "lib/base/mem.h"
 #include "lib/base/secret.h"
 #include "lib/net/tls.h"
+#include "lib/net/tls_exit.h"
 #include "lib/net/url.h"
 #include "lib/public/public_internal.h"
 
@@ -22,7 +23,7 @@ struct shared_tls {
 
 static void shared_tls_release(struct shared_tls *shared)
 {
-    if (!shared || atomic_fetch_sub(&shared->references, 1) > 1)
+    if (!shared || atomic_fetch_sub(&shared->references, 1) > 1 || tls_has_ended())
         return;
     tls_free(shared->tls);
     mem_free(shared);
@@ -61,13 +62,24 @@ static int client_of(raftkv *kv, const struct settings *s, struct client **out)
     return code;
 }
 
+bool handle_is_stranded(const raftkv *kv)
+{
+    return (kv->settings.tls || strstr(kv->settings.endpoints, URL_PREFIX_TLS)) && tls_has_ended();
+}
+
+static int refuse_tls(raftkv *kv)
+{
+    return err_set(&kv->err, RAFTKV_TLS_FAILED,
+                   "OpenSSL has been cleaned up, as it is when the process exits");
+}
+
 static int disconnect(raftkv *kv)
 {
     struct client *c = kv->client;
     kv->client = NULL;
     kv->reply.endpoint = NULL;
     /* Closing a connection of the parent would end its TLS session. */
-    if (c && kv->process == getpid())
+    if (c && kv->process == getpid() && !handle_is_stranded(kv))
         client_free(c);
     return 0;
 }
@@ -77,6 +89,8 @@ int handle_connect(raftkv *kv)
     if (!kv->settings.endpoints[0])
         return err_set(&kv->err, RAFTKV_INVALID,
                        "there are no endpoints; call raftkv_set_endpoints");
+    if (handle_is_stranded(kv))
+        return refuse_tls(kv);
     if (is_interrupted(kv))
         return RAFTKV_UNAVAILABLE; /* handle_end reports the interrupt */
     if (!kv->client) {
@@ -156,6 +170,7 @@ void raftkv_interrupt(raftkv *kv)
 
 raftkv *raftkv_new(void)
 {
+    exit_prepare();
     raftkv *kv = calloc(1, sizeof(*kv));
     if (!kv)
         return NULL;
@@ -242,6 +257,8 @@ static int set_tls(raftkv *kv, const struct tls_files *files)
     if (!files->cert != !files->key)
         return err_set(&kv->err, RAFTKV_INVALID,
                        "a certificate and its key must be given together");
+    if (tls_has_ended())
+        return refuse_tls(kv);
     struct shared_tls *former = kv->settings.tls, *fresh = mem_zalloc(sizeof(*fresh));
     atomic_init(&fresh->references, 1);
     int code = tls_new(files, &fresh->tls, &kv->err);

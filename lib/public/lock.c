@@ -126,8 +126,12 @@ static int keep_guarded(struct keeper *k)
 static void *run_keeper(void *keeper)
 {
     struct keeper *k = keeper;
+    struct exit_thread self = {.hold = k->hold};
+    if (!exit_admit(&self))
+        return NULL;
     while (keep_guarded(k) != RAFTKV_OK && hold_sleep_until(k->hold, clock_now_us() + RESTART_US))
         continue;
+    exit_dismiss(&self);
     return NULL;
 }
 

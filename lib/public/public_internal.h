@@ -56,6 +56,21 @@ int handle_connect(raftkv *kv);
 int handle_connect_to_write(raftkv *kv, const raftkv_options *options);
 /* Makes the handle's later clients go to the cluster of `c`. */
 void handle_follow(raftkv *kv, const struct client *c);
+/* Whether the handle uses TLS, and OpenSSL has ended. Its connections must then be left alone. */
+bool handle_is_stranded(const raftkv *kv);
+
+/* ---- exit.c ---- */
+
+struct exit_thread {
+    struct hold *hold; /* it is ended when the process exits */
+    struct exit_thread *next;
+};
+
+/* Call it before the first use of libcurl or OpenSSL. */
+void exit_prepare(void);
+/* A thread of a lock does its work between these two, unless the first returns false. */
+bool exit_admit(struct exit_thread *t);
+void exit_dismiss(struct exit_thread *t);
 
 /* ---- status.c ---- */
 

@@ -58,7 +58,8 @@ static int fetch(raftkv_watch *w, uint64_t until_us)
 
 static int forget_source(raftkv_watch *w)
 {
-    client_watch_free(w->source);
+    if (!handle_is_stranded(w->kv))
+        client_watch_free(w->source);
     w->source = NULL;
     return 0;
 }

@@ -104,6 +104,11 @@ suite() {
     ASAN_OPTIONS=${ASAN_OPTIONS:-}:detect_leaks=0 suite memory # the abandoned call loses its memory
 }
 
+@test "library: a program may exit with open locks and watches, and free them in a destructor" {
+    suite exit
+    ASAN_OPTIONS=${ASAN_OPTIONS:-}:detect_leaks=0 suite exit-after-openssl # connections cannot be freed then
+}
+
 # It leaves one node, so it must be the last.
 @test "library: a killed leader repeats no write and no event, and a lock is lost without a majority" {
     local status=0

@@ -31,6 +31,8 @@ void test_coordination(void);
 void test_settings(void);
 void test_replies(void);
 void test_memory(void);
+void test_exit(void);
+void test_exit_after_openssl(void);
 void test_failover(void);
 
 #endif
