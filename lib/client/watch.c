@@ -91,8 +91,13 @@ static int read_state(struct client_watch *w, struct client_reply *reply,
         return code;
     if (reply_page_decode(reply_body(reply), events, &cursor, &why) != 0)
         return invalid_reply(reply, &why, err);
+    bool stuck = cursor && w->cursor && strcmp(cursor, w->cursor) == 0;
     mem_free(w->cursor);
     w->cursor = cursor;
+    if (stuck) {
+        reply_events_release(events);
+        return err_set(err, ERR_INTERNAL, "the cursor from %s does not advance", reply->endpoint);
+    }
     uint64_t index = events->index;
     if (o->key.data && events->count > 0 && events->events[0].item.key.len != o->key.len) {
         reply_events_release(events);

@@ -209,6 +209,27 @@ static void test_outcomes(void)
     fake_node_stop(node);
 }
 
+static void test_stuck_cursor(void)
+{
+    const struct fake_step page = {.body = "{\"items\":[],\"count\":0,\"index\":5,\"next\":\"c\"}"};
+    const struct fake_step steps[] = {page, page, page, page};
+    struct fake_node *node = fake_node_start(steps, 4);
+    raftkv *kv = raftkv_new();
+    raftkv_options *o = only(RAFTKV_OPT_FROM, 0);
+    const raftkv_event *event;
+    raftkv_watch *watch;
+    raftkv_options_set(o, RAFTKV_OPT_PREFIX, 1);
+    must(raftkv_set_endpoints(kv, fake_node_url(node)) == RAFTKV_OK);
+    must(raftkv_watch_open(kv, NULL, 0, o, &watch) == RAFTKV_OK);
+    gives(raftkv_watch_next(watch, 0, &event), INTERNAL);
+    has_str(raftkv_watch_message(watch), "does not advance", "a watch does not repeat a page");
+    raftkv_watch_free(watch);
+    gives(use_scan(kv), INTERNAL);
+    has_str(raftkv_message(kv), "does not advance", "nor does a scan");
+    raftkv_free(kv);
+    fake_node_stop(node);
+}
+
 void test_replies(void)
 {
     static const char *const bodies[] = {
@@ -219,6 +240,7 @@ void test_replies(void)
         test_reply((struct fake_step){.act = FAKE_REPLY, .status = 200, .body = bodies[i]});
     test_reply((struct fake_step){.act = FAKE_CUT, .status = 200, .body = "{\"key\":\"k\"}"});
     test_outcomes();
+    test_stuck_cursor();
 }
 
 /* ---- memory ---- */
