@@ -44,6 +44,9 @@ enum api_op {
     API_ADMIT,
     API_AUTH_READ,   /* auth_read; it is linearizable */
     API_AUTH_CHANGE, /* auth_change; a login has the user's password as its credentials */
+    API_MIRROR_STATUS,
+    API_MIRROR_CHANGE,   /* mirror; the response is that of API_MIRROR_STATUS */
+    API_MIRROR_EXCHANGE, /* between clusters: `value` and the response's `page` are mirror messages */
     API_UPGRADE,
     API_STATUS,
     API_MEMBERS,
@@ -198,6 +201,9 @@ struct api_request {
         } batch;
         struct api_scan scan;
         struct index_definition index;
+        /* One of the steps that an operator asks for. MIRROR_SEAL stands for the whole switch: it is answered
+         * when the partner has opened, or when the switch has failed. */
+        struct mirror_step mirror;
         struct api_watch *watch;          /* see watch.h */
         struct api_change_request change; /* membership changes, leadership transfer */
         raft_index digest_at;             /* for API_NODE; 0: the last flush */
@@ -260,6 +266,7 @@ struct api_response {
         const struct api_leases *leases; /* list, show */
         uint64_t cluster_time_ms;        /* clock; 0: not known */
         const struct api_status *status; /* status, members, changes, leadership transfer */
+        const struct api_mirror *mirror;
         const struct api_node *node;
         const struct api_leader *leader;
         const struct api_readiness *readiness;

@@ -10,6 +10,7 @@
 #include "lib/base/hash.h"
 #include "lib/base/hist.h"
 #include "lib/kv/command.h"
+#include "lib/kv/mirror.h"
 
 enum {
     API_TIMEOUT_DEFAULT_MS = 5000,
@@ -50,6 +51,9 @@ struct api_error {
     const struct api_found *found;
     size_t found_count;
     bool results_gone;     /* what was found is no longer known */
+    /* For standby: the URLs of the partner's members, separated by commas. It is borrowed, may be NULL, and is
+     * not decoded. */
+    const char *primary;
     unsigned auth_refusal; /* enum auth_refusal, for API_AUTH_READ and API_AUTH_CHANGE; 0: none */
 };
 
@@ -158,6 +162,28 @@ struct api_leader_request {
     char to[LIMIT_NAME_BYTES + 1]; /* name or id; "": the best follower */
 };
 
+/* ---- mirrors ---- */
+
+/* The state of a mirror, as one of its two clusters sees it. Only the leader knows the fields from
+ * `partner_heard` on. */
+struct api_mirror {
+    struct digest cluster;
+    struct mirror_side side;
+    char urls[MIRROR_URLS_BYTES]; /* the partner's, separated by commas */
+    uint64_t copied;              /* the keys that the initial copy has brought */
+    bool partner_heard;           /* the next two fields are from the partner's last message */
+    enum mirror_role partner_role;
+    kv_version partner_version;
+    /* The time since that message, or since this node began to wait for one. */
+    uint64_t silent_ms;
+    /* The standby has every write that was acknowledged this long ago. If `lag_known` is false, it has not
+     * caught up since this node began to lead, and `lag_ms` is the time since then. */
+    bool lag_known;
+    uint64_t lag_ms;
+    bool broken;                  /* the mirror cannot go on without an operator */
+    char problem[ERR_TEXT_BYTES]; /* why it does not advance; "" if it does */
+};
+
 /* ---- health ---- */
 
 struct api_readiness {
@@ -223,6 +249,7 @@ struct api_site {
     char leader[LIMIT_NAME_BYTES + 1]; /* "" if none is known */
     char term[24];
     char cluster[HEX128_BYTES]; /* "" before the node belongs to a cluster */
+    char partner[HEX128_BYTES]; /* the id of the other cluster of its mirror, or "" */
     raft_index (*applied)(const struct api_site *site);
     uint64_t bytes_in, bytes_out;
 };

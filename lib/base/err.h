@@ -44,6 +44,8 @@
     X(FUTURE_VERSION, "future_version", 400, 2) /* the cluster has not reached that version */     \
     X(INDEX_EXISTS, "index_exists", 409, 4)     /* the name is taken by a different index */       \
     X(INDEX_BUILDING, "index_building", 409, 4) /* the index cannot be used yet */                 \
+    X(STANDBY, "standby", 421, 4)               /* another cluster owns the keys */                \
+    X(MOVING, "moving", 503, 4)                 /* the keys are being handed over */               \
     /* The remaining codes are internal, and never appear in the API. */                           \
     X(USAGE, "usage", 400, 2)             /* invalid command line */                               \
     X(IO, "io", 500, 70)                  /* a system call failed */                               \

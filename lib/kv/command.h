@@ -32,6 +32,7 @@ enum command_op {
      * history. */
     COMMAND_TICK = 7,
     COMMAND_INDEX_STEP = 8, /* builds or drops a part of an index; see index.h */
+    COMMAND_MIRROR = 9,     /* see mirror.h */
 };
 
 /*
@@ -90,9 +91,14 @@ struct command {
     uint32_t write_count;     /* COMMAND_BATCH: 1 to LIMIT_BATCH_WRITES */
     struct slice writes;      /* COMMAND_BATCH: encoded; see command_write_next */
     struct slice steps;       /* COMMAND_TXN: encoded; must pass txn_check */
+    struct slice mirror;      /* COMMAND_MIRROR: an encoded step */
     enum command_queue queue; /* COMMAND_TXN */
     uint64_t waiter;          /* identifies the waiter, unless `queue` is QUEUE_NONE; 1 to 2^63-1 */
     uint64_t keep_ms, keep_bytes; /* COMMAND_TICK: the history to keep */
+    /* COMMAND_TICK: the version that a source's standby has. Later events are kept for it, unless the
+     * history is larger than `standby_bytes`. */
+    kv_version standby_version;
+    uint64_t standby_bytes;
     uint32_t expire_count;        /* COMMAND_EXPIRE_SESSIONS: the number of ids in `expire` */
     struct slice expire[COMMAND_EXPIRE_MAX];
 };

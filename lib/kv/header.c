@@ -2,6 +2,7 @@
 #include <stddef.h>
 #include <string.h>
 
+#include "lib/kv/mirror.h"
 #include "lib/kv/state.h"
 #include "lib/kv/wire_internal.h"
 
@@ -11,7 +12,8 @@ static const size_t fields[] = {
     FIELD(last_lease),    FIELD(leases),      FIELD(waiters),      FIELD(due_ms),
     FIELD(history_bytes), FIELD(floor_bytes), FIELD(open_version), FIELD(open_ms),
     FIELD(open_last_ms),  FIELD(open_bytes),  FIELD(oldest_ms),    FIELD(compacted),
-    FIELD(indexes),       FIELD(building),    FIELD(dropping),
+    FIELD(indexes),       FIELD(building),    FIELD(dropping), FIELD(role), FIELD(revision), FIELD(held), FIELD(parted), FIELD(rejoined),
+    FIELD(resume_ms), FIELD(renewed_ms), FIELD(journal_rows), FIELD(journal_floor),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 
@@ -44,6 +46,8 @@ int state_header_decode(struct slice in, struct state_header *h, struct err *err
         return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about the history");
     if (h->building > h->indexes || h->dropping > h->indexes - h->building)
         return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about indexes");
+    if (h->role >= MIRROR_ROLES || mirror_takes_writes(h->role) != (h->held == 0))
+        return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about its mirror");
     return 0;
 }
 
@@ -51,6 +55,10 @@ void state_header_restore(struct state_header *h, raft_index begins)
 {
     if (!state_upgraded(h))
         return;
+    if (h->held >= begins + h->shift)
+        h->shift = h->held + 1 - begins;
+    h->role = MIRROR_NONE; /* the partner is bound to the former cluster's id */
+    h->held = 0;
     h->floor = h->forgotten = begins + h->shift;
     h->floor_bytes = h->open_bytes = h->history_bytes;
     h->open_version = 0;

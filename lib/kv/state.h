@@ -65,9 +65,24 @@ struct state_header {
     uint64_t oldest_ms;   /* when the oldest closed group ended; only if open_bytes > floor_bytes */
     kv_version compacted; /* the argument of the last TXN_COMPACT; see state_compacted */
     uint64_t indexes, building, dropping; /* all indexes, and those in these two states */
+    /* The rest belongs to mirrors; see mirror.h. */
+    uint64_t role, revision; /* as in struct mirror_side */
+    kv_version held;         /* the version, while the role takes no writes; otherwise 0 */
+    /* The versions between these two were skipped by a promotion. The source may have used them. */
+    kv_version parted, rejoined;
+    uint64_t resume_ms;  /* no lease or waiter ends before this cluster time */
+    uint64_t renewed_ms; /* every lease counts as renewed at this cluster time, unless it is 0 */
+    uint64_t journal_rows;
+    kv_version journal_floor; /* a source's journal has all changes after this version */
 };
 
-enum { STATE_HEADER_BYTES = 19 * 8 };
+/* Returns the version of the state that has this header at log index `index`. */
+static inline kv_version state_version_at(const struct state_header *h, raft_index index)
+{
+    return h->held > 0 ? h->held : index + h->shift;
+}
+
+enum { STATE_HEADER_BYTES = 28 * 8 };
 void state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_BYTES]);
 int state_header_decode(struct slice in, struct state_header *h, struct err *err);
 static inline bool state_upgraded(const struct state_header *h)
@@ -311,8 +326,9 @@ struct memtable_change {
 /* Returns the state's header as of the memtable's last index. */
 const struct state_header *memtable_header(const struct memtable *m);
 /* Returns true if each change is an event, so that a key may have several. Otherwise each key has
- * one change, and it is a row of format 2. COMMAND_UPGRADE ends a memtable: that one has the
- * header of format 3 but keeps no history, and all later ones do. */
+ * one change, whose row is stored with the fields that it has. That is the case in format 2, and while the
+ * role is MIRROR_COPYING. An entry that changes this ends a memtable, so the memtable's header is
+ * already that of the next one. */
 bool memtable_keeps_history(const struct memtable *m);
 raft_index memtable_first_index(const struct memtable *m);
 raft_index memtable_last_index(const struct memtable *m);
