@@ -11,6 +11,7 @@ enum {
     LIMIT_VALUE_BYTES_DEFAULT = 1 << 20,         /* the default of --max-value-size */
     LIMIT_VALUE_BYTES_CEILING = 16 << 20,        /* the maximum of --max-value-size */
     LIMIT_NAME_BYTES = 64,                       /* a member's name */
+    LIMIT_ZONE_BYTES = 32,                       /* the name of a zone */
     LIMIT_URL_BYTES = 255,                       /* a member's address */
     LIMIT_BATCH_WRITES = 1024,                   /* operations in one batch */
     LIMIT_BATCH_BYTES = 2 << 20,                 /* keys and values of a batch */

@@ -9,6 +9,7 @@
 
 #include "lib/base/mark.h"
 #include "lib/kv/state_internal.h"
+#include "lib/kv/zone.h"
 
 static bool condition_holds(const struct command *c, kv_version version)
 {
@@ -169,6 +170,7 @@ static void run(struct draft *d, struct entry *e, const struct command *c,
         for (uint32_t i = 0; i < c->expire_count; i++)
             sessions_expire(&s->sessions, state_active(s), c->expire[i], c->cluster_time_ms);
         break;
+    case COMMAND_PREFER: zone_prefer(&d->header, c->zone); break;
     case COMMAND_UPGRADE:
         upgrade(d);
         result->version = d->version;

@@ -255,6 +255,7 @@ int auth_check_command(const struct auth *a, const struct command *c)
                                (struct span){.key = c->key});
     case COMMAND_BATCH: return check_batch(a, c);
     case COMMAND_TXN: return auth_check_steps(a, c->who, c->steps);
+    case COMMAND_PREFER:
     case COMMAND_EXPIRE_SESSIONS:
     case COMMAND_UPGRADE:
     case COMMAND_INDEX_STEP:

@@ -13,6 +13,7 @@
  *     tick       = keep_ms u64, keep_bytes u64
  *     upgrade    = nothing
  *     index step = nothing
+ *     prefer     = len u8, zone
  *
  * The format is 1, plus 1 if `since u64` follows, plus 2 if `user u64, credential u64` follow after that.
  *
@@ -27,6 +28,7 @@
 #include "lib/base/check.h"
 #include "lib/kv/txn_internal.h"
 #include "lib/kv/wire_internal.h"
+#include "lib/kv/zone.h"
 
 enum {
     COMMAND_FORMAT = 1,
@@ -157,7 +159,7 @@ static const char *txn_flaw(const struct command *c)
 static bool is_housekeeping(enum command_op op)
 {
     return op == COMMAND_EXPIRE_SESSIONS || op == COMMAND_UPGRADE || op == COMMAND_TICK ||
-           op == COMMAND_INDEX_STEP;
+           op == COMMAND_INDEX_STEP || op == COMMAND_PREFER;
 }
 
 const char *command_flaw(const struct command *c)
@@ -174,6 +176,7 @@ const char *command_flaw(const struct command *c)
     case COMMAND_PUT:
     case COMMAND_DELETE: return write_flaw(c);
     case COMMAND_BATCH: return batch_flaw(c);
+    case COMMAND_PREFER: return c->zone.len == 0 || zone_valid(c->zone) ? NULL : "invalid zone";
     case COMMAND_EXPIRE_SESSIONS:
         if (c->expire_count < 1 || c->expire_count > COMMAND_EXPIRE_MAX)
             return "number of sessions to expire out of range";
@@ -189,6 +192,8 @@ size_t command_encoded_bytes(const struct command *c)
 {
     size_t bytes =
         COMMON_BYTES + (c->has_since ? sizeof(c->since) : 0) + (c->who.user ? IDENTITY_BYTES : 0);
+    if (c->op == COMMAND_PREFER)
+        return bytes + 1 + c->zone.len;
     if (c->op == COMMAND_EXPIRE_SESSIONS) {
         bytes += 1;
         for (uint32_t i = 0; i < c->expire_count; i++)
@@ -281,6 +286,10 @@ void command_encode(const struct command *c, uint8_t *out)
     case COMMAND_PUT:
     case COMMAND_DELETE: out = put_write(out, c); break;
     case COMMAND_BATCH: out = put_batch(out, c); break;
+    case COMMAND_PREFER:
+        *out++ = (uint8_t)c->zone.len;
+        out = put_bytes(out, c->zone);
+        break;
     case COMMAND_EXPIRE_SESSIONS: out = put_expire(out, c); break;
     case COMMAND_TXN: out = put_txn(out, c); break;
     case COMMAND_TICK: out = put_u64(put_u64(out, c->keep_ms), c->keep_bytes); break;
@@ -393,6 +402,7 @@ static void decode_fields(struct reader *r, struct command *c)
     c->cluster_time_ms = reader_u64(r);
     switch (c->op) {
     case COMMAND_EXPIRE_SESSIONS: decode_expire(r, c); break;
+    case COMMAND_PREFER: c->zone = reader_bytes(r, reader_u8(r)); break;
     case COMMAND_BATCH: decode_batch(r, c); break;
     case COMMAND_TXN: decode_txn(r, c); break;
     case COMMAND_TICK:

@@ -34,6 +34,7 @@ void command_changes(const struct entry *e, command_change_visitor *visit, void 
         }
         break;
     case COMMAND_UPGRADE: visit(argument, &any); break; /* every row gains fields */
+    case COMMAND_PREFER:
     case COMMAND_EXPIRE_SESSIONS:
     case COMMAND_INDEX_STEP:
     case COMMAND_TICK: break;

@@ -5,6 +5,7 @@
 #include "lib/kv/mirror.h"
 #include "lib/kv/state.h"
 #include "lib/kv/wire_internal.h"
+#include "lib/kv/zone.h"
 
 #define FIELD(name) offsetof(struct state_header, name)
 static const size_t fields[] = {
@@ -14,6 +15,7 @@ static const size_t fields[] = {
     FIELD(open_last_ms),  FIELD(open_bytes),  FIELD(oldest_ms),    FIELD(compacted),
     FIELD(indexes),       FIELD(building),    FIELD(dropping), FIELD(role), FIELD(revision), FIELD(held), FIELD(parted), FIELD(rejoined),
     FIELD(resume_ms), FIELD(renewed_ms), FIELD(journal_rows), FIELD(journal_floor),
+    FIELD(preferred_zone[0]), FIELD(preferred_zone[1]), FIELD(preferred_zone[2]), FIELD(preferred_zone[3]),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 
@@ -33,6 +35,7 @@ void state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_
 int state_header_decode(struct slice in, struct state_header *h, struct err *err)
 {
     struct reader r = reader_of(in);
+    char zone[LIMIT_ZONE_BYTES + 1];
     for (size_t i = 0; i < FIELDS; i++) {
         uint64_t number = reader_u64(&r);
         memcpy((char *)h + fields[i], &number, sizeof(number));
@@ -48,6 +51,8 @@ int state_header_decode(struct slice in, struct state_header *h, struct err *err
         return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about indexes");
     if (h->role >= MIRROR_ROLES || mirror_takes_writes(h->role) != (h->held == 0))
         return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about its mirror");
+    if (zone_preferred(h, zone)[0] && !zone_valid(slice_str(zone)))
+        return err_set(err, ERR_CORRUPT, "the state's header prefers a zone with an invalid name");
     return 0;
 }
 

@@ -48,6 +48,8 @@ enum { STATE_FORMAT_2 = 2, STATE_FORMAT_3 = 3 };
 #define STATE_UPGRADE_ADVICE                                                                       \
     "this needs data format 3, but the cluster still uses format 2; run 'raftkv-ctl upgrade'"
 
+enum { STATE_ZONE_WORDS = LIMIT_ZONE_BYTES / 8 };
+
 /* The replicated numbers of a state in format 3. In format 2 they are all 0. */
 struct state_header {
     uint64_t format;      /* STATE_FORMAT_3 */
@@ -74,6 +76,8 @@ struct state_header {
     uint64_t renewed_ms; /* every lease counts as renewed at this cluster time, unless it is 0 */
     uint64_t journal_rows;
     kv_version journal_floor; /* a source's journal has all changes after this version */
+    /* The name of the zone that should have the leader, padded with zeros; see zone.h. */
+    uint64_t preferred_zone[STATE_ZONE_WORDS];
 };
 
 /* Returns the version of the state that has this header at log index `index`. */
@@ -82,7 +86,7 @@ static inline kv_version state_version_at(const struct state_header *h, raft_ind
     return h->held > 0 ? h->held : index + h->shift;
 }
 
-enum { STATE_HEADER_BYTES = 28 * 8 };
+enum { STATE_HEADER_BYTES = (28 + STATE_ZONE_WORDS) * 8 };
 void state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_BYTES]);
 int state_header_decode(struct slice in, struct state_header *h, struct err *err);
 static inline bool state_upgraded(const struct state_header *h)

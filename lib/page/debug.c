@@ -82,6 +82,7 @@ static struct summary summary_of(const struct command *c)
     struct slice writes = c->writes;
     switch (c->op) {
     case COMMAND_EXPIRE_SESSIONS: return (struct summary){0};
+    case COMMAND_PREFER: return (struct summary){.op = "prefer"};
     case COMMAND_UPGRADE: return (struct summary){.op = "upgrade"};
     case COMMAND_TICK: return (struct summary){.op = "tick"};
     case COMMAND_INDEX_STEP: return (struct summary){.op = "index_step"};

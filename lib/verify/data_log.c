@@ -150,6 +150,7 @@ static void command_note(struct data_directory *d, struct data_line *line, const
             name_note(d, line, data_client_name(c->expire[i]));
         return;
     case COMMAND_TICK: line->deletes = DATA_DELETES_LEASED; return;
+    case COMMAND_PREFER:
     case COMMAND_INDEX_STEP:
     case COMMAND_UPGRADE: return;
     }

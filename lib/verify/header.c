@@ -48,6 +48,10 @@ size_t header_compare(const struct state_header *first, const struct state_heade
         FIELD(indexes),
         FIELD(building),
         FIELD(dropping),
+        FIELD(preferred_zone[0]),
+        FIELD(preferred_zone[1]),
+        FIELD(preferred_zone[2]),
+        FIELD(preferred_zone[3]),
 #undef FIELD
     };
     _Static_assert(sizeof(all) / sizeof(all[0]) == HEADER_FIELDS, "every field is compared");
