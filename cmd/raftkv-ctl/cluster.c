@@ -14,6 +14,7 @@
 #include "lib/base/hash.h"
 #include "lib/json/api.h"
 #include "lib/json/walk.h"
+#include "lib/kv/zone.h"
 
 enum { POLL_MS = 50 };
 
@@ -33,6 +34,20 @@ int read_status(struct ctl *c, const char *path, struct api_status *s)
     return code == 0 ? EXIT_DONE : ctl_failed(c, code, &err, NULL);
 }
 
+const struct api_member *status_leader(const struct api_status *s)
+{
+    for (uint32_t i = 0; i < s->member_count; i++)
+        if (strcmp(s->members[i].state, "leader") == 0)
+            return &s->members[i];
+    return NULL;
+}
+
+bool leader_is_outside_zone(const struct api_status *s)
+{
+    const struct api_member *leader = status_leader(s);
+    return leader && s->preferred_zone[0] && strcmp(leader->zone, s->preferred_zone) != 0;
+}
+
 /* ---- status ---- */
 
 static int by_name(const void *a, const void *b)
@@ -43,11 +58,15 @@ static int by_name(const void *a, const void *b)
 void print_members(struct api_status *s)
 {
     static const char *const heads[] = {"NAME",  "ID",        "ROLE",         "STATE",
-                                        "MATCH", "REACHABLE", "LAST CONTACT", "URL"};
+                                        "MATCH", "REACHABLE", "LAST CONTACT", "URL", "ZONE"};
     char id[HEX64_BYTES];
-    struct table *t = table_new(sizeof(heads) / sizeof(heads[0]));
+    bool zones = false;
+    for (uint32_t i = 0; i < s->member_count; i++)
+        zones |= s->members[i].zone[0] != '\0';
+    const size_t columns = sizeof(heads) / sizeof(heads[0]) - !zones;
+    struct table *t = table_new(columns);
     qsort(s->members, s->member_count, sizeof(s->members[0]), by_name);
-    for (size_t i = 0; i < sizeof(heads) / sizeof(heads[0]); i++)
+    for (size_t i = 0; i < columns; i++)
         table_cell(t, "%s", heads[i]);
     for (uint32_t i = 0; i < s->member_count; i++) {
         const struct api_member *m = &s->members[i];
@@ -62,6 +81,8 @@ void print_members(struct api_status *s)
         else
             table_cell(t, "%" PRId64 " ms", m->last_contact_ms);
         table_cell(t, "%s", m->url);
+        if (zones)
+            table_cell(t, "%s", m->zone[0] ? m->zone : "-");
     }
     table_print(t);
 }
@@ -74,6 +95,10 @@ static void print_status(struct api_status *s)
     table_cell(t, "%s", s->has_cluster ? hex128(s->cluster, cluster) : "none yet");
     table_cell(t, "leader");
     table_cell(t, "%s", s->leader[0] ? s->leader : "none");
+    if (s->preferred_zone[0]) {
+        table_cell(t, "preferred zone");
+        table_cell(t, "%s", s->preferred_zone);
+    }
     table_cell(t, "term");
     table_cell(t, "%" PRIu64, s->term);
     table_cell(t, "commit");
@@ -207,8 +232,12 @@ static int settle_transfer(struct ctl *c, const char *old, const char *to, const
     struct err err;
     do {
         int code = client_status(c->client, "/status", CLIENT_LEADER, &c->reply, &s, &err);
-        if (code == 0 && s.leader[0] && (to ? leads(&s, to) : strcmp(s.leader, old) != 0))
+        if (code == 0 && s.leader[0] && (to ? leads(&s, to) : strcmp(s.leader, old) != 0)) {
+            if (leader_is_outside_zone(&s))
+                ctl_note("transfer: %s is outside the preferred zone %s, and will hand over to a healthy voter there",
+                         s.leader, s.preferred_zone);
             return print_leader(c, &s);
+        }
         if (code != 0 || !s.leader[0])
             client_turn(c->client);
     } while (poll_wait(deadline_us));
@@ -242,12 +271,60 @@ static int transfer(struct ctl *c, const char *to)
     return settle_transfer(c, old, to, &err);
 }
 
+static bool clear, force;
+
+static const struct opt leader_options[] = {
+    {.name = "clear", .type = OPT_FLAG, .value = &clear, .help = "with prefer: prefer no zone"},
+    {.name = "force",
+     .type = OPT_FLAG,
+     .value = &force,
+     .help = "with prefer: accept a zone in which no voter is known to be"},
+};
+
+static int show_preference(struct ctl *c)
+{
+    struct api_status s;
+    int status = await_leader(c, &s);
+    if (status == EXIT_DONE && c->output == OUTPUT_JSON)
+        ctl_print_body(c);
+    else if (status == EXIT_DONE && s.preferred_zone[0])
+        printf("%s\n", s.preferred_zone);
+    else if (status == EXIT_DONE)
+        ctl_note("no zone is preferred");
+    return status;
+}
+
+static int prefer(struct ctl *c, const char *zone)
+{
+    struct err err;
+    if (zone && clear)
+        return command_usage(c->command, "give either a zone or --clear");
+    if (zone && !zone_valid(slice_str(zone)))
+        return command_usage(c->command, "\"%.80s\" is not a valid zone; use " ZONE_RULE, zone);
+    if (!zone && !clear)
+        return show_preference(c);
+    int code = client_prefer(c->client, zone ? zone : "", force, &c->reply, &err);
+    if (code != 0)
+        return ctl_failed(c, code, &err, "prefer");
+    if (c->output == OUTPUT_JSON)
+        ctl_print_body(c);
+    else if (zone)
+        printf("the preferred zone is %s\n", zone);
+    else
+        printf("no zone is preferred\n");
+    return EXIT_DONE;
+}
+
 static int run_leader(struct ctl *c, int argc, const char *const *argv)
 {
     struct api_status s;
+    if (argc > 0 && strcmp(argv[0], "prefer") == 0)
+        return prefer(c, argc > 1 ? argv[1] : NULL);
     if (argc > 0 && strcmp(argv[0], "transfer") != 0)
-        return command_usage(c->command, "unknown subcommand '%.64s'; the only one is transfer",
+        return command_usage(c->command, "unknown subcommand '%.64s'; use transfer or prefer",
                              argv[0]);
+    if (clear || force)
+        return command_usage(c->command, "--clear and --force apply only to prefer");
     if (argc > 0)
         return transfer(c, argc > 1 ? argv[1] : NULL);
     int status = await_leader(c, &s);
@@ -258,10 +335,13 @@ const struct ctl_command leader_command = {
     .command =
         {
             .name = "leader",
-            .usage = "[options] | transfer [ID]",
-            .summary = "show the leader, or transfer leadership",
+            .usage = "[options] | transfer [ID] | prefer [ZONE]",
+            .summary = "show the leader, transfer leadership, or prefer a zone",
             .footer = "ID is a member's name or id. The default is the reachable voter with the "
-                      "longest log.\n",
+                      "longest log.\n"
+                      "Without ZONE, prefer shows the zone that should have the leader.\n",
+            .options = leader_options,
+            .option_count = sizeof(leader_options) / sizeof(leader_options[0]),
             .operands_max = 2,
         },
     .run = run_leader,

@@ -96,8 +96,10 @@ void table_free(struct table *t);
 
 /* ---- cluster.c ---- */
 
-/* Sorts the members by name and prints the table of `status` and `member list`. */
 struct api_status;
+const struct api_member *status_leader(const struct api_status *s); /* NULL if there is none */
+bool leader_is_outside_zone(const struct api_status *s);
+/* Sorts the members by name and prints the table of `status` and `member list`. */
 void print_members(struct api_status *s);
 /* Calls client_status. On failure, prints the error and returns its exit status. */
 int read_status(struct ctl *c, const char *path, struct api_status *s);

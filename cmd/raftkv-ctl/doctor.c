@@ -294,7 +294,7 @@ static void examine_timeouts(struct doctor *d)
     buf_release(&what);
 }
 
-/* Two voters and unequal timeouts are reported only if there is no other finding; the rolling
+/* Two voters, unequal timeouts and zones are reported only if there is no other finding; the rolling
  * restart in raftkv-service(7) relies on that. A single voter with learners is "degraded" by
  * design, so it is not reported. */
 static void examine_setup(struct doctor *d)
@@ -318,6 +318,7 @@ static void examine_setup(struct doctor *d)
                     "only two members vote, so the cluster stops if either of them fails",
                     "start a third node with --standby, then run: raftkv-ctl member add NAME URL");
     examine_timeouts(d);
+    doctor_examine_zones(d);
 }
 
 /* ---- the command ---- */
@@ -331,8 +332,7 @@ static const char write_note[] =
     "not checked: whether a write commits; the leader says so, but the trial needs the rights to "
     "read and write the key raftkv-probe";
 
-/* A note does not count as a finding. Its text must need no escapes in JSON. */
-static void note(const struct doctor *d, unsigned *count, const char *text)
+void doctor_note(const struct doctor *d, unsigned *count, const char *text)
 {
     if (d->c->output == OUTPUT_JSON)
         printf("%s\"%s\"", *count ? "," : ",\"notes\":[", text);
@@ -363,7 +363,7 @@ static void note_indexes(struct doctor *d, unsigned *count)
                     index->name, INDEX_ELEMENTS_MAX, index->name);
         else
             continue;
-        note(d, count, text.text);
+        doctor_note(d, count, text.text);
     }
     reply_indexes_release(&all);
 }
@@ -385,9 +385,10 @@ static void examine(struct doctor *d)
         printf("nothing is wrong: leader %s, members %" PRIu32 ", of which %d may fail\n",
                d->status.leader, d->status.member_count, d->status.fault_tolerance);
     if (d->status.member_count > 0 && d->status.format == 2)
-        note(d, &notes, upgrade_note);
+        doctor_note(d, &notes, upgrade_note);
+    doctor_note_zones(d, &notes);
     if (d->write_denied)
-        note(d, &notes, write_note);
+        doctor_note(d, &notes, write_note);
     if (commits && d->status.format >= 3)
         note_indexes(d, &notes);
     if (d->c->output == OUTPUT_JSON)

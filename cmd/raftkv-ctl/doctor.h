@@ -1,8 +1,9 @@
 /*
- * Declarations shared by the two parts of the doctor command.
+ * Declarations shared by the parts of the doctor command.
  *
  *   doctor.c          the command, its output, and the checks of the cluster as a whole
  *   doctor_nodes.c    the checks of each endpoint and each member
+ *   doctor_zones.c    the checks of how the voters are spread over zones
  *
  * A finding is one reported problem: its subject, a description, and advice.
  */
@@ -70,6 +71,8 @@ struct doctor {
 
 /* Reports a finding. `advice` may be empty; each '@' in it is replaced with `about`. */
 void doctor_find(struct doctor *d, const char *about, const char *what, const char *advice);
+/* A note does not count as a finding. Its text must need no escapes in JSON. */
+void doctor_note(const struct doctor *d, unsigned *count, const char *text);
 /* Whether a problem in the leader's /health already includes a command that fixes it. */
 bool doctor_has_command(const char *problem);
 
@@ -89,5 +92,10 @@ int doctor_survey(struct doctor *d, struct err *err);
 const struct sighting *doctor_locate(const struct doctor *d, uint32_t member);
 void doctor_examine_members(struct doctor *d);
 void doctor_examine_endpoints(struct doctor *d);
+
+/* ---- doctor_zones.c ---- */
+
+void doctor_examine_zones(struct doctor *d);
+void doctor_note_zones(const struct doctor *d, unsigned *count);
 
 #endif

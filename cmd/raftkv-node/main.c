@@ -21,6 +21,7 @@
 #include "lib/base/text_file.h"
 #include "lib/base/version.h"
 #include "lib/json/api.h"
+#include "lib/kv/zone.h"
 #include "lib/net/io_threads.h"
 #include "lib/net/url.h"
 #include "lib/node/node.h"
@@ -43,13 +44,13 @@ static struct settings {
     /* Names the source of --advertise in messages, because a container image may set the
      * environment variable without the user knowing. */
     const char *advertise_source;
-    const char *etcd_advertise, *audit_log;
+    const char *etcd_advertise, *audit_log, *zone;
     uint64_t port, grpc_port, etcd_port, election_timeout_ms, heartbeat_interval_ms,
         stop_timeout_ms, value_bytes_max, trailing_entries, connections_max, io_threads,
         read_cache_bytes, write_buffer_bytes, history_ms, history_bytes, data_format;
     struct tls_files tls;
     const char *tls_member_names;
-    bool standby, enable_faults, version, tls_transition, open_health;
+    bool standby, learner, enable_faults, version, tls_transition, open_health;
     int read_mode, log_level, log_format;
 } set = {
     .node_id = "node1",
@@ -122,6 +123,11 @@ static const struct opt options[] = {
      .argument = "URL",
      .help = "URL at which clients of etcd's API reach this node",
      .fallback = "the advertised host with --etcd-port"},
+    {.name = "zone",
+     .type = OPT_STRING,
+     .value = &set.zone,
+     .argument = "ZONE",
+     .help = "the data centre or other failure domain of this node, [A-Za-z0-9._-]{1,32}"},
     {.name = "data-dir",
      .type = OPT_STRING,
      .value = &set.data_dir,
@@ -139,6 +145,10 @@ static const struct opt options[] = {
      .value = &set.join,
      .argument = "URL,...",
      .help = "join a running cluster through these members; the node votes once it has caught up"},
+    {.name = "learner",
+     .type = OPT_FLAG,
+     .value = &set.learner,
+     .help = "with --join: remain a learner, which serves reads but does not vote"},
     {.name = "standby",
      .type = OPT_FLAG,
      .value = &set.standby,
@@ -597,6 +607,19 @@ static int place_etcd_port(struct node_options *o, struct err *err)
     return 0;
 }
 
+static int zone_and_role(struct node_options *o, struct err *err)
+{
+    if (set.zone && !zone_valid(slice_str(set.zone)))
+        return err_set(err, ERR_USAGE, "--zone '%.80s': a zone must have " ZONE_RULE, set.zone);
+    if (set.learner && !set.join)
+        return err_set(err, ERR_USAGE,
+                       "--learner requires --join; a node with --standby becomes a learner through "
+                       "raftkv-ctl member add --learner");
+    o->member.zone = set.zone;
+    o->member.learner = set.learner;
+    return 0;
+}
+
 static int make_options(struct node_options *o, struct err *err)
 {
     url_default_tls(tls_only());
@@ -626,6 +649,7 @@ static int make_options(struct node_options *o, struct err *err)
     o->grpc_port = (uint16_t)set.grpc_port;
     o->member.faults = set.enable_faults;
     code = code ? code : place_etcd_port(o, err);
+    code = code ? code : zone_and_role(o, err);
     code = code ? code : parse_cluster(o, err);
     code = code ? code
                 : parse_list("join", set.join, o->member.join, MEMBER_JOIN_MAX,

@@ -62,6 +62,7 @@ enum api_op {
     API_MEMBER_PROMOTE,
     API_MEMBER_REPLACE,
     API_LEADER_TRANSFER,
+    API_LEADER_PREFER, /* zone and force of `change` */
     API_BACKUP_READ,
     API_BACKUP_END,
     API_FAULT_LIST,
@@ -128,6 +129,7 @@ struct api_scan {
 struct api_change_request {
     struct slice member; /* the name or id of the member that it concerns; may be empty */
     const struct api_member_request *node; /* the node that is added */
+    struct slice zone; /* a valid name, or empty to prefer none */
     bool force;
 };
 

@@ -91,6 +91,7 @@ struct api_member {
     char name[LIMIT_NAME_BYTES + 1];
     raft_id id;
     char url[LIMIT_URL_BYTES + 1];
+    char zone[LIMIT_ZONE_BYTES + 1]; /* "": it has none, or it is not known */
     const char *role;  /* "voter", "learner", "incoming", "outgoing" */
     const char *state; /* "leader", "follower", …; "unknown" */
     uint64_t match;
@@ -115,6 +116,7 @@ struct api_status {
     struct api_change change;
     uint64_t configuration_index;
     uint64_t format; /* of the data; 0: a node of an earlier release */
+    char preferred_zone[LIMIT_ZONE_BYTES + 1]; /* "": none */
 };
 
 /* A member that needs an operator. */

@@ -193,7 +193,8 @@ static int encode_cluster(const struct grpc_exchange *x, const struct api_respon
                                     .commit = s->commit,
                                     .applied = s->applied,
                                     .fault_tolerance = (uint64_t)s->fault_tolerance,
-                                    .format = s->format};
+                                    .format = s->format,
+.preferred_zone = slice_str(s->preferred_zone)};
     (void)x;
     int code = protobuf_encode(&proto_cluster, &c, out);
     for (uint32_t i = 0; i < s->member_count && code == 0; i++) {
@@ -204,7 +205,8 @@ static int encode_cluster(const struct grpc_exchange *x, const struct api_respon
                                        .role = slice_str(from->role),
                                        .state = slice_str(from->state),
                                        .reachable = from->reachable,
-                                       .match = from->match};
+                                       .match = from->match,
+.zone = slice_str(from->zone)};
         code = nest(7, &proto_member, &m, out);
     }
     return code;

@@ -41,6 +41,7 @@ struct change_arguments {
     char member[LIMIT_NAME_BYTES + 1];
     struct api_member_request node;
     struct api_leader_request leader;
+    char zone[LIMIT_ZONE_BYTES + 1];
 };
 
 /* Decodes what all changes have in common, and allocates x->arguments. */
@@ -88,6 +89,16 @@ int decode_transfer(struct http_exchange *x, struct slice argument, struct err *
     struct change_arguments *a = x->arguments;
     code = code ? code : api_leader_request_decode(x->http->body, &a->leader, err);
     x->call.request.change.member = slice_str(a->leader.to);
+    return code;
+}
+
+int decode_prefer(struct http_exchange *x, struct slice argument, struct err *err)
+{
+    (void)argument;
+    int code = decode_change(x, slice_str(""), err);
+    struct change_arguments *a = x->arguments;
+    code = code ? code : api_prefer_request_decode(x->http->body, a->zone, err);
+    x->call.request.change.zone = slice_str(a->zone);
     return code;
 }
 

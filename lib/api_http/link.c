@@ -65,7 +65,7 @@ static int decode_written(const struct api_request *q, struct slice body, struct
 /* A leader of an earlier release lacks the newer routes. */
 static void explain_missing_route(const struct server_attempt *attempt, struct api_error *e)
 {
-    if (attempt->request->op == API_COMMAND)
+    if (attempt->request->op == API_COMMAND || attempt->request->op == API_LEADER_PREFER)
         api_error_set(e, ERR_UPGRADE_PENDING, OUTCOME_NOT_APPLIED, STATE_UPGRADE_ADVICE);
     if (attempt->request->op == API_UPGRADE) {
         api_error_set(e, ERR_CONFLICT, OUTCOME_NOT_APPLIED,
@@ -197,6 +197,7 @@ static void put_body(const struct api_request *q, struct buf *body)
     case API_MEMBER_REPLACE:
         api_member_request_encode(q->change.node, q->op == API_MEMBER_ADD, body);
         break;
+    case API_LEADER_PREFER: api_prefer_request_encode(q->change.zone, body); break;
     case API_LEADER_TRANSFER:
         buf_append_byte(body, '{');
         if (q->change.member.len > 0)

@@ -48,6 +48,7 @@ const struct operation_route operation_routes[] = {
      encode_members},
     {API_LEADER, HTTP_GET, "/leader", BODY_NONE, decode_nothing, encode_leader},
     {API_LEADER_TRANSFER, HTTP_POST, "/leader", BODY_SMALL, decode_transfer, encode_members},
+    {API_LEADER_PREFER, HTTP_POST, "/leader/prefer", BODY_SMALL, decode_prefer, encode_status},
     {API_UPGRADE, HTTP_POST, "/upgrade", BODY_SMALL, decode_upgrade, encode_status},
     {API_READY, HTTP_GET, "/readyz", BODY_NONE, decode_ready, encode_ready},
     {API_HEALTH, HTTP_GET, "/health", BODY_NONE, decode_nothing, encode_health},

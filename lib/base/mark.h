@@ -98,6 +98,8 @@
     X(LOOKUP_LOSES_INDEX, "the index of a lookup is missing at its next page")                     \
     X(COUNT_CORRECTED, "a write changes the part of an index that a count has passed")             \
     X(COUNT_COMPACTED, "the history no longer reaches back to the last slice of a count")          \
+    X(ZONE_TRANSFER, "a leader hands over to the preferred zone") \
+    X(ZONE_TRANSFER_AGAIN, "a leader does so after a failure, and has waited longer") \
     X(RESTORED, "a backup is restored")                                                            \
     X(DIVERGED, "a node whose state has diverged is quarantined")                                  \
     X(HEALED, "a snapshot repairs a node that had diverged")                                       \

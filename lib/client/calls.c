@@ -361,6 +361,25 @@ int client_change(struct client *c, enum client_change change, const char *path,
     return client_call(c, &call, reply, err);
 }
 
+int client_prefer(struct client *c, const char *zone, bool force, struct client_reply *reply,
+                  struct err *err)
+{
+    struct buf body;
+    buf_init(&body, LIMIT_ZONE_BYTES + 16);
+    api_prefer_request_encode(slice_str(zone), &body);
+    struct call call = {.kind = CALL_CHANGE,
+                        .method = "POST",
+                        .target = force ? "/leader/prefer?force" : "/leader/prefer",
+                        .pass_timeout = true,
+                        .format3 = true,
+                        .body = slice_of(body.data, body.len),
+                        .content_type = "application/json",
+                        .accept = accept_object};
+    int code = client_call(c, &call, reply, err);
+    buf_release(&body);
+    return code;
+}
+
 int client_upgrade(struct client *c, struct client_reply *reply, struct err *err)
 {
     struct call call = {.kind = CALL_CHANGE,

@@ -91,6 +91,9 @@ int api_member_request_encode(const struct api_member_request *r, bool with_auto
 int api_member_request_decode(struct slice body, bool with_auto_promote,
                               struct api_member_request *r, struct err *err);
 int api_leader_request_decode(struct slice body, struct api_leader_request *r, struct err *err);
+/* The body of POST /leader/prefer. An empty zone is null in JSON, and means that none is preferred. */
+int api_prefer_request_encode(struct slice zone, struct buf *out);
+int api_prefer_request_decode(struct slice body, char zone[LIMIT_ZONE_BYTES + 1], struct err *err);
 /* Decodes the body of POST /batch:
  * {"ops":[{"op":"put","key":…,"value":…},{"op":"delete","key":…}]}. On success, `writes` is
  * initialised with the operations in the encoding of kv/command.h, and the caller must release

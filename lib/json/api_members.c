@@ -23,6 +23,8 @@ static int put_member(struct buf *out, const struct api_member *m)
         code = json_put_hex64(out, m->id);
     if (code == 0)
         code = json_put_text_after(out, ",\"url\":", m->url);
+    if (code == 0 && m->zone[0])
+        code = json_put_text_after(out, ",\"zone\":", m->zone);
     if (code == 0)
         code = json_put_text_after(out, ",\"role\":", m->role);
     if (code == 0)
@@ -90,6 +92,8 @@ int api_status_encode(const struct api_status *s, struct buf *out)
                                   s->fault_tolerance > 0 ? (uint64_t)s->fault_tolerance : 0);
     if (code == 0 && s->format > 0)
         code = json_put_u64_after(out, ",\"format\":", s->format);
+    if (code == 0 && s->preferred_zone[0])
+        code = json_put_text_after(out, ",\"preferred_zone\":", s->preferred_zone);
     if (code == 0)
         code = buf_append_byte(out, ',');
     if (code == 0)
@@ -197,6 +201,7 @@ static void read_member(struct json_reader *r, struct api_member *m)
     json_read_name(r, "name", true, m->name);
     json_read_hex64(r, "id", true, &m->id);
     json_read_url(r, "url", true, m->url);
+    json_read_zone(r, "zone", false, m->zone);
     m->role = read_word(r, "role", roles);
     m->state = read_word(r, "state", states);
     json_read_u64(r, "match", true, &m->match);
@@ -247,6 +252,7 @@ static void read_status(struct json_reader *r, struct api_status *s)
             s->fault_tolerance = (int)tolerance;
     }
     json_read_u64(r, "format", false, &s->format);
+    json_read_zone(r, "preferred_zone", false, s->preferred_zone);
     read_members(r, s);
     json_read_u64(r, "configuration_index", false, &s->configuration_index);
     if (json_read_object(r, "change", false, &inner)) {

@@ -70,3 +70,24 @@ int api_leader_request_decode(struct slice body, struct api_leader_request *requ
     json_decref(root);
     return code;
 }
+
+int api_prefer_request_encode(struct slice zone, struct buf *out)
+{
+    if (zone.len == 0)
+        return buf_append_str(out, "{\"zone\":null}");
+    return buf_printf(out, "{\"zone\":\"%.*s\"}", (int)zone.len, (const char *)zone.data);
+}
+
+int api_prefer_request_decode(struct slice body, char zone[LIMIT_ZONE_BYTES + 1], struct err *err)
+{
+    json_t *root = NULL;
+    int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
+    if (code < 0)
+        return code;
+    struct json_reader r;
+    json_reader_init(&r, root, err);
+    json_read_zone(&r, "zone", true, zone);
+    code = json_reader_end(&r, MEMBERS_EXACT);
+    json_decref(root);
+    return code;
+}

@@ -92,6 +92,8 @@ bool json_read_hex128(struct json_reader *r, const char *name, bool required, st
 /* Like json_read_text, but the text must be a valid name or URL of a member (kv/command.h). */
 bool json_read_name(struct json_reader *r, const char *name, bool required,
                     char out[LIMIT_NAME_BYTES + 1]);
+void json_read_zone(struct json_reader *r, const char *name, bool required,
+                    char out[LIMIT_ZONE_BYTES + 1]); /* null is read as "" */
 bool json_read_url(struct json_reader *r, const char *name, bool required,
                    char out[LIMIT_URL_BYTES + 1]);
 /* Reads bytes from either the field `name` or the field `name_base64`; having both is an error.

@@ -11,6 +11,7 @@
 #include "lib/json/api.h"
 #include "lib/json/json_internal.h"
 #include "lib/kv/command.h"
+#include "lib/kv/zone.h"
 
 /* ---- parsing ---- */
 
@@ -274,6 +275,16 @@ bool json_read_name(struct json_reader *r, const char *name, bool required,
         return false;
     }
     return true;
+}
+
+void json_read_zone(struct json_reader *r, const char *name, bool required,
+                    char out[LIMIT_ZONE_BYTES + 1])
+{
+    out[0] = '\0';
+    if (json_is_null(json_object_get(r->object, name)))
+        json_read(r, name, required);
+    else if (json_read_text(r, name, required, out, LIMIT_ZONE_BYTES + 1) && !zone_valid(slice_str(out)))
+        json_reader_fail(r, name, "must have " ZONE_RULE);
 }
 
 /* Checks only that the URL can be stored, displayed and sent in a header safely. The code that

@@ -44,6 +44,17 @@ void peer_troubles_write(const struct peer_troubles *t, char out[PEER_TROUBLES_B
 /* Skips items that it does not understand, which may come from a later release. */
 void peer_troubles_read(const char *text, struct peer_troubles *out);
 
+/* The reply header that names the member's zone, and the header of a heartbeat that lists the zones of
+ * all members as "ID=ZONE,ID=ZONE". A zone that is absent or invalid is read as "". */
+#define PEER_ZONE_HEADER  "RaftKV-Zone"
+#define PEER_ZONES_HEADER "RaftKV-Zones"
+enum { PEER_ZONES_BYTES = RAFT_MEMBERS_MAX * (HEX64_BYTES + LIMIT_ZONE_BYTES + 1) };
+/* Appends nothing if `zone` is "". */
+void peer_zones_append(char list[PEER_ZONES_BYTES], raft_id id, const char *zone);
+/* These two return `zone`. */
+const char *peer_zone_of(struct slice text, char zone[LIMIT_ZONE_BYTES + 1]);
+const char *peer_zones_find(const char *list, raft_id id, char zone[LIMIT_ZONE_BYTES + 1]);
+
 /* The request headers for message.lost_up_to and `kept`. They are not JSON fields, because
  * members of other releases reject unknown fields. */
 #define PEER_LOST_HEADER "RaftKV-Owes"

@@ -94,7 +94,7 @@ void joining_ask(struct member *me)
 {
     static const struct http_header json[] = {{"Content-Type", "application/json"}};
     struct joining *j = &me->joining;
-    struct api_member_request q = {.auto_promote = true};
+    struct api_member_request q = {.auto_promote = !me->options.learner};
     char url[LIMIT_URL_BYTES + 32];
     struct buf body;
     struct http_call call = {.method = HTTP_POST,

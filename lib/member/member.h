@@ -28,6 +28,7 @@ struct member_options {
     const char *name;
     const char *advertise; /* the URL at which other nodes reach this one */
     const char *etcd_url;  /* the URL of its etcd port; NULL if it has none */
+    const char *zone;      /* NULL if it has none */
     const char *data_dir;
     /* How the member starts if the data directory belongs to no cluster yet. At most one of
      * `cluster`, `join` and `standby` is set; with none, the node bootstraps a single-node
@@ -37,6 +38,7 @@ struct member_options {
     const char *join[MEMBER_JOIN_MAX];
     uint32_t join_count;
     bool standby;
+    bool learner; /* with `join`: it asks to remain a learner */
 
     uint64_t election_timeout_ms, heartbeat_interval_ms;
     uint64_t trailing_entries;
@@ -175,12 +177,13 @@ const struct member_stats *member_stats(struct member *me);
 
 /* ---- operations: each ends the call, now or later ---- */
 
-/* These six are called only on the leader. */
+/* These are called only on the leader. */
 void member_add(struct member *me, struct api_call *call);
 void member_remove(struct member *me, struct api_call *call);
 void member_promote(struct member *me, struct api_call *call);
 void member_replace(struct member *me, struct api_call *call);
 void member_transfer(struct member *me, struct api_call *call);
+void member_prefer(struct member *me, struct api_call *call);
 void member_upgrade(struct member *me, struct api_call *call);
 
 /* Asks all members whether they use TLS as authentication requires. `done` is called once, now or later;

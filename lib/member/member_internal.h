@@ -10,6 +10,7 @@
  *   restored.c       the first start of a restored directory
  *   addresses.c      the current addresses of members
  *   roster.c         the URLs of the members' etcd ports
+ *   zones.c          the members' zones, and setting the preferred one
  *   names.c          the names that members' certificates must have
  *   presence.c       reporting members that are down or impaired
  *   refusals.c       rejected appends, rolled-back disks and foreign clusters
@@ -159,6 +160,7 @@ struct member {
     struct waiter *waiters;           /* see changes.c */
     struct held_change *held_changes; /* see change_guard.c */
     struct upgrade *upgrade;          /* the one in progress; see upgrade.c */
+    struct preference *preference;    /* the change in progress; see zones.c */
     /* Not 0 if this node has founded its cluster, and all founders have agreed to format 3. It is
      * UINT64_MAX until the first leader is known. */
     uint64_t founding_until_us;
@@ -166,6 +168,7 @@ struct member {
 
     /* What has been logged already, so that it is not repeated. */
     raft_index configuration_said;
+    uint64_t zone_transfers_said;
     bool searching_said, diverged_said, removed_said, format_said;
     struct machine_expired expired;
     struct member_stats stats;
@@ -321,6 +324,14 @@ void roster_poll(struct member *me, uint64_t now_us);
 void roster_hello_header(const struct member *me, struct reply *reply, struct buf *text);
 void roster_stop(struct member *me); /* answers the calls that are waiting */
 void roster_free(struct roster *r);
+
+/* ---- zones.c ---- */
+void zones_announce(struct member *me); /* called before a heartbeat is sent */
+void zones_told(struct member *me, const char *list); /* the leader's PEER_ZONES_HEADER, or "" */
+/* Logs a transfer of leadership if the preferred zone is its reason. */
+void zones_transfer_begun(struct member *me, raft_id to);
+/* Takes the replica's answer, and returns true, if the request is that of member_prefer(). */
+bool zones_answered(struct member *me, struct replica_request *r, const struct replica_answer *a);
 
 /* ---- names.c ---- */
 /* Called at startup, with `m` NULL, and whenever the membership has changed. */

@@ -71,7 +71,7 @@ static void io_read(void *self, struct replica_request *r)
 static void io_answer(void *self, struct replica_request *r, const struct replica_answer *a)
 {
     struct member *me = self;
-    if (!upgrade_answered(me, r, a))
+    if (!upgrade_answered(me, r, a) && !zones_answered(me, r, a))
         me->clients.answer(me->clients.self, r, a);
 }
 
@@ -107,6 +107,8 @@ static void io_log_read(void *self, uint64_t id, raft_index first, raft_index la
 static void io_send(void *self, const struct peer_message *m)
 {
     struct member *me = self;
+    if (m->message.type == RAFT_HEARTBEAT)
+        zones_announce(me);
     peer_transport_send(me->transport, m);
 }
 
@@ -191,6 +193,8 @@ static void io_stepped(void *self, const struct raft_event *event, const struct 
     me->clients.stepped(me->clients.self, replica_raft(me->replica), event->now_us);
     if (event->type == RAFT_STALL)
         say_stall(me, event->ok);
+    if (event->type == RAFT_TRANSFER)
+        zones_transfer_begun(me, event->peer);
 }
 
 /* Failed elections repeat about once a second, so only the first state change without a leader
@@ -271,6 +275,8 @@ void member_peer_replied(void *self, const struct peer_asked *asked,
     struct member *me = self;
     if (me->replica) {
         uint64_t now_us = clock_now_us();
+        char zone[LIMIT_ZONE_BYTES + 1];
+        replica_peer_zone(me->replica, asked->to, peer_zone_of(slice_str(reply->zone ? reply->zone : ""), zone));
         replica_peer_space(me->replica, asked->to, reply->space);
         replica_peer_condition(me->replica, asked->to, reply->condition);
         replica_peer_reply(me->replica, asked, &reply->message, now_us);

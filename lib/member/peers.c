@@ -18,7 +18,7 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
     struct member *me = member;
     struct peer_message m = {.cluster = me->cluster_id, .message = *reply};
     struct buf body;
-    struct http_header headers[2];
+    struct http_header headers[3];
     struct http_reply out = {.status = 200, .content_type = "application/json", .headers = headers};
     const char *space = peer_space_name(replica_space(me->replica));
     const char *condition = peer_condition_name(replica_condition(me->replica, clock_now_us()));
@@ -26,6 +26,8 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
         headers[out.header_count++] = (struct http_header){PEER_SPACE_HEADER, space};
     if (condition)
         headers[out.header_count++] = (struct http_header){PEER_CONDITION_HEADER, condition};
+    if (me->options.zone)
+        headers[out.header_count++] = (struct http_header){PEER_ZONE_HEADER, me->options.zone};
     if (reply->type == RAFT_HEARTBEAT_REPLY)
         m.digest = replica_digest_last(me->replica);
     buf_init(&body, PEER_REPLY_MAX);
@@ -124,7 +126,7 @@ static void serve_message(void *member, struct http_request *r, struct slice non
     (void)none;
     struct peer_message m = {0};
     struct err err = {0};
-    char from[HEX64_BYTES], troubles[PEER_TROUBLES_BYTES];
+    char from[HEX64_BYTES], troubles[PEER_TROUBLES_BYTES], zones[PEER_ZONES_BYTES];
     const char *header = http_request_header(r, PEER_TROUBLES_HEADER, &(unsigned){0});
     raft_id leader = 0;
     bool tells = false;
@@ -145,12 +147,15 @@ static void serve_message(void *member, struct http_request *r, struct slice non
         leader = m.message.from;
         snprintf(troubles, sizeof(troubles), "%s", header ? header : "");
         tells = header != NULL;
+        header = http_request_header(r, PEER_ZONES_HEADER, NULL);
+        snprintf(zones, sizeof(zones), "%s", header ? header : "");
     }
     code = replica_peer_request(me->replica, &m, (uint64_t)(uintptr_t)r, clock_now_us(),
                                 &configuration_index);
     if (code == 0) { /* accepted; peers_reply() may have run already, so `r` must not be used */
         if (leader != 0 && leader == raft_leader(replica_raft(me->replica))) {
             presence_told(me, tells ? troubles : NULL);
+            zones_told(me, zones);
             replica_keep_log(me->replica, kept);
         }
         return;

@@ -94,6 +94,7 @@ static void replica_limits(const struct member *me, struct replica_options *o)
         .history_bytes = me->options.history_bytes,
         .history_min_ms = state_options_default.history_min_ms,
         .index_pause_us = MEMBER_INDEX_PAUSE_US,
+        .zone = me->options.zone,
     };
 }
 

@@ -125,6 +125,7 @@ void member_status(const struct member *me, struct api_status *s)
     s->commit = raft_commit_index(raft);
     s->applied = replica_applied_index(me->replica);
     s->format = state_upgraded(replica_header(me->replica)) ? STATE_FORMAT_3 : STATE_FORMAT_2;
+    snprintf(s->preferred_zone, sizeof(s->preferred_zone), "%s", replica_preferred_zone(me->replica));
     s->configuration_index = m->configuration.index;
     s->member_count = m->configuration.count;
     for (uint32_t i = 0; i < s->member_count; i++) {
@@ -132,6 +133,7 @@ void member_status(const struct member *me, struct api_status *s)
         out->id = m->addresses[i].id;
         snprintf(out->name, sizeof(out->name), "%s", m->addresses[i].name);
         snprintf(out->url, sizeof(out->url), "%s", member_address_of(me, out->id)->url);
+        snprintf(out->zone, sizeof(out->zone), "%s", replica_zone_of(me->replica, out->id));
         out->role = member_role(&m->configuration, &m->configuration.members[i]);
         member_seen(me, views, view_count, now_us, out);
     }

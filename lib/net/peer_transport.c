@@ -65,7 +65,7 @@ struct peer_transport {
     struct refused refused[LIMIT_PEER_REFUSED + REFUSED_APPENDS];
     unsigned refused_count;
     uint64_t bytes_sent;
-    char troubles[PEER_TROUBLES_BYTES];
+    char troubles[PEER_TROUBLES_BYTES], zones[PEER_ZONES_BYTES];
     bool finishing;
 };
 
@@ -114,6 +114,7 @@ static void on_reply(struct sending *s, const struct http_result *result)
     }
     m.space = peer_space_of(http_result_header(result, PEER_SPACE_HEADER));
     m.condition = peer_condition_of(http_result_header(result, PEER_CONDITION_HEADER));
+    m.zone = http_result_header(result, PEER_ZONE_HEADER);
     if (!digest_equal(m.cluster, s->cluster))
         report(t, &s->asked, ERR_WRONG_CLUSTER, NULL);
     else if (m.message.from != s->asked.to || m.message.to != s->self ||
@@ -212,7 +213,7 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
         refuse_sending(t, m, ERR_TOO_LARGE);
         return;
     }
-    struct http_header headers[4] = {{"Content-Type", "application/json"}};
+    struct http_header headers[5] = {{"Content-Type", "application/json"}};
     size_t header_count = 1;
     char lost_up_to[24], kept[24];
     if (raft->lost_up_to > 0) {
@@ -225,6 +226,8 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
     }
     if (raft->type == RAFT_HEARTBEAT && t->troubles[0])
         headers[header_count++] = (struct http_header){PEER_TROUBLES_HEADER, t->troubles};
+    if (raft->type == RAFT_HEARTBEAT && t->zones[0])
+        headers[header_count++] = (struct http_header){PEER_ZONES_HEADER, t->zones};
     struct http_call call = {
         .method = HTTP_POST,
         .url = p->url,
@@ -394,6 +397,11 @@ void peer_transport_look_up(struct peer_transport *t)
 void peer_transport_troubles(struct peer_transport *t, const char *text)
 {
     snprintf(t->troubles, sizeof(t->troubles), "%s", text);
+}
+
+void peer_transport_zones(struct peer_transport *t, const char *text)
+{
+    snprintf(t->zones, sizeof(t->zones), "%s", text);
 }
 
 enum http_trouble peer_transport_trouble(struct peer_transport *t, raft_id peer)

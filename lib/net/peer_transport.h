@@ -60,6 +60,8 @@ void peer_transport_keep_warm(struct peer_transport *t, raft_id peer);
 /* Sets the value of the RaftKV-Troubles header of later heartbeats, or "" for none. It is
  * copied. */
 void peer_transport_troubles(struct peer_transport *t, const char *text);
+/* The same for the RaftKV-Zones header. */
+void peer_transport_zones(struct peer_transport *t, const char *text);
 /* Returns how the last exchange with a peer ended, or HTTP_NO_TROUBLE if there was none. */
 enum http_trouble peer_transport_trouble(struct peer_transport *t, raft_id peer);
 /* Sends a request. `m` is encoded before this returns, so it is only borrowed. */

@@ -65,7 +65,8 @@ static const struct protobuf_field member_fields[] = {
     PROTOBUF_FIELD(4, STRING, proto_member, role),
     PROTOBUF_FIELD(5, STRING, proto_member, state),
     PROTOBUF_FIELD(6, BOOL, proto_member, reachable),
-    PROTOBUF_FIELD(7, UINT, proto_member, match)};
+    PROTOBUF_FIELD(7, UINT, proto_member, match),
+    PROTOBUF_FIELD(8, STRING, proto_member, zone)};
 static const struct protobuf_field cluster_fields[] = {
     PROTOBUF_FIELD(1, STRING, proto_cluster, id),
     PROTOBUF_FIELD(2, STRING, proto_cluster, leader),
@@ -73,7 +74,8 @@ static const struct protobuf_field cluster_fields[] = {
     PROTOBUF_FIELD(4, UINT, proto_cluster, commit),
     PROTOBUF_FIELD(5, UINT, proto_cluster, applied),
     PROTOBUF_FIELD(6, UINT, proto_cluster, fault_tolerance),
-    PROTOBUF_FIELD(8, UINT, proto_cluster, format)};
+    PROTOBUF_FIELD(8, UINT, proto_cluster, format),
+    PROTOBUF_FIELD(9, STRING, proto_cluster, preferred_zone)};
 static const struct protobuf_field node_info_fields[] = {
     PROTOBUF_FIELD(1, STRING, proto_node_info, name),
     PROTOBUF_FIELD(2, STRING, proto_node_info, id),

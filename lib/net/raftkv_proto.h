@@ -139,13 +139,13 @@ struct proto_index {
 };
 
 struct proto_member {
-    struct slice name, id, url, role, state;
+    struct slice name, id, url, role, state, zone;
     bool reachable;
     uint64_t match;
 };
 
 struct proto_cluster {
-    struct slice id, leader;
+    struct slice id, leader, preferred_zone;
     uint64_t term, commit, applied, fault_tolerance, format;
 };
 

@@ -11,14 +11,14 @@
  * @typedef {{id: number, kind: string}} Fault
  * @typedef {[number, number][]} Waits
  * @typedef {typeof EMPTY_VIEW} View
- * @typedef {{id: string, name: string, url: string, role: string, view: View | null, error?: string,
+ * @typedef {{id: string, name: string, url: string, role: string, zone?: string, view: View | null, error?: string,
  *     asked_us: number, answered_us: number}} Respondent
  * @typedef {{self: string, cluster: string, now_us: number, members: Respondent[]}} Survey
  */
 
 /* Defaults for the fields that a node omits if it has no cluster yet, or is of an earlier release. */
 const EMPTY_VIEW = {
-    state: 'unknown', term: 0, vote: '', leader: '', checks: '',
+    state: 'unknown', term: 0, vote: '', leader: '', checks: '', preferred_zone: '',
     first: 1, last: 0, durable: 0, commit: 0, applied: 0,
     now_us: 0, started_us: 0, election_us: 0, election_timeout_ms: 500,
     format: 0, leases: 0, waiters: 0,

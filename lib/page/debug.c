@@ -247,6 +247,7 @@ static void put_core(const struct live_page *page, const struct raft *raft, stru
                member_name_of(page->member, raft_leader(raft)));
     for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
         buf_printf(out, "\"%s\":%" PRIu64 ",", numbers[i].name, numbers[i].value);
+    buf_printf(out, "\"preferred_zone\":\"%s\",", replica_preferred_zone(member_replica(page->member)));
     buf_printf(out, "\"leader_ready\":%s,\"stalled\":%s",
                raft_leader_ready(raft) ? "true" : "false",
                replica_stalled(member_replica(page->member)) ? "true" : "false");

@@ -152,6 +152,9 @@ function lagOf(m, leader) {
     return `lag ${lag.toLocaleString('en')}`;
 }
 
+/** @param {Member} m @param {string} preferred */
+const zoneOf = ({zone}, preferred) => zone && `zone ${zone}${zone === preferred ? ' (preferred)' : ''}`;
+
 /** @param {Member} m */
 const linkTo = m => /^https?:/i.test(m.url) ? el('a', {href: m.url}, m.name) : m.name;
 
@@ -162,7 +165,7 @@ function showMembers(members, at) {
         const {term, vote, faults, commit, now_us} = m.view, left = timeLeft(m, at);
         const notes = m.error ? [m.error] : [...troublesOf(m), ...(faults || []).filter(f => f.kind !== 'pause')
             .map(f => f.kind in FAULTS ? FAULTS[f.kind].state : `fault: ${f.kind}`)];
-        const facts = [term > 0 && `commit ${commit}`, lagOf(m, leader),
+        const facts = [zoneOf(m, (leader || m).view.preferred_zone), term > 0 && `commit ${commit}`, lagOf(m, leader),
             left >= 0 && `election in ${(left / 1000).toFixed(1)} s`,
             term > 0 && !now_us && 'an earlier release, which reports fewer details'];
         return el('div', {class: `member ${runs(m) ? termColour(term) : ''}`, role: 'group', 'aria-label': m.name},

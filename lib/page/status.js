@@ -3,18 +3,21 @@
 const STATUS_POLL_MS = 1000;
 
 /**
- * @typedef {{leader: string | null, term: number, fault_tolerance: number,
- *     members: {name: string, url: string, role: string, state?: string, match?: number}[]}} Status
+ * @typedef {{leader: string | null, term: number, fault_tolerance: number, preferred_zone?: string,
+ *     members: {name: string, url: string, role: string, zone?: string, state?: string, match?: number}[]}} Status
  */
 
 let statusAt = 0;
 
 /** @param {Status} status */
-function showStatus({leader, term, fault_tolerance: spare, members}) {
+function showStatus({leader, term, fault_tolerance: spare, preferred_zone: preferred, members}) {
+    const zones = members.some(m => m.zone);
     show('headline', el('span', {class: leader ? 'good' : 'bad'},
         leader ? `${leader} leads term ${term}, and ${counted(spare, 'voter')} may fail.` : 'There is no leader.'));
-    show('status', el('tr', {}, ['Member', 'Role', 'State', 'Log up to', 'Address'].map(name => el('th', {}, name))),
-        members.map(m => el('tr', {}, [m.name, m.role, m.state, m.match, m.url].map(v => el('td', {}, String(v || ''))))));
+    show('status', el('tr', {}, ['Member', 'Role', 'State', 'Log up to', 'Address'].map(name => el('th', {}, name)),
+        zones && el('th', {}, 'Zone')),
+    members.map(m => el('tr', {}, [m.name, m.role, m.state, m.match, m.url].map(v => el('td', {}, String(v || ''))),
+        zones && el('td', {}, preferred && m.zone === preferred ? `${m.zone} (preferred)` : m.zone))));
 }
 
 async function pollStatus() {

@@ -96,10 +96,14 @@ static void put_member(struct round *o, const struct member_address *a, const ch
                        const struct respondent *p)
 {
     struct buf *out = &o->answer;
+    const struct replica *replica = member_replica(o->page->member);
+    const char *zone = replica ? replica_zone_of(replica, a->id) : "";
     char id[HEX64_BYTES];
     buf_printf(out, "{\"id\":\"%s\",\"name\":\"%s\",\"role\":\"%s\",", hex64(a->id, id), a->name,
                role);
     json_bytes_member("url", slice_str(a->url), out);
+    if (zone[0])
+        buf_printf(out, ",\"zone\":\"%s\"", zone);
     if (a->id == member_id(o->page->member)) {
         buf_printf(out, ",\"asked_us\":%" PRIu64 ",\"view\":", clock_now_us());
         o->subject->here(o->page, out);

@@ -153,8 +153,10 @@ int replica_step(struct replica *replica, struct raft_event *event, struct entry
     if (u.proposed_first > 0)
         for (size_t i = 0; i < attached_count; i++)
             entry_place(attached[i], u.proposed_first + i, u.proposed_term);
-    if (u.state_changed)
+    if (u.state_changed) {
         note_state(replica, event->now_us);
+        replica_zones_leader(replica, event->now_us);
+    }
     if (u.configuration_changed)
         replica_members_written(replica, &u, attached, attached_count);
     if (u.persist > 0)
@@ -416,6 +418,7 @@ void replica_turn(struct replica *replica, uint64_t now_us, uint64_t wall_ms)
     replica_requests_turn(replica, now_us);
     replica_ticks_turn(replica, now_us); /* after the renewals that have arrived */
     replica_index_turn(replica, now_us);
+    replica_zones_turn(replica, now_us);
 }
 
 /* Cluster time is the value in the last applied entry plus the monotonic time since this leader was
@@ -481,7 +484,7 @@ int replica_new(const struct replica_options *options, const struct replica_io *
     replica->space = replica->delete_space = UINT64_MAX;
     replica->handed = replica->applied = replica->checkpointed = start->applied;
     replica->cluster_time_ms = replica->cluster_base_ms = start->cluster_time_ms;
-    replica->header = start->header;
+    replica_header_changed(replica, &start->header);
     replica->auth = start->auth;
     replica->cluster_base_us = start->now_us;
     log_cache_init(&replica->cache, start->last_index + 1);

@@ -208,6 +208,7 @@ struct replica_options {
     uint64_t history_ms, history_bytes, history_min_ms;
     /* The pause between two steps of building or dropping an index, if clients write. */
     uint64_t index_pause_us;
+    const char *zone; /* NULL: none; it must outlive the replica */
 };
 
 struct replica_start {
@@ -261,7 +262,7 @@ enum replica_route replica_route_write(struct replica *replica, size_t bytes,
                                        enum command_need need, bool forwarded, raft_id *leader,
                                        struct replica_answer *a);
 /* Checks a command for which replica_route_write returned REPLICA_HERE against the format of the
- * state. It refuses a write to which its sender has no right. In format 2 it clears `has_since` and `who`, and refuses a transaction with ERR_UPGRADE_PENDING.
+ * state. It refuses a write to which its sender has no right. In format 2 it clears `has_since` and `who`, and refuses the commands of format 3 with ERR_UPGRADE_PENDING.
  * While the format is not settled, it refuses all three with a retryable error. Returns false and fills
  * in `a` if the command is refused. In format 3 it refuses a command with ERR_DISK_FULL if the rows
  * that it may write do not fit on the disk. */
@@ -293,6 +294,16 @@ int replica_transfer(struct replica *replica, raft_id to, uint64_t now_us, struc
 bool replica_transfer_told(const struct replica *replica);
 /* Stops accepting new work: writes are refused with ERR_SHUTTING_DOWN. */
 void replica_shutdown(struct replica *replica);
+
+/* ---- zones ---- */
+
+/* Records the zone of another member, as it or the leader has reported it. For all these functions,
+ * "" means that there is no zone, or that it is not known. */
+void replica_peer_zone(struct replica *replica, raft_id peer, const char *zone);
+const char *replica_zone_of(const struct replica *replica, raft_id id);
+const char *replica_preferred_zone(const struct replica *replica); /* as of the applied index */
+/* Returns true if this member leads although another zone is preferred. */
+bool replica_leads_outside_zone(const struct replica *replica);
 
 /* ---- peers ---- */
 
@@ -477,6 +488,7 @@ struct replica_stats {
     uint64_t elections, leader_changes, proposals, reads_by_index, reads_by_read_lease, reads_stale;
     uint64_t timeouts, refused, appends_sent, appends_held;
     uint64_t snapshots_installed, snapshots_sent;
+    uint64_t zone_transfers; /* transfers of leadership begun because of the preferred zone */
 };
 void replica_stats(const struct replica *replica, struct replica_stats *out);
 

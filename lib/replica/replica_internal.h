@@ -10,6 +10,7 @@
  * - snapshot.c: log compaction, and sending and installing snapshots
  * - space.c: the disk space of this member and of its peers
  * - health.c: whether the disks respond, and whether writes can commit
+ * - zones.c: the members' zones, and moving leadership to the preferred one
  * - digest.c: whether this node's state matches the majority's
  */
 #ifndef RAFTKV_REPLICA_REPLICA_INTERNAL_H
@@ -92,6 +93,8 @@ struct replica_peer {
     struct replica_digests digests;
     enum peer_space space;
     enum peer_condition condition;
+    char zone[LIMIT_ZONE_BYTES + 1];
+    uint32_t steady_rounds; /* the examinations of zones.c that it has passed in a row */
     raft_index starved_at; /* its match index while it has no space for more entries */
     /* Since when it has accepted nothing for lack of space, and when it last reported its space. */
     uint64_t starves_us, heard_us;
@@ -129,6 +132,17 @@ enum {
 struct replica_charge {
     struct growth growth;
     raft_index until; /* the last entry that is charged; 0 if there is none */
+};
+
+/* The state of zones.c. */
+struct replica_zones {
+    char preferred[LIMIT_ZONE_BYTES + 1]; /* as in the state's header */
+    raft_id leader;                       /* the last leader that was known, and since when */
+    uint64_t leader_us;
+    uint32_t failures;
+    bool tried;             /* this member has begun a transfer that is not judged yet */
+    uint64_t round_us;      /* when the next examination is due; 0: the first round has not begun */
+    raft_index round_index; /* the last index when the present round began */
 };
 
 struct replica {
@@ -258,6 +272,7 @@ struct replica {
     uint64_t install_generation;
     struct snapshot_cut install_cut;
 
+    struct replica_zones zones;
     struct replica_stats stats;
 
     /* Only the first known_count and peer_count elements of these arrays are initialized and
@@ -383,6 +398,11 @@ bool replica_disk_unfit(const struct replica *replica, uint64_t now_us);
 bool replica_flush_hangs(const struct replica *replica, uint64_t now_us);
 /* Called after each step of a leader. */
 void replica_note_commit(struct replica *replica, uint64_t now_us);
+
+/* zones.c */
+void replica_zones_header(struct replica *replica);                  /* the header has changed */
+void replica_zones_leader(struct replica *replica, uint64_t now_us); /* the leader may have changed */
+void replica_zones_turn(struct replica *replica, uint64_t now_us);
 
 /* digest.c */
 void replica_digests_forget(struct replica *replica, uint64_t now_us);

@@ -54,6 +54,7 @@ void replica_sessions_expired(struct replica *replica, char (*ids)[COMMAND_CLIEN
 void replica_header_changed(struct replica *replica, const struct state_header *header)
 {
     replica->header = *header;
+    replica_zones_header(replica);
 }
 
 const struct state_header *replica_header(const struct replica *replica)

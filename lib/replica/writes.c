@@ -134,7 +134,7 @@ bool replica_admits(struct replica *replica, struct command *command, struct rep
         return false;
     }
     if (state_upgraded(&replica->header) ||
-        (command->op != COMMAND_TXN && !command->has_since && command->who.user == 0))
+        (command->op <= COMMAND_UPGRADE && !command->has_since && command->who.user == 0))
         return true;
     if (!replica_format_settled(replica)) {
         refuse(replica, a, ERR_NO_LEADER, "the leader has not applied its whole log yet");
@@ -142,7 +142,7 @@ bool replica_admits(struct replica *replica, struct command *command, struct rep
     }
     command->has_since = false;
     command->who = (struct identity){0};
-    if (command->op != COMMAND_TXN)
+    if (command->op <= COMMAND_UPGRADE)
         return true;
     refuse(replica, a, ERR_UPGRADE_PENDING, STATE_UPGRADE_ADVICE);
     a->retryable = false;

@@ -283,6 +283,7 @@ static void put_member_change(struct buf *line, const struct api_change_request 
         if (!strchr(c->node->url, '@')) /* such a URL is invalid, and may hold a password */
             audit_text(line, "url", slice_str(c->node->url));
     }
+    put_given(line, "zone", c->zone);
     if (c->force)
         buf_append_str(line, ",\"force\":true");
 }
@@ -361,6 +362,7 @@ void audit_subject(struct buf *line, const struct api_call *call,
     case API_MEMBER_REMOVE:
     case API_MEMBER_PROMOTE:
     case API_MEMBER_REPLACE:
+    case API_LEADER_PREFER:
     case API_LEADER_TRANSFER: put_member_change(line, &q->change); break;
     case API_BACKUP_READ:
         audit_number(line, "index", q->backup.index);

@@ -213,6 +213,26 @@ static void consensus(const struct server *s, const struct replica *replica, str
     peers(s, raft, out);
 }
 
+static void zones(const struct server *s, const struct replica *replica, struct samples *out)
+{
+    const char *own = member_options(s->member)->zone, *preferred = replica_preferred_zone(replica);
+    struct replica_stats f;
+    replica_stats(replica, &f);
+    const struct metric own_info = {"raftkv_zone_info", "gauge", "always 1; the label is this node's zone", 1};
+    const struct metric preferred_info = {"raftkv_preferred_zone_info", "gauge", "always 1; the label is the zone that should have the leader", 1};
+    const struct metric table[] = {
+        {"raftkv_leader_outside_zone", "gauge", "1 if this node leads although another zone is preferred",
+         replica_leads_outside_zone(replica)},
+        {"raftkv_zone_transfers_total", "counter", "transfers of leadership to the preferred zone that this node began",
+         (double)f.zone_transfers},
+    };
+    if (own)
+        metrics_add_labelled(out, &own_info, "zone", own);
+    if (preferred[0])
+        metrics_add_labelled(out, &preferred_info, "zone", preferred);
+    metrics_add(out, table, sizeof(table) / sizeof(table[0]));
+}
+
 static void storage(const struct server *s, const struct member_stats *member, struct samples *out)
 {
     struct machine_stats m;
@@ -398,8 +418,10 @@ void report_metrics(struct server *s, struct api_call *call)
     identity(s, out);
     requests(s, out);
     writes(s, member, out);
-    if (replica)
+    if (replica) {
         consensus(s, replica, out);
+        zones(s, replica, out);
+    }
     metrics_coordination(s, out);
     storage(s, member, out);
     network(s, member, out);

@@ -59,6 +59,7 @@ const struct operation operations[API_OPS] = {
     [API_MEMBER_REPLACE] = {"member_replace", API_WRITES, ROUTE_LEADER,
                             .serve_member = member_replace},
     [API_LEADER_TRANSFER] = {"transfer", API_WRITES, ROUTE_LEADER, .serve_member = member_transfer},
+    [API_LEADER_PREFER] = {"prefer", API_WRITES, ROUTE_LEADER, .serve_member = member_prefer},
     [API_BACKUP_READ] = {"backup_read", API_READS, ROUTE_HERE, .serve_member = member_backup_read},
     [API_BACKUP_END] = {"backup_end", API_WRITES, ROUTE_HERE, .serve_member = member_backup_end},
     [API_FAULT_LIST] = {"fault_list", FAULTS, ROUTE_HERE, .serve_member = member_fault_list},

@@ -71,6 +71,10 @@ struct ledger {
     bool truncated, members_changed;
     raft_index index_step; /* the last step of an index that it has proposed in its term */
     uint64_t index_step_us;
+    /* Its last transfer to the preferred zone: the time, the applied index, and the failures before it. */
+    uint64_t zone_clock_us;
+    raft_index zone_index;
+    uint32_t zone_tries;
 
     uint64_t space, delete_space, handed_over_us;
     struct ledger_charge charge;

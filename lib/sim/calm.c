@@ -161,6 +161,7 @@ void sim_calm(struct sim *s)
     uint32_t wiped = 0;
     sim_note(s, 0, "links and disks are quick from here on");
     settle(s);
+    sim_zones_end(s);
     struct witness_sets sets = leader_of(s)->witness.sets;
     for (raft_id id = 1; id <= s->node_count; id++)
         wiped |= s->nodes[id].wiped ? witness_bit(id) : 0;

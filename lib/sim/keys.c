@@ -97,7 +97,7 @@ enum command_need sim_need(const struct sim_record *r)
 {
     if (r->kind == SIM_TXN)
         return sim_txn_need(r->txn);
-    return r->kind == SIM_DELETE || (r->kind == SIM_BATCH && r->deletes + 1 == 1u << r->span)
+    return r->kind == SIM_DELETE || r->kind == SIM_PREFER || (r->kind == SIM_BATCH && r->deletes + 1 == 1u << r->span)
                ? COMMAND_FREES
                : COMMAND_ADDS;
 }
@@ -126,8 +126,9 @@ void sim_command_make(const struct sim *s, struct sim_command *out, const struct
     if (r->session > 0)
         c->client = sim_client_id(s->model.sessions[r->session].name, out->client);
     buf_init(&out->writes, LIMIT_BATCH_BYTES);
-    if (r->kind == SIM_UPGRADE) {
-        c->op = COMMAND_UPGRADE;
+    if (r->kind == SIM_UPGRADE || r->kind == SIM_PREFER) {
+        c->op = r->kind == SIM_UPGRADE ? COMMAND_UPGRADE : COMMAND_PREFER;
+        c->zone = slice_str(sim_zone_name(r->kind == SIM_PREFER ? r->key : 0));
         c->who = (struct identity){0};
         return;
     }

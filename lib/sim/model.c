@@ -15,6 +15,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/zone.h"
 #include "lib/sim/sim_internal.h"
 
 /* ---- records, sessions ---- */
@@ -70,7 +71,7 @@ static uint64_t record_of(struct sim *s, const struct entry *e, const struct com
     struct slice client = {NULL, 0};
     if (r->session > 0)
         client = sim_client_id(m->sessions[r->session].name, id);
-    if (r->kind != SIM_UPGRADE &&
+    if (r->kind != SIM_UPGRADE && r->kind != SIM_PREFER &&
         (c->who.user != r->who.user || c->who.credential != r->who.credential))
         sim_violated(s, "entry %" PRIu64 " has another identity than its sender", e->index);
     if (slice_compare(c->client, client) != 0 || c->seq != r->seq || c->condition != r->condition ||
@@ -228,6 +229,14 @@ static void upgrade(struct sim *s, struct sim_expected *out)
                                   .forgotten = (oldest ? oldest->used : out->version) - 1};
 }
 
+static void prefer(struct sim *s, const struct sim_record *r, struct sim_expected *out)
+{
+    if (!sim_model_upgraded(s))
+        sim_violated(s, "an entry sets the preferred zone in format 2");
+    out->version = out->timestamp_ms = 0;
+    zone_prefer(&s->model.now.header, slice_str(sim_zone_name(r->key)));
+}
+
 static void apply_write(struct sim *s, const struct command *c, raft_index index, uint64_t record,
                         struct sim_expected *out)
 {
@@ -238,6 +247,8 @@ static void apply_write(struct sim *s, const struct command *c, raft_index index
     out->timestamp_ms = c->wall_ms;
     if (c->op == COMMAND_UPGRADE)
         upgrade(s, out);
+    else if (c->op == COMMAND_PREFER)
+        prefer(s, r, out);
     else if (c->op == COMMAND_TXN)
         sim_model_txn(s, c, r->txn, out);
     else if (c->op == COMMAND_BATCH)

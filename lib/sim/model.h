@@ -27,6 +27,7 @@ enum sim_op_kind {
     SIM_BATCH,
     SIM_TXN,
     SIM_UPGRADE,
+    SIM_PREFER, /* `key` is the number of the zone */
     SIM_GET,
     SIM_SCAN,
     SIM_LOOK,   /* a transaction that only reads */

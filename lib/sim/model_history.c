@@ -125,6 +125,8 @@ void sim_model_header(const struct sim_node *n, const struct state_header *h, ra
     SIM_MUST(n,
              h->indexes == w->indexes && h->building == w->building && h->dropping == w->dropping,
              "has indexes, or states of them, that do not follow from the log");
+    SIM_MUST(n, memcmp(h->preferred_zone, w->preferred_zone, sizeof(h->preferred_zone)) == 0,
+             "prefers a zone that does not follow from the log");
     uint64_t sum = hash64(h, sizeof(*h), 0);
     if (index > history->checked) {
         check_trimming(n, h, index);

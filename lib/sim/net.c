@@ -331,6 +331,7 @@ static void request(struct sim *s, struct sim_exchange *x)
         refused(s, x, code == ERR_FORBIDDEN ? stranger : 0);
     } else if (x->type == RAFT_HEARTBEAT && x->from == raft_leader(replica_raft(n->replica))) {
         health_told(&n->health, &x->troubles);
+        replica_peer_zone(n->replica, x->from, sim_zone_of(s, x->from));
     }
     sim_node_after(n);
 }
@@ -354,6 +355,7 @@ static void settle(struct sim *s, struct sim_exchange *x, enum sim_event_kind ki
     audit_settled(n, x, kind == SIM_REPLY);
     if (kind == SIM_REPLY) {
         sim_check_vote(n, &x->request.message, &x->reply);
+        replica_peer_zone(n->replica, asked.to, sim_zone_of(s, asked.to));
         replica_peer_space(n->replica, asked.to, x->space);
         replica_peer_condition(n->replica, asked.to, x->condition);
         replica_peer_reply(n->replica, &asked, &x->reply, sim_clock(n));

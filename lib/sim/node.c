@@ -132,7 +132,7 @@ static void turn(struct sim_node *n)
 {
     n->due_us[SIM_DUE_TURN] = UINT64_MAX;
     n->ledger.wall_ms = sim_wall_ms(n);
-    replica_turn(n->replica, sim_clock(n), n->ledger.wall_ms);
+    sim_zones_turn(n);
     sim_health_turn(n);
     sim_discovery_turn(n);
 }
@@ -241,6 +241,7 @@ static struct replica_options replica_limits(const struct sim_node *n)
         .history_bytes = p->history_bytes,
         .history_min_ms = p->bounds.history_min_ms,
         .index_pause_us = p->index_pause_us,
+        .zone = sim_zone_of(n->sim, n->id),
     };
 }
 

@@ -372,6 +372,7 @@ void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
     draw_format(p, &g, setup);
     draw_users(p, &g, setup);
     draw_indexes(p, &g, setup);
+    draw_later_trait(p, &g, setup, SIM_WITH_ZONES, 1);
 }
 
 /* ---- descriptions ---- */

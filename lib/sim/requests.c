@@ -125,6 +125,9 @@ void sim_request_draw(struct sim *s, struct sim_client *c, struct sim_record *r,
         draw_probe(c, r);
     } else if (!sim_is_locker(s, c->number) && asks_for_upgrade(s)) {
         r->kind = SIM_UPGRADE;
+    } else if (!sim_is_locker(s, c->number) && sim_asks_for_zone(s)) {
+        r->kind = SIM_PREFER;
+        r->key = (uint32_t)sim_draw(&s->txns, 0, SIM_ZONES);
     } else if (sim_draw_advance(s, r) ||
                (!sim_is_locker(s, c->number) && (sim_draw_index(s, r) || sim_draw_auth(s, r)))) {
         if (r->txn && sim_has(s, SIM_WITH_SESSIONS) &&

@@ -19,6 +19,7 @@
  * - txn.h, locks.h, watchers.h: the clients of format 3
  * - auth.h: users, roles and tokens
  * - indexes.h: secondary indexes
+ * - zones.h: zones, and the leader's preferred one
  * - forward.c: the transport of the real forwarder
  * - cache.c: GETs through the real read cache
  * - keys.c: the keys, values and commands that clients write
@@ -66,6 +67,7 @@
 #include "lib/sim/sim.h"
 #include "lib/sim/watchers.h"
 #include "lib/sim/witness.h"
+#include "lib/sim/zones.h"
 
 enum {
     SIM_START_US = 10000000,         /* global time at the start of a run */
@@ -520,6 +522,7 @@ struct sim {
     uint64_t flush_lag_us;   /* the extra delay of each flush on all nodes (audit_indexes.c) */
     bool diverged;           /* some node has reported a diverged digest */
     uint64_t time_max_ms;    /* the highest cluster time that any leader has issued */
+    uint64_t preferred_us;   /* when a client last asked for a preferred zone */
     struct sim_backup backup;
     struct sim_locks locks;
     struct sim_watchers watchers;

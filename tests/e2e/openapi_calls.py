@@ -33,6 +33,7 @@ def format_2(call):
         call(request, expect="upgrade_pending")
     call("PUT /indexes/i", {"prefix": "", "path": ""}, "upgrade_pending")
     call("POST /leases", {"ttl": "1m"}, "upgrade_pending")
+    call("POST /leader/prefer", {"zone": None}, "upgrade_pending")
     call("POST /upgrade", {})
     call("POST /advance", {"version": 1000})
 
@@ -199,6 +200,9 @@ def members(call):
     call("DELETE /members/none", expect="not_found")
     call("POST /members/none/promote", {}, "not_found")
     call("POST /leader", {"to": "none"}, "not_found")
+    call("POST /leader/prefer", {"zone": "west"}, "conflict")
+    call("POST /leader/prefer?force=true", {"zone": "west"})
+    call("POST /leader/prefer", {"zone": None})
 
 
 def users(call):

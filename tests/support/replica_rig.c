@@ -406,6 +406,7 @@ void rig_start(struct rig *r, raft_id id)
     start.header = *state_header(n->state);
     read_log(n, runs, memberships, marks, &start);
     options.raft.id = id;
+    options.zone = n->zone;
     options.raft.seed = 1000 + id + r->now_us;
     n->persist_last = 0;
     rig_store_io(&io);

@@ -134,6 +134,7 @@ struct rig_node {
     raft_id id;
     struct rig *rig;
     struct replica *replica; /* NULL: stopped, or played by the test */
+    const char *zone; /* takes effect at its next start; may be NULL */
     bool played;
     bool started; /* once: it may have spoken to somebody */
     bool paused;  /* no time, no messages, no completions */
