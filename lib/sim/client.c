@@ -175,7 +175,7 @@ static void call_write(struct sim_node *n, struct sim_op *op, bool forwarded)
         replica_route_write(n->replica, bytes, need, forwarded, &leader, &op->answer);
     /* A healthy node refuses a transaction in format 2, a write to which its sender has no right, and
      * a write that was forwarded to it after it stopped leading. */
-    if ((r->kind != SIM_TXN || sim_model_upgraded(n->sim)) &&
+    if (((r->kind != SIM_TXN && r->kind != SIM_PREFER) || sim_model_upgraded(n->sim)) &&
         sim_may_write(n->sim, sim_rules_at(n->sim, n->sim->model.applied), r) == 0 &&
         (!forwarded || raft_state(replica_raft(n->replica)) == RAFT_LEADER))
         sim_health_asked(n);
@@ -425,7 +425,7 @@ static void written(struct sim *s, struct sim_client *c, struct sim_op *op)
 
 static void note_answer(struct sim *s, const struct sim_op *op, const struct sim_record *r)
 {
-    static const char *const kinds[] = {"put", "delete", "batch", "txn",    "upgrade",
+    static const char *const kinds[] = {"put", "delete", "batch", "txn",    "upgrade", "prefer",
                                         "get", "scan",   "look",  "leases", "lookup"};
     int code = op->answer.code ? op->answer.code : op->answer.result.status;
     if (op->answer.code != 0)

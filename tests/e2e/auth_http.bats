@@ -61,6 +61,7 @@ admin_routes() {
     cat <<'END'
 POST|/members|{"name":"node4","url":"https://127.0.0.1:1"}
 POST|/members/node3/replace|{"name":"node4","url":"https://127.0.0.1:1"}
+POST|/leader/prefer|{"zone":null}
 POST|/faults|{"kind":"isolate"}
 POST|/users|{"name":"eve"}
 POST|/users/admin/password|{"password":"mine"}

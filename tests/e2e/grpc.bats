@@ -80,6 +80,12 @@ grpc_coordination() { # WHAT ARGUMENT…
     assert_output $'PUT lock\nPUT runs\nDELETE lock'
 }
 
+@test "the status has zones" {
+    RAFTKV_ZONE=east start_speaking node1
+    ctl leader prefer east
+    grpc_calls zones "${grpc[0]}"
+}
+
 @test "values up to the limit, and what is larger is refused" {
     start_speaking node1
     grpc_calls large "${grpc[0]}"

@@ -151,6 +151,11 @@ def calls(address):
     fails(grpc.StatusCode.UNIMPLEMENTED, kv.channel.unary_unary("/raftkv.v1.RaftKVService/Nothing"), b"")
 
 
+def zones(address):
+    status = Client(address).GetClusterStatus()
+    assert status.preferred_zone == status.members[0].zone == "east"
+
+
 def large(address):
     kv = Client(address)
     value = bytes(range(256)) * 4096

@@ -432,6 +432,10 @@ def upgrade():
     sees("#members", r"term \d.*an earlier release")
 
 
+def zones():
+    sees("#members", r"zone east \(preferred\)")
+
+
 def proxied():
     """Of a restored cluster, which has indexes of 16 digits, through a proxy that replaces the Host header."""
     sees("#headline", "leads term")

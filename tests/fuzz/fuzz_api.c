@@ -155,6 +155,11 @@ static void fuzz_requests(struct slice body, bool with_auto_promote)
     code = api_leader_request_decode(body, &to, &err);
     if (code != 0)
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
+    char zone[LIMIT_ZONE_BYTES + 1];
+    err = (struct err){0};
+    code = api_prefer_request_decode(body, zone, &err);
+    if (code != 0)
+        fuzz_check_error(code, ERR_BAD_REQUEST, &err);
 }
 
 static int flat_member(void *count, const char *name, const char *text, struct err *err)

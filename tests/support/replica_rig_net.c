@@ -214,6 +214,13 @@ static int hand_in(struct rig *r, struct rig_node *n, struct peer_message *m,
     return code;
 }
 
+/* Nodes send this in headers. */
+static void tell_zone(struct rig *r, const struct rig_packet *p)
+{
+    if (r->nodes[p->from].zone)
+        replica_peer_zone(r->nodes[p->to].replica, p->from, r->nodes[p->from].zone);
+}
+
 static void deliver_request(struct rig *r, struct rig_packet *p)
 {
     struct rig_node *n = &r->nodes[p->to];
@@ -221,6 +228,7 @@ static void deliver_request(struct rig *r, struct rig_packet *p)
     int code = ERR_UNREACHABLE;
 
     if (n->replica) {
+        tell_zone(r, p);
         code = hand_in(r, n, &p->m, &configuration_index);
         memset(&p->m, 0, sizeof p->m);
     }
@@ -237,6 +245,7 @@ static void deliver_rest(struct rig *r, struct rig_packet *p)
         return;
     }
     if (p->kind == RIG_REPLY) {
+        tell_zone(r, p);
         replica_peer_condition(n->replica, p->from, p->m.condition);
         replica_peer_reply(n->replica, &p->asked, &p->m.message, r->now_us);
     } else {
