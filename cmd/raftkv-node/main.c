@@ -46,7 +46,7 @@ static struct settings {
     const char *etcd_advertise, *audit_log;
     uint64_t port, grpc_port, etcd_port, election_timeout_ms, heartbeat_interval_ms,
         stop_timeout_ms, value_bytes_max, trailing_entries, connections_max, io_threads,
-        read_cache_bytes, write_buffer_bytes, history_ms, history_bytes, data_format;
+        read_cache_bytes, write_buffer_bytes, history_ms, history_bytes, standby_bytes, data_format;
     struct tls_files tls;
     const char *tls_member_names;
     bool standby, enable_faults, version, tls_transition, open_health;
@@ -67,6 +67,7 @@ static struct settings {
     .write_buffer_bytes = 192 << 20,
     .history_ms = 15 * 60 * 1000,
     .history_bytes = 256 << 20,
+    .standby_bytes = 1 << 30,
     .data_format = STATE_FORMAT_3,
     .log_level = LOG_INFO,
 };
@@ -237,6 +238,14 @@ static const struct opt options[] = {
      .min = 0,
      .max = 1ULL << 40,
      .fallback = "256MiB"},
+    {.name = "mirror-history",
+     .type = OPT_BYTES,
+     .value = &set.standby_bytes,
+     .argument = "BYTES",
+     .help = "limit on the changes that are kept for a standby cluster that is behind",
+     .min = 0,
+     .max = 1ULL << 40,
+     .fallback = "1GiB"},
     {.name = "data-format",
      .type = OPT_UINT,
      .value = &set.data_format,
@@ -619,6 +628,7 @@ static int make_options(struct node_options *o, struct err *err)
     o->member.write_buffer_bytes = set.write_buffer_bytes;
     o->member.history_ms = set.history_ms;
     o->member.history_bytes = set.history_bytes;
+    o->member.standby_bytes = set.standby_bytes;
     o->member.data_format = set.data_format;
     o->server.connections_max = set.connections_max;
     o->io_threads = set.io_threads <= IO_THREADS_MAX ? (unsigned)set.io_threads

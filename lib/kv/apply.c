@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "lib/base/mark.h"
+#include "lib/kv/mirror_internal.h"
 #include "lib/kv/state_internal.h"
 
 static bool condition_holds(const struct command *c, kv_version version)
@@ -105,7 +106,9 @@ static void apply_write(struct draft *d, struct entry *e, const struct command *
     char space[COMMAND_CLIENT_BYTES + 1];
     const struct slice session = command_session(c, space);
     /* A write that is not allowed gets no stored result, and leaves none. */
-    result->status = auth_admit(d, c);
+    result->status = mirror_refusal(d->header.role);
+    if (result->status == 0)
+        result->status = auth_admit(d, c);
     if (result->status != 0 || d->code != 0)
         return;
     if (session.len > 0) {
@@ -166,7 +169,7 @@ static void run(struct draft *d, struct entry *e, const struct command *c,
     case COMMAND_EXPIRE_SESSIONS:
         /* Expiry is checked again at the entry's own time, so a session that was used after the
          * leader selected it survives. */
-        for (uint32_t i = 0; i < c->expire_count; i++)
+        for (uint32_t i = 0; i < c->expire_count && d->header.held == 0; i++)
             sessions_expire(&s->sessions, state_active(s), c->expire[i], c->cluster_time_ms);
         break;
     case COMMAND_UPGRADE:
@@ -175,10 +178,25 @@ static void run(struct draft *d, struct entry *e, const struct command *c,
         break;
     case COMMAND_TICK:
         deadlines_expire(d);
-        trim_history(d, c->keep_ms, c->keep_bytes);
+        trim_history(d, c);
+        journal_trim(d, c->standby_version);
         break;
-    case COMMAND_INDEX_STEP: index_step(d); break;
+    case COMMAND_INDEX_STEP:
+        if (d->header.held == 0)
+            index_step(d);
+        break;
+    case COMMAND_MIRROR:
+        result->status = mirror_run(d, c->mirror, e->index);
+        result->version = d->version;
+        break;
     }
+}
+
+static void note_forgotten(struct state_header *h, raft_index used_index)
+{
+    kv_version used = used_index + h->shift > h->opened ? used_index + h->shift : h->opened;
+    if (h->forgotten < used)
+        h->forgotten = used;
 }
 
 static int apply_command(struct state *s, struct entry *e, struct apply_result *result,
@@ -188,7 +206,7 @@ static int apply_command(struct state *s, struct entry *e, struct apply_result *
     int code = command_decode(slice_of(e->data, e->size), &c, err);
     if (code != 0)
         return code;
-    struct draft *d = draft_begin(s, e->index + s->header.shift, err);
+    struct draft *d = draft_begin(s, state_version_at(&s->header, e->index), err);
     if (d->now_ms < c.cluster_time_ms)
         d->now_ms = c.cluster_time_ms;
     d->wall_ms = c.wall_ms;
@@ -198,9 +216,8 @@ static int apply_command(struct state *s, struct entry *e, struct apply_result *
         draft_discard(d);
         return d->code;
     }
-    if (s->sessions.forgotten > 0 && state_upgraded(&d->header) &&
-        d->header.forgotten < s->sessions.forgotten + d->header.shift)
-        d->header.forgotten = s->sessions.forgotten + d->header.shift;
+    if (s->sessions.forgotten > 0 && state_upgraded(&d->header))
+        note_forgotten(&d->header, s->sessions.forgotten);
     result->turn = d->turn;
     draft_commit(d);
     return 0;

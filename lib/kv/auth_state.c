@@ -40,8 +40,9 @@ void state_auth_write(struct state *s, const struct memwrite *w)
 {
     struct row row = w->row;
     row.version = w->deleted ? 0 : row.version;
-    int code = load_row(s, &row);
-    ASSERT(s->auth.loaded && code == 0);
+    /* The rows of a page may come in an order that the copy cannot follow. It is then loaded again. */
+    s->auth.loaded = s->auth.loaded && load_row(s, &row) == 0;
+    ASSERT(s->auth.loaded || s->header.held > 0);
 }
 
 int state_auth_changes(struct state *s, struct buf *out, struct err *err)

@@ -10,7 +10,8 @@
  *                  { op u8, key_len u16, value_len u32, key, value }…  keys strictly ascending
  *     txn        = client_len u8, queue u8, [waiter u64] if there is a queue,
  *                  [seq u64] if client_len > 0, client, steps (see txn.c)
- *     tick       = keep_ms u64, keep_bytes u64
+ *     tick       = keep_ms u64, keep_bytes u64, standby_version u64, standby_bytes u64
+ *     mirror     = a step (see mirror_wire.c)
  *     upgrade    = nothing
  *     index step = nothing
  *
@@ -25,6 +26,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/kv/mirror_internal.h"
 #include "lib/kv/txn_internal.h"
 #include "lib/kv/wire_internal.h"
 
@@ -38,7 +40,7 @@ enum {
     BATCH_BYTES = 1 + 2,
     BATCHED_BYTES = 1 + 2 + 4,
     TXN_BYTES = 1 + 1,
-    TICK_BYTES = 8 + 8,
+    TICK_BYTES = 4 * 8,
 };
 
 _Static_assert(LIMIT_KEY_BYTES <= UINT16_MAX, "key_len is a u16");
@@ -157,7 +159,7 @@ static const char *txn_flaw(const struct command *c)
 static bool is_housekeeping(enum command_op op)
 {
     return op == COMMAND_EXPIRE_SESSIONS || op == COMMAND_UPGRADE || op == COMMAND_TICK ||
-           op == COMMAND_INDEX_STEP;
+           op == COMMAND_INDEX_STEP || op == COMMAND_MIRROR;
 }
 
 const char *command_flaw(const struct command *c)
@@ -170,6 +172,9 @@ const char *command_flaw(const struct command *c)
     case COMMAND_UPGRADE:
     case COMMAND_INDEX_STEP:
     case COMMAND_TICK: return NULL;
+    case COMMAND_MIRROR:
+        return mirror_step_decode(c->mirror, &(struct mirror_step){0}) ? NULL
+                                                                       : "invalid step of a mirror";
     case COMMAND_TXN: return txn_flaw(c);
     case COMMAND_PUT:
     case COMMAND_DELETE: return write_flaw(c);
@@ -196,7 +201,7 @@ size_t command_encoded_bytes(const struct command *c)
         return bytes;
     }
     if (is_housekeeping(c->op))
-        return bytes + (c->op == COMMAND_TICK ? TICK_BYTES : 0);
+        return bytes + (c->op == COMMAND_TICK ? TICK_BYTES : c->mirror.len);
     bytes += c->client.len > 0 ? 8 + c->client.len : 0;
     if (c->op == COMMAND_TXN)
         return bytes + TXN_BYTES + (c->queue != QUEUE_NONE ? sizeof(c->waiter) : 0) + c->steps.len;
@@ -283,7 +288,11 @@ void command_encode(const struct command *c, uint8_t *out)
     case COMMAND_BATCH: out = put_batch(out, c); break;
     case COMMAND_EXPIRE_SESSIONS: out = put_expire(out, c); break;
     case COMMAND_TXN: out = put_txn(out, c); break;
-    case COMMAND_TICK: out = put_u64(put_u64(out, c->keep_ms), c->keep_bytes); break;
+    case COMMAND_TICK:
+        out = put_u64(put_u64(out, c->keep_ms), c->keep_bytes);
+        out = put_u64(put_u64(out, c->standby_version), c->standby_bytes);
+        break;
+    case COMMAND_MIRROR: out = put_bytes(out, c->mirror); break;
     case COMMAND_INDEX_STEP:
     case COMMAND_UPGRADE: break;
     }
@@ -398,7 +407,10 @@ static void decode_fields(struct reader *r, struct command *c)
     case COMMAND_TICK:
         c->keep_ms = reader_u64(r);
         c->keep_bytes = reader_u64(r);
+        c->standby_version = reader_u64(r);
+        c->standby_bytes = reader_u64(r);
         break;
+    case COMMAND_MIRROR: c->mirror = reader_bytes(r, r->left); break;
     case COMMAND_INDEX_STEP:
     case COMMAND_UPGRADE: break;
     default: decode_write(r, c); break;
@@ -431,7 +443,8 @@ uint32_t command_weight(const struct entry *e)
     if (e->kind != RAFT_NORMAL || e->size < COMMON_BYTES || e->data[1] < COMMAND_BATCH)
         return e->size;
     decode_fields(&r, &c);
-    uint32_t rows = c.write_count + txn_rows(c.steps) + (c.queue != QUEUE_NONE ? WAITER_ROWS : 0) +
+    uint32_t rows = c.write_count + txn_rows(c.steps) + mirror_step_rows(c.mirror) +
+                    (c.queue != QUEUE_NONE ? WAITER_ROWS : 0) +
                     (c.op == COMMAND_TICK ? COMMAND_TICK_ROWS : 0) +
                     (c.op == COMMAND_INDEX_STEP ? 2 * COMMAND_TICK_ROWS : 0);
     return e->size + rows * COMMAND_ROW_BYTES;

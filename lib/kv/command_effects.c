@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "lib/base/hash.h"
+#include "lib/kv/mirror_internal.h"
 #include "lib/kv/txn_internal.h"
 
 void command_changes(const struct entry *e, command_change_visitor *visit, void *argument)
@@ -33,6 +34,7 @@ void command_changes(const struct entry *e, command_change_visitor *visit, void 
                 visit(argument, &any);
         }
         break;
+    case COMMAND_MIRROR:                                /* the keys may change hands */
     case COMMAND_UPGRADE: visit(argument, &any); break; /* every row gains fields */
     case COMMAND_EXPIRE_SESSIONS:
     case COMMAND_INDEX_STEP:
@@ -45,7 +47,7 @@ enum command_need command_need(const struct command *c)
     struct command_write w;
     struct txn_step step;
     struct slice writes = c->writes;
-    if (c->op == COMMAND_PUT || c->op == COMMAND_UPGRADE)
+    if (c->op == COMMAND_PUT || c->op == COMMAND_UPGRADE || mirror_step_rows(c->mirror) > 0)
         return COMMAND_ADDS;
     while (c->op == COMMAND_BATCH && command_write_next(&writes, &w))
         if (w.op != COMMAND_DELETE)

@@ -4,6 +4,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/mirror_internal.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/wire_internal.h"
 
@@ -158,11 +159,11 @@ void draft_next_step(struct draft *d)
     d->step_changes = false;
 }
 
-static void stage(struct draft *d, struct memwrite w)
+void draft_stage(struct draft *d, struct memwrite w)
 {
     uint64_t hash = hash_index_hash(&d->index, w.row.key);
     struct draft_row *r = find(d, w.table, w.row.key, hash);
-    w.row.version = d->version;
+    w.row.version = w.row.version > 0 ? w.row.version : d->version;
     w.step = d->step;
     d->step_changes |= w.table == TABLE_KEYS;
     w.entry = row_copy(&w.row); /* first, because the row may point into the one that it replaces */
@@ -190,14 +191,14 @@ static void stage(struct draft *d, struct memwrite w)
 void draft_put(struct draft *d, enum table table, struct slice key, struct slice value,
                uint64_t lease)
 {
-    stage(d,
-          (struct memwrite){.table = table, .row = {.key = key, .value = value, .lease = lease}});
+    draft_stage(
+        d, (struct memwrite){.table = table, .row = {.key = key, .value = value, .lease = lease}});
 }
 
 void draft_delete(struct draft *d, enum table table, struct slice key, bool expired)
 {
-    stage(d,
-          (struct memwrite){.table = table, .row.key = key, .deleted = true, .expired = expired});
+    draft_stage(
+        d, (struct memwrite){.table = table, .row.key = key, .deleted = true, .expired = expired});
 }
 
 void draft_key_goes(struct draft *d, struct slice key, uint64_t lease)
@@ -209,7 +210,8 @@ void draft_key_goes(struct draft *d, struct slice key, uint64_t lease)
 
 void draft_write_through(struct draft *d, struct memwrite *w)
 {
-    w->row.version = d->version;
+    if (w->row.version == 0)
+        w->row.version = d->version;
     if (w->table == TABLE_KEYS) {
         w->row.timestamp_ms = d->wall_ms;
         d->event_bytes += trim_event_bytes(&w->row);
@@ -240,9 +242,20 @@ static void write_table(struct draft *d, enum table table)
     }
 }
 
+/* The journal counts as history, so that its size is bounded in the same way. */
+static void keep_for_standby(struct draft *d)
+{
+    struct journal j = {.draft = d};
+    for (size_t i = 0, count = d->count; i < count; i++)
+        journal_add(&j, &d->rows[i]->write);
+    d->event_bytes += journal_end(&j);
+}
+
 void draft_commit(struct draft *d)
 {
     ASSERT(d->code == 0);
+    if (d->header.role == MIRROR_SOURCE)
+        keep_for_standby(d);
     if (d->count > 1) /* the events of one version are ordered by key */
         qsort(d->rows, d->count, sizeof(struct draft_row *), by_key);
     write_table(d, TABLE_KEYS);

@@ -15,6 +15,7 @@
  *   'd' deadline 'l'|'w' id (empty) the leases and waiters in the order of their deadlines
  *   'a' ...                 users, roles and tokens; see auth_internal.h
  *   'i' ..., 'x' ...        secondary indexes; see index_internal.h
+ *   'j' ..., 'm' ..., 'p' ... mirrors; see mirror_internal.h
  *   'g' version             the cluster time and history_bytes at the end of a group of events
  */
 #ifndef RAFTKV_KV_DRAFT_INTERNAL_H
@@ -33,6 +34,9 @@ enum system_kind {
     SYSTEM_AUTH = 'a',
     SYSTEM_INDEX = 'i',
     SYSTEM_INDEXED = 'x',
+    SYSTEM_JOURNAL = 'j',
+    SYSTEM_MIRROR = 'm',
+    SYSTEM_PART = 'p',
 };
 
 struct draft_row;
@@ -98,6 +102,7 @@ void draft_next_step(struct draft *d); /* begins an operation of a transaction *
 void draft_put(struct draft *d, enum table table, struct slice key, struct slice value,
                uint64_t lease);
 void draft_delete(struct draft *d, enum table table, struct slice key, bool expired);
+void draft_stage(struct draft *d, struct memwrite w); /* keeps the row's version, if it has one */
 /* Writes a key at once, after the last step that can fail. It sets the version and timestamp. */
 void draft_write_through(struct draft *d, struct memwrite *w);
 /* Does to leases and queues what follows from the deletion of a key that has `lease`. */
@@ -138,6 +143,8 @@ int lease_revoke(struct draft *d, uint64_t id, uint64_t *deleted, bool *more);
 bool lease_owner(struct draft *d, uint64_t id, uint64_t *owner);
 /* Finds the lease's first key that is not below `from`, and returns false if there is none. */
 bool lease_first_key(struct draft *d, uint64_t id, struct slice from, struct system_bytes *key);
+/* Returns the deadline of the lease whose row has this value; see state_header.renewed_ms. */
+uint64_t lease_deadline_of(struct slice value, uint64_t renewed_ms);
 bool lease_is_live(struct draft *d, uint64_t id);
 int lease_attach(struct draft *d, uint64_t id, struct slice key);
 void lease_detach(struct draft *d, uint64_t id, struct slice key);

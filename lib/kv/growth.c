@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "lib/kv/index_internal.h"
+#include "lib/kv/mirror_page.h"
 #include "lib/kv/txn_internal.h"
 
 /* The numbers are rounded towards more pages. */
@@ -98,12 +99,17 @@ static struct growth growth_of_writes(const struct command *c, struct indexing *
     struct growth g = {0};
     struct command_write w;
     struct txn_step s;
+    struct mirror_step step;
+    struct mirror_page_facts facts;
     unsigned kept = 0;
     struct slice writes = c->writes;
     if (c->op == COMMAND_PUT || c->op == COMMAND_DELETE)
         g.overflow_bytes = growth_of_write(c->key, c->value, c->op == COMMAND_DELETE, x);
     while (c->op == COMMAND_BATCH && command_write_next(&writes, &w))
         g.overflow_bytes += growth_of_write(w.key, w.value, w.op == COMMAND_DELETE, x);
+    if (c->op == COMMAND_MIRROR && mirror_step_decode(c->mirror, &step) &&
+        mirror_page_check(step.page, &facts))
+        g.overflow_bytes = facts.overflow_bytes;
     if (c->op != COMMAND_TXN)
         return g;
     for (struct txn_walk walk = {.rest = {c->steps}}; txn_walk_next(&walk, &s);) {

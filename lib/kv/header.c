@@ -8,12 +8,14 @@
 
 #define FIELD(name) offsetof(struct state_header, name)
 static const size_t fields[] = {
-    FIELD(format),        FIELD(shift),       FIELD(floor),        FIELD(forgotten),
-    FIELD(last_lease),    FIELD(leases),      FIELD(waiters),      FIELD(due_ms),
-    FIELD(history_bytes), FIELD(floor_bytes), FIELD(open_version), FIELD(open_ms),
-    FIELD(open_last_ms),  FIELD(open_bytes),  FIELD(oldest_ms),    FIELD(compacted),
-    FIELD(indexes),       FIELD(building),    FIELD(dropping), FIELD(role), FIELD(revision), FIELD(held), FIELD(parted), FIELD(rejoined),
-    FIELD(resume_ms), FIELD(renewed_ms), FIELD(journal_rows), FIELD(journal_floor),
+    FIELD(format),        FIELD(shift),         FIELD(floor),        FIELD(forgotten),
+    FIELD(last_lease),    FIELD(leases),        FIELD(waiters),      FIELD(due_ms),
+    FIELD(history_bytes), FIELD(floor_bytes),   FIELD(open_version), FIELD(open_ms),
+    FIELD(open_last_ms),  FIELD(open_bytes),    FIELD(oldest_ms),    FIELD(compacted),
+    FIELD(indexes),       FIELD(building),      FIELD(dropping),     FIELD(role),
+    FIELD(revision),      FIELD(held),          FIELD(parted),       FIELD(rejoined),
+    FIELD(resume_ms),     FIELD(renewed_ms),    FIELD(opened),       FIELD(journal_rows),
+    FIELD(journal_first), FIELD(journal_floor),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 

@@ -29,10 +29,27 @@ enum {
 static const struct slice nothing = {NULL, 0};
 
 /* The margin covers a leader's clock that runs fast, and the rounding to milliseconds. */
-static uint64_t deadline_after(const struct draft *d, uint64_t ttl_ms)
+static uint64_t deadline_after(uint64_t renewed_ms, uint64_t ttl_ms)
 {
     uint64_t drift_ms = ttl_ms / DRIFT_SHARE;
-    return d->now_ms + ttl_ms + (drift_ms < DRIFT_MAX_MS ? drift_ms : DRIFT_MAX_MS) + 2;
+    return renewed_ms + ttl_ms + (drift_ms < DRIFT_MAX_MS ? drift_ms : DRIFT_MAX_MS) + 2;
+}
+
+/* A promotion renews all leases without changing their rows. */
+static uint64_t deadline_of(const uint64_t lease[LEASE_NUMBERS], uint64_t renewed_ms)
+{
+    bool renewed = renewed_ms > 0 && !(lease[LEASE_FLAGS] & LEASE_ENDED);
+    uint64_t later_ms = renewed ? deadline_after(renewed_ms, lease[LEASE_TTL]) : 0;
+    return later_ms > lease[LEASE_DEADLINE] ? later_ms : lease[LEASE_DEADLINE];
+}
+
+uint64_t lease_deadline_of(struct slice value, uint64_t renewed_ms)
+{
+    struct reader r = reader_of(value);
+    uint64_t lease[LEASE_NUMBERS];
+    for (size_t i = 0; i < LEASE_NUMBERS; i++)
+        lease[i] = reader_u64(&r);
+    return deadline_of(lease, renewed_ms);
 }
 
 static struct slice deadline_name(struct system_bytes *b, uint64_t ms, enum system_kind kind,
@@ -104,7 +121,7 @@ int lease_grant(struct draft *d, uint64_t ttl_ms, struct slice owner, uint64_t *
         h->last_lease = h->last_lease < d->version ? d->version : h->last_lease + 1;
         *id = load(d, h->last_lease, taken) ? 0 : h->last_lease;
     }
-    store(d, *id, lease, deadline_after(d, ttl_ms));
+    store(d, *id, lease, deadline_after(d->now_ms, ttl_ms));
     if (owner.len > 0)
         draft_put(d, TABLE_SYSTEM, system_name(&name, SYSTEM_LEASE_KEY, *id, owner), nothing, 0);
     return 0;
@@ -116,7 +133,7 @@ int lease_renew(struct draft *d, uint64_t id, uint64_t *ttl_ms)
     if (!load_live(d, id, lease))
         return ERR_LEASE_UNKNOWN;
     *ttl_ms = lease[LEASE_TTL];
-    store(d, id, lease, deadline_after(d, *ttl_ms));
+    store(d, id, lease, deadline_after(d->now_ms, *ttl_ms));
     return 0;
 }
 
@@ -252,6 +269,11 @@ static bool expire(struct draft *d, uint64_t id, bool first, struct budget *budg
         system_broken(d, "a deadline belongs to no lease");
         return false;
     }
+    if (deadline_of(lease, d->header.renewed_ms) > d->now_ms) {
+        store(d, id, lease, deadline_of(lease, d->header.renewed_ms));
+        budget->rows--;
+        return true;
+    }
     struct row_list keys = hints(d, id, nothing, *budget);
     bool fits = first || !keys.more;
     if (fits) {
@@ -278,7 +300,7 @@ void deadlines_expire(struct draft *d)
     struct system_bytes from, to;
     struct budget budget = {d->state->options.tick_rows_max, COMMAND_DELETED_BYTES};
     uint32_t done = 0;
-    if (d->header.due_ms > d->now_ms)
+    if (d->header.due_ms > d->now_ms || d->header.resume_ms > d->now_ms || d->header.held > 0)
         return;
     struct state_scan scan = {.prefix = slice_of(&kind, 1),
                               .start =
@@ -314,9 +336,10 @@ void deadlines_expire(struct draft *d)
 
 /* ---- reads ---- */
 
-static struct lease lease_of(uint64_t id, const uint64_t lease[LEASE_NUMBERS])
+static struct lease lease_of(const struct draft *d, uint64_t id,
+                             const uint64_t lease[LEASE_NUMBERS])
 {
-    return (struct lease){id, lease[LEASE_TTL], lease[LEASE_DEADLINE]};
+    return (struct lease){id, lease[LEASE_TTL], deadline_of(lease, d->header.renewed_ms)};
 }
 
 int state_lease(struct state *s, uint64_t id, struct lease *out, struct err *err)
@@ -324,7 +347,7 @@ int state_lease(struct state *s, uint64_t id, struct lease *out, struct err *err
     struct draft *d = draft_for_reading(s, err);
     uint64_t lease[LEASE_NUMBERS];
     if (load_live(d, id, lease))
-        *out = lease_of(id, lease);
+        *out = lease_of(d, id, lease);
     else if (d->code == 0)
         return err_set(err, ERR_LEASE_UNKNOWN, "lease %" PRIu64 " does not exist, or has ended",
                        id);
@@ -352,7 +375,7 @@ int state_leases(struct state *s, uint64_t after, uint32_t limit,
                 break;
             after = be64dec(list.rows[i].key.data + 1);
             if (!(lease[LEASE_FLAGS] & LEASE_ENDED)) {
-                struct lease live = lease_of(after, lease);
+                struct lease live = lease_of(d, after, lease);
                 emit(argument, &live);
                 emitted++;
             }

@@ -184,7 +184,7 @@ void memtable_write(struct memtable *m, struct hash_index overlays[TABLES],
     to->expired = w->expired;
     to->step = w->step;
     m->bytes += memrow_bytes(w->entry);
-    if (to->event)
+    if (to->event || w->row.writes > 0) /* the latter is a row that a standby copies */
         m->overflow_bytes += growth_of_key(w->row.key.len, w->row.value.len, w->deleted);
     else if (w->table == TABLE_SYSTEM && !w->deleted)
         m->overflow_bytes += growth_of_system_row(w->row.key.len, w->row.value.len);

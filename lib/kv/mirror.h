@@ -50,6 +50,17 @@ static inline bool mirror_owns(uint64_t role)
     return mirror_takes_writes(role) || role == MIRROR_SEALED;
 }
 
+/* Returns 0, or the error with which a cluster of this role refuses a write. */
+static inline int mirror_refusal(uint64_t role)
+{
+    return mirror_takes_writes(role) ? 0 : role == MIRROR_SEALED ? ERR_MOVING : ERR_STANDBY;
+}
+
+static inline bool mirror_is_source(uint64_t role)
+{
+    return role == MIRROR_SOURCE || role == MIRROR_SEALED;
+}
+
 /* What a cluster tells its partner about itself. All of it is replicated state. */
 struct mirror_side {
     struct digest partner; /* its cluster id; 0 with MIRROR_NONE */

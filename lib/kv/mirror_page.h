@@ -50,15 +50,17 @@ struct mirror_page_limits {
 };
 extern const struct mirror_page_limits mirror_page_limits_default;
 
-/* Appends the page for a standby, for which mirror_feeds must hold. Returns ERR_COMPACTED if the changes that it needs
+/* Appends the page for a standby, for which mirror_feeds must hold. The buffer's limit must leave
+ * MIRROR_PAGE_BYTES_MAX for it. Returns ERR_COMPACTED if the changes that it needs
  * are no longer kept, ERR_FUTURE_VERSION if it is ahead of this state, or an error from the base. */
 int state_export(struct state *s, const struct mirror_side *side, const struct mirror_position *at,
                  const struct mirror_page_limits *limits, struct buf *page, struct err *err);
 
 struct mirror_page_facts {
-    bool news;    /* importing it changes something */
-    bool current; /* the standby then has all that the source had when it made the page */
-    uint32_t items;
+    bool news;      /* importing it changes something */
+    bool current;   /* the standby then has all that the source had when it made the page */
+    uint32_t items; /* with its sessions */
+    uint64_t overflow_bytes; /* see growth.h */
 };
 /* Returns false if the page is malformed. `facts` may be NULL. */
 bool mirror_page_check(struct slice page, struct mirror_page_facts *facts);

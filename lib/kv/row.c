@@ -35,6 +35,18 @@ int base_result(int code, const struct err *detail, struct err *err)
     return code;
 }
 
+/* Returns the version of the state at `applied`, where a memtable ends. The first page of a mirror may lower the
+ * version, and the base has no key from before that. */
+static kv_version version_at_end(const struct state *s, raft_index applied)
+{
+    kv_version version = applied <= s->flushed ? s->flushed_version : state_version(s);
+    const struct memtable *m = state_active(s);
+    while ((m = TAILQ_NEXT(m, tables)) && m->last >= applied)
+        if (version > state_version_at(&m->header, m->last))
+            version = state_version_at(&m->header, m->last);
+    return version;
+}
+
 int state_view(struct state *s, struct err *err)
 {
     raft_index applied = 0;
@@ -42,7 +54,7 @@ int state_view(struct state *s, struct err *err)
         return 0;
     int code = s->base->view(s->base->self, &applied, err);
     s->viewed = code == 0;
-    s->base_version = applied + s->header.shift;
+    s->base_version = version_at_end(s, applied);
     return code;
 }
 

@@ -139,6 +139,12 @@ void sessions_put(struct session_table *t, struct memtable *m, struct live_sessi
     note(m, known);
 }
 
+void sessions_clear(struct session_table *t, struct memtable *m)
+{
+    while (t->count > 0)
+        remove_session(t, m, TAILQ_FIRST(&t->used));
+}
+
 bool session_expired(const struct session_table *t, const struct session *session, uint64_t now_ms)
 {
     return now_ms > session->used_ms && now_ms - session->used_ms >= t->ttl_ms;
@@ -199,7 +205,7 @@ static int compare_use(const void *a, const void *b)
 {
     const struct session *const *x = a, *const *y = b;
     uint64_t left = (*x)->used_index, right = (*y)->used_index;
-    return left < right ? -1 : left > right;
+    return left == right ? strcmp((*x)->client, (*y)->client) : left < right ? -1 : 1;
 }
 
 void sessions_load(struct session_table *t, const struct session *sessions, size_t count)

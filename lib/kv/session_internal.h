@@ -1,8 +1,8 @@
 /*
  * Client sessions (§6.3), which ensure that a retried write is applied only once.
  *
- * All sessions are in one list, least recently used first. The list is ordered by `used_index`,
- * and therefore also by `used_ms`, because cluster time never decreases along the log. Both
+ * All sessions are in one list, least recently used first. The list is ordered by `used_index`, and
+ * by client among those that one page of a mirror has brought. It is therefore ordered also by `used_ms`, because cluster time never decreases along the log. Both
  * eviction and expiry remove sessions from its head.
  */
 #ifndef RAFTKV_KV_SESSION_INTERNAL_H
@@ -60,6 +60,7 @@ void sessions_put(struct session_table *t, struct memtable *m, struct live_sessi
 /* Removes the client's session if it has expired at `now_ms`. */
 void sessions_expire(struct session_table *t, struct memtable *m, struct slice client,
                      uint64_t now_ms);
+void sessions_clear(struct session_table *t, struct memtable *m); /* removes all */
 bool session_expired(const struct session_table *t, const struct session *session, uint64_t now_ms);
 /* Called when the active memtable is frozen. Updates the digest and frees the removed sessions. */
 void sessions_frozen(struct session_table *t);

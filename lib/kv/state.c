@@ -4,6 +4,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/mirror.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/txn_internal.h"
 
@@ -55,6 +56,11 @@ static void publish(struct state *s)
     atomic_store_explicit(&s->published.flushed, s->flushed, memory_order_relaxed);
 }
 
+static bool keeps_history(const struct state *s)
+{
+    return state_upgraded(&s->header) && s->header.role != MIRROR_COPYING;
+}
+
 static void load(struct state *s, const struct state_image *image)
 {
     s->applied = image->applied;
@@ -64,6 +70,7 @@ static void load(struct state *s, const struct state_image *image)
     s->auth.loaded = false;
     s->membership = shared_membership_new(&image->membership);
     s->flushed = image->applied;
+    s->flushed_version = state_version(s);
     s->frozen = 0;
     s->frozen_bytes = s->frozen_overflow = s->frozen_rows = s->frozen_rows_most = 0;
     hash_index_init(&s->overlay[TABLE_KEYS],
@@ -73,7 +80,7 @@ static void load(struct state *s, const struct state_image *image)
     sessions_load(&s->sessions, image->sessions, image->session_count);
     TAILQ_INIT(&s->tables);
     struct memtable *active =
-        memtable_new(++s->table_number, s->applied + 1, false, state_upgraded(&s->header));
+        memtable_new(++s->table_number, s->applied + 1, false, keeps_history(s));
     TAILQ_INSERT_HEAD(&s->tables, active, tables);
     publish(s);
 }
@@ -164,7 +171,7 @@ static void freeze(struct state *s)
                     s->frozen_rows / UNSORTED_TABLES >= s->options.memtable_rows_max ||
                     s->frozen_bytes / UNSORTED_TABLES >= s->options.memtable_bytes_max;
     struct memtable *active =
-        memtable_new(++s->table_number, m->last + 1, in_order, state_upgraded(&s->header));
+        memtable_new(++s->table_number, m->last + 1, in_order, keeps_history(s));
     /* This macro evaluates its arguments repeatedly. */
     TAILQ_INSERT_HEAD(&s->tables, active, tables);
 }
@@ -181,7 +188,7 @@ static void freeze_if_full(struct state *s)
 {
     const struct memtable *m = state_active(s);
     const struct state_options *o = &s->options;
-    bool switched = state_upgraded(&s->header) && !m->keeps_history;
+    bool switched = keeps_history(s) != m->keeps_history;
     if (m->row_count >= o->memtable_rows_max || m->bytes >= o->memtable_bytes_max || ends_here(s) ||
         switched)
         freeze(s);
@@ -228,6 +235,7 @@ void state_flushed(struct state *s, const struct memtable *m)
     ASSERT(m == oldest && oldest->first == s->flushed + 1);
     TAILQ_REMOVE(&s->tables, oldest, tables);
     s->flushed = oldest->last;
+    s->flushed_version = state_version_at(&oldest->header, oldest->last);
     s->frozen--;
     s->frozen_bytes -= oldest->bytes;
     s->frozen_overflow -= oldest->overflow_bytes;
@@ -278,7 +286,7 @@ raft_index state_applied(const struct state *s)
 
 kv_version state_version(const struct state *s)
 {
-    return s->applied + s->header.shift;
+    return state_version_at(&s->header, s->applied);
 }
 
 const struct state_header *state_header(const struct state *s)
@@ -318,7 +326,7 @@ size_t state_sessions_expired(const struct state *s, uint64_t cluster_time_ms,
     const struct live_session *live;
     TAILQ_FOREACH(live, &s->sessions.used, uses)
     {
-        if (count == COMMAND_EXPIRE_MAX ||
+        if (count == COMMAND_EXPIRE_MAX || s->header.held > 0 ||
             !session_expired(&s->sessions, &live->session, cluster_time_ms))
             break;
         memcpy(ids[count++], live->session.client, sizeof(live->session.client));

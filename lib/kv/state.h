@@ -72,7 +72,9 @@ struct state_header {
     kv_version parted, rejoined;
     uint64_t resume_ms;  /* no lease or waiter ends before this cluster time */
     uint64_t renewed_ms; /* every lease counts as renewed at this cluster time, unless it is 0 */
+    kv_version opened;   /* no session that it has imported was used after this version */
     uint64_t journal_rows;
+    kv_version journal_first; /* the version of the first of them */
     kv_version journal_floor; /* a source's journal has all changes after this version */
 };
 
@@ -82,7 +84,7 @@ static inline kv_version state_version_at(const struct state_header *h, raft_ind
     return h->held > 0 ? h->held : index + h->shift;
 }
 
-enum { STATE_HEADER_BYTES = 28 * 8 };
+enum { STATE_HEADER_BYTES = 30 * 8 };
 void state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_BYTES]);
 int state_header_decode(struct slice in, struct state_header *h, struct err *err);
 static inline bool state_upgraded(const struct state_header *h)
@@ -101,6 +103,8 @@ static inline kv_version state_compacted(const struct state_header *h)
  * UINT64_MAX. `min_ms` is state_options.history_min_ms. */
 uint64_t state_trim_due_ms(const struct state_header *h, uint64_t keep_ms, uint64_t keep_bytes,
                            uint64_t min_ms);
+/* Returns the version up to which a tick with this `standby_version` removes the rows of the journal. */
+kv_version state_journal_needless(const struct state_header *h, kv_version standby_version);
 /* Adjusts the header of a state that is restored at log index `begins`, without its sessions: the
  * history then begins there. The caller may delete all events. */
 void state_header_restore(struct state_header *h, raft_index begins);
@@ -204,7 +208,9 @@ struct apply_result {
     raft_index index;
     /* 0, ERR_PRECONDITION_FAILED, ERR_SEQ_OLD, ERR_SEQ_REUSED, ERR_SESSION_UNKNOWN, a status
      * of a transaction (txn.h), ERR_AGAIN (QUEUE_WAIT), ERR_UPGRADE_PENDING,
-     * ERR_UNAUTHENTICATED, ERR_FORBIDDEN, or an error from the base. */
+     * ERR_UNAUTHENTICATED, ERR_FORBIDDEN, ERR_STANDBY, ERR_MOVING, or an error from the base. A step of a
+     * mirror has ERR_CONFLICT if the role or the revision does not allow it, ERR_COMPACTED if the cluster
+     * is not empty enough to follow, and ERR_BAD_REQUEST if its page does not fit the standby. */
     int status;
     bool replayed; /* this is the stored answer to an earlier attempt */
     bool existed;  /* delete: the key existed; transaction: the conditions held */

@@ -8,6 +8,7 @@
  *   lease.c    leases, and the deadlines that they share with the waiters of lock.c
  *   auth*.c    users, roles and tokens, and the check of each write
  *   index*.c   secondary indexes
+ *   mirror*.c  mirrors, with journal.c; see mirror_internal.h
  *   trim.c     the groups in which the history is trimmed
  *   row.c      one key, now or in the past; scan.c reads ranges, and events.c the history
  */
@@ -41,6 +42,7 @@ struct state {
     uint64_t frozen_bytes, frozen_rows, frozen_overflow;
     uint32_t frozen_rows_most; /* the rows in the largest frozen memtable */
     raft_index flushed;
+    kv_version flushed_version;
     raft_index ends[STATE_ENDS_MAX]; /* see state_end_at; a ring */
     uint32_t ends_next;
     struct memtable *retired;          /* a flushed memtable that each apply shrinks; may be NULL */
@@ -143,6 +145,6 @@ uint64_t trim_event_bytes(const struct row *row);
 /* Adds the events of the draft's entry, which take `bytes`, to the open group. It cannot fail. */
 void trim_note(struct draft *d, uint64_t bytes);
 /* Raises the floor past the groups that are too old, or too many. */
-void trim_history(struct draft *d, uint64_t keep_ms, uint64_t keep_bytes);
+void trim_history(struct draft *d, const struct command *tick);
 
 #endif

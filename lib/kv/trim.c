@@ -3,6 +3,7 @@
  * when each closed group ended and how large the history was by then. A tick raises the floor past
  * whole groups. All of this is replicated, so every leader knows the age of the history.
  */
+#include "lib/kv/mirror.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/wire_internal.h"
 
@@ -60,7 +61,8 @@ void trim_note(struct draft *d, uint64_t bytes)
 uint64_t state_trim_due_ms(const struct state_header *h, uint64_t keep_ms, uint64_t keep_bytes,
                            uint64_t min_ms)
 {
-    if (h->history_bytes == h->floor_bytes)
+    if (h->history_bytes == h->floor_bytes ||
+        h->role == MIRROR_DEPOSED) /* it has the lost writes */
         return UINT64_MAX;
     uint64_t ended_ms = has_closed_groups(h) ? h->oldest_ms : h->open_last_ms;
     uint64_t bytes = h->history_bytes - h->floor_bytes;
@@ -71,8 +73,18 @@ uint64_t state_trim_due_ms(const struct state_header *h, uint64_t keep_ms, uint6
     return kept_ms < UINT64_MAX - ended_ms ? ended_ms + kept_ms : UINT64_MAX;
 }
 
-void trim_history(struct draft *d, uint64_t keep_ms, uint64_t keep_bytes)
+/* Returns whether the events up to `last` must stay for a standby. It may need any of them if its version is
+ * not known, and none if it has lost some already. */
+static bool is_awaited(const struct state_header *h, const struct command *tick, kv_version last)
 {
+    kv_version has = tick->standby_version;
+    return mirror_is_source(h->role) && last > has && (has == 0 || has >= h->floor) &&
+           h->history_bytes - h->floor_bytes <= tick->standby_bytes;
+}
+
+void trim_history(struct draft *d, const struct command *tick)
+{
+    uint64_t keep_ms = tick->keep_ms, keep_bytes = tick->keep_bytes;
     static const uint8_t kind = SYSTEM_GROUP;
     struct state_header *h = &d->header;
     const struct state_options *o = &d->state->options;
@@ -90,7 +102,7 @@ void trim_history(struct draft *d, uint64_t keep_ms, uint64_t keep_bytes)
         kv_version last = be64dec(row->key.data + 1);
         if (last > h->floor) { /* a restore leaves older groups behind */
             h->oldest_ms = group[GROUP_MS];
-            if (i == o->tick_rows_max ||
+            if (i == o->tick_rows_max || is_awaited(h, tick, last) ||
                 state_trim_due_ms(h, keep_ms, keep_bytes, o->history_min_ms) > d->now_ms)
                 break;
             h->floor = last;
@@ -99,7 +111,7 @@ void trim_history(struct draft *d, uint64_t keep_ms, uint64_t keep_bytes)
         draft_delete(d, TABLE_SYSTEM, row->key, false);
     }
     row_list_release(&groups);
-    if (!has_closed_groups(h) &&
+    if (!has_closed_groups(h) && !is_awaited(h, tick, h->open_version) &&
         state_trim_due_ms(h, keep_ms, keep_bytes, o->history_min_ms) <= d->now_ms) {
         h->floor = h->open_version;
         h->floor_bytes = h->open_bytes = h->history_bytes;

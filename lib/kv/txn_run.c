@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/kv/mirror.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/txn_internal.h"
 
@@ -220,12 +221,11 @@ static int run_compact(struct draft *d, kv_version version)
     return 0;
 }
 
-/* Readers compute the version that the base shows from the present shift. That is only correct
- * because no key and no event is older than the last change of the shift. */
+/* The history begins anew, so there must be none yet, and no standby that follows it. */
 static int run_advance(struct draft *d, kv_version version)
 {
     struct row_list keys = draft_scan(d, TABLE_KEYS, ROW_BARE, &(struct state_scan){.limit = 1});
-    bool unused = keys.count == 0 && d->header.history_bytes == 0;
+    bool unused = keys.count == 0 && d->header.history_bytes == 0 && d->header.role == MIRROR_NONE;
     row_list_release(&keys);
     if (!unused)
         return ERR_COMPACTED;

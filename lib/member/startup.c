@@ -92,6 +92,7 @@ static void replica_limits(const struct member *me, struct replica_options *o)
         .sending_bytes_max = MEMBER_SENDING_BYTES,
         .history_ms = me->options.history_ms,
         .history_bytes = me->options.history_bytes,
+        .standby_bytes = me->options.standby_bytes,
         .history_min_ms = state_options_default.history_min_ms,
         .index_pause_us = MEMBER_INDEX_PAUSE_US,
     };

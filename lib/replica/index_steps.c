@@ -26,8 +26,9 @@ static bool has_space(const struct replica *replica)
 
 uint64_t replica_index_wake_us(const struct replica *replica)
 {
-    if (replica->header.building + replica->header.dropping == 0 || !replica_may_propose(replica) ||
-        replica->index_step > replica->applied || replica->stalled || replica->shutting_down ||
+    if (replica->header.building + replica->header.dropping == 0 || replica->header.held > 0 ||
+        !replica_may_propose(replica) || replica->index_step > replica->applied ||
+        replica->stalled || replica->shutting_down ||
         replica->overlay_bytes > replica->options.overlay_bytes_max)
         return UINT64_MAX;
     if (replica->overlay_bytes > replica->options.overlay_bytes_max / BUFFER_SHARE)

@@ -206,6 +206,7 @@ struct replica_options {
     uint64_t sending_bytes_max;
     /* The history that this member keeps as leader, and state_options.history_min_ms. */
     uint64_t history_ms, history_bytes, history_min_ms;
+    uint64_t standby_bytes; /* the size up to which it keeps the history that a standby lacks */
     /* The pause between two steps of building or dropping an index, if clients write. */
     uint64_t index_pause_us;
 };
@@ -357,6 +358,8 @@ bool replica_others_have_space(const struct replica *replica, bool deletes);
 /* Sessions that the state machine says have expired; the leader puts them into the log. */
 void replica_sessions_expired(struct replica *replica, char (*ids)[COMMAND_CLIENT_BYTES + 1],
                               size_t count, uint64_t now_us);
+/* Tells the leader of a source which version its standby has. */
+void replica_standby_has(struct replica *replica, kv_version version);
 uint64_t replica_cluster_time_ms(const struct replica *replica, uint64_t now_us);
 
 /* ---- can writes commit? ---- */

@@ -215,6 +215,8 @@ struct replica {
      * cluster time of that proposal. If that was refused, the next attempt waits a while. */
     raft_index ticking;
     uint64_t ticked_ms;
+    kv_version ticked_floor;    /* the floor of the history before the last tick */
+    kv_version standby_version; /* see replica_standby_has; 0: not known */
     raft_index
         index_step; /* the last step of an index that it has proposed; 0 if that was refused */
     uint64_t index_step_us; /* the time from which the pause before the next one counts */

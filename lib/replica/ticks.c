@@ -4,12 +4,14 @@
  *
  *   - when a lease or a waiter may have reached its deadline;
  *   - when the history has grown too old or too large, or disk space is short;
+ *   - when the journal of a mirror has rows that are no longer needed;
  *   - when leases exist and the log has been idle for a tenth of the time to the next deadline, or
  *     of the time that this leader has been in office. An election loses the time since the last
  *     entry, and this bounds how much later leases then end, unless terms last under a second.
  *
  * Only one tick is in the log unapplied, because the state that it leaves decides about the next.
  */
+#include "lib/kv/mirror.h"
 #include "lib/replica/replica_internal.h"
 
 enum {
@@ -53,6 +55,8 @@ void replica_sessions_expired(struct replica *replica, char (*ids)[COMMAND_CLIEN
 
 void replica_header_changed(struct replica *replica, const struct state_header *header)
 {
+    if (!mirror_is_source(header->role))
+        replica->standby_version = 0;
     replica->header = *header;
 }
 
@@ -61,8 +65,14 @@ const struct state_header *replica_header(const struct replica *replica)
     return &replica->header;
 }
 
+void replica_standby_has(struct replica *replica, kv_version version)
+{
+    replica->standby_version = version;
+}
+
 void replica_ticks_begin(struct replica *replica)
 {
+    replica->standby_version = 0;
     replica->ticking = replica->ticked_ms = replica->index_step = 0;
     replica->tick_refused = false;
     replica->elected_ms = replica->cluster_time_ms;
@@ -71,7 +81,7 @@ void replica_ticks_begin(struct replica *replica)
 
 /* A value that was replaced or deleted takes disk space until it leaves the history. The history
  * therefore gives way to new writes. */
-static uint64_t history_bytes(const struct replica *replica)
+static uint64_t history_bytes(const struct replica *replica, uint64_t wanted)
 {
     bool short_of_space = replica_space(replica) != PEER_SPACE;
     for (uint32_t i = 0; i < replica->peer_count; i++)
@@ -79,7 +89,7 @@ static uint64_t history_bytes(const struct replica *replica)
                           replica_address(replica, replica->peers[i].id) != NULL;
     uint64_t bytes = replica->header.history_bytes - replica->header.floor_bytes;
     uint64_t share = replica->space / HISTORY_SHARE + bytes / HISTORY_SHARE;
-    return short_of_space ? 0 : sooner(replica->options.history_bytes, share);
+    return short_of_space ? 0 : sooner(wanted, share);
 }
 
 /* Returns the cluster time at which the next tick is due, or UINT64_MAX. */
@@ -91,10 +101,18 @@ static uint64_t due_ms(const struct replica *replica)
         replica->ticking > replica->applied || replica->stalled || replica->shutting_down)
         return UINT64_MAX;
     uint64_t pause_ms = later(o->history_min_ms, 1), short_ms = later(pause_ms / DEADLINE_TICKS, 1);
-    uint64_t due = state_trim_due_ms(h, o->history_ms, history_bytes(replica), o->history_min_ms);
-    due = later(due, replica->ticked_ms + (due == 0 ? short_ms : pause_ms));
-    if (h->leases + h->waiters == 0)
+    uint64_t due = state_trim_due_ms(h, o->history_ms, history_bytes(replica, o->history_bytes),
+                                     o->history_min_ms);
+    bool awaited = mirror_is_source(h->role) && h->floor == replica->ticked_floor;
+    due = later(due, replica->ticked_ms + (due == 0 && !awaited ? short_ms : pause_ms));
+    if (h->journal_rows > 0 &&
+        h->journal_first <= state_journal_needless(h, replica->standby_version))
+        due = sooner(due, replica->ticked_ms +
+                              (h->journal_rows > COMMAND_TICK_ROWS ? short_ms : pause_ms));
+    if (h->leases + h->waiters == 0 || h->held > 0)
         return due;
+    if (h->resume_ms > later(replica->cluster_time_ms, replica->ticked_ms))
+        return sooner(due, sooner(h->resume_ms, replica->ticked_ms + pause_ms));
     if (h->due_ms <= replica->ticked_ms && !replica->tick_refused)
         return 0; /* the last tick left work behind */
     uint64_t last_ms = later(replica->cluster_time_ms, replica->ticked_ms);
@@ -121,7 +139,10 @@ void replica_ticks_turn(struct replica *replica, uint64_t now_us)
         return;
     struct command tick = {.op = COMMAND_TICK,
                            .keep_ms = replica->options.history_ms,
-                           .keep_bytes = history_bytes(replica)};
+                           .keep_bytes = history_bytes(replica, replica->options.history_bytes),
+                           .standby_version = replica->standby_version,
+                           .standby_bytes = history_bytes(replica, replica->options.standby_bytes)};
+    replica->ticked_floor = replica->header.floor;
     replica->ticked_ms = replica_cluster_time_ms(replica, now_us);
     replica->ticking = replica_has_space(replica, command_encoded_bytes(&tick), true) &&
                                replica_others_have_space(replica, true)

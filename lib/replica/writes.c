@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/kv/mirror.h"
 #include "lib/kv/txn.h"
 #include "lib/replica/replica_internal.h"
 
@@ -96,7 +97,7 @@ enum replica_route replica_route_write(struct replica *replica, size_t bytes,
 }
 
 /* Returns whether this node leads, and a write that it proposes now will be applied in the format, with
- * the shift and under the rights that it knows. */
+ * the shift, in the role and under the rights that it knows. */
 static bool rules_settled(const struct replica *replica)
 {
     return raft_state(replica->raft) == RAFT_LEADER && !replica->rules_batched &&
@@ -123,6 +124,11 @@ static bool has_right(struct replica *replica, const struct command *command,
 
 bool replica_admits(struct replica *replica, struct command *command, struct replica_answer *a)
 {
+    int refusal = command->op == COMMAND_MIRROR ? 0 : mirror_refusal(replica->header.role);
+    if (refusal != 0) {
+        refuse(replica, a, refusal, "this cluster takes no writes");
+        return false;
+    }
     if (!has_right(replica, command, a))
         return false;
     if (replica_sweeps_crowd(replica, command)) {
@@ -134,7 +140,7 @@ bool replica_admits(struct replica *replica, struct command *command, struct rep
         return false;
     }
     if (state_upgraded(&replica->header) ||
-        (command->op != COMMAND_TXN && !command->has_since && command->who.user == 0))
+        (command->op < COMMAND_TXN && !command->has_since && command->who.user == 0))
         return true;
     if (!replica_format_settled(replica)) {
         refuse(replica, a, ERR_NO_LEADER, "the leader has not applied its whole log yet");
@@ -142,7 +148,7 @@ bool replica_admits(struct replica *replica, struct command *command, struct rep
     }
     command->has_since = false;
     command->who = (struct identity){0};
-    if (command->op != COMMAND_TXN)
+    if (command->op < COMMAND_TXN)
         return true;
     refuse(replica, a, ERR_UPGRADE_PENDING, STATE_UPGRADE_ADVICE);
     a->retryable = false;
@@ -172,7 +178,7 @@ static bool changes_rules(const struct command *command)
     while (command->op == COMMAND_TXN && txn_step_next(&steps, &step) && step.part <= TXN_THEN)
         if (step.part == TXN_THEN)
             return step.kind == TXN_ADVANCE || step.kind == TXN_AUTH;
-    return command->op == COMMAND_UPGRADE;
+    return command->op == COMMAND_UPGRADE || command->op == COMMAND_MIRROR;
 }
 
 void replica_write_request(struct replica *replica, struct replica_request *r,

@@ -151,6 +151,7 @@ static void command_note(struct data_directory *d, struct data_line *line, const
         return;
     case COMMAND_TICK: line->deletes = DATA_DELETES_LEASED; return;
     case COMMAND_INDEX_STEP:
+    case COMMAND_MIRROR:
     case COMMAND_UPGRADE: return;
     }
     if (c->client.len > 0)

@@ -48,6 +48,17 @@ size_t header_compare(const struct state_header *first, const struct state_heade
         FIELD(indexes),
         FIELD(building),
         FIELD(dropping),
+        FIELD(role),
+        FIELD(revision),
+        FIELD(held),
+        FIELD(parted),
+        FIELD(rejoined),
+        FIELD(resume_ms),
+        FIELD(renewed_ms),
+        FIELD(opened),
+        FIELD(journal_rows),
+        FIELD(journal_first),
+        FIELD(journal_floor),
 #undef FIELD
     };
     _Static_assert(sizeof(all) / sizeof(all[0]) == HEADER_FIELDS, "every field is compared");
