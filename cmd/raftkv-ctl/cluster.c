@@ -57,8 +57,8 @@ static int by_name(const void *a, const void *b)
 
 void print_members(struct api_status *s)
 {
-    static const char *const heads[] = {"NAME",  "ID",        "ROLE",         "STATE",
-                                        "MATCH", "REACHABLE", "LAST CONTACT", "URL", "ZONE"};
+    static const char *const heads[] = {"NAME",      "ID",           "ROLE", "STATE", "MATCH",
+                                        "REACHABLE", "LAST CONTACT", "URL",  "ZONE"};
     char id[HEX64_BYTES];
     bool zones = false;
     for (uint32_t i = 0; i < s->member_count; i++)
@@ -234,7 +234,8 @@ static int settle_transfer(struct ctl *c, const char *old, const char *to, const
         int code = client_status(c->client, "/status", CLIENT_LEADER, &c->reply, &s, &err);
         if (code == 0 && s.leader[0] && (to ? leads(&s, to) : strcmp(s.leader, old) != 0)) {
             if (leader_is_outside_zone(&s))
-                ctl_note("transfer: %s is outside the preferred zone %s, and will hand over to a healthy voter there",
+                ctl_note("transfer: %s is outside the preferred zone %s, and will hand over to a "
+                         "healthy voter there",
                          s.leader, s.preferred_zone);
             return print_leader(c, &s);
         }

@@ -50,7 +50,7 @@ struct api_error {
     /* For precondition_failed of a transaction or a fence. It is borrowed, and is not decoded. */
     const struct api_found *found;
     size_t found_count;
-    bool results_gone;     /* what was found is no longer known */
+    bool results_gone; /* what was found is no longer known */
     /* For standby: the URLs of the partner's members, separated by commas. It is borrowed, may be NULL, and is
      * not decoded. */
     const char *primary;
@@ -92,8 +92,8 @@ struct api_member {
     raft_id id;
     char url[LIMIT_URL_BYTES + 1];
     char zone[LIMIT_ZONE_BYTES + 1]; /* "": it has none, or it is not known */
-    const char *role;  /* "voter", "learner", "incoming", "outgoing" */
-    const char *state; /* "leader", "follower", …; "unknown" */
+    const char *role;                /* "voter", "learner", "incoming", "outgoing" */
+    const char *state;               /* "leader", "follower", …; "unknown" */
     uint64_t match;
     int64_t last_contact_ms; /* -1: unknown, which is null in JSON */
     bool reachable;
@@ -115,7 +115,7 @@ struct api_status {
     struct api_member members[RAFT_MEMBERS_MAX];
     struct api_change change;
     uint64_t configuration_index;
-    uint64_t format; /* of the data; 0: a node of an earlier release */
+    uint64_t format;                           /* of the data; 0: a node of an earlier release */
     char preferred_zone[LIMIT_ZONE_BYTES + 1]; /* "": none */
 };
 

@@ -194,7 +194,7 @@ static int encode_cluster(const struct grpc_exchange *x, const struct api_respon
                                     .applied = s->applied,
                                     .fault_tolerance = (uint64_t)s->fault_tolerance,
                                     .format = s->format,
-.preferred_zone = slice_str(s->preferred_zone)};
+                                    .preferred_zone = slice_str(s->preferred_zone)};
     (void)x;
     int code = protobuf_encode(&proto_cluster, &c, out);
     for (uint32_t i = 0; i < s->member_count && code == 0; i++) {
@@ -206,7 +206,7 @@ static int encode_cluster(const struct grpc_exchange *x, const struct api_respon
                                        .state = slice_str(from->state),
                                        .reachable = from->reachable,
                                        .match = from->match,
-.zone = slice_str(from->zone)};
+                                       .zone = slice_str(from->zone)};
         code = nest(7, &proto_member, &m, out);
     }
     return code;

@@ -283,7 +283,8 @@ void json_read_zone(struct json_reader *r, const char *name, bool required,
     out[0] = '\0';
     if (json_is_null(json_object_get(r->object, name)))
         json_read(r, name, required);
-    else if (json_read_text(r, name, required, out, LIMIT_ZONE_BYTES + 1) && !zone_valid(slice_str(out)))
+    else if (json_read_text(r, name, required, out, LIMIT_ZONE_BYTES + 1) &&
+             !zone_valid(slice_str(out)))
         json_reader_fail(r, name, "must have " ZONE_RULE);
 }
 

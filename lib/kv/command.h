@@ -101,7 +101,7 @@ struct command {
      * history is larger than `standby_bytes`. */
     kv_version standby_version;
     uint64_t standby_bytes;
-    uint32_t expire_count;        /* COMMAND_EXPIRE_SESSIONS: the number of ids in `expire` */
+    uint32_t expire_count; /* COMMAND_EXPIRE_SESSIONS: the number of ids in `expire` */
     struct slice expire[COMMAND_EXPIRE_MAX];
 };
 

@@ -326,7 +326,7 @@ void roster_stop(struct member *me); /* answers the calls that are waiting */
 void roster_free(struct roster *r);
 
 /* ---- zones.c ---- */
-void zones_announce(struct member *me); /* called before a heartbeat is sent */
+void zones_announce(struct member *me);               /* called before a heartbeat is sent */
 void zones_told(struct member *me, const char *list); /* the leader's PEER_ZONES_HEADER, or "" */
 /* Logs a transfer of leadership if the preferred zone is its reason. */
 void zones_transfer_begun(struct member *me, raft_id to);

@@ -276,7 +276,8 @@ void member_peer_replied(void *self, const struct peer_asked *asked,
     if (me->replica) {
         uint64_t now_us = clock_now_us();
         char zone[LIMIT_ZONE_BYTES + 1];
-        replica_peer_zone(me->replica, asked->to, peer_zone_of(slice_str(reply->zone ? reply->zone : ""), zone));
+        replica_peer_zone(me->replica, asked->to,
+                          peer_zone_of(slice_str(reply->zone ? reply->zone : ""), zone));
         replica_peer_space(me->replica, asked->to, reply->space);
         replica_peer_condition(me->replica, asked->to, reply->condition);
         replica_peer_reply(me->replica, asked, &reply->message, now_us);

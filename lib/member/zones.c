@@ -69,10 +69,11 @@ static bool has_voter(const struct member *me, struct slice zone)
 static void refuse_zone(struct api_call *call, struct slice zone)
 {
     struct api_error e;
-    api_error_set(&e, ERR_CONFLICT, OUTCOME_NOT_APPLIED,
-                  "no voter is known to be in the zone %.*s; raftkv-ctl status shows the zones, and "
-                  "--force (?force over HTTP) overrides this check",
-                  (int)zone.len, (const char *)zone.data);
+    api_error_set(
+        &e, ERR_CONFLICT, OUTCOME_NOT_APPLIED,
+        "no voter is known to be in the zone %.*s; raftkv-ctl status shows the zones, and "
+        "--force (?force over HTTP) overrides this check",
+        (int)zone.len, (const char *)zone.data);
     e.retryable = false;
     api_finish_error(call, &e);
 }

@@ -95,7 +95,7 @@ struct replica_peer {
     enum peer_condition condition;
     char zone[LIMIT_ZONE_BYTES + 1];
     uint32_t steady_rounds; /* the examinations of zones.c that it has passed in a row */
-    raft_index starved_at; /* its match index while it has no space for more entries */
+    raft_index starved_at;  /* its match index while it has no space for more entries */
     /* Since when it has accepted nothing for lack of space, and when it last reported its space. */
     uint64_t starves_us, heard_us;
     /* These arrays are not initialized. Only the elements in use are read. */
@@ -229,6 +229,8 @@ struct replica {
      * cluster time of that proposal. If that was refused, the next attempt waits a while. */
     raft_index ticking;
     uint64_t ticked_ms;
+    kv_version ticked_floor;    /* the floor of the history before the last tick */
+    kv_version standby_version; /* see replica_standby_has; 0: not known */
     raft_index
         index_step; /* the last step of an index that it has proposed; 0 if that was refused */
     uint64_t index_step_us; /* the time from which the pause before the next one counts */
@@ -400,8 +402,9 @@ bool replica_flush_hangs(const struct replica *replica, uint64_t now_us);
 void replica_note_commit(struct replica *replica, uint64_t now_us);
 
 /* zones.c */
-void replica_zones_header(struct replica *replica);                  /* the header has changed */
-void replica_zones_leader(struct replica *replica, uint64_t now_us); /* the leader may have changed */
+void replica_zones_header(struct replica *replica); /* the header has changed */
+void replica_zones_leader(struct replica *replica,
+                          uint64_t now_us); /* the leader may have changed */
 void replica_zones_turn(struct replica *replica, uint64_t now_us);
 
 /* digest.c */

@@ -218,12 +218,17 @@ static void zones(const struct server *s, const struct replica *replica, struct 
     const char *own = member_options(s->member)->zone, *preferred = replica_preferred_zone(replica);
     struct replica_stats f;
     replica_stats(replica, &f);
-    const struct metric own_info = {"raftkv_zone_info", "gauge", "always 1; the label is this node's zone", 1};
-    const struct metric preferred_info = {"raftkv_preferred_zone_info", "gauge", "always 1; the label is the zone that should have the leader", 1};
+    const struct metric own_info = {"raftkv_zone_info", "gauge",
+                                    "always 1; the label is this node's zone", 1};
+    const struct metric preferred_info = {
+        "raftkv_preferred_zone_info", "gauge",
+        "always 1; the label is the zone that should have the leader", 1};
     const struct metric table[] = {
-        {"raftkv_leader_outside_zone", "gauge", "1 if this node leads although another zone is preferred",
+        {"raftkv_leader_outside_zone", "gauge",
+         "1 if this node leads although another zone is preferred",
          replica_leads_outside_zone(replica)},
-        {"raftkv_zone_transfers_total", "counter", "transfers of leadership to the preferred zone that this node began",
+        {"raftkv_zone_transfers_total", "counter",
+         "transfers of leadership to the preferred zone that this node began",
          (double)f.zone_transfers},
     };
     if (own)

@@ -97,7 +97,8 @@ enum command_need sim_need(const struct sim_record *r)
 {
     if (r->kind == SIM_TXN)
         return sim_txn_need(r->txn);
-    return r->kind == SIM_DELETE || r->kind == SIM_PREFER || (r->kind == SIM_BATCH && r->deletes + 1 == 1u << r->span)
+    return r->kind == SIM_DELETE || r->kind == SIM_PREFER ||
+                   (r->kind == SIM_BATCH && r->deletes + 1 == 1u << r->span)
                ? COMMAND_FREES
                : COMMAND_ADDS;
 }

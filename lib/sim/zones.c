@@ -9,14 +9,15 @@ enum { STEADY_TIMEOUTS = 10, DOUBLINGS_MAX = 6, PREFER_SHARE = 50 };
 const char *sim_zone_name(uint32_t zone)
 {
     static const char *const names[SIM_ZONES + 1] = {"", "east", "east-2",
-                                                 "a-zone-with-the-longest-name-32B"};
+                                                     "a-zone-with-the-longest-name-32B"};
     return names[zone];
 }
 
 /* Some nodes have no zone. */
 const char *sim_zone_of(const struct sim *s, raft_id id)
 {
-    return sim_zone_name(sim_has(s, SIM_WITH_ZONES) && id % 5 != 0 ? 1 + (uint32_t)id % SIM_ZONES : 0);
+    return sim_zone_name(sim_has(s, SIM_WITH_ZONES) && id % 5 != 0 ? 1 + (uint32_t)id % SIM_ZONES
+                                                                   : 0);
 }
 
 bool sim_asks_for_zone(struct sim *s)
