@@ -190,18 +190,18 @@ static void short_terms_double_the_wait(void)
 static void failed_transfers_double_the_wait(void)
 {
     struct rig *r = zoned();
+    r->nodes[1].hold.turn = true; /* so that the link can be cut as soon as a transfer begins */
     for (unsigned i = 0; i < 3; i++) {
-        uint64_t began_us = r->now_us, before = attempts(r);
-        while (attempts(r) == before) {
-            r->held[1][3] = true;
+        uint64_t began_us = r->now_us, wait_us = ((uint64_t)STEADY << i) * RIG_ELECTION;
+        while (attempts(r) == i) {
+            CHECK(r->now_us < began_us + 2 * wait_us);
             rig_run(r, RIG_HEARTBEAT);
-            r->held[1][3] = attempts(r) > before;
+            rig_turn(r, 1);
         }
-        CHECK(r->now_us - began_us >= ((uint64_t)STEADY << i) * RIG_ELECTION);
+        CHECK(r->now_us >= began_us + wait_us);
+        rig_cut(r, 3, true);
         rig_run(r, RIG_ELECTION + RIG_HEARTBEAT);
-        for (struct rig_packet *p; (p = rig_find(r, RAFT_TIMEOUT_NOW, 1, 3)) != NULL;)
-            rig_lose(r, p);
-        r->held[1][3] = false;
+        rig_cut(r, 3, false);
         CHECK_EQ(rig_leader(r), 1);
     }
     rig_free(r);
