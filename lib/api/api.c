@@ -12,7 +12,8 @@ int api_error_from(struct api_error *e, const struct err *err, enum outcome outc
     *e = (struct api_error){.code = err->code, .outcome = outcome};
     e->retryable = err->code == ERR_NO_LEADER || err->code == ERR_OVERLOADED ||
                    err->code == ERR_AGAIN || err->code == ERR_CONFLICT ||
-                   err->code == ERR_SHUTTING_DOWN;
+                   err->code == ERR_SHUTTING_DOWN || err->code == ERR_STANDBY ||
+                   err->code == ERR_MOVING;
     snprintf(e->message, sizeof(e->message), "%s", err->text);
     return e->code;
 }

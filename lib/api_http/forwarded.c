@@ -5,6 +5,7 @@
  *   GET /forward/clock     the leader's cluster time, as eight little-endian bytes
  *
  * They are not under /raft/, so that clients' load cannot take the connections that Raft needs.
+ * POST /raft/mirror, with which the other cluster of a mirror exchanges messages, is here too.
  */
 #include <bsd/sys/endian.h>
 
@@ -55,6 +56,20 @@ void encode_clock(const struct http_exchange *x, const struct api_response *resp
     le64enc(bytes, response->cluster_time_ms);
     reply->content_type = binary;
     buf_append(reply->body, bytes, sizeof(bytes));
+}
+
+int decode_exchange(struct http_exchange *x, struct slice argument, struct err *err)
+{
+    x->call.request.value = x->http->body;
+    return decode_nothing(x, argument, err);
+}
+
+void encode_exchange(const struct http_exchange *x, const struct api_response *response,
+                     struct reply *reply)
+{
+    (void)x;
+    reply->content_type = binary;
+    reply->body = response->page;
 }
 
 /* ---- on the follower ---- */

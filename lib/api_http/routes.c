@@ -36,6 +36,8 @@ const struct operation_route operation_routes[] = {
     {API_INDEX_LIST, HTTP_GET, "/indexes/{name}", BODY_NONE, decode_index_read, encode_indexes},
     {API_ADVANCE, HTTP_POST, "/advance", BODY_SMALL, decode_advance, encode_advance},
     {API_CLOCK, HTTP_GET, "/forward/clock", BODY_NONE, decode_nothing, encode_clock},
+    {API_MIRROR_EXCHANGE, HTTP_POST, "/raft/mirror", BODY_COMMAND, decode_exchange,
+     encode_exchange},
     {API_STATUS, HTTP_GET, "/status", BODY_NONE, decode_nothing, encode_status},
     {API_NODE, HTTP_GET, "/node", BODY_NONE, decode_node, encode_node},
     {API_MEMBERS, HTTP_GET, "/members", BODY_NONE, decode_nothing, encode_members},

@@ -68,7 +68,7 @@ bool mirror_page_check(struct slice page, struct mirror_page_facts *facts);
 /* What two clusters send each other, as a request and as its reply. */
 struct mirror_message {
     struct digest cluster; /* the sender's id */
-    struct slice urls;     /* of its members, the leader's first */
+    struct slice urls;     /* of its members; a follower that knows its leader names only that */
     bool leads;            /* if false, the sender is not the leader, and the rest is zero */
     struct mirror_side side;
     struct mirror_position position;

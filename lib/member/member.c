@@ -131,8 +131,10 @@ static kv_version site_applied(const struct api_site *site)
 {
     const struct member *me =
         (const struct member *)((const char *)site - offsetof(struct member, site));
-    return me->replica ? replica_applied_index(me->replica) + replica_header(me->replica)->shift
-                       : 0;
+    const struct state_header *h = me->replica ? replica_header(me->replica) : NULL;
+    /* The version of an incomplete copy may be its own, which says nothing about the source. */
+    return h && h->role != MIRROR_COPYING ? state_version_at(h, replica_applied_index(me->replica))
+                                          : 0;
 }
 
 struct member *member_new(struct loop *loop, const struct member_options *options)
@@ -249,6 +251,11 @@ const struct member_options *member_options(const struct member *me)
 raft_id member_id(const struct member *me)
 {
     return me->id;
+}
+
+struct digest member_cluster(const struct member *me)
+{
+    return me->cluster_id;
 }
 
 struct api_site *member_site(struct member *me)

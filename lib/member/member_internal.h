@@ -132,7 +132,8 @@ struct member {
     /* Members that only other members' answers have named so far; see names.c. */
     struct member_address hearsay[RAFT_MEMBERS_MAX];
     uint32_t hearsay_count;
-    bool names_due; /* a member was found at another address */
+    char partner_urls[MIRROR_URLS_BYTES]; /* see member_partner */
+    bool names_due;                       /* a member was found at another address */
     struct loop_timer *tick, *second;
 
     enum member_phase phase;

@@ -4,8 +4,8 @@
 #include "lib/member/member_internal.h"
 #include "lib/net/tls.h"
 
-/* This node, --join, --cluster, two addresses of each member, and the hearsay. */
-enum { NAMES_MAX = 1 + MEMBER_JOIN_MAX + 4 * RAFT_MEMBERS_MAX };
+/* This node, --join, --cluster, two addresses of each member, the hearsay, and the partner's members. */
+enum { NAMES_MAX = 1 + MEMBER_JOIN_MAX + 5 * RAFT_MEMBERS_MAX };
 
 struct hosts {
     char text[NAMES_MAX][LIMIT_URL_BYTES + 1];
@@ -40,6 +40,7 @@ void names_update(struct member *me, const struct membership *m)
         return;
     }
     struct hosts h = {.count = 0};
+    char partner[MIRROR_URLS_BYTES];
     add_host(&h, o->advertise);
     for (uint32_t i = 0; i < o->cluster_count; i++)
         add_host(&h, o->cluster[i].url);
@@ -53,6 +54,9 @@ void names_update(struct member *me, const struct membership *m)
     }
     for (uint32_t i = 0; i < me->hearsay_count; i++)
         add_host(&h, me->hearsay[i].url);
+    memcpy(partner, me->partner_urls, sizeof(partner));
+    for (char *rest = partner; me->partner_urls[0] && rest;)
+        add_host(&h, strsep(&rest, ","));
     tls_member_names(o->tls, h.list, h.count, false);
 }
 

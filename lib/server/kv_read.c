@@ -20,16 +20,19 @@ static struct slice key_of(const struct kv_read *r)
     return slice_of(r->key, r->key_len);
 }
 
-static uint64_t shift_of(const struct server *s)
+static const struct state_header *header_of(const struct server *s)
 {
+    static const struct state_header none;
     const struct replica *replica = member_replica(s->member);
-    return replica ? replica_header(replica)->shift : 0;
+    return replica ? replica_header(replica) : &none;
 }
 
+/* Returns the log index at which the state has that version. While the version stands still there is none to
+ * wait for, and mirror_judge_read decides. */
 static raft_index index_of(const struct server *s, kv_version version)
 {
-    uint64_t shift = shift_of(s);
-    return version > shift ? version - shift : 0;
+    const struct state_header *h = header_of(s);
+    return h->held == 0 && version > h->shift ? version - h->shift : 0;
 }
 
 static void read_free(struct kv_read *r)
@@ -69,13 +72,13 @@ static bool cache_get(struct server *s, struct kv_read *r)
                           .timestamp_ms = a.timestamp_ms,
                           .created = a.created,
                           .writes = a.writes};
-    r->seen = a.index + shift_of(s);
+    r->seen = a.index + header_of(s)->shift;
     return true;
 }
 
 static void cache_put(struct server *s, const struct kv_read *r)
 {
-    if (r->code != 0 || r->cached || !cacheable(s, r))
+    if (r->code != 0 || r->cached || r->held || !cacheable(s, r))
         return;
     const struct read_answer a = {.raw = !r->encoder->item,
                                   .leased = r->row.lease != 0,
@@ -194,7 +197,7 @@ static void describe_future(const struct kv_read *r, struct api_error *e)
 {
     const struct server *s = r->request.server;
     const struct replica *replica = member_replica(s->member);
-    kv_version version = replica ? replica_applied_index(replica) + shift_of(s) : r->seen;
+    kv_version version = replica ? s->site->applied(s->site) : r->seen;
     if (version < r->seen) {
         snprintf(e->message, sizeof(e->message),
                  "version %llu does not exist yet on this node, which is at version %llu",
@@ -258,16 +261,24 @@ static bool scans(const struct api_request *q)
 static int check_options(const struct server *s, const struct api_request *q, struct err *err)
 {
     const struct kv_restored *restored = member_restored(s->member);
+    const struct state_header *h = header_of(s);
     bool stale = kv_read_mode(s, q) == REPLICA_STALE;
     raft_index min_index = index_of(s, q->read.min_index);
     /* A restored cluster has higher indexes than the former one, but lacks the writes after the
      * backup, so it must not satisfy a min_index from that range. */
-    if (min_index > restored->after && min_index < restored->begins) {
+    if (h->opened == 0 && min_index > restored->after && min_index < restored->begins) {
         return err_set(err, ERR_WRONG_CLUSTER,
                        "min_index=%llu: this cluster was restored from an earlier state, and lacks "
                        "the writes after index %llu",
                        (unsigned long long)q->read.min_index,
-                       (unsigned long long)(restored->after + shift_of(s)));
+                       (unsigned long long)(restored->after + h->shift));
+    }
+    if (q->read.min_index > h->parted && q->read.min_index < h->rejoined) {
+        return err_set(
+            err, ERR_WRONG_CLUSTER,
+            "min_index=%llu: a standby was promoted, and lacks the writes that its source "
+            "took after version %llu",
+            (unsigned long long)q->read.min_index, (unsigned long long)h->parted);
     }
     if (q->read.max_stale_ms > 0 && !stale)
         return err_set(err, ERR_BAD_REQUEST, "max_stale_ms requires consistency=stale");
@@ -328,6 +339,8 @@ void kv_read_submit(struct server *s, struct api_call *call, const struct read_k
         read_cache_expect(s->cache, q->key);
     }
     request->mode = kv_read_mode(s, q);
+    r->stale = request->mode == REPLICA_STALE && q->read.max_stale_ms == 0;
+    r->min_version = q->read.min_index;
     request->min_index = index_of(s, q->read.min_index);
     request->max_stale_us = q->read.max_stale_ms * 1000;
     request->diverged_too = scans(q) && q->scan.diverged_too;
@@ -349,7 +362,7 @@ static void respond_nothing(struct kv_read *r, struct api_response *response)
 
 void kv_read_barrier(struct server *s, struct api_call *call)
 {
-    static const struct read_kind barrier = {read_nothing, respond_nothing, NULL, false};
+    static const struct read_kind barrier = {read_nothing, respond_nothing, .any_role = true};
     call->request.read = (struct api_read_options){.consistency = server_strong_consistency(s)};
     kv_read_submit(s, call, &barrier, NULL);
 }

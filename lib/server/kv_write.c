@@ -31,7 +31,7 @@ struct command command_of(const struct api_request *q)
     return c;
 }
 
-static void propose(struct server *s, struct api_call *call, struct command *command)
+void kv_write_propose(struct server *s, struct api_call *call, struct command *command)
 {
     struct kv_request *w = mem_zalloc(sizeof(*w));
     uint64_t now_us = clock_now_us();
@@ -58,6 +58,16 @@ static void send_to_leader(struct server *s, struct api_call *call, raft_id id)
     }
 }
 
+static void refuse(struct server *s, struct api_call *call, const struct replica_answer *a)
+{
+    struct api_error e;
+    error_from_answer(&e, a);
+    if (a->code == ERR_MOVING)
+        mirror_hold_write(s, call);
+    else
+        server_fail_here(s, call, &e);
+}
+
 void kv_write(struct server *s, struct api_call *call)
 {
     /* Only a forwarded transaction tells the leader that etcd's limits apply. */
@@ -68,7 +78,6 @@ void kv_write(struct server *s, struct api_call *call)
     struct replica *replica = member_replica(s->member);
     struct command command = command_of(&call->request);
     struct replica_answer refusal;
-    struct api_error e;
     raft_id leader = 0;
     enum replica_route route =
         replica_route_write(replica, command_encoded_bytes(&command), command_need(&command),
@@ -76,12 +85,9 @@ void kv_write(struct server *s, struct api_call *call)
     if (route == REPLICA_HERE && !replica_admits(replica, &command, &refusal))
         route = REPLICA_REFUSE;
     switch (route) {
-    case REPLICA_HERE: propose(s, call, &command); break;
+    case REPLICA_HERE: kv_write_propose(s, call, &command); break;
     case REPLICA_FORWARD: send_to_leader(s, call, leader); break;
-    case REPLICA_REFUSE:
-        error_from_answer(&e, &refusal);
-        server_fail_here(s, call, &e);
-        break;
+    case REPLICA_REFUSE: refuse(s, call, &refusal); break;
     }
 }
 
@@ -170,9 +176,11 @@ static void finish_committed(struct server *s, struct api_call *call,
                              const struct apply_result *result)
 {
     const struct api_request *q = &call->request;
-    uint64_t shift = replica_header(member_replica(s->member))->shift;
-    struct api_response response = {
-        .index = result->index + shift, .replayed = result->replayed, .written = result};
+    const struct state_header *h = replica_header(member_replica(s->member));
+    kv_version version = result->index + h->shift;
+    struct api_response response = {.index = h->held > 0 && h->held < version ? h->held : version,
+                                    .replayed = result->replayed,
+                                    .written = result};
     struct api_timings timings;
     struct api_error e;
     uint64_t now_us = clock_now_us();
@@ -191,12 +199,14 @@ static void finish_committed(struct server *s, struct api_call *call,
 
 void kv_write_answered(struct kv_request *w, const struct replica_answer *a)
 {
-    struct api_error e;
-    if (a->code == 0) {
+    int status = a->code == 0 ? a->result.status : 0;
+    /* A refusal by the cluster's role is not stored in the session, so it is no result. */
+    if (status == ERR_MOVING || status == ERR_STANDBY)
+        refuse(w->server, w->call,
+               &(struct replica_answer){status, OUTCOME_NOT_APPLIED, .retryable = true});
+    else if (a->code == 0)
         finish_committed(w->server, w->call, &a->result);
-    } else {
-        error_from_answer(&e, a);
-        server_fail_here(w->server, w->call, &e);
-    }
+    else
+        refuse(w->server, w->call, a);
     mem_free(w);
 }

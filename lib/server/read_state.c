@@ -134,12 +134,16 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
         buf_clear(&r->body);
         r->seen = r->has_at && r->at != API_AT_NOW ? r->at : state_version(state);
     }
+    r->held = header->held > 0;
+    int code = mirror_judge_read(r, state, err);
+    if (code != 0)
+        return code;
     if (r->seen > state_version(state)) {
         r->rest = READ_WAITS;
         return 0;
     }
     r->oldest = header->floor;
-    int code = r->seen < header->floor ? ERR_COMPACTED : r->kind->evaluate(r, state, err);
+    code = r->seen < header->floor ? ERR_COMPACTED : r->kind->evaluate(r, state, err);
     if (code != ERR_COMPACTED)
         return code;
     return err_set(err, code,

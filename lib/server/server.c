@@ -31,7 +31,8 @@ static void finish(void *server, struct api_call *call, struct api_response *res
     void *copies = call->guard.copies;
     if (response->index == 0)
         response->index = s->site->applied(s->site);
-    if (failed && member_explain(s->member, response->error, &error)) {
+    if (failed && (member_explain(s->member, response->error, &error) ||
+                   mirror_explain(s, response->error, &error))) {
         explained = *response;
         explained.error = &error;
         response = &explained;
@@ -404,6 +405,7 @@ struct server *server_new(struct loop *loop, struct member *member,
     s->watches = watches_new(s);
     s->locks = locks_new(s);
     s->passwords = passwords_new(loop);
+    s->mover = mirror_new(s);
     forward_start(s);
     reports_start(s);
     member_attach(member, &clients);
@@ -420,6 +422,7 @@ void server_turn(struct server *s, uint64_t now_us)
     kv_read_turn(s);
     watches_turn(s->watches, now_us);
     forward_turn(s, now_us);
+    mirror_turn(s, now_us);
     gate_turn(s);
 }
 
@@ -427,6 +430,7 @@ void server_stop(struct server *s)
 {
     server_quiesce(s);
     passwords_stop(s->passwords);
+    mirror_stop(s->mover);
     kv_read_turn(s);
     forward_stop(s);
     watchdog_stop(s);
@@ -440,6 +444,7 @@ void server_free(struct server *s)
     loop_timer_free(s->ready_timer);
     watches_free(s->watches);
     locks_free(s->locks);
+    mirror_free(s->mover);
     read_cache_free(s->cache);
     ranges_free(s->ranges);
     for (int op = 0; op < API_OPS; op++)

@@ -20,6 +20,7 @@
  *   watchdog.c    reads that the state machine does not answer in time
  *   watch*.c      watches; see watch_internal.h
  *   forward.c     requests that are forwarded to the leader
+ *   mirror*.c     mirrors; see mirror_internal.h
  *   reports.c     node status, readiness and health
  *   metrics*.c    all metrics
  *   stages.c      the latency breakdown of writes
@@ -102,6 +103,7 @@ struct read_kind {
     void (*respond)(struct kv_read *r, struct api_response *response);
     void (*release)(void *query); /* may be NULL */
     bool needs_upgrade;           /* it requires format 3 */
+    bool any_role;                /* a cluster that does not own the keys serves it too */
 };
 
 /* A long read lets other work run after it has visited this many keys. */
@@ -126,7 +128,9 @@ struct kv_read {
     void *query; /* the arguments and results of its kind */
     bool has_at; /* as in struct api_read_options */
     kv_version at;
-    bool continued;     /* earlier slices have been accepted */
+    bool stale;             /* a standby may serve it */
+    kv_version min_version; /* the request's min_index */
+    bool continued;         /* earlier slices have been accepted */
     uint64_t handed_us; /* when it went to the state machine; set only if timings were requested */
     bool cached;        /* the result is from the read cache */
 
@@ -137,6 +141,7 @@ struct kv_read {
     raft_index index;  /* the applied index at the evaluation */
     kv_version seen;   /* the version that the result reflects */
     kv_version oldest; /* the floor of the history */
+    bool held;         /* the cluster took no writes, so the result is not cached */
     struct row row;    /* get: without key and value */
     struct buf body;
 
@@ -182,6 +187,7 @@ struct server {
     struct watches *watches;
     struct locks *locks;
     struct passwords *passwords;
+    struct mover *mover;
     uint64_t rights_changes;
     uint64_t refusals[REFUSALS];
 
@@ -245,6 +251,8 @@ struct command command_of(
 /* Serves a put, delete or batch, or API_COMMAND. The response to the latter has no error once its entry
  * is applied, whatever written->status says. */
 void kv_write(struct server *s, struct api_call *call);
+void kv_write_propose(struct server *s, struct api_call *call,
+                      struct command *command); /* admitted */
 void kv_write_answered(struct kv_request *w, const struct replica_answer *a);
 /* Describes why the state machine has refused a committed write. */
 void describe_refusal(const struct api_request *q, const struct apply_result *result,
@@ -335,6 +343,23 @@ void forward_start(struct server *s);
 void forward_call(struct server *s, struct api_call *call);
 void forward_turn(struct server *s, uint64_t now_us);
 void forward_stop(struct server *s); /* called after the link has ended all attempts */
+
+/* ---- mirror*.c ---- */
+struct mover *mirror_new(struct server *s);
+void mirror_turn(struct server *s, uint64_t now_us);
+void mirror_stop(struct mover *m); /* ends the calls that wait */
+void mirror_free(struct mover *m);
+void mirror_status_serve(struct server *s, struct api_call *call);
+void mirror_change_serve(struct server *s, struct api_call *call);
+void mirror_exchange_serve(struct server *s, struct api_call *call);
+void mirror_describe(const struct server *s, struct api_mirror *out);
+/* Takes a write that a sealed cluster has refused, and later passes it to kv_write again or ends it. */
+void mirror_hold_write(struct server *s, struct api_call *call);
+/* Returns 0 if the cluster's role allows the read. It runs on the state machine thread. */
+int mirror_judge_read(const struct kv_read *r, const struct state *state, struct err *err);
+/* If `e` is an ERR_STANDBY or ERR_MOVING, copies it to `out` with the message for clients. */
+bool mirror_explain(const struct server *s, const struct api_error *e, struct api_error *out);
+#define MIRROR_MOVING "this cluster is handing its keys over to its standby; try again"
 
 /* ---- gate.c ---- */
 struct tls_validity;

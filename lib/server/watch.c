@@ -78,6 +78,8 @@ static void end_if_unfit(struct watches *ws)
         end_all(ws, ERR_NO_LEADER,
                 "this node's state differs from that of a majority, so it serves no watches; use "
                 "another node");
+    } else if (replica && !mirror_owns(replica_header(replica)->role)) {
+        end_all(ws, ERR_STANDBY, "this cluster does not own the keys");
     }
 }
 
@@ -146,13 +148,14 @@ void watch_serve(struct server *s, struct api_call *call)
 }
 
 /* Returns whether the row of the watcher's key can show what it has missed below the floor. A position
- * from before a restore belongs to another history, about which the row says nothing. */
+ * from before a restore or a promotion may belong to another history, about which the row says nothing. */
 static bool may_bridge(const struct watcher *w)
 {
     struct member *member = w->watches->server->member;
     const struct replica *replica = member_replica(member);
     raft_index begins = member_restored(member)->begins;
     return w->call->request.watch->etcd && watch_selects_one_key(&w->feed->selection) && replica &&
+           w->at.version > replica_header(replica)->rejoined &&
            (begins == 0 || w->at.version > begins + replica_header(replica)->shift);
 }
 
