@@ -316,7 +316,7 @@ void state_limits(const struct state *s, struct state_limits *out); /* safe on a
 /* ---- a frozen memtable, for the flusher ---- */
 
 struct memtable_change {
-    /* It belongs to the memtable. Its `created` and `writes` are not set; see row_follow. */
+    /* It belongs to the memtable. An event's `created` and `writes` are not set; see row_follow. */
     const struct row *row;
     bool deleted;      /* if true, row->value is empty and row->version is that of the delete */
     bool expired;      /* as in struct event */

@@ -138,7 +138,7 @@ static void meta_judge(const struct look *l)
                      "table meta: the membership comes from entry %" PRIu64
                      ", which is after the applied index, %" PRIu64,
                      f->membership.configuration.index, f->applied);
-    if ((f->has & KV_HAS_APPLIED) && f->header.floor > f->applied + f->header.shift)
+    if ((f->has & KV_HAS_APPLIED) && f->header.floor > state_version_at(&f->header, f->applied))
         inspect_tell(l->in, FINDING_WRONG, l->file,
                      "table meta: the history begins at version %" PRIu64
                      ", which is after the applied index, %" PRIu64,
@@ -176,7 +176,7 @@ static bool types_are_right(sqlite3_stmt *st)
 static void row_check(struct look *l, const struct row *row, const struct buf *before)
 {
     const struct kv_facts *f = l->facts;
-    kv_version newest = f->applied + f->header.shift;
+    kv_version newest = state_version_at(&f->header, f->applied);
     struct err why;
     if (row->key.len < 1 || row->key.len > LIMIT_KEY_BYTES ||
         row->value.len > LIMIT_VALUE_BYTES_CEILING)

@@ -113,7 +113,7 @@ static int event_audit(struct kv_audit *a, struct history_audit *h, const struct
     struct event event = kv_event_plain(e);
     const struct row *row = &event.row;
     if (!follows(&h->last, row->key, row->version, false) ||
-        row->version > a->head->applied + header->shift)
+        row->version > state_version_at(header, a->head->applied))
         return kv_damaged(a->db, "history", "its events are not in order", err);
     h->sum = digest_add(h->sum, kv_stored_event_digest(e));
     if (event_is_landmark(&event))

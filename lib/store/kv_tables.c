@@ -3,7 +3,8 @@
  *
  * Rows are written in key order, with one statement for all changes of a key. That statement also
  * reports the row that it replaces, so the changes can be completed to events. The bodies of the
- * events are kept in memory, and a second pass packs them into blocks in the order of events.
+ * events are kept in memory, and a second pass packs them into blocks in the order of events. A
+ * memtable that keeps no history has one change for each key, whose row is stored as it is.
  *
  * The digest is maintained by subtracting the digest of each old row and adding that of the new
  * one. The result does not depend on the order of the writes or on the borders of memtables, so it
@@ -84,7 +85,9 @@ struct kv_flush {
 static void follow_all(struct kv_flush *f)
 {
     struct row before = f->former.row;
-    for (const struct memtable_change *c = f->first; f->keeps_history && c <= f->last; c++) {
+    if (!f->keeps_history)
+        return;
+    for (const struct memtable_change *c = f->first; c <= f->last; c++) {
         struct row row = {0};
         if (!c->deleted) {
             row = *c->row;
@@ -92,8 +95,8 @@ static void follow_all(struct kv_flush *f)
         }
         before = row;
     }
-    f->newest.row.created = f->keeps_history ? before.created : 0;
-    f->newest.row.writes = f->keeps_history ? before.writes : 0;
+    f->newest.row.created = before.created;
+    f->newest.row.writes = before.writes;
 }
 
 static struct kv_flush *flush_of(sqlite3_context *call)
@@ -224,6 +227,13 @@ int kv_tables_store_value(struct kv_tables *t, struct kv_stored *s, struct err *
     return code;
 }
 
+int kv_tables_delete_value(struct kv_tables *t, uint64_t id, struct err *err)
+{
+    sq_bind_u64(t->st[SQL_LARGE_DELETE], 1, id);
+    int code = sq_done(t->st[SQL_LARGE_DELETE], err);
+    return code == 0 && sqlite3_changes(t->db) == 0 ? kv_value_missing(t->db, id, err) : code;
+}
+
 int kv_tables_store_block(struct kv_tables *t, uint64_t id, struct err *err)
 {
     struct slice block = slice_of(t->packer.block, t->packer.len);
@@ -289,6 +299,8 @@ static int key_flush(struct kv_flush *f, const struct memtable_change *first,
         return kv_damaged(f->tables->db, "kv", "a row has impossible contents", err);
     if (code == 0 && f->keeps_history) /* a row of format 2 may hold a large value itself */
         code = kv_tables_store_value(f->tables, &f->former, err);
+    else if (code == 0 && f->former.value_id) /* no event takes the value over */
+        code = kv_tables_delete_value(f->tables, f->former.value_id, err);
     return code;
 }
 

@@ -77,6 +77,7 @@ int kv_tables_move_for(struct kv_tables *t, const struct memtable *m, uint32_t *
 int kv_tables_pace(struct kv_tables *t, size_t bytes, struct err *err);
 /* If the row holds a large value itself, this adds the value to table large and refers to it. */
 int kv_tables_store_value(struct kv_tables *t, struct kv_stored *s, struct err *err);
+int kv_tables_delete_value(struct kv_tables *t, uint64_t id, struct err *err);
 /* Stores the packer's block under `id`, or after all others if that is 0, and clears the packer. */
 int kv_tables_store_block(struct kv_tables *t, uint64_t id, struct err *err);
 /* Runs a statement whose parameters are the key and the version of `row`. */

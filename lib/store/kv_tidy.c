@@ -30,8 +30,7 @@ static int value_delete(struct kv_tables *t, uint64_t id, uint64_t *budget, stru
     size_t bytes = (size_t)sq_column_u64(length, 0);
     sqlite3_reset(length);
     spend(budget, PAGE_BYTES + bytes / DELETED_BYTES_SHARE);
-    sq_bind_u64(t->st[SQL_LARGE_DELETE], 1, id);
-    code = sq_done(t->st[SQL_LARGE_DELETE], err);
+    code = kv_tables_delete_value(t, id, err);
     return code ? code : kv_tables_pace(t, bytes, err);
 }
 

@@ -11,6 +11,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/kv/mirror.h"
 #include "lib/store/kv_tables_internal.h"
 #include "lib/store/write_pace.h"
 
@@ -492,7 +493,8 @@ int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest
                     uint64_t *keys, struct err *err)
 {
     ASSERT(memtable_first_index(m) == w->head.applied + 1);
-    ASSERT(memtable_keeps_history(m) == state_upgraded(&w->head.header));
+    ASSERT(memtable_keeps_history(m) ==
+           (state_upgraded(&w->head.header) && w->head.header.role != MIRROR_COPYING));
     int code = usable(w, err);
     if (code)
         return code;
