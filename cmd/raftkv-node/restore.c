@@ -67,6 +67,9 @@ static void tell(const char *file, const struct restored *r)
            r->keys, hex128(r->from_cluster, from), r->after);
     printf("%s: the first member of cluster %s, whose log begins at index %" PRIu64 "\n", data_dir,
            hex128(r->cluster_id, now), r->begins);
+    const char *advice = restore_mirror_advice(r);
+    if (advice)
+        printf("%s\n", advice);
     printf("If a majority of the former cluster still serves, leave those members as they are: "
            "they have writes that this backup lacks. Move %s away, start this node with --standby "
            "in place of --cluster or --join, and run: raftkv-ctl --endpoints URL-OF-A-MEMBER "

@@ -142,7 +142,8 @@ struct kv_eyes {
 
 /* Checks a state file: its pages, format, meta rows, and all other tables. Keys must be in order
  * and within the limits, versions and times must be possible, sessions must have correct CRCs,
- * the digest of the contents must equal the stored digest, and indexes must match the keys. */
+ * the digest of the contents must equal the stored digest, indexes must match the keys, and
+ * the rows of a mirror must match the header. */
 void kv_inspect(const struct inspection *in, const char *name, const struct kv_eyes *eyes,
                 struct kv_facts *out);
 

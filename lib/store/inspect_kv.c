@@ -6,6 +6,8 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/kv/index_verify.h"
+#include "lib/kv/mirror.h"
+#include "lib/kv/mirror_verify.h"
 #include "lib/store/inspect_internal.h"
 #include "lib/store/kv_audit.h"
 #include "lib/store/wal_scan.h"
@@ -18,7 +20,7 @@ struct look {
     struct kv_facts *facts;
     const struct kv_eyes *eyes;
     sqlite3 *db;
-    unsigned told, index_faults;
+    unsigned told, system_faults;
     unsigned wrong_pages;
     struct kv_head head; /* only the applied index and the fields of format 3 */
     struct kv_audit audit;
@@ -141,8 +143,8 @@ static void meta_judge(const struct look *l)
     if ((f->has & KV_HAS_APPLIED) && f->header.floor > state_version_at(&f->header, f->applied))
         inspect_tell(l->in, FINDING_WRONG, l->file,
                      "table meta: the history begins at version %" PRIu64
-                     ", which is after the applied index, %" PRIu64,
-                     f->header.floor, f->applied);
+                     ", which is after the state's version, %" PRIu64,
+                     f->header.floor, state_version_at(&f->header, f->applied));
 }
 
 /* ---- rows ---- */
@@ -186,7 +188,7 @@ static void row_check(struct look *l, const struct row *row, const struct buf *b
     if (row->version == 0 ||
         (has_all(f, KV_HAS_APPLIED | KV_HAS_HEADER) && row->version > newest)) {
         err_set(&why, ERR_CORRUPT,
-                "version %" PRIu64 " is not between 1 and the applied index, %" PRIu64,
+                "version %" PRIu64 " is not between 1 and the state's version, %" PRIu64,
                 row->version, newest);
         wrong_row(l, row->key, why.text);
     }
@@ -331,16 +333,16 @@ static void sessions_read(struct look *l)
     }
 }
 
-/* ---- indexes ---- */
+/* ---- indexes and mirrors ---- */
 
 static void wrong_index(void *self, const struct index_fault *fault)
 {
     struct look *l = self;
     struct buf place;
-    if (l->index_faults++ >= INSPECT_FINDINGS_MAX) {
-        if (l->index_faults == INSPECT_FINDINGS_MAX + 1)
+    if (l->system_faults++ >= INSPECT_FINDINGS_MAX) {
+        if (l->system_faults == INSPECT_FINDINGS_MAX + 1)
             inspect_tell(l->in, FINDING_WRONG, l->file,
-                         "the indexes have more faults, which are not listed");
+                         "table system has more faults, which are not listed");
         return;
     }
     buf_init(&place, 2 * SHOWN_KEY_BYTES);
@@ -356,9 +358,15 @@ static void wrong_index(void *self, const struct index_fault *fault)
     buf_release(&place);
 }
 
-/* This must come last, because it closes the connection. */
-static void indexes_check(struct look *l)
+static void wrong_mirror(void *self, struct slice key, const char *what)
 {
+    wrong_index(self, &(struct index_fault){.key = key, .what = what});
+}
+
+/* This must come last, because it closes the connection. */
+static void system_check(struct look *l)
+{
+    const struct state_header *header = &l->facts->header;
     struct kv_reader *reader = NULL;
     struct state_base base;
     struct err err = {0};
@@ -366,8 +374,15 @@ static void indexes_check(struct look *l)
     l->db = NULL;
     if (code == 0) {
         kv_reader_base(reader, &base);
-        code = index_verify(&base, &l->facts->header, wrong_index, l, &err);
+        code = mirror_verify(&base, header, wrong_mirror, l, &err);
     }
+    /* The rows of indexes are copied before the keys. */
+    if (code == 0 && header->role == MIRROR_COPYING && header->indexes > 0)
+        inspect_tell(l->in, FINDING_NOTE, l->file,
+                     "the indexes are not compared with the keys, because this standby's copy of "
+                     "its source is incomplete");
+    else if (code == 0)
+        code = index_verify(&base, header, wrong_index, l, &err);
     told_ok(l, code, &err);
     kv_reader_close(reader);
 }
@@ -455,7 +470,7 @@ void kv_inspect(const struct inspection *in, const char *name, const struct kv_e
         digest_check(&l);
         sessions_read(&l);
         if (out->format == STATE_FORMAT_3 && out->whole)
-            indexes_check(&l);
+            system_check(&l);
     }
     sq_close(l.db);
 }

@@ -56,10 +56,11 @@
 #include "lib/kv/state.h"
 #include "lib/store/log_store.h"
 
-/* The origin of a restored cluster. It has the former cluster's writes up to index `after`, and
- * its own log continues at index `begins`. Both are zero in a cluster that began empty. */
+/* The origin of a restored cluster. It has the former cluster's writes up to version `after`,
+ * and continues at `begins`, which is both a version and a log index. Both are zero in a cluster
+ * that began empty. */
 struct kv_restored {
-    raft_index after, begins;
+    kv_version after, begins;
 };
 
 enum { KV_INLINE_BYTES = 400 };

@@ -252,7 +252,7 @@ static int identity_store(sqlite3 *db, struct sq_meta *meta, const struct restor
     if (code == 0)
         code = sq_meta_set_u64(meta, "applied_term", term, err);
     if (code == 0)
-        code = sq_meta_set_u64(meta, "restored_after", r->after, err);
+        code = sq_meta_set_u64(meta, "restored_after", r->version, err);
     if (code == 0)
         code = sq_meta_set_u64(meta, "restored_begins", r->begins, err);
     if (code == 0 && state_upgraded(&r->header))
@@ -337,7 +337,7 @@ static int kv_secure(const struct proved *file, struct data_dir *dir, struct err
 
 /* ---- the whole restore ---- */
 
-static raft_index begin_at(raft_index after)
+static raft_index begin_at(uint64_t after)
 {
     uint64_t now_us = clock_wall_ms() * 1000;
     raft_index least = after + RESTORE_STEP;
@@ -346,19 +346,24 @@ static raft_index begin_at(raft_index after)
 
 static int plan(const struct proved *file, struct restored *out, struct err *err)
 {
+    raft_index index = file->facts.index;
+    kv_version version = state_version_at(&file->facts.header, index);
     *out = (struct restored){.from_cluster = file->facts.cluster_id,
                              .cluster_id = {.hi = random_id(), .lo = random_id()},
-                             .after = file->facts.index,
-                             .begins = begin_at(file->facts.index),
+                             .after = index,
+                             .version = version,
+                             .begins = begin_at(version > index ? version : index),
                              .keys = file->facts.keys,
+                             .from_role = (enum mirror_role)file->facts.header.role,
                              .generation = GENERATION,
                              .header = file->facts.header};
-    if (state_upgraded(&out->header))
-        state_header_restore(&out->header, out->begins);
-    if (out->begins >= INDEX_MAX || out->header.shift >= INDEX_MAX - out->begins)
+    /* A promotion takes its shift from the clock, which must not be added to the clock again. */
+    out->header.shift = 0;
+    state_header_restore(&out->header, out->begins);
+    if (out->begins >= INDEX_MAX)
         return err_set(
             err, ERR_TOO_LARGE,
-            "%s: its log index is too high to be restored: the new index would reach 2^53",
+            "%s: its log index or version is too high to be restored: the new index would reach 2^53",
             backup_input_name(file->path));
     return 0;
 }
@@ -409,6 +414,18 @@ int restore_state(const char *file, const char *dir, struct restored *out, struc
     data_dir_close(d);
     backup_stream_close(proved.stream);
     return code ? code : closed;
+}
+
+const char *restore_mirror_advice(const struct restored *r)
+{
+    if (mirror_is_source(r->from_role))
+        return "The former cluster was the source of a mirror, and the new one has no mirror. The "
+               "standby may have later writes; to keep those, promote it instead of starting the "
+               "new cluster.";
+    if (!mirror_owns(r->from_role))
+        return "The former cluster was not the primary of its mirror, so its partner may have "
+               "later writes. The new cluster has no mirror, and accepts writes of its own.";
+    return NULL;
 }
 
 int restore_check_start(const struct data_dir *dir, const struct log_store_state *state,

@@ -11,12 +11,13 @@
  * restore may be repeated. The caller must be the directory's only user, on one thread.
  *
  * The state keeps its format and its leases. Its history begins anew at the new index, and the node
- * removes the older events in the background.
+ * removes the older events in the background. The new cluster has no mirror.
  *
  * The new log begins at an index that no other cluster has reached: the number of microseconds
- * since 1970, but at least RESTORE_STEP above the state's index in case the clock is wrong.
- * Indexes therefore keep growing across any number of restores, even of the same backup,
- * provided that a cluster makes fewer than a million writes per second.
+ * since 1970, but at least RESTORE_STEP above the state's index and version in case the clock is
+ * wrong. The new versions equal the new indexes. They therefore keep growing across any number of
+ * restores, even of the same backup, provided that a cluster makes fewer than a million writes per
+ * second.
  */
 #ifndef RAFTKV_STORE_RESTORE_H
 #define RAFTKV_STORE_RESTORE_H
@@ -25,6 +26,7 @@
 
 #include "lib/base/err.h"
 #include "lib/base/hash.h"
+#include "lib/kv/mirror.h"
 #include "lib/kv/state.h"
 #include "lib/store/log_store.h"
 
@@ -33,8 +35,10 @@
 struct restored {
     struct digest from_cluster, cluster_id;
     raft_index after;  /* the state's index in the former cluster */
-    raft_index begins; /* the state's index in the new cluster */
+    kv_version version; /* its version there */
+    raft_index begins; /* its index and its version in the new cluster */
     uint64_t keys;
+    enum mirror_role from_role;
     uint64_t generation;        /* of its kv.N.db */
     struct state_header header; /* that of the new cluster; all zero in format 2 */
 };
@@ -49,6 +53,9 @@ struct restored {
  * ERR_DISK_FULL or ERR_IO nothing was restored, and the call may be repeated.
  */
 int restore_state(const char *file, const char *dir, struct restored *out, struct err *err);
+
+/* Returns what the operator should know if the former cluster had a mirror, and otherwise NULL. */
+const char *restore_mirror_advice(const struct restored *r);
 
 /* Returns ERR_USAGE if `dir` holds a node's data, or a file that the restore or the node would
  * delete. restore_state makes this check itself, but a caller with lengthy preparations can make

@@ -8,6 +8,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
+#include "lib/json/api_mirror.h"
 #include "lib/verify/backup_internal.h"
 
 enum {
@@ -58,7 +59,7 @@ static raft_index index_of(const struct replicas *r, kv_version version)
 /* Whether the backup lacks writes that a leader has confirmed as acknowledged. */
 static bool is_behind(const struct fetch *f, const struct backup_facts *facts)
 {
-    return facts->index + facts->header.shift < f->acknowledged;
+    return state_version_at(&facts->header, facts->index) < f->acknowledged;
 }
 
 /* Finds the lowest acceptable index with a linearizable read. The members' applied indexes may
@@ -85,6 +86,24 @@ static void try_acknowledged(struct fetch *f)
     if (f->members.status.leader[0] &&
         client_scan(f->members.impatient, &any, reply, NULL, &ignored) == 0)
         f->acknowledged = reply->index;
+}
+
+/* A cluster that does not own its keys serves no linearizable read, and the client would take that
+ * read to the partner. */
+static int ask_role(struct fetch *f, enum mirror_role *role, struct err *err)
+{
+    struct replicas *r = &f->members.replicas;
+    *role = MIRROR_NONE;
+    if (!f->members.mirrored)
+        return 0;
+    struct api_mirror *mirror = mem_zalloc(sizeof(*mirror));
+    int code = client_read(r->client, "/mirror", &r->reply, err);
+    if (code == 0)
+        code = api_mirror_decode(slice_of(r->reply.body.data, r->reply.body.len), mirror, err);
+    *role = mirror->side.role;
+    mem_free(mirror);
+    return code == 0 && *role == MIRROR_COPYING ? err_set(err, ERR_STANDBY, BACKUP_COPY_INCOMPLETE)
+                                                : code;
 }
 
 /* ---- the copy ---- */
@@ -338,11 +357,14 @@ static bool is_ours(const struct fetch *f, const struct err *err)
 
 static int fetch_from_any(struct fetch *f, struct backup_facts *facts, struct err *err)
 {
+    enum mirror_role role;
     put_stateless_last(&f->members.replicas);
-    int code = f->options->alone ? 0 : ask_acknowledged(f, err);
+    int code = ask_role(f, &role, err);
+    if (code == 0 && mirror_owns(role) && !f->options->alone)
+        code = ask_acknowledged(f, err);
     if (code)
         return code;
-    if (f->options->alone)
+    if (mirror_owns(role) && f->options->alone)
         try_acknowledged(f);
     for (size_t at = 0; at < f->members.replicas.count; at++) {
         code = fetch_from(f, at, facts, err);
@@ -372,7 +394,7 @@ int backup_fetch(const struct backup_options *options, struct backup_result *out
         code = backup_file_finish(&f->file, &out->facts, err);
     if (code == 0) {
         out->path = mem_strdup(options->is_directory ? f->file.final : options->path);
-        out->confirmed = !options->alone || (f->acknowledged > 0 && !is_behind(f, &out->facts));
+        out->confirmed = f->acknowledged > 0 && !is_behind(f, &out->facts);
         out->same = f->same;
         out->voters = f->members.voters;
         snprintf(out->from, sizeof(out->from), "%s", f->source->node.name);

@@ -49,7 +49,8 @@ struct backup_result {
 };
 
 /* Fetches a backup. Returns ERR_UNREACHABLE or ERR_NO_LEADER if no majority answers or no member
- * can send the state, ERR_CORRUPT if the state is damaged or differs from the majority's, and
+ * can send the state, ERR_CORRUPT if the state is damaged or differs from the majority's, ERR_STANDBY
+ * if the cluster is still copying its source, and
  * ERR_USAGE if the endpoints belong to different clusters and the options name none. */
 int backup_fetch(const struct backup_options *options, struct backup_result *out, struct err *err);
 

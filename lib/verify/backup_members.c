@@ -79,6 +79,7 @@ static int ask_status(struct backup_members *m, enum client_wanted wanted, struc
             err_set(err, ERR_NO_LEADER, "there is no cluster yet (%s)", m->replicas.reply.endpoint);
     if (code == 0 && (wanted == CLIENT_CLUSTER || status.leader[0]))
         m->status = status;
+    m->mirrored |= code == 0 && m->replicas.reply.partner[0];
     client_free(client);
     return code;
 }

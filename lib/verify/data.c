@@ -4,12 +4,12 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
+#include "lib/kv/mirror_verify.h"
 #include "lib/store/kv_store.h"
 #include "lib/verify/data_internal.h"
 #include "lib/verify/scratch_internal.h"
@@ -96,43 +96,62 @@ struct rows_look {
     unsigned told;
 };
 
-static void item_note(struct data_items *items, struct data_item item)
-{
-    if (items->count == items->space) {
-        items->space = items->space ? 2 * items->space : 1024;
-        items->list = mem_realloc(items->list, sizeof(items->list[0]) * items->space);
-    }
-    items->list[items->count++] = item;
-}
-
 static void session_seen(void *self, const struct session *s)
 {
     struct rows_look *l = self;
-    item_note(&l->state->sessions,
+    data_items_add(&l->state->sessions,
               (struct data_item){.name = data_client_name(slice_str(s->client)),
                                  .content = session_digest(s).lo,
-                                 .index = s->used_index});
+                                 .written = s->used_index});
+}
+
+/* Returns whether the log contradicts the row, and then says how. */
+static bool is_contradicted(const struct rows_look *l, const struct row *row, struct err *how)
+{
+    const struct state_header *h = &l->state->facts.header;
+    if (row->version <= mirror_own_after(h)) {
+        raft_index index = data_import_contradicts(l->d, row);
+        return index > 0 && err_set(how, ERR_CORRUPT,
+                                    "log entry %" PRIu64
+                                    " imports that version with a different value or timestamp",
+                                    index);
+    }
+    const struct data_line *line = data_line_at(l->d, row->version - h->shift);
+    return line && !data_line_writes(l->d, line, row) &&
+           err_set(how, ERR_CORRUPT, "that log entry %s",
+                   line->row_count > 0 ? "puts a different key, value or timestamp"
+                                       : "puts nothing");
 }
 
 static void row_seen(void *self, const struct row *row)
 {
     struct rows_look *l = self;
-    raft_index index = row->version - l->state->facts.header.shift;
-    item_note(&l->state->rows, (struct data_item){.name = data_key_name(row->key),
-                                                  .content = kv_row_digest(row).lo,
-                                                  .index = index,
-                                                  .leased = row->lease != 0});
-    const struct data_line *line = data_line_at(l->d, index);
-    if (!line || data_line_writes(l->d, line, row) || l->told++ >= ROWS_TOLD_MAX)
+    struct err how;
+    data_items_add(&l->state->rows, (struct data_item){.name = data_key_name(row->key),
+                                                       .content = kv_row_digest(row).lo,
+                                                       .written = row->version,
+                                                       .leased = row->lease != 0});
+    if (!is_contradicted(l, row, &how) || l->told++ >= ROWS_TOLD_MAX)
         return;
     struct buf key;
     buf_init(&key, 512);
     inspect_show_key(row->key, &key);
     inspect_tell(&l->d->in, FINDING_WRONG, l->file,
-                 "table kv, key %s: its version is %" PRIu64 ", but that log entry %s",
-                 (const char *)key.data, row->version,
-                 line->row_count > 0 ? "puts a different key, value or timestamp" : "puts nothing");
+                 "table kv, key %s: its version is %" PRIu64 ", but %s", (const char *)key.data,
+                 row->version, how.text);
     buf_release(&key);
+}
+
+static void part_key_seen(void *parts, const struct row *row, bool deleted)
+{
+    (void)deleted;
+    data_items_add(parts, (struct data_item){.name = data_key_name(row->key)});
+}
+
+static void system_row_seen(void *self, const struct row *row)
+{
+    const struct rows_look *l = self;
+    mirror_part_changes(row, &(struct mirror_changes){part_key_seen, NULL, &l->state->parts});
 }
 
 static void cluster_judge(const struct data_directory *d, const struct data_state *s)
@@ -194,28 +213,16 @@ static void state_judge(const struct data_directory *d, const struct data_state 
         membership_judge(d, s);
 }
 
-static int by_name(const void *a, const void *b)
-{
-    uint64_t x = ((const struct data_item *)a)->name, y = ((const struct data_item *)b)->name;
-    return x < y ? -1 : x > y;
-}
-
-static void items_sort(struct data_items *items)
-{
-    if (items->count > 0)
-        qsort(items->list, items->count, sizeof(items->list[0]), by_name);
-}
-
 static void state_look(struct data_directory *d, const char *file, bool in_force)
 {
     ASSERT(d->state_count < DATA_STATES_MAX);
     struct data_state *s = &d->states[d->state_count++];
     struct rows_look look = {.d = d, .state = s, .file = file};
-    struct kv_eyes eyes = {.row = row_seen, .session = session_seen, .self = &look};
+    struct kv_eyes eyes = {.row = row_seen, .session = session_seen, .self = &look, .system = system_row_seen};
     snprintf(s->file, sizeof(s->file), "%s", file);
     kv_inspect(&d->in, file, &eyes, &s->facts);
-    items_sort(&s->rows);
-    items_sort(&s->sessions);
+    data_items_sort(&s->rows);
+    data_items_sort(&s->sessions);
     state_judge(d, s, in_force);
 }
 
@@ -314,6 +321,7 @@ static void facts_tell(const struct data_directory *d)
 static void copy_look(struct data_directory *d)
 {
     log_inspect(&d->in, entry_seen, d, &d->log);
+    data_items_sort(&d->imports);
     /* The configuration at the log's base precedes those in its entries. */
     if ((d->log.has & LOG_HAS_BASE) && d->log.base > 0) {
         if (d->membership_count == 0)
@@ -334,9 +342,11 @@ void data_directory_release(struct data_directory *d)
     mem_free(d->lines);
     mem_free(d->rows);
     mem_free(d->names);
+    mem_free(d->imports.list);
     for (size_t i = 0; i < d->state_count; i++) {
         mem_free(d->states[i].rows.list);
         mem_free(d->states[i].sessions.list);
+        mem_free(d->states[i].parts.list);
     }
     mem_free(d->memberships);
     mem_free(d->states);

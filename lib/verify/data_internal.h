@@ -20,6 +20,8 @@ struct data_line {
     uint32_t name_count;
     size_t names_at; /* where the names that it may change begin in data_directory.names */
     enum data_deletes deletes;
+    uint32_t imported_sessions;
+    bool drops_sessions; /* it may remove sessions without naming them */
     bool is_command;
 };
 
@@ -27,7 +29,7 @@ struct data_line {
 struct data_item {
     uint64_t name;    /* hash of the key or client id */
     uint64_t content; /* hash of the whole row or session */
-    raft_index index; /* the entry that last wrote it */
+    uint64_t written; /* a row's version, or the index of the entry that last used a session */
     bool leased;
 };
 
@@ -48,6 +50,7 @@ struct data_state {
     char file[64];
     struct kv_facts facts;
     struct data_items rows, sessions;
+    struct data_items parts; /* the keys of a standby's incomplete version; only their names */
 };
 
 enum { DATA_STATES_MAX = 16 };
@@ -61,6 +64,9 @@ struct data_directory {
     size_t row_count, row_space;
     uint64_t *names; /* data_key_name or data_client_name of everything that entries may change */
     size_t name_count, name_space;
+    /* The rows in the pages of a mirror. Each is named by its key and version, and `written` is the
+     * index of its entry. */
+    struct data_items imports;
     struct data_membership *memberships;
     size_t membership_count, membership_space;
     struct membership latest;  /* the newest membership, committed or not */
@@ -81,6 +87,11 @@ void data_line_add(struct data_directory *d, const struct entry *e);
 /* Returns whether the entry may have written this row. */
 bool data_line_writes(const struct data_directory *d, const struct data_line *line,
                       const struct row *row);
+/* Returns the index of an entry whose page has this key and version with another value or
+ * timestamp, or 0. `d->imports` must be sorted. */
+raft_index data_import_contradicts(const struct data_directory *d, const struct row *row);
+void data_items_add(struct data_items *items, struct data_item item);
+void data_items_sort(struct data_items *items);
 /* Returns NULL if the entry is not in the log, or is damaged. */
 const struct data_line *data_line_at(const struct data_directory *d, raft_index index);
 /* Returns the term of the entry or log base at `index`, or 0 if it is unknown. */

@@ -4,10 +4,12 @@
  * delete or the end of a lease removes, and a row's `created`, `writes` and `lease` depend on the
  * state before it, so only the replay checks those (data_replay.c).
  */
+#include <stdlib.h>
 #include <string.h>
 
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
+#include "lib/kv/mirror_verify.h"
 #include "lib/kv/txn.h"
 #include "lib/verify/data_internal.h"
 
@@ -40,6 +42,27 @@ uint64_t data_client_name(struct slice client)
     return hash64(client.data, client.len, 1);
 }
 
+void data_items_add(struct data_items *items, struct data_item item)
+{
+    if (items->count == items->space) {
+        items->space = items->space ? 2 * items->space : 1024;
+        items->list = mem_realloc(items->list, sizeof(items->list[0]) * items->space);
+    }
+    items->list[items->count++] = item;
+}
+
+static int by_name(const void *a, const void *b)
+{
+    uint64_t x = ((const struct data_item *)a)->name, y = ((const struct data_item *)b)->name;
+    return x < y ? -1 : x > y;
+}
+
+void data_items_sort(struct data_items *items)
+{
+    if (items->count > 0)
+        qsort(items->list, items->count, sizeof(items->list[0]), by_name);
+}
+
 /* Returns the hash of what an addition, or a put that keeps the value, determines of its row. */
 static uint64_t add_hash(struct slice key, uint64_t timestamp_ms)
 {
@@ -61,6 +84,22 @@ bool data_line_writes(const struct data_directory *d, const struct data_line *li
         if (d->rows[i] == put || d->rows[i] == add)
             return true;
     return false;
+}
+
+static struct data_item import_of(const struct row *row)
+{
+    return (struct data_item){.name = hash64(row->key.data, row->key.len, row->version),
+                              .content = put_hash(row->key, row->value, row->timestamp_ms)};
+}
+
+raft_index data_import_contradicts(const struct data_directory *d, const struct row *row)
+{
+    if (d->imports.count == 0)
+        return 0;
+    const struct data_item own = import_of(row);
+    const struct data_item *sent =
+        bsearch(&own, d->imports.list, d->imports.count, sizeof(own), by_name);
+    return sent && sent->content != own.content ? sent->written : 0;
 }
 
 static void row_note(struct data_directory *d, struct data_line *line, uint64_t hash)
@@ -129,6 +168,37 @@ static void step_note(struct data_directory *d, struct data_line *line, const st
     name_note(d, line, data_key_name(step->key));
 }
 
+struct import {
+    struct data_directory *d;
+    struct data_line *line;
+};
+
+static void imported_key_note(void *import, const struct row *row, bool deleted)
+{
+    const struct import *x = import;
+    struct data_item item = import_of(row);
+    item.written = x->d->log.base + 1 + (raft_index)(x->line - x->d->lines);
+    name_note(x->d, x->line, data_key_name(row->key));
+    if (!deleted)
+        data_items_add(&x->d->imports, item);
+    if (row->timestamp_ms > x->d->written_ms)
+        x->d->written_ms = row->timestamp_ms;
+}
+
+static void imported_session_note(void *import, const char *client)
+{
+    const struct import *x = import;
+    name_note(x->d, x->line, data_client_name(slice_str(client)));
+    x->line->imported_sessions++;
+}
+
+static void mirror_note(struct data_directory *d, struct data_line *line, struct slice step)
+{
+    struct import x = {d, line};
+    const struct mirror_changes visit = {imported_key_note, imported_session_note, &x};
+    line->drops_sessions = mirror_step_changes(step, &visit);
+}
+
 static void command_note(struct data_directory *d, struct data_line *line, const struct command *c)
 {
     struct command_write w = {.op = c->op, .key = c->key, .value = c->value};
@@ -149,6 +219,7 @@ static void command_note(struct data_directory *d, struct data_line *line, const
         for (uint32_t i = 0; i < c->expire_count; i++)
             name_note(d, line, data_client_name(c->expire[i]));
         return;
+    case COMMAND_MIRROR: mirror_note(d, line, c->mirror); return;
     case COMMAND_TICK: line->deletes = DATA_DELETES_LEASED; return;
     case COMMAND_INDEX_STEP:
     case COMMAND_UPGRADE: return;

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
@@ -22,6 +23,8 @@ struct state_pair {
     uint64_t *changed; /* sorted names of everything that the entries between them may change */
     size_t changed_count;
     enum data_deletes deletes; /* the other keys that they may delete */
+    bool drops_sessions;
+    uint64_t imported_sessions;
 };
 
 /* ---- the entries between the two states ---- */
@@ -49,18 +52,23 @@ static int by_value(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
+/* The last page of a version also changes the keys in the parts that were stored before. */
 static void changed_gather(struct state_pair *p, const struct data_directory *log)
 {
     const struct data_line *first = data_line_at(log, p->s->facts.applied + 1);
     const struct data_line *last = data_line_at(log, p->t->facts.applied);
-    p->changed_count = last->names_at + last->name_count - first->names_at;
+    size_t named = last->names_at + last->name_count - first->names_at;
+    p->changed_count = named + p->s->parts.count;
     p->changed = mem_calloc(p->changed_count + 1, sizeof(p->changed[0]));
     for (size_t i = 0; i < p->changed_count; i++)
-        p->changed[i] = log->names[first->names_at + i];
+        p->changed[i] = i < named ? log->names[first->names_at + i] : p->s->parts.list[i - named].name;
     qsort(p->changed, p->changed_count, sizeof(p->changed[0]), by_value);
-    for (const struct data_line *line = first; line <= last; line++)
+    for (const struct data_line *line = first; line <= last; line++) {
         if (line->deletes > p->deletes)
             p->deletes = line->deletes;
+        p->drops_sessions |= line->drops_sessions;
+        p->imported_sessions += line->imported_sessions;
+    }
 }
 
 static bool is_changed(const struct state_pair *p, uint64_t name)
@@ -80,11 +88,12 @@ static bool may_be_deleted(enum data_deletes deletes, const struct data_item *ro
 static void item_tell(const struct state_pair *p, const char *table, const struct data_item *x,
                       const struct data_item *y)
 {
-    char mine[32] = "is missing", theirs[32] = "is missing";
+    char mine[40] = "is missing", theirs[40] = "is missing";
+    const char *origin = strcmp(table, "kv") == 0 ? "has version" : "is from entry";
     if (x)
-        snprintf(mine, sizeof(mine), "is from entry %" PRIu64, x->index);
+        snprintf(mine, sizeof(mine), "%s %" PRIu64, origin, x->written);
     if (y)
-        snprintf(theirs, sizeof(theirs), "is from entry %" PRIu64, y->index);
+        snprintf(theirs, sizeof(theirs), "%s %" PRIu64, origin, y->written);
     data_tell(p->sink, FINDING_WRONG,
               "%s/%s and %s/%s: table %s: a row %s in the first (at index %" PRIu64
               ") and %s in the second (at index %" PRIu64 "), but no entry between them changes it",
@@ -124,7 +133,7 @@ static uint64_t items_compare(const struct state_pair *p, const char *table,
  * entry, so sessions cannot be compared otherwise. */
 static bool sessions_stay(const struct state_pair *p)
 {
-    return p->s->facts.sessions + p->t->facts.applied - p->s->facts.applied <=
+    return p->s->facts.sessions + p->imported_sessions + p->t->facts.applied - p->s->facts.applied <=
            state_options_default.sessions_max;
 }
 
@@ -138,7 +147,8 @@ static bool at_two_indexes(struct state_pair *p)
     changed_gather(p, log);
     items_compare(p, "kv", &p->s->rows, &p->t->rows, p->deletes);
     if (sessions_stay(p))
-        items_compare(p, "sessions", &p->s->sessions, &p->t->sessions, DATA_DELETES_NAMED);
+        items_compare(p, "sessions", &p->s->sessions, &p->t->sessions,
+                      p->drops_sessions ? DATA_DELETES_ANY : DATA_DELETES_NAMED);
     mem_free(p->changed);
     return true;
 }

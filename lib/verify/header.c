@@ -2,22 +2,27 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "lib/kv/mirror.h"
 #include "lib/verify/header_internal.h"
 #include "lib/verify/verify.h"
 
 const char *verify_format(const struct state_header *h, char out[VERIFY_FORMAT_BYTES])
 {
-    char indexes[48] = "", busy[80] = "";
+    char indexes[48] = "", busy[80] = "", mirror[64] = "", held[40] = "";
     if (h->indexes > 0)
         snprintf(indexes, sizeof(indexes), ", %" PRIu64 " indexes", h->indexes);
     if (h->building > 0 || h->dropping > 0)
         snprintf(busy, sizeof(busy), " (%" PRIu64 " building, %" PRIu64 " dropping)", h->building,
                  h->dropping);
+    if (h->role != MIRROR_NONE)
+        snprintf(mirror, sizeof(mirror), ", mirror role %s", mirror_role_names[h->role]);
+    if (h->held > 0)
+        snprintf(held, sizeof(held), " at version %" PRIu64, h->held);
     if (state_upgraded(h))
         snprintf(out, VERIFY_FORMAT_BYTES,
                  "format %" PRIu64 ", %" PRIu64 " leases, %" PRIu64
-                 " lock waiters, history from version %" PRIu64 "%s%s",
-                 h->format, h->leases, h->waiters, h->floor, indexes, busy);
+                 " lock waiters, history from version %" PRIu64 "%s%s%s%s",
+                 h->format, h->leases, h->waiters, h->floor, indexes, busy, mirror, held);
     else
         snprintf(out, VERIFY_FORMAT_BYTES, "format %d", STATE_FORMAT_2);
     return out;
@@ -48,6 +53,17 @@ size_t header_compare(const struct state_header *first, const struct state_heade
         FIELD(indexes),
         FIELD(building),
         FIELD(dropping),
+        FIELD(role),
+        FIELD(revision),
+        FIELD(held),
+        FIELD(parted),
+        FIELD(rejoined),
+        FIELD(resume_ms),
+        FIELD(renewed_ms),
+        FIELD(opened),
+        FIELD(journal_rows),
+        FIELD(journal_first),
+        FIELD(journal_floor),
 #undef FIELD
     };
     _Static_assert(sizeof(all) / sizeof(all[0]) == HEADER_FIELDS, "every field is compared");

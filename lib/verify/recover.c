@@ -312,6 +312,9 @@ static void found(const struct recovery *r, const struct data_directory *newest,
              "%" PRIu64,
              to, hex128(restored.cluster_id, id), restored.keys, restored.begins);
         tell(r, FINDING_FACT, "%s: %s", to, verify_format(&restored.header, format));
+        const char *advice = restore_mirror_advice(&restored);
+        if (advice)
+            tell(r, FINDING_NOTE, "%s", advice);
         tell(r, FINDING_FACT, "start it: raftkv-node --data-dir %s --node-id NAME …", to);
         tell(r, FINDING_FACT,
              "do not give it --cluster; start the other members with empty data directories and "

@@ -19,7 +19,6 @@ enum { TOLD_MAX = 10 };
 struct comparison {
     const struct inspection *in;
     const char *file;
-    uint64_t shift;
     const char *table;  /* the table that is being compared */
     uint64_t differing; /* in that table */
 };
@@ -58,8 +57,7 @@ static void table_end(struct comparison *c, const char *things, int code, const 
 }
 
 /* Returns whether two rows differ, and describes the first difference in `how`. */
-static bool rows_differ(const struct comparison *c, struct row found, struct row built,
-                        struct err *how)
+static bool rows_differ(struct row found, struct row built, struct err *how)
 {
     row_complete(&found);
     row_complete(&built);
@@ -76,8 +74,8 @@ static bool rows_differ(const struct comparison *c, struct row found, struct row
     if (found.version == built.version && slice_compare(found.value, built.value) != 0)
         return err_set(
             how, ERR_CORRUPT,
-            "the value (%zu bytes) differs from the value (%zu bytes) that entry %" PRIu64 " put",
-            found.value.len, built.value.len, built.version - c->shift);
+            "the value (%zu bytes) differs from the value (%zu bytes) that version %" PRIu64 " put",
+            found.value.len, built.value.len, built.version);
     for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
         if (numbers[i].found != numbers[i].built)
             return err_set(how, ERR_CORRUPT,
@@ -123,9 +121,8 @@ static void rows_compare(struct comparison *c, const char *table, const struct s
                         "exists with version %" PRIu64 ", but replaying the log gives no such key",
                         x.row.version);
         else if (order > 0)
-            key_differs(c, y.row.key, "missing, although entry %" PRIu64 " puts it",
-                        y.row.version - c->shift);
-        else if (rows_differ(c, x.row, y.row, &how))
+            key_differs(c, y.row.key, "missing, although version %" PRIu64 " puts it", y.row.version);
+        else if (rows_differ(x.row, y.row, &how))
             key_differs(c, x.row.key, "%s", how.text);
         if (order <= 0)
             code = walk_next(&x, &err);
@@ -192,9 +189,9 @@ static int event_compare(struct comparison *c, const struct event_walk *w,
                     "the event of version %" PRIu64
                     " is of step %u, but replaying the log gives %u",
                     version, found->step, built->step);
-    else if (rows_differ(c, found->row, built->row, &how))
+    else if (rows_differ(found->row, built->row, &how))
         key_differs(c, key, "the event of version %" PRIu64 ": %s", version, how.text);
-    else if (rows_differ(c, found->former, built->former, &how))
+    else if (rows_differ(found->former, built->former, &how))
         key_differs(c, key, "the row that version %" PRIu64 " replaced: %s", version, how.text);
     if (!event_is_landmark(built))
         return 0;
@@ -330,7 +327,7 @@ void replay_compare(const struct inspection *in, const char *file, struct replay
                     struct replay_side *built)
 {
     const struct state_header *header = &built->image.image.header;
-    struct comparison c = {.in = in, .file = file, .shift = header->shift};
+    struct comparison c = {.in = in, .file = file};
     struct err err = {0};
     raft_index applied;
     if (found->base.view(found->base.self, &applied, &err) != 0 ||

@@ -20,7 +20,9 @@ enum { VERIFY_DIRECTORIES_MAX = 64 };
 /*
  * First checks each directory alone: raft.db, the state file, the snapshot files, and their
  * consistency with each other. That covers the applied index and term, the memberships, and
- * every row whose entry is still in the log. The indexes of each state must match its keys.
+ * every row whose entry is still in the log. The indexes of each state must match its keys. Rows
+ * that a cluster wrote before it last changed its place in a mirror are checked only by replay,
+ * because their versions do not give their log indexes.
  *
  * Then checks the directories against each other: they belong to one cluster, their logs match
  * (§3.5), their entries are equal as far as both have applied them (§3.6.3), and their states
@@ -48,8 +50,9 @@ int verify_data(const char *const *paths, size_t count, const char *scratch,
 int verify_replay(const char *path, const char *from, const char *scratch,
                   const struct finding_sink *sink, struct err *err);
 
-/* Describes a state's format and, in format 3, its leases, waiters, history and indexes. Returns `out`. */
-enum { VERIFY_FORMAT_BYTES = 288 };
+/* Describes a state's format and, in format 3, its leases, waiters, history, indexes and role in a
+ * mirror. Returns `out`. */
+enum { VERIFY_FORMAT_BYTES = 392 };
 const char *verify_format(const struct state_header *h, char out[VERIFY_FORMAT_BYTES]);
 
 /* Deletes a scratch directory, including anything that an interrupted check left in it. */

@@ -210,7 +210,7 @@ one_stopped() {
     run check replay "$dir"
     assert_failure 9
     assert_line --regexp "^WRONG: $dir/kv\.1\.db: table kv, key 'k000023': the value \(1 bytes\) differs from the value \(8 bytes\) that entry [0-9]+ put$"
-    for what in "DELETE FROM kv WHERE key=x'6b303030303233'|key 'k000023': missing, although entry" \
+    for what in "DELETE FROM kv WHERE key=x'6b303030303233'|key 'k000023': missing, although version" \
         "INSERT INTO kv(key, version, timestamp, value) VALUES(x'6e6577', 3, 3, x'31')|key 'new': exists with version 3, but replaying the log gives no such key"; do
         "$RAFTKV_TEST_TOOLS/kv-sql" "$dir/kv.1.db" "${what%%|*}"
         run check replay "$dir"

@@ -131,7 +131,7 @@ static const struct {
     {SET(ROWS_N "6503800035007738", "020000"), "key 'w8': it has an entry that it should not have"},
     {REMOVE(ROWS_N "6503800035007739"), "index 'n', key 'w9': an entry is missing"},
     {SET(ROWS_D "65027730", "020000"), "the dropping of its index has passed this row"},
-    {"DELETE FROM system WHERE key > x'" ROWS_N "'", "the indexes have more faults"},
+    {"DELETE FROM system WHERE key > x'" ROWS_N "'", "table system has more faults"},
 };
 
 /* The log is compacted, so no replay finds these. */

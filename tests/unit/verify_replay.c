@@ -150,7 +150,7 @@ static void test_differences(void)
          "the version is 4, but replaying the log gives"},
         {"UPDATE kv SET timestamp=4 WHERE key=(SELECT max(key) FROM kv)",
          "the timestamp is 4, but replaying the log gives 17000000"},
-        {"DELETE FROM kv WHERE key=(SELECT max(key) FROM kv)", "missing, although entry "},
+        {"DELETE FROM kv WHERE key=(SELECT max(key) FROM kv)", "missing, although version "},
         {"DELETE FROM kv", "rows differ in total"},
         {"INSERT INTO kv VALUES(x'41', 7, 7, x'42')",
          "table kv, key 'A': exists with version 7, but replaying the log gives no such key"},
@@ -260,7 +260,7 @@ static void test_log(void)
     verify_set_entry(path, e);
     entry_unref(e);
     find_replay(path, NULL, &f);
-    found_wrong(&f, "key 'fresh': missing, although entry 77 puts it", "another entry");
+    found_wrong(&f, "key 'fresh': missing, although version 77 puts it", "another entry");
     found_release(&f);
     path = damaged_copy();
     store_cut_file(path, "raft.db", 0);
