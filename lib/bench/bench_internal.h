@@ -23,6 +23,10 @@ struct targets {
     /* The cluster id. Requests carry it, because a node of another cluster may take over an
      * endpoint. */
     char cluster[HEX128_BYTES];
+    /* In a mirror, the id of the cluster that was the standby at the start. The last `partner_count`
+     * targets belong to it. */
+    char partner[HEX128_BYTES];
+    unsigned partner_count;
     char authorization[CREDENTIALS_HEADER_BYTES + 32]; /* the header of each request, or "" */
     bool leader_only;
     _Atomic unsigned leader; /* index of the last known leader, for leader_only */
@@ -38,6 +42,12 @@ void targets_follow(struct targets *t, const char *leader); /* `leader` comes fr
 /* Keeps the reason why a TLS handshake with a target failed, unless one is known already. */
 void targets_note_tls(struct targets *t, unsigned target, const char *why);
 unsigned targets_first(const struct targets *t, uint32_t client);
+/* Returns a target in the other cluster of the mirror, or `target` if there is none. */
+unsigned targets_across(const struct targets *t, unsigned target, uint32_t client);
+static inline bool targets_is_partner(const struct targets *t, unsigned target)
+{
+    return target >= t->count - t->partner_count;
+}
 /* Returns the target to use after a request to `failed` has failed. */
 unsigned targets_next(struct targets *t, unsigned failed);
 
@@ -155,6 +165,7 @@ struct bench_client {
     enum step step;
     uint64_t begun_us; /* start of the latency; the scheduled time in an open loop */
     bool again;        /* a refused preload write, to be retried after the pause */
+    bool crossed;      /* the request was refused by a standby, and sent to the other cluster */
     uint64_t key_number, version;
     struct buf key, path, body, value, read;
     uint64_t values;  /* values generated so far */

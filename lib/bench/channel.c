@@ -42,7 +42,7 @@ struct channel_call {
     struct buf body;
     struct channel_reply reply;
     enum channel_method method; /* the handle's current method */
-    struct curl_slist *headers; /* headers including a condition; NULL: the shared ones */
+    struct curl_slist *headers; /* headers of this request alone; NULL: the shared ones */
     CURLU *url;                 /* parsed form of `node`, the handle's current URL */
     char node[LIMIT_URL_BYTES + 1];
     char detail[CURL_ERROR_SIZE];
@@ -68,7 +68,7 @@ struct channel {
     uint64_t due_us; /* libcurl's timer */
     struct channel_call *calls;
     struct curl_slist *headers[2]; /* for requests without a body, and with one */
-    char cluster_line[sizeof("RaftKV-Cluster: ") + HEX128_BYTES];
+    char cluster[HEX128_BYTES];
     unsigned pending;
     unsigned opening; /* calls that were made to open a new connection */
     bool fine_waits;  /* the kernel has epoll_pwait2 */
@@ -301,11 +301,14 @@ static bool has_body(enum channel_method method)
 
 /* Returns as few headers as possible, because libcurl scans the list a dozen times per request
  * and formats it byte by byte. An entry "Name:" suppresses a header that libcurl would add. */
-static struct curl_slist *usual_headers(const struct channel *c, bool body)
+static struct curl_slist *usual_headers(const struct channel *c, const char *cluster, bool body)
 {
     struct curl_slist *list = curl_usual_append(NULL, "Accept:");
-    if (c->cluster_line[0])
-        list = curl_usual_append(list, c->cluster_line);
+    char line[sizeof("RaftKV-Cluster: ") + HEX128_BYTES];
+    if (cluster[0]) {
+        snprintf(line, sizeof(line), "RaftKV-Cluster: %s", cluster);
+        list = curl_usual_append(list, line);
+    }
     if (c->options.authorization && c->options.authorization[0])
         list = curl_usual_append(list, c->options.authorization);
     if (body) {
@@ -343,16 +346,19 @@ static void set_method(struct channel_call *call, enum channel_method method)
     curl_easy_setopt(e, CURLOPT_CUSTOMREQUEST, method == CHANNEL_DELETE ? "DELETE" : NULL);
 }
 
-static void set_condition(struct channel_call *call, const char *condition)
+static void set_headers(struct channel_call *call, const struct channel_request *request)
 {
-    if (!condition && !call->headers)
+    const struct channel *c = call->channel;
+    bool own = request->condition || request->cluster;
+    if (!own && !call->headers)
         return;
     struct curl_slist *old = call->headers;
     bool body = has_body(call->method);
     call->headers =
-        condition ? curl_usual_append(usual_headers(call->channel, body), condition) : NULL;
-    curl_easy_setopt(call->easy, CURLOPT_HTTPHEADER,
-                     condition ? call->headers : call->channel->headers[body]);
+        own ? usual_headers(c, request->cluster ? request->cluster : c->cluster, body) : NULL;
+    if (request->condition)
+        call->headers = curl_usual_append(call->headers, request->condition);
+    curl_easy_setopt(call->easy, CURLOPT_HTTPHEADER, own ? call->headers : c->headers[body]);
     curl_slist_free_all(old);
 }
 
@@ -407,7 +413,7 @@ void channel_send(struct channel_call *call, const struct channel_request *reque
     if (c->options.grpc)
         set_http2(call);
     set_method(call, request->method);
-    set_condition(call, request->condition);
+    set_headers(call, request);
     if (has_body(request->method)) {
         curl_easy_setopt(e, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)request->body.len);
         curl_easy_setopt(e, CURLOPT_POSTFIELDS,
@@ -525,9 +531,9 @@ int channel_new(const struct channel_options *options, struct channel **out, str
         return code;
     }
     if (options->cluster && options->cluster[0])
-        snprintf(c->cluster_line, sizeof(c->cluster_line), "RaftKV-Cluster: %s", options->cluster);
-    c->headers[0] = usual_headers(c, false);
-    c->headers[1] = usual_headers(c, true);
+        snprintf(c->cluster, sizeof(c->cluster), "%s", options->cluster);
+    c->headers[0] = usual_headers(c, c->cluster, false);
+    c->headers[1] = usual_headers(c, c->cluster, true);
     curl_multi_setopt(c->multi, CURLMOPT_SOCKETFUNCTION, on_want);
     curl_multi_setopt(c->multi, CURLMOPT_SOCKETDATA, c);
     curl_multi_setopt(c->multi, CURLMOPT_TIMERFUNCTION, on_timeout);

@@ -32,6 +32,7 @@ struct channel_request {
     const char *target;    /* path and query; copied */
     struct slice body;     /* body of a PUT or POST; borrowed until the response */
     const char *condition; /* a header such as "If-Match: \"7\"", or NULL; copied */
+    const char *cluster;   /* replaces the channel's cluster id, unless it is NULL; copied */
 };
 
 struct channel_reply {

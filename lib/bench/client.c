@@ -80,7 +80,7 @@ static struct record_call call_of(const struct bench_client *c)
 
 static void record_invoke(struct bench_client *c)
 {
-    if (!c->worker->phase->recorder)
+    if (!c->worker->phase->recorder || c->open)
         return;
     struct record_call call = call_of(c);
     recorder_invoke(c->worker->phase->recorder, c->process, &call);
@@ -130,6 +130,7 @@ void bench_client_send(struct bench_client *c, enum step step)
     buf_clear(&c->body);
     p->dialect->ask(c, &request);
     request.node = p->targets->list[c->target].url;
+    request.cluster = targets_is_partner(p->targets, c->target) ? p->targets->partner : NULL;
     record_invoke(c);
     channel_send(c->call, &request);
 }
@@ -178,6 +179,18 @@ void bench_client_end(struct bench_client *c, struct bench_stats_end *end)
     worker_ended(c->worker, c, end, failed);
 }
 
+/* Sends a request that a standby has refused to the other cluster, but only once. */
+static bool cross(struct bench_client *c, const struct bench_stats_end *end)
+{
+    unsigned across = targets_across(c->worker->phase->targets, c->target, c->number);
+    c->crossed = !c->crossed && end->code == ERR_STANDBY && !end->unknown && across != c->target;
+    if (c->crossed) {
+        c->target = across;
+        bench_client_send(c, c->step);
+    }
+    return c->crossed;
+}
+
 void bench_client_reply(void *client, const struct channel_reply *reply)
 {
     struct bench_client *c = client;
@@ -189,6 +202,8 @@ void bench_client_reply(void *client, const struct channel_reply *reply)
     if (p->targets->leader_only && reply->leader[0])
         targets_follow(p->targets, reply->leader);
     p->dialect->read(c, reply, &end, &result);
+    if (cross(c, &end))
+        return;
     if (p->coordinates) {
         coordination_go_on(c, &end);
         return;

@@ -31,6 +31,20 @@ static void take_members(struct targets *t, const struct api_status *status)
     targets_follow(t, status->leader);
 }
 
+/* Moves the endpoints of the partner to the end of the list. */
+static void set_partner_apart(struct targets *t, struct client *c, struct client_reply *reply)
+{
+    for (unsigned i = t->count; i-- > 0 && t->partner_count + 1 < t->count;) {
+        if (client_text_from(c, i, "/livez", reply, NULL) != 0 ||
+            strcmp(reply->cluster, t->partner) != 0)
+            continue;
+        const struct target found = t->list[i];
+        memmove(&t->list[i], &t->list[i + 1], (t->count - i - 1) * sizeof(found));
+        t->list[t->count - 1] = found;
+        t->partner_count++;
+    }
+}
+
 /* For a user who lacks the role monitor. */
 static int ask_as_user(struct targets *t, struct client *c, struct client_reply *reply,
                        struct err *err)
@@ -41,7 +55,17 @@ static int ask_as_user(struct targets *t, struct client *c, struct client_reply 
     return code;
 }
 
-static int ask(struct targets *t, struct client *c, struct err *err)
+/* A standby refuses this read, so it leaves the client at the primary if the endpoints include one. */
+static void seek_primary(struct client *c, const struct keys *keys, struct client_reply *reply)
+{
+    struct buf key;
+    buf_init(&key, LIMIT_KEY_BYTES);
+    keys_text(keys, 0, &key);
+    client_get(c, slice_of(key.data, key.len), true, reply, NULL);
+    buf_release(&key);
+}
+
+static int ask(struct targets *t, struct client *c, const struct keys *keys, struct err *err)
 {
     struct client_reply reply;
     struct api_status status;
@@ -50,6 +74,11 @@ static int ask(struct targets *t, struct client *c, struct err *err)
         snprintf(t->authorization, sizeof(t->authorization), "Authorization: %s", value);
     client_reply_init(&reply);
     int code = client_status(c, "/status", CLIENT_LEADER, &reply, &status, err);
+    if (reply.partner[0]) {
+        seek_primary(c, keys, &reply);
+        code = client_status(c, "/status", CLIENT_LEADER, &reply, &status, err);
+        memcpy(t->partner, reply.partner, sizeof(t->partner));
+    }
     if (code == 0 && !status.leader[0])
         code = err_set(err, ERR_NO_LEADER, "%s: the cluster has no leader", reply.endpoint);
     if (code == 0 && status.has_cluster)
@@ -60,6 +89,8 @@ static int ask(struct targets *t, struct client *c, struct err *err)
         take_endpoints(t, c);
     else if (code == ERR_FORBIDDEN && !t->leader_only)
         code = ask_as_user(t, c, &reply, err);
+    if (code == 0 && t->partner[0] && !t->leader_only)
+        set_partner_apart(t, c, &reply);
     client_reply_release(&reply);
     return code;
 }
@@ -92,7 +123,7 @@ int targets_find(struct targets *t, const char *endpoints, const struct bench_op
     int code = client_new(&options, &c, err);
     if (code != 0)
         return code;
-    code = o->etcd ? ask_etcd(t, c, keys, err) : ask(t, c, err);
+    code = o->etcd ? ask_etcd(t, c, keys, err) : ask(t, c, keys, err);
     client_free(c);
     if (code != 0 && fleet_interrupted(fleet))
         code = err_set(err, ERR_UNREACHABLE, "interrupted");
@@ -121,7 +152,15 @@ void targets_note_tls(struct targets *t, unsigned target, const char *why)
 
 unsigned targets_first(const struct targets *t, uint32_t client)
 {
-    return t->leader_only ? t->leader : client % t->count;
+    return t->leader_only ? t->leader : client % (t->count - t->partner_count);
+}
+
+unsigned targets_across(const struct targets *t, unsigned target, uint32_t client)
+{
+    if (t->partner_count == 0)
+        return target;
+    return targets_is_partner(t, target) ? targets_first(t, client)
+                                         : t->count - t->partner_count + client % t->partner_count;
 }
 
 unsigned targets_next(struct targets *t, unsigned failed)

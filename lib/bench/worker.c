@@ -106,7 +106,7 @@ static void rest(struct worker *w, struct bench_client *c, uint64_t until_us)
 static bool is_to_repeat(const struct worker *w, const struct bench_stats_end *end, uint64_t now_us)
 {
     return w->phase->preload && !end->unknown && now_us < w->answered_us + INSIST_US &&
-           (end->code == ERR_OVERLOADED || end->code == ERR_NO_LEADER) &&
+           (end->code == ERR_OVERLOADED || end->code == ERR_NO_LEADER || end->code == ERR_MOVING) &&
            !atomic_load(&w->phase->stop);
 }
 

@@ -99,10 +99,10 @@ static void add_condition(struct wire_request *request, const struct call *call)
     add_header(request, "If-Match", etag);
 }
 
-static void note_index(struct client *c, const struct wire_reply *wire)
+static void note_index(const struct trial *t, const struct wire_reply *wire)
 {
-    if (wire->has_index && (!c->cluster[0] || strcmp(c->cluster, wire->cluster) == 0))
-        c->seen = wire->index;
+    if (wire->has_index && (!t->cluster[0] || strcmp(t->cluster, wire->cluster) == 0))
+        t->c->seen = wire->index;
 }
 
 static void make_grpc(struct wire_request *request, struct slice message)
@@ -207,8 +207,8 @@ static void fill_http(struct trial *t, struct wire_request *request)
                             : "application/json");
     if (call->body.data)
         add_header(request, "Content-Type", call->content_type);
-    if (c->cluster[0] && !call->pinned)
-        add_header(request, "RaftKV-Cluster", c->cluster);
+    if (t->cluster[0] && !call->pinned)
+        add_header(request, "RaftKV-Cluster", t->cluster);
     add_condition(request, call);
     if (call_is_fenced(call))
         request->long_headers = slice_of(c->fences.data, c->fences.len);
@@ -299,7 +299,7 @@ void trial_attempt(struct trial *t, struct wire_reply *wire)
             wire->sends = 0;
             return;
         }
-        note_index(t->c, wire);
+        note_index(t, wire);
         t->since = t->c->seen;
         fill_request(t, &request);
     }
@@ -307,7 +307,7 @@ void trial_attempt(struct trial *t, struct wire_reply *wire)
     t->reply->sent_us = call_has_session(t->call) ? t->start_us : clock_now_us();
     wire_exchange(w, &request, wire);
     if (!t->call->pinned)
-        note_index(t->c, wire);
+        note_index(t, wire);
     if (t->c->protocol == CLIENT_GRPC)
         grpc_told(t->call, wire, &t->message);
     if (t->c->protocol == CLIENT_ETCD)

@@ -22,13 +22,14 @@ struct call {
     bool pass_timeout;  /* the target accepts the timeout= parameter */
     bool raw;           /* request raw bytes rather than JSON */
     bool pinned;        /* one attempt at one endpoint */
-    bool any_status;    /* a node's reply is a success whatever its HTTP status */
-    bool format3;       /* a node of an earlier release does not know this request */
-    bool unfenced;      /* it has a session, but writes no key or lease, so it takes no fences */
-    bool stream;        /* the reply is a stream of JSON lines; see wire_stream */
-    bool waits;         /* it may wait for a lock; requires pass_timeout */
-    uint32_t wait_ms;   /* how long, in addition to the client's timeout */
-    struct slice body;  /* data is NULL if there is no body */
+    bool one_cluster;  /* it concerns the cluster itself, so a mirror's partner must not serve it */
+    bool any_status;   /* a node's reply is a success whatever its HTTP status */
+    bool format3;      /* a node of an earlier release does not know this request */
+    bool unfenced;     /* it has a session, but writes no key or lease, so it takes no fences */
+    bool stream;       /* the reply is a stream of JSON lines; see wire_stream */
+    bool waits;        /* it may wait for a lock; requires pass_timeout */
+    uint32_t wait_ms;  /* how long, in addition to the client's timeout */
+    struct slice body; /* data is NULL if there is no body */
     const char *content_type;
     enum command_condition condition;
     uint64_t expected; /* the version for CONDITION_VERSION */

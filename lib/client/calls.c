@@ -262,8 +262,11 @@ int client_scan(struct client *c, const struct client_scan *scan, struct client_
 
 int client_read(struct client *c, const char *path, struct client_reply *reply, struct err *err)
 {
-    struct call call = {
-        .kind = CALL_READ, .method = "GET", .target = path, .accept = accept_object};
+    struct call call = {.kind = CALL_READ,
+                        .method = "GET",
+                        .target = path,
+                        .one_cluster = true,
+                        .accept = accept_object};
     return client_call(c, &call, reply, err);
 }
 
@@ -355,6 +358,7 @@ int client_change(struct client *c, enum client_change change, const char *path,
                         .method = change == CLIENT_POST ? "POST" : "DELETE",
                         .target = path,
                         .pass_timeout = true,
+                        .one_cluster = true,
                         .body = body,
                         .content_type = "application/json",
                         .accept = accept_object};
@@ -367,6 +371,7 @@ int client_upgrade(struct client *c, struct client_reply *reply, struct err *err
                         .method = "POST",
                         .target = "/upgrade",
                         .pass_timeout = true,
+                        .one_cluster = true,
                         .format3 = true,
                         .body = slice_str("{}"),
                         .content_type = "application/json",

@@ -235,7 +235,7 @@ static void take_reply(struct trial *t, const struct wire_reply *wire)
     reply->endpoint = t->c->endpoints[t->c->at].url;
     reply->sends += wire->sends;
     reply->status = 0;
-    reply->node[0] = reply->leader[0] = reply->cluster[0] = '\0';
+    reply->node[0] = reply->leader[0] = reply->cluster[0] = reply->partner[0] = '\0';
     reply->has_version = reply->has_index = false;
     reply->shut_out = wire->exchange.tls_failed;
     buf_clear(&reply->body);
@@ -252,6 +252,7 @@ static void take_reply(struct trial *t, const struct wire_reply *wire)
     memcpy(reply->node, wire->node, sizeof(reply->node));
     memcpy(reply->leader, wire->leader, sizeof(reply->leader));
     memcpy(reply->cluster, wire->cluster, sizeof(reply->cluster));
+    memcpy(reply->partner, wire->partner, sizeof(reply->partner));
 }
 
 /* Learns the cluster id. Call it only after a success, because a refusal may come from a node
@@ -265,20 +266,54 @@ static void learn_cluster(struct trial *t, const struct wire_reply *wire)
     c->cluster_leads = wire->leader[0] || is_write(t->call);
 }
 
+/* Whether the node has refused the client's cluster id, but belongs to that cluster's partner. Only the
+ * replies to this call count, because the two may have become independent since an earlier one. */
+static bool is_partner(const struct trial *t)
+{
+    const struct client_reply *r = t->reply;
+    const char *own = t->c->cluster;
+    if (t->verdict.code != ERR_WRONG_CLUSTER || t->call->pinned || t->call->one_cluster)
+        return false;
+    return own[0] && r->cluster[0] && strcmp(r->cluster, own) != 0 &&
+           (strcmp(r->partner, own) == 0 || strcmp(r->cluster, t->primary) == 0);
+}
+
+static void note_standby(struct trial *t)
+{
+    const struct client_reply *r = t->reply;
+    if (t->verdict.code != ERR_STANDBY) {
+        t->standby_refusals = 0;
+        return;
+    }
+    /* Replies in gRPC have no cluster id, so there each node may belong to another cluster. */
+    bool same = r->cluster[0] && strcmp(r->cluster, t->standby) == 0;
+    t->standby_refusals = same ? t->standby_refusals + 1 : 1;
+    memcpy(t->standby, r->cluster, sizeof(t->standby));
+    if (strcmp(r->cluster, t->c->cluster) == 0)
+        memcpy(t->primary, r->partner, sizeof(t->primary));
+    /* A cluster that is still copying, or was deposed, has versions that its primary never had. */
+    if (t->c->seq == 1 && call_has_session(t->call) && !t->maybe_applied)
+        t->since = t->c->seen = 0;
+}
+
 /* A node's answer says more about why a call fails than an endpoint that is down, and the answer of
- * a node that knows a leader says most. A failed handshake counts as a node's answer. */
+ * a node that knows a leader says most. A failed handshake counts as a node's answer, and so does the
+ * refusal of a standby, whose leader does not matter. */
 static unsigned failure_weight(const struct trial *t)
 {
     if (!t->verdict.answered)
         return t->tls_failures > 0;
+    if (t->verdict.code == ERR_STANDBY)
+        return 1;
     return t->reply->leader[0] ? 3 : t->reply->cluster[0] ? 2 : 1;
 }
 
-static void try_once(struct trial *t)
+/* Sends the request with this cluster id, and sets the verdict. */
+static void send_once(struct trial *t, const char cluster[HEX128_BYTES])
 {
     struct wire_reply wire;
     struct err why;
-    struct failure before = {t->verdict, t->reply->endpoint};
+    memcpy(t->cluster, cluster, sizeof(t->cluster));
     trial_attempt(t, &wire);
     take_reply(t, &wire);
     t->tls_failures = wire.exchange.tls_failed ? t->tls_failures + 1 : 0;
@@ -294,6 +329,18 @@ static void try_once(struct trial *t)
         verdict_garbled(why.text, &t->verdict);
     if (t->verdict.kind == VERDICT_DONE && !t->call->pinned)
         learn_cluster(t, &wire);
+}
+
+static void try_once(struct trial *t)
+{
+    struct failure before = {t->verdict, t->reply->endpoint};
+    send_once(t, t->c->cluster);
+    if (is_partner(t)) {
+        send_once(t, t->reply->cluster);
+        if (t->verdict.evaluated || t->verdict.code == ERR_NOT_FOUND) /* it has served the call */
+            memcpy(t->c->cluster, t->cluster, sizeof(t->cluster));
+    }
+    note_standby(t);
     t->reply->oldest = t->verdict.oldest;
     if (t->verdict.has_version) {
         t->reply->has_version = true;
@@ -348,7 +395,9 @@ static bool settled(struct trial *t)
          * program, so each endpoint gets one attempt. */
         return v->answered ? !session_forgotten(t)
                            : t->call->pinned || t->silent >= t->c->endpoint_count;
-    case VERDICT_RETRY: return t->call->pinned;
+    case VERDICT_RETRY:
+        return t->call->pinned ||
+               (t->standby_refusals >= client_node_count(t->c) && !t->maybe_applied);
     case VERDICT_LOST: return t->call->kind == CALL_CHANGE || t->call->pinned;
     case VERDICT_UNREACHABLE: return t->call->pinned || t->tls_failures >= client_node_count(t->c);
     }

@@ -25,6 +25,12 @@
  * node refuses the request, and the client tries the next endpoint. Calls that select an
  * endpoint by number carry no cluster id, so any node there accepts them.
  *
+ * The two clusters of a mirror share their keys, leases, sessions and users, so a call for these goes
+ * to whichever of them serves it, and the client then keeps to that one. Calls that concern a cluster
+ * itself, such as client_read and client_change, never change sides. A call ends at once with
+ * ERR_STANDBY if every endpoint leads to the same standby. The client contacts only its endpoints,
+ * never an address that a reply names.
+ *
  * A write that may have been applied is never reported as not applied. After an attempt with an
  * unknown outcome, only a result from the state machine (success or a failed condition) settles
  * the write.
@@ -108,6 +114,7 @@ struct client_reply {
     char node[LIMIT_NAME_BYTES + 1];   /* the node that answered, or "" */
     char leader[LIMIT_NAME_BYTES + 1]; /* the leader according to that node, or "" */
     char cluster[HEX128_BYTES];        /* that node's cluster id, or "" */
+    char partner[HEX128_BYTES];        /* the id of the other cluster of its mirror, or "" */
     const char *endpoint; /* the last endpoint tried, or NULL; valid as long as the client */
     unsigned sends;       /* number of requests actually sent */
     /* TLS failed, or the node refused with 400 to 403. A retry at that endpoint cannot succeed. */

@@ -240,7 +240,8 @@ static void tell_error(const struct call *call, struct wire_reply *reply, struct
                    strcmp(g->outcome, "not_applied") == 0;
     struct api_error e = {
         .code = error_code(g), .has_version = g->has_version, .version = g->version};
-    e.retryable = repeated || e.code == ERR_TIMEOUT || e.code == ERR_DISK_FULL;
+    e.retryable =
+        repeated || e.code == ERR_TIMEOUT || e.code == ERR_DISK_FULL || e.code == ERR_STANDBY;
     snprintf(e.message, sizeof(e.message), "%s", g->message);
     if (call->kind != CALL_READ)
         e.outcome = refused ? OUTCOME_NOT_APPLIED : OUTCOME_UNKNOWN;

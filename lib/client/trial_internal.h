@@ -52,7 +52,12 @@ struct trial {
     uint64_t start_us, deadline_us;
     uint64_t since;      /* RaftKV-Since; 0 until a version is known */
     uint64_t checked_us; /* when the node at which the request waits last showed that it is alive */
-    struct buf url, message; /* `message` holds the gRPC request, and then the converted reply */
+    struct buf url, message;    /* `message` holds the gRPC request, and then the converted reply */
+    char cluster[HEX128_BYTES]; /* the id that the attempt carries, or "" */
+    char primary
+        [HEX128_BYTES]; /* the cluster that the client's own has named as its primary, or "" */
+    char standby[HEX128_BYTES]; /* the cluster of the last refusal with ERR_STANDBY */
+    size_t standby_refusals;    /* consecutive attempts that this cluster has refused so */
     struct verdict verdict;
     struct failure unsettled; /* the first attempt that may have been applied */
     bool maybe_applied;       /* whether `unsettled` is set */

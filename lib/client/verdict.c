@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/json/api_mirror.h"
+
 enum { RETRY_AFTER_MAX_MS = 3600 * 1000 };
 
 static void set_text(struct verdict *v, const char *text)
@@ -93,6 +95,14 @@ static bool is_evaluated(const struct api_error *e)
            (e->code == ERR_LEASE_UNKNOWN && e->outcome != OUTCOME_UNKNOWN);
 }
 
+static void name_primary(struct slice body, struct verdict *v)
+{
+    char urls[MIRROR_URLS_BYTES];
+    size_t len = strlen(v->text);
+    if (api_error_primary_decode(body, urls) && !strstr(v->text, urls))
+        snprintf(v->text + len, sizeof(v->text) - len, "; the primary is at %.300s", urls);
+}
+
 static void of_error(const struct exchange *x, const struct api_error *e, bool write,
                      struct verdict *v)
 {
@@ -108,6 +118,8 @@ static void of_error(const struct exchange *x, const struct api_error *e, bool w
         snprintf(v->text + len, sizeof(v->text) - len, " (%" PRIu64 " bytes, limit %" PRIu64 ")",
                  e->actual, e->limit);
     }
+    if (e->code == ERR_STANDBY)
+        name_primary(x->body, v);
     if (e->retry_after_ms > 0)
         v->retry_after_ms = e->retry_after_ms < RETRY_AFTER_MAX_MS ? (uint32_t)e->retry_after_ms
                                                                    : RETRY_AFTER_MAX_MS;

@@ -75,7 +75,7 @@ struct wire_reply {
     uint64_t index;
     bool replayed;
     char node[LIMIT_NAME_BYTES + 1], leader[LIMIT_NAME_BYTES + 1]; /* "" if absent */
-    char cluster[HEX128_BYTES];                                    /* "" if absent */
+    char cluster[HEX128_BYTES], partner[HEX128_BYTES];             /* "" if absent */
     struct wire_grpc grpc;
 };
 
