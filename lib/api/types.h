@@ -14,6 +14,7 @@
 
 enum {
     API_TIMEOUT_DEFAULT_MS = 5000,
+    API_SWITCH_TIMEOUT_DEFAULT_MS = 20000, /* for the switch of a mirror */
     API_TIMEOUT_MAX_MS = 60000,
     API_LOCK_WAIT_MAX_MS = 600000,
     API_PAGE_BYTES = 1 << 20,   /* of the keys and values in one page of a scan */
@@ -50,7 +51,7 @@ struct api_error {
     /* For precondition_failed of a transaction or a fence. It is borrowed, and is not decoded. */
     const struct api_found *found;
     size_t found_count;
-    bool results_gone;     /* what was found is no longer known */
+    bool results_gone; /* what was found is no longer known */
     /* For standby: the URLs of the partner's members, separated by commas. It is borrowed, may be NULL, and is
      * not decoded. */
     const char *primary;

@@ -15,6 +15,7 @@
  *   admin_decode.c  requests about the cluster and the node
  *   admin_encode.c  their responses
  *   auth_routes.c   users, roles and tokens
+ *   mirror.c        the routes under /mirror
  *   prometheus.c    the text of /metrics
  *   openapi.c       the description of the public routes, which is openapi.json
  *   link.c          the other direction: requests that are forwarded to the leader
@@ -68,7 +69,7 @@ struct router_entry {
     const struct http_routes *mount;
 };
 
-enum { ROUTER_ENTRIES_MAX = 96, ROUTER_MOUNTS_MAX = 4 };
+enum { ROUTER_ENTRIES_MAX = 112, ROUTER_MOUNTS_MAX = 4 };
 
 struct http_api {
     struct http_api_options options;
@@ -146,6 +147,17 @@ struct auth_route {
 };
 extern const struct auth_route auth_routes[];
 extern const size_t auth_route_count;
+
+/* ---- mirror.c ---- */
+struct mirror_route {
+    struct operation_route route; /* must be the first field */
+    enum mirror_step_kind kind;
+};
+extern const struct mirror_route mirror_routes[];
+extern const size_t mirror_route_count;
+/* These serve the link. */
+const struct operation_route *mirror_route_of(const struct api_request *q);
+void mirror_change_encode(const struct mirror_step *step, struct buf *body);
 
 /* ---- openapi.c ---- */
 void serve_openapi(void *api, struct http_request *r, struct slice none);

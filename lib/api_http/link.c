@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "lib/api_http/http_internal.h"
+#include "lib/json/api_mirror.h"
 #include "lib/net/http_client.h"
 
 enum {
@@ -16,6 +17,11 @@ enum {
     LINK_URL_BYTES = LIMIT_URL_BYTES + 3 * LIMIT_KEY_BYTES + LIMIT_QUERY_BYTES + 64,
     LINK_HEADERS = 8,
 };
+
+static bool is_for_mirror(const struct api_request *q)
+{
+    return q->op == API_MIRROR_STATUS || q->op == API_MIRROR_CHANGE;
+}
 
 /* ---- the reply ---- */
 
@@ -27,7 +33,9 @@ struct decoded {
         struct api_error error;
         struct apply_result written;
         struct api_status status;
+        struct api_mirror mirror;
     };
+    char primary[MIRROR_URLS_BYTES]; /* of `error` */
 };
 
 /* Stages that this release does not know are skipped. */
@@ -65,7 +73,7 @@ static int decode_written(const struct api_request *q, struct slice body, struct
 /* A leader of an earlier release lacks the newer routes. */
 static void explain_missing_route(const struct server_attempt *attempt, struct api_error *e)
 {
-    if (attempt->request->op == API_COMMAND)
+    if (attempt->request->op == API_COMMAND || is_for_mirror(attempt->request))
         api_error_set(e, ERR_UPGRADE_PENDING, OUTCOME_NOT_APPLIED, STATE_UPGRADE_ADVICE);
     if (attempt->request->op == API_UPGRADE) {
         api_error_set(e, ERR_CONFLICT, OUTCOME_NOT_APPLIED,
@@ -95,7 +103,14 @@ static int decode_response(const struct server_attempt *attempt, const struct ht
         int code = api_error_decode(result->body, &d->error, &err);
         if (code == 0 && d->error.code == ERR_NOT_FOUND)
             explain_missing_route(attempt, &d->error);
+        if (code == 0 && d->error.code == ERR_STANDBY &&
+            api_error_primary_decode(result->body, d->primary))
+            d->error.primary = d->primary;
         return code;
+    }
+    if (is_for_mirror(q)) {
+        d->response.mirror = &d->mirror;
+        return api_mirror_decode(result->body, &d->mirror, &err);
     }
     if (q->op == API_COMMAND || q->op == API_CLOCK)
         return forwarded_reply_decode(q, result->body, &d->written, &d->response);
@@ -184,7 +199,7 @@ static void put_target(const struct server_attempt *attempt, const struct operat
     if (route->method == HTTP_GET)
         return;
     buf_printf(url, "?timeout=%ums%s%s%s", attempt->leader_timeout_ms, q->timings ? "&timings" : "",
-               !for_keys && q->change.force ? "&force" : "",
+               !for_keys && !is_for_mirror(q) && q->change.force ? "&force" : "",
                q->op == API_COMMAND && q->etcd_limits ? "&etcd_limits" : "");
 }
 
@@ -193,6 +208,7 @@ static void put_body(const struct api_request *q, struct buf *body)
     switch (q->op) {
     case API_BATCH: api_batch_encode(q->batch.writes, body); break;
     case API_COMMAND: forwarded_command_encode(q->command.command, body); break;
+    case API_MIRROR_CHANGE: mirror_change_encode(&q->mirror, body); break;
     case API_MEMBER_ADD:
     case API_MEMBER_REPLACE:
         api_member_request_encode(q->change.node, q->op == API_MEMBER_ADD, body);
@@ -252,7 +268,7 @@ static void send_request(void *self, struct server_attempt *attempt, const char 
 {
     const struct http_api *api = self;
     const struct api_request *q = attempt->request;
-    const struct operation_route *route = route_of(q->op);
+    const struct operation_route *route = is_for_mirror(q) ? mirror_route_of(q) : route_of(q->op);
     struct request_headers headers = {.count = 0};
     struct buf url, body;
     buf_init(&url, LINK_URL_BYTES);

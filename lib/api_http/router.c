@@ -435,6 +435,8 @@ struct http_api *http_api_new(struct loop *loop, struct server *server,
         add_operation(api, &operation_routes[i]);
     for (size_t i = 0; i < auth_route_count; i++)
         add_operation(api, &auth_routes[i].route);
+    for (size_t i = 0; i < mirror_route_count; i++)
+        add_operation(api, &mirror_routes[i].route);
     http_api_mount(api, &(struct http_routes){
                             .table = own, .count = sizeof(own) / sizeof(own[0]), .self = api});
     return api;

@@ -64,6 +64,8 @@ int api_error_encode(const struct api_error *e, struct buf *out)
         code = json_put_u64_after(out, ",\"configuration_index\":", e->configuration_index);
     if (code == 0 && e->has_oldest)
         code = json_put_u64_after(out, ",\"oldest\":", e->oldest);
+    if (code == 0 && e->primary)
+        code = json_put_urls_after(out, ",\"primary\":", slice_str(e->primary));
     if (code == 0 && e->found_count > 0)
         code = put_found(e, out);
     if (code == 0 && e->results_gone)

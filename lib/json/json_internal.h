@@ -37,6 +37,8 @@ int json_put_bool(struct buf *out, bool v);
 int json_put_u64_after(struct buf *out, const char *lead, uint64_t v);
 int json_put_text_after(struct buf *out, const char *lead, const char *text);
 int json_put_bool_after(struct buf *out, const char *lead, bool v);
+/* Appends `lead` and then an array of the URLs, which are separated by commas. */
+int json_put_urls_after(struct buf *out, const char *lead, struct slice urls);
 /* Appends the fields of an item, without braces. */
 struct row;
 int json_put_item_fields(struct buf *out, const struct row *row, bool with_value);

@@ -34,7 +34,7 @@ const char *route_user(struct identity who, char out[ROUTE_USER_BYTES])
 /* ---- replies ---- */
 
 enum {
-    REPLY_HEADERS = 10 + 5,                   /* the common headers, and reply.extra */
+    REPLY_HEADERS = 11 + 5,                   /* the common headers, and reply.extra */
     ERROR_BODY_BYTES = 8 * LIMIT_BATCH_BYTES, /* it may list the keys of a transaction, escaped */
 };
 
@@ -61,6 +61,8 @@ static size_t put_headers(const struct api_site *site, const struct reply *reply
         headers[k++] = (struct http_header){"RaftKV-Leader", site->leader};
     if (site->cluster[0])
         headers[k++] = (struct http_header){"RaftKV-Cluster", site->cluster};
+    if (site->partner[0])
+        headers[k++] = (struct http_header){"RaftKV-Partner", site->partner};
     headers[k++] = (struct http_header){"RaftKV-Term", site->term};
     headers[k++] = (struct http_header){"RaftKV-Index", texts->index};
     if (reply->etag) {

@@ -1,0 +1,93 @@
+/* The routes under /mirror. */
+#include <string.h>
+
+#include "lib/api_http/http_internal.h"
+#include "lib/base/check.h"
+#include "lib/json/api_mirror.h"
+#include "lib/net/url.h"
+
+/* Writes the URLs of `list`, which this destroys, in the form that members use. */
+static int complete_urls(char *list, struct buf *out, struct err *err)
+{
+    char url[LIMIT_URL_BYTES + 1];
+    buf_init(out, MIRROR_URLS_BYTES);
+    for (const char *text; (text = strsep(&list, ",")) != NULL;) {
+        if (url_complete(text, URL_PORT, url, err) != 0)
+            return ERR_BAD_REQUEST;
+        buf_printf(out, "%s%s", out->len > 0 ? "," : "", url);
+    }
+    return 0;
+}
+
+static int decode_partner(struct http_exchange *x, struct err *err)
+{
+    struct mirror_step *step = &x->call.request.mirror;
+    char urls[MIRROR_URLS_BYTES];
+    int code = api_mirror_partner_decode(x->http->body, step, urls, err);
+    code = code ? code : complete_urls(urls, &x->bytes, err);
+    step->urls = slice_of(x->bytes.data, x->bytes.len);
+    return code;
+}
+
+static bool names_partner(enum mirror_step_kind kind)
+{
+    return kind == MIRROR_FOLLOW || kind == MIRROR_OFFER;
+}
+
+static int decode_change(struct http_exchange *x, struct slice argument, struct err *err)
+{
+    struct query_parameter p[] = {{.name = "timeout"}, {.name = "redirect"}};
+    struct api_request *q = &x->call.request;
+    (void)argument;
+    q->mirror.kind = ((const struct mirror_route *)x->route)->kind;
+    int code = query_parse(x->http->query, p, 2, err);
+    code = code ? code : query_timeout(&p[0], &q->timeout_ms, err);
+    code = code ? code : query_flag(&p[1], &q->redirect, err);
+    query_release(p, 2);
+    if (code != 0)
+        return code;
+    if (q->mirror.kind == MIRROR_SEAL && q->timeout_ms == 0)
+        q->timeout_ms = API_SWITCH_TIMEOUT_DEFAULT_MS;
+    return names_partner(q->mirror.kind) ? decode_partner(x, err)
+                                         : api_empty_request_decode(x->http->body, err);
+}
+
+static void encode_mirror(const struct http_exchange *x, const struct api_response *response,
+                          struct reply *reply)
+{
+    (void)x;
+    api_mirror_encode(response->mirror, reply->body);
+}
+
+#define CHANGE(method, path, body)                                                                 \
+    {                                                                                              \
+        API_MIRROR_CHANGE, method, path, body, decode_change, encode_mirror                        \
+    }
+
+const struct mirror_route mirror_routes[] = {
+    {{API_MIRROR_STATUS, HTTP_GET, "/mirror", BODY_NONE, decode_nothing, encode_mirror},
+     MIRROR_NO_STEP},
+    {CHANGE(HTTP_POST, "/mirror/follow", BODY_SMALL), MIRROR_FOLLOW},
+    {CHANGE(HTTP_POST, "/mirror/offer", BODY_SMALL), MIRROR_OFFER},
+    {CHANGE(HTTP_POST, "/mirror/switch", BODY_SMALL), MIRROR_SEAL},
+    {CHANGE(HTTP_POST, "/mirror/promote", BODY_SMALL), MIRROR_PROMOTE},
+    {CHANGE(HTTP_DELETE, "/mirror", BODY_NONE), MIRROR_STOP},
+};
+const size_t mirror_route_count = sizeof(mirror_routes) / sizeof(mirror_routes[0]);
+
+const struct operation_route *mirror_route_of(const struct api_request *q)
+{
+    enum mirror_step_kind kind = q->op == API_MIRROR_CHANGE ? q->mirror.kind : MIRROR_NO_STEP;
+    size_t i = 0;
+    while (i < mirror_route_count &&
+           (mirror_routes[i].route.op != q->op || mirror_routes[i].kind != kind))
+        i++;
+    ASSERT(i < mirror_route_count);
+    return &mirror_routes[i].route;
+}
+
+void mirror_change_encode(const struct mirror_step *step, struct buf *body)
+{
+    if (names_partner(step->kind))
+        api_mirror_partner_encode(step, body);
+}

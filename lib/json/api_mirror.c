@@ -1,0 +1,203 @@
+#include "lib/json/api_mirror.h"
+
+#include <string.h>
+
+#include "lib/json/json_internal.h"
+
+/* ---- writing ---- */
+
+int json_put_urls_after(struct buf *out, const char *lead, struct slice urls)
+{
+    int code = buf_printf(out, "%s[", lead);
+    for (size_t at = 0; code == 0 && at < urls.len;) {
+        const uint8_t *comma = memchr(urls.data + at, ',', urls.len - at);
+        size_t end = comma ? (size_t)(comma - urls.data) : urls.len;
+        code = at > 0 ? buf_append_byte(out, ',') : 0;
+        code = code ? code : json_quote(slice_of(urls.data + at, end - at), out);
+        at = end + 1;
+    }
+    return code ? code : buf_append_byte(out, ']');
+}
+
+static int put_null_after(struct buf *out, const char *lead)
+{
+    return buf_printf(out, "%snull", lead);
+}
+
+static int put_cluster_after(struct buf *out, const char *lead, struct digest id)
+{
+    if (digest_equal(id, (struct digest){0}))
+        return put_null_after(out, lead);
+    int code = buf_append_str(out, lead);
+    return code ? code : json_put_hex128(out, id);
+}
+
+static int put_number_after(struct buf *out, const char *lead, bool known, uint64_t v)
+{
+    return known ? json_put_u64_after(out, lead, v) : put_null_after(out, lead);
+}
+
+static int put_text_after(struct buf *out, const char *lead, bool known, const char *text)
+{
+    return known ? json_put_text_after(out, lead, text) : put_null_after(out, lead);
+}
+
+int api_mirror_encode(const struct api_mirror *m, struct buf *out)
+{
+    const struct mirror_side *side = &m->side;
+    const char *theirs = mirror_role_names[m->partner_role];
+    bool heard = m->partner_heard;
+    int code = json_put_text_after(out, "{\"role\":", mirror_role_names[side->role]);
+    code = code ? code : put_cluster_after(out, ",\"cluster\":", m->cluster);
+    code = code ? code : put_cluster_after(out, ",\"partner\":", side->partner);
+    code = code ? code : json_put_urls_after(out, ",\"urls\":", slice_str(m->urls));
+    code = code ? code : json_put_u64_after(out, ",\"epoch\":", side->epoch);
+    code = code ? code : json_put_u64_after(out, ",\"version\":", side->version);
+    code = code ? code : json_put_u64_after(out, ",\"copied\":", m->copied);
+    code = code ? code : put_number_after(out, ",\"parted\":", side->parted > 0, side->parted);
+    code = code ? code : put_text_after(out, ",\"partner_role\":", heard, theirs);
+    code = code ? code : put_number_after(out, ",\"partner_version\":", heard, m->partner_version);
+    code = code ? code : json_put_u64_after(out, ",\"silent_ms\":", m->silent_ms);
+    code = code ? code : json_put_u64_after(out, ",\"lag_ms\":", m->lag_ms);
+    code = code ? code : json_put_bool_after(out, ",\"lag_known\":", m->lag_known);
+    code = code ? code : json_put_bool_after(out, ",\"broken\":", m->broken);
+    code = code ? code : put_text_after(out, ",\"problem\":", m->problem[0] != '\0', m->problem);
+    return code ? code : buf_append_byte(out, '}');
+}
+
+int api_mirror_partner_encode(const struct mirror_step *step, struct buf *out)
+{
+    int code = put_cluster_after(out, "{\"cluster\":", step->partner);
+    code = code ? code : json_put_urls_after(out, ",\"urls\":", step->urls);
+    code = code ? code : json_put_bool_after(out, ",\"fixed\":", step->fixed);
+    return code ? code : buf_append_byte(out, '}');
+}
+
+/* ---- reading ---- */
+
+static bool is_one_url(struct slice text)
+{
+    return text.len > 0 && !memchr(text.data, ',', text.len) && mirror_urls_valid(text);
+}
+
+/* Returns the number of URLs. */
+static size_t read_urls(struct json_reader *r, const char *name, char out[MIRROR_URLS_BYTES])
+{
+    const json_t *list = json_read_array(r, name, true);
+    size_t count = list ? json_array_size(list) : 0, len = 0;
+    out[0] = '\0';
+    if (count > RAFT_MEMBERS_MAX)
+        json_reader_fail(r, name, "has more than %d elements", RAFT_MEMBERS_MAX);
+    for (size_t i = 0; r->code == 0 && i < count; i++) {
+        const json_t *item = json_array_get(list, i);
+        const struct slice url = slice_of(json_string_value(item), json_string_length(item));
+        if (!is_one_url(url)) {
+            json_reader_fail(r, name, "must have one URL of at most %d bytes in each element",
+                             LIMIT_URL_BYTES);
+            break;
+        }
+        if (i > 0)
+            out[len++] = ',';
+        memcpy(out + len, url.data, url.len + 1);
+        len += url.len;
+    }
+    return count;
+}
+
+static bool is_given(const struct json_reader *r, const char *name)
+{
+    const json_t *value = json_object_get(r->object, name);
+    return value && !json_is_null(value);
+}
+
+static enum mirror_role read_role(struct json_reader *r, const char *name)
+{
+    struct slice text;
+    json_read_string(r, name, true, &text);
+    for (enum mirror_role role = 0; role < MIRROR_ROLES; role++)
+        if (json_text_is(text, mirror_role_names[role]))
+            return role;
+    json_reader_fail(r, name, "is a role that this release does not know");
+    return MIRROR_NONE;
+}
+
+static void read_mirror(struct json_reader *r, struct api_mirror *m)
+{
+    struct slice problem;
+    m->side.role = read_role(r, "role");
+    if (is_given(r, "cluster"))
+        json_read_hex128(r, "cluster", true, &m->cluster);
+    if (is_given(r, "partner"))
+        json_read_hex128(r, "partner", true, &m->side.partner);
+    read_urls(r, "urls", m->urls);
+    json_read_u64(r, "epoch", true, &m->side.epoch);
+    json_read_u64(r, "version", true, &m->side.version);
+    json_read_u64(r, "copied", true, &m->copied);
+    if (is_given(r, "parted"))
+        json_read_u64(r, "parted", true, &m->side.parted);
+    m->partner_heard = is_given(r, "partner_role");
+    if (m->partner_heard) {
+        m->partner_role = read_role(r, "partner_role");
+        json_read_u64(r, "partner_version", true, &m->partner_version);
+    }
+    json_read_u64(r, "silent_ms", true, &m->silent_ms);
+    json_read_u64(r, "lag_ms", true, &m->lag_ms);
+    json_read_bool(r, "lag_known", true, &m->lag_known);
+    json_read_bool(r, "broken", true, &m->broken);
+    /* A long text can safely be truncated, because only people read it. */
+    if (is_given(r, "problem") && json_read_string(r, "problem", true, &problem)) {
+        size_t len = problem.len < sizeof(m->problem) ? problem.len : sizeof(m->problem) - 1;
+        memcpy(m->problem, problem.data, len);
+    }
+}
+
+int api_mirror_decode(struct slice body, struct api_mirror *m, struct err *err)
+{
+    json_t *root = NULL;
+    int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
+    if (code < 0)
+        return code;
+    struct api_mirror found = {0};
+    struct json_reader r;
+    json_reader_init(&r, root, err);
+    read_mirror(&r, &found);
+    code = json_reader_end(&r, MEMBERS_MORE);
+    if (code == 0)
+        *m = found;
+    json_decref(root);
+    return code;
+}
+
+int api_mirror_partner_decode(struct slice body, struct mirror_step *step,
+                              char urls[MIRROR_URLS_BYTES], struct err *err)
+{
+    json_t *root = NULL;
+    int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
+    if (code < 0)
+        return code;
+    struct json_reader r;
+    json_reader_init(&r, root, err);
+    json_read_hex128(&r, "cluster", true, &step->partner);
+    if (digest_equal(step->partner, (struct digest){0}))
+        json_reader_fail(&r, "cluster", "must be the id of the other cluster");
+    if (read_urls(&r, "urls", urls) == 0)
+        json_reader_fail(&r, "urls", "must have the URL of at least one member");
+    step->urls = slice_str(urls);
+    json_read_bool(&r, "fixed", false, &step->fixed);
+    code = json_reader_end(&r, MEMBERS_EXACT);
+    json_decref(root);
+    return code;
+}
+
+bool api_error_primary_decode(struct slice body, char urls[MIRROR_URLS_BYTES])
+{
+    json_t *root = NULL;
+    struct json_reader r, inner;
+    if (json_parse_object(body, LIMIT_JSON_DEPTH, &root, NULL) < 0)
+        return false;
+    json_reader_init(&r, root, NULL);
+    bool found = json_read_object(&r, "error", true, &inner) &&
+                 read_urls(&inner, "primary", urls) > 0 && inner.code == 0;
+    json_decref(root);
+    return found;
+}

@@ -1,0 +1,21 @@
+/* The JSON of the routes under /mirror, in both directions; see raftkv-http(7). */
+#ifndef RAFTKV_JSON_API_MIRROR_H
+#define RAFTKV_JSON_API_MIRROR_H
+
+#include "lib/json/api.h"
+
+/* The response to GET /mirror and to every change. The decoder sets the fields of `side` that the JSON
+ * has, which are partner, role, epoch, version and parted. It refuses a role that it does not know. */
+int api_mirror_encode(const struct api_mirror *m, struct buf *out);
+int api_mirror_decode(struct slice body, struct api_mirror *m, struct err *err);
+
+/* The body of POST /mirror/follow and /mirror/offer, which has the step's partner, urls and fixed. */
+int api_mirror_partner_encode(const struct mirror_step *step, struct buf *out);
+/* step->urls then points to `urls`. The code that connects to a URL checks its form. */
+int api_mirror_partner_decode(struct slice body, struct mirror_step *step,
+                              char urls[MIRROR_URLS_BYTES], struct err *err);
+
+/* Copies the field "primary" of an error, separated by commas. Returns false if it has none. */
+bool api_error_primary_decode(struct slice body, char urls[MIRROR_URLS_BYTES]);
+
+#endif
