@@ -66,7 +66,7 @@ void print_members(struct api_status *s)
     table_print(t);
 }
 
-static void print_status(struct api_status *s)
+static void print_status(struct ctl *c, struct api_status *s)
 {
     char cluster[HEX128_BYTES];
     struct table *t = table_new(2);
@@ -86,6 +86,7 @@ static void print_status(struct api_status *s)
         table_cell(t, "format");
         table_cell(t, "%" PRIu64, s->format > 0 ? s->format : 2);
     }
+    mirror_add_role(c, t);
     if (s->change.kind) {
         table_cell(t, "change");
         table_cell(t, "%s, %s", s->change.kind, s->change.phase);
@@ -108,7 +109,7 @@ static int run_status(struct ctl *c, int argc, const char *const *argv)
     if (c->output == OUTPUT_JSON)
         ctl_print_body(c);
     else
-        print_status(&s);
+        print_status(c, &s);
     return EXIT_DONE;
 }
 

@@ -40,7 +40,7 @@ extern const struct ctl_command put_command, get_command, delete_command, batch_
     doctor_command, fault_command, backup_command, certs_command, txn_command, add_command,
     lease_command, lock_command, watch_command, dump_command, load_command, upgrade_command,
     import_etcd_command, auth_command, user_command, role_command, token_command, index_command,
-    find_command;
+    find_command, mirror_command;
 
 static inline struct slice ctl_body(const struct ctl *c)
 {
@@ -93,6 +93,15 @@ struct table *table_new(size_t columns);
 void table_cell(struct table *t, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 void table_print(struct table *t); /* also frees the table; the last column is not padded */
 void table_free(struct table *t);
+
+/* ---- watch.c ---- */
+
+void print_event(const struct ctl *c, const struct reply_event *e, bool initial);
+
+/* ---- mirror_print.c ---- */
+
+/* If the last reply came from a cluster in a mirror, adds a row with its role to a table of two columns. */
+void mirror_add_role(struct ctl *c, struct table *t);
 
 /* ---- cluster.c ---- */
 

@@ -161,7 +161,7 @@ static int verify_progress(struct doctor *d, struct err *err)
     const struct sighting *s = d->health.leader;
     int code = client_probe_write_at(s->client, s->at, &d->reply, err);
     d->write_denied = code == ERR_FORBIDDEN;
-    if (d->write_denied)
+    if (d->write_denied || code == ERR_STANDBY || code == ERR_MOVING)
         return 0;
     if (code != 0) {
         struct err why = *err;
@@ -371,7 +371,9 @@ static void note_indexes(struct doctor *d, unsigned *count)
 static void examine(struct doctor *d)
 {
     unsigned notes = 0;
+    struct err role;
     ask_leader(d);
+    doctor_survey_mirror(d);
     doctor_examine_members(d);
     doctor_examine_endpoints(d);
     bool commits = examine_writes(d);
@@ -379,6 +381,7 @@ static void examine(struct doctor *d)
     examine_encryption(d);
     if (d->count == 0)
         examine_setup(d);
+    doctor_examine_mirror(d);
     if (d->c->output == OUTPUT_JSON)
         printf("{\"findings\":[%s]", d->found.data ? (const char *)d->found.data : "");
     else if (d->count == 0)
@@ -388,6 +391,8 @@ static void examine(struct doctor *d)
         note(d, &notes, upgrade_note);
     if (d->write_denied)
         note(d, &notes, write_note);
+    if (doctor_describe_mirror(d, &role))
+        note(d, &notes, role.text);
     if (commits && d->status.format >= 3)
         note_indexes(d, &notes);
     if (d->c->output == OUTPUT_JSON)

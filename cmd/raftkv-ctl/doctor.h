@@ -1,8 +1,9 @@
 /*
- * Declarations shared by the two parts of the doctor command.
+ * Declarations shared by the parts of the doctor command.
  *
  *   doctor.c          the command, its output, and the checks of the cluster as a whole
  *   doctor_nodes.c    the checks of each endpoint and each member
+ *   doctor_mirror.c   the checks of a mirror
  *
  * A finding is one reported problem: its subject, a description, and advice.
  */
@@ -24,6 +25,7 @@ struct sighting {
     struct err trouble; /* why it did not answer, or why it gave no status */
     char sender[LIMIT_NAME_BYTES + 1]; /* RaftKV-Node of the first reply; "" accepts any node */
     char cluster[HEX128_BYTES];        /* "" if the node belongs to no cluster */
+    char partner[HEX128_BYTES];        /* "" unless that cluster is in a mirror */
     struct api_node node;
 };
 
@@ -58,6 +60,8 @@ struct doctor {
     struct client *member_client;
     struct sighting members[RAFT_MEMBERS_MAX]; /* in the same order as status.members */
     struct leader_health health;
+    struct api_mirror mirror;       /* its role is MIRROR_NONE if it is not known */
+    const struct sighting *partner; /* an endpoint of the mirror's other cluster, or NULL */
 
     struct buf found; /* the findings as JSON */
     unsigned count;
@@ -72,6 +76,15 @@ struct doctor {
 void doctor_find(struct doctor *d, const char *about, const char *what, const char *advice);
 /* Whether a problem in the leader's /health already includes a command that fixes it. */
 bool doctor_has_command(const char *problem);
+
+/* ---- doctor_mirror.c ---- */
+
+void doctor_survey_mirror(struct doctor *d);
+/* Returns whether the endpoint belongs to the mirror's other cluster, and reports it if it is down. */
+bool doctor_examine_partner(struct doctor *d, const struct sighting *s);
+void doctor_examine_mirror(struct doctor *d);
+/* Writes a note about the cluster's role, or returns false if it has none. */
+bool doctor_describe_mirror(const struct doctor *d, struct err *text);
 
 /* ---- doctor_nodes.c ---- */
 

@@ -124,6 +124,7 @@ static void sight(struct doctor *d, struct client *client, size_t at, struct sig
     if (code != 0)
         return;
     memcpy(s->sender, d->reply.node, sizeof(s->sender));
+    memcpy(s->partner, d->reply.partner, sizeof(s->partner));
     s->answers = api_node_decode(reply_body(d), &s->node, &s->trouble) == 0;
     if (s->answers)
         memcpy(s->cluster, d->reply.cluster, sizeof(s->cluster));
@@ -553,7 +554,8 @@ void doctor_examine_endpoints(struct doctor *d)
 {
     for (size_t i = 0; i < d->endpoint_count; i++) {
         const struct sighting *s = &d->endpoints[i];
-        if (endpoint_at(d, url_of(s)) != s || report_clone(d, s) || is_covered(d, s))
+        if (endpoint_at(d, url_of(s)) != s || report_clone(d, s) || is_covered(d, s) ||
+            doctor_examine_partner(d, s))
             continue;
         if (!s->answers)
             doctor_find(d, url_of(s), s->trouble.text,

@@ -107,7 +107,7 @@ static int cursor_write(const char *path, uint64_t next, struct err *err)
 
 /* ---- one event ---- */
 
-static void print_event(const struct ctl *c, const struct reply_event *e, bool initial)
+void print_event(const struct ctl *c, const struct reply_event *e, bool initial)
 {
     const char *op = reply_op_names[e->deleted ? REPLY_DELETE : REPLY_PUT];
     struct buf fields;

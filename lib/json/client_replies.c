@@ -471,3 +471,25 @@ int reply_page_decode(struct slice body, struct reply_events *events, char **cur
     *cursor = page.cursor;
     return 0;
 }
+
+/* ---- mirrors ---- */
+
+static void read_lost(struct json_reader *r, void *out)
+{
+    struct reply_lost *page = out;
+    struct reply_events *all = &page->events;
+    all->events = reply_read_list(r, "events", true, read_event, sizeof(*all->events), &all->count);
+    json_read_bool(r, "complete", true, &page->complete);
+    page->next = read_cursor(r);
+}
+
+int reply_lost_decode(struct slice body, struct reply_lost *page, struct err *err)
+{
+    *page = (struct reply_lost){0};
+    int code = reply_decode(body, read_lost, page, err);
+    if (code != 0) {
+        reply_events_release(&page->events);
+        mem_free(page->next);
+    }
+    return code;
+}

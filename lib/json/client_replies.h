@@ -118,4 +118,13 @@ int reply_page_decode(struct slice body, struct reply_events *events, char **cur
                       struct err *err);
 void reply_events_release(struct reply_events *events);
 
+/* A page of GET /mirror/lost. The caller releases `events`, which have versions of their own, and frees
+ * `next`, which is NULL on the last page. */
+struct reply_lost {
+    struct reply_events events;
+    bool complete;
+    char *next;
+};
+int reply_lost_decode(struct slice body, struct reply_lost *page, struct err *err);
+
 #endif
