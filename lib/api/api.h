@@ -47,6 +47,7 @@ enum api_op {
     API_MIRROR_STATUS,
     API_MIRROR_CHANGE,   /* mirror; the response is that of API_MIRROR_STATUS */
     API_MIRROR_EXCHANGE, /* between clusters: `value` and the response's `page` are mirror messages */
+    API_MIRROR_LOST, /* cursor and limit of `scan`; it is linearizable */
     API_UPGRADE,
     API_STATUS,
     API_MEMBERS,
@@ -206,6 +207,7 @@ struct api_request {
         struct mirror_step mirror;
         struct api_watch *watch;          /* see watch.h */
         struct api_change_request change; /* membership changes, leadership transfer */
+        bool primary; /* readiness: the cluster must also own its keys */
         raft_index digest_at;             /* for API_NODE; 0: the last flush */
         struct {
             raft_index index;
@@ -267,6 +269,7 @@ struct api_response {
         uint64_t cluster_time_ms;        /* clock; 0: not known */
         const struct api_status *status; /* status, members, changes, leadership transfer */
         const struct api_mirror *mirror;
+        const struct api_lost *lost;
         const struct api_node *node;
         const struct api_leader *leader;
         const struct api_readiness *readiness;
@@ -288,6 +291,8 @@ struct api_response {
     };
 };
 
+struct event;
+
 struct api_page_end {
     const char *next; /* the cursor; NULL at the end of the range */
     kv_version index;
@@ -303,6 +308,7 @@ struct api_row_encoder {
     int (*page_begin)(struct buf *out);                  /* may be NULL */
     int (*page_row)(struct buf *out, const struct row *row, bool keys_only, bool first);
     int (*page_end)(const struct api_page_end *end, struct buf *out);
+    int (*page_event)(struct buf *out, const struct event *event, bool first); /* lost writes */
 };
 
 struct api_call;

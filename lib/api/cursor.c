@@ -10,6 +10,10 @@
  *
  *   CURSOR_LOOKUP 1 | flags 1 | the cursor of state_index_page | crc 4
  *
+ * The cursor of lost writes has these:
+ *
+ *   CURSOR_EVENT 1 | version 8 | key | crc 4
+ *
  * The CRC32C covers all preceding bytes and detects accidental corruption. It does not prevent
  * forgery, which is harmless: a cursor can express nothing that the other parameters cannot. In
  * a restored cluster, the CRC also covers the index at which the restored log begins. That
@@ -23,11 +27,13 @@
 #include "lib/api/types.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/history.h"
 #include "lib/kv/index.h"
 
 enum {
     CURSOR_VERSION = 1,
     CURSOR_LOOKUP = 0x88, /* it makes the text begin with 'i', whereas a scan's begins with 'A' */
+    CURSOR_EVENT = 0x10,
     CURSOR_REVERSE = 1,
     CURSOR_KEYS_ONLY = 2,
     CURSOR_AT = 4,
@@ -37,6 +43,7 @@ enum {
     CURSOR_CRC_BYTES = 4,
     CURSOR_RAW_MAX = CURSOR_HEAD_BYTES + 3 * LIMIT_KEY_BYTES + CURSOR_AT_BYTES + CURSOR_CRC_BYTES,
     CURSOR_DECODED_MAX = (LIMIT_CURSOR_BYTES + 3) / 4 * 3,
+    EVENT_HEAD_BYTES = 1 + 8,
     LOOKUP_HEAD_BYTES = 2,
     LOOKUP_RAW_MAX = LOOKUP_HEAD_BYTES + INDEX_CURSOR_BYTES + CURSOR_CRC_BYTES,
 };
@@ -258,5 +265,32 @@ int lookup_cursor_decode(struct slice text, uint64_t restored, struct index_quer
     query->cursor = slice_of(storage->data, storage->len);
     query->reverse = raw[1] & CURSOR_REVERSE;
     query->keys_only = raw[1] & CURSOR_KEYS_ONLY;
+    return 0;
+}
+
+/* ---- lost writes ---- */
+
+int event_cursor_encode(const struct event_position *at, kv_version parted, struct buf *out)
+{
+    uint8_t raw[CURSOR_RAW_MAX] = {CURSOR_EVENT};
+    uint64_t version = htole64(at->version);
+    memcpy(raw + 1, &version, sizeof(version));
+    memcpy(raw + EVENT_HEAD_BYTES, at->key, at->key_len);
+    return seal(raw, EVENT_HEAD_BYTES + at->key_len, parted, out);
+}
+
+int event_cursor_decode(struct slice text, kv_version parted, struct event_position *at,
+                        struct err *err)
+{
+    uint8_t raw[CURSOR_DECODED_MAX];
+    uint64_t version;
+    size_t len;
+    if (unseal(text, parted, EVENT_HEAD_BYTES, raw, &len, NULL) != 0 || raw[0] != CURSOR_EVENT ||
+        len > EVENT_HEAD_BYTES + LIMIT_KEY_BYTES)
+        return err_set(err, ERR_BAD_REQUEST, "%s: it is not from this list of lost writes", bad);
+    memcpy(&version, raw + 1, sizeof(version));
+    at->version = le64toh(version);
+    at->key_len = (uint32_t)(len - EVENT_HEAD_BYTES);
+    memcpy(at->key, raw + EVENT_HEAD_BYTES, at->key_len);
     return 0;
 }

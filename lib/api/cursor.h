@@ -30,4 +30,10 @@ int lookup_cursor_encode(const struct index_query *query, uint64_t restored, str
 int lookup_cursor_decode(struct slice text, uint64_t restored, struct index_query *query,
                          struct buf *storage, struct err *err);
 
+/* The cursor of lost writes holds the position of an event. It is valid only with the same `parted`. */
+struct event_position;
+int event_cursor_encode(const struct event_position *at, kv_version parted, struct buf *out);
+int event_cursor_decode(struct slice text, kv_version parted, struct event_position *at,
+                        struct err *err);
+
 #endif

@@ -185,6 +185,14 @@ struct api_mirror {
     char problem[ERR_TEXT_BYTES]; /* why it does not advance; "" if it does */
 };
 
+/* A page of the writes that a deposed cluster has and its partner lacks. */
+struct api_lost {
+    kv_version parted;
+    bool complete;      /* the history reaches back to `parted` */
+    struct buf *events; /* from page_begin and page_event of the call's row encoder */
+    const char *next;   /* the cursor; NULL after the last event */
+};
+
 /* ---- health ---- */
 
 struct api_readiness {

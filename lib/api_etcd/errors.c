@@ -47,6 +47,7 @@ const struct etcd_error_form etcd_errors[ETCD_ERRORS] = {
     [ETCD_PERMISSION_NOT_GRANTED] = {GRPC_FAILED_PRECONDITION,
                                      "etcdserver: permission is not granted to the role"},
     [ETCD_INVALID_AUTH_CHANGE] = {GRPC_INVALID_ARGUMENT, "etcdserver: invalid auth management"},
+    [ETCD_NOT_SENT] = {GRPC_UNAVAILABLE, "there is no connection available"},
 };
 
 /* The server's errors that etcd has too. */
@@ -84,6 +85,8 @@ static const struct {
     {ERR_REMOVED, GRPC_UNAVAILABLE},
     {ERR_UNREACHABLE, GRPC_UNAVAILABLE},
     {ERR_AGAIN, GRPC_UNAVAILABLE},
+    {ERR_STANDBY, GRPC_UNAVAILABLE},
+    {ERR_MOVING, GRPC_UNAVAILABLE},
 };
 
 enum grpc_status etcd_status_of(const struct api_error *e, const char **text)
@@ -142,10 +145,17 @@ static enum etcd_error auth_error_of(const struct etcd_exchange *x, const struct
     return e->code == ERR_FORBIDDEN ? ETCD_PERMISSION_DENIED : ETCD_ERRORS;
 }
 
+/* Returns whether a write of clientv3 has been refused because it belongs at the other cluster of a mirror. */
+static bool belongs_elsewhere(const struct etcd_exchange *x, const struct api_error *e)
+{
+    return (e->code == ERR_STANDBY || e->code == ERR_MOVING) && e->outcome != OUTCOME_UNKNOWN &&
+           x->method->shape == ETCD_UNARY && (x->method->access & API_WRITES) && !x->transport->json;
+}
+
 enum grpc_status etcd_status_for(const struct etcd_exchange *x, const struct api_error *e,
                                  const char **text)
 {
-    enum etcd_error error = auth_error_of(x, e);
+    enum etcd_error error = belongs_elsewhere(x, e) ? ETCD_NOT_SENT : auth_error_of(x, e);
     if (error == ETCD_ERRORS)
         return etcd_status_of(e, text);
     *text = etcd_errors[error].text;

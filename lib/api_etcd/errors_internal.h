@@ -45,6 +45,7 @@ enum etcd_error {
     ETCD_PERMISSION_NOT_GIVEN,
     ETCD_PERMISSION_NOT_GRANTED,
     ETCD_INVALID_AUTH_CHANGE,
+    ETCD_NOT_SENT, /* with this one only, clientv3 repeats a write at its next endpoint */
     ETCD_ERRORS
 };
 

@@ -49,12 +49,13 @@ static struct slice first_failed(const struct buf *checks)
     return why ? slice_of(why + 1, strcspn(why + 1, "\n")) : slice_str("not ready");
 }
 
-/* With serializable=true it is a liveness probe, which must not depend on the other members. */
+/* It says whether a linearizable read would be served. With serializable=true it is a liveness probe,
+ * which must not depend on the other members. */
 static void serve_health(const struct etcd_api *api, struct http_request *r)
 {
     static const char alone[] = "serializable=true";
     struct buf checks, body;
-    bool good = is_ready(api, &checks) ||
+    bool good = (is_ready(api, &checks) && server_primary(api->server, &checks)) ||
                 (r->query.len > 0 && memmem(r->query.data, r->query.len, alone, sizeof(alone) - 1));
     buf_init(&body, 8 * (size_t)CHECKS_BYTES);
     buf_printf(&body, "{\"health\":\"%s\",\"reason\":", good ? "true" : "false");

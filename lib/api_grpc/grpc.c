@@ -42,6 +42,8 @@ static const struct {
     {ERR_TOO_STALE, GRPC_UNAVAILABLE},
     {ERR_SHUTTING_DOWN, GRPC_UNAVAILABLE},
     {ERR_REMOVED, GRPC_UNAVAILABLE},
+    {ERR_STANDBY, GRPC_UNAVAILABLE},
+    {ERR_MOVING, GRPC_UNAVAILABLE},
     {ERR_TIMEOUT, GRPC_DEADLINE_EXCEEDED},
     {ERR_UPGRADE_PENDING, GRPC_FAILED_PRECONDITION},
     {ERR_COMPACTED, GRPC_OUT_OF_RANGE},
@@ -83,7 +85,7 @@ static void answer_error(struct grpc_call *call, enum api_op op, const struct ap
 {
     static const char *const outcomes[] = {
         [OUTCOME_NOT_APPLIED] = "not_applied", [OUTCOME_UNKNOWN] = "unknown"};
-    struct grpc_trailer trailers[5] = {{"raftkv-error", err_name(e->code)}};
+    struct grpc_trailer trailers[6] = {{"raftkv-error", err_name(e->code)}};
     struct grpc_answer a = {
         .status = status_of(e), .message = e->message, .trailers = trailers, .trailer_count = 1};
     char version[24], oldest[24], found[GRPC_MISSES_SHOWN * GRPC_MISS_BYTES];
@@ -97,6 +99,8 @@ static void answer_error(struct grpc_call *call, enum api_op op, const struct ap
         snprintf(oldest, sizeof(oldest), "%" PRIu64, e->oldest);
         trailers[a.trailer_count++] = (struct grpc_trailer){"raftkv-oldest", oldest};
     }
+    if (e->primary)
+        trailers[a.trailer_count++] = (struct grpc_trailer){"raftkv-primary", e->primary};
     list_misses(e, op, found);
     if (found[0])
         trailers[a.trailer_count++] = (struct grpc_trailer){"raftkv-found", found};

@@ -6,6 +6,7 @@
  *   requests.c  the requests of raftkv.proto
  *   watch.c     the stream of a watch
  *   indexes.c   the messages about indexes
+ *   mirror.c    the status of a mirror
  *   auth.c      the messages of AuthService
  *   health.c    the messages of grpc.health.v1
  *
@@ -33,7 +34,7 @@ int grpc_take_write_options(struct grpc_exchange *x, struct slice message, struc
                             uint64_t seq, struct err *err);
 
 grpc_decoder grpc_decode_index_change, grpc_decode_index_list;
-grpc_encoder grpc_encode_indexes;
+grpc_encoder grpc_encode_indexes, grpc_encode_mirror;
 
 void grpc_identify(struct grpc_exchange *x); /* fills in the caller */
 void grpc_answer_error(const struct grpc_exchange *x, const struct api_error *e);

@@ -263,6 +263,7 @@ static const struct grpc_method methods[] = {
     {RAFTKV "IndexList", API_INDEX_LIST, grpc_decode_index_list, grpc_encode_indexes, 0, false},
     {RAFTKV "GetClusterStatus", API_STATUS, decode_nothing, encode_cluster, 0, false},
     {RAFTKV "GetNodeInfo", API_NODE, decode_nothing, encode_node, 0, false},
+    {RAFTKV "GetMirrorStatus", API_MIRROR_STATUS, decode_nothing, grpc_encode_mirror, 0, false},
     {RAFTKV "GetIndex", API_READY, decode_nothing, encode_index, 0, false},
     {AUTH "Login", API_AUTH_CHANGE, grpc_decode_login, grpc_encode_auth_change, 0, false},
     {AUTH "Read", API_AUTH_READ, grpc_decode_auth_read, grpc_encode_auth_read, 0, false},

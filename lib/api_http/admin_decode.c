@@ -27,11 +27,12 @@ int decode_node(struct http_exchange *x, struct slice argument, struct err *err)
 
 int decode_ready(struct http_exchange *x, struct slice argument, struct err *err)
 {
-    struct query_parameter p[] = {{.name = "verbose"}};
+    struct query_parameter p[] = {{.name = "verbose"}, {.name = "primary"}};
     (void)argument;
-    int code = query_parse(x->http->query, p, 1, err);
+    int code = query_parse(x->http->query, p, 2, err);
     code = code ? code : query_flag(&p[0], &x->verbose, err);
-    query_release(p, 1);
+    code = code ? code : query_flag(&p[1], &x->call.request.primary, err);
+    query_release(p, 2);
     return code;
 }
 

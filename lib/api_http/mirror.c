@@ -1,7 +1,7 @@
 /* The routes under /mirror. */
 #include <string.h>
 
-#include "lib/api_http/http_internal.h"
+#include "lib/api_http/decode_internal.h"
 #include "lib/base/check.h"
 #include "lib/json/api_mirror.h"
 #include "lib/net/url.h"
@@ -59,6 +59,33 @@ static void encode_mirror(const struct http_exchange *x, const struct api_respon
     api_mirror_encode(response->mirror, reply->body);
 }
 
+static int decode_lost(struct http_exchange *x, struct slice argument, struct err *err)
+{
+    enum { L_TIMEOUT, L_LIMIT, L_CURSOR, L_COUNT };
+    static const struct query_parameter names[L_COUNT] = {[L_TIMEOUT] = {.name = "timeout"},
+        [L_LIMIT] = {.name = "limit"}, [L_CURSOR] = {.name = "cursor"}};
+    static const struct api_row_encoder events = {.page_begin = api_lost_begin, .page_event = api_lost_event};
+    struct api_request *q = &x->call.request;
+    (void)argument;
+    int code = keep_parameters(x, names, L_COUNT, err);
+    const struct query_parameter *p = x->parameters;
+    x->call.rows = &events;
+    q->scan.cursor = given_bytes(&p[L_CURSOR]);
+    code = code ? code : query_timeout(&p[L_TIMEOUT], &q->timeout_ms, err);
+    code = code ? code : query_number(&p[L_LIMIT], LIMIT_PAGE_ITEMS, &q->scan.limit, err);
+    if (code == 0 && p[L_LIMIT].seen && q->scan.limit == 0)
+        return parameter_flaw(&p[L_LIMIT], "must be at least 1", err);
+    return code;
+}
+
+static void encode_lost(const struct http_exchange *x, const struct api_response *response,
+                        struct reply *reply)
+{
+    (void)x;
+    reply->body = response->lost->events;
+    api_lost_end(response->lost, reply->body);
+}
+
 #define CHANGE(method, path, body)                                                                 \
     {                                                                                              \
         API_MIRROR_CHANGE, method, path, body, decode_change, encode_mirror                        \
@@ -67,6 +94,7 @@ static void encode_mirror(const struct http_exchange *x, const struct api_respon
 const struct mirror_route mirror_routes[] = {
     {{API_MIRROR_STATUS, HTTP_GET, "/mirror", BODY_NONE, decode_nothing, encode_mirror},
      MIRROR_NO_STEP},
+    {{API_MIRROR_LOST, HTTP_GET, "/mirror/lost", BODY_NONE, decode_lost, encode_lost}, MIRROR_NO_STEP},
     {CHANGE(HTTP_POST, "/mirror/follow", BODY_SMALL), MIRROR_FOLLOW},
     {CHANGE(HTTP_POST, "/mirror/offer", BODY_SMALL), MIRROR_OFFER},
     {CHANGE(HTTP_POST, "/mirror/switch", BODY_SMALL), MIRROR_SEAL},

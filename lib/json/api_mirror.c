@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "lib/json/api_watch.h"
 #include "lib/json/json_internal.h"
 
 /* ---- writing ---- */
@@ -70,6 +71,25 @@ int api_mirror_partner_encode(const struct mirror_step *step, struct buf *out)
     int code = put_cluster_after(out, "{\"cluster\":", step->partner);
     code = code ? code : json_put_urls_after(out, ",\"urls\":", step->urls);
     code = code ? code : json_put_bool_after(out, ",\"fixed\":", step->fixed);
+    return code ? code : buf_append_byte(out, '}');
+}
+
+int api_lost_begin(struct buf *out)
+{
+    return buf_append_str(out, "{\"events\":[");
+}
+
+int api_lost_event(struct buf *out, const struct event *event, bool first)
+{
+    int code = first ? 0 : buf_append_byte(out, ',');
+    return code ? code : api_watch_event_encode(event, EVENT_VALUE, out);
+}
+
+int api_lost_end(const struct api_lost *page, struct buf *out)
+{
+    int code = json_put_u64_after(out, "],\"parted\":", page->parted);
+    code = code ? code : json_put_bool_after(out, ",\"complete\":", page->complete);
+    code = code ? code : put_text_after(out, ",\"next\":", page->next != NULL, page->next);
     return code ? code : buf_append_byte(out, '}');
 }
 

@@ -15,6 +15,13 @@ int api_mirror_partner_encode(const struct mirror_step *step, struct buf *out);
 int api_mirror_partner_decode(struct slice body, struct mirror_step *step,
                               char urls[MIRROR_URLS_BYTES], struct err *err);
 
+/* To encode the response to GET /mirror/lost, call api_lost_begin, api_lost_event for each event, and
+ * api_lost_end. */
+struct event;
+int api_lost_begin(struct buf *out);
+int api_lost_event(struct buf *out, const struct event *event, bool first);
+int api_lost_end(const struct api_lost *page, struct buf *out);
+
 /* Copies the field "primary" of an error, separated by commas. Returns false if it has none. */
 bool api_error_primary_decode(struct slice body, char urls[MIRROR_URLS_BYTES]);
 

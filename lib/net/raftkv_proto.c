@@ -66,6 +66,21 @@ static const struct protobuf_field member_fields[] = {
     PROTOBUF_FIELD(5, STRING, proto_member, state),
     PROTOBUF_FIELD(6, BOOL, proto_member, reachable),
     PROTOBUF_FIELD(7, UINT, proto_member, match)};
+static const struct protobuf_field mirror_fields[] = {
+    PROTOBUF_FIELD(1, STRING, proto_mirror, role),
+    PROTOBUF_FIELD(2, STRING, proto_mirror, cluster),
+    PROTOBUF_FIELD(3, STRING, proto_mirror, partner),
+    PROTOBUF_FIELD(5, UINT, proto_mirror, epoch),
+    PROTOBUF_FIELD(6, UINT, proto_mirror, version),
+    PROTOBUF_FIELD(7, UINT, proto_mirror, copied),
+    PROTOBUF_FIELD(8, UINT, proto_mirror, parted),
+    PROTOBUF_FIELD(9, STRING, proto_mirror, partner_role),
+    PROTOBUF_FIELD(10, UINT, proto_mirror, partner_version),
+    PROTOBUF_FIELD(11, UINT, proto_mirror, silent_ms),
+    PROTOBUF_FIELD(12, UINT, proto_mirror, lag_ms),
+    PROTOBUF_FIELD(13, BOOL, proto_mirror, lag_known),
+    PROTOBUF_FIELD(14, BOOL, proto_mirror, broken),
+    PROTOBUF_FIELD(15, STRING, proto_mirror, problem)};
 static const struct protobuf_field cluster_fields[] = {
     PROTOBUF_FIELD(1, STRING, proto_cluster, id),
     PROTOBUF_FIELD(2, STRING, proto_cluster, leader),
@@ -236,6 +251,7 @@ const struct protobuf_message proto_put_request = PROTOBUF_MESSAGE(put_request_f
                               proto_item = PROTOBUF_MESSAGE(item_fields),
                               proto_page_end = PROTOBUF_MESSAGE(page_end_fields),
                               proto_member = PROTOBUF_MESSAGE(member_fields),
+                              proto_mirror = PROTOBUF_MESSAGE(mirror_fields),
                               proto_cluster = PROTOBUF_MESSAGE(cluster_fields),
                               proto_node_info = PROTOBUF_MESSAGE(node_info_fields),
                               proto_guards = PROTOBUF_MESSAGE(guards_fields),

@@ -149,6 +149,13 @@ struct proto_cluster {
     uint64_t term, commit, applied, fault_tolerance, format;
 };
 
+enum { PROTO_MIRROR_URLS = 4 };
+struct proto_mirror {
+    struct slice role, cluster, partner, partner_role, problem;
+    uint64_t epoch, version, copied, parted, partner_version, silent_ms, lag_ms;
+    bool lag_known, broken;
+};
+
 struct proto_node_info {
     struct slice name, id, version, state, leader;
     uint64_t term, uptime_ms, last, commit, applied, keys, index;
@@ -163,6 +170,6 @@ extern const struct protobuf_message proto_put_request, proto_put_response, prot
     proto_watch_request, proto_event, proto_watch_end, proto_grant_request, proto_lease_request,
     proto_lease_response, proto_lease_list_request, proto_lease_show_request, proto_lease,
     proto_lease_key, proto_index, proto_index_create_request, proto_index_drop_request,
-    proto_index_list_request, proto_index_response;
+    proto_index_list_request, proto_index_response, proto_mirror;
 
 #endif

@@ -46,6 +46,8 @@ class Failure extends Error {
     }
 }
 
+let partnered = false; // The node's latest response has named the other cluster of a mirror.
+
 /** The header RaftKV-Page identifies the page behind a proxy (origin.c). */
 const pageHeaders = () => ({'RaftKV-Page': '1', ...session.token && {Authorization: `Bearer ${session.token}`}});
 
@@ -64,6 +66,7 @@ async function call(method, path, body, headers, timeoutMs = 8000) {
             body: body instanceof Uint8Array ? body : JSON.stringify(body),
             headers: {...pageHeaders(), ...headers, ...json && {'Content-Type': 'application/json'}}});
         error.message = `HTTP status ${response.status}`;
+        partnered = response.headers.has('RaftKV-Partner');
         const answer = await response.json();
         if (response.ok)
             return answer;

@@ -26,7 +26,7 @@ async function fetchRows(prefix, start) {
     /** @type {Row[]} */
     const rows = [];
     for (let queries = readableQueries(prefix, start); queries.length > 0 && rows.length <= ROWS_A_PAGE;) {
-        const page = await call('GET', `${keyRoute()}kv?limit=${ROWS_A_PAGE + 1}&${queries[0]}`);
+        const page = await readPage(`${keyRoute()}kv?limit=${ROWS_A_PAGE + 1}&${queries[0]}`);
         for (const row of /** @type {Item[]} */ (page.items).map(item => rowOf(item, prefix)))
             if (rows.length === 0 || !sameBytes(row.key, lastOf(rows).key))
                 rows.push(row);

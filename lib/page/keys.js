@@ -41,7 +41,7 @@ function openItem(item) {
 async function fetchKey(key, route = keyRoute()) {
     if (!covers(may.read, key))
         throw new Error('Your roles do not allow reading this key.');
-    const {items: [item]} = await call('GET', `${route}kv?limit=1&${readableQueries(key)[0]}`);
+    const {items: [item]} = await readPage(`${route}kv?limit=1&${readableQueries(key)[0]}`);
     return item && bytesOf(item, 'key').length === key.length ? item : undefined;
 }
 

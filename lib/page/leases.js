@@ -22,7 +22,7 @@ const leases = {
 /** Returns a lease with its first keys, or nothing if it has ended meanwhile.
  * @param {string} id @returns {Promise<Lease[]>} */
 async function fetchLease(id) {
-    const found = await call('GET', `leases/${id}?limit=${KEYS_A_LEASE}`).catch(error => {
+    const found = await readPage(`leases/${id}?limit=${KEYS_A_LEASE}`).catch(error => {
         if (error.code !== 'lease_unknown')
             throw error;
     });
@@ -43,7 +43,7 @@ async function listLeases() {
     let result;
     leases.pollAt = Infinity;
     try {
-        const page = await call('GET', `leases?limit=${LEASES_A_PAGE}${cursor && `&cursor=${cursor}`}`);
+        const page = await readPage(`leases?limit=${LEASES_A_PAGE}${cursor && `&cursor=${cursor}`}`);
         for (const {lease} of page.leases)
             shown.push(...await fetchLease(lease));
         result = {shown, next: page.next || '', failure: ''};

@@ -42,7 +42,7 @@ async function listFound() {
     const request = ++lookup.requests;
     let failure = '';
     lookup.next = ''; // A second click before the answer finds none.
-    const page = await call('GET', `${keyRoute()}kv?limit=${ROWS_A_PAGE}&${lastOf(lookup.queries)}`).catch(error => {
+    const page = await readPage(`${keyRoute()}kv?limit=${ROWS_A_PAGE}&${lastOf(lookup.queries)}`).catch(error => {
         failure = error.message;
         return {items: []};
     });

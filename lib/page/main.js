@@ -222,6 +222,7 @@ async function watch() {
         return;
     try {
         checkSession();
+        pollMirror();
         await (may.admin ? watchAsAdmin() : watchAsUser());
     } finally {
         setTimeout(watch, POLL_MS);

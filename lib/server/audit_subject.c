@@ -287,6 +287,25 @@ static void put_member_change(struct buf *line, const struct api_change_request 
         buf_append_str(line, ",\"force\":true");
 }
 
+static void put_mirror_change(struct buf *line, const struct mirror_step *step,
+                              const struct api_response *response)
+{
+    static const char *const actions[MIRROR_STEPS] = {[MIRROR_FOLLOW] = "follow",
+                                                      [MIRROR_OFFER] = "offer",
+                                                      [MIRROR_SEAL] = "switch",
+                                                      [MIRROR_PROMOTE] = "promote",
+                                                      [MIRROR_STOP] = "stop"};
+    const struct api_mirror *m = response->error ? NULL : response->mirror;
+    const struct digest partner = step->urls.len == 0 && m ? m->side.partner : step->partner;
+    char id[HEX128_BYTES];
+    audit_word(line, "action", actions[step->kind]);
+    if (!digest_equal(partner, (struct digest){0}))
+        audit_word(line, "partner", hex128(partner, id));
+    put_given(line, "urls", step->urls);
+    if (m)
+        audit_number(line, "version", m->side.version);
+}
+
 static void put_fault(struct buf *line, const struct api_fault *fault)
 {
     struct buf text;
@@ -362,6 +381,7 @@ void audit_subject(struct buf *line, const struct api_call *call,
     case API_MEMBER_PROMOTE:
     case API_MEMBER_REPLACE:
     case API_LEADER_TRANSFER: put_member_change(line, &q->change); break;
+    case API_MIRROR_CHANGE: put_mirror_change(line, &q->mirror, response); break;
     case API_BACKUP_READ:
         audit_number(line, "index", q->backup.index);
         audit_number(line, "offset", q->backup.offset);

@@ -38,6 +38,7 @@ const enum rule rules[API_OPS] = {
     [API_AUTH_CHANGE] = RULE_AUTH_CHANGE,
     [API_UPGRADE] = RULE_ADMIN,
     [API_STATUS] = RULE_MONITOR,
+    [API_MIRROR_LOST] = RULE_ADMIN,
     [API_MEMBERS] = RULE_MONITOR,
     [API_ROSTER] = RULE_OPEN, /* Patroni asks for the members before it logs in */
     [API_NODE] = RULE_MONITOR,

@@ -401,6 +401,8 @@ void report_metrics(struct server *s, struct api_call *call)
     if (replica)
         consensus(s, replica, out);
     metrics_coordination(s, out);
+    if (replica)
+        metrics_mirror(s, replica, out);
     storage(s, member, out);
     network(s, member, out);
     etcd_calls(s, out);

@@ -4,7 +4,7 @@
 
 #include "lib/server/server_internal.h"
 
-enum { SAMPLES_MAX = 213 + 3 * API_OPS + 2 * RAFT_MEMBERS_MAX + SERVER_ETCD_CALLS_MAX };
+enum { SAMPLES_MAX = 216 + MIRROR_ROLES + 3 * API_OPS + 2 * RAFT_MEMBERS_MAX + SERVER_ETCD_CALLS_MAX };
 
 struct samples {
     struct api_sample list[SAMPLES_MAX];
@@ -21,6 +21,7 @@ void metrics_add(struct samples *out, const struct metric *table, size_t count);
 void metrics_add_labelled(struct samples *out, const struct metric *m, const char *name,
                           const char *value);
 void metrics_security(const struct server *s, struct samples *out);
+void metrics_mirror(const struct server *s, const struct replica *replica, struct samples *out);
 void metrics_coordination(const struct server *s, struct samples *out);
 
 #endif

@@ -41,6 +41,7 @@ const struct operation operations[API_OPS] = {
     [API_AUTH_READ] = {"auth_read", API_READS, ROUTE_HERE, .serve = auth_read_serve},
     [API_AUTH_CHANGE] = {"auth_change", API_WRITES, ROUTE_HERE, .serve = auth_change_serve},
     [API_UPGRADE] = {"upgrade", API_WRITES, ROUTE_LEADER, .serve_member = member_upgrade},
+    [API_MIRROR_LOST] = {"mirror_lost", API_READS, ROUTE_HERE, .serve = mirror_lost_serve},
     [API_STATUS] = {"status", REPORT, ROUTE_BEST, .serve_member = member_report_status},
     [API_MEMBERS] = {"members", REPORT, ROUTE_BEST, .serve_member = member_report_status},
     [API_ROSTER] = {"roster", API_READS, ROUTE_HERE, .serve_member = member_report_roster},

@@ -21,14 +21,71 @@ void report_node(struct server *s, struct api_call *call)
     api_finish(call, &(struct api_response){.node = &node});
 }
 
-void report_health(struct server *s, struct api_call *call)
+static enum mirror_role role_of(const struct server *s)
+{
+    const struct replica *replica = member_replica(s->member);
+    return replica ? (enum mirror_role)replica_header(replica)->role : MIRROR_NONE;
+}
+
+bool server_primary(const struct server *s, struct buf *checks)
+{
+    enum mirror_role role = role_of(s);
+    if (checks && !mirror_owns(role))
+        buf_printf(checks, "[-]primary another cluster owns the keys, and the role of this one is %s\n",
+                   mirror_role_names[role]);
+    return mirror_owns(role);
+}
+
+/* ---- health ---- */
+
+/* Returns whether it has added a problem. */
+static bool add_mirror_problem(const struct api_mirror *m, struct buf *problems)
+{
+    if (m->side.role == MIRROR_DEPOSED)
+        buf_append_str(problems, "this cluster was deposed by the promotion of its partner; "
+                                 "raftkv-ctl mirror lost prints the writes that were lost");
+    else if (m->problem[0])
+        buf_printf(problems, "%s: %s", m->broken ? "the mirror is broken" : "the mirror does not advance", m->problem);
+    else
+        return false;
+    buf_append_byte(problems, '\0');
+    return true;
+}
+
+/* `mirror` is NULL if there is none. */
+static void finish_health(struct server *s, struct api_call *call, const struct api_mirror *mirror)
 {
     struct api_health health;
     struct buf problems;
     buf_init(&problems, API_REPORT_BYTES);
     member_health(s->member, &health, &problems);
+    health.writable &= mirror_takes_writes(role_of(s));
+    if (mirror && add_mirror_problem(mirror, &problems) && health.serves)
+        health.status = "degraded";
+    health.problems = slice_of(problems.data, problems.len);
     api_finish(call, &(struct api_response){.health = &health});
     buf_release(&problems);
+}
+
+static void mirror_known(void *server, struct api_call *call, struct api_response *response)
+{
+    struct api_mirror own;
+    if (response->error)
+        mirror_describe(server, &own);
+    finish_health(server, ((struct inner_call *)call)->outer, response->error ? &own : response->mirror);
+    mem_free(call);
+}
+
+/* Only the leader knows the problems of a mirror, so it is asked for them. */
+void report_health(struct server *s, struct api_call *call)
+{
+    if (role_of(s) == MIRROR_NONE) {
+        finish_health(s, call, NULL);
+        return;
+    }
+    struct inner_call *inner = mem_alloc(sizeof(*inner));
+    inner_call_init(inner, s, call, API_MIRROR_STATUS, mirror_known);
+    server_route_to_best(s, &inner->call);
 }
 
 /* ---- readiness ---- */
@@ -54,7 +111,9 @@ static struct api_readiness readiness_now(struct server *s, struct buf *checks)
 void report_ready(struct server *s, struct api_call *call)
 {
     struct buf checks;
-    const struct api_readiness readiness = readiness_now(s, &checks);
+    struct api_readiness readiness = readiness_now(s, &checks);
+    if (call->request.primary && readiness.ready && !server_primary(s, &checks))
+        readiness = (struct api_readiness){.code = ERR_STANDBY, .checks = (const char *)checks.data};
     api_finish(call, &(struct api_response){.readiness = &readiness});
     buf_release(&checks);
 }
@@ -67,11 +126,12 @@ struct ready_watch {
 };
 
 /* An event that the client is too slow to take is offered again at the next poll. */
-static void deliver(struct ready_watch *w, const struct api_readiness *readiness)
+static void deliver(const struct server *s, struct ready_watch *w, struct api_readiness readiness)
 {
-    enum api_choice now = readiness->ready ? API_YES : API_NO;
+    readiness.ready &= !w->call->request.primary || server_primary(s, NULL);
+    enum api_choice now = readiness.ready ? API_YES : API_NO;
     if (now != w->delivered &&
-        w->call->responder->event(w->call, &(struct api_response){.readiness = readiness}))
+        w->call->responder->event(w->call, &(struct api_response){.readiness = &readiness}))
         w->delivered = now;
 }
 
@@ -93,7 +153,7 @@ static void poll_watches(void *server)
         if (w->call->responder->gone(w->call))
             end_watch(s, w);
         else
-            deliver(w, &readiness);
+            deliver(s, w, readiness);
     }
     buf_release(&checks);
     if (!TAILQ_EMPTY(&s->ready_watches))
@@ -113,7 +173,7 @@ void report_ready_changes(struct server *s, struct api_call *call)
         loop_timer_at(s->ready_timer, clock_now_us() + READY_POLL_US);
     w->call = call;
     TAILQ_INSERT_TAIL(&s->ready_watches, w, link);
-    deliver(w, &readiness);
+    deliver(s, w, readiness);
     buf_release(&checks);
 }
 

@@ -82,6 +82,9 @@ uint64_t server_value_bytes_max(const struct server *s);
 bool server_auth_enabled(const struct server *s); /* as far as this node knows */
 bool server_stopping(const struct server *s);
 bool server_upgraded(const struct server *s); /* this node's state is in format 3 */
+/* Returns whether the cluster owns its keys, as far as this node knows. Otherwise it appends a line about that
+ * to `checks`, as in struct api_readiness, unless that is NULL. */
+bool server_primary(const struct server *s, struct buf *checks);
 /* Returns the consistency for a read that must be linearizable: the node's default, unless that is
  * API_STALE. */
 enum api_consistency server_strong_consistency(const struct server *s);

@@ -302,6 +302,9 @@ void kv_read_turn(struct server *s); /* ends the reads that the cache has answer
 void lookup_serve(struct server *s, struct api_call *call); /* a page or a count */
 void index_list_serve(struct server *s, struct api_call *call);
 
+/* ---- mirror_lost.c ---- */
+void mirror_lost_serve(struct server *s, struct api_call *call);
+
 /* ---- range_read.c ---- */
 struct ranges *ranges_new(void);
 void ranges_free(struct ranges *all);

@@ -106,3 +106,20 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps refusing clients; its audit log says whom and why."
+      - alert: RaftKVMirrorLags
+        expr: max by (job) (raftkv_mirror_lag_seconds) > 30
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby in the mirror of {{ $labels.job }} is over 30 s behind. Run raftkv-ctl mirror status."
+      - alert: RaftKVMirrorBroken
+        expr: max by (job) (raftkv_mirror_broken) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The mirror of {{ $labels.job }} cannot go on; raftkv-ctl mirror status says why."
+      - alert: RaftKVDeposed
+        expr: max by (job) (raftkv_mirror_role{role="deposed"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} was deposed by a promotion. Save the output of raftkv-ctl mirror lost."

@@ -1,0 +1,63 @@
+/* The line that describes the mirror, if the cluster has a partner. */
+
+const MIRROR_POLL_MS = 1000;
+
+/**
+ * @typedef {{role: string, partner: string | null, copied: number, parted: number | null,
+ *     partner_role: string | null, lag_ms: number, lag_known: boolean, broken: boolean, problem: string | null}} Mirror
+ */
+
+const mirror = {
+    status: /** @type {Mirror | undefined} */ (undefined),
+    pollAt: 0,
+    stale: false, // The latest read of keys was answered by a standby.
+};
+
+/** @param {Mirror} m */
+function mirrorSentences(m) {
+    const partner = `cluster ${String(m.partner).slice(0, 8)}`;
+    const lag = m.lag_known ? `The lag is ${duration(m.lag_ms)}.` : 'The lag is not known.';
+    return {
+        source: `This cluster is the source of a mirror, and ${partner} is its standby. ${
+            m.partner_role === 'copying' ? 'The copy is not complete yet.' : lag}`,
+        sealed: `This cluster is handing its keys over to ${partner}, and writes wait.`,
+        copying: `This cluster is copying ${partner}, and has ${counted(m.copied, 'key')} so far.`,
+        standby: `This cluster is the standby of ${partner}. ${lag}`,
+        promoted: `This cluster was promoted, and ${partner} may not know that yet.`,
+        deposed: `This cluster was deposed by ${partner}. Its writes after version ${m.parted} are lost, and ` +
+            'raftkv-ctl mirror lost prints them.',
+    }[m.role];
+}
+
+function showMirror() {
+    const m = mirror.status, bad = m && (m.broken || m.role === 'deposed');
+    show('mirror', m && m.partner !== null && [el('span', {class: bad ? 'bad' : ''}, mirrorSentences(m)),
+        m.problem !== null && el('span', {class: bad ? 'bad' : 'warn'}, ` Problem: ${m.problem}.`)],
+    mirror.stale && ' A standby takes no writes, and the keys that it shows may be out of date.');
+}
+
+/* A cluster without a partner is not asked. */
+async function pollMirror() {
+    if (!partnered)
+        Object.assign(mirror, {status: undefined, stale: false});
+    showMirror();
+    if (!partnered || !may.monitor || document.hidden || performance.now() < mirror.pollAt)
+        return;
+    mirror.pollAt = Infinity;
+    mirror.status = await call('GET', 'mirror').catch(() => undefined);
+    mirror.pollAt = performance.now() + MIRROR_POLL_MS;
+}
+
+/** Reads a page of keys or leases. A standby refuses linearizable reads, and is then asked for a stale one.
+ * @param {string} path with a query */
+async function readPage(path) {
+    let stale = false;
+    const page = await call('GET', path).catch(error => {
+        if (error.code !== 'standby')
+            throw error;
+        stale = true;
+        return call('GET', `${path}&consistency=stale`);
+    });
+    mirror.stale = stale;
+    return page;
+}
