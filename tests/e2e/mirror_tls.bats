@@ -1,0 +1,91 @@
+#!/usr/bin/env bats
+# Mirrors with TLS and users. The two sites have certificates for different hosts.
+# shellcheck disable=SC2030,SC2031,SC2034,SC2154
+
+load helper
+load ctl_jobs
+load mirror
+
+site_scheme=https
+
+start_secure_site() { # SITE DIRECTORY_OF_ITS_AUTHORITY [AUTHORITIES_IT_TRUSTS]
+    raftkv-ctl certs --dir "$2" --node "$1" >/dev/null
+    start_site "$1" 1 --tls-cert "$2/$1.crt" --tls-key "$2/$1.key" --tls-ca "${3:-$2/ca.crt}"
+    await curl -fs -o /dev/null --cacert "$2/ca.crt" "$(site_urls "$1")/readyz"
+}
+
+@test "a cluster gives nothing to a standby whose certificate comes from a foreign authority" {
+    start_secure_site a ours
+    raftkv-ctl certs --dir theirs --client unused >/dev/null
+    cat ours/ca.crt theirs/ca.crt >both.crt
+    start_secure_site b theirs both.crt
+    export RAFTKV_TLS_CA=both.crt
+    at a put secret 1
+    at a mirror start --to "$(site_urls b)" --wait 0s
+    await_mirror b '.problem // "" | test("certificate|TLS")'
+    run -5 at a mirror start --to "$(site_urls b)" --wait 200ms
+    assert_output --regexp 'still waiting: .*(certificate|TLS)'
+    mirror_is b '.role == "copying" and .copied == 0'
+    run -4 at b --consistency stale get secret
+    run -4 at b doctor
+    assert_output --regexp 'mirror: .*(certificate|TLS)'
+
+    cp both.crt ours/ca.crt
+    kill -HUP "$(pid_of a1)"
+    same_keys a b
+}
+
+@test "a standby enforces the users of its source instead of its own, and changes need the role admin" {
+    start_secure_site a tls
+    start_secure_site b tls
+    export RAFTKV_TLS_CA=tls/ca.crt
+    at a auth enable >admin.token
+    at b auth enable >former.token
+    echo former-password >former.password
+    at b --token-file former.token user add former --new-password-file former.password
+    at b --token-file former.token user grant former admin
+    export RAFTKV_TOKEN_FILE=admin.token
+    at a put shop/open 1
+    at a put payroll/closed 1
+    at a role add shop
+    at a role grant shop readwrite shop/
+    at a user add shop
+    at a user grant shop shop
+    at a user grant shop monitor
+    at a token create shop >shop.token
+
+    run -6 at a mirror start --to "$(site_urls b)"
+    assert_output --partial -- --to-token-file
+    run -6 at a --token-file shop.token mirror start --to "$(site_urls b)" --to-user former --to-password-file former.password
+    mirror_is a '.role == "none"'
+    for _ in first repeated; do
+        at a mirror start --to "$(site_urls b)" --to-token-file former.token
+    done
+    same_keys a b
+
+    run -0 at b --token-file shop.token --consistency stale get shop/open
+    run -6 at b --token-file shop.token --consistency stale get payroll/closed
+    run -6 at b --token-file former.token --consistency stale get shop/open
+    RAFTKV_TOKEN_FILE='' run -6 at b --consistency stale get shop/open
+    run -0 at ab --token-file shop.token mirror status
+    RAFTKV_TOKEN_FILE='' run -6 at ab mirror status
+    run -6 at ab --token-file shop.token mirror switch
+    run -6 at ab --token-file shop.token mirror stop
+    run -6 at b --token-file shop.token mirror promote --yes
+
+    at ba role revoke shop readwrite shop/
+    await_copy a b
+    run -6 at b --token-file shop.token --consistency stale get shop/open
+    at ab mirror switch
+    run -6 at ab --token-file shop.token put shop/open 2
+    at ab role grant shop readwrite shop/
+    at ab --token-file shop.token put shop/open 2
+    same_keys b a
+
+    kill_node b1
+    await at a mirror promote --yes
+    restart_node b1
+    await_mirror b '.role == "deposed"'
+    run -6 at ab --token-file shop.token mirror lost
+    run -0 at ab mirror lost
+}
