@@ -8,9 +8,9 @@ static void progress(const struct api_mirror *m, struct samples *out)
     bool parted = m->side.role == MIRROR_PROMOTED || m->side.role == MIRROR_DEPOSED;
     const struct metric table[] = {
         {"raftkv_mirror_lag_seconds", "gauge",
-         "the standby has every write that was acknowledged this long ago",
+         "the standby has every write that was acknowledged this long ago; 0 without a mirror",
          parted ? NAN : (double)m->lag_ms / 1000},
-        {"raftkv_mirror_silent_seconds", "gauge", "time since the partner was last heard",
+        {"raftkv_mirror_silent_seconds", "gauge", "time since the partner was last heard; 0 without a mirror",
          (double)m->silent_ms / 1000},
         {"raftkv_mirror_broken", "gauge", "1 if the mirror cannot go on without an operator",
          m->broken},
@@ -28,6 +28,6 @@ void metrics_mirror(const struct server *s, const struct replica *replica, struc
                                    role == m.side.role};
         metrics_add_labelled(out, &one, "role", mirror_role_names[role]);
     }
-    if (m.side.role != MIRROR_NONE && raft_state(replica_raft(replica)) == RAFT_LEADER)
+    if (raft_state(replica_raft(replica)) == RAFT_LEADER)
         progress(&m, out);
 }

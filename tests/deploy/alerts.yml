@@ -193,3 +193,30 @@ tests:
         exp_alerts:
           - exp_labels: {job: raftkv, instance: a, severity: warning}
             exp_annotations: {summary: "a keeps refusing clients; its audit log says whom and why."}
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_mirror_lag_seconds{job="raftkv",instance="a"}', values: 0.1x29 60 stale}
+      - {series: 'raftkv_mirror_lag_seconds{job="raftkv",instance="b"}', values: _x31 120+60x30} # the next leader
+      - {series: 'raftkv_mirror_broken{job="raftkv",instance="b"}', values: 0+0x39 1x20}
+      - {series: 'raftkv_mirror_role{job="raftkv",instance="b",role="source"}', values: 1x49 0+0x10}
+      - {series: 'raftkv_mirror_role{job="raftkv",instance="b",role="deposed"}', values: 0+0x49 1x10}
+    alert_rule_test:
+      - {alertname: RaftKVMirrorLags, eval_time: 31m}
+      - alertname: RaftKVMirrorLags
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {job: raftkv, severity: warning}
+            exp_annotations:
+              summary: "The standby in the mirror of raftkv is over 30 s behind. Run raftkv-ctl mirror status."
+      - {alertname: RaftKVMirrorBroken, eval_time: 40m}
+      - alertname: RaftKVMirrorBroken
+        eval_time: 41m
+        exp_alerts:
+          - exp_labels: {job: raftkv, severity: critical}
+            exp_annotations: {summary: "The mirror of raftkv cannot go on; raftkv-ctl mirror status says why."}
+      - {alertname: RaftKVDeposed, eval_time: 49m}
+      - alertname: RaftKVDeposed
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: raftkv, severity: critical}
+            exp_annotations: {summary: "raftkv was deposed by a promotion. Save the output of raftkv-ctl mirror lost."}

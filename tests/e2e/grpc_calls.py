@@ -32,6 +32,7 @@ METHODS = {
     "IndexDrop": (pb.IndexDropRequest, pb.IndexResponse),
     "IndexList": (pb.IndexListRequest, pb.IndexListResponse),
     "GetClusterStatus": (pb.Empty, pb.ClusterStatus),
+    "GetMirrorStatus": (pb.Empty, pb.MirrorStatus),
     "GetNodeInfo": (pb.Empty, pb.NodeInfo),
 }
 

@@ -503,6 +503,22 @@ def logins():
     sees("#login-note", "password is wrong")
 
 
+def standby():
+    """Of a standby whose source has the key a."""
+    sees("#mirror", r"is the standby of cluster \w{8}\. The lag is \d.*may be out of date")
+    sees("#keys button", "^a$")
+    press("a")
+    sees("#value", "^1$", "value")
+    press("Write")
+    sees("#outcome", "Not done")
+    picture("standby")
+    request = urllib.request.Request(f"{sys.argv[3]}/mirror/switch", b"{}", {"Content-Type": "application/json"})
+    urllib.request.urlopen(request).close()
+    kv("PUT", "b", b"2")
+    sees("#keys button", "^a\nb$")
+    sees("#mirror", r"^This cluster is the source of a mirror.*The lag is [^A]*$")
+
+
 with page(url) as browser:
     globals()[visit]()
     errors = [line for line in browser.get_log("browser") if line["source"] != "network"]

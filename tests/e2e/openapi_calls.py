@@ -1,6 +1,7 @@
-"""Exercises every operation of the OpenAPI document: openapi_calls.py DOCUMENT CA URL1 URL2 URL3 URL4
+"""Exercises every operation of the OpenAPI document: openapi_calls.py DOCUMENT CA URL1 URL2 URL3 URL4 URL5
 
 node1 and node2 are a new cluster in data format 2, with TLS and fault injection. node3 and node4 are on standby.
+node5 is a cluster of its own, with the same certificates and fault injection.
 """
 import sys
 
@@ -233,11 +234,36 @@ def users(call):
     call("POST /auth/disable", {})
 
 
+def mirrors(call):
+    def partner(node):
+        return {"cluster": call("GET /mirror", node=node)["cluster"], "urls": [call.urls[node]], "fixed": True}
+
+    def wait_role(node, role):
+        wait_for(lambda: call("GET /mirror", node=node)["role"] == role)
+
+    call("POST /mirror/switch", {}, "conflict")
+    call("GET /mirror/lost", expect="conflict")
+    call("POST /mirror/offer", partner("node5"))
+    call("DELETE /mirror")
+    call("POST /mirror/follow", partner(call.node), node="node5")
+    call("POST /mirror/offer?timeout=10s", partner("node5"))
+    wait_role("node5", "standby")
+    call("PUT /kv/a", b"", "standby", node="node5")
+    call("GET /readyz?primary=true", expect="standby", node="node5")
+    call("POST /mirror/switch", {})
+    call("PUT /kv/a", b"", node="node5")
+    call("POST /faults", {"kind": "pause"}, node="node5")
+    call("POST /mirror/promote", {})
+    call("DELETE /faults", node="node5")
+    wait_role("node5", "deposed")
+    call("GET /mirror/lost?limit=1", node="node5")
+
+
 def main(document, ca, *urls):
     call = Client(Document(document), {f"node{i + 1}": url for i, url in enumerate(urls)}, ca)
     find_leader(call)
     for part in (standby, format_2, keys, sessions, transactions, leases, watches, indexes, common_errors, reports,
-                 backups, faults, members, users):
+                 backups, faults, members, users, mirrors):
         part(call)
     successes = {(o.id, int(status), kind) for o in call.document.operations
                  for status, response in o.responses.items() if status.startswith("2") for kind in response["content"]}

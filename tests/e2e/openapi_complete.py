@@ -11,6 +11,7 @@ NOT_PUBLIC = {
     "GET /raft/hello",
     "POST /raft/message",
     "POST /raft/snapshot",
+    "POST /raft/mirror",
     "GET /forward/clock",
     "POST /forward/command",
     # These are the live page's own ways to reach operations that the document has.

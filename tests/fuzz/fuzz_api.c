@@ -4,6 +4,8 @@
 #include "lib/json/api.h"
 #include "lib/json/api_auth.h"
 #include "lib/json/api_index.h"
+#include "lib/json/api_mirror.h"
+#include "lib/kv/history.h"
 #include "lib/json/walk.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -134,6 +136,26 @@ static void fuzz_status(struct slice body)
     buf_release(&text);
 }
 
+/* What is accepted can be encoded, and the encoding is accepted too. */
+static void fuzz_mirror(struct slice body)
+{
+    struct mirror_step step = {0};
+    struct api_mirror m;
+    char urls[MIRROR_URLS_BYTES];
+    struct buf text;
+    buf_init(&text, TEXT_MAX);
+    if (api_mirror_decode(body, &m, NULL) == 0) {
+        FUZZ_CHECK(api_mirror_encode(&m, &text) == 0);
+        FUZZ_CHECK(api_mirror_decode(slice_of_buf(&text), &m, NULL) == 0);
+    } else if (api_mirror_partner_decode(body, &step, urls, NULL) == 0) {
+        FUZZ_CHECK(mirror_urls_valid(step.urls) && api_mirror_partner_encode(&step, &text) == 0);
+        FUZZ_CHECK(api_mirror_partner_decode(slice_of_buf(&text), &step, urls, NULL) == 0);
+    } else if (api_error_primary_decode(body, urls)) {
+        FUZZ_CHECK(mirror_urls_valid(slice_str(urls)));
+    }
+    buf_release(&text);
+}
+
 static void fuzz_requests(struct slice body, bool with_auto_promote)
 {
     struct api_member_request r, again;
@@ -206,6 +228,8 @@ static void fuzz_cursor(struct slice text)
 {
     struct scan_cursor c;
     struct err err = {0};
+    struct event_position at;
+    FUZZ_CHECK(event_cursor_decode(text, 0, &at, NULL) != 0 || at.key_len <= LIMIT_KEY_BYTES);
     fuzz_lookup_cursor(text);
     int code = scan_cursor_decode(text, 0, &c, &err);
     if (code != 0) {
@@ -369,6 +393,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     case 'p': fuzz_page(body); break;
     case 'd': fuzz_page_sum(body); break;
     case 's': fuzz_status(body); break;
+    case 'M': fuzz_mirror(body); break;
     case 'm': fuzz_requests(body, true); break;
     case 'r': fuzz_requests(body, false); break;
     case 'a': fuzz_any(body); break;
