@@ -44,8 +44,8 @@ async function pollMirror() {
     if (!partnered || !may.monitor || document.hidden || performance.now() < mirror.pollAt)
         return;
     mirror.pollAt = Infinity;
-    mirror.status = await call('GET', 'mirror').catch(() => undefined);
-    mirror.pollAt = performance.now() + MIRROR_POLL_MS;
+    const status = await call('GET', 'mirror').catch(() => undefined);
+    Object.assign(mirror, {status, pollAt: performance.now() + MIRROR_POLL_MS});
 }
 
 /** Reads a page of keys or leases. A standby refuses linearizable reads, and is then asked for a stale one.

@@ -1,0 +1,200 @@
+# The routes under /mirror, and what each protocol answers on the clusters of a mirror.
+# The cluster "near" has one member. The other has node1 and node2, so that it has a follower.
+# shellcheck disable=SC2016,SC2030,SC2031,SC2154 # jq's variables; bats' subshells; set by http
+load helper
+load api
+load cluster
+load etcd
+load auth
+
+teardown() {
+    [ -z "${client:-}" ] || kill "$client" 2>/dev/null || true
+    end_test
+}
+
+start_member() { # NAME [FLAG…]
+    local port
+    prepare_node "$1"
+    free_port port
+    echo "$port" >"$(node_dir "$1" grpc_port)"
+    start_etcd_node "$1" --grpc-port "$port" --audit-log "$(node_dir "$1" audit)" "${@:2}"
+}
+
+mirror_is() { # NODE FILTER
+    http GET "$1" /mirror && jq -e "$2" <<<"$http_body" >/dev/null
+}
+
+await_mirror() { wait_until "$E2E_WAIT_SECONDS" mirror_is "$@"; }
+
+cluster_of() { ask "$1" /status | jq -r .cluster; }
+
+# Makes near, which has the key a, the source.
+start_mirror() {
+    local name
+    prepare_node node1
+    prepare_node node2
+    for name in node1 node2; do
+        start_member "$name" --cluster "node1=$(url_of node1),node2=$(url_of node2)"
+    done
+    start_member near
+    wait_ready
+    LEADER=$(wait_leader node1 node2)
+    FOLLOWER=node1
+    [ "$LEADER" = node2 ] || FOLLOWER=node2
+    put near a 1
+    post "$FOLLOWER" /mirror/follow "{\"cluster\":\"$(cluster_of near)\",\"urls\":[\"127.0.0.1:$(port_of near)/\"]}"
+    holds '.role == "copying" and .urls == [$url]' --arg url "$(url_of near)"
+    post near /mirror/offer "{\"cluster\":\"$(cluster_of node1)\",\"urls\":[\"$(url_of node1)\",\"$(url_of node2)\"]}"
+    holds '.role == "source"'
+    await_mirror "$FOLLOWER" '.role == "standby" and .lag_known'
+    wait_until "$E2E_WAIT_SECONDS" says_ok "$FOLLOWER" '/kv/a?consistency=stale'
+}
+
+@test "a cluster without a mirror says so, and refuses bad requests and impossible changes" {
+    local id=5f0c1d7e9a3b48c2a6e1f4b7d8092c3e urls path
+    start_node node1
+    wait_ready
+    http GET node1 /mirror
+    holds '.role == "none" and .cluster == $id and .partner == null and .urls == [] and .problem == null' \
+        --arg id "$(http_header RaftKV-Cluster)"
+    assert_equal "$(http_header RaftKV-Partner)" ''
+    says_ok node1 '/readyz?primary'
+    for urls in '[]' '"http://127.0.0.1:1"' '["ftp://127.0.0.1:1"]' '["http://127.0.0.1:1/kv"]' \
+        '["http://ann:secret@127.0.0.1:1"]' '["127.0.0.1:70000"]'; do
+        post node1 /mirror/offer "{\"cluster\":\"$id\",\"urls\":$urls}"
+        refused 400 bad_request not_applied
+    done
+    post node1 /mirror/switch '{"force":true}'
+    refused 400 bad_request not_applied
+    for path in switch promote; do
+        post node1 "/mirror/$path" '{}'
+        refused 409 conflict not_applied
+    done
+    http GET node1 /mirror/lost
+    refused 409 conflict none
+    printf '/mirror/lost?%s\n' limit=0 limit=1000000 cursor= consistency=stale | all_refused 400 bad_request node1 GET
+    mirror_is node1 '.role == "none"'
+}
+
+@test "a standby names the primary, is ready but not writable, and its follower relays a switch" {
+    start_mirror
+    http PUT "$FOLLOWER" /kv/a --data-binary 2
+    refused 421 standby not_applied
+    holds '.error | .retryable and .primary == [$url]' --arg url "$(url_of near)"
+    assert_equal "$(http_header RaftKV-Partner)" "$(cluster_of near)"
+    printf '%s\n' /kv/a /kv /watch /leases '/readyz?primary' | all_refused 421 standby "$FOLLOWER" GET
+    says_ok "$FOLLOWER" /readyz
+    says_ok near '/readyz?primary'
+    http GET "$FOLLOWER" /health
+    replied 200
+    holds '.ready and (.writable | not) and .problems == []'
+    http GET near /health
+    holds .writable
+    assert_equal "$(metric_of "$FOLLOWER" 'raftkv_mirror_role{role="standby"}')" 1
+    assert_equal "$(metric_of "$FOLLOWER" raftkv_mirror_broken),$(metric_of "$LEADER" raftkv_mirror_broken)" ,0
+
+    post near /mirror/switch '{}'
+    holds '.role == "standby" and .epoch == 1'
+    put "$FOLLOWER" a 2
+    post "$FOLLOWER" '/mirror/switch?redirect' '{}'
+    replied 307
+    post "$FOLLOWER" /mirror/switch '{}'
+    holds '.role == "standby" and .epoch == 2 and .partner_role == "source"'
+    http GET near /kv/a
+    holds '.value == "2"'
+
+    kill_node near
+    wait_until "$E2E_WAIT_SECONDS" problem_named "$FOLLOWER" 'the mirror does not advance'
+    holds '.status == "degraded"'
+    jq -es --arg id "$(ask "$LEADER" /mirror | jq -r .partner)" \
+        'map(select(.op == "mirror_change") | [.action, .partner, .outcome]) == [["follow", $id, "ok"], ["switch", $id, "ok"]]' \
+        "$(node_dir "$FOLLOWER" audit)"
+}
+
+@test "a deposed cluster lists its lost writes in pages" {
+    local parted cursor='' pages=$BATS_TEST_TMPDIR/pages
+    start_mirror
+    stop_node node1
+    stop_node node2
+    post near /batch '{"ops":[{"op":"put","key":"c","value":"3"},{"op":"delete","key":"a"},
+        {"op":"put","key_base64":"/w==","value_base64":"/w=="}]}'
+    head -c 700000 /dev/zero >"$BATS_TEST_TMPDIR/large"
+    put near large1 "@$BATS_TEST_TMPDIR/large"
+    put near large2 "@$BATS_TEST_TMPDIR/large"
+    stop_node near
+    restart_node node1
+    restart_node node2
+    wait_ready node1 node2
+    post node1 /mirror/promote '{}'
+    holds '.role == "promoted"'
+    parted=$(the .parted)
+    restart_node near
+    wait_ready near
+    await_mirror near '.role == "deposed"'
+
+    http GET near /mirror/lost
+    holds '.parted == $parted and .complete and (.events | length) == 4 and .next != null' --argjson parted "$parted"
+    until [ "$cursor" = null ]; do
+        http GET near "/mirror/lost?limit=1${cursor:+&cursor=$cursor}"
+        holds '.events | length == 1'
+        the '.events[0] | [.op, .key // .key_base64, (.value // .value_base64 | length)] | join(" ")' >>"$pages"
+        cursor=$(the .next)
+    done
+    assert_equal "$(paste -sd, "$pages")" 'delete a 0,put c 1,put /w== 4,put large1 700000,put large2 700000'
+    http GET near '/mirror/lost?cursor=AAAAAAAAAAAAAAAAAAAAAAAA'
+    refused 400 bad_request
+    http GET near '/kv/c?consistency=stale'
+    refused 421 standby
+    problem_named near deposed
+    holds '.status == "degraded" and (.writable | not)'
+    assert_equal "$(metric_of near 'raftkv_mirror_role{role="deposed"}')" 1
+}
+
+@test "gRPC sends clients and load balancers to the cluster that owns the keys" {
+    protoc --python_out="$BATS_TEST_TMPDIR" -I "$REPO/lib/api_grpc" raftkv.proto
+    start_mirror
+    PYTHONPATH=$BATS_TEST_TMPDIR /usr/bin/python3 -B "$REPO/tests/e2e/grpc_mirror.py" \
+        "$(grpc_address_of near)" "$(grpc_address_of "$FOLLOWER")" "$(url_of near)"
+}
+
+@test "a client of etcd with the endpoints of both clusters keeps its writes, lease and watch across a switch" {
+    local standby lease request i seen=$BATS_TEST_TMPDIR/seen
+    start_mirror
+    standby=$(etcd_url_of "$FOLLOWER")
+    lease=$(etcd_ctl lease grant 600 -w json | jq .ID)
+    for request in 'kv/put {"key":"YQ=="}' 'kv/range {"key":"YQ=="}' "lease/timetolive {\"ID\":\"$lease\"}" \
+        "lease/keepalive {\"ID\":\"$lease\"}" 'lease/keepalive {"ID":"999999"}' \
+        'watch {"create_request":{"key":"YQ==","start_revision":1}}' 'lock/lock {"name":"YQ=="}'; do
+        post "$standby" "/v3/${request% *}" "${request#* }"
+        holds '(.code // .error.code) == 14 and ((.message // .error.message) | contains("standby"))'
+    done
+    assert_equal "$(etcd_ctl_at "$FOLLOWER" get a --consistency s --print-value-only)" 1
+    post "$standby" /v3/cluster/member/list '{"linearizable":true}'
+    holds '.members | length == 2'
+    http GET "$standby" /health
+    replied 503
+    http GET "$standby" /readyz
+    replied 200
+
+    ETCDCTL_API=3 etcdctl --endpoints "$(etcd_endpoints)" watch w --rev "$version" >"$seen" 3>&- &
+    client=$!
+    for i in 1 2 3; do
+        etcd_ctl put w "before$i"
+    done
+    wait_until "$E2E_WAIT_SECONDS" grep -q before3 "$seen"
+    post near /mirror/switch '{}'
+    replied 200
+    for i in 1 2 3; do
+        etcd_ctl put w "after$i"
+    done
+    wait_until "$E2E_WAIT_SECONDS" grep -q after3 "$seen"
+    assert_equal "$(grep '[0-9]' "$seen" | paste -sd' ')" 'before1 before2 before3 after1 after2 after3'
+    post "$standby" /v3/lease/keepalive "{\"ID\":\"$lease\"}"
+    holds '.result.TTL == "600"'
+}
+
+# bats test_tags=long
+@test "the live page shows a standby's role, lag and keys, and follows a switch" {
+    start_mirror
+    visit standby "$FOLLOWER" "$(url_of near)"
+}
