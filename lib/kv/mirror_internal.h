@@ -78,6 +78,8 @@ bool page_session_next(struct slice *rest, struct session *s); /* like item_next
 
 /* ---- mirror_run.c, mirror_import.c ---- */
 
+/* Fills in the fields that the record has. Returns false if it is malformed. */
+bool mirror_record_decode(struct slice value, struct mirror *m);
 void mirror_load(struct draft *d, struct mirror *m);
 void mirror_store(struct draft *d, const struct mirror *m);
 /* These return the status of struct apply_result. */

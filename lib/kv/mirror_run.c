@@ -20,7 +20,7 @@ static const struct slice nothing = {NULL, 0};
 
 /* ---- the record ---- */
 
-static bool record_decode(struct slice value, struct mirror *m)
+bool mirror_record_decode(struct slice value, struct mirror *m)
 {
     struct reader r = reader_of(value);
     m->side.partner.hi = reader_u64(&r);
@@ -55,7 +55,7 @@ void mirror_load(struct draft *d, struct mirror *m)
         return;
     const struct row row =
         draft_get(d, TABLE_SYSTEM, system_name(&name, SYSTEM_MIRROR, 0, nothing), ROW_VALUE);
-    if (!record_decode(row.value, m))
+    if (!mirror_record_decode(row.value, m))
         system_broken(d, "the record of the mirror is missing or malformed");
     if (h->role == MIRROR_NONE) { /* a restore changes only the header */
         m->side.partner = (struct digest){0};

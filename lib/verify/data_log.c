@@ -222,7 +222,6 @@ static void command_note(struct data_directory *d, struct data_line *line, const
     case COMMAND_MIRROR: mirror_note(d, line, c->mirror); return;
     case COMMAND_TICK: line->deletes = DATA_DELETES_LEASED; return;
     case COMMAND_INDEX_STEP:
-    case COMMAND_MIRROR:
     case COMMAND_UPGRADE: return;
     }
     if (c->client.len > 0)
