@@ -41,6 +41,7 @@ const enum rule rules[API_OPS] = {
     [API_MIRROR_EXCHANGE] = RULE_OPEN, /* it is admitted only from members and from the partner */
     [API_UPGRADE] = RULE_ADMIN,
     [API_STATUS] = RULE_MONITOR,
+    [API_MIRROR_LOST] = RULE_ADMIN,
     [API_MEMBERS] = RULE_MONITOR,
     [API_ROSTER] = RULE_OPEN, /* Patroni asks for the members before it logs in */
     [API_NODE] = RULE_MONITOR,
