@@ -391,14 +391,15 @@ static void respond_count(struct kv_read *r, struct api_response *response)
 
 void kv_get(struct server *s, struct api_call *call)
 {
-    static const struct read_kind get = {read_get, respond_item, NULL, false};
+    static const struct read_kind get = {read_get, respond_item, .release = NULL};
     kv_read_submit(s, call, &get, NULL);
 }
 
 void kv_scan(struct server *s, struct api_call *call)
 {
-    static const struct read_kind page = {read_page, respond_page, scan_free, false};
-    static const struct read_kind count = {read_count, respond_count, scan_free, true};
+    static const struct read_kind page = {read_page, respond_page, .release = scan_free};
+    static const struct read_kind count = {read_count, respond_count, scan_free,
+                                           .needs_upgrade = true};
     struct scan *scan;
     struct err err;
     if (scan_new(&call->request, member_restored(s->member)->begins, &scan, &err) != 0)

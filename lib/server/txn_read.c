@@ -76,7 +76,7 @@ static void collected(void *server, struct api_call *inner, struct api_response 
 static void collect_from_state(struct server *s, struct api_call *call,
                                const struct api_response *response, uint64_t now_us)
 {
-    static const struct read_kind kind = {evaluate_results, respond, query_free, false};
+    static const struct read_kind kind = {evaluate_results, respond, .release = query_free};
     struct txn_query *query = query_new(call->request.command.command->steps);
     struct collection *c = mem_alloc(sizeof(*c));
     struct api_request *q = &c->inner.call.request;
