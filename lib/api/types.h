@@ -14,6 +14,7 @@
 
 enum {
     API_TIMEOUT_DEFAULT_MS = 5000,
+    API_SWITCH_TIMEOUT_DEFAULT_MS = 20000, /* for the switch of a mirror */
     API_TIMEOUT_MAX_MS = 60000,
     API_LOCK_WAIT_MAX_MS = 600000,
     API_PAGE_BYTES = 1 << 20,   /* of the keys and values in one page of a scan */
@@ -184,6 +185,14 @@ struct api_mirror {
     uint64_t lag_ms;
     bool broken;                  /* the mirror cannot go on without an operator */
     char problem[ERR_TEXT_BYTES]; /* why it does not advance; "" if it does */
+};
+
+/* A page of the writes that a deposed cluster has and its partner lacks. */
+struct api_lost {
+    kv_version parted;
+    bool complete;      /* the history reaches back to `parted` */
+    struct buf *events; /* from page_begin and page_event of the call's row encoder */
+    const char *next;   /* the cursor; NULL after the last event */
 };
 
 /* ---- health ---- */
