@@ -73,7 +73,8 @@ static int decode_written(const struct api_request *q, struct slice body, struct
 /* A leader of an earlier release lacks the newer routes. */
 static void explain_missing_route(const struct server_attempt *attempt, struct api_error *e)
 {
-    if (attempt->request->op == API_COMMAND || attempt->request->op == API_LEADER_PREFER || is_for_mirror(attempt->request))
+    if (attempt->request->op == API_COMMAND || attempt->request->op == API_LEADER_PREFER ||
+        is_for_mirror(attempt->request))
         api_error_set(e, ERR_UPGRADE_PENDING, OUTCOME_NOT_APPLIED, STATE_UPGRADE_ADVICE);
     if (attempt->request->op == API_UPGRADE) {
         api_error_set(e, ERR_CONFLICT, OUTCOME_NOT_APPLIED,

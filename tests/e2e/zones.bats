@@ -3,6 +3,8 @@
 load helper
 load api
 load cluster
+load ctl_jobs
+load mirror
 
 QUICK=(--election-timeout 200ms --heartbeat-interval 20ms)
 
@@ -141,4 +143,13 @@ doctor_says() { # TEXT
     restart_node node1
     wait_ready node1
     status_holds node1 '.preferred_zone == "east"'
+}
+
+@test "each cluster of a mirror has its own preference" {
+    start_mirror --zone east
+    at b leader prefer west --force
+    at a leader prefer east
+    at a put key 1
+    await_copy a b
+    status_holds b1 '.preferred_zone == "west"'
 }
