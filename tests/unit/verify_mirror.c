@@ -204,8 +204,8 @@ static void hand_over(struct site *from, struct site *to)
     catch_up(from, to);
     decide(from, to, MIRROR_GIVE);
     decide(to, from, MIRROR_OPEN);
-    work(to, 30);
-    work(from, 40);
+    work(to, 80);
+    work(from, 20);
     catch_up(to, from);
     mark(to, "opened");
     mark(from, "given");
@@ -454,7 +454,7 @@ int main(void)
     hand_over(&east, &west);
     hand_over(&west, &east);
     promote();
-    ok(mark_of(&east, "opened")->header.shift > 0, "a switch has raised the shift of a cluster");
+    ok(mark_of(&east, "opened")->header.shift > 0, "the shift has risen in a cluster that had keys");
     for (size_t i = 0; i < 2; i++) {
         test_files(sites[i]);
         test_sound(sites[i]);
