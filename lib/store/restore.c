@@ -359,6 +359,7 @@ static int plan(const struct proved *file, struct restored *out, struct err *err
                              .header = file->facts.header};
     /* A promotion takes its shift from the clock, which must not be added to the clock again. */
     out->header.shift = 0;
+    out->header.opened = 0; /* the new cluster has imported nothing */
     state_header_restore(&out->header, out->begins);
     if (out->begins >= INDEX_MAX)
         return err_set(
