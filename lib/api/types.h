@@ -92,8 +92,9 @@ struct api_member {
     char name[LIMIT_NAME_BYTES + 1];
     raft_id id;
     char url[LIMIT_URL_BYTES + 1];
-    const char *role;  /* "voter", "learner", "incoming", "outgoing" */
-    const char *state; /* "leader", "follower", …; "unknown" */
+    char zone[LIMIT_ZONE_BYTES + 1]; /* "": it has none, or it is not known */
+    const char *role;                /* "voter", "learner", "incoming", "outgoing" */
+    const char *state;               /* "leader", "follower", …; "unknown" */
     uint64_t match;
     int64_t last_contact_ms; /* -1: unknown, which is null in JSON */
     bool reachable;
@@ -115,7 +116,8 @@ struct api_status {
     struct api_member members[RAFT_MEMBERS_MAX];
     struct api_change change;
     uint64_t configuration_index;
-    uint64_t format; /* of the data; 0: a node of an earlier release */
+    uint64_t format;                           /* of the data; 0: a node of an earlier release */
+    char preferred_zone[LIMIT_ZONE_BYTES + 1]; /* "": none */
 };
 
 /* A member that needs an operator. */

@@ -10,6 +10,7 @@
 #include "lib/base/mark.h"
 #include "lib/kv/mirror_internal.h"
 #include "lib/kv/state_internal.h"
+#include "lib/kv/zone.h"
 
 static bool condition_holds(const struct command *c, kv_version version)
 {
@@ -172,6 +173,7 @@ static void run(struct draft *d, struct entry *e, const struct command *c,
         for (uint32_t i = 0; i < c->expire_count && d->header.held == 0; i++)
             sessions_expire(&s->sessions, state_active(s), c->expire[i], c->cluster_time_ms);
         break;
+    case COMMAND_PREFER: zone_prefer(&d->header, c->zone); break;
     case COMMAND_UPGRADE:
         upgrade(d);
         result->version = d->version;

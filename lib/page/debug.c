@@ -82,6 +82,7 @@ static struct summary summary_of(const struct command *c)
     struct slice writes = c->writes;
     switch (c->op) {
     case COMMAND_EXPIRE_SESSIONS: return (struct summary){0};
+    case COMMAND_PREFER: return (struct summary){.op = "prefer"};
     case COMMAND_UPGRADE: return (struct summary){.op = "upgrade"};
     case COMMAND_TICK: return (struct summary){.op = "tick"};
     case COMMAND_INDEX_STEP: return (struct summary){.op = "index_step"};
@@ -247,6 +248,8 @@ static void put_core(const struct live_page *page, const struct raft *raft, stru
                member_name_of(page->member, raft_leader(raft)));
     for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
         buf_printf(out, "\"%s\":%" PRIu64 ",", numbers[i].name, numbers[i].value);
+    buf_printf(out, "\"preferred_zone\":\"%s\",",
+               replica_preferred_zone(member_replica(page->member)));
     buf_printf(out, "\"leader_ready\":%s,\"stalled\":%s",
                raft_leader_ready(raft) ? "true" : "false",
                replica_stalled(member_replica(page->member)) ? "true" : "false");

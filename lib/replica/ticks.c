@@ -58,6 +58,7 @@ void replica_header_changed(struct replica *replica, const struct state_header *
     if (!mirror_is_source(header->role))
         replica->standby_version = 0;
     replica->header = *header;
+    replica_zones_header(replica);
 }
 
 const struct state_header *replica_header(const struct replica *replica)

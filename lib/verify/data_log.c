@@ -221,6 +221,7 @@ static void command_note(struct data_directory *d, struct data_line *line, const
         return;
     case COMMAND_MIRROR: mirror_note(d, line, c->mirror); return;
     case COMMAND_TICK: line->deletes = DATA_DELETES_LEASED; return;
+    case COMMAND_PREFER:
     case COMMAND_INDEX_STEP:
     case COMMAND_UPGRADE: return;
     }
