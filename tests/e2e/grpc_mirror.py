@@ -31,7 +31,7 @@ def main(source_address, standby_address, source_url):
     assert (status.role, status.partner_role, status.urls) == ("standby", "source", [source_url]), status
     assert status.partner == source.GetClusterStatus().cluster and status.cluster == source.GetMirrorStatus().partner
 
-    assert standby.Get(key=b"a", consistency=pb.CONSISTENCY_STALE).value == b"1"
+    assert standby.Get(key=b"a", consistency=pb.STALE).value == b"1"
     assert refused(standby.Get, key=b"a")["raftkv-primary"] == source_url
     assert refused(standby.Put, key=b"a")["raftkv-outcome"] == "not_applied"
     refused(standby.LeaseGrant, ttl_ms=60000)
