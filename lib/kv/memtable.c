@@ -184,7 +184,7 @@ void memtable_write(struct memtable *m, struct hash_index overlays[TABLES],
     to->expired = w->expired;
     to->step = w->step;
     m->bytes += memrow_bytes(w->entry);
-    if (to->event)
+    if (to->event || w->row.writes > 0) /* the latter is a row that a standby copies */
         m->overflow_bytes += growth_of_key(w->row.key.len, w->row.value.len, w->deleted);
     else if (w->table == TABLE_SYSTEM && !w->deleted)
         m->overflow_bytes += growth_of_system_row(w->row.key.len, w->row.value.len);
@@ -418,7 +418,7 @@ uint32_t memtable_row_count(const struct memtable *m)
 }
 
 /* The rows are copied to the end of the array, without the fields that the state machine thread
- * may be writing. */
+ * may be writing, which are the counts of an event. */
 static struct memtable_change *changes_of(const struct memrows *rows, struct pause *pause)
 {
     struct place *places = sorted(rows, pause);
@@ -431,6 +431,8 @@ static struct memtable_change *changes_of(const struct memrows *rows, struct pau
                                  .value = at->row.value,
                                  .version = at->row.version,
                                  .timestamp_ms = at->row.timestamp_ms,
+                                 .created = at->event ? 0 : at->row.created,
+                                 .writes = at->event ? 0 : at->row.writes,
                                  .lease = at->row.lease};
         changes[i] =
             (struct memtable_change){&copies[i], at->deleted, at->expired, at->step, at->position};
