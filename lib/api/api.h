@@ -47,7 +47,7 @@ enum api_op {
     API_MIRROR_STATUS,
     API_MIRROR_CHANGE,   /* mirror; the response is that of API_MIRROR_STATUS */
     API_MIRROR_EXCHANGE, /* between clusters: `value` and the response's `page` are mirror messages */
-    API_MIRROR_LOST, /* cursor and limit of `scan`; it is linearizable */
+    API_MIRROR_LOST,     /* cursor and limit of `scan`; it is linearizable */
     API_UPGRADE,
     API_STATUS,
     API_MEMBERS,
@@ -207,7 +207,7 @@ struct api_request {
         struct mirror_step mirror;
         struct api_watch *watch;          /* see watch.h */
         struct api_change_request change; /* membership changes, leadership transfer */
-        bool primary; /* readiness: the cluster must also own its keys */
+        bool primary;                     /* readiness: the cluster must also own its keys */
         raft_index digest_at;             /* for API_NODE; 0: the last flush */
         struct {
             raft_index index;

@@ -149,7 +149,8 @@ static enum etcd_error auth_error_of(const struct etcd_exchange *x, const struct
 static bool belongs_elsewhere(const struct etcd_exchange *x, const struct api_error *e)
 {
     return (e->code == ERR_STANDBY || e->code == ERR_MOVING) && e->outcome != OUTCOME_UNKNOWN &&
-           x->method->shape == ETCD_UNARY && (x->method->access & API_WRITES) && !x->transport->json;
+           x->method->shape == ETCD_UNARY && (x->method->access & API_WRITES) &&
+           !x->transport->json;
 }
 
 enum grpc_status etcd_status_for(const struct etcd_exchange *x, const struct api_error *e,

@@ -22,7 +22,8 @@ int grpc_decode_health_watch(struct grpc_exchange *x, struct slice message, stru
     struct health q = {.status = 0};
     int code = protobuf_decode(message, &health_request, &q, err);
     x->call.request.primary = slice_compare(q.service, slice_str("primary")) == 0;
-    x->unknown_service = q.service.len > 0 && !x->call.request.primary && slice_compare(q.service, slice_str("raftkv.v1.RaftKVService")) != 0;
+    x->unknown_service = q.service.len > 0 && !x->call.request.primary &&
+                         slice_compare(q.service, slice_str("raftkv.v1.RaftKVService")) != 0;
     return code;
 }
 

@@ -22,7 +22,10 @@ static int digest_page_end(const struct api_page_end *end, struct buf *out)
     return api_page_sum_encode(&sum, out);
 }
 
-const struct api_row_encoder rows_as_json = {.item = json_item, .page_begin = api_page_begin, .page_row = api_page_row, .page_end = json_page_end};
+const struct api_row_encoder rows_as_json = {.item = json_item,
+                                             .page_begin = api_page_begin,
+                                             .page_row = api_page_row,
+                                             .page_end = json_page_end};
 const struct api_row_encoder rows_as_bytes = {.item = NULL};
 const struct api_row_encoder rows_as_digest = {.page_end = digest_page_end};
 

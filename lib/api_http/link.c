@@ -35,7 +35,6 @@ struct decoded {
         struct api_status status;
         struct api_mirror mirror;
     };
-    char primary[MIRROR_URLS_BYTES]; /* of `error` */
 };
 
 /* Stages that this release does not know are skipped. */
@@ -103,9 +102,6 @@ static int decode_response(const struct server_attempt *attempt, const struct ht
         int code = api_error_decode(result->body, &d->error, &err);
         if (code == 0 && d->error.code == ERR_NOT_FOUND)
             explain_missing_route(attempt, &d->error);
-        if (code == 0 && d->error.code == ERR_STANDBY &&
-            api_error_primary_decode(result->body, d->primary))
-            d->error.primary = d->primary;
         return code;
     }
     if (is_for_mirror(q)) {

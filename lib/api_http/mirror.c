@@ -63,8 +63,10 @@ static int decode_lost(struct http_exchange *x, struct slice argument, struct er
 {
     enum { L_TIMEOUT, L_LIMIT, L_CURSOR, L_COUNT };
     static const struct query_parameter names[L_COUNT] = {[L_TIMEOUT] = {.name = "timeout"},
-        [L_LIMIT] = {.name = "limit"}, [L_CURSOR] = {.name = "cursor"}};
-    static const struct api_row_encoder events = {.page_begin = api_lost_begin, .page_event = api_lost_event};
+                                                          [L_LIMIT] = {.name = "limit"},
+                                                          [L_CURSOR] = {.name = "cursor"}};
+    static const struct api_row_encoder events = {.page_begin = api_lost_begin,
+                                                  .page_event = api_lost_event};
     struct api_request *q = &x->call.request;
     (void)argument;
     int code = keep_parameters(x, names, L_COUNT, err);
@@ -94,7 +96,8 @@ static void encode_lost(const struct http_exchange *x, const struct api_response
 const struct mirror_route mirror_routes[] = {
     {{API_MIRROR_STATUS, HTTP_GET, "/mirror", BODY_NONE, decode_nothing, encode_mirror},
      MIRROR_NO_STEP},
-    {{API_MIRROR_LOST, HTTP_GET, "/mirror/lost", BODY_NONE, decode_lost, encode_lost}, MIRROR_NO_STEP},
+    {{API_MIRROR_LOST, HTTP_GET, "/mirror/lost", BODY_NONE, decode_lost, encode_lost},
+     MIRROR_NO_STEP},
     {CHANGE(HTTP_POST, "/mirror/follow", BODY_SMALL), MIRROR_FOLLOW},
     {CHANGE(HTTP_POST, "/mirror/offer", BODY_SMALL), MIRROR_OFFER},
     {CHANGE(HTTP_POST, "/mirror/switch", BODY_SMALL), MIRROR_SEAL},

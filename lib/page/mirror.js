@@ -24,8 +24,7 @@ function mirrorSentences(m) {
         copying: `This cluster is copying ${partner}, and has ${counted(m.copied, 'key')} so far.`,
         standby: `This cluster is the standby of ${partner}. ${lag}`,
         promoted: `This cluster was promoted, and ${partner} may not know that yet.`,
-        deposed: `This cluster was deposed by ${partner}. Its writes after version ${m.parted} are lost, and ` +
-            'raftkv-ctl mirror lost prints them.',
+        deposed: `This cluster was deposed by ${partner}, which lacks its writes after version ${m.parted}.`,
     }[m.role];
 }
 

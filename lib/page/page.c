@@ -30,9 +30,10 @@ EMBED(status_js, "lib/page/status.js");
 EMBED(mirror_js, "lib/page/mirror.js");
 EMBED(main_js, "lib/page/main.js");
 
-static const char *const scripts[] = {
-    dom_js,    api_js,    session_js, story_js,  recording_js, members_js, logs_js,   curves_js,
-    browse_js, lookup_js, keys_js,    follow_js, leases_js,    faults_js,  status_js, mirror_js, main_js};
+static const char *const scripts[] = {dom_js,     api_js,    session_js, story_js,  recording_js,
+                                      members_js, logs_js,   curves_js,  browse_js, lookup_js,
+                                      keys_js,    follow_js, leases_js,  faults_js, status_js,
+                                      mirror_js,  main_js};
 
 /* The Content-Security-Policy. Whatever a key contains, the browser runs only our script, never
  * parses a string as markup, and connects only to this node. Other pages may not frame this one,

@@ -4,7 +4,9 @@
 
 #include "lib/server/server_internal.h"
 
-enum { SAMPLES_MAX = 216 + MIRROR_ROLES + 3 * API_OPS + 2 * RAFT_MEMBERS_MAX + SERVER_ETCD_CALLS_MAX };
+enum {
+    SAMPLES_MAX = 216 + MIRROR_ROLES + 3 * API_OPS + 2 * RAFT_MEMBERS_MAX + SERVER_ETCD_CALLS_MAX
+};
 
 struct samples {
     struct api_sample list[SAMPLES_MAX];

@@ -10,8 +10,8 @@ static void progress(const struct api_mirror *m, struct samples *out)
         {"raftkv_mirror_lag_seconds", "gauge",
          "the standby has every write that was acknowledged this long ago; 0 without a mirror",
          parted ? NAN : (double)m->lag_ms / 1000},
-        {"raftkv_mirror_silent_seconds", "gauge", "time since the partner was last heard; 0 without a mirror",
-         (double)m->silent_ms / 1000},
+        {"raftkv_mirror_silent_seconds", "gauge",
+         "time since the partner was last heard; 0 without a mirror", (double)m->silent_ms / 1000},
         {"raftkv_mirror_broken", "gauge", "1 if the mirror cannot go on without an operator",
          m->broken},
     };

@@ -3,7 +3,10 @@
 #include "lib/base/mem.h"
 #include "lib/server/server_internal.h"
 
-enum { READY_POLL_US = 1000000 };
+enum {
+    READY_POLL_US = 1000000,
+    HEALTH_MIRROR_MS = 500, /* a disk that hangs must not keep the report from saying so */
+};
 
 bool server_ready(struct server *s, struct buf *checks)
 {
@@ -31,26 +34,13 @@ bool server_primary(const struct server *s, struct buf *checks)
 {
     enum mirror_role role = role_of(s);
     if (checks && !mirror_owns(role))
-        buf_printf(checks, "[-]primary another cluster owns the keys, and the role of this one is %s\n",
+        buf_printf(checks,
+                   "[-]primary another cluster owns the keys, and the role of this one is %s\n",
                    mirror_role_names[role]);
     return mirror_owns(role);
 }
 
 /* ---- health ---- */
-
-/* Returns whether it has added a problem. */
-static bool add_mirror_problem(const struct api_mirror *m, struct buf *problems)
-{
-    if (m->side.role == MIRROR_DEPOSED)
-        buf_append_str(problems, "this cluster was deposed by the promotion of its partner; "
-                                 "raftkv-ctl mirror lost prints the writes that were lost");
-    else if (m->problem[0])
-        buf_printf(problems, "%s: %s", m->broken ? "the mirror is broken" : "the mirror does not advance", m->problem);
-    else
-        return false;
-    buf_append_byte(problems, '\0');
-    return true;
-}
 
 /* `mirror` is NULL if there is none. */
 static void finish_health(struct server *s, struct api_call *call, const struct api_mirror *mirror)
@@ -60,8 +50,12 @@ static void finish_health(struct server *s, struct api_call *call, const struct 
     buf_init(&problems, API_REPORT_BYTES);
     member_health(s->member, &health, &problems);
     health.writable &= mirror_takes_writes(role_of(s));
-    if (mirror && add_mirror_problem(mirror, &problems) && health.serves)
-        health.status = "degraded";
+    if (mirror && mirror->problem[0]) {
+        buf_printf(&problems, "the mirror %s: %s",
+                   mirror->broken ? "is broken" : "does not advance", mirror->problem);
+        buf_append_byte(&problems, '\0');
+        health.status = health.serves ? "degraded" : health.status;
+    }
     health.problems = slice_of(problems.data, problems.len);
     api_finish(call, &(struct api_response){.health = &health});
     buf_release(&problems);
@@ -72,7 +66,8 @@ static void mirror_known(void *server, struct api_call *call, struct api_respons
     struct api_mirror own;
     if (response->error)
         mirror_describe(server, &own);
-    finish_health(server, ((struct inner_call *)call)->outer, response->error ? &own : response->mirror);
+    finish_health(server, ((struct inner_call *)call)->outer,
+                  response->error ? &own : response->mirror);
     mem_free(call);
 }
 
@@ -85,6 +80,7 @@ void report_health(struct server *s, struct api_call *call)
     }
     struct inner_call *inner = mem_alloc(sizeof(*inner));
     inner_call_init(inner, s, call, API_MIRROR_STATUS, mirror_known);
+    inner->call.request.timeout_ms = HEALTH_MIRROR_MS;
     server_route_to_best(s, &inner->call);
 }
 
@@ -113,7 +109,8 @@ void report_ready(struct server *s, struct api_call *call)
     struct buf checks;
     struct api_readiness readiness = readiness_now(s, &checks);
     if (call->request.primary && readiness.ready && !server_primary(s, &checks))
-        readiness = (struct api_readiness){.code = ERR_STANDBY, .checks = (const char *)checks.data};
+        readiness =
+            (struct api_readiness){.code = ERR_STANDBY, .checks = (const char *)checks.data};
     api_finish(call, &(struct api_response){.readiness = &readiness});
     buf_release(&checks);
 }

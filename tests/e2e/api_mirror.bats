@@ -145,7 +145,7 @@ start_mirror() {
     refused 400 bad_request
     http GET near '/kv/c?consistency=stale'
     refused 421 standby
-    problem_named near deposed
+    problem_named near 'has been promoted'
     holds '.status == "degraded" and (.writable | not)'
     assert_equal "$(metric_of near 'raftkv_mirror_role{role="deposed"}')" 1
 }

@@ -5,8 +5,8 @@
 #include "lib/json/api_auth.h"
 #include "lib/json/api_index.h"
 #include "lib/json/api_mirror.h"
-#include "lib/kv/history.h"
 #include "lib/json/walk.h"
+#include "lib/kv/history.h"
 #include "tests/fuzz/fuzz.h"
 
 enum { TEXT_MAX = 8 << 20 };

@@ -21,7 +21,8 @@ static void status(void)
     must(api_mirror_encode(&m, &out) == 0);
     has_str((const char *)out.data,
             "\"partner\":null,\"urls\":[],\"epoch\":0,\"version\":0,\"copied\":0,\"parted\":null,"
-            "\"partner_role\":null,\"partner_version\":null,", "what is not known is null");
+            "\"partner_role\":null,\"partner_version\":null,",
+            "what is not known is null");
     must(api_mirror_decode(written(), &back, NULL) == 0);
     ok(back.side.role == MIRROR_NONE && !back.partner_heard && !back.urls[0] && !back.problem[0],
        "and is decoded as absent");
@@ -88,10 +89,12 @@ static void partner(void)
     buf_clear(&out);
     must(api_mirror_partner_encode(&step, &out) == 0);
     must(api_mirror_partner_decode(written(), &back, urls, NULL) == 0);
-    ok(digest_equal(back.partner, step.partner) && slice_compare(back.urls, step.urls) == 0 && back.fixed,
+    ok(digest_equal(back.partner, step.partner) && slice_compare(back.urls, step.urls) == 0 &&
+           back.fixed,
        "a partner survives a relay");
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
-        if (is_i64(decode_partner(bad[i].body, &err), ERR_BAD_REQUEST, "%s is refused", bad[i].body))
+        if (is_i64(decode_partner(bad[i].body, &err), ERR_BAD_REQUEST, "%s is refused",
+                   bad[i].body))
             has_str(err.text, bad[i].cause, "with its cause");
     }
     is_i64(decode_urls(RAFT_MEMBERS_MAX, LIMIT_URL_BYTES, &err), 0, "the longest list fits");
@@ -111,7 +114,7 @@ static void primary(void)
     must(api_error_encode(&e, &out) == 0);
     has_str((const char *)out.data, "\"primary\":[\"http://a:1\",\"http://b:2\"]", "it is a list");
     must(api_error_primary_decode(written(), urls));
-    is_str(urls, e.primary, "and survives a relay");
+    is_str(urls, e.primary, "which a client can read");
 }
 
 static void cursor(void)
