@@ -28,7 +28,12 @@ await_mirror() { wait_until "$E2E_WAIT_SECONDS" mirror_is "$@"; }
 
 cluster_of() { ask "$1" /status | jq -r .cluster; }
 
-# Makes near, which has the key a, the source.
+history_begins_after() { # NODE VERSION
+    put "$1" a 1 && [ "$(metric_of "$1" raftkv_history_oldest_version)" -ge "$2" ]
+}
+
+# Makes near, which has the key a and gets the flags, the source.
+# shellcheck disable=SC2120 # the flags are optional
 start_mirror() {
     local name
     prepare_node node1
@@ -36,7 +41,7 @@ start_mirror() {
     for name in node1 node2; do
         start_member "$name" --cluster "node1=$(url_of node1),node2=$(url_of node2)"
     done
-    start_member near
+    start_member near "$@"
     wait_ready
     LEADER=$(wait_leader node1 node2)
     FOLLOWER=node1
@@ -148,6 +153,23 @@ start_mirror() {
     problem_named near 'has been promoted'
     holds '.status == "degraded" and (.writable | not)'
     assert_equal "$(metric_of near 'raftkv_mirror_role{role="deposed"}')" 1
+}
+
+# bats test_tags=long
+@test "the list of lost writes is incomplete if the history no longer reaches the promotion" {
+    start_mirror --history 1s
+    http DELETE near /mirror
+    put near trimmed 1
+    wait_until "$E2E_WAIT_SECONDS" history_begins_after near "$version"
+    post near /mirror/offer "{\"cluster\":\"$(cluster_of node1)\",\"urls\":[\"$(url_of node1)\",\"$(url_of node2)\"]}"
+    stop_node near
+    post node1 /mirror/promote '{}'
+    holds '.role == "promoted"'
+    restart_node near
+    wait_ready near
+    await_mirror near '.role == "deposed"'
+    http GET near /mirror/lost
+    holds '.complete == false and all(.events[]; .key == "a")'
 }
 
 @test "gRPC sends clients and load balancers to the cluster that owns the keys" {

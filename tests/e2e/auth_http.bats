@@ -48,7 +48,7 @@ on_both() { statuses "$1" "$LEADER" "$FOLLOWER"; }
 all_get() { sed "s/^/$1|/" | statuses "${@:2}"; } # STATUS TOKEN|- NODE…
 
 monitor_routes() {
-    printf 'GET|%s\n' /status /members /node /health /metrics /members/node{1,2}/node
+    printf 'GET|%s\n' /status /members /node /mirror /health /metrics /members/node{1,2}/node
 }
 
 admin_routes() {
@@ -57,10 +57,14 @@ admin_routes() {
     printf 'DELETE|%s\n' /members/node3 /faults /faults/1 /users/admin /users/admin/roles/admin /roles/bob \
         {,/members/node1,/members/node2}'/backup?index=1' /debug/members/node1/{faults,'debug/kv?key=a/1'}
     printf 'PUT|%s\n' /users/alice/roles/admin '/debug/members/node1/debug/kv?key=a/1'
-    printf 'POST|%s|{}\n' /leader /upgrade /members/node3/promote /auth/{enable,disable} /debug/members/node1/{batch,faults}
+    printf 'POST|%s|{}\n' /leader /upgrade /mirror/{switch,promote} /members/node3/promote /auth/{enable,disable} /debug/members/node1/{batch,faults}
     cat <<'END'
 POST|/members|{"name":"node4","url":"https://127.0.0.1:1"}
 POST|/members/node3/replace|{"name":"node4","url":"https://127.0.0.1:1"}
+POST|/mirror/follow|{"cluster":"5f0c1d7e9a3b48c2a6e1f4b7d8092c3e","urls":["https://127.0.0.1:1"]}
+POST|/mirror/offer|{"cluster":"5f0c1d7e9a3b48c2a6e1f4b7d8092c3e","urls":["https://127.0.0.1:1"]}
+DELETE|/mirror
+GET|/mirror/lost
 POST|/faults|{"kind":"isolate"}
 POST|/users|{"name":"eve"}
 POST|/users/admin/password|{"password":"mine"}

@@ -235,8 +235,9 @@ def users(call):
 
 
 def mirrors(call):
-    def partner(node):
-        return {"cluster": call("GET /mirror", node=node)["cluster"], "urls": [call.urls[node]], "fixed": True}
+    def partner(*nodes):
+        cluster = call("GET /mirror", node=nodes[0])["cluster"]
+        return {"cluster": cluster, "urls": [call.urls[node] for node in nodes], "fixed": True}
 
     def wait_role(node, role):
         wait_for(lambda: call("GET /mirror", node=node)["role"] == role)
@@ -245,7 +246,7 @@ def mirrors(call):
     call("GET /mirror/lost", expect="conflict")
     call("POST /mirror/offer", partner("node5"))
     call("DELETE /mirror")
-    call("POST /mirror/follow", partner(call.node), node="node5")
+    call("POST /mirror/follow", partner("node1", "node2"), node="node5")
     call("POST /mirror/offer?timeout=10s", partner("node5"))
     wait_role("node5", "standby")
     call("PUT /kv/a", b"", "standby", node="node5")
