@@ -192,7 +192,7 @@ in_terminal() { # INPUT ARGUMENT…
     start_mirror
     in_background adds.out bash -ec 'until [ -e enough ]; do raftkv-ctl --endpoints "$0" --timeout 30s add count 1; done' "$(site_urls a b)"
     adder=$job
-    in_background bench.out raftkv-bench --endpoints "$(site_urls b a)" --workload put --rate 200 --clients 4 --warmup 0s --duration 10m --json bench.json
+    in_background bench.out raftkv-bench --endpoints "$(site_urls b a)" --workload put --rate 200 --clients 4 --warmup 0s --time 10m
     bench=$job
     has_added() { [ "$(wc -l <adds.out)" -ge "$1" ]; }
     bench_has_written() { [ "$(at ab scan bench -o json | jq "[.items[].version, 0] | max")" -gt "$1" ]; }

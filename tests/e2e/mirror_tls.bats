@@ -42,7 +42,7 @@ start_secure_site() { # SITE DIRECTORY_OF_ITS_AUTHORITY [AUTHORITIES_IT_TRUSTS]
     at a auth enable >admin.token
     at b auth enable >former.token
     echo former-password >former.password
-    at b --token-file former.token user add former --new-password-file former.password
+    at b --token-file former.token user add former --password-file former.password
     at b --token-file former.token user grant former admin
     export RAFTKV_TOKEN_FILE=admin.token
     at a put shop/open 1
