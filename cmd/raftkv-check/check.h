@@ -7,6 +7,7 @@
 extern const struct program_command sim_command;
 extern const struct program_command scenario_command;
 extern const struct program_command explore_command;
+extern const struct program_command mirror_command;
 extern const struct program_command history_command;
 extern const struct program_command run_command;
 extern const struct program_command replicas_command;
@@ -14,5 +15,8 @@ extern const struct program_command data_command;
 extern const struct program_command replay_command;
 extern const struct program_command recover_command;
 extern const struct program_command backup_command;
+
+/* Parses the value of --seeds, such as "1..100". */
+bool seeds_parse(const char *text, uint64_t *first, uint64_t *last);
 
 #endif

@@ -14,6 +14,7 @@ static const struct program_command *const commands[] = {
     &sim_command,
     &scenario_command,
     &explore_command,
+    &mirror_command,
     &history_command,
     &run_command,
     &replicas_command,

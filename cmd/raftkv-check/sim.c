@@ -147,7 +147,7 @@ static const struct opt options[] = {
 
 /* ---- options ---- */
 
-static bool parse_range(const char *text, uint64_t *first, uint64_t *last)
+bool seeds_parse(const char *text, uint64_t *first, uint64_t *last)
 {
     char number[32];
     const char *dots = strstr(text, "..");
@@ -176,7 +176,7 @@ static int parse_setup(struct sim_setup *s, uint64_t *first, uint64_t *last)
             return command_usage(&sim_command, "--seed: '%s' is not a positive number", seed_text);
         *last = *first;
     }
-    if (seeds_text && !parse_range(seeds_text, first, last))
+    if (seeds_text && !seeds_parse(seeds_text, first, last))
         return command_usage(&sim_command, "--seeds: '%s' is not a range like 1..100", seeds_text);
     if (!seed_text && (trace_file || faults_text))
         return command_usage(&sim_command,

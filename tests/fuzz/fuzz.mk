@@ -9,7 +9,7 @@ fuzzers: $(fuzzers) $(OUT)/tests/fuzz/seeds
 $(fuzzers): $(OUT)/%: $(OUT)/obj/%.o $(archive) $(OUT)/flags
 	$(link)
 	$(Q)$(CC) $(ALL_CFLAGS) $(ALL_LDFLAGS) -fsanitize=fuzzer -o $@ $(filter %.o %.a,$^) $(LIBS)
-$(OUT)/tests/fuzz/seeds: $(call objects,tests/fuzz/seeds.c tests/support/command_text.c) $(archive) $(OUT)/flags
+$(OUT)/tests/fuzz/seeds: $(call objects,tests/fuzz/seeds.c $(patsubst %,tests/support/%.c,command_text kv_maker kv_pair)) $(archive) $(OUT)/flags
 	$(link)
 	$(Q)$(CC) $(ALL_CFLAGS) $(ALL_LDFLAGS) -o $@ $(filter %.o %.a,$^) $(LIBS)
 

@@ -16,6 +16,7 @@
 #include "lib/net/etcd_proto.h"
 #include "tests/fuzz/grpc_call.h"
 #include "tests/support/command_text.h"
+#include "tests/support/kv_pair.h"
 
 static const char *directory;
 static const char *target;
@@ -535,6 +536,43 @@ static void etcd_message_seeds(struct buf *b)
     }
 }
 
+/* Appends the pages that the standby lacks, each after its length. */
+static void mirror_pages(struct kv_pair *p, struct buf *b)
+{
+    while (kv_pair_move(p)) {
+        const uint8_t len[] = {(uint8_t)p->page.len, (uint8_t)(p->page.len >> 8)};
+        buf_append(b, len, sizeof(len));
+        buf_append(b, p->page.data, p->page.len);
+    }
+}
+
+static void mirror_seeds(struct buf *b)
+{
+    struct mirror_message m = {.urls = slice_str("u,v"), .leads = true};
+    begin("fuzz_mirror");
+    for (uint32_t items = 2; items <= 32; items *= 4) {
+        struct kv_pair p;
+        kv_pair_init(&p);
+        p.limits.items = items;
+        kv_pair_write(&p.source, "index n - - number");
+        kv_pair_write(&p.source, "client=c seq=1 put a 1 ttl=5000; put b 2");
+        kv_pair_start(&p);
+        seed('s', p.step.data, p.step.len);
+        mirror_pages(&p, b);
+        kv_pair_write(&p.source, "wait=7 if version a 0; put a 4 ttl=1000");
+        kv_pair_write(&p.source, "client=d seq=1 delete b; put c 5; put d 6");
+        mirror_pages(&p, b);
+        seed_buf('p', b);
+        seed('s', p.step.data, p.step.len);
+        m.side = (struct mirror_side){.role = items > 2 ? MIRROR_STANDBY : MIRROR_COPYING,
+                                      .version = 2};
+        m.page = slice_of(p.page.data, p.page.len);
+        failed |= mirror_message_append(b, &m) != 0;
+        seed_buf('m', b);
+        kv_pair_release(&p);
+    }
+}
+
 int main(int argc, char **argv)
 {
     if (argc != 2) {
@@ -554,6 +592,7 @@ int main(int argc, char **argv)
     http_seeds();
     command_seeds(&b);
     index_seeds();
+    mirror_seeds(&b);
     block_seeds();
     wal_seeds();
     file_seeds();
