@@ -120,7 +120,8 @@ static bool move_write(struct situation *s, int me)
         return false;
     c->side.version++;
     c->sessions = ++c->writes;
-    s->acknowledged += !c->forced;
+    if (!c->forced)
+        s->acknowledged++;
     return true;
 }
 
