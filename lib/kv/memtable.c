@@ -418,7 +418,7 @@ uint32_t memtable_row_count(const struct memtable *m)
 }
 
 /* The rows are copied to the end of the array, without the fields that the state machine thread
- * may be writing. */
+ * may be writing, which are the counts of an event. */
 static struct memtable_change *changes_of(const struct memrows *rows, struct pause *pause)
 {
     struct place *places = sorted(rows, pause);
@@ -431,6 +431,8 @@ static struct memtable_change *changes_of(const struct memrows *rows, struct pau
                                  .value = at->row.value,
                                  .version = at->row.version,
                                  .timestamp_ms = at->row.timestamp_ms,
+                                 .created = at->event ? 0 : at->row.created,
+                                 .writes = at->event ? 0 : at->row.writes,
                                  .lease = at->row.lease};
         changes[i] =
             (struct memtable_change){&copies[i], at->deleted, at->expired, at->step, at->position};
