@@ -46,8 +46,9 @@ static bool outranks(const struct mirror_side *theirs, const struct mirror_side 
 static enum mirror_step_kind next_kind(const struct mirror_side *mine,
                                        const struct mirror_side *theirs, bool bound)
 {
+    /* A side from before the mirror began is not bound either, but has a lower version. */
     if (mine->role == MIRROR_PROMOTED &&
-        (bound ? theirs->role == MIRROR_DEPOSED : theirs->revision > 0))
+        (bound ? theirs->role == MIRROR_DEPOSED : theirs->version > mine->parted))
         return MIRROR_RELEASE;
     if (bound && outranks(theirs, mine))
         return MIRROR_DEPOSE;
