@@ -175,15 +175,16 @@ void site_init(struct world *w, struct site *s)
 {
     static const uint32_t rows[] = {1, 3, 10, 100};
     s->id = (struct digest){prng_next(&w->prng), prng_next(&w->prng)};
-    s->clock_ms = one_in(w, 2) ? 0 : pick(w, UINT64_C(1) << 32);
     s->wall_offset_ms = pick(w, 100000);
-    s->leader = &s->members[pick(w, SITE_MEMBERS)];
     for (struct member *m = s->members; m < s->members + SITE_MEMBERS; m++) {
         m->map = base_map_new();
         m->auth = auth_new();
         m->memtable_rows = rows[pick(w, sizeof(rows) / sizeof(rows[0]))];
         member_start(w, m);
     }
+    site_elect(w, s); /* in place of the first membership */
+    site_elect(w, s);
+    s->clock_ms = one_in(w, 2) ? 0 : pick(w, UINT64_C(1) << 32);
 }
 
 void site_release(struct site *s)

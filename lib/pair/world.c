@@ -166,7 +166,7 @@ static void act_wait(struct world *w, struct site *s)
 static void act_as_operator(struct world *w, struct site *s)
 {
     const struct settings *o = &w->settings;
-    enum mirror_step_kind start = s == w->sites ? MIRROR_OFFER : MIRROR_FOLLOW;
+    enum mirror_step_kind start = s->line && s->header.role != MIRROR_STANDBY ? MIRROR_OFFER : MIRROR_FOLLOW;
     if (s->header.revision == 0 || (one_in(w, 8) && !w->promoted))
         world_order(w, s, start);
     else if (one_in(w, 10))
