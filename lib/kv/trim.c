@@ -73,12 +73,11 @@ uint64_t state_trim_due_ms(const struct state_header *h, uint64_t keep_ms, uint6
     return kept_ms < UINT64_MAX - ended_ms ? ended_ms + kept_ms : UINT64_MAX;
 }
 
-/* Returns whether the events up to `last` must stay for a standby. It may need any of them if its version is
- * not known, and none if it has lost some already. */
+/* Returns whether the events up to `last` must stay for a standby. A version below the floor does not show that
+ * the standby has lost some already, because it may come from a late message. */
 static bool is_awaited(const struct state_header *h, const struct command *tick, kv_version last)
 {
-    kv_version has = tick->standby_version;
-    return mirror_is_source(h->role) && last > has && (has == 0 || has >= h->floor) &&
+    return mirror_is_source(h->role) && last > tick->standby_version &&
            h->history_bytes - h->floor_bytes <= tick->standby_bytes;
 }
 
