@@ -9,7 +9,12 @@
 #include "lib/kv/state_internal.h"
 #include "lib/kv/wire_internal.h"
 
-enum { NUMBER_BYTES = 8, DEADLINE_ROW_BYTES = 4 * NUMBER_BYTES + LIMIT_KEY_BYTES };
+enum {
+    NUMBER_BYTES = 8,
+    LEASE_ROW_BYTES = 4 * NUMBER_BYTES,
+    WAITER_HEAD_BYTES = 3 * NUMBER_BYTES, /* its key follows */
+    DEADLINE_ROW_BYTES = WAITER_HEAD_BYTES + LIMIT_KEY_BYTES,
+};
 
 static const struct slice nothing = {NULL, 0};
 
@@ -49,10 +54,13 @@ static bool system_row_fits(const struct item *item)
     const struct row *row = &item->row;
     bool deleted = item->flags & ITEM_DELETED;
     struct index index;
-    if (has_deadline(row))
-        return row->key.len == 1 + NUMBER_BYTES &&
-               (deleted || (row->value.len >= 2 * (size_t)NUMBER_BYTES &&
-                            row->value.len <= DEADLINE_ROW_BYTES));
+    size_t len = row->value.len;
+    if (has_deadline(row) && row->key.len != 1 + NUMBER_BYTES)
+        return false;
+    if (row->key.data[0] == SYSTEM_LEASE)
+        return deleted || len == LEASE_ROW_BYTES;
+    if (row->key.data[0] == SYSTEM_WAITER)
+        return deleted || (len > WAITER_HEAD_BYTES && len <= DEADLINE_ROW_BYTES);
     return row->key.data[0] != SYSTEM_INDEX || deleted || index_decode(row, &index);
 }
 
