@@ -235,6 +235,7 @@ test: $(OUT)/flags
 		races '$(submake) VARIANT=tsan $(BUILD)/tsan/races && $(BUILD)/tsan/races 3 >/dev/null' \
 		sim '$(BUILD)/bin/raftkv-check sim --seeds 1..500 --jobs $(JOBS)' \
 		explore 'tests/sim/explore.sh 100000 $(BUILD)/bin/raftkv-check --jobs $(JOBS)' \
+		mirror '$(BUILD)/bin/raftkv-check mirror --seeds 1..100 && $(BUILD)/bin/raftkv-check mirror --search' \
 		e2e '$(MAKE) --no-print-directory e2e'
 
 test-all: export E2E_FULL_LOAD = 1
@@ -247,6 +248,8 @@ test-all:
 		points 'RAFTKV_POINTS=10000 $(BUILD)/san/tests/unit/store_points' \
 		sim '$(BUILD)/bin/raftkv-check sim --seeds 1..10000 --coverage --jobs $(JOBS)' \
 		explore 'tests/sim/explore.sh 10000000 $(BUILD)/bin/raftkv-check --jobs $(JOBS)' \
+		mirror '$(BUILD)/bin/raftkv-check mirror --seeds 1..5000 --coverage && $(BUILD)/san/bin/raftkv-check mirror' \
+		hand-over '$(BUILD)/bin/raftkv-check mirror --search --writes 2 --switches 3' \
 		histories 'RAFTKV_HISTORIES=1000000 $(BUILD)/san/tests/unit/history_model' \
 		odd 'RAFTKV_HISTORIES=100000 $(BUILD)/san/tests/unit/history_odd' \
 		same 'tests/sim/same.sh 20 $(BUILD)/bin/raftkv-check $(BUILD)/clang/bin/raftkv-check' \

@@ -50,10 +50,11 @@ static int run_search(void)
            report.states, report.depth, report.transitions);
     if (report.violation[0])
         return EXIT_VIOLATED;
-    printf("result        %s\n",
-           report.complete
-               ? "no violation in any state within the bounds"
-               : "inconclusive: the --states limit was reached; no violation was found before that");
+    printf(
+        "result        %s\n",
+        report.complete
+            ? "no violation in any state within the bounds"
+            : "inconclusive: the --states limit was reached; no violation was found before that");
     return report.complete ? EXIT_DONE : EXIT_INCONCLUSIVE;
 }
 
@@ -102,7 +103,8 @@ const struct program_command mirror_command = {
     .summary = "simulate or search the two clusters of a mirror",
     .options = options,
     .option_count = sizeof(options) / sizeof(options[0]),
-    .footer = "Exit codes: 0 no violation, 9 a violation was found, 10 the search reached --states, or\n"
-              "--coverage found a situation that was not reached.\n",
+    .footer =
+        "Exit codes: 0 no violation, 9 a violation was found, 10 the search reached --states, or\n"
+        "--coverage found a situation that was not reached.\n",
     .run = run,
 };

@@ -10,7 +10,8 @@
  * The standby thus equals the source at one version, up to its cursor, and the source holds no snapshot. A version
  * that is too large for a page is sent in parts, which the standby stores and applies together with the last one.
  *
- * The functions that take a state run on the state machine thread.
+ * A page must come from a linearizable read, because the standby may have sessions and parts that an older state
+ * does not know. It fits only the revision at which the standby asked for it. The functions that take a state run on the state machine thread.
  */
 #ifndef RAFTKV_KV_MIRROR_PAGE_H
 #define RAFTKV_KV_MIRROR_PAGE_H

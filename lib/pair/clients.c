@@ -197,8 +197,8 @@ static maker_function *any_maker(struct world *w)
         uint32_t percent;
         maker_function *make;
     } makers[] = {
-        {26, make_lone},       {10, make_batch},       {20, make_transaction},
-        {3, make_range_delete}, {16, make_lease_call}, {10, make_lock},
+        {26, make_lone},        {10, make_batch},       {20, make_transaction},
+        {3, make_range_delete}, {16, make_lease_call},  {10, make_lock},
         {10, make_user_change}, {4, make_index_change}, {1, make_version_change},
     };
     size_t i = 0;

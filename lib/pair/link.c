@@ -1,6 +1,7 @@
 /*
- * What the leaders of a mirror do, and the network between them. This repeats the rules of lib/server/mirror.c
- * without its timers. A member that lags may act as a leader that does not know yet that it was deposed.
+ * What the leaders of a mirror do, and the network between them. This repeats the rules of lib/server/mirror_exchange.c
+ * without its timers. A member that lags may ask and decide, as a leader does that has been deposed without knowing it.
+ * It never answers, because an answer is a linearizable read.
  */
 #include <inttypes.h>
 
@@ -85,9 +86,8 @@ void link_poll(struct world *w, struct site *s)
 {
     const struct mirror_message m = message_of(w, s, speaker(w, s));
     if (m.side.role != MIRROR_NONE)
-        send_message(w,
-                     (struct parcel){PARCEL_REQUEST, partner_of(w, s), .revision = m.side.revision},
-                     &m);
+        send_message(
+            w, (struct parcel){PARCEL_REQUEST, partner_of(w, s), .revision = m.side.revision}, &m);
 }
 
 static bool feeds(const struct site *s, const struct mirror_side *mine,
@@ -112,7 +112,7 @@ static void hear(struct world *w, struct site *s, const struct mirror_message *t
 static void answer(struct world *w, const struct parcel *p, const struct mirror_message *request)
 {
     struct site *s = p->to;
-    struct member *m = speaker(w, s);
+    struct member *m = s->leader;
     struct mirror_message reply = message_of(w, s, m);
     struct buf page;
     struct err err;
@@ -120,7 +120,7 @@ static void answer(struct world *w, const struct parcel *p, const struct mirror_
     if (feeds(s, &reply.side, request)) {
         reply.refusal = state_export(m->state, &request->side, &request->position,
                                      &w->settings.pages, &page, &err);
-        if (reply.refusal != ERR_COMPACTED && reply.refusal != ERR_FUTURE_VERSION)
+        if (reply.refusal != ERR_COMPACTED)
             world_expect(w, reply.refusal, &err);
         reply.page = slice_of(page.data, reply.refusal == 0 ? page.len : 0);
         world_trace(w,

@@ -184,11 +184,11 @@ static bool move_export(struct situation *s, int me)
     uint8_t sessions = (uint8_t)(c->heard.sessions_at + (c->heard.sessions_at < c->sessions));
     bool news = theirs.role == MIRROR_COPYING || theirs.version < mine.version ||
                 sessions > theirs.sessions_at;
-    return mirror_bound(ids[me], &mine, ids[!me], &theirs) && mirror_feeds(&mine, &theirs) && news &&
-           !is_broken(c, &c->heard) &&
-           propose(&s->clusters[!me],
-                   (struct proposal){MIRROR_IMPORT, c->heard.revision,
-                                     .page = {c->side.version, c->writes, c->side.epoch, sessions}});
+    return mirror_bound(ids[me], &mine, ids[!me], &theirs) && mirror_feeds(&mine, &theirs) &&
+           news && !is_broken(c, &c->heard) &&
+           propose(&s->clusters[!me], (struct proposal){MIRROR_IMPORT, c->heard.revision,
+                                                        .page = {c->side.version, c->writes,
+                                                                 c->side.epoch, sessions}});
 }
 
 static bool move_commit(struct situation *s, int me)
@@ -273,7 +273,8 @@ static const char *stuck(struct situation s)
             return "a switch does not end although messages flow";
         if (c->side.role == MIRROR_PROMOTED)
             return "a promotion does not end although messages flow";
-        independent |= c->forced && (c->keeps_from > c->side.parted || other->keeps_from > c->side.parted);
+        independent |=
+            c->forced && (c->keeps_from > c->side.parted || other->keeps_from > c->side.parted);
         owners += mirror_takes_writes(c->side.role) || (move_time_out(&s, i) && move_commit(&s, i));
     }
     if (owners == 0)

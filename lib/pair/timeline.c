@@ -171,7 +171,8 @@ static void promoted(struct world *w, struct site *s, kv_version had)
 static void deposed(struct world *w, struct site *s)
 {
     if (!w->promoted || s->header.parted != w->parted) {
-        world_fail(w, "%s is deposed as of version %" PRIu64 ", but the clusters parted at %" PRIu64,
+        world_fail(w,
+                   "%s is deposed as of version %" PRIu64 ", but the clusters parted at %" PRIu64,
                    s->name, s->header.parted, w->parted);
         return;
     }

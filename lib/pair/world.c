@@ -166,7 +166,8 @@ static void act_wait(struct world *w, struct site *s)
 static void act_as_operator(struct world *w, struct site *s)
 {
     const struct settings *o = &w->settings;
-    enum mirror_step_kind start = s->line && s->header.role != MIRROR_STANDBY ? MIRROR_OFFER : MIRROR_FOLLOW;
+    enum mirror_step_kind start =
+        s->line && s->header.role != MIRROR_STANDBY ? MIRROR_OFFER : MIRROR_FOLLOW;
     if (s->header.revision == 0 || (one_in(w, 8) && !w->promoted))
         world_order(w, s, start);
     else if (one_in(w, 10))
@@ -185,8 +186,8 @@ static void act(struct world *w)
         uint32_t percent;
         void (*run)(struct world *w, struct site *s);
     } actions[] = {
-        {34, act_write},   {6, act_repeat}, {20, act_poll},  {10, act_deliver},
-        {12, act_wait},    {8, site_disturb}, {3, site_elect}, {7, act_as_operator},
+        {34, act_write}, {6, act_repeat},   {20, act_poll},  {10, act_deliver},
+        {12, act_wait},  {8, site_disturb}, {3, site_elect}, {7, act_as_operator},
     };
     const uint64_t switches = w->counts[PAIR_SWITCHES];
     struct site *s = &w->sites[pick(w, SITES)];

@@ -35,7 +35,8 @@ struct member {
     struct state *state;
     struct auth *auth; /* follows state_auth_changes, as the server's copy does */
     uint32_t memtable_rows;
-    bool base_ahead; /* the base has the oldest frozen memtable, and the state does not know that yet */
+    bool
+        base_ahead; /* the base has the oldest frozen memtable, and the state does not know that yet */
 };
 
 struct logged {
@@ -94,7 +95,7 @@ struct answer {
     const struct site *site; /* NULL: the request has not been applied */
     struct apply_result result;
     kv_version version; /* that of its entry */
-    uint64_t results; /* a hash of a transaction's results; 0 if there are none */
+    uint64_t results;   /* a hash of a transaction's results; 0 if there are none */
 };
 
 struct request {
@@ -184,7 +185,7 @@ void site_release(struct site *s);
 /* Adds the times to a command, appends it to the log, and checks the state that follows. */
 struct apply_result site_commit(struct world *w, struct site *s, struct command c);
 void site_elect(struct world *w, struct site *s);
-void site_tick(struct world *w, struct site *s); /* with the leader's other housekeeping */
+void site_tick(struct world *w, struct site *s);    /* with the leader's other housekeeping */
 void site_disturb(struct world *w, struct site *s); /* a member applies, flushes or restarts */
 void site_catch_up(struct world *w, struct site *s, struct member *m, raft_index index);
 void site_flush(struct world *w, struct site *s); /* every base then has the whole log */

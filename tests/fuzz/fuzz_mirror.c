@@ -21,8 +21,8 @@ static void answer(struct state *source, const struct mirror_message *m)
     struct buf page;
     struct err err;
     buf_init(&page, MIRROR_PAGE_BYTES_MAX);
-    int code = state_export(source, &m->side, &m->position,
-                            &(struct mirror_page_limits){64, 2, 1}, &page, &err);
+    int code = state_export(source, &m->side, &m->position, &(struct mirror_page_limits){64, 2, 1},
+                            &page, &err);
     FUZZ_CHECK(code == 0 || code == ERR_COMPACTED || code == ERR_FUTURE_VERSION);
     buf_release(&page);
 }

@@ -124,9 +124,11 @@ static void api_seeds(struct buf *b)
     e.primary = "http://a:1,http://b:1";
     api_error_encode(&e, b);
     seed_buf('M', b);
-    api_mirror_encode(&(struct api_mirror){.urls = "http://a:1", .partner_heard = true, .problem = "p"}, b);
+    api_mirror_encode(
+        &(struct api_mirror){.urls = "http://a:1", .partner_heard = true, .problem = "p"}, b);
     seed_buf('M', b);
-    api_mirror_partner_encode(&(struct mirror_step){.partner = {1, 2}, .urls = slice_str(e.primary)}, b);
+    api_mirror_partner_encode(
+        &(struct mirror_step){.partner = {1, 2}, .urls = slice_str(e.primary)}, b);
     seed_buf('M', b);
     struct row row = {slice_of("k\0", 2), slice_of("\xff", 1), 1, 2, 1, 1, 9};
     api_item_encode(&row, true, b);
@@ -572,8 +574,8 @@ static void mirror_seeds(struct buf *b)
         mirror_pages(&p, b);
         seed_buf('p', b);
         seed('s', p.step.data, p.step.len);
-        m.side = (struct mirror_side){.role = items > 2 ? MIRROR_STANDBY : MIRROR_COPYING,
-                                      .version = 2};
+        m.side =
+            (struct mirror_side){.role = items > 2 ? MIRROR_STANDBY : MIRROR_COPYING, .version = 2};
         m.page = slice_of(p.page.data, p.page.len);
         failed |= mirror_message_append(b, &m) != 0;
         seed_buf('m', b);

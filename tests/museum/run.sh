@@ -16,7 +16,7 @@
 #     Class: NN
 #     Caught-by: unit PROGRAM [NAME=VALUE…]    must fail; the settings go to its environment
 #                sim ARGS, explore ARGS        raftkv-check; must end with status 9
-#                scenario FILE                 likewise
+#                scenario FILE, mirror ARGS    likewise
 #                e2e FILE FILTER               bats; for what nothing else can show
 #     Expect: a text of the failing output: the name of the case or invariant; or "runs for ever"
 #     Seconds: how long it may run (optional)
@@ -64,7 +64,7 @@ expectations() { # FILE
 target_of() {
     case $1 in
     unit) echo "build/tests/unit/$2" ;;
-    sim | explore | scenario) echo build/bin/raftkv-check ;;
+    sim | explore | scenario | mirror) echo build/bin/raftkv-check ;;
     e2e) echo "all tools" ;;
     *) return 1 ;;
     esac
@@ -175,7 +175,7 @@ catch() { # COMMAND EXPECT
         [ "$2" != "$status" ] || status=caught
     elif [ $status = 0 ]; then
         status='NOT CAUGHT'
-    elif [[ ${words[0]} =~ ^(sim|explore|scenario)$ ]] && [ $status != 9 ]; then
+    elif [[ ${words[0]} =~ ^(sim|explore|scenario|mirror)$ ]] && [ $status != 9 ]; then
         status="exit status $status"
     elif ! failing_lines "$output" | grep -aqF -- "$2"; then
         status='caught by another'
@@ -251,14 +251,14 @@ for patch in "${patches[@]}"; do
         target_of "${words[@]}" >/dev/null || complain "$name: no kind of test: ${words[*]}"
     done < <(header "$patch" Caught-by)
     ! expectations "$patch" | grep -qx '' || complain "$name: a line 'Caught-by:' lacks its 'Expect:'"
-    [ "$(header "$patch" Class)" = "${name:0:2}" ] || complain "$name: its class is another"
+    [ "$(header "$patch" Class)" = "${name%%[!0-9]*}" ] || complain "$name: its class is another"
 done
 awk -F'\t' -v patches="${patches[*]##*/}" '
     FILENAME ~ /classes/ && !/^#/ { title[$1] = $2; count++; next }
     !/^#/ && NF { if (!($1 in title)) { print "museum: no class " $1; bad = 1 }; absent[$1] = $2 }
     END {
         n = split(patches, names, " ")
-        for (i = 1; i <= n; i++) here[substr(names[i], 1, 2)] = 1
+        for (i = 1; i <= n; i++) { sub(/[^0-9].*/, "", names[i]); here[names[i]] = 1 }
         for (c in here) if (!(c in title)) { print "museum: no class " c; bad = 1 }
         for (i = 1; i <= count; i++) {
             c = sprintf("%02d", i)
@@ -281,7 +281,7 @@ for bug in ${BUGS:-}; do
     for i in "${!patches[@]}"; do
         name=${patches[i]##*/}
         case $bug in
-        "${name%.patch}" | "${name%%-*}" | "${name:0:2}") chosen[i]=${patches[i]} known=yes ;;
+        "${name%.patch}" | "${name%%-*}" | "${name%%[!0-9]*}") chosen[i]=${patches[i]} known=yes ;;
         esac
     done
     [ -n "$known" ] || die "no such bug: $bug"
@@ -335,7 +335,8 @@ table() {
     cat "$room"/results/* | awk -F'\t' '
         {
             bugs += !($1 in bug); bug[$1]
-            classes += !(substr($1, 1, 2) in class); class[substr($1, 1, 2)]
+            number = $1; sub(/[^0-9].*/, "", number)
+            classes += !(number in class); class[number]
             if ($2 == "caught") print $5 + $6
             else if (!($1 in missed)) { missed[$1]; n++ }
         }
@@ -359,7 +360,7 @@ paragraph() { # HEADING TEXT
 story() { # PATCH
     local name script
     name=$(basename "$1" .patch)
-    printf '\n==== Bug %s: %s\n' "${name%%-*}" "$(sed -n "s/^${name:0:2}\t//p" "$museum/classes.tsv")"
+    printf '\n==== Bug %s: %s\n' "${name%%-*}" "$(sed -n "s/^${name%%[!0-9]*}\t//p" "$museum/classes.tsv")"
     paragraph 'What goes wrong' "$(header "$1" Bug)"
     paragraph 'Who had it' "$(header "$1" Origin)"
     script=$(header "$1" Caught-by | sed -n 's/^scenario //p' | head -n 1)

@@ -17,7 +17,8 @@ void kv_pair_release(struct kv_pair *p);
  * valid until the next call. */
 struct command kv_pair_command(struct kv_pair *p, const struct kv_rig *rig,
                                enum mirror_step_kind kind);
-int kv_pair_step(struct kv_pair *p, struct kv_rig *rig, enum mirror_step_kind kind); /* its status */
+int kv_pair_step(struct kv_pair *p, struct kv_rig *rig,
+                 enum mirror_step_kind kind); /* its status */
 void kv_pair_start(struct kv_pair *p);
 int kv_pair_export(struct kv_pair *p); /* puts the standby's next page into p->page */
 /* Exports and imports one page. Returns false instead if it has no news. */

@@ -61,7 +61,8 @@ static uint64_t parts_of(const struct kv_rig *rig)
 /* Writes the largest value under the longest key, with a lease and a session. */
 static void put_largest(struct kv_rig *rig, char letter)
 {
-    uint8_t *bytes = memset(mem_alloc(LIMIT_VALUE_BYTES_CEILING), letter, LIMIT_VALUE_BYTES_CEILING);
+    uint8_t *bytes =
+        memset(mem_alloc(LIMIT_VALUE_BYTES_CEILING), letter, LIMIT_VALUE_BYTES_CEILING);
     const struct txn_step put = {TXN_THEN, TXN_PUT, slice_of(bytes, LIMIT_KEY_BYTES),
                                  slice_of(bytes, LIMIT_VALUE_BYTES_CEILING), .ttl_ms = 1000};
     const char client[] = {letter, '\0'};
@@ -230,9 +231,10 @@ static void errors_of_the_base_change_nothing(void)
 
 static void only_an_unused_cluster_follows(void)
 {
-    static const char *const uses[][2] = {
-        {"set a 1", "tick"}, {"set a 1", "unset a"}, {"grant ttl=1000", "tick"},
-        {"index n - - number", "tick"}};
+    static const char *const uses[][2] = {{"set a 1", "tick"},
+                                          {"set a 1", "unset a"},
+                                          {"grant ttl=1000", "tick"},
+                                          {"index n - - number", "tick"}};
     for (size_t i = 0; i < sizeof(uses) / sizeof(uses[0]); i++) {
         struct kv_pair p;
         kv_pair_init(&p);
@@ -261,7 +263,10 @@ static void truncated_pages_are_malformed(void)
     kv_pair_release(&p);
 }
 
-enum { AT = 2, MALFORMED = 1 }; /* the standby's version, and a status for pages that cannot be logged */
+enum {
+    AT = 2,
+    MALFORMED = 1
+}; /* the standby's version, and a status for pages that cannot be logged */
 
 struct forged_item {
     unsigned flags;
@@ -285,9 +290,14 @@ static const struct forgery {
     {"an old change", ERR_BAD_REQUEST, {.from = AT}, {{0, AT, "a", 1}}},
     {"a future change", ERR_BAD_REQUEST, {.from = AT}, {{0, AT + 3, "a", 1}}},
     {"a key twice", ERR_BAD_REQUEST, {.from = AT}, {{0, AT + 1, "a", 1}, {0, AT + 1, "a", 1}}},
-    {"versions that descend", ERR_BAD_REQUEST, {.from = AT}, {{0, AT + 2, "a", 1}, {0, AT + 1, "b", 1}}},
+    {"versions that descend",
+     ERR_BAD_REQUEST,
+     {.from = AT},
+     {{0, AT + 2, "a", 1}, {0, AT + 1, "b", 1}}},
     {"a short lease", ERR_BAD_REQUEST, {.from = AT}, {{ITEM_SYSTEM, AT + 1, "l12345678", 24}}},
-    {"a waiter with too long a key", ERR_BAD_REQUEST, {.from = AT},
+    {"a waiter with too long a key",
+     ERR_BAD_REQUEST,
+     {.from = AT},
      {{ITEM_SYSTEM, AT + 1, "w12345678", 24 + LIMIT_KEY_BYTES + 1}}},
     {"a malformed index", ERR_BAD_REQUEST, {.from = AT}, {{ITEM_SYSTEM, AT + 1, "i12345678", 1}}},
     {"a row of the mirror itself", MALFORMED, {.from = AT}, {{ITEM_SYSTEM, AT + 1, "m", 1}}},
