@@ -151,7 +151,7 @@ const struct ctl_command fault_command = {
                 "  drop peer [per_mille], delay peer delay_ms, fsync-delay delay_ms [file],\n"
                 "  fsync-error [file], disk-error [file], disk-full [file],\n"
                 "  disk-stall [file], clock-offset offset_ms, clock-rate ppm, names,\n"
-                "  crash point [after], isolate, pause\n",
+                "  crash point [after] [step], isolate, pause\n",
             .operands_min = 1,
             .operands_max = 10,
         },

@@ -10,6 +10,7 @@
 #include "lib/base/opt.h"
 #include "lib/json/json_internal.h"
 #include "lib/kv/command.h"
+#include "lib/kv/mirror.h"
 
 enum { HOUR_MS = 3600000, TEXT_BYTES = 256 };
 static const int64_t DECADE_MS = INT64_C(315576000000);
@@ -29,7 +30,7 @@ static const struct {
     [API_FAULT_DISK_STALL] = {"disk-stall", 0, BIT(FILE)},
     [API_FAULT_CLOCK_OFFSET] = {"clock-offset", BIT(OFFSET_MS), 0},
     [API_FAULT_CLOCK_RATE] = {"clock-rate", BIT(PPM), 0},
-    [API_FAULT_CRASH] = {"crash", BIT(POINT), BIT(AFTER)},
+    [API_FAULT_CRASH] = {"crash", BIT(POINT), BIT(AFTER) | BIT(STEP)},
     [API_FAULT_NAMES] = {"names", 0, 0},
     [API_FAULT_ISOLATE] = {"isolate", 0, 0},
     [API_FAULT_PAUSE] = {"pause", 0, 0},
@@ -39,6 +40,11 @@ static const char *const files[] = {"raft.db", "kv.db", NULL};
 static const char *const points[] = {"before-persist",    "after-persist",    "before-apply",
                                      "after-apply",       "before-install",   "after-install",
                                      "before-compaction", "after-compaction", NULL};
+static const char *const steps[] = {"follow",  "offer",  "seal", "promote", "stop",
+                                    "thaw",    "give",   "open", "depose",  "release",
+                                    "address", "import", NULL};
+_Static_assert(sizeof(steps) / sizeof(steps[0]) == MIRROR_STEPS,
+               "each step of a mirror has a word");
 
 static const struct {
     const char *name;
@@ -53,6 +59,7 @@ static const struct {
     [API_FAULT_PPM] = {"ppm", NULL, -500000, 500000, 0},
     [API_FAULT_POINT] = {"point", points, 0, 0, 0},
     [API_FAULT_AFTER] = {"after", NULL, 1, 1000000000, 1},
+    [API_FAULT_STEP] = {"step", steps, 0, 0, 0},
 };
 
 const char *api_fault_kind_name(enum api_fault_kind kind)
@@ -216,6 +223,10 @@ int api_fault_check(const struct api_fault *f, struct err *err)
                            fields[i].name, want);
         }
     }
+    if (api_fault_has(f, API_FAULT_STEP) && f->value[API_FAULT_POINT] > API_FAULT_AFTER_APPLY)
+        return err_set(err, ERR_BAD_REQUEST,
+                       "'step' needs a point at which entries are persisted or applied, not %s",
+                       points[f->value[API_FAULT_POINT]]);
     return 0;
 }
 

@@ -40,6 +40,7 @@ enum api_fault_field {
     API_FAULT_PPM,
     API_FAULT_POINT,
     API_FAULT_AFTER,
+    API_FAULT_STEP, /* its value is an enum mirror_step_kind, minus 1 */
     API_FAULT_FIELDS
 };
 

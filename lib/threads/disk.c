@@ -145,13 +145,16 @@ static void commit_writes(struct disk *d, const struct log_write *writes, size_t
     struct err err = {0};
     bool full = false;
     int code;
-    fault_point(d->faults, API_FAULT_BEFORE_PERSIST);
+    unsigned steps = 0;
+    for (size_t i = 0; i < count; i++)
+        steps |= fault_steps(d->faults, writes[i].entries, writes[i].entry_count);
+    fault_point(d->faults, API_FAULT_BEFORE_PERSIST, steps);
     do {
         code = log_store_write(d->store, writes, count, &err);
     } while (code == ERR_DISK_FULL && wait_for_space(d, &full));
     if (code != 0)
         d->fatal(d->argument, &err);
-    fault_point(d->faults, API_FAULT_AFTER_PERSIST);
+    fault_point(d->faults, API_FAULT_AFTER_PERSIST, steps);
     has_space(d, full);
 }
 
@@ -161,14 +164,14 @@ static void commit_install(struct disk *d, struct disk_install *i)
     struct err err = {0};
     bool full = false;
     int code;
-    fault_point(d->faults, API_FAULT_BEFORE_INSTALL);
+    fault_point(d->faults, API_FAULT_BEFORE_INSTALL, 0);
     do {
         code = log_store_install(d->store, i->generation, i->cut.index, i->cut.term,
                                  &i->cut.membership, &i->kept_tail, &err);
     } while (code == ERR_DISK_FULL && wait_for_space(d, &full));
     if (code != 0)
         d->fatal(d->argument, &err);
-    fault_point(d->faults, API_FAULT_AFTER_INSTALL);
+    fault_point(d->faults, API_FAULT_AFTER_INSTALL, 0);
     has_space(d, full);
 }
 
@@ -266,9 +269,9 @@ static void run_other(struct disk *d, struct work *w)
     switch ((enum disk_kind)w->kind) {
     case DISK_READ: code = run_read(d, (struct disk_read *)w, &err); break;
     case DISK_COMPACT: {
-        fault_point(d->faults, API_FAULT_BEFORE_COMPACTION);
+        fault_point(d->faults, API_FAULT_BEFORE_COMPACTION, 0);
         code = cut(d, &err);
-        fault_point(d->faults, API_FAULT_AFTER_COMPACTION);
+        fault_point(d->faults, API_FAULT_AFTER_COMPACTION, 0);
         if (code == ERR_DISK_FULL)
             code = 0; /* it will be retried */
         break;

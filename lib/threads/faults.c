@@ -12,6 +12,7 @@
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
+#include "lib/kv/mirror.h"
 #include "lib/net/names.h"
 #include "lib/store/fault_vfs.h"
 
@@ -251,7 +252,28 @@ static _Noreturn void crash(const struct api_fault *f)
     abort();
 }
 
-void faults_pass(struct faults *f, enum api_fault_point point)
+unsigned fault_steps(struct faults *f, struct entry *const *entries, size_t count)
+{
+    struct command command;
+    struct mirror_step step;
+    unsigned steps = 0;
+    if (!f || !faults_have(f, API_FAULT_CRASH))
+        return 0;
+    for (size_t i = 0; i < count; i++)
+        if (entries[i]->kind == RAFT_NORMAL &&
+            command_decode(slice_of(entries[i]->data, entries[i]->size), &command, NULL) == 0 &&
+            command.op == COMMAND_MIRROR && mirror_step_decode(command.mirror, &step))
+            steps |= 1U << (step.kind - 1);
+    return steps;
+}
+
+static bool waits_at(const struct api_fault *f, enum api_fault_point point, unsigned steps)
+{
+    return f->kind == API_FAULT_CRASH && f->value[API_FAULT_POINT] == (int64_t)point &&
+           (!api_fault_has(f, API_FAULT_STEP) || steps >> f->value[API_FAULT_STEP] & 1);
+}
+
+void faults_pass(struct faults *f, enum api_fault_point point, unsigned steps)
 {
     struct api_fault hit = {0};
     if (!faults_have(f, API_FAULT_CRASH))
@@ -259,7 +281,7 @@ void faults_pass(struct faults *f, enum api_fault_point point)
     pthread_mutex_lock(&f->mutex);
     for (size_t i = 0; i < f->count && hit.id == 0; i++) {
         struct active *a = &f->list[i];
-        if (a->fault.kind == API_FAULT_CRASH && a->fault.value[API_FAULT_POINT] == (int64_t)point &&
+        if (waits_at(&a->fault, point, steps) &&
             ++a->passed == (uint64_t)a->fault.value[API_FAULT_AFTER])
             hit = a->fault;
     }

@@ -19,6 +19,7 @@
 
 #include "lib/base/err.h"
 #include "lib/json/api_faults.h"
+#include "lib/kv/entry.h"
 #include "lib/net/http_client.h"
 
 enum { FAULTS_MAX = 64 };
@@ -45,13 +46,17 @@ bool faults_have(struct faults *f, enum api_fault_kind kind);
 /* An http_fate_of callback, for the event loop. `faults` is a struct faults. */
 struct http_fate faults_fate(void *faults, const char *url);
 
-void faults_pass(struct faults *f, enum api_fault_point point);
-/* Reports that the calling thread has reached `point`. Does not return if a crash fault fires
- * there. */
-static inline void fault_point(struct faults *f, enum api_fault_point point)
+/* Returns a bit for each kind of mirror step among the entries, or 0 if `f` is NULL or has no crash
+ * fault. */
+unsigned fault_steps(struct faults *f, struct entry *const *entries, size_t count);
+
+void faults_pass(struct faults *f, enum api_fault_point point, unsigned steps);
+/* Reports that the calling thread has reached `point`, with entries for which fault_steps returned
+ * `steps`. Does not return if a crash fault fires there. */
+static inline void fault_point(struct faults *f, enum api_fault_point point, unsigned steps)
 {
     if (f) {
-        faults_pass(f, point);
+        faults_pass(f, point, steps);
     }
 }
 

@@ -99,7 +99,8 @@ static void run_apply(struct machine *m, struct machine_apply *a)
     struct state_limits before, limits;
     struct err err = {0};
     state_limits(m->state, &before);
-    fault_point(m->options.faults, API_FAULT_BEFORE_APPLY);
+    unsigned steps = fault_steps(m->options.faults, a->entries, a->count);
+    fault_point(m->options.faults, API_FAULT_BEFORE_APPLY, steps);
     state_memtable_rows(m->state, __atomic_load_n(&m->rows_max, __ATOMIC_RELAXED));
     a->results = mem_calloc(a->count, sizeof(*a->results));
     size_t applied = 0;
@@ -122,7 +123,7 @@ static void run_apply(struct machine *m, struct machine_apply *a)
     a->header = *state_header(m->state);
     if (machine_auth_changes(m, &a->auth, &err) != 0)
         m->options.fatal(m->options.argument, &err);
-    fault_point(m->options.faults, API_FAULT_AFTER_APPLY);
+    fault_point(m->options.faults, API_FAULT_AFTER_APPLY, steps);
     mem_free(a->entries);
     a->entries = NULL;
     state_limits(m->state, &limits);

@@ -1,5 +1,6 @@
 /* /faults: requests, replies, and what raftkv-ctl makes of its arguments. */
 #include "lib/json/api_faults.h"
+#include "lib/kv/mirror.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -48,6 +49,11 @@ static void test_good(void)
     test_round("{\"kind\":\"names\"}", "names");
     test_round("{\"kind\":\"crash\",\"point\":\"after-compaction\",\"after\":1000000000}",
                "crash point=after-compaction after=1000000000");
+    for (int step = MIRROR_FOLLOW; step < MIRROR_STEPS; step++) {
+        must(api_fault_begin(&f, "crash", &err) == 0);
+        must(api_fault_set(&f, "step", mirror_step_names[step], &err) == 0);
+        is_i64(f.value[API_FAULT_STEP], step - 1, "the word of a step gives its kind");
+    }
     must(decode("{\"kind\":\"drop\",\"peer\":\"*\"}", &f, &err) == 0);
     is_i64(f.value[API_FAULT_PER_MILLE], 1000, "all of them, if it does not say how many");
     must(decode("{\"kind\":\"crash\",\"point\":\"before-apply\"}", &f, &err) == 0);
@@ -76,6 +82,8 @@ static void test_bad(void)
          "disk-full has no field 'delay_ms'; its fields are: file"},
         {"{\"kind\":\"disk-full\",\"file\":\"kv\"}", "file 'kv' must be one of: raft.db, kv.db"},
         {"{\"kind\":\"clock-rate\",\"ppm\":-500001}", "from -500000 to 500000"},
+        {"{\"kind\":\"crash\",\"point\":\"after-install\",\"step\":\"give\"}",
+         "'step' needs a point at which entries are persisted or applied"},
         {"{\"kind\":\"crash\",\"point\":\"apply\"}", "one of: before-persist, after-persist"},
     };
     struct api_fault f;
