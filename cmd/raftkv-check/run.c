@@ -15,6 +15,8 @@
 
 enum { PATH_BYTES = 4096, SEED_MAX = 1000000000 };
 
+#define USUAL_FAULTS "kill,pause,partition,slow,transfer"
+
 static const char *const consistency_words[] = {"linearizable", "lease", "stale", NULL};
 static const char *const workload_words[] = {"register", "append", "set",   "bank", "scan",
                                              "batch",    "txn",    "watch", "lock", NULL};
@@ -27,7 +29,7 @@ static const char *faults_text; /* NULL: the default faults */
 static int workload_word, consistency_word, protocol_word;
 static uint64_t nodes = 3, time_ms = 30000, clients = 10, keys, rate = 2000;
 static uint64_t data_format;
-static bool upgrade;
+static bool upgrade, mirror, promote;
 
 static const struct opt options[] = {
     {
@@ -69,7 +71,7 @@ static const struct opt options[] = {
         .value = &faults_text,
         .argument = "NAME,…",
         .help = "faults to inject, or none; NAME+NAME injects both at once",
-        .fallback = "kill,pause,partition,slow,transfer; none with --endpoints",
+        .fallback = USUAL_FAULTS "; none with --endpoints",
     },
     {
         .name = "seed",
@@ -151,6 +153,18 @@ static const struct opt options[] = {
         .help = "start in data format 2, and upgrade after a third of the time",
     },
     {
+        .name = "mirror",
+        .type = OPT_FLAG,
+        .value = &mirror,
+        .help = "start two clusters as a mirror, and switch between them repeatedly",
+    },
+    {
+        .name = "promote",
+        .type = OPT_FLAG,
+        .value = &promote,
+        .help = "with --mirror: at the end, cut the link and promote the standby",
+    },
+    {
         .name = "report",
         .type = OPT_STRING,
         .value = &report_dir,
@@ -193,6 +207,8 @@ static int check_faults(void)
 {
     for (unsigned i = 0; i < set_count; i++) {
         unsigned needs = fault_set_needs(&sets[i]);
+        if (!mirror && needs & FAULT_OF_MIRROR)
+            return command_usage(&run_command, "--faults: %s needs --mirror", sets[i].name);
         if (endpoints_text && (protocol_word == CLIENT_ETCD ||
                                needs & (FAULT_OF_PROCESS | FAULT_OF_CLIENTS | FAULT_OF_NAMES)))
             return command_usage(&run_command,
@@ -250,6 +266,25 @@ static int check_format(const struct run_options *o)
     return 0;
 }
 
+static int check_mirror(const struct run_options *o)
+{
+    if (!mirror)
+        return promote ? command_usage(&run_command, "--promote needs --mirror") : 0;
+    if (endpoints_text)
+        return command_usage(&run_command, "--mirror needs nodes that this command starts, so it "
+                                           "cannot be used with --endpoints");
+    if (o->format_2)
+        return command_usage(&run_command, "--mirror needs data format 3 from the start");
+    if (o->protocol != CLIENT_HTTP)
+        return command_usage(&run_command, "--mirror cannot be used with --protocol %s",
+                             protocol_words[o->protocol]);
+    if (!program_has_option(program_path, "--mirror-history"))
+        return command_usage(&run_command,
+                             "--mirror needs nodes that support mirrors, and %s does not",
+                             program_path);
+    return 0;
+}
+
 static int start_security(void)
 {
     struct err err;
@@ -304,8 +339,12 @@ static int parse(struct run_options *o)
                               .protocol = protocol,
                               .format_2 = upgrade || data_format == 2,
                               .upgrade = upgrade,
+                              .mirror = mirror,
+                              .promote = promote,
                               .report = report_dir};
-    const char *usual = endpoints_text ? "none" : "kill,pause,partition,slow,transfer";
+    const char *usual = endpoints_text ? "none"
+                        : mirror       ? USUAL_FAULTS ",partition-sites,crash-mirror"
+                                       : USUAL_FAULTS;
     uint64_t seed = 1 + random_id() % SEED_MAX;
     if (seed_text && (opt_parse_uint(seed_text, &seed) != 0 || seed == 0))
         return command_usage(&run_command, "--seed: '%s' is not a positive number", seed_text);
@@ -324,6 +363,8 @@ static int parse(struct run_options *o)
     int status = endpoints_text ? 0 : find_program();
     if (status == 0)
         status = start_security();
+    if (status == 0)
+        status = check_mirror(o);
     if (status == 0)
         status = check_protocol(o);
     if (status == 0)
@@ -391,7 +432,7 @@ static void print_beginning(const struct run_options *o)
     if (o->endpoints)
         printf("nodes at %s", o->endpoints);
     else
-        printf("%" PRIu32 " nodes", o->nodes);
+        printf("%s%" PRIu32 " nodes", o->mirror ? "two sites of " : "", o->nodes);
     if (o->protocol != CLIENT_HTTP)
         printf(" by %s", o->protocol == CLIENT_ETCD ? "etcd's API" : "gRPC");
     printf(", %" PRIu32 " clients, %" PRIu32 " keys, faults:", o->clients, o->keys);
@@ -440,7 +481,7 @@ static const char footer[] =
     "Faults: kill, kill-all, pause, partition (one of: partition-halves, partition-leader,\n"
     "partition-one-way, partition-ring, partition-flapping), slow, lossy, disk-stall,\n"
     "disk-error, disk-full, clock-jump, clock-drift, crash, membership, transfer,\n"
-    "rolling-restart, connections, names.\n"
+    "rolling-restart, connections, names; with --mirror, partition-sites and crash-mirror.\n"
     "Exit codes: 0 no violation, 2 usage, 9 a guarantee was violated, 10 inconclusive (the\n"
     "run was interrupted, no request was answered, or the history could not be checked\n"
     "completely).\n";

@@ -136,12 +136,12 @@ static int accept_count(const struct call *call, struct client_reply *reply, str
     return reply_count_decode(reply_body(reply), &reply->count, err);
 }
 
-int client_put(struct client *c, struct slice key, struct slice value,
+static int put(struct client *c, enum call_kind kind, struct slice key, struct slice value,
                enum command_condition condition, uint64_t expected, struct client_reply *reply,
                struct err *err)
 {
     struct buf target;
-    struct call call = {.kind = CALL_WRITE,
+    struct call call = {.kind = kind,
                         .method = "PUT",
                         .body = value.data ? value : slice_str(""),
                         .content_type = "application/octet-stream",
@@ -151,6 +151,19 @@ int client_put(struct client *c, struct slice key, struct slice value,
                         .accept = accept_item};
     target_init(&target, "/kv/");
     return client_call_target(c, &call, &target, target_add(&target, "", key, err), reply, err);
+}
+
+int client_put(struct client *c, struct slice key, struct slice value,
+               enum command_condition condition, uint64_t expected, struct client_reply *reply,
+               struct err *err)
+{
+    return put(c, CALL_WRITE, key, value, condition, expected, reply, err);
+}
+
+int client_put_plain(struct client *c, struct slice key, struct slice value,
+                     struct client_reply *reply, struct err *err)
+{
+    return put(c, CALL_CHANGE, key, value, CONDITION_NONE, 0, reply, err);
 }
 
 int client_delete(struct client *c, struct slice key, enum command_condition condition,

@@ -148,6 +148,10 @@ void client_fences_clear(struct client *c);
 int client_put(struct client *c, struct slice key, struct slice value,
                enum command_condition condition, uint64_t expected, struct client_reply *reply,
                struct err *err);
+/* A put without a session or fences, which a leader may answer as soon as it is committed. It is not
+ * sent again once it may have been applied. */
+int client_put_plain(struct client *c, struct slice key, struct slice value,
+                     struct client_reply *reply, struct err *err);
 int client_delete(struct client *c, struct slice key, enum command_condition condition,
                   uint64_t expected, struct client_reply *reply, struct err *err);
 /* Applies puts and deletes as one write. `body` is the JSON of POST /batch. Sets reply->version. */

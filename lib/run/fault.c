@@ -19,7 +19,7 @@ uint32_t fault_candidates(const struct fault_run *f)
     for (unsigned i = 0; i < f->fleet->count; i++)
         if (f->fleet->members[i].votes && fleet_member_answers(&f->fleet->members[i]))
             bits |= 1U << i;
-    return bits;
+    return bits & fleet_site_members(f->fleet, f->site);
 }
 
 int fault_leader(const struct fault_run *f)
@@ -45,8 +45,8 @@ uint32_t fault_minority(struct fault_run *f)
 {
     uint32_t candidates = fault_candidates(f), chosen = 0;
     int voters = 0, leader = fault_leader(f);
-    for (unsigned i = 0; i < f->fleet->count; i++)
-        voters += f->fleet->members[i].votes && f->fleet->members[i].state != MEMBER_GONE;
+    for (uint32_t left = fleet_site_members(f->fleet, f->site); left; left &= left - 1)
+        voters += f->fleet->members[__builtin_ctz(left)].votes;
     int most = (voters - 1) / 2;
     int want = most > 1 ? 1 + (int)prng_below(&f->prng, (uint64_t)most) : 1;
     bool lead = prng_chance(&f->prng, 1, 2);
@@ -116,7 +116,7 @@ static void begin_kill(struct fault_run *f)
 static void begin_kill_all(struct fault_run *f)
 {
     for (unsigned i = 0; i < f->fleet->count; i++)
-        if (f->fleet->members[i].pid != 0)
+        if (f->fleet->members[i].pid != 0 && f->fleet->members[i].site == f->site)
             f->targets |= 1U << i;
     kill_targets(f);
 }
@@ -180,6 +180,8 @@ static const struct fault *const faults[] = {
     &fault_rolling,
     &fault_connections,
     &fault_names,
+    &fault_sites,
+    &fault_crash_mirror,
     NULL,
 };
 
@@ -266,15 +268,20 @@ unsigned fault_set_needs(const struct fault_set *set)
 
 /* ---- running ---- */
 
-void fault_begin(struct fault_run *f, const struct fault *fault, struct fleet *c,
-                 struct observer *o, uint64_t seed)
+void fault_init(struct fault_run *f, const struct fault *fault, struct fleet *c, unsigned site,
+                struct observer *o, uint64_t seed)
 {
     memset(f, 0, sizeof(*f));
     f->fault = fault;
     f->fleet = c;
+    f->site = site;
     f->observer = o;
     prng_seed(&f->prng, seed);
-    fault->begin(f);
+}
+
+void fault_begin(struct fault_run *f)
+{
+    f->fault->begin(f);
 }
 
 void fault_tick(struct fault_run *f)

@@ -4,7 +4,7 @@
  *
  * A fault chooses its targets and its severity from its seed when it begins. Most faults affect
  * a minority of the nodes, into which the leader is deliberately put half of the time; a few,
- * such as kill-all, affect all nodes.
+ * such as kill-all, affect all nodes. If the fleet has two sites, the nodes are those of one site.
  *
  * These functions block, and must be called by the thread that owns the fleet.
  */
@@ -16,6 +16,7 @@
 
 #include "lib/base/err.h"
 #include "lib/base/prng.h"
+#include "lib/kv/mirror.h"
 #include "lib/run/fleet.h"
 #include "lib/run/observer.h"
 
@@ -33,6 +34,7 @@ enum fault_needs {
     FAULT_OF_NODE = 4,    /* nodes that run with --enable-faults */
     FAULT_OF_CLIENTS = 8, /* nodes that this program started with --max-connections */
     FAULT_OF_NAMES = 16,  /* nodes that this program started with host names as addresses */
+    FAULT_OF_MIRROR = 32, /* two sites */
 };
 
 struct fault;
@@ -41,12 +43,14 @@ struct fault;
 struct fault_run {
     const struct fault *fault;
     struct fleet *fleet;
-    struct observer *observer;
+    unsigned site;
+    struct observer *observer; /* of that site */
     struct prng prng;
     uint32_t targets; /* one bit for each index in the fleet's member table */
     uint32_t ticks;
     bool on;
-    int *sockets; /* idle connections that fault_clients.c holds */
+    enum mirror_step_kind step; /* at which crash-mirror strikes */
+    int *sockets;               /* idle connections that fault_clients.c holds */
     unsigned socket_count;
     char text[FAULT_TEXT_BYTES]; /* details for the report: "node2", "node1 | node2 node3" */
 };
@@ -74,14 +78,16 @@ int fault_sets_parse(const char *text, struct fault_set sets[FAULT_SETS_MAX], un
                      struct err *err);
 unsigned fault_set_needs(const struct fault_set *set);
 
-void fault_begin(struct fault_run *f, const struct fault *fault, struct fleet *c,
-                 struct observer *o, uint64_t seed);
+/* Before fault_begin, the caller may set `step`, which the fault otherwise chooses. */
+void fault_init(struct fault_run *f, const struct fault *fault, struct fleet *c, unsigned site,
+                struct observer *o, uint64_t seed);
+void fault_begin(struct fault_run *f);
 void fault_tick(struct fault_run *f);
 void fault_end(struct fault_run *f);
 
 /* ---- helpers for the implementations of faults ---- */
 
-/* Returns the voters whose processes are running, as a bit mask. */
+/* Returns the site's voters whose processes are running, as a bit mask. */
 uint32_t fault_candidates(const struct fault_run *f);
 /* Chooses a random minority of the voters (at least one), with or without the leader. */
 uint32_t fault_minority(struct fault_run *f);
@@ -93,12 +99,14 @@ void fault_say(struct fault_run *f, const char *fmt, ...) __attribute__((format(
 void fault_say_members(struct fault_run *f, uint32_t which);
 /* Starts those of the given nodes that are down, and waits until they are ready. */
 void fault_restart(struct fault_run *f, uint32_t which);
+/* Cuts both directions between the two sites. */
+void fault_cut_sites(struct fleet *c);
 
 extern const struct fault fault_partition, fault_halves, fault_alone, fault_one_way, fault_ring,
-    fault_flapping, fault_slow, fault_lossy; /* fault_links.c */
-extern const struct fault fault_connections; /* fault_clients.c */
+    fault_flapping, fault_sites, fault_slow, fault_lossy; /* fault_links.c */
+extern const struct fault fault_connections;              /* fault_clients.c */
 extern const struct fault fault_disk_stall, fault_disk_error, fault_disk_full, fault_clock_jump,
-    fault_clock_drift, fault_crash, fault_names;                           /* fault_node.c */
+    fault_clock_drift, fault_crash, fault_crash_mirror, fault_names;       /* fault_node.c */
 extern const struct fault fault_membership, fault_transfer, fault_rolling; /* fault_members.c */
 
 #endif

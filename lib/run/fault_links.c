@@ -11,36 +11,33 @@ enum {
     LOSS_MAX = 150,
 };
 
-/* Returns the nodes that have not been removed, as a bit mask. */
+/* A partition within a site leaves the links to the other site alone, so that a leader which has been
+ * replaced can still talk to the partner. */
 static uint32_t all_members(const struct fault_run *f)
 {
-    uint32_t bits = 0;
-    for (unsigned i = 0; i < f->fleet->count; i++)
-        if (f->fleet->members[i].state != MEMBER_GONE)
-            bits |= 1U << i;
-    return bits;
+    return fleet_site_members(f->fleet, f->site);
 }
 
-static void set_cut(struct fault_run *f, int from, int to, bool cut)
+static void set_cut(struct fleet *c, int from, int to, bool cut)
 {
-    struct proxy_link link = proxy_get(f->fleet->proxy, (unsigned)from, (unsigned)to);
+    struct proxy_link link = proxy_get(c->proxy, (unsigned)from, (unsigned)to);
     link.cut = cut;
-    proxy_set(f->fleet->proxy, (unsigned)from, (unsigned)to, &link);
+    proxy_set(c->proxy, (unsigned)from, (unsigned)to, &link);
 }
 
 /* Cuts or restores the link from each node in `from` to each node in `to`. */
-static void cut_ways(struct fault_run *f, uint32_t from, uint32_t to, bool cut)
+static void cut_ways(struct fleet *c, uint32_t from, uint32_t to, bool cut)
 {
     for (int i = 0; i < PROXY_NODES_MAX; i++)
         for (int j = 0; j < PROXY_NODES_MAX; j++)
             if (i != j && from >> i & 1 && to >> j & 1)
-                set_cut(f, i, j, cut);
+                set_cut(c, i, j, cut);
 }
 
 static void cut_both(struct fault_run *f, uint32_t a, uint32_t b, bool cut)
 {
-    cut_ways(f, a, b, cut);
-    cut_ways(f, b, a, cut);
+    cut_ways(f->fleet, a, b, cut);
+    cut_ways(f->fleet, b, a, cut);
 }
 
 /* ---- partition ---- */
@@ -71,7 +68,7 @@ static void one_way(struct fault_run *f)
     bool deaf = prng_chance(&f->prng, 1, 2);
     fault_say(f, deaf ? "cannot receive: " : "cannot send: ");
     fault_say_members(f, f->targets);
-    cut_ways(f, deaf ? rest : f->targets, deaf ? f->targets : rest, true);
+    cut_ways(f->fleet, deaf ? rest : f->targets, deaf ? f->targets : rest, true);
 }
 
 /* Each node reaches only its two neighbours. A ring of three would cut nothing, so with three
@@ -123,6 +120,26 @@ static void tick_partition(struct fault_run *f)
 static void end_partition(struct fault_run *f)
 {
     cut_both(f, UINT32_MAX, UINT32_MAX, false);
+}
+
+/* ---- between the sites ---- */
+
+void fault_cut_sites(struct fleet *c)
+{
+    for (unsigned site = 0; site < FLEET_SITES_MAX; site++)
+        cut_ways(c, fleet_site_members(c, site), fleet_site_members(c, !site), true);
+}
+
+static void begin_sites(struct fault_run *f)
+{
+    bool both = prng_chance(&f->prng, 1, 2);
+    f->targets = all_members(f);
+    fault_say(f, both ? "cut off from the other site: " : "cannot send to the other site: ");
+    fault_say_members(f, f->targets);
+    if (both)
+        fault_cut_sites(f->fleet);
+    else
+        cut_ways(f->fleet, f->targets, fleet_site_members(f->fleet, !f->site), true);
 }
 
 /* ---- slow, lossy ---- */
@@ -219,6 +236,12 @@ const struct fault fault_flapping = {
     "partition-flapping", "repeatedly separate and reconnect a minority",
     FAULT_OF_LINK,        flapping,
     tick_partition,       end_partition};
+const struct fault fault_sites = {"partition-sites",
+                                  "cut the link between the sites of a mirror",
+                                  FAULT_OF_LINK | FAULT_OF_MIRROR,
+                                  begin_sites,
+                                  NULL,
+                                  end_partition};
 const struct fault fault_slow = {"slow",        "delay the links between nodes, and throttle some",
                                  FAULT_OF_LINK, begin_slow,
                                  NULL,          end_slow};

@@ -42,7 +42,7 @@ static bool await_members(struct fault_run *f, const char *in, const char *out)
     struct api_status status;
     uint64_t until = clock_now_us() + (uint64_t)CHANGE_MS * 1000;
     while (clock_now_us() < until) {
-        if (admin_members(f->fleet, &status, NULL) == 0 && !status.change.kind &&
+        if (admin_members(f->fleet, f->site, &status, NULL) == 0 && !status.change.kind &&
             (!in || has_voter(&status, in)) && (!out || !has_member(&status, out)))
             return true;
         if (!fleet_wait(f->fleet, ASK_AGAIN_MS))
@@ -55,17 +55,18 @@ static bool await_members(struct fault_run *f, const char *in, const char *out)
 static void look_at_members(struct fault_run *f)
 {
     struct api_status status;
-    if (admin_members(f->fleet, &status, NULL) != 0)
+    if (admin_members(f->fleet, f->site, &status, NULL) != 0)
         return;
     for (unsigned i = 0; i < f->fleet->count; i++)
-        f->fleet->members[i].votes = has_voter(&status, f->fleet->members[i].name);
+        if (f->fleet->members[i].site == f->site)
+            f->fleet->members[i].votes = has_voter(&status, f->fleet->members[i].name);
 }
 
 static unsigned voters(const struct fault_run *f)
 {
     unsigned count = 0;
     for (unsigned i = 0; i < f->fleet->count; i++)
-        count += f->fleet->members[i].votes;
+        count += f->fleet->members[i].votes && f->fleet->members[i].site == f->site;
     return count;
 }
 
@@ -80,7 +81,7 @@ static void change_members(struct fault_run *f, struct fleet_member *in, struct 
     else if (in)
         code = admin_add(f->fleet, in, &err);
     else
-        code = admin_remove(f->fleet, out->name, &err);
+        code = admin_remove(f->fleet, f->site, out->name, &err);
     if (code != 0)
         fault_say(f, " (%.80s)", err.text);
     if (!await_members(f, in ? in->name : NULL, out ? out->name : NULL)) {
@@ -101,7 +102,7 @@ static void begin_membership(struct fault_run *f)
     unsigned have = voters(f), wanted = f->fleet->first_count;
     bool add = have <= wanted, both = have == wanted && prng_chance(&f->prng, 1, 2);
     if (add) {
-        in = fleet_add(f->fleet, &err);
+        in = fleet_add(f->fleet, f->site, &err);
         if (!in) {
             fault_say(f, "%s", err.text);
             return;
@@ -131,8 +132,8 @@ static void hand_over(struct fault_run *f)
     int to = fault_pick(f, fault_candidates(f));
     if (to < 0)
         return;
-    int code =
-        admin_transfer(f->fleet, f->fleet->program ? f->fleet->members[to].name : NULL, &err);
+    int code = admin_transfer(f->fleet, f->site,
+                              f->fleet->program ? f->fleet->members[to].name : NULL, &err);
     fault_say(f, "%s%s%s", f->text[0] ? ", " : "to ",
               f->fleet->program ? f->fleet->members[to].name : "any member",
               code ? " (refused)" : "");
@@ -152,7 +153,7 @@ static void begin_rolling(struct fault_run *f)
     char text[64];
     for (unsigned i = 0; i < f->fleet->count; i++) {
         struct fleet_member *m = &f->fleet->members[i];
-        if (!fleet_member_answers(m))
+        if (!fleet_member_answers(m) || m->site != f->site)
             continue;
         int status = fleet_member_end(f->fleet, m, SIGTERM, STOP_MS);
         if (status != 0 && !m->may_end) {

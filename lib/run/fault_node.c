@@ -16,6 +16,7 @@ enum {
     DRIFT_MAX_PPM = 200000,
     CLEAR_MS = 3000,
     CLEAR_PAUSE_MS = 50,
+    STEP_MS = 5000, /* how long crash-mirror waits for a leader, and for its step */
 };
 
 /* Sends the fault to all targets, skipping those that a concurrent fault has killed or
@@ -100,15 +101,64 @@ static void begin_clock_drift(struct fault_run *f)
     give(f, json, false);
 }
 
-static void begin_crash(struct fault_run *f)
+static const char *draw_point(struct fault_run *f)
 {
     static const char *const points[] = {"before-persist", "after-persist", "before-apply",
                                          "after-apply"};
+    return points[prng_below(&f->prng, sizeof(points) / sizeof(points[0]))];
+}
+
+static void begin_crash(struct fault_run *f)
+{
     char json[JSON_BYTES];
     f->targets = fault_minority(f);
-    snprintf(json, sizeof(json), "{\"kind\":\"crash\",\"point\":\"%s\"}",
-             points[prng_below(&f->prng, sizeof(points) / sizeof(points[0]))]);
+    snprintf(json, sizeof(json), "{\"kind\":\"crash\",\"point\":\"%s\"}", draw_point(f));
     give(f, json, true);
+}
+
+/* Chooses among the steps that recur during a run, and prefers those that have had no crash yet. */
+static enum mirror_step_kind draw_step(struct fault_run *f)
+{
+    uint32_t all = 1U << MIRROR_IMPORT | 1U << MIRROR_SEAL | 1U << MIRROR_GIVE | 1U << MIRROR_OPEN;
+    uint32_t fresh = all & ~f->fleet->crashed_steps;
+    _Static_assert((int)MIRROR_STEPS <= (int)FLEET_NODES_MAX, "fault_pick can choose a step");
+    return (enum mirror_step_kind)fault_pick(f, fresh ? fresh : all);
+}
+
+static void begin_crash_mirror(struct fault_run *f)
+{
+    char json[JSON_BYTES];
+    struct observer_view view;
+    observer_view(f->observer, &view);
+    for (int left = STEP_MS; !view.leads && left > 0 && fleet_wait(f->fleet, CLEAR_PAUSE_MS);
+         left -= CLEAR_PAUSE_MS)
+        observer_view(f->observer, &view);
+    if (!view.leads) {
+        fault_say(f, "no leader");
+        return;
+    }
+    if (f->step == MIRROR_NO_STEP)
+        f->step = draw_step(f);
+    f->targets = 1U << view.place;
+    snprintf(json, sizeof(json), "{\"kind\":\"crash\",\"point\":\"%s\",\"step\":\"%s\"}",
+             draw_point(f), mirror_step_names[f->step]);
+    give(f, json, true);
+}
+
+/* The site may take the step only after one or two more switches, so this waits for the crash. */
+static void end_crash_mirror(struct fault_run *f)
+{
+    if (f->targets == 0)
+        return;
+    const struct fleet_member *m = &f->fleet->members[__builtin_ctz(f->targets)];
+    for (int left = STEP_MS; m->state == MEMBER_RUNS && left > 0; left -= CLEAR_PAUSE_MS)
+        if (!fleet_wait(f->fleet, CLEAR_PAUSE_MS))
+            break;
+    if (m->crashed)
+        f->fleet->crashed_steps |= 1U << f->step;
+    else
+        fault_say(f, " (not reached)");
+    take_back(f);
 }
 
 /* Established connections need no name lookups, so this has an effect only together with other
@@ -148,3 +198,9 @@ const struct fault fault_crash = {"crash",
                                   begin_crash,
                                   NULL,
                                   take_back};
+const struct fault fault_crash_mirror = {"crash-mirror",
+                                         "crash a leader at a step of a mirror",
+                                         FAULT_OF_NODE | FAULT_OF_PROCESS | FAULT_OF_MIRROR,
+                                         begin_crash_mirror,
+                                         NULL,
+                                         end_crash_mirror};

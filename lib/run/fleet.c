@@ -62,6 +62,7 @@ int fleet_init(struct fleet *c, const char *program, const char *dir, const char
     c->program = endpoints ? NULL : program;
     c->dir = dir;
     c->protocol = protocol;
+    c->sites = 1;
     sigemptyset(&set);
     sigaddset(&set, SIGINT);
     sigaddset(&set, SIGTERM);
@@ -102,6 +103,15 @@ bool fleet_member_answers(const struct fleet_member *m)
     return m->state == MEMBER_RUNS;
 }
 
+uint32_t fleet_site_members(const struct fleet *c, unsigned site)
+{
+    uint32_t bits = 0;
+    for (unsigned i = 0; i < c->count; i++)
+        if (c->members[i].site == site && c->members[i].state != MEMBER_GONE)
+            bits |= 1U << i;
+    return bits;
+}
+
 /* ---- starting ---- */
 
 struct arguments {
@@ -122,12 +132,12 @@ __attribute__((format(printf, 2, 3))) static void add_argument(struct arguments 
     a->list[a->count] = NULL;
 }
 
-static void first_members(const struct fleet *c, struct buf *out)
+static void first_members(const struct fleet *c, unsigned site, struct buf *out)
 {
+    const struct fleet_member *first = &c->members[(size_t)site * c->first_count];
     buf_init(out, ARGUMENT_BYTES);
     for (unsigned i = 0; i < c->first_count; i++)
-        ASSERT(buf_printf(out, "%s%s=%s", i ? "," : "", c->members[i].name,
-                          c->members[i].peer_url) == 0);
+        ASSERT(buf_printf(out, "%s%s=%s", i ? "," : "", first[i].name, first[i].peer_url) == 0);
 }
 
 static void make_arguments(const struct fleet *c, const struct fleet_member *m, struct arguments *a)
@@ -163,7 +173,7 @@ static void make_arguments(const struct fleet *c, const struct fleet_member *m, 
     }
     if (c->format_2)
         add_argument(a, "--data-format=2");
-    first_members(c, &list);
+    first_members(c, m->site, &list);
     add_argument(a, "--cluster");
     add_argument(a, "%s", (const char *)list.data);
     buf_release(&list);
@@ -237,7 +247,7 @@ int fleet_member_start(struct fleet *c, struct fleet_member *m, struct err *err)
     ASSERT(c->program && m->pid == 0);
     snprintf(log, sizeof(log), "%s/%s.log", c->dir, m->name);
     make_arguments(c, m, &a);
-    m->may_end = false;
+    m->may_end = m->crashed = false;
     int code = open_port(c, m, true, err);
     if (code == 0)
         code = spawn(m, &a, log, err);
@@ -248,10 +258,11 @@ int fleet_member_start(struct fleet *c, struct fleet_member *m, struct err *err)
     return code;
 }
 
-static int make_member(struct fleet *c, bool joins, struct err *err)
+static int make_member(struct fleet *c, unsigned site, bool joins, struct err *err)
 {
     struct fleet_member *m = &c->members[c->count];
-    *m = (struct fleet_member){.joins = joins, .votes = !joins, .pidfd = -1, .state = MEMBER_DOWN};
+    *m = (struct fleet_member){
+        .site = site, .joins = joins, .votes = !joins, .pidfd = -1, .state = MEMBER_DOWN};
     m->port = free_port();
     m->grpc_port = c->protocol != CLIENT_HTTP ? free_port() : 0;
     if (m->port == 0 || (c->protocol != CLIENT_HTTP && m->grpc_port == 0))
@@ -264,6 +275,8 @@ static int make_member(struct fleet *c, bool joins, struct err *err)
     if (code != 0)
         return code;
     ASSERT(m->place == c->count);
+    if (c->proxy)
+        proxy_position(c->proxy, m->place, site * FLEET_SITES_APART_MS);
     url_format(c->names ? "localhost" : "127.0.0.1", peer_port, m->peer_url, sizeof(m->peer_url));
     pthread_mutex_lock(&c->lock);
     c->count++;
@@ -274,22 +287,22 @@ static int make_member(struct fleet *c, bool joins, struct err *err)
 int fleet_start(struct fleet *c, unsigned count, struct err *err)
 {
     int code = 0;
-    for (unsigned i = 0; i < count && code == 0; i++)
-        code = make_member(c, false, err);
+    for (unsigned i = 0; i < c->sites * count && code == 0; i++)
+        code = make_member(c, i / count, false, err);
     c->first_count = count;
-    for (unsigned i = 0; i < count && code == 0; i++)
+    for (unsigned i = 0; i < c->count && code == 0; i++)
         code = fleet_member_start(c, &c->members[i], err);
     return code;
 }
 
-struct fleet_member *fleet_add(struct fleet *c, struct err *err)
+struct fleet_member *fleet_add(struct fleet *c, unsigned site, struct err *err)
 {
     if (c->count == FLEET_NODES_MAX) {
         err_set(err, ERR_OVERLOADED, "cannot add a node: a run can start at most %d",
                 FLEET_NODES_MAX);
         return NULL;
     }
-    if (make_member(c, true, err) != 0)
+    if (make_member(c, site, true, err) != 0)
         return NULL;
     struct fleet_member *m = &c->members[c->count - 1];
     return fleet_member_start(c, m, err) == 0 ? m : NULL;
@@ -422,6 +435,7 @@ static void note_end(struct fleet *c, struct fleet_member *m)
     char text[64];
     bool expected = m->may_end || m->state == MEMBER_GONE;
     describe_status(reap(c, m), text, sizeof(text));
+    m->crashed = true;
     if (!expected)
         fleet_fail(c, "%s exited unexpectedly with %s", m->name, text);
 }
@@ -525,6 +539,17 @@ void fleet_urls(struct fleet *c, unsigned first, bool clients, struct buf *out)
     for (unsigned i = 0; i < count; i++) {
         ASSERT(buf_append_str(out, i ? "," : "") == 0);
         put_url(list[(first + i) % count], clients, out);
+    }
+    pthread_mutex_unlock(&c->lock);
+}
+
+void fleet_site_urls(struct fleet *c, unsigned site, bool clients, struct buf *out)
+{
+    pthread_mutex_lock(&c->lock);
+    buf_clear(out);
+    for (uint32_t left = fleet_site_members(c, site); left; left &= left - 1) {
+        ASSERT(buf_append_str(out, out->len ? "," : "") == 0);
+        put_url(&c->members[__builtin_ctz(left)], clients, out);
     }
     pthread_mutex_unlock(&c->lock);
 }

@@ -1,10 +1,11 @@
 /*
  * A fleet is the set of node processes of a local cluster. These functions start, kill, suspend
  * and wait for the processes. Nodes reach each other through the proxy (proxy.h) if there is
- * one, and clients connect to the nodes directly.
+ * one, and clients connect to the nodes directly. To test a mirror, a fleet has two sites, each of
+ * which is a cluster of its own.
  *
  * The fleet belongs to one thread, which must outlive the nodes, because the kernel kills them
- * when that thread ends. Other threads may call fleet_urls and fleet_url. Waits are woken by the
+ * when that thread ends. Other threads may call the functions that write URLs. Waits are woken by the
  * exit of a process (pidfd) and by SIGINT or SIGTERM (signalfd).
  */
 #ifndef RAFTKV_RUN_FLEET_H
@@ -27,6 +28,8 @@
 enum {
     FLEET_NODES_MAX = PROXY_NODES_MAX, /* including removed nodes */
     FLEET_TEXT_BYTES = 256,
+    FLEET_SITES_MAX = 2,
+    FLEET_SITES_APART_MS = 40, /* the delay between the sites, in each direction */
 };
 
 enum member_state {
@@ -42,10 +45,12 @@ struct fleet_member {
     char peer_url[LIMIT_URL_BYTES + 1]; /* advertised to peers; the proxy's port, if any */
     uint16_t port, grpc_port; /* the second is for the fleet's protocol, unless that is HTTP */
     unsigned place;           /* index in the proxy and in `members` */
+    unsigned site;
     enum member_state state;
     bool joins;   /* started with --standby */
     bool votes;   /* a voter, according to the last known configuration */
     bool may_end; /* an injected fault may make the process exit */
+    bool crashed; /* it has exited by itself, and has not been started again */
     pid_t pid;
     int pidfd;
 };
@@ -60,14 +65,16 @@ struct fleet {
     bool names;                    /* nodes address each other by host name */
     bool format_2;                 /* start the founders with --data-format 2 */
     enum client_protocol protocol; /* of the clients; each node gets a port for it */
-    /* The cluster id, once it is known. Requests carry it, so that a node of another cluster
+    unsigned sites;                /* 1, unless it is raised before fleet_start */
+    /* Each site's cluster id, once it is known. Requests carry it, so that a node of another cluster
      * that later takes over one of the ports is not mistaken for a member. */
-    char cluster[HEX128_BYTES];
+    char clusters[FLEET_SITES_MAX][HEX128_BYTES];
     uint64_t etcd_cluster; /* its id in etcd's API, if that is the protocol */
     char etcd_token[CREDENTIALS_SECRET_BYTES + 1]; /* for that API, or "" */
     pthread_mutex_t lock; /* protects etcd_token, count, and each member's name, url and state */
     struct fleet_member members[FLEET_NODES_MAX];
-    unsigned count, first_count;
+    unsigned count, first_count; /* of all nodes, and of those with which each site began */
+    unsigned crashed_steps;  /* a bit for each enum mirror_step_kind at which a node was crashed */
     int signals;             /* signalfd; -1: none */
     atomic_bool interrupted; /* SIGINT or SIGTERM was received */
     bool failed;             /* a failure ended the run; see fleet_fail */
@@ -85,11 +92,11 @@ void fleet_release(struct fleet *c);
 /* Returns true if the option appears in the program's --help. */
 bool program_has_option(const char *program, const char *option);
 
-/* Creates `count` nodes and starts them as one cluster. */
+/* Creates `count` nodes for each site, and starts them as one cluster. */
 int fleet_start(struct fleet *c, unsigned count, struct err *err);
 /* Starts one more node as a standby. Returns NULL if the fleet is full or the node cannot be
  * started. */
-struct fleet_member *fleet_add(struct fleet *c, struct err *err);
+struct fleet_member *fleet_add(struct fleet *c, unsigned site, struct err *err);
 int fleet_member_start(struct fleet *c, struct fleet_member *m, struct err *err);
 /* Sends the signal and waits for the process to exit. Sends SIGKILL after `wait_ms`, or earlier
  * if the run is interrupted. Returns the status from waitpid, or -1 if the process was not
@@ -100,6 +107,9 @@ void fleet_member_continue(struct fleet *c, struct fleet_member *m);
 void fleet_member_gone(struct fleet *c,
                        struct fleet_member *m);          /* marks it as removed and kills it */
 bool fleet_member_answers(const struct fleet_member *m); /* true in state MEMBER_RUNS */
+
+/* Returns one site's nodes that have not been removed, with a bit for each place. */
+uint32_t fleet_site_members(const struct fleet *c, unsigned site);
 
 /* Records a failure, which ends the run. Only the first failure is kept. */
 void fleet_fail(struct fleet *c, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
@@ -119,6 +129,8 @@ bool fleet_await_alive(struct fleet *c, const struct fleet_member *m, uint32_t m
 /* Writes the comma-separated URLs of the nodes that have not been removed, starting with number
  * `first` (modulo their count). With `clients`, they are those for the fleet's protocol. */
 void fleet_urls(struct fleet *c, unsigned first, bool clients, struct buf *out);
+/* Writes the URLs of one site's nodes that have not been removed. */
+void fleet_site_urls(struct fleet *c, unsigned site, bool clients, struct buf *out);
 /* Like fleet_urls, but writes only the URL of node number `which`. */
 void fleet_url(struct fleet *c, unsigned which, bool clients, struct buf *out);
 /* Formats a status from waitpid, as "signal 9 (Killed)" or "exit status 70". */

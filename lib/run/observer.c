@@ -25,6 +25,7 @@ struct asked {
 
 struct observer {
     struct fleet *fleet;
+    unsigned site;
     struct loop *loop;
     struct http_client *client;
     struct loop_timer *timer;
@@ -185,7 +186,7 @@ static void on_turn(void *argument)
     pthread_mutex_lock(&c->lock);
     unsigned count = c->count;
     for (unsigned i = 0; i < count; i++)
-        if (c->members[i].state == MEMBER_RUNS)
+        if (c->members[i].state == MEMBER_RUNS && c->members[i].site == o->site)
             memcpy(urls[i], c->members[i].url, sizeof(urls[i]));
     pthread_mutex_unlock(&c->lock);
     for (unsigned i = 0; i < count; i++) {
@@ -227,12 +228,13 @@ static void release(struct observer *o)
     mem_free(o);
 }
 
-int observer_new(struct fleet *c, struct observer **out, struct err *err)
+int observer_new(struct fleet *c, unsigned site, struct observer **out, struct err *err)
 {
     struct http_client_options options = {.connections_per_host = 2,
                                           .connect_timeout_ms = TIMEOUT_MS};
     struct observer *o = mem_zalloc(sizeof(*o));
     o->fleet = c;
+    o->site = site;
     o->view.place = -1;
     pthread_mutex_init(&o->lock, NULL);
     int code = loop_new(&o->loop, err);
@@ -281,19 +283,18 @@ uint64_t observer_leader_after(struct observer *o, uint64_t term)
     return at;
 }
 
-struct observer_leader *observer_leaders(struct observer *o, uint64_t began_us, size_t *count)
+void observer_leaders(struct observer *o, uint64_t began_us, struct observer_leader **leaders,
+                      size_t *count)
 {
     pthread_mutex_lock(&o->lock);
-    struct observer_leader *leaders = mem_calloc(o->seen_count + 1u, sizeof(*leaders));
-    *count = 0;
+    *leaders = mem_realloc(*leaders, (*count + o->seen_count + 1) * sizeof(**leaders));
     for (unsigned i = 0; i < o->seen_count; i++) {
         struct observer_leader led = o->seen[i];
         if (led.to_us < began_us)
             continue;
         led.from_us = led.from_us > began_us ? led.from_us - began_us : 0;
         led.to_us -= began_us;
-        leaders[(*count)++] = led;
+        (*leaders)[(*count)++] = led;
     }
     pthread_mutex_unlock(&o->lock);
-    return leaders;
 }

@@ -1,6 +1,7 @@
 /*
- * The observer records which node was the leader at what time. Its thread polls every node a few
- * dozen times per second. A node that does not answer does not delay the polling of the others.
+ * The observer records which node was the leader of a site at what time. Its thread polls each of
+ * those nodes a few dozen times per second. A node that does not answer does not delay the polling
+ * of the others.
  */
 #ifndef RAFTKV_RUN_OBSERVER_H
 #define RAFTKV_RUN_OBSERVER_H
@@ -26,14 +27,15 @@ struct observer_leader {
 };
 
 /* Must be called before other threads use libcurl. */
-int observer_new(struct fleet *c, struct observer **out, struct err *err);
+int observer_new(struct fleet *c, unsigned site, struct observer **out, struct err *err);
 void observer_free(struct observer *o);
 void observer_view(struct observer *o, struct observer_view *view);
 /* Returns the time at which a ready leader with a term above `term` was first seen, or 0 if none
  * has been seen yet. */
 uint64_t observer_leader_after(struct observer *o, uint64_t term);
-/* Returns all periods so far, ordered by their start, with times relative to `began_us`. The
- * caller frees the array with mem_free. */
-struct observer_leader *observer_leaders(struct observer *o, uint64_t began_us, size_t *count);
+/* Appends all periods so far to an array, ordered by their start, with times relative to `began_us`.
+ * The array may be NULL at first, and the caller frees it with mem_free. */
+void observer_leaders(struct observer *o, uint64_t began_us, struct observer_leader **leaders,
+                      size_t *count);
 
 #endif

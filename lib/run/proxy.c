@@ -226,6 +226,14 @@ int proxy_open(struct proxy *p, unsigned place, bool open, struct err *err)
     return code;
 }
 
+void proxy_position(struct proxy *p, unsigned place, uint32_t position_ms)
+{
+    pthread_mutex_lock(&p->lock);
+    ASSERT(place < p->node_count);
+    p->nodes[place].position_ms = position_ms;
+    pthread_mutex_unlock(&p->lock);
+}
+
 void proxy_set(struct proxy *p, unsigned from, unsigned to, const struct proxy_link *link)
 {
     ASSERT(from < PROXY_NODES_MAX && to < PROXY_NODES_MAX);

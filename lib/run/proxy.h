@@ -49,6 +49,9 @@ int proxy_add(struct proxy *p, const char *name, uint16_t target, unsigned *plac
 /* Opens or closes a node's port. The port is closed while the node is down, so that connections
  * are refused as they would be without the proxy. */
 int proxy_open(struct proxy *p, unsigned place, bool open, struct err *err);
+/* Data between two nodes is delayed by the difference of their positions, which are 0 at first. That is
+ * no fault, so proxy_heal does not remove it. */
+void proxy_position(struct proxy *p, unsigned place, uint32_t position_ms);
 void proxy_set(struct proxy *p, unsigned from, unsigned to, const struct proxy_link *link);
 struct proxy_link proxy_get(struct proxy *p, unsigned from, unsigned to);
 void proxy_heal(struct proxy *p); /* removes the faults of all links */

@@ -66,13 +66,22 @@ static bool is_cut(struct proxy *p, const struct connection *c, unsigned way)
     return c->identified && link_of(p, c, way)->cut;
 }
 
+static uint32_t distance_ms(const struct proxy *p, const struct connection *c)
+{
+    if (c->from == PROXY_NOBODY)
+        return 0;
+    uint32_t a = p->nodes[c->from].position_ms, b = p->nodes[c->to].position_ms;
+    return a > b ? a - b : b - a;
+}
+
 /* Sets the time at which a piece is delivered. Returns false if the connection is to be reset
  * instead. */
 static bool schedule(struct proxy *p, struct connection *c, unsigned way, struct piece *piece)
 {
     const struct proxy_link *link = link_of(p, c, way);
     struct flow *f = &c->flows[way];
-    uint64_t now = clock_now_us(), due = now + (uint64_t)link->delay_ms * 1000;
+    uint64_t now = clock_now_us(),
+             due = now + ((uint64_t)link->delay_ms + distance_ms(p, c)) * 1000;
     if (link->jitter_ms > 0)
         due += prng_below(&p->prng, (uint64_t)link->jitter_ms * 1000);
     if (link->loss_per_mille > 0 && prng_chance(&p->prng, link->loss_per_mille, 1000)) {

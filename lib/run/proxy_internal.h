@@ -65,6 +65,7 @@ struct connection {
 struct proxy_node {
     char name[LIMIT_NAME_BYTES + 1];
     uint16_t port, target;
+    uint32_t position_ms;
     struct watch listening; /* its fd is -1 while the port is closed */
 };
 

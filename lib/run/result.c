@@ -65,6 +65,13 @@ static void print_event(FILE *out, const struct run_event *e)
     fprintf(out, "  %s\n", e->text);
 }
 
+static void put_steps(FILE *out, unsigned steps, const char *quote, const char *between)
+{
+    for (unsigned left = steps; left; left &= left - 1)
+        fprintf(out, "%s%s%s%s", left == steps ? "" : between, quote,
+                mirror_step_names[__builtin_ctz(left)], quote);
+}
+
 static void print_found(FILE *out, const struct run_report *r)
 {
     if (r->upgraded_us > 0)
@@ -78,6 +85,15 @@ static void print_found(FILE *out, const struct run_report *r)
         fprintf(out, "replicas       %s\n", r->replicas);
     if (r->backups[0])
         fprintf(out, "backups        %s\n", r->backups);
+    if (r->mirror[0])
+        fprintf(out, "mirror         %s\n", r->mirror);
+    if (r->promotion[0])
+        fprintf(out, "promotion      %s\n", r->promotion);
+    if (r->crashed_steps) {
+        fputs("crashed at     ", out);
+        put_steps(out, r->crashed_steps, "", " ");
+        fputc('\n', out);
+    }
     if (r->proxied)
         fprintf(out,
                 "links          %" PRIu64 " connections between nodes carried %" PRIu64
@@ -188,6 +204,14 @@ void run_print_json(FILE *out, const struct run_options *o, const struct run_rep
     fputc(',', out);
     put_text(out, "backups", r->backups);
     fputc(',', out);
+    if (o->mirror) {
+        put_text(out, "mirror", r->mirror);
+        fputc(',', out);
+        put_text(out, "promotion", r->promotion);
+        fputs(",\"crashed_at\":[", out);
+        put_steps(out, r->crashed_steps, "\"", ",");
+        fputs("],", out);
+    }
     put_text(out, "why", r->why);
     fprintf(out, ",\"result\":\"%s\",", run_verdict_word(r->verdict));
     put_events(out, r);

@@ -73,6 +73,7 @@ static int start_nodes(struct run *r, struct err *err)
         needs |= fault_set_needs(&r->options->sets[i]);
     c->faults = needs & FAULT_OF_NODE;
     c->names = needs & FAULT_OF_NAMES;
+    c->sites = r->options->mirror ? 2 : 1;
     c->format_2 = r->options->format_2;
     /* a limit that the fault can fill, but that is enough for the clients */
     if (needs & FAULT_OF_CLIENTS)
@@ -82,14 +83,14 @@ static int start_nodes(struct run *r, struct err *err)
     return code ? code : fleet_start(c, r->options->nodes, err);
 }
 
-static int identify_cluster(struct fleet *c, struct err *err)
+static int identify_cluster(struct fleet *c, unsigned site, struct err *err)
 {
     struct api_status status;
-    int code = admin_status(c, &status, err);
+    int code = admin_status(c, site, &status, err);
     if (code == 0 && !status.has_cluster)
         code = err_set(err, ERR_NO_LEADER, "the node is not part of a cluster yet");
     if (code == 0)
-        hex128(status.cluster, c->cluster);
+        hex128(status.cluster, c->clusters[site]);
     return code;
 }
 
@@ -103,7 +104,10 @@ static bool await_cluster(struct run *r)
                       FORM_MS / 1000);
         return false;
     }
-    int code = fleet_is_foreign(&r->fleet) ? 0 : identify_cluster(&r->fleet, &err);
+    int code = 0;
+    for (unsigned site = 0; code == 0 && site < r->fleet.sites && !fleet_is_foreign(&r->fleet);
+         site++)
+        code = identify_cluster(&r->fleet, site, &err);
     if (code == 0 && r->fleet.protocol == CLIENT_ETCD)
         code = admin_etcd_cluster(&r->fleet, &r->fleet.etcd_cluster, &err);
     if (code != 0) {
@@ -125,8 +129,8 @@ static int begin(struct run *r, struct err *err)
     if (code == 0)
         code = recorder_open(&r->recorder, r->history_path, err);
     r->recording = code == 0;
-    if (code == 0)
-        code = observer_new(&r->fleet, &r->observer, err);
+    for (unsigned site = 0; code == 0 && site < r->fleet.sites; site++)
+        code = observer_new(&r->fleet, site, &r->observers[site], err);
     return code;
 }
 
@@ -177,8 +181,12 @@ static bool load_and_faults(struct run *r, struct err *err)
         return false;
     }
     run_backups_start(r);
-    run_drive(r);
-    bool healed = !r->fleet.interrupted && !r->fleet.failed && run_heal(r);
+    bool started = !r->options->mirror || run_mirror_start(r);
+    if (started)
+        run_drive(r);
+    run_mirror_stop(r);
+    bool healed = started && !r->fleet.interrupted && !r->fleet.failed && run_heal(r) &&
+                  (!r->options->mirror || run_mirror_settle(r));
     run_backups_stop(r);
     load_stop(&r->load);
     bool whole = healed && load_finish(&r->load, FINISH_MS);
@@ -225,7 +233,7 @@ static void finish_events(struct run *r)
     const struct stats *s = &r->recorder.stats;
     for (uint32_t i = 0; i < r->report->event_count; i++) {
         struct run_event *e = &r->report->events[i];
-        uint64_t leader = observer_leader_after(r->observer, e->term);
+        uint64_t leader = observer_leader_after(r->observers[e->site], e->term);
         uint64_t end = i + 1 < r->report->event_count ? r->report->events[i + 1].from_us
                                                       : r->report->measured_us;
         e->gap_us = stats_longest_gap_us(s, e->from_us, e->to_us);
@@ -233,11 +241,13 @@ static void finish_events(struct run *r)
         bool elected = leader > from && leader < r->recorder.began_us + end;
         run_event_note_leader(e, elected ? leader - from : 0);
     }
-    struct observer_view view;
-    observer_view(r->observer, &view);
-    r->report->terms = view.term;
-    r->report->leaders =
-        observer_leaders(r->observer, r->recorder.began_us, &r->report->leader_count);
+    for (unsigned site = 0; site < r->fleet.sites; site++) {
+        struct observer_view view;
+        observer_view(r->observers[site], &view);
+        r->report->terms = view.term > r->report->terms ? view.term : r->report->terms;
+        observer_leaders(r->observers[site], r->recorder.began_us, &r->report->leaders,
+                         &r->report->leader_count);
+    }
 }
 
 static void judge_workload(struct run *r, bool whole)
@@ -324,8 +334,12 @@ int run_execute(const struct run_options *options, struct run_report *report, st
     int code = begin(r, err);
     if (code == 0) {
         whole = load_and_faults(r, err);
+        bool mirrored = whole && options->mirror && run_mirror_compare(r);
         if (whole && !fleet_is_foreign(&r->fleet))
             run_compare(r);
+        if (mirrored && options->promote)
+            run_promote(r);
+        report->crashed_steps = r->fleet.crashed_steps;
         report->proxied = r->fleet.proxy != NULL;
         if (r->fleet.proxy)
             proxy_stats(r->fleet.proxy, &report->proxy);
@@ -334,7 +348,8 @@ int run_execute(const struct run_options *options, struct run_report *report, st
     } else if (r->recording) {
         recorder_close(&r->recorder, NULL);
     }
-    observer_free(r->observer);
+    for (unsigned site = 0; site < FLEET_SITES_MAX; site++)
+        observer_free(r->observers[site]);
     fleet_release(&r->fleet);
     proxy_free(r->fleet.proxy);
     load_release(&r->load);

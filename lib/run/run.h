@@ -45,7 +45,9 @@ struct run_options {
     enum client_protocol protocol; /* CLIENT_GRPC cannot be used with `endpoints` */
     bool format_2;                 /* the run's own nodes start in data format 2 */
     bool upgrade;                  /* and are switched to format 3 after a third of the time */
-    const char *report;            /* an existing, empty directory; NULL: use a temporary one */
+    bool mirror;        /* two clusters of `nodes` each form a mirror, and switch repeatedly */
+    bool promote;       /* at the end, the standby is cut off and promoted */
+    const char *report; /* an existing, empty directory; NULL: use a temporary one */
     /* Called five times per second; may be NULL. */
     void (*show)(void *argument, const struct run_progress *p);
     void *argument;
@@ -69,6 +71,7 @@ struct run_event {
     /* time from the fault's start to a new leader; 0 unless RUN_LEADER_REPLACED */
     uint64_t leader_us;
     uint64_t gap_us; /* longest gap between acknowledged writes that overlaps the fault */
+    unsigned site;
     uint64_t term;   /* the last leader's term when the fault began */
     bool had_leader; /* some node was the leader when the fault began */
     bool hit_leader; /* the fault targeted that node, or the cluster as a whole */
@@ -91,12 +94,15 @@ struct run_report {
     uint32_t event_count;
     struct observer_leader *leaders;
     size_t leader_count;
-    char history[RUN_TEXT_BYTES];  /* the history's verdict, and how it was checked */
-    char workload[RUN_TEXT_BYTES]; /* result of the workload's final check */
-    char replicas[RUN_TEXT_BYTES]; /* result of comparing the replicas */
-    char backups[RUN_TEXT_BYTES];  /* how many backups were taken and restored */
-    uint64_t recovery_us;          /* time from removing all faults to the next answer */
-    uint64_t upgraded_us;          /* when the upgrade was acknowledged; 0 if there was none */
+    char history[RUN_TEXT_BYTES];   /* the history's verdict, and how it was checked */
+    char workload[RUN_TEXT_BYTES];  /* result of the workload's final check */
+    char replicas[RUN_TEXT_BYTES];  /* result of comparing the replicas */
+    char backups[RUN_TEXT_BYTES];   /* how many backups were taken and restored */
+    char mirror[RUN_TEXT_BYTES];    /* the switches, and the comparison of the two sites */
+    char promotion[RUN_TEXT_BYTES]; /* where the writes around the promotion ended up */
+    unsigned crashed_steps;         /* as in struct fleet */
+    uint64_t recovery_us;           /* time from removing all faults to the next answer */
+    uint64_t upgraded_us;           /* when the upgrade was acknowledged; 0 if there was none */
     bool proxied;
     struct proxy_stats proxy;
     uint64_t terms; /* the highest term in which a leader was seen */

@@ -64,7 +64,7 @@ static void take(struct run_backups *b)
     snprintf(t->path, sizeof(t->path), "%s/backup%u.db", b->run->dir, b->count + 1);
     t->asked_us = recorder_now_us(&b->run->recorder);
     const struct backup_options how = {.endpoints = (const char *)urls.data,
-                                       .cluster = b->run->fleet.cluster,
+                                       .cluster = b->run->fleet.clusters[0],
                                        .timeout_ms = REQUEST_MS,
                                        .path = t->path,
                                        .only_endpoints = true,
@@ -102,7 +102,8 @@ static void *take_all(void *backups)
 
 void run_backups_start(struct run *r)
 {
-    if (r->options->endpoints)
+    /* A standby's backup may lack acknowledged writes, and any site may be the standby. */
+    if (r->options->endpoints || r->options->mirror)
         return;
     r->backups = mem_zalloc(sizeof(*r->backups));
     r->backups->run = r;

@@ -4,6 +4,7 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "lib/base/buf.h"
 #include "lib/base/check.h"
@@ -30,12 +31,12 @@ static void judge_finding(void *comparison, enum finding kind, const char *text)
 }
 
 /* Writes the voters' URLs, separated by commas, and returns their number. */
-static unsigned members(const struct run *r, struct buf *endpoints)
+static unsigned members(const struct run *r, unsigned site, struct buf *endpoints)
 {
     unsigned count = 0;
     for (unsigned i = 0; i < r->fleet.count; i++) {
         const struct fleet_member *m = &r->fleet.members[i];
-        if (!m->votes || m->state == MEMBER_GONE)
+        if (!m->votes || m->state == MEMBER_GONE || m->site != site)
             continue;
         ASSERT(buf_printf(endpoints, "%s%s", count > 0 ? "," : "", m->url) == 0);
         count++;
@@ -43,7 +44,7 @@ static unsigned members(const struct run *r, struct buf *endpoints)
     return count;
 }
 
-void run_compare(struct run *r)
+static void compare_site(struct run *r, unsigned site)
 {
     struct replicas_agreement agreed = {0};
     struct comparison c = {.report = r->report, .equal = true};
@@ -53,7 +54,7 @@ void run_compare(struct run *r)
     struct err err;
     r->fault = "comparing";
     buf_init(&endpoints, ENDPOINTS_BYTES);
-    unsigned count = members(r, &endpoints);
+    unsigned count = members(r, site, &endpoints);
     struct replicas_options how = {.endpoints = (const char *)endpoints.data,
                                    .timeout_ms = AGREE_MS,
                                    .rows = true,
@@ -62,9 +63,16 @@ void run_compare(struct run *r)
                                    .argument = &r->fleet};
     if (count > 1 && verify_replicas(&how, &sink, &err) != 0)
         run_judge(r->report, RUN_INCONCLUSIVE, "the replicas could not be compared: %s", err.text);
+    size_t len = strlen(r->report->replicas);
     if (agreed.index > 0 && c.equal)
-        snprintf(r->report->replicas, sizeof(r->report->replicas),
-                 "%u have identical data at index %" PRIu64 " (digest %.8s…)", count, agreed.index,
-                 hex128(agreed.digest, hex));
+        snprintf(r->report->replicas + len, sizeof(r->report->replicas) - len,
+                 "%s%u have identical data at index %" PRIu64 " (digest %.8s…)", len ? "; " : "",
+                 count, agreed.index, hex128(agreed.digest, hex));
     buf_release(&endpoints);
+}
+
+void run_compare(struct run *r)
+{
+    for (unsigned site = 0; site < r->fleet.sites; site++)
+        compare_site(r, site);
 }

@@ -34,7 +34,7 @@ static void show(struct run *r)
     if (!r->options->show || now < r->shown_us + SHOW_EVERY_US)
         return;
     struct observer_view view;
-    observer_view(r->observer, &view);
+    observer_view(r->observers[r->site], &view);
     uint64_t count = answered(r, &unknown);
     struct run_progress p = {
         .elapsed_ms = (now - r->began_us) / 1000,
@@ -99,15 +99,20 @@ static bool run_entry(struct run *r, const struct schedule_entry *entry, uint64_
     struct fault_run faults[FAULT_PARTS_MAX];
     struct observer_view view;
     struct run_event *e = &r->report->events[r->report->event_count++];
-    observer_view(r->observer, &view);
-    *e = (struct run_event){
-        .from_us = recorder_now_us(&r->recorder), .term = view.term, .had_leader = view.leads};
+    r->site = (unsigned)(entry->seed >> 1) % r->fleet.sites;
+    observer_view(r->observers[r->site], &view);
+    *e = (struct run_event){.from_us = recorder_now_us(&r->recorder),
+                            .site = r->site,
+                            .term = view.term,
+                            .had_leader = view.leads};
     snprintf(e->name, sizeof(e->name), "%s", set->name);
     r->fault = set->name;
     uint64_t until = clock_now_us() + (uint64_t)entry->for_ms * 1000;
     until = until < end_us ? until : end_us;
     for (unsigned i = 0; i < set->count; i++) {
-        fault_begin(&faults[i], set->parts[i], &r->fleet, r->observer, entry->seed + i);
+        fault_init(&faults[i], set->parts[i], &r->fleet, r->site, r->observers[r->site],
+                   entry->seed + i);
+        fault_begin(&faults[i]);
         /* A fault without targets, such as slow or transfer, affects the whole cluster. */
         if (view.leads && (faults[i].targets == 0 || faults[i].targets >> view.place & 1))
             e->hit_leader = true;
@@ -182,13 +187,15 @@ static bool all_ready(struct run *r)
 }
 
 /* Reads the final member list, because requested changes may or may not have taken effect. */
-static void settle_members(struct run *r)
+static void settle_members(struct run *r, unsigned site)
 {
     struct api_status status;
-    if (!r->fleet.program || admin_members(&r->fleet, &status, NULL) != 0)
+    if (!r->fleet.program || admin_members(&r->fleet, site, &status, NULL) != 0)
         return;
     for (unsigned i = 0; i < r->fleet.count; i++) {
         struct fleet_member *m = &r->fleet.members[i];
+        if (m->site != site)
+            continue;
         m->votes = false;
         for (uint32_t k = 0; k < status.member_count; k++)
             m->votes = m->votes || strcmp(status.members[k].name, m->name) == 0;
@@ -234,6 +241,7 @@ bool run_heal(struct run *r)
         if (!run_wait(r, now + STEP_MS * 1000, NULL, 0))
             return false;
     }
-    settle_members(r);
+    for (unsigned site = 0; site < r->fleet.sites; site++)
+        settle_members(r, site);
     return all_ready(r) && finish_upgrade(r);
 }

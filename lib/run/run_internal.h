@@ -6,11 +6,22 @@
 #include "lib/run/run.h"
 #include "lib/run/schedule.h"
 
+/* The thread that asks for switches; see run_mirror.c. */
+struct run_switches {
+    pthread_t thread;
+    bool started;
+    atomic_bool stop;
+    unsigned source; /* the site that the last switch made the source */
+    uint64_t epoch;  /* after that switch */
+};
+
 struct run {
     const struct run_options *options;
     struct run_report *report;
     struct fleet fleet;
-    struct observer *observer;
+    struct observer *observers[FLEET_SITES_MAX];
+    unsigned site; /* of the latest fault */
+    struct run_switches switches;
     struct recorder recorder;
     struct load load;
     struct schedule schedule;
@@ -38,6 +49,22 @@ void run_drive(struct run *r);
 bool run_heal(struct run *r);
 /* run_compare.c: compares the state of all members at one index. */
 void run_compare(struct run *r);
+/*
+ * run_mirror.c: run_mirror_start binds the two sites and begins to switch, and run_mirror_stop ends
+ * that. After healing, run_mirror_settle requires one more switch, and once the load has ended,
+ * run_mirror_compare compares the standby with the source. Those that return false have given a verdict,
+ * unless the run was interrupted or has failed.
+ */
+bool run_mirror_start(struct run *r);
+void run_mirror_stop(struct run *r);
+bool run_mirror_settle(struct run *r);
+bool run_mirror_compare(struct run *r);
+/* Brings a site to take MIRROR_FOLLOW, MIRROR_OFFER, MIRROR_PROMOTE or MIRROR_DEPOSE. If crash-mirror is among the
+ * faults, its leader crashes at that step. `meanwhile` is called before each attempt, and may be NULL. */
+bool run_mirror_step(struct run *r, unsigned site, enum mirror_step_kind step,
+                     void (*meanwhile)(void *argument), void *argument);
+/* run_promote.c: promotes the standby while the source still takes writes, and accounts for those. */
+void run_promote(struct run *r);
 /* run_backups.c: backups are taken between the first two calls, and the third restores and
  * checks them. If `h` is NULL, it adds their contents to the versioned records instead, and must
  * be called while the recorder is open. */

@@ -28,7 +28,7 @@ static void renew_client(struct worker *w)
     struct load *l = w->load;
     struct client_options options = {.timeout_ms = CALL_TIMEOUT_MS,
                                      .consistency = l->consistency,
-                                     .cluster = l->fleet->cluster,
+                                     .cluster = l->fleet->clusters[0],
                                      .protocol = l->fleet->protocol,
                                      .etcd_cluster = l->fleet->etcd_cluster,
                                      .stop = fleet_interrupted,
@@ -213,12 +213,21 @@ static void take_version(const struct worker *w, struct record_result *result)
     result->version = w->reply.version;
 }
 
+/* A leader answers a put without a session before it is applied, which must not happen behind the seal
+ * of a mirror. */
+static int send_put(struct worker *w, struct slice key, struct slice value)
+{
+    if (w->load->fleet->sites > 1 && w->number % 2 == 0)
+        return client_put_plain(w->client, key, value, &w->reply, NULL);
+    return client_put(w->client, key, value, CONDITION_NONE, 0, &w->reply, NULL);
+}
+
 enum record_end worker_put(struct worker *w, struct slice key, struct slice value)
 {
     struct record_call call = {.op = RECORD_PUT, .key = key, .value = value};
     struct record_result result = {0};
     invoke(w, &call);
-    int code = client_put(w->client, key, value, CONDITION_NONE, 0, &w->reply, NULL);
+    int code = send_put(w, key, value);
     if (code == 0)
         judge_stored(w);
     take_version(w, &result);

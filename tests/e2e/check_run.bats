@@ -371,6 +371,12 @@ between() {
 --upgrade --data-format 3|--upgrade cannot be used
 --upgrade --endpoints http://a|cannot be used with --endpoints
 --data-format 4|data-format
+--promote|--promote needs --mirror
+--faults partition-sites|partition-sites needs --mirror
+--mirror --endpoints http://a|cannot be used with --endpoints
+--mirror --upgrade|--mirror needs data format 3
+--mirror --protocol etcd|cannot be used with --protocol etcd
+--mirror --node-program /bin/true|/bin/true does not
 1|unexpected argument "1"
 END
     nothing_left

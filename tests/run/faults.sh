@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Every fault, and pairs of them, on three and on five nodes, with the workloads in turn; every fault with each of the
-# workloads txn, watch and lock; and a few runs in data format 2 and across the upgrade:
+# workloads txn, watch and lock; a few runs in data format 2 and across the upgrade; and every fault on a mirror:
 # faults.sh CHECK TIME FIRST_SEED [RESULTS [OPTION]...], CHECK being raftkv-check, TIME as in --time, further options of
 # raftkv-check run. A line each, and in RESULTS (a file) a JSON object each. What is violated is kept; exit status 9,
 # or 10 if something else than that went wrong.
@@ -55,6 +55,13 @@ for workload in "${workloads[@]}"; do
 done
 for workload in "${workloads[@]}" "${versioned[@]}"; do
     one 3 "${faults[number++ * 7 % ${#faults[@]}]}" "$workload" --upgrade
+done
+workloads+=("${versioned[@]}")
+for fault in "${faults[@]}" partition-sites partition-sites+kill crash-mirror+lossy; do
+    one 3 "$fault" "${workloads[number++ % ${#workloads[@]}]}" --mirror --promote
+done
+for workload in "${workloads[@]}"; do
+    one $((number++ % 3 ? 3 : 1)) crash-mirror "$workload" --mirror --promote
 done
 [ $violated -eq 0 ] || exit 9
 [ $inconclusive -eq 0 ] || exit 10

@@ -67,7 +67,7 @@ static void a_node_is_called_leader_only_while_it_leads(void)
     snprintf(url, sizeof(url), "http://127.0.0.1:%u", port);
     must(fleet_init(&fleet, NULL, NULL, url, CLIENT_HTTP, NULL) == 0);
     must(pthread_create(&thread, NULL, serve, &stub) == 0);
-    must(observer_new(&fleet, &observer, NULL) == 0);
+    must(observer_new(&fleet, 0, &observer, NULL) == 0);
 
     CHECK(comes_to_be_called(&fleet, observer, "endpoint1 (leader)"));
     atomic_store(&stub.leads, false);
