@@ -19,7 +19,8 @@
  *   kv gains created, writes, lease, value_id, value_hash. They are 0 or empty in older rows.
  *   large(id INTEGER PRIMARY KEY, value BLOB): the values of more than KV_INLINE_BYTES. A row with
  *            such a value has its id and hash, and an empty `value`. Events refer to it in the same
- *            way, and it is deleted with the event that replaced or deleted the row.
+ *            way, and it is deleted with the event that replaced or deleted the row, or with the
+ *            row itself if that change is not an event (memtable_keeps_history).
  *   system(key BLOB PRIMARY KEY, version, value BLOB) WITHOUT ROWID
  *   history(id INTEGER PRIMARY KEY, events BLOB): the events in order, in blocks (kv_block.h)
  *   history_starts(version, key, block, PRIMARY KEY(version, key)) WITHOUT ROWID: the first event
@@ -55,10 +56,11 @@
 #include "lib/kv/state.h"
 #include "lib/store/log_store.h"
 
-/* The origin of a restored cluster. It has the former cluster's writes up to index `after`, and
- * its own log continues at index `begins`. Both are zero in a cluster that began empty. */
+/* The origin of a restored cluster. It has the former cluster's writes up to version `after`,
+ * and continues at `begins`, which is both a version and a log index. Both are zero in a cluster
+ * that began empty. */
 struct kv_restored {
-    raft_index after, begins;
+    kv_version after, begins;
 };
 
 enum { KV_INLINE_BYTES = 400 };
