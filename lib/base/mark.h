@@ -68,6 +68,8 @@
     X(RANGE_AFTER_WRITE, "a range read covers a key that its transaction has written")             \
     X(CLEARED_TWICE, "a transaction clears a span in which it has already deleted a key")          \
     X(SORTED_AND_CUT, "the limit cuts a range read that is not in the order of keys")              \
+    X(MIRROR_REFUSES, "a write that was proposed behind a seal is refused")                        \
+    X(MIRROR_SHIFTS, "the shift rises when a standby opens")                                       \
     X(ADVANCED, "the version is advanced in a running cluster")                                    \
     X(LEASE_ID_SKIPPED, "the next id for a lease has been chosen by a client")                     \
     X(LEASE_IN_STEPS, "a lease has more keys than one entry may delete")                           \

@@ -56,6 +56,9 @@ extern const struct mirror_page_limits mirror_page_limits_default;
 int state_export(struct state *s, const struct mirror_side *side, const struct mirror_position *at,
                  const struct mirror_page_limits *limits, struct buf *page, struct err *err);
 
+/* Appends a page that only raises a standby's version. The simulator's scripted partner has no state to export. */
+int mirror_page_append_empty(struct buf *out, kv_version from, kv_version to, uint64_t epoch);
+
 struct mirror_page_facts {
     bool news;      /* importing it changes something */
     bool current;   /* the standby then has all that the source had when it made the page */

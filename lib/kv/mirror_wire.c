@@ -196,6 +196,14 @@ void page_head_encode(const struct page *p, uint8_t out[PAGE_HEAD_BYTES])
         le64enc(out + i * sizeof(uint64_t), numbers[i]);
 }
 
+int mirror_page_append_empty(struct buf *out, kv_version from, kv_version to, uint64_t epoch)
+{
+    uint8_t head[PAGE_HEAD_BYTES];
+    page_head_encode(&(struct page){.from = from, .version = to, .present = to, .epoch = epoch},
+                     head);
+    return buf_append(out, head, sizeof(head));
+}
+
 bool page_decode(struct slice in, struct page *p)
 {
     struct reader r = reader_of(in);

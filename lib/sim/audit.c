@@ -83,6 +83,12 @@ void audit_admission(struct sim_node *n, const struct sim_record *r, const struc
     const struct ledger *l = &n->ledger;
     SIM_MUST(n, !refusal || refusal->outcome == OUTCOME_NOT_APPLIED,
              "refuses a write with the wrong outcome");
+    int closed = r->kind == SIM_MIRROR ? 0 : sim_model_closed(n->sim, l->applied);
+    if (closed != 0) {
+        SIM_MUST(n, refusal && refusal->code == closed && refusal->retryable,
+                 "does not refuse a write properly while its cluster takes none");
+        return;
+    }
     if (!refusal || refusal->code == ERR_DISK_FULL) {
         audit_charged_write(n, c, refusal != NULL);
         return;
@@ -97,9 +103,9 @@ void audit_admission(struct sim_node *n, const struct sim_record *r, const struc
     bool unsettled = l->writes > 0 || l->applied < raft_last_index(replica_raft(n->replica));
     SIM_MUST(n,
              !upgraded &&
-                 (refusal->retryable
-                      ? unsettled && (r->kind == SIM_TXN || r->has_since || r->who.user != 0)
-                      : refusal->code == ERR_UPGRADE_PENDING && r->kind == SIM_TXN),
+                 (refusal->retryable ? unsettled && (r->kind == SIM_TXN || r->kind == SIM_MIRROR ||
+                                                     r->has_since || r->who.user != 0)
+                                     : refusal->code == ERR_UPGRADE_PENDING && r->kind == SIM_TXN),
              "refuses a write because of its format without a reason");
 }
 
@@ -119,7 +125,7 @@ void audit_command(struct sim_node *n, struct sim_op *op, const struct command *
     struct ledger *l = &n->ledger;
     op->bytes = command_encoded_bytes(c);
     op->weight = op->bytes + (c->op == COMMAND_BATCH ? c->write_count * COMMAND_ROW_BYTES : 0);
-    if (c->op == COMMAND_TXN)
+    if (c->op >= COMMAND_TXN)
         op->weight = command_weight(op->replica.entry);
     l->writes++;
     l->write_bytes += op->bytes;

@@ -181,7 +181,8 @@ static void restore(struct sim *s)
     base_map_image(b->copy, &image);
     struct state *state = state_new(&options, base_map_base(b->copy), &image);
     sim_model_image(n, &image, b->sessions);
-    for (size_t i = 0; i < sim_min(image.session_count, SIM_BACKUP_SESSIONS); i++)
+    size_t asked = sim_model_closed(s, b->index) ? 0 : SIM_BACKUP_SESSIONS;
+    for (size_t i = 0; i < sim_min(image.session_count, asked); i++)
         ask_again(n, state, &image.sessions[image.session_count - 1 - i]);
     image.applied += RESTORE_STEP;
     image.session_count = 0;
@@ -202,7 +203,7 @@ static void restore(struct sim *s)
     struct auth *users = auth_new();
     audit_auth_load(n, users, state, b->index);
     auth_free(users);
-    if (prng_chance(&s->backups, 1, 16)) {
+    if (prng_chance(&s->backups, 1, 16) && asked > 0) {
         base_map_image(b->copy, &image);
         state_reset(state, &image);
         crowd(n, state, b->copy);

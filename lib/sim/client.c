@@ -173,9 +173,11 @@ static void call_write(struct sim_node *n, struct sim_op *op, bool forwarded)
     enum command_need need = sim_need(r);
     enum replica_route route =
         replica_route_write(n->replica, bytes, need, forwarded, &leader, &op->answer);
-    /* A healthy node refuses a transaction in format 2, a write to which its sender has no right, and
-     * a write that was forwarded to it after it stopped leading. */
+    /* A healthy node refuses a transaction in format 2, a write to which its sender has no right, any
+     * write while its cluster takes none, and a write that was forwarded to it after it stopped
+     * leading. */
     if ((r->kind != SIM_TXN || sim_model_upgraded(n->sim)) &&
+        sim_model_closed(n->sim, n->ledger.applied) == 0 &&
         sim_may_write(n->sim, sim_rules_at(n->sim, n->sim->model.applied), r) == 0 &&
         (!forwarded || raft_state(replica_raft(n->replica)) == RAFT_LEADER))
         sim_health_asked(n);
@@ -206,7 +208,7 @@ static void call(struct sim *s, struct sim_op *op, bool forwarded)
 {
     const struct sim_record *r = &s->model.records[op->record];
     struct sim_node *n = &s->nodes[op->at];
-    if (!n->replica) {
+    if (!n->replica || (sim_runs(n) && !sim_partner_passes(n, r))) {
         op->answer.code = ERR_UNREACHABLE;
         op->answer.outcome = OUTCOME_NOT_APPLIED;
         respond(s, op, true);
@@ -406,6 +408,10 @@ static void written(struct sim *s, struct sim_client *c, struct sim_op *op)
         c->session = 0;
         return;
     }
+    if (result->status == ERR_MOVING || result->status == ERR_STANDBY) {
+        again(s, c, false);
+        return;
+    }
     if (result->status == ERR_AGAIN) {
         waits(s, c, r);
         return;
@@ -416,8 +422,11 @@ static void written(struct sim *s, struct sim_client *c, struct sim_op *op)
     s->result->writes++;
     s->result->transactions += r->kind == SIM_TXN;
     s->result->replayed += result->replayed;
-    /* The requests of lockers are not progress, because some pass where other writes are refused. */
-    s->succeeded += s->frozen_us > 0 && r->asked_us >= s->frozen_us && !sim_is_locker(s, c->number);
+    /* The requests of lockers are not progress, because some pass where other writes are refused.
+     * Neither is any while there is a mirror, because a seal may still follow. */
+    s->succeeded += s->frozen_us > 0 && s->model.now.header.role == MIRROR_NONE &&
+                    r->kind != SIM_MIRROR && r->asked_us >= s->frozen_us &&
+                    !sim_is_locker(s, c->number);
     c->known = true;
     c->only = 0;
     idle(s, c);
@@ -425,7 +434,7 @@ static void written(struct sim *s, struct sim_client *c, struct sim_op *op)
 
 static void note_answer(struct sim *s, const struct sim_op *op, const struct sim_record *r)
 {
-    static const char *const kinds[] = {"put", "delete", "batch", "txn",    "upgrade",
+    static const char *const kinds[] = {"put", "delete", "batch", "txn",    "upgrade", "mirror",
                                         "get", "scan",   "look",  "leases", "lookup"};
     int code = op->answer.code ? op->answer.code : op->answer.result.status;
     if (op->answer.code != 0)

@@ -97,7 +97,8 @@ enum command_need sim_need(const struct sim_record *r)
 {
     if (r->kind == SIM_TXN)
         return sim_txn_need(r->txn);
-    return r->kind == SIM_DELETE || (r->kind == SIM_BATCH && r->deletes + 1 == 1u << r->span)
+    return r->kind == SIM_DELETE || r->kind == SIM_MIRROR ||
+                   (r->kind == SIM_BATCH && r->deletes + 1 == 1u << r->span)
                ? COMMAND_FREES
                : COMMAND_ADDS;
 }
@@ -129,6 +130,12 @@ void sim_command_make(const struct sim *s, struct sim_command *out, const struct
     if (r->kind == SIM_UPGRADE) {
         c->op = COMMAND_UPGRADE;
         c->who = (struct identity){0};
+        return;
+    }
+    if (r->kind == SIM_MIRROR) {
+        sim_mirror_encode(&r->step, &out->writes);
+        c->op = COMMAND_MIRROR;
+        c->mirror = slice_of(out->writes.data, out->writes.len);
         return;
     }
     if (r->kind == SIM_TXN) {

@@ -103,7 +103,10 @@ struct sim_version sim_model_version(const struct sim *s, uint32_t key, kv_versi
 
 kv_version sim_model_version_of(const struct sim *s, raft_index index)
 {
-    return index + (index > 0 ? s->model.after[index].header.shift : s->plan.shift);
+    if (index == 0)
+        return s->plan.shift;
+    const struct state_header *h = &s->model.after[index].header;
+    return h->held > 0 ? h->held : index + h->shift;
 }
 
 static struct sim_version version_add(struct sim *s, uint32_t key, struct sim_version next)
@@ -238,6 +241,8 @@ static void apply_write(struct sim *s, const struct command *c, raft_index index
     out->timestamp_ms = c->wall_ms;
     if (c->op == COMMAND_UPGRADE)
         upgrade(s, out);
+    else if (c->op == COMMAND_MIRROR)
+        sim_model_mirror(s, &r->step, out);
     else if (c->op == COMMAND_TXN)
         sim_model_txn(s, c, r->txn, out);
     else if (c->op == COMMAND_BATCH)
@@ -254,7 +259,9 @@ static void session_ends(struct sim_model *m, struct sim_session *one, bool earl
     m->now.sessions--;
     one->lives = false;
     if (state_upgraded(&m->now.header))
-        m->now.header.forgotten = sim_max(m->now.header.forgotten, one->used + m->now.header.shift);
+        m->now.header.forgotten =
+            sim_max(m->now.header.forgotten,
+                    sim_max(one->used + m->now.header.shift, m->now.header.opened));
     one->pushed_out = early;
 }
 
@@ -338,7 +345,12 @@ static void apply_request(struct sim *s, const struct entry *e, const struct com
                           struct sim_expected *out)
 {
     uint64_t record = record_of(s, e, c);
-    out->status = sim_model_admit(s, &s->model.records[record]);
+    bool writes = c->op != COMMAND_MIRROR && c->op != COMMAND_UPGRADE;
+    out->status = writes ? sim_model_closed(s, e->index - 1) : 0;
+    if (out->status != 0)
+        MARK(MIRROR_REFUSES);
+    else if (writes)
+        out->status = sim_model_admit(s, &s->model.records[record]);
     if (out->status != 0)
         out->is_txn = c->op == COMMAND_TXN;
     else if (c->client.len > 0)
@@ -381,13 +393,21 @@ static void apply_command(struct sim *s, const struct entry *e, struct sim_expec
         sim_violated(s, "entry %" PRIu64 " is a tick in format 2, or keeps the wrong history",
                      e->index);
     m->now.keep_bytes = c.keep_bytes;
+    m->now.standby_bytes = c.standby_bytes;
+    m->now.standby_version = c.standby_version;
+    if (c.standby_version > s->partner_version || c.standby_bytes > s->plan.standby_bytes)
+        sim_violated(s, "entry %" PRIu64 " keeps the wrong history for the standby", e->index);
+    bool held = m->now.header.held > 0;
     if (c.op == COMMAND_TICK) {
-        sim_model_tick(s);
+        if (!held && now_ms >= m->now.header.resume_ms)
+            sim_model_tick(s);
         sim_model_trim(s, c.keep_bytes);
     } else if (c.op == COMMAND_INDEX_STEP) {
-        sim_model_index_step(s);
+        if (!held)
+            sim_model_index_step(s);
     } else if (c.op == COMMAND_EXPIRE_SESSIONS) {
-        expire(s, &c);
+        if (!held)
+            expire(s, &c);
     } else {
         apply_request(s, e, &c, out);
     }
@@ -411,7 +431,9 @@ void sim_model_apply(struct sim *s, const struct entry *e)
     m->results = sim_space(m->results, &m->results_space, e->index + 1, sizeof(m->results[0]));
     struct sim_expected out = {.term = e->term, .crc = e->crc};
     m->entry = (struct sim_moment){
-        .index = e->index, .term = e->term, .version = e->index + m->now.header.shift};
+        .index = e->index,
+        .term = e->term,
+        .version = m->now.header.held > 0 ? m->now.header.held : e->index + m->now.header.shift};
     m->now.is_tick = false;
     if (e->kind == RAFT_NORMAL)
         apply_command(s, e, &out);

@@ -6,6 +6,7 @@
  * - model_txn.h: transactions, leases, locks and history
  * - auth.h: users, roles and tokens
  * - indexes.h: secondary indexes
+ * - partner.h: the steps of a mirror
  */
 #ifndef RAFTKV_SIM_MODEL_H
 #define RAFTKV_SIM_MODEL_H
@@ -13,6 +14,7 @@
 #include "lib/replica/replica.h"
 #include "lib/sim/indexes.h"
 #include "lib/sim/model_txn.h"
+#include "lib/sim/partner.h"
 #include "lib/sim/sim.h"
 
 struct sim;
@@ -27,6 +29,7 @@ enum sim_op_kind {
     SIM_BATCH,
     SIM_TXN,
     SIM_UPGRADE,
+    SIM_MIRROR,
     SIM_GET,
     SIM_SCAN,
     SIM_LOOK,   /* a transaction that only reads */
@@ -85,6 +88,7 @@ struct sim_record {
     kv_version at; /* not 0: it reads the past */
     struct sim_scan scan;
     struct sim_query query;
+    struct sim_mirror_step step;
     uint32_t value_bytes;
     struct sim_document *document; /* its value, or NULL */
     raft_index floor;              /* the model's floor when the request began */
@@ -138,12 +142,13 @@ struct sim_after { /* the state after an entry, except for the rows */
     struct state_header header; /* the part that the model computes; see sim_model_header */
     uint64_t header_sum, leases_sum;
     bool is_tick;
-    uint64_t keep_bytes; /* those of that tick */
+    uint64_t keep_bytes, standby_bytes, standby_version; /* those of that tick */
+    uint64_t epoch;                                      /* of the mirror */
 };
 
 struct sim_model {
     raft_index applied;
-    raft_index advanced;          /* the last entry that has changed the shift */
+    raft_index advanced;          /* the last entry that has changed the shift or the role */
     struct sim_after now, *after; /* by index */
     size_t after_space;
     uint32_t members;                  /* set of members */

@@ -93,8 +93,17 @@ static void check_trimming(const struct sim_node *n, const struct state_header *
     const struct sim *s = n->sim;
     const struct sim_after *now = &s->model.after[index];
     const struct state_header *before = &s->model.history.header;
+    SIM_MUST(n,
+             now->header.revision == 0 || h->floor == before->floor ||
+                 (now->is_tick && h->floor > before->floor),
+             "moves its floor backwards, or without a tick");
     if (!now->is_tick || h->floor == before->floor)
         return;
+    kv_version has = now->standby_version;
+    SIM_MUST(n,
+             !mirror_is_source(h->role) || h->floor <= has || (has > 0 && has < before->floor) ||
+                 h->history_bytes - before->floor_bytes > now->standby_bytes,
+             "trims events that its standby lacks");
     const struct sim_change *last = last_change(&s->model.history, h->floor);
     uint64_t age_ms = last ? now->time_ms - last->time_ms : UINT64_MAX;
     SIM_MUST(n,
@@ -112,10 +121,17 @@ void sim_model_header(const struct sim_node *n, const struct state_header *h, ra
     SIM_MUST(n, h->format == w->format && h->shift == w->shift, "has the wrong format or shift");
     if (!state_upgraded(w))
         return;
-    SIM_MUST(n, h->history_bytes == w->history_bytes, "miscounts the size of its history");
-    SIM_MUST(
-        n, h->floor == w->floor && h->floor_bytes == w->floor_bytes && h->compacted == w->compacted,
-        "has a floor or a compaction that does not follow from the log");
+    SIM_MUST(n,
+             h->role == w->role && h->revision == w->revision && h->held == w->held &&
+                 h->resume_ms == w->resume_ms,
+             "has a role in its mirror, or a version, that does not follow from the log");
+    bool counted = w->revision == 0; /* the model has no journal, which counts as history */
+    SIM_MUST(n, !counted || h->history_bytes == w->history_bytes,
+             "miscounts the size of its history");
+    SIM_MUST(n,
+             (!counted || (h->floor == w->floor && h->floor_bytes == w->floor_bytes)) &&
+                 h->compacted == w->compacted,
+             "has a floor or a compaction that does not follow from the log");
     SIM_MUST(n, h->forgotten == w->forgotten, "misjudges which sessions it has forgotten");
     SIM_MUST(n,
              h->leases == w->leases && h->waiters == w->waiters && h->last_lease == w->last_lease,
@@ -156,7 +172,7 @@ static bool has_no_leases(struct sim *s)
         return true;
     uint64_t time_ms = replica_cluster_time_ms(n->replica, sim_clock(n));
     uint64_t pause_ms = s->plan.bounds.history_min_ms; /* between two ticks of an idle leader */
-    uint64_t due_ms = sim_max(now->header.due_ms, now->time_ms);
+    uint64_t due_ms = sim_max(sim_max(now->header.due_ms, now->header.resume_ms), now->time_ms);
     SIM_MUST(n, time_ms <= due_ms + SIM_LATE_MS, "does not end a lease or a waiter on time");
     SIM_MUST(
         n, time_ms <= now->time_ms + sim_max(pause_ms, (due_ms - now->time_ms) / 10) + SIM_LATE_MS,

@@ -239,6 +239,7 @@ static struct replica_options replica_limits(const struct sim_node *n)
         .sending_bytes_max = p->sending_bytes,
         .history_ms = p->history_ms,
         .history_bytes = p->history_bytes,
+        .standby_bytes = p->standby_bytes,
         .history_min_ms = p->bounds.history_min_ms,
         .index_pause_us = p->index_pause_us,
     };

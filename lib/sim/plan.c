@@ -327,6 +327,14 @@ static void draw_indexes(struct sim_plan *p, struct prng *g, const struct sim_se
     p->value_bytes = (uint32_t)sim_max(p->value_bytes, 60);
 }
 
+static void draw_mirror(struct sim_plan *p, struct prng *g, const struct sim_setup *setup)
+{
+    p->mirror_share = (uint32_t)ONE_OF(g, 3, 20, 100);
+    p->standby_bytes = ONE_OF(g, 3000, 1 << 30);
+    if (prng_chance(g, 1, 2))
+        draw_later_trait(p, g, setup, SIM_WITH_MIRROR, 1);
+}
+
 struct state_header sim_first_header(const struct sim_plan *p)
 {
     return (struct state_header){.format = p->shift > 0 ? STATE_FORMAT_3 : 0,
@@ -372,6 +380,7 @@ void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
     draw_format(p, &g, setup);
     draw_users(p, &g, setup);
     draw_indexes(p, &g, setup);
+    draw_mirror(p, &g, setup);
 }
 
 /* ---- descriptions ---- */

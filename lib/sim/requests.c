@@ -123,6 +123,8 @@ void sim_request_draw(struct sim *s, struct sim_client *c, struct sim_record *r,
     sim_draw_identity(s, c, r);
     if (c->number == SIM_PROBE) {
         draw_probe(c, r);
+    } else if (!sim_is_locker(s, c->number) && sim_draw_mirror(s, r)) {
+        return;
     } else if (!sim_is_locker(s, c->number) && asks_for_upgrade(s)) {
         r->kind = SIM_UPGRADE;
     } else if (sim_draw_advance(s, r) ||

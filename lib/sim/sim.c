@@ -248,10 +248,10 @@ static struct sim *make(const struct sim_setup *setup, struct sim_result *result
     memset(s->turns, 0xff, sizeof(s->turns)); /* no node has a job yet */
     prng_seed(&g, setup->seed ^ 0x5eed);
     struct prng *const streams[] = {
-        &s->net,        &s->disk,          &s->state,   &s->client,      &s->fault,    &s->admin,
-        &s->clock,      &s->batches,       &s->options, &s->returns,     &s->restarts, &s->copies,
-        &s->limits,     &s->errors,        &s->backups, &s->rivals,      &s->moves,    &s->txns,
-        &s->locks.prng, &s->watchers.prng, &s->users,   &s->indexes.prng};
+        &s->net,        &s->disk,          &s->state,   &s->client,       &s->fault,    &s->admin,
+        &s->clock,      &s->batches,       &s->options, &s->returns,      &s->restarts, &s->copies,
+        &s->limits,     &s->errors,        &s->backups, &s->rivals,       &s->moves,    &s->txns,
+        &s->locks.prng, &s->watchers.prng, &s->users,   &s->indexes.prng, &s->partner};
     for (size_t i = 0; i < sizeof(streams) / sizeof(streams[0]); i++)
         prng_seed(streams[i], prng_next(&g));
     s->model.now.header = s->model.history.header = sim_first_header(&s->plan);

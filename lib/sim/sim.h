@@ -127,7 +127,8 @@ enum sim_fault_kind {
     X(HISTORY, "history", "clients watch and read the past")                                       \
     X(ADVANCE, "advance", "the version is advanced before the first key is written")               \
     X(USERS, "users", "clients change users and roles, and write as those users")                  \
-    X(INDEXES, "indexes", "clients create, drop and use indexes")
+    X(INDEXES, "indexes", "clients create, drop and use indexes")                                  \
+    X(MIRROR, "mirror", "the cluster is sealed, and gives its keys to a partner for a while")
 
 enum sim_trait {
 #define SIM_TRAIT_ENUM_(id, word, sentence) SIM_WITH_##id,

@@ -467,9 +467,10 @@ struct sim {
     struct sim_queue queue;
 
     struct prng net, disk, state, client, fault, admin, clock, batches, options, returns, restarts,
-        limits, copies, errors, backups, rivals, moves, txns, users;
-    raft_id victim;       /* the node that the last fault hit */
-    uint64_t faults_left; /* bit mask of the faults that have not begun yet */
+        limits, copies, errors, backups, rivals, moves, txns, users, partner;
+    kv_version partner_version; /* the version that the scripted standby claims to have */
+    raft_id victim;             /* the node that the last fault hit */
+    uint64_t faults_left;       /* bit mask of the faults that have not begun yet */
 
     struct sim_node nodes[SIM_NODES_MAX + 1];
     /* A tournament tree that finds the node with the earliest job. Each leaf holds a node's next

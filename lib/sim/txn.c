@@ -247,7 +247,8 @@ static int64_t any_filter(struct draft *d)
 static void add_range(struct draft *d, enum txn_part part)
 {
     struct range_query *q = &add_span(d, part, TXN_RANGE)->query;
-    q->at = prng_chance(d->g, 1, 4) ? any_version(d) : 0;
+    /* With a mirror, the model does not know the floor, which would decide about the transaction. */
+    q->at = prng_chance(d->g, 1, 4) && !sim_has(d->sim, SIM_WITH_MIRROR) ? any_version(d) : 0;
     q->limit = prng_below(d->g, 4);
     q->min_version = any_filter(d);
     q->max_version = any_filter(d);
@@ -534,6 +535,7 @@ static void draw_past(struct sim *s, struct sim_record *r)
                                    sim_draw(g, floor, now - floor)};
     r->at = versions[prng_below(g, sizeof(versions) / sizeof(versions[0]))];
     raft_index index = r->at - sim_min(r->at, s->model.now.header.shift);
+    index = sim_min(index, s->model.applied); /* an import may have raised the version */
     r->min_index = sim_max(r->min_index, sim_max(index, s->model.advanced));
     r->scan.sliced = prng_chance(g, 1, 2);
 }
