@@ -4,8 +4,8 @@
 #   lag    The largest lag that the standby reports, asked ten times a second.
 #   CPU    The CPU time of all members of a cluster for each write, without a mirror and as a source. A third cluster has
 #          no mirror, and the rounds take turns in which comes first. The ratio is the median of those of the rounds.
-#   pause  The longest write during each of SWITCHES switches under that load. Its client knows both sites, and writes
-#          one key after another.
+#   pause  The longest time without an acknowledged write during each of SWITCHES switches under that load, for a
+#          client that knows a node of each site (write_gap.py).
 # Usage: tests/measure/mirror.sh [SECONDS [DIRECTORY]]; ROUNDS (5); RATE (5000); NODES (3, at most); SWITCHES (6).
 # RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh.
 set -eu -o pipefail
@@ -66,8 +66,7 @@ switch() {
     local loading probing
     load $source 3 >"$dir/load" 2>&1 &
     loading=$!
-    "$bin/raftkv-check" run --endpoints "$(urls $source),$(urls $standby)" --workload set --clients 1 --rate 0 --time 3s \
-        --json - >>"$dir/pauses" &
+    python3 "$(dirname "$0")/write_gap.py" 3 "$(ports $source | sed -n 1p)" "$(ports $standby | sed -n 1p)" >>"$dir/pauses" &
     probing=$!
     sleep 1
     call $source /mirror/switch -H 'Content-Type: application/json' -d '{}' >"$dir/answer"
@@ -104,16 +103,16 @@ for ((round = 0; round < ${SWITCHES:-6}; round++)); do
 done
 
 jq -rn --slurpfile lags "$dir/lags-0" --slurpfile with "$dir/cpu-0" --slurpfile without "$dir/cpu-$alone" \
-    --slurpfile pauses "$dir/pauses" '
+    --slurpfile pauses "$dir/pauses" --argjson rate "${RATE:-5000}" '
     def median: sort | (.[(length - 1) / 2 | floor] + .[length / 2 | floor]) / 2;
     def row(name; target; met): [name, (median, min, max | . * 100 | round / 100),
         if target == "" then "-" else "\(target) \(if met then "met" else "MISSED" end)" end];
     ["", "median", "least", "most", "target"],
-    ($with | map(.rate | round) | row("writes/s of the source"; ""; true)),
+    ($with | map(.rate | round) | row("writes/s of the source"; "\($rate)"; median >= 0.95 * $rate)),
     ($lags | map(.lag_ms) | row("lag, ms"; "500"; max < 500)),
     ($without | map(.us) | row("CPU us/write without a mirror"; ""; true)),
     ($with | map(.us) | row("CPU us/write of the source"; ""; true)),
     ([$without, $with] | transpose | map(.[0].us / .[1].us) | row("ratio"; "0.85"; median >= 0.85)),
-    ($pauses | map(.longest_gap_ms) | row("pause of a switch, ms"; "1000"; max < 1000)) | @tsv' >"$dir/rows"
+    ($pauses | row("pause of a switch, ms"; "1000"; max < 1000)) | @tsv' >"$dir/rows"
 column -t -s $'\t' "$dir/rows"
 ! grep -q MISSED "$dir/rows"
