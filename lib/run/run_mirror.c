@@ -17,6 +17,9 @@ enum {
         30000, /* the time that a step, a switch or the standby gets when there is no fault */
     AGAIN_MS = 50,
     APART_MAX_MS = 600, /* between two requests for a switch */
+    /* No lease ends within five seconds after a switch, so some pauses are longer than that. */
+    LULL_EVERY = 24,
+    LULL_MS = 7000,
     PAGE_ITEMS = 500,
     ITEM_BYTES_MAX = 8 << 20,
 };
@@ -104,9 +107,13 @@ static void *ask_for_switches(void *run)
 {
     struct run *r = run;
     struct prng prng;
+    unsigned asked = 0;
     prng_seed(&prng, r->options->seed);
     for (unsigned site = 0; !atomic_load(&r->switches.stop); site = !site) {
-        worker_rest(AGAIN_MS + (uint32_t)prng_below(&prng, APART_MAX_MS));
+        uint64_t ms = ++asked % LULL_EVERY ? prng_below(&prng, APART_MAX_MS) : LULL_MS;
+        for (uint64_t rested = 0; rested <= ms && !atomic_load(&r->switches.stop);
+             rested += AGAIN_MS)
+            worker_rest(AGAIN_MS);
         admin_mirror_step(&r->fleet, site, MIRROR_SEAL, NULL);
     }
     return NULL;
