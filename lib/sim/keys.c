@@ -97,7 +97,7 @@ enum command_need sim_need(const struct sim_record *r)
 {
     if (r->kind == SIM_TXN)
         return sim_txn_need(r->txn);
-    return r->kind == SIM_DELETE || r->kind == SIM_PREFER ||
+    return r->kind == SIM_DELETE || r->kind == SIM_PREFER || r->kind == SIM_MIRROR ||
                    (r->kind == SIM_BATCH && r->deletes + 1 == 1u << r->span)
                ? COMMAND_FREES
                : COMMAND_ADDS;
@@ -131,6 +131,12 @@ void sim_command_make(const struct sim *s, struct sim_command *out, const struct
         c->op = r->kind == SIM_UPGRADE ? COMMAND_UPGRADE : COMMAND_PREFER;
         c->zone = slice_str(sim_zone_name(r->kind == SIM_PREFER ? r->key : 0));
         c->who = (struct identity){0};
+        return;
+    }
+    if (r->kind == SIM_MIRROR) {
+        sim_mirror_encode(&r->step, &out->writes);
+        c->op = COMMAND_MIRROR;
+        c->mirror = slice_of(out->writes.data, out->writes.len);
         return;
     }
     if (r->kind == SIM_TXN) {
