@@ -42,7 +42,10 @@ void replica_index_turn(struct replica *replica, uint64_t now_us)
     if (replica_index_wake_us(replica) > now_us)
         return;
     step = (struct command){.op = COMMAND_INDEX_STEP};
-    replica->index_step = has_space(replica) ? replica_propose_own(replica, &step, now_us) : 0;
+    bool fits = has_space(replica);
+    if (!fits)
+        replica_space_lacked(replica);
+    replica->index_step = fits ? replica_propose_own(replica, &step, now_us) : 0;
     replica->index_step_us =
         now_us + (replica->index_step == 0 ? replica->options.raft.heartbeat_interval_us : 0);
 }

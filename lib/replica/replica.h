@@ -347,6 +347,10 @@ void replica_disk_space(struct replica *replica, uint64_t space, uint64_t delete
 void replica_state_bytes(struct replica *replica, uint64_t bytes);
 /* Returns the disk space that this member reports to its peers. */
 enum peer_space replica_space(const struct replica *replica);
+/* Records that a write, a step of an index or a snapshot did not fit on a member's disk. A leader
+ * then gives up the history that exists now, because the size of a history does not show how much
+ * space its deleted and replaced values take. */
+void replica_space_lacked(struct replica *replica);
 /* Records the disk space that a peer has reported. */
 void replica_peer_space(struct replica *replica, raft_id peer, enum peer_space space);
 /* Returns the disk space that a member reported last, or this node's own. */

@@ -220,6 +220,7 @@ struct replica {
     uint64_t index_step_us; /* the time from which the pause before the next one counts */
     uint64_t elected_ms;    /* the cluster time at its election */
     bool tick_refused;
+    uint64_t wanted_floor_bytes; /* see replica_space_lacked */
 
     /* Freshness, for stale reads with a bound. fresh_us is when this node requested the latest
      * read index whose entries it has handed to the state machine. fresh_next is a later read

@@ -89,6 +89,11 @@ bool replica_has_space(const struct replica *replica, size_t bytes, bool deletes
     return space > 0 && replica->pending_bytes + bytes <= space / REPLICA_COPIES;
 }
 
+void replica_space_lacked(struct replica *replica)
+{
+    replica->wanted_floor_bytes = replica->header.history_bytes;
+}
+
 /* ---- appends ---- */
 
 /* A step builds an index unless one is being dropped, which only the state can tell. */

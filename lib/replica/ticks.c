@@ -65,6 +65,7 @@ void replica_ticks_begin(struct replica *replica)
 {
     replica->ticking = replica->ticked_ms = replica->index_step = 0;
     replica->tick_refused = false;
+    replica->wanted_floor_bytes = 0;
     replica->elected_ms = replica->cluster_time_ms;
     replica->may_change_rules = raft_last_index(replica->raft) - 1; /* the last one is its no-op */
 }
@@ -73,7 +74,8 @@ void replica_ticks_begin(struct replica *replica)
  * therefore gives way to new writes. */
 static uint64_t history_bytes(const struct replica *replica)
 {
-    bool short_of_space = replica_space(replica) != PEER_SPACE;
+    bool short_of_space = replica_space(replica) != PEER_SPACE ||
+                          replica->header.floor_bytes < replica->wanted_floor_bytes;
     for (uint32_t i = 0; i < replica->peer_count; i++)
         short_of_space |= replica->peers[i].space != PEER_SPACE &&
                           replica_address(replica, replica->peers[i].id) != NULL;

@@ -37,6 +37,12 @@ static enum replica_route refuse(struct replica *replica, struct replica_answer 
     return REPLICA_REFUSE;
 }
 
+static enum replica_route refuse_for_space(struct replica *replica, struct replica_answer *a)
+{
+    replica_space_lacked(replica);
+    return refuse(replica, a, ERR_DISK_FULL, "the leader's disk is nearly full");
+}
+
 /* A write that has timed out stays in the log, and takes memory and disk space like one whose
  * client still waits. Plain puts that were answered at their commit are counted as well, but
  * replica_hand_out answers those only while the log cache holds them. */
@@ -67,7 +73,7 @@ enum replica_route replica_route_write(struct replica *replica, size_t bytes,
         return refuse(replica, a, ERR_NO_LEADER, "leadership is being transferred");
     uint64_t backlog = replica_backlog(replica);
     if (!replica_has_space(replica, backlog + bytes, deletes))
-        return refuse(replica, a, ERR_DISK_FULL, "the leader's disk is nearly full");
+        return refuse_for_space(replica, a);
     if (!replica_others_have_space(replica, deletes))
         return refuse(replica, a, ERR_DISK_FULL, "the disks of too many members are nearly full");
     if (replica->stalled)
@@ -130,7 +136,7 @@ bool replica_admits(struct replica *replica, struct command *command, struct rep
         return false;
     }
     if (!replica_affords(replica, command)) {
-        refuse(replica, a, ERR_DISK_FULL, "the leader's disk is nearly full");
+        refuse_for_space(replica, a);
         return false;
     }
     if (state_upgraded(&replica->header) ||

@@ -188,6 +188,59 @@ never_fills() { # MIB WRITES ERRORS_ALLOWED [FLAG…]
     wait_ready node1
 }
 
+# Writes values of 100 KB, and deletes them after their puts have left a history of 1 MiB. The history is
+# then small, but it holds all of the values.
+deleted_values() { # NODE COUNT
+    "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of "$1")" -w put --keys "$2" --key-order sequential \
+        --value-size 100000 -c 4 -n "$2" >/dev/null
+    history_is_small() { [ "$(metric_of "$1" raftkv_history_bytes)" -le 1048576 ]; }
+    wait_until "$E2E_WAIT_SECONDS" history_is_small "$1"
+    http GET "$1" '/kv?keys_only&limit=1000'
+    json_post "$1" /batch "$(jq -c '{ops: [.items[] | {op: "delete", key}]}' <<<"$http_body")"
+    replied 200
+    checkpoint "$1"
+}
+
+@test "deleted values give way to a large write while small ones still fit" {
+    small_disk 400
+    start_node node1 --data-dir "$small/data" --history-size 1MiB --max-value-size 8MiB
+    wait_ready
+    deleted_values node1 240
+    wal_is_small() { [ "$(stat -c %s "$small/data/kv.1.db-wal")" -lt 1000000 ]; }
+    wait_until "$E2E_WAIT_SECONDS" wal_is_small
+    fallocate -l "$(($(free_mib) - 76))M" "$small/others"
+    measured() { [ "$(metric_of node1 raftkv_disk_free_bytes)" -lt 100000000 ]; }
+    wait_until "$E2E_WAIT_SECONDS" measured
+    put node1 small x
+    head -c 7000000 /dev/zero >"$BATS_TEST_TMPDIR/large"
+    large_put_answers() {
+        http PUT node1 /kv/large --data-binary "@$BATS_TEST_TMPDIR/large" && [ "$http_status" = "$1" ]
+    }
+    large_put_answers 507
+    wait_until "$E2E_WAIT_SECONDS" large_put_answers 200
+}
+
+# bats test_tags=long
+@test "deleted values give way to a snapshot for a follower that has space for writes" {
+    local name list=''
+    small_disk 120
+    for name in node1 node2 node3; do
+        prepare_node "$name"
+        list=$list,$name=$(url_of "$name")
+    done
+    for name in node1 node2; do
+        start_node "$name" --cluster "${list#,}" --election-timeout 2s --history-size 1MiB --trailing-entries 1
+    done
+    start_node node3 --cluster "${list#,}" --election-timeout 2s --data-dir "$small/data"
+    wait_ready
+    stop_node node3
+    wait_ready node1
+    deleted_values "$(leader)" 1000
+    wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$(leader)" 100
+    restart_node node3
+    same_everywhere
+}
+
 # 25,000 rows, each on a page of its own, in a second: the disk is looked at less often.
 @test "a burst of small writes finds room for its flush, and so do deletes" {
     local at

@@ -152,6 +152,41 @@ static void history_is_trimmed(void)
     rig_free(r);
 }
 
+/* The disk has some space, and the history is far smaller than its share of that. */
+static void history_gives_way(void)
+{
+    static const struct {
+        const char *name, *command;
+        size_t value_bytes;
+        int code;
+    } rows[] = {
+        {"a large value", NULL, 1000000, ERR_DISK_FULL},
+        {"the charge of a revocation", "revoke lease=9", 0, ERR_DISK_FULL},
+        {"a step of an index", "index n k - number", 0, 0},
+    };
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        case_row("%s", rows[i].name);
+        struct rig *r = upgraded(rig_options());
+        replica_state_bytes(rig_replica(r, 1), 1 << 30);
+        replica_disk_space(rig_replica(r, 1), 2 << 20, 2 << 20, r->now_us);
+        kv_version before = run(r, 1, "set k 1").version;
+        rig_run(r, 5 * SECOND);
+        CHECK(header_of(r, 1)->floor < before);
+        const struct rig_write large = {.key = "large", .value_bytes = rows[i].value_bytes};
+        const struct rig_request *q =
+            rows[i].command ? submit(r, 1, rows[i].command) : rig_write(r, 1, large);
+        rig_run(r, 2 * SECOND);
+        CHECK(q->answers == 1 && q->answer.code == rows[i].code);
+        CHECK(header_of(r, 1)->floor >= before);
+        replica_disk_space(rig_replica(r, 1), 1 << 30, 1 << 30, r->now_us);
+        kv_version after = run(r, 1, "set k 2").version;
+        rig_run(r, 5 * SECOND);
+        CHECK(header_of(r, 1)->floor < after);
+        rig_free(r);
+    }
+    case_row_done();
+}
+
 static void renewal_passes_overload(void)
 {
     struct replica_options options = rig_options();
@@ -179,6 +214,8 @@ static const struct test_case cases[] = {
     {"an election neither resets nor ends a lease", election_keeps_the_time},
     {"a lease ends even if no term lasts a tenth of its TTL", short_terms_add_up},
     {"the history is trimmed by age, and when disk space is short", history_is_trimmed},
+    {"the history gives way to work that does not fit, and is kept again afterwards",
+     history_gives_way},
     {"a renewal passes backpressure, the limit on pending writes and a full buffer",
      renewal_passes_overload},
 };
