@@ -120,7 +120,10 @@ static void configure(CURL *easy, const struct curl_usual_receiver *receiver)
     SET(CURLOPT_TCP_NODELAY, 1L);
     configure_tls(easy, receiver->tls);
 
-    SET(CURLOPT_BUFFERSIZE, (long)(receiver->large_replies ? LARGE_RECEIVE_BYTES : RECEIVE_BYTES));
+    /* If a request fails before it has a connection, as when its time is already up, libcurl keeps
+     * the buffer and refuses this option. The next request then uses the smaller default size. */
+    long buffer_bytes = receiver->large_replies ? LARGE_RECEIVE_BYTES : RECEIVE_BYTES;
+    curl_easy_setopt(easy, CURLOPT_BUFFERSIZE, buffer_bytes);
     SET(CURLOPT_ERRORBUFFER, receiver->detail);
     SET(CURLOPT_PRIVATE, receiver->self);
     SET(CURLOPT_PREREQFUNCTION, receiver->sending);
