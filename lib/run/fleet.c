@@ -211,14 +211,15 @@ static int spawn(struct fleet_member *m, const struct arguments *a, const char *
         return ERR_IO;
     }
     signal(SIGCHLD, SIG_DFL); /* if inherited as ignored, the node's exit status would be lost */
-    m->pid = fork();
-    if (m->pid == 0)
+    pid_t pid = fork();
+    if (pid == 0)
         become(a, parent, in, out);
     int saved = errno;
     close(in);
     close(out);
-    if (m->pid < 0)
+    if (pid < 0) /* it must not be stored, because kill(-1) signals every process */
         return err_errno(err, ERR_IO, saved, "cannot start a process");
+    m->pid = pid;
     m->pidfd = (int)syscall(SYS_pidfd_open, m->pid, 0);
     return m->pidfd >= 0 ? 0 : err_errno(err, ERR_IO, errno, "pidfd_open");
 }

@@ -4,7 +4,6 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/in.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/epoll.h>
@@ -27,16 +26,18 @@ enum {
 
 /* ---- ports ---- */
 
-static int bind_port(uint16_t port)
+/* Returns a socket that listens on a reserved port, or one that reserves a port that is unused. */
+static int bind_port(uint16_t port, bool listens)
 {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(port)};
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    int one = 1;
+    int reuse = listens;
     if (fd < 0)
         return -1;
-    setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
-    if (bind(fd, (struct sockaddr *)&address, sizeof(address)) == 0 && listen(fd, BACKLOG) == 0)
+    setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &reuse, sizeof(reuse));
+    if (bind(fd, (struct sockaddr *)&address, sizeof(address)) == 0 &&
+        (!listens || listen(fd, BACKLOG) == 0))
         return fd;
     int saved = errno;
     close(fd);
@@ -44,20 +45,17 @@ static int bind_port(uint16_t port)
     return -1;
 }
 
+/* The socket stays open and never listens. It keeps other runs from choosing the port while its
+ * node is starting or down, and SO_REUSEADDR lets the node listen on it. */
 uint16_t free_port(void)
 {
-    static atomic_bool given[PORT_COUNT]; /* ports that were returned, and may not be bound yet */
+    int one = 1;
     for (int i = 0; i < PORT_TRIES; i++) {
-        uint64_t which = random_id() % PORT_COUNT;
-        uint16_t port = (uint16_t)(PORT_FIRST + which);
-        int fd = bind_port(port);
+        uint16_t port = (uint16_t)(PORT_FIRST + random_id() % PORT_COUNT);
+        int fd = bind_port(port, false);
         if (fd < 0)
             continue;
-        if (atomic_exchange(&given[which], true)) {
-            close(fd);
-            continue;
-        }
-        close(fd);
+        setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
         return port;
     }
     return 0;
@@ -65,7 +63,7 @@ uint16_t free_port(void)
 
 static int listen_for(struct proxy *p, struct proxy_node *n, struct err *err)
 {
-    n->listening.fd = bind_port(n->port);
+    n->listening.fd = bind_port(n->port, true);
     if (n->listening.fd < 0)
         return err_errno(err, ERR_IO, errno, "cannot listen on port %u", n->port);
     struct epoll_event event = {.events = EPOLLIN, .data.ptr = &n->listening};
@@ -197,9 +195,7 @@ int proxy_add(struct proxy *p, const char *name, uint16_t target, unsigned *plac
     snprintf(n->name, sizeof(n->name), "%s", name);
     n->target = target;
     n->listening = (struct watch){.side = p->node_count, .fd = -1};
-    do
-        n->port = free_port();
-    while (n->port == target);
+    n->port = free_port();
     code =
         n->port == 0 ? err_set(err, ERR_IO, "cannot find a free TCP port") : listen_for(p, n, err);
     *place = p->node_count;
@@ -219,6 +215,9 @@ int proxy_open(struct proxy *p, unsigned place, bool open, struct err *err)
     if (open && n->listening.fd < 0) {
         code = listen_for(p, n, err);
     } else if (!open && n->listening.fd >= 0) {
+        /* A node that is being started holds a copy of the socket until its exec. */
+        epoll_ctl(p->epoll, EPOLL_CTL_DEL, n->listening.fd, NULL);
+        shutdown(n->listening.fd, SHUT_RDWR);
         close(n->listening.fd);
         n->listening.fd = -1;
     }

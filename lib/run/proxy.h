@@ -54,8 +54,8 @@ struct proxy_link proxy_get(struct proxy *p, unsigned from, unsigned to);
 void proxy_heal(struct proxy *p); /* removes the faults of all links */
 void proxy_stats(struct proxy *p, struct proxy_stats *stats);
 
-/* Returns a TCP port of 127.0.0.1 that can be bound now and that this function has not returned
- * before, or 0 if none is found. The port is below the ephemeral range. Thread-safe. */
+/* Reserves a TCP port of 127.0.0.1 below the ephemeral range until this process ends, and returns
+ * it, or 0 if none is found. A socket needs SO_REUSEADDR to listen on it. Thread-safe. */
 uint16_t free_port(void);
 
 #endif

@@ -315,6 +315,9 @@ void flow_close(struct proxy *p, struct connection *c, bool reset)
     for (unsigned side = 0; side < 2; side++) {
         if (reset)
             setsockopt(c->sides[side].fd, SOL_SOCKET, SO_LINGER, &at_once, sizeof(at_once));
+        /* A node that is being started holds a copy of the socket until its exec, and epoll would
+         * report that copy's events after the connection has been freed. */
+        detach(p, &c->sides[side]);
         close(c->sides[side].fd);
         c->sides[side].fd = -1;
         while (c->flows[side].first)

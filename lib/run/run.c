@@ -117,9 +117,10 @@ static bool await_cluster(struct run *r)
 static int begin(struct run *r, struct err *err)
 {
     const struct run_options *o = r->options;
-    int code = make_directory(r, err);
+    /* The fleet comes first, because it blocks the signals that would leave the directory behind. */
+    int code = fleet_init(&r->fleet, o->program, r->dir, o->endpoints, o->protocol, err);
     if (code == 0)
-        code = fleet_init(&r->fleet, o->program, r->dir, o->endpoints, o->protocol, err);
+        code = make_directory(r, err);
     if (code == 0 && !o->endpoints)
         code = start_nodes(r, err);
     if (code == 0)

@@ -289,18 +289,25 @@ between() {
     nothing_left
 }
 
+run_went_wrong() { # WHAT: fails with the run's output, and with the logs that it has kept
+    cat out
+    find "$TMPDIR" -name 'node*.log' -exec tail -v -n 15 {} +
+    fail_with "$1"
+}
+
 @test "run: an interrupted run leaves nothing behind" {
     local signal pid status
     for signal in INT TERM; do
         "$RAFTKV_BIN/raftkv-check" run --rate "$run_rate" --time 60s --seed 4 --faults kill,partition >out 2>&1 3>&- 4>&- &
         pid=$!
-        wait_until "$E2E_WAIT_SECONDS" nodes_run
+        wait_until "$E2E_WAIT_SECONDS" nodes_run || run_went_wrong "the nodes did not start"
         sleep 2
-        kill -"$signal" $pid
+        kill -"$signal" $pid || run_went_wrong "it ended before SIG$signal"
         status=0
         wait $pid || status=$?
-        [ "$status" -eq 10 ] || fail_with "status $status: $(<out)"
-        grep -q 'interrupted; all nodes were stopped and the directory removed' out
+        [ "$status" -eq 10 ] || run_went_wrong "status $status after SIG$signal"
+        grep -q 'interrupted; all nodes were stopped and the directory removed' out ||
+            run_went_wrong "the message about SIG$signal is missing"
         nothing_left
     done
 }

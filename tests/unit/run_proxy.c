@@ -1,9 +1,12 @@
 /* The proxy between nodes, with raw sockets at both of its ends. */
 #include "lib/run/proxy.h"
 
+#include <errno.h>
+#include <netinet/in.h>
 #include <poll.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "lib/base/clock.h"
@@ -217,6 +220,55 @@ static void a_node_that_does_not_listen_closes(void)
     tear_down();
 }
 
+/* The child stands for a node between its fork and its exec. The sanitizer notices the use of a
+ * freed connection. */
+static void a_child_holds_copies_of_the_sockets(void)
+{
+    struct proxy_stats stats;
+    int ends[2];
+    char byte;
+    set_up();
+    introduce();
+    REQUIRE(pipe(ends) == 0);
+    pid_t child = fork();
+    REQUIRE(child >= 0);
+    if (child == 0) {
+        close(ends[1]);
+        _exit(read(ends[0], &byte, 1) != 0);
+    }
+    shutdown(f.client, SHUT_WR);
+    CHECK(http_closed(f.server));
+    pthread_mutex_lock(&f.proxy->lock);
+    flow_close(f.proxy, f.proxy->connections, true);
+    pthread_mutex_unlock(&f.proxy->lock);
+    CHECK(http_say(f.server, "late"));
+    CHECK_EQ(proxy_open(f.proxy, f.two, false, NULL), 0);
+    CHECK_EQ(proxy_open(f.proxy, f.two, true, NULL), 0);
+    close(f.client);
+    close(f.server);
+    f.client = http_dial(f.port);
+    REQUIRE(f.client >= 0);
+    f.server = http_accept(f.listening);
+    introduce();
+    proxy_stats(f.proxy, &stats);
+    CHECK_EQ(stats.connections, 2);
+    close(ends[0]);
+    close(ends[1]);
+    waitpid(child, NULL, 0);
+    tear_down();
+}
+
+/* Another run binds a port in this way to find out whether it is free. */
+static void a_port_stays_reserved(void)
+{
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(free_port())};
+    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
+    int fd = socket(AF_INET, SOCK_STREAM, 0);
+    REQUIRE(fd >= 0);
+    CHECK(bind(fd, (struct sockaddr *)&address, sizeof(address)) != 0 && errno == EADDRINUSE);
+    close(fd);
+}
+
 static const struct test_case cases[] = {
     {"the_sender_stands_in_the_head", the_sender_stands_in_the_head},
     {"what_is_said_arrives_both_ways", what_is_said_arrives_both_ways},
@@ -227,6 +279,8 @@ static const struct test_case cases[] = {
     {"a_lost_piece_is_a_pause_or_a_reset", a_lost_piece_is_a_pause_or_a_reset},
     {"a_closed_port_refuses", a_closed_port_refuses},
     {"a_node_that_does_not_listen_closes", a_node_that_does_not_listen_closes},
+    {"a_child_holds_copies_of_the_sockets", a_child_holds_copies_of_the_sockets},
+    {"a_port_stays_reserved", a_port_stays_reserved},
 };
 
 CASES_MAIN(cases)
