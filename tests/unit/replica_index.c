@@ -155,8 +155,9 @@ static void full_disk(void)
     replica_state_bytes(rig_replica(r, 1), 1 << 30);
     replica_disk_space(rig_replica(r, 1), 4 << 20, 32 << 20, r->now_us);
     run(r, "index n k - number");
-    rig_run(r, SECOND);
+    rig_run(r, 2 * SECOND);
     CHECK(steps_in_log(r, 1) == 0 && header_of(r, 1)->building == 1);
+    CHECK_EQ(header_of(r, 1)->floor_bytes, header_of(r, 1)->history_bytes); /* it gave way */
     replica_disk_space(rig_replica(r, 1), 1 << 30, 1 << 30, r->now_us);
     rig_run(r, RIG_HEARTBEAT + PAUSE);
     CHECK(steps_in_log(r, 1) == 1 && header_of(r, 1)->building == 0);

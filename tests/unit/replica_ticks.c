@@ -158,11 +158,9 @@ static void history_gives_way(void)
     static const struct {
         const char *name, *command;
         size_t value_bytes;
-        int code;
     } rows[] = {
-        {"a large value", NULL, 1000000, ERR_DISK_FULL},
-        {"the charge of a revocation", "revoke lease=9", 0, ERR_DISK_FULL},
-        {"a step of an index", "index n k - number", 0, 0},
+        {"a large value", NULL, 1000000},
+        {"the charge of a revocation", "revoke lease=9", 0},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         case_row("%s", rows[i].name);
@@ -176,7 +174,7 @@ static void history_gives_way(void)
         const struct rig_request *q =
             rows[i].command ? submit(r, 1, rows[i].command) : rig_write(r, 1, large);
         rig_run(r, 2 * SECOND);
-        CHECK(q->answers == 1 && q->answer.code == rows[i].code);
+        CHECK(q->answers == 1 && q->answer.code == ERR_DISK_FULL);
         CHECK(header_of(r, 1)->floor >= before);
         replica_disk_space(rig_replica(r, 1), 1 << 30, 1 << 30, r->now_us);
         kv_version after = run(r, 1, "set k 2").version;
