@@ -56,7 +56,8 @@ static int ask_target(struct start *s, struct err *err)
 {
     struct client_reply *reply = &s->c->reply;
     int code = client_read(s->target, "/mirror", reply, err);
-    if (s->own_credentials && (s->target_id[0] ? client_denied(code) : code == ERR_UNAUTHENTICATED)) {
+    if (s->own_credentials &&
+        (s->target_id[0] ? client_denied(code) : code == ERR_UNAUTHENTICATED)) {
         code = connect_target(s, &credentials_usual, err);
         code = code ? code : client_read(s->target, "/mirror", reply, err);
     }

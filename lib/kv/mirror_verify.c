@@ -34,8 +34,9 @@ static void need(const struct check *c, bool holds, struct slice key, const char
 }
 
 /* Passes all rows of a kind to `take`, and compares their number with the recorded one. */
-static void each_row(struct check *c, uint8_t kind, void (*take)(struct check *, const struct row *),
-                     const char *things, uint64_t recorded)
+static void each_row(struct check *c, uint8_t kind,
+                     void (*take)(struct check *, const struct row *), const char *things,
+                     uint64_t recorded)
 {
     struct err detail;
     struct row row;
@@ -71,8 +72,9 @@ static void take_record(struct check *c, const struct row *row)
          "the record of the mirror names no partner");
     need(c, role == MIRROR_COPYING || at->cursor_len == 0, row->key,
          "the record of the mirror has a cursor, but the cluster is not copying");
-    need(c, m->parts == 0 || role == MIRROR_NONE || role == MIRROR_COPYING || role == MIRROR_STANDBY,
-         row->key, "the record of the mirror has parts of a version, but the cluster is no standby");
+    need(
+        c, m->parts == 0 || role == MIRROR_NONE || role == MIRROR_COPYING || role == MIRROR_STANDBY,
+        row->key, "the record of the mirror has parts of a version, but the cluster is no standby");
 }
 
 /* Returns whether the items are well formed, and are changes at `version` that have all of `flags`. */
@@ -105,7 +107,8 @@ static void take_journal_row(struct check *c, const struct row *row)
     need(c, c->count > 0 || row->version == c->header->journal_first, row->key,
          "the journal begins with this row, but the header names another version");
     need(c,
-         c->count == 0 || number == (row->version == c->journal_version ? c->journal_number + 1 : 0),
+         c->count == 0 ||
+             number == (row->version == c->journal_version ? c->journal_number + 1 : 0),
          row->key, "the row of the journal before this one is missing");
     need(c, row->value.len > 0 && are_changes_at(row->value, row->version, ITEM_SYSTEM), row->key,
          "the row of the journal is malformed");

@@ -434,8 +434,8 @@ static void written(struct sim *s, struct sim_client *c, struct sim_op *op)
 
 static void note_answer(struct sim *s, const struct sim_op *op, const struct sim_record *r)
 {
-    static const char *const kinds[] = {"put", "delete", "batch", "txn",    "upgrade", "prefer", "mirror",
-                                        "get", "scan",   "look",  "leases", "lookup"};
+    static const char *const kinds[] = {"put",    "delete", "batch", "txn",  "upgrade", "prefer",
+                                        "mirror", "get",    "scan",  "look", "leases",  "lookup"};
     int code = op->answer.code ? op->answer.code : op->answer.result.status;
     if (op->answer.code != 0)
         sim_note(s, op->at, "client %u, %s k%02u: %s", r->client, kinds[r->kind], r->key,

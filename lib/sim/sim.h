@@ -128,7 +128,7 @@ enum sim_fault_kind {
     X(ADVANCE, "advance", "the version is advanced before the first key is written")               \
     X(USERS, "users", "clients change users and roles, and write as those users")                  \
     X(INDEXES, "indexes", "clients create, drop and use indexes")                                  \
-    X(ZONES, "zones", "members have zones, and clients change the preferred one") \
+    X(ZONES, "zones", "members have zones, and clients change the preferred one")                  \
     X(MIRROR, "mirror", "the cluster is sealed, and gives its keys to a partner for a while")
 
 enum sim_trait {

@@ -362,10 +362,10 @@ static int plan(const struct proved *file, struct restored *out, struct err *err
     out->header.opened = 0; /* the new cluster has imported nothing */
     state_header_restore(&out->header, out->begins);
     if (out->begins >= INDEX_MAX)
-        return err_set(
-            err, ERR_TOO_LARGE,
-            "%s: its log index or version is too high to be restored: the new index would reach 2^53",
-            backup_input_name(file->path));
+        return err_set(err, ERR_TOO_LARGE,
+                       "%s: its log index or version is too high to be restored: the new index "
+                       "would reach 2^53",
+                       backup_input_name(file->path));
     return 0;
 }
 

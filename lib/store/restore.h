@@ -34,9 +34,9 @@
 
 struct restored {
     struct digest from_cluster, cluster_id;
-    raft_index after;  /* the state's index in the former cluster */
+    raft_index after;   /* the state's index in the former cluster */
     kv_version version; /* its version there */
-    raft_index begins; /* its index and its version in the new cluster */
+    raft_index begins;  /* its index and its version in the new cluster */
     uint64_t keys;
     enum mirror_role from_role;
     uint64_t generation;        /* of its kv.N.db */

@@ -49,7 +49,7 @@ struct backup_members {
     const struct backup_options *options;
     struct api_status status; /* lists the members */
     size_t voters;
-    bool mirrored; /* the cluster has a partner */
+    bool mirrored;            /* the cluster has a partner */
     struct replicas replicas; /* the members that answer, each once */
     struct client *impatient; /* like replicas.client, but with a short timeout */
     /* number of the user's endpoints; the members' own URLs follow them */

@@ -100,9 +100,9 @@ static void session_seen(void *self, const struct session *s)
 {
     struct rows_look *l = self;
     data_items_add(&l->state->sessions,
-              (struct data_item){.name = data_client_name(slice_str(s->client)),
-                                 .content = session_digest(s).lo,
-                                 .written = s->used_index});
+                   (struct data_item){.name = data_client_name(slice_str(s->client)),
+                                      .content = session_digest(s).lo,
+                                      .written = s->used_index});
 }
 
 /* Returns whether the log contradicts the row, and then says how. */
@@ -218,7 +218,8 @@ static void state_look(struct data_directory *d, const char *file, bool in_force
     ASSERT(d->state_count < DATA_STATES_MAX);
     struct data_state *s = &d->states[d->state_count++];
     struct rows_look look = {.d = d, .state = s, .file = file};
-    struct kv_eyes eyes = {.row = row_seen, .session = session_seen, .self = &look, .system = system_row_seen};
+    struct kv_eyes eyes = {
+        .row = row_seen, .session = session_seen, .self = &look, .system = system_row_seen};
     snprintf(s->file, sizeof(s->file), "%s", file);
     kv_inspect(&d->in, file, &eyes, &s->facts);
     data_items_sort(&s->rows);

@@ -61,7 +61,8 @@ static void changed_gather(struct state_pair *p, const struct data_directory *lo
     p->changed_count = named + p->s->parts.count;
     p->changed = mem_calloc(p->changed_count + 1, sizeof(p->changed[0]));
     for (size_t i = 0; i < p->changed_count; i++)
-        p->changed[i] = i < named ? log->names[first->names_at + i] : p->s->parts.list[i - named].name;
+        p->changed[i] =
+            i < named ? log->names[first->names_at + i] : p->s->parts.list[i - named].name;
     qsort(p->changed, p->changed_count, sizeof(p->changed[0]), by_value);
     for (const struct data_line *line = first; line <= last; line++) {
         if (line->deletes > p->deletes)
@@ -133,7 +134,8 @@ static uint64_t items_compare(const struct state_pair *p, const char *table,
  * entry, so sessions cannot be compared otherwise. */
 static bool sessions_stay(const struct state_pair *p)
 {
-    return p->s->facts.sessions + p->imported_sessions + p->t->facts.applied - p->s->facts.applied <=
+    return p->s->facts.sessions + p->imported_sessions + p->t->facts.applied -
+               p->s->facts.applied <=
            state_options_default.sessions_max;
 }
 

@@ -121,7 +121,8 @@ static void rows_compare(struct comparison *c, const char *table, const struct s
                         "exists with version %" PRIu64 ", but replaying the log gives no such key",
                         x.row.version);
         else if (order > 0)
-            key_differs(c, y.row.key, "missing, although version %" PRIu64 " puts it", y.row.version);
+            key_differs(c, y.row.key, "missing, although version %" PRIu64 " puts it",
+                        y.row.version);
         else if (rows_differ(x.row, y.row, &how))
             key_differs(c, x.row.key, "%s", how.text);
         if (order <= 0)

@@ -26,8 +26,8 @@ enum {
 static const unsigned allowed[API_OPS] = {
     [API_READY] = ALL,
     [API_READY_WATCH] = ALL,
-    [API_CLOCK] = ALL,  /* only from members */
-    [API_ROSTER] = ALL, /* clients of etcd list the members before they log in */
+    [API_CLOCK] = ALL,           /* only from members */
+    [API_ROSTER] = ALL,          /* clients of etcd list the members before they log in */
     [API_MIRROR_EXCHANGE] = ALL, /* only from members and from the partner */
     [API_LEADER] = USERS,
     [API_STATUS] = MONITORS,

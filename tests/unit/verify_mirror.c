@@ -351,9 +351,9 @@ static void test_sound(const struct site *s)
     found_release(&f);
 }
 
-#define KIND(letter) "substr(key, 1, 1) = CAST('" letter "' AS BLOB)"
+#define KIND(letter)       "substr(key, 1, 1) = CAST('" letter "' AS BLOB)"
 #define LAST(table, where) "key = (SELECT max(key) FROM " table " WHERE " where ")"
-#define NEWEST_ROW   "version = (SELECT max(version) FROM kv)"
+#define NEWEST_ROW         "version = (SELECT max(version) FROM kv)"
 
 static void test_damage(void)
 {
@@ -366,7 +366,8 @@ static void test_damage(void)
         {&east, "source", "UPDATE system SET value = x'00' WHERE " KIND("m"),
          "the record of the mirror is malformed"},
         {&east, "source",
-         "UPDATE system SET value = CAST(zeroblob(16) || substr(value, 17) AS BLOB) WHERE " KIND("m"),
+         "UPDATE system SET value = CAST(zeroblob(16) || substr(value, 17) AS BLOB) WHERE " KIND(
+             "m"),
          "names no partner"},
         {&east, "source", "DELETE FROM system WHERE " LAST("system", KIND("j")),
          "the number of rows of the journal should be"},
@@ -386,12 +387,15 @@ static void test_damage(void)
         {&west, "standby", "UPDATE kv SET version = version + 1 WHERE " NEWEST_ROW,
          "is not between 1 and the state's version"},
         {&west, "opened", "UPDATE kv SET timestamp = 5 WHERE " NEWEST_ROW, "that log entry puts a"},
-        {&west, "promoted", "UPDATE kv SET timestamp = 5 WHERE " NEWEST_ROW, "that log entry puts a"},
-        {&east, "deposed", "UPDATE kv SET timestamp = 5 WHERE " NEWEST_ROW, "that log entry puts a"},
+        {&west, "promoted", "UPDATE kv SET timestamp = 5 WHERE " NEWEST_ROW,
+         "that log entry puts a"},
+        {&east, "deposed", "UPDATE kv SET timestamp = 5 WHERE " NEWEST_ROW,
+         "that log entry puts a"},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         /* Without the first entry there is no replay, which would find all of these too. */
-        const char *path = make(cases[i].site, mark_of(cases[i].site, cases[i].mark)->index, UPGRADE);
+        const char *path =
+            make(cases[i].site, mark_of(cases[i].site, cases[i].mark)->index, UPGRADE);
         struct found f;
         verify_sql(path, "kv.1.db", cases[i].sql);
         find_data_of(path, &f);
@@ -415,8 +419,9 @@ static void test_restore(const struct site *s, const char *name)
     must(restore_state(file, to, &r, NULL) == 0);
     snprintf(file, sizeof(file), "%s/kv.2.db", to);
     ok(backup_prove(file, &facts, NULL) == 0 && facts.header.role == MIRROR_NONE &&
-           facts.header.floor == r.begins && state_version_at(&facts.header, r.begins) == r.begins &&
-           r.version == version && r.begins >= version + RESTORE_STEP,
+           facts.header.floor == r.begins &&
+           state_version_at(&facts.header, r.begins) == r.begins && r.version == version &&
+           r.begins >= version + RESTORE_STEP,
        "%s: the restored cluster has no mirror, and higher versions", name);
     is_i64(restore_mirror_advice(&r) != NULL, m->header.role != MIRROR_PROMOTED,
            "%s: whether the operator is told about the partner", name);
@@ -454,7 +459,8 @@ int main(void)
     hand_over(&east, &west);
     hand_over(&west, &east);
     promote();
-    ok(mark_of(&east, "opened")->header.shift > 0, "the shift has risen in a cluster that had keys");
+    ok(mark_of(&east, "opened")->header.shift > 0,
+       "the shift has risen in a cluster that had keys");
     for (size_t i = 0; i < 2; i++) {
         test_files(sites[i]);
         test_sound(sites[i]);
