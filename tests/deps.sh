@@ -13,6 +13,7 @@ packages=(
     clang libclang-rt-dev bats bats-assert bats-support gojq perl sqlite3 wrk git util-linux
     chromium chromium-driver python3-selenium eslint node-typescript
     protobuf-compiler-grpc python3-grpcio python3-h11 openssl python3-protobuf nghttp2-client
+    libmicrohttpd-dev # for the earlier releases that the upgrade tests build
     etcd-client python3-etcd3 python3-jsonschema
     shellcheck cppcheck flake8 clang-format clang-tidy strace procps iproute2
     bash-completion zsh fish python3-pexpect systemd

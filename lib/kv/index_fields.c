@@ -4,6 +4,7 @@
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
 #include "lib/base/json_text.h"
+#include "lib/base/mem.h"
 #include "lib/base/secret.h"
 #include "lib/kv/index_internal.h"
 #include "lib/kv/wire_internal.h"
@@ -149,34 +150,39 @@ static bool path_enters(struct slice path, struct slice name, struct slice *rest
 
 /* ---- the fields of a value ---- */
 
-struct search {
-    struct index_parser *parser;
-    enum index_type type;
+/* What one pass over a value finds for one path and type. */
+struct index_search {
+    const struct index_definition *definition;
     bool truncated;
     uint32_t count;
-    /* The fields that have been found, in ascending order. They point into parser->fields. */
-    struct slice found[INDEX_ELEMENTS_MAX];
+    struct buf fields;
+    struct slice found[INDEX_ELEMENTS_MAX]; /* in ascending order; they point into `fields` */
 };
 
-/* How a JSON value relates to the pointer. */
-enum role {
-    ROLE_ASIDE,   /* it is only checked */
-    ROLE_ON_PATH, /* it is named, or may contain the value that is */
-    ROLE_ELEMENT, /* of the array that is named */
-};
+_Static_assert(INDEXES_MAX <= 32, "a set of searches is a uint32_t");
 
+/* How a JSON value relates to the pointers. For a search in neither set, it is only checked. */
 struct place {
-    struct search *search;
-    enum role role;
-    struct slice path; /* for ROLE_ON_PATH: the rest of the pointer */
-    unsigned depth;    /* the arrays and objects around it */
-    uint32_t elements; /* if it is an array: those that have been read */
+    struct index_parser *parser;
+    uint32_t on_path; /* the searches whose pointer names it, or passes through it */
+    uint32_t named;   /* those that name it, or the array of which it is an element */
+    uint16_t
+        passed[INDEXES_MAX]; /* for those in `on_path`: the bytes of the pointer that lead here */
+    unsigned depth;          /* the arrays and objects around it */
+    uint32_t elements;       /* if it is an array: those that have been read */
 };
 
-static void note_field(struct search *s, const struct index_field *field)
+static unsigned take_lowest(uint32_t *set)
+{
+    unsigned lowest = (unsigned)__builtin_ctz(*set);
+    *set &= *set - 1;
+    return lowest;
+}
+
+static void note_field(struct index_search *s, const struct index_field *field)
 {
     const struct slice bytes = slice_of(field->data, field->len);
-    struct buf *fields = &s->parser->fields;
+    struct buf *fields = &s->fields;
     uint32_t low = 0, high = s->count;
     while (low < high) {
         uint32_t middle = (low + high) / 2;
@@ -196,11 +202,31 @@ static void note_field(struct search *s, const struct index_field *field)
     buf_append(fields, bytes.data, bytes.len);
 }
 
-static void forget_fields(struct search *s)
+static void forget_fields(struct index_search *s)
 {
     s->count = 0;
     s->truncated = false;
-    buf_clear(&s->parser->fields);
+    buf_clear(&s->fields);
+}
+
+static void reach(struct place *p, unsigned i, size_t passed)
+{
+    struct index_search *s = p->parser->searches[i];
+    p->on_path |= 1U << i;
+    p->named |= (uint32_t)(passed == s->definition->path.len) << i;
+    p->passed[i] = (uint16_t)passed;
+    forget_fields(s); /* those of an earlier member of the same name */
+}
+
+static void enter(const struct place *p, struct slice name, struct place *inner)
+{
+    for (uint32_t set = p->on_path & ~p->named; set != 0;) {
+        unsigned i = take_lowest(&set);
+        const struct slice path = p->parser->searches[i]->definition->path;
+        struct slice rest = slice_of(path.data + p->passed[i], path.len - p->passed[i]);
+        if (path_enters(rest, name, &rest))
+            reach(inner, i, path.len - rest.len);
+    }
 }
 
 static bool read_value(struct place *p, struct json_text *t);
@@ -208,52 +234,44 @@ static bool read_value(struct place *p, struct json_text *t);
 static bool read_member(void *object, struct json_text *t, struct slice name)
 {
     const struct place *p = object;
-    struct place member = {.search = p->search, .depth = p->depth + 1};
-    if (p->role == ROLE_ON_PATH && p->path.len > 0 && path_enters(p->path, name, &member.path)) {
-        member.role = ROLE_ON_PATH;
-        forget_fields(p->search); /* those of an earlier member of this name */
-    }
+    struct place member = {.parser = p->parser, .depth = p->depth + 1};
+    enter(p, name, &member);
     return read_value(&member, t);
 }
 
 static bool read_element(void *array, struct json_text *t)
 {
     struct place *p = array;
-    struct place element = {.search = p->search, .depth = p->depth + 1};
-    if (p->role == ROLE_ON_PATH && p->path.len == 0) {
-        element.role = ROLE_ELEMENT;
-    } else if (p->role == ROLE_ON_PATH) {
+    struct place element = {
+        .parser = p->parser, .named = p->on_path & p->named, .depth = p->depth + 1};
+    if (p->on_path & ~p->named) {
         uint8_t digits[10], *end = digits + sizeof(digits), *first = end;
         for (uint32_t n = p->elements++; first == end || n > 0; n /= 10)
             *--first = (uint8_t)('0' + n % 10);
-        if (path_enters(p->path, slice_of(first, (size_t)(end - first)), &element.path))
-            element.role = ROLE_ON_PATH;
+        enter(p, slice_of(first, (size_t)(end - first)), &element);
     }
     return read_value(&element, t);
 }
 
-/* Checks a string or number, and notes it if it is a field. */
+/* Checks a string or number, and notes it where it is a field. */
 static bool read_scalar(const struct place *p, struct json_text *t, enum index_type type)
 {
-    struct search *s = p->search;
-    bool wanted = type == s->type && !s->truncated &&
-                  (p->role == ROLE_ELEMENT || (p->role == ROLE_ON_PATH && p->path.len == 0));
     struct slice text = slice_of(t->at, (size_t)(t->end - t->at));
     struct index_field field;
     struct number n;
-    if (type == INDEX_STRING) {
-        if (!json_text_string(t, &text))
-            return false;
-        if (wanted)
-            index_string_field(text, &field);
-    } else {
-        if (!take_number(&text, &n))
-            return false;
+    if (type == INDEX_STRING ? !json_text_string(t, &text) : !take_number(&text, &n))
+        return false;
+    if (type == INDEX_NUMBER)
         t->at = text.data;
-        wanted = wanted && number_field(&n, &field);
+    for (uint32_t set = p->named; set != 0;) {
+        struct index_search *s = p->parser->searches[take_lowest(&set)];
+        if (s->definition->type != type || s->truncated)
+            continue;
+        if (type == INDEX_STRING)
+            index_string_field(text, &field);
+        if (type == INDEX_STRING || number_field(&n, &field))
+            note_field(s, &field);
     }
-    if (wanted)
-        note_field(s, &field);
     return true;
 }
 
@@ -274,46 +292,86 @@ static bool read_value(struct place *p, struct json_text *t)
 
 void index_parser_init(struct index_parser *p)
 {
+    *p = (struct index_parser){0};
     buf_init(&p->text, LIMIT_VALUE_BYTES_CEILING);
-    buf_init(&p->fields, LIST_BYTES);
     buf_init(&p->list, LIST_BYTES);
 }
 
 void index_parser_release(struct index_parser *p)
 {
     buf_release(&p->text);
-    buf_release(&p->fields);
     buf_release(&p->list);
+    for (unsigned i = 0; i < INDEXES_MAX && p->searches[i]; i++) {
+        buf_release(&p->searches[i]->fields);
+        mem_free(p->searches[i]);
+        p->searches[i] = NULL;
+    }
+}
+
+static struct index_search *search_new(void)
+{
+    struct index_search *s = mem_alloc(sizeof(*s));
+    buf_init(&s->fields, LIST_BYTES);
+    int code = buf_reserve(&s->fields, LIST_BYTES); /* so that it never moves */
+    ASSERT(code == 0);
+    return s;
+}
+
+/* Definitions with the same path and type share a search, so each scalar is a field of at most two. */
+static unsigned search_for(struct place *root, const struct index_definition *definition)
+{
+    struct index_search **searches = root->parser->searches;
+    unsigned i = 0;
+    for (; root->on_path >> i & 1; i++)
+        if (searches[i]->definition->type == definition->type &&
+            slice_compare(searches[i]->definition->path, definition->path) == 0)
+            return i;
+    if (!searches[i])
+        searches[i] = search_new();
+    searches[i]->definition = definition;
+    reach(root, i, 0);
+    return i;
+}
+
+void index_parse(struct index_parser *p, const struct index_definition *const *definitions,
+                 uint32_t count, struct slice value)
+{
+    static const uint8_t mark[] = {0xef, 0xbb, 0xbf};
+    struct place root = {.parser = p};
+    struct json_text t;
+    ASSERT(count <= INDEXES_MAX);
+    p->valid = false;
+    if (value.len == 0 || count == 0)
+        return;
+    if (value.len >= sizeof(mark) && memcmp(value.data, mark, sizeof(mark)) == 0)
+        value = slice_of(value.data + sizeof(mark), value.len - sizeof(mark));
+    for (uint32_t i = 0; i < count; i++)
+        p->search_of[i] = (uint8_t)search_for(&root, definitions[i]);
+    json_text_init(&t, value, &p->text);
+    p->valid = read_value(&root, &t) && json_text_end(&t);
+}
+
+struct slice index_parsed_list(struct index_parser *p, uint32_t definition)
+{
+    const struct index_search *s = p->valid ? p->searches[p->search_of[definition]] : NULL;
+    if (!s || s->count == 0)
+        return slice_of(NULL, 0);
+    buf_clear(&p->list);
+    buf_append_byte(&p->list, s->truncated);
+    for (uint32_t i = 0; i < s->count; i++) {
+        uint8_t len[LEN_BYTES];
+        le16enc(len, (uint16_t)s->found[i].len);
+        buf_append(&p->list, len, sizeof(len));
+        buf_append(&p->list, s->found[i].data, s->found[i].len);
+    }
+    return slice_of(p->list.data, p->list.len);
 }
 
 struct slice index_list_of(struct index_parser *p, const struct index_definition *definition,
                            struct slice value)
 {
-    static const uint8_t mark[] = {0xef, 0xbb, 0xbf};
-    struct search s; /* `found` is large, and is filled as needed */
-    struct place root = {.search = &s, .role = ROLE_ON_PATH, .path = definition->path};
-    struct json_text t;
-    if (value.len == 0)
-        return value;
-    if (value.len >= sizeof(mark) && memcmp(value.data, mark, sizeof(mark)) == 0)
-        value = slice_of(value.data + sizeof(mark), value.len - sizeof(mark));
-    s.parser = p;
-    s.type = definition->type;
-    forget_fields(&s);
-    int code = buf_reserve(&p->fields, LIST_BYTES); /* so that it never moves */
-    ASSERT(code == 0);
-    json_text_init(&t, value, &p->text);
-    if (!read_value(&root, &t) || !json_text_end(&t) || s.count == 0)
-        return slice_of(NULL, 0);
-    buf_clear(&p->list);
-    buf_append_byte(&p->list, s.truncated);
-    for (uint32_t i = 0; i < s.count; i++) {
-        uint8_t len[LEN_BYTES];
-        le16enc(len, (uint16_t)s.found[i].len);
-        buf_append(&p->list, len, sizeof(len));
-        buf_append(&p->list, s.found[i].data, s.found[i].len);
-    }
-    return slice_of(p->list.data, p->list.len);
+    index_parse(p, &definition, 1, value);
+    return index_parsed_list(p, 0);
 }
 
 /* ---- lists ---- */

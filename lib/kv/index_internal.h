@@ -49,13 +49,20 @@ void index_string_field(struct slice text, struct index_field *out); /* `text` m
 bool index_number_field(struct slice text, struct index_field *out);
 bool index_path_valid(struct slice path);
 
-/* The memory that index_list_of works in. */
 struct index_parser {
-    struct buf text, fields, list;
+    struct buf text, list;
+    bool valid;                                 /* the last value was JSON */
+    struct index_search *searches[INDEXES_MAX]; /* made as they are needed */
+    uint8_t search_of[INDEXES_MAX];             /* for each definition */
 };
 void index_parser_init(struct index_parser *p);
 void index_parser_release(struct index_parser *p);
-/* Returns the list of a value's fields, which is empty if it has none, and valid until the next call. */
+/* Finds a value's fields for several indexes in one pass, so that their number hardly affects the time. */
+void index_parse(struct index_parser *p, const struct index_definition *const *definitions,
+                 uint32_t count, struct slice value);
+/* Returns the list of fields for one of those definitions. It is empty if there are none, and is valid until the next call. */
+struct slice index_parsed_list(struct index_parser *p, uint32_t definition);
+/* Does both for one definition. */
 struct slice index_list_of(struct index_parser *p, const struct index_definition *definition,
                            struct slice value);
 

@@ -60,9 +60,8 @@ static bool load(struct draft *d, uint64_t id, struct index *index)
 
 /* An entry changes a key at most once, so the former list is never one of the draft's own rows. */
 static void index_key(struct draft *d, const struct index *index, struct slice key,
-                      struct slice value)
+                      struct slice list)
 {
-    const struct slice list = index_list_of(&d->state->indexes.parser, &index->definition, value);
     struct system_bytes space;
     const struct slice name = index_row_name(&space, index->id, INDEX_LISTS, key);
     const struct slice former = draft_get(d, TABLE_SYSTEM, name, ROW_VALUE).value;
@@ -80,11 +79,19 @@ static void index_key(struct draft *d, const struct index *index, struct slice k
 
 void draft_index_key(struct draft *d, struct slice key, struct slice value)
 {
-    uint32_t count;
-    const struct index *all = draft_indexes(d, &count);
+    uint32_t count, covered = 0;
+    const struct index *all = draft_indexes(d, &count), *covering[INDEXES_MAX];
+    const struct index_definition *definitions[INDEXES_MAX];
+    struct index_parser *parser = &d->state->indexes.parser;
     for (uint32_t i = 0; i < count; i++)
-        if (all[i].state != INDEX_DROPPING && index_covers(&all[i], key))
-            index_key(d, &all[i], key, value);
+        if (all[i].state != INDEX_DROPPING && index_covers(&all[i], key)) {
+            covering[covered] = &all[i];
+            definitions[covered++] = &all[i].definition;
+        }
+    if (covered > 0)
+        index_parse(parser, definitions, covered, value);
+    for (uint32_t i = 0; i < covered; i++)
+        index_key(d, covering[i], key, index_parsed_list(parser, i));
 }
 
 bool draft_indexed_enough(const struct draft *d)
@@ -109,7 +116,9 @@ static void build_step(struct draft *d, const struct index *index)
     uint32_t done = 0;
     /* A key with one field takes two rows. */
     for (; done < keys.count && d->index_rows < 2 * (uint64_t)most; done++)
-        index_key(d, index, keys.rows[done].key, keys.rows[done].value);
+        index_key(
+            d, index, keys.rows[done].key,
+            index_list_of(&d->state->indexes.parser, &index->definition, keys.rows[done].value));
     if (load(d, index->id, &next)) {
         bool more = done > 0 && (keys.more || done < keys.count);
         next.done += done;

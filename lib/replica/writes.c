@@ -130,7 +130,8 @@ static bool has_right(struct replica *replica, const struct command *command,
 
 bool replica_admits(struct replica *replica, struct command *command, struct replica_answer *a)
 {
-    int refusal = command->op == COMMAND_MIRROR ? 0 : mirror_refusal(replica->header.role);
+    bool is_local = command->op == COMMAND_MIRROR || command->op == COMMAND_PREFER;
+    int refusal = is_local ? 0 : mirror_refusal(replica->header.role);
     if (refusal != 0) {
         refuse(replica, a, refusal, "this cluster takes no writes");
         return false;

@@ -83,7 +83,8 @@ void audit_admission(struct sim_node *n, const struct sim_record *r, const struc
     const struct ledger *l = &n->ledger;
     SIM_MUST(n, !refusal || refusal->outcome == OUTCOME_NOT_APPLIED,
              "refuses a write with the wrong outcome");
-    int closed = r->kind == SIM_MIRROR ? 0 : sim_model_closed(n->sim, l->applied);
+    bool is_local = r->kind == SIM_MIRROR || r->kind == SIM_PREFER;
+    int closed = is_local ? 0 : sim_model_closed(n->sim, l->applied);
     if (closed != 0) {
         SIM_MUST(n, refusal && refusal->code == closed && refusal->retryable,
                  "does not refuse a write properly while its cluster takes none");

@@ -356,7 +356,7 @@ static void apply_request(struct sim *s, const struct entry *e, const struct com
                           struct sim_expected *out)
 {
     uint64_t record = record_of(s, e, c);
-    bool writes = c->op != COMMAND_MIRROR && c->op != COMMAND_UPGRADE;
+    bool writes = c->op != COMMAND_MIRROR && c->op != COMMAND_UPGRADE && c->op != COMMAND_PREFER;
     out->status = writes ? sim_model_closed(s, e->index - 1) : 0;
     if (out->status != 0)
         MARK(MIRROR_REFUSES);

@@ -305,10 +305,8 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
 }
 
 @test "backup: members of the last release confirm one, and say that they send none" {
-    local old status=0
-    old=$("$REPO/tests/compat/release.sh" c87eca1 "$REPO/build/releases") || status=$?
-    [ "$status" -ne 3 ] || skip "this clone does not have that release"
-    NODE_PROGRAM=$old/raftkv-node start_cluster 3
+    build_release c87eca1
+    NODE_PROGRAM=$old_node start_cluster 3
     put_many node1 k 1 20
     run -4 ctl backup b.db
     assert_output --partial 'runs an earlier release, which cannot make backups'

@@ -63,10 +63,8 @@ balancer() { start_proxy balancer.py "$1" "$(port_of node1)" "$(port_of node2)" 
 }
 
 @test "backup: through a tunnel to a damaged member, it comes from another, which may run 727ee6e" {
-    local old status=0
-    old=$("$REPO/tests/compat/release.sh" 727ee6e "$REPO/build/releases") || status=$?
-    [ "$status" -ne 3 ] || skip "this clone does not have that release"
-    NODE_PROGRAM=$old/raftkv-node start_cluster 3
+    build_release 727ee6e
+    NODE_PROGRAM=$old_node start_cluster 3
     three_pieces
     tunnel_to "$(port_of node1)"
     run -4 backup_from "$via" b.db

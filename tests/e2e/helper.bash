@@ -42,6 +42,7 @@
 #   put_many NAME|URL PREFIX FROM TO      keys PREFIX000001 … with values value-1 …, all at once
 #   scripted_server ACT STATUS BODY [ACT STATUS BODY]…    an HTTP server that plays these steps
 #                                 (tests/tools/http-script.c); sets scripted_url; ends with the test
+#   build_release COMMIT          sets old_node to the raftkv-node of an earlier release; skips the test if the clone lacks it
 #   free_port VARIABLE            a port that nobody else takes while this bats run lives
 
 bats_require_minimum_version 1.8.0
@@ -104,6 +105,15 @@ node_file() { # NAME FILE [TEXT_BEFORE]: what is in it
     local dir
     find_dir "$1"
     echo "${3:-}$(<"$dir/$2")"
+}
+
+build_release() { # COMMIT
+    local bin status=0
+    bin=$("$REPO/tests/compat/release.sh" "$1" "$REPO/build/releases") || status=$?
+    [ "$status" -ne 3 ] || skip "this clone does not have $1"
+    [ "$status" -eq 0 ] || fail_with "the release $1 could not be built" || return
+    # shellcheck disable=SC2034 # read by the tests
+    old_node=$bin/raftkv-node
 }
 
 fail_with() {

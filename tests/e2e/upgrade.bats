@@ -16,11 +16,8 @@ compat=$BATS_TEST_DIRNAME/../compat
 }
 
 start_release() { # COMMIT
-    local old status=0
-    old=$("$compat/release.sh" "$1" "$BATS_TEST_DIRNAME/../../build/releases") || status=$?
-    [ "$status" -ne 3 ] || skip "this clone does not have $1"
-    [ "$status" -eq 0 ]
-    NODE_PROGRAM=$old/raftkv-node start_cluster 3
+    build_release "$1"
+    NODE_PROGRAM=$old_node start_cluster 3
 }
 
 upgrade_node() { # NAME
@@ -77,13 +74,13 @@ upgrade_from() { # COMMIT
 }
 
 @test "a cluster with a founder of the last release stays in format 2, and one in format 3 refuses such a node" {
-    local old list
-    old=$("$compat/release.sh" 727ee6e "$BATS_TEST_DIRNAME/../../build/releases") || skip "this clone does not have 727ee6e"
+    local list
+    build_release 727ee6e
     prepare_node node1
     prepare_node node2
     list=node1=$(url_of node1),node2=$(url_of node2)
     start_node node1 --cluster "$list"
-    NODE_PROGRAM=$old/raftkv-node start_node node2 --cluster "$list"
+    NODE_PROGRAM=$old_node start_node node2 --cluster "$list"
     wait_ready node1 node2
     ctl put a 1
     http GET node1 '/kv/a?at=now'
@@ -91,7 +88,7 @@ upgrade_from() { # COMMIT
 
     start_node alone
     wait_ready alone
-    NODE_PROGRAM=$old/raftkv-node start_standby late
+    NODE_PROGRAM=$old_node start_standby late
     http POST alone /members -H 'Content-Type: application/json' -d "{\"name\":\"late\",\"url\":\"$(url_of late)\"}"
     refused 409 conflict not_applied
     holds '.error.message | contains("runs an earlier release")'

@@ -349,12 +349,40 @@ static void check_number_order(void)
     is_u64(wrong, 0, "numbers are ordered by their value, however they are written");
 }
 
+/* Each value is parsed for the paths of sixteen rules in both types, some of which are equal. */
+static void check_one_pass(const struct rule *rules, size_t count)
+{
+    struct index_definition definitions[INDEXES_MAX];
+    const struct index_definition *all[INDEXES_MAX];
+    struct index_parser joint;
+    unsigned wrong = 0, found = 0;
+    index_parser_init(&joint);
+    for (size_t r = 0; r < count; r++) {
+        const struct slice value = slice_str(rules[r].value);
+        for (uint32_t i = 0; i < INDEXES_MAX; i++) {
+            definitions[i] = (struct index_definition){
+                .path = slice_str(rules[(r + count * 8 - 8 + i / 2) % count].path), .type = i % 2};
+            all[i] = &definitions[i];
+        }
+        index_parse(&joint, all, INDEXES_MAX, value);
+        for (uint32_t i = 0; i < INDEXES_MAX; i++) {
+            const struct slice alone = index_list_of(&parser, all[i], value);
+            wrong += slice_compare(index_parsed_list(&joint, i), alone) != 0;
+            found += alone.len > 0;
+        }
+    }
+    index_parser_release(&joint);
+    ok(wrong == 0 && found > count, "one pass for many indexes finds what a pass for each finds");
+}
+
 int main(void)
 {
     index_parser_init(&parser);
     buf_init(&text, LIMIT_VALUE_BYTES_CEILING);
     check_rules(INDEX_STRING, strings, COUNT(strings));
     check_rules(INDEX_NUMBER, numbers, COUNT(numbers));
+    check_one_pass(strings, COUNT(strings));
+    check_one_pass(numbers, COUNT(numbers));
     check_paths();
     check_encodings();
     check_depth("[", "]", 128, true);
