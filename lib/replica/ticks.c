@@ -83,16 +83,25 @@ void replica_ticks_begin(struct replica *replica)
 
 /* A value that was replaced or deleted takes disk space until it leaves the history. The history
  * therefore gives way to new writes. */
-static uint64_t history_bytes(const struct replica *replica, uint64_t wanted)
+static uint64_t affordable_bytes(const struct replica *replica, uint64_t wanted)
 {
     bool short_of_space = replica_space(replica) != PEER_SPACE ||
-                          replica->header.floor_bytes < replica->wanted_floor_bytes;
-    for (uint32_t i = 0; i < replica->peer_count; i++)
-        short_of_space |= replica->peers[i].space != PEER_SPACE &&
-                          replica_address(replica, replica->peers[i].id) != NULL;
+                          replica->header.floor_bytes < replica->wanted_floor_bytes ||
+                          !replica_others_have_space(replica, false);
     uint64_t bytes = replica->header.history_bytes - replica->header.floor_bytes;
     uint64_t share = replica->space / HISTORY_SHARE + bytes / HISTORY_SHARE;
     return short_of_space ? 0 : sooner(wanted, share);
+}
+
+/* The history also gives way to a single member that is short of space. What a standby lacks does
+ * not, because writes go on without that member, whereas the mirror would be broken for good. */
+static uint64_t history_bytes(const struct replica *replica)
+{
+    for (uint32_t i = 0; i < replica->peer_count; i++)
+        if (replica->peers[i].space != PEER_SPACE &&
+            replica_address(replica, replica->peers[i].id) != NULL)
+            return 0;
+    return affordable_bytes(replica, replica->options.history_bytes);
 }
 
 /* Returns the cluster time at which the next tick is due, or UINT64_MAX. */
@@ -104,8 +113,7 @@ static uint64_t due_ms(const struct replica *replica)
         replica->ticking > replica->applied || replica->stalled || replica->shutting_down)
         return UINT64_MAX;
     uint64_t pause_ms = later(o->history_min_ms, 1), short_ms = later(pause_ms / DEADLINE_TICKS, 1);
-    uint64_t due = state_trim_due_ms(h, o->history_ms, history_bytes(replica, o->history_bytes),
-                                     o->history_min_ms);
+    uint64_t due = state_trim_due_ms(h, o->history_ms, history_bytes(replica), o->history_min_ms);
     bool awaited = mirror_is_source(h->role) && h->floor == replica->ticked_floor;
     due = later(due, replica->ticked_ms + (due == 0 && !awaited ? short_ms : pause_ms));
     if (h->journal_rows > 0 &&
@@ -142,9 +150,10 @@ void replica_ticks_turn(struct replica *replica, uint64_t now_us)
         return;
     struct command tick = {.op = COMMAND_TICK,
                            .keep_ms = replica->options.history_ms,
-                           .keep_bytes = history_bytes(replica, replica->options.history_bytes),
+                           .keep_bytes = history_bytes(replica),
                            .standby_version = replica->standby_version,
-                           .standby_bytes = history_bytes(replica, replica->options.standby_bytes)};
+                           .standby_bytes =
+                               affordable_bytes(replica, replica->options.standby_bytes)};
     replica->ticked_floor = replica->header.floor;
     replica->ticked_ms = replica_cluster_time_ms(replica, now_us);
     replica->ticking = replica_has_space(replica, command_encoded_bytes(&tick), true) &&

@@ -1,6 +1,7 @@
 /* When a leader proposes ticks, what it admits in each format, and how renewals pass overload. */
 #include <stdio.h>
 
+#include "lib/kv/mirror.h"
 #include "tests/support/command_text.h"
 #include "tests/support/replica_rig.h"
 
@@ -152,6 +153,32 @@ static void history_is_trimmed(void)
     rig_free(r);
 }
 
+static void standby_keeps_its_history(void)
+{
+    const struct mirror_step offer = {MIRROR_OFFER, .partner = {1, 1}, .urls = slice_str("url")};
+    struct replica_options options = rig_options();
+    struct buf step;
+    options.standby_bytes = 1 << 20;
+    struct rig *r = upgraded(options);
+    buf_init(&step, LIMIT_ENTRY_BYTES);
+    mirror_step_append(&step, &offer);
+    struct command command = {.op = COMMAND_MIRROR, .mirror = slice_of(step.data, step.len)};
+    rig_write(r, 1, (struct rig_write){.command = &command});
+    rig_settle(r);
+    kv_version copied = run(r, 1, "set a 1").version;
+    replica_standby_has(rig_replica(r, 1), copied);
+    rig_run(r, 2 * SECOND);
+    kv_version lacked = run(r, 1, "set a 2").version;
+    replica_peer_space(rig_replica(r, 1), 3, PEER_SPACE_DELETES);
+    rig_run(r, 3 * SECOND);
+    CHECK_EQ(header_of(r, 1)->floor, copied);
+    replica_peer_space(rig_replica(r, 1), 2, PEER_SPACE_DELETES);
+    rig_run(r, 3 * SECOND);
+    CHECK_EQ(header_of(r, 1)->floor, lacked);
+    buf_release(&step);
+    rig_free(r);
+}
+
 /* The disk has some space, and the history is far smaller than its share of that. */
 static void history_gives_way(void)
 {
@@ -212,6 +239,7 @@ static const struct test_case cases[] = {
     {"an election neither resets nor ends a lease", election_keeps_the_time},
     {"a lease ends even if no term lasts a tenth of its TTL", short_terms_add_up},
     {"the history is trimmed by age, and when disk space is short", history_is_trimmed},
+    {"what a standby lacks is kept until a majority is short of space", standby_keeps_its_history},
     {"the history gives way to work that does not fit, and is kept again afterwards",
      history_gives_way},
     {"a renewal passes backpressure, the limit on pending writes and a full buffer",
