@@ -25,7 +25,8 @@ static const char *breakage(const struct mover *m)
                "mirror lost' prints the writes that the standby lacks";
     if (w->refusal == ERR_COMPACTED)
         return "the source no longer has the changes that the standby lacks; stop the mirror, and "
-               "start it again with an empty standby and, if necessary, a larger --mirror-history";
+               "start it again with an empty standby and, if necessary, a larger --mirror-history "
+               "or more free disk space at the source";
     if (w->refusal == ERR_FUTURE_VERSION)
         return "the standby has a later version than the source, whose disks must have been set "
                "back; stop the mirror, and decide which of the two to keep";
@@ -77,9 +78,9 @@ static void describe_partner(const struct mover *m, struct api_mirror *out)
     if (out->side.role == MIRROR_STANDBY && w->caught_us > 0) {
         out->lag_known = true;
         out->lag_ms = (now_us - w->caught_us) / 1000;
-    } else if (mirror_is_source(out->side.role) && w->heard_us > 0 && w->their_lag_ms >= 0) {
+    } else if (mirror_is_source(out->side.role) && w->their_lag_us > 0) {
         out->lag_known = true;
-        out->lag_ms = (uint64_t)w->their_lag_ms + out->silent_ms;
+        out->lag_ms = w->their_lag_ms + (now_us - w->their_lag_us) / 1000;
     }
 }
 
@@ -132,7 +133,7 @@ static const char *const step_needs[MIRROR_STEPS] = {
 };
 
 /* A switch that cannot succeed would only pause the writes. */
-static int judge_switch(const struct api_mirror *now, struct err *err)
+static int judge_switch(const struct mover *m, const struct api_mirror *now, struct err *err)
 {
     if (now->problem[0])
         return err_set(err, ERR_CONFLICT, "not switched: %.490s", now->problem);
@@ -140,12 +141,14 @@ static int judge_switch(const struct api_mirror *now, struct err *err)
         return ERR_AGAIN;
     if (now->partner_role == MIRROR_COPYING)
         return err_set(err, ERR_CONFLICT, "not switched: the standby's copy is not complete");
-    if (now->lag_ms >= MIRROR_SEAL_US / 1000 && now->lag_known)
+    if (m->watch.their_lag_us < m->watch.heard_us) /* its new leader may be about to catch up */
+        return ERR_AGAIN;
+    if (now->lag_ms >= MIRROR_SEAL_US / 1000)
         return err_set(err, ERR_CONFLICT,
                        "not switched: the standby is %" PRIu64 " ms behind; try again when it has "
                        "caught up",
                        now->lag_ms);
-    return now->lag_known ? 0 : ERR_AGAIN;
+    return 0;
 }
 
 /* The source counts as gone only after a silence, and as present only if it has spoken since the request. */
@@ -173,7 +176,7 @@ static int judge(const struct mover *m, const struct mirror_step *step, struct e
         return err_set(err, ERR_CONFLICT, "%s: %s", role_obstacles[side.role],
                        step_needs[step->kind]);
     if (step->kind == MIRROR_SEAL)
-        return judge_switch(&now, err);
+        return judge_switch(m, &now, err);
     return step->kind == MIRROR_PROMOTE ? judge_promotion(m, &now, err) : 0;
 }
 

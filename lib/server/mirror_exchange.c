@@ -60,7 +60,10 @@ static void hear(struct mover *m, const struct mirror_message *message)
         m->ask_us = 0;
     w->heard_us = clock_now_us();
     w->theirs = *theirs;
-    w->their_lag_ms = message->lag_ms;
+    if (message->lag_ms >= 0) {
+        w->their_lag_ms = (uint64_t)message->lag_ms;
+        w->their_lag_us = w->heard_us;
+    }
     mover_wake(m, 0);
     bool bound = mirror_bound(me, mine, message->cluster, theirs);
     if (bound && mirror_feeds(mine, theirs) &&

@@ -21,9 +21,11 @@ enum {
 /* What a leader has learned since it was elected, or since its cluster's role changed. */
 struct mover_watch {
     uint64_t since_us;
-    uint64_t heard_us; /* of the partner's last message; 0: none, and the next two are not set */
+    uint64_t heard_us; /* of the partner's last message; 0: none, and the next is not set */
     struct mirror_side theirs;
-    int64_t their_lag_ms;
+    /* The last lag that the standby has reported, and when; 0: never. A new leader there knows none
+     * until it has caught up, but it has all that its predecessor had. */
+    uint64_t their_lag_ms, their_lag_us;
     uint64_t caught_us; /* when a standby asked for the last page that was current; 0: never */
     int refusal;        /* the error with which the last page was withheld or refused */
     char trouble[ERR_TEXT_BYTES]; /* why the last request or import failed; "" if it did not */
