@@ -281,13 +281,16 @@ in_terminal() { # INPUT ARGUMENT…
     at a put kept 1
     same_keys a b
     keys_at a >expected
+    await_mirror a .lag_known
     kill_node b1
     first=$(at a put kept 2)
     head -c 500000 /dev/urandom >large
     trimmed() { at a put large --file large >/dev/null && ! at a get kept --at "$first" >/dev/null 2>&1; }
     await trimmed
+    lag=$(at a -o json mirror status | jq .lag_ms)
     restart_node b1
     await_mirror b '.broken and .role == "standby"'
+    mirror_is a ".lag_known and .lag_ms >= $lag" # although the standby's new leader knows none
     run -0 at b mirror status
     assert_line --regexp '^broken +.*history'
     for sites in b ab; do
@@ -297,18 +300,4 @@ in_terminal() { # INPUT ARGUMENT…
     diff expected <(keys_at b --consistency stale)
     run -4 at ab mirror switch
     at ab put kept 3
-}
-
-@test "a source keeps its standby's lag when the standby's new leader cannot catch up" {
-    start_mirror --history-time 1s --history-size 1MiB --mirror-history 1MiB
-    await_mirror a .lag_known
-    kill_node b1
-    first=$(at a put kept 1)
-    head -c 500000 /dev/urandom >large
-    trimmed() { at a put large --file large >/dev/null && ! at a get kept --at "$first" >/dev/null 2>&1; }
-    await trimmed
-    lag=$(at a -o json mirror status | jq .lag_ms)
-    restart_node b1
-    await_mirror a .broken
-    mirror_is a ".lag_known and .lag_ms >= $lag"
 }
