@@ -51,8 +51,17 @@ fetch_openapi_validator() {
     fi
 }
 
+# Debian 12 has no grpcurl, so it comes from conda-forge.
+fetch_grpcurl() {
+    local to
+    to=$(cd "$(dirname "$0")/.." && pwd)/build/grpcurl
+    [ -e "$to/bin/grpcurl" ] || command -v grpcurl >/dev/null ||
+        micromamba create -q -y -p "$to" -c conda-forge grpcurl=1.9.3 >/dev/null
+}
+
 fetch_servers() {
     fetch_openapi_validator || echo "deps: no OpenAPI validator (it needs Debian 13 or micromamba): its test is skipped" >&2
+    fetch_grpcurl || echo "deps: no grpcurl (it needs micromamba): its test is skipped" >&2
     unpack proxies usr/sbin/varnishd haproxy nginx-light varnish || echo "deps: no proxies: tests with them are skipped" >&2
     unpack prometheus usr/bin/prometheus prometheus || echo "deps: no Prometheus: tests with it are skipped" >&2
     command -v etcd >/dev/null || unpack etcd usr/bin/etcd etcd-server ||

@@ -53,7 +53,8 @@ generate() { # DECLARATIONS
 }
 
 @test "grpcurl lists, describes and calls" {
-    command -v grpcurl >/dev/null || skip "grpcurl is not installed"
+    PATH=$REPO/build/grpcurl/bin:$PATH
+    command -v grpcurl >/dev/null || skip "no grpcurl: make deps"
     local address=127.0.0.1:$GRPC_PORT options=(-plaintext -max-time "$E2E_WAIT_SECONDS")
     run -0 grpcurl "${options[@]}" "$address" list
     assert_line raftkv.v1.RaftKVService
