@@ -112,6 +112,8 @@ static bool is_repetition(const struct doctor *d, const char *problem)
     char words[LIMIT_NAME_BYTES + 64];
     if (strstr(problem, "came from another cluster"))
         return d->other_cluster_told;
+    if (strncmp(problem, "the mirror ", strlen("the mirror ")) == 0)
+        return d->mirror.problem[0] != '\0'; /* doctor_examine_mirror reports it */
     if (doctor_has_command(problem))
         return false;
     for (uint32_t i = 0; i < d->status.member_count; i++) {
@@ -183,7 +185,7 @@ static bool examine_writes(struct doctor *d)
                         "an election may be in progress: run doctor again");
         return false;
     }
-    if (!d->health.writable)
+    if (!d->health.writable && mirror_takes_writes(d->mirror.side.role))
         err_set(&err, 0, "the leader %s reports that it is not writable", d->status.leader);
     else if (verify_progress(d, &err) == 0)
         return true;

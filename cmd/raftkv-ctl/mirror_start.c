@@ -11,6 +11,7 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/secret.h"
+#include "lib/client/auth.h"
 #include "lib/net/url.h"
 
 struct start {
@@ -108,6 +109,48 @@ static int check_source(const struct start *s, struct err *err)
                    hex128(side->partner, id));
 }
 
+/* A source forgets its changes when it stops a mirror, so its former standby can never continue. */
+static int check_target(const struct start *s, struct err *err)
+{
+    const struct api_mirror *m = &s->standby;
+    if (!digest_equal(m->side.partner, s->source->mirror.cluster))
+        return 0;
+    if (s->source->mirror.side.role == MIRROR_NONE && (m->side.role == MIRROR_STANDBY || m->broken))
+        return err_set(err, ERR_CONFLICT,
+                       "the mirror with this target has ended, and cannot be resumed; give --to "
+                       "the endpoints of a new, empty cluster");
+    return m->broken ? err_set(err, ERR_CONFLICT, "the mirror cannot go on: %s", m->problem) : 0;
+}
+
+static int ask_enabled(struct ctl *c, struct client *cluster, bool *enabled, struct err *err)
+{
+    struct reply_auth caller;
+    int code = client_auth_read(cluster, REPLY_CALLER, NULL, &c->reply, &caller, err);
+    if (code != 0)
+        return code;
+    *enabled = caller.subjects->enabled;
+    reply_auth_release(&caller);
+    return 0;
+}
+
+/* The copy replaces the target's users, and also whether it asks for them. */
+static int check_users(struct start *s, struct err *err)
+{
+    bool source = false, target = false;
+    if (s->standby.side.role != MIRROR_NONE)
+        return 0;
+    int code = ask_enabled(s->c, s->target, &target, err);
+    if (code != 0)
+        return target_failed(code, err);
+    code = target ? ask_enabled(s->c, s->source->client, &source, err) : 0;
+    if (code != 0 || source || !target)
+        return code;
+    return err_set(err, ERR_CONFLICT,
+                   "the target has authentication enabled, but the source does not, so the copy "
+                   "would leave the target open to everyone; first run raftkv-ctl auth enable at "
+                   "the source, or raftkv-ctl auth disable at the target");
+}
+
 static int complete_urls(const char *option, const char *list, struct buf *urls, struct err *err)
 {
     char item[LIMIT_URL_BYTES + 2], url[LIMIT_URL_BYTES + 1];
@@ -172,9 +215,14 @@ static int bind_both(struct start *s, struct buf *source, struct buf *standby, s
     if (code != 0)
         return code;
     code = introduce(c, s->target, "--standby-urls", o->standby_urls, standby, err);
-    code = code ? code : post(c, s->target, "/mirror/follow", source, &s->standby, err);
     if (code != 0)
         return code == ERR_USAGE ? code : target_failed(code, err);
+    code = check_users(s, err);
+    if (code != 0)
+        return code;
+    code = post(c, s->target, "/mirror/follow", source, &s->standby, err);
+    if (code != 0)
+        return target_failed(code, err);
     code = post(c, s->source->client, "/mirror/offer", standby, &s->source->mirror, err);
     if (code != 0)
         err_prefix(err, "the target waits for the source, so repeat this command");
@@ -248,6 +296,7 @@ static int start(struct start *s, struct sites *sites, struct err *err)
     buf_init(&standby, (size_t)2 * MIRROR_URLS_BYTES);
     code = choose_source(s, sites, err);
     code = code ? code : check_source(s, err);
+    code = code ? code : check_target(s, err);
     code = code ? code : bind_both(s, &source, &standby, err);
     buf_release(&source);
     buf_release(&standby);

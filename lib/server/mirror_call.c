@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "lib/base/clock.h"
+#include "lib/net/url.h"
 #include "lib/server/mirror_internal.h"
 
 /* ---- the status ---- */
@@ -161,6 +162,26 @@ static int judge_promotion(const struct mover *m, const struct api_mirror *now, 
                    "nothing, or stop the mirror at the source first");
 }
 
+/* Without TLS at both ends, either the copy could never begin, or a node with TLS would take its data and its
+ * role from a partner that it has not authenticated. */
+static int judge_schemes(const struct mover *m, struct slice urls, struct err *err)
+{
+    const struct member_options *o = member_options(m->server->member);
+    char list[MIRROR_URLS_BYTES];
+    if (urls.len == 0 || o->tls_transition)
+        return 0;
+    snprintf(list, sizeof(list), "%.*s", (int)urls.len, (const char *)urls.data);
+    for (char *rest = list; rest;) {
+        const char *url = strsep(&rest, ",");
+        if (url_is_tls(url) != (o->tls != NULL))
+            return err_set(err, ERR_CONFLICT,
+                           "this cluster %s TLS, but its partner's address is %.255s; both "
+                           "clusters must use TLS, or neither",
+                           o->tls ? "uses" : "does not use", url);
+    }
+    return 0;
+}
+
 /* Returns 0 if the step may be proposed, and ERR_AGAIN if that cannot be told yet. */
 static int judge(const struct mover *m, const struct mirror_step *step, struct err *err)
 {
@@ -174,7 +195,8 @@ static int judge(const struct mover *m, const struct mirror_step *step, struct e
                        step_needs[step->kind]);
     if (step->kind == MIRROR_SEAL)
         return judge_switch(&now, err);
-    return step->kind == MIRROR_PROMOTE ? judge_promotion(m, &now, err) : 0;
+    return step->kind == MIRROR_PROMOTE ? judge_promotion(m, &now, err)
+                                        : judge_schemes(m, step->urls, err);
 }
 
 /* ---- a change ---- */

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
+#include "lib/server/authorize_internal.h"
 #include "lib/server/mirror_internal.h"
 
 struct held_write {
@@ -90,5 +91,33 @@ bool mirror_explain(const struct server *s, const struct api_error *e, struct ap
                                       : "this cluster is a standby, and serves only reads with "
                                         "consistency=stale of the versions that it has",
              urls[0] ? ", for example at " : "", (int)strcspn(urls, ","), urls);
+    return true;
+}
+
+static bool needs_primary(const struct api_request *q)
+{
+    switch (rules[operation_of(q)]) {
+    case RULE_GET:
+    case RULE_SCAN:
+    case RULE_RANGE:
+    case RULE_SOME_KEY: return q->read.consistency != API_STALE;
+    case RULE_WATCH:
+    case RULE_WRITE:
+    case RULE_AUTH_CHANGE: return true;
+    default: return false;
+    }
+}
+
+/* The caller may be a stranger, so the error does not say where the primary is. */
+bool mirror_leaves_to_primary(const struct server *s, const struct api_request *q,
+                              const struct api_error *e, struct api_error *out)
+{
+    if (!guard_is_refusal(e->code) || q->caller.credentials.proof == API_NO_PROOF ||
+        server_primary(s, NULL) || !needs_primary(q))
+        return false;
+    api_error_set(out, ERR_STANDBY, e->outcome,
+                  "this cluster is not the primary of its mirror, and does not accept the "
+                  "credentials for this request; use the other cluster");
+    out->retryable = true;
     return true;
 }

@@ -32,7 +32,8 @@ static void finish(void *server, struct api_call *call, struct api_response *res
     if (response->index == 0)
         response->index = s->site->applied(s->site);
     if (failed && (member_explain(s->member, response->error, &error) ||
-                   mirror_explain(s, response->error, &error))) {
+                   mirror_explain(s, response->error, &error) ||
+                   mirror_leaves_to_primary(s, &call->request, response->error, &error))) {
         explained = *response;
         explained.error = &error;
         response = &explained;

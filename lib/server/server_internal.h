@@ -362,6 +362,10 @@ void mirror_hold_write(struct server *s, struct api_call *call);
 int mirror_judge_read(const struct kv_read *r, const struct state *state, struct err *err);
 /* If `e` is an ERR_STANDBY or ERR_MOVING, copies it to `out` with the message for clients. */
 bool mirror_explain(const struct server *s, const struct api_error *e, struct api_error *out);
+/* A standby's users may be out of date. If it has refused the credentials of a request that only the primary
+ * serves, this sets `out` to an ERR_STANDBY, so that the client goes on to the primary. */
+bool mirror_leaves_to_primary(const struct server *s, const struct api_request *q,
+                              const struct api_error *e, struct api_error *out);
 #define MIRROR_MOVING "this cluster is handing its keys over to its standby; try again"
 
 /* ---- gate.c ---- */

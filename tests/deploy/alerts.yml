@@ -200,7 +200,15 @@ tests:
       - {series: 'raftkv_mirror_broken{job="raftkv",instance="b"}', values: 0+0x39 1x20}
       - {series: 'raftkv_mirror_role{job="raftkv",instance="b",role="source"}', values: 1x49 0+0x10}
       - {series: 'raftkv_mirror_role{job="raftkv",instance="b",role="deposed"}', values: 0+0x49 1x10}
+      - {series: 'raftkv_mirror_role{job="raftkv",instance="c",role="promoted"}', values: 0+0x49 1x10}
     alert_rule_test:
+      - {alertname: RaftKVPromotionUnconfirmed, eval_time: 54m}
+      - alertname: RaftKVPromotionUnconfirmed
+        eval_time: 55m
+        exp_alerts:
+          - exp_labels: {job: raftkv, severity: warning}
+            exp_annotations:
+              summary: "raftkv was promoted, and its former primary may still take writes. Run raftkv-ctl doctor."
       - {alertname: RaftKVMirrorLags, eval_time: 31m}
       - alertname: RaftKVMirrorLags
         eval_time: 32m

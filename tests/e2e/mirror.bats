@@ -267,6 +267,9 @@ in_terminal() { # INPUT ARGUMENT…
     run -0 at ba mirror stop
     assert_output "cluster $(id_of a) no longer has a partner"
     at a put only-a 1
+    run -4 at a mirror start --to "$(site_urls b)"
+    assert_output --partial 'cannot be resumed'
+    mirror_is a '.role == "none"'
     await at ab mirror promote --yes
     await_mirror b '.role == "none"'
     at b put only-b 1

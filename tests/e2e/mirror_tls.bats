@@ -35,6 +35,26 @@ start_secure_site() { # SITE DIRECTORY_OF_ITS_AUTHORITY [AUTHORITIES_IT_TRUSTS]
     same_keys a b
 }
 
+@test "a mirror is refused if only one cluster has TLS, or if it would open a target that has users" {
+    start_secure_site a tls
+    start_secure_site b tls
+    site_scheme=http start_site c 1
+    wait_ready c1
+    plain=$(site_scheme=http site_urls c)
+    export RAFTKV_TLS_CA=tls/ca.crt
+    run -4 at a mirror start --to "$plain" --wait 0s
+    assert_output --partial 'both clusters must use TLS, or neither'
+    run -4 raftkv-ctl --endpoints "$plain" mirror start --to "$(site_urls a)" --wait 0s
+    assert_output --partial 'both clusters must use TLS, or neither'
+    at b auth enable >b.token
+    run -4 at a mirror start --to "$(site_urls b)" --to-token-file b.token --wait 0s
+    assert_output --partial 'open to everyone'
+    run -6 at b get anything
+    at a put writable 1
+    at b --token-file b.token put writable 1
+    raftkv-ctl --endpoints "$plain" put writable 1
+}
+
 @test "a standby enforces the users of its source instead of its own, and changes need the role admin" {
     start_secure_site a tls
     start_secure_site b tls
@@ -73,6 +93,9 @@ start_secure_site() { # SITE DIRECTORY_OF_ITS_AUTHORITY [AUTHORITIES_IT_TRUSTS]
     run -6 at ab --token-file shop.token mirror stop
     run -6 at b --token-file shop.token mirror promote --yes
 
+    at b doctor
+    at b --token-file shop.token doctor
+
     at ba role revoke shop readwrite shop/
     await_copy a b
     run -6 at b --token-file shop.token --consistency stale get shop/open
@@ -88,4 +111,17 @@ start_secure_site() { # SITE DIRECTORY_OF_ITS_AUTHORITY [AUTHORITIES_IT_TRUSTS]
     await_mirror b '.role == "deposed"'
     run -6 at ab --token-file shop.token mirror lost
     run -0 at ab mirror lost
+
+    at a user add later
+    at a user grant later shop
+    at a token create later >later.token
+    at ba --token-file later.token put shop/open 3
+    run -0 at ba --token-file later.token get shop/open
+    assert_output 3
+    run -6 at ba --token-file later.token get payroll/closed
+    run -6 at ba --token-file former.token get shop/open
+    run -4 at b --token-file former.token get shop/open
+    refute_output --partial "$(site_urls a)"
+    run -4 at b doctor
+    [ "$(grep -c 'mirror lost' <<<"$output")" = 1 ]
 }

@@ -118,6 +118,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The mirror of {{ $labels.job }} cannot go on; raftkv-ctl mirror status says why."
+      - alert: RaftKVPromotionUnconfirmed
+        expr: max by (job) (raftkv_mirror_role{role="promoted"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} was promoted, and its former primary may still take writes. Run raftkv-ctl doctor."
       - alert: RaftKVDeposed
         expr: max by (job) (raftkv_mirror_role{role="deposed"}) == 1
         labels: {severity: critical}
