@@ -14,6 +14,8 @@
 #include "lib/client/auth.h"
 #include "lib/net/url.h"
 
+enum { SETTLE_US = 3000000 }; /* the target has heard of the offer after this time */
+
 struct start {
     struct ctl *c;
     struct site *source;
@@ -262,6 +264,7 @@ static int await_copy(struct start *s, struct err *err)
     uint64_t wait_ms = mirror_options.wait_ms;
     uint64_t deadline_us =
         wait_ms == MIRROR_WAIT_FOREVER ? UINT64_MAX : clock_now_us() + wait_ms * 1000;
+    uint64_t settled_us = clock_now_us() + SETTLE_US;
     struct progress progress = {.terminal = isatty(STDERR_FILENO)};
     const struct api_mirror *m = &s->standby;
     struct err why;
@@ -269,7 +272,10 @@ static int await_copy(struct start *s, struct err *err)
         int code = ask_target(s, &why);
         if (code == 0 && (m->side.role != MIRROR_COPYING || m->broken))
             break;
-        progress_show(&progress, m->copied, code == 0 ? m->problem : why.text);
+        /* At first, the target's news of the source may be from before the offer. */
+        bool outdated =
+            m->partner_heard && m->partner_role == MIRROR_NONE && clock_now_us() < settled_us;
+        progress_show(&progress, m->copied, code != 0 ? why.text : outdated ? "" : m->problem);
     } while (poll_wait(deadline_us));
     progress_clear(&progress);
     if (m->side.role != MIRROR_COPYING)

@@ -157,7 +157,7 @@ start_mirror() {
 
 # bats test_tags=long
 @test "the list of lost writes is incomplete if the history no longer reaches the promotion" {
-    start_mirror --history 1s
+    start_mirror --history-time 1s
     http DELETE near /mirror
     put near trimmed 1
     wait_until "$E2E_WAIT_SECONDS" history_begins_after near "$version"

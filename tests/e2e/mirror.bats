@@ -170,7 +170,7 @@ in_terminal() { # INPUT ARGUMENT…
         run -0 at $site find by-n x --keys-only
         assert_line "doc/$site"
         # Only a renewal at this site can raise the time that is left.
-        left() { at $site -o json lease show "$(at $site -o json get lock | jq -r .lease)" | jq .remaining_ms; }
+        left() { at "$site" -o json lease show "$(at "$site" -o json get lock | jq -r .lease)" | jq .remaining_ms; }
         renewed() {
             local earlier=$last
             last=$(left) && [ "$last" -gt "$earlier" ]
