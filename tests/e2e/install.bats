@@ -63,7 +63,7 @@ offers() { # EXPECTED PROGRAM WORD…
     offers --endpoints ctl put k --end
     offers 'add list promote remove replace' ctl member ''
     offers '' ctl member list ''
-    offers transfer ctl leader ''
+    offers 'prefer transfer' ctl leader ''
     offers files ctl put k --file val
     offers '' ctl put k ''
     offers '' ctl get k --timeout ''
