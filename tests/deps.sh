@@ -13,6 +13,7 @@ packages=(
     clang libclang-rt-dev bats bats-assert bats-support gojq perl sqlite3 wrk git util-linux
     chromium chromium-driver python3-selenium eslint node-typescript
     protobuf-compiler-grpc python3-grpcio python3-h11 openssl python3-protobuf nghttp2-client
+    libmicrohttpd-dev # for the earlier releases that the upgrade tests build
     etcd-client python3-etcd3 python3-jsonschema
     shellcheck cppcheck flake8 clang-format clang-tidy strace procps iproute2
     bash-completion zsh fish python3-pexpect systemd
@@ -50,8 +51,17 @@ fetch_openapi_validator() {
     fi
 }
 
+# Debian 12 has no grpcurl, so it comes from conda-forge.
+fetch_grpcurl() {
+    local to
+    to=$(cd "$(dirname "$0")/.." && pwd)/build/grpcurl
+    [ -e "$to/bin/grpcurl" ] || command -v grpcurl >/dev/null ||
+        micromamba create -q -y -p "$to" -c conda-forge grpcurl=1.9.3 >/dev/null
+}
+
 fetch_servers() {
     fetch_openapi_validator || echo "deps: no OpenAPI validator (it needs Debian 13 or micromamba): its test is skipped" >&2
+    fetch_grpcurl || echo "deps: no grpcurl (it needs micromamba): its test is skipped" >&2
     unpack proxies usr/sbin/varnishd haproxy nginx-light varnish || echo "deps: no proxies: tests with them are skipped" >&2
     unpack prometheus usr/bin/prometheus prometheus || echo "deps: no Prometheus: tests with it are skipped" >&2
     command -v etcd >/dev/null || unpack etcd usr/bin/etcd etcd-server ||

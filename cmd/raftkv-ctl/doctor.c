@@ -112,6 +112,8 @@ static bool is_repetition(const struct doctor *d, const char *problem)
     char words[LIMIT_NAME_BYTES + 64];
     if (strstr(problem, "came from another cluster"))
         return d->other_cluster_told;
+    if (strncmp(problem, "the mirror ", strlen("the mirror ")) == 0)
+        return d->mirror.problem[0] != '\0'; /* doctor_examine_mirror reports it */
     if (doctor_has_command(problem))
         return false;
     for (uint32_t i = 0; i < d->status.member_count; i++) {
@@ -161,7 +163,7 @@ static int verify_progress(struct doctor *d, struct err *err)
     const struct sighting *s = d->health.leader;
     int code = client_probe_write_at(s->client, s->at, &d->reply, err);
     d->write_denied = code == ERR_FORBIDDEN;
-    if (d->write_denied)
+    if (d->write_denied || code == ERR_STANDBY || code == ERR_MOVING)
         return 0;
     if (code != 0) {
         struct err why = *err;
@@ -183,7 +185,7 @@ static bool examine_writes(struct doctor *d)
                         "an election may be in progress: run doctor again");
         return false;
     }
-    if (!d->health.writable)
+    if (!d->health.writable && mirror_takes_writes(d->mirror.side.role))
         err_set(&err, 0, "the leader %s reports that it is not writable", d->status.leader);
     else if (verify_progress(d, &err) == 0)
         return true;
@@ -294,7 +296,7 @@ static void examine_timeouts(struct doctor *d)
     buf_release(&what);
 }
 
-/* Two voters and unequal timeouts are reported only if there is no other finding; the rolling
+/* Two voters, unequal timeouts and zones are reported only if there is no other finding; the rolling
  * restart in raftkv-service(7) relies on that. A single voter with learners is "degraded" by
  * design, so it is not reported. */
 static void examine_setup(struct doctor *d)
@@ -318,6 +320,7 @@ static void examine_setup(struct doctor *d)
                     "only two members vote, so the cluster stops if either of them fails",
                     "start a third node with --standby, then run: raftkv-ctl member add NAME URL");
     examine_timeouts(d);
+    doctor_examine_zones(d);
 }
 
 /* ---- the command ---- */
@@ -331,8 +334,7 @@ static const char write_note[] =
     "not checked: whether a write commits; the leader says so, but the trial needs the rights to "
     "read and write the key raftkv-probe";
 
-/* A note does not count as a finding. Its text must need no escapes in JSON. */
-static void note(const struct doctor *d, unsigned *count, const char *text)
+void doctor_note(const struct doctor *d, unsigned *count, const char *text)
 {
     if (d->c->output == OUTPUT_JSON)
         printf("%s\"%s\"", *count ? "," : ",\"notes\":[", text);
@@ -363,7 +365,7 @@ static void note_indexes(struct doctor *d, unsigned *count)
                     index->name, INDEX_ELEMENTS_MAX, index->name);
         else
             continue;
-        note(d, count, text.text);
+        doctor_note(d, count, text.text);
     }
     reply_indexes_release(&all);
 }
@@ -371,7 +373,9 @@ static void note_indexes(struct doctor *d, unsigned *count)
 static void examine(struct doctor *d)
 {
     unsigned notes = 0;
+    struct err role;
     ask_leader(d);
+    doctor_survey_mirror(d);
     doctor_examine_members(d);
     doctor_examine_endpoints(d);
     bool commits = examine_writes(d);
@@ -379,15 +383,19 @@ static void examine(struct doctor *d)
     examine_encryption(d);
     if (d->count == 0)
         examine_setup(d);
+    doctor_examine_mirror(d);
     if (d->c->output == OUTPUT_JSON)
         printf("{\"findings\":[%s]", d->found.data ? (const char *)d->found.data : "");
     else if (d->count == 0)
         printf("nothing is wrong: leader %s, members %" PRIu32 ", of which %d may fail\n",
                d->status.leader, d->status.member_count, d->status.fault_tolerance);
     if (d->status.member_count > 0 && d->status.format == 2)
-        note(d, &notes, upgrade_note);
+        doctor_note(d, &notes, upgrade_note);
+    doctor_note_zones(d, &notes);
     if (d->write_denied)
-        note(d, &notes, write_note);
+        doctor_note(d, &notes, write_note);
+    if (doctor_describe_mirror(d, &role))
+        doctor_note(d, &notes, role.text);
     if (commits && d->status.format >= 3)
         note_indexes(d, &notes);
     if (d->c->output == OUTPUT_JSON)

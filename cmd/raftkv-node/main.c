@@ -21,6 +21,7 @@
 #include "lib/base/text_file.h"
 #include "lib/base/version.h"
 #include "lib/json/api.h"
+#include "lib/kv/zone.h"
 #include "lib/net/io_threads.h"
 #include "lib/net/url.h"
 #include "lib/node/node.h"
@@ -43,13 +44,13 @@ static struct settings {
     /* Names the source of --advertise in messages, because a container image may set the
      * environment variable without the user knowing. */
     const char *advertise_source;
-    const char *etcd_advertise, *audit_log;
+    const char *etcd_advertise, *audit_log, *zone;
     uint64_t port, grpc_port, etcd_port, election_timeout_ms, heartbeat_interval_ms,
         stop_timeout_ms, value_bytes_max, trailing_entries, connections_max, io_threads,
-        read_cache_bytes, write_buffer_bytes, history_ms, history_bytes, data_format;
+        read_cache_bytes, write_buffer_bytes, history_ms, history_bytes, standby_bytes, data_format;
     struct tls_files tls;
     const char *tls_member_names;
-    bool standby, enable_faults, version, tls_transition, open_health;
+    bool standby, learner, enable_faults, version, tls_transition, open_health;
     int read_mode, log_level, log_format;
 } set = {
     .node_id = "node1",
@@ -67,6 +68,7 @@ static struct settings {
     .write_buffer_bytes = 192 << 20,
     .history_ms = 15 * 60 * 1000,
     .history_bytes = 256 << 20,
+    .standby_bytes = 1 << 30,
     .data_format = STATE_FORMAT_3,
     .log_level = LOG_INFO,
 };
@@ -122,6 +124,11 @@ static const struct opt options[] = {
      .argument = "URL",
      .help = "URL at which clients of etcd's API reach this node",
      .fallback = "the advertised host with --etcd-port"},
+    {.name = "zone",
+     .type = OPT_STRING,
+     .value = &set.zone,
+     .argument = "ZONE",
+     .help = "the data centre or other failure domain of this node, [A-Za-z0-9._-]{1,32}"},
     {.name = "data-dir",
      .type = OPT_STRING,
      .value = &set.data_dir,
@@ -139,6 +146,10 @@ static const struct opt options[] = {
      .value = &set.join,
      .argument = "URL,...",
      .help = "join a running cluster through these members; the node votes once it has caught up"},
+    {.name = "learner",
+     .type = OPT_FLAG,
+     .value = &set.learner,
+     .help = "with --join: remain a learner, which serves reads but does not vote"},
     {.name = "standby",
      .type = OPT_FLAG,
      .value = &set.standby,
@@ -237,6 +248,14 @@ static const struct opt options[] = {
      .min = 0,
      .max = 1ULL << 40,
      .fallback = "256MiB"},
+    {.name = "mirror-history",
+     .type = OPT_BYTES,
+     .value = &set.standby_bytes,
+     .argument = "BYTES",
+     .help = "limit on the changes that are kept for a standby cluster that is behind",
+     .min = 0,
+     .max = 1ULL << 40,
+     .fallback = "1GiB"},
     {.name = "data-format",
      .type = OPT_UINT,
      .value = &set.data_format,
@@ -597,6 +616,19 @@ static int place_etcd_port(struct node_options *o, struct err *err)
     return 0;
 }
 
+static int zone_and_role(struct node_options *o, struct err *err)
+{
+    if (set.zone && !zone_valid(slice_str(set.zone)))
+        return err_set(err, ERR_USAGE, "--zone '%.80s': a zone must have " ZONE_RULE, set.zone);
+    if (set.learner && !set.join)
+        return err_set(err, ERR_USAGE,
+                       "--learner requires --join; a node with --standby becomes a learner through "
+                       "raftkv-ctl member add --learner");
+    o->member.zone = set.zone;
+    o->member.learner = set.learner;
+    return 0;
+}
+
 static int make_options(struct node_options *o, struct err *err)
 {
     url_default_tls(tls_only());
@@ -619,6 +651,7 @@ static int make_options(struct node_options *o, struct err *err)
     o->member.write_buffer_bytes = set.write_buffer_bytes;
     o->member.history_ms = set.history_ms;
     o->member.history_bytes = set.history_bytes;
+    o->member.standby_bytes = set.standby_bytes;
     o->member.data_format = set.data_format;
     o->server.connections_max = set.connections_max;
     o->io_threads = set.io_threads <= IO_THREADS_MAX ? (unsigned)set.io_threads
@@ -626,6 +659,7 @@ static int make_options(struct node_options *o, struct err *err)
     o->grpc_port = (uint16_t)set.grpc_port;
     o->member.faults = set.enable_faults;
     code = code ? code : place_etcd_port(o, err);
+    code = code ? code : zone_and_role(o, err);
     code = code ? code : parse_cluster(o, err);
     code = code ? code
                 : parse_list("join", set.join, o->member.join, MEMBER_JOIN_MAX,

@@ -44,6 +44,10 @@ enum api_op {
     API_ADMIT,
     API_AUTH_READ,   /* auth_read; it is linearizable */
     API_AUTH_CHANGE, /* auth_change; a login has the user's password as its credentials */
+    API_MIRROR_STATUS,
+    API_MIRROR_CHANGE,   /* mirror; the response is that of API_MIRROR_STATUS */
+    API_MIRROR_EXCHANGE, /* between clusters: `value` and the response's `page` are mirror messages */
+    API_MIRROR_LOST,     /* cursor and limit of `scan`; it is linearizable */
     API_UPGRADE,
     API_STATUS,
     API_MEMBERS,
@@ -59,6 +63,7 @@ enum api_op {
     API_MEMBER_PROMOTE,
     API_MEMBER_REPLACE,
     API_LEADER_TRANSFER,
+    API_LEADER_PREFER, /* zone and force of `change` */
     API_BACKUP_READ,
     API_BACKUP_END,
     API_FAULT_LIST,
@@ -125,6 +130,7 @@ struct api_scan {
 struct api_change_request {
     struct slice member; /* the name or id of the member that it concerns; may be empty */
     const struct api_member_request *node; /* the node that is added */
+    struct slice zone;                     /* a valid name, or empty to prefer none */
     bool force;
 };
 
@@ -198,8 +204,12 @@ struct api_request {
         } batch;
         struct api_scan scan;
         struct index_definition index;
+        /* One of the steps that an operator asks for. MIRROR_SEAL stands for the whole switch: it is answered
+         * when the partner has opened, or when the switch has failed. */
+        struct mirror_step mirror;
         struct api_watch *watch;          /* see watch.h */
         struct api_change_request change; /* membership changes, leadership transfer */
+        bool primary;                     /* readiness: the cluster must also own its keys */
         raft_index digest_at;             /* for API_NODE; 0: the last flush */
         struct {
             raft_index index;
@@ -260,6 +270,8 @@ struct api_response {
         const struct api_leases *leases; /* list, show */
         uint64_t cluster_time_ms;        /* clock; 0: not known */
         const struct api_status *status; /* status, members, changes, leadership transfer */
+        const struct api_mirror *mirror;
+        const struct api_lost *lost;
         const struct api_node *node;
         const struct api_leader *leader;
         const struct api_readiness *readiness;
@@ -281,6 +293,8 @@ struct api_response {
     };
 };
 
+struct event;
+
 struct api_page_end {
     const char *next; /* the cursor; NULL at the end of the range */
     kv_version index;
@@ -296,6 +310,7 @@ struct api_row_encoder {
     int (*page_begin)(struct buf *out);                  /* may be NULL */
     int (*page_row)(struct buf *out, const struct row *row, bool keys_only, bool first);
     int (*page_end)(const struct api_page_end *end, struct buf *out);
+    int (*page_event)(struct buf *out, const struct event *event, bool first); /* lost writes */
 };
 
 struct api_call;

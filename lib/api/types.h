@@ -10,9 +10,11 @@
 #include "lib/base/hash.h"
 #include "lib/base/hist.h"
 #include "lib/kv/command.h"
+#include "lib/kv/mirror.h"
 
 enum {
     API_TIMEOUT_DEFAULT_MS = 5000,
+    API_SWITCH_TIMEOUT_DEFAULT_MS = 20000, /* for the switch of a mirror */
     API_TIMEOUT_MAX_MS = 60000,
     API_LOCK_WAIT_MAX_MS = 600000,
     API_PAGE_BYTES = 1 << 20,   /* of the keys and values in one page of a scan */
@@ -49,7 +51,10 @@ struct api_error {
     /* For precondition_failed of a transaction or a fence. It is borrowed, and is not decoded. */
     const struct api_found *found;
     size_t found_count;
-    bool results_gone;     /* what was found is no longer known */
+    bool results_gone; /* what was found is no longer known */
+    /* For standby: the URLs of the partner's members, separated by commas. It is borrowed, may be NULL, and is
+     * not decoded. */
+    const char *primary;
     unsigned auth_refusal; /* enum auth_refusal, for API_AUTH_READ and API_AUTH_CHANGE; 0: none */
 };
 
@@ -87,8 +92,9 @@ struct api_member {
     char name[LIMIT_NAME_BYTES + 1];
     raft_id id;
     char url[LIMIT_URL_BYTES + 1];
-    const char *role;  /* "voter", "learner", "incoming", "outgoing" */
-    const char *state; /* "leader", "follower", …; "unknown" */
+    char zone[LIMIT_ZONE_BYTES + 1]; /* "": it has none, or it is not known */
+    const char *role;                /* "voter", "learner", "incoming", "outgoing" */
+    const char *state;               /* "leader", "follower", …; "unknown" */
     uint64_t match;
     int64_t last_contact_ms; /* -1: unknown, which is null in JSON */
     bool reachable;
@@ -110,7 +116,8 @@ struct api_status {
     struct api_member members[RAFT_MEMBERS_MAX];
     struct api_change change;
     uint64_t configuration_index;
-    uint64_t format; /* of the data; 0: a node of an earlier release */
+    uint64_t format;                           /* of the data; 0: a node of an earlier release */
+    char preferred_zone[LIMIT_ZONE_BYTES + 1]; /* "": none */
 };
 
 /* A member that needs an operator. */
@@ -156,6 +163,36 @@ struct api_member_request { /* a node that is added, or replaces a member */
 };
 struct api_leader_request {
     char to[LIMIT_NAME_BYTES + 1]; /* name or id; "": the best follower */
+};
+
+/* ---- mirrors ---- */
+
+/* The state of a mirror, as one of its two clusters sees it. Only the leader knows the fields from
+ * `partner_heard` on. */
+struct api_mirror {
+    struct digest cluster;
+    struct mirror_side side;
+    char urls[MIRROR_URLS_BYTES]; /* the partner's, separated by commas */
+    uint64_t copied;              /* the keys that the initial copy has brought */
+    bool partner_heard;           /* the next two fields are from the partner's last message */
+    enum mirror_role partner_role;
+    kv_version partner_version;
+    /* The time since that message, or since this node began to wait for one. */
+    uint64_t silent_ms;
+    /* The standby has every write that was acknowledged this long ago. If `lag_known` is false, it has not
+     * caught up since this node began to lead, and `lag_ms` is the time since then. */
+    bool lag_known;
+    uint64_t lag_ms;
+    bool broken;                  /* the mirror cannot go on without an operator */
+    char problem[ERR_TEXT_BYTES]; /* why it does not advance; "" if it does */
+};
+
+/* A page of the writes that a deposed cluster has and its partner lacks. */
+struct api_lost {
+    kv_version parted;
+    bool complete;      /* the history reaches back to `parted` */
+    struct buf *events; /* from page_begin and page_event of the call's row encoder */
+    const char *next;   /* the cursor; NULL after the last event */
 };
 
 /* ---- health ---- */
@@ -223,6 +260,7 @@ struct api_site {
     char leader[LIMIT_NAME_BYTES + 1]; /* "" if none is known */
     char term[24];
     char cluster[HEX128_BYTES]; /* "" before the node belongs to a cluster */
+    char partner[HEX128_BYTES]; /* the id of the other cluster of its mirror, or "" */
     raft_index (*applied)(const struct api_site *site);
     uint64_t bytes_in, bytes_out;
 };

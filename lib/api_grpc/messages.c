@@ -193,7 +193,8 @@ static int encode_cluster(const struct grpc_exchange *x, const struct api_respon
                                     .commit = s->commit,
                                     .applied = s->applied,
                                     .fault_tolerance = (uint64_t)s->fault_tolerance,
-                                    .format = s->format};
+                                    .format = s->format,
+                                    .preferred_zone = slice_str(s->preferred_zone)};
     (void)x;
     int code = protobuf_encode(&proto_cluster, &c, out);
     for (uint32_t i = 0; i < s->member_count && code == 0; i++) {
@@ -204,7 +205,8 @@ static int encode_cluster(const struct grpc_exchange *x, const struct api_respon
                                        .role = slice_str(from->role),
                                        .state = slice_str(from->state),
                                        .reachable = from->reachable,
-                                       .match = from->match};
+                                       .match = from->match,
+                                       .zone = slice_str(from->zone)};
         code = nest(7, &proto_member, &m, out);
     }
     return code;
@@ -263,6 +265,7 @@ static const struct grpc_method methods[] = {
     {RAFTKV "IndexList", API_INDEX_LIST, grpc_decode_index_list, grpc_encode_indexes, 0, false},
     {RAFTKV "GetClusterStatus", API_STATUS, decode_nothing, encode_cluster, 0, false},
     {RAFTKV "GetNodeInfo", API_NODE, decode_nothing, encode_node, 0, false},
+    {RAFTKV "GetMirrorStatus", API_MIRROR_STATUS, decode_nothing, grpc_encode_mirror, 0, false},
     {RAFTKV "GetIndex", API_READY, decode_nothing, encode_index, 0, false},
     {AUTH "Login", API_AUTH_CHANGE, grpc_decode_login, grpc_encode_auth_change, 0, false},
     {AUTH "Read", API_AUTH_READ, grpc_decode_auth_read, grpc_encode_auth_read, 0, false},

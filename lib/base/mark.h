@@ -68,6 +68,8 @@
     X(RANGE_AFTER_WRITE, "a range read covers a key that its transaction has written")             \
     X(CLEARED_TWICE, "a transaction clears a span in which it has already deleted a key")          \
     X(SORTED_AND_CUT, "the limit cuts a range read that is not in the order of keys")              \
+    X(MIRROR_REFUSES, "a write that was proposed behind a seal is refused")                        \
+    X(MIRROR_SHIFTS, "the shift rises when a standby opens")                                       \
     X(ADVANCED, "the version is advanced in a running cluster")                                    \
     X(LEASE_ID_SKIPPED, "the next id for a lease has been chosen by a client")                     \
     X(LEASE_IN_STEPS, "a lease has more keys than one entry may delete")                           \
@@ -98,6 +100,8 @@
     X(LOOKUP_LOSES_INDEX, "the index of a lookup is missing at its next page")                     \
     X(COUNT_CORRECTED, "a write changes the part of an index that a count has passed")             \
     X(COUNT_COMPACTED, "the history no longer reaches back to the last slice of a count")          \
+    X(ZONE_TRANSFER, "a leader hands over to the preferred zone")                                  \
+    X(ZONE_TRANSFER_AGAIN, "a leader does so after a failure, and has waited longer")              \
     X(RESTORED, "a backup is restored")                                                            \
     X(DIVERGED, "a node whose state has diverged is quarantined")                                  \
     X(HEALED, "a snapshot repairs a node that had diverged")                                       \

@@ -136,12 +136,12 @@ static int accept_count(const struct call *call, struct client_reply *reply, str
     return reply_count_decode(reply_body(reply), &reply->count, err);
 }
 
-int client_put(struct client *c, struct slice key, struct slice value,
+static int put(struct client *c, enum call_kind kind, struct slice key, struct slice value,
                enum command_condition condition, uint64_t expected, struct client_reply *reply,
                struct err *err)
 {
     struct buf target;
-    struct call call = {.kind = CALL_WRITE,
+    struct call call = {.kind = kind,
                         .method = "PUT",
                         .body = value.data ? value : slice_str(""),
                         .content_type = "application/octet-stream",
@@ -151,6 +151,19 @@ int client_put(struct client *c, struct slice key, struct slice value,
                         .accept = accept_item};
     target_init(&target, "/kv/");
     return client_call_target(c, &call, &target, target_add(&target, "", key, err), reply, err);
+}
+
+int client_put(struct client *c, struct slice key, struct slice value,
+               enum command_condition condition, uint64_t expected, struct client_reply *reply,
+               struct err *err)
+{
+    return put(c, CALL_WRITE, key, value, condition, expected, reply, err);
+}
+
+int client_put_plain(struct client *c, struct slice key, struct slice value,
+                     struct client_reply *reply, struct err *err)
+{
+    return put(c, CALL_CHANGE, key, value, CONDITION_NONE, 0, reply, err);
 }
 
 int client_delete(struct client *c, struct slice key, enum command_condition condition,
@@ -262,8 +275,11 @@ int client_scan(struct client *c, const struct client_scan *scan, struct client_
 
 int client_read(struct client *c, const char *path, struct client_reply *reply, struct err *err)
 {
-    struct call call = {
-        .kind = CALL_READ, .method = "GET", .target = path, .accept = accept_object};
+    struct call call = {.kind = CALL_READ,
+                        .method = "GET",
+                        .target = path,
+                        .one_cluster = true,
+                        .accept = accept_object};
     return client_call(c, &call, reply, err);
 }
 
@@ -355,10 +371,30 @@ int client_change(struct client *c, enum client_change change, const char *path,
                         .method = change == CLIENT_POST ? "POST" : "DELETE",
                         .target = path,
                         .pass_timeout = true,
+                        .one_cluster = true,
                         .body = body,
                         .content_type = "application/json",
                         .accept = accept_object};
     return client_call(c, &call, reply, err);
+}
+
+int client_prefer(struct client *c, const char *zone, bool force, struct client_reply *reply,
+                  struct err *err)
+{
+    struct buf body;
+    buf_init(&body, LIMIT_ZONE_BYTES + 16);
+    api_prefer_request_encode(slice_str(zone), &body);
+    struct call call = {.kind = CALL_CHANGE,
+                        .method = "POST",
+                        .target = force ? "/leader/prefer?force" : "/leader/prefer",
+                        .pass_timeout = true,
+                        .format3 = true,
+                        .body = slice_of(body.data, body.len),
+                        .content_type = "application/json",
+                        .accept = accept_object};
+    int code = client_call(c, &call, reply, err);
+    buf_release(&body);
+    return code;
 }
 
 int client_upgrade(struct client *c, struct client_reply *reply, struct err *err)
@@ -367,6 +403,7 @@ int client_upgrade(struct client *c, struct client_reply *reply, struct err *err
                         .method = "POST",
                         .target = "/upgrade",
                         .pass_timeout = true,
+                        .one_cluster = true,
                         .format3 = true,
                         .body = slice_str("{}"),
                         .content_type = "application/json",

@@ -37,6 +37,8 @@ int json_put_bool(struct buf *out, bool v);
 int json_put_u64_after(struct buf *out, const char *lead, uint64_t v);
 int json_put_text_after(struct buf *out, const char *lead, const char *text);
 int json_put_bool_after(struct buf *out, const char *lead, bool v);
+/* Appends `lead` and then an array of the URLs, which are separated by commas. */
+int json_put_urls_after(struct buf *out, const char *lead, struct slice urls);
 /* Appends the fields of an item, without braces. */
 struct row;
 int json_put_item_fields(struct buf *out, const struct row *row, bool with_value);
@@ -92,6 +94,8 @@ bool json_read_hex128(struct json_reader *r, const char *name, bool required, st
 /* Like json_read_text, but the text must be a valid name or URL of a member (kv/command.h). */
 bool json_read_name(struct json_reader *r, const char *name, bool required,
                     char out[LIMIT_NAME_BYTES + 1]);
+void json_read_zone(struct json_reader *r, const char *name, bool required,
+                    char out[LIMIT_ZONE_BYTES + 1]); /* null is read as "" */
 bool json_read_url(struct json_reader *r, const char *name, bool required,
                    char out[LIMIT_URL_BYTES + 1]);
 /* Reads bytes from either the field `name` or the field `name_base64`; having both is an error.

@@ -48,6 +48,8 @@ enum { STATE_FORMAT_2 = 2, STATE_FORMAT_3 = 3 };
 #define STATE_UPGRADE_ADVICE                                                                       \
     "this needs data format 3, but the cluster still uses format 2; run 'raftkv-ctl upgrade'"
 
+enum { STATE_ZONE_WORDS = LIMIT_ZONE_BYTES / 8 };
+
 /* The replicated numbers of a state in format 3. In format 2 they are all 0. */
 struct state_header {
     uint64_t format;      /* STATE_FORMAT_3 */
@@ -65,9 +67,28 @@ struct state_header {
     uint64_t oldest_ms;   /* when the oldest closed group ended; only if open_bytes > floor_bytes */
     kv_version compacted; /* the argument of the last TXN_COMPACT; see state_compacted */
     uint64_t indexes, building, dropping; /* all indexes, and those in these two states */
+    /* The rest belongs to mirrors; see mirror.h. */
+    uint64_t role, revision; /* as in struct mirror_side */
+    kv_version held;         /* the version, while the role takes no writes; otherwise 0 */
+    /* The versions between these two were skipped by a promotion. The source may have used them. */
+    kv_version parted, rejoined;
+    uint64_t resume_ms;  /* no lease or waiter ends before this cluster time */
+    uint64_t renewed_ms; /* every lease counts as renewed at this cluster time, unless it is 0 */
+    kv_version opened;   /* no session that it has imported was used after this version */
+    uint64_t journal_rows;
+    kv_version journal_first; /* the version of the first of them */
+    kv_version journal_floor; /* a source's journal has all changes after this version */
+    /* The name of the zone that should have the leader, padded with zeros; see zone.h. */
+    uint64_t preferred_zone[STATE_ZONE_WORDS];
 };
 
-enum { STATE_HEADER_BYTES = 19 * 8 };
+/* Returns the version of the state that has this header at log index `index`. */
+static inline kv_version state_version_at(const struct state_header *h, raft_index index)
+{
+    return h->held > 0 ? h->held : index + h->shift;
+}
+
+enum { STATE_HEADER_BYTES = (30 + STATE_ZONE_WORDS) * 8 };
 void state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_BYTES]);
 int state_header_decode(struct slice in, struct state_header *h, struct err *err);
 static inline bool state_upgraded(const struct state_header *h)
@@ -86,6 +107,8 @@ static inline kv_version state_compacted(const struct state_header *h)
  * UINT64_MAX. `min_ms` is state_options.history_min_ms. */
 uint64_t state_trim_due_ms(const struct state_header *h, uint64_t keep_ms, uint64_t keep_bytes,
                            uint64_t min_ms);
+/* Returns the version up to which a tick with this `standby_version` removes the rows of the journal. */
+kv_version state_journal_needless(const struct state_header *h, kv_version standby_version);
 /* Adjusts the header of a state that is restored at log index `begins`, without its sessions: the
  * history then begins there. The caller may delete all events. */
 void state_header_restore(struct state_header *h, raft_index begins);
@@ -189,7 +212,9 @@ struct apply_result {
     raft_index index;
     /* 0, ERR_PRECONDITION_FAILED, ERR_SEQ_OLD, ERR_SEQ_REUSED, ERR_SESSION_UNKNOWN, a status
      * of a transaction (txn.h), ERR_AGAIN (QUEUE_WAIT), ERR_UPGRADE_PENDING,
-     * ERR_UNAUTHENTICATED, ERR_FORBIDDEN, or an error from the base. */
+     * ERR_UNAUTHENTICATED, ERR_FORBIDDEN, ERR_STANDBY, ERR_MOVING, or an error from the base. A step of a
+     * mirror has ERR_CONFLICT if the role or the revision does not allow it, ERR_COMPACTED if the cluster
+     * is not empty enough to follow, and ERR_BAD_REQUEST if its page does not fit the standby. */
     int status;
     bool replayed; /* this is the stored answer to an earlier attempt */
     bool existed;  /* delete: the key existed; transaction: the conditions held */
@@ -301,7 +326,7 @@ void state_limits(const struct state *s, struct state_limits *out); /* safe on a
 /* ---- a frozen memtable, for the flusher ---- */
 
 struct memtable_change {
-    /* It belongs to the memtable. Its `created` and `writes` are not set; see row_follow. */
+    /* It belongs to the memtable. An event's `created` and `writes` are not set; see row_follow. */
     const struct row *row;
     bool deleted;      /* if true, row->value is empty and row->version is that of the delete */
     bool expired;      /* as in struct event */
@@ -311,8 +336,9 @@ struct memtable_change {
 /* Returns the state's header as of the memtable's last index. */
 const struct state_header *memtable_header(const struct memtable *m);
 /* Returns true if each change is an event, so that a key may have several. Otherwise each key has
- * one change, and it is a row of format 2. COMMAND_UPGRADE ends a memtable: that one has the
- * header of format 3 but keeps no history, and all later ones do. */
+ * one change, whose row is stored with the fields that it has. That is the case in format 2, and while the
+ * role is MIRROR_COPYING. An entry that changes this ends a memtable, so the memtable's header is
+ * already that of the next one. */
 bool memtable_keeps_history(const struct memtable *m);
 raft_index memtable_first_index(const struct memtable *m);
 raft_index memtable_last_index(const struct memtable *m);

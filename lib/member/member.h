@@ -28,6 +28,7 @@ struct member_options {
     const char *name;
     const char *advertise; /* the URL at which other nodes reach this one */
     const char *etcd_url;  /* the URL of its etcd port; NULL if it has none */
+    const char *zone;      /* NULL if it has none */
     const char *data_dir;
     /* How the member starts if the data directory belongs to no cluster yet. At most one of
      * `cluster`, `join` and `standby` is set; with none, the node bootstraps a single-node
@@ -37,11 +38,13 @@ struct member_options {
     const char *join[MEMBER_JOIN_MAX];
     uint32_t join_count;
     bool standby;
+    bool learner; /* with `join`: it asks to remain a learner */
 
     uint64_t election_timeout_ms, heartbeat_interval_ms;
     uint64_t trailing_entries;
     uint64_t write_buffer_bytes;        /* limit on changes that are applied but not yet in kv.db */
     uint64_t history_ms, history_bytes; /* the history of keys that it keeps as leader */
+    uint64_t standby_bytes;             /* and the most that it keeps for a standby */
     uint64_t data_format;               /* the format of a cluster that it founds */
     bool faults;                        /* faults may be injected */
 
@@ -144,6 +147,15 @@ const struct member_address *member_address_of(const struct member *me, raft_id 
  * member whose removal is not committed yet is found too. */
 int member_find(const struct member *me, struct slice name, bool leaving, raft_id *id,
                 struct err *err);
+struct digest member_cluster(const struct member *me); /* its id */
+/* Names the other cluster of a mirror, whose members' certificates are then accepted like those of this cluster.
+ * `urls` are separated by commas, and empty if there is none. */
+void member_partner(struct member *me, struct digest cluster, const char *urls);
+/* Sends a mirror's message to a member of the partner. `done` is called once, now or later; its `failure` is NULL
+ * if there is a reply, and has ERR_TIMEOUT only if none came in time. */
+typedef void member_partner_answered(void *argument, struct slice reply, const struct err *failure);
+void member_ask_partner(struct member *me, const char *url, struct slice message,
+                        uint32_t timeout_ms, member_partner_answered *done, void *argument);
 const char *member_role(const struct raft_configuration *c, const struct raft_member *m);
 
 /* ---- reports ---- */
@@ -175,12 +187,13 @@ const struct member_stats *member_stats(struct member *me);
 
 /* ---- operations: each ends the call, now or later ---- */
 
-/* These six are called only on the leader. */
+/* These are called only on the leader. */
 void member_add(struct member *me, struct api_call *call);
 void member_remove(struct member *me, struct api_call *call);
 void member_promote(struct member *me, struct api_call *call);
 void member_replace(struct member *me, struct api_call *call);
 void member_transfer(struct member *me, struct api_call *call);
+void member_prefer(struct member *me, struct api_call *call);
 void member_upgrade(struct member *me, struct api_call *call);
 
 /* Asks all members whether they use TLS as authentication requires. `done` is called once, now or later;

@@ -11,14 +11,14 @@
  * @typedef {{id: number, kind: string}} Fault
  * @typedef {[number, number][]} Waits
  * @typedef {typeof EMPTY_VIEW} View
- * @typedef {{id: string, name: string, url: string, role: string, view: View | null, error?: string,
+ * @typedef {{id: string, name: string, url: string, role: string, zone?: string, view: View | null, error?: string,
  *     asked_us: number, answered_us: number}} Respondent
  * @typedef {{self: string, cluster: string, now_us: number, members: Respondent[]}} Survey
  */
 
 /* Defaults for the fields that a node omits if it has no cluster yet, or is of an earlier release. */
 const EMPTY_VIEW = {
-    state: 'unknown', term: 0, vote: '', leader: '', checks: '',
+    state: 'unknown', term: 0, vote: '', leader: '', checks: '', preferred_zone: '',
     first: 1, last: 0, durable: 0, commit: 0, applied: 0,
     now_us: 0, started_us: 0, election_us: 0, election_timeout_ms: 500,
     format: 0, leases: 0, waiters: 0,
@@ -46,6 +46,8 @@ class Failure extends Error {
     }
 }
 
+let partnered = false; // The node's latest response has named the other cluster of a mirror.
+
 /** The header RaftKV-Page identifies the page behind a proxy (origin.c). */
 const pageHeaders = () => ({'RaftKV-Page': '1', ...session.token && {Authorization: `Bearer ${session.token}`}});
 
@@ -64,6 +66,7 @@ async function call(method, path, body, headers, timeoutMs = 8000) {
             body: body instanceof Uint8Array ? body : JSON.stringify(body),
             headers: {...pageHeaders(), ...headers, ...json && {'Content-Type': 'application/json'}}});
         error.message = `HTTP status ${response.status}`;
+        partnered = response.headers.has('RaftKV-Partner');
         const answer = await response.json();
         if (response.ok)
             return answer;

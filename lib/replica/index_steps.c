@@ -26,8 +26,9 @@ static bool has_space(const struct replica *replica)
 
 uint64_t replica_index_wake_us(const struct replica *replica)
 {
-    if (replica->header.building + replica->header.dropping == 0 || !replica_may_propose(replica) ||
-        replica->index_step > replica->applied || replica->stalled || replica->shutting_down ||
+    if (replica->header.building + replica->header.dropping == 0 || replica->header.held > 0 ||
+        !replica_may_propose(replica) || replica->index_step > replica->applied ||
+        replica->stalled || replica->shutting_down ||
         replica->overlay_bytes > replica->options.overlay_bytes_max)
         return UINT64_MAX;
     if (replica->overlay_bytes > replica->options.overlay_bytes_max / BUFFER_SHARE)
@@ -42,7 +43,10 @@ void replica_index_turn(struct replica *replica, uint64_t now_us)
     if (replica_index_wake_us(replica) > now_us)
         return;
     step = (struct command){.op = COMMAND_INDEX_STEP};
-    replica->index_step = has_space(replica) ? replica_propose_own(replica, &step, now_us) : 0;
+    bool fits = has_space(replica);
+    if (!fits)
+        replica_space_lacked(replica);
+    replica->index_step = fits ? replica_propose_own(replica, &step, now_us) : 0;
     replica->index_step_us =
         now_us + (replica->index_step == 0 ? replica->options.raft.heartbeat_interval_us : 0);
 }

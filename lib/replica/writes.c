@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/kv/mirror.h"
 #include "lib/kv/txn.h"
 #include "lib/replica/replica_internal.h"
 
@@ -35,6 +36,12 @@ static enum replica_route refuse(struct replica *replica, struct replica_answer 
     snprintf(a->message, sizeof(a->message), "%s", message);
     replica->stats.refused++;
     return REPLICA_REFUSE;
+}
+
+static enum replica_route refuse_for_space(struct replica *replica, struct replica_answer *a)
+{
+    replica_space_lacked(replica);
+    return refuse(replica, a, ERR_DISK_FULL, "the leader's disk is nearly full");
 }
 
 /* A write that has timed out stays in the log, and takes memory and disk space like one whose
@@ -67,7 +74,7 @@ enum replica_route replica_route_write(struct replica *replica, size_t bytes,
         return refuse(replica, a, ERR_NO_LEADER, "leadership is being transferred");
     uint64_t backlog = replica_backlog(replica);
     if (!replica_has_space(replica, backlog + bytes, deletes))
-        return refuse(replica, a, ERR_DISK_FULL, "the leader's disk is nearly full");
+        return refuse_for_space(replica, a);
     if (!replica_others_have_space(replica, deletes))
         return refuse(replica, a, ERR_DISK_FULL, "the disks of too many members are nearly full");
     if (replica->stalled)
@@ -96,7 +103,7 @@ enum replica_route replica_route_write(struct replica *replica, size_t bytes,
 }
 
 /* Returns whether this node leads, and a write that it proposes now will be applied in the format, with
- * the shift and under the rights that it knows. */
+ * the shift, in the role and under the rights that it knows. */
 static bool rules_settled(const struct replica *replica)
 {
     return raft_state(replica->raft) == RAFT_LEADER && !replica->rules_batched &&
@@ -123,6 +130,12 @@ static bool has_right(struct replica *replica, const struct command *command,
 
 bool replica_admits(struct replica *replica, struct command *command, struct replica_answer *a)
 {
+    bool is_local = command->op == COMMAND_MIRROR || command->op == COMMAND_PREFER;
+    int refusal = is_local ? 0 : mirror_refusal(replica->header.role);
+    if (refusal != 0) {
+        refuse(replica, a, refusal, "this cluster takes no writes");
+        return false;
+    }
     if (!has_right(replica, command, a))
         return false;
     if (replica_sweeps_crowd(replica, command)) {
@@ -130,11 +143,11 @@ bool replica_admits(struct replica *replica, struct command *command, struct rep
         return false;
     }
     if (!replica_affords(replica, command)) {
-        refuse(replica, a, ERR_DISK_FULL, "the leader's disk is nearly full");
+        refuse_for_space(replica, a);
         return false;
     }
     if (state_upgraded(&replica->header) ||
-        (command->op != COMMAND_TXN && !command->has_since && command->who.user == 0))
+        (command->op < COMMAND_TXN && !command->has_since && command->who.user == 0))
         return true;
     if (!replica_format_settled(replica)) {
         refuse(replica, a, ERR_NO_LEADER, "the leader has not applied its whole log yet");
@@ -142,7 +155,7 @@ bool replica_admits(struct replica *replica, struct command *command, struct rep
     }
     command->has_since = false;
     command->who = (struct identity){0};
-    if (command->op != COMMAND_TXN)
+    if (command->op < COMMAND_TXN)
         return true;
     refuse(replica, a, ERR_UPGRADE_PENDING, STATE_UPGRADE_ADVICE);
     a->retryable = false;
@@ -172,7 +185,7 @@ static bool changes_rules(const struct command *command)
     while (command->op == COMMAND_TXN && txn_step_next(&steps, &step) && step.part <= TXN_THEN)
         if (step.part == TXN_THEN)
             return step.kind == TXN_ADVANCE || step.kind == TXN_AUTH;
-    return command->op == COMMAND_UPGRADE;
+    return command->op == COMMAND_UPGRADE || command->op == COMMAND_MIRROR;
 }
 
 void replica_write_request(struct replica *replica, struct replica_request *r,

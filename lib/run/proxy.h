@@ -49,13 +49,16 @@ int proxy_add(struct proxy *p, const char *name, uint16_t target, unsigned *plac
 /* Opens or closes a node's port. The port is closed while the node is down, so that connections
  * are refused as they would be without the proxy. */
 int proxy_open(struct proxy *p, unsigned place, bool open, struct err *err);
+/* Data between two nodes is delayed by the difference of their positions, which are 0 at first. That is
+ * no fault, so proxy_heal does not remove it. */
+void proxy_position(struct proxy *p, unsigned place, uint32_t position_ms);
 void proxy_set(struct proxy *p, unsigned from, unsigned to, const struct proxy_link *link);
 struct proxy_link proxy_get(struct proxy *p, unsigned from, unsigned to);
 void proxy_heal(struct proxy *p); /* removes the faults of all links */
 void proxy_stats(struct proxy *p, struct proxy_stats *stats);
 
-/* Returns a TCP port of 127.0.0.1 that can be bound now and that this function has not returned
- * before, or 0 if none is found. The port is below the ephemeral range. Thread-safe. */
+/* Reserves a TCP port of 127.0.0.1 below the ephemeral range until this process ends, and returns
+ * it, or 0 if none is found. A socket needs SO_REUSEADDR to listen on it. Thread-safe. */
 uint16_t free_port(void);
 
 #endif

@@ -21,9 +21,9 @@ static bool fails(struct sim_base *b, struct err *err)
 
 _Static_assert((int)SIM_VALUE_BYTES <= (int)SIM_ROW_BYTES, "a copy has space for any value");
 
-static struct slice copy(struct slice from, uint8_t to[SIM_ROW_BYTES])
+static struct slice copy(struct slice from, uint8_t *to, size_t room)
 {
-    ASSERT(from.len <= SIM_ROW_BYTES);
+    ASSERT(from.len <= room);
     if (from.len > 0)
         memcpy(to, from.data, from.len);
     return slice_of(to, from.len);
@@ -39,8 +39,8 @@ static int lend(int code, struct row *row, struct sim_row_space *space)
 {
     spoil(space);
     if (code == 0) {
-        row->key = copy(row->key, space->key);
-        row->value = copy(row->value, space->value);
+        row->key = copy(row->key, space->key, sizeof(space->key));
+        row->value = copy(row->value, space->value, sizeof(space->value));
     }
     return code;
 }
@@ -126,9 +126,10 @@ static int event_values(void *self, unsigned parts, struct event *event, struct 
     const struct history_base *h = events_of(b);
     int code = fails(b, err) ? ERR_IO : h->values(h->self, parts, &b->event, err);
     if (code == 0 && parts & EVENT_VALUE)
-        event->row.value = copy(b->event.row.value, b->event_row.value);
+        event->row.value = copy(b->event.row.value, b->event_row.value, sizeof(b->event_row.value));
     if (code == 0 && parts & EVENT_FORMER)
-        event->former.value = copy(b->event.former.value, b->event_former.value);
+        event->former.value =
+            copy(b->event.former.value, b->event_former.value, sizeof(b->event_former.value));
     return code;
 }
 
@@ -146,7 +147,7 @@ static int landmark_key(void *self, struct slice from, bool reverse, struct slic
     const struct history_base *h = events_of(b);
     int code = fails(b, err) ? ERR_IO : h->landmark_key(h->self, from, reverse, key, err);
     if (code == 0)
-        *key = copy(*key, b->landmark);
+        *key = copy(*key, b->landmark, sizeof(b->landmark));
     return code;
 }
 

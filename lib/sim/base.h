@@ -7,11 +7,14 @@
 
 struct sim_node;
 
-enum { SIM_ROW_BYTES = 3072 }; /* the longest row is the list of a key's fields in an index */
+enum {
+    SIM_ROW_BYTES = 3072,         /* for a key, or for the list of its fields in an index */
+    SIM_JOURNAL_BYTES = 40 << 10, /* for a row of a mirror's journal, which is the longest value */
+};
 
 /* Holds a copy of a row, which the next one overwrites. */
 struct sim_row_space {
-    uint8_t key[SIM_ROW_BYTES], value[SIM_ROW_BYTES];
+    uint8_t key[SIM_ROW_BYTES], value[SIM_JOURNAL_BYTES];
 };
 
 struct sim_table {

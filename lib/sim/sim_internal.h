@@ -19,6 +19,7 @@
  * - txn.h, locks.h, watchers.h: the clients of format 3
  * - auth.h: users, roles and tokens
  * - indexes.h: secondary indexes
+ * - zones.h: zones, and the leader's preferred one
  * - forward.c: the transport of the real forwarder
  * - cache.c: GETs through the real read cache
  * - keys.c: the keys, values and commands that clients write
@@ -66,6 +67,7 @@
 #include "lib/sim/sim.h"
 #include "lib/sim/watchers.h"
 #include "lib/sim/witness.h"
+#include "lib/sim/zones.h"
 
 enum {
     SIM_START_US = 10000000,         /* global time at the start of a run */
@@ -467,9 +469,10 @@ struct sim {
     struct sim_queue queue;
 
     struct prng net, disk, state, client, fault, admin, clock, batches, options, returns, restarts,
-        limits, copies, errors, backups, rivals, moves, txns, users;
-    raft_id victim;       /* the node that the last fault hit */
-    uint64_t faults_left; /* bit mask of the faults that have not begun yet */
+        limits, copies, errors, backups, rivals, moves, txns, users, partner;
+    kv_version partner_version; /* the version that the scripted standby claims to have */
+    raft_id victim;             /* the node that the last fault hit */
+    uint64_t faults_left;       /* bit mask of the faults that have not begun yet */
 
     struct sim_node nodes[SIM_NODES_MAX + 1];
     /* A tournament tree that finds the node with the earliest job. Each leaf holds a node's next
@@ -520,6 +523,7 @@ struct sim {
     uint64_t flush_lag_us;   /* the extra delay of each flush on all nodes (audit_indexes.c) */
     bool diverged;           /* some node has reported a diverged digest */
     uint64_t time_max_ms;    /* the highest cluster time that any leader has issued */
+    uint64_t preferred_us;   /* when a client last asked for a preferred zone */
     struct sim_backup backup;
     struct sim_locks locks;
     struct sim_watchers watchers;

@@ -32,6 +32,7 @@ METHODS = {
     "IndexDrop": (pb.IndexDropRequest, pb.IndexResponse),
     "IndexList": (pb.IndexListRequest, pb.IndexListResponse),
     "GetClusterStatus": (pb.Empty, pb.ClusterStatus),
+    "GetMirrorStatus": (pb.Empty, pb.MirrorStatus),
     "GetNodeInfo": (pb.Empty, pb.NodeInfo),
 }
 
@@ -149,6 +150,11 @@ def calls(address):
     status, node = kv.GetClusterStatus(), kv.GetNodeInfo()
     assert status.leader == node.leader == node.name == "node1" and node.ready and len(status.members) == 1
     fails(grpc.StatusCode.UNIMPLEMENTED, kv.channel.unary_unary("/raftkv.v1.RaftKVService/Nothing"), b"")
+
+
+def zones(address):
+    status = Client(address).GetClusterStatus()
+    assert status.preferred_zone == status.members[0].zone == "east"
 
 
 def large(address):

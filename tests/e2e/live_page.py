@@ -432,6 +432,10 @@ def upgrade():
     sees("#members", r"term \d.*an earlier release")
 
 
+def zones():
+    sees("#members", r"zone east \(preferred\)")
+
+
 def proxied():
     """Of a restored cluster, which has indexes of 16 digits, through a proxy that replaces the Host header."""
     sees("#headline", "leads term")
@@ -501,6 +505,22 @@ def logins():
     assert shown() == ["login"] and texts("#keys td") == []
     log_in(user="ann", password="wrong")
     sees("#login-note", "password is wrong")
+
+
+def standby():
+    """Of a standby whose source has the key a."""
+    sees("#mirror", r"is the standby of cluster \w{8}\. The lag is \d.*may be out of date")
+    sees("#keys button", "^a$")
+    press("a")
+    sees("#value", "^1$", "value")
+    press("Write")
+    sees("#outcome", "Not done")
+    picture("standby")
+    request = urllib.request.Request(f"{sys.argv[3]}/mirror/switch", b"{}", {"Content-Type": "application/json"})
+    urllib.request.urlopen(request).close()
+    kv("PUT", "b", b"2")
+    sees("#keys button", "^a\nb$")
+    sees("#mirror", r"^This cluster is the source of a mirror.*The lag is [^A]*$")
 
 
 with page(url) as browser:

@@ -1,6 +1,7 @@
-"""Exercises every operation of the OpenAPI document: openapi_calls.py DOCUMENT CA URL1 URL2 URL3 URL4
+"""Exercises every operation of the OpenAPI document: openapi_calls.py DOCUMENT CA URL1 URL2 URL3 URL4 URL5
 
 node1 and node2 are a new cluster in data format 2, with TLS and fault injection. node3 and node4 are on standby.
+node5 is a cluster of its own, with the same certificates and fault injection.
 """
 import sys
 
@@ -33,6 +34,7 @@ def format_2(call):
         call(request, expect="upgrade_pending")
     call("PUT /indexes/i", {"prefix": "", "path": ""}, "upgrade_pending")
     call("POST /leases", {"ttl": "1m"}, "upgrade_pending")
+    call("POST /leader/prefer", {"zone": None}, "upgrade_pending")
     call("POST /upgrade", {})
     call("POST /advance", {"version": 1000})
 
@@ -199,6 +201,9 @@ def members(call):
     call("DELETE /members/none", expect="not_found")
     call("POST /members/none/promote", {}, "not_found")
     call("POST /leader", {"to": "none"}, "not_found")
+    call("POST /leader/prefer", {"zone": "west"}, "conflict")
+    call("POST /leader/prefer?force=true", {"zone": "west"})
+    call("POST /leader/prefer", {"zone": None})
 
 
 def users(call):
@@ -233,11 +238,37 @@ def users(call):
     call("POST /auth/disable", {})
 
 
+def mirrors(call):
+    def partner(*nodes):
+        cluster = call("GET /mirror", node=nodes[0])["cluster"]
+        return {"cluster": cluster, "urls": [call.urls[node] for node in nodes], "fixed": True}
+
+    def wait_role(node, role):
+        wait_for(lambda: call("GET /mirror", node=node)["role"] == role)
+
+    call("POST /mirror/switch", {}, "conflict")
+    call("GET /mirror/lost", expect="conflict")
+    call("POST /mirror/offer", partner("node5"))
+    call("DELETE /mirror")
+    call("POST /mirror/follow", partner("node1", "node2"), node="node5")
+    call("POST /mirror/offer?timeout=10s", partner("node5"))
+    wait_role("node5", "standby")
+    call("PUT /kv/a", b"", "standby", node="node5")
+    call("GET /readyz?primary=true", expect="standby", node="node5")
+    call("POST /mirror/switch", {})
+    call("PUT /kv/a", b"", node="node5")
+    call("POST /faults", {"kind": "pause"}, node="node5")
+    call("POST /mirror/promote", {})
+    call("DELETE /faults", node="node5")
+    wait_role("node5", "deposed")
+    call("GET /mirror/lost?limit=1", node="node5")
+
+
 def main(document, ca, *urls):
     call = Client(Document(document), {f"node{i + 1}": url for i, url in enumerate(urls)}, ca)
     find_leader(call)
     for part in (standby, format_2, keys, sessions, transactions, leases, watches, indexes, common_errors, reports,
-                 backups, faults, members, users):
+                 backups, faults, members, users, mirrors):
         part(call)
     successes = {(o.id, int(status), kind) for o in call.document.operations
                  for status, response in o.responses.items() if status.startswith("2") for kind in response["content"]}
