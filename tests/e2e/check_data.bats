@@ -209,7 +209,7 @@ one_stopped() {
     assert_line --regexp "^WRONG: $dir/kv\.1\.db: the digest of the rows of tables kv and system is [0-9a-f]{32}, but row 'digest' of table meta says [0-9a-f]{32}$"
     run check replay "$dir"
     assert_failure 9
-    assert_line --regexp "^WRONG: $dir/kv\.1\.db: table kv, key 'k000023': the value \(1 bytes\) differs from the value \(8 bytes\) that entry [0-9]+ put$"
+    assert_line --regexp "^WRONG: $dir/kv\.1\.db: table kv, key 'k000023': the value \(1 bytes\) differs from the value \(8 bytes\) that version [0-9]+ put$"
     for what in "DELETE FROM kv WHERE key=x'6b303030303233'|key 'k000023': missing, although version" \
         "INSERT INTO kv(key, version, timestamp, value) VALUES(x'6e6577', 3, 3, x'31')|key 'new': exists with version 3, but replaying the log gives no such key"; do
         "$RAFTKV_TEST_TOOLS/kv-sql" "$dir/kv.1.db" "${what%%|*}"

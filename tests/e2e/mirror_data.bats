@@ -80,7 +80,7 @@ restores_as() { # NAME FILE VALUE_OF_LAST
     http GET "$1" "/kv/last?consistency=stale&min_index=$old"
     replied 200
     http GET "$1" "/kv/last?consistency=stale&min_index=$((version - 1000))"
-    refused 409 wrong_cluster
+    refused 412 wrong_cluster
     stop_node "$1"
     check data "$(data_dir_of "$1")"
 }
