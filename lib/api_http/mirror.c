@@ -109,12 +109,12 @@ const size_t mirror_route_count = sizeof(mirror_routes) / sizeof(mirror_routes[0
 const struct operation_route *mirror_route_of(const struct api_request *q)
 {
     enum mirror_step_kind kind = q->op == API_MIRROR_CHANGE ? q->mirror.kind : MIRROR_NO_STEP;
-    size_t i = 0;
-    while (i < mirror_route_count &&
-           (mirror_routes[i].route.op != q->op || mirror_routes[i].kind != kind))
-        i++;
-    ASSERT(i < mirror_route_count);
-    return &mirror_routes[i].route;
+    const struct operation_route *route = NULL;
+    for (size_t i = 0; i < mirror_route_count && !route; i++)
+        if (mirror_routes[i].route.op == q->op && mirror_routes[i].kind == kind)
+            route = &mirror_routes[i].route;
+    ASSERT(route);
+    return route;
 }
 
 void mirror_change_encode(const struct mirror_step *step, struct buf *body)

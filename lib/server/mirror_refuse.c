@@ -101,6 +101,8 @@ static bool needs_primary(const struct api_request *q)
     case RULE_SCAN:
     case RULE_RANGE:
     case RULE_SOME_KEY: return q->read.consistency != API_STALE;
+    case RULE_USER: return q->op == API_INDEX_LIST && q->read.consistency != API_STALE;
+    case RULE_STATED: return q->needs == 0; /* a watch, or a request with a large body */
     case RULE_WATCH:
     case RULE_WRITE:
     case RULE_AUTH_CHANGE: return true;

@@ -118,6 +118,10 @@ start_secure_site() { # SITE DIRECTORY_OF_ITS_AUTHORITY [AUTHORITIES_IT_TRUSTS]
     at ba --token-file later.token put shop/open 3
     run -0 at ba --token-file later.token get shop/open
     assert_output 3
+    head -c 20000 /dev/zero >large
+    at ba --token-file later.token put shop/large --file large
+    at ba --token-file later.token watch --from 0 --limit 1 shop/open
+    at ba --token-file later.token index list
     run -6 at ba --token-file later.token get payroll/closed
     run -6 at ba --token-file former.token get shop/open
     run -4 at b --token-file former.token get shop/open
