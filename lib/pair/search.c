@@ -355,9 +355,9 @@ static bool expand_visit(struct search *x, uint32_t parent, const struct pair_bo
                          pair_tracer *trace, struct pair_report *report)
 {
     const struct situation before = x->visits[parent].situation;
-    for (uint8_t move = 0; move < MOVES; move++) {
-        struct visit next = {before, move, parent};
-        if (!make_move(&next.situation, move, bounds))
+    for (unsigned move = 0; move < MOVES; move++) {
+        struct visit next = {before, (uint8_t)move, parent};
+        if (!make_move(&next.situation, next.move, bounds))
             continue;
         report->transitions++;
         const char *violation = unsafe(&before, &next.situation);

@@ -177,6 +177,7 @@ static void deposed(struct world *w, struct site *s)
         return;
     }
     const struct timeline *line = s->line;
+    ASSERT(line);
     w->counts[PAIR_LOSSES] += moment_at(line, w->parted)->events_end < line->events.len;
     if (s->header.floor <= w->parted && w->parted <= s->version)
         timeline_audit(w, s, &s->members[0], w->parted);
@@ -198,13 +199,16 @@ static void opened(struct world *w, struct site *s, kv_version had)
 
 static void follow_role(struct world *w, struct site *s, uint64_t before, kv_version had)
 {
+    bool had_keys = before != MIRROR_NONE && before != MIRROR_COPYING;
+    ASSERT(s->line || !had_keys);
+    if (!had_keys && s->header.role != MIRROR_STANDBY)
+        return;
     switch ((enum mirror_role)s->header.role) {
     case MIRROR_SOURCE:
         if (before == MIRROR_STANDBY)
             opened(w, s, had);
         w->counts[PAIR_THAWS] += before == MIRROR_SEALED;
-        if (before != MIRROR_NONE)
-            s->line->resumed_ms = w->now_ms;
+        s->line->resumed_ms = w->now_ms;
         break;
     case MIRROR_STANDBY:
         w->counts[PAIR_COPIES] += before == MIRROR_COPYING;

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
@@ -144,6 +145,7 @@ static void step_ended(void *server, struct api_call *call, struct api_response 
     struct mover *m = ((struct server *)server)->mover;
     struct step_call *c = (struct step_call *)call;
     const struct api_error *e = response->written ? NULL : response->error;
+    ASSERT(e || response->written);
     m->steps--;
     if (c->ended)
         c->ended(m, e ? e->code : response->written->status, e, c->argument);
