@@ -177,7 +177,6 @@ static void deposed(struct world *w, struct site *s)
         return;
     }
     const struct timeline *line = s->line;
-    ASSERT(line);
     w->counts[PAIR_LOSSES] += moment_at(line, w->parted)->events_end < line->events.len;
     if (s->header.floor <= w->parted && w->parted <= s->version)
         timeline_audit(w, s, &s->members[0], w->parted);
@@ -199,10 +198,11 @@ static void opened(struct world *w, struct site *s, kv_version had)
 
 static void follow_role(struct world *w, struct site *s, uint64_t before, kv_version had)
 {
-    bool had_keys = before != MIRROR_NONE && before != MIRROR_COPYING;
-    ASSERT(s->line || !had_keys);
-    if (!had_keys && s->header.role != MIRROR_STANDBY)
+    if (before == MIRROR_NONE)
         return;
+    if (before == MIRROR_COPYING && !s->line)
+        s->line = w->lines;
+    ASSERT(s->line);
     switch ((enum mirror_role)s->header.role) {
     case MIRROR_SOURCE:
         if (before == MIRROR_STANDBY)
@@ -210,10 +210,7 @@ static void follow_role(struct world *w, struct site *s, uint64_t before, kv_ver
         w->counts[PAIR_THAWS] += before == MIRROR_SEALED;
         s->line->resumed_ms = w->now_ms;
         break;
-    case MIRROR_STANDBY:
-        w->counts[PAIR_COPIES] += before == MIRROR_COPYING;
-        s->line = s->line ? s->line : w->lines;
-        break;
+    case MIRROR_STANDBY: w->counts[PAIR_COPIES] += before == MIRROR_COPYING; break;
     case MIRROR_PROMOTED: promoted(w, s, had); break;
     case MIRROR_DEPOSED: deposed(w, s); break;
     case MIRROR_NONE:
