@@ -221,7 +221,7 @@ static int run_compact(struct draft *d, kv_version version)
     return 0;
 }
 
-/* The history begins anew, so there must be none yet, and no standby that follows it. */
+/* The history restarts here, so it must be empty, and the cluster must have no standby. */
 static int run_advance(struct draft *d, kv_version version)
 {
     struct row_list keys = draft_scan(d, TABLE_KEYS, ROW_BARE, &(struct state_scan){.limit = 1});

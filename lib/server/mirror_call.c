@@ -112,7 +112,7 @@ void mirror_status_serve(struct server *s, struct api_call *call)
     mover_read(s, call, respond_status);
 }
 
-/* ---- what stands in the way of a change ---- */
+/* ---- the reasons for refusing a change ---- */
 
 static const char *const role_obstacles[MIRROR_ROLES] = {
     [MIRROR_NONE] = "this cluster has no mirror",
