@@ -214,7 +214,7 @@ e2e_jobs := $(shell expr $(JOBS) + 2)
 submake = $(MAKE) --no-print-directory -Otarget $(if $(findstring jobserver,$(MAKEFLAGS)),,-j$(JOBS))
 unit_programs = $(unit_sources:%.c=$(abspath $(BUILD))/$(1)/%)
 run_units = $(prove) -j$(JOBS) -e "timeout -k 10 $(UNIT_SECONDS)" $(call unit_programs,$(1))
-run_e2e = set -- $(e2e_files); if [ -e "$$$$1" ]; then RAFTKV_BIN=$(abspath $(1)/bin) \
+run_e2e = set -- $(e2e_files); if [ -e "$$$$1" ]; then TMPDIR=$$$$(tests/e2e/scratch.sh) RAFTKV_BIN=$(abspath $(1)/bin) \
 	RAFTKV_TEST_BIN=$(abspath $(2)/bin) RAFTKV_TEST_TOOLS=$(abspath $(2)/tests/tools) \
 	$(prove) -j$(e2e_jobs) --failures --comments -e "bats --tap --filter-tags !long" "$$$$@"; else echo "no end-to-end tests"; fi
 
@@ -239,6 +239,7 @@ test: $(OUT)/flags
 		e2e '$(MAKE) --no-print-directory e2e'
 
 test-all: export E2E_FULL_LOAD = 1
+test-all: export TMPDIR ?= /tmp
 test-all:
 	+@tests/parts.sh \
 		build '$(submake) all && $(submake) VARIANT=san all units tools' \
