@@ -133,19 +133,39 @@ bool index_path_valid(struct slice path)
     return true;
 }
 
+/* Returns the character at `*at` of a valid path, and advances past it. */
+static uint8_t path_take(struct slice path, size_t *at)
+{
+    uint8_t c = path.data[(*at)++];
+    return c != '~' ? c : path.data[(*at)++] == '0' ? '~' : '/';
+}
+
 /* Returns whether the first token of a valid path is `name`, and if so sets `*rest` to the others. */
 static bool path_enters(struct slice path, struct slice name, struct slice *rest)
 {
     size_t at = 1, matched = 0;
-    for (; at < path.len && path.data[at] != '/'; at++) {
-        uint8_t c = path.data[at];
-        if (c == '~')
-            c = path.data[++at] == '0' ? '~' : '/';
-        if (matched == name.len || name.data[matched++] != c)
+    while (at < path.len && path.data[at] != '/')
+        if (matched == name.len || name.data[matched++] != path_take(path, &at))
             return false;
-    }
     *rest = slice_of(path.data + at, path.len - at);
     return matched == name.len;
+}
+
+/* A tag is a short hash of a name. Comparing tags first spares most comparisons of names with paths. */
+static uint8_t tag_with(uint8_t tag, uint8_t c)
+{
+    return (uint8_t)(tag * 37 + c);
+}
+
+/* Stores the tag of each token of a valid path at the position of the slash before it. */
+static void path_tags(struct slice path, uint8_t tags[INDEX_PATH_BYTES + 1])
+{
+    for (size_t at = 0; at < path.len;) {
+        uint8_t *tag = &tags[at++];
+        for (*tag = 0; at < path.len && path.data[at] != '/';)
+            *tag = tag_with(*tag, path_take(path, &at));
+    }
+    tags[path.len] = 0;
 }
 
 /* ---- the fields of a value ---- */
@@ -153,6 +173,7 @@ static bool path_enters(struct slice path, struct slice name, struct slice *rest
 /* What one pass over a value finds for one path and type. */
 struct index_search {
     const struct index_definition *definition;
+    uint8_t tags[INDEX_PATH_BYTES + 1];
     bool truncated;
     uint32_t count;
     struct buf fields;
@@ -167,9 +188,10 @@ struct place {
     uint32_t on_path; /* the searches whose pointer names it, or passes through it */
     uint32_t named;   /* those that name it, or the array of which it is an element */
     uint16_t
-        passed[INDEXES_MAX]; /* for those in `on_path`: the bytes of the pointer that lead here */
-    unsigned depth;          /* the arrays and objects around it */
-    uint32_t elements;       /* if it is an array: those that have been read */
+        passed[INDEXES_MAX];   /* for those in `on_path`: the bytes of the pointer that lead here */
+    uint8_t tags[INDEXES_MAX]; /* and the tag of its next token */
+    unsigned depth;            /* the arrays and objects around it */
+    uint32_t elements;         /* if it is an array: those that have been read */
 };
 
 static unsigned take_lowest(uint32_t *set)
@@ -215,13 +237,22 @@ static void reach(struct place *p, unsigned i, size_t passed)
     p->on_path |= 1U << i;
     p->named |= (uint32_t)(passed == s->definition->path.len) << i;
     p->passed[i] = (uint16_t)passed;
+    p->tags[i] = s->tags[passed];
     forget_fields(s); /* those of an earlier member of the same name */
 }
 
 static void enter(const struct place *p, struct slice name, struct place *inner)
 {
-    for (uint32_t set = p->on_path & ~p->named; set != 0;) {
+    uint32_t set = p->on_path & ~p->named;
+    uint8_t tag = 0;
+    for (size_t i = 0; set != 0 && i < name.len; i++)
+        tag = tag_with(tag, name.data[i]);
+    if (set == 0 || !memchr(p->tags, tag, sizeof(p->tags)))
+        return;
+    while (set != 0) {
         unsigned i = take_lowest(&set);
+        if (p->tags[i] != tag)
+            continue;
         const struct slice path = p->parser->searches[i]->definition->path;
         struct slice rest = slice_of(path.data + p->passed[i], path.len - p->passed[i]);
         if (path_enters(rest, name, &rest))
@@ -329,6 +360,7 @@ static unsigned search_for(struct place *root, const struct index_definition *de
     if (!searches[i])
         searches[i] = search_new();
     searches[i]->definition = definition;
+    path_tags(definition->path, searches[i]->tags);
     reach(root, i, 0);
     return i;
 }
