@@ -164,6 +164,8 @@ enum auth_refusal auth_run(struct draft *d, const struct auth_change *c); /* ret
 /* Updates the indexes for a key that gets this value, which is empty if the key is deleted. draft_put and
  * draft_delete call it themselves. */
 void draft_index_key(struct draft *d, struct slice key, struct slice value);
+/* Returns whether index_rows has grown by state_options.index_rows_step since it was `since`. */
+bool draft_indexed_a_step(const struct draft *d, uint64_t since);
 bool draft_indexed_enough(const struct draft *d);   /* see state_options.index_rows_max */
 bool draft_indexed_too_much(const struct draft *d); /* and index_rows_ceiling */
 

@@ -36,7 +36,7 @@ enum {
     INDEX_STRING_BYTES = 256,
     INDEX_DIGITS_MAX = 256,
     INDEX_EXPONENT_MAX = 9999,
-    INDEX_ROW_KEY_BYTES = 512, /* see state_options.index_rows_max */
+    INDEX_ROW_KEY_BYTES = 512, /* see state_options.index_rows_step */
     INDEX_CURSOR_BYTES = LIMIT_KEY_BYTES + 1024,
 };
 

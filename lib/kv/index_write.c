@@ -94,6 +94,11 @@ void draft_index_key(struct draft *d, struct slice key, struct slice value)
         index_key(d, covering[i], key, index_parsed_list(parser, i));
 }
 
+bool draft_indexed_a_step(const struct draft *d, uint64_t since)
+{
+    return d->index_rows - since >= d->state->options.index_rows_step;
+}
+
 bool draft_indexed_enough(const struct draft *d)
 {
     return d->index_rows >= d->state->options.index_rows_max;

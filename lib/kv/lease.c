@@ -223,13 +223,15 @@ bool lease_first_key(struct draft *d, uint64_t id, struct slice from, struct sys
 }
 
 /* Deletes the listed keys, and the lease too unless it has more. Returns the number of keys. If
- * indexes make it stop early, it sets keys->more. */
+ * indexes make it stop early, it sets keys->more. Only this lease's rows count for that, so that a tick
+ * does not divide the keys of a small one. */
 static uint64_t end(struct draft *d, uint64_t id, uint64_t lease[LEASE_NUMBERS],
                     struct row_list *keys)
 {
+    const uint64_t rows_before = d->index_rows;
     uint64_t deleted = 0;
     for (uint32_t i = 0; i < keys->count; i++) {
-        if (draft_indexed_enough(d)) {
+        if (draft_indexed_a_step(d, rows_before)) {
             keys->more = true;
             break;
         }
@@ -286,7 +288,7 @@ static bool expire(struct draft *d, uint64_t id, bool first, struct budget *budg
         for (uint32_t i = 0; i < keys.count; i++)
             budget->bytes -=
                 keys.rows[i].key.len < budget->bytes ? keys.rows[i].key.len : budget->bytes;
-        if (keys.more || draft_indexed_enough(d))
+        if (keys.more || draft_indexed_a_step(d, 0))
             budget->rows = 0;
     }
     row_list_release(&keys);

@@ -31,6 +31,7 @@ const struct state_options state_options_default = {
     .group_ms = 1000,
     .group_bytes = 256 << 10,
     .history_min_ms = 1000,
+    .index_rows_step = 4096,
     .index_rows_max = 65536,
     .index_rows_ceiling = 131072, /* enough for any batch of short keys without arrays */
     .index_visits_max = 2048,

@@ -195,9 +195,11 @@ struct state_options {
     /* A group of events is closed after this time or at this size. */
     uint64_t group_ms, group_bytes;
     uint64_t history_min_ms; /* events are kept this long, unless they are far too large */
-    /* An entry that deletes keys which it does not name stops once it has changed this many rows of
-     * indexes. A key can have hundreds in each index. A row counts once more for each
-     * INDEX_ROW_KEY_BYTES of its key. */
+    /* A range delete, the end of a lease and a tick stop once they have changed this many rows of
+     * indexes, and leave the rest to a later entry. A key can have hundreds in each index. A row
+     * counts once more for each INDEX_ROW_KEY_BYTES of its key. */
+    uint32_t index_rows_step;
+    /* A TXN_CLEAR cannot stop, so it is refused if its span has a further key after this many. */
     uint32_t index_rows_max;
     /* A batch or transaction is refused if it names a further key to write after this many. */
     uint32_t index_rows_ceiling;

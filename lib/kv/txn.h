@@ -154,9 +154,10 @@ struct txn_step txn_step_at(struct slice steps, uint32_t position, char name[TXN
  *   ERR_FUTURE_VERSION       A range or a compaction names a version that does not exist yet.
  *   ERR_TOO_LARGE            The transaction would read or delete more than state_options.txn_rows_max
  *                            keys in spans, read more than txn_bytes_max, delete more than
- *                            COMMAND_DELETED_BYTES of keys, go on deleting keys in spans after it has
+ *                            COMMAND_DELETED_BYTES of keys, go on with the span of a TXN_CLEAR after it has
  *                            changed index_rows_max rows of indexes, write a key after index_rows_ceiling
- *                            such rows, or exceed the number of leases or waiters.
+ *                            such rows, or exceed the number of leases or waiters. A range delete or a
+ *                            revocation is not refused: it stops at index_rows_step, and sets `flag`.
  *
  * In each case `version` is the version of the entry.
  */

@@ -169,7 +169,7 @@ static void run_delete_range(struct run *r, const struct txn_step *s)
         .start = s->key, .end = s->value, .limit = d->state->options.txn_rows_max};
     struct row_list keys = draft_scan(d, TABLE_KEYS, ROW_BARE, &scan);
     uint32_t deleted = 0;
-    for (; deleted < keys.count && !draft_indexed_enough(d); deleted++)
+    for (; deleted < keys.count && !draft_indexed_a_step(d, 0); deleted++)
         delete_key(d, keys.rows[deleted].key, keys.rows[deleted].lease);
     txn_numbers_add(&r->numbers, deleted);
     txn_numbers_add(&r->numbers, keys.more || deleted < keys.count);

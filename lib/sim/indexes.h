@@ -105,7 +105,9 @@ int sim_model_index_change(struct sim *s, const struct sim_definition *d, uint64
                            bool *changed);
 void sim_model_index_step(struct sim *s);
 void sim_model_index_write(struct sim *s, uint32_t key, const struct sim_version *next);
-/* Whether the entry has changed so many rows of indexes that it must stop deleting keys. */
+/* Whether the entry must stop deleting keys, if the rows of indexes after the first `since` count. */
+bool sim_model_indexed_a_step(const struct sim *s, uint32_t since);
+/* Whether it has changed so many rows that it is refused if it clears another key of a span. */
 bool sim_model_indexed_enough(const struct sim *s);
 bool sim_model_indexed_too_much(const struct sim *s); /* or is refused if it names another key */
 

@@ -126,6 +126,11 @@ void sim_model_index_write(struct sim *s, uint32_t key, const struct sim_version
         MARK(INDEXED_KEY_EXPIRES);
 }
 
+bool sim_model_indexed_a_step(const struct sim *s, uint32_t since)
+{
+    return s->model.entry.index_rows - since >= s->plan.bounds.index_rows_step;
+}
+
 bool sim_model_indexed_enough(const struct sim *s)
 {
     return s->model.entry.index_rows >= s->plan.bounds.index_rows_max;

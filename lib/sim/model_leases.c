@@ -84,11 +84,12 @@ void sim_model_detach(struct sim *s, uint64_t id, uint32_t key)
 /* Ends the lease, and goes through up to `most` of its keys. Returns how many it deleted. */
 static uint32_t lease_end(struct sim *s, struct sim_lease *l, uint32_t most)
 {
+    const uint32_t rows_before = s->model.entry.index_rows;
     uint32_t deleted = 0;
     l->ended = true;
     l->own = false;
     for (; l->keys != 0 && most > 0; most--) {
-        if (sim_model_indexed_enough(s)) {
+        if (sim_model_indexed_a_step(s, rows_before)) {
             MARK(INDEX_STOPS_LEASE);
             break;
         }
@@ -194,13 +195,14 @@ static void run_out(struct sim *s, struct sim_lease *l)
                      s->model.entry.index, l->id, l->safe_us - at_us, l->ttl_ms);
 }
 
-/* A tick divides the keys of a lease only if that lease is its first work. */
+/* A tick divides the keys of a lease only if that lease is its first work, or has too many rows of
+ * indexes by itself. */
 void sim_model_tick(struct sim *s)
 {
     const uint32_t most = s->plan.bounds.tick_rows_max;
     struct sim_lease *l;
     struct sim_waiter *w;
-    for (uint32_t left = most; left > 0 && !sim_model_indexed_enough(s) &&
+    for (uint32_t left = most; left > 0 && !sim_model_indexed_a_step(s, 0) &&
                                next_due(&s->model.leases, &l, &w) <= s->model.entry.time_ms;) {
         uint32_t rows = l && l->keys != 0 ? (uint32_t)__builtin_popcount(l->keys) : 1;
         if (rows > left && left < most)

@@ -202,7 +202,7 @@ static int clear(struct run *x, struct sim_outcome *o)
 static void delete_range(struct run *x, struct sim_outcome *o)
 {
     for (uint32_t key = o->step->key % SIM_NO_KEY; key < o->step->end; key++) {
-        if (o->number < x->sim->plan.bounds.txn_rows_max && !sim_model_indexed_enough(x->sim))
+        if (o->number < x->sim->plan.bounds.txn_rows_max && !sim_model_indexed_a_step(x->sim, 0))
             o->number += sim_model_delete(x->sim, key, false);
         else
             o->flag |= find(x, key).version > 0;

@@ -314,6 +314,7 @@ static void draw_users(struct sim_plan *p, struct prng *g, const struct sim_setu
 static void draw_indexes(struct sim_plan *p, struct prng *g, const struct sim_setup *setup)
 {
     p->bounds.index_rows_max = (uint32_t)ONE_OF(g, 1, 4, 20, 65536);
+    p->bounds.index_rows_step = (uint32_t)sim_min((p->bounds.index_rows_max + 1) / 2, 4096);
     p->bounds.index_rows_ceiling = 2 * p->bounds.index_rows_max;
     p->bounds.index_visits_max = (uint32_t)ONE_OF(g, 1, 1, 2, 5, 2048);
     if (!draw_later_trait(p, g, setup, SIM_WITH_INDEXES, 1))

@@ -79,7 +79,8 @@ static const struct line bounds[] = {
     {0},
 };
 
-/* An entry stops deleting keys that it does not name after five rows. A key with N fields has N + 1. */
+/* An entry stops deleting keys that it does not name after five rows, but may clear spans until it has
+ * changed ten. A key with N fields has N + 1. */
 #define PUT_FIVE(with)                                                                             \
     "put a [1,2,3] " with "; put b 4 " with "; put c [5,6,7,8,9] " with "; put d 10 " with         \
     "; put e 11 " with
@@ -94,9 +95,9 @@ static const struct line range_deletes[] = {
     {"find n", ""},
     {PUT_FIVE(""), "ok"},
     {"clear a..", "too_large"},
-    {"clear a..c; clear d..", "too_large"},
+    {"clear a..c; clear c..", "too_large"},
     {"find n", "a b c d e"},
-    {"clear b..d", "ok 2"}, /* the last key may pass the bound */
+    {"clear a..d", "ok 3"}, /* the last key may pass the bound */
     {PUT_FIVE(""), "ok"},
     {"delete c; delete a; clear b; delete d", "ok"}, /* keys that are named do not stop it */
     {"find n", "e"},
@@ -149,6 +150,18 @@ static const struct line expiries[] = {
     {0},
 };
 
+/* The second lease takes the tick past its bound, and still ends as a whole. */
+static const struct line small_leases[] = {
+    {"index n - - number", "ok 2 yes | n#2 ready 0"},
+    {"put a [1,2,3] ttl=1000; put z 9", "ok"},
+    {"grant ttl=1000", "ok 1000"},
+    {"put b 4 lease=4; put c 5 lease=4", "ok"},
+    {"put d 6 ttl=1000; put y 8", "ok"},
+    {"at=5000 tick", "ok"},
+    {"find n", "d y z"},
+    {0},
+};
+
 /* A step of building also stops at twice as many rows as it may pass keys. */
 static const struct line wide_steps[] = {
     {"put a [1,2,3]; put b [4,5,6]; put c 7", "ok"},
@@ -166,7 +179,8 @@ static void begin(struct kv_rig *rig)
     struct state_options options = kv_rig_options();
     options.memtable_rows_max = 4096;
     options.tick_rows_max = options.index_visits_max = 2;
-    options.index_rows_max = 5;
+    options.index_rows_step = 5;
+    options.index_rows_max = 10;
     options.index_rows_ceiling = 20;
     kv_rig_init(rig, &options);
     kv_rig_apply(rig, (struct command){.op = COMMAND_UPGRADE});
@@ -542,6 +556,7 @@ int main(void)
                    {"refusals", refusals},
                    {"revocations", revocations},
                    {"expiries", expiries},
+                   {"small leases end as a whole", small_leases},
                    {"steps over keys with many fields", wide_steps}};
     for (size_t i = 0; i < sizeof(scripts) / sizeof(scripts[0]); i++)
         for (int mode = 0; mode <= KV_MODES; mode++)

@@ -369,6 +369,7 @@ int main(void)
         options.tick_rows_max = 2 + below(8);
         options.index_visits_max = 1 + (uint32_t)run / 2;
         options.index_rows_max = 1 + below(20);
+        options.index_rows_step = (options.index_rows_max + 1) / 2;
         kv_rig_init(&rig, &options);
         apply_text("upgrade");
         for (int round = 0; round < ROUNDS && !wrong; round++)
