@@ -54,12 +54,19 @@ void member_wake(struct member *me)
         loop_timer_at(me->tick, replica_wake_us(me->replica));
 }
 
+static void note_computing(struct member *me, uint64_t now_us)
+{
+    if (me->machine && machine_computes(me->machine, now_us))
+        replica_machine_computes(me->replica, now_us);
+}
+
 static void tick_due(void *argument)
 {
     struct member *me = argument;
     if (me->replica && !member_paused(me)) {
         uint64_t now_us = clock_now_us();
         space_tick(me, now_us);
+        note_computing(me, now_us);
         replica_tick(me->replica, now_us, clock_wall_ms());
     }
 }
@@ -69,6 +76,7 @@ bool member_turn(struct member *me, uint64_t now_us)
     if (!me->replica || member_paused(me))
         return false;
     space_turn(me, now_us);
+    note_computing(me, now_us);
     upgrade_turn(me, now_us);
     change_guard_turn(me, now_us);
     replica_turn(me->replica, now_us, clock_wall_ms());

@@ -1,8 +1,8 @@
 /*
- * How many entries the state machine is given ahead of those that it has applied.
+ * How many entries the state machine is given ahead of those that it has applied, and how long it may take.
  *
- * What is handed over is applied even if the write buffer fills up meanwhile, and a call that takes longer
- * than an election timeout is a stall. Without indexes, the weight of the entries bounds both memory and
+ * What is handed over is applied even if the write buffer fills up meanwhile, and reads wait for a call
+ * to end. Without indexes, the weight of the entries bounds both memory and
  * time. But under an index, even the smallest entry can change hundreds of rows for each key, so the
  * limits are then divided among the indexes, and one call takes only a part of them.
  *
@@ -65,4 +65,22 @@ void replica_keep_read(struct replica *replica, struct entry **entries, size_t c
     mem_free(replica->read);
     replica->read = entries;
     replica->read_count = count;
+}
+
+void replica_machine_computes(struct replica *replica, uint64_t now_us)
+{
+    replica->computed_us = now_us;
+}
+
+/* An entry that takes long to compute does so on every member, so another leader would not help. The
+ * election timeout therefore runs from the time at which the state machine last computed. */
+uint64_t replica_apply_overdue_us(const struct replica *replica)
+{
+    const uint64_t timeout_us = replica->options.raft.election_timeout_us;
+    const uint64_t since_us = replica->apply_since_us;
+    const uint64_t idle_us = replica->computed_us > since_us ? replica->computed_us : since_us;
+    const uint64_t last_us = since_us + (REPLICA_COMPUTE_TIMEOUTS - 1) * timeout_us;
+    if (replica->applied >= replica->handed)
+        return UINT64_MAX;
+    return (idle_us < last_us ? idle_us : last_us) + timeout_us + 1;
 }

@@ -81,8 +81,7 @@ bool replica_apply_blocked(const struct replica *replica, uint64_t now_us)
 
 enum peer_condition replica_condition(const struct replica *replica, uint64_t now_us)
 {
-    bool apply_hangs = replica->applied < replica->handed &&
-                       now_us > replica->apply_since_us + replica->options.raft.election_timeout_us;
+    bool apply_hangs = now_us >= replica_apply_overdue_us(replica);
     if (replica_log_hangs(replica, now_us))
         return PEER_LOG_HANGS;
     if (apply_hangs || replica_flush_hangs(replica, now_us))

@@ -349,13 +349,12 @@ static bool abstains(struct replica *replica, uint64_t now_us)
 }
 
 /* A stall is a disk write or an apply that is outstanding for longer than an election timeout. A
- * disk that is known to be slow is allowed longer: see replica_write_limit_us. */
+ * disk that is known to be slow is allowed longer, and so is an apply that is computing: see
+ * replica_write_limit_us and replica_apply_overdue_us. */
 void replica_check_stall(struct replica *replica, uint64_t now_us)
 {
-    uint64_t limit_us = replica->options.raft.election_timeout_us;
-    bool stalled =
-        (writes_hang(replica) && replica_log_hangs(replica, now_us)) ||
-        (replica->applied < replica->handed && now_us > replica->apply_since_us + limit_us);
+    bool stalled = (writes_hang(replica) && replica_log_hangs(replica, now_us)) ||
+                   now_us >= replica_apply_overdue_us(replica);
     struct raft_event event = {.type = RAFT_STALL, .now_us = now_us, .ok = stalled};
     if (replica->install == INSTALL_SWITCHING)
         return;
@@ -383,7 +382,6 @@ void replica_overlay(struct replica *replica, uint64_t bytes, uint64_t now_us)
 
 uint64_t replica_wake_us(const struct replica *replica)
 {
-    uint64_t limit_us = replica->options.raft.election_timeout_us + 1;
     uint64_t wake = replica->install == INSTALL_SWITCHING ? UINT64_MAX : replica->wake_us;
     wake = min_u64(wake, replica_requests_wake_us(replica));
     wake = min_u64(wake, replica_peers_wake_us(replica));
@@ -391,8 +389,8 @@ uint64_t replica_wake_us(const struct replica *replica)
     wake = min_u64(wake, replica_index_wake_us(replica));
     if (!replica->stalled && writes_hang(replica))
         wake = min_u64(wake, replica->persist_since_us + replica_write_limit_us(replica) + 1);
-    if (!replica->stalled && replica->applied < replica->handed)
-        wake = min_u64(wake, replica->apply_since_us + limit_us);
+    if (!replica->stalled)
+        wake = min_u64(wake, replica_apply_overdue_us(replica));
     if (replica->withheld && !replica->stalled && replica->install != INSTALL_SWITCHING)
         wake = min_u64(wake, replica->abstains_until_us);
     return wake;

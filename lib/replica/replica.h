@@ -343,6 +343,8 @@ void replica_trailing(struct replica *replica, uint64_t bytes, uint64_t now_us);
 /* Reports the size of the write buffer. While it exceeds options.overlay_bytes_max, no entries
  * are handed to the state machine. */
 void replica_overlay(struct replica *replica, uint64_t bytes, uint64_t now_us);
+/* Reports that the state machine is computing, so that a long apply does not count as a stall yet. */
+void replica_machine_computes(struct replica *replica, uint64_t now_us);
 /* Reports whether a flush is running or waiting to run. To be called about once a second. */
 void replica_flush_pending(struct replica *replica, bool pending, uint64_t now_us);
 /*

@@ -36,6 +36,8 @@ enum {
     /* The election timeouts for which a leader abstains after it gave up its tail. Meanwhile two
      * more members may be elected with the same tail, and give it up in turn. */
     REPLICA_ABSTAIN_TIMEOUTS = 12,
+    /* An apply that takes this many election timeouts is a stall even if it is still computing. */
+    REPLICA_COMPUTE_TIMEOUTS = 20,
     REPLICA_MARKS = 64, /* log marks in each options.trailing_bytes of the log */
 };
 
@@ -183,6 +185,7 @@ struct replica {
     raft_index told;            /* plain puts up to this index have been answered */
     uint64_t handed_bytes;
     uint64_t apply_since_us; /* like persist_since_us, for applies */
+    uint64_t computed_us;    /* the last call of replica_machine_computes */
     uint64_t apply_read;     /* id of the log read in progress for it; 0: none */
     uint64_t next_log_read;
     struct entry **read; /* the result of such a read, until all of it is handed over */
@@ -420,6 +423,8 @@ void replica_ticks_turn(struct replica *replica, uint64_t now_us);
 bool replica_may_propose(const struct replica *replica); /* an entry of its own */
 
 /* apply_pace.c */
+/* Returns the time from which the outstanding apply counts as a stall, or UINT64_MAX if there is none. */
+uint64_t replica_apply_overdue_us(const struct replica *replica);
 /* Takes the entries for one call of the state machine, and counts them as handed. Returns 0 if the next
  * one is not in memory. */
 size_t replica_take_entries(struct replica *replica, struct entry **batch, size_t most);

@@ -7,6 +7,8 @@
 
 /* The time limit for the last applies and the last flush together. */
 enum { MACHINE_STOP_US = 1500000 };
+/* A thread computes if it runs for 1/N of a sample. One that waits for a slow disk runs far less. */
+enum { COMPUTING_SHARE = 10, COMPUTING_SAMPLE_US = 10000 };
 
 /* ---- posting work (event loop) ---- */
 
@@ -111,6 +113,17 @@ bool machine_digest_at(const struct machine *m, raft_index index, struct machine
         }
     }
     return false;
+}
+
+bool machine_computes(struct machine *m, uint64_t now_us)
+{
+    if (m->stopped || now_us < m->sampled_us + COMPUTING_SAMPLE_US)
+        return false;
+    uint64_t cpu_us = worker_cpu_us(m->machine);
+    bool computes = cpu_us >= m->sampled_cpu_us + (now_us - m->sampled_us) / COMPUTING_SHARE;
+    m->sampled_us = now_us;
+    m->sampled_cpu_us = cpu_us;
+    return computes;
 }
 
 void machine_hand_over(struct machine *m)

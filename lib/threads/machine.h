@@ -139,6 +139,9 @@ void machine_post_expired(struct machine *m, struct machine_expired *e);
 /* When called from the `flushed` callback, the source holds exactly the state that was flushed.
  * Returns false, and does not call `done`, if no file is open. */
 bool machine_post_source(struct machine *m, struct machine_source *s);
+/* Returns true if the state machine thread has been computing, rather than only waiting, since it was
+ * last examined. Calls that follow each other closely return false. Event loop only. */
+bool machine_computes(struct machine *m, uint64_t now_us);
 /* Gets the digest of the state at `index`. Returns false unless one of the last MACHINE_DIGESTS
  * flushes ended there. Event loop only. */
 bool machine_digest_at(const struct machine *m, raft_index index, struct machine_digest *out);

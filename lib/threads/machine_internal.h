@@ -105,6 +105,7 @@ struct machine {
     raft_index awaited;     /* a caller waits for the flush that ends at this index */
     raft_index urgent;      /* see machine_flush_soon */
     uint32_t rows_max;      /* the row limit of a memtable; atomic */
+    uint64_t sampled_us, sampled_cpu_us; /* see machine_computes */
     bool closing, open, stopped;
     uint64_t stopped_us;
     struct loop_timer *pace;

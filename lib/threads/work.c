@@ -186,6 +186,15 @@ static void ask_to_end(struct worker *w)
     pthread_cond_signal(&w->more);
 }
 
+uint64_t worker_cpu_us(const struct worker *w)
+{
+    struct timespec used;
+    clockid_t id;
+    if (pthread_getcpuclockid(w->thread, &id) != 0 || clock_gettime(id, &used) != 0)
+        return 0;
+    return (uint64_t)used.tv_sec * 1000000 + (uint64_t)used.tv_nsec / 1000;
+}
+
 bool worker_finish(struct worker *w, uint64_t timeout_us)
 {
     struct timespec until = from_now(timeout_us);

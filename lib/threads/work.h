@@ -51,6 +51,8 @@ int worker_start(const struct worker_options *options, struct worker **out, stru
 /* Queues an item, which the worker sees at the next worker_flush. Event loop only. */
 void worker_post(struct worker *w, struct work *work);
 void worker_flush(struct worker *w); /* event loop, once in each iteration */
+/* Returns the processor time that the worker's thread has used, or 0 if it has ended. */
+uint64_t worker_cpu_us(const struct worker *w);
 /* Tells the worker to finish its queue and end, and waits for that. Returns false on timeout.
  * The caller must still call worker_stop. */
 bool worker_finish(struct worker *w, uint64_t timeout_us);

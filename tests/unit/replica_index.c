@@ -203,6 +203,41 @@ static void few_entries_ahead(void)
     rig_free(r);
 }
 
+/* Returns a cluster whose leader has been computing one entry for that many election timeouts. */
+static struct rig *computing(uint64_t timeouts)
+{
+    struct rig *r = filled(true);
+    r->nodes[1].hold.machine = true;
+    submit(r, "set k 1");
+    rig_settle(r);
+    for (uint64_t i = 0; i < 2 * timeouts; i++) {
+        rig_run(r, RIG_ELECTION / 2);
+        replica_machine_computes(rig_replica(r, 1), r->now_us);
+    }
+    return r;
+}
+
+static void long_apply(void)
+{
+    struct rig *r = computing(5);
+    CHECK(rig_leader(r) == 1 && !replica_stalled(rig_replica(r, 1)));
+    CHECK_EQ(replica_condition(rig_replica(r, 1), r->now_us), PEER_SOUND);
+    rig_run(r, RIG_ELECTION + RIG_HEARTBEAT);
+    CHECK(replica_stalled(rig_replica(r, 1)));
+    CHECK_EQ(replica_condition(rig_replica(r, 1), r->now_us), PEER_STATE_HANGS);
+    rig_free(r);
+}
+
+static void endless_apply(void)
+{
+    struct rig *r = computing(19);
+    CHECK(rig_leader(r) == 1 && !replica_stalled(rig_replica(r, 1)));
+    rig_free(r);
+    r = computing(22);
+    CHECK(rig_leader(r) != 1 && replica_stalled(rig_replica(r, 1)));
+    rig_free(r);
+}
+
 static void full_follower(void)
 {
     struct rig *r = filled(true);
@@ -228,6 +263,8 @@ static const struct test_case cases[] = {
     {"a new leader continues the work", new_leader_continues},
     {"building waits for disk space, but dropping does not", full_disk},
     {"with indexes, the state machine gets few entries ahead", few_entries_ahead},
+    {"a long apply is a stall only once it has stopped computing", long_apply},
+    {"an apply that computes for twenty election timeouts is a stall", endless_apply},
     {"a follower with space only for deletes does not build", full_follower},
 };
 CASES_MAIN(cases)
