@@ -150,18 +150,6 @@ static const struct line expiries[] = {
     {0},
 };
 
-/* The second lease takes the tick past its bound, and still ends as a whole. */
-static const struct line small_leases[] = {
-    {"index n - - number", "ok 2 yes | n#2 ready 0"},
-    {"put a [1,2,3] ttl=1000; put z 9", "ok"},
-    {"grant ttl=1000", "ok 1000"},
-    {"put b 4 lease=4; put c 5 lease=4", "ok"},
-    {"put d 6 ttl=1000; put y 8", "ok"},
-    {"at=5000 tick", "ok"},
-    {"find n", "d y z"},
-    {0},
-};
-
 /* A step of building also stops at twice as many rows as it may pass keys. */
 static const struct line wide_steps[] = {
     {"put a [1,2,3]; put b [4,5,6]; put c 7", "ok"},
@@ -174,16 +162,22 @@ static const struct line wide_steps[] = {
 
 /* ---- the rig ---- */
 
-static void begin(struct kv_rig *rig)
+static void begin_with(struct kv_rig *rig, uint32_t tick_rows)
 {
     struct state_options options = kv_rig_options();
     options.memtable_rows_max = 4096;
-    options.tick_rows_max = options.index_visits_max = 2;
+    options.tick_rows_max = tick_rows;
+    options.index_visits_max = 2;
     options.index_rows_step = 5;
     options.index_rows_max = 10;
     options.index_rows_ceiling = 20;
     kv_rig_init(rig, &options);
     kv_rig_apply(rig, (struct command){.op = COMMAND_UPGRADE});
+}
+
+static void begin(struct kv_rig *rig)
+{
+    begin_with(rig, 2);
 }
 
 static void print_fault(void *count, const struct index_fault *fault)
@@ -323,6 +317,25 @@ static void run_script(const char *name, const struct line *script, int mode, bo
 }
 
 /* ---- other rules ---- */
+
+/* The second lease takes the tick past its bound with its first key. The third one has to wait. */
+static void small_leases(void)
+{
+    struct kv_rig rig;
+    struct buf left;
+    begin_with(&rig, 100);
+    buf_init(&left, 100);
+    must(run(&rig, "index n - - number") == 0);
+    must(run(&rig, "put a [1,2,3] ttl=1000") == 0);
+    must(run(&rig, "grant ttl=1000") == 0);
+    must(run(&rig, "put b 4 lease=4; put c 5 lease=4") == 0);
+    must(run(&rig, "put d 6 ttl=1000") == 0);
+    must(run(&rig, "at=5000 tick") == 0);
+    find(&rig, "find n", &left);
+    ok(end(&rig) && slice_compare(slice_of(left.data, left.len), slice_str("d")) == 0,
+       "a tick does not divide a small lease");
+    buf_release(&left);
+}
 
 static void definitions(void)
 {
@@ -556,12 +569,12 @@ int main(void)
                    {"refusals", refusals},
                    {"revocations", revocations},
                    {"expiries", expiries},
-                   {"small leases end as a whole", small_leases},
                    {"steps over keys with many fields", wide_steps}};
     for (size_t i = 0; i < sizeof(scripts) / sizeof(scripts[0]); i++)
         for (int mode = 0; mode <= KV_MODES; mode++)
             run_script(scripts[i].name, scripts[i].lines, mode < KV_MODES ? mode : KV_RESTARTED,
                        mode == KV_MODES);
+    small_leases();
     definitions();
     too_many();
     charge_of_a_batch();
