@@ -79,7 +79,8 @@ static const struct line bounds[] = {
     {0},
 };
 
-/* An entry stops deleting keys that it does not name after five rows. A key with N fields has N + 1. */
+/* An entry stops deleting keys that it does not name after five rows, but may clear spans until it has
+ * changed ten. A key with N fields has N + 1. */
 #define PUT_FIVE(with)                                                                             \
     "put a [1,2,3] " with "; put b 4 " with "; put c [5,6,7,8,9] " with "; put d 10 " with         \
     "; put e 11 " with
@@ -94,9 +95,9 @@ static const struct line range_deletes[] = {
     {"find n", ""},
     {PUT_FIVE(""), "ok"},
     {"clear a..", "too_large"},
-    {"clear a..c; clear d..", "too_large"},
+    {"clear a..c; clear c..", "too_large"},
     {"find n", "a b c d e"},
-    {"clear b..d", "ok 2"}, /* the last key may pass the bound */
+    {"clear a..d", "ok 3"}, /* the last key may pass the bound */
     {PUT_FIVE(""), "ok"},
     {"delete c; delete a; clear b; delete d", "ok"}, /* keys that are named do not stop it */
     {"find n", "e"},
@@ -161,15 +162,22 @@ static const struct line wide_steps[] = {
 
 /* ---- the rig ---- */
 
-static void begin(struct kv_rig *rig)
+static void begin_with(struct kv_rig *rig, uint32_t tick_rows)
 {
     struct state_options options = kv_rig_options();
     options.memtable_rows_max = 4096;
-    options.tick_rows_max = options.index_visits_max = 2;
-    options.index_rows_max = 5;
+    options.tick_rows_max = tick_rows;
+    options.index_visits_max = 2;
+    options.index_rows_step = 5;
+    options.index_rows_max = 10;
     options.index_rows_ceiling = 20;
     kv_rig_init(rig, &options);
     kv_rig_apply(rig, (struct command){.op = COMMAND_UPGRADE});
+}
+
+static void begin(struct kv_rig *rig)
+{
+    begin_with(rig, 2);
 }
 
 static void print_fault(void *count, const struct index_fault *fault)
@@ -309,6 +317,25 @@ static void run_script(const char *name, const struct line *script, int mode, bo
 }
 
 /* ---- other rules ---- */
+
+/* The second lease takes the tick past its bound with its first key. The third one has to wait. */
+static void small_leases(void)
+{
+    struct kv_rig rig;
+    struct buf left;
+    begin_with(&rig, 100);
+    buf_init(&left, 100);
+    must(run(&rig, "index n - - number") == 0);
+    must(run(&rig, "put a [1,2,3] ttl=1000") == 0);
+    must(run(&rig, "grant ttl=1000") == 0);
+    must(run(&rig, "put b 4 lease=4; put c 5 lease=4") == 0);
+    must(run(&rig, "put d 6 ttl=1000") == 0);
+    must(run(&rig, "at=5000 tick") == 0);
+    find(&rig, "find n", &left);
+    ok(end(&rig) && slice_compare(slice_of(left.data, left.len), slice_str("d")) == 0,
+       "a tick does not divide a small lease");
+    buf_release(&left);
+}
 
 static void definitions(void)
 {
@@ -547,6 +574,7 @@ int main(void)
         for (int mode = 0; mode <= KV_MODES; mode++)
             run_script(scripts[i].name, scripts[i].lines, mode < KV_MODES ? mode : KV_RESTARTED,
                        mode == KV_MODES);
+    small_leases();
     definitions();
     too_many();
     charge_of_a_batch();
