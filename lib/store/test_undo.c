@@ -97,9 +97,9 @@ void test_undo_truncate(const char *path, uint64_t old_size, uint64_t size, cons
 
 /* `c` is now durable. Copy its bytes into the undo data of older lost changes that overlap it,
  * so that undoing those does not erase it. */
-static void settle(const struct change *c)
+static void settle(const struct change *c, struct change *newest_lost)
 {
-    for (struct change *lost = c->older; lost; lost = lost->older) {
+    for (struct change *lost = newest_lost; lost; lost = lost->older) {
         uint64_t first = lost->offset > c->offset ? lost->offset : c->offset;
         uint64_t lost_end = lost->offset + lost->len, c_end = c->offset + c->len;
         uint64_t end = lost_end < c_end ? lost_end : c_end;
@@ -124,14 +124,14 @@ void test_undo_not_written(const char *path)
         c->lost = !c->truncates;
 }
 
-/* Settles the changes from the oldest to the newest. */
-static void settle_all(const struct change *c)
+/* Settles the changes that followed the newest lost one, from the oldest to the newest. No others
+ * need it, because a failed sync loses all writes before it. */
+static void settle_all(const struct change *c, struct change *newest_lost)
 {
-    if (!c)
+    if (c == newest_lost)
         return;
-    settle_all(c->older);
-    if (!c->lost)
-        settle(c);
+    settle_all(c->older, newest_lost);
+    settle(c, newest_lost);
 }
 
 static void untrack(struct tracked **at)
@@ -152,7 +152,11 @@ void test_undo_synced(const char *path)
     struct tracked **place = find_place(path);
     if (!*place)
         return;
-    settle_all((*place)->newest);
+    struct change *lost = (*place)->newest;
+    while (lost && !lost->lost)
+        lost = lost->older;
+    if (lost)
+        settle_all((*place)->newest, lost);
     for (struct change **at = &(*place)->newest; *at;) {
         struct change *c = *at;
         if (c->lost) {
