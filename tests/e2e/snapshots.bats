@@ -13,7 +13,8 @@ setup() {
 # So many megabytes, and the beginning of the log is gone.
 fill() { # NODE MEGABYTES
     head -c 1000000 /dev/urandom >"$BATS_TEST_TMPDIR/large"
-    curl -sf -X PUT --data-binary "@$BATS_TEST_TMPDIR/large" "$(url_of "$1")/kv/large/[1-$2]" >/dev/null
+    curl -sSf --retry 5 --fail-early -X PUT --data-binary "@$BATS_TEST_TMPDIR/large" \
+        "$(url_of "$1")/kv/large/[1-$2]" >/dev/null
     put_many "$1" a/ 1 100
     checkpoint "$1"
     wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$1" 50
