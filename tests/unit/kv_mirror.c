@@ -132,7 +132,7 @@ static void delete_huge_range(struct kv_pair *p)
     kv_pair_start(p);
     catch_up(p);
     check_equal(p);
-    CHECK_EQ(kv_pair_write(&p->source, "range - -").status, 0);
+    CHECK_EQ(kv_pair_write(&p->source, "clear 0..").status, 0);
 }
 
 static void huge_range_delete_appears_at_once(void)
