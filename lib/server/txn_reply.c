@@ -110,8 +110,8 @@ static const char *excess_of(const struct txn_step *step)
     if (step->kind == TXN_INDEX)
         return "a cluster may have at most 32 indexes, including those that are being dropped";
     if (step->kind == TXN_CLEAR || step->kind == TXN_NESTED) {
-        return "one write may delete at most 10,000 keys with 1 MiB of names (fewer if they have "
-               "many indexed fields), and read at most 10,000 keys or 4 MiB; 'raftkv-ctl delete "
+        return "one write may delete at most 10,000 keys with 1 MiB of names (fewer under "
+               "secondary indexes), and read at most 10,000 keys or 4 MiB; 'raftkv-ctl delete "
                "--prefix' deletes more in several steps";
     }
     if (writes && step->flags != 0)
