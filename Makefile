@@ -236,6 +236,7 @@ test: $(OUT)/flags
 		sim '$(BUILD)/bin/raftkv-check sim --seeds 1..500 --jobs $(JOBS)' \
 		explore 'tests/sim/explore.sh 100000 $(BUILD)/bin/raftkv-check --jobs $(JOBS)' \
 		mirror '$(BUILD)/bin/raftkv-check mirror --seeds 1..100 && $(BUILD)/bin/raftkv-check mirror --search' \
+		shards '$(BUILD)/bin/raftkv-check shards --seeds 1..100 && $(BUILD)/bin/raftkv-check shards --search' \
 		e2e '$(MAKE) --no-print-directory e2e'
 
 test-all: export E2E_FULL_LOAD = 1
@@ -251,6 +252,8 @@ test-all:
 		explore 'tests/sim/explore.sh 10000000 $(BUILD)/bin/raftkv-check --jobs $(JOBS)' \
 		mirror '$(BUILD)/bin/raftkv-check mirror --seeds 1..5000 --coverage && $(BUILD)/san/bin/raftkv-check mirror' \
 		hand-over '$(BUILD)/bin/raftkv-check mirror --search --writes 2 --switches 3' \
+		shards '$(BUILD)/bin/raftkv-check shards --seeds 1..2000 --coverage && $(BUILD)/san/bin/raftkv-check shards' \
+		moves '$(BUILD)/bin/raftkv-check shards --search --moves 2 --writes 0 --thaws 0 --cancels 0' \
 		histories 'RAFTKV_HISTORIES=1000000 $(BUILD)/san/tests/unit/history_model' \
 		odd 'RAFTKV_HISTORIES=100000 $(BUILD)/san/tests/unit/history_odd' \
 		same 'tests/sim/same.sh 20 $(BUILD)/bin/raftkv-check $(BUILD)/clang/bin/raftkv-check' \

@@ -16,6 +16,9 @@
 # are in DIR/tls, and start also prints commands that set RAFTKV_TLS_CA, RAFTKV_TLS_CERT and
 # RAFTKV_TLS_KEY. These three variables are for clients, so the nodes do not get them.
 #
+# With --split=KEY, start also runs a second cluster in DIR/shard2, and moves the keys from KEY on to it.
+# Later runs of start and stop include that shard; give the other commands DIR/shard2 to reach it.
+#
 # Give the nodes options through RAFTKV_* variables, such as RAFTKV_ENABLE_FAULTS=true; see
 # raftkv-node(1). Each start saves these variables in DIR, and restart uses them again, except those
 # that are set in its own environment. RAFTKV_BIN names the directory of the programs.
@@ -211,6 +214,14 @@ start() {
     die "the cluster did not start; its logs are in $dir"
 }
 
+start_shard() {
+    [ -n "$border" ] || [ -e "$dir/shard2/node3.port" ] || return 0
+    local urls
+    dir=$dir/shard2 start
+    urls=$(dir=$dir/shard2 endpoints)
+    [ -z "$border" ] || "$bin/raftkv-ctl" --endpoints "$(endpoints)" shard move --start "$border" --to "$urls" >&2
+}
+
 announce() {
     echo "export RAFTKV_ENDPOINTS=$(endpoints)"
     if uses_tls; then
@@ -241,7 +252,7 @@ need_node() {
     esac
 }
 
-operands=() tls=
+operands=() tls='' border=
 while [ $# -gt 0 ]; do
     case $1 in
     -h | --help)
@@ -249,6 +260,7 @@ while [ $# -gt 0 ]; do
         exit 0
         ;;
     --tls) tls=1 ;;
+    --split=?*) border=${1#*=} ;;
     --)
         shift
         break
@@ -275,12 +287,15 @@ kill | restart)
 esac
 [ $# -le 1 ] || usage_error "unexpected argument '$2'"
 [ -z "$tls" ] || [ "$command" = start ] || usage_error "--tls applies only to start; the cluster remembers it"
+[ -z "$border" ] || [ "$command" = start ] || usage_error "--split applies only to start"
 dir=$(realpath -m -- "${1:-raftkv-cluster}")
+[ -z "$border" ] || { [ -z "$tls" ] && ! uses_tls; } || usage_error "--split cannot be used with TLS"
 [ "$command" = start ] || [ -e "$dir/node3.port" ] || die "there is no cluster in $dir"
 case $command in
 start)
     find_programs
     start
+    start_shard
     announce
     ;;
 status)
@@ -288,7 +303,10 @@ status)
     status
     ;;
 endpoints) endpoints ;;
-stop) stop_all ;;
+stop)
+    stop_all
+    dir=$dir/shard2 stop_all
+    ;;
 kill)
     runs "$node" || die "$node is not running"
     kill -KILL "$(<"$dir/$node.pid")"

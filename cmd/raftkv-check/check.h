@@ -8,6 +8,7 @@ extern const struct program_command sim_command;
 extern const struct program_command scenario_command;
 extern const struct program_command explore_command;
 extern const struct program_command mirror_command;
+extern const struct program_command shards_command;
 extern const struct program_command history_command;
 extern const struct program_command run_command;
 extern const struct program_command replicas_command;

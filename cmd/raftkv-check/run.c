@@ -28,7 +28,7 @@ static const char *program_text, *endpoints_text, *seed_text, *report_dir, *json
 static const char *faults_text; /* NULL: the default faults */
 static int workload_word, consistency_word, protocol_word;
 static uint64_t nodes = 3, time_ms = 30000, clients = 10, keys, rate = 2000;
-static uint64_t data_format;
+static uint64_t data_format, shards;
 static bool upgrade, mirror, promote;
 
 static const struct opt options[] = {
@@ -165,6 +165,15 @@ static const struct opt options[] = {
         .help = "with --mirror: at the end, cut the link and promote the standby",
     },
     {
+        .name = "shards",
+        .type = OPT_UINT,
+        .value = &shards,
+        .argument = "N",
+        .help = "start N clusters as one store, and move ranges between them repeatedly",
+        .min = 2,
+        .max = FLEET_SITES_MAX,
+    },
+    {
         .name = "report",
         .type = OPT_STRING,
         .value = &report_dir,
@@ -207,6 +216,11 @@ static int check_faults(void)
 {
     for (unsigned i = 0; i < set_count; i++) {
         unsigned needs = fault_set_needs(&sets[i]);
+        if (!mirror && !shards && needs & FAULT_OF_SITES)
+            return command_usage(&run_command, "--faults: %s needs --mirror or --shards",
+                                 sets[i].name);
+        if (!shards && needs & FAULT_OF_SHARDS)
+            return command_usage(&run_command, "--faults: %s needs --shards", sets[i].name);
         if (!mirror && needs & FAULT_OF_MIRROR)
             return command_usage(&run_command, "--faults: %s needs --mirror", sets[i].name);
         if (endpoints_text && (protocol_word == CLIENT_ETCD ||
@@ -266,22 +280,31 @@ static int check_format(const struct run_options *o)
     return 0;
 }
 
-static int check_mirror(const struct run_options *o)
+static int check_sites(const struct run_options *o)
 {
-    if (!mirror)
-        return promote ? command_usage(&run_command, "--promote needs --mirror") : 0;
+    const char *option = mirror ? "--mirror" : "--shards";
+    if (promote && !mirror)
+        return command_usage(&run_command, "--promote needs --mirror");
+    if (!mirror && !shards)
+        return 0;
+    if (mirror && shards)
+        return command_usage(&run_command, "use either --mirror or --shards, not both");
     if (endpoints_text)
-        return command_usage(&run_command, "--mirror needs nodes that this command starts, so it "
-                                           "cannot be used with --endpoints");
-    if (o->format_2)
-        return command_usage(&run_command, "--mirror needs data format 3 from the start");
-    if (o->protocol != CLIENT_HTTP)
-        return command_usage(&run_command, "--mirror cannot be used with --protocol %s",
-                             protocol_words[o->protocol]);
-    if (!program_has_option(program_path, "--mirror-history"))
         return command_usage(&run_command,
-                             "--mirror needs nodes that support mirrors, and %s does not",
-                             program_path);
+                             "%s needs nodes that this command starts, so it "
+                             "cannot be used with --endpoints",
+                             option);
+    if (o->format_2)
+        return command_usage(&run_command, "%s needs data format 3 from the start", option);
+    if (o->protocol != CLIENT_HTTP)
+        return command_usage(&run_command, "%s cannot be used with --protocol %s", option,
+                             protocol_words[o->protocol]);
+    if (shards * nodes > FLEET_NODES_MAX)
+        return command_usage(&run_command, "--shards: a run can start at most %d nodes in all",
+                             FLEET_NODES_MAX);
+    if (!program_has_option(program_path, "--mirror-history"))
+        return command_usage(&run_command, "%s needs nodes that support %s, and %s does not",
+                             option, mirror ? "mirrors" : "shards", program_path);
     return 0;
 }
 
@@ -341,9 +364,11 @@ static int parse(struct run_options *o)
                               .upgrade = upgrade,
                               .mirror = mirror,
                               .promote = promote,
+                              .shards = (uint32_t)shards,
                               .report = report_dir};
     const char *usual = endpoints_text ? "none"
                         : mirror       ? USUAL_FAULTS ",partition-sites,crash-mirror"
+                        : shards       ? USUAL_FAULTS ",partition-sites,crash-shard"
                                        : USUAL_FAULTS;
     uint64_t seed = 1 + random_id() % SEED_MAX;
     if (seed_text && (opt_parse_uint(seed_text, &seed) != 0 || seed == 0))
@@ -364,7 +389,7 @@ static int parse(struct run_options *o)
     if (status == 0)
         status = start_security();
     if (status == 0)
-        status = check_mirror(o);
+        status = check_sites(o);
     if (status == 0)
         status = check_protocol(o);
     if (status == 0)
@@ -431,6 +456,8 @@ static void print_beginning(const struct run_options *o)
     printf("seed %" PRIu64 ": workload %s, ", o->seed, o->workload->name);
     if (o->endpoints)
         printf("nodes at %s", o->endpoints);
+    else if (o->shards)
+        printf("%" PRIu32 " shards of %" PRIu32 " nodes", o->shards, o->nodes);
     else
         printf("%s%" PRIu32 " nodes", o->mirror ? "two sites of " : "", o->nodes);
     if (o->protocol != CLIENT_HTTP)
@@ -481,7 +508,8 @@ static const char footer[] =
     "Faults: kill, kill-all, pause, partition (one of: partition-halves, partition-leader,\n"
     "partition-one-way, partition-ring, partition-flapping), slow, lossy, disk-stall,\n"
     "disk-error, disk-full, clock-jump, clock-drift, crash, membership, transfer,\n"
-    "rolling-restart, connections, names; with --mirror, partition-sites and crash-mirror.\n"
+    "rolling-restart, connections, names; with --mirror, partition-sites and crash-mirror;\n"
+    "with --shards, partition-sites and crash-shard.\n"
     "Exit codes: 0 no violation, 2 usage, 9 a guarantee was violated, 10 inconclusive (the\n"
     "run was interrupted, no request was answered, or the history could not be checked\n"
     "completely).\n";

@@ -15,6 +15,17 @@ enum { BODY_BYTES = 16 * AUTH_BOUND_BYTES };
 
 const char *const ctl_accesses[] = {"read", "write", "readwrite", NULL};
 
+int ctl_auth_enabled(struct ctl *c, struct client *cluster, bool *enabled, struct err *err)
+{
+    struct reply_auth caller;
+    int code = client_auth_read(cluster, REPLY_CALLER, NULL, &c->reply, &caller, err);
+    if (code != 0)
+        return code;
+    *enabled = caller.subjects->enabled;
+    reply_auth_release(&caller);
+    return 0;
+}
+
 static const char *new_password_file, *right_key, *right_start, *right_end;
 static bool no_password, right_all;
 static uint64_t token_ttl_ms;

@@ -5,7 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cmd/raftkv-ctl/ctl.h"
+#include "cmd/raftkv-ctl/shard.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/json/api.h"
@@ -14,7 +14,7 @@
 enum { SHOW_US = 200000, MIB = 1 << 20 };
 
 static uint64_t keep;
-static bool without_majority;
+static bool without_majority, one_shard;
 static const char *temp_dir;
 static volatile sig_atomic_t ending; /* the signal that was received, or 0 */
 
@@ -33,6 +33,12 @@ static const struct opt options[] = {
         .type = OPT_FLAG,
         .value = &without_majority,
         .help = "back up a member's state even if no majority confirms it",
+    },
+    {
+        .name = "shard",
+        .type = OPT_FLAG,
+        .value = &one_shard,
+        .help = "back up only the shard at the endpoints, not the whole store",
     },
     {
         .name = "temp-dir",
@@ -137,6 +143,30 @@ static void print_result(FILE *out, const struct ctl *c, const struct backup_res
     buf_release(&path);
 }
 
+void backup_report(const struct ctl *c, const struct backup_options *how,
+                   const struct backup_result *result)
+{
+    clear(how->self);
+    print_result(stdout, c, result);
+}
+
+/* Returns false unless a directory was given for a sharded store. */
+static bool run_for_shards(struct ctl *c, const struct backup_options *how, int *status)
+{
+    const size_t len = strlen(how->path);
+    struct err err;
+    if (one_shard || keep > 0 || len == 0 || how->path[len - 1] != '/')
+        return false;
+    struct survey *v = survey_if_sharded(c, c->client);
+    if (!v)
+        return false;
+    int code = backup_shards(v, how, &err);
+    clear(how->self);
+    survey_free(v);
+    *status = code ? ctl_failed(c, code, &err, NULL) : EXIT_DONE;
+    return true;
+}
+
 static int run_backup(struct ctl *c, int argc, const char *const *argv)
 {
     (void)argc;
@@ -149,10 +179,14 @@ static int run_backup(struct ctl *c, int argc, const char *const *argv)
                                  .is_directory = keep > 0,
                                  .temp_dir = temp_dir,
                                  .alone = without_majority,
+                                 .whole_store = !one_shard,
                                  .progress = isatty(STDERR_FILENO) ? show : NULL,
                                  .note = note,
                                  .stop = is_ending,
                                  .self = &shown};
+    int status;
+    if (run_for_shards(c, &how, &status))
+        return status;
     bool to_stdout = backup_goes_to_stdout(how.path);
     shown.quiet = to_stdout && backup_goes_to_stdout("/dev/stderr");
     if (backup_goes_to_stream(how.path))
@@ -166,6 +200,10 @@ static int run_backup(struct ctl *c, int argc, const char *const *argv)
     if (code == 0 && keep > 0)
         code = backup_keep(&how, &result, keep, &err);
     mem_free(result.path);
+    if (code == ERR_CROSS_SHARD)
+        code = err_set(&err, ERR_USAGE,
+                       "the store is sharded, so one file cannot hold it; give a new directory "
+                       "with a slash at its end, or --shard for only the shard at the endpoints");
     /* The refusal concerns the first step, and would suggest that a lesser right is enough. */
     if (code == ERR_FORBIDDEN && strstr(err.text, "role"))
         err_set(&err, code, "a backup needs the role admin");
@@ -176,13 +214,14 @@ const struct ctl_command backup_command = {
     .command =
         {
             .name = "backup",
-            .usage = "[options] FILE | --keep N DIR",
+            .usage = "[options] FILE | --keep N DIR | DIR",
             .summary = "write a backup and verify it",
             .options = options,
             .option_count = sizeof(options) / sizeof(options[0]),
             .footer = "FILE may be a pipe, or - for standard output. The exit status is 0 only if "
                       "the backup\n"
-                      "was read back, matches the state of a majority, and was written in full.\n",
+                      "was read back, matches the state of a majority, and was written in full.\n"
+                      "A sharded store needs a new directory, written with a slash at its end.\n",
             .operands_min = 1,
             .operands_max = 1,
         },

@@ -8,7 +8,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "cmd/raftkv-ctl/ctl.h"
+#include "cmd/raftkv-ctl/shard.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/hash.h"
@@ -121,6 +121,8 @@ static void print_status(struct ctl *c, struct api_status *s)
         putchar('\n');
         print_members(s);
     }
+    if (s->format >= 3)
+        print_shards(c);
 }
 
 static int run_status(struct ctl *c, int argc, const char *const *argv)

@@ -40,7 +40,7 @@ extern const struct ctl_command put_command, get_command, delete_command, batch_
     doctor_command, fault_command, backup_command, certs_command, txn_command, add_command,
     lease_command, lock_command, watch_command, dump_command, load_command, upgrade_command,
     import_etcd_command, auth_command, user_command, role_command, token_command, index_command,
-    find_command, mirror_command;
+    find_command, mirror_command, shard_command;
 
 static inline struct slice ctl_body(const struct ctl *c)
 {
@@ -50,6 +50,8 @@ static inline struct slice ctl_body(const struct ctl *c)
 /* ---- auth.c ---- */
 
 extern const char *const ctl_accesses[]; /* ends with NULL */
+/* Finds out whether the cluster requires authentication. */
+int ctl_auth_enabled(struct ctl *c, struct client *cluster, bool *enabled, struct err *err);
 
 /* ---- complete.c ---- */
 
@@ -86,6 +88,16 @@ void print_item_line(uint64_t version, const char *op, const struct reply_item *
                      const char *remark);
 /* The longest item in JSON, in which a byte can take six. */
 enum { ITEM_JSON_BYTES = 6 * (LIMIT_VALUE_BYTES_CEILING + LIMIT_KEY_BYTES) + 1024 };
+
+/* What a command that waits shows on standard error. Set only `command`. */
+struct waiting {
+    const char *command;
+    bool on_screen;
+    struct err told; /* the last reason that was printed */
+};
+void waiting_explain(struct waiting *p, const char *reason); /* unless it is "" or the last one */
+void waiting_copied(struct waiting *p, uint64_t keys);       /* only on a terminal */
+void waiting_clear(struct waiting *p);
 
 /* A text table with aligned columns. Cells are added row by row. */
 struct table;

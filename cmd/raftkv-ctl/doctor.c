@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cmd/raftkv-ctl/shard.h"
 #include "lib/base/mem.h"
 #include "lib/client/auth.h"
 #include "lib/client/credentials.h"
@@ -163,7 +164,7 @@ static int verify_progress(struct doctor *d, struct err *err)
     const struct sighting *s = d->health.leader;
     int code = client_probe_write_at(s->client, s->at, &d->reply, err);
     d->write_denied = code == ERR_FORBIDDEN;
-    if (d->write_denied || code == ERR_STANDBY || code == ERR_MOVING)
+    if (d->write_denied || code == ERR_STANDBY || code == ERR_MOVING || code == ERR_WRONG_SHARD)
         return 0;
     if (code != 0) {
         struct err why = *err;
@@ -376,6 +377,7 @@ static void examine(struct doctor *d)
     struct err role;
     ask_leader(d);
     doctor_survey_mirror(d);
+    doctor_survey_shards(d);
     doctor_examine_members(d);
     doctor_examine_endpoints(d);
     bool commits = examine_writes(d);
@@ -384,6 +386,7 @@ static void examine(struct doctor *d)
     if (d->count == 0)
         examine_setup(d);
     doctor_examine_mirror(d);
+    doctor_examine_shards(d);
     if (d->c->output == OUTPUT_JSON)
         printf("{\"findings\":[%s]", d->found.data ? (const char *)d->found.data : "");
     else if (d->count == 0)
@@ -417,6 +420,7 @@ static int run_doctor(struct ctl *c, int argc, const char *const *argv)
     int status = d->count ? EXIT_UNAVAILABLE : EXIT_DONE;
     for (size_t i = 0; i < d->health.problem_count; i++)
         mem_free(d->health.problems[i]);
+    survey_free(d->shards);
     client_free(d->member_client);
     client_reply_release(&d->reply);
     buf_release(&d->found);

@@ -5,6 +5,7 @@
  *   doctor_nodes.c    the checks of each endpoint and each member
  *   doctor_zones.c    the checks of how the voters are spread over zones
  *   doctor_mirror.c   the checks of a mirror
+ *   doctor_shards.c   the checks of a sharded store
  *
  * A finding is one reported problem: its subject, a description, and advice.
  */
@@ -63,6 +64,7 @@ struct doctor {
     struct leader_health health;
     struct api_mirror mirror;       /* its role is MIRROR_NONE if it is not known */
     const struct sighting *partner; /* an endpoint of the mirror's other cluster, or NULL */
+    struct survey *shards;          /* NULL unless the store is sharded */
 
     struct buf found; /* the findings as JSON */
     unsigned count;
@@ -105,6 +107,12 @@ int doctor_survey(struct doctor *d, struct err *err);
 const struct sighting *doctor_locate(const struct doctor *d, uint32_t member);
 void doctor_examine_members(struct doctor *d);
 void doctor_examine_endpoints(struct doctor *d);
+
+/* ---- doctor_shards.c ---- */
+
+void doctor_survey_shards(struct doctor *d);
+bool doctor_is_other_shard(const struct doctor *d, const struct sighting *s);
+void doctor_examine_shards(struct doctor *d);
 
 /* ---- doctor_zones.c ---- */
 

@@ -555,7 +555,7 @@ void doctor_examine_endpoints(struct doctor *d)
     for (size_t i = 0; i < d->endpoint_count; i++) {
         const struct sighting *s = &d->endpoints[i];
         if (endpoint_at(d, url_of(s)) != s || report_clone(d, s) || is_covered(d, s) ||
-            doctor_examine_partner(d, s))
+            doctor_examine_partner(d, s) || doctor_is_other_shard(d, s))
             continue;
         if (!s->answers)
             doctor_find(d, url_of(s), s->trouble.text,

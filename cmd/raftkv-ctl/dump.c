@@ -112,7 +112,8 @@ struct load {
     uint64_t hashes[LIMIT_BATCH_WRITES]; /* of its keys */
 };
 
-/* A batch whose keys have too many indexed fields is refused, and is then sent in two halves. */
+/* A batch whose keys have too many indexed fields or span shards is refused, and is then sent in
+ * two halves. */
 static int send_writes(struct ctl *c, struct slice writes, uint32_t count, struct err *err)
 {
     struct slice rest = writes;
@@ -124,7 +125,7 @@ static int send_writes(struct ctl *c, struct slice writes, uint32_t count, struc
     ASSERT(api_batch_encode(writes, &body) == 0);
     int code = client_batch(c->client, slice_of(body.data, body.len), &c->reply, err);
     buf_release(&body);
-    if (code != ERR_TOO_LARGE)
+    if (code != ERR_TOO_LARGE && code != ERR_CROSS_SHARD)
         return code;
     for (uint32_t i = 0; i < count / 2; i++)
         command_write_next(&rest, &w);

@@ -8,9 +8,11 @@
 #include "cmd/raftkv-ctl/ctl.h"
 #include "lib/client/coordinate.h"
 
+static struct slice home; /* the KEY of grant */
+
 static int grant(struct ctl *c, uint64_t ttl_ms, struct err *err)
 {
-    int code = client_lease_grant(c->client, ttl_ms, &c->reply, err);
+    int code = client_lease_grant_for(c->client, home, ttl_ms, &c->reply, err);
     if (code == 0 && c->output == OUTPUT_JSON)
         ctl_print_body(c);
     else if (code == 0)
@@ -108,6 +110,11 @@ static int run_lease(struct ctl *c, int argc, const char *const *argv)
         if (!operand && argc > 1)
             return command_usage(c->command, "unexpected argument \"%.64s\"; usage: %s", argv[1],
                                  argv[0]);
+        if (operand == &id_operand && argc > 2)
+            return command_usage(c->command, "unexpected argument \"%.64s\"; usage: %s LEASE",
+                                 argv[2], argv[0]);
+        if (argc > 2)
+            home = slice_str(argv[2]);
         if (operand && opt_give(operand, argv[1], false, argv[0], &err) != 0)
             return command_usage(c->command, "%s", err.text);
         int code = verbs[i].run(c, number, &err);
@@ -121,14 +128,15 @@ const struct ctl_command lease_command = {
     .command =
         {
             .name = "lease",
-            .usage = "[options] grant TTL | renew LEASE | revoke LEASE | show LEASE | list",
+            .usage = "[options] grant TTL [KEY] | renew LEASE | revoke LEASE | show LEASE | list",
             .summary = "manage leases, whose keys are deleted when they end",
-            .footer = "The exit status is 1 if the lease has ended.\n\n"
+            .footer = "In a sharded store, grant puts the lease into the shard of KEY.\n"
+                      "The exit status is 1 if the lease has ended.\n\n"
                       "  lease=$(raftkv-ctl lease grant 15s)\n"
                       "  raftkv-ctl put --lease \"$lease\" workers/a 10.0.0.7\n"
                       "  while raftkv-ctl lease renew \"$lease\"; do sleep 5; done\n",
             .operands_min = 1,
-            .operands_max = 2,
+            .operands_max = 3,
         },
     .run = run_lease,
 };

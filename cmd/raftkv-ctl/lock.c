@@ -177,7 +177,7 @@ static int acquire(struct locker *h, struct err *err)
     client_set_stop(c->client, NULL, NULL);
     if (code != 0)
         return code;
-    snprintf(h->cluster, sizeof(h->cluster), "%s", c->reply.cluster);
+    snprintf(h->cluster, sizeof(h->cluster), "%s", client_cluster(c->client));
     return 0;
 }
 

@@ -12,37 +12,22 @@
 enum { TIMEOUT_DEFAULT_MS = 5000, TIMEOUT_COMPLETE_MS = 500, TIMEOUT_MAX_MS = 60000 };
 
 static const struct program_command *const commands[] = {
-    &put_command.command,
-    &get_command.command,
-    &delete_command.command,
-    &batch_command.command,
-    &scan_command.command,
-    &find_command.command,
-    &index_command.command,
-    &txn_command.command,
-    &add_command.command,
-    &watch_command.command,
-    &lock_command.command,
-    &lease_command.command,
-    &dump_command.command,
-    &load_command.command,
-    &import_etcd_command.command,
-    &member_command.command,
-    &leader_command.command,
-    &status_command.command,
-    &node_command.command,
-    &health_command.command,
-    &doctor_command.command,
-    &backup_command.command,
-    &mirror_command.command,
-    &upgrade_command.command,
-    &certs_command.command,
-    &auth_command.command,
-    &user_command.command,
-    &role_command.command,
-    &token_command.command,
-    &fault_command.command,
-    NULL,
+    &put_command.command,         &get_command.command,
+    &delete_command.command,      &batch_command.command,
+    &scan_command.command,        &find_command.command,
+    &index_command.command,       &txn_command.command,
+    &add_command.command,         &watch_command.command,
+    &lock_command.command,        &lease_command.command,
+    &dump_command.command,        &load_command.command,
+    &import_etcd_command.command, &member_command.command,
+    &leader_command.command,      &status_command.command,
+    &node_command.command,        &health_command.command,
+    &doctor_command.command,      &backup_command.command,
+    &mirror_command.command,      &shard_command.command,
+    &upgrade_command.command,     &certs_command.command,
+    &auth_command.command,        &user_command.command,
+    &role_command.command,        &token_command.command,
+    &fault_command.command,       NULL,
 };
 
 static const char *const outputs[] = {"text", "json", NULL};
@@ -108,12 +93,14 @@ static const char footer[] =
     "9 older than the history, 70 internal error.\n";
 
 static const char *const meant[] = {
-    "set",        "put",         "del",    "delete",      "rm",        "delete",        "remove",
-    "delete",     "ls",          "scan",   "list",        "scan",      "keys",          "scan",
-    "members",    "member list", "incr",   "add",         "elect",     "lock",          "export",
-    "dump",       "import",      "load",   "users",       "user list", "roles",         "role list",
-    "tokens",     "token list",  "whoami", "auth status", "passwd",    "user password", "indexes",
-    "index list", "query",       "find",   NULL};
+    "set",    "put",         "del",     "delete",        "rm",      "delete",
+    "remove", "delete",      "ls",      "scan",          "list",    "scan",
+    "keys",   "scan",        "members", "member list",   "incr",    "add",
+    "elect",  "lock",        "export",  "dump",          "import",  "load",
+    "users",  "user list",   "roles",   "role list",     "tokens",  "token list",
+    "whoami", "auth status", "passwd",  "user password", "indexes", "index list",
+    "shards", "shard list",  "split",   "shard move",    "query",   "find",
+    NULL};
 
 static int start_options(bool offline, struct err *err)
 {

@@ -5,13 +5,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "cmd/raftkv-ctl/mirror.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/secret.h"
-#include "lib/client/auth.h"
+#include "lib/client/credentials.h"
 #include "lib/net/url.h"
 
 enum { SETTLE_US = 3000000 }; /* the target has heard of the offer after this time */
@@ -124,27 +123,16 @@ static int check_target(const struct start *s, struct err *err)
     return m->broken ? err_set(err, ERR_CONFLICT, "the mirror cannot go on: %s", m->problem) : 0;
 }
 
-static int ask_enabled(struct ctl *c, struct client *cluster, bool *enabled, struct err *err)
-{
-    struct reply_auth caller;
-    int code = client_auth_read(cluster, REPLY_CALLER, NULL, &c->reply, &caller, err);
-    if (code != 0)
-        return code;
-    *enabled = caller.subjects->enabled;
-    reply_auth_release(&caller);
-    return 0;
-}
-
 /* The copy replaces the target's users, and also whether it asks for them. */
 static int check_users(struct start *s, struct err *err)
 {
     bool source = false, target = false;
     if (s->standby.side.role != MIRROR_NONE)
         return 0;
-    int code = ask_enabled(s->c, s->target, &target, err);
+    int code = ctl_auth_enabled(s->c, s->target, &target, err);
     if (code != 0)
         return target_failed(code, err);
-    code = target ? ask_enabled(s->c, s->source->client, &source, err) : 0;
+    code = target ? ctl_auth_enabled(s->c, s->source->client, &source, err) : 0;
     if (code != 0 || source || !target)
         return code;
     return err_set(err, ERR_CONFLICT,
@@ -233,30 +221,6 @@ static int bind_both(struct start *s, struct buf *source, struct buf *standby, s
 
 /* ---- the wait ---- */
 
-struct progress {
-    bool terminal, on_screen;
-    struct err told; /* the last trouble that was printed */
-};
-
-static void progress_clear(struct progress *p)
-{
-    if (p->on_screen)
-        fputs("\r\033[K", stderr);
-    p->on_screen = false;
-}
-
-static void progress_show(struct progress *p, uint64_t copied, const char *trouble)
-{
-    if (trouble[0] && strcmp(trouble, p->told.text) != 0) {
-        progress_clear(p);
-        err_set(&p->told, 0, "%s", trouble);
-        ctl_note("mirror start: still waiting: %s", p->told.text);
-    }
-    if (p->terminal)
-        fprintf(stderr, "\r\033[Kcopying: %" PRIu64 " keys", copied);
-    p->on_screen = p->terminal;
-}
-
 /* The clusters copy by themselves, so the wait outlasts elections and outages. While the users are
  * being copied, the target may accept no credentials at all. */
 static int await_copy(struct start *s, struct err *err)
@@ -265,7 +229,7 @@ static int await_copy(struct start *s, struct err *err)
     uint64_t deadline_us =
         wait_ms == MIRROR_WAIT_FOREVER ? UINT64_MAX : clock_now_us() + wait_ms * 1000;
     uint64_t settled_us = clock_now_us() + SETTLE_US;
-    struct progress progress = {.terminal = isatty(STDERR_FILENO)};
+    struct waiting progress = {.command = "mirror start"};
     const struct api_mirror *m = &s->standby;
     struct err why;
     do {
@@ -275,9 +239,10 @@ static int await_copy(struct start *s, struct err *err)
         /* At first, the target's news of the source may be from before the offer. */
         bool outdated =
             m->partner_heard && m->partner_role == MIRROR_NONE && clock_now_us() < settled_us;
-        progress_show(&progress, m->copied, code != 0 ? why.text : outdated ? "" : m->problem);
+        waiting_explain(&progress, code != 0 ? why.text : outdated ? "" : m->problem);
+        waiting_copied(&progress, m->copied);
     } while (poll_wait(deadline_us));
-    progress_clear(&progress);
+    waiting_clear(&progress);
     if (m->side.role != MIRROR_COPYING)
         return 0;
     if (m->broken)

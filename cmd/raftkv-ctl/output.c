@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
 #include "lib/base/check.h"
@@ -126,6 +127,31 @@ const char *shown_bytes(struct slice key, char out[SHOWN_KEY_BYTES])
     }
     snprintf(out + at, SHOWN_KEY_BYTES - at, "\"");
     return out;
+}
+
+/* ---- progress ---- */
+
+void waiting_clear(struct waiting *p)
+{
+    if (p->on_screen)
+        fputs("\r\033[K", stderr);
+    p->on_screen = false;
+}
+
+void waiting_explain(struct waiting *p, const char *reason)
+{
+    if (!reason[0] || strcmp(reason, p->told.text) == 0)
+        return;
+    waiting_clear(p);
+    err_set(&p->told, 0, "%s", reason);
+    ctl_note("%s: still waiting: %s", p->command, p->told.text);
+}
+
+void waiting_copied(struct waiting *p, uint64_t keys)
+{
+    p->on_screen = isatty(STDERR_FILENO);
+    if (p->on_screen)
+        fprintf(stderr, "\r\033[Kcopying: %" PRIu64 " keys", keys);
 }
 
 /* ---- tables ---- */

@@ -5,6 +5,8 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
+#include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,12 +16,14 @@
 
 #include "cmd/raftkv-ctl/child.h"
 #include "lib/base/check.h"
+#include "lib/base/mem.h"
 #include "lib/base/text_file.h"
+#include "lib/kv/shard.h"
 #include "lib/net/http_server.h"
 
 enum {
     VARIABLE_BYTES = 64 << 10, /* Linux allows 128 KiB for one variable */
-    CURSOR_FILE_BYTES = 64,
+    CURSOR_FILE_BYTES = 1 << 20,
     RETRY_US = 250 * 1000,
 };
 
@@ -66,10 +70,91 @@ static const struct opt watch_options[] = {
     },
 };
 
-/* ---- the cursor file: one line with the first version that has not been handled ---- */
+/* A range of keys that lies within one shard. Each part but the first has a thread. */
+struct part {
+    struct follower *f;
+    struct part *next; /* in the order of the keys */
+    struct shard_border start;
+    struct client_watch *watch;
+    struct client_reply reply;
+    uint64_t position; /* the first version that has not been handled, or CLIENT_NOW */
+    pthread_t thread;
+    bool running, interrupted;
+};
 
-/* Leaves `from` unchanged if the file does not exist. */
-static int cursor_read(const char *path, uint64_t *from, struct err *err)
+/* The mutex protects all of it, and is held while events are handled. */
+struct follower {
+    struct ctl *c;
+    const char *const *command; /* NULL: print the events */
+    struct part first;
+    uint64_t events;
+    bool begun;
+    bool divisible; /* the position is not a version that the user has chosen in one shard */
+    int status;
+    atomic_bool ended;
+    pthread_mutex_t mutex;
+};
+
+/* Divides a part at `border`, and returns the upper half, or NULL. */
+static struct part *part_split(struct part *p, struct slice border, uint64_t position,
+                               struct err *err)
+{
+    struct client_watch *watch = client_watch_split(p->watch, border, position, err);
+    if (!watch)
+        return NULL;
+    struct part *upper = mem_zalloc(sizeof(*upper));
+    *upper = (struct part){.f = p->f, .next = p->next, .watch = watch, .position = position};
+    shard_border_set(&upper->start, border);
+    client_reply_init(&upper->reply);
+    p->next = upper;
+    return upper;
+}
+
+/* ---- the cursor file: a line for each part, with its position and, after the first, its start in hex ---- */
+
+static bool parse_line(char *line, uint64_t *position, struct shard_border *start)
+{
+    char *hex = strchr(line, ' ');
+    start->len = 0;
+    if (hex)
+        *hex++ = '\0';
+    for (; hex && hex[0]; hex += 2) {
+        if (strspn(hex, "0123456789abcdef") < 2 || start->len == sizeof(start->data))
+            return false;
+        start->data[start->len++] = (uint8_t)strtoul((const char[]){hex[0], hex[1], 0}, NULL, 16);
+    }
+    *position = CLIENT_NOW;
+    return strcmp(line, "now") == 0 ||
+           (opt_parse_uint(line, position) == 0 && *position <= API_NUMBER_MAX);
+}
+
+static int cursor_invalid(const char *path, struct err *err)
+{
+    return err_set(err, ERR_USAGE,
+                   "%s is not a cursor file, which holds one version for each range", path);
+}
+
+static int cursor_parse(struct follower *f, const char *path, char *text,
+                        struct client_watch_options *options, struct err *err)
+{
+    struct shard_border start;
+    struct part *p = &f->first;
+    if (!parse_line(strsep(&text, "\n"), &options->from, &start) || start.len > 0)
+        return cursor_invalid(path, err);
+    p->watch = client_watch_new(f->c->client, options);
+    for (uint64_t position; p && text && text[0];) {
+        if (watch_key || !parse_line(strsep(&text, "\n"), &position, &start) ||
+            slice_compare(shard_key(&start), shard_key(&p->start)) <= 0)
+            return cursor_invalid(path, err);
+        p = part_split(p, shard_key(&start), position, err);
+    }
+    f->divisible = true;
+    return p ? 0 : err->code;
+}
+
+/* Creates the watches of the parts, and sets `options->from`, if the file exists. */
+static int cursor_read(struct follower *f, const char *path, struct client_watch_options *options,
+                       struct err *err)
 {
     struct buf text;
     if (strcmp(path, "-") == 0 || path[0] == '\0')
@@ -77,17 +162,32 @@ static int cursor_read(const char *path, uint64_t *from, struct err *err)
     if (access(path, F_OK) != 0 && errno == ENOENT)
         return 0;
     int code = text_file_whole(path, CURSOR_FILE_BYTES, &text, err);
-    if (code == 0 && text.len > 0 && text.data[text.len - 1] == '\n')
-        text.data[--text.len] = '\0';
-    if (code == ERR_TOO_LARGE ||
-        (code == 0 && (text.len == 0 || opt_parse_uint((const char *)text.data, from) != 0 ||
-                       *from > API_NUMBER_MAX)))
-        code = err_set(err, ERR_USAGE, "%s is not a cursor file, which holds one version", path);
+    if (code == ERR_TOO_LARGE || (code == 0 && text.len == 0))
+        code = cursor_invalid(path, err);
+    else if (code == 0)
+        code = cursor_parse(f, path, (char *)text.data, options, err);
     buf_release(&text);
     return code;
 }
 
-static int cursor_write(const char *path, uint64_t next, struct err *err)
+static bool put_parts(int fd, const struct part *p)
+{
+    struct buf text;
+    buf_init(&text, CURSOR_FILE_BYTES);
+    int code = 0;
+    for (; p && code == 0; p = p->next) {
+        code = p->position == CLIENT_NOW ? buf_append_str(&text, "now")
+                                         : buf_printf(&text, "%" PRIu64, p->position);
+        for (size_t i = 0; i < p->start.len && code == 0; i++)
+            code = buf_printf(&text, "%s%02x", i == 0 ? " " : "", p->start.data[i]);
+        code = code ? code : buf_append_byte(&text, '\n');
+    }
+    bool written = code == 0 && dprintf(fd, "%s", (const char *)text.data) >= 0;
+    buf_release(&text);
+    return written;
+}
+
+static int cursor_write(const char *path, const struct part *parts, struct err *err)
 {
     char partial[PATH_MAX];
     if (snprintf(partial, sizeof(partial), "%s.partial", path) >= (int)sizeof(partial))
@@ -96,8 +196,7 @@ static int cursor_write(const char *path, uint64_t next, struct err *err)
     if (fd < 0)
         return err_errno(err, ERR_USAGE, errno, "cannot create %s", partial);
     int code = 0;
-    if (dprintf(fd, "%" PRIu64 "\n", next) < 0 || fdatasync(fd) != 0 ||
-        rename(partial, path) != 0) {
+    if (!put_parts(fd, parts) || fdatasync(fd) != 0 || rename(partial, path) != 0) {
         code = err_errno(err, ERR_IO, errno, "cannot write %s", path);
         unlink(partial);
     }
@@ -190,17 +289,11 @@ static int run_for_event(const char *const *command, const struct reply_event *e
 
 /* ---- the loop ---- */
 
-struct follower {
-    struct ctl *c;
-    const char *const *command; /* NULL: print the events */
-    uint64_t events, saved;
-    bool begun, interrupted;
-};
-
 /* The position is saved only after all events before it, so a version that was handled in part is
  * reported again as a whole. */
-static int handle(struct follower *f, const struct reply_events *events)
+static int handle(struct part *p, const struct reply_events *events)
 {
+    struct follower *f = p->f;
     struct err err;
     for (size_t i = 0; i < events->count; i++, f->events++) {
         int status =
@@ -212,27 +305,32 @@ static int handle(struct follower *f, const struct reply_events *events)
     }
     if (fflush(stdout) != 0 || ferror(stdout))
         return EXIT_INTERNAL;
-    if (!watch_cursor_file || events->next == f->saved)
+    bool unchanged = f->begun && events->next == p->position;
+    p->position = events->next;
+    if (!watch_cursor_file || unchanged)
         return EXIT_DONE;
-    f->saved = events->next;
-    int code = cursor_write(watch_cursor_file, events->next, &err);
+    int code = cursor_write(watch_cursor_file, &f->first, &err);
     return code == 0 ? EXIT_DONE : ctl_failed(f->c, code, &err, NULL);
 }
 
 /* Returns EXIT_DONE if the watch goes on. Once it has begun, it outlasts any outage. */
-static int failed(struct follower *f, int code, const struct err *err)
+static int failed(struct part *p, int code, const struct err *err)
 {
-    bool outage = client_exit_status(code, &f->c->reply) == EXIT_UNAVAILABLE &&
-                  code != ERR_WRONG_CLUSTER && code != ERR_UPGRADE_PENDING;
+    struct follower *f = p->f;
+    bool outage = client_exit_status(code, &p->reply) == EXIT_UNAVAILABLE &&
+                  code != ERR_CROSS_SHARD && code != ERR_WRONG_SHARD && code != ERR_WRONG_CLUSTER &&
+                  code != ERR_UPGRADE_PENDING;
     /* A proxy in front of nodes that are down answers without a RaftKV error. */
-    if (f->begun && (outage || (code == ERR_INTERNAL && !f->c->reply.node[0]))) {
-        if (!f->interrupted)
+    if (f->begun && (outage || (code == ERR_INTERNAL && !p->reply.node[0]))) {
+        if (!p->interrupted)
             ctl_note("watch: interrupted, and trying again: %s", err->text);
-        f->interrupted = true;
-        usleep(RETRY_US);
+        p->interrupted = true;
         return EXIT_DONE;
     }
+    const struct client_reply unused = f->c->reply;
+    f->c->reply = p->reply;
     int status = ctl_failed(f->c, code, err, NULL);
+    f->c->reply = unused;
     if (code == ERR_COMPACTED)
         ctl_note("watch: any events before the history cannot be reported; %sstart again with "
                  "--from 0, which reports the present state first",
@@ -240,34 +338,112 @@ static int failed(struct follower *f, int code, const struct err *err)
     return status;
 }
 
-static int follow(struct follower *f, struct client_watch *watch)
+static bool has_enough(const struct follower *f)
 {
-    for (bool enough = false; !enough;) {
+    bool enough = watch_limit > 0 && f->events >= watch_limit;
+    for (const struct part *p = &f->first; p && enough; p = p->next)
+        enough = p->position > 0;
+    return enough;
+}
+
+static int take(struct part *p, const struct reply_events *events)
+{
+    struct follower *f = p->f;
+    if (p->interrupted)
+        ctl_note("watch: continuing at %s", p->reply.endpoint);
+    if (!f->begun && events->count == 0 && events->next > events->index + 1)
+        ctl_note("watch: waiting for version %" PRIu64 "; the cluster is at version %" PRIu64,
+                 events->next, events->index);
+    int status = handle(p, events);
+    f->begun = f->divisible = true;
+    p->interrupted = false;
+    f->ended = has_enough(f);
+    return status;
+}
+
+static void *follow(void *part);
+
+static int part_start(struct part *p)
+{
+    int error = pthread_create(&p->thread, NULL, follow, p);
+    p->running = error == 0;
+    if (error != 0)
+        ctl_note("watch: cannot start a thread: %s", strerror(error));
+    return error == 0 ? EXIT_DONE : EXIT_INTERNAL;
+}
+
+static int divide(struct part *p, struct err *err)
+{
+    struct slice border = client_watch_border(p->watch);
+    if (!p->f->divisible || slice_compare(border, shard_key(&p->start)) <= 0 ||
+        (p->next && slice_compare(border, shard_key(&p->next->start)) >= 0))
+        return failed(p, ERR_CROSS_SHARD, err);
+    struct part *upper = part_split(p, border, p->position, err);
+    return upper ? part_start(upper) : ctl_failed(p->f->c, err->code, err, NULL);
+}
+
+static void *follow(void *part)
+{
+    struct part *p = part;
+    struct follower *f = p->f;
+    while (!f->ended) {
         struct reply_events events;
         struct err err;
-        int code = client_watch_next(watch, &f->c->reply, &events, &err);
-        if (code == 0 && f->interrupted)
-            ctl_note("watch: continuing at %s", f->c->reply.endpoint);
-        if (code == 0 && !f->begun && events.count == 0 && events.next > events.index + 1)
-            ctl_note("watch: waiting for version %" PRIu64 "; the cluster is at version %" PRIu64,
-                     events.next, events.index);
-        int status = code == 0 ? handle(f, &events) : failed(f, code, &err);
-        if (code == 0) {
-            f->begun = true;
-            f->interrupted = false;
-            enough = watch_limit > 0 && f->events >= watch_limit && events.next > 0;
-            reply_events_release(&events);
+        int code = client_watch_next(p->watch, &p->reply, &events, &err);
+        pthread_mutex_lock(&f->mutex);
+        if (!f->ended) {
+            f->status = code == 0                 ? take(p, &events)
+                        : code == ERR_CROSS_SHARD ? divide(p, &err)
+                                                  : failed(p, code, &err);
+            f->ended = f->ended || f->status != EXIT_DONE;
         }
-        if (status != EXIT_DONE)
-            return status;
+        pthread_mutex_unlock(&f->mutex);
+        if (code == 0)
+            reply_events_release(&events);
+        else if (p->interrupted && !f->ended)
+            usleep(RETRY_US);
     }
-    return EXIT_DONE;
+    return NULL;
+}
+
+static bool has_ended(void *follower)
+{
+    return ((struct follower *)follower)->ended;
+}
+
+static int follow_all(struct follower *f)
+{
+    pthread_mutex_lock(&f->mutex);
+    for (struct part *p = f->first.next; p && !f->ended; p = p->next) {
+        f->status = part_start(p);
+        f->ended = f->status != EXIT_DONE;
+    }
+    pthread_mutex_unlock(&f->mutex);
+    follow(&f->first);
+    pthread_mutex_lock(&f->mutex); /* no part is added after this */
+    pthread_mutex_unlock(&f->mutex);
+    for (struct part *p = f->first.next; p; p = p->next)
+        if (p->running)
+            pthread_join(p->thread, NULL);
+    return f->status;
+}
+
+static void release_parts(struct follower *f)
+{
+    for (struct part *p = &f->first, *next; p; p = next) {
+        next = p->next;
+        client_watch_free(p->watch);
+        client_reply_release(&p->reply);
+        if (p != &f->first)
+            mem_free(p);
+    }
 }
 
 static int run_watch(struct ctl *c, int argc, const char *const *argv)
 {
     int own = child_own_operands(argc, argv);
-    struct follower f = {.c = c, .command = own < argc ? argv + own : NULL, .saved = CLIENT_NOW};
+    struct follower f = {
+        .c = c, .command = own < argc ? argv + own : NULL, .mutex = PTHREAD_MUTEX_INITIALIZER};
     struct client_watch_options options = {.key =
                                                watch_key ? slice_str(watch_key) : slice_of(NULL, 0),
                                            .range.prefix = slice_str(own > 0 ? argv[0] : ""),
@@ -283,13 +459,19 @@ static int run_watch(struct ctl *c, int argc, const char *const *argv)
         (opt_parse_uint(watch_from, &options.from) != 0 || options.from > API_NUMBER_MAX))
         return command_usage(c->command, "--from: '%.64s' is neither a version nor now",
                              watch_from);
-    if (watch_cursor_file && cursor_read(watch_cursor_file, &options.from, &err) != 0)
-        return ctl_failed(c, err.code, &err, NULL);
+    f.first.f = &f;
+    f.divisible = options.from == 0 || options.from == CLIENT_NOW;
+    client_reply_init(&f.first.reply);
+    client_set_stop(c->client, has_ended, &f);
+    int code = watch_cursor_file ? cursor_read(&f, watch_cursor_file, &options, &err) : 0;
+    f.first.position = options.from;
+    if (!f.first.watch)
+        f.first.watch = client_watch_new(c->client, &options);
     child_export(c);
     signal(SIGCHLD, SIG_DFL); /* if it were ignored, CMD's status would be discarded */
-    struct client_watch *watch = client_watch_new(c->client, &options);
-    int status = follow(&f, watch);
-    client_watch_free(watch);
+    int status = code == 0 ? follow_all(&f) : ctl_failed(c, code, &err, NULL);
+    release_parts(&f);
+    client_set_stop(c->client, NULL, NULL);
     return status;
 }
 

@@ -13,7 +13,7 @@ int api_error_from(struct api_error *e, const struct err *err, enum outcome outc
     e->retryable = err->code == ERR_NO_LEADER || err->code == ERR_OVERLOADED ||
                    err->code == ERR_AGAIN || err->code == ERR_CONFLICT ||
                    err->code == ERR_SHUTTING_DOWN || err->code == ERR_STANDBY ||
-                   err->code == ERR_MOVING;
+                   err->code == ERR_MOVING || err->code == ERR_WRONG_SHARD;
     snprintf(e->message, sizeof(e->message), "%s", err->text);
     return e->code;
 }

@@ -28,7 +28,7 @@ enum api_op {
     API_LOCK,         /* a put with CONDITION_ABSENT, a lease or a TTL, and wait_ms */
     API_COMPACT,      /* version; see TXN_COMPACT */
     API_ADVANCE,      /* version; see TXN_ADVANCE */
-    API_LEASE_GRANT,  /* ttl_ms, and lease if the client chooses the id */
+    API_LEASE_GRANT, /* ttl_ms, lease if the client chooses the id, and optionally key as its home */
     API_LEASE_RENEW,  /* lease */
     API_LEASE_REVOKE, /* lease */
     API_LEASE_LIST,   /* `read`, and cursor and limit of `scan` */
@@ -48,6 +48,13 @@ enum api_op {
     API_MIRROR_CHANGE,   /* mirror; the response is that of API_MIRROR_STATUS */
     API_MIRROR_EXCHANGE, /* between clusters: `value` and the response's `page` are mirror messages */
     API_MIRROR_LOST,     /* cursor and limit of `scan`; it is linearizable */
+    API_SHARDS,
+    API_SHARD_CHANGE,   /* shard_change; the response is that of API_SHARDS */
+    API_SHARD_EXCHANGE, /* between shards: `value` and the response's `page` are shard messages */
+    API_SHARD_CALL,     /* between shards: they are a request and a response; see shard_call.h */
+    /* These are sent only within API_SHARD_CALL. */
+    API_SHARD_SYNC, /* version: it fails with ERR_MOVING unless the shard has that catalog */
+    API_LEASE_FIND, /* lease: the response's `page` is its home, or NULL if the shard does not have it */
     API_UPGRADE,
     API_STATUS,
     API_MEMBERS,
@@ -143,6 +150,12 @@ enum api_auth_subject {
     API_AUTH_TOKENS, /* those of the user `name`, or all if that is empty */
 };
 
+/* A request that spans shards is served in segments, each by the owner of a border. */
+struct api_segment {
+    bool given;
+    struct slice start; /* a read fails with ERR_WRONG_SHARD unless the shard owns this key */
+};
+
 struct api_fault;
 struct api_watch;
 
@@ -160,6 +173,7 @@ struct api_request {
     bool etcd_limits;
     struct api_session session;
     struct api_read_options read;
+    struct api_segment segment;
     struct slice key, value;
     /* The server checks the ranges of these arguments, and how they are combined. */
     const struct api_fence *fences;
@@ -207,6 +221,8 @@ struct api_request {
         /* One of the steps that an operator asks for. MIRROR_SEAL stands for the whole switch: it is answered
          * when the partner has opened, or when the switch has failed. */
         struct mirror_step mirror;
+        /* One of the steps that an operator asks for. The server adds `self` and `own_urls`. */
+        struct shard_step shard_change;
         struct api_watch *watch;          /* see watch.h */
         struct api_change_request change; /* membership changes, leadership transfer */
         bool primary;                     /* readiness: the cluster must also own its keys */
@@ -239,7 +255,9 @@ struct api_response {
      * held. For a delete or batch, `written` has the same meaning with and without a fence. */
     struct slice results;           /* see txn_result_next */
     const struct txn_result *first; /* the first of them, decoded; NULL if there is none */
-    bool results_gone;              /* only the outcome, version and timestamp are known */
+    /* For a segment: the border at which the next one starts. It is empty after the last. */
+    struct slice segment_end;
+    bool results_gone; /* only the outcome, version and timestamp are known */
     union {
         struct {
             uint64_t version, timestamp_ms;
@@ -272,6 +290,7 @@ struct api_response {
         const struct api_status *status; /* status, members, changes, leadership transfer */
         const struct api_mirror *mirror;
         const struct api_lost *lost;
+        const struct api_shards *shards;
         const struct api_node *node;
         const struct api_leader *leader;
         const struct api_readiness *readiness;
@@ -351,6 +370,7 @@ struct api_call {
     /* Set by the server, which sees each response before the responder does. */
     enum outcome refused_outcome; /* the outcome to report if the call is refused without effect */
     bool decoded;                 /* the request has its arguments; see server_reject */
+    bool routed;                  /* the router of shards has taken it over */
     api_finisher *finish;
     void *server;
     struct api_guard guard;

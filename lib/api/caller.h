@@ -36,6 +36,8 @@ enum api_protocol { API_BY_HTTP, API_BY_GRPC, API_BY_ETCD_GRPC, API_BY_ETCD_JSON
 struct api_caller {
     const char *cluster; /* the cluster that the caller expects; NULL: any */
     bool member;         /* another member sent the request, so it is not forwarded again */
+    bool direct;         /* it is to be told the owner of a key, instead of being forwarded there */
+    bool shard; /* another shard has forwarded it; the proof is API_ASSERTED, and it is direct */
     enum api_protocol protocol;
     uint8_t address[16]; /* of the connection's other end: IPv6, or IPv4 mapped to it */
     /* A token or password takes precedence over a certificate; see server_visitor_credentials. */

@@ -24,7 +24,7 @@
 #include <endian.h>
 #include <string.h>
 
-#include "lib/api/types.h"
+#include "lib/api/api.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/kv/history.h"
@@ -37,6 +37,7 @@ enum {
     CURSOR_REVERSE = 1,
     CURSOR_KEYS_ONLY = 2,
     CURSOR_AT = 4,
+    CURSOR_FROM_BORDER = 8,
     CURSOR_AT_BYTES = 8,
     CURSOR_FIELDS = 4,
     CURSOR_HEAD_BYTES = 2 + 2 * CURSOR_FIELDS,
@@ -133,8 +134,8 @@ static int unseal(struct slice text, uint64_t restored, size_t head_bytes,
 
 /* ---- scans ---- */
 
-int scan_cursor_encode(const struct state_scan *scan, uint64_t restored, struct slice last_key,
-                       struct buf *out)
+static int encode_scan(const struct state_scan *scan, uint64_t restored, struct slice last_key,
+                       unsigned flags, struct buf *out)
 {
     ASSERT(last_key.len > 0 && last_key.len <= LIMIT_KEY_BYTES);
     ASSERT(starts_with(last_key, scan->prefix));
@@ -142,7 +143,7 @@ int scan_cursor_encode(const struct state_scan *scan, uint64_t restored, struct 
         return ERR_TOO_LARGE;
     uint8_t raw[CURSOR_RAW_MAX];
     raw[0] = CURSOR_VERSION;
-    raw[1] = (uint8_t)((scan->reverse ? CURSOR_REVERSE : 0) |
+    raw[1] = (uint8_t)(flags | (scan->reverse ? CURSOR_REVERSE : 0) |
                        (scan->keys_only ? CURSOR_KEYS_ONLY : 0) | (scan->at ? CURSOR_AT : 0));
     put16(raw + 2, scan->prefix.len);
     put16(raw + 4, scan->start.len);
@@ -161,6 +162,20 @@ int scan_cursor_encode(const struct state_scan *scan, uint64_t restored, struct 
         len += sizeof(at);
     }
     return seal(raw, len, restored, out);
+}
+
+int scan_cursor_encode(const struct state_scan *scan, uint64_t restored, struct slice last_key,
+                       struct buf *out)
+{
+    return encode_scan(scan, restored, last_key, 0, out);
+}
+
+int scan_cursor_encode_border(const struct state_scan *scan, uint64_t restored, struct slice border,
+                              struct buf *out)
+{
+    struct state_scan next = *scan;
+    next.at = scan->at ? API_AT_NOW : 0;
+    return encode_scan(&next, restored, border, scan->reverse ? 0 : CURSOR_FROM_BORDER, out);
 }
 
 static void cursor_init(struct scan_cursor *c)
@@ -201,12 +216,14 @@ int scan_cursor_decode(struct slice text, uint64_t restored, struct scan_cursor 
         len -= CURSOR_AT_BYTES; /* the head alone is longer */
         memcpy(&at, raw + len, sizeof(at));
         at = le64toh(at);
-        if (at == 0 || at > API_NUMBER_MAX)
+        if (at == 0 || (at > API_NUMBER_MAX && at != API_AT_NOW))
             return err_set(err, ERR_BAD_REQUEST, bad);
     }
-    if (raw[1] & ~(CURSOR_REVERSE | CURSOR_KEYS_ONLY | CURSOR_AT) || start_len > LIMIT_KEY_BYTES ||
-        end_len > LIMIT_KEY_BYTES || after_len == 0 || after_len > LIMIT_KEY_BYTES ||
-        prefix_len > after_len || CURSOR_HEAD_BYTES + start_len + end_len + after_len != len)
+    if (raw[1] & ~(CURSOR_REVERSE | CURSOR_KEYS_ONLY | CURSOR_AT | CURSOR_FROM_BORDER) ||
+        ((raw[1] & CURSOR_FROM_BORDER) && (raw[1] & CURSOR_REVERSE)) ||
+        start_len > LIMIT_KEY_BYTES || end_len > LIMIT_KEY_BYTES || after_len == 0 ||
+        after_len > LIMIT_KEY_BYTES || prefix_len > after_len ||
+        CURSOR_HEAD_BYTES + start_len + end_len + after_len != len)
         return err_set(err, ERR_BAD_REQUEST, bad);
     struct slice start = slice_of(raw + CURSOR_HEAD_BYTES, start_len);
     struct slice end = slice_of(start.data + start_len, end_len);
@@ -225,6 +242,7 @@ int scan_cursor_decode(struct slice text, uint64_t restored, struct scan_cursor 
     ASSERT(code == 0);
     c->reverse = raw[1] & CURSOR_REVERSE;
     c->keys_only = raw[1] & CURSOR_KEYS_ONLY;
+    c->from_border = raw[1] & CURSOR_FROM_BORDER;
     c->at = at;
     return 0;
 }

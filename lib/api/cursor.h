@@ -13,10 +13,14 @@
 struct scan_cursor {
     struct buf prefix, start, end, after;
     bool reverse, keys_only;
-    kv_version at; /* 0: each page shows the present */
+    bool from_border; /* `after` is the first key of the next shard, and so is included */
+    kv_version at;    /* 0: each page shows the present */
 };
 int scan_cursor_encode(const struct state_scan *scan, uint64_t restored, struct slice last_key,
                        struct buf *out);
+/* The same for a page that ends at the border of a shard. With `at`, the next page takes a new version there. */
+int scan_cursor_encode_border(const struct state_scan *scan, uint64_t restored, struct slice border,
+                              struct buf *out);
 int scan_cursor_decode(struct slice text, uint64_t restored, struct scan_cursor *c,
                        struct err *err);
 void scan_cursor_release(struct scan_cursor *c);

@@ -231,7 +231,8 @@ static int add_request(struct builder *b, const struct api_request *q)
         return add_alone(b, (struct txn_step){.kind = TXN_ADVANCE, .number = q->version});
     case API_LEASE_GRANT:
         return add_alone(
-            b, (struct txn_step){.kind = TXN_GRANT, .lease = q->lease, .ttl_ms = q->ttl_ms});
+            b, (struct txn_step){
+                   .kind = TXN_GRANT, .key = q->key, .lease = q->lease, .ttl_ms = q->ttl_ms});
     case API_LEASE_RENEW:
         return add_alone(b, (struct txn_step){.kind = TXN_RENEW, .lease = q->lease});
     case API_LEASE_REVOKE:

@@ -11,6 +11,7 @@
 #include "lib/base/hist.h"
 #include "lib/kv/command.h"
 #include "lib/kv/mirror.h"
+#include "lib/kv/shard.h"
 
 enum {
     API_TIMEOUT_DEFAULT_MS = 5000,
@@ -34,6 +35,14 @@ struct api_found {
     bool held, fence;
 };
 
+/* A range and its owner, as far as a node knows. */
+struct api_owner {
+    struct slice start, end; /* an empty `end` is unbounded */
+    struct digest cluster;
+    kv_version epoch;
+    struct slice urls; /* separated by commas */
+};
+
 struct api_error {
     int code;
     char message[ERR_TEXT_BYTES];
@@ -55,6 +64,8 @@ struct api_error {
     /* For standby: the URLs of the partner's members, separated by commas. It is borrowed, may be NULL, and is
      * not decoded. */
     const char *primary;
+    const struct api_owner
+        *owner;            /* for wrong_shard; it is borrowed, may be NULL, and is not decoded */
     unsigned auth_refusal; /* enum auth_refusal, for API_AUTH_READ and API_AUTH_CHANGE; 0: none */
 };
 
@@ -84,6 +95,18 @@ struct api_leases {
     const struct api_lease_key *keys;
     size_t key_count;
     const char *next; /* the cursor; NULL at the end */
+};
+
+/* ---- shards ---- */
+
+/* A node's map. In a store of one cluster its revision is 0, and it has one row, which names that cluster. */
+struct api_shards {
+    const struct shard_map *map;
+    kv_version version, catalog;  /* as in struct shard_side */
+    uint64_t crossings;           /* at the source of a move */
+    uint64_t copied;              /* at its target: the number of keys */
+    bool whole;                   /* and whether those are all */
+    char trouble[ERR_TEXT_BYTES]; /* on the leader: why the move makes no progress; may be "" */
 };
 
 /* ---- the cluster ---- */

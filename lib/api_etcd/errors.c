@@ -81,6 +81,8 @@ static const struct {
     {ERR_PRECONDITION_FAILED, GRPC_FAILED_PRECONDITION},
     {ERR_WRONG_CLUSTER, GRPC_FAILED_PRECONDITION},
     {ERR_UPGRADE_PENDING, GRPC_FAILED_PRECONDITION},
+    {ERR_CROSS_SHARD, GRPC_FAILED_PRECONDITION},
+    {ERR_WRONG_SHARD, GRPC_FAILED_PRECONDITION},
     {ERR_TOO_STALE, GRPC_UNAVAILABLE},
     {ERR_REMOVED, GRPC_UNAVAILABLE},
     {ERR_UNREACHABLE, GRPC_UNAVAILABLE},
@@ -145,12 +147,12 @@ static enum etcd_error auth_error_of(const struct etcd_exchange *x, const struct
     return e->code == ERR_FORBIDDEN ? ETCD_PERMISSION_DENIED : ETCD_ERRORS;
 }
 
-/* Returns whether a write of clientv3 has been refused because it belongs at the other cluster of a mirror. */
+/* Returns whether a write of clientv3 has been refused because it belongs at another cluster. */
 static bool belongs_elsewhere(const struct etcd_exchange *x, const struct api_error *e)
 {
-    return (e->code == ERR_STANDBY || e->code == ERR_MOVING) && e->outcome != OUTCOME_UNKNOWN &&
-           x->method->shape == ETCD_UNARY && (x->method->access & API_WRITES) &&
-           !x->transport->json;
+    return (e->code == ERR_STANDBY || e->code == ERR_MOVING || e->code == ERR_WRONG_SHARD) &&
+           e->outcome != OUTCOME_UNKNOWN && x->method->shape == ETCD_UNARY &&
+           (x->method->access & API_WRITES) && !x->transport->json;
 }
 
 enum grpc_status etcd_status_for(const struct etcd_exchange *x, const struct api_error *e,

@@ -26,6 +26,7 @@ bool etcd_error_passes(const struct etcd_exchange *x, const struct api_error *e)
     case ERR_OVERLOADED:
     case ERR_AGAIN:
     case ERR_MOVING:
+    case ERR_WRONG_SHARD:
     case ERR_SHUTTING_DOWN: return !x->api->quiet; /* it may be the leader's */
     default: return false;
     }

@@ -318,6 +318,7 @@ int grpc_decode_lease(struct grpc_exchange *x, struct slice message, struct err 
         return code;
     q->lease = m.lease;
     q->ttl_ms = m.ttl_ms;
+    q->key = m.key;
     if (q->op != API_LEASE_LIST && q->op != API_LEASE_SHOW)
         return grpc_take_write_options(x, message, m.client, m.seq, err);
     if (message.len > LIMIT_QUERY_BYTES)

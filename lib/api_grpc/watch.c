@@ -144,9 +144,10 @@ static bool done(struct api_call *call, const struct api_response *response)
     static const struct api_error over = {.code = ERR_TIMEOUT,
                                           .message = "wait_ms has passed within a version"};
     struct grpc_watch *g = (struct grpc_watch *)call;
+    bool moved = response->error && response->error->owner && g->watch.position.next > 0;
     if (completed(g))
         end_events(g, false);
-    else if (g->offset == 0 && (g->announced || !response->error))
+    else if (g->offset == 0 && (g->announced || !response->error || moved))
         send_progress(g);
     if (response->error || g->open || g->initial)
         grpc_answer_error(&g->x, response->error ? response->error : &over);

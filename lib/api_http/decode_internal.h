@@ -45,4 +45,7 @@ int header_once(const struct http_request *r, const char *name, const char **val
 /* Decodes If-Match and If-None-Match, or refuses them if the operation has no such condition. */
 int decode_conditions(struct http_exchange *x, struct err *err);
 
+/* Initialises `out` with the URLs of `list`, which this destroys, in the form that members use. */
+int complete_urls(char *list, struct buf *out, struct err *err);
+
 #endif

@@ -155,6 +155,8 @@ struct mirror_route {
 };
 extern const struct mirror_route mirror_routes[];
 extern const size_t mirror_route_count;
+extern const struct operation_route shard_routes[];
+extern const size_t shard_route_count;
 /* These serve the link. */
 const struct operation_route *mirror_route_of(const struct api_request *q);
 void mirror_change_encode(const struct mirror_step *step, struct buf *body);

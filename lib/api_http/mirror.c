@@ -6,8 +6,7 @@
 #include "lib/json/api_mirror.h"
 #include "lib/net/url.h"
 
-/* Writes the URLs of `list`, which this destroys, in the form that members use. */
-static int complete_urls(char *list, struct buf *out, struct err *err)
+int complete_urls(char *list, struct buf *out, struct err *err)
 {
     char url[LIMIT_URL_BYTES + 1];
     buf_init(out, MIRROR_URLS_BYTES);

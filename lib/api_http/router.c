@@ -333,6 +333,10 @@ static int check_headers(const struct http_request *r, const struct http_route *
         caller->cluster = http_request_header(r, "RaftKV-Cluster", &count);
     if (count > 1)
         return err_set(err, ERR_BAD_REQUEST, "RaftKV-Cluster is given %u times", count);
+    const char *direct = http_request_header(r, "RaftKV-Direct", NULL);
+    caller->direct = direct != NULL;
+    if (direct && strcmp(direct, "1") != 0)
+        return err_set(err, ERR_BAD_REQUEST, "RaftKV-Direct must be 1");
     if (!for_keys && route->body != BODY_PEER &&
         (http_request_header(r, "If-Match", NULL) || http_request_header(r, "If-None-Match", NULL)))
         return err_set(err, ERR_BAD_REQUEST, "If-Match and If-None-Match are not supported here");
@@ -437,6 +441,8 @@ struct http_api *http_api_new(struct loop *loop, struct server *server,
         add_operation(api, &auth_routes[i].route);
     for (size_t i = 0; i < mirror_route_count; i++)
         add_operation(api, &mirror_routes[i].route);
+    for (size_t i = 0; i < shard_route_count; i++)
+        add_operation(api, &shard_routes[i]);
     http_api_mount(api, &(struct http_routes){
                             .table = own, .count = sizeof(own) / sizeof(own[0]), .self = api});
     return api;

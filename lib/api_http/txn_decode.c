@@ -62,8 +62,11 @@ int decode_lease_write(struct http_exchange *x, struct slice argument, struct er
     struct api_request *q = &x->call.request;
     int code = decode_write_parameters(x, err);
     code = code ? code : decode_write_headers(x, err);
-    if (q->op == API_LEASE_GRANT)
-        return code ? code : api_grant_decode(x->http->body, &q->ttl_ms, err);
+    if (q->op == API_LEASE_GRANT) {
+        code = code ? code : api_grant_decode(x->http->body, &q->ttl_ms, &x->bytes, err);
+        q->key = slice_of(x->bytes.data, x->bytes.len);
+        return code;
+    }
     code = code ? code : decode_lease_id(x, argument, err);
     return code ? code : api_empty_request_decode(x->http->body, err);
 }

@@ -11,6 +11,7 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
+#include "lib/base/prng.h"
 #include "lib/json/api_watch.h"
 #include "lib/server/watch.h"
 
@@ -31,6 +32,7 @@ struct http_watch {
     struct api_site *site;
     struct http_request *http; /* NULL: the client has gone */
     enum form form;
+    bool direct; /* the client is told the owner of the keys, instead of being redirected there */
     bool streaming;
     bool initial;       /* the initial state is not complete yet */
     bool open;          /* a line has been begun */
@@ -226,12 +228,48 @@ static void end_stream(struct http_watch *h, const struct api_error *e)
     http_stream_close(h->http, slice_of(h->out.data, h->out.len), whole);
 }
 
+/* Appends the request's URL at one of the owner's nodes, which varies so that a retry gets past a node that is
+ * down. Returns false if that would lead a client from https to http. */
+static bool locate(const struct http_watch *h, const struct api_owner *owner, struct buf *out)
+{
+    struct slice chosen = {NULL, 0};
+    uint64_t count = 0;
+    for (size_t at = 0, len; at < owner->urls.len; at += len + 1) {
+        const uint8_t *url = owner->urls.data + at, *comma = memchr(url, ',', owner->urls.len - at);
+        len = comma ? (size_t)(comma - url) : owner->urls.len - at;
+        bool safe = !h->http->encrypted || (len > 6 && memcmp(url, "https:", 6) == 0);
+        if (safe && random_id() % ++count == 0)
+            chosen = slice_of(url, len);
+    }
+    buf_append(out, chosen.data, chosen.len);
+    buf_append_str(out, h->http->query.len > 0 ? "/watch?" : "/watch");
+    buf_append(out, h->http->query.data, h->http->query.len);
+    return count > 0;
+}
+
+static bool send_error(struct http_watch *h, struct reply *reply, const struct api_error *e)
+{
+    struct buf location;
+    buf_init(&location, SHARD_URLS_BYTES + LIMIT_QUERY_BYTES + sizeof("/watch?"));
+    if (e->code == ERR_WRONG_SHARD && e->owner && !h->direct && locate(h, e->owner, &location)) {
+        reply->status = 307;
+        reply->no_store = true;
+        reply_header(reply, "Location", (const char *)location.data);
+    }
+    bool delivered = reply_send_error(h->site, h->http, reply, e);
+    buf_release(&location);
+    return delivered;
+}
+
+/* A long poll whose keys move while it waits gets its position in an ordinary reply, because the same request
+ * would not continue from there at the new owner. */
 static bool send_reply(struct http_watch *h, const struct api_response *response)
 {
+    const struct api_error *e = response->error;
     struct reply reply = {.index = response->index, .by_accept = true};
     reply_header(&reply, "Vary", "Accept");
-    if (response->error)
-        return reply_send_error(h->site, h->http, &reply, response->error);
+    if (e && !(e->owner && h->watch.position.next > 0))
+        return send_error(h, &reply, e);
     close_page(h);
     reply.status = 200;
     reply.content_type = content_types[FORM_POLL];
@@ -352,6 +390,7 @@ void serve_watch(void *self, struct http_request *r, struct slice none)
     (void)none;
     h->site = api->site;
     h->http = r;
+    h->direct = r->caller->direct;
     h->form = form_of(http_request_header(r, "Accept", NULL));
     buf_init(&h->out, OUT_BYTES_MAX);
     h->watch.encoder = api_watch_event_encode;

@@ -46,6 +46,8 @@
     X(INDEX_BUILDING, "index_building", 409, 4) /* the index cannot be used yet */                 \
     X(STANDBY, "standby", 421, 4)               /* another cluster owns the keys */                \
     X(MOVING, "moving", 503, 4)                 /* the keys are being handed over */               \
+    X(WRONG_SHARD, "wrong_shard", 421, 4)       /* another shard owns the key */                   \
+    X(CROSS_SHARD, "cross_shard", 409, 4)       /* the request needs keys of several shards */     \
     /* The remaining codes are internal, and never appear in the API. */                           \
     X(USAGE, "usage", 400, 2)             /* invalid command line */                               \
     X(IO, "io", 500, 70)                  /* a system call failed */                               \

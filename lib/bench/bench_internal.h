@@ -113,6 +113,7 @@ struct worker {
     pthread_t thread;
     unsigned number;
     struct channel *channel;
+    struct bench_shards *shards; /* NULL until a node has named the owner of a key */
     struct bench_client *clients;
     unsigned client_count;
     struct bench_watcher *watchers;
@@ -166,6 +167,9 @@ struct bench_client {
     uint64_t begun_us; /* start of the latency; the scheduled time in an open loop */
     bool again;        /* a refused preload write, to be retried after the pause */
     bool crossed;      /* the request was refused by a standby, and sent to the other cluster */
+    bool relayed;      /* the request goes to the targets, which are to forward it to its shard */
+    struct bench_owner *owner; /* the shard to which it goes; NULL: the targets */
+    unsigned owner_turn;
     uint64_t key_number, version;
     struct buf key, path, body, value, read;
     uint64_t values;  /* values generated so far */
@@ -196,6 +200,15 @@ void bench_client_make_value(struct bench_client *c);
 void bench_client_send(struct bench_client *c, enum step step);
 /* Ends the client's operation, and moves the client to another node if it has failed. */
 void bench_client_end(struct bench_client *c, struct bench_stats_end *end);
+
+/* ---- shards.c ---- */
+
+void bench_shards_free(struct bench_shards *s);
+/* Redirects the request if another shard than that of the targets owns the client's key. */
+void bench_shards_aim(struct bench_client *c, struct channel_request *request);
+/* If the request did not reach the owner of its key, sends it again and returns true. */
+bool bench_shards_follow(struct bench_client *c, const struct channel_reply *reply,
+                         const struct bench_stats_end *end);
 
 /* ---- protocols ---- */
 

@@ -192,12 +192,12 @@ static struct slice trimmed(const char *value, size_t len)
     return slice_of(value, len);
 }
 
-static void take_leader(struct channel_call *call, struct slice name)
+static void take_name(char out[LIMIT_NAME_BYTES + 1], struct slice name)
 {
     if (name.len > LIMIT_NAME_BYTES)
         return;
-    memcpy(call->reply.leader, name.data, name.len);
-    call->reply.leader[name.len] = '\0';
+    memcpy(out, name.data, name.len);
+    out[name.len] = '\0';
 }
 
 static void take_grpc(struct channel_reply *r, const char *line, size_t len)
@@ -221,11 +221,12 @@ static size_t on_header(char *line, size_t size, size_t count, void *argument)
     } else if (len > 7 && strncasecmp(line, "RaftKV-", 7) == 0) {
         if (len > 12 && strncasecmp(line + 7, "Node:", 5) == 0) {
             call->reply.from_node = true;
+            take_name(call->reply.node, trimmed(line + 12, len - 12));
         } else if (len > 13 && strncasecmp(line + 7, "Index:", 6) == 0) {
             call->reply.has_index = true;
             call->reply.index = number_in(line + 13);
         } else if (len > 14 && strncasecmp(line + 7, "Leader:", 7) == 0) {
-            take_leader(call, trimmed(line + 14, len - 14));
+            take_name(call->reply.leader, trimmed(line + 14, len - 14));
         }
     } else if (call->channel->options.grpc) {
         take_grpc(&call->reply, line, len);
@@ -301,7 +302,8 @@ static bool has_body(enum channel_method method)
 
 /* Returns as few headers as possible, because libcurl scans the list a dozen times per request
  * and formats it byte by byte. An entry "Name:" suppresses a header that libcurl would add. */
-static struct curl_slist *usual_headers(const struct channel *c, const char *cluster, bool body)
+static struct curl_slist *usual_headers(const struct channel *c, const char *cluster, bool body,
+                                        bool relayed)
 {
     struct curl_slist *list = curl_usual_append(NULL, "Accept:");
     char line[sizeof("RaftKV-Cluster: ") + HEX128_BYTES];
@@ -309,6 +311,8 @@ static struct curl_slist *usual_headers(const struct channel *c, const char *clu
         snprintf(line, sizeof(line), "RaftKV-Cluster: %s", cluster);
         list = curl_usual_append(list, line);
     }
+    if (!relayed && !c->options.grpc)
+        list = curl_usual_append(list, "RaftKV-Direct: 1");
     if (c->options.authorization && c->options.authorization[0])
         list = curl_usual_append(list, c->options.authorization);
     if (body) {
@@ -349,13 +353,15 @@ static void set_method(struct channel_call *call, enum channel_method method)
 static void set_headers(struct channel_call *call, const struct channel_request *request)
 {
     const struct channel *c = call->channel;
-    bool own = request->condition || request->cluster;
+    bool relayed = request->relayed || call->bytes;
+    bool own = request->condition || request->cluster || relayed;
     if (!own && !call->headers)
         return;
     struct curl_slist *old = call->headers;
     bool body = has_body(call->method);
     call->headers =
-        own ? usual_headers(c, request->cluster ? request->cluster : c->cluster, body) : NULL;
+        own ? usual_headers(c, request->cluster ? request->cluster : c->cluster, body, relayed)
+            : NULL;
     if (request->condition)
         call->headers = curl_usual_append(call->headers, request->condition);
     curl_easy_setopt(call->easy, CURLOPT_HTTPHEADER, own ? call->headers : c->headers[body]);
@@ -532,14 +538,22 @@ int channel_new(const struct channel_options *options, struct channel **out, str
     }
     if (options->cluster && options->cluster[0])
         snprintf(c->cluster, sizeof(c->cluster), "%s", options->cluster);
-    c->headers[0] = usual_headers(c, c->cluster, false);
-    c->headers[1] = usual_headers(c, c->cluster, true);
+    c->headers[0] = usual_headers(c, c->cluster, false, false);
+    c->headers[1] = usual_headers(c, c->cluster, true, false);
     curl_multi_setopt(c->multi, CURLMOPT_SOCKETFUNCTION, on_want);
     curl_multi_setopt(c->multi, CURLMOPT_SOCKETDATA, c);
     curl_multi_setopt(c->multi, CURLMOPT_TIMERFUNCTION, on_timeout);
     curl_multi_setopt(c->multi, CURLMOPT_TIMERDATA, c);
     *out = c;
     return 0;
+}
+
+void channel_set_clusters(struct channel *c, unsigned count)
+{
+    const long each = c->options.connections;
+    curl_multi_setopt(c->multi, CURLMOPT_MAX_HOST_CONNECTIONS, each);
+    curl_multi_setopt(c->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS, each * count);
+    curl_multi_setopt(c->multi, CURLMOPT_MAXCONNECTS, each * count);
 }
 
 void channel_free(struct channel *c)

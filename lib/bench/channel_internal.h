@@ -33,6 +33,7 @@ struct channel_request {
     struct slice body;     /* body of a PUT or POST; borrowed until the response */
     const char *condition; /* a header such as "If-Match: \"7\"", or NULL; copied */
     const char *cluster;   /* replaces the channel's cluster id, unless it is NULL; copied */
+    bool relayed; /* the node may forward it to another shard, as it may a stream or a gRPC call */
 };
 
 struct channel_reply {
@@ -48,7 +49,8 @@ struct channel_reply {
     char grpc_message[128]; /* its beginning */
     bool has_version, has_index;
     uint64_t version, index;
-    char leader[LIMIT_NAME_BYTES + 1]; /* empty if the response names no leader */
+    char node[LIMIT_NAME_BYTES + 1],
+        leader[LIMIT_NAME_BYTES + 1]; /* empty if the response names none */
 };
 
 typedef void channel_done(void *owner, const struct channel_reply *reply);
@@ -65,6 +67,8 @@ struct channel_options {
 
 int channel_new(const struct channel_options *options, struct channel **out, struct err *err);
 void channel_free(struct channel *c); /* also frees its calls, and drops requests in flight */
+/* Allows the number of connections to each of this many clusters, because a client keeps changing between them. */
+void channel_set_clusters(struct channel *c, unsigned count);
 struct channel_call *channel_call_new(struct channel *c, void *owner);
 /* Makes a call whose response has no time limit, and is passed to `bytes` as it arrives. It ends with
  * its own `done`, and does not count as pending. */

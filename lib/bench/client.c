@@ -131,6 +131,7 @@ void bench_client_send(struct bench_client *c, enum step step)
     p->dialect->ask(c, &request);
     request.node = p->targets->list[c->target].url;
     request.cluster = targets_is_partner(p->targets, c->target) ? p->targets->partner : NULL;
+    bench_shards_aim(c, &request);
     record_invoke(c);
     channel_send(c->call, &request);
 }
@@ -174,7 +175,7 @@ void bench_client_end(struct bench_client *c, struct bench_stats_end *end)
 {
     bool failed = end->code != 0;
     end->latency_us = clock_now_us() - c->begun_us;
-    if (failed)
+    if (failed && !c->owner)
         c->target = targets_next(c->worker->phase->targets, c->target);
     worker_ended(c->worker, c, end, failed);
 }
@@ -197,12 +198,12 @@ void bench_client_reply(void *client, const struct channel_reply *reply)
     const struct phase *p = c->worker->phase;
     struct bench_stats_end end = {.op = c->op, .begun = true};
     struct record_result result = {.has_version = false};
-    if (reply->tls_failure)
+    if (reply->tls_failure && !c->owner)
         targets_note_tls(p->targets, c->target, reply->tls_failure);
-    if (p->targets->leader_only && reply->leader[0])
+    if (p->targets->leader_only && reply->leader[0] && !c->owner)
         targets_follow(p->targets, reply->leader);
     p->dialect->read(c, reply, &end, &result);
-    if (cross(c, &end))
+    if (bench_shards_follow(c, reply, &end) || cross(c, &end))
         return;
     if (p->coordinates) {
         coordination_go_on(c, &end);

@@ -106,7 +106,8 @@ static void rest(struct worker *w, struct bench_client *c, uint64_t until_us)
 static bool is_to_repeat(const struct worker *w, const struct bench_stats_end *end, uint64_t now_us)
 {
     return w->phase->preload && !end->unknown && now_us < w->answered_us + INSIST_US &&
-           (end->code == ERR_OVERLOADED || end->code == ERR_NO_LEADER || end->code == ERR_MOVING) &&
+           (end->code == ERR_OVERLOADED || end->code == ERR_NO_LEADER || end->code == ERR_MOVING ||
+            end->code == ERR_WRONG_SHARD) &&
            !atomic_load(&w->phase->stop);
 }
 
@@ -350,6 +351,7 @@ static void worker_release(struct worker *w)
     for (unsigned i = 0; i < w->client_count; i++)
         bench_client_release(&w->clients[i]);
     channel_free(w->channel);
+    bench_shards_free(w->shards);
     mem_free(w->watchers);
     mem_free(w->clients);
     mem_free(w->idle);

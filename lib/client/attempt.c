@@ -48,12 +48,34 @@ static void add_number(struct wire_request *request, const char *name, uint64_t 
     add_header(request, name, text);
 }
 
-size_t client_node_count(const struct client *c)
+static size_t count_nodes(const struct endpoint *endpoints, size_t endpoint_count)
 {
     size_t count = 0;
-    for (size_t i = 0; i < c->endpoint_count; i++)
-        count += wire_name_nodes(&c->endpoints[i].name);
+    for (size_t i = 0; i < endpoint_count; i++)
+        count += wire_name_nodes(&endpoints[i].name);
     return count;
+}
+
+size_t client_node_count(const struct client *c)
+{
+    return count_nodes(c->endpoints, c->endpoint_count);
+}
+
+size_t trial_node_count(const struct trial *t)
+{
+    const struct owner *o = t->owner;
+    return o ? count_nodes(o->endpoints, o->endpoint_count) : client_node_count(t->c);
+}
+
+struct endpoint *trial_endpoint(const struct trial *t)
+{
+    return t->owner ? &t->owner->endpoints[t->owner->at] : &t->c->endpoints[t->c->at];
+}
+
+/* The client's own endpoints are an alternative to any owner. */
+static bool has_other_nodes(const struct trial *t)
+{
+    return t->owner || client_node_count(t->c) > 1;
 }
 
 static uint32_t wait_left_ms(const struct trial *t)
@@ -65,7 +87,7 @@ static uint32_t wait_left_ms(const struct trial *t)
 static void set_times(const struct trial *t, struct wire_request *request)
 {
     const struct call *call = t->call;
-    bool others = client_node_count(t->c) > 1 && !call->pinned;
+    bool others = has_other_nodes(t) && !call->pinned;
     uint32_t left = trial_left_ms(t), wait = wait_left_ms(t);
     left = left > wait ? left - wait : 0;
     request->timeout_ms = left > 0 ? left : 1;
@@ -102,7 +124,12 @@ static void add_condition(struct wire_request *request, const struct call *call)
 static void note_index(const struct trial *t, const struct wire_reply *wire)
 {
     if (wire->has_index && (!t->cluster[0] || strcmp(t->cluster, wire->cluster) == 0))
-        t->c->seen = wire->index;
+        (t->owner ? &t->owner->session : &t->c->session)->seen = wire->index;
+}
+
+static bool sends_since(const struct trial *t)
+{
+    return t->session && t->session->seq == 1 && (!t->omits_since || t->maybe_applied);
 }
 
 static void make_grpc(struct wire_request *request, struct slice message)
@@ -114,13 +141,14 @@ static void make_grpc(struct wire_request *request, struct slice message)
     add_header(request, "TE", "trailers");
 }
 
-static bool ask_path(const struct client *c, struct wire *w, const char *path,
+static bool ask_path(const struct trial *t, struct wire *w, const char *path,
                      const struct wire_request *like, struct wire_reply *wire)
 {
     static const char empty_message[5] = {0};
+    const struct client *c = t->c;
     char url[LIMIT_URL_BYTES + 64];
     bool grpc = c->protocol == CLIENT_GRPC;
-    snprintf(url, sizeof(url), "%s%s", c->endpoints[c->at].url, path);
+    snprintf(url, sizeof(url), "%s%s", trial_endpoint(t)->url, path);
     struct wire_request request = {.method = "GET",
                                    .url = url,
                                    .send_again = true,
@@ -141,14 +169,14 @@ static bool ask_path(const struct client *c, struct wire *w, const char *path,
 
 /* Sends GET /livez, or GetIndex, to the current endpoint, with the times and the address of `like`. A node
  * answers it at once in any state and for any user, with its index. An earlier release has no GetIndex. */
-static bool ask_livez(const struct client *c, struct wire *w, const struct wire_request *like,
+static bool ask_livez(const struct trial *t, struct wire *w, const struct wire_request *like,
                       struct wire_reply *wire)
 {
-    if (c->protocol != CLIENT_GRPC)
-        return ask_path(c, w, "/livez", like, wire);
-    return ask_path(c, w, "/raftkv.v1.RaftKVService/GetIndex", like, wire) &&
+    if (t->c->protocol != CLIENT_GRPC)
+        return ask_path(t, w, "/livez", like, wire);
+    return ask_path(t, w, "/raftkv.v1.RaftKVService/GetIndex", like, wire) &&
            (wire->grpc.status != STATUS_UNIMPLEMENTED ||
-            ask_path(c, w, "/raftkv.v1.RaftKVService/GetNodeInfo", like, wire));
+            ask_path(t, w, "/raftkv.v1.RaftKVService/GetNodeInfo", like, wire));
 }
 
 /* A request that waits gets no bytes, whether its node is alive or hung, and sending it again could
@@ -163,13 +191,13 @@ static bool waiting_ends(void *trial)
     if (clock_now_us() - t->checked_us < (uint64_t)CHECK_EVERY_MS * 1000 ||
         (!c->side_wire && wire_new(c->tls, &c->side_wire, NULL) != 0))
         return false;
-    struct wire_name name = c->endpoints[c->at].name;
+    struct wire_name name = trial_endpoint(t)->name;
     struct wire_request like = {.timeout_ms = t->silence_ms,
                                 .connect_timeout_ms = t->silence_ms,
                                 .silence_ms = t->silence_ms,
                                 .name = &name};
     uint64_t asked_us = clock_now_us();
-    bool answered = ask_livez(c, c->side_wire, &like, &wire);
+    bool answered = ask_livez(t, c->side_wire, &like, &wire);
     t->checked_us = clock_now_us();
     /* A node that refuses the connection is not hung: it is stopping, or has too many clients. */
     return !answered && t->checked_us - asked_us >= (uint64_t)t->silence_ms * 1000 * 9 / 10;
@@ -181,7 +209,7 @@ static void add_wait(struct trial *t, struct wire_request *request)
     ASSERT(buf_printf(&t->url, "&wait=%" PRIu32 "ms", wait) == 0);
     request->timeout_ms += wait;
     request->silence_ms += wait;
-    if (client_node_count(t->c) > 1) {
+    if (has_other_nodes(t)) {
         t->checked_us = clock_now_us();
         request->stop = waiting_ends;
         request->argument = t;
@@ -194,7 +222,7 @@ static void fill_http(struct trial *t, struct wire_request *request)
     const struct call *call = t->call;
     request->method = call->method;
     request->body = call->body;
-    ASSERT(buf_printf(&t->url, "%s%s", c->endpoints[c->at].url, call->target) == 0);
+    ASSERT(buf_printf(&t->url, "%s%s", trial_endpoint(t)->url, call->target) == 0);
     if (call->pass_timeout)
         ASSERT(buf_printf(&t->url, "%ctimeout=%" PRIu32 "ms", strchr(call->target, '?') ? '&' : '?',
                           node_timeout_ms(request)) == 0);
@@ -209,13 +237,15 @@ static void fill_http(struct trial *t, struct wire_request *request)
         add_header(request, "Content-Type", call->content_type);
     if (t->cluster[0] && !call->pinned)
         add_header(request, "RaftKV-Cluster", t->cluster);
+    if (t->direct)
+        add_header(request, "RaftKV-Direct", "1");
     add_condition(request, call);
     if (call_is_fenced(call))
         request->long_headers = slice_of(c->fences.data, c->fences.len);
-    if (call_has_session(call)) {
-        add_header(request, "RaftKV-Client", c->session);
-        add_number(request, "RaftKV-Seq", c->seq);
-        if (c->seq == 1)
+    if (t->session) {
+        add_header(request, "RaftKV-Client", t->session->id);
+        add_number(request, "RaftKV-Seq", t->session->seq);
+        if (sends_since(t))
             add_number(request, "RaftKV-Since", t->since);
     }
 }
@@ -230,12 +260,11 @@ static void add_deadline(struct wire_request *request)
 static void fill_grpc(struct trial *t, struct wire_request *request)
 {
     struct client *c = t->c;
-    bool session = call_has_session(t->call);
-    const char *path =
-        grpc_ask(t->call, c->consistency, session ? c->session : NULL, session ? c->seq : 0,
-                 session && c->seq == 1 ? t->since : 0, &t->message);
+    const struct client_session *s = t->session;
+    const char *path = grpc_ask(t->call, c->consistency, s ? s->id : NULL, s ? s->seq : 0,
+                                sends_since(t) ? t->since : 0, &t->message);
     make_grpc(request, slice_of(t->message.data, t->message.len));
-    ASSERT(buf_printf(&t->url, "%s%s", c->endpoints[c->at].url, path) == 0);
+    ASSERT(buf_printf(&t->url, "%s%s", trial_endpoint(t)->url, path) == 0);
     add_deadline(request);
 }
 
@@ -246,7 +275,7 @@ static void fill_etcd(struct trial *t, struct wire_request *request)
     bool stale = t->call->kind == CALL_READ && etcd_rpc_serializable(c->consistency);
     const char *path = etcd_rpc_path(etcd_ask(t->call, stale, &t->message));
     make_grpc(request, slice_of(t->message.data, t->message.len));
-    ASSERT(buf_printf(&t->url, "%s%s", c->endpoints[c->at].url, path) == 0);
+    ASSERT(buf_printf(&t->url, "%s%s", trial_endpoint(t)->url, path) == 0);
     request->stream = t->call->stream;
     if (!request->stream)
         add_deadline(request);
@@ -260,7 +289,7 @@ static void fill_request(struct trial *t, struct wire_request *request)
     memset(request, 0, sizeof(*request));
     set_times(t, request);
     request->authorization = c->authorization;
-    request->name = t->call->pinned ? NULL : &c->endpoints[c->at].name;
+    request->name = t->call->pinned ? NULL : &trial_endpoint(t)->name;
     /* If libcurl resent a write, we would not learn that the first copy may have been applied. */
     request->send_again = t->call->kind == CALL_READ;
     buf_clear(&t->url);
@@ -276,7 +305,7 @@ static void fill_request(struct trial *t, struct wire_request *request)
 /* Whether the request opens a session, and no version is known for its RaftKV-Since yet. */
 static bool needs_since(const struct trial *t)
 {
-    return call_has_session(t->call) && t->c->seq == 1 && t->since == 0 && !t->maybe_applied;
+    return sends_since(t) && t->since == 0 && !t->maybe_applied;
 }
 
 /* The host name is resolved first, because the time allowed for each node depends on how many
@@ -294,24 +323,25 @@ void trial_attempt(struct trial *t, struct wire_reply *wire)
     if (needs_since(t)) {
         struct wire_request like = {.name = request.name};
         set_times(t, &like);
-        if (!ask_livez(t->c, w, &like, wire)) {
+        if (!ask_livez(t, w, &like, wire)) {
             wire->exchange.end = EXCHANGE_NOT_SENT; /* as far as the write is concerned */
             wire->sends = 0;
             return;
         }
         note_index(t, wire);
-        t->since = t->c->seen;
+        t->since = t->session->seen;
         fill_request(t, &request);
     }
     /* With a session, the reply may be the stored result of the first attempt. */
     t->reply->sent_us = call_has_session(t->call) ? t->start_us : clock_now_us();
     wire_exchange(w, &request, wire);
-    if (!t->call->pinned)
+    /* A reply that was forwarded may have the version of another shard. */
+    if (!t->call->pinned && (t->direct || !t->c->shards))
         note_index(t, wire);
     if (t->c->protocol == CLIENT_GRPC)
         grpc_told(t->call, wire, &t->message);
     if (t->c->protocol == CLIENT_ETCD)
         etcd_told(t->call, t->c->etcd_cluster, wire, &t->message);
     if (request.grpc && wire->exchange.from_node) /* gRPC replies do not name the node */
-        snprintf(wire->node, sizeof(wire->node), "%s", t->c->endpoints[t->c->at].url);
+        snprintf(wire->node, sizeof(wire->node), "%s", trial_endpoint(t)->url);
 }

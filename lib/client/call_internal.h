@@ -37,6 +37,11 @@ struct call {
      * does not use `target`. */
     struct slice key;
     const struct client_scan *scan;
+    /* A call goes to the shard that owns `key`, or else `home`, or else its first fence, or else with
+     * `keys_in_body` the first key in its JSON. Any other call goes to the client's endpoints. */
+    struct slice home;
+    bool keys_in_body;
+    bool resumes; /* it repeats the last write, with the same session and sequence number */
     /* For this call, a refusal with this code is a result of the state machine, and so settles earlier
      * attempts too. 0: none. */
     int settling;

@@ -188,6 +188,7 @@ int client_batch(struct client *c, struct slice body, struct client_reply *reply
                         .pass_timeout = true,
                         .body = body,
                         .content_type = "application/json",
+                        .keys_in_body = true,
                         .accept = accept_batch};
     return client_call(c, &call, reply, err);
 }

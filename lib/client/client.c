@@ -70,14 +70,6 @@ static int add_endpoints(struct client *c, const char *list, struct err *err)
     }
 }
 
-static void session_renew(struct client *c)
-{
-    struct digest id = {random_id(), random_id()};
-    hex128(id, c->session);
-    c->seq = 0;
-    c->session_broken = false;
-}
-
 /* etcd's API takes a token without a scheme, and no password; see etcd_login.c. */
 static void set_credentials(struct client *c, const struct credentials *given)
 {
@@ -107,11 +99,10 @@ int client_new(const struct client_options *options, struct client **out, struct
         memcpy(c->cluster, options->cluster, strlen(options->cluster));
         c->cluster_leads = true;
     }
-    c->seen = options->seen;
+    c->session = (struct client_session){.broken = true, .seen = options->seen};
     set_credentials(c, options->credentials ? options->credentials : &credentials_usual);
     buf_init(&c->fences, LIMIT_HTTP_HEAD_BYTES);
     prng_seed(&c->prng, random_id());
-    session_renew(c);
     int code = add_endpoints(c, options->endpoints, err);
     if (code == 0)
         code = wire_new(c->tls, &c->wire, err);
@@ -130,6 +121,7 @@ void client_free(struct client *c)
     wire_free(c->wire);
     wire_free(c->side_wire);
     buf_release(&c->fences);
+    client_shards_free(c->shards);
     for (size_t i = 0; i < c->endpoint_count; i++)
         mem_free(c->endpoints[i].url);
     mem_free(c->consistency);
@@ -183,6 +175,8 @@ int client_fence_add(struct client *c, struct slice key, uint64_t version, struc
 {
     size_t before = c->fences.len;
     ASSERT(c->protocol == CLIENT_HTTP);
+    if (before == 0)
+        routing_key_set(&c->fence_key, key);
     int code = buf_append_str(&c->fences, "RaftKV-If: ");
     code = code ? code : target_encode(key, true, &c->fences);
     code = code ? code : buf_printf(&c->fences, "=%" PRIu64, version);
@@ -232,7 +226,7 @@ static bool is_write(const struct call *call)
 static void take_reply(struct trial *t, const struct wire_reply *wire)
 {
     struct client_reply *reply = t->reply;
-    reply->endpoint = t->c->endpoints[t->c->at].url;
+    reply->endpoint = trial_endpoint(t)->url;
     reply->sends += wire->sends;
     reply->status = 0;
     reply->node[0] = reply->leader[0] = reply->cluster[0] = reply->partner[0] = '\0';
@@ -260,9 +254,10 @@ static void take_reply(struct trial *t, const struct wire_reply *wire)
 static void learn_cluster(struct trial *t, const struct wire_reply *wire)
 {
     struct client *c = t->c;
-    if (c->cluster_leads || !wire->cluster[0])
+    const char *cluster = t->owner ? t->referrer : wire->cluster;
+    if (c->cluster_leads || !cluster[0])
         return;
-    memcpy(c->cluster, wire->cluster, sizeof(wire->cluster));
+    memcpy(c->cluster, cluster, sizeof(c->cluster));
     c->cluster_leads = wire->leader[0] || is_write(t->call);
 }
 
@@ -272,7 +267,7 @@ static bool is_partner(const struct trial *t)
 {
     const struct client_reply *r = t->reply;
     const char *own = t->c->cluster;
-    if (t->verdict.code != ERR_WRONG_CLUSTER || t->call->pinned || t->call->one_cluster)
+    if (t->verdict.code != ERR_WRONG_CLUSTER || t->call->pinned || t->call->one_cluster || t->owner)
         return false;
     return own[0] && r->cluster[0] && strcmp(r->cluster, own) != 0 &&
            (strcmp(r->partner, own) == 0 || strcmp(r->cluster, t->primary) == 0);
@@ -292,8 +287,8 @@ static void note_standby(struct trial *t)
     if (strcmp(r->cluster, t->c->cluster) == 0)
         memcpy(t->primary, r->partner, sizeof(t->primary));
     /* A cluster that is still copying, or was deposed, has versions that its primary never had. */
-    if (t->c->seq == 1 && call_has_session(t->call) && !t->maybe_applied)
-        t->since = t->c->seen = 0;
+    if (t->session && t->session->seq == 1 && !t->maybe_applied)
+        t->since = t->session->seen = 0;
 }
 
 /* A node's answer says more about why a call fails than an endpoint that is down, and the answer of
@@ -324,6 +319,10 @@ static void send_once(struct trial *t, const char cluster[HEX128_BYTES])
     } else {
         verdict_of(&wire.exchange, is_write(t->call), &t->verdict);
     }
+    /* An owner's URL may lead elsewhere from here, and another cluster may refuse even the credentials. */
+    if (t->owner && t->verdict.kind == VERDICT_REFUSED && wire.cluster[0] &&
+        strcmp(wire.cluster, t->cluster) != 0)
+        t->verdict.answered = t->verdict.evaluated = false;
     if (t->verdict.kind == VERDICT_DONE && t->call->accept &&
         t->call->accept(t->call, t->reply, &why) != 0)
         verdict_garbled(why.text, &t->verdict);
@@ -334,7 +333,9 @@ static void send_once(struct trial *t, const char cluster[HEX128_BYTES])
 static void try_once(struct trial *t)
 {
     struct failure before = {t->verdict, t->reply->endpoint};
-    send_once(t, t->c->cluster);
+    send_once(t, t->owner ? t->owner->cluster : t->c->cluster);
+    if (t->owner && t->verdict.answered)
+        t->owner->reached = true;
     if (is_partner(t)) {
         send_once(t, t->reply->cluster);
         if (t->verdict.evaluated || t->verdict.code == ERR_NOT_FOUND) /* it has served the call */
@@ -355,19 +356,35 @@ static void try_once(struct trial *t)
     }
 }
 
-/* Starts a new session if the cluster has forgotten ours, and returns whether it did. Sessions
- * expire when unused, or are evicted by newer ones. Resending the write in a new session is safe
- * only if no earlier attempt may have been applied. */
+/* A session's sequence numbers must have no gaps. If the last write got no result from the state machine,
+ * its number may be unused, so a new session starts. */
+void trial_take_session(struct trial *t, struct client_session *s)
+{
+    if (s->broken) {
+        *s = (struct client_session){.seen = s->seen};
+        hex128((struct digest){random_id(), random_id()}, s->id);
+    }
+    s->seq++;
+    t->session = t->c->last_session = s;
+    t->since = s->seen;
+}
+
+/* Starts a new session if the cluster does not have ours, and returns whether it did. Sessions
+ * expire when unused, or are evicted by newer ones, and a write may be forwarded to another shard.
+ * Resending the write in a new session is safe only if no earlier attempt may have been applied. */
 static bool session_forgotten(struct trial *t)
 {
-    struct client *c = t->c;
-    if (t->verdict.code != ERR_SESSION_UNKNOWN || !call_has_session(t->call) || t->maybe_applied)
+    struct client_session *s = t->session;
+    if (t->verdict.code != ERR_SESSION_UNKNOWN || !s || t->maybe_applied || t->omits_since)
         return false;
-    if (c->seq == 1 && c->seen <= t->since) /* the same request would be refused again */
-        return false;
-    session_renew(c);
-    c->seq = 1;
-    t->since = c->seen; /* the refusal's index, which is above that of every forgotten session */
+    if (s->seq == 1 && t->c->protocol == CLIENT_HTTP && !t->reply->has_index)
+        return false; /* every reply of a node has an index */
+    /* The refusal's index is above that of every forgotten session, unless another shard has refused. Then
+     * the session opens without RaftKV-Since, which only a repeated write needs. */
+    t->omits_since = s->seq == 1 && (t->reopened || s->seen <= t->since);
+    t->reopened = true;
+    s->broken = true;
+    trial_take_session(t, s);
     return true;
 }
 
@@ -378,10 +395,8 @@ static bool settled(struct trial *t)
     const struct verdict *v = &t->verdict;
     if (v->code == ERR_TIMEOUT && t->silence_ms < t->c->timeout_ms)
         t->silence_ms *= 2;
-    if (v->answered)
-        t->silent = 0;
-    else
-        t->silent++;
+    t->silent = v->answered ? 0 : t->silent + 1;
+    t->unanswered = v->answered ? 0 : t->unanswered + 1;
     if (v->kind == VERDICT_LOST && is_write(t->call) && !t->maybe_applied) {
         t->maybe_applied = true;
         t->unsettled = (struct failure){*v, t->reply->endpoint};
@@ -393,13 +408,15 @@ static bool settled(struct trial *t)
     case VERDICT_REFUSED:
         /* A refusal without a RaftKV error comes from a node's HTTP parser or from another
          * program, so each endpoint gets one attempt. */
-        return v->answered ? !session_forgotten(t)
-                           : t->call->pinned || t->silent >= t->c->endpoint_count;
+        return v->answered
+                   ? !session_forgotten(t)
+                   : t->call->pinned || (!t->owner && t->unanswered >= t->c->endpoint_count);
     case VERDICT_RETRY:
         return t->call->pinned ||
                (t->standby_refusals >= client_node_count(t->c) && !t->maybe_applied);
     case VERDICT_LOST: return t->call->kind == CALL_CHANGE || t->call->pinned;
-    case VERDICT_UNREACHABLE: return t->call->pinned || t->tls_failures >= client_node_count(t->c);
+    case VERDICT_UNREACHABLE:
+        return t->call->pinned || (!t->owner && t->tls_failures >= client_node_count(t->c));
     }
     return true;
 }
@@ -430,12 +447,17 @@ void client_rest(const struct client *c, uint32_t ms)
 static bool turn_to_next(struct trial *t)
 {
     struct client *c = t->c;
-    size_t nodes = client_node_count(c);
+    size_t nodes = trial_node_count(t);
     uint32_t wait = t->verdict.retry_after_ms;
     ASSERT(nodes > 0);
-    turn(c);
+    if (t->owner) {
+        wire_pass_over(c->wire, &trial_endpoint(t)->name);
+        t->owner->at = (t->owner->at + 1) % t->owner->endpoint_count;
+    } else {
+        turn(c);
+    }
     /* Within a round, the next node is tried without a pause, even if this one was overloaded. */
-    if (++t->turns % nodes != 0)
+    if (trial_reroute(t) || ++t->turns % nodes != 0)
         return trial_left_ms(t) > needed_ms(t);
     /* Give up after several rounds without any answer, unless a write may have been applied:
      * then any answer before the deadline could settle it. */
@@ -450,6 +472,7 @@ static bool turn_to_next(struct trial *t)
     if ((uint64_t)wait + needed_ms(t) >= trial_left_ms(t))
         return false;
     client_rest(c, wait);
+    trial_end_round(t);
     return !client_is_stopped(c);
 }
 
@@ -497,24 +520,21 @@ int client_retry(struct client *c, const struct call *call, uint64_t start_us,
                       .reply = reply,
                       .start_us = start_us,
                       .deadline_us = start_us + ((uint64_t)c->timeout_ms + call->wait_ms) * 1000,
-                      .since = c->seen,
+                      .session = call->resumes ? c->last_session : NULL,
+                      .since = call->resumes ? c->last_session->seen : 0,
                       .backoff_ms = LIMIT_CLIENT_BACKOFF_MIN_MS,
                       .silence_ms = SILENCE_MS};
     reply_clear(reply);
     buf_init(&t.url, LIMIT_URL_BYTES + strlen(call->target) + 96);
     buf_init(&t.message, LIMIT_CLIENT_REPLY_BYTES);
-    if (call_has_session(call)) {
-        /* A session's sequence numbers must have no gaps. If the last write got no result from
-         * the state machine, its number may be unused, so start a new session. */
-        if (c->session_broken)
-            session_renew(c);
-        c->seq++;
-    }
+    trial_aim(&t);
+    if (call_has_session(call) && !t.session)
+        trial_take_session(&t, &c->session);
     do
         try_once(&t);
     while (!settled(&t) && turn_to_next(&t));
-    if (call_has_session(call))
-        c->session_broken = !t.verdict.evaluated;
+    if (t.session)
+        t.session->broken = !t.verdict.evaluated;
     int code = conclude(&t, err);
     buf_release(&t.url);
     buf_release(&t.message);

@@ -28,8 +28,12 @@
  * The two clusters of a mirror share their keys, leases, sessions and users, so a call for these goes
  * to whichever of them serves it, and the client then keeps to that one. Calls that concern a cluster
  * itself, such as client_read and client_change, never change sides. A call ends at once with
- * ERR_STANDBY if every endpoint leads to the same standby. The client contacts only its endpoints,
- * never an address that a reply names.
+ * ERR_STANDBY if every endpoint leads to the same standby.
+ *
+ * In a sharded store, a call over HTTP that has a key or a fence goes to the shard that owns it, and the
+ * reply has that shard's cluster id and versions. The client learns the owners and their URLs from refusals,
+ * and has a session in each shard. It contacts no other address that a reply names, and no http URL if one of
+ * its endpoints uses https. Its endpoints forward all other calls, and those for an owner that it cannot reach.
  *
  * A write that may have been applied is never reported as not applied. After an attempt with an
  * unknown outcome, only a result from the state machine (success or a failed condition) settles

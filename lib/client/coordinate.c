@@ -7,6 +7,7 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/client/trial_internal.h"
+#include "lib/json/api_txn.h"
 
 enum { WAIT_MAX_MS = 10 * 60 * 1000, PATH_BYTES = 48 };
 
@@ -34,6 +35,7 @@ int client_txn(struct client *c, struct slice body, struct client_reply *reply,
                         .format3 = true,
                         .body = body.data ? body : slice_str(""),
                         .content_type = "application/json",
+                        .keys_in_body = true,
                         .accept = accept_txn,
                         .result = txn};
     struct buf target;
@@ -68,6 +70,7 @@ int client_add(struct client *c, struct slice key, int64_t amount, struct client
                         .format3 = true,
                         .body = slice_str(""),
                         .content_type = "application/octet-stream",
+                        .home = key,
                         .accept = accept_written,
                         .result = sum};
     snprintf(number, sizeof(number), "%" PRId64, amount);
@@ -105,6 +108,7 @@ static int put_leased(struct client *c, struct call *call, struct slice key, str
     call->format3 = true;
     call->body = value.data ? value : slice_str("");
     call->content_type = "application/octet-stream";
+    call->home = key;
     call->accept = accept_written;
     target_init(&target, "/kv/");
     int code = target_add(&target, "", key, err);
@@ -157,10 +161,8 @@ int client_lock(struct client *c, struct slice key, struct slice value, struct c
 int client_lock_settle(struct client *c, struct slice key, struct slice value,
                        struct client_life life, struct client_reply *reply, struct err *err)
 {
-    struct call call = {.condition = CONDITION_ABSENT, .waits = true};
-    ASSERT(c->seq > 0);
-    c->seq--;
-    c->session_broken = false;
+    struct call call = {.condition = CONDITION_ABSENT, .waits = true, .resumes = true};
+    ASSERT(c->last_session);
     return put_leased(c, &call, key, value, life, reply, err);
 }
 
@@ -172,26 +174,40 @@ static int accept_lease(const struct call *call, struct client_reply *reply, str
     return reply_lease_decode(reply_body(reply), &reply->lease, &reply->ttl_ms, err);
 }
 
-static int post_lease(struct client *c, enum call_kind kind, const char *path, const char *body,
-                      struct client_reply *reply, struct err *err)
+static int post_lease(struct client *c, enum call_kind kind, const char *path, struct slice body,
+                      struct slice home, struct client_reply *reply, struct err *err)
 {
     struct call call = {.kind = kind,
                         .method = "POST",
                         .target = path,
                         .pass_timeout = true,
                         .format3 = true,
-                        .body = slice_str(body),
+                        .body = body,
+                        .home = home,
                         .content_type = "application/json",
                         .accept = accept_lease};
     return client_call(c, &call, reply, err);
 }
 
+int client_lease_grant_for(struct client *c, struct slice key, uint64_t ttl_ms,
+                           struct client_reply *reply, struct err *err)
+{
+    struct buf body;
+    if (key.len > LIMIT_KEY_BYTES)
+        return err_set(err, ERR_TOO_LARGE, "the key has %zu bytes; the limit is %d", key.len,
+                       LIMIT_KEY_BYTES);
+    buf_init(&body, LIMIT_CLIENT_REPLY_BYTES);
+    ASSERT(api_grant_encode(ttl_ms, key, &body) == 0);
+    int code = post_lease(c, CALL_WRITE, "/leases", slice_of(body.data, body.len),
+                          key.data ? key : slice_str(""), reply, err);
+    buf_release(&body);
+    return code;
+}
+
 int client_lease_grant(struct client *c, uint64_t ttl_ms, struct client_reply *reply,
                        struct err *err)
 {
-    char body[PATH_BYTES];
-    snprintf(body, sizeof(body), "{\"ttl\":\"%" PRIu64 "ms\"}", ttl_ms);
-    return post_lease(c, CALL_WRITE, "/leases", body, reply, err);
+    return client_lease_grant_for(c, slice_of(NULL, 0), ttl_ms, reply, err);
 }
 
 int client_lease_renew(struct client *c, uint64_t lease, struct client_reply *reply,
@@ -199,7 +215,7 @@ int client_lease_renew(struct client *c, uint64_t lease, struct client_reply *re
 {
     char path[PATH_BYTES];
     snprintf(path, sizeof(path), "/leases/%" PRIu64 "/renew", lease);
-    return post_lease(c, CALL_RENEW, path, "", reply, err);
+    return post_lease(c, CALL_RENEW, path, slice_str(""), slice_of(NULL, 0), reply, err);
 }
 
 int client_lease_revoke(struct client *c, uint64_t lease, struct client_reply *reply,

@@ -35,6 +35,10 @@ int client_put_leased(struct client *c, struct slice key, struct slice value,
  * TTL. A lease that has ended gives ERR_LEASE_UNKNOWN. */
 int client_lease_grant(struct client *c, uint64_t ttl_ms, struct client_reply *reply,
                        struct err *err);
+/* Only keys of a lease's own shard can be attached to it. This grants it in the shard of `key`, and
+ * client_lease_grant in that of the first range. */
+int client_lease_grant_for(struct client *c, struct slice key, uint64_t ttl_ms,
+                           struct client_reply *reply, struct err *err);
 int client_lease_renew(struct client *c, uint64_t lease, struct client_reply *reply,
                        struct err *err);
 /* Ends a lease and deletes its keys. Sets reply->count, reply->more and reply->version. */

@@ -12,6 +12,24 @@ struct endpoint {
     struct wire_name name;
 };
 
+/* The client has one for each shard. */
+struct client_session {
+    char id[HEX128_BYTES];
+    uint64_t seq;  /* sequence number of the last write; 0 in a new session */
+    bool broken;   /* the last write got no result from the state machine */
+    uint64_t seen; /* the last RaftKV-Index of the shard; 0 if there was none */
+};
+
+/* A shard other than that of the client's endpoints. */
+struct owner {
+    char cluster[HEX128_BYTES];
+    struct endpoint endpoints[LIMIT_ENDPOINTS];
+    size_t endpoint_count, at;
+    struct client_session session;
+    bool reached;     /* one of its members has answered at some time */
+    uint64_t lost_us; /* when the client stopped calling it directly; 0 if it has not */
+};
+
 struct client {
     struct wire *wire;
     struct wire *side_wire; /* checks a node while a request waits there; NULL until needed */
@@ -29,12 +47,12 @@ struct client {
     /* the id is final: it was configured, or came from a cluster with a leader */
     bool cluster_leads;
     struct prng prng; /* jitter, which spreads the retries of many clients */
-    char session[HEX128_BYTES];
-    uint64_t seq;        /* sequence number of the last write; 0 in a new session */
-    bool session_broken; /* the last write got no result from the state machine */
-    uint64_t seen;       /* the last RaftKV-Index of the cluster; 0 if there was none */
-    struct buf fences;   /* RaftKV-If headers, each terminated by a NUL */
-    bool format3;        /* the cluster is known to use format 3 */
+    struct client_session session;
+    struct client_session *last_session; /* that of the last write */
+    struct client_shards *shards;        /* NULL until a node has named the owner of a key */
+    struct buf fences;                   /* RaftKV-If headers, each terminated by a NUL */
+    struct shard_border fence_key;       /* the start of the first fence's key */
+    bool format3;                        /* the cluster is known to use format 3 */
     struct credentials credentials;
     char authorization[CREDENTIALS_HEADER_BYTES + 16]; /* the header that carries them, or "" */
     bool logged_in;                                    /* etcd's Authenticate has answered */
@@ -50,7 +68,15 @@ struct trial {
     const struct call *call;
     struct client_reply *reply;
     uint64_t start_us, deadline_us;
-    uint64_t since;      /* RaftKV-Since; 0 until a version is known */
+    bool has_key;            /* the call belongs to one shard */
+    bool direct;             /* the attempt asks not to be forwarded */
+    struct shard_border key; /* by which it is routed; set once the store is known to have shards */
+    struct owner *owner;     /* where the attempt goes; NULL: to the client's endpoints */
+    char referrer[HEX128_BYTES]; /* the cluster at those endpoints that has named an owner, or "" */
+    struct client_session *session; /* NULL if the call has none */
+    uint64_t since;                 /* RaftKV-Since; 0 until a version is known */
+    bool reopened;                  /* the call has begun a session after session_unknown */
+    bool omits_since;               /* until an attempt may have been applied */
     uint64_t checked_us; /* when the node at which the request waits last showed that it is alive */
     struct buf url, message;    /* `message` holds the gRPC request, and then the converted reply */
     char cluster[HEX128_BYTES]; /* the id that the attempt carries, or "" */
@@ -66,6 +92,7 @@ struct trial {
     struct failure telling;  /* the latest of the most informative failures */
     unsigned telling_weight; /* its failure_weight */
     size_t silent;           /* consecutive attempts that no member of the cluster answered */
+    size_t unanswered;       /* those of them that went to the present shard */
     size_t tls_failures;     /* consecutive attempts whose handshake cannot succeed */
     size_t turns;            /* number of moves to another endpoint */
     uint32_t backoff_ms;
@@ -79,12 +106,29 @@ static inline bool call_has_session(const struct call *call)
 
 /* Sleeps, unless the client is stopped. */
 void client_rest(const struct client *c, uint32_t ms);
+/* Gives the call the next sequence number of this session. */
+void trial_take_session(struct trial *t, struct client_session *s);
+
+/* ---- shards.c ---- */
+
+void client_shards_free(struct client_shards *s);
+void routing_key_set(struct shard_border *out, struct slice key);
+/* Chooses the shard for the first attempt. If it knows the store's shards, it also takes the session. */
+void trial_aim(struct trial *t);
+/* After a failed attempt, follows a refusal to the owner, or gives up calling an owner directly. Returns
+ * whether the next attempt takes another way, and so need not wait. */
+bool trial_reroute(struct trial *t);
+/* If the client's endpoints were to forward the call but are silent, turns to the owner again. */
+void trial_end_round(struct trial *t);
 
 /* ---- attempt.c ---- */
 
 bool client_is_stopped(const struct client *c);
 /* Counts the nodes that can be tried. An endpoint's host name may resolve to several. */
 size_t client_node_count(const struct client *c);
+/* These two concern the shard to which the attempt goes. */
+size_t trial_node_count(const struct trial *t);
+struct endpoint *trial_endpoint(const struct trial *t);
 uint32_t trial_left_ms(const struct trial *t);
 /* Sends the call's request to the current endpoint once. */
 void trial_attempt(struct trial *t, struct wire_reply *wire);

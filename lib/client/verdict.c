@@ -155,7 +155,11 @@ void verdict_of(const struct exchange *x, bool write, struct verdict *v)
         return;
     }
     struct api_error e;
-    if (api_error_decode(x->body, &e, NULL) == 0 && err_http_status(e.code) == x->status)
+    bool decoded = api_error_decode(x->body, &e, NULL) == 0;
+    bool refers = decoded && e.code == ERR_WRONG_SHARD && x->status == 307;
+    if (refers) /* a watch follows this by itself */
+        e.retryable = false;
+    if (refers || (decoded && err_http_status(e.code) == x->status))
         of_error(x, &e, write, v);
     else
         of_bare_status(x, v);

@@ -1,6 +1,7 @@
 /* A watch that resumes by itself; see watch.h. */
 #include "lib/client/watch.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "lib/base/check.h"
@@ -8,16 +9,25 @@
 #include "lib/base/mem.h"
 #include "lib/client/etcd_internal.h"
 #include "lib/client/trial_internal.h"
+#include "lib/json/api_shards.h"
 
 enum {
     SILENCE_MS = 15000, /* a node reports progress every 10 s */
     REOPEN_MS = 100,    /* the least time between two streams */
     INVALID_MAX = 8,
+    HOPS_MAX = 16, /* from shard to shard, for one stream */
     PAGE_ITEMS = 1000,
 };
 
 struct client_watch {
-    struct client *c;
+    struct client *c;     /* `home` or `owner`: the one in use */
+    struct client *home;  /* it has the caller's endpoints */
+    struct client *owner; /* for the shard that a node has named last; may be NULL */
+    bool owns_home;
+    char owner_urls[MIRROR_URLS_BYTES], owner_id[HEX128_BYTES];
+    struct shard_border start, end; /* the bounds that splits have set */
+    struct shard_border border;     /* see client_watch_border */
+    uint64_t state_index;           /* the version of the present state */
     struct client_watch_options options;
     uint64_t next;   /* the position; 0 while the present state is being read */
     char *cursor;    /* of the scan for the present state */
@@ -30,7 +40,7 @@ struct client_watch *client_watch_new(struct client *c, const struct client_watc
 {
     struct client_watch *w = mem_zalloc(sizeof(*w));
     ASSERT(c->protocol != CLIENT_GRPC);
-    w->c = c;
+    w->c = w->home = c;
     w->options = *options;
     w->next = options->from;
     if (w->options.silence_ms == 0)
@@ -44,8 +54,104 @@ void client_watch_free(struct client_watch *w)
         return;
     if (w->stream == wire_stream(w->c->wire))
         wire_stream_close(w->c->wire);
+    client_free(w->owner);
+    if (w->owns_home)
+        client_free(w->home);
     mem_free(w->cursor);
     mem_free(w);
+}
+
+/* ---- shards ---- */
+
+static int client_like(const struct client *c, const char *endpoints, const char *cluster,
+                       struct client **out, struct err *err)
+{
+    const struct client_options options = {.endpoints = endpoints,
+                                           .timeout_ms = c->timeout_ms,
+                                           .consistency = c->consistency,
+                                           .cluster = cluster[0] ? cluster : NULL,
+                                           .credentials = &c->credentials,
+                                           .tls = c->tls,
+                                           .stop = c->stop,
+                                           .argument = c->argument};
+    return client_new(&options, out, err);
+}
+
+static bool is_https(const char *url)
+{
+    return strncmp(url, "https:", 6) == 0;
+}
+
+/* Turns to the shard that a refusal names. `urls` is overwritten. */
+static int turn_to_owner(struct client_watch *w, struct digest id, char *urls, struct err *err)
+{
+    char usable[MIRROR_URLS_BYTES] = "", hex[HEX128_BYTES], *rest = NULL;
+    struct client *owner = NULL;
+    bool secure = false;
+    size_t len = 0;
+    for (size_t i = 0; i < w->home->endpoint_count; i++)
+        secure |= is_https(w->home->endpoints[i].url);
+    for (char *url = strtok_r(urls, ",", &rest); url; url = strtok_r(NULL, ",", &rest)) {
+        if (!secure || is_https(url))
+            len +=
+                (size_t)snprintf(usable + len, sizeof(usable) - len, "%s%s", len ? "," : "", url);
+    }
+    if (len == 0)
+        return err_set(err, ERR_WRONG_SHARD, "the shard that has the keys has no https URL");
+    int code = client_like(w->home, usable, hex128(id, hex), &owner, err);
+    if (code != 0)
+        return code;
+    client_free(w->owner);
+    w->c = w->owner = owner;
+    memcpy(w->owner_urls, usable, sizeof(usable));
+    memcpy(w->owner_id, hex, sizeof(hex));
+    return 0;
+}
+
+struct slice client_watch_border(const struct client_watch *w)
+{
+    return shard_key(&w->border);
+}
+
+struct client_watch *client_watch_split(struct client_watch *w, struct slice border, uint64_t from,
+                                        struct err *err)
+{
+    char endpoints[LIMIT_ENDPOINTS * (LIMIT_URL_BYTES + 1) + 1] = "";
+    struct client *home = NULL;
+    size_t len = 0;
+    for (size_t i = 0; i < w->home->endpoint_count; i++)
+        len += (size_t)snprintf(endpoints + len, sizeof(endpoints) - len, "%s%s", i ? "," : "",
+                                w->home->endpoints[i].url);
+    if (client_like(w->home, endpoints, client_cluster(w->home), &home, err) != 0)
+        return NULL;
+    struct client_watch *upper = client_watch_new(home, &w->options);
+    upper->owns_home = true;
+    upper->next = from;
+    if (w->owner && client_like(home, w->owner_urls, w->owner_id, &upper->owner, NULL) == 0) {
+        memcpy(upper->owner_urls, w->owner_urls, sizeof(w->owner_urls));
+        memcpy(upper->owner_id, w->owner_id, sizeof(w->owner_id));
+        upper->c = upper->owner;
+    }
+    upper->end = w->end;
+    if (upper->end.len > 0)
+        upper->options.range.end = shard_key(&upper->end);
+    shard_border_set(&upper->start, border);
+    upper->options.range.start = shard_key(&upper->start);
+    w->end = upper->start;
+    w->options.range.end = shard_key(&w->end);
+    return upper;
+}
+
+static int open_stream(struct client_watch *w, struct client_reply *reply, struct err *err);
+
+/* A scan would go on into the next shard at another version, whereas a stream is refused. */
+static int check_one_shard(struct client_watch *w, struct client_reply *reply, struct err *err)
+{
+    w->next = CLIENT_NOW;
+    int code = open_stream(w, reply, err);
+    wire_stream_close(w->c->wire);
+    w->stream = w->next = 0;
+    return code;
 }
 
 /* ---- the present state ---- */
@@ -91,6 +197,16 @@ static int read_state(struct client_watch *w, struct client_reply *reply,
         return code;
     if (reply_page_decode(reply_body(reply), events, &cursor, &why) != 0)
         return invalid_reply(reply, &why, err);
+    if (!w->cursor && cursor && !o->key.data && w->c->protocol == CLIENT_HTTP)
+        code = check_one_shard(w, reply, err);
+    else if (w->cursor && w->c->protocol == CLIENT_HTTP && events->index != w->state_index)
+        code = err_set(err, ERR_COMPACTED, "the keys have moved while their state was being read");
+    if (code != 0) {
+        mem_free(cursor);
+        reply_events_release(events);
+        return code;
+    }
+    w->state_index = events->index;
     bool stuck = cursor && w->cursor && strcmp(cursor, w->cursor) == 0;
     mem_free(w->cursor);
     w->cursor = cursor;
@@ -150,7 +266,7 @@ static int open_etcd(struct client_watch *w, struct call *call, struct client_re
     return code;
 }
 
-static int open_stream(struct client_watch *w, struct client_reply *reply, struct err *err)
+static int open_here(struct client_watch *w, struct client_reply *reply, struct err *err)
 {
     struct call call = {.kind = CALL_READ,
                         .method = "GET",
@@ -158,10 +274,42 @@ static int open_stream(struct client_watch *w, struct client_reply *reply, struc
                         .stream = true,
                         .accept = accept_stream,
                         .result = w};
+    return (w->c->protocol == CLIENT_ETCD ? open_etcd : open_http)(w, &call, reply, err);
+}
+
+/* Follows refusals to the shard that has the events. If the shard in use does not answer, it may have been
+ * retired, so the other of the two clients gets a try. */
+static int open_at_holder(struct client_watch *w, struct client_reply *reply, struct err *err)
+{
+    struct api_move_storage storage;
+    struct api_owner owner;
+    bool changed = false;
+    for (unsigned hops = 0;; hops++) {
+        int code = open_here(w, reply, err);
+        bool named = (code == ERR_WRONG_SHARD || code == ERR_CROSS_SHARD) &&
+                     api_error_owner_decode(reply_body(reply), &owner, &storage);
+        bool lost = code != 0 && !reply->status;
+        shard_border_set(&w->border, named ? owner.start : slice_of(NULL, 0));
+        if (named && code == ERR_WRONG_SHARD && hops < HOPS_MAX) {
+            code = turn_to_owner(w, owner.cluster, storage.urls, err);
+            if (code != 0)
+                return code;
+            changed = true;
+        } else if ((lost || code == ERR_WRONG_CLUSTER) && w->owner && !changed) {
+            w->c = w->c == w->home ? w->owner : w->home;
+            changed = true;
+        } else {
+            return code;
+        }
+    }
+}
+
+static int open_stream(struct client_watch *w, struct client_reply *reply, struct err *err)
+{
     uint64_t passed_ms = (clock_now_us() - w->opened_us) / 1000;
     if (passed_ms < REOPEN_MS)
         client_rest(w->c, REOPEN_MS - (uint32_t)passed_ms);
-    int code = (w->c->protocol == CLIENT_ETCD ? open_etcd : open_http)(w, &call, reply, err);
+    int code = open_at_holder(w, reply, err);
     w->opened_us = clock_now_us();
     w->stream = code == 0 ? wire_stream(w->c->wire) : 0;
     return code;
@@ -212,6 +360,13 @@ static int read_line(struct client_watch *w, uint64_t until_us, struct client_re
         return 0;
     }
     code = events->error.code;
+    /* The next shard has only the versions after those of this one, so that counts as progress. */
+    if (code == ERR_WRONG_SHARD && events->next > w->next && w->c->protocol == CLIENT_HTTP) {
+        events->ended = false;
+        w->next = events->next;
+        leave_stream(w);
+        return 0;
+    }
     reply->oldest = events->error.oldest;
     if (events->error.retryable || code == ERR_TIMEOUT ||
         err_http_status(code) == err_http_status(ERR_NO_LEADER))
@@ -225,6 +380,10 @@ static int read_line(struct client_watch *w, uint64_t until_us, struct client_re
 int client_watch_next_until(struct client_watch *w, uint64_t until_us, struct client_reply *reply,
                             struct reply_events *events, struct err *err)
 {
+    if (w->owner) {
+        client_set_timeout(w->owner, w->home->timeout_ms);
+        client_set_stop(w->owner, w->home->stop, w->home->argument);
+    }
     if (w->next == 0)
         return read_state(w, reply, events, err);
     for (size_t opened = 0; !client_is_stopped(w->c);) {

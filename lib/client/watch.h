@@ -5,6 +5,10 @@
  * A watch uses its client's connection. Other calls on that client are allowed, but each makes the
  * watch reconnect, so a busy program gives the watch a client of its own.
  *
+ * In a sharded store, the watch follows its keys from owner to owner, over a connection of its own. It
+ * uses no http URL of theirs if one of the client's endpoints has https. If the keys belong to several
+ * shards, it fails with ERR_CROSS_SHARD, and client_watch_split can divide it.
+ *
  * With CLIENT_ETCD, `from` cannot be CLIENT_NOW, one call may return several versions, and no event is
  * marked as expired.
  */
@@ -46,5 +50,14 @@ int client_watch_next(struct client_watch *w, struct client_reply *reply,
  * The stream then stays open. Opening a stream takes as long as the client's timeout allows. */
 int client_watch_next_until(struct client_watch *w, uint64_t until_us, struct client_reply *reply,
                             struct reply_events *events, struct err *err);
+
+/* After ERR_CROSS_SHARD, returns a key within the range at which another shard begins. It is empty if the node has
+ * named none. */
+struct slice client_watch_border(const struct client_watch *w);
+/* Leaves the keys below `border` to a watch of a range that has no open stream, and returns a watch of the others
+ * from version `from` on. That has its own connections, so another thread may use it. The border must have at most
+ * SHARD_BORDER_BYTES. Returns NULL on failure. */
+struct client_watch *client_watch_split(struct client_watch *w, struct slice border, uint64_t from,
+                                        struct err *err);
 
 #endif

@@ -15,6 +15,8 @@
  *
  * A get without an index is placed as early as its value allows. Only writes and scans therefore
  * need an index.
+ *
+ * In a sharded store, only the operations that have a key in common are compared; see index_shards.c.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -498,6 +500,8 @@ static enum history_verdict sweep(struct index_check *c)
     uint32_t return_count, next = 0;
     uint64_t *returns = part_returns(p, &return_count);
     uint64_t low = 0;
+    uint64_t *lows =
+        index_spans_shards(p) ? mem_calloc(p->key_count + UINT64_C(1), sizeof(*lows)) : NULL;
     enum history_verdict v = VERDICT_LINEARIZABLE;
     for (uint32_t i = 0; i < p->count && v == VERDICT_LINEARIZABLE; i++) {
         if (index_stops(c, i)) {
@@ -508,11 +512,14 @@ static enum history_verdict sweep(struct index_check *c)
         if (!part_has(p, op))
             continue;
         for (; next < return_count && returns[next] >> 32 < op->call; next++) {
-            uint64_t returned = c->places[(uint32_t)returns[next]];
-            low = returned > low ? returned : low;
+            uint32_t k = (uint32_t)returns[next];
+            low = c->places[k] > low ? c->places[k] : low;
+            if (lows)
+                index_marks_raise(p, lows, &p->history->operations[p->ops[k]], c->places[k]);
         }
-        v = place(c, i, low);
+        v = place(c, i, lows ? index_marks_highest(p, lows, op) : low);
     }
+    mem_free(lows);
     mem_free(returns);
     return v;
 }
@@ -541,6 +548,8 @@ static enum history_verdict confirm(struct index_check *c)
         if (c->places[i] || part_return(p, &p->history->operations[p->ops[i]]) != HISTORY_NEVER)
             order[count++] = i;
     qsort_r(order, count, sizeof(*order), place_order, c);
+    if (index_spans_shards(p))
+        index_order_by_time(p, order, count);
     bool holds = check_order(p, order, count);
     mem_free(order);
     return holds ? VERDICT_LINEARIZABLE

@@ -74,6 +74,7 @@ struct history {
     struct history_processes *processes;
     struct ledger *ledger; /* versioned records, in place of operations; otherwise NULL */
     bool empty_is_absent;  /* "" equals the absent value, as in Jepsen's formats */
+    bool sharded;          /* versions order only the operations that have a key in common */
     uint32_t moment;       /* the moment of the last event */
     uint64_t last_ns;
     bool timed;

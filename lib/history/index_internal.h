@@ -71,4 +71,18 @@ void index_sort_writes(struct index_check *c);
 /* Returns the index of the first element of `writes` that sorts after (key, version). */
 uint32_t index_write_behind(const struct index_check *c, uint32_t key, uint64_t version);
 
+/* ---- index_shards.c ---- */
+
+static inline bool index_spans_shards(const struct history_part *p)
+{
+    return p->history->sharded && p->several_keys;
+}
+/* `marks` has a number for each key of the part. These read and raise those of the operation's keys. */
+uint64_t index_marks_highest(const struct history_part *p, const uint64_t *marks,
+                             const struct history_operation *op);
+void index_marks_raise(const struct history_part *p, uint64_t *marks,
+                       const struct history_operation *op, uint64_t least);
+/* Turns an order that is right for each key into one that also respects real time, if there is one. */
+void index_order_by_time(const struct history_part *p, uint32_t *order, uint32_t count);
+
 #endif

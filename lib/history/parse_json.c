@@ -195,6 +195,7 @@ enum member {
     MEMBER_INDEX,
     MEMBER_TIME,
     MEMBER_DELETED,
+    MEMBER_SHARDED,
     MEMBER_OF_SCAN,
 };
 
@@ -223,6 +224,7 @@ static const struct member_row {
     MEMBER("items", MEMBER_ITEMS, false),
     MEMBER("ops", MEMBER_OPS, false),
     MEMBER("deleted", MEMBER_DELETED, false),
+    MEMBER("sharded", MEMBER_SHARDED, false),
     MEMBER("key_base64", MEMBER_KEY, true),
     MEMBER("value_base64", MEMBER_VALUE, true),
     MEMBER("expect_base64", MEMBER_EXPECT, true),
@@ -262,6 +264,15 @@ static bool read_deleted(struct line *l, struct json_text *t)
     return true;
 }
 
+static bool read_sharded(struct line *l, struct json_text *t)
+{
+    bool sharded;
+    if (!json_text_bool(t, &sharded))
+        return false;
+    l->parser->history->sharded |= sharded;
+    return true;
+}
+
 static bool read_items(struct line *l, struct json_text *t, bool batch)
 {
     if (l->event.has_items)
@@ -288,6 +299,7 @@ static bool read_member(struct line *l, struct json_text *t, const struct member
     case MEMBER_INDEX: return json_text_u64(t, JSON_INTEGER_MAX, &e->index);
     case MEMBER_TIME: e->has_ns = true; return json_text_u64(t, JSON_INTEGER_MAX, &e->ns);
     case MEMBER_DELETED: return read_deleted(l, t);
+    case MEMBER_SHARDED: return read_sharded(l, t);
     case MEMBER_OF_SCAN: l->scan_only_by_prefix = row->name; return json_text_skip(t);
     }
     return false;

@@ -53,6 +53,10 @@ int api_error_encode(const struct api_error *e, struct buf *out)
         code = json_put_bool_after(out, ",\"retryable\":", e->retryable);
     if (code == 0 && e->has_version)
         code = json_put_u64_after(out, ",\"version\":", e->version);
+    if (code == 0 && e->owner) {
+        code = buf_append_str(out, ",\"owner\":");
+        code = code ? code : json_put_owner(out, e->owner);
+    }
     if (code == 0 && e->has_limit) {
         code = json_put_u64_after(out, ",\"limit\":", e->limit);
         if (code == 0)

@@ -11,6 +11,7 @@
 #include "lib/json/json_internal.h"
 #include "lib/kv/command.h"
 #include "lib/kv/mirror.h"
+#include "lib/kv/shard.h"
 
 enum { HOUR_MS = 3600000, TEXT_BYTES = 256 };
 static const int64_t DECADE_MS = INT64_C(315576000000);
@@ -40,11 +41,37 @@ static const char *const files[] = {"raft.db", "kv.db", NULL};
 static const char *const points[] = {"before-persist",    "after-persist",    "before-apply",
                                      "after-apply",       "before-install",   "after-install",
                                      "before-compaction", "after-compaction", NULL};
-static const char *const steps[] = {"follow",  "offer",  "seal", "promote", "stop",
-                                    "thaw",    "give",   "open", "depose",  "release",
-                                    "address", "import", NULL};
-_Static_assert(sizeof(steps) / sizeof(steps[0]) == MIRROR_STEPS,
-               "each step of a mirror has a word");
+static const char *const steps[] = {"follow",
+                                    "offer",
+                                    "seal",
+                                    "promote",
+                                    "stop",
+                                    "thaw",
+                                    "give",
+                                    "open",
+                                    "depose",
+                                    "release",
+                                    "address",
+                                    "import",
+                                    "shard-offer",
+                                    "shard-expect",
+                                    "shard-adopt",
+                                    "shard-retire",
+                                    "shard-cancel",
+                                    "shard-seal",
+                                    "shard-thaw",
+                                    "shard-give",
+                                    "shard-open",
+                                    "shard-release",
+                                    "shard-drop",
+                                    "shard-learn",
+                                    "shard-address",
+                                    "shard-import",
+                                    "shard-catalog",
+                                    "shard-purge",
+                                    NULL};
+_Static_assert(sizeof(steps) / sizeof(steps[0]) == MIRROR_STEPS + SHARD_STEPS - 1,
+               "each step of a mirror or a shard has a word");
 
 static const struct {
     const char *name;

@@ -100,8 +100,7 @@ static bool is_one_url(struct slice text)
     return text.len > 0 && !memchr(text.data, ',', text.len) && mirror_urls_valid(text);
 }
 
-/* Returns the number of URLs. */
-static size_t read_urls(struct json_reader *r, const char *name, char out[MIRROR_URLS_BYTES])
+size_t json_read_urls(struct json_reader *r, const char *name, char *out)
 {
     const json_t *list = json_read_array(r, name, true);
     size_t count = list ? json_array_size(list) : 0, len = 0;
@@ -149,7 +148,7 @@ static void read_mirror(struct json_reader *r, struct api_mirror *m)
         json_read_hex128(r, "cluster", true, &m->cluster);
     if (is_given(r, "partner"))
         json_read_hex128(r, "partner", true, &m->side.partner);
-    read_urls(r, "urls", m->urls);
+    json_read_urls(r, "urls", m->urls);
     json_read_u64(r, "epoch", true, &m->side.epoch);
     json_read_u64(r, "version", true, &m->side.version);
     json_read_u64(r, "copied", true, &m->copied);
@@ -200,7 +199,7 @@ int api_mirror_partner_decode(struct slice body, struct mirror_step *step,
     json_read_hex128(&r, "cluster", true, &step->partner);
     if (digest_equal(step->partner, (struct digest){0}))
         json_reader_fail(&r, "cluster", "must be the id of the other cluster");
-    if (read_urls(&r, "urls", urls) == 0)
+    if (json_read_urls(&r, "urls", urls) == 0)
         json_reader_fail(&r, "urls", "must have the URL of at least one member");
     step->urls = slice_str(urls);
     json_read_bool(&r, "fixed", false, &step->fixed);
@@ -217,7 +216,7 @@ bool api_error_primary_decode(struct slice body, char urls[MIRROR_URLS_BYTES])
         return false;
     json_reader_init(&r, root, NULL);
     bool found = json_read_object(&r, "error", true, &inner) &&
-                 read_urls(&inner, "primary", urls) > 0 && inner.code == 0;
+                 json_read_urls(&inner, "primary", urls) > 0 && inner.code == 0;
     json_decref(root);
     return found;
 }

@@ -10,6 +10,7 @@
 #include "lib/base/json_text.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
+#include "lib/json/api.h"
 #include "lib/json/json_internal.h"
 
 /* ---- numbers and durations as text ---- */
@@ -374,7 +375,16 @@ int api_advance_decode(struct slice body, kv_version *version, struct err *err)
     return code;
 }
 
-int api_grant_decode(struct slice body, uint64_t *ttl_ms, struct err *err)
+int api_grant_encode(uint64_t ttl_ms, struct slice key, struct buf *out)
+{
+    int code = json_put_u64_after(out, "{\"ttl\":\"", ttl_ms);
+    code = code ? code : buf_append_str(out, key.len > 0 ? "ms\"," : "ms\"");
+    if (code == 0 && key.len > 0)
+        code = json_bytes_member("key", key, out);
+    return code ? code : buf_append_byte(out, '}');
+}
+
+int api_grant_decode(struct slice body, uint64_t *ttl_ms, struct buf *key, struct err *err)
 {
     json_t *root = NULL;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
@@ -387,6 +397,7 @@ int api_grant_decode(struct slice body, uint64_t *ttl_ms, struct err *err)
         json_read_string(&r, "ttl", true, &text) ? api_ttl_parse(text, ttl_ms) : NULL;
     if (flaw)
         json_reader_fail(&r, "ttl", "%s", flaw);
+    json_read_bytes(&r, "key", "key_base64", false, LIMIT_KEY_BYTES, key);
     code = json_reader_end(&r, MEMBERS_EXACT);
     json_decref(root);
     return code;

@@ -18,8 +18,10 @@ int api_txn_decode(struct slice body, struct api_txn *txn, struct err *err);
 void api_txn_release(struct api_txn *txn);
 /* Decodes {"version":N}. */
 int api_advance_decode(struct slice body, kv_version *version, struct err *err);
-/* Decodes {"ttl":"15s"}. */
-int api_grant_decode(struct slice body, uint64_t *ttl_ms, struct err *err);
+/* The body of POST /leases is {"ttl":"15s","key":"k"}, in which the key is optional. An empty key stands for none.
+ * The caller must release `key`, also after an error. */
+int api_grant_encode(uint64_t ttl_ms, struct slice key, struct buf *out);
+int api_grant_decode(struct slice body, uint64_t *ttl_ms, struct buf *key, struct err *err);
 
 /* These parse the text of a field or a parameter. Each returns NULL, or what the text must be. None of
  * the first two accepts 0. */

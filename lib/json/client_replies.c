@@ -280,6 +280,25 @@ bool request_txn_writes(struct slice body)
     return writes;
 }
 
+bool request_first_key(struct slice body, struct buf *key)
+{
+    json_t *root = NULL;
+    bool found = false;
+    if (json_parse_object(body, LIMIT_JSON_DEPTH, &root, NULL) != 0)
+        return false;
+    for (void *at = json_object_iter(root); at && !found; at = json_object_iter_next(root, at)) {
+        json_t *first = json_array_get(json_object_iter_value(at), 0);
+        struct json_reader r;
+        if (!json_is_object(first))
+            continue;
+        buf_release(key);
+        json_reader_init(&r, first, NULL);
+        found = json_read_bytes(&r, "key", "key_base64", false, LIMIT_KEY_BYTES, key);
+    }
+    json_decref(root);
+    return found;
+}
+
 static void read_condition(struct json_reader *r, void *out)
 {
     struct reply_condition *c = out;

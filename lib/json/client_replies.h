@@ -56,6 +56,8 @@ int reply_txn_decode(struct slice body, struct reply_txn *txn, struct err *err);
 void reply_txn_release(struct reply_txn *txn);
 /* Returns false if the body of POST /txn has no operation but get. */
 bool request_txn_writes(struct slice body);
+/* Finds a key that the body of POST /txn or POST /batch names. The caller releases `key` in any case. */
+bool request_first_key(struct slice body, struct buf *key);
 
 /* The fences and conditions that a precondition_failed error lists. */
 struct reply_condition {

@@ -39,6 +39,8 @@ int json_put_text_after(struct buf *out, const char *lead, const char *text);
 int json_put_bool_after(struct buf *out, const char *lead, bool v);
 /* Appends `lead` and then an array of the URLs, which are separated by commas. */
 int json_put_urls_after(struct buf *out, const char *lead, struct slice urls);
+struct api_owner;
+int json_put_owner(struct buf *out, const struct api_owner *owner);
 /* Appends the fields of an item, without braces. */
 struct row;
 int json_put_item_fields(struct buf *out, const struct row *row, bool with_value);
@@ -102,6 +104,8 @@ bool json_read_url(struct json_reader *r, const char *name, bool required,
  * Both names must be static strings. */
 bool json_read_bytes(struct json_reader *r, const char *name, const char *name_base64,
                      bool required, size_t bytes_max, struct buf *out);
+/* Joins an array of URLs with commas in `out`, which has MIRROR_URLS_BYTES, and returns their number. */
+size_t json_read_urls(struct json_reader *r, const char *name, char *out);
 const json_t *json_read_array(struct json_reader *r, const char *name, bool required);
 /* Initialises `inner` to read the object in field `name`. Returns false if the field is absent,
  * null or not an object. */

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "lib/base/mark.h"
-#include "lib/kv/mirror_internal.h"
+#include "lib/kv/shard_internal.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/zone.h"
 
@@ -112,19 +112,21 @@ static void apply_write(struct draft *d, struct entry *e, const struct command *
         result->status = auth_admit(d, c);
     if (result->status != 0 || d->code != 0)
         return;
+    int verdict = SESSION_NEW_REQUEST;
     if (session.len > 0) {
         fingerprint = command_fingerprint(c);
         known = sessions_find(&d->state->sessions, session);
-        int verdict = judge(d, c, known, fingerprint);
-        if (verdict == SESSION_REPLAY)
-            replay(d, known, result);
-        else
-            result->status = verdict;
-        if (verdict != SESSION_NEW_REQUEST)
-            return;
+        verdict = judge(d, c, known, fingerprint);
     }
-    /* A retry is spared this, because its first attempt may have changed who can use the leases. */
-    result->status = auth_admit_leases(d, c);
+    if (verdict == SESSION_REPLAY && !d->header.detached) {
+        replay(d, known, result);
+        return;
+    }
+    /* A retry is spared these, because its keys may have moved since its first attempt, which may also have
+     * changed who can use the leases. Only the owner of the keys judges the session. */
+    result->status = shard_admit(d, c, true);
+    if (result->status == 0)
+        result->status = verdict != SESSION_NEW_REQUEST ? verdict : auth_admit_leases(d, c);
     if (result->status != 0 || d->code != 0)
         return;
     if (c->op == COMMAND_TXN)
@@ -133,6 +135,7 @@ static void apply_write(struct draft *d, struct entry *e, const struct command *
         batch_apply(d, c, result);
     else
         apply_lone(d, e, c, result);
+    d->header.crossings += d->crosses;
     if (d->code == 0 && session.len > 0)
         remember(d, c, session, known, fingerprint, result);
 }
@@ -186,6 +189,11 @@ static void run(struct draft *d, struct entry *e, const struct command *c,
     case COMMAND_INDEX_STEP:
         if (d->header.held == 0)
             index_step(d);
+        break;
+    case COMMAND_SHARD:
+        result->batch_existed[0] = (uint8_t)shard_run(d, c->shard, e->index);
+        result->status = result->batch_existed[0] != SHARD_TAKEN ? ERR_CONFLICT : 0;
+        result->version = d->version;
         break;
     case COMMAND_MIRROR:
         result->status = mirror_run(d, c->mirror, e->index);

@@ -260,6 +260,7 @@ int auth_check_command(const struct auth *a, const struct command *c)
     case COMMAND_UPGRADE:
     case COMMAND_INDEX_STEP:
     case COMMAND_MIRROR:
+    case COMMAND_SHARD:
     case COMMAND_TICK: return 0; /* only the leader makes these */
     }
     return ERR_FORBIDDEN;

@@ -220,7 +220,7 @@ static void delete_row(struct map_table *t, struct slice key)
     note_row(t, NULL, old);
 }
 
-/* Writes the changes, and frees them. Unless `history` is NULL, each becomes an event there. */
+/* Writes the changes, and frees them. The events among them go into `history`. */
 static void write_changes(struct map_table *t, struct memtable_change *changes, uint32_t count,
                           struct map_history *history)
 {
@@ -230,7 +230,7 @@ static void write_changes(struct map_table *t, struct memtable_change *changes, 
                           changes[i].expired,
                           changes[i].step,
                           {.version = 0}};
-        if (history) {
+        if (changes[i].event) {
             const struct map_row *former = find_row(t, e.row.key);
             if (former)
                 e.former = former->row;
@@ -277,9 +277,9 @@ static void set_membership(struct membership *to, const struct membership *from)
 void base_map_flush(struct base_map *map, const struct memtable *m)
 {
     ASSERT(memtable_first_index(m) == map->head.applied + 1);
-    struct map_history *history = memtable_keeps_history(m) ? map->history : NULL;
-    if (history)
-        map_history_extend(history, memtable_row_count(m));
+    struct map_history *history = map->history;
+    if (memtable_event_count(m) > 0)
+        map_history_extend(history, memtable_event_count(m));
     write_changes(&map->keys, memtable_changes(m, NULL, NULL), memtable_row_count(m), history);
     if (memtable_system_count(m) > 0)
         write_changes(&map->system, memtable_system_changes(m), memtable_system_count(m), NULL);

@@ -27,7 +27,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
-#include "lib/kv/mirror_internal.h"
+#include "lib/kv/shard_internal.h"
 #include "lib/kv/txn_internal.h"
 #include "lib/kv/wire_internal.h"
 #include "lib/kv/zone.h"
@@ -161,7 +161,8 @@ static const char *txn_flaw(const struct command *c)
 static bool is_housekeeping(enum command_op op)
 {
     return op == COMMAND_EXPIRE_SESSIONS || op == COMMAND_UPGRADE || op == COMMAND_TICK ||
-           op == COMMAND_INDEX_STEP || op == COMMAND_MIRROR || op == COMMAND_PREFER;
+           op == COMMAND_INDEX_STEP || op == COMMAND_MIRROR || op == COMMAND_PREFER ||
+           op == COMMAND_SHARD;
 }
 
 const char *command_flaw(const struct command *c)
@@ -177,6 +178,9 @@ const char *command_flaw(const struct command *c)
     case COMMAND_MIRROR:
         return mirror_step_decode(c->mirror, &(struct mirror_step){0}) ? NULL
                                                                        : "invalid step of a mirror";
+    case COMMAND_SHARD:
+        return shard_step_decode(c->shard, &(struct shard_step){0}) ? NULL
+                                                                    : "invalid step of a shard";
     case COMMAND_TXN: return txn_flaw(c);
     case COMMAND_PUT:
     case COMMAND_DELETE: return write_flaw(c);
@@ -206,7 +210,7 @@ size_t command_encoded_bytes(const struct command *c)
         return bytes;
     }
     if (is_housekeeping(c->op))
-        return bytes + (c->op == COMMAND_TICK ? TICK_BYTES : c->mirror.len);
+        return bytes + (c->op == COMMAND_TICK ? TICK_BYTES : c->mirror.len + c->shard.len);
     bytes += c->client.len > 0 ? 8 + c->client.len : 0;
     if (c->op == COMMAND_TXN)
         return bytes + TXN_BYTES + (c->queue != QUEUE_NONE ? sizeof(c->waiter) : 0) + c->steps.len;
@@ -301,6 +305,7 @@ void command_encode(const struct command *c, uint8_t *out)
         out = put_u64(put_u64(out, c->keep_ms), c->keep_bytes);
         out = put_u64(put_u64(out, c->standby_version), c->standby_bytes);
         break;
+    case COMMAND_SHARD: out = put_bytes(out, c->shard); break;
     case COMMAND_MIRROR: out = put_bytes(out, c->mirror); break;
     case COMMAND_INDEX_STEP:
     case COMMAND_UPGRADE: break;
@@ -420,6 +425,7 @@ static void decode_fields(struct reader *r, struct command *c)
         c->standby_version = reader_u64(r);
         c->standby_bytes = reader_u64(r);
         break;
+    case COMMAND_SHARD: c->shard = reader_bytes(r, r->left); break;
     case COMMAND_MIRROR: c->mirror = reader_bytes(r, r->left); break;
     case COMMAND_INDEX_STEP:
     case COMMAND_UPGRADE: break;
@@ -454,7 +460,7 @@ uint32_t command_weight(const struct entry *e)
         return e->size;
     decode_fields(&r, &c);
     uint32_t rows = c.write_count + txn_rows(c.steps) + mirror_step_rows(c.mirror) +
-                    (c.queue != QUEUE_NONE ? WAITER_ROWS : 0) +
+                    shard_step_rows(c.shard) + (c.queue != QUEUE_NONE ? WAITER_ROWS : 0) +
                     (c.op == COMMAND_TICK ? COMMAND_TICK_ROWS : 0) +
                     (c.op == COMMAND_INDEX_STEP ? 2 * COMMAND_TICK_ROWS : 0);
     return e->size + rows * COMMAND_ROW_BYTES;

@@ -34,6 +34,7 @@ enum command_op {
     COMMAND_INDEX_STEP = 8, /* builds or drops a part of an index; see index.h */
     COMMAND_MIRROR = 9,     /* see mirror.h */
     COMMAND_PREFER = 10,    /* sets the zone that should have the leader; see zone.h */
+    COMMAND_SHARD = 11,     /* see shard.h */
 };
 
 /*
@@ -93,6 +94,7 @@ struct command {
     struct slice writes;      /* COMMAND_BATCH: encoded; see command_write_next */
     struct slice steps;       /* COMMAND_TXN: encoded; must pass txn_check */
     struct slice mirror;      /* COMMAND_MIRROR: an encoded step */
+    struct slice shard;       /* COMMAND_SHARD: an encoded step */
     struct slice zone;        /* COMMAND_PREFER: empty to prefer none */
     enum command_queue queue; /* COMMAND_TXN */
     uint64_t waiter;          /* identifies the waiter, unless `queue` is QUEUE_NONE; 1 to 2^63-1 */

@@ -4,13 +4,14 @@
 #include <stdio.h>
 
 #include "lib/base/hash.h"
-#include "lib/kv/mirror_internal.h"
+#include "lib/kv/shard_internal.h"
 #include "lib/kv/txn_internal.h"
 
 void command_changes(const struct entry *e, command_change_visitor *visit, void *argument)
 {
     const struct command_change any = {.kind = COMMAND_CHANGES_ANY};
     struct command c;
+    struct shard_step shard;
     struct command_write w;
     struct txn_step step;
     if (e->kind != RAFT_NORMAL || command_decode(slice_of(e->data, e->size), &c, NULL) != 0)
@@ -34,6 +35,10 @@ void command_changes(const struct entry *e, command_change_visitor *visit, void 
                 visit(argument, &any);
         }
         break;
+    case COMMAND_SHARD:
+        if (shard_step_decode(c.shard, &shard) && shard.kind != SHARD_PURGE)
+            visit(argument, &any); /* the owners, the shift or the rights may change */
+        break;
     case COMMAND_MIRROR:                                /* the keys may change hands */
     case COMMAND_UPGRADE: visit(argument, &any); break; /* every row gains fields */
     case COMMAND_PREFER:
@@ -48,7 +53,8 @@ enum command_need command_need(const struct command *c)
     struct command_write w;
     struct txn_step step;
     struct slice writes = c->writes;
-    if (c->op == COMMAND_PUT || c->op == COMMAND_UPGRADE || mirror_step_rows(c->mirror) > 0)
+    if (c->op == COMMAND_PUT || c->op == COMMAND_UPGRADE || mirror_step_rows(c->mirror) > 0 ||
+        shard_step_adds(c->shard))
         return COMMAND_ADDS;
     while (c->op == COMMAND_BATCH && command_write_next(&writes, &w))
         if (w.op != COMMAND_DELETE)

@@ -49,6 +49,7 @@ struct draft *draft_begin(struct state *s, kv_version version, struct err *err)
     d->now_ms = s->cluster_time_ms;
     d->wall_ms = 0;
     d->who = (struct identity){0};
+    d->crosses = d->ends_memtable = false;
     d->code = 0;
     d->err = err;
     return d;
@@ -254,7 +255,7 @@ static void keep_for_standby(struct draft *d)
 void draft_commit(struct draft *d)
 {
     ASSERT(d->code == 0);
-    if (d->header.role == MIRROR_SOURCE)
+    if (d->header.role == MIRROR_SOURCE || d->header.giving)
         keep_for_standby(d);
     if (d->count > 1) /* the events of one version are ordered by key */
         qsort(d->rows, d->count, sizeof(struct draft_row *), by_key);

@@ -8,7 +8,7 @@
  * The system table has these rows. Numbers in keys are big endian, so that they sort.
  *
  *   key                     value
- *   'l' lease               deadline, TTL, flags, owner
+ *   'l' lease               deadline, TTL, flags, owner, home
  *   'k' lease key           (empty) the key was attached to the lease; see lease.c
  *   'w' waiter              deadline, previous waiter, next waiter, key
  *   'q' key                 first waiter, last waiter, length
@@ -16,6 +16,7 @@
  *   'a' ...                 users, roles and tokens; see auth_internal.h
  *   'i' ..., 'x' ...        secondary indexes; see index_internal.h
  *   'j' ..., 'm' ..., 'p' ... mirrors; see mirror_internal.h
+ *   's' ...                 shards; see shard_internal.h
  *   'g' version             the cluster time and history_bytes at the end of a group of events
  */
 #ifndef RAFTKV_KV_DRAFT_INTERNAL_H
@@ -37,6 +38,7 @@ enum system_kind {
     SYSTEM_JOURNAL = 'j',
     SYSTEM_MIRROR = 'm',
     SYSTEM_PART = 'p',
+    SYSTEM_SHARD = 's',
 };
 
 struct draft_row;
@@ -53,6 +55,8 @@ struct draft {
     uint64_t index_rows; /* the entries and lists of indexes that it has changed */
     uint16_t step;       /* as in struct event */
     bool step_changes;   /* the present operation has changed a key */
+    bool crosses;        /* it has keys on both sides of the border that a move would make */
+    bool ends_memtable;
     int code;
     struct err *err;
 
@@ -134,9 +138,9 @@ void deadline_move(struct draft *d, enum system_kind kind, uint64_t id, uint64_t
                    uint64_t to_ms);
 void deadlines_expire(struct draft *d); /* the work of a tick */
 
-/* `*id` is the id that the client has chosen, or 0. With `owner` the lease is that key's own, and the key
+/* `*id` is the id that the client has chosen, or 0. With `own` the lease belongs to the key `home` alone, which
  * is attached to it. */
-int lease_grant(struct draft *d, uint64_t ttl_ms, struct slice owner, uint64_t *id);
+int lease_grant(struct draft *d, uint64_t ttl_ms, struct slice home, bool own, uint64_t *id);
 int lease_renew(struct draft *d, uint64_t id, uint64_t *ttl_ms);
 int lease_revoke(struct draft *d, uint64_t id, uint64_t *deleted, bool *more);
 /* Returns false if there is no such lease. `*owner` is a user, or 0. */
@@ -148,6 +152,23 @@ uint64_t lease_deadline_of(struct slice value, uint64_t renewed_ms);
 bool lease_is_live(struct draft *d, uint64_t id);
 int lease_attach(struct draft *d, uint64_t id, struct slice key);
 void lease_detach(struct draft *d, uint64_t id, struct slice key);
+
+/* Finds the key that decides which shard has the lease: the first that was attached, or the one that its grant
+ * named. Returns false if there is no row for the lease; it may have ended, or may be another shard's. */
+bool lease_home(struct draft *d, uint64_t id, struct system_bytes *home);
+
+/* ---- lease_rows.c: leases on their way to another shard ---- */
+
+enum { LEASE_HEAD_BYTES = 4 * 8 };    /* of the value of a lease's row; the home follows */
+bool lease_is_row(struct slice name); /* of a lease, or of an entry in its list of keys */
+uint64_t lease_id_of(struct draft *d, struct slice name);
+struct slice lease_key_of(struct slice name); /* empty for the row of the lease itself */
+struct slice lease_home_of(struct slice value);
+/* These two translate between a deadline and the time that is left. The second returns false if the value is malformed. */
+struct slice lease_with_time_left(struct draft *d, struct slice value, struct system_bytes *out);
+bool lease_with_deadline(const struct draft *d, struct slice value, struct system_bytes *out);
+/* Stores the row of a lease, or deletes it if `value` is empty. Its keys are not touched. */
+void lease_replace(struct draft *d, uint64_t id, struct slice value);
 
 /* ---- auth_state.c, auth_run.c ---- */
 

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "lib/kv/index_internal.h"
-#include "lib/kv/mirror_page.h"
+#include "lib/kv/shard_internal.h"
 #include "lib/kv/txn_internal.h"
 
 /* The numbers are rounded towards more pages. */
@@ -93,6 +93,26 @@ static uint64_t growth_of_write(struct slice key, struct slice value, bool delet
     return growth_of_key(key.len, value.len, deleted);
 }
 
+static struct growth growth_of_shard_step(struct slice encoded, struct indexing *x)
+{
+    struct growth g = {0};
+    struct shard_step step;
+    struct shard_page page;
+    if (!shard_step_decode(encoded, &step))
+        return g;
+    g.sweeps = step.kind == SHARD_PURGE;
+    if (step.kind != SHARD_IMPORT || !shard_page_decode(step.data, &page))
+        return g;
+    for (struct item item; item_next(&page.items, &item);) {
+        const struct row *row = &item.row;
+        g.overflow_bytes +=
+            item.flags & ITEM_SYSTEM
+                ? growth_of_system_row(row->key.len, row->value.len)
+                : growth_of_write(row->key, row->value, item.flags & ITEM_DELETED, x);
+    }
+    return g;
+}
+
 /* Both branches of a transaction are counted. */
 static struct growth growth_of_writes(const struct command *c, struct indexing *x)
 {
@@ -110,6 +130,8 @@ static struct growth growth_of_writes(const struct command *c, struct indexing *
     if (c->op == COMMAND_MIRROR && mirror_step_decode(c->mirror, &step) &&
         mirror_page_check(step.page, &facts))
         g.overflow_bytes = facts.overflow_bytes;
+    if (c->op == COMMAND_SHARD)
+        g = growth_of_shard_step(c->shard, x);
     if (c->op != COMMAND_TXN)
         return g;
     for (struct txn_walk walk = {.rest = {c->steps}}; txn_walk_next(&walk, &s);) {

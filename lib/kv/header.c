@@ -43,6 +43,13 @@ static const size_t fields[] = {
     FIELD(preferred_zone[1]),
     FIELD(preferred_zone[2]),
     FIELD(preferred_zone[3]),
+    FIELD(shard_revision),
+    FIELD(detached),
+    FIELD(giving),
+    FIELD(crossings),
+    FIELD(catalog),
+    FIELD(catalog_users),
+    FIELD(grace_ms),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 
@@ -50,13 +57,19 @@ _Static_assert(FIELDS * sizeof(uint64_t) == STATE_HEADER_BYTES &&
                    sizeof(struct state_header) == STATE_HEADER_BYTES,
                "the table has every field");
 
-void state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_BYTES])
+bool state_feeds(const struct state_header *h)
+{
+    return mirror_is_source(h->role) || h->giving;
+}
+
+size_t state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_BYTES])
 {
     for (size_t i = 0; i < FIELDS; i++) {
         uint64_t number;
         memcpy(&number, (const char *)h + fields[i], sizeof(number));
         le64enc(out + i * sizeof(number), number);
     }
+    return h->shard_revision > 0 ? STATE_HEADER_BYTES : FIELD(shard_revision);
 }
 
 int state_header_decode(struct slice in, struct state_header *h, struct err *err)
@@ -64,10 +77,10 @@ int state_header_decode(struct slice in, struct state_header *h, struct err *err
     struct reader r = reader_of(in);
     char zone[LIMIT_ZONE_BYTES + 1];
     for (size_t i = 0; i < FIELDS; i++) {
-        uint64_t number = reader_u64(&r);
+        uint64_t number = in.len == FIELD(shard_revision) && r.left == 0 ? 0 : reader_u64(&r);
         memcpy((char *)h + fields[i], &number, sizeof(number));
     }
-    if (r.failed || r.left > 0)
+    if (r.failed || r.left > 0 || (h->shard_revision > 0) != (in.len == STATE_HEADER_BYTES))
         return err_set(err, ERR_CORRUPT, "the state's header has %zu bytes", in.len);
     if (h->format != STATE_FORMAT_3)
         return err_set(err, ERR_CORRUPT, "the state's header names an unknown format");
@@ -78,6 +91,8 @@ int state_header_decode(struct slice in, struct state_header *h, struct err *err
         return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about indexes");
     if (h->role >= MIRROR_ROLES || mirror_takes_writes(h->role) != (h->held == 0))
         return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about its mirror");
+    if (h->detached + h->giving > 1 || (h->shard_revision > 0 && h->role != MIRROR_NONE))
+        return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about its shard");
     if (zone_preferred(h, zone)[0] && !zone_valid(slice_str(zone)))
         return err_set(err, ERR_CORRUPT, "the state's header prefers a zone with an invalid name");
     return 0;
@@ -91,6 +106,8 @@ void state_header_restore(struct state_header *h, raft_index begins)
         h->shift = h->held + 1 - begins;
     h->role = MIRROR_NONE; /* the partner is bound to the former cluster's id */
     h->held = 0;
+    h->detached = h->shard_revision > 0; /* other clusters may have taken over its ranges */
+    h->giving = 0;
     h->floor = h->forgotten = begins + h->shift;
     h->floor_bytes = h->open_bytes = h->history_bytes;
     h->open_version = 0;

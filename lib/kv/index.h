@@ -108,6 +108,10 @@ struct index_query {
      * the others, and there is at most one lower and one upper bound. Only INDEX_EQ may be longer than
      * INDEX_STRING_BYTES. */
     struct slice bounds[INDEX_BOUNDS];
+    struct slice low_key,
+        high_key; /* only keys from the first up to the second count; empty means unbounded */
+    /* If not NULL, it holds the cursor that continues after a row while that row is emitted. */
+    struct buf *row_cursor;
     /* These are for pages. A cursor may be untrusted. It holds the index and the bounds. */
     struct slice cursor;
     bool reverse, keys_only;

@@ -13,6 +13,7 @@
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
 #include "lib/kv/history.h"
+#include "lib/kv/shard.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/wire_internal.h"
 
@@ -27,6 +28,7 @@ struct search {
     const struct index *index;
     struct slice low, high; /* empty: unbounded */
     struct slice after;     /* the place in the cursor */
+    struct key_range keys;
     struct index_field space[2];
 };
 
@@ -171,6 +173,7 @@ static int search_begin(struct search *x, struct state *s, const struct index_qu
 {
     struct cursor c;
     x->draft = draft_for_reading(s, err);
+    x->keys = (struct key_range){q->low_key, q->high_key};
     x->low = x->high = x->after = slice_of(NULL, 0);
     if (cursor.len > 0 && !cursor_decode(cursor, &c))
         return err_set(err, ERR_BAD_REQUEST, "the cursor is not one of a lookup");
@@ -223,7 +226,7 @@ static struct slice first_match(const struct search *x, struct slice bytes)
     return slice_of(NULL, 0);
 }
 
-/* Returns the key of an entry, or an empty slice if the lookup lists that key at another entry. */
+/* Returns the key of an entry, or an empty slice if the lookup leaves it out or lists it at another entry. */
 static struct slice listed_key(const struct search *x, const struct row *entry)
 {
     const struct slice place = place_of(entry);
@@ -236,6 +239,8 @@ static struct slice listed_key(const struct search *x, const struct row *entry)
     }
     const struct slice field = slice_of(place.data, place.len - key_len);
     const struct slice key = slice_of(place.data + field.len, key_len);
+    if (!key_range_has(x->keys, key))
+        return slice_of(NULL, 0);
     if (entry->value.data[2] != 0 || slice_compare(field, x->low) == 0)
         return key;
     const struct row list = draft_get(
@@ -275,6 +280,10 @@ static int emit_rows(const struct search *x, struct page *p, const struct row_li
             break;
         p->bytes += row.key.len + row.value.len;
         p->rows++;
+        if (q->row_cursor) {
+            buf_clear(q->row_cursor);
+            cursor_encode(x, place_of(&entries->rows[*passed]), q->row_cursor);
+        }
         int code = p->emit(p->argument, &row);
         if (code != 0)
             return code;
@@ -335,7 +344,9 @@ static bool was_passed(const struct correction *c, struct slice key, struct slic
 static unsigned wants_event(void *correction, struct slice key)
 {
     const struct correction *c = correction;
-    return index_covers(c->search->index, key) ? EVENT_VALUE | EVENT_FORMER : EVENT_SKIP;
+    return index_covers(c->search->index, key) && key_range_has(c->search->keys, key)
+               ? EVENT_VALUE | EVENT_FORMER
+               : EVENT_SKIP;
 }
 
 static bool take_event(void *correction, const struct event *e)

@@ -1,6 +1,6 @@
 /*
  * System rows have no history, so a source records their changes in a journal until its standby has them. A
- * tick removes what the standby no longer needs, or can no longer use because the history of keys is trimmed.
+ * source of a move records those of leases. A tick removes what the standby no longer needs, or can no longer use because the history of keys is trimmed.
  */
 #include "lib/kv/mirror_internal.h"
 #include "lib/kv/state_internal.h"
@@ -36,7 +36,8 @@ static void end_row(struct journal *j)
 
 void journal_add(struct journal *j, const struct memwrite *w)
 {
-    if (w->table != TABLE_SYSTEM || !mirror_carries(w->row.key))
+    if (w->table != TABLE_SYSTEM ||
+        !(j->draft->header.giving ? lease_is_row : mirror_carries)(w->row.key))
         return;
     if (j->items.max == 0)
         buf_init(&j->items, JOURNAL_ROW_BYTES);
@@ -69,7 +70,7 @@ struct row_list journal_read(struct draft *d, kv_version version, uint32_t numbe
 kv_version state_journal_needless(const struct state_header *h, kv_version standby_version)
 {
     kv_version lost = h->floor > h->journal_floor ? h->floor : h->journal_floor;
-    if (!mirror_is_source(h->role))
+    if (!state_feeds(h))
         return UINT64_MAX;
     return standby_version > lost ? standby_version : lost;
 }

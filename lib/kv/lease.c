@@ -8,8 +8,8 @@
 
 #include <inttypes.h>
 
+#include "lib/kv/shard_internal.h"
 #include "lib/kv/state_internal.h"
-#include "lib/kv/wire_internal.h"
 
 enum { LEASE_DEADLINE, LEASE_TTL, LEASE_FLAGS, LEASE_OWNER, LEASE_NUMBERS };
 enum {
@@ -82,86 +82,154 @@ void deadline_move(struct draft *d, enum system_kind kind, uint64_t id, uint64_t
 
 /* ---- one lease ---- */
 
-static bool load(struct draft *d, uint64_t id, uint64_t lease[LEASE_NUMBERS])
+struct stored {
+    uint64_t numbers[LEASE_NUMBERS];
+    struct system_bytes home;
+};
+_Static_assert(LEASE_NUMBERS * sizeof(uint64_t) == LEASE_HEAD_BYTES,
+               "the home follows the numbers");
+
+static struct slice home_of(const struct stored *lease)
 {
-    struct system_bytes name;
-    return system_get(d, system_name(&name, SYSTEM_LEASE, id, nothing), lease, LEASE_NUMBERS, NULL);
+    return slice_of(lease->home.data, lease->home.len);
 }
 
-static bool load_live(struct draft *d, uint64_t id, uint64_t lease[LEASE_NUMBERS])
+static void set_home(struct stored *lease, struct slice home)
 {
-    return load(d, id, lease) && !(lease[LEASE_FLAGS] & LEASE_ENDED);
+    lease->home.len = 0;
+    system_append(&lease->home, home);
+}
+
+static bool load(struct draft *d, uint64_t id, struct stored *lease)
+{
+    struct system_bytes name;
+    struct slice home;
+    bool found = system_get(d, system_name(&name, SYSTEM_LEASE, id, nothing), lease->numbers,
+                            LEASE_NUMBERS, &home);
+    set_home(lease, home);
+    return found;
+}
+
+/* Clients do not see the leases that are on their way to or from another shard. */
+static bool is_live(struct draft *d, const uint64_t numbers[LEASE_NUMBERS], struct slice home)
+{
+    return !(numbers[LEASE_FLAGS] & LEASE_ENDED) && shard_owns(draft_shards(d), home);
+}
+
+static bool load_live(struct draft *d, uint64_t id, struct stored *lease)
+{
+    return load(d, id, lease) && is_live(d, lease->numbers, home_of(lease));
 }
 
 /* Stores the lease with a new deadline, or removes it if that is 0. */
-static void store(struct draft *d, uint64_t id, uint64_t lease[LEASE_NUMBERS], uint64_t deadline_ms)
+static void store(struct draft *d, uint64_t id, struct stored *lease, uint64_t deadline_ms)
 {
     struct system_bytes bytes;
     struct slice name = system_name(&bytes, SYSTEM_LEASE, id, nothing);
-    if (deadline_ms != lease[LEASE_DEADLINE])
-        deadline_move(d, SYSTEM_LEASE, id, lease[LEASE_DEADLINE], deadline_ms);
-    lease[LEASE_DEADLINE] = deadline_ms;
+    if (deadline_ms != lease->numbers[LEASE_DEADLINE])
+        deadline_move(d, SYSTEM_LEASE, id, lease->numbers[LEASE_DEADLINE], deadline_ms);
+    lease->numbers[LEASE_DEADLINE] = deadline_ms;
     if (deadline_ms > 0)
-        system_put(d, name, lease, LEASE_NUMBERS, nothing);
+        system_put(d, name, lease->numbers, LEASE_NUMBERS, home_of(lease));
     else
         draft_delete(d, TABLE_SYSTEM, name, false);
 }
 
-int lease_grant(struct draft *d, uint64_t ttl_ms, struct slice owner, uint64_t *id)
+/* The versions of shards overlap, so there the ids are spread over numbers that no version reaches. */
+static uint64_t next_id(struct draft *d)
 {
+    const uint64_t spread = UINT64_C(1) << 52;
+    const struct shard_map *map = draft_shards(d);
     struct state_header *h = &d->header;
-    uint64_t lease[LEASE_NUMBERS] = {0, ttl_ms, owner.len > 0 ? LEASE_OWN : 0, auth_lease_owner(d)};
+    uint8_t count[sizeof(h->last_lease)];
+    h->last_lease = h->last_lease < d->version ? d->version : h->last_lease + 1;
+    le64enc(count, h->last_lease);
+    return map->revision == 0 ? h->last_lease
+                              : spread + hash64(count, sizeof(count), map->self.hi) % spread;
+}
+
+int lease_grant(struct draft *d, uint64_t ttl_ms, struct slice home, bool own, uint64_t *id)
+{
+    struct stored lease = {.numbers = {0, ttl_ms, own ? LEASE_OWN : 0, auth_lease_owner(d)}}, taken;
     struct system_bytes name;
-    uint64_t taken[LEASE_NUMBERS];
-    if (*id != 0 && load(d, *id, taken))
+    if (*id != 0 && load(d, *id, &taken))
         return ERR_LEASE_EXISTS;
-    if (h->leases >= d->state->options.leases_max)
+    if (d->header.leases >= d->state->options.leases_max)
         return ERR_TOO_LARGE;
     while (*id == 0) {
-        h->last_lease = h->last_lease < d->version ? d->version : h->last_lease + 1;
-        *id = load(d, h->last_lease, taken) ? 0 : h->last_lease;
+        *id = next_id(d);
+        *id = load(d, *id, &taken) ? 0 : *id;
     }
-    store(d, *id, lease, deadline_after(d->now_ms, ttl_ms));
-    if (owner.len > 0)
-        draft_put(d, TABLE_SYSTEM, system_name(&name, SYSTEM_LEASE_KEY, *id, owner), nothing, 0);
+    set_home(&lease, home);
+    store(d, *id, &lease, deadline_after(d->now_ms, ttl_ms));
+    if (own)
+        draft_put(d, TABLE_SYSTEM, system_name(&name, SYSTEM_LEASE_KEY, *id, home), nothing, 0);
     return 0;
 }
 
 int lease_renew(struct draft *d, uint64_t id, uint64_t *ttl_ms)
 {
-    uint64_t lease[LEASE_NUMBERS];
-    if (!load_live(d, id, lease))
+    struct stored lease;
+    if (!load_live(d, id, &lease))
         return ERR_LEASE_UNKNOWN;
-    *ttl_ms = lease[LEASE_TTL];
-    store(d, id, lease, deadline_after(d->now_ms, *ttl_ms));
+    *ttl_ms = lease.numbers[LEASE_TTL];
+    store(d, id, &lease, deadline_after(d->now_ms, *ttl_ms));
     return 0;
 }
 
 bool lease_is_live(struct draft *d, uint64_t id)
 {
-    uint64_t lease[LEASE_NUMBERS];
-    return load_live(d, id, lease);
+    struct stored lease;
+    return load_live(d, id, &lease);
 }
 
 bool lease_owner(struct draft *d, uint64_t id, uint64_t *owner)
 {
-    uint64_t lease[LEASE_NUMBERS];
-    bool live = load_live(d, id, lease);
-    *owner = lease[LEASE_OWNER];
+    struct stored lease;
+    bool live = load_live(d, id, &lease);
+    *owner = lease.numbers[LEASE_OWNER];
     return live;
+}
+
+bool lease_home(struct draft *d, uint64_t id, struct system_bytes *home)
+{
+    struct stored lease;
+    bool found = load(d, id, &lease);
+    home->len = 0;
+    system_append(home, home_of(&lease));
+    return found;
+}
+
+/* A lease keeps its home for as long as its list has any key, so that the two stay in one shard. */
+static bool has_listed_keys(struct draft *d, uint64_t id, struct slice home)
+{
+    struct system_bytes name;
+    if (home.len > 0 &&
+        draft_get(d, TABLE_SYSTEM, system_name(&name, SYSTEM_LEASE_KEY, id, home), ROW_BARE)
+                .version > 0)
+        return true;
+    const struct state_scan scan = {.prefix = system_name(&name, SYSTEM_LEASE_KEY, id, nothing),
+                                    .limit = 1};
+    struct row_list list = draft_scan(d, TABLE_SYSTEM, ROW_BARE, &scan);
+    row_list_release(&list);
+    return list.count > 0;
 }
 
 int lease_attach(struct draft *d, uint64_t id, struct slice key)
 {
-    uint64_t lease[LEASE_NUMBERS];
+    struct stored lease;
     struct system_bytes bytes;
     struct slice name = system_name(&bytes, SYSTEM_LEASE_KEY, id, key);
-    if (!load_live(d, id, lease))
+    if (!load_live(d, id, &lease))
         return ERR_LEASE_UNKNOWN;
-    if ((lease[LEASE_FLAGS] & LEASE_OWN) &&
+    if ((lease.numbers[LEASE_FLAGS] & LEASE_OWN) &&
         draft_get(d, TABLE_SYSTEM, name, ROW_BARE).version == 0) {
-        lease[LEASE_FLAGS] &= ~(uint64_t)LEASE_OWN;
-        store(d, id, lease, lease[LEASE_DEADLINE]);
+        lease.numbers[LEASE_FLAGS] &= ~(uint64_t)LEASE_OWN;
+        store(d, id, &lease, lease.numbers[LEASE_DEADLINE]);
+    } else if (slice_compare(home_of(&lease), key) != 0 &&
+               !has_listed_keys(d, id, home_of(&lease))) {
+        set_home(&lease, key);
+        store(d, id, &lease, lease.numbers[LEASE_DEADLINE]);
     }
     draft_put(d, TABLE_SYSTEM, name, nothing, 0);
     return 0;
@@ -169,11 +237,11 @@ int lease_attach(struct draft *d, uint64_t id, struct slice key)
 
 void lease_detach(struct draft *d, uint64_t id, struct slice key)
 {
-    uint64_t lease[LEASE_NUMBERS];
+    struct stored lease;
     struct system_bytes name;
     draft_delete(d, TABLE_SYSTEM, system_name(&name, SYSTEM_LEASE_KEY, id, key), false);
-    if (load(d, id, lease) && (lease[LEASE_FLAGS] & LEASE_OWN))
-        store(d, id, lease, 0);
+    if (load(d, id, &lease) && (lease.numbers[LEASE_FLAGS] & LEASE_OWN))
+        store(d, id, &lease, 0);
 }
 
 /* ---- the end of a lease ---- */
@@ -225,8 +293,7 @@ bool lease_first_key(struct draft *d, uint64_t id, struct slice from, struct sys
 /* Deletes the listed keys, and the lease too unless it has more. Returns the number of keys. If
  * indexes make it stop early, it sets keys->more. Only this lease's rows count for that, so that a tick
  * does not divide the keys of a small one. */
-static uint64_t end(struct draft *d, uint64_t id, uint64_t lease[LEASE_NUMBERS],
-                    struct row_list *keys)
+static uint64_t end(struct draft *d, uint64_t id, struct stored *lease, struct row_list *keys)
 {
     const uint64_t rows_before = d->index_rows;
     uint64_t deleted = 0;
@@ -238,7 +305,7 @@ static uint64_t end(struct draft *d, uint64_t id, uint64_t lease[LEASE_NUMBERS],
         struct slice key = hinted_key(d, id, &keys->rows[i]);
         draft_delete(d, TABLE_SYSTEM, keys->rows[i].key, false);
         if (key.len > 0) {
-            draft_delete(d, TABLE_KEYS, key, lease[LEASE_FLAGS] & LEASE_EXPIRED);
+            draft_delete(d, TABLE_KEYS, key, lease->numbers[LEASE_FLAGS] & LEASE_EXPIRED);
             lock_freed(d, key);
             deleted++;
         }
@@ -250,13 +317,13 @@ static uint64_t end(struct draft *d, uint64_t id, uint64_t lease[LEASE_NUMBERS],
 
 int lease_revoke(struct draft *d, uint64_t id, uint64_t *deleted, bool *more)
 {
-    uint64_t lease[LEASE_NUMBERS];
-    if (!load_live(d, id, lease))
+    struct stored lease;
+    if (!load_live(d, id, &lease))
         return ERR_LEASE_UNKNOWN;
     struct row_list keys = hints(
         d, id, nothing, (struct budget){d->state->options.txn_rows_max, COMMAND_DELETED_BYTES});
-    lease[LEASE_FLAGS] |= LEASE_REVOKED;
-    *deleted = end(d, id, lease, &keys);
+    lease.numbers[LEASE_FLAGS] |= LEASE_REVOKED;
+    *deleted = end(d, id, &lease, &keys);
     *more = keys.more;
     row_list_release(&keys);
     return 0;
@@ -266,24 +333,27 @@ int lease_revoke(struct draft *d, uint64_t id, uint64_t *deleted, bool *more)
  * lease must wait for the next tick, which keeps its keys together where that is possible. */
 static bool expire(struct draft *d, uint64_t id, bool first, struct budget *budget)
 {
-    uint64_t lease[LEASE_NUMBERS];
-    if (!load(d, id, lease)) {
+    struct stored lease;
+    if (!load(d, id, &lease)) {
         system_broken(d, "a deadline belongs to no lease");
         return false;
     }
-    if (deadline_of(lease, d->header.renewed_ms) > d->now_ms) {
-        store(d, id, lease, deadline_of(lease, d->header.renewed_ms));
+    uint64_t deadline_ms = deadline_of(lease.numbers, d->header.renewed_ms);
+    if (deadline_ms <= d->now_ms && !shard_lease_may_end(d, home_of(&lease)))
+        deadline_ms = d->now_ms + SHARD_RECHECK_MS;
+    if (deadline_ms > d->now_ms) {
+        store(d, id, &lease, deadline_ms);
         budget->rows--;
         return true;
     }
     struct row_list keys = hints(d, id, nothing, *budget);
     bool fits = first || !keys.more;
     if (fits) {
-        if (!(lease[LEASE_FLAGS] & LEASE_ENDED))
-            lease[LEASE_FLAGS] |= LEASE_EXPIRED;
-        end(d, id, lease, &keys);
+        if (!(lease.numbers[LEASE_FLAGS] & LEASE_ENDED))
+            lease.numbers[LEASE_FLAGS] |= LEASE_EXPIRED;
+        end(d, id, &lease, &keys);
         if (keys.more) /* its deadline may not have moved, and the tick is past that */
-            d->header.due_ms = lease[LEASE_DEADLINE];
+            d->header.due_ms = lease.numbers[LEASE_DEADLINE];
         budget->rows -= keys.count > 0 ? keys.count : 1;
         for (uint32_t i = 0; i < keys.count; i++)
             budget->bytes -=
@@ -347,9 +417,22 @@ static struct lease lease_of(const struct draft *d, uint64_t id,
 int state_lease(struct state *s, uint64_t id, struct lease *out, struct err *err)
 {
     struct draft *d = draft_for_reading(s, err);
-    uint64_t lease[LEASE_NUMBERS];
-    if (load_live(d, id, lease))
-        *out = lease_of(d, id, lease);
+    struct stored lease;
+    if (load_live(d, id, &lease))
+        *out = lease_of(d, id, lease.numbers);
+    else if (d->code == 0)
+        return err_set(err, ERR_LEASE_UNKNOWN, "lease %" PRIu64 " does not exist, or has ended",
+                       id);
+    return d->code;
+}
+
+int state_lease_home(struct state *s, uint64_t id, struct buf *home, struct err *err)
+{
+    struct draft *d = draft_for_reading(s, err);
+    struct stored lease;
+    buf_clear(home);
+    if (load_live(d, id, &lease))
+        buf_append(home, lease.home.data, lease.home.len);
     else if (d->code == 0)
         return err_set(err, ERR_LEASE_UNKNOWN, "lease %" PRIu64 " does not exist, or has ended",
                        id);
@@ -371,12 +454,13 @@ int state_leases(struct state *s, uint64_t after, uint32_t limit,
         struct row_list list = draft_scan(d, TABLE_SYSTEM, ROW_VALUE, &scan);
         for (uint32_t i = 0; i < list.count && d->code == 0; i++) {
             uint64_t lease[LEASE_NUMBERS];
+            struct slice home;
             if (list.rows[i].key.len != NAME_BYTES)
                 system_broken(d, "a lease has the wrong name");
-            if (!system_decode(d, &list.rows[i], lease, LEASE_NUMBERS, NULL))
+            if (!system_decode(d, &list.rows[i], lease, LEASE_NUMBERS, &home))
                 break;
             after = be64dec(list.rows[i].key.data + 1);
-            if (!(lease[LEASE_FLAGS] & LEASE_ENDED)) {
+            if (is_live(d, lease, home)) {
                 struct lease live = lease_of(d, after, lease);
                 emit(argument, &live);
                 emitted++;

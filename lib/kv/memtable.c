@@ -49,7 +49,8 @@ struct memtable *memtable_new(uint64_t number, raft_index first, bool in_order, 
     m->keeps_history = keeps_history;
     for (int table = 0; table < TABLES; table++) {
         RB_INIT(&m->rows[table].tree);
-        TAILQ_INIT(&m->rows[table].chunks);
+        TAILQ_INIT(&m->rows[table].chunks[false]);
+        TAILQ_INIT(&m->rows[table].chunks[true]);
     }
     m->rows[TABLE_KEYS].in_order = in_order;
     m->rows[TABLE_SYSTEM].in_order = true; /* ticks scan it, and must not wait for a sort */
@@ -67,8 +68,9 @@ static void overlay_forget(struct hash_index *overlay, struct memrow *row)
 
 bool memtable_drop(struct memtable *m, struct hash_index overlays[TABLES], uint32_t rows)
 {
-    for (int table = 0; table < TABLES; table++) {
-        struct memrow_chunks *list = &m->rows[table].chunks;
+    for (int i = 0; i < 2 * TABLES; i++) {
+        int table = i / 2;
+        struct memrow_chunks *list = &m->rows[table].chunks[i % 2];
         for (struct memrow_chunk *chunk = TAILQ_FIRST(list), *next; chunk; chunk = next) {
             while (chunk->dropped < chunk->used) {
                 if (rows == 0)
@@ -115,9 +117,9 @@ struct memrow *overlay_find(const struct hash_index *overlay, struct slice key, 
 
 /* Rows are never freed individually, so they are allocated in chunks. The first chunk is small,
  * for memtables with few rows. */
-static struct memrow *memrow_new(struct memrows *rows)
+static struct memrow *memrow_new(struct memrows *rows, bool event)
 {
-    struct memrow_chunk *chunk = TAILQ_LAST(&rows->chunks, memrow_chunks);
+    struct memrow_chunk *chunk = TAILQ_LAST(&rows->chunks[event], memrow_chunks);
     if (!chunk || chunk->used == chunk->space) {
         uint32_t space = chunk ? chunk->space * 2 : MEMROW_CHUNK_FIRST;
         if (space > MEMROW_CHUNK_MAX)
@@ -125,11 +127,14 @@ static struct memrow *memrow_new(struct memrows *rows)
         chunk = mem_alloc(sizeof(*chunk) + space * sizeof(struct memrow));
         chunk->dropped = chunk->used = 0;
         chunk->space = space;
-        TAILQ_INSERT_TAIL(&rows->chunks, chunk, chunks);
+        TAILQ_INSERT_TAIL(&rows->chunks[event], chunk, chunks);
     }
     struct memrow *row = &chunk->rows[chunk->used++];
     memset(row, 0, sizeof(*row));
-    row->position = rows->count++;
+    row->event = event;
+    row->position = event ? rows->event_count : rows->count - rows->event_count;
+    rows->event_count += event;
+    rows->count++;
     return row;
 }
 
@@ -154,17 +159,18 @@ void memtable_write(struct memtable *m, struct hash_index overlays[TABLES],
     struct memrows *rows = &m->rows[w->table];
     struct memrow *newest = w->newest, *to = newest;
     bool here = newest && newest->table == m->number;
+    bool event = m->keeps_history && w->table == TABLE_KEYS && !w->silent;
+    ASSERT(!here || newest->event == event);
     entry_ref(w->entry);
     if (here && !newest->event) {
         m->bytes -= memrow_bytes(to->entry);
         entry_unref(to->entry);
         to->row = w->row; /* also replaces the key, which pointed into the old entry */
     } else {
-        to = memrow_new(rows);
+        to = memrow_new(rows, event);
         to->link.hash = w->hash;
         to->table = m->number;
         to->row = w->row;
-        to->event = m->keeps_history && w->table == TABLE_KEYS;
         if (rows->in_order && here)
             RB_REMOVE(memrow_tree, &rows->tree, newest);
         if (rows->in_order)
@@ -184,7 +190,7 @@ void memtable_write(struct memtable *m, struct hash_index overlays[TABLES],
     to->expired = w->expired;
     to->step = w->step;
     m->bytes += memrow_bytes(w->entry);
-    if (to->event || w->row.writes > 0) /* the latter is a row that a standby copies */
+    if (to->event || w->row.writes > 0) /* the latter is a row from another cluster */
         m->overflow_bytes += growth_of_key(w->row.key.len, w->row.value.len, w->deleted);
     else if (w->table == TABLE_SYSTEM && !w->deleted)
         m->overflow_bytes += growth_of_system_row(w->row.key.len, w->row.value.len);
@@ -293,9 +299,10 @@ static struct place *sorted(const struct memrows *rows, struct pause *pause)
     struct place *places = mem_alloc(rows->count * sizeof(*places));
     struct memrow_chunk *chunk;
     uint32_t count = 0;
-    TAILQ_FOREACH(chunk, &rows->chunks, chunks)
-    for (uint32_t i = 0; i < chunk->used; i++)
-        places[count++].row = &chunk->rows[i];
+    for (int list = 0; list < 2; list++)
+        for (chunk = TAILQ_FIRST(&rows->chunks[list]); chunk; chunk = TAILQ_NEXT(chunk, chunks))
+            for (uint32_t i = 0; i < chunk->used; i++)
+                places[count++].row = &chunk->rows[i];
     ASSERT(count == rows->count);
     if (count > 1)
         sort(places, count, 0, pause);
@@ -346,8 +353,9 @@ static bool event_before(const struct memrow *r, kv_version version, struct slic
 /* The search begins at the end, because most readers are up to date. */
 struct memevent memtable_event_seek(struct memtable *m, kv_version version, struct slice key)
 {
-    struct memrow_chunk *chunk = TAILQ_LAST(&m->rows[TABLE_KEYS].chunks, memrow_chunks), *earlier;
-    if (!m->keeps_history || !chunk)
+    struct memrow_chunk *chunk = TAILQ_LAST(&m->rows[TABLE_KEYS].chunks[true], memrow_chunks),
+                        *earlier;
+    if (!chunk)
         return (struct memevent){NULL, 0};
     while (!event_before(&chunk->rows[0], version, key) &&
            (earlier = TAILQ_PREV(chunk, memrow_chunks, chunks)))
@@ -377,9 +385,9 @@ const struct state_header *memtable_header(const struct memtable *m)
     return &m->header;
 }
 
-bool memtable_keeps_history(const struct memtable *m)
+uint32_t memtable_event_count(const struct memtable *m)
 {
-    return m->keeps_history;
+    return m->rows[TABLE_KEYS].event_count;
 }
 
 raft_index memtable_first_index(const struct memtable *m)
@@ -434,8 +442,8 @@ static struct memtable_change *changes_of(const struct memrows *rows, struct pau
                                  .created = at->event ? 0 : at->row.created,
                                  .writes = at->event ? 0 : at->row.writes,
                                  .lease = at->row.lease};
-        changes[i] =
-            (struct memtable_change){&copies[i], at->deleted, at->expired, at->step, at->position};
+        changes[i] = (struct memtable_change){&copies[i], at->deleted,  at->expired,
+                                              at->step,   at->position, at->event};
     }
     mem_free(places);
     return changes;

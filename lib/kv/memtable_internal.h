@@ -31,7 +31,7 @@ struct memrow {
     uint64_t table;      /* the number of its memtable */
     struct entry *entry; /* a reference to the entry that the key and value point into */
     struct row row;
-    uint32_t position; /* among the rows of its table in its memtable */
+    uint32_t position; /* among the rows of its list in its memtable */
     uint16_t step;     /* as in struct event */
     bool deleted : 1, expired : 1;
     bool event; /* it is part of the history, so a later write does not overwrite it */
@@ -68,13 +68,14 @@ TAILQ_HEAD(memrow_chunks, memrow_chunk);
 
 /* The rows of one table in a memtable. */
 struct memrows {
-    uint32_t count;
+    uint32_t count, event_count;
     /* If true, the newest row of each key is in `tree`, and new rows are inserted immediately. If
      * false, the tree is empty. */
     bool in_order;
     bool scanned;
-    struct memrow_tree tree;     /* for scans */
-    struct memrow_chunks chunks; /* in the order of writing */
+    struct memrow_tree tree; /* for scans */
+    /* Two lists in the order of writing, which `memrow.event` selects. No key is in both. */
+    struct memrow_chunks chunks[2];
 };
 
 struct memtable {
@@ -89,7 +90,7 @@ struct memtable {
     uint64_t bytes;
     uint64_t overflow_bytes; /* see growth.h */
     uint32_t row_count;      /* in both tables */
-    bool keeps_history;
+    bool keeps_history;      /* false in format 2, and while the role is MIRROR_COPYING */
     struct memrows rows[TABLES];
     struct session_record *sessions;
     uint32_t session_count, session_space;
@@ -114,6 +115,7 @@ struct memwrite {
     struct entry *entry;   /* the key and value point into it */
     struct row row;
     bool deleted, expired;
+    bool silent; /* it is not an event, even if the memtable keeps history */
     uint16_t step;
 };
 /* Writes a row into the active memtable. */

@@ -243,18 +243,47 @@ static int by_client(const void *one, const void *other)
 
 /* Returns the number of sessions from `first` on that go into the page. Those that one entry has used stay
  * together. */
-static uint32_t count_sessions(const struct export *x, const struct live_session *first)
+static uint32_t count_sessions(const struct live_session *first, uint32_t limit)
 {
     uint32_t seen = 0, count = 0;
     for (const struct live_session *live = first, *next; live; live = next) {
         next = TAILQ_NEXT(live, uses);
-        if (++seen > x->limits->sessions && count > 0)
+        if (++seen > limit && count > 0)
             break;
         if (!next || next->session.used_index > live->session.used_index)
             count = seen;
     }
-    size_t most = PAGE_HEAD_BYTES + used(x) + (size_t)count * PAGE_SESSION_BYTES;
-    return most <= MIRROR_PAGE_BYTES_MAX ? count : 0;
+    return count;
+}
+
+bool page_sessions_append(struct draft *d, raft_index *at, uint32_t limit, size_t space,
+                          struct buf *out, bool *all)
+{
+    struct session_list *list = &d->state->sessions.used;
+    const struct live_session *live = TAILQ_FIRST(list);
+    bool none_older = !live || live->session.used_index > *at;
+    if (all)
+        *all = none_older;
+    if (!none_older) {
+        const struct live_session *earlier = TAILQ_LAST(list, session_list);
+        for (live = NULL; earlier->session.used_index > *at;) {
+            live = earlier;
+            earlier = TAILQ_PREV(earlier, session_list, uses);
+        }
+    }
+    uint32_t count = count_sessions(live, limit);
+    if (count == 0 || (size_t)count * PAGE_SESSION_BYTES > space)
+        return !live;
+    const struct session **chosen = mem_calloc(count, sizeof(const struct session *));
+    for (uint32_t i = 0; i < count && live; i++, live = TAILQ_NEXT(live, uses)) {
+        chosen[i] = &live->session;
+        *at = live->session.used_index;
+    }
+    qsort(chosen, count, sizeof(const struct session *), by_client);
+    for (uint32_t i = 0; i < count; i++)
+        page_session_append(out, chosen[i]);
+    mem_free(chosen);
+    return !live;
 }
 
 /* Sessions are removed in the order of their last use. If the oldest is not newer than the standby's position, none
@@ -262,32 +291,17 @@ static uint32_t count_sessions(const struct export *x, const struct live_session
  * left for a later page. */
 static bool add_sessions(struct export *x)
 {
-    struct session_list *all = &x->draft->state->sessions.used;
-    const struct live_session *live = TAILQ_FIRST(all), *earlier;
-    struct page *p = &x->page;
-    if (!live || live->session.used_index > p->sessions_at) {
-        p->flags |= PAGE_DROPS_SESSIONS;
-    } else {
-        earlier = TAILQ_LAST(all, session_list);
-        for (live = NULL; earlier->session.used_index > p->sessions_at;) {
-            live = earlier;
-            earlier = TAILQ_PREV(earlier, session_list, uses);
-        }
-    }
-    uint32_t count = count_sessions(x, live);
-    if (count == 0)
-        return !live;
-    const struct session **chosen = mem_calloc(count, sizeof(const struct session *));
-    for (uint32_t i = 0; i < count && live; i++, live = TAILQ_NEXT(live, uses)) {
-        chosen[i] = &live->session;
-        p->sessions_at = live->session.used_index;
-    }
-    qsort(chosen, count, sizeof(const struct session *), by_client);
-    for (uint32_t i = 0; i < count; i++)
-        page_session_append(x->out, chosen[i]);
-    p->count += count;
-    mem_free(chosen);
-    return !live;
+    size_t start = x->out->len, taken = PAGE_HEAD_BYTES + used(x);
+    struct session s;
+    bool replace;
+    bool done = page_sessions_append(
+        x->draft, &x->page.sessions_at, x->limits->sessions,
+        taken < MIRROR_PAGE_BYTES_MAX ? MIRROR_PAGE_BYTES_MAX - taken : 0, x->out, &replace);
+    x->page.flags |= replace ? PAGE_DROPS_SESSIONS : 0U;
+    for (struct slice rest = slice_of(x->out->data + start, x->out->len - start);
+         page_session_next(&rest, &s);)
+        x->page.count++;
+    return done;
 }
 
 /* ---- the page ---- */

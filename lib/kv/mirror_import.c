@@ -11,9 +11,8 @@
 
 enum {
     NUMBER_BYTES = 8,
-    LEASE_ROW_BYTES = 4 * NUMBER_BYTES,
     WAITER_HEAD_BYTES = 3 * NUMBER_BYTES, /* its key follows */
-    DEADLINE_ROW_BYTES = WAITER_HEAD_BYTES + LIMIT_KEY_BYTES,
+    DEADLINE_ROW_BYTES = LEASE_HEAD_BYTES + LIMIT_KEY_BYTES,
 };
 
 static const struct slice nothing = {NULL, 0};
@@ -58,9 +57,9 @@ static bool system_row_fits(const struct item *item)
     if (has_deadline(row) && row->key.len != 1 + NUMBER_BYTES)
         return false;
     if (row->key.data[0] == SYSTEM_LEASE)
-        return deleted || len == LEASE_ROW_BYTES;
+        return deleted || (len >= LEASE_HEAD_BYTES && len <= DEADLINE_ROW_BYTES);
     if (row->key.data[0] == SYSTEM_WAITER)
-        return deleted || (len > WAITER_HEAD_BYTES && len <= DEADLINE_ROW_BYTES);
+        return deleted || (len > WAITER_HEAD_BYTES && len <= WAITER_HEAD_BYTES + LIMIT_KEY_BYTES);
     return row->key.data[0] != SYSTEM_INDEX || deleted || index_decode(row, &index);
 }
 

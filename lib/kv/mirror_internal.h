@@ -76,10 +76,19 @@ enum { PAGE_SESSION_BYTES = 64 + COMMAND_CLIENT_BYTES + BATCH_EXISTED_BYTES }; /
 void page_session_append(struct buf *out, const struct session *s);
 bool page_session_next(struct slice *rest, struct session *s); /* like item_next */
 
+/* ---- mirror_export.c ---- */
+
+/* Appends up to `limit` sessions that were used after `*at` if they fit into `space` bytes, and advances `*at`.
+ * Returns true if none is left. `*all`, unless it is NULL, is set if the state has no older ones. */
+bool page_sessions_append(struct draft *d, raft_index *at, uint32_t limit, size_t space,
+                          struct buf *out, bool *all);
+
 /* ---- mirror_run.c, mirror_import.c ---- */
 
 /* Fills in the fields that the record has. Returns false if it is malformed. */
 bool mirror_record_decode(struct slice value, struct mirror *m);
+bool mirror_is_unused(
+    struct draft *d); /* the cluster has never had a key, and has no lease or index */
 void mirror_load(struct draft *d, struct mirror *m);
 void mirror_store(struct draft *d, const struct mirror *m);
 /* These return the status of struct apply_result. */

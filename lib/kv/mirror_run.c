@@ -102,7 +102,7 @@ void mirror_drop_parts(struct draft *d, struct mirror *m)
 /* ---- steps ---- */
 
 /* Events of its own would be mixed with the source's, whose versions may be lower. */
-static bool is_unused(struct draft *d)
+bool mirror_is_unused(struct draft *d)
 {
     const struct state_header *h = &d->header;
     struct row_list keys = draft_scan(d, TABLE_KEYS, ROW_BARE, &(struct state_scan){.limit = 1});
@@ -168,9 +168,9 @@ static int run_step(struct draft *d, struct mirror *m, const struct mirror_step 
 {
     mirror_load(d, m);
     enum mirror_role before = m->side.role;
-    if (!mirror_take(&m->side, step))
+    if (d->header.shard_revision > 0 || !mirror_take(&m->side, step))
         return ERR_CONFLICT;
-    if (step->kind == MIRROR_FOLLOW && before == MIRROR_NONE && !is_unused(d))
+    if (step->kind == MIRROR_FOLLOW && before == MIRROR_NONE && !mirror_is_unused(d))
         return ERR_COMPACTED;
     if (d->code != 0)
         return 0;

@@ -146,11 +146,14 @@ kv_version mirror_own_after(const struct state_header *h)
     return mirror_owns(h->role) || h->role == MIRROR_DEPOSED ? h->opened : h->held;
 }
 
-static void visit_keys(struct slice items, const struct mirror_changes *visit)
+void mirror_page_changes(struct slice items, struct slice sessions,
+                         const struct mirror_changes *visit)
 {
     for (struct item item; item_next(&items, &item);)
         if (!(item.flags & ITEM_SYSTEM))
             visit->key(visit->self, &item.row, item.flags & ITEM_DELETED);
+    for (struct session s; page_session_next(&sessions, &s);)
+        visit->session(visit->self, s.client);
 }
 
 bool mirror_step_changes(struct slice encoded, const struct mirror_changes *visit)
@@ -161,14 +164,12 @@ bool mirror_step_changes(struct slice encoded, const struct mirror_changes *visi
         return false;
     if (step.kind != MIRROR_IMPORT || !page_decode(step.page, &page))
         return step.kind == MIRROR_PROMOTE;
-    visit_keys(page.items, visit);
-    for (struct session s; page_session_next(&page.sessions, &s);)
-        visit->session(visit->self, s.client);
+    mirror_page_changes(page.items, page.sessions, visit);
     return page.flags & PAGE_DROPS_SESSIONS;
 }
 
 void mirror_part_changes(const struct row *row, const struct mirror_changes *visit)
 {
     if (row->key.len > 0 && row->key.data[0] == SYSTEM_PART)
-        visit_keys(row->value, visit);
+        mirror_page_changes(row->value, nothing, visit);
 }

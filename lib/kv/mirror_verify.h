@@ -21,6 +21,9 @@ struct mirror_changes {
     void (*session)(void *self, const char *client);
     void *self;
 };
+/* Reports the keys and sessions in these two parts of a page. */
+void mirror_page_changes(struct slice items, struct slice sessions,
+                         const struct mirror_changes *visit);
 /* Reports the keys and sessions that the payload of a COMMAND_MIRROR carries. Returns whether the
  * step may also remove all other sessions. */
 bool mirror_step_changes(struct slice step, const struct mirror_changes *visit);

@@ -98,6 +98,8 @@ static void unload(struct state *s)
     s->retired = NULL;
     shared_membership_unref(s->membership);
     index_catalog_forget(&s->indexes);
+    mem_free(s->shards);
+    s->shards = NULL;
     for (int table = 0; table < TABLES; table++)
         hash_index_release(&s->overlay[table]);
     sessions_release(&s->sessions);
@@ -189,7 +191,8 @@ static void freeze_if_full(struct state *s)
 {
     const struct memtable *m = state_active(s);
     const struct state_options *o = &s->options;
-    bool switched = keeps_history(s) != m->keeps_history;
+    bool switched = keeps_history(s) != m->keeps_history || s->draft.ends_memtable;
+    s->draft.ends_memtable = false;
     if (m->row_count >= o->memtable_rows_max || m->bytes >= o->memtable_bytes_max || ends_here(s) ||
         switched)
         freeze(s);

@@ -80,6 +80,13 @@ struct state_header {
     kv_version journal_floor; /* a source's journal has all changes after this version */
     /* The name of the zone that should have the leader, padded with zeros; see zone.h. */
     uint64_t preferred_zone[STATE_ZONE_WORDS];
+    /* The rest belongs to shards; see shard.h. It is stored only if the first number is not 0. */
+    uint64_t shard_revision, detached; /* as in struct shard_map */
+    uint64_t giving;                   /* 1 while it keeps its changes for the target of a move */
+    uint64_t crossings;                /* these two are as in struct shard_side */
+    kv_version catalog;
+    kv_version catalog_users; /* that of the last catalog from which it has taken the users */
+    uint64_t grace_ms; /* no lease in the range of the last move ends before this cluster time */
 };
 
 /* Returns the version of the state that has this header at log index `index`. */
@@ -88,8 +95,12 @@ static inline kv_version state_version_at(const struct state_header *h, raft_ind
     return h->held > 0 ? h->held : index + h->shift;
 }
 
-enum { STATE_HEADER_BYTES = (30 + STATE_ZONE_WORDS) * 8 };
-void state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_BYTES]);
+/* Returns whether the cluster keeps its history and a journal for a standby, or for the target of a move. */
+bool state_feeds(const struct state_header *h);
+
+enum { STATE_HEADER_BYTES = (37 + STATE_ZONE_WORDS) * 8 }; /* at most */
+/* Fills all of `out`, and returns how many of its bytes are to be stored. */
+size_t state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_BYTES]);
 int state_header_decode(struct slice in, struct state_header *h, struct err *err);
 static inline bool state_upgraded(const struct state_header *h)
 {
@@ -216,7 +227,9 @@ struct apply_result {
      * of a transaction (txn.h), ERR_AGAIN (QUEUE_WAIT), ERR_UPGRADE_PENDING,
      * ERR_UNAUTHENTICATED, ERR_FORBIDDEN, ERR_STANDBY, ERR_MOVING, or an error from the base. A step of a
      * mirror has ERR_CONFLICT if the role or the revision does not allow it, ERR_COMPACTED if the cluster
-     * is not empty enough to follow, and ERR_BAD_REQUEST if its page does not fit the standby. */
+     * is not empty enough to follow, and ERR_BAD_REQUEST if its page does not fit the standby. In a sharded
+     * store, a write may also have ERR_WRONG_SHARD or ERR_CROSS_SHARD. A step of a shard has ERR_CONFLICT if it
+     * is refused, and then the first byte of `batch_existed` is the enum shard_refusal. */
     int status;
     bool replayed; /* this is the stored answer to an earlier attempt */
     bool existed;  /* delete: the key existed; transaction: the conditions held */
@@ -333,15 +346,15 @@ struct memtable_change {
     bool deleted;      /* if true, row->value is empty and row->version is that of the delete */
     bool expired;      /* as in struct event */
     uint16_t step;     /* as in struct event */
-    uint32_t position; /* if the memtable keeps history: its place in the order of events, from 0 */
+    uint32_t position; /* of an event: its place in their order, from 0 */
+    /* If false, it is the key's only change, and its row is stored with the fields that it has. That is the case in
+     * format 2, for system rows, and for rows that are copied from another cluster. */
+    bool event;
 };
 /* Returns the state's header as of the memtable's last index. */
 const struct state_header *memtable_header(const struct memtable *m);
-/* Returns true if each change is an event, so that a key may have several. Otherwise each key has
- * one change, whose row is stored with the fields that it has. That is the case in format 2, and while the
- * role is MIRROR_COPYING. An entry that changes this ends a memtable, so the memtable's header is
- * already that of the next one. */
-bool memtable_keeps_history(const struct memtable *m);
+/* Returns the number of its changes that are events. A key may have several of those. */
+uint32_t memtable_event_count(const struct memtable *m);
 raft_index memtable_first_index(const struct memtable *m);
 raft_index memtable_last_index(const struct memtable *m);
 raft_term memtable_last_term(const struct memtable *m);

@@ -9,6 +9,7 @@
  *   auth*.c    users, roles and tokens, and the check of each write
  *   index*.c   secondary indexes
  *   mirror*.c  mirrors, with journal.c; see mirror_internal.h
+ *   shard*.c   shards; see shard_internal.h
  *   trim.c     the groups in which the history is trimmed
  *   row.c      one key, now or in the past; scan.c reads ranges, and events.c the history
  */
@@ -55,6 +56,8 @@ struct state {
         struct buf changes; /* the rows that it will return next */
     } auth;
     struct index_catalog indexes;
+    struct shard_map
+        *shards;        /* a copy of the stored map, if it has the header's revision; may be NULL */
     struct draft draft; /* the changes of the entry that is being applied */
 
     bool viewed;             /* the present operation has called the base's `view` */

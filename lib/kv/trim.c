@@ -77,7 +77,7 @@ uint64_t state_trim_due_ms(const struct state_header *h, uint64_t keep_ms, uint6
  * the standby has lost some already, because it may come from a late message. */
 static bool is_awaited(const struct state_header *h, const struct command *tick, kv_version last)
 {
-    return mirror_is_source(h->role) && last > tick->standby_version &&
+    return state_feeds(h) && last > tick->standby_version &&
            h->history_bytes - h->floor_bytes <= tick->standby_bytes;
 }
 

@@ -34,7 +34,7 @@ const struct txn_traits txn_traits[TXN_KINDS] = {
     [TXN_CLEAR] = {WRITES | NEEDS_KEY | HAS_SPAN, TXN_FORMER},
     [TXN_NESTED] = {.has = HAS_VALUE},
     [TXN_DELETE_RANGE] = {.has = ALONE | HAS_BOUNDS | HAS_VALUE},
-    [TXN_GRANT] = {.has = ALONE | HAS_TTL | HAS_LEASE},
+    [TXN_GRANT] = {.has = ALONE | HAS_TTL | HAS_LEASE | HAS_HOME},
     [TXN_RENEW] = {.has = ALONE | HAS_LEASE},
     [TXN_REVOKE] = {.has = ALONE | HAS_LEASE},
     [TXN_COMPACT] = {.has = ALONE | HAS_NUMBER},

@@ -46,9 +46,9 @@ enum txn_kind {
     TXN_NESTED, /* value: the encoded steps of a transaction, which may be none */
     /* Each of the following must be the only step of its transaction, apart from fences. */
     TXN_DELETE_RANGE, /* from key up to, but not including, value; empty means unbounded */
-    TXN_GRANT,        /* ttl_ms; lease, if the client chooses the id */
-    TXN_RENEW,        /* lease */
-    TXN_REVOKE,       /* lease */
+    TXN_GRANT,  /* ttl_ms; lease, if the client chooses the id; key, which selects its shard */
+    TXN_RENEW,  /* lease */
+    TXN_REVOKE, /* lease */
     /* number: clients of etcd can no longer read or watch older versions. It removes no history. */
     TXN_COMPACT,
     /* number: this entry gets that version, unless its own is higher, and the history begins there.

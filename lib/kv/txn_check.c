@@ -49,7 +49,7 @@ static bool has_foreign_field(const struct txn_step *s)
     bool compares = s->kind == TXN_COMPARE;
     if (compares && (s->field == FIELD_VALUE ? s->number != 0 : s->value.len > 0))
         return true;
-    return (s->key.len > 0 && !(t->has & (NEEDS_KEY | HAS_BOUNDS))) ||
+    return (s->key.len > 0 && !(t->has & (NEEDS_KEY | HAS_BOUNDS | HAS_HOME))) ||
            (s->end.len > 0 && !(t->has & HAS_SPAN)) ||
            (s->value.len > 0 && (!(t->has & HAS_VALUE) || (s->flags & TXN_KEEP_VALUE))) ||
            (s->number != 0 && !(t->has & HAS_NUMBER)) || (s->lease != 0 && !(t->has & HAS_LEASE)) ||

@@ -20,6 +20,7 @@ enum txn_trait {
     HAS_NUMBER = 1 << 7,
     HAS_LEASE = 1 << 8,
     HAS_TTL = 1 << 9,
+    HAS_HOME = 1 << 10, /* an optional key */
 };
 struct txn_traits {
     unsigned has;   /* enum txn_trait */

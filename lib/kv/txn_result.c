@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/kv/shard_internal.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/txn_internal.h"
 #include "lib/kv/wire_internal.h"
@@ -352,6 +353,8 @@ int txn_results(struct state *s, struct slice steps, const struct apply_result *
         if (code != 0)
             return code;
         d = draft_for_reading(s, err);
+        if (result->replayed && !shard_has_history(d, steps, result->version))
+            return err_set(err, ERR_COMPACTED, "the keys have moved to another shard since");
     }
     return txn_results_at(d, steps, result, result->version - 1, out, err);
 }

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
-#include "lib/kv/mirror.h"
+#include "lib/kv/shard_internal.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/txn_internal.h"
 
@@ -16,6 +16,7 @@ struct run {
     uint32_t position; /* of the step of the outermost level that is running */
     struct txn_budget read;
     uint64_t cleared_rows, cleared_bytes; /* the keys that its spans with an end have passed */
+    bool changes_catalog;
     uint32_t present_rows; /* the keys that the spans of its ranges of the past have now */
 };
 
@@ -103,7 +104,7 @@ static int write_key(struct draft *d, const struct txn_step *s, struct slice val
         if (former != 0 && former != s->lease)
             lease_detach(d, former, s->key);
         status = s->lease != 0 ? lease_attach(d, s->lease, s->key)
-                               : lease_grant(d, s->ttl_ms, s->key, lease);
+                               : lease_grant(d, s->ttl_ms, s->key, true, lease);
     }
     draft_put(d, TABLE_KEYS, s->key, value, *lease);
     return status;
@@ -165,14 +166,24 @@ static void delete_key(struct draft *d, struct slice key, uint64_t lease)
 static void run_delete_range(struct run *r, const struct txn_step *s)
 {
     struct draft *d = r->draft;
-    const struct state_scan scan = {
-        .start = s->key, .end = s->value, .limit = d->state->options.txn_rows_max};
-    struct row_list keys = draft_scan(d, TABLE_KEYS, ROW_BARE, &scan);
+    const struct shard_map *map = draft_shards(d);
+    const struct key_range range = {s->key, s->value};
+    struct row_list keys = {0};
+    /* A shard deletes in the first of its parts of the range that has keys. */
+    for (struct key_range rest = range, part; shard_served_part(map, rest, &part);
+         rest.low = part.high) {
+        const struct state_scan scan = {
+            .start = part.low, .end = part.high, .limit = d->state->options.txn_rows_max};
+        keys = draft_scan(d, TABLE_KEYS, ROW_BARE, &scan);
+        if (keys.count > 0 || slice_compare(part.high, range.high) == 0)
+            break;
+    }
     uint32_t deleted = 0;
     for (; deleted < keys.count && !draft_indexed_a_step(d, 0); deleted++)
         delete_key(d, keys.rows[deleted].key, keys.rows[deleted].lease);
     txn_numbers_add(&r->numbers, deleted);
-    txn_numbers_add(&r->numbers, keys.more || deleted < keys.count);
+    txn_numbers_add(&r->numbers,
+                    keys.more || deleted < keys.count || !shard_serves_range(map, range));
     row_list_release(&keys);
 }
 
@@ -225,7 +236,8 @@ static int run_compact(struct draft *d, kv_version version)
 static int run_advance(struct draft *d, kv_version version)
 {
     struct row_list keys = draft_scan(d, TABLE_KEYS, ROW_BARE, &(struct state_scan){.limit = 1});
-    bool unused = keys.count == 0 && d->header.history_bytes == 0 && d->header.role == MIRROR_NONE;
+    bool unused = keys.count == 0 && d->header.history_bytes == 0 &&
+                  d->header.role == MIRROR_NONE && d->header.shard_revision == 0;
     row_list_release(&keys);
     if (!unused)
         return ERR_COMPACTED;
@@ -268,6 +280,7 @@ static int run_operation(struct run *r, const struct txn_step *s)
     int status = 0;
     if (txn_step_writes_key(s) && draft_indexed_too_much(d))
         return ERR_TOO_LARGE;
+    r->changes_catalog |= s->kind == TXN_AUTH || s->kind == TXN_INDEX;
     switch (s->kind) {
     case TXN_GET:
         row = draft_get(d, TABLE_KEYS, s->key, ROW_VALUE);
@@ -289,7 +302,7 @@ static int run_operation(struct run *r, const struct txn_step *s)
         break;
     case TXN_GRANT:
         number = s->lease;
-        status = lease_grant(d, s->ttl_ms, (struct slice){NULL, 0}, &number);
+        status = lease_grant(d, s->ttl_ms, s->key, false, &number);
         break;
     case TXN_RENEW: status = lease_renew(d, s->lease, &number); break;
     case TXN_INDEX:
@@ -396,6 +409,8 @@ void txn_apply(struct draft *d, const struct command *c, struct apply_result *re
         return;
     if (result->status != 0)
         draft_discard(d);
+    else if (r.changes_catalog && d->header.shard_revision > 0)
+        d->header.catalog = d->version;
     if (result->status != 0 && result->status != ERR_PRECONDITION_FAILED) {
         r.numbers = txn_numbers_begin(result);
         txn_numbers_add(&r.numbers, r.position);
@@ -411,6 +426,10 @@ int txn_read(struct state *s, struct slice steps, struct apply_result *result, s
     struct draft *d = draft_for_reading(s, err);
     ASSERT(txn_only_reads(steps));
     *result = (struct apply_result){.index = s->applied};
+    int verdict = shard_admit(d, &c, false);
+    if (verdict != 0 && d->code == 0)
+        return err_set(err, verdict,
+                       "the transaction reads keys or versions that this shard does not have");
     s->past_effort_max = 5 * TXN_RANGE_ROWS;
     txn_apply(d, &c, result);
     s->past_effort_max = 0;

@@ -234,6 +234,7 @@ void member_free(struct member *me)
     loop_timer_free(me->tick);
     loop_timer_free(me->second);
     roster_free(me->roster);
+    mem_free(me->shard_urls);
     faults_free(me->faults);
     auth_free(me->auth);
     mem_free(me);

@@ -151,10 +151,12 @@ struct digest member_cluster(const struct member *me); /* its id */
 /* Names the other cluster of a mirror, whose members' certificates are then accepted like those of this cluster.
  * `urls` are separated by commas, and empty if there is none. */
 void member_partner(struct member *me, struct digest cluster, const char *urls);
-/* Sends a mirror's message to a member of the partner. `done` is called once, now or later; its `failure` is NULL
+/* The same for the other clusters of a sharded store. */
+void member_shards(struct member *me, const struct shard_map *map);
+/* Sends a message to a route of a member of another cluster. `done` is called once, now or later; its `failure` is NULL
  * if there is a reply, and has ERR_TIMEOUT only if none came in time. */
 typedef void member_partner_answered(void *argument, struct slice reply, const struct err *failure);
-void member_ask_partner(struct member *me, const char *url, struct slice message,
+void member_ask_partner(struct member *me, const char *url, const char *path, struct slice message,
                         uint32_t timeout_ms, member_partner_answered *done, void *argument);
 const char *member_role(const struct raft_configuration *c, const struct raft_member *m);
 

@@ -134,7 +134,8 @@ struct member {
     struct member_address hearsay[RAFT_MEMBERS_MAX];
     uint32_t hearsay_count;
     char partner_urls[MIRROR_URLS_BYTES]; /* see member_partner */
-    bool names_due;                       /* a member was found at another address */
+    char *shard_urls; /* see member_shards; separated by commas, and may be NULL */
+    bool names_due;   /* a member was found at another address */
     struct loop_timer *tick, *second;
 
     enum member_phase phase;

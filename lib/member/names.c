@@ -1,11 +1,15 @@
 /* Tells the TLS layer by which names a member's certificate is recognised. */
 #include <string.h>
 
+#include "lib/base/mem.h"
 #include "lib/member/member_internal.h"
 #include "lib/net/tls.h"
 
-/* This node, --join, --cluster, two addresses of each member, the hearsay, and the partner's members. */
-enum { NAMES_MAX = 1 + MEMBER_JOIN_MAX + 5 * RAFT_MEMBERS_MAX };
+/* This node, --join, --cluster, two addresses of each member, the hearsay, the partner's members, and those of
+ * other shards. */
+enum {
+    NAMES_MAX = 1 + MEMBER_JOIN_MAX + 5 * RAFT_MEMBERS_MAX + SHARD_CLUSTERS_MAX * RAFT_MEMBERS_MAX
+};
 
 struct hosts {
     char text[NAMES_MAX][LIMIT_URL_BYTES + 1];
@@ -24,6 +28,14 @@ static void add_host(struct hosts *h, const char *url)
     h->list[h->count++] = host;
 }
 
+static void add_hosts(struct hosts *h, const char *urls)
+{
+    char *copy = mem_strdup(urls);
+    for (char *rest = copy; urls[0] && rest;)
+        add_host(h, strsep(&rest, ","));
+    mem_free(copy);
+}
+
 static bool leader_is_listed(const struct member *me)
 {
     const struct raft *raft = replica_raft(me->replica);
@@ -39,25 +51,25 @@ void names_update(struct member *me, const struct membership *m)
         tls_member_names(o->tls, o->member_names, o->member_name_count, true);
         return;
     }
-    struct hosts h = {.count = 0};
-    char partner[MIRROR_URLS_BYTES];
-    add_host(&h, o->advertise);
+    struct hosts *h = mem_alloc(sizeof(*h));
+    h->count = 0;
+    add_host(h, o->advertise);
     for (uint32_t i = 0; i < o->cluster_count; i++)
-        add_host(&h, o->cluster[i].url);
+        add_host(h, o->cluster[i].url);
     for (uint32_t i = 0; i < o->join_count; i++)
-        add_host(&h, o->join[i]);
+        add_host(h, o->join[i]);
     for (uint32_t i = 0; m && i < m->configuration.count; i++) {
         const struct member_address *current = member_address_of(me, m->addresses[i].id);
-        add_host(&h, m->addresses[i].url);
+        add_host(h, m->addresses[i].url);
         if (current)
-            add_host(&h, current->url);
+            add_host(h, current->url);
     }
     for (uint32_t i = 0; i < me->hearsay_count; i++)
-        add_host(&h, me->hearsay[i].url);
-    memcpy(partner, me->partner_urls, sizeof(partner));
-    for (char *rest = partner; me->partner_urls[0] && rest;)
-        add_host(&h, strsep(&rest, ","));
-    tls_member_names(o->tls, h.list, h.count, false);
+        add_host(h, me->hearsay[i].url);
+    add_hosts(h, me->partner_urls);
+    add_hosts(h, me->shard_urls ? me->shard_urls : "");
+    tls_member_names(o->tls, h->list, h->count, false);
+    mem_free(h);
 }
 
 /* A member that was away would otherwise refuse a leader that has joined in the meantime, and so

@@ -197,6 +197,7 @@ static const struct protobuf_field watch_end_fields[] = {
     PROTOBUF_FIELD(PROTO_WATCH_PARTIAL, BOOL, proto_watch_end, partial)};
 static const struct protobuf_field grant_request_fields[] = {
     PROTOBUF_FIELD(1, UINT, proto_lease_request, ttl_ms),
+    PROTOBUF_FIELD(2, BYTES, proto_lease_request, key),
     PROTOBUF_FIELD(12, STRING, proto_lease_request, client),
     PROTOBUF_FIELD(13, UINT, proto_lease_request, seq)};
 static const struct protobuf_field lease_request_fields[] = {

@@ -118,7 +118,7 @@ struct proto_watch_end {
 
 /* The request of any call on leases. */
 struct proto_lease_request {
-    struct slice cursor, client;
+    struct slice key, cursor, client;
     uint64_t lease, ttl_ms, limit, consistency, min_index, seq;
 };
 

@@ -86,6 +86,7 @@ static struct summary summary_of(const struct command *c)
     case COMMAND_UPGRADE: return (struct summary){.op = "upgrade"};
     case COMMAND_TICK: return (struct summary){.op = "tick"};
     case COMMAND_INDEX_STEP: return (struct summary){.op = "index_step"};
+    case COMMAND_SHARD: return (struct summary){.op = "shard"};
     case COMMAND_MIRROR: return (struct summary){.op = "mirror"};
     case COMMAND_TXN: return txn_summary(c);
     case COMMAND_BATCH: command_write_next(&writes, &first); break;

@@ -5,14 +5,13 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
-#include "lib/kv/index.h"
 #include "lib/kv/lease.h"
+#include "lib/kv/txn.h"
 #include "lib/pair/world_internal.h"
 
 enum { WRITES_MAX = 12, VALUE_BYTES = 700 };
 
 const char *const lock_names[LOCKS] = {"lock0", "lock1"};
-const char *const index_names[INDEXES] = {"numbers", "strings"};
 
 /* ---- commands ---- */
 
@@ -146,40 +145,13 @@ static void make_lock(struct maker *m)
 
 static void make_user_change(struct maker *m)
 {
-    static const char *const users[] = {"ann", "bob"}, *const roles[] = {"low", "high", "admin"};
-    uint8_t hash[AUTH_TOKEN_BYTES];
-    prng_fill(&m->w->prng, hash, sizeof(hash));
-    const struct slice user = slice_str(users[pick(m->w, 2)]),
-                       role = slice_str(roles[pick(m->w, 3)]), token = slice_of(hash, sizeof(hash));
-    const struct span span = {key_numbered(m, pick(m->w, 4)), slice_str("m")};
-    const struct auth_change changes[] = {
-        {AUTH_ENABLE, .secret = token},
-        {AUTH_DISABLE, .number = 0},
-        {AUTH_USER_ADD, .user = user},
-        {AUTH_USER_ADD, .user = user, .secret = slice_str("first")},
-        {AUTH_USER_PASSWORD, .user = user, .secret = slice_str("second")},
-        {AUTH_USER_REMOVE, .user = user},
-        {AUTH_USER_GRANT, .user = user, .role = role},
-        {AUTH_USER_GRANT, .user = user, .role = role},
-        {AUTH_ROLE_ADD, .role = role},
-        {AUTH_ROLE_ADD, .role = role},
-        {AUTH_ROLE_REMOVE, .role = role},
-        {AUTH_ROLE_GRANT, .role = role, .span = span, .access = AUTH_READ | AUTH_WRITE},
-        {AUTH_ROLE_REVOKE, .role = role, .span = span, .access = AUTH_READ | AUTH_WRITE},
-        {AUTH_TOKEN_ADD, .user = user, .secret = token, .number = any_ttl(m)},
-    };
-    const struct auth_change *change = &changes[pick(m->w, sizeof(changes) / sizeof(changes[0]))];
-    ASSERT(auth_change_append(&m->payload, change) == 0);
+    const struct slice key = key_numbered(m, pick(m->w, 4));
+    pair_user_change(&m->w->prng, key, any_ttl(m), &m->payload);
 }
 
 static void make_index_change(struct maker *m)
 {
-    bool strings = one_in(m->w, 2);
-    const struct index_definition definition = {
-        slice_str(index_names[strings]), slice_str(one_in(m->w, 2) ? "k0" : ""),
-        slice_str(strings ? "/s" : "/n"), strings ? INDEX_STRING : INDEX_NUMBER};
-    ASSERT((one_in(m->w, 3) ? index_drop_append(&m->payload, definition.name, NULL)
-                            : index_create_append(&m->payload, &definition, NULL)) == 0);
+    pair_index_change(&m->w->prng, &m->payload);
 }
 
 static void make_version_change(struct maker *m)
@@ -246,10 +218,7 @@ static uint64_t results_of(struct site *s, const struct command *c, const struct
 
 static bool answers_equal(const struct answer *first, const struct answer *second)
 {
-    const struct apply_result *a = &first->result, *b = &second->result;
-    return a->status == b->status && a->existed == b->existed && a->version == b->version &&
-           a->timestamp_ms == b->timestamp_ms &&
-           memcmp(a->batch_existed, b->batch_existed, sizeof(a->batch_existed)) == 0 &&
+    return pair_same_answer(&first->result, &second->result) &&
            (first->results == 0 || second->results == 0 || first->results == second->results);
 }
 

@@ -127,7 +127,7 @@ static void add_leases(struct world *w, struct state *s, struct buf *out)
     }
 }
 
-static void add_users(const struct auth *a, struct buf *out)
+void picture_users(const struct auth *a, struct buf *out)
 {
     add_number(out, auth_enabled(a) ? "\nauthentication on " : "\nauthentication off ",
                auth_version(a));
@@ -178,7 +178,7 @@ static void add_indexes(struct world *w, struct state *s, struct buf *out)
     struct err err;
     buf_init(&next, INDEX_CURSOR_BYTES);
     world_expect(w, state_indexes(s, administrator, add_index, out, &err), &err);
-    for (size_t i = 0; i < INDEXES; i++) {
+    for (size_t i = 0; i < PAIR_INDEXES; i++) {
         const struct index_query query = {.who = administrator,
                                           .name = slice_str(index_names[i]),
                                           .keys_only = true,
@@ -208,7 +208,7 @@ void picture_state(struct world *w, struct member *m, struct buf *out)
     if (world_expect(w, state_auth_changes(m->state, &changes, &err), &err))
         auth_update(m->auth, bytes_of(&changes));
     buf_release(&changes);
-    add_users(m->auth, out);
+    picture_users(m->auth, out);
 }
 
 void picture_base(struct world *w, struct member *m, struct buf *out)

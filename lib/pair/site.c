@@ -37,24 +37,6 @@ static bool member_flush(struct member *m)
     return true;
 }
 
-/* The digest of the sessions is current only where all members end a memtable. */
-static uint64_t outcome_of(const struct world *w, const struct state *s,
-                           const struct apply_result *r)
-{
-    bool common = r->index % w->settings.state.index_stride == 0;
-    const uint64_t numbers[] = {(uint64_t)r->status,
-                                r->replayed,
-                                r->existed,
-                                r->version,
-                                r->timestamp_ms,
-                                r->turn,
-                                hash64(r->batch_existed, sizeof(r->batch_existed), 0),
-                                hash64(state_header(s), sizeof(struct state_header), 0),
-                                state_session_count(s),
-                                common ? state_sessions_digest(s).lo : 0};
-    return hash64(numbers, sizeof(numbers), 0);
-}
-
 static struct apply_result member_apply(struct world *w, struct site *s, struct member *m)
 {
     struct logged *next = &s->log[state_applied(m->state)];
@@ -62,7 +44,7 @@ static struct apply_result member_apply(struct world *w, struct site *s, struct 
     struct err err;
     if (!world_expect(w, state_apply(m->state, next->entry, &result, &err), &err))
         return result;
-    uint64_t outcome = outcome_of(w, m->state, &result);
+    uint64_t outcome = pair_outcome(m->state, &result, w->settings.state.index_stride);
     if (next->outcome == 0)
         next->outcome = outcome;
     if (next->outcome != outcome)

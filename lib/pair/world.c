@@ -1,21 +1,13 @@
 /* A simulated run: its settings, the beginning of the two clusters, and the phase of random actions. */
 #include <inttypes.h>
-#include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/pair/world_internal.h"
 
 #define ONE_OF(w, ...)                                                                             \
     ((const uint32_t[]){__VA_ARGS__})[pick(w, sizeof((uint32_t[]){__VA_ARGS__}) / sizeof(uint32_t))]
-
-void *array_grow(void *array, size_t count, size_t item_bytes)
-{
-    bool full = (count & (count - 1)) == 0;
-    return full ? mem_realloc(array, (count > 0 ? 2 * count : 1) * item_bytes) : array;
-}
 
 void world_fail(struct world *w, const char *fmt, ...)
 {
@@ -68,30 +60,14 @@ bool world_order(struct world *w, struct site *s, enum mirror_step_kind kind)
 
 /* ---- the beginning ---- */
 
-static void choose_state_options(struct world *w, struct state_options *o)
-{
-    *o = state_options_default;
-    o->index_stride = ONE_OF(w, 5, 16, 64);
-    o->txn_rows_max = ONE_OF(w, 4, 100);
-    o->tick_rows_max = ONE_OF(w, 2, 5, 100);
-    o->leases_max = LEASES_MAX;
-    o->waiter_ms = ONE_OF(w, 2000, 5000);
-    o->group_ms = ONE_OF(w, 50, 1000);
-    o->group_bytes = ONE_OF(w, 200, 5000);
-    o->history_min_ms = 100;
-    if (w->settings.forgets_sessions) {
-        o->sessions_max = ONE_OF(w, 3, 6, 12);
-        o->session_ttl_ms = ONE_OF(w, 3000, 20000, 1000000);
-    }
-}
-
 static void choose_settings(struct world *w)
 {
     struct settings *o = &w->settings;
     o->forgets_sessions = one_in(w, 2);
     o->may_stop = one_in(w, 4);
     o->may_promote = one_in(w, 3);
-    choose_state_options(w, &o->state);
+    pair_choose_options(&w->prng, o->forgets_sessions, &o->state);
+    o->state.leases_max = LEASES_MAX;
     o->pages.bytes = ONE_OF(w, 100, 1000, 1 << 20);
     o->pages.items = ONE_OF(w, 2, 6, 30, 1000);
     o->pages.sessions = ONE_OF(w, 1, 3, 100);
@@ -215,8 +191,9 @@ static void release(struct world *w)
     buf_release(&w->text);
 }
 
-static void run(struct world *w)
+static void run(void *world)
 {
+    struct world *w = world;
     choose_settings(w);
     begin(w);
     for (uint32_t i = 0; i < w->settings.actions && !w->violation[0]; i++)
@@ -226,28 +203,10 @@ static void run(struct world *w)
     release(w);
 }
 
-struct escape {
-    jmp_buf place;
-    struct world *world;
-};
-
-static void assertion_failed(void *argument, const char *text)
-{
-    struct escape *e = argument;
-    world_fail(e->world, "%s", text);
-    longjmp(e->place, 1);
-}
-
 bool pair_simulate(uint64_t seed, pair_tracer *trace, uint64_t counts[PAIR_COUNTS],
                    char violation[PAIR_VIOLATION_BYTES])
 {
     struct world w = {.trace = trace, .counts = counts, .violation = violation};
-    struct escape escape = {.world = &w};
-    violation[0] = '\0';
     prng_seed(&w.prng, seed);
-    check_set_hook(assertion_failed, &escape);
-    if (setjmp(escape.place) == 0)
-        run(&w);
-    check_set_hook(NULL, NULL);
-    return !violation[0];
+    return pair_run_guarded(run, &w, violation);
 }

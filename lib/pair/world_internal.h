@@ -8,6 +8,7 @@
  *   picture.c   a state as text, so that two can be compared
  *   timeline.c  what the owners have had at each version, and the checks against that
  *   ending.c    the phase without faults, in which everything must come to an end
+ *   parts.c     what needs no world, and lib/trio shares
  */
 #ifndef RAFTKV_PAIR_WORLD_INTERNAL_H
 #define RAFTKV_PAIR_WORLD_INTERNAL_H
@@ -16,14 +17,13 @@
 #include "lib/kv/auth.h"
 #include "lib/kv/base_map.h"
 #include "lib/kv/mirror_page.h"
-#include "lib/pair/pair.h"
+#include "lib/pair/parts.h"
 
 enum {
     SITES = 2,
     SITE_MEMBERS = 3,
     CLIENTS = 6,
     LOCKS = 2,
-    INDEXES = 2,
     LEASES_MAX = 12,
     TTL_MAX_MS = 12000,
     PARCELS_MAX = 12,
@@ -164,9 +164,6 @@ static inline struct site *partner_of(struct world *w, const struct site *s)
     return &w->sites[s == &w->sites[0]];
 }
 
-/* Makes space for one more item in an array that has `count` items, and returns the array. */
-void *array_grow(void *array, size_t count, size_t item_bytes);
-
 /* ---- world.c ---- */
 
 /* Records a violation, unless there is one already. The run ends after the present action. */
@@ -201,7 +198,6 @@ void link_deliver_one(struct world *w); /* one of the parcels that were delayed 
 /* ---- clients.c ---- */
 
 extern const char *const lock_names[LOCKS];
-extern const char *const index_names[INDEXES];
 
 void clients_write(struct world *w, struct site *s);
 void clients_retry(struct world *w, struct site *s); /* each repeats its last request */

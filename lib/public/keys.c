@@ -160,11 +160,15 @@ int raftkv_add(raftkv *kv, const void *key, size_t key_len, int64_t amount,
 
 /* ---- leases ---- */
 
-static int grant(raftkv *kv, uint64_t ttl_ms, uint64_t *lease)
+static int grant(raftkv *kv, const struct slice *key, uint64_t ttl_ms, uint64_t *lease)
 {
     int code = check_ttl(ttl_ms, &kv->err);
+    if (code == 0 && key)
+        code = check_key(key->data, key->len, &kv->err);
     code = code ? code : handle_connect_to_write(kv, NULL);
-    code = code ? code : client_lease_grant(kv->client, ttl_ms, &kv->reply, &kv->err);
+    code = code ? code
+                : client_lease_grant_for(kv->client, key ? *key : slice_of(NULL, 0), ttl_ms,
+                                         &kv->reply, &kv->err);
     if (code == 0)
         OUTPUT(lease, kv->reply.lease);
     return code;
@@ -173,7 +177,15 @@ static int grant(raftkv *kv, uint64_t ttl_ms, uint64_t *lease)
 int raftkv_lease_grant(raftkv *kv, uint64_t ttl_ms, uint64_t *lease)
 {
     OUTPUT(lease, 0);
-    RETURN_CALL(kv, grant(kv, ttl_ms, lease));
+    RETURN_CALL(kv, grant(kv, NULL, ttl_ms, lease));
+}
+
+int raftkv_lease_grant_for(raftkv *kv, const void *key, size_t key_len, uint64_t ttl_ms,
+                           uint64_t *lease)
+{
+    const struct slice home = slice_of(key, key_len);
+    OUTPUT(lease, 0);
+    RETURN_CALL(kv, grant(kv, &home, ttl_ms, lease));
 }
 
 static int change_lease(raftkv *kv, uint64_t lease,

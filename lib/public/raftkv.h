@@ -69,7 +69,8 @@ enum {
     RAFTKV_INTERRUPTED = 21,
     RAFTKV_LOCK_LOST = 22,
     RAFTKV_NO_RESOURCES = 23, /* this process has no more memory, descriptors or threads */
-    RAFTKV_INTERNAL = 24      /* an invalid reply, or a fault in a node or in this library */
+    RAFTKV_INTERNAL = 24,     /* an invalid reply, or a fault in a node or in this library */
+    RAFTKV_CROSS_SHARD = 25   /* the keys, fences and lease of the call are in several shards */
 };
 
 /* These return static strings. */
@@ -171,6 +172,9 @@ int raftkv_add(raftkv *kv, const void *key, size_t key_len, int64_t amount,
 /* ---- leases ---- */
 
 int raftkv_lease_grant(raftkv *kv, uint64_t ttl_ms, uint64_t *lease);
+/* In a sharded store, this grants the lease in the shard of `key`, whose keys can then use it. */
+int raftkv_lease_grant_for(raftkv *kv, const void *key, size_t key_len, uint64_t ttl_ms,
+                           uint64_t *lease);
 int raftkv_lease_renew(raftkv *kv, uint64_t lease);
 int raftkv_lease_revoke(raftkv *kv, uint64_t lease); /* also deletes the keys of the lease */
 

@@ -28,6 +28,7 @@ static const char *const texts[] = {
     [RAFTKV_LOCK_LOST] = "the lock was lost",
     [RAFTKV_NO_RESOURCES] = "out of memory, descriptors or threads",
     [RAFTKV_INTERNAL] = "internal error, or an invalid reply",
+    [RAFTKV_CROSS_SHARD] = "the call needs keys of several shards",
 };
 
 const char *raftkv_strerror(int status)
@@ -56,6 +57,8 @@ static const struct {
     {ERR_REMOVED, RAFTKV_UNAVAILABLE},
     {ERR_STANDBY, RAFTKV_UNAVAILABLE},
     {ERR_MOVING, RAFTKV_UNAVAILABLE},
+    {ERR_WRONG_SHARD, RAFTKV_UNAVAILABLE},
+    {ERR_CROSS_SHARD, RAFTKV_CROSS_SHARD},
     {ERR_CONFLICT, RAFTKV_UNAVAILABLE},
     {ERR_SESSION_UNKNOWN, RAFTKV_UNAVAILABLE},
     {ERR_BAD_REQUEST, RAFTKV_INVALID},

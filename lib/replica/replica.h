@@ -68,6 +68,9 @@ struct replica_request {
     /* The remaining fields belong to the replica. */
     enum replica_request_state state;
     struct entry *entry; /* write */
+    /* write: the revision of a map of the shards by which this cluster takes writes of the key, or 0. The caller
+     * sets it. A put is plain only if the map still has that revision. */
+    uint64_t served_revision;
     bool plain;       /* write: it is a plain put, whose result is just its index and timestamp */
     uint64_t wall_ms; /* write: that timestamp */
     raft_index index; /* write: the index of its entry; read: its read index */

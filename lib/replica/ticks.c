@@ -55,7 +55,7 @@ void replica_sessions_expired(struct replica *replica, char (*ids)[COMMAND_CLIEN
 
 void replica_header_changed(struct replica *replica, const struct state_header *header)
 {
-    if (!mirror_is_source(header->role))
+    if (!state_feeds(header))
         replica->standby_version = 0;
     replica->header = *header;
     replica_zones_header(replica);
@@ -114,7 +114,7 @@ static uint64_t due_ms(const struct replica *replica)
         return UINT64_MAX;
     uint64_t pause_ms = later(o->history_min_ms, 1), short_ms = later(pause_ms / DEADLINE_TICKS, 1);
     uint64_t due = state_trim_due_ms(h, o->history_ms, history_bytes(replica), o->history_min_ms);
-    bool awaited = mirror_is_source(h->role) && h->floor == replica->ticked_floor;
+    bool awaited = state_feeds(h) && h->floor == replica->ticked_floor;
     due = later(due, replica->ticked_ms + (due == 0 && !awaited ? short_ms : pause_ms));
     if (h->journal_rows > 0 &&
         h->journal_first <= state_journal_needless(h, replica->standby_version))

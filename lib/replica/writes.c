@@ -17,6 +17,7 @@
 
 #include "lib/base/check.h"
 #include "lib/kv/mirror.h"
+#include "lib/kv/shard.h"
 #include "lib/kv/txn.h"
 #include "lib/replica/replica_internal.h"
 
@@ -185,6 +186,9 @@ static bool changes_rules(const struct command *command)
     while (command->op == COMMAND_TXN && txn_step_next(&steps, &step) && step.part <= TXN_THEN)
         if (step.part == TXN_THEN)
             return step.kind == TXN_ADVANCE || step.kind == TXN_AUTH;
+    struct shard_step shard;
+    if (command->op == COMMAND_SHARD && shard_step_decode(command->shard, &shard))
+        return shard.kind != SHARD_PURGE;
     return command->op == COMMAND_UPGRADE || command->op == COMMAND_MIRROR;
 }
 
@@ -196,7 +200,8 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
     command->cluster_time_ms = replica_cluster_time_ms(replica, now_us);
     r->entry = command_entry(command);
     r->plain = command->op == COMMAND_PUT && command->condition == CONDITION_NONE &&
-               command->client.len == 0 && rules_settled(replica);
+               command->client.len == 0 && rules_settled(replica) &&
+               r->served_revision == replica->header.shard_revision;
     r->wall_ms = command->wall_ms;
     r->state = REPLICA_BATCHED;
     replica->pending_writes++;

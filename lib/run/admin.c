@@ -1,6 +1,7 @@
 /* Administrative requests; see admin.h. */
 #include "lib/run/admin.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -8,6 +9,7 @@
 #include "lib/client/etcd.h"
 #include "lib/client/etcd_rpc.h"
 #include "lib/json/api_mirror.h"
+#include "lib/json/api_shards.h"
 
 enum { LOGIN_MS = 10000 }; /* a busy node takes its time to verify a password */
 enum { CALL_MS = 2000, FAULT_MS = 1000, PATH_BYTES = 256, BODY_BYTES = 1024 };
@@ -210,5 +212,42 @@ int admin_mirror_step(struct fleet *c, unsigned site, enum mirror_step_kind step
     ASSERT(buf_append_byte(&body, '}') == 0);
     int code = change(c, site, CLIENT_POST, path, slice_of(body.data, body.len), err);
     buf_release(&body);
+    return code;
+}
+
+/* ---- shards ---- */
+
+static int send_step(struct client *client, const struct shard_step *step,
+                     struct client_reply *reply, struct err *err)
+{
+    char path[PATH_BYTES];
+    struct buf body;
+    if (step->kind == SHARD_CANCEL) {
+        snprintf(path, sizeof(path), "/moves/%" PRIu64, step->id);
+        return client_change(client, CLIENT_DELETE, path, slice_of(NULL, 0), reply, err);
+    }
+    buf_init(&body, BODY_BYTES + SHARD_URLS_BYTES);
+    ASSERT(api_move_encode(step, &body) == 0);
+    int code =
+        client_change(client, CLIENT_POST, "/moves", slice_of(body.data, body.len), reply, err);
+    buf_release(&body);
+    return code;
+}
+
+int admin_shards(struct fleet *c, unsigned site, const struct shard_step *step,
+                 struct api_shards *shards, struct shard_map *map, struct err *err)
+{
+    struct client *client = admin_client(c, site, NULL);
+    struct client_reply reply;
+    client_reply_init(&reply);
+    /* A member that is cut off answers with an old map, so the next request asks another one. */
+    for (uint64_t turns = random_id() % FLEET_NODES_MAX; turns > 0; turns--)
+        client_turn(client);
+    int code =
+        step ? send_step(client, step, &reply, err) : client_read(client, "/shards", &reply, err);
+    if (code == 0)
+        code = api_shards_decode(slice_of(reply.body.data, reply.body.len), shards, map, err);
+    client_reply_release(&reply);
+    client_free(client);
     return code;
 }

@@ -1,5 +1,5 @@
 /*
- * Administrative requests to a site's cluster: membership changes, transfers, mirrors, and the
+ * Administrative requests to a site's cluster: membership changes, transfers, mirrors, moves, and the
  * faults that nodes with --enable-faults inject into themselves. Each call blocks until it has a
  * response or its timeout of one or two seconds expires.
  */
@@ -33,5 +33,9 @@ int admin_mirror(struct fleet *c, unsigned site, struct api_mirror *mirror, stru
 /* Asks for MIRROR_FOLLOW, MIRROR_OFFER, MIRROR_PROMOTE, or a switch with MIRROR_SEAL. The partner is the
  * other site. Only the thread that owns the fleet may ask for the first two. */
 int admin_mirror_step(struct fleet *c, unsigned site, enum mirror_step_kind step, struct err *err);
+
+/* Asks for SHARD_OFFER, SHARD_EXPECT or SHARD_CANCEL, unless `step` is NULL, and reads the site's map. */
+int admin_shards(struct fleet *c, unsigned site, const struct shard_step *step,
+                 struct api_shards *shards, struct shard_map *map, struct err *err);
 
 #endif

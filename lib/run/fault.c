@@ -35,10 +35,9 @@ int fault_pick(struct fault_run *f, uint32_t of)
     if (count == 0)
         return -1;
     uint64_t which = prng_below(&f->prng, (uint64_t)count);
-    for (int i = 0; i < FLEET_NODES_MAX; i++)
-        if (of >> i & 1 && which-- == 0)
-            return i;
-    return -1;
+    for (; which > 0; which--)
+        of &= of - 1;
+    return __builtin_ctz(of);
 }
 
 uint32_t fault_minority(struct fault_run *f)
@@ -158,31 +157,19 @@ static const struct fault fault_pause = {"pause",
 /* ---- the table ---- */
 
 static const struct fault *const faults[] = {
-    &fault_kill,
-    &fault_kill_all,
-    &fault_pause,
-    &fault_partition,
-    &fault_halves,
-    &fault_alone,
-    &fault_one_way,
-    &fault_ring,
-    &fault_flapping,
-    &fault_slow,
-    &fault_lossy,
-    &fault_disk_stall,
-    &fault_disk_error,
-    &fault_disk_full,
-    &fault_clock_jump,
-    &fault_clock_drift,
-    &fault_crash,
-    &fault_membership,
-    &fault_transfer,
-    &fault_rolling,
-    &fault_connections,
-    &fault_names,
-    &fault_sites,
-    &fault_crash_mirror,
-    NULL,
+    &fault_kill,        &fault_kill_all,
+    &fault_pause,       &fault_partition,
+    &fault_halves,      &fault_alone,
+    &fault_one_way,     &fault_ring,
+    &fault_flapping,    &fault_slow,
+    &fault_lossy,       &fault_disk_stall,
+    &fault_disk_error,  &fault_disk_full,
+    &fault_clock_jump,  &fault_clock_drift,
+    &fault_crash,       &fault_membership,
+    &fault_transfer,    &fault_rolling,
+    &fault_connections, &fault_names,
+    &fault_sites,       &fault_crash_mirror,
+    &fault_crash_shard, NULL,
 };
 
 const struct fault *fault_at(unsigned i)

@@ -4,7 +4,7 @@
  *
  * A fault chooses its targets and its severity from its seed when it begins. Most faults affect
  * a minority of the nodes, into which the leader is deliberately put half of the time; a few,
- * such as kill-all, affect all nodes. If the fleet has two sites, the nodes are those of one site.
+ * such as kill-all, affect all nodes. If the fleet has several sites, the nodes are those of one site.
  *
  * These functions block, and must be called by the thread that owns the fleet.
  */
@@ -34,7 +34,9 @@ enum fault_needs {
     FAULT_OF_NODE = 4,    /* nodes that run with --enable-faults */
     FAULT_OF_CLIENTS = 8, /* nodes that this program started with --max-connections */
     FAULT_OF_NAMES = 16,  /* nodes that this program started with host names as addresses */
-    FAULT_OF_MIRROR = 32, /* two sites */
+    FAULT_OF_SITES = 32,  /* several sites */
+    FAULT_OF_MIRROR = 64,
+    FAULT_OF_SHARDS = 128,
 };
 
 struct fault;
@@ -49,8 +51,8 @@ struct fault_run {
     uint32_t targets; /* one bit for each index in the fleet's member table */
     uint32_t ticks;
     bool on;
-    enum mirror_step_kind step; /* at which crash-mirror strikes */
-    int *sockets;               /* idle connections that fault_clients.c holds */
+    unsigned step; /* the kind of step at which crash-mirror or crash-shard strikes */
+    int *sockets;  /* idle connections that fault_clients.c holds */
     unsigned socket_count;
     char text[FAULT_TEXT_BYTES]; /* details for the report: "node2", "node1 | node2 node3" */
 };
@@ -99,14 +101,15 @@ void fault_say(struct fault_run *f, const char *fmt, ...) __attribute__((format(
 void fault_say_members(struct fault_run *f, uint32_t which);
 /* Starts those of the given nodes that are down, and waits until they are ready. */
 void fault_restart(struct fault_run *f, uint32_t which);
-/* Cuts both directions between the two sites. */
-void fault_cut_sites(struct fleet *c);
+/* Cuts both directions between one site and the others. */
+void fault_cut_site(struct fleet *c, unsigned site);
 
 extern const struct fault fault_partition, fault_halves, fault_alone, fault_one_way, fault_ring,
     fault_flapping, fault_sites, fault_slow, fault_lossy; /* fault_links.c */
 extern const struct fault fault_connections;              /* fault_clients.c */
 extern const struct fault fault_disk_stall, fault_disk_error, fault_disk_full, fault_clock_jump,
-    fault_clock_drift, fault_crash, fault_crash_mirror, fault_names;       /* fault_node.c */
+    fault_clock_drift, fault_crash, fault_crash_mirror, fault_crash_shard,
+    fault_names;                                                           /* fault_node.c */
 extern const struct fault fault_membership, fault_transfer, fault_rolling; /* fault_members.c */
 
 #endif

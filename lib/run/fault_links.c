@@ -124,22 +124,31 @@ static void end_partition(struct fault_run *f)
 
 /* ---- between the sites ---- */
 
-void fault_cut_sites(struct fleet *c)
+static uint32_t other_sites(const struct fleet *c, unsigned site)
 {
-    for (unsigned site = 0; site < FLEET_SITES_MAX; site++)
-        cut_ways(c, fleet_site_members(c, site), fleet_site_members(c, !site), true);
+    uint32_t members = 0;
+    for (unsigned other = 0; other < c->sites; other++)
+        members |= other != site ? fleet_site_members(c, other) : 0;
+    return members;
+}
+
+void fault_cut_site(struct fleet *c, unsigned site)
+{
+    cut_ways(c, fleet_site_members(c, site), other_sites(c, site), true);
+    cut_ways(c, other_sites(c, site), fleet_site_members(c, site), true);
 }
 
 static void begin_sites(struct fault_run *f)
 {
     bool both = prng_chance(&f->prng, 1, 2);
     f->targets = all_members(f);
-    fault_say(f, both ? "cut off from the other site: " : "cannot send to the other site: ");
+    fault_say(f, "%s the other site%s: ", both ? "cut off from" : "cannot send to",
+              f->fleet->sites > 2 ? "s" : "");
     fault_say_members(f, f->targets);
     if (both)
-        fault_cut_sites(f->fleet);
+        fault_cut_site(f->fleet, f->site);
     else
-        cut_ways(f->fleet, f->targets, fleet_site_members(f->fleet, !f->site), true);
+        cut_ways(f->fleet, f->targets, other_sites(f->fleet, f->site), true);
 }
 
 /* ---- slow, lossy ---- */
@@ -237,8 +246,8 @@ const struct fault fault_flapping = {
     FAULT_OF_LINK,        flapping,
     tick_partition,       end_partition};
 const struct fault fault_sites = {"partition-sites",
-                                  "cut the link between the sites of a mirror",
-                                  FAULT_OF_LINK | FAULT_OF_MIRROR,
+                                  "cut a cluster of a mirror or a shard off from the others",
+                                  FAULT_OF_LINK | FAULT_OF_SITES,
                                   begin_sites,
                                   NULL,
                                   end_partition};

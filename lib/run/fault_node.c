@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "lib/kv/shard.h"
 #include "lib/run/admin.h"
 #include "lib/run/fault.h"
 
@@ -16,7 +17,7 @@ enum {
     DRIFT_MAX_PPM = 200000,
     CLEAR_MS = 3000,
     CLEAR_PAUSE_MS = 50,
-    STEP_MS = 5000, /* how long crash-mirror waits for a leader, and for its step */
+    STEP_MS = 5000, /* how long a crash at a step waits for a leader, and for its step */
 };
 
 /* Sends the fault to all targets, skipping those that a concurrent fault has killed or
@@ -117,15 +118,18 @@ static void begin_crash(struct fault_run *f)
 }
 
 /* Chooses among the steps that recur during a run, and prefers those that have had no crash yet. */
-static enum mirror_step_kind draw_step(struct fault_run *f)
+static unsigned draw_step(struct fault_run *f)
 {
     uint32_t all = 1U << MIRROR_IMPORT | 1U << MIRROR_SEAL | 1U << MIRROR_GIVE | 1U << MIRROR_OPEN;
+    if (f->fleet->sharded)
+        all = 1U << SHARD_OFFER | 1U << SHARD_EXPECT | 1U << SHARD_IMPORT | 1U << SHARD_SEAL |
+              1U << SHARD_GIVE | 1U << SHARD_OPEN | 1U << SHARD_RELEASE | 1U << SHARD_PURGE |
+              1U << SHARD_CANCEL | 1U << SHARD_DROP;
     uint32_t fresh = all & ~f->fleet->crashed_steps;
-    _Static_assert((int)MIRROR_STEPS <= (int)FLEET_NODES_MAX, "fault_pick can choose a step");
-    return (enum mirror_step_kind)fault_pick(f, fresh ? fresh : all);
+    return (unsigned)fault_pick(f, fresh ? fresh : all);
 }
 
-static void begin_crash_mirror(struct fault_run *f)
+static void begin_crash_at_step(struct fault_run *f)
 {
     char json[JSON_BYTES];
     struct observer_view view;
@@ -137,16 +141,17 @@ static void begin_crash_mirror(struct fault_run *f)
         fault_say(f, "no leader");
         return;
     }
-    if (f->step == MIRROR_NO_STEP)
+    if (f->step == 0)
         f->step = draw_step(f);
     f->targets = 1U << view.place;
-    snprintf(json, sizeof(json), "{\"kind\":\"crash\",\"point\":\"%s\",\"step\":\"%s\"}",
-             draw_point(f), mirror_step_names[f->step]);
+    snprintf(json, sizeof(json), "{\"kind\":\"crash\",\"point\":\"%s\",\"step\":\"%s%s\"}",
+             draw_point(f), f->fleet->sharded ? "shard-" : "",
+             (f->fleet->sharded ? shard_step_names : mirror_step_names)[f->step]);
     give(f, json, true);
 }
 
-/* The site may take the step only after one or two more switches, so this waits for the crash. */
-static void end_crash_mirror(struct fault_run *f)
+/* The site may take the step only after some more switches or moves, so this waits for the crash. */
+static void end_crash_at_step(struct fault_run *f)
 {
     if (f->targets == 0)
         return;
@@ -201,6 +206,12 @@ const struct fault fault_crash = {"crash",
 const struct fault fault_crash_mirror = {"crash-mirror",
                                          "crash a leader at a step of a mirror",
                                          FAULT_OF_NODE | FAULT_OF_PROCESS | FAULT_OF_MIRROR,
-                                         begin_crash_mirror,
+                                         begin_crash_at_step,
                                          NULL,
-                                         end_crash_mirror};
+                                         end_crash_at_step};
+const struct fault fault_crash_shard = {"crash-shard",
+                                        "crash a leader at a step of a move",
+                                        FAULT_OF_NODE | FAULT_OF_PROCESS | FAULT_OF_SHARDS,
+                                        begin_crash_at_step,
+                                        NULL,
+                                        end_crash_at_step};

@@ -276,7 +276,7 @@ static int make_member(struct fleet *c, unsigned site, bool joins, struct err *e
     if (code != 0)
         return code;
     ASSERT(m->place == c->count);
-    if (c->proxy)
+    if (c->proxy && !c->sharded)
         proxy_position(c->proxy, m->place, site * FLEET_SITES_APART_MS);
     url_format(c->names ? "localhost" : "127.0.0.1", peer_port, m->peer_url, sizeof(m->peer_url));
     pthread_mutex_lock(&c->lock);
@@ -564,4 +564,37 @@ void fleet_url(struct fleet *c, unsigned which, bool clients, struct buf *out)
     if (count > 0)
         put_url(list[which % count], clients, out);
     pthread_mutex_unlock(&c->lock);
+}
+
+unsigned fleet_shard_urls(struct fleet *c, unsigned first, unsigned most, struct buf *out)
+{
+    const struct fleet_member *list[FLEET_NODES_MAX];
+    pthread_mutex_lock(&c->lock);
+    unsigned count = list_members(c, list);
+    ASSERT(count > 0);
+    unsigned site = list[first % count]->site;
+    buf_clear(out);
+    for (unsigned i = 0; i < count && most > 0; i++) {
+        const struct fleet_member *m = list[(first + i) % count];
+        if (m->site != site)
+            continue;
+        ASSERT(buf_append_str(out, out->len ? "," : "") == 0);
+        put_url(m, true, out);
+        most--;
+    }
+    pthread_mutex_unlock(&c->lock);
+    return site;
+}
+
+struct slice fleet_peer_urls(struct fleet *c, unsigned site, char *out, size_t bytes)
+{
+    size_t len = 0;
+    pthread_mutex_lock(&c->lock);
+    for (uint32_t left = fleet_site_members(c, site); left; left &= left - 1) {
+        const char *url = c->members[__builtin_ctz(left)].peer_url;
+        if (len + 1 + strlen(url) < bytes)
+            len += (size_t)snprintf(out + len, bytes - len, "%s%s", len ? "," : "", url);
+    }
+    pthread_mutex_unlock(&c->lock);
+    return slice_of(out, len);
 }

@@ -1,8 +1,8 @@
 /*
  * A fleet is the set of node processes of a local cluster. These functions start, kill, suspend
  * and wait for the processes. Nodes reach each other through the proxy (proxy.h) if there is
- * one, and clients connect to the nodes directly. To test a mirror, a fleet has two sites, each of
- * which is a cluster of its own.
+ * one, and clients connect to the nodes directly. To test a mirror or shards, a fleet has several sites,
+ * each of which is a cluster of its own.
  *
  * The fleet belongs to one thread, which must outlive the nodes, because the kernel kills them
  * when that thread ends. Other threads may call the functions that write URLs. Waits are woken by the
@@ -28,8 +28,9 @@
 enum {
     FLEET_NODES_MAX = PROXY_NODES_MAX, /* including removed nodes */
     FLEET_TEXT_BYTES = 256,
-    FLEET_SITES_MAX = 2,
-    FLEET_SITES_APART_MS = 40, /* the delay between the sites, in each direction */
+    FLEET_SITES_MAX = 4,
+    FLEET_MIRROR_SITES = 2,
+    FLEET_SITES_APART_MS = 40, /* the delay between the sites of a mirror, in each direction */
 };
 
 enum member_state {
@@ -66,6 +67,7 @@ struct fleet {
     bool format_2;                 /* start the founders with --data-format 2 */
     enum client_protocol protocol; /* of the clients; each node gets a port for it */
     unsigned sites;                /* 1, unless it is raised before fleet_start */
+    bool sharded;                  /* the sites are shards, not a mirror */
     /* Each site's cluster id, once it is known. Requests carry it, so that a node of another cluster
      * that later takes over one of the ports is not mistaken for a member. */
     char clusters[FLEET_SITES_MAX][HEX128_BYTES];
@@ -74,10 +76,10 @@ struct fleet {
     pthread_mutex_t lock; /* protects etcd_token, count, and each member's name, url and state */
     struct fleet_member members[FLEET_NODES_MAX];
     unsigned count, first_count; /* of all nodes, and of those with which each site began */
-    unsigned crashed_steps;  /* a bit for each enum mirror_step_kind at which a node was crashed */
-    int signals;             /* signalfd; -1: none */
-    atomic_bool interrupted; /* SIGINT or SIGTERM was received */
-    bool failed;             /* a failure ended the run; see fleet_fail */
+    unsigned crashed_steps;      /* a bit for each kind of step at which a node was crashed */
+    int signals;                 /* signalfd; -1: none */
+    atomic_bool interrupted;     /* SIGINT or SIGTERM was received */
+    bool failed;                 /* a failure ended the run; see fleet_fail */
     char why[FLEET_TEXT_BYTES];
 };
 
@@ -133,6 +135,11 @@ void fleet_urls(struct fleet *c, unsigned first, bool clients, struct buf *out);
 void fleet_site_urls(struct fleet *c, unsigned site, bool clients, struct buf *out);
 /* Like fleet_urls, but writes only the URL of node number `which`. */
 void fleet_url(struct fleet *c, unsigned which, bool clients, struct buf *out);
+/* Like fleet_urls, but writes only those of the site of node number `first`, and at most `most`. Returns
+ * that site. */
+unsigned fleet_shard_urls(struct fleet *c, unsigned first, unsigned most, struct buf *out);
+/* Writes as many as fit of the URLs at which other nodes reach one site, and returns them. */
+struct slice fleet_peer_urls(struct fleet *c, unsigned site, char *out, size_t bytes);
 /* Formats a status from waitpid, as "signal 9 (Killed)" or "exit status 70". */
 void describe_status(int status, char *out, size_t bytes);
 

@@ -107,6 +107,8 @@ void recorder_invoke(struct recorder *r, uint32_t process, const struct record_c
     if (call->op == RECORD_BATCH)
         ASSERT(buf_append_str(&line, ",\"ops\":") == 0 &&
                buf_append(&line, call->key.data, call->key.len) == 0);
+    if (r->sharded && (call->op == RECORD_BATCH || call->op == RECORD_SCAN))
+        ASSERT(buf_append_str(&line, ",\"sharded\":true") == 0);
     pthread_mutex_lock(&r->lock);
     write_line(r, &line, "time");
     pthread_mutex_unlock(&r->lock);

@@ -60,6 +60,7 @@ struct recorder {
     struct stats stats;
     uint32_t processes; /* process numbers assigned so far */
     uint64_t lines;
+    bool sharded;     /* scans and batches say so; set it before the first line */
     atomic_int error; /* errno of the first failed write; nothing is written after it */
     /* Optional, and set before the first line. Any thread may call it while a write to a pipe is
      * blocked; if it returns true, the write fails. */

@@ -4,6 +4,7 @@
 
 #include "lib/base/check.h"
 #include "lib/json/api.h"
+#include "lib/kv/shard.h"
 #include "lib/run/run.h"
 
 enum { OUTAGES_LISTED = 20, OUTAGES_PER_LINE = 4 };
@@ -65,14 +66,15 @@ static void print_event(FILE *out, const struct run_event *e)
     fprintf(out, "  %s\n", e->text);
 }
 
-static void put_steps(FILE *out, unsigned steps, const char *quote, const char *between)
+static void put_steps(FILE *out, const struct run_options *o, unsigned steps, const char *quote,
+                      const char *between)
 {
     for (unsigned left = steps; left; left &= left - 1)
         fprintf(out, "%s%s%s%s", left == steps ? "" : between, quote,
-                mirror_step_names[__builtin_ctz(left)], quote);
+                (o->shards ? shard_step_names : mirror_step_names)[__builtin_ctz(left)], quote);
 }
 
-static void print_found(FILE *out, const struct run_report *r)
+static void print_found(FILE *out, const struct run_options *o, const struct run_report *r)
 {
     if (r->upgraded_us > 0)
         fprintf(out, "upgrade        the cluster was in data format 3 from %.1f s\n",
@@ -89,9 +91,15 @@ static void print_found(FILE *out, const struct run_report *r)
         fprintf(out, "mirror         %s\n", r->mirror);
     if (r->promotion[0])
         fprintf(out, "promotion      %s\n", r->promotion);
+    if (o->shards)
+        fprintf(out,
+                "shards         %" PRIu64 " moves, %" PRIu64 " cancelled, %" PRIu64
+                " failed; longest pause without a fault %" PRIu64 " ms%s\n",
+                r->moves.done, r->moves.cancelled, r->moves.failed, r->moves.pause_us / 1000,
+                r->moves.one_owner ? "; each key has one owner" : "");
     if (r->crashed_steps) {
         fputs("crashed at     ", out);
-        put_steps(out, r->crashed_steps, "", " ");
+        put_steps(out, o, r->crashed_steps, "", " ");
         fputc('\n', out);
     }
     if (r->proxied)
@@ -120,7 +128,7 @@ void run_print_text(FILE *out, const struct run_options *o, const struct run_rep
                 (double)(totals[STATS_OK] + totals[STATS_UNMET]) / seconds);
     if (seconds > 0)
         print_availability(out, r);
-    print_found(out, r);
+    print_found(out, o, r);
     fprintf(out, "result         %s%s%s\n", verdict_texts[r->verdict], r->why[0] ? ": " : "",
             r->why);
     if (r->dir[0])
@@ -208,8 +216,17 @@ void run_print_json(FILE *out, const struct run_options *o, const struct run_rep
         put_text(out, "mirror", r->mirror);
         fputc(',', out);
         put_text(out, "promotion", r->promotion);
-        fputs(",\"crashed_at\":[", out);
-        put_steps(out, r->crashed_steps, "\"", ",");
+        fputc(',', out);
+    }
+    if (o->shards)
+        fprintf(out,
+                "\"shards\":%" PRIu32 ",\"moves\":%" PRIu64 ",\"moves_cancelled\":%" PRIu64
+                ",\"moves_failed\":%" PRIu64 ",\"pause_ms\":%" PRIu64 ",",
+                o->shards, r->moves.done, r->moves.cancelled, r->moves.failed,
+                r->moves.pause_us / 1000);
+    if (o->mirror || o->shards) {
+        fputs("\"crashed_at\":[", out);
+        put_steps(out, o, r->crashed_steps, "\"", ",");
         fputs("],", out);
     }
     put_text(out, "why", r->why);

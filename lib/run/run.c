@@ -73,7 +73,8 @@ static int start_nodes(struct run *r, struct err *err)
         needs |= fault_set_needs(&r->options->sets[i]);
     c->faults = needs & FAULT_OF_NODE;
     c->names = needs & FAULT_OF_NAMES;
-    c->sites = r->options->mirror ? 2 : 1;
+    c->sharded = r->options->shards > 0;
+    c->sites = c->sharded ? r->options->shards : r->options->mirror ? FLEET_MIRROR_SITES : 1;
     c->format_2 = r->options->format_2;
     /* a limit that the fault can fill, but that is enough for the clients */
     if (needs & FAULT_OF_CLIENTS)
@@ -157,10 +158,22 @@ bool run_is_shut_out(struct run *r)
     return true;
 }
 
+/* These two do what a mirror or a sharded store needs before and after the faults. */
+static bool start_sites(struct run *r)
+{
+    return r->fleet.sharded ? run_shards_start(r) : !r->options->mirror || run_mirror_start(r);
+}
+
+static bool settle_sites(struct run *r)
+{
+    return r->fleet.sharded ? run_shards_settle(r) : !r->options->mirror || run_mirror_settle(r);
+}
+
 static bool load_and_faults(struct run *r, struct err *err)
 {
-    if (!await_cluster(r))
+    if (!await_cluster(r) || (r->fleet.sharded && !run_shards_join(r)))
         return false;
+    r->recorder.sharded = r->fleet.sharded;
     recorder_begin(&r->recorder);
     if (r->options->workload->watchers > 0)
         recorder_about(&r->recorder, drift_percent(r->options));
@@ -182,12 +195,13 @@ static bool load_and_faults(struct run *r, struct err *err)
         return false;
     }
     run_backups_start(r);
-    bool started = !r->options->mirror || run_mirror_start(r);
+    bool started = start_sites(r);
     if (started)
         run_drive(r);
     run_mirror_stop(r);
-    bool healed = started && !r->fleet.interrupted && !r->fleet.failed && run_heal(r) &&
-                  (!r->options->mirror || run_mirror_settle(r));
+    run_shards_stop(r);
+    bool healed =
+        started && !r->fleet.interrupted && !r->fleet.failed && run_heal(r) && settle_sites(r);
     run_backups_stop(r);
     load_stop(&r->load);
     bool whole = healed && load_finish(&r->load, FINISH_MS);
@@ -335,6 +349,7 @@ int run_execute(const struct run_options *options, struct run_report *report, st
     int code = begin(r, err);
     if (code == 0) {
         whole = load_and_faults(r, err);
+        run_shards_end(r, whole);
         bool mirrored = whole && options->mirror && run_mirror_compare(r);
         if (whole && !fleet_is_foreign(&r->fleet))
             run_compare(r);

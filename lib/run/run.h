@@ -45,8 +45,9 @@ struct run_options {
     enum client_protocol protocol; /* CLIENT_GRPC cannot be used with `endpoints` */
     bool format_2;                 /* the run's own nodes start in data format 2 */
     bool upgrade;                  /* and are switched to format 3 after a third of the time */
-    bool mirror;        /* two clusters of `nodes` each form a mirror, and switch repeatedly */
-    bool promote;       /* at the end, the standby is cut off and promoted */
+    bool mirror;     /* two clusters of `nodes` each form a mirror, and switch repeatedly */
+    bool promote;    /* at the end, the standby is cut off and promoted */
+    uint32_t shards; /* 0, or the number of clusters of `nodes` each, between which ranges move */
     const char *report; /* an existing, empty directory; NULL: use a temporary one */
     /* Called five times per second; may be NULL. */
     void (*show)(void *argument, const struct run_progress *p);
@@ -82,6 +83,12 @@ struct run_event {
  * of a later term was seen, or 0 if none was. */
 void run_event_note_leader(struct run_event *e, uint64_t after_us);
 
+struct run_move_counts {
+    uint64_t done, cancelled, failed;
+    uint64_t pause_us; /* the longest write during which there was no fault */
+    bool one_owner;    /* in the end, each key had exactly one owner */
+};
+
 struct run_report {
     enum run_verdict verdict;
     char why[RUN_WHY_BYTES]; /* the reason, unless the verdict is RUN_HOLDS */
@@ -100,9 +107,10 @@ struct run_report {
     char backups[RUN_TEXT_BYTES];   /* how many backups were taken and restored */
     char mirror[RUN_TEXT_BYTES];    /* the switches, and the comparison of the two sites */
     char promotion[RUN_TEXT_BYTES]; /* where the writes around the promotion ended up */
-    unsigned crashed_steps;         /* as in struct fleet */
-    uint64_t recovery_us;           /* time from removing all faults to the next answer */
-    uint64_t upgraded_us;           /* when the upgrade was acknowledged; 0 if there was none */
+    struct run_move_counts moves;
+    unsigned crashed_steps; /* as in struct fleet */
+    uint64_t recovery_us;   /* time from removing all faults to the next answer */
+    uint64_t upgraded_us;   /* when the upgrade was acknowledged; 0 if there was none */
     bool proxied;
     struct proxy_stats proxy;
     uint64_t terms; /* the highest term in which a leader was seen */

@@ -102,8 +102,9 @@ static void *take_all(void *backups)
 
 void run_backups_start(struct run *r)
 {
-    /* A standby's backup may lack acknowledged writes, and any site may be the standby. */
-    if (r->options->endpoints || r->options->mirror)
+    /* A standby's backup may lack acknowledged writes, and any site may be the standby. That of a
+     * shard has only some of the keys. */
+    if (r->options->endpoints || r->fleet.sites > 1)
         return;
     r->backups = mem_zalloc(sizeof(*r->backups));
     r->backups->run = r;

@@ -107,6 +107,7 @@ static bool run_entry(struct run *r, const struct schedule_entry *entry, uint64_
                             .had_leader = view.leads};
     snprintf(e->name, sizeof(e->name), "%s", set->name);
     r->fault = set->name;
+    load_set_calm(&r->load, false);
     uint64_t until = clock_now_us() + (uint64_t)entry->for_ms * 1000;
     until = until < end_us ? until : end_us;
     for (unsigned i = 0; i < set->count; i++) {

@@ -22,6 +22,7 @@ struct run {
     struct observer *observers[FLEET_SITES_MAX];
     unsigned site; /* of the latest fault */
     struct run_switches switches;
+    struct run_moves *moves; /* NULL unless the sites are shards */
     struct recorder recorder;
     struct load load;
     struct schedule schedule;
@@ -63,6 +64,16 @@ bool run_mirror_compare(struct run *r);
  * faults, its leader crashes at that step. `meanwhile` is called before each attempt, and may be NULL. */
 bool run_mirror_step(struct run *r, unsigned site, enum mirror_step_kind step,
                      void (*meanwhile)(void *argument), void *argument);
+/*
+ * run_shards.c: run_shards_join makes one store of the sites. Ranges move at random between run_shards_start and
+ * run_shards_stop. After healing, run_shards_settle requires some more moves, and that each key has one owner.
+ * run_shards_end fills in the report. The results are as for a mirror.
+ */
+bool run_shards_join(struct run *r);
+bool run_shards_start(struct run *r);
+void run_shards_stop(struct run *r);
+bool run_shards_settle(struct run *r);
+void run_shards_end(struct run *r, bool settled);
 /* run_promote.c: promotes the standby while the source still takes writes, and accounts for those. */
 void run_promote(struct run *r);
 /* run_backups.c: backups are taken between the first two calls, and the third restores and

@@ -32,11 +32,11 @@ static uint64_t reach_deadline_us(void)
 /* Pauses before another attempt. After the deadline, it says which goal was missed and returns false. */
 static bool goes_on(struct run *r, uint64_t until_us, const char *goal, const struct err *last)
 {
-    struct api_mirror m[FLEET_SITES_MAX];
-    char sides[FLEET_SITES_MAX][RUN_TEXT_BYTES];
+    struct api_mirror m[FLEET_MIRROR_SITES];
+    char sides[FLEET_MIRROR_SITES][RUN_TEXT_BYTES];
     if (clock_now_us() < until_us)
         return fleet_wait(&r->fleet, AGAIN_MS);
-    for (unsigned site = 0; site < FLEET_SITES_MAX; site++)
+    for (unsigned site = 0; site < FLEET_MIRROR_SITES; site++)
         if (admin_mirror(&r->fleet, site, &m[site], NULL) != 0)
             snprintf(sides[site], RUN_TEXT_BYTES, "does not answer");
         else
@@ -140,7 +140,7 @@ void run_mirror_stop(struct run *r)
 /* Returns whether one site is the source and the other its standby, and notes which. */
 static bool is_at_rest(struct run *r)
 {
-    struct api_mirror m[FLEET_SITES_MAX];
+    struct api_mirror m[FLEET_MIRROR_SITES];
     if (admin_mirror(&r->fleet, 0, &m[0], NULL) != 0 ||
         admin_mirror(&r->fleet, 1, &m[1], NULL) != 0)
         return false;

@@ -210,7 +210,7 @@ static bool promote(struct promotion *p)
             return false;
         write_burst(p);
     }
-    fault_cut_sites(&r->fleet);
+    fault_cut_site(&r->fleet, 0);
     if (!run_mirror_step(r, !p->old_site, MIRROR_PROMOTE, write_burst, p))
         return false;
     write_burst(p);

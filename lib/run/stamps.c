@@ -8,7 +8,7 @@
 enum { KEPT = 1 << 18 };
 
 struct stamp {
-    uint64_t version, timestamp_ms;
+    uint64_t scope, version, timestamp_ms;
 };
 
 struct stamps {
@@ -29,13 +29,14 @@ void stamps_free(struct stamps *s)
     mem_free(s);
 }
 
-uint64_t stamps_first(struct stamps *s, uint64_t version, uint64_t timestamp_ms)
+uint64_t stamps_first(struct stamps *s, uint64_t scope, uint64_t version, uint64_t timestamp_ms)
 {
-    struct stamp *kept = &s->kept[version % KEPT];
+    struct stamp *kept = &s->kept[(scope + version) % KEPT];
     pthread_mutex_lock(&s->lock);
     if (kept->version < version)
-        *kept = (struct stamp){version, timestamp_ms};
-    uint64_t first = kept->version == version ? kept->timestamp_ms : timestamp_ms;
+        *kept = (struct stamp){scope, version, timestamp_ms};
+    uint64_t first =
+        kept->scope == scope && kept->version == version ? kept->timestamp_ms : timestamp_ms;
     pthread_mutex_unlock(&s->lock);
     return first;
 }

@@ -11,7 +11,7 @@
 struct stamps *stamps_new(void);
 void stamps_free(struct stamps *s);
 /* Returns the first timestamp that was reported for the version, or `timestamp_ms` if no earlier
- * one is remembered. */
-uint64_t stamps_first(struct stamps *s, uint64_t version, uint64_t timestamp_ms);
+ * one is remembered. The versions of different scopes are unrelated. */
+uint64_t stamps_first(struct stamps *s, uint64_t scope, uint64_t version, uint64_t timestamp_ms);
 
 #endif

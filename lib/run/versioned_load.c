@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
@@ -59,6 +60,8 @@ static int end_call(struct worker *w, const char *kind, const struct request *q,
     if (code == 0 || answered)
         record.reply = slice_of(w->reply.body.data, w->reply.body.len);
     recorder_versioned(w->load->recorder, &record);
+    if (writes && strcmp(kind, "lock") != 0) /* a lock may wait for its holder */
+        worker_wrote(w);
     worker_go_on(w, record.end, answered);
     return code;
 }

@@ -36,7 +36,11 @@ static void renew_client(struct worker *w)
     unsigned first = (unsigned)prng_below(&w->prng, FLEET_NODES_MAX);
     client_free(w->client);
     w->client = NULL;
-    if (w->number % ONE_NODE_OF == 1)
+    bool alone = w->number % ONE_NODE_OF == 1;
+    if (l->fleet->sharded)
+        options.cluster = l->fleet->clusters[fleet_shard_urls(
+            l->fleet, first, alone ? 1 : FLEET_NODES_MAX, &w->urls)];
+    else if (alone)
         fleet_url(l->fleet, first, true, &w->urls);
     else
         fleet_urls(l->fleet, first, true, &w->urls);
@@ -74,9 +78,15 @@ static void worker_release(struct worker *w)
 
 /* ---- checks that the history does not cover: timestamps and scan order ---- */
 
-static void judge_stamp(struct worker *w, uint64_t version, uint64_t timestamp_ms)
+/* Two shards may use the same version, so there each key has its own. `key` is NULL for a batch. */
+static void judge_stamp(struct worker *w, const struct buf *key, uint64_t version,
+                        uint64_t timestamp_ms)
 {
-    uint64_t first = stamps_first(w->load->stamps, version, timestamp_ms);
+    bool sharded = w->load->fleet->sharded;
+    if (sharded && !key)
+        return;
+    uint64_t first = stamps_first(w->load->stamps, sharded ? hash64(key->data, key->len, 0) : 0,
+                                  version, timestamp_ms);
     if (first != timestamp_ms)
         load_told_wrongly(w->load,
                           "version %" PRIu64 " was returned with two different timestamps, %" PRIu64
@@ -90,7 +100,7 @@ static void judge_stored(struct worker *w)
     struct api_item item;
     if (api_item_decode(slice_of(w->reply.body.data, w->reply.body.len), &item, NULL) != 0)
         return;
-    judge_stamp(w, item.version, item.timestamp_ms);
+    judge_stamp(w, &item.key, item.version, item.timestamp_ms);
     api_item_release(&item);
 }
 
@@ -107,7 +117,7 @@ static void judge_page(struct worker *w, const struct api_page *before, const st
                               "a scan at index %" PRIu64
                               " has its keys out of order, at item %zu of a page",
                               w->reply.index, i + 1);
-        judge_stamp(w, page->items[i].version, page->items[i].timestamp_ms);
+        judge_stamp(w, key, page->items[i].version, page->items[i].timestamp_ms);
         last = key;
     }
 }
@@ -118,6 +128,7 @@ void worker_schedule(struct worker *w)
 {
     const struct load *l = w->load;
     uint64_t every = l->rate ? UINT64_C(1000000) * l->clients / l->rate : 0;
+    w->called_us = clock_now_us();
     w->due_us += every / 2 + prng_below(&w->prng, every + 1);
 }
 
@@ -126,6 +137,18 @@ static void note_refusal(struct worker *w)
 {
     if (!w->load->fleet->program && (w->reply.status == 401 || w->reply.status == 403))
         atomic_store(&w->load->shut_out, true);
+}
+
+void worker_wrote(struct worker *w)
+{
+    struct load *l = w->load;
+    uint64_t took_us = clock_now_us() - w->called_us;
+    if (w->called_us < atomic_load(&l->calm_since_us) || took_us <= atomic_load(&l->calm_write_us))
+        return;
+    pthread_mutex_lock(&l->lock);
+    if (took_us > l->calm_write_us)
+        l->calm_write_us = took_us;
+    pthread_mutex_unlock(&l->lock);
 }
 
 void worker_go_on(struct worker *w, enum record_end end, bool unmet)
@@ -157,6 +180,8 @@ static enum record_end end_call(struct worker *w, const struct record_call *call
     result->has_index = w->reply.has_index;
     result->index = w->reply.index;
     recorder_return(w->load->recorder, w->process, call, end, result);
+    if (record_op_writes(call->op))
+        worker_wrote(w);
     worker_go_on(w, end, result->unmet);
     return end;
 }
@@ -182,7 +207,7 @@ static enum record_end read_key(struct worker *w, struct slice key)
     if (buf_append(&w->value, item.value.data, item.value.len) != 0)
         end = RECORD_FAIL;
     w->version = item.version;
-    judge_stamp(w, item.version, item.timestamp_ms);
+    judge_stamp(w, &item.key, item.version, item.timestamp_ms);
     api_item_release(&item);
     return end;
 }
@@ -214,7 +239,7 @@ static void take_version(const struct worker *w, struct record_result *result)
 }
 
 /* A leader answers a put without a session before it is applied, which must not happen behind the seal
- * of a mirror. */
+ * of a mirror or a move. */
 static int send_put(struct worker *w, struct slice key, struct slice value)
 {
     if (w->load->fleet->sites > 1 && w->number % 2 == 0)
@@ -286,7 +311,7 @@ enum record_end worker_batch(struct worker *w, struct slice ops)
     struct api_batch_reply done;
     if (code == 0 &&
         api_batch_reply_decode(slice_of(w->reply.body.data, w->reply.body.len), &done, NULL) == 0)
-        judge_stamp(w, done.version, done.timestamp_ms);
+        judge_stamp(w, NULL, done.version, done.timestamp_ms);
     take_version(w, &result);
     return end_call(w, &call, record_end_of(true, code, &w->reply), &result);
 }
@@ -402,6 +427,11 @@ __attribute__((format(printf, 3, 0))) static void keep_first(struct load *l,
     if (!why[0])
         vsnprintf(why, LOAD_WHY_BYTES, fmt, ap);
     pthread_mutex_unlock(&l->lock);
+}
+
+void load_set_calm(struct load *l, bool calm)
+{
+    atomic_store(&l->calm_since_us, calm ? clock_now_us() : UINT64_MAX);
 }
 
 void load_violated(struct load *l, const char *fmt, ...)

@@ -49,16 +49,15 @@ static void register_step(struct worker *w)
 
 /* ---- append: each element appears in its list once ---- */
 
-static uint32_t list_of(struct worker *w)
+static uint32_t first_list(struct load *l)
 {
-    struct load *l = w->load;
-    return tally_count(&l->tally) / (l->keys * LIST_ELEMENTS) * l->keys + draw_group(w);
+    return tally_count(&l->tally) / (l->keys * LIST_ELEMENTS) * l->keys;
 }
 
 static void append_step(struct worker *w)
 {
     char key_text[WORKLOAD_KEY_BYTES], value_text[VALUE_TEXT_BYTES];
-    uint32_t group = list_of(w);
+    uint32_t group = first_list(w->load) + draw_group(w);
     struct slice key = worker_key(w, group, key_text);
     if (prng_chance(&w->prng, 1, 4)) {
         worker_get(w, key);
@@ -356,34 +355,76 @@ static bool register_finish(struct worker *w)
     return true;
 }
 
+/* ---- borders between shards ---- */
+
+static void any_group(struct load *l, struct prng *prng, char out[WORKLOAD_KEY_BYTES])
+{
+    snprintf(out, WORKLOAD_KEY_BYTES, "%s%05" PRIu64, l->prefix, prng_below(prng, l->keys));
+}
+
+/* The keys of these two ascend, so a border is among the present ones or just ahead of them. */
+static void any_list(struct load *l, struct prng *prng, char out[WORKLOAD_KEY_BYTES])
+{
+    snprintf(out, WORKLOAD_KEY_BYTES, "%s%05" PRIu64, l->prefix,
+             first_list(l) + prng_below(prng, UINT64_C(2) * l->keys));
+}
+
+static void any_element(struct load *l, struct prng *prng, char out[WORKLOAD_KEY_BYTES])
+{
+    uint64_t count = tally_count(&l->tally);
+    snprintf(out, WORKLOAD_KEY_BYTES, "%s%09" PRIu64, l->prefix,
+             prng_chance(prng, 1, 2) ? prng_below(prng, count + 1)
+                                     : count + prng_below(prng, l->keys));
+}
+
+/* A border within a bundle makes the store refuse its batches. */
+static void any_sheet(struct load *l, struct prng *prng, char out[WORKLOAD_KEY_BYTES])
+{
+    uint64_t sheet = prng_chance(prng, 1, 4) ? prng_below(prng, SHEETS) : 0;
+    any_group(l, prng, out);
+    if (sheet > 0)
+        snprintf(out + strlen(out), WORKLOAD_KEY_BYTES - strlen(out), ".%" PRIu64, sheet);
+}
+
+/* Versioned records need one sequence of versions, so all keys move together. So does the first range,
+ * which has the leases that are granted without a key. */
+static void beyond_all_keys(struct load *l, struct prng *prng, char out[WORKLOAD_KEY_BYTES])
+{
+    out[0] = '\0';
+    if (prng_chance(prng, 1, 3))
+        snprintf(out, WORKLOAD_KEY_BYTES, "d%" PRIu64, prng_below(prng, l->keys));
+}
+
 /* ---- the table ---- */
 
 static const struct workload workloads[] = {
-    {"register", "put, get, compare-and-set, delete", 10, NULL, register_step, register_finish, 0},
+    {"register", "put, get, compare-and-set, delete", 10, NULL, register_step, register_finish, 0,
+     false, any_group},
     {"append", "append to lists; no element is lost or duplicated", 8, NULL, append_step,
-     append_finish, 0},
-    {"set", "add keys; no key is lost", 100, NULL, set_step, set_finish, 0},
+     append_finish, 0, false, any_list},
+    {"set", "add keys; no key is lost", 100, NULL, set_step, set_finish, 0, false, any_element},
     {"bank", "transfers by conditional writes; totals never change", 5, bank_prepare, bank_step,
-     scan_banks, 0},
-    {"scan", "put, delete, get, and scans of all keys", 20, NULL, scan_step, scan_finish, 0},
+     scan_banks, 0, true, any_group},
+    {"scan", "put, delete, get, and scans of all keys", 20, NULL, scan_step, scan_finish, 0, true,
+     any_group},
     {"batch", "groups of keys that are written and read atomically", 5, NULL, batch_step,
-     batch_finish, 0},
+     batch_finish, 0, true, any_sheet},
     {"txn", "transactions with conditions, additions and fences", 8, versioned_prepare,
-     txn_load_step, versioned_finish, 1},
+     txn_load_step, versioned_finish, 1, false, beyond_all_keys},
     {"watch", "writes and expiries, followed by several watchers", 10, versioned_prepare,
-     watch_load_step, versioned_finish, 5},
+     watch_load_step, versioned_finish, 5, false, beyond_all_keys},
     {"lock", "locks, leases, and writes behind their fences", 4, versioned_prepare, lock_load_step,
-     versioned_finish, 2},
+     versioned_finish, 2, false, beyond_all_keys},
 };
 
 /* These replace the workloads of the same names in etcd's API. */
 static const struct workload etcd_workloads[] = {
     {"txn", "transactions with comparisons", 8, etcd_load_prepare, etcd_load_txn_step,
-     etcd_load_finish, 1},
+     etcd_load_finish, 1, false, NULL},
     {"watch", "writes and expiries, followed by several watchers", 10, etcd_load_prepare,
-     etcd_load_watch_step, etcd_load_finish, 5},
+     etcd_load_watch_step, etcd_load_finish, 5, false, NULL},
     {"lock", "keys with leases as locks, and writes on their condition", 4, etcd_load_prepare,
-     etcd_load_lock_step, etcd_load_finish, 2},
+     etcd_load_lock_step, etcd_load_finish, 2, false, NULL},
 };
 
 const struct workload *workload_at(unsigned i)

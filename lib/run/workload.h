@@ -25,6 +25,7 @@ enum {
     LOAD_WHY_BYTES = 256,
 };
 
+struct load;
 struct worker;
 
 struct workload {
@@ -39,6 +40,9 @@ struct workload {
     /* The number of threads that watch, in addition to the clients. A workload with watchers
      * records versioned records, and needs format 3; see versioned.h. */
     uint32_t watchers;
+    bool needs_one_owner; /* `finish` reads several keys in one request */
+    /* Chooses a key at which a sharded store may be divided. NULL if the workload cannot run there. */
+    void (*border)(struct load *l, struct prng *prng, char out[WORKLOAD_KEY_BYTES]);
 };
 
 /* Returns NULL if there is no such workload, or if the protocol cannot express it. */
@@ -67,6 +71,8 @@ struct load {
     uint32_t audits;
     atomic_bool in_format_2; /* set by versioned_prepare, and cleared once a watch works */
     atomic_bool shut_out;    /* a request was refused for its credentials, or for lack of a right */
+    /* The longest write during which there was no fault, and since when there has been none. */
+    _Atomic uint64_t calm_write_us, calm_since_us;
     struct worker *workers;
     uint32_t started;
 };
@@ -84,7 +90,8 @@ void load_release(struct load *l);
 bool load_prepare(struct load *l, uint32_t ms);
 bool load_finish(struct load *l, uint32_t ms);
 int load_start(struct load *l, struct err *err);
-void load_stop(struct load *l); /* waits for all workers */
+void load_stop(struct load *l);                /* waits for all workers */
+void load_set_calm(struct load *l, bool calm); /* says whether the nodes are free of faults */
 void load_violated(struct load *l, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 void load_told_wrongly(struct load *l, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
@@ -99,9 +106,10 @@ struct worker {
     struct client_reply reply;
     struct buf urls;
     uint32_t process;
-    uint32_t failures; /* consecutive failures */
-    uint64_t due_us;   /* when the next operation is due, if the rate is limited */
-    struct buf value;  /* result of the last get */
+    uint32_t failures;  /* consecutive failures */
+    uint64_t due_us;    /* when the next operation is due, if the rate is limited */
+    uint64_t called_us; /* when the last one began */
+    struct buf value;   /* result of the last get */
     bool present;
     uint64_t version; /* 0 if the key does not exist */
     uint64_t values;  /* values generated so far */
@@ -109,6 +117,7 @@ struct worker {
 
 /* Schedules the worker's next operation at an interval with random jitter. */
 void worker_schedule(struct worker *w);
+void worker_wrote(struct worker *w); /* notes how long a write took, whatever its outcome */
 /* Follows each operation: pauses after a failure, and sometimes changes the node. After an unknown
  * outcome, the worker continues with a new client, as a new process. */
 void worker_go_on(struct worker *w, enum record_end end, bool unmet);

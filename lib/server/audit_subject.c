@@ -307,6 +307,19 @@ static void put_mirror_change(struct buf *line, const struct mirror_step *step,
         audit_number(line, "version", m->side.version);
 }
 
+static void put_shard_change(struct buf *line, const struct shard_step *step)
+{
+    char id[HEX128_BYTES];
+    audit_word(line, "action", shard_step_names[step->kind]);
+    if (step->urls.len > 0)
+        audit_word(line, "partner", hex128(step->partner, id));
+    if (step->id > 0)
+        audit_number(line, "move", step->id);
+    put_given(line, "urls", step->urls);
+    put_given(line, "start", step->start);
+    put_given(line, "end", step->end);
+}
+
 static void put_fault(struct buf *line, const struct api_fault *fault)
 {
     struct buf text;
@@ -383,6 +396,7 @@ void audit_subject(struct buf *line, const struct api_call *call,
     case API_MEMBER_REPLACE:
     case API_LEADER_PREFER:
     case API_LEADER_TRANSFER: put_member_change(line, &q->change); break;
+    case API_SHARD_CHANGE: put_shard_change(line, &q->shard_change); break;
     case API_MIRROR_CHANGE: put_mirror_change(line, &q->mirror, response); break;
     case API_BACKUP_READ:
         audit_number(line, "index", q->backup.index);

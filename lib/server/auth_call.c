@@ -278,7 +278,7 @@ static const char *request_flaw(const struct api_request *q, const struct auth_c
         return "a name must be valid UTF-8";
     if (has_token(c->user) || has_token(c->role))
         return TOKEN_AS_NAME;
-    if (c->action == AUTH_LOGIN && q->caller.credentials.proof != API_PASSWORD)
+    if (c->action == AUTH_LOGIN && q->caller.credentials.proof != API_PASSWORD && !q->caller.shard)
         return "a login needs a user name and a password";
     bool sets_password = c->action == AUTH_USER_ADD || c->action == AUTH_USER_PASSWORD;
     if (sets_password && password.data && (password.len == 0 || password.len > API_PASSWORD_BYTES))

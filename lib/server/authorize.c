@@ -39,6 +39,13 @@ const enum rule rules[API_OPS] = {
     [API_MIRROR_STATUS] = RULE_MONITOR,
     [API_MIRROR_CHANGE] = RULE_ADMIN,
     [API_MIRROR_EXCHANGE] = RULE_OPEN, /* it is admitted only from members and from the partner */
+    [API_SHARDS] = RULE_USER,
+    [API_SHARD_CHANGE] = RULE_ADMIN,
+    /* These two are admitted only from members and from other shards. */
+    [API_SHARD_EXCHANGE] = RULE_OPEN,
+    [API_SHARD_CALL] = RULE_OPEN,
+    [API_SHARD_SYNC] = RULE_ADMIN,
+    [API_LEASE_FIND] = RULE_ADMIN,
     [API_UPGRADE] = RULE_ADMIN,
     [API_STATUS] = RULE_MONITOR,
     [API_MIRROR_LOST] = RULE_ADMIN,

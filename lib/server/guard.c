@@ -28,7 +28,7 @@ static void attempt(struct server *s, struct api_call *call);
 static struct authority authority_of(const struct server *s)
 {
     return (struct authority){member_auth(s->member), s->options.open_health,
-                              member_restored(s->member)->begins};
+                              server_cursor_salt(s)};
 }
 
 bool guard_is_refusal(int code)
@@ -187,7 +187,7 @@ static int identify(struct server *s, struct api_call *call, struct err *err)
     const struct auth *auth = member_auth(s->member);
     struct api_caller *caller = &call->request.caller;
     const struct auth_user *u;
-    if (caller->credentials.proof == API_ASSERTED && caller->member)
+    if (caller->credentials.proof == API_ASSERTED && (caller->member || caller->shard))
         return 0;
     caller->who = (struct identity){0};
     switch (caller->credentials.proof) {
@@ -264,6 +264,7 @@ static void attempt(struct server *s, struct api_call *call)
         refuse(s, call, &err);
     } else if (!enabled || !needs_fresh_rights(q) || !catch_up(s, call)) {
         call->guard.passed = true;
+        call->routed = false;
         call->guard.changes = s->rights_changes;
         server_route(s, call);
     }

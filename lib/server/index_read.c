@@ -33,23 +33,48 @@ static int page_row(void *read, const struct row *row)
 {
     struct kv_read *r = read;
     struct lookup_read *l = r->query;
-    return r->encoder->page_row(&r->body, row, l->query.keys_only, l->rows++ == 0);
+    const struct buf *cursor = l->query.row_cursor;
+    int code = 0;
+    if (cursor) { /* see shard_index.c */
+        const struct row mark = {row->key, slice_of(cursor->data, cursor->len),
+                                 .version = row->version};
+        code = r->encoder->page_row(&r->body, &mark, false, false);
+    }
+    return code ? code : r->encoder->page_row(&r->body, row, l->query.keys_only, l->rows++ == 0);
+}
+
+/* A shard also indexes the keys that are on their way to or from it, so it answers for one segment at a time. */
+static int select_keys(struct kv_read *r, const struct state *state, struct err *err)
+{
+    struct lookup_read *l = r->query;
+    if (r->segment) {
+        l->query.low_key = shard_key(&r->segment->start);
+        l->query.high_key = shard_key(&r->segment->end);
+    } else if (state_header(state)->shard_revision > 0) {
+        return err_set(err, ERR_WRONG_SHARD, "the store has been sharded since the lookup began");
+    }
+    return 0;
 }
 
 static int evaluate_page(struct kv_read *r, struct state *state, struct err *err)
 {
     struct lookup_read *l = r->query;
-    struct buf next, text;
+    struct buf next, text, row_cursor;
+    buf_init(&row_cursor, INDEX_CURSOR_BYTES);
+    l->query.row_cursor = r->segment ? &row_cursor : NULL;
     buf_init(&next, INDEX_CURSOR_BYTES);
     buf_init(&text, LIMIT_CURSOR_BYTES);
     l->rows = 0;
     int code = r->encoder->page_begin ? r->encoder->page_begin(&r->body) : 0;
+    code = code ? code : select_keys(r, state, err);
     code = code ? code : state_index_page(state, &l->query, page_row, r, &next, err);
     if (code == 0 && next.len > 0)
         code = lookup_cursor_encode(&l->query, l->restored, slice_of(next.data, next.len), &text);
     const struct api_page_end end = {
         .next = text.len > 0 ? (const char *)text.data : NULL, .index = r->seen, .rows = l->rows};
     code = code ? code : r->encoder->page_end(&end, &r->body);
+    l->query.row_cursor = NULL;
+    buf_release(&row_cursor);
     buf_release(&next);
     buf_release(&text);
     return code;
@@ -63,7 +88,9 @@ static int evaluate_count(struct kv_read *r, struct state *state, struct err *er
         l->count = mem_alloc(sizeof(*l->count));
     if (!r->continued)
         *l->count = (struct index_count){0};
-    int code = l->count->complete ? 0 : state_index_count(state, &l->query, l->count, err);
+    int code = select_keys(r, state, err);
+    if (code == 0 && !l->count->complete)
+        code = state_index_count(state, &l->query, l->count, err);
     if (code != 0)
         return code;
     r->seen = l->count->version;
@@ -149,7 +176,7 @@ void lookup_serve(struct server *s, struct api_call *call)
         return;
     }
     struct lookup_read *l = lookup_new(q, &limits);
-    l->restored = member_restored(s->member)->begins;
+    l->restored = server_cursor_salt(s);
     if (q->scan.cursor.data && take_cursor(l, &q->scan, &err) != 0) {
         lookup_free(l);
         kv_read_reject(s, call, &err);
@@ -206,7 +233,7 @@ static int evaluate_listing(struct kv_read *r, struct state *state, struct err *
     struct listing *l = r->query;
     listing_clear(l);
     int code = state_indexes(state, l->who, take_index, l, err);
-    if (code == 0 && l->name_len > 0 && l->count == 0)
+    if (code == 0 && l->name_len > 0 && l->count == 0 && !(r->segment && r->segment->start.len > 0))
         return err_set(err, ERR_NOT_FOUND, "no such index");
     return code;
 }

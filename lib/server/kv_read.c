@@ -41,6 +41,7 @@ static void read_free(struct kv_read *r)
     if (r->query)
         r->kind->release(r->query);
     mem_free(r->err);
+    mem_free(r->segment);
     mem_free(r);
 }
 
@@ -114,6 +115,8 @@ static void respond(struct server *s, struct kv_read *r)
         e.oldest = r->oldest;
         response = (struct api_response){.error = &e};
     } else {
+        if (r->segment)
+            response.segment_end = shard_key(&r->segment->end);
         r->kind->respond(r, &response);
     }
     server_finish_here(s, call, &response, now_us);
@@ -338,6 +341,10 @@ void kv_read_submit(struct server *s, struct api_call *call, const struct read_k
         memcpy(r->key, q->key.data, q->key.len);
         read_cache_expect(s->cache, q->key);
     }
+    if (q->segment.given && operation_of(q) != API_SCAN && operation_of(q) != API_COUNT) {
+        r->segment = mem_zalloc(sizeof(*r->segment));
+        shard_border_set(&r->segment->start, q->segment.start);
+    }
     request->mode = kv_read_mode(s, q);
     r->stale = request->mode == REPLICA_STALE && q->read.max_stale_ms == 0;
     r->min_version = q->read.min_index;
@@ -382,11 +389,13 @@ static void respond_item(struct kv_read *r, struct api_response *response)
 static void respond_page(struct kv_read *r, struct api_response *response)
 {
     response->page = &r->body;
+    response->segment_end = shard_key(&((const struct scan *)r->query)->border);
 }
 
 static void respond_count(struct kv_read *r, struct api_response *response)
 {
     response->count = ((const struct scan *)r->query)->end.rows;
+    response->segment_end = shard_key(&((const struct scan *)r->query)->border);
 }
 
 void kv_get(struct server *s, struct api_call *call)
@@ -402,7 +411,7 @@ void kv_scan(struct server *s, struct api_call *call)
                                            .needs_upgrade = true};
     struct scan *scan;
     struct err err;
-    if (scan_new(&call->request, member_restored(s->member)->begins, &scan, &err) != 0)
+    if (scan_new(&call->request, server_cursor_salt(s), &scan, &err) != 0)
         kv_read_reject(s, call, &err);
     else
         kv_read_submit(s, call, call->request.op == API_COUNT ? &count : &page, scan);

@@ -31,16 +31,23 @@ struct command command_of(const struct api_request *q)
     return c;
 }
 
-void kv_write_propose(struct server *s, struct api_call *call, struct command *command)
+static void propose(struct server *s, struct api_call *call, struct command *command,
+                    uint64_t served_revision)
 {
     struct kv_request *w = mem_zalloc(sizeof(*w));
     uint64_t now_us = clock_now_us();
     w->server = s;
     w->call = call;
     w->replica.write = true;
+    w->replica.served_revision = served_revision;
     w->replica.received_us = call->request.received_us;
     w->replica.deadline_us = now_us + call->request.timeout_ms * 1000;
     replica_write_request(member_replica(s->member), &w->replica, command, now_us);
+}
+
+void kv_write_propose(struct server *s, struct api_call *call, struct command *command)
+{
+    propose(s, call, command, 0);
 }
 
 static void send_to_leader(struct server *s, struct api_call *call, raft_id id)
@@ -62,7 +69,7 @@ static void refuse(struct server *s, struct api_call *call, const struct replica
 {
     struct api_error e;
     error_from_answer(&e, a);
-    if (a->code == ERR_MOVING)
+    if (a->code == ERR_MOVING && server_shards(s)->revision == 0)
         mirror_hold_write(s, call);
     else
         server_fail_here(s, call, &e);
@@ -84,8 +91,13 @@ void kv_write(struct server *s, struct api_call *call)
                             call->request.caller.member, &leader, &refusal);
     if (route == REPLICA_HERE && !replica_admits(replica, &command, &refusal))
         route = REPLICA_REFUSE;
+    uint64_t served_revision = 0;
+    if (route == REPLICA_HERE && shards_admit_write(s, &command, &served_revision) != 0) {
+        refusal = (struct replica_answer){ERR_MOVING, OUTCOME_NOT_APPLIED, .retryable = true};
+        route = REPLICA_REFUSE;
+    }
     switch (route) {
-    case REPLICA_HERE: kv_write_propose(s, call, &command); break;
+    case REPLICA_HERE: propose(s, call, &command, served_revision); break;
     case REPLICA_FORWARD: send_to_leader(s, call, leader); break;
     case REPLICA_REFUSE: refuse(s, call, &refusal); break;
     }
@@ -200,8 +212,9 @@ static void finish_committed(struct server *s, struct api_call *call,
 void kv_write_answered(struct kv_request *w, const struct replica_answer *a)
 {
     int status = a->code == 0 ? a->result.status : 0;
-    /* A refusal by the cluster's role is not stored in the session, so it is no result. */
-    if (status == ERR_MOVING || status == ERR_STANDBY)
+    /* A refusal by the cluster's role or ranges is not stored in the session, so it is no result. */
+    if (status == ERR_MOVING || status == ERR_STANDBY || status == ERR_WRONG_SHARD ||
+        status == ERR_CROSS_SHARD)
         refuse(w->server, w->call,
                &(struct replica_answer){status, OUTCOME_NOT_APPLIED, .retryable = true});
     else if (a->code == 0)

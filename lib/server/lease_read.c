@@ -187,7 +187,7 @@ void lease_read(struct server *s, struct api_call *call)
     struct err err;
     buf_init(&query->cursor, LIMIT_CURSOR_BYTES);
     query->who = call->request.caller.who;
-    query->restored = member_restored(s->member)->begins;
+    query->restored = server_cursor_salt(s);
     if (take_arguments(query, &call->request, &err) != 0) {
         query_free(query);
         kv_read_reject(s, call, &err);

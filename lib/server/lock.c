@@ -253,8 +253,9 @@ static void attempt_failed(struct locks *l, struct waiter *w, const struct api_e
     w->in_doubt |= unknown;
     w->queued |= unknown;
     /* Before it has a place, a waiter is refused like any other write, except during an election. */
-    bool transient = unknown || (e->retryable && e->code != ERR_STANDBY &&
-                                 (w->queued || e->code == ERR_NO_LEADER));
+    bool transient =
+        unknown || (e->retryable && e->code != ERR_STANDBY && e->code != ERR_WRONG_SHARD &&
+                    (w->queued || e->code == ERR_NO_LEADER));
     /* A node that is cut off gives up after a while, so that its client can turn to another. */
     uint64_t patience_us = place_kept_us() + w->txn.inner.outer->request.timeout_ms * 1000;
     uint64_t until_us = least(w->deadline_us, w->heard_us + patience_us);

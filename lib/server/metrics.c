@@ -430,6 +430,7 @@ void report_metrics(struct server *s, struct api_call *call)
     metrics_coordination(s, out);
     if (replica)
         metrics_mirror(s, replica, out);
+    metrics_shards(s, out);
     storage(s, member, out);
     network(s, member, out);
     etcd_calls(s, out);

@@ -23,6 +23,7 @@ void metrics_add(struct samples *out, const struct metric *table, size_t count);
 void metrics_add_labelled(struct samples *out, const struct metric *m, const char *name,
                           const char *value);
 void metrics_security(const struct server *s, struct samples *out);
+void metrics_shards(const struct server *s, struct samples *out);
 void metrics_mirror(const struct server *s, const struct replica *replica, struct samples *out);
 void metrics_coordination(const struct server *s, struct samples *out);
 

@@ -261,8 +261,8 @@ static void send_request(struct mover *m)
     mirror_message_append(&body, &request);
     m->asking = true;
     m->timeout_ms = m->timeout_ms > TIMEOUT_MIN_MS ? m->timeout_ms : TIMEOUT_MIN_MS;
-    member_ask_partner(m->server->member, m->url, slice_of(body.data, body.len), m->timeout_ms,
-                       answered, m);
+    member_ask_partner(m->server->member, m->url, "/raft/mirror", slice_of(body.data, body.len),
+                       m->timeout_ms, answered, m);
     buf_release(&body);
 }
 

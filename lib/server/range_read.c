@@ -252,6 +252,11 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
 {
     struct range *g = r->query;
     int code = r->continued ? 0 : begin(g, r, state, err);
+    const struct state_scan keys = span_scan(g->query.span);
+    if (code == 0) /* the end of a single key is not above its start */
+        code = shard_judge_range(
+            r, state,
+            (struct key_range){keys.start, g->query.span.end.len > 0 ? keys.end : keys.start}, err);
     if (code == 0)
         code = advance(g, state, err);
     if (code == PAUSE && !charge(g, r->body.len + g->selection.kept_bytes))

@@ -40,7 +40,8 @@ static int scan_slice(struct kv_read *r, struct state *state,
     range.visited = &visited;
     if (r->continued)
         range.after = slice_of(scan->visited.data, scan->visited.len);
-    int code = state_scan(state, &range, emit, r, &more, err);
+    int code = shard_clip_scan(r, state, &range, err);
+    code = code ? code : state_scan(state, &range, emit, r, &more, err);
     buf_release(&scan->visited);
     scan->visited = visited;
     if (code == 0 && more)
@@ -76,11 +77,14 @@ static int page_end(struct kv_read *r, bool more)
     int code = 0;
     buf_init(&cursor, LIMIT_CURSOR_BYTES);
     range.at = r->has_at ? r->seen : 0;
+    range.start = slice_of(scan->bounds.start.data, scan->bounds.start.len);
     if (more) {
         code = scan_cursor_encode(&range, scan->restored, slice_of(scan->last.data, scan->last.len),
                                   &cursor);
-        end.next = (const char *)cursor.data;
+    } else if (scan->border.len > 0) {
+        code = scan_cursor_encode_border(&range, scan->restored, shard_key(&scan->border), &cursor);
     }
+    end.next = cursor.len > 0 ? (const char *)cursor.data : NULL;
     code = code ? code : r->encoder->page_end(&end, &r->body);
     buf_release(&cursor);
     return code;
@@ -96,9 +100,12 @@ int read_page(struct kv_read *r, struct state *state, struct err *err)
         scan->bytes = 0;
         code = r->encoder->page_begin ? r->encoder->page_begin(&r->body) : 0;
     }
+    struct state_scan range = scan->range;
+    if (code == 0 && !r->has_at)
+        code = shard_clip_scan(r, state, &range, err);
     if (code == 0) {
         code = r->has_at ? scan_slice(r, state, page_row, err)
-                         : state_scan(state, &scan->range, page_row, r, &more, err);
+                         : state_scan(state, &range, page_row, r, &more, err);
     }
     if (code < 0 || r->rest == READ_CONTINUES)
         return code;
@@ -143,12 +150,14 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
         return 0;
     }
     r->oldest = header->floor;
-    code = r->seen < header->floor ? ERR_COMPACTED : r->kind->evaluate(r, state, err);
+    code = shard_judge_read(r, state, err);
+    if (code == 0)
+        code = r->seen < header->floor ? ERR_COMPACTED : r->kind->evaluate(r, state, err);
     if (code != ERR_COMPACTED)
         return code;
     return err_set(err, code,
                    "version %" PRIu64 " is older than the history, which begins at %" PRIu64,
-                   r->seen, header->floor);
+                   r->seen, r->oldest);
 }
 
 /* Few reads fail, so the message is allocated only when needed. A corrupt file ends the process;

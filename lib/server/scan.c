@@ -136,11 +136,13 @@ int scan_new(struct api_request *q, raft_index restored, struct scan **out, stru
     buf_init(&scan->last, LIMIT_KEY_BYTES);
     scan->restored = restored;
     scan->digest = arguments->digest;
+    scan->is_past = q->read.has_at && q->read.at != API_AT_NOW && !arguments->cursor.data;
+    scan->may_end_early = !scan->is_past && (q->op == API_SCAN || q->segment.given);
     scan->range = (struct state_scan){
         .prefix = bytes_of(&c->prefix),
-        .start = bytes_of(&c->start),
+        .start = bytes_of(c->from_border ? &c->after : &c->start),
         .end = bytes_of(&c->end),
-        .after = bytes_of(&c->after),
+        .after = c->from_border ? slice_of(NULL, 0) : bytes_of(&c->after),
         .reverse = c->reverse,
         .keys_only = c->keys_only || q->op == API_COUNT,
         .limit = page.limit,

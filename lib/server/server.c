@@ -11,7 +11,8 @@
 /* A forwarded write is counted only on the node that received it from the client. */
 static struct operation_meters *client_meters(const struct server *s, const struct api_request *q)
 {
-    bool forwarded = q->caller.member && (operations[q->op].access & API_WRITES);
+    bool forwarded =
+        (q->caller.member || q->caller.shard) && (operations[q->op].access & API_WRITES);
     return forwarded ? NULL : s->meters[operation_of(q)];
 }
 
@@ -24,16 +25,17 @@ static void finish(void *server, struct api_call *call, struct api_response *res
     struct api_error error;
     bool failed = response->error && response->error->code != ERR_NOT_FOUND;
     bool served = call->guard.passed;
-    if (guard_takes_back(s, call, response))
+    if (shards_take_back(s, call, response) || guard_takes_back(s, call, response))
         return;
-    if (failed || s->options.audit)
+    if ((failed || s->options.audit) && !call->request.caller.shard)
         audit_call(s, call, response, served);
     void *copies = call->guard.copies;
     if (response->index == 0)
         response->index = s->site->applied(s->site);
-    if (failed && (member_explain(s->member, response->error, &error) ||
-                   mirror_explain(s, response->error, &error) ||
-                   mirror_leaves_to_primary(s, &call->request, response->error, &error))) {
+    if (failed &&
+        (member_explain(s->member, response->error, &error) ||
+         shards_explain(s, response->error, &error) || mirror_explain(s, response->error, &error) ||
+         mirror_leaves_to_primary(s, &call->request, response->error, &error))) {
         explained = *response;
         explained.error = &error;
         response = &explained;
@@ -123,6 +125,7 @@ static bool begin(struct server *s, struct api_call *call)
     call->finish = finish;
     call->server = s;
     call->guard = (struct api_guard){0};
+    call->routed = false;
     if (server_admit(s, access, &call->request.caller, &e) == 0)
         return true;
     api_finish_error(call, &e);
@@ -184,6 +187,8 @@ static int check_limits(const struct server *s, const struct api_call *call, str
 void server_execute(struct server *s, struct api_call *call)
 {
     const struct operation *op = &operations[operation_of(&call->request)];
+    if (shards_route(s, call))
+        return;
     if (op->serve)
         op->serve(s, call);
     else
@@ -407,6 +412,7 @@ struct server *server_new(struct loop *loop, struct member *member,
     s->locks = locks_new(s);
     s->passwords = passwords_new(loop);
     s->mover = mirror_new(s);
+    s->shards = shards_new(s);
     forward_start(s);
     reports_start(s);
     member_attach(member, &clients);
@@ -424,6 +430,7 @@ void server_turn(struct server *s, uint64_t now_us)
     watches_turn(s->watches, now_us);
     forward_turn(s, now_us);
     mirror_turn(s, now_us);
+    shards_turn(s, now_us);
     gate_turn(s);
 }
 
@@ -435,6 +442,7 @@ void server_stop(struct server *s)
     kv_read_turn(s);
     forward_stop(s);
     watchdog_stop(s);
+    shards_stop(s->shards);
 }
 
 void server_free(struct server *s)
@@ -446,6 +454,7 @@ void server_free(struct server *s)
     watches_free(s->watches);
     locks_free(s->locks);
     mirror_free(s->mover);
+    shards_free(s->shards);
     read_cache_free(s->cache);
     ranges_free(s->ranges);
     for (int op = 0; op < API_OPS; op++)

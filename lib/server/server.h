@@ -85,6 +85,9 @@ bool server_upgraded(const struct server *s); /* this node's state is in format 
 /* Returns whether the cluster owns its keys, as far as this node knows. Otherwise it appends a line about that
  * to `checks`, as in struct api_readiness, unless that is NULL. */
 bool server_primary(const struct server *s, struct buf *checks);
+/* Returns this node's copy of the map of the shards, which may be stale, and changes between two loop iterations. Its
+ * revision is 0 in a store of one cluster. */
+const struct shard_map *server_shards(const struct server *s);
 /* Returns the consistency for a read that must be linearizable: the node's default, unless that is
  * API_STALE. */
 enum api_consistency server_strong_consistency(const struct server *s);

@@ -21,6 +21,7 @@
  *   watch*.c      watches; see watch_internal.h
  *   forward.c     requests that are forwarded to the leader
  *   mirror*.c     mirrors; see mirror_internal.h
+ *   shard*.c      shards; see shard_internal.h
  *   reports.c     node status, readiness and health
  *   metrics*.c    all metrics
  *   stages.c      the latency breakdown of writes
@@ -85,12 +86,15 @@ struct scan {
     struct scan_cursor bounds;
     raft_index restored; /* kv_restored.begins when the request arrived */
     bool digest;
+    bool may_end_early; /* at the border of a shard */
+    bool is_past;       /* the client has chosen its version */
 
     /* The progress, which is written on the state machine thread. */
     struct api_page_end end;
     uint64_t bytes;
-    struct buf last;    /* the key of the last row */
-    struct buf visited; /* the next slice begins after this key */
+    struct shard_border border; /* at which it ends early; empty if it does not */
+    struct buf last;            /* the key of the last row */
+    struct buf visited;         /* the next slice begins after this key */
 };
 
 struct kv_read;
@@ -117,6 +121,11 @@ enum read_rest {
     READ_CONTINUES, /* a slice is done, and more follow */
 };
 
+/* A read for which the shard must own `start`. The state machine thread sets `end`. */
+struct read_segment {
+    struct shard_border start, end;
+};
+
 /* A read copies its arguments, because the state machine may keep it after its call has ended. */
 struct kv_read {
     struct kv_request request; /* must be the first field */
@@ -125,8 +134,9 @@ struct kv_read {
     bool watched;
     const struct api_row_encoder *encoder;
     const struct read_kind *kind;
-    void *query; /* the arguments and results of its kind */
-    bool has_at; /* as in struct api_read_options */
+    void *query;                  /* the arguments and results of its kind */
+    struct read_segment *segment; /* may be NULL */
+    bool has_at;                  /* as in struct api_read_options */
     kv_version at;
     bool stale;             /* a standby may serve it */
     kv_version min_version; /* the request's min_index */
@@ -188,6 +198,7 @@ struct server {
     struct locks *locks;
     struct passwords *passwords;
     struct mover *mover;
+    struct shards *shards;
     uint64_t rights_changes;
     uint64_t refusals[REFUSALS];
 
@@ -367,6 +378,35 @@ bool mirror_explain(const struct server *s, const struct api_error *e, struct ap
 bool mirror_leaves_to_primary(const struct server *s, const struct api_request *q,
                               const struct api_error *e, struct api_error *out);
 #define MIRROR_MOVING "this cluster is handing its keys over to its standby; try again"
+
+/* ---- shard*.c ---- */
+struct shards *shards_new(struct server *s);
+void shards_turn(struct server *s, uint64_t now_us);
+void shards_stop(struct shards *h); /* ends the calls that wait */
+void shards_free(struct shards *h);
+void shards_serve(struct server *s, struct api_call *call);
+void shard_change_serve(struct server *s, struct api_call *call);
+void shard_exchange_serve(struct server *s, struct api_call *call);
+void shard_call_serve(struct server *s, struct api_call *call);
+void shard_sync_serve(struct server *s, struct api_call *call);
+void lease_find_serve(struct server *s, struct api_call *call);
+/* These return true if they have taken the call over: before it is served here, or after that has failed. */
+bool shards_route(struct server *s, struct api_call *call);
+bool shards_take_back(struct server *s, struct api_call *call, const struct api_response *response);
+/* Returns ERR_MOVING if the command's range is sealed, and otherwise 0. It sets the number that struct
+ * replica_request describes. */
+int shards_admit_write(const struct server *s, const struct command *c, uint64_t *served_revision);
+/* If `e` is a refusal of a shard, copies it to `out` with a message for clients. */
+bool shards_explain(const struct server *s, const struct api_error *e, struct api_error *out);
+/* Returns the number that the checksums of cursors include. It is the same in all shards. */
+raft_index server_cursor_salt(const struct server *s);
+/* These run on the state machine thread, and return 0 if the shard may answer. The first judges the read's key or
+ * segment. The last also ends the range of a scan or count at the shard's border. */
+int shard_judge_read(struct kv_read *r, struct state *state, struct err *err);
+int shard_judge_range(struct kv_read *r, struct state *state, struct key_range range,
+                      struct err *err);
+int shard_clip_scan(struct kv_read *r, struct state *state, struct state_scan *range,
+                    struct err *err);
 
 /* ---- gate.c ---- */
 struct tls_validity;

@@ -43,24 +43,29 @@ static void end_with(struct watcher *w, int code, const char *why)
     watcher_end(w, &e);
 }
 
-static void end_compacted(struct watcher *w)
+void watcher_end_compacted(struct watcher *w, kv_version needed, kv_version oldest,
+                           const char *cause)
 {
-    const struct watch_pass *p = &w->watches->pass;
-    kv_version oldest = w->call->request.watch->etcd ? p->compacted : p->floor + 1;
-    const struct kv_restored *restored = member_restored(w->watches->server->member);
     struct api_error e;
     api_error_set(&e, ERR_COMPACTED, OUTCOME_NONE,
                   "the watch needs version %" PRIu64 ", but %sthe history begins at %" PRIu64
                   "; begin again with from=0",
-                  w->at.version,
-                  w->at.version <= restored->begins
-                      ? "this cluster has since been restored from a backup, and "
-                      : "",
-                  oldest);
+                  needed, cause, oldest);
     e.has_oldest = true;
     e.oldest = oldest;
     w->watches->compacted++;
     watcher_end(w, &e);
+}
+
+static void end_compacted(struct watcher *w)
+{
+    const struct watch_pass *p = &w->watches->pass;
+    const struct kv_restored *restored = member_restored(w->watches->server->member);
+    watcher_end_compacted(w, w->at.version,
+                          w->call->request.watch->etcd ? p->compacted : p->floor + 1,
+                          w->at.version <= restored->begins
+                              ? "this cluster has since been restored from a backup, and "
+                              : "");
 }
 
 static void end_all(struct watches *ws, int code, const char *why)
@@ -135,6 +140,7 @@ void watch_serve(struct server *s, struct api_call *call)
     w->watches = ws;
     w->call = call;
     w->round = ws->asked + 1;
+    w->until = WATCH_ENDLESS;
     w->deadline_us =
         call->request.watch->patient ? UINT64_MAX : now_us + call->request.timeout_ms * 1000;
     buf_init(&w->at.key, LIMIT_KEY_BYTES);
@@ -148,15 +154,15 @@ void watch_serve(struct server *s, struct api_call *call)
 }
 
 /* Returns whether the row of the watcher's key can show what it has missed below the floor. A position
- * from before a restore or a promotion may belong to another history, about which the row says nothing. */
+ * from before a restore or a promotion may belong to another history, about which the row says nothing.
+ * A restored cluster begins without a shift, so `begins` is a version, whatever the shift is now. */
 static bool may_bridge(const struct watcher *w)
 {
     struct member *member = w->watches->server->member;
     const struct replica *replica = member_replica(member);
-    raft_index begins = member_restored(member)->begins;
     return w->call->request.watch->etcd && watch_selects_one_key(&w->feed->selection) && replica &&
            w->at.version > replica_header(replica)->rejoined &&
-           (begins == 0 || w->at.version > begins + replica_header(replica)->shift);
+           w->at.version > member_restored(member)->begins && w->until == WATCH_ENDLESS;
 }
 
 static void begin(struct watcher *w, uint64_t now_us)
@@ -169,6 +175,13 @@ static void begin(struct watcher *w, uint64_t now_us)
         end_with(w, err.code, err.text);
         return;
     }
+    enum watch_place place = w->watches->shards ? watch_shard_admit(w) : WATCH_HERE;
+    if (place == WATCH_UNDECIDED) { /* the next sweep asks for another read index */
+        w->round = w->watches->asked + 1;
+        watcher_move(w, &w->watches->starting);
+    }
+    if (place != WATCH_HERE)
+        return;
     w->began = p->version;
     w->at.version = q->begin == API_WATCH_VERSION ? q->from : p->version + 1;
     w->at.initial = q->begin == API_WATCH_STATE;
@@ -250,6 +263,16 @@ static void publish_slices(struct watches *ws, uint64_t now_us)
     }
 }
 
+static void take_shards(struct watches *ws)
+{
+    struct watch_pass *p = &ws->pass;
+    mem_free(ws->shards);
+    ws->shards = p->shards;
+    p->shards = NULL;
+    p->shard_revision = ws->shards->revision;
+    watch_shards_changed(ws);
+}
+
 static void passed(struct work *work)
 {
     struct watches *ws = ((struct machine_read *)work)->owner;
@@ -260,6 +283,8 @@ static void passed(struct work *work)
     if (p->work.skipped)
         watches_stop(ws);
     end_if_unfit(ws);
+    if (p->shards)
+        take_shards(ws);
     ws->version = p->version;
     publish_live(ws, !p->work.skipped, now_us);
     publish_slices(ws, now_us);
@@ -288,13 +313,14 @@ static void choose_slices(struct watches *ws)
         put_first(TAILQ_FIRST(&ws->large));
     while (p->slice_count < WATCH_PASS_SLICES && (w = TAILQ_FIRST(&ws->behind)) != NULL) {
         watcher_move(w, NULL);
-        if (watcher_share(w))
+        if (w->until == WATCH_ENDLESS && watcher_share(w))
             continue;
         struct watch_feed *f = w->feed;
         watch_cursor_set(&f->end, w->at.version, slice_of(w->at.key.data, w->at.key.len));
         f->end.initial = w->at.initial;
         f->needs_space = false;
         f->bridges = may_bridge(w);
+        f->until = w->until;
         f->reading = true;
         p->slices[p->slice_count++] = f;
     }
@@ -454,6 +480,7 @@ void watches_free(struct watches *ws)
     watch_feeds_prune(ws);
     loop_timer_free(ws->sweep);
     loop_wake_free(ws->wake);
+    mem_free(ws->shards);
     mem_free(ws);
 }
 

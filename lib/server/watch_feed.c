@@ -312,6 +312,8 @@ void watcher_deliver(struct watcher *w, uint64_t now_us)
         watcher_end(w, NULL);
         return;
     }
+    if (w->at.version > w->until && !w->head && watch_shard_leave(w))
+        return;
     w->delivered_us = now_us;
     w->paused = demand == API_WATCH_PAUSE;
     if (w->paused || (w->feed->shared && !w->head))

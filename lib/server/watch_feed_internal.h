@@ -6,6 +6,7 @@
  *   watch_probe.c  the read index that they share
  *   watch_feed.c   the delivery of events, and the memory that undelivered ones take
  *   watch_pass.c   the reads on the state machine thread
+ *   watch_shard.c  the versions of which a shard has the events
  *   watch_index.c  the tree that finds the feeds of a key
  *
  * A watcher is a position, and takes its events from a feed. Watchers that are up to date share one
@@ -33,6 +34,8 @@ enum {
     WATCH_HELD_BYTES = 32 << 20,    /* all queued events, apart from the largest */
     WATCH_PRIVATE_BYTES = 16 << 20, /* beyond this in private feeds, they read no large event */
 };
+
+#define WATCH_ENDLESS UINT64_MAX
 
 /* An encoded event, which several feeds may have queued. */
 struct watch_note {
@@ -84,6 +87,7 @@ struct watch_feed {
     struct watch_cursor end;    /* private: where its slice begins, and afterwards where it ends */
     bool needs_space;           /* private: the slice has stopped before a large event */
     bool bridges;               /* private: the slice may begin below the floor */
+    kv_version until;           /* private: that of its watcher */
     int code;
 
     /* These belong to the loop. */
@@ -109,6 +113,8 @@ struct watcher {
     struct watchers *list; /* the list that `link` is in, or NULL */
     uint64_t round;        /* the first read index after its arrival, or its request for one */
     kv_version began;      /* the node's version when it was accepted */
+    /* The last version whose events this shard has, or WATCH_ENDLESS. With a limit, the feed stays private. */
+    kv_version until;
     uint64_t deadline_us, progress_us, delivered_us;
     enum api_watch_flush why;          /* for the next flush */
     server_watch_confirmed *confirmed; /* NULL unless it is in the list `confirming` */
@@ -126,7 +132,8 @@ struct watch_pass {
     struct watch_feed *slices[WATCH_PASS_SLICES];
     uint32_t slice_count;
     size_t slice_bytes;
-    bool has_space; /* for large events in slices */
+    bool has_space;          /* for large events in slices */
+    uint64_t shard_revision; /* that of the map which the loop has */
 
     /* The results. */
     LIST_HEAD(, watch_feed) touched; /* shared feeds with new events, or an unfinished version */
@@ -136,6 +143,9 @@ struct watch_pass {
     kv_version version, floor;
     kv_version compacted, compacted_by_request; /* state_compacted, and the last TXN_COMPACT */
     bool upgraded;
+    /* A copy of the map if it has changed. No slice is read then, because the limits may be out of date. */
+    struct shard_map *shards;
+    bool expecting; /* the cluster is the target of a move, and may have been given the range */
 };
 
 enum watch_probe { PROBE_IDLE, PROBE_ASKED, PROBE_READY };
@@ -161,6 +171,7 @@ struct watches {
     bool advanced;              /* the state has changed since the last pass was posted */
     kv_version version;         /* the state's version in the last pass */
     struct event_position live; /* the shared feeds have all events before it */
+    struct shard_map *shards;   /* as of the last pass; NULL unless the store is sharded */
     struct watch_feed *tree;
     SLIST_HEAD(, watch_feed) unused; /* shared feeds without members, which are still in the tree */
 
@@ -181,6 +192,17 @@ struct watches {
 
 /* ---- watch.c ---- */
 void watcher_end(struct watcher *w, const struct api_error *e); /* `e` may be NULL; frees `w` */
+/* `cause` is empty, or the beginning of a clause. */
+void watcher_end_compacted(struct watcher *w, kv_version needed, kv_version oldest,
+                           const char *cause);
+
+/* ---- watch_shard.c; these need a map ---- */
+enum watch_place { WATCH_HERE, WATCH_UNDECIDED, WATCH_ENDED };
+/* Sets the limit of a watcher that is about to begin, or ends it, or leaves it to a later pass. */
+enum watch_place watch_shard_admit(struct watcher *w);
+void watch_shards_changed(struct watches *ws); /* before the events of that pass are published */
+/* For a watcher that has passed its limit. Returns whether it has ended the watcher. */
+bool watch_shard_leave(struct watcher *w);
 
 /* ---- watch_admit.c ---- */
 enum { WATCH_BOUND_BYTES = SPAN_BOUND_BYTES + 1 };

@@ -6,6 +6,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/kv/shard_page.h"
 #include "lib/server/watch_feed_internal.h"
 
 enum {
@@ -175,21 +176,25 @@ static unsigned slice_wants(void *reading, struct slice key)
 
 static bool slice_take(void *reading, const struct event *e)
 {
-    return slice_add(reading, e) && takes_more(reading);
+    struct reading *r = reading;
+    return e->row.version <= r->feed->until && slice_add(r, e) && takes_more(r);
 }
 
 static int read_history(struct reading *r)
 {
     const struct event_reader reader = {r, slice_wants, slice_take, PASS_VISITS};
     struct watch_feed *f = r->feed;
+    kv_version last = f->until < r->pass->version ? f->until : r->pass->version;
     struct event_position at;
     int code = 0;
     at.version = f->end.version;
     at.key_len = (uint32_t)f->end.key.len;
     memcpy(at.key, f->end.key.data, at.key_len);
-    for (bool more = true; more && code == 0 && at.version <= r->pass->version;
+    for (bool more = true; more && code == 0 && at.version <= last;
          more = !f->needs_space && goes_on(r))
         code = state_events(r->state, &at, &reader, &r->pass->err);
+    if (at.version > f->until)
+        at = (struct event_position){.version = f->until + 1};
     if (code == 0 && !f->needs_space)
         watch_cursor_set(&f->end, at.version, slice_of(at.key, at.key_len));
     return code;
@@ -270,12 +275,33 @@ static void read_slices(struct reading *r)
         r->code = 0;
         r->taken = 0;
         r->bytes_max = r->bytes + p->slice_bytes;
-        int code = f->end.initial                             ? read_state(r)
+        int code = f->end.version > f->until                  ? 0
+                   : f->end.initial                           ? read_state(r)
                    : f->bridges && f->end.version <= p->floor ? bridge(r)
                                                               : read_history(r);
         f->code = r->code ? r->code : code;
         check_fatal(p, f->code);
     }
+}
+
+/* Returns false if the slices must wait for another pass. Without the map, a pass yields nothing at all. */
+static bool read_shards(struct watch_pass *p, struct state *state)
+{
+    struct shard_side side = {.map = state_shards(state, &p->err)};
+    struct shard_position at;
+    if (!side.map || (side.map->move.state == MOVE_INCOMING &&
+                      state_shard_side(state, &side, &at, &p->err) != 0)) {
+        p->live_code = p->err.code;
+        p->round = 0;
+        check_fatal(p, p->live_code);
+        return false;
+    }
+    p->expecting = side.sealed > 0;
+    if (side.map->revision == p->shard_revision)
+        return true;
+    p->shards = shard_map_new();
+    shard_map_copy(p->shards, side.map);
+    return false;
 }
 
 void watch_pass_evaluate(struct replica_request *handle, struct state *state)
@@ -292,5 +318,6 @@ void watch_pass_evaluate(struct replica_request *handle, struct state *state)
     check_fatal(p, p->live_code);
     r.bytes = 0;
     r.until_us = clock_now_us() + PASS_US;
-    read_slices(&r);
+    if (state_header(state)->shard_revision == 0 || read_shards(p, state))
+        read_slices(&r);
 }

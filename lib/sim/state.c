@@ -352,9 +352,9 @@ static bool flush_one(struct sim_node *n)
     for (uint32_t i = 1; changes && i < memtable_row_count(m); i++) {
         const struct row *a = changes[i - 1].row, *b = changes[i].row;
         int order = slice_compare(a->key, b->key);
-        SIM_MUST(n,
-                 order < 0 || (order == 0 && memtable_keeps_history(m) && a->version < b->version),
-                 "flushes rows out of order");
+        SIM_MUST(
+            n, order < 0 || (order == 0 && memtable_event_count(m) > 0 && a->version < b->version),
+            "flushes rows out of order");
     }
     mem_free(changes);
     base_map_flush(n->map, m);

@@ -11,6 +11,7 @@
 
 #include "lib/base/mem.h"
 #include "lib/kv/mirror.h"
+#include "lib/kv/shard.h"
 #include "lib/store/backup_internal.h"
 #include "lib/store/kv_file_internal.h"
 
@@ -135,6 +136,26 @@ int backup_read(const char *path, struct backup_facts *out, struct err *err)
 int backup_prove(const char *path, struct backup_facts *out, struct err *err)
 {
     return look(path, true, out, err);
+}
+
+int backup_read_shards(const char *path, struct shard_map *map, struct err *err)
+{
+    /* lib/kv/shard_internal.h describes this row. */
+    static const char sql[] = "SELECT value FROM system WHERE key = x'730000000000000000'";
+    struct backup_facts facts;
+    sqlite3_stmt *st = NULL;
+    sqlite3 *db = NULL;
+    int code = backup_read(path, &facts, err);
+    code = code ? code : file_open(path, &facts, &db, err);
+    code = code ? code : sq_prepare(db, sql, &st, err);
+    code = code ? code : sq_row(st, err);
+    if (code == ERR_NOT_FOUND || (code == 0 && !shard_map_decode(sq_column_bytes(st, 0), map)))
+        code = err_set(err, ERR_CORRUPT, "%s: the map of the shards is missing or malformed", path);
+    if (code == 0)
+        map->detached = facts.header.detached > 0;
+    sqlite3_finalize(st);
+    sq_close(db);
+    return code;
 }
 
 /* ---- names that a backup must not have ---- */

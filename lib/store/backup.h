@@ -42,6 +42,10 @@ int backup_read(const char *path, struct backup_facts *out, struct err *err);
  * This neither writes to the file nor creates files beside it. */
 int backup_prove(const char *path, struct backup_facts *out, struct err *err);
 
+struct shard_map;
+/* Reads the map from the verified backup of a shard. */
+int backup_read_shards(const char *path, struct shard_map *map, struct err *err);
+
 /* Whether the backup has to be unpacked before it can be read: `path` is "-" for standard input, a
  * pipe, or a compressed file. Nothing is consumed from a pipe. */
 bool backup_is_stream(const char *path);

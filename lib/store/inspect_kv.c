@@ -7,7 +7,7 @@
 #include "lib/base/mem.h"
 #include "lib/kv/index_verify.h"
 #include "lib/kv/mirror.h"
-#include "lib/kv/mirror_verify.h"
+#include "lib/kv/shard_verify.h"
 #include "lib/store/inspect_internal.h"
 #include "lib/store/kv_audit.h"
 #include "lib/store/wal_scan.h"
@@ -333,7 +333,7 @@ static void sessions_read(struct look *l)
     }
 }
 
-/* ---- indexes and mirrors ---- */
+/* ---- indexes, mirrors and shards ---- */
 
 static void wrong_index(void *self, const struct index_fault *fault)
 {
@@ -358,7 +358,7 @@ static void wrong_index(void *self, const struct index_fault *fault)
     buf_release(&place);
 }
 
-static void wrong_mirror(void *self, struct slice key, const char *what)
+static void wrong_record(void *self, struct slice key, const char *what)
 {
     wrong_index(self, &(struct index_fault){.key = key, .what = what});
 }
@@ -374,8 +374,10 @@ static void system_check(struct look *l)
     l->db = NULL;
     if (code == 0) {
         kv_reader_base(reader, &base);
-        code = mirror_verify(&base, header, wrong_mirror, l, &err);
+        code = mirror_verify(&base, header, wrong_record, l, &err);
     }
+    if (code == 0)
+        code = shard_verify(&base, header, wrong_record, l, &err);
     /* The rows of indexes are copied before the keys. */
     if (code == 0 && header->role == MIRROR_COPYING && header->indexes > 0)
         inspect_tell(l->in, FINDING_NOTE, l->file,

@@ -77,8 +77,8 @@ struct digest kv_header_digest(const struct state_header *header)
     uint8_t encoded[STATE_HEADER_BYTES];
     if (!state_upgraded(header))
         return (struct digest){0};
-    state_header_encode(header, encoded);
-    return digest_bytes(encoded, sizeof(encoded), SEED_HEADER);
+    size_t len = state_header_encode(header, encoded);
+    return digest_bytes(encoded, len, SEED_HEADER);
 }
 
 struct digest kv_large_digest(uint64_t value_id, struct digest hash)

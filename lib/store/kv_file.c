@@ -158,8 +158,8 @@ int kv_head_write_format(struct sq_meta *meta, const struct kv_head *head, struc
     uint8_t header[STATE_HEADER_BYTES];
     if (!state_upgraded(&head->header))
         return 0;
-    state_header_encode(&head->header, header);
-    int code = sq_meta_set_bytes(meta, "header", slice_of(header, sizeof(header)), err);
+    size_t len = state_header_encode(&head->header, header);
+    int code = sq_meta_set_bytes(meta, "header", slice_of(header, len), err);
     if (code == 0)
         code = sq_meta_set_digest(meta, "events_ever", head->events_ever, err);
     if (code == 0)

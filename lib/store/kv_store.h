@@ -20,7 +20,7 @@
  *   large(id INTEGER PRIMARY KEY, value BLOB): the values of more than KV_INLINE_BYTES. A row with
  *            such a value has its id and hash, and an empty `value`. Events refer to it in the same
  *            way, and it is deleted with the event that replaced or deleted the row, or with the
- *            row itself if that change is not an event (memtable_keeps_history).
+ *            row itself if that change is not an event (memtable_change.event).
  *   system(key BLOB PRIMARY KEY, version, value BLOB) WITHOUT ROWID
  *   history(id INTEGER PRIMARY KEY, events BLOB): the events in order, in blocks (kv_block.h)
  *   history_starts(version, key, block, PRIMARY KEY(version, key)) WITHOUT ROWID: the first event

@@ -66,7 +66,8 @@ struct pending {
 struct kv_flush {
     struct kv_tables *tables;
     struct kv_head *head;
-    bool upgraded, keeps_history;
+    bool upgraded;
+    bool keeps_history;                         /* the changes of the present key are events */
     const struct memtable_change *first, *last; /* the changes of the current key */
     struct kv_stored newest;                    /* the row that the last of them leaves */
     /* The row before the change that is handled next. Its version is 0 if there is none. */
@@ -282,6 +283,7 @@ static int key_flush(struct kv_flush *f, const struct memtable_change *first,
 {
     int code;
     f->first = f->last = first;
+    f->keeps_history = first->event;
     while (f->keeps_history && f->last + 1 < end &&
            slice_compare(f->last[1].row->key, first->row->key) == 0)
         f->last++;
@@ -363,7 +365,7 @@ static int rows_flush(struct kv_flush *f, const struct memtable *m, struct err *
          * this one is written. */
         if (i + 2 < count) {
             const struct row *next = changes[i + 2].row;
-            if (f->keeps_history)
+            if (changes[i + 2].event)
                 __builtin_prefetch(&f->pending[changes[i + 2].position], 1);
             __builtin_prefetch(next->key.data);
             __builtin_prefetch(next->value.data + next->value.len / 2);
@@ -430,11 +432,8 @@ static int system_flush(struct kv_flush *f, const struct memtable *m, struct err
 int kv_tables_flush(struct kv_tables *t, struct kv_head *head, const struct memtable *m,
                     uint64_t trim_budget, struct err *err)
 {
-    struct kv_flush f = {.tables = t,
-                         .head = head,
-                         .upgraded = state_upgraded(&head->header),
-                         .keeps_history = memtable_keeps_history(m)};
-    uint32_t events = f.keeps_history ? memtable_row_count(m) : 0;
+    struct kv_flush f = {.tables = t, .head = head, .upgraded = state_upgraded(&head->header)};
+    uint32_t events = memtable_event_count(m);
     f.pending = mem_calloc((size_t)events + 1, sizeof(*f.pending));
     f.bodies = mem_alloc((size_t)events * KV_BODY_BYTES_MAX);
     buf_init(&f.former_value, LIMIT_VALUE_BYTES_CEILING);

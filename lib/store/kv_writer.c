@@ -493,7 +493,7 @@ int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest
                     uint64_t *keys, struct err *err)
 {
     ASSERT(memtable_first_index(m) == w->head.applied + 1);
-    ASSERT(memtable_keeps_history(m) ==
+    ASSERT(memtable_event_count(m) == 0 ||
            (state_upgraded(&w->head.header) && w->head.header.role != MIRROR_COPYING));
     int code = usable(w, err);
     if (code)

@@ -13,6 +13,7 @@
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
 #include "lib/kv/mirror.h"
+#include "lib/kv/shard.h"
 #include "lib/net/names.h"
 #include "lib/store/fault_vfs.h"
 
@@ -252,18 +253,28 @@ static _Noreturn void crash(const struct api_fault *f)
     abort();
 }
 
+/* The words for the steps of shards follow those for the steps of mirrors. */
+static unsigned step_bit(const struct command *c)
+{
+    struct mirror_step of_mirror;
+    struct shard_step of_shard;
+    if (c->op == COMMAND_MIRROR && mirror_step_decode(c->mirror, &of_mirror))
+        return 1U << (of_mirror.kind - 1);
+    if (c->op == COMMAND_SHARD && shard_step_decode(c->shard, &of_shard))
+        return 1U << (MIRROR_STEPS - 1) << (of_shard.kind - 1);
+    return 0;
+}
+
 unsigned fault_steps(struct faults *f, struct entry *const *entries, size_t count)
 {
     struct command command;
-    struct mirror_step step;
     unsigned steps = 0;
     if (!f || !faults_have(f, API_FAULT_CRASH))
         return 0;
     for (size_t i = 0; i < count; i++)
         if (entries[i]->kind == RAFT_NORMAL &&
-            command_decode(slice_of(entries[i]->data, entries[i]->size), &command, NULL) == 0 &&
-            command.op == COMMAND_MIRROR && mirror_step_decode(command.mirror, &step))
-            steps |= 1U << (step.kind - 1);
+            command_decode(slice_of(entries[i]->data, entries[i]->size), &command, NULL) == 0)
+            steps |= step_bit(&command);
     return steps;
 }
 

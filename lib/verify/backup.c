@@ -9,6 +9,7 @@
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 #include "lib/json/api_mirror.h"
+#include "lib/json/api_shards.h"
 #include "lib/verify/backup_internal.h"
 
 enum {
@@ -32,7 +33,9 @@ struct fetch {
     char state[16];   /* the status of that copy, as its member reports it */
     struct digest agreed;
     size_t same;
-    kv_version acknowledged; /* the version that a leader has confirmed; 0 if none */
+    kv_version acknowledged;  /* the version that a leader has confirmed; 0 if none */
+    struct shard_map *map;    /* the cluster's; of zeros unless it is a shard */
+    struct client_scan probe; /* a read that the cluster serves itself; its limit is 0 if none */
 };
 
 static void progress(const struct fetch *f, const char *what, uint64_t done, uint64_t bytes)
@@ -66,13 +69,14 @@ static bool is_behind(const struct fetch *f, const struct backup_facts *facts)
  * lag behind acknowledged writes, but the version of such a read does not. */
 static int ask_acknowledged(struct fetch *f, struct err *err)
 {
-    const struct client_scan any = {.limit = 1, .keys_only = true};
     struct replicas *r = &f->members.replicas;
-    int code = client_scan(r->client, &any, &r->reply, NULL, err);
+    int code = client_scan(r->client, &f->probe, &r->reply, NULL, err);
     if (code)
         return err_prefix(err, "no majority confirms which writes were acknowledged (use "
                                "--without-majority to back up anyway)");
     f->acknowledged = r->reply.index;
+    for (size_t i = 0; f->map->revision > 0 && i < r->count; i++)
+        (void)replicas_ask(r, &r->all[i], 0); /* a move may have raised the shift meanwhile */
     r->least = index_of(r, f->acknowledged);
     return 0;
 }
@@ -80,11 +84,10 @@ static int ask_acknowledged(struct fetch *f, struct err *err)
 /* Like ask_acknowledged, for --without-majority: the timeout is short, and failure is ignored. */
 static void try_acknowledged(struct fetch *f)
 {
-    const struct client_scan any = {.limit = 1, .keys_only = true};
     struct client_reply *reply = &f->members.replicas.reply;
     struct err ignored;
     if (f->members.status.leader[0] &&
-        client_scan(f->members.impatient, &any, reply, NULL, &ignored) == 0)
+        client_scan(f->members.impatient, &f->probe, reply, NULL, &ignored) == 0)
         f->acknowledged = reply->index;
 }
 
@@ -104,6 +107,39 @@ static int ask_role(struct fetch *f, enum mirror_role *role, struct err *err)
     mem_free(mirror);
     return code == 0 && *role == MIRROR_COPYING ? err_set(err, ERR_STANDBY, BACKUP_COPY_INCOMPLETE)
                                                 : code;
+}
+
+static int check_whole(const struct fetch *f, struct err *err)
+{
+    for (uint32_t i = 0; f->options->whole_store && i < f->map->row_count; i++)
+        if (!shard_owns_row(f->map, &f->map->rows[i]))
+            return err_set(err, ERR_CROSS_SHARD, "other shards own some of the keys");
+    return 0;
+}
+
+/* Another shard would answer a read of its keys with its own version, so the probe needs a range of this one. */
+static int ask_shards(struct fetch *f, struct err *err)
+{
+    struct replicas *r = &f->members.replicas;
+    struct api_shards report;
+    f->probe = (struct client_scan){.limit = 1, .keys_only = true};
+    int code = f->members.status.format < 3 ? ERR_NOT_FOUND
+                                            : client_read(r->client, "/shards", &r->reply, err);
+    if (code == 0)
+        code = api_shards_decode(slice_of(r->reply.body.data, r->reply.body.len), &report, f->map,
+                                 err);
+    if (code != 0 || f->map->revision == 0) {
+        f->map->row_count = 0;
+        return code == ERR_NOT_FOUND ? 0 : code;
+    }
+    f->probe.limit = 0;
+    for (uint32_t i = 0; f->probe.limit == 0 && i < f->map->row_count; i++) {
+        const struct key_range range = shard_row_range(f->map, &f->map->rows[i]);
+        f->probe.limit = shard_owns_row(f->map, &f->map->rows[i]);
+        f->probe.start = range.low.len > 0 ? range.low : slice_of(NULL, 0);
+        f->probe.end = range.high;
+    }
+    return check_whole(f, err);
 }
 
 /* ---- the copy ---- */
@@ -282,7 +318,10 @@ static int prove(struct fetch *f, struct backup_facts *facts, struct err *err)
                        "the backup at index %" PRIu64 " lacks version %" PRIu64
                        ", which was acknowledged before it began",
                        f->index, f->acknowledged);
-    return 0;
+    if (!f->options->whole_store || facts->header.shard_revision == 0)
+        return 0;
+    code = backup_read_shards(f->file.path, f->map, err);
+    return code ? code : check_whole(f, err);
 }
 
 /* ---- the whole backup ---- */
@@ -360,15 +399,18 @@ static int fetch_from_any(struct fetch *f, struct backup_facts *facts, struct er
     enum mirror_role role;
     put_stateless_last(&f->members.replicas);
     int code = ask_role(f, &role, err);
-    if (code == 0 && mirror_owns(role) && !f->options->alone)
+    code = code ? code : ask_shards(f, err);
+    const bool owns = mirror_owns(role) && f->probe.limit > 0;
+    if (code == 0 && owns && !f->options->alone)
         code = ask_acknowledged(f, err);
     if (code)
         return code;
-    if (mirror_owns(role) && f->options->alone)
+    if (owns && f->options->alone)
         try_acknowledged(f);
     for (size_t at = 0; at < f->members.replicas.count; at++) {
         code = fetch_from(f, at, facts, err);
-        if (code == 0 || is_ours(f, err) || stopped(f) || is_last_source(&f->members.replicas, at))
+        if (code == 0 || code == ERR_CROSS_SHARD || is_ours(f, err) || stopped(f) ||
+            is_last_source(&f->members.replicas, at))
             break;
         f->options->note(f->options->self, err);
     }
@@ -378,6 +420,7 @@ static int fetch_from_any(struct fetch *f, struct backup_facts *facts, struct er
 int backup_fetch(const struct backup_options *options, struct backup_result *out, struct err *err)
 {
     struct fetch *f = mem_zalloc(sizeof(*f));
+    f->map = shard_map_new();
     f->options = f->members.options = options;
     f->how = (struct replicas_options){.stop = options->stop, .argument = options->self};
     f->members.replicas.options = &f->how;
@@ -401,6 +444,7 @@ int backup_fetch(const struct backup_options *options, struct backup_result *out
     }
     backup_file_close(&f->file);
     backup_members_release(&f->members);
+    mem_free(f->map);
     mem_free(f);
     return code;
 }

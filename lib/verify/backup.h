@@ -28,6 +28,7 @@ struct backup_options {
     bool is_directory;     /* `path` is a directory, and the file is named after date and index */
     const char *temp_dir;  /* for the temporary file of a stream; NULL for TMPDIR or /tmp */
     bool alone;            /* proceed even if no majority answers */
+    bool whole_store;      /* fail with ERR_CROSS_SHARD if other shards own some of the keys */
     bool only_endpoints;   /* do not contact members at their own URLs or through a relay */
     /* Reports that `done` of `bytes` have arrived. Both are 0 in a phase that has no size. May
      * be NULL. */

@@ -105,11 +105,23 @@ static void session_seen(void *self, const struct session *s)
                                       .written = s->used_index});
 }
 
+/* Returns the version after which each row was written by the entry at version - shift. The header of
+ * a shard does not say where its shift last rose, but the log shows the last entry that can have raised it. */
+static kv_version own_after(const struct rows_look *l)
+{
+    const struct kv_facts *f = &l->state->facts;
+    if (f->header.shard_revision == 0)
+        return mirror_own_after(&f->header);
+    const struct data_line *last = data_line_at(l->d, f->applied);
+    kv_version shifted = (last ? last->shifted : f->applied) + f->header.shift;
+    return shifted > f->header.opened ? shifted : f->header.opened;
+}
+
 /* Returns whether the log contradicts the row, and then says how. */
 static bool is_contradicted(const struct rows_look *l, const struct row *row, struct err *how)
 {
     const struct state_header *h = &l->state->facts.header;
-    if (row->version <= mirror_own_after(h)) {
+    if (row->version <= own_after(l)) {
         raft_index index = data_import_contradicts(l->d, row);
         return index > 0 && err_set(how, ERR_CORRUPT,
                                     "log entry %" PRIu64

@@ -23,6 +23,9 @@ struct data_line {
     uint32_t imported_sessions;
     bool drops_sessions; /* it may remove sessions without naming them */
     bool is_command;
+    /* The last entry up to this one that is a step of a shard and may have raised the shift or
+     * imported rows; 0 if the log has none. */
+    raft_index shifted;
 };
 
 /* The summary of a row or session in a state. */
@@ -64,9 +67,10 @@ struct data_directory {
     size_t row_count, row_space;
     uint64_t *names; /* data_key_name or data_client_name of everything that entries may change */
     size_t name_count, name_space;
-    /* The rows in the pages of a mirror. Each is named by its key and version, and `written` is the
+    /* The rows in the pages of mirrors and moves. Each is named by its key and version, and `written` is the
      * index of its entry. */
     struct data_items imports;
+    raft_index shifted; /* as in the last line */
     struct data_membership *memberships;
     size_t membership_count, membership_space;
     struct membership latest;  /* the newest membership, committed or not */

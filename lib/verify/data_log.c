@@ -9,7 +9,7 @@
 
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
-#include "lib/kv/mirror_verify.h"
+#include "lib/kv/shard_verify.h"
 #include "lib/kv/txn.h"
 #include "lib/verify/data_internal.h"
 
@@ -168,6 +168,11 @@ static void step_note(struct data_directory *d, struct data_line *line, const st
     name_note(d, line, data_key_name(step->key));
 }
 
+static raft_index index_of(const struct data_directory *d, const struct data_line *line)
+{
+    return d->log.base + 1 + (raft_index)(line - d->lines);
+}
+
 struct import {
     struct data_directory *d;
     struct data_line *line;
@@ -177,7 +182,7 @@ static void imported_key_note(void *import, const struct row *row, bool deleted)
 {
     const struct import *x = import;
     struct data_item item = import_of(row);
-    item.written = x->d->log.base + 1 + (raft_index)(x->line - x->d->lines);
+    item.written = index_of(x->d, x->line);
     name_note(x->d, x->line, data_key_name(row->key));
     if (!deleted)
         data_items_add(&x->d->imports, item);
@@ -197,6 +202,17 @@ static void mirror_note(struct data_directory *d, struct data_line *line, struct
     struct import x = {d, line};
     const struct mirror_changes visit = {imported_key_note, imported_session_note, &x};
     line->drops_sessions = mirror_step_changes(step, &visit);
+}
+
+static void shard_note(struct data_directory *d, struct data_line *line, struct slice step)
+{
+    struct import x = {d, line};
+    const struct mirror_changes visit = {imported_key_note, imported_session_note, &x};
+    const struct shard_effects effects = shard_step_changes(step, &visit);
+    if (effects.purges)
+        line->deletes = DATA_DELETES_ANY;
+    if (effects.shifts)
+        line->shifted = d->shifted = index_of(d, line);
 }
 
 static void command_note(struct data_directory *d, struct data_line *line, const struct command *c)
@@ -221,6 +237,7 @@ static void command_note(struct data_directory *d, struct data_line *line, const
         return;
     case COMMAND_MIRROR: mirror_note(d, line, c->mirror); return;
     case COMMAND_TICK: line->deletes = DATA_DELETES_LEASED; return;
+    case COMMAND_SHARD: shard_note(d, line, c->shard); return;
     case COMMAND_PREFER:
     case COMMAND_INDEX_STEP:
     case COMMAND_UPGRADE: return;
@@ -248,6 +265,7 @@ void data_line_add(struct data_directory *d, const struct entry *e)
         .hash = hash64(e->data, e->size, e->kind),
         .rows_at = d->row_count,
         .names_at = d->name_count,
+        .shifted = d->shifted,
         .is_command =
             e->kind == RAFT_NORMAL && command_decode(slice_of(e->data, e->size), &c, NULL) == 0,
     };

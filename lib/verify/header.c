@@ -8,21 +8,24 @@
 
 const char *verify_format(const struct state_header *h, char out[VERIFY_FORMAT_BYTES])
 {
-    char indexes[48] = "", busy[80] = "", mirror[64] = "", held[40] = "";
+    char indexes[48] = "", busy[80] = "", role[80] = "", held[40] = "";
     if (h->indexes > 0)
         snprintf(indexes, sizeof(indexes), ", %" PRIu64 " indexes", h->indexes);
     if (h->building > 0 || h->dropping > 0)
         snprintf(busy, sizeof(busy), " (%" PRIu64 " building, %" PRIu64 " dropping)", h->building,
                  h->dropping);
     if (h->role != MIRROR_NONE)
-        snprintf(mirror, sizeof(mirror), ", mirror role %s", mirror_role_names[h->role]);
+        snprintf(role, sizeof(role), ", mirror role %s", mirror_role_names[h->role]);
+    else if (h->shard_revision > 0)
+        snprintf(role, sizeof(role), ", a %sshard with revision %" PRIu64 " of its map",
+                 h->detached ? "detached " : "", h->shard_revision);
     if (h->held > 0)
         snprintf(held, sizeof(held), " at version %" PRIu64, h->held);
     if (state_upgraded(h))
         snprintf(out, VERIFY_FORMAT_BYTES,
                  "format %" PRIu64 ", %" PRIu64 " leases, %" PRIu64
                  " lock waiters, history from version %" PRIu64 "%s%s%s%s",
-                 h->format, h->leases, h->waiters, h->floor, indexes, busy, mirror, held);
+                 h->format, h->leases, h->waiters, h->floor, indexes, busy, role, held);
     else
         snprintf(out, VERIFY_FORMAT_BYTES, "format %d", STATE_FORMAT_2);
     return out;
@@ -58,6 +61,13 @@ size_t header_compare(const struct state_header *first, const struct state_heade
         FIELD(held),
         FIELD(parted),
         FIELD(rejoined),
+        FIELD(shard_revision),
+        FIELD(detached),
+        FIELD(giving),
+        FIELD(crossings),
+        FIELD(catalog),
+        FIELD(catalog_users),
+        FIELD(grace_ms),
         FIELD(resume_ms),
         FIELD(renewed_ms),
         FIELD(opened),

@@ -315,6 +315,10 @@ static void found(const struct recovery *r, const struct data_directory *newest,
         const char *advice = restore_mirror_advice(&restored);
         if (advice)
             tell(r, FINDING_NOTE, "%s", advice);
+        if (restored.header.detached)
+            tell(r, FINDING_NOTE,
+                 "the cluster was a shard, and serves no keys until 'raftkv-ctl shard adopt' has "
+                 "returned it to its store; see raftkv-shards(7)");
         tell(r, FINDING_FACT, "start it: raftkv-node --data-dir %s --node-id NAME …", to);
         tell(r, FINDING_FACT,
              "do not give it --cluster; start the other members with empty data directories and "

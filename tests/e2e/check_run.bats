@@ -384,6 +384,11 @@ run_went_wrong() { # WHAT: fails with the run's output, and with the logs that i
 --mirror --upgrade|--mirror needs data format 3
 --mirror --protocol etcd|cannot be used with --protocol etcd
 --mirror --node-program /bin/true|/bin/true does not
+--shards 1|shards
+--shards 2 --mirror|either --mirror or --shards
+--shards 4 --nodes 5|at most 16 nodes
+--shards 2 --protocol etcd|--shards cannot be used with --protocol etcd
+--faults crash-shard|crash-shard needs --shards
 1|unexpected argument "1"
 END
     nothing_left

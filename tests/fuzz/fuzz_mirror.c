@@ -64,8 +64,8 @@ static void restart(struct cluster *c)
     options.memtable_rows_max = options.sessions_max = 4;
     for (const struct memtable *m; c->state && (m = state_freeze(c->state));) {
         uint8_t header[STATE_HEADER_BYTES];
-        state_header_encode(memtable_header(m), header);
-        FUZZ_CHECK(state_header_decode(slice_of(header, sizeof(header)), &image.header, NULL) == 0);
+        size_t header_len = state_header_encode(memtable_header(m), header);
+        FUZZ_CHECK(state_header_decode(slice_of(header, header_len), &image.header, NULL) == 0);
         base_map_flush(c->map, m);
         state_flushed(c->state, m);
     }

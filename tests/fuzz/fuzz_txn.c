@@ -41,8 +41,12 @@ static void fuzz_grant(struct slice body)
 {
     struct api_request q = {.op = API_LEASE_GRANT};
     struct err err;
-    if (api_grant_decode(body, &q.ttl_ms, &err) == 0)
+    struct buf key = {0};
+    if (api_grant_decode(body, &q.ttl_ms, &key, &err) == 0) {
+        q.key = slice_of(key.data, key.len);
         build(&q);
+    }
+    buf_release(&key);
     q = (struct api_request){.op = API_ADVANCE}; /* its body has the same form */
     if (api_advance_decode(body, &q.version, &err) == 0)
         build(&q);

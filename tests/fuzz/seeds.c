@@ -11,9 +11,11 @@
 #include "lib/base/mem.h"
 #include "lib/json/api.h"
 #include "lib/json/api_mirror.h"
+#include "lib/json/api_shards.h"
 #include "lib/json/peer.h"
 #include "lib/kv/command.h"
 #include "lib/kv/entry.h"
+#include "lib/kv/shard_page.h"
 #include "lib/net/etcd_proto.h"
 #include "tests/fuzz/grpc_call.h"
 #include "tests/support/command_text.h"
@@ -556,6 +558,38 @@ static void mirror_pages(struct kv_pair *p, struct buf *b)
     }
 }
 
+static void shards_seeds(struct buf *b)
+{
+    const struct shard_step offer = {SHARD_OFFER, .self = {2, 2}, .partner = {1, 1},
+                                     .own_urls = slice_str("v"), .urls = slice_str("u")};
+    struct shard_message m = {.leads = true};
+    struct kv_pair p;
+    struct buf page;
+    struct err err;
+    begin("fuzz_shards");
+    buf_init(&page, SHARD_PAGE_BYTES_MAX);
+    kv_pair_init(&p);
+    kv_pair_write(&p.source, "index n - - number");
+    kv_pair_write(&p.source, "client=c seq=1 put a 1 ttl=5000; put b 2");
+    failed |= shard_step_append(b, &offer) != 0;
+    kv_rig_apply(&p.source, (struct command){COMMAND_SHARD, .shard = slice_of(b->data, b->len)});
+    seed_buf('s', b);
+    failed |= state_shard_side(p.source.state, &m.side, &m.position, &err) != 0;
+    failed |= shard_map_append(b, m.side.map) != 0;
+    seed_buf('a', b);
+    failed |= shard_message_append(b, &m) != 0;
+    seed_buf('m', b);
+    failed |= api_shards_encode(&(struct api_shards){.map = m.side.map}, b) != 0;
+    seed_buf('j', b);
+    failed |= state_shard_catalog(p.source.state, 0, b, &err) != 0;
+    seed_buf('c', b);
+    failed |= state_shard_export(p.source.state, &m.position, &shard_page_limits_default, &page,
+                                 &m.failure, &err) != 0;
+    seed_buf('p', &page);
+    buf_release(&page);
+    kv_pair_release(&p);
+}
+
 static void mirror_seeds(struct buf *b)
 {
     struct mirror_message m = {.urls = slice_str("u,v"), .leads = true};
@@ -603,6 +637,7 @@ int main(int argc, char **argv)
     command_seeds(&b);
     index_seeds();
     mirror_seeds(&b);
+    shards_seeds(&b);
     block_seeds();
     wal_seeds();
     file_seeds();

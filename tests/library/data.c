@@ -59,6 +59,8 @@ static void test_leases(raftkv *kv)
 {
     raftkv_item *item;
     uint64_t lease;
+    gives(raftkv_lease_grant_for(kv, TEXT("leased"), 600000, &lease), OK);
+    gives(raftkv_lease_revoke(kv, lease), OK);
     gives(raftkv_lease_grant(kv, 600000, &lease), OK);
     gives(raftkv_put(kv, TEXT("leased"), TEXT("v"), only(RAFTKV_OPT_LEASE, lease), NULL), OK);
     gives(raftkv_get(kv, TEXT("leased"), NULL, &item), OK);

@@ -113,7 +113,7 @@ static void test_arguments(raftkv *kv)
     gives(raftkv_set_tls(kv, "absent.crt", NULL, NULL), INVALID);
     gives(raftkv_set_tls(kv, "-", NULL, NULL), INVALID);
     gives(use_put(kv), OK); /* the failed setters have changed nothing */
-    for (int status = 0; status <= RAFTKV_INTERNAL; status++)
+    for (int status = 0; status <= RAFTKV_CROSS_SHARD; status++)
         must(raftkv_strerror(status) != raftkv_strerror(-1) && raftkv_strerror(status)[0]);
 }
 

@@ -6,7 +6,7 @@ set -u
 cd "$(dirname "$0")/../.." || exit 70
 
 layers=(base history raft kv api replica policy json store net client public threads member server api_http api_grpc api_etcd page node
-    sim scenario explore pair verify run bench)
+    sim scenario explore pair trio verify run bench)
 declare -A rank
 for i in "${!layers[@]}"; do rank[${layers[i]}]=$i; done
 

@@ -1,9 +1,10 @@
 """Writes one key again and again, and prints the longest time between two acknowledgements in milliseconds.
 
-Usage: write_gap.py SECONDS PORT...; after a refusal it tries the next local port.
+Usage: write_gap.py SECONDS PORT...; after a refusal it tries the next local port. KEY names the key (gap).
 """
 import http.client
 import itertools
+import os
 import sys
 import time
 
@@ -12,7 +13,7 @@ node = next(nodes)
 last = time.monotonic()
 end, longest = last + float(sys.argv[1]), 0
 while last < end:
-    node.request("PUT", "/kv/gap", b"x")
+    node.request("PUT", "/kv/" + os.environ.get("KEY", "gap"), b"x")
     reply = node.getresponse()
     body = reply.read()
     now = time.monotonic()

@@ -17,6 +17,7 @@
 #     Caught-by: unit PROGRAM [NAME=VALUE…]    must fail; the settings go to its environment
 #                sim ARGS, explore ARGS        raftkv-check; must end with status 9
 #                scenario FILE, mirror ARGS    likewise
+#                shards ARGS                   likewise
 #                e2e FILE FILTER               bats; for what nothing else can show
 #     Expect: a text of the failing output: the name of the case or invariant; or "runs for ever"
 #     Seconds: how long it may run (optional)
@@ -64,7 +65,7 @@ expectations() { # FILE
 target_of() {
     case $1 in
     unit) echo "build/tests/unit/$2" ;;
-    sim | explore | scenario | mirror) echo build/bin/raftkv-check ;;
+    sim | explore | scenario | mirror | shards) echo build/bin/raftkv-check ;;
     e2e) echo "all tools" ;;
     *) return 1 ;;
     esac
@@ -175,7 +176,7 @@ catch() { # COMMAND EXPECT
         [ "$2" != "$status" ] || status=caught
     elif [ $status = 0 ]; then
         status='NOT CAUGHT'
-    elif [[ ${words[0]} =~ ^(sim|explore|scenario|mirror)$ ]] && [ $status != 9 ]; then
+    elif [[ ${words[0]} =~ ^(sim|explore|scenario|mirror|shards)$ ]] && [ $status != 9 ]; then
         status="exit status $status"
     elif ! failing_lines "$output" | grep -aqF -- "$2"; then
         status='caught by another'

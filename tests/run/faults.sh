@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Every fault, and pairs of them, on three and on five nodes, with the workloads in turn; every fault with each of the
-# workloads txn, watch and lock; a few runs in data format 2 and across the upgrade; and every fault on a mirror:
+# workloads txn, watch and lock; a few runs in data format 2 and across the upgrade; and every fault on a mirror
+# and on three shards:
 # faults.sh CHECK TIME FIRST_SEED [RESULTS [OPTION]...], CHECK being raftkv-check, TIME as in --time, further options of
 # raftkv-check run. A line each, and in RESULTS (a file) a JSON object each. What is violated is kept; exit status 9,
 # or 10 if something else than that went wrong.
@@ -62,6 +63,12 @@ for fault in "${faults[@]}" partition-sites partition-sites+kill crash-mirror+lo
 done
 for workload in "${workloads[@]}"; do
     one $((number++ % 3 ? 3 : 1)) crash-mirror "$workload" --mirror --promote
+done
+for fault in "${faults[@]}" partition-sites partition-sites+kill crash-shard+lossy; do
+    one 3 "$fault" "${workloads[number++ % ${#workloads[@]}]}" --shards 3
+done
+for workload in "${workloads[@]}"; do
+    one $((number++ % 3 ? 3 : 1)) crash-shard "$workload" --shards 3
 done
 [ $violated -eq 0 ] || exit 9
 [ $inconclusive -eq 0 ] || exit 10

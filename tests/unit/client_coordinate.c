@@ -149,9 +149,10 @@ static const struct script {
      watch_state,
      ERR_COMPACTED,
      {OK(50, "{\"items\":[" ITEM "],\"next\":\"AQ\",\"index\":50}"),
+      OK(55, "{\"next\":56,\"index\":55}\n"), /* shows that the keys are in one shard */
       OK(60, "{\"items\":[],\"next\":null,\"index\":50}"),
       STEP(FAKE_REPLY, 410, 70, ERROR("compacted", ""))},
-     {"at=now&", "cursor=AQ&", "from=51&"},
+     {"at=now&", "from=now&", "cursor=AQ&", "from=51&"},
      0},
 };
 

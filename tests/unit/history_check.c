@@ -484,10 +484,35 @@ static void page_shows_it(void)
     tear_down();
 }
 
+static void shards_have_their_own_versions(void)
+{
+    static const struct {
+        const char *words;
+        int alone, sharded;
+    } all[] = {
+        {"1put:a=1 1ok@7 1put:b=2 1ok@3 1scan: 1ok[a=1,b=2]%8", BAD, LIN},
+        {"1put:a=1 1ok@7 1put:a=2 1ok@3 1scan: 1ok[a=1]%8", BAD, BAD},
+        {"1put:a=1 1ok@7 1put:b=2 1ok@3 1scan: 1ok[b=2]%5", BAD, BAD},
+        {"1put:a=1 1ok@2 1scan: 1ok[a=1]%5 1put:b=2 1ok@3", BAD, BAD},
+        /* Each key is in order, but the scan has the later write without the earlier one. */
+        {"2scan: 1put:a=1 1ok@7 1put:b=2 1ok@3 2ok[b=2]%5", BAD, UNFIT},
+    };
+    const struct history_limits by_index = {.forced = true, .method = METHOD_INDEX};
+    for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++) {
+        set_up(all[i].words);
+        CHECK_EQ(judge(&by_index), all[i].alone);
+        h.sharded = true;
+        CHECK_EQ(judge(&by_index), all[i].sharded);
+        CHECK_EQ(judge(&(struct history_limits){0}), all[i].sharded == LIN ? LIN : BAD);
+        tear_down();
+    }
+}
+
 static const struct test_case cases[] = {
     {"each method knows its rules", methods_know_their_rules},
     {"the fastest method that can tell is chosen for each key", chooses_the_fastest},
     {"scans tie keys together", scans_tie_keys},
+    {"versions of different shards are not compared", shards_have_their_own_versions},
     {"limits leave it open", limits_leave_it_open},
     {"limits end the index method too", limits_end_the_index_method},
     {"time ends a long pass of the index method", time_ends_long_passes},

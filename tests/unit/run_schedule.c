@@ -129,7 +129,7 @@ static void every_fault_is_found_by_its_name(void)
         CHECK(fault_find(fault->name) == fault);
         CHECK(fault->begin && fault->summary[0]);
     }
-    CHECK_EQ(count, 24);
+    CHECK_EQ(count, 25);
 }
 
 static const struct test_case cases[] = {

@@ -1,0 +1,189 @@
+/*
+ * The backup of a sharded store: a file for each shard, and a manifest. The manifest is written last, so
+ * a directory that has one is complete.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "cmd/raftkv-ctl/shard.h"
+#include "lib/base/mem.h"
+#include "lib/verify/backup.h"
+
+#define MANIFEST "manifest.json"
+
+enum { TRIES = 5, MANIFEST_BYTES = 4 << 20 };
+
+struct set {
+    const struct backup_options *how;
+    int directory;
+    size_t count;
+    struct backup_result files[SURVEY_MAX];
+    struct shard_map *maps[SURVEY_MAX]; /* as the files have them */
+};
+
+static int fail(const struct set *set, const char *what, struct err *err)
+{
+    int code = errno == ENOENT || errno == ENOTDIR ? ERR_USAGE : ERR_IO;
+    return err_errno(err, code, errno, "%s: cannot %s", set->how->path, what);
+}
+
+static void forget_files(struct set *set, bool remove)
+{
+    for (size_t i = 0; i < set->count; i++) {
+        if (remove)
+            unlink(set->files[i].path);
+        mem_free(set->files[i].path);
+        mem_free(set->maps[i]);
+    }
+    set->count = 0;
+}
+
+static int fetch_file(struct set *set, const struct shard *s, struct err *err)
+{
+    struct backup_options how = *set->how;
+    struct backup_result *file = &set->files[set->count];
+    char path[PATH_MAX];
+    if (!s->answers)
+        return shard_silent(s, err);
+    if (snprintf(path, sizeof(path), "%sshard%zu.db", how.path, set->count + 1) >= PATH_MAX)
+        return err_set(err, ERR_USAGE, "the name of the directory is too long");
+    how.path = path;
+    how.endpoints = (const char *)s->endpoints.data;
+    how.cluster = s->name;
+    how.whole_store = false;
+    int code = backup_fetch(&how, file, err);
+    if (code != 0)
+        return err_prefix(err, "the shard at %s", shard_url(s));
+    set->maps[set->count] = shard_map_new();
+    return backup_read_shards(path, set->maps[set->count++], err);
+}
+
+/* Each key must be in exactly one file, and no other file may know of a later owner. */
+static int check_cover(const struct set *set, struct err *err)
+{
+    const struct shard_map *const *maps = (const struct shard_map *const *)set->maps;
+    struct key_range piece = {{NULL, 0}, {NULL, 0}};
+    char range[SHOWN_RANGE_BYTES];
+    do {
+        kv_version owned = 0, newest = 0;
+        size_t owners = 0;
+        piece.high = next_border(maps, set->count, piece.low);
+        for (size_t i = 0; i < set->count; i++) {
+            const struct shard_row *row = shard_row_of(maps[i], piece.low);
+            newest = row->epoch > newest ? row->epoch : newest;
+            owned = shard_owns_row(maps[i], row) ? row->epoch : owned;
+            owners += shard_owns_row(maps[i], row);
+        }
+        if (owners != 1 || owned != newest)
+            return err_set(err, ERR_AGAIN, "%s changed hands during the backup",
+                           shown_range(piece, range));
+        piece.low = piece.high;
+    } while (piece.low.len > 0);
+    return 0;
+}
+
+static int fetch_files(struct set *set, const struct survey *v, struct err *err)
+{
+    const struct shard_map *view = v->view;
+    for (uint32_t i = 0; i < view->row_count; i++) {
+        const struct shard *s = survey_find(v, view->rows[i].owner);
+        bool known = false;
+        for (uint32_t k = 0; k < i; k++)
+            known |= digest_equal(view->rows[k].owner, view->rows[i].owner);
+        if (!s || !s->asked || s->map->detached)
+            return err_set(err, ERR_CONFLICT, "a shard is detached; see raftkv-ctl shard list");
+        int code = known ? 0 : fetch_file(set, s, err);
+        if (code != 0)
+            return code;
+    }
+    return check_cover(set, err);
+}
+
+static void put_manifest(const struct set *set, struct buf *out)
+{
+    char id[HEX128_BYTES], digest[HEX128_BYTES];
+    buf_append_str(out, "{\"shards\":[");
+    for (size_t i = 0; i < set->count; i++) {
+        const struct backup_facts *f = &set->files[i].facts;
+        buf_printf(out,
+                   "%s{\"file\":\"shard%zu.db\",\"bytes\":%" PRIu64
+                   ",\"cluster\":\"%s\",\"index\":%" PRIu64 ",\"keys\":%" PRIu64
+                   ",\"digest\":\"%s\",\"confirmed\":%s,\"ranges\":",
+                   i > 0 ? "," : "", i + 1, f->bytes, hex128(f->cluster_id, id), f->index, f->keys,
+                   hex128(f->digest, digest), set->files[i].confirmed ? "true" : "false");
+        put_ranges(set->maps[i], f->cluster_id, out);
+        buf_append_byte(out, '}');
+    }
+    buf_append_str(out, "]}\n");
+}
+
+static int write_manifest(const struct set *set, const struct buf *text, struct err *err)
+{
+    static const char part[] = MANIFEST ".raftkv-part";
+    const int dir = set->directory;
+    int fd = openat(dir, part, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
+    bool done = fd >= 0 && write(fd, text->data, text->len) == (ssize_t)text->len &&
+                fsync(fd) == 0 && renameat(dir, part, dir, MANIFEST) == 0 &&
+                (fsync(dir) == 0 || errno == EINVAL);
+    int code = done ? 0 : fail(set, "write the manifest", err);
+    if (fd >= 0)
+        close(fd);
+    if (!done) {
+        unlinkat(dir, part, 0);
+        unlinkat(dir, MANIFEST, 0);
+    }
+    return code;
+}
+
+static int fill(struct set *set, struct survey *v, struct err *err)
+{
+    struct buf manifest;
+    int code = fetch_files(set, v, err);
+    for (unsigned tries = 1; code == ERR_AGAIN && tries < TRIES; tries++) {
+        err_prefix(err, "backup: starting again");
+        set->how->note(set->how->self, err);
+        forget_files(set, true);
+        poll_wait(UINT64_MAX);
+        survey_repeat(v);
+        code = fetch_files(set, v, err);
+    }
+    if (code != 0)
+        return code;
+    buf_init(&manifest, MANIFEST_BYTES);
+    put_manifest(set, &manifest);
+    code = write_manifest(set, &manifest, err);
+    for (size_t i = 0; code == 0 && v->c->output == OUTPUT_TEXT && i < set->count; i++)
+        backup_report(v->c, set->how, &set->files[i]);
+    if (code == 0 && v->c->output == OUTPUT_JSON)
+        fputs((const char *)manifest.data, stdout);
+    buf_release(&manifest);
+    return code;
+}
+
+int backup_shards(struct survey *v, const struct backup_options *how, struct err *err)
+{
+    struct set *set = mem_zalloc(sizeof(*set));
+    const bool made = mkdir(how->path, 0700) == 0;
+    int code;
+    set->how = how;
+    set->directory =
+        made || errno == EEXIST ? open(how->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+    if (set->directory < 0)
+        code = fail(set, "create the directory", err);
+    else if (faccessat(set->directory, MANIFEST, F_OK, 0) == 0)
+        code = err_set(err, ERR_USAGE, "%s has a backup already; give a new directory", how->path);
+    else
+        code = fill(set, v, err);
+    forget_files(set, code != 0);
+    if (set->directory >= 0)
+        close(set->directory);
+    if (code != 0 && made)
+        rmdir(how->path);
+    mem_free(set);
+    return code;
+}

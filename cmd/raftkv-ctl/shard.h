@@ -1,0 +1,131 @@
+/*
+ * Declarations shared by the commands that concern all shards of a store.
+ *
+ *   shard.c           the options of the shard command, and the subcommands cancel and retire
+ *   shard_survey.c    finds the shards, and merges their maps
+ *   shard_move.c      the subcommand move
+ *   shard_adopt.c     the subcommand adopt
+ *   shard_print.c     the subcommand list, and the table of status
+ *   backup_shards.c   the backup of a sharded store
+ *   doctor_shards.c   the checks of doctor
+ */
+#ifndef RAFTKV_CMD_CTL_SHARD_H
+#define RAFTKV_CMD_CTL_SHARD_H
+
+#include "cmd/raftkv-ctl/ctl.h"
+#include "lib/json/api_shards.h"
+
+/* A survey also meets the predecessors of restored clusters. */
+enum { SURVEY_MAX = 2 * SHARD_CLUSTERS_MAX };
+#define SHARD_WAIT_FOREVER UINT64_MAX
+
+struct shard_options {
+    const char *start, *end, *to;
+    uint64_t wait_ms;
+    bool force;
+};
+extern struct shard_options shard_options;
+
+/* A cluster that an endpoint leads to, or that a map names. */
+struct shard {
+    struct digest id;
+    char name[HEX128_BYTES]; /* the same as text */
+    bool given;              /* the user has named one of its nodes */
+    struct buf endpoints;    /* separated by commas */
+    struct client *client;   /* for these endpoints and this cluster only; NULL before shard_ask */
+    uint32_t timeout_ms;
+    bool asked, answers;
+    struct err trouble; /* why it does not answer */
+    /* The rest is from its last answer. `map` has no rows if there was none. */
+    size_t at; /* the endpoint that gave it */
+    bool leads, has_leader, mirrored;
+    struct shard_map *map;
+    struct api_shards report;
+    struct client_reply reply;
+};
+
+struct survey {
+    struct ctl *c;
+    struct shard *list[SURVEY_MAX]; /* the first is at the endpoints */
+    size_t count;
+    struct shard_map
+        *view; /* the newest row that any map has for each key; only its rows are set */
+};
+
+/* ---- shard_survey.c ---- */
+
+struct survey *survey_new(struct ctl *c);
+void survey_free(struct survey *v);
+/* Adds the cluster of the first of these endpoints that answers. Fails with ERR_UPGRADE_PENDING at a
+ * node of an earlier release. */
+int survey_add_first(struct survey *v, struct client *endpoints, struct shard **out,
+                     struct err *err);
+/* Adds the clusters of all endpoints, and fails if none answers. */
+int survey_add_all(struct survey *v, struct err *err);
+/* Adds a cluster, or further URLs of one. Returns NULL if there are too many clusters. */
+struct shard *survey_add(struct survey *v, struct digest id, const char *urls);
+/* Asks the clusters that have not been asked, and then the owners and partners that they name, and
+ * sets the view. It does not ask a cluster of which it has a restored copy. */
+void survey_complete(struct survey *v);
+void survey_repeat(struct survey *v); /* the same, but asks all again */
+/* Returns a complete survey if the endpoints lead to a part of a sharded store, and otherwise NULL. */
+struct survey *survey_if_sharded(struct ctl *c, struct client *endpoints);
+
+struct shard *survey_find(const struct survey *v, struct digest id); /* or NULL */
+struct shard *survey_owner(const struct survey *v, struct slice key);
+/* Returns the restored cluster whose backup was taken from `id`, or NULL. */
+struct shard *survey_restored_from(const struct survey *v, struct digest id);
+
+/* Reads the cluster's map, from its leader if that answers. Returns s->answers. */
+bool shard_ask(struct shard *s);
+bool shard_is_restored(const struct shard *s); /* and has not been adopted */
+bool shard_is_moving(
+    const struct shard *s); /* it has a move that is undecided, or not yet opened */
+/* Returns the URL by which messages name the cluster. It is valid until the next shard_ask. */
+const char *shard_url(const struct shard *s);
+int shard_silent(const struct shard *s, struct err *err); /* makes s->trouble the error */
+/* Requests a change, and takes the response as the cluster's last answer. */
+int shard_change(struct ctl *c, struct shard *s, enum client_change how, const char *path,
+                 struct slice body, struct err *err);
+/* Appends the URLs of the cluster's members. Fails if it has no leader, or is not in format 3. */
+int shard_members(struct shard *s, struct buf *urls, struct err *err);
+
+bool names_as_owner(const struct shard_map *map, struct digest id);
+/* Returns the lowest border above `key` in any of the maps, or an empty slice. */
+struct slice next_border(const struct shard_map *const *maps, size_t count, struct slice key);
+/* Appends a row that begins at `key`, unless it continues the last one. Returns false if there is no room. */
+bool append_row(struct shard_map *map, struct slice key, const struct shard_row *row);
+
+/* ---- the subcommands ---- */
+
+int shard_move(struct survey *v, struct err *err);
+int shard_adopt(struct survey *v, struct err *err);
+int shard_list(struct survey *v, struct err *err);
+
+/* ---- shard.c ---- */
+
+uint64_t shard_deadline_us(void); /* of --wait */
+int shard_cancel_at(struct ctl *c, struct shard *s, uint64_t id, bool force, struct err *err);
+
+/* ---- shard_print.c ---- */
+
+/* Formats a range for a message, such as: the keys from "m" on. */
+enum { SHOWN_RANGE_BYTES = 2 * SHOWN_KEY_BYTES + 32 };
+const char *shown_range(struct key_range range, char out[SHOWN_RANGE_BYTES]);
+/* Appends the ranges of the map that belong to `owner`, as a JSON array. */
+void put_ranges(const struct shard_map *map, struct digest owner, struct buf *out);
+void shard_print_json(const struct shard *s);
+/* Describes what the cluster is doing, or returns false if it just serves. */
+bool shard_describe(const struct survey *v, const struct shard *s, struct err *text);
+void print_shards(struct ctl *c); /* prints nothing unless the store is sharded */
+
+/* ---- backup.c and backup_shards.c ---- */
+
+struct backup_options;
+struct backup_result;
+void backup_report(const struct ctl *c, const struct backup_options *how,
+                   const struct backup_result *result);
+/* Backs up all shards into the directory how->path, which ends with a slash. */
+int backup_shards(struct survey *v, const struct backup_options *how, struct err *err);
+
+#endif
