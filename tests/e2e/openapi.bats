@@ -58,10 +58,12 @@ check() { # CHECK [ARGUMENT…]
         start_secure_node "$name" --standby
         wait_until "$E2E_WAIT_SECONDS" as - GET "$name" /livez 2>/dev/null
     done
-    prepare_node node5
-    start_secure_node node5 --enable-faults --cluster "node5=$(secure_url_of node5)"
-    secure_ready node5
-    for name in node{1..5}; do
+    for name in node5 node6; do
+        prepare_node "$name"
+        start_secure_node "$name" --enable-faults --cluster "$name=$(secure_url_of "$name")"
+        secure_ready "$name"
+    done
+    for name in node{1..6}; do
         urls+=("$(secure_url_of "$name")")
     done
     /usr/bin/python3 -B "$REPO/tests/e2e/openapi_calls.py" "$DOCUMENT" "$CERTS/ca.crt" "${urls[@]}"

@@ -1,7 +1,7 @@
-"""Exercises every operation of the OpenAPI document: openapi_calls.py DOCUMENT CA URL1 URL2 URL3 URL4 URL5
+"""Exercises every operation of the OpenAPI document: openapi_calls.py DOCUMENT CA URL1 ... URL6
 
 node1 and node2 are a new cluster in data format 2, with TLS and fault injection. node3 and node4 are on standby.
-node5 is a cluster of its own, with the same certificates and fault injection.
+node5 and node6 are clusters of their own, with the same certificates and fault injection.
 """
 import sys
 
@@ -262,13 +262,49 @@ def mirrors(call):
     call("DELETE /faults", node="node5")
     wait_role("node5", "deposed")
     call("GET /mirror/lost?limit=1", node="node5")
+    call("DELETE /mirror")
+
+
+def shards(call):
+    def offer(source, target):
+        cluster = call("GET /status", node=target)["cluster"]
+        body = {"role": "source", "partner": cluster, "urls": [call.urls[target]], "start": "x", "end_base64": BINARY}
+        return body, call("POST /moves?timeout=10s", {**body, "force": True}, node=source)
+
+    def move(source, target):
+        body, offered = offer(source, target)
+        call("POST /moves", {**body, "role": "target", "partner": offered["cluster"], "urls": [call.urls[source]],
+                             "store": offered["store"], "id": offered["move"]["id"]}, node=target)
+        for node in source, target:
+            wait_for(lambda: call("GET /shards", node=node)["move"]["state"] == "idle")
+
+    find_leader(call)
+    call("GET /shards")
+    cancel = f"DELETE /moves/{offer(call.node, 'node6')[1]['move']['id']}"
+    call(f"{cancel}?force=false")
+    call("DELETE /moves/1", expect="conflict")
+    move(call.node, "node6")
+    lease = call("POST /leases", {"ttl": "1m", "key": "x"}, 201)["lease"]
+    call(f"PUT /kv/x?lease={lease}", b"1")
+    call("GET /kv/x", headers={"RaftKV-Direct": "1"}, node="node6")
+    for request in "GET /kv/x", "DELETE /kv/x", "GET /kv?prefix=x", "GET /watch?key=x":
+        call(request, expect="wrong_shard", headers={"RaftKV-Direct": "1"})
+    call("GET /watch?key=x", expect=307)
+    for request in "GET /watch", f"GET /kv?count=true&at={call('GET /shards')['version']}", f"PUT /kv/a?lease={lease}":
+        call(request, expect="cross_shard")
+    call("POST /batch", {"ops": [{"op": "delete", "key": key} for key in "ax"]}, "cross_shard")
+    call("POST /txn", {"then": [{"op": "get", "key": key} for key in "ax"]}, "cross_shard")
+    call("POST /shards/retire", {}, "conflict", node="node6")
+    move("node6", call.node)
+    retired = call("POST /shards/retire", {}, node="node6")
+    call("POST /shards/adopt", retired, node="node6")
 
 
 def main(document, ca, *urls):
     call = Client(Document(document), {f"node{i + 1}": url for i, url in enumerate(urls)}, ca)
     find_leader(call)
     for part in (standby, format_2, keys, sessions, transactions, leases, watches, indexes, common_errors, reports,
-                 backups, faults, members, users, mirrors):
+                 backups, faults, members, users, mirrors, shards):
         part(call)
     successes = {(o.id, int(status), kind) for o in call.document.operations
                  for status, response in o.responses.items() if status.startswith("2") for kind in response["content"]}

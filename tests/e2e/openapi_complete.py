@@ -7,13 +7,15 @@ import sys
 from openapi_check import Client, Document, Mismatch, Reply, require, validate
 
 NOT_PUBLIC = {
-    # Only members may use these.
+    # Only members and other shards may use these.
     "GET /raft/hello",
     "POST /raft/message",
     "POST /raft/snapshot",
     "POST /raft/mirror",
+    "POST /raft/shard",
     "GET /forward/clock",
     "POST /forward/command",
+    "POST /forward/shard",
     # These are the live page's own ways to reach operations that the document has.
     "PUT /debug/kv",
     "DELETE /debug/kv",
