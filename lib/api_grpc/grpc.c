@@ -87,10 +87,10 @@ static void answer_error(struct grpc_call *call, enum api_op op, const struct ap
 {
     static const char *const outcomes[] = {
         [OUTCOME_NOT_APPLIED] = "not_applied", [OUTCOME_UNKNOWN] = "unknown"};
-    struct grpc_trailer trailers[6] = {{"raftkv-error", err_name(e->code)}};
+    struct grpc_trailer trailers[7] = {{"raftkv-error", err_name(e->code)}};
     struct grpc_answer a = {
         .status = status_of(e), .message = e->message, .trailers = trailers, .trailer_count = 1};
-    char version[24], oldest[24], found[GRPC_MISSES_SHOWN * GRPC_MISS_BYTES];
+    char version[24], oldest[24], owner[HEX128_BYTES], found[GRPC_MISSES_SHOWN * GRPC_MISS_BYTES];
     if (e->outcome != OUTCOME_NONE)
         trailers[a.trailer_count++] = (struct grpc_trailer){"raftkv-outcome", outcomes[e->outcome]};
     if (e->has_version) {
@@ -103,6 +103,9 @@ static void answer_error(struct grpc_call *call, enum api_op op, const struct ap
     }
     if (e->primary)
         trailers[a.trailer_count++] = (struct grpc_trailer){"raftkv-primary", e->primary};
+    if (e->owner)
+        trailers[a.trailer_count++] =
+            (struct grpc_trailer){"raftkv-owner", hex128(e->owner->cluster, owner)};
     list_misses(e, op, found);
     if (found[0])
         trailers[a.trailer_count++] = (struct grpc_trailer){"raftkv-found", found};

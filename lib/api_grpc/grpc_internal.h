@@ -7,6 +7,7 @@
  *   watch.c     the stream of a watch
  *   indexes.c   the messages about indexes
  *   mirror.c    the status of a mirror
+ *   shards.c    the map of the shards
  *   auth.c      the messages of AuthService
  *   health.c    the messages of grpc.health.v1
  *
@@ -34,7 +35,11 @@ int grpc_take_write_options(struct grpc_exchange *x, struct slice message, struc
                             uint64_t seq, struct err *err);
 
 grpc_decoder grpc_decode_index_change, grpc_decode_index_list;
-grpc_encoder grpc_encode_indexes, grpc_encode_mirror;
+grpc_encoder grpc_encode_indexes, grpc_encode_mirror, grpc_encode_shards;
+
+struct slice grpc_cluster_id(struct digest id, char text[HEX128_BYTES]); /* empty for 0 */
+/* Appends URLs that are separated by commas as the repeated field `number`. */
+int grpc_put_urls(uint32_t number, const char *urls, struct buf *out);
 
 void grpc_identify(struct grpc_exchange *x); /* fills in the caller */
 void grpc_answer_error(const struct grpc_exchange *x, const struct api_error *e);

@@ -182,6 +182,22 @@ static int encode_scan(const struct grpc_exchange *x, const struct api_response 
     return 0;
 }
 
+struct slice grpc_cluster_id(struct digest id, char text[HEX128_BYTES])
+{
+    return slice_str(digest_equal(id, (struct digest){0}) ? "" : hex128(id, text));
+}
+
+int grpc_put_urls(uint32_t number, const char *urls, struct buf *out)
+{
+    int code = 0;
+    for (const char *url = urls; code == 0 && *url; url += *url == ',') {
+        size_t len = strcspn(url, ",");
+        code = protobuf_nest(number, slice_of(url, len), out);
+        url += len;
+    }
+    return code;
+}
+
 static int encode_cluster(const struct grpc_exchange *x, const struct api_response *response,
                           struct buf *out)
 {
@@ -266,6 +282,7 @@ static const struct grpc_method methods[] = {
     {RAFTKV "GetClusterStatus", API_STATUS, decode_nothing, encode_cluster, 0, false},
     {RAFTKV "GetNodeInfo", API_NODE, decode_nothing, encode_node, 0, false},
     {RAFTKV "GetMirrorStatus", API_MIRROR_STATUS, decode_nothing, grpc_encode_mirror, 0, false},
+    {RAFTKV "GetShards", API_SHARDS, decode_nothing, grpc_encode_shards, 0, false},
     {RAFTKV "GetIndex", API_READY, decode_nothing, encode_index, 0, false},
     {AUTH "Login", API_AUTH_CHANGE, grpc_decode_login, grpc_encode_auth_change, 0, false},
     {AUTH "Read", API_AUTH_READ, grpc_decode_auth_read, grpc_encode_auth_read, 0, false},

@@ -1,13 +1,6 @@
 /* The response of GetMirrorStatus. */
-#include <string.h>
-
 #include "lib/api_grpc/grpc_internal.h"
 #include "lib/net/raftkv_proto.h"
-
-static struct slice id_of(struct digest id, char text[HEX128_BYTES])
-{
-    return slice_str(digest_equal(id, (struct digest){0}) ? "" : hex128(id, text));
-}
 
 int grpc_encode_mirror(const struct grpc_exchange *x, const struct api_response *response,
                        struct buf *out)
@@ -16,8 +9,8 @@ int grpc_encode_mirror(const struct grpc_exchange *x, const struct api_response 
     char cluster[HEX128_BYTES], partner[HEX128_BYTES];
     const struct proto_mirror status = {
         .role = slice_str(mirror_role_names[m->side.role]),
-        .cluster = id_of(m->cluster, cluster),
-        .partner = id_of(m->side.partner, partner),
+        .cluster = grpc_cluster_id(m->cluster, cluster),
+        .partner = grpc_cluster_id(m->side.partner, partner),
         .epoch = m->side.epoch,
         .version = m->side.version,
         .copied = m->copied,
@@ -31,10 +24,5 @@ int grpc_encode_mirror(const struct grpc_exchange *x, const struct api_response 
         .problem = slice_str(m->problem)};
     (void)x;
     int code = protobuf_encode(&proto_mirror, &status, out);
-    for (const char *url = m->urls; code == 0 && *url; url += *url == ',') {
-        size_t len = strcspn(url, ",");
-        code = protobuf_nest(PROTO_MIRROR_URLS, slice_of(url, len), out);
-        url += len;
-    }
-    return code;
+    return code ? code : grpc_put_urls(PROTO_MIRROR_URLS, m->urls, out);
 }

@@ -33,6 +33,7 @@ METHODS = {
     "IndexList": (pb.IndexListRequest, pb.IndexListResponse),
     "GetClusterStatus": (pb.Empty, pb.ClusterStatus),
     "GetMirrorStatus": (pb.Empty, pb.MirrorStatus),
+    "GetShards": (pb.Empty, pb.ShardMap),
     "GetNodeInfo": (pb.Empty, pb.NodeInfo),
 }
 
