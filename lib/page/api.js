@@ -22,6 +22,7 @@ const EMPTY_VIEW = {
     first: 1, last: 0, durable: 0, commit: 0, applied: 0,
     now_us: 0, started_us: 0, election_us: 0, election_timeout_ms: 500,
     format: 0, leases: 0, waiters: 0,
+    shard_revision: 0, keys: 0, state_bytes: 0, proposals: 0, served_reads: 0,
     progress: /** @type {Progress[]} */ ([]),
     terms: /** @type {{first: number, term: number}[]} */ ([]),
     entries: /** @type {Entry[]} */ ([]),

@@ -33,7 +33,7 @@ async function fetchRows(prefix, start) {
         const last = lastOf(rows);
         if (!page.next)
             queries.shift();
-        else if (last.item)
+        else if (page.items.length === 0 || last.item) // A page that ends at the border of a shard may be empty.
             queries[0] = `cursor=${page.next}`;
         else
             queries = readableQueries(prefix, Uint8Array.from([...last.key.subarray(0, -1), SLASH + 1]));

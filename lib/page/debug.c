@@ -11,6 +11,7 @@
 #include "lib/page/page_internal.h"
 #include "lib/raft/trace_table.h"
 #include "lib/threads/faults.h"
+#include "lib/threads/machine.h"
 
 enum {
     DEBUG_TRACE = RAFT_TRACE_MAX + RAFT_TRACE_OLDER_MAX,
@@ -256,6 +257,23 @@ static void put_core(const struct live_page *page, const struct raft *raft, stru
                replica_stalled(member_replica(page->member)) ? "true" : "false");
 }
 
+/* Appends the size and the load of a shard, which the page shows beside those of the others. */
+static void put_shard(const struct live_page *page, struct buf *out)
+{
+    const struct replica *replica = member_replica(page->member);
+    struct replica_stats load;
+    struct machine_stats size;
+    if (replica_header(replica)->shard_revision == 0)
+        return;
+    replica_stats(replica, &load);
+    machine_stats(member_machine(page->member), &size);
+    buf_printf(out,
+               ",\"shard_revision\":%" PRIu64 ",\"keys\":%" PRIu64 ",\"state_bytes\":%" PRIu64
+               ",\"proposals\":%" PRIu64 ",\"served_reads\":%" PRIu64,
+               replica_header(replica)->shard_revision, size.keys, size.kv_bytes + size.wal_bytes,
+               load.proposals, load.reads_by_index + load.reads_by_read_lease + load.reads_stale);
+}
+
 static void put_progress(const struct live_page *page, const struct raft *raft, struct buf *out)
 {
     static const char *const states[] = {"probe", "pipeline", "snapshot"};
@@ -343,6 +361,7 @@ void debug_raft(struct live_page *page, struct buf *out)
     if (member_replica(page->member)) {
         const struct raft *raft = replica_raft(member_replica(page->member));
         put_core(page, raft, out);
+        put_shard(page, out);
         put_addresses(page, out);
         put_progress(page, raft, out);
         put_terms(raft, out);

@@ -4,6 +4,8 @@
  *
  * The work is bounded whatever the load. The watch omits values, and a refresh waits in proportion to the time that
  * the previous one took. If changes come too fast, the watch is closed, and begins again later at the present.
+ *
+ * A node has only the changes of its own shard. If the prefix has keys of others, the key browser is polled as well.
  */
 
 const CHANGES_SHOWN = 6, REFRESH_MS = 400, REOPEN_MS = 1000;
@@ -21,6 +23,7 @@ const follower = {
     next: 0, // The first version that has not arrived, or 0 to begin at the present.
     changes: /** @type {(Change | null)[]} */ ([]), // The newest comes first, and null stands for skipped ones.
     trouble: '',
+    part: /** @type {KeyRange | undefined} */ (undefined), // What is watched, if shards divide the prefix.
     openAt: 0, heardAt: 0, refreshAt: 0,
     flood: {since: 0, messages: 0, characters: 0},
     stale: false, // The key browser may be out of date.
@@ -43,7 +46,9 @@ function skipChanges() {
 
 /** @param {{code?: string, message: string}} error */
 function watchFailed({code, message}) {
-    if (code === 'compacted' || code === 'wrong_cluster')
+    const moved = code === 'wrong_shard' || code === 'cross_shard';
+    shards.refused = shards.refused || moved;
+    if (moved || code === 'compacted' || code === 'wrong_cluster')
         skipChanges();
     // With fewer rights the page will be loaded again, or the user chooses another prefix.
     closeWatch(message, code === 'forbidden' ? Infinity : REOPEN_MS);
@@ -109,7 +114,7 @@ async function openWatch(query) {
     follower.heardAt = performance.now();
     try {
         const response = await fetch(`${API_ROOT}watch?${query}&values=0&from=${follower.next || 'now'}`,
-            {signal, cache: 'no-store', headers: {...pageHeaders(), Accept: 'application/x-ndjson'}});
+            {signal, cache: 'no-store', headers: {...pageHeaders(), Accept: 'application/x-ndjson', 'RaftKV-Direct': '1'}});
         if (response.ok && response.body) {
             await readLines(response.body, signal);
         } else {
@@ -140,11 +145,12 @@ const drawChange = change => !change
         el('td', {}, String(change.version)));
 
 function showChanges() {
-    const {trouble, changes} = follower;
+    const {trouble, changes, part} = follower;
+    const where = ['under this prefix', ...part ? [', among ', ...rangeWords(part), ', which this shard owns'] : []];
     $('following').hidden = !upgraded();
     show('changes', el('caption', {class: trouble ? 'warn' : 'dim'},
         !$('follow').checked ? 'Changes are not followed.' : trouble ? `Changes are not followed at present. ${trouble}`
-            : changes.length > 0 ? 'The latest changes under this prefix:' : 'Waiting for changes under this prefix.'),
+            : changes.length > 0 ? ['The latest changes ', ...where, ':'] : ['Waiting for changes ', ...where, '.']),
     changes.length > 0 && el('tr', {}, el('th', {}, 'Key'), el('th', {}, 'Change'),
         versionHeading(changes.map(change => change ? change.version : 0))),
     changes.map(drawChange));
@@ -152,16 +158,19 @@ function showChanges() {
 
 /** Opens or closes the watch as needed. A hidden page keeps none, because a browser has few connections. */
 function followKeys() {
-    const subject = `${recording.cluster} ${inQuery(browser.prefix)}`, now = performance.now();
+    const queries = readableQueries(browser.prefix), now = performance.now();
+    const parts = ownRanges().flatMap(own => may.read.flatMap(readable => overlap(own, readable)));
+    const [part] = parts.filter(range => readableQueries(browser.prefix, undefined, [range]).length > 0);
+    const [query] = part ? readableQueries(browser.prefix, undefined, [part]) : [], divided = query !== queries[0];
+    const subject = `${recording.cluster} ${inQuery(browser.prefix)} ${query}`;
     if (subject !== follower.subject) {
         closeWatch();
-        Object.assign(follower, {subject, next: 0, changes: []});
+        Object.assign(follower, {subject, next: 0, changes: [], part: divided ? part : undefined});
     }
-    if (document.hidden || !upgraded() || !$('follow').checked) {
+    if (document.hidden || !upgraded() || !$('follow').checked || (sharded() && !shards.map)) {
         closeWatch();
         return;
     }
-    const queries = readableQueries(browser.prefix);
     if (queries.length !== 1) {
         closeWatch(queries.length > 0 ? 'Your roles cover several ranges of keys here; open one of them.'
             : 'Your roles allow reading no key here.');
@@ -169,8 +178,11 @@ function followKeys() {
     }
     if (follower.source && now - follower.heardAt > SILENCE_MS)
         closeWatch('The node has sent nothing for too long.');
-    if (!follower.source && now >= follower.openAt)
-        openWatch(queries[0]);
+    if (!query)
+        closeWatch('Other shards own these keys. Their pages list the changes.');
+    else if (!follower.source && now >= follower.openAt)
+        openWatch(query);
+    follower.stale = follower.stale || (divided && now >= follower.refreshAt + SHARDS_POLL_MS);
     if (follower.stale && browser.pending === 0 && now >= follower.refreshAt)
         refreshKeys();
 }

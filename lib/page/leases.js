@@ -55,7 +55,7 @@ async function listLeases() {
 }
 
 function pollLeases() {
-    if (selfNow().view.leases === 0)
+    if (storeTotal('leases') === 0)
         Object.assign(leases, {cursors: [''], next: '', shown: [], failure: '', requests: leases.requests + 1, pollAt: 0});
     else if (!document.hidden && performance.now() >= leases.pollAt)
         listLeases();
@@ -88,7 +88,7 @@ function drawLease(lease) {
 }
 
 function showLeases() {
-    const {format, leases: count, waiters} = selfNow().view;
+    const {format} = selfNow().view, count = storeTotal('leases'), waiters = storeTotal('waiters');
     $('upgrade').hidden = format !== 2;
     $('leased').hidden = !upgraded();
     $('lease-pages').hidden = leases.cursors.length === 1 && !leases.next;

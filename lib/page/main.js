@@ -92,6 +92,7 @@ function render(moved = false) {
     showKeyRoutes();
     showChanges();
     showLeases();
+    showShards();
 }
 
 /* ---- moving in time ---- */
@@ -211,6 +212,7 @@ async function watchAsAdmin() {
         document.title = 'Not watching · RaftKV'; // Otherwise the lack of a warning would suggest that all is well.
     }
     if (recording.frames.length > 0) {
+        pollShards();
         followKeys();
         pollLeases();
         pollIndexes();

@@ -155,7 +155,7 @@ function lagOf(m, leader) {
 /** @param {Member} m @param {string} preferred */
 const zoneOf = ({zone}, preferred) => zone && `zone ${zone}${zone === preferred ? ' (preferred)' : ''}`;
 
-/** @param {Member} m */
+/** @param {{name: string, url: string}} m */
 const linkTo = m => /^https?:/i.test(m.url) ? el('a', {href: m.url}, m.name) : m.name;
 
 /** @param {Member[]} members @param {number} at */

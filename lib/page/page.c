@@ -28,12 +28,13 @@ EMBED(leases_js, "lib/page/leases.js");
 EMBED(faults_js, "lib/page/faults.js");
 EMBED(status_js, "lib/page/status.js");
 EMBED(mirror_js, "lib/page/mirror.js");
+EMBED(shards_js, "lib/page/shards.js");
 EMBED(main_js, "lib/page/main.js");
 
 static const char *const scripts[] = {dom_js,     api_js,    session_js, story_js,  recording_js,
                                       members_js, logs_js,   curves_js,  browse_js, lookup_js,
                                       keys_js,    follow_js, leases_js,  faults_js, status_js,
-                                      mirror_js,  main_js};
+                                      mirror_js,  shards_js, main_js};
 
 /* The Content-Security-Policy. Whatever a key contains, the browser runs only our script, never
  * parses a string as markup, and connects only to this node. Other pages may not frame this one,
@@ -87,6 +88,10 @@ static const struct http_route routes[] = {
     {HTTP_GET, "/debug/trace", BODY_NONE, OBSERVE, serve_debug_trace, ROUTE_ADMIN},
     {HTTP_GET, "/debug/cluster", BODY_NONE, OBSERVE, serve_survey_raft, ROUTE_ADMIN},
     {HTTP_GET, "/debug/cluster/trace", BODY_NONE, OBSERVE, serve_survey_trace, ROUTE_ADMIN},
+    {HTTP_GET, "/debug/shards/{id}/shards", BODY_NONE, API_WHILE_PAUSED, serve_survey_shard,
+     ROUTE_ADMIN},
+    {HTTP_GET, "/debug/shards/{id}/debug/cluster", BODY_NONE, API_WHILE_PAUSED, serve_survey_shard,
+     ROUTE_ADMIN},
     {HTTP_GET, "/debug/members/{id}/kv", BODY_NONE, RELAY, serve_survey_relay, ROUTE_ADMIN},
     {HTTP_PUT, "/debug/members/{id}/debug/kv", BODY_VALUE, RELAY | API_WRITES, serve_survey_relay,
      ROUTE_ADMIN},

@@ -3,7 +3,7 @@
  *
  *   page.c    the routes, and the page itself
  *   debug.c   /debug: the internal state of this member
- *   survey.c  /debug/cluster and /debug/members: the same for all members
+ *   survey.c  /debug/cluster, /debug/members and /debug/shards: the same for all members, and for other shards
  */
 #ifndef RAFTKV_PAGE_PAGE_INTERNAL_H
 #define RAFTKV_PAGE_PAGE_INTERNAL_H
@@ -33,5 +33,6 @@ void serve_debug_trace(void *page, struct http_request *r, struct slice none);
 void serve_survey_raft(void *page, struct http_request *r, struct slice none);
 void serve_survey_trace(void *page, struct http_request *r, struct slice none);
 void serve_survey_relay(void *self, struct http_request *r, struct slice member);
+void serve_survey_shard(void *self, struct http_request *r, struct slice cluster);
 
 #endif

@@ -84,11 +84,18 @@ function rangesWith(rights, access) {
 /** @param {KeyRange[]} ranges @param {Uint8Array} key */
 const covers = (ranges, key) => ranges.some(({low, high}) => low <= latin1(key) && latin1(key) < high);
 
+/** Returns the keys that both have in common, as a list of at most one range.
+ * @param {KeyRange} a @param {KeyRange} b */
+function overlap(a, b) {
+    const low = a.low > b.low ? a.low : b.low, high = a.high < b.high ? a.high : b.high;
+    return low < high ? [{low, high}] : [];
+}
+
 /** Returns a query for each readable range among the keys that begin with `prefix` and do not precede `start`.
  * @param {Uint8Array} prefix @param {Uint8Array} start */
-function readableQueries(prefix, start = new Uint8Array()) {
+function readableQueries(prefix, start = new Uint8Array(), ranges = may.read) {
     const whole = prefixRange(latin1(prefix));
-    return may.read.flatMap(({low, high}) => {
+    return ranges.flatMap(({low, high}) => {
         const from = lastOf([whole.low, latin1(start), low].sort());
         return from >= high || from >= whole.high ? [] : `prefix=${inQuery(prefix)}${
             from > whole.low ? `&start=${inQuery(fromLatin1(from))}` : ''}${

@@ -44,6 +44,7 @@ function watchAsUser() {
         return;
     if (browser.requests === 0)
         listKeys();
+    pollShards();
     followKeys();
     showChanges();
     pollIndexes();

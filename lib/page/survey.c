@@ -1,7 +1,8 @@
 /*
  * The state of all members in one response. /debug/cluster asks each member for its view, which
  * is the JSON that debug.c produces, and returns them together. A browser talks only to the node
- * that served its page, so /debug/members relays its requests to another member.
+ * that served its page, so /debug/members relays its requests to another member, and
+ * /debug/shards fetches the map and the views of another shard.
  *
  * Members are polled only while a page is open, and all open pages share one round of requests.
  * These requests use their own connections, which injected faults do not affect, so a member
@@ -409,4 +410,85 @@ void serve_survey_relay(void *self, struct http_request *r, struct slice member)
     else
         relay(page, r, member_address_of(page->member, id)->url,
               slice_of(rest, (size_t)(r->path.data + r->path.len - rest)));
+}
+
+/* ---- other shards ---- */
+
+/* A refusal concerns this node and not the client, so its status is not passed on. */
+static void shard_answered(void *request, const struct http_result *result)
+{
+    struct http_request *r = request;
+    struct live_page *page = r->user;
+    struct api_error e;
+    page->survey->relays--;
+    if (result->code != 0)
+        reply_failure(page->site, r, ERR_NO_LEADER, "%s", result->detail);
+    else if (result->status == 200 && http_result_header(result, "RaftKV-Node") &&
+             is_json_object(result->body))
+        reply_copy(page, r, 200, result->body);
+    else
+        reply_failure(page->site, r, ERR_NO_LEADER, "%s",
+                      api_error_decode(result->body, &e, NULL) == 0
+                          ? e.message
+                          : "another server answers at its address");
+}
+
+/* Returns the cluster's URL at the position that the query names, which wraps around. */
+static int locate_shard(const struct live_page *page, const struct http_request *r,
+                        struct slice cluster, struct slice *url, struct err *err)
+{
+    const struct shard_map *map = server_shards(page->server);
+    const struct shard_cluster *c = NULL;
+    struct query_parameter p = {.name = "position"};
+    struct digest id;
+    uint64_t position = 0, count = 1;
+    int code = query_parse(r->query, &p, 1, err);
+    code = code ? code : query_number(&p, API_NUMBER_MAX, &position, err);
+    query_release(&p, 1);
+    if (code != 0)
+        return code;
+    if (map->revision > 0 && hex128_parse((const char *)cluster.data, cluster.len, &id) == 0)
+        c = shard_cluster_of(map, id);
+    if (!c)
+        return err_set(err, ERR_NOT_FOUND, "the map has no such cluster; see GET /shards");
+    const char *at = c->urls;
+    for (const char *comma = strchr(at, ','); comma; comma = strchr(comma + 1, ','))
+        count++;
+    for (position %= count; position > 0; position--)
+        at += strcspn(at, ",") + 1;
+    *url = slice_of(at, strcspn(at, ","));
+    return 0;
+}
+
+void serve_survey_shard(void *self, struct http_request *r, struct slice cluster)
+{
+    struct live_page *page = self;
+    const uint8_t *rest = cluster.data + cluster.len;
+    char url[LIMIT_URL_BYTES + sizeof("/debug/cluster")], id[HEX128_BYTES];
+    struct slice base = {0};
+    struct err err;
+    if (!survey_start(page, r))
+        return;
+    int code = locate_shard(page, r, cluster, &base, &err);
+    if (code == 0 && page->survey->relays == SURVEY_RELAYS)
+        code =
+            err_set(&err, ERR_OVERLOADED, "%d requests are already being relayed", SURVEY_RELAYS);
+    if (code != 0) {
+        reply_err(page->site, r, &err, OUTCOME_NONE);
+        return;
+    }
+    snprintf(id, sizeof(id), "%.*s", (int)cluster.len, (const char *)cluster.data);
+    snprintf(url, sizeof(url), "%.*s%.*s", (int)base.len, (const char *)base.data,
+             (int)(r->path.data + r->path.len - rest), (const char *)rest);
+    const struct http_header headers[] = {{"RaftKV-Cluster", id}, anonymous};
+    struct http_call call = {.method = HTTP_GET,
+                             .url = url,
+                             .headers = headers,
+                             .header_count = server_auth_enabled(page->server) ? 1 : 2,
+                             .timeout_ms = SURVEY_TIMEOUT_MS,
+                             .reply_max = SURVEY_BYTES,
+                             .idempotent = true};
+    r->user = page;
+    page->survey->relays++;
+    http_client_call(page->survey->client, &call, shard_answered, r);
 }

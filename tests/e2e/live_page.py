@@ -3,6 +3,7 @@
 With PICTURES, a directory, it leaves screenshots there.
 """
 
+import base64
 import json
 import os
 import re
@@ -521,6 +522,46 @@ def standby():
     kv("PUT", "b", b"2")
     sees("#keys button", "^a\nb$")
     sees("#mirror", r"^This cluster is the source of a mirror.*The lag is [^A]*$")
+
+
+def shards():
+    """Of a cluster with the key pear. The argument is the URL of an empty one."""
+    def post(base, body):
+        request = urllib.request.Request(f"{base}/moves", json.dumps(body).encode(), {"Content-Type": "application/json"})
+        with urllib.request.urlopen(request) as answer:
+            return json.load(answer)
+
+    other = sys.argv[3]
+    with urllib.request.urlopen(f"{other}/shards") as answer:
+        partner = json.load(answer)["cluster"]
+    sees("#keys button", "^pear$")
+    assert not find("#sharded").is_displayed()
+    kv("PUT", "a/1", b"")
+    move = {"start_base64": base64.b64encode(b"m<b>\xff").decode()}
+    offered = post(url, {**move, "role": "source", "partner": partner, "urls": [other]})
+    api("POST", "/batch", json.dumps({"ops": [{"op": "delete", "key": key} for key in "az"]}).encode())
+    post(other, {**move, "role": "target", "partner": offered["cluster"], "urls": [url], "store": offered["store"],
+                 "id": offered["move"]["id"]})
+    sees("#moves", r"giving shard \w{8} the keys from m<b>\\xFF on.*refused 1 write.*receiving.*has copied 1 key")
+    picture("moving")
+
+    post(url, {**move, "role": "source", "partner": partner, "urls": [other], "force": True})
+    sees("#shards tr", r"below m<b>\\xFF\w{8} \(this one\)a1 \(leader\).*\n.*xFF on\w{8}b1 \(leader\)[\d.]+ MiB\d+$")
+    sees("#changes", r"among the keys below m<b>\\xFF")
+    assert not texts("#sharded b, #changes b")
+    kv("PUT", "b", b"")
+    sees("#changes td", "^b\nwritten")
+    kv("PUT", "z", b"holder", "?ttl=1m")
+    sees("#keys button", "^a/\nb\npear\nz$")
+    sees("#leases", "1 lease.*holder")
+    picture("shards")
+    picture("shards-phone", 360, "dark")
+    kv("DELETE", "b")
+    sees("#keys button", "^a/\npear\nz$")
+    enter("#prefix", "p" + Keys.ENTER)
+    sees("#changes", "Other shards own these keys")
+    press("Write a key")  # raft-demo itself belongs to the other shard
+    sees("#logs .entry", "put -raft-demo", "title")
 
 
 with page(url) as browser:

@@ -286,6 +286,10 @@ def shards(call):
     move(call.node, "node6")
     lease = call("POST /leases", {"ttl": "1m", "key": "x"}, 201)["lease"]
     call(f"PUT /kv/x?lease={lease}", b"1")
+    call("GET /debug/raft")
+    call.token = call("POST /auth/enable", {})["token"]
+    relayed = call.send(f"GET /debug/shards/{call('GET /shards', node='node6')['cluster']}/debug/cluster")
+    require(relayed.status == 200, f"the page gets no view of another shard: {relayed}")
     call("GET /kv/x", headers={"RaftKV-Direct": "1"}, node="node6")
     for request in "GET /kv/x", "DELETE /kv/x", "GET /kv?prefix=x", "GET /watch?key=x":
         call(request, expect="wrong_shard", headers={"RaftKV-Direct": "1"})

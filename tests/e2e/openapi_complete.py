@@ -25,6 +25,8 @@ NOT_PUBLIC = {
     "POST /debug/members/{}/batch",
     "POST /debug/members/{}/faults",
     "DELETE /debug/members/{}/faults",
+    "GET /debug/shards/{}/shards",
+    "GET /debug/shards/{}/debug/cluster",
 }
 ONLY_IN_OTHER_APIS = {"lease_exists", "future_version"}  # no HTTP request chooses a lease's id, or compacts
 KNOWN_BUT_REFUSED = {"endBackup": {"offset"}, "endMemberBackup": {"offset"}}  # they share a decoder with GET
