@@ -13,7 +13,7 @@ split_page() { # PAGE SED_ARGUMENT…
 run_page() { # PAGE NUMBER [SED_ARGUMENT…]: it has more commands than that
     local port free ports=() count i pattern
     cd "$BATS_TEST_TMPDIR" || return
-    for port in 5001 5002 5003 5004 5005 5006; do
+    for port in 5001 5002 5003 5004 5005 5006 5007; do
         free_port free
         ports+=(-e "s/\b$port\b/$free/g")
     done
