@@ -379,12 +379,14 @@ static bool session_forgotten(struct trial *t)
         return false;
     if (s->seq == 1 && t->c->protocol == CLIENT_HTTP && !t->reply->has_index)
         return false; /* every reply of a node has an index */
-    /* The refusal's index is above that of every forgotten session, unless another shard has refused. Then
-     * the session opens without RaftKV-Since, which only a repeated write needs. */
-    t->omits_since = s->seq == 1 && (t->reopened || s->seen <= t->since);
+    /* The refusal's index suits the shard that has refused, but a call may pass through several. Then the
+     * session opens without RaftKV-Since. Only a repeated write needs that, and sends the lowest version. */
+    t->omits_since = s->seq == 1 && (t->reopened || s->seen == t->since);
     t->reopened = true;
     s->broken = true;
     trial_take_session(t, s);
+    if (t->omits_since)
+        t->since = 1;
     return true;
 }
 

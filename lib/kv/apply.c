@@ -73,7 +73,7 @@ static void remember(struct draft *d, const struct command *c, struct slice sess
 }
 
 /* Returns the stored answer to a retry. A replay counts as a use of the session, whereas a
- * refusal does not. */
+ * refusal does not. A session that may have copies in other shards must remain recognizable as such. */
 static void replay(struct draft *d, struct live_session *known, struct apply_result *result)
 {
     struct session next = known->session;
@@ -84,19 +84,27 @@ static void replay(struct draft *d, struct live_session *known, struct apply_res
     result->version = next.version;
     result->timestamp_ms = next.timestamp_ms;
     memcpy(result->batch_existed, next.batch_existed, sizeof(next.batch_existed));
+    if (next.used_index <= d->header.shared)
+        return;
     next.used_ms = d->now_ms;
     next.used_index = result->index;
     sessions_put(&d->state->sessions, state_active(d->state), known, &next);
 }
 
 /* If an earlier attempt of a first write was applied, that happened after `since`. Its session is
- * then either still known, or among those that were forgotten after being used after `since`. */
+ * then either still known, or among those that were forgotten after being used after `since`. A
+ * shard must make sure of the former, because the client may have seen another shard's version. */
 static int judge(const struct draft *d, const struct command *c, const struct live_session *known,
                  uint64_t fingerprint)
 {
-    if (!known && c->has_since && c->since < d->header.forgotten)
+    bool is_future = d->header.shard_revision > 0 && c->since >= d->version;
+    if (!known && c->has_since && (c->since < d->header.forgotten || is_future))
         return ERR_SESSION_UNKNOWN;
-    return session_judge(known, c->seq, fingerprint);
+    int verdict = session_judge(known, c->seq, fingerprint);
+    if (known && verdict == SESSION_NEW_REQUEST &&
+        !shard_session_continues(d, &known->session, c->seq))
+        return ERR_SESSION_UNKNOWN;
+    return verdict;
 }
 
 static void apply_write(struct draft *d, struct entry *e, const struct command *c,

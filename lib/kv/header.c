@@ -50,6 +50,7 @@ static const size_t fields[] = {
     FIELD(catalog),
     FIELD(catalog_users),
     FIELD(grace_ms),
+    FIELD(shared),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 

@@ -149,6 +149,24 @@ bool shard_has_history(struct draft *d, struct slice steps, kv_version version)
     return !r.foreign && version > r.epoch;
 }
 
+/* ---- sessions ---- */
+
+/*
+ * A move copies sessions, so the copy here may lack writes that another shard has applied. A copy therefore continues
+ * only with the next number, which makes the versions of a session's writes ascend from shard to shard. If a later
+ * write was then applied elsewhere, the move of its key has brought either its result or a higher `forgotten`. The
+ * version in a result is at most that of its write.
+ */
+bool shard_session_continues(const struct draft *d, const struct session *s, uint64_t seq)
+{
+    bool is_copy = s->used_index <= d->header.shared;
+    if ((is_copy || d->header.giving) && seq > s->seq + 1)
+        return false;
+    return !is_copy || s->version >= d->header.forgotten;
+}
+
+/* ---- leases ---- */
+
 /* The holder of a lease cannot renew it while its range is sealed or changes hands. */
 bool shard_lease_may_end(struct draft *d, struct slice home)
 {

@@ -65,6 +65,8 @@ bool shard_has_history(struct draft *d, struct slice steps, kv_version version);
 /* Returns the first part of the range in which the cluster takes writes, or false if there is none. */
 bool shard_served_part(const struct shard_map *map, struct key_range range, struct key_range *part);
 bool shard_serves_range(const struct shard_map *map, struct key_range range);
+/* Returns whether a write with the new number `seq` may follow this state of its session. */
+bool shard_session_continues(const struct draft *d, const struct session *s, uint64_t seq);
 bool shard_lease_may_end(struct draft *d, struct slice home);
 
 /* ---- shard_import.c, shard_catalog.c ---- */

@@ -216,6 +216,8 @@ static enum shard_refusal run_step(struct draft *d, struct shard_map *map,
     enum shard_refusal refusal = shard_take(map, step, at->sealed, &version);
     if (refusal != SHARD_TAKEN)
         return refusal;
+    if (step->kind == SHARD_IMPORT || d->header.giving)
+        d->header.shared = index;
     if (step->kind == SHARD_IMPORT)
         return shard_import(d, at, step->data, index);
     if (step->kind == SHARD_CATALOG)

@@ -87,6 +87,8 @@ struct state_header {
     kv_version catalog;
     kv_version catalog_users; /* that of the last catalog from which it has taken the users */
     uint64_t grace_ms; /* no lease in the range of the last move ends before this cluster time */
+    raft_index
+        shared; /* a session that was not used after this entry may have copies in other shards */
 };
 
 /* Returns the version of the state that has this header at log index `index`. */
@@ -98,7 +100,7 @@ static inline kv_version state_version_at(const struct state_header *h, raft_ind
 /* Returns whether the cluster keeps its history and a journal for a standby, or for the target of a move. */
 bool state_feeds(const struct state_header *h);
 
-enum { STATE_HEADER_BYTES = (37 + STATE_ZONE_WORDS) * 8 }; /* at most */
+enum { STATE_HEADER_BYTES = (38 + STATE_ZONE_WORDS) * 8 }; /* at most */
 /* Fills all of `out`, and returns how many of its bytes are to be stored. */
 size_t state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_BYTES]);
 int state_header_decode(struct slice in, struct state_header *h, struct err *err);

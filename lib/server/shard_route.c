@@ -296,11 +296,19 @@ int shards_admit_write(const struct server *s, const struct command *c, uint64_t
 bool shards_explain(const struct server *s, const struct api_error *e, struct api_error *out)
 {
     bool moves = e->code == ERR_MOVING || e->code == ERR_WRONG_SHARD;
-    if (shards_header(s->shards)->shard_revision == 0 || (!moves && e->code != ERR_CROSS_SHARD))
+    bool session = e->code == ERR_SESSION_UNKNOWN;
+    if (shards_header(s->shards)->shard_revision == 0 ||
+        (!moves && !session && e->code != ERR_CROSS_SHARD))
         return false;
     *out = *e;
     out->retryable = moves;
-    if (out->message[0] == '\0')
+    if (session)
+        snprintf(
+            out->message, sizeof(out->message),
+            "the shard that owns the key does not have this session, or cannot continue it. If "
+            "this write was sent before, its outcome is no longer known; otherwise send it in a "
+            "session with a new id, and with the index of this reply");
+    else if (out->message[0] == '\0')
         snprintf(out->message, sizeof(out->message), moves ? SHARD_MOVING : SHARD_SPANS);
     return true;
 }

@@ -261,8 +261,7 @@ static int submit(struct trio *t, struct request *q)
     struct shard *s = route(t, &c);
     const struct apply_result r = send_command(t, s, &c);
     const char *fault = NULL;
-    /* A shard that has forgotten a session cannot tell that the copy in another shard is obsolete. */
-    if (!has_one_shard(&c) || (t->settings.forgets_sessions && c.seq > 1))
+    if (!has_one_shard(&c))
         return r.status;
     if (r.status == ERR_SESSION_UNKNOWN && q->applied && !t->settings.forgets_sessions)
         fault = "a session is lost";
@@ -297,7 +296,9 @@ static void new_request(struct trio *t, struct client *client)
     snprintf(name, sizeof(name), "c%" PRIu32, client->session);
     m.command.client = slice_str(name);
     m.command.seq = ++client->seq;
-    const struct shard *owner = trio_owner(t, key_of(t, &m.command));
+    /* Now and then the client has last heard from another shard. */
+    const struct shard *owner =
+        trio_owner(t, one_in(t, 4) ? slice_of(NULL, 0) : key_of(t, &m.command));
     m.command.has_since = client->seq == 1;
     m.command.since = client->seq == 1 && owner ? owner->version : 0;
     const struct request q = {.command =

@@ -68,6 +68,7 @@ size_t header_compare(const struct state_header *first, const struct state_heade
         FIELD(catalog),
         FIELD(catalog_users),
         FIELD(grace_ms),
+        FIELD(shared),
         FIELD(resume_ms),
         FIELD(renewed_ms),
         FIELD(opened),

@@ -139,7 +139,7 @@ static void a_client_with_tls_contacts_no_plain_url(void)
     end();
 }
 
-/* The refusals have the versions of the shard that forwards, which are too low for the owner. */
+/* The call passes through two shards, and the version of one does not suit the other. */
 static void a_forwarded_write_opens_a_session_in_the_other_shard(void)
 {
     const struct fake_step of_a[] = {
@@ -150,7 +150,7 @@ static void a_forwarded_write_opens_a_session_in_the_other_shard(void)
     begin(of_a, COUNT(of_a), NULL, 0, "");
     CHECK_EQ(client_lease_revoke(client, 5, &reply, &err), 0);
     CHECK(sent(a, 0, "RaftKV-Direct", "") && sent(a, 2, "RaftKV-Since", ""));
-    CHECK(same_session(a, 2, a, 3) && sent(a, 3, "RaftKV-Since", "9"));
+    CHECK(same_session(a, 2, a, 3) && sent(a, 3, "RaftKV-Since", "1"));
     end();
 }
 
