@@ -19,7 +19,7 @@ const SILENCE_MS = 25000; // A node reports its progress every 10 s.
 
 const follower = {
     source: /** @type {AbortController | undefined} */ (undefined),
-    subject: '', // The cluster and the prefix to which `next` and `changes` belong.
+    subject: '', // The cluster, the query and the prefix to which `next` and `changes` belong.
     next: 0, // The first version that has not arrived, or 0 to begin at the present.
     changes: /** @type {(Change | null)[]} */ ([]), // The newest comes first, and null stands for skipped ones.
     trouble: '',
@@ -162,7 +162,7 @@ function followKeys() {
     const parts = ownRanges().flatMap(own => may.read.flatMap(readable => overlap(own, readable)));
     const [part] = parts.filter(range => readableQueries(browser.prefix, undefined, [range]).length > 0);
     const [query] = part ? readableQueries(browser.prefix, undefined, [part]) : [], divided = query !== queries[0];
-    const subject = `${recording.cluster} ${inQuery(browser.prefix)} ${query}`;
+    const subject = `${recording.cluster} ${query} ${inQuery(browser.prefix)}`;
     if (subject !== follower.subject) {
         closeWatch();
         Object.assign(follower, {subject, next: 0, changes: [], part: divided ? part : undefined});
