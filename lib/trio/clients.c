@@ -291,6 +291,7 @@ static void new_request(struct trio *t, struct client *client)
     if (client->seq == 0) { /* a random prefix makes the order of names differ from that of use */
         client->session = (uint32_t)pick(t, 10) * 100000 + ++t->sessions;
         client->near = pick(t, t->settings.keys);
+        client->version = 0;
     }
     make(&m, t, client->near + pick(t, 3), any_maker(t));
     snprintf(name, sizeof(name), "c%" PRIu32, client->session);
@@ -312,7 +313,17 @@ static void new_request(struct trio *t, struct client *client)
 
 static void client_send(struct trio *t, struct client *client)
 {
-    int status = submit(t, &t->requests[client->request]);
+    struct request *q = &t->requests[client->request];
+    const struct shard *before = q->applied;
+    int status = submit(t, q);
+    /* A shard relies on this when it judges a session that a move has brought. */
+    if (q->applied && !before) {
+        if (q->applied->version <= client->version)
+            trio_fail(
+                t, "the versions of a session go back: request %" PRIu64 " of c%" PRIu32 " at %s",
+                client->seq, client->session, q->applied->name);
+        client->version = q->applied->version;
+    }
     client->answered = status != ERR_MOVING && status != ERR_WRONG_SHARD;
     if (status == ERR_SESSION_UNKNOWN || one_in(t, 12))
         client->seq = 0;

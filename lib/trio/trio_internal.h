@@ -68,6 +68,7 @@ struct request {
 };
 
 struct client {
+    kv_version version; /* of the last write of its session */
     uint32_t session;
     uint64_t seq;
     uint64_t near;  /* the number of a key around which it writes */

@@ -674,9 +674,10 @@ static void client_fuzz(void)
 /* ---- deadlines ---- */
 
 /* Sends a byte now and then, so never idle, until the other end closes; how long that took. */
-static uint64_t drip(int fd, const char *text, size_t repeat)
+static uint64_t drip(const char *text, size_t repeat)
 {
-    uint64_t from_us = clock_now_us();
+    uint64_t from_us = clock_now_us(); /* the server's deadline begins with the connection */
+    int fd = http_dial(f.port);
     size_t len = strlen(text), sent = 0;
     struct pollfd p = {.fd = fd, .events = POLLIN};
     http_say_bytes(fd, text, len - repeat);
@@ -727,12 +728,11 @@ static void test_steady(void)
 
 static void client_slow(void)
 {
-    uint64_t took_ms = drip(http_dial(f.port), "GET / HTTP/1.1\r\nX: aaaa", 4);
+    uint64_t took_ms = drip("GET / HTTP/1.1\r\nX: aaaa", 4);
     ok(took_ms >= 290 && took_ms < 5000, "slow headers end at the deadline (%d ms)", (int)took_ms);
-    took_ms = drip(http_dial(f.port), "G", 1);
+    took_ms = drip("G", 1);
     ok(took_ms >= 290 && took_ms < 5000, "so does a slow request line (%d ms)", (int)took_ms);
-    took_ms =
-        drip(http_dial(f.port), "PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 9999\r\n\r\nab", 2);
+    took_ms = drip("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 9999\r\n\r\nab", 2);
     ok(took_ms >= 290 && took_ms < 5000, "so does a slow body (%d ms)", (int)took_ms);
     int fd = http_dial(f.port);
     ok(http_closed(fd), "a client that says nothing is closed");

@@ -29,7 +29,10 @@ static const unsigned allowed[API_OPS] = {
     [API_CLOCK] = ALL,           /* only from members */
     [API_ROSTER] = ALL,          /* clients of etcd list the members before they log in */
     [API_MIRROR_EXCHANGE] = ALL, /* only from members and from the partner */
+    [API_SHARD_EXCHANGE] = ALL,  /* only from members and from other shards */
+    [API_SHARD_CALL] = ALL,      /* likewise; the call that it carries is authorized by itself */
     [API_LEADER] = USERS,
+    [API_SHARDS] = USERS,
     [API_STATUS] = MONITORS,
     [API_MEMBERS] = MONITORS,
     [API_MIRROR_STATUS] = MONITORS,
@@ -191,6 +194,8 @@ int main(void)
            "%s heeds --open-health, and admits all while authentication is disabled", name);
     }
     ok(operations[API_CLOCK].access & API_MEMBERS_ONLY, "only members can ask for the clock");
+    ok(operations[API_SHARD_EXCHANGE].access & operations[API_SHARD_CALL].access & API_MEMBERS_ONLY,
+       "only members can speak for a shard");
     buf_release(&writes);
     auth_free(disabled);
     auth_free(auth);
