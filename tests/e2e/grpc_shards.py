@@ -8,7 +8,6 @@ import urllib.request
 
 import grpc
 
-import raftkv_pb2 as pb
 from grpc_calls import Client
 
 
