@@ -16,6 +16,7 @@
 
 #include "lib/kv/shard_page.h"
 #include "lib/server/server_internal.h"
+#include "lib/server/shard_codec.h"
 
 #define SHARD_MOVING "the keys are moving to another shard; try again"
 #define SHARD_SPANS  "the request needs keys or leases of more than one shard"
@@ -170,37 +171,5 @@ void walk_index_list(struct shards *h, struct api_call *call);
 void walk_catalog_change(struct shards *h, struct api_call *call, bool uncertain);
 /* Ends a write whose lease its shard does not know with ERR_CROSS_SHARD if another has it, and otherwise with `e`. */
 void walk_unknown_lease(struct shards *h, struct api_call *call, const struct api_error *e);
-
-/* ---- shard_codec.c; decoding is safe on any input, and borrows from it ---- */
-
-enum { SHARD_CALL_BYTES_MAX = 256 << 20 };
-
-struct decoded_request {
-    struct api_request request;
-    struct api_fence fences[TXN_FENCES_MAX];
-};
-/* Returns false if the request cannot be sent. */
-bool shard_request_encode(const struct api_request *q, struct buf *out);
-bool shard_request_decode(struct slice in, struct decoded_request *out);
-
-struct decoded_response {
-    struct api_response response;
-    struct slice leader; /* the URL of the answering cluster's leader; may be empty */
-    struct api_error error;
-    struct api_owner owner;
-    struct apply_result written;
-    struct txn_result first;
-    struct api_leases leases;
-    struct api_shards shards;
-    struct shard_map *map;
-    struct buf rows;
-    void *lists[4]; /* what it has allocated */
-};
-bool shard_response_encode(const struct api_request *q, const struct api_response *r,
-                           struct slice leader, struct buf *out);
-/* The caller must release `out`, also after a failure. */
-bool shard_response_decode(const struct api_request *q, struct slice in,
-                           struct decoded_response *out);
-void shard_response_release(struct decoded_response *d);
 
 #endif

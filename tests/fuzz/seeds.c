@@ -18,6 +18,7 @@
 #include "lib/kv/shard_page.h"
 #include "lib/net/etcd_proto.h"
 #include "tests/fuzz/grpc_call.h"
+#include "tests/fuzz/shard_calls.h"
 #include "tests/support/command_text.h"
 #include "tests/support/kv_pair.h"
 
@@ -590,6 +591,18 @@ static void shards_seeds(struct buf *b)
     kv_pair_release(&p);
 }
 
+static void shard_call_seeds(struct buf *b)
+{
+    struct shard_sample s;
+    begin("fuzz_shard_calls");
+    for (size_t i = 0; shard_sample_make(i, &s); i++) {
+        failed |= !shard_request_encode(&s.request, b);
+        seed_buf((char)API_OPS, b);
+        failed |= !shard_response_encode(&s.request, &s.response, slice_str("u"), b);
+        seed_buf((char)s.request.op, b);
+    }
+}
+
 static void mirror_seeds(struct buf *b)
 {
     struct mirror_message m = {.urls = slice_str("u,v"), .leads = true};
@@ -638,6 +651,7 @@ int main(int argc, char **argv)
     index_seeds();
     mirror_seeds(&b);
     shards_seeds(&b);
+    shard_call_seeds(&b);
     block_seeds();
     wal_seeds();
     file_seeds();
