@@ -70,6 +70,8 @@
     X(SORTED_AND_CUT, "the limit cuts a range read that is not in the order of keys")              \
     X(MIRROR_REFUSES, "a write that was proposed behind a seal is refused")                        \
     X(MIRROR_SHIFTS, "the shift rises when a standby opens")                                       \
+    X(SHARD_REFUSES, "a write is refused, because its range is sealed or has been given away")     \
+    X(SHARD_SHIFTS, "the shift rises above the version of another shard")                          \
     X(ADVANCED, "the version is advanced in a running cluster")                                    \
     X(LEASE_ID_SKIPPED, "the next id for a lease has been chosen by a client")                     \
     X(LEASE_IN_STEPS, "a lease has more keys than one entry may delete")                           \

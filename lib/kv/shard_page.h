@@ -67,6 +67,9 @@ extern const struct shard_page_limits shard_page_limits_default;
 int state_shard_export(struct state *s, const struct shard_position *at,
                        const struct shard_page_limits *limits, struct buf *page,
                        enum move_outcome *failure, struct err *err);
+/* Appends a page without rows and sessions, which must fit. The simulator's scripted partner has no state to export. */
+void shard_page_append_empty(struct buf *out, kv_version version,
+                             const struct shard_position *next);
 /* Appends the data of a SHARD_CATALOG for a cluster that has the catalog of version `since`. If that cluster
  * refuses it as SHARD_BAD_DATA, the two catalogs have diverged, and `since` must be 0. Returns ERR_TOO_LARGE if
  * the data exceeds SHARD_CATALOG_BYTES_MAX, or an error from the base. */

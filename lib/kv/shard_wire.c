@@ -290,6 +290,11 @@ void shard_page_end(struct buf *out, const struct shard_page *p)
     ASSERT(w.code == 0);
 }
 
+void shard_page_append_empty(struct buf *out, kv_version version, const struct shard_position *next)
+{
+    shard_page_end(out, &(struct shard_page){.version = version, .next = *next});
+}
+
 bool shard_page_decode(struct slice in, struct shard_page *p)
 {
     if (in.len < PAGE_SIZES_BYTES)

@@ -104,7 +104,7 @@ void audit_admission(struct sim_node *n, const struct sim_record *r, const struc
     bool is_new = r->kind == SIM_TXN || r->kind == SIM_PREFER;
     bool unsettled = l->writes > 0 || l->applied < raft_last_index(replica_raft(n->replica));
     SIM_MUST(n,
-             !upgraded && (refusal->retryable ? unsettled && (is_new || r->kind == SIM_MIRROR ||
+             !upgraded && (refusal->retryable ? unsettled && (is_new || sim_kind_is_step(r->kind) ||
                                                               r->has_since || r->who.user != 0)
                                               : refusal->code == ERR_UPGRADE_PENDING && is_new),
              "refuses a write because of its format without a reason");

@@ -181,7 +181,10 @@ static void restore(struct sim *s)
     base_map_image(b->copy, &image);
     struct state *state = state_new(&options, base_map_base(b->copy), &image);
     sim_model_image(n, &image, b->sessions);
-    size_t asked = sim_model_closed(s, b->index) ? 0 : SIM_BACKUP_SESSIONS;
+    const struct sim_record last = {SIM_PUT, .key = SIM_KEYS_MAX - 1};
+    size_t asked = sim_model_closed(s, b->index) || sim_model_misplaced(s, b->index, &last)
+                       ? 0
+                       : SIM_BACKUP_SESSIONS;
     for (size_t i = 0; i < sim_min(image.session_count, asked); i++)
         ask_again(n, state, &image.sessions[image.session_count - 1 - i]);
     image.applied += RESTORE_STEP;

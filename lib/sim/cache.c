@@ -42,6 +42,8 @@ bool sim_cache_find(struct sim_node *n, struct sim_op *op)
         return false;
     MARK(CACHE_HIT);
     SIM_MUST(n, a.index == n->handed, "answers from its read cache with a wrong index");
+    SIM_MUST(n, sim_model_owns(s, a.index, r->key),
+             "serves a key of another shard from its read cache");
     struct sim_version want = row_at(s, r->key, a.index);
     uint32_t body = body_of(op, want);
     if (want.value.record == 0 || a.version != want.version ||
@@ -64,7 +66,7 @@ void sim_cache_keep(struct sim_node *n, const struct sim_op *op)
     if (r->kind != SIM_GET || r->at > 0)
         return;
     struct sim_version found = row_at(s, r->key, op->evaluated_at);
-    if (found.value.record == 0)
+    if (found.value.record == 0 || !sim_model_owns(s, op->evaluated_at, r->key))
         return;
     uint32_t body = body_of(op, found);
     struct read_answer a = {

@@ -149,6 +149,7 @@ static void write_here(struct sim_node *n, struct sim_op *op, const struct sim_r
     audit_admission(n, r, &made.command, admitted ? NULL : &op->answer);
     if (admitted) {
         op->held = true;
+        op->replica.served_revision = sim_served_revision(n, r);
         replica_write_request(n->replica, &op->replica, &made.command, sim_clock(n));
         audit_command(n, op, &made.command);
     } else {
@@ -412,6 +413,10 @@ static void written(struct sim *s, struct sim_client *c, struct sim_op *op)
         again(s, c, false);
         return;
     }
+    if (result->status == ERR_WRONG_SHARD || result->status == ERR_CROSS_SHARD) {
+        give_up(s, c, !c->doubt);
+        return;
+    }
     if (result->status == ERR_AGAIN) {
         waits(s, c, r);
         return;
@@ -423,10 +428,10 @@ static void written(struct sim *s, struct sim_client *c, struct sim_op *op)
     s->result->transactions += r->kind == SIM_TXN;
     s->result->replayed += result->replayed;
     /* The requests of lockers are not progress, because some pass where other writes are refused.
-     * Neither is any while there is a mirror, because a seal may still follow. */
+     * Neither is any while there is a mirror or an offer, because a seal may still follow. */
     s->succeeded += s->frozen_us > 0 && s->model.now.header.role == MIRROR_NONE &&
-                    r->kind != SIM_MIRROR && r->asked_us >= s->frozen_us &&
-                    !sim_is_locker(s, c->number);
+                    !s->model.now.header.giving && !sim_kind_is_step(r->kind) &&
+                    r->asked_us >= s->frozen_us && !sim_is_locker(s, c->number);
     c->known = true;
     c->only = 0;
     idle(s, c);
@@ -434,8 +439,9 @@ static void written(struct sim *s, struct sim_client *c, struct sim_op *op)
 
 static void note_answer(struct sim *s, const struct sim_op *op, const struct sim_record *r)
 {
-    static const char *const kinds[] = {"put",    "delete", "batch", "txn",  "upgrade", "prefer",
-                                        "mirror", "get",    "scan",  "look", "leases",  "lookup"};
+    static const char *const kinds[] = {"put",    "delete", "batch", "txn", "upgrade",
+                                        "prefer", "mirror", "shard", "get", "scan",
+                                        "look",   "leases", "lookup"};
     int code = op->answer.code ? op->answer.code : op->answer.result.status;
     if (op->answer.code != 0)
         sim_note(s, op->at, "client %u, %s k%02u: %s", r->client, kinds[r->kind], r->key,

@@ -98,6 +98,7 @@ enum command_need sim_need(const struct sim_record *r)
     if (r->kind == SIM_TXN)
         return sim_txn_need(r->txn);
     return r->kind == SIM_DELETE || r->kind == SIM_PREFER || r->kind == SIM_MIRROR ||
+                   (r->kind == SIM_SHARD && r->shard.kind != SHARD_IMPORT) ||
                    (r->kind == SIM_BATCH && r->deletes + 1 == 1u << r->span)
                ? COMMAND_FREES
                : COMMAND_ADDS;
@@ -137,6 +138,12 @@ void sim_command_make(const struct sim *s, struct sim_command *out, const struct
         sim_mirror_encode(&r->step, &out->writes);
         c->op = COMMAND_MIRROR;
         c->mirror = slice_of(out->writes.data, out->writes.len);
+        return;
+    }
+    if (r->kind == SIM_SHARD) {
+        sim_shard_encode(s, &r->shard, &out->writes);
+        c->op = COMMAND_SHARD;
+        c->shard = slice_of(out->writes.data, out->writes.len);
         return;
     }
     if (r->kind == SIM_TXN) {

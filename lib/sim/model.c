@@ -254,6 +254,8 @@ static void apply_write(struct sim *s, const struct command *c, raft_index index
         prefer(s, r, out);
     else if (c->op == COMMAND_MIRROR)
         sim_model_mirror(s, &r->step, out);
+    else if (c->op == COMMAND_SHARD)
+        sim_model_shard(s, &r->shard, out);
     else if (c->op == COMMAND_TXN)
         sim_model_txn(s, c, r->txn, out);
     else if (c->op == COMMAND_BATCH)
@@ -324,6 +326,12 @@ static bool admit_leases(struct sim *s, uint64_t record, struct sim_expected *ou
     return false;
 }
 
+static bool is_replay(const struct sim *s, const struct sim_record *r)
+{
+    const struct sim_session *known = r->session > 0 ? &s->model.sessions[r->session] : NULL;
+    return known && known->lives && r->seq == known->seq && known->result.status != SESSION_WAITS;
+}
+
 static void apply_in_session(struct sim *s, const struct entry *e, const struct command *c,
                              uint64_t record, struct sim_expected *out)
 {
@@ -338,7 +346,7 @@ static void apply_in_session(struct sim *s, const struct entry *e, const struct 
             MARK(SINCE_REFUSES);
     } else if (known->lives && c->seq < known->seq) {
         out->status = ERR_SEQ_OLD;
-    } else if (known->lives && c->seq == known->seq && known->result.status != SESSION_WAITS) {
+    } else if (is_replay(s, &s->model.records[record])) {
         *out = known->result;
         out->term = e->term;
         out->crc = e->crc;
@@ -356,12 +364,18 @@ static void apply_request(struct sim *s, const struct entry *e, const struct com
                           struct sim_expected *out)
 {
     uint64_t record = record_of(s, e, c);
-    bool writes = c->op != COMMAND_MIRROR && c->op != COMMAND_UPGRADE && c->op != COMMAND_PREFER;
+    const struct sim_record *r = &s->model.records[record];
+    bool writes = r->kind <= SIM_TXN;
     out->status = writes ? sim_model_closed(s, e->index - 1) : 0;
     if (out->status != 0)
         MARK(MIRROR_REFUSES);
     else if (writes)
-        out->status = sim_model_admit(s, &s->model.records[record]);
+        out->status = sim_model_admit(s, r);
+    if (out->status == 0 && !is_replay(s, r)) {
+        out->status = sim_model_misplaced(s, e->index - 1, r);
+        if (out->status != 0)
+            MARK(SHARD_REFUSES);
+    }
     if (out->status != 0)
         out->is_txn = c->op == COMMAND_TXN;
     else if (c->client.len > 0)
@@ -462,9 +476,11 @@ void sim_model_apply(struct sim *s, const struct entry *e)
 
 static bool result_is(const struct apply_result *r, const struct sim_expected *want)
 {
+    bool has_flags =
+        !want->is_txn && want->status != ERR_CONFLICT; /* a refused step has its reason there */
     return r->status == want->status && r->version == want->version &&
            r->existed == want->existed && r->timestamp_ms == want->timestamp_ms &&
-           (want->is_txn || sim_batch_bits(r->batch_existed) == want->batch_existed);
+           (!has_flags || sim_batch_bits(r->batch_existed) == want->batch_existed);
 }
 
 void sim_model_result(struct sim_node *n, const struct entry *e, const struct apply_result *r)

@@ -7,6 +7,7 @@
  * - auth.h: users, roles and tokens
  * - indexes.h: secondary indexes
  * - partner.h: the steps of a mirror
+ * - shards.h: the steps of a shard
  */
 #ifndef RAFTKV_SIM_MODEL_H
 #define RAFTKV_SIM_MODEL_H
@@ -15,6 +16,7 @@
 #include "lib/sim/indexes.h"
 #include "lib/sim/model_txn.h"
 #include "lib/sim/partner.h"
+#include "lib/sim/shards.h"
 #include "lib/sim/sim.h"
 
 struct sim;
@@ -31,6 +33,7 @@ enum sim_op_kind {
     SIM_UPGRADE,
     SIM_PREFER, /* `key` is the number of the zone */
     SIM_MIRROR,
+    SIM_SHARD,
     SIM_GET,
     SIM_SCAN,
     SIM_LOOK,   /* a transaction that only reads */
@@ -41,6 +44,11 @@ enum sim_op_kind {
 static inline bool sim_kind_writes(enum sim_op_kind kind)
 {
     return kind < SIM_GET;
+}
+
+static inline bool sim_kind_is_step(enum sim_op_kind kind)
+{
+    return kind == SIM_MIRROR || kind == SIM_SHARD;
 }
 
 static inline bool sim_is_session_error(int status)
@@ -90,6 +98,7 @@ struct sim_record {
     struct sim_scan scan;
     struct sim_query query;
     struct sim_mirror_step step;
+    struct sim_shard_step shard;
     uint32_t value_bytes;
     struct sim_document *document; /* its value, or NULL */
     raft_index floor;              /* the model's floor when the request began */
@@ -145,6 +154,7 @@ struct sim_after { /* the state after an entry, except for the rows */
     bool is_tick;
     uint64_t keep_bytes, standby_bytes, standby_version; /* those of that tick */
     uint64_t epoch;                                      /* of the mirror */
+    struct sim_range range;
 };
 
 struct sim_model {

@@ -139,7 +139,8 @@ static bool may_step(const struct sender *x, const struct sim_step *step)
 
 int sim_may_write(const struct sim *s, const struct sim_rules *rules, const struct sim_record *r)
 {
-    if (!rules->enabled || r->kind == SIM_UPGRADE || r->kind == SIM_PREFER || r->kind == SIM_MIRROR)
+    if (!rules->enabled || r->kind == SIM_UPGRADE || r->kind == SIM_PREFER ||
+        sim_kind_is_step(r->kind))
         return 0;
     const struct sender x = sender_of(s, rules, r->who);
     bool allowed = true;

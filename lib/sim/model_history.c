@@ -69,7 +69,9 @@ void sim_model_trim(struct sim *s, uint64_t keep_bytes)
         const struct sim_group *g = &h->groups[h->trimmed];
         uint64_t age_ms = s->model.entry.time_ms - g->last_ms;
         bool too_large = header->history_bytes - header->floor_bytes > keep_bytes;
-        if ((g->closed && i == b->tick_rows_max) || age_ms < b->history_min_ms ||
+        bool awaited = header->giving && g->last > s->model.now.standby_version &&
+                       header->history_bytes - header->floor_bytes <= s->model.now.standby_bytes;
+        if (awaited || (g->closed && i == b->tick_rows_max) || age_ms < b->history_min_ms ||
             (age_ms < s->plan.history_ms && !too_large))
             return;
         header->floor = g->last;
@@ -125,6 +127,8 @@ void sim_model_header(const struct sim_node *n, const struct state_header *h, ra
              h->role == w->role && h->revision == w->revision && h->held == w->held &&
                  h->resume_ms == w->resume_ms,
              "has a role in its mirror, or a version, that does not follow from the log");
+    SIM_MUST(n, h->shard_revision == w->shard_revision && h->giving == w->giving,
+             "has taken steps of a move that do not follow from the log");
     bool counted = w->revision == 0; /* the model has no journal, which counts as history */
     SIM_MUST(n, !counted || h->history_bytes == w->history_bytes,
              "miscounts the size of its history");

@@ -248,6 +248,7 @@ void sim_model_state(struct sim_node *n)
                   sim_model_read_leases(s, n->state, index) == 0),
              "fails to read its oldest version or its leases");
     SIM_MUST(n, sim_model_read_indexes(s, n->state, index) == 0, "fails to read its indexes");
+    SIM_MUST(n, sim_model_map(n) == 0, "fails to read its map of the shards");
     sim_model_index_rows(n);
 }
 

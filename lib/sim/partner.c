@@ -59,12 +59,13 @@ void sim_mirror_encode(const struct sim_mirror_step *step, struct buf *out)
 bool sim_partner_passes(struct sim_node *n, const struct sim_record *r)
 {
     struct sim *s = n->sim;
-    if (sim_has(s, SIM_WITH_MIRROR) && sim_chance(&s->partner, s->plan.mirror_share)) {
+    if ((sim_has(s, SIM_WITH_MIRROR) || sim_has(s, SIM_WITH_SHARDS)) &&
+        sim_chance(&s->partner, s->plan.mirror_share)) {
         kv_version now = sim_model_version_of(s, s->model.applied);
         s->partner_version = sim_draw(&s->partner, s->partner_version, now - s->partner_version);
         replica_standby_has(n->replica, s->partner_version);
     }
-    return !s->calm || r->step.kind != MIRROR_OFFER;
+    return !s->calm || (r->step.kind != MIRROR_OFFER && r->shard.kind != SHARD_OFFER);
 }
 
 /* ---- the model ---- */

@@ -25,7 +25,7 @@ struct sim_mirror_step {
 bool sim_draw_mirror(struct sim *s, struct sim_record *r);
 void sim_mirror_encode(const struct sim_mirror_step *step, struct buf *out);
 /* Called when a request arrives at a node, which may then hear from the partner. Returns false if it must be lost,
- * because it would start the mirror again after the faults. */
+ * because it would start the mirror or a move again after the faults. */
 bool sim_partner_passes(struct sim_node *n, const struct sim_record *r);
 
 void sim_model_mirror(struct sim *s, const struct sim_mirror_step *step, struct sim_expected *out);

@@ -336,6 +336,24 @@ static void draw_mirror(struct sim_plan *p, struct prng *g, const struct sim_set
         draw_later_trait(p, g, setup, SIM_WITH_MIRROR, 1);
 }
 
+/* A run with shards lacks the traits that their model does not cover. That is decided by a generator of its own,
+ * before those traits are drawn. */
+static uint64_t draw_border(struct sim_plan *p, const struct sim_setup *setup)
+{
+    static const enum sim_trait excluded[] = {SIM_WITH_TRANSACTIONS, SIM_WITH_LEASES,
+                                              SIM_WITH_LOCKS,        SIM_WITH_ADVANCE,
+                                              SIM_WITH_INDEXES,      SIM_WITH_MIRROR};
+    uint64_t without = 0;
+    struct prng g;
+    prng_seed(&g, ~setup->seed);
+    if (p->keys < 2 || !prng_chance(&g, 1, 10))
+        return 0;
+    p->border = 1 + (uint32_t)prng_below(&g, p->keys / 2);
+    for (size_t i = 0; i < sizeof(excluded) / sizeof(excluded[0]); i++)
+        without |= UINT64_C(1) << excluded[i];
+    return without;
+}
+
 struct state_header sim_first_header(const struct sim_plan *p)
 {
     return (struct state_header){.format = p->shift > 0 ? STATE_FORMAT_3 : 0,
@@ -378,11 +396,14 @@ void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
     draw_trait(p, &g, setup, SIM_WITH_MOVES);
     if (setup->clients > 0 && setup->clients < p->clients)
         p->clients = (uint32_t)setup->clients;
-    draw_format(p, &g, setup);
-    draw_users(p, &g, setup);
-    draw_indexes(p, &g, setup);
-    draw_later_trait(p, &g, setup, SIM_WITH_ZONES, 1);
-    draw_mirror(p, &g, setup);
+    struct sim_setup later = *setup;
+    later.without |= draw_border(p, setup);
+    draw_format(p, &g, &later);
+    draw_users(p, &g, &later);
+    draw_indexes(p, &g, &later);
+    draw_later_trait(p, &g, &later, SIM_WITH_ZONES, 1);
+    draw_mirror(p, &g, &later);
+    draw_later_trait(p, &g, &later, SIM_WITH_SHARDS, p->border > 0 ? 4 : 0);
 }
 
 /* ---- descriptions ---- */

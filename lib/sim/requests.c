@@ -18,7 +18,7 @@ static void draw_condition(struct sim *s, struct sim_record *r)
 /* May turn a put into a batch. It uses a separate generator. Batches cannot have conditions. */
 static void draw_batch(struct sim *s, struct sim_record *r)
 {
-    uint32_t space = s->plan.keys - r->key < SIM_SPAN_MAX ? s->plan.keys - r->key : SIM_SPAN_MAX;
+    uint32_t space = (uint32_t)sim_min(sim_keys_in_use(s) - r->key, SIM_SPAN_MAX);
     if (r->kind != SIM_PUT || r->condition != CONDITION_NONE || !sim_has(s, SIM_WITH_BATCHES) ||
         !prng_chance(&s->batches, 1, 4) ||
         (r->value_bytes + 32) * s->plan.value_scale * SIM_SPAN_MAX > LIMIT_BATCH_BYTES)
@@ -119,11 +119,11 @@ static bool asks_for_upgrade(struct sim *s)
 
 void sim_request_draw(struct sim *s, struct sim_client *c, struct sim_record *r, bool reads)
 {
-    r->key = (uint32_t)prng_below(&s->client, s->plan.keys);
+    r->key = (uint32_t)prng_below(&s->client, sim_keys_in_use(s));
     sim_draw_identity(s, c, r);
     if (c->number == SIM_PROBE) {
         draw_probe(c, r);
-    } else if (!sim_is_locker(s, c->number) && sim_draw_mirror(s, r)) {
+    } else if (!sim_is_locker(s, c->number) && (sim_draw_mirror(s, r) || sim_draw_shard(s, r))) {
         return;
     } else if (!sim_is_locker(s, c->number) && asks_for_upgrade(s)) {
         r->kind = SIM_UPGRADE;

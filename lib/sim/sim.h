@@ -129,7 +129,8 @@ enum sim_fault_kind {
     X(USERS, "users", "clients change users and roles, and write as those users")                  \
     X(INDEXES, "indexes", "clients create, drop and use indexes")                                  \
     X(ZONES, "zones", "members have zones, and clients change the preferred one")                  \
-    X(MIRROR, "mirror", "the cluster is sealed, and gives its keys to a partner for a while")
+    X(MIRROR, "mirror", "the cluster is sealed, and gives its keys to a partner for a while")      \
+    X(SHARDS, "shards", "a range of keys moves to another shard and back")
 
 enum sim_trait {
 #define SIM_TRAIT_ENUM_(id, word, sentence) SIM_WITH_##id,

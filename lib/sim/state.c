@@ -154,6 +154,9 @@ static void apply(struct sim_node *n, struct sim_work *w)
 static int read_state(struct sim_node *n, const struct sim_record *r, raft_index index)
 {
     bool upgraded = state_upgraded(state_header(n->state)); /* if not, the server refuses these */
+    int code = sim_model_map(n); /* by which the server would refuse keys that have moved */
+    if (code != 0)
+        return code;
     switch (r->kind) {
     case SIM_SCAN: return sim_model_scan(n->sim, n->state, index, &r->scan, r->at);
     case SIM_LOOK: return upgraded ? sim_model_look(n, r->txn) : 0;
