@@ -337,7 +337,11 @@ static void apply_in_session(struct sim *s, const struct entry *e, const struct 
 {
     uint32_t number = s->model.records[record].session;
     struct sim_session *known = &s->model.sessions[number];
-    bool too_late = c->has_since && c->since < s->model.now.header.forgotten;
+    const struct state_header *h = &s->model.now.header;
+    bool too_late = c->has_since && c->since < h->forgotten;
+    bool is_copy = known->used <= h->shared; /* another shard may have continued it */
+    bool may_lack_writes = ((is_copy || h->giving) && c->seq > known->seq + 1) ||
+                           (is_copy && known->result.version < h->forgotten);
     s->model.now.record = record;
     s->model.now.sessions_sum -= sim_session_sum(number, known);
     if (!known->lives && (c->seq > 1 || too_late)) {
@@ -351,8 +355,10 @@ static void apply_in_session(struct sim *s, const struct entry *e, const struct 
         out->term = e->term;
         out->crc = e->crc;
         out->replayed = true;
-        known->used_ms = s->model.entry.time_ms;
-        known->used = e->index;
+        known->used_ms = is_copy ? known->used_ms : s->model.entry.time_ms;
+        known->used = is_copy ? known->used : e->index;
+    } else if (known->lives && may_lack_writes) {
+        out->status = ERR_SESSION_UNKNOWN;
     } else if (admit_leases(s, record, out)) {
         apply_anew(s, c, known, record, out);
     }

@@ -127,7 +127,9 @@ void sim_model_header(const struct sim_node *n, const struct state_header *h, ra
              h->role == w->role && h->revision == w->revision && h->held == w->held &&
                  h->resume_ms == w->resume_ms,
              "has a role in its mirror, or a version, that does not follow from the log");
-    SIM_MUST(n, h->shard_revision == w->shard_revision && h->giving == w->giving,
+    SIM_MUST(n,
+             h->shard_revision == w->shard_revision && h->giving == w->giving &&
+                 h->shared == w->shared,
              "has taken steps of a move that do not follow from the log");
     bool counted = w->revision == 0; /* the model has no journal, which counts as history */
     SIM_MUST(n, !counted || h->history_bytes == w->history_bytes,

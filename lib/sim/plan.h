@@ -64,7 +64,7 @@ struct sim_plan {
     uint32_t crowd_share; /* of the puts, those with about as many fields as a key can have */
     uint32_t index_names;
     uint64_t index_pause_us;
-    uint32_t mirror_share;  /* of the requests to a source, the steps of its mirror or move */
+    uint32_t mirror_share;  /* of the requests to a source, the steps of its mirror */
     uint32_t border;        /* the first key of the range that moves between shards */
     uint64_t standby_bytes; /* as in struct replica_options */
     uint32_t fault_count;

@@ -4,8 +4,9 @@
 #include "lib/sim/sim_internal.h"
 
 enum {
-    SIM_AWAY_SHARE = 250, /* of the requests, the steps while the range takes no writes */
-    SIM_MAP_LAG = 4,      /* the entries by which a server's map may be behind */
+    SIM_SERVED_SHARE = 100, /* of the requests, the steps while the range takes writes */
+    SIM_AWAY_SHARE = 300,   /* and while it takes none */
+    SIM_MAP_LAG = 4,        /* the entries by which a server's map may be behind */
 };
 
 static bool is_served(const struct sim_range *range)
@@ -35,7 +36,7 @@ bool sim_draw_shard(struct sim *s, struct sim_record *r)
     struct prng *g = &s->partner;
     if (!sim_has(s, SIM_WITH_SHARDS) || !sim_model_upgraded(s) ||
         !(s->calm ? s->model.now.header.giving
-                  : sim_chance(g, is_served(now) ? s->plan.mirror_share : SIM_AWAY_SHARE)))
+                  : sim_chance(g, is_served(now) ? SIM_SERVED_SHARE : SIM_AWAY_SHARE)))
         return false;
     enum shard_step_kind kind = script[now->state][s->calm ? 0 : prng_below(g, 4)];
     if (kind == SHARD_OFFER && now->foreign)
@@ -178,10 +179,11 @@ static bool take(struct sim *s, const struct sim_shard_step *step)
 void sim_model_shard(struct sim *s, const struct sim_shard_step *step, struct sim_expected *out)
 {
     struct sim_after *now = &s->model.now;
-    if (is_taken(now, step))
+    out->status = is_taken(now, step) ? 0 : ERR_CONFLICT;
+    if (out->status == 0 && (now->header.giving || step->kind == SHARD_IMPORT))
+        now->header.shared = s->model.entry.index;
+    if (out->status == 0)
         now->header.shard_revision += take(s, step);
-    else
-        out->status = ERR_CONFLICT;
     now->header.giving = now->range.state == MOVE_OFFERED || now->range.state == MOVE_SEALED;
     out->version = s->model.entry.version;
     out->timestamp_ms = 0;
