@@ -336,8 +336,8 @@ static void draw_mirror(struct sim_plan *p, struct prng *g, const struct sim_set
         draw_later_trait(p, g, setup, SIM_WITH_MIRROR, 1);
 }
 
-/* A run with shards lacks the traits that their model does not cover. That is decided by a generator of its own,
- * before those traits are drawn. */
+/* A run with shards has many plain puts and cached reads. Returns the traits that it must lack, because their model
+ * does not cover moves. This comes before those are drawn, so it has a generator of its own. */
 static uint64_t draw_border(struct sim_plan *p, const struct sim_setup *setup)
 {
     static const enum sim_trait excluded[] = {SIM_WITH_TRANSACTIONS, SIM_WITH_LEASES,
@@ -348,7 +348,11 @@ static uint64_t draw_border(struct sim_plan *p, const struct sim_setup *setup)
     prng_seed(&g, ~setup->seed);
     if (p->keys < 2 || !prng_chance(&g, 1, 10))
         return 0;
-    p->border = 1 + (uint32_t)prng_below(&g, p->keys / 2);
+    p->border = 1 + (uint32_t)prng_below(&g, p->keys - 1);
+    p->read_cache_bytes = 16384;
+    p->cache_bytes = 1 << 20;
+    p->session_share = 300;
+    p->think_us = sim_min(p->think_us, 10000);
     for (size_t i = 0; i < sizeof(excluded) / sizeof(excluded[0]); i++)
         without |= UINT64_C(1) << excluded[i];
     return without;

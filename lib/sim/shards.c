@@ -3,16 +3,7 @@
 #include "lib/kv/shard_page.h"
 #include "lib/sim/sim_internal.h"
 
-enum {
-    SIM_SERVED_SHARE = 100, /* of the requests, the steps while the range takes writes */
-    SIM_AWAY_SHARE = 300,   /* and while it takes none */
-    SIM_MAP_LAG = 4,        /* the entries by which a server's map may be behind */
-};
-
-static bool is_served(const struct sim_range *range)
-{
-    return !range->foreign && range->state != MOVE_SEALED;
-}
+enum { SIM_MAP_LAG = 4 }; /* the entries by which a server's map may be behind */
 
 static struct sim_range range_at(const struct sim *s, raft_index index)
 {
@@ -21,13 +12,17 @@ static struct sim_range range_at(const struct sim *s, raft_index index)
 
 /* ---- the script ---- */
 
-static const enum shard_step_kind script[MOVE_STATES][4] = {
-    [MOVE_IDLE] = {SHARD_OFFER, SHARD_OFFER, SHARD_OFFER, SHARD_OFFER},
-    [MOVE_OFFERED] = {SHARD_CANCEL, SHARD_SEAL, SHARD_SEAL, SHARD_SEAL},
-    [MOVE_SEALED] = {SHARD_CANCEL, SHARD_THAW, SHARD_GIVE, SHARD_GIVE},
-    [MOVE_GIVEN] = {SHARD_RELEASE, SHARD_RELEASE, SHARD_RELEASE, SHARD_RELEASE},
-    [MOVE_PURGING] = {SHARD_PURGE, SHARD_PURGE, SHARD_PURGE, SHARD_PURGE},
-    [MOVE_INCOMING] = {SHARD_DROP, SHARD_IMPORT, SHARD_OPEN, SHARD_OPEN},
+/* The states before and after GIVE last longest, so that reads fill the cache and come back to it. */
+static const struct {
+    uint32_t share; /* of the requests, the steps */
+    enum shard_step_kind kinds[4];
+} script[MOVE_STATES] = {
+    [MOVE_IDLE] = {200, {SHARD_OFFER, SHARD_OFFER, SHARD_OFFER, SHARD_OFFER}},
+    [MOVE_OFFERED] = {200, {SHARD_CANCEL, SHARD_SEAL, SHARD_SEAL, SHARD_SEAL}},
+    [MOVE_SEALED] = {40, {SHARD_CANCEL, SHARD_THAW, SHARD_GIVE, SHARD_GIVE}},
+    [MOVE_GIVEN] = {30, {SHARD_RELEASE, SHARD_RELEASE, SHARD_RELEASE, SHARD_RELEASE}},
+    [MOVE_PURGING] = {400, {SHARD_PURGE, SHARD_PURGE, SHARD_PURGE, SHARD_PURGE}},
+    [MOVE_INCOMING] = {400, {SHARD_DROP, SHARD_IMPORT, SHARD_OPEN, SHARD_OPEN}},
 };
 
 bool sim_draw_shard(struct sim *s, struct sim_record *r)
@@ -35,15 +30,16 @@ bool sim_draw_shard(struct sim *s, struct sim_record *r)
     const struct sim_range *now = &s->model.now.range;
     struct prng *g = &s->partner;
     if (!sim_has(s, SIM_WITH_SHARDS) || !sim_model_upgraded(s) ||
-        !(s->calm ? s->model.now.header.giving
-                  : sim_chance(g, is_served(now) ? SIM_SERVED_SHARE : SIM_AWAY_SHARE)))
+        !(s->calm ? s->model.now.header.giving : sim_chance(g, script[now->state].share)))
         return false;
-    enum shard_step_kind kind = script[now->state][s->calm ? 0 : prng_below(g, 4)];
+    enum shard_step_kind kind = script[now->state].kinds[s->calm ? 0 : prng_below(g, 4)];
     if (kind == SHARD_OFFER && now->foreign)
         kind = SHARD_EXPECT;
     else if (now->state == MOVE_INCOMING && now->pages == 0)
         kind = SHARD_IMPORT;
     kv_version last = sim_max(now->epoch, sim_max(now->id, now->sealed));
+    if (prng_chance(g, 3, 4)) /* the partner is ahead */
+        last = sim_max(last, sim_model_version_of(s, s->model.applied));
     r->kind = SIM_SHARD;
     r->who = (struct identity){0};
     r->shard = (struct sim_shard_step){kind, *now, last + (UINT64_C(1) << prng_below(g, 12))};
@@ -198,7 +194,8 @@ int sim_model_misplaced(const struct sim *s, raft_index index, const struct sim_
 {
     const struct sim_range range = range_at(s, index);
     uint32_t last = r->key + (r->kind == SIM_BATCH ? r->span - 1 : 0);
-    if (r->kind > SIM_BATCH || last < s->plan.border || is_served(&range))
+    if (r->kind > SIM_BATCH || last < s->plan.border ||
+        (!range.foreign && range.state != MOVE_SEALED))
         return 0;
     return !range.foreign            ? ERR_MOVING
            : r->key < s->plan.border ? ERR_CROSS_SHARD
