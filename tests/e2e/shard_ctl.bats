@@ -60,4 +60,6 @@ restore() {
     at cd shard adopt
     at c put pear 3
     [ "$(at d get apple)$(at d get pear)$(at a get pear)" = 132 ]
+    cursor=$(curl -sf "$(site_urls c)/kv" | jq -r .next)
+    curl -s "$(site_urls c)/kv?cursor=$cursor" | jq -e '[.items[].key] == ["pear"]'
 }
