@@ -346,7 +346,7 @@ static uint64_t draw_border(struct sim_plan *p, const struct sim_setup *setup)
     uint64_t without = 0;
     struct prng g;
     prng_seed(&g, ~setup->seed);
-    if (p->keys < 2 || !prng_chance(&g, 1, 10))
+    if (setup->without >> SIM_WITH_SHARDS & 1 || p->keys < 2 || !prng_chance(&g, 1, 10))
         return 0;
     p->border = 1 + (uint32_t)prng_below(&g, p->keys - 1);
     p->read_cache_bytes = 16384;

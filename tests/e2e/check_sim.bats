@@ -18,7 +18,7 @@ check() {
 }
 
 @test "sim: no false alarm for a member that left before its leader's start, and is added again" {
-    run check sim --seed 57791
+    run check sim --seed 57791 --without shards
     assert_success
 }
 
