@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "cmd/raftkv-ctl/mirror.h"
+#include "cmd/raftkv-ctl/shard.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/secret.h"
@@ -100,7 +101,13 @@ static int choose_source(struct start *s, struct sites *sites, struct err *err)
 static int check_source(const struct start *s, struct err *err)
 {
     const struct mirror_side *side = &s->source->mirror.side;
+    struct survey *shards = survey_if_sharded(s->c, s->source->client);
+    const bool sharded = shards != NULL;
     char id[HEX128_BYTES];
+    survey_free(shards);
+    if (sharded)
+        return err_set(err, ERR_CONFLICT,
+                       "the source is or has been a shard, and cannot have a standby");
     if (side->role == MIRROR_NONE ||
         (side->role != MIRROR_PROMOTED && digest_equal(side->partner, s->standby.cluster)))
         return 0;

@@ -114,6 +114,8 @@ enum { SHOWN_RANGE_BYTES = 2 * SHOWN_KEY_BYTES + 32 };
 const char *shown_range(struct key_range range, char out[SHOWN_RANGE_BYTES]);
 /* Appends the ranges of the map that belong to `owner`, as a JSON array. */
 void put_ranges(const struct shard_map *map, struct digest owner, struct buf *out);
+/* Returns the value of raftkv_NAME in the text of GET /metrics, or 0. */
+double shard_metric(const struct buf *text, const char *name);
 void shard_print_json(const struct shard *s);
 /* Describes what the cluster is doing, or returns false if it just serves. */
 bool shard_describe(const struct survey *v, const struct shard *s, struct err *text);

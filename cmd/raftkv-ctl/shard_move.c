@@ -12,7 +12,10 @@
 #include "lib/client/auth_options.h"
 #include "lib/client/credentials.h"
 
-enum { SETTLE_US = 2000000 }; /* a delay that ends within this time is not worth a note */
+enum {
+    SETTLE_US = 2000000, /* a delay that ends within this time is not worth a note */
+    NOTE_US = 10000000,  /* between two notes */
+};
 
 struct move {
     struct ctl *c;
@@ -40,8 +43,11 @@ static int target_failed(int code, struct err *err)
 
 static bool wait_for(struct move *m, const char *reason)
 {
-    if (clock_now_us() >= m->settled_us)
+    /* The reason changes with each member that a leader tries. */
+    if (clock_now_us() >= m->settled_us) {
         waiting_explain(&m->progress, reason);
+        m->settled_us = reason[0] ? clock_now_us() + NOTE_US : 0;
+    }
     return poll_wait(m->deadline_us);
 }
 
@@ -98,20 +104,30 @@ static int find_source(struct move *m, struct err *err)
                    shown_bytes(limit, key));
 }
 
+/* The number of keys is that of the last flush, but the history has the later ones. */
+static bool shows_use(const struct buf *metrics)
+{
+    static const char *const names[] = {"keys", "history_bytes", "leases",
+                                        "indexes{state=\"building\"}", "indexes{state=\"ready\"}"};
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+        if (shard_metric(metrics, names[i]) > 0)
+            return true;
+    return false;
+}
+
 /* A target that joins the store takes its users, and also whether it asks for them. */
 static int check_newcomer(struct move *m, struct err *err)
 {
     struct ctl *c = m->c;
-    struct api_node node;
     bool source = false, target = false;
-    int code = client_read(m->target->client, "/node", &c->reply, err);
-    code = code ? code : api_node_decode(ctl_body(c), &node, err);
+    int code = client_text_from(m->target->client, m->target->at, "/metrics", &c->reply, err);
+    bool used = code == 0 && shows_use(&c->reply.body);
     code = code ? code : ctl_auth_enabled(c, m->target->client, &target, err);
     if (code != 0)
         return target_failed(code, err);
-    if (node.keys > 0)
+    if (used)
         return target_failed(err_set(err, ERR_CONFLICT,
-                                     "it has keys of its own; give --to the "
+                                     "it has or has had keys, leases or indexes; give --to the "
                                      "endpoints of a new, empty cluster"),
                              err);
     code = target ? ctl_auth_enabled(c, m->source->client, &source, err) : 0;

@@ -106,7 +106,7 @@ struct figures {
     double keys, bytes, writes, reads; /* the last two are totals, or rates after take_rates */
 };
 
-static double metric(const struct buf *text, const char *name)
+double shard_metric(const struct buf *text, const char *name)
 {
     char line[64];
     int len = snprintf(line, sizeof(line), "\nraftkv_%s ", name);
@@ -121,14 +121,14 @@ static struct figures measure(struct shard *s)
     if (!s->answers || client_text_from(s->client, s->at, "/metrics", &s->reply, &ignored) != 0 ||
         s->reply.status != 200)
         return (struct figures){0};
-    return (struct figures){.known = true,
-                            .at_us = clock_now_us(),
-                            .keys = metric(text, "keys"),
-                            .bytes = metric(text, "kv_file_bytes") + metric(text, "kv_wal_bytes"),
-                            .writes = metric(text, "proposals_total"),
-                            .reads = metric(text, "reads_index_total") +
-                                     metric(text, "reads_lease_total") +
-                                     metric(text, "reads_stale_total")};
+    return (struct figures){
+        .known = true,
+        .at_us = clock_now_us(),
+        .keys = shard_metric(text, "keys"),
+        .bytes = shard_metric(text, "kv_file_bytes") + shard_metric(text, "kv_wal_bytes"),
+        .writes = shard_metric(text, "proposals_total"),
+        .reads = shard_metric(text, "reads_index_total") + shard_metric(text, "reads_lease_total") +
+                 shard_metric(text, "reads_stale_total")};
 }
 
 static void take_rates(const struct survey *v, struct figures *all)

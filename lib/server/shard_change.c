@@ -59,10 +59,12 @@ static void taken(struct shards *h, enum shard_refusal refusal, const struct api
 {
     static const struct api_request status = {.op = API_SHARDS};
     struct api_call *call = argument;
-    if (e)
-        api_finish_error(call, e);
-    else if (refusal != SHARD_TAKEN)
-        api_refuse(call, ERR_CONFLICT, "%s", shard_refusal_texts[refusal]);
+    struct api_error refused;
+    api_error_set(&refused, ERR_CONFLICT, call->refused_outcome, "%s",
+                  shard_refusal_texts[refusal]);
+    refused.retryable = refusal == SHARD_BUSY;
+    if (e || refusal != SHARD_TAKEN)
+        api_finish_error(call, e ? e : &refused);
     else
         trip_begin(h, call, &status, &(struct trip_plan){.here = true}, describe, call);
 }
