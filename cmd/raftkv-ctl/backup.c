@@ -150,17 +150,21 @@ void backup_report(const struct ctl *c, const struct backup_options *how,
     print_result(stdout, c, result);
 }
 
-/* Returns false unless a directory was given for a sharded store. */
+/* Returns false unless a directory was given for a sharded store. With --keep, a shard that owns all keys is
+ * treated like any cluster. */
 static bool run_for_shards(struct ctl *c, const struct backup_options *how, int *status)
 {
     const size_t len = strlen(how->path);
     struct err err;
-    if (one_shard || keep > 0 || len == 0 || how->path[len - 1] != '/')
+    if (one_shard || len == 0 || (keep == 0 && how->path[len - 1] != '/'))
         return false;
     struct survey *v = survey_if_sharded(c, c->client);
-    if (!v)
+    if (!v || (keep > 0 && shard_owns_row(v->list[0]->map, v->view->rows) &&
+               shard_run_of(v->view, v->view->rows).high.len == 0)) {
+        survey_free(v);
         return false;
-    int code = backup_shards(v, how, &err);
+    }
+    int code = backup_shards(v, how, keep, &err);
     clear(how->self);
     survey_free(v);
     *status = code ? ctl_failed(c, code, &err, NULL) : EXIT_DONE;
@@ -221,7 +225,7 @@ const struct ctl_command backup_command = {
             .footer = "FILE may be a pipe, or - for standard output. The exit status is 0 only if "
                       "the backup\n"
                       "was read back, matches the state of a majority, and was written in full.\n"
-                      "A sharded store needs a new directory, written with a slash at its end.\n",
+                      "A sharded store needs --keep, or a new directory with a slash at its end.\n",
             .operands_min = 1,
             .operands_max = 1,
         },

@@ -2,16 +2,22 @@
  * The backup of a sharded store: a file for each shard, and a manifest. The manifest is written last, so
  * a directory that has one is complete.
  */
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "cmd/raftkv-ctl/shard.h"
+#include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/base/opt.h"
 #include "lib/verify/backup.h"
 
 #define MANIFEST "manifest.json"
@@ -26,10 +32,10 @@ struct set {
     struct shard_map *maps[SURVEY_MAX]; /* as the files have them */
 };
 
-static int fail(const struct set *set, const char *what, struct err *err)
+static int fail(const char *path, const char *what, struct err *err)
 {
     int code = errno == ENOENT || errno == ENOTDIR ? ERR_USAGE : ERR_IO;
-    return err_errno(err, code, errno, "%s: cannot %s", set->how->path, what);
+    return err_errno(err, code, errno, "%s: cannot %s", path, what);
 }
 
 static void forget_files(struct set *set, bool remove)
@@ -55,7 +61,7 @@ static int fetch_file(struct set *set, const struct shard *s, struct err *err)
     how.path = path;
     how.endpoints = (const char *)s->endpoints.data;
     how.cluster = s->name;
-    how.whole_store = false;
+    how.whole_store = how.is_directory = false;
     int code = backup_fetch(&how, file, err);
     if (code != 0)
         return err_prefix(err, "the shard at %s", shard_url(s));
@@ -130,7 +136,7 @@ static int write_manifest(const struct set *set, const struct buf *text, struct 
     bool done = fd >= 0 && write(fd, text->data, text->len) == (ssize_t)text->len &&
                 fsync(fd) == 0 && renameat(dir, part, dir, MANIFEST) == 0 &&
                 (fsync(dir) == 0 || errno == EINVAL);
-    int code = done ? 0 : fail(set, "write the manifest", err);
+    int code = done ? 0 : fail(set->how->path, "write the manifest", err);
     if (fd >= 0)
         close(fd);
     if (!done) {
@@ -165,7 +171,7 @@ static int fill(struct set *set, struct survey *v, struct err *err)
     return code;
 }
 
-int backup_shards(struct survey *v, const struct backup_options *how, struct err *err)
+static int write_set(struct survey *v, const struct backup_options *how, struct err *err)
 {
     struct set *set = mem_zalloc(sizeof(*set));
     const bool made = mkdir(how->path, 0700) == 0;
@@ -174,7 +180,7 @@ int backup_shards(struct survey *v, const struct backup_options *how, struct err
     set->directory =
         made || errno == EEXIST ? open(how->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
     if (set->directory < 0)
-        code = fail(set, "create the directory", err);
+        code = fail(how->path, "create the directory", err);
     else if (faccessat(set->directory, MANIFEST, F_OK, 0) == 0)
         code = err_set(err, ERR_USAGE, "%s has a backup already; give a new directory", how->path);
     else
@@ -186,4 +192,110 @@ int backup_shards(struct survey *v, const struct backup_options *how, struct err
         rmdir(how->path);
     mem_free(set);
     return code;
+}
+
+/* ---- a directory of such backups, which are numbered because the clock can go backwards ---- */
+
+#define SET_NAME "raftkv-????????T??????Z-"
+
+/* Returns 0 for any other name. */
+static uint64_t number_of(const char *name)
+{
+    uint64_t number;
+    bool fits = fnmatch(SET_NAME "[1-9]*", name, 0) == 0 &&
+                opt_parse_uint(name + strlen(SET_NAME), &number) == 0;
+    return fits ? number : 0;
+}
+
+static int is_set(const struct dirent *entry)
+{
+    return number_of(entry->d_name) > 0;
+}
+
+static int newest_first(const struct dirent **a, const struct dirent **b)
+{
+    const uint64_t x = number_of((*a)->d_name), y = number_of((*b)->d_name);
+    return x > y ? -1 : x < y;
+}
+
+static int read_set(struct set *set, const char *directory, bool prove, struct err *err)
+{
+    char path[PATH_MAX + 32];
+    snprintf(path, sizeof(path), "%s" MANIFEST, directory);
+    int code = access(path, F_OK) == 0 ? 0 : err_errno(err, ERR_IO, errno, "%s", path);
+    while (code == 0 && set->count < SURVEY_MAX) {
+        struct backup_result *file = &set->files[set->count];
+        snprintf(path, sizeof(path), "%sshard%zu.db", directory, set->count + 1);
+        if (set->count > 0 && access(path, F_OK) != 0)
+            break;
+        file->path = mem_dup(path, strlen(path) + 1);
+        set->maps[set->count] = shard_map_new();
+        code = backup_read_shards(path, set->maps[set->count++], err);
+        if (code == 0 && set->maps[set->count - 1]->revision == 0)
+            code = err_set(err, ERR_CORRUPT, "%s is not the backup of a shard", path);
+        code = code || !prove ? code : backup_prove(path, &file->facts, err);
+    }
+    if (code == 0 && check_cover(set, err) != 0)
+        return err_set(err, ERR_CORRUPT, "%s lacks the file of a shard", directory);
+    return code;
+}
+
+/* Deletes the backup unless it is `needed`, and returns whether it is an intact one of this store. */
+static bool keep_set(const struct backup_options *how, const char *name, struct digest store,
+                     bool needed)
+{
+    struct set *set = mem_zalloc(sizeof(*set));
+    char directory[PATH_MAX], manifest[PATH_MAX + 32];
+    struct stat st;
+    struct err why = {0};
+    snprintf(directory, sizeof(directory), "%s/%s", how->path, name);
+    bool ours = lstat(directory, &st) == 0 && S_ISDIR(st.st_mode);
+    snprintf(directory, sizeof(directory), "%s/%s/", how->path, name);
+    snprintf(manifest, sizeof(manifest), "%s" MANIFEST, directory);
+    if (ours && read_set(set, directory, needed, &why) != 0) {
+        err_prefix(&why, "this backup failed its check, so it is neither counted nor deleted");
+        how->note(how->self, &why);
+        ours = false;
+    }
+    ours = ours && digest_equal(set->maps[0]->store, store);
+    forget_files(set, ours && !needed && unlink(manifest) == 0);
+    if (ours && !needed && rmdir(directory) != 0) {
+        err_errno(&why, ERR_IO, errno, "%s: cannot delete", directory);
+        how->note(how->self, &why);
+    }
+    mem_free(set);
+    return ours;
+}
+
+static int write_and_keep(struct survey *v, const struct backup_options *how, uint64_t keep,
+                          struct err *err)
+{
+    struct backup_options one = *how;
+    struct dirent **older;
+    char name[BACKUP_NAME_BYTES], path[PATH_MAX];
+    if (strlen(how->path) + 2 * sizeof(name) > sizeof(path))
+        return err_set(err, ERR_USAGE, "the name of the directory is too long");
+    int count = mkdir(how->path, 0700) == 0 || errno == EEXIST
+                    ? scandir(how->path, &older, is_set, newest_first)
+                    : -1;
+    if (count < 0)
+        return fail(how->path, "create the directory", err);
+    backup_name(clock_wall_ms(), count > 0 ? number_of(older[0]->d_name) + 1 : 1, name);
+    snprintf(path, sizeof(path), "%s/%.*s/", how->path, (int)strcspn(name, "."), name);
+    one.path = path;
+    int code = write_set(v, &one, err);
+    uint64_t whole = 1;
+    for (int i = 0; i < count; i++) {
+        if (code == 0)
+            whole += keep_set(how, older[i]->d_name, v->list[0]->map->store, whole < keep);
+        free(older[i]);
+    }
+    free((void *)older);
+    return code;
+}
+
+int backup_shards(struct survey *v, const struct backup_options *how, uint64_t keep,
+                  struct err *err)
+{
+    return keep > 0 ? write_and_keep(v, how, keep, err) : write_set(v, how, err);
 }

@@ -127,7 +127,9 @@ struct backup_options;
 struct backup_result;
 void backup_report(const struct ctl *c, const struct backup_options *how,
                    const struct backup_result *result);
-/* Backs up all shards into the directory how->path, which ends with a slash. */
-int backup_shards(struct survey *v, const struct backup_options *how, struct err *err);
+/* Backs up all shards into the directory how->path, which ends with a slash. Unless `keep` is 0, it makes
+ * a new directory in that one, and deletes all but that many of those. */
+int backup_shards(struct survey *v, const struct backup_options *how, uint64_t keep,
+                  struct err *err);
 
 #endif
