@@ -115,6 +115,8 @@ static bool is_repetition(const struct doctor *d, const char *problem)
         return d->other_cluster_told;
     if (strncmp(problem, "the mirror ", strlen("the mirror ")) == 0)
         return d->mirror.problem[0] != '\0'; /* doctor_examine_mirror reports it */
+    if (strcmp(problem, shard_refusal_texts[SHARD_DETACHED]) == 0)
+        return doctor_is_detached(d); /* doctor_examine_shards reports it */
     if (doctor_has_command(problem))
         return false;
     for (uint32_t i = 0; i < d->status.member_count; i++) {
@@ -162,7 +164,10 @@ static bool report_problems(struct doctor *d)
 static int verify_progress(struct doctor *d, struct err *err)
 {
     const struct sighting *s = d->health.leader;
-    int code = client_probe_write_at(s->client, s->at, &d->reply, err);
+    struct slice key = slice_str("raftkv-probe");
+    if (!doctor_choose_key(d, &key))
+        return 0;
+    int code = client_probe_write_at(s->client, s->at, key, &d->reply, err);
     d->write_denied = code == ERR_FORBIDDEN;
     if (d->write_denied || code == ERR_STANDBY || code == ERR_MOVING || code == ERR_WRONG_SHARD)
         return 0;
@@ -186,6 +191,8 @@ static bool examine_writes(struct doctor *d)
                         "an election may be in progress: run doctor again");
         return false;
     }
+    if (doctor_is_detached(d))
+        return false;
     if (!d->health.writable && mirror_takes_writes(d->mirror.side.role))
         err_set(&err, 0, "the leader %s reports that it is not writable", d->status.leader);
     else if (verify_progress(d, &err) == 0)
@@ -333,7 +340,7 @@ static const char upgrade_note[] =
     "every member runs this release and none needs to go back, run: raftkv-ctl upgrade";
 static const char write_note[] =
     "not checked: whether a write commits; the leader says so, but the trial needs the rights to "
-    "read and write the key raftkv-probe";
+    "read and write the key raftkv-probe, or the lowest key of a shard that does not own that";
 
 void doctor_note(const struct doctor *d, unsigned *count, const char *text)
 {

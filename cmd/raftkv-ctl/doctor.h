@@ -112,6 +112,9 @@ void doctor_examine_endpoints(struct doctor *d);
 
 void doctor_survey_shards(struct doctor *d);
 bool doctor_is_other_shard(const struct doctor *d, const struct sighting *s);
+bool doctor_is_detached(const struct doctor *d);
+/* Replaces a key of another shard by one of the examined cluster. Returns false if that owns none. */
+bool doctor_choose_key(const struct doctor *d, struct slice *key);
 void doctor_examine_shards(struct doctor *d);
 
 /* ---- doctor_zones.c ---- */

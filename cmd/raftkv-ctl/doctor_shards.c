@@ -5,6 +5,7 @@
 #include "cmd/raftkv-ctl/doctor.h"
 #include "cmd/raftkv-ctl/shard.h"
 #include "lib/base/clock.h"
+#include "lib/json/walk.h"
 
 enum { CATALOG_US = 2000000 }; /* a change of the catalog reaches all shards within this time */
 
@@ -22,6 +23,47 @@ bool doctor_is_other_shard(const struct doctor *d, const struct sighting *s)
         theirs |= strcmp(d->shards->list[i]->name, s->cluster) == 0;
     }
     return ours && theirs && s->answers && strcmp(s->cluster, d->cluster) != 0;
+}
+
+static const struct shard_map *own_map(const struct doctor *d)
+{
+    const struct shard *s = d->shards ? survey_find(d->shards, d->status.cluster) : NULL;
+    return s && s->answers ? s->map : NULL;
+}
+
+bool doctor_is_detached(const struct doctor *d)
+{
+    return own_map(d) && own_map(d)->detached;
+}
+
+bool doctor_choose_key(const struct doctor *d, struct slice *key)
+{
+    const struct shard_map *map = own_map(d);
+    for (uint32_t i = 0; map && !shard_owns(map, *key); i++) {
+        if (i == map->row_count)
+            return false;
+        *key = i > 0 ? shard_key(&map->rows[i].start) : slice_of("\1", 1);
+    }
+    return true;
+}
+
+static int take_problem(void *problem, const char *path, struct slice text)
+{
+    if (strcmp(path, "problems[0]") == 0)
+        err_set(problem, ERR_CONFLICT, "%.*s", (int)text.len, (const char *)text.data);
+    return 0;
+}
+
+static void examine_health(struct doctor *d, struct shard *s)
+{
+    struct err problem = {0}, ignored;
+    if (client_read_from(s->client, s->at, "/health", &s->reply, &ignored) != 0 ||
+        json_walk(slice_of(s->reply.body.data, s->reply.body.len), take_problem, &problem,
+                  &ignored) != 0 ||
+        problem.code == 0)
+        return;
+    err_prefix(&problem, "the shard at %s reports", shard_url(s));
+    doctor_find(d, "shards", problem.text, "run doctor with the endpoints of that shard");
 }
 
 static void examine_move(struct doctor *d, const struct shard *s, const char *doing)
@@ -68,6 +110,8 @@ void doctor_examine_shards(struct doctor *d)
         const bool special = shard_describe(v, s, &what);
         if (!s->asked || (!s->has_leader && strcmp(s->name, d->cluster) == 0))
             continue;
+        if (s->answers && s->has_leader && !s->map->detached && strcmp(s->name, d->cluster) != 0)
+            examine_health(d, s);
         if (!s->answers || !s->has_leader)
             doctor_find(d, "shards", what.text, "run doctor with the endpoints of that shard");
         else if (s->map->detached)

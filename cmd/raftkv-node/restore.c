@@ -70,6 +70,9 @@ static void tell(const char *file, const struct restored *r)
     const char *advice = restore_mirror_advice(r);
     if (advice)
         printf("%s\n", advice);
+    if (r->header.detached)
+        printf("The former cluster was a shard, so this one serves no keys until 'raftkv-ctl shard "
+               "adopt' has returned it to its store; see raftkv-shards(7).\n");
     printf("If a majority of the former cluster still serves, leave those members as they are: "
            "they have writes that this backup lacks. Move %s away, start this node with --standby "
            "in place of --cluster or --join, and run: raftkv-ctl --endpoints URL-OF-A-MEMBER "

@@ -412,19 +412,23 @@ int client_upgrade(struct client *c, struct client_reply *reply, struct err *err
     return client_call(c, &call, reply, err);
 }
 
-int client_probe_write_at(struct client *c, size_t endpoint, struct client_reply *reply,
-                          struct err *err)
+int client_probe_write_at(struct client *c, size_t endpoint, struct slice key,
+                          struct client_reply *reply, struct err *err)
 {
+    struct buf target;
+    target_init(&target, "/kv/");
+    int code = target_add(&target, "", key, err);
     struct call call = {.kind = CALL_CHANGE,
                         .method = "DELETE",
-                        .target = "/kv/raftkv-probe",
+                        .target = (const char *)target.data,
                         .pass_timeout = true,
                         .pinned = true,
                         .condition = CONDITION_VERSION,
                         /* a version that no log index reaches */
                         .expected = (UINT64_C(1) << 53) - 1,
                         .accept = accept_object};
-    int code = client_call_at(c, endpoint, &call, reply, err);
+    code = code ? code : client_call_at(c, endpoint, &call, reply, err);
+    buf_release(&target);
     return code == ERR_PRECONDITION_FAILED ? 0 : code;
 }
 

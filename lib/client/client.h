@@ -239,10 +239,10 @@ int client_upgrade(struct client *c, struct client_reply *reply, struct err *err
 int client_change_at(struct client *c, size_t endpoint, enum client_change change, const char *path,
                      struct slice body, struct client_reply *reply, struct err *err);
 
-/* Sends that endpoint a delete whose condition never holds. It changes no key, but has to be
+/* Sends that endpoint a delete whose condition never holds. It does not change the key, but has to be
  * committed and applied like any write. Returns 0 if it was. */
-int client_probe_write_at(struct client *c, size_t endpoint, struct client_reply *reply,
-                          struct err *err);
+int client_probe_write_at(struct client *c, size_t endpoint, struct slice key,
+                          struct client_reply *reply, struct err *err);
 
 static inline bool client_denied(int code)
 {

@@ -30,14 +30,22 @@ static enum mirror_role role_of(const struct server *s)
     return replica ? (enum mirror_role)replica_header(replica)->role : MIRROR_NONE;
 }
 
+static bool is_detached(const struct server *s)
+{
+    const struct replica *replica = member_replica(s->member);
+    return replica && replica_header(replica)->detached;
+}
+
 bool server_primary(const struct server *s, struct buf *checks)
 {
     enum mirror_role role = role_of(s);
+    if (checks && is_detached(s))
+        buf_printf(checks, "[-]primary %s\n", shard_refusal_texts[SHARD_DETACHED]);
     if (checks && !mirror_owns(role))
         buf_printf(checks,
                    "[-]primary another cluster owns the keys, and the role of this one is %s\n",
                    mirror_role_names[role]);
-    return mirror_owns(role);
+    return mirror_owns(role) && !is_detached(s);
 }
 
 /* ---- health ---- */
@@ -49,7 +57,12 @@ static void finish_health(struct server *s, struct api_call *call, const struct 
     struct buf problems;
     buf_init(&problems, API_REPORT_BYTES);
     member_health(s->member, &health, &problems);
-    health.writable &= mirror_takes_writes(role_of(s));
+    health.writable &= mirror_takes_writes(role_of(s)) && !is_detached(s);
+    if (is_detached(s)) {
+        buf_append_str(&problems, shard_refusal_texts[SHARD_DETACHED]);
+        buf_append_byte(&problems, '\0');
+        health.status = health.serves ? "degraded" : health.status;
+    }
     if (mirror && mirror->problem[0]) {
         buf_printf(&problems, "the mirror %s: %s",
                    mirror->broken ? "is broken" : "does not advance", mirror->problem);
@@ -109,8 +122,8 @@ void report_ready(struct server *s, struct api_call *call)
     struct buf checks;
     struct api_readiness readiness = readiness_now(s, &checks);
     if (call->request.primary && readiness.ready && !server_primary(s, &checks))
-        readiness =
-            (struct api_readiness){.code = ERR_STANDBY, .checks = (const char *)checks.data};
+        readiness = (struct api_readiness){.code = is_detached(s) ? ERR_REMOVED : ERR_STANDBY,
+                                           .checks = (const char *)checks.data};
     api_finish(call, &(struct api_response){.readiness = &readiness});
     buf_release(&checks);
 }
