@@ -211,11 +211,20 @@ static void note_trouble(struct shard_peer *p, const char *what, const char *why
         snprintf(h->watch.trouble, sizeof(h->watch.trouble), "%s: %.240s", what, why);
 }
 
+/* A cluster that has retired stays in the map for the sake of its history. */
+static bool is_awaited(const struct shard_map *map, struct digest cluster)
+{
+    bool awaited = is_partner(map, cluster);
+    for (uint32_t i = 0; i < map->row_count && !awaited; i++)
+        awaited = digest_equal(map->rows[i].owner, cluster);
+    return awaited;
+}
+
 static void failed(struct shard_peer *p, const char *why)
 {
     note_trouble(p, p->url, why);
     p->url[0] = '\0';
-    p->ask_us = clock_now_us() + PAUSE_FAILED_US;
+    p->ask_us = clock_now_us() + (is_awaited(p->shards->map, p->id) ? PAUSE_FAILED_US : PAUSE_US);
 }
 
 /* The peer counts as being asked until its data has been stored. */
