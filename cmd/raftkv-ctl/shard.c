@@ -17,14 +17,14 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &shard_options.start,
         .argument = "KEY",
-        .help = "with move and cancel: the first key of the range",
+        .help = "with move, cancel and adopt: the first key of the range",
     },
     {
         .name = "end",
         .type = OPT_STRING,
         .value = &shard_options.end,
         .argument = "KEY",
-        .help = "with move: the first key after the range",
+        .help = "with move and adopt: the first key after the range",
         .fallback = "the end of the owner's range",
     },
     {
@@ -111,11 +111,16 @@ static int cancel(struct survey *v, struct err *err)
         return code;
     const struct shard_move move = s->map->move;
     code = shard_cancel_at(v->c, s, move.id, shard_options.force && !move.gives, err);
+    if (code == ERR_CONFLICT && move.state == MOVE_GIVEN)
+        return err_set(err, code,
+                       "the range has already changed hands; if the target is permanently lost, "
+                       "the source can take it back with raftkv-ctl shard adopt --start");
     if (code == ERR_CONFLICT && !move.gives && !shard_options.force)
         return err_set(err, code,
                        "the source does not answer, and may already have given the range away, in "
-                       "which case the target has the only copy that can serve it; give --force "
-                       "only if the source is permanently lost");
+                       "which case the target has the only copy that can serve it; if the source "
+                       "is permanently lost, keep the copy with raftkv-ctl shard adopt --start, or "
+                       "drop it with --force");
     if (code != 0)
         return code;
     if (v->c->output == OUTPUT_JSON)
@@ -219,10 +224,13 @@ static const char *flaw_of(const struct verb *verb)
 {
     const struct shard_options *o = &shard_options;
     bool moves = verb->run == shard_move;
-    if (!moves && (o->to || o->end))
-        return "--to and --end can be used only with move";
-    if (!moves && verb->run != cancel && o->start)
-        return "--start can be used only with move and cancel";
+    bool has_range = moves || (verb->run == shard_adopt && o->start);
+    if (!moves && o->to)
+        return "--to can be used only with move";
+    if (!has_range && o->end)
+        return "--end can be used only with move, and with adopt --start";
+    if (!has_range && verb->run != cancel && o->start)
+        return "--start can be used only with move, cancel and adopt";
     if (!moves && verb->run != retire && o->wait_ms != SHARD_WAIT_FOREVER)
         return "--wait can be used only with move and retire";
     if (verb->run == shard_list && o->force)

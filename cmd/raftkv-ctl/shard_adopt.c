@@ -1,16 +1,35 @@
 /*
  * Returns restored clusters to their store. Each takes the ranges that it owned in its backup, except
  * for those that have gone to another shard since. The same rule serves one restored shard among live
- * ones, and a store of which all shards were restored.
+ * ones, and a store of which all shards were restored. A range of which no backup exists can be given
+ * to a shard that serves.
  */
 #include <stdio.h>
 #include <string.h>
 
 #include "cmd/raftkv-ctl/shard.h"
 #include "lib/base/check.h"
+#include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/store/restore.h"
 
 enum { BODY_BYTES = 2 << 20 };
+
+/* Returns a shard that an interrupted run has given the map that it made for the restored one too. */
+static const struct shard *adopted_before(const struct survey *v, const struct shard *restored)
+{
+    for (size_t i = 0; i < v->count; i++)
+        if (!v->list[i]->map->detached && shard_cluster_of(v->list[i]->map, restored->id) &&
+            !digest_equal(v->list[i]->map->store, restored->map->store))
+            return v->list[i];
+    return NULL;
+}
+
+static struct digest store_of(const struct survey *v, const struct shard *s)
+{
+    const struct shard *sibling = shard_is_restored(s) ? adopted_before(v, s) : NULL;
+    return (sibling ? sibling : s)->map->store;
+}
 
 static int check_endpoints(const struct survey *v, struct err *err)
 {
@@ -18,7 +37,7 @@ static int check_endpoints(const struct survey *v, struct err *err)
     for (size_t i = 0; i < v->count; i++) {
         const struct shard *s = v->list[i];
         const bool restored = shard_is_restored(s);
-        if (!digest_equal(s->map->store, v->list[0]->map->store))
+        if (!digest_equal(store_of(v, s), store_of(v, v->list[0])))
             return err_set(err, ERR_USAGE, "the clusters %s and %s belong to different stores",
                            v->list[0]->name, s->name);
         if (restored && survey_restored_from(v, s->map->self) != s)
@@ -34,13 +53,14 @@ static int check_endpoints(const struct survey *v, struct err *err)
                          "been adopted yet");
 }
 
-/* A shard that does not answer may have received a range since the backup. */
-static int check_others(const struct survey *v, struct err *err)
+/* A shard that does not answer may have received a range from the lost one. */
+static int check_others(const struct survey *v, const struct shard *lost, struct err *err)
 {
     for (size_t i = 0; i < v->count; i++) {
         const struct shard *s = v->list[i];
         struct err why;
-        if (!s->asked || (s->answers && s->has_leader) || (shard_options.force && !s->given))
+        if (s == lost || !s->asked || (s->answers && s->has_leader) ||
+            (shard_options.force && !s->given))
             continue;
         if (s->answers)
             err_set(&why, ERR_NO_LEADER, "the shard at %s has no leader", shard_url(s));
@@ -90,6 +110,19 @@ static const struct shard *claimant_of(const struct survey *v, struct slice key)
     return best;
 }
 
+/* Returns an epoch above every version that a lost shard can have reached, by the rule of a restore. That
+ * shard has raised its versions to those of the others, which may be ahead of the clock. */
+static kv_version new_epoch(const struct survey *v, kv_version least)
+{
+    kv_version known = 0;
+    for (size_t i = 0; i < v->count; i++)
+        if (!shard_is_restored(v->list[i]) && known < v->list[i]->report.version)
+            known = v->list[i]->report.version;
+    for (uint32_t i = 0; i < v->view->row_count; i++)
+        known = known > v->view->rows[i].epoch ? known : v->view->rows[i].epoch;
+    return least > known + RESTORE_STEP ? least : known + RESTORE_STEP;
+}
+
 /* The new owner's history begins at its restore, so the row names no former owner. */
 static int decide_row(const struct survey *v, struct key_range piece, struct shard_row *row,
                       struct err *err)
@@ -99,13 +132,13 @@ static int decide_row(const struct survey *v, struct key_range piece, struct sha
     *row = *shard_row_of(v->view, piece.low);
     const struct shard *copy = survey_restored_from(v, row->owner);
     if (copy && claimant) {
-        kv_version restored = claimant->report.version;
         *row = (struct shard_row){.owner = claimant->id,
-                                  .epoch = restored > row->epoch ? restored : row->epoch + 1};
+                                  .epoch = new_epoch(v, claimant->report.version)};
     } else if (copy && !shard_options.force) {
         return err_set(err, ERR_CONFLICT,
                        "the shard received %s after the backup from which %s was restored; use a "
-                       "later backup, or give --force to leave them without an owner",
+                       "later backup, or give --force, and then give them to a shard with "
+                       "raftkv-ctl shard adopt --start",
                        shown_range(piece, range), shard_url(copy));
     }
     return 0;
@@ -164,53 +197,186 @@ static int make_map(const struct survey *v, struct shard_map *map, struct err *e
     for (size_t i = 0; code == 0 && i < v->count; i++)
         if (shard_is_restored(v->list[i]) || names_as_owner(map, v->list[i]->id))
             code = add_cluster(v, v->list[i], map, err);
+    bool separate = code == 0;
+    for (uint32_t i = 0; i < map->cluster_count; i++)
+        separate &= shard_is_restored(survey_find(v, map->clusters[i].id));
+    if (separate)
+        map->store = map->rows[0].owner;
     return code;
 }
 
-static void print_adopted(const struct shard *s)
+static void print_owned(const struct shard *s)
 {
     const struct shard_map *map = s->map;
     char range[SHOWN_RANGE_BYTES];
     size_t count = 0;
-    printf("adopted the shard at %s, which owns ", shard_url(s));
+    printf(shard_options.start ? "the shard at %s now owns "
+                               : "adopted the shard at %s, which owns ",
+           shard_url(s));
     for (const struct shard_row *row = map->rows; row < map->rows + map->row_count; row++)
         if (shard_owns_row(map, row) && (row == map->rows || !shard_owns_row(map, row - 1)))
             printf("%s%s", count++ ? ", and " : "", shown_range(shard_run_of(map, row), range));
     puts(count > 0 ? "" : "no keys");
 }
 
-static int adopt(struct ctl *c, struct shard *s, struct shard_map *map, struct err *err)
+/* Returns the latest catalog that the cluster can fetch from those in the map. */
+static kv_version latest_catalog(const struct survey *v, const struct shard_map *map)
+{
+    kv_version latest = 0;
+    for (size_t i = 0; i < v->count; i++) {
+        const struct shard *s = v->list[i];
+        if (s->answers && (shard_is_restored(s) || !s->map->detached) &&
+            shard_cluster_of(map, s->id) && latest < s->report.catalog)
+            latest = s->report.catalog;
+    }
+    return latest;
+}
+
+static int adopt(struct survey *v, struct shard *s, struct shard_map *map, kv_version catalog,
+                 struct err *err)
 {
     struct buf body;
     map->self = s->id;
     buf_init(&body, BODY_BYTES);
-    int code = api_shards_encode(&(struct api_shards){.map = map}, &body);
+    int code = api_shards_encode(&(struct api_shards){.map = map, .catalog = catalog}, &body);
     ASSERT(code == 0);
-    code = shard_change(c, s, CLIENT_POST, "/shards/adopt", slice_of(body.data, body.len), err);
+    code = shard_change(v->c, s, CLIENT_POST,
+                        shard_options.start ? "/shards/adopt?force=true" : "/shards/adopt",
+                        slice_of(body.data, body.len), err);
     buf_release(&body);
     if (code != 0)
         err_prefix(err, "the shard at %s", shard_url(s));
-    else if (c->output == OUTPUT_JSON)
+    else if (v->c->output == OUTPUT_JSON)
         shard_print_json(s);
     else
-        print_adopted(s);
+        print_owned(s);
     return code;
+}
+
+static int choose_map(struct survey *v, struct shard_map *map, struct err *err)
+{
+    for (size_t i = 0; i < v->count; i++) {
+        const struct shard *s = v->list[i];
+        const struct shard *sibling = shard_is_restored(s) ? adopted_before(v, s) : NULL;
+        if (sibling) {
+            shard_map_copy(map, sibling->map);
+            return 0;
+        }
+    }
+    survey_complete(v);
+    int code = check_others(v, NULL, err);
+    code = code ? code : check_predecessors(v, err);
+    return code ? code : make_map(v, map, err);
+}
+
+static int adopt_restored(struct survey *v, struct shard_map *map, struct err *err)
+{
+    int code = check_endpoints(v, err);
+    code = code ? code : choose_map(v, map, err);
+    const kv_version catalog = code == 0 ? latest_catalog(v, map) : 0;
+    for (size_t i = 0; code == 0 && i < v->count; i++)
+        if (v->list[i]->given && shard_is_restored(v->list[i]))
+            code = adopt(v, v->list[i], map, catalog, err);
+    return code;
+}
+
+/* ---- the range of a lost shard ---- */
+
+/* Returns whether the shard has the range of an unfinished move with the lost one. */
+static bool has_copy(const struct shard *s, const struct shard *lost)
+{
+    const struct shard_move *move = &s->map->move;
+    return s->answers && !s->map->detached && digest_equal(move->partner, lost->id) &&
+           (move->state == MOVE_GIVEN || move->state == MOVE_INCOMING);
+}
+
+static int choose_range(const struct survey *v, const struct shard *lost, struct key_range *range,
+                        struct err *err)
+{
+    const struct shard *heir = v->list[0];
+    const struct key_range run = shard_run_of(v->view, shard_row_of(v->view, range->low));
+    const struct key_range moved = shard_move_range(&heir->map->move);
+    char shown[SHOWN_RANGE_BYTES];
+    range->high = shard_options.end      ? slice_str(shard_options.end)
+                  : has_copy(heir, lost) ? moved.high
+                                         : run.high;
+    if (has_copy(heir, lost) &&
+        (slice_compare(range->low, moved.low) != 0 || slice_compare(range->high, moved.high) != 0))
+        return err_set(err, ERR_CONFLICT, "the shard has a copy of %s; first adopt exactly these",
+                       shown_range(moved, shown));
+    if (run.high.len > 0 && (range->high.len == 0 || slice_compare(range->high, run.high) > 0))
+        return err_set(err, ERR_CONFLICT, "the lost shard owns only %s", shown_range(run, shown));
+    for (size_t i = 1; i < v->count; i++) {
+        const struct shard *s = v->list[i];
+        const struct key_range copy = shard_move_range(&s->map->move);
+        if (has_copy(s, lost) &&
+            (key_range_has(copy, range->low) || key_range_has(*range, copy.low)))
+            return err_set(err, ERR_CONFLICT,
+                           "the shard at %s has a copy of %s; give its endpoints to keep them",
+                           shard_url(s), shown_range(copy, shown));
+    }
+    return 0;
+}
+
+static int check_heir(const struct shard *heir, const struct shard *lost, struct key_range range,
+                      struct err *err)
+{
+    char shown[SHOWN_RANGE_BYTES];
+    bool keeps = has_copy(heir, lost);
+    if (keeps && heir->map->move.state == MOVE_INCOMING && !heir->report.whole)
+        return err_set(err, ERR_CONFLICT,
+                       "the shard has only a part of the range; first run raftkv-ctl shard cancel");
+    if (shard_options.force)
+        return 0;
+    return err_set(err, ERR_CONFLICT,
+                   "the shard at %s would take over %s, %s; give --force only if the shard at %s "
+                   "is permanently lost",
+                   shard_url(heir), shown_range(range, shown),
+                   keeps ? "as it has them from their move" : "which would then all be absent",
+                   shard_url(lost));
+}
+
+/* The map gives the range to the heir. Its other rows mean nothing. */
+static int take_over(struct survey *v, struct shard_map *map, struct err *err)
+{
+    struct shard *heir = v->list[0];
+    struct key_range range = {.low = slice_str(shard_options.start)};
+    if (v->count > 1 || heir->map->revision == 0 || heir->map->detached)
+        return err_set(err, ERR_USAGE,
+                       "with --start, the endpoints must lead to one shard that serves");
+    survey_complete(v);
+    const struct shard *lost = survey_owner(v, range.low);
+    if (!lost)
+        return err_set(err, ERR_INTERNAL, "no map has the address of the range's owner");
+    if (lost->answers ? !lost->map->detached : client_denied(lost->trouble.code))
+        return err_set(err, ERR_CONFLICT,
+                       "the owner of the range still answers at %s; use raftkv-ctl shard move, or "
+                       "stop its nodes",
+                       shard_url(lost));
+    int code = choose_range(v, lost, &range, err);
+    code = code ? code : check_others(v, lost, err);
+    code = code ? code : check_heir(heir, lost, range, err);
+    if (code != 0)
+        return code;
+    shard_map_copy(map, heir->map);
+    map->move = (struct shard_move){0};
+    map->row_count = 0;
+    const struct shard_row other = {.owner = shard_row_of(heir->map, range.low)->owner};
+    if (range.low.len > 0)
+        append_row(map, slice_of(NULL, 0), &other);
+    append_row(
+        map, range.low,
+        &(struct shard_row){.owner = heir->id, .epoch = new_epoch(v, clock_wall_ms() * 1000)});
+    if (range.high.len > 0)
+        append_row(map, range.high, &other);
+    return adopt(v, heir, map, latest_catalog(v, map), err);
 }
 
 int shard_adopt(struct survey *v, struct err *err)
 {
-    int code = survey_add_all(v, err);
-    code = code ? code : check_endpoints(v, err);
-    if (code != 0)
-        return code;
-    survey_complete(v);
     struct shard_map *map = shard_map_new();
-    code = check_others(v, err);
-    code = code ? code : check_predecessors(v, err);
-    code = code ? code : make_map(v, map, err);
-    for (size_t i = 0; code == 0 && i < v->count; i++)
-        if (v->list[i]->given && shard_is_restored(v->list[i]))
-            code = adopt(v->c, v->list[i], map, err);
+    int code = survey_add_all(v, err);
+    code = code ? code : (shard_options.start ? take_over : adopt_restored)(v, map, err);
     mem_free(map);
     return code;
 }

@@ -54,17 +54,22 @@ static int decode_retire(struct http_exchange *x, struct slice argument, struct 
 static int decode_adopt(struct http_exchange *x, struct slice argument, struct err *err)
 {
     struct shard_map *map = shard_map_new();
-    struct api_shards given;
+    struct api_shards given = {0};
+    bool force = false;
     (void)argument;
-    int code = decode_options(x, NULL, err);
+    int code = decode_options(x, &force, err);
     code = code ? code : api_shards_decode(x->http->body, &given, map, err);
     buf_init(&x->bytes, SHARD_MAP_BYTES_MAX);
     map->revision = 1;
     map->move = (struct shard_move){0};
     if (code == 0)
         shard_map_append(&x->bytes, map);
-    x->call.request.shard_change = (struct shard_step){
-        .kind = SHARD_ADOPT, .self = map->self, .data = slice_of(x->bytes.data, x->bytes.len)};
+    x->call.request.shard_change =
+        (struct shard_step){.kind = SHARD_ADOPT,
+                            .forced = force,
+                            .epoch = given.catalog,
+                            .self = map->self,
+                            .data = slice_of(x->bytes.data, x->bytes.len)};
     mem_free(map);
     return code;
 }

@@ -184,11 +184,20 @@ static enum shard_refusal begin(struct shard_map *map, const struct shard_step *
     return fits ? SHARD_TAKEN : SHARD_MAP_FULL;
 }
 
+/* The copies of all shards form a store of their own, or their higher epochs would detach the originals. */
+static bool founds_store(const struct shard_map *map, const struct shard_map *given)
+{
+    for (uint32_t i = 0; i < given->cluster_count; i++)
+        if (shard_cluster_of(map, given->clusters[i].id))
+            return false;
+    return digest_equal(given->store, given->rows[0].owner);
+}
+
 /* A cluster can claim only what it owned when its backup was taken, and in no later epoch than it knew. */
 static enum shard_refusal adopt(struct shard_map *map, const struct shard_map *given,
                                 kv_version *version)
 {
-    if (!digest_equal(given->store, map->store))
+    if (!digest_equal(given->store, map->store) && !founds_store(map, given))
         return SHARD_OTHER_STORE;
     map->detached = false;
     for (const struct shard_row *row = given->rows; row < given->rows + given->row_count; row++) {
@@ -206,25 +215,71 @@ static enum shard_refusal adopt(struct shard_map *map, const struct shard_map *g
     return SHARD_TAKEN;
 }
 
-static enum shard_refusal take_map(struct shard_map *map, const struct shard_step *step,
-                                   kv_version *version)
-{
-    struct shard_map *given = shard_map_new();
-    enum shard_refusal refusal = SHARD_BAD_DATA;
-    if (shard_map_decode(step->data, given))
-        refusal = step->kind == SHARD_ADOPT     ? adopt(map, given, version)
-                  : shard_map_learn(map, given) ? SHARD_TAKEN
-                                                : SHARD_LATE;
-    mem_free(given);
-    return refusal;
-}
-
 static enum shard_refusal end_move(struct shard_map *map, enum move_state state,
                                    enum move_outcome outcome)
 {
     map->move.state = state;
     map->move.outcome = outcome;
     return SHARD_TAKEN;
+}
+
+static bool is_same_range(struct key_range a, struct key_range b)
+{
+    return slice_compare(a.low, b.low) == 0 && slice_compare(a.high, b.high) == 0;
+}
+
+/* The range is empty, unless it is that of a move with the lost shard, whose copy this cluster then keeps. */
+static enum shard_refusal take_over(struct shard_map *map, const struct shard_map *given,
+                                    kv_version *version)
+{
+    const struct shard_row *row = given->rows, *end = row + given->row_count;
+    const enum move_state state = map->move.state;
+    while (row < end && !digest_equal(row->owner, map->self))
+        row++;
+    if (row == end || !digest_equal(given->store, map->store))
+        return row == end ? SHARD_BAD_DATA : SHARD_OTHER_STORE;
+    const struct key_range range = shard_row_range(given, row);
+    if (reach_of(map, range).own)
+        return SHARD_OWNER;
+    if (state != MOVE_IDLE && !((state == MOVE_GIVEN || state == MOVE_INCOMING) &&
+                                is_same_range(range, shard_move_range(&map->move))))
+        return SHARD_BUSY;
+    for (const struct shard_row *r = shard_row_of(map, range.low);
+         r <= shard_row_below(map, range.high); r++)
+        if (r->epoch >= row->epoch)
+            return SHARD_BAD_DATA;
+    if (map->row_count + 2 > SHARD_ROWS_MAX)
+        return SHARD_MAP_FULL;
+    shard_map_assign(map, range, &(struct shard_row){.owner = map->self, .epoch = row->epoch});
+    if (*version <= row->epoch)
+        *version = row->epoch + 1;
+    return state == MOVE_IDLE ? SHARD_TAKEN : end_move(map, MOVE_IDLE, MOVE_CANCELLED);
+}
+
+/* A source does not wait for a target that has passed the range on, or has been replaced. */
+static enum shard_refusal learn(struct shard_map *map, const struct shard_map *given)
+{
+    const struct key_range range = shard_move_range(&map->move);
+    if (!shard_map_learn(map, given))
+        return SHARD_LATE;
+    bool waits = map->move.state != MOVE_GIVEN || map->detached;
+    for (const struct shard_row *row = shard_row_of(map, range.low);
+         !waits && row <= shard_row_below(map, range.high); row++)
+        waits = digest_equal(row->owner, map->move.partner);
+    return waits ? SHARD_TAKEN : end_move(map, MOVE_PURGING, MOVE_DONE);
+}
+
+static enum shard_refusal take_map(struct shard_map *map, const struct shard_step *step,
+                                   kv_version *version)
+{
+    struct shard_map *given = shard_map_new();
+    enum shard_refusal refusal = SHARD_BAD_DATA;
+    if (shard_map_decode(step->data, given))
+        refusal = step->kind == SHARD_LEARN
+                      ? learn(map, given)
+                      : (step->forced ? take_over : adopt)(map, given, version);
+    mem_free(given);
+    return refusal;
 }
 
 static enum shard_refusal cancel(struct shard_map *map, const struct shard_step *step,
@@ -329,7 +384,7 @@ bool shard_step_changes_map(enum shard_step_kind kind)
 enum shard_refusal shard_take(struct shard_map *map, const struct shard_step *step,
                               kv_version sealed, kv_version *version)
 {
-    if (map->detached != (step->kind == SHARD_ADOPT))
+    if (map->detached != (step->kind == SHARD_ADOPT && !step->forced))
         return map->detached ? SHARD_DETACHED : SHARD_NOT_DETACHED;
     if (map->revision == 0 ? step->kind > SHARD_EXPECT : is_late(&map->move, step, sealed))
         return SHARD_LATE;

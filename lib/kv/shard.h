@@ -194,7 +194,9 @@ enum shard_step_kind {
     /* An operator asks for these. */
     SHARD_OFFER, /* self, own_urls, partner, urls, start, end, forced; repeating it can set `forced` */
     SHARD_EXPECT, /* the same without forced, and store and id */
-    SHARD_ADOPT,  /* data: the map that a detached cluster takes */
+    /* data: the map that a detached cluster takes, and as epoch the latest catalog of its shards. With
+     * `forced`, a cluster that serves takes only a row that gives it the range of a lost shard. */
+    SHARD_ADOPT,
     SHARD_RETIRE, /* detaches a cluster that owns nothing */
     /* id, outcome. A target drops its copy only if it cannot have been given the range, or with `forced`. */
     SHARD_CANCEL,

@@ -119,6 +119,17 @@ static bool reads_before(struct slice steps, kv_version epoch)
     return false;
 }
 
+/* An adopted cluster may lack the latest catalog, which a change of its own would replace in all shards. */
+static bool changes_stale_catalog(const struct state_header *h, struct slice steps)
+{
+    struct txn_step s;
+    for (struct txn_walk walk = {.rest = {steps}};
+         h->catalog < h->catalog_users && txn_walk_next(&walk, &s);)
+        if (s.kind == TXN_AUTH || s.kind == TXN_INDEX)
+            return true;
+    return false;
+}
+
 int shard_admit(struct draft *d, const struct command *c, bool writes)
 {
     struct shard_reach r = {.map = draft_shards(d)};
@@ -137,6 +148,8 @@ int shard_admit(struct draft *d, const struct command *c, bool writes)
     if (first.kind == TXN_DELETE_RANGE && r.own && r.foreign)
         return ERR_MOVING;
     int verdict = shard_verdict(&r, writes);
+    if (verdict == 0 && changes_stale_catalog(&d->header, steps))
+        return ERR_MOVING;
     d->crosses = verdict == 0 && writes && r.moves && r.stays;
     return verdict == 0 && reads_before(steps, r.epoch) ? ERR_COMPACTED : verdict;
 }

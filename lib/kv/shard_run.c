@@ -213,6 +213,10 @@ static enum shard_refusal run_step(struct draft *d, struct shard_map *map,
         return SHARD_MIRRORED;
     if (founds && step->kind == SHARD_EXPECT && !mirror_is_unused(d))
         return SHARD_NOT_EMPTY;
+    /* A new owner needs the store's users, and only a current copy equals a state that the source had. */
+    if (step->kind == SHARD_ADOPT && step->forced && !founds &&
+        (d->header.catalog == 0 || (before.state == MOVE_INCOMING && !at->current)))
+        return SHARD_BUSY;
     enum shard_refusal refusal = shard_take(map, step, at->sealed, &version);
     if (refusal != SHARD_TAKEN)
         return refusal;
@@ -227,6 +231,8 @@ static enum shard_refusal run_step(struct draft *d, struct shard_map *map,
     shard_raise_above(d, version - 1);
     if (founds && step->kind == SHARD_OFFER)
         d->header.catalog = d->version;
+    if (step->kind == SHARD_ADOPT)
+        d->header.catalog_users = step->epoch > d->header.catalog ? step->epoch : d->header.catalog;
     if (map->move.state != before.state || step->kind == SHARD_ADOPT)
         follow_move(d, &before, &map->move, at);
     map_store(d, map);

@@ -155,6 +155,7 @@ static void step_arguments(struct codec *c, struct shard_step *step)
     FIELD(c, step->outcome, MOVE_CANCELLED);
     FLAG(c, step->forced);
     NUMBER(c, step->id);
+    NUMBER(c, step->epoch);
     id(c, &step->self);
     id(c, &step->store);
     id(c, &step->partner);

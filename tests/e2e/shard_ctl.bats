@@ -7,7 +7,7 @@ load mirror
 
 two_clusters() {
     start_site a 1
-    start_site b 1
+    start_site b 1 --enable-faults
     wait_ready a1 b1
     at a put apple 1
     at a put pear 2
@@ -18,8 +18,8 @@ move() { at a shard move --to "$(site_urls "$1")" --wait "${E2E_WAIT_SECONDS}s" 
 # restore SITE FILE
 restore() {
     prepare_node "${1}1"
-    "$RAFTKV_BIN/raftkv-node" restore --data-dir "$(data_dir_of "${1}1")" "$2"
-    start_node "${1}1" --cluster "${1}1=$(site_urls "$1")"
+    "$RAFTKV_BIN/raftkv-node" restore --data-dir "$(data_dir_of "${1}1")" "$2" | grep 'shard adopt'
+    start_node "${1}1" --enable-faults --cluster "${1}1=$(site_urls "$1")"
     await at "$1" leader
 }
 
@@ -58,6 +58,72 @@ restore() {
     run -4 at d shard adopt
     [[ $output == *"still answers"* ]]
     at cd shard adopt
+    run -4 at c shard move --start c --to "$(site_urls b)"
+    [[ $output == *"another store"* ]]
     at c put pear 3
     [ "$(at d get apple)$(at d get pear)$(at a get pear)" = 132 ]
+}
+
+shard_is() { curl -sf "$(url_of "${1}1")/shards" | jq -e "$2" >/dev/null; }
+
+@test "a wrong target is refused before the source becomes a shard, and a shard gets no standby" {
+    two_clusters
+    start_site c 1
+    wait_ready c1
+    at b put fresh 1
+    run -4 move b --start m
+    shard_is a '.revision == 0'
+    move c --start m
+    start_site d 1
+    wait_ready d1
+    run -4 at a mirror start --to "$(site_urls d)"
+    mirror_is d '.role == "none"'
+}
+
+@test "the source takes a range back from a target that is lost, and doctor blames only that" {
+    two_clusters
+    at b fault add crash point=before-persist step=shard-open
+    run -5 move b --start m --wait 0s
+    await shard_is a '.move.state == "given"'
+    run -137 wait_exit b1
+    run -4 at a doctor
+    [[ $output == "shards: "* ]]
+    run -4 at a shard cancel
+    run -4 at a shard adopt --start m
+    [[ $output == *"as it has them"* ]]
+    at a shard adopt --start m --force
+    [ "$(at a get pear)" = 2 ]
+    at a doctor
+}
+
+@test "a restored shard takes a range that its backup lacks, and the latest catalog" {
+    two_clusters
+    move b --start m
+    at a backup --shard a.db
+    at a index create newer --all --path /n
+    move a --start m --end n
+    run -4 at b shard adopt --start '' --force
+    kill_node a1
+    restore d a.db
+    curl -s "$(url_of d1)/health" | jq -e '.status == "degraded" and (.writable | not)'
+    run -22 curl -sf "$(url_of d1)/readyz?primary"
+    run -4 at d shard adopt
+    at d fault add isolate
+    at d shard adopt --force
+    run ! at d --timeout 500ms index create early --all --path /m
+    at d fault clear
+    at d shard adopt --start m --force
+    at d index create newest --all --path /m
+    [ "$(at b -o json index list | jq -r '.indexes[].name' | sort | xargs)" = "newer newest" ]
+    [ "$(at b dump | jq -r .key | xargs)" = "apple pear" ]
+}
+
+@test "backup --keep keeps the newest backups of a sharded store" {
+    two_clusters
+    move b --start m
+    for _ in 1 2 3; do at a backup --keep 2 kept; done
+    rm kept/*-3/shard2.db
+    run -0 at b backup --keep 2 kept
+    [[ $output == *"lacks the file of a shard"* ]]
+    [ "$(printf '%s\n' kept/*/manifest.json | sed 's/.*Z-//' | xargs)" = "2/manifest.json 3/manifest.json 4/manifest.json" ]
 }
