@@ -390,7 +390,7 @@ static void examine(struct doctor *d)
     bool commits = examine_writes(d);
     examine_change(d, commits);
     examine_encryption(d);
-    if (d->count == 0)
+    if (d->count == 0 && !doctor_is_detached(d))
         examine_setup(d);
     doctor_examine_mirror(d);
     doctor_examine_shards(d);

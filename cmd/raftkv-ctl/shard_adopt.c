@@ -266,7 +266,14 @@ static int choose_map(struct survey *v, struct shard_map *map, struct err *err)
     survey_complete(v);
     int code = check_others(v, NULL, err);
     code = code ? code : check_predecessors(v, err);
-    return code ? code : make_map(v, map, err);
+    code = code ? code : make_map(v, map, err);
+    for (size_t i = 0; code == 0 && !shard_options.force && i < v->count; i++)
+        if (shard_is_restored(v->list[i]) && !names_as_owner(map, v->list[i]->id))
+            return err_set(err, ERR_CONFLICT,
+                           "other shards now own all ranges of the backup at %s, which would "
+                           "delete all its keys; leave it out, or give --force",
+                           shard_url(v->list[i]));
+    return code;
 }
 
 static int adopt_restored(struct survey *v, struct shard_map *map, struct err *err)

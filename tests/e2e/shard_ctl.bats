@@ -107,6 +107,8 @@ shard_is() { curl -sf "$(url_of "${1}1")/shards" | jq -e "$2" >/dev/null; }
     restore d a.db
     curl -s "$(url_of d1)/health" | jq -e '.status == "degraded" and (.writable | not)'
     run -22 curl -sf "$(url_of d1)/readyz?primary"
+    run -4 at d -o json doctor
+    jq -e '.findings | length == 1' <<<"$output"
     run -4 at d shard adopt
     at d fault add isolate
     at d shard adopt --force
