@@ -5,7 +5,6 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <fnmatch.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
@@ -17,7 +16,6 @@
 #include "cmd/raftkv-ctl/shard.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/base/opt.h"
 #include "lib/verify/backup.h"
 
 #define MANIFEST "manifest.json"
@@ -196,15 +194,13 @@ static int write_set(struct survey *v, const struct backup_options *how, struct 
 
 /* ---- a directory of such backups, which are numbered because the clock can go backwards ---- */
 
-#define SET_NAME "raftkv-????????T??????Z-"
-
-/* Returns 0 for any other name. */
+/* The name is that of a backup file without its suffix. Returns 0 for any other. */
 static uint64_t number_of(const char *name)
 {
+    char file[NAME_MAX + sizeof(".db")];
     uint64_t number;
-    bool fits = fnmatch(SET_NAME "[1-9]*", name, 0) == 0 &&
-                opt_parse_uint(name + strlen(SET_NAME), &number) == 0;
-    return fits ? number : 0;
+    snprintf(file, sizeof(file), "%s.db", name);
+    return backup_name_index(file, &number) ? number : 0;
 }
 
 static int is_set(const struct dirent *entry)

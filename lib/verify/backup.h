@@ -64,6 +64,8 @@ bool backup_goes_to_stream(const char *path);
 
 enum { BACKUP_NAME_BYTES = 64 };
 void backup_name(uint64_t wall_ms, raft_index index, char out[BACKUP_NAME_BYTES]);
+/* Extracts the index from a backup's name. Returns false unless the whole name has that form. */
+bool backup_name_index(const char *name, raft_index *index);
 /* Deletes this cluster's backups, except for `made` and the `keep` intact ones with the highest
  * indexes. Damaged backups are not counted, and are reported through `note`. Files with other
  * names, and backups of other clusters, are left alone. */

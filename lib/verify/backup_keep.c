@@ -26,8 +26,7 @@ void backup_name(uint64_t wall_ms, raft_index index, char out[BACKUP_NAME_BYTES]
     snprintf(out + len, BACKUP_NAME_BYTES - len, "%" PRIu64 ".db", index);
 }
 
-/* Extracts the index from a backup's name. Returns false unless the whole name has that form. */
-static bool name_index(const char *name, raft_index *index)
+bool backup_name_index(const char *name, raft_index *index)
 {
     char digits[24];
     for (const char *p = DATE; *p; p++, name++)
@@ -67,7 +66,7 @@ static int list(const char *directory, struct kept **out, size_t *count, struct 
     while ((entry = readdir(d)) != NULL) {
         struct kept k;
         struct stat st;
-        if (strlen(entry->d_name) >= sizeof(k.name) || !name_index(entry->d_name, &k.index))
+        if (strlen(entry->d_name) >= sizeof(k.name) || !backup_name_index(entry->d_name, &k.index))
             continue;
         /* Skip symbolic links. They are the user's, and counting one could cause the deletion of
          * its target. */
