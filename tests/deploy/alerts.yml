@@ -228,3 +228,22 @@ tests:
         exp_alerts:
           - exp_labels: {job: raftkv, severity: critical}
             exp_annotations: {summary: "raftkv was deposed by a promotion. Save the output of raftkv-ctl mirror lost."}
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_shard_move_state{job="raftkv",instance="a",state="offered"}', values: 1x19 0+0x20}
+      - {series: 'raftkv_shard_move_state{job="raftkv",instance="a",state="given"}', values: 0+0x19 1x20}
+      - {series: 'raftkv_shard_detached{job="raftkv-b",instance="b"}', values: 0+0x19 1x20}
+    alert_rule_test:
+      - {alertname: RaftKVHandOverStuck, eval_time: 20m}
+      - alertname: RaftKVHandOverStuck
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {job: raftkv, severity: critical}
+            exp_annotations:
+              summary: "raftkv has given away a range that its target does not serve yet. Run raftkv-ctl shard list."
+      - {alertname: RaftKVShardDetached, eval_time: 29m}
+      - alertname: RaftKVShardDetached
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: raftkv-b, severity: warning}
+            exp_annotations: {summary: "raftkv-b was restored, retired or replaced, and serves no keys. Adopt it, or stop it."}

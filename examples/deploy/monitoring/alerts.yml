@@ -129,3 +129,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} was deposed by a promotion. Save the output of raftkv-ctl mirror lost."
+      - alert: RaftKVHandOverStuck
+        expr: max by (job) (raftkv_shard_move_state{state="given"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has given away a range that its target does not serve yet. Run raftkv-ctl shard list."
+      - alert: RaftKVShardDetached
+        expr: max by (job) (raftkv_shard_detached) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} was restored, retired or replaced, and serves no keys. Adopt it, or stop it."
