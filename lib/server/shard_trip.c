@@ -37,6 +37,7 @@ struct trip {
     struct digest target;
     kv_version epoch;
     char urls[SHARD_URLS_BYTES];
+    char url[LIMIT_URL_BYTES + 1]; /* of the member that got the last attempt */
     uint8_t key[];
 };
 
@@ -142,16 +143,18 @@ static void served_here(void *server, struct api_call *call, struct api_response
     take_response((struct trip *)call, response);
 }
 
-/* Returns whether another member of the target is to be tried. */
+/* Returns whether another member of the target is to be tried. The requests to a member that hangs time out long
+ * after the first has led to another member, so a failure says something only about the member that has failed. */
 static bool tries_another(struct trip *t)
 {
     struct shard_peer *peer = shards_peer(t->shards, t->target);
-    char url[LIMIT_URL_BYTES + 1];
-    if (peer) {
+    char next[LIMIT_URL_BYTES + 1];
+    uint32_t count = shard_url_at(slice_str(t->urls), peer ? peer->next_url : 0, next);
+    if (peer && strcmp(peer->url, t->url) == 0)
         peer->url[0] = '\0';
+    if (peer && strcmp(next, t->url) == 0)
         peer->next_url++;
-    }
-    if (++t->failures > shard_url_at(slice_str(t->urls), 0, url))
+    if (++t->failures > count)
         return false;
     schedule(t, 0);
     return true;
@@ -239,10 +242,12 @@ static void post(struct trip *t, const struct api_request *q, struct buf *body, 
 {
     struct shards *h = t->shards;
     const struct shard_peer *peer = t->plan.to_leader ? NULL : shards_peer(h, t->target);
-    char url[LIMIT_URL_BYTES + 1];
-    shard_url_at(slice_str(t->urls), peer ? peer->next_url : t->failures, url);
+    if (peer && peer->url[0])
+        memcpy(t->url, peer->url, sizeof(t->url));
+    else
+        shard_url_at(slice_str(t->urls), peer ? peer->next_url : t->failures, t->url);
     t->post =
-        (struct shard_post){.url = peer && peer->url[0] ? peer->url : url,
+        (struct shard_post){.url = t->url,
                             .cluster = t->target,
                             .sender = member_id(h->server->member),
                             .timeout_ms = (uint32_t)(q->timeout_ms + q->wait_ms + REPLY_MARGIN_MS),
