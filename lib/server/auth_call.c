@@ -16,7 +16,7 @@
 #include "lib/base/mem.h"
 #include "lib/base/secret.h"
 #include "lib/server/passwords_internal.h"
-#include "lib/server/server_internal.h"
+#include "lib/server/shard_internal.h"
 
 enum { CHANGE_STEPS_BYTES = 8192 };
 
@@ -263,6 +263,8 @@ static void enabler_caught_up(void *server, struct api_call *inner, struct api_r
         change_refuse(c, &err);
     } else if (auth_enabled(member_auth(s->member))) {
         propose(c);
+    } else if (shards_judge_authentication(s, &err) != 0) {
+        change_refuse(c, &err);
     } else {
         member_check_tls(s->member, inner->request.timeout_ms, members_asked, c);
     }

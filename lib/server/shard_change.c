@@ -3,7 +3,10 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
+#include "lib/net/url.h"
 #include "lib/server/shard_internal.h"
+
+#define TLS_ADVICE "all members of both clusters must use TLS with --tls-ca, or none"
 
 /* ---- the status ---- */
 
@@ -38,6 +41,47 @@ static void respond(struct kv_read *r, struct api_response *response)
 void shards_serve(struct server *s, struct api_call *call)
 {
     shards_read(s, call, respond);
+}
+
+/* ---- TLS ---- */
+
+/* Returns whether one of the URLs has the other scheme, and copies that one. */
+static bool has_other_scheme(struct slice urls, bool tls, char url[LIMIT_URL_BYTES + 1])
+{
+    for (uint32_t i = 0; i < shard_url_at(urls, i, url); i++)
+        if (url_is_tls(url) != tls)
+            return true;
+    return false;
+}
+
+/* A cluster with TLS and one without cannot reach each other. One that is on its way to TLS would stop working when
+ * it receives the users of its store, because its members would then refuse each other. */
+static int judge_tls(const struct server *s, const struct shard_step *step, struct err *err)
+{
+    bool tls = member_options(s->member)->tls != NULL;
+    const char *flaw = tls ? member_tls_flaw(s->member) : NULL;
+    char url[LIMIT_URL_BYTES + 1];
+    if (step->kind != SHARD_OFFER && step->kind != SHARD_EXPECT)
+        return 0;
+    if (flaw)
+        return err_set(err, ERR_CONFLICT, "%s %s; " TLS_ADVICE, s->site->name, flaw);
+    if (has_other_scheme(step->urls, tls, url) || has_other_scheme(step->own_urls, tls, url))
+        return err_set(err, ERR_CONFLICT, "%s %s TLS, but a member's address is %.255s; " TLS_ADVICE,
+                       s->site->name, tls ? "uses" : "does not use", url);
+    return 0;
+}
+
+int shards_judge_authentication(const struct server *s, struct err *err)
+{
+    const struct shard_map *map = s->shards->map;
+    char url[LIMIT_URL_BYTES + 1];
+    for (const struct shard_cluster *c = map->clusters; c < map->clusters + map->cluster_count; c++)
+        if (!digest_equal(c->id, map->self) && has_other_scheme(slice_str(c->urls), true, url))
+            return err_set(err, ERR_CONFLICT,
+                           "not enabled: a member of another shard has the address %.255s; move "
+                           "that shard to TLS first",
+                           url);
+    return 0;
 }
 
 /* ---- changes ---- */
@@ -83,11 +127,14 @@ void shard_change_serve(struct server *s, struct api_call *call)
     const struct member_address *leader = member_leader(s->member);
     struct shard_step step = call->request.shard_change;
     char space[MIRROR_URLS_BYTES];
+    struct err err;
     step.self = member_cluster(s->member);
     step.own_urls = shards_own_urls(s->shards, space);
     const char *flaw = flaw_of(&step, call->request.shard_change.self);
     if (flaw)
         api_refuse(call, ERR_BAD_REQUEST, "%s", flaw);
+    else if (judge_tls(s, &step, &err) != 0)
+        api_refuse_err(call, &err);
     else if (leader && leader->id != member_id(s->member) && !call->request.caller.shard)
         trip_begin(s->shards, call, &call->request, &(struct trip_plan){.to_leader = true},
                    trip_relay, call);

@@ -111,6 +111,11 @@ void shards_read(struct server *s, struct api_call *call,
 
 void shards_ask(struct shards *h, uint64_t now_us); /* sends the messages that are due */
 
+/* ---- shard_change.c ---- */
+
+/* Returns ERR_CONFLICT if the members of some other shard would refuse each other once authentication is enabled. */
+int shards_judge_authentication(const struct server *s, struct err *err);
+
 /* ---- shard_route.c ---- */
 
 /* Returns the range that a scan, count or range delete still has to cover, or false if its arguments are invalid. */
