@@ -14,7 +14,7 @@
 
 enum {
     RETRY_US = 10000,
-    ASK_US = 1000000, /* a shard that is down holds up the search for a lease only this long */
+    ASK_US = 1000000, /* a shard that is down holds up a login, or the search for a lease, this long */
     LEASES_DEFAULT_ROWS = 1000,
 };
 
@@ -25,6 +25,7 @@ struct walk {
     struct scan_bounds bounds;
     struct shard_border next; /* the start of the segment, unless it is the first */
     uint64_t count;
+    bool has_token;         /* the response in `kept` has one */
     struct api_error error; /* of a segment that has failed, if the code is not 0 */
     struct buf kept;
     void (*found)(struct walk *w,
@@ -379,7 +380,7 @@ static void end_change(struct walk *w)
     const struct api_request *q = &w->call->request;
     struct decoded_response d;
     shard_response_decode(q, slice_of(w->kept.data, w->kept.len), &d);
-    if (w->error.code == 0 || (q->op == API_AUTH_CHANGE && d.response.auth_change.token))
+    if (w->error.code == 0 || w->has_token)
         end_with(w, d.response);
     else
         end_with(w, (struct api_response){.error = &w->error});
@@ -399,7 +400,7 @@ static void synced(void *walk, const struct api_response *response, struct diges
                       "it; each will fetch it when it can",
                       c ? c->urls : "that has not answered");
     }
-    if (!response->error && advance(w, response))
+    if (response->error ? w->has_token && skip(w) : advance(w, response))
         sync_next(w);
     else
         end_change(w);
@@ -409,7 +410,7 @@ static void sync_next(struct walk *w)
 {
     struct api_request q = own_request(w, API_SHARD_SYNC);
     q.version = w->count;
-    ask(w, q, 0, synced);
+    ask(w, q, w->has_token ? clock_now_us() + ASK_US : 0, synced);
 }
 
 static void changed(void *walk, const struct api_response *response, struct digest owner)
@@ -422,6 +423,7 @@ static void changed(void *walk, const struct api_response *response, struct dige
     }
     w->count =
         q->op == API_AUTH_CHANGE ? response->auth_change.version : response->written->version;
+    w->has_token = q->op == API_AUTH_CHANGE && response->auth_change.token;
     shard_response_encode(q, response, slice_of(NULL, 0), &w->kept);
     sync_next(w);
 }
