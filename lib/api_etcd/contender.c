@@ -347,7 +347,9 @@ static void granted(struct etcd_task *t, const struct api_response *response)
 
 static void grant(struct contender *c)
 {
-    etcd_task_prepare(&c->task, API_LEASE_GRANT)->ttl_ms = ETCD_QUEUE_TTL_MS;
+    struct api_request *q = etcd_task_prepare(&c->task, API_LEASE_GRANT);
+    q->key = c->queue.keys.key;
+    q->ttl_ms = ETCD_QUEUE_TTL_MS;
     etcd_task_submit(&c->task, granted);
 }
 

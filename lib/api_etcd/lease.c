@@ -21,6 +21,20 @@ static void granted(struct etcd_task *t, const struct api_response *response)
     }
 }
 
+/* etcd's clients cannot name a key, so a lease begins in the shard to which its client talks. Returns the lowest key
+ * of that shard, which is copied to `space`. */
+static struct slice own_key(const struct server *server, struct buf *space)
+{
+    const struct shard_map *map = server_shards(server);
+    const struct shard_row *row = map->rows, *end = row + map->row_count;
+    while (row < end && !shard_owns_row(map, row))
+        row++;
+    if (row == end || row->start.len == 0)
+        return slice_of(NULL, 0);
+    buf_append(space, row->start.data, row->start.len);
+    return slice_of(space->data, space->len);
+}
+
 void etcd_lease_grant(struct etcd_exchange *x, struct slice request)
 {
     struct etcd_lease_grant_request r = {0};
@@ -37,6 +51,7 @@ void etcd_lease_grant(struct etcd_exchange *x, struct slice request)
     struct etcd_task *t = etcd_task_new(x, sizeof(*t));
     struct api_request *q = etcd_task_prepare(t, API_LEASE_GRANT);
     q->lease = (uint64_t)r.id;
+    q->key = own_key(x->api->server, &t->steps);
     q->ttl_ms = (uint64_t)(r.ttl < TTL_MIN_S ? TTL_MIN_S : r.ttl) * 1000;
     etcd_task_submit(t, granted);
 }

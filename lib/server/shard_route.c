@@ -107,11 +107,11 @@ static enum way route_of(const struct server *s, const struct api_request *q, st
     case API_DELETE:
     case API_ADD:
     case API_LOCK:
-    case API_LEASE_GRANT:
     case API_COMPACT:
     case API_ADVANCE:
     case API_SHARD_SYNC:
     case API_LEASE_FIND: return WAY_KEY;
+    case API_LEASE_GRANT: return q->lease == 0 || q->caller.shard ? WAY_KEY : WAY_WALK;
     case API_BATCH:
         command_write_next(&writes, &first);
         r->plan.key = first.key;
@@ -144,11 +144,34 @@ static const struct shard_row *row_of(const struct shard_map *map, const struct 
     return (plan->below ? shard_row_below : shard_row_of)(map, plan->key);
 }
 
+/* Returns the lease to which a write could not attach a key, or 0. */
+static uint64_t unknown_lease_of(const struct api_request *q, const struct api_response *response)
+{
+    struct slice steps = q->txn.encoded;
+    struct buf built = {0};
+    struct txn_step step = {0};
+    struct api_error e;
+    if (!response->error || response->error->code != ERR_LEASE_UNKNOWN)
+        return 0;
+    if (q->op != API_TXN)
+        return q->key.len > 0 ? q->lease : 0;
+    if (!response->written)
+        return 0;
+    if (!steps.data && api_steps_build(q, LIMIT_VALUE_BYTES_CEILING, &built, &e) == 0)
+        steps = slice_of(built.data, built.len);
+    uint32_t position = txn_refused_step(response->written), passed = 0;
+    while (passed <= position && txn_step_next(&steps, &step))
+        passed++;
+    buf_release(&built);
+    return passed > position ? step.lease : 0;
+}
+
 static void arrived(void *argument, const struct api_response *response, struct digest owner)
 {
     struct api_call *call = argument;
-    if (response->error && response->error->code == ERR_LEASE_UNKNOWN && call->request.lease != 0)
-        walk_unknown_lease(((struct server *)call->server)->shards, call, response->error);
+    uint64_t lease = unknown_lease_of(&call->request, response);
+    if (lease != 0)
+        walk_unknown_lease(((struct server *)call->server)->shards, call, lease, response->error);
     else
         trip_relay(call, response, owner);
 }
@@ -158,6 +181,7 @@ static void walk(struct shards *h, struct api_call *call, bool uncertain)
     switch (operation_of(&call->request)) {
     case API_COUNT: walk_count(h, call); break;
     case API_DELETE_RANGE: walk_delete_range(h, call, uncertain); break;
+    case API_LEASE_GRANT: walk_lease_grant(h, call); break;
     case API_LEASE_LIST: walk_lease_list(h, call); break;
     case API_INDEX_LIST: walk_index_list(h, call); break;
     case API_LOOKUP: walk_lookup(h, call); break;
@@ -260,9 +284,10 @@ bool shards_take_back(struct server *s, struct api_call *call, const struct api_
         return false;
     bool uncertain = e->outcome == OUTCOME_UNKNOWN;
     bool moves = e->code == ERR_WRONG_SHARD || (e->code == ERR_MOVING && !q->caller.shard);
-    if (e->code == ERR_LEASE_UNKNOWN && q->lease != 0 && q->key.len > 0 && !q->caller.shard) {
+    uint64_t lease = q->caller.shard ? 0 : unknown_lease_of(q, response);
+    if (lease != 0) {
         call->routed = true;
-        walk_unknown_lease(s->shards, call, e);
+        walk_unknown_lease(s->shards, call, lease, e);
         return true;
     }
     struct route r = {.way = WAY_HERE};

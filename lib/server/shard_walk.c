@@ -24,6 +24,7 @@ struct walk {
     bool uncertain;
     struct scan_bounds bounds;
     struct shard_border next; /* the start of the segment, unless it is the first */
+    uint64_t lease; /* the one that it looks for */
     uint64_t count;
     bool has_token;         /* the response in `kept` has one */
     struct api_error error; /* of a segment that has failed, if the code is not 0 */
@@ -38,6 +39,7 @@ static struct walk *walk_new(struct shards *h, struct api_call *call, bool uncer
     w->shards = h;
     w->call = call;
     w->uncertain = uncertain;
+    w->lease = call->request.lease;
     buf_init(&w->kept, SHARD_CALL_BYTES_MAX);
     return w;
 }
@@ -187,7 +189,7 @@ void walk_delete_range(struct shards *h, struct api_call *call, bool uncertain)
 static struct api_request find_request(const struct walk *w)
 {
     struct api_request q = own_request(w, API_LEASE_FIND);
-    q.lease = w->call->request.lease;
+    q.lease = w->lease;
     return q;
 }
 
@@ -258,7 +260,7 @@ static void served_at_home(void *walk, const struct api_response *response, stru
 static void end_unknown(struct walk *w)
 {
     api_error_set(&w->error, ERR_LEASE_UNKNOWN, OUTCOME_NONE,
-                  "lease %" PRIu64 " does not exist, or has ended", w->call->request.lease);
+                  "lease %" PRIu64 " does not exist, or has ended", w->lease);
     end_with(w, (struct api_response){.error = &w->error});
 }
 
@@ -299,16 +301,36 @@ static void explain_lease(struct walk *w, const struct buf *home)
         return;
     }
     api_error_set(&w->error, ERR_CROSS_SHARD, OUTCOME_NONE,
-                  "lease %" PRIu64
-                  " belongs to another shard than the key; name the key when you grant the lease",
-                  w->call->request.lease);
+                  "lease %" PRIu64 " belongs to another shard than the key; %s", w->lease,
+                  w->call->request.etcd_limits ? "grant the lease at a node of the key's shard"
+                                               : "name the key when you grant the lease");
     end_with(w, (struct api_response){.error = &w->error});
 }
 
-void walk_unknown_lease(struct shards *h, struct api_call *call, const struct api_error *e)
+void walk_unknown_lease(struct shards *h, struct api_call *call, uint64_t lease, const struct api_error *e)
 {
     struct walk *w = walk_new(h, call, e->outcome == OUTCOME_UNKNOWN);
+    w->lease = lease;
     w->found = explain_lease;
+    find(w, 0);
+}
+
+/* A second lease with the same id would get the renewals that are meant for the first. */
+static void grant_lease(struct walk *w, const struct buf *home)
+{
+    const struct api_request *q = &w->call->request;
+    if (!home) {
+        trip_begin(w->shards, w->call, q, &(struct trip_plan){.key = q->key}, end, w);
+        return;
+    }
+    api_error_set(&w->error, ERR_LEASE_EXISTS, OUTCOME_NONE, "a lease with this id exists already");
+    end_with(w, (struct api_response){.error = &w->error});
+}
+
+void walk_lease_grant(struct shards *h, struct api_call *call)
+{
+    struct walk *w = walk_new(h, call, false);
+    w->found = grant_lease;
     find(w, 0);
 }
 
