@@ -15,10 +15,10 @@ static bool range_of_step(const struct txn_step *s, struct key_range *range)
     switch (s->kind) {
     case TXN_NOTHING:
     case TXN_NESTED:
+    case TXN_COMPACT: /* it concerns this cluster's own versions */
     case TXN_RENEW:
     case TXN_REVOKE: return false;
     case TXN_DELETE_RANGE: range->high = s->value; return true;
-    case TXN_COMPACT:
     case TXN_ADVANCE: *range = (struct key_range){nothing, nothing}; return true;
     case TXN_AUTH:
     case TXN_INDEX: range->low = nothing; break;

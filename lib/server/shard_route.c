@@ -107,7 +107,6 @@ static enum way route_of(const struct server *s, const struct api_request *q, st
     case API_DELETE:
     case API_ADD:
     case API_LOCK:
-    case API_COMPACT:
     case API_ADVANCE:
     case API_SHARD_SYNC:
     case API_LEASE_FIND: return WAY_KEY;
