@@ -1,7 +1,7 @@
 /* Reports on this node: its status, its readiness once or as a stream, and its health. */
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/server/server_internal.h"
+#include "lib/server/shard_internal.h"
 
 enum {
     READY_POLL_US = 1000000,
@@ -30,6 +30,11 @@ static enum mirror_role role_of(const struct server *s)
     return replica ? (enum mirror_role)replica_header(replica)->role : MIRROR_NONE;
 }
 
+static bool is_detached(const struct server *s)
+{
+    return shards_header(s->shards)->detached;
+}
+
 bool server_primary(const struct server *s, struct buf *checks)
 {
     enum mirror_role role = role_of(s);
@@ -37,7 +42,9 @@ bool server_primary(const struct server *s, struct buf *checks)
         buf_printf(checks,
                    "[-]primary another cluster owns the keys, and the role of this one is %s\n",
                    mirror_role_names[role]);
-    return mirror_owns(role);
+    if (checks && is_detached(s))
+        buf_append_str(checks, "[-]primary " SHARD_IS_DETACHED "\n");
+    return mirror_owns(role) && !is_detached(s);
 }
 
 /* ---- health ---- */
@@ -55,6 +62,11 @@ static void finish_health(struct server *s, struct api_call *call, const struct 
                    mirror->broken ? "is broken" : "does not advance", mirror->problem);
         buf_append_byte(&problems, '\0');
         health.status = health.serves ? "degraded" : health.status;
+    }
+    if (is_detached(s)) {
+        buf_append(&problems, SHARD_IS_DETACHED, sizeof(SHARD_IS_DETACHED));
+        health.status = health.serves ? "degraded" : health.status;
+        health.writable = false;
     }
     health.problems = slice_of(problems.data, problems.len);
     api_finish(call, &(struct api_response){.health = &health});
@@ -110,7 +122,7 @@ void report_ready(struct server *s, struct api_call *call)
     struct api_readiness readiness = readiness_now(s, &checks);
     if (call->request.primary && readiness.ready && !server_primary(s, &checks))
         readiness =
-            (struct api_readiness){.code = ERR_STANDBY, .checks = (const char *)checks.data};
+            (struct api_readiness){.code = is_detached(s) ? ERR_REMOVED : ERR_STANDBY, .checks = (const char *)checks.data};
     api_finish(call, &(struct api_response){.readiness = &readiness});
     buf_release(&checks);
 }
