@@ -68,10 +68,33 @@ static void index_remove(struct auth_index *index, struct auth_link *link)
     index->count--;
 }
 
+/* ---- the sizes of rows ---- */
+
+enum {
+    ROW_BYTES = 15 + 10, /* the heads of an item and of its key */
+    TOKEN_ROW_BYTES = ROW_BYTES + 2 + 3 * 8 + AUTH_TOKEN_BYTES,
+};
+
+static uint64_t user_bytes(const struct auth_user *u)
+{
+    return ROW_BYTES + 2 + strlen(u->name) + strlen(u->password) + (2 + u->role_count) * sizeof(uint64_t);
+}
+
+static uint64_t role_bytes(const struct role *r)
+{
+    return ROW_BYTES + strlen(r->public.name);
+}
+
+static uint64_t right_bytes(const struct right *right)
+{
+    return ROW_BYTES + right->link.name.len + sizeof(uint64_t);
+}
+
 /* ---- removal ---- */
 
 static void token_remove(struct auth *a, struct user *u, struct token *t)
 {
+    a->bytes -= TOKEN_ROW_BYTES;
     index_remove(&a->tokens, &t->by_id);
     index_remove(&u->tokens, &t->by_slot);
     mem_free(t);
@@ -81,14 +104,16 @@ static void user_remove(struct auth *a, struct user *u)
 {
     for (struct token *t; (t = index_next(&u->tokens, NULL)) != NULL;)
         token_remove(a, u, t);
+    a->bytes -= user_bytes(&u->public);
     index_remove(&a->users, &u->by_id);
     index_remove(&a->user_names, &u->by_name);
     powers_free(u->powers);
     mem_free(u);
 }
 
-static void right_remove(struct role *r, struct right *right)
+static void right_remove(struct auth *a, struct role *r, struct right *right)
 {
+    a->bytes -= right_bytes(right);
     index_remove(&r->rights, &right->link);
     mem_free(right);
 }
@@ -96,7 +121,8 @@ static void right_remove(struct role *r, struct right *right)
 static void role_remove(struct auth *a, struct role *r)
 {
     for (struct right *right; (right = index_next(&r->rights, NULL)) != NULL;)
-        right_remove(r, right);
+        right_remove(a, r, right);
+    a->bytes -= role_bytes(r);
     index_remove(&a->roles, &r->by_id);
     index_remove(&a->role_names, &r->by_name);
     mem_free(r);
@@ -125,6 +151,7 @@ static bool take_role(struct auth *a, uint64_t id, const struct slice *name)
     r = mem_zalloc(sizeof(*r));
     r->public.id = id;
     memcpy(r->public.name, name->data, name->len);
+    a->bytes += role_bytes(r);
     index_add(&a->roles, &r->by_id, id, nothing, r);
     index_add(&a->role_names, &r->by_name, 0, slice_str(r->public.name), r);
     return true;
@@ -143,7 +170,7 @@ static bool take_right(struct auth *a, uint64_t role, struct slice rest, const s
     struct role *r = auth_index_find(&a->roles, role, nothing);
     struct right *right = r ? auth_index_find(&r->rights, 0, rest) : NULL;
     if (right)
-        right_remove(r, right);
+        right_remove(a, r, right);
     if (!value)
         return true;
     struct reader numbers = reader_of(*value);
@@ -160,6 +187,7 @@ static bool take_right(struct auth *a, uint64_t role, struct slice rest, const s
     right->public.access = (unsigned)access;
     right->interval = interval_of(right->public.span);
     index_add(&r->rights, &right->link, 0, slice_of(right->bytes, rest.len), right);
+    a->bytes += right_bytes(right);
     return true;
 }
 
@@ -193,6 +221,8 @@ static bool take_user(struct auth *a, uint64_t id, const struct slice *value)
         return false;
     bool known = u != NULL;
     u = known ? u : mem_zalloc(sizeof(*u));
+    a->bytes -= known ? user_bytes(&u->public) : 0;
+    a->bytes += user_bytes(&next);
     u->public = next;
     if (!known) {
         u->powers = mem_zalloc(sizeof(*u->powers));
@@ -223,6 +253,7 @@ static bool take_token(struct auth *a, uint64_t user, uint16_t slot, const struc
     memcpy(next.hash, r.at, AUTH_TOKEN_BYTES);
     t = mem_zalloc(sizeof(*t));
     t->public = next;
+    a->bytes += TOKEN_ROW_BYTES;
     index_add(&a->tokens, &t->by_id, next.id, nothing, t);
     index_add(&u->tokens, &t->by_slot, slot, nothing, t);
     return true;

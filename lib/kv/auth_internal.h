@@ -90,6 +90,7 @@ struct auth {
     bool enabled;
     kv_version version;
     uint64_t generation; /* it grows whenever the powers of some user may have changed */
+    uint64_t bytes;      /* that the rows take when they are sent to another shard */
     struct auth_index users, user_names, roles, role_names, tokens;
 };
 

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "lib/kv/auth_internal.h"
+#include "lib/kv/shard_page.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/wire_internal.h"
 
@@ -16,6 +17,19 @@ struct run {
     const struct auth_role *role;
     bool enabled; /* after the change */
 };
+
+/* A sharded store copies these rows in one entry. If they did not fit, no revocation would reach the other shards.
+ * The rest of the entry is for indexes and for new passwords. */
+enum {
+    FULL_BYTES = SHARD_CATALOG_BYTES_MAX - (1 << 20),
+    CROWDED_BYTES = SHARD_CATALOG_BYTES_MAX / 2,
+    CROWDED_LOGINS = 32,
+};
+
+static bool exceeds(const struct run *r, uint64_t bytes)
+{
+    return r->draft->header.shard_revision > 0 && r->auth->bytes > bytes;
+}
 
 /* ---- rows ---- */
 
@@ -108,6 +122,7 @@ static enum auth_refusal token_revoke(struct run *r)
     return t ? 0 : AUTH_NO_TOKEN;
 }
 
+/* Expired logins keep their slots, so in a crowded store each ring closes at the length that it has. */
 static enum auth_refusal login(struct run *r)
 {
     const struct identity who = r->draft->who;
@@ -115,6 +130,10 @@ static enum auth_refusal login(struct run *r)
     if (!known || who.credential == 0 || who.credential != known->password_version)
         return AUTH_PASSWORD_STALE;
     struct auth_user u = *known;
+    uint64_t slot = u.logins % AUTH_USER_LOGINS;
+    bool grows = !auth_index_find(&((const struct user *)known)->tokens, slot, nothing);
+    if (grows && slot > 0 && exceeds(r, slot < CROWDED_LOGINS ? FULL_BYTES : CROWDED_BYTES))
+        u.logins += AUTH_USER_LOGINS - slot;
     token_put(r, u.id, u.logins++ % AUTH_USER_LOGINS);
     user_put(r, &u);
     return 0;
@@ -276,7 +295,7 @@ static enum auth_refusal disable(struct run *r)
 
 /* ---- all actions ---- */
 
-enum { NEEDS_USER = 1 << 0, NEEDS_ROLE = 1 << 1, CHANGES_ROLE = 1 << 2 };
+enum { NEEDS_USER = 1 << 0, NEEDS_ROLE = 1 << 1, CHANGES_ROLE = 1 << 2, GROWS = 1 << 3 };
 
 static const struct {
     enum auth_refusal (*run)(struct run *r);
@@ -284,17 +303,17 @@ static const struct {
 } actions[AUTH_ACTIONS] = {
     [AUTH_ENABLE] = {enable, 0},
     [AUTH_DISABLE] = {disable, 0},
-    [AUTH_USER_ADD] = {user_add, 0},
+    [AUTH_USER_ADD] = {user_add, GROWS},
     [AUTH_USER_PASSWORD] = {user_password, NEEDS_USER},
     [AUTH_USER_REMOVE] = {user_remove, NEEDS_USER},
-    [AUTH_USER_GRANT] = {user_grant, NEEDS_USER | NEEDS_ROLE},
+    [AUTH_USER_GRANT] = {user_grant, NEEDS_USER | NEEDS_ROLE | GROWS},
     [AUTH_USER_REVOKE] = {user_revoke, NEEDS_USER},
-    [AUTH_ROLE_ADD] = {role_add, 0},
+    [AUTH_ROLE_ADD] = {role_add, GROWS},
     [AUTH_ROLE_REMOVE] = {role_remove, NEEDS_ROLE | CHANGES_ROLE},
-    [AUTH_ROLE_GRANT] = {change_right, NEEDS_ROLE | CHANGES_ROLE},
-    [AUTH_ROLE_SET] = {change_right, NEEDS_ROLE | CHANGES_ROLE},
+    [AUTH_ROLE_GRANT] = {change_right, NEEDS_ROLE | CHANGES_ROLE | GROWS},
+    [AUTH_ROLE_SET] = {change_right, NEEDS_ROLE | CHANGES_ROLE | GROWS},
     [AUTH_ROLE_REVOKE] = {change_right, NEEDS_ROLE | CHANGES_ROLE},
-    [AUTH_TOKEN_ADD] = {token_add, NEEDS_USER},
+    [AUTH_TOKEN_ADD] = {token_add, NEEDS_USER | GROWS},
     [AUTH_TOKEN_REVOKE] = {token_revoke, 0},
     [AUTH_LOGIN] = {login, 0},
 };
@@ -310,6 +329,8 @@ enum auth_refusal auth_run(struct draft *d, const struct auth_change *c)
         return AUTH_NO_ROLE;
     if ((needs & CHANGES_ROLE) && r.role && r.role->id <= AUTH_ROLE_MONITOR)
         return AUTH_BUILT_IN;
+    if ((needs & GROWS) && exceeds(&r, FULL_BYTES))
+        return AUTH_TOO_MANY;
     enum auth_refusal refusal = actions[c->action].run(&r);
     const uint64_t enabled = r.enabled;
     if (c->action != AUTH_LOGIN)

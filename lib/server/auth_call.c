@@ -86,7 +86,12 @@ static void describe(const struct api_call *call, const struct auth_change *c,
                      enum auth_refusal refusal, struct api_error *e)
 {
     struct err err;
-    explain(c, refusal, &err);
+    if (refusal == AUTH_TOO_MANY && server_shards(call->server)->revision > 0)
+        err_set(&err, ERR_CONFLICT,
+                "%s, and the users, roles and tokens of a sharded store may take 7 MiB",
+                limit_reached(c->action));
+    else
+        explain(c, refusal, &err);
     api_error_from(e, &err, call->refused_outcome);
     e->retryable = false;
     e->auth_refusal = refusal;
