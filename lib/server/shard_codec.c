@@ -171,7 +171,7 @@ static void arguments(struct codec *c, struct api_request *q)
     case API_DELETE:
     case API_ADD:
     case API_LOCK:
-        FIELD(c, q->condition.kind, CONDITION_ABSENT);
+        FIELD(c, q->condition.kind, q->op == API_DELETE ? CONDITION_VERSION : CONDITION_ABSENT);
         NUMBER(c, q->condition.version);
         c->failed |= (q->condition.kind == CONDITION_VERSION) != (q->condition.version > 0);
         break;
