@@ -122,6 +122,14 @@ static const char *flaw_of(const struct shard_step *step, struct digest named)
     return "'end' must be above 'start', and 'id' must be that of the source's move";
 }
 
+static void refuse_for_good(struct api_call *call, const struct err *err)
+{
+    struct api_error e;
+    api_error_from(&e, err, OUTCOME_NOT_APPLIED);
+    e.retryable = false;
+    api_finish_error(call, &e);
+}
+
 void shard_change_serve(struct server *s, struct api_call *call)
 {
     const struct member_address *leader = member_leader(s->member);
@@ -134,7 +142,7 @@ void shard_change_serve(struct server *s, struct api_call *call)
     if (flaw)
         api_refuse(call, ERR_BAD_REQUEST, "%s", flaw);
     else if (judge_tls(s, &step, &err) != 0)
-        api_refuse_err(call, &err);
+        refuse_for_good(call, &err);
     else if (leader && leader->id != member_id(s->member) && !call->request.caller.shard)
         trip_begin(s->shards, call, &call->request, &(struct trip_plan){.to_leader = true},
                    trip_relay, call);
