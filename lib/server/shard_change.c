@@ -71,12 +71,21 @@ static int judge_tls(const struct server *s, const struct shard_step *step, stru
     return 0;
 }
 
+/* The map also has clusters that have left the store. */
+static bool is_other_shard(const struct shard_map *map, struct digest id)
+{
+    bool takes_part = map->move.state != MOVE_IDLE && digest_equal(id, map->move.partner);
+    for (uint32_t i = 0; i < map->row_count; i++)
+        takes_part |= digest_equal(id, map->rows[i].owner);
+    return takes_part && !digest_equal(id, map->self);
+}
+
 int shards_judge_authentication(const struct server *s, struct err *err)
 {
     const struct shard_map *map = s->shards->map;
     char url[LIMIT_URL_BYTES + 1];
     for (const struct shard_cluster *c = map->clusters; c < map->clusters + map->cluster_count; c++)
-        if (!digest_equal(c->id, map->self) && has_other_scheme(slice_str(c->urls), true, url))
+        if (is_other_shard(map, c->id) && has_other_scheme(slice_str(c->urls), true, url))
             return err_set(err, ERR_CONFLICT,
                            "not enabled: a member of another shard has the address %.255s; move "
                            "that shard to TLS first",
