@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "lib/kv/auth.h"
+#include "lib/kv/shard_page.h"
 #include "tests/support/command_text.h"
 #include "tests/support/kv_maker.h"
 #include "tests/unit/tap.h"
@@ -412,6 +413,63 @@ static void test_coverage(void)
     end();
 }
 
+/* ---- a sharded store ---- */
+
+static void become_shard(void)
+{
+    const struct shard_step offer = {SHARD_OFFER, .self = {1, 1}, .partner = {2, 2},
+                                     .own_urls = TEXT("u"), .urls = TEXT("v"), .start = TEXT("m")};
+    struct buf step;
+    buf_init(&step, LIMIT_ENTRY_BYTES);
+    must(shard_step_append(&step, &offer) == 0);
+    const struct command c = {.op = COMMAND_SHARD, .shard = slice_of(step.data, step.len)};
+    must(kv_rig_apply(&rig, c).status == 0);
+    buf_release(&step);
+}
+
+/* Adds roles with long rights until that is refused, and returns the number of rights. */
+static unsigned fill_catalog(char letter)
+{
+    char name[16], key[1024];
+    memset(key, 'k', sizeof(key));
+    for (unsigned count = 0; count < 10000; count++) {
+        snprintf(name, sizeof(name), "%c%u", letter, count / 1000);
+        snprintf(key, sizeof(key), "%u", count);
+        struct auth_change c = {AUTH_ROLE_ADD, .role = slice_str(name)};
+        if (count % 1000 == 0 && change_as(member, c) == AUTH_TOO_MANY)
+            return count;
+        c.action = AUTH_ROLE_GRANT;
+        c.span.key = slice_of(key, sizeof(key));
+        c.access = AUTH_READ;
+        if (change_as(member, c) == AUTH_TOO_MANY)
+            return count;
+    }
+    return 0;
+}
+
+static void test_catalog(void)
+{
+    struct buf catalog;
+    unsigned logins = 0;
+    begin(0);
+    become_shard();
+    uint64_t ann = make((struct auth_change){AUTH_USER_ADD, USER("ann"), .secret = TEXT("hash")});
+    ok(fill_catalog('r') > 6000, "a sharded store refuses rights beyond its limit");
+    buf_init(&catalog, SHARD_CATALOG_BYTES_MAX);
+    ok(state_shard_catalog(rig.state, 0, &catalog, NULL) == 0, "and can still copy its catalog");
+    ok(catalog.len / 4096 == (7 << 20) / 4096, "which has 7 MiB");
+    buf_release(&catalog);
+    for (int i = 0; i < 100; i++)
+        must(change_as((struct identity){ann, ann}, (struct auth_change){AUTH_LOGIN, .secret = HASH}) == 0);
+    follow();
+    for (const struct auth_token *t = NULL; (t = auth_next_token(auth_user(copy, ann), t)) != NULL;)
+        logins++;
+    is_u64(logins, 1, "a login then replaces an earlier one");
+    make((struct auth_change){AUTH_ROLE_REMOVE, ROLE("r1")});
+    ok(fill_catalog('s') / 10 >= 99, "removing a role frees its space");
+    end();
+}
+
 int main(void)
 {
     for (int where = 0; where < KV_MODES; where++)
@@ -420,5 +478,6 @@ int main(void)
     test_limits();
     test_logins();
     test_coverage();
+    test_catalog();
     return done();
 }

@@ -1,0 +1,102 @@
+#!/usr/bin/env bats
+# Shards with TLS and users. Each cluster has one node and a certificate of its own.
+# shellcheck disable=SC2030,SC2031,SC2034,SC2154
+
+load helper
+load ctl_jobs
+load mirror
+load etcd
+load auth
+
+start_secure_site() { # SITE [FLAG…]
+    site_scheme=https
+    [ -e "$CERTS/$1.crt" ] || raftkv-ctl certs --dir "$CERTS" --node "$1=127.0.0.1,$1.example" >/dev/null
+    unset RAFTKV_TLS_CA
+    start_site "$1" 1 --tls-cert "$CERTS/$1.crt" --tls-key "$CERTS/$1.key" --tls-ca "$CERTS/ca.crt" "${@:2}"
+    export RAFTKV_TLS_CA=$CERTS/ca.crt
+    await curl -fs -o /dev/null --cacert "$CERTS/ca.crt" --cert "$CERTS/$1.crt" --key "$CERTS/$1.key" \
+        "$(site_urls "$1")/readyz"
+}
+
+move() { at a shard move --to "$(site_urls "$1")" --wait "${E2E_WAIT_SECONDS}s" "${@:2}"; }
+
+answers() { # STATUS WHO METHOD NODE PATH [ARGUMENT…]
+    as "${@:2}"
+    [ "$http_status" = "$1" ] || fail_with "${*:3}: $http_status $http_body"
+}
+
+@test "every shard enforces the users of the store, and only members may forward" {
+    local site shop token lease route
+    for site in a b; do
+        start_secure_site $site --tls-member-names a.example,b.example --audit-log "$PWD/$site.audit"
+    done
+    raftkv-ctl certs --dir "$CERTS" --node stranger >/dev/null
+    at a auth enable >admin.token
+    export RAFTKV_TOKEN_FILE=admin.token
+    move b --start shop/m
+    echo secret >password
+    at b role add shop
+    at b role grant shop readwrite shop/
+    at b user add shop --password-file password
+    at b user grant shop shop
+    shop=$(at b token create shop)
+    answers 201 @a POST b1 /leases '{"ttl":"10m","key":"tax"}'
+    lease=$(jq -r .lease <<<"$http_body")
+    answers 200 @a PUT b1 "/kv/tax?lease=$lease" -d 1
+
+    answers 200 "$shop" PUT a1 /kv/shop/z -d 1
+    answers 200 "$shop" PUT b1 /kv/shop/a -d 1
+    answers 200 "$shop" GET b1 '/kv?prefix=shop/&count=true'
+    jq -e '.count == 2' <<<"$http_body"
+    answers 403 "$shop" GET b1 '/kv?count=true'
+    answers 403 "$shop" DELETE a1 '/kv?start=shop/&end=u'
+    answers 403 "$shop" GET a1 /kv/tax
+    answers 403 "$shop" DELETE a1 "/leases/$lease"
+    answers 403 "$shop" POST b1 /shards/retire '{}'
+    answers 401 - GET a1 /kv/shop/z
+    for route in /forward/shard /raft/shard; do
+        answers 401 "$shop" POST b1 $route -H 'RaftKV-Forwarded: 0000000000000001' -d x
+        answers 403 @stranger POST b1 $route -H 'RaftKV-Forwarded: 0000000000000001' -d x
+        answers 400 @a POST b1 $route -H 'RaftKV-Forwarded: 0000000000000001' -d x
+    done
+    await grep -q '"user":"shop".*"shop/z".*"ok"' a.audit
+    run -1 grep shop/z b.audit
+
+    # The users follow the first range, and a revocation is in force everywhere when it is acknowledged.
+    move b --start '' --end shop/a
+    answers 200 shop:secret POST a1 /auth/login '{}'
+    token=$(jq -r .token <<<"$http_body")
+    answers 200 "$token" GET b1 /kv/shop/a
+    at a role revoke shop readwrite shop/
+    answers 403 "$token" GET a1 '/kv/shop/a?consistency=stale'
+    answers 403 "$token" GET b1 '/kv/shop/z?consistency=stale'
+
+    # A login does not spend its time on a shard that hangs.
+    pause_node a1
+    answers 200 shop:secret POST b1 '/auth/login?timeout=60s' '{}' --max-time 30
+    answers 504 @b DELETE b1 '/users/shop?timeout=300ms'
+    resume_node a1
+    await answers 401 "$token" GET a1 /auth
+}
+
+@test "shards need TLS everywhere or nowhere, and find each other after a restart with TLS" {
+    start_site a 1
+    start_site b 1
+    start_site c 1
+    wait_ready
+    move b --start m
+    stop_node a1
+    start_secure_site a
+    run -4 at a auth enable
+    assert_output --partial 'move that shard to TLS first'
+
+    run -4 at a shard move --start c --end d --to "$(site_scheme=http site_urls c)"
+    assert_output --partial 'must use TLS with --tls-ca, or none'
+
+    stop_node b1
+    start_secure_site b
+    await answers 200 - PUT a1 /kv/pear -d 1
+    await answers 200 - PUT b1 /kv/apple -d 1
+    at b auth enable
+    answers 401 - GET b1 /kv/pear
+}
