@@ -1,7 +1,7 @@
 /* Reports on this node: its status, its readiness once or as a stream, and its health. */
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/server/shard_internal.h"
+#include "lib/server/server_internal.h"
 
 enum {
     READY_POLL_US = 1000000,
@@ -32,18 +32,19 @@ static enum mirror_role role_of(const struct server *s)
 
 static bool is_detached(const struct server *s)
 {
-    return shards_header(s->shards)->detached;
+    const struct replica *replica = member_replica(s->member);
+    return replica && replica_header(replica)->detached;
 }
 
 bool server_primary(const struct server *s, struct buf *checks)
 {
     enum mirror_role role = role_of(s);
+    if (checks && is_detached(s))
+        buf_printf(checks, "[-]primary %s\n", shard_refusal_texts[SHARD_DETACHED]);
     if (checks && !mirror_owns(role))
         buf_printf(checks,
                    "[-]primary another cluster owns the keys, and the role of this one is %s\n",
                    mirror_role_names[role]);
-    if (checks && is_detached(s))
-        buf_append_str(checks, "[-]primary " SHARD_IS_DETACHED "\n");
     return mirror_owns(role) && !is_detached(s);
 }
 
@@ -56,17 +57,17 @@ static void finish_health(struct server *s, struct api_call *call, const struct 
     struct buf problems;
     buf_init(&problems, API_REPORT_BYTES);
     member_health(s->member, &health, &problems);
-    health.writable &= mirror_takes_writes(role_of(s));
+    health.writable &= mirror_takes_writes(role_of(s)) && !is_detached(s);
+    if (is_detached(s)) {
+        buf_append_str(&problems, shard_refusal_texts[SHARD_DETACHED]);
+        buf_append_byte(&problems, '\0');
+        health.status = health.serves ? "degraded" : health.status;
+    }
     if (mirror && mirror->problem[0]) {
         buf_printf(&problems, "the mirror %s: %s",
                    mirror->broken ? "is broken" : "does not advance", mirror->problem);
         buf_append_byte(&problems, '\0');
         health.status = health.serves ? "degraded" : health.status;
-    }
-    if (is_detached(s)) {
-        buf_append(&problems, SHARD_IS_DETACHED, sizeof(SHARD_IS_DETACHED));
-        health.status = health.serves ? "degraded" : health.status;
-        health.writable = false;
     }
     health.problems = slice_of(problems.data, problems.len);
     api_finish(call, &(struct api_response){.health = &health});
@@ -121,8 +122,8 @@ void report_ready(struct server *s, struct api_call *call)
     struct buf checks;
     struct api_readiness readiness = readiness_now(s, &checks);
     if (call->request.primary && readiness.ready && !server_primary(s, &checks))
-        readiness =
-            (struct api_readiness){.code = is_detached(s) ? ERR_REMOVED : ERR_STANDBY, .checks = (const char *)checks.data};
+        readiness = (struct api_readiness){.code = is_detached(s) ? ERR_REMOVED : ERR_STANDBY,
+                                           .checks = (const char *)checks.data};
     api_finish(call, &(struct api_response){.readiness = &readiness});
     buf_release(&checks);
 }
