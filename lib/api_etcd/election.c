@@ -184,7 +184,8 @@ static void watch_ended(struct etcd_task *t, const struct api_response *response
         etcd_task_refuse(t, ETCD_STOPPED);
     else if (!e || o->deposed || e->code == ERR_COMPACTED)
         etcd_task_continue(t, read_leader);
-    else if (e->code == ERR_OVERLOADED || e->code == ERR_WRONG_SHARD || !etcd_task_retry(t, e, watch_queue))
+    else if (e->code == ERR_OVERLOADED || e->code == ERR_WRONG_SHARD ||
+             !etcd_task_retry(t, e, watch_queue))
         etcd_task_fail_error(t, e);
 }
 

@@ -77,7 +77,8 @@ enum {
 
 static uint64_t user_bytes(const struct auth_user *u)
 {
-    return ROW_BYTES + 2 + strlen(u->name) + strlen(u->password) + (2 + u->role_count) * sizeof(uint64_t);
+    return ROW_BYTES + 2 + strlen(u->name) + strlen(u->password) +
+           (2 + u->role_count) * sizeof(uint64_t);
 }
 
 static uint64_t role_bytes(const struct role *r)

@@ -66,8 +66,9 @@ static int judge_tls(const struct server *s, const struct shard_step *step, stru
     if (flaw)
         return err_set(err, ERR_CONFLICT, "%s %s; " TLS_ADVICE, s->site->name, flaw);
     if (has_other_scheme(step->urls, tls, url) || has_other_scheme(step->own_urls, tls, url))
-        return err_set(err, ERR_CONFLICT, "%s %s TLS, but a member's address is %.255s; " TLS_ADVICE,
-                       s->site->name, tls ? "uses" : "does not use", url);
+        return err_set(err, ERR_CONFLICT,
+                       "%s %s TLS, but a member's address is %.255s; " TLS_ADVICE, s->site->name,
+                       tls ? "uses" : "does not use", url);
     return 0;
 }
 

@@ -14,7 +14,8 @@
 
 enum {
     RETRY_US = 10000,
-    ASK_US = 1000000, /* a shard that is down holds up a login, or the search for a lease, this long */
+    ASK_US =
+        1000000, /* a shard that is down holds up a login, or the search for a lease, this long */
     LEASES_DEFAULT_ROWS = 1000,
 };
 
@@ -24,7 +25,7 @@ struct walk {
     bool uncertain;
     struct scan_bounds bounds;
     struct shard_border next; /* the start of the segment, unless it is the first */
-    uint64_t lease; /* the one that it looks for */
+    uint64_t lease;           /* the one that it looks for */
     uint64_t count;
     bool has_token;         /* the response in `kept` has one */
     struct api_error error; /* of a segment that has failed, if the code is not 0 */
@@ -307,7 +308,8 @@ static void explain_lease(struct walk *w, const struct buf *home)
     end_with(w, (struct api_response){.error = &w->error});
 }
 
-void walk_unknown_lease(struct shards *h, struct api_call *call, uint64_t lease, const struct api_error *e)
+void walk_unknown_lease(struct shards *h, struct api_call *call, uint64_t lease,
+                        const struct api_error *e)
 {
     struct walk *w = walk_new(h, call, e->outcome == OUTCOME_UNKNOWN);
     w->lease = lease;

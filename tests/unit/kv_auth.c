@@ -417,7 +417,7 @@ static void test_coverage(void)
 
 static void become_shard(void)
 {
-    const struct shard_step offer = {SHARD_OFFER, .self = {1, 1}, .partner = {2, 2},
+    const struct shard_step offer = {SHARD_OFFER,           .self = {1, 1},    .partner = {2, 2},
                                      .own_urls = TEXT("u"), .urls = TEXT("v"), .start = TEXT("m")};
     struct buf step;
     buf_init(&step, LIMIT_ENTRY_BYTES);
@@ -460,7 +460,8 @@ static void test_catalog(void)
     ok(catalog.len / 4096 == (7 << 20) / 4096, "which has 7 MiB");
     buf_release(&catalog);
     for (int i = 0; i < 100; i++)
-        must(change_as((struct identity){ann, ann}, (struct auth_change){AUTH_LOGIN, .secret = HASH}) == 0);
+        must(change_as((struct identity){ann, ann},
+                       (struct auth_change){AUTH_LOGIN, .secret = HASH}) == 0);
     follow();
     for (const struct auth_token *t = NULL; (t = auth_next_token(auth_user(copy, ann), t)) != NULL;)
         logins++;
