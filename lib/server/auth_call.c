@@ -16,7 +16,7 @@
 #include "lib/base/mem.h"
 #include "lib/base/secret.h"
 #include "lib/server/passwords_internal.h"
-#include "lib/server/server_internal.h"
+#include "lib/server/shard_internal.h"
 
 enum { CHANGE_STEPS_BYTES = 8192 };
 
@@ -86,7 +86,12 @@ static void describe(const struct api_call *call, const struct auth_change *c,
                      enum auth_refusal refusal, struct api_error *e)
 {
     struct err err;
-    explain(c, refusal, &err);
+    if (refusal == AUTH_TOO_MANY && server_shards(call->server)->revision > 0)
+        err_set(&err, ERR_CONFLICT,
+                "%s, and the users, roles and tokens of a sharded store may take 7 MiB",
+                limit_reached(c->action));
+    else
+        explain(c, refusal, &err);
     api_error_from(e, &err, call->refused_outcome);
     e->retryable = false;
     e->auth_refusal = refusal;
@@ -263,6 +268,8 @@ static void enabler_caught_up(void *server, struct api_call *inner, struct api_r
         change_refuse(c, &err);
     } else if (auth_enabled(member_auth(s->member))) {
         propose(c);
+    } else if (shards_judge_authentication(s, &err) != 0) {
+        change_refuse(c, &err);
     } else {
         member_check_tls(s->member, inner->request.timeout_ms, members_asked, c);
     }

@@ -14,7 +14,8 @@
 
 enum {
     RETRY_US = 10000,
-    ASK_US = 1000000, /* a shard that is down holds up the search for a lease only this long */
+    ASK_US =
+        1000000, /* a shard that is down holds up a login, or the search for a lease, this long */
     LEASES_DEFAULT_ROWS = 1000,
 };
 
@@ -24,7 +25,9 @@ struct walk {
     bool uncertain;
     struct scan_bounds bounds;
     struct shard_border next; /* the start of the segment, unless it is the first */
+    uint64_t lease;           /* the one that it looks for */
     uint64_t count;
+    bool has_token;         /* the response in `kept` has one */
     struct api_error error; /* of a segment that has failed, if the code is not 0 */
     struct buf kept;
     void (*found)(struct walk *w,
@@ -37,6 +40,7 @@ static struct walk *walk_new(struct shards *h, struct api_call *call, bool uncer
     w->shards = h;
     w->call = call;
     w->uncertain = uncertain;
+    w->lease = call->request.lease;
     buf_init(&w->kept, SHARD_CALL_BYTES_MAX);
     return w;
 }
@@ -186,7 +190,7 @@ void walk_delete_range(struct shards *h, struct api_call *call, bool uncertain)
 static struct api_request find_request(const struct walk *w)
 {
     struct api_request q = own_request(w, API_LEASE_FIND);
-    q.lease = w->call->request.lease;
+    q.lease = w->lease;
     return q;
 }
 
@@ -257,7 +261,7 @@ static void served_at_home(void *walk, const struct api_response *response, stru
 static void end_unknown(struct walk *w)
 {
     api_error_set(&w->error, ERR_LEASE_UNKNOWN, OUTCOME_NONE,
-                  "lease %" PRIu64 " does not exist, or has ended", w->call->request.lease);
+                  "lease %" PRIu64 " does not exist, or has ended", w->lease);
     end_with(w, (struct api_response){.error = &w->error});
 }
 
@@ -298,16 +302,37 @@ static void explain_lease(struct walk *w, const struct buf *home)
         return;
     }
     api_error_set(&w->error, ERR_CROSS_SHARD, OUTCOME_NONE,
-                  "lease %" PRIu64
-                  " belongs to another shard than the key; name the key when you grant the lease",
-                  w->call->request.lease);
+                  "lease %" PRIu64 " belongs to another shard than the key; %s", w->lease,
+                  w->call->request.etcd_limits ? "grant the lease at a node of the key's shard"
+                                               : "name the key when you grant the lease");
     end_with(w, (struct api_response){.error = &w->error});
 }
 
-void walk_unknown_lease(struct shards *h, struct api_call *call, const struct api_error *e)
+void walk_unknown_lease(struct shards *h, struct api_call *call, uint64_t lease,
+                        const struct api_error *e)
 {
     struct walk *w = walk_new(h, call, e->outcome == OUTCOME_UNKNOWN);
+    w->lease = lease;
     w->found = explain_lease;
+    find(w, 0);
+}
+
+/* A second lease with the same id would get the renewals that are meant for the first. */
+static void grant_lease(struct walk *w, const struct buf *home)
+{
+    const struct api_request *q = &w->call->request;
+    if (!home) {
+        trip_begin(w->shards, w->call, q, &(struct trip_plan){.key = q->key}, end, w);
+        return;
+    }
+    api_error_set(&w->error, ERR_LEASE_EXISTS, OUTCOME_NONE, "a lease with this id exists already");
+    end_with(w, (struct api_response){.error = &w->error});
+}
+
+void walk_lease_grant(struct shards *h, struct api_call *call)
+{
+    struct walk *w = walk_new(h, call, false);
+    w->found = grant_lease;
     find(w, 0);
 }
 
@@ -379,7 +404,7 @@ static void end_change(struct walk *w)
     const struct api_request *q = &w->call->request;
     struct decoded_response d;
     shard_response_decode(q, slice_of(w->kept.data, w->kept.len), &d);
-    if (w->error.code == 0 || (q->op == API_AUTH_CHANGE && d.response.auth_change.token))
+    if (w->error.code == 0 || w->has_token)
         end_with(w, d.response);
     else
         end_with(w, (struct api_response){.error = &w->error});
@@ -399,7 +424,7 @@ static void synced(void *walk, const struct api_response *response, struct diges
                       "it; each will fetch it when it can",
                       c ? c->urls : "that has not answered");
     }
-    if (!response->error && advance(w, response))
+    if (response->error ? w->has_token && skip(w) : advance(w, response))
         sync_next(w);
     else
         end_change(w);
@@ -409,7 +434,7 @@ static void sync_next(struct walk *w)
 {
     struct api_request q = own_request(w, API_SHARD_SYNC);
     q.version = w->count;
-    ask(w, q, 0, synced);
+    ask(w, q, w->has_token ? clock_now_us() + ASK_US : 0, synced);
 }
 
 static void changed(void *walk, const struct api_response *response, struct digest owner)
@@ -422,6 +447,7 @@ static void changed(void *walk, const struct api_response *response, struct dige
     }
     w->count =
         q->op == API_AUTH_CHANGE ? response->auth_change.version : response->written->version;
+    w->has_token = q->op == API_AUTH_CHANGE && response->auth_change.token;
     shard_response_encode(q, response, slice_of(NULL, 0), &w->kept);
     sync_next(w);
 }
