@@ -123,6 +123,8 @@ bool shard_ask(struct shard *s)
 int shard_change(struct ctl *c, struct shard *s, enum client_change how, const char *path,
                  struct slice body, struct err *err)
 {
+    if (connect_shard(s) != 0)
+        return shard_silent(s, err);
     int code = client_change(s->client, how, path, body, &c->reply, err);
     return code ? code : take_report(s, &c->reply, err);
 }

@@ -19,6 +19,10 @@ move() { at a shard move --to "$(site_urls "$1")" --wait "${E2E_WAIT_SECONDS}s" 
 restore() {
     prepare_node "${1}1"
     "$RAFTKV_BIN/raftkv-node" restore --data-dir "$(data_dir_of "${1}1")" "$2" | grep 'shard adopt'
+    revive "$1"
+}
+
+revive() {
     start_node "${1}1" --enable-faults --cluster "${1}1=$(site_urls "$1")"
     await at "$1" leader
 }
@@ -57,6 +61,10 @@ restore() {
     restore d all/shard2.db
     run -4 at d shard adopt
     [[ $output == *"still answers"* ]]
+    at d fault add crash point=before-persist step=shard-adopt
+    run -5 at cd --timeout 500ms shard adopt
+    run -137 wait_exit d1
+    revive d
     at cd shard adopt
     run -4 at c shard move --start c --to "$(site_urls b)"
     [[ $output == *"another store"* ]]
