@@ -73,6 +73,8 @@ struct survey *survey_if_sharded(struct ctl *c, struct client *endpoints);
 
 struct shard *survey_find(const struct survey *v, struct digest id); /* or NULL */
 struct shard *survey_owner(const struct survey *v, struct slice key);
+/* Returns whether a row of the view names a target that has been given the range, but has not opened it. */
+bool survey_awaits_owner(const struct survey *v, const struct shard_row *row);
 /* Returns the restored cluster whose backup was taken from `id`, or NULL. */
 struct shard *survey_restored_from(const struct survey *v, struct digest id);
 

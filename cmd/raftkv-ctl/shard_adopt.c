@@ -53,6 +53,17 @@ static int check_endpoints(const struct survey *v, struct err *err)
                          "been adopted yet");
 }
 
+/* A target opens a range only at the word of its source, although other shards may know it as the owner already.
+ * If the source is lost before that, the range is therefore lost with it. */
+static void complete_survey(struct survey *v)
+{
+    survey_complete(v);
+    for (struct shard_row *row = v->view->rows; row < v->view->rows + v->view->row_count; row++)
+        if (survey_awaits_owner(v, row) &&
+            (shard_options.start || survey_restored_from(v, row->former)))
+            *row = (struct shard_row){row->start, .owner = row->former, .epoch = row->epoch};
+}
+
 /* A shard that does not answer may have received a range from the lost one. */
 static int check_others(const struct survey *v, const struct shard *lost, struct err *err)
 {
@@ -263,7 +274,7 @@ static int choose_map(struct survey *v, struct shard_map *map, struct err *err)
             return 0;
         }
     }
-    survey_complete(v);
+    complete_survey(v);
     int code = check_others(v, NULL, err);
     code = code ? code : check_predecessors(v, err);
     code = code ? code : make_map(v, map, err);
@@ -351,7 +362,7 @@ static int take_over(struct survey *v, struct shard_map *map, struct err *err)
     if (v->count > 1 || heir->map->revision == 0 || heir->map->detached)
         return err_set(err, ERR_USAGE,
                        "with --start, the endpoints must lead to one shard that serves");
-    survey_complete(v);
+    complete_survey(v);
     const struct shard *lost = survey_owner(v, range.low);
     if (!lost)
         return err_set(err, ERR_INTERNAL, "no map has the address of the range's owner");

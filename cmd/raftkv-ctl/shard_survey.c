@@ -314,6 +314,14 @@ static void merge_maps(struct survey *v)
     } while (key.len > 0);
 }
 
+bool survey_awaits_owner(const struct survey *v, const struct shard_row *row)
+{
+    const struct shard *owner = survey_find(v, row->owner);
+    return row->former_epoch > 0 && owner && owner->answers && is_of_store(v, owner) &&
+           !owner->map->detached &&
+           shard_row_of(owner->map, shard_key(&row->start))->epoch < row->epoch;
+}
+
 /* Adds a cluster with the URLs that any map has for it. */
 static void add_named(struct survey *v, struct digest id)
 {
@@ -327,8 +335,11 @@ static void add_named(struct survey *v, struct digest id)
 static void follow_maps(struct survey *v)
 {
     merge_maps(v);
-    for (uint32_t i = 0; i < v->view->row_count; i++)
+    for (uint32_t i = 0; i < v->view->row_count; i++) {
         add_named(v, v->view->rows[i].owner);
+        if (survey_awaits_owner(v, &v->view->rows[i]))
+            add_named(v, v->view->rows[i].former);
+    }
     for (size_t i = 0; i < v->count; i++) {
         const struct shard *s = v->list[i];
         const struct shard_move *move = &s->map->move;

@@ -139,3 +139,20 @@ shard_is() { curl -sf "$(url_of "${1}1")/shards" | jq -e "$2" >/dev/null; }
     [[ $output == *"lacks the file of a shard"* ]]
     [ "$(printf '%s\n' kept/*/manifest.json | sed 's/.*Z-//' | xargs)" = "2/manifest.json 3/manifest.json 4/manifest.json" ]
 }
+
+@test "a target keeps its copy if the source is lost after a third shard has heard of the move" {
+    two_clusters
+    start_site c 1
+    wait_ready c1
+    move c --start x
+    at b fault add crash point=before-persist step=shard-open
+    run -5 move b --start m --wait 0s
+    run -137 wait_exit b1
+    await shard_is c '[.ranges[].start] == ["", "m", "x"]'
+    kill_node a1
+    revive b
+    run -4 at c shard adopt --start '' --force
+    [[ $output == *"has a copy"* ]]
+    at b shard adopt --start m --force
+    [ "$(at c get pear)" = 2 ]
+}
