@@ -121,6 +121,47 @@ static const struct shard *claimant_of(const struct survey *v, struct slice key)
     return best;
 }
 
+/* Returns whether the shard has the range of an unfinished move with the lost one, which owns all of it. */
+static bool has_copy(const struct survey *v, const struct shard *s, struct digest lost)
+{
+    const struct shard_move *move = &s->map->move;
+    const struct key_range range = shard_move_range(move);
+    bool has = s->answers && !s->map->detached && digest_equal(move->partner, lost) &&
+               (move->state == MOVE_GIVEN || move->state == MOVE_INCOMING);
+    for (const struct shard_row *row = shard_row_of(v->view, range.low);
+         has && row <= shard_row_below(v->view, range.high); row++)
+        has = digest_equal(row->owner, lost);
+    return has;
+}
+
+/* A source has the latest keys unless the backup was taken after its target had opened the range. */
+static bool has_later_copy(const struct survey *v, const struct shard *s)
+{
+    const struct shard_move *move = &s->map->move;
+    const struct slice start = shard_key(&move->start);
+    const struct shard *restored = survey_restored_from(v, move->partner);
+    if (!restored || !has_copy(v, s, move->partner))
+        return false;
+    return move->gives
+               ? shard_row_of(restored->map, start)->epoch < shard_row_of(s->map, start)->epoch
+               : s->report.whole;
+}
+
+static int check_copies(const struct survey *v, struct err *err)
+{
+    char range[SHOWN_RANGE_BYTES];
+    for (size_t i = 0; !shard_options.force && i < v->count; i++)
+        if (has_later_copy(v, v->list[i]))
+            return err_set(
+                err, ERR_CONFLICT,
+                "the shard at %s has a copy of %s from a move, which may be newer than "
+                "the backup; first keep that copy with raftkv-ctl shard adopt --start at "
+                "that shard, or give --force to do without it",
+                shard_url(v->list[i]),
+                shown_range(shard_move_range(&v->list[i]->map->move), range));
+    return 0;
+}
+
 /* Returns an epoch above every version that a lost shard can have reached, by the rule of a restore. That
  * shard has raised its versions to those of the others, which may be ahead of the clock. */
 static kv_version new_epoch(const struct survey *v, kv_version least)
@@ -277,6 +318,7 @@ static int choose_map(struct survey *v, struct shard_map *map, struct err *err)
     complete_survey(v);
     int code = check_others(v, NULL, err);
     code = code ? code : check_predecessors(v, err);
+    code = code ? code : check_copies(v, err);
     code = code ? code : make_map(v, map, err);
     for (size_t i = 0; code == 0 && !shard_options.force && i < v->count; i++)
         if (shard_is_restored(v->list[i]) && !names_as_owner(map, v->list[i]->id))
@@ -300,14 +342,6 @@ static int adopt_restored(struct survey *v, struct shard_map *map, struct err *e
 
 /* ---- the range of a lost shard ---- */
 
-/* Returns whether the shard has the range of an unfinished move with the lost one. */
-static bool has_copy(const struct shard *s, const struct shard *lost)
-{
-    const struct shard_move *move = &s->map->move;
-    return s->answers && !s->map->detached && digest_equal(move->partner, lost->id) &&
-           (move->state == MOVE_GIVEN || move->state == MOVE_INCOMING);
-}
-
 static int choose_range(const struct survey *v, const struct shard *lost, struct key_range *range,
                         struct err *err)
 {
@@ -315,10 +349,10 @@ static int choose_range(const struct survey *v, const struct shard *lost, struct
     const struct key_range run = shard_run_of(v->view, shard_row_of(v->view, range->low));
     const struct key_range moved = shard_move_range(&heir->map->move);
     char shown[SHOWN_RANGE_BYTES];
-    range->high = shard_options.end      ? slice_str(shard_options.end)
-                  : has_copy(heir, lost) ? moved.high
-                                         : run.high;
-    if (has_copy(heir, lost) &&
+    range->high = shard_options.end             ? slice_str(shard_options.end)
+                  : has_copy(v, heir, lost->id) ? moved.high
+                                                : run.high;
+    if (has_copy(v, heir, lost->id) &&
         (slice_compare(range->low, moved.low) != 0 || slice_compare(range->high, moved.high) != 0))
         return err_set(err, ERR_CONFLICT, "the shard has a copy of %s; first adopt exactly these",
                        shown_range(moved, shown));
@@ -327,7 +361,7 @@ static int choose_range(const struct survey *v, const struct shard *lost, struct
     for (size_t i = 1; i < v->count; i++) {
         const struct shard *s = v->list[i];
         const struct key_range copy = shard_move_range(&s->map->move);
-        if (has_copy(s, lost) &&
+        if (has_copy(v, s, lost->id) &&
             (key_range_has(copy, range->low) || key_range_has(*range, copy.low)))
             return err_set(err, ERR_CONFLICT,
                            "the shard at %s has a copy of %s; give its endpoints to keep them",
@@ -336,11 +370,12 @@ static int choose_range(const struct survey *v, const struct shard *lost, struct
     return 0;
 }
 
-static int check_heir(const struct shard *heir, const struct shard *lost, struct key_range range,
+static int check_heir(const struct survey *v, const struct shard *lost, struct key_range range,
                       struct err *err)
 {
+    const struct shard *heir = v->list[0];
     char shown[SHOWN_RANGE_BYTES];
-    bool keeps = has_copy(heir, lost);
+    bool keeps = has_copy(v, heir, lost->id);
     if (keeps && heir->map->move.state == MOVE_INCOMING && !heir->report.whole)
         return err_set(err, ERR_CONFLICT,
                        "the shard has only a part of the range; first run raftkv-ctl shard cancel");
@@ -373,7 +408,7 @@ static int take_over(struct survey *v, struct shard_map *map, struct err *err)
                        shard_url(lost));
     int code = choose_range(v, lost, &range, err);
     code = code ? code : check_others(v, lost, err);
-    code = code ? code : check_heir(heir, lost, range, err);
+    code = code ? code : check_heir(v, lost, range, err);
     if (code != 0)
         return code;
     shard_map_copy(map, heir->map);

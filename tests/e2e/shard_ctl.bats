@@ -145,6 +145,8 @@ shard_is() { curl -sf "$(url_of "${1}1")/shards" | jq -e "$2" >/dev/null; }
     start_site c 1
     wait_ready c1
     move c --start x
+    at a backup --shard a.db
+    at a put pear 3
     at b fault add crash point=before-persist step=shard-open
     run -5 move b --start m --wait 0s
     run -137 wait_exit b1
@@ -153,6 +155,26 @@ shard_is() { curl -sf "$(url_of "${1}1")/shards" | jq -e "$2" >/dev/null; }
     revive b
     run -4 at c shard adopt --start '' --force
     [[ $output == *"has a copy"* ]]
+    restore d a.db
+    run -4 at d shard adopt
+    [[ $output == *"newer than the backup"* ]]
     at b shard adopt --start m --force
-    [ "$(at c get pear)" = 2 ]
+    at d shard adopt
+    [ "$(at c get apple)$(at c get pear)" = 13 ]
+}
+
+@test "the old backup of a lost target does not replace the keys that its source still has" {
+    two_clusters
+    move b --start m
+    at b backup --shard b.db
+    move a --start m --end x
+    at a put pear 3
+    at b fault add crash point=before-persist step=shard-open
+    run -5 move b --start m --wait 0s
+    run -137 wait_exit b1
+    restore d b.db
+    run -4 at d shard adopt
+    at a shard adopt --start m --force
+    at d shard adopt
+    [ "$(at d get pear)" = 3 ]
 }
