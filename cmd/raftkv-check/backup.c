@@ -1,11 +1,15 @@
 /* raftkv-check backup: verifies backup files (see lib/store/backup.h). */
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "cmd/raftkv-check/aside.h"
 #include "cmd/raftkv-check/check.h"
 #include "cmd/raftkv-check/findings.h"
+#include "lib/base/text_file.h"
+#include "lib/json/manifest.h"
 #include "lib/store/backup.h"
 #include "lib/verify/verify.h"
 
@@ -27,6 +31,56 @@ static void tell_facts(const char *path, const struct backup_facts *f)
                path);
 }
 
+static void tell_failure(const struct finding_sink *sink, int code, const struct err *why)
+{
+    sink->tell(sink->self, code == ERR_CORRUPT ? FINDING_WRONG : FINDING_UNKNOWN, why->text);
+}
+
+static int read_manifest(const char *directory, struct manifest *out, struct err *err)
+{
+    char path[PATH_MAX + sizeof("/" MANIFEST)];
+    struct buf text;
+    snprintf(path, sizeof(path), "%s/" MANIFEST, directory);
+    if (!text_file_filled(path))
+        return err_set(err, ERR_CORRUPT,
+                       "%s: the directory has no " MANIFEST ", so it is not the complete backup of "
+                       "a sharded store; to verify the backups in it, give their names",
+                       directory);
+    int code = text_file_whole(path, MANIFEST_BYTES, &text, err);
+    if (code == 0 && manifest_decode(slice_of(text.data, text.len), out, err) != 0) {
+        err_prefix(err, "%s", path);
+        code = ERR_CORRUPT;
+    }
+    buf_release(&text);
+    return code;
+}
+
+/* The manifest was written only after its files had been found to have each key exactly once. */
+static void check_store(const char *directory, const struct finding_sink *sink)
+{
+    struct manifest m = {0};
+    struct err why = {0};
+    int code = read_manifest(directory, &m, &why);
+    if (code != 0) {
+        tell_failure(sink, code, &why);
+        return;
+    }
+    for (const struct manifest_file *file = m.files; file < m.files + m.count; file++) {
+        char path[PATH_MAX + sizeof(file->name)];
+        struct backup_facts facts;
+        snprintf(path, sizeof(path), "%s%s%s", directory,
+                 directory[strlen(directory) - 1] == '/' ? "" : "/", file->name);
+        code = backup_prove(path, &facts, &why);
+        if (code == 0 && (!digest_equal(facts.cluster_id, file->cluster) ||
+                          !digest_equal(facts.digest, file->digest)))
+            code = err_set(&why, ERR_CORRUPT, "%s is not the backup that the manifest lists", path);
+        if (code == 0)
+            tell_facts(path, &facts);
+        else
+            tell_failure(sink, code == ERR_NOT_FOUND ? ERR_CORRUPT : code, &why);
+    }
+}
+
 /* `scratch` is NULL if no operand has to be unpacked. */
 static int check_all(const char *const *paths, size_t path_count, const char *scratch,
                      const struct finding_sink *sink, struct err *err)
@@ -35,13 +89,18 @@ static int check_all(const char *const *paths, size_t path_count, const char *sc
     for (size_t i = 0; i < path_count; i++) {
         struct backup_facts facts;
         struct err why = {0};
+        struct stat st;
+        if (strcmp(paths[i], "-") != 0 && stat(paths[i], &st) == 0 && S_ISDIR(st.st_mode)) {
+            check_store(paths[i], sink);
+            continue;
+        }
         int code = scratch && backup_is_stream(paths[i])
                        ? backup_prove_stream(paths[i], scratch, &facts, &why)
                        : backup_prove(paths[i], &facts, &why);
         if (code == 0)
             tell_facts(backup_input_name(paths[i]), &facts);
         else
-            sink->tell(sink->self, code == ERR_CORRUPT ? FINDING_WRONG : FINDING_UNKNOWN, why.text);
+            tell_failure(sink, code, &why);
     }
     return 0;
 }
@@ -74,6 +133,7 @@ const struct program_command backup_command = {
     .operands_max = -1,
     .footer =
         "FILE may be gzipped or a pipe; - means standard input.\n"
+        "It may also be the directory of a sharded store's backup.\n"
         "Exit codes: 0 all files are intact, 2 usage, 9 a file is damaged or is not a RaftKV\n"
         "backup, 10 a file could not be read.\n",
     .run = run,

@@ -16,11 +16,10 @@
 #include "cmd/raftkv-ctl/shard.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/json/manifest.h"
 #include "lib/verify/backup.h"
 
-#define MANIFEST "manifest.json"
-
-enum { TRIES = 5, MANIFEST_BYTES = 4 << 20 };
+enum { TRIES = 5 };
 
 struct set {
     const struct backup_options *how;

@@ -57,6 +57,14 @@ revive() {
     at b backup all/
     jq -e '[.shards[].ranges[]] == [{start: "", end: "m"}, {start: "m"}]' all/manifest.json
     run -2 at b backup all/
+    "$RAFTKV_BIN/raftkv-check" backup all
+    mkdir mixed
+    run -9 "$RAFTKV_BIN/raftkv-check" backup mixed
+    [[ $output == *"has no manifest.json"* ]]
+    cp all/manifest.json mixed
+    cp all/shard2.db mixed/shard1.db
+    run -9 "$RAFTKV_BIN/raftkv-check" backup mixed
+    [[ $output == *"shard1.db is not the backup that"*"WRONG: mixed/shard2.db"* ]]
     restore c all/shard1.db
     restore d all/shard2.db
     run -4 at d shard adopt
