@@ -220,9 +220,14 @@ static int read_set(struct set *set, const char *directory, bool prove, struct e
     int code = access(path, F_OK) == 0 ? 0 : err_errno(err, ERR_IO, errno, "%s", path);
     while (code == 0 && set->count < SURVEY_MAX) {
         struct backup_result *file = &set->files[set->count];
+        struct stat st;
         snprintf(path, sizeof(path), "%sshard%zu.db", directory, set->count + 1);
-        if (set->count > 0 && access(path, F_OK) != 0)
+        const bool exists = lstat(path, &st) == 0;
+        if (set->count > 0 && !exists)
             break;
+        /* Counting a link could cause the deletion of its target. */
+        if (exists && S_ISLNK(st.st_mode))
+            return err_set(err, ERR_CORRUPT, "%s is a symbolic link", path);
         file->path = mem_dup(path, strlen(path) + 1);
         set->maps[set->count] = shard_map_new();
         code = backup_read_shards(path, set->maps[set->count++], err);

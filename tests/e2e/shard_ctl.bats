@@ -146,6 +146,10 @@ shard_is() { curl -sf "$(url_of "${1}1")/shards" | jq -e "$2" >/dev/null; }
     run -0 at b backup --keep 2 kept
     [[ $output == *"lacks the file of a shard"* ]]
     [ "$(printf '%s\n' kept/*/manifest.json | sed 's/.*Z-//' | xargs)" = "2/manifest.json 3/manifest.json 4/manifest.json" ]
+    ln -sf "$PWD"/kept/*-2/shard2.db kept/*-4/shard2.db
+    run -0 at b backup --keep 2 kept
+    [[ $output == *"is a symbolic link"* ]]
+    "$RAFTKV_BIN/raftkv-check" backup kept/*-2
 }
 
 @test "a target keeps its copy if the source is lost after a third shard has heard of the move" {
