@@ -284,18 +284,49 @@ static kv_version latest_catalog(const struct survey *v, const struct shard_map 
     return latest;
 }
 
-static int adopt(struct survey *v, struct shard *s, struct shard_map *map, kv_version catalog,
-                 struct err *err)
+static int send_map(struct survey *v, struct shard *s, struct shard_map *map, kv_version catalog,
+                    bool force, struct err *err)
 {
     struct buf body;
     map->self = s->id;
     buf_init(&body, BODY_BYTES);
     int code = api_shards_encode(&(struct api_shards){.map = map, .catalog = catalog}, &body);
     ASSERT(code == 0);
-    code = shard_change(v->c, s, CLIENT_POST,
-                        shard_options.start ? "/shards/adopt?force=true" : "/shards/adopt",
+    code = shard_change(v->c, s, CLIENT_POST, force ? "/shards/adopt?force=true" : "/shards/adopt",
                         slice_of(body.data, body.len), err);
     buf_release(&body);
+    return code;
+}
+
+/* With TLS, the other shards may refuse a cluster whose hosts their maps lack. A conflict means that they know it. */
+static int introduce(struct survey *v, const struct shard *adopted, struct err *err)
+{
+    struct shard_map *map = shard_map_new();
+    int failure = 0;
+    shard_map_copy(map, adopted->map);
+    map->move = (struct shard_move){0};
+    for (size_t i = 0; i < v->count; i++) {
+        struct shard *s = v->list[i];
+        struct err why;
+        if (s == adopted || !s->answers || !s->has_leader || s->map->detached ||
+            !shard_cluster_of(map, s->id))
+            continue;
+        int code = send_map(v, s, map, 0, false, &why);
+        if (code != 0 && code != ERR_CONFLICT)
+            failure =
+                err_set(err, code,
+                        "the adoption is complete, but the shard at %s may not know of it, so "
+                        "run raftkv-ctl doctor: %s",
+                        shard_url(s), why.text);
+    }
+    mem_free(map);
+    return failure;
+}
+
+static int adopt(struct survey *v, struct shard *s, struct shard_map *map, kv_version catalog,
+                 struct err *err)
+{
+    int code = send_map(v, s, map, catalog, shard_options.start != NULL, err);
     if (code != 0)
         err_prefix(err, "the shard at %s", shard_url(s));
     else if (v->c->output == OUTPUT_JSON)
@@ -334,10 +365,14 @@ static int adopt_restored(struct survey *v, struct shard_map *map, struct err *e
     int code = check_endpoints(v, err);
     code = code ? code : choose_map(v, map, err);
     const kv_version catalog = code == 0 ? latest_catalog(v, map) : 0;
-    for (size_t i = 0; code == 0 && i < v->count; i++)
-        if (v->list[i]->given && shard_is_restored(v->list[i]))
-            code = adopt(v, v->list[i], map, catalog, err);
-    return code;
+    struct shard *last = NULL;
+    for (size_t i = 0; code == 0 && i < v->count; i++) {
+        if (!v->list[i]->given || !shard_is_restored(v->list[i]))
+            continue;
+        last = v->list[i];
+        code = adopt(v, last, map, catalog, err);
+    }
+    return code || !last ? code : introduce(v, last, err);
 }
 
 /* ---- the range of a lost shard ---- */
@@ -422,7 +457,8 @@ static int take_over(struct survey *v, struct shard_map *map, struct err *err)
         &(struct shard_row){.owner = heir->id, .epoch = new_epoch(v, clock_wall_ms() * 1000)});
     if (range.high.len > 0)
         append_row(map, range.high, &other);
-    return adopt(v, heir, map, latest_catalog(v, map), err);
+    code = adopt(v, heir, map, latest_catalog(v, map), err);
+    return code ? code : introduce(v, heir, err);
 }
 
 int shard_adopt(struct survey *v, struct err *err)

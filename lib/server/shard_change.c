@@ -114,6 +114,8 @@ static void taken(struct shards *h, enum shard_refusal refusal, const struct api
     static const struct api_request status = {.op = API_SHARDS};
     struct api_call *call = argument;
     struct api_error refused;
+    if (refusal == SHARD_LATE && call->request.shard_change.kind == SHARD_ADOPT)
+        refusal = SHARD_NOT_DETACHED;
     api_error_set(&refused, ERR_CONFLICT, call->refused_outcome, "%s",
                   shard_refusal_texts[refusal]);
     refused.retryable = refusal == SHARD_BUSY;
@@ -142,6 +144,15 @@ static void refuse_for_good(struct api_call *call, const struct err *err)
     api_finish_error(call, &e);
 }
 
+/* A shard that serves takes the map of an adoption as hints. It cannot get them from the adopted cluster if it
+ * recognizes other shards by the hosts in its own map. */
+static void propose(struct shards *h, const struct shard_step *step, struct api_call *call)
+{
+    const struct shard_step hints = {SHARD_LEARN, .data = step->data};
+    bool learns = step->kind == SHARD_ADOPT && !step->forced && !shards_header(h)->detached;
+    shards_step(h, learns ? &hints : step, taken, call);
+}
+
 void shard_change_serve(struct server *s, struct api_call *call)
 {
     const struct member_address *leader = member_leader(s->member);
@@ -159,5 +170,5 @@ void shard_change_serve(struct server *s, struct api_call *call)
         trip_begin(s->shards, call, &call->request, &(struct trip_plan){.to_leader = true},
                    trip_relay, call);
     else
-        shards_step(s->shards, &step, taken, call);
+        propose(s->shards, &step, call);
 }

@@ -100,3 +100,30 @@ answers() { # STATUS WHO METHOD NODE PATH [ARGUMENT…]
     at b auth enable
     answers 401 - GET b1 /kv/pear
 }
+
+@test "a shard that is restored on another host is recognized, and takes the later revocations" {
+    local token url
+    start_secure_site a
+    start_secure_site b
+    at a auth enable >admin.token
+    export RAFTKV_TOKEN_FILE=admin.token
+    at a put pear 1
+    move b --start m
+    at a token create admin >old.token
+    at b backup --shard b.db
+    token=$(<old.token)
+    at a token revoke "$(cut -d_ -f2 <<<"$token")"
+    kill_node b1
+    raftkv-ctl certs --dir "$CERTS" --node d=127.0.0.2 >/dev/null
+    prepare_node d1
+    url=https://127.0.0.2:$(port_of d1)
+    "$RAFTKV_BIN/raftkv-node" restore --data-dir "$(data_dir_of d1)" b.db
+    RAFTKV_TLS_CA='' start_node d1 --host 127.0.0.2 --cluster "d1=$url" \
+        --tls-cert "$CERTS/d.crt" --tls-key "$CERTS/d.key" --tls-ca "$CERTS/ca.crt"
+    await raftkv-ctl --endpoints "$url" leader
+    raftkv-ctl --endpoints "$url" shard adopt
+    answers 200 @a GET a1 /kv/pear
+    # This is acknowledged only when every shard has it.
+    at a role add later
+    run -6 raftkv-ctl --endpoints "$url" --token-file old.token get pear
+}
