@@ -49,6 +49,12 @@ static const struct opt options[] = {
         .value = &shard_options.force,
         .help = "move although writes span the border; do without a shard that is lost",
     },
+    {
+        .name = "ignore-silent",
+        .type = OPT_FLAG,
+        .value = &shard_options.ignore_silent,
+        .help = "with retire and adopt: go on although other shards do not answer",
+    },
 };
 
 uint64_t shard_deadline_us(void)
@@ -143,7 +149,7 @@ static bool is_still_needed(const struct survey *v, const struct shard *leaving,
         return shard_describe(v, leaving, why);
     for (size_t i = 0; i < v->count; i++) {
         const struct shard *s = v->list[i];
-        if (!s->answers && (s == leaving || !shard_options.force))
+        if (!s->answers && (s == leaving || !shard_options.ignore_silent))
             return shard_silent(s, why) != 0;
         if (s->answers && !s->map->detached && names_as_owner(s->map, leaving->id)) {
             err_set(why, 0, "the map of the shard at %s still names this cluster", shard_url(s));
@@ -233,8 +239,10 @@ static const char *flaw_of(const struct verb *verb)
         return "--start can be used only with move, cancel and adopt";
     if (!moves && verb->run != retire && o->wait_ms != SHARD_WAIT_FOREVER)
         return "--wait can be used only with move and retire";
-    if (verb->run == shard_list && o->force)
-        return "--force cannot be used with list";
+    if ((verb->run == shard_list || verb->run == retire) && o->force)
+        return "--force can be used only with move, cancel and adopt";
+    if (verb->run != retire && verb->run != shard_adopt && o->ignore_silent)
+        return "--ignore-silent can be used only with retire and adopt";
     if (moves && !o->to)
         return "move needs --to, with the endpoints of an empty cluster or of another shard";
     if (moves && !o->start)

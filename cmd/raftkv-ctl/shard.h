@@ -22,7 +22,7 @@ enum { SURVEY_MAX = 2 * SHARD_CLUSTERS_MAX };
 struct shard_options {
     const char *start, *end, *to;
     uint64_t wait_ms;
-    bool force;
+    bool force, ignore_silent;
 };
 extern struct shard_options shard_options;
 

@@ -71,7 +71,7 @@ static int check_others(const struct survey *v, const struct shard *lost, struct
         const struct shard *s = v->list[i];
         struct err why;
         if (s == lost || !s->asked || (s->answers && s->has_leader) ||
-            (shard_options.force && !s->given))
+            (shard_options.ignore_silent && !s->given))
             continue;
         if (s->answers)
             err_set(&why, ERR_NO_LEADER, "the shard at %s has no leader", shard_url(s));
@@ -80,7 +80,7 @@ static int check_others(const struct survey *v, const struct shard *lost, struct
         return err_set(err, why.code, "%s%s", why.text,
                        s->given ? ""
                                 : "; every shard must be asked, so start it, or restore it and add "
-                                  "it to the endpoints, or give --force");
+                                  "it to the endpoints, or give --ignore-silent if it is lost too");
     }
     return 0;
 }

@@ -164,6 +164,8 @@ shard_is() { curl -sf "$(url_of "${1}1")/shards" | jq -e "$2" >/dev/null; }
     run -137 wait_exit b1
     await shard_is c '[.ranges[].start] == ["", "m", "x"]'
     kill_node a1
+    run ! at c shard adopt --start '' --force
+    [[ $output == *"--ignore-silent"* ]]
     revive b
     run -4 at c shard adopt --start '' --force
     [[ $output == *"has a copy"* ]]
@@ -173,6 +175,10 @@ shard_is() { curl -sf "$(url_of "${1}1")/shards" | jq -e "$2" >/dev/null; }
     at b shard adopt --start m --force
     at d shard adopt
     [ "$(at c get apple)$(at c get pear)" = 13 ]
+    kill_node b1
+    kill_node d1
+    at c shard adopt --start m --force --ignore-silent
+    at c put pear 4
 }
 
 @test "the old backup of a lost target does not replace the keys that its source still has" {
