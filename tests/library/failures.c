@@ -212,8 +212,10 @@ static void test_outcomes(void)
 static void test_stuck_cursor(void)
 {
     const struct fake_step page = {.body = "{\"items\":[],\"count\":0,\"index\":5,\"next\":\"c\"}"};
-    const struct fake_step steps[] = {page, page, page, page};
-    struct fake_node *node = fake_node_start(steps, 4);
+    /* After the first page, a watch opens a stream to see whether its keys are in one shard. */
+    const struct fake_step stream = {FAKE_REPLY_CLOSE, .body = "{\"events\":[],\"next\":6}\n"};
+    const struct fake_step steps[] = {page, stream, page, page, page};
+    struct fake_node *node = fake_node_start(steps, 5);
     raftkv *kv = raftkv_new();
     raftkv_options *o = only(RAFTKV_OPT_FROM, 0);
     const raftkv_event *event;
