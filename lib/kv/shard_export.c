@@ -12,7 +12,7 @@ enum {
 };
 
 const struct shard_page_limits shard_page_limits_default = {
-    .bytes = 1 << 20, .items = 4096, .events = 32768, .sessions = 1024};
+    .bytes = 1 << 20, .items = 2048, .events = 32768, .sessions = 1024};
 
 struct export
 {

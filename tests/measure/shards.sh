@@ -7,7 +7,7 @@
 #   pause   The longest time without an acknowledged write (write_gap.py) to a range that moves and to one that stays,
 #           during each of MOVES moves (4), and without a move. The store takes RATE writes a second meanwhile (2000).
 #   memory  The most memory of any node during a move of BYTES (10^9), against the bound MIB (450).
-# Usage: tests/measure/shards.sh [SECONDS [DIRECTORY [BYTES]]]; WORK (scale pause memory); NODES (3 in each shard); CLIENTS (128).
+# Usage: tests/measure/shards.sh [SECONDS [DIRECTORY [BYTES]]]; WORK (scale pause memory); NODES (3 in each shard); CLIENTS (1024 for scale, or else 128).
 # RAFTKV_BIN: as with tests/measure/figures.sh. The nodes take the twelve ports after RAFTKV_PORT.
 set -eu -o pipefail
 export LC_ALL=C
@@ -84,7 +84,7 @@ measure_rate() { # SHARDS QUOTA: sets rate
         move $((shard - 1)) "$shard" "$(key $((keys * shard / $1)))"
     done
     [ "$2" -eq 0 ] || limit_nodes "$2"
-    rate=$(load --warmup 1s -d "${seconds}s" | jq '.operations.all | if .answered < .total then error("failures: \(.)") else .rate | round end')
+    rate=$(CLIENTS=${CLIENTS:-1024} load --warmup 1s -d "${seconds}s" | jq '.operations.all | if .answered < .total then error("failures: \(.)") else .rate | round end')
     stop_shards
 }
 
