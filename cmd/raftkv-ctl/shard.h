@@ -95,7 +95,7 @@ int shard_members(struct shard *s, struct buf *urls, struct err *err);
 bool names_as_owner(const struct shard_map *map, struct digest id);
 /* Returns the lowest border above `key` in any of the maps, or an empty slice. */
 struct slice next_border(const struct shard_map *const *maps, size_t count, struct slice key);
-/* Appends a row that begins at `key`, unless it continues the last one. Returns false if there is no room. */
+/* Appends a row that begins at `key`, unless it continues the last one. Returns false if the map is full. */
 bool append_row(struct shard_map *map, struct slice key, const struct shard_row *row);
 
 /* ---- the subcommands ---- */
