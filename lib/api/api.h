@@ -51,7 +51,7 @@ enum api_op {
     API_SHARDS,
     API_SHARD_CHANGE,   /* shard_change; the response is that of API_SHARDS */
     API_SHARD_EXCHANGE, /* between shards: `value` and the response's `page` are shard messages */
-    API_SHARD_CALL,     /* between shards: they are a request and a response; see shard_call.h */
+    API_SHARD_CALL,     /* between shards: a request and a response, as in shard_codec.h */
     /* These are sent only within API_SHARD_CALL. */
     API_SHARD_SYNC, /* version: it fails with ERR_MOVING unless the shard has that catalog */
     API_LEASE_FIND, /* lease: the response's `page` is its home, or NULL if the shard does not have it */
