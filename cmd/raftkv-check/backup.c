@@ -68,8 +68,9 @@ static void check_store(const char *directory, const struct finding_sink *sink)
     for (const struct manifest_file *file = m.files; file < m.files + m.count; file++) {
         char path[PATH_MAX + sizeof(file->name)];
         struct backup_facts facts;
-        snprintf(path, sizeof(path), "%s%s%s", directory,
-                 directory[strlen(directory) - 1] == '/' ? "" : "/", file->name);
+        snprintf(path, sizeof(path), "%s%s%.*s", directory,
+                 directory[strlen(directory) - 1] == '/' ? "" : "/", (int)sizeof(file->name),
+                 file->name);
         code = backup_prove(path, &facts, &why);
         if (code == 0 && (!digest_equal(facts.cluster_id, file->cluster) ||
                           !digest_equal(facts.digest, file->digest)))

@@ -33,7 +33,9 @@ const char *const shard_refusal_texts[SHARD_REFUSALS] = {
         ("the target must be a shard of the same store, or must never have had a key, "
          "a lease or an index"),
     [SHARD_OTHER_STORE] = "this cluster belongs to another store",
-    [SHARD_MAP_FULL] = "a store may have at most 256 ranges and 64 clusters",
+    [SHARD_MAP_FULL] =
+        ("a store may have at most 256 ranges and 64 shards; adjacent ranges of a shard "
+         "count separately until one move takes them all"),
     [SHARD_DECIDED] = "the range has already changed hands; move it back instead",
     [SHARD_MAY_OWN] = "the source may already have given the range away; cancel the move there",
     [SHARD_BAD_DATA] = "the data does not fit this cluster",
@@ -180,7 +182,8 @@ static enum shard_refusal begin(struct shard_map *map, const struct shard_step *
                                     .partner = step->partner};
     shard_border_set(&map->move.start, step->start);
     shard_border_set(&map->move.end, step->end);
-    bool fits = shard_map_has_space(map) && shard_map_address(map, step->partner, 0, step->urls);
+    bool fits = (!gives || shard_map_allows_move(map)) && shard_map_has_space(map) &&
+                shard_map_address(map, step->partner, 0, step->urls);
     return fits ? SHARD_TAKEN : SHARD_MAP_FULL;
 }
 

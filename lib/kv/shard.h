@@ -32,10 +32,14 @@
 
 enum {
     SHARD_BORDER_BYTES = 256,
-    SHARD_ROWS_MAX = 256,
-    SHARD_CLUSTERS_MAX = 64,
+    /* A source refuses a move that would take the store beyond these limits. */
+    SHARD_RANGES_LIMIT = 256,
+    SHARD_OWNERS_LIMIT = 64,
+    /* A map holds more, because all owners may begin moves without knowing of each other's. */
+    SHARD_ROWS_MAX = 2 * SHARD_RANGES_LIMIT,
+    SHARD_CLUSTERS_MAX = 2 * SHARD_OWNERS_LIMIT,
     SHARD_URLS_BYTES = 4 * (LIMIT_URL_BYTES + 1), /* with the terminating zero */
-    SHARD_MAP_BYTES_MAX = 192 << 10,              /* of the encoding */
+    SHARD_MAP_BYTES_MAX = 320 << 10,              /* of the encoding */
 };
 
 /* The keys from `low` up to, but not including, `high`. An empty `high` is unbounded. */
@@ -143,6 +147,7 @@ struct key_range shard_run_of(const struct shard_map *map, const struct shard_ro
 const struct shard_cluster *shard_cluster_of(const struct shard_map *map,
                                              struct digest id); /* or NULL */
 
+bool shard_is_owner(const struct shard_map *map, struct digest id); /* of any row */
 bool shard_owns_row(const struct shard_map *map, const struct shard_row *row);
 /* These two accept any map. The first holds for all keys if the store is not sharded. The second says that
  * the cluster also takes writes of the key. */

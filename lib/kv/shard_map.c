@@ -87,6 +87,14 @@ const struct shard_cluster *shard_cluster_of(const struct shard_map *map, struct
 
 /* ---- ownership ---- */
 
+bool shard_is_owner(const struct shard_map *map, struct digest id)
+{
+    for (uint32_t i = 0; i < map->row_count; i++)
+        if (digest_equal(map->rows[i].owner, id))
+            return true;
+    return false;
+}
+
 bool shard_owns_row(const struct shard_map *map, const struct shard_row *row)
 {
     return !map->detached && digest_equal(row->owner, map->self);
@@ -179,6 +187,20 @@ bool shard_map_has_space(const struct shard_map *map)
                SHARD_ROWS_MAX;
 }
 
+bool shard_map_allows_move(const struct shard_map *map)
+{
+    const struct shard_move *move = &map->move;
+    const struct key_range range = shard_move_range(move);
+    uint32_t joined = (uint32_t)(shard_row_below(map, range.high) - shard_row_of(map, range.low));
+    uint32_t rows =
+        map->row_count - joined + is_new_border(map, &move->start) + is_new_border(map, &move->end);
+    uint32_t owners = 0;
+    for (uint32_t i = 0; i < map->cluster_count; i++)
+        owners += shard_is_owner(map, map->clusters[i].id);
+    return (rows <= SHARD_RANGES_LIMIT || rows <= map->row_count) &&
+           (owners < SHARD_OWNERS_LIMIT || shard_is_owner(map, move->partner));
+}
+
 void shard_map_assign(struct shard_map *map, struct key_range range, const struct shard_row *row)
 {
     uint32_t first = split_at(map, range.low);
@@ -259,6 +281,15 @@ static bool merge_rows(struct shard_map *out, const struct shard_map *mine,
     return news && shard_map_has_space(out);
 }
 
+/* A former owner gets only a free place. If it displaced others, full maps would teach each other for ever. */
+static bool wants_address(struct shard_map *map, struct digest id)
+{
+    if (!is_needed(map, id, true))
+        return false;
+    forget_clusters(map, true);
+    return is_needed(map, id, map->cluster_count < SHARD_CLUSTERS_MAX);
+}
+
 bool shard_map_learn(struct shard_map *map, const struct shard_map *theirs)
 {
     if (map->detached || theirs->detached || !digest_equal(map->store, theirs->store))
@@ -272,7 +303,7 @@ bool shard_map_learn(struct shard_map *map, const struct shard_map *theirs)
         const struct shard_cluster *c = &theirs->clusters[i],
                                    *known = shard_cluster_of(merged, c->id);
         if (!digest_equal(c->id, map->self) &&
-            (known ? c->stamp > known->stamp : is_needed(merged, c->id, true)))
+            (known ? c->stamp > known->stamp : wants_address(merged, c->id)))
             news |= shard_map_address(merged, c->id, c->stamp, slice_str(c->urls));
     }
     news = news && shard_map_valid(merged);

@@ -9,6 +9,8 @@
 
 /* Returns whether the map can take the new borders of its move. A merge needs none. */
 bool shard_map_has_space(const struct shard_map *map);
+/* Returns whether the source's move leaves the store within its limits, or no further beyond them. */
+bool shard_map_allows_move(const struct shard_map *map);
 /* Replaces the rows of a range by one. The map must have space for that. */
 void shard_map_assign(struct shard_map *map, struct key_range range, const struct shard_row *row);
 /* Records a cluster's URLs, and forgets the clusters that nothing names. Returns false if there is no space. */
