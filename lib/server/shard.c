@@ -291,6 +291,7 @@ static void take_own_step(struct shards *h, uint64_t now_us)
         shards_step(h, &(struct shard_step){.kind = SHARD_PURGE}, purged, NULL);
     } else {
         h->watch.seal_us = now_us + RESEAL_US;
+        h->watch.thawed_pages = h->watch.pages;
         shards_step(h, &(struct shard_step){SHARD_THAW, .id = move->id, .sealed = move->sealed},
                     NULL, NULL);
     }

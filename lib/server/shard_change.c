@@ -76,9 +76,7 @@ static int judge_tls(const struct server *s, const struct shard_step *step, stru
 static bool is_other_shard(const struct shard_map *map, struct digest id)
 {
     bool takes_part = map->move.state != MOVE_IDLE && digest_equal(id, map->move.partner);
-    for (uint32_t i = 0; i < map->row_count; i++)
-        takes_part |= digest_equal(id, map->rows[i].owner);
-    return takes_part && !digest_equal(id, map->self);
+    return (takes_part || shard_is_owner(map, id)) && !digest_equal(id, map->self);
 }
 
 int shards_judge_authentication(const struct server *s, struct err *err)

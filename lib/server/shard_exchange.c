@@ -66,6 +66,12 @@ static void cancel(struct shards *h, const struct shard_map *map, enum move_outc
     shards_step(h, &(struct shard_step){SHARD_CANCEL, outcome, .id = map->move.id}, NULL, NULL);
 }
 
+/* A target that has got no page since the last seal was given up would miss the next one too. */
+static bool may_seal(const struct shard_watch *w, uint64_t now_us)
+{
+    return now_us >= w->seal_us && w->pages > w->thawed_pages;
+}
+
 /* Returns whether it has proposed a step. */
 static bool follow_partner(struct shards *h, const struct exchange *x, enum move_outcome failure)
 {
@@ -86,7 +92,7 @@ static bool follow_partner(struct shards *h, const struct exchange *x, enum move
     }
     if (failure != MOVE_OPEN)
         cancel(h, mine->map, failure);
-    else if (step.kind != SHARD_NO_STEP && (step.kind != SHARD_SEAL || now_us >= h->watch.seal_us))
+    else if (step.kind != SHARD_NO_STEP && (step.kind != SHARD_SEAL || may_seal(&h->watch, now_us)))
         shards_step(h, &step, NULL, NULL);
     else
         return false;
@@ -215,10 +221,7 @@ static void note_trouble(struct shard_peer *p, const char *what, const char *why
 /* A cluster that has retired stays in the map for the sake of its history. */
 static bool is_awaited(const struct shard_map *map, struct digest cluster)
 {
-    bool awaited = is_partner(map, cluster);
-    for (uint32_t i = 0; i < map->row_count && !awaited; i++)
-        awaited = digest_equal(map->rows[i].owner, cluster);
-    return awaited;
+    return is_partner(map, cluster) || shard_is_owner(map, cluster);
 }
 
 static void failed(struct shard_peer *p, const char *why)
@@ -291,6 +294,13 @@ static void take_reply(struct exchange *x, struct slice body)
 }
 
 /* Only a page or a catalog can need more time, on a slow link. */
+static bool expects_data(const struct exchange *x)
+{
+    const struct shard_map *map = x->mine.map;
+    return (map->move.state == MOVE_INCOMING && is_partner(map, x->peer->id)) ||
+           x->peer->catalog > x->mine.side.catalog;
+}
+
 static void answered(void *exchange, struct slice body, const struct err *failure)
 {
     struct exchange *x = exchange;
@@ -298,7 +308,7 @@ static void answered(void *exchange, struct slice body, const struct err *failur
     struct shards *h = p->shards;
     bool timed_out = failure && failure->code == ERR_TIMEOUT;
     p->asking = false;
-    if (timed_out && x->mine.map->move.state == MOVE_INCOMING && !x->mine.position.current)
+    if (timed_out && expects_data(x))
         p->timeout_ms *= p->timeout_ms < TIMEOUT_MAX_MS ? 2 : 1;
     else if (timed_out || (clock_now_us() - x->asked_us) / 1000 < p->timeout_ms / 8)
         p->timeout_ms /= 2;

@@ -45,6 +45,7 @@ struct shard_peer {
 struct shard_watch {
     uint64_t since_us;           /* of the last word from the target, or of the beginning */
     uint64_t pages;              /* the most that the target has reported */
+    uint64_t thawed_pages;       /* that number at the last THAW */
     uint64_t sealed_us, seal_us; /* when it has seen the seal, and the earliest time of the next */
     enum move_outcome failure;   /* why this target has refused a page */
     char trouble[ERR_TEXT_BYTES];

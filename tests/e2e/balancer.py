@@ -4,6 +4,7 @@
 
 HOW: in-turn      the nodes take turns
      after:TEXT   the first node gets all requests until one contains TEXT, and the second gets the rest
+     slow:RATE    the first node gets all requests, and its answers travel at RATE bytes a second
 
 It answers 502 in place of a node that is down.
 """
@@ -25,7 +26,7 @@ async def answer(request):
     global turn
     if how[0] == 'in-turn':
         turn = (turn + 1) % len(nodes)
-    elif how[1].encode() in request:
+    elif how[0] == 'after' and how[1].encode() in request:
         turn = 1
     try:
         reader, writer = await asyncio.open_connection('127.0.0.1', nodes[turn])
@@ -33,7 +34,10 @@ async def answer(request):
         return b'HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n'
     try:
         writer.write(request)
-        return await message(reader)
+        reply = await message(reader)
+        if how[0] == 'slow':
+            await asyncio.sleep(len(reply) / int(how[1]))
+        return reply
     finally:
         writer.close()
 
