@@ -93,6 +93,8 @@ static int check_cover(const struct set *set, struct err *err)
 static int fetch_files(struct set *set, const struct survey *v, struct err *err)
 {
     const struct shard_map *view = v->view;
+    if (survey_check_view(v, err) != 0)
+        return err->code;
     for (uint32_t i = 0; i < view->row_count; i++) {
         const struct shard *s = survey_find(v, view->rows[i].owner);
         bool known = false;

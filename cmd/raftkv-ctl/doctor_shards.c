@@ -99,14 +99,26 @@ static void examine_catalog(struct doctor *d, struct shard *s, struct shard *fir
     doctor_find(d, "shards", what.text, "check that the two shards can reach each other");
 }
 
+static void find_other_store(struct doctor *d, const struct shard *s)
+{
+    struct err what;
+    err_set(&what, 0, "the map names the cluster at %s, which belongs to another store",
+            shard_url(s));
+    doctor_find(d, "shards", what.text,
+                "if the two were restored from one backup, restore all its files again, and adopt "
+                "them with one command");
+}
+
 void doctor_examine_shards(struct doctor *d)
 {
     struct survey *v = d->shards;
     struct shard *first = v ? survey_owner(v, slice_of(NULL, 0)) : NULL;
     const uint64_t deadline_us = clock_now_us() + CATALOG_US;
+    struct err what;
+    if (v && survey_check_view(v, &what) != 0)
+        doctor_find(d, "shards", what.text, "join ranges with raftkv-ctl shard move");
     for (size_t i = 0; v && i < v->count; i++) {
         struct shard *s = v->list[i];
-        struct err what;
         const bool special = shard_describe(v, s, &what);
         if (!s->asked || (!s->has_leader && strcmp(s->name, d->cluster) == 0))
             continue;
@@ -116,8 +128,12 @@ void doctor_examine_shards(struct doctor *d)
             doctor_find(d, "shards", what.text, "run doctor with the endpoints of that shard");
         else if (s->map->detached)
             doctor_find(d, "shards", what.text,
-                        shard_is_restored(s) ? "with its endpoints, run: raftkv-ctl shard adopt"
-                                             : "remove it from the endpoints, and stop its nodes");
+                        shard_is_restored(s)
+                            ? "with its endpoints and those of a shard that serves, or of all "
+                              "restored shards, run: raftkv-ctl shard adopt"
+                            : "remove it from the endpoints, and stop its nodes");
+        else if (s->map->revision > 0 && !digest_equal(s->map->store, v->list[0]->map->store))
+            find_other_store(d, s);
         else if (special)
             examine_move(d, s, what.text);
         else if (first && first->answers && !first->map->detached)

@@ -151,7 +151,7 @@ static bool is_still_needed(const struct survey *v, const struct shard *leaving,
         const struct shard *s = v->list[i];
         if (!s->answers && (s == leaving || !shard_options.ignore_silent))
             return shard_silent(s, why) != 0;
-        if (s->answers && !s->map->detached && names_as_owner(s->map, leaving->id)) {
+        if (s->answers && !s->map->detached && shard_is_owner(s->map, leaving->id)) {
             err_set(why, 0, "the map of the shard at %s still names this cluster", shard_url(s));
             return true;
         }

@@ -49,7 +49,8 @@ struct survey {
     struct shard *list[SURVEY_MAX]; /* the first is at the endpoints */
     size_t count;
     struct shard_map
-        *view; /* the newest row that any map has for each key; only its rows are set */
+        *view;      /* the newest row that any map has for each key; only its rows are set */
+    bool overflows; /* those rows do not fit, so the view is the first cluster's map */
 };
 
 /* ---- shard_survey.c ---- */
@@ -64,6 +65,8 @@ int survey_add_first(struct survey *v, struct client *endpoints, struct shard **
 int survey_add_all(struct survey *v, struct err *err);
 /* Adds a cluster, or further URLs of one. Returns NULL if there are too many clusters. */
 struct shard *survey_add(struct survey *v, struct digest id, const char *urls);
+/* Adds a cluster with the URLs that any map has for it. */
+void survey_add_named(struct survey *v, struct digest id);
 /* Asks the clusters that have not been asked, and then the owners and partners that they name, and
  * sets the view. It does not ask a cluster of which it has a restored copy. */
 void survey_complete(struct survey *v);
@@ -71,6 +74,8 @@ void survey_repeat(struct survey *v); /* the same, but asks all again */
 /* Returns a complete survey if the endpoints lead to a part of a sharded store, and otherwise NULL. */
 struct survey *survey_if_sharded(struct ctl *c, struct client *endpoints);
 
+/* Fails if the maps together have more ranges than one can hold. */
+int survey_check_view(const struct survey *v, struct err *err);
 struct shard *survey_find(const struct survey *v, struct digest id); /* or NULL */
 struct shard *survey_owner(const struct survey *v, struct slice key);
 /* Returns whether a row of the view names a target that has been given the range, but has not opened it. */
@@ -92,7 +97,6 @@ int shard_change(struct ctl *c, struct shard *s, enum client_change how, const c
 /* Appends the URLs of the cluster's members. Fails if it has no leader, or is not in format 3. */
 int shard_members(struct shard *s, struct buf *urls, struct err *err);
 
-bool names_as_owner(const struct shard_map *map, struct digest id);
 /* Returns the lowest border above `key` in any of the maps, or an empty slice. */
 struct slice next_border(const struct shard_map *const *maps, size_t count, struct slice key);
 /* Appends a row that begins at `key`, unless it continues the last one. Returns false if the map is full. */

@@ -53,36 +53,77 @@ static int check_endpoints(const struct survey *v, struct err *err)
                          "been adopted yet");
 }
 
+/* Returns whether the row's owner is lost, and may not have opened the range. Its source then still has the keys. */
+static bool may_be_unopened(const struct survey *v, const struct shard_row *row)
+{
+    const struct shard *restored = survey_restored_from(v, row->owner);
+    if (restored)
+        return shard_row_of(restored->map, shard_key(&row->start))->epoch < row->epoch;
+    return shard_options.start &&
+           digest_equal(row->owner, shard_row_of(v->view, slice_str(shard_options.start))->owner);
+}
+
+/* A survey follows the owners, and would miss a source that has given away its last range. */
+static void ask_sources(struct survey *v)
+{
+    for (size_t known = 0; known < v->count;) {
+        known = v->count;
+        for (uint32_t i = 0; i < v->view->row_count; i++)
+            if (may_be_unopened(v, &v->view->rows[i]))
+                survey_add_named(v, v->view->rows[i].former);
+        survey_complete(v);
+    }
+}
+
 /* A target opens a range only at the word of its source, although other shards may know it as the owner already.
  * If the source is lost before that, the range is therefore lost with it. */
-static void complete_survey(struct survey *v)
+static int complete_survey(struct survey *v, struct err *err)
 {
     survey_complete(v);
+    ask_sources(v);
     for (struct shard_row *row = v->view->rows; row < v->view->rows + v->view->row_count; row++)
         if (survey_awaits_owner(v, row) &&
             (shard_options.start || survey_restored_from(v, row->former)))
             *row = (struct shard_row){row->start, .owner = row->former, .epoch = row->epoch};
+    return survey_check_view(v, err);
 }
 
 /* A shard that does not answer may have received a range from the lost one. */
 static int check_others(const struct survey *v, const struct shard *lost, struct err *err)
 {
+    int code = 0;
     for (size_t i = 0; i < v->count; i++) {
         const struct shard *s = v->list[i];
         struct err why;
-        if (s == lost || !s->asked || (s->answers && s->has_leader) ||
-            (shard_options.ignore_silent && !s->given))
+        if (s == lost || !s->asked || (s->answers && s->has_leader))
             continue;
         if (s->answers)
             err_set(&why, ERR_NO_LEADER, "the shard at %s has no leader", shard_url(s));
         else
             shard_silent(s, &why);
-        return err_set(err, why.code, "%s%s", why.text,
-                       s->given ? ""
-                                : "; every shard must be asked, so start it, or restore it and add "
-                                  "it to the endpoints, or give --ignore-silent if it is lost too");
+        if (s->given)
+            return err_set(err, why.code, "%s", why.text);
+        ctl_note("shard adopt: %s", why.text);
+        code = why.code;
     }
-    return 0;
+    if (code == 0 || shard_options.ignore_silent)
+        return 0;
+    return err_set(
+        err, code,
+        "a shard that could not be asked may have newer keys; start it, or add its restored copy "
+        "to the endpoints, or give --ignore-silent if each such shard is lost or retired");
+}
+
+/* Only a shard that serves knows the clusters that have joined since the backup. */
+static int check_witness(const struct survey *v, struct err *err)
+{
+    for (size_t i = 0; i < v->count; i++)
+        if (v->list[i]->answers && v->list[i]->map->revision > 0 && !v->list[i]->map->detached)
+            return 0;
+    return err_set(err, ERR_CONFLICT,
+                   "no shard that serves has answered, and one that the backup does not know may "
+                   "own its ranges by now; add the endpoints of any shard that serves, or give "
+                   "--force only if there is none");
 }
 
 /* Only a cluster that another map names is replaced. Thus a store that is restored as a whole has no
@@ -134,6 +175,18 @@ static bool has_copy(const struct survey *v, const struct shard *s, struct diges
     return has;
 }
 
+/* Returns whether the source's backup shows that it went on without the target's move. The id of a move
+ * and the epochs of a cluster's own ranges are versions that the cluster has reached. */
+static bool is_abandoned(const struct shard_move *move, const struct shard_map *backup)
+{
+    const struct shard_move *last = &backup->move;
+    bool later =
+        last->gives && (last->id > move->id || (last->id == move->id && last->outcome > MOVE_DONE));
+    for (const struct shard_row *row = backup->rows; row < backup->rows + backup->row_count; row++)
+        later |= digest_equal(row->owner, backup->self) && row->epoch > move->id;
+    return later;
+}
+
 /* A source has the latest keys unless the backup was taken after its target had opened the range. */
 static bool has_later_copy(const struct survey *v, const struct shard *s)
 {
@@ -144,7 +197,7 @@ static bool has_later_copy(const struct survey *v, const struct shard *s)
         return false;
     return move->gives
                ? shard_row_of(restored->map, start)->epoch < shard_row_of(s->map, start)->epoch
-               : s->report.whole;
+               : s->report.whole && !is_abandoned(move, restored->map);
 }
 
 static int check_copies(const struct survey *v, struct err *err)
@@ -152,13 +205,15 @@ static int check_copies(const struct survey *v, struct err *err)
     char range[SHOWN_RANGE_BYTES];
     for (size_t i = 0; !shard_options.force && i < v->count; i++)
         if (has_later_copy(v, v->list[i]))
-            return err_set(
-                err, ERR_CONFLICT,
-                "the shard at %s has a copy of %s from a move, which may be newer than "
-                "the backup; first keep that copy with raftkv-ctl shard adopt --start at "
-                "that shard, or give --force to do without it",
-                shard_url(v->list[i]),
-                shown_range(shard_move_range(&v->list[i]->map->move), range));
+            return err_set(err, ERR_CONFLICT,
+                           "the shard at %s has a copy of %s from a move, which is newer than the "
+                           "backup%s; to keep the copy, first run raftkv-ctl shard adopt --start "
+                           "at that shard; to prefer the backup, give --force",
+                           shard_url(v->list[i]),
+                           shown_range(shard_move_range(&v->list[i]->map->move), range),
+                           v->list[i]->map->move.gives
+                               ? ""
+                               : " unless that was taken after the two shards last had contact");
     return 0;
 }
 
@@ -247,7 +302,7 @@ static int make_map(const struct survey *v, struct shard_map *map, struct err *e
     map->store = v->list[0]->map->store;
     int code = decide_rows(v, map, err);
     for (size_t i = 0; code == 0 && i < v->count; i++)
-        if (shard_is_restored(v->list[i]) || names_as_owner(map, v->list[i]->id))
+        if (shard_is_restored(v->list[i]) || shard_is_owner(map, v->list[i]->id))
             code = add_cluster(v, v->list[i], map, err);
     bool separate = code == 0;
     for (uint32_t i = 0; i < map->cluster_count; i++)
@@ -336,6 +391,11 @@ static int adopt(struct survey *v, struct shard *s, struct shard_map *map, kv_ve
     return code;
 }
 
+static bool founds_store(const struct survey *v, const struct shard_map *map)
+{
+    return !digest_equal(map->store, v->list[0]->map->store);
+}
+
 static int choose_map(struct survey *v, struct shard_map *map, struct err *err)
 {
     for (size_t i = 0; i < v->count; i++) {
@@ -346,24 +406,35 @@ static int choose_map(struct survey *v, struct shard_map *map, struct err *err)
             return 0;
         }
     }
-    complete_survey(v);
-    int code = check_others(v, NULL, err);
+    int code = complete_survey(v, err);
+    code = code ? code : check_others(v, NULL, err);
     code = code ? code : check_predecessors(v, err);
     code = code ? code : check_copies(v, err);
     code = code ? code : make_map(v, map, err);
-    for (size_t i = 0; code == 0 && !shard_options.force && i < v->count; i++)
-        if (shard_is_restored(v->list[i]) && !names_as_owner(map, v->list[i]->id))
+    if (code == 0 && founds_store(v, map))
+        ctl_note("shard adopt: the restored clusters own all ranges, so they form a new store, "
+                 "separate from any shard of the original that still runs");
+    else if (code == 0 && !shard_options.force)
+        code = check_witness(v, err);
+    return code;
+}
+
+static int check_all_own(const struct survey *v, const struct shard_map *map, struct err *err)
+{
+    for (size_t i = 0; !shard_options.force && i < v->count; i++)
+        if (shard_is_restored(v->list[i]) && !shard_is_owner(map, v->list[i]->id))
             return err_set(err, ERR_CONFLICT,
                            "other shards now own all ranges of the backup at %s, which would "
                            "delete all its keys; leave it out, or give --force",
                            shard_url(v->list[i]));
-    return code;
+    return 0;
 }
 
 static int adopt_restored(struct survey *v, struct shard_map *map, struct err *err)
 {
     int code = check_endpoints(v, err);
     code = code ? code : choose_map(v, map, err);
+    code = code ? code : check_all_own(v, map, err);
     const kv_version catalog = code == 0 ? latest_catalog(v, map) : 0;
     struct shard *last = NULL;
     for (size_t i = 0; code == 0 && i < v->count; i++) {
@@ -420,7 +491,9 @@ static int check_heir(const struct survey *v, const struct shard *lost, struct k
                    "the shard at %s would take over %s, %s; give --force only if the shard at %s "
                    "is permanently lost",
                    shard_url(heir), shown_range(range, shown),
-                   keeps ? "as it has them from their move" : "which would then all be absent",
+                   keeps ? "as it has them from their move, without any later writes"
+                         : "which would then all be absent (if they were moving to a new cluster, "
+                           "give its endpoints instead)",
                    shard_url(lost));
 }
 
@@ -432,7 +505,9 @@ static int take_over(struct survey *v, struct shard_map *map, struct err *err)
     if (v->count > 1 || heir->map->revision == 0 || heir->map->detached)
         return err_set(err, ERR_USAGE,
                        "with --start, the endpoints must lead to one shard that serves");
-    complete_survey(v);
+    int code = complete_survey(v, err);
+    if (code != 0)
+        return code;
     const struct shard *lost = survey_owner(v, range.low);
     if (!lost)
         return err_set(err, ERR_INTERNAL, "no map has the address of the range's owner");
@@ -441,7 +516,7 @@ static int take_over(struct survey *v, struct shard_map *map, struct err *err)
                        "the owner of the range still answers at %s; use raftkv-ctl shard move, or "
                        "stop its nodes",
                        shard_url(lost));
-    int code = choose_range(v, lost, &range, err);
+    code = choose_range(v, lost, &range, err);
     code = code ? code : check_others(v, lost, err);
     code = code ? code : check_heir(v, lost, range, err);
     if (code != 0)

@@ -198,7 +198,7 @@ static void print_table(const struct survey *v, struct figures *all, bool load)
         }
     }
     for (size_t i = 0; i < v->count; i++) {
-        if (names_as_owner(view, v->list[i]->id))
+        if (shard_is_owner(view, v->list[i]->id))
             continue;
         table_cell(t, "none");
         table_cell(t, "none");

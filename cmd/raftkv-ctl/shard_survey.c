@@ -255,14 +255,6 @@ int survey_add_all(struct survey *v, struct err *err)
 
 /* ---- the view ---- */
 
-bool names_as_owner(const struct shard_map *map, struct digest id)
-{
-    for (uint32_t i = 0; i < map->row_count; i++)
-        if (digest_equal(map->rows[i].owner, id))
-            return true;
-    return false;
-}
-
 struct slice next_border(const struct shard_map *const *maps, size_t count, struct slice key)
 {
     struct slice next = slice_of(NULL, 0);
@@ -306,12 +298,22 @@ static void merge_maps(struct survey *v)
         for (size_t i = 1; i < count; i++)
             if (shard_row_of(maps[i], key)->epoch > newest->epoch)
                 newest = shard_row_of(maps[i], key);
-        if (!append_row(v->view, key, newest)) { /* any single map fits */
+        v->overflows = !append_row(v->view, key, newest);
+        if (v->overflows) {
             shard_map_copy(v->view, maps[0]);
             return;
         }
         key = next_border(maps, count, key);
     } while (key.len > 0);
+}
+
+int survey_check_view(const struct survey *v, struct err *err)
+{
+    if (!v->overflows)
+        return 0;
+    return err_set(err, ERR_TOO_LARGE,
+                   "the shards together have more than %d ranges, so they cannot agree on a map",
+                   SHARD_ROWS_MAX);
 }
 
 bool survey_awaits_owner(const struct survey *v, const struct shard_row *row)
@@ -322,8 +324,7 @@ bool survey_awaits_owner(const struct survey *v, const struct shard_row *row)
            shard_row_of(owner->map, shard_key(&row->start))->epoch < row->epoch;
 }
 
-/* Adds a cluster with the URLs that any map has for it. */
-static void add_named(struct survey *v, struct digest id)
+void survey_add_named(struct survey *v, struct digest id)
 {
     for (size_t i = 0; i < v->count; i++) {
         const struct shard_cluster *c = shard_cluster_of(v->list[i]->map, id);
@@ -336,16 +337,16 @@ static void follow_maps(struct survey *v)
 {
     merge_maps(v);
     for (uint32_t i = 0; i < v->view->row_count; i++) {
-        add_named(v, v->view->rows[i].owner);
+        survey_add_named(v, v->view->rows[i].owner);
         if (survey_awaits_owner(v, &v->view->rows[i]))
-            add_named(v, v->view->rows[i].former);
+            survey_add_named(v, v->view->rows[i].former);
     }
     for (size_t i = 0; i < v->count; i++) {
         const struct shard *s = v->list[i];
         const struct shard_move *move = &s->map->move;
-        add_named(v, s->id);
+        survey_add_named(v, s->id);
         if (is_of_store(v, s) && move->state != MOVE_IDLE && move->state != MOVE_PURGING)
-            add_named(v, move->partner);
+            survey_add_named(v, move->partner);
     }
 }
 

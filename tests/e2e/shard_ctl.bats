@@ -71,6 +71,7 @@ revive() {
     [[ $output == *"still answers"* ]]
     at d fault add crash point=before-persist step=shard-adopt
     run -5 at cd --timeout 500ms shard adopt
+    [[ $output == *"form a new store"* ]]
     run -137 wait_exit d1
     revive d
     at cd shard adopt
@@ -195,4 +196,92 @@ shard_is() { curl -sf "$(url_of "${1}1")/shards" | jq -e "$2" >/dev/null; }
     at a shard adopt --start m --force
     at d shard adopt
     [ "$(at d get pear)" = 3 ]
+}
+
+@test "an adoption asks a source that has given away its last range" {
+    two_clusters
+    start_site c 1
+    wait_ready c1
+    move b --start m
+    at b backup --shard b.db
+    move c --start m --end x
+    at a put pear 3
+    await shard_is b '.move.state == "idle"'
+    at b fault add crash point=before-persist step=shard-open
+    run -5 move b --start m --wait 0s
+    run -137 wait_exit b1
+    await shard_is a '(.ranges | length) == 3 and .ranges[1].owner == .ranges[2].owner'
+    run -4 at a shard adopt --start m --force
+    [[ $output == *"$(site_urls c) has a copy"* ]]
+    restore d b.db
+    kill_node c1
+    run ! at d shard adopt
+    [[ $output == *"$(site_urls c) does not answer"* ]]
+    revive c
+    run -4 at d shard adopt
+    [[ $output == *"newer than the backup;"* ]]
+    at c shard adopt --start m --force
+    at d shard adopt
+    [ "$(at a get pear)" = 3 ]
+}
+
+# Leaves b with a whole copy of the keys from "m" up to "x", in a move that waits for --force.
+hold_move() {
+    await shard_is a '.move.state == "idle"'
+    curl -sf "$(url_of b1)/shards" |
+        jq --arg url "$(url_of b1)" '{role: "source", partner: .cluster, urls: [$url], start: "m", "end": "x"}' |
+        curl -sf "$(url_of a1)/moves" --json @-
+    curl -sf "$(url_of a1)/batch" --json '{"ops":[{"op":"delete","key":"fig"},{"op":"delete","key":"plum"}]}'
+    run -4 move b --start m
+    [[ $output == *"the copy is ready"* ]]
+}
+
+@test "the copy of a cancelled move does not replace a later backup" {
+    two_clusters
+    move b --start x
+    hold_move
+    kill_node b1
+    at a shard cancel
+    at a put pear 3
+    at a backup --shard a.db
+    kill_node a1
+    revive b
+    restore d a.db
+    at d shard adopt
+    at b shard cancel
+    [ "$(at b get pear)" = 3 ]
+}
+
+@test "a restored shard does not take the range of a cluster that its backup does not know" {
+    two_clusters
+    start_site c 1
+    wait_ready c1
+    move b --start m
+    at a backup --shard a.db
+    move c --start m
+    move c --start f
+    at c put fig 3
+    kill_node a1
+    kill_node b1
+    restore d a.db
+    run -4 at d shard adopt --ignore-silent
+    [[ $output == *"no shard that serves has answered"* ]]
+    at cd shard adopt
+    [ "$(at c get apple)$(at d get fig)" = 13 ]
+}
+
+@test "a move ends on a slow link although a large value is written after the copy" {
+    local port
+    prepare_node a1
+    free_port port
+    in_background link /usr/bin/python3 "$REPO/tests/e2e/balancer.py" slow:400000 "$port" "$(port_of a1)"
+    await grep -qs ready link
+    start_node a1 --advertise "http://127.0.0.1:$port" --cluster "a1=http://127.0.0.1:$port"
+    start_site b 1
+    wait_ready a1 b1
+    move b --start x
+    hold_move
+    head -c 1000000 /dev/zero | curl -sf -X PUT "$(url_of a1)/kv/pear" --data-binary @-
+    move b --start m --force
+    [ "$(curl -sf "$(url_of b1)/kv/pear" | jq '.value // (.value_base64 | @base64d) | length')" = 1000000 ]
 }
