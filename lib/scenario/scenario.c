@@ -74,6 +74,8 @@ static int append_indented(struct buf *out, const struct buf *lines)
         code = buf_append_byte(out, '\n');
     while (code == 0 && at < lines->len) {
         const uint8_t *end = memchr(lines->data + at, '\n', lines->len - at);
+        if (!end) /* the output was cut off at its limit */
+            break;
         size_t length = (size_t)(end - (lines->data + at)) + 1;
         code = buf_append_str(out, "    ");
         if (code == 0)
