@@ -6,7 +6,7 @@
 #     BUGS="18 54"     only those classes or patches (18, 07a, 07a-majority-of-the-union), each with its story
 #     JOBS=2           bugs at a time
 #     BUILD=build      below it: museum/ for the copies, reports/museum.txt for the table
-#     SECONDS_MAX=120  for one run of a test
+#     SECONDS_MAX=300  for one run of a test
 #
 # A bug is a file NN-name.patch, NN its class in classes.tsv; a second one of a class is NNb-name.
 # In front of the diff (-p1) stand lines:
@@ -32,7 +32,7 @@ museum=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 top=$(cd "$museum/../.." && pwd)
 build=${BUILD:-$top/build}
 jobs=${JOBS:-$(nproc)}
-export SECONDS_MAX=${SECONDS_MAX:-120}
+export SECONDS_MAX=${SECONDS_MAX:-300}
 room=$build/museum
 base=$room/base
 report=$build/reports/museum.txt

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <pthread.h>
 #include <sqlite3.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -451,12 +452,13 @@ static void test_slices(bool with_pages)
 struct giver {
     struct kv_writer *writer;
     uint64_t calls;
+    atomic_bool ended; /* the checkpoint has returned */
 };
 
 static void *give_up_amid(void *argument)
 {
     struct giver *g = argument;
-    while (test_vfs_calls("write") < g->calls + 3)
+    while (!g->ended && test_vfs_calls("write") < g->calls + 3)
         nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
     kv_writer_give_up(g->writer);
     return NULL;
@@ -483,6 +485,7 @@ static void test_given_up(void)
     giver = (struct giver){.writer = k.writer, .calls = test_vfs_calls("write")};
     must(pthread_create(&thread, NULL, give_up_amid, &giver) == 0);
     is_i64(kv_writer_checkpoint(k.writer, &checkpointed, &err), ERR_AGAIN, "a checkpoint given up");
+    giver.ended = true;
     pthread_join(thread, NULL);
     is_u64(checkpointed, 0, "vouches for nothing");
     ok(test_vfs_calls("write") - giver.calls < PAGES / 2, "and leaves the rest");
