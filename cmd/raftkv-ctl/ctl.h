@@ -81,6 +81,7 @@ void ctl_print_body(const struct ctl *c);
 enum { SHOWN_KEY_BYTES = 160 };
 const char *shown_key(const char *key, char out[SHOWN_KEY_BYTES]);
 const char *shown_bytes(struct slice key, char out[SHOWN_KEY_BYTES]);
+const char *shown_bytes_within(struct slice key, char *out, size_t size); /* at least 16 bytes */
 /* Prints bytes as a part of one line, with escapes that printf's %b understands. */
 void print_escaped(struct slice bytes);
 /* Prints the version, the operation, the key, and the value or `remark` if there is one. */

@@ -126,6 +126,9 @@ void doctor_examine_shards(struct doctor *d)
             examine_health(d, s);
         if (!s->answers || !s->has_leader)
             doctor_find(d, "shards", what.text, "run doctor with the endpoints of that shard");
+        else if (s->map->detached && !shard_is_restored(s) && shard_is_owner(v->view, s->id))
+            doctor_find(d, "shards", what.text,
+                        "it has ranges that no other shard has, so " SHARD_RECOVERY);
         else if (s->map->detached)
             doctor_find(d, "shards", what.text,
                         shard_is_restored(s)

@@ -108,25 +108,30 @@ const char *shown_key(const char *key, char out[SHOWN_KEY_BYTES])
     return shown_bytes(slice_str(key), out);
 }
 
-const char *shown_bytes(struct slice key, char out[SHOWN_KEY_BYTES])
+const char *shown_bytes_within(struct slice key, char *out, size_t size)
 {
     size_t at = 0;
     bool text = is_text(key);
     out[at++] = '"';
     for (size_t i = 0; i < key.len; i++) {
         uint8_t byte = key.data[i];
-        if (at + 12 > SHOWN_KEY_BYTES) {
+        if (at + 12 > size) {
             while (text && (out[at - 1] & 0xc0) == 0x80)
                 at--; /* do not split a UTF-8 sequence */
             at -= text && (out[at - 1] & 0xc0) == 0xc0;
-            at += (size_t)snprintf(out + at, SHOWN_KEY_BYTES - at, "…");
+            at += (size_t)snprintf(out + at, size - at, "…");
             break;
         }
         bool plain = (isprint(byte) || (text && byte >= 0x80)) && byte != '"' && byte != '\\';
-        at += (size_t)snprintf(out + at, SHOWN_KEY_BYTES - at, plain ? "%c" : "\\x%02x", byte);
+        at += (size_t)snprintf(out + at, size - at, plain ? "%c" : "\\x%02x", byte);
     }
-    snprintf(out + at, SHOWN_KEY_BYTES - at, "\"");
+    snprintf(out + at, size - at, "\"");
     return out;
+}
+
+const char *shown_bytes(struct slice key, char out[SHOWN_KEY_BYTES])
+{
+    return shown_bytes_within(key, out, SHOWN_KEY_BYTES);
 }
 
 /* ---- progress ---- */

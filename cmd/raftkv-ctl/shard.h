@@ -18,6 +18,9 @@
 /* A survey also meets the predecessors of restored clusters. */
 enum { SURVEY_MAX = 2 * SHARD_CLUSTERS_MAX };
 #define SHARD_WAIT_FOREVER UINT64_MAX
+/* How a detached cluster gets back the ranges that no other shard has taken. */
+#define SHARD_RECOVERY                                                                             \
+    "run raftkv-ctl backup --shard at that cluster, restore the file, and adopt the result"
 
 struct shard_options {
     const char *start, *end, *to;
@@ -116,7 +119,7 @@ int shard_cancel_at(struct ctl *c, struct shard *s, uint64_t id, bool force, str
 /* ---- shard_print.c ---- */
 
 /* Formats a range for a message, such as: the keys from "m" on. */
-enum { SHOWN_RANGE_BYTES = 2 * SHOWN_KEY_BYTES + 32 };
+enum { SHOWN_BORDER_BYTES = 64, SHOWN_RANGE_BYTES = 2 * SHOWN_BORDER_BYTES + 32 };
 const char *shown_range(struct key_range range, char out[SHOWN_RANGE_BYTES]);
 /* Appends the ranges of the map that belong to `owner`, as a JSON array. */
 void put_ranges(const struct shard_map *map, struct digest owner, struct buf *out);

@@ -15,6 +15,11 @@
 
 enum { BODY_BYTES = 2 << 20 };
 
+static bool serves(const struct shard *s)
+{
+    return s->answers && s->map->revision > 0 && !s->map->detached;
+}
+
 /* Returns a shard that an interrupted run has given the map that it made for the restored one too. */
 static const struct shard *adopted_before(const struct survey *v, const struct shard *restored)
 {
@@ -63,6 +68,22 @@ static bool may_be_unopened(const struct survey *v, const struct shard_row *row)
            digest_equal(row->owner, shard_row_of(v->view, slice_str(shard_options.start))->owner);
 }
 
+/* The target of a move that a backup shows may own that range by now. Copies of all shards do not ask it,
+ * because they leave their store. */
+static void ask_partners(struct survey *v)
+{
+    bool rejoins = false;
+    for (size_t i = 0; i < v->count; i++)
+        rejoins |= v->list[i]->asked && !shard_is_restored(v->list[i]);
+    for (size_t i = 0; rejoins && i < v->count; i++) {
+        const struct shard_move *move = &v->list[i]->map->move;
+        if (shard_is_restored(v->list[i]) && move->state != MOVE_IDLE &&
+            move->state != MOVE_PURGING)
+            survey_add_named(v, move->partner);
+    }
+    survey_complete(v);
+}
+
 /* A survey follows the owners, and would miss a source that has given away its last range. */
 static void ask_sources(struct survey *v)
 {
@@ -80,6 +101,7 @@ static void ask_sources(struct survey *v)
 static int complete_survey(struct survey *v, struct err *err)
 {
     survey_complete(v);
+    ask_partners(v);
     ask_sources(v);
     for (struct shard_row *row = v->view->rows; row < v->view->rows + v->view->row_count; row++)
         if (survey_awaits_owner(v, row) &&
@@ -118,12 +140,15 @@ static int check_others(const struct survey *v, const struct shard *lost, struct
 static int check_witness(const struct survey *v, struct err *err)
 {
     for (size_t i = 0; i < v->count; i++)
-        if (v->list[i]->answers && v->list[i]->map->revision > 0 && !v->list[i]->map->detached)
+        if (serves(v->list[i]))
             return 0;
-    return err_set(err, ERR_CONFLICT,
-                   "no shard that serves has answered, and one that the backup does not know may "
-                   "own its ranges by now; add the endpoints of any shard that serves, or give "
-                   "--force only if there is none");
+    ctl_note("shard adopt: no shard that serves has answered, and one that the backups do not know "
+             "may own their ranges by now");
+    if (shard_options.force)
+        return 0;
+    return err_set(
+        err, ERR_CONFLICT,
+        "add the endpoints of any shard that serves, or give --force only if there is none");
 }
 
 /* Only a cluster that another map names is replaced. Thus a store that is restored as a whole has no
@@ -203,17 +228,26 @@ static bool has_later_copy(const struct survey *v, const struct shard *s)
 static int check_copies(const struct survey *v, struct err *err)
 {
     char range[SHOWN_RANGE_BYTES];
-    for (size_t i = 0; !shard_options.force && i < v->count; i++)
-        if (has_later_copy(v, v->list[i]))
+    for (size_t i = 0; i < v->count; i++) {
+        const struct shard *s = v->list[i];
+        const struct shard_move *move = &s->map->move;
+        if (!has_later_copy(v, s))
+            continue;
+        shown_range(shard_move_range(move), range);
+        if (!claimant_of(v, shard_key(&move->start)))
             return err_set(err, ERR_CONFLICT,
-                           "the shard at %s has a copy of %s from a move, which is newer than the "
-                           "backup%s; to keep the copy, first run raftkv-ctl shard adopt --start "
-                           "at that shard; to prefer the backup, give --force",
-                           shard_url(v->list[i]),
-                           shown_range(shard_move_range(&v->list[i]->map->move), range),
-                           v->list[i]->map->move.gives
-                               ? ""
-                               : " unless that was taken after the two shards last had contact");
+                           "the shard at %s has the only copy of %s; first run raftkv-ctl shard "
+                           "adopt --start at that shard",
+                           shard_url(s), range);
+        if (!shard_options.force)
+            return err_set(
+                err, ERR_CONFLICT,
+                "the shard at %s has a copy of %s from a move, which is newer than the backup%s; "
+                "to keep the copy, first run raftkv-ctl shard adopt --start at that shard; to "
+                "prefer the backup, give --force",
+                shard_url(s), range,
+                move->gives ? "" : " unless that was taken after the two shards last had contact");
+    }
     return 0;
 }
 
@@ -302,7 +336,8 @@ static int make_map(const struct survey *v, struct shard_map *map, struct err *e
     map->store = v->list[0]->map->store;
     int code = decide_rows(v, map, err);
     for (size_t i = 0; code == 0 && i < v->count; i++)
-        if (shard_is_restored(v->list[i]) || shard_is_owner(map, v->list[i]->id))
+        if (shard_is_restored(v->list[i]) || shard_is_owner(map, v->list[i]->id) ||
+            (v->list[i]->given && serves(v->list[i])))
             code = add_cluster(v, v->list[i], map, err);
     bool separate = code == 0;
     for (uint32_t i = 0; i < map->cluster_count; i++)
@@ -410,12 +445,14 @@ static int choose_map(struct survey *v, struct shard_map *map, struct err *err)
     code = code ? code : check_others(v, NULL, err);
     code = code ? code : check_predecessors(v, err);
     code = code ? code : check_copies(v, err);
-    code = code ? code : make_map(v, map, err);
+    if (code != 0)
+        return code;
+    code = make_map(v, map, err);
     if (code == 0 && founds_store(v, map))
         ctl_note("shard adopt: the restored clusters own all ranges, so they form a new store, "
                  "separate from any shard of the original that still runs");
-    else if (code == 0 && !shard_options.force)
-        code = check_witness(v, err);
+    else if (check_witness(v, code == 0 ? err : NULL) != 0 && code == 0)
+        code = ERR_CONFLICT; /* an earlier error stays, after the note */
     return code;
 }
 
@@ -516,6 +553,12 @@ static int take_over(struct survey *v, struct shard_map *map, struct err *err)
                        "the owner of the range still answers at %s; use raftkv-ctl shard move, or "
                        "stop its nodes",
                        shard_url(lost));
+    if (lost->answers)
+        ctl_note("shard adopt: the cluster at %s is detached, but may still have the keys; to keep "
+                 "them, %s",
+                 shard_url(lost),
+                 shard_is_restored(lost) ? "add it to the endpoints, and leave out --start"
+                                         : SHARD_RECOVERY);
     code = choose_range(v, lost, &range, err);
     code = code ? code : check_others(v, lost, err);
     code = code ? code : check_heir(v, lost, range, err);

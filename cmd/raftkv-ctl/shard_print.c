@@ -12,9 +12,9 @@ enum { SAMPLE_US = 500000, JSON_BYTES = 4 << 20 };
 
 const char *shown_range(struct key_range range, char out[SHOWN_RANGE_BYTES])
 {
-    char low[SHOWN_KEY_BYTES], high[SHOWN_KEY_BYTES];
-    shown_bytes(range.low, low);
-    shown_bytes(range.high, high);
+    char low[SHOWN_BORDER_BYTES], high[SHOWN_BORDER_BYTES];
+    shown_bytes_within(range.low, low, sizeof(low));
+    shown_bytes_within(range.high, high, sizeof(high));
     if (range.low.len > 0 && range.high.len > 0)
         snprintf(out, SHOWN_RANGE_BYTES, "the keys from %s and below %s", low, high);
     else if (range.low.len > 0)

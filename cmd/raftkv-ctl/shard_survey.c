@@ -48,7 +48,9 @@ bool shard_is_moving(const struct shard *s)
 
 const char *shard_url(const struct shard *s)
 {
-    return s->client ? client_endpoint(s->client, 0) : s->name;
+    if (s->client)
+        return client_endpoint(s->client, 0);
+    return s->endpoints.len > 0 ? (const char *)s->endpoints.data : s->name;
 }
 
 int shard_silent(const struct shard *s, struct err *err)
@@ -343,10 +345,9 @@ static void follow_maps(struct survey *v)
     }
     for (size_t i = 0; i < v->count; i++) {
         const struct shard *s = v->list[i];
-        const struct shard_move *move = &s->map->move;
         survey_add_named(v, s->id);
-        if (is_of_store(v, s) && move->state != MOVE_IDLE && move->state != MOVE_PURGING)
-            survey_add_named(v, move->partner);
+        if (is_of_store(v, s) && shard_is_moving(s))
+            survey_add_named(v, s->map->move.partner);
     }
 }
 

@@ -227,7 +227,7 @@ shard_is() { curl -sf "$(url_of "${1}1")/shards" | jq -e "$2" >/dev/null; }
 
 # Leaves b with a whole copy of the keys from "m" up to "x", in a move that waits for --force.
 hold_move() {
-    await shard_is a '.move.state == "idle"'
+    await shard_is a '.move.state != "given" and .move.state != "purging"'
     curl -sf "$(url_of b1)/shards" |
         jq --arg url "$(url_of b1)" '{role: "source", partner: .cluster, urls: [$url], start: "m", "end": "x"}' |
         curl -sf "$(url_of a1)/moves" --json @-
@@ -284,4 +284,46 @@ hold_move() {
     head -c 1000000 /dev/zero | curl -sf -X PUT "$(url_of a1)/kv/pear" --data-binary @-
     move b --start m --force
     [ "$(curl -sf "$(url_of b1)/kv/pear" | jq '.value // (.value_base64 | @base64d) | length')" = 1000000 ]
+}
+
+@test "a backup from the middle of a move forms a store beside its original" {
+    two_clusters
+    hold_move
+    at a backup all/
+    restore d all/shard1.db
+    at d shard adopt
+    at d put pear 3
+    move b --start m --force
+    [ "$(at a get pear)$(at d get pear)" = 23 ]
+}
+
+@test "--force does not prefer a backup that lacks the range to the only copy" {
+    two_clusters
+    at b fault add crash point=before-persist step=shard-open
+    run -5 move b --start m --wait 0s
+    run -137 wait_exit b1
+    at a backup --shard a.db
+    kill_node a1
+    revive b
+    restore d a.db
+    run -4 at bd shard adopt --force
+    [[ $output == *"the only copy"* ]]
+    at b shard adopt --start m --force
+    at bd shard adopt
+    [ "$(at b get apple)$(at d get pear)" = 12 ]
+}
+
+@test "doctor says how a detached shard recovers the ranges that were not taken over" {
+    two_clusters
+    move b --start m
+    kill_node b1
+    at a shard adopt --start x --force
+    revive b
+    await shard_is b .detached
+    run -4 at a doctor
+    [[ $output == *"backup --shard"* ]]
+    at b backup --shard b.db
+    restore d b.db
+    at ad shard adopt
+    [ "$(at a get pear)" = 2 ]
 }
