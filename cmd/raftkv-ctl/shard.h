@@ -4,7 +4,7 @@
  *   shard.c           the options of the shard command, and the subcommands cancel and retire
  *   shard_survey.c    finds the shards, and merges their maps
  *   shard_move.c      the subcommand move
- *   shard_adopt.c     the subcommand adopt
+ *   shard_adopt.h     the subcommand adopt
  *   shard_print.c     the subcommand list, and the table of status
  *   backup_shards.c   the backup of a sharded store
  *   doctor_shards.c   the checks of doctor
