@@ -150,6 +150,14 @@ void backup_report(const struct ctl *c, const struct backup_options *how,
     print_result(stdout, c, result);
 }
 
+static int status_of(struct ctl *c, int code, struct err *err)
+{
+    /* The refusal concerns the first step, and would suggest that a lesser right is enough. */
+    if (code == ERR_FORBIDDEN && strstr(err->text, "role"))
+        err_set(err, code, "a backup needs the role admin");
+    return code ? ctl_failed(c, code, err, NULL) : EXIT_DONE;
+}
+
 /* Returns false unless a directory was given for a sharded store. With --keep, a shard that owns all keys is
  * treated like any cluster. */
 static bool run_for_shards(struct ctl *c, const struct backup_options *how, int *status)
@@ -167,7 +175,7 @@ static bool run_for_shards(struct ctl *c, const struct backup_options *how, int 
     int code = backup_shards(v, how, keep, &err);
     clear(how->self);
     survey_free(v);
-    *status = code ? ctl_failed(c, code, &err, NULL) : EXIT_DONE;
+    *status = status_of(c, code, &err);
     return true;
 }
 
@@ -208,10 +216,7 @@ static int run_backup(struct ctl *c, int argc, const char *const *argv)
         code = err_set(&err, ERR_USAGE,
                        "the store is sharded, so one file cannot hold it; give a new directory "
                        "with a slash at its end, or --shard for only the shard at the endpoints");
-    /* The refusal concerns the first step, and would suggest that a lesser right is enough. */
-    if (code == ERR_FORBIDDEN && strstr(err.text, "role"))
-        err_set(&err, code, "a backup needs the role admin");
-    return code ? ctl_failed(c, code, &err, NULL) : EXIT_DONE;
+    return status_of(c, code, &err);
 }
 
 const struct ctl_command backup_command = {
