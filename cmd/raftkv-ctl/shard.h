@@ -35,7 +35,8 @@ struct shard {
     char name[HEX128_BYTES]; /* the same as text */
     bool given;              /* the user has named one of its nodes */
     struct buf endpoints;    /* separated by commas */
-    struct client *client;   /* for these endpoints and this cluster only; NULL before shard_ask */
+    size_t endpoint_count;
+    struct client *client; /* for these endpoints and this cluster only; NULL before shard_ask */
     uint32_t timeout_ms;
     bool asked, answers;
     struct err trouble; /* why it does not answer */
@@ -54,6 +55,7 @@ struct survey {
     struct shard_map
         *view;      /* the newest row that any map has for each key; only its rows are set */
     bool overflows; /* those rows do not fit, so the view is the first cluster's map */
+    struct err failures[LIMIT_ENDPOINTS]; /* of each endpoint in survey_add_all */
 };
 
 /* ---- shard_survey.c ---- */
@@ -66,6 +68,8 @@ int survey_add_first(struct survey *v, struct client *endpoints, struct shard **
                      struct err *err);
 /* Adds the clusters of all endpoints, and fails if none answers. */
 int survey_add_all(struct survey *v, struct err *err);
+/* Fails if one of those endpoints has not answered, and belongs to no cluster of the survey. */
+int survey_check_endpoints(const struct survey *v, struct err *err);
 /* Adds a cluster, or further URLs of one. Returns NULL if there are too many clusters. */
 struct shard *survey_add(struct survey *v, struct digest id, const char *urls);
 /* Adds a cluster with the URLs that any map has for it. */

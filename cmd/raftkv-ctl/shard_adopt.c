@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "lib/base/check.h"
+#include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/store/restore.h"
 
@@ -63,7 +64,9 @@ int adopt_survey(struct survey *v, struct err *err)
 /* A shard that does not answer may have received a range from the lost one. */
 int adopt_check_others(const struct survey *v, const struct shard *lost, struct err *err)
 {
-    int code = 0;
+    int code = survey_check_endpoints(v, err);
+    if (code != 0)
+        return code;
     for (size_t i = 0; i < v->count; i++) {
         const struct shard *s = v->list[i];
         struct err why;
@@ -73,7 +76,7 @@ int adopt_check_others(const struct survey *v, const struct shard *lost, struct 
             err_set(&why, ERR_NO_LEADER, "the shard at %s has no leader", shard_url(s));
         else
             shard_silent(s, &why);
-        if (s->given)
+        if (s->given || client_denied(why.code))
             return err_set(err, why.code, "%s", why.text);
         ctl_note("shard adopt: %s", why.text);
         code = why.code;
@@ -187,11 +190,32 @@ int adopt_send(struct survey *v, struct shard *s, struct shard_map *map, kv_vers
     return code;
 }
 
+/* A denial shows that the shard has taken later users than those by which it has allowed the adoption. */
+int adopt_await_catalog(struct ctl *c, struct shard *s, kv_version catalog, struct err *err)
+{
+    const uint64_t deadline_us = clock_now_us() + c->timeout_ms * 1000;
+    while (s->report.catalog < catalog && poll_wait(deadline_us))
+        if (!shard_ask(s) && client_denied(s->trouble.code))
+            return 0;
+    if (s->report.catalog >= catalog)
+        return 0;
+    c->reply.outcome = OUTCOME_UNKNOWN;
+    return err_set(err, ERR_UNKNOWN,
+                   "the adoption is recorded, but the shard at %s serves no keys until it has "
+                   "fetched the latest users and indexes; check that it can reach the other "
+                   "shards, and that their --tls-member-names, if set, include it",
+                   shard_url(s));
+}
+
 int shard_adopt(struct survey *v, struct err *err)
 {
     struct shard_map *map = shard_map_new();
     int code = survey_add_all(v, err);
     code = code ? code : (shard_options.start ? adopt_range : adopt_restored)(v, map, err);
+    if (client_denied(code))
+        ctl_note("shard adopt: every cluster that runs must accept the credentials, and a restored "
+                 "or retired "
+                 "one has older users; see SECURITY in raftkv-shards(7)");
     mem_free(map);
     return code;
 }

@@ -33,6 +33,9 @@ int adopt_introduce(struct survey *v, const struct shard *adopted, struct err *e
 int adopt_send(struct survey *v, struct shard *s, struct shard_map *map, kv_version catalog,
                struct err *err);
 
+/* Waits up to --timeout until an adopted shard has that catalog. */
+int adopt_await_catalog(struct ctl *c, struct shard *s, kv_version catalog, struct err *err);
+
 /* These are the two forms of the subcommand. `map` is an empty map for their use. */
 int adopt_restored(struct survey *v, struct shard_map *map, struct err *err);
 int adopt_range(struct survey *v, struct shard_map *map, struct err *err);

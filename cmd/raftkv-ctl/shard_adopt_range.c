@@ -92,6 +92,8 @@ int adopt_range(struct survey *v, struct shard_map *map, struct err *err)
         &(struct shard_row){.owner = heir->id, .epoch = adopt_epoch(v, clock_wall_ms() * 1000)});
     if (range.high.len > 0)
         append_row(map, range.high, &other);
-    code = adopt_send(v, heir, map, adopt_catalog(v, map), err);
-    return code ? code : adopt_introduce(v, heir, err);
+    const kv_version catalog = adopt_catalog(v, map);
+    code = adopt_send(v, heir, map, catalog, err);
+    code = code ? code : adopt_introduce(v, heir, err);
+    return code ? code : adopt_await_catalog(v->c, heir, catalog, err);
 }

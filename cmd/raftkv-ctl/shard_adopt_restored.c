@@ -78,7 +78,7 @@ static int check_predecessors(const struct survey *v, struct err *err)
             named |= other->asked && !other->map->detached &&
                      (!other->answers || shard_cluster_of(other->map, s->id));
         }
-        if (named && shard_ask(s) && !s->map->detached)
+        if (named && (shard_ask(s) ? !s->map->detached : client_denied(s->trouble.code)))
             return err_set(err, ERR_CONFLICT,
                            "the shard from which %s was restored still answers at %s, so its keys "
                            "would have two owners; stop its nodes first",
@@ -126,6 +126,18 @@ static bool has_later_copy(const struct survey *v, const struct shard *s)
                : s->report.whole && !is_abandoned(move, restored->map);
 }
 
+static bool is_in_backups(const struct survey *v, struct key_range range)
+{
+    struct slice key = range.low;
+    do {
+        const struct shard *claimant = claimant_of(v, key);
+        if (!claimant)
+            return false;
+        key = shard_row_range(claimant->map, shard_row_of(claimant->map, key)).high;
+    } while (key.len > 0 && key_range_has(range, key));
+    return true;
+}
+
 static int check_copies(const struct survey *v, struct err *err)
 {
     char range[SHOWN_RANGE_BYTES];
@@ -135,7 +147,7 @@ static int check_copies(const struct survey *v, struct err *err)
         if (!has_later_copy(v, s))
             continue;
         shown_range(shard_move_range(move), range);
-        if (!claimant_of(v, shard_key(&move->start)))
+        if (!is_in_backups(v, shard_move_range(move)))
             return err_set(err, ERR_CONFLICT,
                            "the shard at %s has the only copy of %s; first run raftkv-ctl shard "
                            "adopt --start at that shard",
@@ -282,12 +294,17 @@ int adopt_restored(struct survey *v, struct shard_map *map, struct err *err)
     code = code ? code : choose_map(v, map, err);
     code = code ? code : check_all_own(v, map, err);
     const kv_version catalog = code == 0 ? adopt_catalog(v, map) : 0;
-    struct shard *last = NULL;
+    struct shard *adopted[SURVEY_MAX];
+    size_t count = 0;
     for (size_t i = 0; code == 0 && i < v->count; i++) {
         if (!v->list[i]->given || !shard_is_restored(v->list[i]))
             continue;
-        last = v->list[i];
-        code = adopt_send(v, last, map, catalog, err);
+        adopted[count++] = v->list[i];
+        code = adopt_send(v, v->list[i], map, catalog, err);
     }
-    return code || !last ? code : adopt_introduce(v, last, err);
+    if (code == 0 && count > 0)
+        code = adopt_introduce(v, adopted[count - 1], err);
+    for (size_t i = 0; code == 0 && i < count; i++)
+        code = adopt_await_catalog(v->c, adopted[i], catalog, err);
+    return code;
 }

@@ -171,18 +171,22 @@ struct shard *survey_owner(const struct survey *v, struct slice key)
     return survey_find(v, shard_row_of(v->view, key)->owner);
 }
 
-static void add_endpoint(struct shard *s, const char *url, size_t len)
+static bool has_endpoint(const struct shard *s, const char *url, size_t len)
 {
-    size_t count = 0;
-    for (const char *at = (const char *)s->endpoints.data; at && *at; count++) {
+    for (const char *at = (const char *)s->endpoints.data; at && *at;) {
         size_t known = strcspn(at, ",");
         if (known == len && memcmp(at, url, len) == 0)
-            return;
+            return true;
         at += known + (at[known] == ',');
     }
-    if (count == LIMIT_ENDPOINTS)
+    return false;
+}
+
+static void add_endpoint(struct shard *s, const char *url, size_t len)
+{
+    if (s->endpoint_count == LIMIT_ENDPOINTS || has_endpoint(s, url, len))
         return;
-    buf_printf(&s->endpoints, "%s%.*s", count ? "," : "", (int)len, url);
+    buf_printf(&s->endpoints, "%s%.*s", s->endpoint_count++ ? "," : "", (int)len, url);
     client_free(s->client);
     s->client = NULL;
     s->asked = false;
@@ -251,8 +255,27 @@ int survey_add_all(struct survey *v, struct err *err)
         code = add_answer(v, code, &c->reply, &s, err);
         if (client_denied(code))
             return code;
+        if (code != 0)
+            err_set(&v->failures[i], ERR_UNREACHABLE, "%s", err->text);
     }
     return v->count > 0 ? 0 : code;
+}
+
+int survey_check_endpoints(const struct survey *v, struct err *err)
+{
+    for (size_t i = 0; i < client_endpoint_count(v->c->client); i++) {
+        const char *url = client_endpoint(v->c->client, i);
+        bool known = v->failures[i].code == 0;
+        for (size_t k = 0; !known && k < v->count; k++)
+            known = has_endpoint(v->list[k], url, strlen(url));
+        if (!known)
+            return err_set(err, ERR_UNREACHABLE,
+                           "the endpoint %s may lead to a shard with newer keys; start its node, "
+                           "or leave it out "
+                           "if its cluster is lost or answers at another endpoint: %s",
+                           url, v->failures[i].text);
+    }
+    return 0;
 }
 
 /* ---- the view ---- */

@@ -51,6 +51,7 @@ static const size_t fields[] = {
     FIELD(catalog_users),
     FIELD(grace_ms),
     FIELD(shared),
+    FIELD(lacks_users),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 
@@ -63,6 +64,13 @@ bool state_feeds(const struct state_header *h)
     return mirror_is_source(h->role) || h->giving;
 }
 
+static size_t stored_bytes(const struct state_header *h)
+{
+    if (h->shard_revision == 0)
+        return FIELD(shard_revision);
+    return h->lacks_users ? STATE_HEADER_BYTES : FIELD(lacks_users);
+}
+
 size_t state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_BYTES])
 {
     for (size_t i = 0; i < FIELDS; i++) {
@@ -70,7 +78,7 @@ size_t state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADE
         memcpy(&number, (const char *)h + fields[i], sizeof(number));
         le64enc(out + i * sizeof(number), number);
     }
-    return h->shard_revision > 0 ? STATE_HEADER_BYTES : FIELD(shard_revision);
+    return stored_bytes(h);
 }
 
 int state_header_decode(struct slice in, struct state_header *h, struct err *err)
@@ -78,10 +86,10 @@ int state_header_decode(struct slice in, struct state_header *h, struct err *err
     struct reader r = reader_of(in);
     char zone[LIMIT_ZONE_BYTES + 1];
     for (size_t i = 0; i < FIELDS; i++) {
-        uint64_t number = in.len == FIELD(shard_revision) && r.left == 0 ? 0 : reader_u64(&r);
+        uint64_t number = r.left == 0 ? 0 : reader_u64(&r);
         memcpy((char *)h + fields[i], &number, sizeof(number));
     }
-    if (r.failed || r.left > 0 || (h->shard_revision > 0) != (in.len == STATE_HEADER_BYTES))
+    if (r.failed || in.len != stored_bytes(h))
         return err_set(err, ERR_CORRUPT, "the state's header has %zu bytes", in.len);
     if (h->format != STATE_FORMAT_3)
         return err_set(err, ERR_CORRUPT, "the state's header names an unknown format");
@@ -92,7 +100,8 @@ int state_header_decode(struct slice in, struct state_header *h, struct err *err
         return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about indexes");
     if (h->role >= MIRROR_ROLES || mirror_takes_writes(h->role) != (h->held == 0))
         return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about its mirror");
-    if (h->detached + h->giving > 1 || (h->shard_revision > 0 && h->role != MIRROR_NONE))
+    if (h->detached + h->giving > 1 || h->lacks_users > 1 ||
+        (h->shard_revision > 0 && h->role != MIRROR_NONE))
         return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about its shard");
     if (zone_preferred(h, zone)[0] && !zone_valid(slice_str(zone)))
         return err_set(err, ERR_CORRUPT, "the state's header prefers a zone with an invalid name");

@@ -158,6 +158,7 @@ enum shard_refusal shard_catalog_import(struct draft *d, struct slice data)
     if (!take_users(d, &rest, version) || !read_indexes(rest, wanted, &count))
         return SHARD_BAD_DATA;
     d->header.catalog_users = version;
+    d->header.lacks_users = 0;
     if (take_indexes(d, wanted, count))
         d->header.catalog = version;
     return SHARD_TAKEN;

@@ -233,8 +233,10 @@ static enum shard_refusal run_step(struct draft *d, struct shard_map *map,
     shard_raise_above(d, version - 1);
     if (founds && step->kind == SHARD_OFFER)
         d->header.catalog = d->version;
-    if (step->kind == SHARD_ADOPT)
-        d->header.catalog_users = step->epoch > d->header.catalog ? step->epoch : d->header.catalog;
+    if (step->kind == SHARD_ADOPT) {
+        d->header.lacks_users = step->epoch > d->header.catalog;
+        d->header.catalog_users = d->header.lacks_users ? step->epoch : d->header.catalog;
+    }
     if (map->move.state != before.state || step->kind == SHARD_ADOPT)
         follow_move(d, &before, &map->move, at);
     map_store(d, map);

@@ -85,10 +85,12 @@ struct state_header {
     uint64_t giving;                   /* 1 while it keeps its changes for the target of a move */
     uint64_t crossings;                /* these two are as in struct shard_side */
     kv_version catalog;
-    kv_version catalog_users; /* that of the last catalog from which it has taken the users */
+    kv_version catalog_users; /* the catalog whose users it has, or awaits */
     uint64_t grace_ms; /* no lease in the range of the last move ends before this cluster time */
     raft_index
         shared; /* a session that was not used after this entry may have copies in other shards */
+    /* This is 1 from an adoption until the shard has the users of the latest catalog, and is stored only then. */
+    uint64_t lacks_users;
 };
 
 /* Returns the version of the state that has this header at log index `index`. */
@@ -100,7 +102,7 @@ static inline kv_version state_version_at(const struct state_header *h, raft_ind
 /* Returns whether the cluster keeps its history and a journal for a standby, or for the target of a move. */
 bool state_feeds(const struct state_header *h);
 
-enum { STATE_HEADER_BYTES = (38 + STATE_ZONE_WORDS) * 8 }; /* at most */
+enum { STATE_HEADER_BYTES = (39 + STATE_ZONE_WORDS) * 8 }; /* at most */
 /* Fills all of `out`, and returns how many of its bytes are to be stored. */
 size_t state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_BYTES]);
 int state_header_decode(struct slice in, struct state_header *h, struct err *err);

@@ -115,7 +115,8 @@ bool mirror_leaves_to_primary(const struct server *s, const struct api_request *
                               const struct api_error *e, struct api_error *out)
 {
     if (!guard_is_refusal(e->code) || q->caller.credentials.proof == API_NO_PROOF ||
-        server_primary(s, NULL) || server_shards(s)->detached || !needs_primary(q))
+        server_primary(s, NULL) || server_shards(s)->detached || shards_lack_users(s) ||
+        !needs_primary(q))
         return false;
     api_error_set(out, ERR_STANDBY, e->outcome,
                   "this cluster is not the primary of its mirror, and does not accept the "

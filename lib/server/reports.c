@@ -36,16 +36,25 @@ static bool is_detached(const struct server *s)
     return replica && replica_header(replica)->detached;
 }
 
+/* Returns why this shard serves no keys, or NULL. */
+static const char *shard_problem(const struct server *s)
+{
+    if (is_detached(s))
+        return shard_refusal_texts[SHARD_DETACHED];
+    return shards_lack_users(s) ? SHARD_LACKS_USERS : NULL;
+}
+
 bool server_primary(const struct server *s, struct buf *checks)
 {
     enum mirror_role role = role_of(s);
-    if (checks && is_detached(s))
-        buf_printf(checks, "[-]primary %s\n", shard_refusal_texts[SHARD_DETACHED]);
+    const char *problem = shard_problem(s);
+    if (checks && problem)
+        buf_printf(checks, "[-]primary %s\n", problem);
     if (checks && !mirror_owns(role))
         buf_printf(checks,
                    "[-]primary another cluster owns the keys, and the role of this one is %s\n",
                    mirror_role_names[role]);
-    return mirror_owns(role) && !is_detached(s);
+    return mirror_owns(role) && !problem;
 }
 
 /* ---- health ---- */
@@ -53,13 +62,14 @@ bool server_primary(const struct server *s, struct buf *checks)
 /* `mirror` is NULL if there is none. */
 static void finish_health(struct server *s, struct api_call *call, const struct api_mirror *mirror)
 {
+    const char *problem = shard_problem(s);
     struct api_health health;
     struct buf problems;
     buf_init(&problems, API_REPORT_BYTES);
     member_health(s->member, &health, &problems);
-    health.writable &= mirror_takes_writes(role_of(s)) && !is_detached(s);
-    if (is_detached(s)) {
-        buf_append_str(&problems, shard_refusal_texts[SHARD_DETACHED]);
+    health.writable &= mirror_takes_writes(role_of(s)) && !problem;
+    if (problem) {
+        buf_append_str(&problems, problem);
         buf_append_byte(&problems, '\0');
         health.status = health.serves ? "degraded" : health.status;
     }
@@ -122,7 +132,9 @@ void report_ready(struct server *s, struct api_call *call)
     struct buf checks;
     struct api_readiness readiness = readiness_now(s, &checks);
     if (call->request.primary && readiness.ready && !server_primary(s, &checks))
-        readiness = (struct api_readiness){.code = is_detached(s) ? ERR_REMOVED : ERR_STANDBY,
+        readiness = (struct api_readiness){.code = is_detached(s)         ? ERR_REMOVED
+                                                   : shards_lack_users(s) ? ERR_MOVING
+                                                                          : ERR_STANDBY,
                                            .checks = (const char *)checks.data};
     api_finish(call, &(struct api_response){.readiness = &readiness});
     buf_release(&checks);

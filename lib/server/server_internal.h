@@ -384,6 +384,11 @@ struct shards *shards_new(struct server *s);
 void shards_turn(struct server *s, uint64_t now_us);
 void shards_stop(struct shards *h); /* ends the calls that wait */
 void shards_free(struct shards *h);
+/* Returns whether this is an adopted shard whose users may have rights that were revoked since. */
+bool shards_lack_users(const struct server *s);
+#define SHARD_LACKS_USERS                                                                          \
+    "an adopted shard serves no keys until it has fetched the latest users and indexes; check "    \
+    "that it can reach the other shards"
 void shards_serve(struct server *s, struct api_call *call);
 void shard_change_serve(struct server *s, struct api_call *call);
 void shard_exchange_serve(struct server *s, struct api_call *call);

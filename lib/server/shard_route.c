@@ -248,9 +248,27 @@ static void await_map(struct shards *h, struct api_call *call)
     trip_begin(h, call, &status, &(struct trip_plan){.here = true}, map_read, call);
 }
 
+bool shards_lack_users(const struct server *s)
+{
+    const struct state_header *header = shards_header(s->shards);
+    return header->lacks_users && !header->detached;
+}
+
+/* A move would pass the outdated users on to its target. */
+static bool needs_users(const struct server *s, const struct api_call *call)
+{
+    const struct api_request *q = &call->request;
+    return is_routable(s, call) || q->op == API_WATCH ||
+           (q->op == API_SHARD_CHANGE && q->shard_change.kind == SHARD_OFFER);
+}
+
 /* Until a cluster that has joined a store has the store's users, the identities that it finds mean nothing there. */
 bool shards_route(struct server *s, struct api_call *call)
 {
+    if (shards_lack_users(s) && needs_users(s, call)) {
+        api_refuse(call, ERR_MOVING, SHARD_LACKS_USERS);
+        return true;
+    }
     if (!is_routable(s, call))
         return false;
     const struct state_header *header = shards_header(s->shards);
@@ -279,7 +297,8 @@ bool shards_take_back(struct server *s, struct api_call *call, const struct api_
     const struct api_error *e = response->error;
     const struct api_request *q = &call->request;
     if (!e || !call->guard.passed || !is_routable(s, call) || s->shards->stopped ||
-        s->shards->map->revision == 0 || shards_header(s->shards)->catalog == 0)
+        s->shards->map->revision == 0 || shards_header(s->shards)->catalog == 0 ||
+        shards_lack_users(s))
         return false;
     bool uncertain = e->outcome == OUTCOME_UNKNOWN;
     bool moves = e->code == ERR_WRONG_SHARD || (e->code == ERR_MOVING && !q->caller.shard);

@@ -69,6 +69,7 @@ size_t header_compare(const struct state_header *first, const struct state_heade
         FIELD(catalog_users),
         FIELD(grace_ms),
         FIELD(shared),
+        FIELD(lacks_users),
         FIELD(resume_ms),
         FIELD(renewed_ms),
         FIELD(opened),

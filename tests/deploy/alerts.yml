@@ -247,3 +247,14 @@ tests:
         exp_alerts:
           - exp_labels: {job: raftkv-b, severity: warning}
             exp_annotations: {summary: "raftkv-b was restored, retired or replaced, and serves no keys. Adopt it, or stop it."}
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_shard_lacks_users{job="raftkv",instance="a"}', values: 0+0x19 1x20}
+    alert_rule_test:
+      - {alertname: RaftKVShardLacksUsers, eval_time: 20m}
+      - alertname: RaftKVShardLacksUsers
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {job: raftkv, severity: critical}
+            exp_annotations:
+              summary: "raftkv was adopted, but serves no keys until it has the latest users. Run raftkv-ctl doctor."

@@ -59,6 +59,9 @@ answers() { # STATUS WHO METHOD NODE PATH [ARGUMENT…]
         answers 403 @stranger POST b1 $route -H 'RaftKV-Forwarded: 0000000000000001' -d x
         answers 400 @a POST b1 $route -H 'RaftKV-Forwarded: 0000000000000001' -d x
     done
+    echo "$shop" >shop.token
+    run -6 at a --token-file shop.token backup all/
+    assert_output --partial 'a backup needs the role admin'
     await grep -q '"user":"shop".*"shop/z".*"ok"' a.audit
     run -1 grep shop/z b.audit
 
@@ -114,16 +117,62 @@ answers() { # STATUS WHO METHOD NODE PATH [ARGUMENT…]
     token=$(<old.token)
     at a token revoke "$(cut -d_ -f2 <<<"$token")"
     kill_node b1
-    raftkv-ctl certs --dir "$CERTS" --node d=127.0.0.2 >/dev/null
+    raftkv-ctl certs --dir "$CERTS" --node far=127.0.0.2 >/dev/null
     prepare_node d1
     url=https://127.0.0.2:$(port_of d1)
     "$RAFTKV_BIN/raftkv-node" restore --data-dir "$(data_dir_of d1)" b.db
     RAFTKV_TLS_CA='' start_node d1 --host 127.0.0.2 --cluster "d1=$url" \
-        --tls-cert "$CERTS/d.crt" --tls-key "$CERTS/d.key" --tls-ca "$CERTS/ca.crt"
+        --tls-cert "$CERTS/far.crt" --tls-key "$CERTS/far.key" --tls-ca "$CERTS/ca.crt"
     await raftkv-ctl --endpoints "$url" leader
     raftkv-ctl --endpoints "$url" shard adopt
     answers 200 @a GET a1 /kv/pear
-    # This is acknowledged only when every shard has it.
-    at a role add later
     run -6 raftkv-ctl --endpoints "$url" --token-file old.token get pear
+}
+
+# Restores b as d, from a backup that has only a token that was revoked since. The shard a does not recognize d.
+restore_with_old_token() {
+    start_secure_site a --tls-member-names a.example,b.example
+    start_secure_site b --tls-member-names a.example,b.example
+    at a put pear 1
+    move b --start m
+    at a auth enable >old.token
+    at b --token-file old.token backup --shard b.db
+    at a --token-file old.token token create admin >admin.token
+    at a --token-file admin.token token revoke "$(cut -d_ -f2 old.token)"
+    prepare_node d1
+    "$RAFTKV_BIN/raftkv-node" restore --data-dir "$(data_dir_of d1)" b.db
+    start_secure_site d --tls-member-names b.example,d.example
+}
+
+@test "an adopted shard serves no keys by the users of its backup, even after a restart" {
+    local old route
+    restore_with_old_token
+    old=$(<old.token)
+    kill_node b1
+    run -6 at ad --token-file admin.token shard adopt
+    assert_output --partial 'see SECURITY'
+    raftkv-ctl certs --dir "$CERTS" --node rescue=a.example,d.example >/dev/null
+    run -5 at ad --tls-cert "$CERTS/rescue.crt" --tls-key "$CERTS/rescue.key" --timeout 3s shard adopt
+    assert_output --partial 'the adoption is recorded'
+    answers 503 "$old" PUT d1 /kv/pear -d 2
+    stop_node d1
+    start_secure_site d --tls-member-names a.example,d.example
+    for route in /kv/pear '/kv/pear?consistency=stale' '/kv?prefix=p' '/watch?prefix=p' /leases /kv/apple '/readyz?primary'; do
+        answers 503 "$old" GET d1 "$route"
+        [[ $http_body == *"the latest users"* ]]
+    done
+    answers 200 @d GET d1 /metrics
+    grep -x 'raftkv_shard_lacks_users 1' <<<"$http_body"
+    stop_node a1
+    start_secure_site a --tls-member-names a.example,d.example
+    await answers 401 "$old" GET d1 /kv/pear
+    [ "$(at d --token-file admin.token get pear)" = 1 ]
+}
+
+@test "an adoption does not take a shard that denies access for a lost one" {
+    restore_with_old_token
+    run -6 at d --token-file old.token shard adopt --ignore-silent --force
+    kill_node a1
+    run -4 at d --token-file old.token shard adopt --ignore-silent --force
+    assert_output --partial 'still answers'
 }

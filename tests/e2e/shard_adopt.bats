@@ -37,7 +37,8 @@ load shard
     jq -e '.findings | length == 1' <<<"$output"
     run -4 at d shard adopt
     at d fault add isolate
-    at d shard adopt --force
+    run -5 at d --timeout 3s shard adopt --force
+    [[ $output == *"the adoption is recorded"* ]]
     run ! at d --timeout 500ms index create early --all --path /m
     at d fault clear
     at d shard adopt --start m --force
@@ -192,4 +193,74 @@ load shard
     restore d b.db
     at ad shard adopt
     [ "$(at a get pear)" = 2 ]
+}
+
+@test "--force does not prefer a backup that has only the beginning of a moving range" {
+    two_clusters
+    move b --start m --end n
+    at b backup --shard b.db
+    move a --start m --end n
+    await shard_is b '.move.state == "idle"'
+    at b fault add crash point=before-persist step=shard-open
+    run -5 move b --start m --wait 0s
+    run -137 wait_exit b1
+    restore d b.db
+    run -4 at ad shard adopt --force
+    [[ $output == *"the only copy"* ]]
+    at a shard adopt --start m --force
+    [ "$(at a get pear)" = 2 ]
+}
+
+@test "an adoption fails while an endpoint of an unknown cluster does not answer" {
+    two_clusters
+    start_site c 1
+    wait_ready c1
+    move b --start x
+    at a backup --shard a.db
+    await shard_is a '.move.state == "idle"'
+    kill_node b1
+    move c --start m
+    at c put pear 3
+    kill_node a1
+    kill_node c1
+    revive b
+    restore d a.db
+    run -4 at dbc shard adopt --force --ignore-silent
+    [[ $output == *"the endpoint $(site_urls c) "* ]]
+    run -4 at bc shard adopt --start '' --force
+    revive c
+    at abcd shard adopt
+    [ "$(at d get pear)" = 3 ]
+}
+
+# Leaves d, which replaces a, waiting for a catalog that only the lost b had.
+lose_catalog() {
+    two_clusters
+    move b --start m
+    at a backup all/
+    at a index create newer --all --path /n
+    kill_node a1
+    restore d all/shard1.db
+    at d fault add isolate
+    run -5 at d --timeout 3s shard adopt
+    kill_node b1
+    at d fault clear
+    run -22 curl -sf "$(url_of d1)/kv/apple"
+}
+
+@test "a shard stops waiting for a lost catalog when it takes over the lost range" {
+    lose_catalog
+    at d shard adopt --start m --force
+    [ "$(at d get apple)" = 1 ]
+}
+
+@test "a shard that waits for a lost catalog can be backed up and restored" {
+    lose_catalog
+    at d backup --shard --without-majority d.db
+    "$RAFTKV_BIN/raftkv-check" backup d.db
+    kill_node d1
+    restore c d.db
+    restore e all/shard2.db
+    at ce shard adopt
+    [ "$(at e get apple)$(at c get pear)" = 12 ]
 }

@@ -141,3 +141,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} was restored, retired or replaced, and serves no keys. Adopt it, or stop it."
+      - alert: RaftKVShardLacksUsers
+        expr: max by (job) (raftkv_shard_lacks_users) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} was adopted, but serves no keys until it has the latest users. Run raftkv-ctl doctor."
