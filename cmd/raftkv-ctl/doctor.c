@@ -149,7 +149,7 @@ static bool report_problems(struct doctor *d)
                         "URL to the endpoints, and run doctor again");
             continue;
         }
-        said |= strstr(problem, "commit") != NULL;
+        said |= strstr(problem, "commit") != NULL || strcmp(problem, SHARD_LACKS_USERS) == 0;
         doctor_find(d, "cluster", problem,
                     doctor_has_command(problem) ? "" : "see the leader's log for details");
     }

@@ -126,6 +126,14 @@ static void print_owned(const struct shard *s)
     puts(count > 0 ? "" : "no keys");
 }
 
+void adopt_print(const struct ctl *c, const struct shard *s)
+{
+    if (c->output == OUTPUT_JSON)
+        shard_print_json(s);
+    else
+        print_owned(s);
+}
+
 kv_version adopt_catalog(const struct survey *v, const struct shard_map *map)
 {
     kv_version latest = 0;
@@ -183,10 +191,8 @@ int adopt_send(struct survey *v, struct shard *s, struct shard_map *map, kv_vers
     int code = send_map(v, s, map, catalog, shard_options.start != NULL, err);
     if (code != 0)
         err_prefix(err, "the shard at %s", shard_url(s));
-    else if (v->c->output == OUTPUT_JSON)
-        shard_print_json(s);
     else
-        print_owned(s);
+        adopt_print(v->c, s);
     return code;
 }
 

@@ -29,6 +29,8 @@ kv_version adopt_catalog(const struct survey *v, const struct shard_map *map);
 /* Tells the other shards of the adoption. */
 int adopt_introduce(struct survey *v, const struct shard *adopted, struct err *err);
 
+void adopt_print(const struct ctl *c, const struct shard *s);
+
 /* Gives the map to the shard, and prints the ranges that it then owns. */
 int adopt_send(struct survey *v, struct shard *s, struct shard_map *map, kv_version catalog,
                struct err *err);

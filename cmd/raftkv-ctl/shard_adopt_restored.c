@@ -30,7 +30,6 @@ static struct digest store_of(const struct survey *v, const struct shard *s)
 
 static int check_endpoints(const struct survey *v, struct err *err)
 {
-    bool any = false;
     for (size_t i = 0; i < v->count; i++) {
         const struct shard *s = v->list[i];
         const bool restored = shard_is_restored(s);
@@ -42,12 +41,8 @@ static int check_endpoints(const struct survey *v, struct err *err)
                            "the clusters %s and %s were restored from the same shard; give the "
                            "endpoints of only one",
                            survey_restored_from(v, s->map->self)->name, s->name);
-        any |= restored;
     }
-    return any ? 0
-               : err_set(err, ERR_CONFLICT,
-                         "no endpoint leads to a restored shard that has not "
-                         "been adopted yet");
+    return 0;
 }
 
 /* Only a shard that serves knows the clusters that have joined since the backup. */
@@ -288,9 +283,52 @@ static int check_all_own(const struct survey *v, const struct shard_map *map, st
     return 0;
 }
 
+/* Returns whether a shard that serves does not know this one yet, or has a later catalog. */
+static bool is_unfinished(const struct survey *v, const struct shard *s)
+{
+    for (size_t i = 0; i < v->count; i++) {
+        const struct shard *other = v->list[i];
+        if (serves(other) && shard_cluster_of(s->map, other->id) &&
+            (!shard_cluster_of(other->map, s->id) || s->report.catalog < other->report.catalog))
+            return true;
+    }
+    return false;
+}
+
+/* Completes a run that was interrupted after its last adoption. */
+static int resume(struct survey *v, struct err *err)
+{
+    bool any = false;
+    survey_complete(v);
+    int code = survey_check_endpoints(v, err);
+    for (size_t i = 0; code == 0 && i < v->count; i++) {
+        struct shard *s = v->list[i];
+        if (!s->given || !serves(s) || !shard_is_owner(s->map, s->id) || !is_unfinished(v, s))
+            continue;
+        any = true;
+        adopt_print(v->c, s);
+        code = adopt_introduce(v, s, err);
+        code = code ? code : adopt_await_catalog(v->c, s, adopt_catalog(v, s->map), err);
+    }
+    if (code != 0 || any)
+        return code;
+    return err_set(err, ERR_CONFLICT,
+                   "no endpoint leads to a restored shard that has not been adopted yet");
+}
+
+static bool has_restored(const struct survey *v)
+{
+    for (size_t i = 0; i < v->count; i++)
+        if (shard_is_restored(v->list[i]))
+            return true;
+    return false;
+}
+
 int adopt_restored(struct survey *v, struct shard_map *map, struct err *err)
 {
     int code = check_endpoints(v, err);
+    if (code == 0 && !has_restored(v))
+        return resume(v, err);
     code = code ? code : choose_map(v, map, err);
     code = code ? code : check_all_own(v, map, err);
     const kv_version catalog = code == 0 ? adopt_catalog(v, map) : 0;

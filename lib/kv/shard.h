@@ -253,6 +253,9 @@ enum shard_refusal {
     SHARD_REFUSALS
 };
 extern const char *const shard_refusal_texts[SHARD_REFUSALS];
+#define SHARD_LACKS_USERS                                                                          \
+    "an adopted shard serves no keys until it has fetched the latest users and indexes; check "    \
+    "that it can reach the other shards"
 
 /* Returns whether the two sides are the source and the target of the same move. */
 bool shard_bound(const struct shard_side *source, const struct shard_side *target);

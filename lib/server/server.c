@@ -35,6 +35,7 @@ static void finish(void *server, struct api_call *call, struct api_response *res
     if (failed &&
         (member_explain(s->member, response->error, &error) ||
          shards_explain(s, response->error, &error) || mirror_explain(s, response->error, &error) ||
+         shards_leave_to_others(s, &call->request, response->error, &error) ||
          mirror_leaves_to_primary(s, &call->request, response->error, &error))) {
         explained = *response;
         explained.error = &error;

@@ -386,9 +386,9 @@ void shards_stop(struct shards *h); /* ends the calls that wait */
 void shards_free(struct shards *h);
 /* Returns whether this is an adopted shard whose users may have rights that were revoked since. */
 bool shards_lack_users(const struct server *s);
-#define SHARD_LACKS_USERS                                                                          \
-    "an adopted shard serves no keys until it has fetched the latest users and indexes; check "    \
-    "that it can reach the other shards"
+/* Returns true, and replaces a refusal of credentials, if this cluster's users may be outdated. */
+bool shards_leave_to_others(const struct server *s, const struct api_request *q,
+                            const struct api_error *e, struct api_error *out);
 void shards_serve(struct server *s, struct api_call *call);
 void shard_change_serve(struct server *s, struct api_call *call);
 void shard_exchange_serve(struct server *s, struct api_call *call);

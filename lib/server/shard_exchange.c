@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/net/url.h"
 #include "lib/server/shard_internal.h"
@@ -15,6 +16,7 @@ enum {
     PAUSE_US = 2000000,
     PAUSE_MOVE_US = 100000,
     PAUSE_FAILED_US = 100000,
+    WARN_AGAIN_US = 10000000,
     TIMEOUT_MIN_MS = 2000,
     TIMEOUT_MAX_MS = 64000,
     UNEXPECTED_US = 30000000, /* an operator has this long to tell the target of a move */
@@ -214,8 +216,14 @@ void shard_exchange_serve(struct server *s, struct api_call *call)
 static void note_trouble(struct shard_peer *p, const char *what, const char *why)
 {
     struct shards *h = p->shards;
+    char cluster[HEX128_BYTES], quoted[2 * ERR_TEXT_BYTES];
     if (is_partner(h->map, p->id))
         snprintf(h->watch.trouble, sizeof(h->watch.trouble), "%s: %.240s", what, why);
+    if (!shards_lack_users(h->server) || clock_now_us() < p->warn_us)
+        return;
+    p->warn_us = clock_now_us() + WARN_AGAIN_US;
+    log_warn("shard lacks users", "cluster=%s what=%s", hex128(p->id, cluster),
+             log_quote(why, quoted, sizeof(quoted)));
 }
 
 /* A cluster that has retired stays in the map for the sake of its history. */

@@ -37,6 +37,7 @@ struct shard_peer {
     bool hinted;              /* another of its members has named that URL */
     enum shard_step_kind got; /* the kind of data in its last reply */
     uint64_t ask_us;          /* when the next message is due */
+    uint64_t warn_us;         /* no failure is logged before this time */
     uint32_t timeout_ms;
     kv_version catalog; /* the last that it has reported */
 };

@@ -262,6 +262,24 @@ static bool needs_users(const struct server *s, const struct api_call *call)
            (q->op == API_SHARD_CHANGE && q->shard_change.kind == SHARD_OFFER);
 }
 
+/* The credentials may be newer than the backup, so the client is to try again, or elsewhere. */
+bool shards_leave_to_others(const struct server *s, const struct api_request *q,
+                            const struct api_error *e, struct api_error *out)
+{
+    const struct state_header *header = shards_header(s->shards);
+    bool concerns_keys = q->op < API_COMMAND || q->op == API_AUTH_CHANGE || q->op == API_WATCH ||
+                         (q->op == API_ADMIT && q->needs == 0);
+    if (!(header->lacks_users || header->detached) || !concerns_keys ||
+        !guard_is_refusal(e->code) || q->caller.credentials.proof == API_NO_PROOF)
+        return false;
+    if (header->detached)
+        api_error_set(out, ERR_REMOVED, e->outcome, SHARD_IS_DETACHED);
+    else
+        api_error_set(out, ERR_MOVING, e->outcome, SHARD_LACKS_USERS);
+    out->retryable |= !header->detached;
+    return true;
+}
+
 /* Until a cluster that has joined a store has the store's users, the identities that it finds mean nothing there. */
 bool shards_route(struct server *s, struct api_call *call)
 {

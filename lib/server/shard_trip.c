@@ -38,6 +38,7 @@ struct trip {
     kv_version epoch;
     char urls[SHARD_URLS_BYTES];
     char url[LIMIT_URL_BYTES + 1]; /* of the member that got the last attempt */
+    char delay[ERR_TEXT_BYTES];    /* why another shard has put the last attempt off, or "" */
     uint8_t key[];
 };
 
@@ -169,11 +170,14 @@ static bool is_unavailable(const struct api_error *e)
 static void take_reply(struct trip *t, const struct decoded_response *d)
 {
     struct shard_peer *peer = shards_peer(t->shards, t->target);
-    if (is_unavailable(d->response.error) && tries_another(t))
+    const struct api_error *e = d->response.error;
+    if (is_unavailable(e) && tries_another(t))
         return;
     if (peer && d->leader.len > 0 && !peer->asking)
         shard_url_at(d->leader, 0, peer->url);
     t->failures = 0;
+    if (e)
+        snprintf(t->delay, sizeof(t->delay), "%s", e->code == ERR_MOVING ? e->message : "");
     take_response(t, &d->response);
 }
 
@@ -307,7 +311,7 @@ static void attempt(struct trip *t, uint64_t now_us)
     if (h->stopped || member_stopping(member)) {
         fail(t, ERR_SHUTTING_DOWN, "this node is shutting down");
     } else if (now_us >= t->deadline_us || t->outer->responder->gone(t->outer)) {
-        fail(t, ERR_MOVING, SHARD_MOVING);
+        fail(t, ERR_MOVING, t->delay[0] ? t->delay : SHARD_MOVING);
     } else if (t->plan.here ||
                (t->plan.to_leader && (!leader || leader->id == member_id(member)))) {
         t->target = h->map->self;

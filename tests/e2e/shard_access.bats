@@ -104,8 +104,15 @@ answers() { # STATUS WHO METHOD NODE PATH [ARGUMENT…]
     answers 401 - GET b1 /kv/pear
 }
 
-@test "a shard that is restored on another host is recognized, and takes the later revocations" {
-    local token url
+start_far() {
+    RAFTKV_TLS_CA='' start_node d1 --host 127.0.0.2 --cluster "d1=$url" --enable-faults \
+        --tls-cert "$CERTS/far.crt" --tls-key "$CERTS/far.key" --tls-ca "$CERTS/ca.crt"
+    await raftkv-ctl --endpoints "$url" leader
+}
+
+# Restores b as d on a host that a does not know, and sets $url.
+restore_far() {
+    local token
     start_secure_site a
     start_secure_site b
     at a auth enable >admin.token
@@ -117,16 +124,32 @@ answers() { # STATUS WHO METHOD NODE PATH [ARGUMENT…]
     token=$(<old.token)
     at a token revoke "$(cut -d_ -f2 <<<"$token")"
     kill_node b1
-    raftkv-ctl certs --dir "$CERTS" --node far=127.0.0.2 >/dev/null
+    raftkv-ctl certs --dir "$CERTS" --replace --node far=127.0.0.2 >/dev/null
     prepare_node d1
     url=https://127.0.0.2:$(port_of d1)
     "$RAFTKV_BIN/raftkv-node" restore --data-dir "$(data_dir_of d1)" b.db
-    RAFTKV_TLS_CA='' start_node d1 --host 127.0.0.2 --cluster "d1=$url" \
-        --tls-cert "$CERTS/far.crt" --tls-key "$CERTS/far.key" --tls-ca "$CERTS/ca.crt"
-    await raftkv-ctl --endpoints "$url" leader
+    start_far
+}
+
+@test "a shard that is restored on another host is recognized, and takes the later revocations" {
+    restore_far
     raftkv-ctl --endpoints "$url" shard adopt
     answers 200 @a GET a1 /kv/pear
     run -6 raftkv-ctl --endpoints "$url" --token-file old.token get pear
+}
+
+@test "an adoption can be repeated if it was interrupted before the other shards were told" {
+    restore_far
+    raftkv-ctl --endpoints "$url" fault add crash point=after-persist step=shard-adopt
+    run -5 raftkv-ctl --endpoints "$url" --timeout 2s shard adopt
+    run -137 wait_exit d1
+    start_far
+    await sh -c "raftkv-ctl --endpoints $url doctor | grep 'the latest users'"
+    run -4 raftkv-ctl --endpoints "$url" doctor
+    refute_output --partial 'a majority'
+    raftkv-ctl --endpoints "$url" shard adopt
+    answers 200 @a GET a1 /kv/pear
+    run -4 raftkv-ctl --endpoints "$url" shard adopt
 }
 
 # Restores b as d, from a backup that has only a token that was revoked since. The shard a does not recognize d.
@@ -145,21 +168,25 @@ restore_with_old_token() {
 }
 
 @test "an adopted shard serves no keys by the users of its backup, even after a restart" {
-    local old route
+    local old route token
     restore_with_old_token
     old=$(<old.token)
     kill_node b1
+    at da --token-file admin.token put apple 1
     run -6 at ad --token-file admin.token shard adopt
     assert_output --partial 'see SECURITY'
     raftkv-ctl certs --dir "$CERTS" --node rescue=a.example,d.example >/dev/null
     run -5 at ad --tls-cert "$CERTS/rescue.crt" --tls-key "$CERTS/rescue.key" --timeout 3s shard adopt
     assert_output --partial 'the adoption is recorded'
     answers 503 "$old" PUT d1 /kv/pear -d 2
+    grep 'shard lacks users.*--tls-member-names' "$(log_of d1)"
     stop_node d1
     start_secure_site d --tls-member-names a.example,d.example
     for route in /kv/pear '/kv/pear?consistency=stale' '/kv?prefix=p' '/watch?prefix=p' /leases /kv/apple '/readyz?primary'; do
-        answers 503 "$old" GET d1 "$route"
-        [[ $http_body == *"the latest users"* ]]
+        for token in "$old" "$(<admin.token)"; do
+            answers 503 "$token" GET d1 "$route"
+            [[ $http_body == *"the latest users"* ]]
+        done
     done
     answers 200 @d GET d1 /metrics
     grep -x 'raftkv_shard_lacks_users 1' <<<"$http_body"

@@ -256,11 +256,13 @@ lose_catalog() {
 
 @test "a shard that waits for a lost catalog can be backed up and restored" {
     lose_catalog
+    restore e all/shard2.db
+    at de shard adopt
+    curl -s "$(url_of e1)/kv/apple?timeout=2s" | grep 'the latest users'
     at d backup --shard --without-majority d.db
     "$RAFTKV_BIN/raftkv-check" backup d.db
     kill_node d1
     restore c d.db
-    restore e all/shard2.db
     at ce shard adopt
     [ "$(at e get apple)$(at c get pear)" = 12 ]
 }
