@@ -26,6 +26,9 @@ mirror_is() { # NODE FILTER
 
 await_mirror() { wait_until "$E2E_WAIT_SECONDS" mirror_is "$@"; }
 
+# A follower reads its record of the mirror at intervals, so its metric may lag behind its responses.
+role_metric_is() { [ "$(metric_of "$1" "raftkv_mirror_role{role=\"$2\"}")" = 1 ]; }
+
 cluster_of() { ask "$1" /status | jq -r .cluster; }
 
 history_begins_after() { # NODE VERSION
@@ -95,7 +98,7 @@ start_mirror() {
     holds '.ready and (.writable | not) and .problems == []'
     http GET near /health
     holds .writable
-    assert_equal "$(metric_of "$FOLLOWER" 'raftkv_mirror_role{role="standby"}')" 1
+    wait_until "$E2E_WAIT_SECONDS" role_metric_is "$FOLLOWER" standby
     assert_equal "$(metric_of "$FOLLOWER" raftkv_mirror_broken),$(metric_of "$LEADER" raftkv_mirror_broken)" ,0
 
     post near /mirror/switch '{}'

@@ -22,6 +22,11 @@ refuses() { # NAME OPTION
     tail -n 1 "$(log_of "$1")" | grep -F -- "raftkv-node: $2 contradicts the restored directory $(data_dir_of "$1")"
 }
 
+# A member counts as reachable for one election timeout after its last reply.
+misses() { # NODE MEMBER
+    ask "$1" /status | jq -e --arg name "$2" '.members[] | select(.name == $name) | .reachable == false' >/dev/null
+}
+
 well() { ctl doctor >/dev/null; }
 
 @test "restored on every member: each refuses its old --cluster, and the steps give one cluster" {
@@ -66,6 +71,7 @@ well() { ctl doctor >/dev/null; }
     run -4 ctl --endpoints "$(url_of node3)" doctor
     assert_output --regexp 'another cluster.*this finding clears within a minute; otherwise'
     refute_output --partial 'run raftkv-ctl doctor'
+    wait_until "$E2E_WAIT_SECONDS" misses node1 node3
     run -4 ctl --endpoints "$(url_of node3),$(url_of node1)" doctor
     assert_line --index 0 --regexp '^node3: the node node3 at .* belongs to a different cluster'
     assert_line --index 1 --partial 'member replace node3 node3 URL'
