@@ -154,7 +154,8 @@ static bool purge_leases(struct draft *d, const struct shard_map *map, struct sh
                                     .limit = d->state->options.tick_rows_max};
     struct row_list list = draft_scan(d, TABLE_SYSTEM, ROW_BARE, &scan);
     struct system_bytes home;
-    for (const struct row *row = list.rows; row < list.rows + list.count; row++) {
+    for (uint32_t i = 0; i < list.count; i++) {
+        const struct row *row = &list.rows[i];
         uint64_t id = lease_id_of(d, row->key);
         if (lease_home(d, id, &home) && shard_owns(map, slice_of(home.data, home.len)))
             continue;
