@@ -4,6 +4,7 @@
  * changes what the rest says (place of two bytes, new byte), and checks the verdict against a
  * simple reading of the rule: a torn tail is what stands behind the last synced commit.
  */
+#include <bsd/sys/endian.h>
 #include <stdio.h>
 #include <sys/mman.h>
 #include <unistd.h>
@@ -70,6 +71,20 @@ static size_t make(uint8_t *file, const uint8_t *kinds, size_t count)
     return (size_t)(at - file);
 }
 
+/* Returns whether the checksums of a frame are right after these bits of its commit field are flipped. */
+static bool sums_fit(const uint8_t *file, size_t frame, uint32_t flipped)
+{
+    const uint8_t *at = file + HEADER_BYTES + frame * FRAME_BYTES;
+    const uint8_t *before = frame > 0 ? at - FRAME_BYTES + 16 : file + 24;
+    uint32_t s[2] = {be32dec(before), be32dec(before + 4)};
+    uint8_t head[8];
+    memcpy(head, at, 4);
+    put32(head + 4, be32dec(at + 4) ^ flipped);
+    sum(s, head, sizeof(head));
+    sum(s, at + 24, PAGE_BYTES);
+    return s[0] == be32dec(at + 16) && s[1] == be32dec(at + 20);
+}
+
 static void fuzz_frames(const uint8_t *data, size_t size)
 {
     static uint8_t file[HEADER_BYTES + FRAMES_MAX * FRAME_BYTES];
@@ -94,17 +109,21 @@ static void fuzz_frames(const uint8_t *data, size_t size)
         if (place < bytes)
             file[place] = data[2];
     }
-    size_t first_bad = count;
     bool only_pages = true; /* what is changed is no head of a frame */
     for (size_t i = bytes - 1; i >= HEADER_BYTES; i--) {
         if (file[i] == right[i])
             continue;
-        first_bad = (i - HEADER_BYTES) / FRAME_BYTES;
         only_pages = only_pages && (i - HEADER_BYTES) % FRAME_BYTES >= 24;
     }
     int code = scan(file, bytes, &found);
     if (!only_pages)
         return;
+    size_t first_bad = 0;
+    while (first_bad < count && sums_fit(file, first_bad, 0))
+        first_bad++;
+    /* The checksums cannot tell some changes of a page from a commit frame that has lost a bit. */
+    for (unsigned bit = 0; first_bad < count && bit < 32; bit++)
+        kinds[first_bad] |= sums_fit(file, first_bad, 1U << bit);
     bool synced = false; /* a commit frame from the bad one on that has another frame behind it */
     for (size_t i = first_bad; i + 1 < count; i++)
         synced = synced || kinds[i] & 1;
