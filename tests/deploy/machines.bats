@@ -105,7 +105,7 @@ has_color() {
         dpkg-deb -Znone -b next root$host/srv/next.deb
         pid=$(property $host MainPID)
         run -0 on $host 'apt-get install -y ./next.deb'
-        assert_output --partial 'Restart them one by one'
+        assert_output --partial 'Restart them one at a time'
         assert_equal "$(property $host MainPID)" "$pid"
         on $host "$(manual Upgrading)"
         on $host "test /proc/$(property $host MainPID)/exe -ef /usr/bin/raftkv-node"
