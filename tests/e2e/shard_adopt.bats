@@ -6,6 +6,14 @@ load ctl_jobs
 load mirror
 load shard
 
+# Moves the range that begins at "m" to b, which crashes before it opens the range.
+crash_target() {
+    await shard_is b '.move.state != "given" and .move.state != "purging"'
+    at b fault add crash point=before-persist step=shard-open
+    run -5 move b --start m --wait 0s
+    run -137 wait_exit b1
+}
+
 @test "the source takes a range back from a target that is lost, and doctor blames only that" {
     two_clusters
     at b fault add crash point=before-persist step=shard-open
@@ -54,9 +62,7 @@ load shard
     move c --start x
     at a backup --shard a.db
     at a put pear 3
-    at b fault add crash point=before-persist step=shard-open
-    run -5 move b --start m --wait 0s
-    run -137 wait_exit b1
+    crash_target
     await shard_is c '[.ranges[].start] == ["", "m", "x"]'
     kill_node a1
     run ! at c shard adopt --start '' --force
@@ -82,9 +88,7 @@ load shard
     at b backup --shard b.db
     move a --start m --end x
     at a put pear 3
-    at b fault add crash point=before-persist step=shard-open
-    run -5 move b --start m --wait 0s
-    run -137 wait_exit b1
+    crash_target
     restore d b.db
     run -4 at d shard adopt
     at a shard adopt --start m --force
@@ -100,10 +104,7 @@ load shard
     at b backup --shard b.db
     move c --start m --end x
     at a put pear 3
-    await shard_is b '.move.state == "idle"'
-    at b fault add crash point=before-persist step=shard-open
-    run -5 move b --start m --wait 0s
-    run -137 wait_exit b1
+    crash_target
     await shard_is a '(.ranges | length) == 3 and .ranges[1].owner == .ranges[2].owner'
     run -4 at a shard adopt --start m --force
     [[ $output == *"$(site_urls c) has a copy"* ]]
@@ -166,9 +167,7 @@ load shard
 
 @test "--force does not prefer a backup that lacks the range to the only copy" {
     two_clusters
-    at b fault add crash point=before-persist step=shard-open
-    run -5 move b --start m --wait 0s
-    run -137 wait_exit b1
+    crash_target
     at a backup --shard a.db
     kill_node a1
     revive b
@@ -200,10 +199,7 @@ load shard
     move b --start m --end n
     at b backup --shard b.db
     move a --start m --end n
-    await shard_is b '.move.state == "idle"'
-    at b fault add crash point=before-persist step=shard-open
-    run -5 move b --start m --wait 0s
-    run -137 wait_exit b1
+    crash_target
     restore d b.db
     run -4 at ad shard adopt --force
     [[ $output == *"the only copy"* ]]
