@@ -13,70 +13,74 @@
 #include "lib/kv/index.h"
 #include "lib/kv/txn.h"
 
-/* Each operation has a row in lib/server/operations.c. */
+/* Each operation has a row in lib/server/operations.c. The numbers travel between shards. */
 enum api_op {
-    API_GET,
-    API_PUT,
-    API_DELETE,
-    API_SCAN,
-    API_BATCH,
-    API_COUNT,        /* the arguments of a scan, without cursor, limits and digest */
-    API_RANGE,        /* `range`, and the consistency of `read` */
-    API_TXN,          /* with `read`, if it only reads */
-    API_ADD,          /* key, addend, condition, and a lease or a TTL */
-    API_DELETE_RANGE, /* prefix, start and end of `scan` */
-    API_LOCK,         /* a put with CONDITION_ABSENT, a lease or a TTL, and wait_ms */
-    API_COMPACT,      /* version; see TXN_COMPACT */
-    API_ADVANCE,      /* version; see TXN_ADVANCE */
-    API_LEASE_GRANT, /* ttl_ms, lease if the client chooses the id, and optionally key as its home */
-    API_LEASE_RENEW,  /* lease */
-    API_LEASE_REVOKE, /* lease */
-    API_LEASE_LIST,   /* `read`, and cursor and limit of `scan` */
-    API_LEASE_SHOW,   /* the same, and lease */
-    API_INDEX_CREATE, /* index; the response's `first` is as index_create_append describes */
-    API_INDEX_DROP,   /* index.name */
-    API_INDEX_LIST,   /* `read`, and index.name, which is empty for all indexes */
-    API_LOOKUP,       /* what the server calls an API_SCAN or API_COUNT that uses an index */
-    API_COMMAND,      /* between members: a transaction in the form of the log */
-    API_CLOCK,        /* between members: the leader's cluster time */
-    API_WATCH,
+    API_GET = 0,
+    API_PUT = 1,
+    API_DELETE = 2,
+    API_SCAN = 3,
+    API_BATCH = 4,
+    API_COUNT = 5,        /* the arguments of a scan, without cursor, limits and digest */
+    API_RANGE = 6,        /* `range`, and the consistency of `read` */
+    API_TXN = 7,          /* with `read`, if it only reads */
+    API_ADD = 8,          /* key, addend, condition, and a lease or a TTL */
+    API_DELETE_RANGE = 9, /* prefix, start and end of `scan` */
+    API_LOCK = 10,        /* a put with CONDITION_ABSENT, a lease or a TTL, and wait_ms */
+    API_COMPACT = 11,     /* version; see TXN_COMPACT */
+    API_ADVANCE = 12,     /* version; see TXN_ADVANCE */
+    /* ttl_ms, lease if the client chooses the id, and optionally key as its home */
+    API_LEASE_GRANT = 13,
+    API_LEASE_RENEW = 14,  /* lease */
+    API_LEASE_REVOKE = 15, /* lease */
+    API_LEASE_LIST = 16,   /* `read`, and cursor and limit of `scan` */
+    API_LEASE_SHOW = 17,   /* the same, and lease */
+    API_INDEX_CREATE = 18, /* index; the response's `first` is as index_create_append describes */
+    API_INDEX_DROP = 19,   /* index.name */
+    API_INDEX_LIST = 20,   /* `read`, and index.name, which is empty for all indexes */
+    API_LOOKUP = 21,       /* what the server calls an API_SCAN or API_COUNT that uses an index */
+    API_COMMAND = 22,      /* between members: a transaction in the form of the log */
+    API_CLOCK = 23,        /* between members: the leader's cluster time */
+    API_WATCH = 24,
     /* It only authorizes its caller for `needs`, on behalf of a route that is not an operation. */
-    API_ADMIT,
-    API_AUTH_READ,   /* auth_read; it is linearizable */
-    API_AUTH_CHANGE, /* auth_change; a login has the user's password as its credentials */
-    API_MIRROR_STATUS,
-    API_MIRROR_CHANGE,   /* mirror; the response is that of API_MIRROR_STATUS */
-    API_MIRROR_EXCHANGE, /* between clusters: `value` and the response's `page` are mirror messages */
-    API_MIRROR_LOST,     /* cursor and limit of `scan`; it is linearizable */
-    API_SHARDS,
-    API_SHARD_CHANGE,   /* shard_change; the response is that of API_SHARDS */
-    API_SHARD_EXCHANGE, /* between shards: `value` and the response's `page` are shard messages */
-    API_SHARD_CALL,     /* between shards: a request and a response, as in shard_codec.h */
+    API_ADMIT = 25,
+    API_AUTH_READ = 26,   /* auth_read; it is linearizable */
+    API_AUTH_CHANGE = 27, /* auth_change; a login has the user's password as its credentials */
+    API_MIRROR_STATUS = 28,
+    API_MIRROR_CHANGE = 29, /* mirror; the response is that of API_MIRROR_STATUS */
+    /* between clusters: `value` and the response's `page` are mirror messages */
+    API_MIRROR_EXCHANGE = 30,
+    API_MIRROR_LOST = 31, /* cursor and limit of `scan`; it is linearizable */
+    API_SHARDS = 32,
+    API_SHARD_CHANGE = 33, /* shard_change; the response is that of API_SHARDS */
+    /* between shards: `value` and the response's `page` are shard messages */
+    API_SHARD_EXCHANGE = 34,
+    API_SHARD_CALL = 35, /* between shards: a request and a response, as in shard_codec.h */
     /* These are sent only within API_SHARD_CALL. */
-    API_SHARD_SYNC, /* version: it fails with ERR_MOVING unless the shard has that catalog */
-    API_LEASE_FIND, /* lease: the response's `page` is its home, or NULL if the shard does not have it */
-    API_UPGRADE,
-    API_STATUS,
-    API_MEMBERS,
-    API_ROSTER, /* the members as this node knows them, with their etcd URLs, in `status` */
-    API_NODE,
-    API_LEADER,
-    API_READY,
-    API_READY_WATCH,
-    API_HEALTH,
-    API_METRICS,
-    API_MEMBER_ADD,
-    API_MEMBER_REMOVE,
-    API_MEMBER_PROMOTE,
-    API_MEMBER_REPLACE,
-    API_LEADER_TRANSFER,
-    API_LEADER_PREFER, /* zone and force of `change` */
-    API_BACKUP_READ,
-    API_BACKUP_END,
-    API_FAULT_LIST,
-    API_FAULT_ADD,
-    API_FAULT_REMOVE,
-    API_FAULT_CLEAR,
+    API_SHARD_SYNC = 36, /* version: it fails with ERR_MOVING unless the shard has that catalog */
+    /* lease: the response's `page` is its home, or NULL if the shard does not have it */
+    API_LEASE_FIND = 37,
+    API_UPGRADE = 38,
+    API_STATUS = 39,
+    API_MEMBERS = 40,
+    API_ROSTER = 41, /* the members as this node knows them, with their etcd URLs, in `status` */
+    API_NODE = 42,
+    API_LEADER = 43,
+    API_READY = 44,
+    API_READY_WATCH = 45,
+    API_HEALTH = 46,
+    API_METRICS = 47,
+    API_MEMBER_ADD = 48,
+    API_MEMBER_REMOVE = 49,
+    API_MEMBER_PROMOTE = 50,
+    API_MEMBER_REPLACE = 51,
+    API_LEADER_TRANSFER = 52,
+    API_LEADER_PREFER = 53, /* zone and force of `change` */
+    API_BACKUP_READ = 54,
+    API_BACKUP_END = 55,
+    API_FAULT_LIST = 56,
+    API_FAULT_ADD = 57,
+    API_FAULT_REMOVE = 58,
+    API_FAULT_CLEAR = 59,
     API_OPS
 };
 
@@ -108,7 +112,12 @@ struct api_fence {
     kv_version version;
 };
 
-enum api_consistency { API_CONSISTENCY_DEFAULT, API_LINEARIZABLE, API_READ_LEASE, API_STALE };
+enum api_consistency {
+    API_CONSISTENCY_DEFAULT = 0,
+    API_LINEARIZABLE = 1,
+    API_READ_LEASE = 2,
+    API_STALE = 3
+};
 
 struct api_read_options {
     enum api_consistency consistency;
@@ -119,7 +128,7 @@ struct api_read_options {
 };
 #define API_AT_NOW UINT64_MAX /* as `at`: the present version, which a scan's cursor then keeps */
 
-enum api_choice { API_UNSET, API_NO, API_YES };
+enum api_choice { API_UNSET = 0, API_NO = 1, API_YES = 2 };
 
 /* Arguments that are given together with a cursor must agree with it. */
 struct api_scan {

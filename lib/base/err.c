@@ -12,7 +12,8 @@ struct row {
 };
 
 static const struct row rows[] = {
-#define ERR_ROW_(id, name, http, exit) {(name), (http), (exit)},
+#define ERR_ROW_(id, name, http, exit, number)                                                     \
+    [(number) - (ERR_FIRST_ + 1)] = {(name), (http), (exit)},
     ERR_TABLE(ERR_ROW_)
 #undef ERR_ROW_
 };

@@ -135,22 +135,22 @@ enum auth_action {
     /* With `secret`, which is the hash of a token, the user "admin" is created unless it exists, and
      * gets the role admin and that token. Without it, some user must have that role already. */
     AUTH_ENABLE = 1,
-    AUTH_DISABLE,
-    AUTH_USER_ADD,      /* user, and optionally secret: the encoded hash of a password */
-    AUTH_USER_PASSWORD, /* the same; it ends the user's logins */
-    AUTH_USER_REMOVE,   /* user */
-    AUTH_USER_GRANT,    /* user, role; it succeeds if the user has the role already */
-    AUTH_USER_REVOKE,   /* user, role */
-    AUTH_ROLE_ADD,      /* role */
-    AUTH_ROLE_REMOVE,   /* role */
-    AUTH_ROLE_GRANT,    /* role, span, access: adds to what the role has for exactly this span */
-    AUTH_ROLE_SET,      /* the same, but replaces it */
-    AUTH_ROLE_REVOKE,   /* the same, but removes it */
-    AUTH_TOKEN_ADD,     /* user, secret: the token's hash; number: its TTL in ms, or 0 */
-    AUTH_TOKEN_REVOKE,  /* number: its id. A user may revoke a token of their own. */
+    AUTH_DISABLE = 2,
+    AUTH_USER_ADD = 3,      /* user, and optionally secret: the encoded hash of a password */
+    AUTH_USER_PASSWORD = 4, /* the same; it ends the user's logins */
+    AUTH_USER_REMOVE = 5,   /* user */
+    AUTH_USER_GRANT = 6,    /* user, role; it succeeds if the user has the role already */
+    AUTH_USER_REVOKE = 7,   /* user, role */
+    AUTH_ROLE_ADD = 8,      /* role */
+    AUTH_ROLE_REMOVE = 9,   /* role */
+    AUTH_ROLE_GRANT = 10,  /* role, span, access: adds to what the role has for exactly this span */
+    AUTH_ROLE_SET = 11,    /* the same, but replaces it */
+    AUTH_ROLE_REVOKE = 12, /* the same, but removes it */
+    AUTH_TOKEN_ADD = 13,   /* user, secret: the token's hash; number: its TTL in ms, or 0 */
+    AUTH_TOKEN_REVOKE = 14, /* number: its id. A user may revoke a token of their own. */
     /* secret, number: as AUTH_TOKEN_ADD, for the user of the command's identity, whose credential must
      * be its present password. */
-    AUTH_LOGIN,
+    AUTH_LOGIN = 15,
     AUTH_ACTIONS
 };
 
@@ -177,17 +177,17 @@ bool auth_command_changes_rights(const struct command *c);
 /* A change that is refused has the status ERR_PRECONDITION_FAILED, and one of these reasons. */
 enum auth_refusal {
     AUTH_NO_USER = 1,
-    AUTH_NO_ROLE,
-    AUTH_NO_TOKEN,
-    AUTH_USER_EXISTS,
-    AUTH_ROLE_EXISTS,
-    AUTH_ROLE_NOT_GRANTED,
-    AUTH_RIGHT_NOT_GRANTED,
-    AUTH_BUILT_IN,       /* the role cannot be removed, and its rights cannot be changed */
-    AUTH_NO_ADMIN,       /* AUTH_ENABLE: no user has the role admin */
-    AUTH_IS_ENABLED,     /* AUTH_ENABLE with a secret */
-    AUTH_PASSWORD_STALE, /* AUTH_LOGIN */
-    AUTH_TOO_MANY,       /* one of the limits above has been reached */
+    AUTH_NO_ROLE = 2,
+    AUTH_NO_TOKEN = 3,
+    AUTH_USER_EXISTS = 4,
+    AUTH_ROLE_EXISTS = 5,
+    AUTH_ROLE_NOT_GRANTED = 6,
+    AUTH_RIGHT_NOT_GRANTED = 7,
+    AUTH_BUILT_IN = 8,        /* the role cannot be removed, and its rights cannot be changed */
+    AUTH_NO_ADMIN = 9,        /* AUTH_ENABLE: no user has the role admin */
+    AUTH_IS_ENABLED = 10,     /* AUTH_ENABLE with a secret */
+    AUTH_PASSWORD_STALE = 11, /* AUTH_LOGIN */
+    AUTH_TOO_MANY = 12,       /* one of the limits above has been reached */
     AUTH_REFUSALS
 };
 /* Returns 0 if the number is unknown, as it may be in a result from another member. */

@@ -43,19 +43,19 @@ enum command_op {
  * the key's queue. If it holds, the waiter leaves the queue. This table says what happens if not.
  */
 enum command_queue {
-    QUEUE_NONE,
+    QUEUE_NONE = 0,
     /* The waiter joins the queue, or keeps its place there for another state_options.waiter_ms. The
      * result is ERR_AGAIN, and the same command may be sent again, because its session records only
      * that it waits. Any other result of the transaction removes the waiter from the queue. */
-    QUEUE_WAIT,
-    QUEUE_LAST,  /* the waiter leaves the queue, and the result is ERR_PRECONDITION_FAILED */
-    QUEUE_LEAVE, /* as QUEUE_LAST, even if the key is free */
+    QUEUE_WAIT = 1,
+    QUEUE_LAST = 2,  /* the waiter leaves the queue, and the result is ERR_PRECONDITION_FAILED */
+    QUEUE_LEAVE = 3, /* as QUEUE_LAST, even if the key is free */
 };
 
 enum command_condition {
-    CONDITION_NONE,
-    CONDITION_VERSION, /* the key's version must equal `expected`, which is > 0 */
-    CONDITION_ABSENT,  /* the key must not exist */
+    CONDITION_NONE = 0,
+    CONDITION_VERSION = 1, /* the key's version must equal `expected`, which is > 0 */
+    CONDITION_ABSENT = 2,  /* the key must not exist */
 };
 
 enum { COMMAND_CLIENT_BYTES = 64, COMMAND_EXPIRE_MAX = 64 };

@@ -40,8 +40,8 @@ enum {
     INDEX_CURSOR_BYTES = LIMIT_KEY_BYTES + 1024,
 };
 
-enum index_type { INDEX_STRING, INDEX_NUMBER, INDEX_TYPES };
-enum index_state { INDEX_BUILDING, INDEX_READY, INDEX_DROPPING, INDEX_STATES };
+enum index_type { INDEX_STRING = 0, INDEX_NUMBER = 1, INDEX_TYPES };
+enum index_state { INDEX_BUILDING = 0, INDEX_READY = 1, INDEX_DROPPING = 2, INDEX_STATES };
 extern const char *const index_type_names[INDEX_TYPES]; /* as in the API */
 extern const char *const index_state_names[INDEX_STATES];
 
@@ -89,7 +89,14 @@ bool index_step_decode(const struct txn_step *step, struct index_definition *def
 int state_indexes(struct state *s, struct identity who, void (*emit)(void *, const struct index *),
                   void *argument, struct err *err);
 
-enum index_bound { INDEX_EQ, INDEX_GT, INDEX_GTE, INDEX_LT, INDEX_LTE, INDEX_BOUNDS };
+enum index_bound {
+    INDEX_EQ = 0,
+    INDEX_GT = 1,
+    INDEX_GTE = 2,
+    INDEX_LT = 3,
+    INDEX_LTE = 4,
+    INDEX_BOUNDS
+};
 extern const char *const index_bound_names[INDEX_BOUNDS]; /* as in the API */
 
 /*

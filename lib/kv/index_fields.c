@@ -11,8 +11,8 @@
 
 enum {
     NEGATIVE = 1,
-    ZERO,
-    POSITIVE,
+    ZERO = 2,
+    POSITIVE = 3,
     EXPONENT_BIAS = 0x8000,
     /* No value has enough digits to bring a larger exponent back into range. */
     EXPONENT_CEILING = 1000000000,

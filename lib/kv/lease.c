@@ -11,7 +11,7 @@
 #include "lib/kv/shard_internal.h"
 #include "lib/kv/state_internal.h"
 
-enum { LEASE_DEADLINE, LEASE_TTL, LEASE_FLAGS, LEASE_OWNER, LEASE_NUMBERS };
+enum { LEASE_DEADLINE = 0, LEASE_TTL = 1, LEASE_FLAGS = 2, LEASE_OWNER = 3, LEASE_NUMBERS };
 enum {
     LEASE_OWN = 1 << 0, /* it was made for its only key, and ends with it */
     /* It has ended, but had too many keys for one entry. Ticks delete the rest. */

@@ -7,8 +7,8 @@
 #include "lib/kv/lease.h"
 #include "lib/kv/state_internal.h"
 
-enum { QUEUE_FIRST, QUEUE_END, QUEUE_LENGTH, QUEUE_NUMBERS };
-enum { WAITER_DEADLINE, WAITER_PREVIOUS, WAITER_NEXT, WAITER_NUMBERS };
+enum { QUEUE_FIRST = 0, QUEUE_END = 1, QUEUE_LENGTH = 2, QUEUE_NUMBERS };
+enum { WAITER_DEADLINE = 0, WAITER_PREVIOUS = 1, WAITER_NEXT = 2, WAITER_NUMBERS };
 
 static const struct slice nothing = {NULL, 0};
 

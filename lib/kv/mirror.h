@@ -28,13 +28,13 @@
 
 /* The numbers are stored. */
 enum mirror_role {
-    MIRROR_NONE,     /* it owns its keys, and has no partner */
-    MIRROR_SOURCE,   /* it owns them, and keeps its changes for the partner */
-    MIRROR_SEALED,   /* a source that refuses writes, because it is about to hand over */
-    MIRROR_COPYING,  /* its copy is incomplete, and it serves nothing */
-    MIRROR_STANDBY,  /* it has the source's state as of one version, and serves stale reads */
-    MIRROR_PROMOTED, /* it has taken the keys by force, and the partner may not know that yet */
-    MIRROR_DEPOSED,  /* its partner was promoted; it serves only the writes that were lost */
+    MIRROR_NONE = 0,     /* it owns its keys, and has no partner */
+    MIRROR_SOURCE = 1,   /* it owns them, and keeps its changes for the partner */
+    MIRROR_SEALED = 2,   /* a source that refuses writes, because it is about to hand over */
+    MIRROR_COPYING = 3,  /* its copy is incomplete, and it serves nothing */
+    MIRROR_STANDBY = 4,  /* it has the source's state as of one version, and serves stale reads */
+    MIRROR_PROMOTED = 5, /* it has taken the keys by force, and the partner may not know that yet */
+    MIRROR_DEPOSED = 6,  /* its partner was promoted; it serves only the writes that were lost */
     MIRROR_ROLES
 };
 extern const char *const mirror_role_names[MIRROR_ROLES]; /* as in the API */
@@ -78,22 +78,22 @@ struct mirror_side {
 
 /* The numbers are stored. */
 enum mirror_step_kind {
-    MIRROR_NO_STEP,
+    MIRROR_NO_STEP = 0,
     /* An operator asks for these. */
-    MIRROR_FOLLOW,  /* partner, urls, fixed; only in a cluster that has never had a key */
-    MIRROR_OFFER,   /* partner, urls, fixed */
-    MIRROR_SEAL,    /* begins a switch */
-    MIRROR_PROMOTE, /* takes the keys without GIVE */
-    MIRROR_STOP,    /* a source, or a promoted cluster, forgets its partner */
+    MIRROR_FOLLOW = 1,  /* partner, urls, fixed; only in a cluster that has never had a key */
+    MIRROR_OFFER = 2,   /* partner, urls, fixed */
+    MIRROR_SEAL = 3,    /* begins a switch */
+    MIRROR_PROMOTE = 4, /* takes the keys without GIVE */
+    MIRROR_STOP = 5,    /* a source, or a promoted cluster, forgets its partner */
     /* The leader decides on these. Each names the revision that it was decided for, and is refused at
      * any other, so that a late or repeated one has no effect. */
-    MIRROR_THAW,    /* the standby has not caught up in time */
-    MIRROR_GIVE,    /* the standby has all that the sealed source has */
-    MIRROR_OPEN,    /* the partner has given */
-    MIRROR_DEPOSE,  /* parted */
-    MIRROR_RELEASE, /* as STOP: the partner of a promoted cluster needs no more warning */
-    MIRROR_ADDRESS, /* urls: the partner's members have changed */
-    MIRROR_IMPORT,  /* page */
+    MIRROR_THAW = 6,     /* the standby has not caught up in time */
+    MIRROR_GIVE = 7,     /* the standby has all that the sealed source has */
+    MIRROR_OPEN = 8,     /* the partner has given */
+    MIRROR_DEPOSE = 9,   /* parted */
+    MIRROR_RELEASE = 10, /* as STOP: the partner of a promoted cluster needs no more warning */
+    MIRROR_ADDRESS = 11, /* urls: the partner's members have changed */
+    MIRROR_IMPORT = 12,  /* page */
     MIRROR_STEPS
 };
 extern const char *const mirror_step_names[MIRROR_STEPS];

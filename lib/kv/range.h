@@ -21,12 +21,12 @@ bool span_has(struct span span, struct slice key);
 struct state_scan span_scan(struct span span);
 
 enum row_field {
-    FIELD_KEY,
-    FIELD_WRITES,  /* etcd calls it the version */
-    FIELD_CREATED, /* the create revision */
-    FIELD_VERSION, /* the mod revision */
-    FIELD_VALUE,
-    FIELD_LEASE,
+    FIELD_KEY = 0,
+    FIELD_WRITES = 1,  /* etcd calls it the version */
+    FIELD_CREATED = 2, /* the create revision */
+    FIELD_VERSION = 3, /* the mod revision */
+    FIELD_VALUE = 4,
+    FIELD_LEASE = 5,
     ROW_FIELDS
 };
 /* Compares one field of two rows. Numbers are compared as signed ones. */

@@ -79,24 +79,24 @@ struct shard_cluster {
 
 /* The numbers of these three enumerations are stored. */
 enum move_state {
-    MOVE_IDLE,
-    MOVE_OFFERED,  /* the source serves the range, and keeps its changes for the target */
-    MOVE_SEALED,   /* the source serves reads of the range, and writes wait */
-    MOVE_GIVEN,    /* the target owns the range, but may not know that yet */
-    MOVE_INCOMING, /* the target copies the range, which its clients cannot see */
-    MOVE_PURGING,  /* the cluster deletes the keys that it does not own */
+    MOVE_IDLE = 0,
+    MOVE_OFFERED = 1,  /* the source serves the range, and keeps its changes for the target */
+    MOVE_SEALED = 2,   /* the source serves reads of the range, and writes wait */
+    MOVE_GIVEN = 3,    /* the target owns the range, but may not know that yet */
+    MOVE_INCOMING = 4, /* the target copies the range, which its clients cannot see */
+    MOVE_PURGING = 5,  /* the cluster deletes the keys that it does not own */
     MOVE_STATES
 };
 extern const char *const move_state_names[MOVE_STATES]; /* as in the API */
 
 enum move_outcome {
-    MOVE_OPEN, /* not decided yet */
-    MOVE_DONE,
-    MOVE_CANCELLED,    /* by an operator; the target records this for every move that has failed */
-    MOVE_UNEXPECTED,   /* the target does not take part */
-    MOVE_LEASE_SPANS,  /* a lease has keys on both sides of a border */
-    MOVE_LEASE_TAKEN,  /* the target has another lease with the id of one that would move */
-    MOVE_HISTORY_LOST, /* the source could not keep the changes that the target lacked */
+    MOVE_OPEN = 0, /* not decided yet */
+    MOVE_DONE = 1,
+    MOVE_CANCELLED = 2, /* by an operator; the target records this for every move that has failed */
+    MOVE_UNEXPECTED = 3,   /* the target does not take part */
+    MOVE_LEASE_SPANS = 4,  /* a lease has keys on both sides of a border */
+    MOVE_LEASE_TAKEN = 5,  /* the target has another lease with the id of one that would move */
+    MOVE_HISTORY_LOST = 6, /* the source could not keep the changes that the target lacked */
     MOVE_OUTCOMES
 };
 extern const char *const move_outcome_names[MOVE_OUTCOMES];
@@ -195,29 +195,30 @@ struct shard_side {
 };
 
 enum shard_step_kind {
-    SHARD_NO_STEP,
+    SHARD_NO_STEP = 0,
     /* An operator asks for these. */
-    SHARD_OFFER, /* self, own_urls, partner, urls, start, end, forced; repeating it can set `forced` */
-    SHARD_EXPECT, /* the same without forced, and store and id */
+    /* self, own_urls, partner, urls, start, end, forced; repeating it can set `forced` */
+    SHARD_OFFER = 1,
+    SHARD_EXPECT = 2, /* the same without forced, and store and id */
     /* data: the map that a detached cluster takes, and as epoch the latest catalog of its shards. With
      * `forced`, a cluster that serves takes only a row that gives it the range of a lost shard. */
-    SHARD_ADOPT,
-    SHARD_RETIRE, /* detaches a cluster that owns nothing */
+    SHARD_ADOPT = 3,
+    SHARD_RETIRE = 4, /* detaches a cluster that owns nothing */
     /* id, outcome. A target drops its copy only if it cannot have been given the range, or with `forced`. */
-    SHARD_CANCEL,
+    SHARD_CANCEL = 5,
     /* The leader decides on these. */
-    SHARD_SEAL,    /* id */
-    SHARD_THAW,    /* id, sealed: the target has not caught up in time */
-    SHARD_GIVE,    /* id, sealed, and the target's version as epoch */
-    SHARD_OPEN,    /* id, sealed, epoch, former_epoch */
-    SHARD_RELEASE, /* id: the target has opened */
-    SHARD_DROP,    /* id: the source has cancelled */
-    SHARD_LEARN,   /* data: a map with newer hints */
-    SHARD_ADDRESS, /* own_urls: this cluster's members have changed */
+    SHARD_SEAL = 6,     /* id */
+    SHARD_THAW = 7,     /* id, sealed: the target has not caught up in time */
+    SHARD_GIVE = 8,     /* id, sealed, and the target's version as epoch */
+    SHARD_OPEN = 9,     /* id, sealed, epoch, former_epoch */
+    SHARD_RELEASE = 10, /* id: the target has opened */
+    SHARD_DROP = 11,    /* id: the source has cancelled */
+    SHARD_LEARN = 12,   /* data: a map with newer hints */
+    SHARD_ADDRESS = 13, /* own_urls: this cluster's members have changed */
     /* These change the state's rows, and only the last PURGE changes the map. */
-    SHARD_IMPORT,  /* id, data: a page */
-    SHARD_CATALOG, /* data: the changes of the catalog */
-    SHARD_PURGE,
+    SHARD_IMPORT = 14,  /* id, data: a page */
+    SHARD_CATALOG = 15, /* data: the changes of the catalog */
+    SHARD_PURGE = 16,
     SHARD_STEPS
 };
 extern const char *const shard_step_names[SHARD_STEPS];
@@ -235,21 +236,21 @@ struct shard_step {
 
 /* Why a step is refused. The numbers are results of entries. */
 enum shard_refusal {
-    SHARD_TAKEN, /* it is not */
-    SHARD_LATE,  /* the move is no longer in the state that the step was meant for */
-    SHARD_BUSY,
-    SHARD_MIRRORED,
-    SHARD_DETACHED,
-    SHARD_NOT_DETACHED,
-    SHARD_NOT_OWNER,
-    SHARD_OWNER,
-    SHARD_NOT_EMPTY,
-    SHARD_OTHER_STORE,
-    SHARD_MAP_FULL,
-    SHARD_DECIDED,
-    SHARD_MAY_OWN,
-    SHARD_BAD_DATA,
-    SHARD_LEASE_TAKEN,
+    SHARD_TAKEN = 0, /* it is not */
+    SHARD_LATE = 1,  /* the move is no longer in the state that the step was meant for */
+    SHARD_BUSY = 2,
+    SHARD_MIRRORED = 3,
+    SHARD_DETACHED = 4,
+    SHARD_NOT_DETACHED = 5,
+    SHARD_NOT_OWNER = 6,
+    SHARD_OWNER = 7,
+    SHARD_NOT_EMPTY = 8,
+    SHARD_OTHER_STORE = 9,
+    SHARD_MAP_FULL = 10,
+    SHARD_DECIDED = 11,
+    SHARD_MAY_OWN = 12,
+    SHARD_BAD_DATA = 13,
+    SHARD_LEASE_TAKEN = 14,
     SHARD_REFUSALS
 };
 extern const char *const shard_refusal_texts[SHARD_REFUSALS];

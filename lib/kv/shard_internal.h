@@ -22,7 +22,7 @@
 #include "lib/kv/shard_page.h"
 #include "lib/kv/wire_internal.h"
 
-enum { SHARD_ROW_MAP, SHARD_ROW_POSITION };
+enum { SHARD_ROW_MAP = 0, SHARD_ROW_POSITION = 1 };
 enum {
     SHARD_GRACE_MS = 5000,   /* the time in which holders of leases find the owner */
     SHARD_RECHECK_MS = 1000, /* a lease that is due, but may not end yet, is put off by this much */

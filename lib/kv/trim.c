@@ -7,7 +7,7 @@
 #include "lib/kv/state_internal.h"
 #include "lib/kv/wire_internal.h"
 
-enum { GROUP_MS, GROUP_BYTES, GROUP_NUMBERS };
+enum { GROUP_MS = 0, GROUP_BYTES = 1, GROUP_NUMBERS };
 enum {
     GROUP_NAME_BYTES = 1 + 8,
     /* Events that are younger than history_min_ms may exceed the size of the history by this much,

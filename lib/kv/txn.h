@@ -18,44 +18,44 @@
 
 #include "lib/kv/range.h"
 
-enum txn_part { TXN_FENCE, TXN_IF, TXN_THEN, TXN_ELSE, TXN_PARTS };
+enum txn_part { TXN_FENCE = 0, TXN_IF = 1, TXN_THEN = 2, TXN_ELSE = 3, TXN_PARTS };
 
 /* The comments name the fields of struct txn_step that a kind uses. The others must be zero. */
 enum txn_kind {
     /* Fences and conditions. */
     TXN_VERSION = 1, /* key, number: the key has this version; 0 means that it is absent */
-    TXN_PRESENT,     /* key */
-    TXN_VALUE,       /* key, value: the key exists and has this value */
+    TXN_PRESENT = 2, /* key */
+    TXN_VALUE = 3,   /* key, value: the key exists and has this value */
     /* key, end, field, relation, and value or number (an int64_t): the relation holds between the
      * field and the operand, for each key of the span. If the span has no key, the numeric fields
      * count as 0, and a comparison of the value does not hold. */
-    TXN_COMPARE,
+    TXN_COMPARE = 4,
     /* The branch has no operations. It must be the only step of TXN_ELSE. */
-    TXN_NOTHING,
+    TXN_NOTHING = 5,
     /* Operations. If two of them can both run, they must not write the same key, unless both delete
      * it and one of them is a TXN_CLEAR. */
-    TXN_GET, /* key; it sees the operations before it */
+    TXN_GET = 6, /* key; it sees the operations before it */
     /* key, value, and at most one of lease and ttl_ms. With ttl_ms the key gets a lease of its own,
      * which also ends when the key, while it has that lease, is deleted or gets another one. It stops
      * being the key's own once a second key is attached to it. It may have any flags. */
-    TXN_PUT,
-    TXN_DELETE, /* key */
-    TXN_ADD,    /* key, number (an int64_t), and lease or ttl_ms as for a put */
-    TXN_RANGE,  /* see txn_range_append; unless it has `at`, it sees the operations before it */
-    TXN_CLEAR,  /* key, end, the flag TXN_FORMER: deletes all keys of the span */
-    TXN_NESTED, /* value: the encoded steps of a transaction, which may be none */
+    TXN_PUT = 7,
+    TXN_DELETE = 8, /* key */
+    TXN_ADD = 9,    /* key, number (an int64_t), and lease or ttl_ms as for a put */
+    TXN_RANGE = 10, /* see txn_range_append; unless it has `at`, it sees the operations before it */
+    TXN_CLEAR = 11, /* key, end, the flag TXN_FORMER: deletes all keys of the span */
+    TXN_NESTED = 12, /* value: the encoded steps of a transaction, which may be none */
     /* Each of the following must be the only step of its transaction, apart from fences. */
-    TXN_DELETE_RANGE, /* from key up to, but not including, value; empty means unbounded */
-    TXN_GRANT,  /* ttl_ms; lease, if the client chooses the id; key, which selects its shard */
-    TXN_RENEW,  /* lease */
-    TXN_REVOKE, /* lease */
+    TXN_DELETE_RANGE = 13, /* from key up to, but not including, value; empty means unbounded */
+    TXN_GRANT = 14,  /* ttl_ms; lease, if the client chooses the id; key, which selects its shard */
+    TXN_RENEW = 15,  /* lease */
+    TXN_REVOKE = 16, /* lease */
     /* number: clients of etcd can no longer read or watch older versions. It removes no history. */
-    TXN_COMPACT,
+    TXN_COMPACT = 17,
     /* number: this entry gets that version, unless its own is higher, and the history begins there.
      * It is refused if a key exists, or if one has ever been written in format 3. */
-    TXN_ADVANCE,
-    TXN_AUTH,  /* see auth_change_append; it cannot have fences either */
-    TXN_INDEX, /* see index_create_append */
+    TXN_ADVANCE = 18,
+    TXN_AUTH = 19,  /* see auth_change_append; it cannot have fences either */
+    TXN_INDEX = 20, /* see index_create_append */
     TXN_KINDS
 };
 
@@ -66,7 +66,7 @@ enum txn_flag {
     TXN_KEEP_LEASE = 1 << 2,
 };
 
-enum txn_relation { TXN_EQUAL, TXN_GREATER, TXN_LESS, TXN_UNEQUAL, TXN_RELATIONS };
+enum txn_relation { TXN_EQUAL = 0, TXN_GREATER = 1, TXN_LESS = 2, TXN_UNEQUAL = 3, TXN_RELATIONS };
 
 struct txn_step {
     enum txn_part part;

@@ -112,7 +112,7 @@ struct raft_run {
     raft_term term;
 };
 
-enum raft_entry_kind { RAFT_NORMAL, RAFT_NOOP, RAFT_CONFIGURATION };
+enum raft_entry_kind { RAFT_NORMAL = 0, RAFT_NOOP = 1, RAFT_CONFIGURATION = 2 };
 
 /* ---- messages ---- */
 

@@ -23,7 +23,7 @@ static void test_table(void)
         int code;
         const char *name;
     };
-#define ROW(id, name, http, exit) {ERR_##id, (name)},
+#define ROW(id, name, http, exit, number) {ERR_##id, (name)},
     static const struct row rows[] = {ERR_TABLE(ROW)};
 #undef ROW
     bool names = true, negative = true;
