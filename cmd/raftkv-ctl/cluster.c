@@ -153,13 +153,25 @@ const struct ctl_command status_command = {
 
 /* ---- upgrade ---- */
 
+static uint64_t new_format = STATE_FORMAT_LATEST;
+static const struct opt upgrade_options[] = {
+    {.name = "data-format",
+     .type = OPT_UINT,
+     .value = &new_format,
+     .argument = "N",
+     .help = "format to switch to; version 0.2.0 can read format 3",
+     .min = STATE_FORMAT_3,
+     .max = STATE_FORMAT_LATEST,
+     .fallback = "4"},
+};
+
 static int run_upgrade(struct ctl *c, int argc, const char *const *argv)
 {
     (void)argc;
     (void)argv;
     uint64_t format;
     struct err err;
-    int code = client_upgrade(c->client, &c->reply, &err);
+    int code = client_upgrade(c->client, new_format, &c->reply, &err);
     if (code == 0 && reply_format_decode(ctl_body(c), &format, &err) != 0)
         code = ERR_INTERNAL;
     if (code != 0)
@@ -176,11 +188,13 @@ const struct ctl_command upgrade_command = {
         {
             .name = "upgrade",
             .usage = "[options]",
-            .summary = "switch the cluster to data format 3",
-            .footer = "Transactions, watches, leases and locks need format 3. Every member must "
-                      "run this release,\n"
-                      "and cannot return to an earlier one afterwards. Repeating the command is "
-                      "harmless.\n",
+            .summary = "switch the cluster to the latest data format",
+            .footer = "This cannot be undone. Every member must run this release, and cannot "
+                      "return to an earlier\n"
+                      "one afterwards. Upgrade each shard and each standby. Repeating the command "
+                      "is harmless.\n",
+            .options = upgrade_options,
+            .option_count = sizeof(upgrade_options) / sizeof(upgrade_options[0]),
             .operands_max = 0,
         },
     .run = run_upgrade,

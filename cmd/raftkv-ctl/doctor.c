@@ -333,11 +333,15 @@ static void examine_setup(struct doctor *d)
 
 /* ---- the command ---- */
 
-/* A pending upgrade is not a finding, because a cluster may stay in format 2 on purpose. */
-static const char upgrade_note[] =
-    "the cluster uses data format 2, which has no transactions, watches, leases, locks or indexes; "
-    "once "
-    "every member runs this release and none needs to go back, run: raftkv-ctl upgrade";
+/* A pending upgrade is not a finding, because a cluster may stay in its format on purpose. */
+#define UPGRADE_ADVICE                                                                             \
+    "; once every member runs this release and none needs to go back, run: raftkv-ctl upgrade"
+static const char *const upgrade_notes[STATE_FORMAT_LATEST] = {
+    [STATE_FORMAT_2] = "the cluster uses data format 2, which has no transactions, watches, "
+                       "leases, locks or indexes" UPGRADE_ADVICE,
+    [STATE_FORMAT_3] = "the cluster uses data format 3, which gives fewer guarantees for moves and "
+                       "recoveries" UPGRADE_ADVICE,
+};
 static const char write_note[] =
     "not checked: whether a write commits; the leader says so, but the trial needs the rights to "
     "read and write the key raftkv-probe, or the lowest key of a shard that does not own that";
@@ -399,8 +403,9 @@ static void examine(struct doctor *d)
     else if (d->count == 0)
         printf("nothing is wrong: leader %s, members %" PRIu32 ", of which %d may fail\n",
                d->status.leader, d->status.member_count, d->status.fault_tolerance);
-    if (d->status.member_count > 0 && d->status.format == 2)
-        doctor_note(d, &notes, upgrade_note);
+    if (d->status.member_count > 0 && d->status.format >= STATE_FORMAT_2 &&
+        d->status.format < STATE_FORMAT_LATEST)
+        doctor_note(d, &notes, upgrade_notes[d->status.format]);
     doctor_note_zones(d, &notes);
     if (d->write_denied)
         doctor_note(d, &notes, write_note);

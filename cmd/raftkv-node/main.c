@@ -69,7 +69,7 @@ static struct settings {
     .history_ms = 15 * 60 * 1000,
     .history_bytes = 256 << 20,
     .standby_bytes = 1 << 30,
-    .data_format = STATE_FORMAT_3,
+    .data_format = STATE_FORMAT_LATEST,
     .log_level = LOG_INFO,
 };
 
@@ -260,10 +260,10 @@ static const struct opt options[] = {
      .type = OPT_UINT,
      .value = &set.data_format,
      .argument = "N",
-     .help = "data format of a new cluster; version 0.1.0 can read only format 2",
+     .help = "data format of a new cluster; version 0.1.0 reads format 2, and 0.2.0 also 3",
      .min = STATE_FORMAT_2,
-     .max = STATE_FORMAT_3,
-     .fallback = "3"},
+     .max = STATE_FORMAT_LATEST,
+     .fallback = "4"},
     {.name = "allowed-hosts",
      .type = OPT_STRING,
      .value = &set.allowed_hosts,

@@ -147,6 +147,7 @@ struct api_change_request {
     struct slice member; /* the name or id of the member that it concerns; may be empty */
     const struct api_member_request *node; /* the node that is added */
     struct slice zone;                     /* a valid name, or empty to prefer none */
+    uint64_t format;                       /* API_UPGRADE */
     bool force;
 };
 

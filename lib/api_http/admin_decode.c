@@ -51,7 +51,7 @@ static int decode_change(struct http_exchange *x, struct slice member, struct er
     struct query_parameter p[] = {{.name = "timeout"}, {.name = "redirect"}, {.name = "force"}};
     struct api_request *q = &x->call.request;
     struct change_arguments *a = mem_zalloc(sizeof(*a));
-    size_t count = q->op == API_LEADER_TRANSFER || q->op == API_UPGRADE ? 2 : 3;
+    size_t count = q->op == API_LEADER_TRANSFER ? 2 : 3;
     x->arguments = a;
     q->change.member = route_member(member, a->member);
     int code = query_parse(x->http->query, p, count, err);
@@ -77,10 +77,23 @@ int decode_member_change(struct http_exchange *x, struct slice argument, struct 
     return code ? code : api_empty_request_decode(x->http->body, err);
 }
 
+/* The default stays 3, so that a program that repeats this request does not end the way back to its release. */
 int decode_upgrade(struct http_exchange *x, struct slice argument, struct err *err)
 {
+    struct query_parameter p[] = {{.name = "timeout"}, {.name = "redirect"}, {.name = "format"}};
+    struct api_request *q = &x->call.request;
+    uint64_t format = 0;
     (void)argument;
-    return decode_member_change(x, slice_str(""), err);
+    int code = query_parse(x->http->query, p, 3, err);
+    code = code ? code : query_timeout(&p[0], &q->timeout_ms, err);
+    code = code ? code : query_flag(&p[1], &q->redirect, err);
+    code = code ? code : query_number(&p[2], API_NUMBER_MAX, &format, err);
+    q->change.format = p[2].seen ? format : STATE_FORMAT_3;
+    query_release(p, 3);
+    if (code == 0 && (q->change.format < STATE_FORMAT_3 || q->change.format > STATE_FORMAT_LATEST))
+        return err_set(err, ERR_BAD_REQUEST, "parameter 'format' must be from %d to %d",
+                       STATE_FORMAT_3, STATE_FORMAT_LATEST);
+    return code ? code : api_empty_request_decode(x->http->body, err);
 }
 
 int decode_transfer(struct http_exchange *x, struct slice argument, struct err *err)

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "lib/api_http/http_internal.h"
+#include "lib/base/version.h"
 #include "lib/json/api_mirror.h"
 #include "lib/net/http_client.h"
 
@@ -69,7 +70,7 @@ static int decode_written(const struct api_request *q, struct slice body, struct
     return 0;
 }
 
-/* A leader of an earlier release lacks the newer routes. */
+/* A leader of an earlier release lacks the newer routes and formats. */
 static void explain_missing_route(const struct server_attempt *attempt, struct api_error *e)
 {
     if (attempt->request->op == API_COMMAND || attempt->request->op == API_LEADER_PREFER ||
@@ -77,8 +78,8 @@ static void explain_missing_route(const struct server_attempt *attempt, struct a
         api_error_set(e, ERR_UPGRADE_PENDING, OUTCOME_NOT_APPLIED, STATE_UPGRADE_ADVICE);
     if (attempt->request->op == API_UPGRADE) {
         api_error_set(e, ERR_CONFLICT, OUTCOME_NOT_APPLIED,
-                      "not upgraded: %s runs an earlier release; install version 0.2.0 or later "
-                      "there and restart it",
+                      "not upgraded: %s runs an earlier release; install version " RAFTKV_VERSION
+                      " there and restart it",
                       attempt->leader);
         e->retryable = false;
     }
@@ -101,7 +102,8 @@ static int decode_response(const struct server_attempt *attempt, const struct ht
     if (result->status != 200) {
         d->response.error = &d->error;
         int code = api_error_decode(result->body, &d->error, &err);
-        if (code == 0 && d->error.code == ERR_NOT_FOUND)
+        if (code == 0 && (d->error.code == ERR_NOT_FOUND ||
+                          (d->error.code == ERR_BAD_REQUEST && q->op == API_UPGRADE)))
             explain_missing_route(attempt, &d->error);
         return code;
     }
@@ -198,6 +200,8 @@ static void put_target(const struct server_attempt *attempt, const struct operat
     buf_printf(url, "?timeout=%ums%s%s%s", attempt->leader_timeout_ms, q->timings ? "&timings" : "",
                !for_keys && !is_for_mirror(q) && q->change.force ? "&force" : "",
                q->op == API_COMMAND && q->etcd_limits ? "&etcd_limits" : "");
+    if (q->op == API_UPGRADE && q->change.format > STATE_FORMAT_3)
+        buf_printf(url, "&format=%" PRIu64, q->change.format);
 }
 
 static void put_body(const struct api_request *q, struct buf *body)

@@ -2,6 +2,6 @@
 #ifndef RAFTKV_BASE_VERSION_H
 #define RAFTKV_BASE_VERSION_H
 
-#define RAFTKV_VERSION "0.2.0"
+#define RAFTKV_VERSION "0.3.0"
 
 #endif

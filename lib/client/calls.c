@@ -398,18 +398,26 @@ int client_prefer(struct client *c, const char *zone, bool force, struct client_
     return code;
 }
 
-int client_upgrade(struct client *c, struct client_reply *reply, struct err *err)
+int client_upgrade(struct client *c, uint64_t format, struct client_reply *reply, struct err *err)
 {
+    char target[48];
+    snprintf(target, sizeof(target), "/upgrade?format=%" PRIu64, format);
     struct call call = {.kind = CALL_CHANGE,
                         .method = "POST",
-                        .target = "/upgrade",
+                        .target = format > STATE_FORMAT_3 ? target : "/upgrade",
                         .pass_timeout = true,
                         .one_cluster = true,
                         .format3 = true,
                         .body = slice_str("{}"),
                         .content_type = "application/json",
                         .accept = accept_object};
-    return client_call(c, &call, reply, err);
+    int code = client_call(c, &call, reply, err);
+    if (code == ERR_BAD_REQUEST && format > STATE_FORMAT_3)
+        return err_set(err, ERR_CONFLICT,
+                       "not upgraded: the node at %s runs an earlier release, which does not know "
+                       "data format %" PRIu64,
+                       reply->endpoint, format);
+    return code;
 }
 
 int client_probe_write_at(struct client *c, size_t endpoint, struct slice key,

@@ -233,8 +233,8 @@ int client_change(struct client *c, enum client_change change, const char *path,
 /* Sets the zone that should have the leader, which must be valid, or "" for none. The reply's body is the status. */
 int client_prefer(struct client *c, const char *zone, bool force, struct client_reply *reply,
                   struct err *err);
-/* Switches the cluster to format 3. The reply's body is the status. */
-int client_upgrade(struct client *c, struct client_reply *reply, struct err *err);
+/* Switches the cluster to a data format. The reply's body is the status. */
+int client_upgrade(struct client *c, uint64_t format, struct client_reply *reply, struct err *err);
 /* Sends a change that affects only one node to the given endpoint, without retries. */
 int client_change_at(struct client *c, size_t endpoint, enum client_change change, const char *path,
                      struct slice body, struct client_reply *reply, struct err *err);

@@ -187,6 +187,8 @@ static void run(struct draft *d, struct entry *e, const struct command *c,
     case COMMAND_PREFER: zone_prefer(&d->header, c->zone); break;
     case COMMAND_UPGRADE:
         upgrade(d);
+        if (d->header.format < c->format)
+            d->header.format = c->format;
         result->version = d->version;
         break;
     case COMMAND_TICK:

@@ -12,7 +12,7 @@
  *                  [seq u64] if client_len > 0, client, steps (see txn.c)
  *     tick       = keep_ms u64, keep_bytes u64, standby_version u64, standby_bytes u64
  *     mirror     = a step (see mirror_wire.c)
- *     upgrade    = nothing
+ *     upgrade    = [data format u8] from format 4 on
  *     index step = nothing
  *     prefer     = len u8, zone
  *
@@ -173,6 +173,9 @@ const char *command_flaw(const struct command *c)
         return "only the write of a user has an identity";
     switch (c->op) {
     case COMMAND_UPGRADE:
+        return c->format == 0 || (c->format >= STATE_FORMAT_4 && c->format <= STATE_FORMAT_LATEST)
+                   ? NULL
+                   : "unknown data format";
     case COMMAND_INDEX_STEP:
     case COMMAND_TICK: return NULL;
     case COMMAND_MIRROR:
@@ -201,6 +204,8 @@ size_t command_encoded_bytes(const struct command *c)
 {
     size_t bytes =
         COMMON_BYTES + (c->has_since ? sizeof(c->since) : 0) + (c->who.user ? IDENTITY_BYTES : 0);
+    if (c->op == COMMAND_UPGRADE)
+        return bytes + (c->format > 0);
     if (c->op == COMMAND_PREFER)
         return bytes + 1 + c->zone.len;
     if (c->op == COMMAND_EXPIRE_SESSIONS) {
@@ -307,8 +312,8 @@ void command_encode(const struct command *c, uint8_t *out)
         break;
     case COMMAND_SHARD: out = put_bytes(out, c->shard); break;
     case COMMAND_MIRROR: out = put_bytes(out, c->mirror); break;
-    case COMMAND_INDEX_STEP:
-    case COMMAND_UPGRADE: break;
+    case COMMAND_UPGRADE: out = put_bytes(out, slice_of(&c->format, c->format > 0)); break;
+    case COMMAND_INDEX_STEP: break;
     }
     if (c->has_since)
         out = put_u64(out, c->since);
@@ -427,8 +432,8 @@ static void decode_fields(struct reader *r, struct command *c)
         break;
     case COMMAND_SHARD: c->shard = reader_bytes(r, r->left); break;
     case COMMAND_MIRROR: c->mirror = reader_bytes(r, r->left); break;
-    case COMMAND_INDEX_STEP:
-    case COMMAND_UPGRADE: break;
+    case COMMAND_UPGRADE: c->format = r->left > 0 && r->at[0] > 0 ? reader_u8(r) : 0; break;
+    case COMMAND_INDEX_STEP: break;
     default: decode_write(r, c); break;
     }
 }

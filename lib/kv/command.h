@@ -26,7 +26,7 @@ enum command_op {
     COMMAND_DELETE = 2,
     COMMAND_EXPIRE_SESSIONS = 3,
     COMMAND_BATCH = 4,
-    COMMAND_UPGRADE = 5, /* switches the state to format 3, which the following kinds require */
+    COMMAND_UPGRADE = 5, /* raises the data format; the following kinds need format 3 */
     COMMAND_TXN = 6,     /* see txn.h */
     /* Records the cluster time, ends the leases and waiters that are due by then, and trims the
      * history. */
@@ -96,6 +96,7 @@ struct command {
     struct slice mirror;      /* COMMAND_MIRROR: an encoded step */
     struct slice shard;       /* COMMAND_SHARD: an encoded step */
     struct slice zone;        /* COMMAND_PREFER: empty to prefer none */
+    uint8_t format;           /* COMMAND_UPGRADE: the new format from 4 on; 0 means 3 */
     enum command_queue queue; /* COMMAND_TXN */
     uint64_t waiter;          /* identifies the waiter, unless `queue` is QUEUE_NONE; 1 to 2^63-1 */
     uint64_t keep_ms, keep_bytes; /* COMMAND_TICK: the history to keep */

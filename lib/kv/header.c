@@ -52,32 +52,40 @@ static const size_t fields[] = {
     FIELD(grace_ms),
     FIELD(shared),
     FIELD(lacks_users),
+    FIELD(adopting),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 
-_Static_assert(FIELDS * sizeof(uint64_t) == STATE_HEADER_BYTES &&
-                   sizeof(struct state_header) == STATE_HEADER_BYTES,
-               "the table has every field");
+_Static_assert(FIELDS * sizeof(uint64_t) == STATE_HEADER_BYTES, "the table has every field");
 
 bool state_feeds(const struct state_header *h)
 {
     return mirror_is_source(h->role) || h->giving;
 }
 
+static uint64_t number_at(const struct state_header *h, size_t position)
+{
+    uint64_t number;
+    memcpy(&number, (const char *)h + fields[position], sizeof(number));
+    return number;
+}
+
 static size_t stored_bytes(const struct state_header *h)
 {
-    if (h->shard_revision == 0)
-        return FIELD(shard_revision);
-    return h->lacks_users ? STATE_HEADER_BYTES : FIELD(lacks_users);
+    size_t count = FIELDS;
+    if (h->format < STATE_FORMAT_4)
+        return h->shard_revision == 0
+                   ? FIELD(shard_revision)
+                   : FIELD(lacks_users) + (h->lacks_users ? sizeof(uint64_t) : 0);
+    while (count > 1 && number_at(h, count - 1) == 0)
+        count--;
+    return count * sizeof(uint64_t);
 }
 
 size_t state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_BYTES])
 {
-    for (size_t i = 0; i < FIELDS; i++) {
-        uint64_t number;
-        memcpy(&number, (const char *)h + fields[i], sizeof(number));
-        le64enc(out + i * sizeof(number), number);
-    }
+    for (size_t i = 0; i < FIELDS; i++)
+        le64enc(out + i * sizeof(uint64_t), number_at(h, i));
     return stored_bytes(h);
 }
 
@@ -91,7 +99,7 @@ int state_header_decode(struct slice in, struct state_header *h, struct err *err
     }
     if (r.failed || in.len != stored_bytes(h))
         return err_set(err, ERR_CORRUPT, "the state's header has %zu bytes", in.len);
-    if (h->format != STATE_FORMAT_3)
+    if (h->format < STATE_FORMAT_3 || h->format > STATE_FORMAT_LATEST)
         return err_set(err, ERR_CORRUPT, "the state's header names an unknown format");
     if (h->floor == 0 || h->floor_bytes > h->open_bytes || h->open_bytes > h->history_bytes ||
         (h->open_version > 0) != (h->open_bytes < h->history_bytes))

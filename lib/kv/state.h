@@ -43,16 +43,16 @@ struct row {
 /* The longest key in the system table, which holds rows that clients cannot see; see draft_internal.h. */
 enum { SYSTEM_KEY_BYTES = LIMIT_KEY_BYTES + 288 };
 
-enum { STATE_FORMAT_2 = 2, STATE_FORMAT_3 = 3 };
+enum { STATE_FORMAT_2 = 2, STATE_FORMAT_3 = 3, STATE_FORMAT_4 = 4, STATE_FORMAT_LATEST = 4 };
 /* The message of ERR_UPGRADE_PENDING. */
 #define STATE_UPGRADE_ADVICE                                                                       \
     "this needs data format 3, but the cluster still uses format 2; run 'raftkv-ctl upgrade'"
 
 enum { STATE_ZONE_WORDS = LIMIT_ZONE_BYTES / 8 };
 
-/* The replicated numbers of a state in format 3. In format 2 they are all 0. */
+/* The replicated numbers of a state. In format 2 they are all 0. */
 struct state_header {
-    uint64_t format;      /* STATE_FORMAT_3 */
+    uint64_t format;      /* see state_format */
     uint64_t shift;       /* the difference between versions and log indexes */
     kv_version floor;     /* the oldest version that can be read; all later events are kept */
     kv_version forgotten; /* no session that was removed had been used after this version */
@@ -91,6 +91,8 @@ struct state_header {
         shared; /* a session that was not used after this entry may have copies in other shards */
     /* This is 1 from an adoption until the shard has the users of the latest catalog, and is stored only then. */
     uint64_t lacks_users;
+    /* The rest is 0 before format 4, which stores all numbers up to the last one that is not 0. */
+    uint64_t adopting; /* not 0 while an adoption is unfinished */
 };
 
 /* Returns the version of the state that has this header at log index `index`. */
@@ -102,10 +104,14 @@ static inline kv_version state_version_at(const struct state_header *h, raft_ind
 /* Returns whether the cluster keeps its history and a journal for a standby, or for the target of a move. */
 bool state_feeds(const struct state_header *h);
 
-enum { STATE_HEADER_BYTES = (39 + STATE_ZONE_WORDS) * 8 }; /* at most */
+enum { STATE_HEADER_BYTES = sizeof(struct state_header) }; /* at most */
 /* Fills all of `out`, and returns how many of its bytes are to be stored. */
 size_t state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_BYTES]);
 int state_header_decode(struct slice in, struct state_header *h, struct err *err);
+static inline uint64_t state_format(const struct state_header *h)
+{
+    return h->format > 0 ? h->format : STATE_FORMAT_2;
+}
 static inline bool state_upgraded(const struct state_header *h)
 {
     return h->format >= STATE_FORMAT_3;

@@ -31,8 +31,8 @@ struct forming_peer {
     struct member_address address; /* the id is set after the first acceptable answer */
     struct digest view;
     bool asked, good;
-    bool format_3; /* it would found the cluster in that format */
-    char why[800]; /* the reason why `good` is false */
+    uint64_t format; /* the one in which it would found the cluster */
+    char why[800];   /* the reason why `good` is false */
 };
 
 struct forming {
@@ -95,12 +95,13 @@ static void first_make(struct forming *f)
 
 /* ---- writing the cluster to disk ---- */
 
-static bool founds_format_3(const struct forming *f)
+/* Returns the highest format to which all founders agree. */
+static uint64_t founding_format(const struct forming *f)
 {
-    bool agreed = f->member->options.data_format >= STATE_FORMAT_3;
+    uint64_t format = f->member->options.data_format;
     for (uint32_t i = 0; i < f->peer_count; i++)
-        agreed &= f->peers[i].format_3;
-    return agreed && (f->mode == FORMING_SOLO || f->mode == FORMING_TOGETHER);
+        format = f->peers[i].format < format ? f->peers[i].format : format;
+    return f->mode == FORMING_SOLO || f->mode == FORMING_TOGETHER ? format : STATE_FORMAT_2;
 }
 
 static void cluster_written(struct work *w)
@@ -119,7 +120,8 @@ static void cluster_written(struct work *w)
     log_info(f->adopting ? "cluster entered" : "cluster formed", "cluster=%s members=%u",
              hex128(c->write.cluster_id, id), f->first.configuration.count);
     me->forming = NULL;
-    me->founding_until_us = founds_format_3(f) ? UINT64_MAX : 0;
+    me->founding_format = founding_format(f);
+    me->founding_until_us = me->founding_format > STATE_FORMAT_2 ? UINT64_MAX : 0;
     member_enter_cluster(me, c->write.cluster_id, f->adopting ? NULL : &f->first);
     loop_timer_free(f->timer);
     f->stopped = true;
@@ -309,7 +311,7 @@ static void hello_came(void *argument, const struct http_result *result)
         p->good = false;
         snprintf(p->why, sizeof(p->why), "is not a raftkv-node (status %d)", result->status);
     } else {
-        p->format_3 = upgrade_founder_agrees(result);
+        p->format = upgrade_founder_format(result);
         judge_hello(f, p, &h);
     }
     form_if_agreed(f);

@@ -163,15 +163,16 @@ struct member {
     struct held_change *held_changes; /* see change_guard.c */
     struct upgrade *upgrade;          /* the one in progress; see upgrade.c */
     struct preference *preference;    /* the change in progress; see zones.c */
-    /* Not 0 if this node has founded its cluster, and all founders have agreed to format 3. It is
+    /* Not 0 if this node has founded its cluster, and all founders have agreed to a format after 2. It is
      * UINT64_MAX until the first leader is known. */
     uint64_t founding_until_us;
+    uint64_t founding_format;
     bool expired_asked;
 
     /* What has been logged already, so that it is not repeated. */
     raft_index configuration_said;
-    uint64_t zone_transfers_said;
-    bool searching_said, diverged_said, removed_said, format_said;
+    uint64_t zone_transfers_said, format_said;
+    bool searching_said, diverged_said, removed_said;
     struct machine_expired expired;
     struct member_stats stats;
 };
@@ -215,9 +216,9 @@ int secured_judge_newcomer(const struct member *me, const struct http_result *he
 /* Returns whether a change of members is in progress, or has replaced the configuration `since`. */
 bool upgrade_members_changed(const struct member *me, raft_index since);
 void upgrade_hello_headers(const struct member *me, struct reply *reply);
-/* These two judge a node by its answer to a hello. The first says whether it would found a cluster
- * in format 3, and the second refuses a node that could not read this cluster's log. */
-bool upgrade_founder_agrees(const struct http_result *hello);
+/* These two judge a node by its answer to a hello. The first returns the format in which it would
+ * found a cluster, and the second refuses a node that could not read this cluster's log. */
+uint64_t upgrade_founder_format(const struct http_result *hello);
 int upgrade_judge_newcomer(const struct member *me, const struct http_result *hello,
                            const char *url, struct err *err);
 bool upgrade_awaited(const struct member *me);         /* a new cluster is about to switch */

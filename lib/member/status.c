@@ -124,7 +124,7 @@ void member_status(const struct member *me, struct api_status *s)
     s->term = raft_term_current(raft);
     s->commit = raft_commit_index(raft);
     s->applied = replica_applied_index(me->replica);
-    s->format = state_upgraded(replica_header(me->replica)) ? STATE_FORMAT_3 : STATE_FORMAT_2;
+    s->format = state_format(replica_header(me->replica));
     snprintf(s->preferred_zone, sizeof(s->preferred_zone), "%s",
              replica_preferred_zone(me->replica));
     s->configuration_index = m->configuration.index;

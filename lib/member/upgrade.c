@@ -1,5 +1,5 @@
 /*
- * Switches a cluster to data format 3. A member of an earlier release stops at the first entry of
+ * Switches a cluster to a later data format. A member of an earlier release stops at the first entry of
  * that format, so the leader asks every member first, and no such node may be added afterwards.
  *
  *   requested --> asking --all can--> proposed --applied--> answered
@@ -7,12 +7,14 @@
  *
  * A new cluster skips the asking, because its founders have just told each other what they can do.
  */
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/base/version.h"
 #include "lib/member/member_internal.h"
 
 #define FORMAT_HEADER     "RaftKV-Format"     /* the highest format that a node understands */
@@ -33,7 +35,7 @@ struct upgrade {
     struct replica_request request; /* must be the first field */
     struct member *member;
     struct api_call *call; /* NULL in a new cluster */
-    uint64_t deadline_us;
+    uint64_t format, deadline_us;
     raft_index configuration; /* the one whose members are asked */
     uint32_t unanswered;
     struct err obstacle; /* the first one found */
@@ -44,31 +46,35 @@ struct upgrade {
 
 void upgrade_hello_headers(const struct member *me, struct reply *reply)
 {
-    reply_header(reply, FORMAT_HEADER, "3");
-    reply_header(reply, NEW_FORMAT_HEADER, me->options.data_format >= STATE_FORMAT_3 ? "3" : "2");
+    static const char *const names[] = {[STATE_FORMAT_2] = "2", "3", "4"};
+    _Static_assert(sizeof(names) / sizeof(names[0]) == STATE_FORMAT_LATEST + 1, "each has a name");
+    reply_header(reply, FORMAT_HEADER, names[STATE_FORMAT_LATEST]);
+    reply_header(reply, NEW_FORMAT_HEADER, names[me->options.data_format]);
 }
 
-static bool names_format_3(const struct http_result *hello, const char *header)
+static uint64_t format_in(const struct http_result *hello, const char *header)
 {
     const char *text = http_result_header(hello, header);
-    return text && strtoul(text, NULL, 10) >= STATE_FORMAT_3;
+    return text ? strtoull(text, NULL, 10) : STATE_FORMAT_2;
 }
 
-bool upgrade_founder_agrees(const struct http_result *hello)
+uint64_t upgrade_founder_format(const struct http_result *hello)
 {
-    return names_format_3(hello, NEW_FORMAT_HEADER);
+    return format_in(hello, NEW_FORMAT_HEADER);
 }
 
 int upgrade_judge_newcomer(const struct member *me, const struct http_result *hello,
                            const char *url, struct err *err)
 {
-    if (names_format_3(hello, FORMAT_HEADER))
+    uint64_t known = format_in(hello, FORMAT_HEADER),
+             used = state_format(replica_header(me->replica));
+    if (known >= STATE_FORMAT_LATEST)
         return 0;
-    if (state_upgraded(replica_header(me->replica))) {
+    if (known < used) {
         return err_set(err, ERR_CONFLICT,
                        "the node at %s runs an earlier release, which cannot read this cluster's "
-                       "data format 3; install version 0.2.0 or later there",
-                       url);
+                       "data format %" PRIu64 "; install version " RAFTKV_VERSION " there",
+                       url, used);
     }
     if (!replica_format_settled(me->replica))
         return err_set(err, ERR_NO_LEADER, "the leader has not applied its whole log yet");
@@ -98,7 +104,8 @@ static void fail(struct upgrade *u, const struct replica_answer *a)
 static void propose(struct upgrade *u)
 {
     struct replica *replica = u->member->replica;
-    struct command command = {.op = COMMAND_UPGRADE};
+    struct command command = {.op = COMMAND_UPGRADE,
+                              .format = u->format > STATE_FORMAT_3 ? (uint8_t)u->format : 0};
     struct replica_answer refusal;
     raft_id leader;
     if (replica_route_write(replica, command_encoded_bytes(&command), command_need(&command), true,
@@ -164,22 +171,23 @@ static void member_answered(void *argument, const struct http_result *result)
                 "not upgraded: %s does not answer at %s, so its release is unknown; start that "
                 "member, or remove it",
                 q->member.name, q->member.url);
-    } else if (!names_format_3(result, FORMAT_HEADER)) {
-        err_set(
-            obstacle, ERR_CONFLICT,
-            "not upgraded: %s runs an earlier release; install version 0.2.0 or later there and "
-            "restart it",
-            q->member.name);
+    } else if (format_in(result, FORMAT_HEADER) < u->format) {
+        err_set(obstacle, ERR_CONFLICT,
+                "not upgraded: %s runs an earlier release; install version " RAFTKV_VERSION
+                " there and restart it",
+                q->member.name);
     }
     if (--u->unanswered == 0)
         decide(u);
 }
 
-static struct upgrade *begin(struct member *me, struct api_call *call, uint64_t timeout_ms)
+static struct upgrade *begin(struct member *me, struct api_call *call, uint64_t format,
+                             uint64_t timeout_ms)
 {
     struct upgrade *u = me->upgrade = mem_zalloc(sizeof(*u));
     u->member = me;
     u->call = call;
+    u->format = format;
     u->deadline_us = clock_now_us() + timeout_ms * 1000;
     return u;
 }
@@ -187,7 +195,7 @@ static struct upgrade *begin(struct member *me, struct api_call *call, uint64_t 
 void member_upgrade(struct member *me, struct api_call *call)
 {
     const struct raft_configuration *c = &replica_membership(me->replica)->configuration;
-    uint64_t timeout_ms = call->request.timeout_ms;
+    uint64_t timeout_ms = call->request.timeout_ms, format = call->request.change.format;
     char url[LIMIT_URL_BYTES + 16];
     const struct http_call hello = {
         .method = HTTP_GET,
@@ -196,7 +204,7 @@ void member_upgrade(struct member *me, struct api_call *call)
             (uint32_t)(timeout_ms / 2 < UPGRADE_ASK_MS ? timeout_ms / 2 + 1 : UPGRADE_ASK_MS),
         .reply_max = LIMIT_PEER_HELLO_BYTES,
         .idempotent = true};
-    if (state_upgraded(replica_header(me->replica))) {
+    if (state_format(replica_header(me->replica)) >= format) {
         member_report_status(me, call);
         return;
     }
@@ -204,7 +212,7 @@ void member_upgrade(struct member *me, struct api_call *call)
         api_refuse(call, ERR_OVERLOADED, "another request for the upgrade is in progress");
         return;
     }
-    struct upgrade *u = begin(me, call, timeout_ms);
+    struct upgrade *u = begin(me, call, format, timeout_ms);
     u->configuration = c->index;
     for (uint32_t i = 0; i < c->count; i++) {
         if (c->members[i].id == me->id)
@@ -231,15 +239,15 @@ bool upgrade_awaited(const struct member *me)
 void upgrade_turn(struct member *me, uint64_t now_us)
 {
     const struct raft *raft = replica_raft(me->replica);
-    if (!me->format_said && state_upgraded(replica_header(me->replica))) {
-        me->format_said = true;
+    if (me->format_said < replica_header(me->replica)->format) {
+        me->format_said = replica_header(me->replica)->format;
         me->founding_until_us = 0;
-        log_info("data format", "format=3");
+        log_info("data format", "format=%" PRIu64, me->format_said);
     }
     if (me->founding_until_us == UINT64_MAX && raft_leader(raft) != 0) {
         me->founding_until_us =
             now_us + UPGRADE_FOUNDING_TIMEOUTS * me->options.election_timeout_ms * 1000;
     }
     if (!me->upgrade && raft_state(raft) == RAFT_LEADER && upgrade_awaited(me))
-        propose(begin(me, NULL, API_TIMEOUT_MAX_MS));
+        propose(begin(me, NULL, me->founding_format, API_TIMEOUT_MAX_MS));
 }

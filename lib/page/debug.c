@@ -241,7 +241,7 @@ static void put_core(const struct live_page *page, const struct raft *raft, stru
         {"started_us", member_started_us(page->member)},
         {"election_us", raft_election_due_us(raft)},
         {"election_timeout_ms", member_options(page->member)->election_timeout_ms},
-        {"format", state_upgraded(header) ? header->format : STATE_FORMAT_2},
+        {"format", state_format(header)},
         {"leases", header->leases},
         {"waiters", header->waiters},
     };

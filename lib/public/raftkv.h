@@ -75,7 +75,7 @@ enum {
 
 /* These return static strings. */
 const char *raftkv_strerror(int status);
-const char *raftkv_library_version(void); /* such as "0.2.0" */
+const char *raftkv_library_version(void); /* such as "0.3.0" */
 
 /* ---- handles ---- */
 

@@ -482,7 +482,7 @@ bool replica_handed_enough(const struct replica *replica);
 /* Returns the state's header as of the applied index. Its `shift` converts between log indexes and
  * versions. */
 const struct state_header *replica_header(const struct replica *replica);
-/* Returns true if the state is in format 3, or if this node leads and no entry that it has yet to
+/* Returns true if the state is in the latest format, or if this node leads and no entry that it has yet to
  * apply can be an upgrade. */
 bool replica_format_settled(const struct replica *replica);
 bool replica_single_voter(const struct replica *replica); /* this node is the only voter */

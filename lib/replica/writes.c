@@ -113,7 +113,7 @@ static bool rules_settled(const struct replica *replica)
 
 bool replica_format_settled(const struct replica *replica)
 {
-    return state_upgraded(&replica->header) || rules_settled(replica);
+    return replica->header.format == STATE_FORMAT_LATEST || rules_settled(replica);
 }
 
 /* Applying the write checks it again. While the rules are not settled, that check alone decides. */

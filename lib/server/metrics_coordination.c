@@ -16,8 +16,7 @@ static void indexes(const struct state_header *h, struct samples *out)
 static void replicated(const struct server *s, const struct state_header *h, struct samples *out)
 {
     const struct metric table[] = {
-        {"raftkv_data_format", "gauge", "format of the replicated state",
-         state_upgraded(h) ? (double)h->format : STATE_FORMAT_2},
+        {"raftkv_data_format", "gauge", "format of the replicated state", (double)state_format(h)},
         {"raftkv_history_oldest_version", "gauge",
          "oldest version that can be read; 0 before the upgrade to format 3", (double)h->floor},
         {"raftkv_history_bytes", "gauge", "size of the changes that are kept as history",

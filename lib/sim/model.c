@@ -221,7 +221,7 @@ static struct sim_session *oldest_session(struct sim_model *m)
 
 /* Sessions that were removed in format 2 have left no trace, so each counts as used until just
  * before the oldest one that is left. */
-static void upgrade(struct sim *s, struct sim_expected *out)
+static void upgrade(struct sim *s, const struct command *c, struct sim_expected *out)
 {
     const struct sim_session *oldest = oldest_session(&s->model);
     out->timestamp_ms = 0;
@@ -230,6 +230,8 @@ static void upgrade(struct sim *s, struct sim_expected *out)
             (struct state_header){.format = STATE_FORMAT_3,
                                   .floor = out->version,
                                   .forgotten = (oldest ? oldest->used : out->version) - 1};
+    if (c->format == STATE_FORMAT_4)
+        s->model.now.header.format = STATE_FORMAT_4;
 }
 
 static void prefer(struct sim *s, const struct sim_record *r, struct sim_expected *out)
@@ -249,7 +251,7 @@ static void apply_write(struct sim *s, const struct command *c, raft_index index
     out->version = s->model.entry.version;
     out->timestamp_ms = c->wall_ms;
     if (c->op == COMMAND_UPGRADE)
-        upgrade(s, out);
+        upgrade(s, c, out);
     else if (c->op == COMMAND_PREFER)
         prefer(s, r, out);
     else if (c->op == COMMAND_MIRROR)

@@ -121,7 +121,7 @@ struct kv_facts {
     struct digest cluster_id;
     struct digest digest; /* as stored in table meta */
     uint64_t keys;        /* as stored in table meta */
-    uint64_t format;      /* STATE_FORMAT_2 or STATE_FORMAT_3 */
+    uint64_t format;      /* as state_format returns it */
     struct state_header header;
     uint64_t rows, sessions, system_rows;
     uint64_t events; /* those after the floor */

@@ -123,7 +123,7 @@ static void meta_read(struct look *l)
     sq_meta_close(&meta);
     if (readable)
         inspect_meta_names(l->in, l->db, l->file,
-                           meta_names + (f->format == STATE_FORMAT_3 ? 0 : META_NAMES_ADDED));
+                           meta_names + (f->format >= STATE_FORMAT_3 ? 0 : META_NAMES_ADDED));
 }
 
 static void meta_judge(const struct look *l)
@@ -225,8 +225,8 @@ static void rows_read(struct look *l)
     struct err err = {0};
     struct buf before;
     buf_init(&before, LIMIT_KEY_BYTES * 2);
-    int code = sq_prepare(l->db, kv_rows_select(f->format == STATE_FORMAT_3), &st, &err);
-    if (code == 0 && f->format == STATE_FORMAT_3)
+    int code = sq_prepare(l->db, kv_rows_select(f->format >= STATE_FORMAT_3), &st, &err);
+    if (code == 0 && f->format >= STATE_FORMAT_3)
         code = sq_prepare(l->db, KV_LARGE_SELECT, &large, &err);
     while (code == 0 && (code = sq_row(st, &err)) == 0) {
         struct row row = row_read(l, st, large, &before);
@@ -271,7 +271,7 @@ static void digest_check(const struct look *l)
     if (f->whole && (f->has & KV_HAS_DIGEST) && !digest_equal(f->digest, digest))
         inspect_tell(l->in, FINDING_WRONG, l->file,
                      "the digest of the rows of %s is %s, but row 'digest' of table meta says %s",
-                     f->format == STATE_FORMAT_3 ? "tables kv and system" : "table kv",
+                     f->format >= STATE_FORMAT_3 ? "tables kv and system" : "table kv",
                      hex128(digest, found), hex128(f->digest, stored));
 }
 
@@ -291,7 +291,7 @@ static bool status_is_possible(int status, uint64_t format)
     case ERR_LEASE_EXISTS:
     case ERR_FUTURE_VERSION:
     case ERR_INDEX_EXISTS:
-    case ERR_TOO_LARGE: return format == STATE_FORMAT_3;
+    case ERR_TOO_LARGE: return format >= STATE_FORMAT_3;
     default: return false;
     }
 }
@@ -467,11 +467,11 @@ void kv_inspect(const struct inspection *in, const char *name, const struct kv_e
         meta_judge(&l);
         l.audit = (struct kv_audit){.db = l.db, .head = &l.head, .eyes = eyes};
         rows_read(&l);
-        if (out->format == STATE_FORMAT_3)
+        if (out->format >= STATE_FORMAT_3)
             other_tables_read(&l);
         digest_check(&l);
         sessions_read(&l);
-        if (out->format == STATE_FORMAT_3 && out->whole)
+        if (out->format >= STATE_FORMAT_3 && out->whole)
             system_check(&l);
     }
     sq_close(l.db);

@@ -1,5 +1,6 @@
-/* The two formats of a state file: their schemas, the switch, and the reading of rows and blocks. */
+/* The formats of a state file: their schemas, the switch, and the reading of rows and blocks. */
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "lib/base/check.h"
 #include "lib/store/kv_file_internal.h"
@@ -37,11 +38,20 @@ enum { APPLICATION_ID = 0x524b564b }; /* "RKVK" */
     "CREATE TABLE system(key BLOB PRIMARY KEY NOT NULL, version INTEGER NOT NULL, "                \
     "value BLOB NOT NULL) WITHOUT ROWID;\n"
 
+static const char upgraded_schema[] = HISTORY_TABLES KV_TABLE(ADDED_COLUMNS(AS_LISTED))
+    LANDMARKS_TABLE LARGE_TABLE SQ_META_SCHEMA ";\n" SESSIONS_TABLE SYSTEM_TABLE;
+
+static const struct sq_format kv_format_4 = {
+    .application_id = APPLICATION_ID,
+    .version = STATE_FORMAT_4,
+    .schema = upgraded_schema,
+};
+
 static const struct sq_format kv_format_3 = {
     .application_id = APPLICATION_ID,
     .version = STATE_FORMAT_3,
-    .schema = HISTORY_TABLES KV_TABLE(ADDED_COLUMNS(AS_LISTED))
-        LANDMARKS_TABLE LARGE_TABLE SQ_META_SCHEMA ";\n" SESSIONS_TABLE SYSTEM_TABLE,
+    .schema = upgraded_schema,
+    .newer = &kv_format_4,
 };
 
 const struct sq_format kv_format = {
@@ -59,13 +69,14 @@ int kv_file_format(sqlite3 *db, uint64_t *format, struct err *err)
     return code;
 }
 
-int kv_file_switch(sqlite3 *db, struct err *err)
+int kv_file_switch(sqlite3 *db, uint64_t from, uint64_t to, struct err *err)
 {
-    int code =
-        sq_exec(db,
-                ADDED_COLUMNS(AS_ADDED) HISTORY_TABLES LANDMARKS_TABLE LARGE_TABLE SYSTEM_TABLE
-                "PRAGMA user_version=3",
-                err);
+    static const char additions[] =
+        ADDED_COLUMNS(AS_ADDED) HISTORY_TABLES LANDMARKS_TABLE LARGE_TABLE SYSTEM_TABLE;
+    char version[48];
+    snprintf(version, sizeof(version), "PRAGMA user_version=%" PRIu64, to);
+    int code = from == STATE_FORMAT_2 ? sq_exec(db, additions, err) : 0;
+    code = code ? code : sq_exec(db, version, err);
     return code ? code : kv_file_check(db, err);
 }
 

@@ -236,7 +236,7 @@ static int ensure_transaction(struct kv_reader *r, struct err *err)
     r->in_transaction = code == 0;
     if (code == 0) /* this first read fixes what the transaction sees */
         code = sq_meta_u64(&r->meta, "applied_index", &r->applied, err);
-    if (code == 0 && r->format != STATE_FORMAT_3)
+    if (code == 0 && r->format < STATE_FORMAT_3)
         code = follow_format(r, err);
     return outcome(r, code);
 }
@@ -425,7 +425,7 @@ static int history_seek(void *self, kv_version version, struct slice key, struct
     key.data = key.len ? memcpy(copy, key.data, key.len) : NULL;
     events_close(e);
     int code = ensure_transaction(r, err);
-    if (code || r->format != STATE_FORMAT_3)
+    if (code || r->format < STATE_FORMAT_3)
         return code;
     bind_copy(e->queries[BLOCKS], key);
     bind_version(e->queries[BLOCKS], version);
@@ -469,7 +469,7 @@ static int history_landmark(void *self, struct slice key, kv_version after, kv_v
 {
     struct kv_reader *r = self;
     int code = ensure_transaction(r, err);
-    if (code || r->format != STATE_FORMAT_3)
+    if (code || r->format < STATE_FORMAT_3)
         return code ? code : ERR_NOT_FOUND;
     sqlite3_stmt *st = r->events.queries[LANDMARK];
     sq_bind_bytes(st, 1, key);
@@ -486,7 +486,7 @@ static int history_landmark_key(void *self, struct slice from, bool reverse, str
 {
     struct kv_reader *r = self;
     int code = ensure_transaction(r, err);
-    if (code || r->format != STATE_FORMAT_3)
+    if (code || r->format < STATE_FORMAT_3)
         return code ? code : ERR_NOT_FOUND;
     int query = !reverse ? KEY_FORWARD : from.len ? KEY_REVERSE : KEY_LAST;
     sqlite3_stmt *st = r->events.queries[query];

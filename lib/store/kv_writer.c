@@ -466,7 +466,7 @@ static uint64_t tidy_budget(const struct kv_writer *w)
     return atomic_load(&w->scarce) ? TIDY_SCARCE_BYTES : TIDY_BYTES;
 }
 
-/* Takes the memtable's header, and switches the file if that is the first in format 3. */
+/* Takes the memtable's header, and switches the file if that is the first in a later format. */
 static int header_flush(struct kv_writer *w, struct kv_head *head, const struct memtable *m,
                         struct err *err)
 {
@@ -474,8 +474,9 @@ static int header_flush(struct kv_writer *w, struct kv_head *head, const struct 
     kv_head_set_header(head, memtable_header(m));
     if (!state_upgraded(&head->header))
         return 0;
+    if (head->header.format != w->head.header.format)
+        code = kv_file_switch(w->db, state_format(&w->head.header), head->header.format, err);
     if (!state_upgraded(&w->head.header)) {
-        code = kv_file_switch(w->db, err);
         head->unmoved[0] = 0; /* the lowest key */
         head->unmoved_len = head->keys > 0;
     }

@@ -35,8 +35,7 @@ size_t header_compare(const struct state_header *first, const struct state_heade
                       struct header_difference out[HEADER_FIELDS])
 {
     const struct header_difference all[] = {
-        {"format", first->format ? first->format : STATE_FORMAT_2,
-         second->format ? second->format : STATE_FORMAT_2},
+        {"format", state_format(first), state_format(second)},
 #define FIELD(name) {#name, first->name, second->name}
         FIELD(shift),
         FIELD(floor),
@@ -70,6 +69,7 @@ size_t header_compare(const struct state_header *first, const struct state_heade
         FIELD(grace_ms),
         FIELD(shared),
         FIELD(lacks_users),
+        FIELD(adopting),
         FIELD(resume_ms),
         FIELD(renewed_ms),
         FIELD(opened),

@@ -26,10 +26,10 @@ start_source() { # [FLAG…]
     wait_until "$E2E_WAIT_SECONDS" grep -q 'serving .*client requests' old.log
 }
 
-in_format_3() { ask node1 /status | jq -e '.format == 3'; }
+is_upgraded() { ask node1 /status | jq -e '.format == 4'; }
 start_target() { # N [FLAG…]
     start_etcd_cluster "$@"
-    wait_until "$E2E_WAIT_SECONDS" in_format_3
+    wait_until "$E2E_WAIT_SECONDS" is_upgraded
 }
 
 at_source() { etcd_ctl_with "$old" "$@"; }
@@ -157,7 +157,7 @@ begin_import() {
     stop_node node1
     rm -r "$(data_dir_of node1)"
     restart_node node1
-    wait_until "$E2E_WAIT_SECONDS" in_format_3
+    wait_until "$E2E_WAIT_SECONDS" is_upgraded
     begin_import
     kill -KILL "$importer"
     wait "$importer" || true

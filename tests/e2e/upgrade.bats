@@ -118,7 +118,7 @@ upgrade_from() { # COMMIT
     http GET "$away" "/kv/leased?at=$version&consistency=stale"
     holds '.value == "1" and .lease == $lease' --arg lease "$lease"
     post "$away" /upgrade '{}'
-    holds '.format == 3'
+    holds '.format == 4'
 }
 
 @test "the live page shows members of c87eca1" {
