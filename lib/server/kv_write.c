@@ -216,7 +216,8 @@ void kv_write_answered(struct kv_request *w, const struct replica_answer *a)
     if (status == ERR_MOVING || status == ERR_STANDBY || status == ERR_WRONG_SHARD ||
         status == ERR_CROSS_SHARD)
         refuse(w->server, w->call,
-               &(struct replica_answer){status, OUTCOME_NOT_APPLIED, .retryable = true});
+               &(struct replica_answer){status, OUTCOME_NOT_APPLIED,
+                                        .retryable = status != ERR_CROSS_SHARD});
     else if (a->code == 0)
         finish_committed(w->server, w->call, &a->result);
     else

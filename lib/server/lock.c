@@ -139,15 +139,20 @@ static void fail(struct locks *l, struct waiter *w, int code, const char *why)
 
 /* ---- attempts ---- */
 
-/* The id follows from the session, so that a retry through another node keeps its place. */
-static void take_session(struct waiter *w, kv_version seen)
+static void make_session(struct waiter *w, kv_version seen)
 {
     struct api_session *session = &w->txn.inner.call.request.session;
     char id[HEX64_BYTES];
-    if (w->own_session) {
-        *session = (struct api_session){.seq = 1, .has_since = true, .since = seen};
-        snprintf(session->client, sizeof(session->client), "lock-%s", hex64(random_id(), id));
-    }
+    *session = (struct api_session){.seq = 1, .has_since = true, .since = seen};
+    snprintf(session->client, sizeof(session->client), "lock-%s", hex64(random_id(), id));
+}
+
+/* The id follows from the session, so that a retry through another node keeps its place. */
+static void take_session(struct waiter *w, kv_version seen)
+{
+    const struct api_session *session = &w->txn.inner.call.request.session;
+    if (w->own_session)
+        make_session(w, seen);
     const struct slice client = slice_str(session->client);
     w->txn.command.waiter = hash64(client.data, client.len,
                                    session->seq ^ w->txn.inner.call.request.caller.who.user << 24) %
@@ -246,23 +251,33 @@ static void attempt(struct locks *l, struct waiter *w)
     kv_write(l->server, &w->txn.inner.call);
 }
 
+/* Returns whether another attempt in this cluster can get another answer. */
+static bool is_transient(const struct api_error *e)
+{
+    return e->outcome == OUTCOME_UNKNOWN ||
+           (e->retryable && e->code != ERR_STANDBY && e->code != ERR_WRONG_SHARD);
+}
+
+/* Starts the next attempt after a pause, or returns false if that would be too late. */
+static bool retry_before(struct locks *l, struct waiter *w, uint64_t until_us)
+{
+    w->due_us = clock_now_us() + LOCK_RETRY_US;
+    if (l->stopped || w->due_us >= until_us)
+        return false;
+    sweep_by(l, w->due_us);
+    return true;
+}
+
 static void attempt_failed(struct locks *l, struct waiter *w, const struct api_error *e)
 {
-    uint64_t now_us = clock_now_us();
     bool unknown = e->outcome == OUTCOME_UNKNOWN;
     w->in_doubt |= unknown;
     w->queued |= unknown;
     /* Before it has a place, a waiter is refused like any other write, except during an election. */
-    bool transient =
-        unknown || (e->retryable && e->code != ERR_STANDBY && e->code != ERR_WRONG_SHARD &&
-                    (w->queued || e->code == ERR_NO_LEADER));
+    bool retries = is_transient(e) && (w->queued || e->code == ERR_NO_LEADER);
     /* A node that is cut off gives up after a while, so that its client can turn to another. */
     uint64_t patience_us = place_kept_us() + w->txn.inner.outer->request.timeout_ms * 1000;
-    uint64_t until_us = least(w->deadline_us, w->heard_us + patience_us);
-    if (transient && !l->stopped && now_us + LOCK_RETRY_US < until_us) {
-        w->due_us = now_us + LOCK_RETRY_US;
-        sweep_by(l, w->due_us);
-    } else {
+    if (!retries || !retry_before(l, w, least(w->deadline_us, w->heard_us + patience_us))) {
         report_failure(w, e);
         waiter_free(l, w);
     }
@@ -337,7 +352,6 @@ static void confirmed(struct locks *l, struct waiter *w, const struct api_respon
 
 static void applied(struct locks *l, struct waiter *w, struct api_response *response)
 {
-    struct api_request *q = &w->txn.inner.call.request;
     const struct apply_result *result = response->written;
     bool forgotten = result->status == ERR_SESSION_UNKNOWN;
     w->heard_us = clock_now_us();
@@ -355,9 +369,10 @@ static void applied(struct locks *l, struct waiter *w, struct api_response *resp
         confirm(l, w, response);
     } else if (forgotten && w->in_doubt) {
         fail(l, w, ERR_TIMEOUT, "the cluster has forgotten the session");
-    } else if (forgotten && w->own_session) { /* no attempt was recorded, so it keeps its place */
-        q->session.since = response->index;
-        attempt(l, w);
+    } else if (forgotten && w->own_session) { /* no attempt has taken the lock */
+        make_session(w, response->index);     /* it keeps its id, and so its place */
+        if (!retry_before(l, w, w->deadline_us))
+            fail(l, w, ERR_TIMEOUT, "the cluster has forgotten the session");
     } else if (result->status != ERR_AGAIN) {
         response->replayed &= !w->own_session;
         answer(l, w, response);
@@ -376,11 +391,11 @@ static void applied(struct locks *l, struct waiter *w, struct api_response *resp
 /* A place soon expires by itself, so only a command that may have a lock to free is repeated. */
 static void cleanup_ended(struct locks *l, struct waiter *w, const struct api_response *response)
 {
-    w->due_us = clock_now_us() + LOCK_RETRY_US;
-    if (response->error && w->in_doubt && !l->stopped && w->due_us < w->deadline_us) {
-        sweep_by(l, w->due_us);
-    } else if (w->phase == WAITER_LEAVES && !response->error && !response->redirect &&
-               response->written->status == 0) {
+    if (response->error && w->in_doubt && is_transient(response->error) &&
+        retry_before(l, w, w->deadline_us))
+        return;
+    if (w->phase == WAITER_LEAVES && !response->error && !response->redirect &&
+        response->written->status == 0) {
         w->granted = *response->written;
         begin_release(w);
         attempt(l, w);
