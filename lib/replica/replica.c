@@ -421,8 +421,16 @@ void replica_turn(struct replica *replica, uint64_t now_us, uint64_t wall_ms)
 
 /* Cluster time is the value in the last applied entry plus the monotonic time since this leader was
  * elected. */
+bool replica_time_stands(const struct replica *replica)
+{
+    const struct state_header *h = &replica->header;
+    return h->leases > 0 && (h->detached || h->lacks_users);
+}
+
 uint64_t replica_cluster_time_ms(const struct replica *replica, uint64_t now_us)
 {
+    if (replica_time_stands(replica))
+        return replica->cluster_time_ms;
     uint64_t by_clock = replica->cluster_base_ms + (now_us - replica->cluster_base_us) / 1000;
     return by_clock > replica->cluster_time_ms ? by_clock : replica->cluster_time_ms;
 }

@@ -419,6 +419,8 @@ void replica_mark_diverged(struct replica *replica, uint64_t now_us);
 /* ticks.c */
 void replica_ticks_begin(struct replica *replica); /* this node has become the leader */
 uint64_t replica_ticks_wake_us(const struct replica *replica);
+/* Cluster time stands still while a shard has leases and serves nobody who could renew them. */
+bool replica_time_stands(const struct replica *replica);
 void replica_ticks_turn(struct replica *replica, uint64_t now_us);
 bool replica_may_propose(const struct replica *replica); /* an entry of its own */
 

@@ -110,7 +110,8 @@ static uint64_t due_ms(const struct replica *replica)
     const struct state_header *h = &replica->header;
     const struct replica_options *o = &replica->options;
     if (!state_upgraded(h) || !replica_may_propose(replica) ||
-        replica->ticking > replica->applied || replica->stalled || replica->shutting_down)
+        replica->ticking > replica->applied || replica->stalled || replica->shutting_down ||
+        replica_time_stands(replica))
         return UINT64_MAX;
     uint64_t pause_ms = later(o->history_min_ms, 1), short_ms = later(pause_ms / DEADLINE_TICKS, 1);
     uint64_t due = state_trim_due_ms(h, o->history_ms, history_bytes(replica), o->history_min_ms);
@@ -146,6 +147,10 @@ uint64_t replica_ticks_wake_us(const struct replica *replica)
 void replica_ticks_turn(struct replica *replica, uint64_t now_us)
 {
     uint64_t due = due_ms(replica);
+    if (replica_time_stands(replica)) {
+        replica->cluster_base_ms = replica->cluster_time_ms;
+        replica->cluster_base_us = now_us;
+    }
     if (due == UINT64_MAX || due > replica_cluster_time_ms(replica, now_us))
         return;
     struct command tick = {.op = COMMAND_TICK,
