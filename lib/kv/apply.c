@@ -69,6 +69,7 @@ static void remember(struct draft *d, const struct command *c, struct slice sess
     };
     memcpy(next.client, session.data, session.len);
     memcpy(next.batch_existed, result->batch_existed, sizeof(next.batch_existed));
+    shard_session_follow(d, c, known ? &known->session : NULL, &next);
     sessions_put(&d->state->sessions, state_active(d->state), known, &next);
 }
 
@@ -83,7 +84,7 @@ static void replay(struct draft *d, struct live_session *known, struct apply_res
     result->existed = next.existed;
     result->version = next.version;
     result->timestamp_ms = next.timestamp_ms;
-    memcpy(result->batch_existed, next.batch_existed, sizeof(next.batch_existed));
+    shard_session_result(&next, result->batch_existed);
     if (next.used_index <= d->header.shared)
         return;
     next.used_ms = d->now_ms;
@@ -94,15 +95,14 @@ static void replay(struct draft *d, struct live_session *known, struct apply_res
 /* If an earlier attempt of a first write was applied, that happened after `since`. Its session is
  * then either still known, or among those that were forgotten after being used after `since`. A
  * shard must make sure of the former, because the client may have seen another shard's version. */
-static int judge(const struct draft *d, const struct command *c, const struct live_session *known,
+static int judge(struct draft *d, const struct command *c, const struct live_session *known,
                  uint64_t fingerprint)
 {
     bool is_future = d->header.shard_revision > 0 && c->since >= d->version;
     if (!known && c->has_since && (c->since < d->header.forgotten || is_future))
         return ERR_SESSION_UNKNOWN;
     int verdict = session_judge(known, c->seq, fingerprint);
-    if (known && verdict == SESSION_NEW_REQUEST &&
-        !shard_session_continues(d, &known->session, c->seq))
+    if (known && verdict == SESSION_NEW_REQUEST && !shard_session_continues(d, c, &known->session))
         return ERR_SESSION_UNKNOWN;
     return verdict;
 }

@@ -193,6 +193,7 @@ bool draft_indexed_too_much(const struct draft *d); /* and index_rows_ceiling */
 /* ---- lock.c ---- */
 
 bool lock_is_next(struct draft *d, struct slice key, uint64_t waiter); /* or nobody waits */
+bool lock_is_waiting(struct draft *d, uint64_t waiter);
 int lock_wait(struct draft *d, struct slice key, uint64_t waiter);
 void lock_leave(struct draft *d, uint64_t waiter);  /* does nothing if it does not wait */
 void lock_freed(struct draft *d, struct slice key); /* notes whose turn it is */

@@ -77,6 +77,12 @@ bool lock_is_next(struct draft *d, struct slice key, uint64_t waiter)
     return queue[QUEUE_FIRST] == 0 || queue[QUEUE_FIRST] == waiter;
 }
 
+bool lock_is_waiting(struct draft *d, uint64_t waiter)
+{
+    struct waiter w;
+    return waiter_load(d, waiter, &w);
+}
+
 void lock_freed(struct draft *d, struct slice key)
 {
     uint64_t queue[QUEUE_NUMBERS];

@@ -91,9 +91,10 @@ static enum shard_step_kind next_of_target(const struct shard_side *mine,
         return SHARD_NO_STEP;
     if (!shard_bound(theirs, mine) || move->state != MOVE_GIVEN)
         return SHARD_DROP;
-    /* This is a repeated EXPECT of a move that has been completed. */
+    /* Either the move was expected again after its end, or `mine` is from before the last page. Unlike DROP,
+     * CANCEL is refused in the second case. */
     if (mine->sealed != move->sealed)
-        return mine->sealed == 0 ? SHARD_DROP : SHARD_NO_STEP;
+        return mine->sealed == 0 ? SHARD_CANCEL : SHARD_NO_STEP;
     return mine->catalog >= theirs->catalog ? SHARD_OPEN : SHARD_NO_STEP;
 }
 
@@ -107,6 +108,8 @@ struct shard_step shard_next(const struct shard_side *mine, const struct shard_s
                               .partner = move->partner};
     if (step.kind == SHARD_GIVE || step.kind == SHARD_OPEN)
         step.sealed = move->gives ? move->sealed : mine->sealed;
+    if (step.kind == SHARD_CANCEL)
+        step.outcome = MOVE_CANCELLED;
     if (step.kind == SHARD_GIVE)
         step.epoch = theirs->version;
     if (step.kind == SHARD_OPEN) {

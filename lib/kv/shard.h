@@ -204,7 +204,8 @@ enum shard_step_kind {
      * `forced`, a cluster that serves takes only a row that gives it the range of a lost shard. */
     SHARD_ADOPT = 3,
     SHARD_RETIRE = 4, /* detaches a cluster that owns nothing */
-    /* id, outcome. A target drops its copy only if it cannot have been given the range, or with `forced`. */
+    /* id, outcome. A target drops its copy only if it cannot have been given the range, or with `forced`.
+     * A leader adds partner, and as data the `leases` of its struct shard_failure. */
     SHARD_CANCEL = 5,
     /* The leader decides on these. */
     SHARD_SEAL = 6,     /* id */
@@ -216,7 +217,7 @@ enum shard_step_kind {
     SHARD_LEARN = 12,   /* data: a map with newer hints */
     SHARD_ADDRESS = 13, /* own_urls: this cluster's members have changed */
     /* These change the state's rows, and only the last PURGE changes the map. */
-    SHARD_IMPORT = 14,  /* id, data: a page */
+    SHARD_IMPORT = 14,  /* id, partner, data: a page */
     SHARD_CATALOG = 15, /* data: the changes of the catalog */
     SHARD_PURGE = 16,
     SHARD_STEPS
@@ -262,8 +263,8 @@ extern const char *const shard_refusal_texts[SHARD_REFUSALS];
 bool shard_bound(const struct shard_side *source, const struct shard_side *target);
 /* Returns whether the source may send the target a page. */
 bool shard_feeds(const struct shard_side *source, const struct shard_side *target);
-/* Returns the step that follows from a side of another cluster, however old that is: SHARD_SEAL, SHARD_GIVE,
- * SHARD_OPEN, SHARD_RELEASE, SHARD_DROP or SHARD_NO_STEP. */
+/* Returns the step that follows from two sides, however old either of them is: SHARD_SEAL, SHARD_GIVE,
+ * SHARD_OPEN, SHARD_RELEASE, SHARD_DROP, SHARD_CANCEL or SHARD_NO_STEP. */
 struct shard_step shard_next(const struct shard_side *mine, const struct shard_side *theirs);
 /*
  * Takes a step in an entry that has the version `*version`, or refuses it and changes nothing. GIVE, OPEN and ADOPT raise

@@ -119,6 +119,16 @@ static bool reads_before(struct slice steps, kv_version epoch)
     return false;
 }
 
+/* In format 4, the keys of a lease decide whether it can move, and its home does not hold a move up. */
+static bool crosses_border(const struct draft *d, const struct command *c, struct shard_reach r)
+{
+    if (r.moves && r.stays && d->header.format >= STATE_FORMAT_4) {
+        r = (struct shard_reach){.map = r.map};
+        shard_reach_command(&r, c);
+    }
+    return r.moves && r.stays;
+}
+
 /* An adopted cluster may lack the latest catalog, which a change of its own would replace in all shards. */
 static bool changes_stale_catalog(const struct state_header *h, struct slice steps)
 {
@@ -150,7 +160,7 @@ int shard_admit(struct draft *d, const struct command *c, bool writes)
     int verdict = shard_verdict(&r, writes);
     if (verdict == 0 && changes_stale_catalog(&d->header, steps))
         return ERR_MOVING;
-    d->crosses = verdict == 0 && writes && r.moves && r.stays;
+    d->crosses = verdict == 0 && writes && crosses_border(d, c, r);
     return verdict == 0 && reads_before(steps, r.epoch) ? ERR_COMPACTED : verdict;
 }
 
@@ -160,30 +170,4 @@ bool shard_has_history(struct draft *d, struct slice steps, kv_version version)
     if (r.map->revision > 0)
         shard_reach_command(&r, &(struct command){.op = COMMAND_TXN, .steps = steps});
     return !r.foreign && version > r.epoch;
-}
-
-/* ---- sessions ---- */
-
-/*
- * A move copies sessions, so the copy here may lack writes that another shard has applied. A copy therefore continues
- * only with the next number, which makes the versions of a session's writes ascend from shard to shard. If a later
- * write was then applied elsewhere, the move of its key has brought either its result or a higher `forgotten`. The
- * version in a result is at most that of its write.
- */
-bool shard_session_continues(const struct draft *d, const struct session *s, uint64_t seq)
-{
-    bool is_copy = s->used_index <= d->header.shared;
-    if ((is_copy || d->header.giving) && seq > s->seq + 1)
-        return false;
-    return !is_copy || s->version >= d->header.forgotten;
-}
-
-/* ---- leases ---- */
-
-/* The holder of a lease cannot renew it while its range is sealed or changes hands. */
-bool shard_lease_may_end(struct draft *d, struct slice home)
-{
-    const struct shard_map *map = draft_shards(d);
-    return shard_serves(map, home) &&
-           (d->now_ms >= d->header.grace_ms || !key_range_has(shard_move_range(&map->move), home));
 }

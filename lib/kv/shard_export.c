@@ -24,7 +24,7 @@ struct export
     struct buf *out;
     size_t start; /* of the page in `out` */
     uint32_t work;
-    enum move_outcome failure;
+    struct shard_failure *failure;
     struct row_list changed; /* the keys and versions of events; `writes` is 0 for a delete */
 };
 
@@ -63,6 +63,26 @@ static bool is_copied(const struct shard_position *at, uint8_t table, struct sli
 
 /* ---- leases ---- */
 
+static void note_spanning(struct shard_failure *f, uint64_t id)
+{
+    f->outcome = MOVE_LEASE_SPANS;
+    for (size_t at = 0; at < f->leases_len; at += sizeof(id))
+        if (le64dec(f->leases + at) == id)
+            return;
+    if (f->leases_len < sizeof(f->leases)) {
+        le64enc(f->leases + f->leases_len, id);
+        f->leases_len += sizeof(id);
+    }
+}
+
+struct shard_step shard_failure_step(const struct shard_move *move,
+                                     const struct shard_failure *failure)
+{
+    return (struct shard_step){SHARD_CANCEL, failure->outcome, .id = move->id,
+                               .partner = move->partner,
+                               .data = slice_of(failure->leases, failure->leases_len)};
+}
+
 /* Adds the present state of a lease, or of an entry in its list of keys. What does not move is sent as a delete if
  * the target may have it. Every attachment passes here, so this also finds the leases that span a border. */
 static bool add_lease_row(struct export *x, struct slice name, bool changed)
@@ -75,7 +95,7 @@ static bool add_lease_row(struct export *x, struct slice name, bool changed)
     x->work++;
     if (key.len > 0 && key_range_has(x->range, key) != moves &&
         draft_get(d, TABLE_KEYS, key, ROW_BARE).lease == id)
-        x->failure = MOVE_LEASE_SPANS;
+        note_spanning(x->failure, id);
     struct row row = moves ? draft_get(d, TABLE_SYSTEM, name, ROW_VALUE) : (struct row){0};
     if (row.version == 0)
         return !changed || add_delete(x, ITEM_SYSTEM, name);
@@ -228,7 +248,7 @@ static void fill(struct export *x)
 
 int state_shard_export(struct state *s, const struct shard_position *at,
                        const struct shard_page_limits *limits, struct buf *page,
-                       enum move_outcome *failure, struct err *err)
+                       struct shard_failure *failure, struct err *err)
 {
     struct draft *d = draft_for_reading(s, err);
     const struct state_header *h = &d->header;
@@ -238,16 +258,17 @@ int state_shard_export(struct state *s, const struct shard_position *at,
                        .limits = *limits,
                        .page = {.version = d->version, .forgotten = h->forgotten, .next = *at},
                        .out = page,
+                       .failure = failure,
                        .start = page->len};
     struct shard_position *next = &x.page.next;
     ASSERT(page->max - page->len >= SHARD_PAGE_BYTES_MAX);
-    *failure = MOVE_OPEN;
+    *failure = (struct shard_failure){.outcome = MOVE_OPEN};
     if (at->pages == 0)
         next->events.version = next->journal_version = d->version + 1;
     if (next->events.version > d->version + 1 || next->journal_version > d->version + 1)
         return err_set(err, ERR_FUTURE_VERSION, "the target has pages from a later state");
     if (shard_position_version(next) < h->floor || next->journal_version <= h->journal_floor) {
-        *failure = MOVE_HISTORY_LOST;
+        failure->outcome = MOVE_HISTORY_LOST;
         return d->code;
     }
     if (h->indexes > 0) {
@@ -255,8 +276,7 @@ int state_shard_export(struct state *s, const struct shard_position *at,
         x.limits.items = limits->items / (uint32_t)(2 * h->indexes) + 1;
     }
     fill(&x);
-    *failure = x.failure;
-    if (x.failure == MOVE_OPEN)
+    if (failure->outcome == MOVE_OPEN)
         shard_page_end(page, &x.page);
     else
         page->len = x.start;

@@ -5,6 +5,8 @@
  *   shard_wire.c     the encoding of maps, steps, positions, pages and messages
  *   shard_run.c      applying a step, and purging
  *   shard_admit.c    whether a command belongs to this shard
+ *   shard_session.c  whether it may continue its session here
+ *   shard_grace.c    the ranges whose leases may not end yet
  *   shard_export.c   making a page; shard_import.c applies one
  *   shard_catalog.c  copying users, roles, tokens and the definitions of indexes
  *
@@ -13,6 +15,7 @@
  *   key     value
  *   's' 0   the map
  *   's' 1   the position
+ *   's' 2   the ranges of shard_grace.c
  */
 #ifndef RAFTKV_KV_SHARD_INTERNAL_H
 #define RAFTKV_KV_SHARD_INTERNAL_H
@@ -22,7 +25,7 @@
 #include "lib/kv/shard_page.h"
 #include "lib/kv/wire_internal.h"
 
-enum { SHARD_ROW_MAP = 0, SHARD_ROW_POSITION = 1 };
+enum { SHARD_ROW_MAP = 0, SHARD_ROW_POSITION = 1, SHARD_ROW_GRACES = 2 };
 enum {
     SHARD_GRACE_MS = 5000,   /* the time in which holders of leases find the owner */
     SHARD_RECHECK_MS = 1000, /* a lease that is due, but may not end yet, is put off by this much */
@@ -65,9 +68,29 @@ bool shard_has_history(struct draft *d, struct slice steps, kv_version version);
 /* Returns the first part of the range in which the cluster takes writes, or false if there is none. */
 bool shard_served_part(const struct shard_map *map, struct key_range range, struct key_range *part);
 bool shard_serves_range(const struct shard_map *map, struct key_range range);
-/* Returns whether a write with the new number `seq` may follow this state of its session. */
-bool shard_session_continues(const struct draft *d, const struct session *s, uint64_t seq);
+
+/* ---- shard_session.c ---- */
+
+enum session_tag { SESSION_BASED = 0x80, SESSION_FORKED = 0x81 };
+
+/* Returns whether a write that is no replay may follow this state of its session. */
+bool shard_session_continues(struct draft *d, const struct command *c, const struct session *s);
+/* Completes the state that a write leaves in its session. `before` is NULL if the write opens that. */
+void shard_session_follow(struct draft *d, const struct command *c, const struct session *before,
+                          struct session *next);
+/* Copies `batch_existed` as it was in the result. */
+void shard_session_result(const struct session *s, uint8_t out[BATCH_EXISTED_BYTES]);
+
+/* ---- shard_grace.c ---- */
+
+void shard_grace_begin(struct draft *d, struct key_range range);
 bool shard_lease_may_end(struct draft *d, struct slice home);
+
+/* ---- lease_rows.c ---- */
+
+/* Gives each of these leases a home on the side of the range's borders where its keys are, as far as one entry may.
+ * Returns false if one has keys on both sides. `ids` is as in struct shard_failure. */
+bool leases_rehome(struct draft *d, struct slice ids, struct key_range range);
 
 /* ---- shard_import.c, shard_catalog.c ---- */
 

@@ -13,7 +13,8 @@
  * present state after a page that is "current", which means that nothing was left for a later one. The source
  * thus holds no snapshot, and a page can end anywhere.
  *
- * A lease moves with its home, which is the first key that was attached to it.
+ * A lease moves with its home, which is the first key that was attached to it. If all its present keys are on
+ * the other side of a border, a source in format 4 makes one of them its home instead of cancelling the move.
  */
 #ifndef RAFTKV_KV_SHARD_PAGE_H
 #define RAFTKV_KV_SHARD_PAGE_H
@@ -61,12 +62,24 @@ struct shard_page_limits {
 };
 extern const struct shard_page_limits shard_page_limits_default;
 
+/* Why no page can be made. */
+enum { SHARD_FAILURE_LEASES = 128 };
+struct shard_failure {
+    enum move_outcome outcome; /* MOVE_OPEN: it can */
+    /* For MOVE_LEASE_SPANS: the ids of some leases that have a key across a border from their home, as u64. */
+    size_t leases_len;
+    uint8_t leases[SHARD_FAILURE_LEASES * sizeof(uint64_t)];
+};
+/* Returns the source's SHARD_CANCEL, which borrows from `failure`. */
+struct shard_step shard_failure_step(const struct shard_move *move,
+                                     const struct shard_failure *failure);
+
 /* Appends the page for a target for which shard_feeds holds. The buffer's limit must leave SHARD_PAGE_BYTES_MAX
- * for it. If the move cannot succeed, it sets `*failure` instead, which is otherwise MOVE_OPEN. Returns 0,
+ * for it. If the move cannot succeed, it says so in `*failure` instead. Returns 0,
  * ERR_FUTURE_VERSION if the target has pages from a later state, or an error from the base. */
 int state_shard_export(struct state *s, const struct shard_position *at,
                        const struct shard_page_limits *limits, struct buf *page,
-                       enum move_outcome *failure, struct err *err);
+                       struct shard_failure *failure, struct err *err);
 /* Appends a page without rows and sessions, which must fit. The simulator's scripted partner has no state to export. */
 void shard_page_append_empty(struct buf *out, kv_version version,
                              const struct shard_position *next);

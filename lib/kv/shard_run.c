@@ -194,13 +194,46 @@ static void follow_move(struct draft *d, const struct shard_move *before,
         h->crossings = 0;
     }
     if (before->state == MOVE_SEALED || before->state == MOVE_INCOMING)
-        h->grace_ms = d->now_ms + SHARD_GRACE_MS;
+        shard_grace_begin(d, shard_move_range(before));
     /* A memtable must not have both an imported row and an event of the same key. */
     d->ends_memtable = before->state == MOVE_INCOMING || move->state == MOVE_INCOMING;
     if (before->state == MOVE_INCOMING && move->state == MOVE_IDLE)
         *at = (struct shard_position){.copied = at->copied, .whole = true}; /* for the operator */
     else if (before->state == MOVE_IDLE || move->state == MOVE_PURGING)
         memset(at, 0, sizeof(*at));
+}
+
+/* The former owner may have renewed any lease that an adoption brings, as after a promotion. */
+static void renew_adopted_leases(struct draft *d, const struct shard_move *before, bool forced)
+{
+    if (d->header.format < STATE_FORMAT_4 || (forced && before->state == MOVE_IDLE))
+        return;
+    d->header.renewed_ms = d->now_ms > 0 ? d->now_ms : 1;
+    shard_grace_begin(d, forced ? shard_move_range(before) : (struct key_range){nothing, nothing});
+}
+
+/* Checks the facts that a step was chosen for, beyond those that shard_take checks in every format. */
+static enum shard_refusal check_again(const struct state_header *h, const struct shard_move *move,
+                                      const struct shard_step *step)
+{
+    bool is_for_another = !digest_equal(step->partner, (struct digest){0}) &&
+                          !digest_equal(step->partner, move->partner);
+    switch (h->format >= STATE_FORMAT_4 && !h->detached ? step->kind : SHARD_NO_STEP) {
+    case SHARD_OFFER: return h->lacks_users ? SHARD_BUSY : SHARD_TAKEN;
+    case SHARD_SEAL: return h->crossings > 0 && !move->forced ? SHARD_LATE : SHARD_TAKEN;
+    case SHARD_CANCEL:
+    case SHARD_IMPORT: return is_for_another ? SHARD_LATE : SHARD_TAKEN;
+    default: return SHARD_TAKEN;
+    }
+}
+
+/* Returns whether the move goes on, because none of the leases that were to end it has keys on both sides. */
+static bool spares_move(struct draft *d, const struct shard_move *move,
+                        const struct shard_step *step)
+{
+    return d->header.format >= STATE_FORMAT_4 && d->header.giving && step->kind == SHARD_CANCEL &&
+           step->outcome == MOVE_LEASE_SPANS && step->data.len > 0 &&
+           leases_rehome(d, step->data, shard_move_range(move));
 }
 
 static enum shard_refusal run_step(struct draft *d, struct shard_map *map,
@@ -218,8 +251,10 @@ static enum shard_refusal run_step(struct draft *d, struct shard_map *map,
     if (step->kind == SHARD_ADOPT && step->forced && !founds &&
         (d->header.catalog == 0 || (before.state == MOVE_INCOMING && !at->current)))
         return SHARD_BUSY;
-    enum shard_refusal refusal = shard_take(map, step, at->sealed, &version);
-    if (refusal != SHARD_TAKEN)
+    enum shard_refusal refusal = check_again(&d->header, &before, step);
+    if (refusal == SHARD_TAKEN)
+        refusal = shard_take(map, step, at->sealed, &version);
+    if (refusal != SHARD_TAKEN || spares_move(d, &before, step))
         return refusal;
     if (step->kind == SHARD_IMPORT || d->header.giving)
         d->header.shared = index;
@@ -240,6 +275,8 @@ static enum shard_refusal run_step(struct draft *d, struct shard_map *map,
     }
     if (map->move.state != before.state || step->kind == SHARD_ADOPT)
         follow_move(d, &before, &map->move, at);
+    if (step->kind == SHARD_ADOPT)
+        renew_adopted_leases(d, &before, step->forced);
     map_store(d, map);
     return SHARD_TAKEN;
 }

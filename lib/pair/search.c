@@ -3,8 +3,8 @@
  * A cluster's data is the number of writes that it has, and its sessions are those of the first so many writes.
  *
  * Each direction of the link holds one message, and each cluster one proposed step. Using either does not remove
- * it, and nothing forces its use or its replacement, so it may be lost, repeated, and of any age. A step is derived
- * from the present side: one from an older side would name an older revision, as a step does that has waited.
+ * it, and nothing forces its use or its replacement, so it may be lost, repeated, and of any age. A new leader may not
+ * have applied its cluster's last step, so a cluster also derives steps from the side that it had before that.
  */
 #include <stdio.h>
 #include <string.h>
@@ -36,7 +36,7 @@ struct proposal {
 };
 
 struct cluster {
-    struct side side;
+    struct side side, outdated;
     uint8_t writes, sessions;
     uint8_t keeps_from; /* the version of its last OFFER or STOP, which disowns older copies */
     uint8_t forced;     /* it has been promoted */
@@ -98,6 +98,7 @@ static bool take(struct situation *s, int me, const struct proposal *p)
         c->writes = p->page.writes;
     }
     c->forced |= p->kind == MIRROR_PROMOTE;
+    c->outdated = c->side;
     c->side = shrink(&side);
     return true;
 }
@@ -154,14 +155,26 @@ static bool move_send(struct situation *s, int me)
     return true;
 }
 
+static struct proposal derive(const struct side *own, const struct side *heard, int me)
+{
+    const struct mirror_side mine = expand(own, me), theirs = expand(heard, !me);
+    const struct mirror_step step = mirror_next(ids[me], &mine, ids[!me], &theirs);
+    return (struct proposal){(uint8_t)step.kind, (uint8_t)step.revision,
+                             .parted = (uint8_t)step.parted};
+}
+
 static bool move_decide(struct situation *s, int me)
 {
     struct cluster *c = &s->clusters[me];
-    const struct mirror_side mine = expand(&c->side, me), theirs = expand(&c->heard, !me);
-    const struct mirror_step step = mirror_next(ids[me], &mine, ids[!me], &theirs);
-    return step.kind != MIRROR_NO_STEP &&
-           propose(c, (struct proposal){(uint8_t)step.kind, (uint8_t)step.revision,
-                                        .parted = (uint8_t)step.parted});
+    const struct proposal p = derive(&c->side, &c->heard, me);
+    return p.kind != MIRROR_NO_STEP && propose(c, p);
+}
+
+static bool move_decide_outdated(struct situation *s, int me)
+{
+    const struct cluster *c = &s->clusters[me];
+    const struct proposal p = derive(&c->outdated, &c->heard, me);
+    return p.kind != MIRROR_NO_STEP && take(s, me, &p);
 }
 
 static bool move_time_out(struct situation *s, int me)
@@ -209,6 +222,7 @@ static const struct move {
     {"is promoted", move_promote, PAIR_PROMOTES},
     {"sends its side", move_send, PAIR_BUDGETS},
     {"derives a step from the last message", move_decide, PAIR_BUDGETS},
+    {"commits a step that follows from its outdated side", move_decide_outdated, PAIR_BUDGETS},
     {"proposes to thaw", move_time_out, PAIR_BUDGETS},
     {"answers the last message with a page", move_export, PAIR_BUDGETS},
     {"commits the proposed step", move_commit, PAIR_BUDGETS},

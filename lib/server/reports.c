@@ -79,6 +79,12 @@ static void finish_health(struct server *s, struct api_call *call, const struct 
         buf_append_byte(&problems, '\0');
         health.status = health.serves ? "degraded" : health.status;
     }
+    if (shards_have_orphan(s)) {
+        buf_append_str(&problems, "a range of keys has no owner; raftkv-ctl doctor names it");
+        buf_append_byte(&problems, '\0');
+        health.status = "unavailable";
+        health.serves = false;
+    }
     health.problems = slice_of(problems.data, problems.len);
     api_finish(call, &(struct api_response){.health = &health});
     buf_release(&problems);

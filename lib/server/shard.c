@@ -127,7 +127,7 @@ void shards_take_map(struct shards *h, const struct shard_map *map)
         h->watch = (struct shard_watch){.since_us = now_us};
     else if (move->state == before.state)
         return;
-    h->watch.sealed_us = now_us;
+    h->watch.sealed_us = h->state_us = now_us;
     log_info("move", "id=%" PRIu64 " role=%s state=%s outcome=%s partner=%s", move->id,
              move->gives ? "source" : "target", move_state_names[move->state],
              move_outcome_names[move->outcome], hex128(move->partner, partner));
@@ -170,14 +170,14 @@ static void release_side(void *read)
     mem_free(read);
 }
 
-void shards_read(struct server *s, struct api_call *call,
+void shards_read(struct server *s, struct api_call *call, enum api_consistency consistency,
                  void (*respond)(struct kv_read *r, struct api_response *response))
 {
     static const struct read_kind kind = {evaluate_side, respond_side, release_side,
                                           .any_role = true};
     struct side_read *read = mem_zalloc(sizeof(*read));
     read->respond = respond;
-    call->request.read = (struct api_read_options){.consistency = API_STALE};
+    call->request.read = (struct api_read_options){.consistency = consistency};
     kv_read_submit(s, call, &kind, read);
 }
 
@@ -198,7 +198,7 @@ static void load(struct shards *h, uint64_t now_us)
         return;
     const struct api_call call = shards_own_call(h, API_SHARDS, loaded);
     h->loading = true;
-    shards_read(h->server, mem_dup(&call, sizeof(call)), NULL);
+    shards_read(h->server, mem_dup(&call, sizeof(call)), API_STALE, NULL);
 }
 
 /* ---- steps ---- */
@@ -311,6 +311,8 @@ void shards_turn(struct server *s, uint64_t now_us)
         h->term = term;
         h->watch = (struct shard_watch){.since_us = now_us, .sealed_us = now_us};
         h->announced = 0;
+        for (struct shard_peer *p = h->peers; p < h->peers + SHARD_CLUSTERS_MAX; p++)
+            p->orphan.epoch = 0;
         h->due = true;
     }
     if (h->map->revision < header->shard_revision) {

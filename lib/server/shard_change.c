@@ -40,7 +40,7 @@ static void respond(struct kv_read *r, struct api_response *response)
 
 void shards_serve(struct server *s, struct api_call *call)
 {
-    shards_read(s, call, respond);
+    shards_read(s, call, API_STALE, respond);
 }
 
 /* ---- TLS ---- */

@@ -8,6 +8,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/kv/shard_orphan.h"
 #include "lib/net/url.h"
 #include "lib/server/shard_internal.h"
 
@@ -29,6 +30,7 @@ struct exchange {
     struct side_copy mine;
     struct shard_map *their_map;
     struct shard_message theirs, reply;
+    struct shard_failure failure; /* why this source cannot continue its move */
     uint64_t asked_us;
 };
 
@@ -63,9 +65,24 @@ static bool is_same_store(const struct shard_map *mine, const struct shard_messa
 
 /* ---- what another cluster says ---- */
 
-static void cancel(struct shards *h, const struct shard_map *map, enum move_outcome outcome)
+/* Returns whether it has proposed a step. Only a reply is known to be later than this cluster's own side. */
+static bool reclaim(struct shards *h, const struct exchange *x)
 {
-    shards_step(h, &(struct shard_step){SHARD_CANCEL, outcome, .id = map->move.id}, NULL, NULL);
+    char target[HEX128_BYTES];
+    struct buf data;
+    if (!x->peer)
+        return false;
+    buf_init(&data, SHARD_MAP_BYTES_MAX);
+    const struct shard_step step = shard_reclaim(x->mine.map, x->their_map, &data);
+    if (step.kind != SHARD_NO_STEP) {
+        log_warn("range reclaimed",
+                 "target=%s what=\"the target has dropped its copy, so this source takes the range "
+                 "back\"",
+                 hex128(x->theirs.cluster, target));
+        shards_step(h, &step, NULL, NULL);
+    }
+    buf_release(&data);
+    return step.kind != SHARD_NO_STEP;
 }
 
 /* A target that has got no page since the last seal was given up would miss the next one too. */
@@ -75,10 +92,11 @@ static bool may_seal(const struct shard_watch *w, uint64_t now_us)
 }
 
 /* Returns whether it has proposed a step. */
-static bool follow_partner(struct shards *h, const struct exchange *x, enum move_outcome failure)
+static bool follow_partner(struct shards *h, struct exchange *x)
 {
     const struct shard_side *mine = &x->mine.side, *theirs = &x->theirs.side;
-    const struct shard_step step = shard_next(mine, theirs);
+    struct shard_step step = shard_next(mine, theirs);
+    enum move_outcome *failure = &x->failure.outcome;
     bool offers = mine->map->move.state == MOVE_OFFERED || mine->map->move.state == MOVE_SEALED;
     bool feeds = shard_feeds(mine, theirs);
     uint64_t now_us = clock_now_us();
@@ -88,16 +106,15 @@ static bool follow_partner(struct shards *h, const struct exchange *x, enum move
     if (feeds) {
         h->watch.pages = x->theirs.position.pages;
         h->watch.since_us = now_us;
-        failure = failure != MOVE_OPEN ? failure : x->theirs.failure;
+        *failure = *failure != MOVE_OPEN ? *failure : x->theirs.failure;
     } else if (offers && now_us > h->watch.since_us + UNEXPECTED_US) {
-        failure = MOVE_UNEXPECTED;
+        *failure = MOVE_UNEXPECTED;
     }
-    if (failure != MOVE_OPEN)
-        cancel(h, mine->map, failure);
-    else if (step.kind != SHARD_NO_STEP && (step.kind != SHARD_SEAL || may_seal(&h->watch, now_us)))
-        shards_step(h, &step, NULL, NULL);
-    else
-        return false;
+    if (*failure != MOVE_OPEN)
+        step = shard_failure_step(&mine->map->move, &x->failure);
+    if (step.kind == SHARD_NO_STEP || (step.kind == SHARD_SEAL && !may_seal(&h->watch, now_us)))
+        return reclaim(h, x);
+    shards_step(h, &step, NULL, NULL);
     return true;
 }
 
@@ -119,7 +136,7 @@ static void learn(struct shards *h, struct exchange *x)
     }
 }
 
-static void hear(struct shards *h, struct exchange *x, enum move_outcome failure)
+static void hear(struct shards *h, struct exchange *x)
 {
     const struct shard_side *mine = &x->mine.side, *theirs = &x->theirs.side;
     struct shard_peer *peer = shards_peer(h, x->theirs.cluster);
@@ -135,7 +152,7 @@ static void hear(struct shards *h, struct exchange *x, enum move_outcome failure
     shards_wake(h, 0);
     if (h->steps > 0 || mine->map->revision < shards_header(h)->shard_revision)
         return;
-    if (!(is_partner(mine->map, x->theirs.cluster) && follow_partner(h, x, failure)) &&
+    if (!(is_partner(mine->map, x->theirs.cluster) && follow_partner(h, x)) &&
         is_same_store(mine->map, &x->theirs))
         learn(h, x);
 }
@@ -148,7 +165,7 @@ static int append_data(struct exchange *x, struct state *state, struct buf *out,
         return state_shard_catalog(
             state, x->theirs.wants_whole_catalog ? 0 : x->theirs.side.catalog, out, err);
     return state_shard_export(state, &x->theirs.position, &shard_page_limits_default, out,
-                              &x->reply.failure, err);
+                              &x->failure, err);
 }
 
 /* The data is the end of the message, so it is made in place. The target of a move gets a page after each catalog,
@@ -164,7 +181,7 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
     bool feeds = shard_feeds(mine, theirs) && !(lags && x->theirs.kind != SHARD_CATALOG);
     x->reply.side = *mine;
     x->reply.position = x->mine.position;
-    x->reply.failure = MOVE_OPEN;
+    x->failure.outcome = MOVE_OPEN;
     x->reply.kind = feeds ? SHARD_IMPORT : lags ? SHARD_CATALOG : SHARD_NO_STEP;
     shard_message_append(&r->body, &x->reply);
     return x->reply.kind != SHARD_NO_STEP ? append_data(x, state, &r->body, err) : 0;
@@ -181,7 +198,7 @@ static void respond(struct kv_read *r, struct api_response *response)
     if (peer && x->their_map->revision > 0 && shard_feeds(&x->theirs.side, &x->mine.side) &&
         move->state == MOVE_SEALED && x->mine.side.sealed != move->sealed)
         peer->ask_us = 0;
-    hear(h, x, x->reply.failure);
+    hear(h, x);
     response->page = &r->body;
 }
 
@@ -267,15 +284,18 @@ static void take_data(struct exchange *x)
     bool waits =
         m->kind == SHARD_IMPORT && at->current &&
         (m->side.map->move.state == MOVE_OFFERED || at->sealed == m->side.map->move.sealed);
+    bool late = m->kind == SHARD_IMPORT &&
+                !shard_feeds(&m->side, &(struct shard_side){.map = p->shards->map});
     p->got = m->kind;
-    if (m->data.len == 0 || (waits && m->side.map->move.state == MOVE_SEALED))
+    if (m->data.len == 0 || late || (waits && m->side.map->move.state == MOVE_SEALED))
         return;
     if (!waits)
         p->ask_us = 0;
     p->asking = true;
     shards_step(p->shards,
-                &(struct shard_step){m->kind, .id = x->mine.map->move.id, .data = m->data}, stored,
-                p);
+                &(struct shard_step){m->kind, .id = x->mine.map->move.id, .partner = p->id,
+                                     .data = m->data},
+                stored, p);
 }
 
 static void take_reply(struct exchange *x, struct slice body)
@@ -290,7 +310,8 @@ static void take_reply(struct exchange *x, struct slice body)
         if (is_partner(p->shards->map, p->id))
             p->shards->watch.trouble[0] = '\0';
         p->hinted = false;
-        hear(p->shards, x, MOVE_OPEN);
+        shards_note_orphan(p, x->mine.map, x->their_map);
+        hear(p->shards, x);
         take_data(x);
     } else if (p->hinted || m->leader.len == 0) {
         failed(p, "the node there is not the leader of its cluster");
@@ -362,6 +383,7 @@ static void send_side(void *server, struct api_call *call, struct api_response *
     struct buf body;
     if (!known || s->shards->term == 0) {
         p->asking = false;
+        shards_wake(s->shards, p->ask_us);
         exchange_free(x);
         return;
     }
@@ -386,6 +408,7 @@ static void send_side(void *server, struct api_call *call, struct api_response *
     buf_release(&body);
 }
 
+/* The read is linearizable, because a new leader may not have applied the pages that its cluster has reported. */
 void shards_ask(struct shards *h, uint64_t now_us)
 {
     for (uint32_t i = 0; i < h->map->cluster_count; i++) {
@@ -399,7 +422,7 @@ void shards_ask(struct shards *h, uint64_t now_us)
             x->peer = p;
             p->asking = true;
             p->ask_us = now_us + (is_partner(h->map, id) ? PAUSE_MOVE_US : PAUSE_US);
-            shards_read(h->server, &x->call, keep_side);
+            shards_read(h->server, &x->call, API_LINEARIZABLE, keep_side);
             shards_wake(h, 0); /* the replica has had its turn in this iteration */
         }
         shards_wake(h, p->ask_us);

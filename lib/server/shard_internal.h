@@ -4,6 +4,7 @@
  *
  *   shard.c           the copy of the map, the proposal of steps, and what is due in each loop iteration
  *   shard_exchange.c  the messages between the leaders
+ *   shard_orphan.c    ranges that stay without an owner
  *   shard_change.c    the status, and the steps that an operator asks for
  *   shard_route.c     which shard a call belongs to
  *   shard_trip.c      taking a request to the owner of a key
@@ -40,6 +41,12 @@ struct shard_peer {
     uint64_t warn_us;         /* no failure is logged before this time */
     uint32_t timeout_ms;
     kv_version catalog; /* the last that it has reported */
+    /* What shard_orphan_epoch has said of its replies from `first_us` to `last_us`. */
+    struct {
+        kv_version epoch;
+        uint64_t first_us, last_us;
+        uint64_t revision; /* of this cluster's map at the last one */
+    } orphan;
 };
 
 /* What a leader has learned about its cluster's present move. */
@@ -58,6 +65,7 @@ struct shards {
     uint64_t timer_us;
     bool due; /* the timer has fired, and the leader's work is done at the end of the iteration */
     struct shard_map *map; /* as this node has last read it */
+    uint64_t state_us;     /* when it first saw the present state of the move */
     bool loading;
     uint64_t load_us;
     struct shard_peer peers[SHARD_CLUSTERS_MAX];
@@ -106,13 +114,18 @@ struct side_copy {
     struct shard_position position;
 };
 int side_copy_read(struct side_copy *copy, struct state *state, struct err *err);
-/* Reads the side from this node's state, and then calls `respond`, for which r->query is a struct side_copy. */
-void shards_read(struct server *s, struct api_call *call,
+/* Reads the side, and then calls `respond`, for which r->query is a struct side_copy. */
+void shards_read(struct server *s, struct api_call *call, enum api_consistency consistency,
                  void (*respond)(struct kv_read *r, struct api_response *response));
 
 /* ---- shard_exchange.c ---- */
 
 void shards_ask(struct shards *h, uint64_t now_us); /* sends the messages that are due */
+
+/* ---- shard_orphan.c ---- */
+
+void shards_note_orphan(struct shard_peer *p, const struct shard_map *mine,
+                        const struct shard_map *theirs);
 
 /* ---- shard_change.c ---- */
 

@@ -315,6 +315,10 @@ static void apply_anew(struct sim *s, const struct command *c, struct sim_sessio
     known->used_ms = now->time_ms;
     known->used = now->index;
     known->result = *out;
+    known->base =
+        s->model.now.header.format >= STATE_FORMAT_4 && out->status == ERR_PRECONDITION_FAILED
+            ? now->version
+            : out->version;
     if (out->status == ERR_AGAIN)
         known->result.status = SESSION_WAITS;
 }
@@ -343,7 +347,7 @@ static void apply_in_session(struct sim *s, const struct entry *e, const struct 
     bool too_late = c->has_since && c->since < h->forgotten;
     bool is_copy = known->used <= h->shared; /* another shard may have continued it */
     bool may_lack_writes = ((is_copy || h->giving) && c->seq > known->seq + 1) ||
-                           (is_copy && known->result.version < h->forgotten);
+                           (is_copy && known->base < h->forgotten);
     s->model.now.record = record;
     s->model.now.sessions_sum -= sim_session_sum(number, known);
     if (!known->lives && (c->seq > 1 || too_late)) {

@@ -140,6 +140,7 @@ struct sim_session {
     raft_index reopened; /* where such a request opened it again, which only format 2 allows */
     uint64_t seq, record;
     uint64_t used_ms;
+    kv_version base;            /* see lib/kv/shard_session.c */
     raft_index used;            /* the last entry that used it */
     struct sim_expected result; /* the result for sequence number `seq` */
 };

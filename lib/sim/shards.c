@@ -54,20 +54,21 @@ void sim_shard_encode(const struct sim *s, const struct sim_shard_step *step, st
     buf_init(&page, SIM_VALUE_BYTES);
     if (step->kind == SHARD_IMPORT)
         shard_page_append_empty(&page, step->version, &next);
-    const struct shard_step made = {.kind = step->kind,
-                                    .outcome = MOVE_CANCELLED,
-                                    .id =
-                                        step->kind == SHARD_EXPECT ? step->version : step->seen.id,
-                                    .sealed = step->seen.sealed,
-                                    .epoch = step->version,
-                                    .former_epoch = step->seen.epoch,
-                                    .self.lo = 1,
-                                    .store.lo = 1,
-                                    .partner.lo = 2,
-                                    .own_urls = slice_str("http://self"),
-                                    .urls = slice_str("http://partner"),
-                                    .start = sim_key(s->plan.border),
-                                    .data = slice_of(page.data, page.len)};
+    const struct shard_step made = {
+        .kind = step->kind,
+        .outcome = MOVE_CANCELLED,
+        .forced = step->kind == SHARD_OFFER, /* batches cross the border */
+        .id = step->kind == SHARD_EXPECT ? step->version : step->seen.id,
+        .sealed = step->seen.sealed,
+        .epoch = step->version,
+        .former_epoch = step->seen.epoch,
+        .self.lo = 1,
+        .store.lo = 1,
+        .partner.lo = 2,
+        .own_urls = slice_str("http://self"),
+        .urls = slice_str("http://partner"),
+        .start = sim_key(s->plan.border),
+        .data = slice_of(page.data, page.len)};
     ASSERT(shard_step_append(out, &made) == 0);
     buf_release(&page);
 }

@@ -303,7 +303,8 @@ static void new_request(struct trio *t, struct client *client)
     m.command.has_since = client->seq == 1;
     m.command.since = client->seq == 1 && owner ? owner->version : 0;
     const struct request q = {.command =
-                                  entry_alloc(RAFT_NORMAL, command_encoded_bytes(&m.command))};
+                                  entry_alloc(RAFT_NORMAL, command_encoded_bytes(&m.command)),
+                              .may_fork = !has_one_shard(&m.command)};
     command_encode(&m.command, q.command->data);
     buf_release(&m.payload);
     t->requests = array_grow(t->requests, t->request_count, sizeof(q));
@@ -325,7 +326,7 @@ static void client_send(struct trio *t, struct client *client)
         client->version = q->applied->version;
     }
     client->answered = status != ERR_MOVING && status != ERR_WRONG_SHARD;
-    if (status == ERR_SESSION_UNKNOWN || one_in(t, 12))
+    if (status == ERR_SESSION_UNKNOWN || one_in(t, 12) || (t->settings.mixed && q->may_fork))
         client->seq = 0;
 }
 

@@ -1,6 +1,7 @@
 /* What leaders do for moves, and the network between them. Messages and steps travel in their real encodings. */
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/shard_orphan.h"
 #include "lib/trio/trio_internal.h"
 
 static void deliver(struct trio *t, const struct parcel *p);
@@ -39,14 +40,16 @@ void trio_propose(struct trio *t, struct shard *s, const struct shard_step *step
     send_parcel(t, p);
 }
 
-static void count_step(struct trio *t, const struct shard_step *step)
+static void count_step(struct trio *t, const struct shard *s, const struct shard_step *step)
 {
     t->counts[TRIO_PAGES] += step->kind == SHARD_IMPORT;
     t->counts[TRIO_CATALOGS] += step->kind == SHARD_CATALOG;
     t->counts[TRIO_MOVES] += step->kind == SHARD_OPEN;
     t->counts[TRIO_THAWS] += step->kind == SHARD_THAW;
     t->counts[TRIO_DROPS] += step->kind == SHARD_DROP;
-    t->counts[TRIO_SPANS] += step->outcome == MOVE_LEASE_SPANS;
+    t->counts[TRIO_RECLAIMS] += step->kind == SHARD_ADOPT;
+    t->counts[s->map->move.outcome == MOVE_OPEN ? TRIO_REHOMES : TRIO_SPANS] +=
+        step->outcome == MOVE_LEASE_SPANS;
     t->counts[TRIO_TAKEN] += step->outcome == MOVE_LEASE_TAKEN;
     t->counts[TRIO_LOST] += step->outcome == MOVE_HISTORY_LOST;
 }
@@ -63,7 +66,7 @@ static void commit_step(struct trio *t, struct shard *s, struct slice bytes)
         trio_commit(t, s, (struct command){COMMAND_SHARD, .shard = bytes});
     enum shard_refusal refusal = r.batch_existed[0];
     if (r.status == 0) {
-        count_step(t, &step);
+        count_step(t, s, &step);
         t->counts[TRIO_RETURNS] += returns;
     }
     t->counts[TRIO_LATE_STEPS] += refusal == SHARD_LATE;
@@ -75,7 +78,7 @@ static void commit_step(struct trio *t, struct shard *s, struct slice bytes)
         s->wants_whole_catalog = refusal == SHARD_BAD_DATA;
     else if (refusal == SHARD_LEASE_TAKEN)
         s->failure = MOVE_LEASE_TAKEN;
-    else if (refusal == SHARD_BAD_DATA)
+    else if (refusal == SHARD_BAD_DATA && step.kind != SHARD_ADOPT) /* that one may be late */
         trio_fail(t, "%s cannot use the data of a step %s", s->name, shard_step_names[step.kind]);
 }
 
@@ -107,12 +110,24 @@ void trio_poll(struct trio *t, struct shard *from, struct shard *to)
         trio_propose(t, from, &(struct shard_step){.kind = SHARD_PURGE});
     const struct shard_message m = message_of(t, from);
     if (from->map->revision > 0)
-        send_message(t, (struct parcel){PARCEL_REQUEST, from, .to = to}, &m);
+        send_message(t, (struct parcel){PARCEL_REQUEST, from, to, .revision = from->map->revision},
+                     &m);
 }
 
-static void cancel(struct trio *t, struct shard *s, enum move_outcome outcome)
+static void cancel(struct trio *t, struct shard *s, const struct shard_failure *failure)
 {
-    trio_propose(t, s, &(struct shard_step){SHARD_CANCEL, outcome, .id = s->map->move.id});
+    const struct shard_step step = shard_failure_step(&s->map->move, failure);
+    trio_propose(t, s, &step);
+}
+
+static void reclaim(struct trio *t, struct shard *s, const struct shard_map *theirs)
+{
+    struct buf data;
+    buf_init(&data, SHARD_MAP_BYTES_MAX);
+    const struct shard_step step = shard_reclaim(s->map, theirs, &data);
+    if (step.kind != SHARD_NO_STEP)
+        trio_propose(t, s, &step);
+    buf_release(&data);
 }
 
 static void learn(struct trio *t, struct shard *s, const struct shard_map *theirs)
@@ -127,6 +142,13 @@ static void learn(struct trio *t, struct shard *s, const struct shard_map *their
     mem_free(merged);
 }
 
+/* A new leader of version 0.2.0 can do this instead of opening. */
+static void drop_given_range(struct trio *t, struct shard *s, struct shard_step step)
+{
+    step.kind = SHARD_DROP;
+    trio_propose(t, s, &step);
+}
+
 static void react(struct trio *t, struct shard *s, const struct shard_message *theirs)
 {
     const struct shard_message mine = message_of(t, s);
@@ -135,7 +157,10 @@ static void react(struct trio *t, struct shard *s, const struct shard_message *t
     if (feeds)
         s->target_version = shard_position_version(&theirs->position);
     if (feeds && theirs->failure != MOVE_OPEN)
-        cancel(t, s, theirs->failure);
+        cancel(t, s, &(struct shard_failure){.outcome = theirs->failure});
+    else if (step.kind == SHARD_OPEN && t->settings.mixed && t->settings.fault_percent > 0 &&
+             one_in(t, 3))
+        drop_given_range(t, s, step);
     else if (step.kind != SHARD_NO_STEP)
         trio_propose(t, s, &step);
     if (s->map->revision > 0 && theirs->side.map->revision > 0)
@@ -146,7 +171,7 @@ static void answer(struct trio *t, const struct parcel *p, const struct shard_me
 {
     struct shard *s = p->to;
     struct shard_message reply = message_of(t, s);
-    enum move_outcome failure = MOVE_OPEN;
+    struct shard_failure failure = {.outcome = MOVE_OPEN};
     struct buf data;
     struct err err;
     buf_init(&data, TEXT_BYTES_MAX);
@@ -162,10 +187,10 @@ static void answer(struct trio *t, const struct parcel *p, const struct shard_me
         reply.kind = SHARD_IMPORT;
     }
     reply.data = bytes_of(&data);
-    if (failure != MOVE_OPEN)
-        cancel(t, s, failure);
+    if (failure.outcome != MOVE_OPEN)
+        cancel(t, s, &failure);
     else if (!t->violation[0])
-        send_message(t, (struct parcel){PARCEL_REPLY, s, .to = p->from}, &reply);
+        send_message(t, (struct parcel){PARCEL_REPLY, s, p->from, .revision = p->revision}, &reply);
     buf_release(&data);
 }
 
@@ -176,10 +201,14 @@ static void receive(struct trio *t, const struct parcel *p)
     ASSERT(shard_message_decode(bytes_of(&p->bytes), &m, map));
     const struct shard_message mine = message_of(t, p->to);
     if (m.kind == SHARD_CATALOG || (m.kind == SHARD_IMPORT && shard_feeds(&m.side, &mine.side)))
-        trio_propose(t, p->to, &(struct shard_step){m.kind, .id = map->move.id, .data = m.data});
+        trio_propose(
+            t, p->to,
+            &(struct shard_step){m.kind, .id = map->move.id, .partner = m.cluster, .data = m.data});
     react(t, p->to, &m);
     if (p->kind == PARCEL_REQUEST)
         answer(t, p, &m);
+    else if (p->revision == p->to->map->revision)
+        reclaim(t, p->to, map);
     mem_free(map);
 }
 

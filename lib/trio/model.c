@@ -12,7 +12,7 @@
 #include "lib/kv/lease.h"
 #include "lib/trio/trio_internal.h"
 
-enum { ALL = 1 << 20, NAME_BYTES = 3, LONG_KEY = 7 };
+enum { ALL = 1 << 20, NAME_BYTES = 3, LONG_KEY = 7, SPARED_MS = 5000 };
 
 /* ---- keys ---- */
 
@@ -129,7 +129,13 @@ static void count_key(void *count, struct slice key)
     ++*(uint32_t *)count;
 }
 
-/* Only a client's write can make a lease, or give it another home. */
+static void set_home(struct model_lease *l, struct slice home)
+{
+    l->spared_ms = slice_compare(l->home, home) == 0 ? l->spared_ms : 0;
+    l->home = home;
+}
+
+/* Only a client's write can make a lease. A source can also make one of its keys its home. */
 static void follow_lease(struct trio *t, struct shard *s, const struct lease *found, bool written)
 {
     struct model_lease *l = lease_at(t, s, found->id);
@@ -148,10 +154,11 @@ static void follow_lease(struct trio *t, struct shard *s, const struct lease *fo
     if (!l && written) {
         ASSERT(t->lease_count < LEASES_SPACE);
         l = &t->leases[t->lease_count++];
-        *l = (struct model_lease){found->id, found->ttl_ms, t->now_ms, s, home};
+        *l = (struct model_lease){found->id, found->ttl_ms, t->now_ms, s, .home = home};
     }
-    if (l && written)
-        l->home = home;
+    if (l && (written || (s->map->move.gives && home.len > 0 &&
+                          change_at(key_named(t, home), UINT64_MAX)->lease == l->id)))
+        set_home(l, home);
     for (const struct model_key *key = t->keys; key < t->keys + t->settings.keys; key++)
         attached +=
             key->changes[key->count - 1].lease == found->id && shard_owns(s->map, name_of(key));
@@ -182,6 +189,9 @@ static void follow_leases(struct trio *t, struct shard *s, const struct command 
             trio_fail(t, "lease %" PRIu64 " ends early, or is lost, at %s", l->id, s->name);
         if (!shard_serves(s->map, l->home))
             trio_fail(t, "lease %" PRIu64 " ends at %s while its range is sealed", l->id, s->name);
+        if (!written && !t->settings.mixed && t->now_ms < l->spared_ms)
+            trio_fail(t, "lease %" PRIu64 " ends at %s before its holder can have found it", l->id,
+                      s->name);
         t->counts[TRIO_EXPIRIES] += !written && l->renewed_at != s;
         *l = t->leases[--t->lease_count];
     }
@@ -338,6 +348,9 @@ void trio_follow(struct trio *t, struct shard *s, const struct command *c,
     }
     if (map->move.state == MOVE_GIVEN && s->map->move.state == MOVE_SEALED)
         check_leases_stay_whole(t, s);
+    for (struct model_lease *l = t->leases; l < t->leases + t->lease_count; l++)
+        if (!shard_serves(s->map, l->home) && shard_serves(map, l->home))
+            l->spared_ms = t->now_ms + SPARED_MS;
     shard_map_copy(s->map, map);
     s->version = state_version(s->state);
     trace_entry(t, s, c, result);

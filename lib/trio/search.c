@@ -3,14 +3,15 @@
  * shard_map_learn. There are two keys, and a cluster's data is the version that it has of each.
  *
  * A cluster can act on the present side of another at any time. In addition, a side or a step can be kept, and then
- * be used any number of times at any later moment. Only the steps of a move's source use up a version.
+ * be used any number of times at any later moment. A cluster also decides from its own kept side, as a leader does
+ * that has not applied its whole log. Only the steps of a move's source use up a version.
  */
 #include <stdio.h>
 #include <string.h>
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
-#include "lib/kv/shard.h"
+#include "lib/kv/shard_orphan.h"
 #include "lib/pair/parts.h"
 #include "lib/trio/trio.h"
 
@@ -24,7 +25,8 @@ static const char *const borders[RANGES][2] = {
 
 struct cluster {
     uint32_t map; /* its number in the pool; 0: none */
-    uint8_t version, imported, sealed, spare;
+    uint8_t version, imported, sealed;
+    uint8_t forced; /* an operator has forced it to drop a copy */
     uint16_t rows[KEYS];
 };
 
@@ -128,27 +130,14 @@ static struct slice key_of(unsigned key)
 /* ---- steps ---- */
 
 /* Takes a step, and adds the effects that the state machine has. */
-static bool take(struct search *x, struct situation *s, struct step p)
+static bool apply(struct search *x, struct cluster *c, const struct shard_step *step)
 {
-    struct cluster *c = &s->clusters[p.at];
-    const struct shard_step step = {(enum shard_step_kind)p.kind,
-                                    p.kind == SHARD_CANCEL ? MOVE_CANCELLED : MOVE_OPEN,
-                                    .id = p.id,
-                                    .sealed = p.sealed,
-                                    .epoch = p.epoch,
-                                    .former_epoch = p.former_epoch,
-                                    .self = id_of(p.at),
-                                    .store = id_of(0),
-                                    .partner = id_of(p.partner),
-                                    .own_urls = slice_str("u"),
-                                    .urls = slice_str("u"),
-                                    .start = slice_str(borders[p.range][0]),
-                                    .end = slice_str(borders[p.range][1])};
+    const enum shard_step_kind kind = step->kind;
     const struct shard_map *map = side_of(x, c, x->mine).map;
     const enum move_state before = map->move.state;
-    kv_version version = (kv_version)c->version +
-                         (p.kind == SHARD_OFFER || p.kind == SHARD_SEAL || p.kind == SHARD_GIVE);
-    if (p.kind == SHARD_NO_STEP || shard_take(x->mine, &step, c->sealed, &version) != SHARD_TAKEN)
+    kv_version version =
+        (kv_version)c->version + (kind == SHARD_OFFER || kind == SHARD_SEAL || kind == SHARD_GIVE);
+    if (kind == SHARD_NO_STEP || shard_take(x->mine, step, c->sealed, &version) != SHARD_TAKEN)
         return false;
     c->version = (uint8_t)version;
     if (map->move.state != before)
@@ -162,12 +151,41 @@ static bool take(struct search *x, struct situation *s, struct step p)
     return true;
 }
 
+static bool take(struct search *x, struct situation *s, struct step p)
+{
+    const struct shard_step step = {(enum shard_step_kind)p.kind,
+                                    p.kind == SHARD_CANCEL ? MOVE_CANCELLED : MOVE_OPEN,
+                                    .id = p.id,
+                                    .sealed = p.sealed,
+                                    .epoch = p.epoch,
+                                    .former_epoch = p.former_epoch,
+                                    .self = id_of(p.at),
+                                    .store = id_of(0),
+                                    .partner = id_of(p.partner),
+                                    .own_urls = slice_str("u"),
+                                    .urls = slice_str("u"),
+                                    .start = slice_str(borders[p.range][0]),
+                                    .end = slice_str(borders[p.range][1])};
+    return apply(x, &s->clusters[p.at], &step);
+}
+
+/* The source decides from the side `own`, and from the present side of its target. */
+static bool reclaim(struct search *x, struct situation *s, uint8_t me, const struct cluster *own)
+{
+    const struct shard_move *move = &side_of(x, own, x->mine).map->move;
+    if (move->state != MOVE_GIVEN)
+        return false;
+    side_of(x, &s->clusters[move->partner.lo], x->theirs);
+    buf_clear(&x->encoded);
+    const struct shard_step step = shard_reclaim(x->mine, x->theirs, &x->encoded);
+    return apply(x, &s->clusters[me], &step);
+}
+
 /* Returns the operator's EXPECT, or the step that follows from the other's side. */
-static struct step derive(struct search *x, const struct situation *s, uint8_t me, uint8_t from,
+static struct step derive(struct search *x, const struct cluster *own, uint8_t me, uint8_t from,
                           const struct cluster *other, bool expects)
 {
-    const struct shard_side mine = side_of(x, &s->clusters[me], x->mine),
-                            theirs = side_of(x, other, x->theirs);
+    const struct shard_side mine = side_of(x, own, x->mine), theirs = side_of(x, other, x->theirs);
     const struct shard_move *move = &x->theirs->move;
     const struct shard_step next = shard_next(&mine, &theirs);
     if (!expects)
@@ -220,11 +238,14 @@ enum event_kind {
     OFFERS,
     THAWS,
     CANCELS,
+    FORCES,
+    RECLAIMS,
     KEEPS_SIDE,
     KEEPS_STEP,
     REPEATS,
     EXPECTS,
     STEPS,
+    STEPS_OUTDATED,
     IMPORTS,
     LEARNS,
     KINDS
@@ -239,11 +260,14 @@ static const struct {
     {"offers a range", CLUSTERS *RANGES, TRIO_OFFERS},
     {"thaws", 1, TRIO_TIMEOUTS},
     {"is told to cancel", 1, TRIO_CANCELS},
+    {"is forced to drop its copy", 1, TRIO_CANCELS},
+    {"takes a range back, by its present or its kept side", 2, TRIO_BUDGETS},
     {"sends a side that is kept", 1, TRIO_DELAYS},
     {"proposes a step that is kept", CLUSTERS, TRIO_DELAYS},
     {"commits the kept step", 1, TRIO_BUDGETS},
     {"is told to expect a range", CLUSTERS, TRIO_BUDGETS},
     {"takes the step that follows from a side", CLUSTERS, TRIO_BUDGETS},
+    {"takes the step that follows from its own kept side", CLUSTERS, TRIO_BUDGETS},
     {"imports a page", CLUSTERS, TRIO_BUDGETS},
     {"learns from a map", CLUSTERS, TRIO_BUDGETS},
 };
@@ -258,7 +282,7 @@ static bool happen(struct search *x, struct situation *s, uint8_t me, enum event
     const struct shard_move *move = &x->mine->move;
     if (c->map == 0 && kind != EXPECTS && (me > 0 || kind > OFFERS))
         return false;
-    if (kind <= CANCELS)
+    if (kind <= FORCES)
         side_of(x, c, x->mine);
     else if (kind >= KEEPS_STEP && kind != REPEATS && other->map == 0)
         return false;
@@ -274,16 +298,25 @@ static bool happen(struct search *x, struct situation *s, uint8_t me, enum event
         return take(x, s,
                     (struct step){kind == THAWS ? SHARD_THAW : SHARD_CANCEL, me,
                                   .id = (uint8_t)move->id, .sealed = (uint8_t)move->sealed});
+    case FORCES:
+        c->forced = true;
+        return c->sealed > 0 && apply(x, c,
+                                      &(struct shard_step){SHARD_CANCEL, MOVE_CANCELLED,
+                                                           .forced = true, .id = move->id});
+    case RECLAIMS:
+        return (n == 0 || s->kept_from == me) && reclaim(x, s, me, n == 0 ? c : &s->kept_side);
     case KEEPS_SIDE:
         s->kept_side = *c;
         s->kept_from = me;
         return true;
     case KEEPS_STEP:
-        s->kept_step = derive(x, s, me, from, other, false);
+        s->kept_step = derive(x, c, me, from, other, false);
         return s->kept_step.kind != SHARD_NO_STEP;
     case REPEATS: return s->kept_step.at == me && take(x, s, s->kept_step);
     case EXPECTS:
-    case STEPS: return take(x, s, derive(x, s, me, from, other, kind == EXPECTS));
+    case STEPS: return take(x, s, derive(x, c, me, from, other, kind == EXPECTS));
+    case STEPS_OUTDATED:
+        return s->kept_from == me && take(x, s, derive(x, &s->kept_side, me, from, other, false));
     case IMPORTS: return import(x, c, other);
     default: return learn(x, c, other);
     }
@@ -316,7 +349,8 @@ static const char *unsafe(struct search *x, const struct situation *s, bool sett
                                                    : NULL;
 }
 
-/* Lets fresh messages flow. An operator cancels what is left at a source, as the target does not expect it. */
+/* Lets fresh messages flow. An operator cancels what is left at a source, as the target does not expect it.
+ * Unless the operator has forced a target, no range may have to be taken back, which version 0.2.0 cannot do. */
 static const char *stuck(struct search *x, struct situation s)
 {
     bool changed = true;
@@ -331,7 +365,8 @@ static const char *stuck(struct search *x, struct situation s)
                                     theirs = side_of(x, &s.clusters[partner], x->theirs);
             bool unexpected = move.gives && !shard_feeds(&mine, &theirs);
             changed |= happen(x, &s, me, IMPORTS, partner) || happen(x, &s, me, STEPS, partner) ||
-                       (unexpected && happen(x, &s, me, CANCELS, 0));
+                       (unexpected && happen(x, &s, me, CANCELS, 0)) ||
+                       (s.clusters[partner].forced && happen(x, &s, me, RECLAIMS, 0));
         }
     }
     return unsafe(x, &s, true);

@@ -23,6 +23,8 @@
     X(RETURNS, "ranges that returned to their former owner")                                       \
     X(THAWS, "seals that were given up")                                                           \
     X(DROPS, "copies that were dropped")                                                           \
+    X(RECLAIMS, "ranges that their source took back")                                              \
+    X(REHOMES, "moves that gave a lease another home")                                             \
     X(SPANS, "moves that a lease across a border ended")                                           \
     X(TAKEN, "moves that the id of a lease ended")                                                 \
     X(LOST, "moves that a lost history ended")                                                     \

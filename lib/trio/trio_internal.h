@@ -58,12 +58,14 @@ struct shard {
 struct parcel {
     enum parcel_kind { PARCEL_REQUEST, PARCEL_REPLY, PARCEL_STEP } kind;
     struct shard *from, *to;
+    uint64_t revision; /* of the map in the request */
     struct buf bytes;
 };
 
 struct request {
     struct entry *command;       /* encoded */
     const struct shard *applied; /* NULL: nowhere yet */
+    bool may_fork; /* it can run in two shards, and format 3 then continues its session in both */
     struct apply_result result;
 };
 
@@ -96,6 +98,7 @@ struct model_lease {
     uint64_t renewed_ms; /* in true time */
     const struct shard *renewed_at;
     struct slice home;
+    uint64_t spared_ms; /* it must not end before this time, because its range was not served */
 };
 
 /* What differs between runs. */
@@ -107,6 +110,7 @@ struct settings {
     uint32_t lease_percent; /* of the calls that could use a lease */
     uint64_t keep_ms, keep_bytes, target_bytes;
     bool forgets_sessions, cancels;
+    bool mixed; /* some clusters use format 3, which gives fewer guarantees */
 };
 
 struct trio {

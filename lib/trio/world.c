@@ -112,7 +112,9 @@ static void act_as_operator(struct trio *t, struct shard *s)
     const struct shard_move move = s->map->move;
     if (!in_store(t, s))
         return;
-    if (one_in(t, 20))
+    if (t->settings.mixed && one_in(t, 20))
+        trio_commit(t, s, (struct command){.op = COMMAND_UPGRADE, .format = STATE_FORMAT_LATEST});
+    else if (one_in(t, 20))
         trio_propose(t, s, &(struct shard_step){SHARD_ADDRESS, .own_urls = slice_str(s->name)});
     else if (move.state == MOVE_IDLE)
         begin_any_move(t, s);
@@ -158,7 +160,8 @@ static void begin(struct trio *t)
         trio_shard_init(t, &t->shards[i]);
     }
     for (struct shard *s = t->shards; s < t->shards + SHARDS; s++) {
-        trio_commit(t, s, (struct command){.op = COMMAND_UPGRADE});
+        uint8_t format = t->settings.mixed && !one_in(t, 3) ? 0 : STATE_FORMAT_LATEST;
+        trio_commit(t, s, (struct command){.op = COMMAND_UPGRADE, .format = format});
         for (uint32_t n = ONE_OF(t, 0, 10); n > 0; n--)
             trio_change_users(t, s);
     }
@@ -247,6 +250,7 @@ bool trio_simulate(uint64_t seed, pair_tracer *trace, uint64_t counts[TRIO_COUNT
     t->trace = trace;
     t->counts = counts;
     t->violation = violation;
+    t->settings.mixed = seed % 4 == 3;
     prng_seed(&t->prng, seed);
     bool passed = pair_run_guarded(run, t, violation);
     mem_free(t);

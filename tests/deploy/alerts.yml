@@ -249,6 +249,16 @@ tests:
             exp_annotations: {summary: "raftkv-b was restored, retired or replaced, and serves no keys. Adopt it, or stop it."}
   - interval: 1m
     input_series:
+      - {series: 'raftkv_shard_range_without_owner{job="raftkv",instance="a"}', values: 0+0x19 1x20}
+    alert_rule_test:
+      - {alertname: RaftKVRangeWithoutOwner, eval_time: 19m}
+      - alertname: RaftKVRangeWithoutOwner
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {job: raftkv, severity: critical}
+            exp_annotations: {summary: "raftkv knows of a range of keys that no shard owns. Run raftkv-ctl doctor."}
+  - interval: 1m
+    input_series:
       - {series: 'raftkv_shard_lacks_users{job="raftkv",instance="a"}', values: 0+0x19 1x20}
     alert_rule_test:
       - {alertname: RaftKVShardLacksUsers, eval_time: 20m}

@@ -272,6 +272,13 @@ start_cluster() {
     wait_ready "${names[@]}"
 }
 
+upgrade_node() { # NAME: restarts it with the program under test
+    stop_node "$1"
+    sed -zi "1s|.*|$RAFTKV_BIN/raftkv-node|" "$(node_dir "$1")/command"
+    restart_node "$1"
+    wait_ready "$1"
+}
+
 process_stopped() {
     [[ $(<"/proc/$1/stat") =~ \)\ T ]]
 }

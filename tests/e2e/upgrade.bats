@@ -20,24 +20,20 @@ start_release() { # COMMIT
     NODE_PROGRAM=$old_node start_cluster 3
 }
 
-upgrade_node() { # NAME
-    stop_node "$1"
-    sed -zi "1s|.*|$RAFTKV_BIN/raftkv-node|" "$(node_dir "$1")/command"
-    restart_node "$1"
-    wait_ready "$1"
-}
-
-upgrade_is_refused_for() { # NAME
-    post node1 /upgrade '{}'
+upgrade_is_refused_for() { # NAME FORMAT
+    run -4 "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of "$1")" upgrade
+    assert_output --partial 'earlier release'
+    post node1 "/upgrade?format=$(($2 + 1))" '{}'
     refused 409 conflict not_applied
     holds '.error.message | contains($name + " runs an earlier release")' --arg name "$1"
+    (($2 == 2)) || return 0
     http POST node1 '/kv/old?add=1'
     refused 409 upgrade_pending not_applied
 }
 
 # Replaced one by one under load: no write fails, and what clients saw was linearizable.
-# Then the cluster is switched to format 3, still under load.
-upgrade_from() { # COMMIT
+# Then the cluster is switched to the latest format, still under load.
+upgrade_from() { # COMMIT FORMAT
     local name check
     start_release "$1"
     ctl put old 1
@@ -47,13 +43,15 @@ upgrade_from() { # COMMIT
     check=$!
     for name in node1 node2 node3; do
         await_acks 300
-        [ $name != node3 ] || upgrade_is_refused_for node3
+        [ $name != node3 ] || upgrade_is_refused_for node3 "$2"
         upgrade_node "$name"
         await_acks 300
     done
     http GET node1 /status
-    holds '.format == 2'
-    ctl upgrade
+    holds ".format == $2"
+    post node2 /upgrade '{}'
+    holds '.format == 3'
+    ctl upgrade | grep 'format 4'
     await_acks 300
     http POST node2 '/kv/old?add=1'
     holds '.value == "2" and .writes == 2 and .created < .version'
@@ -64,18 +62,22 @@ upgrade_from() { # COMMIT
     same_everywhere
 }
 
-@test "a rolling upgrade from 727ee6e, the last release, under load" {
-    upgrade_from 727ee6e
+@test "a rolling upgrade from ceb4eeb6, the last release, under load" {
+    upgrade_from ceb4eeb6 3
+}
+
+@test "a rolling upgrade from 727ee6e under load" {
+    upgrade_from 727ee6e 2
 }
 
 # bats test_tags=long
 @test "a rolling upgrade from c87eca1 under load" {
-    upgrade_from c87eca1
+    upgrade_from c87eca1 2
 }
 
-@test "a cluster with a founder of the last release stays in format 2, and one in format 3 refuses such a node" {
+founder_keeps_format() { # COMMIT FORMAT
     local list
-    build_release 727ee6e
+    build_release "$1"
     prepare_node node1
     prepare_node node2
     list=node1=$(url_of node1),node2=$(url_of node2)
@@ -83,8 +85,10 @@ upgrade_from() { # COMMIT
     NODE_PROGRAM=$old_node start_node node2 --cluster "$list"
     wait_ready node1 node2
     ctl put a 1
+    http GET node1 /status
+    holds ".format == $2"
     http GET node1 '/kv/a?at=now'
-    refused 409 upgrade_pending
+    (($2 > 2)) || refused 409 upgrade_pending
 
     start_node alone
     wait_ready alone
@@ -94,7 +98,15 @@ upgrade_from() { # COMMIT
     holds '.error.message | contains("runs an earlier release")'
 }
 
-@test "the switch to format 3 needs every member, and a snapshot then carries leases and history" {
+@test "a cluster with a founder of 727ee6e stays in format 2, and a later one refuses such a node" {
+    founder_keeps_format 727ee6e 2
+}
+
+@test "a cluster with a founder of ceb4eeb6 stays in format 3, and a later one refuses such a node" {
+    founder_keeps_format ceb4eeb6 3
+}
+
+@test "the switch from format 2 needs every member, and a snapshot then carries leases and history" {
     local away lease version
     start_cluster 3 --data-format 2 --trailing-entries 0
     away=$(followers | head -n 1)

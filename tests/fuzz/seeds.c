@@ -585,7 +585,7 @@ static void shards_seeds(struct buf *b)
     failed |= state_shard_catalog(p.source.state, 0, b, &err) != 0;
     seed_buf('c', b);
     failed |= state_shard_export(p.source.state, &m.position, &shard_page_limits_default, &page,
-                                 &m.failure, &err) != 0;
+                                 &(struct shard_failure){0}, &err) != 0;
     seed_buf('p', &page);
     buf_release(&page);
     kv_pair_release(&p);

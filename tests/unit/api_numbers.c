@@ -309,6 +309,10 @@ static const struct {
 
     {NAMED(SHARD_ROW_MAP), 0},
     {NAMED(SHARD_ROW_POSITION), 1},
+    {NAMED(SHARD_ROW_GRACES), 2},
+
+    {NAMED(SESSION_BASED), 0x80},
+    {NAMED(SESSION_FORKED), 0x81},
 
     {NAMED(TXN_FENCE), 0},
     {NAMED(TXN_IF), 1},

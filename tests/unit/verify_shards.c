@@ -53,12 +53,12 @@ static struct shard_position feed(struct site *from, struct site *to)
     static const struct shard_page_limits limits = {
         .bytes = 200000, .items = 32, .events = 64, .sessions = 2};
     struct shard_position at;
-    enum move_outcome failure;
+    struct shard_failure failure;
     struct buf page;
     buf_init(&page, SHARD_PAGE_BYTES_MAX);
     side_of(to, &at);
     must(state_shard_export(from->rig.state, &at, &limits, &page, &failure, NULL) == 0);
-    must(failure == MOVE_OPEN);
+    must(failure.outcome == MOVE_OPEN);
     take(to, (struct shard_step){.kind = SHARD_IMPORT,
                                  .id = move_of(to).id,
                                  .data = slice_of(page.data, page.len)});

@@ -135,6 +135,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has given away a range that its target does not serve yet. Run raftkv-ctl shard list."
+      - alert: RaftKVRangeWithoutOwner
+        expr: max by (job) (raftkv_shard_range_without_owner) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} knows of a range of keys that no shard owns. Run raftkv-ctl doctor."
       - alert: RaftKVShardDetached
         expr: max by (job) (raftkv_shard_detached) == 1
         for: 10m

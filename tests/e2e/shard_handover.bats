@@ -1,0 +1,129 @@
+#!/usr/bin/env bats
+# Ranges, locks and leases survive elections and losses at the moment of a hand-over.
+# shellcheck disable=SC2016,SC2030,SC2031,SC2154
+
+load helper
+load ctl_jobs
+load mirror
+load shard
+
+health_is() { [ "$(curl -s -o health.json -w '%{http_code}' "$(url_of "$1")/health")" = "$2" ]; }
+has_metric() { curl -sf "$(url_of "$1")/metrics" | grep -x "$2" >/dev/null; }
+commit_index() { curl -sf "$(url_of "$1")/node" | jq .index.commit; }
+add_fault() { curl -sf "$(url_of "$1")/faults" --json "$2" >/dev/null; }
+
+# Leaves a1 stopped, with the entry in its log that gives the keys from "m" on to b.
+crash_after_give() {
+    at a put pear 2
+    add_fault a1 '{"kind":"crash","point":"after-persist","step":"shard-give"}'
+    in_background move.out raftkv-ctl --endpoints "$(site_urls a)" shard move --start m --to "$(site_urls b)"
+    await eval '! node_runs a1'
+    kill "$job" 2>/dev/null || true
+}
+
+# wait_for_lock KEY QUERY: the reply goes to waiter.out
+wait_for_lock() {
+    in_background waiter.out curl -s -X PUT -H 'If-None-Match: *' -d waiter "$(url_of a1)/kv/$1?wait=2m&$2"
+    await has_metric a1 'raftkv_lock_waiters 1'
+}
+
+@test "a target that elects a leader just after the source has given the range opens it" {
+    start_site a 1 --enable-faults --data-format 3
+    start_site b 3 --enable-faults --data-format 3
+    wait_ready a1 b1 b2 b3
+    crash_after_give
+    for name in b1 b2 b3; do kill_node $name; done
+    restart_node a1
+    for name in b1 b2 b3; do
+        restart_node $name
+        await add_fault $name '{"kind":"fsync-delay","delay_ms":100}'
+    done
+    await shard_is a '.move.state == "idle"'
+    shard_is a '.move.outcome == "done"'
+    run -0 at ab get pear
+    assert_output 2
+}
+
+@test "a range without an owner fails /health, and returns to its source once the target says that it has dropped it" {
+    build_release ceb4eeb6
+    NODE_PROGRAM=$old_node start_site a 1 --enable-faults
+    start_site b 1
+    wait_ready a1 b1
+    crash_after_give
+    curl -sf -X DELETE "$(url_of b1)/moves/$(curl -sf "$(url_of b1)/shards" | jq .move.id)?force"
+    restart_node a1
+    await health_is b1 503
+    grep 'has no owner' health.json
+
+    stop_node b1
+    upgrade_node a1
+    await health_is a1 503
+    has_metric a1 'raftkv_shard_range_without_owner 1'
+
+    restart_node b1
+    await shard_is a '.move.state == "idle"'
+    health_is a1 200
+    await health_is b1 200
+    run -0 at a get pear
+    assert_output 2
+    move b --start m
+    run -0 at b get pear
+    assert_output 2
+}
+
+@test "a waiter gets its lock after a move has ended its session" {
+    start_site a 1 --data-format 3
+    start_site b 1
+    wait_ready a1 b1
+    move b --start t
+    at b backup --shard b.db
+    kill_node b1
+    restore c b.db
+    at ac shard adopt
+    at a put lock holder
+    wait_for_lock lock ttl=1m
+    at c shard move --start x --to "$(site_urls a)"
+    before=$(commit_index a1)
+    at a delete lock
+    await grep -q '"lease"' waiter.out
+    (($(commit_index a1) - before < 30))
+}
+
+@test "a waiter whose lock moves away from its lease is refused without retries" {
+    two_clusters
+    at a put pear-lock holder
+    wait_for_lock pear-lock "lease=$(at a lease grant 5m)"
+    move b --start m
+    before=$(commit_index a1)
+    ends_with 0
+    jq -e '.error | .code == "cross_shard" and .outcome == "not_applied" and (.retryable | not)' waiter.out
+    (($(commit_index a1) - before < 30))
+}
+
+@test "a lease does not run down while its restored shard is detached" {
+    start_site a 1
+    start_site b 1 --data-format 3
+    wait_ready a1 b1
+    move b --start m
+    lease=$(at a lease grant 10m pear)
+    at b backup --shard b.db
+    kill_node b1
+    restore c b.db
+    at a put --ttl 2s clock 1
+    await eval '! at a get clock'
+    began=$(date +%s%3N)
+    at ac shard adopt
+    left=$(at c -o json lease show "$lease" | jq .remaining_ms)
+    ((left + $(date +%s%3N) - began >= 600000))
+}
+
+@test "a lease moves with its only key although its first key was on the other side" {
+    two_clusters
+    lease=$(at a lease grant 5m)
+    at a put --lease "$lease" fig 1
+    at a put --lease "$lease" plum 1
+    at a delete fig
+    move b --start m
+    at a lease revoke "$lease"
+    run -1 at b get plum
+}
