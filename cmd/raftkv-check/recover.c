@@ -5,19 +5,30 @@
 #include "lib/verify/recover.h"
 
 #include "cmd/raftkv-check/aside.h"
+#include "lib/kv/jump.h"
 
 static const char *temp_dir, *to;
+static uint64_t above_version;
 
 static const struct opt options[] = {
     {"write", 0, OPT_STRING, &to, "NEWDIR",
      "create the first member of a new cluster from the newest directory", 0, 0, NULL, NULL},
+    {.name = "above-version",
+     .type = OPT_UINT,
+     .value = &above_version,
+     .argument = "N",
+     .help = "with --write: a version that the former cluster cannot have passed",
+     .max = JUMP_VERSION_MAX - 1,
+     .fallback = "by the clock"},
     ASIDE_OPTION(temp_dir),
 };
 
 static int look(const char *const *paths, size_t path_count, const char *scratch,
                 const struct finding_sink *sink, struct err *err)
 {
-    return verify_recover(paths, path_count, to, scratch, sink, err);
+    if (above_version > 0 && !to)
+        return err_set(err, ERR_USAGE, "--above-version can be used only with --write");
+    return verify_recover(paths, path_count, to, above_version, scratch, sink, err);
 }
 
 static int run(int operand_count, const char *const *operands)

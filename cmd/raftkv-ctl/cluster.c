@@ -420,6 +420,7 @@ const struct ctl_command node_command = {
 
 struct health {
     char status[64], leader[LIMIT_NAME_BYTES + 1], fault_tolerance[24];
+    char warning[ERR_TEXT_BYTES];
 };
 
 static int take_health(void *argument, const char *path, struct slice text)
@@ -433,6 +434,8 @@ static int take_health(void *argument, const char *path, struct slice text)
         snprintf(h->leader, sizeof(h->leader), "%.*s", len, from);
     else if (strcmp(path, "fault_tolerance") == 0)
         snprintf(h->fault_tolerance, sizeof(h->fault_tolerance), "%.*s", len, from);
+    else if (strcmp(path, "warnings[0]") == 0)
+        snprintf(h->warning, sizeof(h->warning), "%.*s", (int)text.len, from);
     return 0;
 }
 
@@ -451,6 +454,8 @@ static int check_health(struct ctl *c, size_t endpoint, struct table *t)
         return ctl_failed(c, code, &err, NULL);
     if (c->output == OUTPUT_JSON)
         ctl_print_body(c);
+    else if (h.warning[0])
+        ctl_note("%s: warning: %s (%s)", c->command->name, h.warning, c->reply.endpoint);
     if (c->reply.status == 200)
         return EXIT_DONE;
     ctl_note("%s: not healthy: %s (%s)", c->command->name, h.status, c->reply.endpoint);

@@ -6,10 +6,12 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 #include "lib/client/auth_options.h"
 #include "lib/client/tls_options.h"
+#include "lib/kv/jump.h"
 #include "lib/net/curl_usual.h"
 #include "lib/net/url.h"
 
@@ -18,6 +20,7 @@ enum { MARGIN = 1000 * 1000 * 1000 };
 
 static const char *target_address;
 static bool repeat;
+static uint64_t above_version;
 static struct tls_files source_files;
 static struct auth_login source_login = {.lead = "source-",
                                          .variable = "RAFTKV_SOURCE_PASSWORD",
@@ -42,6 +45,15 @@ static const struct opt options[] = {
         .type = OPT_ASK,
         .value = &repeat,
         .help = "continue an earlier import from SOURCE, and copy only the differences",
+    },
+    {
+        .name = "above-version",
+        .type = OPT_UINT,
+        .value = &above_version,
+        .argument = "N",
+        .help = "a version that no earlier target can have passed",
+        .max = JUMP_VERSION_MAX - 1,
+        .fallback = "by the clock",
     },
     SOURCE_FILE("source-ca", ca, "trust the authorities in this file for SOURCE"),
     SOURCE_FILE("source-cert", cert, "certificate to present to SOURCE"),
@@ -172,6 +184,11 @@ static int check_repeatable(struct import *im, const struct mark *mark)
                        "the source has passed revision %" PRIu64
                        ", at which the target begins; import into a new cluster",
                        mark->begins);
+    if (above_version >= mark->begins)
+        return err_set(&im->err, ERR_CONFLICT,
+                       "the target begins at version %" PRIu64
+                       ", which is not above --above-version; import into a new cluster",
+                       mark->begins);
     q.keys_only = true;
     q.min_mod_revision = im->mark_revision + 1;
     int code = import_first(im, &im->target, q, &kv);
@@ -202,13 +219,18 @@ static int check_target(struct import *im, struct mark *mark)
 
 /* ---- the steps ---- */
 
+/* The target of an earlier import may have served clients, so the source's revision is not enough. */
 static int advance(struct import *im, struct mark *mark)
 {
     char body[48];
-    mark->begins = ((uint64_t)im->revision / MARGIN + 2) * MARGIN;
+    kv_version revision = (uint64_t)im->revision, above = (revision / MARGIN + 2) * MARGIN - 1;
+    int code = jump_choose(clock_wall_ms(), revision, above > above_version ? above : above_version,
+                           &mark->begins, &im->err);
+    if (code != 0)
+        return code;
     snprintf(body, sizeof(body), "{\"version\":%" PRIu64 "}", mark->begins);
-    int code = client_change(im->c->client, CLIENT_POST, "/advance", slice_str(body), &im->c->reply,
-                             &im->err);
+    code = client_change(im->c->client, CLIENT_POST, "/advance", slice_str(body), &im->c->reply,
+                         &im->err);
     if (code != 0)
         err_prefix(&im->err, "the target");
     return code;

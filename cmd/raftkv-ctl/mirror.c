@@ -7,8 +7,9 @@
 #include <unistd.h>
 
 #include "lib/base/mem.h"
+#include "lib/kv/jump.h"
 
-enum { WAIT_MAX_MS = 7 * 24 * 60 * 60 * 1000 };
+enum { WAIT_MAX_MS = 7 * 24 * 60 * 60 * 1000, PROMOTION_BYTES = 64 };
 
 struct mirror_options mirror_options = {
     .to_login = {.lead = "to-", .variable = "RAFTKV_TO_PASSWORD", .prompt = "Target's password of"},
@@ -74,6 +75,15 @@ static const struct opt options[] = {
         .help = "with promote: accept the loss of writes without being asked",
     },
     {
+        .name = "above-version",
+        .type = OPT_UINT,
+        .value = &mirror_options.above_version,
+        .argument = "N",
+        .help = "with promote: a version that the source cannot have passed",
+        .max = JUMP_VERSION_MAX - 1,
+        .fallback = "by the clock",
+    },
+    {
         .name = "batches",
         .type = OPT_FLAG,
         .value = &mirror_options.batches,
@@ -83,9 +93,8 @@ static const struct opt options[] = {
 
 /* Requests a change, and prints the response if JSON is wanted. */
 static int change(struct ctl *c, const struct site *site, enum client_change how, const char *path,
-                  struct api_mirror *after, struct err *err)
+                  struct slice body, struct api_mirror *after, struct err *err)
 {
-    const struct slice body = how == CLIENT_POST ? slice_str("{}") : slice_of(NULL, 0);
     int code = client_change(site->client, how, path, body, &c->reply, err);
     code = mirror_decode(code, &c->reply, after, err);
     if (code == 0 && c->output == OUTPUT_JSON)
@@ -103,7 +112,8 @@ static int switch_roles(struct ctl *c, struct sites *s, struct err *err)
     struct api_mirror after;
     char id[HEX128_BYTES];
     int code = sites_choose(s, ROLE(SOURCE) | ROLE(SEALED), "a source", &source, err);
-    code = code ? code : change(c, source, CLIENT_POST, "/mirror/switch", &after, err);
+    code = code ? code
+                : change(c, source, CLIENT_POST, "/mirror/switch", slice_str("{}"), &after, err);
     if (code == 0 && c->output == OUTPUT_TEXT)
         printf("cluster %s at %s is now the primary, and cluster %s is its standby\n",
                hex128(after.side.partner, id), after.urls, source->id);
@@ -117,7 +127,8 @@ static int stop(struct ctl *c, struct sites *s, struct err *err)
     char id[HEX128_BYTES];
     int code =
         sites_choose(s, ROLE(SOURCE) | ROLE(SEALED) | ROLE(PROMOTED), "a source", &source, err);
-    code = code ? code : change(c, source, CLIENT_DELETE, "/mirror", &after, err);
+    code =
+        code ? code : change(c, source, CLIENT_DELETE, "/mirror", slice_of(NULL, 0), &after, err);
     if (code != 0)
         return code;
     hex128(source->mirror.side.partner, id);
@@ -180,7 +191,13 @@ static int promote(struct ctl *c, struct sites *s, struct err *err)
                        (const char *)standby->endpoints.data);
     code = check_source_is_gone(s, standby, err);
     code = code ? code : confirm(standby, err);
-    code = code ? code : change(c, standby, CLIENT_POST, "/mirror/promote", &after, err);
+    struct buf body;
+    buf_init(&body, PROMOTION_BYTES);
+    api_mirror_promotion_encode(mirror_options.above_version, &body);
+    code = code ? code
+                : change(c, standby, CLIENT_POST, "/mirror/promote", slice_of(body.data, body.len),
+                         &after, err);
+    buf_release(&body);
     if (code == 0 && c->output == OUTPUT_TEXT)
         printf("cluster %s is now the primary, with the writes up to version %" PRIu64 "\n",
                standby->id, after.side.parted);
@@ -213,6 +230,8 @@ static const char *flaw_of(const struct verb *verb)
         return "--to-password-file needs --to-user";
     if (o->yes && verb->run != promote)
         return "--yes can be used only with promote";
+    if (o->above_version > 0 && verb->run != promote)
+        return "--above-version can be used only with promote";
     return o->batches && verb->run != mirror_lost ? "--batches can be used only with lost" : NULL;
 }
 

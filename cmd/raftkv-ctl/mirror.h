@@ -20,7 +20,7 @@ enum { SITES_MAX = 4 };
 struct mirror_options {
     const char *to, *to_token_file, *source_urls, *standby_urls;
     struct auth_login to_login;
-    uint64_t wait_ms;
+    uint64_t wait_ms, above_version;
     bool yes, batches;
 };
 extern struct mirror_options mirror_options;

@@ -5,10 +5,12 @@
 
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
+#include "lib/kv/jump.h"
 #include "lib/store/backup.h"
 #include "lib/store/restore.h"
 
 static const char *data_dir;
+static uint64_t above_version;
 
 static const struct opt options[] = {
     {.name = "data-dir",
@@ -16,6 +18,13 @@ static const struct opt options[] = {
      .value = &data_dir,
      .argument = "DIR",
      .help = "data directory to create; it must be empty or not exist yet"},
+    {.name = "above-version",
+     .type = OPT_UINT,
+     .value = &above_version,
+     .argument = "N",
+     .help = "a version that the former cluster cannot have passed",
+     .max = JUMP_VERSION_MAX - 1,
+     .fallback = "by the clock"},
 };
 
 static const struct opt_set command = {
@@ -28,7 +37,7 @@ static const struct opt_set command = {
               "Exit codes:\n"
               "  0   the backup was restored\n"
               "  1   FILE does not exist\n"
-              "  2   usage error, or the directory already contains data\n"
+              "  2   usage error, the directory contains data, or --above-version is needed\n"
               "  4   another process is using the directory\n"
               "  7   the disk is full\n"
               "  70  FILE is damaged or is not a backup, or an I/O error occurred\n",
@@ -99,7 +108,7 @@ int restore_main(int argc, char **argv)
         return 0;
     }
     if (code == 0)
-        code = restore_state(file, data_dir, &restored, &err);
+        code = restore_state_above(file, data_dir, above_version, &restored, &err);
     if (code != 0) {
         fprintf(stderr, "raftkv-node: " RESTORE_COMMAND ": %s\n", err.text);
         return err_exit_status(code);

@@ -85,6 +85,10 @@ void encode_health(const struct http_exchange *x, const struct api_response *res
         json_quote(problem, out);
         at += problem.len + 1;
     }
+    if (h->warning) {
+        buf_append_str(out, "],\"warnings\":[");
+        json_quote(slice_str(h->warning), out);
+    }
     buf_append_str(out, "]}");
 }
 

@@ -47,6 +47,8 @@ static int decode_change(struct http_exchange *x, struct slice argument, struct 
         return code;
     if (q->mirror.kind == MIRROR_SEAL && q->timeout_ms == 0)
         q->timeout_ms = API_SWITCH_TIMEOUT_DEFAULT_MS;
+    if (q->mirror.kind == MIRROR_PROMOTE)
+        return api_mirror_promotion_decode(x->http->body, &q->mirror.above, err);
     return names_partner(q->mirror.kind) ? decode_partner(x, err)
                                          : api_empty_request_decode(x->http->body, err);
 }
@@ -120,4 +122,6 @@ void mirror_change_encode(const struct mirror_step *step, struct buf *body)
 {
     if (names_partner(step->kind))
         api_mirror_partner_encode(step, body);
+    else if (step->above > 0)
+        api_mirror_promotion_encode(step->above, body);
 }

@@ -4,6 +4,7 @@
 
 #include "lib/json/api_watch.h"
 #include "lib/json/json_internal.h"
+#include "lib/kv/jump.h"
 
 /* ---- writing ---- */
 
@@ -203,6 +204,31 @@ int api_mirror_partner_decode(struct slice body, struct mirror_step *step,
         json_reader_fail(&r, "urls", "must have the URL of at least one member");
     step->urls = slice_str(urls);
     json_read_bool(&r, "fixed", false, &step->fixed);
+    code = json_reader_end(&r, MEMBERS_EXACT);
+    json_decref(root);
+    return code;
+}
+
+int api_mirror_promotion_encode(kv_version above, struct buf *out)
+{
+    int code = above > 0 ? json_put_u64_after(out, "{\"above_version\":", above)
+                         : buf_append_byte(out, '{');
+    return code ? code : buf_append_byte(out, '}');
+}
+
+int api_mirror_promotion_decode(struct slice body, kv_version *above, struct err *err)
+{
+    json_t *root = NULL;
+    *above = 0;
+    int code =
+        json_parse_object(body.len > 0 ? body : slice_str("{}"), LIMIT_JSON_DEPTH, &root, err);
+    if (code < 0)
+        return code;
+    struct json_reader r;
+    json_reader_init(&r, root, err);
+    json_read_u64(&r, "above_version", false, above);
+    if (*above >= JUMP_VERSION_MAX)
+        json_reader_fail(&r, "above_version", "must be below 9000000000000000");
     code = json_reader_end(&r, MEMBERS_EXACT);
     json_decref(root);
     return code;

@@ -15,6 +15,10 @@ int api_mirror_partner_encode(const struct mirror_step *step, struct buf *out);
 int api_mirror_partner_decode(struct slice body, struct mirror_step *step,
                               char urls[MIRROR_URLS_BYTES], struct err *err);
 
+/* The body of POST /mirror/promote, which may be empty. `above` is 0 if it is not given. */
+int api_mirror_promotion_encode(kv_version above, struct buf *out);
+int api_mirror_promotion_decode(struct slice body, kv_version *above, struct err *err);
+
 /* To encode the response to GET /mirror/lost, call api_lost_begin, api_lost_event for each event, and
  * api_lost_end. */
 struct event;

@@ -116,7 +116,7 @@ int state_header_decode(struct slice in, struct state_header *h, struct err *err
     return 0;
 }
 
-void state_header_restore(struct state_header *h, raft_index begins)
+void state_header_restore(struct state_header *h, raft_index begins, uint64_t now_ms)
 {
     if (!state_upgraded(h))
         return;
@@ -129,4 +129,5 @@ void state_header_restore(struct state_header *h, raft_index begins)
     h->floor = h->forgotten = begins + h->shift;
     h->floor_bytes = h->open_bytes = h->history_bytes;
     h->open_version = 0;
+    h->renewed_ms = now_ms > 0 ? now_ms : 1;
 }

@@ -83,7 +83,7 @@ enum mirror_step_kind {
     MIRROR_FOLLOW = 1,  /* partner, urls, fixed; only in a cluster that has never had a key */
     MIRROR_OFFER = 2,   /* partner, urls, fixed */
     MIRROR_SEAL = 3,    /* begins a switch */
-    MIRROR_PROMOTE = 4, /* takes the keys without GIVE */
+    MIRROR_PROMOTE = 4, /* above; takes the keys without GIVE */
     MIRROR_STOP = 5,    /* a source, or a promoted cluster, forgets its partner */
     /* The leader decides on these. Each names the revision that it was decided for, and is refused at
      * any other, so that a late or repeated one has no effect. */
@@ -106,6 +106,8 @@ struct mirror_step {
     uint64_t revision;
     struct digest partner;
     kv_version parted;
+    /* In a request, the operator's bound. In the log, the versions continue above it; it is 0 there before format 4. */
+    kv_version above;
     struct slice urls; /* of the partner's members, separated by commas; see mirror_urls_valid */
     bool fixed;        /* an operator chose them, so MIRROR_ADDRESS never replaces them */
     struct slice page; /* see mirror_page.h */
@@ -131,6 +133,13 @@ bool mirror_feeds(const struct mirror_side *mine, const struct mirror_side *thei
  * sets `sessions_at` at MIRROR_SEAL.
  */
 bool mirror_take(struct mirror_side *side, const struct mirror_step *step);
+
+/*
+ * Turns a request for MIRROR_PROMOTE into the step that a cluster in this data format logs. `known` and the errors
+ * are as for jump_choose. `*wall_ms` is the present time, and becomes that of the entry.
+ */
+int mirror_plan_promotion(struct mirror_step *step, uint64_t format, kv_version known,
+                          uint64_t *wall_ms, struct err *err);
 
 /* A step is the payload of a COMMAND_MIRROR. Decoding is safe on any input, checks the syntax of a page too,
  * and borrows from `in`. */

@@ -3,6 +3,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/jump.h"
 #include "lib/kv/mirror_internal.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/wire_internal.h"
@@ -12,9 +13,10 @@ enum {
     RECORD_NUMBERS = 10,
     RECORD_BYTES = RECORD_NUMBERS * 8 + MIRROR_CURSOR_BYTES + MIRROR_URLS_BYTES,
 };
-/* A source that is cut off cannot use this many versions before it hears of a promotion, or it would have used
- * more than one in each microsecond. */
-#define PROMOTION_GAP (UINT64_C(1) << 32)
+/* A promotion whose step names no version jumps to the entry's time in microseconds, if that is below
+ * TIMED_JUMP_END, and by at least TIMED_JUMP_MIN. Format 3 has no other kind. */
+#define TIMED_JUMP_MIN (UINT64_C(1) << 32)
+#define TIMED_JUMP_END (UINT64_C(1) << 52)
 
 static const struct slice nothing = {NULL, 0};
 
@@ -122,29 +124,55 @@ static void resume(struct draft *d, raft_index index, kv_version least)
     d->version = index + h->shift;
 }
 
+static kv_version timed_jump(kv_version last, uint64_t wall_ms)
+{
+    kv_version least = last + TIMED_JUMP_MIN, clock = wall_ms * 1000;
+    return clock > least && clock < TIMED_JUMP_END ? clock : least;
+}
+
+/* In format 3 the entry's time, which nothing else uses, carries the version. The least jump of that format can
+ * itself overtake the clock, so it also serves as the bound that the next promotion then needs. */
+int mirror_plan_promotion(struct mirror_step *step, uint64_t format, kv_version known,
+                          uint64_t *wall_ms, struct err *err)
+{
+    bool timed = format < STATE_FORMAT_4;
+    kv_version begins;
+    int code =
+        jump_choose(*wall_ms, known, timed && step->above == 0 ? known : step->above, &begins, err);
+    if (code != 0)
+        return code;
+    if (timed && step->above > 0 && begins + 1000 > TIMED_JUMP_END)
+        return err_set(err, ERR_CONFLICT,
+                       "a bound this high needs data format 4; run 'raftkv-ctl upgrade'");
+    step->above = timed ? 0 : begins - 1;
+    if (timed)
+        *wall_ms = (begins + 999) / 1000;
+    return 0;
+}
+
 /* As after a restore, nothing that a client has kept from the source may match a later version. The source may
  * have renewed any lease, and applied any write of a session. */
-static void promote(struct draft *d, raft_index index)
+static void promote(struct draft *d, kv_version above, raft_index index)
 {
     struct state_header *h = &d->header;
-    kv_version last = h->held, least = last + PROMOTION_GAP, clock = d->wall_ms * 1000;
-    resume(d, index, clock > least && clock < UINT64_C(1) << 52 ? clock : least);
-    state_header_restore(h, index);
+    kv_version last = h->held;
+    resume(d, index, above > 0 ? above + 1 : timed_jump(last, d->wall_ms));
+    state_header_restore(h, index, d->now_ms);
     h->parted = last;
     h->rejoined = h->opened = d->version;
-    h->renewed_ms = d->now_ms > 0 ? d->now_ms : 1;
     sessions_clear(&d->state->sessions, state_active(d->state));
 }
 
 /* Nothing here can fail. */
-static void change_role(struct draft *d, struct mirror *m, enum mirror_step_kind kind,
+static void change_role(struct draft *d, struct mirror *m, const struct mirror_step *step,
                         raft_index index)
 {
+    const enum mirror_step_kind kind = step->kind;
     struct state_header *h = &d->header;
     const struct live_session *newest = TAILQ_LAST(&d->state->sessions.used, session_list);
     kv_version before = d->version;
     if (kind == MIRROR_PROMOTE)
-        promote(d, index);
+        promote(d, step->above, index);
     else if (!mirror_takes_writes(m->side.role))
         h->held = before;
     else if (h->held > 0)
@@ -170,6 +198,9 @@ static int run_step(struct draft *d, struct mirror *m, const struct mirror_step 
     enum mirror_role before = m->side.role;
     if (d->header.shard_revision > 0 || !mirror_take(&m->side, step))
         return ERR_CONFLICT;
+    /* A page may have been imported since the leader chose the version. */
+    if (step->above > 0 && (step->above < d->version || state_format(&d->header) < STATE_FORMAT_4))
+        return ERR_CONFLICT;
     if (step->kind == MIRROR_FOLLOW && before == MIRROR_NONE && !mirror_is_unused(d))
         return ERR_COMPACTED;
     if (d->code != 0)
@@ -180,7 +211,7 @@ static int run_step(struct draft *d, struct mirror *m, const struct mirror_step 
         m->fixed = step->fixed;
     }
     if (m->side.role != before)
-        change_role(d, m, step->kind, index);
+        change_role(d, m, step, index);
     return step->kind == MIRROR_IMPORT ? mirror_import(d, m, step->page, index) : 0;
 }
 

@@ -1,7 +1,7 @@
 /*
  * The encoding of a mirror's steps, pages and messages. Integers are little endian.
  *
- *     step    = kind u8, fixed u8, revision u64, partner u64 u64, parted u64, then the URLs or the page
+ *     step    = kind u8, fixed u8, revision u64, partner u64 u64, parted or above u64, then the URLs or the page
  *     page    = the numbers of struct page and the size of its items, each a u64; items; sessions
  *     item    = flags u8, key_len u16, value_len u32, version u64,
  *               [timestamp u64, lease u64, step u16] for a key, [created u64, writes u64] with ITEM_COUNTS,
@@ -270,7 +270,8 @@ bool mirror_urls_valid(struct slice urls)
 int mirror_step_append(struct buf *out, const struct mirror_step *step)
 {
     const uint8_t head[] = {(uint8_t)step->kind, step->fixed};
-    const uint64_t numbers[] = {step->revision, step->partner.hi, step->partner.lo, step->parted};
+    const uint64_t numbers[] = {step->revision, step->partner.hi, step->partner.lo,
+                                step->kind == MIRROR_PROMOTE ? step->above : step->parted};
     int code = buf_append(out, head, sizeof(head));
     code = code ? code : put_numbers(out, numbers, sizeof(numbers) / sizeof(numbers[0]));
     return code ? code : put_slice(out, step->kind == MIRROR_IMPORT ? step->page : step->urls);
@@ -284,11 +285,11 @@ bool mirror_step_decode(struct slice in, struct mirror_step *step)
     *step = (struct mirror_step){.kind = (enum mirror_step_kind)kind, .fixed = fixed};
     step->revision = reader_u64(&r);
     step->partner = read_id(&r);
-    step->parted = reader_u64(&r);
+    *(kind == MIRROR_PROMOTE ? &step->above : &step->parted) = reader_u64(&r);
     const struct slice tail = reader_bytes(&r, r.left);
     bool binds = kind == MIRROR_FOLLOW || kind == MIRROR_OFFER;
     if (r.failed || kind == MIRROR_NO_STEP || kind >= MIRROR_STEPS || fixed > binds ||
-        binds == digest_equal(step->partner, (struct digest){0}) ||
+        step->above > NUMBER_MAX || binds == digest_equal(step->partner, (struct digest){0}) ||
         (kind < MIRROR_THAW && step->revision > 0) || (kind != MIRROR_DEPOSE && step->parted > 0))
         return false;
     if (kind == MIRROR_IMPORT)

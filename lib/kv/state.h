@@ -131,8 +131,9 @@ uint64_t state_trim_due_ms(const struct state_header *h, uint64_t keep_ms, uint6
 /* Returns the version up to which a tick with this `standby_version` removes the rows of the journal. */
 kv_version state_journal_needless(const struct state_header *h, kv_version standby_version);
 /* Adjusts the header of a state that is restored at log index `begins`, without its sessions: the
- * history then begins there. The caller may delete all events. */
-void state_header_restore(struct state_header *h, raft_index begins);
+ * history then begins there. The caller may delete all events. The state may lack renewals, so every
+ * lease counts as renewed at the cluster time `now_ms`. */
+void state_header_restore(struct state_header *h, raft_index begins, uint64_t now_ms);
 
 enum { BATCH_EXISTED_BYTES = LIMIT_BATCH_WRITES / 8 };
 

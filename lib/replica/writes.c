@@ -196,7 +196,8 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
                            struct command *command, uint64_t now_us)
 {
     ASSERT(r->state == REPLICA_IDLE && r->write);
-    command->wall_ms = replica->wall_ms;
+    if (command->op != COMMAND_MIRROR || command->wall_ms == 0) /* see mirror_plan_promotion */
+        command->wall_ms = replica->wall_ms;
     command->cluster_time_ms = replica_cluster_time_ms(replica, now_us);
     r->entry = command_entry(command);
     r->plain = command->op == COMMAND_PUT && command->condition == CONDITION_NONE &&

@@ -303,6 +303,8 @@ static void put_mirror_change(struct buf *line, const struct mirror_step *step,
     if (!digest_equal(partner, (struct digest){0}))
         audit_word(line, "partner", hex128(partner, id));
     put_given(line, "urls", step->urls);
+    if (step->above > 0)
+        audit_number(line, "above_version", step->above);
     if (m)
         audit_number(line, "version", m->side.version);
 }

@@ -17,6 +17,9 @@ static void replicated(const struct server *s, const struct state_header *h, str
 {
     const struct metric table[] = {
         {"raftkv_data_format", "gauge", "format of the replicated state", (double)state_format(h)},
+        {"raftkv_versions_ahead_seconds", "gauge",
+         "time until the version clock reaches the present version; normally 0",
+         (double)server_versions_ahead_ms(s) / 1000},
         {"raftkv_history_oldest_version", "gauge",
          "oldest version that can be read; 0 before the upgrade to format 3", (double)h->floor},
         {"raftkv_history_bytes", "gauge", "size of the changes that are kept as history",

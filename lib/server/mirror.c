@@ -167,8 +167,8 @@ static bool is_admitted(struct replica *replica, const struct mirror_step *step,
     return routed || refusal->code == ERR_OVERLOADED || refusal->code == ERR_DISK_FULL;
 }
 
-void mover_step(struct mover *m, const struct mirror_step *step, mover_step_ended *ended,
-                uint64_t argument)
+static void propose(struct mover *m, const struct mirror_step *step, uint64_t wall_ms,
+                    mover_step_ended *ended, uint64_t argument)
 {
     struct step_call *c = mem_alloc(sizeof(*c));
     struct replica_answer refusal;
@@ -177,7 +177,8 @@ void mover_step(struct mover *m, const struct mirror_step *step, mover_step_ende
     *c = (struct step_call){own_call(m, API_MIRROR_CHANGE, step_ended), ended, argument};
     buf_init(&encoded, LIMIT_ENTRY_BYTES);
     mirror_step_append(&encoded, step);
-    struct command command = {.op = COMMAND_MIRROR, .mirror = slice_of(encoded.data, encoded.len)};
+    struct command command = {
+        .op = COMMAND_MIRROR, .wall_ms = wall_ms, .mirror = slice_of(encoded.data, encoded.len)};
     const char *flaw = command_flaw(&command);
     m->steps++;
     if (flaw) {
@@ -191,6 +192,27 @@ void mover_step(struct mover *m, const struct mirror_step *step, mover_step_ende
         api_finish_error(&c->call, &e);
     }
     buf_release(&encoded);
+}
+
+void mover_step(struct mover *m, const struct mirror_step *step, mover_step_ended *ended,
+                uint64_t argument)
+{
+    propose(m, step, 0, ended, argument);
+}
+
+int mover_promote(struct mover *m, kv_version above, mover_step_ended *ended, struct err *err)
+{
+    const struct state_header *h = replica_header(member_replica(m->server->member));
+    kv_version mine = m->record.side.version, theirs = m->watch.theirs.version;
+    struct mirror_step step = {MIRROR_PROMOTE, .above = above};
+    uint64_t wall_ms = clock_wall_ms();
+    int code =
+        mirror_plan_promotion(&step, state_format(h), mine > theirs ? mine : theirs, &wall_ms, err);
+    if (code == 0)
+        propose(m, &step, wall_ms, ended, 0);
+    else
+        err_prefix(err, "not promoted");
+    return code;
 }
 
 /* ---- each loop iteration ---- */

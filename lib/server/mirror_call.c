@@ -245,7 +245,10 @@ static void begin_change(struct mover *m, bool late)
     if (code == 0) {
         m->change.phase = CHANGE_PROPOSED;
         m->change.epoch = m->record.side.epoch;
-        mover_step(m, step, proposed, 0);
+        if (step->kind != MIRROR_PROMOTE)
+            mover_step(m, step, proposed, 0);
+        else if (mover_promote(m, step->above, proposed, &err) != 0)
+            fail(m, ERR_CONFLICT, OUTCOME_NOT_APPLIED, err.text);
     } else if (code != ERR_AGAIN) {
         fail(m, code, OUTCOME_NOT_APPLIED, err.text);
     } else if (m->term == 0) {

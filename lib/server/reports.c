@@ -1,9 +1,11 @@
 /* Reports on this node: its status, its readiness once or as a stream, and its health. */
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/kv/jump.h"
 #include "lib/server/server_internal.h"
 
 enum {
+    CLOCK_SKEW_MS = 60000, /* a jump may have used the clock of another machine */
     READY_POLL_US = 1000000,
     HEALTH_MIRROR_MS = 500, /* a disk that hangs must not keep the report from saying so */
 };
@@ -59,6 +61,13 @@ bool server_primary(const struct server *s, struct buf *checks)
 
 /* ---- health ---- */
 
+uint64_t server_versions_ahead_ms(const struct server *s)
+{
+    kv_version version = member_replica(s->member) ? s->site->applied(s->site) : 0;
+    kv_version clock = jump_clock(clock_wall_ms(), version);
+    return version > clock ? (version - clock) / JUMP_VERSIONS_PER_MS : 0;
+}
+
 /* `mirror` is NULL if there is none. */
 static void finish_health(struct server *s, struct api_call *call, const struct api_mirror *mirror)
 {
@@ -85,6 +94,9 @@ static void finish_health(struct server *s, struct api_call *call, const struct 
         health.status = "unavailable";
         health.serves = false;
     }
+    if (server_versions_ahead_ms(s) > CLOCK_SKEW_MS)
+        health.warning = "the versions are ahead of this node's version clock, so a recovery needs "
+                         "--above-version; see VERSIONS AFTER A RECOVERY in raftkv-node(1)";
     health.problems = slice_of(problems.data, problems.len);
     api_finish(call, &(struct api_response){.health = &health});
     buf_release(&problems);

@@ -427,6 +427,7 @@ void reports_start(struct server *s);
 void report_node(struct server *s, struct api_call *call);
 void report_ready(struct server *s, struct api_call *call);
 void report_ready_changes(struct server *s, struct api_call *call);
+uint64_t server_versions_ahead_ms(const struct server *s); /* of jump_clock; 0 if they are not */
 void report_health(struct server *s, struct api_call *call);
 
 /* ---- metrics.c ---- */

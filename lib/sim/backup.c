@@ -10,8 +10,8 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/jump.h"
 #include "lib/sim/sim_internal.h"
-#include "lib/store/restore.h"
 
 enum {
     SIM_BACKUP_US = 4000000,
@@ -174,6 +174,7 @@ static void crowd(struct sim_node *n, struct state *state, struct base_map *map)
 /* Restores as lib/store/restore.c does: the index jumps ahead, and the sessions and history end. */
 static void restore(struct sim *s)
 {
+    enum { RESTORE_AFTER_MS = 24 * 3600 * 1000 };
     struct sim_backup *b = &s->backup;
     struct sim_node *n = &s->nodes[b->node];
     const struct state_options options = sim_state_options(s);
@@ -187,9 +188,11 @@ static void restore(struct sim *s)
                        : SIM_BACKUP_SESSIONS;
     for (size_t i = 0; i < sim_min(image.session_count, asked); i++)
         ask_again(n, state, &image.sessions[image.session_count - 1 - i]);
-    image.applied += RESTORE_STEP;
+    kv_version known = sim_max(image.applied, state_version_at(&image.header, image.applied));
+    ASSERT(jump_choose(JUMP_ORIGIN_MS + RESTORE_AFTER_MS, known, known, &image.applied, NULL) == 0);
+    image.header.shift = 0;
     image.session_count = 0;
-    state_header_restore(&image.header, image.applied);
+    state_header_restore(&image.header, image.applied, image.cluster_time_ms);
     state_reset(state, &image);
     SIM_MUST(n,
              sim_model_scan(s, state, b->index, &sim_scan_all, 0) == 0 &&

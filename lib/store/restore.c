@@ -14,6 +14,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
+#include "lib/kv/jump.h"
 #include "lib/store/backup_internal.h"
 #include "lib/store/inspect.h"
 #include "lib/store/kv_file_internal.h"
@@ -22,13 +23,13 @@
 
 enum { GENERATION = 2 }; /* raft.db is created with generation 1, which gets no file */
 
-#define INDEX_MAX     (1ULL << 53) /* the limit for clients that use floating-point numbers */
 #define RESTORED_NODE "a restored node"
 
 /* ---- the file ---- */
 
 struct proved {
     const char *path;
+    kv_version above;             /* the operator's bound */
     struct backup_stream *stream; /* NULL if the file is verified in place and then copied */
     struct stat before;
     struct backup_facts facts;
@@ -225,12 +226,16 @@ static int membership_store(struct sq_meta *meta, const struct membership *m, st
     return code;
 }
 
-static int header_store(struct sq_meta *meta, const struct state_header *header, struct err *err)
+/* Turns r->header into that of the new cluster, and stores it. */
+static int header_store(struct sq_meta *meta, struct restored *r, struct err *err)
 {
     struct kv_head *head = mem_zalloc(sizeof(*head));
     int code = kv_head_read(meta, head, err);
     if (code == 0) {
-        kv_head_set_header(head, header);
+        r->header.shift = 0;
+        r->header.opened = 0; /* the new cluster has imported nothing */
+        state_header_restore(&r->header, r->begins, head->cluster_time_ms);
+        kv_head_set_header(head, &r->header);
         code = kv_head_write_format(meta, head, err);
     }
     if (code == 0)
@@ -241,10 +246,12 @@ static int header_store(struct sq_meta *meta, const struct state_header *header,
 
 /* Gives the state file its new identity. Sessions are deleted, because their sequence numbers
  * and saved responses belong to a history in which writes may have been lost. */
-static int identity_store(sqlite3 *db, struct sq_meta *meta, const struct restored *r,
-                          raft_term term, const struct membership *m, struct err *err)
+static int identity_store(sqlite3 *db, struct sq_meta *meta, struct restored *r, raft_term term,
+                          const struct membership *m, struct err *err)
 {
     int code = sq_exec(db, "DELETE FROM sessions", err);
+    if (code == 0 && state_upgraded(&r->header))
+        code = header_store(meta, r, err);
     if (code == 0)
         code = sq_meta_set_digest(meta, "cluster_id", r->cluster_id, err);
     if (code == 0)
@@ -255,14 +262,12 @@ static int identity_store(sqlite3 *db, struct sq_meta *meta, const struct restor
         code = sq_meta_set_u64(meta, "restored_after", r->version, err);
     if (code == 0)
         code = sq_meta_set_u64(meta, "restored_begins", r->begins, err);
-    if (code == 0 && state_upgraded(&r->header))
-        code = header_store(meta, &r->header, err);
     return code ? code : membership_store(meta, m, err);
 }
 
 /* Updates the state file's identity. If `r` is NULL, only the membership is updated. */
-static int kv_change(struct data_dir *dir, uint64_t generation, const struct restored *r,
-                     raft_term term, const struct membership *m, struct err *err)
+static int kv_change(struct data_dir *dir, uint64_t generation, struct restored *r, raft_term term,
+                     const struct membership *m, struct err *err)
 {
     char name[KV_NAME_BYTES];
     struct sq_meta meta = {0};
@@ -337,13 +342,6 @@ static int kv_secure(const struct proved *file, struct data_dir *dir, struct err
 
 /* ---- the whole restore ---- */
 
-static raft_index begin_at(uint64_t after)
-{
-    uint64_t now_us = clock_wall_ms() * 1000;
-    raft_index least = after + RESTORE_STEP;
-    return now_us > least && now_us < INDEX_MAX / 2 ? now_us : least;
-}
-
 static int plan(const struct proved *file, struct restored *out, struct err *err)
 {
     raft_index index = file->facts.index;
@@ -352,21 +350,17 @@ static int plan(const struct proved *file, struct restored *out, struct err *err
                              .cluster_id = {.hi = random_id(), .lo = random_id()},
                              .after = index,
                              .version = version,
-                             .begins = begin_at(version > index ? version : index),
                              .keys = file->facts.keys,
                              .from_role = (enum mirror_role)file->facts.header.role,
                              .generation = GENERATION,
                              .header = file->facts.header};
-    /* A promotion takes its shift from the clock, which must not be added to the clock again. */
-    out->header.shift = 0;
-    out->header.opened = 0; /* the new cluster has imported nothing */
-    state_header_restore(&out->header, out->begins);
-    if (out->begins >= INDEX_MAX)
-        return err_set(err, ERR_TOO_LARGE,
-                       "%s: its log index or version is too high to be restored: the new index "
-                       "would reach 2^53",
-                       backup_input_name(file->path));
-    return 0;
+    struct err why;
+    int code = jump_choose(clock_wall_ms(), version > index ? version : index, file->above,
+                           &out->begins, &why);
+    if (code == 0)
+        return 0;
+    return err_set(err, code == ERR_CONFLICT ? ERR_USAGE : code, "%s: %s",
+                   backup_input_name(file->path), why.text);
 }
 
 static int fill(struct proved *file, struct data_dir *dir, struct log_store *log, raft_id id,
@@ -389,9 +383,10 @@ static int fill(struct proved *file, struct data_dir *dir, struct log_store *log
     return code;
 }
 
-int restore_state(const char *file, const char *dir, struct restored *out, struct err *err)
+int restore_state_above(const char *file, const char *dir, kv_version above, struct restored *out,
+                        struct err *err)
 {
-    struct proved proved = {.path = file};
+    struct proved proved = {.path = file, .above = above};
     struct log_store_state state = {0};
     struct log_store *log = NULL;
     struct data_dir *d = NULL;
@@ -401,6 +396,8 @@ int restore_state(const char *file, const char *dir, struct restored *out, struc
         code = refuse_own_copy(file, dir, err);
     if (code == 0)
         code = prove(&proved, err);
+    if (code == 0 && !proved.stream)
+        code = plan(&proved, out, err); /* so that a refusal creates nothing */
     if (code == 0)
         code = data_dir_open(dir, &d, err);
     if (code == 0)

@@ -10,14 +10,11 @@
  * Until step 3 the directory belongs to no member: a node refuses to start there, and the
  * restore may be repeated. The caller must be the directory's only user, on one thread.
  *
- * The state keeps its format and its leases. Its history begins anew at the new index, and the node
- * removes the older events in the background. The new cluster has no mirror.
+ * The state keeps its format, and each lease gets its full TTL. The history begins anew at the new
+ * index, and the node removes the older events in the background.
+ * The new cluster has no mirror.
  *
- * The new log begins at an index that no other cluster has reached: the number of microseconds
- * since 1970, but at least RESTORE_STEP above the state's index and version in case the clock is
- * wrong. The new versions equal the new indexes. They therefore keep growing across any number of
- * restores, even of the same backup, provided that a cluster makes fewer than a million writes per
- * second.
+ * The new log begins at the index that jump_choose returns, and the new versions equal the new indexes.
  */
 #ifndef RAFTKV_STORE_RESTORE_H
 #define RAFTKV_STORE_RESTORE_H
@@ -51,8 +48,16 @@ struct restored {
  * Returns ERR_USAGE if `dir` already holds data, which is left unchanged, or if the file has an
  * unsupported format, and ERR_CORRUPT if the file is damaged. After ERR_NOT_FOUND, ERR_LOCKED,
  * ERR_DISK_FULL or ERR_IO nothing was restored, and the call may be repeated.
+ *
+ * `above` is as for jump_choose. If the restore needs it, or a higher one, the error is ERR_USAGE.
  */
-int restore_state(const char *file, const char *dir, struct restored *out, struct err *err);
+int restore_state_above(const char *file, const char *dir, kv_version above, struct restored *out,
+                        struct err *err);
+static inline int restore_state(const char *file, const char *dir, struct restored *out,
+                                struct err *err)
+{
+    return restore_state_above(file, dir, 0, out, err);
+}
 
 /* Returns what the operator should know if the former cluster had a mirror, and otherwise NULL. */
 const char *restore_mirror_advice(const struct restored *r);

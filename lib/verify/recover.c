@@ -15,6 +15,7 @@ struct recovery {
     const struct finding_sink *sink;
     struct data_directory *all;
     size_t count;
+    kv_version above;
     unsigned flaws; /* findings that are FINDING_WRONG or FINDING_UNKNOWN */
 };
 
@@ -273,7 +274,7 @@ static int apply_log(struct data_dir *copy, uint64_t *generation, struct err *er
     return code;
 }
 
-static int copy_and_found(const char *from, const char *to, const char *scratch,
+static int copy_and_found(const char *from, const char *to, kv_version above, const char *scratch,
                           struct restored *restored, struct err *err)
 {
     char *path = scratch_path(scratch, SCRATCH_COPY);
@@ -287,7 +288,7 @@ static int copy_and_found(const char *from, const char *to, const char *scratch,
         size_t space = strlen(path) + 64;
         char *file = mem_alloc(space);
         snprintf(file, space, "%s/kv.%" PRIu64 ".db", path, generation);
-        code = restore_state(file, to, restored, err);
+        code = restore_state_above(file, to, above, restored, err);
         mem_free(file);
     }
     if (data_dir_erase(path, code ? NULL : err) != 0 && code == 0)
@@ -304,7 +305,7 @@ static void found(const struct recovery *r, const struct data_directory *newest,
     char id[HEX128_BYTES], format[VERIFY_FORMAT_BYTES];
     if (r->flaws > 0) {
         tell(r, FINDING_UNKNOWN, "%s was not created because of the problems above", to);
-    } else if (copy_and_found(newest->in.shown, to, scratch, &restored, &err) != 0) {
+    } else if (copy_and_found(newest->in.shown, to, r->above, scratch, &restored, &err) != 0) {
         tell(r, FINDING_UNKNOWN, "%s was not created: %s", to, err.text);
     } else {
         tell(r, FINDING_FACT,
@@ -328,10 +329,10 @@ static void found(const struct recovery *r, const struct data_directory *newest,
 
 /* ---- the whole recovery ---- */
 
-int verify_recover(const char *const *paths, size_t count, const char *to, const char *scratch,
-                   const struct finding_sink *sink, struct err *err)
+int verify_recover(const char *const *paths, size_t count, const char *to, uint64_t above,
+                   const char *scratch, const struct finding_sink *sink, struct err *err)
 {
-    struct recovery r = {.sink = sink, .count = count};
+    struct recovery r = {.sink = sink, .count = count, .above = above};
     const struct finding_sink counted = {.tell = count_flaws, .self = &r};
     int code = to ? restore_refuse_data(to, err) : 0;
     for (size_t i = 0; i < count && code == 0; i++)

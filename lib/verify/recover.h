@@ -16,12 +16,12 @@
  * Inspects the directories as verify_data does, and reports the findings. If `to` is given, it
  * must hold no data, and becomes the data directory of the first member of a new cluster
  * (lib/store/restore.h), with all entries of the newest log applied. Nothing is written if any
- * check failed or could not be made.
+ * check failed or could not be made. `above` is as for restore_state_above.
  *
  * Returns ERR_NOT_FOUND if a path is not a data directory, and ERR_USAGE if `to` holds data. In
  * both cases nothing was inspected.
  */
-int verify_recover(const char *const *paths, size_t count, const char *to, const char *scratch,
-                   const struct finding_sink *sink, struct err *err);
+int verify_recover(const char *const *paths, size_t count, const char *to, uint64_t above,
+                   const char *scratch, const struct finding_sink *sink, struct err *err);
 
 #endif

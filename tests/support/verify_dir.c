@@ -315,7 +315,7 @@ void find_recover(const char *const *paths, size_t count, const char *to, struct
     const char *scratch = scratch_begin();
     found_begin(f);
     const struct finding_sink sink = {.tell = note, .self = f};
-    f->code = verify_recover(paths, count, to, scratch, &sink, &f->err);
+    f->code = verify_recover(paths, count, to, 0, scratch, &sink, &f->err);
     scratch_end(scratch);
 }
 
