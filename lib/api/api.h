@@ -236,7 +236,8 @@ struct api_request {
         struct api_watch *watch;          /* see watch.h */
         struct api_change_request change; /* membership changes, leadership transfer */
         bool primary;                     /* readiness: the cluster must also own its keys */
-        raft_index digest_at;             /* for API_NODE; 0: the last flush */
+        uint64_t partner_format; /* an exchange: the sender's data format; 0 if it does not say */
+        raft_index digest_at;    /* for API_NODE; 0: the last flush */
         struct {
             raft_index index;
             bool piece;

@@ -24,7 +24,10 @@ enum {
 };
 /* The largest log index or sequence number: JSON represents integers exactly up to this. */
 #define API_NUMBER_MAX ((UINT64_C(1) << 53) - 1)
-#define API_LEASE_MAX  ((uint64_t)INT64_MAX) /* the largest id of a lease */
+
+/* In a request to another cluster, the data format that the sender's cluster has reached. */
+#define API_DATA_FORMAT_HEADER "RaftKV-Data-Format"
+#define API_LEASE_MAX          ((uint64_t)INT64_MAX) /* the largest id of a lease */
 
 /* ---- errors ---- */
 

@@ -12,6 +12,7 @@
 #include "lib/api/command_reply.h"
 #include "lib/api_http/decode_internal.h"
 #include "lib/base/mem.h"
+#include "lib/base/opt.h"
 
 static const char binary[] = "application/octet-stream";
 
@@ -60,6 +61,9 @@ void encode_clock(const struct http_exchange *x, const struct api_response *resp
 
 int decode_exchange(struct http_exchange *x, struct slice argument, struct err *err)
 {
+    const char *format = http_request_header(x->http, API_DATA_FORMAT_HEADER, NULL);
+    if (format && opt_parse_uint(format, &x->call.request.partner_format) != 0)
+        return err_set(err, ERR_BAD_REQUEST, API_DATA_FORMAT_HEADER " must be a number");
     x->call.request.value = x->http->body;
     return decode_nothing(x, argument, err);
 }

@@ -17,6 +17,7 @@
  *   'i' ..., 'x' ...        secondary indexes; see index_internal.h
  *   'j' ..., 'm' ..., 'p' ... mirrors; see mirror_internal.h
  *   's' ...                 shards; see shard_internal.h
+ *   'v'                     the versions that recoveries have lost; see gaps.h
  *   'g' version             the cluster time and history_bytes at the end of a group of events
  */
 #ifndef RAFTKV_KV_DRAFT_INTERNAL_H

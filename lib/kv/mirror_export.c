@@ -8,9 +8,11 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/gaps.h"
 #include "lib/kv/history.h"
 #include "lib/kv/mirror_internal.h"
 #include "lib/kv/state_internal.h"
+#include "lib/kv/wire_internal.h"
 
 enum { PAGE_IS_FULL = 1 };
 
@@ -306,6 +308,30 @@ static bool add_sessions(struct export *x)
 
 /* ---- the page ---- */
 
+/* The head has the newest gap, which a standby in any format keeps. Every page repeats the whole list, so one that
+ * is full can leave it out. */
+static void add_gaps(struct export *x)
+{
+    uint8_t size[sizeof(uint32_t)];
+    struct buf list;
+    draft_gaps(x->draft, &list);
+    struct slice rest = slice_of(list.data, list.len);
+    for (struct gap gap; gaps_next(&rest, &gap);) {
+        if (gap.before > x->page.rejoined) {
+            x->page.parted = gap.after;
+            x->page.rejoined = gap.before;
+        }
+    }
+    if (x->limits->with_gaps && list.len > 0 &&
+        PAGE_HEAD_BYTES + used(x) + list.len + sizeof(size) <= MIRROR_PAGE_BYTES_MAX) {
+        le32enc(size, (uint32_t)list.len);
+        buf_append(x->out, list.data, list.len);
+        buf_append(x->out, size, sizeof(size));
+        x->page.flags |= PAGE_GAPS;
+    }
+    buf_release(&list);
+}
+
 static int check_position(const struct draft *d, kv_version version, struct err *err)
 {
     const struct state_header *h = &d->header;
@@ -370,6 +396,7 @@ int state_export(struct state *s, const struct mirror_side *side, const struct m
     if (add_sessions(&x) && x.page.version == x.page.present &&
         (!x.copying || (x.page.flags & PAGE_WHOLE)))
         x.page.flags |= PAGE_CURRENT;
+    add_gaps(&x);
     page_head_encode(&x.page, page->data + x.start - PAGE_HEAD_BYTES);
     return d->code;
 }

@@ -4,6 +4,7 @@
  */
 #include <string.h>
 
+#include "lib/kv/gaps.h"
 #include "lib/kv/history.h"
 #include "lib/kv/mirror_internal.h"
 #include "lib/kv/state_internal.h"
@@ -229,11 +230,16 @@ static void take_numbers(struct import *x)
     h->held = p->version;
     h->last_lease = larger(h->last_lease, p->last_lease);
     h->compacted = p->compacted < p->version ? p->compacted : p->from > 0 ? h->compacted : 0;
-    h->parted = p->parted;
-    h->rejoined = p->rejoined;
     if (x->copying)
         h->floor = p->version;
     x->mirror->side.epoch = p->epoch;
+}
+
+static void take_gaps(struct import *x)
+{
+    x->draft->header.parted = x->page.parted;
+    x->draft->header.rejoined = x->page.rejoined;
+    gaps_record(x->draft, x->page.gaps);
 }
 
 static void move_cursor(struct import *x)
@@ -297,6 +303,7 @@ int mirror_import(struct draft *d, struct mirror *m, struct slice page, raft_ind
     bool fits = d->code == 0 && page_fits(&x);
     if (fits) {
         d->version = x.page.version;
+        take_gaps(&x);
         (partial ? store_part : take_items)(&x);
     }
     if (fits && d->code == 0) {

@@ -53,6 +53,7 @@ enum page_flag {
     PAGE_WHOLE = 1 << 1,          /* it ends the initial copy */
     PAGE_CURRENT = 1 << 2,        /* as in struct mirror_page_facts */
     PAGE_DROPS_SESSIONS = 1 << 3, /* the source has none of those that the standby has */
+    PAGE_GAPS = 1 << 4, /* it ends with the source's gaps; only for a standby in format 4 */
 };
 
 struct page {
@@ -66,6 +67,7 @@ struct page {
     uint64_t now_ms, renewed_ms, last_lease;
     kv_version forgotten, compacted, parted, rejoined;
     struct slice items, sessions; /* the sessions are in ascending order of their clients */
+    struct slice gaps;
 };
 enum { PAGE_HEAD_BYTES = 17 * 8 };
 void page_head_encode(const struct page *p, uint8_t out[PAGE_HEAD_BYTES]);

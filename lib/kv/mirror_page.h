@@ -5,7 +5,8 @@
  *   - the changes after the position's version, up to the end of a later version: the events of the keys, and
  *     the changes of the system table, which a source keeps in a journal;
  *   - while the standby is copying, and if those changes reach the present, the rows after its cursor;
- *   - the sessions that have been used since its `sessions_at`.
+ *   - the sessions that have been used since its `sessions_at`;
+ *   - the versions that recoveries have lost.
  *
  * The standby thus equals the source at one version, up to its cursor, and the source holds no snapshot. A version
  * that is too large for a page is sent in parts, which the standby stores and applies together with the last one.
@@ -48,6 +49,7 @@ int state_mirror(struct state *s, struct mirror *out, struct err *err);
  * at least one item, however large that is. */
 struct mirror_page_limits {
     uint32_t bytes, items, sessions;
+    bool with_gaps; /* the receiver has format 4, so it can take them; see gaps.h */
 };
 extern const struct mirror_page_limits mirror_page_limits_default;
 

@@ -3,6 +3,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/gaps.h"
 #include "lib/kv/jump.h"
 #include "lib/kv/mirror_internal.h"
 #include "lib/kv/state_internal.h"
@@ -203,6 +204,10 @@ static int run_step(struct draft *d, struct mirror *m, const struct mirror_step 
         return ERR_CONFLICT;
     if (step->kind == MIRROR_FOLLOW && before == MIRROR_NONE && !mirror_is_unused(d))
         return ERR_COMPACTED;
+    if (step->kind == MIRROR_FOLLOW && before == MIRROR_NONE)
+        gaps_forget(d);
+    if (step->kind == MIRROR_PROMOTE || step->kind == MIRROR_DEPOSE)
+        gaps_record(d, nothing);
     if (d->code != 0)
         return 0;
     if (step->urls.len > 0) {

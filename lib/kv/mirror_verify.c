@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "lib/base/mem.h"
+#include "lib/kv/gaps.h"
 #include "lib/kv/mirror_internal.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/wire_internal.h"
@@ -116,6 +117,18 @@ static void take_journal_row(struct check *c, const struct row *row)
     c->journal_number = number;
 }
 
+static void check_gaps(struct check *c)
+{
+    struct err detail;
+    struct row row;
+    if (c->code != 0)
+        return;
+    int code = c->system->get(c->system->self, slice_str(GAPS_ROW), true, &row, &detail);
+    c->code = base_result(code, &detail, c->err);
+    need(c, code != 0 || gaps_valid(row.value), slice_str(GAPS_ROW),
+         "the list of lost versions is malformed");
+}
+
 int mirror_verify(const struct state_base *base, const struct state_header *header,
                   mirror_fault_visitor *visit, void *argument, struct err *err)
 {
@@ -130,6 +143,7 @@ int mirror_verify(const struct state_base *base, const struct state_header *head
     each_row(c, SYSTEM_MIRROR, take_record, "records of the mirror", header->revision > 0);
     each_row(c, SYSTEM_PART, take_part, "parts of the next version", c->record.parts);
     each_row(c, SYSTEM_JOURNAL, take_journal_row, "rows of the journal", header->journal_rows);
+    check_gaps(c);
     int code = c->code;
     mem_free(c);
     return code;

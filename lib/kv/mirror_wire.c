@@ -2,7 +2,8 @@
  * The encoding of a mirror's steps, pages and messages. Integers are little endian.
  *
  *     step    = kind u8, fixed u8, revision u64, partner u64 u64, parted or above u64, then the URLs or the page
- *     page    = the numbers of struct page and the size of its items, each a u64; items; sessions
+ *     page    = the numbers of struct page and the size of its items, each a u64; items; sessions;
+ *               [gaps, their size u32] with PAGE_GAPS
  *     item    = flags u8, key_len u16, value_len u32, version u64,
  *               [timestamp u64, lease u64, step u16] for a key, [created u64, writes u64] with ITEM_COUNTS,
  *               key, value
@@ -14,6 +15,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/kv/gaps.h"
 #include "lib/kv/growth.h"
 #include "lib/kv/mirror_internal.h"
 #include "lib/kv/wire_internal.h"
@@ -24,7 +26,7 @@ enum {
     ITEM_KEY_BYTES = 8 + 8 + 2,
     ITEM_COUNTS_BYTES = 8 + 8,
     ITEM_FLAGS = 2 * ITEM_COPIED - 1,
-    PAGE_FLAGS = 2 * PAGE_DROPS_SESSIONS - 1,
+    PAGE_FLAGS = 2 * PAGE_GAPS - 1,
     MESSAGE_FORMAT = 1,
 };
 #define NUMBER_MAX (UINT64_C(1) << 62) /* of versions and times, so that no sum of them overflows */
@@ -204,6 +206,22 @@ int mirror_page_append_empty(struct buf *out, kv_version from, kv_version to, ui
     return buf_append(out, head, sizeof(head));
 }
 
+/* Moves the gaps from the end of the sessions to their own field. */
+static bool split_gaps(struct page *p)
+{
+    p->gaps = slice_of(NULL, 0);
+    if (!(p->flags & PAGE_GAPS))
+        return true;
+    if (p->sessions.len < sizeof(uint32_t))
+        return false;
+    size_t end = p->sessions.len - sizeof(uint32_t), len = le32dec(p->sessions.data + end);
+    if (len > end)
+        return false;
+    p->sessions.len = end - len;
+    p->gaps = slice_of(p->sessions.data + p->sessions.len, len);
+    return gaps_valid(p->gaps);
+}
+
 bool page_decode(struct slice in, struct page *p)
 {
     struct reader r = reader_of(in);
@@ -217,7 +235,7 @@ bool page_decode(struct slice in, struct page *p)
     p->items = reader_bytes(&r, reader_u64(&r));
     p->sessions = reader_bytes(&r, r.left);
     bool partial = p->flags & PAGE_PARTIAL;
-    return !r.failed && small && p->flags <= PAGE_FLAGS && p->count <= in.len &&
+    return split_gaps(p) && !r.failed && small && p->flags <= PAGE_FLAGS && p->count <= in.len &&
            p->journal_rows <= UINT32_MAX && p->events <= UINT32_MAX && p->version > 0 &&
            p->from <= p->version && p->version + partial <= p->present &&
            partial == (p->journal_rows + p->events > 0) &&

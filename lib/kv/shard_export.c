@@ -3,6 +3,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/gaps.h"
 #include "lib/kv/shard_internal.h"
 #include "lib/kv/state_internal.h"
 
@@ -25,6 +26,7 @@ struct export
     size_t start; /* of the page in `out` */
     uint32_t work;
     struct shard_failure *failure;
+    struct buf gaps;
     struct row_list changed; /* the keys and versions of events; `writes` is 0 for a delete */
 };
 
@@ -225,6 +227,19 @@ static bool add_rows(struct export *x)
 
 /* ---- the page ---- */
 
+/* Returns false if they must wait for another page. */
+static bool add_gaps(struct export *x)
+{
+    struct buf all;
+    draft_gaps(x->draft, &all);
+    gaps_merge(&x->gaps, slice_of(all.data, all.len), x->range);
+    buf_release(&all);
+    if (used(x) + x->gaps.len + PAGE_TAIL_BYTES > SHARD_PAGE_BYTES_MAX)
+        return false;
+    x->page.gaps = slice_of(x->gaps.data, x->gaps.len);
+    return true;
+}
+
 static void fill(struct export *x)
 {
     static bool (*const parts[])(struct export *) = {add_changed_leases, add_changed_keys,
@@ -240,6 +255,7 @@ static void fill(struct export *x)
     all &= page_sessions_append(x->draft, &next->sessions_at, x->limits.sessions,
                                 SHARD_PAGE_BYTES_MAX - PAGE_TAIL_BYTES - used(x), x->out, NULL);
     x->page.sessions.len = used(x) - x->page.items.len;
+    all = all && (!x->limits.with_gaps || add_gaps(x));
     next->pages++;
     next->current = all;
     if (all && move->state == MOVE_SEALED)
@@ -275,10 +291,12 @@ int state_shard_export(struct state *s, const struct shard_position *at,
         x.limits.bytes = limits->bytes / (uint32_t)(INDEXED_SHARE * h->indexes) + 1;
         x.limits.items = limits->items / (uint32_t)(2 * h->indexes) + 1;
     }
+    buf_init(&x.gaps, GAPS_BYTES_MAX);
     fill(&x);
     if (failure->outcome == MOVE_OPEN)
         shard_page_end(page, &x.page);
     else
         page->len = x.start;
+    buf_release(&x.gaps);
     return d->code;
 }

@@ -4,6 +4,7 @@
  */
 #include <string.h>
 
+#include "lib/kv/gaps.h"
 #include "lib/kv/shard_internal.h"
 #include "lib/kv/state_internal.h"
 
@@ -92,11 +93,13 @@ enum shard_refusal shard_import(struct draft *d, struct shard_position *at, stru
                                 raft_index index)
 {
     struct shard_page p;
-    if (!shard_page_decode(page, &p) || !are_sessions_valid(&p))
+    if (!shard_page_decode(page, &p) || !are_sessions_valid(&p) ||
+        (p.gaps.len > 0 && state_format(&d->header) < STATE_FORMAT_4))
         return SHARD_BAD_DATA;
     if (p.next.pages != at->pages + 1)
         return SHARD_LATE;
     shard_raise_above(d, p.version);
+    gaps_record(d, p.gaps);
     enum shard_refusal refusal = stage_items(d, &p);
     if (refusal != SHARD_TAKEN || d->code != 0)
         return refusal;

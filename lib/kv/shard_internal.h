@@ -42,6 +42,7 @@ struct shard_page {
     kv_version version, forgotten; /* of the source */
     struct slice items, sessions;
     struct shard_position next;
+    struct slice gaps; /* those of the range; empty for a target in format 3 */
 };
 /* A page is its items, its sessions, and this tail, which the sizes of the first two end. */
 void shard_page_end(struct buf *out, const struct shard_page *p);

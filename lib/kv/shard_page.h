@@ -59,6 +59,7 @@ int state_lease_home(struct state *s, uint64_t id, struct buf *home, struct err 
 /* A page ends after this much. It has at least one item, however large that is. */
 struct shard_page_limits {
     uint32_t bytes, items, events, sessions;
+    bool with_gaps; /* the receiver has format 4, so it can take them; see gaps.h */
 };
 extern const struct shard_page_limits shard_page_limits_default;
 

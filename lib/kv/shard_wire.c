@@ -5,12 +5,13 @@
  *     map      = revision, store, self, detached, the move, the rows and the clusters with their numbers
  *     step     = kind u8, outcome u8, forced u8, the numbers and ids, the strings; the rest is the data
  *     position = its numbers, the key of its event, its cursor
- *     page     = items, sessions, version, forgotten, position, the sizes of the items and of the sessions
+ *     page     = items, sessions, version, forgotten, position, gaps, the sizes of the items and of the sessions
  *     message  = format, cluster, leads, leader, the other numbers, the map as a string, position, data
  */
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/kv/gaps.h"
 #include "lib/kv/shard_internal.h"
 
 enum { MESSAGE_FORMAT = 1, PAGE_SIZES_BYTES = 2 * 8, PAGE_ITEM_BYTES = 128 };
@@ -285,6 +286,7 @@ void shard_page_end(struct buf *out, const struct shard_page *p)
     put_number(&w, p->version);
     put_number(&w, p->forgotten);
     w.code = w.code ? w.code : shard_position_append(out, &p->next);
+    put_raw(&w, p->gaps.data, p->gaps.len);
     put_number(&w, p->items.len);
     put_number(&w, p->sessions.len);
     ASSERT(w.code == 0);
@@ -305,7 +307,9 @@ bool shard_page_decode(struct slice in, struct shard_page *p)
     p->sessions = reader_bytes(&r, le64dec(sizes + sizeof(uint64_t)));
     p->version = get_version(&r);
     p->forgotten = get_number(&r, p->version);
-    return shard_position_read(&r, &p->next) && r.left == 0;
+    shard_position_read(&r, &p->next);
+    p->gaps = reader_bytes(&r, r.left);
+    return !r.failed && gaps_valid(p->gaps);
 }
 
 /* ---- messages ---- */

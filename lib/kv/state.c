@@ -68,6 +68,7 @@ static void load(struct state *s, const struct state_image *image)
     s->applied_term = image->applied_term;
     s->cluster_time_ms = image->cluster_time_ms;
     s->header = image->header;
+    s->origin = image->origin;
     s->auth.loaded = false;
     s->membership = shared_membership_new(&image->membership);
     s->flushed = image->applied;

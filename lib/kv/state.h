@@ -70,7 +70,7 @@ struct state_header {
     /* The rest belongs to mirrors; see mirror.h. */
     uint64_t role, revision; /* as in struct mirror_side */
     kv_version held;         /* the version, while the role takes no writes; otherwise 0 */
-    /* The versions between these two were skipped by a promotion. The source may have used them. */
+    /* The versions between these two were skipped by a promotion, or are the source's last gap (gaps.h). */
     kv_version parted, rejoined;
     uint64_t resume_ms;  /* no lease or waiter ends before this cluster time */
     uint64_t renewed_ms; /* every lease counts as renewed at this cluster time, unless it is 0 */
@@ -189,6 +189,13 @@ struct state_base {
     const struct history_base *history;
 };
 
+/* The origin of a restored cluster. It has the former cluster's writes up to version `after`,
+ * and continues at `begins`, which is both a version and a log index. Both are zero in a cluster
+ * that began empty. */
+struct kv_restored {
+    kv_version after, begins;
+};
+
 /* The initial contents of a state: what kv.db records as of its applied index. */
 struct state_image {
     raft_index applied;
@@ -198,6 +205,7 @@ struct state_image {
     struct membership membership; /* as of `applied` */
     const struct session *sessions;
     size_t session_count;
+    struct kv_restored origin;
 };
 
 struct state_options {

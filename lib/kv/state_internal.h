@@ -10,6 +10,7 @@
  *   index*.c   secondary indexes
  *   mirror*.c  mirrors, with journal.c; see mirror_internal.h
  *   shard*.c   shards; see shard_internal.h
+ *   gaps.c     the versions that recoveries have lost
  *   trim.c     the groups in which the history is trimmed
  *   row.c      one key, now or in the past; scan.c reads ranges, and events.c the history
  */
@@ -35,6 +36,7 @@ struct state {
     raft_term applied_term;
     uint64_t cluster_time_ms;
     struct state_header header;
+    struct kv_restored origin; /* no entry may depend on it; see gaps.h */
     struct shared_membership *membership;
 
     struct memtable_queue tables; /* newest first: the active one, then the frozen ones */

@@ -58,12 +58,16 @@ static void answered(void *question, const struct http_result *result)
 void member_ask_partner(struct member *me, const char *url, const char *path, struct slice message,
                         uint32_t timeout_ms, member_partner_answered *done, void *argument)
 {
-    static const struct http_header binary = {"Content-Type", "application/octet-stream"};
+    char format[sizeof("4294967295")];
+    snprintf(format, sizeof(format), "%u",
+             me->replica ? (unsigned)state_format(replica_header(me->replica)) : 0);
+    const struct http_header headers[] = {{"Content-Type", "application/octet-stream"},
+                                          {API_DATA_FORMAT_HEADER, format}};
     char route[LIMIT_URL_BYTES + PATH_BYTES];
     const struct http_call call = {.method = HTTP_POST,
                                    .url = route,
-                                   .headers = &binary,
-                                   .header_count = 1,
+                                   .headers = headers,
+                                   .header_count = sizeof(headers) / sizeof(headers[0]),
                                    .body = message.data,
                                    .body_len = message.len,
                                    .timeout_ms = timeout_ms,

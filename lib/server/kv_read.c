@@ -8,7 +8,8 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/server/server_internal.h"
+#include "lib/kv/gaps.h"
+#include "lib/server/shard_internal.h"
 
 enum {
     READ_BODY_MAX = 160 << 20, /* a page of 1 MiB, or a value of 16 MiB, with every byte escaped */
@@ -173,7 +174,8 @@ void kv_read_ready(void *server, struct replica_request *request)
         return;
     r->work.work.done = evaluated;
     r->handed_us = r->request.call && r->request.call->request.timings ? clock_now_us() : 0;
-    r->cached = cache_get(s, r);
+    r->may_be_lost = gaps_may_hold(header_of(s), *member_restored(s->member), r->min_version);
+    r->cached = !r->may_be_lost && cache_get(s, r);
     if (r->cached) { /* deferred, because the replica cannot be called from its own callback */
         STAILQ_INSERT_TAIL(&s->cache_hits, &r->work.work, link);
         return;
@@ -263,26 +265,7 @@ static bool scans(const struct api_request *q)
 
 static int check_options(const struct server *s, const struct api_request *q, struct err *err)
 {
-    const struct kv_restored *restored = member_restored(s->member);
-    const struct state_header *h = header_of(s);
     bool stale = kv_read_mode(s, q) == REPLICA_STALE;
-    raft_index min_index = index_of(s, q->read.min_index);
-    /* A restored cluster has higher indexes than the former one, but lacks the writes after the
-     * backup, so it must not satisfy a min_index from that range. */
-    if (h->opened == 0 && min_index > restored->after && min_index < restored->begins) {
-        return err_set(err, ERR_WRONG_CLUSTER,
-                       "min_index=%llu: this cluster was restored from an earlier state, and lacks "
-                       "the writes after index %llu",
-                       (unsigned long long)q->read.min_index,
-                       (unsigned long long)(restored->after + h->shift));
-    }
-    if (q->read.min_index > h->parted && q->read.min_index < h->rejoined) {
-        return err_set(
-            err, ERR_WRONG_CLUSTER,
-            "min_index=%llu: a standby was promoted, and lacks the writes that its source "
-            "took after version %llu",
-            (unsigned long long)q->read.min_index, (unsigned long long)h->parted);
-    }
     if (q->read.max_stale_ms > 0 && !stale)
         return err_set(err, ERR_BAD_REQUEST, "max_stale_ms requires consistency=stale");
     if (q->read.has_at && q->read.at > API_NUMBER_MAX && q->read.at != API_AT_NOW)
@@ -398,17 +381,30 @@ static void respond_count(struct kv_read *r, struct api_response *response)
     response->segment_end = shard_key(&((const struct scan *)r->query)->border);
 }
 
+static bool get_touches(const struct kv_read *r, const struct gap *gap)
+{
+    return key_range_has(gap->keys, key_of(r));
+}
+
+static bool scan_touches(const struct kv_read *r, const struct gap *gap)
+{
+    struct scan_bounds bounds;
+    scan_bounds_set(&bounds, &((const struct scan *)r->query)->range);
+    return gap_touches(gap, bounds.range);
+}
+
 void kv_get(struct server *s, struct api_call *call)
 {
-    static const struct read_kind get = {read_get, respond_item, .release = NULL};
+    static const struct read_kind get = {read_get, respond_item, .touches = get_touches};
     kv_read_submit(s, call, &get, NULL);
 }
 
 void kv_scan(struct server *s, struct api_call *call)
 {
-    static const struct read_kind page = {read_page, respond_page, .release = scan_free};
+    static const struct read_kind page = {read_page, respond_page, scan_free,
+                                          .touches = scan_touches};
     static const struct read_kind count = {read_count, respond_count, scan_free,
-                                           .needs_upgrade = true};
+                                           .needs_upgrade = true, .touches = scan_touches};
     struct scan *scan;
     struct err err;
     if (scan_new(&call->request, server_cursor_salt(s), &scan, &err) != 0)

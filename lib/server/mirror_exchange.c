@@ -84,6 +84,7 @@ struct exchange {
     struct mirror_message request, reply;
     char their_urls[MIRROR_URLS_BYTES], urls[MIRROR_URLS_BYTES];
     struct mirror record;
+    struct mirror_page_limits limits;
     bool fed; /* the partner was due a page */
 };
 
@@ -102,8 +103,7 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
              mirror_feeds(mine, theirs);
     mirror_message_append(&r->body, &x->reply);
     if (x->fed)
-        code = state_export(state, theirs, &x->request.position, &mirror_page_limits_default,
-                            &r->body, err);
+        code = state_export(state, theirs, &x->request.position, &x->limits, &r->body, err);
     if (code != ERR_COMPACTED && code != ERR_FUTURE_VERSION)
         return code;
     x->reply.refusal = code;
@@ -134,6 +134,8 @@ void mirror_exchange_serve(struct server *s, struct api_call *call)
         return;
     }
     x->request.urls.data = memcpy(x->their_urls, x->request.urls.data, x->request.urls.len);
+    x->limits = mirror_page_limits_default;
+    x->limits.with_gaps = call->request.partner_format >= STATE_FORMAT_4;
     introduce(s->mover, &x->reply, x->urls);
     if (x->reply.leads) {
         call->request.read.consistency = API_LINEARIZABLE;

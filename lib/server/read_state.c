@@ -5,6 +5,7 @@
 #include <inttypes.h>
 
 #include "lib/base/mem.h"
+#include "lib/kv/gaps.h"
 #include "lib/kv/history.h"
 #include "lib/server/server_internal.h"
 #include "lib/store/kv_store.h"
@@ -132,6 +133,26 @@ int read_count(struct kv_read *r, struct state *state, struct err *err)
 
 /* ---- all reads ---- */
 
+/* The state has passed the versions of a gap, but lacks their writes. */
+static int refuse_lost(const struct kv_read *r, struct state *state, struct err *err)
+{
+    struct buf list;
+    int code = state_gaps(state, &list, err);
+    struct slice rest = slice_of(list.data, list.len);
+    for (struct gap gap; code == 0 && gaps_next(&rest, &gap);) {
+        if (r->min_version > gap.after && r->min_version < gap.before &&
+            (!r->kind->touches || r->kind->touches(r, &gap)))
+            code = err_set(err, ERR_WRONG_CLUSTER,
+                           "min_index=%" PRIu64
+                           ": the store was restored from an earlier state, or a standby was "
+                           "promoted, and lacks the writes after index %" PRIu64
+                           " and before %" PRIu64,
+                           r->min_version, gap.after, gap.before);
+    }
+    buf_release(&list);
+    return code;
+}
+
 static int evaluate(struct kv_read *r, struct state *state, struct err *err)
 {
     const struct state_header *header = state_header(state);
@@ -151,6 +172,8 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
     }
     r->oldest = header->floor;
     code = shard_judge_read(r, state, err);
+    if (code == 0 && r->may_be_lost && !r->continued)
+        code = refuse_lost(r, state, err);
     if (code == 0)
         code = r->seen < header->floor ? ERR_COMPACTED : r->kind->evaluate(r, state, err);
     if (code != ERR_COMPACTED)

@@ -97,6 +97,7 @@ struct scan {
     struct buf visited;         /* the next slice begins after this key */
 };
 
+struct gap;
 struct kv_read;
 
 /* What differs between the kinds of read. */
@@ -108,6 +109,8 @@ struct read_kind {
     void (*release)(void *query); /* may be NULL */
     bool needs_upgrade;           /* it requires format 3 */
     bool any_role;                /* a cluster that does not own the keys serves it too */
+    /* Returns whether the read has a key in the gap. NULL: it may have any of the cluster's keys. */
+    bool (*touches)(const struct kv_read *r, const struct gap *gap);
 };
 
 /* A long read lets other work run after it has visited this many keys. */
@@ -140,6 +143,7 @@ struct kv_read {
     kv_version at;
     bool stale;             /* a standby may serve it */
     kv_version min_version; /* the request's min_index */
+    bool may_be_lost;       /* that version may lie in a gap */
     bool continued;         /* earlier slices have been accepted */
     uint64_t handed_us; /* when it went to the state machine; set only if timings were requested */
     bool cached;        /* the result is from the read cache */

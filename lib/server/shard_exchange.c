@@ -31,6 +31,7 @@ struct exchange {
     struct shard_map *their_map;
     struct shard_message theirs, reply;
     struct shard_failure failure; /* why this source cannot continue its move */
+    struct shard_page_limits limits;
     uint64_t asked_us;
 };
 
@@ -164,8 +165,7 @@ static int append_data(struct exchange *x, struct state *state, struct buf *out,
     if (x->reply.kind == SHARD_CATALOG)
         return state_shard_catalog(
             state, x->theirs.wants_whole_catalog ? 0 : x->theirs.side.catalog, out, err);
-    return state_shard_export(state, &x->theirs.position, &shard_page_limits_default, out,
-                              &x->failure, err);
+    return state_shard_export(state, &x->theirs.position, &x->limits, out, &x->failure, err);
 }
 
 /* The data is the end of the message, so it is made in place. The target of a move gets a page after each catalog,
@@ -209,6 +209,8 @@ void shard_exchange_serve(struct server *s, struct api_call *call)
     const struct member_address *leader = member_leader(s->member);
     struct exchange *x = exchange_new();
     struct buf body;
+    x->limits = shard_page_limits_default;
+    x->limits.with_gaps = call->request.partner_format >= STATE_FORMAT_4;
     x->reply = (struct shard_message){.cluster = member_cluster(s->member),
                                       .leads = leader && leader->id == member_id(s->member)};
     if (!shard_message_decode(call->request.value, &x->theirs, x->their_map) ||

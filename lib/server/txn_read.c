@@ -1,6 +1,7 @@
 /* The reads of transactions: one that does not write, and the results of one that was applied. */
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/kv/gaps.h"
 #include "lib/server/server_internal.h"
 
 enum { RESULTS_TIMEOUT_MIN_MS = 50 };
@@ -41,9 +42,24 @@ static int evaluate_txn(struct kv_read *r, struct state *state, struct err *err)
                     err);
 }
 
+static bool touches(const struct kv_read *r, const struct gap *gap)
+{
+    const struct buf *steps = &((const struct txn_query *)r->query)->steps;
+    struct txn_step s;
+    for (struct txn_walk walk = {.rest = {slice_of(steps->data, steps->len)}};
+         txn_walk_next(&walk, &s);) {
+        const struct state_scan keys = span_scan(txn_span_of(&s));
+        if (s.end.len > 0 ? gap_touches(gap, (struct key_range){keys.start, keys.end})
+                          : s.key.len > 0 && key_range_has(gap->keys, s.key))
+            return true;
+    }
+    return false;
+}
+
 void txn_read_submit(struct server *s, struct api_call *call)
 {
-    static const struct read_kind kind = {evaluate_txn, respond, query_free, .needs_upgrade = true};
+    static const struct read_kind kind = {evaluate_txn, respond, query_free, .needs_upgrade = true,
+                                          .touches = touches};
     kv_read_submit(s, call, &kind, query_new(call->request.command.command->steps));
 }
 

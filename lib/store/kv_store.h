@@ -56,13 +56,6 @@
 #include "lib/kv/state.h"
 #include "lib/store/log_store.h"
 
-/* The origin of a restored cluster. It has the former cluster's writes up to version `after`,
- * and continues at `begins`, which is both a version and a log index. Both are zero in a cluster
- * that began empty. */
-struct kv_restored {
-    kv_version after, begins;
-};
-
 enum { KV_INLINE_BYTES = 400 };
 
 /* These return the terms whose sum (digest_add) is the digest of a state. A row that has no lease
@@ -130,7 +123,6 @@ struct kv_image {
     struct session *sessions;
     struct digest digest;
     uint64_t keys;
-    struct kv_restored restored;
 };
 int kv_writer_image(struct kv_writer *w, struct kv_image *out, struct err *err);
 /* Stores the cluster id. Returns ERR_CORRUPT if the file already has a different one. */

@@ -327,11 +327,11 @@ int kv_writer_image(struct kv_writer *w, struct kv_image *out, struct err *err)
                   .header = w->head.header,
                   .membership = w->head.membership,
                   .sessions = sessions,
-                  .session_count = count},
+                  .session_count = count,
+                  .origin = w->head.restored},
         .sessions = sessions,
         .digest = w->head.digest,
         .keys = w->head.keys,
-        .restored = w->head.restored,
     };
     return 0;
 }

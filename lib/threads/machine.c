@@ -236,7 +236,7 @@ void machine_start_auth(struct machine *m, struct auth *auth)
 
 struct kv_restored machine_restored(const struct machine *m)
 {
-    return m->image.restored;
+    return m->image.image.origin;
 }
 
 void machine_stats(struct machine *m, struct machine_stats *out)

@@ -92,7 +92,8 @@ static const char *start(const char *path, const struct backup *b, struct err *e
         what = "the cluster's id";
     else if (image.image.applied != s.snapshot_index || s.last_index != s.snapshot_index ||
              image.image.applied_term != s.snapshot_term || s.hard.term != s.snapshot_term ||
-             image.restored.after != b->info.index || image.restored.begins != s.snapshot_index)
+             image.image.origin.after != b->info.index ||
+             image.image.origin.begins != s.snapshot_index)
         what = "indexes and terms";
     else if (!membership_equal(m, &s.snapshot_membership) || m->configuration.count != 1 ||
              m->addresses[0].id != s.member_id || strcmp(m->addresses[0].name, "node9") != 0)
