@@ -140,6 +140,9 @@ bool mirror_take(struct mirror_side *side, const struct mirror_step *step);
  */
 int mirror_plan_promotion(struct mirror_step *step, uint64_t format, kv_version known,
                           uint64_t *wall_ms, struct err *err);
+/* Returns the bound for restoring a state whose promotion in format 3 may have overtaken the clock, or 0. */
+struct state_header;
+kv_version mirror_promotion_bound(const struct state_header *h, uint64_t wall_ms);
 
 /* A step is the payload of a COMMAND_MIRROR. Decoding is safe on any input, checks the syntax of a page too,
  * and borrows from `in`. */

@@ -151,6 +151,15 @@ int mirror_plan_promotion(struct mirror_step *step, uint64_t format, kv_version 
     return 0;
 }
 
+/* This is a clock of half the speed. It is at `rejoined` when the version clock is at `parted`, which was before
+ * the promotion, and the version clock passes it a day later. */
+kv_version mirror_promotion_bound(const struct state_header *h, uint64_t wall_ms)
+{
+    if (h->rejoined != h->parted + TIMED_JUMP_MIN)
+        return 0;
+    return (jump_clock(wall_ms, h->rejoined) + h->rejoined + TIMED_JUMP_MIN) / 2;
+}
+
 /* As after a restore, nothing that a client has kept from the source may match a later version. The source may
  * have renewed any lease, and applied any write of a session. */
 static void promote(struct draft *d, kv_version above, raft_index index)

@@ -405,9 +405,11 @@ static int plan(const struct proved *file, struct restored *out, struct err *err
                              .from_role = (enum mirror_role)file->facts.header.role,
                              .generation = GENERATION,
                              .header = file->facts.header};
+    uint64_t now_ms = clock_wall_ms();
+    kv_version above = mirror_promotion_bound(&out->header, now_ms);
     struct err why;
-    int code = jump_choose(clock_wall_ms(), version > index ? version : index, file->above,
-                           &out->begins, &why);
+    int code = jump_choose(now_ms, version > index ? version : index,
+                           above > file->above ? above : file->above, &out->begins, &why);
     if (code == 0)
         return 0;
     return err_set(err, code == ERR_CONFLICT ? ERR_USAGE : code, "%s: %s",
