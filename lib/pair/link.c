@@ -47,7 +47,14 @@ bool link_propose(struct world *w, struct site *s, const struct mirror_step *ste
 {
     struct parcel p = {.kind = PARCEL_STEP, .to = s};
     buf_init(&p.bytes, LIMIT_ENTRY_BYTES);
-    ASSERT(mirror_step_append(&p.bytes, step) == 0);
+    struct mirror_step planned = *step;
+    if (step->kind == MIRROR_PROMOTE) {
+        p.wall_ms = site_wall_ms(w, s);
+        ASSERT(mirror_plan_promotion(&planned, state_format(&s->header), s->version, &p.wall_ms,
+                                     NULL) == 0 ||
+               s->header.role != MIRROR_STANDBY);
+    }
+    ASSERT(mirror_step_append(&p.bytes, &planned) == 0);
     if (step->kind >= MIRROR_THAW)
         return post(w, p);
     bool taken = deliver(w, &p);
@@ -146,7 +153,8 @@ static void take_reply(struct world *w, const struct parcel *p, const struct mir
 
 static bool take_step(struct world *w, const struct parcel *p)
 {
-    const struct command c = {.op = COMMAND_MIRROR, .mirror = bytes_of(&p->bytes)};
+    const struct command c = {
+        .op = COMMAND_MIRROR, .wall_ms = p->wall_ms, .mirror = bytes_of(&p->bytes)};
     struct mirror_step step;
     ASSERT(mirror_step_decode(c.mirror, &step));
     int status = site_commit(w, p->to, c).status;

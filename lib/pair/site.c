@@ -7,9 +7,10 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/jump.h"
 #include "lib/pair/world_internal.h"
 
-#define WALL_EPOCH_MS UINT64_C(1700000000000)
+#define WALL_EPOCH_MS (JUMP_ORIGIN_MS + UINT64_C(365) * 24 * 3600 * 1000)
 
 /* ---- members ---- */
 
@@ -88,9 +89,15 @@ static struct apply_result append(struct world *w, struct site *s, struct entry 
     return result;
 }
 
+uint64_t site_wall_ms(const struct world *w, const struct site *s)
+{
+    return WALL_EPOCH_MS + s->wall_offset_ms + w->now_ms;
+}
+
 struct apply_result site_commit(struct world *w, struct site *s, struct command c)
 {
-    c.wall_ms = WALL_EPOCH_MS + s->wall_offset_ms + w->now_ms;
+    if (c.op != COMMAND_MIRROR || c.wall_ms == 0)
+        c.wall_ms = site_wall_ms(w, s);
     c.cluster_time_ms = s->clock_ms;
     ASSERT(!command_flaw(&c));
     struct entry *e = entry_alloc(RAFT_NORMAL, command_encoded_bytes(&c));

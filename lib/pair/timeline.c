@@ -8,6 +8,8 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/gaps.h"
+#include "lib/kv/jump.h"
 #include "lib/kv/lease.h"
 #include "lib/kv/txn.h"
 #include "lib/pair/world_internal.h"
@@ -156,12 +158,29 @@ static void follow_leases(struct world *w, struct site *s, const struct command 
 
 /* ---- changes of the role ---- */
 
+/* Format 3 rounds a jump up to the next 1,000 versions. */
+static void check_jump(struct world *w, const struct site *s, kv_version had)
+{
+    kv_version clock = jump_clock(site_wall_ms(w, s), had);
+    struct buf list;
+    struct gap gap;
+    struct err err;
+    if (s->version < clock || s->version >= clock + 1000)
+        world_fail(w, "a promotion does not jump to the version clock");
+    world_expect(w, state_gaps(s->members[0].state, &list, &err), &err);
+    struct slice rest = slice_of(list.data, list.len);
+    if (!gaps_next(&rest, &gap) || gap.after != had || gap.before != s->version)
+        world_fail(w, "a promotion does not record the versions that it skips");
+    buf_release(&list);
+}
+
 static void promoted(struct world *w, struct site *s, kv_version had)
 {
     const struct timeline *old = s->line;
     check_present(w, s, &s->members[0], old, had);
     if (s->version <= partner_of(w, s)->version || s->header.floor != s->version)
         world_fail(w, "a promotion reuses the versions of the source");
+    check_jump(w, s, had);
     w->counts[PAIR_PROMOTIONS]++;
     w->promoted = s;
     w->parted = had;

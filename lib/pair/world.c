@@ -93,8 +93,11 @@ static void begin(struct world *w)
     buf_init(&w->text, TEXT_BYTES_MAX);
     for (uint32_t n = ONE_OF(w, 0, 0, 10); n > 0; n--)
         clients_write(w, source);
-    site_commit(w, source, (struct command){.op = COMMAND_UPGRADE});
-    site_commit(w, standby, (struct command){.op = COMMAND_UPGRADE});
+    for (struct site *s = w->sites; s < w->sites + SITES;
+         s++) /* the random id chooses the format */
+        site_commit(
+            w, s,
+            (struct command){.op = COMMAND_UPGRADE, .format = s->id.lo % 2 ? STATE_FORMAT_4 : 0});
     for (uint32_t n = ONE_OF(w, 0, 10, 80); n > 0; n--)
         clients_write(w, source);
     for (uint32_t n = ONE_OF(w, 0, 0, 300); n > 0; n--)

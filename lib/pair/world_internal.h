@@ -89,6 +89,7 @@ struct parcel {
     struct site *to;
     struct buf bytes;
     uint64_t revision; /* of the site that sent the request, at that time */
+    uint64_t wall_ms;  /* of a promotion's entry */
 };
 
 struct answer {
@@ -181,6 +182,7 @@ void site_init(struct world *w, struct site *s);
 void site_release(struct site *s);
 /* Adds the times to a command, appends it to the log, and checks the state that follows. */
 struct apply_result site_commit(struct world *w, struct site *s, struct command c);
+uint64_t site_wall_ms(const struct world *w, const struct site *s);
 void site_elect(struct world *w, struct site *s);
 void site_tick(struct world *w, struct site *s);    /* with the leader's other housekeeping */
 void site_disturb(struct world *w, struct site *s); /* a member applies, flushes or restarts */

@@ -11,6 +11,7 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/kv/jump.h"
+#include "lib/kv/lease.h"
 #include "lib/sim/sim_internal.h"
 
 enum {
@@ -171,6 +172,24 @@ static void crowd(struct sim_node *n, struct state *state, struct base_map *map)
     }
 }
 
+struct renewals {
+    uint64_t now_ms;
+    bool all;
+};
+
+static void note_renewal(void *renewals, const struct lease *l)
+{
+    struct renewals *r = renewals;
+    r->all &= l->deadline_ms >= r->now_ms + l->ttl_ms;
+}
+
+static bool leases_are_renewed(struct state *state)
+{
+    struct renewals r = {state_cluster_time_ms(state), true};
+    bool more;
+    return state_leases(state, 0, SIM_LEASES_MAX, note_renewal, &r, &more, NULL) == 0 && r.all;
+}
+
 /* Restores as lib/store/restore.c does: the index jumps ahead, and the sessions and history end. */
 static void restore(struct sim *s)
 {
@@ -193,6 +212,10 @@ static void restore(struct sim *s)
     image.header.shift = 0;
     image.session_count = 0;
     state_header_restore(&image.header, image.applied, image.cluster_time_ms);
+    state_reset(state, &image);
+    SIM_MUST(n, !state_upgraded(&image.header) || leases_are_renewed(state),
+             "restores a lease with less than its full TTL");
+    image.header.renewed_ms = 0; /* the model has the deadlines that are stored */
     state_reset(state, &image);
     SIM_MUST(n,
              sim_model_scan(s, state, b->index, &sim_scan_all, 0) == 0 &&

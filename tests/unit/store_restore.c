@@ -8,7 +8,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/kv/jump.h"
 #include "lib/store/restore.h"
 #include "lib/store/test_vfs.h"
 #include "tests/unit/store.h"
@@ -112,8 +114,10 @@ static void test_restored(void)
     struct err err = {0};
     backup_make(&b, 200);
     const char *path = store_fresh_path("restored");
+    kv_version clock = jump_clock(clock_wall_ms(), 0);
     is_i64(restore_state(b.path, path, &r, &err), 0, "restored");
-    ok(r.after == b.info.index && r.begins >= r.after + RESTORE_STEP && r.keys == b.keys,
+    ok(r.after == b.info.index && r.begins >= clock && r.begins < JUMP_LONG_VERSION &&
+           r.keys == b.keys,
        "it says from where to where");
     is_i64(restore_state(b.path, path, &again, &err), ERR_USAGE, "not a second time: %s", err.text);
     const char *what = start(path, &b, &err);

@@ -179,7 +179,7 @@ static void test_restore(const struct site *s, const char *name)
     ok(backup_prove(file, &facts, NULL) == 0 && facts.header.role == MIRROR_NONE &&
            facts.header.floor == r.begins &&
            state_version_at(&facts.header, r.begins) == r.begins && r.version == version &&
-           r.begins >= version + RESTORE_STEP,
+           r.begins > version,
        "%s: the restored cluster has no mirror, and higher versions", name);
     is_i64(restore_mirror_advice(&r) != NULL, m->header.role != MIRROR_PROMOTED,
            "%s: whether the operator is told about the partner", name);
