@@ -157,6 +157,17 @@ tests:
               summary: "The nodes of raftkv belong to different clusters. Run raftkv-ctl doctor with all their URLs."
   - interval: 1m
     input_series:
+      - {series: 'raftkv_versions_ahead_seconds{job="raftkv",instance="a"}', values: 5x9 3600x9}
+    alert_rule_test:
+      - {alertname: RaftKVVersionsAhead, eval_time: 9m}
+      - alertname: RaftKVVersionsAhead
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, severity: warning}
+            exp_annotations:
+              summary: "The versions of a are ahead of its clock, so a recovery needs --above-version. See raftkv-node(1)."
+  - interval: 1m
+    input_series:
       - {series: 'raftkv_tls_expires_soon{job="raftkv",instance="a"}', values: 0+0x29 1x60}
       - {series: 'raftkv_tls_reload_failing{job="raftkv",instance="a"}', values: 0+0x29 1x60}
     alert_rule_test:

@@ -81,6 +81,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps restarting; its log says why."
+      - alert: RaftKVVersionsAhead
+        expr: raftkv_versions_ahead_seconds > 60
+        labels: {severity: warning}
+        annotations:
+          summary: "The versions of {{ $labels.instance }} are ahead of its clock, so a recovery needs --above-version. See raftkv-node(1)."
       - alert: RaftKVCertificateExpires
         expr: raftkv_tls_expires_soon == 1
         for: 15m # cert-manager renews a certificate just when this begins
