@@ -124,7 +124,7 @@ static void show_progress(const struct goal *g, const struct api_status *s, char
         return;
     if (!m)
         ctl_note("%s", line);
-    else if (m->match == 0) /* the commit index is no count: a restored log starts near 10^15 */
+    else if (m->match == 0) /* the commit index is no count: a restored log starts above 10^12 */
         ctl_note("%s: %s, waiting for its first log entries or a snapshot", m->name, m->role);
     else if (m->match < s->commit)
         ctl_note("%s: %s, %" PRIu64 " %s behind the leader", m->name, m->role, s->commit - m->match,

@@ -179,10 +179,34 @@ static int confirm(const struct site *standby, struct err *err)
     return err_set(err, ERR_USAGE, "not confirmed, so nothing was changed");
 }
 
+static void print_promoted(const struct site *site, const struct api_mirror *m)
+{
+    printf("cluster %s is now the primary, with the writes up to version %" PRIu64 "\n", site->id,
+           m->side.parted);
+}
+
+/* Returns whether an earlier run, which may have been interrupted, has done all that this one asks for. */
+static bool report_earlier_promotion(const struct ctl *c, struct sites *s)
+{
+    struct site *site;
+    struct err ignored;
+    if (sites_choose(s, ROLE(PROMOTED) | ROLE(STANDBY), "promoted", &site, &ignored) != 0 ||
+        site->mirror.side.role != MIRROR_PROMOTED ||
+        site->mirror.side.version <= mirror_options.above_version)
+        return false;
+    if (c->output == OUTPUT_JSON)
+        mirror_print_json(&site->mirror);
+    else
+        print_promoted(site, &site->mirror);
+    return true;
+}
+
 static int promote(struct ctl *c, struct sites *s, struct err *err)
 {
     struct site *standby;
     struct api_mirror after;
+    if (report_earlier_promotion(c, s))
+        return 0;
     int code = sites_choose(s, ROLE(STANDBY), "a standby with a complete copy", &standby, err);
     if (code != 0)
         return code;
@@ -199,8 +223,7 @@ static int promote(struct ctl *c, struct sites *s, struct err *err)
                          &after, err);
     buf_release(&body);
     if (code == 0 && c->output == OUTPUT_TEXT)
-        printf("cluster %s is now the primary, with the writes up to version %" PRIu64 "\n",
-               standby->id, after.side.parted);
+        print_promoted(standby, &after);
     return code;
 }
 

@@ -275,12 +275,26 @@ static int judge_newcomer(const struct member *me, const struct asking *a, const
     return 0;
 }
 
+/* An earlier attempt may have left a learner that is lost too, since another node answers at its address. The
+ * newcomer then replaces that learner, and inherits its task. */
+static raft_id member_to_replace(const struct asking *a, raft_id newcomer)
+{
+    const struct membership *all = replica_membership(a->member->replica);
+    for (uint32_t i = 0; i < all->configuration.count; i++) {
+        const struct raft_member *m = &all->configuration.members[i];
+        if (m->replaces == a->replaced && m->id != newcomer &&
+            strcmp(all->addresses[i].url, a->node.url) == 0)
+            return m->id;
+    }
+    return a->replaced;
+}
+
 static struct change_order order_for(const struct asking *a, raft_id newcomer)
 {
     struct change_order o = {
         .call = a->call,
         .change = {.kind = a->replaced ? RAFT_REPLACE : RAFT_ADD_LEARNER,
-                   .id = a->replaced ? a->replaced : newcomer,
+                   .id = a->replaced ? member_to_replace(a, newcomer) : newcomer,
                    .new_id = a->replaced ? newcomer : 0,
                    .auto_promote = a->node.auto_promote},
         .address.id = newcomer,

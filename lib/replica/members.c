@@ -144,12 +144,16 @@ void replica_told_removed(struct replica *replica, raft_index configuration_inde
 
 /* ---- changes ---- */
 
+/* A node may take the name and address of the member that it replaces, or that this member was to replace. */
 static int check_address(const struct replica *replica, const struct member_address *a,
                          raft_id replaced, bool *there, struct err *err)
 {
+    const struct raft_member *old =
+        raft_configuration_find(&replica->membership.configuration, replaced);
     *there = false;
     for (uint32_t i = 0; i < replica->membership.configuration.count; i++) {
         const struct member_address *other = &replica->membership.addresses[i];
+        bool stays = other->id != replaced && !(old && other->id == old->replaces);
         if (other->id == a->id) {
             if (strcmp(other->name, a->name) != 0 || strcmp(other->url, a->url) != 0) {
                 return err_set(err, ERR_BAD_REQUEST,
@@ -157,12 +161,12 @@ static int check_address(const struct replica *replica, const struct member_addr
                                other->url);
             }
             *there = true;
-        } else if (other->id != replaced && strcmp(other->name, a->name) == 0) {
+        } else if (stays && strcmp(other->name, a->name) == 0) {
             return err_set(err, ERR_BAD_REQUEST,
                            "the name %s is taken by another member; if this node lost its data, "
                            "use member replace instead",
                            a->name);
-        } else if (other->id != replaced && strcmp(other->url, a->url) == 0) {
+        } else if (stays && strcmp(other->url, a->url) == 0) {
             return err_set(err, ERR_BAD_REQUEST, "%s is already the address of member %s", a->url,
                            other->name);
         }
