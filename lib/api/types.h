@@ -110,6 +110,7 @@ struct api_shards {
     uint64_t copied;              /* at its target: the number of keys */
     bool whole;                   /* and whether those are all */
     char trouble[ERR_TEXT_BYTES]; /* on the leader: why the move makes no progress; may be "" */
+    enum shard_adoption adoption;
 };
 
 /* ---- the cluster ---- */

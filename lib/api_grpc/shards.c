@@ -1,17 +1,19 @@
 /* The response of GetShards. */
 #include "lib/api_grpc/grpc_internal.h"
+#include "lib/kv/shard_adopt.h"
 
 enum { MAP_RANGES = 7, MAP_CLUSTERS = 8, MAP_MOVE = 9, CLUSTER_URLS = 2 };
 
 struct map {
-    struct slice store, cluster;
+    struct slice store, cluster, adoption;
     uint64_t revision, version, catalog;
     bool detached;
 };
 static const struct protobuf_field map_fields[] = {
-    PROTOBUF_FIELD(1, STRING, map, store),  PROTOBUF_FIELD(2, STRING, map, cluster),
-    PROTOBUF_FIELD(3, UINT, map, revision), PROTOBUF_FIELD(4, BOOL, map, detached),
-    PROTOBUF_FIELD(5, UINT, map, version),  PROTOBUF_FIELD(6, UINT, map, catalog)};
+    PROTOBUF_FIELD(1, STRING, map, store),    PROTOBUF_FIELD(2, STRING, map, cluster),
+    PROTOBUF_FIELD(3, UINT, map, revision),   PROTOBUF_FIELD(4, BOOL, map, detached),
+    PROTOBUF_FIELD(5, UINT, map, version),    PROTOBUF_FIELD(6, UINT, map, catalog),
+    PROTOBUF_FIELD(10, STRING, map, adoption)};
 
 struct range {
     struct slice start, end, owner, former;
@@ -103,7 +105,8 @@ int grpc_encode_shards(const struct grpc_exchange *x, const struct api_response 
                           .revision = map->revision,
                           .detached = map->detached,
                           .version = shards->version,
-                          .catalog = shards->catalog};
+                          .catalog = shards->catalog,
+                          .adoption = slice_str(shard_adoption_names[shards->adoption])};
     (void)x;
     int code = protobuf_encode(&map_message, &m, out);
     for (uint32_t i = 0; code == 0 && i < map->row_count; i++)

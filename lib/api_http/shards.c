@@ -6,14 +6,34 @@
 #include "lib/base/opt.h"
 #include "lib/json/api_shards.h"
 
-static int decode_options(struct http_exchange *x, bool *force, struct err *err)
+/* Each route takes the parameters up to one of these. */
+enum parameter { TIMEOUT, IF_REVISION, FORCE, STAGE };
+
+static int decode_stage(const struct query_parameter *p, enum shard_stage *stage, struct err *err)
 {
-    struct query_parameter p[] = {{.name = "timeout"}, {.name = "force"}};
-    size_t count = force ? 2 : 1;
+    const struct slice word = given_bytes(p);
+    if (slice_compare(word, slice_str("begin")) == 0)
+        *stage = SHARD_STAGE_BEGIN;
+    else if (slice_compare(word, slice_str("end")) == 0)
+        *stage = SHARD_STAGE_END;
+    else if (p->seen)
+        return err_set(err, ERR_BAD_REQUEST, "parameter 'stage' must be begin or end");
+    return 0;
+}
+
+static int decode_options(struct http_exchange *x, enum parameter last, struct err *err)
+{
+    struct query_parameter p[] = {
+        {.name = "timeout"}, {.name = "if_revision"}, {.name = "force"}, {.name = "stage"}};
+    struct shard_step *step = &x->call.request.shard_change;
+    const size_t count = (size_t)last + 1;
     int code = query_parse(x->http->query, p, count, err);
-    code = code ? code : query_timeout(&p[0], &x->call.request.timeout_ms, err);
-    if (code == 0 && force)
-        code = query_flag(&p[1], force, err);
+    code = code ? code : query_timeout(&p[TIMEOUT], &x->call.request.timeout_ms, err);
+    code = code ? code : query_number(&p[IF_REVISION], API_NUMBER_MAX, &step->revision, err);
+    code = code ? code : query_flag(&p[FORCE], &step->forced, err);
+    code = code ? code : decode_stage(&p[STAGE], &step->stage, err);
+    if (code == 0 && p[IF_REVISION].seen && step->revision == 0)
+        code = err_set(err, ERR_BAD_REQUEST, "parameter 'if_revision' must be at least 1");
     query_release(p, count);
     return code;
 }
@@ -23,7 +43,7 @@ static int decode_move(struct http_exchange *x, struct slice argument, struct er
     struct shard_step *step = &x->call.request.shard_change;
     struct api_move_storage *storage = x->arguments = mem_alloc(sizeof(*storage));
     (void)argument;
-    int code = decode_options(x, NULL, err);
+    int code = decode_options(x, TIMEOUT, err);
     code = code ? code : api_move_decode(x->http->body, step, storage, err);
     code = code ? code : complete_urls(storage->urls, &x->bytes, err);
     step->urls = shard_urls_cut(slice_of(x->bytes.data, x->bytes.len));
@@ -40,14 +60,14 @@ static int decode_cancel(struct http_exchange *x, struct slice argument, struct 
     if (opt_parse_uint(digits, &step->id) != 0 || step->id == 0 || step->id > API_NUMBER_MAX)
         return err_set(err, ERR_BAD_REQUEST,
                        "the id of a move is a positive number; see GET /shards");
-    return decode_options(x, &step->forced, err);
+    return decode_options(x, FORCE, err);
 }
 
 static int decode_retire(struct http_exchange *x, struct slice argument, struct err *err)
 {
     (void)argument;
     x->call.request.shard_change.kind = SHARD_RETIRE;
-    int code = decode_options(x, NULL, err);
+    int code = decode_options(x, IF_REVISION, err);
     return code ? code : api_empty_request_decode(x->http->body, err);
 }
 
@@ -55,21 +75,19 @@ static int decode_adopt(struct http_exchange *x, struct slice argument, struct e
 {
     struct shard_map *map = shard_map_new();
     struct api_shards given = {0};
-    bool force = false;
+    struct shard_step *step = &x->call.request.shard_change;
     (void)argument;
-    int code = decode_options(x, &force, err);
+    int code = decode_options(x, STAGE, err);
     code = code ? code : api_shards_decode(x->http->body, &given, map, err);
     buf_init(&x->bytes, SHARD_MAP_BYTES_MAX);
     map->revision = 1;
     map->move = (struct shard_move){0};
     if (code == 0)
         shard_map_append(&x->bytes, map);
-    x->call.request.shard_change =
-        (struct shard_step){.kind = SHARD_ADOPT,
-                            .forced = force,
-                            .epoch = given.catalog,
-                            .self = map->self,
-                            .data = slice_of(x->bytes.data, x->bytes.len)};
+    step->kind = SHARD_ADOPT;
+    step->epoch = given.catalog;
+    step->self = map->self;
+    step->data = slice_of(x->bytes.data, x->bytes.len);
     mem_free(map);
     return code;
 }

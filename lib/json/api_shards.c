@@ -4,6 +4,7 @@
 
 #include "lib/json/api.h"
 #include "lib/json/json_internal.h"
+#include "lib/kv/shard_adopt.h"
 
 enum { SHARDS_DEPTH = 4, MOVE_DEPTH = 2 };
 
@@ -88,6 +89,8 @@ int api_shards_encode(const struct api_shards *shards, struct buf *out)
     code = code ? code : json_put_bool_after(out, ",\"detached\":", map->detached);
     code = code ? code : json_put_u64_after(out, ",\"version\":", shards->version);
     code = code ? code : json_put_u64_after(out, ",\"catalog\":", shards->catalog);
+    if (code == 0 && shards->adoption != ADOPTION_UNRECORDED)
+        code = json_put_text_after(out, ",\"adoption\":", shard_adoption_names[shards->adoption]);
     code = code ? code : buf_append_str(out, ",\"ranges\":[");
     for (uint32_t i = 0; code == 0 && i < map->row_count; i++)
         code = put_row(out, map, &map->rows[i]);
@@ -225,6 +228,9 @@ int api_shards_decode(struct slice body, struct api_shards *out, struct shard_ma
     json_read_bool(&r, "detached", false, &map->detached);
     json_read_u64(&r, "version", false, &out->version);
     json_read_u64(&r, "catalog", false, &out->catalog);
+    if (json_object_get(root, "adoption"))
+        out->adoption = (enum shard_adoption)(
+            ADOPTION_NONE + read_word(&r, "adoption", shard_adoption_names + ADOPTION_NONE, 3));
     read_rows(&r, map);
     read_clusters(&r, map);
     read_move(&r, out, &map->move);

@@ -40,6 +40,7 @@ const char *const shard_refusal_texts[SHARD_REFUSALS] = {
     [SHARD_MAY_OWN] = "the source may already have given the range away; cancel the move there",
     [SHARD_BAD_DATA] = "the data does not fit this cluster",
     [SHARD_LEASE_TAKEN] = "this cluster has another lease with the same id",
+    [SHARD_OUTDATED] = "the map has changed since it was read",
 };
 
 /* ---- what follows from two sides ---- */

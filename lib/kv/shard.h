@@ -224,6 +224,15 @@ enum shard_step_kind {
 };
 extern const char *const shard_step_names[SHARD_STEPS];
 
+/* See shard_adopt.h for these two. Their numbers are stored or sent. */
+enum shard_stage { SHARD_STAGE_NONE = 0, SHARD_STAGE_BEGIN = 1, SHARD_STAGE_END = 2 };
+enum shard_adoption {
+    ADOPTION_UNRECORDED = 0, /* before format 4 */
+    ADOPTION_NONE = 1,
+    ADOPTION_BEGUN = 2,
+    ADOPTION_LACKS_USERS = 3,
+};
+
 /* The comments above name the fields that a kind uses. */
 struct shard_step {
     enum shard_step_kind kind;
@@ -233,6 +242,9 @@ struct shard_step {
     kv_version sealed, epoch, former_epoch;
     struct digest self, store, partner;
     struct slice own_urls, urls, start, end, data;
+    /* These two must be 0 before format 4. */
+    uint64_t revision; /* unless it is 0, the map must have this revision */
+    enum shard_stage stage;
 };
 
 /* Why a step is refused. The numbers are results of entries. */
@@ -252,6 +264,7 @@ enum shard_refusal {
     SHARD_MAY_OWN = 12,
     SHARD_BAD_DATA = 13,
     SHARD_LEASE_TAKEN = 14,
+    SHARD_OUTDATED = 15,
     SHARD_REFUSALS
 };
 extern const char *const shard_refusal_texts[SHARD_REFUSALS];

@@ -4,6 +4,7 @@
  *   shard.c          the protocol; shard_map.c has the map
  *   shard_wire.c     the encoding of maps, steps, positions, pages and messages
  *   shard_run.c      applying a step, and purging
+ *   shard_adopt.c    the conditions of steps, and the record of an unfinished adoption
  *   shard_admit.c    whether a command belongs to this shard
  *   shard_session.c  whether it may continue its session here
  *   shard_grace.c    the ranges whose leases may not end yet

@@ -3,6 +3,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/shard_adopt.h"
 #include "lib/kv/shard_internal.h"
 #include "lib/kv/state_internal.h"
 
@@ -253,7 +254,7 @@ static enum shard_refusal run_step(struct draft *d, struct shard_map *map,
         return SHARD_BUSY;
     enum shard_refusal refusal = check_again(&d->header, &before, step);
     if (refusal == SHARD_TAKEN)
-        refusal = shard_take(map, step, at->sealed, &version);
+        refusal = shard_take_staged(&d->header, map, step, at->sealed, &version);
     if (refusal != SHARD_TAKEN || spares_move(d, &before, step))
         return refusal;
     if (step->kind == SHARD_IMPORT || d->header.giving)

@@ -3,7 +3,8 @@
  * u32 and its bytes.
  *
  *     map      = revision, store, self, detached, the move, the rows and the clusters with their numbers
- *     step     = kind u8, outcome u8, forced u8, the numbers and ids, the strings; the rest is the data
+ *     step     = kind u8, outcome u8, flags u8, the numbers and ids, the strings, revision and stage if
+ *                STEP_STAGED is set; the rest is the data
  *     position = its numbers, the key of its event, its cursor
  *     page     = items, sessions, version, forgotten, position, gaps, the sizes of the items and of the sessions
  *     message  = format, cluster, leads, leader, the other numbers, the map as a string, position, data
@@ -15,6 +16,8 @@
 #include "lib/kv/shard_internal.h"
 
 enum { MESSAGE_FORMAT = 1, PAGE_SIZES_BYTES = 2 * 8, PAGE_ITEM_BYTES = 128 };
+
+enum { STEP_FORCED = 1, STEP_STAGED = 2 };
 
 /* Keeps the first error of a buffer. */
 struct writer {
@@ -170,7 +173,10 @@ bool shard_map_decode(struct slice in, struct shard_map *map)
 
 int shard_step_append(struct buf *out, const struct shard_step *step)
 {
-    const uint8_t head[] = {(uint8_t)step->kind, (uint8_t)step->outcome, step->forced};
+    const bool staged = step->revision > 0 || step->stage != SHARD_STAGE_NONE;
+    const uint8_t head[] = {
+        (uint8_t)step->kind, (uint8_t)step->outcome,
+        (uint8_t)((step->forced ? STEP_FORCED : 0) | (staged ? STEP_STAGED : 0))};
     struct writer w = {.out = out};
     put_raw(&w, head, sizeof(head));
     put_number(&w, step->id);
@@ -184,6 +190,10 @@ int shard_step_append(struct buf *out, const struct shard_step *step)
     put_string(&w, step->urls);
     put_string(&w, step->start);
     put_string(&w, step->end);
+    if (staged) {
+        put_number(&w, step->revision);
+        put_number(&w, step->stage);
+    }
     put_raw(&w, step->data.data, step->data.len);
     return w.code;
 }
@@ -208,11 +218,11 @@ bool shard_step_decode(struct slice in, struct shard_step *step)
     struct reader r = reader_of(in);
     uint8_t kind = reader_u8(&r);
     uint8_t outcome = reader_u8(&r);
-    uint8_t forced = reader_u8(&r);
-    if (kind >= SHARD_STEPS || outcome >= MOVE_OUTCOMES || forced > 1)
+    uint8_t flags = reader_u8(&r);
+    if (kind >= SHARD_STEPS || outcome >= MOVE_OUTCOMES || flags > (STEP_FORCED | STEP_STAGED))
         return false;
     *step = (struct shard_step){(enum shard_step_kind)kind, (enum move_outcome)outcome,
-                                .forced = forced};
+                                .forced = flags & STEP_FORCED};
     step->id = get_version(&r);
     step->sealed = get_version(&r);
     step->epoch = get_version(&r);
@@ -224,6 +234,11 @@ bool shard_step_decode(struct slice in, struct shard_step *step)
     step->urls = get_string(&r, SHARD_URLS_BYTES);
     step->start = get_string(&r, SHARD_BORDER_BYTES);
     step->end = get_string(&r, SHARD_BORDER_BYTES);
+    if (flags & STEP_STAGED) {
+        step->revision = get_version(&r);
+        step->stage = (enum shard_stage)get_number(&r, SHARD_STAGE_END);
+        r.failed |= step->revision == 0 && step->stage == SHARD_STAGE_NONE;
+    }
     step->data = reader_bytes(&r, r.left);
     return !r.failed && shard_step_valid(step);
 }

@@ -7,6 +7,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/kv/shard_adopt.h"
 #include "lib/server/shard_internal.h"
 
 enum {
@@ -139,6 +140,7 @@ int side_copy_read(struct side_copy *copy, struct state *state, struct err *err)
     if (code == 0)
         shard_map_copy(copy->map, copy->side.map);
     copy->side.map = copy->map;
+    copy->adoption = shard_adoption_of(state_header(state));
     return code;
 }
 

@@ -32,7 +32,8 @@ static void respond(struct kv_read *r, struct api_response *response)
                                        .catalog = read->side.catalog,
                                        .crossings = read->side.crossings,
                                        .copied = read->position.copied,
-                                       .whole = read->position.whole};
+                                       .whole = read->position.whole,
+                                       .adoption = read->adoption};
     if (h->term > 0 && read->map->move.state != MOVE_IDLE)
         memcpy(h->described.trouble, h->watch.trouble, sizeof(h->described.trouble));
     response->shards = &h->described;
@@ -146,14 +147,28 @@ static void refuse_for_good(struct api_call *call, const struct err *err)
  * recognizes other shards by the hosts in its own map. */
 static void propose(struct shards *h, const struct shard_step *step, struct api_call *call)
 {
-    const struct shard_step hints = {SHARD_LEARN, .data = step->data};
+    const struct shard_step hints = {SHARD_LEARN, .data = step->data, .revision = step->revision,
+                                     .stage = step->stage};
     bool learns = step->kind == SHARD_ADOPT && !step->forced && !shards_header(h)->detached;
     shards_step(h, learns ? &hints : step, taken, call);
+}
+
+/* The log of format 3 has neither conditions nor stages, so there a node compares the revision with the one
+ * that it has applied, and removes both. Returns false if the map has changed. */
+static bool fit_to_format(const struct state_header *header, struct shard_step *step)
+{
+    if (state_format(header) >= STATE_FORMAT_4)
+        return true;
+    const bool current = step->revision == 0 || step->revision >= header->shard_revision;
+    step->revision = 0;
+    step->stage = SHARD_STAGE_NONE;
+    return current;
 }
 
 void shard_change_serve(struct server *s, struct api_call *call)
 {
     const struct member_address *leader = member_leader(s->member);
+    const bool current = fit_to_format(shards_header(s->shards), &call->request.shard_change);
     struct shard_step step = call->request.shard_change;
     char space[MIRROR_URLS_BYTES];
     struct err err;
@@ -162,6 +177,8 @@ void shard_change_serve(struct server *s, struct api_call *call)
     const char *flaw = flaw_of(&step, call->request.shard_change.self);
     if (flaw)
         api_refuse(call, ERR_BAD_REQUEST, "%s", flaw);
+    else if (!current)
+        taken(s->shards, SHARD_OUTDATED, NULL, call);
     else if (judge_tls(s, &step, &err) != 0)
         refuse_for_good(call, &err);
     else if (leader && leader->id != member_id(s->member) && !call->request.caller.shard)

@@ -149,6 +149,12 @@ static void auth_arguments(struct codec *c, struct api_request *q)
     FLAG(c, q->auth_change.with_admin);
 }
 
+/* Returns whether a message ends with fields that only a cluster in format 4 sends. */
+static bool has_tail(const struct codec *c, bool needed)
+{
+    return c->out ? needed : c->in.len > 0;
+}
+
 static void step_arguments(struct codec *c, struct shard_step *step)
 {
     FIELD(c, step->kind, SHARD_CANCEL);
@@ -163,6 +169,11 @@ static void step_arguments(struct codec *c, struct shard_step *step)
     string(c, &step->start, SHARD_BORDER_BYTES);
     string(c, &step->end, SHARD_BORDER_BYTES);
     string(c, &step->data, SHARD_MAP_BYTES_MAX);
+    if (has_tail(c, step->revision > 0 || step->stage != SHARD_STAGE_NONE)) {
+        FIELD(c, step->revision, API_NUMBER_MAX);
+        FIELD(c, step->stage, SHARD_STAGE_END);
+        c->failed |= step->revision == 0 && step->stage == SHARD_STAGE_NONE;
+    }
 }
 
 static void arguments(struct codec *c, struct api_request *q)
@@ -435,6 +446,10 @@ static void shards(struct codec *c, struct api_response *r)
     NUMBER(c, s->copied);
     FLAG(c, s->whole);
     text(c, s->trouble, sizeof(s->trouble));
+    if (has_tail(c, s->adoption != ADOPTION_UNRECORDED)) {
+        FIELD(c, s->adoption, ADOPTION_LACKS_USERS);
+        c->failed |= s->adoption == ADOPTION_UNRECORDED;
+    }
     r->shards = s;
 }
 

@@ -112,6 +112,7 @@ struct side_copy {
     struct shard_map *map;
     struct shard_side side;
     struct shard_position position;
+    enum shard_adoption adoption;
 };
 int side_copy_read(struct side_copy *copy, struct state *state, struct err *err);
 /* Reads the side, and then calls `respond`, for which r->query is a struct side_copy. */

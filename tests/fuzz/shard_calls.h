@@ -93,7 +93,8 @@ static const struct api_leases sample_lease_page = {sample_lease_list, 2, sample
 static const struct index sample_index_list[] = {
     {67, {BYTES("age"), BYTES("p/"), BYTES("/age"), INDEX_NUMBER}, INDEX_DROPPING, .done = 68, 69}};
 static struct shard_map sample_map; /* it is too large to be a constant */
-static const struct api_shards sample_side = {&sample_map, 70, 71, 72, 73, true, "trouble"};
+static const struct api_shards sample_side = {&sample_map, 70,   71,        72,
+                                              73,          true, "trouble", ADOPTION_UNRECORDED};
 static uint8_t sample_row_bytes[] = "rows";
 static struct buf sample_rows = {.data = sample_row_bytes, .len = sizeof(sample_row_bytes)};
 

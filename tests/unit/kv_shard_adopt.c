@@ -1,5 +1,6 @@
 /* The steps by which a store does without a lost shard. */
 #include "lib/base/mem.h"
+#include "lib/kv/shard_adopt.h"
 #include "lib/kv/shard_map_internal.h"
 #include "tests/unit/tap.h"
 
@@ -72,9 +73,64 @@ static void test_replaced_target(void)
     mem_free(map);
 }
 
+/* Takes a step with this map as its data, after it has been encoded as in the log. */
+static enum shard_refusal stage(struct state_header *h, struct shard_map *map,
+                                const struct shard_map *told, struct shard_step step)
+{
+    struct buf entry;
+    buf_init(&entry, SHARD_MAP_BYTES_MAX);
+    must(shard_step_append(&entry, &step) == 0 && shard_map_append(&entry, told) == 0);
+    must(shard_step_decode(slice_of(entry.data, entry.len), &step));
+    enum shard_refusal refusal = shard_take_staged(h, map, &step, 0, &version);
+    buf_release(&entry);
+    return refusal;
+}
+
+static void test_conditions(void)
+{
+    struct state_header old = {.format = STATE_FORMAT_3}, h = {.format = STATE_FORMAT_4};
+    struct shard_map *map = given();
+    const struct shard_step confirm = {SHARD_LEARN, .revision = map->revision};
+    ok(stage(&old, map, map, confirm) == SHARD_LATE, "format 3 has no confirmations");
+    ok(stage(&h, map, map, (struct shard_step){.kind = SHARD_LEARN}) == SHARD_LATE,
+       "hints without news are late");
+    ok(stage(&h, map, map, confirm) == SHARD_TAKEN, "unless they confirm the revision");
+    ok(stage(&h, map, map, confirm) == SHARD_OUTDATED, "which only one command can do");
+    mem_free(map);
+}
+
+static void test_record(void)
+{
+    struct state_header old = {.format = STATE_FORMAT_3}, h = {.format = STATE_FORMAT_4};
+    struct shard_map *map = given(), *told = given();
+    const struct shard_step begin = {SHARD_ADOPT, .stage = SHARD_STAGE_BEGIN},
+                            plain = {.kind = SHARD_ADOPT};
+    map->detached = true;
+    told->store = other;
+    ok(stage(&old, map, told, begin) == SHARD_OTHER_STORE &&
+           shard_adoption_of(&old) == ADOPTION_UNRECORDED,
+       "format 3 has no stages");
+    ok(stage(&h, map, told, plain) == SHARD_OTHER_STORE, "a step without one keeps to its store");
+    ok(stage(&h, map, told, begin) == SHARD_TAKEN && digest_equal(map->store, other) &&
+           shard_adoption_of(&h) == ADOPTION_BEGUN,
+       "the first stage is recorded, and may change the store");
+    h.lacks_users = 1;
+    ok(stage(&h, map, map, (struct shard_step){SHARD_LEARN, .stage = SHARD_STAGE_END}) ==
+               SHARD_TAKEN &&
+           shard_adoption_of(&h) == ADOPTION_LACKS_USERS,
+       "after the last one, the shard may still wait for its users");
+    h.adopting = map->detached = true;
+    ok(stage(&h, map, told, plain) == SHARD_TAKEN && !h.adopting,
+       "the record in a backup does not outlast the next adoption");
+    mem_free(map);
+    mem_free(told);
+}
+
 int main(void)
 {
     test_taking_back();
     test_replaced_target();
+    test_conditions();
+    test_record();
     return done();
 }
