@@ -17,6 +17,8 @@ enum {
     NOTE_US = 10000000,  /* between two notes */
 };
 
+#define SUCCEEDED "another move has succeeded this one; see raftkv-ctl shard list"
+
 struct move {
     struct ctl *c;
     struct survey *v;
@@ -226,7 +228,16 @@ static int withdraw(struct move *m, int code, struct err *err)
     }
     if (shard_cancel_at(m->c, m->source, m->id, false, &why) == 0)
         return code;
-    return shard_ask(m->source) && m->source->map->move.outcome == MOVE_DONE ? 0 : code;
+    const struct shard_move *move = &m->source->map->move;
+    return shard_ask(m->source) && move->id == m->id && move->outcome == MOVE_DONE ? 0 : code;
+}
+
+/* A reply is read after its step, so it may show a move that another command has begun since. */
+static bool is_planned(const struct move *m, const struct shard_move *move)
+{
+    return move->gives && digest_equal(move->partner, m->target->id) &&
+           slice_compare(shard_key(&move->start), shard_key(&m->start)) == 0 &&
+           slice_compare(shard_key(&move->end), shard_key(&m->end)) == 0;
 }
 
 static int introduce(struct move *m, struct buf *source, struct buf *target, struct err *err)
@@ -243,8 +254,10 @@ static int introduce(struct move *m, struct buf *source, struct buf *target, str
         code = post(m, m->source, m->target, target, err);
     if (code != 0 && !(resumed && m->target->map->revision > 0 && code == ERR_CONFLICT))
         return code;
+    if (!is_planned(m, &m->source->map->move))
+        return err_set(err, ERR_CONFLICT, SUCCEEDED);
     m->id = m->source->map->move.id;
-    if (m->target->map->move.state == MOVE_INCOMING)
+    if (m->target->map->move.state == MOVE_INCOMING && m->target->map->move.id == m->id)
         return 0;
     code = post(m, m->target, m->source, source, err);
     return code ? withdraw(m, code, err) : 0;
@@ -279,9 +292,7 @@ static int judge(struct move *m, struct err *err)
         return err_set(err, ERR_CONFLICT, "the range stays at %s: %s", shard_url(a),
                        move_outcome_texts[move->outcome]);
     if (move->id > m->id && b->answers && b->leads)
-        return err_set(err, ERR_CONFLICT,
-                       "another move has succeeded this one; see "
-                       "raftkv-ctl shard list");
+        return err_set(err, ERR_CONFLICT, SUCCEEDED);
     if (move->state == MOVE_OFFERED && a->report.crossings > 0 && !move->forced &&
         b->map->move.id == m->id && b->report.whole)
         return err_set(err, ERR_CONFLICT,
