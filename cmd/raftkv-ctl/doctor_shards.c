@@ -7,7 +7,18 @@
 #include "lib/base/clock.h"
 #include "lib/json/walk.h"
 
-enum { CATALOG_US = 2000000 }; /* a change of the catalog reaches all shards within this time */
+enum {
+    CATALOG_US = 2000000, /* a change of the catalog reaches all shards within this time */
+    OPEN_US =
+        3000000, /* and a target opens the range that it has been given, even after an election */
+};
+
+#define ADOPT_ADVICE                                                                               \
+    "with its endpoints and those of a shard that serves, or of all restored shards, run: "        \
+    "raftkv-ctl shard adopt"
+#define LOST_ADVICE                                                                                \
+    "adopt a restored backup that has the keys, or give the range to a shard with: raftkv-ctl "    \
+    "shard adopt --start"
 
 void doctor_survey_shards(struct doctor *d)
 {
@@ -109,37 +120,134 @@ static void find_other_store(struct doctor *d, const struct shard *s)
                 "them with one command");
 }
 
+/* ---- ranges that no shard claims ---- */
+
+/* Returns the source that still has the keys which it has given to the row's owner, or NULL. */
+static const struct shard *giver_of(const struct survey *v, const struct shard_row *row)
+{
+    const struct shard *s = survey_find(v, row->former);
+    return s && shard_is_serving(s) && s->map->move.state == MOVE_GIVEN &&
+                   key_range_has(shard_move_range(&s->map->move), shard_key(&row->start))
+               ? s
+               : NULL;
+}
+
+/* A later epoch shows that the range has moved on since the survey. */
+static bool disclaims(const struct shard *owner, const struct shard_row *row)
+{
+    const struct shard_row *own = shard_row_of(owner->map, shard_key(&row->start));
+    return !shard_owns_row(owner->map, own) && own->epoch <= row->epoch;
+}
+
+/* These two say why the row's owner does not serve it, and return what to do. */
+static const char *explain_absent(const struct survey *v, const struct shard *owner,
+                                  const struct shard_row *row, struct err *why)
+{
+    const struct shard *giver = giver_of(v, row);
+    shard_describe(v, owner, why);
+    if (giver) {
+        err_prefix(why, "their source at %s waits for its target", shard_url(giver));
+        return "start the target; if it is lost or detached, take the keys back at the source "
+               "with: raftkv-ctl shard adopt --start";
+    }
+    if (!owner->answers)
+        return "run doctor with the endpoints of that shard; if it is permanently "
+               "lost, " LOST_ADVICE;
+    return shard_is_restored(owner) ? ADOPT_ADVICE
+                                    : "it has ranges that no other shard has, so " SHARD_RECOVERY;
+}
+
+static const char *explain_disclaimed(const struct survey *v, const struct shard *owner,
+                                      const struct shard_row *row, struct err *why)
+{
+    const struct shard_move *move = &owner->map->move;
+    const bool has_copy = move->state == MOVE_INCOMING && digest_equal(move->partner, row->former);
+    err_set(why, 0, "they were given to the shard at %s, which %s", shard_url(owner),
+            has_copy ? "has not opened them" : "has dropped its copy");
+    if (has_copy)
+        return "check that it can reach their source; if that is permanently lost, keep the copy "
+               "at the target with: raftkv-ctl shard adopt --start";
+    return giver_of(v, row) ? "their source still has them, and takes them back by itself; check "
+                              "that it can reach the target, and that its members run this release"
+                            : "start their source, which then takes them back; if it is "
+                              "permanently lost, " LOST_ADVICE;
+}
+
+/* An owner that denies access may well serve its ranges. */
+static bool is_absent(const struct shard *s)
+{
+    return s->asked && (s->answers ? s->map->detached : !client_denied(s->trouble.code));
+}
+
+/* No shard claims a range for a moment in every move, so its target is given time. */
+static void examine_range(struct doctor *d, const struct shard_row *row, uint64_t deadline_us)
+{
+    const struct survey *v = d->shards;
+    struct shard *owner = survey_find(v, row->owner);
+    char range[SHOWN_RANGE_BYTES];
+    struct err what;
+    if (!owner || (owner->answers && !owner->map->detached && !survey_has_store_of(v, owner)))
+        return;
+    while (shard_is_serving(owner) && disclaims(owner, row) && shard_ask(owner) &&
+           poll_wait(deadline_us))
+        continue;
+    if (!is_absent(owner) && !(shard_is_serving(owner) && disclaims(owner, row)))
+        return;
+    const char *advice =
+        (is_absent(owner) ? explain_absent : explain_disclaimed)(v, owner, row, &what);
+    err_prefix(&what, "no shard %sclaims %s", owner->answers ? "" : "that answers ",
+               shown_range(shard_row_range(v->view, row), range));
+    doctor_find(d, "shards", what.text, advice);
+}
+
+static void examine_ranges(struct doctor *d)
+{
+    const struct shard_map *view = d->shards->view;
+    const uint64_t deadline_us = clock_now_us() + OPEN_US;
+    for (uint32_t i = 0; i < view->row_count; i++)
+        examine_range(d, &view->rows[i], deadline_us);
+}
+
+/* ---- each shard ---- */
+
+static void examine_shard(struct doctor *d, struct shard *s, uint64_t deadline_us)
+{
+    const struct survey *v = d->shards;
+    struct shard *first = survey_owner(v, slice_of(NULL, 0));
+    const bool is_own = strcmp(s->name, d->cluster) == 0;
+    struct err what;
+    if (!s->asked || (!s->has_leader && is_own) || (is_absent(s) && shard_is_owner(v->view, s->id)))
+        return;
+    if (s->answers && s->has_leader && !s->map->detached && !is_own)
+        examine_health(d, s);
+    if (shard_describe_adoption(s, &what))
+        doctor_find(d, "shards", what.text,
+                    "with the endpoints of that shard, run: raftkv-ctl shard adopt");
+    const bool special = shard_describe(v, s, &what);
+    if (!s->answers || !s->has_leader)
+        doctor_find(d, "shards", what.text, "run doctor with the endpoints of that shard");
+    else if (s->map->detached)
+        doctor_find(d, "shards", what.text,
+                    shard_is_restored(s) ? ADOPT_ADVICE
+                                         : "remove it from the endpoints, and stop its nodes");
+    else if (s->map->revision > 0 && !survey_has_store_of(v, s))
+        find_other_store(d, s);
+    else if (special)
+        examine_move(d, s, what.text);
+    else if (first && first->answers && !first->map->detached)
+        examine_catalog(d, s, first, deadline_us);
+}
+
 void doctor_examine_shards(struct doctor *d)
 {
     struct survey *v = d->shards;
-    struct shard *first = v ? survey_owner(v, slice_of(NULL, 0)) : NULL;
-    const uint64_t deadline_us = clock_now_us() + CATALOG_US;
     struct err what;
-    if (v && survey_check_view(v, &what) != 0)
+    if (!v)
+        return;
+    if (survey_check_view(v, &what) != 0)
         doctor_find(d, "shards", what.text, "join ranges with raftkv-ctl shard move");
-    for (size_t i = 0; v && i < v->count; i++) {
-        struct shard *s = v->list[i];
-        const bool special = shard_describe(v, s, &what);
-        if (!s->asked || (!s->has_leader && strcmp(s->name, d->cluster) == 0))
-            continue;
-        if (s->answers && s->has_leader && !s->map->detached && strcmp(s->name, d->cluster) != 0)
-            examine_health(d, s);
-        if (!s->answers || !s->has_leader)
-            doctor_find(d, "shards", what.text, "run doctor with the endpoints of that shard");
-        else if (s->map->detached && !shard_is_restored(s) && shard_is_owner(v->view, s->id))
-            doctor_find(d, "shards", what.text,
-                        "it has ranges that no other shard has, so " SHARD_RECOVERY);
-        else if (s->map->detached)
-            doctor_find(d, "shards", what.text,
-                        shard_is_restored(s)
-                            ? "with its endpoints and those of a shard that serves, or of all "
-                              "restored shards, run: raftkv-ctl shard adopt"
-                            : "remove it from the endpoints, and stop its nodes");
-        else if (s->map->revision > 0 && !digest_equal(s->map->store, v->list[0]->map->store))
-            find_other_store(d, s);
-        else if (special)
-            examine_move(d, s, what.text);
-        else if (first && first->answers && !first->map->detached)
-            examine_catalog(d, s, first, deadline_us);
-    }
+    examine_ranges(d);
+    const uint64_t deadline_us = clock_now_us() + CATALOG_US;
+    for (size_t i = 0; i < v->count; i++)
+        examine_shard(d, v->list[i], deadline_us);
 }

@@ -6,8 +6,9 @@
 #include <string.h>
 
 #include "lib/base/clock.h"
+#include "lib/kv/jump.h"
 
-enum { WAIT_MAX_MS = 7 * 24 * 60 * 60 * 1000 };
+enum { WAIT_MAX_MS = 7 * 24 * 60 * 60 * 1000, SURVEYS_MAX = 10 };
 
 struct shard_options shard_options = {.wait_ms = SHARD_WAIT_FOREVER};
 
@@ -55,6 +56,15 @@ static const struct opt options[] = {
         .value = &shard_options.ignore_silent,
         .help = "with retire and adopt: go on although other shards do not answer",
     },
+    {
+        .name = "above-version",
+        .type = OPT_UINT,
+        .value = &shard_options.above_version,
+        .argument = "N",
+        .help = "with adopt: a version that no shard can have passed",
+        .max = JUMP_VERSION_MAX - 1,
+        .fallback = "by the clock",
+    },
 };
 
 uint64_t shard_deadline_us(void)
@@ -65,11 +75,13 @@ uint64_t shard_deadline_us(void)
 
 /* ---- cancel ---- */
 
+/* The id names a move only at its source, because two sources can use the same one. */
 int shard_cancel_at(struct ctl *c, struct shard *s, uint64_t id, bool force, struct err *err)
 {
     char path[64];
     snprintf(path, sizeof(path), "/moves/%" PRIu64 "%s", id, force ? "?force=true" : "");
-    return shard_change(c, s, CLIENT_DELETE, path, slice_of(NULL, 0), err);
+    return (s->map->move.gives ? shard_change : shard_change_as_read)(c, s, CLIENT_DELETE, path,
+                                                                      slice_of(NULL, 0), err);
 }
 
 /* The source decides, so a target stands for its move only while the source does not answer. */
@@ -207,7 +219,7 @@ static int retire(struct survey *v, struct err *err)
     struct shard *s = v->list[0];
     code = await_unneeded(v, s, err);
     if (code == 0 && !s->map->detached)
-        code = shard_change(v->c, s, CLIENT_POST, "/shards/retire", slice_str("{}"), err);
+        code = shard_change_as_read(v->c, s, CLIENT_POST, "/shards/retire", slice_str("{}"), err);
     if (code == 0 && v->c->output == OUTPUT_JSON)
         shard_print_json(s);
     else if (code == 0)
@@ -243,6 +255,8 @@ static const char *flaw_of(const struct verb *verb)
         return "--force can be used only with move, cancel and adopt";
     if (verb->run != retire && verb->run != shard_adopt && o->ignore_silent)
         return "--ignore-silent can be used only with retire and adopt";
+    if (verb->run != shard_adopt && o->above_version > 0)
+        return "--above-version can be used only with adopt";
     if (moves && !o->to)
         return "move needs --to, with the endpoints of an empty cluster or of another shard";
     if (moves && !o->start)
@@ -260,11 +274,21 @@ static int run_verb(struct ctl *c, const struct verb *verb)
     struct err err;
     if (flaw)
         return command_usage(c->command, "%s", flaw);
-    struct survey *v = survey_new(c);
-    int code = verb->run(v, &err);
-    int status = code == 0 ? EXIT_DONE : ctl_failed(c, code, &err, verb->name);
-    survey_free(v);
-    return status;
+    /* A move repeats its survey itself, for as long as --wait allows. */
+    for (unsigned surveys = 1;; surveys++) {
+        struct survey *v = survey_new(c);
+        int code = verb->run(v, &err);
+        const bool outdated = code == ERR_AGAIN && verb->run != shard_move;
+        if (outdated)
+            code = err.code = ERR_CONFLICT;
+        if (!outdated || surveys == SURVEYS_MAX) {
+            int status = code == 0 ? EXIT_DONE : ctl_failed(c, code, &err, verb->name);
+            survey_free(v);
+            return status;
+        }
+        survey_free(v);
+        poll_wait(UINT64_MAX);
+    }
 }
 
 static int run_shard(struct ctl *c, int argc, const char *const *argv)

@@ -24,7 +24,7 @@ enum { SURVEY_MAX = 2 * SHARD_CLUSTERS_MAX };
 
 struct shard_options {
     const char *start, *end, *to;
-    uint64_t wait_ms;
+    uint64_t wait_ms, above_version;
     bool force, ignore_silent;
 };
 extern struct shard_options shard_options;
@@ -39,7 +39,9 @@ struct shard {
     struct client *client; /* for these endpoints and this cluster only; NULL before shard_ask */
     uint32_t timeout_ms;
     bool asked, answers;
-    struct err trouble; /* why it does not answer */
+    struct err trouble;            /* why it does not answer */
+    const struct shard *successor; /* in an adoption: the restored cluster that replaces it */
+    bool adopted;                  /* by this command */
     /* The rest is from its last answer. `map` has no rows if there was none. */
     size_t at; /* the endpoint that gave it */
     bool leads, has_leader, mirrored;
@@ -81,6 +83,7 @@ void survey_repeat(struct survey *v); /* the same, but asks all again */
 /* Returns a complete survey if the endpoints lead to a part of a sharded store, and otherwise NULL. */
 struct survey *survey_if_sharded(struct ctl *c, struct client *endpoints);
 
+bool survey_has_store_of(const struct survey *v, const struct shard *s); /* as the first cluster */
 /* Fails if the maps together have more ranges than one can hold. */
 int survey_check_view(const struct survey *v, struct err *err);
 struct shard *survey_find(const struct survey *v, struct digest id); /* or NULL */
@@ -92,6 +95,7 @@ struct shard *survey_restored_from(const struct survey *v, struct digest id);
 
 /* Reads the cluster's map, from its leader if that answers. Returns s->answers. */
 bool shard_ask(struct shard *s);
+bool shard_is_serving(const struct shard *s);  /* it answers, and is part of a sharded store */
 bool shard_is_restored(const struct shard *s); /* and has not been adopted */
 bool shard_is_moving(
     const struct shard *s); /* it has a move that is undecided, or not yet opened */
@@ -101,6 +105,10 @@ int shard_silent(const struct shard *s, struct err *err); /* makes s->trouble th
 /* Requests a change, and takes the response as the cluster's last answer. */
 int shard_change(struct ctl *c, struct shard *s, enum client_change how, const char *path,
                  struct slice body, struct err *err);
+/* The same for a change that was decided from that answer. Fails with ERR_AGAIN if the cluster's map has
+ * changed since, whereupon the subcommand runs again with a new survey. */
+int shard_change_as_read(struct ctl *c, struct shard *s, enum client_change how, const char *path,
+                         struct slice body, struct err *err);
 /* Appends the URLs of the cluster's members. Fails if it has no leader, or is not in format 3. */
 int shard_members(struct shard *s, struct buf *urls, struct err *err);
 
@@ -132,6 +140,8 @@ double shard_metric(const struct buf *text, const char *name);
 void shard_print_json(const struct shard *s);
 /* Describes what the cluster is doing, or returns false if it just serves. */
 bool shard_describe(const struct survey *v, const struct shard *s, struct err *text);
+/* Describes the cluster's unfinished adoption, or returns false if it has recorded none. */
+bool shard_describe_adoption(const struct shard *s, struct err *text);
 void print_shards(struct ctl *c); /* prints nothing unless the store is sharded */
 
 /* ---- backup.c and backup_shards.c ---- */

@@ -1,3 +1,4 @@
+/* The steps of an adoption; see shard_adopt.h. */
 #include "cmd/raftkv-ctl/shard_adopt.h"
 
 #include <stdio.h>
@@ -5,112 +6,131 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/store/restore.h"
+#include "lib/kv/jump.h"
 
 enum { BODY_BYTES = 2 << 20 };
 
-/* Returns whether the row's owner is lost, and may not have opened the range. Its source then still has the keys. */
-static bool may_be_unopened(const struct survey *v, const struct shard_row *row)
-{
-    const struct shard *restored = survey_restored_from(v, row->owner);
-    if (restored)
-        return shard_row_of(restored->map, shard_key(&row->start))->epoch < row->epoch;
-    return shard_options.start &&
-           digest_equal(row->owner, shard_row_of(v->view, slice_str(shard_options.start))->owner);
-}
-
-/* The target of a move that a backup shows may own that range by now. Copies of all shards do not ask it,
- * because they leave their store. */
-static void ask_partners(struct survey *v)
-{
-    bool rejoins = false;
-    for (size_t i = 0; i < v->count; i++)
-        rejoins |= v->list[i]->asked && !shard_is_restored(v->list[i]);
-    for (size_t i = 0; rejoins && i < v->count; i++) {
-        const struct shard_move *move = &v->list[i]->map->move;
-        if (shard_is_restored(v->list[i]) && move->state != MOVE_IDLE &&
-            move->state != MOVE_PURGING)
-            survey_add_named(v, move->partner);
-    }
-    survey_complete(v);
-}
-
-/* A survey follows the owners, and would miss a source that has given away its last range. */
-static void ask_sources(struct survey *v)
-{
-    for (size_t known = 0; known < v->count;) {
-        known = v->count;
-        for (uint32_t i = 0; i < v->view->row_count; i++)
-            if (may_be_unopened(v, &v->view->rows[i]))
-                survey_add_named(v, v->view->rows[i].former);
-        survey_complete(v);
-    }
-}
-
-/* A target opens a range only at the word of its source, although other shards may know it as the owner already.
- * If the source is lost before that, the range is therefore lost with it. */
-int adopt_survey(struct survey *v, struct err *err)
-{
-    survey_complete(v);
-    ask_partners(v);
-    ask_sources(v);
-    for (struct shard_row *row = v->view->rows; row < v->view->rows + v->view->row_count; row++)
-        if (survey_awaits_owner(v, row) &&
-            (shard_options.start || survey_restored_from(v, row->former)))
-            *row = (struct shard_row){row->start, .owner = row->former, .epoch = row->epoch};
-    return survey_check_view(v, err);
-}
-
-/* A shard that does not answer may have received a range from the lost one. */
-int adopt_check_others(const struct survey *v, const struct shard *lost, struct err *err)
-{
-    int code = survey_check_endpoints(v, err);
-    if (code != 0)
-        return code;
-    for (size_t i = 0; i < v->count; i++) {
-        const struct shard *s = v->list[i];
-        struct err why;
-        if (s == lost || !s->asked || (s->answers && s->has_leader))
-            continue;
-        if (s->answers)
-            err_set(&why, ERR_NO_LEADER, "the shard at %s has no leader", shard_url(s));
-        else
-            shard_silent(s, &why);
-        if (s->given || client_denied(why.code))
-            return err_set(err, why.code, "%s", why.text);
-        ctl_note("shard adopt: %s", why.text);
-        code = why.code;
-    }
-    if (code == 0 || shard_options.ignore_silent)
-        return 0;
-    return err_set(
-        err, code,
-        "a shard that could not be asked may have newer keys; start it, or add its restored copy "
-        "to the endpoints, or give --ignore-silent if each such shard is lost or retired");
-}
-
-bool adopt_has_copy(const struct survey *v, const struct shard *s, struct digest lost)
-{
-    const struct shard_move *move = &s->map->move;
-    const struct key_range range = shard_move_range(move);
-    bool has = s->answers && !s->map->detached && digest_equal(move->partner, lost) &&
-               (move->state == MOVE_GIVEN || move->state == MOVE_INCOMING);
-    for (const struct shard_row *row = shard_row_of(v->view, range.low);
-         has && row <= shard_row_below(v->view, range.high); row++)
-        has = digest_equal(row->owner, lost);
-    return has;
-}
-
-kv_version adopt_epoch(const struct survey *v, kv_version least)
+int adopt_epoch(const struct survey *v, kv_version *epoch, struct err *err)
 {
     kv_version known = 0;
     for (size_t i = 0; i < v->count; i++)
-        if (!shard_is_restored(v->list[i]) && known < v->list[i]->report.version)
-            known = v->list[i]->report.version;
+        known = known > v->list[i]->report.version ? known : v->list[i]->report.version;
     for (uint32_t i = 0; i < v->view->row_count; i++)
         known = known > v->view->rows[i].epoch ? known : v->view->rows[i].epoch;
-    return least > known + RESTORE_STEP ? least : known + RESTORE_STEP;
+    return jump_choose(clock_wall_ms(), known, shard_options.above_version, epoch, err);
 }
+
+/* Returns the latest catalog that a cluster can fetch from those in the map. */
+static kv_version latest_catalog(const struct survey *v, const struct shard_map *map)
+{
+    kv_version latest = 0;
+    for (size_t i = 0; i < v->count; i++) {
+        const struct shard *s = v->list[i];
+        if (s->answers && (shard_is_restored(s) || !s->map->detached) &&
+            shard_cluster_of(map, s->id) && latest < s->report.catalog)
+            latest = s->report.catalog;
+    }
+    return latest;
+}
+
+/* ---- the change of owners ---- */
+
+enum purpose {
+    TELL,    /* gives the shard hints */
+    CONFIRM, /* the same, if its own map is as it was read */
+    BEGIN,   /* gives it ranges, on the same condition */
+    END,
+};
+
+static const char *path_for(const struct shard *s, enum purpose purpose)
+{
+    if (purpose != BEGIN)
+        return purpose == END ? "/shards/adopt?stage=end" : "/shards/adopt";
+    if (s->report.adoption == ADOPTION_UNRECORDED)
+        return shard_options.start ? "/shards/adopt?force=true" : "/shards/adopt";
+    return shard_options.start ? "/shards/adopt?force=true&stage=begin"
+                               : "/shards/adopt?stage=begin";
+}
+
+/* Makes the map one that the shard accepts, which must have its own address. */
+static void address_to(const struct shard *s, struct shard_map *map)
+{
+    const struct shard_cluster *own = shard_cluster_of(s->map, s->id);
+    map->self = s->id;
+    map->move = (struct shard_move){0};
+    if (own && !shard_cluster_of(map, s->id) && map->cluster_count < SHARD_CLUSTERS_MAX)
+        map->clusters[map->cluster_count++] = *own;
+}
+
+/* A shard that refuses hints with a conflict has them already. */
+static int send_map(struct survey *v, struct shard *s, const struct shard_map *map,
+                    enum purpose purpose, struct err *err)
+{
+    struct shard_map *sent = shard_map_new();
+    struct buf body;
+    shard_map_copy(sent, map);
+    address_to(s, sent);
+    buf_init(&body, BODY_BYTES);
+    int code = api_shards_encode(
+        &(struct api_shards){.map = sent, .catalog = latest_catalog(v, map)}, &body);
+    ASSERT(code == 0);
+    code = (purpose == CONFIRM || purpose == BEGIN ? shard_change_as_read : shard_change)(
+        v->c, s, CLIENT_POST, path_for(s, purpose), slice_of(body.data, body.len), err);
+    buf_release(&body);
+    mem_free(sent);
+    if (code == 0 || (code == ERR_CONFLICT && (purpose == TELL || purpose == CONFIRM)))
+        return 0;
+    err_prefix(err, "the shard at %s", shard_url(s));
+    return code;
+}
+
+static bool takes_part(const struct shard *s, struct digest store)
+{
+    return shard_is_serving(s) && s->has_leader && digest_equal(s->map->store, store);
+}
+
+/* In format 3 the condition is not in the log. The request still passes through the log, which shows that the
+ * survey has not read an outdated leader, so there the witness gets it too. */
+int adopt_confirm(struct survey *v, const struct shard *witness, struct err *err)
+{
+    int code = 0;
+    for (size_t i = 0; code == 0 && i < v->count; i++) {
+        struct shard *s = v->list[i];
+        if (takes_part(s, witness->map->store) &&
+            (s != witness || s->report.adoption == ADOPTION_UNRECORDED))
+            code = send_map(v, s, s->map, CONFIRM, err);
+    }
+    return code;
+}
+
+/* Every survey finds an owner. Among those, the partner of a lost shard may yet get the range of their move. */
+static int rank_as_witness(const struct survey *v, const struct shard *s)
+{
+    return 4 * shard_is_owner(s->map, s->id) +
+           2 * (shard_is_moving(s) && adopt_successor(v, s->map->move.partner)) +
+           (s->report.adoption != ADOPTION_UNRECORDED);
+}
+
+int adopt_announce(struct survey *v, const struct shard_map *map, struct err *err)
+{
+    struct shard *witness = NULL;
+    for (size_t i = 0; i < v->count; i++)
+        if (takes_part(v->list[i], map->store) &&
+            (!witness || rank_as_witness(v, v->list[i]) > rank_as_witness(v, witness)))
+            witness = v->list[i];
+    if (!witness)
+        return 0;
+    int code = adopt_confirm(v, witness, err);
+    return code ? code : send_map(v, witness, map, CONFIRM, err);
+}
+
+int adopt_send(struct survey *v, struct shard *s, const struct shard_map *map, struct err *err)
+{
+    s->adopted = true;
+    return send_map(v, s, map, BEGIN, err);
+}
+
+/* ---- the end ---- */
 
 static void print_owned(const struct shard *s)
 {
@@ -126,91 +146,90 @@ static void print_owned(const struct shard *s)
     puts(count > 0 ? "" : "no keys");
 }
 
-void adopt_print(const struct ctl *c, const struct shard *s)
+/* With TLS, the other shards may refuse a cluster whose hosts their maps lack. */
+static int introduce(struct survey *v, struct shard *adopted, struct err *err)
 {
-    if (c->output == OUTPUT_JSON)
-        shard_print_json(s);
-    else
-        print_owned(s);
-}
-
-kv_version adopt_catalog(const struct survey *v, const struct shard_map *map)
-{
-    kv_version latest = 0;
-    for (size_t i = 0; i < v->count; i++) {
-        const struct shard *s = v->list[i];
-        if (s->answers && (shard_is_restored(s) || !s->map->detached) &&
-            shard_cluster_of(map, s->id) && latest < s->report.catalog)
-            latest = s->report.catalog;
-    }
-    return latest;
-}
-
-static int send_map(struct survey *v, struct shard *s, struct shard_map *map, kv_version catalog,
-                    bool force, struct err *err)
-{
-    struct buf body;
-    map->self = s->id;
-    buf_init(&body, BODY_BYTES);
-    int code = api_shards_encode(&(struct api_shards){.map = map, .catalog = catalog}, &body);
-    ASSERT(code == 0);
-    code = shard_change(v->c, s, CLIENT_POST, force ? "/shards/adopt?force=true" : "/shards/adopt",
-                        slice_of(body.data, body.len), err);
-    buf_release(&body);
-    return code;
-}
-
-/* With TLS, the other shards may refuse a cluster whose hosts their maps lack. A conflict means that they know it. */
-int adopt_introduce(struct survey *v, const struct shard *adopted, struct err *err)
-{
-    struct shard_map *map = shard_map_new();
-    int failure = 0;
-    shard_map_copy(map, adopted->map);
-    map->move = (struct shard_move){0};
+    int code = 0;
     for (size_t i = 0; i < v->count; i++) {
         struct shard *s = v->list[i];
         struct err why;
-        if (s == adopted || !s->answers || !s->has_leader || s->map->detached ||
-            !shard_cluster_of(map, s->id))
-            continue;
-        int code = send_map(v, s, map, 0, false, &why);
-        if (code != 0 && code != ERR_CONFLICT)
-            failure =
-                err_set(err, code,
-                        "the adoption is complete, but the shard at %s may not know of it, so "
-                        "run raftkv-ctl doctor: %s",
-                        shard_url(s), why.text);
+        if (s != adopted && !(s->adopted && adopted->adopted) &&
+            takes_part(s, adopted->map->store) && send_map(v, s, adopted->map, TELL, &why) != 0)
+            code = err_set(err, why.code, "%s", why.text);
     }
-    mem_free(map);
-    return failure;
-}
-
-int adopt_send(struct survey *v, struct shard *s, struct shard_map *map, kv_version catalog,
-               struct err *err)
-{
-    int code = send_map(v, s, map, catalog, shard_options.start != NULL, err);
+    if (code == 0 && adopted->report.adoption == ADOPTION_BEGUN)
+        code = send_map(v, adopted, adopted->map, END, err);
     if (code != 0)
-        err_prefix(err, "the shard at %s", shard_url(s));
-    else
-        adopt_print(v->c, s);
+        err_prefix(err, "the adoption is unfinished, so repeat this command");
     return code;
 }
 
 /* A denial shows that the shard has taken later users than those by which it has allowed the adoption. */
-int adopt_await_catalog(struct ctl *c, struct shard *s, kv_version catalog, struct err *err)
+static int await_catalog(struct survey *v, struct shard *s, struct err *err)
 {
-    const uint64_t deadline_us = clock_now_us() + c->timeout_ms * 1000;
+    const uint64_t deadline_us = clock_now_us() + v->c->timeout_ms * 1000;
+    const kv_version catalog = latest_catalog(v, s->map);
     while (s->report.catalog < catalog && poll_wait(deadline_us))
         if (!shard_ask(s) && client_denied(s->trouble.code))
             return 0;
-    if (s->report.catalog >= catalog)
+    if (s->report.catalog >= catalog && s->report.adoption != ADOPTION_LACKS_USERS)
         return 0;
-    c->reply.outcome = OUTCOME_UNKNOWN;
     return err_set(err, ERR_UNKNOWN,
                    "the adoption is recorded, but the shard at %s serves no keys until it has "
-                   "fetched the latest users and indexes; check that it can reach the other "
-                   "shards, and that their --tls-member-names, if set, include it",
-                   shard_url(s));
+                   "fetched the latest users and indexes; %s",
+                   shard_url(s),
+                   s->report.catalog < catalog
+                       ? "check that it can reach the other shards, and that their "
+                         "--tls-member-names, if set, include it"
+                       : "no shard that has them answers; if those are lost, see raftkv-shards(7)");
+}
+
+/* Format 3 has no record, so there the signs are a shard that does not know this one, or has a later catalog. */
+static bool is_unfinished(const struct survey *v, const struct shard *s)
+{
+    bool adopted = false, lags = false;
+    if (s->report.adoption != ADOPTION_UNRECORDED)
+        return s->report.adoption != ADOPTION_NONE;
+    for (const struct shard_row *row = s->map->rows; row < s->map->rows + s->map->row_count; row++)
+        adopted |= shard_owns_row(s->map, row) && adopt_made_row(row);
+    for (size_t i = 0; i < v->count; i++) {
+        const struct shard *other = v->list[i];
+        lags |= shard_is_serving(other) && shard_cluster_of(s->map, other->id) &&
+                (!shard_cluster_of(other->map, s->id) || s->report.catalog < other->report.catalog);
+    }
+    return adopted && lags;
+}
+
+int adopt_finish(struct survey *v, struct err *err)
+{
+    struct shard *due[SURVEY_MAX];
+    size_t count = 0;
+    bool resumes = true;
+    int code = 0;
+    for (size_t i = 0; i < v->count; i++) {
+        struct shard *s = v->list[i];
+        resumes &= !s->adopted;
+        if (s->adopted || (s->given && shard_is_serving(s) && is_unfinished(v, s)))
+            due[count++] = s;
+    }
+    if (count == 0)
+        return err_set(err, ERR_CONFLICT,
+                       "no endpoint leads to a restored shard that has not been adopted yet");
+    for (size_t i = 0; code == 0 && i < count; i++) {
+        (v->c->output == OUTPUT_JSON ? shard_print_json : print_owned)(due[i]);
+        code = introduce(v, due[i], err);
+    }
+    /* A shard that waits since an earlier adoption does not make this one fail. */
+    for (size_t i = 0; code == 0 && i < count; i++) {
+        if (await_catalog(v, due[i], err) == 0)
+            continue;
+        if (resumes || due[i]->adopted) {
+            v->c->reply.outcome = OUTCOME_UNKNOWN;
+            return ERR_UNKNOWN;
+        }
+        ctl_note("shard adopt: %s", err->text);
+    }
+    return code;
 }
 
 int shard_adopt(struct survey *v, struct err *err)

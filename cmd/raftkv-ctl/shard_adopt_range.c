@@ -1,6 +1,5 @@
 /* Gives a range of a lost shard to a shard that serves, which keeps any copy that it has from a move. */
 #include "cmd/raftkv-ctl/shard_adopt.h"
-#include "lib/base/clock.h"
 
 static int choose_range(const struct survey *v, const struct shard *lost, struct key_range *range,
                         struct err *err)
@@ -39,6 +38,13 @@ static int check_heir(const struct survey *v, const struct shard *lost, struct k
     if (keeps && heir->map->move.state == MOVE_INCOMING && !heir->report.whole)
         return err_set(err, ERR_CONFLICT,
                        "the shard has only a part of the range; first run raftkv-ctl shard cancel");
+    if (!keeps && shard_is_moving(heir) && heir->map->move.state != MOVE_GIVEN &&
+        digest_equal(heir->map->move.partner, lost->id))
+        return err_set(err, ERR_CONFLICT,
+                       "the shard has a move with the lost one; first run raftkv-ctl shard cancel");
+    if (heir->report.adoption == ADOPTION_LACKS_USERS)
+        ctl_note("shard adopt: if only lost shards have the latest users, the store continues with "
+                 "older ones; then repeat the revocations that were made since the backup");
     if (shard_options.force)
         return 0;
     return err_set(err, ERR_CONFLICT,
@@ -51,7 +57,37 @@ static int check_heir(const struct survey *v, const struct shard *lost, struct k
                    shard_url(lost));
 }
 
+/* Returns whether an earlier run has given the range to the heir. */
+static bool is_taken(const struct shard *heir, struct slice start)
+{
+    const struct shard_row *row = shard_row_of(heir->map, start);
+    const struct key_range taken = shard_row_range(heir->map, row);
+    return shard_owns_row(heir->map, row) && adopt_made_row(row) &&
+           slice_compare(taken.low, start) == 0 &&
+           (!shard_options.end || slice_compare(taken.high, slice_str(shard_options.end)) == 0);
+}
+
 /* The map gives the range to the heir. Its other rows mean nothing. */
+static int take_over(struct survey *v, struct key_range range, struct shard_map *map,
+                     struct err *err)
+{
+    struct shard *heir = v->list[0];
+    const struct shard_row other = {.owner = shard_row_of(heir->map, range.low)->owner};
+    struct shard_row own = {.owner = heir->id};
+    int code = adopt_epoch(v, &own.epoch, err);
+    if (code != 0)
+        return code;
+    shard_map_copy(map, heir->map);
+    map->row_count = 0;
+    if (range.low.len > 0)
+        append_row(map, slice_of(NULL, 0), &other);
+    append_row(map, range.low, &own);
+    if (range.high.len > 0)
+        append_row(map, range.high, &other);
+    code = adopt_confirm(v, heir, err);
+    return code ? code : adopt_send(v, heir, map, err);
+}
+
 int adopt_range(struct survey *v, struct shard_map *map, struct err *err)
 {
     struct shard *heir = v->list[0];
@@ -65,35 +101,26 @@ int adopt_range(struct survey *v, struct shard_map *map, struct err *err)
     const struct shard *lost = survey_owner(v, range.low);
     if (!lost)
         return err_set(err, ERR_INTERNAL, "no map has the address of the range's owner");
-    if (lost->answers ? !lost->map->detached : client_denied(lost->trouble.code))
+    heir->adopted = lost == heir && shard_options.force && is_taken(heir, range.low);
+    if (heir->adopted)
+        return adopt_finish(v, err);
+    if (shard_is_restored(lost))
+        return err_set(err, ERR_CONFLICT,
+                       "the range awaits the adoption of the restored cluster at %s; add that to "
+                       "the endpoints and leave out --start, or stop its nodes",
+                       shard_url(lost));
+    if (!adopt_is_lost(lost))
         return err_set(err, ERR_CONFLICT,
                        "the owner of the range still answers at %s; use raftkv-ctl shard move, or "
                        "stop its nodes",
                        shard_url(lost));
     if (lost->answers)
         ctl_note("shard adopt: the cluster at %s is detached, but may still have the keys; to keep "
-                 "them, %s",
-                 shard_url(lost),
-                 shard_is_restored(lost) ? "add it to the endpoints, and leave out --start"
-                                         : SHARD_RECOVERY);
+                 "them, " SHARD_RECOVERY,
+                 shard_url(lost));
     code = choose_range(v, lost, &range, err);
     code = code ? code : adopt_check_others(v, lost, err);
     code = code ? code : check_heir(v, lost, range, err);
-    if (code != 0)
-        return code;
-    shard_map_copy(map, heir->map);
-    map->move = (struct shard_move){0};
-    map->row_count = 0;
-    const struct shard_row other = {.owner = shard_row_of(heir->map, range.low)->owner};
-    if (range.low.len > 0)
-        append_row(map, slice_of(NULL, 0), &other);
-    append_row(
-        map, range.low,
-        &(struct shard_row){.owner = heir->id, .epoch = adopt_epoch(v, clock_wall_ms() * 1000)});
-    if (range.high.len > 0)
-        append_row(map, range.high, &other);
-    const kv_version catalog = adopt_catalog(v, map);
-    code = adopt_send(v, heir, map, catalog, err);
-    code = code ? code : adopt_introduce(v, heir, err);
-    return code ? code : adopt_await_catalog(v->c, heir, catalog, err);
+    code = code ? code : take_over(v, range, map, err);
+    return code ? code : adopt_finish(v, err);
 }

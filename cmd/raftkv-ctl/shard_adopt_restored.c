@@ -1,55 +1,103 @@
 /*
- * Returns restored clusters to their store. Each takes the ranges that it owned in its backup, except
- * for those that have gone to another shard since. The same rule serves one restored shard among live
+ * Returns restored clusters to their store. Each takes those ranges of its backup whose
+ * present owner is replaced. The same rule serves one restored shard among live
  * ones, and a store of which all shards were restored.
  */
 #include <stdio.h>
 
 #include "cmd/raftkv-ctl/shard_adopt.h"
 
-static bool serves(const struct shard *s)
+/* ---- the store ---- */
+
+static kv_version last_epoch(const struct shard_map *map)
 {
-    return s->answers && s->map->revision > 0 && !s->map->detached;
+    kv_version last = 0;
+    for (uint32_t i = 0; i < map->row_count; i++)
+        last = last > map->rows[i].epoch ? last : map->rows[i].epoch;
+    return last;
 }
 
-/* Returns a shard that an interrupted run has given the map that it made for the restored one too. */
-static const struct shard *adopted_before(const struct survey *v, const struct shard *restored)
+static bool is_of_later_store(const struct shard *a, const struct shard *b)
+{
+    if (a->map->revision == 0 || digest_equal(a->map->store, b->map->store))
+        return false;
+    return a->map->detached != b->map->detached ? b->map->detached
+                                                : last_epoch(a->map) > last_epoch(b->map);
+}
+
+/* A store that is restored as a whole takes a new id. A survey covers the store of its first cluster. */
+static void choose_store(struct survey *v)
+{
+    for (size_t i = 1; i < v->count; i++) {
+        struct shard *s = v->list[i];
+        if (is_of_later_store(s, v->list[0])) {
+            v->list[i] = v->list[0];
+            v->list[0] = s;
+        }
+    }
+}
+
+/* Returns whether an interrupted run has put the restored cluster into the map of a shard. */
+static bool is_announced(const struct survey *v, const struct shard *restored)
 {
     for (size_t i = 0; i < v->count; i++)
-        if (!v->list[i]->map->detached && shard_cluster_of(v->list[i]->map, restored->id) &&
-            !digest_equal(v->list[i]->map->store, restored->map->store))
-            return v->list[i];
-    return NULL;
+        if (!v->list[i]->map->detached && shard_cluster_of(v->list[i]->map, restored->id))
+            return true;
+    return false;
 }
 
-static struct digest store_of(const struct survey *v, const struct shard *s)
+/* Only the operator knows whether one store descends from another. */
+static int check_store(const struct survey *v, const struct shard *s, struct err *err)
 {
-    const struct shard *sibling = shard_is_restored(s) ? adopted_before(v, s) : NULL;
-    return (sibling ? sibling : s)->map->store;
+    const bool restored = shard_is_restored(s) && v->list[0]->map->revision > 0;
+    if (survey_has_store_of(v, s) || (restored && is_announced(v, s)))
+        return 0;
+    if (!restored || !shard_options.force)
+        return err_set(
+            err, ERR_USAGE, "the clusters %s and %s belong to different stores%s", v->list[0]->name,
+            s->name,
+            restored
+                ? "; give --force only if the first store was restored from backups of the second"
+                : "");
+    for (size_t i = 0; i < v->count; i++)
+        if (survey_has_store_of(v, v->list[i]) && v->list[i]->report.catalog >= s->report.catalog)
+            return 0;
+    return err_set(err, ERR_CONFLICT,
+                   "the backup at %s is from another store, and its later users and indexes would "
+                   "replace those of this one; use an earlier backup, or restore all shards",
+                   shard_url(s));
 }
 
-static int check_endpoints(const struct survey *v, struct err *err)
+static int check_clusters(const struct survey *v, struct err *err)
 {
     for (size_t i = 0; i < v->count; i++) {
         const struct shard *s = v->list[i];
-        const bool restored = shard_is_restored(s);
-        if (!digest_equal(store_of(v, s), store_of(v, v->list[0])))
-            return err_set(err, ERR_USAGE, "the clusters %s and %s belong to different stores",
-                           v->list[0]->name, s->name);
-        if (restored && survey_restored_from(v, s->map->self) != s)
+        if (s->given && check_store(v, s, err) != 0)
+            return err->code;
+        if (!shard_is_restored(s))
+            continue;
+        if (!s->given)
+            return err_set(err, ERR_CONFLICT,
+                           "the adoption of the restored cluster at %s is unfinished; add it to "
+                           "the endpoints, or stop its nodes",
+                           shard_url(s));
+        const struct shard *twin = survey_restored_from(v, s->map->self);
+        if (twin != s && twin->given)
             return err_set(err, ERR_USAGE,
                            "the clusters %s and %s were restored from the same shard; give the "
                            "endpoints of only one",
-                           survey_restored_from(v, s->map->self)->name, s->name);
+                           twin->name, s->name);
     }
     return 0;
 }
+
+/* ---- the clusters that are replaced ---- */
 
 /* Only a shard that serves knows the clusters that have joined since the backup. */
 static int check_witness(const struct survey *v, struct err *err)
 {
     for (size_t i = 0; i < v->count; i++)
-        if (serves(v->list[i]))
+        if (shard_is_serving(v->list[i]))
             return 0;
     ctl_note("shard adopt: no shard that serves has answered, and one that the backups do not know "
              "may own their ranges by now");
@@ -60,41 +108,40 @@ static int check_witness(const struct survey *v, struct err *err)
         "add the endpoints of any shard that serves, or give --force only if there is none");
 }
 
-/* Only a cluster that another map names is replaced. Thus a store that is restored as a whole has no
- * contact with its original, which may keep running. */
-static int check_predecessors(const struct survey *v, struct err *err)
+/* Replacing one silent shard needs no more than --ignore-silent. The other cases are likely mistakes. */
+static int check_replaced(const struct survey *v, const struct shard *restored, struct err *err)
 {
+    const struct shard *origin = survey_find(v, restored->map->self);
+    size_t count = 0, detached = 0;
     for (size_t i = 0; i < v->count; i++) {
-        struct shard *s = v->list[i];
-        const struct shard *copy = survey_restored_from(v, s->id);
-        bool named = false;
-        for (size_t k = 0; copy && k < v->count; k++) {
-            const struct shard *other = v->list[k];
-            named |= other->asked && !other->map->detached &&
-                     (!other->answers || shard_cluster_of(other->map, s->id));
-        }
-        if (named && (shard_ask(s) ? !s->map->detached : client_denied(s->trouble.code)))
-            return err_set(err, ERR_CONFLICT,
-                           "the shard from which %s was restored still answers at %s, so its keys "
-                           "would have two owners; stop its nodes first",
-                           shard_url(copy), shard_url(s));
+        const struct shard *s = v->list[i];
+        if (s->successor != restored || s == origin)
+            continue;
+        ctl_note("shard adopt: the backup at %s is from a predecessor of the shard at %s%s",
+                 shard_url(restored), shard_url(s),
+                 s->answers
+                     ? ", which is detached, but may have newer keys; to keep them, " SHARD_RECOVERY
+                     : ", and has none of that shard's writes");
+        count++;
+        detached += s->answers;
     }
+    if (origin && !adopt_is_lost(origin) && !is_announced(v, restored) &&
+        !(count > 0 && shard_options.force))
+        return err_set(err, ERR_CONFLICT,
+                       "the shard from which %s was restored still answers at %s, so its keys "
+                       "would have two owners; stop its nodes first%s",
+                       shard_url(restored), shard_url(origin),
+                       count > 0 ? ", or give --force to adopt only the ranges of lost shards"
+                                 : "");
+    if ((count > 1 || detached > 0) && !shard_options.force)
+        return err_set(err, ERR_CONFLICT,
+                       "the backup at %s would replace %s; add restored copies of later backups to "
+                       "the endpoints, or give --force if there are none",
+                       shard_url(restored), count > 1 ? "several shards" : "a shard that answers");
     return 0;
 }
 
-/* Returns the restored cluster that owned the key last. */
-static const struct shard *claimant_of(const struct survey *v, struct slice key)
-{
-    const struct shard *best = NULL;
-    for (size_t i = 0; i < v->count; i++) {
-        const struct shard *s = v->list[i];
-        if (!shard_is_restored(s) || !digest_equal(shard_row_of(s->map, key)->owner, s->map->self))
-            continue;
-        if (!best || shard_row_of(s->map, key)->epoch > shard_row_of(best->map, key)->epoch)
-            best = s;
-    }
-    return best;
-}
+/* ---- copies from unfinished moves ---- */
 
 /* Returns whether the source's backup shows that it went on without the target's move. The id of a move
  * and the epochs of a cluster's own ranges are versions that the cluster has reached. */
@@ -105,7 +152,7 @@ static bool is_abandoned(const struct shard_move *move, const struct shard_map *
         last->gives && (last->id > move->id || (last->id == move->id && last->outcome > MOVE_DONE));
     for (const struct shard_row *row = backup->rows; row < backup->rows + backup->row_count; row++)
         later |= digest_equal(row->owner, backup->self) && row->epoch > move->id;
-    return later;
+    return later && digest_equal(backup->self, move->partner);
 }
 
 /* A source has the latest keys unless the backup was taken after its target had opened the range. */
@@ -113,7 +160,7 @@ static bool has_later_copy(const struct survey *v, const struct shard *s)
 {
     const struct shard_move *move = &s->map->move;
     const struct slice start = shard_key(&move->start);
-    const struct shard *restored = survey_restored_from(v, move->partner);
+    const struct shard *restored = adopt_successor(v, move->partner);
     if (!restored || !adopt_has_copy(v, s, move->partner))
         return false;
     return move->gives
@@ -125,7 +172,7 @@ static bool is_in_backups(const struct survey *v, struct key_range range)
 {
     struct slice key = range.low;
     do {
-        const struct shard *claimant = claimant_of(v, key);
+        const struct shard *claimant = adopt_claimant(v, key);
         if (!claimant)
             return false;
         key = shard_row_range(claimant->map, shard_row_of(claimant->map, key)).high;
@@ -159,45 +206,50 @@ static int check_copies(const struct survey *v, struct err *err)
     return 0;
 }
 
-/* The new owner's history begins at its restore, so the row names no former owner. */
-static int decide_row(const struct survey *v, struct key_range piece, struct shard_row *row,
-                      struct err *err)
+/* ---- the map ---- */
+
+/* The new owner's history begins at its restore, so the row names no former owner. A row that has been
+ * announced keeps its epoch, because the interrupted run's request may still arrive. */
+static int decide_row(const struct survey *v, const struct adopt_piece *p, kv_version *epoch,
+                      struct shard_row *row, struct err *err)
 {
-    const struct shard *claimant = claimant_of(v, piece.low);
+    const struct shard *copy = adopt_successor(v, p->row->owner),
+                       *owner = survey_find(v, p->row->owner);
+    const struct shard *heir = copy ? p->claimant : NULL;
     char range[SHOWN_RANGE_BYTES];
-    *row = *shard_row_of(v->view, piece.low);
-    const struct shard *copy = survey_restored_from(v, row->owner);
-    if (copy && claimant) {
-        *row = (struct shard_row){.owner = claimant->id,
-                                  .epoch = adopt_epoch(v, claimant->report.version)};
-    } else if (copy && !shard_options.force) {
-        return err_set(err, ERR_CONFLICT,
-                       "the shard received %s after the backup from which %s was restored; use a "
-                       "later backup, or give --force, and then give them to a shard with "
-                       "raftkv-ctl shard adopt --start",
-                       shown_range(piece, range), shard_url(copy));
+    *row = *p->row;
+    if (owner && shard_is_restored(owner) && row->epoch <= shard_options.above_version)
+        heir = owner;
+    if (heir) {
+        int code = *epoch > 0 ? 0 : adopt_epoch(v, epoch, err);
+        *row = (struct shard_row){.owner = heir->id, .epoch = *epoch};
+        return code;
     }
+    if (copy && !shard_options.force)
+        return err_set(
+            err, ERR_CONFLICT,
+            "the shard received %s after the backup from which %s was restored; use a "
+            "later backup, or give --force, and then adopt another backup that has them, "
+            "or give them to a shard with raftkv-ctl shard adopt --start",
+            shown_range(p->range, range), shard_url(copy));
+    if (p->claimant && owner && adopt_is_lost(owner))
+        ctl_note("shard adopt: %s stay with the shard at %s; if that is lost and has no backup, "
+                 "restore the backup of %s once more, and adopt the result",
+                 shown_range(p->range, range), shard_url(owner), shard_url(p->claimant));
     return 0;
 }
 
 static int decide_rows(const struct survey *v, struct shard_map *map, struct err *err)
 {
-    const struct shard_map *maps[SURVEY_MAX + 1] = {v->view};
-    struct key_range piece = {{NULL, 0}, {NULL, 0}};
-    size_t count = 1;
-    for (size_t i = 0; i < v->count; i++)
-        if (shard_is_restored(v->list[i]))
-            maps[count++] = v->list[i]->map;
-    do {
+    kv_version epoch = 0;
+    for (struct adopt_piece p = {0}; adopt_next_piece(v, &p);) {
         struct shard_row row;
-        piece.high = next_border(maps, count, piece.low);
-        int code = decide_row(v, piece, &row, err);
+        int code = decide_row(v, &p, &epoch, &row, err);
         if (code != 0)
             return code;
-        if (!append_row(map, piece.low, &row))
+        if (!append_row(map, p.range.low, &row))
             return err_set(err, ERR_TOO_LARGE, "%s", shard_refusal_texts[SHARD_MAP_FULL]);
-        piece.low = piece.high;
-    } while (piece.low.len > 0);
+    }
     return 0;
 }
 
@@ -232,7 +284,7 @@ static int make_map(const struct survey *v, struct shard_map *map, struct err *e
     int code = decide_rows(v, map, err);
     for (size_t i = 0; code == 0 && i < v->count; i++)
         if (shard_is_restored(v->list[i]) || shard_is_owner(map, v->list[i]->id) ||
-            (v->list[i]->given && serves(v->list[i])))
+            (v->list[i]->given && shard_is_serving(v->list[i])))
             code = add_cluster(v, v->list[i], map, err);
     bool separate = code == 0;
     for (uint32_t i = 0; i < map->cluster_count; i++)
@@ -249,17 +301,10 @@ static bool founds_store(const struct survey *v, const struct shard_map *map)
 
 static int choose_map(struct survey *v, struct shard_map *map, struct err *err)
 {
-    for (size_t i = 0; i < v->count; i++) {
-        const struct shard *s = v->list[i];
-        const struct shard *sibling = shard_is_restored(s) ? adopted_before(v, s) : NULL;
-        if (sibling) {
-            shard_map_copy(map, sibling->map);
-            return 0;
-        }
-    }
-    int code = adopt_survey(v, err);
-    code = code ? code : adopt_check_others(v, NULL, err);
-    code = code ? code : check_predecessors(v, err);
+    int code = adopt_check_others(v, NULL, err);
+    for (size_t i = 0; code == 0 && i < v->count; i++)
+        if (shard_is_restored(v->list[i]))
+            code = check_replaced(v, v->list[i], err);
     code = code ? code : check_copies(v, err);
     if (code != 0)
         return code;
@@ -272,49 +317,32 @@ static int choose_map(struct survey *v, struct shard_map *map, struct err *err)
     return code;
 }
 
-static int check_all_own(const struct survey *v, const struct shard_map *map, struct err *err)
+/* In format 3, a cluster changes its store only for one whose map shows that it is new. */
+static bool may_join(const struct shard *s, const struct shard_map *map)
 {
-    for (size_t i = 0; !shard_options.force && i < v->count; i++)
-        if (shard_is_restored(v->list[i]) && !shard_is_owner(map, v->list[i]->id))
-            return err_set(err, ERR_CONFLICT,
-                           "other shards now own all ranges of the backup at %s, which would "
-                           "delete all its keys; leave it out, or give --force",
-                           shard_url(v->list[i]));
+    bool is_new = digest_equal(map->store, map->rows[0].owner);
+    for (uint32_t i = 0; i < map->cluster_count; i++)
+        is_new &= !shard_cluster_of(s->map, map->clusters[i].id);
+    return is_new || digest_equal(map->store, s->map->store) ||
+           s->report.adoption != ADOPTION_UNRECORDED;
+}
+
+static int check_heir(const struct shard *s, const struct shard_map *map, struct err *err)
+{
+    if (!shard_is_owner(map, s->id) && !shard_options.force)
+        return err_set(err, ERR_CONFLICT,
+                       "other shards now own all ranges of the backup at %s, which would "
+                       "delete all its keys; leave it out, or give --force",
+                       shard_url(s));
+    if (!may_join(s, map))
+        return err_set(err, ERR_CONFLICT,
+                       "the cluster at %s needs data format 4 to join a store that was restored "
+                       "after its backup; run raftkv-ctl upgrade there",
+                       shard_url(s));
     return 0;
 }
 
-/* Returns whether a shard that serves does not know this one yet, or has a later catalog. */
-static bool is_unfinished(const struct survey *v, const struct shard *s)
-{
-    for (size_t i = 0; i < v->count; i++) {
-        const struct shard *other = v->list[i];
-        if (serves(other) && shard_cluster_of(s->map, other->id) &&
-            (!shard_cluster_of(other->map, s->id) || s->report.catalog < other->report.catalog))
-            return true;
-    }
-    return false;
-}
-
-/* Completes a run that was interrupted after its last adoption. */
-static int resume(struct survey *v, struct err *err)
-{
-    bool any = false;
-    survey_complete(v);
-    int code = survey_check_endpoints(v, err);
-    for (size_t i = 0; code == 0 && i < v->count; i++) {
-        struct shard *s = v->list[i];
-        if (!s->given || !serves(s) || !shard_is_owner(s->map, s->id) || !is_unfinished(v, s))
-            continue;
-        any = true;
-        adopt_print(v->c, s);
-        code = adopt_introduce(v, s, err);
-        code = code ? code : adopt_await_catalog(v->c, s, adopt_catalog(v, s->map), err);
-    }
-    if (code != 0 || any)
-        return code;
-    return err_set(err, ERR_CONFLICT,
-                   "no endpoint leads to a restored shard that has not been adopted yet");
-}
+/* ---- the command ---- */
 
 static bool has_restored(const struct survey *v)
 {
@@ -324,25 +352,25 @@ static bool has_restored(const struct survey *v)
     return false;
 }
 
+static int return_to_store(struct survey *v, struct shard_map *map, struct err *err)
+{
+    int code = choose_map(v, map, err);
+    for (size_t i = 0; code == 0 && i < v->count; i++)
+        if (shard_is_restored(v->list[i]))
+            code = check_heir(v->list[i], map, err);
+    code = code ? code : adopt_announce(v, map, err);
+    for (size_t i = 0; code == 0 && i < v->count; i++)
+        if (shard_is_restored(v->list[i]))
+            code = adopt_send(v, v->list[i], map, err);
+    return code;
+}
+
 int adopt_restored(struct survey *v, struct shard_map *map, struct err *err)
 {
-    int code = check_endpoints(v, err);
-    if (code == 0 && !has_restored(v))
-        return resume(v, err);
-    code = code ? code : choose_map(v, map, err);
-    code = code ? code : check_all_own(v, map, err);
-    const kv_version catalog = code == 0 ? adopt_catalog(v, map) : 0;
-    struct shard *adopted[SURVEY_MAX];
-    size_t count = 0;
-    for (size_t i = 0; code == 0 && i < v->count; i++) {
-        if (!v->list[i]->given || !shard_is_restored(v->list[i]))
-            continue;
-        adopted[count++] = v->list[i];
-        code = adopt_send(v, v->list[i], map, catalog, err);
-    }
-    if (code == 0 && count > 0)
-        code = adopt_introduce(v, adopted[count - 1], err);
-    for (size_t i = 0; code == 0 && i < count; i++)
-        code = adopt_await_catalog(v->c, adopted[i], catalog, err);
-    return code;
+    choose_store(v);
+    int code = adopt_survey(v, err);
+    code = code ? code : check_clusters(v, err);
+    if (code == 0)
+        code = has_restored(v) ? return_to_store(v, map, err) : survey_check_endpoints(v, err);
+    return code ? code : adopt_finish(v, err);
 }

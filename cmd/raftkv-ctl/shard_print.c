@@ -73,6 +73,17 @@ static void describe_move(const struct survey *v, const struct shard *s, struct 
             partner ? shard_url(partner) : "another cluster");
 }
 
+bool shard_describe_adoption(const struct shard *s, struct err *text)
+{
+    if (!shard_is_serving(s) || s->report.adoption <= ADOPTION_NONE)
+        return false;
+    err_set(text, 0, "the adoption at %s is unfinished: %s", shard_url(s),
+            s->report.adoption == ADOPTION_BEGUN
+                ? "other shards may not know of it yet"
+                : "the shard serves no keys until it has fetched the latest users");
+    return true;
+}
+
 bool shard_describe(const struct survey *v, const struct shard *s, struct err *text)
 {
     const struct shard *copy = survey_restored_from(v, s->id);
@@ -212,6 +223,8 @@ static void print_notes(const struct survey *v)
     struct err text;
     for (size_t i = 0; i < v->count; i++) {
         const struct shard *s = v->list[i];
+        if (shard_describe_adoption(s, &text))
+            printf("note: %s\n", text.text);
         if (!shard_describe(v, s, &text))
             continue;
         printf("note: %s", text.text);
@@ -245,7 +258,9 @@ static void put_shard(const struct survey *v, const struct shard *s, const struc
                    ",\"keys\":%.0f,\"bytes\":%.0f,\"writes_per_second\":%.0f,"
                    "\"reads_per_second\":%.0f",
                    f->keys, f->bytes, f->writes, f->reads);
-    if (shard_describe(v, s, &text)) {
+    const bool adopting = shard_describe_adoption(s, &text);
+    buf_append_str(out, adopting ? ",\"adopting\":true" : "");
+    if (adopting || shard_describe(v, s, &text)) {
         buf_append_str(out, ",\"note\":");
         json_quote(slice_str(text.text), out);
     }

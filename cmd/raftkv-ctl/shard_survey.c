@@ -2,7 +2,9 @@
  * Finds the shards of a store. No cluster is sure to have the present map, but a former owner knows
  * the next one, so a survey follows the maps until they name no new cluster.
  */
+#include <inttypes.h>
 #include <pthread.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "cmd/raftkv-ctl/shard.h"
@@ -34,6 +36,11 @@ void survey_free(struct survey *v)
 }
 
 /* ---- one cluster ---- */
+
+bool shard_is_serving(const struct shard *s)
+{
+    return s->answers && s->map->revision > 0 && !s->map->detached;
+}
 
 bool shard_is_restored(const struct shard *s)
 {
@@ -129,6 +136,29 @@ int shard_change(struct ctl *c, struct shard *s, enum client_change how, const c
         return shard_silent(s, err);
     int code = client_change(s->client, how, path, body, &c->reply, err);
     return code ? code : take_report(s, &c->reply, err);
+}
+
+static bool has_changed(struct shard *s, uint64_t revision)
+{
+    return !shard_ask(s) || s->map->revision != revision;
+}
+
+/* A node of 0.2.0 refuses the condition, so its map is read again just before the change. */
+int shard_change_as_read(struct ctl *c, struct shard *s, enum client_change how, const char *path,
+                         struct slice body, struct err *err)
+{
+    const char *outdated = shard_refusal_texts[SHARD_OUTDATED];
+    const uint64_t revision = s->map->revision;
+    char conditional[128];
+    snprintf(conditional, sizeof(conditional), "%s%cif_revision=%" PRIu64, path,
+             strchr(path, '?') ? '&' : '?', revision);
+    int code = shard_change(c, s, how, conditional, body, err);
+    if (code == ERR_BAD_REQUEST && s->report.adoption == ADOPTION_UNRECORDED)
+        code = has_changed(s, revision) ? ERR_AGAIN : shard_change(c, s, how, path, body, err);
+    if (code == ERR_AGAIN ||
+        (code == ERR_CONFLICT && (strstr(err->text, outdated) || has_changed(s, revision))))
+        return err_set(err, ERR_AGAIN, "%s; repeat the command", outdated);
+    return code;
 }
 
 int shard_members(struct shard *s, struct buf *urls, struct err *err)
@@ -304,7 +334,7 @@ bool append_row(struct shard_map *map, struct slice key, const struct shard_row 
     return true;
 }
 
-static bool is_of_store(const struct survey *v, const struct shard *s)
+bool survey_has_store_of(const struct survey *v, const struct shard *s)
 {
     return s->map->row_count > 0 && digest_equal(s->map->store, v->list[0]->map->store);
 }
@@ -315,7 +345,7 @@ static void merge_maps(struct survey *v)
     struct slice key = slice_of(NULL, 0);
     size_t count = 1;
     for (size_t i = 1; i < v->count; i++)
-        if (is_of_store(v, v->list[i]))
+        if (survey_has_store_of(v, v->list[i]))
             maps[count++] = v->list[i]->map;
     v->view->row_count = 0;
     do {
@@ -344,9 +374,8 @@ int survey_check_view(const struct survey *v, struct err *err)
 bool survey_awaits_owner(const struct survey *v, const struct shard_row *row)
 {
     const struct shard *owner = survey_find(v, row->owner);
-    return row->former_epoch > 0 && owner && owner->answers && is_of_store(v, owner) &&
-           !owner->map->detached &&
-           shard_row_of(owner->map, shard_key(&row->start))->epoch < row->epoch;
+    return row->former_epoch > 0 && owner && owner->answers && survey_has_store_of(v, owner) &&
+           !owner->map->detached && !shard_owns(owner->map, shard_key(&row->start));
 }
 
 void survey_add_named(struct survey *v, struct digest id)
@@ -369,7 +398,7 @@ static void follow_maps(struct survey *v)
     for (size_t i = 0; i < v->count; i++) {
         const struct shard *s = v->list[i];
         survey_add_named(v, s->id);
-        if (is_of_store(v, s) && shard_is_moving(s))
+        if (survey_has_store_of(v, s) && shard_is_moving(s))
             survey_add_named(v, s->map->move.partner);
     }
 }

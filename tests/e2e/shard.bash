@@ -36,3 +36,11 @@ hold_move() {
     echo "$said"
     [[ $code == 4 && $said == *"the copy is ready"* ]]
 }
+
+# Moves the range that begins at "m" to b, which crashes before it opens the range.
+crash_target() {
+    await shard_is b '.move.state != "given" and .move.state != "purging"'
+    at b fault add crash point=before-persist step=shard-open
+    run -5 move b --start m --wait 0s
+    run -137 wait_exit b1
+}

@@ -138,13 +138,13 @@ restore_far() {
     run -6 raftkv-ctl --endpoints "$url" --token-file old.token get pear
 }
 
-@test "an adoption can be repeated if it was interrupted before the other shards were told" {
+@test "an adoption can be repeated if it was interrupted on a host that was unknown" {
     restore_far
     raftkv-ctl --endpoints "$url" fault add crash point=after-persist step=shard-adopt
     run -5 raftkv-ctl --endpoints "$url" --timeout 2s shard adopt
     run -137 wait_exit d1
     start_far
-    await sh -c "raftkv-ctl --endpoints $url doctor | grep 'the latest users'"
+    await sh -c "raftkv-ctl --endpoints $url doctor | grep 'is unfinished'"
     run -4 raftkv-ctl --endpoints "$url" doctor
     refute_output --partial 'a majority'
     raftkv-ctl --endpoints "$url" shard adopt

@@ -6,14 +6,6 @@ load ctl_jobs
 load mirror
 load shard
 
-# Moves the range that begins at "m" to b, which crashes before it opens the range.
-crash_target() {
-    await shard_is b '.move.state != "given" and .move.state != "purging"'
-    at b fault add crash point=before-persist step=shard-open
-    run -5 move b --start m --wait 0s
-    run -137 wait_exit b1
-}
-
 @test "the source takes a range back from a target that is lost, and doctor blames only that" {
     two_clusters
     at b fault add crash point=before-persist step=shard-open
@@ -187,7 +179,7 @@ crash_target() {
     revive b
     await shard_is b .detached
     run -4 at a doctor
-    [[ $output == *"backup --shard"* ]]
+    [[ $output == *'no shard claims the keys from "m" and below "x"'*"backup --shard"* ]]
     at b backup --shard b.db
     restore d b.db
     at ad shard adopt
@@ -246,7 +238,10 @@ lose_catalog() {
 
 @test "a shard stops waiting for a lost catalog when it takes over the lost range" {
     lose_catalog
-    at d shard adopt --start m --force
+    run -4 at d doctor
+    [[ $output == *"the latest users"* && $output != *"a majority"* ]]
+    run -0 at d shard adopt --start m --force
+    [[ $output == *"repeat the revocations"* ]]
     [ "$(at d get apple)" = 1 ]
 }
 
@@ -255,6 +250,8 @@ lose_catalog() {
     restore e all/shard2.db
     at de shard adopt
     curl -s "$(url_of e1)/kv/apple?timeout=2s" | grep 'the latest users'
+    run -5 at d shard adopt
+    [[ $output == *"no shard that has them answers"* ]]
     at d backup --shard --without-majority d.db
     "$RAFTKV_BIN/raftkv-check" backup d.db
     kill_node d1
