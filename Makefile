@@ -265,6 +265,7 @@ test-all:
 		memory 'RAFTKV_BIN=$(BUILD)/bin tests/measure/catch_up.sh' \
 		join '$(submake) tools && RAFTKV_BIN=$(BUILD)/bin SIZE=4000000000 tests/measure/join.sh 1' \
 		run 'tests/run/faults.sh $(BUILD)/bin/raftkv-check 8s 1' \
+		owners '$(BUILD)/bin/raftkv-check run --moves 300 --switches 100' \
 		etcd 'RAFTKV_BIN=$(abspath $(BUILD))/bin tests/etcd/all.sh' \
 		museum '$(MAKE) --no-print-directory museum' \
 		debian13 'tests/compat/debian13.sh $(BUILD)' \

@@ -1,19 +1,19 @@
 /* raftkv-check run: tests real nodes under load and faults (see lib/run/run.h). */
 #include <dirent.h>
 #include <errno.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "cmd/raftkv-check/check.h"
+#include "cmd/raftkv-check/run_series.h"
 #include "lib/base/prng.h"
 #include "lib/client/auth_options.h"
 #include "lib/client/tls_options.h"
 #include "lib/run/run.h"
 
-enum { PATH_BYTES = 4096, SEED_MAX = 1000000000 };
+enum { PATH_BYTES = 4096, SEED_MAX = 1000000000, HAND_OVERS_MAX = 5000 };
 
 #define USUAL_FAULTS "kill,pause,partition,slow,transfer"
 
@@ -27,8 +27,9 @@ static const char *const protocol_words[] = {"http", "grpc", "etcd",
 static const char *program_text, *endpoints_text, *seed_text, *report_dir, *json_path;
 static const char *faults_text; /* NULL: the default faults */
 static int workload_word, consistency_word, protocol_word;
-static uint64_t nodes = 3, time_ms = 30000, clients = 10, keys, rate = 2000;
-static uint64_t data_format, shards;
+static uint64_t nodes = 3, clients = 10, keys;
+static uint64_t time_ms, rate = UINT64_MAX; /* see set_defaults */
+static uint64_t data_format, shards, moves, switches;
 static bool upgrade, mirror, promote;
 
 static const struct opt options[] = {
@@ -116,7 +117,7 @@ static const struct opt options[] = {
         .argument = "N",
         .help = "total operations per second; 0 means no limit",
         .max = 1000000,
-        .fallback = "2000",
+        .fallback = "2000; 500 with --moves or --switches",
     },
     {
         .name = "consistency",
@@ -172,6 +173,24 @@ static const struct opt options[] = {
         .help = "start N clusters as one store, and move ranges between them repeatedly",
         .min = 2,
         .max = FLEET_SITES_MAX,
+    },
+    {
+        .name = "moves",
+        .type = OPT_UINT,
+        .value = &moves,
+        .argument = "N",
+        .help = "complete N moves between shards while their leaders are killed and paused",
+        .min = 1,
+        .max = HAND_OVERS_MAX,
+    },
+    {
+        .name = "switches",
+        .type = OPT_UINT,
+        .value = &switches,
+        .argument = "N",
+        .help = "complete N switches of a mirror while its leaders are killed and paused",
+        .min = 1,
+        .max = HAND_OVERS_MAX,
     },
     {
         .name = "report",
@@ -247,7 +266,7 @@ static int check_faults(void)
 static int check_protocol(const struct run_options *o)
 {
     const char *port = o->protocol == CLIENT_ETCD ? "--etcd-port" : "--grpc-port";
-    if (o->protocol == CLIENT_ETCD && o->format_2)
+    if (o->protocol == CLIENT_ETCD && o->data_format == 2)
         return command_usage(&run_command, "--protocol etcd needs data format 3 from the start");
     if (o->protocol == CLIENT_ETCD && strcmp(o->consistency, "lease") == 0)
         return command_usage(&run_command, "--consistency: etcd's API has no lease reads; use "
@@ -269,7 +288,7 @@ static int check_format(const struct run_options *o)
                              option);
     if (upgrade && data_format == 3)
         return command_usage(&run_command, "--upgrade cannot be used with --data-format 3");
-    if (o->workload->watchers > 0 && o->format_2 && !upgrade)
+    if (o->workload->watchers > 0 && o->data_format == 2 && !upgrade)
         return command_usage(&run_command, "the %s workload needs data format 3; add --upgrade",
                              o->workload->name);
     if (!endpoints_text && (upgrade || data_format || o->workload->watchers > 0) &&
@@ -280,31 +299,58 @@ static int check_format(const struct run_options *o)
     return 0;
 }
 
+/* Returns the option that has asked for several clusters. */
+static const char *sites_option(void)
+{
+    return moves ? "--moves" : switches ? "--switches" : mirror ? "--mirror" : "--shards";
+}
+
+static int check_hand_overs(void)
+{
+    const char *option = sites_option();
+    if (time_ms)
+        return command_usage(
+            &run_command, "%s decides when the run ends, so it cannot be used with --time", option);
+    if (faults_text)
+        return command_usage(
+            &run_command, "%s has faults of its own, so it cannot be used with --faults", option);
+    if (mirror && !switches)
+        return command_usage(&run_command, "with --moves, use --switches instead of --mirror");
+    if (shards && !moves)
+        return command_usage(&run_command, "with --switches, --shards needs --moves");
+    if (nodes < STRIKE_NODES_MIN)
+        return command_usage(
+            &run_command,
+            "%s needs at least %d nodes in a cluster, so that a leader can be replaced", option,
+            STRIKE_NODES_MIN);
+    return 0;
+}
+
 static int check_sites(const struct run_options *o)
 {
-    const char *option = mirror ? "--mirror" : "--shards";
+    const char *option = sites_option();
     if (promote && !mirror)
-        return command_usage(&run_command, "--promote needs --mirror");
+        return command_usage(&run_command, "--promote needs --mirror or --switches");
     if (!mirror && !shards)
         return 0;
-    if (mirror && shards)
+    if (mirror && shards && !o->hand_overs)
         return command_usage(&run_command, "use either --mirror or --shards, not both");
     if (endpoints_text)
         return command_usage(&run_command,
                              "%s needs nodes that this command starts, so it "
                              "cannot be used with --endpoints",
                              option);
-    if (o->format_2)
+    if (o->data_format == 2)
         return command_usage(&run_command, "%s needs data format 3 from the start", option);
     if (o->protocol != CLIENT_HTTP)
         return command_usage(&run_command, "%s cannot be used with --protocol %s", option,
                              protocol_words[o->protocol]);
     if (shards * nodes > FLEET_NODES_MAX)
-        return command_usage(&run_command, "--shards: a run can start at most %d nodes in all",
+        return command_usage(&run_command, "%s: a run can start at most %d nodes in all", option,
                              FLEET_NODES_MAX);
     if (!program_has_option(program_path, "--mirror-history"))
         return command_usage(&run_command, "%s needs nodes that support %s, and %s does not",
-                             option, mirror ? "mirrors" : "shards", program_path);
+                             option, shards ? "shards" : "mirrors", program_path);
     return 0;
 }
 
@@ -341,6 +387,18 @@ static int check_report(void)
                                  report_dir);
 }
 
+/* Sets the defaults that depend on --moves and --switches. */
+static void set_defaults(void)
+{
+    if (!time_ms && !moves && !switches)
+        time_ms = 30000;
+    if (rate == UINT64_MAX)
+        rate = moves || switches ? 500 : 2000;
+    if (moves && !shards)
+        shards = 3;
+    mirror = mirror || switches;
+}
+
 static int parse(struct run_options *o)
 {
     struct err err;
@@ -360,16 +418,17 @@ static int parse(struct run_options *o)
                               .rate = (uint32_t)rate,
                               .consistency = consistency_words[consistency_word],
                               .protocol = protocol,
-                              .format_2 = upgrade || data_format == 2,
+                              .data_format = upgrade ? 2 : (uint32_t)data_format,
                               .upgrade = upgrade,
                               .mirror = mirror,
                               .promote = promote,
                               .shards = (uint32_t)shards,
+                              .hand_overs = (uint32_t)(moves ? moves : switches),
                               .report = report_dir};
-    const char *usual = endpoints_text ? "none"
-                        : mirror       ? USUAL_FAULTS ",partition-sites,crash-mirror"
-                        : shards       ? USUAL_FAULTS ",partition-sites,crash-shard"
-                                       : USUAL_FAULTS;
+    const char *usual = endpoints_text || o->hand_overs ? "none"
+                        : mirror ? USUAL_FAULTS ",partition-sites,crash-mirror"
+                        : shards ? USUAL_FAULTS ",partition-sites,crash-shard"
+                                 : USUAL_FAULTS;
     uint64_t seed = 1 + random_id() % SEED_MAX;
     if (seed_text && (opt_parse_uint(seed_text, &seed) != 0 || seed == 0))
         return command_usage(&run_command, "--seed: '%s' is not a positive number", seed_text);
@@ -401,107 +460,29 @@ static int parse(struct run_options *o)
     return status;
 }
 
-/* ---- progress and reports ---- */
-
-static void show(void *argument, const struct run_progress *p)
+/* A sharded store cannot have a standby, so moves and switches get a run each. */
+static unsigned divide(const struct run_options *o, struct run_options runs[RUN_SERIES_MAX])
 {
-    (void)argument;
-    fprintf(stderr,
-            "\r%.1f of %.0f s, %" PRIu64 " operations, %" PRIu64 "/s, %" PRIu64
-            " unknown, %s leads term %" PRIu64 "%s%s\x1b[K",
-            (double)p->elapsed_ms / 1000, (double)p->time_ms / 1000, p->answered, p->answered_a_s,
-            p->unknown, p->leader[0] ? p->leader : "no node", p->term, *p->fault ? ", " : "",
-            p->fault);
-    fflush(stderr);
-}
-
-typedef void print(FILE *out, const struct run_options *o, const struct run_report *r);
-
-static int write_file(const char *path, print *what, const struct run_options *o,
-                      const struct run_report *r)
-{
-    struct err err;
-    if (strcmp(path, "-") == 0) {
-        what(stdout, o, r);
-        return EXIT_DONE;
-    }
-    FILE *file = fopen(path, "we");
-    if (file) {
-        what(file, o, r);
-        if (fclose(file) == 0)
-            return EXIT_DONE;
-    }
-    err_errno(&err, ERR_IO, errno, "%s", path);
-    return command_failed(&run_command, &err);
-}
-
-static int write_reports(const struct run_options *o, const struct run_report *r)
-{
-    char path[PATH_BYTES];
-    int status = EXIT_DONE;
-    if (report_dir) {
-        snprintf(path, sizeof(path), "%s/report.html", report_dir);
-        status = write_file(path, run_print_page, o, r);
-        snprintf(path, sizeof(path), "%s/report.json", report_dir);
-        if (status == EXIT_DONE)
-            status = write_file(path, run_print_json, o, r);
-    }
-    if (status == EXIT_DONE && json_path)
-        status = write_file(json_path, run_print_json, o, r);
-    return status;
-}
-
-static void print_beginning(const struct run_options *o)
-{
-    printf("seed %" PRIu64 ": workload %s, ", o->seed, o->workload->name);
-    if (o->endpoints)
-        printf("nodes at %s", o->endpoints);
-    else if (o->shards)
-        printf("%" PRIu32 " shards of %" PRIu32 " nodes", o->shards, o->nodes);
-    else
-        printf("%s%" PRIu32 " nodes", o->mirror ? "two sites of " : "", o->nodes);
-    if (o->protocol != CLIENT_HTTP)
-        printf(" by %s", o->protocol == CLIENT_ETCD ? "etcd's API" : "gRPC");
-    printf(", %" PRIu32 " clients, %" PRIu32 " keys, faults:", o->clients, o->keys);
-    for (unsigned i = 0; i < o->set_count; i++)
-        printf(" %s", o->sets[i].name);
-    printf("%s\n", o->set_count ? "" : " none");
-    fflush(stdout);
+    runs[0] = runs[1] = *o;
+    if (!moves || !switches)
+        return 1;
+    runs[0].mirror = runs[0].promote = false;
+    runs[1].shards = 0;
+    runs[1].hand_overs = (uint32_t)switches;
+    return 2;
 }
 
 static int run_run(int operand_count, const char *const *operands)
 {
-    static const int exits[] = {EXIT_DONE, EXIT_VIOLATED, EXIT_INCONCLUSIVE};
-    struct run_options o;
-    struct run_report report;
-    struct err err;
-    bool quiet = json_path && strcmp(json_path, "-") == 0;
+    struct run_options o, runs[RUN_SERIES_MAX];
     (void)operand_count;
     (void)operands;
-    int status = parse(&o);
+    int status = moves || switches ? check_hand_overs() : 0;
     if (status != 0)
         return status;
-    if (!quiet)
-        print_beginning(&o);
-    if (isatty(STDERR_FILENO))
-        o.show = show;
-    int code = run_execute(&o, &report, &err);
-    if (o.show)
-        fprintf(stderr, "\r\x1b[K");
-    if (code != 0) {
-        run_report_release(&report);
-        return command_failed(&run_command, &err);
-    }
-    if (!quiet)
-        run_print_text(stdout, &o, &report);
-    status = write_reports(&o, &report);
-    if (report.interrupted)
-        fprintf(stderr, "raftkv-check: run: interrupted; all nodes were stopped%s\n",
-                report.dir[0] ? "" : " and the directory removed");
-    if (status == EXIT_DONE)
-        status = exits[report.verdict];
-    run_report_release(&report);
-    return status;
+    set_defaults();
+    status = parse(&o);
+    return status == 0 ? run_series(runs, divide(&o, runs), json_path) : status;
 }
 
 static const char footer[] =

@@ -101,6 +101,11 @@ void fault_say(struct fault_run *f, const char *fmt, ...) __attribute__((format(
 void fault_say_members(struct fault_run *f, uint32_t which);
 /* Starts those of the given nodes that are down, and waits until they are ready. */
 void fault_restart(struct fault_run *f, uint32_t which);
+/* Chooses a crash point before or after a persist or an apply. */
+const char *fault_draw_point(struct prng *p);
+/* Writes the request to /faults for a crash at a step of the fleet's mirror or shards. */
+void fault_crash_at_step(const struct fleet *c, const char *point, unsigned step, char *json,
+                         size_t bytes);
 /* Cuts both directions between one site and the others. */
 void fault_cut_site(struct fleet *c, unsigned site);
 

@@ -102,18 +102,19 @@ static void begin_clock_drift(struct fault_run *f)
     give(f, json, false);
 }
 
-static const char *draw_point(struct fault_run *f)
+const char *fault_draw_point(struct prng *p)
 {
     static const char *const points[] = {"before-persist", "after-persist", "before-apply",
                                          "after-apply"};
-    return points[prng_below(&f->prng, sizeof(points) / sizeof(points[0]))];
+    return points[prng_below(p, sizeof(points) / sizeof(points[0]))];
 }
 
 static void begin_crash(struct fault_run *f)
 {
     char json[JSON_BYTES];
     f->targets = fault_minority(f);
-    snprintf(json, sizeof(json), "{\"kind\":\"crash\",\"point\":\"%s\"}", draw_point(f));
+    snprintf(json, sizeof(json), "{\"kind\":\"crash\",\"point\":\"%s\"}",
+             fault_draw_point(&f->prng));
     give(f, json, true);
 }
 
@@ -127,6 +128,13 @@ static unsigned draw_step(struct fault_run *f)
               1U << SHARD_CANCEL | 1U << SHARD_DROP;
     uint32_t fresh = all & ~f->fleet->crashed_steps;
     return (unsigned)fault_pick(f, fresh ? fresh : all);
+}
+
+void fault_crash_at_step(const struct fleet *c, const char *point, unsigned step, char *json,
+                         size_t bytes)
+{
+    snprintf(json, bytes, "{\"kind\":\"crash\",\"point\":\"%s\",\"step\":\"%s%s\"}", point,
+             c->sharded ? "shard-" : "", (c->sharded ? shard_step_names : mirror_step_names)[step]);
 }
 
 static void begin_crash_at_step(struct fault_run *f)
@@ -144,9 +152,7 @@ static void begin_crash_at_step(struct fault_run *f)
     if (f->step == 0)
         f->step = draw_step(f);
     f->targets = 1U << view.place;
-    snprintf(json, sizeof(json), "{\"kind\":\"crash\",\"point\":\"%s\",\"step\":\"%s%s\"}",
-             draw_point(f), f->fleet->sharded ? "shard-" : "",
-             (f->fleet->sharded ? shard_step_names : mirror_step_names)[f->step]);
+    fault_crash_at_step(f->fleet, fault_draw_point(&f->prng), f->step, json, sizeof(json));
     give(f, json, true);
 }
 

@@ -165,14 +165,16 @@ static void make_arguments(const struct fleet *c, const struct fleet_member *m, 
         add_argument(a, c->protocol == CLIENT_ETCD ? "--etcd-port" : "--grpc-port");
         add_argument(a, "%u", m->grpc_port);
     }
+    if (c->election_timeout_ms)
+        add_argument(a, "--election-timeout=%" PRIu32 "ms", c->election_timeout_ms);
     if (c->faults)
         add_argument(a, "--enable-faults");
     if (m->joins) {
         add_argument(a, "--standby");
         return;
     }
-    if (c->format_2)
-        add_argument(a, "--data-format=2");
+    if (c->data_format)
+        add_argument(a, "--data-format=%" PRIu32, c->data_format);
     first_members(c, m->site, &list);
     add_argument(a, "--cluster");
     add_argument(a, "%s", (const char *)list.data);
@@ -435,7 +437,8 @@ static void note_end(struct fleet *c, struct fleet_member *m)
 {
     char text[64];
     bool expected = m->may_end || m->state == MEMBER_GONE;
-    describe_status(reap(c, m), text, sizeof(text));
+    m->status = reap(c, m);
+    describe_status(m->status, text, sizeof(text));
     m->crashed = true;
     if (!expected)
         fleet_fail(c, "%s exited unexpectedly with %s", m->name, text);
@@ -472,6 +475,12 @@ bool fleet_wait(struct fleet *c, uint32_t ms)
         if (clock_now_us() >= until)
             return true;
     }
+}
+
+bool fleet_await_exit(struct fleet *c, uint32_t ms)
+{
+    look(c, (int)ms);
+    return !c->interrupted && !c->failed;
 }
 
 static bool says_200(const struct fleet_member *m, const char *path)

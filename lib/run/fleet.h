@@ -52,6 +52,7 @@ struct fleet_member {
     bool votes;   /* a voter, according to the last known configuration */
     bool may_end; /* an injected fault may make the process exit */
     bool crashed; /* it has exited by itself, and has not been started again */
+    int status;   /* from waitpid, if it has crashed */
     pid_t pid;
     int pidfd;
 };
@@ -64,7 +65,8 @@ struct fleet {
     uint32_t trailing_entries;     /* --trailing-entries; 0: the node's default */
     uint32_t connections;          /* --max-connections; 0: the node's default */
     bool names;                    /* nodes address each other by host name */
-    bool format_2;                 /* start the founders with --data-format 2 */
+    uint32_t data_format;          /* --data-format of the founders; 0: the node's default */
+    uint32_t election_timeout_ms;  /* --election-timeout; 0: the node's default */
     enum client_protocol protocol; /* of the clients; each node gets a port for it */
     unsigned sites;                /* 1, unless it is raised before fleet_start */
     bool sharded;                  /* the sites are shards, not a mirror */
@@ -121,6 +123,8 @@ bool fleet_interrupted(void *fleet);
 /* Waits for `ms`, and reaps the nodes that exit meanwhile. Returns false as soon as the run is
  * interrupted or has failed. */
 bool fleet_wait(struct fleet *c, uint32_t ms);
+/* Like fleet_wait, but returns as soon as any node exits. */
+bool fleet_await_exit(struct fleet *c, uint32_t ms);
 /* Waits until /readyz returns 200 on `m`, or on all running nodes if `m` is NULL. A foreign
  * cluster is not asked. */
 bool fleet_await_ready(struct fleet *c, const struct fleet_member *m, uint32_t ms);

@@ -7,9 +7,17 @@
 #include "lib/kv/shard.h"
 #include "lib/run/run.h"
 
-enum { OUTAGES_LISTED = 20, OUTAGES_PER_LINE = 4 };
+enum { OUTAGES_LISTED = 20, OUTAGES_PER_LINE = 4, STRIKES_LISTED = 5 };
 
-static const char *const verdict_texts[] = {"ok", "VIOLATED", "inconclusive"};
+const char *run_verdict_text(enum run_verdict v)
+{
+    return v == RUN_VIOLATED ? "VIOLATED" : run_verdict_word(v);
+}
+
+const char *run_hand_overs_word(const struct run_options *o)
+{
+    return o->shards ? "moves" : "switches";
+}
 
 static void print_outages(FILE *out, const struct run_report *r)
 {
@@ -74,6 +82,17 @@ static void put_steps(FILE *out, const struct run_options *o, unsigned steps, co
                 (o->shards ? shard_step_names : mirror_step_names)[__builtin_ctz(left)], quote);
 }
 
+static void print_hand_overs(FILE *out, const struct run_options *o,
+                             const struct run_hand_over_counts *c)
+{
+    fprintf(out, "hand-overs     %" PRIu64 " of %" PRIu32 " %s completed under faults", c->done,
+            o->hand_overs, run_hand_overs_word(o));
+    for (enum strike_side side = 0; side < STRIKE_SIDES; side++)
+        fprintf(out, "; leaders of %ss: %" PRIu64 " killed, %" PRIu64 " paused",
+                strike_side_names[side], c->killed[side], c->paused[side]);
+    fputc('\n', out);
+}
+
 static void print_found(FILE *out, const struct run_options *o, const struct run_report *r)
 {
     if (r->upgraded_us > 0)
@@ -97,6 +116,8 @@ static void print_found(FILE *out, const struct run_options *o, const struct run
                 " failed; longest pause without a fault %" PRIu64 " ms%s\n",
                 r->moves.done, r->moves.cancelled, r->moves.failed, r->moves.pause_us / 1000,
                 r->moves.one_owner ? "; each key has one owner" : "");
+    if (o->hand_overs)
+        print_hand_overs(out, o, &r->hand_overs);
     if (r->crashed_steps) {
         fputs("crashed at     ", out);
         put_steps(out, o, r->crashed_steps, "", " ");
@@ -117,7 +138,12 @@ void run_print_text(FILE *out, const struct run_options *o, const struct run_rep
     if (r->event_count > 0)
         fprintf(out, "faults         start, duration, name, longest gap between writes, effect on "
                      "the leader, details\n");
-    for (uint32_t i = 0; i < r->event_count; i++)
+    uint32_t omitted =
+        o->hand_overs && r->event_count > STRIKES_LISTED ? r->event_count - STRIKES_LISTED : 0;
+    if (omitted > 0)
+        fprintf(out, "  (the last %d of %" PRIu32 "; --json and --report list all)\n",
+                STRIKES_LISTED, r->event_count);
+    for (uint32_t i = omitted; i < r->event_count; i++)
         print_event(out, &r->events[i]);
     if (seconds > 0)
         fprintf(out,
@@ -129,7 +155,7 @@ void run_print_text(FILE *out, const struct run_options *o, const struct run_rep
     if (seconds > 0)
         print_availability(out, r);
     print_found(out, o, r);
-    fprintf(out, "result         %s%s%s\n", verdict_texts[r->verdict], r->why[0] ? ": " : "",
+    fprintf(out, "result         %s%s%s\n", run_verdict_text(r->verdict), r->why[0] ? ": " : "",
             r->why);
     if (r->dir[0])
         fprintf(out, "kept in        %s\n", r->dir);
@@ -183,6 +209,17 @@ static void put_events(FILE *out, const struct run_report *r)
     fputc(']', out);
 }
 
+static void put_hand_overs(FILE *out, const struct run_options *o,
+                           const struct run_hand_over_counts *c)
+{
+    fprintf(out, "\"hand_overs\":{\"wanted\":%" PRIu32 ",\"completed\":%" PRIu64, o->hand_overs,
+            c->done);
+    for (enum strike_side side = 0; side < STRIKE_SIDES; side++)
+        fprintf(out, ",\"%s\":{\"killed\":%" PRIu64 ",\"paused\":%" PRIu64 "}",
+                strike_side_names[side], c->killed[side], c->paused[side]);
+    fputs("},", out);
+}
+
 void run_print_json(FILE *out, const struct run_options *o, const struct run_report *r)
 {
     const uint64_t *totals = r->stats.totals;
@@ -224,6 +261,8 @@ void run_print_json(FILE *out, const struct run_options *o, const struct run_rep
                 ",\"moves_failed\":%" PRIu64 ",\"pause_ms\":%" PRIu64 ",",
                 o->shards, r->moves.done, r->moves.cancelled, r->moves.failed,
                 r->moves.pause_us / 1000);
+    if (o->hand_overs)
+        put_hand_overs(out, o, &r->hand_overs);
     if (o->mirror || o->shards) {
         fputs("\"crashed_at\":[", out);
         put_steps(out, o, r->crashed_steps, "\"", ",");

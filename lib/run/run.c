@@ -71,11 +71,12 @@ static int start_nodes(struct run *r, struct err *err)
     unsigned needs = 0;
     for (unsigned i = 0; i < r->options->set_count; i++)
         needs |= fault_set_needs(&r->options->sets[i]);
-    c->faults = needs & FAULT_OF_NODE;
+    c->faults = needs & FAULT_OF_NODE || r->options->hand_overs > 0;
+    c->election_timeout_ms = r->options->hand_overs > 0 ? STRIKE_ELECTION_TIMEOUT_MS : 0;
     c->names = needs & FAULT_OF_NAMES;
     c->sharded = r->options->shards > 0;
     c->sites = c->sharded ? r->options->shards : r->options->mirror ? FLEET_MIRROR_SITES : 1;
-    c->format_2 = r->options->format_2;
+    c->data_format = r->options->data_format;
     /* a limit that the fault can fill, but that is enough for the clients */
     if (needs & FAULT_OF_CLIENTS)
         c->connections = 256 + 2 * r->options->clients;
@@ -169,6 +170,21 @@ static bool settle_sites(struct run *r)
     return r->fleet.sharded ? run_shards_settle(r) : !r->options->mirror || run_mirror_settle(r);
 }
 
+/* Returns false if the run cannot go on to its final checks. */
+static bool inject_faults(struct run *r)
+{
+    if (r->options->mirror && !run_mirror_bind(r))
+        return false;
+    if (r->options->hand_overs > 0)
+        return run_hand_overs(r);
+    if (!start_sites(r))
+        return false;
+    run_drive(r);
+    run_mirror_stop(r);
+    run_shards_stop(r);
+    return !r->fleet.interrupted && !r->fleet.failed;
+}
+
 static bool load_and_faults(struct run *r, struct err *err)
 {
     if (!await_cluster(r) || (r->fleet.sharded && !run_shards_join(r)))
@@ -195,13 +211,7 @@ static bool load_and_faults(struct run *r, struct err *err)
         return false;
     }
     run_backups_start(r);
-    bool started = start_sites(r);
-    if (started)
-        run_drive(r);
-    run_mirror_stop(r);
-    run_shards_stop(r);
-    bool healed =
-        started && !r->fleet.interrupted && !r->fleet.failed && run_heal(r) && settle_sites(r);
+    bool healed = inject_faults(r) && run_heal(r) && settle_sites(r);
     run_backups_stop(r);
     load_stop(&r->load);
     bool whole = healed && load_finish(&r->load, FINISH_MS);

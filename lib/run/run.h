@@ -15,6 +15,7 @@
 #include "lib/run/observer.h"
 #include "lib/run/proxy.h"
 #include "lib/run/stats.h"
+#include "lib/run/strike_plan.h"
 #include "lib/run/workload.h"
 
 enum {
@@ -26,6 +27,7 @@ enum {
 
 struct run_progress {
     uint64_t elapsed_ms, time_ms;
+    uint64_t hand_overs; /* completed so far */
     uint64_t answered, unknown, answered_a_s;
     const char *fault; /* the active fault, or "" */
     const char *leader;
@@ -43,11 +45,14 @@ struct run_options {
     uint32_t time_ms, clients, keys, rate;
     const char *consistency;       /* read consistency, such as "linearizable" */
     enum client_protocol protocol; /* CLIENT_GRPC cannot be used with `endpoints` */
-    bool format_2;                 /* the run's own nodes start in data format 2 */
-    bool upgrade;                  /* and are switched to format 3 after a third of the time */
+    uint32_t data_format;          /* in which the run's own nodes start; 0: their default */
+    bool upgrade;                  /* they are upgraded after a third of the time */
     bool mirror;     /* two clusters of `nodes` each form a mirror, and switch repeatedly */
     bool promote;    /* at the end, the standby is cut off and promoted */
     uint32_t shards; /* 0, or the number of clusters of `nodes` each, between which ranges move */
+    /* If not 0, the run ends after this many moves or switches, each with a fault that is aimed at it.
+     * `time_ms` and `set_count` must then be 0. */
+    uint32_t hand_overs;
     const char *report; /* an existing, empty directory; NULL: use a temporary one */
     /* Called five times per second; may be NULL. */
     void (*show)(void *argument, const struct run_progress *p);
@@ -89,6 +94,11 @@ struct run_move_counts {
     bool one_owner;    /* in the end, each key had exactly one owner */
 };
 
+struct run_hand_over_counts {
+    uint64_t done; /* those that were struck, and then completed */
+    uint64_t killed[STRIKE_SIDES], paused[STRIKE_SIDES]; /* leaders */
+};
+
 struct run_report {
     enum run_verdict verdict;
     char why[RUN_WHY_BYTES]; /* the reason, unless the verdict is RUN_HOLDS */
@@ -108,6 +118,7 @@ struct run_report {
     char mirror[RUN_TEXT_BYTES];    /* the switches, and the comparison of the two sites */
     char promotion[RUN_TEXT_BYTES]; /* where the writes around the promotion ended up */
     struct run_move_counts moves;
+    struct run_hand_over_counts hand_overs;
     unsigned crashed_steps; /* as in struct fleet */
     uint64_t recovery_us;   /* time from removing all faults to the next answer */
     uint64_t upgraded_us;   /* when the upgrade was acknowledged; 0 if there was none */
@@ -121,7 +132,9 @@ struct run_report {
 int run_execute(const struct run_options *options, struct run_report *report, struct err *err);
 void run_report_release(struct run_report *r);
 
-const char *run_verdict_word(enum run_verdict v); /* "ok", "violated", "inconclusive" */
+const char *run_verdict_word(enum run_verdict v);             /* "ok", "violated", "inconclusive" */
+const char *run_verdict_text(enum run_verdict v);             /* as in the text report */
+const char *run_hand_overs_word(const struct run_options *o); /* "moves" or "switches" */
 /* Print the report as text, as one JSON object, and as an HTML page with a chart. */
 void run_print_text(FILE *out, const struct run_options *o, const struct run_report *r);
 void run_print_json(FILE *out, const struct run_options *o, const struct run_report *r);

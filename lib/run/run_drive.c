@@ -18,7 +18,7 @@ enum {
 
 /* ---- waiting and progress ---- */
 
-static uint64_t answered(struct run *r, uint64_t *unknown)
+uint64_t run_answered(struct run *r, uint64_t *unknown)
 {
     pthread_mutex_lock(&r->recorder.lock);
     const uint64_t *totals = r->recorder.stats.totals;
@@ -35,10 +35,11 @@ static void show(struct run *r)
         return;
     struct observer_view view;
     observer_view(r->observers[r->site], &view);
-    uint64_t count = answered(r, &unknown);
+    uint64_t count = run_answered(r, &unknown);
     struct run_progress p = {
         .elapsed_ms = (now - r->began_us) / 1000,
         .time_ms = r->options->time_ms,
+        .hand_overs = r->report->hand_overs.done,
         .answered = count,
         .unknown = unknown,
         .answered_a_s =
@@ -222,12 +223,12 @@ static bool finish_upgrade(struct run *r)
 
 bool run_heal(struct run *r)
 {
-    uint64_t unknown, from = clock_now_us(), before = answered(r, &unknown);
+    uint64_t unknown, from = clock_now_us(), before = run_answered(r, &unknown);
     r->fault = "healing";
     end_all_faults(r);
     for (;;) {
         uint64_t now = clock_now_us();
-        if (answered(r, &unknown) > before) {
+        if (run_answered(r, &unknown) > before) {
             r->report->recovery_us = now - from;
             break;
         }

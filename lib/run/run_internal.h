@@ -6,13 +6,21 @@
 #include "lib/run/run.h"
 #include "lib/run/schedule.h"
 
+enum {
+    RUN_REACH_MS = 30000, /* the time that a hand-over or a standby gets when there is no fault */
+    /* No lease ends within five seconds after a hand-over, so some pauses are longer than that. */
+    RUN_LULL_MS = 7000,
+};
+
 /* The thread that asks for switches; see run_mirror.c. */
 struct run_switches {
     pthread_t thread;
     bool started;
     atomic_bool stop;
-    unsigned source; /* the site that the last switch made the source */
-    uint64_t epoch;  /* after that switch */
+    unsigned source;       /* the site that the last switch made the source */
+    uint64_t epoch;        /* after that switch */
+    uint64_t wanted_epoch; /* after the switch that run_mirror_switch drives */
+    struct err refusal;    /* the last one of that switch */
 };
 
 struct run {
@@ -43,6 +51,8 @@ void run_judge(struct run_report *r, enum run_verdict verdict, const char *fmt, 
 /* Waits until `until_us`, while showing progress and ticking `faults` (which may be NULL).
  * Returns false if the run was interrupted or has failed. */
 bool run_wait(struct run *r, uint64_t until_us, struct fault_run *faults, unsigned count);
+/* Returns the number of answers so far, and sets that of the unknown outcomes. */
+uint64_t run_answered(struct run *r, uint64_t *unknown);
 
 /* run_drive.c: run_drive executes the fault schedule, and run_heal then removes all faults and
  * waits for the cluster to recover. */
@@ -51,11 +61,12 @@ bool run_heal(struct run *r);
 /* run_compare.c: compares the state of all members at one index. */
 void run_compare(struct run *r);
 /*
- * run_mirror.c: run_mirror_start binds the two sites and begins to switch, and run_mirror_stop ends
- * that. After healing, run_mirror_settle requires one more switch, and once the load has ended,
+ * run_mirror.c: run_mirror_bind makes a mirror of the sites, which switch between run_mirror_start and
+ * run_mirror_stop. After healing, run_mirror_settle requires one more switch, and once the load has ended,
  * run_mirror_compare compares the standby with the source. Those that return false have given a verdict,
  * unless the run was interrupted or has failed.
  */
+bool run_mirror_bind(struct run *r);
 bool run_mirror_start(struct run *r);
 void run_mirror_stop(struct run *r);
 bool run_mirror_settle(struct run *r);
@@ -74,6 +85,22 @@ bool run_shards_start(struct run *r);
 void run_shards_stop(struct run *r);
 bool run_shards_settle(struct run *r);
 void run_shards_end(struct run *r, bool settled);
+
+/* How to drive one hand-over at a time. Only `advance` is called by another thread than the fleet's. */
+struct run_hand_over {
+    const char *name;
+    /* Chooses the next hand-over without beginning it. The result is as for run_mirror_start. */
+    bool (*choose)(struct run *r, const struct strike_plan *plan, unsigned sites[STRIKE_SIDES]);
+    /* Sends the requests that are due. Returns true once it has ended, and each key has one owner. */
+    bool (*advance)(struct run *r);
+    uint64_t (*completed)(const struct run *r); /* how many there have been in the run */
+    void (*give_up)(struct run *r,
+                    const char *goal); /* reports a violation, with all sites' states */
+};
+extern const struct run_hand_over run_shards_move, run_mirror_switch;
+/* run_hand_overs.c: takes the place of run_drive. Returns whether all hand-overs were completed. */
+bool run_hand_overs(struct run *r);
+
 /* run_promote.c: promotes the standby while the source still takes writes, and accounts for those. */
 void run_promote(struct run *r);
 /* run_backups.c: backups are taken between the first two calls, and the third restores and

@@ -13,29 +13,22 @@
 #include "lib/run/run_internal.h"
 
 enum {
-    REACH_MS =
-        30000, /* the time that a step, a switch or the standby gets when there is no fault */
     AGAIN_MS = 50,
     APART_MAX_MS = 600, /* between two requests for a switch */
-    /* No lease ends within five seconds after a switch, so some pauses are longer than that. */
     LULL_EVERY = 24,
-    LULL_MS = 7000,
     PAGE_ITEMS = 500,
     ITEM_BYTES_MAX = 8 << 20,
 };
 
 static uint64_t reach_deadline_us(void)
 {
-    return clock_now_us() + (uint64_t)REACH_MS * 1000;
+    return clock_now_us() + (uint64_t)RUN_REACH_MS * 1000;
 }
 
-/* Pauses before another attempt. After the deadline, it says which goal was missed and returns false. */
-static bool goes_on(struct run *r, uint64_t until_us, const char *goal, const struct err *last)
+static void give_up(struct run *r, const char *goal, const struct err *last)
 {
     struct api_mirror m[FLEET_MIRROR_SITES];
     char sides[FLEET_MIRROR_SITES][RUN_TEXT_BYTES];
-    if (clock_now_us() < until_us)
-        return fleet_wait(&r->fleet, AGAIN_MS);
     for (unsigned site = 0; site < FLEET_MIRROR_SITES; site++)
         if (admin_mirror(&r->fleet, site, &m[site], NULL) != 0)
             snprintf(sides[site], RUN_TEXT_BYTES, "does not answer");
@@ -44,8 +37,16 @@ static bool goes_on(struct run *r, uint64_t until_us, const char *goal, const st
                      mirror_role_names[m[site].side.role], m[site].side.version,
                      m[site].problem[0] ? ": " : "", m[site].problem);
     run_judge(r->report, RUN_VIOLATED, "%s did not complete within %d s; site 1 %s; site 2 %s%s%s",
-              goal, REACH_MS / 1000, sides[0], sides[1], last->code ? "; " : "",
+              goal, RUN_REACH_MS / 1000, sides[0], sides[1], last->code ? "; " : "",
               last->code ? last->text : "");
+}
+
+/* Pauses before another attempt. After the deadline, it says which goal was missed and returns false. */
+static bool goes_on(struct run *r, uint64_t until_us, const char *goal, const struct err *last)
+{
+    if (clock_now_us() < until_us)
+        return fleet_wait(&r->fleet, AGAIN_MS);
+    give_up(r, goal, last);
     return false;
 }
 
@@ -110,7 +111,7 @@ static void *ask_for_switches(void *run)
     unsigned asked = 0;
     prng_seed(&prng, r->options->seed);
     for (unsigned site = 0; !atomic_load(&r->switches.stop); site = !site) {
-        uint64_t ms = ++asked % LULL_EVERY ? prng_below(&prng, APART_MAX_MS) : LULL_MS;
+        uint64_t ms = ++asked % LULL_EVERY ? prng_below(&prng, APART_MAX_MS) : RUN_LULL_MS;
         for (uint64_t rested = 0; rested <= ms && !atomic_load(&r->switches.stop);
              rested += AGAIN_MS)
             worker_rest(AGAIN_MS);
@@ -119,11 +120,14 @@ static void *ask_for_switches(void *run)
     return NULL;
 }
 
+bool run_mirror_bind(struct run *r)
+{
+    return run_mirror_step(r, 1, MIRROR_FOLLOW, NULL, NULL) &&
+           run_mirror_step(r, 0, MIRROR_OFFER, NULL, NULL);
+}
+
 bool run_mirror_start(struct run *r)
 {
-    if (!run_mirror_step(r, 1, MIRROR_FOLLOW, NULL, NULL) ||
-        !run_mirror_step(r, 0, MIRROR_OFFER, NULL, NULL))
-        return false;
     r->switches.started = pthread_create(&r->switches.thread, NULL, ask_for_switches, r) == 0;
     if (!r->switches.started)
         run_judge(r->report, RUN_INCONCLUSIVE, "cannot start the thread that asks for switches");
@@ -163,6 +167,48 @@ bool run_mirror_settle(struct run *r)
     } while (goes_on(r, until_us, "after all faults were removed, a switch", &last));
     return false;
 }
+
+/* ---- one switch at a time ---- */
+
+static bool choose_switch(struct run *r, const struct strike_plan *plan,
+                          unsigned sites[STRIKE_SIDES])
+{
+    struct run_switches *s = &r->switches;
+    uint64_t until_us = reach_deadline_us();
+    (void)plan;
+    s->refusal = (struct err){0};
+    while (!is_at_rest(r) || s->epoch < s->wanted_epoch)
+        if (!goes_on(r, until_us, "before a switch, the standby's copy", &s->refusal))
+            return false;
+    s->wanted_epoch = s->epoch + 1;
+    sites[STRIKE_SOURCE] = s->source;
+    sites[STRIKE_TARGET] = !s->source;
+    return true;
+}
+
+/* A source that has lost the request, or has given up its seal, is asked again. */
+static bool advance_switch(struct run *r)
+{
+    struct run_switches *s = &r->switches;
+    if (!is_at_rest(r))
+        return false;
+    if (s->epoch + 1 == s->wanted_epoch)
+        admin_mirror_step(&r->fleet, s->source, MIRROR_SEAL, &s->refusal);
+    return s->epoch >= s->wanted_epoch;
+}
+
+static uint64_t completed_switches(const struct run *r)
+{
+    return r->switches.epoch;
+}
+
+static void give_up_switch(struct run *r, const char *goal)
+{
+    give_up(r, goal, &r->switches.refusal);
+}
+
+const struct run_hand_over run_mirror_switch = {"switch", choose_switch, advance_switch,
+                                                completed_switches, give_up_switch};
 
 /* ---- comparing the sites ---- */
 

@@ -14,12 +14,9 @@
 #include "lib/run/run_internal.h"
 
 enum {
-    REACH_MS = 30000, /* the time that a move gets when there is no fault */
     AGAIN_MS = 20,
     APART_MAX_MS = 300, /* between the beginnings of two moves */
-    /* No lease ends within five seconds after a move, so some pauses are longer than that. */
     LULL_EVERY = 40,
-    LULL_MS = 7000,
     CANCEL_ONE_OF = 6,
     CANCEL_MAX_MS = 40, /* after the target was told; a move takes about that long */
     FINAL_MOVES = 3,
@@ -34,6 +31,15 @@ struct view {
     uint64_t counted; /* the id of its last move as a source whose outcome has been counted */
 };
 
+/* A move that is yet to be offered. */
+struct choice {
+    unsigned source, target;
+    struct shard_border start, end;
+    bool forced;
+};
+
+enum cancelling { CANCEL_NEVER, CANCEL_SOMETIMES, CANCEL_AT_ONCE };
+
 struct run_moves {
     struct run *run;
     struct prng prng;
@@ -45,6 +51,10 @@ struct run_moves {
     uint64_t outcomes[MOVE_OUTCOMES];
     uint64_t final_count; /* the number of completed moves at which the run ends */
     struct err last;      /* the last refusal */
+    /* The move that run_shards_move drives, and the number of moves that had ended before it. */
+    struct choice next;
+    enum cancelling cancelling;
+    uint64_t ended_before;
 };
 
 /* ---- the sites ---- */
@@ -116,11 +126,12 @@ static struct key_range run_around(const struct run_moves *m, unsigned site, str
 
 /* ---- one move ---- */
 
-static void offer(struct run_moves *m, unsigned source, unsigned target, struct key_range range,
-                  bool forced)
+static int offer(struct run_moves *m, unsigned source, unsigned target, struct key_range range,
+                 bool forced)
 {
     char urls[SHARD_URLS_BYTES];
-    ask(m, source,
+    return ask(
+        m, source,
         &(struct shard_step){.kind = SHARD_OFFER,
                              .forced = forced,
                              .partner = m->views[target].map->self,
@@ -150,7 +161,7 @@ static int expect(struct run_moves *m, unsigned source, unsigned target)
 }
 
 /* Does what an operator must do for a move that its source has offered. */
-static void attend(struct run_moves *m, unsigned source, bool may_cancel)
+static void attend(struct run_moves *m, unsigned source, enum cancelling cancelling)
 {
     const struct view *v = &m->views[source];
     const struct shard_move *move = &v->map->move;
@@ -164,22 +175,24 @@ static void attend(struct run_moves *m, unsigned source, bool may_cancel)
         return;
     }
     int code = expect(m, source, target);
-    bool on_a_whim = code == 0 && may_cancel && prng_chance(&m->prng, 1, CANCEL_ONE_OF);
+    bool on_a_whim =
+        code == 0 && cancelling == CANCEL_SOMETIMES && prng_chance(&m->prng, 1, CANCEL_ONE_OF);
     if (on_a_whim)
         worker_rest((uint32_t)prng_below(&m->prng, CANCEL_MAX_MS));
-    if (on_a_whim || code == ERR_CONFLICT) /* two sources may be waiting for each other */
+    /* After a conflict, two sources may be waiting for each other. */
+    if (on_a_whim || cancelling == CANCEL_AT_ONCE || code == ERR_CONFLICT)
         cancel(m, source);
 }
 
 /* Returns whether no site takes part in a move. */
-static bool attend_all(struct run_moves *m, bool may_cancel)
+static bool attend_all(struct run_moves *m, enum cancelling cancelling)
 {
     bool rests = true;
     for (unsigned site = 0; site < site_count(m); site++)
         ask(m, site, NULL);
     for (unsigned site = 0; site < site_count(m); site++) {
         rests &= is_idle(m, site);
-        attend(m, site, may_cancel);
+        attend(m, site, cancelling);
     }
     return rests;
 }
@@ -193,8 +206,8 @@ static struct slice draw_border(struct run_moves *m, char out[WORKLOAD_KEY_BYTES
     return slice_str(out);
 }
 
-/* Offers all that the owner of a random key has around that key, or a part of it. */
-static bool offer_any(struct run_moves *m, unsigned target)
+/* Chooses all that the owner of a random key has around that key, or a part of it. */
+static bool choose_any(struct run_moves *m, unsigned target, struct choice *c)
 {
     char one[WORKLOAD_KEY_BYTES], other[WORKLOAD_KEY_BYTES];
     const struct slice a = draw_border(m, one), b = draw_border(m, other);
@@ -206,7 +219,24 @@ static bool offer_any(struct run_moves *m, unsigned target)
         range.low = a;
     if (prng_chance(&m->prng, 1, 3) && slice_compare(range.low, b) < 0 && key_range_has(range, b))
         range.high = b;
-    offer(m, source, target, range, prng_chance(&m->prng, 1, 2));
+    *c = (struct choice){source, target, .forced = prng_chance(&m->prng, 1, 2)};
+    shard_border_set(&c->start, range.low);
+    shard_border_set(&c->end, range.high);
+    return true;
+}
+
+static int offer_choice(struct run_moves *m, const struct choice *c)
+{
+    return offer(m, c->source, c->target,
+                 (struct key_range){shard_key(&c->start), shard_key(&c->end)}, c->forced);
+}
+
+static bool offer_any(struct run_moves *m, unsigned target)
+{
+    struct choice c;
+    if (!choose_any(m, target, &c))
+        return false;
+    offer_choice(m, &c);
     return true;
 }
 
@@ -221,10 +251,11 @@ static void *move_at_random(void *moves)
     bool has_leases = m->run->options->workload->watchers > 0;
     uint64_t due_us = 0, offered = 0;
     while (!atomic_load(&m->stop)) {
-        attend_all(m, true);
+        attend_all(m, CANCEL_SOMETIMES);
         if (clock_now_us() >= due_us && offer_to_any(m)) {
             bool lull = ++offered % LULL_EVERY == 0 && has_leases;
-            due_us = clock_now_us() + (lull ? LULL_MS : prng_below(&m->prng, APART_MAX_MS)) * 1000;
+            due_us =
+                clock_now_us() + (lull ? RUN_LULL_MS : prng_below(&m->prng, APART_MAX_MS)) * 1000;
         }
         worker_rest(AGAIN_MS);
     }
@@ -242,25 +273,33 @@ static bool owners_fit(struct run_moves *m, struct err *why)
             unsigned owners = 0;
             for (unsigned site = 0; site < site_count(m); site++)
                 owners += owns(m, site, key);
-            if (owners != 1)
+            if (owners == 0)
+                return !err_set(why, ERR_CORRUPT, "the range that begins at '%.*s' has no owner",
+                                (int)key.len, (const char *)key.data);
+            if (owners > 1)
                 return !err_set(why, ERR_CORRUPT, "%u clusters own the keys from '%.*s' on", owners,
                                 (int)key.len, (const char *)key.data);
         }
     return true;
 }
 
+/* A range without an owner matters more than the last refusal, but only present maps can show one. */
 static void give_up(struct run_moves *m, const char *goal)
 {
     char states[RUN_WHY_BYTES] = "";
+    bool all_answer = true;
     for (unsigned site = 0; site < site_count(m); site++) {
         const struct view *v = &m->views[site];
         size_t len = strlen(states);
         snprintf(states + len, sizeof(states) - len, "; shard %u %s%s%.*s", site + 1,
                  v->answers ? move_state_names[v->map->move.state] : "does not answer",
                  v->shards.trouble[0] ? ": " : "", PROBLEM_BYTES, v->shards.trouble);
+        all_answer &= v->answers;
     }
+    if (all_answer)
+        owners_fit(m, &m->last);
     run_judge(m->run->report, RUN_VIOLATED, "%s did not complete within %d s%s%s%s", goal,
-              REACH_MS / 1000, states, m->last.code ? "; " : "", m->last.text);
+              RUN_REACH_MS / 1000, states, m->last.code ? "; " : "", m->last.text);
 }
 
 /* Calls `is_reached` whenever all moves have ended and the maps fit. It may offer another move. Maps that
@@ -269,9 +308,9 @@ static bool reach(struct run_moves *m, bool (*is_reached)(struct run_moves *m), 
 {
     uint64_t until_us = 0, moves = UINT64_MAX;
     m->last = (struct err){0};
-    while (!attend_all(m, false) || !owners_fit(m, &m->last) || !is_reached(m)) {
+    while (!attend_all(m, CANCEL_NEVER) || !owners_fit(m, &m->last) || !is_reached(m)) {
         if (moves != m->outcomes[MOVE_DONE])
-            until_us = clock_now_us() + (uint64_t)REACH_MS * 1000;
+            until_us = clock_now_us() + (uint64_t)RUN_REACH_MS * 1000;
         moves = m->outcomes[MOVE_DONE];
         if (clock_now_us() >= until_us) {
             give_up(m, goal);
@@ -313,6 +352,58 @@ static bool are_keys_gathered(struct run_moves *m)
     offer(m, source, first, run_around(m, source, next), true);
     return false;
 }
+
+/* ---- one move at a time ---- */
+
+static uint64_t ended_moves(const struct run_moves *m)
+{
+    uint64_t count = 0;
+    for (int outcome = 0; outcome < MOVE_OUTCOMES; outcome++)
+        count += m->outcomes[outcome];
+    return count;
+}
+
+static bool has_chosen_next(struct run_moves *m)
+{
+    return choose_any(m, (unsigned)prng_below(&m->prng, site_count(m)), &m->next);
+}
+
+static bool choose_move(struct run *r, const struct strike_plan *plan, unsigned sites[STRIKE_SIDES])
+{
+    struct run_moves *m = r->moves;
+    if (!reach(m, has_chosen_next, "between two faults, a move"))
+        return false;
+    m->cancelling = plan->cancels ? CANCEL_AT_ONCE : CANCEL_NEVER;
+    m->ended_before = ended_moves(m);
+    sites[STRIKE_SOURCE] = m->next.source;
+    sites[STRIKE_TARGET] = m->next.target;
+    return true;
+}
+
+/* An offer that was lost is repeated. One that is refused, as at the limit of ranges, ends the attempt. */
+static bool advance_move(struct run *r)
+{
+    struct run_moves *m = r->moves;
+    if (!attend_all(m, m->cancelling) || !owners_fit(m, &m->last))
+        return false;
+    if (ended_moves(m) > m->ended_before || offer_choice(m, &m->next) == ERR_CONFLICT)
+        return true;
+    attend(m, m->next.source, m->cancelling);
+    return false;
+}
+
+static uint64_t completed_moves(const struct run *r)
+{
+    return r->moves->outcomes[MOVE_DONE];
+}
+
+static void give_up_move(struct run *r, const char *goal)
+{
+    give_up(r->moves, goal);
+}
+
+const struct run_hand_over run_shards_move = {"move", choose_move, advance_move, completed_moves,
+                                              give_up_move};
 
 /* ---- the phases ---- */
 

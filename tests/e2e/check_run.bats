@@ -389,6 +389,16 @@ run_went_wrong() { # WHAT: fails with the run's output, and with the logs that i
 --shards 4 --nodes 5|at most 16 nodes
 --shards 2 --protocol etcd|--shards cannot be used with --protocol etcd
 --faults crash-shard|crash-shard needs --shards
+--moves 0|moves
+--moves 1 --time 5s|cannot be used with --time
+--switches 1 --faults kill|cannot be used with --faults
+--moves 1 --mirror|use --switches instead of --mirror
+--switches 1 --shards 2|--shards needs --moves
+--moves 1 --promote|--promote needs --mirror or --switches
+--moves 1 --nodes 2|--moves needs at least 3 nodes
+--moves 1 --nodes 7|at most 16 nodes
+--switches 1 --endpoints http://a|--switches needs nodes that this command starts
+--moves 1 --upgrade|--moves needs data format 3
 1|unexpected argument "1"
 END
     nothing_left
