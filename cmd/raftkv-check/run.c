@@ -11,6 +11,7 @@
 #include "lib/base/prng.h"
 #include "lib/client/auth_options.h"
 #include "lib/client/tls_options.h"
+#include "lib/kv/state.h"
 #include "lib/run/run.h"
 
 enum { PATH_BYTES = 4096, SEED_MAX = 1000000000, HAND_OVERS_MAX = 5000 };
@@ -143,9 +144,9 @@ static const struct opt options[] = {
         .value = &data_format,
         .argument = "N",
         .help = "data format in which the nodes start",
-        .min = 2,
-        .max = 3,
-        .fallback = "3; 2 with --upgrade",
+        .min = STATE_FORMAT_2,
+        .max = STATE_FORMAT_LATEST,
+        .fallback = "that of the nodes; 2 with --upgrade",
     },
     {
         .name = "upgrade",
@@ -286,8 +287,9 @@ static int check_format(const struct run_options *o)
                              "%s needs nodes that this command starts, so it cannot be "
                              "used with --endpoints",
                              option);
-    if (upgrade && data_format == 3)
-        return command_usage(&run_command, "--upgrade cannot be used with --data-format 3");
+    if (upgrade && data_format > 2)
+        return command_usage(&run_command, "--upgrade cannot be used with --data-format %u",
+                             (unsigned)data_format);
     if (o->workload->watchers > 0 && o->data_format == 2 && !upgrade)
         return command_usage(&run_command, "the %s workload needs data format 3; add --upgrade",
                              o->workload->name);
@@ -296,6 +298,9 @@ static int check_format(const struct run_options *o)
         return command_usage(&run_command,
                              "%s needs nodes that support data format 3, and %s does not",
                              upgrade || data_format ? option : "this workload", program_path);
+    if (data_format && !program_has_format(program_path, o->data_format))
+        return command_usage(&run_command, "--data-format: %s does not support format %u",
+                             program_path, (unsigned)data_format);
     return 0;
 }
 

@@ -311,7 +311,8 @@ struct fleet_member *fleet_add(struct fleet *c, unsigned site, struct err *err)
     return fleet_member_start(c, m, err) == 0 ? m : NULL;
 }
 
-bool program_has_option(const char *program, const char *option)
+/* A program that rejects the argument `first`, which may be NULL, prints no help. */
+static bool help_has(const char *program, const char *first, const char *option)
 {
     int ends[2];
     char text[16384];
@@ -321,6 +322,8 @@ bool program_has_option(const char *program, const char *option)
     if (pipe2(ends, O_CLOEXEC) != 0)
         return false;
     add_argument(&a, "%s", program);
+    if (first)
+        add_argument(&a, "%s", first);
     add_argument(&a, "--help");
     pid_t parent = getpid(), pid = fork();
     if (pid == 0)
@@ -336,6 +339,18 @@ bool program_has_option(const char *program, const char *option)
     for (unsigned i = 0; i < a.count; i++)
         mem_free(a.list[i]);
     return strstr(text, option) != NULL;
+}
+
+bool program_has_option(const char *program, const char *option)
+{
+    return help_has(program, NULL, option);
+}
+
+bool program_has_format(const char *program, uint32_t data_format)
+{
+    char argument[32];
+    snprintf(argument, sizeof(argument), "--data-format=%" PRIu32, data_format);
+    return help_has(program, argument, "--node-id");
 }
 
 /* ---- stopping ---- */

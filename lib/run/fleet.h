@@ -95,6 +95,7 @@ bool fleet_is_foreign(const struct fleet *c);
 void fleet_release(struct fleet *c);
 /* Returns true if the option appears in the program's --help. */
 bool program_has_option(const char *program, const char *option);
+bool program_has_format(const char *program, uint32_t data_format);
 
 /* Creates `count` nodes for each site, and starts them as one cluster. */
 int fleet_start(struct fleet *c, unsigned count, struct err *err);

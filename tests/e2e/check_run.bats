@@ -68,6 +68,14 @@ nothing_left() {
     nothing_left
 }
 
+@test "run: the nodes start in the data format that is asked for" {
+    for format in 3 4; do
+        paced_run --nodes 1 --time 1s --data-format "$format" --report "$format"
+        run check data "$format/node1.raftkv"
+        assert_output --partial "; format $format,"
+    done
+}
+
 @test "run: locks and watches across the upgrade and a killed node; a history that was tampered with is found" {
     run check run --time 6s --seed 21 --faults kill --workload lock --upgrade --rate 300 --report "$PWD/report"
     assert_success
@@ -377,7 +385,8 @@ run_went_wrong() { # WHAT: fails with the run's output, and with the logs that i
 --workload txn --node-program /bin/true|/bin/true does not
 --upgrade --data-format 3|--upgrade cannot be used
 --upgrade --endpoints http://a|cannot be used with --endpoints
---data-format 4|data-format
+--upgrade --data-format 4|--upgrade cannot be used
+--data-format 5|data-format
 --promote|--promote needs --mirror
 --faults partition-sites|partition-sites needs --mirror
 --mirror --endpoints http://a|cannot be used with --endpoints
