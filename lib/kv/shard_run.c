@@ -3,6 +3,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/gaps.h"
 #include "lib/kv/shard_adopt.h"
 #include "lib/kv/shard_internal.h"
 #include "lib/kv/state_internal.h"
@@ -271,6 +272,7 @@ static enum shard_refusal run_step(struct draft *d, struct shard_map *map,
     if (founds && step->kind == SHARD_OFFER)
         d->header.catalog = d->version;
     if (step->kind == SHARD_ADOPT) {
+        gaps_adopt(d, map, at);
         d->header.lacks_users = step->epoch > d->header.catalog;
         d->header.catalog_users = d->header.lacks_users ? step->epoch : d->header.catalog;
     }

@@ -27,8 +27,6 @@
 #include "lib/kv/state.h"
 #include "lib/store/log_store.h"
 
-#define RESTORE_STEP 1000000000000ULL
-
 struct restored {
     struct digest from_cluster, cluster_id;
     raft_index after;   /* the state's index in the former cluster */
