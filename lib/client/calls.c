@@ -412,7 +412,7 @@ int client_upgrade(struct client *c, uint64_t format, struct client_reply *reply
                         .content_type = "application/json",
                         .accept = accept_object};
     int code = client_call(c, &call, reply, err);
-    if (code == ERR_BAD_REQUEST && format > STATE_FORMAT_3)
+    if ((code == ERR_BAD_REQUEST || code == ERR_NOT_FOUND) && format > STATE_FORMAT_3)
         return err_set(err, ERR_CONFLICT,
                        "not upgraded: the node at %s runs an earlier release, which does not know "
                        "data format %" PRIu64,
