@@ -15,6 +15,7 @@
 #include "lib/client/indexes.h"
 #include "lib/client/tls_options.h"
 #include "lib/json/walk.h"
+#include "lib/kv/jump.h"
 #include "lib/net/url.h"
 
 enum { TEXT_BYTES = 4096, FINDINGS_BYTES = 1 << 20 };
@@ -76,6 +77,8 @@ static int take_health(void *health, const char *path, struct slice text)
         h->ok = slice_compare(text, slice_str("ok")) == 0;
     } else if (strcmp(path, "writable") == 0) {
         h->writable = slice_compare(text, slice_str("true")) == 0;
+    } else if (strcmp(path, "warnings[0]") == 0) {
+        err_set(&h->warning, ERR_CONFLICT, "%.*s", (int)text.len, (const char *)text.data);
     } else if (strncmp(path, "problems[", 9) == 0 && h->problem_count < DOCTOR_PROBLEMS_MAX) {
         char *problem = mem_zalloc(text.len + 1);
         memcpy(problem, text.data, text.len);
@@ -101,6 +104,7 @@ static void ask_leader(struct doctor *d)
                            &err) == 0)
             d->health.leader = s;
     }
+    d->health.version = d->health.leader ? d->reply.index : 0;
 }
 
 bool doctor_has_command(const char *problem)
@@ -342,6 +346,8 @@ static const char *const upgrade_notes[STATE_FORMAT_LATEST] = {
     [STATE_FORMAT_3] = "the cluster uses data format 3, which gives fewer guarantees for moves and "
                        "recoveries" UPGRADE_ADVICE,
 };
+static const char long_note[] = "the versions have passed 10^14, so a backup from before that must "
+                                "be restored with --above-version 100000000000000";
 static const char write_note[] =
     "not checked: whether a write commits; the leader says so, but the trial needs the rights to "
     "read and write the key raftkv-probe, or the lowest key of a shard that does not own that";
@@ -406,6 +412,10 @@ static void examine(struct doctor *d)
     if (d->status.member_count > 0 && d->status.format >= STATE_FORMAT_2 &&
         d->status.format < STATE_FORMAT_LATEST)
         doctor_note(d, &notes, upgrade_notes[d->status.format]);
+    if (d->health.warning.code != 0)
+        doctor_note(d, &notes, d->health.warning.text);
+    if (d->health.version >= JUMP_LONG_VERSION)
+        doctor_note(d, &notes, long_note);
     doctor_note_zones(d, &notes);
     if (d->write_denied)
         doctor_note(d, &notes, write_note);

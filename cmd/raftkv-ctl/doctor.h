@@ -46,6 +46,8 @@ enum topic {
 struct leader_health {
     const struct sighting *leader; /* NULL if there is no leader or it did not answer */
     bool ok, writable;
+    struct err warning;
+    uint64_t version; /* the one that the leader has applied */
     size_t problem_count;
     char *problems[DOCTOR_PROBLEMS_MAX];
 };

@@ -77,6 +77,10 @@ static void examine_health(struct doctor *d, struct shard *s)
     doctor_find(d, "shards", problem.text, "run doctor with the endpoints of that shard");
 }
 
+#define CHECK_LINK                                                                                 \
+    "check that both clusters have a leader and can reach each other; the move then continues by " \
+    "itself"
+
 static void examine_move(struct doctor *d, const struct shard *s, const char *doing)
 {
     const struct shard_move *move = &s->map->move;
@@ -84,8 +88,8 @@ static void examine_move(struct doctor *d, const struct shard *s, const char *do
     if (s->report.trouble[0]) {
         err_set(&what, 0, "%s, but makes no progress: %s", doing, s->report.trouble);
         doctor_find(d, "shards", what.text,
-                    "check that both clusters have a leader and can reach each other; the move "
-                    "then continues by itself, or run: raftkv-ctl shard cancel");
+                    move->outcome == MOVE_OPEN ? CHECK_LINK ", or run: raftkv-ctl shard cancel"
+                                               : CHECK_LINK);
     } else if (move->state == MOVE_OFFERED && s->report.crossings > 0 && !move->forced) {
         err_set(&what, 0, "%s, but %" PRIu64 " writes had keys on both sides of the new border",
                 doing, s->report.crossings);

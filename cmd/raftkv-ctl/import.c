@@ -52,7 +52,7 @@ static const struct opt options[] = {
         .value = &above_version,
         .argument = "N",
         .help = "a version that no earlier target can have passed",
-        .max = JUMP_VERSION_MAX - 1,
+        .max = (UINT64_C(1) << 52) - 1, /* the limit of POST /advance */
         .fallback = "by the clock",
     },
     SOURCE_FILE("source-ca", ca, "trust the authorities in this file for SOURCE"),

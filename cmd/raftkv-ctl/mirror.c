@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/jump.h"
 
@@ -201,6 +202,16 @@ static bool report_earlier_promotion(const struct ctl *c, struct sites *s)
     return true;
 }
 
+static void warn_of_lead(kv_version version)
+{
+    const kv_version minute = UINT64_C(60000) * JUMP_VERSIONS_PER_MS,
+                     clock = jump_clock(clock_wall_ms(), version);
+    if (version > clock + minute)
+        ctl_note("mirror promote: the versions are ahead of the version clock for the next %" PRIu64
+                 " minutes; until then, give any recovery an --above-version well above %" PRIu64,
+                 (version - clock) / minute + 1, version);
+}
+
 static int promote(struct ctl *c, struct sites *s, struct err *err)
 {
     struct site *standby;
@@ -222,6 +233,10 @@ static int promote(struct ctl *c, struct sites *s, struct err *err)
                 : change(c, standby, CLIENT_POST, "/mirror/promote", slice_of(body.data, body.len),
                          &after, err);
     buf_release(&body);
+    if (code == ERR_BAD_REQUEST && mirror_options.above_version > 0)
+        err_prefix(err, "--above-version needs version 0.3.0 or later on the standby's members");
+    if (code == 0)
+        warn_of_lead(after.side.version);
     if (code == 0 && c->output == OUTPUT_TEXT)
         print_promoted(standby, &after);
     return code;

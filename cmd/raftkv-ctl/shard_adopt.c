@@ -215,6 +215,13 @@ int adopt_finish(struct survey *v, struct err *err)
     if (count == 0)
         return err_set(err, ERR_CONFLICT,
                        "no endpoint leads to a restored shard that has not been adopted yet");
+    for (size_t i = 0; i < count; i++)
+        if (due[i]->report.version <= shard_options.above_version)
+            return err_set(
+                err, ERR_CONFLICT,
+                "the shard at %s already serves, with versions that are not above --above-version; "
+                "to raise them, back it up, and restore and adopt it with that option",
+                shard_url(due[i]));
     for (size_t i = 0; code == 0 && i < count; i++) {
         (v->c->output == OUTPUT_JSON ? shard_print_json : print_owned)(due[i]);
         code = introduce(v, due[i], err);

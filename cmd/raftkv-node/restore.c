@@ -79,6 +79,9 @@ static void tell(const char *file, const struct restored *r)
     const char *advice = restore_mirror_advice(r);
     if (advice)
         printf("%s\n", advice);
+    advice = restore_version_advice(r, above_version);
+    if (advice)
+        fprintf(stderr, "%s\n", advice);
     if (r->header.detached)
         printf("The former cluster was a shard, so this one serves no keys until 'raftkv-ctl shard "
                "adopt' has returned it to its store; see raftkv-shards(7).\n");

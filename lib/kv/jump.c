@@ -21,11 +21,17 @@ int jump_choose(uint64_t wall_ms, kv_version known, kv_version above, kv_version
         return err_set(err, ERR_TOO_LARGE,
                        "version %" PRIu64 " is too high: the versions after it would reach 2^53",
                        highest);
-    if (clock <= known && (above == 0 || above < known))
+    if (clock <= known && above > 0 && above < known)
+        return err_set(err, ERR_CONFLICT,
+                       "--above-version %" PRIu64 " is below version %" PRIu64
+                       ", which the store has reached",
+                       above, known);
+    if (clock <= known && above == 0)
         return err_set(err, ERR_CONFLICT,
                        "version %" PRIu64 " is ahead of the version clock (%" PRIu64
-                       "), so versions could repeat; correct the system time, or set "
-                       "--above-version to a version that the store cannot have passed",
+                       "), as after a promotion in data format 3 or with a wrong system time; set "
+                       "--above-version to a version that the store cannot have passed, such as "
+                       "the last that a client has seen plus 1000000000",
                        known, clock);
     *out = clock > highest ? clock : highest + 1;
     return 0;

@@ -144,8 +144,8 @@ static int refuse_lost(const struct kv_read *r, struct state *state, struct err 
             (!r->kind->touches || r->kind->touches(r, &gap)))
             code = err_set(err, ERR_WRONG_CLUSTER,
                            "min_index=%" PRIu64
-                           ": the store was restored from an earlier state, or a standby was "
-                           "promoted, and lacks the writes after index %" PRIu64
+                           ": the keys were restored from a backup, or taken over by a standby or "
+                           "another shard, and lack the writes after index %" PRIu64
                            " and before %" PRIu64,
                            r->min_version, gap.after, gap.before);
     }

@@ -479,6 +479,16 @@ const char *restore_mirror_advice(const struct restored *r)
     return NULL;
 }
 
+const char *restore_version_advice(const struct restored *r, kv_version above)
+{
+    if (above > 0 || state_format(&r->header) >= STATE_FORMAT_4 || r->begins >= JUMP_LONG_VERSION)
+        return NULL;
+    return "If the store has been recovered since this backup, by version 0.2.0 or earlier or by a "
+           "promotion in data format 3, fencing tokens can go back. In that case do not start this "
+           "node, but repeat the "
+           "command with an empty directory and --above-version 100000000000000.";
+}
+
 int restore_check_start(const struct data_dir *dir, const struct log_store_state *state,
                         struct err *err)
 {

@@ -59,6 +59,8 @@ static inline int restore_state(const char *file, const char *dir, struct restor
 
 /* Returns what the operator should know if the former cluster had a mirror, and otherwise NULL. */
 const char *restore_mirror_advice(const struct restored *r);
+/* Returns a warning if the store may have made a jump since the backup that this one has not passed, or NULL. */
+const char *restore_version_advice(const struct restored *r, kv_version above);
 
 /* Returns ERR_USAGE if `dir` holds a node's data, or a file that the restore or the node would
  * delete. restore_state makes this check itself, but a caller with lengthy preparations can make

@@ -316,6 +316,9 @@ static void found(const struct recovery *r, const struct data_directory *newest,
         const char *advice = restore_mirror_advice(&restored);
         if (advice)
             tell(r, FINDING_NOTE, "%s", advice);
+        advice = restore_version_advice(&restored, r->above);
+        if (advice)
+            tell(r, FINDING_NOTE, "%s", advice);
         if (restored.header.detached)
             tell(r, FINDING_NOTE,
                  "the cluster was a shard, and serves no keys until 'raftkv-ctl shard adopt' has "

@@ -99,6 +99,8 @@ backed_up() {
     run -4 at a shard adopt --start m --force --above-version 99000000000000
     at a shard adopt --start m --force --above-version 99000001000000
     [ "$(version_of_put a pear)" -gt 99000001000000 ]
+    run -4 at a shard adopt --start m --force --above-version 99000002000000
+    assert_output --partial 'not above --above-version'
 }
 
 @test "an unfinished adoption survives a restart, is shown, and keeps rivals out" {

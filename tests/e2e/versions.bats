@@ -205,11 +205,14 @@ moves_after_restore() { # FORMAT_OF_SOURCE FORMAT_OF_TARGET
     ask a1 /metrics | grep '^raftkv_versions_ahead_seconds [1-9]'
     run -0 at a health
     assert_output --partial 'warning: the versions are ahead'
+    run at a doctor
+    assert_output --partial 'the versions are ahead'
     at a backup a.db
     kill_node a1
     run -2 "$RAFTKV_BIN/raftkv-node" restore --data-dir never a.db
     assert_output --partial --above-version
     run -2 "$RAFTKV_BIN/raftkv-node" restore --data-dir never --above-version 5 a.db
+    assert_output --partial '5 is below version'
     run ! "$RAFTKV_BIN/raftkv-check" recover --write never "$(data_dir_of a1)"
     assert_output --partial --above-version
     [ ! -e never ]
@@ -261,7 +264,8 @@ moves_after_restore() { # FORMAT_OF_SOURCE FORMAT_OF_TARGET
     restore_site b a.db
     follow c b --data-format 3
     at b mirror stop
-    at c mirror promote --yes
+    run -0 at c mirror promote --yes
+    assert_output --partial 'give any recovery an --above-version'
     at c backup c.db
     ascends c
     restore_site d c.db
@@ -287,4 +291,21 @@ moves_after_restore() { # FORMAT_OF_SOURCE FORMAT_OF_TARGET
         last=$next
     done
     ask d1 /health | jq -e 'has("warnings") | not'
+}
+
+@test "a backup from before a restore by 0.2.0 gets a warning, whose bound keeps the versions ascending" {
+    local last
+    build_release ceb4eeb6
+    NODE_PROGRAM=$old_node new_site a
+    at a backup a.db
+    prepare_node b1
+    "$old_node" restore --data-dir "$(data_dir_of b1)" a.db
+    new_site b
+    last=$(at b put key 1)
+    run at b doctor
+    assert_output --partial "--above-version $SHORT"
+    run -0 raftkv-node restore --data-dir unused a.db
+    assert_output --partial "--above-version $SHORT"
+    restore_site c a.db --above-version $SHORT
+    (($(at c put key 1) > last))
 }
