@@ -43,6 +43,12 @@ static kv_version latest_epoch(const struct shard_map *map, struct key_range ran
     return epoch;
 }
 
+bool shard_move_overtaken(const struct shard_map *mine, const struct shard_map *theirs)
+{
+    const struct key_range range = shard_move_range(&mine->move);
+    return share_store(mine, theirs) && latest_epoch(theirs, range) > latest_epoch(mine, range);
+}
+
 /* A target cannot open later either, because a source that has given makes no more pages. */
 static bool is_abandoned(const struct shard_map *mine, const struct shard_map *theirs)
 {

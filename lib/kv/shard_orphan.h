@@ -12,6 +12,9 @@
  * it, or 0 if there is none. */
 kv_version shard_orphan_epoch(const struct shard_map *mine, const struct shard_map *theirs);
 
+/* Returns whether `theirs` has a later owner for a part of the range of this cluster's move. */
+bool shard_move_overtaken(const struct shard_map *mine, const struct shard_map *theirs);
+
 /*
  * Returns the step by which a source takes back a range that it has given, or SHARD_NO_STEP unless its target has
  * ended the move without opening. `theirs` must come from a linearizable read that began after `mine` was read,

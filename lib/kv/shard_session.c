@@ -10,7 +10,8 @@
  *
  *   - A put or delete that fails its condition reports the version of its key. The base is that of the entry.
  *   - A request without a single owner, such as a range delete across a border, can run in several shards when it is
- *     retried. The session is then *forked*. Each of its states counts as a copy, and keeps the former base.
+ *     retried, and one that waits for a lock can run again after its session was copied. The session is then
+ *     *forked*. Each of its states counts as a copy, and keeps the former base.
  *
  * That base and a tag take the last bytes of `batch_existed`, so they also pass through the shards and standbys of
  * format 3. Only a batch, and a transaction whose first byte says that its numbers did not fit, can otherwise end in
@@ -20,15 +21,17 @@
 
 #include "lib/kv/shard_internal.h"
 #include "lib/kv/state_internal.h"
-#include "lib/kv/txn.h"
 
 enum { TAG_AT = BATCH_EXISTED_BYTES - 1, BASE_AT = TAG_AT - sizeof(kv_version) };
+/* The first byte of a transaction's numbers. Its readers take anything but 0 to mean that they are incomplete. */
+enum { NUMBERS_OVERFLOW = 1, NUMBERS_CUT_BY_BASE = 2 };
 
 static unsigned tag_of(const struct session *s)
 {
     bool may_be_batch = !s->existed && s->status == 0;
     unsigned tag = s->batch_existed[TAG_AT];
-    return !may_be_batch && s->batch_existed[0] == 0 && tag >= SESSION_BASED ? tag : 0;
+    return !may_be_batch && s->batch_existed[0] != NUMBERS_OVERFLOW && tag >= SESSION_BASED ? tag
+                                                                                            : 0;
 }
 
 static kv_version base_of(const struct session *s)
@@ -38,6 +41,9 @@ static kv_version base_of(const struct session *s)
 
 static void set_base(struct session *s, enum session_tag tag, kv_version base)
 {
+    static const uint8_t unused[BATCH_EXISTED_BYTES - BASE_AT];
+    if (s->batch_existed[0] != 0 || memcmp(s->batch_existed + BASE_AT, unused, sizeof(unused)) != 0)
+        s->batch_existed[0] = NUMBERS_CUT_BY_BASE;
     le64enc(s->batch_existed + BASE_AT, base);
     s->batch_existed[TAG_AT] = (uint8_t)tag;
 }
@@ -63,9 +69,7 @@ static bool still_waits(struct draft *d, const struct command *c, const struct s
 
 bool shard_session_continues(struct draft *d, const struct command *c, const struct session *s)
 {
-    /* A request that waits can still be decided in another shard, which then continues the session. */
-    uint64_t next = has_bases(d) && s->status == SESSION_WAITS ? s->seq : s->seq + 1;
-    if (is_shared(d, s) && c->seq > next)
+    if (is_shared(d, s) && c->seq > s->seq + 1)
         return false;
     if (s->used_index > d->header.shared)
         return true;
@@ -87,11 +91,12 @@ static bool has_one_owner(struct draft *d, const struct command *c)
 void shard_session_follow(struct draft *d, const struct command *c, const struct session *before,
                           struct session *next)
 {
+    bool waited = before && before->seq == c->seq;
     if (!has_bases(d))
         return;
     if (c->op != COMMAND_TXN && next->status == ERR_PRECONDITION_FAILED)
         set_base(next, SESSION_BASED, d->version);
-    else if ((!before || is_shared(d, before)) && !has_one_owner(d, c))
+    else if ((!before || is_shared(d, before)) && (waited || !has_one_owner(d, c)))
         set_base(next, SESSION_FORKED, before ? base_of(before) : c->since);
 }
 

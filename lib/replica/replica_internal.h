@@ -232,6 +232,7 @@ struct replica {
      * cluster time of that proposal. If that was refused, the next attempt waits a while. */
     raft_index ticking;
     uint64_t ticked_ms;
+    uint64_t ticks_resume_ms;   /* no tick is proposed before this cluster time */
     kv_version ticked_floor;    /* the floor of the history before the last tick */
     kv_version standby_version; /* see replica_standby_has; 0: not known */
     raft_index
@@ -419,6 +420,7 @@ void replica_mark_diverged(struct replica *replica, uint64_t now_us);
 /* ticks.c */
 void replica_ticks_begin(struct replica *replica); /* this node has become the leader */
 uint64_t replica_ticks_wake_us(const struct replica *replica);
+void replica_ticks_note(struct replica *replica, const struct command *proposed);
 /* Cluster time stands still while a shard has leases and serves nobody who could renew them. */
 bool replica_time_stands(const struct replica *replica);
 void replica_ticks_turn(struct replica *replica, uint64_t now_us);

@@ -12,6 +12,7 @@
  * Only one tick is in the log unapplied, because the state that it leaves decides about the next.
  */
 #include "lib/kv/mirror.h"
+#include "lib/kv/shard.h"
 #include "lib/replica/replica_internal.h"
 
 enum {
@@ -20,6 +21,8 @@ enum {
     /* Ticks for deadlines, or for a history that is far too large, are this many times as frequent at most as the others, so that one of
      * them ends many leases. */
     DEADLINE_TICKS = 100,
+    TAKE_OVER_PAUSE_MS =
+        6000, /* the five seconds for the holders of leases, and one for the entry */
 };
 
 static uint64_t later(uint64_t a, uint64_t b)
@@ -105,7 +108,7 @@ static uint64_t history_bytes(const struct replica *replica)
 }
 
 /* Returns the cluster time at which the next tick is due, or UINT64_MAX. */
-static uint64_t due_ms(const struct replica *replica)
+static uint64_t work_due_ms(const struct replica *replica)
 {
     const struct state_header *h = &replica->header;
     const struct replica_options *o = &replica->options;
@@ -133,6 +136,20 @@ static uint64_t due_ms(const struct replica *replica)
         due = sooner(due, last_ms + later(pause_ms, span_ms / IDLE_SHARE));
     }
     return sooner(due, later(h->due_ms, replica->ticked_ms + short_ms));
+}
+
+/* Format 3 would end the overdue leases of a range that its source takes back at once. */
+void replica_ticks_note(struct replica *replica, const struct command *proposed)
+{
+    struct shard_step step;
+    if (proposed->op == COMMAND_SHARD && replica->header.format < STATE_FORMAT_4 &&
+        shard_step_decode(proposed->shard, &step) && step.kind == SHARD_ADOPT && step.forced)
+        replica->ticks_resume_ms = proposed->cluster_time_ms + TAKE_OVER_PAUSE_MS;
+}
+
+static uint64_t due_ms(const struct replica *replica)
+{
+    return later(work_due_ms(replica), replica->ticks_resume_ms);
 }
 
 uint64_t replica_ticks_wake_us(const struct replica *replica)

@@ -205,6 +205,7 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
                r->served_revision == replica->header.shard_revision;
     r->wall_ms = command->wall_ms;
     r->state = REPLICA_BATCHED;
+    replica_ticks_note(replica, command);
     replica->pending_writes++;
     replica->pending_bytes += r->entry->size;
     replica->pending_footprint += entry_footprint(command_weight(r->entry));

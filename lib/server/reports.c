@@ -61,6 +61,10 @@ bool server_primary(const struct server *s, struct buf *checks)
 
 /* ---- health ---- */
 
+#define SHARD_ORPHAN "a range of keys has no owner; raftkv-ctl doctor names it"
+#define SHARD_OWNER_SILENT                                                                         \
+    "the owner of a range of keys does not answer; raftkv-ctl doctor names it"
+
 uint64_t server_versions_ahead_ms(const struct server *s)
 {
     kv_version version = member_replica(s->member) ? s->site->applied(s->site) : 0;
@@ -89,10 +93,13 @@ static void finish_health(struct server *s, struct api_call *call, const struct 
         health.status = health.serves ? "degraded" : health.status;
     }
     if (shards_have_orphan(s)) {
-        buf_append_str(&problems, "a range of keys has no owner; raftkv-ctl doctor names it");
+        buf_append_str(&problems, SHARD_ORPHAN);
         buf_append_byte(&problems, '\0');
         health.status = "unavailable";
         health.serves = false;
+    } else if (shards_miss_owner(s)) {
+        buf_append(&problems, SHARD_OWNER_SILENT, sizeof(SHARD_OWNER_SILENT));
+        health.status = health.serves ? "degraded" : health.status;
     }
     if (server_versions_ahead_ms(s) > CLOCK_SKEW_MS)
         health.warning = "the versions are ahead of this node's version clock, so a recovery needs "

@@ -390,7 +390,9 @@ void shards_stop(struct shards *h); /* ends the calls that wait */
 void shards_free(struct shards *h);
 /* Returns whether this is an adopted shard whose users may have rights that were revoked since. */
 bool shards_lack_users(const struct server *s);
-bool shards_have_orphan(const struct server *s); /* a range has had no owner for several seconds */
+/* Return whether a range has had no owner for several seconds, or one that does not answer. */
+bool shards_have_orphan(const struct server *s);
+bool shards_miss_owner(const struct server *s);
 /* Returns true, and replaces a refusal of credentials, if this cluster's users may be outdated. */
 bool shards_leave_to_others(const struct server *s, const struct api_request *q,
                             const struct api_error *e, struct api_error *out);

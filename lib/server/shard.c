@@ -314,7 +314,7 @@ void shards_turn(struct server *s, uint64_t now_us)
         h->watch = (struct shard_watch){.since_us = now_us, .sealed_us = now_us};
         h->announced = 0;
         for (struct shard_peer *p = h->peers; p < h->peers + SHARD_CLUSTERS_MAX; p++)
-            p->orphan.epoch = 0;
+            p->claims = (struct shard_claims){0};
         h->due = true;
     }
     if (h->map->revision < header->shard_revision) {

@@ -8,7 +8,6 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
-#include "lib/kv/shard_orphan.h"
 #include "lib/net/url.h"
 #include "lib/server/shard_internal.h"
 
@@ -66,26 +65,6 @@ static bool is_same_store(const struct shard_map *mine, const struct shard_messa
 
 /* ---- what another cluster says ---- */
 
-/* Returns whether it has proposed a step. Only a reply is known to be later than this cluster's own side. */
-static bool reclaim(struct shards *h, const struct exchange *x)
-{
-    char target[HEX128_BYTES];
-    struct buf data;
-    if (!x->peer)
-        return false;
-    buf_init(&data, SHARD_MAP_BYTES_MAX);
-    const struct shard_step step = shard_reclaim(x->mine.map, x->their_map, &data);
-    if (step.kind != SHARD_NO_STEP) {
-        log_warn("range reclaimed",
-                 "target=%s what=\"the target has dropped its copy, so this source takes the range "
-                 "back\"",
-                 hex128(x->theirs.cluster, target));
-        shards_step(h, &step, NULL, NULL);
-    }
-    buf_release(&data);
-    return step.kind != SHARD_NO_STEP;
-}
-
 /* A target that has got no page since the last seal was given up would miss the next one too. */
 static bool may_seal(const struct shard_watch *w, uint64_t now_us)
 {
@@ -114,7 +93,7 @@ static bool follow_partner(struct shards *h, struct exchange *x)
     if (*failure != MOVE_OPEN)
         step = shard_failure_step(&mine->map->move, &x->failure);
     if (step.kind == SHARD_NO_STEP || (step.kind == SHARD_SEAL && !may_seal(&h->watch, now_us)))
-        return reclaim(h, x);
+        return x->peer && shards_reclaim(h, mine->map, theirs->map); /* only upon a reply */
     shards_step(h, &step, NULL, NULL);
     return true;
 }
@@ -254,6 +233,7 @@ static bool is_awaited(const struct shard_map *map, struct digest cluster)
 static void failed(struct shard_peer *p, const char *why)
 {
     note_trouble(p, p->url, why);
+    p->claims.silent_us = p->claims.silent_us > 0 ? p->claims.silent_us : clock_now_us();
     p->url[0] = '\0';
     p->ask_us = clock_now_us() + (is_awaited(p->shards->map, p->id) ? PAUSE_FAILED_US : PAUSE_US);
 }
@@ -312,7 +292,7 @@ static void take_reply(struct exchange *x, struct slice body)
         if (is_partner(p->shards->map, p->id))
             p->shards->watch.trouble[0] = '\0';
         p->hinted = false;
-        shards_note_orphan(p, x->mine.map, x->their_map);
+        shards_note_claims(p, x->mine.map, x->their_map, x->asked_us);
         hear(p->shards, x);
         take_data(x);
     } else if (p->hinted || m->leader.len == 0) {

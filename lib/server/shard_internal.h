@@ -27,6 +27,15 @@
     "this cluster was restored, retired or replaced, and serves no keys; see 'raftkv-ctl shard "   \
     "adopt'"
 
+/* What the replies of another cluster in this term show about ranges without an owner. */
+struct shard_claims {
+    kv_version orphan;          /* what shard_orphan_epoch has said from `first_us` to `last_us` */
+    uint64_t first_us, last_us; /* when the requests were sent */
+    uint64_t revision;          /* of this cluster's map in the last one */
+    bool overtaken;             /* what shard_move_overtaken has said of that one */
+    uint64_t silent_us;         /* since when all requests have failed, or 0 */
+};
+
 /* What this node knows about another cluster. */
 struct shard_peer {
     struct shards *shards;
@@ -41,12 +50,7 @@ struct shard_peer {
     uint64_t warn_us;         /* no failure is logged before this time */
     uint32_t timeout_ms;
     kv_version catalog; /* the last that it has reported */
-    /* What shard_orphan_epoch has said of its replies from `first_us` to `last_us`. */
-    struct {
-        kv_version epoch;
-        uint64_t first_us, last_us;
-        uint64_t revision; /* of this cluster's map at the last one */
-    } orphan;
+    struct shard_claims claims;
 };
 
 /* What a leader has learned about its cluster's present move. */
@@ -125,8 +129,10 @@ void shards_ask(struct shards *h, uint64_t now_us); /* sends the messages that a
 
 /* ---- shard_orphan.c ---- */
 
-void shards_note_orphan(struct shard_peer *p, const struct shard_map *mine,
-                        const struct shard_map *theirs);
+void shards_note_claims(struct shard_peer *p, const struct shard_map *mine,
+                        const struct shard_map *theirs, uint64_t asked_us);
+/* Takes back the range of this source's move if that is safe, and returns whether it has proposed the step. */
+bool shards_reclaim(struct shards *h, const struct shard_map *mine, const struct shard_map *target);
 
 /* ---- shard_change.c ---- */
 

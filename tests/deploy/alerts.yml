@@ -267,7 +267,7 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: {job: raftkv, severity: critical}
-            exp_annotations: {summary: "raftkv knows of a range of keys that no shard owns. Run raftkv-ctl doctor."}
+            exp_annotations: {summary: "raftkv knows of a range of keys that no shard serves. Run raftkv-ctl doctor."}
   - interval: 1m
     input_series:
       - {series: 'raftkv_shard_lacks_users{job="raftkv",instance="a"}', values: 0+0x19 1x20}

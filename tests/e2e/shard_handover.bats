@@ -21,6 +21,8 @@ crash_after_give() {
     kill "$job" 2>/dev/null || true
 }
 
+drop_copy() { curl -sf -X DELETE "$(url_of b1)/moves/$(curl -sf "$(url_of b1)/shards" | jq .move.id)?force"; }
+
 # wait_for_lock KEY QUERY: the reply goes to waiter.out
 wait_for_lock() {
     in_background waiter.out curl -s -X PUT -H 'If-None-Match: *' -d waiter "$(url_of a1)/kv/$1?wait=2m&$2"
@@ -49,8 +51,10 @@ wait_for_lock() {
     NODE_PROGRAM=$old_node start_site a 1 --enable-faults
     start_site b 1
     wait_ready a1 b1
+    lease=$(at a lease grant 8s plum)
+    at a put --lease "$lease" plum 1
     crash_after_give
-    curl -sf -X DELETE "$(url_of b1)/moves/$(curl -sf "$(url_of b1)/shards" | jq .move.id)?force"
+    drop_copy
     restart_node a1
     await health_is b1 503
     grep 'has no owner' health.json
@@ -62,6 +66,7 @@ wait_for_lock() {
 
     restart_node b1
     await shard_is a '.move.state == "idle"'
+    at a lease renew "$lease"
     health_is a1 200
     await health_is b1 200
     run -0 at a get pear
@@ -69,6 +74,29 @@ wait_for_lock() {
     move b --start m
     run -0 at b get pear
     assert_output 2
+}
+
+@test "a source does not take back a range while a shard that has taken it over is silent" {
+    start_site a 1 --enable-faults
+    start_site b 1
+    start_site c 1
+    wait_ready a1 b1 c1
+    move c --start c --end d
+    await shard_is a '.move.state == "idle"'
+    crash_after_give
+    drop_copy
+    stop_node b1
+    await has_metric c1 'raftkv_shard_range_without_owner 1'
+    ask c1 /health | jq -e '.status == "degraded" and (.problems[0] | contains("does not answer"))'
+    at c shard adopt --start m --force --ignore-silent
+    pause_node c1
+    restart_node a1
+    restart_node b1
+    await has_metric a1 'raftkv_shard_range_without_owner 1'
+    shard_is a '.move.state == "given"'
+    resume_node c1
+    await shard_is a '.move.state == "idle"'
+    at a put apple 1
 }
 
 @test "a waiter gets its lock after a move has ended its session" {

@@ -266,12 +266,25 @@ static void test_waiter(void)
     static const char wait[] = "client=c seq=1 wait=7 if version lock 0; put lock 2 ttl=9000";
     must(run(&a, "set lock 1") == 0 && run(&a, wait) == ERR_AGAIN);
     must(move(&a, "m", "") == MOVE_DONE);
-    is_i64(run(&b, "client=c seq=2 set z 1"), frozen ? 0 : ERR_SESSION_UNKNOWN,
-           "the copy of a session that waits in another shard does not continue");
     forget_sessions_of_b();
     must(move(&b, "z", "") == MOVE_DONE && run(&a, "unset lock") == 0);
     is_i64(run(&a, wait), frozen ? ERR_SESSION_UNKNOWN : 0,
            "a waiter gets its lock although a move has raised `forgotten`");
+}
+
+static void test_waiter_forks(void)
+{
+    static const char wait[] = "client=c seq=1 wait=7 if version lock 0; put lock 2 ttl=9000";
+    must(run(&a, "set lock 1") == 0 && run(&a, wait) == ERR_AGAIN);
+    must(move(&a, "m", "") == MOVE_DONE && run(&a, "unset lock") == 0);
+    put_a_ahead();
+    must(run(&a, wait) == 0);
+    is_i64(run(&b, "client=c seq=2 add z 1"), 0,
+           "a session that was copied while it waited continues");
+    forget_sessions_of_b();
+    must(move(&b, "z", "") == MOVE_DONE);
+    is_i64(run(&a, "client=c seq=2 add z 1"), frozen ? 0 : ERR_SESSION_UNKNOWN,
+           "but not also in the shard that granted the lock");
 }
 
 /* ---- leases ---- */
@@ -323,9 +336,10 @@ static void test_home_moves(void)
 int main(void)
 {
     static void (*const cases[])(void) = {
-        test_outdated_target,      test_outdated_steps,   test_reclaim,   test_forked_session,
-        test_session_opened_twice, test_failed_condition, test_waiter,    test_grace,
-        test_many_graces,          test_home_stays,       test_home_moves};
+        test_outdated_target, test_outdated_steps,       test_reclaim,
+        test_forked_session,  test_session_opened_twice, test_failed_condition,
+        test_waiter,          test_waiter_forks,         test_grace,
+        test_many_graces,     test_home_stays,           test_home_moves};
     struct state_options options = kv_rig_options();
     options.sessions_max = SESSIONS;
     for (size_t i = 0; i < 2 * (sizeof(cases) / sizeof(cases[0])); i++) {

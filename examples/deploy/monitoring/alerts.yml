@@ -144,7 +144,7 @@ groups:
         expr: max by (job) (raftkv_shard_range_without_owner) == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} knows of a range of keys that no shard owns. Run raftkv-ctl doctor."
+          summary: "{{ $labels.job }} knows of a range of keys that no shard serves. Run raftkv-ctl doctor."
       - alert: RaftKVShardDetached
         expr: max by (job) (raftkv_shard_detached) == 1
         for: 10m
