@@ -127,7 +127,9 @@ static void show_position(const struct watcher *w)
 {
     w->call->request.watch->position = (struct api_watch_position){
         .next = w->at.initial ? 0 : w->at.version,
-        .index = w->at.initial ? w->at.version - 1 : w->watches->version};
+        .index = w->at.initial                    ? w->at.version - 1
+                 : w->until < w->watches->version ? w->until
+                                                  : w->watches->version};
 }
 
 void server_watch_refresh(struct api_watch *watch)

@@ -180,8 +180,9 @@ bool watch_shard_leave(struct watcher *w)
 {
     struct holders h;
     kv_version version = judge(w, &h);
-    w->until = h.until;
     if (h.foreign)
         send_away(w, &h, version);
+    else
+        w->until = h.until;
     return h.foreign != NULL;
 }

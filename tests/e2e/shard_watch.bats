@@ -58,6 +58,7 @@ start_two() {
     assert_equal "$(jq -c '[.events[].value]' <<<"$output")" '["2"]'
     run -0 curl -sL "$(site_urls b)/watch?prefix=p&from=$first"
     assert_equal "$(jq -c '[.events[].value]' <<<"$output")" '["1"]'
+    assert_equal "$(jq .index <<<"$output")" "$epoch"
     assert_equal "$(status_of_watch a prefix=p)" 307
     assert_equal "$(status_of_watch a prefix=p -H 'RaftKV-Direct: 1')" 421
     run -0 stream b ''
