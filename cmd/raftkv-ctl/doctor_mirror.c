@@ -105,7 +105,8 @@ void doctor_examine_mirror(struct doctor *d)
             m->problem);
     doctor_find(d, "mirror", what.text,
                 "check that both clusters have a leader and can reach each other at the URLs that "
-                "raftkv-ctl mirror status shows; the mirror then continues by itself");
+                "raftkv-ctl mirror status shows; the mirror then continues by itself; if those "
+                "URLs are out of date, repeat raftkv-ctl mirror start with the present ones");
 }
 
 bool doctor_describe_mirror(const struct doctor *d, struct err *text)

@@ -7,6 +7,7 @@
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/server/mirror_internal.h"
+#include "lib/server/partner_url.h"
 
 enum { LOAD_PAUSE_US = 200000, THAW_RETRY_US = 50000, STEP_TIMEOUT_MS = 10000 };
 
@@ -51,16 +52,33 @@ static bool is_same_mirror(const struct mirror_side *a, const struct mirror_side
            mirror_owns(a->role) == mirror_owns(b->role);
 }
 
+bool mover_secure_fixed_urls(const struct mover *m, struct mirror *record)
+{
+    struct buf urls;
+    if (!record->fixed || (member_tls_flaw(m->server->member) && !m->both_use_tls))
+        return false;
+    buf_init(&urls, sizeof(record->urls) - 1);
+    bool changes =
+        partner_url_list_with_tls(record->urls, &urls) == 0 && urls.len > strlen(record->urls);
+    if (changes)
+        memcpy(record->urls, urls.data, urls.len + 1);
+    buf_release(&urls);
+    return changes;
+}
+
 void mover_take_record(struct mover *m, const struct mirror *record)
 {
     const struct mirror_side before = m->record.side, *now = &record->side;
     char partner[HEX128_BYTES];
     if (now->revision <= before.revision)
         return;
-    bool moved = strcmp(record->urls, m->record.urls) != 0;
-    m->record = *record;
+    struct mirror taken = *record;
+    m->both_use_tls &= digest_equal(now->partner, before.partner);
+    mover_secure_fixed_urls(m, &taken);
+    bool moved = strcmp(taken.urls, m->record.urls) != 0;
+    m->record = taken;
     if (moved || !digest_equal(now->partner, before.partner)) {
-        member_partner(m->server->member, now->partner, record->urls);
+        member_partner(m->server->member, now->partner, taken.urls);
         m->url[0] = '\0';
     }
     mover_wake(m, 0);

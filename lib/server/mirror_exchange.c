@@ -7,7 +7,9 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/net/url.h"
 #include "lib/server/mirror_internal.h"
+#include "lib/server/partner_url.h"
 
 enum {
     /* The time between two requests. A standby that is behind does not pause. */
@@ -47,6 +49,22 @@ static void introduce(const struct mover *m, struct mirror_message *out,
 
 /* ---- what the partner says ---- */
 
+static bool all_use_tls(struct slice urls)
+{
+    return !memmem(urls.data, urls.len, URL_PREFIX, strlen(URL_PREFIX));
+}
+
+/* This lets the link change to TLS before either cluster requires it. */
+static void note_schemes(struct mover *m, const struct mirror_message *theirs)
+{
+    char urls[MIRROR_URLS_BYTES];
+    struct mirror_message mine;
+    introduce(m, &mine, urls);
+    m->both_use_tls = all_use_tls(mine.urls) && all_use_tls(theirs->urls);
+    if (mover_secure_fixed_urls(m, &m->record))
+        m->url[0] = '\0';
+}
+
 static void hear(struct mover *m, const struct mirror_message *message)
 {
     const struct mirror_side *mine = &m->record.side, *theirs = &message->side;
@@ -60,6 +78,7 @@ static void hear(struct mover *m, const struct mirror_message *message)
         m->ask_us = 0;
     w->heard_us = clock_now_us();
     w->theirs = *theirs;
+    note_schemes(m, message);
     if (message->lag_ms >= 0) {
         w->their_lag_ms = (uint64_t)message->lag_ms;
         w->their_lag_us = w->heard_us;
@@ -279,6 +298,7 @@ void mover_ask(struct mover *m, uint64_t now_us)
         m->ask_us = now_us + (follows(role) && m->watch.refusal == 0 ? PAUSE_STANDBY_US : PAUSE_US);
         if (m->url[0] == '\0')
             choose_url(m);
+        partner_url_require_tls(m->server->member, m->url);
         send_request(m);
     }
     mover_wake(m, m->ask_us);

@@ -61,6 +61,7 @@ struct mover {
     uint64_t asked_revision;
     uint32_t timeout_ms;
     uint32_t next_url;             /* a position in record.urls */
+    bool both_use_tls;             /* all members of both clusters have https URLs */
     char url[LIMIT_URL_BYTES + 1]; /* where the partner's leader is expected; "" if nowhere */
     bool hinted;                   /* another member of the partner has named that URL */
 
@@ -73,6 +74,9 @@ struct mover {
 
 void mover_wake(struct mover *m, uint64_t at_us);
 void mover_take_record(struct mover *m, const struct mirror *record); /* ignores an older one */
+/* Gives the fixed addresses in a copy of the record the scheme https, if the clusters have moved to
+ * TLS. The stored ones stay as they were given. Returns whether the copy has changed. */
+bool mover_secure_fixed_urls(const struct mover *m, struct mirror *record);
 bool mover_is_current(const struct mover *m); /* the record is that of the applied index */
 /* Proposes a step. `ended` gets 0, the status of the entry, or the error of the proposal, for which `e` is
  * not NULL. It may be called before this function returns. */

@@ -8,7 +8,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
-#include "lib/net/url.h"
+#include "lib/server/partner_url.h"
 #include "lib/server/shard_internal.h"
 
 enum {
@@ -344,17 +344,6 @@ static void keep_side(struct kv_read *r, struct api_response *response)
     x->mine.side.map = x->mine.map;
 }
 
-/* If all shards are restarted with TLS at once, their maps have only the addresses from before. A node that requires
- * TLS of other shards cannot use those, and learns the present ones from the first reply. */
-static void require_tls(const struct server *s, char url[LIMIT_URL_BYTES + 1])
-{
-    char secure[LIMIT_URL_BYTES + 1];
-    if (member_tls_flaw(s->member) || url_is_tls(url))
-        return;
-    if (url_complete_tls(url + url_scheme_bytes(url), url_scheme_port(url), secure, NULL) == 0)
-        memcpy(url, secure, sizeof(secure));
-}
-
 static void send_side(void *server, struct api_call *call, struct api_response *response)
 {
     struct server *s = server;
@@ -373,7 +362,7 @@ static void send_side(void *server, struct api_call *call, struct api_response *
         shard_url_at(slice_str(known->urls), p->next_url++, p->url);
         p->hinted = false;
     }
-    require_tls(s, p->url);
+    partner_url_require_tls(s->member, p->url);
     buf_init(&body, SHARD_MESSAGE_BYTES_MAX);
     shard_message_append(
         &body, &(struct shard_message){.cluster = member_cluster(s->member),

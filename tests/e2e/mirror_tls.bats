@@ -129,3 +129,43 @@ start_secure_site() { # SITE DIRECTORY_OF_ITS_AUTHORITY [AUTHORITIES_IT_TRUSTS]
     run -4 at b doctor
     [ "$(grep -c 'mirror lost' <<<"$output")" = 1 ]
 }
+
+start_plain_sites() {
+    site_scheme=http
+    raftkv-ctl certs --dir tls --node node >/dev/null
+    start_site a 1
+    start_site b 1
+    wait_ready a1 b1
+}
+
+restart_with_tls() { # [FLAG…]
+    local site
+    stop_node a1
+    stop_node b1
+    site_scheme=https
+    export RAFTKV_TLS_CA=tls/ca.crt
+    for site in a b; do
+        start_site "$site" 1 --tls-cert tls/node.crt --tls-key tls/node.key --tls-ca tls/ca.crt \
+            --advertise "$(site_urls "$site")" "$@"
+        await at "$site" leader
+    done
+}
+
+@test "a mirror follows a move to TLS with an outage" {
+    start_plain_sites
+    at a mirror start --to "$(site_urls b)"
+    restart_with_tls
+    same_keys a b
+    await_mirror b "tostring | contains(\"$(site_urls a)\")"
+}
+
+@test "a mirror's fixed addresses follow a move to TLS before its last round, and stay fixed" {
+    start_plain_sites
+    fixed=localhost:$(port_of a1)
+    at a mirror start --to "$(site_urls b)" --source-urls "http://$fixed"
+    restart_with_tls --tls-transition
+    await_mirror b "tostring | contains(\"https://$fixed\")"
+    restart_with_tls
+    same_keys a b
+    mirror_is b "tostring | contains(\"https://$fixed\")"
+}
