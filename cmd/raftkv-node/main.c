@@ -21,6 +21,7 @@
 #include "lib/base/text_file.h"
 #include "lib/base/version.h"
 #include "lib/json/api.h"
+#include "lib/json/config.h"
 #include "lib/kv/zone.h"
 #include "lib/net/io_threads.h"
 #include "lib/net/url.h"
@@ -361,6 +362,13 @@ static int assign(void *argument, const char *name, const char *text, struct err
     return opt_assign(&program, name, text, set.config, err);
 }
 
+/* An unknown name passes, so that `assign` reports the name and not its value. */
+static bool may_be_list(const char *name)
+{
+    const struct opt *o = opt_find(&program, name);
+    return !o || (o->argument && strchr(o->argument, ','));
+}
+
 static int read_config(const bool *seen, struct err *err)
 {
     struct buf text;
@@ -376,8 +384,8 @@ static int read_config(const bool *seen, struct err *err)
                        "if it sets no option",
                        set.config);
     } else {
-        code = json_flat_object(slice_of(text.data, text.len), assign, (void *)(uintptr_t)seen,
-                                &detail);
+        code = json_config_object(slice_of(text.data, text.len), may_be_list, assign,
+                                  (void *)(uintptr_t)seen, &detail);
         if (code != 0) {
             code = detail.code == ERR_USAGE
                        ? err_set(err, ERR_USAGE, "%s", detail.text)

@@ -9,6 +9,7 @@
 
 #include "lib/base/check.h"
 #include "lib/json/api.h"
+#include "lib/json/config.h"
 #include "lib/json/json_internal.h"
 #include "lib/kv/command.h"
 #include "lib/kv/zone.h"
@@ -423,9 +424,39 @@ static int flat_member(const char *name, const json_t *value,
     }
 }
 
+static int list_member(const char *name, const json_t *array, size_t bytes_max,
+                       int (*each)(void *, const char *, const char *, struct err *),
+                       void *argument, struct err *err)
+{
+    struct buf list;
+    int code = 0;
+    buf_init(&list, bytes_max);
+    for (size_t i = 0; code == 0 && i < json_array_size(array); i++) {
+        const json_t *item = json_array_get(array, i);
+        const char *text = json_string_value(item);
+        if (!text || !*text || strlen(text) != json_string_length(item))
+            code = err_set(err, ERR_BAD_REQUEST,
+                           "item %zu of field '%.64s' must be a non-empty string without a NUL",
+                           i + 1, name);
+        else
+            ASSERT(buf_printf(&list, "%s%s", i > 0 ? "," : "", text) == 0);
+    }
+    if (code == 0 && list.len > 0)
+        code = each(argument, name, (const char *)list.data, err);
+    buf_release(&list);
+    return code;
+}
+
 int json_flat_object(struct slice body,
                      int (*each)(void *, const char *name, const char *text, struct err *err),
                      void *argument, struct err *err)
+{
+    return json_config_object(body, NULL, each, argument, err);
+}
+
+int json_config_object(struct slice body, bool (*is_list)(const char *name),
+                       int (*each)(void *, const char *name, const char *text, struct err *err),
+                       void *argument, struct err *err)
 {
     json_t *root = NULL;
     int code = parse_object(body, LIMIT_JSON_DEPTH, true, &root, err);
@@ -435,7 +466,9 @@ int json_flat_object(struct slice body,
     json_t *value;
     json_object_foreach(root, name, value)
     {
-        code = flat_member(name, value, each, argument, err);
+        code = json_is_array(value) && is_list && is_list(name)
+                   ? list_member(name, value, body.len, each, argument, err)
+                   : flat_member(name, value, each, argument, err);
         if (code < 0)
             break;
     }
