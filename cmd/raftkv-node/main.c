@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cmd/raftkv-node/access.h"
 #include "cmd/raftkv-node/restore.h"
 #include "cmd/raftkv-node/tls_options.h"
 #include "lib/base/buf.h"
@@ -714,6 +715,16 @@ static bool completed(int argc, char **argv)
     return complete_main(&(struct program){.commands = commands, .otherwise = &serve}, argc, argv);
 }
 
+static int failed(int code, const struct err *err, const char *data_dir)
+{
+    struct err advice;
+    if (access_advise(&program, data_dir, err, &advice))
+        fprintf(stderr, "raftkv-node: %s; %s\n", err->text, advice.text);
+    else
+        fprintf(stderr, "raftkv-node: %s\n", err->text);
+    return err_exit_status(code);
+}
+
 int main(int argc, char **argv)
 {
     if (completed(argc, argv))
@@ -750,10 +761,8 @@ int main(int argc, char **argv)
     close_choice(seen);
     code = code ? code : read_config(seen, &err);
     code = code ? code : make_options(&node, &err);
-    if (code != 0) {
-        fprintf(stderr, "raftkv-node: %s\n", err.text);
-        return err_exit_status(code);
-    }
+    if (code != 0)
+        return failed(code, &err, NULL);
     struct log_options log = (struct log_options){.level = (enum log_level)set.log_level,
                                                   .format = (enum log_format)set.log_format,
                                                   .fd = 2,
@@ -761,9 +770,5 @@ int main(int argc, char **argv)
     log_start(&log);
     code = node_run(&node, &err);
     log_stop();
-    if (code != 0) {
-        fprintf(stderr, "raftkv-node: %s\n", err.text);
-        return err_exit_status(code);
-    }
-    return 0;
+    return code == 0 ? 0 : failed(code, &err, node.member.data_dir);
 }

@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/owner.h"
 #include "lib/base/prng.h"
 #include "lib/net/certs_internal.h"
 
@@ -165,6 +166,12 @@ static int check_absent(const struct directory *d, const struct certs_options *o
     return 0;
 }
 
+static void hand_over(const struct directory *d, const char *name, enum part part)
+{
+    char file[FILE_BYTES];
+    owner_inherit(d->fd, file_name(name, part, file));
+}
+
 static int write_all(const struct directory *d, const struct certs_options *o,
                      struct certs_result *result, struct err *err)
 {
@@ -173,6 +180,8 @@ static int write_all(const struct directory *d, const struct certs_options *o,
         !exists(d, CERTS_AUTHORITY, PART_KEY) && !exists(d, CERTS_AUTHORITY, PART_CERTIFICATE);
     int code = result->new_authority ? create_authority(d, &authority, err)
                                      : read_authority(d, &authority, err);
+    if (code == 0 && result->new_authority) /* no service needs the authority's key */
+        hand_over(d, CERTS_AUTHORITY, PART_CERTIFICATE);
     if (code == 0)
         result->until_s = certs_until(&authority, o->days);
     for (size_t i = 0; code == 0 && i < o->subject_count; i++) {
@@ -180,6 +189,8 @@ static int write_all(const struct directory *d, const struct certs_options *o,
         code = certs_issue(&authority, &o->subjects[i], result->until_s, &pair, err);
         if (code == 0)
             code = write_pair(d, o->subjects[i].name, &pair, o->replace, err);
+        for (enum part part = 0; code == 0 && part < PARTS; part++)
+            hand_over(d, o->subjects[i].name, part);
         certs_pair_release(&pair);
     }
     certs_pair_release(&authority);
@@ -192,11 +203,14 @@ int certs_write(const struct certs_options *options, struct certs_result *result
     int code = check_subjects(options, err);
     if (code != 0)
         return code;
-    if (mkdir(d.path, 0755) != 0 && errno != EEXIST)
+    const bool made = mkdir(d.path, 0755) == 0;
+    if (!made && errno != EEXIST)
         return failed(&d, "create the directory", "", err);
     d.fd = open(d.path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (d.fd < 0)
         return failed(&d, "open the directory", "", err);
+    if (made)
+        owner_inherit(d.fd, ".");
     flock(d.fd, LOCK_EX); /* commands that run at the same time then share one new authority */
     code = options->replace ? 0 : check_absent(&d, options, err);
     if (code == 0)

@@ -13,6 +13,7 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/base/owner.h"
 #include "lib/base/prng.h"
 #include "lib/kv/gaps.h"
 #include "lib/kv/jump.h"
@@ -436,6 +437,21 @@ static int fill(struct proved *file, struct data_dir *dir, struct log_store *log
     return code;
 }
 
+static int hand_over_file(void *dir, const char *name)
+{
+    if (data_dir_name_is_reserved(name))
+        owner_inherit(((const struct data_dir *)dir)->fd, name);
+    return 0;
+}
+
+/* Root often restores for a service. After a failure, the service's user can then repeat the restore. */
+static void hand_over(struct data_dir *dir, bool is_new)
+{
+    if (is_new)
+        owner_inherit(dir->fd, ".");
+    (void)data_dir_each(dir, hand_over_file, dir, NULL);
+}
+
 int restore_state_above(const char *file, const char *dir, kv_version above, struct restored *out,
                         struct err *err)
 {
@@ -443,6 +459,7 @@ int restore_state_above(const char *file, const char *dir, kv_version above, str
     struct log_store_state state = {0};
     struct log_store *log = NULL;
     struct data_dir *d = NULL;
+    const bool is_new = access(dir, F_OK) != 0;
     *out = (struct restored){0};
     int code = restore_refuse_data(dir, err);
     if (code == 0)
@@ -462,6 +479,8 @@ int restore_state_above(const char *file, const char *dir, kv_version above, str
     if (code == 0)
         code = fill(&proved, d, log, state.member_id, out, err);
     int closed = log_store_close(log, code ? NULL : err);
+    if (d)
+        hand_over(d, is_new);
     data_dir_close(d);
     backup_stream_close(proved.stream);
     return code ? code : closed;
