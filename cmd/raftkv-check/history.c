@@ -14,6 +14,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/text_file.h"
+#include "lib/history/initial.h"
 #include "lib/history/parse.h"
 #include "lib/history/proof.h"
 
@@ -24,7 +25,7 @@ static const char *const method_words[] = {"auto", "index", "zones", "search", N
 
 static int format_word, method_word;
 static uint64_t time_ms, shorten_ms = 10000, memory_bytes = UINT64_C(2) << 30;
-static const char *page_path, *json_path;
+static const char *page_path, *json_path, *initial;
 
 static const struct opt options[] = {
     {
@@ -44,6 +45,14 @@ static const struct opt options[] = {
         .help = "checking method; auto picks the fastest applicable one for each key",
         .words = method_words,
         .fallback = "auto",
+    },
+    {
+        .name = "initial",
+        .type = OPT_STRING,
+        .value = &initial,
+        .argument = "VALUE",
+        .help = "value that every key has before the first operation",
+        .fallback = "absent",
     },
     {
         .name = "time",
@@ -212,6 +221,7 @@ struct checked { /* the check of one file */
     const char *ended_by; /* the option whose limit was reached, such as "--time" */
     const char *shortening_ended_by;
     uint32_t unknown;
+    uint32_t initial_puts; /* the first operations stand for --initial, and are not in the file */
 };
 
 static FILE *json_file;
@@ -236,9 +246,9 @@ static void print_methods(const struct checked *c)
         printf(", %" PRIu64 " search steps", c->report.steps);
 }
 
-static bool anything_matters(const struct history *h)
+static bool anything_matters(const struct history *h, uint32_t first)
 {
-    for (uint32_t i = 0; i < h->count; i++)
+    for (uint32_t i = first; i < h->count; i++)
         if (history_matters(&h->operations[i]))
             return true;
     return false;
@@ -247,13 +257,13 @@ static bool anything_matters(const struct history *h)
 static void print_counts(const struct checked *c)
 {
     const struct history *h = &c->history;
-    uint32_t processes = history_process_count(h);
+    uint32_t processes = history_process_count(h), count = h->count - c->initial_puts;
     printf("%s: %s: %" PRIu32 " operation%s by %" PRIu32 " process%s, %" PRIu32
            " with an unknown outcome",
-           c->path, verdict_text(c), h->count, h->count == 1 ? "" : "s", processes,
+           c->path, verdict_text(c), count, count == 1 ? "" : "s", processes,
            processes == 1 ? "" : "es", c->unknown);
     print_methods(c);
-    if (c->report.verdict == VERDICT_LINEARIZABLE && !anything_matters(h))
+    if (c->report.verdict == VERDICT_LINEARIZABLE && !anything_matters(h, c->initial_puts))
         printf("; none succeeded, so nothing was checked");
     printf("\n");
 }
@@ -264,6 +274,10 @@ static void print_operation(const struct checked *c, uint32_t which, struct buf 
     buf_clear(text);
     if (history_operation_text(&c->history, op, text) != 0)
         (void)buf_append_str(text, "…");
+    if (which < c->initial_puts) {
+        printf("    %-32s %s\n", "--initial", (const char *)text->data);
+        return;
+    }
     char lines[32];
     if (op->return_line)
         snprintf(lines, sizeof(lines), "%" PRIu32 "-%" PRIu32, op->call_line, op->return_line);
@@ -310,6 +324,20 @@ static void print_proof(const struct checked *c)
                "show the violation.\n",
                c->shortening_ended_by);
     buf_release(&text);
+}
+
+static void suggest_initial(const struct checked *c)
+{
+    const struct history_operation *op =
+        history_initial_witness(&c->parts.parts[c->report.violated]);
+    if (!op)
+        return;
+    fflush(stdout);
+    fprintf(stderr,
+            "Keys are assumed to be absent at the start, but the %s of line %" PRIu32
+            " finds a value that\n"
+            "nothing has written yet. If the keys began with that value, give it with --initial.\n",
+            history_kind_name(op->kind), op->call_line);
 }
 
 /* ---- the HTML and JSON reports ---- */
@@ -365,7 +393,7 @@ static void write_json(const struct checked *c)
     fprintf(json_file,
             ",\"format\":\"%s\",\"result\":\"%s\",\"operations\":%" PRIu32 ",\"processes\":%" PRIu32
             ",\"unknown\":%" PRIu32,
-            history_format_name(c->format), verdict_text(c), c->history.count,
+            history_format_name(c->format), verdict_text(c), c->history.count - c->initial_puts,
             history_process_count(&c->history), c->unknown);
     for (int m = 0; m < METHOD_COUNT; m++)
         fprintf(json_file, ",\"by_%s\":%" PRIu32, history_method_name((enum history_method)m),
@@ -388,6 +416,8 @@ static void judge(struct checked *c)
                                         .stop = time_is_up};
     for (uint32_t i = 0; i < c->history.count; i++)
         c->unknown += c->history.operations[i].outcome == HISTORY_UNKNOWN;
+    if (initial)
+        c->initial_puts = history_initial_set(&c->history, slice_str(initial));
     history_parts_init(&c->parts, &c->history);
     history_judge(&c->parts, &c->limits, &c->report);
     if (c->report.verdict == VERDICT_OPEN)
@@ -434,6 +464,8 @@ static int say(struct checked *c)
     }
     if (c->report.verdict == VERDICT_VIOLATED)
         shorten(c);
+    if (c->report.verdict == VERDICT_VIOLATED && !initial && json_file != stdout)
+        suggest_initial(c);
     if (json_file)
         write_json(c);
     if (page_path && write_page(c, &err) != 0)
@@ -445,9 +477,12 @@ static int check_versioned(const struct checked *c)
 {
     const struct history_limits limits = {.stop = time_is_up};
     struct ledger_report report;
-    if (page_path || method_word > 0)
+    if (page_path || initial || method_word > 0)
         return command_usage(&history_command, "%s: %s does not apply to versioned records",
-                             c->path, page_path ? "--html" : "--method");
+                             c->path,
+                             page_path ? "--html"
+                             : initial ? "--initial"
+                                       : "--method");
     ledger_judge(&c->history, &limits, &report);
     if (json_file != stdout)
         versioned_print(c->path, &c->history, &report);

@@ -333,3 +333,19 @@ END
     assert_line 'process 2, called in line 7 at 60 ns'
     assert_line 'complaints: 0'
 }
+
+@test "--initial gives every key a value at the start, and is suggested where it may help" {
+    write_history zero.txt < <(printf '0\t%s\t%s\t%s\n' :invoke :read '[1 nil]' :ok :read '[1 0]' \
+        :invoke :cas '[2 [0 5]]' :ok :cas '[2 [0 5]]')
+    run -9 check history "$file"
+    assert_output --partial 'give it with --initial'
+    run -0 check history --initial 0 "$file"
+    assert_output --partial 'linearizable: 2 operations by 1 process,'
+    run -9 check history --initial 1 "$file"
+    printf '0\t%s\t:read\t[2 0]\n' :invoke :ok >>"$file"
+    run -9 check history --initial 0 --html "$file.html" "$file"
+    stale_read stale.jsonl
+    run -9 check history "$file"
+    [[ $output != *--initial* ]]
+    run -9 check history --initial old "$file"
+}
