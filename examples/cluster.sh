@@ -219,7 +219,7 @@ start_shard() {
     local urls
     dir=$dir/shard2 start
     urls=$(dir=$dir/shard2 endpoints)
-    [ -z "$border" ] || "$bin/raftkv-ctl" --endpoints "$(endpoints)" shard move --start "$border" --to "$urls" >&2
+    [ -z "$border" ] || "$bin/raftkv-ctl" --endpoints "$(endpoints)" shard move --yes --start "$border" --to "$urls" >&2
 }
 
 announce() {

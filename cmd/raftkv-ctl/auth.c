@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "cmd/raftkv-ctl/auth_print.h"
+#include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/ctl.h"
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
@@ -295,6 +296,18 @@ static int change_failed(const struct ctl *c, const struct verb *v, const char *
     return status;
 }
 
+/* Taking a role from a user, which has two names, is undone by granting it again. */
+static int confirm_removal(const struct verb *v, struct err *err)
+{
+    if (strcmp(v->method, "DELETE") != 0 || v->names == 2)
+        return 0;
+    if (v->of == &user_command)
+        return confirm(err, "the user's password and tokens are deleted with it");
+    if (v->of == &role_command)
+        return confirm(err, "the role's rights are deleted, and all its users lose it");
+    return confirm(err, "the token will never be accepted again");
+}
+
 static int change(struct ctl *c, const struct verb *v, const char *const *argv, struct buf *body)
 {
     char token[REPLY_TOKEN_BYTES];
@@ -308,7 +321,8 @@ static int change(struct ctl *c, const struct verb *v, const char *const *argv, 
         ASSERT(buf_append_str(body, "}") == 0);
         request.body = slice_of(body->data, body->len);
     }
-    int code = client_auth_change(c->client, &request, &c->reply, &err);
+    int code = confirm_removal(v, &err);
+    code = code ? code : client_auth_change(c->client, &request, &c->reply, &err);
     if (code != 0)
         return change_failed(c, v, argv, code, &err);
     if (c->output == OUTPUT_JSON)
@@ -392,6 +406,7 @@ const struct ctl_command user_command = {
             .summary = "manage users and their roles",
             .footer = "With add and password, put your own --password-file before the word "
                       "\"user\".\n\n"
+                      "remove" CONFIRM_HELP "\n"
                       "  raftkv-ctl user add alice --password-file alice.password\n"
                       "  raftkv-ctl user grant alice monitor\n",
             .options = user_options,
@@ -424,6 +439,7 @@ const struct ctl_command role_command = {
             .summary = "manage roles and their rights to keys",
             .footer = "ACCESS is read, write or readwrite. The roles admin and monitor are built "
                       "in.\n\n"
+                      "remove" CONFIRM_HELP "\n"
                       "  raftkv-ctl role add shop\n"
                       "  raftkv-ctl role grant shop readwrite shop/\n",
             .options = role_options,
@@ -452,6 +468,7 @@ const struct ctl_command token_command = {
             .usage = "[options] create USER | list [USER] | revoke ID",
             .summary = "manage the tokens with which users authenticate",
             .footer = "create prints the token, which cannot be shown again.\n\n"
+                      "revoke" CONFIRM_HELP "\n"
                       "  (umask 077 && raftkv-ctl token create alice --ttl 720h >alice.token)\n",
             .options = token_options,
             .option_count = sizeof(token_options) / sizeof(token_options[0]),

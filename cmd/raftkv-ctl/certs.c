@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/ctl.h"
 #include "lib/base/mem.h"
 #include "lib/net/tls.h"
@@ -140,6 +141,11 @@ static int run(struct ctl *c, int argc, const char *const *argv)
         return command_usage(c->command, "--dir DIR is missing");
     if (nodes.count + clients.count == 0)
         return command_usage(c->command, "name at least one --node or --client");
+    struct err err;
+    if (replace &&
+        confirm(&err, "existing keys and certificates of these names in %s are overwritten", dir) !=
+            0)
+        return ctl_failed(c, ERR_USAGE, &err, NULL);
     for (; count < nodes.count; count++) {
         char *hosts = copies[count] = mem_strdup(nodes.values[count]);
         subjects[count].name = strsep(&hosts, "=");
@@ -161,7 +167,8 @@ const struct ctl_command certs_command = {
             .usage = "[options]",
             .summary = "issue TLS certificates for nodes and clients",
             .footer = "Writes NAME.crt and NAME.key, and creates the authority ca.crt and ca.key "
-                      "unless DIR has one.\nA node without hosts gets " CERTS_LOCAL_HOSTS ".\n",
+                      "unless DIR has one.\nA node without hosts gets " CERTS_LOCAL_HOSTS ".\n\n"
+                      "Replacing a key" CONFIRM_HELP,
             .options = options,
             .option_count = sizeof(options) / sizeof(options[0]),
             .operands_max = 0,

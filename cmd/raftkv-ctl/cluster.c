@@ -8,6 +8,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/shard.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
@@ -171,7 +172,9 @@ static int run_upgrade(struct ctl *c, int argc, const char *const *argv)
     (void)argv;
     uint64_t format;
     struct err err;
-    int code = client_upgrade(c->client, new_format, &c->reply, &err);
+    int code = confirm(&err, "no member can return to a release that lacks data format %" PRIu64,
+                       new_format);
+    code = code ? code : client_upgrade(c->client, new_format, &c->reply, &err);
     if (code == 0 && reply_format_decode(ctl_body(c), &format, &err) != 0)
         code = ERR_INTERNAL;
     if (code != 0)
@@ -189,10 +192,10 @@ const struct ctl_command upgrade_command = {
             .name = "upgrade",
             .usage = "[options]",
             .summary = "switch the cluster to the latest data format",
-            .footer = "This cannot be undone. Every member must run this release, and cannot "
-                      "return to an earlier\n"
-                      "one afterwards. Upgrade each shard and each standby. Repeating the command "
-                      "is harmless.\n",
+            .footer = "Every member must run this release, and cannot return to an earlier one "
+                      "afterwards.\n"
+                      "Upgrade each shard and each standby. Repeating the command is harmless.\n\n"
+                      "An upgrade" CONFIRM_HELP,
             .options = upgrade_options,
             .option_count = sizeof(upgrade_options) / sizeof(upgrade_options[0]),
             .operands_max = 0,

@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/ctl.h"
 #include "lib/base/check.h"
 #include "lib/base/limits.h"
@@ -276,6 +277,10 @@ static int delete_range(struct ctl *c, const char *prefix)
     char shown[SHOWN_KEY_BYTES];
     uint64_t deleted = 0;
     struct err err;
+    if (confirm(&err, "all keys %s%s will be deleted",
+                *prefix ? "that begin with " : "of the store",
+                *prefix ? shown_key(prefix, shown) : "") != 0)
+        return ctl_failed(c, ERR_USAGE, &err, NULL);
     do {
         int code = client_delete_range(c->client, &range, &c->reply, &err);
         if (code != 0) {
@@ -348,6 +353,7 @@ const struct ctl_command delete_command = {
             .summary = "delete keys, or all keys with a prefix",
             .footer = "Deleting a missing key is not an error. The command stops at the first "
                       "failure.\n\n"
+                      "A deletion with --prefix or --all" CONFIRM_HELP "\n"
                       "  raftkv-ctl delete greeting page\n",
             .options = delete_options,
             .option_count = sizeof(delete_options) / sizeof(delete_options[0]),

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/ctl.h"
 #include "lib/client/coordinate.h"
 
@@ -32,7 +33,8 @@ static int renew(struct ctl *c, uint64_t id, struct err *err)
 
 static int revoke_lease(struct ctl *c, uint64_t id, struct err *err)
 {
-    int code = client_lease_revoke(c->client, id, &c->reply, err);
+    int code = confirm(err, "lease %" PRIu64 " ends, and all its keys will be deleted", id);
+    code = code ? code : client_lease_revoke(c->client, id, &c->reply, err);
     if (code == 0 && c->output == OUTPUT_JSON)
         ctl_print_body(c);
     else if (code == 0)
@@ -132,6 +134,7 @@ const struct ctl_command lease_command = {
             .summary = "manage leases, whose keys are deleted when they end",
             .footer = "In a sharded store, grant puts the lease into the shard of KEY.\n"
                       "The exit status is 1 if the lease has ended.\n\n"
+                      "revoke" CONFIRM_HELP "\n"
                       "  lease=$(raftkv-ctl lease grant 15s)\n"
                       "  raftkv-ctl put --lease \"$lease\" workers/a 10.0.0.7\n"
                       "  while raftkv-ctl lease renew \"$lease\"; do sleep 5; done\n",

@@ -4,6 +4,7 @@
  */
 #include <stdio.h>
 
+#include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/ctl.h"
 #include "lib/client/auth_options.h"
 #include "lib/client/tls_options.h"
@@ -80,6 +81,12 @@ static const struct opt globals[] = {
         .value = &fences,
         .argument = "KEY=VERSION",
         .help = "write only while KEY has this version (0: is absent); repeatable",
+    },
+    {
+        .name = "yes",
+        .type = OPT_FLAG,
+        .value = &confirm_yes,
+        .help = "do not ask before a change that cannot be undone",
     },
     TLS_OPTIONS,
     AUTH_OPTIONS,

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/ctl.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
@@ -201,6 +202,10 @@ static int change(struct ctl *c, struct goal *g, enum client_change verb, const 
 {
     struct err err;
     char target[BODY_BYTES];
+    if (g->goes &&
+        confirm(&err, "%s leaves the cluster, and can return only with an empty data directory",
+                g->goes_name) != 0)
+        return ctl_failed(c, ERR_USAGE, &err, g->verb);
     snprintf(target, sizeof(target), "%s%s", path, force ? "?force" : "");
     int code = client_change(c->client, verb, target, body, &c->reply, &err);
     if (code != 0 && c->reply.outcome != OUTCOME_UNKNOWN)
@@ -385,7 +390,8 @@ const struct ctl_command member_command = {
             .summary = "list or change the cluster's members",
             .footer = "ID is a member's name or id. The command waits until a change is complete, "
                       "and prints\n"
-                      "its progress on standard error.\n",
+                      "its progress on standard error.\n\n"
+                      "remove and replace" CONFIRM_HELP,
             .options = member_options,
             .option_count = sizeof(member_options) / sizeof(member_options[0]),
             .operands_min = 1,

@@ -4,8 +4,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
+#include "cmd/raftkv-ctl/confirm.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/jump.h"
@@ -70,12 +70,6 @@ static const struct opt options[] = {
         .help = "that user's password (default: RAFTKV_TO_PASSWORD, or a prompt)",
     },
     {
-        .name = "yes",
-        .type = OPT_FLAG,
-        .value = &mirror_options.yes,
-        .help = "with promote: accept the loss of writes without being asked",
-    },
-    {
         .name = "above-version",
         .type = OPT_UINT,
         .value = &mirror_options.above_version,
@@ -121,6 +115,17 @@ static int switch_roles(struct ctl *c, struct sites *s, struct err *err)
     return code;
 }
 
+static int confirm_stop(const struct site *source, struct err *err)
+{
+    if (source->mirror.side.role == MIRROR_PROMOTED)
+        return confirm(err, "cluster %s will never tell the former primary of its promotion",
+                       source->id);
+    return confirm(err,
+                   "the mirror of cluster %s cannot be resumed; a new standby needs a full copy "
+                   "into an empty cluster",
+                   source->id);
+}
+
 static int stop(struct ctl *c, struct sites *s, struct err *err)
 {
     struct site *source;
@@ -128,6 +133,7 @@ static int stop(struct ctl *c, struct sites *s, struct err *err)
     char id[HEX128_BYTES];
     int code =
         sites_choose(s, ROLE(SOURCE) | ROLE(SEALED) | ROLE(PROMOTED), "a source", &source, err);
+    code = code ? code : confirm_stop(source, err);
     code =
         code ? code : change(c, source, CLIENT_DELETE, "/mirror", slice_of(NULL, 0), &after, err);
     if (code != 0)
@@ -160,24 +166,17 @@ static int check_source_is_gone(const struct sites *s, const struct site *standb
     return 0;
 }
 
-static int confirm(const struct site *standby, struct err *err)
+static int confirm_promotion(const struct site *standby, struct err *err)
 {
     const struct api_mirror *m = &standby->mirror;
-    char lag[MIRROR_SPAN_BYTES], answer[16] = "";
+    char lag[MIRROR_SPAN_BYTES];
     fprintf(stderr,
             "The standby %s has all writes up to version %" PRIu64 ".\n"
             "Its lag is %s. Any later writes of the source are lost to it,\n"
             "although they may have been acknowledged. Locks that they granted can be\n"
             "granted again. The source takes writes until it learns of the promotion.\n",
             standby->id, m->side.version, mirror_lag(m, lag));
-    if (mirror_options.yes)
-        return 0;
-    if (!isatty(STDIN_FILENO) || !secret_can_prompt())
-        return err_set(err, ERR_USAGE, "nothing was changed; give --yes to accept this");
-    fputs("Promote the standby? Type yes to confirm: ", stderr);
-    if (fgets(answer, sizeof(answer), stdin) && strcmp(answer, "yes\n") == 0)
-        return 0;
-    return err_set(err, ERR_USAGE, "not confirmed, so nothing was changed");
+    return confirm_always(err, "the standby becomes the primary, and the mirror ends");
 }
 
 static void print_promoted(const struct site *site, const struct api_mirror *m)
@@ -225,7 +224,7 @@ static int promote(struct ctl *c, struct sites *s, struct err *err)
         return err_set(err, ERR_NO_LEADER, "the standby has no leader (%.200s)",
                        (const char *)standby->endpoints.data);
     code = check_source_is_gone(s, standby, err);
-    code = code ? code : confirm(standby, err);
+    code = code ? code : confirm_promotion(standby, err);
     struct buf body;
     buf_init(&body, PROMOTION_BYTES);
     api_mirror_promotion_encode(mirror_options.above_version, &body);
@@ -266,8 +265,6 @@ static const char *flaw_of(const struct verb *verb)
         return "give either --to-token-file, or --to-user and its password";
     if (login->password_file && !login->user)
         return "--to-password-file needs --to-user";
-    if (o->yes && verb->run != promote)
-        return "--yes can be used only with promote";
     if (o->above_version > 0 && verb->run != promote)
         return "--above-version can be used only with promote";
     return o->batches && verb->run != mirror_lost ? "--batches can be used only with lost" : NULL;
@@ -311,6 +308,7 @@ const struct ctl_command mirror_command = {
                 "promote is for a source that is gone, and may lose writes, which lost prints "
                 "once the source\n"
                 "is back. raftkv-sites(7) has the procedures.\n\n"
+                "promote and stop end the mirror, which" CONFIRM_HELP "\n"
                 "  raftkv-ctl --endpoints a1,a2,a3 mirror start --to b1,b2,b3\n",
             .options = options,
             .option_count = sizeof(options) / sizeof(options[0]),

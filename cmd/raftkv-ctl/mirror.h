@@ -21,7 +21,7 @@ struct mirror_options {
     const char *to, *to_token_file, *source_urls, *standby_urls;
     struct auth_login to_login;
     uint64_t wait_ms, above_version;
-    bool yes, batches;
+    bool batches;
 };
 extern struct mirror_options mirror_options;
 

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cmd/raftkv-ctl/confirm.h"
 #include "lib/base/clock.h"
 #include "lib/kv/jump.h"
 
@@ -128,6 +129,10 @@ static int cancel(struct survey *v, struct err *err)
     if (!s || code != 0)
         return code;
     const struct shard_move move = s->map->move;
+    if (shard_options.force && !move.gives &&
+        confirm(err, "the shard at %s deletes its copy of %s, which may be the only one",
+                shard_url(s), shown_range(shard_move_range(&move), range)) != 0)
+        return ERR_USAGE;
     code = shard_cancel_at(v->c, s, move.id, shard_options.force && !move.gives, err);
     if (code == ERR_CONFLICT && move.state == MOVE_GIVEN)
         return err_set(err, code,
@@ -218,6 +223,9 @@ static int retire(struct survey *v, struct err *err)
                        v->count);
     struct shard *s = v->list[0];
     code = await_unneeded(v, s, err);
+    if (code == 0 && !s->map->detached)
+        code = confirm(err, "the cluster at %s leaves the store, and can never take a range again",
+                       shard_url(s));
     if (code == 0 && !s->map->detached)
         code = shard_change_as_read(v->c, s, CLIENT_POST, "/shards/retire", slice_str("{}"), err);
     if (code == 0 && v->c->output == OUTPUT_JSON)
@@ -313,6 +321,8 @@ const struct ctl_command shard_command = {
                 "concern the clusters at the endpoints: one that owns nothing leaves the "
                 "store, and restored\n"
                 "ones return to it. raftkv-shards(7) has the procedures.\n\n"
+                "After its first move, a cluster can never have a standby.\n"
+                "That move, retire, adopt and cancel --force" CONFIRM_HELP "\n"
                 "  raftkv-ctl --endpoints a1,a2,a3 shard move --start m --to b1,b2,b3\n",
             .options = options,
             .option_count = sizeof(options) / sizeof(options[0]),

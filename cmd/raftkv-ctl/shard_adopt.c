@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "cmd/raftkv-ctl/confirm.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
@@ -239,10 +240,27 @@ int adopt_finish(struct survey *v, struct err *err)
     return code;
 }
 
+/* The question precedes the survey, which would go out of date while the user thinks. Without
+ * --force, --start only reports what it would do. */
+static int ask_user(struct err *err)
+{
+    char key[SHOWN_KEY_BYTES];
+    if (!shard_options.start)
+        return confirm(
+            err,
+            "restored clusters replace their originals, without the writes since their backups");
+    if (!shard_options.force)
+        return 0;
+    return confirm(
+        err, "the shard takes over the range at %s, without the data that only its lost owner has",
+        shown_key(shard_options.start, key));
+}
+
 int shard_adopt(struct survey *v, struct err *err)
 {
     struct shard_map *map = shard_map_new();
-    int code = survey_add_all(v, err);
+    int code = ask_user(err);
+    code = code ? code : survey_add_all(v, err);
     code = code ? code : (shard_options.start ? adopt_range : adopt_restored)(v, map, err);
     if (client_denied(code))
         ctl_note("shard adopt: every cluster that runs must accept the credentials, and a restored "

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/shard.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
@@ -240,6 +241,19 @@ static bool is_planned(const struct move *m, const struct shard_move *move)
            slice_compare(shard_key(&move->end), shard_key(&m->end)) == 0;
 }
 
+/* The source of a mirror refuses the offer. The time for the answer does not count towards --wait. */
+static int confirm_first_move(struct move *m, struct err *err)
+{
+    if (m->source->map->revision > 0 || m->source->mirrored)
+        return 0;
+    int code = confirm(
+        err,
+        "both clusters become shards, and can never have a standby, even if the keys move back");
+    m->deadline_us = shard_deadline_us();
+    m->settled_us = clock_now_us() + SETTLE_US;
+    return code;
+}
+
 static int introduce(struct move *m, struct buf *source, struct buf *target, struct err *err)
 {
     bool resumed = is_offered(m);
@@ -250,6 +264,7 @@ static int introduce(struct move *m, struct buf *source, struct buf *target, str
     if (code != 0)
         return target_failed(code, err);
     code = m->target->map->revision == 0 ? check_newcomer(m, err) : 0;
+    code = code ? code : confirm_first_move(m, err);
     if (code == 0 && (!resumed || shard_options.force))
         code = post(m, m->source, m->target, target, err);
     if (code != 0 && !(resumed && m->target->map->revision > 0 && code == ERR_CONFLICT))

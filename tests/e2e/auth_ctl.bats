@@ -249,8 +249,10 @@ who() { "$@" -o json auth status | jq -r .user; }
     RAFTKV_TOKEN=$token raftkv-ctl token list "$name" | grep -E "^$(cut -d _ -f 2 <<<"$token") .*Z  20.*Z  no$"
     prints revoked admin user revoke "$name" ..
     RAFTKV_TOKEN=$token fails 6 role raftkv-ctl put k v
-    prints removed admin role remove ..
-    prints removed admin user remove "$name"
+    run -0 --separate-stderr admin role remove ..
+    assert_output removed
+    run -0 --separate-stderr admin user remove "$name"
+    assert_output removed
     RAFTKV_TOKEN=$token fails 6 token raftkv-ctl auth status
 }
 

@@ -25,7 +25,7 @@ unchanged() { # NUMBER_OF_VOTERS
     holds '.error | (.retryable | not) and (.message | contains("2 of the 2 voters after the change, but " + $dead))' \
         --arg dead "$second"
     run -4 ctl member remove "$lead"
-    assert_output --regexp "^raftkv-ctl: member remove: refused: .*no reachable majority.*$second does not answer.*--force"
+    assert_line --regexp "^raftkv-ctl: member remove: refused: .*no reachable majority.*$second does not answer.*--force"
     http DELETE "$first" "/members/$first?force=false"
     refused 409 conflict not_applied
     unchanged 3

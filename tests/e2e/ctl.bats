@@ -601,7 +601,7 @@ assert_unknown() {
     scripted_ctl member replace node2 node2 http://127.0.0.1:3
     assert_success
     assert_output 'node2  0000000000000003  voter'
-    assert_equal "$stderr" 'raftkv-ctl: node2: learner, 4 entries behind the leader'
+    assert_equal "${stderr#*an empty data directory?}" 'raftkv-ctl: node2: learner, 4 entries behind the leader'
 }
 
 @test "another program's server is told from a node: exit status 70, of a write 5" {

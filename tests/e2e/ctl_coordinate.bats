@@ -64,7 +64,7 @@ setup_file() {
     run -0 raftkv-ctl __complete lease renew ''
     assert_line "$lease"
     raftkv-ctl lease renew "$lease"
-    run -0 raftkv-ctl lease revoke "$lease"
+    run -0 --separate-stderr raftkv-ctl lease revoke "$lease"
     assert_output 'revoked; keys deleted: 1'
     run -1 raftkv-ctl get l/a
     run -1 raftkv-ctl lease renew "$lease"
@@ -106,7 +106,7 @@ setup_file() {
     } >copy
     grep -q '^{"key":"d/10500","value":"v",' copy
     run -2 raftkv-ctl delete --prefix ''
-    run -0 raftkv-ctl delete --prefix d/
+    run -0 --separate-stderr raftkv-ctl delete --prefix d/
     assert_output 10504
     sed 's/$/\r/' copy | iconv -t UTF-16 >saved
     run -0 --separate-stderr raftkv-ctl load saved

@@ -96,7 +96,7 @@ queue_up() { # NAME NODE
     assert_line --regexp '^format +2$'
     run -0 ctl doctor
     assert_line --regexp '^note: .*raftkv-ctl upgrade$'
-    run -0 ctl upgrade
+    run -0 --separate-stderr ctl upgrade
     assert_output 'the cluster uses data format 4'
     run -0 ctl upgrade
     run -0 ctl doctor

@@ -55,7 +55,7 @@ in_terminal() { # INPUT ARGUMENT…
     wait_ready
     at c put used 1
     run -2 at a mirror start
-    run -2 at a mirror status --yes
+    run -2 at a mirror status --batches
     run -2 at a mirror start --to "$(site_urls a)"
     assert_output --partial 'the same cluster'
     run -2 at ac mirror start --to "$(site_urls b)"
@@ -264,7 +264,7 @@ in_terminal() { # INPUT ARGUMENT…
 @test "a stopped mirror leaves a copy that can be made independent" {
     start_mirror
     same_keys a b
-    run -0 at ba mirror stop
+    run -0 --separate-stderr at ba mirror stop
     assert_output "cluster $(id_of a) no longer has a partner"
     at a put only-a 1
     run -4 at a mirror start --to "$(site_urls b)"

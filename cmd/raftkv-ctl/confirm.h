@@ -1,0 +1,21 @@
+/* The warning and the question that precede a change which cannot be undone. */
+#ifndef RAFTKV_CMD_CTL_CONFIRM_H
+#define RAFTKV_CMD_CTL_CONFIRM_H
+
+#include <stdbool.h>
+
+#include "lib/base/err.h"
+
+/* Ends the sentence of a command's --help that names its irreversible forms. */
+#define CONFIRM_HELP                                                                               \
+    " cannot be undone.\nOn a terminal you are asked first, unless you give --yes.\n"
+
+extern bool confirm_yes; /* the option --yes */
+
+/* Prints the consequence on standard error, and asks if the command was typed at a terminal. Fails
+ * with ERR_USAGE unless the answer is yes. An immediate repetition is accepted silently. */
+int confirm(struct err *err, const char *consequence, ...) __attribute__((format(printf, 2, 3)));
+/* The same, but a script is asked too, and needs --yes if it has no terminal. */
+int confirm_always(struct err *err, const char *consequence);
+
+#endif
