@@ -216,7 +216,7 @@ paste_manual() { # ENTRY N WORD=TEXT…
 
 @test "two voters: the loop of raftkv-service(7) waits for a member that restarts, and then ends" {
     local loop
-    loop=$(sed -n 's/\\-/-/g; /^until raftkv-ctl doctor/,/done$/p' "$REPO/man/raftkv-service.7")
+    loop=$(sed -n 's/\\-/-/g; /until raftkv-ctl doctor/,/done)$/p' "$REPO/man/raftkv-service.7")
     upgraded() { # WHAT SLEEP DOES
         PATH=$RAFTKV_BIN:$PATH RAFTKV_ENDPOINTS=$(url_of node1) timeout "$E2E_WAIT_SECONDS" bash -ec "sleep() { $1; }; $loop"
     }

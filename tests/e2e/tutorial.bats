@@ -25,3 +25,15 @@ expected_status() { # FILE with the command
     run_page raftkv-tutorial.7 30
     [ ! -e tutorial ]
 }
+
+@test "a wait of the tutorial ends, and shows why a node has not started" {
+    local free
+    start_cluster 1
+    free_port free
+    cd "$BATS_TEST_TMPDIR"
+    split_page raftkv-tutorial.7 -e 's/SECONDS + 30/SECONDS/'
+    grep -lE '^(start|await|ready)\(\)' ./*.command | xargs cat >functions
+    PATH=$RAFTKV_BIN:$PATH run -1 timeout "$E2E_WAIT_SECONDS" \
+        bash -c ". ./functions; start n1 $(port_of node1); wait; ready 127.0.0.1:$free"
+    assert_output --regexp 'in use.*timed out'
+}
