@@ -1,24 +1,43 @@
 #!/usr/bin/env bash
-# Installs with apt-get what building and the demo need, and with `all` also what tests do: deps.sh [all]
+# Installs with apt-get what these goals of the Makefile need: deps.sh [GOAL…]
 # Touches neither network nor root when nothing is missing.
 set -eu
 
 packages=(
-    build-essential gcc make pkg-config binutils
+    gcc libc6-dev make pkg-config binutils
     libjansson-dev libssl-dev libnghttp2-dev libuv1-dev libcurl4-openssl-dev libsqlite3-dev
     libbsd-dev libxxhash-dev nettle-dev libisal-dev libjemalloc-dev libsystemd-dev zlib1g-dev libargon2-dev
-    curl jq
 )
-[ "${1:-}" != all ] || packages+=(
-    clang libclang-rt-dev bats bats-assert bats-support gojq perl sqlite3 wrk git util-linux
-    chromium chromium-driver python3-selenium eslint node-typescript
+for_demo=(curl jq)
+for_tests=(
+    "${for_demo[@]}" g++ patch bats bats-assert bats-support gojq perl sqlite3 git util-linux strace procps iproute2
+    chromium chromium-driver python3-selenium
     protobuf-compiler-grpc python3-grpcio python3-h11 openssl python3-protobuf nghttp2-client
     libmicrohttpd-dev # for the earlier releases that the upgrade tests build
     etcd-client python3-etcd3 python3-jsonschema
-    shellcheck cppcheck flake8 clang-format clang-tidy strace procps iproute2
     bash-completion zsh fish python3-pexpect systemd
-    lintian mmdebstrap buildah systemd-container python3-kubernetes python3-yaml
 )
+for_lint=(clang-format clang-tidy cppcheck shellcheck flake8 eslint node-typescript git patch man-db)
+for_fuzz=(clang libclang-rt-dev)
+for_bench=("${for_demo[@]}" wrk nghttp2-client python3 procps)
+for_package=(dpkg-dev lintian mmdebstrap buildah systemd-container python3-kubernetes python3-yaml)
+
+servers=
+for goal in "$@"; do
+    case $goal in
+    all | install* | uninstall | clean | help | units | tools | sim) ;;
+    demo) packages+=("${for_demo[@]}") ;;
+    unit) packages+=(perl) ;;
+    format) packages+=(clang-format) ;;
+    lint*) packages+=("${for_lint[@]}") ;;
+    fuzz) packages+=("${for_fuzz[@]}") ;;
+    bench) packages+=("${for_bench[@]}") ;;
+    test-all) packages+=("${for_lint[@]}" "${for_fuzz[@]}" "${for_package[@]}") ;&
+    bench-peers) packages+=("${for_bench[@]}") ;&
+    *) packages+=("${for_tests[@]}") servers=yes ;;
+    esac
+done
+mapfile -t packages < <(printf '%s\n' "${packages[@]}" | sort -u)
 
 root=()
 [ "$(id -u)" -eq 0 ] || root=(sudo)
@@ -37,6 +56,10 @@ unpack() { # DIRECTORY FILE_IN_IT PACKAGE…
     "${root[@]}" rm -r "$to/packages"
 }
 
+from_conda() { # DIRECTORY PACKAGE…
+    command -v micromamba >/dev/null && micromamba create -q -y -p "$1" -c conda-forge "${@:2}" >/dev/null
+}
+
 # Debian has a validator of OpenAPI 3.1 only since release 13. Elsewhere, the same version comes from conda-forge.
 fetch_openapi_validator() {
     local to
@@ -47,7 +70,7 @@ fetch_openapi_validator() {
         "${root[@]}" env DEBIAN_FRONTEND=noninteractive \
             apt-get install -q -y --no-install-recommends python3-openapi-spec-validator
     else
-        micromamba create -q -y -p "$to" -c conda-forge python=3.12 openapi-spec-validator=0.7.1 >/dev/null
+        from_conda "$to" python=3.12 openapi-spec-validator=0.7.1
     fi
 }
 
@@ -56,7 +79,7 @@ fetch_grpcurl() {
     local to
     to=$(cd "$(dirname "$0")/.." && pwd)/build/grpcurl
     [ -e "$to/bin/grpcurl" ] || command -v grpcurl >/dev/null ||
-        micromamba create -q -y -p "$to" -c conda-forge grpcurl=1.9.3 >/dev/null
+        from_conda "$to" grpcurl=1.9.3
 }
 
 fetch_servers() {
@@ -75,7 +98,7 @@ for package in "${packages[@]}"; do
 done
 if [ ${#missing[@]} -eq 0 ]; then
     echo "deps: all ${#packages[@]} packages are installed"
-    [ "${1:-}" != all ] || fetch_servers
+    [ -z "$servers" ] || fetch_servers
     exit 0
 fi
 
@@ -87,4 +110,4 @@ echo "deps: installing ${missing[*]}"
 "${root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get update -q
 "${root[@]}" env DEBIAN_FRONTEND=noninteractive \
     apt-get install -q -y --no-install-recommends "${missing[@]}"
-[ "${1:-}" != all ] || fetch_servers
+[ -z "$servers" ] || fetch_servers

@@ -1,58 +1,106 @@
 #!/usr/bin/env bash
-# Runs the parts of a test run one after the other (each is parallel in itself), all of them even
-# when one fails, and prints the time of each: parts.sh NAME COMMAND [NAME COMMAND]...
-# A NAME that ends in & runs beside the parts after it, on the time that they leave; it prints last.
-# With REPORT=FILE the table and the totals of prove go there too, with the commit.
+# Runs the parts of a test run one after the other, and ends with the time of each and the skipped tests:
+#
+#     parts.sh NAME COMMAND [NAME COMMAND]...
+#
+# A part that fails does not stop the others, unless it is "build". That part also runs whatever these variables say:
+#
+#     PARTS="unit e2e-*"   runs only the parts that match
+#     PASSED=DIRECTORY     records the parts that have passed; without PARTS, they do not run again until a source changes
+#     REPORT=FILE          writes the summary there too, with the commit
+#
+# A test that is skipped appends a line to the file $SKIPPED.
 set -u -o pipefail
 
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-names=() beside=() width=10
+trap 'exit 130' INT
+read -ra wanted <<<"${PARTS:-}"
+passed=${PASSED:-} report=${REPORT:-} outer_skipped=${SKIPPED:-/dev/null}
+unset PARTS PASSED REPORT # a part may have parts of its own
+names=() commands=() width=10 failed=0
 
-run() { # NAME COMMAND...: leaves its row of the table
-    local began=$SECONDS state=ok totals
+matches() { # NAME PATTERN…
+    local pattern
+    for pattern in "${@:2}"; do
+        # shellcheck disable=SC2053 # it is a pattern
+        [[ $1 != $pattern ]] || return 0
+    done
+    return 1
+}
+
+require_part() { # PATTERN
+    local name
+    for name in "${names[@]}"; do
+        ! matches "$name" "$1" || return 0
+    done
+    echo "there is no part $1; the parts are: ${names[*]}" >&2
+    exit 2
+}
+
+sources_digest() (
+    cd "$(dirname "$0")/.." && tests/files.sh | xargs -d '\n' sha256sum 2>&1 | sha256sum | cut -c1-16
+)
+
+row() { # NAME STATE SECONDS [REMARK]
+    printf '%-*s %-7s %4d s  %s\n' "$width" "$1" "$2" "$3" "${4:-}" >>"$dir/rows"
+}
+
+run() { # NAME COMMAND RECORD: a part that passes leaves its skipped tests in that file
+    local began=$SECONDS state=ok
     echo "=== $1"
-    "${@:2}" 2>&1 | tee "$dir/$1.output" || state=FAILED
-    totals=$(grep -E '^(Files=|Result:)' "$dir/$1.output" | sed 's/, *[0-9]* wallclock.*//' | paste -sd' ' -)
-    printf '%-7s %4d s  %s\n' $state $((SECONDS - began)) "$totals" >"$dir/$1.row"
+    rm -f "$3"
+    : >"$dir/new"
+    SKIPPED=$dir/new bash -c "$2" 2>&1 | tee "$dir/output" || state=FAILED
+    row "$1" $state $((SECONDS - began)) \
+        "$(grep -aE '^(Files=|Result:)' "$dir/output" | sed 's/, *[0-9]* wallclock.*//' | paste -sd' ' -)"
+    cat "$dir/new" >>"$dir/skipped"
+    [ $state = ok ] && cp "$dir/new" "$3"
+}
+
+summary() {
+    echo "=== skipped tests: $(wc -l <"$dir/skipped")"
+    cat "$dir/skipped"
+    echo "=== parts"
+    cat "$dir/rows"
 }
 
 while [ $# -ge 2 ]; do
-    name=${1%&}
-    names+=("$name")
-    [ ${#name} -le "$width" ] || width=${#name}
-    if [ "$name" = "$1" ]; then
-        run "$name" bash -c "$2"
-    else
-        beside+=("$dir/$name.shown")
-        run "$name" env --default-signal=INT,QUIT chrt --idle 0 bash -c "$2" >"$dir/$name.shown" &
-    fi
+    names+=("$1") commands+=("$2")
+    [ ${#1} -le "$width" ] || width=${#1}
     shift 2
 done
-wait
-cat /dev/null "${beside[@]}"
+for pattern in "${wanted[@]}"; do
+    require_part "$pattern"
+done
+records=$dir/passed
+[ -z "$passed" ] || records=$passed/$(sources_digest)
+mkdir -p "$records"
+touch "$dir/skipped"
 
-failed=0
-for name in "${names[@]}"; do
-    grep -q '^ok ' "$dir/$name.row" || failed=1
+for i in "${!names[@]}"; do
+    name=${names[i]}
+    record=$records/$name.$(cksum <<<"${commands[i]}" | cut -d' ' -f1)
+    if [ "$name" != build ] && [ ${#wanted[@]} = 0 ] && [ -e "$record" ]; then
+        row "$name" ok 0 'in an earlier run of the same sources'
+        cat "$record" >>"$dir/skipped"
+    elif matches "$name" build "${wanted[@]:-*}" && ! run "$name" "${commands[i]}" "$record"; then
+        failed=1
+        [ "$name" != build ] || break
+    fi
 done
 
-table() {
-    for name in "${names[@]}"; do
-        printf '%-*s %s\n' "$width" "$name" "$(<"$dir/$name.row")"
-    done
-    printf '%-*s %-7s %4d s\n' "$width" total "$([ $failed = 0 ] && echo ok || echo FAILED)" $SECONDS
-}
-
-echo "=== parts"
-table
-if [ -n "${REPORT:-}" ]; then
-    mkdir -p "$(dirname "$REPORT")"
+row total "$([ $failed = 0 ] && echo ok || echo FAILED)" $SECONDS
+sort -uo "$dir/skipped" "$dir/skipped"
+cat "$dir/skipped" >>"$outer_skipped"
+summary
+if [ -n "$report" ]; then
+    mkdir -p "$(dirname "$report")"
     {
         echo "commit $(git rev-parse HEAD 2>/dev/null || echo unknown)$(
             [ -z "$(git status --porcelain 2>/dev/null)" ] || echo ' with local changes')"
         echo "date   $(date -u +%Y-%m-%dT%H:%M:%SZ)"
-        table
-    } >"$REPORT"
+        summary
+    } >"$report"
 fi
 exit $failed

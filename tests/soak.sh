@@ -17,9 +17,9 @@ passed=0 tests=0 failed=()
 began=$SECONDS
 for ((round = 0; round < rounds; round++)); do
     seed=$((first + round))
-    if RAFTKV_SEED=$seed prove -j"$jobs" -e '' "$@" >"$log" 2>&1 &&
+    if RAFTKV_SEED=$seed prove -j"$jobs" -e tests/tap.sh "$@" >"$log" 2>&1 &&
         { [ ${#files[@]} -eq 0 ] ||
-            RAFTKV_SEED=$seed prove -j"$jobs" --failures --comments -e 'bats --tap --filter-tags !long' "${files[@]}" >>"$log" 2>&1; }; then
+            RAFTKV_SEED=$seed prove -j"$jobs" --failures --comments -e 'tests/tap.sh bats --tap --filter-tags !long' "${files[@]}" >>"$log" 2>&1; }; then
         passed=$((passed + 1))
     else
         failed+=("$seed")

@@ -6,7 +6,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 if [ "$(id -u)" -ne 0 ]; then
-    echo "package: SKIPPED: throw-away machines need root"
+    echo "package.sh: all its tests (throw-away machines need root)" | tee -a "${SKIPPED:-/dev/null}"
     exit 0
 fi
 ROOM=$(realpath -m "${1:-build}/package")
@@ -42,7 +42,7 @@ mkdir -p "$ROOM"
 rm -rf "$ROOM"/{storage,run,source,image,raftkv_*,libraftkv*}
 echo "package: building, see $ROOM/log"
 build >"$ROOM/log"
-git ls-files -co --exclude-standard | tar -cf - -T - | tar -xf - -C "$ROOM" --one-top-level=source
+tests/files.sh | tar -cf - -T - | tar -xf - -C "$ROOM" --one-top-level=source
 (cd "$ROOM" && dpkg-source -b source)
 lintian --allow-root --fail-on error,warning --display-info "$ROOM"/raftkv_*.{deb,dsc} "$ROOM"/libraftkv*.deb
 

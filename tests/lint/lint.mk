@@ -1,15 +1,16 @@
 # The gates. Compiler checks keep a stamp per file in $(BUILD)/lint, so that only what changed is
 # looked at again.
 lint_out := $(BUILD)/lint
-lint_cflags = -std=c11 $(DEFINES) -DRAFTKV_TEST_VFS $(WARNINGS) $(PKG_CFLAGS)
+lint_cflags = -std=c11 $(DEFINES) -DRAFTKV_TEST_VFS $(WARNINGS) -Werror $(PKG_CFLAGS)
 
 .PHONY: lint lint-layers lint-pure lint-words lint-format lint-shell lint-cppcheck \
 	lint-tidy lint-conformance lint-man lint-museum lint-scripts lint-python lint-rules lint-analysers \
-	lint-changed lint-tidy-changed
-lint: lint-rules lint-analysers lint-tidy
+	lint-all lint-tidy-changed
+lint:
+	+@$(submake) -k lint-analysers lint-rules lint-tidy-changed
+lint-all:
+	+@$(submake) -k lint-analysers lint-rules lint-tidy
 lint-rules: lint-layers lint-pure lint-words lint-format lint-conformance lint-man lint-museum
-# These take long, and neither build nor run anything: `make test` has them beside the tests.
-lint-changed: lint-analysers lint-tidy-changed
 lint-analysers: lint-shell lint-scripts lint-python lint-cppcheck
 
 lint-layers:
@@ -59,9 +60,9 @@ lint-tidy: $(sources:%.c=$(lint_out)/tidy/%.ok)
 $(lint_out)/tidy/%.ok: %.c .clang-tidy $(OUT)/flags
 	$(call tidy)
 
-# The path analysis of all files takes a quarter of an hour on two cores. `make test` therefore repeats it only
+# The path analysis of all files takes a quarter of an hour on two cores. `make lint` therefore repeats it only
 # for the files that differ from the commit below, at which all of them passed it, and gives the others
-# the remaining checks. After `make lint` has passed on a later commit, name that one here.
+# the remaining checks. After `make lint-all` has passed on a later commit, name that one here.
 analysed_commit := 5a0cd1b8
 unchanged := $(filter $(shell tests/lint/unchanged.sh $(analysed_commit)),$(sources))
 lint-tidy-changed: $(patsubst %.c,$(lint_out)/tidy/%.ok,$(filter-out $(unchanged),$(sources))) \

@@ -6,7 +6,7 @@ cd "$(dirname "$0")/../.." || exit 70
 
 later='\b(TO''DO|FIX''ME|XX''X)\b'
 places='(^|[^A-Za-z0-9_.$}/-])/(work|root|home)/|/tmp/rk|\.\./shar''ed(?!/histories(?![\w-]))'
-files=$(git ls-files -co --exclude-standard 2>/dev/null || find . -type f -not -path './build/*')
+files=$(tests/files.sh)
 failed=0
 while IFS= read -r file; do
     [ -f "$file" ] || continue

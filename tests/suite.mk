@@ -1,0 +1,128 @@
+# The test suites. A suite is a list of parts, and the variable part_NAME has the command of each.
+#
+# RAFTKV_BIN holds the programs under test, RAFTKV_TEST_BIN the same with the test VFS and sanitizers, and
+# RAFTKV_TEST_TOOLS the helper programs of tests/tools.
+.PHONY: test test-all unit e2e steady soak sim asan ubsan tsan cov
+
+export ASAN_OPTIONS ?= abort_on_error=1:detect_leaks=1:detect_stack_use_after_return=1
+export UBSAN_OPTIONS ?= print_stacktrace=1:abort_on_error=1
+export TSAN_OPTIONS ?= halt_on_error=1:second_deadlock_stack=1
+# What hangs fails alone, by name, and not the whole run.
+TEST_SECONDS ?= 600
+UNIT_SECONDS ?= 300
+export BATS_TEST_TIMEOUT := $(TEST_SECONDS)
+# A node's test waits half of its time.
+E2E_JOBS ?= $(shell expr $(JOBS) + 2)
+N ?= 10
+SIM_TIME ?= 60s
+
+# --- the files. SUBJECT="shard lease" leaves those that have one of these words in their names.
+SUBJECT ?=
+of_subject = $(if $(SUBJECT),$(strip $(foreach file,$(1),\
+	$(if $(strip $(foreach word,$(SUBJECT),$(findstring $(word),$(notdir $(file))))),$(file)))),$(1))
+# Those that take longest first, so that nobody waits for one alone in the end.
+e2e_first := $(wildcard $(patsubst %,tests/e2e/%.bats,faults disk snapshots members cluster backup space check_run \
+	etcd_accept examples api_limits bench check_replicas check_data live bad_http forward ctl trouble upgrade))
+e2e_files := $(call of_subject,$(e2e_first) $(filter-out $(e2e_first),$(sort $(wildcard tests/e2e/*.bats))))
+unit_files := $(call of_subject,$(unit_sources))
+unit_programs = $(unit_files:%.c=$(BUILD)/$(1)/%)
+
+# --- running them
+again = $(MAKE) --no-print-directory
+checker = $(BUILD)/bin/raftkv-check
+programs_in = RAFTKV_BIN=$(abspath $(1)/bin) RAFTKV_TEST_BIN=$(abspath $(2)/bin) \
+	RAFTKV_TEST_TOOLS=$(abspath $(2)/tests/tools)
+usual_programs = $(call programs_in,$(BUILD),$(BUILD)/san)
+run_units = prove --timer -j$(JOBS) -e "tests/tap.sh timeout -k 10 $(UNIT_SECONDS)" $(abspath $(call unit_programs,$(1)))
+# The arguments are the settings of programs_in, the tags, and the number of files at a time.
+run_e2e = TMPDIR=$$(tests/e2e/scratch.sh) $(1) prove --timer -j$(3) --failures --comments \
+	-e "tests/tap.sh bats --tap --filter-tags $(2)" $(e2e_files)
+run_parts = PARTS='$(PARTS)' tests/parts.sh $(foreach part,$(1),$(part) '$(part_$(part))')
+
+part_build = $(if $(e2e_files),$(submake) all &&) $(submake) VARIANT=san $(if $(e2e_files),all tools) \
+	$(if $(SUBJECT),$(call unit_programs,san),units)
+part_unit = $(call run_units,san)
+part_e2e = $(call run_e2e,$(usual_programs),!long,$(E2E_JOBS))
+
+unit:
+	+@$(submake) VARIANT=san $(call unit_programs,san)
+	@$(part_unit)
+e2e:
+	+@$(submake) all && $(submake) VARIANT=san all tools
+	@$(part_e2e)
+
+# --- make test
+part_races = $(submake) VARIANT=tsan $(BUILD)/tsan/races && $(BUILD)/tsan/races 3 >/dev/null
+part_sim = $(checker) sim --seeds 1..500 --jobs $(JOBS)
+part_explore = tests/sim/explore.sh 100000 $(checker) --jobs $(JOBS)
+part_mirror = $(checker) mirror --seeds 1..100 && $(checker) mirror --search
+part_shards = $(checker) shards --seeds 1..100 && $(checker) shards --search
+
+test_parts := $(if $(unit_files),unit) $(call of_subject,races sim explore mirror shards) $(if $(e2e_files),e2e)
+test:
+	$(if $(unit_files)$(e2e_files),,$(error no test has "$(SUBJECT)" in the name of its file))
+	+@$(call run_parts,build $(test_parts))
+
+# --- make test-all. Each part needs only the part "build" before it.
+part_clang = $(submake) BUILD=$(BUILD)/clang CC=clang all units tools && \
+	tests/sim/same.sh 20 $(checker) $(BUILD)/clang/bin/raftkv-check
+part_flags = tests/compat/flags.sh $(BUILD)/flags-test $(JOBS)
+part_lint = $(submake) lint-all
+part_points = RAFTKV_POINTS=10000 $(BUILD)/san/tests/unit/store_points
+part_sim-long = $(checker) sim --seeds 1..10000 --coverage --jobs $(JOBS)
+part_explore-long = tests/sim/explore.sh 10000000 $(checker) --jobs $(JOBS)
+part_mirror-long = $(checker) mirror --seeds 1..5000 --coverage && $(BUILD)/san/bin/raftkv-check mirror
+part_hand-over = $(checker) mirror --search --writes 2 --switches 3
+part_shards-long = $(checker) shards --seeds 1..2000 --coverage && $(BUILD)/san/bin/raftkv-check shards
+part_moves = $(checker) shards --search --moves 2 --writes 0 --thaws 0 --cancels 0
+part_histories = RAFTKV_HISTORIES=1000000 $(BUILD)/san/tests/unit/history_model
+part_odd = RAFTKV_HISTORIES=100000 $(BUILD)/san/tests/unit/history_odd
+part_long = $(call run_e2e,$(usual_programs),long,1)
+part_kills = RAFTKV_POINTS=10000 $(usual_programs) bats -f every.step tests/e2e/backup.bats
+part_memory = RAFTKV_BIN=$(BUILD)/bin tests/measure/catch_up.sh
+part_join = $(submake) tools && RAFTKV_BIN=$(BUILD)/bin SIZE=4000000000 tests/measure/join.sh 1
+part_run = tests/run/faults.sh $(checker) 8s 1
+part_owners = $(checker) run --moves 300 --switches 100
+part_etcd = $(usual_programs) tests/etcd/all.sh
+part_debian13 = tests/compat/debian13.sh $(BUILD)
+part_package = tests/deploy/package.sh $(BUILD)
+thread_counts := 0 1 3
+museum_shares := 1 2 3 4
+sanitizers := asan ubsan tsan
+soak_rounds := $(shell seq $(N))
+$(foreach n,$(thread_counts),$(eval part_e2e-$(n) = E2E_IO_THREADS=$(n) $$(part_e2e)))
+$(foreach n,$(museum_shares),$(eval part_museum-$(n) = \
+	$$(again) museum BUGS="$$$$(basename -s .patch tests/museum/*.patch | sed -n $(n)~$(words $(museum_shares))p | xargs)"))
+$(foreach goal,$(sanitizers),$(eval part_$(goal) = $$(again) $(goal)))
+$(foreach n,$(soak_rounds),$(eval part_soak-$(n) = $$(again) soak N=1))
+
+test-all: export E2E_FULL_LOAD = 1
+test-all: export TMPDIR ?= /tmp
+test-all: export WERROR = 1
+test-all:
+	+@PASSED=$(BUILD)/passed $(call run_parts,build clang flags lint unit points sim-long explore-long mirror-long \
+		hand-over shards-long moves histories odd $(thread_counts:%=e2e-%) long kills memory join run owners etcd \
+		$(museum_shares:%=museum-%) debian13 package $(sanitizers) $(soak_rounds:%=soak-%))
+
+# --- the other ways to run them
+sim:
+	+@$(submake) all $(simulator)
+	@$(simulator) sim --time $(SIM_TIME) --jobs $(JOBS)
+
+# These builds are slow.
+asan ubsan tsan cov: export E2E_WAIT_SECONDS = 90
+asan ubsan tsan cov:
+	+@REPORT=$(BUILD)/reports/$@.txt PARTS= tests/parts.sh \
+		build '$(submake) VARIANT=$@ all units tools' \
+		unit '$(call run_units,$@)' \
+		e2e '$(call run_e2e,$(call programs_in,$(BUILD)/$@,$(BUILD)/$@),!long,$(E2E_JOBS))'
+	@test $@ != cov || tests/cov.sh $(BUILD)/cov | tee -a $(BUILD)/reports/cov.txt
+
+soak:
+	+@$(part_build)
+	@$(usual_programs) JOBS=$(JOBS) E2E_FILES='$(e2e_files)' \
+		tests/soak.sh $(N) $(BUILD)/reports/soak.txt $(abspath $(call unit_programs,san))
+
+steady:
+	+@$(submake) all && $(submake) VARIANT=san all tools
+	@PARTS= tests/loaded.sh $(BUILD) tests/parts.sh $(foreach n,$(shell seq $(or $(ROUNDS),5)),round-$(n) '$(part_e2e)')
