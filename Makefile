@@ -233,6 +233,7 @@ help:
 	@echo 'make sim          the simulator for SIM_TIME=60s, in a profile-guided build of its own'
 	@echo 'make bench        raftkv-bench on one node and three, BENCH_TIME=10s each; figures in $(BUILD)/bench'
 	@echo 'make bench-peers  RaftKV, etcd and Redis in turn (ROUNDS=3), as the page $(BUILD)/bench/peers.html; skipped without them'
+	@echo 'make bench-bounds the durations of failovers, refusals and the demo against their bounds; needs an idle machine'
 	@echo 'make soak N=10    rounds of the tests with new seeds'
 	@echo 'make fuzz         libFuzzer, FUZZ_SECONDS=10 each'
 	@echo 'make museum       known bugs put back one by one, and caught; BUGS="18 54" for some'

@@ -2,7 +2,7 @@
 #
 # RAFTKV_BIN holds the programs under test, RAFTKV_TEST_BIN the same with the test VFS and sanitizers, and
 # RAFTKV_TEST_TOOLS the helper programs of tests/tools.
-.PHONY: test test-all unit e2e steady soak sim asan ubsan tsan cov
+.PHONY: test test-all unit e2e steady bench-bounds soak sim asan ubsan tsan cov
 
 export ASAN_OPTIONS ?= abort_on_error=1:detect_leaks=1:detect_stack_use_after_return=1
 export UBSAN_OPTIONS ?= print_stacktrace=1:abort_on_error=1
@@ -126,3 +126,10 @@ soak:
 steady:
 	+@$(submake) all && $(submake) VARIANT=san all tools
 	@PARTS= tests/loaded.sh $(BUILD) tests/parts.sh $(foreach n,$(shell seq $(or $(ROUNDS),5)),round-$(n) '$(part_e2e)')
+
+bench-bounds: export TIMINGS = $(abspath $(BUILD))/bench/bounds.txt
+bench-bounds:
+	+@$(submake) all && $(submake) VARIANT=san all tools
+	@mkdir -p $(dir $(TIMINGS)) && : >$(TIMINGS)
+	@$(usual_programs) bats --filter-tags timed $$(grep -l 'test_tags=.*timed' $(e2e_files)); \
+		status=$$?; cat $(TIMINGS); exit $$status

@@ -219,7 +219,7 @@ is_absent() { # NODE KEY
 }
 
 # Otherwise the follower would find the lock free only when it next keeps its place, after 1.7 s.
-# bats test_tags=long
+# bats test_tags=long,timed
 @test "a follower learns of its waiter's turn without a heartbeat" {
     unset E2E_DIR
     three_nodes --election-timeout 30s --heartbeat-interval 10s
@@ -229,7 +229,7 @@ is_absent() { # NODE KEY
         waiter next "$FOLLOWER" quick 1
         began=$(now_ms)
         hand_over quick next
-        [ $(($(now_ms) - began)) -lt 500 ]
+        timed $(($(now_ms) - began)) 500
     }
     passes_at_once || passes_at_once || passes_at_once
 }

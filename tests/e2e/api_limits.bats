@@ -57,6 +57,7 @@ stallable_leader() { # FLAG…
     find_roles
 }
 
+# bats test_tags=timed
 @test "more than may be pending: 429 with Retry-After, from leader and follower" {
     local value=$BATS_TEST_TMPDIR/value began i node third
     # Long enough that the leader does not step down meanwhile.
@@ -67,7 +68,7 @@ stallable_leader() { # FLAG…
     began=$(now_ms)
     http PUT "$FOLLOWER" '/kv/late?timeout=300ms' --data-binary x -H 'If-None-Match: *' # which asks the state
     refused 504 timeout unknown
-    [ $(($(now_ms) - began)) -lt 2500 ]
+    timed $(($(now_ms) - began)) 2500
     [[ $(the .error.message) != *'did not answer'* ]]
     # 128 MiB may wait; the others need not write them meanwhile.
     pause_node "$third"
@@ -105,6 +106,7 @@ stallable_leader() { # FLAG…
 
 # ---- a leader that does not answer, or is gone
 
+# bats test_tags=timed
 @test "a leader that does not answer: 504 unknown in time; one that is gone: not applied" {
     local began
     start_cluster 3 --election-timeout 30s
@@ -114,13 +116,13 @@ stallable_leader() { # FLAG…
     http PUT "$FOLLOWER" '/kv/a?timeout=300ms' --data-binary x
     refused 504 timeout unknown
     holds '.error.retryable == false'
-    [ $(($(now_ms) - began)) -lt 2500 ]
+    timed $(($(now_ms) - began)) 2500
     # Operators get what the follower knows, and soon.
     began=$(now_ms)
     http GET "$FOLLOWER" /status
     replied 200
     holds '.members | length == 3'
-    [ $(($(now_ms) - began)) -lt 5000 ]
+    timed $(($(now_ms) - began)) 5000
     kill_node "$LEADER"
     http PUT "$FOLLOWER" '/kv/a?timeout=300ms' --data-binary x
     refused 503 no_leader not_applied
@@ -144,6 +146,7 @@ stallable_leader() { # FLAG…
     holds '.members | length == 3'
 }
 
+# bats test_tags=timed
 @test "the timeout of a change is for all of it: for asking the newcomer, too" {
     local began name json
     start_cluster 3 --election-timeout 30s
@@ -159,7 +162,7 @@ stallable_leader() { # FLAG…
     sleep 2
     resume_node node4
     wait "${clients[0]}"
-    [ $(($(now_ms) - began)) -lt 9500 ]
+    timed $(($(now_ms) - began)) 9500
     http_body=$(head -n 1 "$BATS_TEST_TMPDIR/held.0")
     http_status=$(tail -n 1 "$BATS_TEST_TMPDIR/held.0")
     refused 504 timeout unknown

@@ -90,6 +90,7 @@ readyz_says() { # NODE TEXT
 
 # ---- kill -9
 
+# bats test_tags=timed
 @test "kill -9 of the leader: another one serves, nothing acknowledged is lost" {
     local old
     start_cluster 3
@@ -99,7 +100,7 @@ readyz_says() { # NODE TEXT
     kill_node "$old"
     await_acks 200
     end_load
-    [ "$gap_ms" -lt 5000 ]
+    timed "$gap_ms" 5000
     [ "$(leader)" != "$old" ]
     verify_load
     restart_node "$old"
@@ -108,6 +109,7 @@ readyz_says() { # NODE TEXT
     same_everywhere
 }
 
+# bats test_tags=timed
 @test "kill -9 of a follower: the others go on; it catches up" {
     local victim
     start_cluster 3
@@ -119,7 +121,7 @@ readyz_says() { # NODE TEXT
     restart_node "$victim"
     await_acks 200
     end_load
-    [ "$gap_ms" -lt 3000 ]
+    timed "$gap_ms" 3000
     wait_ready
     verify_load "$victim"
     same_everywhere
@@ -329,6 +331,7 @@ readyz_says() { # NODE TEXT
 
 # ---- stops and restarts
 
+# bats test_tags=timed
 @test "a graceful stop hands leadership over and ends with exit 0" {
     local old term
     start_cluster 3
@@ -340,7 +343,7 @@ readyz_says() { # NODE TEXT
     assert_success
     await_acks 200
     end_load
-    [ "$gap_ms" -lt 1500 ]
+    timed "$gap_ms" 1500
     [[ $load_line == *failed=0* ]]
     [ "$(term_of "$(leader)")" -eq $((term + 1)) ]
     verify_load
@@ -378,7 +381,7 @@ readyz_says() { # NODE TEXT
         wait_ready
         put node1 "$signal" x
         signal_node node1 "$signal"
-        run wait_exit node1 10
+        run wait_exit node1
         assert_success
         restart_node node1
     done

@@ -13,6 +13,7 @@ setup() {
 
 # ---- stalled
 
+# bats test_tags=timed
 @test "the leader's disk stalls: another one leads within three election timeouts" {
     local old began
     three_disks
@@ -22,7 +23,7 @@ setup() {
     disk "$old" 'raft.db sync stall'
     began=$(now_ms)
     wait_until "$E2E_WAIT_SECONDS" other_leads "$old"
-    [ $(($(now_ms) - began)) -lt 3500 ]
+    timed $(($(now_ms) - began)) 3500
     await_acks 50
     http GET "$old" '/readyz?verbose'
     replied 503
@@ -40,6 +41,7 @@ setup() {
     same_everywhere
 }
 
+# bats test_tags=timed
 @test "a follower's disk stalls: the others go on" {
     local victim
     three_disks
@@ -51,7 +53,7 @@ setup() {
     disk "$victim"
     await_acks 50
     end_load
-    [ "$gap_ms" -lt 3000 ]
+    timed "$gap_ms" 3000
     wait_ready
     verify_load "$victim"
     same_everywhere
@@ -82,6 +84,7 @@ setup() {
     replied 200
 }
 
+# bats test_tags=timed
 @test "reads that the disk does not answer end at their time-outs" {
     local began
     one_disk --read-cache 0
@@ -89,14 +92,14 @@ setup() {
     http PUT node1 /kv/large --data-binary @"$BATS_TEST_TMPDIR/value"
     replied 200
     signal_node node1 TERM
-    wait_exit node1 10
+    wait_exit node1
     on_disk restart_node node1 --read-cache 0 # nothing of it is in memory
     wait_ready
     disk node1 'kv read stall'
     began=$(now_ms)
     http GET node1 '/kv/large?timeout=1s'
     refused 504 timeout
-    [ $(($(now_ms) - began)) -lt 4500 ] # it never would
+    timed $(($(now_ms) - began)) 4500
     http GET node1 '/kv?prefix=large&timeout=500ms&consistency=stale'
     refused 504 timeout
     http GET node1 '/readyz?verbose'
@@ -111,7 +114,7 @@ setup() {
 
     # A stop answers whoever still waits.
     signal_node node1 TERM
-    wait_exit node1 10
+    wait_exit node1
     on_disk restart_node node1 --read-cache 0
     wait_ready
     disk node1 'kv read stall'
@@ -504,7 +507,7 @@ disturb_ballast() { # NODE HOW: as strace injects it
     await_acks 50
     old=$(leader)
     disk "$old" 'raft.db sync error'
-    run wait_exit "$old" 10
+    run wait_exit "$old"
     [ "$status" -eq 70 ]
     await_acks 50
     disk "$old"
@@ -523,7 +526,7 @@ disturb_ballast() { # NODE HOW: as strace injects it
     for what in sync write; do
         await_acks 100
         disk node1 "raft.db $what error after=20 count=1"
-        run wait_exit node1 10
+        run wait_exit node1
         [ "$status" -eq 70 ]
         disk node1
         on_disk restart_node node1

@@ -120,12 +120,12 @@ has_keys() { # KEY RANGE_END COUNT
 @test "a body may create several watches, and each response is one line in one chunk" {
     follow raw watch '{"create_request":{"key":"dw=="}}
         {"createRequest":{"key":"dw==","watchId":9,"filters":["NOPUT"]}}' --raw
-    wait_until 10 shows raw '"watch_id":"9","created":true'
+    wait_until "$E2E_WAIT_SECONDS" shows raw '"watch_id":"9","created":true'
     printf '{"key":"dw==","value":"%s"}' "$(head -c 300000 /dev/zero | base64 -w0)" >body
     call kv/put @body
     call kv/put @body
     call kv/deleterange '{"key":"dw=="}'
-    wait_until 10 shows raw '"watch_id":"9","events":\[{"type":"DELETE"'
+    wait_until "$E2E_WAIT_SECONDS" shows raw '"watch_id":"9","events":\[{"type":"DELETE"'
     local size line count=0
     while read -r size && read -r line && read -r _; do
         assert_equal "$((16#${size%$'\r'}))" "$((${#line} + 1))"
@@ -165,9 +165,9 @@ has_keys() { # KEY RANGE_END COUNT
     call lock/lock '{"name":"bA==","lease":11}'
     expect 200 '"key":"bC9i"'
     follow waiter lock/lock '{"name":"bA==","lease":12}'
-    wait_until 10 has_keys bC8= bDA= 2
+    wait_until "$E2E_WAIT_SECONDS" has_keys bC8= bDA= 2
     kill "${clients[0]}"
-    wait_until 10 has_keys bC8= bDA= 1
+    wait_until "$E2E_WAIT_SECONDS" has_keys bC8= bDA= 1
 }
 
 @test "the probes answer, and a stopping node tells its streams and waiters why they end" {
@@ -182,12 +182,12 @@ has_keys() { # KEY RANGE_END COUNT
     call lock/lock '{"name":"bQ==","lease":13}'
     follow waiter lock/lock '{"name":"bQ==","lease":14}' -w '%{http_code}'
     follow stream watch '{"create_request":{"key":"eg=="}}' -w 'exit %{exitcode}'
-    wait_until 10 has_keys bS8= bTA= 2
-    wait_until 10 shows stream created
+    wait_until "$E2E_WAIT_SECONDS" has_keys bS8= bTA= 2
+    wait_until "$E2E_WAIT_SECONDS" shows stream created
     stop_node node1
-    wait_until 10 shows stream 'exit 0'
+    wait_until "$E2E_WAIT_SECONDS" shows stream 'exit 0'
     shows stream '^{"error":{"grpc_code":14,"http_code":503,.*"code":14,"message":".*\(stopped\|shutting down\)"}}$'
-    wait_until 10 shows waiter '"code":14.*}503'
+    wait_until "$E2E_WAIT_SECONDS" shows waiter '"code":14.*}503'
     restart_node node1
     wait_ready node1
 }
@@ -197,7 +197,7 @@ has_keys() { # KEY RANGE_END COUNT
     prepare_node alone
     start_etcd_node alone --cluster "alone=$(url_of alone),absent=$(url_of absent)"
     url=$(etcd_url_of alone)
-    wait_until 10 http GET "$url" /livez 2>/dev/null
+    wait_until "$E2E_WAIT_SECONDS" http GET "$url" /livez 2>/dev/null
     expect 200 '^ok$'
     http GET "$url" /health
     expect 503 '^[{]"health":"false","reason":".+"[}]$'
@@ -216,7 +216,7 @@ has_keys() { # KEY RANGE_END COUNT
     start_etcd_node secure --tls-cert secure.crt --tls-key secure.key --tls-ca ca.crt --tls-client-ca ca.crt \
         --open-health
     url=$(etcd_url_of secure)
-    wait_until 10 http POST "$url" /v3/kv/range -d '{"key":"YQ=="}' 2>/dev/null
+    wait_until "$E2E_WAIT_SECONDS" http POST "$url" /v3/kv/range -d '{"key":"YQ=="}' 2>/dev/null
     expect 400 'use https://'
     # curl offers HTTP/2 as well.
     local get=(curl -sS --max-time 60 --cacert ca.crt -w ' %{http_code}') base=${url/http/https}

@@ -159,10 +159,10 @@ etcd_port_closed() { ! port_taken "$(etcd_port_of "$1")"; }
     start_etcd_cluster 3
     gone=$(leader)
     ctl member remove "$gone"
-    wait_until 10 etcd_port_closed "$gone"
+    wait_until "$E2E_WAIT_SECONDS" etcd_port_closed "$gone"
     for ((i = 0; i < 10; i++)); do etcd_ctl put key "$i"; done
     stop_node "$gone"
     restart_node "$gone"
-    wait_until 10 http GET "$(url_of "$gone")" /status
-    wait_until 10 etcd_port_closed "$gone"
+    wait_until "$E2E_WAIT_SECONDS" http GET "$(url_of "$gone")" /status
+    wait_until "$E2E_WAIT_SECONDS" etcd_port_closed "$gone"
 }

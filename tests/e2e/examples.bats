@@ -154,6 +154,7 @@ has_line() { # FILE TEXT
     grep -qx raftkv-cluster/ "$REPO/.gitignore"
 }
 
+# bats test_tags=timed
 @test "demo: runs in under a minute and leaves nothing behind" {
     mkdir tmp
     SECONDS=0
@@ -164,7 +165,7 @@ has_line() { # FILE TEXT
     assert_line --partial 'the lock has survived'
     assert_line --partial 'reported each change exactly once'
     assert_line --partial 'done, and cleaned up'
-    [ "$SECONDS" -lt 60 ]
+    timed $((SECONDS * 1000)) 60000
     assert_equal "$(ls -A tmp)" ''
 }
 

@@ -394,6 +394,7 @@ END
 
 # ---- disks
 
+# bats test_tags=timed
 @test "fsync-delay of the leader: a plain put takes the disks of the others, a conditional one its own" {
     local lead i
     three_nodes
@@ -405,7 +406,7 @@ END
         put "$lead" plain x
         [ "$http_ms" -ge 150 ] || break
     done
-    [ "$http_ms" -lt 150 ]
+    timed "$http_ms" 150
     http PUT "$lead" /kv/new --data-binary x -H 'If-None-Match: *'
     replied 200
     [ "$http_ms" -ge 150 ]
@@ -455,7 +456,7 @@ END
     old=$(leader)
     # The next sync can fail before the reply is sent; the exit status shows that the fault was set.
     run fault "$old" '{"kind":"fsync-error","file":"raft.db"}'
-    run wait_exit "$old" 10
+    run wait_exit "$old"
     [ "$status" -eq 70 ]
     log_has "$old" 'error fatal'
     await_acks 50

@@ -27,6 +27,7 @@
 #   wait_ready [NAME…]            until /readyz says 200 on each (default: all that run)
 #   wait_leader [NAME…]           until one of them leads and serves; prints its name
 #   wait_until SECONDS COMMAND…   until the command holds; fails, and says so, at the end
+#   timed MS BOUND_MS             a duration for `make bench-bounds`; give the test the tag "timed"
 #   leader, leader_url            of the running nodes: the one that leads (highest term)
 #   followers                     names of the other running nodes, one a line
 #   running_nodes, node_runs NAME
@@ -136,6 +137,13 @@ wait_until() {
         read -rt "0.$((pause_ms / 100))$((pause_ms / 10 % 10))" _ <>"$_silent" || true # sleep, without a process
         pause_ms=$((pause_ms < 80 ? 2 * pause_ms : 150))
     done
+}
+
+# A busy machine can miss any bound on time, so it is checked only where $TIMINGS names a file for the figures.
+timed() {
+    [ -n "${TIMINGS:-}" ] || return 0
+    printf '%6d ms of %6d  %s\n' "$1" "$2" "$BATS_TEST_DESCRIPTION" >>"$TIMINGS"
+    [ "$1" -lt "$2" ] || fail_with "it took $1 ms, and the bound is $2"
 }
 
 # ---- ports: below the range of ephemeral ones, reserved for the life of this bats run

@@ -52,14 +52,14 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
 @test "one call tells of all members, also of those that hang or are gone" {
     NODE_PROGRAM=$RAFTKV_TEST_BIN/raftkv-node start_cluster 3
     put node1 'a%FF' value
-    wait_until 30 surveyed node1 '[.members[].view.entries[] | select(.key_base64 == "Yf8=")] | length == 3'
+    wait_until "$E2E_WAIT_SECONDS" surveyed node1 '[.members[].view.entries[] | select(.key_base64 == "Yf8=")] | length == 3'
     put node1 "$(printf '%%E2%%82%%AC%.0s' {1..14})" value
-    wait_until 30 surveyed node1 'any(.members[].view.entries[]?; .key == "€" * 13 and .key_bytes == 42)'
+    wait_until "$E2E_WAIT_SECONDS" surveyed node1 'any(.members[].view.entries[]?; .key == "€" * 13 and .key_bytes == 42)'
     http GET node1 /debug/cluster/trace
     holds 'any(.members[].view.decisions[]?; .kind == "STARTS")'
     pause_node node2
     kill_node node3
-    wait_until 30 surveyed node1 '[.members[] | select(.view == null and .error != null).name] | sort == ["node2", "node3"]'
+    wait_until "$E2E_WAIT_SECONDS" surveyed node1 '[.members[] | select(.view == null and .error != null).name] | sort == ["node2", "node3"]'
     stop_node node1 # while it waits for node2
 }
 
@@ -69,11 +69,11 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     http GET node1 /debug/cluster
     mapfile -t names < <(jq -r '.members[].name' <<<"$http_body")
     ctl leader transfer "${names[2]}"
-    wait_until 30 surveyed "${names[2]}" 'all(.members[]; .view.leader == $name)' --arg name "${names[2]}"
+    wait_until "$E2E_WAIT_SECONDS" surveyed "${names[2]}" 'all(.members[]; .view.leader == $name)' --arg name "${names[2]}"
     pause_node "${names[0]}"
-    wait_until 30 surveyed "${names[2]}" '.members[0].answered_us < .members[1].asked_us' # a question is out
+    wait_until "$E2E_WAIT_SECONDS" surveyed "${names[2]}" '.members[0].answered_us < .members[1].asked_us' # a question is out
     http DELETE "${names[2]}" "/members/${names[0]}"
-    wait_until 30 surveyed "${names[2]}" '.members | length == 2'
+    wait_until "$E2E_WAIT_SECONDS" surveyed "${names[2]}" '.members | length == 2'
     holds '.members[0].error != "no answer yet"'
     kill_node "${names[0]}"
 }
@@ -135,9 +135,9 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
         find_roles
         post "$FOLLOWER" "/debug/members/$LEADER/faults" "{\"kind\":\"$kind\"}"
         replied 200
-        wait_until 30 other_leads "$LEADER"
+        wait_until "$E2E_WAIT_SECONDS" other_leads "$LEADER"
         await_acks 50
-        wait_until 30 surveyed "$LEADER" '.self as $me | ([.members[].view.term] | max) > (.members[] | select(.id == $me).view.term)'
+        wait_until "$E2E_WAIT_SECONDS" surveyed "$LEADER" '.self as $me | ([.members[].view.term] | max) > (.members[] | select(.id == $me).view.term)'
         http GET "$FOLLOWER" "/debug/members/$LEADER/kv?consistency=stale&limit=1"
         if [ $kind = pause ]; then refused 503 shutting_down; else holds '.items | length == 1'; fi
         http DELETE "$FOLLOWER" "/debug/members/$LEADER/faults"

@@ -32,6 +32,7 @@ member_json() { # NAME [NAME TO GIVE]
 
 # ---- add
 
+# bats test_tags=timed
 @test "a node that joins becomes a voter, under load" {
     start_cluster 3
     begin_load -c 8
@@ -42,7 +43,7 @@ member_json() { # NAME [NAME TO GIVE]
     wait_ready node4
     await_acks 100
     end_load
-    [ "$gap_ms" -lt 3000 ]
+    timed "$gap_ms" 3000
     verify_load node4
     same_everywhere
 }
@@ -269,6 +270,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     [ "$(leader)" = node4 ]
 }
 
+# bats test_tags=timed
 @test "the leader itself is removed, under load" {
     local gone
     start_cluster 3
@@ -282,7 +284,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     await_acks 200
     [ "$(leader)" != "$gone" ]
     end_load
-    [ "$gap_ms" -lt 5000 ]
+    timed "$gap_ms" 5000
     kill_node "$gone"
     voters_are node1 node2 node3 || true
     [ "$(ask "$(leader)" /members | jq '.members | length')" -eq 2 ]
@@ -321,6 +323,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
 
 # ---- replace
 
+# bats test_tags=timed
 @test "replace a live follower and the leader, under load" {
     local old new
     start_cluster 3
@@ -345,7 +348,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     # shellcheck disable=SC2046
     await_voters $(running_nodes)
     end_load
-    [ "$gap_ms" -lt 5000 ]
+    timed "$gap_ms" 5000
     new=node5
     verify_load "$new"
     same_everywhere
@@ -509,6 +512,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
 
 # ---- transfer
 
+# bats test_tags=timed
 @test "leadership goes to whom it is asked for, or to the best" {
     local old new term
     start_cluster 3
@@ -532,7 +536,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     replied 200
     [ "$(term_of "$old")" -eq "$term" ]
     end_load
-    [ "$gap_ms" -lt 2000 ]
+    timed "$gap_ms" 2000
     verify_load
 }
 

@@ -91,7 +91,7 @@ one_is() { # METRIC, of node1
     signal_node large TERM
     wait "$client"
     cmp "$BATS_TEST_TMPDIR/value" "$BATS_TEST_TMPDIR/got"
-    wait_exit large 10
+    wait_exit large
 }
 
 @test "SIGTERM with a write that cannot end: answered unknown, in time" {
@@ -115,7 +115,7 @@ one_is() { # METRIC, of node1
     holds '.error.outcome == "unknown"'
     : >"$rules.new"
     mv "$rules.new" "$rules"
-    run wait_exit node1 10
+    run wait_exit node1
     assert_success
     RAFTKV_TEST_VFS_CONTROL=$rules restart_node node1
     wait_ready node1

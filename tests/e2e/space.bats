@@ -64,6 +64,7 @@ put_done() { # NODE
     http PUT "$1" /kv/probe --data-binary x && [ "$http_status" = 200 ]
 }
 
+# bats test_tags=timed
 @test "the disks of two of three are full: writes get 507 at once, and /health says so" {
     local lead node
     start_cluster 3 --enable-faults
@@ -73,7 +74,7 @@ put_done() { # NODE
         full_disk "$node"
     done
     wait_until "$E2E_WAIT_SECONDS" refused_for_room "$lead"
-    [ "$http_ms" -lt 1000 ]
+    timed "$http_ms" 1000
     refused 507 disk_full not_applied
     [ "$(leader)" = "$lead" ]
     http GET "$lead" /health

@@ -84,7 +84,7 @@ run_test() {
         ;;
     e2e)
         export RAFTKV_BIN=$PWD/build/bin RAFTKV_TEST_BIN=$PWD/build/bin
-        export RAFTKV_TEST_TOOLS=$PWD/build/tests/tools
+        export RAFTKV_TEST_TOOLS=$PWD/build/tests/tools TIMINGS=/dev/null
         exec bats --tap --filter "$*" "tests/e2e/$name"
         ;;
     *) exec build/bin/raftkv-check "$kind" "$name" "$@" ;;
