@@ -65,8 +65,8 @@ static bool is_welcome(const struct sim_node *newcomer, const struct membership 
 }
 
 /* Simulates an operator's mistake: reusing the name or address of a member, which only that
- * member's replacement may do. The request names a configuration that does not exist, so it
- * never takes effect. */
+ * member's replacement may do, or the replacement of that. The request names a configuration that
+ * does not exist, so it never takes effect. */
 static void ask_as_another(struct sim_node *n, struct raft_change change,
                            struct member_address address)
 {
@@ -79,7 +79,8 @@ static void ask_as_another(struct sim_node *n, struct raft_change change,
         memcpy(address.name, other->name, sizeof(address.name));
     else
         memcpy(address.url, other->url, sizeof(address.url));
-    bool taken = other->id != change.id;
+    const struct raft_member *old = raft_configuration_find(&m->configuration, change.id);
+    bool taken = other->id != change.id && !(old && old->replaces == other->id);
     change.configuration_index = UINT64_MAX;
     int code = replica_change(n->replica, &change, &address, sim_clock(n), NULL);
     SIM_MUST(n, (code == ERR_BAD_REQUEST) == taken,
