@@ -2,6 +2,7 @@
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -11,10 +12,12 @@
 bool confirm_yes;
 
 /* A script inherits the terminal, and must not stop at a question. An interactive shell makes each
- * command the leader of the foreground process group, whereas a script keeps it in its own group. */
+ * command the leader of the foreground process group, whereas a script keeps it in its own group.
+ * The command of `ssh -t` leads its session too, and that of `lock` gets a group from raftkv-ctl. */
 static bool was_typed(void)
 {
-    return isatty(STDERR_FILENO) && tcgetpgrp(STDIN_FILENO) == getpid();
+    return isatty(STDERR_FILENO) && tcgetpgrp(STDIN_FILENO) == getpid() && getsid(0) != getpid() &&
+           !getenv("RAFTKV_LOCK_LEASE");
 }
 
 static int warn_and_ask(const char *consequence, bool needs_consent, struct err *err)

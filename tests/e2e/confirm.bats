@@ -7,9 +7,9 @@ load ctl_jobs
 load mirror
 load shard
 
-on_terminal() { script -qec "$2" /dev/null <<<"$1"; } # ANSWER SHELL_COMMAND
+on_terminal() { SHELL=$BASH script -qec "$2" /dev/null <<<"$1"; } # ANSWER SHELL_COMMAND
 
-typed() { on_terminal "$1" "exec raftkv-ctl --endpoints $(site_urls "$2") ${*:3}"; } # ANSWER SITE ARGUMENT…
+typed() { on_terminal "$1" "set -m; raftkv-ctl --endpoints $(site_urls "$2") ${*:3}; exit \$?"; } # ANSWER SITE ARGUMENT…
 
 declined() { # SITE ARGUMENT…
     run -2 typed no "$@"
@@ -62,5 +62,7 @@ declined() { # SITE ARGUMENT…
     [[ $stderr == *'cannot be undone'* ]]
     run -0 on_terminal no "raftkv-ctl --endpoints $(site_urls a) delete --all && echo finished"
     assert_output --regexp 'cannot be undone.*finished'
+    on_terminal no "exec raftkv-ctl --endpoints $(site_urls a) delete --all"
+    typed no a lock job -- raftkv-ctl delete --prefix k
     typed no a delete --all --yes
 }
