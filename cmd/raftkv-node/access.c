@@ -34,9 +34,13 @@ static bool advise(const char *path, const char *tree, struct err *advice)
     }
     if (st.st_uid == geteuid() || access(obstacle, R_OK | W_OK) == 0 || errno != EACCES)
         return false;
-    if (strcmp(obstacle, path) == 0)
-        err_set(advice, 0, "as root, run: chown %s%u %s", tree ? "-R " : "", (unsigned)geteuid(),
-                tree ? tree : path);
+    if (strcmp(obstacle, path) == 0 && tree) /* the slash makes chown follow a symbolic link */
+        err_set(advice, 0,
+                "give the node a directory of its own; only if nothing else is in this one, run as "
+                "root: chown -R %u %s/",
+                (unsigned)geteuid(), tree);
+    else if (strcmp(obstacle, path) == 0)
+        err_set(advice, 0, "as root, run: chown %u %s", (unsigned)geteuid(), path);
     else if (access(obstacle, X_OK) == 0)
         err_set(advice, 0, "create %s with that user as its owner", path);
     else

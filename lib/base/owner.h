@@ -6,5 +6,8 @@
  * group of that directory. For ".", those of the parent apply. Links are left alone, and so is a
  * directory that everyone may write to. Failure is ignored, because some file systems have no owners. */
 void owner_inherit(int dir, const char *name);
+/* The same with the owner and group of the file that it has replaced, and that group's right to read. */
+struct stat;
+void owner_keep(int dir, const char *name, const struct stat *replaced);
 
 #endif

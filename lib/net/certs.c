@@ -172,6 +172,26 @@ static void hand_over(const struct directory *d, const char *name, enum part par
     owner_inherit(d->fd, file_name(name, part, file));
 }
 
+/* A service gets the files of nodes, and never a client's key. */
+static int write_subject(const struct directory *d, const struct certs_subject *subject,
+                         const struct certs_pair *pair, bool replace, struct err *err)
+{
+    char file[FILE_BYTES];
+    struct stat former[PARTS];
+    bool existed[PARTS];
+    for (enum part part = 0; part < PARTS; part++)
+        existed[part] = fstatat(d->fd, file_name(subject->name, part, file), &former[part],
+                                AT_SYMLINK_NOFOLLOW) == 0;
+    int code = write_pair(d, subject->name, pair, replace, err);
+    for (enum part part = 0; code == 0 && part < PARTS; part++) {
+        if (existed[part])
+            owner_keep(d->fd, file_name(subject->name, part, file), &former[part]);
+        else if (subject->hosts)
+            hand_over(d, subject->name, part);
+    }
+    return code;
+}
+
 static int write_all(const struct directory *d, const struct certs_options *o,
                      struct certs_result *result, struct err *err)
 {
@@ -188,9 +208,7 @@ static int write_all(const struct directory *d, const struct certs_options *o,
         struct certs_pair pair = {0};
         code = certs_issue(&authority, &o->subjects[i], result->until_s, &pair, err);
         if (code == 0)
-            code = write_pair(d, o->subjects[i].name, &pair, o->replace, err);
-        for (enum part part = 0; code == 0 && part < PARTS; part++)
-            hand_over(d, o->subjects[i].name, part);
+            code = write_subject(d, &o->subjects[i], &pair, o->replace, err);
         certs_pair_release(&pair);
     }
     certs_pair_release(&authority);

@@ -30,8 +30,13 @@ start_fails() { # REMEDY FLAG…
     raftkv-node restore --data-dir new ../backup.db
     raftkv-node restore --data-dir existing ../backup.db
     raftkv-check recover --write recovered "$(data_dir_of node1)"
-    raftkv-ctl certs --dir tls --node n1
-    assert_equal "$(find . ! -uid 65534 -o ! -gid 65534 | sort | xargs)" './existing/notes ./tls/ca.key'
+    raftkv-ctl certs --dir tls --node n1 --client admin
+    assert_equal "$(find . ! -uid 65534 -o ! -gid 65534 | sort | xargs)" \
+        './existing/notes ./tls/admin.crt ./tls/admin.key ./tls/ca.key'
+    chown 0:1 tls/n1.key
+    chmod 640 tls/n1.key
+    raftkv-ctl certs --dir tls --node n1 --replace
+    assert_equal "$(stat -c '%u:%g %a' tls/n1.key)" '0:1 640'
 }
 
 @test "a node that may not use a file names its owner and the remedy" {
