@@ -360,7 +360,7 @@ static int assign(void *argument, const char *name, const char *text, struct err
         return err_set(err, ERR_USAGE, "--config %s: unknown option %s", set.config, name);
     if (seen[o - options])
         return 0; /* the command line and the environment override the file */
-    return opt_assign(&program, name, text, set.config, err);
+    return text ? opt_assign(&program, name, text, set.config, err) : 0;
 }
 
 /* An unknown name passes, so that `assign` reports the name and not its value. */

@@ -441,8 +441,8 @@ static int list_member(const char *name, const json_t *array, size_t bytes_max,
         else
             ASSERT(buf_printf(&list, "%s%s", i > 0 ? "," : "", text) == 0);
     }
-    if (code == 0 && list.len > 0)
-        code = each(argument, name, (const char *)list.data, err);
+    if (code == 0)
+        code = each(argument, name, list.len > 0 ? (const char *)list.data : NULL, err);
     buf_release(&list);
     return code;
 }

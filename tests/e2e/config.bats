@@ -28,4 +28,5 @@ refused() { # JSON MESSAGE
     done
     refused '{"node-id": ["a"]}' "field 'node-id' must be a string"
     refused '{"jion": ["a"]}' 'unknown option jion'
+    refused '{"jion": []}' 'unknown option jion'
 }
