@@ -416,7 +416,8 @@ static void judge(struct checked *c)
                                         .stop = time_is_up};
     for (uint32_t i = 0; i < c->history.count; i++)
         c->unknown += c->history.operations[i].outcome == HISTORY_UNKNOWN;
-    if (initial)
+    if (initial &&
+        (c->format == HISTORY_JSON || strcmp(initial, "nil") != 0)) /* Jepsen's absent value */
         c->initial_puts = history_initial_set(&c->history, slice_str(initial));
     history_parts_init(&c->parts, &c->history);
     history_judge(&c->parts, &c->limits, &c->report);

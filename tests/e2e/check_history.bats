@@ -348,4 +348,6 @@ END
     run -9 check history "$file"
     [[ $output != *--initial* ]]
     run -9 check history --initial old "$file"
+    write_history nil.txt < <(printf '0\t%s\t:read\tnil\n' :invoke :ok)
+    run -0 check history --initial nil "$file"
 }
