@@ -171,8 +171,9 @@ static const char *explain_disclaimed(const struct survey *v, const struct shard
     if (has_copy)
         return "check that it can reach their source; if that is permanently lost, keep the copy "
                "at the target with: raftkv-ctl shard adopt --start";
-    return giver_of(v, row) ? "their source still has them, and takes them back by itself; check "
-                              "that it can reach the target, and that its members run this release"
+    return giver_of(v, row) ? "their source still has them, and takes them back by itself once its "
+                              "members run this release and reach all shards; if a third shard is "
+                              "lost, first restore it, or give its ranges to the target"
                             : "start their source, which then takes them back; if it is "
                               "permanently lost, " LOST_ADVICE;
 }
