@@ -77,7 +77,7 @@ END
 @test "nginx: the live page of a restored cluster works at a path without a final slash" {
     ctl backup "$dir/backup.db"
     prepare_node restored
-    "$RAFTKV_BIN/raftkv-node" restore --data-dir "$(data_dir_of restored)" "$dir/backup.db"
+    "$RAFTKV_BIN/raftkv-node" restore --above-version 100000000000000 --data-dir "$(data_dir_of restored)" "$dir/backup.db"
     start_node restored
     wait_ready restored
     start_nginx "location /raftkv { rewrite ^/raftkv/?(.*) /\$1 break; proxy_pass $(url_of restored); }"
