@@ -78,7 +78,7 @@ static struct cluster cluster_new(enum mirror_step_kind kind, struct buf *space)
 {
     struct cluster c = {.map = base_map_new()};
     restart(&c);
-    apply(&c, (struct command){.op = COMMAND_UPGRADE});
+    apply(&c, (struct command){.op = COMMAND_UPGRADE, .format = STATE_FORMAT_LATEST});
     FUZZ_CHECK(take(&c, (struct mirror_step){kind, .partner = {1, 1}, .urls = slice_str("u")},
                     space) == 0);
     return c;

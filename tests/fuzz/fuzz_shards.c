@@ -1,7 +1,9 @@
-/* What a shard gets from others: a map, a step, a message, a map in JSON, a page or a catalog. The first byte chooses. */
+/* What a shard gets from others: a map, a step, a message, a map in JSON, a page, a catalog or a list of gaps.
+ * The first byte chooses. */
 #include "lib/base/mem.h"
 #include "lib/json/api_shards.h"
 #include "lib/kv/base_map.h"
+#include "lib/kv/gaps.h"
 #include "lib/kv/shard_page.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -41,7 +43,7 @@ static void fuzz_data(enum shard_step_kind kind, struct slice in, struct buf *sp
     struct state_image image;
     base_map_image(base, &image);
     struct state *s = state_new(&state_options_default, base_map_base(base), &image);
-    apply(s, (struct command){.op = COMMAND_UPGRADE});
+    apply(s, (struct command){.op = COMMAND_UPGRADE, .format = STATE_FORMAT_LATEST});
     FUZZ_CHECK(take(s, expect, space) == 0);
     take(s, (struct shard_step){kind, .id = 1, .data = in}, space);
     apply(s, (struct command){.op = COMMAND_INDEX_STEP});
@@ -58,6 +60,19 @@ static void fuzz_data(enum shard_step_kind kind, struct slice in, struct buf *sp
     FUZZ_CHECK(base_map_row_count(base) == 0);
     state_free(s);
     base_map_free(base);
+}
+
+static void fuzz_gaps(struct slice in)
+{
+    const struct key_range keys = {slice_str("c"), slice_str("x")};
+    struct buf list;
+    buf_init(&list, GAPS_BYTES_MAX);
+    gaps_merge(&list, in, keys);
+    struct slice rest = bytes_of(&list);
+    FUZZ_CHECK(gaps_valid(rest));
+    for (struct gap gap; gaps_next(&rest, &gap);)
+        FUZZ_CHECK(gap_touches(&gap, keys));
+    buf_release(&list);
 }
 
 /* Maps, steps and messages have one encoding each. */
@@ -81,6 +96,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                    slice_compare(in, bytes_of(&out)) == 0);
     if (choice == 'j' && api_shards_decode(in, &shards, map, &err) == 0)
         FUZZ_CHECK(api_shards_encode(&shards, &out) == 0);
+    if (choice == 'g')
+        fuzz_gaps(in);
     if (choice == 'p' || choice == 'c')
         fuzz_data(choice == 'p' ? SHARD_IMPORT : SHARD_CATALOG, in, &out);
     buf_release(&out);

@@ -15,6 +15,7 @@
 #include "lib/json/peer.h"
 #include "lib/kv/command.h"
 #include "lib/kv/entry.h"
+#include "lib/kv/gaps.h"
 #include "lib/kv/shard_page.h"
 #include "lib/net/etcd_proto.h"
 #include "tests/fuzz/grpc_call.h"
@@ -584,6 +585,9 @@ static void shards_seeds(struct buf *b)
     seed_buf('j', b);
     failed |= state_shard_catalog(p.source.state, 0, b, &err) != 0;
     seed_buf('c', b);
+    gaps_add(b, (struct gap){.after = 5, .before = 9});
+    gaps_add(b, (struct gap){20, 30, .keys = {slice_str("a"), slice_str("m")}});
+    seed_buf('g', b);
     failed |= state_shard_export(p.source.state, &m.position, &shard_page_limits_default, &page,
                                  &(struct shard_failure){0}, &err) != 0;
     seed_buf('p', &page);
