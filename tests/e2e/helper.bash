@@ -54,7 +54,8 @@ done
 
 # To name the line that fails, bats notes the stack before every command: a fifth of the tests' work.
 # So only the functions of the test's own file are traced. They keep that mark when it defines them.
-if [ -n "${BATS_TEST_NAME:-}" ]; then
+# While bats 1.11 only lists the tests, their name is "source" and their number is -1.
+if [[ ${BATS_TEST_NAME:-} == test_* ]]; then
     while read -r _function; do
         eval "$_function() { false; }"
         declare -ft "${_function?}"
@@ -70,7 +71,7 @@ jq() { gojq "$@"; }
 declare -ft jq # or its failure would name the wrong line
 
 REPO=$(cd "${BASH_SOURCE[0]%/*}/../.." && pwd)
-export REPO
+export REPO LC_ALL=C.UTF-8
 export RAFTKV_BIN=${RAFTKV_BIN:-$REPO/build/bin}
 export RAFTKV_TEST_BIN=${RAFTKV_TEST_BIN:-$REPO/build/san/bin}
 export RAFTKV_TEST_TOOLS=${RAFTKV_TEST_TOOLS:-$REPO/build/san/tests/tools}
@@ -88,7 +89,7 @@ fi
 # Or a node that hangs as it stops would end well after five seconds.
 export RAFTKV_STOP_TIMEOUT=1h
 # The tests of a file take turns at 0, 1 and 3 I/O threads, unless E2E_IO_THREADS names one number for all.
-export RAFTKV_IO_THREADS=${E2E_IO_THREADS:-$(((1 << ${BATS_TEST_NUMBER:-0} % 3) - 1))}
+export RAFTKV_IO_THREADS=${E2E_IO_THREADS:-$(((1 << (${BATS_TEST_NUMBER:-0} > 0 ? BATS_TEST_NUMBER : 0) % 3) - 1))}
 unset RAFTKV_{ENDPOINTS,USER,{TOKEN,PASSWORD}{,_FILE}} http_proxy https_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY all_proxy
 
 # Sets dir. Each $(…) is a process, and these are asked for all the time.
