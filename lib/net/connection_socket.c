@@ -88,6 +88,11 @@ static ssize_t tls_result(struct connection *c, int n)
     return error == SSL_ERROR_ZERO_RETURN ? 0 : TRANSFER_FAILED;
 }
 
+static bool holds_input(const struct socket *s)
+{
+    return s->records.rekeyed || SSL_has_pending(s->ssl);
+}
+
 /* ---- handshakes ---- */
 
 static void queue_handshake(struct connection *c)
@@ -144,7 +149,7 @@ static void step_handshake(struct connection *c)
         c->encrypted = true;
         c->peer = tls_peer_new(c->tls, s->ssl);
         s->state = SOCKET_OPEN;
-        s->buffered = SSL_has_pending(s->ssl);
+        s->buffered = holds_input(s);
         make_due(c);
     } else if (error != SSL_ERROR_WANT_READ && !s->full) {
         tls_handshake_failed(c->tls, s->address);
@@ -201,7 +206,9 @@ static ssize_t read_tls(struct connection *c, uint8_t *to, size_t size)
             len += (size_t)n;
             tls_records_credit(&s->records);
         }
-        s->buffered = n > 0 ? SSL_has_pending(s->ssl) : n != TRANSFER_LATER && len > 0;
+        s->buffered = n > 0                 ? holds_input(s)
+                      : n == TRANSFER_LATER ? s->records.rekeyed && !s->full
+                                            : len > 0;
     } while (n > 0 && s->buffered && len < size && ++records < TURN_RECORDS);
     return len > 0 && n != TRANSFER_FAILED ? (ssize_t)len : n;
 }
@@ -224,6 +231,8 @@ static void read_input(struct connection *c)
         report(c, IO_ENDED, NULL, 0);
     } else if (n == TRANSFER_FAILED) {
         fail(c);
+    } else if (s->buffered) {
+        make_due(c);
     }
 }
 

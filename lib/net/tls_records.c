@@ -13,6 +13,7 @@ static void count_record(int writing, int version, int type, const void *bytes, 
     (void)version;
     (void)bytes;
     (void)len;
+    r->rekeyed |= !writing && type == SSL3_RT_HANDSHAKE;
     if (writing || type != SSL3_RT_HEADER || r->left-- >= 0)
         return;
     r->exceeded = true;
@@ -23,12 +24,13 @@ static void count_record(int writing, int version, int type, const void *bytes, 
 static long allow_read(BIO *socket, int operation, const char *bytes, size_t len, int number,
                        long long_number, int result, size_t *done)
 {
-    const struct tls_records *r = (void *)BIO_get_callback_arg(socket);
+    struct tls_records *r = (void *)BIO_get_callback_arg(socket);
     (void)bytes;
     (void)len;
     (void)number;
     (void)long_number;
     (void)done;
+    r->rekeyed &= operation != BIO_CB_READ;
     return operation == BIO_CB_READ && r->exceeded ? -1 : result;
 }
 

@@ -23,6 +23,9 @@ struct tls_records {
     uint64_t renew_us;
     int left;
     bool exceeded; /* OpenSSL reads no further, and the connection must be closed */
+    /* The keys may have changed since OpenSSL last read the socket. Version 3.5 then holds what it has read
+     * ahead where SSL_has_pending does not see it. */
+    bool rekeyed;
 };
 
 /* Starts counting. `ssl` must have its socket, and `r` must outlive it. */

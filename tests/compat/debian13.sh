@@ -40,7 +40,7 @@ loader=$(find "$root" -name 'ld-linux-*.so.*' | head -n 1)
 path=$(find "$root" -name '*.so*' -printf '%h\n' | sort -u | paste -sd:)
 
 failed=0
-for test in "$build"/san/tests/unit/{store_*,node_*,net_client,net_loop,net_peer,client_*,server_passwords,verify_*}; do
+for test in "$build"/san/tests/unit/{store_*,node_*,net_*,client_*,server_passwords,verify_*}; do
     case $test in *.*) continue ;; esac
     if out=$(timeout 600 "$loader" --library-path "$path" "$test" 2>&1); then
         echo "ok      ${test##*/}"
