@@ -86,8 +86,10 @@ tls_options() {
 }
 
 make_certificates() {
+    local replace=()
+    [ ! -e "$dir/tls" ] || replace=(--replace)
     [ ! -e "$dir/node1.port" ] || die "the cluster in $dir was created without --tls; use another directory"
-    "$bin/raftkv-ctl" certs --dir "$dir/tls" --replace "${nodes[@]/#/--node=}" --client client >/dev/null
+    "$bin/raftkv-ctl" certs --dir "$dir/tls" "${replace[@]}" "${nodes[@]/#/--node=}" --client client >/dev/null
 }
 
 url() {
