@@ -242,6 +242,8 @@ static void test_session_opened_twice(void)
     must(run(&a, "client=c seq=1 range l n") == 0 && run(&b, "client=c seq=1 range l n") == 0);
     is_i64(run(&b, "client=c seq=2 set z 1"), 0, "a session that began in two shards continues");
     is_i64(run(&a, "client=c seq=3 set a 1"), frozen ? 0 : ERR_SESSION_UNKNOWN, "but not in both");
+    is_i64(run(&b, "client=d seq=1 since=100000 set z 1"), ERR_SESSION_UNKNOWN,
+           "no session begins with the higher version of another shard");
     is_i64(run(&b, "client=c seq=9 set z 1"), 0, "where it has continued, it may skip numbers");
 }
 
