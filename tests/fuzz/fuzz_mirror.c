@@ -21,8 +21,9 @@ static void answer(struct state *source, const struct mirror_message *m)
     struct buf page;
     struct err err;
     buf_init(&page, MIRROR_PAGE_BYTES_MAX);
-    int code = state_export(source, &m->side, &m->position, &(struct mirror_page_limits){64, 2, 1},
-                            &page, &err);
+    const struct mirror_page_limits limits = {
+        .bytes = 64, .items = 2, .sessions = 1, .with_gaps = true};
+    int code = state_export(source, &m->side, &m->position, &limits, &page, &err);
     FUZZ_CHECK(code == 0 || code == ERR_COMPACTED || code == ERR_FUTURE_VERSION);
     buf_release(&page);
 }
