@@ -258,6 +258,7 @@ def mirrors(call):
     call("POST /mirror/switch", {})
     call("PUT /kv/a", b"", node="node5")
     call("POST /faults", {"kind": "pause"}, node="node5")
+    wait_for(lambda: call("GET /mirror")["silent_ms"] > 1000)  # a message may have been on its way
     call("POST /mirror/promote", {})
     call("DELETE /faults", node="node5")
     wait_role("node5", "deposed")
