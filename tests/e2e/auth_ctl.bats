@@ -5,7 +5,7 @@ load etcd
 load auth
 
 setup_file() {
-    export E2E_DIR=$BATS_FILE_TMPDIR PATH=$RAFTKV_BIN:$PATH:$REPO/build/etcd/usr/bin
+    export E2E_DIR=$BATS_FILE_TMPDIR PATH=$RAFTKV_BIN:$PATH
     start_secure_cluster 3
     find_secure_roles
     ADMIN_TOKEN=$(secure_ctl - auth enable)

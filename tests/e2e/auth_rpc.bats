@@ -62,7 +62,7 @@ refused() { # TEXT COMMAND…
 # bats test_tags=long
 @test "etcd's Auth service answers as a real etcd does" {
     own_node
-    PATH=$PATH:$REPO/build/etcd/usr/bin /usr/bin/python3 -B "$REPO/tests/etcd/auth_calls.py" \
+    /usr/bin/python3 -B "$REPO/tests/etcd/auth_calls.py" \
         "$(etcd_address_of node1)" "$CERTS/ca.crt" 3>&- 4>&-
 }
 

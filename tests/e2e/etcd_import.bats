@@ -8,7 +8,6 @@ load disk
 load etcd
 
 setup() {
-    PATH=$PATH:$REPO/build/etcd/usr/bin
     cd "$BATS_TEST_TMPDIR" || return
 }
 
@@ -23,7 +22,7 @@ start_source() { # [FLAG…]
         --{listen,initial-advertise}-peer-urls="http://127.0.0.1:$old_peer" 2>old.log 3>&- 4>&- &
     old_pid=$!
     echo $! >>scripted.pids
-    wait_until "$E2E_WAIT_SECONDS" grep -q 'serving .*client requests' old.log
+    wait_until "$E2E_WAIT_SECONDS" grep -Eq 'serving .*client (requests|traffic)' old.log
 }
 
 is_upgraded() { ask node1 /status | jq -e '.format == 4'; }

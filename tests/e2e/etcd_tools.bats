@@ -37,7 +37,7 @@ start_real_etcd() { # N [FLAG…]
         echo $! >>scripted.pids
     done
     for ((i = 1; i <= $1; i++)); do
-        wait_until "$E2E_WAIT_SECONDS" grep -q 'serving .*client requests' "e$i.log"
+        wait_until "$E2E_WAIT_SECONDS" grep -Eq 'serving .*client (requests|traffic)' "e$i.log"
     done
 }
 

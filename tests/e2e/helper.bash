@@ -72,6 +72,7 @@ declare -ft jq # or its failure would name the wrong line
 
 REPO=$(cd "${BASH_SOURCE[0]%/*}/../.." && pwd)
 export REPO LC_ALL=C.UTF-8
+PATH=$PATH:$REPO/build/etcd/usr/bin # where tests/deps.sh unpacks etcd
 export RAFTKV_BIN=${RAFTKV_BIN:-$REPO/build/bin}
 export RAFTKV_TEST_BIN=${RAFTKV_TEST_BIN:-$REPO/build/san/bin}
 export RAFTKV_TEST_TOOLS=${RAFTKV_TEST_TOOLS:-$REPO/build/san/tests/tools}
