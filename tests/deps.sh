@@ -21,8 +21,9 @@ for_lint=(clang-format clang-tidy cppcheck shellcheck flake8 eslint node-typescr
 for_fuzz=(clang libclang-rt-dev)
 for_bench=("${for_demo[@]}" wrk nghttp2-client python3 procps)
 for_package=(dpkg-dev lintian mmdebstrap buildah systemd-container python3-kubernetes python3-yaml)
+for_etcd_clients=(python3-etcd3gw golang-go golang-etcd-server-dev patroni postgresql python3-etcd python3-dnspython)
 
-servers=
+servers='' etcd_clients=''
 for goal in "$@"; do
     case $goal in
     all | install* | uninstall | clean | help | units | tools | sim) ;;
@@ -32,7 +33,7 @@ for goal in "$@"; do
     lint*) packages+=("${for_lint[@]}") ;;
     fuzz) packages+=("${for_fuzz[@]}") ;;
     bench) packages+=("${for_bench[@]}") ;;
-    test-all) packages+=("${for_lint[@]}" "${for_fuzz[@]}" "${for_package[@]}") ;&
+    test-all) packages+=("${for_lint[@]}" "${for_fuzz[@]}" "${for_package[@]}" "${for_etcd_clients[@]}") etcd_clients=yes ;&
     bench-peers) packages+=("${for_bench[@]}") ;&
     *) packages+=("${for_tests[@]}") servers=yes ;;
     esac
@@ -82,7 +83,17 @@ fetch_grpcurl() {
         from_conda "$to" grpcurl=1.9.3
 }
 
+# Nor does it have these users of etcd's API.
+fetch_etcd_clients() {
+    local to
+    to=$(cd "$(dirname "$0")/.." && pwd)/build/etcd-clients
+    [ -e "$to/bin/traefik" ] || hash kube-apiserver kube-controller-manager kubectl coredns traefik 2>/dev/null ||
+        from_conda "$to" kubernetes-{server,client}=1.34.3 coredns=1.8.4 traefik=3.7.1
+}
+
 fetch_servers() {
+    [ -z "$etcd_clients" ] || fetch_etcd_clients ||
+        echo "deps: no Kubernetes, CoreDNS and Traefik (they need micromamba): the part etcd will fail" >&2
     fetch_openapi_validator || echo "deps: no OpenAPI validator (it needs Debian 13 or micromamba): its test is skipped" >&2
     fetch_grpcurl || echo "deps: no grpcurl (it needs micromamba): its test is skipped" >&2
     unpack proxies usr/sbin/varnishd haproxy nginx-light varnish || echo "deps: no proxies: tests with them are skipped" >&2

@@ -5,7 +5,7 @@
 
 top=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 bin=${RAFTKV_BIN:-$top/build/bin}
-PATH=$PATH:$top/build/etcd/usr/bin # where tests/deps.sh unpacks etcd
+PATH=$PATH:$top/build/etcd/usr/bin:$top/build/etcd-clients/bin # where tests/deps.sh puts programs
 unset http_proxy https_proxy all_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY "${!ETCDCTL_@}"
 export ETCDCTL_API=3
 
