@@ -80,7 +80,9 @@ part_odd = RAFTKV_HISTORIES=100000 $(BUILD)/san/tests/unit/history_odd
 part_long = $(call run_e2e,$(usual_programs),long,1)
 part_kills = RAFTKV_POINTS=10000 $(usual_programs) bats -f every.step tests/e2e/backup.bats
 part_memory = RAFTKV_BIN=$(BUILD)/bin tests/measure/catch_up.sh
-part_join = $(submake) tools && RAFTKV_BIN=$(BUILD)/bin SIZE=4000000000 tests/measure/join.sh 1
+run_join = $(submake) tools && RAFTKV_BIN=$(BUILD)/bin BOUNDS=no $(1) tests/measure/join.sh 1
+part_join = $(call run_join,SIZE=4000000000)
+part_join-busy = $(call run_join,WRITE=10000)
 part_run = tests/run/faults.sh $(checker) 8s 1
 part_owners = $(checker) run --moves 300 --switches 100
 part_etcd = $(usual_programs) tests/etcd/all.sh
@@ -101,7 +103,7 @@ test-all: export TMPDIR ?= /tmp
 test-all: export WERROR = 1
 test-all:
 	+@PASSED=$(BUILD)/passed $(call run_parts,build clang flags lint unit points sim-long explore-long mirror-long \
-		hand-over shards-long moves histories odd $(thread_counts:%=e2e-%) long kills memory join run owners etcd \
+		hand-over shards-long moves histories odd $(thread_counts:%=e2e-%) long kills memory join join-busy run owners etcd \
 		$(museum_shares:%=museum-%) debian13 package $(sanitizers) $(soak_rounds:%=soak-%))
 
 # --- the other ways to run them

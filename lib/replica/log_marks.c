@@ -69,6 +69,18 @@ uint64_t log_marks_behind(const struct log_marks *m, raft_index index)
     return m->count > 0 ? m->bytes - m->marks[last > 0 ? last - 1 : 0].bytes : 0;
 }
 
+uint64_t log_marks_until(const struct log_marks *m, raft_index index, raft_index last)
+{
+    size_t n = marks_until(m, index);
+    struct entry_mark after =
+        n < m->count ? m->marks[n] : (struct entry_mark){.index = last, .bytes = m->bytes};
+    if (n == 0 || index >= after.index)
+        return after.bytes;
+    struct entry_mark before = m->marks[n - 1];
+    return before.bytes +
+           (after.bytes - before.bytes) * (index - before.index) / (after.index - before.index);
+}
+
 raft_index log_marks_find(const struct log_marks *m, raft_index index, uint64_t bytes)
 {
     size_t last = marks_until(m, index);

@@ -30,6 +30,8 @@ void log_marks_truncate(struct log_marks *m, raft_index from);
 void log_marks_cut(struct log_marks *m, raft_index index);
 /* Returns the approximate size of the entries after `index`. */
 uint64_t log_marks_behind(const struct log_marks *m, raft_index index);
+/* Returns the running total at `index`, interpolated between the marks. `last` is the end of the log. */
+uint64_t log_marks_until(const struct log_marks *m, raft_index index, raft_index last);
 /* Returns the index up to which the log must be compacted so that the remaining entries up to
  * `index` take at most `bytes` plus one step. Returns 0 if no compaction is needed. */
 raft_index log_marks_find(const struct log_marks *m, raft_index index, uint64_t bytes);

@@ -413,6 +413,7 @@ void replica_turn(struct replica *replica, uint64_t now_us, uint64_t wall_ms)
 {
     replica->now_us = now_us;
     replica->wall_ms = wall_ms;
+    replica_join_turn(replica, now_us);
     replica_requests_turn(replica, now_us);
     replica_ticks_turn(replica, now_us); /* after the renewals that have arrived */
     replica_index_turn(replica, now_us);
@@ -576,6 +577,7 @@ void replica_stats(const struct replica *replica, struct replica_stats *out)
     out->pending_writes = replica->pending_writes;
     out->pending_reads = replica->pending_reads;
     out->pending_bytes = replica->pending_bytes;
+    out->join_backpressure = replica->join.allowance > 0;
     out->cache_bytes = replica->cache.bytes;
     out->cache_entries = replica->cache.next - replica->cache.first;
 }

@@ -196,7 +196,8 @@ struct replica_options {
      * has leases: that one goes on up to 1/REPLICA_RENEWAL_SHARE more plus LIMIT_ENTRY_BYTES. */
     uint64_t overlay_bytes_max;
     /* Backpressure: once the last quarter of the write buffer is in use, writes are proposed at
-     * a rate at which the remaining space would last this long. 0 disables it. */
+     * a rate at which the remaining space would last this long. It is also the period of
+     * join_pace.c. 0 disables both. */
     uint64_t brake_us;
     /* A flush counts as hung if that quarter has been in use this long and no flush has ended. */
     uint64_t flush_timeout_us;
@@ -501,6 +502,7 @@ struct replica_stats {
     uint64_t timeouts, refused, appends_sent, appends_held;
     uint64_t snapshots_installed, snapshots_sent;
     uint64_t zone_transfers; /* transfers of leadership begun because of the preferred zone */
+    bool join_backpressure;  /* writes are slowed down for a joining member */
 };
 void replica_stats(const struct replica *replica, struct replica_stats *out);
 

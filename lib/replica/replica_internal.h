@@ -5,6 +5,7 @@
  * - members.c: members, their addresses, and membership changes
  * - writes.c, reads.c: client requests and their answers
  * - requests.c: batching and deadlines, which writes and reads share
+ * - join_pace.c: the rate of writes at which a joining member catches up
  * - ticks.c: the entries that a leader proposes because time has passed
  * - peers.c: splitting and numbering outgoing appends, and reordering incoming ones
  * - snapshot.c: log compaction, and sending and installing snapshots
@@ -147,6 +148,15 @@ struct replica_zones {
     raft_index round_index; /* the last index when the present round began */
 };
 
+/* The current period of join_pace.c. */
+struct replica_join {
+    raft_id id; /* of the joiner; 0 if there is none */
+    uint64_t ends_us;
+    uint64_t appended, stored; /* the ends of our log and of the joiner's when the period began */
+    /* Footprints of writes: those proposed so far, those of the last period without a limit, and the limit, or 0. */
+    uint64_t proposed, demand, allowance;
+};
+
 struct replica {
     struct replica_options options;
     struct replica_io io;
@@ -280,6 +290,7 @@ struct replica {
     struct snapshot_cut install_cut;
 
     struct replica_zones zones;
+    struct replica_join join;
     struct replica_stats stats;
 
     /* Only the first known_count and peer_count elements of these arrays are initialized and
@@ -354,6 +365,9 @@ void replica_writes_committed(struct replica *replica, raft_index up_to);
 void replica_resolve(struct replica *replica, const struct replica_applied_entry *e);
 /* Answers the writes that an installed snapshot covers, with the outcome unknown. */
 void replica_writes_superseded(struct replica *replica, raft_index up_to);
+
+/* join_pace.c */
+void replica_join_turn(struct replica *replica, uint64_t now_us);
 
 /* peers.c */
 struct replica_peer *replica_peer(struct replica *replica, raft_id id, bool make);

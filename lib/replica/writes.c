@@ -273,6 +273,7 @@ static uint64_t propose(struct replica *replica, uint64_t footprint_max, uint64_
         return 0;
     }
     replica->stats.proposals += n;
+    replica->join.proposed += footprint;
     /* The step that proposes the writes never commits them, so it is safe to index them
      * afterwards. */
     while ((r = TAILQ_FIRST(&batch)) != NULL) {
@@ -295,10 +296,12 @@ bool replica_overlay_nearly_full(const struct replica *replica)
 /* Returns true if the leader applies backpressure. The write buffer shrinks only by whole
  * memtables, and a busy disk takes seconds to flush one. If the buffer filled at full speed, all
  * writes would be refused for that long. The last part of it is therefore filled slowly, and
- * more slowly the less is left. Clients that wait for their answers then send less. */
+ * more slowly the less is left. Clients that wait for their answers then send less.
+ * join_pace.c has the other reason for backpressure. */
 static bool brakes(const struct replica *replica)
 {
-    return replica->options.brake_us > 0 && replica_overlay_nearly_full(replica) &&
+    return replica->options.brake_us > 0 &&
+           (replica_overlay_nearly_full(replica) || replica->join.allowance > 0) &&
            raft_state(replica->raft) == RAFT_LEADER && !raft_handing_over(replica->raft) &&
            !replica->shutting_down;
 }
@@ -328,11 +331,20 @@ static bool must_release(struct replica *replica, uint64_t now_us)
     return now_us >= replica->release_us;
 }
 
-static void propose_step(struct replica *replica, uint64_t now_us)
+/* Returns the footprint that may be proposed in options.brake_us. */
+static uint64_t allowance(const struct replica *replica)
 {
     uint64_t used = replica->overlay_bytes + replica->pending_footprint,
              max = replica->options.overlay_bytes_max;
-    uint64_t left = used < max ? max - used : 1;
+    uint64_t left = used < max ? max - used : 1, for_join = replica->join.allowance;
+    if (for_join > 0 && (for_join < left || !replica_overlay_nearly_full(replica)))
+        return for_join;
+    return left;
+}
+
+static void propose_step(struct replica *replica, uint64_t now_us)
+{
+    uint64_t left = allowance(replica);
     uint64_t pause_us =
         replica->options.brake_us * propose(replica, left / REPLICA_BRAKE_STEPS, now_us) / left;
     uint64_t longest_us = replica->options.brake_us / REPLICA_BRAKE_PAUSES;

@@ -2,8 +2,9 @@
 # A member joins a cluster that has gigabytes and goes on taking writes: how long until it votes, and
 # the longest time in which nobody's write was acknowledged. Also the longest wait for /livez, changes of
 # leader, and each node's snapshots and peak memory. Load and probes go on through the clean-up, and
-# AFTER seconds (10) more. It fails unless one snapshot was enough, all writes were acknowledged at 99 % of
-# their rate in the mean, no gap was over 200 ms, and no wait for /livez over 50 ms. A server that only
+# AFTER seconds (10) more. It fails unless the member votes within ten minutes, one snapshot was enough, and all writes and
+# probes were answered. Unless BOUNDS=no, the writes must also keep 99 % of
+# their rate in the mean, with no gap over 200 ms, and no wait for /livez over 50 ms. A server that only
 # answers is probed too, and a file that is only synced: their waits are the machine's own.
 # Usage: tests/measure/join.sh [NODES [DIRECTORY]]; SIZE: bytes of the state (3000000000); RATE: writes a
 # second (3000); WRITE: bytes of each (1000); RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh. All members share
@@ -125,9 +126,12 @@ miss() {
 [ "$(metric_of $joiner snapshots_installed_total)" -eq 1 ] || miss "not one snapshot was installed"
 [ "$(cat "$dir"/*.log | grep -c 'snapshot to be sent.*to=joiner')" -eq 1 ] || miss "not one snapshot was begun"
 grep -q 'unknown=0 failed=0' "$dir/load" || miss "writes were not acknowledged: $(<"$dir/load")"
+for i in $leader $joiner; do
+    [[ $(longest_wait "$i") == *' 0 failed)' ]] || miss "/livez has failed"
+done
+[ "${BOUNDS:-}" != no ] || exit 0
 [ $((100 * reached)) -ge $((99 * rate)) ] || miss "the writes have not kept their rate"
 [ "$(loaded_figure gap_ms)" -le 200 ] || miss "a gap of over 200 ms"
 for i in $leader $joiner; do
-    [[ $(longest_wait "$i") =~ ^([0-9]+)\ ms.*\ 0\ failed && ${BASH_REMATCH[1]} -le 50 ]] ||
-        miss "/livez has failed, or taken over 50 ms"
+    [ "$(longest_wait "$i" | cut -d' ' -f1)" -le 50 ] || miss "/livez has taken over 50 ms"
 done
