@@ -234,7 +234,7 @@ help:
 	@echo 'make bench        raftkv-bench on one node and three, BENCH_TIME=10s each; figures in $(BUILD)/bench'
 	@echo 'make bench-peers  RaftKV, etcd and Redis in turn (ROUNDS=3), as the page $(BUILD)/bench/peers.html; skipped without them'
 	@echo 'make bench-bounds the durations of failovers, refusals and the demo against their bounds; needs an idle machine'
-	@echo 'make soak N=10    rounds of the tests with new seeds'
+	@echo 'make soak N=10    rounds of the random tests with new seeds, or from SEED'
 	@echo 'make fuzz         libFuzzer, FUZZ_SECONDS=10 each'
 	@echo 'make museum       known bugs put back one by one, and caught; BUGS="18 54" for some'
 	@echo 'make lint         layers, symbols, format, clang-tidy, cppcheck, shellcheck, tables; needs Debian 12'

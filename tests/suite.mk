@@ -26,6 +26,7 @@ e2e_first := $(wildcard $(patsubst %,tests/e2e/%.bats,faults disk snapshots memb
 e2e_files := $(call of_subject,$(e2e_first) $(filter-out $(e2e_first),$(sort $(wildcard tests/e2e/*.bats))))
 unit_files := $(call of_subject,$(unit_sources))
 unit_programs = $(unit_files:%.c=$(BUILD)/$(1)/%)
+containing = $(shell grep -lE '$(1)' $(2) /dev/null)
 
 # --- running them
 again = $(MAKE) --no-print-directory
@@ -34,9 +35,9 @@ programs_in = RAFTKV_BIN=$(abspath $(1)/bin) RAFTKV_TEST_BIN=$(abspath $(2)/bin)
 	RAFTKV_TEST_TOOLS=$(abspath $(2)/tests/tools)
 usual_programs = $(call programs_in,$(BUILD),$(BUILD)/san)
 run_units = prove --timer -j$(JOBS) -e "tests/tap.sh timeout -k 10 $(UNIT_SECONDS)" $(abspath $(call unit_programs,$(1)))
-# The arguments are the settings of programs_in, the tags, and the number of files at a time.
+# The arguments are the settings of programs_in, the tags, the number of files at a time, and the files if not all.
 run_e2e = TMPDIR=$$(tests/e2e/scratch.sh) $(1) prove --timer -j$(3) --failures --comments \
-	-e "tests/tap.sh bats --tap --filter-tags $(2)" $(e2e_files)
+	-e "tests/tap.sh bats --tap --filter-tags $(2)" $(or $(4),$(e2e_files))
 run_parts = PARTS='$(PARTS)' tests/parts.sh $(foreach part,$(1),$(part) '$(part_$(part))')
 
 part_build = $(if $(e2e_files),$(submake) all &&) $(submake) VARIANT=san $(if $(e2e_files),all tools) \
@@ -77,7 +78,7 @@ part_shards-long = $(checker) shards --seeds 1..2000 --coverage && $(BUILD)/san/
 part_moves = $(checker) shards --search --moves 2 --writes 0 --thaws 0 --cancels 0
 part_histories = RAFTKV_HISTORIES=1000000 $(BUILD)/san/tests/unit/history_model
 part_odd = RAFTKV_HISTORIES=100000 $(BUILD)/san/tests/unit/history_odd
-part_long = $(call run_e2e,$(usual_programs),long,1)
+part_long = $(call run_e2e,$(usual_programs),long,1,$(call containing,test_tags=.*long,$(e2e_files)))
 part_kills = RAFTKV_POINTS=10000 $(usual_programs) bats -f every.step tests/e2e/backup.bats
 part_memory = RAFTKV_BIN=$(BUILD)/bin tests/measure/catch_up.sh
 run_join = $(submake) tools && RAFTKV_BIN=$(BUILD)/bin BOUNDS=no $(1) tests/measure/join.sh 1
@@ -88,15 +89,15 @@ part_owners = $(checker) run --moves 300 --switches 100
 part_etcd = $(usual_programs) tests/etcd/all.sh
 part_debian13 = tests/compat/debian13.sh $(BUILD)
 part_package = tests/deploy/package.sh $(BUILD)
+part_e2e-san = export E2E_WAIT_SECONDS=90; \
+	$(call run_e2e,$(call programs_in,$(BUILD)/san,$(BUILD)/san),!long,$(E2E_JOBS))
+part_tsan = $(again) tsan
+part_soak = $(again) soak
 thread_counts := 0 1 3
 museum_shares := 1 2 3 4
-sanitizers := asan ubsan tsan
-soak_rounds := $(shell seq $(N))
 $(foreach n,$(thread_counts),$(eval part_e2e-$(n) = E2E_IO_THREADS=$(n) $$(part_e2e)))
 $(foreach n,$(museum_shares),$(eval part_museum-$(n) = \
 	$$(again) museum BUGS="$$$$(basename -s .patch tests/museum/*.patch | sed -n $(n)~$(words $(museum_shares))p | xargs)"))
-$(foreach goal,$(sanitizers),$(eval part_$(goal) = $$(again) $(goal)))
-$(foreach n,$(soak_rounds),$(eval part_soak-$(n) = $$(again) soak N=1))
 
 test-all: export E2E_FULL_LOAD = 1
 test-all: export TMPDIR ?= /tmp
@@ -104,7 +105,7 @@ test-all: export WERROR = 1
 test-all:
 	+@PASSED=$(BUILD)/passed $(call run_parts,build clang flags lint unit points sim-long explore-long mirror-long \
 		hand-over shards-long moves histories odd $(thread_counts:%=e2e-%) long kills memory join join-busy run owners etcd \
-		$(museum_shares:%=museum-%) debian13 package $(sanitizers) $(soak_rounds:%=soak-%))
+		$(museum_shares:%=museum-%) debian13 package e2e-san tsan soak)
 
 # --- the other ways to run them
 sim:
@@ -120,10 +121,15 @@ asan ubsan tsan cov:
 		e2e '$(call run_e2e,$(call programs_in,$(BUILD)/$@,$(BUILD)/$@),!long,$(E2E_JOBS))'
 	@test $@ != cov || tests/cov.sh $(BUILD)/cov | tee -a $(BUILD)/reports/cov.txt
 
+# The tests that draw random numbers, N times, each time with another RAFTKV_SEED.
+soak: unit_files := $(call containing,test_seed,$(unit_files))
+soak: e2e_files := $(call containing,RAFTKV_SEED,$(e2e_files))
+soak_round = export RAFTKV_SEED=$(1) $(if $(unit_files),&& $(part_unit)) $(if $(e2e_files),&& $(part_e2e))
+soak_seeds = $(shell seq $(or $(SEED),$$(date +%s)) inf | head -n $(N))
 soak:
-	+@$(part_build)
-	@$(usual_programs) JOBS=$(JOBS) E2E_FILES='$(e2e_files)' \
-		tests/soak.sh $(N) $(BUILD)/reports/soak.txt $(abspath $(call unit_programs,san))
+	$(if $(unit_files)$(e2e_files),,$(error no test of "$(SUBJECT)" draws random numbers))
+	+@REPORT=$(BUILD)/reports/soak.txt PARTS= tests/parts.sh build '$(part_build)' \
+		$(foreach seed,$(soak_seeds),seed-$(seed) '$(call soak_round,$(seed))')
 
 steady:
 	+@$(submake) all && $(submake) VARIANT=san all tools
@@ -133,5 +139,5 @@ bench-bounds: export TIMINGS = $(abspath $(BUILD))/bench/bounds.txt
 bench-bounds:
 	+@$(submake) all && $(submake) VARIANT=san all tools
 	@mkdir -p $(dir $(TIMINGS)) && : >$(TIMINGS)
-	@$(usual_programs) bats --filter-tags timed $$(grep -l 'test_tags=.*timed' $(e2e_files)); \
+	@$(usual_programs) bats --filter-tags timed $(call containing,test_tags=.*timed,$(e2e_files)); \
 		status=$$?; cat $(TIMINGS); exit $$status
