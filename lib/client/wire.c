@@ -405,7 +405,8 @@ static CURLcode perform(struct wire *w)
             return CURLE_OPERATION_TIMEDOUT;
         }
         uint64_t wait_ms = (limit_us - (now_us - moved_us) + 999) / 1000;
-        if ((waiting > 0 || w->request->stop) && wait_ms > LOOK_MS)
+        /* libcurl 7.88 ends an HTTP/2 stream from a timer, which it loses if another one has just expired. */
+        if ((waiting > 0 || w->request->stop || w->request->grpc) && wait_ms > LOOK_MS)
             wait_ms = LOOK_MS;
         curl_multi_poll(w->multi, NULL, 0, (int)wait_ms, NULL);
     }

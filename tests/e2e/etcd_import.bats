@@ -164,6 +164,22 @@ begin_import() {
     same_contents
 }
 
+@test "import: a reply is noticed although a timer of libcurl expires as it arrives" {
+    local importer
+    start_source
+    start_target 1 --enable-faults
+    fill 5 5 "$(grant 600)"
+    ctl fault add fsync-delay delay_ms=100 file=raft.db
+    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" --timeout 30s import-etcd --to "$(etcd_address_of node1)" "$old" 3>&- 4>&- &
+    importer=$!
+    # Each write's reply arrives during a stop, and so does the timer, 200 ms after the connection was opened.
+    while sleep 0.05 && kill -STOP "$importer"; do
+        sleep 0.25
+        kill -CONT "$importer" || break
+    done
+    wait "$importer"
+}
+
 @test "import: slips are refused, and change nothing" {
     local new long
     start_source
