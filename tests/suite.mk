@@ -89,13 +89,14 @@ part_owners = $(checker) run --moves 300 --switches 100
 part_etcd = $(usual_programs) tests/etcd/all.sh
 part_debian13 = tests/compat/debian13.sh $(BUILD)
 part_package = tests/deploy/package.sh $(BUILD)
-part_e2e-san = export E2E_WAIT_SECONDS=90; \
-	$(call run_e2e,$(call programs_in,$(BUILD)/san,$(BUILD)/san),!long,$(E2E_JOBS))
-part_tsan = $(again) tsan
+# These three run every test with each number of I/O threads, and under each sanitizer.
+e2e_of_variant = $(call run_e2e,E2E_WAIT_SECONDS=90 $(call programs_in,$(BUILD)/$(1),$(BUILD)/$(1)),!long,$(E2E_JOBS))
+part_e2e-release = E2E_IO_THREADS=0 $(part_e2e)
+part_e2e-san = E2E_IO_THREADS=1 $(call e2e_of_variant,san)
+part_e2e-tsan = $(submake) VARIANT=tsan all tools && E2E_IO_THREADS=3 $(call e2e_of_variant,tsan)
+part_unit-tsan = $(submake) VARIANT=tsan units && $(call run_units,tsan)
 part_soak = $(again) soak
-thread_counts := 0 1 3
 museum_shares := 1 2 3 4
-$(foreach n,$(thread_counts),$(eval part_e2e-$(n) = E2E_IO_THREADS=$(n) $$(part_e2e)))
 $(foreach n,$(museum_shares),$(eval part_museum-$(n) = \
 	$$(again) museum BUGS="$$$$(basename -s .patch tests/museum/*.patch | sed -n $(n)~$(words $(museum_shares))p | xargs)"))
 
@@ -104,21 +105,19 @@ test-all: export TMPDIR ?= /tmp
 test-all: export WERROR = 1
 test-all:
 	+@PASSED=$(BUILD)/passed $(call run_parts,build clang flags lint unit points sim-long explore-long mirror-long \
-		hand-over shards-long moves histories odd $(thread_counts:%=e2e-%) long kills memory join join-busy run owners etcd \
-		$(museum_shares:%=museum-%) debian13 package e2e-san tsan soak)
+		hand-over shards-long moves histories odd e2e-release long kills memory join join-busy run owners etcd \
+		$(museum_shares:%=museum-%) debian13 package e2e-san unit-tsan e2e-tsan soak)
 
 # --- the other ways to run them
 sim:
 	+@$(submake) all $(simulator)
 	@$(simulator) sim --time $(SIM_TIME) --jobs $(JOBS)
 
-# These builds are slow.
-asan ubsan tsan cov: export E2E_WAIT_SECONDS = 90
 asan ubsan tsan cov:
 	+@REPORT=$(BUILD)/reports/$@.txt PARTS= tests/parts.sh \
 		build '$(submake) VARIANT=$@ all units tools' \
 		unit '$(call run_units,$@)' \
-		e2e '$(call run_e2e,$(call programs_in,$(BUILD)/$@,$(BUILD)/$@),!long,$(E2E_JOBS))'
+		e2e '$(call e2e_of_variant,$@)'
 	@test $@ != cov || tests/cov.sh $(BUILD)/cov | tee -a $(BUILD)/reports/cov.txt
 
 # The tests that draw random numbers, N times, each time with another RAFTKV_SEED.
