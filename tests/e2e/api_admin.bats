@@ -209,6 +209,7 @@ END
 
 # ---- what operators ask
 
+# bats test_tags=timed
 @test "GET /status is the same from every node" {
     local node
     for node in node1 node2 node3; do
@@ -224,7 +225,8 @@ END
             "reachable","role","state","url"]]'
         holds '.members | all(.id | test("^[0-9a-f]{16}$")) and (map(.id) | unique | length) == 3'
         holds '.members | all(.role == "voter" and .reachable and .match >= 1)'
-        holds '.members | all(.last_contact_ms >= 0 and .last_contact_ms < 500)'
+        holds '.members | all(.last_contact_ms >= 0 and .last_contact_ms < 30000)'
+        timed "$(the '.members | map(.last_contact_ms) | max')" 500
         holds '(.members | map(select(.state == "leader")) | map(.name)) == [$l]' \
             --arg l "$LEADER"
         holds '(.members | map(select(.state == "follower")) | length) == 2'

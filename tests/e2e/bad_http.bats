@@ -192,8 +192,7 @@ small_again() { # NODE KIB
         }
         wait_until "$E2E_WAIT_SECONDS" all_gone
     done
-    # (The allocator of a sanitizer keeps more.)
-    grep -qE '__(a|t)san_init' "$RAFTKV_BIN/raftkv-node" ||
+    is_sanitized ||
         wait_until "$E2E_WAIT_SECONDS" small_again crowded "$before" ||
         fail_with "$before KiB before, $(rss_kib crowded) KiB now"
     run stop_node crowded

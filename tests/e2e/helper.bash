@@ -148,6 +148,9 @@ timed() {
     [ "$1" -lt "$2" ] || fail_with "it took $1 ms, and the bound is $2"
 }
 
+# A sanitizer's allocator and shadow memory exceed any bound that is meant for a release.
+is_sanitized() { grep -qE '__(a|t)san_init' "$RAFTKV_BIN/raftkv-node"; }
+
 # ---- ports: below the range of ephemeral ones, reserved for the life of this bats run
 
 ports_dir=${TMPDIR:-/tmp}/raftkv-ports-$EUID

@@ -82,7 +82,7 @@ resident_mib() { # NODE
         "$(url_of "$lead")/kv/large/[1-150]?timeout=10ms" | grep -o '[0-9]*$' >"$BATS_TEST_TMPDIR/statuses"
     [ "$(grep -c 504 "$BATS_TEST_TMPDIR/statuses")" -lt 50 ]
     grep -q 429 "$BATS_TEST_TMPDIR/statuses"
-    [ "$(resident_mib "$lead")" -lt $((before + 120)) ]
+    is_sanitized || [ "$(resident_mib "$lead")" -lt $((before + 120)) ]
     health_says "$lead" '.writable | not'
     kill_node "$lead"
     http DELETE "$slow" /faults

@@ -10,14 +10,7 @@ shards_of() { curl -sf "$(site_urls "$1")/shards"; }
 is_idle() { shards_of "$1" | jq -e '.move.state == "idle" and .move.outcome == "done"' >/dev/null; }
 has_lines() { [[ -f $1 ]] && (($(wc -l <"$1") >= $2)); }
 
-soon() { # COMMAND…
-    local i
-    for ((i = 0; i < 200; i++)); do
-        "$@" && return
-        sleep 0.05
-    done
-    "$@"
-}
+soon() { wait_until "$E2E_WAIT_SECONDS" "$@"; }
 
 move_from_m() { # SOURCE TARGET
     local offer

@@ -216,7 +216,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     run ! log_begins_behind node1 "$first"
     disk node2
     wait_until 300 log_begins_behind node1 $((first + 1100))
-    same_everywhere
+    E2E_WAIT_SECONDS=300 same_everywhere # it has yet to apply that GiB
     [ "$(metric_of node2 raftkv_snapshots_installed_total)" -eq 1 ]
 }
 

@@ -29,14 +29,14 @@ behind_a_slow_disk() { # FILE DELAY_MS
         --key-order sequential --value-size 65536 -c 8 -n 2000 >/dev/null
     peak=$(peak_mib "$victim")
     echo "peak: $peak MiB"
-    [ "$peak" -lt 160 ]
+    is_sanitized || [ "$peak" -lt 160 ]
     kill_node "$victim"
     restart_node "$victim"
     wait_ready "$victim"
     wait_until "$E2E_WAIT_SECONDS" caught_up "$victim"
     peak=$(peak_mib "$victim")
     echo "peak: $peak MiB"
-    [ "$peak" -lt 160 ]
+    is_sanitized || [ "$peak" -lt 160 ]
     same_everywhere
 }
 
@@ -360,10 +360,11 @@ all_flushed() {
     start_node node1 --data-dir "$small/data"
     wait_ready
     put_many node1 a/ 1 100
-    sleep 2
+    wait_until "$E2E_WAIT_SECONDS" digests_agree node1 # they are flushed
+    wait_until "$E2E_WAIT_SECONDS" test -s "$small/data/raftkv.ballast"
+    kill_node node1 # first, because it might free some space
     dd if=/dev/zero of="$small/others" bs=64K 2>/dev/null || true
     [ "$(free_mib)" -eq 0 ]
-    kill_node node1
     restart_node node1
     served() { http GET node1 '/kv?prefix=a/' && [ "$http_status" = 200 ]; }
     wait_until "$E2E_WAIT_SECONDS" served
