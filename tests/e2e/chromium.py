@@ -8,6 +8,10 @@ from selenium import webdriver
 from selenium.webdriver.chrome.options import Options
 from selenium.webdriver.chrome.service import Service
 
+# The browser's own pages and a spare process take half of the CPU time of its start.
+UNUSED_FEATURES = ("WebUIOmniboxPopup", "WebUIOmniboxAimPopup", "PreloadTopChromeWebUI", "InitialWebUI",
+                   "SpareRendererForSitePerProcess")
+
 
 @contextmanager
 def page(path):
@@ -15,7 +19,8 @@ def page(path):
     options.binary_location = shutil.which("chromium")
     for argument in ("--headless=new", "--disable-gpu", "--disable-dev-shm-usage", "--window-size=1400,900",
                      "--disable-quic", "--no-first-run", "--disable-background-networking",
-                     "--disable-component-update", "--disable-sync",
+                     "--disable-component-update", "--disable-sync", "--disable-extensions",
+                     "--disable-features=" + ",".join(UNUSED_FEATURES),
                      "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"):
         options.add_argument(argument)
     if os.geteuid() == 0:  # it refuses to start for root otherwise
