@@ -34,9 +34,9 @@ checker = $(BUILD)/bin/raftkv-check
 programs_in = RAFTKV_BIN=$(abspath $(1)/bin) RAFTKV_TEST_BIN=$(abspath $(2)/bin) \
 	RAFTKV_TEST_TOOLS=$(abspath $(2)/tests/tools)
 usual_programs = $(call programs_in,$(BUILD),$(BUILD)/san)
-run_units = prove --timer -j$(JOBS) -e "tests/tap.sh timeout -k 10 $(UNIT_SECONDS)" $(abspath $(call unit_programs,$(1)))
+run_units = TMPDIR=$$(tests/scratch.sh) prove --timer -j$(JOBS) -e "tests/tap.sh timeout -k 10 $(UNIT_SECONDS)" $(abspath $(call unit_programs,$(1)))
 # The arguments are the settings of programs_in, the tags, the number of files at a time, and the files if not all.
-run_e2e = TMPDIR=$$(tests/e2e/scratch.sh) $(1) prove --timer -j$(3) --failures --comments \
+run_e2e = TMPDIR=$$(tests/scratch.sh) $(1) prove --timer -j$(3) --failures --comments \
 	-e "tests/tap.sh bats --tap --filter-tags $(2)" $(or $(4),$(e2e_files))
 run_parts = PARTS='$(PARTS)' tests/parts.sh $(foreach part,$(1),$(part) '$(part_$(part))')
 
@@ -84,7 +84,8 @@ part_memory = RAFTKV_BIN=$(BUILD)/bin tests/measure/catch_up.sh
 run_join = $(submake) tools && RAFTKV_BIN=$(BUILD)/bin BOUNDS=no $(1) tests/measure/join.sh 1
 part_join = $(call run_join,SIZE=4000000000)
 part_join-busy = $(call run_join,WRITE=10000)
-part_run = tests/run/faults.sh $(checker) 8s 1
+part_run-1 = SHARE=1/2 tests/run/faults.sh $(checker) 8s 1
+part_run-2 = SHARE=2/2 tests/run/faults.sh $(checker) 8s 1
 part_owners = $(checker) run --moves 300 --switches 100
 part_etcd = $(usual_programs) tests/etcd/all.sh
 part_debian13 = tests/compat/debian13.sh $(BUILD)
@@ -105,7 +106,7 @@ test-all: export TMPDIR ?= /tmp
 test-all: export WERROR = 1
 test-all:
 	+@PASSED=$(BUILD)/passed $(call run_parts,build clang flags lint unit points sim-long explore-long mirror-long \
-		hand-over shards-long moves histories odd e2e-release long kills memory join join-busy run owners etcd \
+		hand-over shards-long moves histories odd e2e-release long kills memory join join-busy run-1 run-2 owners etcd \
 		$(museum_shares:%=museum-%) debian13 package e2e-san unit-tsan e2e-tsan soak)
 
 # --- the other ways to run them

@@ -540,7 +540,7 @@ complaints() {
         if [ -e "$dir/status" ] && [ ! -e "$dir/expected" ]; then
             echo "$name ended by itself with status $(<"$dir/status")"
         fi
-        grep -E 'ERROR: (Address|Leak|Thread)Sanitizer|WARNING: ThreadSanitizer|runtime error:' \
+        grep -E -A 40 'ERROR: (Address|Leak|Thread)Sanitizer|WARNING: ThreadSanitizer|runtime error:' \
             "$dir/log" 2>/dev/null | sed "s/^/$name: /" || true
     done
 }

@@ -4,7 +4,7 @@
 # and on three shards:
 # faults.sh CHECK TIME FIRST_SEED [RESULTS [OPTION]...], CHECK being raftkv-check, TIME as in --time, further options of
 # raftkv-check run. A line each, and in RESULTS (a file) a JSON object each. What is violated is kept; exit status 9,
-# or 10 if something else than that went wrong.
+# or 10 if something else than that went wrong. SHARE=2/3 makes only the second of every three runs.
 set -u
 check=${1:?usage: faults.sh CHECK TIME FIRST_SEED [RESULTS]} time=${2:?} seed=${3:?} results=${4:-}
 shift "$(($# < 4 ? $# : 4))"
@@ -23,12 +23,14 @@ versioned=(txn watch lock)
 result=$(mktemp)
 trap 'rm -f "$result"' EXIT
 violated=0 inconclusive=0 number=0
-extra=("$@")
+extra=("$@") share=${SHARE:-1/1}
+seed=$((seed - 1))
 
 # one NODES FAULT WORKLOAD [OPTION]...
 one() {
     local nodes=$1 fault=$2 workload=$3 status=0 out
     shift 3
+    (((++seed - ${share%/*}) % ${share#*/} == 0)) || return 0
     : >"$result"
     out=$("$check" run --nodes "$nodes" --faults "$fault" --workload "$workload" --time "$time" \
         --seed "$seed" --json "$result" "$@" "${extra[@]}" 2>&1) || status=$?
@@ -38,7 +40,6 @@ one() {
     [ "$status" -ne 9 ] || violated=1
     [ "$status" -eq 0 ] || [ "$status" -eq 9 ] || inconclusive=1
     [ -z "$results" ] || cat "$result" >>"$results"
-    seed=$((seed + 1))
 }
 
 for nodes in 3 5; do

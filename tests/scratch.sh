@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prints the directory in which the end-to-end tests keep their files. A disk that is shared with other machines can pause
+# Prints the directory in which the tests keep their files. A disk that is shared with other machines can pause
 # for longer than an election timeout, which deposes leaders that a test relies on. The tests therefore use memory if
 # enough is free, and inject the faults of disks themselves. TMPDIR overrides this choice.
 set -eu
