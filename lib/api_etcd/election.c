@@ -77,6 +77,11 @@ void etcd_resign(struct etcd_exchange *x, struct slice request)
 
 _Static_assert((int)ETCD_RANGE_KVS == (int)ETCD_LEADER_KV, "a range's row is a LeaderResponse");
 
+struct inquiry {
+    struct etcd_task task;
+    struct etcd_queue queue; /* the call's request points into it */
+};
+
 /* This is no transaction, because the values of all candidates could exceed what one may read. */
 static void find_leader(struct etcd_task *t, const struct etcd_queue *queue,
                         etcd_task_answer *answered)
@@ -100,16 +105,21 @@ static void leader_found(struct etcd_task *t, const struct api_response *respons
     }
 }
 
+static void release_inquiry(struct etcd_task *t)
+{
+    etcd_queue_release(&((struct inquiry *)t)->queue);
+}
+
 void etcd_leader(struct etcd_exchange *x, struct slice request)
 {
     struct etcd_leader_request r = {0};
-    struct etcd_queue queue;
     if (!etcd_decoded(x, request, &etcd_leader_request_message, &r) ||
         !etcd_queue_name_fits(x, r.name))
         return;
-    etcd_queue_init(&queue, r.name);
-    find_leader(etcd_task_new(x, sizeof(struct etcd_task)), &queue, leader_found);
-    etcd_queue_release(&queue);
+    struct inquiry *i = etcd_task_new(x, sizeof(*i));
+    i->task.release = release_inquiry;
+    etcd_queue_init(&i->queue, r.name);
+    find_leader(&i->task, &i->queue, leader_found);
 }
 
 /*

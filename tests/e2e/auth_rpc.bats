@@ -8,7 +8,8 @@ load auth
 setup_file() {
     export E2E_DIR=$BATS_FILE_TMPDIR
     protoc --python_out="$BATS_FILE_TMPDIR" -I "$REPO/lib/api_grpc" raftkv.proto
-    start_secure_cluster 2
+    # A follower judges a refused call again later, so the sanitizers show whether the request outlives its handler.
+    NODE_PROGRAM=$RAFTKV_TEST_BIN/raftkv-node start_secure_cluster 2
     find_secure_roles
     enable_auth
 }
