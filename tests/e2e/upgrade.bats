@@ -85,8 +85,8 @@ founder_keeps_format() { # COMMIT FORMAT
     NODE_PROGRAM=$old_node start_node node2 --cluster "$list"
     wait_ready node1 node2
     ctl put a 1
-    http GET node1 /status
-    holds ".format == $2"
+    ask node1 /kv/a # it has applied the log
+    [ "$(metric_of node1 raftkv_data_format)" = "$2" ] # /status is the leader's, which may not know the field
     http GET node1 '/kv/a?at=now'
     (($2 > 2)) || refused 409 upgrade_pending
 
