@@ -271,7 +271,7 @@ uint64_t etcd_member_id(raft_id id)
     return id;
 }
 
-int etcd_header(const struct etcd_api *api, kv_version revision, struct buf *out)
+int etcd_header(struct etcd_api *api, kv_version revision, struct buf *out)
 {
     struct server_identity self;
     server_identity(api->server, &self);
@@ -279,5 +279,7 @@ int etcd_header(const struct etcd_api *api, kv_version revision, struct buf *out
                                                 .member_id = etcd_member_id(self.member),
                                                 .revision = (int64_t)revision,
                                                 .raft_term = self.term};
+    if (revision > api->shown)
+        api->shown = revision;
     return protobuf_put(1, &etcd_response_header_message, &header, out);
 }

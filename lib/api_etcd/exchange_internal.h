@@ -33,6 +33,7 @@ struct etcd_api {
     struct loop *loop;
     struct server *server;
     const struct http_api *http;   /* for origin_check */
+    kv_version shown;              /* the highest revision in the header of any response */
     LIST_HEAD(, etcd_task) paused; /* belongs to task.c */
     size_t translating_bytes;      /* belongs to gateway_exchange.c */
 
@@ -165,7 +166,7 @@ bool etcd_gone(const struct etcd_exchange *x);
 void etcd_call_init(struct api_call *call, const struct etcd_exchange *x, enum api_op op,
                     const struct api_responder *responder);
 /* Appends the ResponseHeader, which is field 1 of every response. */
-int etcd_header(const struct etcd_api *api, kv_version revision, struct buf *out);
+int etcd_header(struct etcd_api *api, kv_version revision, struct buf *out);
 uint64_t etcd_member_id(raft_id id); /* never 0 for a member */
 
 /* If a unary call has failed without effect for want of a leader, or a write because the leader is busy,

@@ -252,6 +252,13 @@ enum api_consistency server_consistency_at(const struct server *s, enum api_cons
     return at > s->site->applied(s->site) ? server_strong_consistency(s) : wanted;
 }
 
+enum api_consistency server_consistency_after(const struct server *s, kv_version shown)
+{
+    bool can_ask =
+        member_replica(s->member) && member_leader(s->member) && header_of(s)->shard_revision == 0;
+    return can_ask ? server_consistency_at(s, API_STALE, shown) : API_STALE;
+}
+
 bool server_upgraded(const struct server *s)
 {
     const struct replica *replica = member_replica(s->member);

@@ -28,6 +28,10 @@ check() { # CHECK
     check many_keys
 }
 
+@test "a serializable read sees the write that the same member has acknowledged" {
+    check own_writes
+}
+
 @test "a follower that is cut off serves only serializable reads of revisions that it has" {
     check cut_off
 }

@@ -176,6 +176,21 @@ def many_keys(leader, follower, _):
     assert len(follower.DeleteRange(key=span["key"], range_end=keys[9000], prev_kv=True).prev_kvs) > 9000
 
 
+def own_writes(leader, follower, _):
+    for node in (leader, follower) * 20:
+        written = node.Put(key=b"own").header.revision
+        assert node.Range(key=b"own", serializable=True).kvs[0].mod_revision == written
+        written = node.Put(key=b"own").header.revision
+        assert node.Txn(success=[get(b"own", serializable=True)]).header.revision >= written
+
+    # A member that loses its leader just after such a write serves what it has.
+    name = json.loads(follower.http("GET", "/node"))["name"]
+    follower.Put(key=b"own")
+    with leader.silent_to(name), follower.silent_to("*"):
+        assert follower.Range(key=b"own", serializable=True).kvs
+    assert follower.Range(key=b"own").kvs
+
+
 def cut_off(leader, follower, _):
     """The nodes run with --read-mode stale."""
     leader.Put(key=b"cut", value=b"old")
