@@ -124,12 +124,12 @@ asan ubsan tsan cov:
 # The tests that draw random numbers, N times, each time with another RAFTKV_SEED.
 soak: unit_files := $(call containing,test_seed,$(unit_files))
 soak: e2e_files := $(call containing,RAFTKV_SEED,$(e2e_files))
-soak_round = export RAFTKV_SEED=$(1) $(if $(unit_files),&& $(part_unit)) $(if $(e2e_files),&& $(part_e2e))
+soak: export SOAK_ROUND = $(if $(unit_files),$(part_unit),true) $(if $(e2e_files),&& $(part_e2e))
 soak_seeds = $(shell seq $(or $(SEED),$$(date +%s)) inf | head -n $(N))
 soak:
 	$(if $(unit_files)$(e2e_files),,$(error no test of "$(SUBJECT)" draws random numbers))
 	+@REPORT=$(BUILD)/reports/soak.txt PARTS= tests/parts.sh build '$(part_build)' \
-		$(foreach seed,$(soak_seeds),seed-$(seed) '$(call soak_round,$(seed))')
+		$(foreach seed,$(soak_seeds),seed-$(seed) 'RAFTKV_SEED=$(seed) bash -c "$$SOAK_ROUND"')
 
 steady:
 	+@$(submake) all && $(submake) VARIANT=san all tools
