@@ -195,7 +195,7 @@ in_terminal() { # INPUT ARGUMENT…
     in_background bench.out raftkv-bench --endpoints "$(site_urls b a)" --workload put --rate 200 --clients 4 --warmup 0s --time 10m
     bench=$job
     has_added() { [ "$(wc -l <adds.out)" -ge "$1" ]; }
-    bench_has_written() { [ "$(at ab scan bench -o json | jq "[.items[].version, 0] | max")" -gt "$1" ]; }
+    bench_has_written() { [ "$(at ab scan bench -o json | jq -s "[.[].items[].version, 0] | max")" -gt "$1" ]; }
     for _ in 1 2 3; do
         await has_added $(($(wc -l <adds.out) + 3))
         at ab mirror switch
