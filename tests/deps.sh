@@ -21,6 +21,7 @@ for_lint=(clang-format clang-tidy cppcheck shellcheck flake8 eslint node-typescr
 for_fuzz=(clang libclang-rt-dev)
 for_bench=("${for_demo[@]}" wrk nghttp2-client python3 procps)
 for_package=(dpkg-dev lintian mmdebstrap buildah systemd-container python3-kubernetes python3-yaml)
+# Unlike other servers, PostgreSQL is installed, because Patroni's tests need its system user.
 for_etcd_clients=(python3-etcd3gw golang-go golang-etcd-server-dev patroni postgresql python3-etcd python3-dnspython)
 
 servers='' etcd_clients=''

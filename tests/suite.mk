@@ -26,7 +26,7 @@ e2e_first := $(wildcard $(patsubst %,tests/e2e/%.bats,faults disk snapshots memb
 e2e_files := $(call of_subject,$(e2e_first) $(filter-out $(e2e_first),$(sort $(wildcard tests/e2e/*.bats))))
 unit_files := $(call of_subject,$(unit_sources))
 unit_programs = $(unit_files:%.c=$(BUILD)/$(1)/%)
-containing = $(shell grep -lE '$(1)' $(2) /dev/null)
+containing = $(shell grep -lwE '$(1)' $(2) /dev/null)
 
 # --- running them
 again = $(MAKE) --no-print-directory
@@ -81,9 +81,9 @@ part_odd = RAFTKV_HISTORIES=100000 $(BUILD)/san/tests/unit/history_odd
 part_long = $(call run_e2e,$(usual_programs),long,1,$(call containing,test_tags=.*long,$(e2e_files)))
 part_kills = RAFTKV_POINTS=10000 $(usual_programs) bats -f every.step tests/e2e/backup.bats
 part_memory = RAFTKV_BIN=$(BUILD)/bin tests/measure/catch_up.sh
-run_join = $(submake) tools && RAFTKV_BIN=$(BUILD)/bin BOUNDS=no $(1) tests/measure/join.sh 1
-part_join = $(call run_join,SIZE=4000000000)
-part_join-busy = $(call run_join,WRITE=10000)
+run_join = $(submake) tools && RAFTKV_BIN=$(BUILD)/bin $(1) tests/measure/join.sh 1
+part_join = $(call run_join,BOUNDS=no SIZE=4000000000)
+part_join-busy = $(call run_join,BOUNDS=no WRITE=10000)
 part_run-1 = SHARE=1/2 tests/run/faults.sh $(checker) 8s 1
 part_run-2 = SHARE=2/2 tests/run/faults.sh $(checker) 8s 1
 part_owners = $(checker) run --moves 300 --switches 100
@@ -96,7 +96,7 @@ part_e2e-release = E2E_IO_THREADS=0 $(part_e2e)
 part_e2e-san = E2E_IO_THREADS=1 $(call e2e_of_variant,san)
 part_e2e-tsan = $(submake) VARIANT=tsan all tools && E2E_IO_THREADS=3 $(call e2e_of_variant,tsan)
 part_unit-tsan = $(submake) VARIANT=tsan units && $(call run_units,tsan)
-part_soak = $(again) soak
+part_soak = $(again) soak N=$(N) SEED=$(SEED) SUBJECT="$(SUBJECT)"
 museum_shares := 1 2 3 4
 $(foreach n,$(museum_shares),$(eval part_museum-$(n) = \
 	$$(again) museum BUGS="$$$$(basename -s .patch tests/museum/*.patch | sed -n $(n)~$(words $(museum_shares))p | xargs)"))
@@ -122,7 +122,7 @@ asan ubsan tsan cov:
 	@test $@ != cov || tests/cov.sh $(BUILD)/cov | tee -a $(BUILD)/reports/cov.txt
 
 # The tests that draw random numbers, N times, each time with another RAFTKV_SEED.
-soak: unit_files := $(call containing,test_seed,$(unit_files))
+soak: unit_files := $(call containing,test_seed|RAFTKV_SEED,$(unit_files))
 soak: e2e_files := $(call containing,RAFTKV_SEED,$(e2e_files))
 soak: export SOAK_ROUND = $(if $(unit_files),$(part_unit),true) $(if $(e2e_files),&& $(part_e2e))
 soak_seeds = $(shell seq $(or $(SEED),$$(date +%s)) inf | head -n $(N))
@@ -140,4 +140,4 @@ bench-bounds:
 	+@$(submake) all && $(submake) VARIANT=san all tools
 	@mkdir -p $(dir $(TIMINGS)) && : >$(TIMINGS)
 	@$(usual_programs) bats --filter-tags timed $(call containing,test_tags=.*timed,$(e2e_files)); \
-		status=$$?; cat $(TIMINGS); exit $$status
+		status=$$?; cat $(TIMINGS); $(if $(SUBJECT),,$(call run_join) || status=1;) exit $$status
