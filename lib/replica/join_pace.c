@@ -13,7 +13,9 @@ enum {
     GAINING_SPEED = 125, /* a limit that achieves less is lifted */
     CLIENTS_SHARE = 4,   /* clients keep at least 1/N of their rate */
     PATIENT_PERIODS = 8, /* a joiner that will have caught up in so many needs no help */
-    ENTRY_COST = 256,    /* storing an entry takes about as long as storing so many more bytes */
+    PROBE_PERIODS =
+        8, /* one period in so many has no limit, and shows whether the demand has changed */
+    ENTRY_COST = 256, /* storing an entry takes about as long as storing so many more bytes */
 };
 
 /* Returns a measure of the work that it takes to store the log up to `index`. */
@@ -50,12 +52,16 @@ static void set_allowance(struct replica_join *next, const struct replica_join *
     uint64_t appended = next->appended - last->appended, stored = next->stored - last->stored;
     uint64_t speed = PERCENT * stored / appended;
     bool limited = last->allowance > 0;
-    if (limited ? speed < GAINING_SPEED
-                : !needs_help(next->appended - next->stored, stored, appended))
+    if (limited
+            ? speed < GAINING_SPEED
+            : last->periods == 0 && !needs_help(next->appended - next->stored, stored, appended))
         return;
     uint64_t allowance = last->proposed * speed / WANTED_SPEED;
     next->demand = limited ? last->demand : last->proposed;
-    if (allowance < next->demand && allowance >= next->demand / CLIENTS_SHARE)
+    if (allowance >= next->demand || allowance < next->demand / CLIENTS_SHARE)
+        return;
+    next->periods = last->periods + 1;
+    if (next->periods % PROBE_PERIODS != 0)
         next->allowance = allowance;
 }
 

@@ -347,7 +347,9 @@ static void propose_step(struct replica *replica, uint64_t now_us)
     uint64_t left = allowance(replica);
     uint64_t pause_us =
         replica->options.brake_us * propose(replica, left / REPLICA_BRAKE_STEPS, now_us) / left;
-    uint64_t longest_us = replica->options.brake_us / REPLICA_BRAKE_PAUSES;
+    /* A flush can end at any time, but a joiner gains on large writes only if the pauses are whole. */
+    uint64_t longest_us =
+        replica->options.brake_us / (left == replica->join.allowance ? 1 : REPLICA_BRAKE_PAUSES);
     replica->step_us = now_us + (pause_us < longest_us ? pause_us : longest_us);
 }
 

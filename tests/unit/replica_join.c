@@ -15,6 +15,7 @@ struct join {
     struct rig *r;
     struct rig_request *clients[CLIENTS];
     int credit;
+    bool halved; /* only one client writes */
 };
 
 static struct rig_request *put(struct rig *r)
@@ -64,7 +65,7 @@ static int period(struct join *j, int speed)
     int writes = 0;
 
     for (int step = 0; step < PERIOD; step++) {
-        for (struct rig_request **q = j->clients; q < j->clients + CLIENTS; q++) {
+        for (struct rig_request **q = j->clients; q < j->clients + CLIENTS - j->halved; q++) {
             if (!*q || (*q)->answers > 0) {
                 CHECK(!*q || (*q)->answer.code == 0);
                 *q = put(j->r);
@@ -145,9 +146,28 @@ static void the_limit_ends_when_the_joiner_hangs(void)
     rig_free(j.r);
 }
 
+/* A write has more than the allowance of the longest pause that a full write buffer causes. */
+static void the_limit_follows_the_demand(void)
+{
+    struct join j = join(true, BACKLOG);
+
+    j.halved = true;
+    for (int n = 0; n < 3; n++) {
+        period(&j, 40);
+    }
+    CHECK(period(&j, 40) <= DEMAND / 4);
+    j.halved = false;
+    for (int n = 0; n < 8; n++) {
+        period(&j, 40);
+    }
+    CHECK_EQ(period(&j, 40), DEMAND);
+    rig_free(j.r);
+}
+
 static const struct test_case cases[] = {
     {"a joiner that is no faster than the clients comes to vote", slow_joiners_catch_up},
     {"no other learner slows the clients down", others_slow_nobody},
     {"the limit ends when the joiner hangs", the_limit_ends_when_the_joiner_hangs},
+    {"it holds for few large writes, and ends when the demand rises", the_limit_follows_the_demand},
 };
 CASES_MAIN(cases)
