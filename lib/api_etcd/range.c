@@ -104,7 +104,7 @@ void etcd_range(struct etcd_exchange *x, struct slice request)
         if (x->timeout_ms == 0 && query.span.end.len > 0) /* it may be large */
             q->timeout_ms = API_TIMEOUT_MAX_MS;
     }
-    q->read.consistency = serializable ? server_consistency_after(server, x->api->shown)
-                                       : server_strong_consistency(server);
+    q->read.consistency = serializable ? API_STALE : server_strong_consistency(server);
+    etcd_read_own_writes(x, q);
     server_submit(server, &c->call);
 }

@@ -212,10 +212,10 @@ void etcd_txn(struct etcd_exchange *x, struct slice request)
     c->steps = t.steps;
     c->call.request.txn.encoded = steps_of(c);
     if (reads) {
-        enum api_consistency weakest = server_consistency_after(server, x->api->shown);
         c->call.request.read.consistency = t.serializable
-                                               ? server_consistency_at(server, weakest, t.newest)
+                                               ? server_consistency_at(server, API_STALE, t.newest)
                                                : server_strong_consistency(server);
+        etcd_read_own_writes(x, &c->call.request);
     }
     if (!reads && t.newest > 0)
         submit_trial(server, c);

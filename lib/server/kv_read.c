@@ -252,11 +252,10 @@ enum api_consistency server_consistency_at(const struct server *s, enum api_cons
     return at > s->site->applied(s->site) ? server_strong_consistency(s) : wanted;
 }
 
-enum api_consistency server_consistency_after(const struct server *s, kv_version shown)
+bool server_lacks(const struct server *s, kv_version shown)
 {
-    bool can_ask =
-        member_replica(s->member) && member_leader(s->member) && header_of(s)->shard_revision == 0;
-    return can_ask ? server_consistency_at(s, API_STALE, shown) : API_STALE;
+    return member_replica(s->member) && header_of(s)->shard_revision == 0 &&
+           shown > s->site->applied(s->site);
 }
 
 bool server_upgraded(const struct server *s)

@@ -95,9 +95,9 @@ enum api_consistency server_strong_consistency(const struct server *s);
  * a linearizable read can tell whether it exists. */
 enum api_consistency server_consistency_at(const struct server *s, enum api_consistency wanted,
                                            kv_version at);
-/* Returns the weakest consistency with which a read sees `shown`, a version that this node has reported but may not
- * have applied yet. It is API_STALE without a leader, and in a shard, where the version may be another shard's. */
-enum api_consistency server_consistency_after(const struct server *s, kv_version shown);
+/* Returns true if this node has not applied a version that it has reported. That is never so in a shard, where the version
+ * may be another shard's. */
+bool server_lacks(const struct server *s, kv_version shown);
 /* Returns this node's URL as recorded in the Raft log, or NULL. It may differ from the
  * advertised one. */
 const char *server_logged_url(const struct server *s);

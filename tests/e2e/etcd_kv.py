@@ -183,12 +183,16 @@ def own_writes(leader, follower, _):
         written = node.Put(key=b"own").header.revision
         assert node.Txn(success=[get(b"own", serializable=True)]).header.revision >= written
 
-    # A member that loses its leader just after such a write serves what it has.
-    name = json.loads(follower.http("GET", "/node"))["name"]
-    follower.Put(key=b"own")
-    with leader.silent_to(name), follower.silent_to("*"):
-        assert follower.Range(key=b"own", serializable=True).kvs
-    assert follower.Range(key=b"own").kvs
+    # A member that cannot apply such a write serves what it has.
+    follower.http("POST", "/faults", b'{"kind": "disk-stall"}')
+    try:
+        for read in (lambda: follower.Txn(success=[get(b"own", serializable=True)]),
+                     lambda: follower.Range(key=b"own", serializable=True)):
+            written = follower.Put(key=b"own").header.revision
+            assert read().header.revision < written
+    finally:
+        follower.http("DELETE", "/faults")
+    assert follower.Range(key=b"own").kvs[0].mod_revision == written
 
 
 def cut_off(leader, follower, _):
