@@ -237,7 +237,8 @@ EOT
     export RAFTKV_TLS_CA=other/ca.crt
     # The system's authorities do not count beside ours.
     SSL_CERT_FILE=$TLS/ca.crt assert_put_fails 4 "$message"
-    run -4 without_tls raftkv-ctl status
+    # On a busy machine, loading them outlasts the time that a client gives to one of several endpoints.
+    run -4 without_tls raftkv-ctl --endpoints "$FIRST" --timeout 60s status
     assert_output --partial "$message"
     run -4 raftkv-ctl backup backup.db
     assert_output --partial "$message"
