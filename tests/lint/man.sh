@@ -81,8 +81,10 @@ for page in man/*.[137]; do
             complain "$page does not name $name(${other##*.}) in SEE ALSO"
     done
     if command -v man >/dev/null; then
-        warnings=$(LC_ALL=C.UTF-8 MANWIDTH=80 man --warnings -l "$page" 2>&1 >/dev/null)
-        [ -z "$warnings" ] || complain "$page: $warnings"
+        for width in 80 120; do # the second is lintian's
+            warnings=$(LC_ALL=C.UTF-8 MANWIDTH=$width man --warnings -l "$page" 2>&1 >/dev/null)
+            [ -z "$warnings" ] || complain "$page: $warnings"
+        done
     fi
 done
 exit $failed
