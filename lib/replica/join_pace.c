@@ -15,6 +15,7 @@ enum {
     PATIENT_PERIODS = 8, /* a joiner that will have caught up in so many needs no help */
     PROBE_PERIODS =
         8, /* one period in so many has no limit, and shows whether the demand has changed */
+    FAILURES_MAX = 7, /* after N limits in a row that have not helped, 2^(N-1) periods have none */
     ENTRY_COST = 256, /* storing an entry takes about as long as storing so many more bytes */
 };
 
@@ -45,24 +46,38 @@ static bool needs_help(uint64_t lag, uint64_t stored, uint64_t appended)
     return lag > appended && lag + PATIENT_PERIODS * appended > PATIENT_PERIODS * stored;
 }
 
-static void set_allowance(struct replica_join *next, const struct replica_join *last)
+/* Returns the limit that follows from the period between `last` and `next`, or 0. */
+static uint64_t helpful_limit(const struct replica_join *next, const struct replica_join *last)
 {
-    if (next->appended <= last->appended || next->stored <= last->stored)
-        return;
+    if (next->match <= last->match || next->appended <= last->appended ||
+        next->stored <= last->stored)
+        return 0;
     uint64_t appended = next->appended - last->appended, stored = next->stored - last->stored;
     uint64_t speed = PERCENT * stored / appended;
+    uint64_t limit = last->proposed * speed / WANTED_SPEED, least = next->demand / CLIENTS_SHARE;
+    if (last->allowance > 0)
+        return speed >= GAINING_SPEED && limit >= least ? limit : 0;
+    if (last->periods == 0 && !needs_help(next->appended - next->stored, stored, appended))
+        return 0;
+    /* The writes themselves may be what slows it down, which only a trial shows. */
+    return limit > least ? limit : least;
+}
+
+static void set_allowance(struct replica_join *next, const struct replica_join *last)
+{
     bool limited = last->allowance > 0;
-    if (limited
-            ? speed < GAINING_SPEED
-            : last->periods == 0 && !needs_help(next->appended - next->stored, stored, appended))
-        return;
-    uint64_t allowance = last->proposed * speed / WANTED_SPEED;
     next->demand = limited ? last->demand : last->proposed;
-    if (allowance >= next->demand || allowance < next->demand / CLIENTS_SHARE)
-        return;
-    next->periods = last->periods + 1;
-    if (next->periods % PROBE_PERIODS != 0)
-        next->allowance = allowance;
+    uint64_t limit = helpful_limit(next, last);
+    next->failures = limited && limit > 0 ? 0 : last->failures;
+    if (last->rest > 0) {
+        next->rest = last->rest - 1;
+    } else if (limited && limit == 0) {
+        next->failures += next->failures < FAILURES_MAX;
+        next->rest = (1U << next->failures) / 2 - 1;
+    } else if (limit > 0 && limit < next->demand) {
+        next->periods = last->periods + 1;
+        next->allowance = next->periods % PROBE_PERIODS != 0 ? limit : 0;
+    }
 }
 
 static bool still_joins(const struct raft *raft, raft_id id)
@@ -83,7 +98,8 @@ void replica_join_turn(struct replica *replica, uint64_t now_us)
                                 .ends_us = now_us + replica->options.brake_us};
     if (next.id != 0) {
         next.appended = work_until(replica, raft_last_index(raft));
-        next.stored = work_until(replica, raft_match_index(raft, next.id));
+        next.match = raft_match_index(raft, next.id);
+        next.stored = work_until(replica, next.match);
         if (next.id == last->id)
             set_allowance(&next, last);
     }

@@ -152,7 +152,10 @@ struct replica_zones {
 struct replica_join {
     raft_id id; /* of the joiner; 0 if there is none */
     uint64_t ends_us;
-    uint64_t periods;          /* for which it has been helped without a break */
+    uint64_t periods; /* for which it has been helped without a break */
+    uint32_t failures,
+        rest;         /* limits in a row that have not helped; periods until the next trial */
+    raft_index match; /* of the joiner; `stored` is only an estimate */
     uint64_t appended, stored; /* the ends of our log and of the joiner's when the period began */
     /* Footprints of writes: those proposed so far, those of the last period without a limit, and the limit, or 0. */
     uint64_t proposed, demand, allowance;

@@ -115,7 +115,6 @@ static void others_slow_nobody(void)
     } table[] = {
         {false, BACKLOG, 100},    /* it stays a learner */
         {true, BACKLOG, 0},       /* it hangs */
-        {true, BACKLOG, 40},      /* it would cost the clients too much */
         {true, BACKLOG, 160},     /* it is nearly there */
         {true, 4 * BACKLOG, 210}, /* it is fast enough */
         {true, DEMAND / 2, 100},  /* its lag may be latency */
@@ -160,14 +159,32 @@ static void the_limit_follows_the_demand(void)
     for (int n = 0; n < 8; n++) {
         period(&j, 40);
     }
-    CHECK_EQ(period(&j, 40), DEMAND);
+    int trials = 0;
+    for (int n = 0; n < 24; n++) {
+        CHECK(period(&j, 40) >= DEMAND / 4 - CLIENTS);
+        trials += limited(&j);
+    }
+    CHECK(trials <= 3);
+    rig_free(j.r);
+}
+
+static void a_joiner_that_the_load_slows_down_catches_up(void)
+{
+    struct join j = join(true, BACKLOG);
+
+    for (int n = 0; n < 25 && !votes(&j); n++) {
+        period(&j, limited(&j) ? 100 : 30);
+    }
+    CHECK(votes(&j));
     rig_free(j.r);
 }
 
 static const struct test_case cases[] = {
     {"a joiner that is no faster than the clients comes to vote", slow_joiners_catch_up},
+    {"so does one that the load itself slows down", a_joiner_that_the_load_slows_down_catches_up},
     {"no other learner slows the clients down", others_slow_nobody},
     {"the limit ends when the joiner hangs", the_limit_ends_when_the_joiner_hangs},
-    {"it holds for few large writes, and ends when the demand rises", the_limit_follows_the_demand},
+    {"it holds for few large writes, and becomes rare when the demand is too high",
+     the_limit_follows_the_demand},
 };
 CASES_MAIN(cases)
