@@ -190,9 +190,10 @@ static void add_branch(struct draft *d, enum txn_part part, uint32_t most)
 {
     static const enum txn_kind kinds[] = {TXN_GET, TXN_PUT, TXN_PUT, TXN_DELETE, TXN_ADD, TXN_ADD};
     d->written = (struct writes){0};
-    for (uint64_t left = 1 + prng_below(d->g, most); left > 0; left--)
-        add_operation(d, part, kinds[prng_below(d->g, sizeof(kinds) / sizeof(kinds[0]))],
-                      any_key(d));
+    for (uint64_t left = 1 + prng_below(d->g, most); left > 0; left--) {
+        uint32_t key = any_key(d);
+        add_operation(d, part, kinds[prng_below(d->g, sizeof(kinds) / sizeof(kinds[0]))], key);
+    }
 }
 
 /* ---- the steps that etcd's API needs ---- */

@@ -180,9 +180,10 @@ void sim_watcher_event(struct sim *s, uint32_t number)
     if (prng_chance(g, 1, 32))
         w->at.version = 0;
     const struct sim_node *n = &s->nodes[w->node];
-    if (sim_runs(n) && !n->installing && (w->at.version > 0 || state_header(n->state)->floor > 0))
-        read_events(w, prng_chance(g, 1, 3) ? 1 + (uint32_t)prng_below(g, 4) : UINT32_MAX,
-                    prng_chance(g, 1, 4) ? 1 + (uint32_t)prng_below(g, 8) : UINT32_MAX);
+    if (sim_runs(n) && !n->installing && (w->at.version > 0 || state_header(n->state)->floor > 0)) {
+        uint32_t visits = prng_chance(g, 1, 4) ? 1 + (uint32_t)prng_below(g, 8) : UINT32_MAX;
+        read_events(w, prng_chance(g, 1, 3) ? 1 + (uint32_t)prng_below(g, 4) : UINT32_MAX, visits);
+    }
     uint64_t away_us = prng_chance(g, 1, 50) ? SIM_WATCH_AWAY_US : SIM_WATCH_US;
     sim_push(s, sim_draw(g, s->now_us, away_us), SIM_WATCH, number, 0);
 }

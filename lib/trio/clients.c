@@ -129,7 +129,8 @@ static void make_lease_call(struct maker *m)
 
 static void make_user_change(struct maker *m)
 {
-    pair_user_change(&m->t->prng, name_of(&m->t->keys[pick(m->t, 4)]), any_ttl(m), &m->payload);
+    uint64_t ttl = any_ttl(m);
+    pair_user_change(&m->t->prng, name_of(&m->t->keys[pick(m->t, 4)]), ttl, &m->payload);
 }
 
 static void make_index_change(struct maker *m)
@@ -293,7 +294,8 @@ static void new_request(struct trio *t, struct client *client)
         client->near = pick(t, t->settings.keys);
         client->version = 0;
     }
-    make(&m, t, client->near + pick(t, 3), any_maker(t));
+    maker_function *maker = any_maker(t);
+    make(&m, t, client->near + pick(t, 3), maker);
     snprintf(name, sizeof(name), "c%" PRIu32, client->session);
     m.command.client = slice_str(name);
     m.command.seq = ++client->seq;
@@ -335,7 +337,8 @@ void trio_write(struct trio *t)
     struct client *client = &t->clients[pick(t, CLIENTS)];
     struct maker m;
     if (one_in(t, 2)) {
-        make(&m, t, pick(t, t->settings.keys), any_maker(t));
+        maker_function *maker = any_maker(t);
+        make(&m, t, pick(t, t->settings.keys), maker);
         send_command(t, route(t, &m.command), &m.command);
         buf_release(&m.payload);
         return;
