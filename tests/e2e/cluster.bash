@@ -40,11 +40,13 @@ in_background() {
 }
 
 begin_load() {
+    load_setup
     # shellcheck disable=SC2046
     in_background write -r "$write_rate" "$@" "$load_dir/log" $(node_urls)
 }
 
 begin_register() {
+    load_setup
     # shellcheck disable=SC2046
     in_background register -r "$register_rate" "$@" "$load_dir/log" register $(node_urls)
 }
@@ -80,13 +82,21 @@ digests() {
     ask_nodes 2 "$@" | jq -c '[.index.applied, .index.commit, .digest.index, .digest.value]'
 }
 
+# At some time all nodes were at one index, and each has shown the same digest for it. That may have been
+# later: while a lease lives, ticks and flushes can alternate so that no flush is ever at the latest index.
 digests_agree() {
-    digests "$@" | jq -es --argjson count $# 'length == $count and (unique | length) == 1 and .[0][0] == .[0][2]' >/dev/null
+    local seen=$BATS_TEST_TMPDIR/digests
+    echo "[$(digests "$@" | paste -sd,)]" >>"$seen"
+    jq -es --argjson count $# 'map(select(length == $count)) | . as $polls |
+        [.[] | map(.[:2]) | unique | select(length == 1)[0][0]] | any(. as $index |
+            [range($count) as $node | [$polls[][$node] | select(.[2] == $index)[3]] | unique] |
+            unique | length == 1 and (.[0] | length) == 1)' "$seen" >/dev/null
 }
 
 same_everywhere() {
     # shellcheck disable=SC2046
     [ $# -gt 0 ] || set -- $(running_nodes)
+    : >"$BATS_TEST_TMPDIR/digests"
     wait_until "$E2E_WAIT_SECONDS" digests_agree "$@" || fail_with "digests: $(digests "$@")"
 }
 

@@ -360,7 +360,7 @@ all_flushed() {
     start_node node1 --data-dir "$small/data"
     wait_ready
     put_many node1 a/ 1 100
-    wait_until "$E2E_WAIT_SECONDS" digests_agree node1 # they are flushed
+    same_everywhere node1 # they are flushed
     wait_until "$E2E_WAIT_SECONDS" test -s "$small/data/raftkv.ballast"
     kill_node node1 # first, because it might free some space
     dd if=/dev/zero of="$small/others" bs=64K 2>/dev/null || true
