@@ -71,8 +71,8 @@ int backup_refuse_name(const char *path, struct err *err);
  * A source is opened on the writer's thread. After that, one thread at a time may use it.
  */
 struct backup_source;
-/* Returns ERR_AGAIN if an older read transaction blocks the checkpoint. Other errors are those
- * of kv_writer_checkpoint. */
+/* Returns ERR_AGAIN if an older read transaction blocks the checkpoint, or if that needs more
+ * steps. Other errors are those of kv_writer_checkpoint. */
 int backup_source_open(struct data_dir *dir, uint64_t generation, struct kv_writer *w,
                        struct backup_source **out, raft_index *index, struct err *err);
 uint64_t backup_source_bytes(const struct backup_source *s);

@@ -169,8 +169,12 @@ int kv_writer_tidy(struct kv_writer *w, struct err *err);
  * Two things can prevent a complete checkpoint: a reader that has not been refreshed since the
  * flush, and a snapshot that is being copied. Errors are those of kv_writer_flush. No frame
  * counts as copied until all are written and synced.
+ *
+ * A large backlog that a reader has left behind takes several calls, with or without flushes
+ * between them. kv_writer_catching_up, which any thread may call, is true until the last.
  */
 int kv_writer_checkpoint(struct kv_writer *w, raft_index *checkpointed, struct err *err);
+bool kv_writer_catching_up(const struct kv_writer *w);
 /* Tells the writer whether disk space is scarce. Normally the WAL file keeps its size between
  * flushes. While space is scarce, a fully checkpointed WAL is truncated before each flush and
  * each checkpoint. Any thread may call this. */

@@ -13,6 +13,7 @@
 #include "lib/base/mem.h"
 #include "lib/kv/mirror.h"
 #include "lib/store/kv_tables_internal.h"
+#include "lib/store/long_checkpoint.h"
 #include "lib/store/write_pace.h"
 
 enum {
@@ -20,6 +21,9 @@ enum {
     PACE_SLICE_US = 1000, /* the pause after each slice that is written to disk */
     WAL_KEPT_BYTES = 64 << 20,
     WAL_STEP_BYTES = 8 << 20,
+    /* A step of a long checkpoint copies this many pages, and GAIN for each page just flushed. */
+    LONG_STEP_PAGES = 2048,
+    LONG_STEP_GAIN = 3,
     /* The budgets of kv_tidy.c: for one step, and in addition for each row of a flush. */
     TIDY_BYTES = 16 << 20,
     TIDY_SCARCE_BYTES = 1 << 20,
@@ -40,11 +44,14 @@ struct kv_writer {
     int wal_frames;      /* frames after the last commit that are not known to be checkpointed */
     uint64_t wal_needed; /* size of the WAL's pages at the last commit */
     bool failed;         /* after any error but a full disk, nothing is written or synced */
+    int seen_frames, moved_frames; /* of the WAL, and copied from it, after the last checkpoint */
+    struct long_checkpoint *backlog;
     /* Any thread may read the sizes and set the flags. */
     atomic_uint_fast64_t file_bytes, wal_bytes, free_bytes, wal_space, owed_bytes;
     atomic_bool calm, scarce, given_up;
     atomic_bool untrimmed, unmoved; /* the two kinds of work for kv_writer_tidy */
-    bool settled;                   /* the WAL is empty */
+    atomic_bool catching_up;
+    bool settled; /* the WAL is empty */
 };
 
 static int count_frames(void *argument, sqlite3 *db, const char *name, int frames)
@@ -69,6 +76,11 @@ static void rest(void *writer)
                                    .tv_nsec = (long)(ns % 1000000000)};
     nanosleep(&pause, NULL);
     w->rested_ns = clock_now_ns();
+}
+
+static uint64_t slice_pause_us(const struct kv_writer *w)
+{
+    return atomic_load(&w->calm) ? PACE_SLICE_US : 0;
 }
 
 static int usable(void *writer, struct err *err)
@@ -232,6 +244,9 @@ void kv_writer_settle(struct kv_writer *w)
 {
     struct err err = {0};
     int frames, moved;
+    if (w->backlog && !w->failed &&
+        long_checkpoint_step(&w->backlog, UINT64_MAX, 0, &moved, &err) == ERR_IO)
+        closing_failed(w, &err);
     if (!w->settled && !w->failed && !atomic_load(&w->given_up) &&
         sq_checkpoint(w->db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, &err) == ERR_IO)
         closing_failed(w, &err);
@@ -250,6 +265,7 @@ void kv_writer_close(struct kv_writer *w)
     if (!w)
         return;
     kv_writer_settle(w);
+    long_checkpoint_abandon(w->backlog);
     sq_meta_close(&w->meta);
     kv_tables_close(&w->tables);
     sqlite3_finalize(w->session_put);
@@ -440,7 +456,7 @@ static int begin_flush(struct kv_writer *w, struct err *err)
     uint64_t kept = 2 * w->wal_needed > WAL_KEPT_BYTES ? 2 * w->wal_needed : WAL_KEPT_BYTES;
     snprintf(sql, sizeof(sql), "PRAGMA journal_size_limit=%" PRIu64 "; BEGIN IMMEDIATE",
              bytes > kept + WAL_STEP_BYTES ? bytes - WAL_STEP_BYTES : kept);
-    write_pace_begin(atomic_load(&w->calm) ? PACE_SLICE_US : 0);
+    write_pace_begin(slice_pause_us(w));
     w->rested_ns = clock_now_ns();
     return sq_exec(w->db, sql, err);
 }
@@ -568,25 +584,62 @@ int kv_writer_tidy(struct kv_writer *w, struct err *err)
     return end_flush(w, head, code, err);
 }
 
-int kv_writer_checkpoint(struct kv_writer *w, raft_index *checkpointed, struct err *err)
+/* ---- checkpoints ---- */
+
+static int checkpoint_at_once(struct kv_writer *w, raft_index *checkpointed, struct err *err)
 {
     int frames, moved;
-    int code = usable(w, err);
-    if (code)
-        return code;
     give_wal(w);
-    write_pace_begin(atomic_load(&w->calm) ? PACE_SLICE_US : 0);
-    code = sq_checkpoint(w->db, SQLITE_CHECKPOINT_PASSIVE, &frames, &moved, err);
+    write_pace_begin(slice_pause_us(w));
+    int code = sq_checkpoint(w->db, SQLITE_CHECKPOINT_PASSIVE, &frames, &moved, err);
     write_pace_end();
     if (code)
-        return atomic_load(&w->given_up) ? usable(w, err) : failed(w, code, err);
+        return code;
+    w->moved_frames = moved;
     if (frames == moved) {
         *checkpointed = w->head.applied;
         w->wal_frames = 0; /* the next flush restarts the WAL, unless a reader prevents it */
+        w->moved_frames = 0;
         /* Make the reader renew its transaction. A transaction that begins now does not use the
          * WAL, and so does not prevent the restart. */
         atomic_fetch_add(&w->dir->kv_epoch, 1);
     }
+    return 0;
+}
+
+/* Returns how many pages may be copied before the next flush has its turn. Flushes in between
+ * make the WAL longer, which needs disk space. */
+static int64_t step_pages(const struct kv_writer *w)
+{
+    int64_t flushed = w->wal_frames > w->seen_frames ? w->wal_frames - w->seen_frames : 0;
+    return atomic_load(&w->scarce) ? INT64_MAX : LONG_STEP_PAGES + LONG_STEP_GAIN * flushed;
+}
+
+int kv_writer_checkpoint(struct kv_writer *w, raft_index *checkpointed, struct err *err)
+{
+    int64_t pages = step_pages(w);
+    int before = w->moved_frames, code = usable(w, err);
+    if (code)
+        return code;
+    if (!w->backlog && w->wal_frames - w->moved_frames > pages)
+        w->backlog = long_checkpoint_new(sqlite3_db_filename(w->db, "main"), &w->given_up);
+    bool unfinished = w->backlog != NULL;
+    if (unfinished) {
+        code = long_checkpoint_step(&w->backlog, (uint64_t)pages, slice_pause_us(w),
+                                    &w->moved_frames, err);
+        unfinished = w->backlog || w->wal_frames - w->moved_frames > pages;
+    }
+    if (code == 0 && !unfinished)
+        code = checkpoint_at_once(w, checkpointed, err);
+    w->seen_frames = w->wal_frames;
+    atomic_store(&w->catching_up, w->backlog || (unfinished && w->moved_frames > before));
+    if (code)
+        return atomic_load(&w->given_up) ? usable(w, err) : failed(w, code, err);
     show(w);
     return 0;
+}
+
+bool kv_writer_catching_up(const struct kv_writer *w)
+{
+    return atomic_load(&w->catching_up);
 }

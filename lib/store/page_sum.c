@@ -19,6 +19,10 @@ enum {
 };
 
 static _Thread_local uint64_t wrong_page;
+static _Thread_local struct {
+    bool (*allows)(void *self);
+    void *self;
+} write_guard;
 
 static void sum_of(const uint8_t *page, uint64_t number, uint8_t out[PAGE_SUM_BYTES])
 {
@@ -42,6 +46,12 @@ bool page_sum_is_right(const uint8_t page[PAGE_BYTES], uint64_t number)
 uint64_t page_sum_wrong_page(void)
 {
     return wrong_page;
+}
+
+void page_sum_guard_writes(bool (*allows)(void *self), void *self)
+{
+    write_guard.allows = allows;
+    write_guard.self = self;
 }
 
 /* ---- files ---- */
@@ -90,6 +100,8 @@ static int sum_read(sqlite3_file *file, void *out, int len, sqlite3_int64 offset
 static int sum_write(sqlite3_file *file, const void *data, int len, sqlite3_int64 offset)
 {
     uint8_t page[PAGE_BYTES];
+    if (write_guard.allows && !write_guard.allows(write_guard.self))
+        return SQLITE_INTERRUPT;
     if (!is_page(len, offset))
         return real(file)->pMethods->xWrite(real(file), data, len, offset);
     memcpy(page, data, SUMMED_BYTES);

@@ -48,6 +48,10 @@ int page_sum_first_wrong(sqlite3 *db, uint64_t *number, struct err *err);
  * uses SQLite's descriptor, because closing a second one would release SQLite's POSIX locks. */
 int page_sum_read_raw(sqlite3 *db, uint64_t offset, void *out, size_t len, struct err *err);
 
+/* From now on, the calling thread calls `allows` before each write to a database file, while it
+ * holds no mutex. The write fails if that returns false. */
+void page_sum_guard_writes(bool (*allows)(void *self), void *self);
+
 /* The page for which this thread last got SQLITE_IOERR_DATA. */
 uint64_t page_sum_wrong_page(void);
 

@@ -194,7 +194,7 @@ static void flush_continue(struct machine *m)
 {
     uint64_t now_us = clock_now_us(), pace_us = (uint64_t)m->options.pace_ms * 1000;
     bool tidies = kv_writer_untidy(m->writer) && kv_writer_wal_bytes(m->writer) == 0;
-    bool more = m->more_frozen || m->stats.flushed < m->urgent;
+    bool more = m->more_frozen || m->stats.flushed < m->urgent || kv_writer_catching_up(m->writer);
     m->stage = FLUSH_IDLE;
     if (m->tidy_until_us == 0)
         m->tidy_until_us = now_us + pace_us;
