@@ -6,7 +6,7 @@
 
 export ASAN_OPTIONS ?= abort_on_error=1:detect_leaks=1:detect_stack_use_after_return=1
 export UBSAN_OPTIONS ?= print_stacktrace=1:abort_on_error=1
-export TSAN_OPTIONS ?= halt_on_error=1:second_deadlock_stack=1
+export TSAN_OPTIONS ?= halt_on_error=1:second_deadlock_stack=1:atexit_sleep_ms=0
 # What hangs fails alone, by name, and not the whole run.
 TEST_SECONDS ?= 600
 UNIT_SECONDS ?= 300
@@ -91,11 +91,13 @@ part_owners = $(checker) run --moves 300 --switches 100
 part_etcd = $(usual_programs) tests/etcd/all.sh
 part_debian13 = tests/compat/debian13.sh $(BUILD)
 part_package = tests/deploy/package.sh $(BUILD)
-# These three run every test with each number of I/O threads, and under each sanitizer.
-e2e_of_variant = $(call run_e2e,E2E_WAIT_SECONDS=90 $(call programs_in,$(BUILD)/$(1),$(BUILD)/$(1)),!long,$(E2E_JOBS))
+# Together these run every test with each number of I/O threads, and under each sanitizer.
+e2e_of_variant = $(call run_e2e,E2E_WAIT_SECONDS=90 $(call programs_in,$(BUILD)/$(1),$(BUILD)/$(1)),!long,$(E2E_JOBS),$(2))
+e2e_share = $(shell printf '%s\n' $(e2e_files) | sed -n $(1)~$(2)p)
 part_e2e-release = E2E_IO_THREADS=0 $(part_e2e)
-part_e2e-san = E2E_IO_THREADS=1 $(call e2e_of_variant,san)
-part_e2e-tsan = $(submake) VARIANT=tsan all tools && E2E_IO_THREADS=3 $(call e2e_of_variant,tsan)
+$(foreach n,1 2,$(eval part_e2e-san-$(n) = E2E_IO_THREADS=1 $$(call e2e_of_variant,san,$$(call e2e_share,$(n),2))))
+$(foreach n,1 2 3,$(eval part_e2e-tsan-$(n) = \
+	$$(submake) VARIANT=tsan all tools && E2E_IO_THREADS=3 $$(call e2e_of_variant,tsan,$$(call e2e_share,$(n),3))))
 part_unit-tsan = $(submake) VARIANT=tsan units && $(call run_units,tsan)
 part_soak = $(again) soak N=$(N) SEED=$(SEED) SUBJECT="$(SUBJECT)"
 museum_shares := 1 2 3 4
@@ -108,7 +110,7 @@ test-all: export WERROR = 1
 test-all:
 	+@PASSED=$(BUILD)/passed $(call run_parts,build clang flags lint unit points sim-long explore-long mirror-long \
 		hand-over shards-long moves histories odd e2e-release long kills memory join join-busy run-1 run-2 owners etcd \
-		$(museum_shares:%=museum-%) debian13 package e2e-san unit-tsan e2e-tsan soak)
+		$(museum_shares:%=museum-%) debian13 package e2e-san-1 e2e-san-2 unit-tsan e2e-tsan-1 e2e-tsan-2 e2e-tsan-3 soak)
 
 # --- the other ways to run them
 sim:

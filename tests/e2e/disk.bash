@@ -57,12 +57,13 @@ last_index() { # NODE
     ask "$1" /node 2 | jq .index.last
 }
 
-ends_within_ms() { # NODE MS: of the signal, by the times of the files that tell of both
+ends_within_ms() { # NODE MS: of the signal, by the times of the files that tell of both; sets $stop_ms
     local asked ended
     asked=$(date -r "$(node_dir "$1" signalled)" +%s%3N)
     wait_exit "$1"
     ended=$(date -r "$(node_dir "$1" status)" +%s%3N)
-    [ $((ended - asked)) -le "$2" ] || fail_with "$1 took $((ended - asked)) ms to end"
+    stop_ms=$((ended - asked))
+    timed "$stop_ms" "$2"
 }
 
 disk_thread_of() { # NODE

@@ -180,6 +180,7 @@ starts_with_all() {
     starts_with_all
 }
 
+# bats test_tags=timed
 @test "SIGTERM does not wait for a disk that stands still" {
     unset RAFTKV_STOP_TIMEOUT
     stop_with_waiting_memtables 'kv write stall'
@@ -196,14 +197,14 @@ starts_with_all() {
     run ! grep 'stop cut short' "$(log_of node1)"
 }
 
-# bats test_tags=long
+# bats test_tags=long,timed
 @test "and then for as long as it is told" {
     RAFTKV_STOP_TIMEOUT=7s stop_with_waiting_memtables 'kv write stall'
     ends_within_ms node1 7000
-    run ! ends_within_ms node1 6000
+    [ "$stop_ms" -gt 6000 ]
 }
 
-# bats test_tags=long
+# bats test_tags=long,timed
 @test "SIGTERM does not wait for a reader of the log when the time is nearly over" {
     local pipe
     unset RAFTKV_STOP_TIMEOUT

@@ -165,6 +165,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     same_everywhere
 }
 
+# bats test_tags=timed
 @test "a receiver that is stopped as it verifies ends at once, and its sender waits for it" {
     one_disk --trailing-entries 10
     fill node1 8

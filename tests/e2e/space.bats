@@ -433,6 +433,7 @@ overwrite() { # FLAG…: of raftkv-bench
     wait_until "$E2E_WAIT_SECONDS" deletes
 }
 
+# bats test_tags=timed
 @test "SIGTERM ends a node within five seconds, while clients send all they can" {
     local load
     small_disk 2000 # what a busy disk adds is not the node's
