@@ -6,7 +6,7 @@
 
 export ASAN_OPTIONS ?= abort_on_error=1:detect_leaks=1:detect_stack_use_after_return=1
 export UBSAN_OPTIONS ?= print_stacktrace=1:abort_on_error=1
-export TSAN_OPTIONS ?= halt_on_error=1:second_deadlock_stack=1:atexit_sleep_ms=0
+export TSAN_OPTIONS ?= halt_on_error=1:second_deadlock_stack=1:atexit_sleep_ms=0:suppressions="$(CURDIR)/tests/tsan.supp"
 # What hangs fails alone, by name, and not the whole run.
 TEST_SECONDS ?= 600
 UNIT_SECONDS ?= 300

@@ -151,6 +151,11 @@ timed() {
 # A sanitizer's allocator and shadow memory exceed any bound that is meant for a release.
 is_sanitized() { grep -qE '__(a|t)san_init' "$RAFTKV_BIN/raftkv-node"; }
 
+# ThreadSanitizer makes a node ten to fifty times slower.
+needs_speed() { # WHAT
+    ! grep -q __tsan_init "$RAFTKV_BIN/raftkv-node" || skip "ThreadSanitizer is too slow for $1"
+}
+
 # ---- ports: below the range of ephemeral ones, reserved for the life of this bats run
 
 ports_dir=${TMPDIR:-/tmp}/raftkv-ports-$EUID

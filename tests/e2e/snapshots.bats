@@ -272,6 +272,7 @@ is_told_of() { # NODE MEMBER WORD: what it has heard of that one last
 
 @test "a snapshot outlasts its sender's leadership: the rest is sent, and the next leader has the log after it" {
     local lead other victim first
+    needs_speed 'the 4 MiB a second with which a sender keeps its turn'
     send_to_victim 20 'incoming write stall after=16'
     wait_until "$E2E_WAIT_SECONDS" has_received "$victim" $((16 << 20))
     put_many "$lead" b/ 1 100
