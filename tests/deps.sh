@@ -4,7 +4,7 @@
 set -eu
 
 packages=(
-    gcc libc6-dev make pkg-config binutils
+    gcc libc6-dev make pkg-config binutils protobuf-compiler
     libjansson-dev libssl-dev libnghttp2-dev libuv1-dev libcurl4-openssl-dev libsqlite3-dev
     libbsd-dev libxxhash-dev nettle-dev libisal-dev libjemalloc-dev libsystemd-dev zlib1g-dev libargon2-dev
 )

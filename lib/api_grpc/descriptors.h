@@ -1,16 +1,14 @@
-/* What server reflection knows. The build generates these tables from the .proto files of this
- * directory; see descriptors.mk. Each ends with a row whose name is NULL. */
+/* What server reflection knows: protoc's descriptions of the .proto files of this directory. */
 #ifndef RAFTKV_API_GRPC_DESCRIPTORS_H
 #define RAFTKV_API_GRPC_DESCRIPTORS_H
 
 #include "lib/base/buf.h"
 
-struct descriptor_file {
-    const char *name;
-    struct slice encoded; /* a google.protobuf.FileDescriptorProto, which imports no other */
-};
+/* A google.protobuf.FileDescriptorSet, whose files import no others. descriptors.mk generates it. */
+extern const struct slice descriptor_set;
 
 enum descriptor_kind {
+    DESCRIPTOR_FILE,
     DESCRIPTOR_SERVICE,
     DESCRIPTOR_MESSAGE,
     DESCRIPTOR_ENUM,
@@ -18,12 +16,12 @@ enum descriptor_kind {
 };
 
 struct descriptor_symbol {
-    const char *name; /* fully qualified, without a leading dot */
+    const char *name; /* a file's path, or a fully qualified name without a leading dot */
     enum descriptor_kind kind;
-    const struct descriptor_file *file;
+    struct slice file; /* the encoded FileDescriptorProto that declares it */
 };
 
-extern const struct descriptor_file descriptor_files[];
-extern const struct descriptor_symbol descriptor_symbols[];
+/* Returns all files and symbols, followed by a row whose name is NULL. */
+const struct descriptor_symbol *descriptor_symbols(void);
 
 #endif

@@ -35,18 +35,10 @@ static const struct protobuf_message request_message = PROTOBUF_MESSAGE(request_
 
 /* ---- responses ---- */
 
-static const struct descriptor_file *file_named(struct slice name)
+static const struct descriptor_symbol *symbol_named(struct slice name, bool file)
 {
-    for (const struct descriptor_file *f = descriptor_files; f->name; f++)
-        if (slice_compare(slice_str(f->name), name) == 0)
-            return f;
-    return NULL;
-}
-
-static const struct descriptor_symbol *symbol_named(struct slice name)
-{
-    for (const struct descriptor_symbol *s = descriptor_symbols; s->name; s++)
-        if (slice_compare(slice_str(s->name), name) == 0)
+    for (const struct descriptor_symbol *s = descriptor_symbols(); s->name; s++)
+        if ((s->kind == DESCRIPTOR_FILE) == file && slice_compare(slice_str(s->name), name) == 0)
             return s;
     return NULL;
 }
@@ -66,7 +58,7 @@ static int put_services(struct buf *out)
 {
     size_t mark;
     int code = protobuf_open(TELL_SERVICES, &mark, out);
-    for (const struct descriptor_symbol *s = descriptor_symbols; s->name && code == 0; s++)
+    for (const struct descriptor_symbol *s = descriptor_symbols(); s->name && code == 0; s++)
         if (s->kind == DESCRIPTOR_SERVICE)
             code = put_wrapped(1, slice_str(s->name), out);
     if (code == 0)
@@ -87,20 +79,19 @@ static int put_error(enum grpc_status status, const char *text, struct buf *out)
 
 static int put_result(const struct request *q, struct buf *out)
 {
-    const struct descriptor_file *file;
     const struct descriptor_symbol *symbol;
     switch (q->which) {
     case ASK_FILE:
-        file = file_named(q->subject);
-        return file ? put_wrapped(TELL_FILE, file->encoded, out)
-                    : put_error(GRPC_NOT_FOUND, "there is no such file", out);
+        symbol = symbol_named(q->subject, true);
+        return symbol ? put_wrapped(TELL_FILE, symbol->file, out)
+                      : put_error(GRPC_NOT_FOUND, "there is no such file", out);
     case ASK_SYMBOL:
-        symbol = symbol_named(q->subject);
-        return symbol ? put_wrapped(TELL_FILE, symbol->file->encoded, out)
+        symbol = symbol_named(q->subject, false);
+        return symbol ? put_wrapped(TELL_FILE, symbol->file, out)
                       : put_error(GRPC_NOT_FOUND, "there is no such symbol", out);
     case ASK_EXTENSION: return put_error(GRPC_NOT_FOUND, "no message has extensions", out);
     case ASK_EXTENSION_NUMBERS:
-        symbol = symbol_named(q->subject);
+        symbol = symbol_named(q->subject, false);
         return symbol && symbol->kind == DESCRIPTOR_MESSAGE
                    ? put_wrapped(TELL_EXTENSION_NUMBERS, q->subject, out)
                    : put_error(GRPC_NOT_FOUND, "there is no such message type", out);

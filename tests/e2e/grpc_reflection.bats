@@ -1,4 +1,4 @@
-# Server reflection on the gRPC port, and the generator of its descriptors. The tests share one node.
+# Server reflection on the gRPC port. The tests share one node.
 # shellcheck disable=SC2030,SC2031,SC2154
 load helper
 
@@ -20,11 +20,6 @@ setup_file() {
 
 clients() { # CHECK [ARGUMENT]
     PYTHONPATH=$BATS_FILE_TMPDIR /usr/bin/python3 -B "$REPO/tests/e2e/grpc_reflect.py" "$1" "127.0.0.1:$GRPC_PORT" "${@:2}"
-}
-
-generate() { # DECLARATIONS
-    printf 'syntax = "proto3";\npackage a.b;\n%s\n' "$1" >t.proto
-    LC_ALL=C awk -f "$REPO/lib/api_grpc/descriptors.awk" name=t.proto t.proto
 }
 
 @test "every file is what protoc makes of it, and every symbol is found" {
@@ -63,27 +58,6 @@ generate() { # DECLARATIONS
     grpcurl "${options[@]}" -d '{"key": "Zw==", "value": "dg=="}' "$address" raftkv.v1.RaftKVService/Put
     run -0 curl -s "$(url_of node1)/kv/g"
     assert_output --partial '"value":"v"'
-}
-
-@test "the generator agrees with protoc on forms that raftkv.proto does not have" {
-    cd "$BATS_TEST_TMPDIR"
-    generate 'message M{optional E e_1_x=536870911;oneof o{sint32 s=2;M.N n=3;}message N{enum E{Z=0;}E e=1;.a.b.E f=2;b.M m=3;}
-        oneof p{double d=4;}optional fixed32 Up_=5;repeated sfixed64 r=6;}enum E{Y=0;X=300;}
-        service S{rpc R(stream M)returns(M.N);}' >tables.c
-    protoc -o t.pb t.proto
-    # protoc wraps the descriptor in a set, which adds a tag and two bytes of length.
-    assert_equal "$(grep -o '0x..' tables.c | cut -c3- | xargs)" "$(od -An -v -j3 -tx1 t.pb | xargs)"
-}
-
-@test "the generator refuses what it cannot translate" {
-    local wrong
-    cd "$BATS_TEST_TMPDIR"
-    for wrong in 'import "x.proto";' 'option go_package = "x";' 'message M { map<string, string> m = 1; }' \
-        'message M { reserved 2; }' 'message M { bool b = 1 [deprecated = true]; }' 'message M { N n = 1; }' \
-        'message M {} enum M {}' 'enum E { A = 010; }' 'message M { oneof o {' '/* comment */'; do
-        run -1 generate "$wrong"
-        assert_output --regexp '^t\.proto:3: '
-    done
 }
 
 # This test is the last, because it stops the node.
