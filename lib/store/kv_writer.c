@@ -173,6 +173,19 @@ static int take_wal_in(struct kv_writer *w, struct err *err)
     return kept;
 }
 
+/* SQLite notices missing pages, but takes a part of the last one for the whole. */
+static int length_check(struct kv_writer *w, struct err *err)
+{
+    int64_t pages = 0;
+    uint64_t bytes = data_dir_file_bytes(w->dir, w->name);
+    int code = sq_integer(w->db, "PRAGMA page_count", &pages, err);
+    if (code || w->wal_frames > 0 || bytes >= (uint64_t)pages * PAGE_BYTES)
+        return code;
+    return err_set(err, ERR_CORRUPT,
+                   "%s: the file is truncated: it has %" PRIu64 " of %" PRId64 " bytes",
+                   sqlite3_db_filename(w->db, "main"), bytes, pages * PAGE_BYTES);
+}
+
 static int writer_open(struct kv_writer *w, const struct digest *cluster_id, struct err *err)
 {
     char *path = data_dir_join(w->dir, w->name);
@@ -196,6 +209,8 @@ static int writer_open(struct kv_writer *w, const struct digest *cluster_id, str
         code = cluster_check(w, cluster_id, err);
     if (code == 0)
         code = take_wal_in(w, err);
+    if (code == 0)
+        code = length_check(w, err);
     /* This comes last, so that a rejected file is left unchanged. */
     if (code == 0)
         code = sq_use_wal(w->db, err);

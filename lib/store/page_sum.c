@@ -71,10 +71,13 @@ static uint64_t number_at(sqlite3_int64 offset)
     return (uint64_t)(offset / PAGE_BYTES) + 1;
 }
 
+/* SQLite would pad a short read with zeros and use it. It asks only for pages that the database has,
+ * so a missing one means that the file was cut. */
 static int read_page(sqlite3_file *file, uint8_t *out, sqlite3_int64 offset)
 {
     int code = real(file)->pMethods->xRead(real(file), out, PAGE_BYTES, offset);
-    if (code != SQLITE_OK || page_sum_is_right(out, number_at(offset)))
+    if (code == SQLITE_OK ? page_sum_is_right(out, number_at(offset))
+                          : code != SQLITE_IOERR_SHORT_READ)
         return code;
     wrong_page = number_at(offset);
     return SQLITE_IOERR_DATA;

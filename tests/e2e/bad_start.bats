@@ -462,6 +462,13 @@ flip() { # FILE OFFSET…: one bit of each of these bytes
     assert_regex "$(cat "$(log_of node1)")" "error fatal .*$kv: page [0-9]+ is damaged: wrong checksum"
 }
 
+@test "a kv.db that is cut within its last page stops the start" {
+    local dir kv
+    stopped_node
+    truncate -s -100 "$dir/$kv"
+    damaged "$kv"
+}
+
 @test "another node's files: a foreign kv.db, and a directory under another name" {
     local dir kv
     stopped_node
