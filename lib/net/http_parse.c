@@ -32,9 +32,34 @@ static bool is_digit(int c)
     return c >= '0' && c <= '9';
 }
 
+static bool is_alphanumeric(uint8_t c)
+{
+    return ((c | 0x20) >= 'a' && (c | 0x20) <= 'z') || is_digit(c);
+}
+
+/* A character of a token (RFC 9110 §5.6.2). */
 static bool in_name(uint8_t c)
 {
-    return c > ' ' && c < 0x7f && c != ':' && c != '"' && c != '(' && c != ')';
+    return is_alphanumeric(c) || c == '-' || (c && strchr("!#$%&'*+.^_`|~", c));
+}
+
+static bool in_host(uint8_t c)
+{
+    return is_alphanumeric(c) || c == '.' || (c && strchr("-_~%!$&'()*+,;=", c));
+}
+
+/* A host and an optional port, without a user (RFC 9110 §4.2.4, §7.2). */
+static bool is_authority(const char *at)
+{
+    bool literal = *at == '[';
+    for (at += literal; in_host((uint8_t)*at) || (literal && *at == ':');)
+        at++;
+    if (literal && *at++ != ']')
+        return false;
+    if (*at == ':')
+        for (at++; is_digit(*at);)
+            at++;
+    return *at == '\0';
 }
 
 /* ---- the end of the head ---- */
@@ -87,30 +112,45 @@ static char *take_line(char **at, const char *end, size_t *len)
     return line;
 }
 
-static enum http_method method_of(const char *name)
+enum http_method http_parse_method(struct slice input)
 {
-    static const char *const names[] = {[HTTP_GET] = "GET",
-                                        [HTTP_HEAD] = "HEAD",
-                                        [HTTP_PUT] = "PUT",
-                                        [HTTP_POST] = "POST",
-                                        [HTTP_DELETE] = "DELETE"};
-    enum http_method method = HTTP_GET;
-    while (method < HTTP_OTHER && strcmp(names[method], name) != 0)
-        method++;
-    return method;
+    static const char *const names[] = {[HTTP_GET] = "GET ",
+                                        [HTTP_HEAD] = "HEAD ",
+                                        [HTTP_PUT] = "PUT ",
+                                        [HTTP_POST] = "POST ",
+                                        [HTTP_DELETE] = "DELETE "};
+    for (enum http_method method = HTTP_GET; method < HTTP_OTHER; method++) {
+        size_t len = strlen(names[method]);
+        if (input.len >= len && memcmp(input.data, names[method], len) == 0)
+            return method;
+    }
+    return HTTP_OTHER;
 }
 
-/* A proxy may put "http://HOST" before the path (§3.2.2). The Host header says the same. */
-static void take_target(const char *target, const char *end, struct http_head *out)
+/* A proxy may put "http://HOST" before the path (§3.2.2). The host is moved over the scheme, to make
+ * space for its NUL. */
+static struct http_refusal take_target(char *target, const char *end, struct http_head *out)
 {
     size_t scheme = strncasecmp(target, "http://", 7) == 0    ? 7
                     : strncasecmp(target, "https://", 8) == 0 ? 8
                                                               : 0;
-    const char *path = scheme ? target + scheme + strcspn(target + scheme, "/?") : target;
+    size_t host_len = scheme ? strcspn(target + scheme, "/?") : 0;
+    const char *path = target + scheme + host_len;
     const char *query = memchr(path, '?', (size_t)(end - path));
     out->path = slice_of(path, (size_t)((query ? query : end) - path));
     if (query)
         out->query = slice_of(query + 1, (size_t)(end - query) - 1);
+    if (strchr(target, '#'))
+        return bad("the request target must not have a fragment; write # as %23");
+    if (!scheme)
+        return accepted;
+    out->authority = memmove(target, target + scheme, host_len);
+    target[host_len] = '\0';
+    if (out->path.len == 0)
+        out->path = slice_str("/");
+    return host_len > 0 && target[0] != ':' && is_authority(target)
+               ? accepted
+               : bad("the host in the request target is malformed");
 }
 
 static struct http_refusal take_request_line(char *line, size_t len, struct http_head *out)
@@ -124,13 +164,12 @@ static struct http_refusal take_request_line(char *line, size_t len, struct http
     if (!version || strlen(version) != 9 || strncmp(version, " HTTP/", 6) != 0 ||
         !is_digit(version[6]) || version[7] != '.' || !is_digit(version[8]))
         return bad(bad_request_line);
-    *gap = *version = '\0';
-    out->method = method_of(line);
-    take_target(target, version, out);
+    *version = '\0';
+    struct http_refusal refusal = take_target(target, version, out);
     if (version[6] != '1')
         return (struct http_refusal){505, "this port serves only HTTP/1.1 and HTTP/1.0"};
     out->old = version[8] == '0';
-    return accepted;
+    return refusal;
 }
 
 /* ---- headers (§5) ---- */
@@ -185,9 +224,12 @@ static struct http_refusal take_framing(struct http_head *out)
 {
     unsigned hosts = 0, lengths = 0, encodings = 0;
     bool length_valid = true, keep_alive = false;
-    for (const struct http_header *h = out->headers; h < out->headers + out->header_count; h++) {
+    for (struct http_header *h = out->headers; h < out->headers + out->header_count; h++) {
         if (is_named(h, "host")) {
             hosts++;
+            if (!is_authority(h->value))
+                return bad("the Host header must have the form HOST or HOST:PORT");
+            h->value = out->authority ? out->authority : h->value;
         } else if (is_named(h, "content-length")) {
             lengths++;
             length_valid = take_length(h->value, &out->length);
@@ -224,7 +266,9 @@ struct http_refusal http_parse_head(char *text, size_t len, struct http_head *ou
 {
     const char *end = text + len;
     size_t line_len;
-    *out = (struct http_head){.method = HTTP_OTHER, .path = slice_str(""), .headers = out->headers};
+    *out = (struct http_head){.method = http_parse_method(slice_of(text, len)),
+                              .path = slice_str(""),
+                              .headers = out->headers};
     char *line = take_line(&text, end, &line_len);
     struct http_refusal refusal = take_request_line(line, line_len, out);
     while (refusal.status == 0) {
@@ -246,6 +290,7 @@ struct http_refusal http_parse_head(char *text, size_t len, struct http_head *ou
 
 enum chunk_state {
     CHUNK_SIZE,
+    CHUNK_BLANK, /* between the size and an extension */
     CHUNK_EXTENSION,
     CHUNK_SIZE_LF,
     CHUNK_DATA,
@@ -269,6 +314,13 @@ static bool within_limits(struct http_chunks *k, bool padding)
     return ++k->line <= LIMIT_HTTP_HEAD_BYTES && k->padding <= LIMIT_HTTP_DRAIN_BYTES;
 }
 
+static enum chunk_state before_extension(struct http_chunks *k, uint8_t c)
+{
+    if (is_blank(c))
+        return within_limits(k, true) ? CHUNK_BLANK : CHUNK_TOO_LONG;
+    return c == ';' ? CHUNK_EXTENSION : CHUNK_MALFORMED;
+}
+
 static enum chunk_state after_size_byte(struct http_chunks *k, uint8_t c)
 {
     int letter = c | 0x20;
@@ -280,7 +332,7 @@ static enum chunk_state after_size_byte(struct http_chunks *k, uint8_t c)
     }
     if (k->line == 0)
         return CHUNK_MALFORMED;
-    return c == '\r' ? CHUNK_SIZE_LF : c == ';' ? CHUNK_EXTENSION : CHUNK_MALFORMED;
+    return c == '\r' ? CHUNK_SIZE_LF : before_extension(k, c);
 }
 
 /* Extensions and trailers are skipped. */
@@ -302,6 +354,7 @@ static enum chunk_state after_byte(struct http_chunks *k, uint8_t c)
 {
     switch ((enum chunk_state)k->state) {
     case CHUNK_SIZE: return after_size_byte(k, c);
+    case CHUNK_BLANK: return before_extension(k, c);
     case CHUNK_EXTENSION: return skip_line(k, c, CHUNK_SIZE_LF);
     case CHUNK_SIZE_LF:
         k->line = 0;

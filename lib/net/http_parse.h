@@ -33,9 +33,13 @@ struct http_search {
 /* Continues the search in `input`, which begins with the request line and may grow between calls. */
 struct http_refusal http_parse_search(struct http_search *search, struct slice input);
 
+/* Returns the method with which a head begins, even if that is incomplete or malformed. */
+enum http_method http_parse_method(struct slice input);
+
 struct http_head {
     enum http_method method;
     struct slice path, query; /* as in struct http_request */
+    const char *authority;    /* of an absolute target, or NULL; it replaces the value of Host */
     struct http_header *headers;
     size_t header_count;
     uint64_t length; /* from Content-Length; INT64_MAX stands for anything larger */

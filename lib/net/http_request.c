@@ -145,7 +145,9 @@ static bool take_head(struct http_connection *c, struct slice *input)
     struct http_refusal refusal = http_parse_search(&c->search, *input);
     struct http_search found = c->search;
     if (refusal.status) {
-        request_refuse(request_new(c->server, c, 0, 0), refusal.status, refusal.why, 0, 0);
+        struct request *r = request_new(c->server, c, 0, 0);
+        r->pub.method = http_parse_method(*input);
+        request_refuse(r, refusal.status, refusal.why, 0, 0);
     } else if (found.complete) {
         c->search = (struct http_search){0};
         begin_request(c, slice_of(input->data, found.seen), found.lines);

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <time.h>
 
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
@@ -10,7 +11,7 @@
 #include "lib/net/server_internal.h"
 
 enum {
-    FIXED_BYTES = 192,       /* the status line, and the headers that frame the response */
+    FIXED_BYTES = 232,       /* the status line, and the headers that frame the response */
     COPIED_BYTES = 16 << 10, /* a body up to this size is copied after its head */
     CHUNK_FRAME_BYTES = 24,
 };
@@ -91,6 +92,18 @@ static char *put_header(char *at, const char *name, const char *value)
     return mempcpy(mempcpy(at, value, len), "\r\n", 2);
 }
 
+/* The names of days and months are English, because a server never sets a locale. */
+static const char *date_line(struct http_server *s)
+{
+    struct tm parts;
+    time_t now_s = time(NULL);
+    if (now_s != s->date_s && gmtime_r(&now_s, &parts) &&
+        strftime(s->date, sizeof(s->date), "Date: %a, %d %b %Y %T GMT\r\n", &parts) == 0)
+        s->date[0] = '\0';
+    s->date_s = now_s;
+    return s->date;
+}
+
 static bool status_has_body(int status)
 {
     return status != 204 && status != 304;
@@ -101,6 +114,7 @@ static char *put_head(char *at, const struct request *r, const struct http_reply
 {
     at = put_number(stpcpy(at, "HTTP/1.1 "), (uint64_t)reply->status);
     at = stpcpy(stpcpy(stpcpy(at, " "), reason_of(reply->status)), "\r\n");
+    at = stpcpy(at, date_line(r->server));
     if (r->head.close || r->head.old)
         at = put_header(at, "Connection", r->head.close ? "close" : "Keep-Alive");
     if (type_of(reply))

@@ -121,6 +121,8 @@ struct http_server {
     uint64_t reply_bytes;   /* of large replies that are being sent to clients */
     uint64_t turn_bytes;    /* of members' bodies handled in this loop iteration */
     uint64_t refused;
+    char date[40]; /* the header line for the second `date_s` */
+    int64_t date_s;
 };
 
 extern const char http_connections_full[];

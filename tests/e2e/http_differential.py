@@ -4,11 +4,13 @@ Both get the same bytes. Each request that we execute must be one that h11 reads
 otherwise a proxy could be made to smuggle it. We may refuse what h11 accepts, except in the ordinary cases below.
 """
 
+import email.utils
 import random
 import re
 import socket
 import subprocess
 import sys
+import time
 
 import h11
 
@@ -90,8 +92,10 @@ def theirs(text):
 
 def tolerated(complaint):
     """We accept some bytes that h11 refuses, but none that a program could take for a separator."""
+    if re.match(r"illegal chunk header: bytearray\(b'[0-9a-f]+( |\\t)+;", complaint or ""):  # RFC 9112 §7.1.1
+        return True
     line = re.fullmatch(r"illegal (?:request|header) line: bytearray\((.*)\)", complaint or "")
-    return line and re.search(r"\\x[1-9a-f]|\\x0[1-9a-f]|[;,/=?@\[\]{}<>\\]", line[1]) and \
+    return line and re.search(r"\\x[1-9a-f]|\\x0[1-9a-f]|\\", line[1]) and \
         not re.search(r"\\r|\\n|\\x00", line[1])
 
 
@@ -103,7 +107,18 @@ def mutated(chance):
     return text
 
 
+def check_responses(port):
+    """Each has the date, and not even a refusal of HEAD has a body."""
+    for rest in b" HTTP/1.0", b" HTTP/1.1\r\nA: " + b"a" * 30000, b"\0 HTTP/1.1", b"":
+        with socket.create_connection(("127.0.0.1", port), timeout=30) as s:
+            s.sendall(b"HEAD /a" + rest + b"\r\n\r\n")
+            head, _, body = s.makefile("rb").read().partition(b"\r\n\r\n")
+        date = email.utils.parsedate_to_datetime(re.search("\r\nDate: (.{25} GMT)\r\n", head.decode())[1])
+        assert abs(date.timestamp() - time.time()) < 60 and not body, (head, body)
+
+
 def compare(port, seed, rounds):
+    check_responses(port)
     for text in ORDINARY:
         expected = theirs(text + NEXT)
         assert len(expected[0]) == 2 and ours(port, text + NEXT) == expected, text

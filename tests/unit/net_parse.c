@@ -1,4 +1,5 @@
 /* The limits of the HTTP parser on what surrounds the data of chunks, and on the request line. */
+#include <stdio.h>
 #include <string.h>
 
 #include "lib/base/limits.h"
@@ -32,6 +33,9 @@ static void chunks(void)
         {"", "0", LINE, "1\r\nx\r\n0\r\n\r\n", 0, "too long"},
         {"1", "0", 15, "1\r\nx\r\n0\r\n\r\n", 0, "malformed"},
         {"", "1;signature=0123456789abcdef\r\nx\r\n", 5000, "0\r\n\r\n", 5000, NULL},
+        {"1", " \t", 2, ";a=b\r\nx\r\n0\r\n\r\n", 1, NULL},
+        {"1", " ", 1, "1\r\nx\r\n0\r\n\r\n", 0, "malformed"},
+        {"1", " ", LINE, ";a\r\nx\r\n0\r\n\r\n", 0, "too long"},
         {"1;", "a", LINE, "\r\nx\r\n0\r\n\r\n", 0, "too long"},
         {"", padded, LIMIT_HTTP_DRAIN_BYTES / (LINE - 100), "0\r\n\r\n", 0, "too long"},
         {"0\r\n", "Name: value\r\n", LINE / 8, "\r\n", 0, "too long"},
@@ -66,7 +70,42 @@ static void no_version_is_refused_at_once(void)
     CHECK_EQ(http_parse_search(&(struct http_search){0}, slice_str("GET /a\r\n")).status, 400);
 }
 
+static void targets_and_hosts(void)
+{
+    static const struct {
+        const char *target, *host_given;
+        const char *path, *host; /* NULL: it is refused */
+    } rows[] = {
+        {"/a", "a.example:80", "/a", "a.example:80"},
+        {"/a", "[fe80::1%25lo]:1", "/a", "[fe80::1%25lo]:1"},
+        {"HTTP://b:1/a?c", "a", "/a", "b:1"},
+        {"https://b?c", "a", "/", "b"},
+        {"http://b", "a", "/", "b"},
+        {"http:///a", "a", NULL, NULL},
+        {"http://a@b/", "a", NULL, NULL},
+        {"/a#b", "a", NULL, NULL},
+        {"/a?b#c", "a", NULL, NULL},
+        {"/a", "a:b", NULL, NULL},
+        {"/a", "a b", NULL, NULL},
+        {"/a", "[::1", NULL, NULL},
+        {"/a", "a\r\nA[b]: 1", NULL, NULL},
+    };
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        char text[100];
+        struct http_header headers[2];
+        struct http_head head = {.headers = headers};
+        case_row("row %zu", i);
+        snprintf(text, sizeof(text), "GET %s HTTP/1.1\r\nHost: %s\r\n\r\n", rows[i].target,
+                 rows[i].host_given);
+        CHECK_EQ(http_parse_head(text, strlen(text), &head).status, rows[i].path ? 0 : 400);
+        if (rows[i].path)
+            CHECK(slice_compare(head.path, slice_str(rows[i].path)) == 0 &&
+                  strcmp(head.headers[0].value, rows[i].host) == 0);
+    }
+}
+
 static const struct test_case cases[] = {
+    {"targets_and_hosts", targets_and_hosts},
     {"chunks", chunks},
     {"spaces_after_the_method", spaces_after_the_method},
     {"no_version_is_refused_at_once", no_version_is_refused_at_once},
