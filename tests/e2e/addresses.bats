@@ -212,7 +212,7 @@ begin_names() {
 [ -n "\$named" ] || named=yes exec unshare -m "\$0" "\$@"
 mount --bind "$BATS_TEST_TMPDIR/hosts" /etc/hosts
 mount --bind "$BATS_TEST_TMPDIR/nsswitch.conf" /etc/nsswitch.conf
-exec "$RAFTKV_BIN/raftkv-node" "\$@"
+exec "$RAFTKV_BIN/\${program:-raftkv-node}" "\$@"
 EOF
     chmod +x "$NODE_PROGRAM"
 }
@@ -252,4 +252,21 @@ ready_at() { # URL
     wait_until "$E2E_WAIT_SECONDS" ready_at "http://127.0.0.5:$port"
     wait_until "$E2E_WAIT_SECONDS" ready_at "http://127.0.0.2:$port"
     [ $((SECONDS - started)) -lt 30 ] # libcurl would keep the former addresses for a minute
+}
+
+@test "a running client follows a name that gets another address" {
+    local port seen=$BATS_TEST_TMPDIR/seen
+    begin_names
+    names '127.0.0.1 node1.test'
+    start_node node1 --allowed-hosts node1.test
+    wait_ready node1
+    port=$(port_of node1)
+    program=raftkv-ctl "$NODE_PROGRAM" --endpoints "node1.test:$port" watch k >"$seen" 3>&- 4>&- &
+    echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
+    arrives() { curl -sf -o /dev/null -X PUT -d "$1" "http://$1:$port/kv/k" && grep -qF "$1" "$seen"; }
+    wait_until "$E2E_WAIT_SECONDS" arrives 127.0.0.1
+    kill_node node1
+    names '127.0.0.2 node1.test'
+    restart_node node1 --host 127.0.0.2
+    wait_until 45 arrives 127.0.0.2 # libcurl would keep the former address for a minute
 }
