@@ -18,7 +18,6 @@ static int start_servers(struct etcd_api *api, const struct etcd_api_options *o,
     struct grpc_server_options grpc = {.threads = o->threads,
                                        .shared = true,
                                        .keep_idle = true,
-                                       .any_authority = true,
                                        .calls_max = ETCD_CONNECTION_CALLS,
                                        .message_max = ETCD_MESSAGE_BYTES};
     struct http_server_options http = {.threads = o->threads,

@@ -12,6 +12,7 @@
 #include <strings.h>
 
 #include "lib/api_http/http_internal.h"
+#include "lib/net/url.h"
 
 /* Returns whether the host is an IP address, such as "192.0.2.1" or "[2001:db8::1]". "4.cc" is
  * not. */
@@ -30,7 +31,8 @@ static bool host_numeric(const char *host, size_t len)
 
 static bool same_host(const char *host, size_t len, const char *other, size_t other_len)
 {
-    return len == other_len && strncasecmp(host, other, len) == 0;
+    len = url_name_bytes(host, len);
+    return len == url_name_bytes(other, other_len) && strncasecmp(host, other, len) == 0;
 }
 
 static bool host_of_url(const char *host, size_t len, const char *url)

@@ -14,6 +14,7 @@
 #include "lib/base/check.h"
 #include "lib/base/prng.h"
 #include "lib/net/certs_internal.h"
+#include "lib/net/url.h"
 
 enum {
     DAY_S = 86400,
@@ -54,7 +55,8 @@ static int alternative_names(const char *hosts, struct buf *out, struct err *err
         char host[HOST_BYTES + 1];
         size_t len = strcspn(at, ",");
         size_t bracket = len > 2 && at[0] == '[' && at[len - 1] == ']';
-        snprintf(host, sizeof(host), "%.*s", (int)(len - 2 * bracket), at + bracket);
+        snprintf(host, sizeof(host), "%.*s", (int)(url_name_bytes(at, len) - 2 * bracket),
+                 at + bracket);
         if (len > HOST_BYTES || !(is_address(host) || (!bracket && is_host_name(host))))
             return err_set(err, ERR_USAGE,
                            "'%.80s' is not a host name or IP address; give it without a scheme or "

@@ -84,6 +84,7 @@ void connection_pass(struct connection *c, const struct connection_protocol *pro
 void connection_close(struct connection *c, bool reset)
 {
     c->closed = true;
+    review_leave(c);
     atomic_fetch_add(&c->threads->closing, 1);
     command(c, IO_CLOSE, reset);
 }
@@ -172,6 +173,8 @@ static void on_input(struct connection *c, struct slice bytes)
                  "http:// in the client, or give the node a certificate\"");
     }
     c->spoken = true;
+    if (c->peer)
+        review_input(c);
     c->window -= bytes.len;
     c->protocol->input(c->self, bytes);
 }

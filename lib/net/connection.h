@@ -28,6 +28,9 @@ struct connection_protocol {
     /* The socket has accepted more output. This may be long in coming unless the connection is
      * blocked. */
     void (*sent)(void *self, size_t bytes);
+    /* Returns when the oldest call in progress began, or UINT64_MAX. If that call outlives the client's
+     * certificate, the connection is reported as broken. May be NULL. */
+    uint64_t (*busy_since_us)(const void *self);
 };
 
 /* Takes over the socket. With `tls`, the client's first byte decides whether TLS is used. Nothing is

@@ -2,6 +2,7 @@
  * The private state of connections. A connection has two halves, which share only its lane:
  *
  *   connection.c         the half that the protocol uses, on the home loop
+ *   connection_review.c  the periodic check of that half's client certificate
  *   connection_socket.c  the half that has the socket and TLS, on the loop of some I/O thread
  *   io_threads.c         those loops, and the mailboxes through which the halves talk
  *
@@ -79,6 +80,13 @@ struct socket {
     bool is_shut;
 };
 
+struct review {
+    TAILQ_ENTRY(connection) link;
+    uint64_t due_us;   /* 0: it is not in the list */
+    uint64_t lost_us;  /* the time of the last review, if that found less standing; otherwise 0 */
+    unsigned standing; /* all that tls_peer_standing has returned since the last review */
+};
+
 struct connection {
     /* These never change. */
     int fd;
@@ -98,6 +106,7 @@ struct connection {
     struct io_message *draft; /* between connection_reserve and connection_commit */
     size_t window, unsent;
     bool blocked, closed, spoken;
+    struct review review;
     struct socket socket;
 };
 TAILQ_HEAD(connections, connection);
@@ -122,8 +131,10 @@ struct io_loop {
 
 struct io_threads {
     struct io_loop home;
-    uint64_t warned_us;  /* when a TLS client on a plain port was last logged */
-    atomic_uint closing; /* see io_threads_closing */
+    uint64_t warned_us;          /* when a TLS client on a plain port was last logged */
+    atomic_uint closing;         /* see io_threads_closing */
+    struct connections reviewed; /* in the order in which they are due */
+    struct loop_timer *review_timer;
     unsigned count, next;
     struct io_loop others[];
 };
@@ -136,6 +147,11 @@ void io_message_free(struct io_message *m);
 /* ---- connection.c ---- */
 /* `data` is used only by IO_INPUT. IO_CLOSED frees the connection. */
 void connection_report(struct connection *c, enum io_kind kind, const uint8_t *data, size_t len);
+
+/* ---- connection_review.c ---- */
+void review_input(struct connection *c); /* input has arrived from a client with a certificate */
+void review_leave(struct connection *c);
+void review_due(void *threads); /* the timer's callback */
 
 /* ---- connection_socket.c ---- */
 void socket_command(struct io_loop *io, struct connection *c, enum io_kind kind, size_t len);

@@ -72,6 +72,15 @@ static ssize_t plain_result(ssize_t n)
     return n >= 0 ? n : errno == EAGAIN || errno == EINTR ? TRANSFER_LATER : TRANSFER_FAILED;
 }
 
+/* SSL_get_error is right only if the thread's error queue was empty before the operation, and libcurl
+ * leaves errors in it. Looking costs less than clearing. */
+static SSL *without_errors(const struct socket *s)
+{
+    if (ERR_peek_error() != 0)
+        ERR_clear_error();
+    return s->ssl;
+}
+
 /* Returns 0 at the end of the stream. A read can also need to write, to answer a key update. */
 static ssize_t tls_result(struct connection *c, int n)
 {
@@ -140,7 +149,7 @@ static void decide_protocol(struct connection *c)
 static void step_handshake(struct connection *c)
 {
     struct socket *s = &c->socket;
-    int error = SSL_get_error(s->ssl, SSL_do_handshake(s->ssl));
+    int error = SSL_get_error(s->ssl, SSL_do_handshake(without_errors(s)));
     s->full = error == SSL_ERROR_WANT_WRITE;
     if (s->records.exceeded) {
         tls_flooded(c->tls, s->address);
@@ -197,7 +206,7 @@ static ssize_t read_tls(struct connection *c, uint8_t *to, size_t size)
     ssize_t n;
     tls_records_renew(&s->records, loop_now_us(s->io->loop));
     do {
-        n = tls_result(c, SSL_read(s->ssl, to + len, (int)(size - len)));
+        n = tls_result(c, SSL_read(without_errors(s), to + len, (int)(size - len)));
         if (s->records.exceeded) {
             tls_flooded(c->tls, s->address);
             return TRANSFER_FAILED;
@@ -252,7 +261,7 @@ static ssize_t write_some(struct connection *c)
     }
     if (s->ssl) {
         size_t size = pieces[0].iov_len < IO_READ_BYTES ? pieces[0].iov_len : IO_READ_BYTES;
-        ssize_t n = tls_result(c, SSL_write(s->ssl, pieces[0].iov_base, (int)size));
+        ssize_t n = tls_result(c, SSL_write(without_errors(s), pieces[0].iov_base, (int)size));
         return n == 0 ? TRANSFER_FAILED : n;
     }
     ssize_t n =

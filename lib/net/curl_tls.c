@@ -28,9 +28,9 @@ static bool require_name(SSL_CTX *context, const char *host)
                                                 X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
     if (X509_VERIFY_PARAM_set1_ip_asc(wanted, host) == 1)
         return true;
-    /* To OpenSSL, a leading dot would mean any subdomain. A trailing one is not in certificates. */
+    /* To OpenSSL, a leading dot would mean any subdomain. */
     return host[0] != '.' &&
-           X509_VERIFY_PARAM_set1_host(wanted, host, len - (host[len - 1] == '.')) == 1;
+           X509_VERIFY_PARAM_set1_host(wanted, host, url_name_bytes(host, len)) == 1;
 }
 
 CURLcode curl_tls_prepare(CURL *easy, void *context, void *tls)

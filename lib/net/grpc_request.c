@@ -161,6 +161,8 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
     s->headers += name_len + value_len + 32;
     if (s->headers > HEADERS_BYTES) {
         grpc_refuse(s, GRPC_RESOURCE_EXHAUSTED, "too many headers");
+    } else if (!nghttp2_check_header_name(name, name_len)) {
+        grpc_refuse(s, GRPC_INVALID_ARGUMENT, "the name of a header is not a token in lower case");
     } else if (!nghttp2_check_header_value(value, value_len)) {
         grpc_refuse(s, GRPC_INVALID_ARGUMENT, "a header contains a control character");
     } else if (is_name(name, name_len, ":path")) {
@@ -291,13 +293,15 @@ static void request_ended(struct grpc_stream *s)
         grpc_hand_over(s);
 }
 
-void grpc_leave(struct grpc_connection *c, uint32_t why)
+/* With any other code than NO_ERROR, grpc-js would end the calls that are still open. */
+void grpc_leave(struct grpc_connection *c)
 {
     if (c->leaving)
         return;
     c->leaving = true;
     nghttp2_submit_goaway(c->session, NGHTTP2_FLAG_NONE,
-                          nghttp2_session_get_last_proc_stream_id(c->session), why, NULL, 0);
+                          nghttp2_session_get_last_proc_stream_id(c->session), NGHTTP2_NO_ERROR,
+                          NULL, 0);
     grpc_mark(c);
 }
 
@@ -306,7 +310,7 @@ static void count_reset(struct grpc_connection *c)
     uint64_t now_us = loop_now_us(c->server->loop);
     c->resets_us = (c->resets_us > now_us ? c->resets_us : now_us) + 1000000 / RESETS_RATE;
     if (c->resets_us > now_us + (uint64_t)RESETS_BURST * (1000000 / RESETS_RATE))
-        grpc_leave(c, NGHTTP2_ENHANCE_YOUR_CALM);
+        grpc_leave(c);
 }
 
 static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *user)

@@ -2,6 +2,7 @@
  * The connections of the gRPC server. Output is written at the end of each loop iteration, with
  * all frames for one connection in one write.
  */
+#include <dlfcn.h>
 #include <unistd.h>
 
 #include "lib/base/limits.h"
@@ -221,8 +222,20 @@ static bool open_session(struct grpc_connection *c)
                                                  CONNECTION_WINDOW) == 0;
 }
 
-static const struct connection_protocol protocol = {
-    .name = "h2", .input = on_input, .ended = on_ended, .sent = on_sent};
+static uint64_t busy_since_us(const void *connection)
+{
+    const struct grpc_connection *c = connection;
+    uint64_t since_us = UINT64_MAX;
+    for (const struct grpc_stream *s = TAILQ_FIRST(&c->streams); s; s = TAILQ_NEXT(s, link))
+        since_us = s->call.received_us < since_us ? s->call.received_us : since_us;
+    return since_us;
+}
+
+static const struct connection_protocol protocol = {.name = "h2",
+                                                    .input = on_input,
+                                                    .ended = on_ended,
+                                                    .sent = on_sent,
+                                                    .busy_since_us = busy_since_us};
 
 /* The caller must give the result its `connection`. */
 static struct grpc_connection *connection_begin(struct grpc_server *s)
@@ -278,7 +291,7 @@ bool grpc_server_evict(struct grpc_server *s)
     struct grpc_connection *c = longest_idle(s);
     if (!c || loop_now_us(s->loop) < c->used_us + SPARE_US)
         return false;
-    grpc_leave(c, NGHTTP2_NO_ERROR);
+    grpc_leave(c);
     flush(c);
     connection_free(c);
     return true;
@@ -311,6 +324,21 @@ static int start_listening(struct grpc_server *s, struct err *err)
     return code;
 }
 
+/* Recent versions of nghttp2 end a connection that sends many frames for closed streams. Each large
+ * request that is refused early causes such frames, and they cost less than any others. The library
+ * may be newer than the headers of the build, so the function is looked up. */
+static void tolerate_late_frames(nghttp2_option *option)
+{
+    const union {
+        void *symbol;
+        void (*call)(nghttp2_option *option, uint64_t burst, uint64_t rate);
+    } limit = {.symbol = dlsym(RTLD_DEFAULT, "nghttp2_option_set_glitch_rate_limit")};
+    if (limit.symbol)
+        limit.call(option, UINT64_MAX, UINT64_MAX);
+}
+
+/* nghttp2's limits on settings, CONTINUATION frames and unread acknowledgements are kept, because no
+ * ordinary client comes near them. */
 static bool set_up(struct grpc_server *s)
 {
     if (nghttp2_session_callbacks_new(&s->callbacks) != 0 || nghttp2_option_new(&s->option) != 0)
@@ -323,9 +351,10 @@ static bool set_up(struct grpc_server *s)
      * which gRPC does not use. */
     nghttp2_option_set_no_closed_streams(s->option, 1);
     nghttp2_option_set_no_auto_window_update(s->option, 1); /* for grpc_hold */
-    /* nghttp2's checks of headers can only be disabled together. grpc_request.c repeats those that
-     * matter to it. */
-    nghttp2_option_set_no_http_messaging(s->option, s->options.any_authority);
+    /* nghttp2's checks of HTTP messages can end a whole connection for one call, and they refuse the
+     * :authority that etcd's clients send. grpc_request.c makes those that matter to it. */
+    nghttp2_option_set_no_http_messaging(s->option, 1);
+    tolerate_late_frames(s->option);
     return true;
 }
 
@@ -386,7 +415,7 @@ void grpc_server_quiesce(struct grpc_server *s)
     TAILQ_FOREACH(c, &s->connections, link)
     {
         struct grpc_stream *stream;
-        grpc_leave(c, NGHTTP2_NO_ERROR);
+        grpc_leave(c);
         TAILQ_FOREACH(stream, &c->streams, link)
         grpc_duplex_dismiss(stream);
     }

@@ -137,11 +137,10 @@ size_t grpc_buffered(const struct grpc_call *call);
 struct grpc_server_options {
     struct io_threads *threads; /* as in struct http_server_options */
     struct tls *tls;
-    const char *host;   /* numeric address */
-    uint16_t port;      /* 0: any free one */
-    bool shared;        /* it does not listen, but gets its connections from a shared_port */
-    bool keep_idle;     /* a connection without calls is closed only to admit another */
-    bool any_authority; /* :authority need not be valid; etcd's clients put a URL or a list there */
+    const char *host; /* numeric address */
+    uint16_t port;    /* 0: any free one */
+    bool shared;      /* it does not listen, but gets its connections from a shared_port */
+    bool keep_idle;   /* a connection without calls is closed only to admit another */
     unsigned connections_max;
     unsigned calls_max;                      /* on one connection; 0: 1,000 */
     size_t message_max;                      /* the largest request message, in bytes */

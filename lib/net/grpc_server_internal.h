@@ -175,7 +175,7 @@ void grpc_server_free(struct grpc_server *s); /* frees a stopped server if it ha
 void grpc_frames(nghttp2_session_callbacks *callbacks);
 /* Sends GOAWAY. Calls that have begun are answered. Later calls are not executed, so the client
  * may repeat them. */
-void grpc_leave(struct grpc_connection *c, uint32_t why);
+void grpc_leave(struct grpc_connection *c);
 
 /* Passes a call whose only request has arrived to the handler, after inflating it if necessary. */
 void grpc_hand_over(struct grpc_stream *s);

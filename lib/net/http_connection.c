@@ -322,8 +322,17 @@ bool http_server_evict(struct http_server *s)
 
 /* ---- new connections ---- */
 
-static const struct connection_protocol protocol = {
-    .name = "http/1.1", .input = on_input, .ended = on_ended, .sent = on_sent};
+static uint64_t busy_since_us(const void *connection)
+{
+    const struct request *r = ((const struct http_connection *)connection)->request;
+    return r ? r->pub.received_us : UINT64_MAX;
+}
+
+static const struct connection_protocol protocol = {.name = "http/1.1",
+                                                    .input = on_input,
+                                                    .ended = on_ended,
+                                                    .sent = on_sent,
+                                                    .busy_since_us = busy_since_us};
 
 /* The caller must give the result its `connection`. */
 static struct http_connection *connection_begin(struct http_server *s)

@@ -191,6 +191,8 @@ int io_threads_new(struct loop *home, unsigned count, struct io_threads **out, s
         mem_free(t);
         return code;
     }
+    TAILQ_INIT(&t->reviewed);
+    t->review_timer = loop_timer_new(home, review_due, t);
     for (; t->count < count; t->count++) {
         code = start_thread(t, &t->others[t->count], err);
         if (code != 0) {
@@ -226,6 +228,7 @@ void io_threads_free(struct io_threads *t)
     while (!STAILQ_EMPTY(&t->home.received))
         turn_begins(&t->home);
     socket_serve_due(&t->home);
+    loop_timer_free(t->review_timer);
     io_loop_release(&t->home);
     mem_free(t);
 }

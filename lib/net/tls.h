@@ -88,6 +88,8 @@ void tls_member_names(struct tls *t, const char *const *names, size_t count, boo
  */
 enum tls_verdict tls_peer_member(struct tls *t, struct tls_peer *p);
 enum tls_verdict tls_peer_client(struct tls *t, struct tls_peer *p);
+/* Returns a bit for each of these two verdicts that is TLS_ACCEPTED. */
+unsigned tls_peer_standing(struct tls *t, struct tls_peer *p);
 /* Returns the subject's common name in UTF-8, whatever the verdicts are. It is "" unless there is exactly
  * one, and that has no NUL. */
 const char *tls_peer_common_name(const struct tls_peer *p);

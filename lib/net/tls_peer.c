@@ -8,6 +8,7 @@
 
 #include "lib/base/mem.h"
 #include "lib/net/tls_internal.h"
+#include "lib/net/url.h"
 
 struct tls_peer {
     X509 *certificate;
@@ -97,7 +98,9 @@ bool tls_certificate_has_name(X509 *certificate, const char *name)
         return X509_check_ip(certificate, address, sizeof(struct in6_addr), 0) == 1;
     /* To OpenSSL, a name that begins with a dot is a pattern for the names below it. */
     const char *wanted = strncmp(name, "*.", 2) == 0 ? name + 1 : name;
-    return name[0] != '.' && X509_check_host(certificate, wanted, 0, flags, NULL) == 1;
+    return name[0] != '.' &&
+           X509_check_host(certificate, wanted, url_name_bytes(wanted, strlen(wanted)), flags,
+                           NULL) == 1;
 }
 
 bool tls_has_name(struct tls *t, const char *host)
@@ -218,6 +221,14 @@ enum tls_verdict tls_peer_client(struct tls *t, struct tls_peer *p)
     if (!p || member == TLS_ACCEPTED || (member == TLS_WRONG_NAME && p->as_client != X509_V_OK))
         return member;
     return verdict_of(p->as_client);
+}
+
+unsigned tls_peer_standing(struct tls *t, struct tls_peer *p)
+{
+    enum { CLIENT = 1, MEMBER = 2 };
+    if (tls_peer_member(t, p) == TLS_ACCEPTED)
+        return MEMBER | CLIENT;
+    return p && p->as_client == X509_V_OK ? CLIENT : 0;
 }
 
 /* ---- descriptions ---- */

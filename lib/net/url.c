@@ -1,6 +1,7 @@
 /* The URLs of nodes; see url.h. */
 #include "lib/net/url.h"
 
+#include <arpa/inet.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -42,6 +43,11 @@ bool url_host(const char *url, char out[LIMIT_URL_BYTES + 1])
     return true;
 }
 
+size_t url_name_bytes(const char *host, size_t len)
+{
+    return len - (len > 1 && host[len - 1] == '.');
+}
+
 static const char *format(const char *prefix, const char *host, unsigned port, char *out,
                           size_t out_bytes)
 {
@@ -65,6 +71,13 @@ static bool host_char(char ch)
            ch == '.' || ch == '-' || ch == '_';
 }
 
+static bool host_is_ipv6(const char *url)
+{
+    char host[LIMIT_URL_BYTES + 1];
+    struct in6_addr address;
+    return url_host(url, host) && inet_pton(AF_INET6, host, &address) == 1;
+}
+
 bool url_valid(const char *url, struct err *err)
 {
     const char *at = url + url_scheme_bytes(url);
@@ -80,7 +93,7 @@ bool url_valid(const char *url, struct err *err)
         if (*at == '[') {
             host = ++at;
             at += strspn(at, "0123456789abcdefABCDEF:.");
-            good = at > host && *at++ == ']';
+            good = at > host && *at++ == ']' && host_is_ipv6(url);
         } else {
             while (host_char(*at))
                 at++;

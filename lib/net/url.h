@@ -26,6 +26,9 @@ bool url_is_tls(const char *url);
 unsigned url_scheme_port(const char *url);
 /* Copies the URL's host, without brackets. A path may follow it. Returns false if there is none. */
 bool url_host(const char *url, char out[LIMIT_URL_BYTES + 1]);
+/* Returns the length of a host name without its final dot. That dot matters to the resolver alone,
+ * so names are compared, and put into certificates, without it. */
+size_t url_name_bytes(const char *host, size_t len);
 /* These write the http or https URL of `host`, which is a name or an IP address without brackets.
  * They return `out`. */
 const char *url_format(const char *host, unsigned port, char *out, size_t out_bytes);

@@ -39,6 +39,11 @@ grpc_calls() { # WHAT ADDRESS…
     grpc_calls calls "${grpc[0]}"
 }
 
+@test "a refused or malformed call fails alone" {
+    start_speaking node1
+    grpc_calls alone "${grpc[0]}"
+}
+
 grpc_coordination() { # WHAT ARGUMENT…
     PYTHONPATH=$BATS_TEST_TMPDIR /usr/bin/python3 -B "$REPO/tests/e2e/grpc_coordination.py" "$@"
 }

@@ -73,10 +73,10 @@ class Frames:
     def send(self, kind, stream, payload, flags=0):
         self.file.write(len(payload).to_bytes(3, "big") + struct.pack(">BBI", kind, flags, stream) + payload)
 
-    def begin(self, method, service="/raftkv.v1.RaftKVService/"):
+    def begin(self, method, service="/raftkv.v1.RaftKVService/", more=()):
         self.stream += 2
         texts = (":method", "POST"), (":scheme", "http"), (":authority", "node")
-        texts += (":path", service + method), ("content-type", "application/grpc")
+        texts += (":path", service + method), ("content-type", "application/grpc"), *more
         block = "".join("\0%c%s%c%s" % (len(name), name, len(value), value) for name, value in texts)
         self.send(HEADERS, self.stream, block.encode(), flags=4)
         return self.stream
@@ -219,7 +219,21 @@ def cut_short(address):
         line = Frames(address)
         for _ in range(5000):
             line.send(kind, line.call(**call), payload)
-        assert line.until(GOAWAY)[4:8] == struct.pack(">I", 11)  # ENHANCE_YOUR_CALM
+        assert line.until(GOAWAY)[4:8] == bytes(4)  # NO_ERROR, or grpc-js would end its other calls
+
+
+def alone(address):
+    """A call that is refused early, or has the headers of another request, does not end the connection."""
+    line = Frames(address)
+    stream = line.begin("Nothing")
+    line.until(RESET)
+    for _ in range(3000):
+        line.send(DATA, stream, b"late")
+    line.send(DATA, line.begin("GetNodeInfo", more=[("content-length", "99")]), bytes(5), flags=1)
+    assert b"node1" in line.until(DATA)
+    line.begin("Put", more=[("RaftKV-If", "a=1")])
+    line.until(RESET)
+    line.settle()
 
 
 def stalled(address):

@@ -89,6 +89,14 @@ plan_cluster() { # SCHEME
     done
 }
 
+# Sets relay to a port that leads to this one, and delivers each TLS record in parts.
+split_records() { # PORT
+    free_port relay
+    /usr/bin/python3 -B "$REPO/tests/e2e/split_relay.py" "$relay" "$1" 3>&- 4>&- &
+    echo $! >>scripted.pids
+    wait_until "$E2E_WAIT_SECONDS" port_taken "$relay"
+}
+
 doctor() {
     "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(https_of node1)" --tls-ca ca.crt --tls-cert node.crt --tls-key node.key doctor
 }
@@ -228,6 +236,13 @@ again() { # WHO
         --json "{\"name\":\"node2\",\"url\":\"$(https_of node2)\"}"
 }
 
+@test "the final dot of a host name makes no difference" {
+    start_tls node1 "${member[@]}" --tls-member-names a.db.example. --allowed-hosts db.example
+    expect '200$' far node1 /raft/hello -H 'Host: db.example.'
+    "$RAFTKV_BIN/raftkv-ctl" certs --dir made --node n=db.example.
+    openssl x509 -in made/n.crt -noout -ext subjectAltName | grep 'DNS:db.example$'
+}
+
 @test "without --tls-ca a node has no peers" {
     start_tls node1 "${own[@]}" --tls-client-ca other.crt --open-health
     expect 'no --tls-ca.*403$' stranger node1 /raft/hello
@@ -295,7 +310,10 @@ refused() { # TEXT FLAG…
     free_port port
     protoc --python_out=. -I "$REPO/lib/api_grpc" raftkv.proto
     start_tls node1 "${mutual[@]}" --open-health --grpc-port "$port"
-    PYTHONPATH=. /usr/bin/python3 -B "$REPO/tests/e2e/grpc_tls.py" "127.0.0.1:$port"
+    split_records "$port"
+    for port in "$port" "$relay"; do
+        PYTHONPATH=. /usr/bin/python3 -B "$REPO/tests/e2e/grpc_tls.py" "127.0.0.1:$port"
+    done
     expect '"value":"alice".*200$' alice node1 /kv/who
 }
 
@@ -363,6 +381,15 @@ has_expired() { ! openssl x509 -in "$1.crt" -noout -checkend 0 >/dev/null; }
     assert_regex "$(again brief)" expired
 }
 
+@test "lasting calls of every API end with their certificate, and others go on" {
+    local grpc etcd
+    free_port grpc
+    free_port etcd
+    cat ca.crt other.crt >clients.crt
+    start_tls node1 "${member[@]}" --tls-client-ca clients.crt --grpc-port "$grpc" --etcd-port "$etcd"
+    /usr/bin/python3 -B "$REPO/tests/e2e/tls_lasting.py" "$(port_of node1)" "$grpc" "$etcd"
+}
+
 # ---- clusters
 
 leads() { gets '"state":"leader"' node "$1" /node; }
@@ -409,6 +436,29 @@ is_connected() { # NAME NAME
         [ -z "$(find /proc/"$(pid_of "$1")"/fd -lname "socket:\[$inode\]" 2>/dev/null)" ] || return 0
     done < <(awk -v to="$(printf '0100007F:%04X' "$(port_of "$2")")" '$3 == to && $4 == "01" { print $10 }' /proc/net/tcp)
     return 1
+}
+
+@test "records that arrive in parts survive failed handshakes with another member" {
+    local name cluster=''
+    local -A url
+    for name in node1 node2 node3; do
+        prepare_node $name
+        split_records "$(port_of $name)"
+        url[$name]=https://127.0.0.1:$relay
+        cluster+=${cluster:+,}$name=${url[$name]}
+    done
+    for name in node1 node2 node3; do
+        start_node $name "${member[@]}" --advertise "${url[$name]}" --cluster "$cluster" --election-timeout 3s
+    done
+    for name in node1 node2 node3; do
+        ready $name
+    done
+    lead node1
+    stop_node node3
+    restart_node node3 --tls-cert stranger.crt --tls-key stranger.key --tls-ca other.crt
+    run -0 curl -sS --cacert ca.crt -X PUT -d "$(printf '%030000d' 0)" -o /dev/null -w '%{http_code}\n' "${url[node2]}/kv/k[1-100]"
+    assert_equal "$(sort -u <<<"$output")" 200
+    run ! grep 'tls.connection.closed' "$(log_of node1)" "$(log_of node2)"
 }
 
 @test "a follower keeps a connection to another follower, ready for an election" {

@@ -150,7 +150,6 @@ static void start(void)
                                           .message_max = MESSAGE_MAX,
                                           .metadata = {"m"},
                                           .streams = streams,
-                                          .any_authority = true,
                                           .has = has,
                                           .handle = handle};
     FUZZ_CHECK(loop_new(&loop, NULL) == 0);

@@ -12,6 +12,7 @@ static const struct {
     {"node1:5001/", "http://node1:5001"},
     {"http://node1", "http://node1"},
     {"node1", "http://node1:5001"},
+    {"[:::]:1", NULL},
     {"[::1]/", "http://[::1]:5001"},
     {" node1:1\r", "http://node1:1"},
     {" ", NULL},
