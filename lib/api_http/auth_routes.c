@@ -166,8 +166,7 @@ const struct auth_route auth_routes[] = {
     CHANGE(HTTP_POST, "/users", BODY_SMALL, AUTH_USER_ADD),
     CHANGE(HTTP_POST, "/users/{id}/password", BODY_SMALL, AUTH_USER_PASSWORD),
     CHANGE(HTTP_DELETE, "/users/{id}", BODY_NONE, AUTH_USER_REMOVE),
-    /* It takes no document, so BODY_VALUE spares it a Content-Type. */
-    CHANGE(HTTP_PUT, "/users/{id}/roles/{id}", BODY_VALUE, AUTH_USER_GRANT),
+    CHANGE(HTTP_PUT, "/users/{id}/roles/{id}", BODY_EMPTY, AUTH_USER_GRANT),
     CHANGE(HTTP_DELETE, "/users/{id}/roles/{id}", BODY_NONE, AUTH_USER_REVOKE),
     CHANGE(HTTP_POST, "/roles", BODY_SMALL, AUTH_ROLE_ADD),
     CHANGE(HTTP_DELETE, "/roles/{id}", BODY_NONE, AUTH_ROLE_REMOVE),

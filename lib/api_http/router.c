@@ -131,6 +131,7 @@ static size_t body_max(void *self, const struct http_request *head, struct http_
     case BODY_PEER: return LIMIT_PEER_MESSAGE_BYTES;
     case BODY_CHUNK: return ROUTER_CHUNK_BODY;
     case BODY_COMMAND: return LIMIT_ENTRY_BYTES;
+    case BODY_EMPTY:
     case BODY_SMALL: return ROUTER_SMALL_BODY;
     case BODY_NONE: break;
     }

@@ -19,9 +19,8 @@ const struct operation_route operation_routes[] = {
     {API_BATCH, HTTP_POST, "/batch", BODY_BATCH, decode_batch, encode_batch},
     {API_COMMAND, HTTP_POST, "/forward/command", BODY_COMMAND, decode_command, encode_command},
     {API_TXN, HTTP_POST, "/txn", BODY_BATCH, decode_txn, encode_txn},
-    /* These two take no document, so BODY_VALUE spares them a Content-Type. */
-    {API_ADD, HTTP_POST, "/kv/*", BODY_VALUE, decode_put, encode_add},
-    {API_LEASE_RENEW, HTTP_POST, "/leases/{id}/renew", BODY_VALUE, decode_lease_write,
+    {API_ADD, HTTP_POST, "/kv/*", BODY_EMPTY, decode_put, encode_add},
+    {API_LEASE_RENEW, HTTP_POST, "/leases/{id}/renew", BODY_EMPTY, decode_lease_write,
      encode_result},
     {API_DELETE_RANGE, HTTP_DELETE, "/kv", BODY_NONE, decode_delete_range, encode_result},
     {API_LEASE_GRANT, HTTP_POST, "/leases", BODY_SMALL, decode_lease_write, encode_result},

@@ -216,6 +216,9 @@ int api_shards_decode(struct slice body, struct api_shards *out, struct shard_ma
     struct json_reader r;
     json_t *root;
     uint64_t revision;
+    enum { VALUES_MAX = 32768 }; /* several times those of the largest map */
+    if (json_values_bound(body) > VALUES_MAX)
+        return err_set(err, ERR_BAD_REQUEST, "a map of shards has at most %d values", VALUES_MAX);
     int code = json_parse_object(body, SHARDS_DEPTH, &root, err);
     if (code != 0)
         return code;

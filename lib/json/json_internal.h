@@ -69,6 +69,8 @@ struct json_reader {
  * The depth is checked first, so that untrusted input cannot make the parser recurse deeply. The
  * caller releases `*root` with json_decref. */
 int json_parse_object(struct slice text, unsigned depth_max, json_t **root, struct err *err);
+/* Returns an upper bound on the values that parsing the text would allocate. */
+size_t json_values_bound(struct slice text);
 
 void json_reader_init(struct json_reader *r, const json_t *object, struct err *err);
 /* Returns the first error. With MEMBERS_EXACT, a field that was not read is ERR_BAD_REQUEST. */

@@ -3,6 +3,7 @@
  * then the decoder reads each field by name and type.
  */
 #include <inttypes.h>
+#include <limits.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -18,10 +19,11 @@
 
 /* Returns the deepest nesting of brackets outside strings, stopping once it exceeds `enough`.
  * The result for malformed text does not matter, because the parser then rejects it. */
-static unsigned nesting(struct slice text, unsigned enough)
+static unsigned nesting(struct slice text, unsigned enough, size_t *values)
 {
     unsigned depth = 0, deepest = 0;
     bool in_string = false;
+    *values = 1;
     for (size_t i = 0; i < text.len && deepest <= enough; i++) {
         uint8_t c = text.data[i];
         if (c == '"') {
@@ -29,7 +31,10 @@ static unsigned nesting(struct slice text, unsigned enough)
         } else if (in_string) {
             if (c == '\\')
                 i++;
+        } else if (c == ',') {
+            ++*values;
         } else if (c == '{' || c == '[') {
+            ++*values;
             if (++depth > deepest)
                 deepest = depth;
         } else if ((c == '}' || c == ']') && depth > 0) {
@@ -92,7 +97,8 @@ static int parse_object(struct slice text, unsigned depth_max, bool by_line, jso
 {
     if (text.len == 0)
         return err_set(err, ERR_BAD_REQUEST, "bad JSON: the body is empty");
-    if (nesting(text, depth_max) > depth_max)
+    size_t values;
+    if (nesting(text, depth_max, &values) > depth_max)
         return err_set(err, ERR_BAD_REQUEST, "bad JSON: nested deeper than %u", depth_max);
     json_error_t why;
     json_t *found = json_loadb((const char *)text.data, text.len,
@@ -110,6 +116,13 @@ static int parse_object(struct slice text, unsigned depth_max, bool by_line, jso
 int json_parse_object(struct slice text, unsigned depth_max, json_t **root, struct err *err)
 {
     return parse_object(text, depth_max, false, root, err);
+}
+
+size_t json_values_bound(struct slice text)
+{
+    size_t values;
+    nesting(text, UINT_MAX, &values);
+    return values;
 }
 
 /* ---- fields ---- */

@@ -70,19 +70,23 @@ static bool deliver_one(struct grpc_stream *s)
         return false;
     else if (prefix[0] != 0)
         pass_on_inflated(s, prefix);
-    else
+    else if (grpc_has_turn(s, len))
         pass_on(s, prefix, slice_of(prefix + PREFIX_BYTES, len));
     return true;
 }
 
+/* The rest moves to a buffer of its own size, or one byte could keep megabytes that are not counted.
+ * An idle stream keeps no buffer. */
 static void drop_delivered(struct grpc_stream *s)
 {
-    if (s->answered || s->in_at == s->in.len)
-        buf_release(&s->in); /* an idle stream keeps no buffer */
-    else if (s->in_at >= s->in.len / 2)
-        buf_consume(&s->in, s->in_at);
-    else
+    struct buf rest;
+    if (!s->answered && 2 * s->in_at < s->in.len)
         return;
+    buf_init(&rest, s->in.max);
+    if (!s->answered && s->in_at < s->in.len)
+        buf_append(&rest, s->in.data + s->in_at, s->in.len - s->in_at);
+    buf_release(&s->in);
+    s->in = rest;
     s->in_at = 0;
     grpc_count_in(s);
 }

@@ -4,7 +4,8 @@
  * A few kilobytes can stand for megabytes, so the limits on input do not limit this work. The server
  * therefore inflates one message at a time, and stops after TURN_US in each loop iteration. That
  * includes the handler's time, because decoding may cost more than inflating. Every message waits for
- * its turn in its compressed form, and the connections take turns, one message each.
+ * its turn in its compressed form, and the connections take turns, one message each. Large uncompressed
+ * messages join that queue when too many of them complete in one iteration.
  */
 #include "lib/base/clock.h"
 #include "lib/net/grpc_server_internal.h"
@@ -106,6 +107,14 @@ enum grpc_status grpc_inflate(struct grpc_stream *s, const uint8_t *prefix, stru
     }
     vacate(f);
     return status;
+}
+
+bool grpc_has_turn(struct grpc_stream *s, size_t bytes)
+{
+    if (s->server->inflater.stream == s || decoding_allowed(&s->server->decoding, bytes))
+        return true;
+    enqueue(s);
+    return false;
 }
 
 void grpc_inflate_turn(struct grpc_server *server)

@@ -15,6 +15,7 @@
 #include <nghttp2/nghttp2.h>
 
 #include "lib/net/connection.h"
+#include "lib/net/decoding.h"
 #include "lib/net/grpc_server.h"
 #include "lib/net/listener.h"
 #include "lib/net/net_internal.h"
@@ -84,6 +85,7 @@ struct grpc_server {
     struct grpc_connections dirty;       /* connections that have output to send */
     struct grpc_streams released; /* calls that are no longer held, and may have requests waiting */
     struct grpc_inflater inflater;
+    struct decoding decoding;
     unsigned connection_count, pending, lasting;
     uint64_t body_bytes, answer_bytes;
     bool quiet;   /* GOAWAY has been sent */
@@ -206,6 +208,8 @@ void grpc_duplex_look(struct grpc_stream *s, uint64_t now_us);
  * no result yet, and grpc_inflate_turn makes the caller ask again. */
 enum grpc_status grpc_inflate(struct grpc_stream *s, const uint8_t *prefix, struct buf *out,
                               struct err *err);
+/* Returns whether an uncompressed message may be decoded now. Otherwise it waits in the same way. */
+bool grpc_has_turn(struct grpc_stream *s, size_t bytes);
 void grpc_inflate_turn(struct grpc_server *server); /* runs once in each loop iteration */
 void grpc_inflate_leave(struct grpc_stream *s);     /* the stream is being closed */
 

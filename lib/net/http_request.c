@@ -209,14 +209,22 @@ static bool take_body(struct request *r, struct slice *input)
 
 /* ---- the handler ---- */
 
-/* A leader's appends arrive in parallel and may complete together. Decoding all of them in one loop
- * iteration would delay clients, so large ones wait for the next. Returns false if this one does. */
+/* Many bodies can complete together. Decoding all of a leader's appends in one loop iteration would
+ * delay clients, and decoding all bodies of clients could cause an election. */
+static bool has_turn(const struct request *r)
+{
+    struct http_server *s = r->server;
+    if (r->member)
+        return r->body.len <= LIMIT_HTTP_BODY_STEP_BYTES || s->turn_bytes <= LIMIT_HTTP_TURN_BYTES;
+    return decoding_allowed(&s->decoding, r->body.len);
+}
+
+/* Returns false if the request must wait for the next loop iteration. */
 static bool hand_over(struct request *r)
 {
     struct http_server *s = r->server;
     http_connection_phase(r->connection, PHASE_BUSY);
-    if (r->member && r->body.len > LIMIT_HTTP_BODY_STEP_BYTES &&
-        s->turn_bytes > LIMIT_HTTP_TURN_BYTES) {
+    if (!has_turn(r)) {
         http_connection_ready(r->connection);
         return false;
     }

@@ -14,6 +14,7 @@
 /* The kind of body that a route takes, which determines its size limit. */
 enum route_body {
     BODY_NONE,
+    BODY_EMPTY, /* nothing or an empty object, with any Content-Type */
     BODY_VALUE,
     BODY_BATCH,
     BODY_SMALL,

@@ -13,6 +13,7 @@ static void turn_begins(void *server)
     struct http_connection *c;
     TAILQ_FOREACH(c, &s->ready, ready_link)
     count++;
+    s->decoding = (struct decoding){0}; /* those that have waited come first in the new turn */
     for (; count > 0 && (c = TAILQ_FIRST(&s->ready)) != NULL; count--) {
         TAILQ_REMOVE(&s->ready, c, ready_link);
         c->ready = false;
@@ -22,7 +23,9 @@ static void turn_begins(void *server)
 
 static void turn_ends(void *server)
 {
-    ((struct http_server *)server)->turn_bytes = 0;
+    struct http_server *s = server;
+    s->turn_bytes = 0;
+    s->decoding = (struct decoding){0};
 }
 
 /* A TLS client could not read the refusal, so it gets none. */

@@ -29,6 +29,7 @@
 
 #include "lib/base/limits.h"
 #include "lib/net/connection.h"
+#include "lib/net/decoding.h"
 #include "lib/net/http_parse.h"
 #include "lib/net/http_server.h"
 #include "lib/net/listener.h"
@@ -120,6 +121,7 @@ struct http_server {
     uint64_t body_bytes[2]; /* of incomplete bodies: [0] from clients, [1] from members */
     uint64_t reply_bytes;   /* of large replies that are being sent to clients */
     uint64_t turn_bytes;    /* of members' bodies handled in this loop iteration */
+    struct decoding decoding;
     uint64_t refused;
     char date[40]; /* the header line for the second `date_s` */
     int64_t date_s;
