@@ -168,7 +168,13 @@ static bool may_begin(struct member *me, struct api_call *call, raft_index index
     const struct snapshots *s = me->snapshots;
     const struct backup *b = &s->backup;
     bool wanted = b->stage == BACKUP_DUE || b->stage == BACKUP_READY;
-    if (flushed(me) > index) {
+    struct machine_stats machine;
+    machine_stats(me->machine, &machine);
+    if (machine.catching_up) {
+        api_refuse(
+            call, ERR_OVERLOADED,
+            "this node is checkpointing the writes that arrived during a backup or snapshot");
+    } else if (machine.flushed > index) {
         api_refuse(call, ERR_CONFLICT,
                    "this node's state is past index %" PRIu64 ": ask for a later one", index);
     } else if (at_work(b) || (wanted && clock_now_us() < b->used_us + BACKUP_ASK_US)) {

@@ -253,6 +253,7 @@ void machine_stats(struct machine *m, struct machine_stats *out)
     pthread_mutex_unlock(&m->mutex);
     if (m->open) { /* otherwise only the flusher may touch the writer */
         out->kv_bytes = kv_writer_file_bytes(m->writer);
+        out->catching_up = kv_writer_catching_up(m->writer);
         out->wal_bytes = kv_writer_wal_bytes(m->writer);
         out->kv_free_bytes = kv_writer_free_bytes(m->writer);
         out->kv_owed_bytes = kv_writer_owed_bytes(m->writer);

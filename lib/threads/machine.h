@@ -91,6 +91,7 @@ struct machine_stats {
     uint32_t frozen, memtable_rows; /* memtable_rows is that of the largest memtable */
     struct machine_digest digest;   /* the digest of the state at `flushed` */
     uint64_t kv_bytes, wal_bytes, kv_free_bytes, kv_wal_space, kv_owed_bytes;
+    bool catching_up; /* see kv_writer_catching_up */
     uint64_t flushes, flush_failures;
     bool flush_failing;
 };

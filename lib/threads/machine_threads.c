@@ -279,7 +279,7 @@ static void run_last(struct machine *m)
     state_limits(m->state, &limits);
     /* Checkpoint the previous flush first. If time ran out with two flushes in the WAL, the next
      * start would be slower than after a kill. */
-    if (t && (limits.frozen > 1 || takes_many_pages(m, t)))
+    if (t && (limits.frozen > 1 || kv_writer_catching_up(m->writer) || takes_many_pages(m, t)))
         log_warn("last flush left out",
                  "what=\"the flush would take too long, so kv.db lacks the latest writes; the next "
                  "start replays them from the Raft log\"");
