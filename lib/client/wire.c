@@ -5,6 +5,7 @@
 #include <curl/curl.h>
 #include <linux/sockios.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <sys/ioctl.h>
@@ -22,6 +23,7 @@
 
 /* Interval for polling the socket's send queue, because no event signals that it has shrunk. */
 enum { LOOK_MS = 50 };
+enum { KNOWN_US = 1000000 }; /* how long the result of wire_look_up is used */
 
 /* A reply that is read line by line. Its unread bytes are in wire.body. */
 struct stream {
@@ -48,6 +50,7 @@ struct wire {
     char opened[WIRE_ADDRESS_BYTES];     /* the address for which the last socket was opened */
     curl_socket_t kept[LIMIT_ENDPOINTS]; /* the TLS connections that libcurl keeps for reuse */
     size_t kept_count;
+    struct curl_slist *known; /* for CURLOPT_RESOLVE */
     struct stream stream;
     uint64_t streams; /* the number of streams so far */
     char detail[CURL_ERROR_SIZE + 64];
@@ -199,6 +202,7 @@ void wire_free(struct wire *w)
     wire_stream_close(w);
     curl_easy_cleanup(w->curl);
     curl_multi_cleanup(w->multi);
+    curl_slist_free_all(w->known);
     buf_release(&w->body);
     mem_free(w);
 }
@@ -221,7 +225,12 @@ static curl_socket_t count_address(void *argument, curlsocktype purpose,
 {
     struct wire *w = argument;
     struct wire_name *name = w->request->name;
+    size_t len = name->ipv4 + name->ipv6 > 0 ? strlen(name->known) : 0;
+    char text[WIRE_ADDRESS_BYTES];
     (void)purpose;
+    address_text(address, text);
+    if (len + 1 + sizeof(text) <= sizeof(name->known))
+        snprintf(name->known + len, sizeof(name->known) - len, "%s%s", len > 0 ? "," : "", text);
     w->passed_over = true;
     if (address->family == AF_INET6)
         name->ipv6++;
@@ -245,6 +254,28 @@ static curl_socket_t open_socket(void *argument, curlsocktype purpose,
         }
     memcpy(w->opened, text, sizeof(text));
     return socket(address->family, address->socktype | SOCK_CLOEXEC, address->protocol);
+}
+
+/* Puts the known addresses into libcurl's cache. The next request that does not do so drops them. */
+static void use_known(struct wire *w, const char *url, const struct wire_name *name)
+{
+    char host[LIMIT_URL_BYTES + 1], line[sizeof(host) + sizeof(name->known) + 32];
+    if (!url_host(url, host) || strchr(host, ':') || strcmp(host, name->known) == 0)
+        return;
+    const char *port = url + url_scheme_bytes(url) + strlen(host);
+    snprintf(line, sizeof(line), "+%s:%lu:%s", host,
+             *port == ':' ? strtoul(port + 1, NULL, 10) : url_scheme_port(url), name->known);
+    struct curl_slist *list = curl_usual_append(NULL, line);
+    curl_slist_free_all(w->known);
+    w->known = list;
+    SET(CURLOPT_RESOLVE, w->known);
+    SET(CURLOPT_DNS_CACHE_TIMEOUT, -1L);
+}
+
+static void look_up_again(struct wire_name *name)
+{
+    name->ipv4 = name->ipv6 = name->passed_count = 0;
+    name->known_until_us = 0;
 }
 
 unsigned wire_name_nodes(const struct wire_name *name)
@@ -315,6 +346,8 @@ static void set_up(struct wire *w, const struct wire_request *request, struct cu
         SET(CURLOPT_OPENSOCKETDATA, w);
         /* The cached connection may lead to an address that must be skipped. */
         SET(CURLOPT_FRESH_CONNECT, request->name->passed_count > 0 ? 1L : 0L);
+        if (clock_now_us() < request->name->known_until_us)
+            use_known(w, request->url, request->name);
     }
 }
 
@@ -484,19 +517,29 @@ static CURLcode run(struct wire *w)
     return code;
 }
 
-bool wire_look_up(struct wire *w, const struct wire_request *request, struct wire_reply *reply)
+static bool count_addresses(struct wire *w, const struct wire_request *request,
+                            struct wire_reply *reply)
 {
-    struct wire_name *name = request->name;
-    memset(name, 0, sizeof(*name));
     begin(w, request, reply);
     set_up(w, request, NULL);
     SET(CURLOPT_FRESH_CONNECT, 1L);
     SET(CURLOPT_OPENSOCKETFUNCTION, count_address);
     CURLcode code = run(w);
-    bool found = name->ipv4 + name->ipv6 > 0;
+    bool found = request->name->ipv4 + request->name->ipv6 > 0;
     if (!found)
         end(w, code);
+    if (request->name->known[0])
+        request->name->known_until_us = clock_now_us() + KNOWN_US;
     return found;
+}
+
+/* If the resolver fails, the second count uses the last addresses, so that its outage costs no lock. */
+bool wire_look_up(struct wire *w, const struct wire_request *request, struct wire_reply *reply)
+{
+    look_up_again(request->name);
+    if (count_addresses(w, request, reply))
+        return true;
+    return request->name->known[0] && count_addresses(w, request, reply);
 }
 
 /* If a TLS handshake has failed or stalled, libcurl would choose the same address again, so that
@@ -506,7 +549,7 @@ static void note_not_sent(struct wire *w, CURLcode code)
     if (url_is_tls(w->request->url) && w->opened[0] && code != CURLE_COULDNT_CONNECT)
         memcpy(w->address, w->opened, sizeof(w->address));
     else
-        memset(w->request->name, 0, sizeof(*w->request->name));
+        look_up_again(w->request->name);
 }
 
 void wire_exchange(struct wire *w, const struct wire_request *request, struct wire_reply *reply)

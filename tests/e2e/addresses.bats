@@ -254,7 +254,7 @@ ready_at() { # URL
     [ $((SECONDS - started)) -lt 30 ] # libcurl would keep the former addresses for a minute
 }
 
-@test "a running client follows a name that gets another address" {
+@test "a running client follows a name that gets another address, and keeps that while the name has none" {
     local port seen=$BATS_TEST_TMPDIR/seen
     begin_names
     names '127.0.0.1 node1.test'
@@ -263,10 +263,14 @@ ready_at() { # URL
     port=$(port_of node1)
     program=raftkv-ctl "$NODE_PROGRAM" --endpoints "node1.test:$port" watch k >"$seen" 3>&- 4>&- &
     echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
-    arrives() { curl -sf -o /dev/null -X PUT -d "$1" "http://$1:$port/kv/k" && grep -qF "$1" "$seen"; }
+    arrives() { curl -sf -o /dev/null -X PUT -d "$*" "http://$1:$port/kv/k" && grep -qF "$*" "$seen"; }
     wait_until "$E2E_WAIT_SECONDS" arrives 127.0.0.1
     kill_node node1
     names '127.0.0.2 node1.test'
     restart_node node1 --host 127.0.0.2
     wait_until 45 arrives 127.0.0.2 # libcurl would keep the former address for a minute
+    kill_node node1
+    names
+    restart_node node1 --host 127.0.0.2
+    wait_until "$E2E_WAIT_SECONDS" arrives 127.0.0.2 again
 }
