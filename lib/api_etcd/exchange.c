@@ -5,6 +5,7 @@
 #include "lib/api_etcd/etcd_api.h"
 #include "lib/base/clock.h"
 #include "lib/net/etcd_proto.h"
+#include "lib/net/http_server.h"
 
 enum {
     LEADERLESS_TIMEOUTS = 3, /* election timeouts without a leader that a stream outlasts */
@@ -233,6 +234,10 @@ void etcd_call_init(struct api_call *call, const struct etcd_exchange *x, enum a
 static void serve_again(void *exchange)
 {
     struct etcd_exchange *x = exchange;
+    if (!http_server_may_decode(x->api->gateway, x->request.len)) {
+        loop_timer_at(x->again, clock_now_us() + PAUSE_MIN_US);
+        return;
+    }
     unlist(x);
     if (etcd_gone(x))
         etcd_fail(x, GRPC_CANCELLED, "context canceled");

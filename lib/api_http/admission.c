@@ -94,7 +94,7 @@ static bool decided(struct api_call *call, const struct api_response *response)
         reply_error(a->api->site, a->http, &e);
     } else if (server_stopping(a->api->server)) {
         reply_failure(a->api->site, a->http, ERR_SHUTTING_DOWN, "this node is shutting down");
-    } else {
+    } else if (!a->entry->operation || http_request_take_turn(a->http)) {
         serve(a->api, a->http, a->entry, a->argument, &call->request.caller);
     }
     mem_free(a);

@@ -10,7 +10,7 @@
 
 enum {
     DECODING_TURN_US = 5000,
-    DECODING_FREE_BYTES = 2048, /* a smaller request, such as the renewal of a lease, never waits */
+    DECODING_FREE_BYTES = 2048, /* a smaller request does not wait */
 };
 
 /* The server zeroes it to begin a new turn. */

@@ -109,10 +109,15 @@ enum grpc_status grpc_inflate(struct grpc_stream *s, const uint8_t *prefix, stru
     return status;
 }
 
+/* One read can bring thousands of streamed messages, so those count however small they are. */
 bool grpc_has_turn(struct grpc_stream *s, size_t bytes)
 {
-    if (s->server->inflater.stream == s || decoding_allowed(&s->server->decoding, bytes))
+    struct grpc_inflater *f = &s->server->inflater;
+    if (f->stream == s ? !s->duplex || clock_now_us() < f->until_us
+                       : decoding_allowed(&s->server->decoding, s->duplex ? SIZE_MAX : bytes))
         return true;
+    if (f->stream == s)
+        vacate(f);
     enqueue(s);
     return false;
 }

@@ -287,6 +287,27 @@ void http_request_hold_body(struct http_request *request, bool held)
     r->server->body_bytes[r->member] += r->body_counted;
 }
 
+bool http_request_take_turn(struct http_request *request)
+{
+    struct request *r = (struct request *)request;
+    if (has_turn(r))
+        return true;
+    LIST_REMOVE(r, link);
+    r->server->pending--;
+    r->state = REQUEST_COMPLETE;
+    http_request_hold_body(request, true);
+    if (r->connection)
+        http_connection_ready(r->connection);
+    else
+        request_free(r);
+    return false;
+}
+
+bool http_server_may_decode(struct http_server *s, size_t bytes)
+{
+    return decoding_allowed(&s->decoding, bytes);
+}
+
 bool http_request_handed(const struct http_request *request)
 {
     return ((const struct request *)request)->state == REQUEST_HANDED;

@@ -66,6 +66,9 @@ bool http_request_ended(const struct http_request *r);
 void http_request_drop_body(struct http_request *r);
 /* While a body is held, it counts towards `bodies_max` as if it were incomplete. */
 void http_request_hold_body(struct http_request *r, bool held);
+/* For a handler that has waited before it decodes the body. If this loop iteration has no time left
+ * (decoding.h), the server takes the request back, returns false, and passes it to `handle` later. */
+bool http_request_take_turn(struct http_request *r);
 /* For use in the `refusal` callback: returns whether the request had been passed to `handle`. */
 bool http_request_handed(const struct http_request *r);
 
@@ -176,6 +179,8 @@ int http_server_start(struct loop *l, const struct http_server_options *options,
 void http_server_adopt(struct http_server *s, struct connection *connection, struct slice first);
 /* Closes the connection that has been idle longest. Returns false if none can be spared. */
 bool http_server_evict(struct http_server *s);
+/* Lets a request that was postponed elsewhere share the server's time for decoding. */
+bool http_server_may_decode(struct http_server *s, size_t bytes);
 uint16_t http_server_port(const struct http_server *s);
 /* Stops accepting connections. Open ones are still served, with "Connection: close" in each
  * reply. */
