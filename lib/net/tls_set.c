@@ -142,6 +142,9 @@ static int parse_certificates(const struct tls *t, struct tls_set *set, enum tls
     if (ERR_GET_REASON(ERR_peek_last_error()) != PEM_R_NO_START_LINE ||
         ends_in_marker(&set->text[file]))
         return refuse(t, file, "a certificate in the file is damaged or incomplete", err);
+    /* OpenSSL parses the extensions at their first use. Do that before threads share them. */
+    for (int i = 0; i < sk_X509_num(*out); i++)
+        X509_check_purpose(sk_X509_value(*out, i), -1, 0);
     if (sk_X509_num(*out) <= 0) {
         return refuse(t, file,
                       "the file has no certificate in PEM format, which begins with the line "
