@@ -37,7 +37,7 @@ usual_programs = $(call programs_in,$(BUILD),$(BUILD)/san)
 run_units = TMPDIR=$$(tests/scratch.sh) prove --timer -j$(JOBS) -e "tests/tap.sh timeout -k 10 $(UNIT_SECONDS)" $(abspath $(call unit_programs,$(1)))
 # The arguments are the settings of programs_in, the tags, the number of files at a time, and the files if not all.
 run_e2e = TMPDIR=$$(tests/scratch.sh) $(1) prove --timer -j$(3) --failures --comments \
-	-e "tests/tap.sh bats --tap --filter-tags $(2)" $(or $(4),$(e2e_files))
+	-e "tests/tap.sh bats --tap --print-output-on-failure --filter-tags $(2)" $(or $(4),$(e2e_files))
 run_parts = PARTS='$(PARTS)' tests/parts.sh $(foreach part,$(1),$(part) '$(part_$(part))')
 
 part_build = $(if $(e2e_files),$(submake) all &&) $(submake) VARIANT=san $(if $(e2e_files),all tools) \

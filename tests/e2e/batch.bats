@@ -192,6 +192,7 @@ END
 }
 
 @test "raftkv-ctl batch: the output of scan restores keys of any bytes" {
+    needs_speed 'a page of six megabytes'
     cd "$BATS_TEST_TMPDIR"
     ctl put copy/empty ''
     printf '\0\377' | ctl put $'copy/\xff' -

@@ -147,14 +147,15 @@ check() {
     assert_line --regexp '^1 seeds, '
 }
 
+# With a usable TMPDIR, ThreadSanitizer would map a file there that exceeds the limit.
 @test "sim: it hears how its processes end, even if its parent ignores that" {
-    run env --ignore-signal=CHLD bash -c 'ulimit -f 8; exec "$@"' - "$RAFTKV_BIN/raftkv-check" sim --seed 1 --trace "$BATS_TEST_TMPDIR/trace"
+    run env --ignore-signal=CHLD bash -c 'ulimit -f 8; TMPDIR=/dev/null exec "$@"' - "$RAFTKV_BIN/raftkv-check" sim --seed 1 --trace "$BATS_TEST_TMPDIR/trace"
     assert_failure 70
     assert_output --partial 'File size limit'
 }
 
 @test "sim: a limit on its processes is no violation" {
-    run bash -c 'ulimit -f 8; exec "$@"' - "$RAFTKV_BIN/raftkv-check" sim --seed 1 --trace "$BATS_TEST_TMPDIR/trace"
+    run bash -c 'ulimit -f 8; TMPDIR=/dev/null exec "$@"' - "$RAFTKV_BIN/raftkv-check" sim --seed 1 --trace "$BATS_TEST_TMPDIR/trace"
     assert_failure 70
     refute_output --partial VIOLATED
 }

@@ -25,12 +25,13 @@ flood() { # NODE
     lease=$(the .lease) version=$(the .version)
     post node1 /faults '{"kind":"fsync-delay","file":"kv.db","delay_ms":1000}'
     flood node1
-    for ((i = 0; i < 16; i++)); do
+    overloaded() { http POST node1 "/leases/$lease/renew" && [ "$(metric_of node1 raftkv_refused_total)" -gt 0 ]; }
+    wait_until "$E2E_WAIT_SECONDS" overloaded
+    for ((i = 0; i < 12; i++)); do
         http POST node1 "/leases/$lease/renew"
         replied 200
         sleep 0.3 # the load must last for longer than the TTL
     done
-    [ "$(metric_of node1 raftkv_refused_total)" -gt 0 ]
     http GET node1 /kv/lock
     holds ".version == $version"
 }

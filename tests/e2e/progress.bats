@@ -24,6 +24,7 @@ resident_mib() { # NODE
 
 @test "a leader whose flush hangs hands over, and the others name it" {
     local lead
+    needs_speed 'replicating a megabyte within an election timeout'
     start_cluster 3 --enable-faults --write-buffer 8MiB
     lead=$(leader)
     stall "$lead" kv.db
@@ -72,6 +73,7 @@ resident_mib() { # NODE
 
 @test "writes that time out do not pile up in memory, and commit after a restart of the leader" {
     local lead slow before
+    needs_speed 'replicating a megabyte within an election timeout'
     start_cluster 3 --enable-faults --write-buffer 8MiB --election-timeout 2s
     lead=$(leader) slow=$(followers | head -n 1)
     kill_node "$(followers | tail -n 1)"

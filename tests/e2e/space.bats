@@ -168,7 +168,7 @@ never_fills() { # MIB WRITES ERRORS_ALLOWED [FLAG…]
     start_node node1 --data-dir "$small/data"
     wait_ready
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 100000 \
-        --key-order sequential --value-size 100000 -c 16 -d 8s >/dev/null || true
+        --key-order sequential --value-size 100000 -c 16 -n 4000 >/dev/null || true
     # A flush leaves room for a little more, and a byte may fit for ever: each try takes a megabyte.
     head -c 1000000 /dev/urandom >"$BATS_TEST_TMPDIR/large"
     large_put_answers() {
@@ -401,6 +401,7 @@ overwrite() { # FLAG…: of raftkv-bench
 
 @test "where holes take long, the log rests between them while clients write" {
     local calls=$BATS_TEST_TMPDIR/calls
+    needs_speed 'a load under which a write always waits'
     small_disk 2000
     start_node node1 --data-dir "$small/data"
     wait_ready
