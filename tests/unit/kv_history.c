@@ -21,7 +21,7 @@ struct world {
     const struct memtable *ahead;        /* the base has it, but the state has not been told */
     struct row rows[VERSIONS + 1][KEYS]; /* the state at each version; version 0: absent */
     uint16_t steps[VERSIONS + 1][KEYS];
-    char values[VERSIONS + 1][8];
+    char values[VERSIONS + 1][24];
     struct buf got, wanted;
     unsigned differences;
 };
