@@ -3,8 +3,8 @@
  * the situations that were never reached (raftkv-check sim --coverage), because a check that
  * never meets its situation passes without testing anything.
  *
- * Put MARK(id) where the situation occurs. The counters are not atomic, so only one thread may
- * use each mark.
+ * Put MARK(id) where the situation occurs. Threads that share a mark, as those of a search do,
+ * may lose counts.
  */
 #ifndef RAFTKV_BASE_MARK_H
 #define RAFTKV_BASE_MARK_H
@@ -118,7 +118,10 @@ enum mark {
 
 extern uint64_t mark_counts[MARKS];
 
-#define MARK(id) ((void)(mark_counts[MARK_##id]++))
+#define MARK(id)                                                                                   \
+    __atomic_store_n(&mark_counts[MARK_##id],                                                      \
+                     __atomic_load_n(&mark_counts[MARK_##id], __ATOMIC_RELAXED) + 1,               \
+                     __ATOMIC_RELAXED)
 
 const char *mark_sentence(enum mark mark);
 
