@@ -101,8 +101,9 @@ END
         sed 's/\t/\t\t/; s/^/GET\t/' | requests "$LEADER"
     [ "$(jq -sc 'map(.status) | unique' "$answers")" = '[200]' ] || fail_with "$(cat "$answers")"
     printf '/kv/setup\tHost: %s\n' evil.example "evil.example:$port" localhost.evil.example \
-        127.0.0.1.evil.example 4.cc 1.de abc::1 '[evil]' '127.0.0.1@evil.example' node1 \
+        127.0.0.1.evil.example 4.cc 1.de '[evil]' node1 \
         2130706433 0x7f.1 | all_refused 403 forbidden "$LEADER" GET
+    printf '/kv/setup\tHost: %s\n' abc::1 127.0.0.1@evil.example | all_refused 400 bad_request "$LEADER" GET
     printf '/kv/setup\tHost: evil.example\n' | all_refused 403 forbidden "$FOLLOWER" PUT
     printf '%s\tHost: evil.example\n' /status /metrics /kv /debug/raft /nowhere / /members/x |
         all_refused 403 forbidden "$FOLLOWER" GET

@@ -58,7 +58,7 @@ turned_away() {
     turned_away <<<$'GET /kv/kept HTTP/1.1\nHost: localhost\nno colon\n'
     turned_away <<<$'GET /kv/kept HTTP/1.1\nHost : localhost\n'
     turned_away <<<$'GET kv/kept HTTP/1.1\nHost: localhost\n'
-    turned_away <<<$'GET http://localhost/kv/kept HTTP/1.1\nHost: evil.example\n'
+    turned_away <<<$'GET http://evil.example/kv/kept HTTP/1.1\nHost: localhost\n'
     turned_away <<<$'GET /kv/ke pt HTTP/1.1\nHost: localhost\n'
     turned_away <<<$'GET  /kv/kept HTTP/1.1\nHost: localhost\nX: '"$(printf 'x%.0s' {1..70000})"$'\n'
     turned_away <<<"GET /kv/$(printf 'x%.0s' {1..70000}) HTTP/1.1"$'\nHost: localhost\n'

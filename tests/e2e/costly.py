@@ -23,15 +23,15 @@ def begin(method, service, request):
 
 
 def turns():
-    """Messages that end together wait for their turns, which a small one need not do. Some are cancelled meanwhile."""
+    """Messages that end together wait for their turns, unlike a small unary call. Some are cancelled meanwhile."""
     for call in RANGE, WATCH:
         streams, answered = [begin(*call) for _ in range(60)], []
         for stream in streams:
             line.send(DATA, stream, b"\0", flags=call == RANGE)
         for _ in range(5):
             line.send(RESET, streams.pop(), bytes(4))
-        small = line.begin(*call[:2])
-        line.send(DATA, small, struct.pack(">BI", 0, len(call[2])) + call[2], flags=call == RANGE)
+        small = line.begin(*RANGE[:2])
+        line.send(DATA, small, struct.pack(">BI", 0, len(RANGE[2])) + RANGE[2], flags=1)
         line.file.flush()
         while {small, *streams} - set(answered):
             length, kind, _, stream = struct.unpack(">IBBI", b"\0" + line.file.read(9))

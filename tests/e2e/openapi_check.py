@@ -15,7 +15,7 @@ import urllib.parse
 import jsonschema
 
 # These belong to HTTP itself, or instruct caches, proxies and browsers. The document does not list them.
-PLAIN_HEADERS = {"content-type", "content-length", "transfer-encoding", "connection", "cache-control", "vary",
+PLAIN_HEADERS = {"content-type", "content-length", "date", "transfer-encoding", "connection", "cache-control", "vary",
                  "x-content-type-options", "x-accel-buffering", "content-security-policy"}
 WAIT_SECONDS = int(os.environ.get("E2E_WAIT_SECONDS", "30"))
 

@@ -377,7 +377,7 @@ static void client_echo(void)
     is_str(h.body, "0|/kv/a%00b%2F../c+d|?|x=%2F&y|one/1|", "path and query arrive as sent");
     is_str(http_heard_header(&h, "Content-Type"), "text/plain", "content type");
     is_str(http_heard_header(&h, "X-Echo"), "yes", "header of the reply");
-    is_str(http_heard_header(&h, "Date"), "", "no Date");
+    ok(strstr(http_heard_header(&h, "Date"), " GMT") != NULL, "Date");
     http_forget(&h);
     http_say(fd, "HEAD /kv/a HTTP/1.1\r\nHost: a\r\n\r\n");
     h = http_hear(fd, true);
@@ -541,7 +541,7 @@ static void client_refusals(void)
     asked("get / HTTP/1.1\r\nHost: a\r\n\r\n", 405, NULL, "methods are case-sensitive");
     asked("OPTIONS * HTTP/1.1\r\nHost: a\r\n\r\n", 400, "slash", "no slash");
     asked("GET http://a/x HTTP/1.1\r\nHost: a\r\n\r\n", 200, "0|/x|", "absolute target");
-    asked("GET http://a HTTP/1.1\r\nHost: a\r\n\r\n", 400, "slash",
+    asked("GET http://a HTTP/1.1\r\nHost: a\r\n\r\n", 200, "0|/|",
           "absolute target without a path");
     asked("GET /a\tb HTTP/1.1\r\nHost: a\r\n\r\n", 400, "control", "control character");
     asked("GET / HTTP/2.0\r\nHost: a\r\n\r\n", 505, NULL, "another version");
