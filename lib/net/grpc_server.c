@@ -334,7 +334,7 @@ static void tolerate_late_frames(nghttp2_option *option)
         void *symbol;
         void (*call)(nghttp2_option *option, uint64_t burst, uint64_t rate);
     } limit = {.symbol = dlsym(RTLD_DEFAULT, "nghttp2_option_set_glitch_rate_limit")};
-    if (limit.symbol)
+    if (limit.call)
         limit.call(option, UINT64_MAX, UINT64_MAX);
 }
 
