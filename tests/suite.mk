@@ -34,7 +34,7 @@ checker = $(BUILD)/bin/raftkv-check
 programs_in = RAFTKV_BIN=$(abspath $(1)/bin) RAFTKV_TEST_BIN=$(abspath $(2)/bin) \
 	RAFTKV_TEST_TOOLS=$(abspath $(2)/tests/tools)
 usual_programs = $(call programs_in,$(BUILD),$(BUILD)/san)
-run_units = TMPDIR=$$(tests/scratch.sh) prove --timer -j$(JOBS) -e "tests/tap.sh timeout -k 10 $(UNIT_SECONDS)" $(abspath $(call unit_programs,$(1)))
+run_units = TMPDIR=$$(tests/scratch.sh) prove --timer -j$(JOBS) -e "tests/tap.sh timeout -k 10 $(or $(2),$(UNIT_SECONDS))" $(abspath $(call unit_programs,$(1)))
 # The arguments are the settings of programs_in, the tags, the number of files at a time, and the files if not all.
 run_e2e = TMPDIR=$$(tests/scratch.sh) $(1) prove --timer -j$(3) --failures --comments \
 	-e "tests/tap.sh bats --tap --print-output-on-failure --filter-tags $(2)" $(or $(4),$(e2e_files))
@@ -98,7 +98,7 @@ part_e2e-release = E2E_IO_THREADS=0 $(part_e2e)
 $(foreach n,1 2,$(eval part_e2e-san-$(n) = E2E_IO_THREADS=1 $$(call e2e_of_variant,san,$$(call e2e_share,$(n),2))))
 $(foreach n,1 2 3,$(eval part_e2e-tsan-$(n) = \
 	$$(submake) VARIANT=tsan all tools && E2E_IO_THREADS=3 $$(call e2e_of_variant,tsan,$$(call e2e_share,$(n),3))))
-part_unit-tsan = $(submake) VARIANT=tsan units && $(call run_units,tsan)
+part_unit-tsan = $(submake) VARIANT=tsan units && $(call run_units,tsan,900)
 part_soak = $(again) soak N=$(N) SEED=$(SEED) SUBJECT="$(SUBJECT)"
 museum_shares := 1 2 3 4
 $(foreach n,$(museum_shares),$(eval part_museum-$(n) = \

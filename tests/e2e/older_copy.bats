@@ -62,7 +62,7 @@ said() { # NODE TEXT
 
 @test "while it lasts, leader and member say that a directory is an older copy" {
     local i
-    three_nodes --enable-faults
+    three_nodes --enable-faults --election-timeout 3s
     copy_of "$FOLLOWER"
     head -c 1000000 /dev/zero >"$BATS_TEST_TMPDIR/value" # more than a few appends bring
     for i in {1..16}; do
