@@ -124,11 +124,6 @@ static bool turned_away(struct etcd_api *api, struct grpc_call *call, const stru
     return true;
 }
 
-static bool turns_away(void *api, struct grpc_call *call)
-{
-    return turned_away(api, call, etcd_method_named(call->method));
-}
-
 static void handle(void *self, struct grpc_call *call)
 {
     static const struct etcd_transport transport = {.end = end_call,
@@ -182,7 +177,6 @@ void etcd_grpc_callbacks(struct etcd_api *api, struct grpc_server_options *optio
 {
     options->metadata[METADATA_HAS_LEADER] = "hasleader";
     options->streams = streams;
-    options->turns_away = turns_away;
     options->handle = handle;
     options->refused = refused;
     options->self = api;

@@ -233,12 +233,9 @@ void grpc_exchange_free(struct grpc_exchange *x)
     mem_free(x);
 }
 
-/* Refuses a call that the node's TLS settings do not let in, and then returns true. They treat
- * reflection as a read. */
-static bool turned_away(void *server, struct grpc_call *call)
+/* Refuses a call that the node's TLS settings do not let in, and then returns true. */
+static bool turned_away(struct server *server, struct grpc_call *call, enum api_op op)
 {
-    const struct grpc_method *method = grpc_method_find(call->method);
-    enum api_op op = method ? method->op : API_GET;
     const struct server_visitor visitor = {.encrypted = call->encrypted,
                                            .peer = call->peer,
                                            .access = server_access(op),
@@ -259,12 +256,13 @@ static void handle(void *server, struct grpc_call *call)
 {
     static const struct api_responder responder = {.done = done, .event = event, .gone = gone};
     const struct grpc_method *method = grpc_method_find(call->method);
-    if (call->peer && turned_away(server, call)) /* the headers may have come long ago */
-        return;
-    if (!method) { /* reflection needs no user */
-        grpc_reflection_serve(call);
+    if (!method) { /* reflection: the TLS settings treat it as a read, and it needs no user */
+        if (!turned_away(server, call, API_GET))
+            grpc_reflection_serve(call);
         return;
     }
+    if (turned_away(server, call, method->op))
+        return;
     if (method->op == API_WATCH) {
         grpc_serve_watch(server, call, method);
         return;
@@ -308,7 +306,6 @@ int grpc_api_listen(struct loop *loop, struct server *server,
                                                  .message_max = data_bytes + GRPC_OVERHEAD_BYTES,
                                                  .has = has,
                                                  .streams = grpc_reflection_has,
-                                                 .turns_away = options->tls ? turned_away : NULL,
                                                  .handle = handle,
                                                  .self = server};
     return grpc_server_start(loop, &listener, out, err);

@@ -236,16 +236,6 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
     return 0;
 }
 
-/* The callback may reply, so it holds the call meanwhile. */
-static bool turned_away(struct grpc_stream *s)
-{
-    const struct grpc_server_options *o = &s->server->options;
-    s->handed = true;
-    s->refused = o->turns_away && o->turns_away(o->self, &s->call);
-    s->handed = s->refused;
-    return s->refused;
-}
-
 /* Unsupported calls are refused as soon as their headers arrive, because a streaming client
  * may not end its request until it gets a response. */
 static void headers_ended(struct grpc_stream *s)
@@ -261,7 +251,7 @@ static void headers_ended(struct grpc_stream *s)
                     "this port accepts only gRPC with protobuf messages (POST, application/grpc)");
     else if (o->has && !o->has(s->method))
         grpc_refuse(s, GRPC_UNIMPLEMENTED, "there is no such method");
-    else if (!s->refused && !turned_away(s) && o->streams && o->streams(s->method))
+    else if (!s->refused && o->streams && o->streams(s->method))
         grpc_duplex_begin(s);
 }
 

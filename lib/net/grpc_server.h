@@ -149,9 +149,6 @@ struct grpc_server_options {
     /* Returns whether `handle` gets a call as soon as its headers have arrived. It must then either
      * reply, or call grpc_keep and grpc_follow to get the requests. May be NULL. */
     bool (*streams)(const char *method);
-    /* Judges a call when its headers end, before any of its request is buffered. It refuses the call
-     * by replying and returning true. May be NULL. */
-    bool (*turns_away)(void *self, struct grpc_call *call);
     void (*handle)(void *self, struct grpc_call *call);
     /* Reports a call that the server has refused by itself. May be NULL. */
     void (*refused)(void *self, const char *method, enum grpc_status status);

@@ -1,7 +1,6 @@
 # What a gRPC client sees of a node with --tls-client-ca and --open-health: grpc_tls.py ADDRESS (see tls.bats). The
 # certificates and raftkv_pb2 are in the current directory.
 import pathlib
-import queue
 import sys
 
 import grpc
@@ -52,10 +51,3 @@ assert b"raftkv.v1.RaftKVService" in services(channel("alice"))
 assert services(channel(None)) == Code.UNAUTHENTICATED  # --open-health does not open reflection
 serving = b"\x08\x01"
 assert channel(None).unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=20) == serving
-
-never = queue.Queue()  # a call is refused before its message is sent
-try:
-    channel(None).stream_unary("/raftkv.v1.RaftKVService/Put")(iter(never.get, None), timeout=20)
-    raise AssertionError("not refused")
-except grpc.RpcError as refusal:
-    assert refusal.code() == Code.UNAUTHENTICATED, refusal
