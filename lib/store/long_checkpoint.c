@@ -5,6 +5,7 @@
 #include <semaphore.h>
 
 #include "lib/base/check.h"
+#include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/store/kv_file_internal.h"
 #include "lib/store/write_pace.h"
@@ -69,13 +70,20 @@ struct long_checkpoint *long_checkpoint_new(const char *path, const atomic_bool 
     c->cancelled = cancelled;
     sem_init(&c->resumed, 0, 0);
     sem_init(&c->paused, 0, 0);
-    int code = sq_open(path, SQ_WRITE | SQ_SHARED | SQ_SUMS, &c->db, NULL);
+    struct err err = {0};
+    int code = sq_open(path, SQ_WRITE | SQ_SHARED | SQ_SUMS, &c->db, &err);
     if (code == 0)
-        code = kv_file_check(c->db, NULL); /* this first read opens the WAL */
+        code = kv_file_check(c->db, &err); /* this first read opens the WAL */
     if (code == 0)
-        code = sq_exec(c->db, "PRAGMA synchronous=NORMAL", NULL);
-    if (code == 0 && pthread_create(&c->thread, NULL, run, c) == 0)
-        return c;
+        code = sq_exec(c->db, "PRAGMA synchronous=NORMAL", &err);
+    if (code == 0) {
+        int errnum = pthread_create(&c->thread, NULL, run, c);
+        if (errnum == 0)
+            return c;
+        err_errno(&err, ERR_INTERNAL, errnum, "a thread could not be started");
+    }
+    log_warn("checkpoint not divided", "what=\"%s; flushes wait until the checkpoint has ended\"",
+             err.text);
     destroy(c);
     return NULL;
 }

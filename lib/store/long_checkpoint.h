@@ -16,8 +16,8 @@
 
 struct long_checkpoint;
 
-/* Returns NULL if the file cannot be opened or no thread can be started. Once any thread has set
- * `cancelled`, a step fails before its next write. */
+/* Logs the cause and returns NULL if the file cannot be opened or no thread can be started.
+ * Once any thread has set `cancelled`, a step fails before its next write. */
 struct long_checkpoint *long_checkpoint_new(const char *path, const atomic_bool *cancelled);
 
 /* Writes up to `pages` pages, paced with `pause_us` (write_pace.h). If the checkpoint ends or
