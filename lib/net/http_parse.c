@@ -350,6 +350,21 @@ static enum chunk_state expect(uint8_t c, uint8_t wanted, enum chunk_state next)
     return c == wanted ? next : CHUNK_MALFORMED;
 }
 
+/* A trailer must not describe the framing (RFC 9110 §6.5.1), which another program might obey. */
+static enum chunk_state after_name_byte(struct http_chunks *k, uint8_t c)
+{
+    if (in_name(c)) {
+        size_t len = strlen(k->trailer);
+        if (len + 1 < sizeof(k->trailer))
+            k->trailer[len] = (char)c;
+        return within_limits(k, false) ? CHUNK_TRAILER_NAME : CHUNK_TOO_LONG;
+    }
+    bool frames = strcasecmp(k->trailer, "transfer-encoding") == 0 ||
+                  strcasecmp(k->trailer, "content-length") == 0;
+    memset(k->trailer, 0, sizeof(k->trailer));
+    return frames ? CHUNK_MALFORMED : expect(c, ':', CHUNK_TRAILER_VALUE);
+}
+
 static enum chunk_state after_byte(struct http_chunks *k, uint8_t c)
 {
     switch ((enum chunk_state)k->state) {
@@ -361,9 +376,8 @@ static enum chunk_state after_byte(struct http_chunks *k, uint8_t c)
         return expect(c, '\n', k->left > 0 ? CHUNK_DATA : CHUNK_TRAILER);
     case CHUNK_DATA_CR: return expect(c, '\r', CHUNK_DATA_LF);
     case CHUNK_DATA_LF: return expect(c, '\n', CHUNK_SIZE);
-    case CHUNK_TRAILER: return in_name(c) ? CHUNK_TRAILER_NAME : expect(c, '\r', CHUNK_LAST_LF);
-    case CHUNK_TRAILER_NAME:
-        return in_name(c) ? skip_line(k, c, CHUNK_MALFORMED) : expect(c, ':', CHUNK_TRAILER_VALUE);
+    case CHUNK_TRAILER: return in_name(c) ? after_name_byte(k, c) : expect(c, '\r', CHUNK_LAST_LF);
+    case CHUNK_TRAILER_NAME: return after_name_byte(k, c);
     case CHUNK_TRAILER_VALUE: return skip_line(k, c, CHUNK_TRAILER_LF);
     case CHUNK_TRAILER_LF: return expect(c, '\n', CHUNK_TRAILER);
     case CHUNK_LAST_LF: return expect(c, '\n', CHUNK_COMPLETE);

@@ -59,9 +59,10 @@ struct http_refusal http_parse_head(char *text, size_t len, struct http_head *ou
 /* The state between two pieces of input. It starts as all zeros. */
 struct http_chunks {
     int state;
-    uint64_t left;  /* of the current chunk */
-    size_t line;    /* bytes of the current chunk's size and extensions, or of all trailers */
-    size_t padding; /* bytes of leading zeros and extensions in the whole body */
+    uint64_t left;    /* of the current chunk */
+    size_t line;      /* bytes of the current chunk's size and extensions, or of all trailers */
+    size_t padding;   /* bytes of leading zeros and extensions in the whole body */
+    char trailer[20]; /* the beginning of the current trailer's name */
     bool complete;
 };
 
