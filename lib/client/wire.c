@@ -220,17 +220,27 @@ static void address_text(const struct curl_sockaddr *address, char out[WIRE_ADDR
         out[0] = '\0';
 }
 
+/* A partial list would hide nodes, and libcurl's list cannot give the scope of a link-local address.
+ * In both cases nothing is remembered, so each connection asks the resolver. */
+static void remember_address(struct wire_name *name, const struct curl_sockaddr *address)
+{
+    char text[WIRE_ADDRESS_BYTES];
+    bool first = name->ipv4 + name->ipv6 == 0;
+    size_t len = first ? 0 : strlen(name->known);
+    address_text(address, text);
+    if (len + 1 + sizeof(text) > sizeof(name->known) || strncmp(text, "fe80:", 5) == 0)
+        name->known[0] = '\0';
+    else if (first || len > 0)
+        snprintf(name->known + len, sizeof(name->known) - len, "%s%s", first ? "" : ",", text);
+}
+
 static curl_socket_t count_address(void *argument, curlsocktype purpose,
                                    struct curl_sockaddr *address)
 {
     struct wire *w = argument;
     struct wire_name *name = w->request->name;
-    size_t len = name->ipv4 + name->ipv6 > 0 ? strlen(name->known) : 0;
-    char text[WIRE_ADDRESS_BYTES];
     (void)purpose;
-    address_text(address, text);
-    if (len + 1 + sizeof(text) <= sizeof(name->known))
-        snprintf(name->known + len, sizeof(name->known) - len, "%s%s", len > 0 ? "," : "", text);
+    remember_address(name, address);
     w->passed_over = true;
     if (address->family == AF_INET6)
         name->ipv6++;

@@ -39,9 +39,9 @@ struct wire_name {
     unsigned ipv4, ipv6;   /* number of addresses of each family */
     unsigned passed_count; /* number of addresses to skip, listed in `passed` */
     char passed[WIRE_PASSED_MAX][WIRE_ADDRESS_BYTES];
-    char known[WIRE_PASSED_MAX *
-               WIRE_ADDRESS_BYTES]; /* the last addresses found, separated by commas */
-    uint64_t known_until_us;        /* until then, they are used without asking the resolver */
+    /* The last addresses found, separated by commas. It is empty if they cannot all be listed. */
+    char known[WIRE_PASSED_MAX * WIRE_ADDRESS_BYTES];
+    uint64_t known_until_us; /* until then, they are used without asking the resolver */
 };
 
 struct wire_request {
