@@ -69,7 +69,7 @@ part_clang = $(submake) BUILD=$(BUILD)/clang CC=clang all units tools && \
 	tests/sim/same.sh 20 $(checker) $(BUILD)/clang/bin/raftkv-check
 part_flags = tests/compat/flags.sh $(BUILD)/flags-test $(JOBS)
 part_lint = $(submake) lint-all
-# Its power losses are simulated, so a real disk would only add hours of syncs.
+# Its power losses are simulated, so a real disk would only add the time of its syncs.
 part_points = TMPDIR=$$(TMPDIR= tests/scratch.sh) RAFTKV_POINTS=10000 $(BUILD)/san/tests/unit/store_points
 part_sim-long = $(checker) sim --seeds 1..10000 --coverage --jobs $(JOBS)
 part_explore-long = tests/sim/explore.sh 10000000 $(checker) --jobs $(JOBS)

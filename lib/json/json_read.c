@@ -18,6 +18,7 @@
 /* ---- parsing ---- */
 
 /* Returns the deepest nesting of brackets outside strings, stopping once it exceeds `enough`.
+ * `*values` receives an upper bound on the number of values until there.
  * The result for malformed text does not matter, because the parser then rejects it. */
 static unsigned nesting(struct slice text, unsigned enough, size_t *values)
 {

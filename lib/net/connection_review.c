@@ -4,8 +4,9 @@
  * authority, or cease to be a member's.
  *
  * Each connection with a certificate is therefore reviewed once a second. If the certificate has
- * lost standing, calls in progress have until the next review to finish. After that the connection
- * is closed, so that the client presents its current certificate or learns why it is refused.
+ * lost some of its standing (tls_peer_standing), calls in progress have until the next review to
+ * finish. After that the connection is closed, so that the client presents its current certificate
+ * or learns why it is refused.
  */
 #include "lib/base/clock.h"
 #include "lib/net/connection_internal.h"

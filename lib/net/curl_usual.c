@@ -117,8 +117,8 @@ static void configure(CURL *easy, const struct curl_usual_receiver *receiver)
     SET(CURLOPT_PROTOCOLS_STR, URL_SCHEMES);
     SET(CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
     SET(CURLOPT_NETRC, (long)CURL_NETRC_IGNORED);
-    SET(CURLOPT_DNS_CACHE_TIMEOUT,
-        0L); /* a new connection may be needed because a name has moved */
+    /* A new connection may be needed because a name has got another address. */
+    SET(CURLOPT_DNS_CACHE_TIMEOUT, 0L);
     SET(CURLOPT_TCP_NODELAY, 1L);
     configure_tls(easy, receiver->tls);
 

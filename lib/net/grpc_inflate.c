@@ -4,8 +4,8 @@
  * A few kilobytes can stand for megabytes, so the limits on input do not limit this work. The server
  * therefore inflates one message at a time, and stops after TURN_US in each loop iteration. That
  * includes the handler's time, because decoding may cost more than inflating. Every message waits for
- * its turn in its compressed form, and the connections take turns, one message each. Large uncompressed
- * messages join that queue when too many of them complete in one iteration.
+ * its turn in its compressed form, and the connections take turns, one message each. Uncompressed
+ * messages that are large or streamed join that queue when too many complete in one iteration.
  */
 #include "lib/base/clock.h"
 #include "lib/net/grpc_server_internal.h"

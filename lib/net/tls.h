@@ -88,7 +88,8 @@ void tls_member_names(struct tls *t, const char *const *names, size_t count, boo
  */
 enum tls_verdict tls_peer_member(struct tls *t, struct tls_peer *p);
 enum tls_verdict tls_peer_client(struct tls *t, struct tls_peer *p);
-/* Returns a bit for each of these two verdicts that is TLS_ACCEPTED. */
+/* Returns the certificate's standing: one bit if it is accepted as a client's, and another if it is
+ * accepted as a member's. */
 unsigned tls_peer_standing(struct tls *t, struct tls_peer *p);
 /* Returns the subject's common name in UTF-8, whatever the verdicts are. It is "" unless there is exactly
  * one, and that has no NUL. */

@@ -151,7 +151,7 @@ timed() {
 # A sanitizer's allocator and shadow memory exceed any bound that is meant for a release.
 is_sanitized() { grep -qE '__(a|t)san_init' "$RAFTKV_BIN/raftkv-node"; }
 
-# ThreadSanitizer makes a node ten to fifty times slower.
+# Skips a test whose situation arises only at a speed that a node does not reach under ThreadSanitizer.
 needs_speed() { # WHAT
     ! grep -q __tsan_init "$RAFTKV_BIN/raftkv-node" || skip "ThreadSanitizer is too slow for $1"
 }
