@@ -11,6 +11,7 @@
 #include "cmd/raftkv-node/access.h"
 #include "cmd/raftkv-node/restore.h"
 #include "cmd/raftkv-node/tls_options.h"
+#include "lib/base/budget.h"
 #include "lib/base/buf.h"
 #include "lib/base/complete.h"
 #include "lib/base/err.h"
@@ -26,6 +27,7 @@
 #include "lib/kv/zone.h"
 #include "lib/net/io_threads.h"
 #include "lib/net/url.h"
+#include "lib/node/memory.h"
 #include "lib/node/node.h"
 
 enum { CONFIG_BYTES_MAX = 1 << 20 };
@@ -48,8 +50,9 @@ static struct settings {
     const char *advertise_source;
     const char *etcd_advertise, *audit_log, *zone;
     uint64_t port, grpc_port, etcd_port, election_timeout_ms, heartbeat_interval_ms,
-        stop_timeout_ms, value_bytes_max, trailing_entries, connections_max, io_threads,
-        read_cache_bytes, write_buffer_bytes, history_ms, history_bytes, standby_bytes, data_format;
+        stop_timeout_ms, value_bytes_max, trailing_entries, connections_max, io_threads, history_ms,
+        history_bytes, standby_bytes, data_format;
+    struct memory_options memory;
     struct tls_files tls;
     const char *tls_member_names;
     bool standby, learner, enable_faults, version, tls_transition, open_health;
@@ -66,8 +69,7 @@ static struct settings {
     .trailing_entries = 10000,
     .connections_max = 12000,
     .io_threads = UINT64_MAX,
-    .read_cache_bytes = 32 << 20,
-    .write_buffer_bytes = 192 << 20,
+    .memory = {.limit = MEMORY_UNSET, .write_buffer = MEMORY_UNSET, .read_cache = MEMORY_UNSET},
     .history_ms = 15 * 60 * 1000,
     .history_bytes = 256 << 20,
     .standby_bytes = 1 << 30,
@@ -218,9 +220,17 @@ static const struct opt options[] = {
      .min = 0,
      .max = 100000000,
      .fallback = "10000"},
+    {.name = "memory-limit",
+     .type = OPT_BYTES,
+     .value = &set.memory.limit,
+     .argument = "BYTES",
+     .help = "memory within which the node stays by refusing or delaying requests",
+     .min = BUDGET_MIN_BYTES,
+     .max = 1ULL << 44,
+     .fallback = "half of the machine's, at most 80% of the cgroup's"},
     {.name = "read-cache",
      .type = OPT_BYTES,
-     .value = &set.read_cache_bytes,
+     .value = &set.memory.read_cache,
      .argument = "BYTES",
      .help = "memory for cached GET responses; 0 disables the cache",
      .min = 0,
@@ -228,7 +238,7 @@ static const struct opt options[] = {
      .fallback = "32MiB"},
     {.name = "write-buffer",
      .type = OPT_BYTES,
-     .value = &set.write_buffer_bytes,
+     .value = &set.memory.write_buffer,
      .argument = "BYTES",
      .help = "maximum memory for changes that are applied but not yet flushed to kv.db",
      .min = 8 << 20,
@@ -642,6 +652,7 @@ static int make_options(struct node_options *o, struct err *err)
 {
     url_default_tls(tls_only());
     int code = name_and_place(o, err);
+    code = code ? code : memory_choose(&set.memory, set.value_bytes_max, err);
     o->tls = set.tls;
     o->tls.serves = true;
     o->member.tls_members = set.tls.ca != NULL;
@@ -656,8 +667,8 @@ static int make_options(struct node_options *o, struct err *err)
     o->server.read_mode = (enum api_consistency)(API_LINEARIZABLE + set.read_mode);
     o->server.value_bytes_max = set.value_bytes_max;
     o->member.trailing_entries = set.trailing_entries;
-    o->server.read_cache_bytes = set.read_cache_bytes;
-    o->member.write_buffer_bytes = set.write_buffer_bytes;
+    o->server.read_cache_bytes = set.memory.read_cache;
+    o->member.write_buffer_bytes = set.memory.write_buffer;
     o->member.history_ms = set.history_ms;
     o->member.history_bytes = set.history_bytes;
     o->member.standby_bytes = set.standby_bytes;
@@ -768,6 +779,7 @@ int main(int argc, char **argv)
                                                   .fd = 2,
                                                   .node = set.node_id};
     log_start(&log);
+    memory_warn(&set.memory);
     code = node_run(&node, &err);
     log_stop();
     return code == 0 ? 0 : failed(code, &err, node.member.data_dir);

@@ -85,6 +85,7 @@ extern const size_t etcd_method_count;
 /* These return NULL if there is no such method. */
 const struct etcd_method *etcd_method_named(const char *name);
 const struct etcd_method *etcd_method_at(struct slice path);
+bool etcd_method_vital(const struct etcd_method *m); /* see server_vital; `m` may be NULL */
 /* Writes the message of Unimplemented for a method without `serve`, or for NULL. */
 enum { ETCD_UNIMPLEMENTED_BYTES = 256 };
 void etcd_unimplemented(const struct etcd_method *method, char out[ETCD_UNIMPLEMENTED_BYTES]);

@@ -218,6 +218,20 @@ static size_t body_max(void *self, const struct http_request *head, struct http_
     return route.method ? GATEWAY_BODY_BYTES : route.probe ? PROBE_BODY_BYTES : 0;
 }
 
+static bool from_stranger(void *self, const struct http_request *head)
+{
+    const struct etcd_api *api = self;
+    const struct server_visitor visitor = visitor_of(head, (struct route){0});
+    return server_stranger(api->server, &visitor, gateway_proof(head));
+}
+
+static bool is_vital(void *api, const struct http_request *head)
+{
+    struct route route = route_of(head);
+    (void)api;
+    return route.probe || etcd_method_vital(route.method);
+}
+
 static void handle(void *api, struct http_request *r)
 {
     struct route route = route_of(r);
@@ -252,6 +266,8 @@ static void listener_refuses(void *api, struct http_request *r, int status, cons
 void etcd_gateway_callbacks(struct etcd_api *api, struct http_server_options *options)
 {
     options->body_max = body_max;
+    options->stranger = from_stranger;
+    options->vital = is_vital;
     options->handle = handle;
     options->refusal = listener_refuses;
     options->self = api;

@@ -10,6 +10,7 @@
 #include "lib/api_etcd/errors_internal.h"
 #include "lib/api_etcd/gateway_internal.h"
 #include "lib/api_etcd/transcode.h"
+#include "lib/base/budget.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/net/etcd_proto.h"
@@ -156,6 +157,8 @@ static void take_step(void *exchange)
     struct err err;
     if (http_request_gone(g->http))
         fail(g, GRPC_CANCELLED, "context canceled");
+    else if (!budget_allows(BUDGET_LARGE, GATEWAY_STEP_BYTES))
+        fail_overloaded(g);
     else if (transcode_step(&g->steps, GATEWAY_STEP_BYTES, &g->json, &err) != 0)
         fail_translation(g, &err);
     else if (g->steps.rest.len == 0)
@@ -172,7 +175,8 @@ static void reply_in_steps(struct gateway_exchange *g, struct buf *response)
     const struct protobuf_message *m = &etcd_range_response_message;
     struct etcd_api *api = g->x.api;
     size_t len = response->len;
-    if (api->translating_bytes > 0 && api->translating_bytes + len > GATEWAY_TRANSLATING_BYTES) {
+    if (api->translating_bytes > 0 &&
+        api->translating_bytes + len > budget_scaled(GATEWAY_TRANSLATING_BYTES)) {
         fail_overloaded(g);
         return;
     }
@@ -403,15 +407,13 @@ static bool read_body(struct gateway_exchange *g)
 }
 
 /* A header that is repeated proves nothing. */
-static void identify(struct gateway_exchange *g)
+const char *gateway_proof(const struct http_request *r)
 {
-    const struct http_request *r = g->http;
-    const struct server_visitor visitor = {.encrypted = r->encrypted, .peer = r->peer};
     unsigned count = 0;
     const char *proof = http_request_header(r, "Grpc-Metadata-Token", &count);
     if (!proof)
         proof = http_request_header(r, "Authorization", &count);
-    etcd_identify(&g->x, &visitor, r->address, count > 1 ? "" : proof);
+    return count > 1 ? "" : proof;
 }
 
 void gateway_call(struct etcd_api *api, const struct etcd_method *method, struct http_request *r)
@@ -429,13 +431,12 @@ void gateway_call(struct etcd_api *api, const struct etcd_method *method, struct
         exchange_free(g);
         return;
     }
-    identify(g);
+    const struct server_visitor visitor = {.encrypted = r->encrypted, .peer = r->peer};
+    etcd_identify(&g->x, &visitor, r->address, gateway_proof(r));
     struct slice request = slice_of(g->requests.data, g->requests.len);
     if (method->shape == ETCD_DUPLEX || request.len == 0)
         request = slice_str("");
     if (method->shape == ETCD_UNARY) {
-        /* A stranger's call can wait for the check of its credentials, and keeps its body meanwhile. */
-        http_request_hold_body(r, server_auth_enabled(api->server));
         etcd_dispatch(&g->x, request);
         return;
     }

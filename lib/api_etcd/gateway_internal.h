@@ -23,6 +23,7 @@ enum {
 
 /* ---- gateway_exchange.c ---- */
 
+const char *gateway_proof(const struct http_request *r); /* its credentials, or NULL */
 /* Translates the body of a request that has passed all checks, and calls the method. */
 void gateway_call(struct etcd_api *api, const struct etcd_method *method, struct http_request *r);
 /* Answers a request that was passed to gateway_call and is still waiting when the server stops. */

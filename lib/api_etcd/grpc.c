@@ -21,10 +21,13 @@ static struct grpc_call *call_of(const struct etcd_exchange *x)
 static void end_call(struct etcd_exchange *x, enum grpc_status status, const char *text,
                      struct buf *response)
 {
-    struct grpc_answer answer = {.status = status, .message = text, .body = response};
+    struct grpc_answer answer = {.status = status,
+                                 .message = text,
+                                 .body = response,
+                                 .final = response && (x->method->access & API_WRITES)};
     struct grpc_call *call = call_of(x);
-    /* The gRPC server would repeat or refuse the call, but the write has been applied. */
-    if (response && (x->method->access & API_WRITES) && !grpc_fits(call, response->len)) {
+    /* The call cannot be repeated or refused, because the write has been applied. */
+    if (answer.final && !grpc_fits(call, response->len)) {
         buf_release(response);
         answer = (struct grpc_answer){.status = etcd_errors[ETCD_TIMED_OUT].status,
                                       .message = etcd_errors[ETCD_TIMED_OUT].text};
@@ -168,6 +171,18 @@ static bool streams(const char *name)
     return !m || !m->serve || m->shape == ETCD_DUPLEX;
 }
 
+static bool from_stranger(void *self, const struct grpc_call *call)
+{
+    const struct etcd_api *api = self;
+    const struct server_visitor visitor = visitor_of(call, NULL);
+    return server_stranger(api->server, &visitor, call->token ? call->token : call->authorization);
+}
+
+static bool is_vital(const char *name)
+{
+    return etcd_method_vital(etcd_method_named(name));
+}
+
 static void refused(void *api, const char *name, enum grpc_status status)
 {
     etcd_count(api, etcd_method_named(name), status);
@@ -177,6 +192,8 @@ void etcd_grpc_callbacks(struct etcd_api *api, struct grpc_server_options *optio
 {
     options->metadata[METADATA_HAS_LEADER] = "hasleader";
     options->streams = streams;
+    options->stranger = from_stranger;
+    options->vital = is_vital;
     options->handle = handle;
     options->refused = refused;
     options->self = api;

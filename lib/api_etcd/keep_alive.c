@@ -9,6 +9,7 @@
  */
 #include "lib/api_etcd/handlers_internal.h"
 #include "lib/api_etcd/task_internal.h"
+#include "lib/base/budget.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/net/loop.h"
@@ -68,8 +69,9 @@ static void end(struct keeper *k)
 
 static void regulate(struct keeper *k)
 {
-    bool held =
-        k->failure.code != 0 || k->count >= RENEWALS_MAX || etcd_buffered(k->x) > BUFFERED_BYTES;
+    size_t buffered = etcd_buffered(k->x);
+    bool held = k->failure.code != 0 || k->count >= RENEWALS_MAX || buffered > BUFFERED_BYTES ||
+                ((k->count > 0 || buffered > 0) && !budget_allows(BUDGET_ORDINARY, 0));
     if (held != k->held)
         etcd_hold(k->x, held);
     k->held = held;

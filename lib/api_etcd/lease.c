@@ -1,7 +1,9 @@
 /* etcd's Lease service, apart from the stream of renewals, which is in keep_alive.c. */
 #include "lib/kv/lease.h"
+#include "lib/api_etcd/errors_internal.h"
 #include "lib/api_etcd/handlers_internal.h"
 #include "lib/api_etcd/task_internal.h"
+#include "lib/base/budget.h"
 
 enum { TTL_MIN_S = 2 }; /* etcd raises a TTL to this, given its default election timeout */
 
@@ -118,6 +120,9 @@ static void page_read(struct etcd_task *t, const struct api_response *response)
         reply_lease(l, NULL, response->index);
     } else if (response->error) {
         etcd_task_fail_error(t, response->error);
+    } else if (!budget_allows_message(t->reply.len, t->reply.len)) {
+        const struct etcd_error_form *full = &etcd_errors[ETCD_TOO_MANY_REQUESTS];
+        etcd_task_fail(t, full->status, full->text);
     } else if (append_page(l, page) != 0) {
         etcd_task_fail(t, GRPC_RESOURCE_EXHAUSTED,
                        "the list is larger than 64 MiB; read it with raftkv-ctl lease");

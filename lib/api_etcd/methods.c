@@ -126,6 +126,11 @@ const struct etcd_method *etcd_method_at(struct slice path)
     return NULL;
 }
 
+bool etcd_method_vital(const struct etcd_method *m)
+{
+    return m && ((m->access & API_OPEN_HEALTH) || m->serve == etcd_lease_keep_alive);
+}
+
 void etcd_unimplemented(const struct etcd_method *method, char out[ETCD_UNIMPLEMENTED_BYTES])
 {
     if (method) {

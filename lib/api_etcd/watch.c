@@ -12,9 +12,15 @@
 #include "lib/api_etcd/errors_internal.h"
 #include "lib/api_etcd/handlers_internal.h"
 #include "lib/api_etcd/watch_internal.h"
+#include "lib/base/budget.h"
 #include "lib/base/mem.h"
 
 enum { REPLIES_BYTES_MAX = 2 << 20 }; /* beyond this in its queue, a stream takes no request */
+
+static bool is_clogged(const struct etcd_stream *s)
+{
+    return s->queued > REPLIES_BYTES_MAX || !budget_allows_message(s->queued, 0);
+}
 
 /* ---- streams ---- */
 
@@ -26,7 +32,7 @@ static kv_version applied(const struct etcd_stream *s)
 
 static void set_task(struct etcd_stream *s, enum etcd_stream_task task)
 {
-    bool held = task != ETCD_STREAM_IDLE || s->queued > REPLIES_BYTES_MAX;
+    bool held = task != ETCD_STREAM_IDLE || is_clogged(s);
     s->task = task;
     if (s->x && held != s->held)
         etcd_hold(s->x, held);
@@ -223,8 +229,7 @@ static enum api_watch_demand flush(struct api_call *call, enum api_watch_flush w
         tell_created(w, w->watch.from > 0 ? at->index : at->next - 1);
     etcd_events_flush(w);
     if (why == API_WATCH_PROGRESS) {
-        if (w->notifies && !w->busy && s->task != ETCD_STREAM_REACHING &&
-            s->queued <= REPLIES_BYTES_MAX)
+        if (w->notifies && !w->busy && s->task != ETCD_STREAM_REACHING && !is_clogged(s))
             notify(w);
         w->busy = false;
     }

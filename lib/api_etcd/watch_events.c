@@ -13,6 +13,7 @@
 
 #include "lib/api_etcd/handlers_internal.h"
 #include "lib/api_etcd/watch_internal.h"
+#include "lib/base/budget.h"
 #include "lib/base/check.h"
 
 enum {
@@ -83,7 +84,7 @@ void etcd_stream_resume(struct etcd_stream *s)
 
 static void memory_freed(struct etcd_watches *all)
 {
-    if (all->bytes < BUDGET_BYTES / 2 || (!all->borrower && !all->debtor))
+    if (all->bytes < budget_scaled(BUDGET_BYTES) / 2 || (!all->borrower && !all->debtor))
         resume_all(&all->waiting);
 }
 
@@ -105,7 +106,7 @@ void etcd_stream_count_queue(struct etcd_stream *s)
 static bool may_grow(struct etcd_watcher *w, size_t bytes)
 {
     struct etcd_watches *all = w->stream->all;
-    if (all->bytes + bytes <= BUDGET_BYTES ||
+    if (all->bytes + bytes <= budget_scaled(BUDGET_BYTES) ||
         w->events.len + bytes <= server_watch_share(&w->watch))
         return true;
     if (!all->borrower && !all->debtor)

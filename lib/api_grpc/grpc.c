@@ -124,7 +124,7 @@ static int encode(const struct grpc_exchange *x, const struct api_response *resp
 {
     buf_init(out, GRPC_ANSWER_BYTES);
     int code = x->method->encode(x, response, out);
-    /* The listener would repeat or refuse the call, but the write has been applied. */
+    /* The call cannot be repeated or refused, because the write has been applied. */
     if (code == 0 && x->method->op == API_TXN && !x->only_reads && !grpc_fits(x->grpc, out->len)) {
         struct api_response brief = *response;
         brief.results_gone = true;
@@ -148,7 +148,8 @@ static bool done(struct api_call *call, const struct api_response *response)
             e.outcome = OUTCOME_UNKNOWN; /* there is no evidence that the write was not applied */
         grpc_answer_error(x, &e);
     } else if (encode(x, response, &out) == 0) {
-        grpc_reply(x->grpc, &(struct grpc_answer){.status = GRPC_OK, .body = &out});
+        bool wrote = call->refused_outcome != OUTCOME_NONE && !x->only_reads;
+        grpc_reply(x->grpc, &(struct grpc_answer){.status = GRPC_OK, .body = &out, .final = wrote});
     } else {
         api_error_set(&e, ERR_INTERNAL, call->refused_outcome ? OUTCOME_UNKNOWN : OUTCOME_NONE,
                       "the response is too large to be encoded");
@@ -287,6 +288,19 @@ static void handle(void *server, struct grpc_call *call)
     }
 }
 
+static bool from_stranger(void *server, const struct grpc_call *call)
+{
+    const struct server_visitor visitor = {
+        .encrypted = call->encrypted, .peer = call->peer, .address = call->address};
+    return server_stranger(server, &visitor, call->authorization);
+}
+
+static bool is_vital(const char *name)
+{
+    const struct grpc_method *method = grpc_method_find(name);
+    return method && server_vital(method->op);
+}
+
 static bool has(const char *method)
 {
     return grpc_method_find(method) != NULL || grpc_reflection_has(method);
@@ -306,6 +320,8 @@ int grpc_api_listen(struct loop *loop, struct server *server,
                                                  .message_max = data_bytes + GRPC_OVERHEAD_BYTES,
                                                  .has = has,
                                                  .streams = grpc_reflection_has,
+                                                 .stranger = from_stranger,
+                                                 .vital = is_vital,
                                                  .handle = handle,
                                                  .self = server};
     return grpc_server_start(loop, &listener, out, err);

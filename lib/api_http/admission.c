@@ -3,8 +3,7 @@
  *
  * The server authorizes an operation itself. For any other route, the need in its table row is checked
  * through API_ADMIT. An operation with a large body takes that way too, so that nothing large is decoded
- * for a sender who is not a user, and so that a body which waits for the verdict stays within the
- * listener's limit on bodies.
+ * for a sender who is not a user, or not an administrator where the operation needs one.
  */
 #include <string.h>
 
@@ -85,7 +84,6 @@ static void serve(struct http_api *api, struct http_request *r, const struct rou
 static bool decided(struct api_call *call, const struct api_response *response)
 {
     struct admission *a = (struct admission *)call;
-    http_request_hold_body(a->http, false);
     if (response->error) {
         struct api_error e = *response->error;
         e.outcome = http_request_writes(a->http) ? OUTCOME_NOT_APPLIED : OUTCOME_NONE;
@@ -123,7 +121,6 @@ static void ask(struct http_api *api, struct http_request *r, const struct route
                             .http = r,
                             .entry = e,
                             .argument = argument};
-    http_request_hold_body(r, true);
     server_submit(api->server, &a->call);
 }
 

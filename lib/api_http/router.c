@@ -116,6 +116,19 @@ static bool is_probe(void *api, const struct http_request *head)
            let_in(api, head, e);
 }
 
+static bool from_stranger(void *self, const struct http_request *head)
+{
+    const struct http_api *api = self;
+    const struct server_visitor visitor = visitor_of(head, NULL);
+    return server_stranger(api->server, &visitor, http_request_header(head, "Authorization", NULL));
+}
+
+static bool is_vital(void *api, const struct http_request *head)
+{
+    const struct router_entry *e = entry_of(api, head);
+    return e && (e->operation ? server_vital(e->operation->op) : e->route.access & API_OPEN_HEALTH);
+}
+
 /* Returns the route's limit on the body. --max-value-size applies only to what clients send:
  * every member accepts an entry that the leader has accepted, whatever its own setting. */
 static size_t body_max(void *self, const struct http_request *head, struct http_reply *refuse)
@@ -403,8 +416,10 @@ static void add_entry(struct http_api *api, const struct router_entry *e)
 /* The need applies only to a large body; see admission.c. */
 static void add_operation(struct http_api *api, const struct operation_route *o)
 {
-    const struct http_route route = {o->method, o->path,   o->body, server_access(o->op),
-                                     NULL,      ROUTE_USER};
+    const struct http_route route = {
+        o->method, o->path,
+        o->body,   server_access(o->op),
+        NULL,      server_administers(o->op) ? ROUTE_ADMIN : ROUTE_USER};
     add_entry(api, &(struct router_entry){.route = route, .operation = o});
 }
 
@@ -462,6 +477,8 @@ int http_api_listen(struct http_api *api, struct err *err)
         .idle_timeout_ms = ROUTER_IDLE_TIMEOUT_MS,
         .member = from_peer,
         .probe = is_probe,
+        .stranger = from_stranger,
+        .vital = is_vital,
         .body_max = body_max,
         .part = body_arriving,
         .handle = handle,

@@ -64,6 +64,7 @@ void shard_link_post(struct shard_link *link, struct shard_post *post, struct bu
                              .body_take = true,
                              .timeout_ms = post->timeout_ms,
                              .reply_max = post->reply_max,
+                             .budgeted = post->budgeted,
                              .idempotent = post->idempotent};
     snprintf(url, sizeof(url), "%s/forward/shard", post->url);
     call.body = buf_take(body, &call.body_len);

@@ -20,7 +20,7 @@ struct shard_post {
     raft_id sender;
     uint32_t timeout_ms;
     size_t reply_max;
-    bool idempotent;
+    bool idempotent, budgeted; /* see struct http_call */
     void (*ended)(void *argument, const struct shard_post_result *result);
     void *argument;
     void *pending; /* NULL unless the request is in flight */

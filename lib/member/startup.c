@@ -1,4 +1,5 @@
 /* Opens a member's stores, checks that they belong together, and starts its replica. */
+#include "lib/base/budget.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/prng.h"
@@ -78,9 +79,9 @@ static void replica_limits(const struct member *me, struct replica_options *o)
         .append_bytes_max = MEMBER_APPEND_BYTES,
         .wire_inflight_max = MEMBER_WIRE_INFLIGHT,
         .burst_bytes_max = MEMBER_BURST_BYTES,
-        .cache_bytes_max = MEMBER_CACHE_BYTES,
+        .cache_bytes_max = budget_scaled(MEMBER_CACHE_BYTES),
         .pending_writes_max = MEMBER_PENDING_WRITES,
-        .pending_bytes_max = MEMBER_PENDING_BYTES,
+        .pending_bytes_max = budget_scaled(MEMBER_PENDING_BYTES),
         .pending_reads_max = MEMBER_PENDING_READS,
         .apply_ahead_bytes = MEMBER_APPLY_AHEAD_BYTES,
         .overlay_bytes_max = me->options.write_buffer_bytes,

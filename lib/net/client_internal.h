@@ -18,7 +18,7 @@ struct http_pending {
     void *argument;
     struct buf reply;
     bool idempotent;
-    bool too_large;
+    bool too_large, budgeted, no_memory;
     bool has_head;     /* all headers of the reply have arrived */
     bool nameless;     /* not yet given to libcurl, because its host name is being resolved */
     bool held, lost;   /* held back by an injected fault; if `lost`, it is never sent */

@@ -4,6 +4,7 @@
 #include <string.h>
 #include <sys/socket.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/net/connection_internal.h"
@@ -85,12 +86,13 @@ void connection_close(struct connection *c, bool reset)
 {
     c->closed = true;
     review_leave(c);
+    intake_leave(c);
     atomic_fetch_add(&c->threads->closing, 1);
     command(c, IO_CLOSE, reset);
 }
 
 /* The window is renewed only when half of it is used, so that most requests need no command. */
-void connection_window(struct connection *c, size_t bytes)
+void connection_grant(struct connection *c, size_t bytes)
 {
     if (bytes > 0 && c->window <= bytes / 2) {
         command(c, IO_WINDOW, bytes - c->window);
@@ -98,8 +100,17 @@ void connection_window(struct connection *c, size_t bytes)
     }
 }
 
+void connection_window(struct connection *c, size_t bytes)
+{
+    if (c->visit.lobby)
+        intake_window(c, bytes);
+    else
+        connection_grant(c, bytes);
+}
+
 void connection_bring_home(struct connection *c)
 {
+    c->urgent = true;
     if (c->at && c->at != &c->threads->home) {
         command(c, IO_DETACH, 0);
         c->at = NULL;
@@ -176,7 +187,10 @@ static void on_input(struct connection *c, struct slice bytes)
     if (c->peer)
         review_input(c);
     c->window -= bytes.len;
+    uint64_t began_us = c->visit.lobby ? clock_now_us() : 0;
     c->protocol->input(c->self, bytes);
+    if (began_us != 0)
+        intake_charge(c, began_us);
 }
 
 /* Output that was queued after IO_DRAIN may have been on its way when the socket ran dry. */

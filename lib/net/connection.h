@@ -31,6 +31,8 @@ struct connection_protocol {
     /* Returns when the oldest call in progress began, or UINT64_MAX. If that call outlives the client's
      * certificate, the connection is reported as broken. May be NULL. */
     uint64_t (*busy_since_us)(const void *self);
+    /* Returns whether a call in progress has an identity by now. Only intake.h needs it. */
+    bool (*identified)(void *self);
 };
 
 /* Takes over the socket. With `tls`, the client's first byte decides whether TLS is used. Nothing is
@@ -71,7 +73,7 @@ enum tls_lane connection_lane(const struct connection *c);
 /* Copies the client's address: IPv6, or IPv4 mapped to it. It is zero if the socket has none. */
 void connection_address(const struct connection *c, uint8_t out[16]);
 
-/* Moves the socket to the home loop, where its traffic does not queue behind that of clients. */
+/* Moves the socket to the home loop, where its traffic never waits for that of clients. */
 void connection_bring_home(struct connection *c);
 
 /* These two are valid once input has arrived. */

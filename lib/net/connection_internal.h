@@ -3,6 +3,7 @@
  *
  *   connection.c         the half that the protocol uses, on the home loop
  *   connection_review.c  the periodic check of that half's client certificate
+ *   intake.c             that half's window, while its client is a stranger
  *   connection_socket.c  the half that has the socket and TLS, on the loop of some I/O thread
  *   io_threads.c         those loops, and the mailboxes through which the halves talk
  *
@@ -15,7 +16,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "lib/net/connection.h"
+#include "lib/net/intake.h"
 #include "lib/net/net_internal.h"
 #include "lib/net/tls_lane.h"
 #include "lib/net/tls_records.h"
@@ -65,14 +66,14 @@ struct socket {
     struct ssl_st *ssl;
     struct tls_records records;
     char *address; /* the client's, for the log; after a reset the socket would not tell it */
-    TAILQ_ENTRY(connection) due_link, handshake_link;
+    TAILQ_ENTRY(connection) due_link, handshake_link, postponed_link;
     struct io_messages out;
     size_t out_at;     /* the bytes of the first message that were sent */
     size_t unreported; /* bytes that were sent since the last report */
     size_t window;
     enum socket_state state;
     _Atomic enum tls_lane lane;     /* set before any input is consumed; see connection_lane */
-    bool due, queued;               /* it is in the loop's list of that name */
+    bool due, queued, postponed;    /* it is in the loop's list of that name */
     bool ended;                     /* the client has ended its side */
     bool full;                      /* the socket accepts no output until it is writable */
     bool buffered;                  /* OpenSSL may hold input, which epoll does not see */
@@ -85,6 +86,13 @@ struct review {
     uint64_t due_us;   /* 0: it is not in the list */
     uint64_t lost_us;  /* the time of the last review, if that found less standing; otherwise 0 */
     unsigned standing; /* all that tls_peer_standing has returned since the last review */
+};
+
+struct visit {
+    TAILQ_ENTRY(connection) link, throttled_link;
+    struct lobby *lobby; /* NULL: it is not treated as a stranger's */
+    size_t wanted;       /* the window that it waits for */
+    bool waits, welcomed, known;
 };
 
 struct connection {
@@ -106,10 +114,11 @@ struct connection {
     struct io_message *draft; /* between connection_reserve and connection_commit */
     size_t window, unsent;
     bool blocked, closed, spoken;
+    bool urgent; /* it has been brought home */
     struct review review;
+    struct visit visit;
     struct socket socket;
 };
-TAILQ_HEAD(connections, connection);
 
 /* An event loop that serves sockets: that of an I/O thread, or the home loop. */
 struct io_loop {
@@ -125,8 +134,11 @@ struct io_loop {
     struct io_messages commands; /* the same for this loop, and used by the home loop's thread */
     struct connections due;      /* sockets with work for the end of the iteration */
     struct connections handshakes[TLS_LANES];
-    unsigned lane;   /* the one that had the last turn */
-    uint8_t *buffer; /* IO_READ_BYTES, shared by all reads */
+    struct connections postponed; /* sockets whose input waits in the kernel; see io_may_read */
+    struct loop_timer *postponed_timer;
+    uint64_t input_until_us; /* when the home loop stops taking input; 0: it has taken none yet */
+    unsigned lane;           /* the one that had the last turn */
+    uint8_t *buffer;         /* IO_READ_BYTES, shared by all reads */
 };
 
 struct io_threads {
@@ -135,6 +147,11 @@ struct io_threads {
     atomic_uint closing;         /* see io_threads_closing */
     struct connections reviewed; /* in the order in which they are due */
     struct loop_timer *review_timer;
+    atomic_size_t undelivered; /* bytes that the threads have read for the home loop */
+    bool guarded;
+    struct connections throttled; /* strangers that wait for a window */
+    struct loop_timer *throttle_timer;
+    uint64_t repaid_us; /* when the next of them gets it */
     unsigned count, next;
     struct io_loop others[];
 };
@@ -143,8 +160,17 @@ struct io_threads {
 struct io_message *io_message_new(struct connection *c, enum io_kind kind, size_t len,
                                   size_t capacity);
 void io_message_free(struct io_message *m);
+/* Returns false if the home loop has spent this iteration's time for clients' input, or has too much
+ * input of the threads waiting. */
+bool io_may_read(struct io_loop *io);
+
+/* ---- intake.c ---- */
+void intake_window(struct connection *c, size_t bytes); /* connection_window for a stranger */
+void intake_leave(struct connection *c);
+void intake_renew(void *threads); /* the timer's callback */
 
 /* ---- connection.c ---- */
+void connection_grant(struct connection *c, size_t bytes); /* opens the window at once */
 /* `data` is used only by IO_INPUT. IO_CLOSED frees the connection. */
 void connection_report(struct connection *c, enum io_kind kind, const uint8_t *data, size_t len);
 
@@ -157,6 +183,7 @@ void review_due(void *threads); /* the timer's callback */
 void socket_command(struct io_loop *io, struct connection *c, enum io_kind kind, size_t len);
 void socket_write(struct io_message *m);    /* takes the message */
 void socket_handshakes(struct io_loop *io); /* advances a few of them */
+void socket_read_postponed(void *io_loop);
 void socket_serve_due(struct io_loop *io);
 
 #endif

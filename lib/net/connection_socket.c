@@ -24,6 +24,7 @@ enum {
     REPORT_BYTES = 16 << 10, /* progress that is reported before all output is sent */
     WRITE_PIECES = 16,
     CLOSE_READS = 4,
+    POSTPONED_US = 1000,
 };
 
 /* What a read or write returns instead of a number of bytes. */
@@ -37,8 +38,10 @@ static void report(struct connection *c, enum io_kind kind, const uint8_t *data,
         return;
     }
     struct io_message *m = io_message_new(c, kind, len, data ? len : 0);
-    if (data)
+    if (data) {
         memcpy(m->data, data, len);
+        atomic_fetch_add(&c->threads->undelivered, len);
+    }
     STAILQ_INSERT_TAIL(&io->reports, m, link);
 }
 
@@ -53,7 +56,7 @@ static void make_due(struct connection *c)
 
 static void watch(const struct socket *s)
 {
-    bool reads = s->state == SOCKET_OPEN ? s->window > 0 && !s->ended : !s->full;
+    bool reads = s->state == SOCKET_OPEN ? s->window > 0 && !s->ended && !s->postponed : !s->full;
     bool rests = s->queued || s->state == SOCKET_BROKEN;
     if (s->poll)
         loop_poll_set(s->poll, rests ? 0 : (reads ? POLL_READ : 0) | (s->full ? POLL_WRITE : 0));
@@ -149,6 +152,12 @@ static void decide_protocol(struct connection *c)
 static void step_handshake(struct connection *c)
 {
     struct socket *s = &c->socket;
+    /* Thousands of connections can be accepted before their handshakes take any memory. */
+    if (s->lane == TLS_LANE_CLIENT && !budget_allows(BUDGET_VITAL, 0)) {
+        fail(c);
+        watch(s);
+        return;
+    }
     int error = SSL_get_error(s->ssl, SSL_do_handshake(without_errors(s)));
     s->full = error == SSL_ERROR_WANT_WRITE;
     if (s->records.exceeded) {
@@ -243,6 +252,44 @@ static void read_input(struct connection *c)
     } else if (s->buffered) {
         make_due(c);
     }
+}
+
+static void plan_postponed(struct io_loop *io)
+{
+    if (io == &io->threads->home)
+        loop_again(io->loop);
+    else
+        loop_timer_at(io->postponed_timer, loop_now_us(io->loop) + POSTPONED_US);
+}
+
+static void read_in_turn(struct connection *c)
+{
+    struct socket *s = &c->socket;
+    struct io_loop *io = s->io;
+    if (s->postponed)
+        return;
+    if ((io == &c->threads->home && c->urgent) ||
+        (TAILQ_EMPTY(&io->postponed) && io_may_read(io))) {
+        read_input(c);
+        return;
+    }
+    s->postponed = true;
+    TAILQ_INSERT_TAIL(&io->postponed, c, socket.postponed_link);
+    plan_postponed(io);
+}
+
+void socket_read_postponed(void *io_loop)
+{
+    struct io_loop *io = io_loop;
+    struct connection *c;
+    while ((c = TAILQ_FIRST(&io->postponed)) != NULL && io_may_read(io)) {
+        TAILQ_REMOVE(&io->postponed, c, socket.postponed_link);
+        c->socket.postponed = false;
+        read_input(c);
+        watch(&c->socket);
+    }
+    if (c)
+        plan_postponed(io);
 }
 
 /* ---- output ---- */
@@ -340,7 +387,7 @@ static void on_ready(void *connection, int events)
             make_due(c);
         }
         if (events & POLL_READ)
-            read_input(c);
+            read_in_turn(c);
     }
     watch(s);
 }
@@ -352,7 +399,9 @@ static void leave_loop(struct connection *c)
         TAILQ_REMOVE(&s->io->due, c, socket.due_link);
     if (s->queued)
         TAILQ_REMOVE(&s->io->handshakes[s->lane], c, socket.handshake_link);
-    s->due = s->queued = false;
+    if (s->postponed)
+        TAILQ_REMOVE(&s->io->postponed, c, socket.postponed_link);
+    s->due = s->queued = s->postponed = false;
     loop_poll_free(s->poll);
     s->poll = NULL;
 }
@@ -399,7 +448,7 @@ void socket_serve_due(struct io_loop *io)
             fail(c);
         write_output(c);
         if (s->buffered && s->window > 0) {
-            read_input(c);
+            read_in_turn(c);
             loop_again(io->loop); /* for the hooks that dispatch what the input has caused */
         }
         watch(s);

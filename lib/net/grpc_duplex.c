@@ -117,7 +117,7 @@ void grpc_duplex_data(struct grpc_stream *s, struct slice bytes)
         renew_deadline(s);
     s->withheld += bytes.len;
     if (buf_append(&s->in, bytes.data, bytes.len) != 0 || !grpc_count_in(s))
-        fail(s, GRPC_UNAVAILABLE, grpc_too_much);
+        fail(s, GRPC_UNAVAILABLE, intake_too_much);
     grpc_duplex_deliver(s);
 }
 
@@ -165,6 +165,11 @@ void grpc_duplex_dismiss(struct grpc_stream *s)
 
 void grpc_duplex_look(struct grpc_stream *s, uint64_t now_us)
 {
+    /* With this status, etcd's clients open a new stream, on which they learn to log in again. */
+    if (!s->answered && !grpc_judge_again(s, now_us)) {
+        fail(s, GRPC_UNAVAILABLE, "the stream has no valid credentials");
+        drop_delivered(s);
+    }
     if (s->answered || s->in.len == 0 || now_us <= s->in_due_us)
         return;
     if (may_deliver(s))

@@ -98,8 +98,8 @@ enum grpc_status grpc_inflate(struct grpc_stream *s, const uint8_t *prefix, stru
         status = GRPC_RESOURCE_EXHAUSTED;
     } else if (code != 0) {
         status = GRPC_INTERNAL;
-    } else if (f->out.len >= SMALL_BYTES && s->server->body_bytes + f->out.len > BODIES_BYTES) {
-        err_set(err, ERR_OVERLOADED, "%s", grpc_too_much);
+    } else if (!intake_fits(&s->server->intake, s->sender, s->in_counted, f->out.len)) {
+        err_set(err, ERR_OVERLOADED, "%s", intake_too_much);
         status = GRPC_UNAVAILABLE;
     } else {
         *out = f->out;
@@ -132,6 +132,8 @@ void grpc_inflate_turn(struct grpc_server *server)
         if (!f->stream)
             occupy(f, TAILQ_FIRST(&TAILQ_FIRST(&f->waiting)->compressed));
         struct grpc_stream *s = f->stream;
+        struct connection *connection = s->connection->connection;
+        uint64_t began_us = clock_now_us();
         dequeue(s);
         loop_again(server->loop); /* for the hooks that dispatch what the handler causes */
         grpc_mark(s->connection);
@@ -139,6 +141,7 @@ void grpc_inflate_turn(struct grpc_server *server)
             grpc_duplex_resume(s);
         else
             grpc_hand_over(s);
+        intake_charge(connection, began_us);
         if (f->stream == s && !s->awaits_inflater) /* the call has been answered or held */
             vacate(f);
     } while (!TAILQ_EMPTY(&f->waiting) && clock_now_us() < f->until_us);

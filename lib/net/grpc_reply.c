@@ -40,7 +40,8 @@ static void count_out(struct grpc_stream *s)
 static void stream_free(struct grpc_stream *s)
 {
     struct grpc_server *server = s->server;
-    s->server->body_bytes -= s->in_counted;
+    intake_count(&server->intake, s->sender, &s->in_counted, 0);
+    server->strangers -= s->sender == SENDER_STRANGER;
     s->server->answer_bytes -= s->out_counted;
     buf_release(&s->in);
     buf_release(&s->out);
@@ -62,6 +63,7 @@ void grpc_stream_leave(struct grpc_stream *s)
     if (s->released)
         TAILQ_REMOVE(&s->server->released, s, released_link);
     grpc_inflate_leave(s);
+    grpc_admit_leave(s);
     s->connection->answer_bytes -= s->out_counted;
     s->connection->lasting -= s->lasting;
     s->server->lasting -= s->lasting;
@@ -100,15 +102,16 @@ static nghttp2_nv fixed_header(const char *name, const char *value)
 
 static size_t trailers_of(const struct grpc_end *end, nghttp2_nv *out)
 {
-    size_t count = 0;
-    out[count++] = end ? header("grpc-status", end->status) : fixed_header("grpc-status", "0");
-    if (!end)
-        return count;
-    if (end->message[0])
-        out[count++] = header("grpc-message", end->message);
-    for (size_t i = 0; i < end->trailer_count; i++)
-        out[count++] = header(end->trailers[i].name, end->trailers[i].value);
-    return count;
+    if (!end) {
+        out[0] = fixed_header("grpc-status", "0");
+        return 1;
+    }
+    const char *name = end->text;
+    for (size_t i = 0; i < end->count; i++) {
+        out[i] = header(name, name + strlen(name) + 1);
+        name += out[i].namelen + out[i].valuelen + 2;
+    }
+    return end->count;
 }
 
 void grpc_pace(struct grpc_stream *s, size_t at)
@@ -216,8 +219,9 @@ static void put_message(struct grpc_stream *s, struct buf *body)
     count_out(s);
 }
 
-/* Percent-encodes '%' and unprintable bytes, as the protocol requires for a status message. */
-static void shown(const char *text, char out[3 * MESSAGE_SHOWN + 1])
+/* Percent-encodes '%' and unprintable bytes, as the protocol requires for a status message. This and
+ * the next function return the position after the NUL. */
+static char *shown(const char *text, char out[3 * MESSAGE_SHOWN + 1])
 {
     size_t at = 0;
     for (size_t i = 0; text && text[i] && i < MESSAGE_SHOWN; i++) {
@@ -228,32 +232,39 @@ static void shown(const char *text, char out[3 * MESSAGE_SHOWN + 1])
             at += (size_t)snprintf(out + at, 4, "%%%02X", c);
     }
     out[at] = '\0';
+    return out + at + 1;
 }
 
-static void plain(const char *text, char *out, size_t bytes)
+static char *plain(const char *text, char *out, size_t bytes)
 {
     snprintf(out, bytes, "%s", text);
     for (char *c = out; *c; c++)
         if (*c < ' ' || *c > '~')
             *c = '?';
+    return out + strlen(out) + 1;
 }
 
 static struct grpc_end *end_of(const struct grpc_answer *answer)
 {
     if (answer->status == GRPC_OK && answer->trailer_count == 0)
         return NULL;
-    struct grpc_end *end = mem_alloc(sizeof(*end));
-    snprintf(end->status, sizeof(end->status), "%d", answer->status);
-    shown(answer->message, end->message);
-    size_t count = answer->trailer_count < TRAILERS_MAX ? answer->trailer_count : TRAILERS_MAX;
-    end->trailer_count = count;
-    for (size_t i = 0, used = 0; i < count; i++) {
-        char *value = end->values + used + i;
-        plain(answer->trailers[i].name, end->trailers[i].name, sizeof(end->trailers[i].name));
-        plain(answer->trailers[i].value, value, GRPC_TRAILER_BYTES - used + 1);
-        end->trailers[i].value = value;
-        used += strlen(value);
+    enum { NAME_BYTES = 32 };
+    char text[3 * MESSAGE_SHOWN + GRPC_TRAILER_BYTES + (2 + TRAILERS_MAX) * (NAME_BYTES + 1)];
+    char *at = stpcpy(text, "grpc-status") + 1;
+    size_t count = 1, left = GRPC_TRAILER_BYTES;
+    at += snprintf(at, NAME_BYTES, "%d", answer->status) + 1;
+    if (answer->message && answer->message[0]) {
+        at = shown(answer->message, stpcpy(at, "grpc-message") + 1);
+        count++;
     }
+    for (size_t i = 0; i < answer->trailer_count && i < TRAILERS_MAX; i++, count++) {
+        char *value = plain(answer->trailers[i].name, at, NAME_BYTES);
+        at = plain(answer->trailers[i].value, value, left + 1);
+        left -= strlen(value);
+    }
+    struct grpc_end *end = mem_alloc(sizeof(*end) + (size_t)(at - text));
+    end->count = count;
+    memcpy(end->text, text, (size_t)(at - text));
     return end;
 }
 
@@ -263,9 +274,11 @@ static struct grpc_end *end_of(const struct grpc_answer *answer)
 static bool has_space_for(const struct grpc_connection *c, size_t bytes)
 {
     uint64_t all = c->server->answer_bytes, own = c->answer_bytes;
-    if (bytes < SMALL_BYTES || all == 0)
+    if (!budget_allows_message(bytes, 0))
+        return false;
+    if (bytes < BUDGET_SMALL_BYTES || all == 0)
         return true;
-    uint64_t max = bytes < LIMIT_HTTP_PACE_BYTES ? 2 * (uint64_t)ANSWERS_BYTES : ANSWERS_BYTES;
+    uint64_t max = budget_scaled(LIMIT_HTTP_REPLIES_BYTES) * (bytes < BUDGET_LARGE_BYTES ? 2 : 1);
     return all + bytes <= max && (own == 0 || own + bytes <= max - all);
 }
 
@@ -337,7 +350,7 @@ void grpc_reply(struct grpc_call *call, const struct grpc_answer *answer)
     }
     count_out(s); /* ends the reservation of a call that was deferred */
     size_t bytes = answer->body ? answer->body->len : 0;
-    if (!has_space_for(s->connection, bytes)) {
+    if (answer->body && !answer->final && !has_space_for(s->connection, bytes)) {
         buf_release(answer->body);
         if (s->connection->answer_bytes > 0 && !s->lasting) {
             defer(s, bytes);
@@ -432,8 +445,7 @@ static void drop_request(struct grpc_stream *s)
 {
     buf_release(&s->in);
     s->call.message = slice_of(s->in.data, 0);
-    s->server->body_bytes -= s->in_counted;
-    s->in_counted = 0;
+    grpc_count_in(s);
 }
 
 static int refusal_code(enum grpc_status status)
@@ -465,7 +477,9 @@ bool grpc_keep_with_request(struct grpc_call *call)
 {
     struct grpc_stream *s = (struct grpc_stream *)call;
     struct grpc_connection *c = s->connection;
-    if (!c || s->server->lasting >= (c->lasting > 0 ? LASTING_SHARED : LASTING_MAX)) {
+    /* The streams of strangers have their own limit. */
+    if (!c || s->server->lasting >=
+                  s->server->strangers + (c->lasting > 0 ? LASTING_SHARED : LASTING_MAX)) {
         grpc_refuse(s, GRPC_UNAVAILABLE, "too many streams are open");
         return false;
     }

@@ -7,15 +7,13 @@
 #include "lib/base/mem.h"
 #include "lib/net/grpc_server_internal.h"
 
-const char grpc_too_much[] = "this node is receiving too much request data; try again later",
-           grpc_request_late[] = "timed out waiting for the rest of the request";
+const char grpc_request_late[] = "timed out waiting for the rest of the request";
 
 bool grpc_count_in(struct grpc_stream *s)
 {
-    s->server->body_bytes += s->in.len;
-    s->server->body_bytes -= s->in_counted;
-    s->in_counted = s->in.len;
-    return s->in.len < SMALL_BYTES || s->server->body_bytes <= BODIES_BYTES;
+    bool fits = intake_fits(&s->server->intake, s->sender, s->in_counted, s->in.len);
+    intake_count(&s->server->intake, s->sender, &s->in_counted, s->in.len);
+    return fits;
 }
 
 uint32_t grpc_prefix_length(const uint8_t *prefix)
@@ -46,7 +44,8 @@ static int on_begin(nghttp2_session *session, const nghttp2_frame *frame, void *
         return 0;
     if (c->leaving) /* the GOAWAY frame tells the client that this call was not executed */
         return 0;
-    if (c->server->pending >= CALLS_MAX) { /* REFUSED_STREAM lets the client repeat the call */
+    /* REFUSED_STREAM lets the client repeat the call. */
+    if (c->server->pending >= CALLS_MAX || !budget_allows(BUDGET_VITAL, 0)) {
         nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, frame->hd.stream_id,
                                   NGHTTP2_REFUSED_STREAM);
         return 0;
@@ -213,9 +212,10 @@ static void gather(struct grpc_stream *s, struct slice bytes)
                     announced ? grpc_too_large(s, s->in.data, text) : "the message is too large");
         return;
     }
-    grpc_pace(s, s->in.len);
+    if (s->sender != SENDER_STRANGER)
+        grpc_pace(s, s->in.len);
     if (!grpc_count_in(s))
-        grpc_refuse(s, GRPC_UNAVAILABLE, grpc_too_much);
+        grpc_refuse(s, GRPC_UNAVAILABLE, intake_too_much);
 }
 
 /* The connection's window is always renewed, so that a held call does not hold up the others. */
@@ -251,7 +251,7 @@ static void headers_ended(struct grpc_stream *s)
                     "this port accepts only gRPC with protobuf messages (POST, application/grpc)");
     else if (o->has && !o->has(s->method))
         grpc_refuse(s, GRPC_UNIMPLEMENTED, "there is no such method");
-    else if (!s->refused && o->streams && o->streams(s->method))
+    else if (!s->refused && grpc_admit(s) && o->streams && o->streams(s->method))
         grpc_duplex_begin(s);
 }
 
@@ -272,6 +272,10 @@ void grpc_hand_over(struct grpc_stream *s)
         start = 0;
         grpc_count_in(s); /* grpc_inflate has checked the limit */
     } else if (!grpc_has_turn(s, s->in.len)) {
+        return;
+    }
+    if (!budget_allows_message(s->in.len, INTAKE_COPIES * s->in.len)) {
+        grpc_refuse(s, GRPC_UNAVAILABLE, intake_no_memory);
         return;
     }
     s->handed = true;

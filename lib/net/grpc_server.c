@@ -73,7 +73,8 @@ static void flush(struct grpc_connection *c)
     ssize_t len = 1;
     if (!connection_blocked(c->connection)) /* the timeout for new output starts now */
         count_sent(c, 0);
-    while (connection_unsent(c->connection) + out->len < OUT_BYTES &&
+    size_t most = budget_allows(BUDGET_LARGE, 0) ? OUT_BYTES : OUT_BYTES / 16;
+    while (connection_unsent(c->connection) + out->len < most &&
            (len = nghttp2_session_mem_send(c->session, &frames)) > 0)
         buf_append(out, frames, (size_t)len);
     c->broken |= len < 0;
@@ -85,7 +86,8 @@ static void flush(struct grpc_connection *c)
 static void read_on(const struct grpc_connection *c)
 {
     if (!connection_blocked(c->connection) || c->told_us != 0 ||
-        nghttp2_session_get_outbound_queue_size(c->session) <= FRAMES_MAX)
+        nghttp2_session_get_outbound_queue_size(c->session) <=
+            (budget_allows(BUDGET_ORDINARY, 0) ? FRAMES_MAX : 0))
         connection_window(c->connection, IN_BYTES);
 }
 
@@ -172,6 +174,8 @@ static void end_late(struct grpc_connection *c, uint64_t now_us)
     {
         if (s->duplex)
             grpc_duplex_look(s, now_us);
+        else if (s->sender == SENDER_STRANGER)
+            grpc_judge_again(s, now_us); /* its password may have been verified since */
         if (now_us <= s->due_us)
             continue;
         if (!s->ended && !s->handed)
@@ -236,7 +240,8 @@ static const struct connection_protocol protocol = {.name = "h2",
                                                     .input = on_input,
                                                     .ended = on_ended,
                                                     .sent = on_sent,
-                                                    .busy_since_us = busy_since_us};
+                                                    .busy_since_us = busy_since_us,
+                                                    .identified = grpc_identified};
 
 /* The caller must give the result its `connection`. */
 static struct grpc_connection *connection_begin(struct grpc_server *s)
@@ -256,6 +261,7 @@ static void take_connection(struct grpc_server *s, int fd)
 {
     struct grpc_connection *c = connection_begin(s);
     c->connection = connection_new(s->options.threads, fd, s->options.tls, &protocol, c);
+    intake_arrived(&s->intake, c->connection);
     if (open_session(c))
         grpc_mark(c);
     else
@@ -267,6 +273,7 @@ void grpc_server_adopt(struct grpc_server *s, struct connection *connection, str
     struct grpc_connection *c = connection_begin(s);
     c->connection = connection;
     connection_pass(connection, &protocol, c);
+    intake_arrived(&s->intake, c->connection);
     if (open_session(c))
         on_input(c, first);
     else
@@ -289,6 +296,8 @@ static struct grpc_connection *longest_idle(struct grpc_server *s)
 /* GOAWAY tells the client that any call which it has just begun was not executed. */
 bool grpc_server_evict(struct grpc_server *s)
 {
+    if (intake_evict(&s->intake))
+        return true;
     struct grpc_connection *c = longest_idle(s);
     if (!c || loop_now_us(s->loop) < c->used_us + SPARE_US)
         return false;
@@ -302,7 +311,8 @@ bool grpc_server_evict(struct grpc_server *s)
 static void on_accepted(void *server, int fd)
 {
     struct grpc_server *s = server;
-    if (s->connection_count < s->options.connections_max || grpc_server_evict(s))
+    if (intake_has_place(s->connection_count, s->options.connections_max, BUDGET_CONNECTION) ||
+        grpc_server_evict(s))
         take_connection(s, fd);
     else
         close(fd);
@@ -368,6 +378,7 @@ int grpc_server_start(struct loop *l, const struct grpc_server_options *options,
     if (s->options.calls_max == 0)
         s->options.calls_max = STREAMS_MAX;
     buf_init(&s->frames, OUT_BYTES + (64 << 10)); /* with space for one more frame */
+    intake_init(&s->intake, 0);
     TAILQ_INIT(&s->connections);
     TAILQ_INIT(&s->dirty);
     TAILQ_INIT(&s->released);

@@ -8,9 +8,9 @@
  * as soon as its headers have arrived, and its messages follow through struct grpc_flow. grpc_gone reports that the client has disconnected or
  * cancelled the call; replies to such a call are discarded.
  *
- * A handler must check with grpc_fits before it gives a write a large response. If there is no memory for one while the client is still
- * reading earlier responses, the response is discarded, and the call is passed to the handler
- * again when memory is available.
+ * If there is no memory for a response while the client is still reading earlier ones, the response
+ * is discarded, and the call is passed to the handler again when memory is available. The answer to
+ * a write must therefore be `final`, and its handler checks with grpc_fits before it makes it large.
  *
  * Requests may be compressed with gzip. The handler gets them inflated, and the limits apply to both
  * forms. Responses are never compressed.
@@ -72,7 +72,7 @@ struct grpc_call {
     char *authorization, *token;
     uint8_t address[16];   /* the client's: IPv6, or IPv4 mapped to it */
     bool encrypted;        /* the call arrived over TLS */
-    struct tls_peer *peer; /* the client's certificate, or NULL; valid inside `handle` only */
+    struct tls_peer *peer; /* the client's certificate, or NULL; valid inside callbacks only */
     void *user;            /* for the handler's use */
 };
 
@@ -90,6 +90,7 @@ struct grpc_answer {
     struct buf *body;
     const struct grpc_trailer *trailers;
     size_t trailer_count;
+    bool final; /* the response is sent whether or not it fits */
 };
 
 void grpc_reply(struct grpc_call *call, const struct grpc_answer *answer);
@@ -149,6 +150,9 @@ struct grpc_server_options {
     /* Returns whether `handle` gets a call as soon as its headers have arrived. It must then either
      * reply, or call grpc_keep and grpc_follow to get the requests. May be NULL. */
     bool (*streams)(const char *method);
+    /* These two are as in struct http_server_options. */
+    bool (*stranger)(void *self, const struct grpc_call *call);
+    bool (*vital)(const char *method);
     void (*handle)(void *self, struct grpc_call *call);
     /* Reports a call that the server has refused by itself. May be NULL. */
     void (*refused)(void *self, const char *method, enum grpc_status status);
@@ -160,7 +164,7 @@ int grpc_server_start(struct loop *l, const struct grpc_server_options *options,
                       struct grpc_server **out, struct err *err);
 /* For shared_port: takes over a connection on which `first` has arrived. */
 void grpc_server_adopt(struct grpc_server *s, struct connection *connection, struct slice first);
-/* Closes the connection that has been idle longest. Returns false if none can be spared. */
+/* Closes a stranger's connection, or the one that has been idle longest. Returns false if none can be spared. */
 bool grpc_server_evict(struct grpc_server *s);
 uint16_t grpc_server_port(const struct grpc_server *s);
 /* Stops accepting connections, and sends GOAWAY on the open ones. Calls that have begun are

@@ -4,6 +4,7 @@
  *
  *   grpc_server.c   the server's life cycle, and the output and timeouts of connections
  *   grpc_request.c  incoming frames, until a call is passed to the handler
+ *   grpc_admit.c    whether a call gets memory, and whose share it uses
  *   grpc_duplex.c   streamed requests, after that
  *   grpc_inflate.c  compressed requests
  *   grpc_reply.c    responses, until the client has received them
@@ -14,9 +15,9 @@
 #include <bsd/sys/queue.h>
 #include <nghttp2/nghttp2.h>
 
-#include "lib/net/connection.h"
 #include "lib/net/decoding.h"
 #include "lib/net/grpc_server.h"
+#include "lib/net/intake.h"
 #include "lib/net/listener.h"
 #include "lib/net/net_internal.h"
 
@@ -26,11 +27,6 @@ enum {
     PREFIX_BYTES = 5,         /* before each message: a compression flag and the length */
     STREAM_WINDOW = 1 << 20,  /* HTTP/2 flow control: what a client may send without waiting */
     CONNECTION_WINDOW = 16 << 20,
-    BODIES_BYTES = 256 << 20,  /* all buffered requests together */
-    ANSWERS_BYTES = 256 << 20, /* all responses that clients have not read yet */
-    /* smaller messages, such as health checks and responses to writes, are exempt from those two
-     * limits */
-    SMALL_BYTES = 1024,
     OUT_BYTES = 256 << 10,       /* frames that are queued for a socket at a time */
     FLOW_BYTES = 1 << 20,        /* output that a handler may write before it waits for `drained` */
     UNCOPIED_BYTES = 64 << 10,   /* a message of this size is sent from the handler's buffer */
@@ -87,7 +83,9 @@ struct grpc_server {
     struct grpc_inflater inflater;
     struct decoding decoding;
     unsigned connection_count, pending, lasting;
-    uint64_t body_bytes, answer_bytes;
+    unsigned strangers; /* calls of strangers */
+    struct intake intake;
+    uint64_t answer_bytes;
     bool quiet;   /* GOAWAY has been sent */
     bool stopped; /* the server is freed when the handler ends its last call */
 };
@@ -105,18 +103,19 @@ struct grpc_connection {
     struct grpc_streams compressed; /* those that wait for the inflater */
     /* when output last progressed by LIMIT_HTTP_PACE_BYTES, or none was waiting */
     uint64_t moved_us;
-    size_t moved;           /* bytes sent since moved_us */
-    uint64_t took_us;       /* when output last progressed by LIMIT_HTTP_PACE_BYTES */
-    size_t took;            /* bytes sent since took_us */
-    uint64_t answer_bytes;  /* responses that the client has not read yet */
-    uint64_t told_us;       /* when our side was shut down; 0: it is still open */
-    uint64_t used_us;       /* when a call last began or ended */
-    uint64_t resets_us;     /* for the rate limit: when all resets will have expired */
-    unsigned stalled_looks; /* periodic checks with deferred calls since took_us */
-    unsigned lasting;       /* the number of streaming calls */
-    bool leaving;           /* GOAWAY has been sent, so new calls are not executed */
-    bool spoken;            /* a frame has arrived */
-    bool dirty;             /* has output to send */
+    size_t moved;                 /* bytes sent since moved_us */
+    uint64_t took_us;             /* when output last progressed by LIMIT_HTTP_PACE_BYTES */
+    size_t took;                  /* bytes sent since took_us */
+    uint64_t answer_bytes;        /* responses that the client has not read yet */
+    uint64_t told_us;             /* when our side was shut down; 0: it is still open */
+    uint64_t used_us;             /* when a call last began or ended */
+    uint64_t resets_us;           /* for the rate limit: when all resets will have expired */
+    unsigned stalled_looks;       /* periodic checks with deferred calls since took_us */
+    unsigned lasting;             /* the number of streaming calls */
+    unsigned strangers, reserved; /* calls of strangers, and those that use the reserve */
+    bool leaving;                 /* GOAWAY has been sent, so new calls are not executed */
+    bool spoken;                  /* a frame has arrived */
+    bool dirty;                   /* has output to send */
     bool broken;
 };
 
@@ -135,6 +134,9 @@ struct grpc_stream {
     uint64_t due_us;  /* the deadline for progress of the request, and later of the response */
     size_t due_at;
     bool post, grpc, handed, lasting, answered, refused, begun, ended;
+    enum sender sender;
+    uint64_t judged_us; /* when that was last decided; 0: the headers have not ended */
+    bool reserved;      /* it was admitted only because it is vital */
     bool foreign;       /* the request is not gRPC */
     bool told;          /* the status has been sent */
     struct buf in, out; /* the request so far, and the messages to send */
@@ -159,13 +161,8 @@ struct grpc_stream {
 };
 
 struct grpc_end {
-    char status[8], message[3 * MESSAGE_SHOWN + 1];
-    struct {
-        char name[32];
-        const char *value; /* points into `values` */
-    } trailers[TRAILERS_MAX];
-    char values[GRPC_TRAILER_BYTES + TRAILERS_MAX];
-    size_t trailer_count;
+    size_t count;
+    char text[]; /* the name and the value of each trailer, each ended by a NUL */
 };
 
 /* Schedules the connection's output for the end of the loop iteration. */
@@ -181,13 +178,21 @@ void grpc_leave(struct grpc_connection *c);
 
 /* Passes a call whose only request has arrived to the handler, after inflating it if necessary. */
 void grpc_hand_over(struct grpc_stream *s);
-/* Counts the stream's buffered input. Returns false if all buffered requests exceed their limit. */
+/* Counts the stream's buffered input. Returns false if there is no memory for it. */
 bool grpc_count_in(struct grpc_stream *s);
 uint32_t grpc_prefix_length(const uint8_t *prefix);
 enum { TOO_LARGE_BYTES = 96 };
 const char *grpc_too_large(const struct grpc_stream *s, const uint8_t *prefix,
                            char out[TOO_LARGE_BYTES]); /* returns `out` */
-extern const char grpc_too_much[], grpc_request_late[];
+extern const char grpc_request_late[];
+
+/* ---- grpc_admit.c ---- */
+/* Judges a call whose headers have ended. Returns false if it was refused. */
+bool grpc_admit(struct grpc_stream *s);
+/* Judges it again if that is due. Returns false if it has turned out to have no identity. */
+bool grpc_judge_again(struct grpc_stream *s, uint64_t now_us);
+bool grpc_identified(void *connection);       /* see struct connection_protocol */
+void grpc_admit_leave(struct grpc_stream *s); /* the stream is being closed */
 
 /* ---- grpc_duplex.c ---- */
 void grpc_duplex_begin(struct grpc_stream *s);
@@ -199,7 +204,8 @@ void grpc_duplex_resume(struct grpc_stream *s); /* does so after a wait for a tu
 void grpc_duplex_turn(struct grpc_server *server);
 /* Ends the call if the server is quiet and the call's flow is `dispensable`. */
 void grpc_duplex_dismiss(struct grpc_stream *s);
-/* Ends the call if a message has stopped arriving, or if it is `dispensable` and stays held. */
+/* Ends the call if a message has stopped arriving, if it is `dispensable` and stays held, or if it
+ * has no identity. */
 void grpc_duplex_look(struct grpc_stream *s, uint64_t now_us);
 
 /* ---- grpc_inflate.c ---- */

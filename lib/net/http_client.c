@@ -14,6 +14,7 @@
 #include <string.h>
 #include <sys/socket.h>
 
+#include "lib/base/budget.h"
 #include "lib/base/check.h"
 #include "lib/base/limits.h"
 #include "lib/base/mem.h"
@@ -51,6 +52,9 @@ static void on_timer(void *client)
 static size_t on_reply_body(char *data, size_t size, size_t count, void *argument)
 {
     struct http_pending *call = argument;
+    call->no_memory = call->budgeted && !budget_allows_message(call->reply.len, call->reply.len);
+    if (call->no_memory)
+        return 0;
     if (buf_append(&call->reply, data, size * count) == 0)
         return size * count;
     call->too_large = true;
@@ -184,6 +188,8 @@ struct http_pending *http_client_call(struct http_client *c, const struct http_c
     call->done = done;
     call->argument = argument;
     call->idempotent = wanted->idempotent;
+    call->budgeted = wanted->budgeted;
+    call->no_memory = false;
     if (wanted->body_take)
         call->body = body.out;
     else if (wanted->body_len)
@@ -203,6 +209,8 @@ static int result_code(const struct http_pending *call, CURLcode code)
         return 0;
     if (call->sendings == 0)
         return ERR_UNREACHABLE;
+    if (call->no_memory)
+        return ERR_OVERLOADED;
     if (call->too_large)
         return ERR_TOO_LARGE;
     return code == CURLE_OPERATION_TIMEDOUT ? ERR_TIMEOUT : ERR_UNKNOWN;
@@ -233,6 +241,8 @@ void call_finish(struct http_pending *call, CURLcode code)
     const char *detail = call->detail[0] ? call->detail : curl_easy_strerror(code);
     if (call->sendings > 1 && !call->idempotent)
         detail = "the connection was closed before the reply";
+    else if (call->no_memory)
+        detail = "this node's --memory-limit leaves no room for the reply";
     else if (call->too_large)
         detail = "the reply is too large";
     else if (code == CURLE_OK)

@@ -45,7 +45,8 @@ struct http_call {
     bool body_take;
     uint32_t timeout_ms; /* for the whole call */
     size_t reply_max;    /* the call fails if the reply's body is larger */
-    bool idempotent;     /* may be sent twice */
+    bool budgeted; /* it also fails, with ERR_OVERLOADED, if the memory budget has no room for it */
+    bool idempotent; /* may be sent twice */
 };
 
 /* Why there is no reply, in categories that suggest different remedies to an operator. */
@@ -61,7 +62,7 @@ enum http_trouble {
 
 struct http_result {
     /* 0 if there is a reply, whatever its status. Otherwise ERR_UNREACHABLE, ERR_TIMEOUT,
-     * ERR_TOO_LARGE or ERR_UNKNOWN. */
+     * ERR_TOO_LARGE, ERR_OVERLOADED or ERR_UNKNOWN. */
     int code;
     bool sent;
     int status;

@@ -7,6 +7,7 @@ enum {
     BETWEEN_US = 1000000, /* a connection counts as idle after this time without a request */
     BODY_WINDOW_BYTES = 256 << 10, /* read ahead of the parser within a body, at most */
     DISCARD_WINDOW_BYTES = 64 << 10,
+    KEPT_BYTES = 4096, /* of unparsed input that a client may have while memory is short */
     /* The overflow slots that each of the members' two lanes can keep. Together they are fewer than
      * half, so that probes are still answered. */
     LANE_SHARE = 24,
@@ -136,7 +137,9 @@ static void on_input(void *connection, struct slice bytes)
         c->discarded += bytes.len;
     else
         request_input(c, bytes);
-    if (c->aborted || c->discarded > LIMIT_HTTP_DRAIN_BYTES)
+    bool hoards = c->in.len > KEPT_BYTES && bytes.len > 0 && c->slot != SLOT_MEMBER &&
+                  !budget_allows(BUDGET_ORDINARY, 0);
+    if (c->aborted || hoards || c->discarded > LIMIT_HTTP_DRAIN_BYTES)
         http_connection_close(c, c->aborted);
     else if (c->ended)
         after_end(c);
@@ -225,7 +228,8 @@ static void time_over(struct http_connection *c)
     enum phase phase = c->phase;
     if (phase == PHASE_DOOR && !may_stay(c)) {
         show_out(c);
-    } else if (phase == PHASE_DOOR || (phase == PHASE_BODY && moves_on(c)) ||
+    } else if (phase == PHASE_DOOR ||
+               (phase == PHASE_BODY && c->request->sender != SENDER_STRANGER && moves_on(c)) ||
                (phase == PHASE_REPLY && (moves_on(c) || reads_ahead(c)))) {
         http_connection_phase(c, phase);
     } else if (phase == PHASE_BODY) {
@@ -300,7 +304,12 @@ static void make_space_at_door(struct http_server *s)
     }
 }
 
-bool http_connection_admit(struct http_connection *c, bool member)
+static bool has_client_slot(const struct http_server *s, enum budget_level level)
+{
+    return intake_has_place(s->taken[SLOT_CLIENT], s->options.connections_max, level);
+}
+
+bool http_connection_admit(struct http_connection *c, bool member, enum budget_level level)
 {
     struct http_server *s = c->server;
     if (member && c->slot != SLOT_MEMBER &&
@@ -309,15 +318,14 @@ bool http_connection_admit(struct http_connection *c, bool member)
         take_slot(c, SLOT_MEMBER);
         connection_bring_home(c->connection);
     }
-    if (c->slot == SLOT_DOOR &&
-        (s->taken[SLOT_CLIENT] < s->options.connections_max || push_out(s, PHASE_IDLE)))
+    if (c->slot == SLOT_DOOR && (has_client_slot(s, level) || http_server_evict(s)))
         take_slot(c, SLOT_CLIENT);
     return c->slot != SLOT_DOOR;
 }
 
 bool http_server_evict(struct http_server *s)
 {
-    return push_out(s, PHASE_IDLE);
+    return intake_evict(&s->intake) || push_out(s, PHASE_IDLE);
 }
 
 /* ---- new connections ---- */
@@ -328,17 +336,27 @@ static uint64_t busy_since_us(const void *connection)
     return r ? r->pub.received_us : UINT64_MAX;
 }
 
+static bool identified(void *connection)
+{
+    const struct http_connection *c = connection;
+    const struct http_server_options *o = &c->server->options;
+    return c->request && !o->stranger(o->self, &c->request->pub);
+}
+
 static const struct connection_protocol protocol = {.name = "http/1.1",
                                                     .input = on_input,
                                                     .ended = on_ended,
                                                     .sent = on_sent,
-                                                    .busy_since_us = busy_since_us};
+                                                    .busy_since_us = busy_since_us,
+                                                    .identified = identified};
 
 /* The caller must give the result its `connection`. */
 static struct http_connection *connection_begin(struct http_server *s)
 {
     enum slot slot = SLOT_CLIENT;
-    if (s->taken[SLOT_CLIENT] >= s->options.connections_max && !push_out(s, PHASE_IDLE)) {
+    /* A shared port has made its own decision. No user has to go while a stranger is connected. */
+    if (!s->options.shared && !has_client_slot(s, BUDGET_CONNECTION) &&
+        (s->intake.strangers.count > 0 ? !http_server_evict(s) : !push_out(s, PHASE_IDLE))) {
         slot = SLOT_DOOR;
         make_space_at_door(s);
     }
@@ -359,6 +377,8 @@ void http_connection_accepted(void *server, int fd)
     struct http_server *s = server;
     struct http_connection *c = connection_begin(s);
     c->connection = connection_new(s->options.threads, fd, s->options.tls, &protocol, c);
+    if (c->slot == SLOT_CLIENT)
+        intake_arrived(&s->intake, c->connection);
     connection_window(c->connection, window_of(c));
 }
 
@@ -367,5 +387,6 @@ void http_server_adopt(struct http_server *s, struct connection *connection, str
     struct http_connection *c = connection_begin(s);
     c->connection = connection;
     connection_pass(connection, &protocol, c);
+    intake_arrived(&s->intake, connection);
     on_input(c, first);
 }

@@ -6,8 +6,6 @@
 #include "lib/base/mem.h"
 #include "lib/net/server_internal.h"
 
-static const char bodies_full[] = "this node is receiving too much request data; try again later";
-
 /* ---- life cycle ---- */
 
 struct request *request_new(struct http_server *s, struct http_connection *c, size_t headers,
@@ -34,8 +32,7 @@ struct request *request_new(struct http_server *s, struct http_connection *c, si
 
 static void body_forget(struct request *r)
 {
-    r->server->body_bytes[r->member] -= r->body_counted;
-    r->body_counted = 0;
+    intake_count(&r->server->intake, r->sender, &r->body_counted, 0);
 }
 
 void request_free(struct request *r)
@@ -81,8 +78,8 @@ static void expect_body(struct request *r)
         http_reply(&r->pub, &refusal);
     } else if (length > r->body_max) {
         request_refuse(r, 413, "the body is too large", r->body_max, length);
-    } else if (s->body_bytes[r->member] + length > s->options.bodies_max) {
-        request_refuse(r, 429, bodies_full, 0, 0);
+    } else if (!intake_fits(&s->intake, r->sender, 0, length)) {
+        request_refuse(r, 429, intake_too_much, 0, 0);
     } else {
         /* Members get more memory in advance. Appends arrive in parallel, and would otherwise all
          * outgrow their buffers in the same loop iteration. */
@@ -96,17 +93,50 @@ static void expect_body(struct request *r)
     }
 }
 
+bool request_is_vital(const struct request *r)
+{
+    const struct http_server_options *o = &r->server->options;
+    return r->head.length < BUDGET_SMALL_BYTES && o->vital(o->self, &r->pub);
+}
+
+/* On a user's connection, the sender of a small request makes no difference. */
+static enum sender sender_of(const struct request *r)
+{
+    const struct http_server_options *o = &r->server->options;
+    bool small = r->head.length < BUDGET_SMALL_BYTES && !r->head.chunked;
+    if (o->member && o->member(o->self, &r->pub))
+        return SENDER_MEMBER;
+    if (!io_threads_guarded(o->threads) || (small && intake_knows(r->connection->connection)))
+        return SENDER_USER;
+    return o->stranger(o->self, &r->pub) ? SENDER_STRANGER : SENDER_USER;
+}
+
 /* A probe is answered without a slot. Probes may use only half of the overflow slots, because members
  * need those too. */
-static bool admit(struct request *r)
+static bool find_slot(struct request *r, enum budget_level level)
 {
-    const struct http_server *s = r->server;
-    r->member = s->options.member && s->options.member(s->options.self, &r->pub);
-    if (http_connection_admit(r->connection, r->member))
+    struct http_server *s = r->server;
+    if (http_connection_admit(r->connection, r->sender == SENDER_MEMBER, level)) {
+        intake_judged(&s->intake, r->connection->connection, r->sender);
         return true;
+    }
     r->head.close = true;
     return s->options.probe && s->taken[SLOT_DOOR] <= LIMIT_HTTP_DOOR / 2 &&
            s->options.probe(s->options.self, &r->pub);
+}
+
+/* Returns the reason why a request is refused at its head, or NULL. */
+static const char *admit(struct request *r)
+{
+    r->sender = sender_of(r);
+    bool tight = r->sender != SENDER_MEMBER && !budget_allows(BUDGET_CONNECTION, 0);
+    bool vital = tight && request_is_vital(r);
+    if (tight && !budget_allows(vital ? BUDGET_VITAL : BUDGET_ORDINARY, 0))
+        return intake_no_memory;
+    r->head.close |= vital && r->connection->slot == SLOT_DOOR; /* it does not keep the reserve */
+    if (find_slot(r, vital ? BUDGET_VITAL : BUDGET_CONNECTION))
+        return NULL;
+    return tight ? intake_no_memory : http_connections_full;
 }
 
 static void begin_request(struct http_connection *c, struct slice head, size_t lines)
@@ -118,10 +148,9 @@ static void begin_request(struct http_connection *c, struct slice head, size_t l
     r->pub.method = r->head.method;
     r->pub.path = r->head.path;
     r->pub.query = r->head.query;
-    if (refusal.status)
-        request_refuse(r, refusal.status, refusal.why, 0, 0);
-    else if (!admit(r))
-        request_refuse(r, 429, http_connections_full, 0, 0);
+    const char *why = refusal.status ? refusal.why : admit(r);
+    if (why)
+        request_refuse(r, refusal.status ? refusal.status : 429, why, 0, 0);
     else if (r->head.length > 0 || r->head.chunked)
         expect_body(r);
     else
@@ -172,13 +201,13 @@ static bool keep_piece(struct request *r, struct slice piece)
         request_refuse(r, 413, "the body is too large", r->body_max, r->body_seen);
         return false;
     }
+    if (!intake_fits(&s->intake, r->sender, r->body_counted, r->body_seen)) {
+        request_refuse(r, 429, intake_too_much, 0, 0);
+        return false;
+    }
     buf_append(&r->body, piece.data, piece.len);
-    r->body_counted += piece.len;
-    s->body_bytes[r->member] += piece.len;
-    if (s->body_bytes[r->member] <= s->options.bodies_max)
-        return true;
-    request_refuse(r, 429, bodies_full, 0, 0);
-    return false;
+    intake_count(&s->intake, r->sender, &r->body_counted, r->body.len);
+    return true;
 }
 
 static bool take_body(struct request *r, struct slice *input)
@@ -214,12 +243,14 @@ static bool take_body(struct request *r, struct slice *input)
 static bool has_turn(const struct request *r)
 {
     struct http_server *s = r->server;
-    if (r->member)
+    if (r->sender == SENDER_MEMBER)
         return r->body.len <= LIMIT_HTTP_BODY_STEP_BYTES || s->turn_bytes <= LIMIT_HTTP_TURN_BYTES;
-    return decoding_allowed(&s->decoding, r->body.len);
+    /* One read can bring hundreds of pipelined requests, so those count however small they are. */
+    bool pipelined = r->connection && r->connection->pipelined;
+    return decoding_allowed(&s->decoding, pipelined ? SIZE_MAX : r->body.len);
 }
 
-/* Returns false if the request must wait for the next loop iteration. */
+/* Returns false if the request must wait for the next loop iteration, or was refused. */
 static bool hand_over(struct request *r)
 {
     struct http_server *s = r->server;
@@ -228,8 +259,13 @@ static bool hand_over(struct request *r)
         http_connection_ready(r->connection);
         return false;
     }
-    s->turn_bytes += r->member ? r->body.len : 0;
-    body_forget(r);
+    if (r->sender == SENDER_MEMBER) {
+        s->turn_bytes += r->body.len;
+        body_forget(r);
+    } else if (!budget_allows_message(r->body.len, INTAKE_COPIES * r->body.len)) {
+        request_refuse(r, 429, intake_no_memory, 0, 0);
+        return false;
+    }
     r->pub.body = slice_of(r->body.data, r->body.len);
     r->state = REQUEST_HANDED;
     LIST_INSERT_HEAD(&s->handed, r, link);
@@ -248,6 +284,7 @@ static bool step(struct http_connection *c, struct slice *input)
         return take_head(c, input);
     if (r->state == REQUEST_BODY)
         return take_body(r, input);
+    c->pipelined = input->len > 0;
     return r->state == REQUEST_COMPLETE && hand_over(r);
 }
 
@@ -275,16 +312,9 @@ void request_input(struct http_connection *c, struct slice bytes)
 
 void http_request_drop_body(struct http_request *request)
 {
+    body_forget((struct request *)request);
     buf_release(&((struct request *)request)->body);
     request->body = (struct slice){0};
-}
-
-void http_request_hold_body(struct http_request *request, bool held)
-{
-    struct request *r = (struct request *)request;
-    body_forget(r);
-    r->body_counted = held ? r->body.len : 0;
-    r->server->body_bytes[r->member] += r->body_counted;
 }
 
 bool http_request_take_turn(struct http_request *request)
@@ -295,7 +325,6 @@ bool http_request_take_turn(struct http_request *request)
     LIST_REMOVE(r, link);
     r->server->pending--;
     r->state = REQUEST_COMPLETE;
-    http_request_hold_body(request, true);
     if (r->connection)
         http_connection_ready(r->connection);
     else

@@ -175,9 +175,12 @@ static void queue_reply(const struct request *r, const struct http_reply *reply)
 
 bool http_reply_fits(const struct http_request *request, size_t bytes)
 {
-    const struct http_server *s = ((const struct request *)request)->server;
-    return bytes < LIMIT_HTTP_PACE_BYTES || s->reply_bytes == 0 ||
-           s->reply_bytes + bytes <= LIMIT_HTTP_REPLIES_BYTES;
+    const struct request *r = (const struct request *)request;
+    const struct http_server *s = r->server;
+    if (bytes >= BUDGET_LARGE_BYTES && s->reply_bytes > 0 &&
+        s->reply_bytes + bytes > budget_scaled(LIMIT_HTTP_REPLIES_BYTES))
+        return false;
+    return budget_allows_message(bytes, 0) || (request->method == HTTP_GET && request_is_vital(r));
 }
 
 /* Accounts for a large reply, which stays in memory until the client has read it. Over the limit
@@ -186,10 +189,13 @@ static bool has_space_for(const struct request *r, const struct http_reply *repl
 {
     struct http_server *s = r->server;
     struct http_connection *c = r->connection;
-    if (reply->body_len < LIMIT_HTTP_PACE_BYTES || r->member)
+    if (r->sender == SENDER_MEMBER)
         return true;
-    if (r->pub.method == HTTP_GET && !http_reply_fits(&r->pub, reply->body_len))
+    if (r->pub.method == HTTP_GET && reply->status < 400 &&
+        !http_reply_fits(&r->pub, reply->body_len))
         return false;
+    if (reply->body_len < BUDGET_LARGE_BYTES)
+        return true;
     c->reply_counted += reply->body_len;
     s->reply_bytes += reply->body_len;
     c->moved = connection_transferred(c->connection); /* its progress is measured from here */

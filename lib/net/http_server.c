@@ -15,9 +15,12 @@ static void turn_begins(void *server)
     count++;
     s->decoding = (struct decoding){0}; /* those that have waited come first in the new turn */
     for (; count > 0 && (c = TAILQ_FIRST(&s->ready)) != NULL; count--) {
+        struct connection *connection = c->connection; /* it is not freed within this stage */
+        uint64_t began_us = clock_now_us();
         TAILQ_REMOVE(&s->ready, c, ready_link);
         c->ready = false;
         http_connection_resume(c);
+        intake_charge(connection, began_us);
     }
 }
 
@@ -65,8 +68,7 @@ int http_server_start(struct loop *l, const struct http_server_options *options,
                                         .self = s};
     s->loop = l;
     s->options = *options;
-    if (s->options.bodies_max == 0)
-        s->options.bodies_max = LIMIT_HTTP_BODIES_BYTES;
+    intake_init(&s->intake, options->bodies_max);
     s->timer = loop_timer_new(l, http_connection_deadlines, s);
     s->timer_us = UINT64_MAX;
     set_timeouts(s);

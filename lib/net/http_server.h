@@ -12,7 +12,7 @@
  *   with a repeated header that may appear only once;
  * - those whose body exceeds the limit that `body_max` returns, or stops arriving;
  * - those whose headers arrive too slowly, or are too large;
- * - those that exceed the limits on connections or on buffered bodies.
+ * - those that exceed the limits on connections, buffered bodies or memory.
  */
 #ifndef RAFTKV_NET_HTTP_SERVER_H
 #define RAFTKV_NET_HTTP_SERVER_H
@@ -64,8 +64,6 @@ bool http_request_gone(const struct http_request *r);
 bool http_request_ended(const struct http_request *r);
 /* Frees the body early, for a handler that has decoded it and may take long to reply. */
 void http_request_drop_body(struct http_request *r);
-/* While a body is held, it counts towards `bodies_max` as if it were incomplete. */
-void http_request_hold_body(struct http_request *r, bool held);
 /* For a handler that has waited before it decodes the body. If this loop iteration has no time left
  * (decoding.h), the server takes the request back, returns false, and passes it to `handle` later. */
 bool http_request_take_turn(struct http_request *r);
@@ -89,7 +87,7 @@ struct http_reply {
 
 /* frees the body of a reply that is not sent */
 void http_reply_drop(const struct http_reply *reply);
-/* Returns whether a reply of this size is within the limit on those that wait to be read. */
+/* Returns whether a reply of this size is within the memory for those that wait to be read. */
 bool http_reply_fits(const struct http_request *r, size_t bytes);
 /* Returns false if a 429 was sent instead, because the reply to a GET does not fit. */
 bool http_reply(struct http_request *r, const struct http_reply *reply);
@@ -135,8 +133,8 @@ struct http_server_options {
     const char *host; /* numeric address */
     uint16_t port;    /* 0: any free one */
     bool shared;      /* it does not listen, but gets its connections from a shared_port */
-    /* The limit on the bytes of incomplete bodies, which applies to clients and to members
-     * separately. 0 selects LIMIT_HTTP_BODIES_BYTES. */
+    /* The limit on the bodies of clients' unanswered requests, and again on the incomplete bodies of
+     * members. 0 selects the usual one. */
     size_t bodies_max;
     unsigned connections_max; /* for clients; LIMIT_HTTP_SPARE_CONNECTIONS more may be open */
     /* The timeout of a request's or reply's body restarts if at least LIMIT_HTTP_PACE_BYTES were
@@ -151,6 +149,10 @@ struct http_server_options {
      * suggest that the server is unhealthy. Its connection is then closed. NULL means that there
      * are no probes. */
     bool (*probe)(void *self, const struct http_request *head);
+    /* Returns whether the request shows no identity. It is needed only with io_threads_guard. */
+    bool (*stranger)(void *self, const struct http_request *head);
+    /* Returns whether the request may use memory up to BUDGET_VITAL. It is needed only with a budget. */
+    bool (*vital)(void *self, const struct http_request *head);
     /*
      * Returns the largest body that this request may have, or 0 if it may have none. A larger
      * body is refused with 413. It is called only for a request with a body, before the body is
@@ -177,7 +179,7 @@ int http_server_start(struct loop *l, const struct http_server_options *options,
                       struct err *err); /* ERR_IO names the address and the cause */
 /* For shared_port: takes over a connection on which `first` has arrived. */
 void http_server_adopt(struct http_server *s, struct connection *connection, struct slice first);
-/* Closes the connection that has been idle longest. Returns false if none can be spared. */
+/* Closes a stranger's connection, or the one that has been idle longest. Returns false if none can be spared. */
 bool http_server_evict(struct http_server *s);
 /* Lets a request that was postponed elsewhere share the server's time for decoding. */
 bool http_server_may_decode(struct http_server *s, size_t bytes);

@@ -6,11 +6,13 @@
 #include <unistd.h>
 
 #include "lib/base/check.h"
+#include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/net/connection_internal.h"
 
 /* The home loop handles this much in one iteration, so that it soon returns to the members. */
-enum { TURN_MESSAGES = 1024, TURN_BYTES = 2 << 20 };
+enum { TURN_MESSAGES = 1024, TURN_BYTES = 2 << 20, TURN_US = 25000 };
+enum { UNDELIVERED_BYTES = 4 * TURN_BYTES };
 
 /* ---- messages ---- */
 
@@ -73,13 +75,25 @@ static void handle(struct io_loop *io, struct io_message *m)
 
 /* ---- an iteration of a loop ---- */
 
+bool io_may_read(struct io_loop *io)
+{
+    if (io != &io->threads->home)
+        return atomic_load(&io->threads->undelivered) < UNDELIVERED_BYTES;
+    uint64_t now_us = clock_now_us();
+    if (io->input_until_us == 0)
+        io->input_until_us = now_us + TURN_US;
+    return now_us < io->input_until_us;
+}
+
 static void turn_begins(void *io_loop)
 {
     struct io_loop *io = io_loop;
     bool home = io == &io->threads->home;
     struct io_message *m;
-    for (size_t count = 0, bytes = 0; (m = STAILQ_FIRST(&io->received)) != NULL; count++) {
-        if (home && (count == TURN_MESSAGES || bytes >= TURN_BYTES)) {
+    size_t bytes = 0;
+    for (size_t count = 0; (m = STAILQ_FIRST(&io->received)) != NULL; count++) {
+        if (home &&
+            (count == TURN_MESSAGES || bytes >= TURN_BYTES || (count > 0 && !io_may_read(io)))) {
             loop_again(io->loop);
             break;
         }
@@ -87,6 +101,9 @@ static void turn_begins(void *io_loop)
         STAILQ_REMOVE_HEAD(&io->received, link);
         handle(io, m);
     }
+    if (bytes > 0)
+        atomic_fetch_sub(&io->threads->undelivered, bytes);
+    socket_read_postponed(io);
     socket_handshakes(io);
 }
 
@@ -95,6 +112,7 @@ static void turn_ends(void *io_loop)
     struct io_loop *io = io_loop;
     struct io_threads *t = io->threads;
     socket_serve_due(io);
+    io->input_until_us = 0;
     deliver(&io->reports, &t->home);
     for (unsigned i = 0; io == &t->home && i < t->count; i++)
         deliver(&t->others[i].commands, &t->others[i]);
@@ -123,6 +141,8 @@ static int io_loop_init(struct io_loop *io, struct io_threads *t, struct loop *l
     STAILQ_INIT(&io->reports);
     STAILQ_INIT(&io->commands);
     TAILQ_INIT(&io->due);
+    TAILQ_INIT(&io->postponed);
+    io->postponed_timer = loop_timer_new(loop, socket_read_postponed, io);
     for (int lane = 0; lane < TLS_LANES; lane++)
         TAILQ_INIT(&io->handshakes[lane]);
     loop_hook_add(loop, LOOP_FIRST, turn_begins, io);
@@ -137,6 +157,7 @@ static void io_loop_release(struct io_loop *io)
         ASSERT(TAILQ_EMPTY(&io->handshakes[lane]));
     loop_hook_remove(io->loop, LOOP_FIRST, turn_begins, io);
     loop_hook_remove(io->loop, LOOP_SEND, turn_ends, io);
+    loop_timer_free(io->postponed_timer);
     loop_poll_free(io->bell_poll);
     close(io->bell);
     pthread_mutex_destroy(&io->lock);
@@ -191,6 +212,8 @@ int io_threads_new(struct loop *home, unsigned count, struct io_threads **out, s
         mem_free(t);
         return code;
     }
+    TAILQ_INIT(&t->throttled);
+    t->throttle_timer = loop_timer_new(home, intake_renew, t);
     TAILQ_INIT(&t->reviewed);
     t->review_timer = loop_timer_new(home, review_due, t);
     for (; t->count < count; t->count++) {
@@ -202,6 +225,16 @@ int io_threads_new(struct loop *home, unsigned count, struct io_threads **out, s
     }
     *out = t;
     return 0;
+}
+
+void io_threads_guard(struct io_threads *t, bool guarded)
+{
+    t->guarded = guarded;
+}
+
+bool io_threads_guarded(const struct io_threads *t)
+{
+    return t->guarded;
 }
 
 unsigned io_threads_closing(const struct io_threads *t)
@@ -228,6 +261,7 @@ void io_threads_free(struct io_threads *t)
     while (!STAILQ_EMPTY(&t->home.received))
         turn_begins(&t->home);
     socket_serve_due(&t->home);
+    loop_timer_free(t->throttle_timer);
     loop_timer_free(t->review_timer);
     io_loop_release(&t->home);
     mem_free(t);

@@ -17,6 +17,9 @@ unsigned io_threads_usual(bool tls);
 
 struct io_threads;
 int io_threads_new(struct loop *home, unsigned count, struct io_threads **out, struct err *err);
+/* Says whether clients need an identity, so that the servers tell strangers from users (intake.h). */
+void io_threads_guard(struct io_threads *t, bool guarded);
+bool io_threads_guarded(const struct io_threads *t);
 /* Returns the number of connections that were closed, but whose descriptors are still open. */
 unsigned io_threads_closing(const struct io_threads *t);
 /* Sends what the sockets accept without blocking, and ends the threads. The servers that use them

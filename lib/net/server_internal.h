@@ -28,10 +28,10 @@
 #include <bsd/sys/queue.h>
 
 #include "lib/base/limits.h"
-#include "lib/net/connection.h"
 #include "lib/net/decoding.h"
 #include "lib/net/http_parse.h"
 #include "lib/net/http_server.h"
+#include "lib/net/intake.h"
 #include "lib/net/listener.h"
 #include "lib/net/net_internal.h"
 
@@ -74,7 +74,8 @@ struct http_connection {
     bool closing; /* the last response has been queued, or begun */
     bool aborted; /* it is to be reset */
     bool ready;
-    bool parsing; /* request_input is running */
+    bool pipelined; /* more input follows the current request */
+    bool parsing;   /* request_input is running */
 };
 TAILQ_HEAD(http_connections, http_connection);
 
@@ -95,10 +96,10 @@ struct request {
     struct http_chunks chunks;
     struct http_stream stream;
     enum request_state state;
-    bool member; /* the result of the `member` callback */
+    enum sender sender;
     size_t body_max;
     uint64_t body_seen;
-    size_t body_counted; /* its share of the server's body_bytes */
+    size_t body_counted; /* its share of the server's intake */
     struct buf body;
     struct http_header headers[]; /* followed by the text of the head */
 };
@@ -118,9 +119,9 @@ struct http_server {
     LIST_HEAD(, request) handed;
     unsigned pending, connections;
     unsigned taken[SLOTS];
-    uint64_t body_bytes[2]; /* of incomplete bodies: [0] from clients, [1] from members */
-    uint64_t reply_bytes;   /* of large replies that are being sent to clients */
-    uint64_t turn_bytes;    /* of members' bodies handled in this loop iteration */
+    struct intake intake;
+    uint64_t reply_bytes; /* of large replies that are being sent to clients */
+    uint64_t turn_bytes;  /* of members' bodies handled in this loop iteration */
     struct decoding decoding;
     uint64_t refused;
     char date[40]; /* the header line for the second `date_s` */
@@ -134,7 +135,7 @@ void http_connection_accepted(void *server, int fd);
 void http_connection_phase(struct http_connection *c, enum phase phase);
 void http_connection_deadlines(void *server); /* the timer's callback */
 /* Finds a slot for a connection whose headers have arrived. Returns false if there is none. */
-bool http_connection_admit(struct http_connection *c, bool member);
+bool http_connection_admit(struct http_connection *c, bool member, enum budget_level level);
 /* Enters the phase that follows from the output that has been queued. It never frees `c`. */
 void http_connection_wrote(struct http_connection *c);
 /* Makes the next loop iteration continue with the connection's input. */
@@ -147,6 +148,7 @@ void http_connection_close(struct http_connection *c, bool reset);
 void request_input(struct http_connection *c, struct slice bytes);
 struct request *request_new(struct http_server *s, struct http_connection *c, size_t headers,
                             size_t text_bytes);
+bool request_is_vital(const struct request *r);
 void request_free(struct request *r);
 /* Answers through the `refusal` callback, which frees the request. The connection then ends. */
 void request_refuse(struct request *r, int status, const char *why, uint64_t limit,

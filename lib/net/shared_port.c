@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "lib/base/mem.h"
-#include "lib/net/connection.h"
+#include "lib/net/intake.h"
 #include "lib/net/listener.h"
 
 enum { SPARE_US = 1000000 }; /* a connection that is silent this long may be closed for a new one */
@@ -91,8 +91,8 @@ static bool make_place(struct shared_port *p)
 {
     const struct shared_port_options *o = &p->options;
     unsigned open = p->count + grpc_server_connections(o->grpc) + http_server_connections(o->http);
-    return open < o->connections_max || dismiss_after(p, SPARE_US) || http_server_evict(o->http) ||
-           grpc_server_evict(o->grpc);
+    return intake_has_place(open, o->connections_max, BUDGET_CONNECTION) ||
+           dismiss_after(p, SPARE_US) || http_server_evict(o->http) || grpc_server_evict(o->grpc);
 }
 
 static void on_accepted(void *port, int fd)

@@ -8,6 +8,7 @@
 
 #include "lib/api_etcd/etcd_api.h"
 #include "lib/api_grpc/grpc_api.h"
+#include "lib/base/budget.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/version.h"
@@ -23,6 +24,7 @@ enum {
     /* The part of the stop timeout that is kept for the last log line and the exit. */
     NODE_EXIT_MS = 400,
     NODE_LAST_LINE_MS = 100,
+    NODE_WARN_US = 60000000,
     NODE_OWN_DESCRIPTORS = 256, /* descriptors reserved for files and outgoing connections */
 };
 
@@ -39,6 +41,7 @@ struct node {
     struct etcd_api *etcd;    /* NULL without an etcd port */
     struct loop_timer *stop_timer, *systemd_timer;
     uint64_t stop_deadline_us;
+    uint64_t warn_after_us; /* about the memory */
 };
 
 /* ---- stop ---- */
@@ -161,6 +164,18 @@ static void node_stop(struct node *n)
 
 /* ---- running ---- */
 
+/* Asking also makes the allocator return its free pages, which matters on a node without clients. */
+static void watch_memory(struct node *n, uint64_t now_us)
+{
+    if (budget_allows(BUDGET_LARGE, 0) || now_us < n->warn_after_us)
+        return;
+    n->warn_after_us = now_us + NODE_WARN_US;
+    log_warn("short of memory",
+             "limit=%lluMiB what=\"requests are being refused, large ones first; raise "
+             "--memory-limit if this lasts\"",
+             (unsigned long long)(budget_limit() >> 20));
+}
+
 static void turn_ends(void *argument)
 {
     struct node *n = argument;
@@ -171,6 +186,8 @@ static void turn_ends(void *argument)
         etcd_api_turn(n->etcd);
     if (member_stopping(n->member))
         stop_poll(n);
+    io_threads_guard(n->threads, server_guarded(n->server));
+    watch_memory(n, now_us);
     member_turn_end(n->member);
     audit_file_turn(n->options.server.audit);
 }
@@ -338,6 +355,7 @@ int node_run(const struct node_options *options, struct err *err)
         certificates_warn(&n.certificates, options);
         systemd_due(&n);
         member_run(n.member);
+        io_threads_guard(n.threads, server_guarded(n.server));
         loop_run(n.loop);
     }
     const struct err *failure = member_failure(n.member);

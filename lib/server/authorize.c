@@ -71,6 +71,11 @@ const enum rule rules[API_OPS] = {
     [API_FAULT_CLEAR] = RULE_ADMIN,
 };
 
+bool server_administers(enum api_op op)
+{
+    return rules[op] == RULE_ADMIN;
+}
+
 /* ---- keys ---- */
 
 /* The bounds may be in the cursor. */

@@ -5,6 +5,7 @@
 #include <stddef.h>
 #include <string.h>
 
+#include "lib/base/budget.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/policy/forward_window.h"
@@ -201,7 +202,7 @@ void forward_turn(struct server *s, uint64_t now_us)
 void forward_start(struct server *s)
 {
     const struct forwarder_options options = {.items_max = MEMBER_PENDING_WRITES,
-                                              .bytes_max = MEMBER_PENDING_BYTES,
+                                              .bytes_max = budget_scaled(MEMBER_PENDING_BYTES),
                                               .connections_max = s->options.connections_max};
     const struct forwarder_io io = {.self = s,
                                     .send = send_attempt,

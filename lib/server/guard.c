@@ -213,6 +213,32 @@ static int identify(struct server *s, struct api_call *call, struct err *err)
                    "authentication");
 }
 
+bool server_guarded(const struct server *s)
+{
+    return s->options.client_certificates || server_auth_enabled(s);
+}
+
+/* A password is not examined, because the verdict would allow guesses that no limit counts. */
+bool server_stranger(const struct server *s, const struct server_visitor *v, const char *proof)
+{
+    const struct auth *auth = member_auth(s->member);
+    struct server_visitor strict = *v;
+    struct api_caller caller;
+    strict.access = 0;
+    if (server_gate(s, &strict, NULL) != 0)
+        return true;
+    if (v->as_member || !auth_enabled(auth))
+        return false;
+    memcpy(caller.address, v->address, sizeof(caller.address));
+    server_visitor_credentials(s, v, slice_str(proof ? proof : ""), true, &caller.credentials);
+    switch (caller.credentials.proof) {
+    case API_TOKEN: return by_token(auth, &caller, NULL) != 0;
+    case API_PASSWORD: return !passwords_familiar(s->passwords, &caller);
+    case API_CERTIFICATE: return !auth_user_named(auth, slice_str(caller.credentials.name));
+    default: return caller.credentials.proof != API_MEMBER_CERTIFICATE;
+    }
+}
+
 /* ---- the decision ---- */
 
 static void refuse(struct server *s, struct api_call *call, const struct err *err)

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/budget.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/gaps.h"
@@ -62,7 +63,7 @@ static bool cacheable(struct server *s, const struct kv_read *r)
  * answers only a few at a time. */
 static bool cache_get(struct server *s, struct kv_read *r)
 {
-    if (!cacheable(s, r) || s->cache_hit_bytes >= READ_CACHE_TURN_BYTES)
+    if (!cacheable(s, r) || s->cache_hit_bytes >= budget_scaled(READ_CACHE_TURN_BYTES))
         return false;
     struct read_answer a = {.raw = !r->encoder->item};
     buf_clear(&r->body);

@@ -17,6 +17,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "lib/base/budget.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
@@ -536,7 +537,7 @@ static bool too_many(const struct locks *l)
     uint64_t connections = s->options.connections_max;
     uint64_t waiting = locks_waiting(l);
     const struct watch_stats watches = watches_stats(s->watches);
-    return waiting > locks_waiting_max(l) || l->bytes > LOCK_BYTES_MAX ||
+    return waiting > locks_waiting_max(l) || l->bytes > budget_scaled(LOCK_BYTES_MAX) ||
            waiting + watches.open - watches.etcd > connections - connections / LOCK_SPARE_SHARE;
 }
 

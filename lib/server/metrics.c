@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/budget.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
@@ -202,7 +203,7 @@ static void consensus(const struct server *s, const struct replica *replica, str
          (double)f.pending_bytes},
         {"raftkv_pending_write_bytes_limit", "gauge",
          "size of the pending writes above which new ones are refused with 429",
-         MEMBER_PENDING_BYTES},
+         (double)budget_scaled(MEMBER_PENDING_BYTES)},
         {"raftkv_pending_reads", "gauge", "reads in progress", f.pending_reads},
         {"raftkv_pending_reads_limit", "gauge",
          "pending reads above which new ones are refused with 429", MEMBER_PENDING_READS},
@@ -293,6 +294,11 @@ static void storage(const struct server *s, const struct member_stats *member, s
         {"raftkv_read_cache_bytes_limit", "gauge",
          "size above which the read cache evicts responses (--read-cache)",
          (double)s->options.read_cache_bytes},
+        {"raftkv_memory_bytes", "gauge", "memory that counts against --memory-limit",
+         (double)budget_used()},
+        {"raftkv_memory_bytes_limit", "gauge",
+         "--memory-limit; above 65% of it, large requests are refused with 429",
+         (double)budget_limit()},
     };
 
     metrics_add(out, table, sizeof(table) / sizeof(table[0]));

@@ -273,6 +273,14 @@ int passwords_verify(struct passwords *p, const struct api_caller *caller,
     return job_await(p, j, done, argument);
 }
 
+bool passwords_familiar(const struct passwords *p, const struct api_caller *caller)
+{
+    struct login_attempt attempt = {0};
+    if (p->limit)
+        login_attempt_init(p->limit, caller, "", &attempt);
+    return attempt.familiar;
+}
+
 int passwords_hash(struct passwords *p, struct slice password, passwords_done *done, void *argument)
 {
     int code = prepare(p);

@@ -32,6 +32,8 @@ typedef void passwords_done(void *argument, int code, const char *hash);
  */
 int passwords_verify(struct passwords *p, const struct api_caller *caller,
                      const struct auth_user *user, passwords_done *done, void *argument);
+/* Returns whether the caller's name has logged in from its address before. */
+bool passwords_familiar(const struct passwords *p, const struct api_caller *caller);
 /* Hashes a new password. It returns ERR_AGAIN, or one of the last two errors above. */
 int passwords_hash(struct passwords *p, struct slice password, passwords_done *done,
                    void *argument);

@@ -9,6 +9,7 @@
 #include <stdatomic.h>
 #include <string.h>
 
+#include "lib/base/budget.h"
 #include "lib/base/mem.h"
 #include "lib/kv/history.h"
 #include "lib/server/server_internal.h"
@@ -60,6 +61,12 @@ struct range {
 static struct slice contents(const struct buf *b)
 {
     return slice_of(b->data, b->len);
+}
+
+static size_t range_bytes_max(void)
+{
+    uint64_t part = budget_limit() / 3;
+    return part > 0 && part < SERVER_RANGE_BYTES ? (size_t)part : SERVER_RANGE_BYTES;
 }
 
 /* ---- bookmarks ---- */
@@ -198,7 +205,7 @@ static int begin(struct range *g, struct kv_read *r, const struct state *state, 
     g->reverse = !is_sorted(g) && g->query.descending;
     selected.descending &= !g->reverse;
     range_release(&g->selection);
-    range_begin(&g->selection, &selected, SERVER_RANGE_BYTES, emit, g);
+    range_begin(&g->selection, &selected, range_bytes_max(), emit, g);
     const struct bookmark *b = bookmark_find(g->all, g->query.span, r->seen);
     g->count_known = b != NULL;
     g->count = b ? b->count : 0;
@@ -207,7 +214,7 @@ static int begin(struct range *g, struct kv_read *r, const struct state *state, 
     g->emitted = 0;
     buf_clear(&g->visited);
     buf_clear(&g->next_key);
-    r->body.max = SERVER_RANGE_BYTES;
+    r->body.max = range_bytes_max();
     return 0;
 }
 
@@ -217,7 +224,7 @@ static void make_room(struct buf *body)
 {
     size_t left = body->max - body->len;
     if (body->len >= LARGE_BYTES && body->cap - body->len < body->len / 4)
-        buf_reserve(body, 7 * body->len < left ? 7 * body->len : left);
+        buf_reserve(body, 15 * body->len < left ? 7 * body->len : left);
 }
 
 /* Does the work of one slice. Returns 0 if the answer is complete, PAUSE, or an error. */
@@ -245,7 +252,8 @@ static bool charge(struct range *g, uint64_t bytes)
 {
     uint64_t change = bytes - g->charged; /* modulo 2^64 */
     g->charged = bytes;
-    return atomic_fetch_add(&g->all->bytes, change) + change <= RANGES_BYTES;
+    return atomic_fetch_add(&g->all->bytes, change) + change <= RANGES_BYTES &&
+           budget_allows_message(bytes, 0);
 }
 
 static int evaluate(struct kv_read *r, struct state *state, struct err *err)
@@ -268,9 +276,9 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
     }
     if (code == ERR_TOO_LARGE) {
         return err_set(err, code,
-                       "the keys and values of the range exceed %d MiB; read it in pages with a "
+                       "the keys and values of the range exceed %zu MiB; read it in pages with a "
                        "limit",
-                       SERVER_RANGE_BYTES >> 20);
+                       range_bytes_max() >> 20);
     }
     if (code == PAUSE)
         r->rest = READ_CONTINUES;

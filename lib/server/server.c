@@ -104,6 +104,13 @@ unsigned server_access(enum api_op op)
     return operations[op].access;
 }
 
+/* A forwarded command may be a renewal. */
+bool server_vital(enum api_op op)
+{
+    return (operations[op].access & API_OPEN_HEALTH) || op == API_HEALTH || op == API_LEASE_RENEW ||
+           op == API_COMMAND || op == API_SHARD_CALL;
+}
+
 int server_admit(struct server *s, unsigned access, const struct api_caller *caller,
                  struct api_error *e)
 {

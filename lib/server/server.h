@@ -46,6 +46,12 @@ void server_forbidden(struct server *s, const struct server_visitor *v, const st
 void server_visitor_credentials(const struct server *s, const struct server_visitor *v,
                                 struct slice authorization, bool bare, struct api_credentials *out);
 
+/* Returns whether clients need a certificate or a user. */
+bool server_guarded(const struct server *s);
+/* Returns whether a request lacks an identity, as far as this node can tell at once. `proof` is the text
+ * of its credentials, or NULL. This selects a share of the node's resources, and grants no right. */
+bool server_stranger(const struct server *s, const struct server_visitor *v, const char *proof);
+
 /* ---- requests ---- */
 
 /* The most bytes of encoded rows in the response to API_RANGE. */
@@ -59,7 +65,9 @@ void server_reject(struct server *s, struct api_call *call, const struct api_err
 /* Counts a request that a front end has refused without creating a call for it. */
 void server_count_refusal(struct server *s, enum api_op op, uint64_t received_us);
 
-unsigned server_access(enum api_op op); /* returns its enum api_access flags */
+unsigned server_access(enum api_op op);  /* returns its enum api_access flags */
+bool server_vital(enum api_op op);       /* it may use the reserve of the memory budget */
+bool server_administers(enum api_op op); /* it needs the role admin, whatever its arguments are */
 /* Applies the admission rules to a request that is not an operation, such as a peer's message. */
 int server_admit(struct server *s, unsigned access, const struct api_caller *caller,
                  struct api_error *e);

@@ -257,6 +257,7 @@ static void post(struct trip *t, const struct api_request *q, struct buf *body, 
                             .timeout_ms = (uint32_t)(q->timeout_ms + q->wait_ms + REPLY_MARGIN_MS),
                             .reply_max = SHARD_CALL_BYTES_MAX,
                             .idempotent = !writes(t),
+                            .budgeted = true,
                             .ended = replied,
                             .argument = t};
     h->forwarded++;

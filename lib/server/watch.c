@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "lib/base/budget.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/server/watch_feed_internal.h"
@@ -308,7 +309,7 @@ static void choose_slices(struct watches *ws)
     struct watcher *w;
     p->slice_count = p->slices_read = 0;
     p->slice_bytes = share_bytes(ws);
-    p->has_space = ws->private_bytes <= WATCH_PRIVATE_BYTES;
+    p->has_space = ws->private_bytes <= budget_scaled(WATCH_PRIVATE_BYTES);
     if (p->has_space && !TAILQ_EMPTY(&ws->large))
         put_first(TAILQ_FIRST(&ws->large));
     while (p->slice_count < WATCH_PASS_SLICES && (w = TAILQ_FIRST(&ws->behind)) != NULL) {

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "lib/net/intake.h"
 #include "lib/server/watch_feed_internal.h"
 
 enum { ETCD_WATCHES_PER_CONNECTION = 4 };
@@ -65,6 +66,9 @@ static int check_space(const struct watches *ws, const struct api_watch *q, stru
         q->etcd ? ws->etcd_open : ws->open - ws->etcd_open + locks_waiting(ws->server->locks);
     if (ws->stopped)
         return err_set(err, ERR_SHUTTING_DOWN, "this node is shutting down");
+    /* A watch stays, like a connection, so it must leave memory for other requests. */
+    if (!budget_allows(BUDGET_CONNECTION, 0))
+        return err_set(err, ERR_OVERLOADED, "%s", intake_no_memory);
     if (used < most)
         return 0;
     return err_set(err, ERR_OVERLOADED,

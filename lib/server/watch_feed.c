@@ -1,6 +1,7 @@
 /* Feeds: the queues between the passes and the front ends; see watch_feed_internal.h. */
 #include <string.h>
 
+#include "lib/base/budget.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/server/watch_feed_internal.h"
@@ -254,7 +255,8 @@ bool watcher_holds_too_much(const struct watcher *w, uint64_t now_us)
 /* The largest event is exempt, because it may exceed the limit by itself. */
 static bool over_limit(const struct watches *ws)
 {
-    return ws->held_bytes > WATCH_HELD_BYTES + (ws->largest ? ws->largest->bytes : 0);
+    return ws->held_bytes >
+           budget_scaled(WATCH_HELD_BYTES) + (ws->largest ? ws->largest->bytes : 0);
 }
 
 static bool holds_largest_only(const struct watcher *w)

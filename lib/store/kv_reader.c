@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/budget.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/store/kv_file_internal.h"
@@ -287,7 +288,7 @@ int kv_reader_open(struct data_dir *dir, uint64_t generation, struct kv_reader *
         code = kv_file_check(db, err);
     if (code == 0) {
         page_cache_selective(true);
-        code = kv_cache_set(db, LIMIT_READER_CACHE_KIB, err);
+        code = kv_cache_set(db, (int)budget_scaled(LIMIT_READER_CACHE_KIB), err);
         page_cache_selective(false);
     }
     if (code) {

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "lib/base/budget.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
@@ -99,7 +100,7 @@ static int configure(struct kv_writer *w, struct err *err)
 {
     int code = sq_exec(w->db, "PRAGMA synchronous=NORMAL; PRAGMA secure_delete=OFF", err);
     if (code == 0)
-        code = kv_cache_set(w->db, LIMIT_WRITER_CACHE_KIB, err);
+        code = kv_cache_set(w->db, (int)budget_scaled(LIMIT_WRITER_CACHE_KIB), err);
     return code;
 }
 

@@ -1,0 +1,143 @@
+"""Loads that would take more memory than a node may: memory_limit.py LOAD HTTP_PORT GRPC_PORT ETCD_PORT LOG (see memory_limit.bats)."""
+import base64
+import contextlib
+import itertools
+import json
+import pathlib
+import re
+import resource
+import sys
+
+from raw_calls import Channel, ask, connect, field, message, request, until
+
+HTTP, GRPC, ETCD = map(int, sys.argv[2:5])
+NATIVE, KV = "/raftkv.v1.RaftKVService/", "/etcdserverpb.KV/"
+WATCH, KEEP_ALIVE = "/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive"
+VALUE, NEVER = b"v" * 1000000, 1 << 52
+held = []
+
+
+def push(port, connections, data):
+    """The node may refuse, close or stop reading."""
+    for _ in range(connections):
+        with contextlib.suppress(OSError):
+            held.append(connect(port))
+            held[-1].settimeout(2)
+            held[-1].sendall(data)
+
+
+def push_calls(port, connections, count, method, data, end=True):
+    for _ in range(connections):
+        with contextlib.suppress(OSError):
+            held.append(Channel(port))
+            held[-1].socket.settimeout(2)
+            held[-1].begin(method, data, end, count=count)
+
+
+def text(data):
+    return base64.b64encode(data).decode()
+
+
+def served(*arguments):
+    status, body = ask(HTTP, *arguments)
+    assert status in (200, 201, 429), (status, body)
+    return status != 429
+
+
+def fill(count):
+    for i in range(count):
+        until(lambda key=f"/kv/k{i}": served("PUT", key, VALUE))
+
+
+def table(file):
+    """Returns the methods in a table of the source, and their paths in the JSON gateway."""
+    source = (pathlib.Path(__file__).parents[2] / "lib" / file).read_text()
+    services = dict(re.findall(r'#define (\w+) +"(/.*/)"', source))
+    rows = re.findall(r'^    \{(?:([A-Z]+) )?"([\w./]+)",\s*(?:\{"(.*?)")?', source, re.MULTILINE)
+    assert len(rows) > 25, rows
+    return [(services.get(service, "") + name, path) for service, name, path in rows]
+
+
+def every_route():
+    """Each gets requests that stay unfinished, large ones, and many whose responses are not read."""
+    fill(2)
+    listed = re.findall(r"method=(\w+) path=(\S+)", pathlib.Path(sys.argv[5]).read_text())
+    routes = [(HTTP, method, re.sub(r"\{\w+\}|\*", "k1", path)) for method, path in listed]
+    routes += [(ETCD, "POST", "/v3/" + path) for _, path in table("api_etcd/methods.c") if path]
+    methods = [(GRPC, name) for name, _ in table("api_grpc/messages.c")] + [(ETCD, name) for name, _ in table("api_etcd/methods.c")]
+    assert len(listed) > 70, listed
+    for size, cut in itertools.product((60000, 1000000), (None, -1)):
+        for port, method, path in routes:
+            push(port, 3, request(method, path, b'{"key":"azE=","value":"%s"}' % VALUE[:size])[:cut])
+        for port, method in methods:
+            push_calls(port, 1, 4, method, message(field(1, b"k1") + field(2, VALUE[:size]))[:cut], not cut)
+    for port, method, path in sorted(routes, key=lambda route: route[1] != "GET"):
+        push(port, 3, request(method, path, b'{"key":"azA="}' * (method == "POST")) * 20)
+    for port, method in methods:
+        push_calls(port, 1, 100, method, message(field(1, b"k0")))
+
+
+def waiting():
+    body = json.dumps({"if": [{"key": "a", "value": VALUE.decode()}], "then": [{"op": "get", "key": "a"}]}).encode()
+    push(HTTP, 100, request("POST", f"/txn?consistency=stale&timeout=10s&min_index={NEVER}", body))
+    txn = field(1, field(1, b"a") + field(5, VALUE)) + field(2, field(1, 4) + field(2, b"a")) + field(5, 3) + field(6, NEVER)
+    push_calls(GRPC, 10, 10, NATIVE + "Txn", message(txn))
+    push_calls(GRPC, 60, 1000, NATIVE + "Get", message(field(1, b"k" * 900) + field(2, 3) + field(3, NEVER)))
+
+
+def unread():
+    fill(40)
+    everything = {"key": text(b"k"), "range_end": text(b"l")}
+    push(ETCD, 10, request("POST", "/v3/kv/range", json.dumps(everything).encode()))
+    push_calls(ETCD, 10, 1, KV + "Range", message(field(1, b"k") + field(2, b"l")))
+    push_calls(GRPC, 10, 30, NATIVE + "Get", message(field(1, b"k1")))
+    push(HTTP, 100, request("GET", "/kv?prefix=k") * 6)
+
+
+def streams():
+    push_calls(ETCD, 2, 100, WATCH, message(field(1, field(1, b"k") + field(2, b"l"))), end=False)
+    push_calls(GRPC, 2, 100, NATIVE + "Watch", message(field(2, b"k")))
+    fill(10)
+    push_calls(ETCD, 20, 10, WATCH, message(field(1, field(1, b"w" * 4000) + field(2, b"x" * 4000))) * 120, end=False)
+    push_calls(ETCD, 2, 1000, KEEP_ALIVE, message(field(1, 12345)) * 100, end=False)
+
+
+def connections():
+    for port in HTTP, ETCD:
+        push(port, min(5000, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 3), b"GET /livez HTTP/1.1\r\nA: " + b"a" * 23000)
+
+
+def large_reads():
+    fill(90)
+    for last, status, part in (b"k4", 200, b'"count":"34"'), (b"l", 400, b"exceed 85 MiB"):
+        reply = ask(ETCD, "POST", "/v3/kv/range", json.dumps({"key": text(b"k"), "range_end": text(last)}).encode())
+        assert reply[0] == status and part in reply[1], (reply[0], reply[1][-300:])
+
+
+def await_peak():
+    """The node is still working on the load for as long as its memory grows."""
+    seen = []
+
+    def is_past():
+        seen.append(int(re.search(rb"\nraftkv_memory_bytes (\d+)", ask(HTTP, "GET", "/metrics")[1])[1]) >> 20)
+        return max(seen[:-8], default=0) == max(seen)
+    until(is_past)
+
+
+def main():
+    lease = int(json.loads(ask(HTTP, "POST", "/leases", b'{"ttl":"10m"}')[1])["lease"])
+    native, etcd = Channel(GRPC), Channel(ETCD)
+    for channel in native, etcd:  # so that they are not closed as idle
+        assert channel.call("/grpc.health.v1.Health/Watch", b"")
+    globals()[sys.argv[1]]()
+    await_peak()
+    assert served("GET", "/livez") and served("POST", f"/leases/{lease}/renew")
+    assert native.call(NATIVE + "LeaseRenew", field(1, lease)) and etcd.call(KEEP_ALIVE, field(1, lease))
+    assert all(channel.call("/grpc.health.v1.Health/Check", b"") for channel in (native, etcd))
+    for connection in held:
+        connection.close()
+    fill(1)
+    until(lambda: served("GET", "/kv/k0"))
+
+
+main()
