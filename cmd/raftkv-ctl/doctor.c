@@ -255,6 +255,35 @@ static bool authenticates(struct doctor *d)
     return enabled;
 }
 
+static const char identity_advice[] =
+    "restart the members one at a time with --tls-member-subjects CN=NAME,... for the certificates "
+    "of all members, shards and standbys; see 'Giving members an identity' in raftkv-node(1)";
+
+/* A rolling upgrade waits until nothing is found, so this is a finding only in format 4, and only
+ * if there are users, whose rights could be exceeded. Returns true if it has written a note instead. */
+static bool examine_identity(struct doctor *d, struct err *note)
+{
+    struct buf names;
+    struct err what;
+    buf_init(&names, TEXT_BYTES);
+    for (uint32_t i = 0; i < d->status.member_count; i++)
+        if (d->by_host[i])
+            buf_printf(&names, "%s%s", names.len ? ", " : "", d->status.members[i].name);
+    if (names.len == 0)
+        return false;
+    err_set(&what, 0,
+            "members are recognized by host name alone (on %.170s), so a client's certificate that "
+            "names a member's host can have a member's powers",
+            (const char *)names.data);
+    buf_release(&names);
+    if (d->status.format >= STATE_FORMAT_4 && authenticates(d)) {
+        doctor_find(d, "cluster", what.text, identity_advice);
+        return false;
+    }
+    err_set(note, 0, "%s; %s", what.text, identity_advice);
+    return true;
+}
+
 static void examine_encryption(struct doctor *d)
 {
     bool enabled = false;
@@ -391,7 +420,7 @@ static void note_indexes(struct doctor *d, unsigned *count)
 static void examine(struct doctor *d)
 {
     unsigned notes = 0;
-    struct err role;
+    struct err role, identity;
     ask_leader(d);
     doctor_survey_mirror(d);
     doctor_survey_shards(d);
@@ -404,6 +433,7 @@ static void examine(struct doctor *d)
         examine_setup(d);
     doctor_examine_mirror(d);
     doctor_examine_shards(d);
+    bool note_identity = examine_identity(d, &identity);
     if (d->c->output == OUTPUT_JSON)
         printf("{\"findings\":[%s]", d->found.data ? (const char *)d->found.data : "");
     else if (d->count == 0)
@@ -412,6 +442,8 @@ static void examine(struct doctor *d)
     if (d->status.member_count > 0 && d->status.format >= STATE_FORMAT_2 &&
         d->status.format < STATE_FORMAT_LATEST)
         doctor_note(d, &notes, upgrade_notes[d->status.format]);
+    if (note_identity)
+        doctor_note(d, &notes, identity.text);
     if (d->health.warning.code != 0)
         doctor_note(d, &notes, d->health.warning.text);
     if (d->health.version >= JUMP_LONG_VERSION)

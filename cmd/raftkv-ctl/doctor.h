@@ -72,6 +72,7 @@ struct doctor {
     unsigned count;
     unsigned told[RAFT_MEMBERS_MAX]; /* for each member, the reported topics as a bit set */
     bool write_denied;               /* the user may not make the trial write */
+    bool by_host[RAFT_MEMBERS_MAX];  /* it recognizes members by host name alone */
     bool leaderless_told, other_cluster_told;
 };
 

@@ -453,6 +453,7 @@ static void examine_member(struct doctor *d, uint32_t member)
     const char *checks = s->relayed ? "" : s->answers ? ask_checks(d, s, &err) : NULL;
     if (checks)
         report_tls(d, m->name, checks);
+    d->by_host[member] = checks && strstr(checks, "[!]tls members are recognized by host name");
     if (!checks) {
         report_silent(d, member, err.text);
     } else if (s->relayed && !s->node.ready) {

@@ -20,6 +20,7 @@ static int check_needs(const struct node_options *o, struct err *err)
         {"--tls-ca", "--tls-cert and --tls-key", o->tls.ca != NULL, tls},
         {"--tls-client-ca", "--tls-cert and --tls-key", o->tls.client_ca != NULL, tls},
         {"--tls-transition", "--tls-cert and --tls-key", m->tls_transition, tls},
+        {"--tls-member-subjects", "--tls-ca", o->tls.member_subjects != NULL, o->tls.ca != NULL},
         {"--tls-member-names", "--tls-ca", m->member_name_count > 0, o->tls.ca != NULL},
         {"--open-health", "--tls-client-ca", o->server.open_health, o->tls.client_ca != NULL},
         {"--cluster with TLS", "--tls-ca, the members' authority", m->cluster_count > 1,

@@ -5,6 +5,7 @@
  *
  * A node's certificate is valid for server and client authentication. A client's is valid for
  * client authentication only and has no alternative names, so it never passes for a member's.
+ * The subjects of nodes and of a new authority have the organizational units that tls.h defines.
  */
 #ifndef RAFTKV_NET_CERTS_H
 #define RAFTKV_NET_CERTS_H

@@ -14,6 +14,7 @@
 #include "lib/base/check.h"
 #include "lib/base/prng.h"
 #include "lib/net/certs_internal.h"
+#include "lib/net/tls.h"
 #include "lib/net/url.h"
 
 enum {
@@ -126,17 +127,24 @@ static bool extend(X509 *certificate, X509 *issuer, const struct extension *list
     return good;
 }
 
-/* `issuer` may be `out`, which makes the certificate self-signed. */
-static int make(const struct certs_pair *issuer, const char *name, int64_t until_s,
-                const struct extension *extensions, struct certs_pair *out, struct err *err)
+static bool add_to_subject(X509 *certificate, int nid, const char *value)
+{
+    return X509_NAME_add_entry_by_NID(X509_get_subject_name(certificate), nid, MBSTRING_ASC,
+                                      (const unsigned char *)value, -1, -1, 0) == 1;
+}
+
+/* `issuer` may be `out`, which makes the certificate self-signed. `unit` may be NULL. */
+static int make(const struct certs_pair *issuer, const char *unit, const char *name,
+                int64_t until_s, const struct extension *extensions, struct certs_pair *out,
+                struct err *err)
 {
     static const struct extension identifiers[] = {
         {NID_subject_key_identifier, "hash"}, {NID_authority_key_identifier, "keyid,issuer"}, {0}};
     X509 *c = out->certificate = X509_new();
     out->key = EVP_PKEY_Q_keygen(NULL, NULL, "EC", "P-256");
     if (c && out->key && X509_set_version(c, X509_VERSION_3) == 1 && set_serial(c) &&
-        X509_NAME_add_entry_by_NID(X509_get_subject_name(c), NID_commonName, MBSTRING_ASC,
-                                   (const unsigned char *)name, -1, -1, 0) == 1 &&
+        (!unit || add_to_subject(c, NID_organizationalUnitName, unit)) &&
+        add_to_subject(c, NID_commonName, name) &&
         X509_set_issuer_name(c, X509_get_subject_name(issuer->certificate)) == 1 &&
         ASN1_TIME_set(X509_getm_notBefore(c), time(NULL) - BACKDATE_S) &&
         ASN1_TIME_set(X509_getm_notAfter(c), (time_t)until_s) &&
@@ -164,7 +172,8 @@ int certs_issue(const struct certs_pair *authority, const struct certs_subject *
         {0},
     };
     if (code == 0)
-        code = make(authority, subject->name, until_s, extensions, out, err);
+        code = make(authority, subject->hosts ? TLS_MEMBER_UNIT : NULL, subject->name, until_s,
+                    extensions, out, err);
     buf_release(&names);
     return code;
 }
@@ -181,7 +190,8 @@ int certs_authority_new(struct certs_pair *out, struct err *err)
     };
     char name[CERTS_NAME_BYTES + 1];
     snprintf(name, sizeof(name), "RaftKV authority %08" PRIx32, (uint32_t)random_id());
-    return make(out, name, time(NULL) + (int64_t)CERTS_DAYS_MAX * DAY_S, extensions, out, err);
+    return make(out, TLS_AUTHORITY_UNIT, name, time(NULL) + (int64_t)CERTS_DAYS_MAX * DAY_S,
+                extensions, out, err);
 }
 
 int certs_authority_read(FILE *certificates, FILE *key, struct certs_pair *out, struct err *err)

@@ -120,9 +120,12 @@ int tls_new(const struct tls_files *files, struct tls **out, struct err *err)
                                     [TLS_KEY] = files->key};
     if (!files->cert != !files->key)
         return err_set(err, ERR_USAGE, "--tls-cert and --tls-key must be given together");
+    if (tls_subject_check_list(files->member_subjects, err) != 0)
+        return ERR_USAGE;
     struct tls *t = mem_zalloc(sizeof(*t));
     pthread_mutex_init(&t->mutex, NULL);
     t->serves = files->serves;
+    t->member_subjects = files->member_subjects ? mem_strdup(files->member_subjects) : NULL;
     for (int file = 0; file < TLS_FILES; file++)
         t->paths[file] = paths[file] ? mem_strdup(paths[file]) : NULL;
     int code = tls_set_read(t, NULL, &t->set, err);
@@ -143,6 +146,7 @@ void tls_free(struct tls *t)
     for (int file = 0; file < TLS_FILES; file++)
         mem_free(t->paths[file]);
     pthread_mutex_destroy(&t->mutex);
+    mem_free(t->member_subjects);
     mem_free(t->own_host);
     mem_free(t);
 }
@@ -160,6 +164,7 @@ void tls_status(struct tls *t, struct tls_status *out)
 {
     pthread_mutex_lock(&t->mutex);
     memcpy(out->validity, t->set->validity, sizeof(out->validity));
+    out->any_subject = t->set->any_subject;
     out->reloads = t->reloads;
     out->reload_failures = t->reload_failures;
     out->failure = t->failure;

@@ -31,6 +31,8 @@ struct tls_files {
     /* The program is a node. If `ca` is given, `cert` must then come from it; otherwise no server
      * is trusted. Other programs trust the system's authorities if `ca` is NULL. */
     bool serves;
+    /* The subject attributes of which a member's certificate needs one, such as "CN=a,CN=b". */
+    const char *member_subjects;
 };
 
 /* Reads and checks the files, whose paths are copied. The error, ERR_USAGE, names the file and what
@@ -68,10 +70,25 @@ enum tls_verdict {
     TLS_EXPIRED,
     TLS_NOT_YET_VALID,
     TLS_WRONG_USAGE,
+    TLS_WRONG_SUBJECT,
     TLS_WRONG_NAME,
     TLS_INVALID, /* for any other reason, such as a weak key */
     TLS_VERDICTS
 };
+
+/* Organizational units (OU) in subjects. An authority with the first declares that the certificates
+ * of its members have the second. */
+#define TLS_AUTHORITY_UNIT "raftkv-authority"
+#define TLS_MEMBER_UNIT    "raftkv-member"
+
+/* The result of verifying a chain that lacks only a member's subject. OpenSSL itself never gives
+ * this code, because policies are not checked. */
+#define TLS_V_ERR_SUBJECT X509_V_ERR_NO_EXPLICIT_POLICY
+
+/* Returns the members' subjects: `member_subjects`, or else TLS_MEMBER_UNIT in the same notation.
+ * The former binds every authority, and the latter those with TLS_AUTHORITY_UNIT. A node requires
+ * such a subject of its own certificate, of members, and of every server that it connects to. */
+const char *tls_member_subjects(const struct tls *t);
 
 /* Sets the names of which a member's certificate must have one as a subject alternative name: host
  * names, IP addresses, and patterns in which a leading "*." stands for one label. They are copied.
@@ -80,7 +97,7 @@ enum tls_verdict {
 void tls_member_names(struct tls *t, const char *const *names, size_t count, bool bind_servers);
 
 /*
- * A member has a certificate from `ca` for server authentication, with one of the members' names.
+ * A member has a certificate from `ca` for server authentication, with a member's subject and name.
  * A client has one from `client_ca` for client authentication, or is a member. `p` may be NULL.
  *
  * The verdicts are kept in the peer. They are renewed when the authorities or the names have
@@ -133,6 +150,7 @@ struct tls_validity {
 
 struct tls_status {
     struct tls_validity validity[TLS_CERTIFICATE_FILES];
+    bool any_subject; /* some authority in `ca` is not bound by tls_member_subjects */
     uint64_t reloads, reload_failures;
     struct err failure; /* why the files on disk are not in use; its code is 0 if they are */
 };

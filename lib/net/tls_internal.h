@@ -1,9 +1,10 @@
 /*
  * The private state behind tls.h.
  *
- *   tls_set.c   reading and checking the files
- *   tls.c       the current set, reloading, and the two sides of a handshake
- *   tls_peer.c  judging certificates
+ *   tls_set.c      reading and checking the files
+ *   tls.c          the current set, reloading, and the two sides of a handshake
+ *   tls_peer.c     judging certificates
+ *   tls_subject.c  the subjects that identify members
  */
 #ifndef RAFTKV_NET_TLS_INTERNAL_H
 #define RAFTKV_NET_TLS_INTERNAL_H
@@ -27,6 +28,7 @@ struct tls_set {
     STACK_OF(X509) * chain; /* its intermediate authorities */
     EVP_PKEY *key;
     X509_STORE *authorities[TLS_CERTIFICATE_FILES]; /* for TLS_CA and TLS_CLIENT_CA, if given */
+    bool any_subject;                               /* see struct tls_status */
     SSL_CTX *server;                                /* NULL without a certificate */
 };
 
@@ -35,7 +37,8 @@ enum { TLS_CAUSES_KEPT = 8 };
 struct tls {
     char *paths[TLS_FILES];
     bool serves;
-    char *own_host; /* see tls_keep_name; may be NULL */
+    char *member_subjects; /* may be NULL */
+    char *own_host;        /* see tls_keep_name; may be NULL */
     /* These count the changes of the authorities and of `names`. They are incremented with the
      * mutex held, and let a peer check its verdicts without it. */
     atomic_uint authorities_version, names_version;
@@ -74,9 +77,17 @@ struct tls_validity tls_validity_of(const STACK_OF(X509) * certificates);
 struct tls_set *tls_current(struct tls *t); /* the caller releases it */
 
 /* ---- tls_peer.c ---- */
-/* Verifies a chain for an X509_PURPOSE_* and with further X509_V_FLAG_*, and returns an X509_V_*
- * code. If the chain is valid, `until_s` is lowered to the time at which it expires. */
-int tls_verify(X509_STORE *authorities, X509 *certificate, STACK_OF(X509) * chain, int purpose,
-               unsigned long flags, int64_t *until_s);
+/* Verifies a chain as a member's (TLS_CA) or a client's (TLS_CLIENT_CA), apart from host names and
+ * with further X509_V_FLAG_*. Returns an X509_V_* code or TLS_V_ERR_SUBJECT. If the chain is valid,
+ * `until_s` is lowered to the time at which it expires. */
+int tls_verify(const struct tls *t, const struct tls_set *set, enum tls_file file,
+               X509 *certificate, STACK_OF(X509) * chain, unsigned long flags, int64_t *until_s);
+
+/* ---- tls_subject.c ---- */
+int tls_subject_check_list(const char *list, struct err *err); /* `list` may be NULL */
+/* Returns whether the members of this authority need one of tls_member_subjects. */
+bool tls_subject_required(const struct tls *t, const X509 *authority);
+/* Returns whether a verified chain, which ends with its authority, satisfies that rule. */
+bool tls_subject_accepted(const struct tls *t, const STACK_OF(X509) * chain);
 
 #endif

@@ -22,19 +22,22 @@ struct tls_peer {
 
 /* ---- chains ---- */
 
-int tls_verify(X509_STORE *authorities, X509 *certificate, STACK_OF(X509) * chain, int purpose,
-               unsigned long flags, int64_t *until_s)
+int tls_verify(const struct tls *t, const struct tls_set *set, enum tls_file file,
+               X509 *certificate, STACK_OF(X509) * chain, unsigned long flags, int64_t *until_s)
 {
+    const int purpose = file == TLS_CA ? X509_PURPOSE_SSL_SERVER : X509_PURPOSE_SSL_CLIENT;
     X509_STORE_CTX *context = X509_STORE_CTX_new();
     int result = X509_V_ERR_UNSPECIFIED;
-    if (context && X509_STORE_CTX_init(context, authorities, certificate, chain) == 1 &&
+    if (context && X509_STORE_CTX_init(context, set->authorities[file], certificate, chain) == 1 &&
         X509_STORE_CTX_set_purpose(context, purpose) == 1) {
         X509_STORE_CTX_set_flags(context, flags);
         X509_VERIFY_PARAM_set_auth_level(X509_STORE_CTX_get0_param(context), TLS_SECURITY_LEVEL);
         if (X509_verify_cert(context) == 1) {
-            int64_t expires_s = tls_validity_of(X509_STORE_CTX_get0_chain(context)).until_s;
+            const STACK_OF(X509) *verified = X509_STORE_CTX_get0_chain(context);
+            int64_t expires_s = tls_validity_of(verified).until_s;
             *until_s = expires_s < *until_s ? expires_s : *until_s;
-            result = X509_V_OK;
+            result =
+                file != TLS_CA || tls_subject_accepted(t, verified) ? X509_V_OK : TLS_V_ERR_SUBJECT;
         } else if (X509_STORE_CTX_get_error(context) != X509_V_OK) {
             result = X509_STORE_CTX_get_error(context);
         }
@@ -51,6 +54,7 @@ static enum tls_verdict verdict_of(int result)
     case X509_V_ERR_CERT_HAS_EXPIRED: return TLS_EXPIRED;
     case X509_V_ERR_CERT_NOT_YET_VALID: return TLS_NOT_YET_VALID;
     case X509_V_ERR_INVALID_PURPOSE: return TLS_WRONG_USAGE;
+    case TLS_V_ERR_SUBJECT: return TLS_WRONG_SUBJECT;
     case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
     case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
     case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
@@ -62,11 +66,12 @@ static enum tls_verdict verdict_of(int result)
     }
 }
 
-static int verify_peer(struct tls_peer *p, X509_STORE *authorities, int purpose)
+static int verify_peer(const struct tls *t, const struct tls_set *set, enum tls_file file,
+                       struct tls_peer *p)
 {
-    if (!authorities)
+    if (!set->authorities[file])
         return X509_V_ERR_CERT_UNTRUSTED;
-    int result = tls_verify(authorities, p->certificate, p->chain, purpose, 0, &p->until_s);
+    int result = tls_verify(t, set, file, p->certificate, p->chain, 0, &p->until_s);
     int64_t soon_s = time(NULL) + 1;
     if (result == X509_V_ERR_CERT_NOT_YET_VALID && soon_s < p->until_s)
         p->until_s = soon_s;
@@ -79,8 +84,8 @@ static void judge_chain(struct tls *t, struct tls_peer *p)
     p->authorities_version = atomic_load(&t->authorities_version);
     struct tls_set *set = tls_current(t);
     p->until_s = INT64_MAX;
-    p->as_member = verify_peer(p, set->authorities[TLS_CA], X509_PURPOSE_SSL_SERVER);
-    p->as_client = verify_peer(p, set->authorities[TLS_CLIENT_CA], X509_PURPOSE_SSL_CLIENT);
+    p->as_member = verify_peer(t, set, TLS_CA, p);
+    p->as_client = verify_peer(t, set, TLS_CLIENT_CA, p);
     tls_set_release(set);
 }
 
@@ -143,6 +148,10 @@ int tls_verify_server(X509_STORE_CTX *context, void *tls)
     struct tls_peer server = {.certificate = X509_STORE_CTX_get0_cert(context)};
     if (X509_verify_cert(context) != 1)
         return 0;
+    if (t->serves && !tls_subject_accepted(t, X509_STORE_CTX_get0_chain(context))) {
+        X509_STORE_CTX_set_error(context, TLS_V_ERR_SUBJECT);
+        return 0;
+    }
     pthread_mutex_lock(&t->mutex);
     bool bound = t->names_bind_servers;
     pthread_mutex_unlock(&t->mutex);
@@ -214,11 +223,12 @@ enum tls_verdict tls_peer_member(struct tls *t, struct tls_peer *p)
     return p->named ? TLS_ACCEPTED : TLS_WRONG_NAME;
 }
 
-/* A certificate that lacks only a member's name belongs to a node, and is told so. */
+/* A certificate that lacks only a member's subject or name may belong to a node, and is told so. */
 enum tls_verdict tls_peer_client(struct tls *t, struct tls_peer *p)
 {
     enum tls_verdict member = tls_peer_member(t, p);
-    if (!p || member == TLS_ACCEPTED || (member == TLS_WRONG_NAME && p->as_client != X509_V_OK))
+    bool of_node = member == TLS_WRONG_SUBJECT || member == TLS_WRONG_NAME;
+    if (!p || member == TLS_ACCEPTED || (of_node && p->as_client != X509_V_OK))
         return member;
     return verdict_of(p->as_client);
 }

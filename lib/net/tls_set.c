@@ -165,6 +165,8 @@ static int parse_authorities(const struct tls *t, struct tls_set *set, enum tls_
     bool stored = store && X509_STORE_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN) == 1;
     for (int i = 0; stored && i < sk_X509_num(list); i++)
         stored = X509_STORE_add_cert(store, sk_X509_value(list, i)) == 1;
+    for (int i = 0; t->serves && file == TLS_CA && i < sk_X509_num(list); i++)
+        set->any_subject |= !tls_subject_required(t, sk_X509_value(list, i));
     sk_X509_pop_free(list, X509_free);
     return code || stored ? code : refuse(t, file, "OpenSSL cannot store the authorities", err);
 }
@@ -212,10 +214,17 @@ static int check_serves(const struct tls *t, const struct tls_set *set, struct e
     }
     int result = !set->authorities[TLS_CA]
                      ? X509_V_OK
-                     : tls_verify(set->authorities[TLS_CA], set->certificate, set->chain,
-                                  X509_PURPOSE_SSL_SERVER, X509_V_FLAG_NO_CHECK_TIME, &until_s);
+                     : tls_verify(t, set, TLS_CA, set->certificate, set->chain,
+                                  X509_V_FLAG_NO_CHECK_TIME, &until_s);
     if (result == X509_V_OK)
         return 0;
+    if (result == TLS_V_ERR_SUBJECT) {
+        return err_set(
+            err, ERR_USAGE,
+            "--tls-cert %s: wrong subject: the certificate is not a member's; issue one with a "
+            "member's subject (%.200s), or list its own in --tls-member-subjects on every node",
+            t->paths[TLS_CERT], tls_member_subjects(t));
+    }
     return err_set(err, ERR_USAGE,
                    "--tls-cert %s: the authorities in --tls-ca %s do not accept the certificate "
                    "(%s); add its authority there first, and put any intermediate certificates "

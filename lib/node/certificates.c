@@ -67,6 +67,14 @@ static bool is_loopback(const char *address)
 void certificates_warn(const struct certificates *c, const struct node_options *o)
 {
     char host[LIMIT_URL_BYTES + 1];
+    struct tls_status status = {0};
+    if (c->tls)
+        tls_status(c->tls, &status);
+    if (status.any_subject) {
+        log_warn("tls no member identity",
+                 "what=\"members are recognized by host name alone, so a client's certificate from "
+                 "--tls-ca can have a member's powers; set --tls-member-subjects\"");
+    }
     if (!is_loopback(o->host) && !o->tls.client_ca) {
         log_warn(
             "open to the network",

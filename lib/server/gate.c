@@ -56,6 +56,11 @@ static int refuse_certificate(const struct server *s, const struct tls_peer *pee
     tls_peer_describe(peer, &d);
     switch (verdict) {
     case TLS_WRONG_NAME: return refuse_name(s, &d, err);
+    case TLS_WRONG_SUBJECT:
+        return err_set(err, ERR_FORBIDDEN,
+                       "wrong subject: the certificate of '%s' is not a member's; %s accepts these "
+                       "subjects (--tls-member-subjects): %.200s",
+                       d.subject, node, tls_member_subjects(member_options(s->member)->tls));
     case TLS_WRONG_USAGE:
         return err_set(err, ERR_FORBIDDEN,
                        "wrong usage: the certificate of '%s' is not valid for %s", d.subject,
@@ -209,4 +214,7 @@ void gate_describe(const struct server *s, struct buf *checks)
         buf_printf(checks, "[!]tls the last reload failed: %s\n", status.failure.text);
     if (o->tls_transition)
         buf_append_str(checks, "[!]tls --tls-transition admits any connection without TLS\n");
+    /* This names no option, because the doctor of 0.2.0 would then stop a rolling upgrade. */
+    if (status.any_subject)
+        buf_append_str(checks, "[!]tls members are recognized by host name alone\n");
 }

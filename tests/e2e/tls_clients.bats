@@ -53,9 +53,9 @@ start_proxy() {
 # Has the cluster's authority issue NAME.crt for 127.0.0.1, which is valid between two days.
 issue_for_dates() { # NAME YYYYMMDD YYYYMMDD
     printf '%s\n' '[ca]' 'default_ca=own' '[own]' "database=$1.index" 'policy=any' 'rand_serial=yes' \
-        'copy_extensions=copy' '[any]' 'commonName=supplied' >"$1.cnf"
+        'copy_extensions=copy' '[any]' 'commonName=supplied' 'organizationalUnitName=supplied' >"$1.cnf"
     : >"$1.index"
-    openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout "$1.key" -subj "/CN=$1" \
+    openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout "$1.key" -subj "/OU=raftkv-member/CN=$1" \
         -addext subjectAltName=IP:127.0.0.1 -out "$1.csr" 2>/dev/null
     openssl ca -batch -config "$1.cnf" -cert "$TLS/ca.crt" -keyfile "$TLS/ca.key" -md sha256 -outdir . -notext \
         -startdate "${2}000000Z" -enddate "${3}000000Z" -in "$1.csr" -out "$1.crt" 2>/dev/null

@@ -76,6 +76,7 @@ spec:
             #tls - --tls-cert=/run/raftkv-tls/node.crt
             #tls - --tls-key=/run/raftkv-tls/node.key
             #tls - --tls-ca=/run/raftkv-tls/ca.crt
+            #tls - --tls-member-subjects=OU=raftkv-member
           ports: [{name: http, containerPort: 5001}]
           startupProbe: # allow an hour, because startup may have to read all data
             httpGet:

@@ -1,0 +1,219 @@
+# Which subjects identify a member, and how an existing cluster comes to require them.
+# shellcheck disable=SC2030,SC2031,SC2034,SC2154
+load helper
+load mirror
+load tls
+
+site_scheme=https
+by_unit=(--tls-member-subjects OU=raftkv-member)
+
+certs() { "$RAFTKV_BIN/raftkv-ctl" certs --replace "$@" </dev/null >/dev/null; }
+admin() { at "$1" --tls-ca ca.crt --tls-cert node.crt --tls-key node.key "${@:2}"; }
+await() { wait_until "$E2E_WAIT_SECONDS" "$@"; }
+
+# Replaces ca and node with those of raftkv-ctl certs.
+use_own_authority() {
+    rm ca.crt ca.key
+    certs --dir . --node node
+}
+
+# Certificates of the user shop, with the usages that these tools commonly give to clients.
+issue_clients() {
+    subject=shop/O=system:masters issue kubeadm ca "$client"
+    subject=shop issue cert-manager ca keyUsage=digitalSignature,keyEncipherment "$here"
+    subject=shop/OU=etcd issue cfssl ca "$server,clientAuth" "$here"
+}
+
+# Site a has --tls-client-ca, and site b does not.
+clients_have_no_powers() { # FLAG…
+    local site who
+    issue_clients
+    start_tls a1 "${mutual[@]}" "$@"
+    start_tls b1 "${member[@]}" "$@"
+    for site in a b; do
+        admin $site auth enable
+        admin $site role add shop
+        admin $site role grant shop readwrite shop/
+        expect '201$' node ${site}1 /users --json '{"name":"shop"}'
+        admin $site user grant shop shop
+        for who in kubeadm cert-manager cfssl; do
+            expect '40[13]$' $who ${site}1 /kv/payroll
+            expect '40[13]$' $who ${site}1 /users
+            expect 'wrong (usage|subject).*403$' $who ${site}1 /raft/hello
+            expect 'wrong (usage|subject).*403$' $who ${site}1 /kv/payroll -H 'RaftKV-Forwarded: 1'
+            expect '200$' $who a1 /kv/shop/k -X PUT -d v
+        done
+        run -0 admin $site doctor
+        refute_output --partial 'host name'
+    done
+    expect '200$' node a1 /users/shop -X DELETE
+    expect '40[13]$' cfssl a1 /users
+    run ! grep 'no.member.identity' nodes/*/log
+}
+
+@test "with the authority of raftkv-ctl certs, clients' certificates from other tools have no member's powers" {
+    use_own_authority
+    clients_have_no_powers
+}
+
+@test "with --tls-member-subjects, the same holds for any authority" {
+    clients_have_no_powers --tls-member-subjects CN=node
+}
+
+@test "subjects are compared exactly, the option replaces the default, and the name still counts" {
+    use_own_authority
+    start_tls node1 "${member[@]}"
+    start_tls node2 "${member[@]}" --tls-member-subjects CN=node --tls-member-subjects 'CN=node two'
+    judged() { # STATUS_AT_NODE1 STATUS_AT_NODE2 SUBJECT [NAMES]
+        subject=$3 issue peer ca "$server" "${4:-$here}"
+        expect "$1\$" peer node1 /raft/hello
+        expect "$2\$" peer node2 /raft/hello
+    }
+    judged 200 'wrong subject.*CN=node,CN=node two.*403' x/OU=db/OU=raftkv-member
+    judged 'wrong subject.*OU=raftkv-member.*403' 200 'node two'
+    judged 403 403 node2/OU=raftkv-members
+    judged 403 403 Node/OU=raftkv
+    judged 403 403 raftkv-member/O=raftkv-member/OU=node
+    judged 403 403 shop/CN=node/OU=raftkv-authority
+    judged 'wrong name.*403' 'wrong name.*403' node/OU=raftkv-member subjectAltName=DNS:a.db.example
+}
+
+@test "an intermediate authority does not lift the rule of its root" {
+    openssl req -x509 -key ca.key -subj /OU=raftkv-authority/CN=root -out ca.crt
+    issue middle ca basicConstraints=critical,CA:TRUE keyUsage=keyCertSign
+    subject=node/OU=raftkv-member issue node middle "$server" "$here"
+    issue shop middle "$server" "$here"
+    tee -a node.crt <middle.crt >>shop.crt
+    start_tls node1 "${member[@]}"
+    expect '200$' node node1 /raft/hello
+    expect 'wrong subject' shop node1 /raft/hello
+}
+
+@test "a node without state has the rule, and a server with a client's certificate is not added" {
+    use_own_authority
+    issue_clients
+    start_tls node1 "${member[@]}"
+    start_node node2 "${member[@]}" --standby
+    start_node node3 --tls-cert cfssl.crt --tls-key cfssl.key --tls-ca ca.crt --standby \
+        --tls-member-subjects CN=shop,CN=node
+    soon 'wrong subject.*403$' cfssl node2 /raft/hello
+    soon '200$' - node3 /livez
+    expect "lacks a member's subject.*4..$" - node1 /members --json "{\"name\":\"node3\",\"url\":\"$(https_of node3)\"}"
+    expect '200$' - node1 /members --json "{\"name\":\"node2\",\"url\":\"$(https_of node2)\"}"
+}
+
+@test "a node neither starts with nor reloads a certificate that would lock it out, and checks the option" {
+    local port list
+    free_port port
+    refused 'wrong subject' "${member[@]}" "${by_unit[@]}"
+    refused '--tls-member-subjects needs --tls-ca' "${own[@]}" "${by_unit[@]}"
+    refused 'must name the same attribute' "${member[@]}" --tls-member-subjects CN=node,O=db
+    for list in node CN= L=x CN=node,,CN=x; do
+        refused 'must be CN=, OU= or O=' "${member[@]}" --tls-member-subjects $list
+    done
+    subject=node/O=db issue node ca "$server" "$here"
+    RAFTKV_TLS_MEMBER_SUBJECTS=O=db start_tls node1 "${member[@]}"
+    issue node ca "$server" "$here"
+    kill -HUP "$(pid_of node1)"
+    logs node1 'tls.reload.failed.*wrong subject.*O=db'
+}
+
+@test "doctor reports an exposed cluster until its last authority that accepts any subject is gone" {
+    start_tls node1 "${mutual[@]}"
+    logs node1 'tls.no.member.identity.*--tls-member-subjects'
+    run -0 doctor
+    assert_line --regexp '^note: .*host name alone [(]on node1[)].*--tls-member-subjects.*raftkv-node[(]1[)]$'
+    expect '200$' node node1 /auth/enable --json '{}'
+    certs --dir new --node node
+    cat new/ca.crt >>ca.crt
+    kill -HUP "$(pid_of node1)"
+    soon '200$' new/node node1 /raft/hello
+    run -4 doctor
+    assert_output --regexp '^cluster: .*host name alone.*--tls-member-subjects'
+    cp new/* .
+    kill -HUP "$(pid_of node1)"
+    await doctor
+}
+
+# ---- with the last release
+
+restart_as_ours() { # NAME FLAG…
+    stop_node "$1"
+    sed -zi "1s|.*|$RAFTKV_BIN/raftkv-node|" "$(node_dir "$1")/command"
+    restart_node "$@"
+    ready "$1"
+}
+
+# Lets the member lead, and writes through every member of site a.
+serves() { # NAME
+    local name
+    lead "$1"
+    for name in a1 a2 a3; do
+        soon '200$' node $name /kv/k -X PUT -d "$1"
+    done
+    await admin a doctor
+}
+
+@test "a cluster of 0.2.0 upgrades, renews its certificates and requires their subject, one member at a time" {
+    local name cluster=''
+    build_release ceb4eeb6
+    issue_clients
+    for name in a1 a2 a3; do
+        issue $name ca "$server,clientAuth" "$here"
+        prepare_node $name
+        cluster+=${cluster:+,}$name=$(https_of $name)
+    done
+    for name in a1 a2 a3; do
+        NODE_PROGRAM=$old_node start_node $name "${mutual[@]}" --tls-cert $name.crt --tls-key $name.key --cluster "$cluster"
+    done
+    await admin a doctor
+    admin a auth enable
+    certs --dir . --node node
+    for name in a1 a2 a3; do
+        certs --dir . --node $name
+        restart_as_ours $name
+        serves $name
+    done
+    admin a -o json doctor | jq -e '.notes | any(test("host name alone"))'
+    admin a upgrade
+    for name in a1 a2 a3; do
+        run -4 admin a doctor
+        assert_output --regexp "host name alone [(]on [^)]*$name"
+        expect '200$' cfssl $name /raft/hello
+        restart_as_ours $name "${by_unit[@]}"
+        expect 'wrong subject' cfssl $name /raft/hello
+        soon '200$' node $name /kv/k -X PUT -d v
+    done
+    serves a1
+}
+
+# Site a runs 0.2.0, and site b requires the subjects of both.
+mixed_sites() {
+    build_release ceb4eeb6
+    certs --dir . --node b
+    NODE_PROGRAM=$old_node start_tls a1 "${mutual[@]}"
+    start_tls b1 "${mutual[@]}" --tls-cert b.crt --tls-key b.key --tls-member-subjects CN=node,CN=b
+    admin a put pear ripe
+}
+
+@test "a shard that requires subjects serves with one of 0.2.0" {
+    mixed_sites
+    admin a shard move --start m --to "$(site_urls b)" --wait "${E2E_WAIT_SECONDS}s"
+    soon 'ripe.*200$' alice a1 /kv/pear
+    soon '200$' alice b1 /kv/apple -X PUT -d v
+}
+
+@test "a standby that requires subjects mirrors a cluster of 0.2.0" {
+    mixed_sites
+    admin a mirror start --to "$(site_urls b)" --wait "${E2E_WAIT_SECONDS}s"
+    soon 'ripe.*200$' alice b1 '/kv/pear?consistency=stale'
+}
+
+@test "a member of 0.2.0 serves with the authority of this release" {
+    build_release ceb4eeb6
+    use_own_authority
+    NODE_PROGRAM=$old_node start_tls node1 "${mutual[@]}"
+    start_tls node2 "${mutual[@]}" --join "$(https_of node1)"
+    lead node2
+    soon '200$' node node1 /kv/k -X PUT -d v
+}
