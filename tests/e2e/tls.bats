@@ -1,105 +1,7 @@
 # A node with TLS, as curl, openssl and python3-grpcio see it. All certificates are made by openssl.
-# shellcheck disable=SC2030,SC2031,SC2154
+# shellcheck disable=SC2030,SC2031,SC2034,SC2154
 load helper
-
-# ---- certificates
-
-new_key() { openssl genpkey -quiet -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out "$1"; }
-
-authority() { # NAME
-    new_key "$1.key"
-    openssl req -x509 -key "$1.key" -subj "/CN=$1" -days 3650 -out "$1.crt"
-}
-
-moment() { date -u -d "$1" +%Y%m%d%H%M%SZ; }
-
-# Writes NAME.crt, and NAME.key unless it exists. $from, $until and $subject replace the defaults.
-issue() { # NAME AUTHORITY EXTENSION…
-    local work
-    work=$(mktemp -d -p "$BATS_FILE_TMPDIR")
-    touch "$work/index"
-    printf '%s\n' '[ca]' default_ca=it '[it]' "database=$work/index" "new_certs_dir=$work" "serial=$work/serial" \
-        default_md=sha256 policy=any '[any]' commonName=supplied '[more]' "${@:3}" >"$work/config"
-    [ -e "$1.key" ] || new_key "$1.key"
-    openssl req -new -key "$1.key" -subj "/CN=${subject:-${1##*/}}" -out "$work/request"
-    openssl ca -batch -notext -rand_serial -config "$work/config" -extensions more -cert "$2.crt" -keyfile "$2.key" \
-        -startdate "$(moment "${from:--1 day}")" -enddate "$(moment "${until:-1 year}")" \
-        -in "$work/request" -out "$1.crt" 2>"$work/log" || fail_with "$(<"$work/log")"
-}
-
-server=extendedKeyUsage=serverAuth
-client=extendedKeyUsage=clientAuth
-here=subjectAltName=IP:127.0.0.1,DNS:localhost
-
-setup_file() {
-    mkdir "$BATS_FILE_TMPDIR/certificates"
-    cd "$BATS_FILE_TMPDIR/certificates" || return
-    authority ca
-    authority other
-    issue node ca "$server" "$here"
-    issue alice ca "$client"
-    issue stranger other "$server,clientAuth" "$here"
-    issue far ca "$server" subjectAltName=DNS:a.db.example
-    from='-2 days' until='-1 day' issue expired ca "$server,clientAuth" "$here"
-    from='1 day' issue early ca "$server,clientAuth" "$here"
-}
-
-setup() {
-    cd "$BATS_TEST_TMPDIR" || return
-    cp "$BATS_FILE_TMPDIR"/certificates/* .
-    own=(--tls-cert node.crt --tls-key node.key)
-    member=("${own[@]}" --tls-ca ca.crt)
-    mutual=("${member[@]}" --tls-client-ca ca.crt)
-}
-
-# ---- nodes and clients
-
-https_of() { echo "https://127.0.0.1:$(port_of "$1")"; }
-
-# Prints the body and then the status. WHO names a certificate, or is "-" for none.
-as() { # WHO NODE PATH [CURL_ARGUMENT…]
-    local identity=()
-    [ "$1" = - ] || identity=(--cert "$1.crt" --key "$1.key")
-    curl -sS --max-time 20 --cacert "${trusted:-ca.crt}" "${identity[@]}" -w '%{http_code}' "${@:4}" "$(https_of "$2")$3"
-}
-
-gets() { # PATTERN WHO NODE PATH [CURL_ARGUMENT…]
-    got=$(as "${@:2}" 2>&1) || true
-    [[ $got =~ $1 ]]
-}
-
-expect() { gets "$@" || fail_with "${*:2}: expected $1, got: $got"; }
-soon() { wait_until "$E2E_WAIT_SECONDS" gets "$@" || fail_with "got: $got"; }
-ready() { soon '200$' node "$1" /readyz; }
-logs() { wait_until "$E2E_WAIT_SECONDS" grep -qE -e "$2" "$(log_of "$1")"; }
-metric() { as node "$1" /metrics | awk -v name="$2" '$1 == name { print $2 }'; }
-
-start_tls() { # NAME FLAG…
-    start_node "$@"
-    ready "$1"
-}
-
-# Sets cluster to the list of node1 to node3.
-plan_cluster() { # SCHEME
-    local name
-    cluster=
-    for name in node1 node2 node3; do
-        prepare_node $name
-        cluster+=${cluster:+,}$name=$1://127.0.0.1:$(port_of $name)
-    done
-}
-
-# Sets relay to a port that leads to this one, and delivers each TLS record in parts.
-split_records() { # PORT
-    free_port relay
-    /usr/bin/python3 -B "$REPO/tests/e2e/split_relay.py" "$relay" "$1" 3>&- 4>&- &
-    echo $! >>scripted.pids
-    wait_until "$E2E_WAIT_SECONDS" port_taken "$relay"
-}
-
-doctor() {
-    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(https_of node1)" --tls-ca ca.crt --tls-cert node.crt --tls-key node.key doctor
-}
+load tls
 
 handshake() { # PORT OPTION…
     openssl s_client -connect "127.0.0.1:$1" -CAfile ca.crt -verify_return_error "${@:2}" </dev/null 2>&1
@@ -264,12 +166,6 @@ again() { # WHO
     expect '200$' rsa node2 /raft/hello
 }
 
-refused() { # TEXT FLAG…
-    run -2 timeout 10 "$RAFTKV_BIN/raftkv-node" --data-dir data --port "$port" "${@:2}"
-    assert_output --partial "$1"
-    [ ! -e data ]
-}
-
 @test "bad files and contradicting options stop the start, and say why" {
     local port
     free_port port
@@ -392,13 +288,6 @@ has_expired() { ! openssl x509 -in "$1.crt" -noout -checkend 0 >/dev/null; }
 
 # ---- clusters
 
-leads() { gets '"state":"leader"' node "$1" /node; }
-
-lead() { # NAME
-    leads "$1" || soon '200$' node "$1" /leader --json "{\"to\":\"$1\"}"
-    wait_until "$E2E_WAIT_SECONDS" leads "$1"
-}
-
 @test "a cluster forwards, redirects, relays and grows over TLS, and names a member's bad certificate" {
     local name cluster
     plan_cluster https
@@ -436,29 +325,6 @@ is_connected() { # NAME NAME
         [ -z "$(find /proc/"$(pid_of "$1")"/fd -lname "socket:\[$inode\]" 2>/dev/null)" ] || return 0
     done < <(awk -v to="$(printf '0100007F:%04X' "$(port_of "$2")")" '$3 == to && $4 == "01" { print $10 }' /proc/net/tcp)
     return 1
-}
-
-@test "records that arrive in parts survive failed handshakes with another member" {
-    local name cluster=''
-    local -A url
-    for name in node1 node2 node3; do
-        prepare_node $name
-        split_records "$(port_of $name)"
-        url[$name]=https://127.0.0.1:$relay
-        cluster+=${cluster:+,}$name=${url[$name]}
-    done
-    for name in node1 node2 node3; do
-        start_node $name "${member[@]}" --advertise "${url[$name]}" --cluster "$cluster" --election-timeout 3s
-    done
-    for name in node1 node2 node3; do
-        ready $name
-    done
-    lead node1
-    stop_node node3
-    restart_node node3 --tls-cert stranger.crt --tls-key stranger.key --tls-ca other.crt
-    run -0 curl -sS --cacert ca.crt -X PUT -d "$(printf '%030000d' 0)" -o /dev/null -w '%{http_code}\n' "${url[node2]}/kv/k[1-100]"
-    assert_equal "$(sort -u <<<"$output")" 200
-    run ! grep 'tls.connection.closed' "$(log_of node1)" "$(log_of node2)"
 }
 
 @test "a follower keeps a connection to another follower, ready for an election" {
