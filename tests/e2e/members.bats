@@ -354,6 +354,23 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     same_everywhere
 }
 
+@test "a member whose kv.db is cut short does not start, and its replacement gets all data" {
+    local old
+    start_cluster 3
+    put_many node1 k/ 1 50
+    old=$(followers | head -n 1)
+    stop_node "$old"
+    truncate -s -100 "$(data_dir_of "$old")"/kv.*.db
+    rm -f "$(data_dir_of "$old")"/kv.*.db-wal
+    restart_node "$old"
+    run -70 wait_exit "$old"
+    start_standby node4
+    json_post "$(wait_leader)" "/members/$old/replace?timeout=20s" "$(member_json node4)"
+    replied 200
+    wait_ready
+    same_everywhere
+}
+
 @test "a dead member is replaced by one of another name" {
     local old
     start_cluster 3
