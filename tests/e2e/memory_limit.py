@@ -1,4 +1,4 @@
-"""Loads that would take more memory than a node may: memory_limit.py LOAD HTTP_PORT GRPC_PORT ETCD_PORT LOG (see memory_limit.bats)."""
+"""The loads of memory_limit.bats: memory_limit.py LOAD HTTP_PORT GRPC_PORT ETCD_PORT LOG."""
 import base64
 import contextlib
 import itertools
@@ -64,7 +64,8 @@ def every_route():
     listed = re.findall(r"method=(\w+) path=(\S+)", pathlib.Path(sys.argv[5]).read_text())
     routes = [(HTTP, method, re.sub(r"\{\w+\}|\*", "k1", path)) for method, path in listed]
     routes += [(ETCD, "POST", "/v3/" + path) for _, path in table("api_etcd/methods.c") if path]
-    methods = [(GRPC, name) for name, _ in table("api_grpc/messages.c")] + [(ETCD, name) for name, _ in table("api_etcd/methods.c")]
+    methods = [(GRPC, name) for name, _ in table("api_grpc/messages.c")]
+    methods += [(ETCD, name) for name, _ in table("api_etcd/methods.c")]
     assert len(listed) > 70, listed
     for size, cut in itertools.product((60000, 1000000), (None, -1)):
         for port, method, path in routes:
@@ -80,7 +81,8 @@ def every_route():
 def waiting():
     body = json.dumps({"if": [{"key": "a", "value": VALUE.decode()}], "then": [{"op": "get", "key": "a"}]}).encode()
     push(HTTP, 100, request("POST", f"/txn?consistency=stale&timeout=10s&min_index={NEVER}", body))
-    txn = field(1, field(1, b"a") + field(5, VALUE)) + field(2, field(1, 4) + field(2, b"a")) + field(5, 3) + field(6, NEVER)
+    txn = field(1, field(1, b"a") + field(5, VALUE)) + field(2, field(1, 4) + field(2, b"a"))
+    txn += field(5, 3) + field(6, NEVER)
     push_calls(GRPC, 10, 10, NATIVE + "Txn", message(txn))
     push_calls(GRPC, 60, 1000, NATIVE + "Get", message(field(1, b"k" * 900) + field(2, 3) + field(3, NEVER)))
 
@@ -103,8 +105,9 @@ def streams():
 
 
 def connections():
+    count = min(5000, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 4)
     for port in HTTP, ETCD:
-        push(port, min(5000, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 3), b"GET /livez HTTP/1.1\r\nA: " + b"a" * 23000)
+        push(port, count, b"GET /livez HTTP/1.1\r\nA: " + b"a" * 23000)
 
 
 def large_reads():

@@ -35,7 +35,8 @@ def connect(port, protocol="http/1.1"):
 
 
 def request(method, path, body=b"", token=None):
-    lines = [f"{method} {path} HTTP/1.1", "Host: localhost", "Content-Type: application/json", f"Content-Length: {len(body)}"]
+    lines = [f"{method} {path} HTTP/1.1", "Host: localhost", "Content-Type: application/json",
+             f"Content-Length: {len(body)}"]
     return "\r\n".join(lines + [f"Authorization: Bearer {token}"] * bool(token) + ["", ""]).encode() + body
 
 
@@ -101,7 +102,8 @@ class Channel:
         texts = [(":method", "POST"), (":path", method), ("content-type", "application/grpc")]
         texts += [("authorization", f"Bearer {token}")] * bool(token)
         block = "".join(f"\0{len(name):c}{name}{len(value):c}{value}" for name, value in texts)
-        pieces = [frame(DATA, self.stream, data[at:at + 16384], end and at + 16384 >= len(data)) for at in range(0, len(data), 16384)]
+        pieces = [frame(DATA, self.stream, data[at:at + 16384], end and at + 16384 >= len(data))
+                  for at in range(0, len(data), 16384)]
         return b"".join([frame(HEADERS, self.stream, block.encode(), flags=4), *pieces])
 
     def begin(self, *arguments, count=1, **options):

@@ -1,4 +1,4 @@
-"""Clients without an identity use up their share: strangers.py CHECK HTTP_PORT GRPC_PORT ETCD_PORT TOKEN (see strangers.bats)."""
+"""The clients of strangers.bats: strangers.py CHECK HTTP_PORT GRPC_PORT ETCD_PORT TOKEN."""
 import base64
 import json
 import sys
@@ -33,7 +33,8 @@ def bodies():
 
     def is_refused_unread():
         with connect(HTTP) as another:
-            another.sendall(b"PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: 1000000\r\n\r\n")
+            another.sendall(b"PUT /kv/k HTTP/1.1\r\nHost: localhost\r\n"
+                            b"Expect: 100-continue\r\nContent-Length: 1000000\r\n\r\n")
             return another.recv(12) == b"HTTP/1.1 429"
     until(is_refused_unread)
     user_is_served()
@@ -43,8 +44,8 @@ def connections():
     """The node allows 20 on each port. A watch that began before its password was verified stays."""
     assert ask(HTTP, "POST", "/users/admin/password", b'{"password":"secret"}', TOKEN)[0] == 200
     watch, held = connect(HTTP), []
-    watch.sendall(b"GET /watch?key=last HTTP/1.1\r\nHost: localhost\r\nAccept: application/x-ndjson\r\nAuthorization: Basic %s\r\n\r\n"
-                  % base64.b64encode(b"admin:secret"))
+    watch.sendall(b"GET /watch?key=last HTTP/1.1\r\nHost: localhost\r\nAccept: application/x-ndjson\r\n"
+                  b"Authorization: Basic %s\r\n\r\n" % base64.b64encode(b"admin:secret"))
     lines = watch.makefile("rb")
     assert b" 200 " in lines.readline()
     for _ in range(30):
