@@ -288,6 +288,7 @@ static void send_request(void *self, struct server_attempt *attempt, const char 
                              .body_take = body.len > 0,
                              .timeout_ms = attempt->timeout_ms,
                              .reply_max = LINK_BYTES_MAX,
+                             .budgeted = q->op == API_COMMAND,
                              .idempotent = attempt->may_resend};
     if (call.body_take)
         call.body = buf_take(&body, &call.body_len);

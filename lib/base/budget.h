@@ -15,6 +15,7 @@
 /* Each value is the percentage of the limit up to which such work is accepted, so each kind of work
  * leaves a reserve for those after it. Raft never asks. */
 enum budget_level {
+    BUDGET_STRANGER = 50,   /* connections without an identity, beyond their share */
     BUDGET_LARGE = 65,      /* a request or response of BUDGET_LARGE_BYTES or more */
     BUDGET_CONNECTION = 72, /* a further connection */
     BUDGET_ORDINARY = 80,

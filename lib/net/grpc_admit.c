@@ -31,9 +31,9 @@ static void judge(struct grpc_stream *s)
     intake_judged(&server->intake, s->connection->connection, now);
 }
 
-static bool has_memory(struct grpc_stream *s)
+bool grpc_has_memory(struct grpc_stream *s)
 {
-    if (budget_allows(BUDGET_ORDINARY, 0))
+    if (s->reserved || budget_allows(BUDGET_ORDINARY, 0))
         return true;
     s->reserved = s->connection->reserved < RESERVED_CALLS && s->server->options.vital(s->method);
     s->connection->reserved += s->reserved;
@@ -46,7 +46,7 @@ bool grpc_admit(struct grpc_stream *s)
     if (s->sender == SENDER_STRANGER && s->server->strangers > STRANGERS_CALLS &&
         s->connection->strangers > STRANGERS_OWN_CALLS)
         grpc_refuse(s, GRPC_UNAVAILABLE, "too many calls without valid credentials are open");
-    else if (!has_memory(s))
+    else if (!grpc_has_memory(s))
         grpc_refuse(s, GRPC_UNAVAILABLE, intake_no_memory);
     return !s->refused;
 }

@@ -55,6 +55,13 @@ static void pass_on_inflated(struct grpc_stream *s, const uint8_t *prefix)
     buf_release(&inflated);
 }
 
+/* No valid streamed request is large, and discarding this one would use up the strangers' time. */
+static void turn_out(struct grpc_stream *s)
+{
+    s->connection->broken |= !intake_knows(s->connection->connection);
+    fail(s, GRPC_RESOURCE_EXHAUSTED, "the message is too large for a stream without credentials");
+}
+
 /* Delivers the next message, or ends the call because of it. Returns false if it is incomplete. */
 static bool deliver_one(struct grpc_stream *s)
 {
@@ -66,6 +73,8 @@ static bool deliver_one(struct grpc_stream *s)
     size_t len = grpc_prefix_length(prefix);
     if (len > s->server->options.message_max)
         fail(s, GRPC_RESOURCE_EXHAUSTED, grpc_too_large(s, prefix, text));
+    else if (len > BUDGET_LARGE_BYTES && s->sender == SENDER_STRANGER)
+        turn_out(s);
     else if (len > left - PREFIX_BYTES)
         return false;
     else if (prefix[0] != 0)

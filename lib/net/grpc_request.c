@@ -214,7 +214,7 @@ static void gather(struct grpc_stream *s, struct slice bytes)
     }
     if (s->sender != SENDER_STRANGER)
         grpc_pace(s, s->in.len);
-    if (!grpc_count_in(s))
+    if (!grpc_count_in(s) || !grpc_has_memory(s))
         grpc_refuse(s, GRPC_UNAVAILABLE, intake_too_much);
 }
 
@@ -274,7 +274,7 @@ void grpc_hand_over(struct grpc_stream *s)
     } else if (!grpc_has_turn(s, s->in.len)) {
         return;
     }
-    if (!budget_allows_message(s->in.len, INTAKE_COPIES * s->in.len)) {
+    if (!grpc_has_memory(s) || !budget_allows_message(s->in.len, INTAKE_COPIES * s->in.len)) {
         grpc_refuse(s, GRPC_UNAVAILABLE, intake_no_memory);
         return;
     }

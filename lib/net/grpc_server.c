@@ -210,6 +210,7 @@ static void look(void *server)
             continue;
         grpc_mark(c);
     }
+    intake_trim(&s->intake);
     loop_timer_at(s->look, now_us + LOOK_US);
 }
 

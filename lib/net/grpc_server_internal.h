@@ -189,6 +189,8 @@ extern const char grpc_request_late[];
 /* ---- grpc_admit.c ---- */
 /* Judges a call whose headers have ended. Returns false if it was refused. */
 bool grpc_admit(struct grpc_stream *s);
+/* This is asked again as the request arrives, which may be long after its headers. */
+bool grpc_has_memory(struct grpc_stream *s);
 /* Judges it again if that is due. Returns false if it has turned out to have no identity. */
 bool grpc_judge_again(struct grpc_stream *s, uint64_t now_us);
 bool grpc_identified(void *connection);       /* see struct connection_protocol */

@@ -250,6 +250,13 @@ static bool has_turn(const struct request *r)
     return decoding_allowed(&s->decoding, pipelined ? SIZE_MAX : r->body.len);
 }
 
+/* Even a small body may arrive long after its head was admitted. */
+static bool has_memory(const struct request *r)
+{
+    return budget_allows_message(r->body.len, INTAKE_COPIES * r->body.len) &&
+           (budget_allows(BUDGET_ORDINARY, 0) || request_is_vital(r));
+}
+
 /* Returns false if the request must wait for the next loop iteration, or was refused. */
 static bool hand_over(struct request *r)
 {
@@ -262,7 +269,7 @@ static bool hand_over(struct request *r)
     if (r->sender == SENDER_MEMBER) {
         s->turn_bytes += r->body.len;
         body_forget(r);
-    } else if (!budget_allows_message(r->body.len, INTAKE_COPIES * r->body.len)) {
+    } else if (r->body.len > 0 && !has_memory(r)) {
         request_refuse(r, 429, intake_no_memory, 0, 0);
         return false;
     }

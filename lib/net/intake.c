@@ -9,10 +9,11 @@ enum {
     RESERVED_CONNECTIONS = 128, /* these are accepted however short the memory is */
     STRANGERS_PART = 16,        /* strangers get this fraction of the users' bytes */
     SILENT_US = 1000000,        /* a new connection is spared for this long */
+    LOGIN_US = 10000000, /* the same while there is room, so that all clients can log in at once */
 
     /* Strangers are slowed down through their windows. Their time, multiplied by TIME_PART, is a debt
      * that must have passed before the next window is renewed. A window is granted in advance, so
-     * an occasional health check never waits. */
+     * an occasional health check seldom waits. */
     WINDOW_BYTES = 4096,
     TIME_PART = 40,
     WINDOW_US = 10, /* charged for the system calls that a window causes */
@@ -128,8 +129,10 @@ bool intake_has_place(unsigned open, unsigned most, enum budget_level level)
 
 void intake_arrived(struct intake *in, struct connection *c)
 {
-    if (c->threads->guarded)
+    if (c->threads->guarded) {
         move_to(c, &in->silent);
+        intake_trim(in);
+    }
 }
 
 bool intake_knows(const struct connection *c)
@@ -157,6 +160,20 @@ static bool dismiss(struct connection *c)
     return true;
 }
 
+static void trim(const struct lobby *l, uint64_t spared_us)
+{
+    while (l->count > budget_scaled(INTAKE_STRANGERS) &&
+           connection_age_us(TAILQ_FIRST(&l->list)) >= spared_us)
+        dismiss(TAILQ_FIRST(&l->list));
+}
+
+void intake_trim(const struct intake *in)
+{
+    bool has_room = budget_allows(BUDGET_STRANGER, 0);
+    trim(&in->silent, has_room ? LOGIN_US : SILENT_US);
+    trim(&in->strangers, has_room ? LOGIN_US : 0);
+}
+
 void intake_judged(struct intake *in, struct connection *c, enum sender who)
 {
     if (c->visit.known)
@@ -165,8 +182,7 @@ void intake_judged(struct intake *in, struct connection *c, enum sender who)
         recognise(c);
     } else if (c->visit.lobby != &in->strangers) {
         move_to(c, &in->strangers);
-        if (in->strangers.count > budget_scaled(INTAKE_STRANGERS))
-            dismiss(TAILQ_FIRST(&in->strangers.list));
+        intake_trim(in);
     }
 }
 

@@ -17,7 +17,7 @@
 enum sender { SENDER_USER, SENDER_MEMBER, SENDER_STRANGER, SENDERS };
 
 enum {
-    INTAKE_STRANGERS = 1024, /* connections that have carried only strangers' calls */
+    INTAKE_STRANGERS = 1024, /* connections that may stay in each lobby */
     INTAKE_COPIES = 3,       /* of a request, which decoding and executing it may make */
 };
 
@@ -52,6 +52,8 @@ void intake_arrived(struct intake *in, struct connection *c);
 /* Records the sender of a call. This may end another connection. */
 void intake_judged(struct intake *in, struct connection *c, enum sender who);
 bool intake_knows(const struct connection *c); /* it has carried a user's or a member's call */
+/* Ends the oldest connections beyond the strangers' share. Each new one does this too. */
+void intake_trim(const struct intake *in);
 /* Ends one connection of a stranger, even if it is busy. Returns false if there is none. */
 bool intake_evict(struct intake *in);
 /* Charges work that was done for the connection outside its `input` callback. */

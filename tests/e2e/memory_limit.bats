@@ -25,6 +25,10 @@ stays_within() { # LOAD
     stays_within waiting
 }
 
+@test "small messages that arrive long after their headers" {
+    stays_within late_bodies
+}
+
 @test "responses that nobody reads" {
     stays_within unread
 }

@@ -8,7 +8,7 @@ import re
 import resource
 import sys
 
-from raw_calls import Channel, ask, connect, field, message, request, until
+from raw_calls import DATA, Channel, ask, connect, field, frame, message, request, until
 
 HTTP, GRPC, ETCD = map(int, sys.argv[2:5])
 NATIVE, KV = "/raftkv.v1.RaftKVService/", "/etcdserverpb.KV/"
@@ -85,6 +85,14 @@ def waiting():
     txn += field(5, 3) + field(6, NEVER)
     push_calls(GRPC, 10, 10, NATIVE + "Txn", message(txn))
     push_calls(GRPC, 60, 1000, NATIVE + "Get", message(field(1, b"k" * 900) + field(2, 3) + field(3, NEVER)))
+
+
+def late_bodies():
+    push_calls(GRPC, 95, 1000, NATIVE + "Get", b"")
+    body = message(field(1, b"k" * 990) + field(2, 3) + field(3, NEVER))
+    for channel in held:
+        with contextlib.suppress(OSError):
+            channel.socket.sendall(b"".join(frame(DATA, stream, body, flags=1) for stream in range(1, 2000, 2)))
 
 
 def unread():

@@ -412,5 +412,5 @@ is_told_of() { # NODE MEMBER WORD: what it has heard of that one last
     # Nor does one request have to last for as long as verifying does.
     grep -q 'RaftKV-Snapshot: verifying' "$BATS_TEST_TMPDIR/node2.calls"
     grep -q 'POST /raft/snapshot' "$BATS_TEST_TMPDIR/node1.calls"
-    run -1 grep -v -e '^send' "$BATS_TEST_TMPDIR"/node?.calls
+    run -1 grep -v -e '^send' -e '</proc/[0-9]*/statm>' "$BATS_TEST_TMPDIR"/node?.calls
 }
