@@ -187,11 +187,22 @@ static bool take_head(struct http_connection *c, struct slice *input)
 
 /* ---- the body ---- */
 
+/* A stranger's password may have been verified, or its token learned, since the head arrived. */
+static void judge_again(struct request *r)
+{
+    if (!http_request_throttled(&r->pub) || sender_of(r) != SENDER_USER)
+        return;
+    body_forget(r);
+    r->sender = SENDER_USER;
+    intake_judged(&r->server->intake, r->connection->connection, r->sender);
+}
+
 /* A chunked body that exceeds the limit is discarded and refused at its end, because the client may
  * not read a reply before then. Returns false if the request was refused. */
 static bool keep_piece(struct request *r, struct slice piece)
 {
     struct http_server *s = r->server;
+    judge_again(r);
     r->body_seen += piece.len;
     if (r->body_seen > r->body_max) {
         body_forget(r);
@@ -342,6 +353,13 @@ bool http_request_take_turn(struct http_request *request)
 bool http_server_may_decode(struct http_server *s, size_t bytes)
 {
     return decoding_allowed(&s->decoding, bytes);
+}
+
+bool http_request_throttled(const struct http_request *request)
+{
+    const struct request *r = (const struct request *)request;
+    return r->sender == SENDER_STRANGER &&
+           (r->head.chunked || r->head.length >= BUDGET_SMALL_BYTES);
 }
 
 bool http_request_handed(const struct http_request *request)

@@ -62,6 +62,8 @@ bool http_request_gone(const struct http_request *r);
 /* Returns whether the client has disconnected or closed its side. A client that has merely exited looks
  * like one that has closed its side and still awaits the reply, so a long wait should end on this. */
 bool http_request_ended(const struct http_request *r);
+/* Returns whether the body is large enough to need the strangers' share, and its sender is one. */
+bool http_request_throttled(const struct http_request *r);
 /* Frees the body early, for a handler that has decoded it and may take long to reply. */
 void http_request_drop_body(struct http_request *r);
 /* For a handler that has waited before it decodes the body. If this loop iteration has no time left

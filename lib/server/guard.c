@@ -239,6 +239,26 @@ bool server_stranger(const struct server *s, const struct server_visitor *v, con
     }
 }
 
+static void verified_early(void *argument, int code, const char *hash)
+{
+    (void)argument, (void)code, (void)hash;
+}
+
+void server_verify_early(const struct server *s, const uint8_t address[16], const char *proof)
+{
+    struct api_caller caller = {0};
+    if (!proof || !server_auth_enabled(s))
+        return;
+    memcpy(caller.address, address, sizeof(caller.address));
+    api_credentials_parse(slice_str(proof), false, &caller.credentials);
+    if (caller.credentials.proof != API_PASSWORD || passwords_familiar(s->passwords, &caller))
+        return;
+    const struct auth_user *u =
+        auth_user_named(member_auth(s->member), slice_str(caller.credentials.name));
+    passwords_verify(s->passwords, &caller, u && u->password_version > 0 ? u : NULL, verified_early,
+                     NULL);
+}
+
 /* ---- the decision ---- */
 
 static void refuse(struct server *s, struct api_call *call, const struct err *err)

@@ -52,6 +52,10 @@ bool server_guarded(const struct server *s);
  * of its credentials, or NULL. This selects a share of the node's resources, and grants no right. */
 bool server_stranger(const struct server *s, const struct server_visitor *v, const char *proof);
 
+/* Begins to verify a stranger's password before a large body, within the usual limits on guesses. The
+ * sender then soon counts as a user. Other kinds of `proof` are ignored. */
+void server_verify_early(const struct server *s, const uint8_t address[16], const char *proof);
+
 /* ---- requests ---- */
 
 /* The most bytes of encoded rows in the response to API_RANGE. */

@@ -38,6 +38,15 @@ def bodies():
             return another.recv(12) == b"HTTP/1.1 429"
     until(is_refused_unread)
     user_is_served()
+    assert ask(HTTP, "POST", "/users/admin/password", b'{"password":"secret"}', TOKEN)[0] == 200
+    put = request("PUT", "/kv/k", VALUE, base64.b64encode(b"admin:secret").decode()).replace(b"Bearer", b"Basic")
+
+    def password_is_admitted():
+        with connect(HTTP) as another:
+            another.sendall(put[:-len(VALUE) - 2] + b"Expect: 100-continue\r\n\r\n")
+            return another.recv(12) == b"HTTP/1.1 100"
+    until(password_is_admitted)
+    assert is_refused_unread()
 
 
 def connections():
