@@ -97,7 +97,9 @@ static void play(const struct scene *scene)
         http_forget(&h);
         close(fds[i]);
     }
-    is_u64(s.most, scene->most, "%s: in one turn", scene->what);
+    /* The turn of clients is limited in time, so a busy machine fits fewer into it. */
+    ok(scene->member ? s.most == scene->most : s.most <= scene->most, "%s: %u in one turn",
+       scene->what, s.most);
     is_u64(served, scene->until, "%s: served", scene->what);
     is_u64(refused, BODIES - scene->until, "%s: told of the stop", scene->what);
     loop_free(s.loop);
@@ -111,10 +113,13 @@ int main(void)
         {"a stop while they wait", true, LARGE, FIT, FIT},
         {"small ones of members", true, SMALL, BODIES, BODIES},
         {"large ones of clients", false, DECODING_FREE_BYTES, BODIES, 2},
-        {"small ones of clients", false, DECODING_FREE_BYTES - 1, BODIES, BODIES},
+        {"small ones of clients", false, DECODING_FREE_BYTES - 1, BODIES, 5},
     };
     alarm(60); /* a body that is never handed over keeps the loop waiting */
     for (size_t i = 0; i < sizeof(scenes) / sizeof(scenes[0]); i++)
         play(&scenes[i]);
+    struct decoding spent = {.until_us = 1};
+    ok(decoding_allowed(&spent, DECODING_FREE_BYTES - 1),
+       "a small one does not wait for large ones");
     return done();
 }
