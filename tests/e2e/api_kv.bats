@@ -173,13 +173,13 @@ setup_file() {
         put "$node" cached one
         for how in '' '?raw'; do
             http GET "$node" "/kv/cached$how"
-            grep -vi '^RaftKV-\|^HTTP' "$http_headers" >"$BATS_TEST_TMPDIR/headers"
+            grep -vi '^RaftKV-\|^HTTP\|^Date:' "$http_headers" >"$BATS_TEST_TMPDIR/headers"
             http GET "$node" "/kv/cached$how" -H "If-None-Match: \"$version\""
             replied 304
             [ ! -s "$(body_file)" ]
             [ "$(http_header ETag)" = "\"$version\"" ]
             # A cache puts these to what it has.
-            grep -vi '^RaftKV-\|^HTTP' "$http_headers" | cmp - "$BATS_TEST_TMPDIR/headers"
+            grep -vi '^RaftKV-\|^HTTP\|^Date:' "$http_headers" | cmp - "$BATS_TEST_TMPDIR/headers"
             for tags in "W/\"$version\"" "\"x\", \"$version\"" '*' "W/\"1\" ,\"$version\","; do
                 http GET "$node" "/kv/cached$how" -H "If-None-Match: $tags"
                 replied 304
