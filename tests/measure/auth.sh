@@ -12,10 +12,7 @@ export LC_ALL=C
 seconds=${1:-3} scheme=https
 # shellcheck source=tests/measure/nodes.bash
 . "$(dirname "$0")/nodes.bash"
-unset RAFTKV_TOKEN RAFTKV_TOKEN_FILE RAFTKV_USER RAFTKV_TLS_CERT RAFTKV_TLS_KEY
-"$bin/raftkv-ctl" certs --dir "$dir/tls" --node node >"$dir/answer"
-node_options=(--tls-ca "$dir/tls/ca.crt" --tls-cert "$dir/tls/node.crt" --tls-key "$dir/tls/node.key")
-export CURL_CA_BUNDLE=$dir/tls/ca.crt
+use_certificates
 
 ctl() { "$bin/raftkv-ctl" --endpoints "$endpoints" "${node_options[@]}" "$@"; } # A member's certificate counts as admin.
 

@@ -47,6 +47,14 @@ function request()
 end
 LUA
 
+# Gives the nodes a new certificate, and removes credentials from the environment.
+use_certificates() {
+    unset RAFTKV_TOKEN RAFTKV_TOKEN_FILE RAFTKV_USER RAFTKV_TLS_CERT RAFTKV_TLS_KEY
+    "$bin/raftkv-ctl" certs --dir "$dir/tls" --node node >"$dir/answer"
+    node_options=(--tls-ca "$dir/tls/ca.crt" --tls-cert "$dir/tls/node.crt" --tls-key "$dir/tls/node.key")
+    export CURL_CA_BUNDLE=$dir/tls/ca.crt
+}
+
 await_leader() { # PORT: sets url
     local i name
     for ((i = 0; i < 200; i++)); do
