@@ -92,7 +92,9 @@ struct visit {
     TAILQ_ENTRY(connection) link, throttled_link;
     struct lobby *lobby; /* NULL: it is not treated as a stranger's */
     size_t wanted;       /* the window that it waits for */
-    bool waits, welcomed, known;
+    bool waits;          /* it is in the list `throttled` */
+    bool welcomed;       /* it has had its first window */
+    bool known;          /* see intake_knows */
 };
 
 struct connection {

@@ -22,6 +22,7 @@ enum {
 };
 
 TAILQ_HEAD(connections, connection);
+/* A list of connections that have shown no identity. */
 struct lobby {
     struct connections list; /* oldest first */
     unsigned count;
