@@ -259,7 +259,10 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     replied 200
     # shellcheck disable=SC2046
     await_voters $(running_nodes)
-    # The leader is one that it never heard of.
+    # The leader is one that it never heard of. One that takes over before it knows that the removal is committed
+    # would notify the removed member unasked.
+    put "$(leader)" after x
+    wait_until "$E2E_WAIT_SECONDS" says_ok node4 /kv/after?consistency=stale
     wait_until "$E2E_WAIT_SECONDS" handed_over "$(leader)" '{"to":"node4"}'
     restart_node "$gone"
     wait_until "$E2E_WAIT_SECONDS" says_removed "$gone"
