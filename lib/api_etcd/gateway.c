@@ -215,6 +215,8 @@ static size_t body_max(void *self, const struct http_request *head, struct http_
     (void)refusal;
     if (server_gate(api->server, &visitor, NULL) != 0)
         return 0;
+    if (http_request_throttled(head))
+        server_verify_early(api->server, &visitor, gateway_proof(head));
     return route.method ? GATEWAY_BODY_BYTES : route.probe ? PROBE_BODY_BYTES : 0;
 }
 

@@ -178,6 +178,13 @@ static bool from_stranger(void *self, const struct grpc_call *call)
     return server_stranger(api->server, &visitor, call->token ? call->token : call->authorization);
 }
 
+static void verify(void *self, const struct grpc_call *call)
+{
+    const struct etcd_api *api = self;
+    const struct server_visitor visitor = visitor_of(call, NULL);
+    server_verify_early(api->server, &visitor, call->token ? call->token : call->authorization);
+}
+
 static bool is_vital(const char *name)
 {
     return etcd_method_vital(etcd_method_named(name));
@@ -193,6 +200,7 @@ void etcd_grpc_callbacks(struct etcd_api *api, struct grpc_server_options *optio
     options->metadata[METADATA_HAS_LEADER] = "hasleader";
     options->streams = streams;
     options->stranger = from_stranger;
+    options->verify = verify;
     options->vital = is_vital;
     options->handle = handle;
     options->refused = refused;

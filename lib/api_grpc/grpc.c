@@ -295,6 +295,13 @@ static bool from_stranger(void *server, const struct grpc_call *call)
     return server_stranger(server, &visitor, call->authorization);
 }
 
+static void verify(void *server, const struct grpc_call *call)
+{
+    const struct server_visitor visitor = {
+        .encrypted = call->encrypted, .peer = call->peer, .address = call->address};
+    server_verify_early(server, &visitor, call->authorization);
+}
+
 static bool is_vital(const char *name)
 {
     const struct grpc_method *method = grpc_method_find(name);
@@ -321,6 +328,7 @@ int grpc_api_listen(struct loop *loop, struct server *server,
                                                  .has = has,
                                                  .streams = grpc_reflection_has,
                                                  .stranger = from_stranger,
+                                                 .verify = verify,
                                                  .vital = is_vital,
                                                  .handle = handle,
                                                  .self = server};

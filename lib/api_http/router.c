@@ -138,9 +138,11 @@ static size_t body_max(void *self, const struct http_request *head, struct http_
     (void)refuse;
     if (!let_in(api, head, e))
         return 0; /* listener_refuses gives the reason */
-    if (http_request_throttled(head))
-        server_verify_early(api->server, head->address,
+    if (http_request_throttled(head)) {
+        const struct server_visitor visitor = visitor_of(head, NULL);
+        server_verify_early(api->server, &visitor,
                             http_request_header(head, "Authorization", NULL));
+    }
     switch (e ? e->route.body : BODY_SMALL) {
     case BODY_VALUE: return server_value_bytes_max(api->server);
     case BODY_BATCH: return ROUTER_BATCH_BODY;

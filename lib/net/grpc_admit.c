@@ -51,6 +51,15 @@ bool grpc_admit(struct grpc_stream *s)
     return !s->refused;
 }
 
+void grpc_admit_piece(struct grpc_stream *s, size_t len)
+{
+    if (s->sender != SENDER_STRANGER || s->in.len < BUDGET_SMALL_BYTES)
+        return;
+    if (s->in.len - len < BUDGET_SMALL_BYTES)
+        s->server->options.verify(s->server->options.self, &s->call);
+    judge(s);
+}
+
 bool grpc_judge_again(struct grpc_stream *s, uint64_t now_us)
 {
     if (s->judged_us == 0 || now_us < s->judged_us + JUDGE_US)

@@ -212,6 +212,7 @@ static void gather(struct grpc_stream *s, struct slice bytes)
                     announced ? grpc_too_large(s, s->in.data, text) : "the message is too large");
         return;
     }
+    grpc_admit_piece(s, bytes.len);
     if (s->sender != SENDER_STRANGER)
         grpc_pace(s, s->in.len);
     if (!grpc_count_in(s) || !grpc_has_memory(s))

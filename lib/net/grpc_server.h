@@ -152,6 +152,8 @@ struct grpc_server_options {
     bool (*streams)(const char *method);
     /* These two are as in struct http_server_options. */
     bool (*stranger)(void *self, const struct grpc_call *call);
+    /* Called once if a stranger's request is not small, to begin verifying its password. */
+    void (*verify)(void *self, const struct grpc_call *call);
     bool (*vital)(const char *method);
     void (*handle)(void *self, struct grpc_call *call);
     /* Reports a call that the server has refused by itself. May be NULL. */

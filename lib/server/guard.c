@@ -218,14 +218,20 @@ bool server_guarded(const struct server *s)
     return s->options.client_certificates || server_auth_enabled(s);
 }
 
+/* The exception for probes does not apply. */
+static bool passes_gate(const struct server *s, const struct server_visitor *v)
+{
+    struct server_visitor strict = *v;
+    strict.access = 0;
+    return server_gate(s, &strict, NULL) == 0;
+}
+
 /* A password is not examined, because the verdict would allow guesses that no limit counts. */
 bool server_stranger(const struct server *s, const struct server_visitor *v, const char *proof)
 {
     const struct auth *auth = member_auth(s->member);
-    struct server_visitor strict = *v;
     struct api_caller caller;
-    strict.access = 0;
-    if (server_gate(s, &strict, NULL) != 0)
+    if (!passes_gate(s, v))
         return true;
     if (v->as_member || !auth_enabled(auth))
         return false;
@@ -244,12 +250,12 @@ static void verified_early(void *argument, int code, const char *hash)
     (void)argument, (void)code, (void)hash;
 }
 
-void server_verify_early(const struct server *s, const uint8_t address[16], const char *proof)
+void server_verify_early(const struct server *s, const struct server_visitor *v, const char *proof)
 {
     struct api_caller caller = {0};
-    if (!proof || !server_auth_enabled(s))
+    if (!proof || !server_auth_enabled(s) || !passes_gate(s, v))
         return;
-    memcpy(caller.address, address, sizeof(caller.address));
+    memcpy(caller.address, v->address, sizeof(caller.address));
     api_credentials_parse(slice_str(proof), false, &caller.credentials);
     if (caller.credentials.proof != API_PASSWORD || passwords_familiar(s->passwords, &caller))
         return;

@@ -54,7 +54,7 @@ bool server_stranger(const struct server *s, const struct server_visitor *v, con
 
 /* Begins to verify a stranger's password before a large body, within the usual limits on guesses. The
  * sender then soon counts as a user. Other kinds of `proof` are ignored. */
-void server_verify_early(const struct server *s, const uint8_t address[16], const char *proof);
+void server_verify_early(const struct server *s, const struct server_visitor *v, const char *proof);
 
 /* ---- requests ---- */
 

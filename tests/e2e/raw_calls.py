@@ -1,4 +1,5 @@
 """HTTP and gRPC as bytes, for clients that stop in the middle of a request or never read a response."""
+import base64
 import contextlib
 import http.client
 import os
@@ -34,10 +35,17 @@ def connect(port, protocol="http/1.1"):
     return CONTEXT.wrap_socket(plain, server_hostname="127.0.0.1")
 
 
+def authorization(token):
+    """A token with a colon is a name and a password."""
+    return "Basic " + base64.b64encode(token.encode()).decode() if ":" in token else "Bearer " + token
+
+
 def request(method, path, body=b"", token=None):
     lines = [f"{method} {path} HTTP/1.1", "Host: localhost", "Content-Type: application/json",
              f"Content-Length: {len(body)}"]
-    return "\r\n".join(lines + [f"Authorization: Bearer {token}"] * bool(token) + ["", ""]).encode() + body
+    if token:
+        lines.append("Authorization: " + authorization(token))
+    return "\r\n".join([*lines, "", ""]).encode() + body
 
 
 def response(connection):
@@ -100,7 +108,8 @@ class Channel:
     def frames(self, method, data=b"", end=True, token=None):
         self.stream += 2
         texts = [(":method", "POST"), (":path", method), ("content-type", "application/grpc")]
-        texts += [("authorization", f"Bearer {token}")] * bool(token)
+        if token:
+            texts.append(("authorization", authorization(token)))
         block = "".join(f"\0{len(name):c}{name}{len(value):c}{value}" for name, value in texts)
         pieces = [frame(DATA, self.stream, data[at:at + 16384], end and at + 16384 >= len(data))
                   for at in range(0, len(data), 16384)]

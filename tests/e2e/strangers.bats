@@ -25,3 +25,7 @@ strangers() { # CHECK [FLAG…]
 @test "their streams are limited, and end" {
     strangers streams
 }
+
+@test "a first password is verified before its large request ends, on every port" {
+    strangers passwords
+}

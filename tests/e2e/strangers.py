@@ -1,6 +1,7 @@
 """The clients of strangers.bats: strangers.py CHECK HTTP_PORT GRPC_PORT ETCD_PORT TOKEN."""
 import base64
 import json
+import re
 import sys
 
 from raw_calls import Channel, ask, connect, field, message, request, response, until
@@ -39,7 +40,7 @@ def bodies():
     until(is_refused_unread)
     user_is_served()
     assert ask(HTTP, "POST", "/users/admin/password", b'{"password":"secret"}', TOKEN)[0] == 200
-    put = request("PUT", "/kv/k", VALUE, base64.b64encode(b"admin:secret").decode()).replace(b"Bearer", b"Basic")
+    put = request("PUT", "/kv/k", VALUE, "admin:secret")
 
     def password_is_admitted():
         with connect(HTTP) as another:
@@ -47,6 +48,24 @@ def bodies():
             return another.recv(12) == b"HTTP/1.1 100"
     until(password_is_admitted)
     assert is_refused_unread()
+
+
+def passwords():
+    """A password is verified before its large request ends, which then no longer waits among the strangers."""
+    def hashed():
+        return re.search(rb"\nraftkv_passwords_hashed_total (\d+)", ask(HTTP, "GET", "/metrics", token=TOKEN)[1])[1]
+
+    ways = [*PUTS.items(), (HTTP, "/txn"), (ETCD, "/v3/kv/put")]
+    for number, (port, path) in enumerate(ways):
+        assert ask(HTTP, "POST", "/users", b'{"name":"u%d","password":"secret"}' % number, TOKEN)[0] == 201
+        before, proof = hashed(), f"u{number}:secret"
+        if "." in path:
+            held = Channel(port)
+            held.begin(path, message(PUT)[:2000], False, proof)
+        else:
+            held = connect(port)
+            held.sendall(request("POST", path, VALUE, proof)[:2000])
+        until(lambda before=before: hashed() != before)
 
 
 def connections():
