@@ -16,6 +16,7 @@
 
 enum {
     RENEWALS_MAX = 128,        /* unanswered ones on a stream */
+    RESERVED_RENEWALS = 2048,  /* on all streams while memory is short, beyond one on each */
     BUFFERED_BYTES = 16 << 10, /* no request is taken while the client has more than this to read */
     RESPONSE_BYTES = 128,
     PATIENCE_US = 7000000, /* etcd's timeout of a request */
@@ -52,17 +53,18 @@ static void drop_first(struct keeper *k)
     struct renewal *r = STAILQ_FIRST(&k->renewals);
     STAILQ_REMOVE_HEAD(&k->renewals, link);
     k->count--;
+    k->x->api->renewals--;
     mem_free(r);
 }
 
 static void end(struct keeper *k)
 {
+    while (k->count > 0)
+        drop_first(k);
     if (k->failure.code != 0)
         etcd_fail_error(k->x, &k->failure);
     else
         etcd_reply(k->x, NULL);
-    while (k->count > 0)
-        drop_first(k);
     loop_timer_free(k->timer);
     mem_free(k);
 }
@@ -70,8 +72,10 @@ static void end(struct keeper *k)
 static void regulate(struct keeper *k)
 {
     size_t buffered = etcd_buffered(k->x);
+    bool beyond_reserve =
+        buffered > 0 || (k->count > 0 && k->x->api->renewals >= RESERVED_RENEWALS);
     bool held = k->failure.code != 0 || k->count >= RENEWALS_MAX || buffered > BUFFERED_BYTES ||
-                ((k->count > 0 || buffered > 0) && !budget_allows(BUDGET_ORDINARY, 0));
+                (beyond_reserve && !budget_allows(BUDGET_ORDINARY, 0));
     if (held != k->held)
         etcd_hold(k->x, held);
     k->held = held;
@@ -183,6 +187,7 @@ static void requested(struct etcd_exchange *x, struct slice request)
     r->response.id = q.id;
     STAILQ_INSERT_TAIL(&k->renewals, r, link);
     k->count++;
+    x->api->renewals++;
     if (q.id > 0) {
         submit(r);
     } else { /* no lease has such an id */

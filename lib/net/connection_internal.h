@@ -89,12 +89,13 @@ struct review {
 };
 
 struct visit {
-    TAILQ_ENTRY(connection) link, throttled_link;
+    TAILQ_ENTRY(connection) link, throttled_link, guest_link;
     struct lobby *lobby; /* NULL: it is not treated as a stranger's */
     size_t wanted;       /* the window that it waits for */
     bool waits;          /* it is in the list `throttled` */
     bool welcomed;       /* it has had its first window */
     bool known;          /* see intake_knows */
+    bool guest;          /* see intake_guest */
 };
 
 struct connection {
@@ -151,6 +152,7 @@ struct io_threads {
     struct loop_timer *review_timer;
     atomic_size_t undelivered; /* bytes that the threads have read for the home loop */
     bool guarded;
+    struct lobby guests;
     struct connections throttled; /* strangers that wait for a window */
     struct loop_timer *throttle_timer;
     uint64_t repaid_us; /* when the next of them gets it */

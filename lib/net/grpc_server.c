@@ -258,10 +258,12 @@ static struct grpc_connection *connection_begin(struct grpc_server *s)
     return c;
 }
 
-static void take_connection(struct grpc_server *s, int fd)
+static void take_connection(struct grpc_server *s, int fd, bool guest)
 {
     struct grpc_connection *c = connection_begin(s);
     c->connection = connection_new(s->options.threads, fd, s->options.tls, &protocol, c);
+    if (guest)
+        intake_guest(c->connection);
     intake_arrived(&s->intake, c->connection);
     if (open_session(c))
         grpc_mark(c);
@@ -314,7 +316,10 @@ static void on_accepted(void *server, int fd)
     struct grpc_server *s = server;
     if (intake_has_place(s->connection_count, s->options.connections_max, BUDGET_CONNECTION) ||
         grpc_server_evict(s))
-        take_connection(s, fd);
+        take_connection(s, fd, false);
+    else if (s->connection_count < s->options.connections_max &&
+             intake_make_guest_place(s->options.threads))
+        take_connection(s, fd, true);
     else
         close(fd);
 }

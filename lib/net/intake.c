@@ -7,8 +7,9 @@
 
 enum {
     RESERVED_CONNECTIONS = 128, /* these are accepted however short the memory is */
-    STRANGERS_PART = 16,        /* strangers get this fraction of the users' bytes */
-    SILENT_US = 1000000,        /* a new connection is spared for this long */
+    GUESTS = 64,
+    STRANGERS_PART = 16, /* strangers get this fraction of the users' bytes */
+    SILENT_US = 1000000, /* a new connection is spared for this long */
     LOGIN_US = 10000000, /* the same while there is room, so that all clients can log in at once */
 
     /* Strangers are slowed down through their windows. Their time, multiplied by TIME_PART, is a debt
@@ -120,6 +121,32 @@ void intake_leave(struct connection *c)
 {
     stop_waiting(c);
     move_to(c, NULL);
+    if (c->visit.guest) {
+        TAILQ_REMOVE(&c->threads->guests.list, c, visit.guest_link);
+        c->threads->guests.count--;
+    }
+    c->visit.guest = false;
+}
+
+static void displace(struct connection *c)
+{
+    intake_leave(c);
+    c->protocol->ended(c->self, true);
+}
+
+bool intake_make_guest_place(const struct io_threads *t)
+{
+    struct connection *oldest = TAILQ_FIRST(&t->guests.list);
+    if (t->guests.count == GUESTS && connection_age_us(oldest) >= SILENT_US)
+        displace(oldest);
+    return t->guests.count < GUESTS && budget_allows(BUDGET_VITAL, 0);
+}
+
+void intake_guest(struct connection *c)
+{
+    TAILQ_INSERT_TAIL(&c->threads->guests.list, c, visit.guest_link);
+    c->threads->guests.count++;
+    c->visit.guest = true;
 }
 
 bool intake_has_place(unsigned open, unsigned most, enum budget_level level)
@@ -145,7 +172,8 @@ static void recognise(struct connection *c)
     if (c->visit.waits)
         connection_grant(c, c->visit.wanted);
     c->visit.known = true;
-    intake_leave(c);
+    stop_waiting(c);
+    move_to(c, NULL);
 }
 
 /* Returns false if the connection has turned out to be a user's. */
@@ -155,8 +183,7 @@ static bool dismiss(struct connection *c)
         recognise(c);
         return false;
     }
-    intake_leave(c);
-    c->protocol->ended(c->self, true);
+    displace(c);
     return true;
 }
 

@@ -22,7 +22,7 @@ enum {
 };
 
 TAILQ_HEAD(connections, connection);
-/* A list of connections that have shown no identity. */
+/* A list of connections that give way to new ones. */
 struct lobby {
     struct connections list; /* oldest first */
     unsigned count;
@@ -48,6 +48,10 @@ static inline void intake_count(struct intake *in, enum sender who, size_t *coun
 
 /* Returns whether a server that has `open` connections may take another without closing one. */
 bool intake_has_place(unsigned open, unsigned most, enum budget_level level);
+/* A guest is a connection that is accepted although memory is short, because it may carry a health
+ * check or a renewal. There are few, and the oldest gives way to a new one. */
+bool intake_make_guest_place(const struct io_threads *t);
+void intake_guest(struct connection *c);
 /* Must be called for a new connection, before its window is opened. */
 void intake_arrived(struct intake *in, struct connection *c);
 /* Records the sender of a call. This may end another connection. */

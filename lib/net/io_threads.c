@@ -212,6 +212,7 @@ int io_threads_new(struct loop *home, unsigned count, struct io_threads **out, s
         mem_free(t);
         return code;
     }
+    TAILQ_INIT(&t->guests.list);
     TAILQ_INIT(&t->throttled);
     t->throttle_timer = loop_timer_new(home, intake_renew, t);
     TAILQ_INIT(&t->reviewed);

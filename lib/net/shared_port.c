@@ -87,10 +87,9 @@ static void check_deadlines(void *port)
                       loop_now_us(p->loop) + timeout_us - connection_age_us(n->connection));
 }
 
-static bool make_place(struct shared_port *p)
+static bool make_place(struct shared_port *p, unsigned open)
 {
     const struct shared_port_options *o = &p->options;
-    unsigned open = p->count + grpc_server_connections(o->grpc) + http_server_connections(o->http);
     return intake_has_place(open, o->connections_max, BUDGET_CONNECTION) ||
            dismiss_after(p, SPARE_US) || http_server_evict(o->http) || grpc_server_evict(o->grpc);
 }
@@ -101,13 +100,18 @@ static void on_accepted(void *port, int fd)
     static const struct connection_protocol protocol = {
         .name = "http/1.1,h2", .input = on_input, .ended = on_ended};
     struct shared_port *p = port;
-    if (!make_place(p)) {
+    const struct shared_port_options *o = &p->options;
+    unsigned open = p->count + grpc_server_connections(o->grpc) + http_server_connections(o->http);
+    bool guest = !make_place(p, open);
+    if (guest && (open >= o->connections_max || !intake_make_guest_place(o->threads))) {
         close(fd);
         return;
     }
     struct newcomer *n = mem_zalloc(sizeof(*n));
     n->port = p;
-    n->connection = connection_new(p->options.threads, fd, p->options.tls, &protocol, n);
+    n->connection = connection_new(o->threads, fd, o->tls, &protocol, n);
+    if (guest)
+        intake_guest(n->connection);
     connection_window(n->connection, sizeof(n->first));
     TAILQ_INSERT_TAIL(&p->newcomers, n, link);
     if (++p->count == 1)

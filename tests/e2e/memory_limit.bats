@@ -3,12 +3,12 @@
 load helper
 load api
 
-stays_within() { # LOAD
+stays_within() { # LOAD [FLAG…]
     local url peak
     cd "$BATS_TEST_TMPDIR" || return
     free_port grpc_port
     free_port etcd_port
-    start_node node1 --grpc-port "$grpc_port" --etcd-port "$etcd_port" --memory-limit 256MiB --log-level debug
+    start_node node1 --grpc-port "$grpc_port" --etcd-port "$etcd_port" --memory-limit 256MiB --log-level debug "${@:2}"
     wait_ready node1
     url=$(url_of node1)
     /usr/bin/python3 -B "$REPO/tests/e2e/memory_limit.py" "$1" "${url##*:}" "$grpc_port" "$etcd_port" "$(log_of node1)"
@@ -33,8 +33,19 @@ stays_within() { # LOAD
     stays_within unread
 }
 
+@test "responses that a follower passes on" {
+    start_node node0 --election-timeout 5s
+    wait_ready node0
+    stays_within forwarded --join "$(url_of node0)" --election-timeout 5s
+}
+
 @test "watches and streams of renewals" {
     stays_within streams
+}
+
+@test "new connections for health checks, when all others are busy" {
+    needs_speed "filling the memory before unfinished requests time out"
+    stays_within busy_ports
 }
 
 @test "connections with unfinished headers" {

@@ -104,12 +104,36 @@ def unread():
     push(HTTP, 100, request("GET", "/kv?prefix=k") * 6)
 
 
+def forwarded():
+    """Each small write returns 3 MB, which a follower receives from the leader."""
+    fill(3)
+    txn = field(2, field(2, field(1, b"w"))) + field(2, field(1, field(1, b"k0") + field(2, b"k3")))
+    push_calls(ETCD, 4, 60, KV + "Txn", message(txn))
+
+
 def streams():
     push_calls(ETCD, 2, 100, WATCH, message(field(1, field(1, b"k") + field(2, b"l"))), end=False)
     push_calls(GRPC, 2, 100, NATIVE + "Watch", message(field(2, b"k")))
     fill(10)
     push_calls(ETCD, 20, 10, WATCH, message(field(1, field(1, b"w" * 4000) + field(2, b"x" * 4000))) * 120, end=False)
     push_calls(ETCD, 2, 1000, KEEP_ALIVE, message(field(1, 12345)) * 100, end=False)
+
+
+def used_mib():
+    return int(re.search(rb"\nraftkv_memory_bytes (\d+)", ask(HTTP, "GET", "/metrics")[1])[1]) >> 20
+
+
+def busy_ports():
+    """Memory is too short for further connections and none is idle, so a new one needs the reserve."""
+    for port in GRPC, ETCD:
+        push_calls(port, 150, 1, "/grpc.health.v1.Health/Watch", message(b""))
+    channels = itertools.chain(*zip(held[:150], held[150:]))
+    while used_mib() < 256 * 0.77:
+        channel = next(channels)
+        channel.begin("/grpc.health.v1.Health/Check", message(field(1, b"k" * 990))[:-1], False, count=900)
+        channel.open_calls()
+    for port in GRPC, ETCD:
+        assert Channel(port).call("/grpc.health.v1.Health/Check", b"")
 
 
 def connections():
@@ -130,7 +154,7 @@ def await_peak():
     seen = []
 
     def is_past():
-        seen.append(int(re.search(rb"\nraftkv_memory_bytes (\d+)", ask(HTTP, "GET", "/metrics")[1])[1]) >> 20)
+        seen.append(used_mib())
         return max(seen[:-8], default=0) == max(seen)
     until(is_past)
 
