@@ -59,6 +59,7 @@ put_at_once() { # NODE COUNT TIMEOUT
     same_everywhere
 }
 
+# bats test_tags=timed
 @test "a follower's answer comes before the client's time is over, however many wait" {
     local lead other
     start_cluster 3 --election-timeout 30s
@@ -67,7 +68,7 @@ put_at_once() { # NODE COUNT TIMEOUT
     pause_node "$lead"
     put_at_once "$other" 200 4s >"$BATS_TEST_TMPDIR/told"
     [ "$(grep -c '^50[34] ' "$BATS_TEST_TMPDIR/told")" -eq 200 ]
-    awk '$2 > 4.2 { print; late = 1 } END { exit late }' "$BATS_TEST_TMPDIR/told"
+    timed "$(awk '$2 > most { most = $2 } END { print int(most * 1000) }' "$BATS_TEST_TMPDIR/told")" 4200
     resume_node "$lead"
 }
 
