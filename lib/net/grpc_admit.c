@@ -13,11 +13,12 @@ enum {
 static enum sender sender_of(const struct grpc_stream *s)
 {
     const struct grpc_server_options *o = &s->server->options;
-    return io_threads_guarded(o->threads) && o->stranger(o->self, &s->call) ? SENDER_STRANGER
-                                                                            : SENDER_USER;
+    if (io_threads_guarded(o->threads) && o->stranger(o->self, &s->call))
+        return SENDER_STRANGER;
+    return s->duplex && o->vital && o->vital(s->method) ? SENDER_RENEWALS : SENDER_USER;
 }
 
-static void judge(struct grpc_stream *s)
+void grpc_judge(struct grpc_stream *s)
 {
     struct grpc_server *server = s->server;
     enum sender now = sender_of(s);
@@ -42,7 +43,7 @@ bool grpc_has_memory(struct grpc_stream *s)
 
 bool grpc_admit(struct grpc_stream *s)
 {
-    judge(s);
+    grpc_judge(s);
     if (s->sender == SENDER_STRANGER && s->server->strangers > STRANGERS_CALLS &&
         s->connection->strangers > STRANGERS_OWN_CALLS)
         grpc_refuse(s, GRPC_UNAVAILABLE, "too many calls without valid credentials are open");
@@ -57,14 +58,14 @@ void grpc_admit_piece(struct grpc_stream *s, size_t len)
         return;
     if (s->in.len - len < BUDGET_SMALL_BYTES)
         s->server->options.verify(s->server->options.self, &s->call);
-    judge(s);
+    grpc_judge(s);
 }
 
 bool grpc_judge_again(struct grpc_stream *s, uint64_t now_us)
 {
     if (s->judged_us == 0 || now_us < s->judged_us + JUDGE_US)
         return true;
-    judge(s);
+    grpc_judge(s);
     return s->sender != SENDER_STRANGER;
 }
 
@@ -72,7 +73,7 @@ bool grpc_identified(void *connection)
 {
     const struct grpc_connection *c = connection;
     for (const struct grpc_stream *s = TAILQ_FIRST(&c->streams); s; s = TAILQ_NEXT(s, link))
-        if (s->judged_us != 0 && sender_of(s) == SENDER_USER)
+        if (s->judged_us != 0 && sender_of(s) != SENDER_STRANGER)
             return true;
     return false;
 }

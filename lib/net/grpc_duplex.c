@@ -11,6 +11,7 @@
 void grpc_duplex_begin(struct grpc_stream *s)
 {
     s->duplex = s->handed = true;
+    grpc_judge(s);
     /* Delivered input is dropped when it makes up half of the buffer. */
     s->in.max = 2 * (s->in.max + STREAM_WINDOW);
     s->server->options.handle(s->server->options.self, &s->call);

@@ -211,6 +211,7 @@ static void look(void *server)
         grpc_mark(c);
     }
     intake_trim(&s->intake);
+    intake_settle_guests(s->options.threads);
     loop_timer_at(s->look, now_us + LOOK_US);
 }
 

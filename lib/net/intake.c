@@ -8,6 +8,8 @@
 enum {
     RESERVED_CONNECTIONS = 128, /* these are accepted however short the memory is */
     GUESTS = 64,
+    UNKNOWN_GUESTS = 16, /* this many can take the places of users */
+    RENEWALS_PART = 8,
     STRANGERS_PART = 16, /* strangers get this fraction of the users' bytes */
     SILENT_US = 1000000, /* a new connection is spared for this long */
     LOGIN_US = 10000000, /* the same while there is room, so that all clients can log in at once */
@@ -31,6 +33,7 @@ void intake_init(struct intake *in, uint64_t bytes_max)
     uint64_t most = bytes_max ? bytes_max : budget_scaled(LIMIT_HTTP_BODIES_BYTES);
     *in = (struct intake){.bytes_max = {[SENDER_USER] = most,
                                         [SENDER_MEMBER] = most,
+                                        [SENDER_RENEWALS] = most / RENEWALS_PART,
                                         [SENDER_STRANGER] = most / STRANGERS_PART}};
     TAILQ_INIT(&in->silent.list);
     TAILQ_INIT(&in->strangers.list);
@@ -42,6 +45,9 @@ bool intake_fits(const struct intake *in, enum sender who, uint64_t counted, uin
     uint64_t others = in->bytes[who] - counted;
     if (size < BUDGET_SMALL_BYTES || size <= counted)
         return true;
+    if (who == SENDER_RENEWALS) /* a few long backlogs leave room for the usual ones */
+        return others + size <= in->bytes_max[who] * (size < BUDGET_LARGE_BYTES ? 2 : 1) &&
+               budget_allows(BUDGET_VITAL, size - counted);
     return (others < BUDGET_LARGE_BYTES || others + size <= in->bytes_max[who]) &&
            (who == SENDER_MEMBER || budget_allows_message(size, size - counted));
 }
@@ -117,15 +123,19 @@ static void move_to(struct connection *c, struct lobby *to)
     c->visit.lobby = to;
 }
 
+static void forget_guest(struct connection *c)
+{
+    TAILQ_REMOVE(&c->threads->guests.list, c, visit.guest_link);
+    c->threads->guests.count--;
+    c->visit.guest = false;
+}
+
 void intake_leave(struct connection *c)
 {
     stop_waiting(c);
     move_to(c, NULL);
-    if (c->visit.guest) {
-        TAILQ_REMOVE(&c->threads->guests.list, c, visit.guest_link);
-        c->threads->guests.count--;
-    }
-    c->visit.guest = false;
+    if (c->visit.guest)
+        forget_guest(c);
 }
 
 static void displace(struct connection *c)
@@ -134,11 +144,30 @@ static void displace(struct connection *c)
     c->protocol->ended(c->self, true);
 }
 
-bool intake_make_guest_place(const struct io_threads *t)
+/* Returns NULL if none may be displaced yet. */
+static struct connection *guest_to_displace(const struct io_threads *t)
 {
     struct connection *oldest = TAILQ_FIRST(&t->guests.list);
-    if (t->guests.count == GUESTS && connection_age_us(oldest) >= SILENT_US)
-        displace(oldest);
+    unsigned unknown = 0;
+    for (struct connection *c = oldest; c; c = TAILQ_NEXT(c, visit.guest_link)) {
+        if (!c->visit.known && connection_age_us(c) >= SILENT_US)
+            return c;
+        unknown += !c->visit.known;
+    }
+    return unknown < UNKNOWN_GUESTS && connection_age_us(oldest) >= SILENT_US ? oldest : NULL;
+}
+
+void intake_settle_guests(const struct io_threads *t)
+{
+    while (t->guests.count > 0 && budget_allows(BUDGET_CONNECTION, 0))
+        forget_guest(TAILQ_FIRST(&t->guests.list));
+}
+
+bool intake_make_guest_place(const struct io_threads *t)
+{
+    struct connection *c = t->guests.count == GUESTS ? guest_to_displace(t) : NULL;
+    if (c)
+        displace(c);
     return t->guests.count < GUESTS && budget_allows(BUDGET_VITAL, 0);
 }
 

@@ -14,7 +14,13 @@
 #include "lib/base/budget.h"
 #include "lib/net/connection.h"
 
-enum sender { SENDER_USER, SENDER_MEMBER, SENDER_STRANGER, SENDERS };
+enum sender {
+    SENDER_USER,
+    SENDER_MEMBER,
+    SENDER_STRANGER,
+    SENDER_RENEWALS, /* a user's stream of renewals, which other requests must not crowd out */
+    SENDERS,
+};
 
 enum {
     INTAKE_STRANGERS = 1024, /* connections that may stay in each lobby */
@@ -49,9 +55,11 @@ static inline void intake_count(struct intake *in, enum sender who, size_t *coun
 /* Returns whether a server that has `open` connections may take another without closing one. */
 bool intake_has_place(unsigned open, unsigned most, enum budget_level level);
 /* A guest is a connection that is accepted although memory is short, because it may carry a health
- * check or a renewal. There are few, and the oldest gives way to a new one. */
+ * check or a renewal. There are few, and they give way to new ones, strangers first. */
 bool intake_make_guest_place(const struct io_threads *t);
 void intake_guest(struct connection *c);
+/* Makes them ordinary connections if the shortage is over. */
+void intake_settle_guests(const struct io_threads *t);
 /* Must be called for a new connection, before its window is opened. */
 void intake_arrived(struct intake *in, struct connection *c);
 /* Records the sender of a call. This may end another connection. */

@@ -48,6 +48,10 @@ stays_within() { # LOAD [FLAG…]
     stays_within busy_ports
 }
 
+@test "a burst of renewals, when other requests have taken all the room" {
+    stays_within full_share
+}
+
 @test "connections with unfinished headers" {
     stays_within connections
 }

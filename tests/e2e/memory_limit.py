@@ -136,6 +136,19 @@ def busy_ports():
         assert Channel(port).call("/grpc.health.v1.Health/Check", b"")
 
 
+def full_share():
+    """Unfinished requests of falling sizes leave nothing of the users' bytes."""
+    for size in 1000000, 30000, 1100:
+        push_calls(ETCD, 6, 12, KV + "Put", message(VALUE)[:size], end=False)
+        for channel in held:
+            channel.open_calls()
+    renewer = Channel(ETCD)
+    stream = renewer.begin(KEEP_ALIVE, message(field(1, 7)) * 500 + message(field(1, NEVER)))
+    while stream not in renewer.ended:
+        renewer.read()
+    assert renewer.data[stream].endswith(field(2, NEVER))
+
+
 def connections():
     count = min(5000, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 4)
     for port in HTTP, ETCD:
