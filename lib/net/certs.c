@@ -166,6 +166,23 @@ static int check_absent(const struct directory *d, const struct certs_options *o
     return 0;
 }
 
+/* A rename would replace a link, and leave its target as it is. Links are not followed, because root may be
+ * writing into another user's directory. */
+static int check_no_links(const struct directory *d, const struct certs_options *o, struct err *err)
+{
+    char file[FILE_BYTES], target[1];
+    for (size_t i = 0; i < o->subject_count; i++)
+        for (enum part part = 0; part < PARTS; part++)
+            if (readlinkat(d->fd, file_name(o->subjects[i].name, part, file), target,
+                           sizeof(target)) >= 0)
+                return err_set(
+                    err, ERR_USAGE,
+                    "%s/%s is a symbolic link, whose target would not be renewed; remove "
+                    "the link, and copy the new file to its target",
+                    d->path, file);
+    return 0;
+}
+
 static void hand_over(const struct directory *d, const char *name, enum part part)
 {
     char file[FILE_BYTES];
@@ -230,7 +247,7 @@ int certs_write(const struct certs_options *options, struct certs_result *result
     if (made)
         owner_inherit(d.fd, ".");
     flock(d.fd, LOCK_EX); /* commands that run at the same time then share one new authority */
-    code = options->replace ? 0 : check_absent(&d, options, err);
+    code = options->replace ? check_no_links(&d, options, err) : check_absent(&d, options, err);
     if (code == 0)
         code = write_all(&d, options, result, err);
     if (code == 0 && fsync(d.fd) != 0 && errno != EINVAL)
