@@ -96,7 +96,8 @@ static const struct reason {
     {"no application protocol", false,
      "the port serves another protocol; a node has one port for HTTP and one for gRPC"},
     {"alert handshake failure", false,
-     "the server refused the TLS handshake; it may require --tls-cert and --tls-key"},
+     "the server refused the TLS handshake; it may require --tls-cert and --tls-key, or its own "
+     "key may be of an unsupported type"},
     {"alert certificate required", true,
      "the server requires a client certificate; give one with --tls-cert and --tls-key"},
     {"alert unknown ca", true,

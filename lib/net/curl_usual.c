@@ -90,6 +90,11 @@ void curl_usual_tls(struct tls *tls)
     own_authorities = has_authorities(tls);
 }
 
+struct tls *curl_usual_tls_of(struct tls *own)
+{
+    return own ? own : process_tls;
+}
+
 static void configure_tls(CURL *easy, struct tls *tls)
 {
     SET(CURLOPT_SSL_VERIFYPEER, 1L);
@@ -97,7 +102,7 @@ static void configure_tls(CURL *easy, struct tls *tls)
     SET(CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
     SET(CURLOPT_SSL_SESSIONID_CACHE, 0L); /* a resumed session checks no certificate */
     SET(CURLOPT_SSL_CTX_FUNCTION, curl_tls_prepare);
-    SET(CURLOPT_SSL_CTX_DATA, tls ? tls : process_tls);
+    SET(CURLOPT_SSL_CTX_DATA, curl_usual_tls_of(tls));
     if (!(tls ? has_authorities(tls) : own_authorities))
         return;
     /* tls_connect supplies the authorities, so libcurl must neither load nor keep the system's. */

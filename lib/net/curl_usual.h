@@ -23,6 +23,8 @@ struct tls;
  * afterwards, so only a program with one thread may call it again. Without it, or with NULL, no
  * certificate is presented, and the system's authorities are trusted. */
 void curl_usual_tls(struct tls *tls);
+/* Returns `own` or, if that is NULL, the argument of curl_usual_tls. */
+struct tls *curl_usual_tls_of(struct tls *own);
 
 /* Limits on the connections of a multi handle. Zero keeps libcurl's default. */
 struct curl_usual_pool {

@@ -6,6 +6,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/base/path.h"
 #include "lib/net/tls_internal.h"
 
 enum {
@@ -19,7 +20,7 @@ enum {
 /* Applies what servers and clients have in common, whatever the system's openssl.cnf says. Only
  * ciphers with forward secrecy and authenticated encryption are offered. The groups are named
  * because P-384, which some systems prefer, makes a handshake several times as expensive. */
-static bool configure(SSL_CTX *context, const struct tls_set *set)
+bool tls_configure(SSL_CTX *context, const struct tls_set *set)
 {
     if (SSL_CTX_get_security_level(context) < TLS_SECURITY_LEVEL)
         SSL_CTX_set_security_level(context, TLS_SECURITY_LEVEL);
@@ -81,7 +82,7 @@ static int make_server(const struct tls *t, struct tls_set *set, struct err *err
 {
     ERR_clear_error();
     SSL_CTX *context = set->server = SSL_CTX_new(TLS_server_method());
-    if (!context || !configure(context, set) || SSL_CTX_set_num_tickets(context, 0) != 1) {
+    if (!context || !tls_configure(context, set) || SSL_CTX_set_num_tickets(context, 0) != 1) {
         const char *reason = ERR_reason_error_string(ERR_peek_error());
         return err_set(
             err, ERR_USAGE,
@@ -126,10 +127,17 @@ int tls_new(const struct tls_files *files, struct tls **out, struct err *err)
     pthread_mutex_init(&t->mutex, NULL);
     t->serves = files->serves;
     t->member_subjects = files->member_subjects ? mem_strdup(files->member_subjects) : NULL;
-    for (int file = 0; file < TLS_FILES; file++)
+    for (int file = 0; file < TLS_FILES; file++) {
+        char lasting[PATH_MAX];
         t->paths[file] = paths[file] ? mem_strdup(paths[file]) : NULL;
+        if (paths[file] && !t->serves && path_lasting(paths[file], lasting))
+            t->lasting_paths[file] = mem_strdup(lasting);
+    }
+    t->read_us = clock_now_us();
     int code = tls_set_read(t, NULL, &t->set, err);
     code = code ? code : prepare(t, t->set, err);
+    if (code == 0 && t->serves)
+        code = tls_trial_handshake(t, t->set, err);
     if (code == 0)
         *out = t;
     else
@@ -143,8 +151,10 @@ void tls_free(struct tls *t)
         return;
     tls_member_names(t, NULL, 0, false);
     tls_set_release(t->set);
-    for (int file = 0; file < TLS_FILES; file++)
+    for (int file = 0; file < TLS_FILES; file++) {
         mem_free(t->paths[file]);
+        mem_free(t->lasting_paths[file]);
+    }
     pthread_mutex_destroy(&t->mutex);
     mem_free(t->member_subjects);
     mem_free(t->own_host);
@@ -216,21 +226,42 @@ static int check_name(const struct tls *t, const struct tls_set *old, const stru
                    t->paths[TLS_CERT], t->own_host);
 }
 
-static void install(struct tls *t, struct tls_set *fresh)
+/* Reads the files into `fresh`, which the caller releases, and checks them if they have changed. */
+static int read_again(const struct tls *t, const struct tls_set *old, struct tls_set **fresh,
+                      bool *changed, struct err *err)
 {
-    char until[TLS_TIME_BYTES];
-    atomic_fetch_add(&fresh->references, 1);
+    int code = tls_set_read(t, old, fresh, err);
+    *changed = false;
+    for (enum tls_file file = 0; code == 0 && file < TLS_FILES; file++)
+        *changed |= differs(old, *fresh, file);
+    if (!*changed)
+        return code;
+    code = prepare(t, *fresh, err);
+    code = code ? code : check_dates(t, old, *fresh, err);
+    code = code ? code : check_name(t, old, *fresh, err);
+    for (enum tls_file file = 0; code == 0 && file <= TLS_CLIENT_CA; file++)
+        if (tls_trial_verify(t, old, file, NULL) == 0)
+            code = tls_trial_verify(t, *fresh, file, err);
+    return code ? code : tls_trial_handshake(t, *fresh, err);
+}
+
+/* Does nothing if another thread has replaced `old` meanwhile. The caller keeps both its references. */
+static void install(struct tls *t, struct tls_set *old, struct tls_set *fresh)
+{
     pthread_mutex_lock(&t->mutex);
-    struct tls_set *old = t->set;
-    t->set = fresh;
-    t->reloads++;
-    t->failure = (struct err){0};
-    if (differs(old, fresh, TLS_CA) || differs(old, fresh, TLS_CLIENT_CA))
-        atomic_fetch_add(&t->authorities_version, 1);
+    if (t->set == old) {
+        atomic_fetch_add(&fresh->references, 1);
+        atomic_fetch_sub(&old->references, 1);
+        t->set = fresh;
+        t->reloads++;
+        t->failure = (struct err){0};
+        if (differs(old, fresh, TLS_CA) || differs(old, fresh, TLS_CLIENT_CA))
+            atomic_fetch_add(&t->authorities_version, 1);
+        atomic_store(&t->reloaded_us, clock_now_us());
+        if (old->certificate && X509_subject_name_cmp(old->certificate, fresh->certificate) != 0)
+            atomic_store(&t->renamed_us, atomic_load(&t->reloaded_us));
+    }
     pthread_mutex_unlock(&t->mutex);
-    atomic_store(&t->reloaded_us, clock_now_us());
-    tls_set_release(old);
-    log_info("tls reloaded", "expires=%s", tls_time(fresh->validity[TLS_CERT].until_s, until));
 }
 
 /* Records why the files are not in use, or that they are. Returns whether that is news. */
@@ -248,25 +279,34 @@ void tls_reload(struct tls *t, bool asked)
 {
     struct tls_set *old = tls_current(t), *fresh;
     struct err failure = {0};
-    char quoted[2 * ERR_TEXT_BYTES];
-    bool changed = false;
-    int code = tls_set_read(t, old, &fresh, &failure);
-    for (enum tls_file file = 0; code == 0 && file < TLS_FILES; file++)
-        changed |= differs(old, fresh, file);
-    if (changed) {
-        code = prepare(t, fresh, &failure);
-        code = code ? code : check_dates(t, old, fresh, &failure);
-        code = code ? code : check_name(t, old, fresh, &failure);
-    }
+    char quoted[2 * ERR_TEXT_BYTES], until[TLS_TIME_BYTES];
+    bool changed;
+    int code = read_again(t, old, &fresh, &changed, &failure);
     bool confirmed = asked || strcmp(t->suspected.text, failure.text) == 0;
     t->suspected = failure;
-    if (code == 0 && changed)
-        install(t, fresh);
-    else if (code == 0 && record(t, &failure, asked))
+    if (code == 0 && changed) {
+        install(t, old, fresh);
+        log_info("tls reloaded", "expires=%s", tls_time(fresh->validity[TLS_CERT].until_s, until));
+    } else if (code == 0 && record(t, &failure, asked)) {
         log_info("tls unchanged", "what=\"the files hold the certificates that are in use\"");
-    else if (code != 0 && confirmed && record(t, &failure, asked))
+    } else if (code != 0 && confirmed && record(t, &failure, asked)) {
         log_warn("tls reload failed", "why=%s what=\"the former certificates stay in use\"",
                  log_quote(failure.text, quoted, sizeof(quoted)));
+    }
+    tls_set_release(fresh);
+    tls_set_release(old);
+}
+
+void tls_refresh(struct tls *t, uint64_t age_us)
+{
+    const uint64_t read_us = t->read_us, now_us = clock_now_us();
+    if (t->serves || now_us - read_us < age_us)
+        return;
+    t->read_us = now_us;
+    struct tls_set *old = tls_current(t), *fresh;
+    bool changed;
+    if (read_again(t, old, &fresh, &changed, NULL) == 0 && changed)
+        install(t, old, fresh);
     tls_set_release(fresh);
     tls_set_release(old);
 }
@@ -274,6 +314,11 @@ void tls_reload(struct tls *t, bool asked)
 uint64_t tls_reloaded_us(const struct tls *t)
 {
     return atomic_load(&t->reloaded_us);
+}
+
+uint64_t tls_renamed_us(const struct tls *t)
+{
+    return atomic_load(&t->renamed_us);
 }
 
 /* ---- as a server ---- */
@@ -376,7 +421,7 @@ bool tls_connect(struct tls *t, struct ssl_ctx_st *context)
 {
     struct tls_set *set = tls_current(t);
     X509_STORE *authorities = set->authorities[TLS_CA];
-    bool done = configure(context, set) &&
+    bool done = tls_configure(context, set) &&
                 (!authorities || SSL_CTX_set1_verify_cert_store(context, authorities) == 1);
     SSL_CTX_set_cert_verify_callback(context, tls_verify_server, t);
     tls_set_release(set);

@@ -133,11 +133,16 @@ bool tls_has_name(struct tls *t, const char *host);
  * its key are often replaced one after the other; it is then logged once.
  */
 void tls_reload(struct tls *t, bool asked);
+/* The same for a client, unless the files were read within `age_us`. It logs nothing, and any thread may
+ * call it. It leaves the files of a node alone. */
+void tls_refresh(struct tls *t, uint64_t age_us);
 /* Makes later reloads refuse a certificate that lacks this name, if the former one has it. Call it once,
  * before the first reload. */
 void tls_keep_name(struct tls *t, const char *host);
 /* Returns when changed files were last put to use (CLOCK_BOOTTIME), or 0 if they never were. */
 uint64_t tls_reloaded_us(const struct tls *t);
+/* The same for a certificate with another subject than the one before. */
+uint64_t tls_renamed_us(const struct tls *t);
 
 enum tls_file { TLS_CERT, TLS_CA, TLS_CLIENT_CA, TLS_KEY, TLS_FILES };
 enum { TLS_CERTIFICATE_FILES = TLS_KEY, TLS_TIME_BYTES = 32 };

@@ -3,6 +3,7 @@
  *
  *   tls_set.c      reading and checking the files
  *   tls.c          the current set, reloading, and the two sides of a handshake
+ *   tls_trial.c    trying out a set before it is used
  *   tls_peer.c     judging certificates
  *   tls_subject.c  the subjects that identify members
  */
@@ -36,13 +37,16 @@ enum { TLS_CAUSES_KEPT = 8 };
 
 struct tls {
     char *paths[TLS_FILES];
+    /* Where a client reads them again, whatever its directory is by then; NULL for a pipe. */
+    char *lasting_paths[TLS_FILES];
+    _Atomic uint64_t read_us; /* when a client last did so */
     bool serves;
     char *member_subjects; /* may be NULL */
     char *own_host;        /* see tls_keep_name; may be NULL */
     /* These count the changes of the authorities and of `names`. They are incremented with the
      * mutex held, and let a peer check its verdicts without it. */
     atomic_uint authorities_version, names_version;
-    _Atomic uint64_t reloaded_us;
+    _Atomic uint64_t reloaded_us, renamed_us;
     struct err suspected; /* the failure of the last reload; used only by tls_reload */
 
     pthread_mutex_t mutex; /* protects the remaining fields, and is never held during I/O */
@@ -75,6 +79,14 @@ struct tls_validity tls_validity_of(const STACK_OF(X509) * certificates);
 
 /* ---- tls.c ---- */
 struct tls_set *tls_current(struct tls *t); /* the caller releases it */
+bool tls_configure(SSL_CTX *context, const struct tls_set *set);
+
+/* ---- tls_trial.c ---- */
+/* Performs a handshake in memory with the set's certificate on both sides, without verifying it. */
+int tls_trial_handshake(const struct tls *t, const struct tls_set *set, struct err *err);
+/* Verifies one file of certificates at the present time, as far as the set allows. */
+int tls_trial_verify(const struct tls *t, const struct tls_set *set, enum tls_file file,
+                     struct err *err);
 
 /* ---- tls_peer.c ---- */
 /* Verifies a chain as a member's (TLS_CA) or a client's (TLS_CLIENT_CA), apart from host names and

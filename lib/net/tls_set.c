@@ -30,9 +30,9 @@ static int refuse(const struct tls *t, enum tls_file file, const char *why, stru
 static int read_file(const struct tls *t, enum tls_file file, const struct tls_set *before,
                      struct buf *out, struct err *err)
 {
-    const char *path = t->paths[file];
+    const char *path = before && !t->serves ? t->lasting_paths[file] : t->paths[file];
     struct err detail;
-    if (before && (strcmp(path, "-") == 0 || text_file_is_pipe(path))) {
+    if (before && (!path || strcmp(path, "-") == 0 || text_file_is_pipe(path))) {
         buf_init(out, TLS_FILE_BYTES_MAX);
         return buf_append(out, before->text[file].data, before->text[file].len);
     }
