@@ -17,7 +17,8 @@ enum {
     /* The node's timeout is shorter than ours by this much, or by a fifth if that is less, so
      * that its "timeout" reply arrives in time. A node that forwards needs up to 250 ms extra. */
     REPLY_MARGIN_MS = 400,
-    CHECK_EVERY_MS = 1000, /* how often a node is checked while a request waits there */
+    CHECK_EVERY_MS = 1000,        /* how often a node is checked while a request waits there */
+    WAIT_MAX_MS = 10 * 60 * 1000, /* of one request */
 };
 
 bool client_is_stopped(const struct client *c)
@@ -27,10 +28,11 @@ bool client_is_stopped(const struct client *c)
 
 uint32_t trial_left_ms(const struct trial *t)
 {
-    uint64_t now = clock_now_us();
-    return client_is_stopped(t->c) || now >= t->deadline_us
-               ? 0
-               : (uint32_t)((t->deadline_us - now + 999) / 1000);
+    uint64_t now_us = clock_now_us();
+    if (client_is_stopped(t->c) || now_us >= t->deadline_us)
+        return 0;
+    uint64_t ms = (t->deadline_us - now_us + 999) / 1000;
+    return ms < UINT32_MAX ? (uint32_t)ms : UINT32_MAX;
 }
 
 static void add_header(struct wire_request *request, const char *name, const char *value)
@@ -78,18 +80,20 @@ static bool has_other_nodes(const struct trial *t)
     return t->owner || client_node_count(t->c) > 1;
 }
 
-static uint32_t wait_left_ms(const struct trial *t)
+uint32_t trial_wait_ms(const struct trial *t)
 {
     uint64_t passed_ms = (clock_now_us() - t->start_us) / 1000;
-    return passed_ms < t->call->wait_ms ? (uint32_t)(t->call->wait_ms - passed_ms) : 0;
+    uint64_t ms = passed_ms < t->call->wait_ms ? t->call->wait_ms - passed_ms : 0;
+    return ms < WAIT_MAX_MS ? (uint32_t)ms : WAIT_MAX_MS;
 }
 
 static void set_times(const struct trial *t, struct wire_request *request)
 {
     const struct call *call = t->call;
     bool others = has_other_nodes(t) && !call->pinned;
-    uint32_t left = trial_left_ms(t), wait = wait_left_ms(t);
-    left = left > wait ? left - wait : 0;
+    uint32_t left = trial_left_ms(t);
+    if (left > t->c->timeout_ms) /* add_wait adds the rest */
+        left = t->c->timeout_ms;
     request->timeout_ms = left > 0 ? left : 1;
     request->silence_ms = request->timeout_ms;
     /* A paused node accepts connections but never replies, so leave time to try another. */
@@ -205,7 +209,7 @@ static bool waiting_ends(void *trial)
 
 static void add_wait(struct trial *t, struct wire_request *request)
 {
-    uint32_t wait = wait_left_ms(t);
+    uint32_t wait = trial_wait_ms(t);
     ASSERT(buf_printf(&t->url, "&wait=%" PRIu32 "ms", wait) == 0);
     request->timeout_ms += wait;
     request->silence_ms += wait;

@@ -7,7 +7,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
-#include <sys/stat.h>
 
 #include "lib/base/secret.h"
 #include "lib/net/url.h"
@@ -48,7 +47,7 @@ static int read_secret(enum secret_kind kind, const char *path, const char *name
         return err_set(err, ERR_USAGE,
                        "credentials cannot come from standard input; set %s instead", name);
     if (path)
-        return secret_from_file(kind, path, c->secret, err);
+        return credentials_from_file(c, kind, path, err);
     return text ? secret_from_text(kind, slice_str(text), name, c->secret, err) : 0;
 }
 
@@ -181,9 +180,6 @@ void auth_options_export(void)
     static const char *const files[] = {"RAFTKV_TOKEN_FILE", "RAFTKV_PASSWORD_FILE"};
     const struct credentials *c = &credentials_usual;
     enum secret_kind kind = c->user[0] ? SECRET_PASSWORD : SECRET_TOKEN;
-    const char *path = c->user[0] ? auth_options.password_file : auth_options.token_file;
-    char *absolute = path ? realpath(path, NULL) : NULL;
-    struct stat st;
     for (size_t i = 0; i < sizeof(values) / sizeof(values[0]); i++) {
         unsetenv(values[i]);
         unsetenv(files[i]);
@@ -192,9 +188,8 @@ void auth_options_export(void)
         setenv("RAFTKV_USER", c->user, 1);
     else
         unsetenv("RAFTKV_USER");
-    if (absolute && stat(absolute, &st) == 0 && S_ISREG(st.st_mode))
-        setenv(files[kind], absolute, 1);
+    if (c->file[0])
+        setenv(files[kind], c->file, 1);
     else if (c->secret[0])
         setenv(values[kind], c->secret, 1);
-    free(absolute);
 }

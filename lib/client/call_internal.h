@@ -28,7 +28,8 @@ struct call {
     bool unfenced;     /* it has a session, but writes no key or lease, so it takes no fences */
     bool stream;       /* the reply is a stream of JSON lines; see wire_stream */
     bool waits;        /* it may wait for a lock; requires pass_timeout */
-    uint32_t wait_ms;  /* how long, in addition to the client's timeout */
+    bool continues;    /* it continues a wait or a watch that has begun */
+    uint64_t wait_ms;  /* how long it may wait, in addition to the client's timeout */
     struct slice body; /* data is NULL if there is no body */
     const char *content_type;
     enum command_condition condition;

@@ -25,6 +25,7 @@ enum {
     REST_MS = 50,
     /* minimum time left to retry a write, or a tenth of the timeout if less */
     TRY_NEEDS_MS = 200,
+    QUEUED_US = 1000 * 1000, /* a wait that is denied only after this long had been accepted */
 };
 
 /* ---- construction ---- */
@@ -70,19 +71,6 @@ static int add_endpoints(struct client *c, const char *list, struct err *err)
     }
 }
 
-/* etcd's API takes a token without a scheme, and no password; see etcd_login.c. */
-static void set_credentials(struct client *c, const struct credentials *given)
-{
-    char value[CREDENTIALS_HEADER_BYTES];
-    c->credentials = *given;
-    if (!credentials_authorization(given, value))
-        return;
-    if (c->protocol != CLIENT_ETCD)
-        snprintf(c->authorization, sizeof(c->authorization), "Authorization: %s", value);
-    else if (!given->user[0])
-        snprintf(c->authorization, sizeof(c->authorization), ETCD_TOKEN_HEADER "%s", given->secret);
-}
-
 int client_new(const struct client_options *options, struct client **out, struct err *err)
 {
     ASSERT(options->timeout_ms > 0);
@@ -100,7 +88,8 @@ int client_new(const struct client_options *options, struct client **out, struct
         c->cluster_leads = true;
     }
     c->session = (struct client_session){.broken = true, .seen = options->seen};
-    set_credentials(c, options->credentials ? options->credentials : &credentials_usual);
+    c->credentials = options->credentials ? *options->credentials : credentials_usual;
+    identity_encode(c);
     buf_init(&c->fences, LIMIT_HTTP_HEAD_BYTES);
     prng_seed(&c->prng, random_id());
     int code = add_endpoints(c, options->endpoints, err);
@@ -333,7 +322,10 @@ static void send_once(struct trial *t, const char cluster[HEX128_BYTES])
 static void try_once(struct trial *t)
 {
     struct failure before = {t->verdict, t->reply->endpoint};
+    identity_refresh(t);
     send_once(t, t->owner ? t->owner->cluster : t->c->cluster);
+    if (t->call->waits && (t->verdict.answered || t->verdict.kind == VERDICT_LOST))
+        t->begun |= !client_denied(t->verdict.code) || clock_now_us() - t->start_us >= QUEUED_US;
     if (t->owner && t->verdict.answered)
         t->owner->reached = true;
     if (is_partner(t)) {
@@ -390,6 +382,12 @@ static bool session_forgotten(struct trial *t)
     return true;
 }
 
+/* A wait for a lock that has begun outlasts an outage, but not the replacement of its cluster. */
+static bool keeps_waiting(const struct trial *t)
+{
+    return t->begun && trial_wait_ms(t) > 0 && t->verdict.code != ERR_WRONG_CLUSTER;
+}
+
 /* Whether the call ends with this attempt, because the result is final or because the request
  * must not be sent again. */
 static bool settled(struct trial *t)
@@ -418,8 +416,18 @@ static bool settled(struct trial *t)
                (t->standby_refusals >= client_node_count(t->c) && !t->maybe_applied);
     case VERDICT_LOST: return t->call->kind == CALL_CHANGE || t->call->pinned;
     case VERDICT_UNREACHABLE:
-        return t->call->pinned || (!t->owner && t->tls_failures >= client_node_count(t->c));
+        return t->call->pinned ||
+               (!t->owner && t->tls_failures >= client_node_count(t->c) && !keeps_waiting(t));
     }
+    return true;
+}
+
+/* Whether a call that was shut out is repeated, because it has new credentials or certificates. */
+static bool is_readmitted(struct trial *t)
+{
+    if ((!client_denied(t->verdict.code) && t->tls_failures == 0) || !identity_renewed(t))
+        return false;
+    t->tls_failures = 0;
     return true;
 }
 
@@ -463,7 +471,7 @@ static bool turn_to_next(struct trial *t)
         return trial_left_ms(t) > needed_ms(t);
     /* Give up after several rounds without any answer, unless a write may have been applied:
      * then any answer before the deadline could settle it. */
-    if (t->silent >= nodes * LIMIT_CLIENT_SILENT_ROUNDS && !t->maybe_applied)
+    if (t->silent >= nodes * LIMIT_CLIENT_SILENT_ROUNDS && !t->maybe_applied && !keeps_waiting(t))
         return false;
     if (wait == 0) {
         wait = t->backoff_ms / 2 + (uint32_t)prng_below(&c->prng, t->backoff_ms / 2 + 1);
@@ -522,6 +530,7 @@ int client_retry(struct client *c, const struct call *call, uint64_t start_us,
                       .reply = reply,
                       .start_us = start_us,
                       .deadline_us = start_us + ((uint64_t)c->timeout_ms + call->wait_ms) * 1000,
+                      .begun = call->continues,
                       .session = call->resumes ? c->last_session : NULL,
                       .since = call->resumes ? c->last_session->seen : 0,
                       .backoff_ms = LIMIT_CLIENT_BACKOFF_MIN_MS,
@@ -534,7 +543,7 @@ int client_retry(struct client *c, const struct call *call, uint64_t start_us,
         trial_take_session(&t, &c->session);
     do
         try_once(&t);
-    while (!settled(&t) && turn_to_next(&t));
+    while (settled(&t) ? is_readmitted(&t) : turn_to_next(&t) && identity_allows_retry(&t));
     if (t.session)
         t.session->broken = !t.verdict.evaluated;
     int code = conclude(&t, err);
@@ -563,4 +572,14 @@ int client_exit_status(int code, const struct client_reply *reply)
     if (err_exit_status(code) == err_exit_status(ERR_UNKNOWN))
         return err_exit_status(ERR_UNREACHABLE);
     return err_exit_status(code);
+}
+
+/* A proxy in front of nodes that are down answers without a RaftKV error. */
+bool client_is_outage(int code, const struct client_reply *reply)
+{
+    if (code == ERR_INTERNAL)
+        return !reply->node[0];
+    return client_exit_status(code, reply) == err_exit_status(ERR_UNREACHABLE) &&
+           code != ERR_CROSS_SHARD && code != ERR_WRONG_SHARD && code != ERR_WRONG_CLUSTER &&
+           code != ERR_UPGRADE_PENDING;
 }

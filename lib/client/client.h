@@ -48,7 +48,8 @@
  * calls of etcd.h.
  *
  * Every request carries the client's credentials, and no redirect is followed. A call ends at once if
- * it is refused with ERR_UNAUTHENTICATED or ERR_FORBIDDEN.
+ * it is refused with ERR_UNAUTHENTICATED or ERR_FORBIDDEN, unless the files of its credentials or
+ * certificates have changed. The client reads those again every second, and after such a refusal.
  *
  * A client must be used by one thread only. It prints nothing and generates no load; see cmd and
  * lib/bench for that.
@@ -253,5 +254,7 @@ static inline bool client_denied(int code)
  * for a write that may have been applied, never for a read or for a write that certainly was
  * not. */
 int client_exit_status(int code, const struct client_reply *reply);
+/* Whether a call has failed because the cluster is unavailable for now, so that a wait should go on. */
+bool client_is_outage(int code, const struct client_reply *reply);
 
 #endif

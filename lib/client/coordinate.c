@@ -9,7 +9,8 @@
 #include "lib/client/trial_internal.h"
 #include "lib/json/api_txn.h"
 
-enum { WAIT_MAX_MS = 10 * 60 * 1000, PATH_BYTES = 48 };
+enum { PATH_BYTES = 48 };
+#define WAIT_MAX_MS (UINT64_MAX / 4000) /* its deadline in microseconds does not overflow */
 
 static int accept_txn(const struct call *call, struct client_reply *reply, struct err *err)
 {
@@ -141,10 +142,11 @@ int client_lock(struct client *c, struct slice key, struct slice value, struct c
                 uint64_t wait_ms, struct client_reply *reply, struct err *err)
 {
     uint64_t start_us = clock_now_us(), left_ms = wait_ms;
-    for (;;) {
+    for (bool begun = false;; begun = true) {
         struct call call = {.condition = CONDITION_ABSENT,
                             .waits = true,
-                            .wait_ms = left_ms < WAIT_MAX_MS ? (uint32_t)left_ms : WAIT_MAX_MS};
+                            .continues = begun,
+                            .wait_ms = left_ms < WAIT_MAX_MS ? left_ms : WAIT_MAX_MS};
         struct err why;
         int code = put_leased(c, &call, key, value, life, reply, &why);
         uint64_t passed_ms = (clock_now_us() - start_us) / 1000;

@@ -55,7 +55,8 @@ int client_leases(struct client *c, uint64_t lease, const char *cursor, struct c
  * Waits up to `wait_ms` in addition to the client's timeout, and then fails with
  * ERR_PRECONDITION_FAILED. If the node fails, the wait continues at another one with the same
  * session, which keeps its place in the queue. One request waits for at most ten minutes; a longer
- * wait then joins the queue again at its end.
+ * wait then joins the queue again at its end. Once a node has received the request, the wait outlasts
+ * any outage.
  *
  * Sets reply->version, which is the fencing token, and reply->lease. After a long wait
  * reply->sent_us says little, so renew the lease before relying on it. To release the lock, delete

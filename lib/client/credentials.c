@@ -9,7 +9,9 @@
 #include <termios.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/hash.h"
+#include "lib/base/secret.h"
 #include "lib/base/text_file.h"
 
 struct credentials credentials_usual;
@@ -79,8 +81,34 @@ int secret_from_file(enum secret_kind kind, const char *path,
     else
         code = secret_from_text(kind, slice_of(text.data, text.len),
                                 strcmp(path, "-") == 0 ? "standard input" : path, out, err);
+    if (text.data)
+        secret_wipe(text.data, text.len);
     buf_release(&text);
     return code;
+}
+
+int credentials_from_file(struct credentials *c, enum secret_kind kind, const char *path,
+                          struct err *err)
+{
+    path_lasting(path, c->file);
+    c->read_us = clock_now_us();
+    return secret_from_file(kind, path, c->secret, err);
+}
+
+bool credentials_refresh(struct credentials *c, uint64_t age_us)
+{
+    if (!c->file[0] || clock_now_us() - c->read_us < age_us)
+        return false;
+    char secret[sizeof(c->secret)] = "";
+    enum secret_kind kind = c->user[0] ? SECRET_PASSWORD : SECRET_TOKEN;
+    c->read_us = clock_now_us();
+    bool changed = text_file_filled(c->file) &&
+                   secret_from_file(kind, c->file, secret, NULL) == 0 &&
+                   strcmp(secret, c->secret) != 0;
+    if (changed)
+        memcpy(c->secret, secret, sizeof(secret));
+    secret_wipe(secret, sizeof(secret));
+    return changed;
 }
 
 /* ---- the terminal ---- */

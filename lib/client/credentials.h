@@ -7,6 +7,7 @@
 
 #include "lib/api/caller.h"
 #include "lib/base/err.h"
+#include "lib/base/path.h"
 
 enum {
     CREDENTIALS_SECRET_BYTES = 2048, /* a token of etcd can be a JWT */
@@ -18,6 +19,8 @@ enum {
 struct credentials {
     char user[AUTH_NAME_BYTES + 1];            /* "" with a token */
     char secret[CREDENTIALS_SECRET_BYTES + 1]; /* the token or the password */
+    char file[PATH_MAX];                       /* from which the secret can be read again, or "" */
+    uint64_t read_us;                          /* when that was last tried */
 };
 
 /* Those of every client that is not given others. Set them before a client or a thread is created. */
@@ -35,6 +38,13 @@ int secret_from_text(enum secret_kind kind, struct slice text, const char *sourc
 /* The file may have any form that text_file.h describes, and "-" is standard input. */
 int secret_from_file(enum secret_kind kind, const char *path,
                      char out[CREDENTIALS_SECRET_BYTES + 1], struct err *err);
+
+/* Sets the secret like secret_from_file, and remembers the file if it is a regular one. */
+int credentials_from_file(struct credentials *c, enum secret_kind kind, const char *path,
+                          struct err *err);
+/* Reads that file again, unless it was read within `age_us`. Returns whether the secret has changed. A
+ * file that is missing or invalid changes nothing. */
+bool credentials_refresh(struct credentials *c, uint64_t age_us);
 
 /* Returns whether a person can be asked: standard input or standard error is a terminal, and the
  * process is in its foreground. */

@@ -10,7 +10,8 @@
 
 enum {
     RETRY_US = 50 * 1000,
-    WATCH_AFTER_US = 200 * 1000, /* a short hold ends before its key is watched */
+    REFUSED_RETRY_US = 500 * 1000, /* a node must check each wrong password */
+    WATCH_AFTER_US = 200 * 1000,   /* a short hold ends before its key is watched */
     WATCH_RETRY_US = 1000 * 1000,
 };
 
@@ -25,8 +26,8 @@ void hold_init(struct hold *h, struct slice key, uint64_t ttl_ms, void (*changed
                        .ended = PTHREAD_COND_INITIALIZER};
 }
 
-int hold_acquire(struct hold *h, struct client *c, struct slice value, uint64_t wait_ms,
-                 struct client_reply *reply, struct err *err)
+static int await_grant(struct hold *h, struct client *c, struct slice value, uint64_t wait_ms,
+                       struct client_reply *reply, struct err *err)
 {
     struct client_life life = {.ttl_ms = h->ttl_ms};
     int code = client_lock(c, h->key, value, life, wait_ms, reply, err);
@@ -46,16 +47,55 @@ int hold_acquire(struct hold *h, struct client *c, struct slice value, uint64_t 
     return 0;
 }
 
+static int renew(struct hold *h, struct client *c, struct client_reply *reply, struct err *err)
+{
+    const size_t others = c->fences.len;
+    int code = client_fence_add(c, h->key, h->version, err);
+    code = code ? code : client_lease_renew(c, h->lease, reply, err);
+    c->fences.len = others;
+    if (code == 0)
+        h->renewed_us = reply->sent_us;
+    return code;
+}
+
+static uint64_t left_ms(const struct client *c, uint64_t start_us, uint64_t wait_ms)
+{
+    uint64_t passed_ms = (clock_now_us() - start_us) / 1000;
+    return passed_ms < wait_ms && !client_is_stopped(c) ? wait_ms - passed_ms : 0;
+}
+
+/* An outage may begin between the grant and the first renewal, when the caller is still waiting. */
+int hold_acquire(struct hold *h, struct client *c, struct slice value, uint64_t wait_ms,
+                 struct client_reply *reply, struct err *err)
+{
+    const uint64_t start_us = clock_now_us();
+    int code = await_grant(h, c, value, wait_ms, reply, err);
+    while (code == 0 && clock_now_us() - h->renewed_us >= h->ttl_ms * 1000 / 3 &&
+           left_ms(c, start_us, wait_ms) > 0) {
+        int renewal = renew(h, c, reply, NULL);
+        if (renewal == ERR_LEASE_UNKNOWN || renewal == ERR_PRECONDITION_FAILED)
+            code = await_grant(h, c, value, left_ms(c, start_us, wait_ms), reply, err);
+        else if (renewal == ERR_UNKNOWN || client_is_outage(renewal, reply))
+            client_rest(c, RETRY_US / 1000);
+        else
+            break;
+    }
+    return code;
+}
+
+/* New credentials may still arrive in their file before the lease ends. */
+static bool is_final_denial(const struct client *c, int code)
+{
+    return code == ERR_FORBIDDEN || (code == ERR_UNAUTHENTICATED && !identity_is_renewable(c));
+}
+
 int hold_renew(struct hold *h, struct client *c, struct client_reply *reply, struct err *err)
 {
     client_fences_clear(c);
-    int code = client_fence_add(c, h->key, h->version, err);
-    code = code ? code : client_lease_renew(c, h->lease, reply, err);
-    if (code == 0)
-        h->renewed_us = reply->sent_us;
+    int code = renew(h, c, reply, err);
     if (code == ERR_LEASE_UNKNOWN || code == ERR_PRECONDITION_FAILED)
         h->taken = true;
-    h->denied = client_denied(code);
+    h->denied = is_final_denial(c, code);
     return code;
 }
 
@@ -108,7 +148,8 @@ void hold_keep_renewing(struct hold *h, struct client *c, struct client_reply *r
         int code = hold_renew(h, c, reply, &err);
         if (code == 0 || !h->over)
             err_set(&h->trouble, code, "%s", code == 0 ? "" : err.text);
-        at_us = code == 0 ? h->renewed_us + third_ms * 1000 : clock_now_us() + RETRY_US;
+        uint64_t retry_us = client_denied(code) ? REFUSED_RETRY_US : RETRY_US;
+        at_us = code == 0 ? h->renewed_us + third_ms * 1000 : clock_now_us() + retry_us;
         h->changed(h->argument);
     }
 }
@@ -131,7 +172,7 @@ void hold_keep_watching(struct hold *h, struct client *c, struct client_reply *r
             reply_events_release(&events);
         else
             at_us = clock_now_us() + WATCH_RETRY_US;
-        if (client_denied(code)) /* the next renewal decides */
+        if (is_final_denial(c, code)) /* the next renewal decides */
             break;
         if (code == ERR_COMPACTED) { /* the renewals cover the gap */
             client_watch_free(watch);

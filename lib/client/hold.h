@@ -18,8 +18,9 @@ struct hold {
     uint64_t ttl_ms;
     uint64_t version, lease; /* the version is the fencing token */
     _Atomic uint64_t renewed_us;
-    atomic_bool taken;  /* the key is no longer ours */
-    atomic_bool denied; /* a renewal was refused for lack of credentials or rights */
+    atomic_bool taken; /* the key is no longer ours */
+    atomic_bool
+        denied; /* a renewal was refused for lack of rights, or of credentials that no file can renew */
     atomic_bool over;   /* the threads must end */
     struct err trouble; /* why the last renewal failed; read it after the threads have ended */
     void (*changed)(void *argument);
@@ -33,7 +34,8 @@ struct hold {
 void hold_init(struct hold *h, struct slice key, uint64_t ttl_ms, void (*changed)(void *argument),
                void *argument);
 /* Like client_lock. If the client's `stop` ends the wait, it also leaves the queue, and succeeds if
- * the lock had been granted by then. */
+ * the lock had been granted by then. While `wait_ms` lasts, a grant that may be old is renewed, and the
+ * wait goes on if it has ended. */
 int hold_acquire(struct hold *h, struct client *c, struct slice value, uint64_t wait_ms,
                  struct client_reply *reply, struct err *err);
 /* Renews the lease behind the lock's own fence, which replaces the client's fences. It therefore

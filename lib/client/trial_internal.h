@@ -34,6 +34,7 @@ struct client {
     struct wire *wire;
     struct wire *side_wire; /* checks a node while a request waits there; NULL until needed */
     struct tls *tls;
+    uint64_t tls_reloaded_us; /* identifies the certificates of the open connections */
     struct endpoint endpoints[LIMIT_ENDPOINTS];
     size_t endpoint_count;
     size_t at; /* the endpoint to try next: the last one that answered, if any did */
@@ -68,6 +69,7 @@ struct trial {
     const struct call *call;
     struct client_reply *reply;
     uint64_t start_us, deadline_us;
+    bool begun;              /* the call is a wait or a watch that the cluster has known of */
     bool has_key;            /* the call belongs to one shard */
     bool direct;             /* the attempt asks not to be forwarded */
     struct shard_border key; /* by which it is routed; set once the store is known to have shards */
@@ -109,6 +111,19 @@ void client_rest(const struct client *c, uint32_t ms);
 /* Gives the call the next sequence number of this session. */
 void trial_take_session(struct trial *t, struct client_session *s);
 
+/* ---- identity.c ---- */
+
+/* Sets `authorization` from the credentials. */
+void identity_encode(struct client *c);
+/* Whether a change of the client's files can cure a refusal with ERR_UNAUTHENTICATED. */
+bool identity_is_renewable(const struct client *c);
+/* Reads the files again if that is due. Call it before an attempt. */
+void identity_refresh(struct trial *t);
+/* Returns false if a write may have been applied, and another thread has loaded the certificate of another user. */
+bool identity_allows_retry(const struct trial *t);
+/* Reads them after an attempt was denied or its handshake failed. Returns whether they have changed. */
+bool identity_renewed(struct trial *t);
+
 /* ---- shards.c ---- */
 
 void client_shards_free(struct client_shards *s);
@@ -130,6 +145,8 @@ size_t client_node_count(const struct client *c);
 size_t trial_node_count(const struct trial *t);
 struct endpoint *trial_endpoint(const struct trial *t);
 uint32_t trial_left_ms(const struct trial *t);
+/* What is left of the wait for a lock, but no more than one request may ask for. */
+uint32_t trial_wait_ms(const struct trial *t);
 /* Sends the call's request to the current endpoint once. */
 void trial_attempt(struct trial *t, struct wire_reply *wire);
 

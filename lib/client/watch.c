@@ -25,6 +25,10 @@ struct client_watch {
     struct client *owner; /* for the shard that a node has named last; may be NULL */
     bool owns_home;
     char owner_urls[MIRROR_URLS_BYTES], owner_id[HEX128_BYTES];
+    struct client_origin origin;
+    char home_id[HEX128_BYTES];     /* the cluster that last answered at the caller's endpoints */
+    bool owner_related;             /* a cluster of the position's store has named `owner` */
+    bool begun;                     /* a cluster has served the watch */
     struct shard_border start, end; /* the bounds that splits have set */
     struct shard_border border;     /* see client_watch_border */
     uint64_t state_index;           /* the version of the present state */
@@ -59,6 +63,65 @@ void client_watch_free(struct client_watch *w)
         client_free(w->home);
     mem_free(w->cursor);
     mem_free(w);
+}
+
+/* ---- the origin of the position ---- */
+
+bool client_origin_parse(struct slice text, struct client_origin *out)
+{
+    *out = (struct client_origin){""};
+    if (text.len >= sizeof(out->ids) || (text.len > 0 && (text.len + 1) % HEX128_BYTES != 0))
+        return false;
+    for (size_t i = 0; i < text.len; i++) {
+        const char *allowed = (i + 1) % HEX128_BYTES == 0 ? "," : "0123456789abcdef";
+        if (!memchr(allowed, text.data[i], strlen(allowed)))
+            return false;
+        out->ids[i] = (char)text.data[i];
+    }
+    return true;
+}
+
+const struct client_origin *client_watch_origin(const struct client_watch *w)
+{
+    return &w->origin;
+}
+
+void client_watch_set_origin(struct client_watch *w, const struct client_origin *origin)
+{
+    w->origin = *origin;
+}
+
+static bool is_origin(const struct client_watch *w, const char *id)
+{
+    return id[0] && strstr(w->origin.ids, id);
+}
+
+/* Whether any cluster that accepts the next request belongs to the position's store. */
+static bool stays_related(const struct client_watch *w)
+{
+    return !w->origin.ids[0] || w->next == CLIENT_NOW || is_origin(w, w->c->cluster) ||
+           (w->c == w->owner && w->owner_related);
+}
+
+static void note_origin(struct client_watch *w, const struct client_reply *reply)
+{
+    const char *const ids[] = {reply->cluster, w->home->cluster[0] ? w->home->cluster : w->home_id,
+                               reply->partner};
+    char *end = w->origin.ids;
+    *end = '\0';
+    for (size_t i = 0; i < sizeof(ids) / sizeof(ids[0]); i++)
+        if (strlen(ids[i]) == HEX128_BYTES - 1 && !is_origin(w, ids[i]))
+            end = stpcpy(stpcpy(end, end > w->origin.ids ? "," : ""), ids[i]);
+    w->begun = true;
+}
+
+static int refuse_stranger(struct client_watch *w, const struct client_reply *reply,
+                           struct err *err)
+{
+    wire_stream_close(w->c->wire);
+    return err_set(err, ERR_WRONG_CLUSTER,
+                   "the position comes from cluster %.32s, and has no meaning in cluster %s (%s)",
+                   w->origin.ids, reply->cluster, reply->endpoint);
 }
 
 /* ---- shards ---- */
@@ -127,6 +190,9 @@ struct client_watch *client_watch_split(struct client_watch *w, struct slice bor
     struct client_watch *upper = client_watch_new(home, &w->options);
     upper->owns_home = true;
     upper->next = from;
+    upper->origin = w->origin;
+    upper->owner_related = w->owner_related;
+    memcpy(upper->home_id, w->home_id, sizeof(w->home_id));
     if (w->owner && client_like(home, w->owner_urls, w->owner_id, &upper->owner, NULL) == 0) {
         memcpy(upper->owner_urls, w->owner_urls, sizeof(w->owner_urls));
         memcpy(upper->owner_id, w->owner_id, sizeof(w->owner_id));
@@ -207,6 +273,7 @@ static int read_state(struct client_watch *w, struct client_reply *reply,
         return code;
     }
     w->state_index = events->index;
+    note_origin(w, reply);
     bool stuck = cursor && w->cursor && strcmp(cursor, w->cursor) == 0;
     mem_free(w->cursor);
     w->cursor = cursor;
@@ -272,6 +339,7 @@ static int open_here(struct client_watch *w, struct client_reply *reply, struct 
                         .method = "GET",
                         .format3 = true,
                         .stream = true,
+                        .continues = w->begun,
                         .accept = accept_stream,
                         .result = w};
     return (w->c->protocol == CLIENT_ETCD ? open_etcd : open_http)(w, &call, reply, err);
@@ -285,15 +353,24 @@ static int open_at_holder(struct client_watch *w, struct client_reply *reply, st
     struct api_owner owner;
     bool changed = false;
     for (unsigned hops = 0;; hops++) {
+        bool related = stays_related(w);
         int code = open_here(w, reply, err);
+        related = related || is_origin(w, reply->cluster) || is_origin(w, reply->partner);
+        if (code == 0 && !related)
+            return refuse_stranger(w, reply, err);
+        if (code == 0)
+            note_origin(w, reply);
         bool named = (code == ERR_WRONG_SHARD || code == ERR_CROSS_SHARD) &&
                      api_error_owner_decode(reply_body(reply), &owner, &storage);
         bool lost = code != 0 && !reply->status;
         shard_border_set(&w->border, named ? owner.start : slice_of(NULL, 0));
         if (named && code == ERR_WRONG_SHARD && hops < HOPS_MAX) {
+            if (w->c == w->home)
+                memcpy(w->home_id, reply->cluster, sizeof(w->home_id));
             code = turn_to_owner(w, owner.cluster, storage.urls, err);
             if (code != 0)
                 return code;
+            w->owner_related = related;
             changed = true;
         } else if ((lost || code == ERR_WRONG_CLUSTER) && w->owner && !changed) {
             w->c = w->c == w->home ? w->owner : w->home;
@@ -368,7 +445,10 @@ static int read_line(struct client_watch *w, uint64_t until_us, struct client_re
         return 0;
     }
     reply->oldest = events->error.oldest;
-    if (events->error.retryable || code == ERR_TIMEOUT ||
+    /* The stream has the credentials with which it was opened, and there may be new ones by now. */
+    bool outdated =
+        client_denied(code) && w->c->protocol == CLIENT_HTTP && identity_is_renewable(w->c);
+    if (events->error.retryable || outdated || code == ERR_TIMEOUT ||
         err_http_status(code) == err_http_status(ERR_NO_LEADER))
         code = ERR_AGAIN;
     else

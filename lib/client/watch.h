@@ -51,6 +51,20 @@ int client_watch_next(struct client_watch *w, struct client_reply *reply,
 int client_watch_next_until(struct client_watch *w, uint64_t until_us, struct client_reply *reply,
                             struct reply_events *events, struct err *err);
 
+/*
+ * A position has a meaning only in the store that it comes from. Its origin is the ids of the cluster that has
+ * served it, of the cluster at the endpoints, and of a mirror's partner, separated by commas. A watch continues
+ * only at one of these, at its partner, or at a shard to which one of these refers it. Elsewhere it fails with
+ * ERR_WRONG_CLUSTER. The origin "" is unknown, and suits any cluster.
+ */
+struct client_origin {
+    char ids[3 * HEX128_BYTES];
+};
+bool client_origin_parse(struct slice text, struct client_origin *out);
+const struct client_origin *client_watch_origin(const struct client_watch *w);
+/* Call it before the first event is requested. */
+void client_watch_set_origin(struct client_watch *w, const struct client_origin *origin);
+
 /* After ERR_CROSS_SHARD, returns a key within the range at which another shard begins. It is empty if the node has
  * named none. */
 struct slice client_watch_border(const struct client_watch *w);

@@ -172,10 +172,12 @@ static size_t on_header(char *line, size_t size, size_t count, void *argument)
     return len;
 }
 
+static const struct curl_usual_pool pool = {.multiplex = true};
+
 int wire_new(struct tls *tls, struct wire **out, struct err *err)
 {
     CURLM *multi;
-    int code = curl_usual_multi(&(struct curl_usual_pool){.multiplex = true}, &multi, err);
+    int code = curl_usual_multi(&pool, &multi, err);
     if (code != 0)
         return code;
     struct wire *w = mem_zalloc(sizeof(*w));
@@ -205,6 +207,17 @@ void wire_free(struct wire *w)
     curl_slist_free_all(w->known);
     buf_release(&w->body);
     mem_free(w);
+}
+
+bool wire_disconnect(struct wire *w)
+{
+    CURLM *multi;
+    if (curl_usual_multi(&pool, &multi, NULL) != 0)
+        return false;
+    wire_stream_close(w);
+    curl_multi_cleanup(w->multi);
+    w->multi = multi;
+    return true;
 }
 
 #define SET(option, value) curl_usual_check(curl_easy_setopt(w->curl, option, value))

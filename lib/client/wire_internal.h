@@ -87,6 +87,8 @@ struct tls;
 /* `tls` must outlive the wire. NULL selects that of the process. */
 int wire_new(struct tls *tls, struct wire **out, struct err *err);
 void wire_free(struct wire *w);
+/* Closes all connections. Returns false, and changes nothing, if libcurl fails. */
+bool wire_disconnect(struct wire *w);
 /* Estimates the number of nodes behind the name, which is at least 1. One IPv4 and one IPv6
  * address together count as one node. */
 unsigned wire_name_nodes(const struct wire_name *name);

@@ -277,14 +277,21 @@ int raftkv_set_tls(raftkv *kv, const char *ca_file, const char *cert_file, const
     RETURN_CALL(kv, set_tls(kv, &files));
 }
 
+enum source { FROM_TEXT, FROM_FILE };
+
 /* `user` is "" for a token. */
-static int set_credentials(raftkv *kv, const char *user, const char *secret)
+static int set_credentials(raftkv *kv, const char *user, enum source source, const char *given)
 {
+    const enum secret_kind kind = user[0] ? SECRET_PASSWORD : SECRET_TOKEN;
     struct credentials wanted = {0};
-    int code = !secret
-                   ? 0
-                   : secret_from_text(user[0] ? SECRET_PASSWORD : SECRET_TOKEN, slice_str(secret),
-                                      "invalid credentials", wanted.secret, &kv->err);
+    int code = 0;
+    if (source == FROM_FILE && is_standard_input(given))
+        code = err_set(&kv->err, RAFTKV_INVALID, "credentials cannot come from standard input");
+    else if (given && source == FROM_FILE)
+        code = credentials_from_file(&wanted, kind, given, &kv->err);
+    else if (given)
+        code = secret_from_text(kind, slice_str(given), "invalid credentials", wanted.secret,
+                                &kv->err);
     if (code != 0)
         return code;
     snprintf(wanted.user, sizeof(wanted.user), "%s", user);
@@ -295,22 +302,32 @@ static int set_credentials(raftkv *kv, const char *user, const char *secret)
 
 int raftkv_set_token(raftkv *kv, const char *token)
 {
-    RETURN_CALL(kv, set_credentials(kv, "", token));
+    RETURN_CALL(kv, set_credentials(kv, "", FROM_TEXT, token));
 }
 
-static int set_password(raftkv *kv, const char *user, const char *password)
+int raftkv_set_token_file(raftkv *kv, const char *file)
+{
+    RETURN_CALL(kv, set_credentials(kv, "", FROM_FILE, file));
+}
+
+static int set_password(raftkv *kv, const char *user, enum source source, const char *password)
 {
     if (!user || !auth_name_valid(slice_str(user)) || strchr(user, ':'))
         return err_set(&kv->err, RAFTKV_INVALID,
                        "a user's name has 1 to %d bytes, and no colon or control character",
                        AUTH_NAME_BYTES);
     int code = check_given("password", password, &kv->err);
-    return code ? code : set_credentials(kv, user, password);
+    return code ? code : set_credentials(kv, user, source, password);
 }
 
 int raftkv_set_password(raftkv *kv, const char *user, const char *password)
 {
-    RETURN_CALL(kv, set_password(kv, user, password));
+    RETURN_CALL(kv, set_password(kv, user, FROM_TEXT, password));
+}
+
+int raftkv_set_password_file(raftkv *kv, const char *user, const char *file)
+{
+    RETURN_CALL(kv, set_password(kv, user, FROM_FILE, file));
 }
 
 static int set_timeout(raftkv *kv, uint32_t timeout_ms)

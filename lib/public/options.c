@@ -75,6 +75,7 @@ static const struct rule {
     RULE(GTE, BYTES, 0, LIMIT_QUERY_BYTES),
     RULE(LT, BYTES, 0, LIMIT_QUERY_BYTES),
     RULE(LTE, BYTES, 0, LIMIT_QUERY_BYTES),
+    RULE(ORIGIN, BYTES, 0, LIMIT_QUERY_BYTES),
 #undef RULE
 };
 _Static_assert(OPTIONS <= 32, "each option has a bit");

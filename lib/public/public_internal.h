@@ -79,7 +79,7 @@ int status_of(int code, const struct client_reply *reply);
 
 /* ---- options.c ---- */
 
-enum { OPTION_FENCES = 0, OPTIONS = RAFTKV_OPT_LTE + 1 };
+enum { OPTION_FENCES = 0, OPTIONS = RAFTKV_OPT_ORIGIN + 1 };
 #define OPTION(name) (UINT32_C(1) << RAFTKV_OPT_##name)
 #define FENCES       (UINT32_C(1) << OPTION_FENCES)
 

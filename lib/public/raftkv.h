@@ -94,12 +94,15 @@ void raftkv_interrupt(raftkv *kv);
 /* The setters contact no node, and change nothing if they fail. */
 int raftkv_set_endpoints(raftkv *kv, const char *endpoints); /* "HOST:PORT,HOST:PORT" or URLs */
 int raftkv_set_timeout(raftkv *kv, uint32_t timeout_ms);     /* of a call with its retries */
-/* Requires TLS, and reads these PEM files now. A NULL `ca_file` selects the system's authorities.
- * The other two are both NULL if the client has no certificate. */
+/* Requires TLS, reads these PEM files now, and follows their changes. A NULL `ca_file` selects the
+ * system's authorities. The other two are both NULL if the client has no certificate. */
 int raftkv_set_tls(raftkv *kv, const char *ca_file, const char *cert_file, const char *key_file);
 /* Each of these two replaces the former credentials. A NULL token removes them. */
 int raftkv_set_token(raftkv *kv, const char *token);
 int raftkv_set_password(raftkv *kv, const char *user, const char *password);
+/* The same with a secret in a file, whose changes the handle, its watches and its locks follow. */
+int raftkv_set_token_file(raftkv *kv, const char *file);
+int raftkv_set_password_file(raftkv *kv, const char *user, const char *file);
 /* "linearizable", "lease" or "stale". NULL selects the nodes' default. */
 int raftkv_set_consistency(raftkv *kv, const char *consistency);
 
@@ -128,7 +131,8 @@ enum {
     RAFTKV_OPT_GT = 16,
     RAFTKV_OPT_GTE = 17,
     RAFTKV_OPT_LT = 18,
-    RAFTKV_OPT_LTE = 19
+    RAFTKV_OPT_LTE = 19,
+    RAFTKV_OPT_ORIGIN = 20 /* watch: the raftkv_watch_origin that was saved with FROM */
 };
 
 /* If a setter fails, so does every call that is given the options, until they are cleared. Threads
@@ -243,6 +247,8 @@ int raftkv_watch_open(raftkv *kv, const void *key, size_t key_len, const raftkv_
 int raftkv_watch_next(raftkv_watch *watch, uint64_t wait_ms, const raftkv_event **event);
 /* Returns the FROM with which a new watch would miss no event that has not been returned yet. */
 uint64_t raftkv_watch_position(const raftkv_watch *watch);
+/* Returns a text that identifies the position's store. It is valid until the next raftkv_watch_next. */
+const char *raftkv_watch_origin(const raftkv_watch *watch);
 /* These are like raftkv_interrupt and raftkv_message. */
 void raftkv_watch_interrupt(raftkv_watch *watch);
 const char *raftkv_watch_message(const raftkv_watch *watch);

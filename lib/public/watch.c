@@ -2,9 +2,12 @@
 #include "lib/client/watch.h"
 
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "lib/base/clock.h"
 #include "lib/public/public_internal.h"
+
+enum { RETRY_US = 50 * 1000 };
 
 struct raftkv_event {
     int type;
@@ -15,6 +18,7 @@ struct raftkv_watch {
     raftkv *kv; /* its own */
     struct buf key, start, end;
     struct client_watch_options wanted;
+    struct client_origin origin; /* of `wanted.from` */
     struct client_watch *source; /* NULL if a call was abandoned */
     struct reply_events events;
     size_t at;          /* the next of those events */
@@ -35,6 +39,11 @@ uint64_t raftkv_watch_position(const raftkv_watch *watch)
     return has_event(watch) ? watch->resume : watch->events.next;
 }
 
+const char *raftkv_watch_origin(const raftkv_watch *watch)
+{
+    return watch ? watch->origin.ids : "";
+}
+
 static int fetch(raftkv_watch *w, uint64_t until_us)
 {
     raftkv *kv = w->kv;
@@ -42,8 +51,10 @@ static int fetch(raftkv_watch *w, uint64_t until_us)
     int code = handle_connect(kv);
     if (code != 0)
         return code;
-    if (!w->source)
+    if (!w->source) {
         w->source = client_watch_new(kv->client, &w->wanted);
+        client_watch_set_origin(w->source, &w->origin);
+    }
     code = client_watch_next_until(w->source, until_us, &kv->reply, &events, &kv->err);
     if (code != 0)
         return code == ERR_AGAIN ? RAFTKV_TIMED_OUT : code;
@@ -53,6 +64,7 @@ static int fetch(raftkv_watch *w, uint64_t until_us)
     w->at = 0;
     w->state_ends = events.initial && events.next > 0;
     w->wanted.from = events.next;
+    w->origin = *client_watch_origin(w->source);
     return 0;
 }
 
@@ -83,14 +95,17 @@ static struct slice keep(struct buf *copy, struct slice bytes)
 static int begin(raftkv_watch *w, struct slice key, const raftkv_options *o)
 {
     bool prefix = options_have(o, RAFTKV_OPT_PREFIX);
-    uint32_t allowed = OPTION(FROM) | OPTION(KEYS_ONLY) | OPTION(PREVIOUS) | OPTION(PREFIX) |
-                       (prefix ? OPTION(START) | OPTION(END) : 0);
+    uint32_t allowed = OPTION(FROM) | OPTION(ORIGIN) | OPTION(KEYS_ONLY) | OPTION(PREVIOUS) |
+                       OPTION(PREFIX) | (prefix ? OPTION(START) | OPTION(END) : 0);
     struct err *err = &w->kv->err;
     int code = prefix ? check_bytes("prefix", key.data, key.len, LIMIT_KEY_BYTES, err)
                       : check_key(key.data, key.len, err);
     code = code ? code : options_check(o, allowed, err);
     if (code != 0)
         return code;
+    if (!client_origin_parse(options_bytes(o, RAFTKV_OPT_ORIGIN), &w->origin))
+        return err_set(err, RAFTKV_INVALID,
+                       "RAFTKV_OPT_ORIGIN is not a text from raftkv_watch_origin");
     w->wanted = (struct client_watch_options){
         .range = {.start = keep(&w->start, options_bytes(o, RAFTKV_OPT_START)),
                   .end = keep(&w->end, options_bytes(o, RAFTKV_OPT_END))},
@@ -151,6 +166,13 @@ void raftkv_watch_free(raftkv_watch *watch)
 
 /* ---- events ---- */
 
+/* The caller learns at once of a standby or a failed handshake, because those need other settings. */
+static bool is_outage(const raftkv *kv, int code)
+{
+    return code < 0 && client_is_outage(code, &kv->reply) && code != ERR_STANDBY &&
+           !kv->reply.shut_out;
+}
+
 static int await_event(raftkv_watch *w, uint64_t wait_ms)
 {
     uint64_t now_us = clock_now_us();
@@ -161,8 +183,13 @@ static int await_event(raftkv_watch *w, uint64_t wait_ms)
     if (!w->source && w->wanted.from == 0)
         return err_set(&w->kv->err, RAFTKV_NO_RESOURCES,
                        "the watch failed while it read the present state; open a new one");
-    while (code == 0 && !has_event(w))
+    while (code == 0 && !has_event(w)) {
         code = fetch(w, until_us);
+        if (is_outage(w->kv, code) && !*w->kv->interrupt && clock_now_us() < until_us) {
+            usleep(RETRY_US);
+            code = 0;
+        }
+    }
     return code;
 }
 

@@ -34,5 +34,6 @@ void test_memory(void);
 void test_exit(void);
 void test_exit_after_openssl(void);
 void test_failover(void);
+void test_lasting(void);
 
 #endif

@@ -1,0 +1,94 @@
+/* Keeps a client's credentials and certificates up to date with their files. */
+#include <stdio.h>
+
+#include "lib/base/clock.h"
+#include "lib/client/trial_internal.h"
+#include "lib/net/curl_usual.h"
+#include "lib/net/tls.h"
+
+enum { READ_EVERY_US = 1000 * 1000, AWAIT_STEP_MS = 100 };
+
+/* etcd's API takes a token without a scheme, and no password; see etcd_login.c. */
+void identity_encode(struct client *c)
+{
+    char value[CREDENTIALS_HEADER_BYTES];
+    if (!credentials_authorization(&c->credentials, value))
+        return;
+    if (c->protocol != CLIENT_ETCD)
+        snprintf(c->authorization, sizeof(c->authorization), "Authorization: %s", value);
+    else if (!c->credentials.user[0])
+        snprintf(c->authorization, sizeof(c->authorization), ETCD_TOKEN_HEADER "%s",
+                 c->credentials.secret);
+}
+
+bool identity_is_renewable(const struct client *c)
+{
+    struct tls *tls = curl_usual_tls_of(c->tls);
+    struct tls_status status = {0};
+    if (tls)
+        tls_status(tls, &status);
+    return c->credentials.file[0] || status.validity[TLS_CERT].until_s != 0;
+}
+
+/* An open connection would go on presenting the former certificate. */
+static bool refresh_tls(struct client *c, uint64_t age_us)
+{
+    struct tls *tls = curl_usual_tls_of(c->tls);
+    if (!tls)
+        return false;
+    tls_refresh(tls, age_us);
+    uint64_t reloaded_us = tls_reloaded_us(tls);
+    if (reloaded_us == c->tls_reloaded_us || !wire_disconnect(c->wire))
+        return false;
+    wire_free(c->side_wire);
+    c->side_wire = NULL;
+    c->tls_reloaded_us = reloaded_us;
+    return true;
+}
+
+static bool refresh(struct client *c, uint64_t age_us)
+{
+    bool changed = credentials_refresh(&c->credentials, age_us);
+    if (changed)
+        identity_encode(c);
+    return refresh_tls(c, age_us) || changed;
+}
+
+/* New files may belong to another user, whose sessions would not recognise a repeated write. That is
+ * harmless only for a lock, which then waits until its first grant has expired. */
+static bool is_bound(const struct trial *t)
+{
+    return t->maybe_applied && t->call->kind != CALL_RENEW && !t->call->waits;
+}
+
+void identity_refresh(struct trial *t)
+{
+    if (!is_bound(t))
+        refresh(t->c, READ_EVERY_US);
+}
+
+bool identity_allows_retry(const struct trial *t)
+{
+    const struct tls *tls = curl_usual_tls_of(t->c->tls);
+    return !is_bound(t) || !tls || t->c->authorization[0] ||
+           tls_renamed_us(tls) <= t->c->tls_reloaded_us;
+}
+
+/* A password cannot change in the cluster and in its file at the same moment, so a wait that has begun
+ * gives the file the client's timeout to follow. Its deadline then leaves time for another attempt. */
+bool identity_renewed(struct trial *t)
+{
+    struct client *c = t->c;
+    const uint64_t start_us = clock_now_us();
+    bool patient = t->begun && t->verdict.code == ERR_UNAUTHENTICATED && c->credentials.file[0];
+    if (is_bound(t) || trial_left_ms(t) == 0)
+        return false;
+    while (!refresh(c, 0)) {
+        if (!patient || client_is_stopped(c) || (clock_now_us() - start_us) / 1000 >= c->timeout_ms)
+            return false;
+        client_rest(c, AWAIT_STEP_MS);
+    }
+    if (patient)
+        t->deadline_us += clock_now_us() - start_us;
+    return true;
+}
