@@ -180,7 +180,7 @@ static int write_set(struct survey *v, const struct backup_options *how, struct 
         made || errno == EEXIST ? open(how->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
     if (set->directory < 0)
         code = fail(how->path, "create the directory", err);
-    else if (faccessat(set->directory, MANIFEST, F_OK, 0) == 0)
+    else if (faccessat(set->directory, MANIFEST, F_OK, AT_SYMLINK_NOFOLLOW) == 0)
         code = err_set(err, ERR_USAGE, "%s has a backup already; give a new directory", how->path);
     else
         code = fill(set, v, err);

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "lib/base/mem.h"
+#include "lib/base/path.h"
 #include "lib/client/auth_options.h"
 #include "lib/client/tls_options.h"
 
@@ -22,15 +23,13 @@ int child_own_operands(int argc, const char *const *argv)
     return own;
 }
 
-/* The path is made absolute, because CMD may change its directory. */
 static void export_file(const char *name, const char *path)
 {
-    char *absolute = path ? realpath(path, NULL) : NULL;
+    char lasting[PATH_MAX];
     if (path)
-        setenv(name, absolute ? absolute : path, 1);
+        setenv(name, path_lasting(path, lasting) ? lasting : path, 1);
     else
         unsetenv(name);
-    free(absolute);
 }
 
 void child_export(const struct ctl *c)

@@ -6,6 +6,7 @@
 #include <sys/types.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "cmd/raftkv-ctl/guard.h"
 
 /* ---- child.c ---- */
 
@@ -22,27 +23,21 @@ int child_exit_status(int wait_status);
 
 /* ---- job.c ---- */
 
-/*
- * A job is CMD in a process group of its own, so that signals reach everything that it starts. A
- * second process, the guard, kills that group at a deadline or when this process dies, so even
- * SIGKILL or SIGSTOP to raftkv-ctl cannot leave CMD running without its lock.
- */
+/* A job is CMD in a process group of its own, with all its descendants, below a guard. */
 struct job {
     pid_t pid; /* of CMD, and of its group */
-    pid_t guard;
-    int guard_fd;
-    int terminal;        /* the controlling terminal; -1 if there is none */
+    struct guard guard;
+    bool adopts;  /* if the guard is killed, its children become the only ones of this process */
+    int terminal; /* the controlling terminal; -1 if there is none */
     bool wants_terminal; /* CMD should be the terminal's foreground job whenever this process is */
     bool signalled;      /* a signal that asks CMD to end was sent to it */
-    bool ended;          /* CMD has ended, although others of its group may remain */
+    bool ended;          /* CMD has ended, although its descendants may remain */
     int wait_status;
     sigset_t signals, signals_before;
 };
 
 /* Call it before any thread is created. Times are those of clock_now_us. */
 int job_start(struct job *j, const char *const *argv, uint64_t kill_us, struct err *err);
-/* Moves the guard's deadline. */
-void job_kill_at(struct job *j, uint64_t kill_us);
 void job_signal(struct job *j, int signal_number);
 /* Passes signals on and tends the terminal. Returns when something has happened, and at the latest
  * at `until_us`. */

@@ -210,12 +210,12 @@ static int await_leader(struct ctl *c, struct api_status *s)
 {
     uint64_t deadline_us = clock_now_us() + c->timeout_ms * 1000;
     struct err err;
-    for (;;) {
+    for (bool begun = false;; begun = true) {
         int code = client_status(c->client, "/status", CLIENT_LEADER, &c->reply, s, &err);
         if (code == 0 && s->leader[0])
             return EXIT_DONE;
         client_turn(c->client);
-        if (code == 0 && poll_wait(deadline_us))
+        if ((code == 0 || (begun && client_is_outage(code, &c->reply))) && poll_wait(deadline_us))
             continue;
         if (code == 0)
             code = err_set(&err, ERR_NO_LEADER, "no leader is known (%s)", c->reply.endpoint);

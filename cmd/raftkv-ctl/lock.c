@@ -19,7 +19,6 @@
 #include "lib/kv/lease.h"
 
 enum {
-    GRACE_MAX_US = 10 * 1000 * 1000, /* between SIGTERM and SIGKILL */
     RELEASE_LOST_MS = 1000,
     HOLDER_BYTES = 320,
 };
@@ -70,7 +69,7 @@ static uint64_t ttl_us(void)
 
 static uint64_t grace_us(void)
 {
-    return ttl_us() / 8 < GRACE_MAX_US ? ttl_us() / 8 : GRACE_MAX_US;
+    return ttl_us() / 8 < GUARD_GRACE_MAX_US ? ttl_us() / 8 : GUARD_GRACE_MAX_US;
 }
 
 /* ---- the threads ---- */
@@ -192,11 +191,11 @@ static int prepare(struct locker *h, struct err *err)
     if (code != 0 || clock_now_us() - h->hold.renewed_us < ttl_us() / 3)
         return code;
     struct err why;
-    if (hold_renew(&h->hold, c->client, &c->reply, &why) == 0 &&
-        clock_now_us() < hold_deadline_us(&h->hold) - grace_us())
+    code = hold_renew(&h->hold, c->client, &c->reply, &why);
+    if (code == 0 && clock_now_us() < hold_deadline_us(&h->hold) - grace_us())
         return 0;
     c->reply.outcome = OUTCOME_NOT_APPLIED;
-    if (h->hold.denied)
+    if (client_denied(code))
         return err_set(err, why.code, "%s", why.text);
     return err_set(
         err, ERR_UNREACHABLE,
@@ -228,7 +227,7 @@ static void withdraw(struct locker *h, int code, struct err *err)
 
 /* ---- running CMD ---- */
 
-/* Returns when CMD has ended. After a signal, the rest of its group must end too, because it may be
+/* Returns when CMD has ended. After a signal, its descendants must end too, because they may be
  * doing CMD's work. Returns false if the lock was lost meanwhile. */
 static bool supervise(struct locker *h, struct job *job, const char *shown)
 {
@@ -237,7 +236,7 @@ static bool supervise(struct locker *h, struct job *job, const char *shown)
     while (!job->ended) {
         if (kill_us != hold_deadline_us(&h->hold) && clock_now_us() < kill_us - grace_us()) {
             kill_us = hold_deadline_us(&h->hold);
-            job_kill_at(job, kill_us);
+            guard_kill_at(&job->guard, kill_us);
         }
         held = !h->hold.taken && !h->hold.denied && clock_now_us() < kill_us - grace_us();
         if (!held)
@@ -245,11 +244,11 @@ static bool supervise(struct locker *h, struct job *job, const char *shown)
         job_wait(job, kill_us - grace_us());
     }
     held = held && clock_now_us() < kill_us;
-    if (held && !job->signalled)
+    if (held && !job->signalled && !WIFSIGNALED(job->wait_status))
         return true;
     if (clock_now_us() + grace_us() < kill_us) {
         kill_us = clock_now_us() + grace_us();
-        job_kill_at(job, kill_us);
+        guard_kill_at(&job->guard, kill_us);
     }
     if (!held) {
         job_signal(job, SIGTERM);
@@ -258,11 +257,7 @@ static bool supervise(struct locker *h, struct job *job, const char *shown)
                  : h->hold.denied ? "the user may no longer renew it"
                                   : "it could not be renewed in time");
     }
-    while (job_has_processes(job) && clock_now_us() < kill_us)
-        job_wait(job, kill_us);
-    if (job_has_processes(job))
-        job_signal(job, SIGKILL);
-    while (!job->ended)
+    while (job_has_processes(job))
         job_wait(job, UINT64_MAX);
     return held;
 }

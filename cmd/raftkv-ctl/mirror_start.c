@@ -46,7 +46,7 @@ static int open_target(struct start *s, struct err *err)
     struct credentials own = {0};
     int code = 0;
     if (o->to_token_file)
-        code = secret_from_file(SECRET_TOKEN, o->to_token_file, own.secret, err);
+        code = credentials_from_file(&own, SECRET_TOKEN, o->to_token_file, err);
     else if (o->to_login.user)
         code = auth_options_login(&o->to_login, &own, err);
     code = code ? code : connect_target(s, own.secret[0] ? &own : &credentials_usual, err);

@@ -196,6 +196,22 @@ static int plan(struct move *m, struct err *err)
     return code ? code : check_free(m, m->target, err);
 }
 
+static bool is_down(const struct shard *s)
+{
+    return s && s->asked && !s->answers && !client_denied(s->trouble.code);
+}
+
+/* Once the wait for an earlier move has begun, it outlasts an outage of either cluster. */
+static int await_turn(struct move *m, struct err *err)
+{
+    int code = plan(m, err);
+    for (bool waits = code == ERR_AGAIN; waits && wait_for(m, err->text);) {
+        code = plan(m, err);
+        waits = code == ERR_AGAIN || (code != 0 && (is_down(m->source) || is_down(m->target)));
+    }
+    return code;
+}
+
 /* ---- the two steps ---- */
 
 static int post(struct move *m, struct shard *s, const struct shard *partner,
@@ -368,9 +384,7 @@ int shard_move(struct survey *v, struct err *err)
     code = code ? code : find_target(&m, err);
     if (code != 0)
         return code;
-    do
-        code = plan(&m, err);
-    while (code == ERR_AGAIN && wait_for(&m, err->text));
+    code = await_turn(&m, err);
     if (code == 0 && m.source != m.target) {
         code = begin(&m, err);
         code = code ? code : await_end(&m, err);

@@ -2,9 +2,7 @@
 #include "lib/client/watch.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
-#include <limits.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -15,15 +13,14 @@
 #include <unistd.h>
 
 #include "cmd/raftkv-ctl/child.h"
+#include "cmd/raftkv-ctl/cursor.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
-#include "lib/base/text_file.h"
 #include "lib/kv/shard.h"
 #include "lib/net/http_server.h"
 
 enum {
     VARIABLE_BYTES = 64 << 10, /* Linux allows 128 KiB for one variable */
-    CURSOR_FILE_BYTES = 1 << 20,
     RETRY_US = 250 * 1000,
 };
 
@@ -74,10 +71,9 @@ static const struct opt watch_options[] = {
 struct part {
     struct follower *f;
     struct part *next; /* in the order of the keys */
-    struct shard_border start;
+    struct cursor_range range;
     struct client_watch *watch;
     struct client_reply reply;
-    uint64_t position; /* the first version that has not been handled, or CLIENT_NOW */
     pthread_t thread;
     bool running, interrupted;
 };
@@ -86,6 +82,7 @@ struct part {
 struct follower {
     struct ctl *c;
     const char *const *command; /* NULL: print the events */
+    const struct client_watch_options *options;
     struct part first;
     uint64_t events;
     bool begun;
@@ -103,104 +100,48 @@ static struct part *part_split(struct part *p, struct slice border, uint64_t pos
     if (!watch)
         return NULL;
     struct part *upper = mem_zalloc(sizeof(*upper));
-    *upper = (struct part){.f = p->f, .next = p->next, .watch = watch, .position = position};
-    shard_border_set(&upper->start, border);
+    *upper = (struct part){.f = p->f,
+                           .next = p->next,
+                           .watch = watch,
+                           .range = {.position = position, .origin = p->range.origin}};
+    shard_border_set(&upper->range.start, border);
     client_reply_init(&upper->reply);
     p->next = upper;
     return upper;
 }
 
-/* ---- the cursor file: a line for each part, with its position and, after the first, its start in hex ---- */
+/* ---- the cursor file ---- */
 
-static bool parse_line(char *line, uint64_t *position, struct shard_border *start)
+/* Creates the watches of the parts, as the cursor file has them if it exists. */
+static int restore_parts(struct follower *f, struct client_watch_options *options, struct err *err)
 {
-    char *hex = strchr(line, ' ');
-    start->len = 0;
-    if (hex)
-        *hex++ = '\0';
-    for (; hex && hex[0]; hex += 2) {
-        if (strspn(hex, "0123456789abcdef") < 2 || start->len == sizeof(start->data))
-            return false;
-        start->data[start->len++] = (uint8_t)strtoul((const char[]){hex[0], hex[1], 0}, NULL, 16);
-    }
-    *position = CLIENT_NOW;
-    return strcmp(line, "now") == 0 ||
-           (opt_parse_uint(line, position) == 0 && *position <= API_NUMBER_MAX);
-}
-
-static int cursor_invalid(const char *path, struct err *err)
-{
-    return err_set(err, ERR_USAGE,
-                   "%s is not a cursor file, which holds one version for each range", path);
-}
-
-static int cursor_parse(struct follower *f, const char *path, char *text,
-                        struct client_watch_options *options, struct err *err)
-{
-    struct shard_border start;
+    struct cursor saved = {0};
     struct part *p = &f->first;
-    if (!parse_line(strsep(&text, "\n"), &options->from, &start) || start.len > 0)
-        return cursor_invalid(path, err);
+    int code = watch_cursor_file ? cursor_read(&saved, watch_cursor_file, options, err) : 0;
+    if (saved.count > 0)
+        options->from = saved.ranges[0].position;
+    f->divisible = saved.count > 0 || options->from == 0 || options->from == CLIENT_NOW;
+    p->range.position = options->from;
     p->watch = client_watch_new(f->c->client, options);
-    for (uint64_t position; p && text && text[0];) {
-        if (watch_key || !parse_line(strsep(&text, "\n"), &position, &start) ||
-            slice_compare(shard_key(&start), shard_key(&p->start)) <= 0)
-            return cursor_invalid(path, err);
-        p = part_split(p, shard_key(&start), position, err);
+    for (size_t i = 0; code == 0 && i < saved.count; i++) {
+        const struct cursor_range *range = &saved.ranges[i];
+        p = i == 0 ? p : part_split(p, shard_key(&range->start), range->position, err);
+        if (!p)
+            break;
+        p->range = *range;
+        client_watch_set_origin(p->watch, &range->origin);
     }
-    f->divisible = true;
-    return p ? 0 : err->code;
+    mem_free(saved.ranges);
+    return p ? code : err->code;
 }
 
-/* Creates the watches of the parts, and sets `options->from`, if the file exists. */
-static int cursor_read(struct follower *f, const char *path, struct client_watch_options *options,
-                       struct err *err)
+static int save_parts(const struct follower *f, struct err *err)
 {
-    struct buf text;
-    if (strcmp(path, "-") == 0 || path[0] == '\0')
-        return err_set(err, ERR_USAGE, "--cursor-file must name a file");
-    if (access(path, F_OK) != 0 && errno == ENOENT)
-        return 0;
-    int code = text_file_whole(path, CURSOR_FILE_BYTES, &text, err);
-    if (code == ERR_TOO_LARGE || (code == 0 && text.len == 0))
-        code = cursor_invalid(path, err);
-    else if (code == 0)
-        code = cursor_parse(f, path, (char *)text.data, options, err);
-    buf_release(&text);
-    return code;
-}
-
-static bool put_parts(int fd, const struct part *p)
-{
-    struct buf text;
-    buf_init(&text, CURSOR_FILE_BYTES);
-    int code = 0;
-    for (; p && code == 0; p = p->next) {
-        code = p->position == CLIENT_NOW ? buf_append_str(&text, "now")
-                                         : buf_printf(&text, "%" PRIu64, p->position);
-        for (size_t i = 0; i < p->start.len && code == 0; i++)
-            code = buf_printf(&text, "%s%02x", i == 0 ? " " : "", p->start.data[i]);
-        code = code ? code : buf_append_byte(&text, '\n');
-    }
-    bool written = code == 0 && dprintf(fd, "%s", (const char *)text.data) >= 0;
-    buf_release(&text);
-    return written;
-}
-
-static int cursor_write(const char *path, const struct part *parts, struct err *err)
-{
-    char partial[PATH_MAX];
-    if (snprintf(partial, sizeof(partial), "%s.partial", path) >= (int)sizeof(partial))
-        return err_set(err, ERR_USAGE, "the name of the cursor file is too long");
-    int fd = open(partial, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0666);
-    if (fd < 0)
-        return err_errno(err, ERR_USAGE, errno, "cannot create %s", partial);
-    int code = 0;
-    if (!put_parts(fd, parts) || fdatasync(fd) != 0 || rename(partial, path) != 0) {
-        code = err_errno(err, ERR_IO, errno, "cannot write %s", path);
-        unlink(partial);
-    }
-    close(fd);
+    struct cursor cursor = {0};
+    for (const struct part *p = &f->first; p; p = p->next)
+        cursor_add(&cursor, &p->range);
+    int code = cursor_write(&cursor, watch_cursor_file, f->options, err);
+    mem_free(cursor.ranges);
     return code;
 }
 
@@ -265,20 +206,35 @@ static int value_file(const struct buf *value)
     return fd;
 }
 
+/* If a signal has ended CMD, the watch ends too, and the guard then stops what CMD has left behind. */
+static int await_command(struct guard *guard)
+{
+    int status;
+    do {
+        if (!guard_status(guard, true, &status))
+            status = W_EXITCODE(0, SIGKILL);
+    } while (WIFSTOPPED(status));
+    if (!WIFSIGNALED(status))
+        guard_dismiss(guard);
+    return child_exit_status(status);
+}
+
 static int run_for_event(const char *const *command, const struct reply_event *e, bool initial)
 {
     char shown[SHOWN_KEY_BYTES];
     int input = value_file(&e->item.value), status = 0;
-    pid_t parent = getpid(), pid = input < 0 ? -1 : fork();
+    const struct guard_options options = {.kill_us = UINT64_MAX, .grace_us = GUARD_GRACE_MAX_US};
+    struct guard guard;
+    pid_t pid = input < 0 ? -1 : guard_fork(&guard, &options);
     if (pid == 0) {
         dup2(input, STDIN_FILENO);
         export_event(e, initial);
-        child_exec(command, parent, SIGTERM);
+        child_exec(command, guard.pid, SIGTERM);
     }
-    if (pid < 0 || waitpid(pid, &status, 0) != pid) {
+    if (pid < 0) {
         ctl_note("watch: cannot run the command: %s", strerror(errno));
         status = EXIT_INTERNAL;
-    } else if ((status = child_exit_status(status)) != 0) {
+    } else if ((status = await_command(&guard)) != 0) {
         ctl_note("watch: the command failed with status %d for %s, version %" PRIu64, status,
                  shown_bytes(slice_of(e->item.key.data, e->item.key.len), shown), e->item.version);
     }
@@ -305,11 +261,14 @@ static int handle(struct part *p, const struct reply_events *events)
     }
     if (fflush(stdout) != 0 || ferror(stdout))
         return EXIT_INTERNAL;
-    bool unchanged = f->begun && events->next == p->position;
-    p->position = events->next;
+    const struct client_origin *origin = client_watch_origin(p->watch);
+    bool unchanged = f->begun && events->next == p->range.position &&
+                     strcmp(origin->ids, p->range.origin.ids) == 0;
+    p->range.origin = *origin;
+    p->range.position = events->next;
     if (!watch_cursor_file || unchanged)
         return EXIT_DONE;
-    int code = cursor_write(watch_cursor_file, &f->first, &err);
+    int code = save_parts(f, &err);
     return code == 0 ? EXIT_DONE : ctl_failed(f->c, code, &err, NULL);
 }
 
@@ -317,11 +276,7 @@ static int handle(struct part *p, const struct reply_events *events)
 static int failed(struct part *p, int code, const struct err *err)
 {
     struct follower *f = p->f;
-    bool outage = client_exit_status(code, &p->reply) == EXIT_UNAVAILABLE &&
-                  code != ERR_CROSS_SHARD && code != ERR_WRONG_SHARD && code != ERR_WRONG_CLUSTER &&
-                  code != ERR_UPGRADE_PENDING;
-    /* A proxy in front of nodes that are down answers without a RaftKV error. */
-    if (f->begun && (outage || (code == ERR_INTERNAL && !p->reply.node[0]))) {
+    if (f->begun && client_is_outage(code, &p->reply)) {
         if (!p->interrupted)
             ctl_note("watch: interrupted, and trying again: %s", err->text);
         p->interrupted = true;
@@ -335,6 +290,10 @@ static int failed(struct part *p, int code, const struct err *err)
         ctl_note("watch: any events before the history cannot be reported; %sstart again with "
                  "--from 0, which reports the present state first",
                  watch_cursor_file ? "remove the cursor file and " : "");
+    if (code == ERR_WRONG_CLUSTER && watch_cursor_file)
+        ctl_note(
+            "watch: check the endpoints; if the cluster was rebuilt, remove the cursor file and "
+            "start again with --from 0");
     return status;
 }
 
@@ -342,7 +301,7 @@ static bool has_enough(const struct follower *f)
 {
     bool enough = watch_limit > 0 && f->events >= watch_limit;
     for (const struct part *p = &f->first; p && enough; p = p->next)
-        enough = p->position > 0;
+        enough = p->range.position > 0;
     return enough;
 }
 
@@ -375,10 +334,10 @@ static int part_start(struct part *p)
 static int divide(struct part *p, struct err *err)
 {
     struct slice border = client_watch_border(p->watch);
-    if (!p->f->divisible || slice_compare(border, shard_key(&p->start)) <= 0 ||
-        (p->next && slice_compare(border, shard_key(&p->next->start)) >= 0))
+    if (!p->f->divisible || slice_compare(border, shard_key(&p->range.start)) <= 0 ||
+        (p->next && slice_compare(border, shard_key(&p->next->range.start)) >= 0))
         return failed(p, ERR_CROSS_SHARD, err);
-    struct part *upper = part_split(p, border, p->position, err);
+    struct part *upper = part_split(p, border, p->range.position, err);
     return upper ? part_start(upper) : ctl_failed(p->f->c, err->code, err, NULL);
 }
 
@@ -460,15 +419,11 @@ static int run_watch(struct ctl *c, int argc, const char *const *argv)
         return command_usage(c->command, "--from: '%.64s' is neither a version nor now",
                              watch_from);
     f.first.f = &f;
-    f.divisible = options.from == 0 || options.from == CLIENT_NOW;
+    f.options = &options;
     client_reply_init(&f.first.reply);
     client_set_stop(c->client, has_ended, &f);
-    int code = watch_cursor_file ? cursor_read(&f, watch_cursor_file, &options, &err) : 0;
-    f.first.position = options.from;
-    if (!f.first.watch)
-        f.first.watch = client_watch_new(c->client, &options);
+    int code = restore_parts(&f, &options, &err);
     child_export(c);
-    signal(SIGCHLD, SIG_DFL); /* if it were ignored, CMD's status would be discarded */
     int status = code == 0 ? follow_all(&f) : ctl_failed(c, code, &err, NULL);
     release_parts(&f);
     client_set_stop(c->client, NULL, NULL);
