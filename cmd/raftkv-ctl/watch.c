@@ -138,7 +138,8 @@ static int restore_parts(struct follower *f, struct client_watch_options *option
 static int save_parts(const struct follower *f, struct err *err)
 {
     struct cursor cursor = {0};
-    for (const struct part *p = &f->first; p; p = p->next)
+    cursor_add(&cursor, &f->first.range);
+    for (const struct part *p = f->first.next; p; p = p->next)
         cursor_add(&cursor, &p->range);
     int code = cursor_write(&cursor, watch_cursor_file, f->options, err);
     mem_free(cursor.ranges);

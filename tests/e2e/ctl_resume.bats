@@ -68,7 +68,7 @@ follow() { at "$1" watch --from 0 --limit 1 --cursor-file position "${@:2}"; }
     assert_output --partial 'app.crt is a symbolic link'
 }
 
-@test "a wait for a lock outlasts a shutdown, but does not begin during one" {
+start_waiter() {
     local lease
     start_site a 1
     wait_ready
@@ -77,6 +77,10 @@ follow() { at "$1" watch --from 0 --limit 1 --cursor-file position "${@:2}"; }
     in_background out raftkv-ctl --endpoints "$(site_urls a)" lock job -- echo ran
     has_waiter() { [ "$(ask a1 "/leases/$lease" | jq '.keys[0].waiters')" = 1 ]; }
     await has_waiter
+}
+
+@test "a wait for a lock outlasts a shutdown, but does not begin during one" {
+    start_waiter
     stop_node a1
     for _ in {1..5}; do # each takes as long as the waiter would need to give up
         run -4 at a lock job -- true
@@ -84,6 +88,18 @@ follow() { at "$1" watch --from 0 --limit 1 --cursor-file position "${@:2}"; }
     restart_node a1
     wait_ready
     at a delete job
+    ends_with 0
+    assert_equal "$(<out)" ran
+}
+
+# bats test_tags=long
+@test "a waiter waits again if its grant has expired before it could be renewed" {
+    start_waiter
+    kill -STOP "$job"
+    at a delete job
+    await at a get job
+    at a lock job -- true
+    kill -CONT "$job"
     ends_with 0
     assert_equal "$(<out)" ran
 }

@@ -27,7 +27,7 @@ start_store() {
     CERTS=$PWD/live
     start_secure_cluster "$1" --tls-client-ca "$CERTS/ca.crt"
     RAFTKV_ENDPOINTS=$(secure_endpoints)
-    export RAFTKV_TLS_CA=live/ca.crt RAFTKV_TLS_CERT=live/app.crt RAFTKV_TLS_KEY=live/app.key RAFTKV_TIMEOUT=30s
+    export RAFTKV_ENDPOINTS RAFTKV_TLS_CA=live/ca.crt RAFTKV_TLS_CERT=live/app.crt RAFTKV_TLS_KEY=live/app.key RAFTKV_TIMEOUT=30s
     await has_user
     await new_token
 }
@@ -40,7 +40,7 @@ has_user() {
     admin role grant app readwrite --all && admin user grant app app && ! raftkv-ctl user list && admin user list
 } >/dev/null 2>&1
 
-new_token() { admin token create app >token && publish token; }
+new_token() { admin token create app >./token && publish token; }
 
 is_revoked() { # TOKEN
     admin token revoke "$(cut -d_ -f2 <<<"$1")" || [ $? = 1 ]

@@ -1,7 +1,10 @@
 /* The client's rules for format 3: RaftKV-Since, fences, locks, and watches that resume. */
+#include <stdio.h>
 #include <string.h>
 
+#include "lib/base/clock.h"
 #include "lib/client/coordinate.h"
+#include "lib/client/credentials.h"
 #include "lib/client/watch.h"
 #include "tests/support/cases.h"
 #include "tests/support/fake_node.h"
@@ -40,6 +43,22 @@ static int read_then_put(void)
 {
     int code = client_txn(client, slice_str("{\"then\":[{\"op\":\"get\"}]}"), &reply, NULL, NULL);
     return code ? code : put();
+}
+
+static int put_while_token_changes(void)
+{
+    struct credentials credentials = {.secret = "old", .read_us = clock_now_us()};
+    const struct client_options options = {
+        .endpoints = client_endpoint(client, 0), .timeout_ms = 30000, .credentials = &credentials};
+    struct client *former = client;
+    FILE *file = tmpfile();
+    must(file && fputs("new", file) >= 0 && fflush(file) == 0);
+    snprintf(credentials.file, sizeof(credentials.file), "/proc/self/fd/%d", fileno(file));
+    must(client_new(&options, &client, NULL) == 0);
+    client_free(former);
+    int code = put();
+    fclose(file);
+    return code;
 }
 
 static int add(void)
@@ -105,6 +124,13 @@ static const struct script {
      ERR_UNKNOWN,
      {OK(7, "ok"), LOST, FORGOTTEN},
      {"GET /livez", "Since: 7\r", "Since: 7\r"},
+     0},
+    {"nor is it repeated with a token that may be another user's",
+     put_while_token_changes,
+     ERR_UNKNOWN,
+     {OK(7, "ok"), LOST, STEP(FAKE_REPLY, 401, 7, ERROR("unauthenticated", "not_applied")),
+      OK(9, ITEM)},
+     {"GET /livez", "Bearer", "Bearer"},
      0},
     {"a transaction that reads uses no number",
      read_then_put,
