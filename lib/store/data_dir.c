@@ -110,6 +110,8 @@ int data_dir_open(const char *path, struct data_dir **out, struct err *err)
     if (made)
         code = parent_sync(d->path, err);
     if (code == 0)
+        code = data_dir_refuse_other_store(d->path, err);
+    if (code == 0)
         code = data_dir_refuse_foreign(d->path, ERR_CORRUPT, err);
     if (code == 0)
         code = lock_take(d, err);

@@ -172,7 +172,9 @@ int restore_refuse_data(const char *dir, struct err *err)
     char name[LIMIT_NAME_BYTES + 1], whose[LIMIT_NAME_BYTES + 16];
     struct err why = {0};
     bool unfinished = false;
-    int code = data_dir_refuse_foreign(dir, ERR_USAGE, err);
+    int code = data_dir_refuse_other_store(dir, err);
+    if (code == 0)
+        code = data_dir_refuse_foreign(dir, ERR_USAGE, err);
     if (code)
         return code;
     code = data_dir_recognise(dir, &why);
