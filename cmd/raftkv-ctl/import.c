@@ -9,14 +9,18 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
+#include "lib/base/prng.h"
 #include "lib/client/auth_options.h"
 #include "lib/client/tls_options.h"
 #include "lib/kv/jump.h"
 #include "lib/net/curl_usual.h"
+#include "lib/net/grpc_channel.h"
 #include "lib/net/url.h"
 
 /* The version can be advanced only once, so it leaves the source room for at least this many writes. */
 enum { MARGIN = 1000 * 1000 * 1000 };
+/* Calls in flight. The source gets fewer, because it still serves its clients. */
+enum { SOURCE_CALLS = 256, TARGET_CALLS = 1000 };
 
 static const char *target_address;
 static bool repeat;
@@ -83,19 +87,29 @@ static int connect_side(struct import *im, struct import_side *side, const char 
     struct client_options o = {.endpoints = addresses,
                                .timeout_ms = (uint32_t)im->c->timeout_ms,
                                .protocol = CLIENT_ETCD,
+                               .etcd_cluster = side->cluster,
                                .credentials = &side->credentials};
     struct client *first = NULL;
     int code = files->ca || files->cert ? tls_new(files, &side->tls, &im->err) : 0;
     url_default_tls(side->tls != NULL);
-    auth_options_warn(&side->credentials, addresses);
-    curl_usual_tls(side->tls);
+    if (side != &im->renewing)
+        auth_options_warn(&side->credentials, addresses);
+    o.tls = side->tls;
+    side->timeout_ms = o.timeout_ms;
+    side->window = side->window_max = side->writable ? TARGET_CALLS : SOURCE_CALLS;
     code = code ? code : client_new(&o, &first, &im->err);
     code = code ? code : client_etcd_probe(first, &side->cluster, &im->err);
     client_free(first);
     o.etcd_cluster = side->cluster;
     code = code ? code : client_new(&o, &side->client, &im->err);
-    curl_usual_tls(im->target.tls);
-    return import_told(im, side, code);
+    return import_told(side, code, &im->err);
+}
+
+static void release_side(struct import_side *side)
+{
+    grpc_channel_free(side->channel);
+    client_free(side->client);
+    tls_free(side->tls);
 }
 
 static int connect_both(struct import *im, const char *source)
@@ -104,6 +118,7 @@ static int connect_both(struct import *im, const char *source)
     int code = client_read(im->c->client, "/status", &im->c->reply, &im->err);
     if (code != 0)
         return err_prefix(&im->err, "the target");
+    curl_usual_tls(NULL); /* a source without TLS files must not get those of the target */
     code = connect_side(im, &im->target, target_address, &tls_options_files);
     if (code != 0)
         return code;
@@ -132,7 +147,7 @@ static int look_at_source(struct import *im, int64_t *revision, uint64_t *keys)
 /* ---- guards ---- */
 
 /* The value of the mark is the source's cluster id, the revision that was last read there, and the
- * version at which the target began. */
+ * version at which the target began. import_writes.c appends a number. */
 struct mark {
     uint64_t cluster, revision, begins;
 };
@@ -229,8 +244,10 @@ static int advance(struct import *im, struct mark *mark)
     if (code != 0)
         return code;
     snprintf(body, sizeof(body), "{\"version\":%" PRIu64 "}", mark->begins);
+    curl_usual_tls(im->target.tls);
     code = client_change(im->c->client, CLIENT_POST, "/advance", slice_str(body), &im->c->reply,
                          &im->err);
+    curl_usual_tls(NULL);
     if (code != 0)
         err_prefix(&im->err, "the target");
     return code;
@@ -249,6 +266,13 @@ static int prepare(struct import *im, const char *source, struct mark *mark)
     return code || im->mark_revision != 0 ? code : advance(im, mark);
 }
 
+static int start_keeper(struct import *im)
+{
+    im->renewing.cluster = im->target.cluster;
+    int code = connect_side(im, &im->renewing, target_address, &tls_options_files);
+    return code ? code : import_keeper_start(im);
+}
+
 static int copy(struct import *im, const struct mark *mark, bool *changed)
 {
     int64_t revision = 0;
@@ -257,13 +281,14 @@ static int copy(struct import *im, const struct mark *mark, bool *changed)
              "source=%016" PRIx64 " revision=%" PRId64 " begins=%" PRIu64, im->source.cluster,
              im->revision, mark->begins);
     int code = import_write_mark(im);
+    code = code || im->lease_count == 0 ? code : start_keeper(im);
     code = code ? code : import_leases_copy(im);
     code = code ? code : import_keys_copy(im);
     code = code ? code : import_keys_verify(im);
     code = code ? code : import_leases_finish(im, changed);
     code = code ? code : look_at_source(im, &revision, &keys);
     *changed |= revision != im->revision || im->orphans > 0;
-    return code;
+    return import_keeper_stop(im, code);
 }
 
 static int report(const struct import *im, bool changed)
@@ -324,13 +349,16 @@ static int failed(const struct import *im, int code)
 static int run_import(struct ctl *c, int argc, const char *const *argv)
 {
     (void)argc;
-    struct import im = {.c = c,
-                        .source.name = "source",
-                        .target = {.name = "target", .credentials = credentials_usual},
-                        .terminal = isatty(STDERR_FILENO)};
+    struct import im = {
+        .c = c,
+        .source.name = "source",
+        .target = {.name = "target", .credentials = credentials_usual, .writable = true},
+        .writes.number = random_id(),
+        .terminal = isatty(STDERR_FILENO)};
     struct mark mark = {0};
     bool changed = false;
-    buf_init(&im.txn, 2 * API_ETCD_BYTES);
+    im.renewing = im.target;
+    buf_init(&im.writes.ops, 2 * API_ETCD_BYTES);
     int code = check_usage(&im, argv[0]);
     if (code == 0 && source_login.user)
         code = auth_options_login(&source_login, &im.source.credentials, &im.err);
@@ -342,15 +370,13 @@ static int run_import(struct ctl *c, int argc, const char *const *argv)
     if (code != 0 && began)
         ctl_note("import-etcd: the target is incomplete; --repeat continues the import");
 
-    client_free(im.source.client);
-    client_free(im.target.client);
     client_free(c->client); /* its connections may use the target's TLS settings */
     c->client = NULL;
-    curl_usual_tls(NULL);
-    tls_free(im.source.tls);
-    tls_free(im.target.tls);
+    release_side(&im.source);
+    release_side(&im.target);
+    release_side(&im.renewing);
     mem_free(im.leases);
-    buf_release(&im.txn);
+    buf_release(&im.writes.ops);
     return status;
 }
 

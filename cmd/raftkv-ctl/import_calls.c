@@ -1,56 +1,45 @@
-/* The calls of import-etcd to its source and its target; see import.h. */
+/* The reads of import-etcd from its source and its target; see import.h. */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "cmd/raftkv-ctl/import.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
-#include "lib/net/curl_usual.h"
 
 enum {
     PAGE_KEYS_FIRST = 8,
     PAGE_KEYS_MAX = 2048,
     PAGE_BYTES = 4 << 20,
-    TXN_OPS = 127, /* etcd's API allows 128, and one writes the mark */
-    TXN_BYTES = 1 << 20,
     PROGRESS_US = 200 * 1000,
 };
 
-int import_told(struct import *im, struct import_side *side, int code)
+int import_told(struct import_side *side, int code, struct err *err)
 {
     side->denied = client_denied(code);
     if (code != 0)
-        err_prefix(&im->err, "the %s", side->name);
+        err_prefix(err, "the %s", side->name);
     return code;
 }
 
-static int send_message(struct import *im, struct import_side *side, const struct import_call *call,
-                        const struct buf *message)
+int import_malformed(struct err *err)
 {
-    bool writes = call->method == ETCD_RPC_TXN || call->method == ETCD_RPC_GRANT ||
-                  call->method == ETCD_RPC_REVOKE;
-    ASSERT(side == &im->target || (!writes && call->method != ETCD_RPC_RENEW));
-    curl_usual_tls(side->tls);
-    int code =
-        client_etcd_call(side->client, call->method, writes,
-                         message->len ? slice_of(message->data, message->len) : slice_str(""),
-                         &im->c->reply, &im->err);
-    curl_usual_tls(im->target.tls);
-    if (code == 0 && call->tells &&
-        protobuf_decode(ctl_body(im->c), call->tells, call->response, NULL) != 0)
-        code = err_set(&im->err, ERR_INTERNAL, "its reply is malformed");
-    return import_told(im, side, code);
+    return err_set(err, ERR_INTERNAL, "its reply is malformed");
 }
 
 int import_call(struct import *im, struct import_side *side, const struct import_call *call)
 {
     struct buf message;
+    ASSERT(call->method == ETCD_RPC_RANGE || call->method == ETCD_RPC_LEASES);
     buf_init(&message, LIMIT_CLIENT_REPLY_BYTES);
     if (call->asks)
         etcd_rpc_encode(call->asks, call->request, &message);
-    int code = send_message(im, side, call, &message);
+    int code = client_etcd_call(side->client, call->method, false,
+                                message.len ? slice_of(message.data, message.len) : slice_str(""),
+                                &im->c->reply, &im->err);
     buf_release(&message);
-    return code;
+    if (code == 0 && protobuf_decode(ctl_body(im->c), call->tells, call->response, NULL) != 0)
+        code = import_malformed(&im->err);
+    return import_told(side, code, &im->err);
 }
 
 /* ---- reading ---- */
@@ -131,7 +120,7 @@ static int read_page(struct import *im, struct import_cursor *cursor)
 
 int import_next(struct import *im, struct import_cursor *cursor)
 {
-    int code = import_leases_keep(im);
+    int code = import_keeper_check(im->keeper, &im->err);
     while (code == 0) {
         if (protobuf_next(&cursor->rest, ETCD_RANGE_KVS, &cursor->encoded)) {
             code = decode_key(im, cursor->side, cursor->encoded, &cursor->kv);
@@ -144,57 +133,6 @@ int import_next(struct import *im, struct import_cursor *cursor)
         }
     }
     cursor->kv.key.len = 0;
-    return code;
-}
-
-/* ---- writing ---- */
-
-int import_write_mark(struct import *im)
-{
-    const struct slice key = slice_str(IMPORT_MARK);
-    const struct etcd_compare ours = {
-        .key = key, .target = ETCD_TARGET_MOD, .mod_revision = im->mark_revision};
-    struct etcd_txn_response response = {.succeeded = false};
-    const struct import_call call = {
-        .method = ETCD_RPC_TXN, .tells = &etcd_txn_response_message, .response = &response};
-    etcd_rpc_if(ours, &im->txn);
-    etcd_rpc_then_put(ETCD_TXN_SUCCESS, key, slice_str(im->mark), 0, &im->txn);
-    int code = send_message(im, &im->target, &call, &im->txn);
-    buf_clear(&im->txn);
-    im->txn_ops = 0;
-    if (code != 0)
-        return code;
-    if (!response.succeeded)
-        return err_set(&im->err, ERR_CONFLICT,
-                       "the target's key \"" IMPORT_MARK
-                       "\" has changed; is another import running?");
-    im->mark_revision = (int64_t)im->c->reply.index;
-    return 0;
-}
-
-int import_flush(struct import *im)
-{
-    return im->txn_ops > 0 ? import_write_mark(im) : 0;
-}
-
-static int make_room(struct import *im, size_t bytes)
-{
-    int code = im->txn_ops == TXN_OPS || im->txn.len + bytes > TXN_BYTES ? import_flush(im) : 0;
-    im->txn_ops++;
-    return code;
-}
-
-int import_put(struct import *im, const struct etcd_key_value *kv)
-{
-    int code = make_room(im, kv->key.len + kv->value.len);
-    etcd_rpc_then_put(ETCD_TXN_SUCCESS, kv->key, kv->value, (uint64_t)kv->lease, &im->txn);
-    return code;
-}
-
-int import_delete(struct import *im, struct slice key)
-{
-    int code = make_room(im, key.len);
-    etcd_rpc_then_delete(ETCD_TXN_SUCCESS, key, &im->txn);
     return code;
 }
 

@@ -114,7 +114,7 @@ static int fetch(struct pass *p, const struct leased_key *key, struct etcd_key_v
         protobuf_decode(slice_of(p->message.data, key->bytes), &etcd_key_value_message, kv, NULL) !=
             0)
         return file_failed(p);
-    return import_leases_keep(p->im);
+    return import_keeper_check(p->im->keeper, &p->im->err);
 }
 
 static int write_key(struct pass *p, const struct etcd_key_value *kv, bool present)
@@ -217,7 +217,7 @@ static int settle_leased(struct pass *p)
     for (size_t i = kept; i < p->count && code == 0; i++) {
         import_progress(p->im, "creating keys with leases", i - kept, p->count - kept);
         if (i == kept || p->leased[i].created != p->leased[i - 1].created)
-            code = import_flush(p->im);
+            code = import_end_txn(p->im);
         code = code ? code : fetch(p, &p->leased[i], &kv);
         code = code ? code : write_key(p, &kv, false);
     }

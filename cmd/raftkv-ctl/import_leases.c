@@ -15,15 +15,15 @@ static int by_id(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-static bool listed(const struct import_lease *list, size_t count, int64_t id)
+static struct import_lease *find(const struct import *im, int64_t id)
 {
     const struct import_lease wanted = {.id = id};
-    return count > 0 && bsearch(&wanted, list, count, sizeof(*list), by_id);
+    return bsearch(&wanted, im->leases, im->lease_count, sizeof(wanted), by_id);
 }
 
 bool import_lease_known(const struct import *im, int64_t id)
 {
-    return listed(im->leases, im->lease_count, id);
+    return find(im, id) != NULL;
 }
 
 int import_leases_list(struct import *im, struct import_side *side, struct import_lease **list,
@@ -53,133 +53,196 @@ int import_leases_list(struct import *im, struct import_side *side, struct impor
     return 0;
 }
 
+/* ---- a call for each of many leases ---- */
+
+struct batch {
+    struct import *im;
+    const char *doing;
+    struct import_lease **leases;
+    size_t count, answered;
+};
+
+/* Runs `series`, whose argument is a struct batch, for those leases of `list` that are `wanted`, or for all. */
+static int call_each(struct import *im, const char *doing, struct import_series series,
+                     struct import_lease *list, size_t count,
+                     bool (*wanted)(const struct import *, const struct import_lease *))
+{
+    struct batch b = {
+        .im = im, .doing = doing, .leases = mem_calloc(count + 1, sizeof(struct import_lease *))};
+    for (size_t i = 0; i < count; i++)
+        if (!wanted || wanted(im, &list[i]))
+            b.leases[b.count++] = &list[i];
+    series.count = b.count;
+    series.argument = &b;
+    int code = import_series(series.method == ETCD_RPC_TIME_TO_LIVE ? &im->source : &im->target,
+                             &series, &im->err);
+    mem_free(b.leases);
+    return code;
+}
+
+static int answered(struct batch *b, struct err *err)
+{
+    import_progress(b->im, b->doing, b->answered++, b->count);
+    return import_keeper_check(b->im->keeper, err);
+}
+
+/* ---- the source ---- */
+
+static void ask_ttl(void *batch, size_t i, struct buf *message)
+{
+    const struct batch *b = batch;
+    const struct etcd_lease_time_to_live_request q = {.id = b->leases[i]->id};
+    etcd_rpc_encode(&etcd_lease_time_to_live_request_message, &q, message);
+}
+
+static int told_ttl(void *batch, size_t i, const struct etcd_rpc_reply *reply, struct err *err)
+{
+    struct batch *b = batch;
+    struct etcd_lease_time_to_live_response told = {.granted_ttl = 0};
+    if (protobuf_decode(reply->message, &etcd_lease_time_to_live_response_message, &told, NULL) !=
+        0)
+        return import_malformed(err);
+    if (told.granted_ttl > 0) /* otherwise it has just ended */
+        b->leases[i]->ttl_s = told.granted_ttl < TTL_LEAST_S ? TTL_LEAST_S : told.granted_ttl;
+    return answered(b, err);
+}
+
 int import_leases_read(struct import *im)
 {
+    const struct import_series ttls = {
+        .method = ETCD_RPC_TIME_TO_LIVE, .ask = ask_ttl, .told = told_ttl};
     size_t count;
     int code = import_leases_list(im, &im->source, &im->leases, &count);
-    for (size_t i = 0; i < count && code == 0; i++) {
-        const struct etcd_lease_time_to_live_request q = {.id = im->leases[i].id};
-        struct etcd_lease_time_to_live_response told = {.granted_ttl = 0};
-        const struct import_call call = {ETCD_RPC_TIME_TO_LIVE,
-                                         &etcd_lease_time_to_live_request_message,
-                                         &etcd_lease_time_to_live_response_message, &q, &told};
-        if (q.id <= 0)
-            return err_set(&im->err, ERR_TOO_LARGE,
-                           "the source has the lease %" PRId64 ", but RaftKV needs positive ids",
-                           q.id);
-        import_progress(im, "reading leases", i, count);
-        code = import_call(im, &im->source, &call);
-        if (code == 0 && told.granted_ttl > 0) /* otherwise it has just ended */
-            im->leases[im->lease_count++] = (struct import_lease){
-                .id = q.id,
-                .ttl_s = told.granted_ttl < TTL_LEAST_S ? TTL_LEAST_S : told.granted_ttl};
-    }
+    if (code == 0 && count > 0 && im->leases[0].id <= 0)
+        return err_set(&im->err, ERR_TOO_LARGE,
+                       "the source has the lease %" PRId64 ", but RaftKV needs positive ids",
+                       im->leases[0].id);
+    code = code ? code : call_each(im, "reading leases", ttls, im->leases, count, NULL);
+    for (size_t i = 0; i < count && code == 0; i++)
+        if (im->leases[i].ttl_s > 0)
+            im->leases[im->lease_count++] = im->leases[i];
     return code;
 }
 
 /* ---- the target ---- */
 
-static uint64_t due_us(const struct import_lease *lease)
-{
-    return lease->renewed_us + (uint64_t)lease->ttl_s * 1000000 / 3;
-}
-
-static void schedule(struct import *im, const struct import_lease *lease)
-{
-    if (im->renew_us == 0 || due_us(lease) < im->renew_us)
-        im->renew_us = due_us(lease);
-}
-
-/* Sets `*ttl_s` to the lease's TTL on the target, or to 0 if it does not exist there. */
-static int renew(struct import *im, struct import_lease *lease, int64_t *ttl_s)
+void import_lease_ask_renewal(const struct import_lease *lease, struct buf *message)
 {
     const struct etcd_lease_keep_alive_request q = {.id = lease->id};
+    etcd_rpc_encode(&etcd_lease_keep_alive_request_message, &q, message);
+}
+
+int import_lease_renewed(const struct import_lease *lease, const struct etcd_rpc_reply *reply,
+                         struct err *err)
+{
     struct etcd_lease_keep_alive_response told = {.ttl = 0};
-    const struct import_call call = {ETCD_RPC_RENEW, &etcd_lease_keep_alive_request_message,
-                                     &etcd_lease_keep_alive_response_message, &q, &told};
-    lease->renewed_us = clock_now_us();
-    int code = import_call(im, &im->target, &call);
-    *ttl_s = told.ttl;
-    return code;
-}
-
-static int renew_living(struct import *im, struct import_lease *lease)
-{
-    int64_t ttl_s;
-    int code = renew(im, lease, &ttl_s);
-    if (code == 0 && ttl_s <= 0)
-        return err_set(&im->err, ERR_TIMEOUT,
+    if (protobuf_decode(reply->message, &etcd_lease_keep_alive_response_message, &told, NULL) !=
+            0 ||
+        told.id != lease->id)
+        return import_malformed(err);
+    if (told.ttl != lease->ttl_s)
+        return err_set(err, ERR_TIMEOUT,
                        "lease %" PRIx64 ", whose TTL is %" PRId64
-                       " s, has ended on the target before it could be renewed",
+                       " s, has ended before it could be renewed",
                        (uint64_t)lease->id, lease->ttl_s);
-    return code;
+    return 0;
 }
 
-static int grant(struct import *im, struct import_lease *lease)
+static void ask_renewal(void *batch, size_t i, struct buf *message)
 {
-    const struct etcd_lease_grant_request q = {.id = lease->id, .ttl = lease->ttl_s};
-    const struct import_call call = {
-        .method = ETCD_RPC_GRANT, .asks = &etcd_lease_grant_request_message, .request = &q};
-    lease->renewed_us = clock_now_us();
-    return import_call(im, &im->target, &call);
+    struct import_lease *lease = ((struct batch *)batch)->leases[i];
+    lease->sent_us = clock_now_us();
+    import_lease_ask_renewal(lease, message);
 }
 
-static int revoke_lease(struct import *im, int64_t id)
+static int told_renewal(void *batch, size_t i, const struct etcd_rpc_reply *reply, struct err *err)
 {
-    const struct etcd_lease_revoke_request q = {.id = id};
-    const struct import_call call = {
-        .method = ETCD_RPC_REVOKE, .asks = &etcd_lease_revoke_request_message, .request = &q};
-    int code = import_call(im, &im->target, &call);
-    return code == ERR_LEASE_UNKNOWN ? 0 : code;
+    struct batch *b = batch;
+    int code = import_lease_renewed(b->leases[i], reply, err);
+    return code ? code : answered(b, err);
 }
 
-int import_leases_keep(struct import *im)
+/* A lease of an earlier import is kept if it still lives, and has the source's TTL. */
+static int told_earlier(void *batch, size_t i, const struct etcd_rpc_reply *reply, struct err *err)
 {
-    int code = 0;
-    if (im->renew_us == 0 || clock_now_us() < im->renew_us)
-        return 0;
-    im->renew_us = 0;
-    for (size_t i = 0; i < im->lease_count && code == 0; i++) {
-        struct import_lease *lease = &im->leases[i];
-        if (lease->renewed_us == 0)
-            continue;
-        if (due_us(lease) <= clock_now_us())
-            code = renew_living(im, lease);
-        schedule(im, lease);
+    struct batch *b = batch;
+    struct import_lease *lease = find(b->im, b->leases[i]->id);
+    int code = import_lease_renewed(lease, reply, NULL);
+    if (code == 0) {
+        lease->sent_us = b->leases[i]->sent_us;
+        import_keeper_add(b->im->keeper, lease, lease->sent_us);
     }
-    return code;
+    return code == 0 || code == ERR_TIMEOUT ? answered(b, err) : import_malformed(err);
 }
 
-static int copy_lease(struct import *im, struct import_lease *lease, bool present)
+static void ask_revoke(void *batch, size_t i, struct buf *message)
 {
-    int64_t ttl_s = 0;
-    int code = present ? renew(im, lease, &ttl_s) : 0;
-    if (code == 0 && ttl_s > 0 && ttl_s != lease->ttl_s)
-        code = revoke_lease(im, lease->id);
-    if (code == 0 && ttl_s != lease->ttl_s)
-        code = grant(im, lease);
-    schedule(im, lease);
-    return code ? code : import_leases_keep(im);
+    const struct batch *b = batch;
+    const struct etcd_lease_revoke_request q = {.id = b->leases[i]->id};
+    etcd_rpc_encode(&etcd_lease_revoke_request_message, &q, message);
+}
+
+static int told_revoke(void *batch, size_t i, const struct etcd_rpc_reply *reply, struct err *err)
+{
+    (void)i, (void)reply;
+    return answered(batch, err);
+}
+
+static void ask_grant(void *batch, size_t i, struct buf *message)
+{
+    struct import_lease *lease = ((struct batch *)batch)->leases[i];
+    const struct etcd_lease_grant_request q = {.id = lease->id, .ttl = lease->ttl_s};
+    if (lease->sent_us == 0) /* the first attempt may be the one that is applied */
+        lease->sent_us = clock_now_us();
+    etcd_rpc_encode(&etcd_lease_grant_request_message, &q, message);
+}
+
+static int told_grant(void *batch, size_t i, const struct etcd_rpc_reply *reply, struct err *err)
+{
+    (void)reply;
+    struct batch *b = batch;
+    import_keeper_add(b->im->keeper, b->leases[i], b->leases[i]->sent_us);
+    return answered(b, err);
+}
+
+static bool is_known(const struct import *im, const struct import_lease *lease)
+{
+    return import_lease_known(im, lease->id);
+}
+
+static bool is_not_kept(const struct import *im, const struct import_lease *lease)
+{
+    const struct import_lease *ours = find(im, lease->id);
+    return !ours || ours->sent_us == 0;
 }
 
 int import_leases_copy(struct import *im)
 {
+    static const struct import_series renewals = {
+        .method = ETCD_RPC_RENEW, .ask = ask_renewal, .told = told_earlier};
+    static const struct import_series revocations = {.method = ETCD_RPC_REVOKE,
+                                                     .ask = ask_revoke,
+                                                     .told = told_revoke,
+                                                     .harmless =
+                                                         "etcdserver: requested lease not found"};
+    static const struct import_series grants = {.method = ETCD_RPC_GRANT,
+                                                .ask = ask_grant,
+                                                .told = told_grant,
+                                                .harmless = "etcdserver: lease already exists"};
     struct import_lease *present;
     size_t count;
     int code = import_leases_list(im, &im->target, &present, &count);
-    for (size_t i = 0; i < count && code == 0; i++)
-        if (!import_lease_known(im, present[i].id))
-            code = revoke_lease(im, present[i].id);
-    for (size_t i = 0; i < im->lease_count && code == 0; i++) {
-        import_progress(im, "copying leases", i, im->lease_count);
-        code = copy_lease(im, &im->leases[i], listed(present, count, im->leases[i].id));
-    }
+    code = code ? code : call_each(im, "renewing leases", renewals, present, count, is_known);
+    code = code ? code : call_each(im, "revoking leases", revocations, present, count, is_not_kept);
     mem_free(present);
-    return code;
+    return code ? code
+                : call_each(im, "copying leases", grants, im->leases, im->lease_count, is_not_kept);
 }
 
 int import_leases_finish(struct import *im, bool *changed)
 {
+    static const struct import_series renewals = {
+        .method = ETCD_RPC_RENEW, .ask = ask_renewal, .told = told_renewal};
     struct import_lease *now;
     size_t count;
     int code = import_leases_list(im, &im->source, &now, &count);
@@ -187,10 +250,6 @@ int import_leases_finish(struct import *im, bool *changed)
     for (size_t i = 0; i < count && !*changed; i++)
         *changed = now[i].id != im->leases[i].id;
     mem_free(now);
-    for (size_t i = 0; i < im->lease_count && code == 0; i++) {
-        import_progress(im, "renewing leases", i, im->lease_count);
-        code = renew_living(im, &im->leases[i]);
-        code = code ? code : import_leases_keep(im);
-    }
-    return code;
+    return code ? code
+                : call_each(im, "renewing leases", renewals, im->leases, im->lease_count, NULL);
 }

@@ -124,31 +124,119 @@ same_contents() {
     assert_output $'holder\nwaiter'
 }
 
-has_mark() { ctl get raftkv-import-etcd; }
+# Sets `link`, an address that leads to the etcd port of that node.
+start_link() { # NODE DELAY_MS [FAULT…]
+    local port
+    free_port port
+    link=127.0.0.1:$port
+    rm -f listening
+    /usr/bin/python3 "$BATS_TEST_DIRNAME/etcd_import_link.py" "$port" "$(etcd_port_of "$1")" "${@:2}" >>link.log 2>&1 3>&- 4>&- &
+    echo $! >>scripted.pids
+    wait_until "$E2E_WAIT_SECONDS" test -e listening
+}
 
-# Sets `importer`, which is stopped while it writes. The slow disk leaves time for that.
-begin_import() {
-    ctl fault add fsync-delay delay_ms=100 file=raft.db
-    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" --timeout 60s import-etcd --to "$(etcd_address_of node1)" \
-        "$old" >import.log 2>&1 3>&- 4>&- &
+# Sets `importer`, whose first write of such a key waits until the file "held" is removed.
+begin_import() { # PREFIX [DELAY_MS]
+    start_link node1 "${2:-0}" hold "$1"
+    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" --timeout 60s import-etcd --to "$link" "$old" >import.log 2>&1 3>&- 4>&- &
     importer=$!
     echo $! >>scripted.pids
-    wait_until "$E2E_WAIT_SECONDS" has_mark
-    kill -STOP "$importer"
-    ctl fault clear
+    wait_until "$E2E_WAIT_SECONDS" test -e held
+}
+
+start_registry() { # COUNT:TTL…
+    "$REPO/tests/etcd/registry.py" "$old" "$@" >registry.log 2>&1 3>&- 4>&- &
+    echo $! >>scripted.pids
+    wait_until "$E2E_WAIT_SECONDS" grep -q filled registry.log
+}
+
+services() { # ADDRESS: in the order of their creation, and with the number of their writes
+    etcd_ctl_with "$1" get services/ --prefix -w json | jq -c '.kvs | group_by(.create_revision)[] | map([.key, .lease, .version])'
+}
+
+same_services() { # COUNT
+    services "$old" >source.txt
+    services "$(etcd_address_of node1)" | cmp source.txt -
+    assert_equal "$(wc -l <source.txt)" "$1"
+}
+
+# With a round trip for each lease, one renewal of all would take longer than their TTL.
+@test "import: many leases reach a distant target" {
+    start_source
+    start_target 1
+    start_registry 1500:60
+    start_link node1 50
+    ctl --timeout 60s import-etcd --to "$link" "$old"
+    same_services 1500
+}
+
+@test "import: each key is written once and in order, through a follower and over connections that break" {
+    start_source
+    start_target 3
+    find_roles
+    start_registry 400:600
+    start_link "$FOLLOWER" 1 cut 8000
+    ctl --timeout 60s import-etcd --to "$link" "$old"
+    same_services 400
+}
+
+@test "import: writes in flight change nothing once another import has taken over" {
+    local importer status=0
+    start_source
+    start_target 1
+    start_registry 20:600
+    begin_import services/
+    import --repeat "$old"
+    rm held
+    wait "$importer" || status=$?
+    assert_equal "$status" 4
+    grep 'is another import running' import.log
+    same_services 20
+}
+
+@test "import: a lease that ends on the target is reported, and a repetition restores it" {
+    local importer status=0
+    start_source
+    start_target 1
+    start_registry 20:600
+    begin_import services/
+    etcd_ctl lease revoke 5
+    rm held
+    wait "$importer" || status=$?
+    assert_equal "$status" 4
+    grep 'before it could be renewed' import.log
+    etcd_ctl lease revoke 6
+    curl -fsS "$(etcd_url_of node1)/v3/lease/grant" -d '{"ID":6,"TTL":900}'
+    import --repeat "$old"
+    same_contents
+}
+
+has_expired() { etcd_ctl lease timetolive "$1" | grep -q 'already expired'; }
+
+# bats test_tags=long
+@test "import: leases of different TTLs stay alive while a write takes longer than they last" {
+    local importer
+    start_source
+    start_target 1
+    start_registry 500:20 1:12 500:18 100:600
+    begin_import services/ 10
+    wait_until 90 has_expired "$(etcd_ctl lease grant 22 | cut -d' ' -f2)"
+    rm held
+    wait "$importer"
+    same_services 1101
 }
 
 # bats test_tags=long
 @test "import: a source that changes is reported, and an interrupted import is finished" {
     local importer status=0
     start_source
-    start_target 1 --enable-faults
-    fill 1 1400000
+    start_target 1
+    fill 1 1572590
     fill 1 200000
     fill 100 5 "$(grant 600)"
-    begin_import
+    begin_import fill/5/
     at_source put late 1
-    kill -CONT "$importer"
+    rm held
     wait "$importer" || status=$?
     assert_equal "$status" 3
     grep 'the source has changed' import.log
@@ -157,7 +245,7 @@ begin_import() {
     rm -r "$(data_dir_of node1)"
     restart_node node1
     wait_until "$E2E_WAIT_SECONDS" is_upgraded
-    begin_import
+    begin_import fill/5/
     kill -KILL "$importer"
     wait "$importer" || true
     import --repeat "$old" -o json | jq -e '.written > 0 and .keys == 103'
@@ -167,12 +255,12 @@ begin_import() {
 @test "import: a reply is noticed although a timer of libcurl expires as it arrives" {
     local importer
     start_source
-    start_target 1 --enable-faults
+    start_target 1
     fill 5 5 "$(grant 600)"
-    ctl fault add fsync-delay delay_ms=100 file=raft.db
-    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" --timeout 30s import-etcd --to "$(etcd_address_of node1)" "$old" 3>&- 4>&- &
+    start_link node1 100
+    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" --timeout 30s import-etcd --to "$link" "$old" 3>&- 4>&- &
     importer=$!
-    # Each write's reply arrives during a stop, and so does the timer, 200 ms after the connection was opened.
+    # Each reply arrives during a stop, and so does the timer, 200 ms after the connection was opened.
     while sleep 0.05 && kill -STOP "$importer"; do
         sleep 0.25
         kill -CONT "$importer" || break
@@ -247,7 +335,8 @@ begin_import() {
     target=("$RAFTKV_BIN/raftkv-ctl" --endpoints "127.0.0.1:$(port_of node1)" --tls-ca t/ca.crt --tls-cert t/me.crt
         --tls-key t/me.key)
     wait_until "$E2E_WAIT_SECONDS" "${target[@]}" lease list
-    etcd_ctl_with "https://$old" --cacert s/ca.crt --cert s/me.crt --key s/me.key put k v
+    etcd_ctl_with "https://$old" --cacert s/ca.crt --cert s/me.crt --key s/me.key put k v --lease \
+        "$(etcd_ctl_with "https://$old" --cacert s/ca.crt --cert s/me.crt --key s/me.key lease grant 600 | cut -d' ' -f2)"
     run ! "${target[@]}" import-etcd --to "$(etcd_address_of node1)" "https://$old"
     assert_output --regexp 'the source: .*certificate'
     "${target[@]}" import-etcd --to "$(etcd_address_of node1)" "${source[@]}" "$old"
