@@ -10,32 +10,7 @@ room=$build/debian13 root=$build/debian13/root
 libraries=(libsqlite3-0 libssl3t64 libcurl4t64 libuv1t64 libjansson4 libbsd0 libxxhash0 libnettle8t64 libisal2
     libjemalloc2 libsystemd0 libargon2-1)
 
-# apt-get with lists, cache and packages of its own: this machine's stay as they are.
-fetch() {
-    mkdir -p "$room"/{lists,cache/archives}/partial
-    local mirror # the one that this machine uses
-    # shellcheck disable=SC2016 # apt-get fills it in
-    mirror=$(apt-get indextargets --format '$(SITE)' 'Created-By: Packages' 'Label: Debian' | sed -n 1p)
-    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror trixie main" >"$room/sources.list"
-    cat >"$room/apt.conf" <<CONF
-Dir::Etc::sourcelist "$room/sources.list";
-Dir::Etc::sourceparts "-";
-Dir::State::lists "$room/lists";
-Dir::State::status "/dev/null";
-Dir::Cache "$room/cache";
-Debug::NoLocking "true";
-APT::Sandbox::User "$(id -un)";
-CONF
-    APT_CONFIG=$room/apt.conf apt-get -qq update
-    APT_CONFIG=$room/apt.conf apt-get -qq install --download-only -y --no-install-recommends "${libraries[@]}" >/dev/null
-    local package
-    for package in "$room"/cache/archives/*.deb; do
-        dpkg-deb -x "$package" "$root"
-    done
-    touch "$room/done"
-}
-
-[ -e "$room/done" ] || fetch
+"$top/tests/compat/debian13_unpack.sh" "$room" "${libraries[@]}"
 loader=$(find "$root" -name 'ld-linux-*.so.*' | head -n 1)
 path=$(find "$root" -name '*.so*' -printf '%h\n' | sort -u | paste -sd:)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 import random
 from typing import Callable
 
-from messages import FAR, Json, b64
+from messages import ALL, FAR, Json, b64
 from pair import Pair
 from revisions import Rev
 
@@ -114,13 +114,15 @@ class Dice:
         lease = {"ID": self.rng.choice(LEASES)}
         weights = {"kv/range": 26, "kv/put": 20, "kv/deleterange": 5, "kv/txn": 26, "compact": 2, "watch": 5,
                    "cancel": 3, "lease/grant": 4, "lease/revoke": 2, "lease/timetolive": 3, "lease/keepalive": 1,
-                   "lease/leases": 1}
+                   "lease/leases": 1, "reconnect": 3}
         (what,) = self.rng.choices(list(weights), list(weights.values()))
         if what == "compact":
             number = self.revs.now + FAR if self.fault == "future" else self.recent()
             self.pair.compact(number, physical=self.chance(0.3))
         elif what == "watch":
             self.watch()
+        elif what == "reconnect":
+            self.pair.reconnect()
         elif what == "cancel":
             for watch in self.pair.watches[1:2]:
                 self.pair.cancel(watch)
@@ -130,3 +132,5 @@ class Dice:
                         "lease/timetolive": lambda: lease | self.flags(keys=0.7)}.get(what, lambda: lease)())
             if what in ("lease/grant", "lease/revoke"):
                 (self.leases.add if what == "lease/grant" else self.leases.discard)(lease["ID"])
+            if what in ("kv/put", "kv/deleterange", "kv/txn") and self.chance(0.3):  # Now a member may be behind.
+                send("kv/range", ALL | {"serializable": True})

@@ -2,6 +2,7 @@
 """Sends the same calls to a real etcd, which it starts, and to an empty store; replies and errors must be equal.
 
 The store's revisions may have gaps, and may grow while no key changes; see revisions.py.
+Each call goes to a random member of --grpc. If there are several, each must also serve JSON at its address.
 To repeat one random walk, use --seed 7 --seeds 1 --only 'grpc: seed' --verbose.
 """
 from __future__ import annotations
@@ -44,6 +45,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--grpc", required=True, metavar="HOST:PORT[,...]")
     parser.add_argument("--http", required=True, metavar="URL")
+    parser.add_argument("--reference", default="etcd", metavar="PROGRAM", help="the etcd to compare with")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--seeds", type=int, default=20)
     parser.add_argument("--steps", type=int, default=300)
@@ -51,8 +53,8 @@ def main() -> int:
     parser.add_argument("--verbose", action="store_true", help="print every request as the store gets it")
     args = parser.parse_args()
     chosen = [case for case in cases(range(args.seed, args.seed + args.seeds), args.steps) if args.only in case[0]]
-    if not shutil.which("etcd"):
-        print(f"FAILED etcd is not on PATH; see TESTS in raftkv-etcd(7)\n0 of {len(chosen)}")
+    if not shutil.which(args.reference):
+        print(f"FAILED {args.reference} is not on PATH; see TESTS in raftkv-etcd(7)\n0 of {len(chosen)}")
         return 69
     store = Side(args.grpc, args.http)
     found = store.call("kv/range", ALL | {"count_only": True})
@@ -60,7 +62,7 @@ def main() -> int:
         print(f"FAILED the store must answer and be empty: {found}\n0 of {len(chosen)}")
         return 1
     passed = 0
-    with real_etcd() as etcd:
+    with real_etcd(args.reference) as etcd:
         for name, seed, run in chosen:
             pair = None
             try:

@@ -24,6 +24,16 @@ def as_in_3_4(path: str, reply: Json) -> Json:
     return reply
 
 
+def may_be_local(path: str, request: Json) -> bool:
+    """Whether etcd allows a member to answer from its own state, which may be behind."""
+    if path == "kv/txn":
+        ops = request.get("success", []) + request.get("failure", [])
+        return all(op.get("request_range", {}).get("serializable") or "request_txn" in op for op in ops)
+    if path == "kv/range":
+        return bool(request.get("serializable"))
+    return path not in ("kv/put", "kv/deleterange", "kv/compaction", "lease/grant", "lease/revoke")
+
+
 class Watch(NamedTuple):
     request: Json
     start: int
@@ -43,6 +53,8 @@ class Pair:
     def __init__(self, etcd: Side, store: Side, seed: int, verbose: bool) -> None:
         self.etcd, self.store, self.verbose = etcd, store, verbose
         self.last = "the start"
+        self.route = random.Random(f"route {seed}")
+        store.move(self.route)
         starts = []
         for side in etcd, store:
             side.wipe()
@@ -57,7 +69,8 @@ class Pair:
 
     def both(self, what: str, request: Json) -> tuple[Json, Json]:
         requests = self.revs.inward(request, False), self.revs.inward(request, True)
-        self.last = f"{what} {json.dumps(requests[1]):.1500}"
+        member = self.streams[1].member if what == "watch" else self.store.member
+        self.last = f"member {member + 1}: {what} {json.dumps(requests[1]):.1500}"
         if self.verbose:
             print(self.last)
         return requests
@@ -67,7 +80,13 @@ class Pair:
         require(not where, f"they differ (in etcd's revisions) at {where}")
 
     def call(self, path: str, request: Json, send: Callable[[Side, str, Json], Json] = Side.call) -> Json:
+        self.store.move(self.route)
         requests = self.both(path, request)
+        if may_be_local(path, request):
+            comparable = self.store.shown[self.store.member] >= max(self.revs.changes[0], self.revs.compacted_store)
+            if path == "kv/range" and "revision" not in request and comparable:
+                return self.read_locally(requests, send)
+            self.store.catch_up(self.store.member)
         etcd, store = send(self.etcd, path, requests[0]), send(self.store, path, requests[1])
         if revision_of(etcd) and revision_of(store):
             require("kv/" not in path or revision_of(store) >= self.revs.top,
@@ -76,6 +95,20 @@ class Pair:
         self.same(as_in_3_4(path, etcd), store)
         if path == "kv/compaction" and revision_of(etcd):
             self.revs.compacted, self.revs.compacted_store = (int(r["revision"]) for r in requests)
+        return etcd
+
+    def read_locally(self, requests: tuple[Json, Json], send: Callable[[Side, str, Json], Json]) -> Json:
+        """A serializable read shows the state at its header's revision, and no older one than its member has shown."""
+        shown = self.store.shown[self.store.member]
+        store = send(self.store, "kv/range", requests[1])
+        at = {}
+        if revision := revision_of(store):
+            require(revision >= shown, f"the member went back from revision {shown} to {revision}")
+            self.revs.learn(0, revision)
+            at = {"revision": self.revs.outward(str(revision), exact=False)}
+        etcd = send(self.etcd, "kv/range", requests[0] | at)
+        etcd.get("body", etcd).get("header", {}).update(at)
+        self.same(as_in_3_4("kv/range", etcd), store)
         return etcd
 
     def post(self, path: str, request: Json, headers: Json | None = None) -> Json:
@@ -109,6 +142,20 @@ class Pair:
                     f"expected no events and compact_revision {self.revs.compacted_store}: {end}")
         else:
             self.watches.append(Watch(requests[0], start, (etcd_id, store_id)))
+
+    def reconnect(self) -> None:
+        """Breaks the store's stream, which loses its unread events, and resumes the watches at a random member.
+
+        etcd's stream stays open, so the events must equal those of watches that were never interrupted.
+        """
+        former = self.streams[1]
+        former.close()
+        self.store.move(self.route)
+        self.streams = self.streams[0], Stream(self.store)
+        self.both("reconnect", {})
+        for i, watch in enumerate(self.watches):  # A compaction settles all watches first.
+            name = self.streams[1].resume(former, watch.ids[1], self.revs.compacted_store)
+            self.watches[i] = watch._replace(ids=(watch.ids[0], name))
 
     def settle(self, watch: Watch) -> None:
         """Waits for all that a watch is owed, and compares."""

@@ -87,6 +87,7 @@ def gateway_watch(pair: Pair) -> None:
     pair.post("kv/put", {"key": A, "value": A})
     request = {"create_request": {"key": A, "range_end": Z, "start_revision": Rev(pair.revs.now),
                                   "filters": [], "prev_kv": True}}
+    pair.store.catch_up(pair.store.member)
     bodies = [side.open("/v3/watch", json.dumps(r))
               for side, r in zip((pair.etcd, pair.store), pair.both("watch", request))]
     require(bodies[1].chunked, "the reply is not chunked")

@@ -4,6 +4,7 @@ from __future__ import annotations
 import contextlib
 import http.client
 import json
+import random
 import socket
 import subprocess
 import tempfile
@@ -14,7 +15,7 @@ import grpc
 from etcd3.etcdrpc import rpc_pb2 as pb
 from google.protobuf import json_format
 
-from messages import A, ALL, PATIENCE, Json, as_json
+from messages import A, ALL, PATIENCE, Json, as_json, revision_of
 
 CALLS = {  # the gateway's path: gRPC's service, method and the stem of its messages' names
     "kv/range": ("KV", "Range", "Range"), "kv/put": ("KV", "Put", "Put"), "kv/txn": ("KV", "Txn", "Txn"),
@@ -25,20 +26,27 @@ CALLS = {  # the gateway's path: gRPC's service, method and the stem of its mess
 
 
 class Side:
-    """One of the two stores. Calls go round its endpoints."""
+    """One of the two stores. Calls go to its current member."""
 
     def __init__(self, endpoints: str, url: str) -> None:
         options = [("grpc.enable_http_proxy", 0), ("grpc.max_receive_message_length", -1)]
-        self.channels = [grpc.insecure_channel(e, options) for e in endpoints.split(",") if e]
+        addresses = [e for e in endpoints.split(",") if e]
+        self.channels = [grpc.insecure_channel(e, options) for e in addresses]
         self.url = urllib.parse.urlsplit(url)
-        self.turn = 0
+        self.gateways = addresses if len(addresses) > 1 else [self.url.netloc]
+        self.member = 0
+        self.shown = [0] * len(self.gateways)  # the highest revision in a response of each member
 
-    def call(self, path: str, request: Json, channel: grpc.Channel | None = None) -> Json:
-        if not channel:
-            self.turn += 1
-            channel = self.channels[self.turn % len(self.channels)]
-            if path not in ("kv/put", "kv/deleterange", "kv/range") or request.get("serializable"):
-                self.catch_up(channel)
+    def move(self, rng: random.Random) -> None:
+        self.member = rng.randrange(len(self.gateways))
+
+    def note(self, member: int, reply: Json) -> Json:
+        self.shown[member] = max(self.shown[member], revision_of(reply))
+        return reply
+
+    def call(self, path: str, request: Json, member: int | None = None) -> Json:
+        member = self.member if member is None else member
+        channel = self.channels[member]
         service, method, stem = CALLS[path]
         name = f"/etcdserverpb.{service}/{method}"
         wire = json_format.ParseDict(request, getattr(pb, stem + "Request")()).SerializeToString()
@@ -49,24 +57,23 @@ class Side:
                 reply = channel.unary_unary(name)(wire, timeout=PATIENCE)
         except grpc.RpcError as error:
             return {"code": error.code().name, "message": error.details()}
-        return as_json(getattr(pb, stem + "Response").FromString(reply))
+        return self.note(member, as_json(getattr(pb, stem + "Response").FromString(reply)))
 
-    def catch_up(self, channel: grpc.Channel) -> None:
+    def catch_up(self, member: int) -> None:
         """A follower may answer some calls from its own state: a linearizable read brings that up to date."""
         if len(self.channels) > 1:
-            self.call("kv/range", {"key": A}, channel)
+            self.call("kv/range", {"key": A}, member)
 
     def open(self, path: str, body: str | None, headers: Json | None = None) -> http.client.HTTPResponse:
-        connection = http.client.HTTPConnection(self.url.netloc, timeout=PATIENCE)
+        connection = http.client.HTTPConnection(self.gateways[self.member], timeout=PATIENCE)
         connection.request("GET" if body is None else "POST", path, body,
                            {"Content-Type": "application/json"} if headers is None else headers)
         return connection.getresponse()
 
     def post(self, path: str, request: Json, headers: Json | None = None) -> Json:
-        if len(self.channels) > 1:
-            self.open("/v3/kv/range", json.dumps({"key": A})).read()
         with self.open(path if path[0] == "/" else "/v3/" + path, json.dumps(request), headers) as reply:
-            return {"status": reply.status, "type": reply.headers.get_content_type(), "body": json.load(reply)}
+            body = self.note(self.member, json.load(reply))
+            return {"status": reply.status, "type": reply.headers.get_content_type(), "body": body}
 
     def wipe(self) -> None:
         self.call("kv/deleterange", ALL)
@@ -75,12 +82,12 @@ class Side:
 
 
 @contextlib.contextmanager
-def real_etcd() -> Iterator[Side]:
+def real_etcd(program: str = "etcd") -> Iterator[Side]:
     with socket.create_server(("127.0.0.1", 0)) as one, socket.create_server(("127.0.0.1", 0)) as two:
         client, peer = (f"127.0.0.1:{s.getsockname()[1]}" for s in (one, two))
     with tempfile.TemporaryDirectory() as room:
         process = subprocess.Popen(
-            ["etcd", f"--data-dir={room}",
+            [program, f"--data-dir={room}",
              f"--listen-client-urls=http://{client}", f"--advertise-client-urls=http://{client}",
              f"--listen-peer-urls=http://{peer}", f"--initial-advertise-peer-urls=http://{peer}",
              f"--initial-cluster=default=http://{peer}"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
