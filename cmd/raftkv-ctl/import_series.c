@@ -48,8 +48,12 @@ static int connect_channel(struct sender *s, struct err *err)
                                            .header = client_etcd_authorization(side->client),
                                            .silence_ms = side->timeout_ms,
                                            .answer_bytes_max = ANSWER_BYTES};
-    if (code == 0)
+    if (code == 0) {
         grpc_channel_open(&o, &side->channel, &s->trouble);
+    } else if (!client_denied(code) && !reply.shut_out) { /* the member may be restarting */
+        s->trouble = *err;
+        code = 0;
+    }
     client_reply_release(&reply);
     return code;
 }

@@ -211,6 +211,19 @@ same_services() { # COUNT
     same_contents
 }
 
+# bats test_tags=long
+@test "import: it continues after its member has been killed with writes in flight" {
+    local importer
+    start_source
+    start_target 3
+    start_registry 300:600
+    begin_import services/3/150
+    kill_node node1
+    restart_node node1
+    wait "$importer"
+    same_services 300
+}
+
 has_expired() { etcd_ctl lease timetolive "$1" | grep -q 'already expired'; }
 
 # bats test_tags=long

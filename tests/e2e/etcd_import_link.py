@@ -43,9 +43,10 @@ async def answer(reader, writer):
 
 
 async def connect(reader, writer):
-    far_reader, far_writer = await asyncio.open_connection("127.0.0.1", target)
-    requests = asyncio.Queue()
-    await asyncio.gather(collect(reader, requests), deliver(requests, far_writer), answer(far_reader, writer))
+    with contextlib.suppress(OSError), contextlib.closing(writer):
+        far_reader, far_writer = await asyncio.open_connection("127.0.0.1", target)
+        requests = asyncio.Queue()
+        await asyncio.gather(collect(reader, requests), deliver(requests, far_writer), answer(far_reader, writer))
 
 
 async def main():
