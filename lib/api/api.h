@@ -123,6 +123,7 @@ struct api_read_options {
     enum api_consistency consistency;
     kv_version min_index;
     uint64_t max_stale_ms; /* 0: no bound */
+    bool monotonic;        /* even a stale read is not behind any version of server_shows */
     bool has_at;           /* get, scan, count: read the state as of version `at` */
     kv_version at;
 };

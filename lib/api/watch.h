@@ -81,12 +81,13 @@ struct api_watch {
     enum api_watch_start begin;
     kv_version from;
     bool values, before; /* events have the value, and the former row */
+    bool ignores_puts;   /* the front end drops them, so they may be left out */
     /* The watch ends after this time, but not before it has caught up with the version at which it
      * was accepted. API_WATCH_FOREVER means no limit. */
     uint64_t wait_ms;
     /* The watch follows the rules of etcd's API. Its bounds may have SPAN_BOUND_BYTES, and it cannot begin
-     * below state_compacted, which ERR_COMPACTED reports as `oldest`. If it has one key, it continues
-     * from below the floor where the key's row shows that nothing is lost. It shares its connection
+     * below state_compacted, which ERR_COMPACTED reports as `oldest`. Its clients may resume at a
+     * version that they have had, so a row may stand in for a trimmed put there. It shares its connection
      * with others, and so has a limit of its own. It waits for a leader until the call's timeout. */
     bool etcd;
     bool

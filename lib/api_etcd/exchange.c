@@ -253,7 +253,6 @@ bool etcd_postpone(struct etcd_exchange *x, const struct api_error *e)
     struct etcd_api *api = x->api;
     bool passes = e->code == ERR_NO_LEADER || e->code == ERR_SHUTTING_DOWN; /* the leader's stop */
     passes |= e->code == ERR_OVERLOADED && (x->method->access & API_WRITES);
-    passes |= x->strengthened && (e->code == ERR_TIMEOUT || e->code == ERR_STANDBY);
     if (!passes || e->outcome == OUTCOME_UNKNOWN || x->method->shape != ETCD_UNARY || api->quiet)
         return false;
     uint64_t patience_ms = timeout_within(x->timeout_ms);
@@ -285,31 +284,6 @@ int etcd_header(struct etcd_api *api, kv_version revision, struct buf *out)
                                                 .member_id = etcd_member_id(self.member),
                                                 .revision = (int64_t)revision,
                                                 .raft_term = self.term};
-    if (revision > api->shown)
-        api->shown = revision;
+    server_shows(api->server, revision);
     return protobuf_put(1, &etcd_response_header_message, &header, out);
-}
-
-/* A node that is cut off, or whose disk is full, may not reach that revision for long, and serializable reads must stay
- * available. So neither one read nor all of them together wait for longer than OWN_WRITES_MS. */
-void etcd_read_own_writes(struct etcd_exchange *x, struct api_request *q)
-{
-    enum { OWN_WRITES_MS = 1000 };
-    struct etcd_api *api = x->api;
-    x->strengthened = false;
-    if (q->read.consistency != API_STALE || !server_lacks(api->server, api->shown))
-        return;
-    uint64_t now_us = clock_now_us();
-    if (!server_lacks(api->server, api->awaited)) {
-        api->awaited = api->shown;
-        api->awaited_us = now_us;
-    }
-    uint64_t since_us = x->received_us < api->awaited_us ? x->received_us : api->awaited_us;
-    uint64_t waited_ms = (now_us - since_us) / 1000;
-    if (waited_ms >= OWN_WRITES_MS)
-        return;
-    x->strengthened = true;
-    q->read.consistency = server_strong_consistency(api->server);
-    if (q->timeout_ms == 0 || q->timeout_ms > OWN_WRITES_MS - waited_ms)
-        q->timeout_ms = OWN_WRITES_MS - waited_ms;
 }

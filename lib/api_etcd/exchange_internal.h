@@ -51,9 +51,6 @@ struct etcd_api {
     uint64_t election_timeout_us;
     uint64_t leaderless_us; /* when the timer first found no leader; 0: there is one */
     bool quiet;             /* the node is stopping */
-    kv_version shown;       /* the highest revision in the header of any response */
-    kv_version awaited;     /* the revision that serializable reads wait for, and since when */
-    uint64_t awaited_us;
     /* The calls that have ended. The last row in use counts those of unknown methods. */
     uint64_t calls[ETCD_METHODS_MAX][GRPC_STATUSES];
 };
@@ -135,7 +132,6 @@ struct etcd_exchange {
     /* These belong to exchange.c. */
     LIST_ENTRY(etcd_exchange) link;
     bool listed, left;
-    bool strengthened;        /* by etcd_read_own_writes */
     struct slice request;     /* of a unary call */
     struct loop_timer *again; /* while it is postponed */
 };
@@ -172,8 +168,6 @@ void etcd_call_init(struct api_call *call, const struct etcd_exchange *x, enum a
                     const struct api_responder *responder);
 /* Appends the ResponseHeader, which is field 1 of every response. */
 int etcd_header(struct etcd_api *api, kv_version revision, struct buf *out);
-/* Makes a stale read ask the leader if this node has not applied a revision that it has put into a header. */
-void etcd_read_own_writes(struct etcd_exchange *x, struct api_request *q);
 uint64_t etcd_member_id(raft_id id); /* never 0 for a member */
 
 /* If a unary call has failed without effect for want of a leader, or a write because the leader is busy,

@@ -333,11 +333,16 @@ static void deliver(struct gateway_exchange *g)
 static void attend(void *exchange)
 {
     struct gateway_exchange *g = exchange;
+    uint64_t now_us = loop_now_us(g->x.api->loop);
+    uint64_t due_us = g->x.timeout_ms > 0 ? g->x.received_us + g->x.timeout_ms * 1000 : UINT64_MAX;
     g->calling = true;
     if (g->x.method->shape == ETCD_DUPLEX)
         deliver(g);
     if (!g->ended && !g->x.left && transport_gone(&g->x)) {
         fail(g, GRPC_CANCELLED, "context canceled");
+        etcd_left(&g->x);
+    } else if (!g->ended && !g->x.left && now_us >= due_us) {
+        fail(g, GRPC_DEADLINE_EXCEEDED, "context deadline exceeded");
         etcd_left(&g->x);
     }
     g->calling = false;
@@ -347,8 +352,10 @@ static void attend(void *exchange)
     }
     if (g->x.method->shape != ETCD_DUPLEX || g->half_closed)
         buf_release(&g->requests);
-    if (g->http && !g->streaming)
-        loop_timer_at(g->timer, loop_now_us(g->x.api->loop) + LOOK_EVERY_US);
+    if (!g->streaming && due_us > now_us + LOOK_EVERY_US)
+        due_us = now_us + LOOK_EVERY_US;
+    if (g->http && due_us != UINT64_MAX)
+        loop_timer_at(g->timer, due_us);
 }
 
 static int read_several(struct gateway_exchange *g, struct slice body, struct err *err)
@@ -383,16 +390,27 @@ static int read_one(struct gateway_exchange *g, struct slice body, struct err *e
     return code;
 }
 
-/* Refuses the request and returns false if its body is not acceptable. */
-static bool read_body(struct gateway_exchange *g)
+static int read_timeout(struct gateway_exchange *g, struct err *err)
+{
+    const char *text = http_request_header(g->http, "Grpc-Timeout", NULL);
+    if (!text || !text[0])
+        return 0;
+    g->x.timeout_ms = (grpc_timeout_us(text, strlen(text)) + 999) / 1000;
+    if (g->x.timeout_ms == 0)
+        return err_set(err, ERR_BAD_REQUEST, "Grpc-Timeout is not a duration such as 5S or 100m");
+    return 0;
+}
+
+/* Refuses the request and returns false if its deadline or its body is not acceptable. */
+static bool read_request(struct gateway_exchange *g)
 {
     const struct etcd_method *method = g->x.method;
     struct err err;
-    int code = 0;
+    int code = read_timeout(g, &err);
     buf_init(&g->requests, ETCD_MESSAGE_BYTES);
-    if (method->serve && method->shape == ETCD_DUPLEX)
+    if (code == 0 && method->serve && method->shape == ETCD_DUPLEX)
         code = read_several(g, g->http->body, &err);
-    else if (method->serve)
+    else if (code == 0 && method->serve)
         code = read_one(g, g->http->body, &err);
     if (code == 0)
         return true;
@@ -427,7 +445,7 @@ void gateway_call(struct etcd_api *api, const struct etcd_method *method, struct
                                   .needs_leader = leader && strcmp(leader, "true") == 0};
     g->http = r;
     r->user = g;
-    if (!read_body(g)) {
+    if (!read_request(g)) {
         exchange_free(g);
         return;
     }

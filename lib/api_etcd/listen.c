@@ -52,6 +52,7 @@ int etcd_api_listen(struct loop *loop, struct server *server,
     api->loop = loop;
     api->server = server;
     api->http = options->http;
+    server_shows(server, SERVER_SHOWN_UNKNOWN);
     api->election_timeout_us = options->election_timeout_ms * 1000;
     api->leader_timer = loop_timer_new(loop, etcd_check_leader, api);
     int code = start_servers(api, options, err);

@@ -105,6 +105,6 @@ void etcd_range(struct etcd_exchange *x, struct slice request)
             q->timeout_ms = API_TIMEOUT_MAX_MS;
     }
     q->read.consistency = serializable ? API_STALE : server_strong_consistency(server);
-    etcd_read_own_writes(x, q);
+    q->read.monotonic = true;
     server_submit(server, &c->call);
 }

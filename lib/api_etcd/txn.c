@@ -215,7 +215,7 @@ void etcd_txn(struct etcd_exchange *x, struct slice request)
         c->call.request.read.consistency = t.serializable
                                                ? server_consistency_at(server, API_STALE, t.newest)
                                                : server_strong_consistency(server);
-        etcd_read_own_writes(x, &c->call.request);
+        c->call.request.read.monotonic = true;
     }
     if (!reads && t.newest > 0)
         submit_trial(server, c);

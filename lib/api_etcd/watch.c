@@ -24,10 +24,9 @@ static bool is_clogged(const struct etcd_stream *s)
 
 /* ---- streams ---- */
 
-static kv_version applied(const struct etcd_stream *s)
+static kv_version present(const struct etcd_stream *s)
 {
-    const struct api_site *site = server_site(s->all->api->server);
-    return site->applied(site);
+    return server_present(s->all->api->server);
 }
 
 static void set_task(struct etcd_stream *s, enum etcd_stream_task task)
@@ -112,10 +111,10 @@ static void take_out(struct etcd_stream *s, const struct etcd_watcher *w)
     s->reached -= at < s->reached;
 }
 
-/* Patroni would go on waiting on a JSON stream whose watch has been cancelled. */
-static void close_if_json(struct etcd_stream *s)
+/* Patroni would go on waiting on a JSON stream whose only watch has been cancelled. */
+static void close_if_spent(struct etcd_stream *s)
 {
-    if (s->x->transport->json) {
+    if (s->x && s->x->transport->json && s->half_closed && s->has_lost && s->count == 0) {
         etcd_reply(s->x, NULL);
         abandon(s);
     }
@@ -197,7 +196,7 @@ static void request_progress(struct etcd_stream *s)
 {
     if (s->count == 0) {
         s->confirmer = NULL;
-        tell_progress(s, applied(s));
+        tell_progress(s, present(s));
         set_task(s, ETCD_STREAM_IDLE);
         return;
     }
@@ -265,7 +264,7 @@ static void tell_cancelled(struct etcd_watcher *w, const struct api_error *compa
     struct etcd_stream *s = w->stream;
     struct etcd_watch_response r = {.watch_id = w->id, .canceled = true};
     if (!w->created)
-        tell_created(w, applied(s));
+        tell_created(w, present(s));
     if (compacted) {
         r.compact_revision = (int64_t)compacted->oldest;
     } else if (w->overflowed) {
@@ -274,20 +273,18 @@ static void tell_cancelled(struct etcd_watcher *w, const struct api_error *compa
             slice_str("the events of one revision exceed 64 MiB; read the keys again, "
                       "and watch from compact_revision or later");
     }
-    etcd_stream_tell(s, applied(s), r);
-    if (!w->cancelled || s->count == 1)
-        close_if_json(s);
+    etcd_stream_tell(s, present(s), r);
 }
 
 /* The reply to a request that creates no watch. */
 static void tell_refused(struct etcd_stream *s, const char *why)
 {
-    etcd_stream_tell(s, applied(s),
+    etcd_stream_tell(s, present(s),
                      (struct etcd_watch_response){.watch_id = ETCD_WATCH_ID_NONE,
                                                   .created = true,
                                                   .canceled = true,
                                                   .cancel_reason = slice_str(why)});
-    close_if_json(s);
+    s->has_lost = true;
 }
 
 /* Clients compare the reason with the form in which Go prints a status. */
@@ -300,10 +297,9 @@ static void tell_denied(const struct etcd_watcher *w, const struct api_error *e)
     snprintf(why, sizeof(why), "rpc error: code = %s desc = %s", status, text);
     if (w->created) {
         s->revoked = true;
-        etcd_stream_tell(s, applied(s),
+        etcd_stream_tell(s, present(s),
                          (struct etcd_watch_response){
                              .watch_id = w->id, .canceled = true, .cancel_reason = slice_str(why)});
-        close_if_json(s);
         return;
     }
     if (w->numbered)
@@ -339,6 +335,8 @@ static bool done(struct api_call *call, const struct api_response *response)
     else if (s->x)
         check_progress(s);
     mem_free(w);
+    s->has_lost = true;
+    close_if_spent(s);
     free_if_unused(s);
     return true;
 }
@@ -367,8 +365,6 @@ static const char *refusal(const struct etcd_stream *s, const struct etcd_watch_
         return "mvcc: duplicate watch ID provided on the WatchStream";
     if (q->watch_id == ETCD_WATCH_ID_NONE)
         return "the watch ID -1 is reserved for responses that concern no single watch";
-    if (s->count == ETCD_STREAM_WATCHES_MAX)
-        return "a stream may have at most 10000 watches; cancel some, or open another stream";
     return NULL;
 }
 
@@ -402,6 +398,7 @@ static void create(struct etcd_stream *s, const struct etcd_watch_create_request
                                   .from = from < API_NUMBER_MAX ? from : API_NUMBER_MAX,
                                   .values = true,
                                   .before = q->prev_kv,
+                                  .ignores_puts = q->filters >> ETCD_FILTER_NOPUT & 1,
                                   .wait_ms = API_WATCH_FOREVER,
                                   .etcd = true,
                                   .patient = !s->x->needs_leader,
@@ -426,12 +423,10 @@ static int serve_create(struct etcd_stream *s, struct slice message, struct err 
     if (q.key.len == 0)
         q.key = slice_of("", 1); /* the least key */
     const char *why = refusal(s, &q);
-    if (!why) {
+    if (why)
+        tell_refused(s, why);
+    else
         create(s, &q);
-        return 0;
-    }
-    tell_refused(s, why);
-    free_if_unused(s);
     return 0;
 }
 
@@ -440,10 +435,8 @@ static int serve_cancel(struct etcd_stream *s, struct slice message, struct err 
     struct etcd_watch_cancel_request q = {0};
     int code = protobuf_decode(message, &etcd_watch_cancel_request_message, &q, err);
     struct etcd_watcher *w = code == 0 ? find(s, q.watch_id) : NULL;
-    if (w) {
-        w->cancelled = true;
+    if (w)
         server_watch_cancel(&w->watch);
-    }
     return code;
 }
 
@@ -465,6 +458,14 @@ static void serve_request(struct etcd_exchange *x, struct slice message)
         etcd_fail(x, GRPC_INVALID_ARGUMENT, err.text);
         etcd_stream_close(s);
     }
+}
+
+static void half_closed(struct etcd_exchange *x)
+{
+    struct etcd_stream *s = x->handler;
+    s->half_closed = true;
+    close_if_spent(s);
+    free_if_unused(s);
 }
 
 static void drained(struct etcd_exchange *x)
@@ -497,7 +498,7 @@ static struct etcd_watches *watches_of(struct etcd_api *api)
 void etcd_watch(struct etcd_exchange *x, struct slice request)
 {
     static const struct etcd_follower follower = {
-        .request = serve_request, .drained = drained, .left = left};
+        .request = serve_request, .half_closed = half_closed, .drained = drained, .left = left};
     struct etcd_stream *s = mem_zalloc(sizeof(*s));
     (void)request;
     s->x = x;

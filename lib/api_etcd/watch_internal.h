@@ -18,7 +18,6 @@
 #include "lib/server/watch.h"
 
 enum {
-    ETCD_STREAM_WATCHES_MAX = 10000,
     ETCD_REVISION_BYTES_MAX = 64 << 20, /* the events of one revision for one watch */
     ETCD_WATCH_TAIL_BYTES = 1024,       /* the fields of a response besides its events */
     ETCD_WATCH_RESPONSE_BYTES = ETCD_REVISION_BYTES_MAX + ETCD_WATCH_TAIL_BYTES,
@@ -37,7 +36,6 @@ struct etcd_watcher {
     bool numbered;   /* the stream has chosen its id */
     bool created;    /* the reply to its request has been sent */
     kv_version told; /* the client knows that it has all events up to this revision */
-    bool cancelled;  /* by the client */
     bool busy;       /* it has sent events since the last periodic notification was due */
 
     /* These belong to watch_events.c. */
@@ -66,8 +64,10 @@ struct etcd_stream {
     size_t count, space;
     int64_t next_id;
     bool held;
-    bool revoked; /* a watch has been cancelled because its user has lost the right */
-    bool closing; /* etcd_stream_close is under way */
+    bool half_closed; /* no more requests follow */
+    bool has_lost;    /* a watch has been cancelled or refused */
+    bool revoked;     /* a watch has been cancelled because its user has lost the right */
+    bool closing;     /* etcd_stream_close is under way */
 
     enum etcd_stream_task task;
     struct etcd_watcher *confirmer; /* the watch through which the revision was requested */

@@ -152,14 +152,14 @@ static void apply_write(struct draft *d, struct entry *e, const struct command *
 
 /* Format 2 does not record which sessions it has forgotten. They are removed in the order of their
  * last use, so none was used after the oldest one that is left. */
-static void upgrade(struct draft *d)
+static void upgrade(struct draft *d, bool blank)
 {
     const struct live_session *oldest = TAILQ_FIRST(&d->state->sessions.used);
     if (state_upgraded(&d->header))
         return;
     d->header = (struct state_header){
         .format = STATE_FORMAT_3,
-        .floor = d->version,
+        .floor = blank ? STATE_FIRST_VERSION : d->version,
         .forgotten = (oldest ? oldest->session.used_index : d->version) - 1,
         .due_ms = UINT64_MAX,
     };
@@ -186,9 +186,11 @@ static void run(struct draft *d, struct entry *e, const struct command *c,
         break;
     case COMMAND_PREFER: zone_prefer(&d->header, c->zone); break;
     case COMMAND_UPGRADE:
-        upgrade(d);
-        if (d->header.format < c->format)
+        upgrade(d, c->blank_index > 0 && c->blank_index + 1 == e->index);
+        if (d->header.format < c->format) {
             d->header.format = c->format;
+            state_history_begins(&d->header);
+        }
         result->version = d->version;
         break;
     case COMMAND_TICK:

@@ -12,7 +12,7 @@
  *                  [seq u64] if client_len > 0, client, steps (see txn.c)
  *     tick       = keep_ms u64, keep_bytes u64, standby_version u64, standby_bytes u64
  *     mirror     = a step (see mirror_wire.c)
- *     upgrade    = [data format u8] from format 4 on
+ *     upgrade    = [data format u8, blank index u64] from format 4 on
  *     index step = nothing
  *     prefer     = len u8, zone
  *
@@ -205,7 +205,7 @@ size_t command_encoded_bytes(const struct command *c)
     size_t bytes =
         COMMON_BYTES + (c->has_since ? sizeof(c->since) : 0) + (c->who.user ? IDENTITY_BYTES : 0);
     if (c->op == COMMAND_UPGRADE)
-        return bytes + (c->format > 0);
+        return bytes + (c->format > 0 ? 1 + sizeof(c->blank_index) : 0);
     if (c->op == COMMAND_PREFER)
         return bytes + 1 + c->zone.len;
     if (c->op == COMMAND_EXPIRE_SESSIONS) {
@@ -312,7 +312,10 @@ void command_encode(const struct command *c, uint8_t *out)
         break;
     case COMMAND_SHARD: out = put_bytes(out, c->shard); break;
     case COMMAND_MIRROR: out = put_bytes(out, c->mirror); break;
-    case COMMAND_UPGRADE: out = put_bytes(out, slice_of(&c->format, c->format > 0)); break;
+    case COMMAND_UPGRADE:
+        if (c->format > 0)
+            out = put_u64(put_bytes(out, slice_of(&c->format, 1)), c->blank_index);
+        break;
     case COMMAND_INDEX_STEP: break;
     }
     if (c->has_since)
@@ -432,7 +435,10 @@ static void decode_fields(struct reader *r, struct command *c)
         break;
     case COMMAND_SHARD: c->shard = reader_bytes(r, r->left); break;
     case COMMAND_MIRROR: c->mirror = reader_bytes(r, r->left); break;
-    case COMMAND_UPGRADE: c->format = r->left > 0 && r->at[0] > 0 ? reader_u8(r) : 0; break;
+    case COMMAND_UPGRADE:
+        c->format = r->left > 0 && r->at[0] > 0 ? reader_u8(r) : 0;
+        c->blank_index = c->format > 0 ? reader_u64(r) : 0;
+        break;
     case COMMAND_INDEX_STEP: break;
     default: decode_write(r, c); break;
     }

@@ -97,6 +97,7 @@ struct command {
     struct slice shard;       /* COMMAND_SHARD: an encoded step */
     struct slice zone;        /* COMMAND_PREFER: empty to prefer none */
     uint8_t format;           /* COMMAND_UPGRADE: the new format from 4 on; 0 means 3 */
+    raft_index blank_index;   /* with `format`: no entry up to this one is a command; may be 0 */
     enum command_queue queue; /* COMMAND_TXN */
     uint64_t waiter;          /* identifies the waiter, unless `queue` is QUEUE_NONE; 1 to 2^63-1 */
     uint64_t keep_ms, keep_bytes; /* COMMAND_TICK: the history to keep */

@@ -99,17 +99,12 @@ static int read_memtable(struct walk *w, struct memtable *m, kv_version version,
     return code;
 }
 
-int state_events(struct state *s, struct event_position *at, const struct event_reader *reader,
-                 struct err *err)
+int state_stored_events(struct state *s, struct event_position *at,
+                        const struct event_reader *reader, struct err *err)
 {
     struct walk w = {.state = s, .at = at, .reader = reader};
     struct memtable *m;
-    ASSERT(reader->visits_max > 0);
-    int code = state_check_past(s, at->version > 0 ? at->version - 1 : 0, err);
-    if (code != 0 || at->version > state_version(s))
-        return code;
-    state_begin(s);
-    code = state_view(s, err);
+    int code = state_view(s, err);
     if (code == 0 && at->version <= s->base_version)
         code = read_base(&w, err);
     if (code == 0 && !w.ended && at->version <= s->base_version)
@@ -122,4 +117,15 @@ int state_events(struct state *s, struct event_position *at, const struct event_
     if (code == 0 && !w.ended)
         move_to(at, state_version(s) + 1);
     return code;
+}
+
+int state_events(struct state *s, struct event_position *at, const struct event_reader *reader,
+                 struct err *err)
+{
+    ASSERT(reader->visits_max > 0);
+    int code = state_check_past(s, at->version > 0 ? at->version - 1 : 0, err);
+    if (code != 0 || at->version > state_version(s))
+        return code;
+    state_begin(s);
+    return state_stored_events(s, at, reader, err);
 }

@@ -53,6 +53,7 @@ static const size_t fields[] = {
     FIELD(shared),
     FIELD(lacks_users),
     FIELD(adopting),
+    FIELD(begun),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 
@@ -101,7 +102,8 @@ int state_header_decode(struct slice in, struct state_header *h, struct err *err
         return err_set(err, ERR_CORRUPT, "the state's header has %zu bytes", in.len);
     if (h->format < STATE_FORMAT_3 || h->format > STATE_FORMAT_LATEST)
         return err_set(err, ERR_CORRUPT, "the state's header names an unknown format");
-    if (h->floor == 0 || h->floor_bytes > h->open_bytes || h->open_bytes > h->history_bytes ||
+    if (h->floor == 0 || h->begun > h->floor || h->floor_bytes > h->open_bytes ||
+        h->open_bytes > h->history_bytes ||
         (h->open_version > 0) != (h->open_bytes < h->history_bytes))
         return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about the history");
     if (h->building > h->indexes || h->dropping > h->indexes - h->building)
@@ -130,4 +132,5 @@ void state_header_restore(struct state_header *h, raft_index begins, uint64_t no
     h->floor_bytes = h->open_bytes = h->history_bytes;
     h->open_version = 0;
     h->renewed_ms = now_ms > 0 ? now_ms : 1;
+    state_history_begins(h);
 }

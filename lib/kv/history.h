@@ -70,6 +70,10 @@ struct history_base {
      * function, and may be passed to that call. */
     int (*landmark_key)(void *self, struct slice from, bool reverse, struct slice *key,
                         struct err *err);
+    /* May be NULL. Finds a version after which none of the events that the base has removed in format 4
+     * deleted a key from `low` up to `high` (exclusive; empty: unbounded). */
+    int (*last_delete)(void *self, struct slice low, struct slice high, kv_version *version,
+                       struct err *err);
 };
 
 /* Like state_get, for the state as of version `at`, which must not be above state_version.

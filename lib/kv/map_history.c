@@ -197,7 +197,7 @@ void map_history_return(struct map_history *h)
 struct map_history *map_history_new(void)
 {
     struct map_history *h = mem_zalloc(sizeof(*h));
-    h->base = (struct history_base){h, seek, next, values, landmark, landmark_key};
+    h->base = (struct history_base){h, seek, next, values, landmark, landmark_key, NULL};
     RB_INIT(&h->landmarks);
     return h;
 }

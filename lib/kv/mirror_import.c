@@ -230,8 +230,10 @@ static void take_numbers(struct import *x)
     h->held = p->version;
     h->last_lease = larger(h->last_lease, p->last_lease);
     h->compacted = p->compacted < p->version ? p->compacted : p->from > 0 ? h->compacted : 0;
-    if (x->copying)
+    if (x->copying) {
         h->floor = p->version;
+        state_history_begins(h);
+    }
     x->mirror->side.epoch = p->epoch;
 }
 

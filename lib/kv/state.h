@@ -93,7 +93,18 @@ struct state_header {
     uint64_t lacks_users;
     /* The rest is 0 before format 4, which stores all numbers up to the last one that is not 0. */
     uint64_t adopting; /* not 0 while an adoption is unfinished */
+    /* Each change of a key after this version has been an event of this state; see bridge.h. It is
+     * STATE_FIRST_VERSION in a cluster that began in format 4, and that version has no events. */
+    kv_version begun;
 };
+
+enum { STATE_FIRST_VERSION = 1 };
+
+/* Must follow each change of the floor other than by trimming. */
+static inline void state_history_begins(struct state_header *h)
+{
+    h->begun = h->format >= STATE_FORMAT_4 ? h->floor : 0;
+}
 
 /* Returns the version of the state that has this header at log index `index`. */
 static inline kv_version state_version_at(const struct state_header *h, raft_index index)

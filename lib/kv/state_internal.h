@@ -12,6 +12,7 @@
  *   shard*.c   shards; see shard_internal.h
  *   gaps.c     the versions that recoveries have lost
  *   trim.c     the groups in which the history is trimmed
+ *   bridge.c   watches that resume from the trimmed history
  *   row.c      one key, now or in the past; scan.c reads ranges, and events.c the history
  */
 #ifndef RAFTKV_KV_STATE_INTERNAL_H
@@ -142,6 +143,15 @@ int base_result(int code, const struct err *detail, struct err *err);
 int table_scan(struct state *s, enum table table, unsigned parts, const struct state_scan *scan,
                int (*emit)(void *, const struct row *), void *argument, bool *more,
                struct err *err);
+
+/* ---- events.c ---- */
+
+struct event_position;
+struct event_reader;
+/* Like state_events, within an operation that has begun. Up to the floor, it reads the events that have not
+ * been removed yet, of which only EVENT_KEY may be wanted. */
+int state_stored_events(struct state *s, struct event_position *at,
+                        const struct event_reader *reader, struct err *err);
 
 /* ---- trim.c ---- */
 

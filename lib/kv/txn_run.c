@@ -246,6 +246,7 @@ static int run_advance(struct draft *d, kv_version version)
         d->version = version;
     }
     d->header.floor = d->version;
+    state_history_begins(&d->header);
     return 0;
 }
 

@@ -101,11 +101,24 @@ static void fail(struct upgrade *u, const struct replica_answer *a)
     finish(u, &e);
 }
 
+/* Returns the last index if the log has no command, and otherwise 0. The first entry is a configuration, and each
+ * leader begins with a no-op, so a command always has the term of the entry before it. */
+static raft_index blank_index(const struct raft *raft)
+{
+    if (raft_snapshot_index(raft) > 1)
+        return 0;
+    for (raft_index i = 2; i < raft_last_index(raft); i++)
+        if (raft_term_at(raft, i) == raft_term_at(raft, i + 1))
+            return 0;
+    return raft_last_index(raft);
+}
+
 static void propose(struct upgrade *u)
 {
     struct replica *replica = u->member->replica;
     struct command command = {.op = COMMAND_UPGRADE,
-                              .format = u->format > STATE_FORMAT_3 ? (uint8_t)u->format : 0};
+                              .format = u->format > STATE_FORMAT_3 ? (uint8_t)u->format : 0,
+                              .blank_index = blank_index(replica_raft(replica))};
     struct replica_answer refusal;
     raft_id leader;
     if (replica_route_write(replica, command_encoded_bytes(&command), command_need(&command), true,

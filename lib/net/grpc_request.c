@@ -69,9 +69,7 @@ static int on_begin(nghttp2_session *session, const nghttp2_frame *frame, void *
     return 0;
 }
 
-/* Parses a grpc-timeout such as "100m": at most eight digits and a unit. Returns 0 if it is
- * invalid. */
-static uint64_t timeout_of(const char *text, size_t len)
+uint64_t grpc_timeout_us(const char *text, size_t len)
 {
     static const struct {
         char unit;
@@ -193,7 +191,7 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
                     "raftkv-if and raftkv-since are not read: set the fields fences and since of "
                     "the message");
     } else if (is_name(name, name_len, "grpc-timeout")) {
-        s->call.timeout_us = timeout_of((const char *)value, value_len);
+        s->call.timeout_us = grpc_timeout_us((const char *)value, value_len);
         if (s->call.timeout_us == 0)
             grpc_refuse(s, GRPC_INVALID_ARGUMENT, "grpc-timeout is not a valid duration");
     } else {

@@ -57,6 +57,9 @@ enum grpc_status {
 enum { GRPC_STATUSES = GRPC_UNAUTHENTICATED + 1 };
 
 const char *grpc_status_name(enum grpc_status status); /* such as "NotFound" */
+/* Parses a grpc-timeout such as "100m": at most eight digits and a unit. Returns 0 if it is
+ * invalid. */
+uint64_t grpc_timeout_us(const char *text, size_t len);
 
 enum { GRPC_METADATA_MAX = 4, GRPC_METADATA_BYTES = 2048 };
 

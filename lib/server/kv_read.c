@@ -253,12 +253,6 @@ enum api_consistency server_consistency_at(const struct server *s, enum api_cons
     return at > s->site->applied(s->site) ? server_strong_consistency(s) : wanted;
 }
 
-bool server_lacks(const struct server *s, kv_version shown)
-{
-    return member_replica(s->member) && header_of(s)->shard_revision == 0 &&
-           shown > s->site->applied(s->site);
-}
-
 bool server_upgraded(const struct server *s)
 {
     const struct replica *replica = member_replica(s->member);
@@ -337,6 +331,9 @@ void kv_read_submit(struct server *s, struct api_call *call, const struct read_k
     }
     request->mode = kv_read_mode(s, q);
     r->stale = request->mode == REPLICA_STALE && q->read.max_stale_ms == 0;
+    if (r->stale && q->read.monotonic && shown_is_ahead(s))
+        request->mode =
+            s->options.read_mode == API_READ_LEASE ? REPLICA_READ_LEASE : REPLICA_LINEARIZABLE;
     r->min_version = q->read.min_index;
     request->min_index = index_of(s, q->read.min_index);
     request->max_stale_us = q->read.max_stale_ms * 1000;

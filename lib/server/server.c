@@ -31,7 +31,7 @@ static void finish(void *server, struct api_call *call, struct api_response *res
         audit_call(s, call, response, served);
     void *copies = call->guard.copies;
     if (response->index == 0)
-        response->index = s->site->applied(s->site);
+        response->index = call->request.etcd_limits ? server_present(s) : s->site->applied(s->site);
     if (failed &&
         (member_explain(s->member, response->error, &error) ||
          shards_explain(s, response->error, &error) || mirror_explain(s, response->error, &error) ||
@@ -435,6 +435,7 @@ void server_start(struct server *s, const struct server_host *host)
 void server_turn(struct server *s, uint64_t now_us)
 {
     kv_read_turn(s);
+    shown_turn(s, now_us);
     watches_turn(s->watches, now_us);
     forward_turn(s, now_us);
     mirror_turn(s, now_us);

@@ -107,9 +107,12 @@ enum api_consistency server_strong_consistency(const struct server *s);
  * a linearizable read can tell whether it exists. */
 enum api_consistency server_consistency_at(const struct server *s, enum api_consistency wanted,
                                            kv_version at);
-/* Returns true if this node has not applied a version that it has reported. That is never so in a shard, where the version
- * may be another shard's. */
-bool server_lacks(const struct server *s, kv_version shown);
+/* Reports that a client is told a version, of any shard. A front end that submits monotonic reads begins with
+ * SERVER_SHOWN_UNKNOWN, which stands for the responses from before the node's start. */
+void server_shows(struct server *s, kv_version version);
+#define SERVER_SHOWN_UNKNOWN UINT64_MAX
+/* Returns the applied version, or a later one of this cluster that has been shown. */
+kv_version server_present(const struct server *s);
 /* Returns this node's URL as recorded in the Raft log, or NULL. It may differ from the
  * advertised one. */
 const char *server_logged_url(const struct server *s);

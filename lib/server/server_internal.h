@@ -179,6 +179,12 @@ struct txn_call {
 
 enum refusal { REFUSAL_UNAUTHENTICATED, REFUSAL_FORBIDDEN, REFUSAL_LIMITED, REFUSALS };
 
+struct shown {
+    kv_version probed; /* the highest version from before the read index `round` */
+    kv_version recent; /* the highest one since then */
+    uint64_t round, probe_us;
+};
+
 struct server {
     struct server_options options;
     struct server_host host;
@@ -192,6 +198,7 @@ struct server {
     struct work_list cache_hits; /* reads of this loop iteration that the cache has answered */
     size_t cache_hit_bytes;
     struct ranges *ranges;
+    struct shown shown;
 
     TAILQ_HEAD(, kv_read) reads; /* reads that the state machine has not answered yet */
     uint64_t reads_since_us;     /* no read has been answered since this time */
@@ -236,6 +243,10 @@ void inner_call_init(struct inner_call *inner, struct server *s, struct api_call
                      enum api_op op, api_finisher *ended);
 
 void server_route(struct server *s, struct api_call *call); /* serves a call that is authorized */
+
+/* ---- shown.c ---- */
+bool shown_is_ahead(const struct server *s); /* the state may be older than a response */
+void shown_turn(struct server *s, uint64_t now_us);
 
 /* ---- guard.c ---- */
 void guard_begin(struct server *s,

@@ -206,6 +206,8 @@ static void take_over(struct shards *h, struct api_call *call, struct route *r, 
     const struct api_request *q = &call->request;
     call->routed = true;
     call->guard.reads |= r->only_reads;
+    if (q->read.monotonic) /* another node does not know what this one has shown */
+        call->request.read.consistency = server_strong_consistency(h->server);
     r->plan.direct = q->caller.direct;
     r->plan.uncertain = uncertain;
     if (r->way == WAY_REFUSED)

@@ -154,18 +154,6 @@ void watch_serve(struct server *s, struct api_call *call)
     ws->probe_wanted = true;
 }
 
-/* Returns whether the row of the watcher's key can show what it has missed below the floor. A position
- * from before a restore or a promotion may belong to another history, about which the row says nothing.
- * A restored cluster begins without a shift, so `begins` is a version, whatever the shift is now. */
-static bool may_bridge(const struct watcher *w)
-{
-    struct member *member = w->watches->server->member;
-    const struct replica *replica = member_replica(member);
-    return w->call->request.watch->etcd && watch_selects_one_key(&w->feed->selection) && replica &&
-           w->at.version > replica_header(replica)->rejoined &&
-           w->at.version > member_restored(member)->begins && w->until == WATCH_ENDLESS;
-}
-
 static void begin(struct watcher *w, uint64_t now_us)
 {
     const struct watch_pass *p = &w->watches->pass;
@@ -190,10 +178,13 @@ static void begin(struct watcher *w, uint64_t now_us)
     w->progress_us = now_us + API_WATCH_PROGRESS_MS * UINT64_C(1000);
     w->why = API_WATCH_BEGIN;
     bool refused = q->etcd && w->at.version < p->compacted_by_request;
-    if (q->etcd && w->at.version == p->floor && p->compacted == p->floor)
+    if ((q->etcd && w->at.version == p->floor && p->compacted == p->floor) ||
+        (w->at.version == STATE_FIRST_VERSION && p->begun == STATE_FIRST_VERSION))
         w->at.version++;
-    if (refused || (w->at.version <= p->floor && !may_bridge(w)))
+    if (refused)
         end_compacted(w);
+    else if (w->at.version <= p->floor) /* it is accepted only once it has passed the floor */
+        watcher_move(w, &w->watches->behind);
     else
         watcher_wake(w);
 }
@@ -249,7 +240,8 @@ static void publish_slices(struct watches *ws, uint64_t now_us)
         struct watch_feed *f = p->slices[i];
         struct watcher *w = f->owner;
         f->reading = false;
-        f->has_end = i < p->slices_read && f->code == 0;
+        bool bridging = f->bridge && f->end.version <= f->until;
+        f->has_end = i < p->slices_read && f->code == 0 && !bridging;
         if (i < p->slices_read)
             watch_feed_publish(ws, f, f->has_end, now_us);
         if (!w) {
@@ -260,6 +252,8 @@ static void publish_slices(struct watches *ws, uint64_t now_us)
             end_compacted(w);
         } else if (f->code != 0) {
             end_with(w, f->code, p->err.text);
+        } else if (bridging) {
+            watcher_move(w, &ws->behind);
         }
     }
 }
@@ -314,13 +308,14 @@ static void choose_slices(struct watches *ws)
         put_first(TAILQ_FIRST(&ws->large));
     while (p->slice_count < WATCH_PASS_SLICES && (w = TAILQ_FIRST(&ws->behind)) != NULL) {
         watcher_move(w, NULL);
-        if (w->until == WATCH_ENDLESS && watcher_share(w))
+        if (w->until == WATCH_ENDLESS && w->at.version > p->floor && watcher_share(w))
             continue;
         struct watch_feed *f = w->feed;
         watch_cursor_set(&f->end, w->at.version, slice_of(w->at.key.data, w->at.key.len));
         f->end.initial = w->at.initial;
         f->needs_space = false;
-        f->bridges = may_bridge(w);
+        f->etcd = w->call->request.watch->etcd;
+        f->ignores_puts = w->call->request.watch->ignores_puts;
         f->until = w->until;
         f->reading = true;
         p->slices[p->slice_count++] = f;
@@ -355,7 +350,7 @@ void watches_turn(struct watches *ws, uint64_t now_us)
 {
     struct replica *replica = member_replica(ws->server->member);
     struct watcher *w;
-    if (ws->open == 0 && ws->probe == PROBE_IDLE && !ws->tree &&
+    if (ws->open == 0 && ws->probe == PROBE_IDLE && !ws->probe_wanted && !ws->tree &&
         locks_waiting(ws->server->locks) == 0)
         return;
     watch_probe_turn(ws, replica, now_us);

@@ -156,6 +156,7 @@ void watch_feed_free(struct watch_feed *f)
 {
     ASSERT(f->members == 0 && !f->last && !f->fresh);
     buf_release(&f->end.key);
+    bridge_free(f->bridge);
     mem_free(f);
 }
 
@@ -309,7 +310,9 @@ void watcher_deliver(struct watcher *w, uint64_t now_us)
     struct watches *ws = w->watches;
     enum api_watch_flush why = w->why;
     w->why = API_WATCH_EVENTS;
-    offer_events(w);
+    if (why != API_WATCH_BEGIN)
+        offer_events(w);
+    catch_up(w);
     show_position(w);
     enum api_watch_demand demand = w->call->request.watch->sink->flush(w->call, why);
     if (demand == API_WATCH_END || wait_is_over(w, now_us)) {

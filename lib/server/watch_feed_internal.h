@@ -26,6 +26,7 @@
 #define RAFTKV_SERVER_WATCH_FEED_INTERNAL_H
 
 #include "lib/base/prng.h"
+#include "lib/kv/bridge.h"
 #include "lib/server/server_internal.h"
 #include "lib/server/watch.h"
 
@@ -86,7 +87,8 @@ struct watch_feed {
     kv_version touched_version; /* that of its latest event */
     struct watch_cursor end;    /* private: where its slice begins, and afterwards where it ends */
     bool needs_space;           /* private: the slice has stopped before a large event */
-    bool bridges;               /* private: the slice may begin below the floor */
+    struct bridge *bridge;      /* private: while its position is being moved past the floor */
+    bool etcd, ignores_puts;    /* private: as in its watch */
     kv_version until;           /* private: that of its watcher */
     int code;
 
@@ -140,7 +142,7 @@ struct watch_pass {
     uint32_t slices_read;
     int live_code;
     struct err err;
-    kv_version version, floor;
+    kv_version version, floor, begun;
     kv_version compacted, compacted_by_request; /* state_compacted, and the last TXN_COMPACT */
     bool upgraded;
     /* A copy of the map if it has changed. No slice is read then, because the limits may be out of date. */

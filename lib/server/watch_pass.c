@@ -205,23 +205,40 @@ static int take_row(void *reading, const struct row *row)
     return slice_add(reading, &(struct event){.row = *row}) ? 0 : ERR_AGAIN;
 }
 
-/* Moves the position of a single key past the floor. The key's row at the floor is its last change up
- * to there. If that is before the position, nothing was missed. If it is at the position, it is the
- * only event that was missed, although its former row is gone. */
-static int bridge(struct reading *r)
+static struct bridge *bridge_for(const struct watch_feed *f)
+{
+    const struct watch_selection *s = &f->selection;
+    return bridge_new(&(struct bridge_query){.low = s->low,
+                                             .high = s->high,
+                                             .one_key = watch_selects_one_key(s),
+                                             .ignores_puts = f->ignores_puts,
+                                             .takes_row = f->etcd,
+                                             .from = f->end.version,
+                                             .visits_max = PASS_VISITS});
+}
+
+/* Moves a position past the floor. A former owner of the keys cannot, because it purges their rows. */
+static int read_trimmed(struct reading *r)
 {
     struct watch_feed *f = r->feed;
-    struct row row;
-    int code = state_get_at(r->state, f->selection.low, r->pass->floor, &row, &r->pass->err);
-    if (code != 0)
-        return code == ERR_NOT_FOUND ? ERR_COMPACTED : code;
-    bool owed = row.version == f->end.version &&
-                slice_compare(f->selection.low, slice_of(f->end.key.data, f->end.key.len)) > 0;
-    bool needs_former = (f->selection.parts & EVENT_FORMER) && row.created != row.version;
-    if (row.version > f->end.version || (owed && needs_former))
+    struct bridge_end end;
+    int code = ERR_AGAIN;
+    if (f->until != WATCH_ENDLESS)
         return ERR_COMPACTED;
-    if (!owed || take_row(r, &row) == 0)
-        watch_cursor_set(&f->end, r->pass->floor + 1, slice_str(""));
+    if (!f->bridge)
+        f->bridge = bridge_for(f);
+    for (bool more = true; more && code == ERR_AGAIN; more = goes_on(r))
+        code = bridge_step(f->bridge, r->state, &end, &r->pass->err);
+    if (code != 0)
+        return code == ERR_AGAIN ? 0 : code;
+    const struct slice passed = slice_of(f->end.key.data, f->end.key.len);
+    bool owed = end.row.version > 0 && slice_compare(end.row.key, passed) > 0;
+    if (owed && (f->selection.parts & EVENT_FORMER) && end.row.created != end.row.version)
+        return ERR_COMPACTED;
+    if (!owed || take_row(r, &end.row) == 0)
+        watch_cursor_set(&f->end, end.next, slice_str(""));
+    bridge_free(f->bridge);
+    f->bridge = NULL;
     return 0;
 }
 
@@ -275,10 +292,10 @@ static void read_slices(struct reading *r)
         r->code = 0;
         r->taken = 0;
         r->bytes_max = r->bytes + p->slice_bytes;
-        int code = f->end.version > f->until                  ? 0
-                   : f->end.initial                           ? read_state(r)
-                   : f->bridges && f->end.version <= p->floor ? bridge(r)
-                                                              : read_history(r);
+        int code = f->end.version > f->until    ? 0
+                   : f->end.initial             ? read_state(r)
+                   : f->end.version <= p->floor ? read_trimmed(r)
+                                                : read_history(r);
         f->code = r->code ? r->code : code;
         check_fatal(p, f->code);
     }
@@ -310,6 +327,7 @@ void watch_pass_evaluate(struct replica_request *handle, struct state *state)
     struct reading r = {.pass = p, .state = state, .bytes_max = PASS_BYTES};
     p->version = state_version(state);
     p->floor = state_header(state)->floor;
+    p->begun = state_header(state)->begun;
     p->compacted = state_compacted(state_header(state));
     p->compacted_by_request = state_header(state)->compacted;
     p->upgraded = state_upgraded(state_header(state));

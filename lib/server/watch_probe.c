@@ -5,7 +5,7 @@
  * - While any watch is open, one is requested every election timeout. A pass after it proves that the
  *   node has contact with a leader and applies entries, so that a silent stream really means that
  *   nothing has changed.
- * - A front end can ask for one, to learn a version that is not behind any other node's reads.
+ * - A front end or shown.c can ask for one, to reach a version that is not behind any other node's reads.
  * - Its reply carries the commit index, which a follower would otherwise learn only from the next
  *   append or heartbeat.
  */
@@ -119,6 +119,17 @@ void server_watch_confirm(struct api_watch *watch, server_watch_confirmed *confi
     TAILQ_INSERT_TAIL(&ws->confirming, w, confirm_link);
     ws->probe_wanted = true;
     loop_wake_send(ws->wake);
+}
+
+uint64_t watches_probe(struct watches *ws)
+{
+    ws->probe_wanted |= !ws->stopped;
+    return ws->asked + 1;
+}
+
+bool watches_probed(const struct watches *ws, uint64_t round)
+{
+    return ws->served >= round;
 }
 
 void watch_probe_passed(struct watches *ws, uint64_t now_us)

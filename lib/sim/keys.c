@@ -131,6 +131,7 @@ void sim_command_make(const struct sim *s, struct sim_command *out, const struct
     if (r->kind == SIM_UPGRADE || r->kind == SIM_PREFER) {
         c->op = r->kind == SIM_UPGRADE ? COMMAND_UPGRADE : COMMAND_PREFER;
         c->format = r->kind == SIM_UPGRADE && r->key % 2 == 0 ? STATE_FORMAT_4 : 0;
+        c->blank_index = c->format > 0 ? r->blank_index : 0;
         c->zone = slice_str(sim_zone_name(r->kind == SIM_PREFER ? r->key : 0));
         c->who = (struct identity){0};
         return;

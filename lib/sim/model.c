@@ -224,14 +224,17 @@ static struct sim_session *oldest_session(struct sim_model *m)
 static void upgrade(struct sim *s, const struct command *c, struct sim_expected *out)
 {
     const struct sim_session *oldest = oldest_session(&s->model);
+    bool blank = c->blank_index > 0 && c->blank_index + 1 == out->version;
     out->timestamp_ms = 0;
     if (!sim_model_upgraded(s))
         s->model.now.header =
             (struct state_header){.format = STATE_FORMAT_3,
-                                  .floor = out->version,
+                                  .floor = blank ? STATE_FIRST_VERSION : out->version,
                                   .forgotten = (oldest ? oldest->used : out->version) - 1};
-    if (c->format == STATE_FORMAT_4)
+    if (c->format > s->model.now.header.format) {
         s->model.now.header.format = STATE_FORMAT_4;
+        s->model.now.header.begun = s->model.now.header.floor;
+    }
 }
 
 static void prefer(struct sim *s, const struct sim_record *r, struct sim_expected *out)
@@ -250,6 +253,7 @@ static void apply_write(struct sim *s, const struct command *c, raft_index index
         sim_violated(s, "a write is applied twice, at %" PRIu64 " and %" PRIu64, r->applied, index);
     out->version = s->model.entry.version;
     out->timestamp_ms = c->wall_ms;
+    s->model.used = true;
     if (c->op == COMMAND_UPGRADE)
         upgrade(s, c, out);
     else if (c->op == COMMAND_PREFER)

@@ -103,9 +103,10 @@ struct sim_record {
     struct sim_document *document; /* its value, or NULL */
     raft_index floor;              /* the model's floor when the request began */
     uint64_t asked_us;
-    raft_index applied; /* the first entry that contains it; 0: none yet */
-    bool forgotten;     /* it was applied, and then its session was reopened in format 2 */
-    bool told_failed;   /* the client was told that it was not applied */
+    raft_index applied;     /* the first entry that contains it; 0: none yet */
+    bool forgotten;         /* it was applied, and then its session was reopened in format 2 */
+    bool told_failed;       /* the client was told that it was not applied */
+    raft_index blank_index; /* of an upgrade; see struct command */
 };
 
 /* ---- the reference model ---- */
@@ -179,6 +180,7 @@ struct sim_model {
     struct sim_record *records; /* by number */
     uint64_t record_count, records_space;
     raft_index floor; /* the highest index that any response has revealed to a client */
+    bool used;        /* a request has been applied */
 };
 
 /* keys.c */

@@ -135,7 +135,8 @@ void sim_model_header(const struct sim_node *n, const struct state_header *h, ra
     SIM_MUST(n, !counted || h->history_bytes == w->history_bytes,
              "miscounts the size of its history");
     SIM_MUST(n,
-             (!counted || (h->floor == w->floor && h->floor_bytes == w->floor_bytes)) &&
+             (!counted ||
+              (h->floor == w->floor && h->begun == w->begun && h->floor_bytes == w->floor_bytes)) &&
                  h->compacted == w->compacted,
              "has a floor or a compaction that does not follow from the log");
     SIM_MUST(n, h->forgotten == w->forgotten, "misjudges which sessions it has forgotten");

@@ -253,6 +253,7 @@ static int advance(struct run *x, kv_version version)
         x->header->shift = version - m->entry.index;
     }
     x->header->floor = m->entry.version;
+    state_history_begins(x->header);
     return 0;
 }
 

@@ -127,6 +127,7 @@ void sim_request_draw(struct sim *s, struct sim_client *c, struct sim_record *r,
         return;
     } else if (!sim_is_locker(s, c->number) && asks_for_upgrade(s)) {
         r->kind = SIM_UPGRADE; /* its key chooses the format */
+        r->blank_index = s->model.used ? 0 : s->model.applied;
     } else if (!sim_is_locker(s, c->number) && sim_asks_for_zone(s)) {
         r->kind = SIM_PREFER;
         r->key = (uint32_t)sim_draw(&s->txns, 0, SIM_ZONES);

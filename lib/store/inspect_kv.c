@@ -67,11 +67,12 @@ static void read_failed(const struct look *l, const struct err *err)
 
 /* ---- rows of meta ---- */
 
-enum { META_NAMES_ADDED = 4 }; /* the first names, which exist only in format 3 */
+enum { META_NAMES_3 = 1, META_NAMES_2 = 5 }; /* where the names of the earlier formats begin */
 static const char *const meta_names[] = {
-    "header",        "events_ever",  "events_trimmed", "unmoved",          "cluster_id",
-    "applied_index", "applied_term", "membership",     "membership_index", "cluster_time_ms",
-    "digest",        "keys",         "restored_after", "restored_begins",  NULL};
+    "tombstones", "header",           "events_ever",     "events_trimmed",
+    "unmoved",    "cluster_id",       "applied_index",   "applied_term",
+    "membership", "membership_index", "cluster_time_ms", "digest",
+    "keys",       "restored_after",   "restored_begins", NULL};
 
 static bool told_ok(struct look *l, int code, const struct err *err)
 {
@@ -123,7 +124,9 @@ static void meta_read(struct look *l)
     sq_meta_close(&meta);
     if (readable)
         inspect_meta_names(l->in, l->db, l->file,
-                           meta_names + (f->format >= STATE_FORMAT_3 ? 0 : META_NAMES_ADDED));
+                           meta_names + (f->format >= STATE_FORMAT_4   ? 0
+                                         : f->format == STATE_FORMAT_3 ? META_NAMES_3
+                                                                       : META_NAMES_2));
 }
 
 static void meta_judge(const struct look *l)

@@ -142,7 +142,17 @@ int kv_head_read_format(struct sq_meta *meta, struct kv_head *out, struct err *e
         code = kv_damaged(meta->db, "meta", "row 'unmoved' is longer than a key", err);
     if (code == 0 && bytes.len > 0)
         memcpy(out->unmoved, bytes.data, out->unmoved_len = bytes.len);
+    if (code == 0 && format >= STATE_FORMAT_4)
+        code = kv_tombstones_read(meta, &bytes, err);
     sqlite3_reset(meta->get);
+    return code;
+}
+
+int kv_tombstones_read(struct sq_meta *meta, struct slice *encoded, struct err *err)
+{
+    int code = sq_meta_bytes(meta, "tombstones", encoded, err);
+    if (code == 0 && !tombstones_valid(*encoded))
+        code = kv_damaged(meta->db, "meta", "row 'tombstones' cannot be decoded", err);
     return code;
 }
 

@@ -7,6 +7,7 @@
 #include "lib/store/page_sum.h"
 #include "lib/store/sqlite_util.h"
 #include "lib/store/store_internal.h"
+#include "lib/store/tombstones.h"
 
 enum { KV_NAME_BYTES = 64 };
 
@@ -97,5 +98,8 @@ bool kv_stored_hash(struct kv_stored *s, struct slice hash);
 int kv_value_read(sqlite3_stmt *st, uint64_t id, struct slice *value, struct err *err);
 /* Like kv_unpacker_next, with a message for ERR_CORRUPT. */
 int kv_block_next(sqlite3 *db, struct kv_unpacker *u, struct kv_event *e, struct err *err);
+
+/* Needs format 4. The result is valid until the caller resets meta->get. */
+int kv_tombstones_read(struct sq_meta *meta, struct slice *encoded, struct err *err);
 
 #endif

@@ -505,6 +505,24 @@ static int history_landmark_key(void *self, struct slice from, bool reverse, str
     return outcome(r, code);
 }
 
+static int history_last_delete(void *self, struct slice low, struct slice high, kv_version *version,
+                               struct err *err)
+{
+    struct kv_reader *r = self;
+    struct slice encoded = {0};
+    int code = ensure_transaction(r, err);
+    if (code)
+        return code;
+    uint64_t format = 0; /* r->format does not follow a switch that keeps the tables */
+    code = kv_file_format(r->db, &format, err);
+    if (code == 0 && format >= STATE_FORMAT_4)
+        code = kv_tombstones_read(&r->meta, &encoded, err);
+    if (code == 0)
+        *version = tombstones_last(encoded, low, high);
+    sqlite3_reset(r->meta.get);
+    return outcome(r, code);
+}
+
 void kv_reader_base(struct kv_reader *r, struct state_base *base)
 {
     r->system_base = (struct state_base){
@@ -514,7 +532,8 @@ void kv_reader_base(struct kv_reader *r, struct state_base *base)
                                             .next = history_next,
                                             .values = history_values,
                                             .landmark = history_landmark,
-                                            .landmark_key = history_landmark_key};
+                                            .landmark_key = history_landmark_key,
+                                            .last_delete = history_last_delete};
     *base = (struct state_base){.self = &r->rows,
                                 .view = reader_view,
                                 .get = reader_get,

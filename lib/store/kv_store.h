@@ -30,6 +30,8 @@
  *            digests of all events and of those that were removed; and unmoved, the key from which
  *            rows of format 2 may still hold large values themselves, or empty if none does
  *
+ * In format 4, meta also has the row tombstones (tombstones.h), which is not part of the digest.
+ *
  * The digest of a file is the sum of the digests of its rows and, in format 3, of its system rows,
  * its header and events_ever. Value ids, the borders of blocks, and the progress of trimming and
  * moving differ between members, and are not part of it.

@@ -164,7 +164,8 @@ static int prepare(struct kv_tables *t, enum kv_statement end, struct err *err)
     return code;
 }
 
-int kv_tables_open(struct kv_tables *t, sqlite3 *db, struct kv_pace pace, struct err *err)
+int kv_tables_open(struct kv_tables *t, sqlite3 *db, struct sq_meta *meta, struct kv_pace pace,
+                   struct err *err)
 {
     static const struct {
         const char *name;
@@ -176,6 +177,7 @@ int kv_tables_open(struct kv_tables *t, sqlite3 *db, struct kv_pace pace, struct
         {"note_old_system", 3, note_old_system},
     };
     t->db = db;
+    t->meta = meta;
     t->pace = pace;
     for (size_t i = 0; i < sizeof(functions) / sizeof(functions[0]); i++) {
         int rc = sqlite3_create_function(db, functions[i].name, functions[i].arguments,

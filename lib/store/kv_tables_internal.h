@@ -40,6 +40,8 @@ struct kv_pace {
 
 struct kv_tables {
     sqlite3 *db;
+    struct sq_meta *meta;
+    struct tombstones *tombstones; /* while kv_tables_trim removes deletes */
     struct kv_pace pace;
     size_t worked; /* since the last rest; see kv_tables_pace */
     sqlite3_stmt *st[SQL_STATEMENTS];
@@ -48,7 +50,8 @@ struct kv_tables {
 };
 
 /* The caller calls kv_tables_close even after an error. */
-int kv_tables_open(struct kv_tables *t, sqlite3 *db, struct kv_pace pace, struct err *err);
+int kv_tables_open(struct kv_tables *t, sqlite3 *db, struct sq_meta *meta, struct kv_pace pace,
+                   struct err *err);
 void kv_tables_close(struct kv_tables *t);
 /* Prepares the statements of format 3, which the file must have, unless that was done before. */
 int kv_tables_upgraded(struct kv_tables *t, struct err *err);
@@ -62,7 +65,8 @@ int kv_tables_flush(struct kv_tables *t, struct kv_head *head, const struct memt
  * estimate of what they add to the WAL. They always make some progress.
  */
 
-/* Removes events up to the floor, with their landmarks and the large values that they own. */
+/* Removes events up to the floor, with their landmarks and the large values that they own. From
+ * format 4 on, deletes leave tombstones. */
 int kv_tables_trim(struct kv_tables *t, struct kv_head *head, uint64_t budget, struct err *err);
 /* Moves large values of format 2 to table large, in key order from head->unmoved. */
 int kv_tables_move(struct kv_tables *t, struct kv_head *head, uint64_t budget, struct err *err);

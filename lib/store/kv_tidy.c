@@ -34,6 +34,22 @@ static int value_delete(struct kv_tables *t, uint64_t id, uint64_t *budget, stru
     return code ? code : kv_tables_pace(t, bytes, err);
 }
 
+static int tombstone_add(struct kv_tables *t, const struct row *deleted, uint64_t *budget,
+                         struct err *err)
+{
+    if (!t->tombstones) {
+        struct slice encoded = {0};
+        int code = kv_tombstones_read(t->meta, &encoded, err);
+        t->tombstones = code == 0 ? tombstones_new(encoded) : NULL;
+        sqlite3_reset(t->meta->get);
+        if (code)
+            return code;
+        spend(budget, encoded.len);
+    }
+    tombstones_add(t->tombstones, deleted->key, deleted->version);
+    return 0;
+}
+
 static int event_remove(struct kv_tables *t, struct kv_head *head, const struct kv_event *e,
                         uint64_t *budget, struct err *err)
 {
@@ -44,6 +60,8 @@ static int event_remove(struct kv_tables *t, struct kv_head *head, const struct 
         spend(budget, PAGE_BYTES);
         code = kv_tables_run(t, SQL_LANDMARK_DELETE, &plain.row, err);
     }
+    if (code == 0 && plain.deleted && head->header.format >= STATE_FORMAT_4)
+        code = tombstone_add(t, &plain.row, budget, err);
     if (code == 0 && e->former.value_id)
         code = value_delete(t, e->former.value_id, budget, err);
     return code;
@@ -105,6 +123,10 @@ int kv_tables_trim(struct kv_tables *t, struct kv_head *head, uint64_t budget, s
     int code = 0;
     while (code == 0 && budget > 0)
         code = block_trim(t, head, &budget, err);
+    if ((code == 0 || code == ERR_NOT_FOUND) && t->tombstones)
+        code = sq_meta_set_bytes(t->meta, "tombstones", tombstones_encode(t->tombstones), err);
+    tombstones_free(t->tombstones);
+    t->tombstones = NULL;
     return code == ERR_NOT_FOUND ? 0 : code;
 }
 

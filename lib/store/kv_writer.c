@@ -120,7 +120,7 @@ static int prepare_statements(struct kv_writer *w, struct err *err)
     for (size_t i = 0; i < sizeof(all) / sizeof(all[0]) && code == 0; i++)
         code = sq_prepare(w->db, all[i].sql, all[i].st, err);
     if (code == 0)
-        code = kv_tables_open(&w->tables, w->db, (struct kv_pace){rest, usable, w}, err);
+        code = kv_tables_open(&w->tables, w->db, &w->meta, (struct kv_pace){rest, usable, w}, err);
     return code;
 }
 
@@ -508,6 +508,9 @@ static int header_flush(struct kv_writer *w, struct kv_head *head, const struct 
         return 0;
     if (head->header.format != w->head.header.format)
         code = kv_file_switch(w->db, state_format(&w->head.header), head->header.format, err);
+    if (code == 0 && head->header.format >= STATE_FORMAT_4 &&
+        w->head.header.format < STATE_FORMAT_4)
+        code = sq_meta_set_bytes(&w->meta, "tombstones", slice_str(""), err);
     if (!state_upgraded(&w->head.header)) {
         head->unmoved[0] = 0; /* the lowest key */
         head->unmoved_len = head->keys > 0;

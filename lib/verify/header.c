@@ -70,6 +70,7 @@ size_t header_compare(const struct state_header *first, const struct state_heade
         FIELD(shared),
         FIELD(lacks_users),
         FIELD(adopting),
+        FIELD(begun),
         FIELD(resume_ms),
         FIELD(renewed_ms),
         FIELD(opened),

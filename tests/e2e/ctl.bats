@@ -6,6 +6,7 @@ setup_file() {
     export E2E_DIR=$BATS_FILE_TMPDIR
     start_node node1
     wait_ready node1
+    post node1 /advance '{"version":10}' # Version 1 then precedes the history.
 }
 
 # stderr is one line that begins with the program's name, and names $1.

@@ -9,6 +9,7 @@ setup_file() {
     export E2E_DIR=$BATS_FILE_TMPDIR
     start_node node1
     wait_ready node1
+    post node1 /advance '{"version":10}' # Version 1 then precedes the history.
 }
 
 @test "add counts in both directions, and refuses text and overflow" {

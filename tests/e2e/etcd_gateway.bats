@@ -1,5 +1,5 @@
 # The HTTP side of etcd's JSON gateway. The meaning of its calls is compared with etcd elsewhere.
-# shellcheck disable=SC2154
+# shellcheck disable=SC2030,SC2031,SC2154
 load helper
 load etcd
 
@@ -229,4 +229,24 @@ has_keys() { # KEY RANGE_END COUNT
     run -0 "${get[@]}" "$base/v3/kv/range" -d '{"key":"YQ=="}' --cert alice.crt --key alice.key
     assert_output --regexp '"header".* 200$'
     stop_node secure
+}
+
+@test "Grpc-Timeout ends a stream, and a wait for a lock" {
+    http POST "$url" /v3/watch -d '{"create_request":{"key":"dA=="}}' -H 'Grpc-Timeout: 300m'
+    assert_regex "$http_body" 'context deadline exceeded'
+    call lease/grant '{"ID":6101,"TTL":3600}'
+    call lock/lock '{"name":"dGltZWQ=","lease":6101}'
+    expect 200 key
+    http POST "$url" /v3/lock/lock -d '{"name":"dGltZWQ="}' -H 'Grpc-Timeout: 100m'
+    expect 504 'context deadline exceeded'
+    wait_until "$E2E_WAIT_SECONDS" has_keys dGltZWQv dGltZWQw 1
+    http POST "$url" /v3/kv/range -d '{"key":"dA=="}' -H 'Grpc-Timeout: soon'
+    expect 400 Grpc-Timeout
+}
+
+@test "a watch that is refused does not end the others of its stream" {
+    follow events watch '{"create_request":{"key":"Yg==","range_end":"YQ=="}} {"create_request":{"key":"b3Ro","watch_id":61}}'
+    wait_until "$E2E_WAIT_SECONDS" shows events '"watch_id":"61"'
+    call kv/put '{"key":"b3Ro"}'
+    wait_until "$E2E_WAIT_SECONDS" shows events b3Ro
 }

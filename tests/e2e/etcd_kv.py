@@ -183,17 +183,6 @@ def own_writes(leader, follower, _):
         written = node.Put(key=b"own").header.revision
         assert node.Txn(success=[get(b"own", serializable=True)]).header.revision >= written
 
-    # A member that cannot apply such a write serves what it has.
-    follower.http("POST", "/faults", b'{"kind": "disk-stall"}')
-    try:
-        for read in (lambda: follower.Txn(success=[get(b"own", serializable=True)]),
-                     lambda: follower.Range(key=b"own", serializable=True)):
-            written = follower.Put(key=b"own").header.revision
-            assert read().header.revision < written
-    finally:
-        follower.http("DELETE", "/faults")
-    assert follower.Range(key=b"own").kvs[0].mod_revision == written
-
 
 def cut_off(leader, follower, _):
     """The nodes run with --read-mode stale."""

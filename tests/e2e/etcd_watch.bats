@@ -109,8 +109,8 @@ clients() { # SCENE NODE ARGUMENT…
 }
 
 # bats test_tags=long
-@test "a stream carries ten thousand watches, and no more" {
-    clients crowd node1 "$(url_of node1)" 10000
+@test "a stream carries more than ten thousand watches" {
+    clients crowd node1 "$(url_of node1)" 12000
 }
 
 # bats test_tags=long

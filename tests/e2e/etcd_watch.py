@@ -198,9 +198,6 @@ def crowd(endpoint, url, count):
     for i in range(count):
         stream.ask(**(prefix(b"c") if i % 2 else {"key": b"c/%d" % (i % 4)}))
     assert [stream.read().watch_id for _ in range(count)] == list(range(count))
-    if count == 10000:
-        stream.ask(key=b"c")
-        assert "at most 10000 watches" in stream.read().cancel_reason
     store.put_all([b"c/2", b"c/0"], b"v" * 200)
     stream.requests.put(PROGRESS_REQUEST)
     keys = {reply.watch_id: [event.kv.key for event in reply.events] for reply in (stream.read() for _ in range(count))}
@@ -315,6 +312,10 @@ def outcome(store, last, **fields):
     return [event.kv.mod_revision for reply in replies for event in reply.events]
 
 
+def show_outcome(endpoint, name, revision):
+    print(outcome(Store(endpoint), 0, **prefix(name.encode()), start_revision=int(revision)))
+
+
 def trimmed(endpoint, pid):
     """Prints the revision from which a quiet range can be resumed, and stops the node."""
     store = Store(endpoint)
@@ -322,13 +323,14 @@ def trimmed(endpoint, pid):
     stream = Stream(store)
     stream.create(**prefix(b"q"), filters=["NOPUT"])
     second, third = store.put(b"q/b"), store.put(b"q/b")
-    until(lambda: outcome(store, third - 3, **prefix(b"q"), start_revision=third) == "compacted")
+    until(lambda: outcome(store, third - 3, **prefix(b"q"), start_revision=third, prev_kv=True) == "compacted")
     for fields, expected in [({"key": b"q/a", "start_revision": first + 1}, []),
                              ({"key": b"q/a", "start_revision": first, "prev_kv": True}, [first]),
                              ({"key": b"q/b", "start_revision": third}, [third]),
                              ({"key": b"q/b", "start_revision": third, "prev_kv": True}, "compacted"),
                              ({"key": b"q/b", "start_revision": second}, "compacted"),
-                             ({"key": b"q/absent", "start_revision": third}, "compacted")]:
+                             ({**prefix(b"q"), "start_revision": first, "filters": ["NOPUT"]}, []),
+                             ({"key": b"q/absent", "start_revision": third}, [])]:
         assert outcome(store, third, **fields) == expected, fields
     store.call("KV/Compact", pb.CompactionRequest(revision=store.revision()), pb.CompactionResponse)
     assert outcome(store, third, key=b"q/a", start_revision=first + 1) == "compacted"

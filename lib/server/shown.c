@@ -1,0 +1,50 @@
+/*
+ * The versions that a node has shown to its clients before it has applied them. A monotonic read takes a read
+ * index while there are any. Such a version may be another shard's, or unknown because of a restart, so the node
+ * may never reach it. It is therefore also forgotten once a later read index has been applied.
+ */
+#include "lib/server/server_internal.h"
+
+enum { PROBE_PAUSE_US = 100000 };
+
+static kv_version later(kv_version a, kv_version b)
+{
+    return a > b ? a : b;
+}
+
+void server_shows(struct server *s, kv_version version)
+{
+    s->shown.recent = later(s->shown.recent, version);
+}
+
+bool shown_is_ahead(const struct server *s)
+{
+    return later(s->shown.recent, s->shown.probed) > s->site->applied(s->site);
+}
+
+kv_version server_present(const struct server *s)
+{
+    const struct replica *replica = member_replica(s->member);
+    kv_version shown = later(s->shown.recent, s->shown.probed);
+    bool own = replica && replica_header(replica)->shard_revision == 0 &&
+               replica_header(replica)->held == 0 && shown != SERVER_SHOWN_UNKNOWN;
+    return later(own ? shown : 0, s->site->applied(s->site));
+}
+
+void shown_turn(struct server *s, uint64_t now_us)
+{
+    struct shown *h = &s->shown;
+    if (watches_probed(s->watches, h->round))
+        h->probed = 0;
+    if (!shown_is_ahead(s))
+        h->probe_us = now_us + PROBE_PAUSE_US;
+    if (now_us < h->probe_us || !member_leader(s->member))
+        return;
+    uint64_t round = watches_probe(s->watches);
+    h->probe_us = now_us + PROBE_PAUSE_US;
+    if (h->probed == 0) {
+        h->probed = h->recent;
+        h->recent = 0;
+        h->round = round;
+    }
+}
