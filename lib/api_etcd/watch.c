@@ -270,7 +270,7 @@ static void tell_cancelled(struct etcd_watcher *w, const struct api_error *compa
     } else if (w->overflowed) {
         r.compact_revision = (int64_t)w->revision + 1;
         r.cancel_reason =
-            slice_str("the events of one revision exceed 64 MiB; read the keys again, "
+            slice_str("the events of one revision are too large; read the keys again, "
                       "and watch from compact_revision or later");
     }
     etcd_stream_tell(s, present(s), r);

@@ -267,6 +267,16 @@ static bool may_begin(const struct etcd_stream *s, kv_version revision, size_t s
     return s->queued < QUEUE_BYTES_MAX && s->queued < share * s->count;
 }
 
+/* A revision is copied on its way, and the event loop translates it to JSON in one go. */
+static size_t revision_bytes_max(const struct etcd_stream *s)
+{
+    enum { LEAST_BYTES = 64 << 20, MEMORY_SHARE = 8 };
+    uint64_t share = budget_limit() / MEMORY_SHARE;
+    if (s->x->transport->json || share < LEAST_BYTES)
+        return LEAST_BYTES;
+    return share < ETCD_REVISION_BYTES_MAX ? share : ETCD_REVISION_BYTES_MAX;
+}
+
 bool etcd_events_take(struct api_call *call, const struct api_watch_event *e)
 {
     struct etcd_watcher *w = (struct etcd_watcher *)call;
@@ -283,7 +293,7 @@ bool etcd_events_take(struct api_call *call, const struct api_watch_event *e)
         return false;
     }
     w->revision = e->version;
-    w->overflowed = w->events.len + e->encoded.len > ETCD_REVISION_BYTES_MAX;
+    w->overflowed = w->events.len + e->encoded.len > revision_bytes_max(s);
     if (w->overflowed)
         return false;
     if (!may_grow(w, e->encoded.len)) {

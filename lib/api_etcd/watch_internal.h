@@ -18,8 +18,8 @@
 #include "lib/server/watch.h"
 
 enum {
-    ETCD_REVISION_BYTES_MAX = 64 << 20, /* the events of one revision for one watch */
-    ETCD_WATCH_TAIL_BYTES = 1024,       /* the fields of a response besides its events */
+    ETCD_REVISION_BYTES_MAX = 256 << 20, /* the events of one revision for one watch */
+    ETCD_WATCH_TAIL_BYTES = 1024,        /* the fields of a response besides its events */
     ETCD_WATCH_RESPONSE_BYTES = ETCD_REVISION_BYTES_MAX + ETCD_WATCH_TAIL_BYTES,
     ETCD_WATCH_ID_NONE = -1,
 };
@@ -44,7 +44,7 @@ struct etcd_watcher {
     struct buf steps;     /* a struct step_run for each run of them that has ended */
     uint16_t step;        /* of the run that has not ended */
     uint32_t step_begins; /* its offset in `events` */
-    bool overflowed;      /* `revision` exceeds ETCD_REVISION_BYTES_MAX */
+    bool overflowed;      /* `revision` is too large for this watch */
     struct etcd_watch_list *paused; /* the list in which it waits, or NULL */
     TAILQ_ENTRY(etcd_watcher) link;
 };

@@ -22,6 +22,17 @@ enum {
     LIMIT_OPT_NAME_BYTES = 64,
 };
 
+/* lib/kv: what one entry may do in format 4. These numbers belong to the meaning of the log. */
+enum {
+    LIMIT_BULK_ROWS = 4000000,          /* deleted keys, and their rows in leases and indexes */
+    LIMIT_BULK_MEMORY_BYTES = 64 << 20, /* their packed names, and the journal of a mirror */
+    LIMIT_BULK_SIZE_BYTES = 512 << 20,  /* their size, as the history counts it */
+    LIMIT_SPAN_ROWS = 2000000,          /* the keys that ranges and comparisons pass */
+    LIMIT_SPAN_BYTES = 1 << 30,         /* their names, and the values that are needed */
+    LIMIT_RETURNED_BYTES = 30 << 20,    /* the rows in the results */
+    LIMIT_RETURNED_ROW_BYTES = 128,     /* what each of those counts besides its key and value */
+};
+
 /* lib/store */
 enum {
     /* compaction may delete at least this many log rows along with each write */

@@ -32,6 +32,9 @@ enum { PEER_PROTOCOL_VERSION = 1 };
 const char *peer_space_name(enum peer_space space);
 enum peer_space peer_space_of(const char *name); /* PEER_SPACE for NULL or an unknown name */
 
+/* The reply header for peer_message.bulk_limit, as a decimal number. 0 is not sent. */
+#define PEER_BULK_HEADER "RaftKV-Bulk-Limit"
+
 /* The reply header that reports the member's condition. PEER_UNREPORTED has no name. */
 #define PEER_CONDITION_HEADER "RaftKV-Condition"
 const char *peer_condition_name(enum peer_condition condition);

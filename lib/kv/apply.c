@@ -232,6 +232,7 @@ static int apply_command(struct state *s, struct entry *e, struct apply_result *
     if (d->now_ms < c.cluster_time_ms)
         d->now_ms = c.cluster_time_ms;
     d->wall_ms = c.wall_ms;
+    d->ceiling = d->header.format >= STATE_FORMAT_4 ? c.ceiling : 0;
     s->sessions.forgotten = 0;
     run(d, e, &c, result);
     if (d->code != 0) {

@@ -2,6 +2,7 @@
 #include "lib/kv/base_map.h"
 
 #include <bsd/sys/tree.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "lib/base/check.h"
@@ -220,31 +221,61 @@ static void delete_row(struct map_table *t, struct slice key)
     note_row(t, NULL, old);
 }
 
-/* Writes the changes, and frees them. The events among them go into `history`. */
-static void write_changes(struct map_table *t, struct memtable_change *changes, uint32_t count,
-                          struct map_history *history)
+struct map_flush {
+    struct map_table *table;
+    struct memtable_change *changes;
+    uint32_t count, done;
+    uint32_t events; /* that have gone into the history */
+};
+
+static void write_change(struct map_flush *f, const struct memtable_change *c)
 {
-    for (uint32_t i = 0; i < count; i++) {
-        struct event e = {*changes[i].row,
-                          changes[i].deleted,
-                          changes[i].expired,
-                          changes[i].step,
-                          {.version = 0}};
-        if (changes[i].event) {
-            const struct map_row *former = find_row(t, e.row.key);
-            if (former)
-                e.former = former->row;
-            if (!e.deleted)
-                row_follow(&e.row, former ? &e.former : NULL);
-            map_history_set(history, changes[i].position, &e);
-        }
-        if (e.deleted)
-            delete_row(t, e.row.key);
-        else
-            put_row(t, &e.row);
+    struct event e = {*c->row, c->deleted, c->expired, c->step, {.version = 0}};
+    if (c->event) {
+        const struct map_row *former = find_row(f->table, e.row.key);
+        if (former)
+            e.former = former->row;
+        if (!e.deleted)
+            row_follow(&e.row, former ? &e.former : NULL);
+        map_history_set(f->table->map->history, f->events++, &e);
     }
-    mem_free(changes);
-    t->cursor = NULL;
+    if (e.deleted)
+        delete_row(f->table, e.row.key);
+    else
+        put_row(f->table, &e.row);
+}
+
+static int write_bulk_change(void *flush, const struct memtable_change *c, struct err *err)
+{
+    struct map_flush *f = flush;
+    (void)err;
+    while (f->done < f->count &&
+           (!f->changes[f->done].event || event_precedes(f->changes[f->done].row, c->row)))
+        write_change(f, &f->changes[f->done++]);
+    write_change(f, c);
+    return 0;
+}
+
+static int by_position(const void *one, const void *other)
+{
+    const struct memtable_change *a = one, *b = other;
+    return a->event != b->event ? a->event - b->event
+                                : (a->position > b->position) - (a->position < b->position);
+}
+
+/* Writes the changes that are not events, and then the events in their order. */
+static void write_changes(struct base_map *map, const struct memtable *m, bool system)
+{
+    struct map_flush f = {.table = system ? &map->system : &map->keys,
+                          .changes =
+                              system ? memtable_system_changes(m) : memtable_changes(m, NULL, NULL),
+                          .count = system ? memtable_system_count(m) : memtable_row_count(m)};
+    qsort(f.changes, f.count, sizeof(*f.changes), by_position);
+    memtable_bulk_visit(m, system, write_bulk_change, &f, NULL);
+    while (f.done < f.count)
+        write_change(&f, &f.changes[f.done++]);
+    mem_free(f.changes);
+    f.table->cursor = NULL;
 }
 
 static void put_session(struct base_map *map, const struct session *session, bool gone)
@@ -277,12 +308,11 @@ static void set_membership(struct membership *to, const struct membership *from)
 void base_map_flush(struct base_map *map, const struct memtable *m)
 {
     ASSERT(memtable_first_index(m) == map->head.applied + 1);
-    struct map_history *history = map->history;
-    if (memtable_event_count(m) > 0)
-        map_history_extend(history, memtable_event_count(m));
-    write_changes(&map->keys, memtable_changes(m, NULL, NULL), memtable_row_count(m), history);
-    if (memtable_system_count(m) > 0)
-        write_changes(&map->system, memtable_system_changes(m), memtable_system_count(m), NULL);
+    uint32_t events = memtable_event_count(m) + memtable_bulk_events(m);
+    if (events > 0)
+        map_history_extend(map->history, events);
+    write_changes(map, m, false);
+    write_changes(map, m, true);
     map->head.header = *memtable_header(m);
     map_history_trim(map->history, map->head.header.floor);
     for (uint32_t i = 0; i < memtable_session_count(m); i++) {

@@ -16,7 +16,8 @@
  *     index step = nothing
  *     prefer     = len u8, zone
  *
- * The format is 1, plus 1 if `since u64` follows, plus 2 if `user u64, credential u64` follow after that.
+ * The format is 1, plus 1 if `since u64` follows, plus 2 if `user u64, credential u64` follow after that,
+ * plus 4 if `ceiling u64` comes last.
  *
  * Integers are little endian. Every command has exactly one encoding, so two commands are equal
  * if and only if their bytes are.
@@ -36,6 +37,7 @@ enum {
     COMMAND_FORMAT = 1,
     WITH_SINCE = 1,
     WITH_IDENTITY = 2,
+    WITH_CEILING = 4,
     IDENTITY_BYTES = 8 + 8,
     COMMON_BYTES = 1 + 1 + 8 + 8,
     WRITE_BYTES = 1 + 1 + 2 + 4,
@@ -57,7 +59,7 @@ _Static_assert(COMMON_BYTES + BATCH_BYTES + 8 + COMMAND_CLIENT_BYTES +
                        LIMIT_BATCH_WRITES * BATCHED_BYTES + LIMIT_BATCH_BYTES <=
                    LIMIT_ENTRY_BYTES,
                "a batch fits into an entry");
-_Static_assert(COMMON_BYTES + TXN_BYTES + 3 * 8 + IDENTITY_BYTES + COMMAND_CLIENT_BYTES +
+_Static_assert(COMMON_BYTES + TXN_BYTES + 4 * 8 + IDENTITY_BYTES + COMMAND_CLIENT_BYTES +
                        TXN_BYTES_MAX <=
                    LIMIT_ENTRY_BYTES,
                "a transaction fits into an entry");
@@ -171,6 +173,8 @@ const char *command_flaw(const struct command *c)
         return "only the first write of a session has a starting version";
     if (c->who.user == 0 ? c->who.credential != 0 : is_housekeeping(c->op))
         return "only the write of a user has an identity";
+    if (c->ceiling > 0 && c->op != COMMAND_TXN && c->op != COMMAND_TICK)
+        return "only a transaction or a tick has a ceiling";
     switch (c->op) {
     case COMMAND_UPGRADE:
         return c->format == 0 || (c->format >= STATE_FORMAT_4 && c->format <= STATE_FORMAT_LATEST)
@@ -202,8 +206,8 @@ const char *command_flaw(const struct command *c)
 
 size_t command_encoded_bytes(const struct command *c)
 {
-    size_t bytes =
-        COMMON_BYTES + (c->has_since ? sizeof(c->since) : 0) + (c->who.user ? IDENTITY_BYTES : 0);
+    size_t bytes = COMMON_BYTES + (c->has_since ? sizeof(c->since) : 0) +
+                   (c->who.user ? IDENTITY_BYTES : 0) + (c->ceiling ? sizeof(c->ceiling) : 0);
     if (c->op == COMMAND_UPGRADE)
         return bytes + (c->format > 0 ? 1 + sizeof(c->blank_index) : 0);
     if (c->op == COMMAND_PREFER)
@@ -292,7 +296,7 @@ void command_encode(const struct command *c, uint8_t *out)
     ASSERT(command_flaw(c) == NULL);
     uint8_t *const begin = out;
     *out++ = (uint8_t)(COMMAND_FORMAT + (c->has_since ? WITH_SINCE : 0) +
-                       (c->who.user ? WITH_IDENTITY : 0));
+                       (c->who.user ? WITH_IDENTITY : 0) + (c->ceiling ? WITH_CEILING : 0));
     *out++ = (uint8_t)c->op;
     out = put_u64(out, c->wall_ms);
     out = put_u64(out, c->cluster_time_ms);
@@ -322,6 +326,8 @@ void command_encode(const struct command *c, uint8_t *out)
         out = put_u64(out, c->since);
     if (c->who.user)
         out = put_u64(put_u64(out, c->who.user), c->who.credential);
+    if (c->ceiling)
+        out = put_u64(out, c->ceiling);
     ASSERT((size_t)(out - begin) == command_encoded_bytes(c));
 }
 
@@ -410,6 +416,10 @@ static void decode_fields(struct reader *r, struct command *c)
     /* Do not clear the whole struct: `expire` takes a kilobyte and writes do not use it. */
     memset(c, 0, offsetof(struct command, expire));
     unsigned with = reader_u8(r) - (unsigned)COMMAND_FORMAT;
+    if ((with & WITH_CEILING) && r->left >= sizeof(c->ceiling)) {
+        r->left -= sizeof(c->ceiling);
+        c->ceiling = le64dec(r->at + r->left);
+    }
     if ((with & WITH_IDENTITY) && r->left >= IDENTITY_BYTES) {
         r->left -= IDENTITY_BYTES;
         c->who = (struct identity){le64dec(r->at + r->left), le64dec(r->at + r->left + 8)};
@@ -449,10 +459,13 @@ int command_decode(struct slice in, struct command *c, struct err *err)
     struct reader r = reader_of(in);
     uint8_t format = in.len > 0 ? in.data[0] : 0;
     decode_fields(&r, c);
-    if (format < COMMAND_FORMAT || format > COMMAND_FORMAT + WITH_SINCE + WITH_IDENTITY)
+    if (format < COMMAND_FORMAT ||
+        format > COMMAND_FORMAT + WITH_SINCE + WITH_IDENTITY + WITH_CEILING)
         return err_set(err, ERR_CORRUPT, "command: unknown format %u", format);
     if (r.failed)
         return err_set(err, ERR_CORRUPT, "command: truncated at %zu bytes", in.len);
+    if (((format - COMMAND_FORMAT) & WITH_CEILING) && c->ceiling == 0)
+        return err_set(err, ERR_CORRUPT, "command: its ceiling is 0");
     bool unnamed = ((format - COMMAND_FORMAT) & WITH_IDENTITY) && c->who.user == 0;
     const char *flaw = unnamed ? "its identity has no user" : command_flaw(c);
     if (flaw)
@@ -460,6 +473,11 @@ int command_decode(struct slice in, struct command *c, struct err *err)
     if (r.left > 0)
         return err_set(err, ERR_CORRUPT, "command: %zu extra bytes after the end", r.left);
     return 0;
+}
+
+bool command_has_ceiling(const struct entry *e)
+{
+    return e->kind == RAFT_NORMAL && e->size > 0 && e->data[0] >= COMMAND_FORMAT + WITH_CEILING;
 }
 
 uint32_t command_weight(const struct entry *e)

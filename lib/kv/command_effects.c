@@ -71,6 +71,17 @@ enum command_need command_need(const struct command *c)
     return COMMAND_FREES;
 }
 
+bool command_passes_keys(const struct command *c)
+{
+    struct txn_step step;
+    if (c->op != COMMAND_TXN)
+        return c->op == COMMAND_TICK;
+    for (struct txn_walk walk = {.rest = {c->steps}}; txn_walk_next(&walk, &step);)
+        if (step.end.len > 0 || step.kind == TXN_REVOKE)
+            return true;
+    return false;
+}
+
 struct slice command_session(const struct command *c, char space[COMMAND_CLIENT_BYTES + 1])
 {
     char hash[HEX128_BYTES];

@@ -28,13 +28,20 @@ void draft_release(struct draft *d)
     mem_free(d->rows);
 }
 
+static void row_free(struct draft *d, struct draft_row *r)
+{
+    hash_index_remove(&d->index, &r->link);
+    entry_unref(r->write.entry);
+    mem_free(r);
+}
+
 void draft_discard(struct draft *d)
 {
-    for (size_t i = 0; i < d->count; i++) {
-        hash_index_remove(&d->index, &d->rows[i]->link);
-        entry_unref(d->rows[i]->write.entry);
-        mem_free(d->rows[i]);
-    }
+    for (size_t i = 0; i < d->count; i++)
+        row_free(d, d->rows[i]);
+    bulk_free(d->bulk);
+    d->bulk = NULL;
+    d->deletes = d->loose_size = 0;
     d->count = d->put_count = d->step = 0;
     d->step_changes = false;
     d->header = d->state->header;
@@ -47,7 +54,7 @@ struct draft *draft_begin(struct state *s, kv_version version, struct err *err)
     draft_discard(d);
     d->version = version;
     d->now_ms = s->cluster_time_ms;
-    d->wall_ms = 0;
+    d->wall_ms = d->ceiling = 0;
     d->who = (struct identity){0};
     d->crosses = d->ends_memtable = false;
     d->code = 0;
@@ -93,6 +100,8 @@ struct row draft_get(struct draft *d, enum table table, struct slice key, unsign
         return (struct row){0};
     if (own)
         return own->write.row;
+    if (d->bulk && bulk_has_collected(d->bulk, table, key))
+        return (struct row){0};
     return draft_lookup(d,
                         &(struct lookup){table, key, state_newest(d->state, table, key), 0, parts});
 }
@@ -167,6 +176,8 @@ void draft_stage(struct draft *d, struct memwrite w)
     w.row.version = w.row.version > 0 ? w.row.version : d->version;
     w.step = d->step;
     d->step_changes |= w.table == TABLE_KEYS;
+    d->deletes += w.deleted;
+    d->loose_size += w.deleted ? trim_event_bytes(&w.row) : 0;
     w.entry = row_copy(&w.row); /* first, because the row may point into the one that it replaces */
     if (r) {
         ASSERT(w.table == TABLE_SYSTEM); /* a version has one event for each key */
@@ -226,6 +237,77 @@ static int by_key(const void *one, const void *other)
     return slice_compare((*a)->write.row.key, (*b)->write.row.key);
 }
 
+/* ---- bulk deletes ---- */
+
+static bool keeps_journal(const struct draft *d)
+{
+    return d->header.role == MIRROR_SOURCE || d->header.giving;
+}
+
+bool draft_has_room(const struct draft *d)
+{
+    const struct bulk *b = d->bulk;
+    uint64_t size = d->loose_size + (b ? b->sizes[TABLE_KEYS] + b->sizes[TABLE_SYSTEM] : 0);
+    uint64_t memory = b ? b->bytes + (keeps_journal(d) ? b->sizes[TABLE_SYSTEM] : 0) : 0;
+    return d->ceiling > COMMAND_NO_ROOM && d->header.history_bytes + size < d->ceiling &&
+           d->deletes < LIMIT_BULK_ROWS && size < LIMIT_BULK_SIZE_BYTES &&
+           memory < LIMIT_BULK_MEMORY_BYTES;
+}
+
+struct bulk *draft_bulk(struct draft *d)
+{
+    if (!d->bulk) {
+        d->bulk = mem_zalloc(sizeof(*d->bulk));
+        d->bulk->version = d->version;
+        d->bulk->timestamp_ms = d->wall_ms;
+    }
+    return d->bulk;
+}
+
+void draft_pack(struct draft *d)
+{
+    struct packed runs[TABLES] = {0};
+    size_t kept = 0;
+    if (d->loose_size <= d->state->options.pack_bytes)
+        return;
+    struct bulk *b = draft_bulk(d);
+    qsort(d->rows, d->count, sizeof(struct draft_row *), by_key);
+    for (size_t i = 0; i < d->count; i++) {
+        struct draft_row *r = d->rows[i];
+        if (r->write.deleted) {
+            bulk_append(b, &runs[r->write.table], &r->write);
+            row_free(d, r);
+        } else {
+            d->rows[kept++] = r;
+        }
+    }
+    d->count = kept;
+    d->loose_size = 0;
+    bulk_add(b, TABLE_KEYS, &runs[TABLE_KEYS]);
+    bulk_add(b, TABLE_SYSTEM, &runs[TABLE_SYSTEM]);
+}
+
+static bool is_written_again(void *draft, struct slice name)
+{
+    const struct draft *d = draft;
+    return find(d, TABLE_SYSTEM, name, hash_index_hash(&d->index, name)) != NULL;
+}
+
+static void write_bulk(struct draft *d)
+{
+    struct memtable *m = state_active(d->state);
+    ASSERT(!m->bulk);
+    m->bulk = d->bulk;
+    d->bulk = NULL;
+    bulk_finish(m->bulk);
+    packed_remove(&m->bulk->rows[TABLE_SYSTEM], is_written_again, d);
+    m->bytes += m->bulk->bytes;
+    d->event_bytes += m->keeps_history ? m->bulk->sizes[TABLE_KEYS] : 0;
+    d->ends_memtable = true;
+}
+
+/* ---- committing ---- */
+
 static void write_table(struct draft *d, enum table table)
 {
     const struct hash_index *overlay = &d->state->overlay[table];
@@ -243,19 +325,30 @@ static void write_table(struct draft *d, enum table table)
     }
 }
 
+static int keep_delete(void *journal, const struct memtable_change *c, struct err *err)
+{
+    (void)err;
+    journal_add(journal,
+                &(struct memwrite){.table = TABLE_SYSTEM, .row = *c->row, .deleted = true});
+    return 0;
+}
+
 /* The journal counts as history, so that its size is bounded in the same way. */
 static void keep_for_standby(struct draft *d)
 {
     struct journal j = {.draft = d};
     for (size_t i = 0, count = d->count; i < count; i++)
         journal_add(&j, &d->rows[i]->write);
+    memtable_bulk_visit(state_active(d->state), true, keep_delete, &j, NULL);
     d->event_bytes += journal_end(&j);
 }
 
 void draft_commit(struct draft *d)
 {
     ASSERT(d->code == 0);
-    if (d->header.role == MIRROR_SOURCE || d->header.giving)
+    if (d->bulk)
+        write_bulk(d);
+    if (keeps_journal(d))
         keep_for_standby(d);
     if (d->count > 1) /* the events of one version are ordered by key */
         qsort(d->rows, d->count, sizeof(struct draft_row *), by_key);

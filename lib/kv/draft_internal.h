@@ -61,6 +61,11 @@ struct draft {
     int code;
     struct err *err;
 
+    uint64_t ceiling; /* as in struct command */
+    /* Its deletes in both tables, and the size of those that are not in `bulk`. */
+    uint64_t deletes, loose_size;
+    struct bulk *bulk; /* may be NULL */
+
     struct hash_index index;
     struct draft_row **rows;
     size_t count, space;
@@ -112,6 +117,12 @@ void draft_stage(struct draft *d, struct memwrite w); /* keeps the row's version
 void draft_write_through(struct draft *d, struct memwrite *w);
 /* Does to leases and queues what follows from the deletion of a key that has `lease`. */
 void draft_key_goes(struct draft *d, struct slice key, uint64_t lease);
+
+/* Returns whether the entry may delete a further key although it has reached a bound of state_options. */
+bool draft_has_room(const struct draft *d);
+/* Moves the deletes into the bulk delete once there are enough. That invalidates rows that were read. */
+void draft_pack(struct draft *d);
+struct bulk *draft_bulk(struct draft *d); /* creates it if necessary */
 
 /* The name or the value of a system row. */
 struct system_bytes {

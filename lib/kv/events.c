@@ -66,13 +66,18 @@ static int read_base(struct walk *w, struct err *err)
 }
 
 /* The counts of the new row are looked up first, because they may need a row of the base, which
- * would invalidate the former row. */
-static int deliver_memrow(struct walk *w, struct memrow *r, unsigned parts, struct err *err)
+ * would invalidate the former row. `r` is NULL for an event of a bulk delete. */
+static int read_event(struct walk *w, struct event e, struct memrow *r, struct err *err)
 {
-    struct event e = {.row = r->row, .deleted = r->deleted, .expired = r->expired, .step = r->step};
-    struct lookup l = {.key = r->row.key, .newest = r, .at = r->row.version, .parts = ROW_COUNTS};
+    unsigned parts = visit(w, &e.row);
+    if (parts == EVENT_SKIP)
+        return 0;
+    struct lookup l = {.key = e.row.key,
+                       .newest = r ? r : state_newest(w->state, TABLE_KEYS, e.row.key),
+                       .at = e.row.version,
+                       .parts = ROW_COUNTS};
     int code = 0;
-    if ((parts & EVENT_ROW) && !r->deleted)
+    if ((parts & EVENT_ROW) && !e.deleted)
         code = state_lookup(w->state, &l, &e.row, err);
     if (code == 0 && (parts & (EVENT_ROW | EVENT_FORMER))) {
         l.at--;
@@ -88,13 +93,30 @@ static int deliver_memrow(struct walk *w, struct memrow *r, unsigned parts, stru
 static int read_memtable(struct walk *w, struct memtable *m, kv_version version, struct slice key,
                          struct err *err)
 {
+    struct memevent at = memtable_event_seek(m, version, key);
+    struct event gone = {.deleted = true};
+    struct packed_cursor bulk;
     int code = 0;
-    for (struct memevent e = memtable_event_seek(m, version, key);
-         e.chunk && code == 0 && !w->ended; e = memtable_event_step(e)) {
-        struct memrow *r = &e.chunk->rows[e.at];
-        unsigned parts = visit(w, &r->row);
-        if (parts != EVENT_SKIP)
-            code = deliver_memrow(w, r, parts, err);
+    bulk.at = (struct packed_key){0};
+    if (memtable_bulk_events(m) > 0 && version <= m->bulk->version) {
+        gone.row = (struct row){.version = m->bulk->version, .timestamp_ms = m->bulk->timestamp_ms};
+        packed_seek(&bulk, &m->bulk->rows[TABLE_KEYS],
+                    version == gone.row.version ? key : slice_of(NULL, 0));
+    }
+    while ((at.chunk || bulk.at.key.len > 0) && code == 0 && !w->ended) {
+        struct memrow *r = at.chunk ? &at.chunk->rows[at.at] : NULL;
+        gone.row.key = bulk.at.key;
+        if (r && (gone.row.key.len == 0 || event_precedes(&r->row, &gone.row))) {
+            const struct event e = {
+                .row = r->row, .deleted = r->deleted, .expired = r->expired, .step = r->step};
+            code = read_event(w, e, r, err);
+            at = memtable_event_step(at);
+        } else {
+            gone.expired = bulk.at.expired;
+            gone.step = bulk.at.step;
+            code = read_event(w, gone, NULL, err);
+            packed_step(&bulk);
+        }
     }
     return code;
 }

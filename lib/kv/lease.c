@@ -290,15 +290,18 @@ bool lease_first_key(struct draft *d, uint64_t id, struct slice from, struct sys
     return key->len > 0;
 }
 
-/* Deletes the listed keys, and the lease too unless it has more. Returns the number of keys. If
- * indexes make it stop early, it sets keys->more. Only this lease's rows count for that, so that a tick
- * does not divide the keys of a small one. */
+/* Deletes the listed keys, and the lease too unless it has more. Returns the number of keys. While the
+ * entry has room, it replaces the list with the next ones. If it stops early, it sets keys->more. Only this
+ * lease's rows in indexes count for that, so that a tick does not divide the keys of a small one. */
 static uint64_t end(struct draft *d, uint64_t id, struct stored *lease, struct row_list *keys)
 {
     const uint64_t rows_before = d->index_rows;
     uint64_t deleted = 0;
-    for (uint32_t i = 0; i < keys->count; i++) {
-        if (draft_indexed_a_step(d, rows_before)) {
+    for (uint32_t i = 0; i < keys->count;) {
+        bool has_room = draft_has_room(d);
+        if (has_room) {
+            draft_pack(d);
+        } else if (draft_indexed_a_step(d, rows_before)) {
             keys->more = true;
             break;
         }
@@ -308,6 +311,13 @@ static uint64_t end(struct draft *d, uint64_t id, struct stored *lease, struct r
             draft_delete(d, TABLE_KEYS, key, lease->numbers[LEASE_FLAGS] & LEASE_EXPIRED);
             lock_freed(d, key);
             deleted++;
+        }
+        if (++i == keys->count && keys->more && has_room) {
+            const struct budget page = {d->state->options.tick_rows_max, COMMAND_DELETED_BYTES};
+            const struct row_list next = hints(d, id, lease_key_of(keys->rows[i - 1].key), page);
+            row_list_release(keys);
+            *keys = next;
+            i = 0;
         }
     }
     /* The rest is due at once, but after the other leases that are. */
@@ -347,7 +357,7 @@ static bool expire(struct draft *d, uint64_t id, bool first, struct budget *budg
         return true;
     }
     struct row_list keys = hints(d, id, nothing, *budget);
-    bool fits = first || !keys.more;
+    bool is_large = keys.more, fits = first || !is_large;
     if (fits) {
         if (!(lease.numbers[LEASE_FLAGS] & LEASE_ENDED))
             lease.numbers[LEASE_FLAGS] |= LEASE_EXPIRED;
@@ -358,7 +368,7 @@ static bool expire(struct draft *d, uint64_t id, bool first, struct budget *budg
         for (uint32_t i = 0; i < keys.count; i++)
             budget->bytes -=
                 keys.rows[i].key.len < budget->bytes ? keys.rows[i].key.len : budget->bytes;
-        if (keys.more || draft_indexed_a_step(d, 0))
+        if (is_large || keys.more || draft_indexed_a_step(d, 0))
             budget->rows = 0;
     }
     row_list_release(&keys);

@@ -5,6 +5,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/bulk_internal.h"
 #include "lib/kv/growth.h"
 #include "lib/kv/memtable_internal.h"
 
@@ -94,6 +95,7 @@ void memtable_free(struct memtable *m, struct hash_index overlays[TABLES])
     while (memtable_drop(m, overlays, UINT32_MAX))
         ;
     shared_membership_unref(m->membership);
+    bulk_free(m->bulk);
     mem_free(m->sessions);
     mem_free(m);
 }
@@ -346,8 +348,7 @@ struct memrow *memtable_step(struct memrow *row, bool reverse)
 
 static bool event_before(const struct memrow *r, kv_version version, struct slice key)
 {
-    return r->row.version != version ? r->row.version < version
-                                     : slice_compare(r->row.key, key) < 0;
+    return event_precedes(&r->row, &(struct row){.key = key, .version = version});
 }
 
 /* The search begins at the end, because most readers are up to date. */

@@ -92,6 +92,7 @@ struct memtable {
     uint32_t row_count;      /* in both tables */
     bool keeps_history;      /* false in format 2, and while the role is MIRROR_COPYING */
     struct memrows rows[TABLES];
+    struct bulk *bulk; /* the bulk delete that ends it, or NULL */
     struct session_record *sessions;
     uint32_t session_count, session_space;
 };

@@ -75,7 +75,8 @@ static void cut_back(struct export *x, struct fill to)
 static bool admit(struct export *x, kv_version version, size_t bytes, uint32_t count)
 {
     bool begins = version > x->version;
-    if (x->work > 0 && (would_overflow(x, bytes, count) || (begins && is_full(x)))) {
+    bool has_parts = x->at->journal_rows + x->at->events > 0; /* a bulk delete must end its entry */
+    if (x->work > 0 && (would_overflow(x, bytes, count) || (begins && (is_full(x) || has_parts)))) {
         x->stop = version;
         return false;
     }

@@ -1,6 +1,8 @@
 /*
  * Applies a page to a standby, in three passes over its items. The first checks that they fit. The second puts the
  * system rows into the draft, and may fail to read the base. The third writes the keys, and cannot fail.
+ *
+ * Stored parts are read one at a time, and their deletes become a bulk delete, as they were at the source.
  */
 #include <string.h>
 
@@ -23,23 +25,42 @@ struct import {
     struct mirror *mirror;
     struct page page;
     bool copying;
-    struct row_list parts; /* the stored ones, if this page completes their version */
-    struct item last;      /* the last change of a key that has been checked */
-    struct item copied;    /* the last row that is copied */
+    uint64_t parts;               /* the stored ones, if this page completes their version */
+    bool packs;                   /* it has parts, and changes no key in a later version */
+    struct packed deletes;        /* the keys that it has packed */
+    struct buf keys;              /* the items that are left for the third pass */
+    struct item last;             /* the last change of a key that has been checked */
+    struct system_bytes last_key; /* its key, which outlives its part */
+    struct item copied;           /* the last row that is copied */
 };
 
-/* Returns false if `visit` does so, or if a stored part is malformed. */
-static bool each_item(struct import *x, bool (*visit)(struct import *, const struct item *))
+typedef bool item_visitor(struct import *x, const struct item *item);
+
+/* These return false if `visit` does so, or if a stored part is malformed. */
+static bool each_of(struct import *x, struct slice items, item_visitor *visit)
 {
-    for (uint32_t i = 0; i <= x->parts.count; i++) {
-        struct slice rest = i < x->parts.count ? x->parts.rows[i].value : x->page.items;
-        for (struct item item; item_next(&rest, &item);)
-            if (!visit(x, &item))
-                return false;
-        if (rest.len > 0)
+    for (struct item item; item_next(&items, &item);)
+        if (!visit(x, &item))
             return false;
+    return items.len == 0;
+}
+
+static bool each_item(struct import *x, item_visitor *visit)
+{
+    bool fine = true;
+    for (uint64_t i = 0; i < x->parts && fine; i++) {
+        struct system_bytes name;
+        struct row part = draft_get(x->draft, TABLE_SYSTEM,
+                                    system_name(&name, SYSTEM_PART, i, nothing), ROW_VALUE);
+        if (part.version == 0) {
+            system_broken(x->draft, "a part of a version is missing");
+            return false;
+        }
+        struct entry *copy = row_copy(&part);
+        fine = each_of(x, part.value, visit);
+        entry_unref(copy);
     }
-    return true;
+    return fine && each_of(x, x->page.items, visit);
 }
 
 /* ---- checks ---- */
@@ -93,6 +114,8 @@ static bool check_item(struct import *x, const struct item *item)
     bool in_order = last->version < row->version ||
                     (last->version == row->version && slice_compare(last->key, row->key) < 0);
     x->last = *item;
+    x->last_key.len = 0;
+    x->last.row.key = system_append(&x->last_key, row->key);
     return in_order;
 }
 
@@ -137,14 +160,12 @@ static bool is_wanted(const struct import *x, const struct item *item)
            cursor_covers(&x->mirror->position, item->flags & ITEM_SYSTEM, item->row.key);
 }
 
-static bool take_system_row(struct import *x, const struct item *item)
+static void take_system_row(struct import *x, const struct item *item)
 {
     struct draft *d = x->draft;
     struct row row = item->row;
     bool deleted = item->flags & ITEM_DELETED;
     uint8_t value[DEADLINE_ROW_BYTES];
-    if (!(item->flags & ITEM_SYSTEM) || !is_wanted(x, item))
-        return true;
     if (row.key.data[0] == SYSTEM_INDEX) {
         const struct row former = draft_get(d, TABLE_SYSTEM, row.key, ROW_VALUE);
         count_index(&d->header, &former, -1);
@@ -161,7 +182,8 @@ static bool take_system_row(struct import *x, const struct item *item)
         }
     }
     draft_stage(d, (struct memwrite){.table = TABLE_SYSTEM, .row = row, .deleted = deleted});
-    return true;
+    if (x->packs)
+        draft_pack(d);
 }
 
 /* The standby's own users protect it until the first page replaces them. */
@@ -178,15 +200,32 @@ static void drop_users(struct draft *d)
 
 /* ---- keys, sessions and numbers ---- */
 
+static struct memwrite write_of(const struct item *item)
+{
+    return (struct memwrite){.row = item->row,
+                             .deleted = item->flags & ITEM_DELETED,
+                             .expired = item->flags & ITEM_EXPIRED,
+                             .step = item->step};
+}
+
+static bool stage_item(struct import *x, const struct item *item)
+{
+    const struct memwrite w = write_of(item);
+    if (!is_wanted(x, item))
+        return true;
+    if (item->flags & ITEM_SYSTEM)
+        take_system_row(x, item);
+    else if (x->packs && w.deleted && w.row.timestamp_ms == x->last.row.timestamp_ms)
+        bulk_append(draft_bulk(x->draft), &x->deletes, &w);
+    else
+        item_append(&x->keys, item);
+    return true;
+}
+
 static bool take_key(struct import *x, const struct item *item)
 {
     struct state *s = x->draft->state;
-    struct memwrite w = {.row = item->row,
-                         .deleted = item->flags & ITEM_DELETED,
-                         .expired = item->flags & ITEM_EXPIRED,
-                         .step = item->step};
-    if ((item->flags & ITEM_SYSTEM) || !is_wanted(x, item))
-        return true;
+    struct memwrite w = write_of(item);
     w.hash = hash_index_hash(&s->overlay[TABLE_KEYS], w.row.key);
     w.newest = overlay_find(&s->overlay[TABLE_KEYS], w.row.key, w.hash);
     w.entry = row_copy(&w.row);
@@ -277,22 +316,19 @@ static void take_items(struct import *x)
     struct draft *d = x->draft;
     if (x->page.from == 0)
         drop_users(d);
+    x->packs = x->parts > 0 && x->last.row.version == x->page.from + 1;
+    buf_init(&x->keys, (x->parts + 1) * MIRROR_PAGE_BYTES_MAX);
+    each_item(x, stage_item);
     mirror_drop_parts(d, x->mirror);
-    each_item(x, take_system_row);
+    if (d->bulk) {
+        d->bulk->version = x->last.row.version;
+        d->bulk->timestamp_ms = x->last.row.timestamp_ms;
+        bulk_add(d->bulk, TABLE_KEYS, &x->deletes);
+    }
     if (d->code == 0)
-        each_item(x, take_key);
+        each_of(x, slice_of(x->keys.data, x->keys.len), take_key);
+    buf_release(&x->keys);
     move_cursor(x);
-}
-
-static struct row_list load_parts(struct draft *d, uint64_t count)
-{
-    static const uint8_t kind = SYSTEM_PART;
-    const struct state_scan scan = {
-        .prefix = slice_of(&kind, 1), .limit = (uint32_t)count, .bytes_max = UINT64_MAX};
-    struct row_list parts = draft_scan(d, TABLE_SYSTEM, ROW_VALUE, &scan);
-    if (parts.count != count)
-        system_broken(d, "a part of a version is missing");
-    return parts;
 }
 
 int mirror_import(struct draft *d, struct mirror *m, struct slice page, raft_index index)
@@ -300,8 +336,7 @@ int mirror_import(struct draft *d, struct mirror *m, struct slice page, raft_ind
     struct import x = {.draft = d, .mirror = m, .copying = m->side.role == MIRROR_COPYING};
     page_decode(page, &x.page);
     bool partial = x.page.flags & PAGE_PARTIAL;
-    if (!partial && m->parts > 0)
-        x.parts = load_parts(d, m->parts);
+    x.parts = partial ? 0 : m->parts;
     bool fits = d->code == 0 && page_fits(&x);
     if (fits) {
         d->version = x.page.version;
@@ -312,6 +347,5 @@ int mirror_import(struct draft *d, struct mirror *m, struct slice page, raft_ind
         take_sessions(&x, index);
         take_numbers(&x);
     }
-    row_list_release(&x.parts);
     return fits ? 0 : ERR_BAD_REQUEST;
 }

@@ -115,7 +115,7 @@ void range_begin(struct range_selection *s, const struct range_query *query, uin
     s->query.span = (struct span){0};
 }
 
-static bool in_key_order(const struct range_query *q)
+bool range_in_key_order(const struct range_query *q)
 {
     return q->order == FIELD_KEY && !q->descending;
 }
@@ -123,7 +123,7 @@ static bool in_key_order(const struct range_query *q)
 bool range_needs_values(const struct range_selection *s)
 {
     const struct range_query *q = &s->query;
-    if (q->count_only || (in_key_order(q) && q->limit > 0 && s->matches >= q->limit))
+    if (q->count_only || (range_in_key_order(q) && q->limit > 0 && s->matches >= q->limit))
         return false;
     return !q->keys_only || q->order == FIELD_VALUE;
 }
@@ -131,6 +131,12 @@ bool range_needs_values(const struct range_selection *s)
 static bool within(uint64_t number, int64_t least, int64_t most)
 {
     return (least == 0 || (int64_t)number >= least) && (most == 0 || (int64_t)number <= most);
+}
+
+bool range_returns(const struct range_query *q, const struct row *row)
+{
+    return !q->count_only && within(row->version, q->min_version, q->max_version) &&
+           within(row->created, q->min_created, q->max_created);
 }
 
 static int emit_row(const struct range_selection *s, struct row row)
@@ -148,6 +154,9 @@ static int by_query(const void *one, const void *other, void *query)
     int order = q->descending ? row_compare(b, a, q->order) : row_compare(a, b, q->order);
     return order != 0 ? order : slice_compare(a->key, b->key);
 }
+
+_Static_assert(sizeof(struct range_kept) + sizeof(struct entry) <= LIMIT_RETURNED_ROW_BYTES,
+               "what a transaction may return can also be sorted");
 
 static uint64_t kept_bytes(const struct row *row)
 {
@@ -194,11 +203,10 @@ int range_add(void *selection, const struct row *row)
     struct range_selection *s = selection;
     const struct range_query *q = &s->query;
     s->count++;
-    if (q->count_only || !within(row->version, q->min_version, q->max_version) ||
-        !within(row->created, q->min_created, q->max_created))
+    if (!range_returns(q, row))
         return 0;
     s->matches++;
-    if (!in_key_order(q))
+    if (!range_in_key_order(q))
         return keep(s, row);
     return range_more(s) ? 0 : emit_row(s, *row);
 }

@@ -70,6 +70,8 @@ void range_begin(struct range_selection *s, const struct range_query *query, uin
                  range_emitter *emit, void *argument);
 /* Returns whether the values of further rows are needed. Once it is false, it stays false. */
 bool range_needs_values(const struct range_selection *s);
+bool range_in_key_order(const struct range_query *q); /* ascending, so nothing is sorted */
+bool range_returns(const struct range_query *q, const struct row *row); /* apart from the limit */
 /* Takes the next row; `selection` is a struct range_selection. It emits the row at once if the answer
  * is in ascending order of keys. Returns 0, ERR_TOO_LARGE, or the error of `emit`. */
 int range_add(void *selection, const struct row *row);

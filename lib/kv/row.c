@@ -127,6 +127,12 @@ static bool has_counts(const struct memrow *r)
     return r->deleted || !r->event || r->row.writes > 0;
 }
 
+static void follow(const struct state *s, struct memrow *r, const struct row *former)
+{
+    bool is_new = former->version == 0 || bulk_hides(s, TABLE_KEYS, r->row.key, 0, r->older, r);
+    row_follow(&r->row, is_new ? NULL : former);
+}
+
 /* Fills in the counts of a row that the base does not have yet, and of those that lead to it. */
 static int derive_counts(struct state *s, struct memrow *r, struct err *err)
 {
@@ -141,9 +147,9 @@ static int derive_counts(struct state *s, struct memrow *r, struct err *err)
     } else if (!first->older->deleted) {
         former = first->older->row;
     }
-    row_follow(&first->row, former.version > 0 ? &former : NULL);
+    follow(s, first, &former);
     for (; first != r; first = first->newer)
-        row_follow(&first->newer->row, &first->row);
+        follow(s, first->newer, &first->row);
     return 0;
 }
 
@@ -155,7 +161,7 @@ int state_lookup(struct state *s, const struct lookup *l, struct row *row, struc
     bool ready = r && (!(l->parts & ROW_COUNTS) || has_counts(r));
     int code = ready ? 0 : state_view(s, err);
     *row = (struct row){0};
-    if (code != 0)
+    if (code != 0 || bulk_hides(s, l->table, l->key, l->at, r, NULL))
         return code;
     if (ready || (r && r->row.version > s->base_version)) {
         code = ready ? 0 : derive_counts(s, r, err);

@@ -148,10 +148,12 @@ static int landmark_next(struct merge *m, struct slice from, struct slice *key, 
 
 /* The overlay may also hold a row of the retired memtable. That is the same row as the base's,
  * so the versions are compared. */
-static bool has_newer(const void *state, struct slice key, kv_version version)
+static bool has_newer(const void *merge, struct slice key, kv_version version)
 {
-    const struct memrow *newest = state_newest(state, TABLE_KEYS, key);
-    return newest && newest->row.version > version;
+    const struct merge *m = merge;
+    const struct memrow *newest = state_newest(m->state, TABLE_KEYS, key);
+    return (newest && newest->row.version > version) ||
+           bulk_hides(m->state, TABLE_KEYS, key, m->at, NULL, NULL);
 }
 
 static int add_base(struct merge *m, struct slice from, struct err *err)
@@ -163,7 +165,7 @@ static int add_base(struct merge *m, struct slice from, struct err *err)
     /* Skip the values that the memtables hide: reading a million deleted ones would take
      * seconds. */
     if (code == 0 && with_value && m->table == TABLE_KEYS && base->hide)
-        base->hide(base->self, has_newer, m->state);
+        base->hide(base->self, has_newer, m);
     if (code == 0)
         code = base->seek(base->self, from, m->reverse, with_value, err);
     if (code == 0)
@@ -251,7 +253,8 @@ static int merge_row(const struct merge *m, struct row *row, struct err *err)
         const struct lookup l = {m->table, top->key, top->at, m->at, m->parts};
         return state_lookup(m->state, &l, row, err);
     }
-    *row = m->base_row;
+    bool deleted = bulk_hides(m->state, m->table, top->key, m->at, NULL, NULL);
+    *row = deleted ? (struct row){0} : m->base_row;
     if (state_upgraded(&m->state->header))
         row_complete(row);
     return 0;

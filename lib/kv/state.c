@@ -35,6 +35,8 @@ const struct state_options state_options_default = {
     .index_rows_max = 65536,
     .index_rows_ceiling = 131072, /* enough for any batch of short keys without arrays */
     .index_visits_max = 2048,
+    .span_rows_max = LIMIT_SPAN_ROWS,
+    .pack_bytes = 1 << 20,
 };
 
 /* ---- creation and reset ---- */
@@ -48,6 +50,7 @@ static void publish(struct state *s)
                           memory_order_relaxed);
     atomic_store_explicit(&s->published.overflow, s->frozen_overflow + active->overflow_bytes,
                           memory_order_relaxed);
+    atomic_store_explicit(&s->published.bulk, s->frozen_bulk, memory_order_relaxed);
     atomic_store_explicit(&s->published.frozen, s->frozen, memory_order_relaxed);
     atomic_store_explicit(&s->published.rows_most,
                           s->frozen_rows_most > active->row_count ? s->frozen_rows_most
@@ -74,6 +77,7 @@ static void load(struct state *s, const struct state_image *image)
     s->flushed = image->applied;
     s->flushed_version = state_version(s);
     s->frozen = 0;
+    s->frozen_bulk = 0;
     s->frozen_bytes = s->frozen_overflow = s->frozen_rows = s->frozen_rows_most = 0;
     hash_index_init(&s->overlay[TABLE_KEYS],
                     (size_t)s->options.memtable_rows_max * OVERLAY_TABLES_EXPECTED);
@@ -163,6 +167,7 @@ static void freeze(struct state *s)
     s->frozen++;
     s->frozen_bytes += m->bytes;
     s->frozen_overflow += m->overflow_bytes;
+    s->frozen_bulk += memtable_bulk_size(m);
     s->frozen_rows += m->row_count;
     if (s->frozen_rows_most < m->row_count)
         s->frozen_rows_most = m->row_count;
@@ -244,6 +249,7 @@ void state_flushed(struct state *s, const struct memtable *m)
     s->frozen--;
     s->frozen_bytes -= oldest->bytes;
     s->frozen_overflow -= oldest->overflow_bytes;
+    s->frozen_bulk -= memtable_bulk_size(oldest);
     s->frozen_rows -= oldest->row_count;
     s->frozen_rows_most = 0;
     const struct memtable *t = state_active(s);
@@ -252,6 +258,8 @@ void state_flushed(struct state *s, const struct memtable *m)
             s->frozen_rows_most = t->row_count;
     drop_retired(s, UINT32_MAX);
     s->retired = oldest;
+    if (oldest->bulk) /* it no longer hides the rows of its memtable */
+        drop_retired(s, UINT32_MAX);
     publish(s);
 }
 
@@ -345,6 +353,7 @@ void state_limits(const struct state *s, struct state_limits *out)
         .overlay_bytes = atomic_load_explicit(&s->published.bytes, memory_order_relaxed),
         .overlay_rows = atomic_load_explicit(&s->published.rows, memory_order_relaxed),
         .overflow_bytes = atomic_load_explicit(&s->published.overflow, memory_order_relaxed),
+        .bulk_size = atomic_load_explicit(&s->published.bulk, memory_order_relaxed),
         .frozen = atomic_load_explicit(&s->published.frozen, memory_order_relaxed),
         .memtable_rows = atomic_load_explicit(&s->published.rows_most, memory_order_relaxed),
         .applied = atomic_load_explicit(&s->published.applied, memory_order_relaxed),

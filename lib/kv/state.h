@@ -245,6 +245,9 @@ struct state_options {
     /* A batch or transaction is refused if it names a further key to write after this many. */
     uint32_t index_rows_ceiling;
     uint32_t index_visits_max; /* the entries that one call of a lookup passes */
+    /* In format 4, command.ceiling lifts the bounds on deleting, and txn.h describes those on reading. */
+    uint32_t span_rows_max; /* the keys that the ranges and comparisons of a transaction pass */
+    uint32_t pack_bytes;    /* deletes of this size become part of a bulk delete */
 };
 
 /* The options that nodes use. All nodes must apply an entry in the same way, so the options from
@@ -362,6 +365,7 @@ void state_reset(struct state *s, const struct state_image *image);
 struct state_limits {
     uint64_t overlay_bytes, overlay_rows; /* in all memtables */
     uint64_t overflow_bytes;              /* what their long keys add to kv.db; see growth.h */
+    uint64_t bulk_size; /* the sum of memtable_bulk_size; such deletes do not count as rows */
     uint32_t frozen;
     uint32_t memtable_rows; /* the rows in the largest memtable */
     raft_index applied, flushed;
@@ -401,6 +405,19 @@ struct memtable_change *memtable_changes(const struct memtable *m, void (*rest)(
  * one change, which may delete a row that the base does not have. */
 uint32_t memtable_system_count(const struct memtable *m);
 struct memtable_change *memtable_system_changes(const struct memtable *m);
+/* A memtable may end with a bulk delete, which the functions above leave out. It follows their changes of
+ * the same keys. Its size is counted as the history counts events, and is 0 if there is none. */
+uint64_t memtable_bulk_size(const struct memtable *m);
+uint32_t memtable_bulk_events(const struct memtable *m);
+/* Visits its keys or its system rows in order, and returns the first result that is not 0. The position of
+ * each is memtable_event_count; the caller merges them with the other events by event_precedes. */
+typedef int memtable_visitor(void *argument, const struct memtable_change *c, struct err *err);
+int memtable_bulk_visit(const struct memtable *m, bool system, memtable_visitor *visit,
+                        void *argument, struct err *err);
+static inline bool event_precedes(const struct row *a, const struct row *b)
+{
+    return a->version != b->version ? a->version < b->version : slice_compare(a->key, b->key) < 0;
+}
 /* The sessions that changed in the memtable's range, as of its last index. `*gone` is set for a
  * session that must be deleted. */
 uint32_t memtable_session_count(const struct memtable *m);

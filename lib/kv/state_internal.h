@@ -5,6 +5,7 @@
  *   apply.c    entries, sessions, and lone puts and deletes; batch.c has batches
  *   txn_run.c  transactions, which work on a draft (draft.c); txn_condition.c has what they
  *              read, and txn_result.c rebuilds their results with the help of txn_view.c
+ *   bulk.c     the deletes of a very large entry, which packed.c stores
  *   lease.c    leases, and the deadlines that they share with the waiters of lock.c
  *   auth*.c    users, roles and tokens, and the check of each write
  *   index*.c   secondary indexes
@@ -21,6 +22,7 @@
 #include <bsd/sys/queue.h>
 #include <stdatomic.h>
 
+#include "lib/kv/bulk_internal.h"
 #include "lib/kv/draft_internal.h"
 #include "lib/kv/index_internal.h"
 #include "lib/kv/memtable_internal.h"
@@ -43,7 +45,7 @@ struct state {
     struct memtable_queue tables; /* newest first: the active one, then the frozen ones */
     uint64_t table_number;        /* the active memtable's number; increases even across resets */
     uint32_t frozen;
-    uint64_t frozen_bytes, frozen_rows, frozen_overflow;
+    uint64_t frozen_bytes, frozen_rows, frozen_overflow, frozen_bulk;
     uint32_t frozen_rows_most; /* the rows in the largest frozen memtable */
     raft_index flushed;
     kv_version flushed_version;
@@ -72,7 +74,7 @@ struct state {
     uint32_t past_effort_max;
 
     struct { /* read by state_limits on other threads */
-        _Atomic uint64_t bytes, rows, overflow, applied, flushed;
+        _Atomic uint64_t bytes, rows, overflow, bulk, applied, flushed;
         _Atomic uint32_t frozen, rows_most;
     } published;
 };

@@ -136,6 +136,11 @@ struct txn_step txn_step_at(struct slice steps, uint32_t position, char name[TXN
  * as a row, if its span has an `end`. The first row that costs any bytes always fits. The spans of
  * the ranges of the past may also have at most 10,000 keys in the present.
  *
+ * In format 4, those bounds remain only for TXN_GET, TXN_VALUE and TXN_KEEP_VALUE. The other charges
+ * count against span_rows_max and LIMIT_SPAN_BYTES, and the rows that may be returned against
+ * LIMIT_RETURNED_BYTES. A TXN_CLEAR or a revocation goes beyond the bounds on deleting, which follow, as far
+ * as command.ceiling and the LIMIT_BULK_ constants allow.
+ *
  * The apply_result of a transaction has one of these statuses, besides those of sessions and
  * of the checks in auth.h:
  *

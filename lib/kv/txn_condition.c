@@ -45,10 +45,25 @@ int txn_visit(struct draft *d, struct span span, kv_version at, unsigned parts, 
 
 /* ---- the bounds on reading ---- */
 
-int txn_charge(struct txn_budget *b, struct span span, const struct row *row)
+int txn_charge_returned(struct txn_budget *b, uint64_t bytes)
 {
-    bool first = b->bytes == 0, in_range = span.end.len > 0;
+    b->returned_bytes += bytes;
+    return b->wide && b->returned_bytes > LIMIT_RETURNED_BYTES ? ERR_TOO_LARGE : 0;
+}
+
+int txn_charge(struct txn_budget *b, const struct txn_step *s, const struct row *row)
+{
+    bool first = b->bytes == 0, in_range = s->end.len > 0;
     uint64_t bytes = row->value.len + (in_range ? row->key.len : 0);
+    if ((s->flags & TXN_FORMER) && txn_charge_returned(b, txn_returned_bytes(row)) != 0)
+        return ERR_TOO_LARGE;
+    if (b->wide && s->kind != TXN_GET && s->kind != TXN_VALUE && !(s->flags & TXN_KEEP_VALUE)) {
+        b->span_rows += in_range;
+        b->span_bytes += bytes;
+        return b->span_rows <= b->options->span_rows_max && b->span_bytes <= LIMIT_SPAN_BYTES
+                   ? 0
+                   : ERR_TOO_LARGE;
+    }
     b->bytes += bytes;
     b->rows += in_range;
     bool fits = first || bytes == 0 || b->bytes <= b->options->txn_bytes_max;
@@ -92,7 +107,7 @@ static int test_row(void *test, const struct row *row)
     struct test *t = test;
     t->found.held &= holds(t->step, row);
     t->found.version = row->version;
-    return t->budget ? txn_charge(t->budget, txn_span_of(t->step), row) : 0;
+    return t->budget ? txn_charge(t->budget, t->step, row) : 0;
 }
 
 int txn_test(struct draft *d, const struct txn_step *s, kv_version at, struct txn_budget *budget,

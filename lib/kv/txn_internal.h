@@ -62,9 +62,17 @@ int txn_visit(struct draft *d, struct span span, kv_version at, unsigned parts, 
 struct txn_budget {
     const struct state_options *options;
     uint64_t rows, bytes;
+    bool wide; /* format 4, which counts the following apart */
+    uint64_t span_rows, span_bytes, returned_bytes;
 };
-/* Adds a row of that span. Returns ERR_TOO_LARGE if a bound is then exceeded. */
-int txn_charge(struct txn_budget *b, struct span span, const struct row *row);
+/* Adds a row that the step reads. Returns ERR_TOO_LARGE if a bound is then exceeded. */
+int txn_charge(struct txn_budget *b, const struct txn_step *s, const struct row *row);
+/* The same for the rows that a range returns, each of which has txn_returned_bytes. */
+int txn_charge_returned(struct txn_budget *b, uint64_t bytes);
+static inline uint64_t txn_returned_bytes(const struct row *row)
+{
+    return LIMIT_RETURNED_ROW_BYTES + row->key.len + row->value.len;
+}
 
 struct txn_finding {
     bool held;

@@ -335,7 +335,7 @@ int txn_results_at(struct draft *d, struct slice steps, const struct apply_resul
     b.view.before = before;
     b.view.after = result->version;
     b.view.count = 0;
-    buf_init(&b.rows, TXN_RESULTS_BYTES_MAX);
+    buf_init(&b.rows, out->max);
     int code = build_level(&b, steps, result->status, result->existed);
     buf_release(&b.rows);
     if (d && d->code != 0)

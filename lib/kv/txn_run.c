@@ -24,29 +24,55 @@ struct run {
 
 struct charge {
     struct txn_budget *budget;
-    struct span span;
+    const struct txn_step *step;
+    const struct range_query *query;
     bool values;
+    bool exact; /* the rows come as the answer has them, so the first ones are returned */
+    uint64_t rows, bytes, largest; /* of those that may be returned */
 };
 
+/* A row that the draft has put has no counts yet, so it may pass any filter. */
 static int charge_row(void *charge, const struct row *row)
 {
-    const struct charge *c = charge;
+    struct charge *c = charge;
+    const struct range_query *q = c->query;
     struct row charged = *row;
     charged.value.len = c->values ? row->value.len : 0;
-    return txn_charge(c->budget, c->span, &charged);
+    bool is_cut = c->exact && q->limit > 0 && c->rows >= q->limit;
+    if (!is_cut && (row->writes == 0 || range_returns(q, row))) {
+        uint64_t bytes = txn_returned_bytes(&charged);
+        c->rows++;
+        c->bytes += bytes;
+        c->largest = bytes > c->largest ? bytes : c->largest;
+    }
+    return txn_charge(c->budget, c->step, &charged);
+}
+
+/* Sorting holds up to twice the limit. */
+static uint64_t returned_bytes(const struct charge *c)
+{
+    uint64_t limit = c->query->limit;
+    bool is_cut = limit > 0 && limit < c->rows && 2 * limit * c->largest < c->bytes;
+    return is_cut ? 2 * limit * c->largest : c->bytes;
 }
 
 static int count_present(void *run, const struct row *row)
 {
+    struct run *r = run;
     (void)row;
-    return ++((struct run *)run)->present_rows > TXN_RANGE_ROWS ? ERR_TOO_LARGE : 0;
+    return ++r->present_rows > (r->read.wide ? LIMIT_SPAN_ROWS : TXN_RANGE_ROWS) ? ERR_TOO_LARGE
+                                                                                 : 0;
 }
 
 static int run_range(struct run *r, const struct txn_step *s)
 {
     struct draft *d = r->draft;
     const struct range_query q = txn_range_of(s);
-    struct charge c = {&r->read, q.span, !q.count_only && (!q.keys_only || q.order == FIELD_VALUE)};
+    struct charge c = {.budget = &r->read,
+                       .step = s,
+                       .query = &q,
+                       .values = !q.count_only && (!q.keys_only || q.order == FIELD_VALUE),
+                       .exact = range_in_key_order(&q) && (d->step == 0 || q.at > 0)};
     if (q.at > state_version(d->state))
         return ERR_FUTURE_VERSION;
     if (q.at > 0 && q.at < state_compacted(&d->header))
@@ -54,8 +80,11 @@ static int run_range(struct run *r, const struct txn_step *s)
     /* A scan of the past also passes every key that has been created since. */
     if (q.at > 0 && q.span.end.len > 0 && txn_visit(d, q.span, 0, ROW_BARE, count_present, r) != 0)
         return ERR_TOO_LARGE;
-    int status = txn_visit(d, q.span, q.at, c.values ? ROW_VALUE : ROW_BARE, charge_row, &c);
-    return status != 0 || q.at > 0 ? status : draft_visit_puts(d, q.span, charge_row, &c);
+    unsigned parts = ROW_COUNTS | (c.values ? ROW_VALUE : ROW_BARE);
+    int status = txn_visit(d, q.span, q.at, parts, charge_row, &c);
+    if (status == 0 && q.at == 0)
+        status = draft_visit_puts(d, q.span, charge_row, &c);
+    return status != 0 ? status : txn_charge_returned(&r->read, returned_bytes(&c));
 }
 
 /* ---- writes ---- */
@@ -121,7 +150,7 @@ static int run_put(struct run *r, const struct txn_step *s)
         struct row former = draft_get(d, TABLE_KEYS, s->key, with_value ? ROW_VALUE : ROW_BARE);
         if (former.version == 0 && (s->flags & (TXN_KEEP_VALUE | TXN_KEEP_LEASE)))
             return ERR_NOT_FOUND;
-        if (with_value && txn_charge(&r->read, txn_span_of(s), &former) != 0)
+        if (with_value && txn_charge(&r->read, s, &former) != 0)
             return ERR_TOO_LARGE;
         if (s->flags & TXN_KEEP_LEASE)
             put.lease = former.lease;
@@ -194,29 +223,54 @@ static int clear_key(struct run *r, const struct txn_step *s, struct slice key, 
     struct row row = draft_get(r->draft, TABLE_KEYS, key, former ? ROW_VALUE : ROW_BARE);
     if (row.version == 0)
         return 0;
-    if (former && txn_charge(&r->read, txn_span_of(s), &row) != 0)
+    if (former && txn_charge(&r->read, s, &row) != 0)
         return ERR_TOO_LARGE;
     delete_key(r->draft, key, row.lease);
     ++*deleted;
     return 0;
 }
 
+/* The same for a row of the step's span, which was listed without its value. */
+static int clear_row(struct run *r, const struct txn_step *s, const struct row *row,
+                     uint64_t *deleted)
+{
+    struct draft *d = r->draft;
+    r->cleared_rows++;
+    r->cleared_bytes += row->key.len;
+    if (draft_has_room(d))
+        draft_pack(d);
+    else if (r->cleared_rows > d->state->options.txn_rows_max ||
+             r->cleared_bytes > COMMAND_DELETED_BYTES || draft_indexed_enough(d))
+        return ERR_TOO_LARGE;
+    if (r->cleared_rows > LIMIT_BULK_ROWS) /* spans that overlap pass keys without deleting them */
+        return ERR_TOO_LARGE;
+    if (d->step > 0 || (s->flags & TXN_FORMER))
+        return clear_key(r, s, row->key, deleted);
+    delete_key(d, row->key, row->lease);
+    ++*deleted;
+    return 0;
+}
+
 static int clear_span(struct run *r, const struct txn_step *s, uint64_t *deleted)
 {
-    uint32_t rows_max = r->draft->state->options.txn_rows_max;
+    struct draft *d = r->draft;
+    const uint64_t index_rows = d->index_rows;
     struct state_scan scan = span_scan(txn_span_of(s));
-    scan.limit = rows_max - (uint32_t)r->cleared_rows + 1;
-    struct row_list keys = draft_scan(r->draft, TABLE_KEYS, ROW_BARE, &scan);
-    r->cleared_rows += keys.count;
-    for (uint32_t i = 0; i < keys.count; i++)
-        r->cleared_bytes += keys.rows[i].key.len;
-    int status = keys.more || r->cleared_rows > rows_max || r->cleared_bytes > COMMAND_DELETED_BYTES
-                     ? ERR_TOO_LARGE
-                     : 0;
-    for (uint32_t i = 0; i < keys.count && status == 0; i++)
-        status = draft_indexed_enough(r->draft) ? ERR_TOO_LARGE
-                                                : clear_key(r, s, keys.rows[i].key, deleted);
+    struct row_list keys = {.more = true};
+    int status = 0;
+    scan.limit = d->state->options.tick_rows_max;
+    while (keys.more && status == 0) {
+        const struct row_list next = draft_scan(d, TABLE_KEYS, ROW_BARE, &scan);
+        row_list_release(&keys);
+        keys = next;
+        for (uint32_t i = 0; i < keys.count && status == 0; i++) {
+            status = clear_row(r, s, &keys.rows[i], deleted);
+            scan.after = keys.rows[i].key;
+        }
+    }
     row_list_release(&keys);
+    if (draft_has_room(d)) /* packed rows do not count against later operations */
+        d->index_rows = index_rows;
     return status;
 }
 
@@ -285,7 +339,7 @@ static int run_operation(struct run *r, const struct txn_step *s)
     switch (s->kind) {
     case TXN_GET:
         row = draft_get(d, TABLE_KEYS, s->key, ROW_VALUE);
-        return txn_charge(&r->read, txn_span_of(s), &row);
+        return txn_charge(&r->read, s, &row);
     case TXN_PUT: return run_put(r, s);
     case TXN_ADD: return run_add(r, s);
     case TXN_RANGE: return run_range(r, s);
@@ -402,7 +456,9 @@ static int run_steps(struct run *r, const struct command *c, struct apply_result
 void txn_apply(struct draft *d, const struct command *c, struct apply_result *result)
 {
     struct run r = {
-        .draft = d, .numbers = txn_numbers_begin(result), .read.options = &d->state->options};
+        .draft = d,
+        .numbers = txn_numbers_begin(result),
+        .read = {.options = &d->state->options, .wide = d->header.format >= STATE_FORMAT_4}};
     result->status = run_steps(&r, c, result);
     result->version = d->version; /* which TXN_ADVANCE changes */
     result->timestamp_ms = d->wall_ms;

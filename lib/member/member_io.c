@@ -280,6 +280,7 @@ void member_peer_replied(void *self, const struct peer_asked *asked,
                           peer_zone_of(slice_str(reply->zone ? reply->zone : ""), zone));
         replica_peer_space(me->replica, asked->to, reply->space);
         replica_peer_condition(me->replica, asked->to, reply->condition);
+        replica_bulk_limit(me->replica, asked->to, reply->bulk_limit);
         replica_peer_reply(me->replica, asked, &reply->message, now_us);
         replica_digest_heard(me->replica, reply, now_us);
         refusals_answered(me, &reply->message);

@@ -18,7 +18,8 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
     struct member *me = member;
     struct peer_message m = {.cluster = me->cluster_id, .message = *reply};
     struct buf body;
-    struct http_header headers[3];
+    struct http_header headers[4];
+    char bulk_limit[24];
     struct http_reply out = {.status = 200, .content_type = "application/json", .headers = headers};
     const char *space = peer_space_name(replica_space(me->replica));
     const char *condition = peer_condition_name(replica_condition(me->replica, clock_now_us()));
@@ -26,6 +27,10 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
         headers[out.header_count++] = (struct http_header){PEER_SPACE_HEADER, space};
     if (condition)
         headers[out.header_count++] = (struct http_header){PEER_CONDITION_HEADER, condition};
+    if (me->bulk_limit > 0) {
+        snprintf(bulk_limit, sizeof(bulk_limit), "%llu", (unsigned long long)me->bulk_limit);
+        headers[out.header_count++] = (struct http_header){PEER_BULK_HEADER, bulk_limit};
+    }
     if (me->options.zone)
         headers[out.header_count++] = (struct http_header){PEER_ZONE_HEADER, me->options.zone};
     if (reply->type == RAFT_HEARTBEAT_REPLY)

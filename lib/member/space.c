@@ -30,6 +30,11 @@ enum {
     SPACE_TIGHT = 48 << 20, /* with less space for writes, a single one may not fit */
     /* With less space for writes, the log's unused space is released sooner. */
     SPACE_SCARCE = 1 << 30,
+    /* A bulk delete may change two pages for each key, which is this many times its size. But it
+     * needs no more than this many times the whole state, and the WAL takes up to two of those. */
+    SPACE_BULK_FACTOR = 128,
+    SPACE_BULK_STATES = 3,
+    SPACE_BULK_WAL_STATES = 2,
 };
 
 static uint64_t min_u64(uint64_t a, uint64_t b)
@@ -40,6 +45,31 @@ static uint64_t min_u64(uint64_t a, uint64_t b)
 static uint64_t above(uint64_t a, uint64_t b)
 {
     return a > b ? a - b : 0;
+}
+
+static uint64_t state_bytes(const struct machine_stats *m)
+{
+    return above(m->kv_bytes + m->kv_owed_bytes, m->kv_free_bytes) + m->overlay_bytes +
+           m->overflow_bytes;
+}
+
+static uint64_t bulk_needs(const struct machine_stats *m)
+{
+    return min_u64(m->bulk_size * SPACE_BULK_FACTOR, SPACE_BULK_STATES * state_bytes(m));
+}
+
+/* What a flush needs stays reserved while its WAL grows, so the limit allows for both. Otherwise a
+ * leader would find itself without space in the middle of the flush. */
+static void report_bulk(struct member *me, const struct machine_stats *m, uint64_t space,
+                        uint64_t now_us)
+{
+    bool ample =
+        space + bulk_needs(m) > (SPACE_BULK_STATES + SPACE_BULK_WAL_STATES) * state_bytes(m);
+    me->bulk_limit = ample ? 0 : space / 2 / SPACE_BULK_FACTOR + 1;
+    replica_bulk_limit(me->replica, raft_self(replica_raft(me->replica)), me->bulk_limit);
+    if (m->flusher_cpu_us > me->flusher_cpu_us)
+        replica_flush_computes(me->replica, now_us);
+    me->flusher_cpu_us = m->flusher_cpu_us;
 }
 
 /* Returns the space that the next flush needs. Buffered rows need it twice, in the WAL and in
@@ -153,10 +183,9 @@ void space_poll(struct member *me, uint64_t now_us)
     enum peer_space before = replica_space(me->replica);
     me->space_polled = replica_written(me->replica);
     me->space_added = 0;
-    replica_state_bytes(me->replica, above(m.kv_bytes + m.kv_owed_bytes, m.kv_free_bytes) +
-                                         m.overlay_bytes + m.overflow_bytes);
+    replica_state_bytes(me->replica, state_bytes(&m));
     bool history = state_upgraded(replica_header(me->replica));
-    needed = flush_needs(&m, history);
+    needed = flush_needs(&m, history) + bulk_needs(&m);
     /* Free pages in the databases lower the reserve. The log has some if its file system cannot
      * punch holes. Only the log can reuse those, so they count only in part, and deletes keep their
      * share. */
@@ -174,6 +203,7 @@ void space_poll(struct member *me, uint64_t now_us)
     space = min_u64(space, above(log_free + d.log.free_bytes, reserve));
     if (d.full || m.flush_failing) /* a failing write overrides the file system's figure */
         deletes = 0;
+    report_bulk(me, &m, space, now_us);
     replica_flush_pending(me->replica, m.frozen > 0, now_us);
     replica_disk_space(me->replica, space, deletes, now_us);
     disk_scarce(me->disk, space < SPACE_SCARCE);

@@ -14,6 +14,7 @@
 #include "lib/base/check.h"
 #include "lib/base/limits.h"
 #include "lib/base/mem.h"
+#include "lib/base/opt.h"
 #include "lib/base/version.h"
 #include "lib/net/net_internal.h"
 
@@ -114,6 +115,9 @@ static void on_reply(struct sending *s, const struct http_result *result)
     }
     m.space = peer_space_of(http_result_header(result, PEER_SPACE_HEADER));
     m.condition = peer_condition_of(http_result_header(result, PEER_CONDITION_HEADER));
+    const char *bulk_limit = http_result_header(result, PEER_BULK_HEADER);
+    if (!bulk_limit || opt_parse_uint(bulk_limit, &m.bulk_limit) != 0)
+        m.bulk_limit = 0;
     m.zone = http_result_header(result, PEER_ZONE_HEADER);
     if (!digest_equal(m.cluster, s->cluster))
         report(t, &s->asked, ERR_WRONG_CLUSTER, NULL);

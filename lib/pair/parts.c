@@ -55,6 +55,7 @@ void pair_choose_options(struct prng *prng, bool forgets_sessions, struct state_
     o->group_ms = ANY_OF(prng, 50, 1000);
     o->group_bytes = ANY_OF(prng, 200, 5000);
     o->history_min_ms = 100;
+    o->pack_bytes = (uint32_t)o->group_ms / 5;
     if (forgets_sessions) {
         o->sessions_max = ANY_OF(prng, 3, 6, 12);
         o->session_ttl_ms = ANY_OF(prng, 3000, 20000, 1000000);

@@ -99,6 +99,8 @@ struct apply_result site_commit(struct world *w, struct site *s, struct command 
     if (c.op != COMMAND_MIRROR || c.wall_ms == 0)
         c.wall_ms = site_wall_ms(w, s);
     c.cluster_time_ms = s->clock_ms;
+    /* Format 3 ignores it. */
+    c.ceiling = command_passes_keys(&c) ? UINT64_MAX : 0;
     ASSERT(!command_flaw(&c));
     struct entry *e = entry_alloc(RAFT_NORMAL, command_encoded_bytes(&c));
     command_encode(&c, e->data);

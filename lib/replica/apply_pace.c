@@ -6,6 +6,8 @@
  * time. But under an index, even the smallest entry can change hundreds of rows for each key, so the
  * limits are then divided among the indexes, and one call takes only a part of them.
  *
+ * An entry with a ceiling may pass millions of keys whatever its weight, so one is handed over at a time.
+ *
  * Reading so few entries from the disk at a time would keep a member from ever catching up. A read
  * therefore has its usual size, and its entries wait here.
  */
@@ -16,6 +18,7 @@ enum {
     INDEXED_SHARE = 64,     /* of options.apply_ahead_bytes, with one index */
     INDEXED_ENTRIES = 1024, /* likewise */
     INDEXED_CALLS = 4,
+    CEILING_TIMEOUTS = 120, /* takes the place of REPLICA_COMPUTE_TIMEOUTS for such an entry */
 };
 
 static bool reaches_limit(const struct replica *replica, uint64_t entries, uint64_t bytes)
@@ -25,12 +28,6 @@ static bool reaches_limit(const struct replica *replica, uint64_t entries, uint6
            bytes * indexes * INDEXED_SHARE >= replica->options.apply_ahead_bytes;
 }
 
-bool replica_handed_enough(const struct replica *replica)
-{
-    return replica->handed_bytes >= replica->options.apply_ahead_bytes ||
-           reaches_limit(replica, replica->handed - replica->applied, replica->handed_bytes);
-}
-
 static struct entry *next_entry(const struct replica *replica)
 {
     raft_index index = replica->handed + 1;
@@ -38,6 +35,18 @@ static struct entry *next_entry(const struct replica *replica)
     return index >= first && index - first < replica->read_count
                ? replica->read[index - first]
                : log_cache_get(&replica->cache, index);
+}
+
+bool replica_handed_enough(const struct replica *replica)
+{
+    if (replica->ceiling_handed > replica->applied &&
+        replica->handed < raft_last_index(replica->raft)) {
+        const struct entry *next = next_entry(replica);
+        if (!next || command_has_ceiling(next))
+            return true;
+    }
+    return replica->handed_bytes >= replica->options.apply_ahead_bytes ||
+           reaches_limit(replica, replica->handed - replica->applied, replica->handed_bytes);
 }
 
 size_t replica_take_entries(struct replica *replica, struct entry **batch, size_t most)
@@ -52,6 +61,8 @@ size_t replica_take_entries(struct replica *replica, struct entry **batch, size_
         bytes += weight;
         replica->handed_bytes += weight;
         replica->handed++;
+        if (command_has_ceiling(e))
+            replica->ceiling_handed = replica->handed;
     }
     if (replica->read_count > 0 && replica->read[replica->read_count - 1]->index <= replica->handed)
         replica_keep_read(replica, NULL, 0);
@@ -79,7 +90,9 @@ uint64_t replica_apply_overdue_us(const struct replica *replica)
     const uint64_t timeout_us = replica->options.raft.election_timeout_us;
     const uint64_t since_us = replica->apply_since_us;
     const uint64_t idle_us = replica->computed_us > since_us ? replica->computed_us : since_us;
-    const uint64_t last_us = since_us + (REPLICA_COMPUTE_TIMEOUTS - 1) * timeout_us;
+    const uint64_t timeouts =
+        replica->ceiling_handed > replica->applied ? CEILING_TIMEOUTS : REPLICA_COMPUTE_TIMEOUTS;
+    const uint64_t last_us = since_us + (timeouts - 1) * timeout_us;
     if (replica->applied >= replica->handed)
         return UINT64_MAX;
     return (idle_us < last_us ? idle_us : last_us) + timeout_us + 1;

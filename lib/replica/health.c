@@ -53,6 +53,11 @@ void replica_flush_pending(struct replica *replica, bool pending, uint64_t now_u
         replica->flush_since_us = now_us;
 }
 
+void replica_flush_computes(struct replica *replica, uint64_t now_us)
+{
+    replica->overlay_since_us = replica->flush_since_us = now_us;
+}
+
 static bool owes_snapshot(const struct replica *replica)
 {
     for (uint32_t i = 0; i < replica->peer_count; i++)

@@ -75,6 +75,7 @@ struct peer_message {
     raft_index kept;       /* HEARTBEAT: the sender's replica_log_kept; also sent as a header */
     enum peer_space space; /* in replies */
     enum peer_condition condition; /* in replies */
+    uint64_t bulk_limit;           /* in replies; see replica_bulk_limit */
     const char *zone; /* in replies that have been received; borrowed, and NULL if there is none */
     /* APPEND: an array of message.entry_count entries. The message owns the array and one
      * reference to each entry. */

@@ -272,7 +272,10 @@ void replica_log_read(struct replica *replica, uint64_t id, int code, struct ent
     replica->apply_read = 0;
     bool follows = code == 0 && replica->install == INSTALL_NONE && count > 0 &&
                    entries[0]->index == replica->handed + 1;
-    if (follows && replica->header.indexes > 0) {
+    bool paced = replica->header.indexes > 0;
+    for (size_t i = 0; i < count; i++)
+        paced |= command_has_ceiling(entries[i]);
+    if (follows && paced) {
         replica_keep_read(replica, entries, count);
         entries = NULL;
     } else if (follows) {

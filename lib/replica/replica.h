@@ -363,6 +363,12 @@ void replica_flush_pending(struct replica *replica, bool pending, uint64_t now_u
 void replica_disk_space(struct replica *replica, uint64_t space, uint64_t deletes, uint64_t now_us);
 /* Reports the size of the state, which limits what range deletes and revocations may write. */
 void replica_state_bytes(struct replica *replica, uint64_t bytes);
+/* Reports the largest memtable_bulk_size that the disk of this member, or of another, can flush. 0 means
+ * that it could delete its whole state. */
+void replica_bulk_limit(struct replica *replica, raft_id id, uint64_t bytes);
+/* Reports that the flusher is busy with a bulk delete. That takes as long on every member, so the flush
+ * does not count as hung. */
+void replica_flush_computes(struct replica *replica, uint64_t now_us);
 /* Returns the disk space that this member reports to its peers. */
 enum peer_space replica_space(const struct replica *replica);
 /* Records that a write, a step of an index or a snapshot did not fit on a member's disk. A leader

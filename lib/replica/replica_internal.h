@@ -96,6 +96,7 @@ struct replica_peer {
     struct replica_digests digests;
     enum peer_space space;
     enum peer_condition condition;
+    uint64_t bulk_limit;
     char zone[LIMIT_ZONE_BYTES + 1];
     uint32_t steady_rounds; /* the examinations of zones.c that it has passed in a row */
     raft_index starved_at;  /* its match index while it has no space for more entries */
@@ -224,7 +225,8 @@ struct replica {
      * yet. */
     uint64_t answered_footprint;
     struct replica_charge charges[2]; /* the older and the newer group; see charges.c */
-    uint64_t state_bytes;
+    uint64_t state_bytes, bulk_limit;
+    raft_index ceiling_handed; /* the last entry with a ceiling that the state machine was given */
     /* Leader: the commit index at the last step, and since when entries have been waiting for it
      * to advance. */
     raft_index commit_seen;
@@ -436,7 +438,8 @@ void replica_digests_forget(struct replica *replica, uint64_t now_us);
 void replica_mark_diverged(struct replica *replica, uint64_t now_us);
 
 /* ticks.c */
-void replica_ticks_begin(struct replica *replica); /* this node has become the leader */
+uint64_t replica_standby_bytes(const struct replica *replica); /* as in struct command */
+void replica_ticks_begin(struct replica *replica);             /* this node has become the leader */
 uint64_t replica_ticks_wake_us(const struct replica *replica);
 void replica_ticks_note(struct replica *replica, const struct command *proposed);
 /* Cluster time stands still while a shard has leases and serves nobody who could renew them. */
@@ -447,6 +450,11 @@ bool replica_may_propose(const struct replica *replica); /* an entry of its own 
 /* apply_pace.c */
 /* Returns the time from which the outstanding apply counts as a stall, or UINT64_MAX if there is none. */
 uint64_t replica_apply_overdue_us(const struct replica *replica);
+
+/* ceiling.c */
+/* Returns the ceiling for a command that has its cluster time. */
+uint64_t replica_ceiling(const struct replica *replica, const struct command *command,
+                         uint64_t now_us);
 /* Takes the entries for one call of the state machine, and counts them as handed. Returns 0 if the next
  * one is not in memory. */
 size_t replica_take_entries(struct replica *replica, struct entry **batch, size_t most);

@@ -96,6 +96,11 @@ static uint64_t affordable_bytes(const struct replica *replica, uint64_t wanted)
     return short_of_space ? 0 : sooner(wanted, share);
 }
 
+uint64_t replica_standby_bytes(const struct replica *replica)
+{
+    return affordable_bytes(replica, replica->options.standby_bytes);
+}
+
 /* The history also gives way to a single member that is short of space. What a standby lacks does
  * not, because writes go on without that member, whereas the mirror would be broken for good. */
 static uint64_t history_bytes(const struct replica *replica)
@@ -174,8 +179,7 @@ void replica_ticks_turn(struct replica *replica, uint64_t now_us)
                            .keep_ms = replica->options.history_ms,
                            .keep_bytes = history_bytes(replica),
                            .standby_version = replica->standby_version,
-                           .standby_bytes =
-                               affordable_bytes(replica, replica->options.standby_bytes)};
+                           .standby_bytes = replica_standby_bytes(replica)};
     replica->ticked_floor = replica->header.floor;
     replica->ticked_ms = replica_cluster_time_ms(replica, now_us);
     replica->ticking = replica_has_space(replica, command_encoded_bytes(&tick), true) &&

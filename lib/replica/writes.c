@@ -199,6 +199,7 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
     if (command->op != COMMAND_MIRROR || command->wall_ms == 0) /* see mirror_plan_promotion */
         command->wall_ms = replica->wall_ms;
     command->cluster_time_ms = replica_cluster_time_ms(replica, now_us);
+    command->ceiling = replica_ceiling(replica, command, now_us);
     r->entry = command_entry(command);
     r->plain = command->op == COMMAND_PUT && command->condition == CONDITION_NONE &&
                command->client.len == 0 && rules_settled(replica) &&
@@ -440,6 +441,7 @@ raft_index replica_propose_own(struct replica *replica, struct command *command,
     struct raft_event event = {.type = RAFT_PROPOSE, .now_us = now_us, .propose.count = 1};
     command->wall_ms = replica->wall_ms;
     command->cluster_time_ms = replica_cluster_time_ms(replica, now_us);
+    command->ceiling = replica_ceiling(replica, command, now_us);
     struct entry *e = command_entry(command);
     raft_index index = replica_step(replica, &event, &e, 1) == 0 ? e->index : 0;
     entry_unref(e);

@@ -1,4 +1,5 @@
 /* The reads of transactions: one that does not write, and the results of one that was applied. */
+#include "lib/base/budget.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/gaps.h"
@@ -33,13 +34,23 @@ static void respond(struct kv_read *r, struct api_response *response)
     response->results = slice_of(r->body.data, r->body.len);
 }
 
+/* Results are copied several times before a response asks for memory, so a low limit bounds them. */
+static struct buf *results_of(struct kv_read *r)
+{
+    enum { MEMORY_SHARE = 16 };
+    uint64_t share = budget_limit() / MEMORY_SHARE;
+    buf_release(&r->body);
+    buf_init(&r->body, share > 0 && share < TXN_RESULTS_BYTES_MAX ? share : TXN_RESULTS_BYTES_MAX);
+    return &r->body;
+}
+
 /* ---- a transaction that only reads ---- */
 
 static int evaluate_txn(struct kv_read *r, struct state *state, struct err *err)
 {
     struct txn_query *query = r->query;
-    return txn_read(state, slice_of(query->steps.data, query->steps.len), &query->result, &r->body,
-                    err);
+    return txn_read(state, slice_of(query->steps.data, query->steps.len), &query->result,
+                    results_of(r), err);
 }
 
 static bool touches(const struct kv_read *r, const struct gap *gap)
@@ -76,7 +87,7 @@ static int evaluate_results(struct kv_read *r, struct state *state, struct err *
 {
     const struct txn_query *query = r->query;
     return txn_results(state, slice_of(query->steps.data, query->steps.len), &query->result,
-                       &r->body, err);
+                       results_of(r), err);
 }
 
 /* The transaction has been applied, so a failure of the read must not become its error. */

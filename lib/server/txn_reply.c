@@ -110,18 +110,20 @@ static const char *excess_of(const struct txn_step *step)
     if (step->kind == TXN_INDEX)
         return "a cluster may have at most 32 indexes, including those that are being dropped";
     if (step->kind == TXN_CLEAR || step->kind == TXN_NESTED) {
-        return "one write may delete at most 10,000 keys with 1 MiB of names (fewer under "
-               "secondary indexes), and read at most 10,000 keys or 4 MiB; 'raftkv-ctl delete "
+        return "one write may delete 4,000,000 keys (fewer with long names, leases or indexes; "
+               "10,000 in format 3 or if disk space is short) and return 30 MiB; 'raftkv-ctl "
+               "delete "
                "--prefix' deletes more in several steps";
     }
     if (writes && step->flags != 0)
-        return "the transaction reads more than 10,000 keys or 4 MiB, or " INDEX_ROWS_EXCESS;
+        return "the transaction keeps or returns too many values, or " INDEX_ROWS_EXCESS;
     if (writes && step->ttl_ms > 0)
         return "the cluster has reached its limit on leases, or " INDEX_ROWS_EXCESS;
     if (writes)
         return INDEX_ROWS_EXCESS;
     if (step->kind == TXN_COMPARE || step->kind == TXN_RANGE || step->flags != 0)
-        return "a transaction may read at most 10,000 keys or 4 MiB";
+        return "a transaction may read 2,000,000 keys or 1 GiB, and return 30 MiB; in format 3 it "
+               "may read 10,000 keys or 4 MiB";
     return "the cluster has reached its limit on leases or on waiters for locks";
 }
 

@@ -254,6 +254,11 @@ void audit_handed(struct sim_node *n, struct entry **entries, size_t count)
                      (l->handed_bytes < n->options.apply_ahead_bytes && !audit_buffer_full(n)),
                  "gives the state machine more entries than its limits allow");
         l->handed_bytes += command_weight(entries[i]);
+        if (command_has_ceiling(entries[i])) {
+            SIM_MUST(n, l->ceiling_handed <= l->applied,
+                     "gives the state machine two entries with a ceiling at once");
+            l->ceiling_handed = entries[i]->index;
+        }
     }
 }
 
@@ -399,8 +404,8 @@ static void check_memory(const struct sim_node *n, const struct raft *r)
     SIM_MUST(n,
              n->handed >= sim_min(raft_commit_index(r), durable) || full ||
                  l->handed_bytes >= n->options.apply_ahead_bytes ||
-                 (replica_header(n->replica)->indexes > 0 && n->handed > l->applied &&
-                  replica_handed_enough(n->replica)) ||
+                 ((replica_header(n->replica)->indexes > 0 || l->ceiling_handed > l->applied) &&
+                  n->handed > l->applied && replica_handed_enough(n->replica)) ||
                  n->handed - l->applied == REPLICA_AHEAD_ENTRIES || n->disk.read_count > 0 ||
                  replica_installing(n->replica),
              "does not apply entries that are committed and on its disk");

@@ -62,6 +62,7 @@ struct ledger {
     uint64_t led_us, led_ms, led_max_ms;
 
     raft_index applied, checkpointed;
+    raft_index ceiling_handed; /* the last entry with a ceiling that was handed over */
     uint64_t handed_bytes, apply_us, overlay_bytes, written_bytes;
     uint64_t overlay_us;               /* when the write buffer last shrank or was under 75% full */
     uint64_t own_bytes, own_footprint; /* size of the unapplied commands of its term as leader */

@@ -322,6 +322,7 @@ void audit_space(struct sim_node *n, uint64_t space, uint64_t deletes)
     audit_charges_settle(n);
     l->space = space;
     l->delete_space = deletes;
+    replica_bulk_limit(n->replica, n->id, space == 0);
     replica_disk_space(n->replica, space, deletes, now_us);
     if (!could)
         return;

@@ -81,15 +81,17 @@ void sim_model_detach(struct sim *s, uint64_t id, uint32_t key)
         l->keys &= ~(1u << key);
 }
 
-/* Ends the lease, and goes through up to `most` of its keys. Returns how many it deleted. */
+/* Ends the lease, and goes through up to `most` of its keys, or all if the entry has room.
+ * Returns how many it deleted. */
 static uint32_t lease_end(struct sim *s, struct sim_lease *l, uint32_t most)
 {
     const uint32_t rows_before = s->model.entry.index_rows;
     uint32_t deleted = 0;
     l->ended = true;
     l->own = false;
+    most = s->model.entry.has_room ? UINT32_MAX : most;
     for (; l->keys != 0 && most > 0; most--) {
-        if (sim_model_indexed_a_step(s, rows_before)) {
+        if (!s->model.entry.has_room && sim_model_indexed_a_step(s, rows_before)) {
             MARK(INDEX_STOPS_LEASE);
             break;
         }

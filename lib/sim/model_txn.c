@@ -13,6 +13,7 @@ struct run { /* one evaluation of a transaction */
     uint64_t bytes;         /* that it has read */
     uint32_t costly;        /* the rows that have added to those */
     uint32_t read, cleared; /* the keys in spans that have an end */
+    uint32_t passed;        /* takes the place of `read` in format 4 */
 };
 
 static struct sim_version find(const struct run *x, uint32_t key)
@@ -55,6 +56,11 @@ static bool may_read(struct run *x, const struct sim_step *step, struct sim_view
     const struct state_options *bounds = &x->sim->plan.bounds;
     bool has_end = sim_step_has_span(step) && step->end != SIM_NO_KEY;
     uint8_t text[SIM_VALUE_BYTES];
+    if (x->header->format >= STATE_FORMAT_4 && step->kind != TXN_GET && step->kind != TXN_VALUE &&
+        !(step->flags & TXN_KEEP_VALUE)) {
+        x->passed += has_end ? rows.count : 0;
+        return x->passed <= bounds->span_rows_max;
+    }
     for (uint32_t i = 0; i < rows.count; i++) {
         struct sim_value value = sim_view_find(x->sim, view, rows.keys[i]).value;
         size_t bytes = (with_values ? sim_value_text(x->sim, value, text).len : 0) +
@@ -182,18 +188,22 @@ static int clear(struct run *x, struct sim_outcome *o)
     const struct sim_rows rows = sim_view_rows(x->sim, x->now, keys);
     const struct sim_rows listed = sim_view_rows(x->sim, x->before, keys);
     bool former = o->step->flags & TXN_FORMER, has_end = o->step->end != SIM_NO_KEY;
+    struct sim_moment *entry = &x->sim->model.entry;
+    const uint32_t index_rows = entry->index_rows;
     if (has_end)
         x->cleared += listed.count;
-    if (x->cleared > x->sim->plan.bounds.txn_rows_max ||
+    if ((x->cleared > x->sim->plan.bounds.txn_rows_max && !entry->has_room) ||
         (former && !may_read(x, o->step, x->now, keys, true)))
         return ERR_TOO_LARGE;
     if (x->now.own & keys)
         MARK(CLEARED_TWICE);
     for (uint32_t i = 0; i < listed.count; i++) {
-        if (has_end && sim_model_indexed_enough(x->sim))
+        if (has_end && !entry->has_room && sim_model_indexed_enough(x->sim))
             return ERR_TOO_LARGE;
         o->number += sim_model_delete(x->sim, listed.keys[i], false);
     }
+    if (has_end && entry->has_room)
+        entry->index_rows = index_rows;
     if (former)
         o->rows = rows;
     return 0;

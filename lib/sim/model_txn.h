@@ -40,6 +40,8 @@ struct sim_moment {
     uint32_t index_rows;           /* the entries and lists of indexes that it has changed */
     struct identity who;
     uint64_t owner; /* of the leases that it grants */
+    bool
+        has_room; /* its ceiling lifts the bounds on deleting; no run has enough keys to reach one */
 };
 
 /* ---- transactions ---- */

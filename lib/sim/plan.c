@@ -255,6 +255,8 @@ static void draw_bounds(struct state_options *b, struct prng *g)
     b->group_ms = ONE_OF(g, 30, 300, 1000);
     b->group_bytes = ONE_OF(g, 300, 3000, 1 << 20);
     b->history_min_ms = ONE_OF(g, 100, 500);
+    b->span_rows_max = 2 * b->txn_rows_max;
+    b->pack_bytes = (uint32_t)b->group_ms / 5; /* up to four deletes */
 }
 
 static bool draw_later_trait(struct sim_plan *p, struct prng *g, const struct sim_setup *setup,

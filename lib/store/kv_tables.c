@@ -6,6 +6,8 @@
  * events are kept in memory, and a second pass packs them into blocks in the order of events. A
  * memtable that keeps no history has one change for each key, whose row is stored as it is.
  *
+ * A bulk delete is in the order of events already, so the second pass writes its keys one by one.
+ *
  * The digest is maintained by subtracting the digest of each old row and adding that of the new
  * one. The result does not depend on the order of the writes or on the borders of memtables, so it
  * is the same on every member at the same applied index.
@@ -76,6 +78,7 @@ struct kv_flush {
     struct buf former_value;
     bool damaged; /* the row in the file cannot be used */
     struct pending *pending;
+    uint32_t events, packed; /* in `pending`, and how many of them are in blocks */
     uint8_t *bodies; /* has room for the worst case, but only the part in use is ever touched */
     size_t bodies_len;
 };
@@ -385,23 +388,12 @@ static int rows_flush(struct kv_flush *f, const struct memtable *m, struct err *
 
 /* ---- events and system rows ---- */
 
-static int events_flush(struct kv_flush *f, uint32_t count, struct err *err)
+static int event_pack(struct kv_flush *f, const struct pending *p, struct err *err)
 {
-    enum { AHEAD = 8 };
     struct kv_tables *t = f->tables;
+    const struct row row = {.key = p->key, .version = p->version, .timestamp_ms = p->timestamp_ms};
     int code = 0;
-    kv_packer_clear(&t->packer);
-    for (uint32_t i = 0; code == 0 && i < count;) {
-        const struct pending *p = &f->pending[i];
-        if (i + AHEAD < count)
-            for (size_t at = 0; at < p[AHEAD].len; at += CACHE_LINE_BYTES)
-                __builtin_prefetch(f->bodies + p[AHEAD].at + at);
-        const struct row row = {
-            .key = p->key, .version = p->version, .timestamp_ms = p->timestamp_ms};
-        bool added = kv_packer_add(&t->packer, &row, slice_of(f->bodies + p->at, p->len));
-        i += added;
-        if (added && i < count)
-            continue;
+    while (code == 0 && !kv_packer_add(&t->packer, &row, slice_of(f->bodies + p->at, p->len))) {
         code = kv_tables_store_block(t, 0, err);
         if (code == 0)
             code = kv_tables_pace(t, KV_BLOCK_BYTES, err);
@@ -409,35 +401,81 @@ static int events_flush(struct kv_flush *f, uint32_t count, struct err *err)
     return code;
 }
 
+/* Packs the pending events that precede `next`, or all of them if that is NULL. */
+static int events_pack(struct kv_flush *f, const struct row *next, struct err *err)
+{
+    enum { AHEAD = 8 };
+    int code = 0;
+    for (; code == 0 && f->packed < f->events; f->packed++) {
+        const struct pending *p = &f->pending[f->packed];
+        if (next && !event_precedes(&(struct row){.key = p->key, .version = p->version}, next))
+            break;
+        if (f->packed + AHEAD < f->events)
+            for (size_t at = 0; at < p[AHEAD].len; at += CACHE_LINE_BYTES)
+                __builtin_prefetch(f->bodies + p[AHEAD].at + at);
+        code = event_pack(f, p, err);
+    }
+    return code;
+}
+
+static int bulk_key_flush(void *flush, const struct memtable_change *c, struct err *err)
+{
+    struct kv_flush *f = flush;
+    size_t bodies_len = f->bodies_len;
+    int code = events_pack(f, c->row, err);
+    if (code == 0)
+        code = key_flush(f, c, c + 1, err);
+    if (code == 0)
+        code = change_flush(f, c, err);
+    if (code == 0 && c->event)
+        code = event_pack(f, &f->pending[c->position], err);
+    f->bodies_len = bodies_len;
+    return code ? code : kv_tables_pace(f->tables, 0, err);
+}
+
+static int events_flush(struct kv_flush *f, const struct memtable *m, struct err *err)
+{
+    kv_packer_clear(&f->tables->packer);
+    int code = memtable_bulk_visit(m, false, bulk_key_flush, f, err);
+    if (code == 0)
+        code = events_pack(f, NULL, err);
+    if (code == 0 && f->events + memtable_bulk_events(m) > 0)
+        code = kv_tables_store_block(f->tables, 0, err);
+    return code;
+}
+
+static int system_row_flush(void *flush, const struct memtable_change *c, struct err *err)
+{
+    struct kv_flush *f = flush;
+    sqlite3_stmt *st = f->tables->st[c->deleted ? SQL_SYSTEM_DELETE : SQL_SYSTEM_PUT];
+    sq_bind_bytes(st, 1, c->row->key);
+    if (!c->deleted) {
+        sq_bind_u64(st, 2, c->row->version);
+        sq_bind_bytes(st, 3, c->row->value);
+        f->head->digest = digest_add(f->head->digest, kv_system_digest(c->row));
+    }
+    int code = sq_done(st, err);
+    return code ? code : kv_tables_pace(f->tables, c->row->value.len, err);
+}
+
 static int system_flush(struct kv_flush *f, const struct memtable *m, struct err *err)
 {
-    struct kv_tables *t = f->tables;
     struct memtable_change *changes = memtable_system_changes(m);
     int code = 0;
-    for (uint32_t i = 0; code == 0 && i < memtable_system_count(m); i++) {
-        const struct row *row = changes[i].row;
-        sqlite3_stmt *st = t->st[changes[i].deleted ? SQL_SYSTEM_DELETE : SQL_SYSTEM_PUT];
-        sq_bind_bytes(st, 1, row->key);
-        if (!changes[i].deleted) {
-            sq_bind_u64(st, 2, row->version);
-            sq_bind_bytes(st, 3, row->value);
-            f->head->digest = digest_add(f->head->digest, kv_system_digest(row));
-        }
-        code = sq_done(st, err);
-        if (code == 0)
-            code = kv_tables_pace(t, row->value.len, err);
-    }
+    for (uint32_t i = 0; code == 0 && i < memtable_system_count(m); i++)
+        code = system_row_flush(f, &changes[i], err);
     mem_free(changes);
-    return code;
+    return code ? code : memtable_bulk_visit(m, true, system_row_flush, f, err);
 }
 
 int kv_tables_flush(struct kv_tables *t, struct kv_head *head, const struct memtable *m,
                     uint64_t trim_budget, struct err *err)
 {
     struct kv_flush f = {.tables = t, .head = head, .upgraded = state_upgraded(&head->header)};
-    uint32_t events = memtable_event_count(m);
-    f.pending = mem_calloc((size_t)events + 1, sizeof(*f.pending));
-    f.bodies = mem_alloc((size_t)events * KV_BODY_BYTES_MAX);
+    f.events = memtable_event_count(m);
+    size_t places = (size_t)f.events + 1; /* the events of a bulk delete take turns in the last */
+    f.pending = mem_calloc(places, sizeof(*f.pending));
+    f.bodies = mem_alloc(places * KV_BODY_BYTES_MAX);
     buf_init(&f.former_value, LIMIT_VALUE_BYTES_CEILING);
     t->flush = &f;
     /* Old events go before new ones are added, so that their pages are used again. That is done after the
@@ -447,7 +485,7 @@ int kv_tables_flush(struct kv_tables *t, struct kv_head *head, const struct memt
     if (code == 0 && f.upgraded)
         code = kv_tables_trim(t, head, trim_budget, err);
     if (code == 0)
-        code = events_flush(&f, events, err);
+        code = events_flush(&f, m, err);
     if (code == 0 && f.upgraded)
         code = system_flush(&f, m, err);
     t->flush = NULL;

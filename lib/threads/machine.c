@@ -247,10 +247,13 @@ void machine_stats(struct machine *m, struct machine_stats *out)
     out->overlay_bytes = m->limits.overlay_bytes;
     out->overlay_rows = m->limits.overlay_rows;
     out->overflow_bytes = m->limits.overflow_bytes;
+    out->bulk_size = m->limits.bulk_size;
     out->frozen = m->limits.frozen;
     out->memtable_rows = m->limits.memtable_rows;
     out->sessions = m->sessions;
     pthread_mutex_unlock(&m->mutex);
+    if (out->bulk_size > 0 && !m->stopped && m->failures == 0)
+        out->flusher_cpu_us = worker_cpu_us(m->flusher);
     if (m->open) { /* otherwise only the flusher may touch the writer */
         out->kv_bytes = kv_writer_file_bytes(m->writer);
         out->catching_up = kv_writer_catching_up(m->writer);

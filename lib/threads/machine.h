@@ -87,7 +87,8 @@ struct machine_digest { /* the digest of a state */
 
 struct machine_stats {
     raft_index applied, flushed, checkpointed;
-    uint64_t overlay_bytes, overlay_rows, overflow_bytes, sessions, keys;
+    uint64_t flusher_cpu_us; /* 0 unless a bulk delete waits for its flush */
+    uint64_t overlay_bytes, overlay_rows, overflow_bytes, bulk_size, sessions, keys;
     uint32_t frozen, memtable_rows; /* memtable_rows is that of the largest memtable */
     struct machine_digest digest;   /* the digest of the state at `flushed` */
     uint64_t kv_bytes, wal_bytes, kv_free_bytes, kv_wal_space, kv_owed_bytes;

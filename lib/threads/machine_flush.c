@@ -224,7 +224,9 @@ static void flush_frozen(struct machine *m)
     m->tidy_until_us = 0;
     if (m->memtable) {
         m->memtable_last = memtable_last_index(m->memtable);
-        kv_writer_calm(m->writer, !m->more_frozen && !m->closing && m->memtable_last != m->awaited);
+        kv_writer_calm(m->writer, !m->more_frozen && !m->closing &&
+                                      m->memtable_last != m->awaited &&
+                                      memtable_bulk_size(m->memtable) == 0);
         flush_send(m, m->flusher, FLUSHER_FLUSH, FLUSH_WRITING);
     } else if (m->failures > 0 || m->checkpointed < m->stats.flushed || gives_wal(m) ||
                kv_writer_untidy(m->writer)) {

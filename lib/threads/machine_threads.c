@@ -129,7 +129,8 @@ static void run_apply(struct machine *m, struct machine_apply *a)
     state_limits(m->state, &limits);
     a->overlay_bytes = limits.overlay_bytes;
     a->added_rows = limits.overlay_rows - before.overlay_rows;
-    a->added_overflow_bytes = limits.overflow_bytes - before.overflow_bytes;
+    a->added_overflow_bytes =
+        limits.overflow_bytes - before.overflow_bytes + limits.bulk_size - before.bulk_size;
     a->frozen = limits.frozen;
     a->took_us = clock_now_us() - start_us;
 }
@@ -264,7 +265,7 @@ void machine_sessions_forget(struct machine *m)
 /* In the worst case each row dirties a different page, if the file has that many. */
 static bool takes_many_pages(const struct machine *m, const struct memtable *t)
 {
-    return memtable_row_count(t) > MACHINE_LAST_PAGES &&
+    return (memtable_row_count(t) > MACHINE_LAST_PAGES || memtable_bulk_size(t) > 0) &&
            kv_writer_file_bytes(m->writer) / PAGE_BYTES > MACHINE_LAST_PAGES;
 }
 

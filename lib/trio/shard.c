@@ -86,6 +86,8 @@ struct apply_result trio_commit(struct trio *t, struct shard *s, struct command 
 {
     c.wall_ms = WALL_EPOCH_MS + t->now_ms;
     c.cluster_time_ms = s->clock_ms;
+    /* Format 3 ignores it. */
+    c.ceiling = command_passes_keys(&c) ? UINT64_MAX : 0;
     ASSERT(!command_flaw(&c));
     struct entry *e = entry_alloc(RAFT_NORMAL, command_encoded_bytes(&c));
     command_encode(&c, e->data);

@@ -24,7 +24,7 @@ check() { # CHECK
     check limits
 }
 
-@test "a long range is complete, sorted and counted on every page, and too long a delete changes nothing" {
+@test "a long range is complete, sorted and counted on every page, and one call compares, reads or deletes it" {
     check many_keys
 }
 

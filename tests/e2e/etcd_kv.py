@@ -143,7 +143,8 @@ def many_keys(leader, follower, _):
     leader.fill(keys, lambda key: key[::-1])
     assert follower.Range(**span, revision=before).count == 0
     follower.Txn(success=[get(keys[0], range_end=keys[1000], revision=before)])
-    refused(Code.INVALID_ARGUMENT, "10,000 keys", follower.Txn, success=[put(b"before"), get(**span, revision=before)])
+    _, past = follower.Txn(success=[put(b"before"), get(**span, revision=before)]).responses
+    assert past.response_range.count == 0
     whole = follower.Range(**span)
     assert [kv.key for kv in whole.kvs] == keys and whole.count == len(keys) and not whole.more
 
@@ -171,9 +172,10 @@ def many_keys(leader, follower, _):
                 assert follower.Range(key=start, range_end=span["range_end"], count_only=True).count == len(keys) - 1499
 
     count = follower.Range(**span, count_only=True).count
-    refused(Code.INVALID_ARGUMENT, "raftkv-ctl delete --prefix", follower.DeleteRange, **span)
-    assert follower.Range(**span, count_only=True).count == count
-    assert len(follower.DeleteRange(key=span["key"], range_end=keys[9000], prev_kv=True).prev_kvs) > 9000
+    reply = follower.Txn(compare=[{**span, "result": "GREATER"}], success=[get(**span)])
+    assert len(reply.responses[0].response_range.kvs) == count
+    assert len(follower.DeleteRange(**span, prev_kv=True).prev_kvs) == count
+    assert follower.Range(**span, count_only=True).count == 0
 
 
 def own_writes(leader, follower, _):

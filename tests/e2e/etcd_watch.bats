@@ -120,7 +120,7 @@ clients() { # SCENE NODE ARGUMENT…
 }
 
 # bats test_tags=long
-@test "a revision of more than 64 MiB cancels only the watch that it concerns" {
-    own_node --election-timeout 5s
+@test "a revision above an eighth of the memory limit cancels only the watch that it concerns" {
+    own_node --election-timeout 5s --memory-limit 512MiB
     clients huge node1
 }

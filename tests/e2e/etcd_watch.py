@@ -258,7 +258,7 @@ def huge(endpoint):
     revision = store.put_all(keys)
     cancelled, served = sorted((stream.read(), stream.read()), key=lambda reply: reply.watch_id)
     assert cancelled.canceled and not cancelled.events and cancelled.compact_revision == revision + 1
-    assert "64 MiB" in cancelled.cancel_reason and len(served.events) == 62
+    assert "too large" in cancelled.cancel_reason and len(served.events) == 62
 
 
 def periodic(endpoint):
