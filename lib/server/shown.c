@@ -3,9 +3,10 @@
  * index while there are any. Such a version may be another shard's, or unknown because of a restart, so the node
  * may never reach it. It is therefore also forgotten once a later read index has been applied.
  */
+#include "lib/base/clock.h"
 #include "lib/server/server_internal.h"
 
-enum { PROBE_PAUSE_US = 100000 };
+enum { PROBE_PAUSE_US = 100000, STRANDED_TIMEOUTS = 4 };
 
 static kv_version later(kv_version a, kv_version b)
 {
@@ -17,9 +18,22 @@ void server_shows(struct server *s, kv_version version)
     s->shown.recent = later(s->shown.recent, version);
 }
 
-bool shown_is_ahead(const struct server *s)
+static bool is_ahead(const struct server *s)
 {
     return later(s->shown.recent, s->shown.probed) > s->site->applied(s->site);
+}
+
+/* It has found no leader since its start. Its data must be readable, as in etcd, when the majority is lost. */
+static bool is_stranded(const struct server *s)
+{
+    uint64_t wait_us = member_options(s->member)->election_timeout_ms * 1000 * STRANDED_TIMEOUTS;
+    return s->shown.round == 0 && !member_leader(s->member) &&
+           clock_now_us() > member_started_us(s->member) + wait_us;
+}
+
+bool shown_is_ahead(const struct server *s)
+{
+    return is_ahead(s) && !is_stranded(s);
 }
 
 kv_version server_present(const struct server *s)
@@ -36,7 +50,7 @@ void shown_turn(struct server *s, uint64_t now_us)
     struct shown *h = &s->shown;
     if (watches_probed(s->watches, h->round))
         h->probed = 0;
-    if (!shown_is_ahead(s))
+    if (!is_ahead(s))
         h->probe_us = now_us + PROBE_PAUSE_US;
     if (now_us < h->probe_us || !member_leader(s->member))
         return;

@@ -49,14 +49,22 @@ write_without_applying() {
     withholds l1 $NEAR
     kill_node l1
     pause_node a1
-    restart_node l1
+    restart_node l1 --election-timeout 30s
     await v3 l1 maintenance/status '{}'
     withholds l1 $NEAR
     resume_node a1
     shows l1 $NEAR new1
 }
 
-@test "that holds in a shard, where another shard's revision does not keep a member from serving alone" {
+@test "a member that restarts after the loss of the majority serves what it has" {
+    with_learner
+    stop_node l1
+    kill_node a1
+    restart_node l1
+    shows l1 $NEAR old1
+}
+
+@test "a member of a shard serves no older value either, but another shard's revision does not keep a member from serving alone" {
     start_etcd_node b1
     with_learner
     wait_ready b1
