@@ -8,6 +8,7 @@
  *
  *     RAFTKV_FLIPS=N    bits of each file, spread over all of it (default: 400)
  */
+#include <arpa/inet.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -138,6 +139,17 @@ static void flip_all(const char *whole, const char *file, struct right *r, unsig
     }
 }
 
+/* Nobody reads a free page. SQLite's header has the number of pages at byte 28, and of free ones at 36. */
+static unsigned percent_in_use(const char *dir)
+{
+    char path[4096];
+    uint32_t header[10] = {0};
+    snprintf(path, sizeof(path), "%s/kv.1.db", dir);
+    FILE *f = fopen(path, "rbe");
+    must(f && fread(header, sizeof(header), 1, f) == 1 && fclose(f) == 0);
+    return 100 - 100 * ntohl(header[9]) / ntohl(header[7]);
+}
+
 int main(void)
 {
     const char *text = getenv("RAFTKV_FLIPS"), *what = "", *crashed = store_fresh_path("crashed"),
@@ -156,7 +168,9 @@ int main(void)
     ok(wal[EARLIER] > 0, "what is behind a bad frame is gone");
     is_u64(file[WRONG], 0, "file: %u as written, %u refused", file[AS_WRITTEN] + file[EARLIER],
            file[REFUSED]);
-    ok(file[REFUSED] > flips / 2, "most were told of");
+    unsigned used = percent_in_use(closed);
+    ok(file[REFUSED] > flips * used / 100 * 3 / 4,
+       "most flips in the %u %% of pages in use were reported", used);
     kv_rig_release(&r.early);
     kv_rig_release(&r.late);
     return done();
