@@ -164,7 +164,8 @@ static inline void sample_batch(struct shard_sample *s)
 static inline void sample_common_arguments(struct api_request *q)
 {
     static const struct api_session session = {"client", 1, true, 2};
-    static const struct api_read_options read = {API_STALE, 3, 4, true, 5};
+    static const struct api_read_options read = {
+        .consistency = API_STALE, .min_index = 3, .max_stale_ms = 4, .has_at = true, .at = 5};
     static const struct api_fence fences[] = {{BYTES("f"), 6}, {BYTES("g"), 7}};
     q->timeout_ms = 8;
     q->caller.who = (struct identity){9, 10};
