@@ -87,7 +87,7 @@ static bool fault_run(const struct scene *s, const struct fault_case *f, uint64_
     must(kv_open(&k, path, &err) == 0);
     snprintf(rule, sizeof(rule), "kv %s %s after=%" PRIu64 " count=1 seed=%" PRIu64, f->operation,
              f->action, after, f->seeded ? after + 1 : 0);
-    uint64_t calls = test_vfs_calls(f->operation);
+    uint64_t calls = test_vfs_calls(f->operation), write_backs = test_vfs_calls("writeback");
     must(test_vfs_rules(rule, NULL) == 0);
     int code = flush(&k, s->m, &err);
     bool flushed = code == 0;
@@ -95,7 +95,12 @@ static bool fault_run(const struct scene *s, const struct fault_case *f, uint64_
         code = kv_writer_checkpoint(k.writer, &checkpointed, &err);
     bool hit = test_vfs_calls(f->operation) - calls > after;
     test_vfs_rules("", NULL);
-    bool full = strcmp(f->action, "full") == 0;
+    /* A failed write-back has lost pages, so it is an I/O error even on a full disk. The failing call
+     * is one if this run has made more of them than the run that failed one call earlier. */
+    static uint64_t former_write_backs;
+    write_backs = test_vfs_calls("writeback") - write_backs;
+    bool full = strcmp(f->action, "full") == 0 && write_backs <= former_write_backs;
+    former_write_backs = write_backs;
     if (!f->dies && hit && code == 0)
         what = "an error was swallowed";
     else if (!f->dies && hit && code != (full ? ERR_DISK_FULL : ERR_IO))
