@@ -14,7 +14,11 @@
 #include "lib/base/path.h"
 #include "lib/base/text_file.h"
 
-enum { FILE_BYTES = 1 << 20 };
+enum {
+    FILE_BYTES = 4 << 20,
+    FORMER_POSITIONS = 64, /* a copy of the cursor file that is this old is still recognized */
+};
+#define ORIGIN_SUFFIX ".origin"
 
 void cursor_add(struct cursor *c, const struct cursor_range *range)
 {
@@ -25,6 +29,25 @@ void cursor_add(struct cursor *c, const struct cursor_range *range)
 static struct slice key_or_prefix(const struct client_watch_options *watched)
 {
     return watched->key.data ? watched->key : watched->range.prefix;
+}
+
+static struct cursor_range *find(const struct cursor *c, const struct cursor_range *wanted)
+{
+    for (size_t i = 0; i < c->count; i++)
+        if (c->ranges[i].position == wanted->position &&
+            slice_compare(shard_key(&c->ranges[i].start), shard_key(&wanted->start)) == 0)
+            return &c->ranges[i];
+    return NULL;
+}
+
+static int name_beside(const char *path, const char *suffix, char out[PATH_MAX], struct err *err)
+{
+    char final[PATH_MAX];
+    if (!path_final(path, final))
+        return err_errno(err, ERR_USAGE, errno, "cannot use %s", path);
+    if (snprintf(out, PATH_MAX, "%s%s", final, suffix) >= PATH_MAX)
+        return err_set(err, ERR_USAGE, "the name of the cursor file is too long");
+    return 0;
 }
 
 /* ---- reading ---- */
@@ -41,37 +64,55 @@ static bool parse_hex(char *text, struct slice *out)
     return true;
 }
 
-static bool add_range(struct cursor *c, const char *version, struct slice start)
+/* Ends the line after its first word, and returns the rest. */
+static char *cut_word(char *line)
 {
-    struct cursor_range range = {.position = CLIENT_NOW};
-    bool in_order = c->count == 0
-                        ? start.len == 0
-                        : slice_compare(start, shard_key(&c->ranges[c->count - 1].start)) > 0;
-    if (!in_order || start.len > sizeof(range.start.data))
-        return false;
-    if (strcmp(version, "now") != 0 &&
-        (opt_parse_uint(version, &range.position) != 0 || range.position > API_NUMBER_MAX))
-        return false;
-    shard_border_set(&range.start, start);
-    cursor_add(c, &range);
-    return true;
-}
-
-/* The keys of `saved` borrow from the line. */
-static bool parse_line(struct cursor *c, char *line, struct client_watch_options *saved)
-{
-    struct slice start;
     char *rest = line + strcspn(line, " ");
     if (*rest)
         *rest++ = '\0';
-    if (strcmp(line, "cluster") == 0)
-        return c->count > 0 &&
-               client_origin_parse(slice_str(rest), &c->ranges[c->count - 1].origin);
-    if (strcmp(line, "key") == 0)
-        return parse_hex(rest, &saved->key);
-    if (strcmp(line, "prefix") == 0)
-        return parse_hex(rest, &saved->range.prefix);
-    return parse_hex(rest, &start) && add_range(c, line, start);
+    return rest;
+}
+
+static bool parse_range(char *line, struct cursor_range *out)
+{
+    struct slice start;
+    *out = (struct cursor_range){.position = CLIENT_NOW};
+    if (!parse_hex(cut_word(line), &start) || start.len > sizeof(out->start.data))
+        return false;
+    shard_border_set(&out->start, start);
+    return strcmp(line, "now") == 0 ||
+           (opt_parse_uint(line, &out->position) == 0 && out->position <= API_NUMBER_MAX);
+}
+
+static bool parse_cursor(char *text, bool one_key, struct cursor *c)
+{
+    for (struct cursor_range range; text && text[0]; cursor_add(c, &range)) {
+        if (!parse_range(strsep(&text, "\n"), &range))
+            return false;
+        const struct slice start = shard_key(&range.start);
+        if (c->count == 0
+                ? start.len > 0
+                : one_key || slice_compare(start, shard_key(&c->ranges[c->count - 1].start)) <= 0)
+            return false;
+    }
+    return c->count > 0;
+}
+
+/* The keys of `saved` borrow from the text. */
+static bool parse_origins(char *text, struct client_watch_options *saved, struct cursor *recent)
+{
+    char *line = strsep(&text, "\n"), *hex = cut_word(line);
+    bool one_key = strcmp(line, "key") == 0;
+    if ((!one_key && strcmp(line, "prefix") != 0) ||
+        !parse_hex(hex, one_key ? &saved->key : &saved->range.prefix))
+        return false;
+    for (struct cursor_range range; text && text[0]; cursor_add(recent, &range)) {
+        line = strsep(&text, "\n");
+        if (!parse_range(cut_word(line), &range) ||
+            !client_origin_parse(slice_str(line), &range.origin))
+            return false;
+    }
+    return true;
 }
 
 static bool covers(const struct client_watch_options *saved,
@@ -84,44 +125,62 @@ static bool covers(const struct client_watch_options *saved,
            slice_compare(prefix, slice_of(wanted.data, prefix.len)) == 0;
 }
 
-static int invalid(const char *path, struct err *err)
+/* Other keys are not refused, because a script may widen its watch on purpose. */
+static void assign_origins(struct cursor_file *f, struct cursor *c,
+                           const struct client_watch_options *saved)
 {
-    return err_set(err, ERR_USAGE,
-                   "%s is not a cursor file, which holds one version for each range", path);
+    char shown[SHOWN_KEY_BYTES];
+    bool recognized = false;
+    for (size_t i = 0; i < c->count; i++) {
+        const struct cursor_range *known = find(&f->recent, &c->ranges[i]);
+        if (known) {
+            c->ranges[i].origin = known->origin;
+            recognized = true;
+        }
+    }
+    if (!recognized)
+        f->recent.count = 0;
+    else if (!covers(saved, f->watched))
+        ctl_note("watch: %s comes from a watch of the %s %s; the events of other keys before its "
+                 "position are not reported",
+                 f->path, saved->key.data ? "key" : "prefix",
+                 shown_bytes(key_or_prefix(saved), shown));
 }
 
-static int parse(struct cursor *c, const char *path, char *text,
-                 const struct client_watch_options *watched, struct err *err)
+static int read_origins(struct cursor_file *f, struct cursor *c, struct err *err)
 {
     struct client_watch_options saved = {.range.prefix = slice_str("")};
-    char shown[SHOWN_KEY_BYTES];
-    while (text && text[0])
-        if (!parse_line(c, strsep(&text, "\n"), &saved))
-            return invalid(path, err);
-    if (c->count == 0 || (c->count > 1 && watched->key.data))
-        return invalid(path, err);
-    if (covers(&saved, watched))
-        return 0;
-    return err_set(
-        err, ERR_USAGE,
-        "%s belongs to a watch of the %s %s, so the events of other keys would be skipped; "
-        "give each watch its own cursor file",
-        path, saved.key.data ? "key" : "prefix", shown_bytes(key_or_prefix(&saved), shown));
+    char path[PATH_MAX];
+    struct buf text;
+    int code = name_beside(f->path, ORIGIN_SUFFIX, path, err);
+    if (code != 0 || !text_file_filled(path))
+        return code;
+    code = text_file_whole(path, FILE_BYTES, &text, err);
+    if (code == 0 && text.len > 0 && parse_origins((char *)text.data, &saved, &f->recent))
+        assign_origins(f, c, &saved);
+    else if (code == 0 || code == ERR_TOO_LARGE)
+        code = err_set(
+            err, ERR_USAGE,
+            "%s does not hold the origin of a cursor file; remove it to continue at any cluster",
+            path);
+    buf_release(&text);
+    return code;
 }
 
-int cursor_read(struct cursor *c, const char *path, const struct client_watch_options *watched,
-                struct err *err)
+int cursor_read(struct cursor_file *f, struct cursor *c, struct err *err)
 {
     struct buf text;
-    if (strcmp(path, "-") == 0 || path[0] == '\0')
+    if (strcmp(f->path, "-") == 0 || f->path[0] == '\0')
         return err_set(err, ERR_USAGE, "--cursor-file must name a file");
-    if (access(path, F_OK) != 0 && errno == ENOENT)
+    if (access(f->path, F_OK) != 0 && errno == ENOENT)
         return 0;
-    int code = text_file_whole(path, FILE_BYTES, &text, err);
-    if (code == ERR_TOO_LARGE || (code == 0 && text.len == 0))
-        code = invalid(path, err);
-    else if (code == 0)
-        code = parse(c, path, (char *)text.data, watched, err);
+    int code = text_file_whole(f->path, FILE_BYTES, &text, err);
+    if (code == 0 && text.len > 0 &&
+        parse_cursor((char *)text.data, f->watched->key.data != NULL, c))
+        code = read_origins(f, c, err);
+    else if (code == 0 || code == ERR_TOO_LARGE)
+        code = err_set(err, ERR_USAGE,
+                       "%s is not a cursor file, which holds one version for each range", f->path);
     buf_release(&text);
     return code;
 }
@@ -136,41 +195,71 @@ static int end_line(struct buf *text, struct slice key)
     return code ? code : buf_append_byte(text, '\n');
 }
 
+/* With `watched`, it writes the lines of an origin file. */
 static bool put_lines(int fd, const struct cursor *c, const struct client_watch_options *watched)
 {
     struct buf text;
     buf_init(&text, FILE_BYTES);
     int code = 0;
-    for (const struct cursor_range *r = c->ranges; r < c->ranges + c->count && code == 0; r++) {
-        code = r->position == CLIENT_NOW ? buf_append_str(&text, "now")
-                                         : buf_printf(&text, "%" PRIu64, r->position);
-        code = code ? code : end_line(&text, shard_key(&r->start));
-        if (code == 0 && r->origin.ids[0])
-            code = buf_printf(&text, "cluster %s\n", r->origin.ids);
+    if (watched) {
+        code = buf_append_str(&text, watched->key.data ? "key" : "prefix");
+        code = code ? code : end_line(&text, key_or_prefix(watched));
     }
-    code = code ? code : buf_append_str(&text, watched->key.data ? "key" : "prefix");
-    code = code ? code : end_line(&text, key_or_prefix(watched));
+    for (size_t i = 0; i < c->count && code == 0; i++) {
+        const struct cursor_range *r = &c->ranges[i];
+        code = watched ? buf_printf(&text, "%s ", r->origin.ids) : 0;
+        if (code == 0)
+            code = r->position == CLIENT_NOW ? buf_append_str(&text, "now")
+                                             : buf_printf(&text, "%" PRIu64, r->position);
+        code = code ? code : end_line(&text, shard_key(&r->start));
+    }
     bool written = code == 0 && dprintf(fd, "%s", (const char *)text.data) >= 0;
     buf_release(&text);
     return written;
 }
 
-int cursor_write(const struct cursor *c, const char *path,
-                 const struct client_watch_options *watched, struct err *err)
+static int replace(const char *path, const struct cursor *c,
+                   const struct client_watch_options *watched, struct err *err)
 {
     char final[PATH_MAX], partial[PATH_MAX];
-    if (!path_final(path, final))
-        return err_errno(err, ERR_USAGE, errno, "cannot write %s", path);
-    if (snprintf(partial, sizeof(partial), "%s.partial", final) >= (int)sizeof(partial))
-        return err_set(err, ERR_USAGE, "the name of the cursor file is too long");
+    int code = name_beside(path, watched ? ORIGIN_SUFFIX : "", final, err);
+    code = code ? code : name_beside(path, watched ? ORIGIN_SUFFIX "~" : ".partial", partial, err);
+    if (code != 0)
+        return code;
     int fd = open(partial, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0666);
     if (fd < 0)
         return err_errno(err, ERR_USAGE, errno, "cannot create %s", partial);
-    int code = 0;
     if (!put_lines(fd, c, watched) || fdatasync(fd) != 0 || rename(partial, final) != 0) {
-        code = err_errno(err, ERR_IO, errno, "cannot write %s", path);
+        code = err_errno(err, ERR_IO, errno, "cannot write %s", final);
         unlink(partial);
     }
     close(fd);
     return code;
+}
+
+static void forget(struct cursor *c, struct cursor_range *range)
+{
+    c->count--;
+    memmove(range, range + 1, (size_t)(c->ranges + c->count - range) * sizeof(*range));
+}
+
+/* The positions 0 and "now" mean the same in every cluster. */
+static void remember(struct cursor *recent, const struct cursor *c)
+{
+    for (const struct cursor_range *r = c->ranges; r < c->ranges + c->count; r++) {
+        struct cursor_range *known = find(recent, r);
+        if (known)
+            forget(recent, known);
+        if (r->origin.ids[0] && r->position != 0 && r->position != CLIENT_NOW)
+            cursor_add(recent, r);
+    }
+}
+
+int cursor_write(struct cursor_file *f, const struct cursor *c, struct err *err)
+{
+    remember(&f->recent, c);
+    while (f->recent.count > c->count + FORMER_POSITIONS)
+        forget(&f->recent, f->recent.ranges);
+    int code = replace(f->path, &f->recent, f->watched, err);
+    return code ? code : replace(f->path, c, NULL, err);
 }

@@ -1,11 +1,14 @@
 /*
- * The cursor file of the watch command. It has these lines, in which keys are in hexadecimal:
+ * The cursor file of the watch command. Scripts read and write it, so it has only a line "VERSION [START]"
+ * for each range of keys. The first has no start, VERSION may be "now", and keys are in hexadecimal.
  *
- *     VERSION [START]    for each range of keys; the first has no start, and VERSION may be "now"
- *     cluster IDS        after each of those: the origin of that version
- *     prefix|key KEY     at the end: what was watched
+ * The origin file beside it says where the positions that were saved last come from:
  *
- * Release 0.2.0 wrote only the first kind, so the others are optional.
+ *     prefix|key KEY         what was watched
+ *     IDS VERSION [START]    a line of the cursor file with its origin; the newest is last
+ *
+ * It is replaced first, so it describes the cursor file after a crash at any moment. A position that it
+ * does not list was chosen by the user, and suits any cluster.
  */
 #ifndef RAFTKV_CMD_CTL_CURSOR_H
 #define RAFTKV_CMD_CTL_CURSOR_H
@@ -20,18 +23,21 @@ struct cursor_range {
 };
 
 struct cursor {
-    struct cursor_range
-        *ranges; /* in the order of their keys; the owner frees them with mem_free */
+    struct cursor_range *ranges; /* the owner frees them with mem_free */
     size_t count;
 };
 
 void cursor_add(struct cursor *c, const struct cursor_range *range);
-/* Adds the file's ranges to an empty cursor, if the file exists. Fails unless its watch covered all the
- * keys of `watched`. */
-int cursor_read(struct cursor *c, const char *path, const struct client_watch_options *watched,
-                struct err *err);
-/* Replaces the file atomically. If `path` is a link, it replaces the link's target. */
-int cursor_write(const struct cursor *c, const char *path,
-                 const struct client_watch_options *watched, struct err *err);
+
+struct cursor_file {
+    const char *path; /* if it is a link, both files are at the link's target */
+    const struct client_watch_options *watched;
+    struct cursor recent; /* the positions in the origin file */
+};
+
+/* Adds the file's ranges to an empty cursor, if the file exists. */
+int cursor_read(struct cursor_file *f, struct cursor *c, struct err *err);
+/* Replaces the file atomically. */
+int cursor_write(struct cursor_file *f, const struct cursor *c, struct err *err);
 
 #endif

@@ -82,7 +82,7 @@ struct part {
 struct follower {
     struct ctl *c;
     const char *const *command; /* NULL: print the events */
-    const struct client_watch_options *options;
+    struct cursor_file file;
     struct part first;
     uint64_t events;
     bool begun;
@@ -117,7 +117,7 @@ static int restore_parts(struct follower *f, struct client_watch_options *option
 {
     struct cursor saved = {0};
     struct part *p = &f->first;
-    int code = watch_cursor_file ? cursor_read(&saved, watch_cursor_file, options, err) : 0;
+    int code = watch_cursor_file ? cursor_read(&f->file, &saved, err) : 0;
     if (saved.count > 0)
         options->from = saved.ranges[0].position;
     f->divisible = saved.count > 0 || options->from == 0 || options->from == CLIENT_NOW;
@@ -135,13 +135,13 @@ static int restore_parts(struct follower *f, struct client_watch_options *option
     return p ? code : err->code;
 }
 
-static int save_parts(const struct follower *f, struct err *err)
+static int save_parts(struct follower *f, struct err *err)
 {
     struct cursor cursor = {0};
     cursor_add(&cursor, &f->first.range);
     for (const struct part *p = f->first.next; p; p = p->next)
         cursor_add(&cursor, &p->range);
-    int code = cursor_write(&cursor, watch_cursor_file, f->options, err);
+    int code = cursor_write(&f->file, &cursor, err);
     mem_free(cursor.ranges);
     return code;
 }
@@ -420,13 +420,14 @@ static int run_watch(struct ctl *c, int argc, const char *const *argv)
         return command_usage(c->command, "--from: '%.64s' is neither a version nor now",
                              watch_from);
     f.first.f = &f;
-    f.options = &options;
+    f.file = (struct cursor_file){.path = watch_cursor_file, .watched = &options};
     client_reply_init(&f.first.reply);
     client_set_stop(c->client, has_ended, &f);
     int code = restore_parts(&f, &options, &err);
     child_export(c);
     int status = code == 0 ? follow_all(&f) : ctl_failed(c, code, &err, NULL);
     release_parts(&f);
+    mem_free(f.file.recent.ranges);
     client_set_stop(c->client, NULL, NULL);
     return status;
 }

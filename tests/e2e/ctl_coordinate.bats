@@ -163,10 +163,10 @@ setup_file() {
     run -42 raftkv-ctl watch k/ --from 0 --cursor-file position -- sh -c "$command" k/3
     [ ! -e position ]
     run -42 raftkv-ctl watch k/ --from "$first" --cursor-file position -- sh -c "$command" k/3
-    assert_equal "$(head -n 1 position)" "$second"
+    assert_equal "$(<position)" "$second"
     run -0 raftkv-ctl watch k/ --from "$first" --cursor-file position --limit 1 -- sh -c "$command" none
     assert_output $'k/2\nk/3'
-    assert_equal "$(head -n 1 position)" $((second + 1))
+    assert_equal "$(<position)" $((second + 1))
     echo text >position
     run -2 raftkv-ctl watch k/ --cursor-file position
     assert_equal "$(<position)" text

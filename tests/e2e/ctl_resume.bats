@@ -10,7 +10,7 @@ export RAFTKV_TIMEOUT=30s
 
 follow() { at "$1" watch --from 0 --limit 1 --cursor-file position "${@:2}"; }
 
-@test "a cursor file is refused by another cluster and for other keys, but one of release 0.2.0 is not" {
+@test "a cursor file is refused by another cluster, unless a script has chosen its position" {
     start_site a 1
     start_site b 1
     wait_ready
@@ -20,16 +20,26 @@ follow() { at "$1" watch --from 0 --limit 1 --cursor-file position "${@:2}"; }
     put_many b1 k/ 1 20
     run -4 follow b k/
     assert_output --regexp '^raftkv-ctl: .*has no meaning in cluster.*remove the cursor file'
-    run -2 follow a k
-    assert_output --partial 'belongs to a watch of the prefix "k/"'
     cmp position saved
 
     at a put k/2 x
-    run -0 follow a --key k/2
-    run -2 follow a k/2
-    head -n 1 saved >position
-    run -0 follow a k/
-    assert_output --regexp $'^[0-9]+\tput\tk/2\tx$'
+    run -0 follow a k
+    assert_line --partial 'comes from a watch of the prefix "k/"'
+    cp saved position # as after a crash between the writes of the two files
+    run -4 follow b k/
+
+    at b put k/3 x >position
+    run -0 follow b k/
+    assert_output --regexp $'^[0-9]+\tput\tk/3\tx$'
+    rm position
+    follow a k/
+    echo 0 >position
+    follow b k/
+    echo text >position.origin
+    run -2 follow b k/
+    rm position.origin
+    cp saved position
+    follow a k/
     run -4 follow b k/
 }
 
@@ -58,8 +68,9 @@ follow() { at "$1" watch --from 0 --limit 1 --cursor-file position "${@:2}"; }
         at a put $key x
         run -0 follow a k/
         assert_equal "$(cut -f3 <<<"$output")" $key
-        assert_equal "$(stat -c %F position volume/* | paste -sd,)" 'symbolic link,symbolic link,regular file'
+        assert_equal "$(stat -c %F position volume/{link,target} | paste -sd,)" 'symbolic link,symbolic link,regular file'
     done
+    test -s volume/target.origin
 
     raftkv-ctl certs --dir . --client app
     mv app.crt volume
@@ -97,8 +108,7 @@ start_waiter() {
     start_waiter
     kill -STOP "$job"
     at a delete job
-    await at a get job
-    at a lock job -- true
+    at a lock job -- true # its turn comes after that of the waiter
     kill -CONT "$job"
     ends_with 0
     assert_equal "$(<out)" ran

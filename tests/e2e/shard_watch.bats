@@ -77,7 +77,7 @@ start_two() {
     at a put pear 3
     wait "$pid"
     assert_equal "$(cut -f2- "$out" | sort -s -k2,2 | xargs)" 'put apple 1 put pear 1 put pear 2 put pear 3'
-    assert_equal "$(sed -n 's/^[0-9]\+/N/p' "$cursor" | xargs)" 'N N 6d'
+    assert_equal "$(sed 's/^[0-9]*/N/' "$cursor" | xargs)" 'N N 6d'
 
     at a put pear 4
     run -0 at a watch --limit 1 --cursor-file "$cursor"
