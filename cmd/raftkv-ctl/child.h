@@ -38,7 +38,9 @@ struct job {
 
 /* Call it before any thread is created. Times are those of clock_now_us. */
 int job_start(struct job *j, const char *const *argv, uint64_t kill_us, struct err *err);
-void job_signal(struct job *j, int signal_number);
+/* These send SIGTERM to all processes, or to those that a signal to CMD's group has not reached. */
+void job_terminate(struct job *j);
+void job_terminate_other_groups(const struct job *j);
 /* Passes signals on and tends the terminal. Returns when something has happened, and at the latest
  * at `until_us`. */
 void job_wait(struct job *j, uint64_t until_us);

@@ -87,6 +87,17 @@ static bool deliver(pid_t target, int signal_number)
     return sent;
 }
 
+void descendants_signal_outside(pid_t ancestor, pid_t group, int signal_number)
+{
+    struct process *all;
+    size_t count = list_processes(&all);
+    count = select_descendants(all, count, ancestor, false);
+    for (const struct process *p = all; p < all + count; p++)
+        if (p->group != group)
+            deliver(p->pid, signal_number);
+    mem_free(all);
+}
+
 size_t descendants_signal(pid_t ancestor, pid_t known, int signal_number)
 {
     struct process *all;

@@ -109,7 +109,8 @@ static _Noreturn void serve(struct duty *d)
 }
 
 /* Returns only in CMD's process. The guard has its own group, so that no signal to that of raftkv-ctl
- * reaches it. */
+ * reaches it. If CMD stays in that group, the guard also leaves the session. Otherwise CMD's end could orphan
+ * the group, and the kernel sends SIGHUP to such a group if any of its processes is stopped. */
 static void become_guard(struct duty *d)
 {
     sigset_t all, before;
@@ -125,7 +126,10 @@ static void become_guard(struct duty *d)
     int result = d->command < 0 ? -errno : d->command;
     if (d->command > 0 && d->options.own_group)
         setpgid(d->command, d->command);
-    setpgid(0, 0);
+    if (d->options.own_group)
+        setpgid(0, 0);
+    else
+        setsid();
     prctl(PR_SET_NAME, GUARD_NAME);
     fcntl(d->reports, F_SETFL, O_NONBLOCK); /* a stopped raftkv-ctl must not block the guard */
     report(d, result);

@@ -55,5 +55,7 @@ struct timespec guard_step_until(uint64_t until_us);
  * and these are reached even without /proc. Only SIGKILL goes to another guard and its descendants, whose
  * own raftkv-ctl tends them. For SIGKILL, returns the number of living processes that got it. */
 size_t descendants_signal(pid_t ancestor, pid_t known, int signal_number);
+/* Sends a signal other than SIGKILL to those of them that are not in `group`. */
+void descendants_signal_outside(pid_t ancestor, pid_t group, int signal_number);
 
 #endif

@@ -91,18 +91,25 @@ int job_start(struct job *j, const char *const *argv, uint64_t kill_us, struct e
     return why == 0 ? 0 : err_errno(err, ERR_IO, why, "cannot start the command");
 }
 
-/* SIGHUP goes only to the group, because it makes many servers reload but would end their workers. */
-void job_signal(struct job *j, int signal_number)
+/* The lock is still held, so a server may stop its workers in other groups in its own order. */
+static void ask_to_end(struct job *j, int signal_number)
 {
     j->signalled = true;
-    if (!job_has_processes(j))
-        return;
-    if (signal_number == SIGHUP) {
-        kill(-j->pid, SIGHUP);
-        kill(-j->pid, SIGCONT);
-    } else {
-        descendants_signal(j->guard.pid, -j->pid, signal_number);
-    }
+    kill(-j->pid, signal_number);
+    kill(-j->pid, SIGCONT);
+}
+
+void job_terminate(struct job *j)
+{
+    j->signalled = true;
+    if (job_has_processes(j))
+        descendants_signal(j->guard.pid, -j->pid, SIGTERM);
+}
+
+void job_terminate_other_groups(const struct job *j)
+{
+    if (job_has_processes(j))
+        descendants_signal_outside(j->guard.pid, j->pid, SIGTERM);
 }
 
 static void kill_unguarded(const struct job *j)
@@ -145,7 +152,7 @@ void job_wait(struct job *j, uint64_t until_us)
     int number = sigtimedwait(&j->signals, NULL, &timeout);
     for (size_t i = 0; i < PASSED_ON; i++) {
         if (passed_on[i].number == number && passed_on[i].ends)
-            job_signal(j, number);
+            ask_to_end(j, number);
         else if (passed_on[i].number == number)
             kill(-j->pid, number);
     }

@@ -250,8 +250,10 @@ static bool supervise(struct locker *h, struct job *job, const char *shown)
         kill_us = clock_now_us() + grace_us();
         guard_kill_at(&job->guard, kill_us);
     }
-    if (!held) {
-        job_signal(job, SIGTERM);
+    if (held) {
+        job_terminate_other_groups(job);
+    } else {
+        job_terminate(job);
         ctl_note("lock %s: lost, because %s; stopping the command", shown,
                  h->hold.taken    ? "the key was deleted or overwritten"
                  : h->hold.denied ? "the user may no longer renew it"

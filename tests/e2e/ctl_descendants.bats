@@ -36,6 +36,29 @@ all_gone() { is_gone "$(<orphan.pid)" && is_gone "$(<limited.pid)" && is_gone "$
     all_gone
 }
 
+@test "a command that is asked to end may stop its workers in other groups itself" {
+    echo 'echo $$ >worker.pid; until [ -e finish ]; do sleep 0.1; done' >worker
+    in_background out raftkv-ctl lock orderly --ttl 1h -- sh -c \
+        'trap "touch finish; wait \$!; exit \$?" TERM; setsid sh worker & touch begun; while :; do sleep 0.1; done'
+    await test -s worker.pid -a -e begun
+    kill -TERM "$job"
+    ends_with 0
+}
+
+@test "a watch without a terminal survives the end of its command while it is stopped" {
+    raftkv-ctl put paused 1
+    in_background out setsid raftkv-ctl watch paused --from 0 --limit 1 -- sh -c \
+        'echo $$ >command.pid; until [ -e finish ]; do sleep 0.1; done'
+    await test -s command.pid
+    await grep -q raftkv-guard "/proc/$(cut -d' ' -f4 "/proc/$(<command.pid)/stat")/comm"
+    kill -STOP "$job"
+    await grep -q '^State:.T' "/proc/$job/status"
+    touch finish
+    await is_gone "$(<command.pid)"
+    kill -CONT "$job"
+    ends_with 0
+}
+
 @test "they outlive neither raftkv-ctl nor its guard" {
     start lock killed --ttl 1h
     kill -KILL "$job"
@@ -53,7 +76,7 @@ all_gone() { is_gone "$(<orphan.pid)" && is_gone "$(<limited.pid)" && is_gone "$
     await all_gone
     kill -CONT "$job"
     ends_with 5
-    start lock crashed
+    start lock crashed --ttl 1h
     kill -KILL "$(<command.pid)"
     ends_with 137
     all_gone
@@ -73,7 +96,7 @@ all_gone() { is_gone "$(<orphan.pid)" && is_gone "$(<limited.pid)" && is_gone "$
 @test "a command that exits by itself may leave a daemon behind" {
     local command
     raftkv-ctl put daemon 1
-    for command in 'lock free' 'watch daemon --from 0 --limit 1'; do
+    for command in 'lock free --ttl 1h' 'watch daemon --from 0 --limit 1'; do
         # shellcheck disable=SC2086
         in_background out raftkv-ctl $command -- sh -c 'sleep 120 & echo $! >daemon.pid'
         ends_with 0
