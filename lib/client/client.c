@@ -324,6 +324,7 @@ static void try_once(struct trial *t)
     struct failure before = {t->verdict, t->reply->endpoint};
     identity_refresh(t);
     send_once(t, t->owner ? t->owner->cluster : t->c->cluster);
+    identity_note_verdict(t);
     if (t->call->waits && (t->verdict.answered || t->verdict.kind == VERDICT_LOST))
         t->begun |= !client_denied(t->verdict.code) || clock_now_us() - t->start_us >= QUEUED_US;
     if (t->owner && t->verdict.answered)

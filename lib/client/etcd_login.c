@@ -68,6 +68,8 @@ int client_call_etcd(struct client *c, const struct call *call, uint64_t start_u
             return code;
     }
     int code = log_in(c, start_us, reply, err);
+    if (code == ERR_UNAUTHENTICATED && credentials_refresh(&c->credentials, 0))
+        code = log_in(c, start_us, reply, err);
     if (code == 0)
         return client_retry(c, &once, start_us, reply, err);
     reply->outcome = once.kind == CALL_READ ? OUTCOME_NONE : OUTCOME_NOT_APPLIED;

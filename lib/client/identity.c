@@ -1,7 +1,9 @@
 /* Keeps a client's credentials and certificates up to date with their files. */
 #include <stdio.h>
+#include <string.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/secret.h"
 #include "lib/client/trial_internal.h"
 #include "lib/net/curl_usual.h"
 #include "lib/net/tls.h"
@@ -46,12 +48,47 @@ static bool refresh_tls(struct client *c, uint64_t age_us)
     return true;
 }
 
-static bool refresh(struct client *c, uint64_t age_us)
+/* A password for etcd's API is read again only by a login. */
+static bool refresh_secret(struct client *c, uint64_t age_us)
 {
+    char former[sizeof(c->former_secret)];
+    if (!c->credentials.file[0] || (c->protocol == CLIENT_ETCD && c->credentials.user[0]))
+        return false;
+    memcpy(former, c->credentials.secret, sizeof(former));
     bool changed = credentials_refresh(&c->credentials, age_us);
+    if (changed && !c->former_secret[0])
+        memcpy(c->former_secret, former, sizeof(former));
     if (changed)
         identity_encode(c);
+    secret_wipe(former, sizeof(former));
+    return changed;
+}
+
+static bool refresh(struct client *c, uint64_t age_us)
+{
+    bool changed = refresh_secret(c, age_us);
     return refresh_tls(c, age_us) || changed;
+}
+
+/* The file may be incomplete, or ahead of the cluster. Its secret gets another try when it is next read. */
+static bool fall_back(struct trial *t)
+{
+    struct client *c = t->c;
+    if (t->verdict.code != ERR_UNAUTHENTICATED || !c->former_secret[0] || t->fell_back)
+        return false;
+    memcpy(c->credentials.secret, c->former_secret, sizeof(c->former_secret));
+    identity_encode(c);
+    t->fell_back = true;
+    return true;
+}
+
+/* The probe that begins a session needs no credentials, so it proves nothing about them. */
+void identity_note_verdict(struct trial *t)
+{
+    struct client *c = t->c;
+    t->fell_back &= t->verdict.code == ERR_UNAUTHENTICATED;
+    if (c->former_secret[0] && t->verdict.code == 0 && strcmp(t->call->target, "/livez") != 0)
+        secret_wipe(c->former_secret, sizeof(c->former_secret));
 }
 
 /* New files may belong to another user, whose sessions would not recognise a repeated write. That is
@@ -83,7 +120,7 @@ bool identity_renewed(struct trial *t)
     bool patient = t->begun && t->verdict.code == ERR_UNAUTHENTICATED && c->credentials.file[0];
     if (is_bound(t) || trial_left_ms(t) == 0)
         return false;
-    while (!refresh(c, 0)) {
+    while (!refresh(c, 0) && !fall_back(t)) {
         if (!patient || client_is_stopped(c) || (clock_now_us() - start_us) / 1000 >= c->timeout_ms)
             return false;
         client_rest(c, AWAIT_STEP_MS);

@@ -55,6 +55,7 @@ struct client {
     struct shard_border fence_key;       /* the start of the first fence's key */
     bool format3;                        /* the cluster is known to use format 3 */
     struct credentials credentials;
+    char former_secret[CREDENTIALS_SECRET_BYTES + 1];  /* "" once its successor has been accepted */
     char authorization[CREDENTIALS_HEADER_BYTES + 16]; /* the header that carries them, or "" */
     bool logged_in;                                    /* etcd's Authenticate has answered */
 };
@@ -70,6 +71,7 @@ struct trial {
     struct client_reply *reply;
     uint64_t start_us, deadline_us;
     bool begun;              /* the call is a wait or a watch that the cluster has known of */
+    bool fell_back;          /* the present series of refusals has led to the former secret */
     bool has_key;            /* the call belongs to one shard */
     bool direct;             /* the attempt asks not to be forwarded */
     struct shard_border key; /* by which it is routed; set once the store is known to have shards */
@@ -119,9 +121,11 @@ void identity_encode(struct client *c);
 bool identity_is_renewable(const struct client *c);
 /* Reads the files again if that is due. Call it before an attempt. */
 void identity_refresh(struct trial *t);
+/* Call it after an attempt. */
+void identity_note_verdict(struct trial *t);
 /* Returns false if a write may have been applied, and another thread has loaded the certificate of another user. */
 bool identity_allows_retry(const struct trial *t);
-/* Reads them after an attempt was denied or its handshake failed. Returns whether they have changed. */
+/* Reads them after an attempt was denied or its handshake failed. Returns whether there is anything else to try. */
 bool identity_renewed(struct trial *t);
 
 /* ---- shards.c ---- */

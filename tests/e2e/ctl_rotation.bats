@@ -46,7 +46,15 @@ load lasting
     is_free job
 }
 
+@test "a client keeps its secret while the new one is refused" {
+    start_store 1
+    cp live/token .
+    in_background out raftkv-ctl --token-file token lock job --ttl 1h -- sh -c 'truncate -s 20 token; sleep 1.1'
+    ends_with 0
+    is_free job
+}
+
 @test "a command gets a file that was given as a descriptor" {
     start_store 1
-    run -0 raftkv-ctl --token-file /dev/stdin lock job -- sh -c 'raftkv-ctl put k 1 </dev/null' <live/token
+    run -0 raftkv-ctl --token-file /dev/stdin lock job --ttl 1h -- sh -c 'raftkv-ctl put k 1 </dev/null' <live/token
 }
