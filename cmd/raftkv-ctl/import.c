@@ -11,10 +11,10 @@
 #include "lib/base/opt.h"
 #include "lib/base/prng.h"
 #include "lib/client/auth_options.h"
-#include "lib/client/tls_options.h"
 #include "lib/kv/jump.h"
 #include "lib/net/curl_usual.h"
 #include "lib/net/grpc_channel.h"
+#include "lib/net/tls.h"
 #include "lib/net/url.h"
 
 /* The version can be advanced only once, so it leaves the source room for at least this many writes. */
@@ -80,28 +80,29 @@ static const struct opt options[] = {
 
 /* ---- the two clusters ---- */
 
-/* Once the cluster's id is known, the client is replaced by one that accepts no other cluster. */
-static int connect_side(struct import *im, struct import_side *side, const char *addresses,
-                        const struct tls_files *files)
+static int new_client(struct import *im, struct import_side *side, const char *addresses)
 {
-    struct client_options o = {.endpoints = addresses,
-                               .timeout_ms = (uint32_t)im->c->timeout_ms,
-                               .protocol = CLIENT_ETCD,
-                               .etcd_cluster = side->cluster,
-                               .credentials = &side->credentials};
-    struct client *first = NULL;
-    int code = files->ca || files->cert ? tls_new(files, &side->tls, &im->err) : 0;
+    const struct client_options o = {.endpoints = addresses,
+                                     .timeout_ms = (uint32_t)im->c->timeout_ms,
+                                     .tls = side->tls,
+                                     .protocol = CLIENT_ETCD,
+                                     .etcd_cluster = side->cluster,
+                                     .credentials = &side->credentials};
     url_default_tls(side->tls != NULL);
-    if (side != &im->renewing)
-        auth_options_warn(&side->credentials, addresses);
-    o.tls = side->tls;
     side->timeout_ms = o.timeout_ms;
     side->window = side->window_max = side->writable ? TARGET_CALLS : SOURCE_CALLS;
-    code = code ? code : client_new(&o, &first, &im->err);
-    code = code ? code : client_etcd_probe(first, &side->cluster, &im->err);
-    client_free(first);
-    o.etcd_cluster = side->cluster;
-    code = code ? code : client_new(&o, &side->client, &im->err);
+    client_free(side->client);
+    side->client = NULL;
+    return client_new(&o, &side->client, &im->err);
+}
+
+/* Once the cluster's id is known, the client is replaced by one that accepts no other cluster. */
+static int connect_side(struct import *im, struct import_side *side, const char *addresses)
+{
+    int code = new_client(im, side, addresses);
+    auth_options_warn(&side->credentials, addresses);
+    code = code ? code : client_etcd_probe(side->client, &side->cluster, &im->err);
+    code = code ? code : new_client(im, side, addresses);
     return import_told(side, code, &im->err);
 }
 
@@ -109,7 +110,6 @@ static void release_side(struct import_side *side)
 {
     grpc_channel_free(side->channel);
     client_free(side->client);
-    tls_free(side->tls);
 }
 
 static int connect_both(struct import *im, const char *source)
@@ -119,7 +119,7 @@ static int connect_both(struct import *im, const char *source)
     if (code != 0)
         return err_prefix(&im->err, "the target");
     curl_usual_tls(NULL); /* a source without TLS files must not get those of the target */
-    code = connect_side(im, &im->target, target_address, &tls_options_files);
+    code = connect_side(im, &im->target, target_address);
     if (code != 0)
         return code;
     if (strncmp(im->c->reply.cluster, hex64(im->target.cluster, id), HEX64_BYTES - 1) != 0)
@@ -127,7 +127,10 @@ static int connect_both(struct import *im, const char *source)
                        "--to %s is not a member of the cluster at --endpoints; are the source and "
                        "the target exchanged?",
                        target_address);
-    code = connect_side(im, &im->source, source, &source_files);
+    if (source_files.ca || source_files.cert)
+        code =
+            import_told(&im->source, tls_new(&source_files, &im->source.tls, &im->err), &im->err);
+    code = code ? code : connect_side(im, &im->source, source);
     if (code == 0 && im->source.cluster == im->target.cluster)
         return err_set(&im->err, ERR_USAGE, "the source and the target are the same cluster");
     return code;
@@ -269,7 +272,7 @@ static int prepare(struct import *im, const char *source, struct mark *mark)
 static int start_keeper(struct import *im)
 {
     im->renewing.cluster = im->target.cluster;
-    int code = connect_side(im, &im->renewing, target_address, &tls_options_files);
+    int code = new_client(im, &im->renewing, target_address);
     return code ? code : import_keeper_start(im);
 }
 
@@ -349,12 +352,14 @@ static int failed(const struct import *im, int code)
 static int run_import(struct ctl *c, int argc, const char *const *argv)
 {
     (void)argc;
-    struct import im = {
-        .c = c,
-        .source.name = "source",
-        .target = {.name = "target", .credentials = credentials_usual, .writable = true},
-        .writes.number = random_id(),
-        .terminal = isatty(STDERR_FILENO)};
+    struct import im = {.c = c,
+                        .source.name = "source",
+                        .target = {.name = "target",
+                                   .tls = curl_usual_tls_of(NULL),
+                                   .credentials = credentials_usual,
+                                   .writable = true},
+                        .writes.number = random_id(),
+                        .terminal = isatty(STDERR_FILENO)};
     struct mark mark = {0};
     bool changed = false;
     im.renewing = im.target;
@@ -370,11 +375,10 @@ static int run_import(struct ctl *c, int argc, const char *const *argv)
     if (code != 0 && began)
         ctl_note("import-etcd: the target is incomplete; --repeat continues the import");
 
-    client_free(c->client); /* its connections may use the target's TLS settings */
-    c->client = NULL;
     release_side(&im.source);
     release_side(&im.target);
     release_side(&im.renewing);
+    tls_free(im.source.tls);
     mem_free(im.leases);
     buf_release(&im.writes.ops);
     return status;

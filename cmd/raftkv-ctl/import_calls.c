@@ -33,9 +33,14 @@ int import_call(struct import *im, struct import_side *side, const struct import
     buf_init(&message, LIMIT_CLIENT_REPLY_BYTES);
     if (call->asks)
         etcd_rpc_encode(call->asks, call->request, &message);
-    int code = client_etcd_call(side->client, call->method, false,
-                                message.len ? slice_of(message.data, message.len) : slice_str(""),
-                                &im->c->reply, &im->err);
+    const struct slice request = message.len ? slice_of(message.data, message.len) : slice_str("");
+    const uint64_t deadline_us = clock_now_us() + (uint64_t)side->timeout_ms * 1000;
+    int code;
+    do /* the client gives up early if no member answers, but this one may be restarting */
+        code =
+            client_etcd_call(side->client, call->method, false, request, &im->c->reply, &im->err);
+    while (code != 0 && code != ERR_INTERNAL && client_is_outage(code, &im->c->reply) &&
+           !im->c->reply.shut_out && poll_wait(deadline_us));
     buf_release(&message);
     if (code == 0 && protobuf_decode(ctl_body(im->c), call->tells, call->response, NULL) != 0)
         code = import_malformed(&im->err);

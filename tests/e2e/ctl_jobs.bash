@@ -37,7 +37,7 @@ hold() {
 }
 
 is_gone() { # PID
-    ! grep -qs '^State:.[^Z]' "/proc/$1/status"
+    ! grep -qs '^State:.[^ZX]' "/proc/$1/status"
 }
 
 ends_with() {

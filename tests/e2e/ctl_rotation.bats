@@ -54,6 +54,23 @@ load lasting
     is_free job
 }
 
+# The import has read the target's password when it opens that of the source.
+@test "import-etcd logs in with a renewed password, and reads a pipe only once" {
+    start_store 1
+    echo first >password
+    admin user grant app admin
+    mkfifo source
+    in_background out raftkv-ctl --tls-ca <(cat live/ca.crt) --user app --password-file password import-etcd \
+        --source-ca live/ca.crt --source-cert live/app.crt --source-key live/app.key --source-user app \
+        --source-password-file source --to "$(etcd_address_of node1)" "$(etcd_address_of node1)"
+    {
+        echo second | tee password
+        admin user password app --password-file password >&2
+    } >source
+    ends_with 2
+    grep 'the same cluster' out
+}
+
 @test "a command gets a file that was given as a descriptor" {
     start_store 1
     run -0 raftkv-ctl --token-file /dev/stdin lock job --ttl 1h -- sh -c 'raftkv-ctl put k 1 </dev/null' <live/token

@@ -33,7 +33,7 @@ start_target() { # N [FLAG…]
 
 at_source() { etcd_ctl_with "$old" "$@"; }
 grant() { at_source lease grant "$1" | cut -d' ' -f2; }
-import() { ctl import-etcd --to "$(etcd_address_of node1)" "$@"; }
+import() { ctl --timeout 60s import-etcd --to "$(etcd_address_of node1)" "$@"; }
 check() { "$RAFTKV_BIN/raftkv-check" "$@"; }
 is_empty() { [ -z "$("$@")" ]; }
 
@@ -135,7 +135,7 @@ start_link() { # NODE DELAY_MS [FAULT…]
     wait_until "$E2E_WAIT_SECONDS" test -e listening
 }
 
-# Sets `importer`, whose first write of such a key waits until the file "held" is removed.
+# Sets `importer`, whose first request with such a key waits until the file "held" is removed.
 begin_import() { # PREFIX [DELAY_MS]
     start_link node1 "${2:-0}" hold "$1"
     "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" --timeout 60s import-etcd --to "$link" "$old" >import.log 2>&1 3>&- 4>&- &
@@ -222,6 +222,21 @@ same_services() { # COUNT
     restart_node node1
     wait "$importer"
     same_services 300
+}
+
+@test "import: a read waits while its member is down" {
+    local importer
+    start_source
+    start_target 1
+    at_source put k v
+    begin_import raftkv-import-etcd
+    kill_node node1
+    for _ in {1..3}; do # each takes as long as one call needs to give up
+        run -4 ctl get k
+    done
+    restart_node node1
+    wait "$importer"
+    same_contents
 }
 
 has_expired() { etcd_ctl lease timetolive "$1" | grep -q 'already expired'; }
@@ -346,7 +361,7 @@ has_expired() { etcd_ctl lease timetolive "$1" | grep -q 'already expired'; }
     scheme=https start_source --cert-file s/old.crt --key-file s/old.key --trusted-ca-file s/ca.crt --client-cert-auth
     start_etcd_node node1 --tls-{,client-}ca="$PWD/t/ca.crt" --tls-cert "$PWD/t/node1.crt" --tls-key "$PWD/t/node1.key"
     target=("$RAFTKV_BIN/raftkv-ctl" --endpoints "127.0.0.1:$(port_of node1)" --tls-ca t/ca.crt --tls-cert t/me.crt
-        --tls-key t/me.key)
+        --tls-key t/me.key --timeout 60s)
     wait_until "$E2E_WAIT_SECONDS" "${target[@]}" lease list
     etcd_ctl_with "https://$old" --cacert s/ca.crt --cert s/me.crt --key s/me.key put k v --lease \
         "$(etcd_ctl_with "https://$old" --cacert s/ca.crt --cert s/me.crt --key s/me.key lease grant 600 | cut -d' ' -f2)"
