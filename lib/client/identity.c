@@ -82,12 +82,11 @@ static bool fall_back(struct trial *t)
     return true;
 }
 
-/* The probe that begins a session needs no credentials, so it proves nothing about them. */
 void identity_note_verdict(struct trial *t)
 {
     struct client *c = t->c;
     t->fell_back &= t->verdict.code == ERR_UNAUTHENTICATED;
-    if (c->former_secret[0] && t->verdict.code == 0 && strcmp(t->call->target, "/livez") != 0)
+    if (c->former_secret[0] && t->verdict.code == 0)
         secret_wipe(c->former_secret, sizeof(c->former_secret));
 }
 
