@@ -248,8 +248,11 @@ static int advance(struct import *im, struct mark *mark)
         return code;
     snprintf(body, sizeof(body), "{\"version\":%" PRIu64 "}", mark->begins);
     curl_usual_tls(im->target.tls);
-    code = client_change(im->c->client, CLIENT_POST, "/advance", slice_str(body), &im->c->reply,
-                         &im->err);
+    const uint64_t start_us = clock_now_us();
+    do
+        code = client_change(im->c->client, CLIENT_POST, "/advance", slice_str(body), &im->c->reply,
+                             &im->err);
+    while (import_retries(im, code, start_us));
     curl_usual_tls(NULL);
     if (code != 0)
         err_prefix(&im->err, "the target");

@@ -87,6 +87,8 @@ struct import {
 /* Notes the result of a call, names the side in the error, and returns `code`. */
 int import_told(struct import_side *side, int code, struct err *err);
 int import_malformed(struct err *err); /* the error for a reply that cannot be decoded */
+/* Returns true, after a pause, if a request that is safe to repeat should be sent again. */
+bool import_retries(const struct import *im, int code, uint64_t start_us);
 
 /* A read and the struct for its response, which must be zeroed and then points into the reply. */
 struct import_call {

@@ -26,6 +26,16 @@ int import_malformed(struct err *err)
     return err_set(err, ERR_INTERNAL, "its reply is malformed");
 }
 
+/* The client gives up early if no member answers, but the only one that it knows may be restarting. */
+bool import_retries(const struct import *im, int code, uint64_t start_us)
+{
+    if (code == 0 || im->c->reply.shut_out)
+        return false;
+    bool outage = code == ERR_UNREACHABLE || code == ERR_TIMEOUT || code == ERR_UNKNOWN ||
+                  err_http_status(code) == err_http_status(ERR_NO_LEADER);
+    return outage && poll_wait(start_us + im->c->timeout_ms * 1000);
+}
+
 int import_call(struct import *im, struct import_side *side, const struct import_call *call)
 {
     struct buf message;
@@ -34,13 +44,12 @@ int import_call(struct import *im, struct import_side *side, const struct import
     if (call->asks)
         etcd_rpc_encode(call->asks, call->request, &message);
     const struct slice request = message.len ? slice_of(message.data, message.len) : slice_str("");
-    const uint64_t deadline_us = clock_now_us() + (uint64_t)side->timeout_ms * 1000;
+    const uint64_t start_us = clock_now_us();
     int code;
-    do /* the client gives up early if no member answers, but this one may be restarting */
+    do
         code =
             client_etcd_call(side->client, call->method, false, request, &im->c->reply, &im->err);
-    while (code != 0 && code != ERR_INTERNAL && client_is_outage(code, &im->c->reply) &&
-           !im->c->reply.shut_out && poll_wait(deadline_us));
+    while (import_retries(im, code, start_us));
     buf_release(&message);
     if (code == 0 && protobuf_decode(ctl_body(im->c), call->tells, call->response, NULL) != 0)
         code = import_malformed(&im->err);

@@ -124,13 +124,13 @@ same_contents() {
     assert_output $'holder\nwaiter'
 }
 
-# Sets `link`, an address that leads to the etcd port of that node.
+# Sets `link`, an address that leads to the etcd port of that node, or to the port `link_to`.
 start_link() { # NODE DELAY_MS [FAULT…]
     local port
     free_port port
     link=127.0.0.1:$port
     rm -f listening
-    /usr/bin/python3 "$BATS_TEST_DIRNAME/etcd_import_link.py" "$port" "$(etcd_port_of "$1")" "${@:2}" >>link.log 2>&1 3>&- 4>&- &
+    /usr/bin/python3 "$BATS_TEST_DIRNAME/etcd_import_link.py" "$port" "${link_to:-$(etcd_port_of "$1")}" "${@:2}" >>link.log 2>&1 3>&- 4>&- &
     echo $! >>scripted.pids
     wait_until "$E2E_WAIT_SECONDS" test -e listening
 }
@@ -224,6 +224,7 @@ same_services() { # COUNT
     same_services 300
 }
 
+# bats test_tags=long
 @test "import: a read waits while its member is down" {
     local importer
     start_source
@@ -234,6 +235,23 @@ same_services() { # COUNT
     for _ in {1..3}; do # each takes as long as one call needs to give up
         run -4 ctl get k
     done
+    restart_node node1
+    wait "$importer"
+    same_contents
+}
+
+# bats test_tags=long
+@test "import: the request that raises the version is repeated if its reply is lost" {
+    local importer
+    start_source
+    start_target 1
+    at_source put k v
+    link_to=$(port_of node1) start_link node1 0 hold /advance
+    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$link" --timeout 60s import-etcd --to "$(etcd_address_of node1)" "$old" 3>&- 4>&- &
+    importer=$!
+    echo $! >>scripted.pids
+    wait_until "$E2E_WAIT_SECONDS" test -e held
+    kill_node node1
     restart_node node1
     wait "$importer"
     same_contents
