@@ -231,13 +231,17 @@ has_keys() { # KEY RANGE_END COUNT
     stop_node secure
 }
 
+# On a busy machine, a step of the call may time out first, with another message.
+exceeds_deadline() { # PATH BODY
+    http POST "$url" "/v3/$1" -d "$2" -H 'Grpc-Timeout: 300m' && [[ $http_body == *'context deadline exceeded'* ]]
+}
+
 @test "Grpc-Timeout ends a stream, and a wait for a lock" {
-    http POST "$url" /v3/watch -d '{"create_request":{"key":"dA=="}}' -H 'Grpc-Timeout: 300m'
-    assert_regex "$http_body" 'context deadline exceeded'
+    wait_until "$E2E_WAIT_SECONDS" exceeds_deadline watch '{"create_request":{"key":"dA=="}}'
     call lease/grant '{"ID":6101,"TTL":3600}'
     call lock/lock '{"name":"dGltZWQ=","lease":6101}'
     expect 200 key
-    http POST "$url" /v3/lock/lock -d '{"name":"dGltZWQ="}' -H 'Grpc-Timeout: 100m'
+    wait_until "$E2E_WAIT_SECONDS" exceeds_deadline lock/lock '{"name":"dGltZWQ="}'
     expect 504 'context deadline exceeded'
     wait_until "$E2E_WAIT_SECONDS" has_keys dGltZWQv dGltZWQw 1
     http POST "$url" /v3/kv/range -d '{"key":"dA=="}' -H 'Grpc-Timeout: soon'

@@ -68,7 +68,7 @@ has_sound_data() { # NODE
     at a index create n --prefix dir/ --path '' --type number
     lease=$(at a lease grant 1h)
     fill ",\"lease\":\"$lease\""
-    at a lease revoke "$lease"
+    at a --timeout "${E2E_WAIT_SECONDS}s" lease revoke "$lease"
     await went_at_once a1
     same_keys a b
     await has_keys b1 "$KEYS" "$before"
@@ -82,7 +82,8 @@ has_sound_data() { # NODE
     start_one b
     fill
     in_background moved move b --start d --end e
-    await shard_is a '.move'
+    has_begun() { shard_is a '.move' || ! kill -0 "$job"; }
+    await has_begun
     await etcd_ctl_at a1 del --prefix dir/
     wait "$job"
     await has_keys b1 0

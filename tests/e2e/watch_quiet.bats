@@ -6,7 +6,9 @@ load ctl_jobs
 load mirror
 load etcd
 
-SHORT=(--history-time 1s)
+# With this timeout, a pause neither deposes a single voter nor ends its watches.
+PATIENT=(--election-timeout 10s)
+SHORT=(--history-time 1s "${PATIENT[@]}")
 
 has_trimmed() { # NODE VERSION
     http GET "$1" "/kv?at=$(($2 - 1))&prefix=quiet/&consistency=stale" && [ "$http_status" = 410 ]
@@ -42,8 +44,8 @@ two_sites() {
 }
 
 @test "a new store can be watched and read from version 1, unless it had keys in format 2" {
-    start_etcd_node a1
-    start_etcd_node b1 --data-format 2
+    start_etcd_node a1 "${PATIENT[@]}"
+    start_etcd_node b1 --data-format 2 "${PATIENT[@]}"
     wait_ready a1 b1
     version=$(at a put k/1 v)
     assert_equal "$(at a -o json watch --from 1 --limit 1 | jq .version)" "$version"
@@ -85,7 +87,7 @@ two_sites() {
     put_many a1 filler 1 600
     log_is_cut() { at a put other 2 && [ "$(ask a1 /node | jq .index.first)" -gt "$last" ]; }
     await log_is_cut
-    start_etcd_node b1 --standby
+    start_etcd_node b1 --standby "${PATIENT[@]}"
     await ask b1 /livez
     at a member add --learner b1 "$(url_of b1)"
     resumes b1 quiet "$from"
@@ -94,7 +96,7 @@ two_sites() {
     at a backup backup.db
     prepare_node c1
     raftkv-node restore --data-dir "$(data_dir_of c1)" backup.db
-    start_etcd_node c1
+    start_etcd_node c1 "${PATIENT[@]}"
     wait_ready c1
     is_refused c1 quiet "$from"
 }
