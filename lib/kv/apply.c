@@ -10,6 +10,7 @@
 #include "lib/base/mark.h"
 #include "lib/kv/shard_internal.h"
 #include "lib/kv/state_internal.h"
+#include "lib/kv/trial.h"
 #include "lib/kv/zone.h"
 
 static bool condition_holds(const struct command *c, kv_version version)
@@ -57,6 +58,8 @@ static void remember(struct draft *d, const struct command *c, struct slice sess
                      struct live_session *known, uint64_t fingerprint,
                      const struct apply_result *result)
 {
+    if (trial_failed(c->ceiling, result->status))
+        return;
     struct session next = {
         .seq = c->seq,
         .fingerprint = fingerprint,
@@ -232,7 +235,7 @@ static int apply_command(struct state *s, struct entry *e, struct apply_result *
     if (d->now_ms < c.cluster_time_ms)
         d->now_ms = c.cluster_time_ms;
     d->wall_ms = c.wall_ms;
-    d->ceiling = d->header.format >= STATE_FORMAT_4 ? c.ceiling : 0;
+    d->ceiling = d->header.format >= STATE_FORMAT_4 && c.ceiling != COMMAND_TRIAL ? c.ceiling : 0;
     s->sessions.forgotten = 0;
     run(d, e, &c, result);
     if (d->code != 0) {

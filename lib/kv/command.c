@@ -29,6 +29,7 @@
 
 #include "lib/base/check.h"
 #include "lib/kv/shard_internal.h"
+#include "lib/kv/trial.h"
 #include "lib/kv/txn_internal.h"
 #include "lib/kv/wire_internal.h"
 #include "lib/kv/zone.h"
@@ -477,7 +478,9 @@ int command_decode(struct slice in, struct command *c, struct err *err)
 
 bool command_has_ceiling(const struct entry *e)
 {
-    return e->kind == RAFT_NORMAL && e->size > 0 && e->data[0] >= COMMAND_FORMAT + WITH_CEILING;
+    return e->kind == RAFT_NORMAL && e->size > COMMON_BYTES &&
+           e->data[0] >= COMMAND_FORMAT + WITH_CEILING &&
+           le64dec(e->data + e->size - sizeof(uint64_t)) != COMMAND_TRIAL;
 }
 
 uint32_t command_weight(const struct entry *e)

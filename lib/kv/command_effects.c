@@ -77,7 +77,8 @@ bool command_passes_keys(const struct command *c)
     if (c->op != COMMAND_TXN)
         return c->op == COMMAND_TICK;
     for (struct txn_walk walk = {.rest = {c->steps}}; txn_walk_next(&walk, &step);)
-        if (step.end.len > 0 || step.kind == TXN_REVOKE)
+        if (step.end.len > 0 || step.kind == TXN_REVOKE ||
+            step.kind == TXN_COMPARE) /* a large value costs as much as many keys */
             return true;
     return false;
 }

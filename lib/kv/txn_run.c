@@ -6,11 +6,13 @@
 #include "lib/base/check.h"
 #include "lib/kv/shard_internal.h"
 #include "lib/kv/state_internal.h"
+#include "lib/kv/trial.h"
 #include "lib/kv/txn_internal.h"
 
 /* Reads are answered later, from the history. Their size is checked here, so that a transaction whose
  * answer would be too large is refused before it has changed anything. */
 struct run {
+    bool is_trial;
     struct draft *draft;
     struct txn_numbers numbers;
     uint32_t position; /* of the step of the outermost level that is running */
@@ -364,6 +366,8 @@ static int run_operation(struct run *r, const struct txn_step *s)
     case TXN_REVOKE:
         status = s->kind == TXN_INDEX ? index_run(d, s, &number, &more)
                                       : lease_revoke(d, s->lease, &number, &more);
+        if (s->kind == TXN_REVOKE && status == 0 && more && r->is_trial)
+            return ERR_TOO_LARGE;
         txn_numbers_add(&r->numbers, number);
         number = more;
         break;
@@ -455,10 +459,12 @@ static int run_steps(struct run *r, const struct command *c, struct apply_result
 
 void txn_apply(struct draft *d, const struct command *c, struct apply_result *result)
 {
-    struct run r = {
-        .draft = d,
-        .numbers = txn_numbers_begin(result),
-        .read = {.options = &d->state->options, .wide = d->header.format >= STATE_FORMAT_4}};
+    const bool is_trial = c->ceiling == COMMAND_TRIAL;
+    struct run r = {.is_trial = is_trial,
+                    .draft = d,
+                    .numbers = txn_numbers_begin(result),
+                    .read = {.options = &d->state->options,
+                             .wide = d->header.format >= STATE_FORMAT_4 && !is_trial}};
     result->status = run_steps(&r, c, result);
     result->version = d->version; /* which TXN_ADVANCE changes */
     result->timestamp_ms = d->wall_ms;
@@ -476,10 +482,10 @@ void txn_apply(struct draft *d, const struct command *c, struct apply_result *re
         lock_leave(d, c->waiter);
 }
 
-int txn_read(struct state *s, struct slice steps, struct apply_result *result, struct buf *out,
-             struct err *err)
+static int read_within(struct state *s, struct slice steps, uint64_t ceiling,
+                       struct apply_result *result, struct buf *out, struct err *err)
 {
-    const struct command c = {.op = COMMAND_TXN, .steps = steps};
+    const struct command c = {.op = COMMAND_TXN, .steps = steps, .ceiling = ceiling};
     struct draft *d = draft_for_reading(s, err);
     ASSERT(txn_only_reads(steps));
     *result = (struct apply_result){.index = s->applied};
@@ -491,4 +497,16 @@ int txn_read(struct state *s, struct slice steps, struct apply_result *result, s
     txn_apply(d, &c, result);
     s->past_effort_max = 0;
     return d->code != 0 ? d->code : txn_results_at(d, steps, result, d->version, out, err);
+}
+
+int txn_read(struct state *s, struct slice steps, struct apply_result *result, struct buf *out,
+             struct err *err)
+{
+    return read_within(s, steps, 0, result, out, err);
+}
+
+int txn_read_trial(struct state *s, struct slice steps, struct apply_result *result,
+                   struct buf *out, struct err *err)
+{
+    return read_within(s, steps, COMMAND_TRIAL, result, out, err);
 }

@@ -18,7 +18,9 @@ enum {
     INDEXED_SHARE = 64,     /* of options.apply_ahead_bytes, with one index */
     INDEXED_ENTRIES = 1024, /* likewise */
     INDEXED_CALLS = 4,
-    CEILING_TIMEOUTS = 120, /* takes the place of REPLICA_COMPUTE_TIMEOUTS for such an entry */
+    /* Takes the place of REPLICA_COMPUTE_TIMEOUTS in format 4, where any entry may wait for a large read. */
+    LARGE_TIMEOUTS = 120,
+    LONG_APPLY_US = 250000,
 };
 
 static bool reaches_limit(const struct replica *replica, uint64_t entries, uint64_t bytes)
@@ -78,8 +80,20 @@ void replica_keep_read(struct replica *replica, struct entry **entries, size_t c
     replica->read_count = count;
 }
 
+static uint64_t later(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
+/* A holder whose renewal waits for the state machine does not send the next one. Cluster time therefore
+ * stands still for as long as an apply has exceeded LONG_APPLY_US. */
 void replica_machine_computes(struct replica *replica, uint64_t now_us)
 {
+    uint64_t from_us = later(replica->computed_us, replica->apply_since_us + LONG_APPLY_US);
+    if (replica->applied < replica->handed && replica->header.leases > 0 && now_us > from_us) {
+        replica->cluster_base_ms = replica_cluster_time_ms(replica, now_us);
+        replica->cluster_base_us = later(replica->cluster_base_us, now_us) + (now_us - from_us);
+    }
     replica->computed_us = now_us;
 }
 
@@ -89,9 +103,9 @@ uint64_t replica_apply_overdue_us(const struct replica *replica)
 {
     const uint64_t timeout_us = replica->options.raft.election_timeout_us;
     const uint64_t since_us = replica->apply_since_us;
-    const uint64_t idle_us = replica->computed_us > since_us ? replica->computed_us : since_us;
+    const uint64_t idle_us = later(replica->computed_us, since_us);
     const uint64_t timeouts =
-        replica->ceiling_handed > replica->applied ? CEILING_TIMEOUTS : REPLICA_COMPUTE_TIMEOUTS;
+        replica->header.format >= STATE_FORMAT_4 ? LARGE_TIMEOUTS : REPLICA_COMPUTE_TIMEOUTS;
     const uint64_t last_us = since_us + (timeouts - 1) * timeout_us;
     if (replica->applied >= replica->handed)
         return UINT64_MAX;

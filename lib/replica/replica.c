@@ -124,7 +124,7 @@ static void note_state(struct replica *replica, uint64_t now_us)
         replica->stats.leader_changes++;
         replica->cluster_base_ms = replica->cluster_time_ms;
         replica->cluster_base_us = now_us;
-        replica->expiring = 0;
+        replica->expiring = replica->large_index = 0;
         replica_ticks_begin(replica);
         replica->answered_footprint = replica->commit_waits_us = 0;
         /* The conditions that the peers last reported may be long out of date. */
@@ -207,7 +207,7 @@ bool replica_overlay_full(const struct replica *replica)
 {
     uint64_t max = replica->options.overlay_bytes_max;
     if (replica->seen_state == RAFT_LEADER && replica->header.leases > 0)
-        max += max / REPLICA_RENEWAL_SHARE + LIMIT_ENTRY_BYTES;
+        max += max / REPLICA_RENEWAL_SHARE + LIMIT_ENTRY_BYTES + replica->bulk_excess;
     return replica->overlay_bytes > max;
 }
 
@@ -302,6 +302,8 @@ void replica_applied(struct replica *replica, const struct replica_applied_entry
         replica->handed_bytes -= results[i].bytes;
         note_cluster_time(replica, results[i].cluster_time_ms, now_us);
         replica_charges_settle(replica);
+        if (replica->applied == replica->large_index)
+            replica_large_applied(replica, now_us);
         replica_resolve(replica, &results[i]);
     }
     replica->apply_since_us = now_us;
@@ -369,9 +371,22 @@ void replica_check_stall(struct replica *replica, uint64_t now_us)
     }
 }
 
+/* Only a bulk delete adds more than the size of an entry to a leader's full buffer. One at a time widens the margin for
+ * renewals, which would otherwise wait for its long flush. */
+static void note_excess(struct replica *replica, uint64_t bytes)
+{
+    const uint64_t max = replica->options.overlay_bytes_max;
+    if (bytes <= max)
+        replica->bulk_excess = 0;
+    else if (replica->bulk_excess == 0 && replica->ceiling_handed > 0 &&
+             bytes > replica->overlay_bytes + LIMIT_ENTRY_BYTES)
+        replica->bulk_excess = min_u64(bytes - max, LIMIT_BULK_MEMORY_BYTES);
+}
+
 void replica_overlay(struct replica *replica, uint64_t bytes, uint64_t now_us)
 {
     bool was_full = replica_overlay_full(replica);
+    note_excess(replica, bytes);
     if (bytes < replica->overlay_bytes || !replica_overlay_nearly_full(replica))
         replica->overlay_since_us = now_us;
     if (bytes < replica->overlay_bytes)
@@ -435,7 +450,9 @@ uint64_t replica_cluster_time_ms(const struct replica *replica, uint64_t now_us)
 {
     if (replica_time_stands(replica))
         return replica->cluster_time_ms;
-    uint64_t by_clock = replica->cluster_base_ms + (now_us - replica->cluster_base_us) / 1000;
+    /* replica_machine_computes may have moved the base into the future. */
+    uint64_t by_clock =
+        replica->cluster_base_ms + (now_us - min_u64(now_us, replica->cluster_base_us)) / 1000;
     return by_clock > replica->cluster_time_ms ? by_clock : replica->cluster_time_ms;
 }
 

@@ -226,6 +226,10 @@ struct replica {
     uint64_t answered_footprint;
     struct replica_charge charges[2]; /* the older and the newer group; see charges.c */
     uint64_t state_bytes, bulk_limit;
+    /* Leader: the last write with a ceiling that it has proposed, and the end of the rest after it. */
+    raft_index large_index;
+    uint64_t large_rest_us;
+    uint64_t bulk_excess;      /* how far a bulk delete has taken the write buffer over its limit */
     raft_index ceiling_handed; /* the last entry with a ceiling that the state machine was given */
     /* Leader: the commit index at the last step, and since when entries have been waiting for it
      * to advance. */
@@ -447,14 +451,16 @@ bool replica_time_stands(const struct replica *replica);
 void replica_ticks_turn(struct replica *replica, uint64_t now_us);
 bool replica_may_propose(const struct replica *replica); /* an entry of its own */
 
+/* ceiling.c */
+/* Returns the ceiling for a command that has its cluster time. A trial remains one if it needs to be. */
+uint64_t replica_ceiling(const struct replica *replica, const struct command *command,
+                         uint64_t now_us);
+void replica_large_applied(struct replica *replica, uint64_t now_us);
+
 /* apply_pace.c */
 /* Returns the time from which the outstanding apply counts as a stall, or UINT64_MAX if there is none. */
 uint64_t replica_apply_overdue_us(const struct replica *replica);
 
-/* ceiling.c */
-/* Returns the ceiling for a command that has its cluster time. */
-uint64_t replica_ceiling(const struct replica *replica, const struct command *command,
-                         uint64_t now_us);
 /* Takes the entries for one call of the state machine, and counts them as handed. Returns 0 if the next
  * one is not in memory. */
 size_t replica_take_entries(struct replica *replica, struct entry **batch, size_t most);

@@ -281,6 +281,8 @@ static uint64_t propose(struct replica *replica, uint64_t footprint_max, uint64_
         TAILQ_REMOVE(&batch, r, link);
         r->index = r->entry->index;
         r->term = r->entry->term;
+        if (command_has_ceiling(r->entry))
+            replica->large_index = r->index;
         r->state = REPLICA_APPLYING;
         RB_INSERT(replica_index_tree, &replica->writes, r);
         replica_deadline_set(replica, r);

@@ -5,7 +5,14 @@
 #include "lib/api/steps.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/kv/trial.h"
+#include "lib/replica/ceiling.h"
 #include "lib/server/server_internal.h"
+
+struct proposal {
+    struct kv_request request; /* must be the first field */
+    uint64_t ceiling;          /* that of its entry */
+};
 
 struct command command_of(const struct api_request *q)
 {
@@ -34,7 +41,8 @@ struct command command_of(const struct api_request *q)
 static void propose(struct server *s, struct api_call *call, struct command *command,
                     uint64_t served_revision)
 {
-    struct kv_request *w = mem_zalloc(sizeof(*w));
+    struct proposal *p = mem_zalloc(sizeof(*p));
+    struct kv_request *w = &p->request;
     uint64_t now_us = clock_now_us();
     w->server = s;
     w->call = call;
@@ -43,6 +51,7 @@ static void propose(struct server *s, struct api_call *call, struct command *com
     w->replica.received_us = call->request.received_us;
     w->replica.deadline_us = now_us + call->request.timeout_ms * 1000;
     replica_write_request(member_replica(s->member), &w->replica, command, now_us);
+    p->ceiling = command->ceiling;
 }
 
 void kv_write_propose(struct server *s, struct api_call *call, struct command *command)
@@ -75,13 +84,8 @@ static void refuse(struct server *s, struct api_call *call, const struct replica
         server_fail_here(s, call, &e);
 }
 
-void kv_write(struct server *s, struct api_call *call)
+static void submit(struct server *s, struct api_call *call, bool is_large)
 {
-    /* Only a forwarded transaction tells the leader that etcd's limits apply. */
-    if (api_needs_steps(&call->request) || call->request.value.len > s->options.value_bytes_max) {
-        txn_serve(s, call);
-        return;
-    }
     struct replica *replica = member_replica(s->member);
     struct command command = command_of(&call->request);
     struct replica_answer refusal;
@@ -96,11 +100,26 @@ void kv_write(struct server *s, struct api_call *call)
         refusal = (struct replica_answer){ERR_MOVING, OUTCOME_NOT_APPLIED, .retryable = true};
         route = REPLICA_REFUSE;
     }
+    if (route == REPLICA_HERE && is_large && !replica_admits_large(replica, clock_now_us())) {
+        refusal = (struct replica_answer){ERR_OVERLOADED, OUTCOME_NOT_APPLIED, .retryable = true,
+                                          .message = TRIAL_BUSY};
+        route = REPLICA_REFUSE;
+    }
+    command.ceiling = is_large ? 0 : COMMAND_TRIAL; /* the replica decides what the entry gets */
     switch (route) {
     case REPLICA_HERE: propose(s, call, &command, served_revision); break;
     case REPLICA_FORWARD: send_to_leader(s, call, leader); break;
     case REPLICA_REFUSE: refuse(s, call, &refusal); break;
     }
+}
+
+void kv_write(struct server *s, struct api_call *call)
+{
+    /* Only a forwarded transaction tells the leader that etcd's limits apply. */
+    if (api_needs_steps(&call->request) || call->request.value.len > s->options.value_bytes_max)
+        txn_serve(s, call);
+    else
+        submit(s, call, false);
 }
 
 /* ---- the result ---- */
@@ -218,6 +237,8 @@ void kv_write_answered(struct kv_request *w, const struct replica_answer *a)
         refuse(w->server, w->call,
                &(struct replica_answer){status, OUTCOME_NOT_APPLIED,
                                         .retryable = status != ERR_CROSS_SHARD});
+    else if (trial_failed(((struct proposal *)w)->ceiling, status) && !a->result.replayed)
+        submit(w->server, w->call, true);
     else if (a->code == 0)
         finish_committed(w->server, w->call, &a->result);
     else

@@ -3,6 +3,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/gaps.h"
+#include "lib/kv/trial.h"
 #include "lib/server/server_internal.h"
 
 enum { RESULTS_TIMEOUT_MIN_MS = 50 };
@@ -46,11 +47,25 @@ static struct buf *results_of(struct kv_read *r)
 
 /* ---- a transaction that only reads ---- */
 
+/* A large one occupies the state machine's thread, which is then left to other work for as long. */
 static int evaluate_txn(struct kv_read *r, struct state *state, struct err *err)
 {
+    static _Thread_local uint64_t rest_until_us;
     struct txn_query *query = r->query;
-    return txn_read(state, slice_of(query->steps.data, query->steps.len), &query->result,
-                    results_of(r), err);
+    const struct slice steps = slice_of(query->steps.data, query->steps.len);
+    int code = txn_read_trial(state, steps, &query->result, results_of(r), err);
+    if (code != 0 || query->result.status != ERR_TOO_LARGE ||
+        state_header(state)->format < STATE_FORMAT_4)
+        return code;
+    uint64_t began_us = clock_now_us();
+    if (began_us < rest_until_us &&
+        command_passes_keys(&(struct command){.op = COMMAND_TXN, .steps = steps}))
+        return err_set(err, ERR_OVERLOADED, TRIAL_BUSY);
+    code = txn_read(state, steps, &query->result, results_of(r), err);
+    uint64_t now_us = clock_now_us(), took_us = now_us - began_us;
+    if (began_us >= rest_until_us)
+        rest_until_us = now_us + (took_us < TRIAL_REST_MAX_US ? took_us : TRIAL_REST_MAX_US);
+    return code;
 }
 
 static bool touches(const struct kv_read *r, const struct gap *gap)

@@ -14,6 +14,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/trial.h"
 #include "lib/sim/sim_internal.h"
 
 enum {
@@ -148,6 +149,8 @@ static void write_here(struct sim_node *n, struct sim_op *op, const struct sim_r
     bool admitted = replica_admits(n->replica, &made.command, &op->answer);
     audit_admission(n, r, &made.command, admitted ? NULL : &op->answer);
     if (admitted) {
+        /* This client takes a refusal as final, which that of a trial in a session is not. */
+        made.command.ceiling = r->session == 0 && op->record % 2 ? COMMAND_TRIAL : 0;
         op->held = true;
         op->replica.served_revision = sim_served_revision(n, r);
         replica_write_request(n->replica, &op->replica, &made.command, sim_clock(n));

@@ -15,6 +15,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/trial.h"
 #include "lib/kv/zone.h"
 #include "lib/sim/sim_internal.h"
 
@@ -426,7 +427,7 @@ static void apply_command(struct sim *s, const struct entry *e, struct sim_expec
                      c.cluster_time_ms, e->index, passed_ms);
     m->entry.time_ms = now_ms;
     m->entry.wall_ms = c.wall_ms;
-    m->entry.has_room = c.ceiling > COMMAND_NO_ROOM;
+    m->entry.has_room = c.ceiling > COMMAND_TRIAL;
     if (c.ceiling > 0 && m->now.header.format < STATE_FORMAT_4)
         sim_violated(s, "entry %" PRIu64 " has a ceiling before format 4", e->index);
     m->entry.asked_us = sim_check_known(s, e)->asked_us;

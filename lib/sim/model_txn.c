@@ -1,4 +1,5 @@
 /* The model of transactions: what they decide, what they write, and which results they have. */
+#include "lib/kv/trial.h"
 #include "lib/sim/sim_internal.h"
 
 /* ---- deciding ---- */
@@ -14,6 +15,7 @@ struct run { /* one evaluation of a transaction */
     uint32_t costly;        /* the rows that have added to those */
     uint32_t read, cleared; /* the keys in spans that have an end */
     uint32_t passed;        /* takes the place of `read` in format 4 */
+    bool is_trial;
 };
 
 static struct sim_version find(const struct run *x, uint32_t key)
@@ -56,8 +58,8 @@ static bool may_read(struct run *x, const struct sim_step *step, struct sim_view
     const struct state_options *bounds = &x->sim->plan.bounds;
     bool has_end = sim_step_has_span(step) && step->end != SIM_NO_KEY;
     uint8_t text[SIM_VALUE_BYTES];
-    if (x->header->format >= STATE_FORMAT_4 && step->kind != TXN_GET && step->kind != TXN_VALUE &&
-        !(step->flags & TXN_KEEP_VALUE)) {
+    if (x->header->format >= STATE_FORMAT_4 && !x->is_trial && step->kind != TXN_GET &&
+        step->kind != TXN_VALUE && !(step->flags & TXN_KEEP_VALUE)) {
         x->passed += has_end ? rows.count : 0;
         return x->passed <= bounds->span_rows_max;
     }
@@ -238,7 +240,7 @@ static int call_lease(struct run *x, struct sim_outcome *o)
         sim_model_renew(x->sim, l);
     else if (step->kind == TXN_REVOKE)
         o->number = sim_model_revoke(x->sim, l, &o->flag);
-    return 0;
+    return step->kind == TXN_REVOKE && o->flag && x->is_trial ? ERR_TOO_LARGE : 0;
 }
 
 static int compact(struct run *x, kv_version version)
@@ -383,6 +385,7 @@ void sim_model_txn(struct sim *s, const struct command *c, const struct sim_txn 
 {
     struct run x = run_begin(s, t, out, out->version - 1, &s->model.now.header);
     const struct sim_step *last = &t->steps[t->count - 1];
+    x.is_trial = c->ceiling == COMMAND_TRIAL;
     if (last->kind == TXN_AUTH) {
         change_users(&x, last);
         return;

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/kv/trial.h"
 #include "tests/support/command_text.h"
 #include "tests/support/kv_maker.h"
 #include "tests/unit/tap.h"
@@ -167,10 +168,35 @@ static void results(void)
     kv_rig_release(&rig);
 }
 
+static void trials(void)
+{
+    static const char *const large[] = {"client=c seq=1 read a..b count",
+                                        "client=c seq=2 clear a..b",
+                                        "client=c seq=3 revoke lease=1"};
+    struct kv_rig rig;
+    char text[TEXT_BYTES];
+    start(&rig, STATE_FORMAT_4, 900);
+    fill(&rig, 'a', "v");
+    must(run(&rig, "grant lease=1 ttl=1000", 0) == 0);
+    for (int i = 0; i < KEYS; i++) {
+        snprintf(text, sizeof(text), "put k%d v lease=1", i);
+        must(run(&rig, text, 0) == 0);
+    }
+    is_i64(run(&rig, "clear a99..b", COMMAND_TRIAL), 0, "a small trial is applied");
+    for (size_t i = 0; i < sizeof(large) / sizeof(large[0]); i++) {
+        is_i64(run(&rig, large[i], COMMAND_TRIAL), ERR_TOO_LARGE, "a large trial is refused");
+        must(kv_rig_version(&rig, "k0") > 0);
+        is_i64(run(&rig, large[i], UINT64_MAX), 0, "which leaves its sequence number unused");
+        is_i64(run(&rig, large[i], COMMAND_TRIAL), 0, "and a retry gets the stored result");
+    }
+    kv_rig_release(&rig);
+}
+
 int main(void)
 {
     packing();
     ceilings();
     results();
+    trials();
     return done();
 }

@@ -1,0 +1,98 @@
+/* How a leader keeps large transactions from holding up its other clients. */
+#include "lib/kv/trial.h"
+#include "lib/replica/ceiling.h"
+#include "lib/replica/replica_internal.h"
+#include "tests/support/command_text.h"
+#include "tests/support/kv_maker.h"
+#include "tests/support/replica_rig.h"
+
+static void submit(struct rig *r, const char *text, uint64_t ceiling)
+{
+    struct command_text t;
+    command_text_parse(&t, text);
+    t.command.ceiling = ceiling;
+    rig_write(r, 1, (struct rig_write){.command = &t.command});
+    command_text_release(&t);
+}
+
+/* Node 1 leads a cluster with a lease, and its state machine is held. */
+static struct rig *held(void)
+{
+    const struct command upgrade = {COMMAND_UPGRADE, .format = STATE_FORMAT_4};
+    struct rig *r = rig_new((struct rig_plan){0});
+    rig_elect(r, 1);
+    rig_write(r, 1, (struct rig_write){.command = &upgrade});
+    rig_settle(r);
+    submit(r, "grant ttl=1000", 0);
+    rig_settle(r);
+    r->nodes[1].hold.machine = true;
+    return r;
+}
+
+static bool admits(struct rig *r)
+{
+    return replica_admits_large(rig_replica(r, 1), r->now_us);
+}
+
+static void compute(struct rig *r, uint64_t us)
+{
+    for (uint64_t end_us = r->now_us + us; r->now_us < end_us;) {
+        rig_run(r, RIG_HEARTBEAT);
+        replica_machine_computes(rig_replica(r, 1), r->now_us);
+    }
+    r->nodes[1].hold.machine = false;
+    rig_settle(r);
+}
+
+static void turns(void)
+{
+    struct rig *r = held();
+    submit(r, "clear a..b", COMMAND_TRIAL);
+    rig_settle(r);
+    CHECK(admits(r));
+    submit(r, "clear a..b", 0);
+    CHECK(!admits(r));
+    rig_settle(r);
+    CHECK(!admits(r));
+    compute(r, 0);
+    r->nodes[1].hold.machine = true;
+    submit(r, "clear a..b", 0);
+    compute(r, RIG_ELECTION);
+    CHECK(!admits(r));
+    rig_run(r, TRIAL_REST_MAX_US);
+    CHECK(admits(r));
+    rig_free(r);
+}
+
+static void long_wait(void)
+{
+    struct rig *r = held();
+    submit(r, "set k 1", 0);
+    compute(r, UINT64_C(40) * RIG_ELECTION);
+    CHECK_EQ(rig_leader(r), 1);
+    CHECK_EQ(replica_header(rig_replica(r, 1))->leases, 1);
+    rig_run(r, 1000000);
+    CHECK_EQ(replica_header(rig_replica(r, 1))->leases, 0);
+    rig_free(r);
+}
+
+static void full_buffer(void)
+{
+    struct rig *r = held();
+    struct replica *leader = rig_replica(r, 1);
+    const uint64_t bytes = rig_options().overlay_bytes_max + LIMIT_BULK_MEMORY_BYTES;
+    submit(r, "clear a..b", 0);
+    rig_settle(r);
+    replica_overlay(leader, bytes, r->now_us);
+    CHECK(!replica_overlay_full(leader));
+    replica_overlay(leader, 2 * bytes, r->now_us);
+    CHECK(replica_overlay_full(leader));
+    rig_free(r);
+}
+
+static const struct test_case cases[] = {
+    {"large writes take turns, with a rest between them", turns},
+    {"a long computation ends neither a term nor a lease", long_wait},
+    {"one bulk delete leaves a leader room for renewals", full_buffer},
+};
+CASES_MAIN(cases)
