@@ -451,10 +451,10 @@ NO_LEADER='{"error":{"code":"no_leader","message":"m","outcome":"not_applied","r
 
 @test "a write that is sent twice is applied once" {
     scripted_server reply 200 ok reset 0 ''
-    before=$(ctl -o json status | jq .index.commit)
     run ctl --endpoints "$scripted_url,$(url_of node1)" put twice v
     assert_success
-    assert_equal "$output" $((before + 1))
+    assert_equal "$(ask node1 '/kv?prefix=twice' | jq '.items[0].version')" "$output"
+    run -1 ctl get twice --at $((output - 1))
 }
 
 @test "not allowed is exit status 6" {
