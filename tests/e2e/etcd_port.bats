@@ -123,7 +123,8 @@ presents() { # CERTIFICATE
     run ! etcd_ctl put k w
     assert_output --partial 'requires TLS'
     run ! etcd_ctl --cacert tls/ca.crt lease keep-alive --once 1
-    assert_output --partial 'no certificate was presented'
+    # Go's gRPC reports only EOF if the refusal arrives before it has sent its request.
+    assert_output --regexp 'no certificate was presented|^Error: EOF$'
 
     presents tls/node1.crt
     mv tls/renewed.key tls/node1.key
