@@ -26,7 +26,7 @@ one_node() { # [FLAG…]
 three_pieces() {
     local key
     for key in a b c; do
-        head -c 800000 /dev/urandom | ctl put "large-$key" -
+        head -c 800000 /dev/urandom | ctl --timeout 60s put "large-$key" -
     done
 }
 
