@@ -254,7 +254,9 @@ static int merge_row(const struct merge *m, struct row *row, struct err *err)
         return state_lookup(m->state, &l, row, err);
     }
     bool deleted = bulk_hides(m->state, m->table, top->key, m->at, NULL, NULL);
-    *row = deleted ? (struct row){0} : m->base_row;
+    *row = m->base_row;
+    if (deleted)
+        *row = (struct row){0};
     if (state_upgraded(&m->state->header))
         row_complete(row);
     return 0;
