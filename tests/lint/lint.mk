@@ -63,7 +63,7 @@ $(lint_out)/tidy/%.ok: %.c .clang-tidy $(OUT)/flags
 # The path analysis of all files takes a quarter of an hour on two cores. `make lint` therefore repeats it only
 # for the files that differ from the commit below, at which all of them passed it, and gives the others
 # the remaining checks. After `make lint-all` has passed on a later commit, name that one here.
-analysed_commit := 354da30a
+analysed_commit := 24088d9d
 unchanged := $(filter $(shell tests/lint/unchanged.sh $(analysed_commit)),$(sources))
 lint-tidy-changed: $(patsubst %.c,$(lint_out)/tidy/%.ok,$(filter-out $(unchanged),$(sources))) \
 	$(unchanged:%.c=$(lint_out)/tidy-quick/%.ok)
