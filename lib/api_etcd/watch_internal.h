@@ -67,7 +67,7 @@ struct etcd_stream {
     bool half_closed; /* no more requests follow */
     bool has_lost;    /* a watch has been cancelled or refused */
     bool revoked;     /* a watch has been cancelled because its user has lost the right */
-    bool closing;     /* etcd_stream_close is under way */
+    bool closing;     /* etcd_stream_close is running */
 
     enum etcd_stream_task task;
     struct etcd_watcher *confirmer; /* the watch through which the revision was requested */

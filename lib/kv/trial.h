@@ -8,7 +8,8 @@
 
 #include "lib/kv/txn.h"
 
-enum { COMMAND_TRIAL = COMMAND_NO_ROOM + 1 }; /* stands in command.ceiling, but is no ceiling */
+/* This special value of command.ceiling marks the command as a trial. */
+enum { COMMAND_TRIAL = COMMAND_NO_ROOM + 1 };
 
 /* A large transaction is followed by a rest from further ones, which lasts no longer than this. */
 enum { TRIAL_REST_MAX_US = 2000000 };

@@ -155,9 +155,9 @@ struct grpc_server_options {
     bool (*streams)(const char *method);
     /* These two are as in struct http_server_options. */
     bool (*stranger)(void *self, const struct grpc_call *call);
+    bool (*vital)(const char *method);
     /* Called once if a stranger's request is not small, to begin verifying its password. */
     void (*verify)(void *self, const struct grpc_call *call);
-    bool (*vital)(const char *method);
     void (*handle)(void *self, struct grpc_call *call);
     /* Reports a call that the server has refused by itself. May be NULL. */
     void (*refused)(void *self, const char *method, enum grpc_status status);

@@ -8,7 +8,7 @@
 enum {
     RESERVED_CONNECTIONS = 128, /* these are accepted however short the memory is */
     GUESTS = 64,
-    UNKNOWN_GUESTS = 16, /* this many can take the places of users */
+    UNKNOWN_GUESTS = 16, /* while fewer lack an identity, a new guest may displace a user's */
     RENEWALS_PART = 8,
     STRANGERS_PART = 16, /* strangers get this fraction of the users' bytes */
     SILENT_US = 1000000, /* a new connection is spared for this long */

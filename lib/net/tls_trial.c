@@ -48,7 +48,8 @@ int tls_trial_handshake(const struct tls *t, const struct tls_set *set, struct e
         t->paths[TLS_CERT], reason ? reason : "unknown error");
 }
 
-/* If the authority is unknown, the rest of the file stands in for it, or else the certificate itself. */
+/* Verifies a certificate whose authority is unknown. The trust anchors are the other certificates
+ * in its file or, if there are none, the certificate itself. */
 static int verify_alone(const struct tls_set *set)
 {
     STACK_OF(X509) *trusted = sk_X509_dup(set->chain);
