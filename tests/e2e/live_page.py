@@ -450,8 +450,10 @@ def proxied():
     browser.execute_script("render(true)")
     sees("#logs th", r"…\d{5}\n")
     sees("#keys td", version)
-    for selector in ".wide", "#keys td:last-child":
-        assert texts(selector, "scrollWidth") == texts(selector, "clientWidth"), selector
+    until(lambda: len(texts("#keys button")) == 10)
+    clipped = js("""[...document.querySelectorAll('.wide, #keys td:last-child')]
+        .filter(e => e.scrollWidth !== e.clientWidth).map(e => e.outerHTML)""")  # at once, since rows still change
+    assert not clipped, clipped
     picture("restored", 1200)
     browser.execute_script("recording = new Recording(); $('editor').requestSubmit()")  # before any answer
     sees("#outcome", f"version {version}")
