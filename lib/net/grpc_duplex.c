@@ -129,6 +129,14 @@ void grpc_duplex_data(struct grpc_stream *s, struct slice bytes)
     if (buf_append(&s->in, bytes.data, bytes.len) != 0 || !grpc_count_in(s))
         fail(s, GRPC_UNAVAILABLE, intake_too_much);
     grpc_duplex_deliver(s);
+    grpc_backlog_trim(s->server);
+}
+
+void grpc_duplex_shed(struct grpc_stream *s)
+{
+    if (!s->answered)
+        fail(s, GRPC_UNAVAILABLE, intake_too_much);
+    drop_delivered(s);
 }
 
 void grpc_hold(struct grpc_call *call, bool held)

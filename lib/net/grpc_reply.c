@@ -64,6 +64,11 @@ void grpc_stream_leave(struct grpc_stream *s)
         TAILQ_REMOVE(&s->server->released, s, released_link);
     grpc_inflate_leave(s);
     grpc_admit_leave(s);
+    if (s->duplex) { /* its handler may hold it for long, but gets no further requests */
+        buf_release(&s->in);
+        s->in_at = 0;
+        grpc_count_in(s);
+    }
     s->connection->answer_bytes -= s->out_counted;
     s->connection->lasting -= s->lasting;
     s->server->lasting -= s->lasting;

@@ -212,6 +212,10 @@ void grpc_duplex_dismiss(struct grpc_stream *s);
 /* Ends the call if a message has stopped arriving, if it is `dispensable` and stays held, or if it
  * has no identity. */
 void grpc_duplex_look(struct grpc_stream *s, uint64_t now_us);
+void grpc_duplex_shed(struct grpc_stream *s); /* ends the call to free its queued requests */
+
+/* ---- grpc_backlog.c ---- */
+void grpc_backlog_trim(struct grpc_server *server);
 
 /* ---- grpc_inflate.c ---- */
 /* Inflates the complete message at `prefix`, whose flag is not 0, into `out`, which must be empty.

@@ -9,7 +9,7 @@ enum {
     RESERVED_CONNECTIONS = 128, /* these are accepted however short the memory is */
     GUESTS = 64,
     UNKNOWN_GUESTS = 16, /* while fewer lack an identity, a new guest may displace a user's */
-    RENEWALS_PART = 8,
+    RENEWALS_PART = 4,
     STRANGERS_PART = 16, /* strangers get this fraction of the users' bytes */
     SILENT_US = 1000000, /* a new connection is spared for this long */
     LOGIN_US = 10000000, /* the same while there is room, so that all clients can log in at once */
@@ -45,9 +45,8 @@ bool intake_fits(const struct intake *in, enum sender who, uint64_t counted, uin
     uint64_t others = in->bytes[who] - counted;
     if (size < BUDGET_SMALL_BYTES || size <= counted)
         return true;
-    if (who == SENDER_RENEWALS) /* a few long backlogs leave room for the usual ones */
-        return others + size <= in->bytes_max[who] * (size < BUDGET_LARGE_BYTES ? 2 : 1) &&
-               budget_allows(BUDGET_VITAL, size - counted);
+    if (who == SENDER_RENEWALS) /* grpc_backlog.c keeps them within their share */
+        return budget_allows(BUDGET_VITAL, size - counted);
     return (others < BUDGET_LARGE_BYTES || others + size <= in->bytes_max[who]) &&
            (who == SENDER_MEMBER || budget_allows_message(size, size - counted));
 }

@@ -52,6 +52,10 @@ stays_within() { # LOAD [FLAG…]
     stays_within full_share
 }
 
+@test "a burst of renewals, when the stalled renewals of others have taken all the room" {
+    stays_within stalled_renewals
+}
+
 @test "connections with unfinished headers" {
     stays_within connections
 }

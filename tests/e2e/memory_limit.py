@@ -142,6 +142,19 @@ def full_share():
         push_calls(ETCD, 6, 12, KV + "Put", message(VALUE)[:size], end=False)
         for channel in held:
             channel.open_calls()
+    renew_in_a_burst()
+
+
+def stalled_renewals():
+    """The same with the bytes for renewals."""
+    for size in 1000000, 60000, 60000, 10000, 1100:
+        push_calls(ETCD, 6, 12, KEEP_ALIVE, message(VALUE)[:size], end=False)
+        for channel in held:
+            channel.open_calls()
+    renew_in_a_burst()
+
+
+def renew_in_a_burst():
     renewer = Channel(ETCD)
     stream = renewer.begin(KEEP_ALIVE, message(field(1, 7)) * 500 + message(field(1, NEVER)))
     while stream not in renewer.ended:
