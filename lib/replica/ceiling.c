@@ -58,5 +58,5 @@ bool replica_admits_large(const struct replica *replica, uint64_t now_us)
 void replica_large_applied(struct replica *replica, uint64_t now_us)
 {
     replica->large_rest_us =
-        now_us + within(2 * (now_us - replica->apply_since_us), TRIAL_REST_MAX_US);
+        now_us + within(2 * (now_us - replica->large_handed_us), TRIAL_REST_MAX_US);
 }

@@ -239,6 +239,8 @@ void replica_hand_out(struct replica *replica, uint64_t now_us)
     while (replica->handed < limit && replica->install == INSTALL_NONE &&
            !replica_overlay_full(replica) && !replica_handed_enough(replica)) {
         bool idle = replica->handed == replica->applied;
+        if (replica->handed < replica->large_index)
+            replica->large_handed_us = now_us;
         size_t n = replica_take_entries(replica, batch,
                                         min_u64(limit - replica->handed, REPLICA_APPLY_BATCH));
         if (n == 0) {

@@ -228,7 +228,7 @@ struct replica {
     uint64_t state_bytes, bulk_limit;
     /* Leader: the last write with a ceiling that it has proposed, and the end of the rest after it. */
     raft_index large_index;
-    uint64_t large_rest_us;
+    uint64_t large_handed_us, large_rest_us;
     uint64_t bulk_excess;      /* how far a bulk delete has taken the write buffer over its limit */
     raft_index ceiling_handed; /* the last entry with a ceiling that the state machine was given */
     /* Leader: the commit index at the last step, and since when entries have been waiting for it

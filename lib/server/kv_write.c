@@ -6,12 +6,12 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/trial.h"
-#include "lib/replica/ceiling.h"
-#include "lib/server/server_internal.h"
+#include "lib/server/turns_internal.h"
 
 struct proposal {
     struct kv_request request; /* must be the first field */
     uint64_t ceiling;          /* that of its entry */
+    enum turn_kind turn;
 };
 
 struct command command_of(const struct api_request *q)
@@ -38,25 +38,38 @@ struct command command_of(const struct api_request *q)
     return c;
 }
 
-static void propose(struct server *s, struct api_call *call, struct command *command,
-                    uint64_t served_revision)
+static uint64_t deadline_of(const struct api_call *call)
+{
+    return clock_now_us() + call->request.timeout_ms * 1000;
+}
+
+static struct proposal *proposal_new(struct server *s, struct api_call *call, enum turn_kind turn,
+                                     uint64_t deadline_us)
 {
     struct proposal *p = mem_zalloc(sizeof(*p));
     struct kv_request *w = &p->request;
-    uint64_t now_us = clock_now_us();
+    p->turn = turn;
     w->server = s;
     w->call = call;
     w->replica.write = true;
-    w->replica.served_revision = served_revision;
     w->replica.received_us = call->request.received_us;
-    w->replica.deadline_us = now_us + call->request.timeout_ms * 1000;
-    replica_write_request(member_replica(s->member), &w->replica, command, now_us);
+    w->replica.deadline_us = deadline_us;
+    return p;
+}
+
+static void propose(struct proposal *p, struct command *command, uint64_t served_revision)
+{
+    struct kv_request *w = &p->request;
+    if (p->turn == TURN_SCAN)
+        turns_scan_begins(w->server->turns);
+    w->replica.served_revision = served_revision;
+    replica_write_request(member_replica(w->server->member), &w->replica, command, clock_now_us());
     p->ceiling = command->ceiling;
 }
 
 void kv_write_propose(struct server *s, struct api_call *call, struct command *command)
 {
-    propose(s, call, command, 0);
+    propose(proposal_new(s, call, TURN_NONE, deadline_of(call)), command, 0);
 }
 
 static void send_to_leader(struct server *s, struct api_call *call, raft_id id)
@@ -84,7 +97,8 @@ static void refuse(struct server *s, struct api_call *call, const struct replica
         server_fail_here(s, call, &e);
 }
 
-static void submit(struct server *s, struct api_call *call, bool is_large)
+void kv_write_in_turn(struct server *s, struct api_call *call, enum turn_kind kind,
+                      uint64_t deadline_us)
 {
     struct replica *replica = member_replica(s->member);
     struct command command = command_of(&call->request);
@@ -100,17 +114,22 @@ static void submit(struct server *s, struct api_call *call, bool is_large)
         refusal = (struct replica_answer){ERR_MOVING, OUTCOME_NOT_APPLIED, .retryable = true};
         route = REPLICA_REFUSE;
     }
-    if (route == REPLICA_HERE && is_large && !replica_admits_large(replica, clock_now_us())) {
-        refusal = (struct replica_answer){ERR_OVERLOADED, OUTCOME_NOT_APPLIED, .retryable = true,
-                                          .message = TRIAL_BUSY};
-        route = REPLICA_REFUSE;
-    }
-    command.ceiling = is_large ? 0 : COMMAND_TRIAL; /* the replica decides what the entry gets */
+    /* The replica decides which ceiling the entry gets. */
+    command.ceiling = kind == TURN_LARGE ? 0 : COMMAND_TRIAL;
     switch (route) {
-    case REPLICA_HERE: propose(s, call, &command, served_revision); break;
+    case REPLICA_HERE:
+        propose(proposal_new(s, call, kind, deadline_us), &command, served_revision);
+        break;
     case REPLICA_FORWARD: send_to_leader(s, call, leader); break;
     case REPLICA_REFUSE: refuse(s, call, &refusal); break;
     }
+}
+
+static void submit(struct server *s, struct api_call *call, enum turn_kind kind,
+                   uint64_t deadline_us)
+{
+    if (kind == TURN_NONE || !turns_hold(s->turns, call, kind, deadline_us))
+        kv_write_in_turn(s, call, kind, deadline_us);
 }
 
 void kv_write(struct server *s, struct api_call *call)
@@ -119,7 +138,7 @@ void kv_write(struct server *s, struct api_call *call)
     if (api_needs_steps(&call->request) || call->request.value.len > s->options.value_bytes_max)
         txn_serve(s, call);
     else
-        submit(s, call, false);
+        submit(s, call, turn_kind_of(&call->request), deadline_of(call));
 }
 
 /* ---- the result ---- */
@@ -230,15 +249,18 @@ static void finish_committed(struct server *s, struct api_call *call,
 
 void kv_write_answered(struct kv_request *w, const struct replica_answer *a)
 {
+    const struct proposal *p = (struct proposal *)w;
     int status = a->code == 0 ? a->result.status : 0;
+    if (p->turn == TURN_SCAN)
+        turns_scan_ends(w->server->turns, w->replica.index);
     /* A refusal by the cluster's role or ranges is not stored in the session, so it is no result. */
     if (status == ERR_MOVING || status == ERR_STANDBY || status == ERR_WRONG_SHARD ||
         status == ERR_CROSS_SHARD)
         refuse(w->server, w->call,
                &(struct replica_answer){status, OUTCOME_NOT_APPLIED,
                                         .retryable = status != ERR_CROSS_SHARD});
-    else if (trial_failed(((struct proposal *)w)->ceiling, status) && !a->result.replayed)
-        submit(w->server, w->call, true);
+    else if (trial_failed(p->ceiling, status) && !a->result.replayed)
+        submit(w->server, w->call, TURN_LARGE, w->replica.deadline_us);
     else if (a->code == 0)
         finish_committed(w->server, w->call, &a->result);
     else

@@ -5,6 +5,7 @@
 #include "lib/base/mem.h"
 #include "lib/server/passwords_internal.h"
 #include "lib/server/server_internal.h"
+#include "lib/server/turns_internal.h"
 
 /* ---- the end of a call ---- */
 
@@ -418,6 +419,7 @@ struct server *server_new(struct loop *loop, struct member *member,
     watchdog_start(s);
     s->watches = watches_new(s);
     s->locks = locks_new(s);
+    s->turns = turns_new(s);
     s->passwords = passwords_new(loop);
     s->mover = mirror_new(s);
     s->shards = shards_new(s);
@@ -447,6 +449,7 @@ void server_stop(struct server *s)
 {
     server_quiesce(s);
     passwords_stop(s->passwords);
+    turns_stop(s->turns);
     mirror_stop(s->mover);
     kv_read_turn(s);
     forward_stop(s);
@@ -457,6 +460,7 @@ void server_stop(struct server *s)
 void server_free(struct server *s)
 {
     passwords_free(s->passwords);
+    turns_free(s->turns);
     loop_timer_free(s->watchdog);
     loop_timer_free(s->forward_timer);
     loop_timer_free(s->ready_timer);

@@ -17,6 +17,7 @@
  *   index_read.c  lookups in an index, and the list of indexes
  *   range_read.c  ranges with the options of etcd's API
  *   read_state.c  the part of a read that runs on the state machine thread
+ *   turns.c       writes that may pass many keys, and wait for a turn
  *   watchdog.c    reads that the state machine does not answer in time
  *   watch*.c      watches; see watch_internal.h
  *   forward.c     requests that are forwarded to the leader
@@ -207,6 +208,7 @@ struct server {
 
     struct watches *watches;
     struct locks *locks;
+    struct turns *turns;
     struct passwords *passwords;
     struct mover *mover;
     struct shards *shards;

@@ -59,6 +59,14 @@ has_sound_data() { # NODE
     has_sound_data a1
 }
 
+@test "a write overtakes transactions that pass many keys, and these all get their turn" {
+    local http etcd
+    start_one a
+    fill
+    http=$(url_of a1) etcd=$(etcd_url_of a1)
+    /usr/bin/python3 -B "$REPO/tests/e2e/turns.py" "${http##*:}" "${etcd##*:}"
+}
+
 # bats test_tags=long
 @test "a large lease with indexed keys ends in one version, also on a standby" {
     local lease

@@ -105,11 +105,13 @@ class Channel:
             self.ended.add(stream)
         return kind
 
-    def frames(self, method, data=b"", end=True, token=None):
+    def frames(self, method, data=b"", end=True, token=None, timeout=None):
         self.stream += 2
         texts = [(":method", "POST"), (":path", method), ("content-type", "application/grpc")]
         if token:
             texts.append(("authorization", authorization(token)))
+        if timeout:
+            texts.append(("grpc-timeout", timeout))
         block = "".join(f"\0{len(name):c}{name}{len(value):c}{value}" for name, value in texts)
         pieces = [frame(DATA, self.stream, data[at:at + 16384], end and at + 16384 >= len(data))
                   for at in range(0, len(data), 16384)]
