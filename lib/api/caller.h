@@ -40,6 +40,7 @@ struct api_caller {
     bool shard; /* another shard has forwarded it; the proof is API_ASSERTED, and it is direct */
     enum api_protocol protocol;
     uint8_t address[16]; /* of the connection's other end: IPv6, or IPv4 mapped to it */
+    uint64_t connection; /* identifies a connection that carries concurrent calls; otherwise 0 */
     /* A token or password takes precedence over a certificate; see server_visitor_credentials. */
     struct api_credentials credentials;
     struct identity who; /* set by the server, unless the proof is API_ASSERTED */

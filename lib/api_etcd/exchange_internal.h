@@ -35,7 +35,6 @@ struct etcd_api {
     const struct http_api *http;   /* for origin_check */
     LIST_HEAD(, etcd_task) paused; /* belongs to task.c */
     size_t translating_bytes;      /* belongs to gateway_exchange.c */
-    unsigned renewals;             /* belongs to keep_alive.c */
 
     struct etcd_watches *watches; /* what the Watch streams share; NULL while there is none */
 

@@ -153,7 +153,8 @@ static void handle(void *self, struct grpc_call *call)
                                   .received_us = call->received_us,
                                   .timeout_ms = (call->timeout_us + 999) / 1000,
                                   .needs_leader = has_leader && strcmp(has_leader, "true") == 0,
-                                  .caller.cluster = call->cluster},
+                                  .caller.cluster = call->cluster,
+                                  .caller.connection = grpc_connection_id(call)},
                             .call = call};
     const struct server_visitor visitor = visitor_of(call, m);
     etcd_identify(&g->x, &visitor, call->address, call->token ? call->token : call->authorization);

@@ -15,8 +15,7 @@
 #include "lib/net/loop.h"
 
 enum {
-    RENEWALS_MAX = 128,        /* unanswered ones on a stream */
-    RESERVED_RENEWALS = 2048,  /* on all streams while memory is short, beyond one on each */
+    RENEWALS_MAX = 256,        /* unanswered ones on a stream */
     BUFFERED_BYTES = 16 << 10, /* no request is taken while the client has more than this to read */
     RESPONSE_BYTES = 128,
     PATIENCE_US = 7000000, /* etcd's timeout of a request */
@@ -53,7 +52,6 @@ static void drop_first(struct keeper *k)
     struct renewal *r = STAILQ_FIRST(&k->renewals);
     STAILQ_REMOVE_HEAD(&k->renewals, link);
     k->count--;
-    k->x->api->renewals--;
     mem_free(r);
 }
 
@@ -72,10 +70,9 @@ static void end(struct keeper *k)
 static void regulate(struct keeper *k)
 {
     size_t buffered = etcd_buffered(k->x);
-    bool beyond_reserve =
-        buffered > 0 || (k->count > 0 && k->x->api->renewals >= RESERVED_RENEWALS);
     bool held = k->failure.code != 0 || k->count >= RENEWALS_MAX || buffered > BUFFERED_BYTES ||
-                (beyond_reserve && !budget_allows(BUDGET_ORDINARY, 0));
+                (buffered > 0 && !budget_allows(BUDGET_ORDINARY, 0)) ||
+                (k->count > 0 && !server_takes_renewal(k->x->api->server, k->x->caller.connection));
     if (held != k->held)
         etcd_hold(k->x, held);
     k->held = held;
@@ -187,7 +184,6 @@ static void requested(struct etcd_exchange *x, struct slice request)
     r->response.id = q.id;
     STAILQ_INSERT_TAIL(&k->renewals, r, link);
     k->count++;
-    x->api->renewals++;
     if (q.id > 0) {
         submit(r);
     } else { /* no lease has such an id */

@@ -219,6 +219,7 @@ void grpc_identify(struct grpc_exchange *x)
     const struct server_visitor visitor = {.encrypted = call->encrypted, .peer = call->peer};
     struct api_caller *caller = &x->call.request.caller;
     caller->protocol = API_BY_GRPC;
+    caller->connection = grpc_connection_id(call);
     memcpy(caller->address, call->address, sizeof(caller->address));
     if (call->authorization) /* it is empty if it was repeated, and is then malformed */
         api_credentials_parse(slice_str(call->authorization), false, &caller->credentials);

@@ -414,6 +414,11 @@ bool grpc_send(struct grpc_call *call, struct buf *body)
     return fits;
 }
 
+uint64_t grpc_connection_id(const struct grpc_call *call)
+{
+    return (uintptr_t)((const struct grpc_stream *)call)->connection;
+}
+
 bool grpc_gone(const struct grpc_call *call)
 {
     const struct grpc_stream *s = (const struct grpc_stream *)call;

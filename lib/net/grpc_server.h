@@ -113,6 +113,7 @@ void grpc_abort(struct grpc_call *call);
  * previous message is still waiting for the client. */
 bool grpc_send(struct grpc_call *call, struct buf *body);
 bool grpc_gone(const struct grpc_call *call);
+uint64_t grpc_connection_id(const struct grpc_call *call); /* unique among the open ones */
 
 /* For a kept call whose handler limits the output by itself. No function is called after
  * grpc_reply, or from within a function of this header. */

@@ -46,7 +46,7 @@ bool intake_fits(const struct intake *in, enum sender who, uint64_t counted, uin
     if (size < BUDGET_SMALL_BYTES || size <= counted)
         return true;
     if (who == SENDER_RENEWALS) /* grpc_backlog.c keeps them within their share */
-        return budget_allows(BUDGET_VITAL, size - counted);
+        return true;
     return (others < BUDGET_LARGE_BYTES || others + size <= in->bytes_max[who]) &&
            (who == SENDER_MEMBER || budget_allows_message(size, size - counted));
 }

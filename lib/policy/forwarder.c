@@ -18,7 +18,7 @@ enum {
 
 TAILQ_HEAD(forward_list, forward_item);
 
-enum { LANE_RENEWALS, LANE_OTHERS, LANES };
+enum { LANE_RENEWALS, LANE_OTHERS, LANE_SCANS, LANES };
 
 /* The items of one lane share a queue and limits. */
 struct lane {
@@ -66,16 +66,18 @@ static bool is_idempotent(const struct forward_item *item)
     return item->kind != FORWARD_WRITE;
 }
 
-static struct lane *lane_of(struct forwarder *f, enum forward_kind kind)
+static struct lane *lane_of(struct forwarder *f, const struct forward_item *item)
 {
-    return &f->lanes[kind == FORWARD_RENEWAL ? LANE_RENEWALS : LANE_OTHERS];
+    if (item->kind == FORWARD_RENEWAL)
+        return &f->lanes[LANE_RENEWALS];
+    return &f->lanes[item->scans ? LANE_SCANS : LANE_OTHERS];
 }
 
 /* ---- the end of an item ---- */
 
 static void release(struct forwarder *f, const struct forward_item *item)
 {
-    struct lane *lane = lane_of(f, item->kind);
+    struct lane *lane = lane_of(f, item);
     lane->count--;
     f->query_count -= item->kind == FORWARD_QUERY;
     lane->bytes -= item->bytes;
@@ -122,7 +124,7 @@ static void send_item(struct forwarder *f, struct forward_item *item,
     item->leader = view->leader;
     item->sent_us = view->now_us;
     TAILQ_INSERT_TAIL(&f->in_flight, item, link);
-    lane_of(f, item->kind)->in_flight_count++;
+    lane_of(f, item)->in_flight_count++;
     f->io.send(f->io.self, item, &attempt);
 }
 
@@ -147,16 +149,17 @@ int forwarder_submit(struct forwarder *f, struct forward_item *item,
 {
     uint64_t timeout_us = (uint64_t)request->timeout_ms * 1000;
     uint64_t deadline_us = view->now_us + timeout_us - least(timeout_us / 20, FORWARD_ANSWER_US);
-    struct lane *lane = lane_of(f, request->kind);
-    if (lane->count >= f->options.items_max || lane->bytes + request->bytes > f->options.bytes_max)
-        return err_set(err, ERR_OVERLOADED,
-                       "too many requests are being forwarded to the leader; try again later");
     *item = (struct forward_item){
         .kind = request->kind,
+        .scans = request->scans,
         .bytes = request->bytes,
         .submitted_us = view->now_us,
         .deadline_us = deadline_us,
     };
+    struct lane *lane = lane_of(f, item);
+    if (lane->count >= f->options.items_max || lane->bytes + request->bytes > f->options.bytes_max)
+        return err_set(err, ERR_OVERLOADED,
+                       "too many requests are being forwarded to the leader; try again later");
     lane->count++;
     f->query_count += item->kind == FORWARD_QUERY;
     lane->bytes += item->bytes;
@@ -222,7 +225,7 @@ void forwarder_done(struct forwarder *f, struct forward_item *item,
         result->responder == FORWARD_BY_EXPECTED || result->responder == FORWARD_BY_OTHER_MEMBER;
 
     TAILQ_REMOVE(&f->in_flight, item, link);
-    lane_of(f, item->kind)->in_flight_count--;
+    lane_of(f, item)->in_flight_count--;
     if (by_member)
         forward_window_answered(&f->window, view->now_us - item->sent_us);
     if (by_member && settles(item, result->code)) {
@@ -230,7 +233,7 @@ void forwarder_done(struct forwarder *f, struct forward_item *item,
         f->io.relay(f->io.self, item, result);
     } else if (!by_member && may_retry(item, result->sent, view)) {
         item->in_doubt |= result->sent;
-        TAILQ_INSERT_HEAD(&lane_of(f, item->kind)->waiting, item, link);
+        TAILQ_INSERT_HEAD(&lane_of(f, item)->waiting, item, link);
         wake_by(f, item->deadline_us);
     } else if (!item->in_doubt && result->refused_unread) {
         release(f, item);

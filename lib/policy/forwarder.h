@@ -39,6 +39,7 @@ enum forward_kind {
 struct forward_item {
     TAILQ_ENTRY(forward_item) link;
     enum forward_kind kind;
+    bool scans;
     uint64_t bytes;
     raft_id leader; /* the target of the latest attempt */
     bool in_doubt;  /* an earlier attempt may have been applied */
@@ -119,6 +120,8 @@ struct forward_request {
     enum forward_kind kind;
     uint64_t bytes; /* memory that the owner holds until the request is answered */
     uint32_t timeout_ms;
+    bool
+        scans; /* it may wait for a turn on the leader, so such writes also have their own window */
 };
 
 /* Takes the item, which may end before this returns. Returns ERR_OVERLOADED, without a callback, if

@@ -10,7 +10,7 @@
 #include "lib/base/mem.h"
 #include "lib/policy/forward_window.h"
 #include "lib/policy/forwarder.h"
-#include "lib/server/server_internal.h"
+#include "lib/server/turns_internal.h"
 
 /* After this time, a node answers a query from its own knowledge. */
 enum { FORWARD_QUERY_MS = 1000 };
@@ -158,6 +158,7 @@ static struct forward_request describe(const struct server *s, const struct api_
         .timeout_ms = (uint32_t)q->timeout_ms};
     if (q->op == API_COMMAND) {
         request.bytes = q->command.command->steps.len;
+        request.scans = turn_kind_of(q) == TURN_SCAN;
         if (command_need(q->command.command) == COMMAND_RENEWS)
             request.kind = FORWARD_RENEWAL;
     }

@@ -11,6 +11,7 @@
 #include "lib/base/mem.h"
 #include "lib/kv/gaps.h"
 #include "lib/server/shard_internal.h"
+#include "lib/server/turns_internal.h"
 
 enum {
     READ_BODY_MAX = 160 << 20, /* a page of 1 MiB, or a value of 16 MiB, with every byte escaped */
@@ -317,6 +318,7 @@ void kv_read_submit(struct server *s, struct api_call *call, const struct read_k
     r->encoder = call->rows;
     r->kind = kind;
     r->query = query;
+    r->work.bulky = turn_kind_of(q) == TURN_SCAN;
     r->has_at = q->read.has_at;
     r->at = q->read.at;
     buf_init(&r->body, READ_BODY_MAX);

@@ -87,6 +87,14 @@ static void send_to_leader(struct server *s, struct api_call *call, raft_id id)
     }
 }
 
+void kv_write_refuse(struct server *s, struct api_call *call, int code, const char *why)
+{
+    struct api_error e;
+    api_error_set(&e, code, OUTCOME_NOT_APPLIED, "%s", why);
+    e.retryable = true;
+    server_fail_here(s, call, &e);
+}
+
 static void refuse(struct server *s, struct api_call *call, const struct replica_answer *a)
 {
     struct api_error e;
@@ -252,7 +260,7 @@ void kv_write_answered(struct kv_request *w, const struct replica_answer *a)
     const struct proposal *p = (struct proposal *)w;
     int status = a->code == 0 ? a->result.status : 0;
     if (p->turn == TURN_SCAN)
-        turns_scan_ends(w->server->turns, w->replica.index);
+        turns_scan_answered(w->server->turns, w->replica.index);
     /* A refusal by the cluster's role or ranges is not stored in the session, so it is no result. */
     if (status == ERR_MOVING || status == ERR_STANDBY || status == ERR_WRONG_SHARD ||
         status == ERR_CROSS_SHARD)

@@ -4,6 +4,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/server/passwords_internal.h"
+#include "lib/server/renewals_internal.h"
 #include "lib/server/server_internal.h"
 #include "lib/server/turns_internal.h"
 
@@ -420,6 +421,7 @@ struct server *server_new(struct loop *loop, struct member *member,
     s->watches = watches_new(s);
     s->locks = locks_new(s);
     s->turns = turns_new(s);
+    s->renewals = renewals_new(s);
     s->passwords = passwords_new(loop);
     s->mover = mirror_new(s);
     s->shards = shards_new(s);
@@ -449,6 +451,7 @@ void server_stop(struct server *s)
 {
     server_quiesce(s);
     passwords_stop(s->passwords);
+    renewals_stop(s->renewals);
     turns_stop(s->turns);
     mirror_stop(s->mover);
     kv_read_turn(s);
@@ -460,6 +463,7 @@ void server_stop(struct server *s)
 void server_free(struct server *s)
 {
     passwords_free(s->passwords);
+    renewals_free(s->renewals);
     turns_free(s->turns);
     loop_timer_free(s->watchdog);
     loop_timer_free(s->forward_timer);

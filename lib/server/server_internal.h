@@ -18,6 +18,7 @@
  *   range_read.c  ranges with the options of etcd's API
  *   read_state.c  the part of a read that runs on the state machine thread
  *   turns.c       writes that may pass many keys, and wait for a turn
+ *   renewals.c    the quotas of renewals for connections and users
  *   watchdog.c    reads that the state machine does not answer in time
  *   watch*.c      watches; see watch_internal.h
  *   forward.c     requests that are forwarded to the leader
@@ -176,6 +177,7 @@ struct txn_call {
     struct inner_call inner; /* must be the first field; its operation is API_COMMAND */
     struct command command;
     struct buf steps;
+    struct renewal_ticket *ticket; /* NULL unless it renews a lease */
 };
 
 enum refusal { REFUSAL_UNAUTHENTICATED, REFUSAL_FORBIDDEN, REFUSAL_LIMITED, REFUSALS };
@@ -209,6 +211,7 @@ struct server {
     struct watches *watches;
     struct locks *locks;
     struct turns *turns;
+    struct renewals *renewals;
     struct passwords *passwords;
     struct mover *mover;
     struct shards *shards;
@@ -281,6 +284,8 @@ struct command command_of(
 void kv_write(struct server *s, struct api_call *call);
 void kv_write_propose(struct server *s, struct api_call *call,
                       struct command *command); /* admitted */
+/* Ends a write that was never proposed, and may be repeated. */
+void kv_write_refuse(struct server *s, struct api_call *call, int code, const char *why);
 void kv_write_answered(struct kv_request *w, const struct replica_answer *a);
 /* Describes why the state machine has refused a committed write. */
 void describe_refusal(const struct api_request *q, const struct apply_result *result,

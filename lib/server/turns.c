@@ -8,10 +8,13 @@
 enum {
     /* The window is the number of scans that may be pending. It grows while they are applied within
      * APPLY_US and others wait, and shrinks otherwise. */
-    WINDOW_MIN = 8,
-    WINDOW_MAX = 256,
+    WINDOW_MIN = 16,
+    WINDOW_MAX = 128,
     APPLY_US = 25000,
     POLL_US = 5000,
+    /* A forwarded write occupies one of its member's few connections, and this node does not learn when its
+     * client leaves. Only this many large ones may therefore wait. */
+    FORWARDED_MAX = 8,
 };
 
 struct waiter {
@@ -27,8 +30,8 @@ struct turns {
     struct server *server;
     struct loop_timer *timer;
     struct waiters queues[TURN_NONE];
-    unsigned waiting;
-    uint64_t expiry_us; /* no waiter has an earlier last_us */
+    unsigned waiting, forwarded; /* the latter counts only large ones */
+    uint64_t expiry_us;          /* no waiter has an earlier last_us */
     unsigned window, scans;
     /* Scans that have timed out stay in the log, and count until the last of them is applied. */
     unsigned abandoned;
@@ -38,10 +41,10 @@ struct turns {
 enum turn_kind turn_kind_of(const struct api_request *q)
 {
     struct txn_step step;
-    if (q->op != API_COMMAND || q->command.command->op != COMMAND_TXN)
+    if (q->op != API_COMMAND || !q->command.command || q->command.command->op != COMMAND_TXN)
         return TURN_NONE;
     for (struct txn_walk walk = {.rest = {q->command.command->steps}}; txn_walk_next(&walk, &step);)
-        if (step.end.len > 0 || step.kind == TXN_REVOKE)
+        if (step.end.len > 0 || step.kind == TXN_DELETE_RANGE || step.kind == TXN_REVOKE)
             return TURN_SCAN;
     return TURN_NONE;
 }
@@ -62,12 +65,9 @@ static bool is_open(struct turns *t, enum turn_kind kind)
     return t->scans + t->abandoned < t->window;
 }
 
-static void refuse(struct turns *t, struct api_call *call, int code, const char *why)
+static bool is_large_forward(const struct api_call *call, enum turn_kind kind)
 {
-    struct api_error e;
-    api_error_set(&e, code, OUTCOME_NOT_APPLIED, "%s", why);
-    e.retryable = true;
-    server_fail_here(t->server, call, &e);
+    return kind == TURN_LARGE && call->request.caller.member;
 }
 
 static struct waiter take(struct turns *t, enum turn_kind kind, struct waiter *w)
@@ -75,6 +75,7 @@ static struct waiter take(struct turns *t, enum turn_kind kind, struct waiter *w
     const struct waiter taken = *w;
     TAILQ_REMOVE(&t->queues[kind], w, link);
     t->waiting--;
+    t->forwarded -= is_large_forward(w->call, kind);
     mem_free(w);
     return taken;
 }
@@ -86,7 +87,7 @@ static void refuse_until(struct turns *t, uint64_t until_us, int code, const cha
         for (struct waiter *w = TAILQ_FIRST(&t->queues[kind]), *next; w; w = next) {
             next = TAILQ_NEXT(w, link);
             if (w->last_us <= until_us)
-                refuse(t, take(t, kind, w).call, code, why);
+                kv_write_refuse(t->server, take(t, kind, w).call, code, why);
             else if (w->last_us < t->expiry_us)
                 t->expiry_us = w->last_us;
         }
@@ -98,7 +99,10 @@ static void release(struct turns *t, enum turn_kind kind)
     for (struct waiter *w = TAILQ_FIRST(&t->queues[kind]), *next; w && is_open(t, kind); w = next) {
         next = TAILQ_NEXT(w, link);
         const struct waiter taken = take(t, kind, w);
-        kv_write_in_turn(t->server, taken.call, kind, taken.deadline_us);
+        if (taken.call->responder->gone(taken.call))
+            kv_write_refuse(t->server, taken.call, ERR_TIMEOUT, "the client has disconnected");
+        else
+            kv_write_in_turn(t->server, taken.call, kind, taken.deadline_us);
     }
 }
 
@@ -120,8 +124,9 @@ bool turns_hold(struct turns *t, struct api_call *call, enum turn_kind kind, uin
 {
     if (TAILQ_EMPTY(&t->queues[kind]) && is_open(t, kind))
         return false;
-    if (t->waiting == MEMBER_PENDING_WRITES) {
-        refuse(t, call, ERR_OVERLOADED, "too many writes are pending");
+    if (t->waiting == MEMBER_PENDING_WRITES ||
+        (is_large_forward(call, kind) && t->forwarded == FORWARDED_MAX)) {
+        kv_write_refuse(t->server, call, ERR_OVERLOADED, TRIAL_BUSY);
         return true;
     }
     uint64_t now_us = clock_now_us();
@@ -131,6 +136,7 @@ bool turns_hold(struct turns *t, struct api_call *call, enum turn_kind kind, uin
     TAILQ_INSERT_TAIL(&t->queues[kind], w, link);
     if (w->last_us < t->expiry_us)
         t->expiry_us = w->last_us;
+    t->forwarded += is_large_forward(call, kind);
     if (t->waiting++ == 0)
         loop_timer_at(t->timer, now_us + POLL_US);
     return true;
@@ -139,6 +145,13 @@ bool turns_hold(struct turns *t, struct api_call *call, enum turn_kind kind, uin
 void turns_scan_begins(struct turns *t)
 {
     t->scans++;
+}
+
+void turns_scan_ends(struct turns *t)
+{
+    t->scans--;
+    if (!TAILQ_EMPTY(&t->queues[TURN_SCAN]))
+        loop_timer_at(t->timer, 0);
 }
 
 /* The wait for the leader's own disk does not count. */
@@ -150,12 +163,11 @@ static bool was_quick(const struct server *s, raft_index index)
             us[API_TIMING_COMMIT] + us[API_TIMING_APPLY] < us[API_TIMING_PERSIST] + APPLY_US);
 }
 
-void turns_scan_ends(struct turns *t, raft_index index)
+void turns_scan_answered(struct turns *t, raft_index index)
 {
     const struct replica *replica = member_replica(t->server->member);
     bool is_abandoned = replica && index > replica_applied_index(replica);
     bool is_wanted = !TAILQ_EMPTY(&t->queues[TURN_SCAN]);
-    t->scans--;
     t->abandoned += is_abandoned;
     if (is_abandoned && index > t->abandoned_index)
         t->abandoned_index = index;
@@ -163,8 +175,7 @@ void turns_scan_ends(struct turns *t, raft_index index)
         t->window += t->window < WINDOW_MAX;
     else
         t->window -= t->window > WINDOW_MIN;
-    if (is_wanted)
-        loop_timer_at(t->timer, 0);
+    turns_scan_ends(t);
 }
 
 struct turns *turns_new(struct server *s)

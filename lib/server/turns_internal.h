@@ -24,8 +24,10 @@ bool turns_hold(struct turns *t, struct api_call *call, enum turn_kind kind, uin
 void kv_write_in_turn(struct server *s, struct api_call *call, enum turn_kind kind,
                       uint64_t deadline_us);
 
-/* These are called when a write of the kind TURN_SCAN is given to the replica, and when it is answered. */
+/* A write of the kind TURN_SCAN has a place in the window while the replica has it, and again while its results
+ * are read. The former ends with turns_scan_answered, and the latter with turns_scan_ends. */
 void turns_scan_begins(struct turns *t);
-void turns_scan_ends(struct turns *t, raft_index index);
+void turns_scan_answered(struct turns *t, raft_index index);
+void turns_scan_ends(struct turns *t);
 
 #endif

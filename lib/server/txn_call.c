@@ -5,7 +5,7 @@
  */
 #include "lib/api/steps.h"
 #include "lib/base/mem.h"
-#include "lib/server/server_internal.h"
+#include "lib/server/renewals_internal.h"
 
 int txn_call_init(struct txn_call *t, struct server *s, struct api_call *call, api_finisher *ended)
 {
@@ -13,6 +13,7 @@ int txn_call_init(struct txn_call *t, struct server *s, struct api_call *call, a
     struct api_error e;
     struct slice steps = q->op == API_TXN ? q->txn.encoded : (struct slice){0};
     t->steps = (struct buf){0};
+    t->ticket = NULL;
     if (steps.data ? api_steps_check(q, steps, value_limit(s, q), &e) != 0
                    : api_steps_build(q, value_limit(s, q), &t->steps, &e) != 0) {
         buf_release(&t->steps);
@@ -33,7 +34,8 @@ static void ended(void *server, struct api_call *inner, struct api_response *res
     struct txn_call *t = (struct txn_call *)inner;
     struct api_response stated = *response;
     struct api_error e;
-    (void)server;
+    if (t->ticket)
+        renewals_end(((struct server *)server)->renewals, t->ticket);
     if (response->error && response->error->outcome == OUTCOME_NONE) { /* it only reads */
         e = *response->error;
         e.outcome = OUTCOME_NOT_APPLIED;
@@ -62,6 +64,8 @@ void txn_serve(struct server *s, struct api_call *call)
         api_refuse(&t->inner.call, ERR_BAD_REQUEST,
                    "consistency, min_index and max_stale_ms apply only to a transaction that "
                    "does not write");
+    } else if (command_need(&t->command) == COMMAND_RENEWS) {
+        renewals_submit(s->renewals, t);
     } else {
         kv_write(s, &t->inner.call);
     }

@@ -4,7 +4,7 @@
 #include "lib/base/mem.h"
 #include "lib/kv/gaps.h"
 #include "lib/kv/trial.h"
-#include "lib/server/server_internal.h"
+#include "lib/server/turns_internal.h"
 
 enum { RESULTS_TIMEOUT_MIN_MS = 50 };
 
@@ -96,6 +96,7 @@ struct collection {
     struct api_response response;
     struct apply_result result;
     struct api_timings timings;
+    bool scans;
 };
 
 static int evaluate_results(struct kv_read *r, struct state *state, struct err *err)
@@ -109,6 +110,8 @@ static int evaluate_results(struct kv_read *r, struct state *state, struct err *
 static void collected(void *server, struct api_call *inner, struct api_response *read)
 {
     struct collection *c = (struct collection *)inner;
+    if (c->scans)
+        turns_scan_ends(((struct server *)server)->turns);
     c->response.results = read->results;
     c->response.results_gone = read->error != NULL;
     server_finish_here(server, c->inner.outer, &c->response, clock_now_us());
@@ -130,6 +133,9 @@ static void collect_from_state(struct server *s, struct api_call *call,
         c->timings = *response->timings;
         c->response.timings = &c->timings;
     }
+    c->scans = turn_kind_of(&call->request) == TURN_SCAN;
+    if (c->scans)
+        turns_scan_begins(s->turns);
     inner_call_init(&c->inner, s, call, API_COMMAND, collected);
     q->command.counted_as = API_COMMAND;
     q->read.consistency = API_STALE; /* this node has applied the entry */

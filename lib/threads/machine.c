@@ -171,6 +171,7 @@ int machine_start(const struct machine_options *options, struct machine **out, s
     if (options->cluster_id)
         m->cluster_id = *options->cluster_id;
     STAILQ_INIT(&m->reads);
+    STAILQ_INIT(&m->bulky_reads);
     pthread_mutex_init(&m->mutex, NULL);
     int code = open_files(m, err);
     if (code != 0)
@@ -268,6 +269,7 @@ void machine_stats(struct machine *m, struct machine_stats *out)
 static void skip_reads(struct machine *m)
 {
     struct work *w;
+    STAILQ_CONCAT(&m->reads, &m->bulky_reads);
     STAILQ_FOREACH(w, &m->reads, link)
     {
         ((struct machine_read *)w)->skipped = true;

@@ -58,6 +58,7 @@ struct machine_read {
     struct replica_request *request;
     /* Runs on the state machine thread. */
     void (*evaluate)(struct replica_request *r, struct state *state);
+    bool bulky;   /* it may take long, so other reads may overtake it */
     bool late;    /* atomic: no client waits for the result any longer */
     bool skipped; /* result: not evaluated, because it was late or the machine is stopping */
 };

@@ -71,8 +71,8 @@ struct machine {
     struct state *state;
     struct kv_reader *reader;
     struct state_base base;
-    struct work_list reads; /* reads that wait to be evaluated */
-    bool leaves;            /* shutting down: no more entries are applied */
+    struct work_list reads, bulky_reads; /* reads that wait to be evaluated */
+    bool leaves;                         /* shutting down: no more entries are applied */
 
     /* Owned by the flusher once it runs. */
     struct kv_writer *writer;

@@ -217,14 +217,23 @@ static uint64_t slice_end_us(uint64_t batch_start_us)
     return now_us + (waited_us < MACHINE_SLICE_MAX_US ? waited_us : MACHINE_SLICE_MAX_US);
 }
 
-static void run_slice(struct machine *m, uint64_t batch_start_us, struct work_list *finished)
+static void run_slice(struct machine *m, struct work_list *reads, uint64_t batch_start_us,
+                      struct work_list *finished)
 {
-    uint64_t end_us = STAILQ_EMPTY(&m->reads) ? 0 : slice_end_us(batch_start_us);
-    for (unsigned n = 1; !STAILQ_EMPTY(&m->reads) && n <= MACHINE_SLICE_READS; n++) {
-        run_first(m, &m->reads, finished);
+    uint64_t end_us = STAILQ_EMPTY(reads) ? 0 : slice_end_us(batch_start_us);
+    for (unsigned n = 1; !STAILQ_EMPTY(reads) && n <= MACHINE_SLICE_READS; n++) {
+        run_first(m, reads, finished);
         if (clock_now_us() >= end_us)
             break;
     }
+}
+
+static void queue_read(struct machine *m, struct work_list *list)
+{
+    struct work *w = STAILQ_FIRST(list);
+    struct work_list *queue = ((struct machine_read *)w)->bulky ? &m->bulky_reads : &m->reads;
+    STAILQ_REMOVE_HEAD(list, link);
+    STAILQ_INSERT_TAIL(queue, w, link);
 }
 
 bool machine_state_batch(void *self, struct work_list *list)
@@ -235,21 +244,23 @@ bool machine_state_batch(void *self, struct work_list *list)
     struct work *w;
     while ((w = STAILQ_FIRST(list)) != NULL) {
         if (w->kind == MACHINE_READ) {
-            STAILQ_REMOVE_HEAD(list, link);
-            STAILQ_INSERT_TAIL(&m->reads, w, link);
+            queue_read(m, list);
             continue;
         }
+        if (w->kind == MACHINE_CLOSE)
+            STAILQ_CONCAT(&m->reads, &m->bulky_reads);
         while (w->kind == MACHINE_CLOSE && !STAILQ_EMPTY(&m->reads))
             run_first(m, &m->reads, &finished);
         run_first(m, list, &finished);
     }
-    run_slice(m, start_us, &finished);
+    run_slice(m, &m->bulky_reads, start_us, &finished);
+    run_slice(m, &m->reads, start_us, &finished);
     pthread_mutex_lock(&m->mutex);
     state_limits(m->state, &m->limits);
     m->sessions = state_session_count(m->state);
     pthread_mutex_unlock(&m->mutex);
     done_post(m->options.done, &finished);
-    return !STAILQ_EMPTY(&m->reads);
+    return !STAILQ_EMPTY(&m->reads) || !STAILQ_EMPTY(&m->bulky_reads);
 }
 
 /* ---- the flusher ---- */

@@ -59,7 +59,7 @@ has_sound_data() { # NODE
     has_sound_data a1
 }
 
-@test "a write overtakes transactions that pass many keys, and these all get their turn" {
+@test "transactions that pass many keys wait for their turns, and so does a flood of renewals" {
     local http etcd
     start_one a
     fill

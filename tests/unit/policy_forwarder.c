@@ -302,6 +302,19 @@ static void renewals(void)
     end();
 }
 
+static void scans(void)
+{
+    const struct forward_request scan = {FORWARD_WRITE, .timeout_ms = 1000, .scans = true};
+    begin(ONE_SLOT);
+    for (int i = 0; i < 2; i++) {
+        struct request *r = &rig.requests[rig.count++];
+        REQUIRE(forwarder_submit(rig.forwarder, &r->item, &scan, &rig.view, NULL) == 0);
+        CHECK_EQ(r->attempts, i == 0);
+    }
+    CHECK_EQ(submit(FORWARD_WRITE)->attempts, 1);
+    end();
+}
+
 static void no_leader(void)
 {
     begin(MANY_SLOTS);
@@ -320,6 +333,7 @@ static const struct test_case cases[] = {
     {"a few queries overtake writes, and abandoned requests are not sent", order},
     {"limits on requests, bytes and the share of connections", limits},
     {"a renewal passes a full queue and a full window, and is sent to a new leader", renewals},
+    {"a write passes those that wait for a turn on the leader", scans},
     {"requests wait for a leader", no_leader},
 };
 CASES_MAIN(cases)

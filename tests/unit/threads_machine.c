@@ -331,6 +331,36 @@ static void reads_get_their_share(void)
     end(1, f.posted);
 }
 
+static unsigned evaluated_before;
+
+static void evaluate_last(struct replica_request *r, struct state *state)
+{
+    (void)r;
+    (void)state;
+    evaluated_before = evaluated;
+}
+
+static void bulky_reads_are_passed(void)
+{
+    enum { BULKY = 100 };
+    struct machine_read reads[BULKY], last = {.work.done = read_done, .evaluate = evaluate_last};
+
+    evaluated = 0;
+    begin(NEVER_MS);
+    for (size_t i = 0; i < BULKY; i++) {
+        reads[i] =
+            (struct machine_read){.work.done = read_done, .evaluate = evaluate, .bulky = true};
+        machine_post_read(f.machine, &reads[i]);
+    }
+    machine_post_read(f.machine, &last);
+    apply_next(1);
+    f.awaited = f.posted;
+    machine_hand_over(f.machine);
+    loop_run(f.loop);
+    end(1, 1);
+    CHECK(evaluated_before > 0 && evaluated_before < BULKY);
+}
+
 static void closing(void)
 {
     begin(NEVER_MS);
@@ -611,6 +641,7 @@ static const struct test_case cases[] = {
     {"stopped while many reads wait", reads_at_the_end},
     {"applies go before reads", applies_go_before_reads},
     {"long applies are followed by a long slice of reads", reads_get_their_share},
+    {"a read passes bulky ones", bulky_reads_are_passed},
     {"stopped while the files are being closed", closing},
     {"stopped while other files are being opened", opening},
     {"told to open other files when it stops", asked_to_open_at_the_end},
