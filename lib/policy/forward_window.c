@@ -1,19 +1,30 @@
 #include "lib/policy/forward_window.h"
 
+enum { RISE_PART = 32 }; /* in a wide window, the estimate rises by at most 1/N in each period */
+
 unsigned forward_window_size(const struct forward_window *w)
 {
     return w->size > 0 ? w->size : FORWARD_WINDOW_MIN;
 }
 
+static uint64_t least(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+/* A period lasts for two windows, so that some of its replies have waited for no handshake. */
 void forward_window_answered(struct forward_window *w, uint64_t took_us)
 {
+    const unsigned size = forward_window_size(w), twice = 2 * size;
     if (w->answers == 0 || took_us < w->fastest_us)
         w->fastest_us = took_us;
-    if (++w->answers < FORWARD_WINDOW_ANSWERS)
+    if (++w->answers < twice)
         return;
     w->answers = 0;
-    uint64_t wanted = w->fastest_us * FORWARD_WINDOW_RATE / 1000000;
-    w->size = wanted < FORWARD_WINDOW_MIN   ? FORWARD_WINDOW_MIN
-              : wanted > FORWARD_WINDOW_MAX ? FORWARD_WINDOW_MAX
-                                            : (unsigned)wanted;
+    w->trip_us = size == FORWARD_WINDOW_MIN
+                     ? w->fastest_us
+                     : least(w->fastest_us, w->trip_us + w->trip_us / RISE_PART);
+    uint64_t wanted =
+        least(w->trip_us * FORWARD_WINDOW_RATE / 1000000, least(twice, FORWARD_WINDOW_MAX));
+    w->size = wanted < FORWARD_WINDOW_MIN ? FORWARD_WINDOW_MIN : (unsigned)wanted;
 }

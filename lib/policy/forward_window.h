@@ -4,7 +4,8 @@
  * Each forwarded request holds one of the leader's limited connections. A few saturate a
  * low-latency link; a higher round-trip time needs more for the same throughput. The round-trip
  * time is estimated from the fastest recent reply, since the others include the leader's
- * processing time.
+ * processing time. On a busy node, a wider window itself delays all replies, and each further connection
+ * costs a TLS handshake. The estimate therefore rises only slowly once the window has been widened.
  */
 #ifndef RAFTKV_POLICY_FORWARD_WINDOW_H
 #define RAFTKV_POLICY_FORWARD_WINDOW_H
@@ -16,14 +17,13 @@
 enum {
     FORWARD_WINDOW_MIN = 64,
     FORWARD_WINDOW_MAX = LIMIT_PEER_CONNECTIONS,
-    FORWARD_WINDOW_RATE = 6400,  /* the requests per second that the window is sized for */
-    FORWARD_WINDOW_ANSWERS = 64, /* the size is computed again after this many replies */
+    FORWARD_WINDOW_RATE = 6400, /* the requests per second that the window is sized for */
 };
 
 struct forward_window {
     unsigned size; /* 0 until the first estimate, which means FORWARD_WINDOW_MIN */
     unsigned answers;
-    uint64_t fastest_us;
+    uint64_t fastest_us, trip_us;
 };
 
 unsigned forward_window_size(const struct forward_window *w);

@@ -15,18 +15,22 @@ int main(void)
     struct forward_window w = {0};
 
     is_u64(forward_window_size(&w), FORWARD_WINDOW_MIN, "at first few");
-    answers(&w, FORWARD_WINDOW_ANSWERS, 2000);
+    answers(&w, 2 * FORWARD_WINDOW_MIN, 2000);
     is_u64(forward_window_size(&w), FORWARD_WINDOW_MIN, "few on a quick line");
-    answers(&w, FORWARD_WINDOW_ANSWERS, 100000);
+    answers(&w, 2 * FORWARD_WINDOW_MIN, 100000);
+    is_u64(forward_window_size(&w) / 2, FORWARD_WINDOW_MIN, "it doubles at most");
+    answers(&w, 2 * (128 + 256 + 512), 100000);
     is_u64(forward_window_size(&w), FORWARD_WINDOW_RATE / 10,
            "on a long one as many as bear the same rate");
-    answers(&w, FORWARD_WINDOW_ANSWERS - 1, 5000000);
+    answers(&w, 2 * forward_window_size(&w) - 1, 5000000);
     answers(&w, 1, 20000);
     is_u64(forward_window_size(&w), FORWARD_WINDOW_RATE / 50,
            "the fastest answer tells how long it is");
-    answers(&w, FORWARD_WINDOW_ANSWERS, 60000000);
+    answers(&w, 1000, 60000000);
+    ok(forward_window_size(&w) < FORWARD_WINDOW_RATE / 40, "a burst that delays replies adds few");
+    answers(&w, 1000000, 60000000);
     is_u64(forward_window_size(&w), FORWARD_WINDOW_MAX, "never more than there are connections");
-    answers(&w, FORWARD_WINDOW_ANSWERS, 1);
+    answers(&w, 2 * FORWARD_WINDOW_MAX, 1);
     is_u64(forward_window_size(&w), FORWARD_WINDOW_MIN, "few again");
     return done();
 }
