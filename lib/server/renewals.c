@@ -11,11 +11,11 @@
 enum level { OF_CONNECTION, OF_USER, LEVELS };
 
 enum {
+    QUOTA = 256,
+    SOLE_USER_QUOTA = 1024,
     RESERVED = 2048, /* while memory is short, the connections divide this many among them */
     SWEEP_US = 100000,
 };
-
-static const unsigned quota_size[LEVELS] = {[OF_CONNECTION] = 256, [OF_USER] = 768};
 
 TAILQ_HEAD(tickets, renewal_ticket);
 
@@ -71,6 +71,11 @@ static struct quota *quota_of(struct renewals *r, enum level level, uint64_t own
     return q;
 }
 
+static unsigned quota_size(const struct renewals *r, enum level level)
+{
+    return level == OF_USER && r->quota_count[OF_USER] == 1 ? SOLE_USER_QUOTA : QUOTA;
+}
+
 /* With NULL, the ticket stops waiting. */
 static void move_to(struct renewals *r, struct renewal_ticket *t, struct tickets *queue)
 {
@@ -93,7 +98,7 @@ static void advance(struct renewals *r, struct renewal_ticket *t)
         if (t->held[level] || t->owners[level] == 0)
             continue;
         struct quota *q = quota_of(r, level, t->owners[level]);
-        if (q->taken == quota_size[level]) {
+        if (q->taken >= quota_size(r, level) || !TAILQ_EMPTY(&q->waiting)) {
             move_to(r, t, &q->waiting);
             return;
         }
@@ -117,12 +122,15 @@ void renewals_submit(struct renewals *r, struct txn_call *txn)
 
 static void give_back(struct renewals *r, enum level level, struct quota *q)
 {
-    struct renewal_ticket *heir = TAILQ_FIRST(&q->waiting);
-    if (heir) {
+    q->taken--;
+    while (q->taken < quota_size(r, level) && !TAILQ_EMPTY(&q->waiting)) {
+        struct renewal_ticket *heir = TAILQ_FIRST(&q->waiting);
+        q->taken++;
         heir->held[level] = q;
         move_to(r, heir, &r->ready);
         loop_timer_at(r->ready_timer, 0);
-    } else if (--q->taken == 0) {
+    }
+    if (q->taken == 0) {
         RB_REMOVE(quotas, &r->quotas[level], q);
         r->quota_count[level]--;
         mem_free(q);
@@ -144,9 +152,8 @@ bool server_takes_renewal(const struct server *s, uint64_t connection)
     const struct quota *q = find(s->renewals, OF_CONNECTION, connection);
     if (!q)
         return budget_allows(BUDGET_ORDINARY, 0);
-    return q->taken < quota_size[OF_CONNECTION] &&
-           (q->taken < RESERVED / s->renewals->quota_count[OF_CONNECTION] ||
-            budget_allows(BUDGET_ORDINARY, 0));
+    return q->taken < QUOTA && (q->taken < RESERVED / s->renewals->quota_count[OF_CONNECTION] ||
+                                budget_allows(BUDGET_ORDINARY, 0));
 }
 
 static void serve_ready(void *renewals)
