@@ -12,8 +12,8 @@ enum level { OF_CONNECTION, OF_USER, LEVELS };
 
 enum {
     QUOTA = 256,
-    SOLE_USER_QUOTA = 1024,
-    RESERVED = 2048, /* while memory is short, the connections divide this many among them */
+    SPARE_QUOTAS = 3, /* for a user who is alone */
+    RESERVED = 2048,  /* while memory is short, the connections divide this many among them */
     SWEEP_US = 100000,
 };
 
@@ -40,7 +40,7 @@ struct renewals {
     struct server *server;
     struct loop_timer *ready_timer, *sweep_timer;
     struct quotas quotas[LEVELS]; /* only those that are in use */
-    unsigned quota_count[LEVELS];
+    unsigned quota_count[LEVELS], taken[LEVELS];
     struct tickets ready; /* these have been given a place, and go on in the next iteration */
     struct tickets all_waiting;
 };
@@ -71,9 +71,19 @@ static struct quota *quota_of(struct renewals *r, enum level level, uint64_t own
     return q;
 }
 
-static unsigned quota_size(const struct renewals *r, enum level level)
+/* A user's quota falls to the usual one as the other users come to take as much. */
+static unsigned quota_size(const struct renewals *r, enum level level, const struct quota *q)
 {
-    return level == OF_USER && r->quota_count[OF_USER] == 1 ? SOLE_USER_QUOTA : QUOTA;
+    unsigned others = r->taken[level] - q->taken;
+    return level == OF_USER && others < QUOTA ? QUOTA + SPARE_QUOTAS * (QUOTA - others) : QUOTA;
+}
+
+static void take_place(struct renewals *r, enum level level, struct quota *q,
+                       struct renewal_ticket *t)
+{
+    r->taken[level]++;
+    q->taken++;
+    t->held[level] = q;
 }
 
 /* With NULL, the ticket stops waiting. */
@@ -98,12 +108,11 @@ static void advance(struct renewals *r, struct renewal_ticket *t)
         if (t->held[level] || t->owners[level] == 0)
             continue;
         struct quota *q = quota_of(r, level, t->owners[level]);
-        if (q->taken >= quota_size(r, level) || !TAILQ_EMPTY(&q->waiting)) {
+        if (q->taken >= quota_size(r, level, q) || !TAILQ_EMPTY(&q->waiting)) {
             move_to(r, t, &q->waiting);
             return;
         }
-        q->taken++;
-        t->held[level] = q;
+        take_place(r, level, q, t);
     }
     if (t->queue)
         move_to(r, t, NULL);
@@ -122,11 +131,11 @@ void renewals_submit(struct renewals *r, struct txn_call *txn)
 
 static void give_back(struct renewals *r, enum level level, struct quota *q)
 {
+    r->taken[level]--;
     q->taken--;
-    while (q->taken < quota_size(r, level) && !TAILQ_EMPTY(&q->waiting)) {
+    while (q->taken < quota_size(r, level, q) && !TAILQ_EMPTY(&q->waiting)) {
         struct renewal_ticket *heir = TAILQ_FIRST(&q->waiting);
-        q->taken++;
-        heir->held[level] = q;
+        take_place(r, level, q, heir);
         move_to(r, heir, &r->ready);
         loop_timer_at(r->ready_timer, 0);
     }

@@ -26,11 +26,12 @@ int main(void)
     answers(&w, 1, 20000);
     is_u64(forward_window_size(&w), FORWARD_WINDOW_RATE / 50,
            "the fastest answer tells how long it is");
-    answers(&w, 1000, 60000000);
-    ok(forward_window_size(&w) < FORWARD_WINDOW_RATE / 40, "a burst that delays replies adds few");
-    answers(&w, 1000000, 60000000);
+    answers(&w, 2 * (128 + 256 + 512), 200000); /* the link has become slower */
     is_u64(forward_window_size(&w), FORWARD_WINDOW_MAX, "never more than there are connections");
     answers(&w, 2 * FORWARD_WINDOW_MAX, 1);
     is_u64(forward_window_size(&w), FORWARD_WINDOW_MIN, "few again");
+    for (int period = 0; period < 8; period++)
+        answers(&w, 2 * forward_window_size(&w), UINT64_C(300) * forward_window_size(&w));
+    ok(forward_window_size(&w) < 3 * FORWARD_WINDOW_MIN, "a delay of its own making adds few");
     return done();
 }
