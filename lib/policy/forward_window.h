@@ -5,7 +5,8 @@
  * low-latency link; a higher round-trip time needs more for the same throughput. The round-trip
  * time is estimated from the fastest recent reply, since the others include the leader's
  * processing time. On a busy node, a wider window itself delays all replies, and each further connection
- * costs a TLS handshake. The estimate therefore leaves out a rise that the widening explains.
+ * costs a TLS handshake. The estimate therefore rises only slowly once the window has been widened,
+ * unless the rate has fallen further than load would explain.
  */
 #ifndef RAFTKV_POLICY_FORWARD_WINDOW_H
 #define RAFTKV_POLICY_FORWARD_WINDOW_H
@@ -24,8 +25,6 @@ struct forward_window {
     unsigned size; /* 0 until the first estimate, which means FORWARD_WINDOW_MIN */
     unsigned answers;
     uint64_t fastest_us, trip_us;
-    uint64_t former_us; /* the fastest reply of the period before, and the size in that period */
-    unsigned former_size;
 };
 
 unsigned forward_window_size(const struct forward_window *w);

@@ -27,11 +27,15 @@ int main(void)
     is_u64(forward_window_size(&w), FORWARD_WINDOW_RATE / 50,
            "the fastest answer tells how long it is");
     answers(&w, 2 * (128 + 256 + 512), 200000); /* the link has become slower */
+    ok(forward_window_size(&w) >= FORWARD_WINDOW_RATE / 5 / 3,
+       "a third of the rate returns at once");
+    answers(&w, 50000, 200000);
     is_u64(forward_window_size(&w), FORWARD_WINDOW_MAX, "never more than there are connections");
     answers(&w, 2 * FORWARD_WINDOW_MAX, 1);
     is_u64(forward_window_size(&w), FORWARD_WINDOW_MIN, "few again");
-    for (int period = 0; period < 8; period++)
-        answers(&w, 2 * forward_window_size(&w), UINT64_C(300) * forward_window_size(&w));
+    for (uint64_t period = 0; period < 16; period++) /* with noise of 50% */
+        answers(&w, 2 * forward_window_size(&w),
+                (period % 2 ? 420 : 280) * (uint64_t)forward_window_size(&w));
     ok(forward_window_size(&w) < 3 * FORWARD_WINDOW_MIN, "a delay of its own making adds few");
     return done();
 }
