@@ -401,6 +401,21 @@ static int read_timeout(struct gateway_exchange *g, struct err *err)
     return 0;
 }
 
+/* A body is parsed in one piece, and values cost far more than bytes. Strings need no care here, because
+ * the long ones are base64. */
+static int count_values(struct slice body, struct err *err)
+{
+    size_t count = 0;
+    if (body.len <= GATEWAY_VALUES_MAX)
+        return 0;
+    for (size_t i = 0; i < body.len; i++)
+        count += body.data[i] == ',' || body.data[i] == '[' || body.data[i] == '{';
+    if (count > GATEWAY_VALUES_MAX)
+        return err_set(err, ERR_BAD_REQUEST, "the body has more than %d JSON values",
+                       GATEWAY_VALUES_MAX);
+    return 0;
+}
+
 /* Refuses the request and returns false if its deadline or its body is not acceptable. */
 static bool read_request(struct gateway_exchange *g)
 {
@@ -408,6 +423,8 @@ static bool read_request(struct gateway_exchange *g)
     struct err err;
     int code = read_timeout(g, &err);
     buf_init(&g->requests, ETCD_MESSAGE_BYTES);
+    if (code == 0)
+        code = count_values(g->http->body, &err);
     if (code == 0 && method->serve && method->shape == ETCD_DUPLEX)
         code = read_several(g, g->http->body, &err);
     else if (code == 0 && method->serve)

@@ -93,6 +93,9 @@ has_keys() { # KEY RANGE_END COUNT
     expect 400 'invalid JSON'
     call watch "$(printf '{}%.0s' {0..1024})"
     expect 400 'more than 1024 requests'
+    jq -nc '{key: "Yg==", unknown: [range(100000)]}' >"$BATS_TEST_TMPDIR/values"
+    call kv/put "@$BATS_TEST_TMPDIR/values"
+    expect 400 'more than 100000 JSON values'
     local size
     local -A answer=([1200000]='200' [1700000]='400 .*request is too large' [2200000]='429 .*larger than max'
         [3200000]='413 .*"code":8')
