@@ -1,7 +1,7 @@
 # RaftKV. `make help` lists the targets.
 #
-# Sources are found by wildcard: lib/public is libraftkv.so, the rest of lib/*/*.c is libinternal.a, a
-# directory cmd/X with C files is the program X,
+# Sources are found by their place, subfolders included: lib/public is libraftkv.so, the rest of lib is libinternal.a,
+# cmd/raftkv-X is the program of that name, and
 # each tests/unit/*.c and tests/tools/*.c a program of its own with tests/support/*.c.
 #
 # VARIANT says how to build, and where: release (into $(BUILD)), and below it san (address and
@@ -90,29 +90,20 @@ ALL_LDFLAGS = -pie -Wl,-z,relro,-z,now,-z,noexecstack -Wl,--as-needed $(LDFLAGS)
 # more requests than glibc's caches hold.
 LIBS := $(if $(filter release ubsan cov,$(VARIANT)),-ljemalloc) $(PKG_LIBS) -lisal -lpthread -lm
 
-# --- what there is. ONLY="base raft" leaves out all but those layers and their unit tests.
-ONLY ?=
+# --- what there is
+files_below = $(sort $(shell find $(1) -name '$(2)' ! -name '.*'))
 public_sources := $(sort $(wildcard lib/public/*.c))
-lib_sources := $(filter-out $(public_sources),$(sort $(wildcard lib/*/*.c)))
-cmd_sources := $(sort $(wildcard cmd/raftkv-*/*.c))
+lib_sources := $(filter-out $(public_sources),$(call files_below,lib,*.c))
+cmd_sources := $(call files_below,cmd,*.c)
 support_sources := $(sort $(wildcard tests/support/*.c))
 unit_sources := $(sort $(wildcard tests/unit/*.c))
 tool_sources := $(sort $(wildcard tests/tools/*.c))
 fuzz_sources := $(sort $(wildcard tests/fuzz/*.c))
 library_test_sources := $(sort $(wildcard tests/library/*.c))
-headers := $(sort $(wildcard lib/*/*.h cmd/*/*.h tests/*/*.h))
-ifneq ($(ONLY),)
-lib_sources := $(filter $(ONLY:%=lib/%/%),$(lib_sources))
-unit_sources := $(filter $(ONLY:%=tests/unit/%_%),$(unit_sources))
-headers := $(filter $(ONLY:%=lib/%/%) tests/%,$(headers))
-public_sources :=
-cmd_sources :=
-tool_sources :=
-fuzz_sources :=
-endif
+headers := $(call files_below,lib cmd tests,*.h)
 sources := $(lib_sources) $(cmd_sources) $(support_sources) $(unit_sources) $(tool_sources) \
 	$(fuzz_sources) $(public_sources) $(library_test_sources)
-programs := $(sort $(notdir $(patsubst %/,%,$(dir $(cmd_sources)))))
+programs := $(notdir $(sort $(wildcard cmd/raftkv-*)))
 shell_files := $(sort $(wildcard cmd/*.sh tests/*.sh tests/*/*.sh tests/*/*.bash \
 	tests/*/*.bats cmd/*/*.bash debian/*rm debian/*inst examples/*.sh examples/*/*.sh .ci/run))
 man_pages := $(wildcard man/*.[137])
@@ -169,7 +160,7 @@ endef
 $(foreach program,$(programs),$(eval $(call program_rule,$(program))))
 
 # The program that `make sim` runs. With gcc it is a profile-guided build.
-ifeq ($(VARIANT) $(notdir $(CC))$(ONLY),release gcc)
+ifeq ($(VARIANT) $(notdir $(CC)),release gcc)
 simulator := $(OUT)/trained/raftkv-check
 include cmd/raftkv-check/trained.mk
 else
@@ -244,6 +235,5 @@ help:
 	@echo 'make format       clang-format -i on every source'
 	@echo 'make clean        remove $(BUILD)'
 	@echo 'Variables: BUILD CC CPPFLAGS CFLAGS LDFLAGS JOBS V=1 WERROR=1 SANITIZE=address,undefined|thread|…'
-	@echo 'ONLY="base raft"   those layers and their unit tests only (while another layer does not compile)'
 
 endif

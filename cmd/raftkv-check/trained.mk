@@ -6,7 +6,7 @@
 # time of each seed.
 trained_layers := base raft kv replica json explore sim
 # Link-time optimisation would lose the symbols of embedded files.
-trained_sources := $(shell grep -L '^EMBED' $(trained_layers:%=lib/%/*.c))
+trained_sources := $(shell grep -L '^EMBED' $(filter $(trained_layers:%=lib/%/%),$(lib_sources)))
 trained_objects := $(trained_sources:%.c=$(OUT)/trained/%.o)
 counting_objects := $(patsubst %.c,$(OUT)/counting/%.o,$(trained_sources) cmd/raftkv-check/sim_jobs.c)
 counting := $(OUT)/counting/raftkv-check

@@ -23,7 +23,5 @@ $(library_test): $(call objects,$(library_test_sources) $(public_sources)) $(sup
 	$(Q)$(CC) $(ALL_CFLAGS) $(ALL_LDFLAGS) -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc \
 		-o $@ $(filter %.o %.a,$^) $(LIBS)
 
-ifeq ($(ONLY),)
 all: $(if $(filter release,$(VARIANT)),$(library))
 tools: $(library_test)
-endif

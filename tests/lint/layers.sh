@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Who may include whom. A layer includes only layers before it in the list; a third-party header is
-# included only where the table says; a private header (*_internal.h) stays in its
-# folder, but for unit tests.
+# included only where the table says; a private header (*_internal.h) stays in its layer or program,
+# but for unit tests. A subfolder belongs to its layer, and each folder of lib/check is a layer.
 set -u
 cd "$(dirname "$0")/../.." || exit 70
 
@@ -24,6 +24,7 @@ system='^(assert|ctype|dirent|dlfcn|endian|errno|fcntl|float|getopt|glob|inttype
 front_end='^lib/(replica|policy|store|threads|member|page)/'
 declare -A unreachable=(
     [api_http]="$front_end|^lib/net/grpc" [api_grpc]="$front_end|^lib/(api_http/|json/|net/http_)"
+    [api_etcd]="$front_end|^lib/api_grpc/"
     [server]='^lib/(json/|net/(http_|grpc|protobuf|raftkv_proto))'
 )
 
@@ -31,6 +32,11 @@ failed=0
 complain() {
     echo "layers: $1" >&2
     failed=1
+}
+
+# Sets `home` to the layer, program or folder of tests that a file belongs to, such as lib/kv.
+find_home() {
+    [[ $1 =~ ^(lib/check|[^/]+)/[^/]+ ]] && home=${BASH_REMATCH[0]} || home=
 }
 
 check_third_party() { # file, layer ("" for programs and tests), header
@@ -50,18 +56,18 @@ check_third_party() { # file, layer ("" for programs and tests), header
 }
 
 check_own() { # file, layer, header
-    local folder=${3%/*} name=${3##*/} target
+    local name=${3##*/} home target
+    find_home "$3"
     [ -e "$3" ] || complain "$1 includes \"$3\": write the path from the top of the tree"
     case $name in
     *_internal.h)
-        [ "$folder" = "${1%/*}" ] || [[ $1 == tests/unit/* ]] ||
-            complain "$1 includes \"$3\", private to $folder/"
+        [[ $1 == "$home"/* || $1 == tests/unit/* ]] || complain "$1 includes \"$3\", private to $home/"
         ;;
     esac
     [ -n "$2" ] || return
     case $3 in
     lib/*)
-        target=${folder#lib/}
+        target=${home#lib/}
         if [ -z "${rank[$target]:-}" ]; then
             complain "$1 includes \"$3\": lib/$target is no layer"
         elif [ "${rank[$target]}" -gt "${rank[$2]}" ]; then
@@ -72,14 +78,15 @@ check_own() { # file, layer, header
     esac
 }
 
-for folder in lib/*/; do
+for folder in lib/*/ lib/check/*/; do
+    [[ -d $folder && $folder != lib/check/ ]] || continue
     folder=${folder#lib/}
     [ -n "${rank[${folder%/}]:-}" ] || complain "lib/${folder%/} is no layer"
 done
 
 while IFS=: read -r file include; do
     layer=
-    [[ $file == lib/* ]] && layer=${file#lib/} layer=${layer%%/*}
+    [[ $file == lib/* ]] && find_home "$file" && layer=${home#lib/}
     [[ $include =~ include[[:space:]]*([\<\"])([^\>\"]+) ]] || continue
     if [ "${BASH_REMATCH[1]}" = "<" ]; then
         check_third_party "$file" "$layer" "${BASH_REMATCH[2]}"
@@ -102,7 +109,8 @@ reachable() {
 }
 
 for layer in "${!unreachable[@]}"; do
-    for header in $(reachable lib/"$layer"/*.[ch] | grep -E "${unreachable[$layer]}"); do
+    mapfile -t files < <(find lib/"$layer" -name '*.[ch]')
+    for header in $(reachable "${files[@]}" | grep -E "${unreachable[$layer]}"); do
         complain "lib/$layer reaches \"$header\", which it must not know"
     done
 done
