@@ -173,8 +173,8 @@ $(units) $(tools): $(OUT)/%: $(OUT)/obj/%.o $(support) $(archive) $(OUT)/flags
 
 # The HTTP server's test with only the layers that it needs, for a short run under ThreadSanitizer.
 $(OUT)/races: $(call objects,tests/unit/net_server.c tests/support/http.c tests/support/tap.c \
-		$(wildcard lib/base/*.c lib/net/connection*.c lib/net/tls*.c) \
-		$(patsubst %,lib/net/%.c,intake io_threads listener loop url http_connection http_parse http_request http_response http_server))
+		$(wildcard lib/base/*.c lib/net/connection*.c lib/net/tls/tls*.c) \
+		$(patsubst %,lib/net/%.c,intake io_threads listener loop url $(addprefix http/http_,connection parse request response server)))
 	$(link)
 	$(Q)$(CC) $(ALL_CFLAGS) $(ALL_LDFLAGS) -o $@ $^ $(LIBS)
 

@@ -1,4 +1,4 @@
-/* raftkv-check backup: verifies backup files (see lib/store/backup.h). */
+/* raftkv-check backup: verifies backup files (see lib/store/backup/backup.h). */
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
@@ -9,9 +9,9 @@
 #include "cmd/raftkv-check/check.h"
 #include "cmd/raftkv-check/findings.h"
 #include "lib/base/text_file.h"
+#include "lib/check/verify/verify.h"
 #include "lib/json/manifest.h"
-#include "lib/store/backup.h"
-#include "lib/verify/verify.h"
+#include "lib/store/backup/backup.h"
 
 static const char *temp_dir;
 

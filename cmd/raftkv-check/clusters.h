@@ -3,7 +3,7 @@
 #define RAFTKV_CHECK_CLUSTERS_H
 
 #include "cmd/raftkv-check/check.h"
-#include "lib/pair/pair.h"
+#include "lib/check/pair/pair.h"
 
 struct clusters_options {
     const char *seeds;

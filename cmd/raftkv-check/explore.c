@@ -1,6 +1,6 @@
 /*
  * raftkv-check explore: a bounded exhaustive search of the Raft core's states (see
- * lib/explore/explore.h).
+ * lib/check/explore/explore.h).
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "cmd/raftkv-check/check.h"
-#include "lib/explore/explore.h"
+#include "lib/check/explore/explore.h"
 
 static struct explore_options settings = {
     .nodes = 3,

@@ -1,6 +1,6 @@
 /*
  * raftkv-check history: checks whether recorded histories are linearizable (see
- * lib/history/check.h) or, if they have versioned records, consistent (lib/history/ledger.h).
+ * lib/check/history/check.h) or, if they have versioned records, consistent (lib/check/history/ledger/ledger.h).
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -14,9 +14,9 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/text_file.h"
-#include "lib/history/initial.h"
-#include "lib/history/parse.h"
-#include "lib/history/proof.h"
+#include "lib/check/history/initial.h"
+#include "lib/check/history/parse/parse.h"
+#include "lib/check/history/proof.h"
 
 enum { READ_BYTES = 1 << 20, PAGE_BYTES = 64 << 20, TEXT_BYTES = 1 << 16, SHOWN_MAX = 40 };
 

@@ -3,7 +3,7 @@
 
 #include "cmd/raftkv-check/check.h"
 #include "lib/base/complete.h"
-#include "lib/run/fault.h"
+#include "lib/check/run/fault/fault.h"
 
 /* Options for jemalloc. A process that simulates one cluster after another is faster if it keeps
  * its pages and clears them itself than if it returns them to the kernel. */

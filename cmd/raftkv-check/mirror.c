@@ -1,6 +1,6 @@
-/* raftkv-check mirror: simulates or searches the two clusters of a mirror (see lib/pair/pair.h). */
+/* raftkv-check mirror: simulates or searches the two clusters of a mirror (see lib/check/pair/pair.h). */
 #include "cmd/raftkv-check/clusters.h"
-#include "lib/pair/pair.h"
+#include "lib/check/pair/pair.h"
 
 static struct clusters_options chosen;
 static struct pair_bounds bounds = {

@@ -1,8 +1,8 @@
 /*
  * raftkv-check recover: recovers the data of a cluster that has lost its majority (see
- * lib/verify/recover.h).
+ * lib/check/verify/recover.h).
  */
-#include "lib/verify/recover.h"
+#include "lib/check/verify/recover.h"
 
 #include "cmd/raftkv-check/aside.h"
 #include "lib/kv/jump.h"

@@ -1,15 +1,15 @@
 /*
  * raftkv-check replicas: checks that the nodes of a running cluster have the same state (see
- * lib/verify/replicas.h).
+ * lib/check/verify/replicas.h).
  */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "cmd/raftkv-check/check.h"
 #include "cmd/raftkv-check/findings.h"
+#include "lib/check/verify/replicas.h"
 #include "lib/client/auth_options.h"
 #include "lib/client/tls_options.h"
-#include "lib/verify/replicas.h"
 
 static const char *endpoints;
 static uint64_t timeout_ms = 30000;

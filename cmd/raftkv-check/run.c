@@ -1,4 +1,4 @@
-/* raftkv-check run: tests real nodes under load and faults (see lib/run/run.h). */
+/* raftkv-check run: tests real nodes under load and faults (see lib/check/run/run.h). */
 #include <dirent.h>
 #include <errno.h>
 #include <stdio.h>
@@ -9,10 +9,10 @@
 #include "cmd/raftkv-check/check.h"
 #include "cmd/raftkv-check/run_series.h"
 #include "lib/base/prng.h"
+#include "lib/check/run/run.h"
 #include "lib/client/auth_options.h"
 #include "lib/client/tls_options.h"
 #include "lib/kv/state.h"
-#include "lib/run/run.h"
 
 enum { PATH_BYTES = 4096, SEED_MAX = 1000000000, HAND_OVERS_MAX = 5000 };
 

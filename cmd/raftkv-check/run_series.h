@@ -2,7 +2,7 @@
 #ifndef RAFTKV_CHECK_RUN_SERIES_H
 #define RAFTKV_CHECK_RUN_SERIES_H
 
-#include "lib/run/run.h"
+#include "lib/check/run/run.h"
 
 enum { RUN_SERIES_MAX = 2 }; /* one run of moves, and one of switches */
 

@@ -16,8 +16,8 @@
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
 #include "lib/base/text_file.h"
-#include "lib/scenario/page.h"
-#include "lib/scenario/scenario.h"
+#include "lib/check/scenario/page.h"
+#include "lib/check/scenario/scenario.h"
 
 static bool rewrite, verbose, play;
 static const char *page_path;

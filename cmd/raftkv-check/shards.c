@@ -1,6 +1,6 @@
-/* raftkv-check shards: simulates or searches the moves of ranges between three clusters (see lib/trio/trio.h). */
+/* raftkv-check shards: simulates or searches the moves of ranges between three clusters (see lib/check/trio/trio.h). */
 #include "cmd/raftkv-check/clusters.h"
-#include "lib/trio/trio.h"
+#include "lib/check/trio/trio.h"
 
 static struct clusters_options chosen;
 static struct trio_bounds bounds = {

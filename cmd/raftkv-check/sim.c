@@ -13,8 +13,8 @@
 #include "cmd/raftkv-check/sim_jobs.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
-#include "lib/scenario/scenario.h"
-#include "lib/sim/apart.h"
+#include "lib/check/scenario/scenario.h"
+#include "lib/check/sim/apart.h"
 
 enum { SEEDS_DEFAULT = 100 };
 

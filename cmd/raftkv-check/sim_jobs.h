@@ -6,7 +6,7 @@
 #define RAFTKV_CMD_SIM_JOBS_H
 
 #include "lib/base/err.h"
-#include "lib/sim/sim.h"
+#include "lib/check/sim/sim.h"
 
 enum { SIM_JOBS_MAX = 256 };
 

@@ -4,7 +4,7 @@
 # that never fail. The layers are therefore compiled again with link-time optimisation, guided by the
 # profile of a short run. This adds about half a minute to the build and saves about 40 % of the CPU
 # time of each seed.
-trained_layers := base raft kv replica json explore sim
+trained_layers := base raft kv replica json check/explore check/sim
 # Link-time optimisation would lose the symbols of embedded files.
 trained_sources := $(shell grep -L '^EMBED' $(filter $(trained_layers:%=lib/%/%),$(lib_sources)))
 trained_objects := $(trained_sources:%.c=$(OUT)/trained/%.o)

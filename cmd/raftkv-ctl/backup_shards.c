@@ -13,11 +13,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "cmd/raftkv-ctl/shard.h"
+#include "cmd/raftkv-ctl/shard/shard.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/check/verify/backup/backup.h"
 #include "lib/json/manifest.h"
-#include "lib/verify/backup.h"
 
 enum { TRIES = 5 };
 

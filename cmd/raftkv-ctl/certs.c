@@ -1,5 +1,5 @@
-/* raftkv-ctl certs: issues certificates (see lib/net/certs.h), and says how to use them. */
-#include "lib/net/certs.h"
+/* raftkv-ctl certs: issues certificates (see lib/net/tls/certs.h), and says how to use them. */
+#include "lib/net/tls/certs.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -8,7 +8,7 @@
 #include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/ctl.h"
 #include "lib/base/mem.h"
-#include "lib/net/tls.h"
+#include "lib/net/tls/tls.h"
 
 static const char *dir;
 static struct opt_each nodes, clients;

@@ -9,7 +9,7 @@
 #include <time.h>
 
 #include "cmd/raftkv-ctl/confirm.h"
-#include "cmd/raftkv-ctl/shard.h"
+#include "cmd/raftkv-ctl/shard/shard.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/hash.h"

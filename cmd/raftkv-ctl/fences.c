@@ -5,8 +5,8 @@
 
 #include "cmd/raftkv-ctl/ctl.h"
 #include "lib/base/mem.h"
-#include "lib/kv/txn.h"
-#include "lib/net/http_server.h"
+#include "lib/kv/txn/txn.h"
+#include "lib/net/http/http_server.h"
 
 static bool is_listed(const struct ctl *c, struct slice text, unsigned *count)
 {

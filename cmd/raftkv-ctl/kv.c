@@ -10,7 +10,7 @@
 #include "lib/base/check.h"
 #include "lib/base/limits.h"
 #include "lib/client/coordinate.h"
-#include "lib/kv/lease.h"
+#include "lib/kv/lease/lease.h"
 
 static const char condition_help[] = "only if the key has version N";
 

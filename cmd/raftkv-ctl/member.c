@@ -13,7 +13,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/hash.h"
 #include "lib/json/api.h"
-#include "lib/net/http_server.h"
+#include "lib/net/http/http_server.h"
 #include "lib/net/url.h"
 
 enum { WAIT_DEFAULT_MS = 10 * 60 * 1000, WAIT_MAX_MS = 24 * 60 * 60 * 1000, BODY_BYTES = 4096 };

@@ -6,8 +6,8 @@
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 #include "lib/kv/jump.h"
-#include "lib/store/backup.h"
-#include "lib/store/restore.h"
+#include "lib/store/backup/backup.h"
+#include "lib/store/backup/restore.h"
 
 static const char *data_dir;
 static uint64_t above_version;

@@ -10,8 +10,8 @@
 
 #include "lib/api/caller.h"
 #include "lib/api/types.h"
-#include "lib/kv/index.h"
-#include "lib/kv/txn.h"
+#include "lib/kv/index/index.h"
+#include "lib/kv/txn/txn.h"
 
 /* Each operation has a row in lib/server/operations.c. The numbers travel between shards. */
 enum api_op {
@@ -360,7 +360,7 @@ struct api_responder {
 
 typedef void api_finisher(void *server, struct api_call *call, struct api_response *response);
 
-/* The progress of a call's authorization, which belongs to lib/server/guard.c. */
+/* The progress of a call's authorization, which belongs to lib/server/auth/guard.c. */
 struct api_guard {
     bool asked, current; /* the node has tried to catch up with the leader, and has succeeded */
     bool passed;         /* the call is being served */

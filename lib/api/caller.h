@@ -2,7 +2,7 @@
 #ifndef RAFTKV_API_CALLER_H
 #define RAFTKV_API_CALLER_H
 
-#include "lib/kv/auth.h"
+#include "lib/kv/auth/auth.h"
 
 enum { API_PASSWORD_BYTES = 255, API_LOGIN_TTL_MS = 24 * 3600 * 1000 };
 

@@ -27,8 +27,8 @@
 #include "lib/api/api.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
-#include "lib/kv/history.h"
-#include "lib/kv/index.h"
+#include "lib/kv/index/index.h"
+#include "lib/kv/watch/history.h"
 
 enum {
     CURSOR_VERSION = 1,

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "lib/kv/lease.h"
+#include "lib/kv/lease/lease.h"
 
 enum { WHERE_BYTES = 32 };
 

@@ -10,8 +10,8 @@
 #include "lib/base/hash.h"
 #include "lib/base/hist.h"
 #include "lib/kv/command.h"
-#include "lib/kv/mirror.h"
-#include "lib/kv/shard.h"
+#include "lib/kv/mirror/mirror.h"
+#include "lib/kv/shard/shard.h"
 
 enum {
     API_TIMEOUT_DEFAULT_MS = 5000,

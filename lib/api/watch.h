@@ -12,14 +12,14 @@
  * responder's `gone` is polled, and ends the watch in the same way; its `event` is not used.
  *
  * The front end decides how much it buffers. The server keeps the watch's position, and reads from
- * the history whatever a slow client has missed. lib/server/watch.h has the functions that a front
+ * the history whatever a slow client has missed. lib/server/watch/watch.h has the functions that a front
  * end calls.
  */
 #ifndef RAFTKV_API_WATCH_H
 #define RAFTKV_API_WATCH_H
 
 #include "lib/api/api.h"
-#include "lib/kv/history.h"
+#include "lib/kv/watch/history.h"
 
 enum { API_WATCH_WAIT_MAX_MS = 600000, API_WATCH_PROGRESS_MS = 10000 };
 #define API_WATCH_FOREVER UINT64_MAX

@@ -17,7 +17,7 @@
 #include "lib/api_etcd/handlers_internal.h"
 #include "lib/api_etcd/queue_internal.h"
 #include "lib/base/prng.h"
-#include "lib/server/watch.h"
+#include "lib/server/watch/watch.h"
 
 struct contender;
 

@@ -2,7 +2,7 @@
 #include "lib/api_etcd/handlers_internal.h"
 #include "lib/api_etcd/kv_messages.h"
 #include "lib/api_etcd/queue_internal.h"
-#include "lib/server/watch.h"
+#include "lib/server/watch/watch.h"
 
 /* ---- Proclaim and Resign ---- */
 

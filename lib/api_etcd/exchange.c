@@ -4,8 +4,8 @@
 #include "lib/api_etcd/errors_internal.h"
 #include "lib/api_etcd/etcd_api.h"
 #include "lib/base/clock.h"
-#include "lib/net/etcd_proto.h"
-#include "lib/net/http_server.h"
+#include "lib/net/grpc/etcd_proto.h"
+#include "lib/net/http/http_server.h"
 
 enum {
     LEADERLESS_TIMEOUTS = 3, /* election timeouts without a leader that a stream outlasts */

@@ -8,8 +8,8 @@
 
 #include <bsd/sys/queue.h>
 
-#include "lib/net/grpc_server.h"
-#include "lib/net/protobuf.h"
+#include "lib/net/grpc/grpc_server.h"
+#include "lib/net/grpc/protobuf.h"
 #include "lib/server/server.h"
 
 struct etcd_exchange;

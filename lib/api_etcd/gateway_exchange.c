@@ -13,7 +13,7 @@
 #include "lib/base/budget.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/net/etcd_proto.h"
+#include "lib/net/grpc/etcd_proto.h"
 
 enum {
     /* Until a stream has begun, the HTTP server does not report that its client has gone. */

@@ -9,7 +9,7 @@
 #define RAFTKV_API_ETCD_GATEWAY_INTERNAL_H
 
 #include "lib/api_etcd/exchange_internal.h"
-#include "lib/net/http_server.h"
+#include "lib/net/http/http_server.h"
 
 enum {
     GATEWAY_BODY_BYTES = 2 * ETCD_MESSAGE_BYTES, /* allows for base64 and the names of fields */

@@ -6,7 +6,7 @@
 #define RAFTKV_API_ETCD_KV_MESSAGES_H
 
 #include "lib/api/api.h"
-#include "lib/net/etcd_proto.h"
+#include "lib/net/grpc/etcd_proto.h"
 
 enum { ETCD_TXN_OPS_MAX = 128 };
 

@@ -1,5 +1,5 @@
 /* etcd's Lease service, apart from the stream of renewals, which is in keep_alive.c. */
-#include "lib/kv/lease.h"
+#include "lib/kv/lease/lease.h"
 #include "lib/api_etcd/errors_internal.h"
 #include "lib/api_etcd/handlers_internal.h"
 #include "lib/api_etcd/task_internal.h"

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "lib/api_etcd/handlers_internal.h"
-#include "lib/net/etcd_proto.h"
+#include "lib/net/grpc/etcd_proto.h"
 
 #define KV          "/etcdserverpb.KV/"
 #define LEASE       "/etcdserverpb.Lease/"

@@ -7,7 +7,7 @@
 #define RAFTKV_API_ETCD_TASK_INTERNAL_H
 
 #include "lib/api_etcd/errors_internal.h"
-#include "lib/net/etcd_proto.h"
+#include "lib/net/grpc/etcd_proto.h"
 
 enum {
     ETCD_TASK_REPLY_BYTES = 64 << 20,

@@ -8,7 +8,7 @@
 #ifndef RAFTKV_API_ETCD_TRANSCODE_H
 #define RAFTKV_API_ETCD_TRANSCODE_H
 
-#include "lib/net/protobuf.h"
+#include "lib/net/grpc/protobuf.h"
 
 enum {
     TRANSCODE_DEPTH_MAX = 100, /* messages within messages; a nested Txn takes two levels */

@@ -14,8 +14,8 @@
 #include <bsd/sys/queue.h>
 
 #include "lib/api_etcd/exchange_internal.h"
-#include "lib/net/etcd_proto.h"
-#include "lib/server/watch.h"
+#include "lib/net/grpc/etcd_proto.h"
+#include "lib/server/watch/watch.h"
 
 enum {
     ETCD_REVISION_BYTES_MAX = 256 << 20, /* the events of one revision for one watch */

@@ -2,7 +2,7 @@
 #ifndef RAFTKV_API_GRPC_GRPC_API_H
 #define RAFTKV_API_GRPC_GRPC_API_H
 
-#include "lib/net/grpc_server.h"
+#include "lib/net/grpc/grpc_server.h"
 #include "lib/server/server.h"
 
 struct grpc_api_options {

@@ -21,7 +21,7 @@
 #define RAFTKV_API_GRPC_GRPC_INTERNAL_H
 
 #include "lib/api_grpc/methods.h"
-#include "lib/net/protobuf.h"
+#include "lib/net/grpc/protobuf.h"
 
 grpc_decoder grpc_decode_put, grpc_decode_delete, grpc_decode_get, grpc_decode_scan,
     grpc_decode_txn, grpc_decode_range, grpc_decode_lease, grpc_decode_watch;

@@ -2,7 +2,7 @@
 #include <inttypes.h>
 
 #include "lib/api_grpc/grpc_internal.h"
-#include "lib/net/raftkv_proto.h"
+#include "lib/net/grpc/raftkv_proto.h"
 
 int grpc_decode_index_change(struct grpc_exchange *x, struct slice message, struct err *err)
 {

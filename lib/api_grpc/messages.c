@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "lib/api_grpc/grpc_internal.h"
-#include "lib/net/raftkv_proto.h"
+#include "lib/net/grpc/raftkv_proto.h"
 
 enum { GET_OVERHEAD_BYTES = 96 }; /* the size of a GetResponse without its value */
 

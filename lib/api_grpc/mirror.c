@@ -1,6 +1,6 @@
 /* The response of GetMirrorStatus. */
 #include "lib/api_grpc/grpc_internal.h"
-#include "lib/net/raftkv_proto.h"
+#include "lib/net/grpc/raftkv_proto.h"
 
 int grpc_encode_mirror(const struct grpc_exchange *x, const struct api_response *response,
                        struct buf *out)

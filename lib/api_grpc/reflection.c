@@ -5,7 +5,7 @@
 
 #include "lib/api_grpc/descriptors.h"
 #include "lib/base/check.h"
-#include "lib/net/protobuf.h"
+#include "lib/net/grpc/protobuf.h"
 
 enum {
     REQUEST_BYTES = 4096, /* a response repeats its request */

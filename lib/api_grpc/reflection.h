@@ -3,7 +3,7 @@
 #ifndef RAFTKV_API_GRPC_REFLECTION_H
 #define RAFTKV_API_GRPC_REFLECTION_H
 
-#include "lib/net/grpc_server.h"
+#include "lib/net/grpc/grpc_server.h"
 
 bool grpc_reflection_has(const char *method);
 /* Takes over a call whose requests are streamed. */

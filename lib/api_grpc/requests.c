@@ -7,7 +7,7 @@
 
 #include "lib/api_grpc/grpc_internal.h"
 #include "lib/base/mem.h"
-#include "lib/net/raftkv_proto.h"
+#include "lib/net/grpc/raftkv_proto.h"
 
 /* ---- fields that several requests have ---- */
 

@@ -1,6 +1,6 @@
 /* The response of GetShards. */
 #include "lib/api_grpc/grpc_internal.h"
-#include "lib/kv/shard_adopt.h"
+#include "lib/kv/shard/shard_adopt.h"
 
 enum { MAP_RANGES = 7, MAP_CLUSTERS = 8, MAP_MOVE = 9, CLUSTER_URLS = 2 };
 

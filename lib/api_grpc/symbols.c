@@ -4,7 +4,7 @@
 
 #include "lib/api_grpc/descriptors.h"
 #include "lib/base/mem.h"
-#include "lib/net/protobuf.h"
+#include "lib/net/grpc/protobuf.h"
 
 /* The field numbers are those of google/protobuf/descriptor.proto. */
 enum { SET_FILE = 1, ANY_NAME = 1, FILE_PACKAGE = 2 };

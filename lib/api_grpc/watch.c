@@ -7,11 +7,11 @@
  * costs a few shares, however large the events are. The fields that follow the events are known only
  * later, so an announced message has them in a form of fixed length.
  */
-#include "lib/server/watch.h"
+#include "lib/server/watch/watch.h"
 #include "lib/api_grpc/grpc_internal.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
-#include "lib/net/raftkv_proto.h"
+#include "lib/net/grpc/raftkv_proto.h"
 
 enum { END_BYTES = 4 * PROTOBUF_PADDED_BYTES, GATHERED_BYTES_MAX = 1 << 20 };
 

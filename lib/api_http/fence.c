@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "lib/base/opt.h"
-#include "lib/net/http_server.h"
+#include "lib/net/http/http_server.h"
 
 static int bad_fence(struct slice text, struct err *err)
 {

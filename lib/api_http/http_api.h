@@ -5,7 +5,7 @@
 #ifndef RAFTKV_API_HTTP_HTTP_API_H
 #define RAFTKV_API_HTTP_HTTP_API_H
 
-#include "lib/net/http_route.h"
+#include "lib/net/http/http_route.h"
 #include "lib/server/server.h"
 
 enum { HTTP_API_HOSTS_MAX = 32 };

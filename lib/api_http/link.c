@@ -11,7 +11,7 @@
 #include "lib/api_http/http_internal.h"
 #include "lib/base/version.h"
 #include "lib/json/api_mirror.h"
-#include "lib/net/http_client.h"
+#include "lib/net/http/http_client.h"
 
 enum {
     LINK_BYTES_MAX = 64 << 20, /* for the body of a request or a reply */

@@ -12,7 +12,7 @@
 
 #include "lib/api_http/http_internal.h"
 #include "lib/base/mem.h"
-#include "lib/net/http_client.h"
+#include "lib/net/http/http_client.h"
 
 enum {
     RELAY_REQUESTS = 16,          /* in flight at a time */

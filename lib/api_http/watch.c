@@ -13,7 +13,7 @@
 #include "lib/base/opt.h"
 #include "lib/base/prng.h"
 #include "lib/json/api_watch.h"
-#include "lib/server/watch.h"
+#include "lib/server/watch/watch.h"
 
 enum {
     POLL_WAIT_MS = 30000,

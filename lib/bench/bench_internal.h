@@ -9,9 +9,9 @@
 #include "lib/base/hash.h"
 #include "lib/bench/bench.h"
 #include "lib/bench/channel_internal.h"
+#include "lib/check/run/fleet.h"
+#include "lib/check/run/record.h"
 #include "lib/client/credentials.h"
-#include "lib/run/fleet.h"
-#include "lib/run/record.h"
 
 /* The nodes to which requests are sent. */
 struct targets {

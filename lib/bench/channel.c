@@ -22,8 +22,8 @@
 #include "lib/base/clock.h"
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
-#include "lib/net/curl_tls.h"
-#include "lib/net/curl_usual.h"
+#include "lib/net/http/curl_tls.h"
+#include "lib/net/http/curl_usual.h"
 #include "lib/net/url.h"
 
 enum {

@@ -6,7 +6,7 @@
 #include "lib/base/json_text.h"
 #include "lib/bench/bench_internal.h"
 #include "lib/json/api.h"
-#include "lib/net/http_server.h"
+#include "lib/net/http/http_server.h"
 
 #define JSON_TYPE "Content-Type: application/json"
 

@@ -9,7 +9,7 @@
 #include "lib/base/mem.h"
 #include "lib/base/text_file.h"
 #include "lib/bench/bench_internal.h"
-#include "lib/run/directory.h"
+#include "lib/check/run/directory.h"
 
 enum {
     FORM_MS = 30000,

@@ -3,7 +3,7 @@
 
 #include "lib/client/call_internal.h"
 #include "lib/json/walk.h"
-#include "lib/net/http_server.h"
+#include "lib/net/http/http_server.h"
 
 static int call_path(struct client *c, struct call *call, const char *path,
                      const char *const *names, struct client_reply *reply, struct err *err)

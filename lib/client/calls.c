@@ -8,7 +8,7 @@
 #include "lib/client/client.h"
 #include "lib/json/client_replies.h"
 #include "lib/json/walk.h"
-#include "lib/net/http_server.h"
+#include "lib/net/http/http_server.h"
 
 /* generous, because the node enforces the limit on key length */
 enum { TARGET_BYTES_MAX = 1 << 20, TARGET_SPARE_BYTES = 256 };

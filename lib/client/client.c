@@ -16,7 +16,7 @@
 #include "lib/base/prng.h"
 #include "lib/base/secret.h"
 #include "lib/client/trial_internal.h"
-#include "lib/net/http_server.h"
+#include "lib/net/http/http_server.h"
 #include "lib/net/url.h"
 
 enum {

@@ -66,7 +66,7 @@
 #include "lib/base/limits.h"
 #include "lib/json/api.h"
 #include "lib/kv/command.h"
-#include "lib/kv/index.h"
+#include "lib/kv/index/index.h"
 
 struct client;
 struct credentials;

@@ -8,7 +8,7 @@
 #define RAFTKV_CLIENT_ETCD_RPC_H
 
 #include "lib/api/types.h"
-#include "lib/net/etcd_proto.h"
+#include "lib/net/grpc/etcd_proto.h"
 
 enum { ETCD_RPC_PORT = 2379 };
 #define ETCD_TOKEN_HEADER "token: "

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
-#include "lib/net/raftkv_proto.h"
+#include "lib/net/grpc/raftkv_proto.h"
 
 /* ---- frames ---- */
 

@@ -5,7 +5,7 @@
 #ifndef RAFTKV_CLIENT_HINTS_H
 #define RAFTKV_CLIENT_HINTS_H
 
-#include "lib/kv/shard.h"
+#include "lib/kv/shard/shard.h"
 
 struct hint {
     struct shard_border start, end; /* an empty `end` is unbounded */

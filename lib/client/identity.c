@@ -5,8 +5,8 @@
 #include "lib/base/clock.h"
 #include "lib/base/secret.h"
 #include "lib/client/trial_internal.h"
-#include "lib/net/curl_usual.h"
-#include "lib/net/tls.h"
+#include "lib/net/http/curl_usual.h"
+#include "lib/net/tls/tls.h"
 
 enum { READ_EVERY_US = 1000 * 1000, AWAIT_STEP_MS = 100 };
 

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "lib/net/curl_usual.h"
+#include "lib/net/http/curl_usual.h"
 #include "lib/net/url.h"
 
 struct tls_files tls_options_files;

@@ -8,7 +8,7 @@
 
 #include "lib/base/err.h"
 #include "lib/base/opt.h"
-#include "lib/net/tls.h"
+#include "lib/net/tls/tls.h"
 
 extern struct tls_files tls_options_files;
 

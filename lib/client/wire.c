@@ -17,8 +17,8 @@
 #include "lib/base/opt.h"
 #include "lib/base/version.h"
 #include "lib/client/grpc_internal.h"
-#include "lib/net/curl_tls.h"
-#include "lib/net/curl_usual.h"
+#include "lib/net/http/curl_tls.h"
+#include "lib/net/http/curl_usual.h"
 #include "lib/net/url.h"
 
 /* Interval for polling the socket's send queue, because no event signals that it has shrunk. */

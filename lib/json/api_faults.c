@@ -10,8 +10,8 @@
 #include "lib/base/opt.h"
 #include "lib/json/json_internal.h"
 #include "lib/kv/command.h"
-#include "lib/kv/mirror.h"
-#include "lib/kv/shard.h"
+#include "lib/kv/mirror/mirror.h"
+#include "lib/kv/shard/shard.h"
 
 enum { HOUR_MS = 3600000, TEXT_BYTES = 256 };
 static const int64_t DECADE_MS = INT64_C(315576000000);

@@ -2,7 +2,7 @@
 #ifndef RAFTKV_JSON_API_INDEX_H
 #define RAFTKV_JSON_API_INDEX_H
 
-#include "lib/kv/index.h"
+#include "lib/kv/index/index.h"
 
 /* Decodes the body of PUT /indexes/NAME into all fields but the name; index_create_append checks the
  * path. The slices point into `bytes`, which the caller must release, also after an error. */

@@ -4,7 +4,7 @@
 
 #include "lib/json/api.h"
 #include "lib/json/json_internal.h"
-#include "lib/kv/shard_adopt.h"
+#include "lib/kv/shard/shard_adopt.h"
 
 enum { SHARDS_DEPTH = 4, MOVE_DEPTH = 2 };
 

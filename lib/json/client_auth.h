@@ -3,7 +3,7 @@
 #define RAFTKV_JSON_CLIENT_AUTH_H
 
 #include "lib/base/err.h"
-#include "lib/kv/auth.h"
+#include "lib/kv/auth/auth.h"
 
 enum reply_keys { REPLY_PREFIX, REPLY_KEY, REPLY_RANGE };
 

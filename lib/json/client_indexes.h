@@ -2,7 +2,7 @@
 #ifndef RAFTKV_JSON_CLIENT_INDEXES_H
 #define RAFTKV_JSON_CLIENT_INDEXES_H
 
-#include "lib/kv/index.h"
+#include "lib/kv/index/index.h"
 
 /* See struct index. */
 struct reply_index {

@@ -2,7 +2,7 @@
 #ifndef RAFTKV_JSON_MANIFEST_H
 #define RAFTKV_JSON_MANIFEST_H
 
-#include "lib/kv/shard.h"
+#include "lib/kv/shard/shard.h"
 
 #define MANIFEST "manifest.json"
 enum { MANIFEST_BYTES = 4 << 20 };

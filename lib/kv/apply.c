@@ -8,9 +8,9 @@
 #include <string.h>
 
 #include "lib/base/mark.h"
-#include "lib/kv/shard_internal.h"
+#include "lib/kv/shard/shard_internal.h"
 #include "lib/kv/state_internal.h"
-#include "lib/kv/trial.h"
+#include "lib/kv/txn/trial.h"
 #include "lib/kv/zone.h"
 
 static bool condition_holds(const struct command *c, kv_version version)

@@ -28,9 +28,9 @@
 #include <string.h>
 
 #include "lib/base/check.h"
-#include "lib/kv/shard_internal.h"
-#include "lib/kv/trial.h"
-#include "lib/kv/txn_internal.h"
+#include "lib/kv/shard/shard_internal.h"
+#include "lib/kv/txn/trial.h"
+#include "lib/kv/txn/txn_internal.h"
 #include "lib/kv/wire_internal.h"
 #include "lib/kv/zone.h"
 

@@ -4,8 +4,8 @@
 #include <stdio.h>
 
 #include "lib/base/hash.h"
-#include "lib/kv/shard_internal.h"
-#include "lib/kv/txn_internal.h"
+#include "lib/kv/shard/shard_internal.h"
+#include "lib/kv/txn/txn_internal.h"
 
 void command_changes(const struct entry *e, command_change_visitor *visit, void *argument)
 {

@@ -4,7 +4,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
-#include "lib/kv/mirror_internal.h"
+#include "lib/kv/mirror/mirror_internal.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/wire_internal.h"
 

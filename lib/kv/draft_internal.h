@@ -23,7 +23,7 @@
 #ifndef RAFTKV_KV_DRAFT_INTERNAL_H
 #define RAFTKV_KV_DRAFT_INTERNAL_H
 
-#include "lib/kv/auth.h"
+#include "lib/kv/auth/auth.h"
 #include "lib/kv/memtable_internal.h"
 
 enum system_kind {

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
-#include "lib/kv/shard_internal.h"
+#include "lib/kv/shard/shard_internal.h"
 #include "lib/kv/state_internal.h"
 
 enum { GAP_HEAD_BYTES = 2 * 8 + 1 + 2 * 2 };

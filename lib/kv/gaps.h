@@ -10,7 +10,7 @@
 #ifndef RAFTKV_KV_GAPS_H
 #define RAFTKV_KV_GAPS_H
 
-#include "lib/kv/shard.h"
+#include "lib/kv/shard/shard.h"
 #include "lib/kv/state.h"
 
 #define GAPS_ROW "v"

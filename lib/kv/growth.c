@@ -3,9 +3,9 @@
 
 #include <string.h>
 
-#include "lib/kv/index_internal.h"
-#include "lib/kv/shard_internal.h"
-#include "lib/kv/txn_internal.h"
+#include "lib/kv/index/index_internal.h"
+#include "lib/kv/shard/shard_internal.h"
+#include "lib/kv/txn/txn_internal.h"
 
 /* The numbers are rounded towards more pages. */
 enum {

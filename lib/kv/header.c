@@ -2,7 +2,7 @@
 #include <stddef.h>
 #include <string.h>
 
-#include "lib/kv/mirror.h"
+#include "lib/kv/mirror/mirror.h"
 #include "lib/kv/state.h"
 #include "lib/kv/wire_internal.h"
 #include "lib/kv/zone.h"

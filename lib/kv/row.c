@@ -8,8 +8,8 @@
  */
 #include <inttypes.h>
 
-#include "lib/kv/history.h"
 #include "lib/kv/state_internal.h"
+#include "lib/kv/watch/history.h"
 
 void row_complete(struct row *row)
 {

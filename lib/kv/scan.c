@@ -10,8 +10,8 @@
 #include "lib/base/check.h"
 #include "lib/base/mark.h"
 #include "lib/base/mem.h"
-#include "lib/kv/history.h"
 #include "lib/kv/state_internal.h"
+#include "lib/kv/watch/history.h"
 
 enum { SCAN_STEPS_BACK = 256 }; /* these take a few milliseconds */
 

@@ -4,9 +4,9 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
-#include "lib/kv/mirror.h"
+#include "lib/kv/mirror/mirror.h"
 #include "lib/kv/state_internal.h"
-#include "lib/kv/txn_internal.h"
+#include "lib/kv/txn/txn_internal.h"
 
 enum {
     /* The number of full memtables that the overlay's hash index holds without growing. */

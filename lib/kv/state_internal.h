@@ -24,7 +24,7 @@
 
 #include "lib/kv/bulk_internal.h"
 #include "lib/kv/draft_internal.h"
-#include "lib/kv/index_internal.h"
+#include "lib/kv/index/index_internal.h"
 #include "lib/kv/memtable_internal.h"
 #include "lib/kv/session_internal.h"
 #include "lib/kv/state.h"

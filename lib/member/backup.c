@@ -6,7 +6,7 @@
  *   NONE --requested--> DUE --a flush ends at the index--> OPENING -> READY
  *     '<-- the client stops asking, the index has passed, or the WAL has no space to grow --'
  *
- * The source (store/backup.h) is opened on the flusher thread, so no other flush can come
+ * The source (store/backup/backup.h) is opened on the flusher thread, so no other flush can come
  * between the flush at that index and the opening. The helper thread (snapshots.c) reads the
  * pieces.
  */
@@ -16,7 +16,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/member/snapshots_internal.h"
-#include "lib/store/backup.h"
+#include "lib/store/backup/backup.h"
 
 enum {
     BACKUP_PIECE = 1 << 20,

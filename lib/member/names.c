@@ -3,7 +3,7 @@
 
 #include "lib/base/mem.h"
 #include "lib/member/member_internal.h"
-#include "lib/net/tls.h"
+#include "lib/net/tls/tls.h"
 
 /* This node, --join, --cluster, two addresses of each member, the hearsay, the partner's members, and those of
  * other shards. */

@@ -3,8 +3,8 @@
 
 #include "lib/base/mem.h"
 #include "lib/json/api.h"
-#include "lib/kv/mirror_page.h"
-#include "lib/kv/shard_page.h"
+#include "lib/kv/mirror/mirror_page.h"
+#include "lib/kv/shard/shard_page.h"
 #include "lib/member/member_internal.h"
 
 enum { PATH_BYTES = 32 };

@@ -9,8 +9,8 @@
 #define RAFTKV_MEMBER_RESTORED_INTERNAL_H
 
 #include "lib/member/member.h"
-#include "lib/store/kv_store.h"
-#include "lib/store/log_store.h"
+#include "lib/store/log/log_store.h"
+#include "lib/store/state/kv_store.h"
 
 /* Returns ERR_USAGE, and logs the steps to take, if the directory was restored, has never
  * served, and the options name other members. `restored` is what kv.db records about its origin,

@@ -5,7 +5,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/json/api.h"
-#include "lib/net/http_client.h"
+#include "lib/net/http/http_client.h"
 
 enum {
     CONNECTIONS = 4096, /* to one node; each waiter for a lock takes one */

@@ -35,7 +35,7 @@
 #define RAFTKV_MEMBER_SNAPSHOTS_INTERNAL_H
 
 #include "lib/member/member_internal.h"
-#include "lib/store/backup.h"
+#include "lib/store/backup/backup.h"
 
 /* The space that must stay free beside an incoming snapshot. It is less than the reserve that
  * applies to clients' writes, because a snapshot may be a full member's only way to regain

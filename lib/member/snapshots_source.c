@@ -4,7 +4,7 @@
  * If the disk has space for it, the source is a copy of kv.db. A copy can leave out free pages,
  * and lets checkpoints continue however long the transfer takes.
  *
- * Otherwise kv.db itself is held, which means kept unchanged, as for a backup (store/backup.h).
+ * Otherwise kv.db itself is held, which means kept unchanged, as for a backup (store/backup/backup.h).
  * That takes no space by itself, but everything that is flushed meanwhile stays in the WAL. The
  * file is therefore released as soon as its last byte is sent, or earlier if the WAL is about to
  * take the space that clients need. That can happen even while the receiver is needed for a

@@ -5,7 +5,7 @@
 #include "lib/base/prng.h"
 #include "lib/member/member_internal.h"
 #include "lib/member/restored_internal.h"
-#include "lib/store/restore.h"
+#include "lib/store/backup/restore.h"
 
 enum {
     MEMBER_PACE_MS = 4000,         /* longest time between flushes while anything is unflushed */

@@ -8,7 +8,7 @@
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/net/connection_internal.h"
-#include "lib/net/tls.h"
+#include "lib/net/tls/tls.h"
 
 enum {
     /* Less output than this is assumed to fit the socket, which spares a report for each reply. */

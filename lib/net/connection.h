@@ -13,7 +13,7 @@
 
 #include "lib/base/buf.h"
 #include "lib/net/io_threads.h"
-#include "lib/net/tls_lane.h"
+#include "lib/net/tls/tls_lane.h"
 
 struct connection;
 struct tls;

@@ -18,8 +18,8 @@
 
 #include "lib/net/intake.h"
 #include "lib/net/net_internal.h"
-#include "lib/net/tls_lane.h"
-#include "lib/net/tls_records.h"
+#include "lib/net/tls/tls_lane.h"
+#include "lib/net/tls/tls_records.h"
 
 enum { IO_READ_BYTES = 256 << 10, TLS_HANDSHAKE_BYTE = 0x16 };
 

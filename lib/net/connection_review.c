@@ -10,7 +10,7 @@
  */
 #include "lib/base/clock.h"
 #include "lib/net/connection_internal.h"
-#include "lib/net/tls.h"
+#include "lib/net/tls/tls.h"
 
 enum {
     REVIEW_US = 1000000,

@@ -14,7 +14,7 @@
 
 #include "lib/base/mem.h"
 #include "lib/net/connection_internal.h"
-#include "lib/net/tls.h"
+#include "lib/net/tls/tls.h"
 
 enum {
     /* Steps of handshakes in one loop iteration. Each can take a millisecond, and a flood of new

@@ -20,7 +20,7 @@
 #define RAFTKV_NET_PEER_TRANSPORT_H
 
 #include "lib/json/peer.h"
-#include "lib/net/http_client.h"
+#include "lib/net/http/http_client.h"
 
 struct peer_transport;
 

@@ -8,8 +8,8 @@
 #ifndef RAFTKV_NET_SHARED_PORT_H
 #define RAFTKV_NET_SHARED_PORT_H
 
-#include "lib/net/grpc_server.h"
-#include "lib/net/http_server.h"
+#include "lib/net/grpc/grpc_server.h"
+#include "lib/net/http/http_server.h"
 
 struct shared_port_options {
     struct io_threads *threads;

@@ -5,7 +5,7 @@
 
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
-#include "lib/net/curl_usual.h"
+#include "lib/net/http/curl_usual.h"
 #include "lib/net/url.h"
 #include "lib/threads/work.h"
 

@@ -16,7 +16,7 @@
 #include "lib/node/certificates.h"
 #include "lib/node/systemd.h"
 #include "lib/page/page.h"
-#include "lib/server/audit_file.h"
+#include "lib/server/audit/audit_file.h"
 #include "lib/threads/work.h"
 
 enum {

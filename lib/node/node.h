@@ -7,7 +7,7 @@
 
 #include "lib/api_http/http_api.h"
 #include "lib/member/member.h"
-#include "lib/net/tls.h"
+#include "lib/net/tls/tls.h"
 #include "lib/server/server.h"
 
 struct node_options {

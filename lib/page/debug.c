@@ -7,7 +7,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/kv/txn.h"
+#include "lib/kv/txn/txn.h"
 #include "lib/page/page_internal.h"
 #include "lib/raft/trace_table.h"
 #include "lib/threads/faults.h"

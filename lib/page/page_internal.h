@@ -10,7 +10,7 @@
 
 #include "lib/json/api.h"
 #include "lib/member/member.h"
-#include "lib/net/http_route.h"
+#include "lib/net/http/http_route.h"
 #include "lib/page/page.h"
 #include "lib/server/server.h"
 

@@ -19,7 +19,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/json_text.h"
 #include "lib/base/mem.h"
-#include "lib/net/http_client.h"
+#include "lib/net/http/http_client.h"
 #include "lib/page/page_internal.h"
 
 enum {

@@ -3,7 +3,7 @@
 #include <time.h>
 
 #include "lib/client/hold.h"
-#include "lib/net/tls_exit.h"
+#include "lib/net/tls/tls_exit.h"
 #include "lib/public/public_internal.h"
 
 /* A thread ends within about 50 ms, unless exit was called by a signal handler that interrupted a

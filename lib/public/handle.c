@@ -6,8 +6,8 @@
 
 #include "lib/base/mem.h"
 #include "lib/base/secret.h"
-#include "lib/net/tls.h"
-#include "lib/net/tls_exit.h"
+#include "lib/net/tls/tls.h"
+#include "lib/net/tls/tls_exit.h"
 #include "lib/net/url.h"
 #include "lib/public/public_internal.h"
 

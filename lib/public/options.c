@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/kv/lease.h"
+#include "lib/kv/lease/lease.h"
 #include "lib/public/public_internal.h"
 
 /* ---- arguments ---- */

@@ -3,7 +3,7 @@
  * member's disk, so the leader writes into the entry what the disks of all members can flush.
  */
 #include "lib/replica/ceiling.h"
-#include "lib/kv/trial.h"
+#include "lib/kv/txn/trial.h"
 #include "lib/replica/replica_internal.h"
 
 void replica_bulk_limit(struct replica *replica, raft_id id, uint64_t bytes)

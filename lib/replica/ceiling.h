@@ -1,4 +1,4 @@
-/* When a leader accepts a write whose trial has failed; see kv/trial.h. */
+/* When a leader accepts a write whose trial has failed; see kv/txn/trial.h. */
 #ifndef RAFTKV_REPLICA_CEILING_H
 #define RAFTKV_REPLICA_CEILING_H
 

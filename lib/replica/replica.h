@@ -33,7 +33,7 @@
 #include <sys/queue.h>
 
 #include "lib/base/err.h"
-#include "lib/kv/auth.h"
+#include "lib/kv/auth/auth.h"
 #include "lib/kv/command.h"
 #include "lib/kv/entry.h"
 #include "lib/kv/state.h"

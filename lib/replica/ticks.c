@@ -11,8 +11,8 @@
  *
  * Only one tick is in the log unapplied, because the state that it leaves decides about the next.
  */
-#include "lib/kv/mirror.h"
-#include "lib/kv/shard.h"
+#include "lib/kv/mirror/mirror.h"
+#include "lib/kv/shard/shard.h"
 #include "lib/replica/replica_internal.h"
 
 enum {

@@ -16,9 +16,9 @@
 #include <string.h>
 
 #include "lib/base/check.h"
-#include "lib/kv/mirror.h"
-#include "lib/kv/shard.h"
-#include "lib/kv/txn.h"
+#include "lib/kv/mirror/mirror.h"
+#include "lib/kv/shard/shard.h"
+#include "lib/kv/txn/txn.h"
 #include "lib/replica/replica_internal.h"
 
 enum {

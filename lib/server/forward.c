@@ -10,7 +10,7 @@
 #include "lib/base/mem.h"
 #include "lib/policy/forward_window.h"
 #include "lib/policy/forwarder.h"
-#include "lib/server/turns_internal.h"
+#include "lib/server/txn/turns_internal.h"
 
 /* After this time, a node answers a query from its own knowledge. */
 enum { FORWARD_QUERY_MS = 1000 };

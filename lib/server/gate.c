@@ -15,7 +15,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
-#include "lib/net/tls.h"
+#include "lib/net/tls/tls.h"
 #include "lib/server/server_internal.h"
 
 enum {

@@ -10,8 +10,8 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/gaps.h"
-#include "lib/server/shard_internal.h"
-#include "lib/server/turns_internal.h"
+#include "lib/server/shard/shard_internal.h"
+#include "lib/server/txn/turns_internal.h"
 
 enum {
     READ_BODY_MAX = 160 << 20, /* a page of 1 MiB, or a value of 16 MiB, with every byte escaped */

@@ -5,8 +5,8 @@
 #include "lib/api/steps.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/kv/trial.h"
-#include "lib/server/turns_internal.h"
+#include "lib/kv/txn/trial.h"
+#include "lib/server/txn/turns_internal.h"
 
 struct proposal {
     struct kv_request request; /* must be the first field */

@@ -10,7 +10,7 @@
 #include "lib/base/mem.h"
 #include "lib/base/usage.h"
 #include "lib/base/version.h"
-#include "lib/net/tls.h"
+#include "lib/net/tls/tls.h"
 #include "lib/server/metrics_internal.h"
 #include "lib/threads/disk.h"
 

@@ -11,7 +11,7 @@
 
 #include "lib/base/budget.h"
 #include "lib/base/mem.h"
-#include "lib/kv/history.h"
+#include "lib/kv/watch/history.h"
 #include "lib/server/server_internal.h"
 
 enum {

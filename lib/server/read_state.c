@@ -6,9 +6,9 @@
 
 #include "lib/base/mem.h"
 #include "lib/kv/gaps.h"
-#include "lib/kv/history.h"
+#include "lib/kv/watch/history.h"
 #include "lib/server/server_internal.h"
-#include "lib/store/kv_store.h"
+#include "lib/store/state/kv_store.h"
 
 enum { PAGE_IS_FULL = 1 };
 

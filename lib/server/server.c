@@ -3,10 +3,10 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/server/passwords_internal.h"
-#include "lib/server/renewals_internal.h"
+#include "lib/server/auth/passwords_internal.h"
+#include "lib/server/lease/renewals_internal.h"
 #include "lib/server/server_internal.h"
-#include "lib/server/turns_internal.h"
+#include "lib/server/txn/turns_internal.h"
 
 /* ---- the end of a call ---- */
 

@@ -35,10 +35,10 @@
 #include "lib/member/member.h"
 #include "lib/net/loop.h"
 #include "lib/policy/read_cache.h"
-#include "lib/server/audit_file.h"
+#include "lib/server/audit/audit_file.h"
 #include "lib/server/server.h"
 #include "lib/server/stages_internal.h"
-#include "lib/server/watch_internal.h"
+#include "lib/server/watch/watch_internal.h"
 #include "lib/threads/machine.h"
 
 /* ---- operations.c ---- */

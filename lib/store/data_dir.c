@@ -19,9 +19,9 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
-#include "lib/store/fault_vfs.h"
+#include "lib/store/fault/fault_vfs.h"
+#include "lib/store/sqlite/write_pace.h"
 #include "lib/store/store_internal.h"
-#include "lib/store/write_pace.h"
 
 /* An exhausted quota is treated as a full disk. */
 static int code_of(int errnum)

@@ -11,8 +11,8 @@
 #include <time.h>
 
 #include "lib/base/clock.h"
-#include "lib/store/kv_file_internal.h"
-#include "lib/store/snapshot_internal.h"
+#include "lib/store/backup/snapshot_internal.h"
+#include "lib/store/state/kv_file_internal.h"
 
 enum { SMALL_BYTES = 32 << 20, STEP_BYTES = 4 << 20 };
 

@@ -11,7 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "lib/store/kv_file_internal.h"
+#include "lib/store/state/kv_file_internal.h"
 #include "lib/store/store_internal.h"
 
 enum { HEAD_BYTES = 512, LOCK_BYTES_MAX = 32 };

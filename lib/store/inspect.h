@@ -17,9 +17,9 @@
 #include "lib/base/err.h"
 #include "lib/base/hash.h"
 #include "lib/kv/entry.h"
-#include "lib/kv/history.h"
 #include "lib/kv/state.h"
-#include "lib/store/log_store.h"
+#include "lib/kv/watch/history.h"
+#include "lib/store/log/log_store.h"
 
 enum finding {
     FINDING_FACT,    /* neutral information */

@@ -3,7 +3,7 @@
 #define RAFTKV_STORE_INSPECT_INTERNAL_H
 
 #include "lib/store/inspect.h"
-#include "lib/store/sqlite_util.h"
+#include "lib/store/sqlite/sqlite_util.h"
 #include "lib/store/store_internal.h"
 
 enum { INSPECT_FINDINGS_MAX = 20 }; /* per kind and file; further ones are not listed */

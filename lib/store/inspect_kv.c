@@ -5,12 +5,12 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
-#include "lib/kv/index_verify.h"
-#include "lib/kv/mirror.h"
-#include "lib/kv/shard_verify.h"
+#include "lib/kv/index/index_verify.h"
+#include "lib/kv/mirror/mirror.h"
+#include "lib/kv/shard/shard_verify.h"
 #include "lib/store/inspect_internal.h"
-#include "lib/store/kv_audit.h"
-#include "lib/store/wal_scan.h"
+#include "lib/store/sqlite/wal_scan.h"
+#include "lib/store/state/kv_audit.h"
 
 enum { SHOWN_KEY_BYTES = 256 };
 

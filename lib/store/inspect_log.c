@@ -8,8 +8,8 @@
 
 #include "lib/base/mem.h"
 #include "lib/store/inspect_internal.h"
-#include "lib/store/log_store_internal.h"
-#include "lib/store/wal_scan.h"
+#include "lib/store/log/log_store_internal.h"
+#include "lib/store/sqlite/wal_scan.h"
 
 #define FILE_NAME "raft.db"
 

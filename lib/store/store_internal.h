@@ -12,7 +12,7 @@
 #include <sys/stat.h>
 
 #include "lib/base/err.h"
-#include "lib/store/log_store.h"
+#include "lib/store/log/log_store.h"
 
 struct data_dir {
     char *path; /* absolute */

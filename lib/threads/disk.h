@@ -12,7 +12,7 @@
 #define RAFTKV_THREADS_DISK_H
 
 #include "lib/replica/replica.h"
-#include "lib/store/log_store.h"
+#include "lib/store/log/log_store.h"
 #include "lib/threads/work.h"
 
 struct faults;

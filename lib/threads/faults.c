@@ -12,10 +12,10 @@
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
-#include "lib/kv/mirror.h"
-#include "lib/kv/shard.h"
-#include "lib/net/names.h"
-#include "lib/store/fault_vfs.h"
+#include "lib/kv/mirror/mirror.h"
+#include "lib/kv/shard/shard.h"
+#include "lib/net/http/names.h"
+#include "lib/store/fault/fault_vfs.h"
 
 struct active {
     struct api_fault fault;

@@ -4,7 +4,7 @@
  *
  *   drop, delay      outgoing requests to peers; the HTTP client checks each one
  *   isolate, pause   likewise; the node itself handles incoming requests and the core's time
- *   fsync-…, disk-…  rules of the fault VFS (lib/store/fault_vfs.h)
+ *   fsync-…, disk-…  rules of the fault VFS (lib/store/fault/fault_vfs.h)
  *   clock-…          lib/base/clock.h
  *   crash            fault_point, on whichever thread reaches that point
  *
@@ -20,7 +20,7 @@
 #include "lib/base/err.h"
 #include "lib/json/api_faults.h"
 #include "lib/kv/entry.h"
-#include "lib/net/http_client.h"
+#include "lib/net/http/http_client.h"
 
 enum { FAULTS_MAX = 64 };
 

@@ -29,7 +29,7 @@
 
 #include "lib/kv/state.h"
 #include "lib/replica/replica.h"
-#include "lib/store/kv_store.h"
+#include "lib/store/state/kv_store.h"
 #include "lib/threads/work.h"
 
 struct faults;

@@ -7,8 +7,8 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
-#include "lib/store/backup.h"
-#include "lib/store/page_sum.h"
+#include "lib/store/backup/backup.h"
+#include "lib/store/sqlite/page_sum.h"
 #include "lib/threads/faults.h"
 #include "lib/threads/machine_internal.h"
 

@@ -1,7 +1,7 @@
 # Disks for the tests of whole clusters, on top of cluster.bash.
 # shellcheck disable=SC2034 # read by the tests
 
-# ---- each node has a disk of its own: rules in a file (lib/store/test_vfs.h)
+# ---- each node has a disk of its own: rules in a file (lib/store/fault/test_vfs.h)
 
 disk() { # NAME [RULE…]
     local file

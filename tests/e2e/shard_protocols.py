@@ -31,7 +31,7 @@ def calls(kv):
 
 
 def forwarded_delete(url, condition):
-    """Returns the status of a request in the form of lib/server/shard_codec.c."""
+    """Returns the status of a request in the form of lib/server/shard/shard_codec.c."""
     def numbers(*values):
         return struct.pack(f"<{len(values)}Q", *values)
 

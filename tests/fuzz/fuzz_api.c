@@ -6,7 +6,7 @@
 #include "lib/json/api_index.h"
 #include "lib/json/api_mirror.h"
 #include "lib/json/walk.h"
-#include "lib/kv/history.h"
+#include "lib/kv/watch/history.h"
 #include "tests/fuzz/fuzz.h"
 
 enum { TEXT_MAX = 8 << 20 };

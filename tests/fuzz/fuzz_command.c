@@ -1,10 +1,10 @@
 /* Log entries: commands, memberships, runs of entries. Their codecs are strict, so there is one run
  * of bytes for one meaning. The first byte chooses. */
 #include "lib/base/mem.h"
-#include "lib/kv/auth.h"
-#include "lib/kv/base_map.h"
-#include "lib/kv/index.h"
-#include "lib/kv/index_verify.h"
+#include "lib/check/sim/base_map.h"
+#include "lib/kv/auth/auth.h"
+#include "lib/kv/index/index.h"
+#include "lib/kv/index/index_verify.h"
 #include "tests/fuzz/fuzz.h"
 
 static void apply(struct state *s, const struct command *c, struct apply_result *result)

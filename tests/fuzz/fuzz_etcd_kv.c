@@ -1,7 +1,7 @@
 /* The requests of etcd's KV service. A Txn is translated, and applied twice, so that it meets its own
  * keys. Each response must answer the operations of the branch that it names. */
 #include "lib/api_etcd/kv_messages.h"
-#include "lib/kv/base_map.h"
+#include "lib/check/sim/base_map.h"
 #include "tests/fuzz/fuzz.h"
 
 static struct slice contents(const struct buf *b)

@@ -4,7 +4,7 @@
  * read again, and the decoder and the transcoder agree on that meaning.
  */
 #include "lib/api_etcd/transcode.h"
-#include "lib/net/etcd_proto.h"
+#include "lib/net/grpc/etcd_proto.h"
 #include "tests/fuzz/fuzz.h"
 
 enum { OUTPUT_BYTES = 1 << 24, STRUCT_WORDS = 64 };

@@ -9,7 +9,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "lib/net/grpc_server.h"
+#include "lib/net/grpc/grpc_server.h"
 #include "lib/net/loop.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/grpc_call.h"

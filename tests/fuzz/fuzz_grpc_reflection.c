@@ -1,6 +1,6 @@
 /* The requests of server reflection. A response repeats its request, and has exactly one result. */
 #include "lib/api_grpc/reflection.h"
-#include "lib/net/protobuf.h"
+#include "lib/net/grpc/protobuf.h"
 #include "tests/fuzz/fuzz.h"
 
 static unsigned count(const struct buf *response, uint32_t number, struct slice *last)

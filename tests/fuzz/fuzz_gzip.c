@@ -5,7 +5,7 @@
 #define ZLIB_CONST
 #include <zlib.h>
 
-#include "lib/net/gzip.h"
+#include "lib/net/grpc/gzip.h"
 #include "tests/fuzz/fuzz.h"
 
 enum { CONTENTS_MAX = 100000, BUFFER_BYTES = 4 << 20 };

@@ -1,8 +1,8 @@
 /* Recorded histories, as files of strangers: refused with their line, or a history that can be
  * judged and shown; the same in pieces of any size. The first byte chooses the format. */
-#include "lib/history/ledger.h"
-#include "lib/history/parse.h"
-#include "lib/history/proof.h"
+#include "lib/check/history/ledger/ledger.h"
+#include "lib/check/history/parse/parse.h"
+#include "lib/check/history/proof.h"
 #include "tests/fuzz/fuzz.h"
 
 enum { TEXT_MAX = 1 << 20, STEPS = 1000, LOOKS = 50, SHOWN = 100, JUDGED_MAX = 40 };

@@ -2,7 +2,7 @@
  * change the result. */
 #include "lib/base/limits.h"
 #include "lib/base/mem.h"
-#include "lib/net/http_parse.h"
+#include "lib/net/http/http_parse.h"
 #include "tests/fuzz/fuzz.h"
 
 static size_t smaller(size_t a, size_t b)

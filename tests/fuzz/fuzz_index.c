@@ -3,9 +3,9 @@
 #include <jansson.h>
 #include <stdlib.h>
 
-#include "lib/kv/base_map.h"
-#include "lib/kv/index.h"
-#include "lib/kv/index_verify.h"
+#include "lib/check/sim/base_map.h"
+#include "lib/kv/index/index.h"
+#include "lib/kv/index/index_verify.h"
 #include "tests/fuzz/fuzz.h"
 
 enum { KEYS = 6 };

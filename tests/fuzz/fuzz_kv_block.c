@@ -1,5 +1,5 @@
 /* A block of events: whatever the decoder accepts, the encoder must produce byte for byte. */
-#include "lib/store/kv_block.h"
+#include "lib/store/state/kv_block.h"
 #include "tests/fuzz/fuzz.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -1,6 +1,6 @@
 /* A small file of the state with bytes changed: three bytes of input are place and value of one. */
-#include "lib/store/kv_walk.h"
-#include "lib/store/page_sum.h"
+#include "lib/store/sqlite/page_sum.h"
+#include "lib/store/state/kv_walk.h"
 #include "tests/fuzz/fuzz.h"
 
 enum { PAGES = 16, END = PAGE_BYTES - PAGE_SUM_BYTES, LONG = END - (2 + 488 + 4) };

@@ -2,8 +2,8 @@
  * The first byte chooses. Each of the pages follows its length, which is a u16. */
 #include <bsd/sys/endian.h>
 
-#include "lib/kv/base_map.h"
-#include "lib/kv/mirror_page.h"
+#include "lib/check/sim/base_map.h"
+#include "lib/kv/mirror/mirror_page.h"
 #include "tests/fuzz/fuzz.h"
 
 /* A step has one encoding. */

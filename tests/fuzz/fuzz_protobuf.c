@@ -1,7 +1,7 @@
 /* Protobuf: what is read and written again is read as the same. */
 #include <stddef.h>
 
-#include "lib/net/protobuf.h"
+#include "lib/net/grpc/protobuf.h"
 #include "tests/fuzz/fuzz.h"
 
 struct sample {

@@ -2,7 +2,7 @@
  * is what is decided when that is run, with an audience too. Their text is no markup in their page. */
 #include <string.h>
 
-#include "lib/scenario/page.h"
+#include "lib/check/scenario/page.h"
 #include "tests/fuzz/fuzz.h"
 
 static void on_prose(void *page, struct slice lines)

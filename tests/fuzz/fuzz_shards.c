@@ -1,10 +1,10 @@
 /* What a shard gets from others: a map, a step, a message, a map in JSON, a page, a catalog or a list of gaps.
  * The first byte chooses. */
 #include "lib/base/mem.h"
+#include "lib/check/sim/base_map.h"
 #include "lib/json/api_shards.h"
-#include "lib/kv/base_map.h"
 #include "lib/kv/gaps.h"
-#include "lib/kv/shard_page.h"
+#include "lib/kv/shard/shard_page.h"
 #include "tests/fuzz/fuzz.h"
 
 static struct slice bytes_of(const struct buf *b)

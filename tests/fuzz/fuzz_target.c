@@ -1,8 +1,8 @@
 /* Request targets: percent-encoding, queries, URLs. The first byte chooses. */
 #include "lib/base/limits.h"
 #include "lib/base/mem.h"
-#include "lib/net/http_client.h"
-#include "lib/net/http_server.h"
+#include "lib/net/http/http_client.h"
+#include "lib/net/http/http_server.h"
 #include "lib/net/url_list.h"
 #include "tests/fuzz/fuzz.h"
 

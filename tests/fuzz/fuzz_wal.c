@@ -9,7 +9,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "lib/store/wal_scan.h"
+#include "lib/store/sqlite/wal_scan.h"
 #include "tests/fuzz/fuzz.h"
 
 enum { PAGE_BYTES = 512, HEADER_BYTES = 32, FRAME_BYTES = 24 + PAGE_BYTES, FRAMES_MAX = 12 };

@@ -5,7 +5,7 @@
 #ifndef RAFTKV_TESTS_FUZZ_SHARD_CALLS_H
 #define RAFTKV_TESTS_FUZZ_SHARD_CALLS_H
 
-#include "lib/server/shard_codec.h"
+#include "lib/server/shard/shard_codec.h"
 #include "tests/fuzz/fuzz.h"
 
 #define BYTES(text)                                                                                \

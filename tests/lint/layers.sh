@@ -5,8 +5,8 @@
 set -u
 cd "$(dirname "$0")/../.." || exit 70
 
-layers=(base history raft kv api replica policy json store net client public threads member server api_http api_grpc api_etcd page node
-    sim scenario explore pair trio verify run bench)
+layers=(base raft kv api replica policy json store net client public threads member server api_http api_grpc api_etcd page node
+    check/{history,sim,scenario,explore,pair,trio,verify,run} bench)
 declare -A rank
 for i in "${!layers[@]}"; do rank[${layers[i]}]=$i; done
 
@@ -23,9 +23,9 @@ system='^(assert|ctype|dirent|dlfcn|endian|errno|fcntl|float|getopt|glob|inttype
 # decode and encode, and the server knows no protocol.
 front_end='^lib/(replica|policy|store|threads|member|page)/'
 declare -A unreachable=(
-    [api_http]="$front_end|^lib/net/grpc" [api_grpc]="$front_end|^lib/(api_http/|json/|net/http_)"
+    [api_http]="$front_end|^lib/net/grpc/" [api_grpc]="$front_end|^lib/(api_http/|json/|net/http/http_)"
     [api_etcd]="$front_end|^lib/api_grpc/"
-    [server]='^lib/(json/|net/(http_|grpc|protobuf|raftkv_proto))'
+    [server]='^lib/(json/|net/(http|grpc)/)'
 )
 
 failed=0

@@ -1,12 +1,12 @@
 /*
- * The virtual cluster of lib/scenario/cluster.h as a fixture: a breach fails the running test case and
+ * The virtual cluster of lib/check/scenario/cluster.h as a fixture: a breach fails the running test case and
  * shows what the cores decided last. And for a core that is alone in it, the peers that the test
  * plays.
  */
 #ifndef RAFTKV_TESTS_SUPPORT_CLUSTER_H
 #define RAFTKV_TESTS_SUPPORT_CLUSTER_H
 
-#include "lib/scenario/cluster.h"
+#include "lib/check/scenario/cluster.h"
 #include "tests/support/cases.h"
 
 enum {

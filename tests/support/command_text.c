@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
-#include "lib/kv/index.h"
+#include "lib/kv/index/index.h"
 
 static const char *const kinds[TXN_KINDS] = {
     "",      "version", "present", "value",   "compare", "nothing", "get",

@@ -22,8 +22,8 @@
 #ifndef RAFTKV_TESTS_SUPPORT_COMMAND_TEXT_H
 #define RAFTKV_TESTS_SUPPORT_COMMAND_TEXT_H
 
-#include "lib/kv/history.h"
-#include "lib/kv/txn.h"
+#include "lib/kv/txn/txn.h"
+#include "lib/kv/watch/history.h"
 
 struct command_text {
     struct command command;

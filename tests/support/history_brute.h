@@ -3,7 +3,7 @@
 #ifndef RAFTKV_TESTS_SUPPORT_HISTORY_BRUTE_H
 #define RAFTKV_TESTS_SUPPORT_HISTORY_BRUTE_H
 
-#include "lib/history/check.h"
+#include "lib/check/history/check.h"
 
 enum { BRUTE_MAX = 10 }; /* operations */
 

@@ -9,7 +9,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "lib/history/history.h"
+#include "lib/check/history/history.h"
 
 enum { MAKER_VALUE_BYTES = 96, MAKER_ITEMS_MAX = 16 };
 

@@ -3,7 +3,7 @@
 #define RAFTKV_TESTS_SUPPORT_KV_MAKER_H
 
 #include "lib/base/prng.h"
-#include "lib/kv/base_map.h"
+#include "lib/check/sim/base_map.h"
 #include "lib/kv/command.h"
 #include "lib/kv/entry.h"
 #include "lib/kv/state.h"

@@ -2,7 +2,7 @@
 #ifndef RAFTKV_TESTS_SUPPORT_KV_PAIR_H
 #define RAFTKV_TESTS_SUPPORT_KV_PAIR_H
 
-#include "lib/kv/mirror_page.h"
+#include "lib/kv/mirror/mirror_page.h"
 #include "tests/support/kv_maker.h"
 
 struct kv_pair {

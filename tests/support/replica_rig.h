@@ -14,7 +14,7 @@
 #ifndef RAFTKV_TESTS_SUPPORT_REPLICA_RIG_H
 #define RAFTKV_TESTS_SUPPORT_REPLICA_RIG_H
 
-#include "lib/kv/base_map.h"
+#include "lib/check/sim/base_map.h"
 #include "lib/replica/replica.h"
 #include "tests/support/cases.h"
 

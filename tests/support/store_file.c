@@ -1,7 +1,7 @@
 /* A state file with its writer and its reader; see tests/unit/store.h. */
 #include <stdio.h>
 
-#include "lib/store/sqlite_util.h"
+#include "lib/store/sqlite/sqlite_util.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 

@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/kv/txn.h"
+#include "lib/kv/txn/txn.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 

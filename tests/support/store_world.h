@@ -3,7 +3,7 @@
  * applies, flushes, checkpoints, cutting behind them, snapshots taken and installed. Beside them
  * stands what is right: all entries with their answers, and a state that was never interrupted.
  *
- * The test sets faults (lib/store/test_vfs.h) and says when to start again. Everything is drawn
+ * The test sets faults (lib/store/fault/test_vfs.h) and says when to start again. Everything is drawn
  * from the seed, and nothing of a step depends on a fault before it happens, so that the same seed
  * makes the same calls.
  */

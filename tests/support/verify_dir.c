@@ -1,4 +1,4 @@
-/* Data directories for the tests of lib/verify; see tests/unit/verify.h. */
+/* Data directories for the tests of lib/check/verify; see tests/unit/verify.h. */
 #include <dirent.h>
 #include <inttypes.h>
 #include <sqlite3.h>
@@ -10,7 +10,7 @@
 
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
-#include "lib/store/sqlite_util.h"
+#include "lib/store/sqlite/sqlite_util.h"
 #include "tests/unit/tap.h"
 #include "tests/unit/verify.h"
 

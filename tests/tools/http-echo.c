@@ -2,7 +2,7 @@
  * X-Test header and the body, on four lines. It prints its port, and serves until it is killed. */
 #include <stdio.h>
 
-#include "lib/net/http_server.h"
+#include "lib/net/http/http_server.h"
 
 enum { BODY_MAX = 1 << 20, TIMEOUT_MS = 60000 };
 

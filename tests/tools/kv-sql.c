@@ -4,7 +4,7 @@
  */
 #include <stdio.h>
 
-#include "lib/store/sqlite_util.h"
+#include "lib/store/sqlite/sqlite_util.h"
 
 int main(int argc, char **argv)
 {

@@ -3,7 +3,7 @@
 
 #include "lib/api_etcd/exchange_internal.h"
 #include "lib/api_etcd/transcode.h"
-#include "lib/net/etcd_proto.h"
+#include "lib/net/grpc/etcd_proto.h"
 #include "tests/unit/tap.h"
 
 #define RANGE   (&etcd_range_request_message)

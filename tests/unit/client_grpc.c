@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "lib/client/grpc_internal.h"
-#include "lib/net/raftkv_proto.h"
+#include "lib/net/grpc/raftkv_proto.h"
 #include "tests/support/cases.h"
 
 enum { BYTES = 1 << 16, FRAME = 5 };

@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
-#include "lib/explore/explore.h"
-#include "lib/explore/explore_internal.h"
+#include "lib/check/explore/explore.h"
+#include "lib/check/explore/explore_internal.h"
 #include "tests/support/cluster.h"
 #include "tests/unit/tap.h"
 

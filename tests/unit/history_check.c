@@ -1,13 +1,13 @@
 /* Each method on histories that show one rule, the budget and memory of the search, parts, what is
  * left of a violation, and the page. How the methods agree: history_model.c. */
-#include "lib/history/check.h"
+#include "lib/check/history/check.h"
 
 #include <stdio.h>
 #include <string.h>
 
 #include "lib/base/mem.h"
-#include "lib/history/parse.h"
-#include "lib/history/proof.h"
+#include "lib/check/history/parse/parse.h"
+#include "lib/check/history/proof.h"
 #include "tests/support/cases.h"
 
 static struct history h;

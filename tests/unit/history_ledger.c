@@ -2,8 +2,8 @@
  * files that are refused. In the tables, ' stands for a double quote. */
 #include <string.h>
 
-#include "lib/history/ledger.h"
-#include "lib/history/parse.h"
+#include "lib/check/history/ledger/ledger.h"
+#include "lib/check/history/parse/parse.h"
 #include "tests/unit/tap.h"
 
 #define COMPLETE "{'record':'about','complete':true}\n"

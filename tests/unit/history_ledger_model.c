@@ -6,8 +6,8 @@
 #include <stdio.h>
 
 #include "lib/base/prng.h"
-#include "lib/history/ledger.h"
-#include "lib/history/parse.h"
+#include "lib/check/history/ledger/ledger.h"
+#include "lib/check/history/parse/parse.h"
 #include "tests/unit/tap.h"
 
 enum { SEEDS = 150, STEPS = 80, KEYS = 3, LOCK = KEYS, COUNTER, ALL_KEYS, TEXT_BYTES = 1 << 20 };

@@ -11,7 +11,7 @@
 
 #include "lib/base/opt.h"
 #include "lib/base/prng.h"
-#include "lib/history/proof.h"
+#include "lib/check/history/proof.h"
 #include "tests/support/history_brute.h"
 #include "tests/unit/tap.h"
 

@@ -1,12 +1,12 @@
 /* Recorded histories as text: what is read from each format, and what is refused with which words.
  * Whole histories in each form are judged by tests/e2e/check_history.bats. */
-#include "lib/history/parse.h"
+#include "lib/check/history/parse/parse.h"
 
 #include <stdio.h>
 #include <string.h>
 
 #include "lib/base/prng.h"
-#include "lib/history/proof.h"
+#include "lib/check/history/proof.h"
 #include "tests/support/cases.h"
 
 static struct history h;

@@ -1,6 +1,6 @@
 /* /faults: requests, replies, and what raftkv-ctl makes of its arguments. */
 #include "lib/json/api_faults.h"
-#include "lib/kv/mirror.h"
+#include "lib/kv/mirror/mirror.h"
 
 #include <stdio.h>
 #include <string.h>

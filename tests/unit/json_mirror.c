@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "lib/json/api_mirror.h"
-#include "lib/kv/history.h"
+#include "lib/kv/watch/history.h"
 #include "tests/unit/tap.h"
 
 #define ID "\"cluster\":\"00000000000000010000000000000002\""

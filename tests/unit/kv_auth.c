@@ -2,8 +2,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/kv/auth.h"
-#include "lib/kv/shard_page.h"
+#include "lib/kv/auth/auth.h"
+#include "lib/kv/shard/shard_page.h"
 #include "tests/support/command_text.h"
 #include "tests/support/kv_maker.h"
 #include "tests/unit/tap.h"

@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/kv/trial.h"
+#include "lib/kv/txn/trial.h"
 #include "tests/support/command_text.h"
 #include "tests/support/kv_maker.h"
 #include "tests/unit/tap.h"

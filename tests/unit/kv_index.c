@@ -10,8 +10,8 @@
 #include <string.h>
 
 #include "lib/kv/growth.h"
-#include "lib/kv/index_internal.h"
-#include "lib/kv/index_verify.h"
+#include "lib/kv/index/index_internal.h"
+#include "lib/kv/index/index_verify.h"
 #include "tests/support/command_text.h"
 #include "tests/support/kv_maker.h"
 #include "tests/unit/tap.h"

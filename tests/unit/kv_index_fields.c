@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "lib/base/prng.h"
-#include "lib/kv/index_internal.h"
+#include "lib/kv/index/index_internal.h"
 #include "tests/unit/tap.h"
 
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))

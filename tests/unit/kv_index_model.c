@@ -7,8 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/kv/index.h"
-#include "lib/kv/index_verify.h"
+#include "lib/kv/index/index.h"
+#include "lib/kv/index/index_verify.h"
 #include "tests/support/command_text.h"
 #include "tests/support/kv_maker.h"
 #include "tests/unit/tap.h"

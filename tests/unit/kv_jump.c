@@ -1,7 +1,7 @@
 /* The rule for jumps, promotions in each format, and the lists of the versions that jumps skip. */
 #include "lib/kv/gaps.h"
 #include "lib/kv/jump.h"
-#include "lib/kv/lease.h"
+#include "lib/kv/lease/lease.h"
 #include "tests/support/cases.h"
 #include "tests/support/kv_pair.h"
 

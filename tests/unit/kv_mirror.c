@@ -6,9 +6,9 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
-#include "lib/kv/lease.h"
-#include "lib/kv/mirror_internal.h"
-#include "lib/kv/txn.h"
+#include "lib/kv/lease/lease.h"
+#include "lib/kv/mirror/mirror_internal.h"
+#include "lib/kv/txn/txn.h"
 #include "tests/support/cases.h"
 #include "tests/support/kv_pair.h"
 

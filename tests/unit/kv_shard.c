@@ -1,7 +1,7 @@
 /* The rules of moves that raftkv-check does not cover: late steps that its search reaches only with large bounds, the
  * time that holders of leases get, and the writes that a new border would refuse. */
 #include "lib/base/mem.h"
-#include "lib/kv/shard_page.h"
+#include "lib/kv/shard/shard_page.h"
 #include "tests/support/kv_pair.h"
 #include "tests/unit/tap.h"
 

@@ -1,7 +1,7 @@
 /* The steps by which a store does without a lost shard. */
 #include "lib/base/mem.h"
-#include "lib/kv/shard_adopt.h"
-#include "lib/kv/shard_map_internal.h"
+#include "lib/kv/shard/shard_adopt.h"
+#include "lib/kv/shard/shard_map_internal.h"
 #include "tests/unit/tap.h"
 
 static const struct digest source = {1, 1}, target = {2, 2}, other = {3, 3};

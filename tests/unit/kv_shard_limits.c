@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
-#include "lib/kv/shard_map_internal.h"
+#include "lib/kv/shard/shard_map_internal.h"
 #include "tests/unit/tap.h"
 
 #define URL slice_str("http://shard.example")

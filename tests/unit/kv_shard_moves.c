@@ -2,8 +2,8 @@
  * when they are applied. Each case also runs in format 3, whose results are those of version 0.2.0 for good. */
 #include <stdio.h>
 
-#include "lib/kv/shard_orphan.h"
-#include "lib/kv/shard_page.h"
+#include "lib/kv/shard/shard_orphan.h"
+#include "lib/kv/shard/shard_page.h"
 #include "tests/support/kv_pair.h"
 #include "tests/unit/tap.h"
 

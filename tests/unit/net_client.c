@@ -3,7 +3,7 @@
  * fail has its case: against a raw server that closes, stalls or answers nonsense at will, and
  * against ours.
  */
-#include "lib/net/http_client.h"
+#include "lib/net/http/http_client.h"
 
 #include <netdb.h>
 #include <pthread.h>
@@ -15,7 +15,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/net/http_server.h"
+#include "lib/net/http/http_server.h"
 #include "lib/net/loop.h"
 #include "tests/support/http.h"
 #include "tests/unit/tap.h"

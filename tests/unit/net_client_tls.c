@@ -9,11 +9,11 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "lib/net/certs.h"
-#include "lib/net/curl_usual.h"
-#include "lib/net/http_client.h"
-#include "lib/net/tls.h"
-#include "lib/run/directory.h"
+#include "lib/check/run/directory.h"
+#include "lib/net/http/curl_usual.h"
+#include "lib/net/http/http_client.h"
+#include "lib/net/tls/certs.h"
+#include "lib/net/tls/tls.h"
 #include "tests/support/cases.h"
 
 enum { PATH_BYTES = 4096 };

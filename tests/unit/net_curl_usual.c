@@ -1,5 +1,5 @@
 /* The handles of libcurl, when they are used again after a failure. */
-#include "lib/net/curl_usual.h"
+#include "lib/net/http/curl_usual.h"
 
 #include <stdio.h>
 #include <unistd.h>

@@ -2,7 +2,7 @@
  * Names whose resolver is slow, silent or has something new to say, and the calls that go there.
  * The resolver is this file's.
  */
-#include "lib/net/http_client.h"
+#include "lib/net/http/http_client.h"
 
 #include <arpa/inet.h>
 #include <netdb.h>
@@ -13,7 +13,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/net/http_server.h"
+#include "lib/net/http/http_server.h"
 #include "tests/unit/tap.h"
 
 enum { CALLS = 40 };

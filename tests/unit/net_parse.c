@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "lib/base/limits.h"
-#include "lib/net/http_parse.h"
+#include "lib/net/http/http_parse.h"
 #include "tests/support/cases.h"
 
 enum { LINE = LIMIT_HTTP_HEAD_BYTES };

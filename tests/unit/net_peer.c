@@ -9,7 +9,7 @@
 #include "lib/base/limits.h"
 #include "lib/base/version.h"
 #include "lib/json/peer.h"
-#include "lib/net/http_server.h"
+#include "lib/net/http/http_server.h"
 #include "lib/net/loop.h"
 #include "tests/support/http.h"
 #include "tests/unit/tap.h"

@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "lib/base/prng.h"
-#include "lib/net/etcd_proto.h"
+#include "lib/net/grpc/etcd_proto.h"
 #include "tests/unit/tap.h"
 
 struct sample {

@@ -2,7 +2,7 @@
  * The system gives no socket, or does not let one be watched: that costs the calls that need it,
  * and later ones are served.
  */
-#include "lib/net/http_client.h"
+#include "lib/net/http/http_client.h"
 
 #include <errno.h>
 #include <netinet/in.h>
@@ -12,7 +12,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "lib/net/http_server.h"
+#include "lib/net/http/http_server.h"
 #include "tests/unit/tap.h"
 
 enum { CALLS = 20 };

@@ -2,7 +2,7 @@
  * The HTTP server against raw sockets. The loop runs in the main thread, the client of a case in
  * one of its own; when the client has said and heard all it wants, the loop ends.
  */
-#include "lib/net/http_server.h"
+#include "lib/net/http/http_server.h"
 
 #include <netinet/in.h>
 #include <poll.h>

@@ -9,15 +9,15 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "lib/net/certs.h"
-#include "lib/net/curl_usual.h"
+#include "lib/check/run/directory.h"
+#include "lib/net/http/curl_usual.h"
 #include "lib/net/io_threads.h"
 #include "lib/net/net_internal.h"
 #include "lib/net/peer_transport.h"
-#include "lib/net/tls_internal.h"
-#include "lib/net/tls_lane.h"
-#include "lib/net/tls_records.h"
-#include "lib/run/directory.h"
+#include "lib/net/tls/certs.h"
+#include "lib/net/tls/tls_internal.h"
+#include "lib/net/tls/tls_lane.h"
+#include "lib/net/tls/tls_records.h"
 #include "tests/support/cases.h"
 #include "tests/support/http.h"
 

@@ -3,8 +3,8 @@
 
 #include "lib/base/limits.h"
 #include "lib/base/prng.h"
-#include "lib/net/http_client.h"
-#include "lib/net/http_server.h"
+#include "lib/net/http/http_client.h"
+#include "lib/net/http/http_server.h"
 #include "lib/net/url_list.h"
 #include "tests/unit/tap.h"
 

@@ -5,7 +5,7 @@
 
 #include "lib/base/limits.h"
 #include "lib/net/decoding.h"
-#include "lib/net/http_server.h"
+#include "lib/net/http/http_server.h"
 #include "lib/net/net_internal.h"
 #include "tests/support/http.h"
 #include "tests/unit/tap.h"

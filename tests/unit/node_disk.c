@@ -5,7 +5,7 @@
 #ifdef RAFTKV_TEST_VFS
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/store/test_vfs.h"
+#include "lib/store/fault/test_vfs.h"
 #include "lib/threads/disk.h"
 #include "tests/support/cases.h"
 #include "tests/unit/store.h"

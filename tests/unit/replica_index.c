@@ -1,7 +1,7 @@
 /* When a leader proposes the steps that build and drop indexes. */
 #include <stdio.h>
 
-#include "lib/kv/index.h"
+#include "lib/kv/index/index.h"
 #include "tests/support/command_text.h"
 #include "tests/support/kv_maker.h"
 #include "tests/support/replica_rig.h"

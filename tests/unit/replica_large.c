@@ -1,5 +1,5 @@
 /* How a leader keeps large transactions from holding up its other clients. */
-#include "lib/kv/trial.h"
+#include "lib/kv/txn/trial.h"
 #include "lib/replica/ceiling.h"
 #include "lib/replica/replica_internal.h"
 #include "tests/support/command_text.h"

@@ -1,7 +1,7 @@
 /* When a leader proposes ticks, what it admits in each format, and how renewals pass overload. */
 #include <stdio.h>
 
-#include "lib/kv/mirror.h"
+#include "lib/kv/mirror/mirror.h"
 #include "tests/support/command_text.h"
 #include "tests/support/replica_rig.h"
 

@@ -1,6 +1,6 @@
 /* Which rows pass for the state at an index, and which do not. */
-#include "lib/history/parse.h"
-#include "lib/run/committed.h"
+#include "lib/check/history/parse/parse.h"
+#include "lib/check/run/committed.h"
 #include "tests/unit/tap.h"
 
 #define CALL(time, what, end, result)                                                              \

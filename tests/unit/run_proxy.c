@@ -1,5 +1,5 @@
 /* The proxy between nodes, with raw sockets at both of its ends. */
-#include "lib/run/proxy.h"
+#include "lib/check/run/fault/proxy.h"
 
 #include <errno.h>
 #include <netinet/in.h>
@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "lib/base/clock.h"
-#include "lib/run/proxy_internal.h"
+#include "lib/check/run/fault/proxy_internal.h"
 #include "tests/support/cases.h"
 #include "tests/support/http.h"
 

@@ -1,14 +1,14 @@
 /* Outcome classes, the lines of a history, availability, and the end check by elements. */
-#include "lib/run/record.h"
+#include "lib/check/run/record.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/run/refusal.h"
-#include "lib/run/run.h"
-#include "lib/run/tally.h"
+#include "lib/check/run/refusal.h"
+#include "lib/check/run/run.h"
+#include "lib/check/run/tally.h"
 #include "tests/support/cases.h"
 
 /* ---- outcome classes ---- */

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "lib/base/clock.h"
-#include "lib/run/run.h"
+#include "lib/check/run/run.h"
 #include "tests/support/cases.h"
 #include "tests/support/http.h"
 #include "tests/unit/tap.h"

@@ -1,9 +1,9 @@
 /* Schedules of faults, and the words of --faults. */
-#include "lib/run/schedule.h"
+#include "lib/check/run/fault/schedule.h"
 
 #include <string.h>
 
-#include "lib/run/fault.h"
+#include "lib/check/run/fault/fault.h"
 #include "tests/support/cases.h"
 
 enum { TIME_MS = 60000, SETS = 5 };

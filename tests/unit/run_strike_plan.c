@@ -1,8 +1,8 @@
 /* The plans of the faults that are aimed at hand-overs. */
-#include "lib/run/strike_plan.h"
+#include "lib/check/run/strike_plan.h"
 
-#include "lib/kv/mirror.h"
-#include "lib/kv/shard.h"
+#include "lib/kv/mirror/mirror.h"
+#include "lib/kv/shard/shard.h"
 #include "tests/support/cases.h"
 
 enum { PLANS = 2000 };

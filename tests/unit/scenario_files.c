@@ -1,14 +1,14 @@
 /* Scenario files: what is a script and what is not, what is compared, and what a rewritten file
  * looks like. The scripts of tests/scenarios are run by tests/e2e/check_scenario.bats. */
-#include "lib/scenario/scenario.h"
+#include "lib/check/scenario/scenario.h"
 
 #include <stdio.h>
 #include <string.h>
 
 #include "lib/base/mem.h"
+#include "lib/check/scenario/scenario_internal.h"
+#include "lib/check/scenario/sentences.h"
 #include "lib/raft/trace_table.h"
-#include "lib/scenario/scenario_internal.h"
-#include "lib/scenario/sentences.h"
 #include "tests/support/cases.h"
 
 static struct scenario_result result;

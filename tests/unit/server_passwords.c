@@ -3,8 +3,8 @@
 #include <string.h>
 
 #include "lib/net/loop.h"
-#include "lib/server/login_limit_internal.h"
-#include "lib/server/passwords_internal.h"
+#include "lib/server/auth/login_limit_internal.h"
+#include "lib/server/auth/passwords_internal.h"
 #include "tests/unit/tap.h"
 
 enum { SECOND = 1000000 };

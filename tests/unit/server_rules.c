@@ -3,7 +3,7 @@
  * here for that kind of caller. A new operation therefore needs the role admin until it is listed.
  */
 #include "lib/api/watch.h"
-#include "lib/server/authorize_internal.h"
+#include "lib/server/auth/authorize_internal.h"
 #include "lib/server/server_internal.h"
 #include "tests/support/kv_maker.h"
 #include "tests/unit/tap.h"

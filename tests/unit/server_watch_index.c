@@ -1,5 +1,5 @@
 /* The tree of feeds, against a search of all of them. */
-#include "lib/server/watch_feed_internal.h"
+#include "lib/server/watch/watch_feed_internal.h"
 
 #include "lib/base/mem.h"
 #include "tests/unit/tap.h"

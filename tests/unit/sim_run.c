@@ -9,8 +9,8 @@
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
-#include "lib/sim/plan.h"
-#include "lib/sim/sim.h"
+#include "lib/check/sim/plan.h"
+#include "lib/check/sim/sim.h"
 #include "tests/support/cases.h"
 #include "tests/unit/tap.h"
 

@@ -9,8 +9,8 @@
 #include "lib/base/err.h"
 #include "lib/kv/command.h"
 #include "lib/kv/entry.h"
-#include "lib/store/kv_store.h"
-#include "lib/store/log_store.h"
+#include "lib/store/log/log_store.h"
+#include "lib/store/state/kv_store.h"
 #include "tests/support/kv_maker.h"
 
 /* A fresh directory below TMPDIR, removed at exit. */

@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/store/backup.h"
-#include "lib/store/test_vfs.h"
+#include "lib/store/backup/backup.h"
+#include "lib/store/fault/test_vfs.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 

@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
-#include "lib/store/backup.h"
-#include "lib/store/kv_file_internal.h"
+#include "lib/store/backup/backup.h"
+#include "lib/store/state/kv_file_internal.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 

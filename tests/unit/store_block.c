@@ -1,7 +1,7 @@
 /* The encoding of events in blocks, and the digests of format 3. Both are part of the format. */
 #include <string.h>
 
-#include "lib/store/kv_digest.h"
+#include "lib/store/state/kv_digest.h"
 #include "tests/unit/tap.h"
 
 #define BYTES(text)                                                                                \

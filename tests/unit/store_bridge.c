@@ -10,8 +10,8 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
-#include "lib/kv/bridge.h"
-#include "lib/store/tombstones.h"
+#include "lib/kv/watch/bridge.h"
+#include "lib/store/state/tombstones.h"
 #include "tests/support/command_text.h"
 #include "tests/support/kv_pair.h"
 #include "tests/unit/store.h"

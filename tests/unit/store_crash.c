@@ -13,7 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "lib/store/test_vfs.h"
+#include "lib/store/fault/test_vfs.h"
 #include "tests/support/store_world.h"
 #include "tests/unit/tap.h"
 

@@ -12,9 +12,9 @@
 #include <unistd.h>
 
 #include "lib/base/mem.h"
+#include "lib/store/fault/test_vfs.h"
+#include "lib/store/sqlite/write_pace.h"
 #include "lib/store/store_internal.h"
-#include "lib/store/test_vfs.h"
-#include "lib/store/write_pace.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 

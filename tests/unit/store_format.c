@@ -4,12 +4,12 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
-#include "lib/kv/txn.h"
-#include "lib/store/backup.h"
+#include "lib/kv/txn/txn.h"
+#include "lib/store/backup/backup.h"
+#include "lib/store/backup/restore.h"
+#include "lib/store/fault/test_vfs.h"
 #include "lib/store/inspect.h"
-#include "lib/store/kv_file_internal.h"
-#include "lib/store/restore.h"
-#include "lib/store/test_vfs.h"
+#include "lib/store/state/kv_file_internal.h"
 #include "tests/unit/store_proof.h"
 #include "tests/unit/tap.h"
 

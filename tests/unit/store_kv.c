@@ -14,9 +14,9 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
-#include "lib/store/sqlite_util.h"
-#include "lib/store/test_vfs.h"
-#include "lib/store/write_pace.h"
+#include "lib/store/fault/test_vfs.h"
+#include "lib/store/sqlite/sqlite_util.h"
+#include "lib/store/sqlite/write_pace.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 

@@ -11,8 +11,8 @@
 
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
-#include "lib/store/sqlite_util.h"
-#include "lib/store/test_vfs.h"
+#include "lib/store/fault/test_vfs.h"
+#include "lib/store/sqlite/sqlite_util.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 

@@ -2,8 +2,8 @@
 #include <stdio.h>
 
 #include "lib/base/prng.h"
-#include "lib/store/page_cache.h"
-#include "lib/store/sqlite_util.h"
+#include "lib/store/sqlite/page_cache.h"
+#include "lib/store/sqlite/sqlite_util.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 

@@ -23,7 +23,7 @@
 #include <string.h>
 
 #include "lib/base/log.h"
-#include "lib/store/test_vfs.h"
+#include "lib/store/fault/test_vfs.h"
 #include "tests/support/store_world.h"
 #include "tests/unit/tap.h"
 

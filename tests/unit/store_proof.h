@@ -2,7 +2,7 @@
 #ifndef RAFTKV_TESTS_UNIT_STORE_PROOF_H
 #define RAFTKV_TESTS_UNIT_STORE_PROOF_H
 
-#include "lib/store/kv_file_internal.h"
+#include "lib/store/state/kv_file_internal.h"
 #include "tests/unit/store.h"
 
 /* Returns NULL, or what is wrong. */

@@ -11,8 +11,8 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/jump.h"
-#include "lib/store/restore.h"
-#include "lib/store/test_vfs.h"
+#include "lib/store/backup/restore.h"
+#include "lib/store/fault/test_vfs.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 

@@ -18,8 +18,8 @@
 
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
-#include "lib/store/kv_file_internal.h"
-#include "lib/store/kv_store.h"
+#include "lib/store/state/kv_file_internal.h"
+#include "lib/store/state/kv_store.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 

@@ -9,8 +9,8 @@
 
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
-#include "lib/store/page_sum.h"
-#include "lib/store/sqlite_util.h"
+#include "lib/store/sqlite/page_sum.h"
+#include "lib/store/sqlite/sqlite_util.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 

@@ -11,9 +11,9 @@
 #include <unistd.h>
 
 #include "lib/base/clock.h"
-#include "lib/store/fault_vfs.h"
+#include "lib/store/fault/fault_vfs.h"
+#include "lib/store/fault/test_vfs.h"
 #include "lib/store/store_internal.h"
-#include "lib/store/test_vfs.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 

@@ -6,8 +6,8 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/store/page_sum.h"
-#include "lib/store/test_vfs.h"
+#include "lib/store/fault/test_vfs.h"
+#include "lib/store/sqlite/page_sum.h"
 #include "lib/threads/machine_internal.h"
 #include "tests/support/cases.h"
 #include "tests/unit/store.h"

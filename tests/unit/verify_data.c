@@ -10,7 +10,7 @@
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
-#include "lib/store/test_vfs.h"
+#include "lib/store/fault/test_vfs.h"
 #include "tests/unit/tap.h"
 #include "tests/unit/verify.h"
 

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/kv/txn.h"
+#include "lib/kv/txn/txn.h"
 #include "lib/store/inspect.h"
 #include "tests/unit/tap.h"
 #include "tests/unit/verify.h"

@@ -2,9 +2,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/kv/index.h"
-#include "lib/store/backup.h"
-#include "lib/store/restore.h"
+#include "lib/kv/index/index.h"
+#include "lib/store/backup/backup.h"
+#include "lib/store/backup/restore.h"
 #include "tests/support/command_text.h"
 #include "tests/unit/tap.h"
 #include "tests/unit/verify.h"

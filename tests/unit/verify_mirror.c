@@ -2,9 +2,9 @@
  * The files of the two clusters of a mirror, which go through a copy, two switches and a promotion. They
  * are checked, damaged and restored.
  */
-#include "lib/kv/mirror_page.h"
-#include "lib/store/backup.h"
-#include "lib/store/restore.h"
+#include "lib/kv/mirror/mirror_page.h"
+#include "lib/store/backup/backup.h"
+#include "lib/store/backup/restore.h"
 #include "tests/unit/verify_sites.h"
 
 /* ---- the logs ---- */

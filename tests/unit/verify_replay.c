@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
-#include "lib/store/test_vfs.h"
+#include "lib/store/fault/test_vfs.h"
 #include "tests/unit/tap.h"
 #include "tests/unit/verify.h"
 

@@ -2,8 +2,8 @@
  * The files of two shards, between which a range is copied and dropped, moved, and moved back. They are
  * checked, damaged and recovered in each state of these moves.
  */
-#include "lib/kv/auth.h"
-#include "lib/kv/shard_page.h"
+#include "lib/kv/auth/auth.h"
+#include "lib/kv/shard/shard_page.h"
 #include "tests/unit/verify_sites.h"
 
 /* ---- the logs ---- */

@@ -10,9 +10,9 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
-#include "lib/kv/index.h"
-#include "lib/kv/mirror.h"
-#include "lib/kv/txn.h"
+#include "lib/kv/index/index.h"
+#include "lib/kv/mirror/mirror.h"
+#include "lib/kv/txn/txn.h"
 #include "tests/unit/store_proof.h"
 #include "tests/unit/tap.h"
 #include "tests/unit/verify.h"

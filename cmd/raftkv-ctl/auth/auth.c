@@ -1,0 +1,479 @@
+/* The commands auth, user, role and token. One table describes all of their subcommands. */
+#include "lib/client/auth.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cmd/raftkv-ctl/auth/auth_print.h"
+#include "cmd/raftkv-ctl/confirm.h"
+#include "cmd/raftkv-ctl/ctl.h"
+#include "lib/base/check.h"
+#include "lib/base/hash.h"
+#include "lib/client/auth_options.h"
+
+enum { BODY_BYTES = 16 * AUTH_BOUND_BYTES };
+
+const char *const ctl_accesses[] = {"read", "write", "readwrite", NULL};
+
+int ctl_auth_enabled(struct ctl *c, struct client *cluster, bool *enabled, struct err *err)
+{
+    struct reply_auth caller;
+    int code = client_auth_read(cluster, REPLY_CALLER, NULL, &c->reply, &caller, err);
+    if (code != 0)
+        return code;
+    *enabled = caller.subjects->enabled;
+    reply_auth_release(&caller);
+    return 0;
+}
+
+static const char *new_password_file, *right_key, *right_start, *right_end;
+static bool no_password, right_all;
+static uint64_t token_ttl_ms;
+
+/* ---- the bodies of changes; each function appends the fields, without braces ---- */
+
+static void put_field(struct buf *body, const char *name, const char *text)
+{
+    ASSERT(buf_append_str(body, body->len > 1 ? "," : "") == 0 &&
+           json_bytes_member(name, slice_str(text), body) == 0);
+}
+
+static int no_fields(const struct ctl *c, const char *const *argv, struct buf *body,
+                     struct err *err)
+{
+    (void)c;
+    (void)argv;
+    (void)body;
+    (void)err;
+    return 0;
+}
+
+static int ask_twice(const char *user, char password[CREDENTIALS_SECRET_BYTES + 1], struct err *err)
+{
+    char question[AUTH_NAME_BYTES + 32], again[CREDENTIALS_SECRET_BYTES + 1];
+    if (!secret_can_prompt())
+        return err_set(
+            err, ERR_USAGE,
+            "give the new password with --password-file, or remove it with --no-password");
+    snprintf(question, sizeof(question), "New password of %s", user);
+    int code = secret_from_prompt(question, password, err);
+    code = code ? code : secret_from_prompt("Repeat it", again, err);
+    if (code == 0 && strcmp(password, again) != 0)
+        return err_set(err, ERR_USAGE, "the two passwords differ");
+    return code;
+}
+
+static int password_fields(const struct ctl *c, const char *const *argv, struct buf *body,
+                           struct err *err)
+{
+    struct credentials new = {.user = ""};
+    if (no_password && new_password_file)
+        return err_set(err, ERR_USAGE, "give either --password-file or --no-password");
+    if (no_password)
+        return buf_append_str(body, "\"password\":null");
+    int code = new_password_file
+                   ? secret_from_file(SECRET_PASSWORD, new_password_file, new.secret, err)
+                   : ask_twice(argv[0], new.secret, err);
+    if (code != 0)
+        return code;
+    if (!utf8_valid((const uint8_t *)new.secret, strlen(new.secret)))
+        return err_set(err, ERR_USAGE, "the password is not valid UTF-8");
+    snprintf(new.user, sizeof(new.user), "%s", argv[0]);
+    auth_options_warn(&new, c->endpoints);
+    put_field(body, "password", new.secret);
+    return 0;
+}
+
+static int role_fields(const struct ctl *c, const char *const *argv, struct buf *body,
+                       struct err *err)
+{
+    (void)c;
+    (void)err;
+    put_field(body, "name", argv[0]);
+    return 0;
+}
+
+/* etcdctl takes NAME:PASSWORD, which would become a name here. */
+static int user_fields(const struct ctl *c, const char *const *argv, struct buf *body,
+                       struct err *err)
+{
+    if (strchr(argv[0], ':') && !no_password)
+        return err_set(
+            err, ERR_USAGE,
+            "a password cannot be an argument; use --password-file. If the colon belongs "
+            "to the name, add --no-password");
+    put_field(body, "name", argv[0]);
+    return new_password_file ? password_fields(c, argv, body, err) : 0;
+}
+
+static int right_fields(const struct ctl *c, const char *const *argv, struct buf *body,
+                        struct err *err)
+{
+    const char *const bounds[][2] = {
+        {"prefix", argv[2]}, {"key", right_key}, {"start", right_start}, {"end", right_end}};
+    int chosen;
+    const struct opt access = {.type = OPT_WORD, .value = &chosen, .words = ctl_accesses};
+    (void)c;
+    if (opt_give(&access, argv[1], false, "ACCESS", err) != 0)
+        return ERR_USAGE;
+    if (right_end && !right_start)
+        return err_set(err, ERR_USAGE, "--end needs --start");
+    if (!!argv[2] + !!right_key + !!right_start + right_all != 1)
+        return err_set(err, ERR_USAGE, "give exactly one of PREFIX, --key, --start and --all");
+    put_field(body, "access", argv[1]);
+    if (right_all)
+        put_field(body, "prefix", "");
+    for (size_t i = 0; i < sizeof(bounds) / sizeof(bounds[0]); i++) {
+        const char *name = bounds[i][0], *text = bounds[i][1];
+        if (!text)
+            continue;
+        if (!*text) /* it usually comes from a variable that is not set */
+            return err_set(err, ERR_USAGE, "the %s is empty; for all keys, use --all", name);
+        if (strlen(text) > AUTH_BOUND_BYTES)
+            return err_set(err, ERR_USAGE, "the %s has more than %d bytes", name, AUTH_BOUND_BYTES);
+        put_field(body, name, text);
+    }
+    return 0;
+}
+
+static int token_fields(const struct ctl *c, const char *const *argv, struct buf *body,
+                        struct err *err)
+{
+    (void)c;
+    (void)err;
+    put_field(body, "user", argv[0]);
+    return token_ttl_ms > 0 ? buf_printf(body, ",\"ttl\":\"%" PRIu64 "ms\"", token_ttl_ms) : 0;
+}
+
+/* ---- subcommands ---- */
+
+static const struct verb {
+    const struct ctl_command *of;
+    const char *name;
+    const char *operands; /* as in the usage line */
+    int least, most;      /* of the operands */
+    int names;            /* so many operands, from the first on, are names */
+    enum reply_auth_kind reads;
+    const char *method; /* NULL: it reads, and the following fields are unused */
+    const char *path;
+    int (*fields)(const struct ctl *c, const char *const *argv, struct buf *body, struct err *err);
+    const char *done; /* what is printed; NULL: the new token */
+    bool options;     /* it takes the options of its command */
+} verbs[] = {
+#define READS(kind) kind, NULL, NULL, NULL, NULL, false
+    {&auth_command, "enable", "", 0, 0, 0, 0, "POST", "/auth/enable", no_fields, NULL, false},
+    {&auth_command, "disable", "", 0, 0, 0, 0, "POST", "/auth/disable", no_fields, "disabled",
+     false},
+    {&auth_command, "status", "", 0, 0, 0, READS(REPLY_CALLER)},
+
+    {&user_command, "add", " NAME", 1, 1, 1, 0, "POST", "/users", user_fields, "added", true},
+    {&user_command, "remove", " USER", 1, 1, 1, 0, "DELETE", "/users/*", NULL, "removed", false},
+    {&user_command, "list", "", 0, 0, 0, READS(REPLY_USERS)},
+    {&user_command, "show", " USER", 1, 1, 1, READS(REPLY_USER)},
+    {&user_command, "password", " USER", 1, 1, 1, 0, "POST", "/users/*/password", password_fields,
+     "changed", true},
+    {&user_command, "grant", " USER ROLE", 2, 2, 2, 0, "PUT", "/users/*/roles/*", NULL, "granted",
+     false},
+    {&user_command, "revoke", " USER ROLE", 2, 2, 2, 0, "DELETE", "/users/*/roles/*", NULL,
+     "revoked", false},
+
+    {&role_command, "add", " NAME", 1, 1, 1, 0, "POST", "/roles", role_fields, "added", false},
+    {&role_command, "remove", " ROLE", 1, 1, 1, 0, "DELETE", "/roles/*", NULL, "removed", false},
+    {&role_command, "list", "", 0, 0, 0, READS(REPLY_ROLES)},
+    {&role_command, "show", " ROLE", 1, 1, 1, READS(REPLY_ROLE)},
+    {&role_command, "grant", " ROLE ACCESS [PREFIX]", 2, 3, 1, 0, "POST", "/roles/*/grant",
+     right_fields, "granted", true},
+    {&role_command, "revoke", " ROLE ACCESS [PREFIX]", 2, 3, 1, 0, "POST", "/roles/*/revoke",
+     right_fields, "revoked", true},
+
+    {&token_command, "create", " USER", 1, 1, 1, 0, "POST", "/tokens", token_fields, NULL, true},
+    {&token_command, "list", " [USER]", 0, 1, 1, READS(REPLY_TOKENS)},
+    {&token_command, "revoke", " ID", 1, 1, 0, 0, "DELETE", "/tokens/*", NULL, "revoked", false},
+#undef READS
+};
+
+static const struct verb *verb_of(const struct program_command *command, const char *name)
+{
+    for (size_t i = 0; i < sizeof(verbs) / sizeof(verbs[0]); i++)
+        if (&verbs[i].of->command == command && strcmp(verbs[i].name, name) == 0)
+            return &verbs[i];
+    return NULL;
+}
+
+/* Suggests our subcommand for those of etcdctl, and for those of our other commands. */
+static int unknown_verb(const struct program_command *command, const char *name)
+{
+    static const char *const meant[][2] = {{"get", "show"},
+                                           {"delete", "remove"},
+                                           {"passwd", "password"},
+                                           {"grant-role", "grant"},
+                                           {"revoke-role", "revoke"},
+                                           {"grant-permission", "grant"},
+                                           {"revoke-permission", "revoke"},
+                                           {"create", "add"},
+                                           {"add", "create"},
+                                           {"delete", "revoke"},
+                                           {"remove", "revoke"}};
+    for (size_t i = 0; i < sizeof(meant) / sizeof(meant[0]); i++) {
+        const struct verb *v = verb_of(command, meant[i][1]);
+        if (v && strcmp(name, meant[i][0]) == 0)
+            return command_usage(command, "there is no subcommand '%s': did you mean '%s %s%s'?",
+                                 name, command->name, v->name, v->operands);
+    }
+    return command_usage(command, "unknown subcommand '%.64s'; expected %s", name, command->usage);
+}
+
+static const struct opt *option_given(const struct program_command *command)
+{
+    for (size_t i = 0; i < command->option_count; i++) {
+        const struct opt *o = &command->options[i];
+        if (o->type == OPT_FLAG     ? *(bool *)o->value
+            : o->type == OPT_STRING ? *(const char **)o->value != NULL
+                                    : *(uint64_t *)o->value > 0)
+            return o;
+    }
+    return NULL;
+}
+
+/* No message repeats an operand, which may be a secret that was put there by mistake. */
+static int check_operands(const struct verb *v, int argc, const char *const *argv, struct err *err)
+{
+    const struct opt *unused = v->options ? NULL : option_given(&v->of->command);
+    uint64_t id;
+    if (argc < v->least || argc > v->most)
+        return err_set(err, ERR_USAGE, "too %s arguments; usage: %s%s",
+                       argc < v->least ? "few" : "many", v->name, v->operands);
+    if (unused)
+        return err_set(err, ERR_USAGE, "--%s cannot be used with %s", unused->name, v->name);
+    for (int i = 0; i < argc && i < v->names; i++) {
+        const struct slice name = slice_str(argv[i]);
+        if (!auth_name_valid(name) || !utf8_valid(name.data, name.len))
+            return err_set(err, ERR_USAGE,
+                           "a name has 1 to %d bytes of UTF-8, and no control characters",
+                           AUTH_NAME_BYTES);
+    }
+    if (argc > 0 && v->names == 0 && opt_parse_uint(argv[0], &id) != 0)
+        return err_set(
+            err, ERR_USAGE,
+            "ID is the number that 'token list' shows, which also follows " CREDENTIALS_TOKEN_LEAD
+            " in the token");
+    return 0;
+}
+
+static int show(struct ctl *c, const struct verb *v, const char *name)
+{
+    struct reply_auth told;
+    struct err err;
+    int code = client_auth_read(c->client, v->reads, name, &c->reply, &told, &err);
+    if (code != 0)
+        return ctl_failed(c, code, &err, v->name);
+    if (c->output == OUTPUT_JSON)
+        ctl_print_body(c);
+    else
+        print_auth(v->reads, &told);
+    reply_auth_release(&told);
+    return EXIT_DONE;
+}
+
+/* What to do about a token that may exist, but has not reached the user. */
+static void note_lost_token(const struct verb *v)
+{
+    ctl_note("%s", v->of == &auth_command
+                       ? "if authentication is enabled now, run 'token create admin' with a "
+                         "member's certificate as --tls-cert and --tls-key"
+                       : "if 'token list' shows a new token, revoke it; it cannot be shown");
+}
+
+static int change_failed(const struct ctl *c, const struct verb *v, const char *const *argv,
+                         int code, const struct err *err)
+{
+    int status = ctl_failed(c, code, err, v->name);
+    if (code == ERR_UNKNOWN && !v->done)
+        note_lost_token(v);
+    if (code == ERR_NOT_FOUND && v->names == 2 && strcmp(argv[1], "root") == 0)
+        ctl_note("etcd's role root is called " AUTH_ADMIN_NAME " here");
+    return status;
+}
+
+/* Taking a role from a user, which has two names, is undone by granting it again. */
+static int confirm_removal(const struct verb *v, struct err *err)
+{
+    if (strcmp(v->method, "DELETE") != 0 || v->names == 2)
+        return 0;
+    if (v->of == &user_command)
+        return confirm(err, "the user's password and tokens are deleted with it");
+    if (v->of == &role_command)
+        return confirm(err, "the role's rights are deleted, and all its users lose it");
+    return confirm(err, "the token will never be accepted again");
+}
+
+static int change(struct ctl *c, const struct verb *v, const char *const *argv, struct buf *body)
+{
+    char token[REPLY_TOKEN_BYTES];
+    struct client_auth_change request = {
+        .method = v->method, .path = v->path, .names = argv, .token = v->done ? NULL : token};
+    struct err err;
+    if (v->fields) {
+        ASSERT(buf_append_str(body, "{") == 0);
+        if (v->fields(c, argv, body, &err) != 0)
+            return command_usage(c->command, "%s", err.text);
+        ASSERT(buf_append_str(body, "}") == 0);
+        request.body = slice_of(body->data, body->len);
+    }
+    int code = confirm_removal(v, &err);
+    code = code ? code : client_auth_change(c->client, &request, &c->reply, &err);
+    if (code != 0)
+        return change_failed(c, v, argv, code, &err);
+    if (c->output == OUTPUT_JSON)
+        ctl_print_body(c);
+    else
+        printf("%s\n", v->done ? v->done : token);
+    if (!v->done && fflush(stdout) != 0) {
+        ctl_note("the change was applied, but its token could not be written");
+        note_lost_token(v);
+    }
+    return EXIT_DONE;
+}
+
+static int run_verb(struct ctl *c, int argc, const char *const *argv)
+{
+    const struct verb *v = verb_of(c->command, argv[0]);
+    struct buf body;
+    struct err err;
+    if (!v)
+        return unknown_verb(c->command, argv[0]);
+    if (check_operands(v, argc - 1, argv + 1, &err) != 0)
+        return command_usage(c->command, "%s", err.text);
+    if (!v->method)
+        return show(c, v, argv[1]);
+    buf_init(&body, BODY_BYTES);
+    int status = change(c, v, argv + 1, &body);
+    buf_release(&body);
+    return status;
+}
+
+/* ---- commands ---- */
+
+const struct ctl_command auth_command = {
+    .command =
+        {
+            .name = "auth",
+            .usage = "[options] enable | disable | status",
+            .summary = "turn authentication on or off, or show your own rights",
+            .footer = "enable creates the user admin, and prints its token, which cannot be shown "
+                      "again.\n\n"
+                      "  (umask 077 && set -C && raftkv-ctl auth enable >admin.token)\n"
+                      "  raftkv-ctl --token-file admin.token auth status\n",
+            .operands_min = 1,
+            .operands_max = -1,
+        },
+    .run = run_verb,
+};
+
+static const struct opt user_options[] = {
+    {
+        .name = "password-file",
+        .type = OPT_STRING,
+        .value = &new_password_file,
+        .argument = "FILE",
+        .help = "with add and password: the new password (- for standard input)",
+    },
+    {
+        .name = "no-password",
+        .type = OPT_FLAG,
+        .value = &no_password,
+        .help = "with add and password: the user has no password",
+    },
+};
+
+/* This command's --password-file hides the global one, which the other subcommands must still get. */
+static void prepare_user(const char *const *argv)
+{
+    const struct verb *v = verb_of(&user_command.command, argv[0]);
+    if (new_password_file && !(v && v->options)) {
+        auth_options.password_file = new_password_file;
+        new_password_file = NULL;
+    }
+}
+
+const struct ctl_command user_command = {
+    .command =
+        {
+            .name = "user",
+            .usage = "[options] add NAME | remove USER | list | show USER | password USER | "
+                     "grant USER ROLE | revoke USER ROLE",
+            .summary = "manage users and their roles",
+            .footer = "With add and password, put your own --password-file before the word "
+                      "\"user\".\n\n"
+                      "remove" CONFIRM_HELP "\n"
+                      "  raftkv-ctl user add alice --password-file alice.password\n"
+                      "  raftkv-ctl user grant alice monitor\n",
+            .options = user_options,
+            .option_count = sizeof(user_options) / sizeof(user_options[0]),
+            .operands_min = 1,
+            .operands_max = -1,
+        },
+    .prepare = prepare_user,
+    .run = run_verb,
+};
+
+#define BOUND_OPTION(option, variable, text)                                                       \
+    {                                                                                              \
+        .name = (option), .type = OPT_STRING, .value = &(variable), .argument = "KEY",             \
+        .help = (text)                                                                             \
+    }
+static const struct opt role_options[] = {
+    BOUND_OPTION("key", right_key, "one key instead of a prefix"),
+    BOUND_OPTION("start", right_start, "the keys from this one on, instead of a prefix"),
+    BOUND_OPTION("end", right_end, "with --start: only the keys before this one"),
+    {.name = "all", .type = OPT_FLAG, .value = &right_all, .help = "all keys instead of a prefix"},
+};
+
+const struct ctl_command role_command = {
+    .command =
+        {
+            .name = "role",
+            .usage = "[options] add NAME | remove ROLE | list | show ROLE | "
+                     "grant ROLE ACCESS [PREFIX] | revoke ROLE ACCESS [PREFIX]",
+            .summary = "manage roles and their rights to keys",
+            .footer = "ACCESS is read, write or readwrite. The roles admin and monitor are built "
+                      "in.\n\n"
+                      "remove" CONFIRM_HELP "\n"
+                      "  raftkv-ctl role add shop\n"
+                      "  raftkv-ctl role grant shop readwrite shop/\n",
+            .options = role_options,
+            .option_count = sizeof(role_options) / sizeof(role_options[0]),
+            .operands_min = 1,
+            .operands_max = -1,
+        },
+    .run = run_verb,
+};
+
+static const struct opt token_options[] = {
+    {
+        .name = "ttl",
+        .type = OPT_DURATION,
+        .value = &token_ttl_ms,
+        .argument = "DUR",
+        .help = "with create: the token expires after this long (default: never)",
+        .min = 1,
+    },
+};
+
+const struct ctl_command token_command = {
+    .command =
+        {
+            .name = "token",
+            .usage = "[options] create USER | list [USER] | revoke ID",
+            .summary = "manage the tokens with which users authenticate",
+            .footer = "create prints the token, which cannot be shown again.\n\n"
+                      "revoke" CONFIRM_HELP "\n"
+                      "  (umask 077 && raftkv-ctl token create alice --ttl 720h >alice.token)\n",
+            .options = token_options,
+            .option_count = sizeof(token_options) / sizeof(token_options[0]),
+            .operands_min = 1,
+            .operands_max = -1,
+        },
+    .run = run_verb,
+};

@@ -1,0 +1,496 @@
+/*
+ * The doctor command, which queries every endpoint and member, and reports each problem with
+ * advice on how to fix it.
+ */
+#include "cmd/raftkv-ctl/doctor/doctor.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cmd/raftkv-ctl/shard/shard.h"
+#include "lib/base/mem.h"
+#include "lib/client/auth.h"
+#include "lib/client/credentials.h"
+#include "lib/client/indexes.h"
+#include "lib/client/tls_options.h"
+#include "lib/json/walk.h"
+#include "lib/kv/jump.h"
+#include "lib/net/url.h"
+
+enum { TEXT_BYTES = 4096, FINDINGS_BYTES = 1 << 20 };
+
+/* Problems in the leader's /health that may duplicate a finding about a member, recognized by
+ * the text before and after the member's name. These fragments must match lib/member/presence.c. */
+static const struct {
+    const char *before, *after;
+    unsigned topics;
+} repetitions[] = {
+    {"", " ", TOPIC_ABSENT},
+    {"", " does not answer", TOPIC_UNHEARD},
+    {"", " refuses connections", TOPIC_UNHEARD},
+    {"", " cannot be reached", TOPIC_UNHEARD},
+    {"", " fails the TLS handshake", TOPIC_UNHEARD},
+    {"", " waits for a copy", TOPIC_SNAPSHOT},
+    {"the disk of ", " is nearly full", TOPIC_SPACE},
+    {"the disk of ", " does not answer", TOPIC_DISK},
+    {"", " cannot bring its kv.db", TOPIC_DISK},
+    {"the state of ", " differs", TOPIC_DIGEST},
+};
+
+/* ---- findings ---- */
+
+void doctor_find(struct doctor *d, const char *about, const char *what, const char *advice)
+{
+    struct buf todo;
+    buf_init(&todo, TEXT_BYTES);
+    for (; *advice; advice++) {
+        if (*advice == '@')
+            buf_append_str(&todo, about);
+        else
+            buf_append(&todo, advice, 1);
+    }
+    const char *text = todo.len > 0 ? (const char *)todo.data : "";
+    if (d->c->output == OUTPUT_TEXT) {
+        printf("%s: %s\n", about, what);
+        if (text[0])
+            printf("    %s\n", text);
+    } else {
+        buf_append_str(&d->found, d->count ? ",{\"about\":" : "{\"about\":");
+        json_quote(slice_str(about), &d->found);
+        buf_append_str(&d->found, ",\"what\":");
+        json_quote(slice_str(what), &d->found);
+        buf_append_str(&d->found, ",\"do\":");
+        json_quote(slice_str(text), &d->found);
+        buf_append_str(&d->found, "}");
+    }
+    d->count++;
+    buf_release(&todo);
+}
+
+/* ---- problems that the leader reports ---- */
+
+static int take_health(void *health, const char *path, struct slice text)
+{
+    struct leader_health *h = health;
+    if (strcmp(path, "status") == 0) {
+        h->ok = slice_compare(text, slice_str("ok")) == 0;
+    } else if (strcmp(path, "writable") == 0) {
+        h->writable = slice_compare(text, slice_str("true")) == 0;
+    } else if (strcmp(path, "warnings[0]") == 0) {
+        err_set(&h->warning, ERR_CONFLICT, "%.*s", (int)text.len, (const char *)text.data);
+    } else if (strncmp(path, "problems[", 9) == 0 && h->problem_count < DOCTOR_PROBLEMS_MAX) {
+        char *problem = mem_zalloc(text.len + 1);
+        memcpy(problem, text.data, text.len);
+        h->problems[h->problem_count++] = problem;
+    }
+    return 0;
+}
+
+static void ask_leader(struct doctor *d)
+{
+    struct err err;
+    for (uint32_t i = 0; i < d->status.member_count && !d->health.leader; i++) {
+        const struct sighting *s = doctor_locate(d, i);
+        if (!s || strcmp(d->status.members[i].name, d->status.leader) != 0)
+            continue;
+        if (s->relayed)
+            doctor_find(d, d->status.leader,
+                        "is the leader, but can be reached only through another member, so its "
+                        "health report cannot be read",
+                        "run doctor with an endpoint that leads to @");
+        else if (doctor_ask(d, s, client_read_from, "/health", &err) == 0 &&
+                 json_walk(slice_of(d->reply.body.data, d->reply.body.len), take_health, &d->health,
+                           &err) == 0)
+            d->health.leader = s;
+    }
+    d->health.version = d->health.leader ? d->reply.index : 0;
+}
+
+bool doctor_has_command(const char *problem)
+{
+    return strstr(problem, "raftkv-ctl ") || strstr(problem, "raftkv-node --");
+}
+
+static bool is_repetition(const struct doctor *d, const char *problem)
+{
+    char words[LIMIT_NAME_BYTES + 64];
+    if (strstr(problem, "came from another cluster"))
+        return d->other_cluster_told;
+    if (strncmp(problem, "the mirror ", strlen("the mirror ")) == 0)
+        return d->mirror.problem[0] != '\0'; /* doctor_examine_mirror reports it */
+    if (strcmp(problem, shard_refusal_texts[SHARD_DETACHED]) == 0)
+        return doctor_is_detached(d); /* doctor_examine_shards reports it */
+    if (doctor_has_command(problem))
+        return false;
+    for (uint32_t i = 0; i < d->status.member_count; i++) {
+        for (size_t k = 0; k < sizeof(repetitions) / sizeof(repetitions[0]); k++) {
+            snprintf(words, sizeof(words), "%s%s%s", repetitions[k].before,
+                     d->status.members[i].name, repetitions[k].after);
+            if ((d->told[i] & repetitions[k].topics) && strncmp(problem, words, strlen(words)) == 0)
+                return true;
+        }
+    }
+    return false;
+}
+
+/* Reports the leader's problems, except duplicates. Returns whether one of those reported says
+ * that writes do not commit. */
+static bool report_problems(struct doctor *d)
+{
+    bool said = false;
+    for (size_t i = 0; i < d->health.problem_count; i++) {
+        const char *problem = d->health.problems[i];
+        if (is_repetition(d, problem))
+            continue;
+        if (strstr(problem, "came from another cluster")) {
+            doctor_find(d, "cluster",
+                        "within the last minute, the leader has refused a message that came from "
+                        "another cluster, but none of the nodes that doctor contacted belongs to "
+                        "another cluster",
+                        "if the members of a former cluster were just stopped, this finding clears "
+                        "within a minute; otherwise find the sender in the leader's log, add its "
+                        "URL to the endpoints, and run doctor again");
+            continue;
+        }
+        said |= strstr(problem, "commit") != NULL || strcmp(problem, SHARD_LACKS_USERS) == 0;
+        doctor_find(d, "cluster", problem,
+                    doctor_has_command(problem) ? "" : "see the leader's log for details");
+    }
+    return said;
+}
+
+/* ---- whether writes commit ---- */
+
+/* Sends the leader a probe write. Its /health is not enough: a leader learns that its followers'
+ * disks hang only when they have something to write, and a leader of an earlier release reports
+ * itself as writable even then. */
+static int verify_progress(struct doctor *d, struct err *err)
+{
+    const struct sighting *s = d->health.leader;
+    struct slice key = slice_str("raftkv-probe");
+    if (!doctor_choose_key(d, &key))
+        return 0;
+    int code = client_probe_write_at(s->client, s->at, key, &d->reply, err);
+    d->write_denied = code == ERR_FORBIDDEN;
+    if (d->write_denied || code == ERR_STANDBY || code == ERR_MOVING || code == ERR_WRONG_SHARD)
+        return 0;
+    if (code != 0) {
+        struct err why = *err;
+        err_set(err, code, "a trial write at the leader %s failed: %s", s->node.name,
+                code == ERR_UNKNOWN ? "it was not committed in time" : why.text);
+    }
+    return code;
+}
+
+/* Returns whether a probe write was committed or, if the user may not make it, whether the leader
+ * says that it is writable. */
+static bool examine_writes(struct doctor *d)
+{
+    bool said = report_problems(d);
+    struct err err;
+    if (!d->health.leader) {
+        if (d->count == 0)
+            doctor_find(d, "cluster", "no leader has confirmed that writes can commit",
+                        "an election may be in progress: run doctor again");
+        return false;
+    }
+    if (doctor_is_detached(d))
+        return false;
+    if (!d->health.writable && mirror_takes_writes(d->mirror.side.role))
+        err_set(&err, 0, "the leader %s reports that it is not writable", d->status.leader);
+    else if (verify_progress(d, &err) == 0)
+        return true;
+    err_prefix(&err, "writes cannot commit");
+    if (d->health.writable || !said)
+        doctor_find(d, "cluster", err.text,
+                    "a majority of the voters must be connected and able to write to their "
+                    "disks: see the other findings, and the logs of the members");
+    return false;
+}
+
+/* ---- membership changes ---- */
+
+static void examine_change(struct doctor *d, bool commits)
+{
+    const struct api_change *change = &d->status.change;
+    const struct api_member *m = NULL;
+    struct err what, advice;
+    for (uint32_t i = 0; i < d->status.member_count; i++)
+        if (d->status.members[i].id == change->id)
+            m = &d->status.members[i];
+    if (!change->kind)
+        return;
+    if (strcmp(change->phase, "catching_up") != 0 && !commits) {
+        err_set(&what, 0,
+                "a membership change (%s%s%s) is stuck: it needs a majority of both the old and "
+                "the new voters, and so does every write",
+                change->kind, m ? " " : "", m ? m->name : "");
+        doctor_find(d, "cluster", what.text,
+                    "the change cannot be cancelled, so bring back the members named above; if "
+                    "they are permanently lost, stop the others, then run: raftkv-check recover");
+    } else if (strcmp(change->phase, "catching_up") == 0 && m && d->status.leader[0] &&
+               !m->reachable) {
+        err_set(&what, 0, "a membership change (%s %s) is stuck: %s does not answer the leader",
+                change->kind, m->name, m->name);
+        char id[HEX64_BYTES];
+        err_set(&advice, 0,
+                "bring that node back, or cancel the change with: raftkv-ctl member remove %s",
+                hex64(m->id, id));
+        doctor_find(d, "cluster", what.text, advice.text);
+    }
+}
+
+/* ---- authentication ---- */
+
+/* Without credentials, doctor has come this far only if authentication is disabled. */
+static bool authenticates(struct doctor *d)
+{
+    struct reply_auth caller;
+    if ((!credentials_usual.secret[0] && !tls_options_files.cert) ||
+        client_auth_read(d->c->client, REPLY_CALLER, NULL, &d->reply, &caller, NULL) != 0)
+        return false;
+    bool enabled = caller.subjects->enabled;
+    reply_auth_release(&caller);
+    return enabled;
+}
+
+static const char identity_advice[] =
+    "restart the members one at a time with --tls-member-subjects CN=NAME,... for the certificates "
+    "of all members, shards and standbys; see 'Giving members an identity' in raftkv-node(1)";
+
+/* A rolling upgrade waits until nothing is found, so this is a finding only in format 4, and only
+ * if there are users, whose rights could be exceeded. Returns true if it has written a note instead. */
+static bool examine_identity(struct doctor *d, struct err *note)
+{
+    struct buf names;
+    struct err what;
+    buf_init(&names, TEXT_BYTES);
+    for (uint32_t i = 0; i < d->status.member_count; i++)
+        if (d->by_host[i])
+            buf_printf(&names, "%s%s", names.len ? ", " : "", d->status.members[i].name);
+    if (names.len == 0)
+        return false;
+    err_set(&what, 0,
+            "members are recognized by host name alone (on %.170s), so a client's certificate that "
+            "names a member's host can have a member's powers",
+            (const char *)names.data);
+    buf_release(&names);
+    if (d->status.format >= STATE_FORMAT_4 && authenticates(d)) {
+        doctor_find(d, "cluster", what.text, identity_advice);
+        return false;
+    }
+    err_set(note, 0, "%s; %s", what.text, identity_advice);
+    return true;
+}
+
+static void examine_encryption(struct doctor *d)
+{
+    bool enabled = false;
+    for (uint32_t i = 0; i < d->status.member_count; i++) {
+        const struct api_member *m = &d->status.members[i];
+        struct err what;
+        if (url_is_tls(m->url))
+            continue;
+        enabled = enabled || authenticates(d);
+        if (!enabled)
+            return;
+        err_set(&what, 0,
+                "has no TLS at %s although authentication is enabled, so whoever can reach it or "
+                "read its traffic can bypass the users' rights",
+                m->url);
+        doctor_find(d, m->name, what.text,
+                    "restart it with --tls-cert, --tls-key, --tls-ca and an https address, and "
+                    "then replace the tokens and passwords that were sent to it");
+    }
+}
+
+/* ---- configuration of a working cluster ---- */
+
+static uint32_t voters_of(const struct api_status *s)
+{
+    uint32_t voters = 0;
+    for (uint32_t i = 0; i < s->member_count; i++)
+        voters += strcmp(s->members[i].role, "learner") != 0;
+    return voters;
+}
+
+static void examine_timeouts(struct doctor *d)
+{
+    struct buf what;
+    uint64_t first_ms = 0;
+    bool differ = false;
+    buf_init(&what, TEXT_BYTES);
+    buf_append_str(&what, "the election timeouts differ:");
+    for (uint32_t i = 0; i < d->status.member_count; i++) {
+        const struct api_node *n = &d->members[i].node;
+        if (n->election_timeout_ms == 0) /* earlier releases do not report it */
+            continue;
+        buf_printf(&what, "%s %s has %" PRIu64 "ms", first_ms ? "," : "", n->name,
+                   n->election_timeout_ms);
+        first_ms = first_ms ? first_ms : n->election_timeout_ms;
+        differ |= n->election_timeout_ms != first_ms;
+    }
+    if (differ)
+        doctor_find(d, "cluster", (const char *)what.data,
+                    "restart the members one at a time with the same --election-timeout");
+    buf_release(&what);
+}
+
+/* Two voters, unequal timeouts and zones are reported only if there is no other finding; the rolling
+ * restart in raftkv-service(7) relies on that. A single voter with learners is "degraded" by
+ * design, so it is not reported. */
+static void examine_setup(struct doctor *d)
+{
+    uint32_t voters = voters_of(&d->status);
+    if (voters > 2 && d->status.fault_tolerance == 0) {
+        doctor_find(d, "cluster",
+                    "all members answer, but a voter is missing some writes, so the cluster cannot "
+                    "tolerate a failure",
+                    "to find that voter and the cause, see the leader's log and the \"problems\" "
+                    "field of its /health");
+        return;
+    }
+    if (!d->health.ok && (voters > 2 || d->status.member_count == 1)) {
+        doctor_find(d, "cluster", "the status in the leader's /health is not ok",
+                    "see the leader's log for details");
+        return;
+    }
+    if (voters == 2)
+        doctor_find(d, "cluster",
+                    "only two members vote, so the cluster stops if either of them fails",
+                    "start a third node with --standby, then run: raftkv-ctl member add NAME URL");
+    examine_timeouts(d);
+    doctor_examine_zones(d);
+}
+
+/* ---- the command ---- */
+
+/* A pending upgrade is not a finding, because a cluster may stay in its format on purpose. */
+#define UPGRADE_ADVICE                                                                             \
+    "; once every member runs this release and none needs to go back, run: raftkv-ctl upgrade"
+static const char *const upgrade_notes[STATE_FORMAT_LATEST] = {
+    [STATE_FORMAT_2] = "the cluster uses data format 2, which has no transactions, watches, "
+                       "leases, locks or indexes" UPGRADE_ADVICE,
+    [STATE_FORMAT_3] = "the cluster uses data format 3, which gives fewer guarantees for moves and "
+                       "recoveries" UPGRADE_ADVICE,
+};
+static const char long_note[] = "the versions have passed 10^14, so a backup from before that must "
+                                "be restored with --above-version 100000000000000";
+static const char write_note[] =
+    "not checked: whether a write commits; the leader says so, but the trial needs the rights to "
+    "read and write the key raftkv-probe, or the lowest key of a shard that does not own that";
+
+void doctor_note(const struct doctor *d, unsigned *count, const char *text)
+{
+    if (d->c->output == OUTPUT_JSON)
+        printf("%s\"%s\"", *count ? "," : ",\"notes\":[", text);
+    else
+        printf("note: %s\n", text);
+    ++*count;
+}
+
+/* An index is no reason to stop a rolling restart, because the next leader continues to build it. */
+static void note_indexes(struct doctor *d, unsigned *count)
+{
+    struct reply_indexes all;
+    struct err text;
+    if (doctor_ask(d, d->health.leader, client_fetch_from, "/indexes", &text) != 0 ||
+        reply_indexes_decode(slice_of(d->reply.body.data, d->reply.body.len), false, &all, NULL) !=
+            0)
+        return;
+    for (size_t i = 0; i < all.count; i++) {
+        const struct reply_index *index = &all.list[i];
+        if (index->state == INDEX_BUILDING)
+            err_set(&text, 0,
+                    "index %s refuses lookups until it is built; %" PRIu64 " keys are done",
+                    index->name, index->done);
+        else if (index->state == INDEX_READY && index->truncated > 0)
+            err_set(&text, 0,
+                    "index %s has only the first %d distinct elements of some arrays; see: "
+                    "raftkv-ctl index show %s",
+                    index->name, INDEX_ELEMENTS_MAX, index->name);
+        else
+            continue;
+        doctor_note(d, count, text.text);
+    }
+    reply_indexes_release(&all);
+}
+
+static void examine(struct doctor *d)
+{
+    unsigned notes = 0;
+    struct err role, identity;
+    ask_leader(d);
+    doctor_survey_mirror(d);
+    doctor_survey_shards(d);
+    doctor_examine_members(d);
+    doctor_examine_endpoints(d);
+    bool commits = examine_writes(d);
+    examine_change(d, commits);
+    examine_encryption(d);
+    if (d->count == 0 && !doctor_is_detached(d))
+        examine_setup(d);
+    doctor_examine_mirror(d);
+    doctor_examine_shards(d);
+    bool note_identity = examine_identity(d, &identity);
+    if (d->c->output == OUTPUT_JSON)
+        printf("{\"findings\":[%s]", d->found.data ? (const char *)d->found.data : "");
+    else if (d->count == 0)
+        printf("nothing is wrong: leader %s, members %" PRIu32 ", of which %d may fail\n",
+               d->status.leader, d->status.member_count, d->status.fault_tolerance);
+    if (d->status.member_count > 0 && d->status.format >= STATE_FORMAT_2 &&
+        d->status.format < STATE_FORMAT_LATEST)
+        doctor_note(d, &notes, upgrade_notes[d->status.format]);
+    if (note_identity)
+        doctor_note(d, &notes, identity.text);
+    if (d->health.warning.code != 0)
+        doctor_note(d, &notes, d->health.warning.text);
+    if (d->health.version >= JUMP_LONG_VERSION)
+        doctor_note(d, &notes, long_note);
+    doctor_note_zones(d, &notes);
+    if (d->write_denied)
+        doctor_note(d, &notes, write_note);
+    if (doctor_describe_mirror(d, &role))
+        doctor_note(d, &notes, role.text);
+    if (commits && d->status.format >= 3)
+        note_indexes(d, &notes);
+    if (d->c->output == OUTPUT_JSON)
+        printf("%s}\n", notes > 0 ? "]" : "");
+}
+
+static int run_doctor(struct ctl *c, int argc, const char *const *argv)
+{
+    (void)argc;
+    (void)argv;
+    struct doctor *d = mem_zalloc(sizeof(*d));
+    struct err err;
+    d->c = c;
+    client_reply_init(&d->reply);
+    buf_init(&d->found, FINDINGS_BYTES);
+    int code = doctor_survey(d, &err);
+    if (code == 0)
+        examine(d);
+    int status = d->count ? EXIT_UNAVAILABLE : EXIT_DONE;
+    for (size_t i = 0; i < d->health.problem_count; i++)
+        mem_free(d->health.problems[i]);
+    survey_free(d->shards);
+    client_free(d->member_client);
+    client_reply_release(&d->reply);
+    buf_release(&d->found);
+    mem_free(d);
+    return code != 0 ? ctl_failed(c, code, &err, NULL) : status;
+}
+
+const struct ctl_command doctor_command = {
+    .command =
+        {
+            .name = "doctor",
+            .usage = "[options]",
+            .summary = "diagnose problems in the cluster, and suggest fixes",
+            .footer = "The exit status is 0 if no problem is found, 6 if access is denied, and 4 "
+                      "otherwise.\n",
+            .operands_max = 0,
+        },
+    .run = run_doctor,
+};

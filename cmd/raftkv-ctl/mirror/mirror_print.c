@@ -1,0 +1,219 @@
+/* Prints the state of a mirror, and the writes that a promotion has lost. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cmd/raftkv-ctl/mirror/mirror.h"
+#include "lib/base/check.h"
+#include "lib/base/mem.h"
+#include "lib/net/http/http_server.h"
+
+/* ---- status ---- */
+
+static const char *span(const char *lead, uint64_t ms, char out[MIRROR_SPAN_BYTES])
+{
+    if (ms < 1000)
+        snprintf(out, MIRROR_SPAN_BYTES, "%s%" PRIu64 " ms", lead, ms);
+    else
+        snprintf(out, MIRROR_SPAN_BYTES, "%s%" PRIu64 ".%" PRIu64 " s", lead, ms / 1000,
+                 ms % 1000 / 100);
+    return out;
+}
+
+const char *mirror_lag(const struct api_mirror *m, char out[MIRROR_SPAN_BYTES])
+{
+    return span(m->lag_known ? "" : "at least ", m->lag_ms, out);
+}
+
+void mirror_print_json(const struct api_mirror *m)
+{
+    struct buf json;
+    buf_init(&json, (size_t)8 * sizeof(*m));
+    ASSERT(api_mirror_encode(m, &json) == 0);
+    puts((const char *)json.data);
+    buf_release(&json);
+}
+
+static void row(struct table *t, const char *name, const char *text)
+{
+    table_cell(t, "%s", name);
+    table_cell(t, "%s", text);
+}
+
+static void row_number(struct table *t, const char *name, uint64_t number)
+{
+    table_cell(t, "%s", name);
+    table_cell(t, "%" PRIu64, number);
+}
+
+/* Only a leader knows these. */
+static void add_link(struct table *t, const struct api_mirror *m)
+{
+    char text[MIRROR_SPAN_BYTES];
+    if (m->partner_heard) {
+        row(t, "partner role", mirror_role_names[m->partner_role]);
+        table_cell(t, "last contact");
+        table_cell(t, "%s ago", span("", m->silent_ms, text));
+    } else {
+        row(t, "last contact", span("none for ", m->silent_ms, text));
+    }
+    if (m->side.role == MIRROR_STANDBY || m->side.role == MIRROR_SOURCE)
+        row(t, "lag", mirror_lag(m, text));
+}
+
+static void print_site(const struct site *site)
+{
+    const struct api_mirror *m = &site->mirror;
+    char id[HEX128_BYTES];
+    struct table *t = table_new(2);
+    row(t, "role", mirror_role_names[m->side.role]);
+    row(t, "cluster", site->id);
+    row(t, "endpoints", (const char *)site->endpoints.data);
+    row_number(t, "version", m->side.version);
+    if (m->side.role == MIRROR_COPYING)
+        row_number(t, "keys copied", m->copied);
+    if (m->side.role == MIRROR_PROMOTED || m->side.role == MIRROR_DEPOSED)
+        row_number(t, "last common version", m->side.parted);
+    if (m->side.role != MIRROR_NONE) {
+        row(t, "partner", hex128(m->side.partner, id));
+        row(t, "partner URLs", m->urls);
+    }
+    if (!site->has_leader)
+        row(t, "leader", "none, so this may be out of date");
+    else if (m->side.role != MIRROR_NONE && m->side.role != MIRROR_DEPOSED)
+        add_link(t, m);
+    if (m->problem[0])
+        row(t, m->broken ? "broken" : "problem", m->problem);
+    table_print(t);
+}
+
+int mirror_status(struct ctl *c, struct sites *s, struct err *err)
+{
+    size_t printed = 0;
+    (void)err;
+    for (int owners = 1; owners >= 0; owners--) { /* the primary comes first */
+        for (const struct site *site = s->list; site < s->list + s->count; site++) {
+            if (mirror_owns(site->mirror.side.role) != (owners == 1))
+                continue;
+            if (c->output == OUTPUT_TEXT && printed++ > 0)
+                putchar('\n');
+            if (c->output == OUTPUT_JSON)
+                mirror_print_json(&site->mirror);
+            else
+                print_site(site);
+        }
+    }
+    fflush(stdout);
+    if (s->trouble.code != 0)
+        ctl_note("mirror status: not every endpoint has answered: %s", s->trouble.text);
+    return 0;
+}
+
+void mirror_add_role(struct ctl *c, struct table *t)
+{
+    struct api_mirror m;
+    struct err err;
+    char id[HEX128_BYTES];
+    if (!c->reply.partner[0] ||
+        mirror_decode(client_read(c->client, "/mirror", &c->reply, &err), &c->reply, &m, &err) != 0)
+        return;
+    table_cell(t, "mirror");
+    table_cell(t, "%s, partner %s", mirror_role_names[m.side.role], hex128(m.side.partner, id));
+}
+
+/* ---- lost ---- */
+
+/* The line of input for the batch command that is being printed. */
+struct batch_line {
+    uint64_t version;
+    size_t ops, bytes;
+    uint64_t omitted; /* in all lines */
+};
+
+static void batch_end(struct batch_line *b)
+{
+    if (b->ops > 0)
+        puts("]}");
+    b->ops = b->bytes = 0;
+}
+
+/* A key that had a lease would never end without it, and the primary expires keys by itself. */
+static void batch_add(struct batch_line *b, const struct reply_event *e)
+{
+    const struct reply_item *item = &e->item;
+    const struct reply_item bare = {
+        .key = item->key, .value = item->value, .has_value = !e->deleted};
+    size_t bytes = item->key.len + item->value.len;
+    struct buf fields;
+    if (item->lease != 0 || e->expired) {
+        b->omitted++;
+        return;
+    }
+    if (item->version != b->version || b->ops == LIMIT_BATCH_WRITES ||
+        b->bytes + bytes > LIMIT_BATCH_BYTES)
+        batch_end(b);
+    buf_init(&fields, ITEM_JSON_BYTES);
+    ASSERT(reply_item_encode(&bare, &fields) == 0);
+    printf("%s{\"op\":\"%s\",%s}", b->ops > 0 ? "," : "{\"ops\":[",
+           reply_op_names[e->deleted ? REPLY_DELETE : REPLY_PUT], (const char *)fields.data);
+    buf_release(&fields);
+    b->version = item->version;
+    b->ops++;
+    b->bytes += bytes;
+}
+
+static int read_lost(struct ctl *c, const struct site *deposed, const char *cursor,
+                     struct reply_lost *page, struct err *err)
+{
+    struct buf path;
+    buf_init(&path, (size_t)3 * LIMIT_CURSOR_BYTES + 32);
+    buf_append_str(&path, cursor ? "/mirror/lost?cursor=" : "/mirror/lost");
+    ASSERT(!cursor || target_encode(slice_str(cursor), true, &path) == 0);
+    int code = client_read(deposed->client, (const char *)path.data, &c->reply, err);
+    buf_release(&path);
+    if (code != 0 || reply_lost_decode(ctl_body(c), page, err) == 0)
+        return code;
+    err_prefix(err, "invalid reply from %s", c->reply.endpoint);
+    return err->code = ERR_INTERNAL;
+}
+
+int mirror_lost(struct ctl *c, struct sites *s, struct err *err)
+{
+    struct site *deposed;
+    struct batch_line line = {0};
+    char *cursor = NULL;
+    bool complete = true;
+    int code = sites_choose(s, ROLE(DEPOSED), "a deposed cluster", &deposed, err);
+    for (bool more = code == 0; more && !ferror(stdout);) {
+        struct reply_lost page;
+        code = read_lost(c, deposed, cursor, &page, err);
+        if (code != 0)
+            break;
+        for (size_t i = 0; i < page.events.count; i++)
+            if (mirror_options.batches)
+                batch_add(&line, &page.events.events[i]);
+            else
+                print_event(c, &page.events.events[i], false);
+        reply_events_release(&page.events);
+        complete &= page.complete;
+        if (cursor && page.next && strcmp(cursor, page.next) == 0)
+            code = err_set(err, ERR_INTERNAL, "the cursor from %s does not advance",
+                           c->reply.endpoint);
+        mem_free(cursor);
+        cursor = page.next;
+        more = code == 0 && cursor;
+    }
+    mem_free(cursor);
+    if (code != 0) /* an unfinished line stays invalid, so that no part of a version is replayed */
+        return code;
+    batch_end(&line);
+    fflush(stdout);
+    if (line.omitted > 0)
+        ctl_note("mirror lost: changes of keys with leases are left out: %" PRIu64, line.omitted);
+    if (complete)
+        return 0;
+    return err_set(err, ERR_COMPACTED,
+                   "earlier writes are lost too, but the history no longer reaches back to version "
+                   "%" PRIu64,
+                   deposed->mirror.side.parted);
+}

@@ -1,0 +1,322 @@
+/* Shows the shards of a store with their size and load. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cmd/raftkv-ctl/shard/shard.h"
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
+
+enum { SAMPLE_US = 500000, JSON_BYTES = 4 << 20 };
+
+const char *shown_range(struct key_range range, char out[SHOWN_RANGE_BYTES])
+{
+    char low[SHOWN_BORDER_BYTES], high[SHOWN_BORDER_BYTES];
+    shown_bytes_within(range.low, low, sizeof(low));
+    shown_bytes_within(range.high, high, sizeof(high));
+    if (range.low.len > 0 && range.high.len > 0)
+        snprintf(out, SHOWN_RANGE_BYTES, "the keys from %s and below %s", low, high);
+    else if (range.low.len > 0)
+        snprintf(out, SHOWN_RANGE_BYTES, "the keys from %s on", low);
+    else if (range.high.len > 0)
+        snprintf(out, SHOWN_RANGE_BYTES, "the keys below %s", high);
+    else
+        snprintf(out, SHOWN_RANGE_BYTES, "all keys");
+    return out;
+}
+
+static bool begins_run(const struct shard_map *map, const struct shard_row *row)
+{
+    return row == map->rows || !digest_equal(row[-1].owner, row->owner);
+}
+
+void put_ranges(const struct shard_map *map, struct digest owner, struct buf *out)
+{
+    const char *lead = "{";
+    buf_append_byte(out, '[');
+    for (const struct shard_row *row = map->rows; row < map->rows + map->row_count; row++) {
+        if (!digest_equal(row->owner, owner) || !begins_run(map, row))
+            continue;
+        const struct key_range range = shard_run_of(map, row);
+        buf_append_str(out, lead);
+        json_bytes_member("start", range.low, out);
+        if (range.high.len > 0) {
+            buf_append_byte(out, ',');
+            json_bytes_member("end", range.high, out);
+        }
+        buf_append_byte(out, '}');
+        lead = ",{";
+    }
+    buf_append_byte(out, ']');
+}
+
+void shard_print_json(const struct shard *s)
+{
+    struct buf out;
+    buf_init(&out, JSON_BYTES);
+    if (api_shards_encode(&s->report, &out) == 0)
+        puts((const char *)out.data);
+    buf_release(&out);
+}
+
+static void describe_move(const struct survey *v, const struct shard *s, struct err *text)
+{
+    const struct shard_move *move = &s->map->move;
+    const struct shard *partner = survey_find(v, move->partner);
+    char range[SHOWN_RANGE_BYTES];
+    err_set(text, 0, "the shard at %s %s %s %s %s", shard_url(s),
+            !move->gives                ? "is receiving"
+            : move->state == MOVE_GIVEN ? "has just given"
+                                        : "is giving",
+            shown_range(shard_move_range(move), range), move->gives ? "to" : "from",
+            partner ? shard_url(partner) : "another cluster");
+}
+
+bool shard_describe_adoption(const struct shard *s, struct err *text)
+{
+    if (!shard_is_serving(s) || s->report.adoption <= ADOPTION_NONE)
+        return false;
+    err_set(text, 0, "the adoption at %s is unfinished: %s", shard_url(s),
+            s->report.adoption == ADOPTION_BEGUN
+                ? "other shards may not know of it yet"
+                : "the shard serves no keys until it has fetched the latest users");
+    return true;
+}
+
+bool shard_describe(const struct survey *v, const struct shard *s, struct err *text)
+{
+    const struct shard *copy = survey_restored_from(v, s->id);
+    if (!s->answers && copy)
+        err_set(text, 0, "the shard at %s was not asked, because %s is a restored copy of it",
+                shard_url(s), shard_url(copy));
+    else if (!s->answers)
+        shard_silent(s, text);
+    else if (shard_is_restored(s))
+        err_set(text, 0, "the shard at %s was restored, and serves nothing until it is adopted",
+                shard_url(s));
+    else if (s->map->detached)
+        err_set(text, 0, "the cluster at %s was retired or replaced, and serves nothing",
+                shard_url(s));
+    else if (!s->has_leader)
+        err_set(text, 0, "the shard at %s has no leader", shard_url(s));
+    else if (s->map->move.state == MOVE_PURGING)
+        err_set(text, 0, "the shard at %s is deleting the keys that it does not own", shard_url(s));
+    else if (s->map->move.state != MOVE_IDLE)
+        describe_move(v, s, text);
+    else
+        return false;
+    return true;
+}
+
+/* ---- size and load ---- */
+
+struct figures {
+    bool known;
+    uint64_t at_us;
+    double keys, bytes, writes, reads; /* the last two are totals, or rates after take_rates */
+};
+
+double shard_metric(const struct buf *text, const char *name)
+{
+    char line[64];
+    int len = snprintf(line, sizeof(line), "\nraftkv_%s ", name);
+    const char *at = text->len > 0 ? strstr((const char *)text->data, line) : NULL;
+    return at ? strtod(at + len, NULL) : 0;
+}
+
+static struct figures measure(struct shard *s)
+{
+    const struct buf *text = &s->reply.body;
+    struct err ignored;
+    if (!s->answers || client_text_from(s->client, s->at, "/metrics", &s->reply, &ignored) != 0 ||
+        s->reply.status != 200)
+        return (struct figures){0};
+    return (struct figures){
+        .known = true,
+        .at_us = clock_now_us(),
+        .keys = shard_metric(text, "keys"),
+        .bytes = shard_metric(text, "kv_file_bytes") + shard_metric(text, "kv_wal_bytes"),
+        .writes = shard_metric(text, "proposals_total"),
+        .reads = shard_metric(text, "reads_index_total") + shard_metric(text, "reads_lease_total") +
+                 shard_metric(text, "reads_stale_total")};
+}
+
+static void take_rates(const struct survey *v, struct figures *all)
+{
+    const uint64_t deadline_us = clock_now_us() + SAMPLE_US;
+    while (poll_wait(deadline_us))
+        continue;
+    for (size_t i = 0; i < v->count; i++) {
+        const struct figures before = all[i];
+        struct figures *f = &all[i];
+        if (!before.known)
+            continue;
+        *f = measure(v->list[i]);
+        double seconds = (double)(f->at_us - before.at_us) / 1e6;
+        f->writes = f->writes > before.writes ? (f->writes - before.writes) / seconds : 0;
+        f->reads = f->reads > before.reads ? (f->reads - before.reads) / seconds : 0;
+    }
+}
+
+/* ---- the table ---- */
+
+static void border_cell(struct table *t, struct slice border)
+{
+    char key[SHOWN_KEY_BYTES];
+    table_cell(t, "%s", border.len > 0 ? shown_bytes(border, key) : "-");
+}
+
+/* The members that a shard has recorded, which need not be those at which it was found. */
+static const char *urls_of(const struct shard *s)
+{
+    const struct shard_cluster *own = shard_cluster_of(s->map, s->id);
+    return own ? own->urls : (const char *)s->endpoints.data;
+}
+
+/* The figures are those of the whole shard, so only its first range shows them. */
+static void shard_cells(struct table *t, const struct shard *s, struct figures *f, bool load)
+{
+    const double numbers[] = {f->keys, f->bytes / (1 << 20), f->writes, f->reads};
+    table_cell(t, "%s", urls_of(s));
+    for (size_t i = 0; i < (load ? 4U : 2U); i++) {
+        if (!f->known)
+            table_cell(t, "-");
+        else if (i == 1)
+            table_cell(t, "%.1f MiB", numbers[i]);
+        else
+            table_cell(t, "%.0f", numbers[i]);
+    }
+    f->known = false;
+}
+
+static void print_table(const struct survey *v, struct figures *all, bool load)
+{
+    static const char *const heads[] = {"START", "END",      "NODES",  "KEYS",
+                                        "SIZE",  "WRITES/S", "READS/S"};
+    const size_t columns = load ? 7 : 5;
+    const struct shard_map *view = v->view;
+    struct table *t = table_new(columns);
+    for (size_t i = 0; i < columns; i++)
+        table_cell(t, "%s", heads[i]);
+    for (const struct shard_row *row = view->rows; row < view->rows + view->row_count; row++) {
+        for (size_t i = 0; begins_run(view, row) && i < v->count; i++) {
+            if (!digest_equal(v->list[i]->id, row->owner))
+                continue;
+            border_cell(t, shard_run_of(view, row).low);
+            border_cell(t, shard_run_of(view, row).high);
+            shard_cells(t, v->list[i], &all[i], load);
+        }
+    }
+    for (size_t i = 0; i < v->count; i++) {
+        if (shard_is_owner(view, v->list[i]->id))
+            continue;
+        table_cell(t, "none");
+        table_cell(t, "none");
+        shard_cells(t, v->list[i], &all[i], load);
+    }
+    table_print(t);
+}
+
+static void print_notes(const struct survey *v)
+{
+    struct err text;
+    for (size_t i = 0; i < v->count; i++) {
+        const struct shard *s = v->list[i];
+        if (shard_describe_adoption(s, &text))
+            printf("note: %s\n", text.text);
+        if (!shard_describe(v, s, &text))
+            continue;
+        printf("note: %s", text.text);
+        if (s->answers && shard_is_moving(s) && !s->map->move.gives)
+            printf("; keys copied: %" PRIu64, s->report.copied);
+        if (s->answers && shard_is_moving(s) && s->report.crossings > 0)
+            printf("; writes that span the new border: %" PRIu64, s->report.crossings);
+        printf("%s%s\n", s->report.trouble[0] ? "; " : "", s->report.trouble);
+    }
+}
+
+static void put_shard(const struct survey *v, const struct shard *s, const struct figures *f,
+                      struct buf *out)
+{
+    struct err text;
+    buf_printf(out, "{\"cluster\":\"%s\",\"urls\":[", s->name);
+    for (const char *url = urls_of(s); *url;) {
+        size_t len = strcspn(url, ",");
+        json_quote(slice_of(url, len), out);
+        buf_append_str(out, url[len] ? "," : "");
+        url += len + (url[len] == ',');
+    }
+    buf_append_str(out, "],\"ranges\":");
+    put_ranges(v->view, s->id, out);
+    buf_printf(out, ",\"state\":\"%s\"",
+               !s->answers        ? "unreachable"
+               : s->map->detached ? "detached"
+                                  : move_state_names[s->map->move.state]);
+    if (f->known)
+        buf_printf(out,
+                   ",\"keys\":%.0f,\"bytes\":%.0f,\"writes_per_second\":%.0f,"
+                   "\"reads_per_second\":%.0f",
+                   f->keys, f->bytes, f->writes, f->reads);
+    const bool adopting = shard_describe_adoption(s, &text);
+    buf_append_str(out, adopting ? ",\"adopting\":true" : "");
+    if (adopting || shard_describe(v, s, &text)) {
+        buf_append_str(out, ",\"note\":");
+        json_quote(slice_str(text.text), out);
+    }
+    buf_append_byte(out, '}');
+}
+
+static void print_json(const struct survey *v, const struct figures *all)
+{
+    char store[HEX128_BYTES];
+    struct buf out;
+    buf_init(&out, JSON_BYTES);
+    buf_printf(&out, "{\"store\":\"%s\",\"shards\":[", hex128(v->list[0]->map->store, store));
+    for (size_t i = 0; i < v->count; i++) {
+        buf_append_str(&out, i > 0 ? "," : "");
+        put_shard(v, v->list[i], &all[i], &out);
+    }
+    printf("%s]}\n", (const char *)out.data);
+    buf_release(&out);
+}
+
+static void print_survey(const struct survey *v, bool load)
+{
+    struct figures *all = mem_calloc(v->count, sizeof(*all));
+    for (size_t i = 0; i < v->count; i++)
+        all[i] = measure(v->list[i]);
+    if (load)
+        take_rates(v, all);
+    if (v->c->output == OUTPUT_JSON) {
+        print_json(v, all);
+    } else {
+        print_table(v, all, load);
+        print_notes(v);
+    }
+    mem_free(all);
+}
+
+int shard_list(struct survey *v, struct err *err)
+{
+    struct shard *first;
+    int code = survey_add_first(v, v->c->client, &first, err);
+    if (code != 0)
+        return code;
+    survey_complete(v);
+    print_survey(v, true);
+    for (size_t i = 0; i < v->count; i++)
+        if (v->list[i]->asked && !v->list[i]->answers)
+            return shard_silent(v->list[i], err);
+    return 0;
+}
+
+void print_shards(struct ctl *c)
+{
+    struct survey *v = survey_if_sharded(c, c->client);
+    if (!v)
+        return;
+    putchar('\n');
+    print_survey(v, false);
+    survey_free(v);
+}

@@ -1,0 +1,220 @@
+/*
+ * A thread takes backups of the run's own nodes during the load and the faults. An attempt is
+ * allowed to fail. Each successful backup is restored at the end, and must contain exactly what
+ * was committed at its index (see committed.h).
+ */
+#include <inttypes.h>
+#include <time.h>
+
+#include "lib/base/check.h"
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
+#include "lib/check/run/committed.h"
+#include "lib/check/run/directory.h"
+#include "lib/check/run/run_internal.h"
+#include "lib/check/verify/backup/backup.h"
+#include "lib/store/backup/restore.h"
+
+enum {
+    BACKUPS_MAX = 16, /* spread over the run, at least APART_MS apart */
+    APART_MS = 1000,
+    REQUEST_MS = 1000,
+    STEP_MS = 20,
+    STATE_BYTES_MAX = 32 << 20,
+    PATH_BYTES = RUN_TEXT_BYTES + 32,
+};
+
+struct taken {
+    char path[PATH_BYTES];
+    uint64_t asked_us, index;
+};
+
+struct run_backups {
+    struct run *run;
+    pthread_t thread;
+    atomic_bool stop;
+    struct taken taken[BACKUPS_MAX];
+    unsigned count, tries;
+    struct err wrong; /* the first backup that was corrupt or differed from the majority */
+};
+
+/* ---- taking backups ---- */
+
+static bool stopped(void *backups)
+{
+    struct run_backups *b = backups;
+    return atomic_load(&b->stop);
+}
+
+static void note(void *backups, const struct err *what)
+{
+    struct run_backups *b = backups;
+    if (what->code == ERR_CORRUPT && b->wrong.code == 0)
+        b->wrong = *what;
+}
+
+static void take(struct run_backups *b)
+{
+    struct taken *t = &b->taken[b->count];
+    struct backup_result result;
+    struct err err = {0};
+    struct buf urls;
+    buf_init(&urls, (size_t)FLEET_NODES_MAX * (LIMIT_URL_BYTES + 1));
+    fleet_urls(&b->run->fleet, b->tries++, false, &urls);
+    snprintf(t->path, sizeof(t->path), "%s/backup%u.db", b->run->dir, b->count + 1);
+    t->asked_us = recorder_now_us(&b->run->recorder);
+    const struct backup_options how = {.endpoints = (const char *)urls.data,
+                                       .cluster = b->run->fleet.clusters[0],
+                                       .timeout_ms = REQUEST_MS,
+                                       .path = t->path,
+                                       .only_endpoints = true,
+                                       .note = note,
+                                       .stop = stopped,
+                                       .self = b};
+    if (backup_fetch(&how, &result, &err) == 0) {
+        t->index = result.facts.index;
+        b->count++;
+        mem_free(result.path);
+    } else {
+        note(b, &err);
+    }
+    buf_release(&urls);
+}
+
+/* Waits until the next backup is due. Returns false if the run is over. */
+static bool await_turn(struct run_backups *b)
+{
+    const struct timespec step = {.tv_nsec = STEP_MS * 1000000L};
+    uint64_t ms = b->run->options->time_ms / BACKUPS_MAX;
+    uint64_t due_us = clock_now_us() + (ms > APART_MS ? ms : APART_MS) * 1000;
+    while (!stopped(b) && clock_now_us() < due_us)
+        nanosleep(&step, NULL);
+    return !stopped(b);
+}
+
+static void *take_all(void *backups)
+{
+    struct run_backups *b = backups;
+    while (b->count < BACKUPS_MAX && await_turn(b))
+        take(b);
+    return NULL;
+}
+
+void run_backups_start(struct run *r)
+{
+    /* A standby's backup may lack acknowledged writes, and any site may be the standby. That of a
+     * shard has only some of the keys. */
+    if (r->options->endpoints || r->fleet.sites > 1)
+        return;
+    r->backups = mem_zalloc(sizeof(*r->backups));
+    r->backups->run = r;
+    if (pthread_create(&r->backups->thread, NULL, take_all, r->backups) == 0)
+        return;
+    run_judge(r->report, RUN_INCONCLUSIVE, "cannot start the thread that takes backups");
+    mem_free(r->backups);
+    r->backups = NULL;
+}
+
+void run_backups_stop(struct run *r)
+{
+    if (!r->backups)
+        return;
+    atomic_store(&r->backups->stop, true);
+    pthread_join(r->backups->thread, NULL);
+}
+
+/* ---- checking backups ---- */
+
+static int append_row(const struct row *row, bool first, struct buf *out)
+{
+    int code =
+        buf_printf(out, "%s{\"op\":\"put\",\"version\":%" PRIu64 ",\"lease\":\"%" PRIu64 "\",",
+                   first ? "" : ",", row->version, row->lease);
+    code = code ? code : json_bytes_member("key", row->key, out);
+    code = code ? code : buf_append_byte(out, ',');
+    code = code ? code : json_bytes_member("value", row->value, out);
+    return code ? code : buf_append_byte(out, '}');
+}
+
+/* A backup makes the same claims as the initial state of a watch, and is recorded as one. */
+static int record_rows(struct run *r, const struct taken *t, const struct state_base *rows,
+                       struct err *err)
+{
+    char name[32];
+    struct buf text;
+    struct row row;
+    snprintf(name, sizeof(name), "backup%td", t - r->backups->taken + 1);
+    buf_init(&text, STATE_BYTES_MAX);
+    ASSERT(buf_printf(&text,
+                      "{\"initial\":true,\"index\":%" PRIu64 ",\"next\":%" PRIu64 ",\"events\":[",
+                      t->index, t->index + 1) == 0);
+    int code = rows->seek(rows->self, slice_str(""), false, true, err);
+    for (bool first = true; code == 0 && (code = rows->next(rows->self, &row, err)) == 0;
+         first = false)
+        if (append_row(&row, first, &text) != 0 || buf_reserve(&text, 2) != 0)
+            code = err_set(err, ERR_TOO_LARGE, "it is too large for the history");
+    if (code == ERR_NOT_FOUND) {
+        ASSERT(buf_append_str(&text, "]}") == 0);
+        recorder_versioned(&r->recorder, &(struct record_versioned){.kind = "watch",
+                                                                    .watcher = name,
+                                                                    .request = "\"from\":0",
+                                                                    .sent_us = t->asked_us});
+        recorder_versioned(&r->recorder,
+                           &(struct record_versioned){.kind = "events",
+                                                      .watcher = name,
+                                                      .reply = slice_of(text.data, text.len)});
+    }
+    buf_release(&text);
+    return code == ERR_NOT_FOUND ? 0 : code;
+}
+
+static int restore_and_judge(struct run *r, const struct taken *t, const char *path,
+                             struct history *h, struct err *err)
+{
+    struct restored restored;
+    struct data_dir *dir = NULL;
+    struct kv_writer *writer = NULL;
+    struct kv_reader *reader = NULL;
+    struct state_base rows;
+    int code = restore_state(t->path, path, &restored, err);
+    if (code == 0)
+        code = data_dir_open(path, &dir, err);
+    if (code == 0)
+        code = kv_writer_open(dir, restored.generation, &restored.cluster_id, &writer, err);
+    if (code == 0)
+        code = kv_reader_open(dir, restored.generation, &reader, err);
+    if (code == 0) {
+        kv_reader_base(reader, &rows);
+        code = h ? committed_judge(h, t->index, t->asked_us * 1000, &rows, err)
+                 : record_rows(r, t, &rows, err);
+        kv_reader_close(reader);
+    }
+    kv_writer_close(writer);
+    data_dir_close(dir);
+    directory_erase(path);
+    return code;
+}
+
+void run_backups_judge(struct run *r, struct history *h)
+{
+    const struct run_backups *b = r->backups;
+    char path[PATH_BYTES];
+    unsigned right = 0;
+    if (!b)
+        return;
+    if (b->wrong.code)
+        run_judge(r->report, RUN_VIOLATED, "a backup failed verification: %s", b->wrong.text);
+    snprintf(path, sizeof(path), "%s/restored.raftkv", r->dir);
+    for (unsigned i = 0; i < b->count && !fleet_interrupted(&r->fleet); i++) {
+        struct err err = {0};
+        int code = restore_and_judge(r, &b->taken[i], path, h, &err);
+        right += code == 0;
+        if (code)
+            run_judge(r->report, code == ERR_CORRUPT ? RUN_VIOLATED : RUN_INCONCLUSIVE,
+                      "restoring and checking backup %u (index %" PRIu64 ") failed: %s", i + 1,
+                      b->taken[i].index, err.text);
+    }
+    snprintf(r->report->backups, sizeof(r->report->backups),
+             "%u taken in %u attempts; %u were restored and %s", b->count, b->tries, right,
+             h ? "matched the committed writes" : "checked with the history");
+}

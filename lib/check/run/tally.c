@@ -1,0 +1,117 @@
+/* The final check of added elements; see tally.h. */
+#include "lib/check/run/tally.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/check.h"
+#include "lib/base/mem.h"
+
+enum tally_added { TALLY_UNKNOWN, TALLY_ACKNOWLEDGED, TALLY_FAILED };
+
+void tally_init(struct tally *t)
+{
+    memset(t, 0, sizeof(*t));
+    pthread_mutex_init(&t->lock, NULL);
+}
+
+void tally_release(struct tally *t)
+{
+    mem_free(t->elements);
+    pthread_mutex_destroy(&t->lock);
+}
+
+__attribute__((format(printf, 2, 3))) static void violated(struct tally *t, const char *fmt, ...)
+{
+    va_list ap;
+    if (t->why[0])
+        return;
+    va_start(ap, fmt);
+    vsnprintf(t->why, sizeof(t->why), fmt, ap);
+    va_end(ap);
+}
+
+uint32_t tally_new(struct tally *t, uint32_t group)
+{
+    pthread_mutex_lock(&t->lock);
+    if (t->count == t->space) {
+        t->space = t->space * 2 + 1024;
+        t->elements = mem_realloc(t->elements, t->space * sizeof(t->elements[0]));
+    }
+    uint32_t number = t->count++;
+    t->elements[number] = (struct tally_element){.group = group, .added = TALLY_UNKNOWN};
+    pthread_mutex_unlock(&t->lock);
+    return number;
+}
+
+uint32_t tally_count(struct tally *t)
+{
+    pthread_mutex_lock(&t->lock);
+    uint32_t count = t->count;
+    pthread_mutex_unlock(&t->lock);
+    return count;
+}
+
+void tally_told(struct tally *t, uint32_t number, enum record_end end)
+{
+    static const uint8_t added[] = {TALLY_ACKNOWLEDGED, TALLY_FAILED, TALLY_UNKNOWN};
+    pthread_mutex_lock(&t->lock);
+    ASSERT(number < t->count);
+    t->elements[number].added = added[end];
+    pthread_mutex_unlock(&t->lock);
+}
+
+void tally_seen(struct tally *t, uint32_t group, uint32_t number)
+{
+    pthread_mutex_lock(&t->lock);
+    struct tally_element *e = number < t->count ? &t->elements[number] : NULL;
+    if (!e || e->group != group)
+        violated(t, "element %" PRIu32 " was found in a key to which no client added it", number);
+    else if (e->seen < 2)
+        e->seen++;
+    pthread_mutex_unlock(&t->lock);
+}
+
+void tally_seen_list(struct tally *t, uint32_t group, struct slice text)
+{
+    uint64_t number = 0;
+    bool digits = false;
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t ch = text.data[i];
+        if (ch >= '0' && ch <= '9' && number <= UINT32_MAX) {
+            number = number * 10 + (uint64_t)(ch - '0');
+            digits = true;
+        } else if (ch == ',' && digits && number < UINT32_MAX) {
+            tally_seen(t, group, (uint32_t)number);
+            number = 0;
+            digits = false;
+        } else {
+            violated(t, "byte %zu of a list was not written by any append", i);
+            return;
+        }
+    }
+    if (digits)
+        violated(t, "a list ends in the middle of an element");
+}
+
+bool tally_judge(struct tally *t)
+{
+    for (uint32_t i = 0; i < t->count; i++) {
+        const struct tally_element *e = &t->elements[i];
+        t->acknowledged += e->added == TALLY_ACKNOWLEDGED;
+        t->failed += e->added == TALLY_FAILED;
+        t->unknown += e->added == TALLY_UNKNOWN;
+        t->unknown_applied += e->added == TALLY_UNKNOWN && e->seen > 0;
+        t->lost += e->added == TALLY_ACKNOWLEDGED && e->seen == 0;
+        t->twice += e->seen > 1;
+        if (e->added == TALLY_ACKNOWLEDGED && e->seen == 0)
+            violated(t, "element %" PRIu32 " was acknowledged, but is lost", i);
+        if (e->added == TALLY_FAILED && e->seen > 0)
+            violated(t, "element %" PRIu32 " was refused, but is present", i);
+        if (e->seen > 1)
+            violated(t, "element %" PRIu32 " is present more than once", i);
+    }
+    return !t->why[0];
+}

@@ -1,0 +1,75 @@
+/*
+ * Fetching a backup from a running cluster.
+ *
+ * The client chooses an index that no member has passed yet. Every member is asked for the
+ * digest of its state at that index (replicas.h), and one member for the state itself (GET
+ * /backup). The state is downloaded in pieces to a temporary file beside the destination. That
+ * file is renamed only after it has been synced and verified (store/backup/backup.h), and its digest
+ * has been found to match that of a majority. Until then the destination is not touched. A
+ * backup for standard output or a pipe is also verified in a temporary file, and then copied.
+ *
+ * Nothing is written to the cluster.
+ */
+#ifndef RAFTKV_VERIFY_BACKUP_H
+#define RAFTKV_VERIFY_BACKUP_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "lib/base/limits.h"
+#include "lib/store/backup/backup.h"
+
+struct backup_options {
+    const char *endpoints; /* URL,URL,…; the first node that can send the backup is used */
+    const char *cluster;   /* the cluster id; NULL to use that of the first endpoint that has one */
+    uint32_t timeout_ms;   /* per request */
+    const char *path;      /* the destination */
+    bool is_directory;     /* `path` is a directory, and the file is named after date and index */
+    const char *temp_dir;  /* for the temporary file of a stream; NULL for TMPDIR or /tmp */
+    bool alone;            /* proceed even if no majority answers */
+    bool whole_store;      /* fail with ERR_CROSS_SHARD if other shards own some of the keys */
+    bool only_endpoints;   /* do not contact members at their own URLs or through a relay */
+    /* Reports that `done` of `bytes` have arrived. Both are 0 in a phase that has no size. May
+     * be NULL. */
+    void (*progress)(void *self, const char *what, uint64_t done, uint64_t bytes);
+    /* Reports a problem that did not make the backup fail. */
+    void (*note)(void *self, const struct err *what);
+    bool (*stop)(void *self); /* polled often, and aborts the backup if true; may be NULL */
+    void *self;
+};
+
+struct backup_result {
+    char *path; /* as it should be shown to the user; free it with mem_free */
+    char from[LIMIT_NAME_BYTES + 1];
+    struct backup_facts facts;
+    size_t same, voters; /* voters with the same digest, and all voters */
+    bool
+        /* A leader has confirmed that the backup has every write acknowledged before it began. */
+        confirmed;
+};
+
+/* Fetches a backup. Returns ERR_UNREACHABLE or ERR_NO_LEADER if no majority answers or no member
+ * can send the state, ERR_CORRUPT if the state is damaged or differs from the majority's, ERR_STANDBY
+ * if the cluster is still copying its source, and
+ * ERR_USAGE if the endpoints belong to different clusters and the options name none. */
+int backup_fetch(const struct backup_options *options, struct backup_result *out, struct err *err);
+
+/* Whether the path is "-", or another name of standard output, such as /dev/stdout. */
+bool backup_goes_to_stdout(const char *path);
+/* Whether the path is standard output or a pipe. If so, the caller must ignore SIGPIPE. */
+bool backup_goes_to_stream(const char *path);
+
+/* ---- backup_keep.c: a directory of backups ---- */
+
+enum { BACKUP_NAME_BYTES = 64 };
+void backup_name(uint64_t wall_ms, raft_index index, char out[BACKUP_NAME_BYTES]);
+/* Extracts the index from a backup's name. Returns false unless the whole name has that form. */
+bool backup_name_index(const char *name, raft_index *index);
+/* Deletes this cluster's backups, except for `made` and the `keep` intact ones with the highest
+ * indexes. Damaged backups are not counted, and are reported through `note`. Files with other
+ * names, and backups of other clusters, are left alone. */
+int backup_keep(const struct backup_options *options, const struct backup_result *made,
+                uint64_t keep, struct err *err);
+
+#endif

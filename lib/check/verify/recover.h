@@ -1,0 +1,27 @@
+/*
+ * Recovery of a cluster that has permanently lost its majority. This finds the newest of the
+ * remaining data directories, reports which writes may be lost, and can create a new cluster
+ * from that directory.
+ *
+ * The newest directory is the one that would win an election (§3.6.1): logs are compared by the
+ * term of their last entry, then by its index. It has every write that a majority acknowledged,
+ * unless that whole majority is among the missing members.
+ */
+#ifndef RAFTKV_VERIFY_RECOVER_H
+#define RAFTKV_VERIFY_RECOVER_H
+
+#include "lib/check/verify/verify.h"
+
+/*
+ * Inspects the directories as verify_data does, and reports the findings. If `to` is given, it
+ * must hold no data, and becomes the data directory of the first member of a new cluster
+ * (lib/store/backup/restore.h), with all entries of the newest log applied. Nothing is written if any
+ * check failed or could not be made. `above` is as for restore_state_above.
+ *
+ * Returns ERR_NOT_FOUND if a path is not a data directory, and ERR_USAGE if `to` holds data. In
+ * both cases nothing was inspected.
+ */
+int verify_recover(const char *const *paths, size_t count, const char *to, uint64_t above,
+                   const char *scratch, const struct finding_sink *sink, struct err *err);
+
+#endif

@@ -1,0 +1,394 @@
+/*
+ * Lookups in an index.
+ *
+ * A place is the name of an entry without its head: the field and then the key. The bounds of a lookup
+ * become the range of places from `low` up to `high`. Because no field is a prefix of another, a field
+ * compares with these as each of its places does.
+ *
+ *     cursor = id u64, low_len u16, high_len u16, low, high, the last place that was passed
+ */
+#include <inttypes.h>
+#include <string.h>
+
+#include "lib/base/check.h"
+#include "lib/base/hash.h"
+#include "lib/kv/shard/shard.h"
+#include "lib/kv/state_internal.h"
+#include "lib/kv/watch/history.h"
+#include "lib/kv/wire_internal.h"
+
+enum { CURSOR_HEAD_BYTES = 8 + 2 + 2, PLACE_BYTES = INDEX_FIELD_BYTES + LIMIT_KEY_BYTES };
+_Static_assert(CURSOR_HEAD_BYTES + 2 * INDEX_FIELD_BYTES + PLACE_BYTES <= INDEX_CURSOR_BYTES,
+               "a cursor fits");
+
+const char *const index_bound_names[INDEX_BOUNDS] = {"eq", "gt", "gte", "lt", "lte"};
+
+struct search {
+    struct draft *draft;
+    const struct index *index;
+    struct slice low, high; /* empty: unbounded */
+    struct slice after;     /* the place in the cursor */
+    struct key_range keys;
+    struct index_field space[2];
+};
+
+static int may_read(struct draft *d, struct identity who, const struct index *index)
+{
+    const struct state_scan keys = {.prefix = index->definition.prefix};
+    return auth_check_scan(draft_auth(d), who, AUTH_READ, &keys);
+}
+
+int state_indexes(struct state *s, struct identity who, void (*emit)(void *, const struct index *),
+                  void *argument, struct err *err)
+{
+    struct draft *d = draft_for_reading(s, err);
+    uint32_t count;
+    const struct index *all = draft_indexes(d, &count);
+    for (uint32_t i = 0; i < count; i++)
+        if (may_read(d, who, &all[i]) == 0 && d->code == 0)
+            emit(argument, &all[i]);
+    return d->code;
+}
+
+/* ---- the range of a lookup ---- */
+
+static int encode_bound(const struct search *x, enum index_bound bound, struct slice text,
+                        struct index_field *field)
+{
+    const char *name = index_bound_names[bound];
+    struct err *err = x->draft->err;
+    if (x->index->definition.type == INDEX_NUMBER) {
+        if (index_number_field(text, field))
+            return 0;
+        return err_set(
+            err, ERR_BAD_REQUEST,
+            "'%s' must be a number as in JSON, with at most %d significant digits and an "
+            "exponent of at most %d, because the index has the type 'number'",
+            name, INDEX_DIGITS_MAX, INDEX_EXPONENT_MAX);
+    }
+    if (!utf8_valid(text.data, text.len))
+        return err_set(err, ERR_BAD_REQUEST, "'%s' must be text in UTF-8", name);
+    if (bound != INDEX_EQ && text.len > INDEX_STRING_BYTES)
+        return err_set(
+            err, ERR_BAD_REQUEST,
+            "'%s' may have at most %d bytes, because strings are ordered only by that many", name,
+            INDEX_STRING_BYTES);
+    index_string_field(text, field);
+    return 0;
+}
+
+/* Sets one end of the range to the first place of a field, or to the first one beyond it. */
+static int set_end(struct search *x, bool upper, const struct index_field *field, bool beyond)
+{
+    struct slice *end = upper ? &x->high : &x->low;
+    uint8_t *space = x->space[upper].data;
+    if (end->len > 0)
+        return err_set(x->draft->err, ERR_BAD_REQUEST,
+                       "a lookup takes either 'eq', or at most one of 'gt' and 'gte' and one of "
+                       "'lt' and 'lte'");
+    *end = beyond ? prefix_end(slice_of(field->data, field->len), space)
+                  : slice_of(memcpy(space, field->data, field->len), field->len);
+    return 0;
+}
+
+static int set_range(struct search *x, const struct index_query *q)
+{
+    struct index_field field;
+    int code = 0;
+    for (enum index_bound b = 0; b < INDEX_BOUNDS && code == 0; b++) {
+        if (!q->bounds[b].data)
+            continue;
+        code = encode_bound(x, b, q->bounds[b], &field);
+        if (code == 0 && b < INDEX_LT)
+            code = set_end(x, false, &field, b == INDEX_GT);
+        if (code == 0 && (b == INDEX_EQ || b >= INDEX_LT))
+            code = set_end(x, true, &field, b != INDEX_LT);
+    }
+    return code;
+}
+
+struct cursor {
+    uint64_t id;
+    struct slice low, high, place;
+};
+
+static bool cursor_decode(struct slice in, struct cursor *c)
+{
+    struct reader r = reader_of(in);
+    c->id = reader_u64(&r);
+    size_t low_len = reader_u16(&r);
+    size_t high_len = reader_u16(&r);
+    c->low = reader_bytes(&r, low_len);
+    c->high = reader_bytes(&r, high_len);
+    c->place = reader_bytes(&r, r.left);
+    return !r.failed && low_len <= INDEX_FIELD_BYTES && high_len <= INDEX_FIELD_BYTES &&
+           c->place.len > 0 && c->place.len <= PLACE_BYTES;
+}
+
+static void cursor_encode(const struct search *x, struct slice place, struct buf *out)
+{
+    uint8_t head[CURSOR_HEAD_BYTES];
+    le64enc(head, x->index->id);
+    le16enc(head + 8, (uint16_t)x->low.len);
+    le16enc(head + 10, (uint16_t)x->high.len);
+    const struct slice parts[] = {slice_of(head, sizeof(head)), x->low, x->high, place};
+    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
+        int code = buf_append(out, parts[i].data, parts[i].len);
+        ASSERT(code == 0);
+    }
+}
+
+/* The messages do not name an index that the caller may be unable to read. */
+static int find_index(struct search *x, const struct index_query *q, const struct cursor *c)
+{
+    struct draft *d = x->draft;
+    uint32_t count;
+    const struct index *all = draft_indexes(d, &count);
+    x->index = c ? NULL : draft_index_named(d, q->name);
+    for (uint32_t i = 0; c && i < count; i++)
+        if (all[i].id == c->id && all[i].state != INDEX_DROPPING)
+            x->index = &all[i];
+    int status = x->index ? may_read(d, q->who, x->index) : 0;
+    if (d->code != 0)
+        return d->code;
+    if (!x->index)
+        return err_set(d->err, ERR_NOT_FOUND,
+                       c ? "the index has been dropped since the lookup began" : "no such index");
+    if (status != 0)
+        return err_set(d->err, status, "a lookup needs the right to read the index's whole prefix");
+    if (x->index->state == INDEX_BUILDING)
+        return err_set(d->err, ERR_INDEX_BUILDING,
+                       "the index is still being built, and has passed %" PRIu64 " keys",
+                       x->index->done);
+    return 0;
+}
+
+static bool agrees(struct slice given, struct slice kept)
+{
+    return given.len == 0 || slice_compare(given, kept) == 0;
+}
+
+static int search_begin(struct search *x, struct state *s, const struct index_query *q,
+                        struct slice cursor, struct err *err)
+{
+    struct cursor c;
+    x->draft = draft_for_reading(s, err);
+    x->keys = (struct key_range){q->low_key, q->high_key};
+    x->low = x->high = x->after = slice_of(NULL, 0);
+    if (cursor.len > 0 && !cursor_decode(cursor, &c))
+        return err_set(err, ERR_BAD_REQUEST, "the cursor is not one of a lookup");
+    int code = find_index(x, q, cursor.len > 0 ? &c : NULL);
+    code = code != 0 ? code : set_range(x, q);
+    if (code != 0 || cursor.len == 0)
+        return code;
+    if (!agrees(q->name, x->index->definition.name) || !agrees(x->low, c.low) ||
+        !agrees(x->high, c.high))
+        return err_set(err, ERR_BAD_REQUEST, "the cursor belongs to another lookup");
+    x->low = c.low;
+    x->high = c.high;
+    x->after = c.place;
+    return 0;
+}
+
+/* ---- entries ---- */
+
+static struct row_list scan_entries(const struct search *x, bool reverse, uint32_t limit)
+{
+    const struct slice ends[] = {{NULL, 0}, x->low, x->high, x->after};
+    struct system_bytes space[4];
+    struct slice names[4] = {0};
+    for (size_t i = 0; i < 4; i++)
+        if (i == 0 || ends[i].len > 0)
+            names[i] = index_row_name(&space[i], x->index->id, INDEX_ENTRIES, ends[i]);
+    const struct state_scan scan = {.prefix = names[0],
+                                    .start = names[1],
+                                    .end = names[2],
+                                    .after = names[3],
+                                    .reverse = reverse,
+                                    .limit = limit};
+    return draft_scan(x->draft, TABLE_SYSTEM, ROW_VALUE, &scan);
+}
+
+static struct slice place_of(const struct row *entry)
+{
+    return slice_of(entry->key.data + INDEX_HEAD_BYTES, entry->key.len - INDEX_HEAD_BYTES);
+}
+
+/* Returns the lowest field of a list that is in the range, or an empty slice. */
+static struct slice first_match(const struct search *x, struct slice bytes)
+{
+    struct index_list list = index_list_read(bytes);
+    struct slice field;
+    while (index_list_next(&list, &field))
+        if (slice_compare(field, x->low) >= 0)
+            return x->high.len == 0 || slice_compare(field, x->high) < 0 ? field
+                                                                         : slice_of(NULL, 0);
+    return slice_of(NULL, 0);
+}
+
+/* Returns the key of an entry, or an empty slice if the lookup leaves it out or lists it at another entry. */
+static struct slice listed_key(const struct search *x, const struct row *entry)
+{
+    const struct slice place = place_of(entry);
+    size_t key_len = entry->value.len == INDEX_ENTRY_VALUE_BYTES ? le16dec(entry->value.data) : 0;
+    struct system_bytes name;
+    if (key_len == 0 || key_len > LIMIT_KEY_BYTES || key_len >= place.len ||
+        place.len > PLACE_BYTES) {
+        system_broken(x->draft, "an entry of an index is malformed");
+        return slice_of(NULL, 0);
+    }
+    const struct slice field = slice_of(place.data, place.len - key_len);
+    const struct slice key = slice_of(place.data + field.len, key_len);
+    if (!key_range_has(x->keys, key))
+        return slice_of(NULL, 0);
+    if (entry->value.data[2] != 0 || slice_compare(field, x->low) == 0)
+        return key;
+    const struct row list = draft_get(
+        x->draft, TABLE_SYSTEM, index_row_name(&name, x->index->id, INDEX_LISTS, key), ROW_VALUE);
+    return slice_compare(first_match(x, list.value), field) == 0 ? key : slice_of(NULL, 0);
+}
+
+/* ---- a page ---- */
+
+struct page {
+    const struct index_query *query;
+    range_emitter *emit;
+    void *argument;
+    uint32_t rows;
+    uint64_t bytes;
+};
+
+/* Emits the rows of the entries, and sets `*passed` to the number of entries that it has dealt with. */
+static int emit_rows(const struct search *x, struct page *p, const struct row_list *entries,
+                     uint32_t *passed)
+{
+    const struct index_query *q = p->query;
+    struct draft *d = x->draft;
+    for (*passed = 0; *passed < entries->count && p->rows < q->limit && d->code == 0; ++*passed) {
+        const struct slice key = listed_key(x, &entries->rows[*passed]);
+        if (key.len == 0)
+            continue;
+        struct row row =
+            draft_get(d, TABLE_KEYS, key, ROW_COUNTS | (q->keys_only ? ROW_BARE : ROW_VALUE));
+        if (row.version == 0) {
+            system_broken(d, "an entry of an index belongs to no key");
+            break;
+        }
+        if (q->keys_only)
+            row.value = slice_of(NULL, 0);
+        if (p->rows > 0 && p->bytes + row.key.len + row.value.len > q->bytes_max)
+            break;
+        p->bytes += row.key.len + row.value.len;
+        p->rows++;
+        if (q->row_cursor) {
+            buf_clear(q->row_cursor);
+            cursor_encode(x, place_of(&entries->rows[*passed]), q->row_cursor);
+        }
+        int code = p->emit(p->argument, &row);
+        if (code != 0)
+            return code;
+    }
+    return d->code;
+}
+
+/* An entry yields no row if its key is listed at another field. The page then reads further entries, in
+ * batches that double. */
+int state_index_page(struct state *s, const struct index_query *q, range_emitter *emit,
+                     void *argument, struct buf *next, struct err *err)
+{
+    struct page page = {q, emit, argument, 0, 0};
+    struct search x;
+    uint8_t place[PLACE_BYTES];
+    uint32_t left = s->options.index_visits_max, batch = q->limit, passed;
+    bool more = true, full = false;
+    buf_clear(next);
+    int code = search_begin(&x, s, q, q->cursor, err);
+    for (; code == 0 && more && !full; batch *= 2) {
+        batch = batch < left ? batch : left;
+        struct row_list entries = scan_entries(&x, q->reverse, batch);
+        code = emit_rows(&x, &page, &entries, &passed);
+        if (code == 0 && passed > 0) { /* listed_key has checked its length */
+            const struct slice last = place_of(&entries.rows[passed - 1]);
+            x.after = slice_of(memcpy(place, last.data, last.len), last.len);
+        }
+        left -= passed;
+        more = entries.more || passed < entries.count;
+        full = passed < entries.count || page.rows == q->limit || left == 0;
+        row_list_release(&entries);
+    }
+    if (code == 0 && more)
+        cursor_encode(&x, x.after, next);
+    return code;
+}
+
+/* ---- a count ---- */
+
+/* Entries have no history. Keys do, so a count is corrected for the keys that have moved into or out of
+ * the part of the range that it has passed. */
+struct correction {
+    const struct search *search;
+    struct index_parser *parser;
+    uint64_t keys;
+};
+
+static bool was_passed(const struct correction *c, struct slice key, struct slice value)
+{
+    const struct search *x = c->search;
+    const struct slice field =
+        first_match(x, index_list_of(c->parser, &x->index->definition, value));
+    struct system_bytes place = {0};
+    system_append(&place, field);
+    return field.len > 0 && slice_compare(system_append(&place, key), x->after) <= 0;
+}
+
+static unsigned wants_event(void *correction, struct slice key)
+{
+    const struct correction *c = correction;
+    return index_covers(c->search->index, key) && key_range_has(c->search->keys, key)
+               ? EVENT_VALUE | EVENT_FORMER
+               : EVENT_SKIP;
+}
+
+static bool take_event(void *correction, const struct event *e)
+{
+    struct correction *c = correction;
+    c->keys += !e->deleted && was_passed(c, e->row.key, e->row.value);
+    c->keys -= e->former.version > 0 && was_passed(c, e->row.key, e->former.value);
+    return true;
+}
+
+static int correct(struct state *s, const struct search *x, struct index_count *count,
+                   struct err *err)
+{
+    struct correction c = {x, &s->indexes.parser, count->keys};
+    const struct event_reader reader = {&c, wants_event, take_event, UINT32_MAX};
+    struct event_position at = {.version = count->version + 1};
+    int code = state_events(s, &at, &reader, err);
+    count->keys = c.keys;
+    return code;
+}
+
+int state_index_count(struct state *s, const struct index_query *q, struct index_count *count,
+                      struct err *err)
+{
+    struct search x;
+    struct buf next;
+    int code = search_begin(&x, s, q, slice_of(count->cursor, count->cursor_len), err);
+    if (code == 0 && count->cursor_len > 0 && count->version < state_version(s))
+        code = correct(s, &x, count, err);
+    if (code != 0)
+        return code;
+    struct row_list entries = scan_entries(&x, false, s->options.index_visits_max);
+    for (uint32_t i = 0; i < entries.count; i++)
+        count->keys += listed_key(&x, &entries.rows[i]).len > 0;
+    count->version = state_version(s);
+    count->complete = !entries.more;
+    if (entries.more && x.draft->code == 0) {
+        buf_init(&next, INDEX_CURSOR_BYTES);
+        cursor_encode(&x, place_of(&entries.rows[entries.count - 1]), &next);
+        memcpy(count->cursor, next.data, count->cursor_len = next.len);
+        buf_release(&next);
+    }
+    row_list_release(&entries);
+    return x.draft->code;
+}

@@ -1,0 +1,105 @@
+/*
+ * The private state behind tls.h.
+ *
+ *   tls_set.c      reading and checking the files
+ *   tls.c          the current set, reloading, and the two sides of a handshake
+ *   tls_trial.c    trying out a set before it is used
+ *   tls_peer.c     judging certificates
+ *   tls_subject.c  the subjects that identify members
+ */
+#ifndef RAFTKV_NET_TLS_INTERNAL_H
+#define RAFTKV_NET_TLS_INTERNAL_H
+
+#include <openssl/ssl.h>
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "lib/base/buf.h"
+#include "lib/net/tls/tls.h"
+
+/* OpenSSL's level for 112 bits of security: RSA keys have 2048 bits, and SHA-1 is refused. */
+enum { TLS_SECURITY_LEVEL = 2 };
+
+/* The contents of the files at one time. It does not change once it is in use. */
+struct tls_set {
+    atomic_uint references;
+    struct buf text[TLS_FILES];
+    struct tls_validity validity[TLS_CERTIFICATE_FILES];
+    X509 *certificate;      /* these three are NULL without a certificate */
+    STACK_OF(X509) * chain; /* its intermediate authorities */
+    EVP_PKEY *key;
+    X509_STORE *authorities[TLS_CERTIFICATE_FILES]; /* for TLS_CA and TLS_CLIENT_CA, if given */
+    bool any_subject;                               /* see struct tls_status */
+    SSL_CTX *server;                                /* NULL without a certificate */
+};
+
+enum { TLS_CAUSES_KEPT = 8 };
+
+struct tls {
+    char *paths[TLS_FILES];
+    /* Where a client reads them again, whatever its directory is by then; NULL for a pipe. */
+    char *lasting_paths[TLS_FILES];
+    _Atomic uint64_t read_us; /* when a client last did so */
+    bool serves;
+    char *member_subjects; /* may be NULL */
+    char *own_host;        /* see tls_keep_name; may be NULL */
+    /* These count the changes of the authorities and of `names`. They are incremented with the
+     * mutex held, and let a peer check its verdicts without it. */
+    atomic_uint authorities_version, names_version;
+    _Atomic uint64_t reloaded_us, renamed_us;
+    struct err suspected; /* the failure of the last reload; used only by tls_reload */
+
+    pthread_mutex_t mutex; /* protects the remaining fields, and is never held during I/O */
+    struct tls_set *set;
+    char **names;
+    size_t name_count;
+    bool names_bind_servers; /* a server that we connect to must have one of the names */
+    uint64_t reloads, reload_failures;
+    struct err failure;
+    struct {
+        int reason;
+        uint64_t said_us;
+    } causes[TLS_CAUSES_KEPT]; /* the failures of connections that were logged last */
+};
+
+/* ---- tls_peer.c ---- */
+bool tls_certificate_has_name(X509 *certificate, const char *name);
+/* OpenSSL's callback for verifying a server's chain. Its argument is the struct tls. */
+int tls_verify_server(X509_STORE_CTX *context, void *tls);
+
+/* ---- tls_set.c ---- */
+/* Reads the files into a new set, which the caller releases even after an error. A pipe can be read
+ * only once, so its text is taken from `before`, which may be NULL. */
+int tls_set_read(const struct tls *t, const struct tls_set *before, struct tls_set **out,
+                 struct err *err);
+int tls_set_parse(const struct tls *t, struct tls_set *set, struct err *err);
+void tls_set_release(struct tls_set *set);
+/* Returns the validity of the certificate that expires first. */
+struct tls_validity tls_validity_of(const STACK_OF(X509) * certificates);
+
+/* ---- tls.c ---- */
+struct tls_set *tls_current(struct tls *t); /* the caller releases it */
+bool tls_configure(SSL_CTX *context, const struct tls_set *set);
+
+/* ---- tls_trial.c ---- */
+/* Performs a handshake in memory with the set's certificate on both sides, without verifying it. */
+int tls_trial_handshake(const struct tls *t, const struct tls_set *set, struct err *err);
+/* Verifies one file of certificates at the present time, as far as the set allows. */
+int tls_trial_verify(const struct tls *t, const struct tls_set *set, enum tls_file file,
+                     struct err *err);
+
+/* ---- tls_peer.c ---- */
+/* Verifies a chain as a member's (TLS_CA) or a client's (TLS_CLIENT_CA), apart from host names and
+ * with further X509_V_FLAG_*. Returns an X509_V_* code or TLS_V_ERR_SUBJECT. If the chain is valid,
+ * `until_s` is lowered to the time at which it expires. */
+int tls_verify(const struct tls *t, const struct tls_set *set, enum tls_file file,
+               X509 *certificate, STACK_OF(X509) * chain, unsigned long flags, int64_t *until_s);
+
+/* ---- tls_subject.c ---- */
+int tls_subject_check_list(const char *list, struct err *err); /* `list` may be NULL */
+/* Returns whether the members of this authority need one of tls_member_subjects. */
+bool tls_subject_required(const struct tls *t, const X509 *authority);
+/* Returns whether a verified chain, which ends with its authority, satisfies that rule. */
+bool tls_subject_accepted(const struct tls *t, const STACK_OF(X509) * chain);
+
+#endif

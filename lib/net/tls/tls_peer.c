@@ -1,0 +1,302 @@
+/* Judges whether the certificate of a peer is a member's or a client's; see tls.h. */
+#include <arpa/inet.h>
+#include <openssl/err.h>
+#include <openssl/x509v3.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+
+#include "lib/base/mem.h"
+#include "lib/net/tls/tls_internal.h"
+#include "lib/net/url.h"
+
+struct tls_peer {
+    X509 *certificate;
+    STACK_OF(X509) * chain;   /* the other certificates that the peer has sent; may be NULL */
+    int as_member, as_client; /* the X509_V_* results of verifying the chain */
+    bool named;               /* the certificate has the name of a member */
+    unsigned authorities_version, names_version; /* what these results are based on */
+    int64_t until_s;                             /* when the chain must be verified again */
+    char *common_name;                           /* may be NULL */
+};
+
+/* ---- chains ---- */
+
+int tls_verify(const struct tls *t, const struct tls_set *set, enum tls_file file,
+               X509 *certificate, STACK_OF(X509) * chain, unsigned long flags, int64_t *until_s)
+{
+    const int purpose = file == TLS_CA ? X509_PURPOSE_SSL_SERVER : X509_PURPOSE_SSL_CLIENT;
+    X509_STORE_CTX *context = X509_STORE_CTX_new();
+    int result = X509_V_ERR_UNSPECIFIED;
+    if (context && X509_STORE_CTX_init(context, set->authorities[file], certificate, chain) == 1 &&
+        X509_STORE_CTX_set_purpose(context, purpose) == 1) {
+        X509_STORE_CTX_set_flags(context, flags);
+        X509_VERIFY_PARAM_set_auth_level(X509_STORE_CTX_get0_param(context), TLS_SECURITY_LEVEL);
+        if (X509_verify_cert(context) == 1) {
+            const STACK_OF(X509) *verified = X509_STORE_CTX_get0_chain(context);
+            int64_t expires_s = tls_validity_of(verified).until_s;
+            *until_s = expires_s < *until_s ? expires_s : *until_s;
+            result =
+                file != TLS_CA || tls_subject_accepted(t, verified) ? X509_V_OK : TLS_V_ERR_SUBJECT;
+        } else if (X509_STORE_CTX_get_error(context) != X509_V_OK) {
+            result = X509_STORE_CTX_get_error(context);
+        }
+    }
+    X509_STORE_CTX_free(context);
+    ERR_clear_error();
+    return result;
+}
+
+static enum tls_verdict verdict_of(int result)
+{
+    switch (result) {
+    case X509_V_OK: return TLS_ACCEPTED;
+    case X509_V_ERR_CERT_HAS_EXPIRED: return TLS_EXPIRED;
+    case X509_V_ERR_CERT_NOT_YET_VALID: return TLS_NOT_YET_VALID;
+    case X509_V_ERR_INVALID_PURPOSE: return TLS_WRONG_USAGE;
+    case TLS_V_ERR_SUBJECT: return TLS_WRONG_SUBJECT;
+    case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
+    case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
+    case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
+    case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
+    case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
+    case X509_V_ERR_CERT_SIGNATURE_FAILURE: /* another authority has the same name */
+    case X509_V_ERR_CERT_UNTRUSTED: return TLS_WRONG_AUTHORITY;
+    default: return TLS_INVALID;
+    }
+}
+
+static int verify_peer(const struct tls *t, const struct tls_set *set, enum tls_file file,
+                       struct tls_peer *p)
+{
+    if (!set->authorities[file])
+        return X509_V_ERR_CERT_UNTRUSTED;
+    int result = tls_verify(t, set, file, p->certificate, p->chain, 0, &p->until_s);
+    int64_t soon_s = time(NULL) + 1;
+    if (result == X509_V_ERR_CERT_NOT_YET_VALID && soon_s < p->until_s)
+        p->until_s = soon_s;
+    return result;
+}
+
+static void judge_chain(struct tls *t, struct tls_peer *p)
+{
+    /* The version is read first, so that a reload in between causes another judgement. */
+    p->authorities_version = atomic_load(&t->authorities_version);
+    struct tls_set *set = tls_current(t);
+    p->until_s = INT64_MAX;
+    p->as_member = verify_peer(t, set, TLS_CA, p);
+    p->as_client = verify_peer(t, set, TLS_CLIENT_CA, p);
+    tls_set_release(set);
+}
+
+/* ---- names ---- */
+
+bool tls_certificate_has_name(X509 *certificate, const char *name)
+{
+    const unsigned flags = X509_CHECK_FLAG_NEVER_CHECK_SUBJECT |
+                           X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS |
+                           X509_CHECK_FLAG_SINGLE_LABEL_SUBDOMAINS;
+    uint8_t address[sizeof(struct in6_addr)];
+    if (inet_pton(AF_INET, name, address) == 1)
+        return X509_check_ip(certificate, address, sizeof(struct in_addr), 0) == 1;
+    if (inet_pton(AF_INET6, name, address) == 1)
+        return X509_check_ip(certificate, address, sizeof(struct in6_addr), 0) == 1;
+    /* To OpenSSL, a name that begins with a dot is a pattern for the names below it. */
+    const char *wanted = strncmp(name, "*.", 2) == 0 ? name + 1 : name;
+    return name[0] != '.' &&
+           X509_check_host(certificate, wanted, url_name_bytes(wanted, strlen(wanted)), flags,
+                           NULL) == 1;
+}
+
+bool tls_has_name(struct tls *t, const char *host)
+{
+    struct tls_set *set = tls_current(t);
+    bool has = set->certificate && tls_certificate_has_name(set->certificate, host);
+    tls_set_release(set);
+    return has;
+}
+
+void tls_member_names(struct tls *t, const char *const *names, size_t count, bool bind_servers)
+{
+    pthread_mutex_lock(&t->mutex);
+    for (size_t i = 0; i < t->name_count; i++)
+        mem_free(t->names[i]);
+    mem_free(t->names);
+    t->names = count > 0 ? mem_calloc(count, sizeof(*t->names)) : NULL;
+    for (size_t i = 0; i < count; i++)
+        t->names[i] = mem_strdup(names[i]);
+    t->name_count = count;
+    t->names_bind_servers = bind_servers;
+    atomic_fetch_add(&t->names_version, 1);
+    pthread_mutex_unlock(&t->mutex);
+}
+
+static void judge_name(struct tls *t, struct tls_peer *p)
+{
+    pthread_mutex_lock(&t->mutex);
+    p->names_version = atomic_load(&t->names_version);
+    p->named = false;
+    for (size_t i = 0; !p->named && i < t->name_count; i++)
+        p->named = tls_certificate_has_name(p->certificate, t->names[i]);
+    pthread_mutex_unlock(&t->mutex);
+    ERR_clear_error();
+}
+
+int tls_verify_server(X509_STORE_CTX *context, void *tls)
+{
+    struct tls *t = tls;
+    struct tls_peer server = {.certificate = X509_STORE_CTX_get0_cert(context)};
+    if (X509_verify_cert(context) != 1)
+        return 0;
+    if (t->serves && !tls_subject_accepted(t, X509_STORE_CTX_get0_chain(context))) {
+        X509_STORE_CTX_set_error(context, TLS_V_ERR_SUBJECT);
+        return 0;
+    }
+    pthread_mutex_lock(&t->mutex);
+    bool bound = t->names_bind_servers;
+    pthread_mutex_unlock(&t->mutex);
+    if (bound)
+        judge_name(t, &server);
+    if (bound && !server.named)
+        X509_STORE_CTX_set_error(context, X509_V_ERR_APPLICATION_VERIFICATION);
+    return !bound || server.named;
+}
+
+/* ---- peers ---- */
+
+static char *common_name_of(const X509 *certificate)
+{
+    const X509_NAME *subject = X509_get_subject_name(certificate);
+    int at = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
+    unsigned char *text = NULL;
+    char *name = NULL;
+    if (at < 0 || X509_NAME_get_index_by_NID(subject, NID_commonName, at) >= 0)
+        return NULL;
+    int len =
+        ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
+    if (len > 0 && !memchr(text, 0, (size_t)len))
+        name = memcpy(mem_zalloc((size_t)len + 1), text, (size_t)len);
+    OPENSSL_free(text);
+    ERR_clear_error();
+    return name;
+}
+
+const char *tls_peer_common_name(const struct tls_peer *p)
+{
+    return p->common_name ? p->common_name : "";
+}
+
+struct tls_peer *tls_peer_new(struct tls *t, struct ssl_st *ssl)
+{
+    X509 *certificate = SSL_get1_peer_certificate(ssl);
+    STACK_OF(X509) *chain = SSL_get_peer_cert_chain(ssl);
+    if (!certificate)
+        return NULL;
+    struct tls_peer *p = mem_zalloc(sizeof(*p));
+    p->certificate = certificate;
+    p->chain = chain ? X509_chain_up_ref(chain) : NULL;
+    p->common_name = common_name_of(certificate);
+    judge_chain(t, p);
+    return p;
+}
+
+void tls_peer_free(struct tls_peer *p)
+{
+    if (!p)
+        return;
+    X509_free(p->certificate);
+    sk_X509_pop_free(p->chain, X509_free);
+    mem_free(p->common_name);
+    mem_free(p);
+}
+
+enum tls_verdict tls_peer_member(struct tls *t, struct tls_peer *p)
+{
+    if (!p)
+        return TLS_NO_CERTIFICATE;
+    if (p->authorities_version != atomic_load(&t->authorities_version) || time(NULL) >= p->until_s)
+        judge_chain(t, p);
+    if (p->as_member != X509_V_OK)
+        return verdict_of(p->as_member);
+    if (p->names_version != atomic_load(&t->names_version))
+        judge_name(t, p);
+    return p->named ? TLS_ACCEPTED : TLS_WRONG_NAME;
+}
+
+/* A certificate that lacks only a member's subject or name may belong to a node, and is told so. */
+enum tls_verdict tls_peer_client(struct tls *t, struct tls_peer *p)
+{
+    enum tls_verdict member = tls_peer_member(t, p);
+    bool of_node = member == TLS_WRONG_SUBJECT || member == TLS_WRONG_NAME;
+    if (!p || member == TLS_ACCEPTED || (of_node && p->as_client != X509_V_OK))
+        return member;
+    return verdict_of(p->as_client);
+}
+
+unsigned tls_peer_standing(struct tls *t, struct tls_peer *p)
+{
+    enum { CLIENT = 1, MEMBER = 2 };
+    if (tls_peer_member(t, p) == TLS_ACCEPTED)
+        return MEMBER | CLIENT;
+    return p && p->as_client == X509_V_OK ? CLIENT : 0;
+}
+
+/* ---- descriptions ---- */
+
+/* Appends an item to a list. Whatever could be mistaken for something else in a log line, a header
+ * or a page becomes '?'. */
+static void append(char out[TLS_TEXT_BYTES], const void *text, size_t text_len)
+{
+    size_t len = strlen(out);
+    if (len > 0 && len + 2 < TLS_TEXT_BYTES)
+        len += (size_t)snprintf(out + len, TLS_TEXT_BYTES - len, ", ");
+    for (size_t i = 0; i < text_len && len + 1 < TLS_TEXT_BYTES; i++) {
+        char c = ((const char *)text)[i];
+        if (c < ' ' || c > '~' || strchr("\"'\\<>&[]", c))
+            c = '?';
+        out[len++] = c;
+    }
+    out[len] = '\0';
+}
+
+static void append_string(char out[TLS_TEXT_BYTES], const ASN1_STRING *s)
+{
+    append(out, ASN1_STRING_get0_data(s), (size_t)ASN1_STRING_length(s));
+}
+
+static void describe_name(const X509_NAME *name, char out[TLS_TEXT_BYTES])
+{
+    int at = X509_NAME_get_index_by_NID(name, NID_commonName, -1);
+    if (at >= 0)
+        append_string(out, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(name, at)));
+}
+
+static void describe_hosts(const X509 *certificate, char out[TLS_TEXT_BYTES])
+{
+    GENERAL_NAMES *names = X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
+    for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
+        char text[INET6_ADDRSTRLEN];
+        int type;
+        const ASN1_STRING *value = GENERAL_NAME_get0_value(sk_GENERAL_NAME_value(names, i), &type);
+        int len = type == GEN_IPADD ? ASN1_STRING_length(value) : 0;
+        if (type == GEN_DNS)
+            append_string(out, value);
+        else if ((len == sizeof(struct in_addr) || len == sizeof(struct in6_addr)) &&
+                 inet_ntop(len == sizeof(struct in_addr) ? AF_INET : AF_INET6,
+                           ASN1_STRING_get0_data(value), text, sizeof(text)))
+            append(out, text, strlen(text));
+    }
+    GENERAL_NAMES_free(names);
+}
+
+void tls_peer_describe(const struct tls_peer *p, struct tls_description *out)
+{
+    int result = verdict_of(p->as_client) == TLS_INVALID ? p->as_client : p->as_member;
+    *out = (struct tls_description){.flaw = X509_verify_cert_error_string(result)};
+    describe_name(X509_get_subject_name(p->certificate), out->subject);
+    describe_name(X509_get_issuer_name(p->certificate), out->issuer);
+    describe_hosts(p->certificate, out->names);
+    if (!out->names[0])
+        snprintf(out->names, sizeof(out->names), "none");
+    ERR_clear_error();
+}

@@ -1,0 +1,411 @@
+/*
+ * Describes the keys, users and members that a request concerns. Only the fields that are named here
+ * reach the audit log, and none of them holds a value or a secret. A refused request has not been
+ * validated, so its texts may have any length and any bytes.
+ */
+#include <inttypes.h>
+#include <string.h>
+
+#include "lib/api/watch.h"
+#include "lib/base/hash.h"
+#include "lib/base/secret.h"
+#include "lib/member/member.h"
+#include "lib/server/audit/audit_internal.h"
+#include "lib/server/server_internal.h"
+
+/* ---- fields ---- */
+
+static void put_name(struct buf *line, const char *name, const char *suffix)
+{
+    buf_append_str(line, line->data[line->len - 1] == '{' ? "\"" : ",\"");
+    buf_append_str(line, name);
+    buf_append_str(line, suffix);
+    buf_append_str(line, "\":");
+}
+
+/* The controls U+0080 to U+009F are escaped too, because a terminal may obey them. */
+static void put_escaped(struct buf *line, struct slice text)
+{
+    size_t plain = 0;
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t c = text.data[i];
+        bool high_control = c == 0xc2 && text.data[i + 1] < 0xa0;
+        if (c >= ' ' && c != '"' && c != '\\' && c != 0x7f && !high_control)
+            continue;
+        buf_append(line, text.data + plain, i - plain);
+        if (c == '"' || c == '\\')
+            buf_printf(line, "\\%c", c);
+        else
+            buf_printf(line, "\\u%04x", high_control ? text.data[++i] : c);
+        plain = i + 1;
+    }
+    if (plain < text.len)
+        buf_append(line, text.data + plain, text.len - plain);
+}
+
+/* A token that was typed in the place of a name or a key is cut off before its secret. */
+static size_t shown_length(struct slice text)
+{
+    const size_t reach = AUDIT_TEXT_BYTES + SECRET_TOKEN_BYTES;
+    size_t len = secret_token_find(text.data, text.len < reach ? text.len : reach);
+    return len < AUDIT_TEXT_BYTES ? len : AUDIT_TEXT_BYTES;
+}
+
+void audit_text(struct buf *line, const char *name, struct slice text)
+{
+    struct slice shown = {text.data, shown_length(text)};
+    for (int i = 0; i < 3 && shown.len < text.len && (text.data[shown.len] & 0xc0) == 0x80; i++)
+        shown.len--;
+    bool is_text = shown.len == 0 || utf8_valid(shown.data, shown.len);
+    put_name(line, name, is_text ? "" : "_base64");
+    buf_append_byte(line, '"');
+    if (is_text) {
+        put_escaped(line, shown);
+    } else {
+        char encoded[2 * AUDIT_TEXT_BYTES];
+        base64_encode(encoded, shown.data, shown.len);
+        buf_append(line, encoded, base64_encoded_len(shown.len));
+    }
+    buf_append_byte(line, '"');
+    if (shown.len < text.len) {
+        put_name(line, name, "_bytes");
+        buf_printf(line, "%zu", text.len);
+    }
+}
+
+void audit_word(struct buf *line, const char *name, const char *word)
+{
+    put_name(line, name, "");
+    buf_append_byte(line, '"');
+    buf_append_str(line, word);
+    buf_append_byte(line, '"');
+}
+
+void audit_number(struct buf *line, const char *name, uint64_t number)
+{
+    buf_printf(line, ",\"%s\":%" PRIu64, name, number);
+}
+
+void audit_id(struct buf *line, const char *name, uint64_t id)
+{
+    buf_printf(line, ",\"%s\":\"%" PRIu64 "\"", name, id);
+}
+
+static void put_given(struct buf *line, const char *name, struct slice text)
+{
+    if (text.len > 0)
+        audit_text(line, name, text);
+}
+
+/* ---- the list of keys ---- */
+
+struct keys {
+    struct buf *line;
+    bool refusal;
+    uint64_t listed, omitted;
+};
+
+/* Begins an element, unless the line is full. */
+static bool begin_key(struct keys *k, const char *op)
+{
+    if (k->line->len > (k->refusal ? AUDIT_REFUSAL_KEYS_BYTES : AUDIT_CHANGE_KEYS_BYTES)) {
+        k->omitted++;
+        return false;
+    }
+    buf_append_str(k->line, k->listed++ == 0 ? ",\"keys\":[{" : "},{");
+    audit_word(k->line, "op", op);
+    return true;
+}
+
+static void end_keys(const struct keys *k)
+{
+    if (k->listed > 0)
+        buf_append_str(k->line, "}]");
+    if (k->omitted > 0)
+        audit_number(k->line, "keys_omitted", k->omitted);
+}
+
+static bool list_span(struct keys *k, const char *op, struct span span)
+{
+    if (!begin_key(k, op))
+        return false;
+    audit_text(k->line, span.end.len > 0 ? "start" : "key", span.key);
+    if (span.end.len != 1 || span.end.data[0] != 0)
+        put_given(k->line, "end", span.end);
+    return true;
+}
+
+static void list_key(struct keys *k, const char *op, struct slice key)
+{
+    list_span(k, op, (struct span){.key = key});
+}
+
+static void list_range(struct keys *k, const char *op, struct slice prefix, struct slice start,
+                       struct slice end)
+{
+    if (!begin_key(k, op))
+        return;
+    if (prefix.data)
+        audit_text(k->line, "prefix", prefix);
+    put_given(k->line, "start", start);
+    put_given(k->line, "end", end);
+}
+
+static void list_step(struct keys *k, const struct txn_step *step, bool nested)
+{
+    static const struct {
+        const char *op;
+        bool writes;
+    } kinds[TXN_KINDS] = {
+        [TXN_VERSION] = {"test", false}, [TXN_PRESENT] = {"test", false},
+        [TXN_VALUE] = {"test", false},   [TXN_COMPARE] = {"test", false},
+        [TXN_GET] = {"read", false},     [TXN_RANGE] = {"read", false},
+        [TXN_PUT] = {"put", true},       [TXN_DELETE] = {"delete", true},
+        [TXN_ADD] = {"add", true},       [TXN_CLEAR] = {"delete", true},
+    };
+    if (step->kind >= TXN_KINDS || step->part >= TXN_PARTS || !kinds[step->kind].op ||
+        !(kinds[step->kind].writes || k->refusal) ||
+        !list_span(k, kinds[step->kind].op, txn_span_of(step)))
+        return;
+    if (nested)
+        buf_append_str(k->line, ",\"nested\":true");
+    else
+        audit_word(k->line, "part", txn_part_names[step->part]);
+}
+
+/* Of a transaction that was applied, only the branch that ran is listed. */
+static void list_txn(struct keys *k, const struct api_request *q, const struct apply_result *result)
+{
+    enum txn_part skipped = !result ? TXN_PARTS : result->existed ? TXN_ELSE : TXN_THEN;
+    enum txn_part outermost = TXN_IF;
+    struct txn_step step;
+    for (size_t i = 0; !q->txn.encoded.data && i < q->txn.count; i++)
+        if (q->txn.steps[i].part != skipped)
+            list_step(k, &q->txn.steps[i], false);
+    for (struct txn_walk walk = {.rest = {q->txn.encoded}}; txn_walk_next(&walk, &step);) {
+        bool nested = walk.depth > (step.kind == TXN_NESTED ? 1U : 0U);
+        outermost = nested ? outermost : step.part;
+        if (outermost != skipped)
+            list_step(k, &step, nested);
+    }
+}
+
+static void list_batch(struct keys *k, struct slice writes)
+{
+    for (struct command_write w; command_write_next(&writes, &w);)
+        list_key(k, w.op == COMMAND_PUT ? "put" : "delete", w.key);
+}
+
+/* The keys of a watch that has begun are gone, unless it had to wait. */
+static void list_watch(struct keys *k, const struct api_call *call)
+{
+    const struct api_watch *w = call->request.watch;
+    if (call->guard.passed && !call->guard.copies)
+        return;
+    if (w->key.len > 0)
+        list_key(k, "read", w->key);
+    else
+        list_range(k, "read", w->prefix, w->start, w->end);
+}
+
+static void put_keys(struct buf *line, const struct api_call *call,
+                     const struct api_response *response, bool refusal)
+{
+    const struct api_request *q = &call->request;
+    const struct api_scan *scan = &q->scan;
+    struct keys k = {.line = line, .refusal = refusal};
+    switch (q->op) {
+    case API_GET: list_key(&k, "read", q->key); break;
+    case API_PUT:
+    case API_LOCK: list_key(&k, "put", q->key); break;
+    case API_DELETE: list_key(&k, "delete", q->key); break;
+    case API_ADD: list_key(&k, "add", q->key); break;
+    case API_SCAN:
+    case API_COUNT:
+        if (!scan->cursor.data && operation_of(q) != API_LOOKUP)
+            list_range(&k, "read", scan->prefix, scan->start, scan->end);
+        break;
+    case API_DELETE_RANGE: list_range(&k, "delete", scan->prefix, scan->start, scan->end); break;
+    case API_RANGE: list_span(&k, "read", q->range.span); break;
+    case API_BATCH: list_batch(&k, q->batch.writes); break;
+    case API_TXN: list_txn(&k, q, response->error ? NULL : response->written); break;
+    case API_WATCH: list_watch(&k, call); break;
+    default: break;
+    }
+    for (size_t i = 0; refusal && i < q->fence_count; i++)
+        list_key(&k, "test", q->fences[i].key);
+    end_keys(&k);
+}
+
+/* ---- other subjects ---- */
+
+static void put_auth_change(struct buf *line, const struct auth_change *c,
+                            const struct api_response *response)
+{
+    static const char *const actions[AUTH_ACTIONS] = {[AUTH_ENABLE] = "enable",
+                                                      [AUTH_DISABLE] = "disable",
+                                                      [AUTH_USER_ADD] = "user_add",
+                                                      [AUTH_USER_PASSWORD] = "user_password",
+                                                      [AUTH_USER_REMOVE] = "user_remove",
+                                                      [AUTH_USER_GRANT] = "user_grant",
+                                                      [AUTH_USER_REVOKE] = "user_revoke",
+                                                      [AUTH_ROLE_ADD] = "role_add",
+                                                      [AUTH_ROLE_REMOVE] = "role_remove",
+                                                      [AUTH_ROLE_GRANT] = "role_grant",
+                                                      [AUTH_ROLE_SET] = "role_set",
+                                                      [AUTH_ROLE_REVOKE] = "role_revoke",
+                                                      [AUTH_TOKEN_ADD] = "token_create",
+                                                      [AUTH_TOKEN_REVOKE] = "token_revoke",
+                                                      [AUTH_LOGIN] = "login"};
+    static const char *const accesses[] = {NULL, "read", "write", "readwrite"};
+    const char *access = accesses[c->access & (AUTH_READ | AUTH_WRITE)];
+    struct keys k = {.line = line};
+    if (c->action < AUTH_ACTIONS && actions[c->action])
+        audit_word(line, "action", actions[c->action]);
+    put_given(line, "target_user", c->user);
+    put_given(line, "role", c->role);
+    if (access)
+        list_span(&k, access, c->span);
+    end_keys(&k);
+    if (c->action == AUTH_TOKEN_REVOKE)
+        audit_id(line, "target_token", c->number);
+    else if (!response->error && response->auth_change.token)
+        audit_id(line, "target_token", response->auth_change.version);
+    if (!response->error)
+        audit_number(line, "version", response->auth_change.version);
+}
+
+static void put_member_change(struct buf *line, const struct api_change_request *c)
+{
+    put_given(line, "member", c->member);
+    if (c->node) {
+        audit_text(line, "new_member", slice_str(c->node->name));
+        if (!strchr(c->node->url, '@')) /* such a URL is invalid, and may hold a password */
+            audit_text(line, "url", slice_str(c->node->url));
+    }
+    put_given(line, "zone", c->zone);
+    if (c->force)
+        buf_append_str(line, ",\"force\":true");
+}
+
+static void put_mirror_change(struct buf *line, const struct mirror_step *step,
+                              const struct api_response *response)
+{
+    static const char *const actions[MIRROR_STEPS] = {[MIRROR_FOLLOW] = "follow",
+                                                      [MIRROR_OFFER] = "offer",
+                                                      [MIRROR_SEAL] = "switch",
+                                                      [MIRROR_PROMOTE] = "promote",
+                                                      [MIRROR_STOP] = "stop"};
+    const struct api_mirror *m = response->error ? NULL : response->mirror;
+    const struct digest partner = step->urls.len == 0 && m ? m->side.partner : step->partner;
+    char id[HEX128_BYTES];
+    audit_word(line, "action", actions[step->kind]);
+    if (!digest_equal(partner, (struct digest){0}))
+        audit_word(line, "partner", hex128(partner, id));
+    put_given(line, "urls", step->urls);
+    if (step->above > 0)
+        audit_number(line, "above_version", step->above);
+    if (m)
+        audit_number(line, "version", m->side.version);
+}
+
+static void put_shard_change(struct buf *line, const struct shard_step *step)
+{
+    char id[HEX128_BYTES];
+    audit_word(line, "action", shard_step_names[step->kind]);
+    if (step->urls.len > 0)
+        audit_word(line, "partner", hex128(step->partner, id));
+    if (step->id > 0)
+        audit_number(line, "move", step->id);
+    put_given(line, "urls", step->urls);
+    put_given(line, "start", step->start);
+    put_given(line, "end", step->end);
+}
+
+static void put_fault(struct buf *line, const struct api_fault *fault)
+{
+    struct buf text;
+    buf_init(&text, AUDIT_TEXT_BYTES);
+    member_fault_text(fault, &text);
+    audit_text(line, "fault", slice_of(text.data, text.len));
+    buf_release(&text);
+}
+
+static void put_write(struct buf *line, const struct api_request *q,
+                      const struct api_response *response)
+{
+    const struct txn_result *first = response->error ? NULL : response->first;
+    uint64_t lease = first && q->op == API_LEASE_GRANT ? first->row.lease : q->lease;
+    if (lease != 0)
+        audit_id(line, "lease", lease);
+    if (q->ttl_ms != 0)
+        audit_number(line, "ttl_ms", q->ttl_ms);
+    if (first && (q->op == API_DELETE_RANGE || q->op == API_LEASE_REVOKE))
+        audit_number(line, "deleted", first->number);
+    if (q->op == API_COMPACT || q->op == API_ADVANCE)
+        audit_id(line, "target_version", q->version);
+    if (!response->error && response->written)
+        audit_number(line, "version", response->written->version);
+}
+
+static void put_index_change(struct buf *line, const struct api_request *q,
+                             const struct api_response *response)
+{
+    put_given(line, "index_name", q->index.name);
+    if (q->op == API_INDEX_CREATE) {
+        audit_text(line, "prefix", q->index.prefix);
+        audit_text(line, "pointer", q->index.path);
+        if (q->index.type < INDEX_TYPES)
+            audit_word(line, "type", index_type_names[q->index.type]);
+    }
+    put_write(line, q, response);
+}
+
+void audit_subject(struct buf *line, const struct api_call *call,
+                   const struct api_response *response, bool refusal)
+{
+    const struct api_request *q = &call->request;
+    put_keys(line, call, response, refusal);
+    switch (operation_of(q)) {
+    case API_PUT:
+    case API_DELETE:
+    case API_BATCH:
+    case API_TXN:
+    case API_ADD:
+    case API_DELETE_RANGE:
+    case API_LOCK:
+    case API_COMPACT:
+    case API_ADVANCE:
+    case API_LEASE_GRANT:
+    case API_LEASE_RENEW:
+    case API_LEASE_REVOKE: put_write(line, q, response); break;
+    case API_LEASE_SHOW: audit_id(line, "lease", q->lease); break;
+    case API_INDEX_CREATE:
+    case API_INDEX_DROP: put_index_change(line, q, response); break;
+    case API_INDEX_LIST: put_given(line, "index_name", q->index.name); break;
+    case API_LOOKUP: /* its bounds are parts of values */
+        put_given(line, "index_name", q->scan.index);
+        break;
+    case API_ADMIT: put_given(line, "path", q->key); break;
+    case API_AUTH_READ:
+        put_given(line, q->auth_read.subject == API_AUTH_ROLE ? "role" : "target_user",
+                  q->auth_read.name);
+        break;
+    case API_AUTH_CHANGE: put_auth_change(line, &q->auth_change.change, response); break;
+    case API_MEMBER_ADD:
+    case API_MEMBER_REMOVE:
+    case API_MEMBER_PROMOTE:
+    case API_MEMBER_REPLACE:
+    case API_LEADER_PREFER:
+    case API_LEADER_TRANSFER: put_member_change(line, &q->change); break;
+    case API_SHARD_CHANGE: put_shard_change(line, &q->shard_change); break;
+    case API_MIRROR_CHANGE: put_mirror_change(line, &q->mirror, response); break;
+    case API_BACKUP_READ:
+        audit_number(line, "index", q->backup.index);
+        audit_number(line, "offset", q->backup.offset);
+        break;
+    case API_FAULT_ADD: put_fault(line, q->fault); break;
+    case API_FAULT_REMOVE: audit_id(line, "fault_id", q->fault_id); break;
+    default: break;
+    }
+}

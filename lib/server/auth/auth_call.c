@@ -1,0 +1,328 @@
+/*
+ * The calls that read and change users, roles and tokens.
+ *
+ *     a read:     catch up --> answer from this node's copy
+ *     a change:   check --+--------------------------------+--> an inner API_COMMAND --> answer
+ *                         +--> hash the password ----------+
+ *                         '--> catch up, ask the members --'  (to enable authentication)
+ *
+ * The node that has the client makes the secret, so only its hash reaches other members and the log. A
+ * change has no session, because a repetition would carry another secret.
+ */
+#include <inttypes.h>
+
+#include "lib/base/check.h"
+#include "lib/base/hash.h"
+#include "lib/base/mem.h"
+#include "lib/base/secret.h"
+#include "lib/server/auth/passwords_internal.h"
+#include "lib/server/shard/shard_internal.h"
+
+enum { CHANGE_STEPS_BYTES = 8192 };
+
+struct change_call {
+    struct inner_call inner; /* must be the first field */
+    struct auth_change change;
+    struct command command;
+    struct buf steps;
+    bool makes_token;
+    struct secret_token token;
+};
+
+/* ---- refusals ---- */
+
+static const char *limit_reached(enum auth_action action)
+{
+    switch (action) {
+    case AUTH_USER_ADD: return "a cluster may have at most 10000 users";
+    case AUTH_ROLE_ADD: return "a cluster may have at most 10000 roles";
+    case AUTH_USER_GRANT: return "a user may have at most 64 roles";
+    case AUTH_TOKEN_ADD: return "a user may have at most 256 tokens; revoke one first";
+    case AUTH_ENABLE: return "the user 'admin' has 256 tokens or 64 roles; revoke one first";
+    default: return "a role may have at most 1024 rights";
+    }
+}
+_Static_assert(AUTH_USERS_MAX == 10000 && AUTH_ROLES_MAX == 10000 && AUTH_USER_ROLES_MAX == 64 &&
+                   AUTH_USER_TOKENS_MAX == 256 && AUTH_ROLE_RIGHTS_MAX == 1024,
+               "the messages above state these limits");
+
+#define NAME(slice) (int)(slice).len, (const char *)(slice).data
+
+static int explain(const struct auth_change *c, enum auth_refusal refusal, struct err *err)
+{
+    switch (refusal) {
+    case AUTH_NO_USER: return err_set(err, ERR_NOT_FOUND, "there is no user '%.*s'", NAME(c->user));
+    case AUTH_NO_ROLE: return err_set(err, ERR_NOT_FOUND, "there is no role '%.*s'", NAME(c->role));
+    case AUTH_NO_TOKEN: return err_set(err, ERR_NOT_FOUND, "there is no token %" PRIu64, c->number);
+    case AUTH_USER_EXISTS:
+        return err_set(err, ERR_CONFLICT, "the user '%.*s' already exists", NAME(c->user));
+    case AUTH_ROLE_EXISTS:
+        return err_set(err, ERR_CONFLICT, "the role '%.*s' already exists", NAME(c->role));
+    case AUTH_ROLE_NOT_GRANTED:
+        return err_set(err, ERR_NOT_FOUND, "the user '%.*s' does not have the role '%.*s'",
+                       NAME(c->user), NAME(c->role));
+    case AUTH_RIGHT_NOT_GRANTED:
+        return err_set(err, ERR_NOT_FOUND,
+                       "the role '%.*s' has no such right; name the keys exactly as in the grant",
+                       NAME(c->role));
+    case AUTH_BUILT_IN:
+        return err_set(err, ERR_CONFLICT,
+                       "the role '%.*s' is built in, so it cannot be changed or removed",
+                       NAME(c->role));
+    case AUTH_NO_ADMIN:
+        return err_set(err, ERR_CONFLICT, "not enabled: no user has the role admin");
+    case AUTH_IS_ENABLED: return err_set(err, ERR_CONFLICT, "authentication is already enabled");
+    case AUTH_PASSWORD_STALE:
+        return err_set(err, ERR_UNAUTHENTICATED, "the password has been changed during the login");
+    case AUTH_TOO_MANY: return err_set(err, ERR_CONFLICT, "%s", limit_reached(c->action));
+    case AUTH_REFUSALS: break;
+    }
+    return err_set(
+        err, ERR_CONFLICT,
+        "the leader has refused the change for a reason that this release does not know");
+}
+
+static void describe(const struct api_call *call, const struct auth_change *c,
+                     enum auth_refusal refusal, struct api_error *e)
+{
+    struct err err;
+    if (refusal == AUTH_TOO_MANY && server_shards(call->server)->revision > 0)
+        err_set(&err, ERR_CONFLICT,
+                "%s, and the users, roles and tokens of a sharded store may take 7 MiB",
+                limit_reached(c->action));
+    else
+        explain(c, refusal, &err);
+    api_error_from(e, &err, call->refused_outcome);
+    e->retryable = false;
+    e->auth_refusal = refusal;
+}
+
+static bool is_text(struct slice s)
+{
+    return s.len == 0 || utf8_valid(s.data, s.len);
+}
+
+#define TOKEN_AS_NAME "a token was given where the name of a user or role belongs"
+
+/* Such a name is refused before a message can quote it, or the log can store it. */
+static bool has_token(struct slice name)
+{
+    return secret_token_find(name.data, name.len) < name.len;
+}
+
+/* ---- reads ---- */
+
+static enum auth_refusal find_subject(const struct auth *auth, const struct api_request *q)
+{
+    const struct slice name = q->auth_read.name;
+    enum api_auth_subject subject = q->auth_read.subject;
+    if (subject == API_AUTH_USER || (subject == API_AUTH_TOKENS && name.len > 0))
+        return auth_user_named(auth, name) ? 0 : AUTH_NO_USER;
+    return subject == API_AUTH_ROLE && !auth_role_named(auth, name) ? AUTH_NO_ROLE : 0;
+}
+
+static void read_caught_up(void *server, struct api_call *inner, struct api_response *barrier)
+{
+    const struct server *s = server;
+    struct api_call *call = ((struct inner_call *)inner)->outer;
+    const struct slice name = call->request.auth_read.name;
+    struct api_response response = {
+        .error = barrier->error, .index = barrier->index, .auth = member_auth(s->member)};
+    enum auth_refusal refusal = barrier->error ? 0 : find_subject(response.auth, &call->request);
+    struct api_error e;
+    if (refusal != 0) {
+        describe(call, &(struct auth_change){.user = name, .role = name}, refusal, &e);
+        response.error = &e;
+    }
+    api_finish(call, &response);
+    mem_free(inner);
+}
+
+void auth_read_serve(struct server *s, struct api_call *call)
+{
+    const struct slice name = call->request.auth_read.name;
+    enum api_auth_subject subject = call->request.auth_read.subject;
+    bool named = name.len > 0 || subject == API_AUTH_USER || subject == API_AUTH_ROLE;
+    if (named && !(auth_name_valid(name) && is_text(name))) {
+        api_refuse(call, ERR_BAD_REQUEST,
+                   "a name must have 1 to %d bytes of UTF-8, and no control characters",
+                   AUTH_NAME_BYTES);
+        return;
+    }
+    if (has_token(name)) {
+        api_refuse(call, ERR_BAD_REQUEST, TOKEN_AS_NAME);
+        return;
+    }
+    struct inner_call *inner = mem_alloc(sizeof(*inner));
+    inner_call_init(inner, s, call, API_ADMIT, read_caught_up);
+    inner->call.request.redirect = false;
+    kv_read_barrier(s, &inner->call);
+}
+
+/* ---- changes ---- */
+
+static void change_end(struct change_call *c, struct api_response *response)
+{
+    api_finish(c->inner.outer, response);
+    buf_release(&c->steps);
+    secret_wipe(&c->token, sizeof(c->token));
+    mem_free(c);
+}
+
+/* Ends a change that has not been sent to the log. */
+static void change_refuse(struct change_call *c, const struct err *err)
+{
+    struct api_error e;
+    api_error_from(&e, err, OUTCOME_NOT_APPLIED);
+    if (err->code == ERR_OVERLOADED)
+        e.retry_after_ms = 1000;
+    e.retryable &= err->code != ERR_CONFLICT;
+    change_end(c, &(struct api_response){.error = &e});
+}
+
+static void applied(void *server, struct api_call *inner, struct api_response *outcome)
+{
+    struct change_call *c = (struct change_call *)inner;
+    struct api_response response = {.error = outcome->error,
+                                    .redirect = outcome->redirect,
+                                    .timings = outcome->timings,
+                                    .index = outcome->index};
+    const struct apply_result *result = outcome->written;
+    char token[SECRET_TOKEN_BYTES];
+    struct api_error e;
+    (void)server;
+    if (response.error || response.redirect) {
+        change_end(c, &response);
+        return;
+    }
+    if (result->status == ERR_PRECONDITION_FAILED)
+        describe(c->inner.outer, &c->change, auth_refusal_of(result), &e);
+    else if (result->status != 0)
+        describe_refusal(&inner->request, result, &e);
+    response.error = result->status != 0 ? &e : NULL;
+    response.auth_change.version = result->version;
+    if (result->status == 0 && c->makes_token) {
+        secret_token_format(&c->token, result->version, token);
+        response.auth_change.token = token;
+    }
+    change_end(c, &response);
+    secret_wipe(token, sizeof(token));
+}
+
+/* The node may have begun to stop while the change has waited. */
+static void propose(struct change_call *c)
+{
+    struct server *s = c->inner.call.server;
+    struct api_call *call = c->inner.outer;
+    struct err err;
+    if (member_admit(s->member, API_WRITES, &call->request.caller, &err) != 0) {
+        change_refuse(c, &err);
+        return;
+    }
+    buf_init(&c->steps, CHANGE_STEPS_BYTES);
+    int code = auth_change_append(&c->steps, &c->change);
+    ASSERT(code == 0);
+    c->change.secret = (struct slice){0};
+    c->command =
+        (struct command){.op = COMMAND_TXN, .steps = slice_of(c->steps.data, c->steps.len)};
+    inner_call_init(&c->inner, s, call, API_COMMAND, applied);
+    c->inner.call.request.command.command = &c->command;
+    c->inner.call.request.command.counted_as = API_AUTH_CHANGE;
+    kv_write(s, &c->inner.call);
+}
+
+static void hashed(void *argument, int code, const char *hash)
+{
+    struct change_call *c = argument;
+    struct err err;
+    if (code == 0) {
+        c->change.secret = slice_str(hash);
+        propose(c);
+        return;
+    }
+    err_set(&err, code, "%s",
+            code == ERR_OVERLOADED ? "too many passwords are waiting to be hashed; try again later"
+                                   : "this node is shutting down");
+    change_refuse(c, &err);
+}
+
+static void members_asked(void *argument, const struct err *obstacle)
+{
+    if (obstacle)
+        change_refuse(argument, obstacle);
+    else
+        propose(argument);
+}
+
+/* This node now knows the present members. */
+static void enabler_caught_up(void *server, struct api_call *inner, struct api_response *barrier)
+{
+    const struct server *s = server;
+    struct change_call *c = (struct change_call *)inner;
+    struct err err;
+    if (barrier->error) {
+        err_set(&err, barrier->error->code, "%s", barrier->error->message);
+        change_refuse(c, &err);
+    } else if (!server_upgraded(s)) {
+        server_upgrade_pending(&err);
+        change_refuse(c, &err);
+    } else if (auth_enabled(member_auth(s->member))) {
+        propose(c);
+    } else if (shards_judge_authentication(s, &err) != 0) {
+        change_refuse(c, &err);
+    } else {
+        member_check_tls(s->member, inner->request.timeout_ms, members_asked, c);
+    }
+}
+
+static const char *request_flaw(const struct api_request *q, const struct auth_change *c)
+{
+    const struct slice password = q->auth_change.password;
+    const char *flaw = auth_change_flaw(c);
+    if (flaw)
+        return flaw;
+    if (!is_text(c->user) || !is_text(c->role))
+        return "a name must be valid UTF-8";
+    if (has_token(c->user) || has_token(c->role))
+        return TOKEN_AS_NAME;
+    if (c->action == AUTH_LOGIN && q->caller.credentials.proof != API_PASSWORD && !q->caller.shard)
+        return "a login needs a user name and a password";
+    bool sets_password = c->action == AUTH_USER_ADD || c->action == AUTH_USER_PASSWORD;
+    if (sets_password && password.data && (password.len == 0 || password.len > API_PASSWORD_BYTES))
+        return "a password must have 1 to 255 bytes";
+    return NULL;
+}
+
+void auth_change_serve(struct server *s, struct api_call *call)
+{
+    const struct api_request *q = &call->request;
+    enum auth_action action = q->auth_change.change.action;
+    struct change_call *c = mem_zalloc(sizeof(*c));
+    struct err err;
+    inner_call_init(&c->inner, s, call, API_ADMIT, enabler_caught_up);
+    c->inner.call.request.redirect = false;
+    c->change = q->auth_change.change;
+    c->change.secret = (struct slice){0};
+    c->makes_token = action == AUTH_TOKEN_ADD || action == AUTH_LOGIN ||
+                     (action == AUTH_ENABLE && q->auth_change.with_admin);
+    if (c->makes_token) {
+        secret_token_init(&c->token);
+        c->change.secret = slice_of(c->token.hash, sizeof(c->token.hash));
+    }
+    if (action == AUTH_LOGIN)
+        c->change.number = API_LOGIN_TTL_MS;
+    const char *flaw = request_flaw(q, &c->change);
+    if (flaw) {
+        err_set(&err, ERR_BAD_REQUEST, "%s", flaw);
+        change_refuse(c, &err);
+    } else if (action == AUTH_ENABLE) {
+        kv_read_barrier(s, &c->inner.call);
+    } else if ((action == AUTH_USER_ADD || action == AUTH_USER_PASSWORD) &&
+               q->auth_change.password.data) {
+        int code = passwords_hash(s->passwords, q->auth_change.password, hashed, c);
+        if (code != ERR_AGAIN)
+            hashed(c, code, NULL);
+    } else {
+        propose(c);
+    }
+}

@@ -1,0 +1,210 @@
+/* The rule of each operation. The decisions about keys are those of lib/kv/auth/auth.h. */
+#include "lib/server/auth/authorize_internal.h"
+
+#include <string.h>
+
+#include "lib/api/steps.h"
+#include "lib/api/watch.h"
+#include "lib/server/server_internal.h"
+
+const enum rule rules[API_OPS] = {
+    [API_GET] = RULE_GET,
+    [API_PUT] = RULE_WRITE,
+    [API_DELETE] = RULE_WRITE,
+    [API_SCAN] = RULE_SCAN,
+    [API_BATCH] = RULE_WRITE,
+    [API_COUNT] = RULE_SCAN,
+    [API_RANGE] = RULE_RANGE,
+    [API_TXN] = RULE_WRITE,
+    [API_ADD] = RULE_WRITE,
+    [API_DELETE_RANGE] = RULE_WRITE,
+    [API_LOCK] = RULE_WRITE,
+    [API_COMPACT] = RULE_WRITE,
+    [API_ADVANCE] = RULE_WRITE,
+    [API_LEASE_GRANT] = RULE_WRITE,
+    [API_LEASE_RENEW] = RULE_WRITE,
+    [API_LEASE_REVOKE] = RULE_WRITE,
+    [API_LEASE_LIST] = RULE_SOME_KEY,
+    [API_LEASE_SHOW] = RULE_SOME_KEY,
+    [API_INDEX_CREATE] = RULE_WRITE,
+    [API_INDEX_DROP] = RULE_WRITE,
+    [API_INDEX_LIST] = RULE_USER, /* the state leaves out those that the user may not read */
+    [API_LOOKUP] = RULE_SOME_KEY,
+    [API_COMMAND] = RULE_WRITE,
+    [API_CLOCK] = RULE_OPEN, /* it is admitted only from members */
+    [API_WATCH] = RULE_WATCH,
+    [API_ADMIT] = RULE_STATED,
+    [API_AUTH_READ] = RULE_AUTH_READ,
+    [API_AUTH_CHANGE] = RULE_AUTH_CHANGE,
+    [API_MIRROR_STATUS] = RULE_MONITOR,
+    [API_MIRROR_CHANGE] = RULE_ADMIN,
+    [API_MIRROR_EXCHANGE] = RULE_OPEN, /* it is admitted only from members and from the partner */
+    [API_SHARDS] = RULE_USER,
+    [API_SHARD_CHANGE] = RULE_ADMIN,
+    /* These two are admitted only from members and from other shards. */
+    [API_SHARD_EXCHANGE] = RULE_OPEN,
+    [API_SHARD_CALL] = RULE_OPEN,
+    [API_SHARD_SYNC] = RULE_ADMIN,
+    [API_LEASE_FIND] = RULE_ADMIN,
+    [API_UPGRADE] = RULE_ADMIN,
+    [API_STATUS] = RULE_MONITOR,
+    [API_MIRROR_LOST] = RULE_ADMIN,
+    [API_MEMBERS] = RULE_MONITOR,
+    [API_ROSTER] = RULE_OPEN, /* Patroni asks for the members before it logs in */
+    [API_NODE] = RULE_MONITOR,
+    [API_LEADER] = RULE_USER,
+    [API_READY] = RULE_OPEN,
+    [API_READY_WATCH] = RULE_OPEN,
+    [API_HEALTH] = RULE_MONITOR,
+    [API_METRICS] = RULE_METRICS,
+    [API_MEMBER_ADD] = RULE_ADMIN,
+    [API_MEMBER_REMOVE] = RULE_ADMIN,
+    [API_MEMBER_PROMOTE] = RULE_ADMIN,
+    [API_MEMBER_REPLACE] = RULE_ADMIN,
+    [API_LEADER_TRANSFER] = RULE_ADMIN,
+    [API_LEADER_PREFER] = RULE_ADMIN,
+    [API_BACKUP_READ] = RULE_ADMIN,
+    [API_BACKUP_END] = RULE_ADMIN,
+    [API_FAULT_LIST] = RULE_ADMIN,
+    [API_FAULT_ADD] = RULE_ADMIN,
+    [API_FAULT_REMOVE] = RULE_ADMIN,
+    [API_FAULT_CLEAR] = RULE_ADMIN,
+};
+
+bool server_administers(enum api_op op)
+{
+    return rules[op] == RULE_ADMIN;
+}
+
+/* ---- keys ---- */
+
+/* The bounds may be in the cursor. */
+static int check_scan(const struct authority *a, const struct api_request *q)
+{
+    struct api_request copy = *q;
+    struct scan *scan;
+    if (scan_new(&copy, a->restored, &scan, NULL) != 0)
+        return 0;
+    int code = auth_check_scan(a->auth, q->caller.who, AUTH_READ, &scan->range);
+    scan_free(scan);
+    return code;
+}
+
+static int check_watch(const struct auth *auth, const struct api_request *q)
+{
+    const struct api_watch *w = q->watch;
+    const struct state_scan keys = w->watcher
+                                       ? watcher_keys(w->watcher)
+                                       : (struct state_scan){w->prefix, w->start, .end = w->end};
+    if (!w->watcher && w->key.len > 0)
+        return auth_check_span(auth, q->caller.who, AUTH_READ, (struct span){.key = w->key});
+    return auth_check_scan(auth, q->caller.who, AUTH_READ, &keys);
+}
+
+static int check_write(const struct auth *auth, const struct api_request *q)
+{
+    struct api_error e;
+    struct buf steps;
+    if (q->op == API_TXN && q->txn.encoded.data)
+        return auth_check_steps(auth, q->caller.who, q->txn.encoded);
+    bool lone = q->op == API_PUT || q->op == API_DELETE || q->op == API_BATCH;
+    if (q->op == API_COMMAND || (lone && !api_needs_steps(q))) {
+        const struct command c = command_of(q);
+        return auth_check_command(auth, &c);
+    }
+    int code = api_steps_build(q, LIMIT_VALUE_BYTES_CEILING, &steps, &e) == 0
+                   ? auth_check_steps(auth, q->caller.who, slice_of(steps.data, steps.len))
+                   : 0;
+    buf_release(&steps);
+    return code;
+}
+
+/* ---- users and roles ---- */
+
+/* Users may see themselves, their roles and their tokens. */
+static bool concerns_self(const struct auth *auth, const struct api_request *q)
+{
+    const struct auth_user *self = auth_user(auth, q->caller.who.user);
+    const struct auth_role *role = auth_role_named(auth, q->auth_read.name);
+    switch (q->auth_read.subject) {
+    case API_AUTH_STATUS: return true;
+    case API_AUTH_USER:
+    case API_AUTH_TOKENS: return self && auth_user_named(auth, q->auth_read.name) == self;
+    case API_AUTH_ROLE:
+        for (uint32_t i = 0; self && role && i < self->role_count; i++)
+            if (self->roles[i] == role->id)
+                return true;
+        return false;
+    case API_AUTH_USERS:
+    case API_AUTH_ROLES: break;
+    }
+    return false;
+}
+
+/* ---- all requests ---- */
+
+/* Decides for a user who is authenticated, and is no administrator. */
+static int check_user(const struct authority *a, const struct api_request *q)
+{
+    const struct identity who = q->caller.who;
+    switch (rules[operation_of(q)]) {
+    case RULE_OPEN:
+    case RULE_USER: return 0;
+    case RULE_MONITOR:
+    case RULE_METRICS: return auth_check(a->auth, who, AUTH_MONITOR);
+    case RULE_STATED: return auth_check(a->auth, who, q->needs);
+    case RULE_GET: return auth_check_span(a->auth, who, AUTH_READ, (struct span){.key = q->key});
+    case RULE_SCAN: return check_scan(a, q);
+    case RULE_RANGE: return auth_check_span(a->auth, who, AUTH_READ, q->range.span);
+    case RULE_WATCH: return check_watch(a->auth, q);
+    case RULE_WRITE: return check_write(a->auth, q);
+    case RULE_SOME_KEY: return auth_check(a->auth, who, AUTH_READ);
+    case RULE_AUTH_READ: return concerns_self(a->auth, q) ? 0 : ERR_FORBIDDEN;
+    case RULE_AUTH_CHANGE: return auth_check_change(a->auth, who, &q->auth_change.change);
+    case RULE_ADMIN:
+    case RULE_NONE: break;
+    }
+    return ERR_FORBIDDEN;
+}
+
+static const char *lack_of(const struct api_request *q)
+{
+    switch (rules[operation_of(q)]) {
+    case RULE_MONITOR:
+    case RULE_METRICS: return "this needs the role monitor or admin";
+    case RULE_STATED:
+        return q->needs == AUTH_MONITOR ? "this needs the role monitor or admin"
+                                        : "this needs the role admin";
+    case RULE_GET: return "no role of the user may read this key";
+    case RULE_SOME_KEY: return "no role of the user may read any key";
+    case RULE_SCAN:
+    case RULE_RANGE:
+    case RULE_WATCH: return "the user's roles do not allow reading the whole range";
+    case RULE_WRITE:
+        if (q->op == API_COMPACT || q->op == API_ADVANCE || q->op == API_INDEX_CREATE ||
+            q->op == API_INDEX_DROP)
+            break;
+        return "the user's roles do not allow this; a write needs the right to write its keys, and "
+               "to read those that it tests or returns";
+    default: break;
+    }
+    return "this needs the role admin";
+}
+
+int authorize(const struct authority *a, const struct api_request *q, struct err *err)
+{
+    enum rule rule = rules[operation_of(q)];
+    if (rule == RULE_NONE)
+        return err_set(err, ERR_FORBIDDEN, "this operation has no rule that allows it");
+    if (rule == RULE_OPEN || (rule == RULE_METRICS && a->open_health))
+        return 0;
+    int code = auth_check(a->auth, q->caller.who, AUTH_ADMIN);
+    if (code == ERR_FORBIDDEN)
+        code = check_user(a, q);
+    if (code == ERR_UNAUTHENTICATED)
+        return err_set(err, code, "the credentials are no longer valid");
+    if (code == 0)
+        return 0;
+    const struct auth_user *user = auth_user(a->auth, q->caller.who.user);
+    return err_set(err, code, "'%s' is not allowed: %s", user ? user->name : "", lack_of(q));
+}

@@ -1,0 +1,360 @@
+/*
+ * Leads each call through authentication and authorization.
+ *
+ *     identify --> authorize --> serve --> a read is authorized again if any right has changed
+ *        ^  '---------'------------'----------'
+ *        |               refused
+ *        '-- catch up <----'  (once)
+ *
+ * This node's copy of the users may be behind the leader's, in both directions. A refusal is therefore
+ * confirmed after a read index, so that a new token works at once on every node. A right that has been
+ * revoked is caught later: a write when it is applied, a read after its evaluation, and a watch when
+ * this node applies the revocation. The other calls of administrators catch up before they are served.
+ */
+#include <string.h>
+
+#include "lib/api/watch.h"
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
+#include "lib/base/secret.h"
+#include "lib/server/auth/authorize_internal.h"
+#include "lib/server/auth/passwords_internal.h"
+#include "lib/server/server_internal.h"
+
+enum { GUARD_CATCH_UP_MS = 1000 }; /* after this time the node decides by what it knows */
+
+static void attempt(struct server *s, struct api_call *call);
+
+static struct authority authority_of(const struct server *s)
+{
+    return (struct authority){member_auth(s->member), s->options.open_health,
+                              server_cursor_salt(s)};
+}
+
+bool guard_is_refusal(int code)
+{
+    return code == ERR_UNAUTHENTICATED || code == ERR_FORBIDDEN;
+}
+
+/* ---- waiting ---- */
+
+/* The keys of a watch need to be valid only until server_submit returns. */
+static void copy_keys(struct api_call *call, struct api_watch *w)
+{
+    struct slice *const keys[] = {&w->key, &w->prefix, &w->start, &w->end};
+    uint8_t *at = mem_alloc(w->key.len + w->prefix.len + w->start.len + w->end.len + 1);
+    call->guard.copies = at;
+    for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
+        if (keys[i]->data) {
+            keys[i]->data = memcpy(at, keys[i]->data, keys[i]->len);
+            at += keys[i]->len;
+        }
+    }
+}
+
+static void caught_up(void *server, struct api_call *inner, struct api_response *response);
+
+/* The wait outlives a watch that is cancelled meanwhile. */
+static struct inner_call *wait_begin(struct server *s, struct api_call *call)
+{
+    struct inner_call *wait = call->guard.wait = mem_alloc(sizeof(*wait));
+    inner_call_init(wait, s, call, API_ADMIT, caught_up);
+    if (call->request.op == API_WATCH) {
+        call->request.watch->waiting = call;
+        if (!call->guard.copies)
+            copy_keys(call, call->request.watch);
+    }
+    return wait;
+}
+
+/* Returns the call, or NULL if it has been cancelled. */
+static struct api_call *wait_end(struct inner_call *wait)
+{
+    struct api_call *call = wait->outer;
+    mem_free(wait);
+    if (call)
+        call->guard.wait = NULL;
+    if (call && call->request.op == API_WATCH)
+        call->request.watch->waiting = NULL;
+    return call;
+}
+
+void guard_cancel(struct api_call *call)
+{
+    call->guard.wait->outer = NULL;
+    call->request.watch->waiting = NULL;
+    api_finish(call, &(struct api_response){0});
+}
+
+/* A wait that the end of the node has cut short must not lead to the replica, which is being freed. */
+static void resume(struct api_call *call, int code)
+{
+    if (code == ERR_SHUTTING_DOWN)
+        api_refuse(call, ERR_SHUTTING_DOWN, "this node is shutting down");
+    else
+        attempt(call->server, call);
+}
+
+/* ---- catching up with the leader ---- */
+
+static void caught_up(void *server, struct api_call *inner, struct api_response *response)
+{
+    int code = response->error ? response->error->code : 0;
+    struct api_call *call = wait_end((struct inner_call *)inner);
+    (void)server;
+    if (!call)
+        return;
+    call->guard.current = code == 0;
+    resume(call, code);
+}
+
+/* Returns false if the call has had its turn, or if there is nobody to ask. */
+static bool catch_up(struct server *s, struct api_call *call)
+{
+    if (call->guard.asked || !member_leader(s->member) || member_stopping(s->member) ||
+        (server_access(call->request.op) & API_WHILE_PAUSED && member_paused(s->member)))
+        return false;
+    struct inner_call *inner = wait_begin(s, call);
+    call->guard.asked = true;
+    inner->call.request.redirect = false;
+    if (inner->call.request.timeout_ms > GUARD_CATCH_UP_MS)
+        inner->call.request.timeout_ms = GUARD_CATCH_UP_MS;
+    kv_read_barrier(s, &inner->call);
+    return true;
+}
+
+/* ---- authentication ---- */
+
+static bool has_expired(const struct auth *auth, struct identity who)
+{
+    const struct auth_token *t = who.credential ? auth_token(auth, who.credential) : NULL;
+    return t && t->expires_ms > 0 && t->expires_ms <= clock_wall_ms();
+}
+
+static int by_token(const struct auth *auth, struct api_caller *caller, struct err *err)
+{
+    const struct api_credentials *c = &caller->credentials;
+    const struct auth_token *t = auth_token(auth, c->token);
+    if (!t || !secret_equal(t->hash, c->secret, AUTH_TOKEN_BYTES))
+        return err_set(err, ERR_UNAUTHENTICATED, "the token is unknown, or has been revoked");
+    if (t->expires_ms > 0 && t->expires_ms <= clock_wall_ms())
+        return err_set(err, ERR_UNAUTHENTICATED, "the token has expired");
+    caller->who = (struct identity){t->user, t->id};
+    return 0;
+}
+
+static void verified(void *argument, int code, const char *hash)
+{
+    struct api_call *call = wait_end(argument);
+    (void)hash;
+    if (!call)
+        return;
+    call->guard.verdict = code;
+    resume(call, code);
+}
+
+/* The verdict is kept for as long as the user's password is the one that it was reached for. */
+static int by_password(struct server *s, struct api_call *call, struct err *err)
+{
+    struct api_caller *caller = &call->request.caller;
+    const struct auth_user *u =
+        auth_user_named(member_auth(s->member), slice_str(caller->credentials.name));
+    kv_version version = u ? u->password_version : 0;
+    if (!call->guard.verified || call->guard.password_version != version) {
+        struct inner_call *wait = wait_begin(s, call);
+        call->guard.verified = true;
+        call->guard.password_version = version;
+        call->guard.verdict =
+            passwords_verify(s->passwords, caller, version > 0 ? u : NULL, verified, wait);
+        if (call->guard.verdict != ERR_AGAIN)
+            wait_end(wait);
+    }
+    switch (call->guard.verdict) {
+    case 0: caller->who = (struct identity){u ? u->id : 0, version}; return 0;
+    case ERR_AGAIN: return ERR_AGAIN;
+    case ERR_OVERLOADED:
+        return err_set(
+            err, ERR_OVERLOADED,
+            "too many logins have failed or are waiting; try again later, or use a token");
+    case ERR_SHUTTING_DOWN: return err_set(err, ERR_SHUTTING_DOWN, "this node is shutting down");
+    default: return err_set(err, ERR_UNAUTHENTICATED, "the user name or the password is wrong");
+    }
+}
+
+/* Sets the caller's identity. Returns ERR_AGAIN if `attempt` will be called again. */
+static int identify(struct server *s, struct api_call *call, struct err *err)
+{
+    const struct auth *auth = member_auth(s->member);
+    struct api_caller *caller = &call->request.caller;
+    const struct auth_user *u;
+    if (caller->credentials.proof == API_ASSERTED && (caller->member || caller->shard))
+        return 0;
+    caller->who = (struct identity){0};
+    switch (caller->credentials.proof) {
+    case API_TOKEN: return by_token(auth, caller, err);
+    case API_PASSWORD: return by_password(s, call, err);
+    case API_MEMBER_CERTIFICATE: caller->who.user = AUTH_MEMBER; return 0;
+    case API_CERTIFICATE:
+        u = auth_user_named(auth, slice_str(caller->credentials.name));
+        caller->who.user = u ? u->id : 0;
+        return u ? 0
+                 : err_set(err, ERR_UNAUTHENTICATED,
+                           "no user has the common name of the certificate, '%s'",
+                           caller->credentials.name);
+    case API_NO_PROOF:
+        return err_set(err, ERR_UNAUTHENTICATED,
+                       "authentication is enabled: give a token, a user name and password, or a "
+                       "client certificate");
+    case API_ASSERTED:
+    case API_MALFORMED: break;
+    }
+    return err_set(err, ERR_UNAUTHENTICATED,
+                   "the credentials are malformed; send 'Authorization: Bearer TOKEN', or Basic "
+                   "authentication");
+}
+
+bool server_guarded(const struct server *s)
+{
+    return s->options.client_certificates || server_auth_enabled(s);
+}
+
+/* The exception for probes does not apply. */
+static bool passes_gate(const struct server *s, const struct server_visitor *v)
+{
+    struct server_visitor strict = *v;
+    strict.access = 0;
+    return server_gate(s, &strict, NULL) == 0;
+}
+
+/* A password is not examined, because the verdict would allow guesses that no limit counts. */
+bool server_stranger(const struct server *s, const struct server_visitor *v, const char *proof)
+{
+    const struct auth *auth = member_auth(s->member);
+    struct api_caller caller;
+    if (!passes_gate(s, v))
+        return true;
+    if (v->as_member || !auth_enabled(auth))
+        return false;
+    memcpy(caller.address, v->address, sizeof(caller.address));
+    server_visitor_credentials(s, v, slice_str(proof ? proof : ""), true, &caller.credentials);
+    switch (caller.credentials.proof) {
+    case API_TOKEN: return by_token(auth, &caller, NULL) != 0;
+    case API_PASSWORD: return !passwords_familiar(s->passwords, &caller);
+    case API_CERTIFICATE: return !auth_user_named(auth, slice_str(caller.credentials.name));
+    default: return caller.credentials.proof != API_MEMBER_CERTIFICATE;
+    }
+}
+
+static void verified_early(void *argument, int code, const char *hash)
+{
+    (void)argument, (void)code, (void)hash;
+}
+
+void server_verify_early(const struct server *s, const struct server_visitor *v, const char *proof)
+{
+    struct api_caller caller = {0};
+    if (!proof || !server_auth_enabled(s) || !passes_gate(s, v))
+        return;
+    memcpy(caller.address, v->address, sizeof(caller.address));
+    api_credentials_parse(slice_str(proof), false, &caller.credentials);
+    if (caller.credentials.proof != API_PASSWORD || passwords_familiar(s->passwords, &caller))
+        return;
+    const struct auth_user *u =
+        auth_user_named(member_auth(s->member), slice_str(caller.credentials.name));
+    passwords_verify(s->passwords, &caller, u && u->password_version > 0 ? u : NULL, verified_early,
+                     NULL);
+}
+
+/* ---- the decision ---- */
+
+static void refuse(struct server *s, struct api_call *call, const struct err *err)
+{
+    const struct api_credentials *c = &call->request.caller.credentials;
+    struct api_error e;
+    if (guard_is_refusal(err->code) && catch_up(s, call))
+        return;
+    call->guard.asked = true;
+    api_error_from(&e, err, call->refused_outcome);
+    if (err->code == ERR_OVERLOADED)
+        e.retry_after_ms = 1000;
+    if (err->code == ERR_UNAUTHENTICATED && !call->guard.current && c->proof == API_TOKEN &&
+        c->token > s->site->applied(s->site)) {
+        api_error_set(&e, ERR_NO_LEADER, call->refused_outcome,
+                      "the token is newer than what this node knows, and no leader answers");
+    }
+    server_fail_here(s, call, &e);
+}
+
+static bool is_login(const struct api_request *q)
+{
+    return q->op == API_AUTH_CHANGE && q->auth_change.change.action == AUTH_LOGIN;
+}
+
+/* The calls of administrators that no entry and no read index checks. */
+static bool needs_fresh_rights(const struct api_request *q)
+{
+    bool administers =
+        rules[q->op] == RULE_ADMIN || (rules[q->op] == RULE_STATED && q->needs == AUTH_ADMIN);
+    return administers && q->caller.who.user != AUTH_MEMBER;
+}
+
+/* Credentials count even while authentication is disabled, so that a client's session keeps its name when
+ * that changes. Wrong ones are then ignored. */
+static void attempt(struct server *s, struct api_call *call)
+{
+    const struct authority a = authority_of(s);
+    const struct api_request *q = &call->request;
+    struct err proof, err;
+    bool enabled = auth_enabled(a.auth), in_use = auth_version(a.auth) > 0 || is_login(q);
+    int unproven = in_use && rules[q->op] != RULE_OPEN ? identify(s, call, &proof) : 0;
+    if (unproven == ERR_AGAIN)
+        return;
+    int code = authorize(&a, q, &err);
+    if (unproven != 0 && (code != 0 || is_login(q))) {
+        refuse(s, call, &proof);
+    } else if (code != 0) {
+        refuse(s, call, &err);
+    } else if (!enabled || !needs_fresh_rights(q) || !catch_up(s, call)) {
+        call->guard.passed = true;
+        call->routed = false;
+        call->guard.changes = s->rights_changes;
+        server_route(s, call);
+    }
+}
+
+void guard_begin(struct server *s, struct api_call *call)
+{
+    call->guard.reads = !(server_access(call->request.op) & API_WRITES);
+    attempt(s, call);
+}
+
+int guard_check_again(const struct server *s, const struct api_call *call, struct err *err)
+{
+    const struct authority a = authority_of(s);
+    if (auth_enabled(a.auth) && has_expired(a.auth, call->request.caller.who))
+        return err_set(err, ERR_UNAUTHENTICATED, "the token has expired");
+    return authorize(&a, &call->request, err);
+}
+
+bool guard_takes_back(struct server *s, struct api_call *call, const struct api_response *response)
+{
+    const struct api_error *e = response->error;
+    struct err err;
+    if (!call->guard.passed || call->request.op == API_WATCH)
+        return false;
+    call->guard.passed = false;
+    if (call->guard.reads && call->guard.changes != s->rights_changes &&
+        guard_check_again(s, call, &err) != 0) {
+        attempt(s,
+                call); /* this finds the same refusal, unless the credentials have become valid */
+        return true;
+    }
+    /* The node that has the client tries again, and not the leader to which it has forwarded. */
+    return e && guard_is_refusal(e->code) && e->outcome != OUTCOME_UNKNOWN &&
+           !call->request.caller.member && catch_up(s, call);
+}
+
+void guard_admit(struct server *s, struct api_call *call)
+{
+    api_finish(call, &(struct api_response){.auth = member_auth(s->member)});
+}

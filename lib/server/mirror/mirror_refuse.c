@@ -1,0 +1,126 @@
+/*
+ * What clients of a cluster that takes no writes experience. A sealed cluster soon takes writes again or becomes
+ * a standby, so its leader holds them until it knows which.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/mem.h"
+#include "lib/server/auth/authorize_internal.h"
+#include "lib/server/mirror/mirror_internal.h"
+
+struct held_write {
+    TAILQ_ENTRY(held_write) link;
+    struct api_call *call;
+    uint64_t deadline_us;
+};
+
+void mirror_hold_write(struct server *s, struct api_call *call)
+{
+    struct mover *m = s->mover;
+    if (m->held_count == MEMBER_PENDING_WRITES || m->term == 0) {
+        api_refuse(call, ERR_MOVING, MIRROR_MOVING);
+        return;
+    }
+    struct held_write *w = mem_alloc(sizeof(*w));
+    w->call = call;
+    w->deadline_us = call->request.received_us + call->request.timeout_ms * 1000;
+    TAILQ_INSERT_TAIL(&m->held, w, link);
+    m->held_count++;
+    if (w->deadline_us < m->held_until_us)
+        m->held_until_us = w->deadline_us;
+    mover_wake(m, m->held_until_us);
+}
+
+/* A write that ends may cause others to be held, so the list is taken over first. */
+void mover_release_writes(struct mover *m, uint64_t now_us)
+{
+    const struct replica *replica = member_replica(m->server->member);
+    bool sealed = m->term > 0 && replica_header(replica)->role == MIRROR_SEALED;
+    TAILQ_HEAD(, held_write) all = TAILQ_HEAD_INITIALIZER(all);
+    if (m->held_count == 0)
+        return;
+    if (sealed && now_us < m->held_until_us) {
+        mover_wake(m, m->held_until_us);
+        return;
+    }
+    TAILQ_CONCAT(&all, &m->held, link);
+    m->held_count = 0;
+    m->held_until_us = UINT64_MAX;
+    for (struct held_write *w = TAILQ_FIRST(&all), *next; w; w = next) {
+        next = TAILQ_NEXT(w, link);
+        if (now_us >= w->deadline_us || m->term == 0)
+            api_refuse(w->call, ERR_MOVING, MIRROR_MOVING);
+        else
+            kv_write(m->server, w->call);
+        mem_free(w);
+    }
+    mover_wake(m, 0); /* the replica has had its turn in this iteration */
+}
+
+int mirror_judge_read(const struct kv_read *r, const struct state *state, struct err *err)
+{
+    uint64_t role = state_header(state)->role;
+    bool allowed = mirror_owns(role) || (role == MIRROR_STANDBY && (r->stale || r->continued));
+    /* The version stands still, so waiting for a later one is of no use. */
+    bool early = r->min_version > state_version(state) ||
+                 (!mirror_takes_writes(role) && r->seen > state_version(state));
+    if (r->kind->any_role || (allowed && !early))
+        return 0;
+    return err_set(err, mirror_owns(role) ? ERR_MOVING : ERR_STANDBY, MIRROR_MOVING);
+}
+
+bool mirror_explain(const struct server *s, const struct api_error *e, struct api_error *out)
+{
+    const struct replica *replica = member_replica(s->member);
+    const char *urls = s->mover->record.urls;
+    uint64_t role = replica ? replica_header(replica)->role : MIRROR_STANDBY;
+    if (e->code != ERR_STANDBY && e->code != ERR_MOVING)
+        return false;
+    *out = *e;
+    out->retryable = true;
+    if (e->code == ERR_MOVING) {
+        snprintf(out->message, sizeof(out->message), MIRROR_MOVING);
+        return true;
+    }
+    out->primary = urls[0] ? urls : NULL;
+    snprintf(out->message, sizeof(out->message), "%s; use the other cluster%s%.*s",
+             role == MIRROR_DEPOSED
+                 ? "this cluster has stopped serving, because its standby has been promoted"
+             : role == MIRROR_COPYING ? "this cluster is a standby that is still copying its source"
+                                      : "this cluster is a standby, and serves only reads with "
+                                        "consistency=stale of the versions that it has",
+             urls[0] ? ", for example at " : "", (int)strcspn(urls, ","), urls);
+    return true;
+}
+
+static bool needs_primary(const struct api_request *q)
+{
+    switch (rules[operation_of(q)]) {
+    case RULE_GET:
+    case RULE_SCAN:
+    case RULE_RANGE:
+    case RULE_SOME_KEY: return q->read.consistency != API_STALE;
+    case RULE_USER: return q->op == API_INDEX_LIST && q->read.consistency != API_STALE;
+    case RULE_STATED: return q->needs == 0; /* a watch, or a request with a large body */
+    case RULE_WATCH:
+    case RULE_WRITE:
+    case RULE_AUTH_CHANGE: return true;
+    default: return false;
+    }
+}
+
+/* The caller may be a stranger, so the error does not say where the primary is. */
+bool mirror_leaves_to_primary(const struct server *s, const struct api_request *q,
+                              const struct api_error *e, struct api_error *out)
+{
+    if (!guard_is_refusal(e->code) || q->caller.credentials.proof == API_NO_PROOF ||
+        server_primary(s, NULL) || server_shards(s)->detached || shards_lack_users(s) ||
+        !needs_primary(q))
+        return false;
+    api_error_set(out, ERR_STANDBY, e->outcome,
+                  "this cluster is not the primary of its mirror, and does not accept the "
+                  "credentials for this request; use the other cluster");
+    out->retryable = true;
+    return true;
+}

@@ -1,0 +1,382 @@
+/*
+ * Decides by this node's map where a call goes. A call that seems to belong here is served as in a store of one
+ * cluster, and is taken back if the state machine disagrees. A transaction goes by its first key, and only the owner
+ * of that decides whether it spans shards, because it may be a retry from before a split.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/api/steps.h"
+#include "lib/base/mem.h"
+#include "lib/server/shard/shard_internal.h"
+
+/* ---- the keys of a request ---- */
+
+void scan_bounds_set(struct scan_bounds *out, const struct state_scan *scan)
+{
+    uint8_t space[LIMIT_KEY_BYTES];
+    const struct slice ends[] = {prefix_end(scan->prefix, space), scan->end,
+                                 scan->reverse ? scan->after : slice_of(NULL, 0)};
+    struct slice low = slice_compare(scan->prefix, scan->start) > 0 ? scan->prefix : scan->start,
+                 high = {0};
+    bool after = !scan->reverse && scan->after.len > 0 && slice_compare(scan->after, low) >= 0;
+    for (size_t i = 0; i < sizeof(ends) / sizeof(ends[0]); i++)
+        if (ends[i].len > 0 && (high.len == 0 || slice_compare(ends[i], high) < 0))
+            high = ends[i];
+    low = after ? scan->after : low;
+    if (low.len > 0)
+        memcpy(out->low, low.data, low.len);
+    if (high.len > 0)
+        memcpy(out->high, high.data, high.len);
+    out->low[low.len] = 0; /* with this byte it is the next possible key */
+    out->range =
+        (struct key_range){slice_of(out->low, low.len + after), slice_of(out->high, high.len)};
+    out->reverse = scan->reverse;
+    out->keys_only = scan->keys_only;
+}
+
+bool shard_bounds_of(const struct server *s, const struct api_request *q, struct scan_bounds *out)
+{
+    struct api_request copy = *q;
+    struct scan *scan;
+    if (scan_new(&copy, server_cursor_salt(s), &scan, NULL) != 0)
+        return false;
+    scan_bounds_set(out, &scan->range);
+    scan_free(scan);
+    return true;
+}
+
+enum way {
+    WAY_HERE,    /* it does not depend on the keys, or its arguments are invalid */
+    WAY_KEY,     /* to the owner of one key */
+    WAY_WALK,    /* through several shards */
+    WAY_REFUSED, /* it would have to span shards, and cannot */
+};
+
+struct route {
+    enum way way;
+    struct trip_plan plan;
+    struct scan_bounds bounds;
+    struct buf steps; /* of a transaction that the client has not encoded */
+    bool only_reads;
+};
+
+static bool is_in_one_shard(const struct shard_map *map, struct key_range range)
+{
+    const struct slice end = shard_run_of(map, shard_row_of(map, range.low)).high;
+    return end.len == 0 || (range.high.len > 0 && slice_compare(range.high, end) <= 0);
+}
+
+static enum way route_range(const struct server *s, const struct api_request *q, struct route *r)
+{
+    /* Another shard's range delete is meant for this one's part of the range. */
+    if (!shard_bounds_of(s, q, &r->bounds) || (q->op == API_DELETE_RANGE && q->caller.shard))
+        return WAY_HERE;
+    r->plan.below = r->bounds.reverse;
+    r->plan.key = r->plan.below ? r->bounds.range.high : r->bounds.range.low;
+    if (q->op == API_SCAN || q->segment.given || is_in_one_shard(s->shards->map, r->bounds.range))
+        return WAY_KEY;
+    if (q->op == API_DELETE_RANGE && !q->scan.prefix.data &&
+        q->scan.start.len + q->scan.end.len == 0)
+        return WAY_HERE;
+    bool is_past = q->read.has_at && q->read.at != API_AT_NOW;
+    return q->fence_count > 0 ? WAY_KEY : is_past ? WAY_REFUSED : WAY_WALK;
+}
+
+static enum way route_txn(const struct server *s, const struct api_request *q, struct route *r)
+{
+    struct slice steps = q->txn.encoded;
+    struct api_error e;
+    if (steps.data ? txn_check(steps, NULL) != 0
+                   : api_steps_build(q, value_limit(s, q), &r->steps, &e) != 0)
+        return WAY_HERE;
+    steps = steps.data ? steps : slice_of(r->steps.data, r->steps.len);
+    r->plan.key = shard_key_of_steps(steps);
+    r->only_reads = txn_only_reads(steps);
+    return WAY_KEY;
+}
+
+static enum way route_of(const struct server *s, const struct api_request *q, struct route *r)
+{
+    struct slice writes = q->op == API_BATCH ? q->batch.writes : slice_of(NULL, 0);
+    struct command_write first = {0};
+    r->plan.key = q->segment.given ? q->segment.start : q->key;
+    switch (operation_of(q)) {
+    case API_GET:
+    case API_PUT:
+    case API_DELETE:
+    case API_ADD:
+    case API_LOCK:
+    case API_ADVANCE:
+    case API_SHARD_SYNC:
+    case API_LEASE_FIND: return WAY_KEY;
+    case API_LEASE_GRANT: return q->lease == 0 || q->caller.shard ? WAY_KEY : WAY_WALK;
+    case API_BATCH:
+        command_write_next(&writes, &first);
+        r->plan.key = first.key;
+        return WAY_KEY;
+    case API_RANGE: r->plan.key = q->range.span.key; return WAY_KEY;
+    case API_TXN: return route_txn(s, q, r);
+    case API_SCAN:
+    case API_COUNT:
+    case API_DELETE_RANGE: return route_range(s, q, r);
+    case API_AUTH_CHANGE:
+    case API_INDEX_CREATE:
+    case API_INDEX_DROP:
+        r->plan.key = slice_of(NULL, 0);
+        return q->caller.shard ? WAY_KEY : WAY_WALK;
+    case API_LEASE_RENEW:
+    case API_LEASE_REVOKE:
+    case API_LEASE_SHOW:
+        return q->caller.shard || q->lease == 0 || q->lease > API_LEASE_MAX ? WAY_HERE : WAY_WALK;
+    case API_LEASE_LIST:
+    case API_INDEX_LIST:
+    case API_LOOKUP: return q->segment.given ? WAY_KEY : WAY_WALK;
+    default: return WAY_HERE;
+    }
+}
+
+/* ---- calls that leave this cluster, or wait ---- */
+
+static const struct shard_row *row_of(const struct shard_map *map, const struct trip_plan *plan)
+{
+    return (plan->below ? shard_row_below : shard_row_of)(map, plan->key);
+}
+
+/* Returns the lease to which a write could not attach a key, or 0. */
+static uint64_t unknown_lease_of(const struct api_request *q, const struct api_response *response)
+{
+    struct slice steps = q->txn.encoded;
+    struct buf built = {0};
+    struct txn_step step = {0};
+    struct api_error e;
+    if (!response->error || response->error->code != ERR_LEASE_UNKNOWN)
+        return 0;
+    if (q->op != API_TXN)
+        return q->key.len > 0 ? q->lease : 0;
+    if (!response->written)
+        return 0;
+    if (!steps.data && api_steps_build(q, LIMIT_VALUE_BYTES_CEILING, &built, &e) == 0)
+        steps = slice_of(built.data, built.len);
+    uint32_t position = txn_refused_step(response->written), passed = 0;
+    while (passed <= position && txn_step_next(&steps, &step))
+        passed++;
+    buf_release(&built);
+    return passed > position ? step.lease : 0;
+}
+
+static void arrived(void *argument, const struct api_response *response, struct digest owner)
+{
+    struct api_call *call = argument;
+    uint64_t lease = unknown_lease_of(&call->request, response);
+    if (lease != 0)
+        walk_unknown_lease(((struct server *)call->server)->shards, call, lease, response->error);
+    else
+        trip_relay(call, response, owner);
+}
+
+static void walk(struct shards *h, struct api_call *call, bool uncertain)
+{
+    switch (operation_of(&call->request)) {
+    case API_COUNT: walk_count(h, call); break;
+    case API_DELETE_RANGE: walk_delete_range(h, call, uncertain); break;
+    case API_LEASE_GRANT: walk_lease_grant(h, call); break;
+    case API_LEASE_LIST: walk_lease_list(h, call); break;
+    case API_INDEX_LIST: walk_index_list(h, call); break;
+    case API_LOOKUP: walk_lookup(h, call); break;
+    case API_LEASE_RENEW:
+    case API_LEASE_REVOKE:
+    case API_LEASE_SHOW: walk_lease(h, call, uncertain); break;
+    default: walk_catalog_change(h, call, uncertain); break;
+    }
+}
+
+static void refuse_misdirected(struct shards *h, struct api_call *call, const struct shard_row *row,
+                               enum outcome outcome)
+{
+    struct api_owner owner;
+    struct api_error e;
+    shard_misdirected(h, row, outcome, &owner, &e);
+    api_finish_error(call, &e);
+}
+
+/* The node that has the client does all the waiting, so another shard's call ends at once. */
+static void take_over(struct shards *h, struct api_call *call, struct route *r, bool uncertain)
+{
+    const struct api_request *q = &call->request;
+    call->routed = true;
+    call->guard.reads |= r->only_reads;
+    if (q->read.monotonic) /* another node does not know what this one has shown */
+        call->request.read.consistency = server_strong_consistency(h->server);
+    r->plan.direct = q->caller.direct;
+    r->plan.uncertain = uncertain;
+    if (r->way == WAY_REFUSED)
+        api_refuse(call, ERR_CROSS_SHARD, SHARD_PAST_SPANS);
+    else if (q->caller.shard)
+        refuse_misdirected(h, call, row_of(h->map, &r->plan),
+                           uncertain ? OUTCOME_UNKNOWN : call->refused_outcome);
+    else if (h->trip_count >= MEMBER_PENDING_WRITES && !uncertain)
+        api_refuse(call, ERR_OVERLOADED, "too many requests are waiting for other shards");
+    else if (r->way == WAY_WALK)
+        walk(h, call, uncertain);
+    else
+        trip_begin(h, call, q, &r->plan, arrived, call);
+}
+
+static bool is_routable(const struct server *s, const struct api_call *call)
+{
+    enum api_op op = call->request.op;
+    bool concerns_keys =
+        op < API_COMMAND || op == API_AUTH_CHANGE || op == API_SHARD_SYNC || op == API_LEASE_FIND;
+    return shards_header(s->shards)->shard_revision > 0 && concerns_keys && !call->routed &&
+           !call->request.caller.member;
+}
+
+static void map_read(void *argument, const struct api_response *response, struct digest owner)
+{
+    struct api_call *call = argument;
+    const struct api_error *e = response->error;
+    (void)owner;
+    if (e)
+        api_refuse(call, e->code, "%s", e->message);
+    else
+        server_execute(call->server, call);
+}
+
+/* A node reads its first map shortly after it has started, or after the first move has begun. */
+static void await_map(struct shards *h, struct api_call *call)
+{
+    static const struct api_request status = {.op = API_SHARDS};
+    trip_begin(h, call, &status, &(struct trip_plan){.here = true}, map_read, call);
+}
+
+bool shards_lack_users(const struct server *s)
+{
+    const struct state_header *header = shards_header(s->shards);
+    return header->lacks_users && !header->detached;
+}
+
+/* A move would pass the outdated users on to its target. */
+static bool needs_users(const struct server *s, const struct api_call *call)
+{
+    const struct api_request *q = &call->request;
+    return is_routable(s, call) || q->op == API_WATCH ||
+           (q->op == API_SHARD_CHANGE && q->shard_change.kind == SHARD_OFFER);
+}
+
+/* The credentials may be newer than the backup, so the client is to try again, or elsewhere. */
+bool shards_leave_to_others(const struct server *s, const struct api_request *q,
+                            const struct api_error *e, struct api_error *out)
+{
+    const struct state_header *header = shards_header(s->shards);
+    bool concerns_keys = q->op < API_COMMAND || q->op == API_AUTH_CHANGE || q->op == API_WATCH ||
+                         (q->op == API_ADMIT && q->needs == 0);
+    if (!(header->lacks_users || header->detached) || !concerns_keys ||
+        !guard_is_refusal(e->code) || q->caller.credentials.proof == API_NO_PROOF)
+        return false;
+    if (header->detached)
+        api_error_set(out, ERR_REMOVED, e->outcome, SHARD_IS_DETACHED);
+    else
+        api_error_set(out, ERR_MOVING, e->outcome, SHARD_LACKS_USERS);
+    out->retryable |= !header->detached;
+    return true;
+}
+
+/* Until a cluster that has joined a store has the store's users, the identities that it finds mean nothing there. */
+bool shards_route(struct server *s, struct api_call *call)
+{
+    if (shards_lack_users(s) && needs_users(s, call)) {
+        api_refuse(call, ERR_MOVING, SHARD_LACKS_USERS);
+        return true;
+    }
+    if (!is_routable(s, call))
+        return false;
+    const struct state_header *header = shards_header(s->shards);
+    const struct shard_map *map = s->shards->map;
+    struct route r = {.way = WAY_HERE};
+    if (map->revision == 0) {
+        await_map(s->shards, call);
+        return true;
+    }
+    r.way = route_of(s, &call->request, &r);
+    bool leaves =
+        r.way != WAY_HERE && !(r.way == WAY_KEY && shard_owns_row(map, row_of(map, &r.plan)));
+    if (leaves && header->detached)
+        api_refuse(call, ERR_REMOVED, SHARD_IS_DETACHED);
+    else if (leaves && header->catalog == 0)
+        api_refuse(call, ERR_MOVING,
+                   "this cluster is joining a sharded store, and does not have its users yet");
+    else if (leaves)
+        take_over(s->shards, call, &r, false);
+    buf_release(&r.steps);
+    return leaves;
+}
+
+bool shards_take_back(struct server *s, struct api_call *call, const struct api_response *response)
+{
+    const struct api_error *e = response->error;
+    const struct api_request *q = &call->request;
+    if (!e || !call->guard.passed || !is_routable(s, call) || s->shards->stopped ||
+        s->shards->map->revision == 0 || shards_header(s->shards)->catalog == 0 ||
+        shards_lack_users(s))
+        return false;
+    bool uncertain = e->outcome == OUTCOME_UNKNOWN;
+    bool moves = e->code == ERR_WRONG_SHARD || (e->code == ERR_MOVING && !q->caller.shard);
+    uint64_t lease = q->caller.shard ? 0 : unknown_lease_of(q, response);
+    if (lease != 0) {
+        call->routed = true;
+        walk_unknown_lease(s->shards, call, lease, e);
+        return true;
+    }
+    struct route r = {.way = WAY_HERE};
+    if (moves && !(uncertain && q->session.seq == 0))
+        r.way = route_of(s, q, &r);
+    /* A count that the map took for one shard's has met a border. */
+    if (r.way == WAY_KEY && operation_of(q) == API_COUNT && !q->caller.shard && !q->caller.direct &&
+        !(q->read.has_at && q->read.at != API_AT_NOW))
+        r.way = WAY_WALK;
+    if (r.way != WAY_HERE)
+        take_over(s->shards, call, &r, uncertain);
+    buf_release(&r.steps);
+    return r.way != WAY_HERE;
+}
+
+/* ---- writes ---- */
+
+int shards_admit_write(const struct server *s, const struct command *c, uint64_t *served_revision)
+{
+    const struct shard_map *map = s->shards->map;
+    struct shard_reach r = {.map = map};
+    *served_revision = 0;
+    if (map->revision == 0 || map->revision != shards_header(s->shards)->shard_revision)
+        return 0;
+    shard_reach_command(&r, c);
+    int verdict = shard_verdict(&r, true);
+    *served_revision = verdict == 0 ? map->revision : 0;
+    return verdict == ERR_MOVING ? verdict : 0;
+}
+
+bool shards_explain(const struct server *s, const struct api_error *e, struct api_error *out)
+{
+    bool moves = e->code == ERR_MOVING || e->code == ERR_WRONG_SHARD;
+    bool session = e->code == ERR_SESSION_UNKNOWN;
+    if (shards_header(s->shards)->shard_revision == 0 ||
+        (!moves && !session && e->code != ERR_CROSS_SHARD))
+        return false;
+    *out = *e;
+    out->retryable = moves;
+    if (session)
+        snprintf(
+            out->message, sizeof(out->message),
+            "the shard that owns the key does not have this session, or cannot continue it. If "
+            "this write was sent before, its outcome is no longer known; otherwise send it in a "
+            "session with a new id, and with the index of this reply");
+    else if (out->message[0] == '\0')
+        snprintf(out->message, sizeof(out->message), moves ? SHARD_MOVING : SHARD_SPANS);
+    return true;
+}
+
+raft_index server_cursor_salt(const struct server *s)
+{
+    return shards_header(s->shards)->shard_revision > 0 ? 0 : member_restored(s->member)->begins;
+}

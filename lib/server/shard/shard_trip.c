@@ -1,0 +1,399 @@
+/*
+ * Takes a request to the owner of a key. The node that has the client follows the hints itself, so a request is
+ * never passed along a chain. Every attempt begins in the timer's callback, because a response may arrive within a
+ * callback of the replica.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
+#include "lib/member/shard_link.h"
+#include "lib/server/shard/shard_internal.h"
+
+enum {
+    PAUSE_MIN_US = 2000,
+    PAUSE_MAX_US = 32000,
+    LOOK_US = 200000,      /* between two checks whether the client of a waiting lock has gone */
+    REPLY_MARGIN_MS = 200, /* the owner's own timeout is to arrive before the request's */
+};
+
+struct trip {
+    struct inner_call local; /* must be the first field; an attempt in this cluster */
+    TAILQ_ENTRY(trip) link;
+    struct shards *shards;
+    struct api_call *outer;
+    struct api_request request;
+    struct trip_plan plan;
+    trip_ended *ended;
+    void *argument;
+
+    uint64_t deadline_us;
+    uint64_t due_us; /* UINT64_MAX while an attempt needs no attention */
+    uint64_t pause_us;
+    uint32_t failures; /* of the target's members, in a row */
+    struct shard_post post;
+    /* The owner of the last attempt, or a later one of which that has told. */
+    struct digest target;
+    kv_version epoch;
+    char urls[SHARD_URLS_BYTES];
+    char url[LIMIT_URL_BYTES + 1]; /* of the member that got the last attempt */
+    char delay[ERR_TEXT_BYTES];    /* why another shard has put the last attempt off, or "" */
+    uint8_t key[];
+};
+
+static bool writes(const struct trip *t)
+{
+    return server_access(t->request.op) & API_WRITES;
+}
+
+static void schedule(struct trip *t, uint64_t due_us)
+{
+    struct shards *h = t->shards;
+    t->due_us = due_us;
+    if (due_us < h->trip_us) {
+        h->trip_us = due_us;
+        loop_timer_at(h->trip_timer, due_us);
+    }
+}
+
+static void try_later(struct trip *t)
+{
+    schedule(t, clock_now_us() + t->pause_us);
+    t->pause_us *= t->pause_us < PAUSE_MAX_US ? 2 : 1;
+}
+
+/* ---- the end ---- */
+
+/* Only a result of the state machine settles an earlier attempt, because the session has led to it. */
+static void conclude(struct trip *t, const struct api_response *response)
+{
+    struct api_response stated = *response;
+    const struct api_error *e = response->error;
+    struct api_error unknown;
+    if (e && t->plan.uncertain && (!response->written || guard_is_refusal(e->code))) {
+        unknown = *e;
+        unknown.outcome = OUTCOME_UNKNOWN;
+        stated.error = &unknown;
+    }
+    TAILQ_REMOVE(&t->shards->trips, t, link);
+    t->shards->trip_count--;
+    t->ended(t->argument, &stated, t->target);
+    mem_free(t);
+}
+
+static void fail(struct trip *t, int code, const char *why)
+{
+    struct api_error e;
+    api_error_set(&e, code, t->outer->refused_outcome, "%s", why);
+    e.retryable = !t->plan.uncertain || t->request.session.seq > 0;
+    conclude(t, &(struct api_response){.error = &e});
+}
+
+static void shard_owner_of(const struct shard_map *map, const struct shard_row *row,
+                           struct api_owner *out)
+{
+    const struct key_range range = shard_row_range(map, row);
+    *out = (struct api_owner){range.low, range.high, row->owner, row->epoch,
+                              slice_str(shard_cluster_of(map, row->owner)->urls)};
+}
+
+void shard_misdirected(const struct shards *h, const struct shard_row *row, enum outcome outcome,
+                       struct api_owner *owner, struct api_error *e)
+{
+    shard_owner_of(h->map, row, owner);
+    api_error_set(e, ERR_WRONG_SHARD, outcome,
+                  "another shard owns the key; its members are at %.*s", (int)owner->urls.len,
+                  (const char *)owner->urls.data);
+    e->owner = owner;
+}
+
+/* ---- responses ---- */
+
+static void aim(struct trip *t, const struct api_owner *owner)
+{
+    t->failures = digest_equal(t->target, owner->cluster) ? t->failures : 0;
+    t->target = owner->cluster;
+    t->epoch = owner->epoch;
+    snprintf(t->urls, sizeof(t->urls), "%.*s", (int)owner->urls.len,
+             (const char *)owner->urls.data);
+}
+
+/* A hint that is not newer than the one that has led here shows that the owner has not opened yet. */
+static void take_response(struct trip *t, const struct api_response *response)
+{
+    const struct api_error *e = response->error;
+    bool moves = e && (e->code == ERR_MOVING || (e->code == ERR_WRONG_SHARD && !t->plan.once));
+    bool unknown = e && e->outcome == OUTCOME_UNKNOWN;
+    if (!moves || (unknown && t->request.session.seq == 0)) {
+        conclude(t, response);
+        return;
+    }
+    t->plan.uncertain |= unknown;
+    if (e->owner && e->owner->epoch > t->epoch) {
+        aim(t, e->owner);
+        schedule(t, 0);
+    } else {
+        try_later(t);
+    }
+}
+
+static void served_here(void *server, struct api_call *call, struct api_response *response)
+{
+    (void)server;
+    take_response((struct trip *)call, response);
+}
+
+/* Returns whether another member of the target is to be tried. The requests to a member that hangs time out long
+ * after the first has led to another member, so a failure says something only about the member that has failed. */
+static bool tries_another(struct trip *t)
+{
+    struct shard_peer *peer = shards_peer(t->shards, t->target);
+    char next[LIMIT_URL_BYTES + 1];
+    uint32_t count = shard_url_at(slice_str(t->urls), peer ? peer->next_url : 0, next);
+    if (peer && strcmp(peer->url, t->url) == 0)
+        peer->url[0] = '\0';
+    if (peer && strcmp(next, t->url) == 0)
+        peer->next_url++;
+    if (++t->failures > count)
+        return false;
+    schedule(t, 0);
+    return true;
+}
+
+static bool is_unavailable(const struct api_error *e)
+{
+    return e && e->outcome != OUTCOME_UNKNOWN &&
+           (e->code == ERR_NO_LEADER || e->code == ERR_SHUTTING_DOWN || e->code == ERR_REMOVED);
+}
+
+static void take_reply(struct trip *t, const struct decoded_response *d)
+{
+    struct shard_peer *peer = shards_peer(t->shards, t->target);
+    const struct api_error *e = d->response.error;
+    if (is_unavailable(e) && tries_another(t))
+        return;
+    if (peer && d->leader.len > 0 && !peer->asking)
+        shard_url_at(d->leader, 0, peer->url);
+    t->failures = 0;
+    if (e)
+        snprintf(t->delay, sizeof(t->delay), "%s", e->code == ERR_MOVING ? e->message : "");
+    take_response(t, &d->response);
+}
+
+static void take_failure(struct trip *t, const struct api_error *e)
+{
+    bool unknown = writes(t) && e->outcome == OUTCOME_UNKNOWN;
+    char why[ERR_TEXT_BYTES];
+    t->plan.uncertain |= unknown;
+    if (!(unknown && t->request.session.seq == 0) && tries_another(t) &&
+        clock_now_us() < t->deadline_us)
+        return;
+    snprintf(why, sizeof(why), "the shard at %.200s did not serve the request: %.200s", t->urls,
+             e->message);
+    fail(t,
+         unknown                                               ? ERR_TIMEOUT
+         : e->code == ERR_TIMEOUT || e->code == ERR_OVERLOADED ? e->code
+                                                               : ERR_NO_LEADER,
+         why);
+}
+
+static void replied(void *trip, const struct shard_post_result *result)
+{
+    static const struct api_error malformed = {ERR_UNKNOWN, "its reply is malformed",
+                                               .outcome = OUTCOME_UNKNOWN};
+    struct trip *t = trip;
+    struct decoded_response d = {0};
+    if (!result->failure && shard_response_decode(&t->request, result->body, &d))
+        take_reply(t, &d);
+    else
+        take_failure(t, result->failure ? result->failure : &malformed);
+    shard_response_release(&d);
+}
+
+/* ---- attempts ---- */
+
+uint64_t trip_deadline_us(const struct api_request *q)
+{
+    return q->received_us + (q->timeout_ms + (q->op == API_LOCK ? q->wait_ms : 0)) * 1000;
+}
+
+/* Returns the request with the time that is left. */
+static struct api_request remainder_of(const struct trip *t, uint64_t now_us)
+{
+    struct api_request q = t->request;
+    uint64_t left_ms = (t->deadline_us - now_us + 999) / 1000,
+             patience_ms = t->outer->request.timeout_ms;
+    q.received_us = now_us;
+    q.timeout_ms = left_ms < patience_ms ? left_ms : patience_ms;
+    q.wait_ms = q.wait_ms > 0 && left_ms > q.timeout_ms ? left_ms - q.timeout_ms : q.wait_ms > 0;
+    q.redirect = q.timings = false;
+    return q;
+}
+
+static void serve_here(struct trip *t, uint64_t now_us)
+{
+    struct server *s = t->shards->server;
+    inner_call_init(&t->local, s, t->outer, t->request.op, served_here);
+    t->local.call.request = remainder_of(t, now_us);
+    t->local.call.rows = &shard_rows;
+    t->local.call.refused_outcome = writes(t) ? OUTCOME_NOT_APPLIED : OUTCOME_NONE;
+    t->local.call.routed = true;
+    server_execute(s, &t->local.call);
+}
+
+static void post(struct trip *t, const struct api_request *q, struct buf *body, uint64_t now_us)
+{
+    struct shards *h = t->shards;
+    const struct shard_peer *peer = t->plan.to_leader ? NULL : shards_peer(h, t->target);
+    if (peer && peer->url[0])
+        memcpy(t->url, peer->url, sizeof(t->url));
+    else
+        shard_url_at(slice_str(t->urls), peer ? peer->next_url : t->failures, t->url);
+    t->post =
+        (struct shard_post){.url = t->url,
+                            .cluster = t->target,
+                            .sender = member_id(h->server->member),
+                            .timeout_ms = (uint32_t)(q->timeout_ms + q->wait_ms + REPLY_MARGIN_MS),
+                            .reply_max = SHARD_CALL_BYTES_MAX,
+                            .idempotent = !writes(t),
+                            .budgeted = true,
+                            .ended = replied,
+                            .argument = t};
+    h->forwarded++;
+    shard_link_post(h->link, &t->post, body);
+    if (q->op == API_LOCK)
+        schedule(t, now_us + LOOK_US);
+}
+
+/* A request that cannot be encoded has invalid arguments, which any shard can describe. */
+static void send_away(struct trip *t, uint64_t now_us)
+{
+    const struct api_request q = remainder_of(t, now_us);
+    struct shards *h = t->shards;
+    struct buf body;
+    struct err err;
+    buf_init(&body, LIMIT_ENTRY_BYTES);
+    if (!h->link && shard_link_new(h->server->loop, &h->link, &err) != 0)
+        fail(t, ERR_INTERNAL, err.text);
+    else if (shard_request_encode(&q, &body))
+        post(t, &q, &body, now_us);
+    else
+        serve_here(t, now_us);
+    buf_release(&body);
+}
+
+static void attempt_by_key(struct trip *t, uint64_t now_us)
+{
+    const struct shard_map *map = t->shards->map;
+    const struct shard_row *row =
+        (t->plan.below ? shard_row_below : shard_row_of)(map, t->plan.key);
+    struct api_owner owner;
+    struct api_error e;
+    shard_owner_of(map, row, &owner);
+    if (owner.epoch >= t->epoch)
+        aim(t, &owner);
+    if (digest_equal(t->target, map->self)) {
+        serve_here(t, now_us);
+    } else if (t->plan.direct) {
+        shard_misdirected(t->shards, row, t->outer->refused_outcome, &owner, &e);
+        conclude(t, &(struct api_response){.error = &e});
+    } else {
+        send_away(t, now_us);
+    }
+}
+
+static void attempt(struct trip *t, uint64_t now_us)
+{
+    struct shards *h = t->shards;
+    const struct member *member = h->server->member;
+    const struct member_address *leader = member_leader(member);
+    t->due_us = UINT64_MAX;
+    if (h->stopped || member_stopping(member)) {
+        fail(t, ERR_SHUTTING_DOWN, "this node is shutting down");
+    } else if (now_us >= t->deadline_us || t->outer->responder->gone(t->outer)) {
+        fail(t, ERR_MOVING, t->delay[0] ? t->delay : SHARD_MOVING);
+    } else if (t->plan.here ||
+               (t->plan.to_leader && (!leader || leader->id == member_id(member)))) {
+        t->target = h->map->self;
+        serve_here(t, now_us);
+    } else if (t->plan.to_leader) {
+        aim(t,
+            &(struct api_owner){.cluster = member_cluster(member), .urls = slice_str(leader->url)});
+        send_away(t, now_us);
+    } else if (shards_header(h)->detached) {
+        fail(t, ERR_REMOVED, SHARD_IS_DETACHED);
+    } else if (h->map->revision == 0) {
+        try_later(t);
+    } else {
+        attempt_by_key(t, now_us);
+    }
+}
+
+static void look_at(struct trip *t, uint64_t now_us)
+{
+    if (t->outer->responder->gone(t->outer) || member_stopping(t->shards->server->member)) {
+        t->due_us = UINT64_MAX;
+        shard_link_abandon(&t->post);
+    } else {
+        schedule(t, now_us + LOOK_US);
+    }
+}
+
+/* An attempt ends only its own trip, and new ones are appended. */
+void trips_run(void *shards)
+{
+    struct shards *h = shards;
+    uint64_t now_us = clock_now_us();
+    h->trip_us = UINT64_MAX;
+    for (struct trip *t = TAILQ_FIRST(&h->trips), *next; t; t = next) {
+        next = TAILQ_NEXT(t, link);
+        if (t->due_us > now_us)
+            schedule(t, t->due_us);
+        else
+            (t->post.pending ? look_at : attempt)(t, now_us);
+    }
+}
+
+void trip_begin(struct shards *h, struct api_call *outer, const struct api_request *q,
+                const struct trip_plan *plan, trip_ended *ended, void *argument)
+{
+    struct trip *t = mem_alloc(sizeof(*t) + plan->key.len);
+    uint64_t deadline_us = trip_deadline_us(&outer->request);
+    *t = (struct trip){.shards = h,
+                       .outer = outer,
+                       .request = *q,
+                       .plan = *plan,
+                       .ended = ended,
+                       .argument = argument,
+                       .deadline_us = plan->until_us > 0 && plan->until_us < deadline_us
+                                          ? plan->until_us
+                                          : deadline_us,
+                       .pause_us = PAUSE_MIN_US};
+    if (plan->key.len > 0)
+        t->plan.key.data = memcpy(t->key, plan->key.data, plan->key.len);
+    TAILQ_INSERT_TAIL(&h->trips, t, link);
+    h->trip_count++;
+    schedule(t, plan->after_us);
+}
+
+void trips_hurry(struct shards *h)
+{
+    for (struct trip *t = TAILQ_FIRST(&h->trips); t; t = TAILQ_NEXT(t, link))
+        if (t->due_us != UINT64_MAX && !t->post.pending)
+            schedule(t, 0);
+}
+
+/* A trip that ends may begin the next one of its walk, which then fails too. */
+void trips_stop(struct shards *h)
+{
+    h->stopped = true;
+    shard_link_free(h->link);
+    h->link = NULL;
+    for (struct trip *t = TAILQ_FIRST(&h->trips), *next; t; t = next) {
+        bool waits = t->due_us != UINT64_MAX;
+        if (waits)
+            attempt(t, 0);
+        next = waits ? TAILQ_FIRST(&h->trips) : TAILQ_NEXT(t, link);
+    }
+}

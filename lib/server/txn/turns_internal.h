@@ -1,0 +1,33 @@
+/*
+ * Writes whose cost depends on the stored keys wait for a turn on the leader before they enter the log.
+ * Nothing can overtake an entry of the log, so a renewal would wait for all that were queued there.
+ */
+#ifndef RAFTKV_SERVER_TURNS_INTERNAL_H
+#define RAFTKV_SERVER_TURNS_INTERNAL_H
+
+#include "lib/server/server_internal.h"
+
+enum turn_kind {
+    TURN_SCAN,  /* it has a range or revokes a lease; as many run as are applied without delay */
+    TURN_LARGE, /* its trial has failed (kv/txn/trial.h); one runs at a time */
+    TURN_NONE,
+};
+
+struct turns *turns_new(struct server *s);
+void turns_stop(struct turns *t); /* refuses the writes that wait */
+void turns_free(struct turns *t);
+
+enum turn_kind turn_kind_of(const struct api_request *q);
+/* Returns false if the write may be proposed now. Otherwise it has taken the call, and either passes it to
+ * kv_write_in_turn later or refuses it before the deadline. */
+bool turns_hold(struct turns *t, struct api_call *call, enum turn_kind kind, uint64_t deadline_us);
+void kv_write_in_turn(struct server *s, struct api_call *call, enum turn_kind kind,
+                      uint64_t deadline_us);
+
+/* A write of the kind TURN_SCAN has a place in the window while the replica has it, and again while its results
+ * are read. The former ends with turns_scan_answered, and the latter with turns_scan_ends. */
+void turns_scan_begins(struct turns *t);
+void turns_scan_answered(struct turns *t, raft_index index);
+void turns_scan_ends(struct turns *t);
+
+#endif

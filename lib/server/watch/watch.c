@@ -1,0 +1,490 @@
+/* The beginning and the end of watches, and the scheduling of their work; see watch_feed_internal.h. */
+#include <inttypes.h>
+#include <string.h>
+
+#include "lib/base/budget.h"
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
+#include "lib/server/watch/watch_feed_internal.h"
+
+enum {
+    SWEEP_US = 100000,
+    SWEEPS_PER_CHECK = 10,
+    TURN_DELIVERIES = 128, /* in one loop iteration; each may cost a system call at its end */
+    TURN_US = 1000,
+    SHARES_BYTES = 8 << 20,
+    SHARE_MIN_BYTES = 3 << 10,
+    SHARE_MAX_BYTES = 128 << 10,
+};
+
+/* ---- the end ---- */
+
+void watcher_end(struct watcher *w, const struct api_error *e)
+{
+    struct watches *ws = w->watches;
+    struct api_call *call = w->call;
+    watcher_detach(w);
+    watcher_move(w, NULL);
+    watch_probe_forget(w);
+    TAILQ_REMOVE(&ws->all, w, all_link);
+    ws->open--;
+    ws->etcd_open -= call->request.watch->etcd;
+    buf_release(&w->at.key);
+    mem_free(w);
+    call->request.watch->watcher = NULL;
+    api_finish(call, &(struct api_response){.error = e,
+                                            .index = e ? 0 : call->request.watch->position.index});
+}
+
+static void end_with(struct watcher *w, int code, const char *why)
+{
+    struct api_error e;
+    api_error_set(&e, code, OUTCOME_NONE, "%s", why);
+    e.retryable |= code == ERR_TIMEOUT;
+    watcher_end(w, &e);
+}
+
+void watcher_end_compacted(struct watcher *w, kv_version needed, kv_version oldest,
+                           const char *cause)
+{
+    struct api_error e;
+    api_error_set(&e, ERR_COMPACTED, OUTCOME_NONE,
+                  "the watch needs version %" PRIu64 ", but %sthe history begins at %" PRIu64
+                  "; begin again with from=0",
+                  needed, cause, oldest);
+    e.has_oldest = true;
+    e.oldest = oldest;
+    w->watches->compacted++;
+    watcher_end(w, &e);
+}
+
+static void end_compacted(struct watcher *w)
+{
+    const struct watch_pass *p = &w->watches->pass;
+    const struct kv_restored *restored = member_restored(w->watches->server->member);
+    watcher_end_compacted(w, w->at.version,
+                          w->call->request.watch->etcd ? p->compacted : p->floor + 1,
+                          w->at.version <= restored->begins
+                              ? "this cluster has since been restored from a backup, and "
+                              : "");
+}
+
+static void end_all(struct watches *ws, int code, const char *why)
+{
+    while (!TAILQ_EMPTY(&ws->all))
+        end_with(TAILQ_FIRST(&ws->all), code, why);
+}
+
+static void end_if_unfit(struct watches *ws)
+{
+    const struct replica *replica = member_replica(ws->server->member);
+    if (replica && replica_removed(replica)) {
+        end_all(ws, ERR_REMOVED, "this node was removed from the cluster");
+    } else if (replica && replica_diverged(replica)) {
+        end_all(ws, ERR_NO_LEADER,
+                "this node's state differs from that of a majority, so it serves no watches; use "
+                "another node");
+    } else if (replica && !mirror_owns(replica_header(replica)->role)) {
+        end_all(ws, ERR_STANDBY, "this cluster does not own the keys");
+    }
+}
+
+struct state_scan watcher_keys(const struct watcher *w)
+{
+    return (struct state_scan){.start = w->feed->selection.low, .end = w->feed->selection.high};
+}
+
+/* Ending one watch can end others of its stream, so the refused ones are first moved to a list. Returns
+ * whether there were any. */
+static bool end_refused(struct watches *ws)
+{
+    struct watchers refused = TAILQ_HEAD_INITIALIZER(refused);
+    struct watcher *w;
+    struct err err;
+    TAILQ_FOREACH(w, &ws->all, all_link)
+    {
+        if (guard_check_again(ws->server, w->call, NULL) != 0)
+            watcher_move(w, &refused);
+    }
+    bool any = !TAILQ_EMPTY(&refused);
+    while ((w = TAILQ_FIRST(&refused)) != NULL) {
+        err_set(&err, ERR_UNAUTHENTICATED, "the token has expired");
+        guard_check_again(ws->server, w->call, &err);
+        end_with(w, err.code, err.text);
+    }
+    return any;
+}
+
+/* Ending one watch can also resume a refused one, which thereby leaves that list. */
+void watches_check_rights(struct watches *ws)
+{
+    bool again = auth_enabled(member_auth(ws->server->member));
+    while (again)
+        again = end_refused(ws);
+}
+
+/* ---- the beginning ---- */
+
+void watch_serve(struct server *s, struct api_call *call)
+{
+    struct watches *ws = s->watches;
+    uint64_t now_us = loop_now_us(s->loop);
+    uint8_t space[WATCH_BOUND_BYTES];
+    struct watch_selection selection;
+    struct err err;
+    if (watch_admit(ws, call->request.watch, space, &selection, &err) != 0) {
+        api_refuse_err(call, &err);
+        return;
+    }
+    struct watcher *w = mem_zalloc(sizeof(*w));
+    call->request.watch->watcher = w;
+    w->watches = ws;
+    w->call = call;
+    w->round = ws->asked + 1;
+    w->until = WATCH_ENDLESS;
+    w->deadline_us =
+        call->request.watch->patient ? UINT64_MAX : now_us + call->request.timeout_ms * 1000;
+    buf_init(&w->at.key, LIMIT_KEY_BYTES);
+    watcher_attach(w, &selection);
+    watcher_move(w, &ws->starting);
+    TAILQ_INSERT_TAIL(&ws->all, w, all_link);
+    ws->etcd_open += call->request.watch->etcd;
+    if (ws->open++ == 0)
+        loop_timer_at(ws->sweep, now_us + SWEEP_US);
+    ws->probe_wanted = true;
+}
+
+static void begin(struct watcher *w, uint64_t now_us)
+{
+    const struct watch_pass *p = &w->watches->pass;
+    const struct api_watch *q = w->call->request.watch;
+    struct err err;
+    if (!p->upgraded) {
+        server_upgrade_pending(&err);
+        end_with(w, err.code, err.text);
+        return;
+    }
+    enum watch_place place = w->watches->shards ? watch_shard_admit(w) : WATCH_HERE;
+    if (place == WATCH_UNDECIDED) { /* the next sweep asks for another read index */
+        w->round = w->watches->asked + 1;
+        watcher_move(w, &w->watches->starting);
+    }
+    if (place != WATCH_HERE)
+        return;
+    w->began = p->version;
+    w->at.version = q->begin == API_WATCH_VERSION ? q->from : p->version + 1;
+    w->at.initial = q->begin == API_WATCH_STATE;
+    w->deadline_us = q->wait_ms == API_WATCH_FOREVER ? UINT64_MAX : now_us + q->wait_ms * 1000;
+    w->progress_us = now_us + API_WATCH_PROGRESS_MS * UINT64_C(1000);
+    w->why = API_WATCH_BEGIN;
+    bool refused = q->etcd && w->at.version < p->compacted_by_request;
+    if ((q->etcd && w->at.version == p->floor && p->compacted == p->floor) ||
+        (w->at.version == STATE_FIRST_VERSION && p->begun == STATE_FIRST_VERSION))
+        w->at.version++;
+    if (refused)
+        end_compacted(w);
+    else if (w->at.version <= p->floor) /* it is accepted only once it has passed the floor */
+        watcher_move(w, &w->watches->behind);
+    else
+        watcher_wake(w);
+}
+
+/* ---- passes ---- */
+
+static void copy_position(struct event_position *to, const struct event_position *from)
+{
+    to->version = from->version;
+    to->key_len = from->key_len;
+    memcpy(to->key, from->key, from->key_len);
+}
+
+/* A feed whose last version is unfinished stays in the list, so that its watchers learn of the end of
+ * that version even if no more of it matches. After an error, each watcher reads for itself, because
+ * the error need not concern one whose position lies in the future. */
+static void publish_live(struct watches *ws, bool read, uint64_t now_us)
+{
+    struct watch_pass *p = &ws->pass;
+    struct watch_feed *f, *next;
+    bool good = read && p->live_code == 0;
+    if (good)
+        copy_position(&ws->live, &p->live);
+    for (f = LIST_FIRST(&p->touched); f; f = next) {
+        next = LIST_NEXT(f, touched_link);
+        watch_feed_publish(ws, f, good, now_us);
+        f->touched = f->touched_version == ws->live.version;
+        if (!f->touched)
+            LIST_REMOVE(f, touched_link);
+    }
+    for (struct watcher *w = good ? NULL : TAILQ_FIRST(&ws->all); w; w = TAILQ_NEXT(w, all_link))
+        if (w->feed->shared)
+            watcher_fall_behind(w);
+    watch_feeds_prune(ws);
+    if (!ws->tree) {
+        ws->live.version = ws->version + 1;
+        ws->live.key_len = 0;
+    }
+}
+
+static void put_first(struct watcher *w)
+{
+    watcher_move(w, NULL);
+    w->list = &w->watches->behind;
+    TAILQ_INSERT_HEAD(w->list, w, link);
+}
+
+/* The watchers whose turn did not come return to the front, in their order. */
+static void publish_slices(struct watches *ws, uint64_t now_us)
+{
+    const struct watch_pass *p = &ws->pass;
+    for (uint32_t i = p->slice_count; i-- > 0;) {
+        struct watch_feed *f = p->slices[i];
+        struct watcher *w = f->owner;
+        f->reading = false;
+        bool bridging = f->bridge && f->end.version <= f->until;
+        f->has_end = i < p->slices_read && f->code == 0 && !bridging;
+        if (i < p->slices_read)
+            watch_feed_publish(ws, f, f->has_end, now_us);
+        if (!w) {
+            watch_feed_free(f);
+        } else if (i >= p->slices_read) {
+            put_first(w);
+        } else if (f->code == ERR_COMPACTED) {
+            end_compacted(w);
+        } else if (f->code != 0) {
+            end_with(w, f->code, p->err.text);
+        } else if (bridging) {
+            watcher_move(w, &ws->behind);
+        }
+    }
+}
+
+static void take_shards(struct watches *ws)
+{
+    struct watch_pass *p = &ws->pass;
+    mem_free(ws->shards);
+    ws->shards = p->shards;
+    p->shards = NULL;
+    p->shard_revision = ws->shards->revision;
+    watch_shards_changed(ws);
+}
+
+static void passed(struct work *work)
+{
+    struct watches *ws = ((struct machine_read *)work)->owner;
+    const struct watch_pass *p = &ws->pass;
+    uint64_t now_us = clock_now_us();
+    struct watcher *w;
+    ws->passing = false;
+    if (p->work.skipped)
+        watches_stop(ws);
+    end_if_unfit(ws);
+    if (p->shards)
+        take_shards(ws);
+    ws->version = p->version;
+    publish_live(ws, !p->work.skipped, now_us);
+    publish_slices(ws, now_us);
+    watch_feeds_shed(ws, now_us);
+    watch_probe_passed(ws, now_us);
+    while ((w = TAILQ_FIRST(&ws->starting)) != NULL && w->round <= ws->served)
+        begin(w, now_us);
+}
+
+static size_t share_bytes(const struct watches *ws)
+{
+    size_t bytes = SHARES_BYTES / (ws->open + 1);
+    return bytes < SHARE_MIN_BYTES   ? SHARE_MIN_BYTES
+           : bytes > SHARE_MAX_BYTES ? SHARE_MAX_BYTES
+                                     : bytes;
+}
+
+static void choose_slices(struct watches *ws)
+{
+    struct watch_pass *p = &ws->pass;
+    struct watcher *w;
+    p->slice_count = p->slices_read = 0;
+    p->slice_bytes = share_bytes(ws);
+    p->has_space = ws->private_bytes <= budget_scaled(WATCH_PRIVATE_BYTES);
+    if (p->has_space && !TAILQ_EMPTY(&ws->large))
+        put_first(TAILQ_FIRST(&ws->large));
+    while (p->slice_count < WATCH_PASS_SLICES && (w = TAILQ_FIRST(&ws->behind)) != NULL) {
+        watcher_move(w, NULL);
+        if (w->until == WATCH_ENDLESS && w->at.version > p->floor && watcher_share(w))
+            continue;
+        struct watch_feed *f = w->feed;
+        watch_cursor_set(&f->end, w->at.version, slice_of(w->at.key.data, w->at.key.len));
+        f->end.initial = w->at.initial;
+        f->needs_space = false;
+        f->etcd = w->call->request.watch->etcd;
+        f->ignores_puts = w->call->request.watch->ignores_puts;
+        f->until = w->until;
+        f->reading = true;
+        p->slices[p->slice_count++] = f;
+    }
+}
+
+static void post_pass(struct watches *ws)
+{
+    struct watch_pass *p = &ws->pass;
+    watch_feeds_prune(ws);
+    choose_slices(ws);
+    bool unread = ws->tree && (ws->advanced || ws->live.version <= ws->version);
+    if (!unread && p->slice_count == 0 && ws->indexed == ws->served)
+        return;
+    ws->passing = true;
+    ws->advanced = false;
+    p->round = ws->indexed;
+    p->tree = ws->tree;
+    copy_position(&p->live, &ws->live);
+    p->work = (struct machine_read){
+        .work.done = passed, .owner = ws, .request = &p->handle, .evaluate = watch_pass_evaluate};
+    machine_post_read(member_machine(p->member), &p->work);
+}
+
+void watches_applied(struct watches *ws)
+{
+    ws->advanced = true;
+}
+
+/* The state machine accepts no work while a snapshot replaces its file. */
+void watches_turn(struct watches *ws, uint64_t now_us)
+{
+    struct replica *replica = member_replica(ws->server->member);
+    struct watcher *w;
+    if (ws->open == 0 && ws->probe == PROBE_IDLE && !ws->probe_wanted && !ws->tree &&
+        locks_waiting(ws->server->locks) == 0)
+        return;
+    watch_probe_turn(ws, replica, now_us);
+    for (int n = 0; (w = TAILQ_FIRST(&ws->ready)) != NULL; n++) {
+        if (n == TURN_DELIVERIES || (n > 0 && clock_now_us() > now_us + TURN_US)) {
+            loop_wake_send(ws->wake);
+            break;
+        }
+        watcher_deliver(w, now_us);
+    }
+    if (!ws->passing && !ws->stopped && !replica_installing(replica))
+        post_pass(ws);
+}
+
+/* ---- time ---- */
+
+static void sweep_watcher(struct watcher *w, uint64_t now_us)
+{
+    const struct watches *ws = w->watches;
+    bool patient = w->call->request.watch->patient;
+    if (w->list == &ws->starting) {
+        if (now_us >= w->deadline_us)
+            end_with(w, ERR_TIMEOUT, "this node could not confirm in time that it is up to date");
+        else if (patient && w->call->responder->gone(w->call))
+            watcher_end(w, NULL);
+    } else if (!patient && watch_probe_overdue(ws, now_us)) {
+        end_with(w, ERR_NO_LEADER,
+                 "this node cannot confirm with a leader that it is up to date; use another node");
+    } else if (w->why != API_WATCH_BEGIN && w->call->responder->gone(w->call)) {
+        watcher_end(w, NULL);
+    } else if (watcher_holds_too_much(w, now_us)) {
+        watcher_fall_behind(w);
+    } else if (now_us >= w->progress_us && w->why != API_WATCH_BEGIN) {
+        w->progress_us = now_us + API_WATCH_PROGRESS_MS * UINT64_C(1000);
+        w->why = API_WATCH_PROGRESS;
+        watcher_wake(w);
+    } else if (now_us >= w->deadline_us && w->feed->shared) {
+        watcher_wake(w);
+    }
+}
+
+static void sweep(void *watches)
+{
+    struct watches *ws = watches;
+    uint64_t now_us = clock_now_us();
+    end_if_unfit(ws);
+    if (ws->sweeps++ % SWEEPS_PER_CHECK == 0) /* for tokens that expire */
+        watches_check_rights(ws);
+    for (struct watcher *w = TAILQ_FIRST(&ws->all), *next; w; w = next) {
+        next = TAILQ_NEXT(w, all_link);
+        sweep_watcher(w, now_us);
+    }
+    if (ws->open == 0)
+        return;
+    watch_probe_tick(ws, now_us);
+    loop_timer_at(ws->sweep, now_us + SWEEP_US);
+    loop_wake_send(ws->wake);
+}
+
+/* ---- for the front ends ---- */
+
+void server_watch_resume(struct api_watch *watch)
+{
+    struct watcher *w = watch->watcher;
+    if (!w || !w->paused)
+        return;
+    w->paused = false;
+    watcher_wake(w);
+    loop_wake_send(w->watches->wake);
+}
+
+void server_watch_cancel(struct api_watch *watch)
+{
+    if (watch->waiting)
+        guard_cancel(watch->waiting);
+    else
+        watcher_end(watch->watcher, NULL);
+}
+
+size_t server_watch_share(const struct api_watch *watch)
+{
+    return share_bytes(watch->watcher->watches);
+}
+
+kv_version server_watch_floor(const struct server *s)
+{
+    const struct replica *replica = member_replica(s->member);
+    return replica ? replica_header(replica)->floor : 0;
+}
+
+/* ---- life cycle ---- */
+
+static void woken(void *watches)
+{
+    (void)watches; /* the work is done at the end of the loop iteration */
+}
+
+struct watches *watches_new(struct server *s)
+{
+    struct watches *ws = mem_zalloc(sizeof(*ws));
+    ws->server = s;
+    ws->pass.member = s->member;
+    ws->sweep = loop_timer_new(s->loop, sweep, ws);
+    ws->wake = loop_wake_new(s->loop, woken, ws);
+    prng_seed(&ws->prng, random_id());
+    TAILQ_INIT(&ws->all);
+    TAILQ_INIT(&ws->starting);
+    TAILQ_INIT(&ws->ready);
+    TAILQ_INIT(&ws->behind);
+    TAILQ_INIT(&ws->large);
+    TAILQ_INIT(&ws->confirming);
+    return ws;
+}
+
+void watches_stop(struct watches *ws)
+{
+    ws->stopped = true;
+    end_all(ws, ERR_SHUTTING_DOWN, "this node is shutting down");
+}
+
+void watches_free(struct watches *ws)
+{
+    watch_feeds_prune(ws);
+    loop_timer_free(ws->sweep);
+    loop_wake_free(ws->wake);
+    mem_free(ws->shards);
+    mem_free(ws);
+}
+
+struct watch_stats watches_stats(const struct watches *ws)
+{
+    return (struct watch_stats){.open = ws->open,
+                                .behind = ws->open - ws->sharing,
+                                .etcd = ws->etcd_open,
+                                .events = ws->events,
+                                .compacted = ws->compacted};
+}

@@ -1,0 +1,33 @@
+/*
+ * Declarations shared by the code that reads backups: parsing of the first page
+ * (backup_header.c) and unpacking of streams (backup_stream.c).
+ */
+#ifndef RAFTKV_STORE_BACKUP_INTERNAL_H
+#define RAFTKV_STORE_BACKUP_INTERNAL_H
+
+#include "lib/store/backup/backup.h"
+#include "lib/store/sqlite/page_sum.h"
+
+struct backup_header {
+    uint64_t bytes;   /* the size of the whole file, according to its first page */
+    bool wal_mode;    /* the database was in WAL mode */
+    bool sqlite_copy; /* as in struct backup_facts */
+};
+
+/* Parses the first page, of which `len` bytes could be read. `name` is used in messages. Returns
+ * ERR_CORRUPT if the file is not a database or the page is damaged. */
+int backup_header_read(const char *name, const uint8_t page[PAGE_BYTES], size_t len,
+                       struct backup_header *out, struct err *err);
+/* Returns ERR_CORRUPT, with the message that page `number` has a wrong checksum. */
+int backup_page_damaged(const char *name, uint64_t number, struct err *err);
+
+struct backup_stream;
+/* Opens a path for which backup_is_stream is true, and checks its first page. Writes nothing. */
+int backup_stream_open(const char *path, struct backup_stream **out, struct err *err);
+/* Writes the rest of the stream to the new file `name` in `dir`, and verifies that file. The file
+ * is not synced; after an error it is deleted. */
+int backup_stream_unpack(struct backup_stream *s, struct data_dir *dir, const char *name,
+                         struct backup_facts *out, struct err *err);
+void backup_stream_close(struct backup_stream *s); /* accepts NULL */
+
+#endif

@@ -1,0 +1,557 @@
+/*
+ * Normal operation of raft.db: group commit, compaction, reads, and the commit point of a
+ * snapshot installation.
+ */
+#include "lib/store/log/log_store.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "lib/base/check.h"
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
+#include "lib/store/log/log_store_internal.h"
+
+static int count_frames(void *argument, sqlite3 *db, const char *name, int frames)
+{
+    struct log_store *s = argument;
+    (void)db;
+    (void)name;
+    s->wal_frames = frames;
+    return SQLITE_OK;
+}
+
+int log_store_open(struct data_dir *dir, const char *name, struct log_store **out,
+                   struct log_store_state *state, struct err *err)
+{
+    struct log_store *s = mem_zalloc(sizeof(*s));
+    s->dir = dir;
+    s->space.fd = -1;
+    int code = log_store_start(s, name, state, err);
+    if (code) {
+        s->failed = true;
+        log_store_close(s, NULL);
+        return code;
+    }
+    sqlite3_wal_hook(s->db, count_frames, s);
+    log_store_show(s);
+    *out = s;
+    return 0;
+}
+
+void log_store_forget_start(struct log_store *s)
+{
+    mem_free(s->runs);
+    mem_free(s->memberships);
+    mem_free(s->marks);
+    s->runs = NULL;
+    s->marks = NULL;
+    s->memberships = NULL;
+}
+
+int log_store_close(struct log_store *s, struct err *err)
+{
+    if (!s)
+        return 0;
+    int code = 0;
+    log_store_forget_start(s);
+    sqlite3_finalize(s->begin);
+    sqlite3_finalize(s->commit);
+    sqlite3_finalize(s->insert);
+    sqlite3_finalize(s->truncate);
+    sqlite3_finalize(s->cut);
+    sqlite3_finalize(s->first);
+    sqlite3_finalize(s->term_at);
+    sqlite3_finalize(s->range);
+    sqlite3_finalize(s->free_pages);
+    sqlite3_finalize(s->sizes);
+    sq_meta_close(&s->meta);
+    if (!s->failed)
+        code = sq_drop_wal(s->db, err);
+    sq_close(s->db);
+    log_space_close(s);
+    mem_free(s);
+    return code;
+}
+
+void log_store_show(struct log_store *s)
+{
+    const char *path = sqlite3_db_filename(s->db, "main");
+    uint64_t holes = (uint64_t)s->space.given * LOG_PAGE_BYTES;
+    uint64_t bytes = data_dir_file_bytes(s->dir, path);
+    s->space.pages = (uint32_t)(bytes / LOG_PAGE_BYTES);
+    atomic_store(&s->file_bytes, bytes > holes ? bytes - holes : 0);
+    atomic_store(&s->wal_bytes, data_dir_file_bytes(s->dir, sqlite3_filename_wal(path)));
+    atomic_store(&s->wal_pages, (uint64_t)s->wal_frames);
+    atomic_store(&s->shown_first, s->base + 1);
+    atomic_store(&s->shown_last, s->last);
+}
+
+struct data_dir *log_store_dir(const struct log_store *s)
+{
+    return s->dir;
+}
+
+void log_store_stats(struct log_store *s, struct log_store_stats *out)
+{
+    out->file_bytes = atomic_load(&s->file_bytes);
+    out->free_bytes = atomic_load(&s->free_bytes);
+    out->wal_bytes = atomic_load(&s->wal_bytes);
+    out->wal_pages = atomic_load(&s->wal_pages);
+    out->first = atomic_load(&s->shown_first);
+    out->last = atomic_load(&s->shown_last);
+}
+
+/* ---- transactions ---- */
+
+/* The in-memory state that a transaction changes. It is copied to the store after the commit. */
+struct change {
+    struct raft_hard_state hard;
+    raft_index base, last, garbage;
+    uint64_t kv_generation;
+};
+
+/* ERR_DISK_FULL may be retried. Any other error is fatal, because only a restart can tell
+ * whether a failed commit reached the disk. */
+static int failed(struct log_store *s, int code)
+{
+    sq_rollback(s->db);
+    if (code == ERR_DISK_FULL) {
+        s->unclean = true;
+        return code;
+    }
+    s->failed = true;
+    return code == ERR_CORRUPT ? code : ERR_IO;
+}
+
+/*
+ * Restarts the WAL with new salts after a commit ran out of space.
+ *
+ * Such a commit leaves frames in the WAL without a commit frame. The next commit would overwrite
+ * only the first of them. If a power loss tore that write, the remaining frames would look like
+ * frames after a synced commit, and wal_scan would report corruption.
+ *
+ * A checkpoint that copies frames makes the WAL restart while keeping its disk space. If there
+ * are no frames to copy, only a TRUNCATE checkpoint changes the salts.
+ */
+static int clean_up(struct log_store *s, struct err *err)
+{
+    int frames, moved;
+    int code = sq_checkpoint(s->db, SQLITE_CHECKPOINT_PASSIVE, &frames, &moved, err);
+    if (code == 0 && frames == 0)
+        code = sq_checkpoint(s->db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, err);
+    if (code == 0 && moved != frames)
+        code = err_set(err, ERR_IO, "%s: a checkpoint copied only %d of %d frames",
+                       sqlite3_db_filename(s->db, "main"), moved, frames);
+    if (code == 0)
+        s->unclean = false;
+    return code;
+}
+
+static int begin(struct log_store *s, struct change *c, struct err *err)
+{
+    if (s->failed)
+        return err_set(err, ERR_IO, "%s: an earlier write failed",
+                       sqlite3_db_filename(s->db, "main"));
+    *c = (struct change){s->hard, s->base, s->last, s->garbage, s->kv_generation};
+    int code = s->unclean ? clean_up(s, err) : 0;
+    if (code == 0)
+        code = sq_done(s->begin, err);
+    return code;
+}
+
+static int end(struct log_store *s, const struct change *c, int code, struct err *err)
+{
+    if (code == 0)
+        code = sq_done(s->commit, err);
+    if (code)
+        return failed(s, code);
+    s->hard = c->hard;
+    s->base = c->base;
+    s->last = c->last;
+    s->garbage = c->garbage;
+    s->kv_generation = c->kv_generation;
+    atomic_store(&s->wal_pages, (uint64_t)s->wal_frames);
+    atomic_store(&s->shown_first, s->base + 1);
+    atomic_store(&s->shown_last, s->last);
+    log_space_poll(s);
+    return 0;
+}
+
+/* Lowers `*until` so that a slice holds about `bytes_max` bytes, because deleting a large value
+ * reads all of it. Individual sizes are not examined if the average row is small enough. */
+static int slice_end(struct log_store *s, raft_index first, uint64_t bytes_max, raft_index *until,
+                     struct err *err)
+{
+    enum { UNEVEN = 4 }; /* safety factor for rows that are larger than the average */
+    uint32_t pages = s->space.pages > s->space.free ? s->space.pages - s->space.free : 0;
+    uint64_t bytes = 0, used = (uint64_t)pages * LOG_PAGE_BYTES;
+    raft_index last = *until;
+    if (used / (s->last - first + 1) * (last - first + 1) * UNEVEN <= bytes_max)
+        return 0;
+    sq_bind_u64(s->sizes, 1, first);
+    sq_bind_u64(s->sizes, 2, last);
+    int code = 0;
+    while (bytes < bytes_max && (code = sq_row(s->sizes, err)) == 0) {
+        *until = sq_column_u64(s->sizes, 0);
+        bytes += sq_column_u64(s->sizes, 1);
+    }
+    sqlite3_reset(s->sizes);
+    if (code == ERR_NOT_FOUND)
+        *until = last;
+    return code == ERR_NOT_FOUND ? 0 : code;
+}
+
+/* Deletes about `rows` compacted rows. If they are large it deletes fewer, but enough to outpace
+ * the `written` bytes of this transaction. */
+static int slice_delete(struct log_store *s, struct change *c, uint64_t rows, uint64_t written,
+                        struct err *err)
+{
+    if (!c->garbage)
+        return 0;
+    int code = sq_row(s->first, err);
+    if (code)
+        return code == ERR_NOT_FOUND ? ERR_INTERNAL : code; /* an aggregate always has a row */
+    raft_index first = sq_column_u64(s->first, 0);
+    sqlite3_reset(s->first);
+    if (first == 0 || first > c->garbage) { /* the rows are already deleted */
+        c->garbage = 0;
+        return 0;
+    }
+    raft_index until = c->garbage;
+    if (c->garbage - first >= rows)
+        until = first + rows - 1;
+    code = slice_end(s, first, LOG_SLICE_BYTES + 2 * written, &until, err);
+    sq_bind_u64(s->cut, 1, until);
+    if (code == 0)
+        code = sq_done(s->cut, err);
+    if (code == 0 && until == c->garbage)
+        c->garbage = 0;
+    return code;
+}
+
+static int entries_insert(struct log_store *s, struct change *c, const struct log_write *w,
+                          struct err *err)
+{
+    int code = 0;
+    for (size_t i = 0; i < w->entry_count && code == 0; i++) {
+        const struct entry *e = w->entries[i];
+        ASSERT(e->index == c->last + 1);
+        sq_bind_u64(s->insert, 1, e->index);
+        sq_bind_u64(s->insert, 2, e->term);
+        sq_bind_u64(s->insert, 3, e->kind);
+        sq_bind_u64(s->insert, 4, e->crc);
+        sq_bind_bytes(s->insert, 5, slice_of(e->data, e->size));
+        code = sq_done(s->insert, err);
+        c->last = e->index;
+    }
+    return code;
+}
+
+static int hard_state_store(struct log_store *s, const struct change *c, struct err *err)
+{
+    int code = 0;
+    if (c->hard.term != s->hard.term)
+        code = sq_meta_set_u64(&s->meta, "term", c->hard.term, err);
+    if (code == 0 && c->hard.vote != s->hard.vote)
+        code = sq_meta_set_u64(&s->meta, "vote", c->hard.vote, err);
+    if (code == 0 && c->hard.removed != s->hard.removed)
+        code = sq_meta_set_u64(&s->meta, "removed", c->hard.removed, err);
+    if (code == 0 && c->hard.lost_term != s->hard.lost_term)
+        code = sq_meta_set_u64(&s->meta, "owes_term", c->hard.lost_term, err);
+    if (code == 0 && c->hard.lost_index != s->hard.lost_index)
+        code = sq_meta_set_u64(&s->meta, "owes_index", c->hard.lost_index, err);
+    return code;
+}
+
+/* Returns how many compacted rows a write should delete. There is no upper limit, because a disk
+ * that is never idle deletes rows only in this way and must keep up, even when large entries
+ * follow small ones. */
+static uint64_t rows_beside(uint64_t entries, uint64_t bytes)
+{
+    enum { SMALL_ROW_BYTES = 256 };
+    uint64_t rows = bytes / SMALL_ROW_BYTES > 2 * entries ? bytes / SMALL_ROW_BYTES : 2 * entries;
+    return rows > LIMIT_COMPACT_ROWS_MIN ? rows : LIMIT_COMPACT_ROWS_MIN;
+}
+
+static bool keeps_hard_state(const struct change *c, const struct log_write *w)
+{
+    const struct raft_hard_state *a = &c->hard, *b = &w->hard;
+    return a->term == b->term && a->vote == b->vote && a->removed == b->removed &&
+           a->lost_term == b->lost_term && a->lost_index == b->lost_index;
+}
+
+/* Forces a real write and sync. SQLite skips both for a row that is set to its current value, so
+ * the term is changed and changed back. */
+static int touch_disk(struct log_store *s, struct err *err)
+{
+    int code = sq_meta_set_u64(&s->meta, "term", s->hard.term + 1, err);
+    return code ? code : sq_meta_set_u64(&s->meta, "term", s->hard.term, err);
+}
+
+int log_store_write(struct log_store *s, const struct log_write *writes, size_t count,
+                    struct err *err)
+{
+    struct change c;
+    uint64_t entries = 0, bytes = 0;
+    int code = begin(s, &c, err);
+    for (size_t i = 0; i < count && code == 0; i++) {
+        const struct log_write *w = &writes[i];
+        if (w->hard_state && keeps_hard_state(&c, w)) {
+            code = touch_disk(s, err);
+        } else if (w->hard_state) {
+            /* A member votes at most once per term (§3.4). */
+            ASSERT(w->hard.term > c.hard.term ||
+                   (w->hard.term == c.hard.term && (!c.hard.vote || w->hard.vote == c.hard.vote)));
+            ASSERT(w->hard.removed >= c.hard.removed); /* the removal index never decreases */
+            c.hard = w->hard;
+        }
+        if (code == 0 && w->truncate_from) {
+            ASSERT(w->truncate_from > c.base);
+            sq_bind_u64(s->truncate, 1, w->truncate_from);
+            code = sq_done(s->truncate, err);
+            if (c.last >= w->truncate_from)
+                c.last = w->truncate_from - 1;
+        }
+        if (code == 0)
+            code = entries_insert(s, &c, w, err);
+        if (code == 0 && w->set_cluster)
+            code = sq_meta_set_digest(&s->meta, "cluster_id", w->cluster_id, err);
+        entries += w->entry_count;
+        for (size_t k = 0; k < w->entry_count; k++)
+            bytes += w->entries[k]->size;
+    }
+    if (code == 0)
+        code = hard_state_store(s, &c, err);
+    if (code == 0)
+        code = slice_delete(s, &c, rows_beside(entries, bytes), bytes, err);
+    return end(s, &c, code, err);
+}
+
+/* ---- compaction ---- */
+
+int log_store_set_base(struct log_store *s, raft_index index, raft_term term,
+                       const struct membership *membership, struct err *err)
+{
+    struct buf encoded;
+    buf_init(&encoded, LIMIT_MEMBERSHIP_BYTES);
+    size_t len = membership_encode(membership, &encoded);
+    ASSERT(len > 0);
+    int code = sq_meta_set_u64(&s->meta, "snapshot_index", index, err);
+    if (code == 0)
+        code = sq_meta_set_u64(&s->meta, "snapshot_term", term, err);
+    if (code == 0)
+        code = sq_meta_set_u64(&s->meta, "snapshot_membership_index",
+                               membership->configuration.index, err);
+    if (code == 0)
+        code = sq_meta_set_bytes(&s->meta, "snapshot_membership",
+                                 slice_of(encoded.data, encoded.len), err);
+    buf_release(&encoded);
+    return code;
+}
+
+int log_store_compact(struct log_store *s, raft_index index, raft_term term,
+                      const struct membership *membership, struct err *err)
+{
+    if (index <= s->base)
+        return 0;
+    ASSERT(index <= s->last);
+    struct change c;
+    int code = begin(s, &c, err);
+    if (code == 0)
+        code = log_store_set_base(s, index, term, membership, err);
+    c.base = index;
+    c.garbage = index;
+    return end(s, &c, code, err);
+}
+
+bool log_store_compacting(const struct log_store *s)
+{
+    return s->garbage > 0;
+}
+
+int log_store_compact_slice(struct log_store *s, struct err *err)
+{
+    if (!s->garbage)
+        return 0;
+    struct change c;
+    int code = begin(s, &c, err);
+    if (code == 0)
+        code = slice_delete(s, &c, LIMIT_COMPACT_ROWS_MAX, 0, err);
+    return end(s, &c, code, err);
+}
+
+/* Finds the term of the entry at `index`, or 0 if the log does not have that entry. */
+static int term_find(struct log_store *s, raft_index index, raft_term *term, struct err *err)
+{
+    *term = 0;
+    if (index <= s->base || index > s->last)
+        return 0;
+    sq_bind_u64(s->term_at, 1, index);
+    int code = sq_row(s->term_at, err);
+    if (code == ERR_NOT_FOUND)
+        return err_set(err, ERR_CORRUPT, "%s: row %" PRIu64 " of the log is missing",
+                       sqlite3_db_filename(s->db, "main"), index);
+    if (code == 0)
+        *term = sq_column_u64(s->term_at, 0);
+    sqlite3_reset(s->term_at);
+    return code;
+}
+
+int log_store_install(struct log_store *s, uint64_t kv_generation, raft_index index, raft_term term,
+                      const struct membership *membership, bool *kept_tail, struct err *err)
+{
+    ASSERT(index > s->base && kv_generation > s->kv_generation);
+    struct change c = {0};
+    raft_term ours = 0;
+    int code = begin(s, &c, err);
+    if (code == 0)
+        code = term_find(s, index, &ours, err);
+    bool keep = ours == term;
+    if (code == 0)
+        code = log_store_set_base(s, index, term, membership, err);
+    if (code == 0)
+        code = sq_meta_set_u64(&s->meta, "kv_generation", kv_generation, err);
+    /* The term of the log's base must not exceed the node's current term. The core stores the
+     * new term only in a later write, so it is raised here. */
+    if (c.hard.term < term) {
+        c.hard.term = term;
+        c.hard.vote = 0;
+    }
+    if (code == 0)
+        code = hard_state_store(s, &c, err);
+    if (code == 0 && !keep) {
+        /* The entries after `index` belong to a different history, and must never be taken for a
+         * continuation of the snapshot (§5.3). */
+        sq_bind_u64(s->truncate, 1, index + 1);
+        code = sq_done(s->truncate, err);
+    }
+    c.garbage = index < c.last ? index : c.last;
+    c.last = keep ? c.last : index;
+    c.base = index;
+    c.kv_generation = kv_generation;
+    if (code == 0)
+        *kept_tail = keep;
+    return end(s, &c, code, err);
+}
+
+int log_store_found(struct log_store *s, struct digest cluster_id, uint64_t kv_generation,
+                    raft_index index, raft_term term, const struct membership *membership,
+                    struct err *err)
+{
+    ASSERT(s->last == 0 && s->hard.term == 0 && kv_generation > s->kv_generation);
+    struct change c = {0};
+    int code = begin(s, &c, err);
+    if (code == 0)
+        code = log_store_set_base(s, index, term, membership, err);
+    if (code == 0)
+        code = sq_meta_set_u64(&s->meta, "kv_generation", kv_generation, err);
+    if (code == 0)
+        code = sq_meta_set_digest(&s->meta, "cluster_id", cluster_id, err);
+    c.hard.term = term;
+    c.base = c.last = index;
+    c.kv_generation = kv_generation;
+    if (code == 0)
+        code = hard_state_store(s, &c, err);
+    return end(s, &c, code, err);
+}
+
+int log_store_name(struct log_store *s, const char *name, const struct membership *membership,
+                   struct err *err)
+{
+    struct change c = {0};
+    struct buf encoded;
+    buf_init(&encoded, LIMIT_MEMBERSHIP_BYTES);
+    membership_encode(membership, &encoded);
+    int code = begin(s, &c, err);
+    if (code == 0)
+        code = sq_meta_set_bytes(&s->meta, "snapshot_membership",
+                                 slice_of(encoded.data, encoded.len), err);
+    if (code == 0)
+        code = sq_meta_set_bytes(&s->meta, "name", slice_str(name), err);
+    buf_release(&encoded);
+    return end(s, &c, code, err);
+}
+
+/* ---- reading ---- */
+
+static int row_read(struct log_store *s, raft_index expected, struct entry **out, struct err *err)
+{
+    raft_index index = sq_column_u64(s->range, 0);
+    struct slice data = sq_column_bytes(s->range, 4);
+    if (index != expected)
+        return err_set(err, ERR_CORRUPT, "row %" PRIu64 " of the log is missing", expected);
+    *out = entry_restore((enum raft_entry_kind)sqlite3_column_int(s->range, 2), index,
+                         sq_column_u64(s->range, 1), (uint32_t)sq_column_u64(s->range, 3),
+                         data.data, data.len, err);
+    return *out ? 0 : ERR_CORRUPT;
+}
+
+int log_store_read(struct log_store *s, struct log_read read, struct entry ***entries,
+                   size_t *count, struct err *err)
+{
+    raft_index first = read.first, last = read.last;
+    if (first <= s->base)
+        return err_set(err, ERR_NOT_FOUND,
+                       "entry %" PRIu64 " is compacted; the log begins at %" PRIu64, first,
+                       s->base + 1);
+    if (first > s->last || last < first)
+        return err_set(err, ERR_AGAIN, "entry %" PRIu64 " is not written yet", first);
+    if (last > s->last)
+        last = s->last;
+    size_t space = 0, n = 0;
+    uint64_t bytes = 0;
+    struct entry **found = NULL;
+    sq_bind_u64(s->range, 1, first);
+    sq_bind_u64(s->range, 2, last);
+    int code = 0;
+    while (code == 0 && first + n <= last) {
+        code = sq_row(s->range, err);
+        if (code == ERR_NOT_FOUND)
+            code = err_set(err, ERR_CORRUPT, "row %" PRIu64 " of the log is missing", first + n);
+        if (code)
+            break;
+        bytes += (uint64_t)sqlite3_column_bytes(s->range, 4);
+        if (n && bytes > read.bytes_max)
+            break;
+        if (n == space)
+            found = mem_realloc(found, sizeof(found[0]) * (space = space ? space * 2 : 16));
+        code = row_read(s, first + n, &found[n], err);
+        n += code == 0;
+        if (read.until_us && bytes >= read.bytes_min && clock_now_us() >= read.until_us)
+            break;
+    }
+    sqlite3_reset(s->range);
+    if (code == 0) {
+        *entries = found;
+        *count = n;
+        return 0;
+    }
+    if (code == ERR_CORRUPT)
+        err_prefix(err, "%s", sqlite3_db_filename(s->db, "main"));
+    while (n)
+        entry_unref(found[--n]);
+    mem_free(found);
+    return code;
+}
+
+/* ---- the WAL ---- */
+
+int log_store_checkpoint(struct log_store *s, bool *done, struct err *err)
+{
+    int frames = 0, moved = 0;
+    *done = false;
+    if (s->failed)
+        return err_set(err, ERR_IO, "%s: an earlier write failed",
+                       sqlite3_db_filename(s->db, "main"));
+    int code = sq_checkpoint(s->db, SQLITE_CHECKPOINT_PASSIVE, &frames, &moved, err);
+    if (code == ERR_DISK_FULL)
+        return code;
+    if (code)
+        return failed(s, code);
+    *done = frames == moved;
+    if (*done)
+        s->wal_frames = 0; /* the next commit restarts the WAL */
+    log_store_show(s);
+    return 0;
+}

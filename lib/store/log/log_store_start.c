@@ -1,0 +1,424 @@
+/*
+ * Startup of the log store: creates raft.db, or verifies the existing file.
+ *
+ *   no file      -> refuse if state files exist; otherwise create it
+ *   a file       -> check its identity -> scan the WAL -> open -> checkpoint(TRUNCATE)
+ *                -> check its structure -> meta rows -> every row of the log
+ *
+ * Nothing is deleted. The only repair is that of a flipped bit in the WAL's last commit, which
+ * the commit's seal identifies. Any other problem is reported as an error.
+ */
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/check.h"
+#include "lib/base/mem.h"
+#include "lib/base/prng.h"
+#include "lib/store/log/log_store_internal.h"
+#include "lib/store/sqlite/wal_scan.h"
+#include "lib/store/state/kv_file_internal.h"
+
+const struct sq_format log_format = {
+    .application_id = 0x524b564c, /* "RKVL" */
+    .version = 1,
+    .schema =
+        "CREATE TABLE log(idx INTEGER PRIMARY KEY, term INTEGER NOT NULL, "
+        "kind INTEGER NOT NULL, crc INTEGER NOT NULL, data BLOB NOT NULL);\n" SQ_META_SCHEMA ";\n",
+};
+
+/* ---- creating ---- */
+
+static int refuse_state_file(void *argument, const char *name)
+{
+    uint64_t generation;
+    const char *suffix;
+    if (!kv_file_parse(name, &generation, &suffix) || *suffix)
+        return 0;
+    snprintf(argument, NAME_MAX + 1, "%s", name);
+    return ERR_CORRUPT;
+}
+
+static int refuse_left_over(void *argument, const char *name)
+{
+    if (!kv_file_is_left_over(name))
+        return 0;
+    snprintf(argument, NAME_MAX + 1, "%s", name);
+    return ERR_CORRUPT;
+}
+
+/* If a state file exists but raft.db is empty, the log has been lost. This member may have voted
+ * and acknowledged entries, so it must not start again as if it had not. Snapshot files are
+ * refused too: startup would delete them, and one that predates raft.db is not this node's and
+ * may be a user's backup. */
+static int refuse_orphans(struct log_store *s, struct err *err)
+{
+    char name[NAME_MAX + 1];
+    int code = data_dir_each(s->dir, refuse_state_file, name, err);
+    if (code == ERR_CORRUPT)
+        return err_set(err, code, "%s: raft.db is missing or empty, but %s exists", s->dir->path,
+                       name);
+    if (code == 0)
+        code = data_dir_each(s->dir, refuse_left_over, name, err);
+    if (code == ERR_CORRUPT)
+        return data_dir_name_taken(s->dir->path, name, code, err);
+    return code;
+}
+
+/* The first page of raft.db is synced before a WAL is created, so a WAL without it means that
+ * the database was lost. */
+static int refuse_missing(struct log_store *s, struct err *err)
+{
+    struct stat st = {0};
+    char *wal;
+    int code = data_dir_resolve(s->dir, "raft.db", "-wal", &wal, err);
+    if (wal)
+        code = file_stat(s->dir->fd, wal, 0, &st, err);
+    mem_free(wal);
+    if (st.st_size > 0)
+        return err_set(err, ERR_CORRUPT, "%s: raft.db is missing or empty, but raft.db-wal exists",
+                       s->dir->path);
+    return code ? code : refuse_orphans(s, err);
+}
+
+static int create(struct log_store *s, const char *name, struct err *err)
+{
+    int code = sq_exec(s->db, "BEGIN IMMEDIATE", err);
+    if (code == 0)
+        code = sq_format_create(s->db, &log_format, err);
+    if (code == 0)
+        code = sq_meta_open(&s->meta, s->db, err);
+    if (code == 0)
+        code = sq_meta_set_u64(&s->meta, "member_id", random_id(), err);
+    if (code == 0)
+        code = sq_meta_set_bytes(&s->meta, "name", slice_str(name), err);
+    if (code == 0)
+        code = sq_meta_set_digest(&s->meta, "cluster_id", (struct digest){0}, err);
+    if (code == 0)
+        code = sq_meta_set_u64(&s->meta, "term", 0, err);
+    if (code == 0)
+        code = sq_meta_set_u64(&s->meta, "vote", 0, err);
+    if (code == 0)
+        code = sq_meta_set_u64(&s->meta, "removed", 0, err);
+    if (code == 0)
+        code = sq_meta_set_u64(&s->meta, "kv_generation", 1, err);
+    if (code == 0)
+        code = log_store_set_base(s, 0, 0, &(struct membership){0}, err);
+    if (code == 0)
+        code = sq_exec(s->db, "COMMIT", err);
+    if (code)
+        sq_rollback(s->db);
+    sq_meta_close(&s->meta);
+    return code;
+}
+
+/* ---- the WAL ---- */
+
+static int turn_bit(struct data_dir *dir, const char *wal, uint64_t bit, struct err *err)
+{
+    struct plain_file f;
+    uint8_t byte = 0;
+    size_t len = 1;
+    int code = plain_open(&f, dir, wal, true, err);
+    if (code == 0)
+        code = plain_read(&f, bit / 8, &byte, &len, err);
+    byte ^= (uint8_t)(1U << (bit % 8));
+    if (code == 0)
+        code = plain_write(&f, bit / 8, &byte, 1, err);
+    if (code == 0)
+        code = plain_sync(&f, err);
+    plain_close(&f);
+    return code;
+}
+
+int log_wal_restore(struct data_dir *dir, struct wal_scan *scan, unsigned *restored,
+                    struct err *err)
+{
+    char *wal;
+    int code = data_dir_resolve(dir, "raft.db", "-wal", &wal, err);
+    *restored = 0;
+    if (code)
+        return code;
+    /* There may be two bits to repair: one in the last commit, and one in a torn write after it.
+     * Each repair makes one commit valid. */
+    while ((code = wal_scan(wal, LOG_PAGE_BYTES, scan, err)) == 0 && scan->rotten_bit) {
+        code = turn_bit(dir, wal, scan->rotten_bit, err);
+        if (code)
+            break;
+        ++*restored;
+    }
+    mem_free(wal);
+    return code;
+}
+
+/* ---- opening ---- */
+
+static int configure(struct log_store *s, struct err *err)
+{
+    char sql[64];
+    int code = sq_exec(s->db, "PRAGMA page_size=4096; PRAGMA secure_delete=OFF", err);
+    snprintf(sql, sizeof(sql), "PRAGMA cache_size=-%d", LIMIT_LOG_CACHE_KIB);
+    if (code == 0)
+        code = sq_exec(s->db, sql, err);
+    /* With cache spill off, a transaction's frames are written only at its commit, and synced
+     * immediately. wal_scan relies on that. */
+    if (code == 0)
+        code = sq_exec(s->db,
+                       "PRAGMA synchronous=FULL; PRAGMA cache_spill=OFF; PRAGMA temp_store=MEMORY; "
+                       "PRAGMA journal_size_limit=67108864",
+                       err);
+    return code;
+}
+
+static int structure_check(struct log_store *s, struct err *err)
+{
+    char result[256];
+    int code = sq_text(s->db, "PRAGMA quick_check(1)", result, sizeof(result), err);
+    if (code == 0 && strcmp(result, "ok") != 0)
+        code = err_set(err, ERR_CORRUPT, "%s: %s", sqlite3_db_filename(s->db, "main"), result);
+    return code;
+}
+
+static int prepare_statements(struct log_store *s, struct err *err)
+{
+    const struct {
+        sqlite3_stmt **st;
+        const char *sql;
+    } all[] = {
+        {&s->begin, "BEGIN IMMEDIATE"},
+        {&s->commit, "COMMIT"},
+        {&s->insert, "INSERT INTO log(idx, term, kind, crc, data) VALUES(?1, ?2, ?3, ?4, ?5)"},
+        {&s->truncate, "DELETE FROM log WHERE idx>=?1"},
+        {&s->cut, "DELETE FROM log WHERE idx<=?1"},
+        {&s->first, "SELECT min(idx) FROM log"},
+        {&s->term_at, "SELECT term FROM log WHERE idx=?1"},
+        {&s->range, "SELECT idx, term, kind, crc, data FROM log WHERE idx BETWEEN ?1 AND ?2 "
+                    "ORDER BY idx"},
+        {&s->free_pages, "PRAGMA freelist_count"},
+        {&s->sizes, "SELECT idx, length(data) FROM log WHERE idx BETWEEN ?1 AND ?2 ORDER BY idx"},
+    };
+    int code = sq_meta_open(&s->meta, s->db, err);
+    for (size_t i = 0; i < sizeof(all) / sizeof(all[0]) && code == 0; i++)
+        code = sq_prepare(s->db, all[i].sql, all[i].st, err);
+    return code;
+}
+
+/* Checkpoints the WAL at startup. A checkpoint that lacks disk space is postponed, so that the
+ * node can start on a full disk. */
+static int take_wal_in(struct log_store *s, struct err *err)
+{
+    int kept = data_dir_keep_wal(s->dir, "raft.db", err);
+    if (kept && kept != ERR_DISK_FULL)
+        return kept;
+    int code = sq_take_wal_in(s->db, err);
+    if (code != ERR_DISK_FULL)
+        return code;
+    s->unclean = true;
+    return kept;
+}
+
+static int open_database(struct log_store *s, const char *name, struct log_store_state *state,
+                         struct err *err)
+{
+    char *path = data_dir_join(s->dir, "raft.db");
+    bool empty = false;
+    struct wal_scan scan;
+    int code = sq_format_probe(path, &log_format, &empty, err);
+    if (code == 0 && empty && !name)
+        code = err_set(err, ERR_CORRUPT, "%s: missing or empty", path);
+    if (code == 0 && empty)
+        code = refuse_missing(s, err);
+    if (code == 0)
+        code = data_dir_check_link(s->dir, "raft.db", err);
+    if (code == 0)
+        code = log_wal_restore(s->dir, &scan, &state->wal_bits_restored, err);
+    if (code == 0 && empty)
+        code = plain_create(s->dir, "raft.db", err);
+    if (code == 0)
+        code = sq_open(path, SQ_CREATE | SQ_SEALS, &s->db, err);
+    /* Setting this before the first access keeps the WAL index in memory instead of a -shm file. */
+    if (code == 0)
+        code = sq_exec(s->db, "PRAGMA locking_mode=EXCLUSIVE", err);
+    if (code == 0)
+        code = sq_format_check(s->db, &log_format, &empty, err);
+    if (code == 0 && empty && !name)
+        code = err_set(err, ERR_CORRUPT, "%s: the database is empty", path);
+    if (code == 0 && empty)
+        code = refuse_orphans(s, err); /* the file was created but never filled */
+    if (code == 0)
+        code = configure(s, err);
+    if (code == 0 && empty)
+        code = sq_use_wal(s->db, err); /* otherwise the first commit leaves a journal */
+    if (code == 0 && empty)
+        code = create(s, name, err);
+    if (code == 0)
+        code = take_wal_in(s, err);
+    if (code == 0)
+        code = data_dir_sync(s->dir, err);
+    if (code == 0)
+        code = structure_check(s, err);
+    if (code == 0)
+        code = prepare_statements(s, err);
+    state->created = empty;
+    mem_free(path);
+    return code;
+}
+
+/* ---- reading and verifying the contents ---- */
+
+static int meta_read(struct log_store *s, const char *name, struct log_store_state *state,
+                     struct err *err)
+{
+    struct slice bytes = {0};
+    uint64_t membership_index = 0;
+    int code = sq_meta_u64(&s->meta, "member_id", &state->member_id, err);
+    if (code == 0)
+        code = sq_meta_digest(&s->meta, "cluster_id", &state->cluster_id, err);
+    if (code == 0)
+        code = sq_meta_u64(&s->meta, "term", &state->hard.term, err);
+    if (code == 0)
+        code = sq_meta_u64(&s->meta, "vote", &state->hard.vote, err);
+    if (code == 0)
+        code = sq_meta_u64(&s->meta, "removed", &state->hard.removed, err);
+    if (code == 0)
+        code = sq_meta_u64_or_0(&s->meta, "owes_term", &state->hard.lost_term, err);
+    if (code == 0)
+        code = sq_meta_u64_or_0(&s->meta, "owes_index", &state->hard.lost_index, err);
+    if (code == 0)
+        code = sq_meta_u64(&s->meta, "kv_generation", &state->kv_generation, err);
+    if (code == 0)
+        code = sq_meta_u64(&s->meta, "snapshot_index", &state->snapshot_index, err);
+    if (code == 0)
+        code = sq_meta_u64(&s->meta, "snapshot_term", &state->snapshot_term, err);
+    if (code == 0)
+        code = sq_meta_u64(&s->meta, "snapshot_membership_index", &membership_index, err);
+    if (code == 0)
+        code = sq_meta_bytes(&s->meta, "snapshot_membership", &bytes, err);
+    if (code == 0)
+        code = membership_decode(bytes, membership_index, &state->snapshot_membership, err);
+    if (code == 0)
+        code = sq_meta_bytes(&s->meta, "name", &bytes, err);
+    state->unnamed = code == 0 && slice_compare(bytes, slice_str(LOG_STORE_UNNAMED)) == 0;
+    if (code == 0 && name && !state->unnamed && slice_compare(bytes, slice_str(name)) != 0)
+        code = err_set(err, ERR_CORRUPT, "%s: this is the data directory of node '%.*s', not '%s'",
+                       s->dir->path, (int)bytes.len, (const char *)bytes.data, name);
+    sqlite3_reset(s->meta.get);
+    state->has_cluster = !digest_equal(state->cluster_id, (struct digest){0});
+    return code;
+}
+
+static void run_add(struct log_store *s, struct log_store_state *state, raft_index index,
+                    raft_term term)
+{
+    uint32_t n = state->run_count;
+    if (n && s->runs[n - 1].term == term)
+        return;
+    if ((n & (n - 1)) == 0) /* the array is full when n is 0 or a power of two */
+        s->runs = mem_realloc(s->runs, sizeof(s->runs[0]) * (n ? n * 2 : 1));
+    s->runs[n] = (struct raft_run){.first = index, .term = term};
+    state->run_count++;
+}
+
+/* The last mark advances with the log until it is LIMIT_LOG_MARK_BYTES past the previous mark.
+ * Then a new mark is added. */
+static void mark_add(struct log_store *s, struct log_store_state *state, const struct entry *e)
+{
+    uint32_t n = state->mark_count;
+    uint64_t bytes = (n ? s->marks[n - 1].bytes : 0) + e->size;
+    if (n < 2 || s->marks[n - 1].bytes - s->marks[n - 2].bytes >= LIMIT_LOG_MARK_BYTES) {
+        if ((n & (n - 1)) == 0)
+            s->marks = mem_realloc(s->marks, sizeof(s->marks[0]) * (n ? n * 2 : 1));
+        state->mark_count = ++n;
+    }
+    s->marks[n - 1] = (struct entry_mark){.index = e->index, .bytes = bytes};
+}
+
+static int membership_add(struct log_store *s, struct log_store_state *state, const struct entry *e,
+                          struct err *err)
+{
+    uint32_t n = state->membership_count;
+    if ((n & (n - 1)) == 0)
+        s->memberships = mem_realloc(s->memberships, sizeof(s->memberships[0]) * (n ? n * 2 : 1));
+    state->membership_count++;
+    return membership_decode(slice_of(e->data, e->size), e->index, &s->memberships[n], err);
+}
+
+static int row_check(struct log_store *s, struct log_store_state *state, struct err *err)
+{
+    raft_index index = sq_column_u64(s->range, 0);
+    raft_term term = sq_column_u64(s->range, 1);
+    struct slice data = sq_column_bytes(s->range, 4);
+    if (index != state->last_index + 1)
+        return err_set(err, ERR_CORRUPT, "row %" PRIu64 " of the log is missing",
+                       state->last_index + 1);
+    raft_term before = state->run_count ? s->runs[state->run_count - 1].term : state->snapshot_term;
+    struct entry *e =
+        entry_restore((enum raft_entry_kind)sqlite3_column_int(s->range, 2), index, term,
+                      (uint32_t)sq_column_u64(s->range, 3), data.data, data.len, err);
+    if (!e)
+        return ERR_CORRUPT;
+    int code = 0;
+    if (term < before || term > state->hard.term)
+        code = err_set(err, ERR_CORRUPT,
+                       "row %" PRIu64 " of the log has term %" PRIu64 ", expected %" PRIu64
+                       " to %" PRIu64,
+                       index, term, before, state->hard.term);
+    if (code == 0 && e->kind == RAFT_CONFIGURATION)
+        code = membership_add(s, state, e, err);
+    mark_add(s, state, e);
+    entry_unref(e);
+    state->last_index = index;
+    run_add(s, state, index, term);
+    return code;
+}
+
+static int log_check(struct log_store *s, struct log_store_state *state, struct err *err)
+{
+    state->last_index = state->snapshot_index;
+    sq_bind_u64(s->range, 1, state->snapshot_index + 1);
+    sq_bind_u64(s->range, 2, INT64_MAX);
+    int code;
+    while ((code = sq_row(s->range, err)) == 0) {
+        code = row_check(s, state, err);
+        if (code) {
+            err_prefix(err, "%s", sqlite3_db_filename(s->db, "main"));
+            break;
+        }
+    }
+    sqlite3_reset(s->range);
+    return code == ERR_NOT_FOUND ? 0 : code;
+}
+
+static int garbage_look(struct log_store *s, struct err *err)
+{
+    int64_t garbage = 0;
+    char sql[96];
+    snprintf(sql, sizeof(sql), "SELECT max(idx) FROM log WHERE idx<=%" PRIu64, s->base);
+    int code = sq_integer(s->db, sql, &garbage, err); /* NULL, read as 0, if there is no such row */
+    s->garbage = (raft_index)garbage;
+    return code;
+}
+
+int log_store_start(struct log_store *s, const char *name, struct log_store_state *state,
+                    struct err *err)
+{
+    memset(state, 0, sizeof(*state));
+    int code = open_database(s, name, state, err);
+    if (code == 0)
+        code = meta_read(s, name, state, err);
+    if (code == 0)
+        code = log_check(s, state, err);
+    if (code)
+        return code;
+    s->hard = state->hard;
+    s->base = state->snapshot_index;
+    s->last = state->last_index;
+    s->kv_generation = state->kv_generation;
+    state->runs = s->runs;
+    state->memberships = s->memberships;
+    state->marks = s->marks;
+    code = garbage_look(s, err);
+    /* This comes last, so that a failed startup leaves the file's journal mode unchanged. */
+    return code ? code : sq_use_wal(s->db, err);
+}

@@ -1,0 +1,246 @@
+/* The VFS that writes and verifies page checksums. */
+#include "lib/store/sqlite/page_sum.h"
+
+#include <string.h>
+
+#include "lib/base/check.h"
+#include "lib/base/hash.h"
+#include "lib/base/mem.h"
+#include "lib/store/sqlite/vfs_wrap.h"
+
+enum {
+    SUMMED_BYTES = PAGE_BYTES - PAGE_SUM_BYTES,
+    HEADER_BYTES = 100,
+    AT_RESERVED = 20,
+    /* SQLITE_IOCAP_SUBPAGE_READ of SQLite 3.48, which allows SQLite to read partial pages. */
+    PARTS_READ = 0x8000,
+    TRUNCATE_STEP_BYTES = 32 << 20,
+    SCAN_BYTES = 64 * PAGE_BYTES,
+};
+
+static _Thread_local uint64_t wrong_page;
+static _Thread_local struct {
+    bool (*allows)(void *self);
+    void *self;
+} write_guard;
+
+static void sum_of(const uint8_t *page, uint64_t number, uint8_t out[PAGE_SUM_BYTES])
+{
+    uint64_t sum = digest_bytes(page, SUMMED_BYTES, number).lo;
+    for (int i = 0; i < PAGE_SUM_BYTES; i++)
+        out[i] = (uint8_t)(sum >> (8 * i));
+}
+
+void page_sum_set(uint8_t page[PAGE_BYTES], uint64_t number)
+{
+    sum_of(page, number, page + SUMMED_BYTES);
+}
+
+bool page_sum_is_right(const uint8_t page[PAGE_BYTES], uint64_t number)
+{
+    uint8_t sum[PAGE_SUM_BYTES];
+    sum_of(page, number, sum);
+    return memcmp(page + SUMMED_BYTES, sum, PAGE_SUM_BYTES) == 0;
+}
+
+uint64_t page_sum_wrong_page(void)
+{
+    return wrong_page;
+}
+
+void page_sum_guard_writes(bool (*allows)(void *self), void *self)
+{
+    write_guard.allows = allows;
+    write_guard.self = self;
+}
+
+/* ---- files ---- */
+
+static sqlite3_file *real(sqlite3_file *file)
+{
+    return ((struct wrapped_file *)(void *)file)->real;
+}
+
+static bool is_page(int len, sqlite3_int64 offset)
+{
+    return len == PAGE_BYTES && offset % PAGE_BYTES == 0;
+}
+
+static uint64_t number_at(sqlite3_int64 offset)
+{
+    return (uint64_t)(offset / PAGE_BYTES) + 1;
+}
+
+/* SQLite would pad a short read with zeros and use it. It asks only for pages that the database has,
+ * so a missing one means that the file was cut. */
+static int read_page(sqlite3_file *file, uint8_t *out, sqlite3_int64 offset)
+{
+    int code = real(file)->pMethods->xRead(real(file), out, PAGE_BYTES, offset);
+    if (code == SQLITE_OK ? page_sum_is_right(out, number_at(offset))
+                          : code != SQLITE_IOERR_SHORT_READ)
+        return code;
+    wrong_page = number_at(offset);
+    return SQLITE_IOERR_DATA;
+}
+
+/* SQLite makes two kinds of partial read. It reads the file header, which needs no check because
+ * SQLite rereads it as part of page 1 before relying on it. From version 3.45 it also reads
+ * parts of overflow pages, which it reads in no other way, so their whole page is verified here. */
+static int sum_read(sqlite3_file *file, void *out, int len, sqlite3_int64 offset)
+{
+    uint8_t page[PAGE_BYTES];
+    sqlite3_int64 in_page = offset % PAGE_BYTES;
+    if (is_page(len, offset))
+        return read_page(file, out, offset);
+    if (offset + len <= HEADER_BYTES || in_page + len > PAGE_BYTES)
+        return real(file)->pMethods->xRead(real(file), out, len, offset);
+    int code = read_page(file, page, offset - in_page);
+    if (code == SQLITE_OK)
+        memcpy(out, page + in_page, (size_t)len);
+    return code;
+}
+
+static int sum_write(sqlite3_file *file, const void *data, int len, sqlite3_int64 offset)
+{
+    uint8_t page[PAGE_BYTES];
+    if (write_guard.allows && !write_guard.allows(write_guard.self))
+        return SQLITE_INTERRUPT;
+    if (!is_page(len, offset))
+        return real(file)->pMethods->xWrite(real(file), data, len, offset);
+    memcpy(page, data, SUMMED_BYTES);
+    /* The page must have reserved space, or the checksum would overwrite data. */
+    ASSERT(offset > 0 || page[AT_RESERVED] == PAGE_SUM_BYTES);
+    page_sum_set(page, number_at(offset));
+    return real(file)->pMethods->xWrite(real(file), page, len, offset);
+}
+
+/* Truncates in steps, as delete.c does, so that syncs of raft.db can run in between. */
+static int sum_truncate(sqlite3_file *file, sqlite3_int64 bytes)
+{
+    sqlite3_int64 size = 0;
+    int code = real(file)->pMethods->xFileSize(real(file), &size);
+    while (code == SQLITE_OK && size - bytes > TRUNCATE_STEP_BYTES)
+        code = real(file)->pMethods->xTruncate(real(file), size -= TRUNCATE_STEP_BYTES);
+    return code == SQLITE_OK ? real(file)->pMethods->xTruncate(real(file), bytes) : code;
+}
+
+static int sum_device(sqlite3_file *file)
+{
+    return real(file)->pMethods->xDeviceCharacteristics(real(file)) & ~PARTS_READ;
+}
+
+/* ---- the VFS ---- */
+
+static sqlite3_io_methods methods;
+
+static int sum_open(sqlite3_vfs *vfs, const char *path, sqlite3_file *file, int flags,
+                    int *out_flags)
+{
+    sqlite3_vfs *under = vfs->pAppData;
+    struct wrapped_file *f = (struct wrapped_file *)(void *)file;
+    if (!(flags & SQLITE_OPEN_MAIN_DB))
+        return under->xOpen(under, path, file, flags, out_flags);
+    f->base.pMethods = NULL;
+    f->real = (sqlite3_file *)(void *)(f + 1);
+    int code = under->xOpen(under, path, f->real, flags, out_flags);
+    if (code == SQLITE_OK)
+        f->base.pMethods = &methods;
+    return code;
+}
+
+enum { ALONE, SHARED };
+static sqlite3_vfs wrappers[2];
+static const char *const names[2] = {[ALONE] = "raftkv-sum", [SHARED] = "raftkv-sum-excl"};
+
+void page_sum_register(const char *shared)
+{
+    methods = wrapped_methods;
+    methods.xRead = sum_read;
+    methods.xWrite = sum_write;
+    methods.xTruncate = sum_truncate;
+    methods.xDeviceCharacteristics = sum_device;
+    for (int i = ALONE; i <= SHARED; i++) {
+        bool there = vfs_wrap(&wrappers[i], names[i], i == SHARED ? shared : NULL,
+                              sizeof(struct wrapped_file));
+        ASSERT(there);
+        wrappers[i].xOpen = sum_open;
+        int code = sqlite3_vfs_register(&wrappers[i], false);
+        ASSERT(code == SQLITE_OK);
+    }
+}
+
+const char *page_sum_vfs(bool shared)
+{
+    return names[shared ? SHARED : ALONE];
+}
+
+/* ---- checking all pages ---- */
+
+/* Checks the block that was read at offset `at`. The file, of size `bytes`, may end within it. */
+static void look_at_block(const uint8_t *block, sqlite3_int64 at, sqlite3_int64 bytes,
+                          void (*wrong)(void *self, uint64_t number), void *self)
+{
+    for (sqlite3_int64 i = 0; i < SCAN_BYTES && at + i < bytes; i += PAGE_BYTES)
+        if (number_at(at + i) != PAGE_NEVER_WRITTEN &&
+            (at + i + PAGE_BYTES > bytes || !page_sum_is_right(block + i, number_at(at + i))))
+            wrong(self, number_at(at + i));
+}
+
+static sqlite3_file *file_of(sqlite3 *db)
+{
+    sqlite3_file *file = NULL;
+    int code = sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, &file);
+    ASSERT(code == SQLITE_OK && file && file->pMethods == &methods);
+    return real(file);
+}
+
+static int result_of(sqlite3 *db, int code, struct err *err)
+{
+    if (code == SQLITE_OK || code == SQLITE_IOERR_SHORT_READ)
+        return 0;
+    return err_set(err, ERR_IO, "%s: %s (%d)", sqlite3_db_filename(db, "main"),
+                   sqlite3_errstr(code), code);
+}
+
+int page_sum_read_raw(sqlite3 *db, uint64_t offset, void *out, size_t len, struct err *err)
+{
+    sqlite3_file *file = file_of(db);
+    return result_of(db, file->pMethods->xRead(file, out, (int)len, (sqlite3_int64)offset), err);
+}
+
+/* Ends early once `*found` is not 0. */
+static int scan(sqlite3 *db, void (*wrong)(void *self, uint64_t number), void *self,
+                const uint64_t *found, struct err *err)
+{
+    sqlite3_file *file = file_of(db);
+    sqlite3_int64 bytes = 0;
+    uint8_t *block = mem_alloc(SCAN_BYTES);
+    int code = result_of(db, file->pMethods->xFileSize(file, &bytes), err);
+    for (sqlite3_int64 at = 0; code == 0 && at < bytes && *found == 0; at += SCAN_BYTES) {
+        code = page_sum_read_raw(db, (uint64_t)at, block, SCAN_BYTES, err);
+        if (code == 0)
+            look_at_block(block, at, bytes, wrong, self);
+    }
+    mem_free(block);
+    return code;
+}
+
+int page_sum_scan(sqlite3 *db, void (*wrong)(void *self, uint64_t number), void *self,
+                  struct err *err)
+{
+    const uint64_t never = 0;
+    return scan(db, wrong, self, &never, err);
+}
+
+static void keep_first(void *first, uint64_t number)
+{
+    uint64_t *page = first;
+    if (*page == 0)
+        *page = number;
+}
+
+int page_sum_first_wrong(sqlite3 *db, uint64_t *number, struct err *err)
+{
+    *number = 0;
+    return scan(db, keep_first, number, number, err);
+}

@@ -1,0 +1,355 @@
+/* Classifies a bad frame in a WAL file as a torn tail, a single flipped bit, or corruption. */
+#include "lib/store/sqlite/wal_scan.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "lib/base/mem.h"
+#include "lib/store/sqlite/wal_seal.h"
+
+enum {
+    HEADER_BYTES = WAL_HEADER_BYTES,
+    FRAME_HEADER_BYTES = WAL_FRAME_HEADER_BYTES,
+    SECTOR_BYTES = 512,
+    FRAMES_AT_ONCE = 64
+};
+
+/* The file header: magic, version, page size, checkpoint number, salts, and checksums of the
+ * first 24 bytes. */
+enum { AT_MAGIC = 0, AT_VERSION = 4, AT_PAGE_BYTES = 8, AT_SALTS = 16, AT_SUM = 24 };
+/* A frame header: page number, database size after a commit (0 in other frames), salts, and
+ * checksums. The checksums cover the first 8 bytes and the page, and continue from those of the
+ * previous frame. */
+enum { FRAME_AT_PAGE = 0, FRAME_AT_COMMIT = 4, FRAME_AT_SALTS = 8, FRAME_AT_SUM = 16 };
+
+static const uint32_t MAGIC = 0x377f0682; /* with the lowest bit set, words are big-endian */
+static const uint32_t VERSION = 3007000;
+
+static uint32_t be32(const uint8_t *p)
+{
+    return (uint32_t)p[0] << 24 | (uint32_t)p[1] << 16 | (uint32_t)p[2] << 8 | p[3];
+}
+
+static uint32_t le32(const uint8_t *p)
+{
+    return (uint32_t)p[3] << 24 | (uint32_t)p[2] << 16 | (uint32_t)p[1] << 8 | p[0];
+}
+
+struct scan {
+    FILE *f;
+    const char *path;
+    size_t frame_bytes;
+    bool big_endian;
+    uint8_t salts[8];
+    uint32_t sum[2];
+    uint8_t *frame;
+    size_t read; /* bytes read of the frame; short only at the end of the file */
+};
+
+static void sum_add(struct scan *s, const uint8_t *p, size_t len)
+{
+    uint32_t a = s->sum[0], b = s->sum[1];
+    for (const uint8_t *end = p + len; p < end; p += 8) {
+        a += (s->big_endian ? be32(p) : le32(p)) + b;
+        b += (s->big_endian ? be32(p + 4) : le32(p + 4)) + a;
+    }
+    s->sum[0] = a;
+    s->sum[1] = b;
+}
+
+static bool sum_is(const struct scan *s, const uint8_t *stored)
+{
+    return s->sum[0] == be32(stored) && s->sum[1] == be32(stored + 4);
+}
+
+/* Reads the next frame. Returns false for a partial frame at the end, which is necessarily torn. */
+static bool frame_next(struct scan *s)
+{
+    s->read = fread(s->frame, 1, s->frame_bytes, s->f);
+    return s->read == s->frame_bytes;
+}
+
+static bool frame_of_generation(const struct scan *s)
+{
+    return memcmp(s->frame + FRAME_AT_SALTS, s->salts, sizeof(s->salts)) == 0;
+}
+
+/* Whether the frame's checksums continue correctly from `before`. This changes `s->sum`. */
+static bool sum_goes_on(struct scan *s, const uint32_t before[2])
+{
+    memcpy(s->sum, before, sizeof(s->sum));
+    sum_add(s, s->frame, 8);
+    sum_add(s, s->frame + FRAME_HEADER_BYTES, s->frame_bytes - FRAME_HEADER_BYTES);
+    return sum_is(s, s->frame + FRAME_AT_SUM);
+}
+
+static bool frame_good(struct scan *s, const uint32_t before[2])
+{
+    return frame_of_generation(s) && be32(s->frame + FRAME_AT_PAGE) != 0 && sum_goes_on(s, before);
+}
+
+/* ---- finding a flipped bit ---- */
+
+/* A search for the one bit whose flipping makes a frame valid and satisfies `wanted`. */
+struct turning {
+    uint32_t before[2]; /* the checksums after the previous frame */
+    bool (*wanted)(const struct scan *s, const void *argument);
+    const void *argument;
+    size_t bit; /* the result */
+};
+
+/* Tries flipping one bit. The flip is kept only if it is the solution. */
+static bool turn(struct scan *s, struct turning *t, size_t bit)
+{
+    uint8_t mask = (uint8_t)(1U << (bit % 8));
+    s->frame[bit / 8] ^= mask;
+    t->bit = bit;
+    if (t->wanted(s, t->argument) && frame_good(s, t->before))
+        return true;
+    s->frame[bit / 8] ^= mask;
+    return false;
+}
+
+/* Tries the bits of the word at `at`. The word enters the two checksums with the factors
+ * `times`, and a candidate bit must change them by `missing`. */
+static bool turn_in_word(struct scan *s, struct turning *t, size_t at, const uint32_t times[2],
+                         const uint32_t missing[2])
+{
+    uint32_t word = s->big_endian ? be32(s->frame + at) : le32(s->frame + at);
+    for (size_t i = 0; i < 32; i++) {
+        uint32_t more = word >> i & 1 ? 0 - (1U << i) : 1U << i;
+        size_t byte = at + (s->big_endian ? 3 - i / 8 : i / 8);
+        if (more * times[0] == missing[0] && more * times[1] == missing[1] &&
+            turn(s, t, byte * 8 + i % 8))
+            return true;
+    }
+    return false;
+}
+
+/* Searches the whole frame. For the high bits of words, several different flips make the
+ * checksums right, and `wanted` chooses among them. */
+static bool turn_one(struct scan *s, struct turning *t)
+{
+    for (size_t bit = (size_t)FRAME_AT_SALTS * 8; bit < (size_t)FRAME_HEADER_BYTES * 8; bit++)
+        if (turn(s, t, bit))
+            return true;
+    if (!frame_of_generation(s) || sum_goes_on(s, t->before))
+        return false;
+    const uint32_t missing[2] = {be32(s->frame + FRAME_AT_SUM) - s->sum[0],
+                                 be32(s->frame + FRAME_AT_SUM + 4) - s->sum[1]};
+    /* From the last word backwards, the factors are Fibonacci numbers, because each word is
+     * added to one checksum and that checksum to the other. */
+    uint32_t times[2] = {0, 1};
+    for (size_t at = s->frame_bytes; at > 0;) {
+        at = at == FRAME_HEADER_BYTES ? FRAME_AT_SALTS - 4 : at - 4;
+        if (turn_in_word(s, t, at, times, missing))
+            return true;
+        uint32_t next = times[0] + times[1];
+        times[0] = times[1];
+        times[1] = next;
+    }
+    return false;
+}
+
+/* The hash that a frame must have for the seal after its commit to be correct. */
+struct sealed {
+    uint64_t offset;
+    uint64_t as_last;  /* if it is the commit's last frame */
+    uint64_t as_other; /* otherwise */
+};
+
+static bool is_sealed(const struct scan *s, const void *argument)
+{
+    const struct sealed *w = argument;
+    return wal_frame_hash(s->frame, s->frame_bytes, w->offset) ==
+           (be32(s->frame + FRAME_AT_COMMIT) ? w->as_last : w->as_other);
+}
+
+static bool bytes_at(const struct scan *s, uint64_t offset, uint8_t *out, size_t len)
+{
+    return pread(fileno(s->f), out, len, (off_t)offset) == (ssize_t)len;
+}
+
+/* Reads a seal. Past the end of the file it returns 0, which fails to match like any wrong seal. */
+static uint64_t seal_at(const struct scan *s, uint64_t offset)
+{
+    uint8_t bytes[8] = {0};
+    uint64_t seal = 0;
+    if (bytes_at(s, offset + WAL_SEAL_AT, bytes, sizeof(bytes)))
+        for (size_t i = 0; i < sizeof(bytes); i++)
+            seal |= (uint64_t)bytes[i] << (8 * i);
+    return seal;
+}
+
+/* Computes the expected hash of frame `bad`, in the commit that begins with frame `first`. */
+static struct sealed sealed_find(const struct scan *s, uint64_t first, uint64_t bad)
+{
+    uint8_t *frame = mem_alloc(s->frame_bytes);
+    uint64_t others = 0, at = HEADER_BYTES + first * s->frame_bytes;
+    struct sealed w = {.offset = HEADER_BYTES + bad * s->frame_bytes};
+    for (; at < w.offset && bytes_at(s, at, frame, s->frame_bytes); at += s->frame_bytes)
+        others += wal_frame_hash(frame, s->frame_bytes, at);
+    at += s->frame_bytes;
+    w.as_last = seal_at(s, at) - others;
+    while (bytes_at(s, at, frame, s->frame_bytes) &&
+           memcmp(frame + FRAME_AT_SALTS, s->salts, sizeof(s->salts)) == 0) {
+        others += wal_frame_hash(frame, s->frame_bytes, at);
+        at += s->frame_bytes;
+        if (be32(frame + FRAME_AT_COMMIT)) {
+            w.as_other = seal_at(s, at) - others;
+            break;
+        }
+    }
+    mem_free(frame);
+    return w;
+}
+
+/* Called when the first bad frame has just been read. If its commit differs from the seal in one
+ * bit, this corrects the bit in memory and reports it in `out`. */
+static bool rot_undo(struct scan *s, const uint32_t before[2], struct wal_scan *out)
+{
+    if (out->rotten_bit) /* a scan reports only one bit */
+        return false;
+    struct sealed sealed = sealed_find(s, out->committed, out->frames);
+    struct turning t = {.before = {before[0], before[1]}, .wanted = is_sealed, .argument = &sealed};
+    if (!turn_one(s, &t))
+        return false;
+    out->rotten_bit = sealed.offset * 8 + t.bit;
+    return true;
+}
+
+/* ---- corruption, or a torn tail ---- */
+
+/* Disks write whole sectors, so a frame header that lies within one sector is reliable even if
+ * the frame is torn. */
+static bool header_whole(uint64_t frame, size_t frame_bytes)
+{
+    uint64_t at = (HEADER_BYTES + frame * frame_bytes) % SECTOR_BYTES;
+    return at + FRAME_HEADER_BYTES <= SECTOR_BYTES;
+}
+
+static bool is_commit(const struct scan *s, const void *argument)
+{
+    (void)argument;
+    return be32(s->frame + FRAME_AT_COMMIT) != 0;
+}
+
+/* Whether the frame is a valid commit frame except for one flipped bit. */
+static bool was_commit(struct scan *s, const uint32_t before[2])
+{
+    struct turning t = {.before = {before[0], before[1]}, .wanted = is_commit};
+    if (!turn_one(s, &t))
+        return false;
+    s->frame[t.bit / 8] ^= (uint8_t)(1U << (t.bit % 8)); /* undo the flip */
+    return true;
+}
+
+/*
+ * Called when the first bad frame has just been read. `frame` is its number, counted from 0, and
+ * `sum` holds the checksums after the previous frame. Returns whether that frame or a later one
+ * ends a synced commit. That is the case if a commit frame of this generation is followed by
+ * another frame of this generation, even a partial one.
+ *
+ * A frame is trusted to be a commit frame only if its header lies within one sector or its
+ * checksums are right. Otherwise its header may be partly old and partly new.
+ */
+static bool commit_synced_behind(struct scan *s, uint64_t frame, const uint32_t sum[2])
+{
+    bool commit = was_commit(s, sum); /* a commit frame has been seen */
+    /* the previous frame is a commit frame except for its salts */
+    bool salts_only = false;
+    uint32_t before[2] = {sum[0], sum[1]}, computed[2];
+    sum_goes_on(s, sum);
+    memcpy(computed, s->sum, sizeof(computed));
+    for (uint64_t first = frame;; frame++) {
+        bool ours = frame_of_generation(s);
+        /* If only a frame's salts are corrupt, the next frame still continues its checksums. */
+        if (frame > first && ours && (commit || (salts_only && sum_goes_on(s, before))))
+            return true;
+        /* If the first frame's stored checksums are corrupt, the second frame continues from the
+         * computed ones. */
+        bool believed = be32(s->frame + FRAME_AT_COMMIT) &&
+                        (header_whole(frame, s->frame_bytes) || frame_good(s, before) ||
+                         (frame == first + 1 && frame_good(s, computed)));
+        commit = commit || (ours && believed);
+        salts_only = believed && !ours;
+        before[0] = be32(s->frame + FRAME_AT_SUM);
+        before[1] = be32(s->frame + FRAME_AT_SUM + 4);
+        if (!frame_next(s))
+            break;
+    }
+    return commit && s->read >= FRAME_AT_SUM && frame_of_generation(s);
+}
+
+/* The header is synced before the first frame is written. A bad header followed by frames is
+ * therefore corruption, whereas one without frames is an interrupted write. */
+static int header_check(struct scan *s, const uint8_t *header, uint32_t page_bytes, bool *usable,
+                        struct err *err)
+{
+    *usable = false;
+    s->big_endian = be32(header + AT_MAGIC) & 1;
+    sum_add(s, header, AT_SUM);
+    if ((be32(header + AT_MAGIC) & ~1U) == MAGIC && sum_is(s, header + AT_SUM)) {
+        if (be32(header + AT_VERSION) != VERSION || be32(header + AT_PAGE_BYTES) != page_bytes)
+            return err_set(err, ERR_CORRUPT,
+                           "%s: the WAL has version %" PRIu32 " and pages of %" PRIu32
+                           " bytes, expected version %" PRIu32 " and %" PRIu32 " bytes",
+                           s->path, be32(header + AT_VERSION), be32(header + AT_PAGE_BYTES),
+                           VERSION, page_bytes);
+        memcpy(s->salts, header + AT_SALTS, sizeof(s->salts));
+        *usable = true;
+        return 0;
+    }
+    static const uint8_t zeros[FRAME_HEADER_BYTES];
+    while (frame_next(s)) {
+        if (memcmp(s->frame, zeros, sizeof(zeros)) != 0)
+            return err_set(err, ERR_CORRUPT, "%s: the header is damaged", s->path);
+    }
+    return 0;
+}
+
+int wal_scan(const char *path, uint32_t page_bytes, struct wal_scan *out, struct err *err)
+{
+    struct scan s = {.path = path, .frame_bytes = FRAME_HEADER_BYTES + page_bytes};
+    int code = 0;
+    *out = (struct wal_scan){0};
+    s.f = fopen(path, "re");
+    if (!s.f)
+        return errno == ENOENT ? 0 : err_errno(err, ERR_IO, errno, "%s: cannot open", path);
+    s.frame = mem_alloc(s.frame_bytes);
+    char *buffer = mem_alloc(s.frame_bytes * FRAMES_AT_ONCE);
+    setvbuf(s.f, buffer, _IOFBF, s.frame_bytes * FRAMES_AT_ONCE);
+    uint8_t header[HEADER_BYTES];
+    bool usable;
+    if (fread(header, sizeof(header), 1, s.f) != 1)
+        goto out; /* the file is empty, or shorter than a header */
+    code = header_check(&s, header, page_bytes, &usable, err);
+    if (code || !usable)
+        goto out;
+    while (frame_next(&s)) {
+        uint32_t before[2] = {s.sum[0], s.sum[1]};
+        if (!frame_good(&s, before) && !rot_undo(&s, before, out)) {
+            out->torn = frame_of_generation(&s);
+            if (commit_synced_behind(&s, out->frames, before))
+                code = err_set(err, ERR_CORRUPT,
+                               "%s: frame %" PRIu64 " is damaged, and committed frames follow it: "
+                               "acknowledged log entries are lost",
+                               path, out->frames + 1);
+            break;
+        }
+        out->frames++;
+        if (be32(s.frame + FRAME_AT_COMMIT))
+            out->committed = out->frames;
+    }
+out:
+    if (code == 0 && ferror(s.f))
+        code = err_errno(err, ERR_IO, errno, "%s: cannot read", path);
+    fclose(s.f);
+    mem_free(s.frame);
+    mem_free(buffer);
+    return code;
+}

@@ -1,0 +1,264 @@
+#include "lib/store/state/kv_block.h"
+
+#include <bsd/sys/endian.h>
+#include <string.h>
+
+#include "lib/base/check.h"
+
+enum { DELETED = 1, EXPIRED = 2, HAS_FORMER = 4, HAS_STEP = 8, OUT_OF_LINE = KV_INLINE_BYTES + 1 };
+
+struct event kv_event_plain(const struct kv_event *e)
+{
+    return (struct event){.row = e->now.row,
+                          .deleted = e->deleted,
+                          .expired = e->expired,
+                          .step = e->step,
+                          .former = e->former.row};
+}
+
+void kv_hash_encode(struct digest hash, uint8_t out[KV_HASH_BYTES])
+{
+    le64enc(out, hash.hi);
+    le64enc(out + 8, hash.lo);
+}
+
+struct digest kv_hash_decode(const uint8_t in[KV_HASH_BYTES])
+{
+    return (struct digest){.hi = le64dec(in), .lo = le64dec(in + 8)};
+}
+
+int kv_event_order(kv_version a, struct slice a_key, kv_version b, struct slice b_key)
+{
+    if (a != b)
+        return a < b ? -1 : 1;
+    return slice_compare(a_key, b_key);
+}
+
+static void place_clear(struct kv_block_place *place)
+{
+    place->version = 0;
+    place->timestamp_ms = 0;
+    place->key_len = 0;
+}
+
+/* ---- encoding ---- */
+
+static uint8_t *put_number(uint8_t *at, uint64_t number)
+{
+    for (; number >= 0x80; number >>= 7)
+        *at++ = (uint8_t)(number | 0x80);
+    *at = (uint8_t)number;
+    return at + 1;
+}
+
+static uint8_t *put_difference(uint8_t *at, uint64_t difference)
+{
+    return put_number(at, difference >> 63 ? ~(difference << 1) : difference << 1);
+}
+
+static uint8_t *put_bytes(uint8_t *at, const uint8_t *data, size_t len)
+{
+    if (len > 0)
+        memcpy(at, data, len);
+    return at + len;
+}
+
+static uint8_t *put_fields(uint8_t *at, const struct kv_stored *s)
+{
+    const struct row *row = &s->row;
+    ASSERT(row->created > 0 && row->created <= row->version && row->writes > 0);
+    at = put_number(at, row->version - row->created);
+    at = put_number(at, row->writes);
+    at = put_number(at, row->lease);
+    if (s->value_id == 0) {
+        ASSERT(row->value.len <= KV_INLINE_BYTES);
+        return put_bytes(put_number(at, row->value.len), row->value.data, row->value.len);
+    }
+    at = put_number(put_number(at, OUT_OF_LINE), s->value_id);
+    kv_hash_encode(s->hash, at);
+    return at + KV_HASH_BYTES;
+}
+
+size_t kv_body_encode(const struct kv_event *e, uint8_t out[KV_BODY_BYTES_MAX])
+{
+    const struct row *row = &e->now.row, *former = &e->former.row;
+    uint8_t *at = out;
+    ASSERT(former->version < row->version && (e->deleted || !e->expired));
+    *at++ = (uint8_t)((e->deleted ? DELETED : 0) | (e->expired ? EXPIRED : 0) |
+                      (former->version ? HAS_FORMER : 0) | (e->step ? HAS_STEP : 0));
+    if (e->step)
+        at = put_number(at, e->step);
+    if (!e->deleted)
+        at = put_fields(at, &e->now);
+    if (former->version) {
+        at = put_number(at, row->version - former->version);
+        at = put_difference(at, row->timestamp_ms - former->timestamp_ms);
+        at = put_fields(at, &e->former);
+    }
+    return (size_t)(at - out);
+}
+
+void kv_packer_clear(struct kv_packer *p)
+{
+    place_clear(&p->last);
+    p->len = 0;
+}
+
+bool kv_packer_add(struct kv_packer *p, const struct row *row, struct slice body)
+{
+    struct kv_block_place *last = &p->last;
+    uint8_t numbers[32];
+    size_t shared = 0;
+    ASSERT(row->key.len <= LIMIT_KEY_BYTES && body.len <= KV_BODY_BYTES_MAX);
+    ASSERT(kv_event_order(last->version, slice_of(last->key, last->key_len), row->version,
+                          row->key) < 0);
+    while (shared < last->key_len && shared < row->key.len &&
+           last->key[shared] == row->key.data[shared])
+        shared++;
+    size_t rest = row->key.len - shared;
+    uint8_t *at = put_number(numbers, row->version - last->version);
+    at = put_difference(at, row->timestamp_ms - last->timestamp_ms);
+    at = put_number(put_number(at, shared), rest);
+    size_t numbers_len = (size_t)(at - numbers), len = p->len + numbers_len + rest + body.len;
+    if (p->len > 0 && len > KV_BLOCK_BYTES)
+        return false;
+    at = put_bytes(p->block + p->len, numbers, numbers_len);
+    at = put_bytes(at, row->key.data + shared, rest);
+    put_bytes(at, body.data, body.len);
+    p->len = len;
+    put_bytes(last->key + shared, row->key.data + shared, rest);
+    last->key_len = row->key.len;
+    last->version = row->version;
+    last->timestamp_ms = row->timestamp_ms;
+    return true;
+}
+
+/* ---- decoding ---- */
+
+struct input {
+    struct slice rest;
+    bool wrong;
+};
+
+/* Records a failed condition. Returns false if this or any earlier condition has failed. */
+static bool need(struct input *in, bool holds)
+{
+    in->wrong |= !holds;
+    return !in->wrong;
+}
+
+static struct slice take(struct input *in, uint64_t len)
+{
+    if (!need(in, len <= in->rest.len) || len == 0)
+        return (struct slice){.data = in->rest.data};
+    struct slice taken = {.data = in->rest.data, .len = (size_t)len};
+    in->rest.data += len;
+    in->rest.len -= taken.len;
+    return taken;
+}
+
+static uint64_t take_number(struct input *in)
+{
+    uint64_t number = 0;
+    for (unsigned shift = 0;; shift += 7) {
+        struct slice byte = take(in, 1);
+        if (byte.len == 0 ||
+            !need(in, (shift == 0 || byte.data[0] != 0) && (shift < 63 || byte.data[0] == 1)))
+            return 0;
+        number |= (uint64_t)(byte.data[0] & 0x7f) << shift;
+        if (byte.data[0] < 0x80)
+            return number;
+    }
+}
+
+static uint64_t take_difference(struct input *in)
+{
+    uint64_t number = take_number(in);
+    return number & 1 ? ~(number >> 1) : number >> 1;
+}
+
+static void take_fields(struct input *in, struct kv_stored *s)
+{
+    uint64_t age = take_number(in);
+    s->row.created = s->row.version - age;
+    s->row.writes = take_number(in);
+    s->row.lease = take_number(in);
+    uint64_t len = take_number(in);
+    need(in, age < s->row.version && s->row.writes > 0 && len <= OUT_OF_LINE);
+    if (len != OUT_OF_LINE) {
+        s->row.value = take(in, len);
+        return;
+    }
+    s->value_id = take_number(in);
+    struct slice hash = take(in, KV_HASH_BYTES);
+    if (need(in, s->value_id > 0 && s->value_id <= INT64_MAX))
+        s->hash = kv_hash_decode(hash.data);
+}
+
+static void take_head(struct input *in, struct kv_block_place *last)
+{
+    uint64_t increase = take_number(in), difference = take_difference(in);
+    uint64_t shared = take_number(in);
+    struct slice rest = take(in, take_number(in));
+    if (!need(in, increase <= INT64_MAX - last->version && last->version + increase > 0 &&
+                      shared <= last->key_len && shared + rest.len > 0 &&
+                      shared + rest.len <= LIMIT_KEY_BYTES))
+        return;
+    /* The first bytes in which the keys differ; -1 stands for the end of a key. */
+    int before = shared < last->key_len ? last->key[shared] : -1;
+    int now = rest.len > 0 ? rest.data[0] : -1;
+    need(in, now > before || (increase > 0 && (now != before || now < 0)));
+    put_bytes(last->key + shared, rest.data, rest.len);
+    last->key_len = (size_t)shared + rest.len;
+    last->version += increase;
+    last->timestamp_ms += difference;
+}
+
+static void take_body(struct input *in, struct kv_event *e)
+{
+    const struct row *row = &e->now.row;
+    uint64_t flags = take_number(in);
+    e->deleted = flags & DELETED;
+    e->expired = flags & EXPIRED;
+    need(in, flags <= (DELETED | EXPIRED | HAS_FORMER | HAS_STEP) && (e->deleted || !e->expired));
+    if (flags & HAS_STEP) {
+        uint64_t step = take_number(in);
+        need(in, step > 0 && step <= UINT16_MAX);
+        e->step = (uint16_t)step;
+    }
+    if (!e->deleted)
+        take_fields(in, &e->now);
+    if (!(flags & HAS_FORMER))
+        return;
+    uint64_t age = take_number(in);
+    need(in, age > 0 && age < row->version);
+    e->former.row.key = row->key;
+    e->former.row.version = row->version - age;
+    e->former.row.timestamp_ms = row->timestamp_ms - take_difference(in);
+    take_fields(in, &e->former);
+}
+
+void kv_unpacker_init(struct kv_unpacker *u, struct slice block)
+{
+    place_clear(&u->last);
+    u->rest = block;
+}
+
+int kv_unpacker_next(struct kv_unpacker *u, struct kv_event *e)
+{
+    struct input in = {.rest = u->rest};
+    bool first = u->last.version == 0;
+    if (in.rest.len == 0)
+        return first ? ERR_CORRUPT : ERR_NOT_FOUND;
+    take_head(&in, &u->last);
+    *e = (struct kv_event){.now.row = {.key = slice_of(u->last.key, u->last.key_len),
+                                       .version = u->last.version,
+                                       .timestamp_ms = u->last.timestamp_ms}};
+    u->body = in.rest;
+    take_body(&in, e);
+    u->body.len -= in.rest.len;
+    if (!need(&in, !first || u->rest.len <= KV_BLOCK_BYTES || in.rest.len == 0))
+        return ERR_CORRUPT;
+    u->rest = in.rest;
+    return 0;
+}

@@ -1,0 +1,105 @@
+/* Details of the state file (kv.<generation>.db) that the writer, reader and snapshots share. */
+#ifndef RAFTKV_STORE_KV_FILE_INTERNAL_H
+#define RAFTKV_STORE_KV_FILE_INTERNAL_H
+
+#include "lib/store/sqlite/page_sum.h"
+#include "lib/store/sqlite/sqlite_util.h"
+#include "lib/store/state/kv_digest.h"
+#include "lib/store/state/kv_store.h"
+#include "lib/store/state/tombstones.h"
+#include "lib/store/store_internal.h"
+
+enum { KV_NAME_BYTES = 64 };
+
+extern const struct sq_format kv_format;
+
+/* The contents of table meta. */
+struct kv_head {
+    raft_index applied;
+    raft_term applied_term;
+    uint64_t cluster_time_ms;
+    struct membership membership;
+    struct digest cluster_id;
+    struct digest digest;
+    uint64_t keys;
+    struct kv_restored restored;
+    /* The remaining fields are zero in format 2. */
+    struct state_header header;
+    struct digest events_ever, events_trimmed;
+    size_t unmoved_len;
+    uint8_t unmoved[LIMIT_KEY_BYTES];
+};
+
+void kv_file_name(uint64_t generation, char out[KV_NAME_BYTES]);
+int kv_head_read(struct sq_meta *meta, struct kv_head *out, struct err *err);
+/* These read and write only the fields that format 3 adds. */
+int kv_head_read_format(struct sq_meta *meta, struct kv_head *out, struct err *err);
+int kv_head_write_format(struct sq_meta *meta, const struct kv_head *head, struct err *err);
+/* Replaces the header, and its part of the digest. */
+void kv_head_set_header(struct kv_head *head, const struct state_header *header);
+/* Verifies the whole file: SQLite's structure, the order, number and digest of the rows, the other
+ * tables (kv_audit.h), and the sessions. Fills in `head`. Returns ERR_CORRUPT if a check fails. */
+int kv_file_prove(sqlite3 *db, struct kv_head *head, struct err *err);
+/* A faster, single-pass form of kv_file_prove (see kv_walk.h), for a file that has no WAL and
+ * whose page checksums are known to be correct. If it returns false, kv_file_prove must decide. */
+bool kv_file_is_whole(sqlite3 *db, const struct kv_head *head);
+/* Returns the value of the session's batch_existed column, borrowed from `s`. */
+struct slice kv_session_batch(const struct session *s);
+uint32_t kv_session_crc(const struct session *s);
+#define KV_SESSIONS_SELECT                                                                         \
+    "SELECT client, seq, fingerprint, status, existed, batch_existed, version, timestamp, "        \
+    "used_ms, used_index, crc FROM sessions"
+/* Decodes the current row of a KV_SESSIONS_SELECT statement, and verifies its CRC. */
+int kv_session_read(sqlite3_stmt *st, struct session *s, struct err *err);
+/* Reads all sessions, in no particular order, and verifies their CRCs. The caller frees the
+ * array with mem_free. */
+int kv_sessions_read(sqlite3 *db, struct session **out, size_t *out_count, struct err *err);
+/* Checks the application id, format and schema of an open database. Returns ERR_CORRUPT if one
+ * is wrong, or if the database is empty. */
+int kv_file_check(sqlite3 *db, struct err *err);
+int kv_cache_set(sqlite3 *db, int kib, struct err *err);
+/* Opens a connection and starts a read transaction (snapshot.c). The caller closes `*db`, even
+ * after an error. */
+int kv_file_view(struct data_dir *dir, uint64_t generation, sqlite3 **db, struct err *err);
+/* Makes a reader of a connection that is open already. It takes `db` over, even after an error. */
+int kv_reader_adopt(struct data_dir *dir, sqlite3 *db, struct kv_reader **out, struct err *err);
+/* Fills in `info` from table meta, and sets its `bytes` and `crc` to 0. */
+int snapshot_info_read(sqlite3 *db, struct snapshot_info *info, struct err *err);
+/* Changes page 1 to say that the database has no WAL, as a copy needs, and updates its checksum. */
+void kv_page_without_wal(uint8_t first[PAGE_BYTES]);
+
+/* Whether this is the name of a snapshot or a temporary file, which a node deletes at startup. */
+bool kv_file_is_left_over(const char *name);
+
+/* ---- kv_format.c ---- */
+
+int kv_file_format(sqlite3 *db, uint64_t *format, struct err *err);
+/* Takes the file to a later format, inside the caller's transaction. */
+int kv_file_switch(sqlite3 *db, uint64_t from, uint64_t to, struct err *err);
+/* These set and return ERR_CORRUPT. */
+int kv_damaged(sqlite3 *db, const char *table, const char *what, struct err *err);
+int kv_value_missing(sqlite3 *db, uint64_t id, struct err *err);
+
+#define KV_COLUMNS_2 "key, version, timestamp, value"
+#define KV_COLUMNS   KV_COLUMNS_2 ", created, writes, lease, value_id, value_hash"
+enum { KV_COLUMN_COUNT_2 = 4, KV_COLUMN_COUNT = 9 };
+/* Returns the query for all rows in key order, with the columns of the file's format. */
+const char *kv_rows_select(bool upgraded);
+#define KV_REFERENCE_WRONG "the reference to a large value is malformed"
+/* These decode either list of columns, from the arguments of an SQL function or from the current
+ * row of a statement. They return false if the reference to a large value is malformed. */
+bool kv_stored_from(sqlite3_value **columns, int count, struct kv_stored *s);
+bool kv_stored_read(sqlite3_stmt *st, struct kv_stored *s);
+/* The last step of both: checks and decodes column value_hash, once the other fields are set. */
+bool kv_stored_hash(struct kv_stored *s, struct slice hash);
+
+#define KV_LARGE_SELECT "SELECT value FROM large WHERE id=?1"
+/* Runs that statement. The value is valid until it is run again or reset. */
+int kv_value_read(sqlite3_stmt *st, uint64_t id, struct slice *value, struct err *err);
+/* Like kv_unpacker_next, with a message for ERR_CORRUPT. */
+int kv_block_next(sqlite3 *db, struct kv_unpacker *u, struct kv_event *e, struct err *err);
+
+/* Needs format 4. The result is valid until the caller resets meta->get. */
+int kv_tombstones_read(struct sq_meta *meta, struct slice *encoded, struct err *err);
+
+#endif

@@ -1,0 +1,91 @@
+/*
+ * The writer's changes to the tables of a state file, other than sessions and meta. kv_tables.c
+ * writes memtables, and kv_tidy.c removes old events and moves large values.
+ *
+ * The functions that take a `head` run inside the writer's transaction, and update `head` to match.
+ */
+#ifndef RAFTKV_STORE_KV_TABLES_INTERNAL_H
+#define RAFTKV_STORE_KV_TABLES_INTERNAL_H
+
+#include "lib/store/state/kv_file_internal.h"
+
+enum kv_statement {
+    SQL_PUT_2,
+    SQL_DELETE_2,
+    SQL_PUT, /* this and the following ones need format 3 */
+    SQL_DELETE,
+    SQL_SYSTEM_PUT,
+    SQL_SYSTEM_DELETE,
+    SQL_LARGE_PUT,
+    SQL_LARGE_LENGTH,
+    SQL_LARGE_DELETE,
+    SQL_BLOCK_PUT,
+    SQL_BLOCK_FIRST,
+    SQL_BLOCK_DELETE,
+    SQL_START_PUT,
+    SQL_START_DELETE,
+    SQL_LANDMARK_PUT,
+    SQL_LANDMARK_DELETE,
+    SQL_LENGTHS,
+    SQL_VALUE,
+    SQL_MOVE,
+    SQL_STATEMENTS
+};
+
+struct kv_pace {
+    void (*rest)(void *self);                   /* may pause */
+    int (*usable)(void *self, struct err *err); /* an error ends the work */
+    void *self;
+};
+
+struct kv_tables {
+    sqlite3 *db;
+    struct sq_meta *meta;
+    struct tombstones *tombstones; /* while kv_tables_trim removes deletes */
+    struct kv_pace pace;
+    size_t worked; /* since the last rest; see kv_tables_pace */
+    sqlite3_stmt *st[SQL_STATEMENTS];
+    struct kv_flush *flush; /* the flush in progress, for the SQL functions */
+    struct kv_packer packer;
+};
+
+/* The caller calls kv_tables_close even after an error. */
+int kv_tables_open(struct kv_tables *t, sqlite3 *db, struct sq_meta *meta, struct kv_pace pace,
+                   struct err *err);
+void kv_tables_close(struct kv_tables *t);
+/* Prepares the statements of format 3, which the file must have, unless that was done before. */
+int kv_tables_upgraded(struct kv_tables *t, struct err *err);
+/* Writes the rows, system rows and events of a memtable. The file and `head` must already have
+ * the memtable's format. In format 3 it also calls kv_tables_trim with `trim_budget`. */
+int kv_tables_flush(struct kv_tables *t, struct kv_head *head, const struct memtable *m,
+                    uint64_t trim_budget, struct err *err);
+
+/*
+ * The next three functions stop when they have done about `budget` bytes of work, which is an
+ * estimate of what they add to the WAL. They always make some progress.
+ */
+
+/* Removes events up to the floor, with their landmarks and the large values that they own. From
+ * format 4 on, deletes leave tombstones. */
+int kv_tables_trim(struct kv_tables *t, struct kv_head *head, uint64_t budget, struct err *err);
+/* Moves large values of format 2 to table large, in key order from head->unmoved. */
+int kv_tables_move(struct kv_tables *t, struct kv_head *head, uint64_t budget, struct err *err);
+/* Moves those of the keys that a memtable changes, from its change `*done` on, and advances
+ * `*done`. */
+int kv_tables_move_for(struct kv_tables *t, const struct memtable *m, uint32_t *done,
+                       uint64_t budget, struct err *err);
+
+/* ---- shared by the two files ---- */
+
+/* Accounts for the handling of one row or event with this many bytes, and rests from time to time. */
+int kv_tables_pace(struct kv_tables *t, size_t bytes, struct err *err);
+/* If the row holds a large value itself, this adds the value to table large and refers to it. */
+int kv_tables_store_value(struct kv_tables *t, struct kv_stored *s, struct err *err);
+int kv_tables_delete_value(struct kv_tables *t, uint64_t id, struct err *err);
+/* Stores the packer's block under `id`, or after all others if that is 0, and clears the packer. */
+int kv_tables_store_block(struct kv_tables *t, uint64_t id, struct err *err);
+/* Runs a statement whose parameters are the key and the version of `row`. */
+int kv_tables_run(struct kv_tables *t, enum kv_statement which, const struct row *row,
+                  struct err *err);
+
+#endif
