@@ -5,12 +5,12 @@ lint_cflags = -std=c11 $(DEFINES) -DRAFTKV_TEST_VFS $(WARNINGS) -Werror $(PKG_CF
 
 .PHONY: lint lint-layers lint-pure lint-words lint-format lint-shell lint-cppcheck \
 	lint-tidy lint-conformance lint-man lint-museum lint-scripts lint-python lint-rules lint-analysers \
-	lint-all lint-tidy-changed
+	lint-all lint-tidy-changed lint-links
 lint:
 	+@$(submake) -k lint-analysers lint-rules lint-tidy-changed
 lint-all:
 	+@$(submake) -k lint-analysers lint-rules lint-tidy
-lint-rules: lint-layers lint-pure lint-words lint-format lint-conformance lint-man lint-museum
+lint-rules: lint-layers lint-pure lint-words lint-links lint-format lint-conformance lint-man lint-museum
 lint-analysers: lint-shell lint-scripts lint-python lint-cppcheck
 
 lint-layers:
@@ -18,6 +18,8 @@ lint-layers:
 	@tests/lint/curl.sh
 lint-words:
 	@tests/lint/words.sh
+lint-links:
+	@tests/lint/links.py
 lint-pure: $(call objects,$(filter lib/raft/% lib/replica/% lib/policy/%,$(lib_sources)))
 	@tests/lint/pure.sh raft $(filter $(OUT)/obj/lib/raft/%,$^)
 	@tests/lint/pure.sh replica $(filter $(OUT)/obj/lib/replica/%,$^)
