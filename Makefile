@@ -105,8 +105,9 @@ sources := $(lib_sources) $(cmd_sources) $(support_sources) $(unit_sources) $(to
 	$(fuzz_sources) $(public_sources) $(library_test_sources)
 programs := $(notdir $(sort $(wildcard cmd/raftkv-*)))
 shell_files := $(sort $(wildcard cmd/*.sh tests/*.sh tests/*/*.sh tests/*/*.bash \
-	tests/*/*.bats cmd/*/*.bash debian/*rm debian/*inst examples/*.sh examples/*/*.sh .ci/run))
-man_pages := $(wildcard man/*.[137])
+	tests/*/*.bats man/*.sh cmd/*/*.bash debian/*rm debian/*inst examples/*.sh examples/*/*.sh .ci/run))
+man_pages := $(patsubst %.md,$(BUILD)/%,$(wildcard man/*.[137].md))
+version = $(shell sed -n 's/.*RAFTKV_VERSION "\(.*\)"/\1/p' lib/base/version.h)
 
 archive := $(OUT)/lib/libinternal.a
 support := $(OUT)/lib/libtest.a
@@ -117,8 +118,9 @@ objects = $(patsubst %.c,$(OUT)/obj/%.o,$(1))
 
 submake = $(MAKE) --no-print-directory -Otarget $(if $(findstring jobserver,$(MAKEFLAGS)),,-j$(JOBS))
 
-.PHONY: all units tools deps demo bench bench-peers install uninstall clean format help FORCE
-all: $(archive) $(binaries)
+.PHONY: all man units tools deps demo bench bench-peers install uninstall clean format help FORCE
+all: $(archive) $(binaries) $(if $(filter release,$(VARIANT)),man)
+man: $(man_pages)
 units: $(units)
 tools: $(tools)
 
@@ -178,6 +180,11 @@ $(OUT)/races: $(call objects,tests/unit/net_server.c tests/support/http.c tests/
 	$(link)
 	$(Q)$(CC) $(ALL_CFLAGS) $(ALL_LDFLAGS) -o $@ $^ $(LIBS)
 
+$(BUILD)/man/%: man/%.md man/roff.sh lib/base/version.h
+	@mkdir -p $(@D)
+	$(if $(V),,@echo "  MAN   man/$*")
+	$(Q)man/roff.sh $< $(version) >$@
+
 -include $(patsubst %.c,$(OUT)/obj/%.d,$(sources))
 
 # --- dependencies, demo
@@ -215,7 +222,7 @@ clean:
 	rm -rf $(BUILD)
 
 help:
-	@echo 'make [all]        programs into $(BUILD)/bin, libraftkv into $(BUILD)/lib'
+	@echo 'make [all]        programs into $(BUILD)/bin, libraftkv into $(BUILD)/lib, man pages into $(BUILD)/man'
 	@echo 'make deps GOAL    install with apt-get what that goal needs, and make it; alone: what test and lint need'
 	@echo 'make demo         the tour on three nodes'
 	@echo 'make test         unit tests with sanitizers, simulations, end-to-end tests; SUBJECT="shard lease" for some'

@@ -5,7 +5,6 @@ ZSHDIR ?= $(PREFIX)/share/zsh/site-functions
 
 to = $(DESTDIR)$(PREFIX)
 libdir = $(DESTDIR)$(LIBDIR)
-version = $(shell sed -n 's/.*RAFTKV_VERSION "\(.*\)"/\1/p' lib/base/version.h)
 doc = $(to)/share/doc/raftkv
 page_of = $(to)/share/man/man$(patsubst .%,%,$(suffix $(1)))/$(notdir $(1))
 
@@ -46,7 +45,7 @@ install-library: $(library)
 		lib/public/raftkv.pc.in >'$(libdir)/pkgconfig/raftkv.pc'
 
 # All but the programs and the library. The demo is left out: its keys are the source tree.
-install-files:
+install-files: $(man_pages)
 	$(call placed_files,place)
 	$(Q)install -D -m 644 -t '$(to)/share/raftkv' lib/api_grpc/raftkv.proto cmd/raftkv-node/systemd/node.json \
 		lib/api_http/openapi.json examples/deploy/monitoring/*

@@ -4,7 +4,7 @@
 set -eu
 
 packages=(
-    gcc libc6-dev make pkg-config binutils protobuf-compiler
+    gcc libc6-dev make pkg-config binutils protobuf-compiler lowdown
     libjansson-dev libssl-dev libnghttp2-dev libuv1-dev libcurl4-openssl-dev libsqlite3-dev
     libbsd-dev libxxhash-dev nettle-dev libisal-dev libjemalloc-dev libsystemd-dev zlib1g-dev libargon2-dev
 )
@@ -27,7 +27,7 @@ for_etcd_clients=(python3-etcd3gw golang-go golang-etcd-server-dev patroni postg
 servers='' etcd_clients=''
 for goal in "$@"; do
     case $goal in
-    all | install* | uninstall | clean | help | units | tools | sim) ;;
+    all | man | install* | uninstall | clean | help | units | tools | sim) ;;
     demo) packages+=("${for_demo[@]}") ;;
     unit) packages+=(perl) ;;
     format) packages+=(clang-format) ;;

@@ -69,9 +69,8 @@ halt() {
 }
 
 manual() { # HEADING [NUMBER]: that example
-    awk -v heading=".SS $1" -v number="${2:-1}" '/^\.S[SH]/ { here = $0 == heading } /^\.EE/ { on = 0 } on { print; found = 1 }
-        here && /^\.EX/ { on = ++count == number } END { if (!found) print "false" }' "$REPO/man/raftkv-service.7" |
-        sed 's/\\-/-/g; s/\\(aq/'\''/g; s/\\e/\\/g'
+    awk -v heading="### $1" -v number="${2:-1}" '/^##/ { here = $0 == heading } /^```$/ { on = 0 } on { print; found = 1 }
+        here && /^```./ { on = ++count == number } END { if (!found) print "false" }' "$REPO/man/raftkv-service.7.md"
 }
 
 install_on() {

@@ -80,7 +80,8 @@ grpc_coordination() { # WHAT ARGUMENT…
     sed -n '/^```python$/,/^```$/p' "$REPO/README.md" | sed "/^\`\`\`/d; s/localhost:5051/${grpc[0]}/" >example.py
     run /usr/bin/python3 -B example.py
     assert_output "b'blue'"
-    sed -n '/^\.EX$/,/^\.EE$/p' "$REPO/man/raftkv-grpc.7" | sed "/^\.E/d; s/localhost:5051/${grpc[0]}/" >example.py
+    # shellcheck disable=SC2016 # the backticks are those of Markdown
+    sed -n '/^```python$/,/^```$/p' "$REPO/man/raftkv-grpc.7.md" | sed "/^\`\`\`/d; s/localhost:5051/${grpc[0]}/" >example.py
     run /usr/bin/python3 -B example.py
     assert_output $'PUT lock\nPUT runs\nDELETE lock'
 }

@@ -22,7 +22,8 @@ teardown() {
         run "$root/opt/raftkv/bin/$program" --version
         assert_success
         assert_output --partial "$program"
-        cmp "$REPO/man/$program.1" "$root/opt/raftkv/share/man/man1/$program.1"
+        grep -q "^\.TH \"${program^^}\" .*\"RaftKV ${output##* }\"" "$root/opt/raftkv/share/man/man1/$program.1"
+        cmp "$REPO/build/man/$program.1" "$root/opt/raftkv/share/man/man1/$program.1"
         bash -n "$root/opt/raftkv/share/bash-completion/completions/$program"
     done
     cmp "$REPO/lib/api_http/openapi.json" "$root/opt/raftkv/share/raftkv/openapi.json"

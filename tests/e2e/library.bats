@@ -57,7 +57,8 @@ suite() {
     assert_equal "$(installed ./hello++)" 'hello/c = world'
     readelf -d hello | grep -F '[libraftkv.so.0]'
 
-    sed -n '/^#include <inttypes.h>/,/^\.EE/{/^\.EE/d; s/\\-/-/g; s/\\e/\\/g; p}' "$PREFIX/share/man/man3/raftkv.3" >page.c
+    # shellcheck disable=SC2016 # the backticks are those of Markdown
+    sed -n '/^#include <inttypes.h>/,/^```$/{ /^```$/!p }' "$REPO/man/raftkv.3.md" >page.c
     cc -std=c99 page.c -o page "${flags[@]}"
     run installed ./page
     assert_success
@@ -69,8 +70,9 @@ suite() {
     install_library
     declared=$(cc -E -P "$PREFIX/include/raftkv.h" | grep -oP '\braftkv_\w+(?=\()' | sort -u)
     assert_equal "$(nm -D --defined-only "$library" | awk '$2 != "A" { sub(/@.*/, "", $3); print $3 }' | sort)" "$declared"
+    sed 's/\\f[BIR]//g' "$PREFIX/share/man/man3/raftkv.3" >page.txt
     for name in $declared $(grep -oP '\bRAFTKV_\w+(?= = )' "$PREFIX/include/raftkv.h"); do
-        grep -qw "$name" "$PREFIX/share/man/man3/raftkv.3" || fail "raftkv(3) lacks $name"
+        grep -qw "$name" page.txt || fail "raftkv(3) lacks $name"
     done
     nm -D --undefined-only "$library" | awk '{ sub(/@.*/, "", $2); print $2 }' >imports
     grep -x curl_multi_perform imports

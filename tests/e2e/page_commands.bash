@@ -3,8 +3,8 @@
 
 # Writes the files N.command and N.expected for each command, and prints the number of commands.
 split_page() { # PAGE SED_ARGUMENT…
-    sed -n '/^\.EX$/,/^\.EE$/{ /^\.E[XE]$/!p }' "$REPO/man/$1" |
-        sed -e 's/\\-/-/g; s/\\&//g; s/\\(aq/'\''/g; s/\\e/\\/g' "${@:2}" |
+    # shellcheck disable=SC2016 # the backticks are those of Markdown
+    sed -n '/^```console$/,/^```$/{ /^```/!p }' "$REPO/man/$1.md" | sed -e '' "${@:2}" |
         awk '/^\$ / { n++; continued = 1; sub(/^\$ /, ""); printf "" >(n ".expected") }
             { print >(n (continued ? ".command" : ".expected")); continued = continued && /[\\|]$/ }
             END { print n }'

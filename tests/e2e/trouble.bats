@@ -10,7 +10,7 @@ log_says() { # NODE PATTERN
 
 # The manual has the command, in which names stand for what one types.
 manual_has() {
-    man -l "$BATS_TEST_DIRNAME/../../man/raftkv-node.1" 2>/dev/null | tr -s ' \n' '  ' | grep -Fq -- "$1" ||
+    tr -s ' \n' '  ' <"$REPO/man/raftkv-node.1.md" | grep -Fq -- "$1" ||
         fail_with "raftkv-node(1) does not say: $1"
 }
 
@@ -19,13 +19,12 @@ manual_has() {
 paste_manual() { # ENTRY N WORD=TEXT…
     local entry=$1 number=$2 word commands
     shift 2
-    commands=$(awk -v entry=".B $entry" -v number="$number" '
-        /^\.SH/ { chapter = /WHEN SOMETHING/ }
-        chapter && /^\.B / && before == ".TP" { on = $0 == entry; count = 0 }
-        { before = $0 }
-        on && /^\.EX/ { count++; next }
-        on && /^\.EE/ { if (count == number) exit; next }
-        on && count == number' "$REPO/man/raftkv-node.1" | sed -e 's/\\-/-/g; s/\\e$/\\/; s/ &$//')
+    commands=$(awk -v entry="$entry" -v number="$number" '
+        /^## / { chapter = /WHEN SOMETHING/ }
+        chapter && /^- / { on = $0 == "- `" entry "`\\"; count = 0 }
+        on && /^  ```./ { count++; next }
+        on && /^  ```$/ { if (count == number) exit; next }
+        on && count == number' "$REPO/man/raftkv-node.1.md" | sed 's/^  //; s/ &$//')
     [ -n "$commands" ] || fail_with "raftkv-node(1): no commands under $entry"
     for word in "$@"; do
         commands=$(sed -E "s#\b${word%%=*}\b(\.\.\.)?#${word#*=}#g" <<<"$commands")
@@ -216,7 +215,7 @@ paste_manual() { # ENTRY N WORD=TEXT…
 
 @test "two voters: the loop of raftkv-service(7) waits for a member that restarts, and then ends" {
     local loop
-    loop=$(sed -n 's/\\-/-/g; /until raftkv-ctl doctor/,/done)$/p' "$REPO/man/raftkv-service.7")
+    loop=$(sed -n '/until raftkv-ctl doctor/,/done)$/p' "$REPO/man/raftkv-service.7.md")
     upgraded() { # WHAT SLEEP DOES
         PATH=$RAFTKV_BIN:$PATH RAFTKV_ENDPOINTS=$(url_of node1) timeout "$E2E_WAIT_SECONDS" bash -ec "sleep() { $1; }; $loop"
     }

@@ -39,8 +39,8 @@ lint-conformance:
 lint-museum:
 	@for bug in tests/museum/*.patch; do patch -p1 --fuzz=0 --batch --forward --silent --dry-run <$$bug || \
 		{ echo "$$bug does not apply" >&2; exit 1; }; done
-lint-man: $(binaries)
-	@tests/lint/man.sh $^
+lint-man: $(binaries) $(man_pages)
+	@tests/lint/man.sh $(BUILD)/man $(binaries)
 
 # It reads no system headers, but must know the macros that write declarations.
 bsd_macros := $(wildcard /usr/include/bsd/sys/queue.h /usr/include/bsd/sys/tree.h)

@@ -1,23 +1,23 @@
 #!/usr/bin/env bash
 # Man pages against --help, which comes from the option tables: every option of a program (and of its
 # subcommands) stands in its page with the same help words, and a page names no option that nobody
-# has, but for curl's and those that it lists in a comment "Options of other programs:". Each page
-# names all others at its end, and man shows it without a warning.
-# man.sh PROGRAM_FILE...
+# has, but for curl's and those that it lists in a comment "Options of other programs:". README.md links
+# to each page, whatis finds its summary, and man shows it without a warning.
+# man.sh DIRECTORY_OF_THE_ROFF_PAGES PROGRAM_FILE...
 set -u
 cd "$(dirname "$0")/../.." || exit 70
 
+roff=$1
+shift
 failed=0
 complain() {
     echo "man: $1" >&2
     failed=1
 }
 
-# A page as one line of plain text: fonts, escapes and requests taken out.
+# A page as one line of plain text, without comments, backticks and double quotes.
 plain() {
-    sed -E 's/^\.\\".*//; s/\\f(\[[A-Z]*\]|[BIRP])//g; s/\\-/-/g; s/\\&//g; s/\\\(aq/'\''/g; s/\\e/\\/g
-        s/^\.(TP|PP|IP|RS|RE|nf|fi|EX|EE|in|sp|ad|nh|ft|br)\b.*//; s/^\.[A-Z]+ +//; s/"//g' "$1" |
-        tr -s ' \n' ' '
+    sed '/^<!--/d' "$1" | tr -d '`"' | tr -s ' \n' ' '
 }
 
 # "--name<tab>help words" of each option; a long option has its help in the next line.
@@ -44,12 +44,12 @@ known=$(mktemp)
 trap 'rm -f "$known"' EXIT
 echo --help >"$known"
 for program in "$@"; do
-    name=${program##*/} page=man/${program##*/}.1
+    name=${program##*/} page=man/${program##*/}.1.md
     if [ ! -f "$page" ]; then
         complain "$page is missing"
         continue
     fi
-    text=$(plain "$page" | tr -d '"')
+    text=$(plain "$page")
     help=$("$program" --help) || complain "$name --help fails"
     all=$help
     while read -r command; do
@@ -67,24 +67,18 @@ for program in "$@"; do
             complain "$page has other words for $option than $name --help: \"$words\""
     done < <(options_of <<<"$all")
 done
-for page in man/*.[137]; do
-    [ -f "$page" ] || continue
-    foreign=$(sed -n 's/^\.\\" Options of other programs://p' "$page" | tr '\n' ' ')
+for page in man/*.[137].md; do
+    name=$(basename "$page" .md)
+    foreign=$(sed -n 's/^<!-- Options of other programs:\(.*\)-->$/\1/p' "$page" | tr '\n' ' ')
     while read -r option; do
         [[ $foreign != *" $option "* ]] || continue
         grep -qxF -e "$option" "$known" || complain "$page names $option, which no program has"
-    done < <(plain <(grep -v 'curl ' "$page") | grep -oE -- '(^| |,|\()--[a-z][a-z0-9-]*' | grep -oE -- '--.*' | sort -u)
-    text=$(plain "$page")
-    for other in man/*.[137]; do
-        name=$(basename "${other%.?}")
-        [[ $other == "$page" || ${text##*SEE ALSO} == *"$name (${other##*.})"* ]] ||
-            complain "$page does not name $name(${other##*.}) in SEE ALSO"
+    done < <(plain <(sed 's/curl .*//' "$page") | grep -oE -- '(^| |,|\()--[a-z][a-z0-9-]*' | grep -oE -- '--.*' | sort -u)
+    grep -qF "($page)" README.md || complain "README.md does not link to $page"
+    lexgrog "$roff/$name" | grep -qF "\"${name%.*} - " || complain "$page: whatis cannot parse the section NAME"
+    for width in 80 120; do # the second is lintian's
+        warnings=$(LC_ALL=C.UTF-8 MANWIDTH=$width man --warnings -l "$roff/$name" 2>&1 >/dev/null)
+        [ -z "$warnings" ] || complain "$page: $warnings"
     done
-    if command -v man >/dev/null; then
-        for width in 80 120; do # the second is lintian's
-            warnings=$(LC_ALL=C.UTF-8 MANWIDTH=$width man --warnings -l "$page" 2>&1 >/dev/null)
-            [ -z "$warnings" ] || complain "$page: $warnings"
-        done
-    fi
 done
 exit $failed

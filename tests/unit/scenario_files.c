@@ -414,16 +414,16 @@ static void viewer_gets_sentences(void)
 static void stands_in_the_man_page(void)
 {
     static char page[1 << 16];
-    FILE *file = fopen("man/raftkv-scenario.7", "r");
+    FILE *file = fopen("man/raftkv-scenario.7.md", "r");
     REQUIRE(file);
     page[fread(page, 1, sizeof(page) - 1, file)] = '\0';
     fclose(file);
     for (const struct scenario_verb *row = scenario_verbs; row->usage; row++) {
         char line[256];
-        snprintf(line, sizeof(line), "\n.B %s%s%s\n", row->usage, row->rest ? " " : "",
+        snprintf(line, sizeof(line), " `%s%s%s`\\\n", row->usage, row->rest ? " " : "",
                  row->rest ? row->rest : "");
         if (!strstr(page, line))
-            case_fail("not in man/raftkv-scenario.7: %s", line + 1);
+            case_fail("not in man/raftkv-scenario.7.md: %s", line + 1);
     }
 }
 
