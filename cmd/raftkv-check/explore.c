@@ -68,9 +68,8 @@ static const struct opt options[] = {
 
 static uint64_t shown_ms;
 
-static void show_progress(void *argument, const struct explore_progress *p)
+static void show_progress(const struct explore_progress *p)
 {
-    (void)argument;
     if (p->elapsed_ms < shown_ms + 200)
         return;
     shown_ms = p->elapsed_ms;

@@ -4,8 +4,6 @@
 
 #include "lib/api/api.h"
 
-enum { COMMAND_REPLY_BYTES_MAX = TXN_RESULTS_BYTES_MAX + 512 };
-
 /* Encodes `written`, `results` and `results_gone` of a response. */
 int command_reply_encode(const struct api_response *response, struct buf *out);
 /* Sets the same fields, of which `written` points to `storage`, and `results` into `in`. `steps` are

@@ -4,8 +4,6 @@
  */
 #include "lib/base/hist.h"
 
-#include <string.h>
-
 #include "lib/base/check.h"
 
 enum { SUBS = 1 << HIST_SUB_BITS };
@@ -27,11 +25,6 @@ uint64_t hist_upper_edge(unsigned bucket)
     unsigned shift = (bucket >> HIST_SUB_BITS) - 1;
     uint64_t sub = bucket & (SUBS - 1);
     return ((SUBS + sub + 1) << shift) - 1;
-}
-
-void hist_init(struct hist *h)
-{
-    memset(h, 0, sizeof(*h));
 }
 
 void hist_record(struct hist *h, uint64_t us)

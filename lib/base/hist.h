@@ -10,6 +10,7 @@
 
 enum { HIST_SUB_BITS = 7, HIST_BUCKETS = (33 - HIST_SUB_BITS) << HIST_SUB_BITS };
 
+/* A zeroed histogram is empty. */
 struct hist {
     uint64_t count;
     uint64_t sum_us;
@@ -17,7 +18,6 @@ struct hist {
     uint64_t buckets[HIST_BUCKETS];
 };
 
-void hist_init(struct hist *h);
 void hist_record(struct hist *h, uint64_t us);
 void hist_merge(struct hist *into, const struct hist *from);
 /* Returns quantile `q` (0 to 1) in µs: the upper edge of its bucket, but no more than max_us. */

@@ -65,11 +65,6 @@ bool bench_workload_coordinates(const struct bench_workload *w)
     return w->watched || w->ratio[BENCH_TXN] + w->ratio[BENCH_ADD] + w->ratio[BENCH_LOCK] > 0;
 }
 
-bool bench_op_writes(enum bench_op op)
-{
-    return op != BENCH_GET && op != BENCH_SCAN;
-}
-
 const struct bench_workload *bench_workload_at(unsigned i)
 {
     return i < sizeof(workloads) / sizeof(workloads[0]) ? &workloads[i] : NULL;

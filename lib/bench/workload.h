@@ -48,6 +48,5 @@ enum bench_op bench_workload_draw(const struct bench_workload *w, struct prng *p
 const char *bench_op_name(enum bench_op op);
 /* Returns whether this is one of the workloads txn, counter, watch and lock. */
 bool bench_workload_coordinates(const struct bench_workload *w);
-bool bench_op_writes(enum bench_op op);
 
 #endif

@@ -55,7 +55,6 @@ enum api_fault_point {
     API_FAULT_AFTER_INSTALL,
     API_FAULT_BEFORE_COMPACTION,
     API_FAULT_AFTER_COMPACTION,
-    API_FAULT_POINTS
 };
 
 struct api_fault {

@@ -49,7 +49,7 @@ struct machine_apply {
     uint64_t overlay_bytes;
     uint64_t added_rows, added_overflow_bytes; /* what these entries added to the write buffer */
     uint32_t frozen; /* memtables that wait for the flusher or are being flushed */
-    uint64_t posted_us, took_us;
+    uint64_t took_us;
 };
 
 struct machine_read {

@@ -31,7 +31,7 @@ struct fixture {
     struct loop_timer *later;
     struct loop_wake *finished, *release_wake;
     struct http_request *held[HELD_MAX];
-    unsigned held_count, held_goal;
+    unsigned held_count;
     struct http_request *delayed[HELD_MAX];
     unsigned delayed_count;
     struct http_server_options options;

@@ -88,8 +88,7 @@ struct explore_options {
     uint64_t depth, states, memory_bytes, time_ms;
     uint64_t jobs; /* threads */
     /* called periodically; may be NULL */
-    void (*progress)(void *, const struct explore_progress *);
-    void *progress_argument;
+    void (*progress)(const struct explore_progress *);
 };
 
 enum explore_end {

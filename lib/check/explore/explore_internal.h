@@ -129,7 +129,7 @@ struct view {
     uint64_t joint_members; /* the last joint configuration in the log, at joint_index */
     uint16_t led;
     uint8_t joint_index; /* 0: none */
-    uint8_t last, disk_last, commit, durable, snapshot;
+    uint8_t last, commit, durable, snapshot;
     uint8_t term, disk_term, state;
     uint8_t write_count, read_count;
     bool has_leader;                  /* it knows a leader */

@@ -173,7 +173,7 @@ static void check_limits(struct worker *w)
         .memory_bytes = memory,
         .elapsed_ms = elapsed_ms(s),
     };
-    o->progress(o->progress_argument, &p);
+    o->progress(&p);
 }
 
 static struct block *take_block(struct search *s)

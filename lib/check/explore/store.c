@@ -261,7 +261,6 @@ static void look(struct view *v, const struct node *n, const struct raft *r)
     look_for_joint(v, &n->log);
     v->led = n->led;
     v->last = n->log.last;
-    v->disk_last = n->disk.log.last;
     v->commit = (uint8_t)raft_commit_index(r);
     v->durable = (uint8_t)raft_durable_index(r);
     v->snapshot = (uint8_t)raft_snapshot_index(r);

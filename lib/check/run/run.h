@@ -22,7 +22,6 @@ enum {
     RUN_NODES_MAX = 7,
     RUN_WHY_BYTES = 512,
     RUN_TEXT_BYTES = 256,
-    RUN_EVENTS_MAX = 4096,
 };
 
 struct run_progress {

@@ -121,7 +121,6 @@ struct sim {
     uint64_t turns[2 * SIM_LEAVES];
     uint32_t unsettled;  /* set of nodes whose leaf is out of date */
     uint32_t node_count; /* nodes created so far; ids are 1 to node_count */
-    uint32_t wiped_count;
     struct digest cluster_id;
     struct membership first;
     uint64_t generation; /* the last generation given to an exchange, transfer or op */

@@ -73,7 +73,6 @@ enum tls_verdict {
     TLS_WRONG_SUBJECT,
     TLS_WRONG_NAME,
     TLS_INVALID, /* for any other reason, such as a weak key */
-    TLS_VERDICTS
 };
 
 /* Organizational units (OU) in subjects. An authority with the first declares that the certificates

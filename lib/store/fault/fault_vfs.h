@@ -36,7 +36,6 @@ enum fault_action {
     FAULT_ERROR,     /* EIO, or an SQLite I/O error */
     FAULT_CRASH,     /* test builds only; see test_vfs.h */
     FAULT_POWERLOSS, /* test builds only */
-    FAULT_ACTIONS
 };
 
 enum { FAULT_RULES_MAX = 256, FAULT_FILE_BYTES = 32 };
