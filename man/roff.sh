@@ -61,8 +61,9 @@ polish() {
                     for (terms = 0; line[i + 2] == ".br"; i += 2)
                         $0 = (terms++ ? $0 "\n.TQ\n" : ".TP 7\n") escaped(line[i + 1])
                 } else if (/^\.[LP]P/) {
-                    listing = listing && line[i + 1] == ".EX" # an example stays in its list item
-                    $0 = listing ? ".IP" : ".PP"
+                    example = line[i + 1] == ".EX" # it is indented, or stays in its list item
+                    listing = listing && example
+                    $0 = listing ? ".IP" : example ? ".IP \"\" 4" : ".PP"
                 } else if (/^\.if [nt] \\$/) { # removes the space between items
                     i++
                     continue
