@@ -8,10 +8,7 @@ int grpc_decode_index_change(struct grpc_exchange *x, struct slice message, stru
 {
     struct api_request *q = &x->call.request;
     struct proto_index m = {.seq = 0};
-    int code = protobuf_decode(message,
-                               q->op == API_INDEX_CREATE ? &proto_index_create_request
-                                                         : &proto_index_drop_request,
-                               &m, err);
+    int code = protobuf_decode(message, x->method->request, &m, err);
     if (code == 0 && m.type >= INDEX_TYPES)
         return err_set(err, ERR_BAD_REQUEST, "type %" PRIu64 " is not known", m.type);
     q->index = (struct index_definition){m.name, m.prefix, m.path, (enum index_type)m.type};

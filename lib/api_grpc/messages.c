@@ -86,17 +86,6 @@ static uint64_t sum_of(struct slice value)
 static int encode_written(const struct grpc_exchange *x, const struct api_response *response,
                           struct buf *out)
 {
-    static const struct protobuf_message *const messages[API_OPS] = {
-        [API_PUT] = &proto_put_response,
-        [API_DELETE] = &proto_delete_response,
-        [API_TXN] = &proto_txn_response,
-        [API_ADD] = &proto_add_response,
-        [API_DELETE_RANGE] = &proto_range_response,
-        [API_LEASE_GRANT] = &proto_lease_response,
-        [API_LEASE_RENEW] = &proto_lease_response,
-        [API_LEASE_REVOKE] = &proto_range_response,
-        [API_INDEX_CREATE] = &proto_index_response,
-        [API_INDEX_DROP] = &proto_index_response};
     const struct txn_result *first = response->first;
     struct proto_written w = {.version = response->written->version,
                               .timestamp = response->written->timestamp_ms,
@@ -111,7 +100,7 @@ static int encode_written(const struct grpc_exchange *x, const struct api_respon
         w.number = first->kind == TXN_ADD ? sum_of(first->row.value) : first->number;
         w.more = first->flag;
     }
-    return protobuf_encode(messages[x->method->op], &w, out);
+    return protobuf_encode(x->method->response, &w, out);
 }
 
 static int encode_txn(const struct grpc_exchange *x, const struct api_response *response,
@@ -262,40 +251,94 @@ static int encode_index(const struct grpc_exchange *x, const struct api_response
 #define AUTH   "/raftkv.v1.AuthService/"
 #define HEALTH "/grpc.health.v1.Health/"
 
-static const struct grpc_method methods[] = {
-    {RAFTKV "Put", API_PUT, grpc_decode_put, encode_written, 0, false},
-    {RAFTKV "Get", API_GET, grpc_decode_get, encode_get, ERR_NOT_FOUND, false},
-    {RAFTKV "Delete", API_DELETE, grpc_decode_delete, encode_written, 0, false},
-    {RAFTKV "Scan", API_SCAN, grpc_decode_scan, encode_scan, 0, false},
-    {RAFTKV "Txn", API_TXN, grpc_decode_txn, encode_txn, 0, false},
-    {RAFTKV "Add", API_ADD, grpc_decode_put, encode_written, 0, false},
-    {RAFTKV "DeleteRange", API_DELETE_RANGE, grpc_decode_range, encode_written, 0, false},
-    {RAFTKV "Watch", API_WATCH, grpc_decode_watch, NULL, 0, true},
-    {RAFTKV "LeaseGrant", API_LEASE_GRANT, grpc_decode_lease, encode_written, 0, false},
-    {RAFTKV "LeaseRenew", API_LEASE_RENEW, grpc_decode_lease, encode_written, 0, false},
-    {RAFTKV "LeaseRevoke", API_LEASE_REVOKE, grpc_decode_lease, encode_written, 0, false},
-    {RAFTKV "LeaseList", API_LEASE_LIST, grpc_decode_lease, encode_leases, 0, false},
-    {RAFTKV "LeaseShow", API_LEASE_SHOW, grpc_decode_lease, encode_leases, 0, false},
-    {RAFTKV "IndexCreate", API_INDEX_CREATE, grpc_decode_index_change, encode_written, 0, false},
-    {RAFTKV "IndexDrop", API_INDEX_DROP, grpc_decode_index_change, encode_written, 0, false},
-    {RAFTKV "IndexList", API_INDEX_LIST, grpc_decode_index_list, grpc_encode_indexes, 0, false},
-    {RAFTKV "GetClusterStatus", API_STATUS, decode_nothing, encode_cluster, 0, false},
-    {RAFTKV "GetNodeInfo", API_NODE, decode_nothing, encode_node, 0, false},
-    {RAFTKV "GetMirrorStatus", API_MIRROR_STATUS, decode_nothing, grpc_encode_mirror, 0, false},
-    {RAFTKV "GetShards", API_SHARDS, decode_nothing, grpc_encode_shards, 0, false},
-    {RAFTKV "GetIndex", API_READY, decode_nothing, encode_index, 0, false},
-    {AUTH "Login", API_AUTH_CHANGE, grpc_decode_login, grpc_encode_auth_change, 0, false},
-    {AUTH "Read", API_AUTH_READ, grpc_decode_auth_read, grpc_encode_auth_read, 0, false},
-    {AUTH "Change", API_AUTH_CHANGE, grpc_decode_auth_change, grpc_encode_auth_change, 0, false},
-    {HEALTH "Check", API_READY, grpc_decode_health_check, grpc_encode_health, ERR_SHUTTING_DOWN,
-     false},
-    {HEALTH "Watch", API_READY_WATCH, grpc_decode_health_watch, grpc_encode_health, 0, true},
+/* clang-format off */
+const struct grpc_method grpc_methods[] = {
+    {RAFTKV "Put", API_PUT,
+        .decode = grpc_decode_put, .request = &proto_put_request,
+        .encode = encode_written, .response = &proto_put_response},
+    {RAFTKV "Get", API_GET,
+        .decode = grpc_decode_get,
+        .encode = encode_get, .answered_error = ERR_NOT_FOUND},
+    {RAFTKV "Delete", API_DELETE,
+        .decode = grpc_decode_delete,
+        .encode = encode_written, .response = &proto_delete_response},
+    {RAFTKV "Scan", API_SCAN,
+        .decode = grpc_decode_scan,
+        .encode = encode_scan},
+    {RAFTKV "Txn", API_TXN,
+        .decode = grpc_decode_txn,
+        .encode = encode_txn, .response = &proto_txn_response},
+    {RAFTKV "Add", API_ADD,
+        .decode = grpc_decode_put, .request = &proto_add_request,
+        .encode = encode_written, .response = &proto_add_response},
+    {RAFTKV "DeleteRange", API_DELETE_RANGE,
+        .decode = grpc_decode_range,
+        .encode = encode_written, .response = &proto_range_response},
+    {RAFTKV "Watch", API_WATCH,
+        .decode = grpc_decode_watch,
+        .streams = true},
+    {RAFTKV "LeaseGrant", API_LEASE_GRANT,
+        .decode = grpc_decode_lease, .request = &proto_grant_request,
+        .encode = encode_written, .response = &proto_lease_response},
+    {RAFTKV "LeaseRenew", API_LEASE_RENEW,
+        .decode = grpc_decode_lease, .request = &proto_lease_request,
+        .encode = encode_written, .response = &proto_lease_response},
+    {RAFTKV "LeaseRevoke", API_LEASE_REVOKE,
+        .decode = grpc_decode_lease, .request = &proto_lease_request,
+        .encode = encode_written, .response = &proto_range_response},
+    {RAFTKV "LeaseList", API_LEASE_LIST,
+        .decode = grpc_decode_lease, .request = &proto_lease_list_request,
+        .encode = encode_leases},
+    {RAFTKV "LeaseShow", API_LEASE_SHOW,
+        .decode = grpc_decode_lease, .request = &proto_lease_show_request,
+        .encode = encode_leases},
+    {RAFTKV "IndexCreate", API_INDEX_CREATE,
+        .decode = grpc_decode_index_change, .request = &proto_index_create_request,
+        .encode = encode_written, .response = &proto_index_response},
+    {RAFTKV "IndexDrop", API_INDEX_DROP,
+        .decode = grpc_decode_index_change, .request = &proto_index_drop_request,
+        .encode = encode_written, .response = &proto_index_response},
+    {RAFTKV "IndexList", API_INDEX_LIST,
+        .decode = grpc_decode_index_list,
+        .encode = grpc_encode_indexes},
+    {RAFTKV "GetClusterStatus", API_STATUS,
+        .decode = decode_nothing,
+        .encode = encode_cluster},
+    {RAFTKV "GetNodeInfo", API_NODE,
+        .decode = decode_nothing,
+        .encode = encode_node},
+    {RAFTKV "GetMirrorStatus", API_MIRROR_STATUS,
+        .decode = decode_nothing,
+        .encode = grpc_encode_mirror},
+    {RAFTKV "GetShards", API_SHARDS,
+        .decode = decode_nothing,
+        .encode = grpc_encode_shards},
+    {RAFTKV "GetIndex", API_READY,
+        .decode = decode_nothing,
+        .encode = encode_index},
+    {AUTH "Login", API_AUTH_CHANGE,
+        .decode = grpc_decode_login,
+        .encode = grpc_encode_auth_change},
+    {AUTH "Read", API_AUTH_READ,
+        .decode = grpc_decode_auth_read,
+        .encode = grpc_encode_auth_read},
+    {AUTH "Change", API_AUTH_CHANGE,
+        .decode = grpc_decode_auth_change,
+        .encode = grpc_encode_auth_change},
+    {HEALTH "Check", API_READY,
+        .decode = grpc_decode_health_check,
+        .encode = grpc_encode_health, .answered_error = ERR_SHUTTING_DOWN},
+    {HEALTH "Watch", API_READY_WATCH,
+        .decode = grpc_decode_health_watch,
+        .encode = grpc_encode_health, .streams = true},
 };
+/* clang-format on */
+const size_t grpc_method_count = sizeof(grpc_methods) / sizeof(grpc_methods[0]);
 
 const struct grpc_method *grpc_method_find(const char *name)
 {
-    for (size_t i = 0; i < sizeof(methods) / sizeof(methods[0]); i++)
-        if (strcmp(methods[i].name, name) == 0)
-            return &methods[i];
+    for (size_t i = 0; i < grpc_method_count; i++)
+        if (strcmp(grpc_methods[i].name, name) == 0)
+            return &grpc_methods[i];
     return NULL;
 }

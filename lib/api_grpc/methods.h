@@ -30,15 +30,22 @@ typedef int grpc_decoder(struct grpc_exchange *x, struct slice message, struct e
 typedef int grpc_encoder(const struct grpc_exchange *x, const struct api_response *response,
                          struct buf *out);
 
+struct protobuf_message;
+
 struct grpc_method {
     const char *name;
     enum api_op op;
     grpc_decoder *decode;
-    grpc_encoder *encode;
+    grpc_encoder *encode; /* NULL for a watch, which has a responder of its own */
+    /* The message types, for a decoder or an encoder that handles several. Each must describe the struct that this
+     * function uses. They are NULL if the function has only one type. */
+    const struct protobuf_message *request, *response;
     int answered_error; /* an error code that `encode` turns into a message; 0: none */
     bool streams;
 };
 
+extern const struct grpc_method grpc_methods[];
+extern const size_t grpc_method_count;
 const struct grpc_method *grpc_method_find(const char *name);
 
 #endif

@@ -119,8 +119,7 @@ int grpc_decode_put(struct grpc_exchange *x, struct slice message, struct err *e
 {
     struct api_request *q = &x->call.request;
     struct proto_put_request m = {.seq = 0};
-    int code = protobuf_decode(message, q->op == API_ADD ? &proto_add_request : &proto_put_request,
-                               &m, err);
+    int code = protobuf_decode(message, x->method->request, &m, err);
     q->key = m.key;
     q->value = m.value;
     q->addend = (int64_t)m.by;
@@ -305,15 +304,9 @@ int grpc_decode_txn(struct grpc_exchange *x, struct slice message, struct err *e
 
 int grpc_decode_lease(struct grpc_exchange *x, struct slice message, struct err *err)
 {
-    static const struct protobuf_message *const requests[API_OPS] = {
-        [API_LEASE_GRANT] = &proto_grant_request,
-        [API_LEASE_RENEW] = &proto_lease_request,
-        [API_LEASE_REVOKE] = &proto_lease_request,
-        [API_LEASE_LIST] = &proto_lease_list_request,
-        [API_LEASE_SHOW] = &proto_lease_show_request};
     struct api_request *q = &x->call.request;
     struct proto_lease_request m = {.seq = 0};
-    int code = protobuf_decode(message, requests[q->op], &m, err);
+    int code = protobuf_decode(message, x->method->request, &m, err);
     if (code != 0)
         return code;
     q->lease = m.lease;
