@@ -257,7 +257,7 @@ void server_submit(struct server *s, struct api_call *call)
 
 void server_route(struct server *s, struct api_call *call)
 {
-    enum operation_route route = operations[call->request.op].route;
+    enum cluster_route route = operations[call->request.op].route;
     const struct replica *replica = member_replica(s->member);
     struct api_error e;
     if (s->options.audit)

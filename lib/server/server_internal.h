@@ -1,7 +1,7 @@
 /*
  * The private state of the server, shared by the files of lib/server.
  *
- *   operations.c  the table of operations
+ *   operations.c  the table of operations; see operations_internal.h
  *   server.c      admission, routing, the end of each call, and the life cycle
  *   gate.c        whom TLS lets in, and the state of this node's certificates
  *   guard.c       the identity of a caller; authorize.c decides what it may do
@@ -36,36 +36,11 @@
 #include "lib/net/loop.h"
 #include "lib/policy/read_cache.h"
 #include "lib/server/audit/audit_file.h"
+#include "lib/server/operations_internal.h"
 #include "lib/server/server.h"
 #include "lib/server/stages_internal.h"
 #include "lib/server/watch/watch_internal.h"
 #include "lib/threads/machine.h"
-
-/* ---- operations.c ---- */
-
-/* Where an operation is executed. */
-enum operation_route {
-    ROUTE_HERE,   /* on the node that received it, unless the handler forwards it */
-    ROUTE_LEADER, /* on the leader */
-    ROUTE_BEST,   /* preferably on the leader, which knows most; here if it is unreachable */
-};
-
-enum operation_limit { LIMITS_KEY = 1 << 0, LIMITS_VALUE = 1 << 1 };
-
-struct operation {
-    const char *name; /* the value of the "op" label in metrics */
-    unsigned access;  /* enum api_access */
-    enum operation_route route;
-    unsigned limits; /* enum operation_limit: the arguments whose sizes are checked */
-    bool measured;   /* its latency and errors are reported in the metrics */
-    /* Exactly one of the handlers is set. It must end the call, now or later. */
-    void (*serve)(struct server *s, struct api_call *call);
-    void (*serve_member)(struct member *me, struct api_call *call);
-};
-
-extern const struct operation operations[API_OPS];
-/* Returns the operation by which a request is authorized, served, measured and audited. */
-enum api_op operation_of(const struct api_request *q);
 
 /* ---- state ---- */
 

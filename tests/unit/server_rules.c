@@ -1,5 +1,5 @@
 /*
- * Walks the table of operations. Each must have a rule, and must refuse a caller unless it is listed
+ * Walks the table of operations. Each must refuse a caller unless it is listed
  * here for that kind of caller. A new operation therefore needs the role admin until it is listed.
  */
 #include "lib/api/watch.h"
@@ -187,7 +187,7 @@ int main(void)
         const char *name = operations[op].name;
         unsigned want = allowed[op] | 1 << ADMIN;
         must(name != NULL);
-        ok(rules[op] != RULE_NONE, "%s has a rule", name);
+        ok(rules[op] == operations[op].rule, "%s has the same rule in both tables", name);
         is_u64(admitted(&closed, op), want, "%s admits only the listed callers", name);
         ok(admitted(&with_open_health, op) == (op == API_METRICS ? want | ALL : want) &&
                admitted(&open, op) == (ALL | 1 << ADMIN),

@@ -187,7 +187,9 @@ int main(void)
     }
     for (enum api_op op = 0; op < API_OPS; op++)
         if (!sampled[op])
-            ok(!shard_request_encode(&(struct api_request){.op = op}, &wire), "%s does not travel",
+            ok(operations[op].shard.arguments == ARGUMENTS_UNSENT &&
+                   !shard_request_encode(&(struct api_request){.op = op}, &wire),
+               "%s has no sample in tests/fuzz/shard_calls.h, and does not travel",
                operations[op].name);
     test_steps();
     buf_release(&wire);

@@ -214,23 +214,21 @@ static void put_keys(struct buf *line, const struct api_call *call,
     const struct api_request *q = &call->request;
     const struct api_scan *scan = &q->scan;
     struct keys k = {.line = line, .refusal = refusal};
-    switch (q->op) {
-    case API_GET: list_key(&k, "read", q->key); break;
-    case API_PUT:
-    case API_LOCK: list_key(&k, "put", q->key); break;
-    case API_DELETE: list_key(&k, "delete", q->key); break;
-    case API_ADD: list_key(&k, "add", q->key); break;
-    case API_SCAN:
-    case API_COUNT:
-        if (!scan->cursor.data && operation_of(q) != API_LOOKUP)
+    switch (operations[operation_of(q)].audit.keys) {
+    case KEYS_NONE: break;
+    case KEYS_READ: list_key(&k, "read", q->key); break;
+    case KEYS_PUT: list_key(&k, "put", q->key); break;
+    case KEYS_DELETE: list_key(&k, "delete", q->key); break;
+    case KEYS_ADD: list_key(&k, "add", q->key); break;
+    case KEYS_READ_RANGE:
+        if (!scan->cursor.data)
             list_range(&k, "read", scan->prefix, scan->start, scan->end);
         break;
-    case API_DELETE_RANGE: list_range(&k, "delete", scan->prefix, scan->start, scan->end); break;
-    case API_RANGE: list_span(&k, "read", q->range.span); break;
-    case API_BATCH: list_batch(&k, q->batch.writes); break;
-    case API_TXN: list_txn(&k, q, response->error ? NULL : response->written); break;
-    case API_WATCH: list_watch(&k, call); break;
-    default: break;
+    case KEYS_DELETE_RANGE: list_range(&k, "delete", scan->prefix, scan->start, scan->end); break;
+    case KEYS_READ_SPAN: list_span(&k, "read", q->range.span); break;
+    case KEYS_BATCH: list_batch(&k, q->batch.writes); break;
+    case KEYS_TXN: list_txn(&k, q, response->error ? NULL : response->written); break;
+    case KEYS_WATCH: list_watch(&k, call); break;
     }
     for (size_t i = 0; refusal && i < q->fence_count; i++)
         list_key(&k, "test", q->fences[i].key);
@@ -366,46 +364,29 @@ void audit_subject(struct buf *line, const struct api_call *call,
 {
     const struct api_request *q = &call->request;
     put_keys(line, call, response, refusal);
-    switch (operation_of(q)) {
-    case API_PUT:
-    case API_DELETE:
-    case API_BATCH:
-    case API_TXN:
-    case API_ADD:
-    case API_DELETE_RANGE:
-    case API_LOCK:
-    case API_COMPACT:
-    case API_ADVANCE:
-    case API_LEASE_GRANT:
-    case API_LEASE_RENEW:
-    case API_LEASE_REVOKE: put_write(line, q, response); break;
-    case API_LEASE_SHOW: audit_id(line, "lease", q->lease); break;
-    case API_INDEX_CREATE:
-    case API_INDEX_DROP: put_index_change(line, q, response); break;
-    case API_INDEX_LIST: put_given(line, "index_name", q->index.name); break;
-    case API_LOOKUP: /* its bounds are parts of values */
+    switch (operations[operation_of(q)].audit.fields) {
+    case FIELDS_NONE: break;
+    case FIELDS_WRITE: put_write(line, q, response); break;
+    case FIELDS_LEASE: audit_id(line, "lease", q->lease); break;
+    case FIELDS_INDEX_CHANGE: put_index_change(line, q, response); break;
+    case FIELDS_INDEX_NAME: put_given(line, "index_name", q->index.name); break;
+    case FIELDS_LOOKUP: /* its bounds are parts of values */
         put_given(line, "index_name", q->scan.index);
         break;
-    case API_ADMIT: put_given(line, "path", q->key); break;
-    case API_AUTH_READ:
+    case FIELDS_PATH: put_given(line, "path", q->key); break;
+    case FIELDS_AUTH_READ:
         put_given(line, q->auth_read.subject == API_AUTH_ROLE ? "role" : "target_user",
                   q->auth_read.name);
         break;
-    case API_AUTH_CHANGE: put_auth_change(line, &q->auth_change.change, response); break;
-    case API_MEMBER_ADD:
-    case API_MEMBER_REMOVE:
-    case API_MEMBER_PROMOTE:
-    case API_MEMBER_REPLACE:
-    case API_LEADER_PREFER:
-    case API_LEADER_TRANSFER: put_member_change(line, &q->change); break;
-    case API_SHARD_CHANGE: put_shard_change(line, &q->shard_change); break;
-    case API_MIRROR_CHANGE: put_mirror_change(line, &q->mirror, response); break;
-    case API_BACKUP_READ:
+    case FIELDS_AUTH_CHANGE: put_auth_change(line, &q->auth_change.change, response); break;
+    case FIELDS_MEMBER_CHANGE: put_member_change(line, &q->change); break;
+    case FIELDS_SHARD_CHANGE: put_shard_change(line, &q->shard_change); break;
+    case FIELDS_MIRROR_CHANGE: put_mirror_change(line, &q->mirror, response); break;
+    case FIELDS_BACKUP:
         audit_number(line, "index", q->backup.index);
         audit_number(line, "offset", q->backup.offset);
         break;
-    case API_FAULT_ADD: put_fault(line, q->fault); break;
-    case API_FAULT_REMOVE: audit_id(line, "fault_id", q->fault_id); break;
-    default: break;
+    case FIELDS_FAULT: put_fault(line, q->fault); break;
+    case FIELDS_FAULT_ID: audit_id(line, "fault_id", q->fault_id); break;
     }
 }

@@ -1,4 +1,4 @@
-/* The rule of each operation. The decisions about keys are those of lib/kv/auth/auth.h. */
+/* What each rule of the table of operations requires. The decisions about keys are those of lib/kv/auth/auth.h. */
 #include "lib/server/auth/authorize_internal.h"
 
 #include <string.h>
@@ -73,7 +73,7 @@ const enum rule rules[API_OPS] = {
 
 bool server_administers(enum api_op op)
 {
-    return rules[op] == RULE_ADMIN;
+    return operations[op].rule == RULE_ADMIN;
 }
 
 /* ---- keys ---- */
@@ -143,11 +143,16 @@ static bool concerns_self(const struct auth *auth, const struct api_request *q)
 
 /* ---- all requests ---- */
 
+static enum rule rule_of(const struct api_request *q)
+{
+    return operations[operation_of(q)].rule;
+}
+
 /* Decides for a user who is authenticated, and is no administrator. */
 static int check_user(const struct authority *a, const struct api_request *q)
 {
     const struct identity who = q->caller.who;
-    switch (rules[operation_of(q)]) {
+    switch (rule_of(q)) {
     case RULE_OPEN:
     case RULE_USER: return 0;
     case RULE_MONITOR:
@@ -161,15 +166,14 @@ static int check_user(const struct authority *a, const struct api_request *q)
     case RULE_SOME_KEY: return auth_check(a->auth, who, AUTH_READ);
     case RULE_AUTH_READ: return concerns_self(a->auth, q) ? 0 : ERR_FORBIDDEN;
     case RULE_AUTH_CHANGE: return auth_check_change(a->auth, who, &q->auth_change.change);
-    case RULE_ADMIN:
-    case RULE_NONE: break;
+    case RULE_ADMIN: break;
     }
     return ERR_FORBIDDEN;
 }
 
 static const char *lack_of(const struct api_request *q)
 {
-    switch (rules[operation_of(q)]) {
+    switch (rule_of(q)) {
     case RULE_MONITOR:
     case RULE_METRICS: return "this needs the role monitor or admin";
     case RULE_STATED:
@@ -186,15 +190,19 @@ static const char *lack_of(const struct api_request *q)
             break;
         return "the user's roles do not allow this; a write needs the right to write its keys, and "
                "to read those that it tests or returns";
-    default: break;
+    case RULE_OPEN:
+    case RULE_USER:
+    case RULE_ADMIN:
+    case RULE_AUTH_READ:
+    case RULE_AUTH_CHANGE: break;
     }
     return "this needs the role admin";
 }
 
 int authorize(const struct authority *a, const struct api_request *q, struct err *err)
 {
-    enum rule rule = rules[operation_of(q)];
-    if (rule == RULE_NONE)
+    enum rule rule = rule_of(q);
+    if (rule == 0)
         return err_set(err, ERR_FORBIDDEN, "this operation has no rule that allows it");
     if (rule == RULE_OPEN || (rule == RULE_METRICS && a->open_health))
         return 0;

@@ -293,8 +293,8 @@ static bool is_login(const struct api_request *q)
 /* The calls of administrators that no entry and no read index checks. */
 static bool needs_fresh_rights(const struct api_request *q)
 {
-    bool administers =
-        rules[q->op] == RULE_ADMIN || (rules[q->op] == RULE_STATED && q->needs == AUTH_ADMIN);
+    enum rule rule = operations[q->op].rule;
+    bool administers = rule == RULE_ADMIN || (rule == RULE_STATED && q->needs == AUTH_ADMIN);
     return administers && q->caller.who.user != AUTH_MEMBER;
 }
 
@@ -306,7 +306,7 @@ static void attempt(struct server *s, struct api_call *call)
     const struct api_request *q = &call->request;
     struct err proof, err;
     bool enabled = auth_enabled(a.auth), in_use = auth_version(a.auth) > 0 || is_login(q);
-    int unproven = in_use && rules[q->op] != RULE_OPEN ? identify(s, call, &proof) : 0;
+    int unproven = in_use && operations[q->op].rule != RULE_OPEN ? identify(s, call, &proof) : 0;
     if (unproven == ERR_AGAIN)
         return;
     int code = authorize(&a, q, &err);

@@ -178,45 +178,30 @@ static void step_arguments(struct codec *c, struct shard_step *step)
 
 static void arguments(struct codec *c, struct api_request *q)
 {
-    switch (q->op) {
-    case API_PUT:
-    case API_DELETE:
-    case API_ADD:
-    case API_LOCK:
+    switch (operations[q->op].shard.arguments) {
+    case ARGUMENTS_UNSENT: c->failed = true; break;
+    case ARGUMENTS_COMMON: break;
+    case ARGUMENTS_CONDITION:
         FIELD(c, q->condition.kind, q->op == API_DELETE ? CONDITION_VERSION : CONDITION_ABSENT);
         NUMBER(c, q->condition.version);
         c->failed |= (q->condition.kind == CONDITION_VERSION) != (q->condition.version > 0);
         break;
-    case API_BATCH:
+    case ARGUMENTS_BATCH:
         string(c, &q->batch.writes, LIMIT_ENTRY_BYTES);
         FIELD(c, q->batch.count, LIMIT_BATCH_WRITES);
         c->failed |= command_flaw(&(struct command){COMMAND_BATCH, .write_count = q->batch.count,
                                                     .writes = q->batch.writes}) != NULL;
         break;
-    case API_TXN:
+    case ARGUMENTS_TXN:
         string(c, &q->txn.encoded, TXN_BYTES_MAX);
         c->failed |= !q->txn.encoded.data;
         break;
-    case API_SCAN:
-    case API_COUNT:
-    case API_DELETE_RANGE:
-    case API_LEASE_LIST:
-    case API_LEASE_SHOW: scan_arguments(c, &q->scan); break;
-    case API_RANGE: range_arguments(c, &q->range); break;
-    case API_INDEX_CREATE:
-    case API_INDEX_DROP:
-    case API_INDEX_LIST: definition(c, &q->index); break;
-    case API_COMPACT:
-    case API_ADVANCE:
-    case API_SHARD_SYNC: NUMBER(c, q->version); break;
-    case API_AUTH_CHANGE: auth_arguments(c, q); break;
-    case API_SHARD_CHANGE: step_arguments(c, &q->shard_change); break;
-    case API_GET:
-    case API_LEASE_GRANT:
-    case API_LEASE_RENEW:
-    case API_LEASE_REVOKE:
-    case API_LEASE_FIND: break;
-    default: c->failed = true; break;
+    case ARGUMENTS_SCAN: scan_arguments(c, &q->scan); break;
+    case ARGUMENTS_RANGE: range_arguments(c, &q->range); break;
+    case ARGUMENTS_INDEX: definition(c, &q->index); break;
+    case ARGUMENTS_VERSION: NUMBER(c, q->version); break;
+    case ARGUMENTS_AUTH_CHANGE: auth_arguments(c, q); break;
+    case ARGUMENTS_SHARD_CHANGE: step_arguments(c, &q->shard_change); break;
     }
 }
 
@@ -269,7 +254,7 @@ bool shard_request_encode(const struct api_request *q, struct buf *out)
     struct codec c = {.out = out};
     struct buf steps = {0};
     struct api_error e;
-    if (q->op == API_TXN && !q->txn.encoded.data) {
+    if (operations[q->op].shard.arguments == ARGUMENTS_TXN && !q->txn.encoded.data) {
         c.failed = api_steps_build(q, LIMIT_VALUE_BYTES_CEILING, &steps, &e) != 0;
         copy.request.txn.encoded = slice_of(steps.data, steps.len);
         copy.request.fence_count = 0;
@@ -453,47 +438,45 @@ static void shards(struct codec *c, struct api_response *r)
     r->shards = s;
 }
 
-static void result(struct codec *c, const struct api_request *q, struct api_response *r)
+static void result(struct codec *c, enum result_shape shape, struct api_response *r)
 {
     uint64_t *const item[] = {&r->item.version, &r->item.timestamp_ms, &r->item.created,
                               &r->item.writes, &r->item.lease};
-    switch (q->op) {
-    case API_GET:
+    switch (shape) {
+    case RESULT_UNSENT: c->failed = true; break;
+    case RESULT_ITEM:
         for (size_t i = 0; i < sizeof(item) / sizeof(item[0]); i++)
             NUMBER(c, *item[i]);
         rows(c, &r->item.encoded);
         c->failed |= !r->item.encoded;
         break;
-    case API_RANGE:
+    case RESULT_RANGE:
         NUMBER(c, r->range.count);
         FLAG(c, r->range.more);
         rows(c, &r->range.rows);
         c->failed |= !r->range.rows;
         break;
-    case API_SCAN:
-    case API_LEASE_FIND:
-    case API_SHARD_SYNC:
+    case RESULT_PAGE:
         rows(c, &r->page);
-        c->failed |= q->op == API_SCAN && !r->page;
+        c->failed |= !r->page;
         break;
-    case API_COUNT: NUMBER(c, r->count); break;
-    case API_LEASE_LIST:
-    case API_LEASE_SHOW: leases(c, r); break;
-    case API_INDEX_LIST: indexes(c, r); break;
-    case API_SHARD_CHANGE: shards(c, r); break;
-    case API_AUTH_CHANGE:
+    case RESULT_RAW: rows(c, &r->page); break;
+    case RESULT_WRITTEN: written(c, r); break;
+    case RESULT_COUNT: NUMBER(c, r->count); break;
+    case RESULT_LEASES: leases(c, r); break;
+    case RESULT_INDEXES: indexes(c, r); break;
+    case RESULT_SHARDS: shards(c, r); break;
+    case RESULT_AUTH_CHANGE:
         NUMBER(c, r->auth_change.version);
         optional_text(c, &r->auth_change.token);
         break;
-    default: written(c, r); break;
     }
 }
 
 /* An error may come with the result of the state machine that it describes. */
 static void response(struct codec *c, const struct api_request *q, struct api_response *r)
 {
-    bool writes = (server_access(q->op) & API_WRITES) && q->op != API_AUTH_CHANGE &&
-                  q->op != API_SHARD_CHANGE;
+    enum result_shape shape = operations[q->op].shard.result;
     string(c, &c->storage->leader, LIMIT_URL_BYTES);
     NUMBER(c, r->index);
     FLAG(c, r->replayed);
@@ -502,8 +485,8 @@ static void response(struct codec *c, const struct api_request *q, struct api_re
         r->error = &c->storage->error;
         error(c, &c->storage->error);
     }
-    if (!r->error || writes)
-        result(c, q, r);
+    if (!r->error || shape == RESULT_WRITTEN)
+        result(c, shape, r);
 }
 
 bool shard_response_encode(const struct api_request *q, const struct api_response *r,

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "lib/api/steps.h"
+#include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/server/shard/shard_internal.h"
 
@@ -67,14 +68,21 @@ static bool is_in_one_shard(const struct shard_map *map, struct key_range range)
     return end.len == 0 || (range.high.len > 0 && slice_compare(range.high, end) <= 0);
 }
 
-static enum way route_range(const struct server *s, const struct api_request *q, struct route *r)
+static enum way route_page(const struct server *s, const struct api_request *q, struct route *r)
 {
-    /* Another shard's range delete is meant for this one's part of the range. */
-    if (!shard_bounds_of(s, q, &r->bounds) || (q->op == API_DELETE_RANGE && q->caller.shard))
+    if (!shard_bounds_of(s, q, &r->bounds))
         return WAY_HERE;
     r->plan.below = r->bounds.reverse;
     r->plan.key = r->plan.below ? r->bounds.range.high : r->bounds.range.low;
-    if (q->op == API_SCAN || q->segment.given || is_in_one_shard(s->shards->map, r->bounds.range))
+    return WAY_KEY;
+}
+
+static enum way route_range(const struct server *s, const struct api_request *q, struct route *r)
+{
+    /* Another shard's range delete is meant for this one's part of the range. */
+    if ((q->op == API_DELETE_RANGE && q->caller.shard) || route_page(s, q, r) == WAY_HERE)
+        return WAY_HERE;
+    if (q->segment.given || is_in_one_shard(s->shards->map, r->bounds.range))
         return WAY_KEY;
     if (q->op == API_DELETE_RANGE && !q->scan.prefix.data &&
         q->scan.start.len + q->scan.end.len == 0)
@@ -96,44 +104,32 @@ static enum way route_txn(const struct server *s, const struct api_request *q, s
     return WAY_KEY;
 }
 
+static struct slice first_key_of(struct slice writes)
+{
+    struct command_write first = {0};
+    command_write_next(&writes, &first);
+    return first.key;
+}
+
 static enum way route_of(const struct server *s, const struct api_request *q, struct route *r)
 {
-    struct slice writes = q->op == API_BATCH ? q->batch.writes : slice_of(NULL, 0);
-    struct command_write first = {0};
     r->plan.key = q->segment.given ? q->segment.start : q->key;
-    switch (operation_of(q)) {
-    case API_GET:
-    case API_PUT:
-    case API_DELETE:
-    case API_ADD:
-    case API_LOCK:
-    case API_ADVANCE:
-    case API_SHARD_SYNC:
-    case API_LEASE_FIND: return WAY_KEY;
-    case API_LEASE_GRANT: return q->lease == 0 || q->caller.shard ? WAY_KEY : WAY_WALK;
-    case API_BATCH:
-        command_write_next(&writes, &first);
-        r->plan.key = first.key;
-        return WAY_KEY;
-    case API_RANGE: r->plan.key = q->range.span.key; return WAY_KEY;
-    case API_TXN: return route_txn(s, q, r);
-    case API_SCAN:
-    case API_COUNT:
-    case API_DELETE_RANGE: return route_range(s, q, r);
-    case API_AUTH_CHANGE:
-    case API_INDEX_CREATE:
-    case API_INDEX_DROP:
-        r->plan.key = slice_of(NULL, 0);
-        return q->caller.shard ? WAY_KEY : WAY_WALK;
-    case API_LEASE_RENEW:
-    case API_LEASE_REVOKE:
-    case API_LEASE_SHOW:
+    switch (operations[operation_of(q)].shard.route) {
+    case BY_NOTHING:
+    case BY_RECEIVER: break;
+    case BY_KEY: return WAY_KEY;
+    case BY_BATCH: r->plan.key = first_key_of(q->batch.writes); return WAY_KEY;
+    case BY_TXN: return route_txn(s, q, r);
+    case BY_SPAN: r->plan.key = q->range.span.key; return WAY_KEY;
+    case BY_PAGE: return route_page(s, q, r);
+    case BY_RANGE: return route_range(s, q, r);
+    case BY_SEGMENT: return q->segment.given ? WAY_KEY : WAY_WALK;
+    case BY_LEASE:
         return q->caller.shard || q->lease == 0 || q->lease > API_LEASE_MAX ? WAY_HERE : WAY_WALK;
-    case API_LEASE_LIST:
-    case API_INDEX_LIST:
-    case API_LOOKUP: return q->segment.given ? WAY_KEY : WAY_WALK;
-    default: return WAY_HERE;
+    case BY_NEW_LEASE: return q->lease == 0 || q->caller.shard ? WAY_KEY : WAY_WALK;
+    case BY_CATALOG: r->plan.key = slice_of(NULL, 0); return q->caller.shard ? WAY_KEY : WAY_WALK;
     }
+    return WAY_HERE;
 }
 
 /* ---- calls that leave this cluster, or wait ---- */
@@ -177,17 +173,18 @@ static void arrived(void *argument, const struct api_response *response, struct 
 
 static void walk(struct shards *h, struct api_call *call, bool uncertain)
 {
-    switch (operation_of(&call->request)) {
-    case API_COUNT: walk_count(h, call); break;
-    case API_DELETE_RANGE: walk_delete_range(h, call, uncertain); break;
-    case API_LEASE_GRANT: walk_lease_grant(h, call); break;
-    case API_LEASE_LIST: walk_lease_list(h, call); break;
-    case API_INDEX_LIST: walk_index_list(h, call); break;
-    case API_LOOKUP: walk_lookup(h, call); break;
-    case API_LEASE_RENEW:
-    case API_LEASE_REVOKE:
-    case API_LEASE_SHOW: walk_lease(h, call, uncertain); break;
-    default: walk_catalog_change(h, call, uncertain); break;
+    enum shard_walk kind = operations[operation_of(&call->request)].shard.walk;
+    ASSERT(kind > WALK_NONE);
+    switch (kind) {
+    case WALK_NONE: break;
+    case WALK_COUNT: walk_count(h, call); break;
+    case WALK_DELETE_RANGE: walk_delete_range(h, call, uncertain); break;
+    case WALK_LEASE: walk_lease(h, call, uncertain); break;
+    case WALK_LEASE_GRANT: walk_lease_grant(h, call); break;
+    case WALK_LEASE_LIST: walk_lease_list(h, call); break;
+    case WALK_LOOKUP: walk_lookup(h, call); break;
+    case WALK_INDEX_LIST: walk_index_list(h, call); break;
+    case WALK_CATALOG_CHANGE: walk_catalog_change(h, call, uncertain); break;
     }
 }
 
@@ -223,13 +220,15 @@ static void take_over(struct shards *h, struct api_call *call, struct route *r, 
         trip_begin(h, call, q, &r->plan, arrived, call);
 }
 
+static bool concerns_keys(const struct api_request *q)
+{
+    return operations[q->op].shard.route != BY_NOTHING;
+}
+
 static bool is_routable(const struct server *s, const struct api_call *call)
 {
-    enum api_op op = call->request.op;
-    bool concerns_keys =
-        op < API_COMMAND || op == API_AUTH_CHANGE || op == API_SHARD_SYNC || op == API_LEASE_FIND;
-    return shards_header(s->shards)->shard_revision > 0 && concerns_keys && !call->routed &&
-           !call->request.caller.member;
+    return shards_header(s->shards)->shard_revision > 0 && concerns_keys(&call->request) &&
+           !call->routed && !call->request.caller.member;
 }
 
 static void map_read(void *argument, const struct api_response *response, struct digest owner)
@@ -269,10 +268,11 @@ bool shards_leave_to_others(const struct server *s, const struct api_request *q,
                             const struct api_error *e, struct api_error *out)
 {
     const struct state_header *header = shards_header(s->shards);
-    bool concerns_keys = q->op < API_COMMAND || q->op == API_AUTH_CHANGE || q->op == API_WATCH ||
-                         (q->op == API_ADMIT && q->needs == 0);
-    if (!(header->lacks_users || header->detached) || !concerns_keys ||
-        !guard_is_refusal(e->code) || q->caller.credentials.proof == API_NO_PROOF)
+    bool only_from_shards = q->op == API_SHARD_SYNC || q->op == API_LEASE_FIND;
+    bool others_serve = (concerns_keys(q) && !only_from_shards) || q->op == API_WATCH ||
+                        (q->op == API_ADMIT && q->needs == 0);
+    if (!(header->lacks_users || header->detached) || !others_serve || !guard_is_refusal(e->code) ||
+        q->caller.credentials.proof == API_NO_PROOF)
         return false;
     if (header->detached)
         api_error_set(out, ERR_REMOVED, e->outcome, SHARD_IS_DETACHED);

@@ -81,7 +81,8 @@ static int translate(const struct api_call *call, struct api_response *r, struct
     struct scan_bounds bounds;
     struct api_page_end end;
     struct slice rows;
-    if (q->op == API_GET && call->rows->item) {
+    enum result_shape shape = operations[q->op].shard.result;
+    if (shape == RESULT_ITEM && call->rows->item) {
         const struct row row = {q->key,          bytes_of(r->item.encoded),
                                 r->item.version, r->item.timestamp_ms,
                                 r->item.created, r->item.writes,
@@ -89,13 +90,13 @@ static int translate(const struct api_call *call, struct api_response *r, struct
         r->item.encoded = out;
         return call->rows->item(&row, out);
     }
-    if (q->op == API_RANGE) {
+    if (shape == RESULT_RANGE) {
         rows = bytes_of(r->range.rows);
         r->range.rows = out;
         out->max = SERVER_RANGE_BYTES;
         return encode_rows(call, rows, q->range.keys_only, out);
     }
-    if (q->op != API_SCAN)
+    if (shape != RESULT_PAGE)
         return 0;
     if (!shard_page_split(bytes_of(r->page), &rows, &end) ||
         !shard_bounds_of(call->server, q, &bounds))
