@@ -7,8 +7,15 @@
 #include "lib/kv/wire_internal.h"
 #include "lib/kv/zone.h"
 
-#define FIELD(name) offsetof(struct state_header, name)
-static const size_t fields[] = {
+#define OFFSET(name) offsetof(struct state_header, name)
+#define FIELD(name)                                                                                \
+    {                                                                                              \
+        OFFSET(name), #name                                                                        \
+    }
+static const struct {
+    size_t offset;
+    const char *name;
+} fields[] = {
     FIELD(format),
     FIELD(shift),
     FIELD(floor),
@@ -64,10 +71,15 @@ bool state_feeds(const struct state_header *h)
     return mirror_is_source(h->role) || h->giving;
 }
 
-static uint64_t number_at(const struct state_header *h, size_t position)
+const char *state_header_name(size_t position)
+{
+    return fields[position].name;
+}
+
+uint64_t state_header_number(const struct state_header *h, size_t position)
 {
     uint64_t number;
-    memcpy(&number, (const char *)h + fields[position], sizeof(number));
+    memcpy(&number, (const char *)h + fields[position].offset, sizeof(number));
     return number;
 }
 
@@ -76,9 +88,9 @@ static size_t stored_bytes(const struct state_header *h)
     size_t count = FIELDS;
     if (h->format < STATE_FORMAT_4)
         return h->shard_revision == 0
-                   ? FIELD(shard_revision)
-                   : FIELD(lacks_users) + (h->lacks_users ? sizeof(uint64_t) : 0);
-    while (count > 1 && number_at(h, count - 1) == 0)
+                   ? OFFSET(shard_revision)
+                   : OFFSET(lacks_users) + (h->lacks_users ? sizeof(uint64_t) : 0);
+    while (count > 1 && state_header_number(h, count - 1) == 0)
         count--;
     return count * sizeof(uint64_t);
 }
@@ -86,7 +98,7 @@ static size_t stored_bytes(const struct state_header *h)
 size_t state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_BYTES])
 {
     for (size_t i = 0; i < FIELDS; i++)
-        le64enc(out + i * sizeof(uint64_t), number_at(h, i));
+        le64enc(out + i * sizeof(uint64_t), state_header_number(h, i));
     return stored_bytes(h);
 }
 
@@ -96,7 +108,7 @@ int state_header_decode(struct slice in, struct state_header *h, struct err *err
     char zone[LIMIT_ZONE_BYTES + 1];
     for (size_t i = 0; i < FIELDS; i++) {
         uint64_t number = r.left == 0 ? 0 : reader_u64(&r);
-        memcpy((char *)h + fields[i], &number, sizeof(number));
+        memcpy((char *)h + fields[i].offset, &number, sizeof(number));
     }
     if (r.failed || in.len != stored_bytes(h))
         return err_set(err, ERR_CORRUPT, "the state's header has %zu bytes", in.len);

@@ -116,6 +116,9 @@ static inline kv_version state_version_at(const struct state_header *h, raft_ind
 bool state_feeds(const struct state_header *h);
 
 enum { STATE_HEADER_BYTES = sizeof(struct state_header) }; /* at most */
+/* These describe the numbers of a header by their position in the stored order. The format is first. */
+const char *state_header_name(size_t position);
+uint64_t state_header_number(const struct state_header *h, size_t position);
 /* Fills all of `out`, and returns how many of its bytes are to be stored. */
 size_t state_header_encode(const struct state_header *h, uint8_t out[STATE_HEADER_BYTES]);
 int state_header_decode(struct slice in, struct state_header *h, struct err *err);

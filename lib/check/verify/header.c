@@ -34,59 +34,16 @@ const char *verify_format(const struct state_header *h, char out[VERIFY_FORMAT_B
 size_t header_compare(const struct state_header *first, const struct state_header *second,
                       struct header_difference out[HEADER_FIELDS])
 {
-    const struct header_difference all[] = {
-        {"format", state_format(first), state_format(second)},
-#define FIELD(name) {#name, first->name, second->name}
-        FIELD(shift),
-        FIELD(floor),
-        FIELD(forgotten),
-        FIELD(last_lease),
-        FIELD(leases),
-        FIELD(waiters),
-        FIELD(due_ms),
-        FIELD(history_bytes),
-        FIELD(floor_bytes),
-        FIELD(open_version),
-        FIELD(open_ms),
-        FIELD(open_last_ms),
-        FIELD(open_bytes),
-        FIELD(oldest_ms),
-        FIELD(compacted),
-        FIELD(indexes),
-        FIELD(building),
-        FIELD(dropping),
-        FIELD(role),
-        FIELD(revision),
-        FIELD(held),
-        FIELD(parted),
-        FIELD(rejoined),
-        FIELD(shard_revision),
-        FIELD(detached),
-        FIELD(giving),
-        FIELD(crossings),
-        FIELD(catalog),
-        FIELD(catalog_users),
-        FIELD(grace_ms),
-        FIELD(shared),
-        FIELD(lacks_users),
-        FIELD(adopting),
-        FIELD(begun),
-        FIELD(resume_ms),
-        FIELD(renewed_ms),
-        FIELD(opened),
-        FIELD(journal_rows),
-        FIELD(journal_first),
-        FIELD(journal_floor),
-        FIELD(preferred_zone[0]),
-        FIELD(preferred_zone[1]),
-        FIELD(preferred_zone[2]),
-        FIELD(preferred_zone[3]),
-#undef FIELD
-    };
-    _Static_assert(sizeof(all) / sizeof(all[0]) == HEADER_FIELDS, "every field is compared");
-    size_t count = 0, fields = all[0].first == all[0].second ? HEADER_FIELDS : 1;
-    for (size_t i = 0; i < fields; i++)
-        if (all[i].first != all[i].second)
-            out[count++] = all[i];
+    size_t count = 0;
+    if (state_format(first) != state_format(second)) {
+        out[0] = (struct header_difference){"format", state_format(first), state_format(second)};
+        return 1;
+    }
+    for (size_t i = 1; i < HEADER_FIELDS; i++) {
+        const struct header_difference d = {state_header_name(i), state_header_number(first, i),
+                                            state_header_number(second, i)};
+        if (d.first != d.second)
+            out[count++] = d;
+    }
     return count;
 }
