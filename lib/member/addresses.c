@@ -82,21 +82,13 @@ static void answered(void *argument, const struct http_result *result)
 static void ask(void *self, const struct discovery_question *asked)
 {
     struct member *me = self;
-    char from[HEX64_BYTES], target[LIMIT_URL_BYTES + 16];
-    struct http_header claim[] = {{"RaftKV-Cluster", me->site.cluster},
-                                  {by_header, hex64(me->id, from)},
-                                  {at_header, me->options.advertise}};
-    struct http_call call = {.method = HTTP_GET,
-                             .url = target,
-                             .headers = claim,
-                             .header_count = asked->request ? 0 : sizeof(claim) / sizeof(claim[0]),
-                             .timeout_ms = asked->timeout_ms,
-                             .reply_max = LIMIT_PEER_HELLO_BYTES,
-                             .idempotent = true};
+    char from[HEX64_BYTES];
+    const struct http_header claim[HELLO_CLAIM_HEADERS] = {{"RaftKV-Cluster", me->site.cluster},
+                                                           {by_header, hex64(me->id, from)},
+                                                           {at_header, me->options.advertise}};
     struct question *q = mem_alloc(sizeof(*q));
     *q = (struct question){.member = me, .asked = *asked};
-    snprintf(target, sizeof(target), "%s/raft/hello", asked->url);
-    http_client_call(me->client, &call, answered, q);
+    peers_send_hello(me, asked->url, asked->request ? NULL : claim, asked->timeout_ms, answered, q);
 }
 
 /* ---- receiving hellos ---- */

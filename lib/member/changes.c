@@ -386,12 +386,6 @@ static void ask_newcomer(struct member *me, struct api_call *call, raft_id repla
 {
     const struct api_change_request *q = &call->request.change;
     struct err err = {0};
-    char url[LIMIT_URL_BYTES + 16];
-    const struct http_call hello = {.method = HTTP_GET,
-                                    .url = url,
-                                    .timeout_ms = (uint32_t)call->request.timeout_ms,
-                                    .reply_max = LIMIT_PEER_HELLO_BYTES,
-                                    .idempotent = true};
     if (check_newcomer_url(me, q->node->url, &err) != 0) {
         api_refuse_err(call, &err);
         return;
@@ -403,8 +397,8 @@ static void ask_newcomer(struct member *me, struct api_call *call, raft_id repla
                          .replaced = replaced,
                          .deadline_us = deadline_of(call),
                          .force = q->force};
-    snprintf(url, sizeof(url), "%s/raft/hello", a->node.url);
-    http_client_call(me->client, &hello, newcomer_answered, a);
+    peers_send_hello(me, a->node.url, NULL, (uint32_t)call->request.timeout_ms, newcomer_answered,
+                     a);
 }
 
 /* ---- operations ---- */

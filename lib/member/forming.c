@@ -319,19 +319,13 @@ static void hello_came(void *argument, const struct http_result *result)
 
 static void ask_peers(struct forming *f)
 {
-    char url[LIMIT_URL_BYTES + 16];
     for (uint32_t i = 0; i < f->peer_count; i++) {
         struct forming_peer *p = &f->peers[i];
-        struct http_call call = {.method = HTTP_GET,
-                                 .url = url,
-                                 .timeout_ms = FORMING_ASK_TIMEOUT_MS,
-                                 .reply_max = LIMIT_PEER_HELLO_BYTES,
-                                 .idempotent = true};
         if (!p->asked) {
-            snprintf(url, sizeof(url), "%s/raft/hello", p->address.url);
             p->asked = true;
             f->calls++;
-            http_client_call(f->member->client, &call, hello_came, p);
+            peers_send_hello(f->member, p->address.url, NULL, FORMING_ASK_TIMEOUT_MS, hello_came,
+                             p);
         }
     }
 }

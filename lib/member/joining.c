@@ -43,15 +43,8 @@ static void judged(void *member, const struct http_result *result)
 
 static void ask_why(struct member *me)
 {
-    char url[LIMIT_URL_BYTES + 32];
-    struct http_call call = {.method = HTTP_GET,
-                             .url = url,
-                             .timeout_ms = JOINING_TIMEOUT_MS,
-                             .reply_max = LIMIT_PEER_HELLO_BYTES,
-                             .idempotent = true};
-    snprintf(url, sizeof(url), "%s/raft/hello", asked_last(me));
     me->joining.asked = true;
-    http_client_call(me->client, &call, judged, me);
+    peers_send_hello(me, asked_last(me), NULL, JOINING_TIMEOUT_MS, judged, me);
 }
 
 static void answered(void *member, const struct http_result *result)

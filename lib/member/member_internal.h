@@ -231,6 +231,10 @@ bool upgrade_answered(struct member *me, struct replica_request *r, const struct
 /* ---- peers.c ---- */
 void peers_reply(void *member, uint64_t context,
                  const struct raft_message *reply); /* replica_io.reply */
+/* Sends a hello to the node at `url`. `claim` is NULL, or the headers that announce this member's address. */
+enum { HELLO_CLAIM_HEADERS = 3 };
+void peers_send_hello(struct member *me, const char *url, const struct http_header *claim,
+                      uint32_t timeout_ms, http_done *done, void *argument);
 void member_hello(struct member *me, struct hello *h);
 void reply_hello(struct member *me, struct http_request *r, const struct http_header *extra);
 

@@ -1,5 +1,5 @@
 /*
- * Serves the requests of peers: Raft messages and hellos. The cluster id, the receiver's id and
+ * Serves Raft messages and hellos, and sends hellos. The cluster id, the receiver's id and
  * the protocol version of every message are checked.
  */
 #include <stdio.h>
@@ -177,6 +177,21 @@ static void serve_message(void *member, struct http_request *r, struct slice non
         refuse(me, r, code, 0, "a %s is not a request", raft_message_name(m.message.type));
     }
     peer_message_release(&m);
+}
+
+void peers_send_hello(struct member *me, const char *url, const struct http_header *claim,
+                      uint32_t timeout_ms, http_done *done, void *argument)
+{
+    char target[LIMIT_URL_BYTES + sizeof("/raft/hello")];
+    const struct http_call call = {.method = HTTP_GET,
+                                   .url = target,
+                                   .headers = claim,
+                                   .header_count = claim ? HELLO_CLAIM_HEADERS : 0,
+                                   .timeout_ms = timeout_ms,
+                                   .reply_max = LIMIT_PEER_HELLO_BYTES,
+                                   .idempotent = true};
+    snprintf(target, sizeof(target), "%s/raft/hello", url);
+    http_client_call(me->client, &call, done, argument);
 }
 
 static int compare_names(const void *a, const void *b)

@@ -152,12 +152,6 @@ static void answered(void *argument, const struct http_result *result)
 /* Asks the members that have not answered within `age_us`. */
 static void ask(struct member *me, uint64_t age_us, uint64_t now_us)
 {
-    char url[LIMIT_URL_BYTES + 16];
-    const struct http_call hello = {.method = HTTP_GET,
-                                    .url = url,
-                                    .timeout_ms = ROSTER_ASK_MS,
-                                    .reply_max = LIMIT_PEER_HELLO_BYTES,
-                                    .idempotent = true};
     if (!me->options.etcd_url || !me->replica || me->roster->stopped ||
         replica_removed(me->replica))
         return;
@@ -171,8 +165,7 @@ static void ask(struct member *me, uint64_t age_us, uint64_t now_us)
         struct roster_question *q = mem_alloc(sizeof(*q));
         *q = (struct roster_question){me, id};
         e->asked_us = now_us;
-        snprintf(url, sizeof(url), "%s/raft/hello", address->url);
-        http_client_call(me->client, &hello, answered, q);
+        peers_send_hello(me, address->url, NULL, ROSTER_ASK_MS, answered, q);
     }
 }
 

@@ -130,14 +130,8 @@ static void member_answered(void *argument, const struct http_result *result)
 void member_check_tls(struct member *me, uint64_t timeout_ms, member_checked *done, void *argument)
 {
     const struct raft_configuration *members = &replica_membership(me->replica)->configuration;
-    char url[LIMIT_URL_BYTES + 16];
-    const struct http_call hello = {
-        .method = HTTP_GET,
-        .url = url,
-        .timeout_ms =
-            (uint32_t)(timeout_ms / 2 < SECURED_ASK_MS ? timeout_ms / 2 + 1 : SECURED_ASK_MS),
-        .reply_max = LIMIT_PEER_HELLO_BYTES,
-        .idempotent = true};
+    uint32_t ask_ms =
+        (uint32_t)(timeout_ms / 2 < SECURED_ASK_MS ? timeout_ms / 2 + 1 : SECURED_ASK_MS);
     struct tls_check *c = mem_alloc(sizeof(*c));
     *c = (struct tls_check){me, done, argument, .configuration = members->index};
     note_flaw(c, me->options.name, member_tls_flaw(me));
@@ -149,8 +143,8 @@ void member_check_tls(struct member *me, uint64_t timeout_ms, member_checked *do
         if (members->members[i].id == me->id)
             continue;
         c->unanswered++;
-        snprintf(url, sizeof(url), "%s/raft/hello", c->questions[i].member.url);
-        http_client_call(me->client, &hello, member_answered, &c->questions[i]);
+        peers_send_hello(me, c->questions[i].member.url, NULL, ask_ms, member_answered,
+                         &c->questions[i]);
     }
     if (c->unanswered == 0)
         decide(c);

@@ -209,14 +209,8 @@ void member_upgrade(struct member *me, struct api_call *call)
 {
     const struct raft_configuration *c = &replica_membership(me->replica)->configuration;
     uint64_t timeout_ms = call->request.timeout_ms, format = call->request.change.format;
-    char url[LIMIT_URL_BYTES + 16];
-    const struct http_call hello = {
-        .method = HTTP_GET,
-        .url = url,
-        .timeout_ms =
-            (uint32_t)(timeout_ms / 2 < UPGRADE_ASK_MS ? timeout_ms / 2 + 1 : UPGRADE_ASK_MS),
-        .reply_max = LIMIT_PEER_HELLO_BYTES,
-        .idempotent = true};
+    uint32_t ask_ms =
+        (uint32_t)(timeout_ms / 2 < UPGRADE_ASK_MS ? timeout_ms / 2 + 1 : UPGRADE_ASK_MS);
     if (state_format(replica_header(me->replica)) >= format) {
         member_report_status(me, call);
         return;
@@ -232,8 +226,8 @@ void member_upgrade(struct member *me, struct api_call *call)
             continue;
         u->questions[i] = (struct upgrade_question){u, *member_address_of(me, c->members[i].id)};
         u->unanswered++;
-        snprintf(url, sizeof(url), "%s/raft/hello", u->questions[i].member.url);
-        http_client_call(me->client, &hello, member_answered, &u->questions[i]);
+        peers_send_hello(me, u->questions[i].member.url, NULL, ask_ms, member_answered,
+                         &u->questions[i]);
     }
     if (u->unanswered == 0)
         decide(u);
