@@ -22,7 +22,6 @@ struct http_api_options {
 };
 
 struct http_api;
-struct http_client;
 
 struct http_api *http_api_new(struct loop *loop, struct server *server,
                               const struct http_api_options *options);
@@ -30,8 +29,8 @@ struct http_api *http_api_new(struct loop *loop, struct server *server,
 void http_api_mount(struct http_api *api, const struct http_routes *routes);
 int http_api_listen(struct http_api *api, struct err *err);
 struct http_server *http_api_listener(const struct http_api *api); /* NULL until it listens */
-/* Returns the link that forwards requests to the leader as HTTP requests, through `client`. */
-struct server_link http_api_link(struct http_api *api, struct http_client *client);
+/* Returns the link that forwards requests to the leader as HTTP requests, through `link`. */
+struct server_link http_api_link(struct http_api *api, struct link link);
 /* Returns ERR_FORBIDDEN if the sender may be a foreign web page. Call this before a reply
  * reveals anything. */
 int origin_check(const struct http_api *api, const struct http_request *r, struct err *err);

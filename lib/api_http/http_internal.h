@@ -81,9 +81,9 @@ struct http_api {
     struct router_entry entries[ROUTER_ENTRIES_MAX];
     struct http_routes mounts[ROUTER_MOUNTS_MAX];
     size_t entry_count, mount_count;
-    struct http_client *link_client;
-    struct http_client *relay_client; /* NULL until it is first used */
-    unsigned relays;                  /* the number of relayed requests in flight */
+    struct link leader_link;
+    struct link relay_link; /* closed until it is first used */
+    unsigned relays;        /* the number of relayed requests in flight */
 };
 
 /* ---- admission.c ---- */

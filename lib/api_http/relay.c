@@ -8,11 +8,7 @@
  * twice. It is marked as forwarded, so that it has the rights of the client, and not those of this
  * node's certificate. The requests have connections of their own, and never delay Raft's messages.
  */
-#include <string.h>
-
 #include "lib/api_http/http_internal.h"
-#include "lib/base/mem.h"
-#include "lib/net/http/http_client.h"
 
 enum {
     RELAY_REQUESTS = 16,          /* in flight at a time */
@@ -21,67 +17,16 @@ enum {
     RELAY_BACKUP_TIMEOUT_MS = 30000,
 };
 
-struct relayed {
-    struct http_api *api;
-    struct http_request *request;
-    char name[LIMIT_NAME_BYTES + 1]; /* the member that is asked */
-};
-
-static void pass_back(const struct relayed *p, const struct http_result *result)
-{
-    static const char bytes[] = "application/octet-stream";
-    const char *type = http_result_header(result, "Content-Type");
-    struct buf body;
-    struct reply reply = {.status = result->status,
-                          .content_type = type && !strcmp(type, bytes) ? bytes : "application/json",
-                          .body = &body};
-    buf_init(&body, result->body.len + 1);
-    buf_append(&body, result->body.data, result->body.len);
-    reply_send(p->api->site, p->request, &reply);
-}
-
-static void fail(const struct relayed *p, bool sent, const char *why)
-{
-    struct err err;
-    enum outcome outcome = sent ? OUTCOME_UNKNOWN : OUTCOME_NOT_APPLIED;
-    err_set(&err, sent ? ERR_TIMEOUT : ERR_NO_LEADER, "%s cannot reach the member %s: %s",
-            p->api->site->name, p->name, why);
-    reply_err(p->api->site, p->request, &err,
-              http_request_writes(p->request) ? outcome : OUTCOME_NONE);
-}
-
-static void answered(void *relayed, const struct http_result *result)
-{
-    struct relayed *p = relayed;
-    const char *name = result->code == 0 ? http_result_header(result, "RaftKV-Node") : NULL;
-    p->api->relays--;
-    if (result->code != 0) {
-        fail(p, result->sent, result->detail);
-    } else if (!name || strcmp(name, p->name) != 0 ||
-               result->status == err_http_status(ERR_WRONG_CLUSTER)) {
-        http_result_misdirected(result);
-        fail(p, false, "another server answers at its address");
-    } else if (result->status == err_http_status(ERR_UNAUTHENTICATED) &&
-               !http_result_header(result, "WWW-Authenticate")) {
-        fail(p, false, "it does not accept this node's certificate");
-    } else {
-        pass_back(p, result);
-    }
-    mem_free(p);
-}
-
-/* The client is created on first use. */
 static int admit(struct http_api *api, struct err *err)
 {
-    const struct http_client_options options = {.connections_per_host = RELAY_REQUESTS,
-                                                .connect_timeout_ms = RELAY_NODE_TIMEOUT_MS};
     if (server_stopping(api->server))
         return err_set(err, ERR_SHUTTING_DOWN, "this node is shutting down");
     if (api->relays == RELAY_REQUESTS)
         return err_set(err, ERR_OVERLOADED,
                        "this node is already relaying %d requests; try again later",
                        RELAY_REQUESTS);
-    if (!api->relay_client && http_client_new(api->loop, &options, &api->relay_client, err) != 0)
+    if (link_open(&api->relay_link, api->loop, RELAY_REQUESTS, RELAY_NODE_TIMEOUT_MS,
+                  TLS_LANE_CLIENT, err) != 0)
         return err->code = ERR_INTERNAL;
     return 0;
 }
@@ -89,30 +34,16 @@ static int admit(struct http_api *api, struct err *err)
 static void pass_on(struct http_api *api, struct http_request *r, const struct member_address *to,
                     const char *path, uint32_t timeout_ms)
 {
-    struct relayed *p = mem_alloc(sizeof(*p));
-    char sender[HEX64_BYTES], user[ROUTE_USER_BYTES];
+    char user[ROUTE_USER_BYTES];
     struct server_identity self;
-    struct buf url;
-    *p = (struct relayed){.api = api, .request = r};
-    memcpy(p->name, to->name, sizeof(p->name));
-    buf_init(&url, LIMIT_URL_BYTES + strlen(path) + 1 + r->query.len);
-    buf_printf(&url, "%s%s", to->url, path);
-    if (r->query.len > 0)
-        buf_printf(&url, "?%.*s", (int)r->query.len, (const char *)r->query.data);
     server_identity(api->server, &self);
-    const struct http_header headers[] = {{"RaftKV-Cluster", api->site->cluster},
-                                          {"RaftKV-Forwarded", hex64(self.member, sender)},
-                                          {"RaftKV-User", route_user(r->caller->who, user)}};
-    const struct http_call call = {.method = http_request_writes(r) ? r->method : HTTP_GET,
-                                   .url = (const char *)url.data,
-                                   .headers = headers,
-                                   .header_count = headers[2].value ? 3 : 2,
-                                   .timeout_ms = timeout_ms,
-                                   .reply_max = RELAY_REPLY_BYTES,
-                                   .idempotent = true};
-    api->relays++;
-    http_client_call(api->relay_client, &call, answered, p);
-    buf_release(&url);
+    const struct link_request request = {
+        .forwarded_by = self.member,
+        .headers = {{"RaftKV-User", route_user(r->caller->who, user)}},
+        .timeout_ms = timeout_ms,
+        .reply_max = RELAY_REPLY_BYTES,
+        .idempotent = true};
+    route_relay(api->site, r, api->relay_link, to, slice_str(path), request, &api->relays);
 }
 
 static void relay(struct http_api *api, struct http_request *r, struct slice member, enum api_op op,
@@ -144,7 +75,5 @@ void relay_backup(void *api, struct http_request *r, struct slice member)
 
 void relay_stop(struct http_api *api)
 {
-    if (api->relay_client)
-        http_client_free(api->relay_client); /* ends the calls that are in flight */
-    api->relay_client = NULL;
+    link_close(&api->relay_link);
 }

@@ -2,7 +2,6 @@
  * The I/O of address discovery: this file sends and answers hellos (GET /raft/hello) and logs
  * the events. The decisions are made in lib/policy/discovery.h.
  */
-#include <stdio.h>
 #include <string.h>
 
 #include "lib/base/clock.h"

@@ -297,9 +297,14 @@ struct faults *member_faults(const struct member *me)
     return me->faults;
 }
 
-struct http_client *member_http_client(const struct member *me)
+struct link member_link(const struct member *me)
 {
-    return me->client;
+    return (struct link){me->client};
+}
+
+uint64_t member_data_format(const struct member *me)
+{
+    return me->replica ? state_format(replica_header(me->replica)) : 0;
 }
 
 const struct kv_restored *member_restored(const struct member *me)

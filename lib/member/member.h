@@ -11,6 +11,7 @@
 #define RAFTKV_MEMBER_MEMBER_H
 
 #include "lib/api/api.h"
+#include "lib/net/link.h"
 #include "lib/replica/replica.h"
 
 enum {
@@ -78,7 +79,6 @@ struct member_clients {
 
 struct disk;
 struct faults;
-struct http_client;
 struct http_routes;
 struct kv_restored;
 struct loop;
@@ -129,8 +129,9 @@ struct machine *member_machine(const struct member *me);
 struct disk *member_disk(const struct member *me);
 /* NULL unless faults are enabled */
 struct faults *member_faults(const struct member *me);
-bool member_paused(const struct member *me);                     /* by an injected fault */
-struct http_client *member_http_client(const struct member *me); /* for calls to peers */
+bool member_paused(const struct member *me); /* by an injected fault */
+struct link member_link(
+    const struct member *me); /* for the leader, and the leaders of other clusters */
 /* The restore that created this cluster, if any. */
 const struct kv_restored *member_restored(const struct member *me);
 uint64_t member_started_us(const struct member *me);
@@ -148,16 +149,12 @@ const struct member_address *member_address_of(const struct member *me, raft_id 
 int member_find(const struct member *me, struct slice name, bool leaving, raft_id *id,
                 struct err *err);
 struct digest member_cluster(const struct member *me); /* its id */
+uint64_t member_data_format(const struct member *me);  /* 0 while there is no replica */
 /* Names the other cluster of a mirror, whose members' certificates are then accepted like those of this cluster.
  * `urls` are separated by commas, and empty if there is none. */
 void member_partner(struct member *me, struct digest cluster, const char *urls);
 /* The same for the other clusters of a sharded store. */
 void member_shards(struct member *me, const struct shard_map *map);
-/* Sends a message to a route of a member of another cluster. `done` is called once, now or later; its `failure` is NULL
- * if there is a reply, and has ERR_TIMEOUT only if none came in time. */
-typedef void member_partner_answered(void *argument, struct slice reply, const struct err *failure);
-void member_ask_partner(struct member *me, const char *url, const char *path, struct slice message,
-                        uint32_t timeout_ms, member_partner_answered *done, void *argument);
 const char *member_role(const struct raft_configuration *c, const struct raft_member *m);
 
 /* ---- reports ---- */

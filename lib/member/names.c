@@ -1,4 +1,5 @@
 /* Tells the TLS layer by which names a member's certificate is recognised. */
+#include <stdio.h>
 #include <string.h>
 
 #include "lib/base/mem.h"
@@ -70,6 +71,30 @@ void names_update(struct member *me, const struct membership *m)
     add_hosts(h, me->shard_urls ? me->shard_urls : "");
     tls_member_names(o->tls, h->list, h->count, false);
     mem_free(h);
+}
+
+void member_partner(struct member *me, struct digest cluster, const char *urls)
+{
+    snprintf(me->partner_urls, sizeof(me->partner_urls), "%s", urls);
+    me->site.partner[0] = '\0';
+    if (urls[0])
+        hex128(cluster, me->site.partner);
+    if (me->replica)
+        names_update(me, replica_membership(me->replica));
+}
+
+void member_shards(struct member *me, const struct shard_map *map)
+{
+    struct buf urls;
+    size_t len;
+    buf_init(&urls, (size_t)SHARD_CLUSTERS_MAX * SHARD_URLS_BYTES);
+    for (uint32_t i = 0; i < map->cluster_count && !map->detached; i++)
+        if (!digest_equal(map->clusters[i].id, map->self))
+            buf_printf(&urls, "%s%s", urls.len > 0 ? "," : "", map->clusters[i].urls);
+    mem_free(me->shard_urls);
+    me->shard_urls = (char *)buf_take(&urls, &len);
+    if (me->replica)
+        names_update(me, replica_membership(me->replica));
 }
 
 /* A member that was away would otherwise refuse a leader that has joined in the meantime, and so

@@ -5,7 +5,6 @@
  * Every member is asked before authentication is enabled, and every node that is added afterwards. A member
  * can still be restarted with other options; lib/server/gate.c then refuses its peers.
  */
-#include <stdio.h>
 #include <string.h>
 
 #include "lib/base/mem.h"

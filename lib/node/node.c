@@ -278,7 +278,7 @@ static void assemble(struct node *n)
 
 static int start_listeners(struct node *n, struct err *err)
 {
-    const struct server_host host = {.link = http_api_link(n->http, member_http_client(n->member)),
+    const struct server_host host = {.link = http_api_link(n->http, member_link(n->member)),
                                      .listener_stats = listener_stats,
                                      .etcd_calls = etcd_calls,
                                      .self = n};

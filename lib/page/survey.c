@@ -19,7 +19,6 @@
 #include "lib/base/clock.h"
 #include "lib/base/json_text.h"
 #include "lib/base/mem.h"
-#include "lib/net/http/http_client.h"
 #include "lib/page/page_internal.h"
 
 enum {
@@ -33,8 +32,8 @@ enum {
     SURVEY_RELAYS = 16,
 };
 
-/* A node ignores this header while authentication is disabled, and otherwise refuses it. */
-static const struct http_header anonymous = {"Authorization", "None"};
+/* A node ignores this Authorization header while authentication is disabled, and otherwise refuses it. */
+static const char anonymous[] = "None";
 
 enum { SUBJECT_RAFT, SUBJECT_TRACE, SUBJECTS };
 
@@ -47,6 +46,7 @@ static const struct subject {
 struct respondent {
     struct round *round;
     raft_id id;
+    struct link_call call;
     uint64_t pending_us;            /* when the request in flight was sent; 0 if there is none */
     uint64_t asked_us, answered_us; /* the view was made between these times */
     struct buf view;
@@ -65,7 +65,7 @@ struct round {
 };
 
 struct survey {
-    struct http_client *client;
+    struct link link;
     struct round rounds[SUBJECTS];
     unsigned relays;
 };
@@ -148,13 +148,12 @@ static void make_answer(struct round *o)
     buf_printf(&o->answer, "],\"now_us\":%" PRIu64 "}", o->ended_us);
 }
 
-static void reply_copy(struct live_page *page, struct http_request *r, int status,
-                       struct slice json)
+static void reply_copy(struct live_page *page, struct http_request *r, struct slice json)
 {
     struct buf body;
     buf_init(&body, json.len + 1);
     buf_append(&body, json.data, json.len);
-    reply_send(page->site, r, &(struct reply){.status = status, .body = &body});
+    reply_send(page->site, r, &(struct reply){.status = 200, .body = &body});
 }
 
 /* ---- rounds ---- */
@@ -165,8 +164,7 @@ static void round_end(void *round)
     loop_timer_at(o->patience, UINT64_MAX);
     make_answer(o);
     while (o->waiter_count > 0)
-        reply_copy(o->page, o->waiters[--o->waiter_count], 200,
-                   slice_of(o->answer.data, o->answer.len));
+        reply_copy(o->page, o->waiters[--o->waiter_count], slice_of(o->answer.data, o->answer.len));
 }
 
 /* Ends the round when all of its requests are answered. A member that has not yet answered an
@@ -191,23 +189,7 @@ static bool is_json_object(struct slice text)
     return is;
 }
 
-static int check_view(const struct respondent *p, const struct http_result *result, struct err *err)
-{
-    if (result->code != 0)
-        return err_set(err, result->code, "%s", result->detail);
-    const char *name = http_result_header(result, "RaftKV-Node");
-    if (result->status == err_http_status(ERR_WRONG_CLUSTER) || !name ||
-        strcmp(name, member_name_of(p->round->page->member, p->id)) != 0) {
-        http_result_misdirected(result);
-        return err_set(err, ERR_UNREACHABLE, "another server answers at its address");
-    }
-    if (result->status != 200 || !is_json_object(result->body))
-        return err_set(err, ERR_UNREACHABLE, "it answered with status %d instead of its state",
-                       result->status);
-    return 0;
-}
-
-static void view_came(void *respondent, const struct http_result *result)
+static void view_came(void *respondent, const struct link_reply *reply)
 {
     struct respondent *p = respondent;
     p->asked_us = p->pending_us;
@@ -215,27 +197,39 @@ static void view_came(void *respondent, const struct http_result *result)
     p->pending_us = 0;
     p->trouble.code = 0;
     buf_clear(&p->view);
-    if (check_view(p, result, &p->trouble) == 0)
-        buf_append(&p->view, result->body.data, result->body.len);
+    if (reply->verdict != LINK_ANSWERED)
+        err_set(&p->trouble, reply->code, "%s", reply->why);
+    else if (reply->status != 200 || !is_json_object(reply->body))
+        err_set(&p->trouble, ERR_UNREACHABLE, "it answered with status %d instead of its state",
+                reply->status);
+    else
+        buf_append(&p->view, reply->body.data, reply->body.len);
     round_poll(p->round);
+}
+
+static struct link_request view_request(const struct live_page *page, const char *url,
+                                        const char *path, const char *cluster, size_t reply_max)
+{
+    return (struct link_request){
+        .method = LINK_GET,
+        .url = url,
+        .path = path,
+        .cluster = cluster,
+        .headers = {{"Authorization", server_auth_enabled(page->server) ? NULL : anonymous}},
+        .timeout_ms = SURVEY_TIMEOUT_MS,
+        .reply_max = reply_max,
+        .idempotent = true};
 }
 
 static void ask(struct respondent *p)
 {
     const struct live_page *page = p->round->page;
-    char url[LIMIT_URL_BYTES + 32];
-    snprintf(url, sizeof(url), "%s%s", member_address_of(page->member, p->id)->url,
-             p->round->subject->path);
-    const struct http_header headers[] = {{"RaftKV-Cluster", page->site->cluster}, anonymous};
-    struct http_call call = {.method = HTTP_GET,
-                             .url = url,
-                             .headers = headers,
-                             .header_count = server_auth_enabled(page->server) ? 1 : 2,
-                             .timeout_ms = SURVEY_TIMEOUT_MS,
-                             .reply_max = SURVEY_VIEW_BYTES,
-                             .idempotent = true};
+    const struct member_address *to = member_address_of(page->member, p->id);
+    struct link_request request = view_request(page, to->url, p->round->subject->path,
+                                               page->site->cluster, SURVEY_VIEW_BYTES);
+    request.member = to->name;
     p->pending_us = clock_now_us();
-    http_client_call(page->survey->client, &call, view_came, p);
+    link_send(page->survey->link, &p->call, &request, view_came, p);
 }
 
 static void round_begin(struct round *o)
@@ -258,9 +252,7 @@ static void round_begin(struct round *o)
 /* Creates the survey on first use. Returns false if the request has been answered with an error. */
 static bool survey_start(struct live_page *page, struct http_request *r)
 {
-    const struct http_client_options options = {.connections_per_host = SUBJECTS + SURVEY_RELAYS,
-                                                .connect_timeout_ms = SURVEY_TIMEOUT_MS};
-    struct http_client *client;
+    struct link link = {0};
     struct err err = {0};
     if (member_stopping(page->member)) {
         reply_failure(page->site, r, ERR_SHUTTING_DOWN, "this node is shutting down");
@@ -268,12 +260,13 @@ static bool survey_start(struct live_page *page, struct http_request *r)
     }
     if (page->survey)
         return true;
-    if (http_client_new(page->loop, &options, &client, &err) != 0) {
+    if (link_open(&link, page->loop, SUBJECTS + SURVEY_RELAYS, SURVEY_TIMEOUT_MS, TLS_LANE_CLIENT,
+                  &err) != 0) {
         reply_failure(page->site, r, ERR_INTERNAL, "%s", err.text);
         return false;
     }
     page->survey = mem_zalloc(sizeof(*page->survey));
-    page->survey->client = client;
+    page->survey->link = link;
     for (size_t s = 0; s < SUBJECTS; s++) {
         struct round *o = &page->survey->rounds[s];
         o->page = page;
@@ -292,7 +285,7 @@ void page_stop(struct live_page *page)
 {
     if (!page->survey)
         return;
-    http_client_free(page->survey->client); /* This ends all calls, and with them the rounds. */
+    link_close(&page->survey->link); /* This ends all calls, and with them the rounds. */
     for (struct round *o = page->survey->rounds; o < page->survey->rounds + SUBJECTS; o++) {
         loop_timer_free(o->patience);
         buf_release(&o->answer);
@@ -311,7 +304,7 @@ static void join_round(struct live_page *page, struct http_request *r, size_t su
         return;
     struct round *o = &page->survey->rounds[subject];
     if (o->answer.len > 0 && clock_now_us() - o->ended_us < SURVEY_FRESH_US) {
-        reply_copy(page, r, 200, slice_of(o->answer.data, o->answer.len));
+        reply_copy(page, r, slice_of(o->answer.data, o->answer.len));
     } else if (o->waiter_count == SURVEY_WAITERS) {
         reply_failure(page->site, r, ERR_OVERLOADED,
                       "%d requests are already waiting for this answer", SURVEY_WAITERS);
@@ -334,58 +327,23 @@ void serve_survey_trace(void *page, struct http_request *r, struct slice none)
     join_round(page, r, SUBJECT_TRACE);
 }
 
-static void relayed(void *request, const struct http_result *result)
+/* `path` is the part of the request's path after the member's id. */
+static void relay(struct live_page *page, struct http_request *r, const struct member_address *to,
+                  struct slice path)
 {
-    struct http_request *r = request;
-    struct live_page *page = r->user;
-    struct err err;
-    page->survey->relays--;
-    if (result->code == 0 && http_result_header(result, "RaftKV-Node")) {
-        reply_copy(page, r, result->status, result->body);
-        return;
-    }
-    bool sent = result->code == 0 || result->sent;
-    enum outcome outcome = sent ? OUTCOME_UNKNOWN : OUTCOME_NOT_APPLIED;
-    err_set(&err, sent ? ERR_TIMEOUT : ERR_NO_LEADER, "the member did not answer: %s",
-            result->code != 0 ? result->detail : "another server answers at its address");
-    reply_err(page->site, r, &err, http_request_writes(r) ? outcome : OUTCOME_NONE);
-}
-
-/* Sends the request to the member at `to`. `path` is the part of the path after the member's id. */
-static void relay(struct live_page *page, struct http_request *r, const char *to, struct slice path)
-{
-    static const char *const conditions[] = {"If-Match", "If-None-Match"};
-    struct http_header headers[5] = {{"RaftKV-Cluster", page->site->cluster},
-                                     {"Content-Type", "application/json"}};
-    size_t header_count = 2;
-    struct buf url;
-    for (size_t i = 0; i < sizeof(conditions) / sizeof(conditions[0]); i++) {
-        const char *value = http_request_header(r, conditions[i], NULL);
-        if (value)
-            headers[header_count++] = (struct http_header){conditions[i], value};
-    }
     const char *credentials = http_request_header(r, "Authorization", NULL);
-    if (credentials && server_auth_enabled(page->server))
-        headers[header_count++] = (struct http_header){"Authorization", credentials};
-    else if (r->caller->credentials.proof != API_MEMBER_CERTIFICATE)
-        headers[header_count++] = anonymous;
-    buf_init(&url, LIMIT_URL_BYTES + path.len + 1 + r->query.len);
-    buf_printf(&url, "%s%.*s", to, (int)path.len, (const char *)path.data);
-    if (r->query.len > 0)
-        buf_printf(&url, "?%.*s", (int)r->query.len, (const char *)r->query.data);
-    struct http_call call = {.method = http_request_writes(r) ? r->method : HTTP_GET,
-                             .url = (const char *)url.data,
-                             .headers = headers,
-                             .header_count = header_count,
-                             .body = r->body.data,
-                             .body_len = r->body.len,
-                             .timeout_ms = API_TIMEOUT_DEFAULT_MS + SURVEY_TIMEOUT_MS,
-                             .reply_max = LIMIT_PEER_MESSAGE_BYTES,
-                             .idempotent = !http_request_writes(r)};
-    r->user = page;
-    page->survey->relays++;
-    http_client_call(page->survey->client, &call, relayed, r);
-    buf_release(&url);
+    if (!credentials || !server_auth_enabled(page->server))
+        credentials = r->caller->credentials.proof == API_MEMBER_CERTIFICATE ? NULL : anonymous;
+    const struct link_request request = {
+        .headers = {{"Authorization", credentials},
+                    {"If-Match", http_request_header(r, "If-Match", NULL)},
+                    {"If-None-Match", http_request_header(r, "If-None-Match", NULL)}},
+        .content_type = "application/json",
+        .body = r->body,
+        .timeout_ms = API_TIMEOUT_DEFAULT_MS + SURVEY_TIMEOUT_MS,
+        .reply_max = LIMIT_PEER_MESSAGE_BYTES,
+        .idempotent = !http_request_writes(r)};
+    route_relay(page->site, r, page->survey->link, to, path, request, &page->survey->relays);
 }
 
 void serve_survey_relay(void *self, struct http_request *r, struct slice member)
@@ -408,40 +366,40 @@ void serve_survey_relay(void *self, struct http_request *r, struct slice member)
         reply_failure(page->site, r, ERR_OVERLOADED, "%d requests are already being relayed",
                       SURVEY_RELAYS);
     else
-        relay(page, r, member_address_of(page->member, id)->url,
+        relay(page, r, member_address_of(page->member, id),
               slice_of(rest, (size_t)(r->path.data + r->path.len - rest)));
 }
 
 /* ---- other shards ---- */
 
+struct shard_question {
+    struct live_page *page;
+    struct http_request *request;
+    struct link_call call;
+};
+
 /* A refusal concerns this node and not the client, so its status is not passed on. */
-static void shard_answered(void *request, const struct http_result *result)
+static void shard_answered(void *question, const struct link_reply *reply)
 {
-    struct http_request *r = request;
-    struct live_page *page = r->user;
-    struct api_error e;
-    page->survey->relays--;
-    if (result->code != 0)
-        reply_failure(page->site, r, ERR_NO_LEADER, "%s", result->detail);
-    else if (result->status == 200 && http_result_header(result, "RaftKV-Node") &&
-             is_json_object(result->body))
-        reply_copy(page, r, 200, result->body);
+    struct shard_question *q = question;
+    struct api_error e = {.message = "its reply is malformed"};
+    q->page->survey->relays--;
+    if (link_served(reply, &e) && is_json_object(reply->body))
+        reply_copy(q->page, q->request, reply->body);
     else
-        reply_failure(page->site, r, ERR_NO_LEADER, "%s",
-                      api_error_decode(result->body, &e, NULL) == 0
-                          ? e.message
-                          : "another server answers at its address");
+        reply_failure(q->page->site, q->request, ERR_NO_LEADER, "%s", e.message);
+    mem_free(q);
 }
 
-/* Returns the cluster's URL at the position that the query names, which wraps around. */
+/* Copies the cluster's URL at the position that the query names, which wraps around. */
 static int locate_shard(const struct live_page *page, const struct http_request *r,
-                        struct slice cluster, struct slice *url, struct err *err)
+                        struct slice cluster, char url[LIMIT_URL_BYTES + 1], struct err *err)
 {
     const struct shard_map *map = server_shards(page->server);
     const struct shard_cluster *c = NULL;
     struct query_parameter p = {.name = "position"};
     struct digest id;
-    uint64_t position = 0, count = 1;
+    uint64_t position = 0;
     int code = query_parse(r->query, &p, 1, err);
     code = code ? code : query_number(&p, API_NUMBER_MAX, &position, err);
     query_release(&p, 1);
@@ -451,12 +409,8 @@ static int locate_shard(const struct live_page *page, const struct http_request 
         c = shard_cluster_of(map, id);
     if (!c)
         return err_set(err, ERR_NOT_FOUND, "the map has no such cluster; see GET /shards");
-    const char *at = c->urls;
-    for (const char *comma = strchr(at, ','); comma; comma = strchr(comma + 1, ','))
-        count++;
-    for (position %= count; position > 0; position--)
-        at += strcspn(at, ",") + 1;
-    *url = slice_of(at, strcspn(at, ","));
+    const struct slice urls = slice_str(c->urls);
+    link_url_at(urls, (uint32_t)(position % link_url_count(urls)), url);
     return 0;
 }
 
@@ -464,12 +418,11 @@ void serve_survey_shard(void *self, struct http_request *r, struct slice cluster
 {
     struct live_page *page = self;
     const uint8_t *rest = cluster.data + cluster.len;
-    char url[LIMIT_URL_BYTES + sizeof("/debug/cluster")], id[HEX128_BYTES];
-    struct slice base = {0};
+    char url[LIMIT_URL_BYTES + 1], path[LINK_PATH_BYTES + 1], id[HEX128_BYTES];
     struct err err;
     if (!survey_start(page, r))
         return;
-    int code = locate_shard(page, r, cluster, &base, &err);
+    int code = locate_shard(page, r, cluster, url, &err);
     if (code == 0 && page->survey->relays == SURVEY_RELAYS)
         code =
             err_set(&err, ERR_OVERLOADED, "%d requests are already being relayed", SURVEY_RELAYS);
@@ -478,17 +431,11 @@ void serve_survey_shard(void *self, struct http_request *r, struct slice cluster
         return;
     }
     snprintf(id, sizeof(id), "%.*s", (int)cluster.len, (const char *)cluster.data);
-    snprintf(url, sizeof(url), "%.*s%.*s", (int)base.len, (const char *)base.data,
-             (int)(r->path.data + r->path.len - rest), (const char *)rest);
-    const struct http_header headers[] = {{"RaftKV-Cluster", id}, anonymous};
-    struct http_call call = {.method = HTTP_GET,
-                             .url = url,
-                             .headers = headers,
-                             .header_count = server_auth_enabled(page->server) ? 1 : 2,
-                             .timeout_ms = SURVEY_TIMEOUT_MS,
-                             .reply_max = SURVEY_BYTES,
-                             .idempotent = true};
-    r->user = page;
+    snprintf(path, sizeof(path), "%.*s", (int)(r->path.data + r->path.len - rest),
+             (const char *)rest);
+    const struct link_request request = view_request(page, url, path, id, SURVEY_BYTES);
+    struct shard_question *q = mem_alloc(sizeof(*q));
+    *q = (struct shard_question){.page = page, .request = r};
     page->survey->relays++;
-    http_client_call(page->survey->client, &call, shard_answered, r);
+    link_send(page->survey->link, &q->call, &request, shard_answered, q);
 }

@@ -3,7 +3,6 @@
  * host's link carries the requests. This file connects the two.
  */
 #include <stddef.h>
-#include <string.h>
 
 #include "lib/base/budget.h"
 #include "lib/base/clock.h"
@@ -79,17 +78,6 @@ static bool abandoned(void *server, const struct forward_item *item)
 
 /* ---- attempts ---- */
 
-static enum forward_responder responder_of(const struct server_attempt *attempt,
-                                           const struct server_attempt_result *result)
-{
-    if (result->replied && !result->responder)
-        return FORWARD_BY_FOREIGN;
-    if (!result->response)
-        return FORWARD_NO_REPLY;
-    return strcmp(result->responder, attempt->leader) == 0 ? FORWARD_BY_EXPECTED
-                                                           : FORWARD_BY_OTHER_MEMBER;
-}
-
 /* See forward_result.code. The state machine's refusal of a transaction is not an error yet. A refusal
  * for lack of a right is not stored in the session, so it says nothing about an earlier attempt. */
 static int code_of(const struct api_request *q, const struct api_response *response)
@@ -101,17 +89,20 @@ static int code_of(const struct api_request *q, const struct api_response *respo
                                                                                           : 0;
 }
 
-static void attempt_ended(struct server_attempt *attempt,
-                          const struct server_attempt_result *result)
+static void attempt_ended(struct server_attempt *attempt, const struct link_reply *reply,
+                          const struct api_response *response)
 {
     struct forward *f = (struct forward *)((char *)attempt - offsetof(struct forward, attempt));
     const struct forward_view view = view_of(f->server, clock_now_us());
-    const struct api_response *response = result->response;
+    bool not_applied = reply->verdict == LINK_NOT_APPLIED;
+    bool unread = not_applied && reply->code == ERR_OVERLOADED;
     const struct forward_result ended = {
-        .responder = responder_of(attempt, result),
-        .sent = result->sent,
+        .responder = response ? FORWARD_BY_EXPECTED
+                     : unread ? FORWARD_BY_FOREIGN
+                              : FORWARD_NO_REPLY,
+        .sent = !not_applied || unread,
         .code = code_of(attempt->request, response),
-        .refused_unread = result->refused_unread,
+        .refused_unread = unread,
         .reply = response,
     };
     forwarder_done(f->server->forwarder, &f->item, &ended, &view);
@@ -129,20 +120,19 @@ static void send_attempt(void *server, struct forward_item *item,
                                          .leader_timeout_ms = attempt->leader_timeout_ms,
                                          .may_resend = attempt->transport_may_resend,
                                          .ended = attempt_ended};
-    memcpy(f->attempt.leader, leader->name, sizeof(f->attempt.leader));
-    s->host.link.send(s->host.link.self, &f->attempt, leader->url);
+    s->host.link.send(s->host.link.self, &f->attempt, leader);
 }
 
 static bool was_sent(void *server, const struct forward_item *item)
 {
-    const struct server *s = server;
-    return s->host.link.was_sent(&((const struct forward *)item)->attempt);
+    (void)server;
+    return link_sent(&((const struct forward *)item)->attempt.call);
 }
 
 static void shorten(void *server, struct forward_item *item, uint64_t until_us)
 {
-    const struct server *s = server;
-    s->host.link.shorten(&((struct forward *)item)->attempt, until_us);
+    (void)server;
+    link_shorten(&((struct forward *)item)->attempt.call, until_us);
 }
 
 static struct forward_request describe(const struct server *s, const struct api_request *q)

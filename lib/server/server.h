@@ -9,6 +9,7 @@
 #define RAFTKV_SERVER_SERVER_H
 
 #include "lib/api/api.h"
+#include "lib/net/link.h"
 
 struct audit_file;
 struct loop;
@@ -129,32 +130,23 @@ const struct hist *server_client_waits(const struct server *s, enum api_op op);
 
 /* ---- the link over which requests are forwarded to the leader ---- */
 
-struct server_attempt_result {
-    bool sent;             /* false only if it is certain that no byte of the request was sent */
-    bool replied;          /* a reply has arrived, though possibly not from a node */
-    const char *responder; /* the name of the node that has replied, or NULL */
-    bool refused_unread;   /* a node without free connections has refused the request unread */
-    const struct api_response *response; /* the decoded reply, or NULL if it is unusable */
-};
-
 /* One transmission of a request. It stays in place until the link has called `ended`. */
 struct server_attempt {
     const struct api_request *request;
     raft_id sender;
-    char leader[LIMIT_NAME_BYTES + 1];
     uint32_t timeout_ms;        /* the link ends the attempt after this time */
     uint32_t leader_timeout_ms; /* the timeout that the leader is given for a write */
     bool may_resend;            /* the link may repeat it on a new connection */
-    void (*ended)(struct server_attempt *attempt, const struct server_attempt_result *result);
-    void *pending; /* belongs to the link */
+    /* `response` is the decoded answer, or NULL if there is none or it is unusable. */
+    void (*ended)(struct server_attempt *attempt, const struct link_reply *reply,
+                  const struct api_response *response);
+    struct link_call call;
 };
 
 struct server_link {
     void *self;
     /* Calls attempt->ended later, exactly once. */
-    void (*send)(void *self, struct server_attempt *attempt, const char *url);
-    bool (*was_sent)(const struct server_attempt *attempt);
-    void (*shorten)(struct server_attempt *attempt, uint64_t until_us);
+    void (*send)(void *self, struct server_attempt *attempt, const struct member_address *leader);
 };
 
 /* ---- life cycle ---- */

@@ -252,6 +252,7 @@ void call_finish(struct http_pending *call, CURLcode code)
     struct http_result result = {
         .code = result_code(call, code),
         .sent = call->sendings > 0,
+        .resent = call->sendings > 1,
         .body = slice_of(call->reply.data, call->reply.len),
         .detail = detail,
         .opaque = call->request.easy,

@@ -65,6 +65,7 @@ struct http_result {
      * ERR_TOO_LARGE, ERR_OVERLOADED or ERR_UNKNOWN. */
     int code;
     bool sent;
+    bool resent; /* an earlier transmission of the call got no reply */
     int status;
     struct slice body;  /* borrowed */
     const char *detail; /* a human-readable description of the error */

@@ -1,9 +1,10 @@
-/* Replies and query parameters of a node's routes; see http_route.h. */
+/* Replies, relaying and query parameters of a node's routes; see http_route.h. */
 #include "lib/net/http/http_route.h"
 
 #include <stdarg.h>
 #include <string.h>
 
+#include "lib/base/mem.h"
 #include "lib/base/opt.h"
 #include "lib/json/api.h"
 
@@ -148,6 +149,66 @@ void reply_failure(struct api_site *site, struct http_request *r, int code, cons
     err_vset(&err, code, fmt, ap);
     va_end(ap);
     reply_err(site, r, &err, http_request_writes(r) ? OUTCOME_NOT_APPLIED : OUTCOME_NONE);
+}
+
+/* ---- relaying ---- */
+
+struct relayed {
+    struct api_site *site;
+    struct http_request *request;
+    unsigned *in_flight;
+    struct link_call call;
+};
+
+static void pass_back(const struct relayed *p, const struct link_reply *answer)
+{
+    const char *type = link_reply_header(answer, "Content-Type");
+    bool binary = type && strcmp(type, LINK_BINARY) == 0;
+    struct buf body;
+    buf_init(&body, answer->body.len + 1);
+    buf_append(&body, answer->body.data, answer->body.len);
+    reply_send(p->site, p->request,
+               &(struct reply){.status = answer->status,
+                               .content_type = binary ? LINK_BINARY : "application/json",
+                               .body = &body});
+}
+
+static void relay_ended(void *relayed, const struct link_reply *reply)
+{
+    struct relayed *p = relayed;
+    bool writes = http_request_writes(p->request);
+    bool unknown = reply->verdict == LINK_UNKNOWN && (writes || reply->code != ERR_UNREACHABLE);
+    enum outcome outcome = unknown ? OUTCOME_UNKNOWN : OUTCOME_NOT_APPLIED;
+    struct err err;
+    --*p->in_flight;
+    if (reply->verdict == LINK_ANSWERED) {
+        pass_back(p, reply);
+    } else {
+        err_set(&err, unknown ? ERR_TIMEOUT : ERR_NO_LEADER, "%s cannot reach the member %s: %s",
+                p->site->name, p->call.member, reply->why);
+        reply_err(p->site, p->request, &err, writes ? outcome : OUTCOME_NONE);
+    }
+    mem_free(p);
+}
+
+void route_relay(struct api_site *site, struct http_request *r, struct link link,
+                 const struct member_address *to, struct slice path, struct link_request q,
+                 unsigned *in_flight)
+{
+    struct relayed *p = mem_alloc(sizeof(*p));
+    struct buf url;
+    *p = (struct relayed){.site = site, .request = r, .in_flight = in_flight};
+    buf_init(&url, LIMIT_URL_BYTES + path.len + 1 + r->query.len);
+    buf_printf(&url, "%s%.*s", to->url, (int)path.len, (const char *)path.data);
+    if (r->query.len > 0)
+        buf_printf(&url, "?%.*s", (int)r->query.len, (const char *)r->query.data);
+    q.method = http_request_writes(r) ? (enum link_method)r->method : LINK_GET;
+    q.url = (const char *)url.data;
+    q.cluster = site->cluster;
+    q.member = to->name;
+    ++*in_flight;
+    link_send(link, &p->call, &q, relay_ended, p);
+    buf_release(&url);
 }
 
 /* ---- query parameters ---- */

@@ -1,6 +1,6 @@
 /*
  * What all HTTP handlers of a node share: the description of a route, replies with the common
- * headers, and typed query parameters. The router itself is in lib/api_http; the member and the page
+ * headers, relaying, and typed query parameters. The router itself is in lib/api_http; the member and the page
  * give it tables of their own routes.
  */
 #ifndef RAFTKV_NET_HTTP_ROUTE_H
@@ -8,6 +8,7 @@
 
 #include "lib/api/api.h"
 #include "lib/net/http/http_server.h"
+#include "lib/net/link.h"
 
 /* ---- routes ---- */
 
@@ -98,6 +99,12 @@ void reply_err(struct api_site *site, struct http_request *r, const struct err *
 /* Reports that the request had no effect. */
 void reply_failure(struct api_site *site, struct http_request *r, int code, const char *fmt, ...)
     __attribute__((format(printf, 4, 5)));
+
+/* Passes the request on to `path` of another member, and replies with that member's answer. The caller
+ * sets the credentials, the body and the limits in `q`. `*in_flight` counts the request until its end. */
+void route_relay(struct api_site *site, struct http_request *r, struct link link,
+                 const struct member_address *to, struct slice path, struct link_request q,
+                 unsigned *in_flight);
 
 /* ---- query parameters: each leaves its output unchanged if the parameter is absent ---- */
 

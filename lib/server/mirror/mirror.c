@@ -7,7 +7,6 @@
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/server/mirror/mirror_internal.h"
-#include "lib/server/partner_url.h"
 
 enum { LOAD_PAUSE_US = 200000, THAW_RETRY_US = 50000, STEP_TIMEOUT_MS = 10000 };
 
@@ -59,7 +58,7 @@ bool mover_secure_fixed_urls(const struct mover *m, struct mirror *record)
         return false;
     buf_init(&urls, sizeof(record->urls) - 1);
     bool changes =
-        partner_url_list_with_tls(record->urls, &urls) == 0 && urls.len > strlen(record->urls);
+        link_urls_with_tls(slice_str(record->urls), &urls) == 0 && urls.len > strlen(record->urls);
     if (changes)
         memcpy(record->urls, urls.data, urls.len + 1);
     buf_release(&urls);
@@ -79,7 +78,7 @@ void mover_take_record(struct mover *m, const struct mirror *record)
     m->record = taken;
     if (moved || !digest_equal(now->partner, before.partner)) {
         member_partner(m->server->member, now->partner, taken.urls);
-        m->url[0] = '\0';
+        m->partner = (struct link_choice){0};
     }
     mover_wake(m, 0);
     if (now->role == before.role && is_same_mirror(now, &before))

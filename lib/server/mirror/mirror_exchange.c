@@ -9,7 +9,6 @@
 #include "lib/base/mem.h"
 #include "lib/net/url.h"
 #include "lib/server/mirror/mirror_internal.h"
-#include "lib/server/partner_url.h"
 
 enum {
     /* The time between two requests. A standby that is behind does not pause. */
@@ -62,7 +61,7 @@ static void note_schemes(struct mover *m, const struct mirror_message *theirs)
     introduce(m, &mine, urls);
     m->both_use_tls = all_use_tls(mine.urls) && all_use_tls(theirs->urls);
     if (mover_secure_fixed_urls(m, &m->record))
-        m->url[0] = '\0';
+        m->partner = (struct link_choice){0};
 }
 
 static void hear(struct mover *m, const struct mirror_message *message)
@@ -170,29 +169,10 @@ void mirror_exchange_serve(struct server *s, struct api_call *call)
 
 /* ---- asking ---- */
 
-static void copy_url(struct mover *m, struct slice urls, uint32_t position)
-{
-    const uint8_t *comma;
-    for (; position > 0 && (comma = memchr(urls.data, ',', urls.len)) != NULL; position--)
-        urls = slice_of(comma + 1, urls.len - (size_t)(comma + 1 - urls.data));
-    comma = memchr(urls.data, ',', urls.len);
-    snprintf(m->url, sizeof(m->url), "%.*s", (int)(comma ? (size_t)(comma - urls.data) : urls.len),
-             (const char *)urls.data);
-}
-
-static void choose_url(struct mover *m)
-{
-    uint32_t count = 1;
-    for (const char *at = m->record.urls; *at; at++)
-        count += *at == ',';
-    copy_url(m, slice_str(m->record.urls), m->next_url++ % count);
-    m->hinted = false;
-}
-
 static void failed(struct mover *m, const char *why)
 {
-    snprintf(m->watch.trouble, sizeof(m->watch.trouble), "%s: %.240s", m->url, why);
-    m->url[0] = '\0';
+    snprintf(m->watch.trouble, sizeof(m->watch.trouble), "%s: %.240s", m->partner.url, why);
+    link_give_up(&m->partner, m->partner.url);
     m->ask_us = clock_now_us() + PAUSE_FAILED_US;
 }
 
@@ -239,38 +219,38 @@ static void adapt_timeout(struct mover *m, bool timed_out)
         m->timeout_ms /= 2;
 }
 
-static void answered(void *mover, struct slice body, const struct err *failure)
+static void answered(void *mover, const struct link_reply *answer)
 {
     struct mover *m = mover;
     struct mirror_message reply;
+    struct api_error e;
     m->asking = false;
     if (m->term == 0 || !member_replica(m->server->member))
         return;
     mover_wake(m, 0);
-    adapt_timeout(m, failure && failure->code == ERR_TIMEOUT);
-    if (failure) {
-        failed(m, failure->text);
-    } else if (!mirror_message_decode(body, &reply)) {
+    adapt_timeout(m, answer->code == ERR_TIMEOUT);
+    if (!link_served(answer, &e)) {
+        failed(m, e.message);
+    } else if (!mirror_message_decode(answer->body, &reply)) {
         failed(m, "the reply is not a message of a mirror");
     } else if (!digest_equal(reply.cluster, m->record.side.partner)) {
         failed(m, "the node there belongs to another cluster than the partner");
     } else if (reply.leads) {
         m->watch.trouble[0] = '\0';
-        m->hinted = false;
+        m->partner.redirected = false;
         take_page(m, &reply);
         hear(m, &reply);
-    } else if (m->hinted || m->record.fixed) {
+    } else if (m->record.fixed || !link_redirect(&m->partner, reply.urls)) {
         failed(m, "the node there is not the leader of its cluster");
     } else {
-        copy_url(m, reply.urls, 0);
-        m->hinted = true;
         m->ask_us = 0;
     }
 }
 
 static void send_request(struct mover *m)
 {
-    char urls[MIRROR_URLS_BYTES];
+    const struct member *me = m->server->member;
+    char urls[MIRROR_URLS_BYTES], partner[HEX128_BYTES];
     struct mirror_message request;
     struct buf body;
     introduce(m, &request, urls);
@@ -282,9 +262,18 @@ static void send_request(struct mover *m)
     mirror_message_append(&body, &request);
     m->asking = true;
     m->timeout_ms = m->timeout_ms > TIMEOUT_MIN_MS ? m->timeout_ms : TIMEOUT_MIN_MS;
-    member_ask_partner(m->server->member, m->url, "/raft/mirror", slice_of(body.data, body.len),
-                       m->timeout_ms, answered, m);
-    buf_release(&body);
+    const struct link_request message = {
+        .method = LINK_POST,
+        .url = link_choose(&m->partner, slice_str(m->record.urls), !member_tls_flaw(me)),
+        .path = "/raft/mirror",
+        .cluster = hex128(m->record.side.partner, partner),
+        .data_format = member_data_format(me),
+        .content_type = LINK_BINARY,
+        .body_take = &body,
+        .timeout_ms = m->timeout_ms,
+        .reply_max = MIRROR_MESSAGE_BYTES_MAX,
+        .idempotent = true};
+    link_send(member_link(me), &m->call, &message, answered, m);
 }
 
 void mover_ask(struct mover *m, uint64_t now_us)
@@ -296,9 +285,6 @@ void mover_ask(struct mover *m, uint64_t now_us)
         m->asked_us = now_us;
         m->asked_revision = m->record.side.revision;
         m->ask_us = now_us + (follows(role) && m->watch.refusal == 0 ? PAUSE_STANDBY_US : PAUSE_US);
-        if (m->url[0] == '\0')
-            choose_url(m);
-        partner_url_require_tls(m->server->member, m->url);
         send_request(m);
     }
     mover_wake(m, m->ask_us);

@@ -60,10 +60,9 @@ struct mover {
     uint64_t asked_us; /* when the last one was sent, and with which revision */
     uint64_t asked_revision;
     uint32_t timeout_ms;
-    uint32_t next_url;             /* a position in record.urls */
-    bool both_use_tls;             /* all members of both clusters have https URLs */
-    char url[LIMIT_URL_BYTES + 1]; /* where the partner's leader is expected; "" if nowhere */
-    bool hinted;                   /* another member of the partner has named that URL */
+    struct link_call call;
+    struct link_choice partner; /* among record.urls */
+    bool both_use_tls;          /* all members of both clusters have https URLs */
 
     TAILQ_HEAD(, held_write) held; /* the writes that wait while the cluster is sealed */
     uint32_t held_count;

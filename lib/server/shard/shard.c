@@ -73,22 +73,6 @@ struct shard_peer *shards_peer(struct shards *h, struct digest id)
     return unused;
 }
 
-uint32_t shard_url_at(struct slice urls, uint32_t position, char out[LIMIT_URL_BYTES + 1])
-{
-    uint32_t count = 1, passed = 0;
-    size_t len = 0;
-    for (size_t i = 0; i < urls.len; i++)
-        count += urls.data[i] == ',';
-    for (size_t i = 0; i < urls.len; i++) {
-        if (urls.data[i] == ',')
-            passed++;
-        else if (passed == position % count && len < LIMIT_URL_BYTES)
-            out[len++] = (char)urls.data[i];
-    }
-    out[len] = '\0';
-    return count;
-}
-
 struct slice shards_own_urls(const struct shards *h, char space[MIRROR_URLS_BYTES])
 {
     const struct member *member = h->server->member;

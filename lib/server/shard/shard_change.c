@@ -49,8 +49,8 @@ void shards_serve(struct server *s, struct api_call *call)
 /* Returns whether one of the URLs has the other scheme, and copies that one. */
 static bool has_other_scheme(struct slice urls, bool tls, char url[LIMIT_URL_BYTES + 1])
 {
-    for (uint32_t i = 0; i < shard_url_at(urls, i, url); i++)
-        if (url_is_tls(url) != tls)
+    for (uint32_t i = 0; i < link_url_count(urls); i++)
+        if (url_is_tls(link_url_at(urls, i, url)) != tls)
             return true;
     return false;
 }

@@ -8,7 +8,6 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
-#include "lib/server/partner_url.h"
 #include "lib/server/shard/shard_internal.h"
 
 enum {
@@ -32,6 +31,8 @@ struct exchange {
     struct shard_failure failure; /* why this source cannot continue its move */
     struct shard_page_limits limits;
     uint64_t asked_us;
+    struct link_call link_call;
+    char url[LIMIT_URL_BYTES + 1]; /* of the member that is asked */
 };
 
 static struct exchange *exchange_new(void)
@@ -230,11 +231,12 @@ static bool is_awaited(const struct shard_map *map, struct digest cluster)
     return is_partner(map, cluster) || shard_is_owner(map, cluster);
 }
 
-static void failed(struct shard_peer *p, const char *why)
+static void failed(const struct exchange *x, const char *why)
 {
-    note_trouble(p, p->url, why);
+    struct shard_peer *p = x->peer;
+    note_trouble(p, x->url, why);
     p->claims.silent_us = p->claims.silent_us > 0 ? p->claims.silent_us : clock_now_us();
-    p->url[0] = '\0';
+    link_give_up(&p->choice, x->url);
     p->ask_us = clock_now_us() + (is_awaited(p->shards->map, p->id) ? PAUSE_FAILED_US : PAUSE_US);
 }
 
@@ -285,21 +287,19 @@ static void take_reply(struct exchange *x, struct slice body)
     struct shard_peer *p = x->peer;
     const struct shard_message *m = &x->theirs;
     if (!shard_message_decode(body, &x->theirs, x->their_map)) {
-        failed(p, "the reply is not a message of a shard");
+        failed(x, "the reply is not a message of a shard");
     } else if (!digest_equal(m->cluster, p->id)) {
-        failed(p, "the node there belongs to another cluster");
+        failed(x, "the node there belongs to another cluster");
     } else if (m->leads) {
         if (is_partner(p->shards->map, p->id))
             p->shards->watch.trouble[0] = '\0';
-        p->hinted = false;
+        p->choice.redirected = false;
         shards_note_claims(p, x->mine.map, x->their_map, x->asked_us);
         hear(p->shards, x);
         take_data(x);
-    } else if (p->hinted || m->leader.len == 0) {
-        failed(p, "the node there is not the leader of its cluster");
+    } else if (!link_redirect(&p->choice, m->leader)) {
+        failed(x, "the node there is not the leader of its cluster");
     } else {
-        shard_url_at(m->leader, 0, p->url);
-        p->hinted = true;
         p->ask_us = 0;
     }
 }
@@ -312,12 +312,13 @@ static bool expects_data(const struct exchange *x)
            x->peer->catalog > x->mine.side.catalog;
 }
 
-static void answered(void *exchange, struct slice body, const struct err *failure)
+static void answered(void *exchange, const struct link_reply *reply)
 {
     struct exchange *x = exchange;
     struct shard_peer *p = x->peer;
     struct shards *h = p->shards;
-    bool timed_out = failure && failure->code == ERR_TIMEOUT;
+    bool timed_out = reply->code == ERR_TIMEOUT;
+    struct api_error e;
     p->asking = false;
     if (timed_out && expects_data(x))
         p->timeout_ms *= p->timeout_ms < TIMEOUT_MAX_MS ? 2 : 1;
@@ -325,10 +326,10 @@ static void answered(void *exchange, struct slice body, const struct err *failur
         p->timeout_ms /= 2;
     if (h->term > 0 && member_replica(h->server->member)) {
         shards_wake(h, 0);
-        if (failure)
-            failed(p, failure->text);
+        if (link_served(reply, &e))
+            take_reply(x, reply->body);
         else
-            take_reply(x, body);
+            failed(x, e.message);
     }
     exchange_free(x);
 }
@@ -351,6 +352,7 @@ static void send_side(void *server, struct api_call *call, struct api_response *
     struct shard_peer *p = x->peer;
     const struct shard_cluster *known =
         response->error ? NULL : shard_cluster_of(x->mine.map, p->id);
+    char cluster[HEX128_BYTES];
     struct buf body;
     if (!known || s->shards->term == 0) {
         p->asking = false;
@@ -358,11 +360,8 @@ static void send_side(void *server, struct api_call *call, struct api_response *
         exchange_free(x);
         return;
     }
-    if (p->url[0] == '\0') {
-        shard_url_at(slice_str(known->urls), p->next_url++, p->url);
-        p->hinted = false;
-    }
-    partner_url_require_tls(s->member, p->url);
+    snprintf(x->url, sizeof(x->url), "%s",
+             link_choose(&p->choice, slice_str(known->urls), !member_tls_flaw(s->member)));
     buf_init(&body, SHARD_MESSAGE_BYTES_MAX);
     shard_message_append(
         &body, &(struct shard_message){.cluster = member_cluster(s->member),
@@ -374,9 +373,17 @@ static void send_side(void *server, struct api_call *call, struct api_response *
                                        .kind = x->mine.side.catalog > 0 ? p->got : SHARD_NO_STEP});
     p->timeout_ms = p->timeout_ms > TIMEOUT_MIN_MS ? p->timeout_ms : TIMEOUT_MIN_MS;
     x->asked_us = clock_now_us();
-    member_ask_partner(s->member, p->url, "/raft/shard", slice_of(body.data, body.len),
-                       p->timeout_ms, answered, x);
-    buf_release(&body);
+    const struct link_request message = {.method = LINK_POST,
+                                         .url = x->url,
+                                         .path = "/raft/shard",
+                                         .cluster = hex128(p->id, cluster),
+                                         .data_format = member_data_format(s->member),
+                                         .content_type = LINK_BINARY,
+                                         .body_take = &body,
+                                         .timeout_ms = p->timeout_ms,
+                                         .reply_max = SHARD_MESSAGE_BYTES_MAX,
+                                         .idempotent = true};
+    link_send(member_link(s->member), &x->link_call, &message, answered, x);
 }
 
 /* The read is linearizable, because a new leader may not have applied the pages that its cluster has reported. */

@@ -39,12 +39,10 @@ struct shard_claims {
 /* What this node knows about another cluster. */
 struct shard_peer {
     struct shards *shards;
-    struct digest id;              /* 0: the place is free */
-    char url[LIMIT_URL_BYTES + 1]; /* where its leader is expected; "" if that is not known */
-    uint32_t next_url;             /* a position in its URLs */
+    struct digest id;          /* 0: the place is free */
+    struct link_choice choice; /* among its URLs */
     /* The rest matters only on the leader. */
     bool asking;
-    bool hinted;              /* another of its members has named that URL */
     enum shard_step_kind got; /* the kind of data in its last reply */
     uint64_t ask_us;          /* when the next message is due */
     uint64_t warn_us;         /* no failure is logged before this time */
@@ -82,7 +80,7 @@ struct shards {
     bool wants_whole_catalog;
     struct api_shards described; /* for the response that is being sent */
 
-    struct shard_link *link; /* made when it is first needed */
+    struct link link; /* for trips; closed until it is first needed */
     bool stopped;
     TAILQ_HEAD(, trip) trips;
     uint32_t trip_count;
@@ -98,8 +96,6 @@ const struct state_header *shards_header(const struct shards *h);
 void shards_take_map(struct shards *h, const struct shard_map *map); /* ignores an older one */
 /* Returns NULL if the map does not have that cluster. */
 struct shard_peer *shards_peer(struct shards *h, struct digest id);
-/* Copies one of the URLs, which are separated by commas, and returns their number. `position` wraps around. */
-uint32_t shard_url_at(struct slice urls, uint32_t position, char out[LIMIT_URL_BYTES + 1]);
 struct slice shards_own_urls(const struct shards *h, char space[MIRROR_URLS_BYTES]);
 /* Returns a call that has no client. */
 struct api_call shards_own_call(struct shards *h, enum api_op op, api_finisher *ended);

@@ -8,10 +8,11 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/member/shard_link.h"
 #include "lib/server/shard/shard_internal.h"
 
 enum {
+    CONNECTIONS = 4096, /* to one node; each waiter for a lock takes one */
+    CONNECT_MS = 1000,
     PAUSE_MIN_US = 2000,
     PAUSE_MAX_US = 32000,
     LOOK_US = 200000,      /* between two checks whether the client of a waiting lock has gone */
@@ -32,7 +33,7 @@ struct trip {
     uint64_t due_us; /* UINT64_MAX while an attempt needs no attention */
     uint64_t pause_us;
     uint32_t failures; /* of the target's members, in a row */
-    struct shard_post post;
+    struct link_call post;
     /* The owner of the last attempt, or a later one of which that has told. */
     struct digest target;
     kv_version epoch;
@@ -144,18 +145,13 @@ static void served_here(void *server, struct api_call *call, struct api_response
     take_response((struct trip *)call, response);
 }
 
-/* Returns whether another member of the target is to be tried. The requests to a member that hangs time out long
- * after the first has led to another member, so a failure says something only about the member that has failed. */
+/* Returns whether another member of the target is to be tried. */
 static bool tries_another(struct trip *t)
 {
     struct shard_peer *peer = shards_peer(t->shards, t->target);
-    char next[LIMIT_URL_BYTES + 1];
-    uint32_t count = shard_url_at(slice_str(t->urls), peer ? peer->next_url : 0, next);
-    if (peer && strcmp(peer->url, t->url) == 0)
-        peer->url[0] = '\0';
-    if (peer && strcmp(next, t->url) == 0)
-        peer->next_url++;
-    if (++t->failures > count)
+    if (peer)
+        link_give_up(&peer->choice, t->url);
+    if (++t->failures > link_url_count(slice_str(t->urls)))
         return false;
     schedule(t, 0);
     return true;
@@ -174,7 +170,7 @@ static void take_reply(struct trip *t, const struct decoded_response *d)
     if (is_unavailable(e) && tries_another(t))
         return;
     if (peer && d->leader.len > 0 && !peer->asking)
-        shard_url_at(d->leader, 0, peer->url);
+        link_prefer(&peer->choice, d->leader);
     t->failures = 0;
     if (e)
         snprintf(t->delay, sizeof(t->delay), "%s", e->code == ERR_MOVING ? e->message : "");
@@ -198,16 +194,19 @@ static void take_failure(struct trip *t, const struct api_error *e)
          why);
 }
 
-static void replied(void *trip, const struct shard_post_result *result)
+static void replied(void *trip, const struct link_reply *reply)
 {
     static const struct api_error malformed = {ERR_UNKNOWN, "its reply is malformed",
                                                .outcome = OUTCOME_UNKNOWN};
     struct trip *t = trip;
     struct decoded_response d = {0};
-    if (!result->failure && shard_response_decode(&t->request, result->body, &d))
+    struct api_error e;
+    if (!link_served(reply, &e))
+        take_failure(t, &e);
+    else if (shard_response_decode(&t->request, reply->body, &d))
         take_reply(t, &d);
     else
-        take_failure(t, result->failure ? result->failure : &malformed);
+        take_failure(t, &malformed);
     shard_response_release(&d);
 }
 
@@ -245,25 +244,29 @@ static void serve_here(struct trip *t, uint64_t now_us)
 static void post(struct trip *t, const struct api_request *q, struct buf *body, uint64_t now_us)
 {
     struct shards *h = t->shards;
-    const struct shard_peer *peer = t->plan.to_leader ? NULL : shards_peer(h, t->target);
-    if (peer && peer->url[0])
-        memcpy(t->url, peer->url, sizeof(t->url));
-    else
-        shard_url_at(slice_str(t->urls), peer ? peer->next_url : t->failures, t->url);
-    t->post =
-        (struct shard_post){.url = t->url,
-                            .cluster = t->target,
-                            .sender = member_id(h->server->member),
-                            .timeout_ms = (uint32_t)(q->timeout_ms + q->wait_ms + REPLY_MARGIN_MS),
-                            .reply_max = SHARD_CALL_BYTES_MAX,
-                            .idempotent = !writes(t),
-                            .budgeted = true,
-                            .ended = replied,
-                            .argument = t};
+    const struct member *me = h->server->member;
+    struct shard_peer *peer = t->plan.to_leader ? NULL : shards_peer(h, t->target);
+    struct link_choice own = {.next = t->failures};
+    char cluster[HEX128_BYTES];
+    memcpy(t->url,
+           link_choose(peer ? &peer->choice : &own, slice_str(t->urls), !member_tls_flaw(me)),
+           sizeof(t->url));
+    const struct link_request request = {
+        .method = LINK_POST,
+        .url = t->url,
+        .path = "/forward/shard",
+        .cluster = hex128(t->target, cluster),
+        .forwarded_by = member_id(me),
+        .content_type = LINK_BINARY,
+        .body_take = body,
+        .timeout_ms = (uint32_t)(q->timeout_ms + q->wait_ms + REPLY_MARGIN_MS),
+        .reply_max = SHARD_CALL_BYTES_MAX,
+        .budgeted = true,
+        .idempotent = !writes(t)};
     h->forwarded++;
-    shard_link_post(h->link, &t->post, body);
     if (q->op == API_LOCK)
         schedule(t, now_us + LOOK_US);
+    link_send(h->link, &t->post, &request, replied, t); /* this may end the trip */
 }
 
 /* A request that cannot be encoded has invalid arguments, which any shard can describe. */
@@ -274,7 +277,7 @@ static void send_away(struct trip *t, uint64_t now_us)
     struct buf body;
     struct err err;
     buf_init(&body, LIMIT_ENTRY_BYTES);
-    if (!h->link && shard_link_new(h->server->loop, &h->link, &err) != 0)
+    if (link_open(&h->link, h->server->loop, CONNECTIONS, CONNECT_MS, TLS_LANE_MEMBER, &err) != 0)
         fail(t, ERR_INTERNAL, err.text);
     else if (shard_request_encode(&q, &body))
         post(t, &q, &body, now_us);
@@ -334,7 +337,7 @@ static void look_at(struct trip *t, uint64_t now_us)
 {
     if (t->outer->responder->gone(t->outer) || member_stopping(t->shards->server->member)) {
         t->due_us = UINT64_MAX;
-        shard_link_abandon(&t->post);
+        link_shorten(&t->post, now_us);
     } else {
         schedule(t, now_us + LOOK_US);
     }
@@ -388,8 +391,7 @@ void trips_hurry(struct shards *h)
 void trips_stop(struct shards *h)
 {
     h->stopped = true;
-    shard_link_free(h->link);
-    h->link = NULL;
+    link_close(&h->link);
     for (struct trip *t = TAILQ_FIRST(&h->trips), *next; t; t = next) {
         bool waits = t->due_us != UINT64_MAX;
         if (waits)
