@@ -530,6 +530,8 @@ const struct raft_member *raft_configuration_find(const struct raft_configuratio
 bool raft_configuration_valid(const struct raft_configuration *c);
 /* Returns true if `id` is a voter in C_new or in C_old. */
 bool raft_configuration_is_voter(const struct raft_configuration *c, raft_id id);
+/* Returns true if `id` is the only voter of C_new and C_old together. */
+bool raft_configuration_sole_voter(const struct raft_configuration *c, raft_id id);
 /* On a leader, fills in one view for each member including the leader itself, at most
  * RAFT_MEMBERS_MAX, and returns their number. Returns 0 on other nodes. */
 uint32_t raft_progress(const struct raft *r, struct raft_progress_view *views);

@@ -369,7 +369,6 @@ void raft_configuration_copy(struct raft_configuration *to, const struct raft_co
 bool raft_configuration_insert(struct raft_configuration *c, struct raft_member member);
 void raft_configuration_remove(struct raft_configuration *c, raft_id id);
 uint32_t raft_configuration_voters(const struct raft_configuration *c, uint32_t flag);
-bool raft_configuration_sole_voter(const struct raft_configuration *c, raft_id id);
 void raft_configuration_enter_joint(struct raft_configuration *c);
 void raft_configuration_leave_joint(struct raft_configuration *c);
 

@@ -484,11 +484,12 @@ static int start_core(struct replica *replica, const struct replica_start *s, st
         (REPLICA_SLOW_TIMEOUTS - 1) * replica->options.raft.election_timeout_us;
     int code = raft_init(replica->raft, &replica->options.raft, &start);
     if (code != 0) {
-        err_set(err, code,
-                "cannot start: the Raft state on disk is inconsistent (term %llu, last log index "
-                "%llu, applied index %llu)",
-                (unsigned long long)s->hard.term, (unsigned long long)s->last_index,
-                (unsigned long long)s->applied);
+        code = err_set(err, ERR_CORRUPT,
+                       "cannot start: the Raft state in raft.db and its WAL is inconsistent (term "
+                       "%llu, last log index "
+                       "%llu, applied index %llu)",
+                       (unsigned long long)s->hard.term, (unsigned long long)s->last_index,
+                       (unsigned long long)s->applied);
     }
     mem_free(configurations);
     if (code != 0)

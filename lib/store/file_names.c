@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/store/log/log_end.h"
 #include "lib/store/state/kv_file_internal.h"
 #include "lib/store/store_internal.h"
 
@@ -47,6 +48,7 @@ static const struct fixed_name {
 } fixed_names[] = {
     {"raft.db", NULL},
     {"raft.db-wal", NULL},
+    {LOG_END_NAME, NULL},
     {"raft.db-shm", NULL}, /* only other programs make it, and a node leaves it alone */
     {"raft.db-journal", is_journal},
     {BALLAST_NAME, is_zeros},

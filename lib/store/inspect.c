@@ -15,6 +15,7 @@
 
 #include "lib/base/mem.h"
 #include "lib/store/inspect_internal.h"
+#include "lib/store/log/log_end.h"
 
 enum { COPY_SPARE_BYTES = 16 << 20 };
 
@@ -37,7 +38,7 @@ raft_index inspect_snapshot_index(const char *name)
 /* The -shm file is excluded, because it is only an index of the WAL, which SQLite rebuilds. */
 static bool is_ours(const char *name)
 {
-    static const char *const logs[] = {"raft.db", "raft.db-wal", "raft.db-journal"};
+    static const char *const logs[] = {"raft.db", "raft.db-wal", "raft.db-journal", LOG_END_NAME};
     uint64_t generation;
     const char *suffix;
     for (size_t i = 0; i < sizeof(logs) / sizeof(logs[0]); i++)

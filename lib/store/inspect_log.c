@@ -245,6 +245,15 @@ static void log_read(struct look *l)
     }
 }
 
+/* The loss is no reason to call the directory damaged, because what remains can be recovered. */
+static void end_look(const struct look *l)
+{
+    struct log_facts *f = l->facts;
+    struct log_end found = {f->member_id, f->hard.term, f->last};
+    if (f->whole && (f->has & LOG_HAS_TERM))
+        f->lost_end = log_end_lost(l->in->copy, found);
+}
+
 /* ---- the file ---- */
 
 static void wal_look(const struct inspection *in)
@@ -333,6 +342,7 @@ void log_inspect(const struct inspection *in, void (*entry)(void *self, const st
         meta_judge(&l);
         if (out->has & LOG_HAS_BASE)
             log_read(&l);
+        end_look(&l);
     }
     sq_close(l.db);
 }

@@ -199,6 +199,7 @@ static void run_writes(struct disk *d, struct work_list *list)
             .truncate_from = c->truncate_from,
             .entries = c->entries,
             .entry_count = c->entry_count,
+            .only_voter = ((struct disk_write *)w)->only_voter,
         };
         entries += c->entry_count;
         for (size_t i = 0; i < c->entry_count; i++)

@@ -441,6 +441,26 @@ flip() { # FILE OFFSET…: one bit of each of these bytes
     holds '.items | length == 200'
 }
 
+@test "the only voter refuses a WAL that has lost acknowledged writes, until the operator accepts the loss" {
+    local dir kv size
+    stop=kill_node stopped_node
+    cp -r "$dir" "$BATS_TEST_TMPDIR/whole"
+    for size in 0 20 $(($(stat -c %s "$dir/raft.db-wal") / 2)); do
+        rm -r "$dir"
+        cp -r "$BATS_TEST_TMPDIR/whole" "$dir"
+        truncate -s "$size" "$dir/raft.db-wal"
+        run "$RAFTKV_BIN/raftkv-check" data "$dir"
+        assert_output --partial 'was acknowledged, but the log ends at'
+        refute_output --partial 'nothing is wrong'
+        start_fails 'raft.db-wal is missing, cut short or damaged' -- --port "$(port_of node1)" --data-dir "$dir"
+    done
+    rm "$dir"/{raft.db-end,kv.1.db*} # the state may be ahead of such a log
+    restart_node node1
+    wait_ready node1
+    stop_node node1
+    [ ! -e "$dir/raft.db-end" ]
+}
+
 @test "a flipped bit in a row of kv.db is found when it is read: no answer, and the page named" {
     local dir kv at=()
     stopped_node

@@ -1,7 +1,6 @@
 """Damages each kind of file at random places: damage.py BIN PORT SEED ROUNDS. Works in the current directory.
 
-Every read must then be right or refused. The exception is the end of the log's WAL, whose loss a single node cannot
-tell from a power loss before the sync: the node may then lack its last writes.
+Every read must then be right or refused.
 """
 import collections
 import contextlib
@@ -83,8 +82,6 @@ def outcome(original, name, how):
         return "refused"
     with node("restored" if original == "saved" else "copy"):
         read = [ask("GET", f"/kv/{i}?raw") for i in range(len(VALUES))]
-    while name == "raft.db-wal" and len(read) > len(SIZES) and read[-1] is None:
-        read.pop()
     assert all(got in (value, REFUSED) for got, value in zip(read, VALUES)), (original, name, what)
     return "refused" if REFUSED in read else "right"
 
@@ -97,4 +94,4 @@ for original in "stopped", "killed", "saved":
     outcomes.update((original, name, outcome(original, name, how))
                     for name in names for how in ("truncate", "extend", "overwrite") * rounds)
 print(outcomes)
-assert len({name for _, name, _ in outcomes}) == 5 and any(result == "refused" for _, _, result in outcomes)
+assert len({name for _, name, _ in outcomes}) == 6 and any(result == "refused" for _, _, result in outcomes)

@@ -391,9 +391,10 @@ static void tell_loss(const struct data_directory *all, size_t count,
     if (data_tell_owed(all, count, sink))
         return;
     for (size_t i = 0; i < count; i++) {
-        if (all[i].log.lacks_wal) {
+        if (all[i].log.lacks_wal || all[i].log.lost_end) {
             data_tell(sink, FINDING_LOSS,
-                      "acknowledged writes may be missing: %s has no raft.db-wal", all[i].in.shown);
+                      "acknowledged writes may be missing: %s has %s raft.db-wal", all[i].in.shown,
+                      all[i].log.lacks_wal ? "no" : "an incomplete");
             return;
         }
     }

@@ -25,6 +25,12 @@ void data_note_loss(const struct data_directory *d)
                      "so does sqlite3 in a copy that was made without it. If this directory is a "
                      "copy, look in the original for entries after %" PRIu64,
                      f->last);
+    if (f->lost_end)
+        inspect_tell(
+            &d->in, FINDING_NOTE, "raft.db-end",
+            "entry %" PRIu64 " was acknowledged, but the log ends at %" PRIu64
+            ". The node does not start until raft.db-wal is restored, or this file is deleted",
+            f->lost_end, f->last);
     if (f->hard.lost_index > 0 && ends_before(d, f->hard.lost_term, f->hard.lost_index))
         inspect_tell(&d->in, FINDING_NOTE, "raft.db",
                      "this directory was rolled back to an older copy: %s had acknowledged entries "

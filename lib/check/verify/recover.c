@@ -123,7 +123,7 @@ static bool is_here(const struct recovery *r, raft_id id, bool even_partly)
     for (size_t i = 0; i < r->count; i++) {
         if (r->all[i].log.member_id != id)
             continue;
-        if (r->all[i].log.lacks_wal && !even_partly)
+        if ((r->all[i].log.lacks_wal || r->all[i].log.lost_end) && !even_partly)
             return false; /* another, complete copy may be older */
         found = true;
     }
@@ -159,7 +159,7 @@ static bool majority_is_here(struct voters v)
 static bool can_restart(const struct recovery *r, struct voters v)
 {
     for (size_t i = 0; i < r->count; i++)
-        if (r->all[i].log.lacks_wal)
+        if (r->all[i].log.lacks_wal || r->all[i].log.lost_end)
             return false;
     return majority_is_here(v);
 }

@@ -6,6 +6,7 @@
 
 #include <inttypes.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
@@ -26,7 +27,7 @@ int log_store_open(struct data_dir *dir, const char *name, struct log_store **ou
 {
     struct log_store *s = mem_zalloc(sizeof(*s));
     s->dir = dir;
-    s->space.fd = -1;
+    s->space.fd = s->end_fd = -1;
     int code = log_store_start(s, name, state, err);
     if (code) {
         s->failed = true;
@@ -69,6 +70,10 @@ int log_store_close(struct log_store *s, struct err *err)
     if (!s->failed)
         code = sq_drop_wal(s->db, err);
     sq_close(s->db);
+    if (s->end_fd >= 0)
+        close(s->end_fd);
+    if (!s->failed && code == 0)
+        log_end_delete(s->dir);
     log_space_close(s);
     mem_free(s);
     return code;
@@ -289,6 +294,17 @@ static int touch_disk(struct log_store *s, struct err *err)
     return code ? code : sq_meta_set_u64(&s->meta, "term", s->hard.term, err);
 }
 
+static void note_end(struct log_store *s, const struct log_write *writes, size_t count)
+{
+    while (count > 0 && writes[count - 1].entry_count == 0)
+        count--;
+    if (count == 0 || !writes[count - 1].only_voter)
+        return;
+    const struct entry *e = writes[count - 1].entries[writes[count - 1].entry_count - 1];
+    if (e->term == s->hard.term && e->index == s->last)
+        log_end_note(s->dir, &s->end_fd, (struct log_end){s->member_id, e->term, e->index});
+}
+
 int log_store_write(struct log_store *s, const struct log_write *writes, size_t count,
                     struct err *err)
 {
@@ -325,7 +341,10 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
         code = hard_state_store(s, &c, err);
     if (code == 0)
         code = slice_delete(s, &c, rows_beside(entries, bytes), bytes, err);
-    return end(s, &c, code, err);
+    code = end(s, &c, code, err);
+    if (code == 0)
+        note_end(s, writes, count);
+    return code;
 }
 
 /* ---- compaction ---- */

@@ -100,7 +100,7 @@ struct log_store_state {
  * Opens or creates raft.db. An existing file is checked first: its WAL is scanned for corruption
  * (see wal_scan.h) and checkpointed with TRUNCATE, and then every row is read and checked for a
  * wrong CRC, a gap or an impossible term. A torn last transaction is discarded, and a single
- * flipped bit in it is repaired.
+ * flipped bit in it is repaired. The log must reach the end mark (log_end.h).
  *
  * Corruption, a foreign application id or a newer format gives ERR_CORRUPT, with the file and
  * row in the message, and nothing is deleted.
@@ -121,6 +121,7 @@ struct log_write {
     raft_index truncate_from; /* first index to delete; 0 for no truncation */
     struct entry *const *entries;
     size_t entry_count;
+    bool only_voter; /* no other member could reveal the loss of these entries (log_end.h) */
     /* Set only in the first write that a member makes in a cluster, and zero otherwise. */
     bool set_cluster;
     struct digest cluster_id;

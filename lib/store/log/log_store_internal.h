@@ -7,6 +7,7 @@
 
 #include <stdatomic.h>
 
+#include "lib/store/log/log_end.h"
 #include "lib/store/sqlite/sqlite_util.h"
 #include "lib/store/sqlite/wal_scan.h"
 #include "lib/store/store_internal.h"
@@ -40,6 +41,8 @@ struct log_store {
     sqlite3_stmt *free_pages;
     sqlite3_stmt *sizes; /* selects the payload sizes of a range */
 
+    raft_id member_id;
+    int end_fd; /* of the end mark */
     struct raft_hard_state hard;
     raft_index base, last; /* the log is base+1 … last */
     uint64_t kv_generation;

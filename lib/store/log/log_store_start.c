@@ -3,7 +3,7 @@
  *
  *   no file      -> refuse if state files exist; otherwise create it
  *   a file       -> check its identity -> scan the WAL -> open -> checkpoint(TRUNCATE)
- *                -> check its structure -> meta rows -> every row of the log
+ *                -> check its structure -> meta rows -> every row of the log -> the end mark
  *
  * Nothing is deleted. The only repair is that of a flipped bit in the WAL's last commit, which
  * the commit's seal identifies. Any other problem is reported as an error.
@@ -400,6 +400,19 @@ static int garbage_look(struct log_store *s, struct err *err)
     return code;
 }
 
+static int end_check(struct log_store *s, const struct log_store_state *state, struct err *err)
+{
+    struct log_end found = {state->member_id, state->hard.term, state->last_index};
+    raft_index lost = log_end_lost(s->dir, found);
+    if (lost == 0)
+        return 0;
+    return err_set(err, ERR_CORRUPT,
+                   "%s/raft.db-wal is missing, cut short or damaged: the log ends at entry %" PRIu64
+                   ", but entry %" PRIu64 " was acknowledged. Restore that file, or delete "
+                   "%s to start without the lost writes",
+                   s->dir->path, found.index, lost, LOG_END_NAME);
+}
+
 int log_store_start(struct log_store *s, const char *name, struct log_store_state *state,
                     struct err *err)
 {
@@ -409,8 +422,11 @@ int log_store_start(struct log_store *s, const char *name, struct log_store_stat
         code = meta_read(s, name, state, err);
     if (code == 0)
         code = log_check(s, state, err);
+    if (code == 0)
+        code = end_check(s, state, err);
     if (code)
         return code;
+    s->member_id = state->member_id;
     s->hard = state->hard;
     s->base = state->snapshot_index;
     s->last = state->last_index;

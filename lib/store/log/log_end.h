@@ -1,0 +1,35 @@
+/*
+ * The end mark, raft.db-end: the term and index of an entry that raft.db has synced.
+ *
+ * A WAL that has lost its end looks like one whose last commits were never synced. In a cluster the
+ * leader notices such a loss, but nobody could tell the only voter. That member therefore notes its
+ * last entry after each sync, and refuses to start with a log that ends before the note.
+ *
+ * The mark itself is never synced, so it costs one write to the page cache. It may be old, damaged
+ * or missing, which only hides a loss, but it is never ahead of the log. It names only entries of
+ * the current term, which no leader of that term replaces. Once raft.db has a later term, the mark
+ * means nothing, so it stays harmless if a release that does not know it has run meanwhile.
+ *
+ *     term | index | XXH3 of both, seeded with the member's id       (8 bytes each, little-endian)
+ */
+#ifndef RAFTKV_STORE_LOG_END_H
+#define RAFTKV_STORE_LOG_END_H
+
+#include "lib/store/log/log_store.h"
+
+#define LOG_END_NAME "raft.db-end"
+
+struct log_end {
+    raft_id member;
+    raft_term term; /* the current term */
+    raft_index index;
+};
+
+/* `*fd` is -1 until the first call opens it, and the caller closes it. Failures are ignored. */
+void log_end_note(struct data_dir *dir, int *fd, struct log_end synced);
+/* Returns the index in the mark if the log has lost that entry, and otherwise 0. */
+raft_index log_end_lost(const struct data_dir *dir, struct log_end found);
+/* Call it when raft.db has no WAL any more. */
+void log_end_delete(struct data_dir *dir);
+
+#endif
