@@ -187,7 +187,6 @@ int main(void)
         const char *name = operations[op].name;
         unsigned want = allowed[op] | 1 << ADMIN;
         must(name != NULL);
-        ok(rules[op] == operations[op].rule, "%s has the same rule in both tables", name);
         is_u64(admitted(&closed, op), want, "%s admits only the listed callers", name);
         ok(admitted(&with_open_health, op) == (op == API_METRICS ? want | ALL : want) &&
                admitted(&open, op) == (ALL | 1 << ADMIN),

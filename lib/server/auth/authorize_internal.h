@@ -2,10 +2,7 @@
 #ifndef RAFTKV_SERVER_AUTHORIZE_INTERNAL_H
 #define RAFTKV_SERVER_AUTHORIZE_INTERNAL_H
 
-#include "lib/server/operations_internal.h"
-
-/* A copy of the column `rule` of the table of operations, which only mirror_refuse.c reads. */
-extern const enum rule rules[API_OPS];
+#include "lib/api/api.h"
 
 struct authority {
     const struct auth *auth;

@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
-#include "lib/server/auth/authorize_internal.h"
 #include "lib/server/mirror/mirror_internal.h"
 
 struct held_write {
@@ -96,7 +95,7 @@ bool mirror_explain(const struct server *s, const struct api_error *e, struct ap
 
 static bool needs_primary(const struct api_request *q)
 {
-    switch (rules[operation_of(q)]) {
+    switch (operations[operation_of(q)].rule) {
     case RULE_GET:
     case RULE_SCAN:
     case RULE_RANGE:
