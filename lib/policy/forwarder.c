@@ -221,8 +221,7 @@ void forwarder_done(struct forwarder *f, struct forward_item *item,
 {
     /* Another program may have taken the leader's address. Its reply is never relayed, because the
      * client would take it for the cluster's. */
-    bool by_member =
-        result->responder == FORWARD_BY_EXPECTED || result->responder == FORWARD_BY_OTHER_MEMBER;
+    bool by_member = result->responder == FORWARD_BY_MEMBER;
 
     TAILQ_REMOVE(&f->in_flight, item, link);
     lane_of(f, item)->in_flight_count--;

@@ -63,9 +63,8 @@ struct forward_attempt {
 
 enum forward_responder {
     FORWARD_NO_REPLY,
-    FORWARD_BY_EXPECTED,     /* the member that the attempt was sent to */
-    FORWARD_BY_OTHER_MEMBER, /* another node has that address now */
-    FORWARD_BY_FOREIGN,      /* the reply does not name a node, as from a proxy */
+    FORWARD_BY_MEMBER,  /* a member of this cluster, which need not be the one that was meant */
+    FORWARD_BY_FOREIGN, /* the reply does not name a node, as from a proxy */
 };
 
 /* How an attempt ended. */

@@ -97,7 +97,7 @@ static void attempt_ended(struct server_attempt *attempt, const struct link_repl
     bool not_applied = reply->verdict == LINK_NOT_APPLIED;
     bool unread = not_applied && reply->code == ERR_OVERLOADED;
     const struct forward_result ended = {
-        .responder = response ? FORWARD_BY_EXPECTED
+        .responder = response ? FORWARD_BY_MEMBER
                      : unread ? FORWARD_BY_FOREIGN
                               : FORWARD_NO_REPLY,
         .sent = !not_applied || unread,

@@ -135,7 +135,7 @@ static void finish(struct request *r, struct forward_result result)
     }
 #define REPLY(error)                                                                               \
     {                                                                                              \
-        .responder = FORWARD_BY_EXPECTED, .sent = true, .code = (error)                            \
+        .responder = FORWARD_BY_MEMBER, .sent = true, .code = (error)                              \
     }
 static const struct forward_result silence = SILENCE, success = REPLY(0);
 
@@ -174,7 +174,6 @@ static void outcomes(void)
         {REPLY(ERR_NO_LEADER), 0, ERR_TIMEOUT},
         {REPLY(ERR_WRONG_CLUSTER), 0, ERR_TIMEOUT},
         {REPLY(ERR_SESSION_UNKNOWN), 0, ERR_TIMEOUT},
-        {{.responder = FORWARD_BY_OTHER_MEMBER, .sent = true}, 0, 0},
         {UNSENT, ERR_NO_LEADER, ERR_TIMEOUT},
         {SILENCE, ERR_TIMEOUT, ERR_TIMEOUT},
         {FOREIGN, ERR_TIMEOUT, ERR_TIMEOUT},

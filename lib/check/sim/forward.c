@@ -167,7 +167,7 @@ void sim_forward_replied(struct sim *s, struct sim_op *attempt)
     }
     if (is_awaited(attempt)) {
         struct sim_forwarding *f = &attempt->origin->forwarding;
-        f->result.responder = FORWARD_BY_EXPECTED;
+        f->result.responder = FORWARD_BY_MEMBER;
         f->result.code = a->code != 0 ? a->code : a->result.status;
         f->result.reply = a;
         f->unrefused -= a->code != 0 && a->outcome == OUTCOME_NOT_APPLIED;
