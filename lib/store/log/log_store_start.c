@@ -422,7 +422,7 @@ int log_store_start(struct log_store *s, const char *name, struct log_store_stat
         code = meta_read(s, name, state, err);
     if (code == 0)
         code = log_check(s, state, err);
-    if (code == 0)
+    if (code == 0 && name) /* tools that work on a copy save what remains */
         code = end_check(s, state, err);
     if (code)
         return code;
