@@ -169,6 +169,8 @@ void etcd_dispatch(struct etcd_exchange *x, struct slice request)
 {
     const struct etcd_method *m = x->method;
     char text[ETCD_UNIMPLEMENTED_BYTES];
+    if (m && m->shape == ETCD_DUPLEX)
+        x->password = server_password_version(x->api->server, &x->caller);
     if (!m || !m->serve) {
         etcd_unimplemented(m, text);
         etcd_fail(x, GRPC_UNIMPLEMENTED, text);
@@ -202,6 +204,11 @@ void etcd_hold(struct etcd_exchange *x, bool held)
 {
     if (!x->left)
         x->transport->hold(x, held);
+}
+
+bool etcd_admitted(const struct etcd_exchange *x)
+{
+    return server_still_admits(x->api->server, &x->caller, x->password);
 }
 
 bool etcd_gone(const struct etcd_exchange *x)

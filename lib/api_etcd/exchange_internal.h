@@ -131,6 +131,7 @@ struct etcd_exchange {
     /* These belong to exchange.c. */
     LIST_ENTRY(etcd_exchange) link;
     bool listed, left;
+    kv_version password;      /* of a duplex call; see server_still_admits */
     struct slice request;     /* of a unary call */
     struct loop_timer *again; /* while it is postponed */
 };
@@ -145,6 +146,8 @@ void etcd_dispatch(struct etcd_exchange *x, struct slice request);
 /* A transport calls this when the client of a call that is not ETCD_UNARY has gone. It calls the
  * follower's `left` unless that has been done, so the exchange may be freed when it returns. */
 void etcd_left(struct etcd_exchange *x);
+/* A transport ends a duplex call once this is false. Nothing else checks one that is idle. */
+bool etcd_admitted(const struct etcd_exchange *x);
 /* Counts a call that a transport has refused without an exchange. `method` may be NULL. */
 void etcd_count(struct etcd_api *api, const struct etcd_method *method, enum grpc_status status);
 

@@ -18,6 +18,7 @@
 enum {
     /* Until a stream has begun, the HTTP server does not report that its client has gone. */
     LOOK_EVERY_US = 200000,
+    JUDGE_US = 10000000, /* between two checks of the credentials of a duplex call */
     STEP_PAUSE_US = 500,
     QUEUED = 1, /* the field of `requests` that holds the requests of a duplex call */
 };
@@ -28,6 +29,7 @@ struct gateway_exchange {
     struct loop_timer *timer;  /* in a unary call, only for a large response */
     struct buf requests;
     struct slice undelivered; /* of a duplex call */
+    uint64_t judged_us;       /* when its credentials were last checked; 0: at its beginning */
     size_t buffered;          /* bytes written since the connection last had no backlog */
     /* A large response, while it is being translated. The handler has then ended the exchange. */
     struct buf large, json;
@@ -329,6 +331,21 @@ static void deliver(struct gateway_exchange *g)
     }
 }
 
+static uint64_t next_judged_us(const struct gateway_exchange *g)
+{
+    if (g->x.method->shape != ETCD_DUPLEX)
+        return UINT64_MAX;
+    return (g->judged_us > 0 ? g->judged_us : g->x.received_us) + JUDGE_US;
+}
+
+static bool is_admitted(struct gateway_exchange *g, uint64_t now_us)
+{
+    if (now_us < next_judged_us(g))
+        return true;
+    g->judged_us = now_us;
+    return etcd_admitted(&g->x);
+}
+
 /* Continues a call that is not unary. This is also the timer's callback. */
 static void attend(void *exchange)
 {
@@ -344,6 +361,9 @@ static void attend(void *exchange)
     } else if (!g->ended && !g->x.left && now_us >= due_us) {
         fail(g, GRPC_DEADLINE_EXCEEDED, "context deadline exceeded");
         etcd_left(&g->x);
+    } else if (!g->ended && !g->x.left && !is_admitted(g, now_us)) {
+        fail(g, GRPC_UNAVAILABLE, "the stream has no valid credentials");
+        etcd_left(&g->x);
     }
     g->calling = false;
     if (g->ended) {
@@ -352,6 +372,8 @@ static void attend(void *exchange)
     }
     if (g->x.method->shape != ETCD_DUPLEX || g->half_closed)
         buf_release(&g->requests);
+    if (due_us > next_judged_us(g))
+        due_us = next_judged_us(g);
     if (!g->streaming && due_us > now_us + LOOK_EVERY_US)
         due_us = now_us + LOOK_EVERY_US;
     if (g->http && due_us != UINT64_MAX)

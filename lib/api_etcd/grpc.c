@@ -98,6 +98,11 @@ static void on_half_closed(struct grpc_call *call)
         x->follower->half_closed(x);
 }
 
+static bool admitted(struct grpc_call *call)
+{
+    return etcd_admitted(call->user);
+}
+
 /* ---- new calls ---- */
 
 static struct server_visitor visitor_of(const struct grpc_call *call, const struct etcd_method *m)
@@ -139,7 +144,8 @@ static void handle(void *self, struct grpc_call *call)
     static const struct grpc_flow flow = {.drained = on_drained,
                                           .gone = on_gone,
                                           .message = on_message,
-                                          .half_closed = on_half_closed};
+                                          .half_closed = on_half_closed,
+                                          .admitted = admitted};
     struct etcd_api *api = self;
     const struct etcd_method *m = etcd_method_named(call->method);
     const char *has_leader = call->metadata[METADATA_HAS_LEADER];

@@ -129,6 +129,24 @@ void replica_read_request(struct replica *replica, struct replica_request *r, ui
     }
 }
 
+/* An answer may submit other reads, so the tree is not traversed meanwhile. */
+bool replica_reads_cancel(struct replica *replica, bool (*unwanted)(struct replica_request *r))
+{
+    struct replica_list cancelled = TAILQ_HEAD_INITIALIZER(cancelled);
+    struct replica_request *r;
+    RB_FOREACH(r, replica_index_tree, &replica->reads)
+    {
+        if (unwanted(r))
+            TAILQ_INSERT_TAIL(&cancelled, r, link);
+    }
+    while ((r = TAILQ_FIRST(&cancelled)) != NULL) {
+        TAILQ_REMOVE(&cancelled, r, link);
+        RB_REMOVE(replica_index_tree, &replica->reads, r);
+        replica_answer_error(replica, r, ERR_TIMEOUT, OUTCOME_NONE, "the read was cancelled");
+    }
+    return replica->pending_reads > 0;
+}
+
 static struct replica_read_batch *find_batch(struct replica *replica, uint64_t id)
 {
     struct replica_read_batch *b;

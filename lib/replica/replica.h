@@ -277,6 +277,8 @@ bool replica_admits(struct replica *replica, struct command *command, struct rep
 void replica_write_request(struct replica *replica, struct replica_request *r,
                            struct command *command, uint64_t now_us);
 void replica_read_request(struct replica *replica, struct replica_request *r, uint64_t now_us);
+/* Fails those reads that wait for their index and are `unwanted`. Returns whether any read is still pending. */
+bool replica_reads_cancel(struct replica *replica, bool (*unwanted)(struct replica_request *r));
 /* Reports that the state machine has evaluated a read. Returns true if the result may be sent to
  * the client. Returns false if the read lease ended before the value was read, or if the state
  * has diverged; the replica has then taken the request back and retries it later. `now_us` must

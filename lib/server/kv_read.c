@@ -144,6 +144,7 @@ static bool resume(struct server *s, struct kv_read *r)
     request->mode = REPLICA_STALE;
     request->max_stale_us = 0;
     request->min_index = index_of(s, r->seen);
+    watchdog_note_wait(s);
     replica_read_request(member_replica(s->member), request, now_us);
     return true;
 }
@@ -338,6 +339,8 @@ void kv_read_submit(struct server *s, struct api_call *call, const struct read_k
             s->options.read_mode == API_READ_LEASE ? REPLICA_READ_LEASE : REPLICA_LINEARIZABLE;
     r->min_version = q->read.min_index;
     request->min_index = index_of(s, q->read.min_index);
+    if (request->min_index > 0)
+        watchdog_note_wait(s);
     request->max_stale_us = q->read.max_stale_ms * 1000;
     request->diverged_too = scans(q) && q->scan.diverged_too;
     request->received_us = q->received_us;

@@ -144,8 +144,8 @@ static bool begin(struct server *s, struct api_call *call)
 
 static bool outer_gone(const struct api_call *call)
 {
-    const struct api_call *outer = ((const struct inner_call *)call)->outer;
-    return outer && outer->responder->gone(outer);
+    struct api_call *outer = ((const struct inner_call *)call)->outer;
+    return outer && guard_unwanted(outer);
 }
 
 void inner_call_init(struct inner_call *inner, struct server *s, struct api_call *outer,
@@ -466,6 +466,7 @@ void server_free(struct server *s)
     renewals_free(s->renewals);
     turns_free(s->turns);
     loop_timer_free(s->watchdog);
+    loop_timer_free(s->waits_timer);
     loop_timer_free(s->forward_timer);
     loop_timer_free(s->ready_timer);
     watches_free(s->watches);

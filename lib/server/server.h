@@ -56,6 +56,12 @@ bool server_stranger(const struct server *s, const struct server_visitor *v, con
 /* Begins to verify a stranger's password before a large body, within the usual limits on guesses. The
  * sender then soon counts as a user. Other kinds of `proof` are ignored. */
 void server_verify_early(const struct server *s, const struct server_visitor *v, const char *proof);
+/* Returns the version of the present password of the caller's name, or 0 if the caller has sent none. */
+kv_version server_password_version(const struct server *s, const struct api_caller *caller);
+/* Returns false if a stream of requests must end, because its credentials are not valid or no longer.
+ * `password` is the result of server_password_version from when the stream began. */
+bool server_still_admits(const struct server *s, const struct api_caller *caller,
+                         kv_version password);
 
 /* ---- requests ---- */
 

@@ -19,7 +19,7 @@
  *   read_state.c  the part of a read that runs on the state machine thread
  *   turns.c       writes that may pass many keys, and wait for a turn
  *   renewals.c    the quotas of renewals for connections and users
- *   watchdog.c    reads that the state machine does not answer in time
+ *   watchdog.c    reads that the state machine does not answer in time, or that wait for a version
  *   watch*.c      watches; see watch_internal.h
  *   forward.c     requests that are forwarded to the leader
  *   mirror*.c     mirrors; see mirror_internal.h
@@ -182,6 +182,8 @@ struct server {
     uint64_t reads_since_us;     /* no read has been answered since this time */
     struct loop_timer *watchdog;
     bool watchdog_set;
+    struct loop_timer *waits_timer; /* for reads that wait for a version */
+    bool waits_timer_set;
 
     struct watches *watches;
     struct locks *locks;
@@ -235,6 +237,9 @@ void guard_begin(struct server *s,
 bool guard_takes_back(struct server *s, struct api_call *call, const struct api_response *response);
 /* Returns 0 if a call that has been authorized would still be. */
 int guard_check_again(const struct server *s, const struct api_call *call, struct err *err);
+/* Returns whether a call is to stop waiting, because its client has gone or would now be refused. In the
+ * latter case, that refusal replaces the handler's error, unless the outcome is unknown. */
+bool guard_unwanted(struct api_call *call);
 void guard_cancel(struct api_call *call); /* ends a watch that is `waiting` */
 bool guard_is_refusal(int code);          /* for lack of an identity or of a right */
 void guard_admit(struct server *s, struct api_call *call); /* serves API_ADMIT */
@@ -346,7 +351,8 @@ int read_count(struct kv_read *r, struct state *state, struct err *err);
 void watchdog_start(struct server *s);
 void watchdog_add(struct kv_read *r);
 void watchdog_remove(struct kv_read *r);
-void watchdog_stop(struct server *s); /* ends the calls that are still waiting */
+void watchdog_note_wait(struct server *s); /* a read may have begun to wait for a version */
+void watchdog_stop(struct server *s);      /* ends the calls that are still waiting */
 bool watchdog_reads_hang(const struct server *s);
 
 /* ---- forward.c ---- */

@@ -1,11 +1,11 @@
 /*
  * The watchdog for reads that the state machine has not answered yet. Its disk may hang, or too
  * many reads may be queued. The watchdog then ends their calls at their deadlines, and results
- * that arrive later are dropped.
+ * that arrive later are dropped. It also ends the reads that wait for a version, once they are unwanted.
  */
 #include "lib/server/server_internal.h"
 
-enum { WATCHDOG_INTERVAL_US = 50000 };
+enum { WATCHDOG_INTERVAL_US = 50000, WAITS_INTERVAL_US = 1000000 };
 
 static void arm(struct server *s)
 {
@@ -20,8 +20,8 @@ static void poll_reads(void *server)
     uint64_t now_us = loop_now_us(s->loop);
     TAILQ_FOREACH(r, &s->reads, with_state)
     {
-        const struct api_call *call = r->request.call;
-        if (call && call->responder->gone(call)) {
+        struct api_call *call = r->request.call;
+        if (call && guard_unwanted(call)) {
             kv_read_abandon(r, ERR_TIMEOUT, "the client has disconnected");
         } else if (call && r->request.replica.deadline_us <= now_us) {
             s->timeouts++;
@@ -37,10 +37,33 @@ static void poll_reads(void *server)
         arm(s);
 }
 
+void watchdog_note_wait(struct server *s)
+{
+    if (!s->waits_timer_set)
+        loop_timer_at(s->waits_timer, loop_now_us(s->loop) + WAITS_INTERVAL_US);
+    s->waits_timer_set = true;
+}
+
+/* Only a struct kv_read has a min_index. */
+static bool is_unwanted(struct replica_request *request)
+{
+    const struct kv_request *r = (struct kv_request *)request;
+    return request->min_index > 0 && (!r->call || guard_unwanted(r->call));
+}
+
+static void poll_waits(void *server)
+{
+    struct server *s = server;
+    s->waits_timer_set = false;
+    if (member_replica(s->member) && replica_reads_cancel(member_replica(s->member), is_unwanted))
+        watchdog_note_wait(s);
+}
+
 void watchdog_start(struct server *s)
 {
     TAILQ_INIT(&s->reads);
     s->watchdog = loop_timer_new(s->loop, poll_reads, s);
+    s->waits_timer = loop_timer_new(s->loop, poll_waits, s);
 }
 
 void watchdog_stop(struct server *s)

@@ -82,6 +82,50 @@ answers() { # STATUS WHO METHOD NODE PATH [ARGUMENT…]
     await answers 401 "$token" GET a1 /auth
 }
 
+shows() { as @a GET "$1" /metrics && grep -qx "$2" <<<"$http_body"; } # NODE LINE
+
+@test "reads and lock requests stop waiting when their credentials end, here and in another shard" {
+    local site user key id pids=() proofs=() identity
+    for site in a b; do
+        start_secure_site $site --tls-member-names a.example,b.example
+    done
+    at a auth enable >admin.token
+    export RAFTKV_TOKEN_FILE=admin.token
+    move b --start m
+    echo secret >password
+    for user in revoked changed removed; do
+        at a user add $user --password-file password
+        at a user grant $user admin
+    done
+    proofs=("$(at a token create revoked)" changed:secret "$(at a token create removed)")
+    for key in apple pear; do
+        answers 200 changed:secret PUT a1 /kv/$key -d 1
+    done
+    wait_as() { # WHO
+        identity_of "$1"
+        for key in apple pear; do
+            curl -s -o /dev/null -w '%{http_code}\n' "${identity[@]}" \
+                "$(site_urls a)/kv/$key?consistency=stale&min_index=$((1 << 52))&timeout=60s" >>statuses 3>&- &
+            pids+=($!)
+            curl -s -o /dev/null -w '%{http_code}\n' "${identity[@]}" -X PUT -H 'If-None-Match: *' -d 2 \
+                "$(site_urls a)/kv/$key?ttl=1m&wait=5m" >>statuses 3>&- &
+            pids+=($!)
+        done
+    }
+    for user in "${proofs[@]}"; do
+        wait_as "$user"
+    done
+    await shows a1 'raftkv_lock_requests 3'
+    await shows b1 'raftkv_lock_requests 3'
+    id=$(cut -d_ -f2 <<<"${proofs[0]}")
+    answers 200 @a DELETE a1 "/tokens/$id"
+    answers 200 @a POST a1 /users/changed/password '{"password":"another"}'
+    answers 200 @a DELETE a1 /users/removed
+    wait_as "$(at a token create admin --ttl 2s)"
+    await sh -c "[ \$(wc -l <statuses) = ${#pids[@]} ]"
+    assert_equal "$(sort -u statuses)" 401
+}
+
 @test "shards need TLS everywhere or nowhere, and find each other after a restart with TLS" {
     start_site a 1
     start_site b 1

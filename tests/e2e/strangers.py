@@ -89,19 +89,36 @@ def connections():
     assert any(b"seen" in line for line in lines)
 
 
+def empty_watch(proof):
+    """Returns the rest of a stream of the gateway that has no watch."""
+    connection = connect(ETCD)
+    connection.sendall(request("POST", "/v3/watch", b'{"progress_request":{}}', proof))
+    lines = connection.makefile("rb")
+    assert any(b'"result"' in line for line in lines)
+    return lines
+
+
 def streams():
-    """Their streams are few, and end. So does an idle stream whose token has been revoked."""
+    """Their streams are few, and end. So does an idle stream whose token or password is no longer valid."""
     second = json.loads(ask(HTTP, "POST", "/tokens", b'{"user":"admin"}', TOKEN)[1])["token"]
-    user, former, stranger = Channel(ETCD), Channel(ETCD), Channel(ETCD)
+    assert ask(HTTP, "POST", "/users/admin/password", b'{"password":"old"}', TOKEN)[0] == 200
+    user, former, stranger, empty = Channel(ETCD), Channel(ETCD), Channel(ETCD), []
     assert user.call(KEEP_ALIVE, field(1, 7), end=False, token=TOKEN)
-    assert former.call(KEEP_ALIVE, field(1, 7), end=False, token=second)
+    for proof in second, "admin:old":
+        assert former.call(KEEP_ALIVE, field(1, 7), end=False, token=proof)
+        former.begin(WATCH, token=proof)
+        empty.append(empty_watch(proof))
+    assert former.open_calls() == 4
     assert ask(HTTP, "DELETE", "/tokens/" + second.split("_")[1], token=TOKEN)[0] == 200
+    assert ask(HTTP, "POST", "/users/admin/password", b'{"password":"new"}', TOKEN)[0] == 200
+    assert user.call(KEEP_ALIVE, field(1, 7), end=False, token="admin:new")
     stranger.begin(WATCH, count=2200)
     assert 0 < stranger.open_calls() <= 2048
     assert user.call(WATCH, field(1, field(1, b"k")), end=False, token=TOKEN)
     assert Channel(ETCD).call("/grpc.health.v1.Health/Check", b"")
     until(lambda: stranger.open_calls() + former.open_calls() == 0)
-    assert user.open_calls() == 2
+    assert all(any(b"no valid credentials" in line for line in lines) for lines in empty)
+    assert user.open_calls() == 3
 
 
 globals()[sys.argv[1]]()

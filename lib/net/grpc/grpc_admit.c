@@ -66,7 +66,8 @@ bool grpc_judge_again(struct grpc_stream *s, uint64_t now_us)
     if (s->judged_us == 0 || now_us < s->judged_us + JUDGE_US)
         return true;
     grpc_judge(s);
-    return s->sender != SENDER_STRANGER;
+    return s->sender != SENDER_STRANGER &&
+           (!s->duplex || !s->flow || !s->flow->admitted || s->flow->admitted(&s->call));
 }
 
 bool grpc_identified(void *connection)

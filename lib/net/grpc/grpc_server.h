@@ -124,6 +124,8 @@ struct grpc_flow {
     /* Only for streamed requests. The message is valid until the function returns. Both may reply. */
     void (*message)(struct grpc_call *call, struct slice message);
     void (*half_closed)(struct grpc_call *call); /* all messages have been delivered */
+    /* Only for streamed requests, every ten seconds: false ends the call. May be NULL. */
+    bool (*admitted)(struct grpc_call *call);
     /* Only for streamed requests: grpc_server_quiesce ends the call with UNAVAILABLE. It also ends,
      * with DEADLINE_EXCEEDED, if it is held for 30 seconds while requests wait. */
     bool dispensable;

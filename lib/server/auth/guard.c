@@ -10,6 +10,7 @@
  * confirmed after a read index, so that a new token works at once on every node. A right that has been
  * revoked is caught later: a write when it is applied, a read after its evaluation, and a watch when
  * this node applies the revocation. The other calls of administrators catch up before they are served.
+ * A read or a lock request that waits is given up like one whose client has gone; see guard_unwanted.
  */
 #include <string.h>
 
@@ -21,7 +22,10 @@
 #include "lib/server/auth/passwords_internal.h"
 #include "lib/server/server_internal.h"
 
-enum { GUARD_CATCH_UP_MS = 1000 }; /* after this time the node decides by what it knows */
+enum {
+    GUARD_CATCH_UP_MS = 1000,   /* after this time the node decides by what it knows */
+    GUARD_LASTING_US = 1000000, /* a call of this age is checked while it waits */
+};
 
 static void attempt(struct server *s, struct api_call *call);
 
@@ -227,27 +231,41 @@ static bool passes_gate(const struct server *s, const struct server_visitor *v)
 }
 
 /* A password is not examined, because the verdict would allow guesses that no limit counts. */
-bool server_stranger(const struct server *s, const struct server_visitor *v, const char *proof)
+static bool is_known(const struct server *s, struct api_caller *caller)
 {
     const struct auth *auth = member_auth(s->member);
+    switch (caller->credentials.proof) {
+    case API_TOKEN: return by_token(auth, caller, NULL) == 0;
+    case API_PASSWORD: return passwords_familiar(s->passwords, caller);
+    case API_CERTIFICATE: return auth_user_named(auth, slice_str(caller->credentials.name)) != NULL;
+    default: return caller->credentials.proof == API_MEMBER_CERTIFICATE;
+    }
+}
+
+bool server_stranger(const struct server *s, const struct server_visitor *v, const char *proof)
+{
     struct api_caller caller;
     if (!passes_gate(s, v))
         return true;
-    if (v->as_member || !auth_enabled(auth))
+    if (v->as_member || !server_auth_enabled(s))
         return false;
     memcpy(caller.address, v->address, sizeof(caller.address));
     server_visitor_credentials(s, v, slice_str(proof ? proof : ""), true, &caller.credentials);
-    switch (caller.credentials.proof) {
-    case API_TOKEN: return by_token(auth, &caller, NULL) != 0;
-    case API_PASSWORD: return !passwords_familiar(s->passwords, &caller);
-    case API_CERTIFICATE: return !auth_user_named(auth, slice_str(caller.credentials.name));
-    default: return caller.credentials.proof != API_MEMBER_CERTIFICATE;
-    }
+    return !is_known(s, &caller);
 }
 
 static void verified_early(void *argument, int code, const char *hash)
 {
     (void)argument, (void)code, (void)hash;
+}
+
+/* Like any guess, this is subject to the limits, and is charged to them. */
+static int verify_now(const struct server *s, const struct api_caller *caller)
+{
+    const struct auth_user *u =
+        auth_user_named(member_auth(s->member), slice_str(caller->credentials.name));
+    return passwords_verify(s->passwords, caller, u && u->password_version > 0 ? u : NULL,
+                            verified_early, NULL);
 }
 
 void server_verify_early(const struct server *s, const struct server_visitor *v, const char *proof)
@@ -257,12 +275,30 @@ void server_verify_early(const struct server *s, const struct server_visitor *v,
         return;
     memcpy(caller.address, v->address, sizeof(caller.address));
     api_credentials_parse(slice_str(proof), false, &caller.credentials);
-    if (caller.credentials.proof != API_PASSWORD || passwords_familiar(s->passwords, &caller))
-        return;
+    if (caller.credentials.proof == API_PASSWORD && !passwords_familiar(s->passwords, &caller))
+        verify_now(s, &caller);
+}
+
+kv_version server_password_version(const struct server *s, const struct api_caller *caller)
+{
+    if (caller->credentials.proof != API_PASSWORD)
+        return 0;
     const struct auth_user *u =
-        auth_user_named(member_auth(s->member), slice_str(caller.credentials.name));
-    passwords_verify(s->passwords, &caller, u && u->password_version > 0 ? u : NULL, verified_early,
-                     NULL);
+        auth_user_named(member_auth(s->member), slice_str(caller->credentials.name));
+    return u ? u->password_version : 0;
+}
+
+/* A limit on guesses is no reason to end a stream, because others can use it up. */
+bool server_still_admits(const struct server *s, const struct api_caller *caller,
+                         kv_version password)
+{
+    struct api_caller copy = *caller;
+    if (!server_auth_enabled(s))
+        return true;
+    if (caller->credentials.proof != API_PASSWORD)
+        return is_known(s, &copy);
+    return password == server_password_version(s, caller) &&
+           verify_now(s, caller) != ERR_UNAUTHENTICATED;
 }
 
 /* ---- the decision ---- */
@@ -336,13 +372,41 @@ int guard_check_again(const struct server *s, const struct api_call *call, struc
     return authorize(&a, &call->request, err);
 }
 
+/* Returns the refusal that a waiting read or lock request has earned, or 0. Other writes are left to the
+ * log, because they may have revoked their own credentials. */
+static int check_lasting(struct api_call *call, struct err *err)
+{
+    const struct server *s = call->server;
+    const struct api_request *q = &call->request;
+    if (!call->guard.passed || !(call->guard.reads || q->op == API_LOCK) ||
+        loop_now_us(s->loop) < q->received_us + GUARD_LASTING_US)
+        return 0;
+    if (call->guard.changes == s->rights_changes &&
+        !has_expired(member_auth(s->member), q->caller.who))
+        return 0;
+    int code = guard_check_again(s, call, err);
+    if (code == 0)
+        call->guard.changes = s->rights_changes;
+    return code;
+}
+
+bool guard_unwanted(struct api_call *call)
+{
+    return call->responder->gone(call) || check_lasting(call, NULL) != 0;
+}
+
 bool guard_takes_back(struct server *s, struct api_call *call, const struct api_response *response)
 {
     const struct api_error *e = response->error;
     struct err err;
     if (!call->guard.passed || call->request.op == API_WATCH)
         return false;
+    bool lapsed = e && e->outcome != OUTCOME_UNKNOWN && check_lasting(call, &err) != 0;
     call->guard.passed = false;
+    if (lapsed) {
+        api_refuse_err(call, &err);
+        return true;
+    }
     if (call->guard.reads && call->guard.changes != s->rights_changes &&
         guard_check_again(s, call, &err) != 0) {
         attempt(s,

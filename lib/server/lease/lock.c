@@ -173,6 +173,7 @@ static bool has_twin(const struct locks *l, const struct waiter *w)
     return false;
 }
 
+/* A client that would now be refused counts as gone; see guard_unwanted. */
 static bool client_gone(const struct waiter *w)
 {
     return w->txn.inner.call.responder->gone(&w->txn.inner.call);
@@ -236,7 +237,7 @@ static void attempt(struct locks *l, struct waiter *w)
 {
     struct api_request *q = &w->txn.inner.call.request;
     uint64_t now_us = clock_now_us();
-    if (client_gone(w) && !dismiss(l, w, ERR_TIMEOUT, "the client has closed the connection"))
+    if (client_gone(w) && !dismiss(l, w, ERR_TIMEOUT, "the client has gone, or has lost its right"))
         return;
     if (w->txn.inner.outer) {
         uint64_t left_us = w->deadline_us > now_us ? w->deadline_us - now_us : 0;

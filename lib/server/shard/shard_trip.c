@@ -314,7 +314,7 @@ static void attempt(struct trip *t, uint64_t now_us)
     t->due_us = UINT64_MAX;
     if (h->stopped || member_stopping(member)) {
         fail(t, ERR_SHUTTING_DOWN, "this node is shutting down");
-    } else if (now_us >= t->deadline_us || t->outer->responder->gone(t->outer)) {
+    } else if (now_us >= t->deadline_us || guard_unwanted(t->outer)) {
         fail(t, ERR_MOVING, t->delay[0] ? t->delay : SHARD_MOVING);
     } else if (t->plan.here ||
                (t->plan.to_leader && (!leader || leader->id == member_id(member)))) {
