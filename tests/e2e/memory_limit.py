@@ -49,13 +49,36 @@ def fill(count):
         until(lambda key=f"/kv/k{i}": served("PUT", key, VALUE))
 
 
+def source(file):
+    return (pathlib.Path(__file__).parents[2] / "lib" / file).read_text()
+
+
+def native_methods():
+    """Returns the methods of the .proto files. Reflection is also served under its former name."""
+    names = []
+    for proto in map(source, ("api_grpc/raftkv.proto", "api_grpc/health.proto", "api_grpc/reflection.proto")):
+        package = re.search(r"^package (.*);", proto, re.MULTILINE)[1]
+        for service, body in re.findall(r"^service (\w+) \{(.*?)^\}", proto, re.MULTILINE | re.DOTALL):
+            names += [f"/{package}.{service}/{name}" for name in re.findall(r"^ *rpc (\w+)", body, re.MULTILINE)]
+    assert sorted(names[:-1]) == sorted(name for name, _ in table("api_grpc/messages.c")), names
+    return names + [names[-1].replace(".v1.", ".v1alpha.")]
+
+
 def table(file):
     """Returns the methods in a table of the source, and their paths in the JSON gateway."""
-    source = (pathlib.Path(__file__).parents[2] / "lib" / file).read_text()
-    services = dict(re.findall(r'#define (\w+) +"(/.*/)"', source))
-    rows = re.findall(r'^    \{(?:([A-Z]+) )?"([\w./]+)",\s*(?:\{"(.*?)")?', source, re.MULTILINE)
-    assert len(rows) > 25, rows
-    return [(services.get(service, "") + name, path) for service, name, path in rows]
+    code = source(file)
+    services = dict(re.findall(r'#define (\w+) +"(/.*/)"', code))
+    rows = re.findall(r'^    \{(?:([A-Z]+) )?"([\w./]+)",\s*(?:\{(".*?")\})?', code, re.MULTILINE)
+    return [(services.get(service, "") + name, re.findall(r'"(.*?)"', paths)) for service, name, paths in rows]
+
+
+def etcd_methods():
+    """The tree has no .proto files of etcd, so the rows are compared with the strings that the table has."""
+    rows = table("api_etcd/methods.c")
+    code = re.search(r"etcd_methods\[\] = \{(.*?)^\};", source("api_etcd/methods.c"), re.MULTILINE | re.DOTALL)[1]
+    words = [word for word in re.findall(r'"(.*?)"', code) if " " not in word]
+    assert len(words) == sum(1 + len(paths) for _, paths in rows), rows
+    return rows
 
 
 def every_route():
@@ -63,9 +86,8 @@ def every_route():
     fill(2)
     listed = re.findall(r"method=(\w+) path=(\S+)", pathlib.Path(sys.argv[5]).read_text())
     routes = [(HTTP, method, re.sub(r"\{\w+\}|\*", "k1", path)) for method, path in listed]
-    routes += [(ETCD, "POST", "/v3/" + path) for _, path in table("api_etcd/methods.c") if path]
-    methods = [(GRPC, name) for name, _ in table("api_grpc/messages.c")]
-    methods += [(ETCD, name) for name, _ in table("api_etcd/methods.c")]
+    routes += [(ETCD, "POST", "/v3/" + path) for _, paths in etcd_methods() for path in paths]
+    methods = [(GRPC, name) for name in native_methods()] + [(ETCD, name) for name, _ in etcd_methods()]
     assert len(listed) > 70, listed
     for size, cut in itertools.product((60000, 1000000), (None, -1)):
         for port, method, path in routes:
