@@ -11,7 +11,8 @@ stays_within() { # LOAD [FLAG…]
     start_node node1 --grpc-port "$grpc_port" --etcd-port "$etcd_port" --memory-limit 256MiB --log-level debug "${@:2}"
     wait_ready node1
     url=$(url_of node1)
-    /usr/bin/python3 -B "$REPO/tests/e2e/memory_limit.py" "$1" "${url##*:}" "$grpc_port" "$etcd_port" "$(log_of node1)"
+    SANITIZED=$(! is_sanitized || echo yes) \
+        /usr/bin/python3 -B "$REPO/tests/e2e/memory_limit.py" "$1" "${url##*:}" "$grpc_port" "$etcd_port" "$(log_of node1)"
     peak=$(awk '/^VmHWM/ { print int($2 / 1024) }' "/proc/$(pid_of node1)/status")
     echo "the peak is $peak MiB"
     is_sanitized || ((peak <= 256 * 115 / 100))

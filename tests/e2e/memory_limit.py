@@ -3,12 +3,13 @@ import base64
 import contextlib
 import itertools
 import json
+import os
 import pathlib
 import re
 import resource
 import sys
 
-from raw_calls import DATA, Channel, ask, connect, field, frame, message, request, until
+from raw_calls import DATA, PATIENCE, Channel, ask, connect, field, frame, message, request, until
 
 HTTP, GRPC, ETCD = map(int, sys.argv[2:5])
 NATIVE, KV = "/raftkv.v1.RaftKVService/", "/etcdserverpb.KV/"
@@ -32,6 +33,7 @@ def push_calls(port, connections, count, method, data, end=True):
             held.append(Channel(port))
             held[-1].socket.settimeout(2)
             held[-1].begin(method, data, end, count=count)
+            held[-1].socket.settimeout(PATIENCE)
 
 
 def text(data):
@@ -114,6 +116,7 @@ def late_bodies():
     body = message(field(1, b"k" * 990) + field(2, 3) + field(3, NEVER))
     for channel in held:
         with contextlib.suppress(OSError):
+            channel.socket.settimeout(2)
             channel.socket.sendall(b"".join(frame(DATA, stream, body, flags=1) for stream in range(1, 2000, 2)))
 
 
@@ -142,7 +145,10 @@ def streams():
 
 
 def used_mib():
-    return int(re.search(rb"\nraftkv_memory_bytes (\d+)", ask(HTTP, "GET", "/metrics")[1])[1]) >> 20
+    status, body = ask(HTTP, "GET", "/metrics")
+    if status == 429:
+        raise ConnectionRefusedError(body)
+    return int(re.search(rb"\nraftkv_memory_bytes (\d+)", body)[1]) >> 20
 
 
 def busy_ports():
@@ -202,7 +208,12 @@ def await_peak():
     seen = []
 
     def is_past():
-        seen.append(used_mib())
+        try:
+            seen.append(used_mib())
+        except ConnectionError:
+            if not os.environ["SANITIZED"]:  # a sanitizer's own memory can take the reserve at the peak
+                raise
+            return False
         return max(seen[:-8], default=0) == max(seen)
     until(is_past)
 

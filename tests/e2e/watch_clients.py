@@ -107,7 +107,7 @@ def stalled(url, mib):
 def cut(url):
     """The node is isolated while it is within a line."""
     version = call(url, "PUT", "/kv/cut?timeout=30s", "\1" * (2 << 20))["version"]  # 12 MiB in JSON
-    query = "key=cut&from=%d" % version
+    query = "key=cut&timeout=30s&from=%d" % version
     lines, events, poll = (stalled_stream(url, query, accept) for accept in (LINES, EVENTS, POLL))
     heads = [response.read(1000) for response in (lines, events)]
     idle = send(url, "GET", "/watch?key=idle", accept=LINES)
