@@ -52,7 +52,7 @@ static void read_free(struct kv_read *r)
 
 static bool cacheable(struct server *s, const struct kv_read *r)
 {
-    if (r->key_len == 0 || r->has_at)
+    if (!r->kind->cached || r->key_len == 0 || r->has_at)
         return false;
     if (!s->cached_form)
         s->cached_form = r->encoder->item;
@@ -323,11 +323,12 @@ void kv_read_submit(struct server *s, struct api_call *call, const struct read_k
     r->has_at = q->read.has_at;
     r->at = q->read.at;
     buf_init(&r->body, READ_BODY_MAX);
-    if (q->op == API_GET) {
+    if (kind->keyed) {
         r->key_len = q->key.len;
         memcpy(r->key, q->key.data, q->key.len);
-        read_cache_expect(s->cache, q->key);
     }
+    if (kind->cached)
+        read_cache_expect(s->cache, q->key);
     if (q->segment.given && operation_of(q) != API_SCAN && operation_of(q) != API_COUNT) {
         r->segment = mem_zalloc(sizeof(*r->segment));
         shard_border_set(&r->segment->start, q->segment.start);
@@ -404,7 +405,8 @@ static bool scan_touches(const struct kv_read *r, const struct gap *gap)
 
 void kv_get(struct server *s, struct api_call *call)
 {
-    static const struct read_kind get = {read_get, respond_item, .touches = get_touches};
+    static const struct read_kind get = {read_get, respond_item, .keyed = true, .cached = true,
+                                         .touches = get_touches};
     kv_read_submit(s, call, &get, NULL);
 }
 

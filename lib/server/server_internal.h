@@ -86,6 +86,8 @@ struct read_kind {
     void (*release)(void *query); /* may be NULL */
     bool needs_upgrade;           /* it requires format 3 */
     bool any_role;                /* a cluster that does not own the keys serves it too */
+    bool keyed;                   /* it reads request.key, which it finds in r->key */
+    bool cached;                  /* only for a get: the cache knows a response by its key alone */
     /* Returns whether the read has a key in the gap. NULL: it may have any of the cluster's keys. */
     bool (*touches)(const struct kv_read *r, const struct gap *gap);
 };
