@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs a three-node cluster on this machine, on free ports.
 #
-# usage: cluster.sh start [--tls] [DIR]  start the nodes, and wait until all are ready
+# usage: cluster.sh start [--tls | --split=KEY] [DIR]
+#                                        start the nodes, and wait until all are ready
 #        cluster.sh status [DIR]         show which nodes are running, and the cluster's status
 #        cluster.sh kill NODE [DIR]      kill node1, node2 or node3 with SIGKILL
 #        cluster.sh restart NODE [DIR]   start that node again with its data and settings
@@ -10,7 +11,7 @@
 #
 # DIR (default: ./raftkv-cluster) holds each node's data directory (nodeN.raftkv), log (nodeN.log),
 # port and process id. start prints a shell command that sets RAFTKV_ENDPOINTS, so you can run
-# eval "$(cluster.sh start)". It prints the address of the live page on standard error.
+# settings=$(cluster.sh start) && eval "$settings". It prints the address of the live page on standard error.
 #
 # With --tls, a new cluster uses TLS and serves only clients that have a certificate. The certificates
 # are in DIR/tls, and start also prints commands that set RAFTKV_TLS_CA, RAFTKV_TLS_CERT and
@@ -18,10 +19,12 @@
 #
 # With --split=KEY, start also runs a second cluster in DIR/shard2, and moves the keys from KEY on to it.
 # Later runs of start and stop include that shard; give the other commands DIR/shard2 to reach it.
+# It cannot be combined with --tls.
 #
 # Give the nodes options through RAFTKV_* variables, such as RAFTKV_ENABLE_FAULTS=true; see
 # raftkv-node(1). Each start saves these variables in DIR, and restart uses them again, except those
-# that are set in its own environment. RAFTKV_BIN names the directory of the programs.
+# that are set in its own environment. RAFTKV_BIN names the directory of the programs. The nodes cannot
+# share a gRPC or etcd port, so give one to a single node: RAFTKV_GRPC_PORT=5051 cluster.sh restart node1.
 set -eu
 
 nodes=(node1 node2 node3)
@@ -290,6 +293,8 @@ esac
 [ $# -le 1 ] || usage_error "unexpected argument '$2'"
 [ -z "$tls" ] || [ "$command" = start ] || usage_error "--tls applies only to start; the cluster remembers it"
 [ -z "$border" ] || [ "$command" = start ] || usage_error "--split applies only to start"
+[ -z "${RAFTKV_GRPC_PORT:-}${RAFTKV_ETCD_PORT:-}" ] || [ "$command" != start ] ||
+    usage_error "three nodes cannot share RAFTKV_GRPC_PORT or RAFTKV_ETCD_PORT; set it when you restart one node"
 dir=$(realpath -m -- "${1:-raftkv-cluster}")
 [ -z "$border" ] || { [ -z "$tls" ] && ! uses_tls; } || usage_error "--split cannot be used with TLS"
 [ "$command" = start ] || [ -e "$dir/node3.port" ] || die "there is no cluster in $dir"

@@ -55,6 +55,8 @@ has_line() { # FILE TEXT
         assert_output ''
         [[ $stderr == *'unknown option --frob'*"usage: ${call%% *}"* ]]
     done
+    RAFTKV_GRPC_PORT=5051 run -2 "$REPO/examples/cluster.sh" start
+    assert_output --partial 'three nodes cannot share'
     run -0 "$REPO/examples/reload.sh" --help
     assert_line --partial 'usage: reload.sh'
     run -2 "$REPO/examples/reload.sh" k file
