@@ -154,6 +154,14 @@ void member_enter_cluster(struct member *me, struct digest cluster_id,
         member_give_up(me, &err);
 }
 
+static bool was_only_voter(const struct log_store_state *s)
+{
+    const struct membership *last = s->membership_count > 0
+                                        ? &s->memberships[s->membership_count - 1]
+                                        : &s->snapshot_membership;
+    return raft_configuration_sole_voter(&last->configuration, s->member_id);
+}
+
 /* Checks that raft.db and kv.db belong together. The state must not be ahead of the log, nor so
  * far behind that the log cannot bring it up to date. */
 static int check_stores(const struct member *me, const struct log_store_state *s, struct err *err)
@@ -162,6 +170,16 @@ static int check_stores(const struct member *me, const struct log_store_state *s
     bool ahead = at > s->last_index && at > s->snapshot_index;
     if (!ahead && at >= s->snapshot_index)
         return 0;
+    if (ahead && was_only_voter(s))
+        return err_set(
+            err, ERR_CORRUPT,
+            "kv.%llu.db has applied %llu, but the log in raft.db ends at %llu: the log is an older "
+            "copy, or has lost its end. Restore both from the same copy; or make a new data "
+            "directory "
+            "from this state: raftkv-node restore --data-dir NEW %s/kv.%llu.db",
+            (unsigned long long)s->kv_generation, (unsigned long long)at,
+            (unsigned long long)s->last_index, data_dir_path(me->dir),
+            (unsigned long long)s->kv_generation);
     return err_set(
         err, ERR_CORRUPT,
         "%s: kv.%llu.db has applied %llu, but the log in raft.db %s %llu: one of them is an older "

@@ -441,24 +441,60 @@ flip() { # FILE OFFSET…: one bit of each of these bytes
     holds '.items | length == 200'
 }
 
+cut_wal_is_refused() { # BYTES
+    truncate -s "$1" "$dir/raft.db-wal"
+    run "$RAFTKV_BIN/raftkv-check" data "$dir"
+    assert_output --partial 'was acknowledged, but the log ends at'
+    refute_output --partial 'nothing is wrong'
+    start_fails 'raft.db-wal is missing, cut short or damaged' "delete $dir/raft.db-end" -- --port "$(port_of node1)" --data-dir "$dir"
+}
+
 @test "the only voter refuses a WAL that has lost acknowledged writes, until the operator accepts the loss" {
     local dir kv size
-    stop=kill_node stopped_node
+    stopped_node
+    cp "$dir/$kv" "$BATS_TEST_TMPDIR/unflushed"
+    restart_node node1
+    wait_ready node1
+    put_many node1 later/ 1 200
+    kill_node node1
+    rm -f "$dir/$kv"-{wal,shm}
+    cp "$BATS_TEST_TMPDIR/unflushed" "$dir/$kv"
     cp -r "$dir" "$BATS_TEST_TMPDIR/whole"
     for size in 0 20 $(($(stat -c %s "$dir/raft.db-wal") / 2)); do
         rm -r "$dir"
         cp -r "$BATS_TEST_TMPDIR/whole" "$dir"
-        truncate -s "$size" "$dir/raft.db-wal"
-        run "$RAFTKV_BIN/raftkv-check" data "$dir"
-        assert_output --partial 'was acknowledged, but the log ends at'
-        refute_output --partial 'nothing is wrong'
-        start_fails 'raft.db-wal is missing, cut short or damaged' -- --port "$(port_of node1)" --data-dir "$dir"
+        cut_wal_is_refused "$size"
     done
-    rm "$dir"/{raft.db-end,kv.1.db*} # the state may be ahead of such a log
+    rm "$dir/raft.db-end"
     restart_node node1
     wait_ready node1
+    http GET node1 '/kv?prefix=k/'
+    holds '.items | length == 200'
     stop_node node1
     [ ! -e "$dir/raft.db-end" ]
+}
+
+@test "a state that is ahead of the only voter's cut WAL can be restored, as the refusal says" {
+    local dir kv
+    stopped_node
+    restart_node node1
+    wait_ready node1
+    put node1 last one
+    kill_node node1
+    cp -r "$dir" "$dir.killed"
+    restart_node node1
+    wait_ready node1
+    stop_node node1 # which flushes the last write
+    cp "$dir.killed"/raft.db* "$dir"
+    cut_wal_is_refused 20
+    rm "$dir/raft.db-end"
+    start_fails "raftkv-node restore --data-dir NEW $dir/$kv" -- --port "$(port_of node1)" --data-dir "$dir"
+    mv "$dir" "$dir.cut"
+    "$RAFTKV_BIN/raftkv-node" restore --data-dir "$dir" "$dir.cut/$kv"
+    restart_node node1
+    wait_ready node1
+    http GET node1 '/kv/last?raw'
+    [ "$http_body" = one ]
 }
 
 @test "a flipped bit in a row of kv.db is found when it is read: no answer, and the page named" {

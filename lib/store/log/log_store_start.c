@@ -407,10 +407,11 @@ static int end_check(struct log_store *s, const struct log_store_state *state, s
     if (lost == 0)
         return 0;
     return err_set(err, ERR_CORRUPT,
-                   "%s/raft.db-wal is missing, cut short or damaged: the log ends at entry %" PRIu64
-                   ", but entry %" PRIu64 " was acknowledged. Restore that file, or delete "
-                   "%s to start without the lost writes",
-                   s->dir->path, found.index, lost, LOG_END_NAME);
+                   "%s-wal is missing, cut short or damaged: the log ends at entry %" PRIu64
+                   ", but entry %" PRIu64 " was acknowledged. Restore that file. To go on without "
+                   "the lost entries, delete %s/%s and start again",
+                   sqlite3_db_filename(s->db, "main"), found.index, lost, s->dir->path,
+                   LOG_END_NAME);
 }
 
 int log_store_start(struct log_store *s, const char *name, struct log_store_state *state,
