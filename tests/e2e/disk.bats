@@ -169,7 +169,7 @@ starts_with_all() {
     disk node1
     on_disk restart_node node1
     wait_ready
-    http GET node1 '/kv/large/20?raw'
+    http GET node1 '/kv/large/20?raw&timeout=50s' # behind the replay of the log
     replied 200
 }
 
