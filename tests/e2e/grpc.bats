@@ -140,6 +140,7 @@ grpc_coordination() { # WHAT ARGUMENT…
 }
 
 @test "bounds: a read finds no room beside untaken answers, and is told why" {
+    needs_speed "filling the room for answers before the first ones time out"
     start_speaking node1
     grpc_calls untaken "${grpc[0]}"
 }

@@ -18,16 +18,17 @@ flood() { # NODE
 }
 
 @test "a holder keeps its lock while other writes are refused as overload" {
-    local lease version i
+    local lease version i ttl=3
+    ! is_sanitized || ttl=10 # a renewal waits for the flood's entries before it in the log
     start_node node1 --enable-faults --write-buffer 8MiB
     wait_ready
-    http PUT node1 '/kv/lock?ttl=3s&wait=0s' -H 'If-None-Match: *' -d me
+    http PUT node1 "/kv/lock?ttl=${ttl}s&wait=0s" -H 'If-None-Match: *' -d me
     lease=$(the .lease) version=$(the .version)
     post node1 /faults '{"kind":"fsync-delay","file":"kv.db","delay_ms":1000}'
     flood node1
     overloaded() { http POST node1 "/leases/$lease/renew" && [ "$(metric_of node1 raftkv_refused_total)" -gt 0 ]; }
     wait_until "$E2E_WAIT_SECONDS" overloaded
-    for ((i = 0; i < 12; i++)); do
+    for ((i = 0; i < 4 * ttl; i++)); do
         http POST node1 "/leases/$lease/renew"
         replied 200
         sleep 0.3 # the load must last for longer than the TTL
