@@ -67,7 +67,7 @@ answers() { # STATUS WHO METHOD NODE PATH [ARGUMENT…]
 
     # The users follow the first range, and a revocation is in force everywhere when it is acknowledged.
     move b --start '' --end shop/a
-    answers 200 shop:secret POST a1 /auth/login '{}'
+    answers 200 shop:secret POST a1 '/auth/login?timeout=50s' '{}' # a password is verified at a low priority
     token=$(jq -r .token <<<"$http_body")
     answers 200 "$token" GET b1 /kv/shop/a
     at a role revoke shop readwrite shop/
