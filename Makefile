@@ -93,7 +93,8 @@ LIBS := $(if $(filter release ubsan cov,$(VARIANT)),-ljemalloc) $(PKG_LIBS) -lis
 # --- what there is
 files_below = $(sort $(shell find $(1) -name '$(2)' ! -name '.*'))
 public_sources := $(sort $(wildcard lib/public/*.c))
-lib_sources := $(filter-out $(public_sources),$(call files_below,lib,*.c))
+sim_sources := $(call files_below,lib/check/os lib/check/nodes,*.c)
+lib_sources := $(filter-out $(public_sources) $(sim_sources),$(call files_below,lib,*.c))
 cmd_sources := $(call files_below,cmd,*.c)
 support_sources := $(sort $(wildcard tests/support/*.c))
 unit_sources := $(sort $(wildcard tests/unit/*.c))
@@ -102,7 +103,7 @@ fuzz_sources := $(sort $(wildcard tests/fuzz/*.c))
 library_test_sources := $(sort $(wildcard tests/library/*.c))
 headers := $(call files_below,lib cmd tests,*.h)
 sources := $(lib_sources) $(cmd_sources) $(support_sources) $(unit_sources) $(tool_sources) \
-	$(fuzz_sources) $(public_sources) $(library_test_sources)
+	$(fuzz_sources) $(public_sources) $(sim_sources) $(library_test_sources)
 programs := $(notdir $(sort $(wildcard cmd/raftkv-*)))
 shell_files := $(sort $(wildcard cmd/*.sh tests/*.sh tests/*/*.sh tests/*/*.bash \
 	tests/*/*.bats man/*.sh cmd/*/*.bash debian/*rm debian/*inst examples/*.sh examples/*/*.sh .ci/run))
@@ -159,7 +160,8 @@ $(OUT)/bin/$(1): $(call objects,$(filter cmd/$(1)/%,$(cmd_sources))) \
 	$$(link)
 	$$(Q)$$(CC) $$(ALL_CFLAGS) $$(ALL_LDFLAGS) -o $$@ $$(filter %.o,$$^) $$(filter %.a,$$^) $$(LIBS)
 endef
-$(foreach program,$(programs),$(eval $(call program_rule,$(program))))
+$(foreach program,$(filter-out raftkv-sim,$(programs)),$(eval $(call program_rule,$(program))))
+include cmd/raftkv-sim/sim.mk
 
 # The program that `make sim` runs. With gcc it is a profile-guided build.
 ifeq ($(VARIANT) $(notdir $(CC)),release gcc)

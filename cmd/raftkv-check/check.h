@@ -5,6 +5,7 @@
 #include "lib/base/program.h"
 
 extern const struct program_command sim_command;
+extern struct program_command nodes_command; /* after nodes_command_init */
 extern const struct program_command scenario_command;
 extern const struct program_command explore_command;
 extern const struct program_command mirror_command;
@@ -16,6 +17,10 @@ extern const struct program_command data_command;
 extern const struct program_command replay_command;
 extern const struct program_command recover_command;
 extern const struct program_command backup_command;
+
+void nodes_command_init(void);
+/* Replaces this process with raftkv-sim, whose options end with NULL. Returns only an exit status of failure. */
+int nodes_execute(const struct program_command *command, char *const *options);
 
 /* Parses the value of --seeds, such as "1..100". */
 bool seeds_parse(const char *text, uint64_t *first, uint64_t *last);

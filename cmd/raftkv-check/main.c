@@ -11,19 +11,13 @@ extern const char *malloc_conf;
 const char *malloc_conf = "dirty_decay_ms:-1,muzzy_decay_ms:-1,thp:always";
 
 static const struct program_command *const commands[] = {
-    &sim_command,
-    &scenario_command,
-    &explore_command,
-    &mirror_command,
-    &shards_command,
-    &history_command,
-    &run_command,
-    &replicas_command,
-    &data_command,
-    &replay_command,
-    &recover_command,
-    &backup_command,
-    NULL,
+    &sim_command,      &nodes_command,
+    &scenario_command, &explore_command,
+    &mirror_command,   &shards_command,
+    &history_command,  &run_command,
+    &replicas_command, &data_command,
+    &replay_command,   &recover_command,
+    &backup_command,   NULL,
 };
 
 static const char footer[] =
@@ -49,5 +43,6 @@ int main(int argc, char **argv)
         .footer = footer,
         .complete = complete,
     };
+    nodes_command_init();
     return program_main(&program, argc, argv);
 }

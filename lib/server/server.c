@@ -101,6 +101,11 @@ static enum outcome refused_outcome(unsigned access)
     return access & API_WRITES ? OUTCOME_NOT_APPLIED : OUTCOME_NONE;
 }
 
+const char *server_operation_name(enum api_op op)
+{
+    return operations[op].name;
+}
+
 unsigned server_access(enum api_op op)
 {
     return operations[op].access;

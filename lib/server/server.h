@@ -76,6 +76,7 @@ void server_reject(struct server *s, struct api_call *call, const struct api_err
 /* Counts a request that a front end has refused without creating a call for it. */
 void server_count_refusal(struct server *s, enum api_op op, uint64_t received_us);
 
+const char *server_operation_name(enum api_op op);
 unsigned server_access(enum api_op op);  /* returns its enum api_access flags */
 bool server_vital(enum api_op op);       /* it may use the reserve of the memory budget */
 bool server_administers(enum api_op op); /* it needs the role admin, whatever its arguments are */

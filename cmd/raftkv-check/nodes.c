@@ -1,0 +1,44 @@
+/* raftkv-check nodes: starts raftkv-sim, which cannot be part of this program because it has no real network. */
+#include <errno.h>
+#include <limits.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "cmd/raftkv-check/check.h"
+#include "cmd/raftkv-check/nodes_options.h"
+#include "lib/base/mem.h"
+
+struct program_command nodes_command;
+
+int nodes_execute(const struct program_command *command, char *const *options)
+{
+    char path[PATH_MAX] = "raftkv-sim";
+    struct err err;
+    size_t count = 0;
+    while (options[count])
+        count++;
+    char **arguments = mem_calloc(count + 2, sizeof(*arguments));
+    arguments[0] = path;
+    memcpy(arguments + 1, options, count * sizeof(*arguments));
+    if (program_beside("raftkv-sim", path, sizeof(path)))
+        execv(path, arguments);
+    err_errno(&err, ERR_IO, errno,
+              "cannot start %s, which must be in the same directory as this program", path);
+    mem_free(arguments);
+    return command_failed(command, &err);
+}
+
+static int run_nodes(int operand_count, const char *const *operands)
+{
+    char *const *arguments = program_arguments();
+    (void)operand_count;
+    (void)operands;
+    while (strcmp(*++arguments, nodes_command.name) != 0)
+        continue;
+    return nodes_execute(&nodes_command, arguments + 1);
+}
+
+void nodes_command_init(void)
+{
+    nodes_command = nodes_command_with(run_nodes);
+}

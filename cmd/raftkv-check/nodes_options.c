@@ -1,0 +1,81 @@
+#include "cmd/raftkv-check/nodes_options.h"
+
+struct nodes_options nodes_options = {.reduce_ms = 60000};
+
+static const char *const layouts[] = {"any", "cluster", "mirror", "shards", "quiet", NULL};
+
+static const struct opt options[] = {
+    {.name = "seed",
+     .type = OPT_UINT,
+     .value = &nodes_options.seed,
+     .argument = "N",
+     .help = "run only this seed, and print its plan, its faults and the operator's commands",
+     .min = 1,
+     .max = UINT64_MAX - 1},
+    {.name = "seeds",
+     .type = OPT_STRING,
+     .value = &nodes_options.seeds,
+     .argument = "A..B",
+     .help = "run the seeds from A to B",
+     .fallback = "1..100"},
+    {.name = "time",
+     .type = OPT_DURATION,
+     .value = &nodes_options.time_ms,
+     .argument = "DUR",
+     .help = "run consecutive seeds for this long",
+     .min = 1,
+     .max = UINT32_MAX},
+    {.name = "jobs",
+     .type = OPT_UINT,
+     .value = &nodes_options.jobs,
+     .argument = "N",
+     .help = "number of parallel processes",
+     .min = 1,
+     .max = 256,
+     .fallback = "one per processor"},
+    {.name = "layout",
+     .type = OPT_WORD,
+     .value = &nodes_options.layout,
+     .argument = "WORD",
+     .help = "what to simulate: any, cluster, mirror, shards or quiet",
+     .words = layouts,
+     .fallback = "any"},
+    {.name = "only",
+     .type = OPT_STRING,
+     .value = &nodes_options.only,
+     .argument = "ITEMS",
+     .help = "with --seed: run only these items, such as 3,100,412-415, or none"},
+    {.name = "reduce",
+     .type = OPT_DURATION,
+     .value = &nodes_options.reduce_ms,
+     .argument = "DUR",
+     .help = "how long to look for a smaller run with the same violation",
+     .max = UINT32_MAX,
+     .fallback = "1m"},
+    {.name = "keep-going",
+     .type = OPT_FLAG,
+     .value = &nodes_options.keep_going,
+     .help = "print one line for each violation, and run the remaining seeds"},
+    {.name = "coverage",
+     .type = OPT_FLAG,
+     .value = &nodes_options.coverage,
+     .help = "list situations and the number of seeds that reached each"},
+    {.name = "trace",
+     .type = OPT_FLAG,
+     .value = &nodes_options.trace,
+     .help = "with --seed: print every call, log entry and log line"},
+};
+
+struct program_command nodes_command_with(int (*run)(int, const char *const *))
+{
+    return (struct program_command){
+        .name = "nodes",
+        .usage = "[options]",
+        .summary = "simulate whole nodes with their clients and operator, in virtual time",
+        .options = options,
+        .option_count = sizeof(options) / sizeof(options[0]),
+        .footer = "A run depends only on its seed and on the build. If a guarantee is violated, a "
+                  "reduced\n"
+                  "timeline is printed and the exit status is 9.\n",
+        .run = run};
+}

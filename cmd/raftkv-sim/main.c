@@ -1,0 +1,194 @@
+/* raftkv-sim simulates whole nodes for raftkv-check nodes. It only reads the options and prints the results. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "cmd/raftkv-check/check.h"
+#include "cmd/raftkv-check/nodes_options.h"
+#include "lib/check/nodes/nodes.h"
+
+enum { SEEDS_DEFAULT = 100, FOCUS_S = 10 };
+
+/* sim.mk renames the two functions, and processes.ld defines the bounds. */
+int node_main(int argc, char **argv);
+int ctl_main(int argc, char **argv);
+extern char node_data[], ctl_data[], library_data[], library_data_end[];
+
+static struct program_command command;
+static struct nodes_setup setup;
+static struct nodes_result result;
+static uint64_t violations;
+
+/* ---- items ---- */
+
+static bool parse_only(const char *text)
+{
+    memset(setup.skipped, true, sizeof(setup.skipped));
+    for (char *end; strcmp(text, "none") != 0; text = end + 1) {
+        unsigned long first = strtoul(text, &end, 10), last = first;
+        if (end > text && *end == '-')
+            last = strtoul(text = end + 1, &end, 10);
+        if (end == text || (*end && *end != ',') || first > last || last >= NODES_ITEMS)
+            return false;
+        memset(setup.skipped + first, false, last - first + 1);
+        if (!*end)
+            break;
+    }
+    return true;
+}
+
+static void print_items(void)
+{
+    const char *separator = " --only ";
+    for (size_t i = 0, first; i < NODES_ITEMS; i++) {
+        if (!result.used[i])
+            continue;
+        for (first = i; i + 1 < NODES_ITEMS && result.used[i + 1];)
+            i++;
+        printf(first == i ? "%s%zu" : "%s%zu-%zu", separator, first, i);
+        separator = ",";
+    }
+    puts(*separator == ',' ? "" : " --only none");
+}
+
+/* ---- results ---- */
+
+static void print_violation(uint64_t seed, const struct nodes_result *r)
+{
+    printf("VIOLATED, seed %" PRIu64 ": %s: %s\n", seed, promise_names[r->broken], r->text);
+    violations++;
+}
+
+static int explain(struct err *err)
+{
+    static const char *const layouts[LAYOUTS] = {"", " --layout cluster", " --layout mirror",
+                                                 " --layout shards", " --layout quiet"};
+    static struct nodes_result told;
+    if (nodes_options.reduce_ms > 0)
+        printf("seed %" PRIu64 " breaks the promise of %s; looking for a smaller run\n", setup.seed,
+               promise_names[result.broken]);
+    setup.telling = TELL_NOTHING;
+    int code = nodes_reduce(&setup, &result, nodes_options.reduce_ms, err);
+    setup.telling = TELL_STORY;
+    setup.focus = result.keys;
+    setup.focus_from = result.at > FOCUS_S * OS_S ? result.at - FOCUS_S * OS_S : 0;
+    setup.focus_until = result.at > 0 ? result.at : OS_NEVER;
+    printf("\n%10s  %-8s  what\n", "seconds", "who");
+    code = code ? code : nodes_run(&setup, &told, err);
+    putchar('\n');
+    print_violation(setup.seed, &result);
+    printf("To repeat it in full detail: raftkv-check nodes --trace --seed %" PRIu64 "%s",
+           setup.seed, layouts[setup.layout]);
+    print_items();
+    return code;
+}
+
+static int print_coverage(const struct nodes_totals *t)
+{
+    unsigned missed = 0;
+    bool required;
+    const char *name;
+    for (size_t i = 0; (name = nodes_situation(i, &required)) != NULL; i++) {
+        if (required || t->situations[i] > 0)
+            printf("%8" PRIu64 "  %s\n", t->situations[i], name);
+        missed += required && t->situations[i] == 0;
+    }
+    if (missed > 0)
+        printf("%u situations were never reached\n", missed);
+    return missed > 0 ? EXIT_INCONCLUSIVE : EXIT_DONE;
+}
+
+static void print_totals(const struct nodes_totals *t)
+{
+    printf("%" PRIu64 " seeds, %" PRIu64 " calls, %" PRIu64 " entries, %" PRIu64 " events, %" PRIu64
+           " faults, %" PRIu64 " acts\n",
+           t->seeds, t->calls, t->commits, t->events, t->faults, t->acts);
+    printf("%.0f virtual seconds in %.1f CPU seconds, %.1f times as fast\n",
+           (double)t->virtual_us / OS_S, (double)t->cpu_us / OS_S,
+           (double)t->virtual_us / (double)(t->cpu_us + 1));
+}
+
+/* ---- running ---- */
+
+static int run_one(struct err *err)
+{
+    setup.seed = nodes_options.seed;
+    setup.telling = nodes_options.trace ? TELL_ALL : TELL_STORY;
+    int code = nodes_run(&setup, &result, err);
+    if (code == 0)
+        printf("%" PRIu64 " calls, %" PRIu64 " entries, trace %016" PRIx64 "\n", result.calls,
+               result.commits, result.trace);
+    if (code == 0 && result.broken && nodes_options.trace)
+        print_violation(setup.seed, &result);
+    return code == 0 && result.broken && !nodes_options.trace ? explain(err) : code;
+}
+
+static int run_many(struct nodes_series *series, int *status, struct err *err)
+{
+    static struct nodes_totals totals;
+    long processors = sysconf(_SC_NPROCESSORS_ONLN);
+    series->time_ms = nodes_options.time_ms;
+    series->jobs = nodes_options.jobs ? nodes_options.jobs
+                   : processors > 0   ? (uint64_t)processors
+                                      : 1;
+    series->goes_on = nodes_options.keep_going ? print_violation : NULL;
+    int code = nodes_run_series(series, &setup, &result, &totals, err);
+    if (code != 0)
+        return code;
+    print_totals(&totals);
+    if (nodes_options.coverage && !result.broken)
+        *status = print_coverage(&totals);
+    return result.broken ? explain(err) : 0;
+}
+
+static struct nodes_programs programs = {
+    .node = {.main = node_main, .data = node_data, .data_end = ctl_data},
+    .ctl = {.main = ctl_main, .data = ctl_data, .data_end = library_data},
+    .libraries = {.data = library_data, .data_end = library_data_end}};
+
+static int run(int operand_count, const char *const *operands)
+{
+    const struct nodes_options *o = &nodes_options;
+    struct nodes_series series = {.first = 1, .last = o->time_ms ? UINT64_MAX - 1 : SEEDS_DEFAULT};
+    struct err err;
+    int status = EXIT_DONE;
+    (void)operand_count;
+    (void)operands;
+    if (o->seed && (o->seeds || o->time_ms || o->coverage || o->keep_going))
+        return command_usage(
+            &command, "--seed cannot be combined with --seeds, --time, --coverage or --keep-going");
+    if (!o->seed && (o->only || o->trace))
+        return command_usage(&command, "--only and --trace need --seed");
+    if (o->seeds && !seeds_parse(o->seeds, &series.first, &series.last))
+        return command_usage(&command, "--seeds: '%s' is not a range such as 1..100", o->seeds);
+    if (o->only && !parse_only(o->only))
+        return command_usage(&command, "--only: '%s' is not a list of items such as 3,100,412-415",
+                             o->only);
+    setup.layout = (enum layout)o->layout;
+    if (nodes_init(&programs, &err) != 0)
+        return command_failed(&command, &err);
+    int code = o->seed ? run_one(&err) : run_many(&series, &status, &err);
+    nodes_release();
+    if (code != 0)
+        return command_failed(&command, &err);
+    if (violations == 0)
+        puts("no violation");
+    return violations > 0 ? EXIT_VIOLATED : status;
+}
+
+int main(int argc, char **argv)
+{
+    static const struct program_command *const none[] = {NULL};
+    static const struct program program = {
+        .name = "raftkv-sim",
+        .summary = "Simulates whole nodes; raftkv-check nodes starts it.",
+        .commands = none,
+        .otherwise = &command};
+    os_program_init(&programs.node);
+    os_program_init(&programs.ctl);
+    os_program_init(&programs.libraries);
+    command = nodes_command_with(run);
+    return program_main(&program, argc, argv);
+}

@@ -1,0 +1,64 @@
+/* Checks once in each second that no node spins, floods its log or exceeds its memory limit. */
+#include "lib/check/nodes/client_internal.h"
+
+/* A node may do this much in a second by itself, and again this much for each call, command and step of others. */
+enum {
+    IDLE_TURNS = 3000,
+    TURNS_PER_CAUSE = 150,
+    IDLE_ENTRIES = 60,
+    ENTRIES_PER_CALL = 6,
+    MEMORY_PERCENT = 115
+};
+enum { CATCH_UP_S = 10 }; /* a node may be this far behind with the work that calls have caused */
+
+static void check_node(struct node *n, uint64_t causes)
+{
+    const struct os_usage *now = os_usage(n->process);
+    uint64_t turns = now->turns - n->usage.turns, sends = now->sends - n->usage.sends;
+    if (turns + sends > IDLE_TURNS + causes * TURNS_PER_CAUSE)
+        violated(PROMISE_BUSY, ALL_KEYS,
+                 "%s has made %" PRIu64 " loop iterations and %" PRIu64
+                 " writes to sockets in one second",
+                 n->host->name, turns, sends);
+    if (world.plan.memory_limit > 0 &&
+        now->peak_bytes > world.plan.memory_limit / 100 * MEMORY_PERCENT)
+        violated(PROMISE_MEMORY, ALL_KEYS,
+                 "%s has used %" PRIu64 " KiB, although its limit is %" PRIu64 " KiB",
+                 n->host->name, now->peak_bytes >> 10, world.plan.memory_limit >> 10);
+    n->usage = *now;
+}
+
+/* Counts the calls that were open at some time since then. */
+static uint64_t calls_since(uint64_t since)
+{
+    uint64_t count = 0;
+    for (size_t i = 0; i < call_count; i++)
+        count += calls[i]->ended_at == 0 || calls[i]->ended_at >= since;
+    return count;
+}
+
+static void check_log(const struct cluster *c, uint64_t since)
+{
+    uint64_t entries = 0,
+             recent = calls_since(since > CATCH_UP_S * OS_S ? since - CATCH_UP_S * OS_S : 0);
+    for (size_t i = c->commit_count; i > 0 && c->commits[i - 1]->applied_at >= since; i--)
+        entries += !c->commits[i - 1]->changed;
+    if (entries > IDLE_ENTRIES + calls_since(since) * ENTRIES_PER_CALL + recent / 4)
+        violated(PROMISE_BUSY, ALL_KEYS,
+                 "cluster %c has applied %" PRIu64 " entries in one second that changed no key",
+                 c->name, entries);
+}
+
+void budget_watch(void *unused)
+{
+    (void)unused;
+    for (;;) {
+        uint64_t since = os_now(), commits = world.result->commits;
+        os_sleep(OS_S);
+        EACH_CLUSTER(c)
+            check_log(c, since);
+        EACH_NODE(n)
+            if (n->process)
+                check_node(n, calls_since(since) + world.result->commits - commits);
+    }
+}

@@ -1,0 +1,292 @@
+/* The clients: which call comes next, how one attempt goes, and the retries within a session. */
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/check.h"
+#include "lib/base/mem.h"
+#include "lib/check/nodes/client_internal.h"
+
+enum { ATTEMPTS_MAX = 6, LATE_US = 3000000 };
+
+static const struct kind *const kind_lists[] = {
+    read_kinds,
+    write_kinds,
+    lease_kinds,
+};
+
+static const struct protocol {
+    const char *name;
+    void (*begin)(struct client *c, const struct call *call);
+    void (*end)(struct client *c, struct call *call);
+} protocols[API_PROTOCOLS] = {
+    [API_BY_HTTP] = {"HTTP", native_begin, native_end},
+    [API_BY_GRPC] = {"gRPC", native_begin, native_end},
+};
+
+struct call **calls;
+size_t call_count;
+
+#define EACH_KIND(k)                                                                               \
+    for (size_t list_ = 0; list_ < COUNT(kind_lists); list_++)                                     \
+        for (const struct kind *k = kind_lists[list_]; k->name; k++)
+
+static const char *answer_situation(const struct kind *k, unsigned protocol)
+{
+    return text("answer to %s over %s", k->name, protocols[protocol].name);
+}
+
+void clients_register(void)
+{
+    schema_init();
+    schema_register();
+    EACH_KIND(k)
+        for (unsigned p = 0; p < API_PROTOCOLS; p++)
+            if (k->protocols & 1U << p)
+                situation_add(answer_situation(k, p), true);
+}
+
+const struct kind *kind_named(const char *name)
+{
+    EACH_KIND(k)
+        if (strcmp(k->name, name) == 0)
+            return k;
+    check_failed("a known kind of call", __FILE__, __LINE__);
+}
+
+void client_init(struct client *c, const char *name)
+{
+    *c = (struct client){.prng = chance_of(name, 0), .lock_key = -1};
+    snprintf(c->name, sizeof(c->name), "%s", name);
+}
+
+const char *call_shown(const struct call *call)
+{
+    const char *sent =
+        text("call %u, %s %s over %s at %s", call->number, call->kind->name,
+             json_shown(call->request), protocols[call->protocol].name, call->node->host->name);
+    if (!call->reply)
+        return sent;
+    return text("%s, got %s%s%s%s", sent, json_shown(call->reply),
+                call->version ? text(" at version %" PRIu64, call->version) : "",
+                call->message ? ": " : "", call->message ? call->message : "");
+}
+
+/* ---- one attempt ---- */
+
+static bool is_one_of(const char *word, const char *list)
+{
+    return strstr(list, text(" %s ", word)) != NULL;
+}
+
+bool error_passes(const char *error)
+{
+    const struct plan *plan = &world.plan;
+    return is_one_of(error,
+                     " no_leader overloaded timeout shutting_down removed too_stale disk_full ") ||
+           (plan->layout == LAYOUT_MIRROR && is_one_of(error, " standby moving ")) ||
+           (plan->layout == LAYOUT_SHARDS &&
+            is_one_of(error, " wrong_shard cross_shard moving ")) ||
+           (strcmp(error, "session_unknown") == 0 &&
+            (plan->small || plan->layout == LAYOUT_SHARDS || world.losses > 0));
+}
+
+static enum ending classify(const struct call *call)
+{
+    const char *error = string_of(call->reply, "error"),
+               *outcome = string_of(call->reply, "outcome");
+    bool passing = error_passes(error);
+    if (*error && call->writes && !*outcome)
+        violated(PROMISE_PROTOCOL, call->keys, "%s: the error of a write has no outcome",
+                 call_shown(call));
+    if (call->writes && strcmp(outcome, "unknown") == 0 &&
+        (passing || has(call->request, "wait_ms")))
+        return CALL_UNKNOWN;
+    return passing ? CALL_REFUSED : CALL_ANSWERED;
+}
+
+static void give_up(struct client *c, struct call *call, bool early)
+{
+    struct stream *s = &c->stream;
+    if (s->silent && !early && call->node->disturbed_until + OS_S < call->sent_at)
+        violated(PROMISE_PROGRESS, call->keys,
+                 "%s has no response long after its timeout of %" PRIu64 " ms", call_shown(call),
+                 call->timeout_ms + call->wait_ms);
+    call->ending = call->writes && (s->sent || s->grpc) ? CALL_UNKNOWN : CALL_REFUSED;
+    (one_in(&c->prng, 2) ? stream_cancel : stream_close)(s);
+}
+
+void call_attempt(struct client *c, struct call *call)
+{
+    struct stream *s = &c->stream;
+    bool early = !c->patient && one_in(&c->prng, call->wait_ms > 0 ? 5 : 30);
+    uint64_t limit = ((call->timeout_ms ? call->timeout_ms : 60000) + call->wait_ms) * OS_MS;
+    if ((call_count & (call_count + 1)) == 0)
+        calls = mem_realloc(calls, (2 * call_count + 1) * sizeof(struct call *));
+    calls[call_count++] = call;
+    call->number = (unsigned)++world.result->calls;
+    call->sent_at = os_now();
+    if (tells_detail(call->keys ? call->keys : ALL_KEYS))
+        tell(c->name, "%s (item %u)", call_shown(call), c->item);
+    if (call->kind->method)
+        schema_reach(call->kind->method, call->request);
+    protocols[call->protocol].begin(c, call);
+    uint64_t until = os_now() + (early ? between(&c->prng, 0, ONE_OF(&c->prng, 3000, 50000, limit))
+                                       : limit + LATE_US);
+    while (stream_advance(s, until))
+        continue;
+    call->ended_at = os_now();
+    if (s->complete) {
+        protocols[call->protocol].end(c, call);
+        call->ending = classify(call);
+    } else {
+        give_up(c, call, early);
+    }
+    if (call->ending == CALL_ANSWERED)
+        reach(answer_situation(call->kind, call->protocol));
+    if (tells_detail(call->keys ? call->keys : ALL_KEYS))
+        tell(c->name, "call %u: %s%s %s", call->number,
+             call->reply ? json_shown(call->reply) : "no response",
+             call->version ? text(" at version %" PRIu64, call->version) : "",
+             call->message ? call->message : "");
+}
+
+struct call *call_new(struct client *c, const struct kind *kind)
+{
+    struct call *call = mem_zalloc(sizeof(*call));
+    if (!c->node || c->node->retired || one_in(&c->prng, 8))
+        c->node = node_among(&c->prng, NULL);
+    if (!(kind->protocols & 1U << c->protocol) || one_in(&c->prng, 8))
+        c->protocol = (enum api_protocol)key_among(&c->prng, kind->protocols);
+    *call =
+        (struct call){.kind = kind,
+                      .request = json_object(),
+                      .first = call,
+                      .client = c,
+                      .protocol = c->protocol,
+                      .node = c->node,
+                      .timeout_ms = c->patient ? 3000 : ONE_OF(&c->prng, 100, 1000, 1000, 3000)};
+    return call;
+}
+
+struct call *call_simply(struct client *c, const char *kind, json_t *request, bool writes)
+{
+    struct call *call = call_new(c, kind_named(kind));
+    int key = key_number(string_of(request, "key"));
+    call->request = request;
+    call->writes = writes;
+    call->keys = key >= 0 ? KEY(key) : 0;
+    call->wait_ms = number_of(request, "wait_ms");
+    call_attempt(c, call);
+    if (call->ending != CALL_ANSWERED)
+        c->node = NULL;
+    return call;
+}
+
+/* ---- sessions ---- */
+
+/* `since` must come from the shard of the write's keys. */
+static void add_session(struct client *c, struct call *call)
+{
+    static unsigned sessions;
+    if (!c->session) {
+        int key = call->keys ? __builtin_ctz(call->keys) : 0;
+        bool one_shard =
+            world.plan.layout != LAYOUT_SHARDS ||
+            (call->keys && (call->keys >> key / BORDER_KEYS * BORDER_KEYS) < KEY(BORDER_KEYS));
+        const struct call *read =
+            one_shard ? call_simply(c, "get", json_pack("{s:s}", "key", key_name(key)), false)
+                      : NULL;
+        if (!read || read->ending != CALL_ANSWERED)
+            return;
+        c->session = text("%s-%u", c->name, ++sessions);
+        c->seq = 0;
+        set_number(call->request, "since", read->version);
+    }
+    set_string(call->request, "client", c->session);
+    set_number(call->request, "seq", ++c->seq);
+}
+
+static struct call *retry(struct client *c, const struct call *before)
+{
+    c->node = NULL;
+    struct call *call = call_new(c, before->kind);
+    const struct call fresh = *call;
+    *call = (struct call){.kind = before->kind,
+                          .request = before->request,
+                          .keys = before->keys,
+                          .writes = before->writes,
+                          .repeatable = before->repeatable,
+                          .first = before->first,
+                          .client = c,
+                          .protocol = before->protocol,
+                          .node = fresh.node,
+                          .timeout_ms = fresh.timeout_ms,
+                          .wait_ms = before->wait_ms};
+    os_sleep(between(&c->prng, 0, ONE_OF(&c->prng, 1000, 100000, 1500000)));
+    call_attempt(c, call);
+    return call;
+}
+
+/* A write that has been answered is now and then repeated too, as if its response had been lost. */
+static struct call *send_in_session(struct client *c, struct call *call)
+{
+    call_attempt(c, call);
+    for (int attempts = 1; attempts < ATTEMPTS_MAX; attempts++) {
+        if (is_one_of(string_of(call->reply, "error"),
+                      " session_unknown cross_shard lease_unknown ") ||
+            (call->ending == CALL_ANSWERED && !one_in(&c->prng, 5)))
+            break;
+        call = retry(c, call);
+    }
+    if (call->ending != CALL_ANSWERED || one_in(&c->prng, 10) ||
+        (has(call->reply, "error") &&
+         !is_one_of(string_of(call->reply, "error"), " precondition_failed ")))
+        c->session = NULL;
+    return call;
+}
+
+/* ---- the thread ---- */
+
+static const struct kind *draw_kind(struct prng *p)
+{
+    const struct kind *chosen = kind_named("put");
+    unsigned sum = 1;
+    EACH_KIND(k) {
+        unsigned weight = weight_of(k->name, k->weight);
+        if (weight > 0 && prng_below(p, sum += weight) < weight)
+            chosen = k;
+    }
+    return chosen;
+}
+
+void client_run(void *client)
+{
+    struct client *c = client;
+    const struct plan *plan = &world.plan;
+    uint64_t slot = plan->duration / plan->requests, end = world.began + plan->duration;
+    unsigned first = c->item, session_odds = (unsigned)ONE_OF(&c->prng, 1, 2, 1000);
+    unsigned burst =
+        (unsigned)ONE_OF(&c->prng, 1, 1, 5); /* requests that follow each other without a pause */
+    for (unsigned i = 0; i < plan->requests && os_now() < end; i++) {
+        c->item = first + i;
+        if (!item_runs(c->item))
+            continue;
+        c->prng = chance_of("request", c->item);
+        os_sleep_until(world.began + (i - i % burst) * slot + prng_below(&c->prng, slot));
+        struct call *call = call_new(c, draw_kind(&c->prng));
+        if (!call->kind->draw(c, call))
+            continue;
+        if (call->writes && call->kind->sessions && one_in(&c->prng, session_odds))
+            add_session(c, call);
+        if (has(call->request, "client"))
+            call = send_in_session(c, call);
+        else
+            call_attempt(c, call);
+        if (call->ending != CALL_ANSWERED)
+            c->node = NULL;
+        else if (call->kind->follow)
+            call->kind->follow(c, call);
+    }
+    stream_close(&c->stream);
+    thread_ends();
+}

@@ -1,0 +1,203 @@
+/* The faults of machines and networks. Each ends by itself, so that progress can be required afterwards. */
+#include "lib/check/nodes/truth_internal.h"
+
+struct fault {
+    struct prng prng;
+    struct node *node;
+    uint64_t until;
+};
+
+static void cut(struct os_host *from, const struct os_host *to, uint64_t until)
+{
+    if (until > from->cut_until[to->number])
+        from->cut_until[to->number] = until;
+}
+
+static void crash(struct fault *f)
+{
+    node_kill(f->node, f->until);
+}
+
+static void crash_all(struct fault *f)
+{
+    EACH_NODE(n)
+        if (n->cluster == f->node->cluster && node_runs(n))
+            node_kill(n, between(&f->prng, os_now(), f->until));
+}
+
+static void lose_power(struct fault *f)
+{
+    if (!node_runs(f->node))
+        return;
+    f->node->restart_at = f->until;
+    node_disturb(f->node, f->until);
+    os_power_loss(f->node->process, f->until);
+}
+
+static void all_lose_power(struct fault *f)
+{
+    const struct cluster *c = f->node->cluster;
+    for (f->node = world.nodes; f->node < world.nodes + world.node_count; f->node++)
+        if (f->node->cluster == c)
+            lose_power(f);
+}
+
+static void stop(struct fault *f)
+{
+    node_stop(f->node, f->until);
+}
+
+static void pause_node(struct fault *f)
+{
+    node_disturb(f->node, f->until);
+    os_pause(f->node->process, f->until);
+}
+
+static void isolate(struct fault *f)
+{
+    EACH_NODE(n) {
+        cut(f->node->host, n->host, f->until);
+        cut(n->host, f->node->host, f->until);
+    }
+}
+
+static void cut_some(struct fault *f)
+{
+    EACH_NODE(from)
+        EACH_NODE(to)
+            if ((from == f->node || to == f->node) && one_in(&f->prng, 3))
+                cut(from->host, to->host, f->until);
+}
+
+static void cut_site(struct fault *f)
+{
+    EACH_NODE(from)
+        EACH_NODE(to)
+            if ((from->cluster == f->node->cluster) != (to->cluster == f->node->cluster))
+                cut(from->host, to->host, f->until);
+}
+
+static void reset(struct fault *f)
+{
+    os_reset_connections(f->node->process, (unsigned)between(&f->prng, 1, 3));
+}
+
+static void slow_disk(struct fault *f)
+{
+    f->node->host->slow_us = (uint32_t)ONE_OF(&f->prng, 30000, 300000);
+    f->node->host->slow_until = f->until;
+}
+
+static void stall_disk(struct fault *f)
+{
+    f->node->host->stall_until = f->until;
+}
+
+static void fill_disk(struct fault *f)
+{
+    f->node->host->disk_bytes =
+        os_disk_used(f->node->host) + ONE_OF(&f->prng, 0, 1 << 20, 60 << 20);
+    f->node->host->full_until = f->until;
+}
+
+static void fail_sync(struct fault *f)
+{
+    f->node->host->sync_fails = true;
+}
+
+static void shift_clock(struct fault *f)
+{
+    f->node->host->wall_shift_ms = (int64_t)between(&f->prng, 0, 3000);
+}
+
+static const struct fault_kind {
+    const char *name;
+    unsigned weight;
+    void (*begin)(struct fault *f);
+    bool needs_power_loss;
+} kinds[] = {
+    {"crash", 4, crash, false},
+    {"crash of the whole cluster", 1, crash_all, false},
+    {"power loss", 3, lose_power, true},
+    {"power loss of the whole cluster", 1, all_lose_power, true},
+    {"orderly stop", 3, stop, false},
+    {"pause", 4, pause_node, false},
+    {"isolation", 4, isolate, false},
+    {"cut of some links", 3, cut_some, false},
+    {"cut between clusters", 2, cut_site, false},
+    {"reset of connections", 4, reset, false},
+    {"slow disk", 2, slow_disk, false},
+    {"stalled disk", 2, stall_disk, false},
+    {"full disk", 2, fill_disk, false},
+    {"failing sync", 1, fail_sync, false},
+    {"jump of the wall clock", 1, shift_clock, false},
+};
+
+void faults_register(void)
+{
+    for (size_t i = 0; i < COUNT(kinds); i++)
+        situation_add(text("fault: %s", kinds[i].name), true);
+}
+
+static const struct fault_kind *draw_kind(struct prng *p)
+{
+    const struct fault_kind *chosen = kinds;
+    unsigned sum = 0;
+    for (const struct fault_kind *k = kinds; k < kinds + COUNT(kinds); k++) {
+        unsigned weight =
+            k->needs_power_loss && !world.plan.os.power_fails ? 0 : weight_of(k->name, k->weight);
+        if (weight > 0 && prng_below(p, sum += weight) < weight)
+            chosen = k;
+    }
+    return chosen;
+}
+
+/* Half of the faults wait for a step of a move, a switch or a membership change, and hit a node that has just applied
+ * it. Those steps take milliseconds, so chance alone would rarely interrupt them. */
+static struct node *choose_victim(struct prng *p, uint64_t until)
+{
+    struct node *victim = world.nodes;
+    unsigned count = 0;
+    if (one_in(p, 2))
+        for (uint64_t steps = between(p, 1, 4); steps > 0 && (victim = truth_await_step(until));
+             steps--)
+            if (steps == 1)
+                return victim;
+    EACH_NODE(n)
+        if (!n->retired && one_in(p, ++count))
+            victim = n;
+    return victim && one_in(p, 2) && victim->cluster->first_to_apply
+               ? victim->cluster->first_to_apply
+               : victim;
+}
+
+void faults_run(void *unused)
+{
+    const struct plan *plan = &world.plan;
+    uint64_t healed_at = 0;
+    (void)unused;
+    for (unsigned i = 0; i < plan->faults; i++) {
+        struct fault f = {.prng = chance_of("fault", i)};
+        uint64_t slot = plan->duration / plan->faults, from = world.began + i * slot;
+        if (!item_runs(ITEM_FAULTS + i))
+            continue;
+        const struct fault_kind *kind = draw_kind(&f.prng);
+        uint64_t duration = between(&f.prng, 1, ONE_OF(&f.prng, 100, 1000, 3000, 7000) * OS_MS);
+        os_sleep_until(between(&f.prng, from, from + slot));
+        f.node = choose_victim(&f.prng, os_now() + slot);
+        if (!f.node || !node_runs(f.node))
+            continue;
+        f.until = os_now() + duration;
+        healed_at = f.until > healed_at ? f.until : healed_at;
+        tell("fault", "%s at %s for %" PRIu64 " ms (item %u)", kind->name, f.node->host->name,
+             duration / OS_MS, ITEM_FAULTS + i);
+        reach(text("fault: %s", kind->name));
+        world.result->faults++;
+        kind->begin(&f);
+    }
+    os_sleep_until(healed_at);
+    EACH_NODE(n)
+        n->host->sync_fails = false;
+    world.healed_at = os_now();
+    thread_ends();
+}

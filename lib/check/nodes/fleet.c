@@ -1,0 +1,250 @@
+/* Clusters and nodes: their options, their restarts, and the ways in which their processes may end. */
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/check.h"
+#include "lib/base/program.h"
+#include "lib/check/nodes/world_internal.h"
+
+enum { ARGUMENTS_MAX = 64, RESTART_US = 500000, DRIFT_PPM = 4000, WALL_SHIFT_MS = 3000 };
+
+/* ---- one process ---- */
+
+struct node *node_current(void)
+{
+    struct node *n = os_owner();
+    return n >= world.nodes && n < world.nodes + NODES_MAX ? n : NULL;
+}
+
+bool node_runs(const struct node *n)
+{
+    return n->process && os_wait(n->process, 0) == OS_RUNNING;
+}
+
+static const char *last_lines[NODES_MAX];
+
+static void on_output(void *node, int fd, const char *line)
+{
+    const struct node *n = node;
+    const char *after_time = line[0] == '2' && strchr(line, ' ') ? strchr(line, ' ') + 1 : line;
+    (void)fd;
+    if (strncmp(line, "assertion failed", strlen("assertion failed")) == 0)
+        violated(PROMISE_CRASH, ALL_KEYS, "%s: %s", n->host->name, line);
+    if (strstr(line, " diverged "))
+        violated(PROMISE_LINEARIZABILITY, ALL_KEYS, "%s: %s", n->host->name, after_time);
+    last_lines[n - world.nodes] = text("%s", after_time);
+    bool notable = strncmp(after_time, "info", 4) == 0
+                       ? strstr(after_time, "state=leader") || strstr(after_time, "configuration")
+                       : !strstr(after_time, "open to the network");
+    if (world.setup->telling == TELL_ALL || (notable && tells_detail(ALL_KEYS)))
+        tell(n->host->name, "%s", after_time);
+}
+
+static void on_end(void *node, int status)
+{
+    struct node *n = node;
+    const struct os_host *h = n->host;
+    bool disk_failed = h->sync_failed || os_now() < h->full_until + OS_S;
+    node_disturb(n, os_now());
+    if (status == OS_KILLED)
+        return;
+    tell(h->name, "exits with status %d", status);
+    if (status == EXIT_DONE ? !n->stopping : !disk_failed || status == OS_ABORTED)
+        violated(PROMISE_CRASH, ALL_KEYS, "%s has ended with status %d: %s", h->name, status,
+                 last_lines[n - world.nodes]);
+    if (!os_returned(n->process))
+        return; /* a stop that is cut short frees nothing */
+    if (os_leak(n->process) > 0 || os_usage(n->process)->sockets > 0)
+        violated(PROMISE_MEMORY, ALL_KEYS,
+                 "%s has stopped with %u sockets open, and without freeing a block of %zu bytes",
+                 h->name, os_usage(n->process)->sockets, os_leak(n->process));
+}
+
+struct arguments {
+    const char *list[ARGUMENTS_MAX];
+    size_t count;
+};
+
+static void add(struct arguments *a, const char *argument)
+{
+    ASSERT(a->count + 1 < ARGUMENTS_MAX);
+    if (argument)
+        a->list[a->count++] = argument;
+}
+
+static void add_limits(struct arguments *a, struct prng *p)
+{
+    add(a, text("--trailing-entries=%" PRIu64, ONE_OF(p, 0, 10, 10000)));
+    add(a, text("--history-time=%" PRIu64 "s", ONE_OF(p, 1, 5, 900)));
+    add(a, text("--history-size=%" PRIu64, ONE_OF(p, 4096, 256 << 20, 256 << 20)));
+    add(a, text("--read-cache=%" PRIu64, ONE_OF(p, 0, 4096, 1 << 20)));
+}
+
+static void spawn(struct node *n)
+{
+    const struct plan *plan = &world.plan;
+    const char *name = n->host->name;
+    struct prng chance = chance_of(name, n->starts++), *p = &chance;
+    struct arguments a = {{"raftkv-node", "--memory-limit=1280MiB"}, 2};
+    add(&a, text("--node-id=%s", name));
+    add(&a, text("--data-dir=%s", name));
+    add(&a, text("--host=10.0.0.%u", n->host->number));
+    add(&a, text("--grpc-port=%d", PORT_GRPC));
+    add(&a, text("--etcd-port=%d", PORT_ETCD));
+    add(&a, text("--zone=z%u", n->host->number % 3));
+    add(&a, text("--data-format=%u", plan->format));
+    add(&a, text("--election-timeout=%" PRIu64 "ms", plan->election_ms));
+    add(&a, text("--heartbeat-interval=%" PRIu64 "ms", plan->election_ms / 5));
+    add(&a, text("--io-threads=%" PRIu64, ONE_OF(p, 0, 0, 0, 1, 2)));
+    add(&a, one_in(p, 4) ? "--read-mode=lease" : NULL);
+    if (plan->small)
+        add_limits(&a, p);
+    for (size_t i = 0; i < COUNT(n->start); i++)
+        add(&a, n->start[i]);
+    n->stopping = n->host->sync_fails = n->host->sync_failed = false;
+    n->restart_at = 0;
+    n->usage = (struct os_usage){0};
+    node_disturb(n, os_now());
+    tell(name, "starts");
+    n->process = os_spawn(&(struct os_command){.host = n->host,
+                                               .program = &world.programs->node,
+                                               .arguments = a.list,
+                                               .owner = n,
+                                               .output = on_output,
+                                               .ended = on_end});
+}
+
+static void keep_running(void *node)
+{
+    struct node *n = node;
+    while (!n->retired) {
+        spawn(n);
+        os_wait(n->process, OS_NEVER);
+        os_sleep_until(n->restart_at > 0 ? n->restart_at : os_now() + RESTART_US);
+    }
+}
+
+/* ---- nodes ---- */
+
+struct node *node_prepare(struct cluster *c)
+{
+    ASSERT(world.node_count < NODES_MAX);
+    unsigned ordinal = 1;
+    EACH_NODE(other)
+        ordinal += other->cluster == c;
+    struct node *n = &world.nodes[world.node_count++];
+    struct prng p = chance_of("host", world.node_count);
+    n->cluster = c;
+    n->host = os_host_new(text("%c%u", c->name, ordinal));
+    n->host->rate_ppm = (int32_t)between(&p, 0, 2 * DRIFT_PPM) - DRIFT_PPM;
+    n->host->wall_shift_ms = (int64_t)between(&p, 0, WALL_SHIFT_MS);
+    snprintf(n->url, sizeof(n->url), "http%s://10.0.0.%u:%d", world.plan.tls ? "s" : "",
+             n->host->number, PORT_HTTP);
+    return n;
+}
+
+void node_start(struct node *n)
+{
+    os_thread(keep_running, n);
+}
+
+struct node *node_new(struct cluster *c, const char *first, const char *second, const char *third)
+{
+    struct node *n = node_prepare(c);
+    n->start[0] = first;
+    n->start[1] = second;
+    n->start[2] = third;
+    node_start(n);
+    return n;
+}
+
+void node_disturb(struct node *n, uint64_t until)
+{
+    if (until > n->disturbed_until)
+        n->disturbed_until = until;
+}
+
+void node_kill(struct node *n, uint64_t restart_at)
+{
+    n->restart_at = restart_at;
+    if (n->process)
+        os_signal(n->process, SIGKILL);
+}
+
+void node_stop(struct node *n, uint64_t restart_at)
+{
+    if (!node_runs(n) || n->stopping)
+        return;
+    n->restart_at = restart_at;
+    n->stopping = true;
+    os_signal(n->process, SIGTERM);
+}
+
+void node_retire(struct node *n)
+{
+    n->retired = true;
+    node_kill(n, 0);
+}
+
+static bool is_among(const struct node *n, const struct cluster *c)
+{
+    return !n->retired && (c ? n->cluster == c : n->cluster->in_store);
+}
+
+struct node *node_among(struct prng *p, const struct cluster *c)
+{
+    struct node *chosen = world.nodes;
+    unsigned count = 0;
+    EACH_NODE(n)
+        if (is_among(n, c) && one_in(p, ++count))
+            chosen = n;
+    return chosen;
+}
+
+/* ---- clusters ---- */
+
+struct cluster *cluster_new(void)
+{
+    ASSERT(world.cluster_count < CLUSTERS_MAX);
+    struct cluster *c = &world.clusters[world.cluster_count];
+    c->number = world.cluster_count++;
+    c->name = (char)('p' + c->number);
+    c->in_store = c->number == 0;
+    return c;
+}
+
+struct cluster *cluster_found(unsigned members)
+{
+    struct cluster *c = cluster_new();
+    struct node *first = &world.nodes[world.node_count];
+    const char *list = "--cluster";
+    for (unsigned i = 0; i < members; i++) {
+        const struct node *n = node_prepare(c);
+        list = text("%s%c%s=%s", list, i == 0 ? '=' : ',', n->host->name, n->url);
+    }
+    for (struct node *n = first; n < first + members; n++) {
+        n->start[0] = list;
+        node_start(n);
+    }
+    return c;
+}
+
+void cluster_stop(struct cluster *c)
+{
+    tell("operator", "stops cluster %c for good", c->name);
+    c->stopped = true;
+    c->stopped_at = os_now();
+    EACH_NODE(n)
+        if (n->cluster == c)
+            node_retire(n);
+}
+
+const char *cluster_urls(const struct cluster *c)
+{
+    const char *urls = "";
+    EACH_NODE(n)
+        if (is_among(n, c))
+            urls = text("%s%s%s", urls, *urls ? "," : "", n->url);
+    return urls;
+}

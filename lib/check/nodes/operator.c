@@ -1,0 +1,98 @@
+/* The operator's thread, which performs one act after the other. */
+#include "lib/check/nodes/operator_internal.h"
+
+enum { DRAWS_MAX = 8 };
+
+static const struct act *const act_lists[] = {
+    member_acts,
+    cluster_acts,
+};
+
+#define EACH_ACT(a)                                                                                \
+    for (size_t list_ = 0; list_ < COUNT(act_lists); list_++)                                      \
+        for (const struct act *a = act_lists[list_]; a->name; a++)
+
+void operator_register(void)
+{
+    EACH_ACT(a)
+        situation_add(text("act: %s", a->name), true);
+}
+
+struct cluster *cluster_among(struct prng *p, bool in_store)
+{
+    struct cluster *chosen = NULL;
+    unsigned count = 0;
+    EACH_CLUSTER(c)
+        if (!c->stopped && c->commit_count > 0 && (c->in_store || !in_store) && one_in(p, ++count))
+            chosen = c;
+    return chosen;
+}
+
+const char *store_urls(void)
+{
+    return cluster_urls(NULL);
+}
+
+bool room_for(unsigned clusters, unsigned nodes)
+{
+    return world.cluster_count + clusters <= CLUSTERS_MAX && world.node_count + nodes <= NODES_MAX;
+}
+
+void operator_prepare(void)
+{
+}
+
+void operator_set_up(void)
+{
+}
+
+static const struct act *draw_act(struct prng *p)
+{
+    const struct act *chosen = NULL;
+    unsigned sum = 0;
+    EACH_ACT(a) {
+        /* The acts of the seed's own layout are never left out altogether. */
+        unsigned weight = a->layout == LAYOUT_ANY ? weight_of(a->name, a->weight)
+                          : a->layout == world.plan.layout
+                              ? a->weight + weight_of(a->name, a->weight)
+                              : 0;
+        if (weight > 0 && prng_below(p, sum += weight) < weight)
+            chosen = a;
+    }
+    return chosen;
+}
+
+void operator_run(void *unused)
+{
+    const struct plan *plan = &world.plan;
+    (void)unused;
+    for (unsigned i = 0; i < plan->acts && os_now() < world.began + 2 * plan->duration; i++) {
+        struct prng p = chance_of("act", i);
+        uint64_t slot = plan->duration / plan->acts;
+        if (!item_runs(ITEM_ACTS + i))
+            continue;
+        os_sleep_until(world.began + i * slot + prng_below(&p, slot / 2));
+        for (int draws = 0; draws < DRAWS_MAX; draws++) {
+            const struct act *a = draw_act(&p);
+            if (!a || !a->run(&p))
+                continue;
+            tell("operator", "that was: %s (item %u)", a->name, ITEM_ACTS + i);
+            reach(text("act: %s", a->name));
+            world.result->acts++;
+            break;
+        }
+    }
+    thread_ends();
+}
+
+void operator_inspect(void)
+{
+    EACH_CLUSTER(c) {
+        const char *urls = "";
+        EACH_NODE(n)
+            if (n->cluster == c && n->member && !n->retired)
+                urls = text("%s%s%s", urls, *urls ? "," : "", n->url);
+        if (!c->stopped && cluster_latest(c)->after->owned && !c->superseded)
+            ctl_insist(0, urls, "health");
+    }
+}

@@ -1,0 +1,36 @@
+/* The operator, who changes the clusters with raftkv-ctl and raftkv-node restore, as the manual describes. */
+#ifndef RAFTKV_NODES_OPERATOR_INTERNAL_H
+#define RAFTKV_NODES_OPERATOR_INTERNAL_H
+
+#include "lib/check/nodes/truth_internal.h"
+
+/* An act returns false if it does not apply to the present situation. */
+struct act {
+    const char *name;
+    unsigned weight;
+    enum layout layout; /* the only one in which it occurs, or LAYOUT_ANY */
+    bool (*run)(struct prng *p);
+};
+
+/* Each list ends with a row without a name. */
+extern const struct act member_acts[], cluster_acts[];
+
+/* ---- ctl.c ---- */
+
+/* The text is split at spaces. These return the exit status, or OS_KILLED if the command has taken too long. */
+int ctl(const char *endpoints, const char *format, ...) __attribute__((format(printf, 2, 3)));
+int run_program(struct os_program *program, const char *command_line);
+/* Repeats a command until it succeeds, or ends with the status `also`. */
+void ctl_insist(int also, const char *endpoints, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+const char *ctl_output(void); /* the standard output of the last command */
+const char *ctl_error(void);  /* its last line of standard error */
+
+/* ---- operator.c ---- */
+
+struct cluster *cluster_among(struct prng *p,
+                              bool in_store); /* one that runs; NULL if there is none */
+const char *store_urls(void);                 /* of all nodes that clients use */
+bool room_for(unsigned clusters, unsigned nodes);
+
+#endif

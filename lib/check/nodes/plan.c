@@ -1,0 +1,92 @@
+/* Draws the shape of a run. Each seed has its own mix, because a rare fault hides where everything happens at once. */
+#include "lib/check/nodes/world_internal.h"
+#include "lib/kv/state.h"
+
+struct world world;
+
+static void draw_system(struct prng *p, struct os_options *o)
+{
+    o->seed = prng_next(p);
+    o->wake_us = (uint32_t)ONE_OF(p, 5, 50, 500);
+    o->preempt_us = (uint32_t)ONE_OF(p, 0, 1000, 10000, 50000);
+    o->work_us = (uint32_t)ONE_OF(p, 1, 100, 1000);
+    o->latency_us = (uint32_t)ONE_OF(p, 50, 300, 2000, 10000);
+    o->jitter_us = (uint32_t)ONE_OF(p, 0, 5000, 50000, 400000);
+    o->socket_bytes = (uint32_t)ONE_OF(p, 16 << 10, 256 << 10, 4 << 20);
+    o->split_percent = (uint32_t)ONE_OF(p, 0, 2, 30);
+    o->sync_us = (uint32_t)ONE_OF(p, 100, 2000, 20000);
+    o->power_fails = one_in(p, 2);
+}
+
+/* Few keys make clients collide, and many fill pages. Each group that is used has its counter and its lock. */
+static uint32_t draw_keys(struct prng *p)
+{
+    static const uint32_t in_group[] = {0xc1, 0xd1, 0xf3, 0xff};
+    uint32_t keys = 0, pattern = in_group[prng_below(p, COUNT(in_group))];
+    uint64_t groups = between(p, 1, 15);
+    for (int group = 0; group < KEYS / GROUP_KEYS; group++)
+        keys |= groups >> group & 1 ? pattern << group * GROUP_KEYS : 0;
+    return keys;
+}
+
+/* The light load on a healthy cluster with which the simulator's speed is measured. */
+static void make_quiet(struct plan *plan)
+{
+    *plan = (struct plan){.layout = LAYOUT_QUIET,
+                          .os = {.seed = plan->os.seed,
+                                 .wake_us = 50,
+                                 .work_us = 1,
+                                 .latency_us = 300,
+                                 .socket_bytes = 256 << 10,
+                                 .sync_us = 2000},
+                          .clusters = 1,
+                          .members = 3,
+                          .clients = 2,
+                          .watchers = 1,
+                          .requests = 300,
+                          .duration = 30 * OS_S,
+                          .keys = ALL_KEYS,
+                          .value_bytes = 100,
+                          .format = STATE_FORMAT_LATEST,
+                          .election_ms = 500};
+}
+
+void plan_draw(void)
+{
+    static const char *const layouts[LAYOUTS] = {"", "one cluster", "a mirror", "shards",
+                                                 "no faults"};
+    struct plan *plan = &world.plan;
+    struct prng chance = chance_of("plan", 0), *p = &chance;
+    plan->layout = (enum layout)ONE_OF(p, LAYOUT_CLUSTER, LAYOUT_CLUSTER, LAYOUT_MIRROR,
+                                       LAYOUT_SHARDS, LAYOUT_SHARDS);
+    if (world.setup->layout != LAYOUT_ANY)
+        plan->layout = world.setup->layout;
+    draw_system(p, &plan->os);
+    plan->clusters = plan->layout == LAYOUT_SHARDS   ? (unsigned)between(p, 2, 3)
+                     : plan->layout == LAYOUT_MIRROR ? 2
+                                                     : 1;
+    plan->members =
+        (unsigned)(plan->clusters > 1 ? ONE_OF(p, 1, 1, 2, 3, 3) : ONE_OF(p, 1, 2, 3, 3, 3, 3, 5));
+    plan->clients = (unsigned)between(p, 2, CLIENTS_MAX);
+    plan->watchers = (unsigned)ONE_OF(p, 0, 1, 2, 4);
+    plan->duration = ONE_OF(p, 4, 8, 8, 16) * OS_S;
+    plan->requests = (unsigned)ONE_OF(p, 20, 50, 50, 120);
+    plan->faults = (unsigned)ONE_OF(p, 0, 2, 4, 8, 16);
+    plan->acts = (unsigned)(plan->clusters > 1 ? between(p, 2, 12) : ONE_OF(p, 0, 2, 4, 8));
+    plan->keys = draw_keys(p);
+    plan->value_bytes = (uint32_t)ONE_OF(p, 100, 100, 5000, 60000);
+    plan->format = plan->clusters == 1 && one_in(p, 5) ? STATE_FORMAT_3 : STATE_FORMAT_LATEST;
+    plan->election_ms = ONE_OF(p, 300, 500, 500, 1000);
+    plan->small = !one_in(p, 3);
+    if (plan->layout == LAYOUT_QUIET)
+        make_quiet(plan);
+    tell("plan", "%s: %u x %u nodes, format %u%s%s, %u clients, %u watchers, %" PRIu64 " s",
+         layouts[plan->layout], plan->clusters, plan->members, plan->format,
+         plan->tls ? ", TLS" : "", plan->small ? ", small limits" : "", plan->clients,
+         plan->watchers, plan->duration / OS_S);
+}
+
+bool item_runs(unsigned number)
+{
+    return world.result->used[number] = !world.setup->skipped[number];
+}

@@ -1,0 +1,237 @@
+/* Gets, scans and counts: what clients ask, and what they must be told. */
+#include <string.h>
+
+#include "lib/check/nodes/client_internal.h"
+
+enum { PAGES_MAX = 12, PAGE_ITEMS = 1000 };
+
+/* ---- the version that a read shows ---- */
+
+static void draw_past(struct client *c, struct call *call, int key)
+{
+    uint64_t version = draw_version(&c->prng, key);
+    if (version > 1 && one_in(&c->prng, 4))
+        set_number(call->request, "at", version - prng_below(&c->prng, 2));
+    else if (one_in(&c->prng, 8))
+        set_flag(call->request, "at_now", true);
+    call->past = has(call->request, "at");
+}
+
+json_t *model_past(struct sketch *d, uint64_t at, uint32_t keys)
+{
+    uint64_t oldest = d->commit->floor;
+    if (strcmp(string_of(d->reply, "error"), "compacted") != 0) {
+        d->unfit |= at > d->commit->version;
+        d->at = at;
+        return NULL;
+    }
+    EACH_KEY(k, keys & d->state->owned)
+        oldest = truth_gained(d->commit, k) > oldest ? truth_gained(d->commit, k) : oldest;
+    json_t *refusal = sketch_refuse(d, "compacted");
+    uint64_t told = number_of(d->reply, "oldest");
+    bool one_history = !truth_sharded() && d->commit->cluster->number == 0;
+    set_number(refusal, "oldest",
+               !one_history && told > at && told <= oldest + 1 ? told : d->commit->floor);
+    d->unfit |= at >= number_of(refusal, "oldest");
+    return refusal;
+}
+
+const struct change *sketch_read(struct sketch *d, int key)
+{
+    d->needed |= KEY(key);
+    return present(d->at ? change_at(d->state->rows[key], d->at) : d->state->rows[key]);
+}
+
+static uint64_t index_of(const struct sketch *d)
+{
+    return d->at ? d->at : d->commit->version;
+}
+
+/* ---- get ---- */
+
+static bool draw_get(struct client *c, struct call *call)
+{
+    int key = c->last_write && one_in(&c->prng, 2) ? c->last_key : draw_key(&c->prng);
+    set_string(call->request, "key", key_name(key));
+    call->keys = KEY(key);
+    draw_past(c, call, key);
+    draw_consistency(c, call);
+    if (call->past) {
+        json_object_del(call->request, "min_index");
+        call->own_write = NULL;
+    }
+    if (call->protocol == API_BY_HTTP && one_in(&c->prng, 8))
+        set_flag(call->request, "direct", true);
+    return true;
+}
+
+static json_t *model_get(struct sketch *d)
+{
+    int key = key_number(string_of(d->request, "key"));
+    json_t *reply = d->call->past ? model_past(d, number_of(d->request, "at"), KEY(key)) : NULL;
+    if (reply)
+        return reply;
+    const struct change *row = sketch_read(d, key);
+    if (d->http)
+        return row ? item_of(row, true) : sketch_refuse(d, "not_found");
+    reply = row ? item_of(row, true) : json_object();
+    json_object_del(reply, "key");
+    set_flag(reply, "found", row != NULL);
+    set_number(reply, "index", index_of(d));
+    return reply;
+}
+
+static void follow_get(struct client *c, const struct call *call)
+{
+    (void)c;
+    hear_version(key_number(string_of(call->request, "key")), number_of(call->reply, "version"));
+}
+
+/* ---- scan ---- */
+
+static bool draw_span(struct client *c, struct call *call)
+{
+    call->keys = draw_range(&c->prng, call->request);
+    if (call->keys == 0)
+        return false;
+    if (world.plan.layout != LAYOUT_SHARDS || __builtin_popcount(call->keys) == 1)
+        draw_past(c, call, key_among(&c->prng, call->keys));
+    if (!call->past)
+        draw_consistency(c, call);
+    return true;
+}
+
+static bool draw_scan(struct client *c, struct call *call)
+{
+    struct prng *p = &c->prng;
+    if (!one_in(p, 3))
+        set_number(call->request, "limit", between(p, 1, 5));
+    if (one_in(p, 3))
+        set_flag(call->request, "reverse", true);
+    if (one_in(p, 3))
+        set_flag(call->request, "keys_only", true);
+    return draw_span(c, call);
+}
+
+static const struct call *first_page(const struct call *call)
+{
+    return call->previous ? first_page(call->previous) : call;
+}
+
+/* Returns the keys of the range that come after the last item of the earlier pages. */
+static uint32_t keys_left(const struct call *call, bool reverse)
+{
+    for (const struct call *page = call->previous; page; page = page->previous) {
+        const json_t *items = json_object_get(page->reply, "items");
+        int last = key_number(string_of(json_array_get(items, json_array_size(items) - 1), "key"));
+        if (last >= 0)
+            return call->keys & (reverse ? KEY(last) - 1 : ~(KEY(last) | (KEY(last) - 1)));
+    }
+    return call->keys;
+}
+
+static json_t *model_page(struct sketch *d, const json_t *scan, uint32_t keys, uint64_t limit)
+{
+    bool reverse = flag_of(scan, "reverse");
+    uint32_t run = sketch_run(d, keys, reverse), rest = keys & ~run;
+    json_t *reply = json_pack("{s:[],s:I}", "items", "index", (json_int_t)index_of(d));
+    uint64_t count = 0;
+    for (int i = 0; i < KEYS; i++) {
+        int key = reverse ? KEYS - 1 - i : i;
+        const struct change *row = run & KEY(key) ? sketch_read(d, key) : NULL;
+        if (row && count++ < limit)
+            append_to(reply, "items", item_of(row, !flag_of(scan, "keys_only")));
+    }
+    /* A full page, or one at a border, may have a cursor although no key follows. */
+    bool must = count > limit || rest != 0, may = count == limit || truth_sharded();
+    if (must || (may && has(d->reply, "next")))
+        set_string(reply, "next", has(d->reply, "next") ? string_of(d->reply, "next") : "a cursor");
+    return without_defaults(reply);
+}
+
+static json_t *model_scan(struct sketch *d)
+{
+    const struct call *first = first_page(d->call), *previous = d->call->previous;
+    const json_t *scan = first->request;
+    bool reverse = flag_of(scan, "reverse");
+    uint32_t keys = keys_left(d->call, reverse);
+    uint64_t limit = has(scan, "limit") ? number_of(scan, "limit") : PAGE_ITEMS;
+    uint64_t at = first->past                           ? number_of(scan, "at")
+                  : truth_sharded() && d->call->version ? d->call->version
+                                                        : first->version;
+    if (d->call->past && truth_sharded() && has(d->reply, "error") && !first->past)
+        at = previous->version;
+    json_t *reply = d->call->past ? model_past(d, at, keys) : NULL;
+    if (reply)
+        return reply;
+    reply = model_page(d, scan, keys, limit);
+    /* A page that was not full has passed the rest of its shard, so this one may begin at any border. */
+    bool skips = truth_sharded() && previous &&
+                 json_array_size(json_object_get(previous->reply, "items")) < limit;
+    for (int i = BORDER_KEYS; skips && i <= KEYS && !json_equal(reply, d->reply);
+         i += BORDER_KEYS) {
+        uint32_t beyond = i == KEYS ? 0 : reverse ? ALL_KEYS >> i : ALL_KEYS << i;
+        d->needed = 0;
+        json_decref(reply);
+        reply = model_page(d, scan, keys & beyond, limit);
+    }
+    return reply;
+}
+
+/* The cursor remembers everything but these. */
+static void follow_scan(struct client *c, const struct call *call)
+{
+    static const char *const repeated[] = {"limit", "consistency"};
+    for (int pages = 1; pages < PAGES_MAX && call_succeeded(call) && has(call->reply, "next");
+         pages++) {
+        struct call *next = call_new(c, call->kind);
+        for (size_t i = 0; i < COUNT(repeated); i++)
+            if (has(call->request, repeated[i]))
+                json_object_set(next->request, repeated[i],
+                                json_object_get(call->request, repeated[i]));
+        set_string(next->request, "cursor", string_of(call->reply, "next"));
+        next->keys = call->keys;
+        next->stale = call->stale;
+        next->past = call->past || has(call->request, "at_now");
+        next->previous = call;
+        os_sleep(ONE_OF(&c->prng, 0, 0, 10000, 300000));
+        call_attempt(c, next);
+        call = next;
+    }
+}
+
+/* ---- count ---- */
+
+static bool draw_count(struct client *c, struct call *call)
+{
+    set_flag(call->request, "count", true);
+    return draw_span(c, call);
+}
+
+static json_t *model_count(struct sketch *d)
+{
+    json_t *reply =
+        d->call->past ? model_past(d, number_of(d->request, "at"), d->call->keys) : NULL;
+    uint64_t count = 0, told = number_of(d->reply, "count");
+    if (reply)
+        return reply;
+    EACH_KEY(k, d->call->keys & d->state->owned)
+        count += sketch_read(d, k) != NULL;
+    if (d->call->keys & ~d->state->owned) { /* its parts are from different moments */
+        uint32_t always, ever;
+        judge_presence(d->call, &always, &ever);
+        d->unfit |= !truth_sharded();
+        if (told >= (uint64_t)__builtin_popcount(always & d->call->keys) &&
+            told <= (uint64_t)__builtin_popcount(ever & d->call->keys))
+            count = told;
+    }
+    return json_pack("{s:I,s:I}", "count", (json_int_t)count, "index", (json_int_t)index_of(d));
+}
+
+const struct kind read_kinds[] = {
+    {"get", 10, BY_NATIVE, NATIVE("Get"), "GET /kv/{key}", draw_get, model_get,
+     .follow = follow_get},
+    {"scan", 4, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_scan, model_scan, .follow = follow_scan},
+    {"count", 2, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_count, model_count, .follow = NULL},
+    {NULL},
+};

@@ -1,0 +1,193 @@
+/* The phases of a run: the start, the time with faults, the proof of progress, and the orderly stop. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "lib/base/mem.h"
+#include "lib/check/nodes/client_internal.h"
+
+enum { PATIENCE_S = 90, POLL_US = 200000, QUIET_MS = 3000, STOP_S = 6 };
+
+static struct client prober;
+
+uint64_t patience_from(uint64_t since)
+{
+    return world.healed_at == OS_NEVER
+               ? OS_NEVER
+               : (since > world.healed_at ? since : world.healed_at) + PATIENCE_S * OS_S;
+}
+
+void thread_ends(void)
+{
+    world.busy--;
+    os_notify(&world.busy);
+}
+
+/* Waits until `obstacle` returns NULL. */
+static void await_that(enum promise promise, const char *(*obstacle)(void))
+{
+    uint64_t began = os_now();
+    for (const char *why; (why = obstacle()) != NULL; os_sleep(POLL_US))
+        if (os_now() > patience_from(began))
+            violated(promise, ALL_KEYS, "%d s after the last fault, %s", PATIENCE_S, why);
+}
+
+static struct call *insist(struct client *c, const char *kind, json_t *request)
+{
+    for (uint64_t began = os_now();; os_sleep(POLL_US)) {
+        struct call *call = call_simply(c, kind, request, strcmp(kind, "get") != 0);
+        if (call_succeeded(call))
+            return call;
+        if (os_now() > patience_from(began))
+            violated(PROMISE_PROGRESS, call->keys, "%d s after the last fault, %s", PATIENCE_S,
+                     call_shown(call));
+    }
+}
+
+/* ---- the start ---- */
+
+static const char *without_leader(void)
+{
+    EACH_CLUSTER(c)
+        if (c->commit_count < 2)
+            return text("cluster %c has not begun", c->name);
+    return NULL;
+}
+
+static void start_items(void)
+{
+    static unsigned items[WATCHERS_MAX];
+    const struct plan *plan = &world.plan;
+    world.began = os_now();
+    world.healed_at = OS_NEVER;
+    world.busy = plan->clients + 2;
+    os_thread(faults_run, NULL);
+    os_thread(operator_run, NULL);
+    for (unsigned i = 0; i < plan->clients; i++) {
+        struct client *c = mem_alloc(sizeof(*c));
+        client_init(c, text("client%u", i + 1));
+        c->item = ITEM_REQUESTS + i * REQUESTS_MAX;
+        os_thread(client_run, c);
+    }
+    for (unsigned i = 0; i < plan->watchers; i++)
+        if (item_runs(items[i] = ITEM_WATCHERS + i))
+            os_thread(watcher_run, &items[i]);
+}
+
+/* ---- progress ---- */
+
+static const char *unsettled(void)
+{
+    EACH_CLUSTER(c) {
+        const struct commit *x = c->stopped || c->superseded ? NULL : cluster_latest(c);
+        if (x && c->moving)
+            return text("the move of cluster %c has not ended", c->name);
+        if (x && x->after->owned && x->after->lease_count > 0)
+            return text("lease %" PRIu64 " has not ended", x->after->leases[0].id);
+        EACH_KEY(k, x ? x->after->owned : 0)
+            if (present(x->after->rows[k]) && x->after->rows[k]->lease)
+                return text("%s has outlasted its lease", key_name(k));
+    }
+    return NULL;
+}
+
+static const char *member_behind(void)
+{
+    static uint64_t wanted[CLUSTERS_MAX];
+    EACH_NODE(n) {
+        const struct cluster *c = n->cluster;
+        if (wanted[c->number] == 0 && c->commit_count > 0)
+            wanted[c->number] = cluster_latest(c)->index;
+        if (n->member && !n->retired && n->applied < wanted[c->number])
+            return text("%s has applied only entry %" PRIu64 " of %" PRIu64, n->host->name,
+                        n->applied, wanted[c->number]);
+    }
+    return NULL;
+}
+
+static json_t *lock_request(int key, int ttl_ms, int wait_ms)
+{
+    return json_pack("{s:s,s:s,s:b,s:i,s:i}", "key", key_name(key), "value", "last", "if_absent",
+                     true, "ttl_ms", ttl_ms, "wait_ms", wait_ms);
+}
+
+/* The second request for the lock waits for the end of the first one's lease, while nothing else happens. */
+static void prove_progress(void)
+{
+    int lock = key_among(&prober.prng, world.plan.keys) / GROUP_KEYS * GROUP_KEYS + LOCK_KEY;
+    for (int key = 0; key < KEYS; key += BORDER_KEYS)
+        insist(&prober, "put",
+               json_pack("{s:s,s:s}", "key", key_name(key), "value", text("last %d", key)));
+    await_that(PROMISE_PROGRESS, unsettled);
+    insist(&prober, "delete", json_pack("{s:s}", "key", key_name(lock)));
+    insist(&prober, "lock", lock_request(lock, 1000, QUIET_MS));
+    insist(&prober, "lock", lock_request(lock, 600000, QUIET_MS));
+    await_that(PROMISE_PROGRESS, watcher_behind);
+    await_that(PROMISE_PROGRESS, member_behind);
+}
+
+/* ---- the end ---- */
+
+static const char *metric_of(const struct node *n, const char *name)
+{
+    struct stream *s = &prober.stream;
+    json_t *headers = json_pack("{s:s*}", "authorization", prober.authorization);
+    stream_begin(
+        s, &(struct stream_request){n, PORT_HTTP, "GET", "/metrics", headers, .duplex = false});
+    while (stream_advance(s, os_now() + OS_S))
+        continue;
+    return s->status == 200 && s->complete ? strstr((const char *)s->body.data, text("\n%s ", name))
+                                           : NULL;
+}
+
+static const char *call_outlasts_client(void)
+{
+    static const char *const gauges[] = {"raftkv_watches", "raftkv_lock_requests",
+                                         "raftkv_shard_waiting"};
+    EACH_NODE(n) {
+        if (!node_runs(n) || !metric_of(n, gauges[0]))
+            continue;
+        for (size_t i = 0; i < COUNT(gauges); i++) {
+            const char *line =
+                strstr((const char *)prober.stream.body.data, text("\n%s ", gauges[i]));
+            if (line && strtod(strchr(line, ' '), NULL) != 0)
+                return text("%s still counts %s, although no client is left", n->host->name,
+                            gauges[i]);
+        }
+    }
+    return NULL;
+}
+
+static void stop_nodes(void)
+{
+    EACH_NODE(n) {
+        n->retired = true;
+        node_stop(n, 0);
+    }
+    uint64_t until = os_now() + STOP_S * OS_S;
+    EACH_NODE(n)
+        if (n->process && os_wait(n->process, until) == OS_RUNNING)
+            violated(PROMISE_PROGRESS, ALL_KEYS, "%s does not stop", n->host->name);
+}
+
+void run_seed(void)
+{
+    limits_choose();
+    client_init(&prober, "prober");
+    prober.patient = true;
+    operator_prepare();
+    for (unsigned i = 0; i < world.plan.clusters; i++)
+        cluster_found(world.plan.members);
+    os_thread(budget_watch, NULL);
+    await_that(PROMISE_PROGRESS, without_leader);
+    operator_set_up();
+    start_items();
+    while (world.busy > 0)
+        os_await(&world.busy, OS_NEVER);
+    tell("run", "the faults, the operator and the clients have ended");
+    prove_progress();
+    world.ending = true;
+    operator_inspect();
+    await_that(PROMISE_MEMORY, call_outlasts_client);
+    stop_nodes();
+    judge_calls();
+}

@@ -1,0 +1,68 @@
+/*
+ * The situations that runs can reach, for --coverage. They include each row of the server's table of operations and
+ * each field of each request, so one that is added to the product is missed until a client sends it.
+ */
+#include "lib/base/check.h"
+#include "lib/base/mark.h"
+#include "lib/check/nodes/client_internal.h"
+#include "lib/check/os/seam.h"
+#include "lib/server/server.h"
+
+static struct {
+    const char *name;
+    bool required;
+} situations[NODES_SITUATIONS];
+static json_t *numbers;
+static size_t first_operation, first_mark;
+
+void situation_add(const char *name, bool required)
+{
+    size_t number = json_object_size(numbers);
+    ASSERT(number < NODES_SITUATIONS);
+    if (has(numbers, name))
+        return;
+    situations[number].name = name;
+    situations[number].required = required;
+    set_number(numbers, name, number);
+}
+
+void situations_init(void)
+{
+    numbers = json_object();
+    faults_register();
+    operator_register();
+    clients_register();
+    watchers_register();
+    first_operation = json_object_size(numbers);
+    for (enum api_op op = 0; op < API_OPS; op++)
+        situation_add(text("operation %s", server_operation_name(op)), true);
+    first_mark = json_object_size(numbers);
+    for (enum mark m = 0; m < MARKS; m++) /* many of them lie in the other simulator */
+        situation_add(mark_sentence(m), false);
+}
+
+const char *nodes_situation(size_t number, bool *required)
+{
+    if (number >= json_object_size(numbers))
+        return NULL;
+    *required = situations[number].required;
+    return situations[number].name;
+}
+
+void reach(const char *name)
+{
+    ASSERT(has(numbers, name));
+    world.result->situations[number_of(numbers, name)]++;
+}
+
+WRAP(void, server_submit, struct server *s, struct api_call *call)
+{
+    world.result->situations[first_operation + call->request.op]++;
+    real_server_submit(s, call);
+}
+
+void situations_finish(void)
+{
+    for (enum mark m = 0; m < MARKS; m++)
+        world.result->situations[first_mark + m] = mark_counts[m] > 0;
+}

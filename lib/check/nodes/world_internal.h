@@ -1,0 +1,198 @@
+/* The state of one run: its plan, its clusters and nodes, and the threads that act on them. */
+#ifndef RAFTKV_NODES_WORLD_INTERNAL_H
+#define RAFTKV_NODES_WORLD_INTERNAL_H
+
+#include <inttypes.h>
+#include <jansson.h>
+
+#include "lib/base/buf.h"
+#include "lib/check/nodes/nodes.h"
+
+#define COUNT(array) (sizeof(array) / sizeof((array)[0]))
+enum { BUFFER_BYTES = 1 << 30 }; /* the limit of each buffer */
+
+/* ---- keys: "a/0" to "d/7". A set of them is a uint32_t. ---- */
+
+enum { KEYS = 32, GROUP_KEYS = 8, COUNTER_KEY = 6, LOCK_KEY = 7 };
+enum { BORDER_KEYS = 4 }; /* shards are divided only before every fourth key */
+#define ALL_KEYS UINT32_MAX
+#define KEY(k)   (UINT32_C(1) << (k))
+#define EACH_KEY(k, of)                                                                            \
+    for (int k = 0; k < KEYS; k++)                                                                 \
+        if ((of)&KEY(k))
+
+const char *key_name(int key);
+int key_number(const char *name);                          /* -1 if it is none of them */
+uint32_t keys_between(const char *start, const char *end); /* either may be "" */
+uint32_t keys_with_prefix(const char *prefix);
+
+/* ---- the plan, which the seed chooses ---- */
+
+enum {
+    CLUSTERS_MAX = 8, /* in a whole run; at most three run at a time */
+    NODES_MAX = 48,
+    FAULTS_MAX = 64,
+    ACTS_MAX = 32,
+    WATCHERS_MAX = 8,
+    CLIENTS_MAX = 8,
+    REQUESTS_MAX = 400, /* of one client */
+    /* The first numbers of the items. */
+    ITEM_FAULTS = 0,
+    ITEM_ACTS = 100,
+    ITEM_WATCHERS = 200,
+    ITEM_REQUESTS = 400,
+};
+_Static_assert(ITEM_REQUESTS + CLIENTS_MAX * REQUESTS_MAX <= NODES_ITEMS, "each item has a number");
+
+enum { PORT_HTTP = 5001, PORT_GRPC = 5002, PORT_ETCD = 2379 };
+
+struct plan {
+    enum layout layout;
+    struct os_options os;
+    unsigned clusters, members, clients, watchers, faults, acts;
+    unsigned requests;    /* of each client */
+    uint64_t duration;    /* of the time with faults */
+    uint32_t keys;        /* those that clients use */
+    uint32_t value_bytes; /* of a rare large value */
+    unsigned format;
+    uint64_t election_ms;
+    uint64_t memory_limit; /* 0: the node's default */
+    bool tls;
+    bool small; /* the limits of the state machine and the replica are small */
+};
+
+/* ---- clusters and nodes ---- */
+
+struct commit;
+
+struct cluster {
+    unsigned number;
+    char name;
+    bool stopped; /* for good */
+    uint64_t stopped_at;
+    bool in_store;          /* it has been connected to the first cluster, so clients use it */
+    bool superseded;        /* another cluster has taken its keys by force */
+    bool moving;            /* it takes part in a move */
+    uint64_t role;          /* enum mirror_role */
+    struct cluster *source; /* whose backup it has restored, or whose standby it is */
+    bool restored, has_served;
+    struct node *first_to_apply; /* its latest entry; usually the leader */
+    uint64_t restored_after;     /* the version of that backup */
+    uint32_t backup_owned;       /* the keys that it owned at its own latest backup */
+    bool backup_sharded;
+    struct commit **commits;
+    size_t commit_count;
+};
+
+struct node {
+    struct cluster *cluster;
+    struct os_host *host;
+    struct os_process *process; /* its latest one */
+    char url[32];
+    const char *start[4]; /* the options that say how it finds its cluster */
+    bool retired;         /* it is not started again */
+    bool member;          /* according to the latest entry that any member has applied */
+    bool stopping;        /* it has got SIGTERM */
+    unsigned starts;
+    uint64_t restart_at;
+    uint64_t disturbed_until; /* it may not have answered until then */
+    uint64_t applied;
+    struct os_usage usage; /* at the last check of its budget */
+};
+
+extern struct world {
+    const struct nodes_setup *setup;
+    struct nodes_result *result;
+    struct nodes_programs *programs;
+    struct plan plan;
+    struct cluster clusters[CLUSTERS_MAX];
+    struct node nodes[NODES_MAX];
+    unsigned cluster_count, node_count;
+    uint64_t began;     /* when the items begin */
+    uint64_t healed_at; /* when all faults have ended; OS_NEVER until the last has begun */
+    unsigned busy;      /* the threads of clients, faults and the operator that have not ended */
+    unsigned losses;    /* the restores and promotions so far */
+    bool ending;        /* the watchers stop */
+} world;
+
+#define EACH_NODE(n) for (struct node *n = world.nodes; n < world.nodes + world.node_count; n++)
+#define EACH_CLUSTER(c)                                                                            \
+    for (struct cluster *c = world.clusters; c < world.clusters + world.cluster_count; c++)
+
+/* ---- chance.c ---- */
+
+/* Each part of a run has a generator of its own, so that leaving out one changes no other. */
+struct prng chance_of(const char *part, uint64_t number);
+uint64_t between(struct prng *p, uint64_t least, uint64_t most);
+bool one_in(struct prng *p, unsigned odds);
+#define ONE_OF(p, ...)                                                                             \
+    ((const uint64_t[]){__VA_ARGS__})[prng_below(p, COUNT(((const uint64_t[]){__VA_ARGS__})))]
+int key_among(struct prng *p, uint32_t keys); /* there must be one */
+/* Returns the weight of a choice in this seed: 0 in a third of them, and otherwise up to eight times the usual. */
+unsigned weight_of(const char *choice, unsigned usual);
+
+/* ---- plan.c ---- */
+void plan_draw(void);
+bool item_runs(unsigned number); /* also records that the run has this item */
+
+/* ---- timeline.c ---- */
+void timeline_start(void);
+void tell(const char *who, const char *format, ...) __attribute__((format(printf, 2, 3)));
+bool tells_detail(uint32_t keys); /* whether something that concerns these keys is to be told now */
+/* Ends the run. The first form is for a violation that happened at an earlier time. */
+_Noreturn void violated_at(uint64_t at, enum promise p, uint32_t keys, const char *format, ...)
+    __attribute__((format(printf, 4, 5)));
+#define violated(...) violated_at(os_now(), __VA_ARGS__)
+/* These return strings that last until the run ends. */
+const char *text(const char *format, ...) __attribute__((format(printf, 1, 2)));
+const char *json_shown(const json_t *j); /* with long strings cut */
+
+/* ---- situations.c ---- */
+void situations_init(void);
+void situation_add(const char *name, bool required); /* only from situations_init */
+void reach(const char *name);                        /* it must have been added */
+void situations_finish(void);
+
+/* ---- limits.c ---- */
+void limits_choose(void);
+unsigned limits_range_rows(void); /* the most keys that one range delete removes */
+
+/* ---- fleet.c ---- */
+struct cluster *cluster_new(void);
+/* Starts a node, with up to three further options. A thread of its own restarts it until it is retired. */
+struct node *node_new(struct cluster *c, const char *first, const char *second, const char *third);
+struct node *node_prepare(struct cluster *c); /* the same without starting it */
+void node_start(struct node *n);
+struct cluster *cluster_found(unsigned members);
+bool node_runs(const struct node *n);
+void node_kill(struct node *n, uint64_t restart_at);
+void node_stop(struct node *n, uint64_t restart_at); /* with SIGTERM */
+void node_retire(struct node *n);
+void node_disturb(struct node *n, uint64_t until);
+void cluster_stop(struct cluster *c);
+struct node *node_current(void); /* the one whose code is running, or NULL */
+/* Returns any node of the cluster, or of all in the store if that is NULL. It may be down, or no member. */
+struct node *node_among(struct prng *p, const struct cluster *c);
+const char *cluster_urls(const struct cluster *c); /* of the same nodes, separated by commas */
+
+/* ---- faults.c ---- */
+void faults_register(void);
+void faults_run(void *unused);
+
+/* ---- operator.c ---- */
+void operator_register(void);
+void operator_prepare(void); /* before the first node starts */
+void operator_set_up(void);  /* before the items begin */
+void operator_run(void *unused);
+void operator_inspect(void); /* at the end, when all is well */
+
+/* ---- budget.c ---- */
+void budget_watch(void *unused);
+
+/* ---- run.c ---- */
+void run_seed(void); /* the first thread */
+/* Returns the time by which something that begins now must have succeeded. It recedes while faults last. */
+uint64_t patience_from(uint64_t since);
+void thread_ends(void); /* of one that `busy` counts */
+
+#endif

@@ -1,0 +1,81 @@
+/* Hides what would tell a process about the real machine, or let it change the real process. */
+#include <errno.h>
+#include <fcntl.h>
+#include <netdb.h>
+#include <signal.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "lib/check/os/os_internal.h"
+
+static bool hidden(const char *path)
+{
+    if (!os.current || (strncmp(path, "/proc/", 6) != 0 && strncmp(path, "/sys/", 5) != 0) ||
+        strncmp(path, "/proc/self/fd/", 14) == 0)
+        return false;
+    errno = ENOENT;
+    return true;
+}
+
+WRAP(FILE *, fopen, const char *path, const char *mode)
+{
+    return hidden(path) ? NULL : real_fopen(path, mode);
+}
+
+WRAP(int, open, const char *path, int flags, ...)
+{
+    va_list ap;
+    va_start(ap, flags);
+    unsigned mode = flags & (O_CREAT | O_TMPFILE) ? va_arg(ap, unsigned) : 0;
+    va_end(ap);
+    return hidden(path) ? -1 : real_open(path, flags, mode);
+}
+
+/* Hosts have no names. */
+WRAP(int, getaddrinfo, const char *host UNUSED, const char *service UNUSED,
+     const struct addrinfo *hints UNUSED, struct addrinfo **out UNUSED)
+{
+    return EAI_NONAME;
+}
+
+WRAP(int, gethostname, char *out, size_t size)
+{
+    snprintf(out, size, "%s", os_host()->name);
+    return 0;
+}
+
+WRAP(pid_t, getpid, void)
+{
+    return os.current ? 1 : real_getpid();
+}
+
+WRAP(int, getrlimit, __rlimit_resource_t resource, struct rlimit *out)
+{
+    if (!os.current)
+        return real_getrlimit(resource, out);
+    *out = (struct rlimit){RLIM_INFINITY, RLIM_INFINITY};
+    return 0;
+}
+
+WRAP(int, setpriority, __priority_which_t which UNUSED, id_t who UNUSED, int priority UNUSED)
+{
+    return 0;
+}
+
+WRAP(int, sigaction, int signum, const struct sigaction *action, struct sigaction *former)
+{
+    return real_sigaction(signum, os.current ? NULL : action, former);
+}
+
+WRAP(int, pthread_sigmask, int how, const sigset_t *set, sigset_t *former)
+{
+    return real_pthread_sigmask(how, os.current ? NULL : set, former);
+}
+
+WRAP(int, isatty, int fd)
+{
+    return !os.current && real_isatty(fd);
+}

@@ -1,0 +1,429 @@
+/*
+ * TCP connections between hosts, and event descriptors. A write puts a segment into the peer's queue at once, with
+ * the time at which it arrives, so the network needs no thread of its own.
+ */
+#include <errno.h>
+#include <linux/tcp.h>
+#include <netinet/in.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/eventfd.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "lib/check/os/os_internal.h"
+
+enum { SOCKETS_MAX = 8192, JITTER_ODDS = 100, REPEAT_US = 400000, CLIENT_PORT = 40000 };
+
+struct segment {
+    STAILQ_ENTRY(segment) link;
+    uint64_t at;
+    size_t len, taken;
+    uint8_t data[];
+};
+
+/* The two ends of a connection point to each other, so neither is ever freed. */
+struct socket {
+    struct os_process *process;
+    struct os_host *host, *remote;
+    struct os_thread *waiter;
+    struct socket *peer;
+    uint16_t port, remote_port;
+    bool listens, closed, shut, lingers_not;
+    int error; /* reported from `error_at` on */
+    /* These are OS_NEVER until they are known. An event descriptor uses `ended_at` for its signal. */
+    uint64_t open_at, ended_at, error_at;
+    uint64_t last_at; /* of the latest segment, which no later one overtakes */
+    STAILQ_HEAD(, segment) input;
+    size_t queued;
+    uint64_t transferred;
+    STAILQ_HEAD(, socket) backlog;
+    STAILQ_ENTRY(socket) backlog_link;
+};
+
+static struct socket *sockets[SOCKETS_MAX];
+static int socket_end; /* no slot from this one on has been used */
+
+static struct socket *socket_new(struct os_process *p)
+{
+    struct socket *s = os_alloc(sizeof(*s));
+    s->process = p;
+    s->host = p->command.host;
+    s->open_at = s->ended_at = s->error_at = OS_NEVER;
+    STAILQ_INIT(&s->input);
+    STAILQ_INIT(&s->backlog);
+    return s;
+}
+
+static int failure(int errnum)
+{
+    errno = errnum;
+    return -1;
+}
+
+static int descriptor_for(struct socket *s)
+{
+    int i = 0;
+    while (i < socket_end && sockets[i])
+        i++;
+    if (i == SOCKETS_MAX)
+        return failure(EMFILE);
+    socket_end += i == socket_end;
+    sockets[i] = s;
+    s->process->usage.sockets++;
+    return OS_FIRST_FD + i;
+}
+
+/* libcurl closes some sockets before it reports that, so a descriptor that is not open must merely fail. */
+static struct socket *socket_of(int fd)
+{
+    static struct socket none;
+    struct socket *s =
+        fd >= OS_FIRST_FD && fd - OS_FIRST_FD < socket_end ? sockets[fd - OS_FIRST_FD] : NULL;
+    if (s && s->process == os_process())
+        return s;
+    none =
+        (struct socket){.closed = true, .error = EBADF, .open_at = OS_NEVER, .ended_at = OS_NEVER};
+    return &none;
+}
+
+/* ---- the network ---- */
+
+static uint64_t arrival(const struct os_host *from, const struct os_host *to, uint64_t sent)
+{
+    const struct os_options *o = &os.options;
+    uint64_t cut_until = from->cut_until[to->number];
+    if (sent < cut_until)
+        sent = cut_until + os_draw(os_earlier(cut_until - sent, REPEAT_US));
+    return sent + o->latency_us / 2 + os_draw(o->latency_us) +
+           (os_draw(JITTER_ODDS) == 0 ? os_draw(o->jitter_us) : 0);
+}
+
+static uint64_t next_arrival(const struct socket *from)
+{
+    struct socket *to = from->peer;
+    to->last_at = os_later(to->last_at, arrival(from->host, to->host, os.now));
+    thread_wake(to->waiter, to->last_at);
+    return to->last_at;
+}
+
+static void fail_at(struct socket *s, int error, uint64_t at)
+{
+    if (at >= s->error_at)
+        return;
+    s->error = error;
+    s->error_at = at;
+    thread_wake(s->waiter, at);
+}
+
+static void shut(struct socket *s)
+{
+    if (s->peer && !s->shut)
+        s->peer->ended_at = next_arrival(s);
+    s->shut = true;
+}
+
+static void release(struct socket *s)
+{
+    struct segment *first = STAILQ_FIRST(&s->input);
+    if (s->peer && (s->lingers_not || (first && first->at <= os.now)))
+        fail_at(s->peer, ECONNRESET, next_arrival(s));
+    else if (s->peer && first)
+        fail_at(s->peer, ECONNRESET, arrival(s->host, s->remote, first->at));
+    if (!s->lingers_not && !(first && first->at <= os.now))
+        shut(s);
+    s->closed = true;
+    s->waiter = NULL;
+    for (struct segment *g; (g = STAILQ_FIRST(&s->input)) != NULL; free(g))
+        STAILQ_REMOVE_HEAD(&s->input, link);
+}
+
+static void close_slot(int slot)
+{
+    struct socket *s = sockets[slot], *waiting;
+    STAILQ_FOREACH(waiting, &s->backlog, backlog_link)
+    {
+        waiting->lingers_not = true;
+        release(waiting);
+    }
+    release(s);
+    s->process->usage.sockets--;
+    sockets[slot] = NULL;
+}
+
+REPLACE(int, close, int fd)
+{
+    if (!os.current || fd < OS_FIRST_FD)
+        return (int)syscall(SYS_close, fd);
+    if (socket_of(fd)->closed)
+        return failure(EBADF);
+    close_slot(fd - OS_FIRST_FD);
+    return 0;
+}
+
+void sockets_end(const struct os_process *p)
+{
+    for (int i = 0; i < socket_end; i++)
+        if (sockets[i] && sockets[i]->process == p)
+            close_slot(i);
+}
+
+void os_reset_connections(const struct os_process *p, unsigned odds)
+{
+    for (int i = 0; i < socket_end; i++) {
+        struct socket *s = sockets[i];
+        if (s && s->process == p && s->peer && os_draw(odds - 1) == 0) {
+            fail_at(s, ECONNRESET, os.now);
+            fail_at(s->peer, ECONNRESET, arrival(s->host, s->remote, os.now));
+        }
+    }
+}
+
+/* ---- making connections ---- */
+
+REPLACE(int, socket, int family, int type UNUSED, int protocol UNUSED)
+{
+    return os.current && family == AF_INET ? descriptor_for(socket_new(os_process()))
+                                           : failure(EAFNOSUPPORT);
+}
+
+static struct socket *listener_at(const struct os_host *h, uint16_t port)
+{
+    for (int i = 0; i < socket_end; i++)
+        if (sockets[i] && sockets[i]->listens && sockets[i]->host == h && sockets[i]->port == port)
+            return sockets[i];
+    return NULL;
+}
+
+REPLACE(int, bind, int fd, __CONST_SOCKADDR_ARG address, socklen_t len UNUSED)
+{
+    struct socket *s = socket_of(fd);
+    s->port = ntohs(address.__sockaddr_in__->sin_port);
+    return listener_at(s->host, s->port) ? failure(EADDRINUSE) : 0;
+}
+
+REPLACE(int, listen, int fd, int backlog UNUSED)
+{
+    socket_of(fd)->listens = true;
+    return 0;
+}
+
+REPLACE(int, connect, int fd, __CONST_SOCKADDR_ARG address, socklen_t len UNUSED)
+{
+    struct socket *s = socket_of(fd);
+    uint32_t number = ntohl(address.__sockaddr_in__->sin_addr.s_addr) - (10U << 24);
+    if (number == 0 || number > os.host_count)
+        return failure(ENETUNREACH);
+    s->port = CLIENT_PORT;
+    s->remote = os.hosts[number];
+    s->remote_port = ntohs(address.__sockaddr_in__->sin_port);
+    uint64_t there = arrival(s->host, s->remote, os.now), back = arrival(s->remote, s->host, there);
+    struct socket *listener = listener_at(s->remote, s->remote_port);
+    if (!listener) {
+        fail_at(s, ECONNREFUSED, back);
+        return failure(EINPROGRESS);
+    }
+    struct socket *other = s->peer = socket_new(listener->process);
+    other->peer = s;
+    other->port = s->remote_port;
+    other->remote = s->host;
+    other->remote_port = s->port;
+    s->open_at = s->last_at = back;
+    other->open_at = other->last_at = arrival(s->host, s->remote, back);
+    STAILQ_INSERT_TAIL(&listener->backlog, other, backlog_link);
+    thread_wake(listener->waiter, other->open_at);
+    return failure(EINPROGRESS);
+}
+
+static struct socket *first_to_open(const struct socket *listener)
+{
+    struct socket *first = NULL, *s;
+    STAILQ_FOREACH(s, &listener->backlog, backlog_link)
+    if (!first || s->open_at < first->open_at)
+        first = s;
+    return first;
+}
+
+WRAP(int, accept4, int fd, __SOCKADDR_ARG address UNUSED, socklen_t *len UNUSED, int flags UNUSED)
+{
+    struct socket *listener = socket_of(fd), *s = first_to_open(listener);
+    if (!s || s->open_at > os.now)
+        return failure(EAGAIN);
+    STAILQ_REMOVE(&listener->backlog, s, socket, backlog_link);
+    return descriptor_for(s);
+}
+
+/* ---- transferring ---- */
+
+static size_t room(const struct socket *s)
+{
+    return s->peer->closed ? SIZE_MAX : os.options.socket_bytes - s->peer->queued;
+}
+
+static void send_segment(struct socket *s, const uint8_t *data, size_t len)
+{
+    struct segment *g = os_alloc(sizeof(*g) + len);
+    g->at = next_arrival(s);
+    g->len = len;
+    memcpy(g->data, data, len);
+    STAILQ_INSERT_TAIL(&s->peer->input, g, link);
+    s->peer->queued += len;
+}
+
+REPLACE(ssize_t, send, int fd, const void *data, size_t len, int flags UNUSED)
+{
+    struct socket *s = socket_of(fd);
+    if (s->error_at <= os.now || s->shut)
+        return failure(s->shut ? EPIPE : s->error);
+    if (s->open_at > os.now || room(s) == 0)
+        return failure(EAGAIN);
+    len = os_earlier(len, room(s));
+    s->process->usage.sends++;
+    s->transferred += len;
+    trace_add(len);
+    size_t first = len > 1 && os_draw(99) < os.options.split_percent ? 1 + os_draw(len - 2) : 0;
+    if (s->peer->closed) {
+        fail_at(s, ECONNRESET, arrival(s->remote, s->host, next_arrival(s)));
+    } else if (len > 0) {
+        if (first > 0)
+            send_segment(s, data, first);
+        send_segment(s, (const uint8_t *)data + first, len - first);
+    }
+    return (ssize_t)len;
+}
+
+WRAP(ssize_t, sendmsg, int fd, const struct msghdr *message, int flags)
+{
+    ssize_t sent = 0;
+    for (size_t i = 0; i < message->msg_iovlen; i++) {
+        ssize_t n =
+            replace_send(fd, message->msg_iov[i].iov_base, message->msg_iov[i].iov_len, flags);
+        if (n < 0)
+            return sent > 0 ? sent : n;
+        sent += n;
+    }
+    return sent;
+}
+
+REPLACE(ssize_t, recv, int fd, void *out, size_t size, int flags)
+{
+    struct socket *s = socket_of(fd);
+    uint64_t arrived = os_earlier(os.now, s->error_at);
+    size_t len = 0;
+    for (struct segment *g = STAILQ_FIRST(&s->input), *next; g && g->at <= arrived && len < size;
+         g = next) {
+        size_t part = os_earlier(size - len, g->len - g->taken);
+        next = STAILQ_NEXT(g, link);
+        memcpy((uint8_t *)out + len, g->data + g->taken, part);
+        len += part;
+        if (!(flags & MSG_PEEK) && (g->taken += part) == g->len) {
+            STAILQ_REMOVE_HEAD(&s->input, link);
+            free(g);
+        }
+    }
+    if (len == 0)
+        return s->ended_at <= arrived ? 0 : failure(s->error_at <= os.now ? s->error : EAGAIN);
+    if (flags & MSG_PEEK)
+        return (ssize_t)len;
+    if (s->queued == os.options.socket_bytes)
+        thread_wake(s->peer->waiter, os.now);
+    s->queued -= len;
+    s->transferred += len;
+    return (ssize_t)len;
+}
+
+/* A connection that is shut for reading has ended for its own side too. */
+REPLACE(int, shutdown, int fd, int how)
+{
+    struct socket *s = socket_of(fd);
+    if (how != SHUT_RD)
+        shut(s);
+    if (how != SHUT_WR)
+        s->ended_at = os_earlier(s->ended_at, os.now);
+    return 0;
+}
+
+uint64_t socket_ready_at(int fd, short events, short *revents, bool wait)
+{
+    struct socket *s = socket_of(fd);
+    const struct socket *newcomer = s->listens ? first_to_open(s) : NULL;
+    const struct segment *first = STAILQ_FIRST(&s->input);
+    uint64_t in_at =
+        newcomer ? newcomer->open_at : os_earlier(first ? first->at : OS_NEVER, s->ended_at);
+    uint64_t out_at = s->peer && room(s) > 0 ? s->open_at : OS_NEVER;
+    in_at = events & POLLIN ? in_at : OS_NEVER;
+    out_at = events & POLLOUT ? out_at : OS_NEVER;
+    *revents =
+        (short)((in_at <= os.now ? POLLIN : 0) | (out_at <= os.now ? POLLOUT : 0) |
+                (s->error_at <= os.now ? POLLERR | POLLHUP | (events & (POLLIN | POLLOUT)) : 0));
+    if (s->closed) { /* epoll forgets it */
+        *revents = 0;
+        return OS_NEVER;
+    }
+    if (wait)
+        s->waiter = os.current;
+    return os_earlier(os_earlier(in_at, out_at), s->error_at);
+}
+
+/* ---- names and options ---- */
+
+static int name(const struct os_host *h, uint16_t port, struct sockaddr_in *out, socklen_t *len)
+{
+    if (!h)
+        return failure(ENOTCONN);
+    *out = (struct sockaddr_in){
+        .sin_family = AF_INET, .sin_port = htons(port), .sin_addr = {htonl(10U << 24 | h->number)}};
+    *len = sizeof(*out);
+    return 0;
+}
+
+REPLACE(int, getsockname, int fd, __SOCKADDR_ARG address, socklen_t *len)
+{
+    return name(socket_of(fd)->host, socket_of(fd)->port, address.__sockaddr_in__, len);
+}
+
+REPLACE(int, getpeername, int fd, __SOCKADDR_ARG address, socklen_t *len)
+{
+    return name(socket_of(fd)->remote, socket_of(fd)->remote_port, address.__sockaddr_in__, len);
+}
+
+REPLACE(int, setsockopt, int fd, int level, int option, const void *value UNUSED,
+        socklen_t len UNUSED)
+{
+    if (fd >= OS_FIRST_FD && level == SOL_SOCKET && option == SO_LINGER)
+        socket_of(fd)->lingers_not = true;
+    return 0;
+}
+
+REPLACE(int, getsockopt, int fd, int level, int option, void *out, socklen_t *len)
+{
+    const struct socket *s = socket_of(fd);
+    memset(out, 0, *len);
+    if (level == SOL_SOCKET && option == SO_ERROR && s->error_at <= os.now)
+        *(int *)out = s->error;
+    if (level == IPPROTO_TCP && option == TCP_INFO)
+        ((struct tcp_info *)out)->tcpi_bytes_acked = s->transferred;
+    return 0;
+}
+
+/* ---- event descriptors, whose count nobody uses ---- */
+
+WRAP(int, eventfd, unsigned count UNUSED, int flags UNUSED)
+{
+    return descriptor_for(socket_new(os_process()));
+}
+
+WRAP(int, eventfd_write, int fd, eventfd_t count UNUSED)
+{
+    socket_of(fd)->ended_at = os.now;
+    thread_wake(socket_of(fd)->waiter, os.now);
+    return 0;
+}
+
+WRAP(int, eventfd_read, int fd, eventfd_t *count)
+{
+    *count = socket_of(fd)->ended_at <= os.now;
+    socket_of(fd)->ended_at = OS_NEVER;
+    return *count ? 0 : failure(EAGAIN);
+}
