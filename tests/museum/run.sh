@@ -17,13 +17,13 @@
 #     Caught-by: unit PROGRAM [NAME=VALUE…]    must fail; the settings go to its environment
 #                sim ARGS, explore ARGS        raftkv-check; must end with status 9
 #                scenario FILE, mirror ARGS    likewise
-#                shards ARGS                   likewise
+#                shards ARGS, nodes ARGS       likewise
 #                e2e FILE FILTER               bats; for what nothing else can show
 #     Expect: a text of the failing output: the name of the case or invariant; or "runs for ever"
 #     Seconds: how long it may run (optional)
 #
 # Where several tests must find it, each has a Caught-by line that is followed by its Expect line.
-# The simulator needs no Expect line, and one is ignored: any violation counts, because the first one
+# sim and nodes need no Expect line, and one is ignored: any violation counts, because the first one
 # that a range of seeds meets changes whenever the simulator does.
 # A class that cannot be had here stands in absent.tsv, with the reason.
 set -u
@@ -58,14 +58,15 @@ expectations() { # FILE
     awk '/^--- / { exit }
         /^Caught-by:/ { kind[++n] = $2 }
         sub(/^Expect: */, "") { text[n] = $0 }
-        END { for (i = 1; i <= n; i++) print kind[i] == "sim" ? "VIOLATED" : text[i] }' "$1"
+        END { for (i = 1; i <= n; i++) print kind[i] ~ /^(sim|nodes)$/ ? "VIOLATED" : text[i] }' "$1"
 }
 
 # What make has to build for a command.
 target_of() {
     case $1 in
     unit) echo "build/tests/unit/$2" ;;
-    sim | explore | scenario | mirror | shards) echo build/bin/raftkv-check ;;
+    sim | explore | scenario) echo build/bin/raftkv-check ;;
+    nodes | mirror | shards) echo build/bin/raftkv-check build/bin/raftkv-sim ;;
     e2e) echo "all tools" ;;
     *) return 1 ;;
     esac
@@ -176,7 +177,7 @@ catch() { # COMMAND EXPECT
         [ "$2" != "$status" ] || status=caught
     elif [ $status = 0 ]; then
         status='NOT CAUGHT'
-    elif [[ ${words[0]} =~ ^(sim|explore|scenario|mirror|shards)$ ]] && [ $status != 9 ]; then
+    elif [[ ${words[0]} =~ ^(sim|explore|scenario|nodes|mirror|shards)$ ]] && [ $status != 9 ]; then
         status="exit status $status"
     elif ! failing_lines "$output" | grep -aqF -- "$2"; then
         status='caught by another'
