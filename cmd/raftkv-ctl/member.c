@@ -101,9 +101,12 @@ static const struct api_member *comer(const struct goal *g, const struct api_sta
     return NULL;
 }
 
+/* The members are those of the latest configuration. Until that is committed, the cluster may still
+ * need a member that it no longer lists. */
 static bool reached(const struct goal *g, const struct api_status *s)
 {
-    if (g->goes && by_id(s, g->goes))
+    bool committed = !s->change.kind || strcmp(s->change.phase, "catching_up") == 0;
+    if (!committed || (g->goes && by_id(s, g->goes)))
         return false;
     if (!g->comes[0])
         return g->goes != 0;
