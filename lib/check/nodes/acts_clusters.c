@@ -55,7 +55,7 @@ static bool promote(struct prng *p)
     const char *urls = cluster_urls(standby);
     if (one_in(p, 2)) {
         cluster_stop(source);
-        ctl_insist(EXIT_DONE, urls, "mirror promote");
+        ctl_insist(EXIT_DONE, urls, "mirror promote --yes");
         ctl_insist(EXIT_DONE, urls, "mirror stop");
     } else {
         uint64_t until = os_now() + between(p, 3, 8) * OS_S;
@@ -65,7 +65,7 @@ static bool promote(struct prng *p)
                 if (from->cluster != to->cluster && from->host->cut_until[to->host->number] < until)
                     from->host->cut_until[to->host->number] = until;
         os_sleep(between(p, 1, 3) * OS_S);
-        ctl(urls, "mirror promote");
+        ctl(urls, "mirror promote --yes");
         os_sleep_until(until + 2 * OS_S);
         if (!source->superseded)
             return true;
@@ -130,6 +130,16 @@ static bool back_up(struct prng *p)
     return true;
 }
 
+/* The command refuses an endpoint that is no member, so these are the nodes that have last led each cluster. */
+static const char *adoption_urls(const struct node *restored)
+{
+    const char *urls = restored->url;
+    EACH_CLUSTER(c)
+        if (c != restored->cluster && c->in_store && !c->stopped)
+            urls = text("%s,%s", urls, c->first_to_apply->url);
+    return urls;
+}
+
 /* It waits for a moment without a move, because the cases of raftkv-shards(7) that need --force may lose any key. */
 static bool restore(struct prng *p)
 {
@@ -156,11 +166,7 @@ static bool restore(struct prng *p)
     for (uint64_t more = world.plan.members > 1 ? between(p, 0, 2) : 0; more > 0; more--)
         node_new(c, text("--join=%s", first->url), NULL, NULL);
     if (truth_sharded()) {
-        const char *urls = first->url;
-        EACH_CLUSTER(other)
-            if (other != c && other->in_store && !other->stopped)
-                urls = text("%s,%s", urls, cluster_urls(other));
-        for (uint64_t began = os_now(); ctl(urls, "shard adopt") != EXIT_DONE &&
+        for (uint64_t began = os_now(); ctl(adoption_urls(first), "shard adopt") != EXIT_DONE &&
                                         !(c->has_served && strstr(ctl_error(), "restored"));
              os_sleep(OS_S))
             if (os_now() > patience_from(began))

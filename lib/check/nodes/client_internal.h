@@ -108,7 +108,7 @@ struct sketch {
     struct lease promises[KEYS]; /* the leases whose TTL begins with this call */
     unsigned promise_count;
     uint64_t at;        /* the earlier version that it reads; 0: none */
-    bool shares_commit; /* it changes nothing, so the commit may also be that of another call */
+    bool shares_commit; /* the commit changes nothing, so it may also be that of another call */
     bool unfit;         /* the commit cannot be the one, whatever the reply says */
 };
 

@@ -119,7 +119,10 @@ static bool try_commit(struct commit *x, void *trial)
     if ((call->version && !call->past && x->version != call->version) ||
         (t->applies && x->known_at < call->first->sent_at))
         return false;
+    if (x->applied_at > call->ended_at && x->op != COMMAND_PUT)
+        return false;
     json_t *expected = run_model(d, call, x, t->applies);
+    d->shares_commit = x->changed == 0 && !x->changes_leases;
     bool equal = json_equal(expected, call->reply);
     const char *trouble = d->unfit                        ? "that state cannot give this reply"
                           : t->applies && !sketch_fits(d) ? "that entry has made other changes"
@@ -390,7 +393,7 @@ static void judge_commits(void)
         int key = x->changed ? __builtin_ctz(x->changed) : -1;
         violated_at(x->applied_at, PROMISE_LINEARIZABILITY, x->changed ? x->changed : ALL_KEYS,
                     "version %" PRIu64 " of cluster %c has %s %s, which no request explains: a "
-                                       "write was applied twice, wrongly, or after its refusal",
+                    "write was applied twice, wrongly, or after its refusal",
                     x->version, x->cluster->name,
                     key < 0                        ? "changed"
                     : present(x->after->rows[key]) ? "written"

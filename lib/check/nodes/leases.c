@@ -84,7 +84,6 @@ static json_t *model_renew(struct sketch *d)
     const struct lease *l = refusal ? NULL : model_lease(d, number_of(d->request, "lease"));
     if (!l)
         return refusal ? refusal : refuse_lease(d);
-    d->shares_commit = true;
     sketch_promise(d, l->id, l->ttl_ms);
     return lease_reply(d, l->id, l->ttl_ms);
 }

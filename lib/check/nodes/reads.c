@@ -149,6 +149,15 @@ static json_t *model_page(struct sketch *d, const json_t *scan, uint32_t keys, u
     return without_defaults(reply);
 }
 
+/* Returns the keys that existed throughout this page and the empty ones before it. */
+static uint32_t lasting_keys(const struct call *page)
+{
+    uint32_t always, ever;
+    judge_presence(page, &always, &ever);
+    return page->previous && !has(page->reply, "items") ? always & lasting_keys(page->previous)
+                                                        : always;
+}
+
 static json_t *model_scan(struct sketch *d)
 {
     const struct call *first = first_page(d->call), *previous = d->call->previous;
@@ -165,12 +174,13 @@ static json_t *model_scan(struct sketch *d)
     if (reply)
         return reply;
     reply = model_page(d, scan, keys, limit);
-    /* A page that was not full has passed the rest of its shard, so this one may begin at any border. */
-    bool skips = truth_sharded() && previous &&
-                 json_array_size(json_object_get(previous->reply, "items")) < limit;
-    for (int i = BORDER_KEYS; skips && i <= KEYS && !json_equal(reply, d->reply);
+    /* An earlier page may have passed the rest of its shard, so this one may begin at a border. */
+    for (int i = BORDER_KEYS;
+         truth_sharded() && previous && i <= KEYS && !json_equal(reply, d->reply);
          i += BORDER_KEYS) {
         uint32_t beyond = i == KEYS ? 0 : reverse ? ALL_KEYS >> i : ALL_KEYS << i;
+        if (keys & ~beyond & lasting_keys(previous))
+            break;
         d->needed = 0;
         json_decref(reply);
         reply = model_page(d, scan, keys & beyond, limit);

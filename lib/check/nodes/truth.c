@@ -66,15 +66,15 @@ uint64_t truth_gained(const struct commit *c, int key)
     return (*x)->version;
 }
 
-bool truth_revoked(uint64_t lease)
+bool truth_expired(const struct change *c)
 {
-    EACH_CLUSTER(c)
-        for (size_t i = c->commit_count; i-- > 0;)
-            if (c->commits[i]->op == COMMAND_TXN && c->commits[i]->changes_leases &&
-                snapshot_lease(c->commits[i]->before, lease) &&
-                !snapshot_lease(c->commits[i]->after, lease))
-                return true;
-    return false;
+    if (c->value || c->commit->op != COMMAND_TICK)
+        return false;
+    struct commit *const *first = c->commit->cluster->commits;
+    struct commit *const *x = first + (c->commit->index - first[0]->index);
+    while (x > first && !snapshot_lease((*x)->before, c->former->lease))
+        x--;
+    return (*x)->op != COMMAND_TXN; /* ticks also delete what a revocation has left */
 }
 
 bool truth_sharded(void)

@@ -66,8 +66,8 @@ bool truth_at(const struct cluster *c, int key, uint64_t version, const struct c
 const struct change *truth_head(int key); /* its latest change that is not lost */
 bool truth_lost(const struct change *c);  /* a restore or promotion has lost it */
 uint64_t truth_gained(const struct commit *c,
-                      int key);     /* the version at which its cluster got the key */
-bool truth_revoked(uint64_t lease); /* an entry other than a tick has ended it */
+                      int key);             /* the version at which its cluster got the key */
+bool truth_expired(const struct change *c); /* it is a delete because a lease has run out */
 bool truth_sharded(void);
 /* Waits until a node is the first to apply a step of a mirror, a shard or a membership change, and returns it. */
 struct node *truth_await_step(uint64_t until);

@@ -125,8 +125,7 @@ static json_t *event_of(const struct watcher *w, const struct change *c, bool in
     bool values = !has(request, "keys_only"), http = w->call->protocol == API_BY_HTTP;
     json_t *event = item_of(c, values && c->value);
     set_string(event, "op", c->value ? "PUT" : "DELETE");
-    set_flag(event, "expired",
-             !c->value && c->commit->op == COMMAND_TICK && !truth_revoked(c->former->lease));
+    set_flag(event, "expired", truth_expired(c));
     if (http)
         json_object_del(event, "timestamp");
     if (has(request, "before") && !initial && present(c->former))
