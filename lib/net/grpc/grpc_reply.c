@@ -224,6 +224,14 @@ static void put_message(struct grpc_stream *s, struct buf *body)
     count_out(s);
 }
 
+/* A field of HTTP/2 must not begin or end with a space (RFC 9113 §8.2.1), as a text does that is cut
+ * after a word. Strict clients would reset the stream, and lose the error. */
+static bool printable_at(const char *text, size_t i, size_t max)
+{
+    bool edge = i == 0 || i + 1 == max || text[i + 1] == '\0';
+    return text[i] <= '~' && (text[i] > ' ' || (text[i] == ' ' && !edge));
+}
+
 /* Percent-encodes '%' and unprintable bytes, as the protocol requires for a status message. This and
  * the next function return the position after the NUL. */
 static char *shown(const char *text, char out[3 * MESSAGE_SHOWN + 1])
@@ -231,7 +239,7 @@ static char *shown(const char *text, char out[3 * MESSAGE_SHOWN + 1])
     size_t at = 0;
     for (size_t i = 0; text && text[i] && i < MESSAGE_SHOWN; i++) {
         unsigned char c = (unsigned char)text[i];
-        if (c >= ' ' && c <= '~' && c != '%')
+        if (printable_at(text, i, MESSAGE_SHOWN) && c != '%')
             out[at++] = (char)c;
         else
             at += (size_t)snprintf(out + at, 4, "%%%02X", c);
@@ -243,9 +251,9 @@ static char *shown(const char *text, char out[3 * MESSAGE_SHOWN + 1])
 static char *plain(const char *text, char *out, size_t bytes)
 {
     snprintf(out, bytes, "%s", text);
-    for (char *c = out; *c; c++)
-        if (*c < ' ' || *c > '~')
-            *c = '?';
+    for (size_t i = 0; out[i]; i++)
+        if (!printable_at(out, i, bytes))
+            out[i] = '?';
     return out + strlen(out) + 1;
 }
 
