@@ -42,6 +42,10 @@ bool member_explain(const struct member *me, const struct api_error *e, struct a
 {
     struct err err;
     char why[512];
+    if (e->code == ERR_UPGRADE_PENDING && upgrade_awaited(me)) {
+        api_error_set(out, ERR_NO_LEADER, e->outcome, "the new cluster is not ready yet");
+        return true;
+    }
     if (e->code != ERR_NO_LEADER || !me->replica ||
         !presence_majority_missing(me, why, sizeof(why)) || strstr(e->message, why))
         return false;
