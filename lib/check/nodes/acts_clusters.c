@@ -20,6 +20,13 @@ static struct cluster *with_role(uint64_t role, bool in_store)
     return NULL;
 }
 
+/* A recovery takes its versions from a clock, and the clocks of the hosts differ; see raftkv-node(1). */
+static void await_version_clock(void)
+{
+    if (world.losses > 0)
+        os_sleep_until(world.lost_at + WALL_SHIFT_MS * OS_MS + OS_S);
+}
+
 /* ---- mirrors ---- */
 
 static bool start_mirror(struct prng *p)
@@ -53,10 +60,13 @@ static bool promote(struct prng *p)
     if (!standby || !source || source->source != standby)
         return false;
     const char *urls = cluster_urls(standby);
+    await_version_clock();
     if (one_in(p, 2)) {
         cluster_stop(source);
-        ctl_insist(EXIT_DONE, urls, "mirror promote --yes");
-        ctl_insist(EXIT_DONE, urls, "mirror stop");
+        for (uint64_t began = os_now(); standby->role != MIRROR_PROMOTED;
+             operator_waits(began, "a standby cannot be promoted"))
+            ctl(urls, "mirror promote --yes");
+        ctl(urls, "mirror stop");
     } else {
         uint64_t until = os_now() + between(p, 3, 8) * OS_S;
         tell("operator", "cuts the link between the sites");
@@ -155,6 +165,7 @@ static bool restore(struct prng *p)
         old->backup_sharded != truth_sharded() || !room_for(1, 3))
         return false;
     cluster_stop(old);
+    await_version_clock();
     struct cluster *c = cluster_new();
     struct node *first = node_prepare(c);
     c->source = old;
@@ -165,13 +176,11 @@ static bool restore(struct prng *p)
     node_start(first);
     for (uint64_t more = world.plan.members > 1 ? between(p, 0, 2) : 0; more > 0; more--)
         node_new(c, text("--join=%s", first->url), NULL, NULL);
-    if (truth_sharded()) {
-        for (uint64_t began = os_now(); ctl(adoption_urls(first), "shard adopt") != EXIT_DONE &&
-                                        !(c->has_served && strstr(ctl_error(), "restored"));
-             os_sleep(OS_S))
-            if (os_now() > patience_from(began))
-                violated(PROMISE_PROGRESS, ALL_KEYS, "a restored shard cannot be adopted: %s",
-                         ctl_error());
+    for (uint64_t began = os_now(); truth_sharded();
+         operator_waits(began, "a restored shard cannot be adopted")) {
+        int status = ctl(adoption_urls(first), "shard adopt");
+        if (status == EXIT_DONE || (c->has_served && strstr(ctl_error(), "restored")))
+            break;
     }
     return true;
 }

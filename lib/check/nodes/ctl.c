@@ -89,3 +89,10 @@ void ctl_insist(int also, const char *endpoints, const char *format, ...)
         if (os_now() > patience_from(began))
             violated(PROMISE_PROGRESS, ALL_KEYS, "'%s' keeps failing: %s", line, last_error);
 }
+
+void operator_waits(uint64_t began, const char *obstacle)
+{
+    if (os_now() > patience_from(began))
+        violated(PROMISE_PROGRESS, ALL_KEYS, "%s: %s", obstacle, last_error);
+    os_sleep(RETRY_US);
+}

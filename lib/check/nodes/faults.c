@@ -107,7 +107,7 @@ static void fail_sync(struct fault *f)
 
 static void shift_clock(struct fault *f)
 {
-    f->node->host->wall_shift_ms = (int64_t)between(&f->prng, 0, 3000);
+    f->node->host->wall_shift_ms = (int64_t)between(&f->prng, 0, WALL_SHIFT_MS);
 }
 
 static const struct fault_kind {

@@ -7,7 +7,7 @@
 #include "lib/base/program.h"
 #include "lib/check/nodes/world_internal.h"
 
-enum { ARGUMENTS_MAX = 64, RESTART_US = 500000, DRIFT_PPM = 4000, WALL_SHIFT_MS = 3000 };
+enum { ARGUMENTS_MAX = 64, RESTART_US = 500000, DRIFT_PPM = 4000 };
 
 /* ---- one process ---- */
 

@@ -23,6 +23,8 @@ int run_program(struct os_program *program, const char *command_line);
 /* Repeats a command until it succeeds, or ends with the status `also`. */
 void ctl_insist(int also, const char *endpoints, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+/* Pauses before another attempt, unless the attempts since `began` have taken too long. */
+void operator_waits(uint64_t began, const char *obstacle);
 const char *ctl_output(void); /* the standard output of the last command */
 const char *ctl_error(void);  /* its last line of standard error */
 

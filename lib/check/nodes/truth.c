@@ -227,7 +227,10 @@ static void read_keys(struct commit *x, struct state *s, struct snapshot *now)
     check(state_scan(s, &all, note_version, versions, &more, &err), &err);
     bool by_force =
         x->before->owned == 0 && (c->role == MIRROR_PROMOTED || (c->restored && !c->has_served));
-    world.losses += by_force && now->owned != 0;
+    if (by_force && now->owned != 0) {
+        world.losses++;
+        world.lost_at = os_now();
+    }
     EACH_KEY(k, now->owned) {
         struct lock_queue queue = {0};
         const struct change *was = present(x->before->rows[k]);

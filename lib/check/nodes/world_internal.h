@@ -44,6 +44,7 @@ enum {
 };
 _Static_assert(ITEM_REQUESTS + CLIENTS_MAX * REQUESTS_MAX <= NODES_ITEMS, "each item has a number");
 
+enum { WALL_SHIFT_MS = 3000 }; /* the most by which the wall clocks of hosts differ */
 enum { PORT_HTTP = 5001, PORT_GRPC = 5002, PORT_ETCD = 2379 };
 
 struct plan {
@@ -112,6 +113,7 @@ extern struct world {
     uint64_t healed_at; /* when all faults have ended; OS_NEVER until the last has begun */
     unsigned busy;      /* the threads of clients, faults and the operator that have not ended */
     unsigned losses;    /* the restores and promotions so far */
+    uint64_t lost_at;   /* the time of the last one */
     bool ending;        /* the watchers stop */
 } world;
 
