@@ -4,12 +4,13 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
-#include "lib/check/nodes/client_internal.h"
+#include "lib/check/nodes/etcd_internal.h"
 
 enum { ATTEMPTS_MAX = 6, LATE_US = 3000000 };
 
 static const struct kind *const kind_lists[] = {
     read_kinds,
+    etcd_kv_kinds,
     write_kinds,
     lease_kinds,
 };
@@ -21,6 +22,8 @@ static const struct protocol {
 } protocols[API_PROTOCOLS] = {
     [API_BY_HTTP] = {"HTTP", native_begin, native_end},
     [API_BY_GRPC] = {"gRPC", native_begin, native_end},
+    [API_BY_ETCD_GRPC] = {"etcd's gRPC", etcd_begin, etcd_end},
+    [API_BY_ETCD_JSON] = {"etcd's gateway", etcd_begin, etcd_end},
 };
 
 struct call **calls;
@@ -38,6 +41,7 @@ static const char *answer_situation(const struct kind *k, unsigned protocol)
 void clients_register(void)
 {
     schema_init();
+    etcd_register();
     schema_register();
     EACH_KIND(k)
         for (unsigned p = 0; p < API_PROTOCOLS; p++)

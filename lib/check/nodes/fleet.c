@@ -104,6 +104,7 @@ static void spawn(struct node *n)
         add(&a, n->start[i]);
     n->stopping = n->host->sync_fails = n->host->sync_failed = false;
     n->restart_at = 0;
+    n->started_at = os_now();
     n->usage = (struct os_usage){0};
     node_disturb(n, os_now());
     tell(name, "starts");

@@ -281,6 +281,9 @@ static void record(struct node *n, struct state *s, const struct entry *e, uint6
     read_keys(x, s, now);
     read_leases(x, s, now);
     read_members(c, state_membership(s));
+    if (!e || !now->members || e->kind == RAFT_CONFIGURATION)
+        now->members = mem_dup(state_membership(s), sizeof(struct membership));
+    now->compaction = state_header(s)->compacted;
     x->after = now;
     x->moving = c->moving;
     x->number = world.result->commits++;

@@ -35,6 +35,8 @@ struct snapshot {
     const struct change *rows[KEYS]; /* the others are as they were when it last owned them */
     size_t lease_count;
     struct lease *leases; /* in the order of their ids */
+    const struct membership *members;
+    uint64_t compaction; /* the revision of the last Compact */
 };
 
 const struct lease *snapshot_lease(const struct snapshot *s, uint64_t id); /* or NULL */

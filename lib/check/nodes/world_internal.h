@@ -95,7 +95,7 @@ struct node {
     bool member;          /* according to the latest entry that any member has applied */
     bool stopping;        /* it has got SIGTERM */
     unsigned starts;
-    uint64_t restart_at;
+    uint64_t started_at, restart_at;
     uint64_t disturbed_until; /* it may not have answered until then */
     uint64_t applied;
     struct os_usage usage; /* at the last check of its budget */
