@@ -148,7 +148,9 @@ const struct kind *kind_named(const char *name);
 const struct change *sketch_get(struct sketch *d, int key); /* NULL if it is absent */
 const struct change *sketch_put(struct sketch *d, int key, const char *value, uint64_t lease);
 bool sketch_delete(struct sketch *d, int key); /* returns whether it existed */
+/* These return the id of the commit's new lease. With `id` 0 the cluster chooses it. */
 uint64_t sketch_grant(struct sketch *d, uint64_t id, uint64_t ttl_ms);
+uint64_t sketch_own_lease(struct sketch *d, int key, uint64_t ttl_ms);
 void sketch_promise(struct sketch *d, uint64_t lease, uint64_t ttl_ms);
 json_t *sketch_refuse(struct sketch *d,
                       const char *error); /* undoes all changes, and returns the reply */

@@ -116,13 +116,16 @@ static bool try_commit(struct commit *x, void *trial)
     struct trial *t = trial;
     const struct call *call = t->call;
     struct sketch *d = &t->sketch;
-    if ((call->version && !call->past && x->version != call->version) ||
+    bool spans = truth_sharded() && has(call->request, "count") && (call->keys & ~x->after->owned);
+    if ((call->version && !call->past && !spans && x->version != call->version) ||
         (t->applies && x->known_at < call->first->sent_at))
         return false;
     if (x->applied_at > call->ended_at && x->op != COMMAND_PUT)
         return false;
     json_t *expected = run_model(d, call, x, t->applies);
     d->shares_commit = x->changed == 0 && !x->changes_leases;
+    if (spans && has(call->reply, "index")) /* it is that of no part */
+        set_number(expected, "index", number_of(call->reply, "index"));
     bool equal = json_equal(expected, call->reply);
     const char *trouble = d->unfit                        ? "that state cannot give this reply"
                           : t->applies && !sketch_fits(d) ? "that entry has made other changes"
@@ -258,7 +261,8 @@ static void judge_own_write(const struct call *call, const struct sketch *d)
     bool shown = d->commit->version >= call->own_write->version;
     EACH_KEY(k, x ? x->changed & d->state->owned : 0)
         shown &= change_at(d->state->rows[k], x->version) == x->after->rows[k];
-    if (!shown)
+    /* Format 3 remembers only the last restore; see raftkv-node(1). */
+    if (!shown && (world.plan.format > STATE_FORMAT_3 || world.losses < 2))
         violated_at(call->ended_at, PROMISE_OWN_WRITES, call->keys,
                     "%s, from a state without the write of %s", call_shown(call),
                     call_shown(call->own_write));

@@ -37,13 +37,12 @@ void sketch_promise(struct sketch *d, uint64_t lease, uint64_t ttl_ms)
         d->promises[d->promise_count++] = (struct lease){.id = lease, .ttl_ms = ttl_ms};
 }
 
-/* The ids that the cluster chooses ascend, so the grants of one entry get its new leases in order. */
 uint64_t sketch_grant(struct sketch *d, uint64_t id, uint64_t ttl_ms)
 {
     const struct snapshot *after = d->commit->after;
-    unsigned skip = d->granted++;
+    d->granted++;
     for (const struct lease *l = after->leases; l && l < after->leases + after->lease_count; l++) {
-        if (snapshot_lease(d->state, l->id) || (id ? l->id != id : skip-- > 0))
+        if (snapshot_lease(d->state, l->id) || (id && l->id != id))
             continue;
         d->unfit |= l->ttl_ms != ttl_ms;
         sketch_promise(d, l->id, ttl_ms);
@@ -51,6 +50,12 @@ uint64_t sketch_grant(struct sketch *d, uint64_t id, uint64_t ttl_ms)
     }
     d->unfit = true;
     return 0;
+}
+
+uint64_t sketch_own_lease(struct sketch *d, int key, uint64_t ttl_ms)
+{
+    const struct change *row = d->commit->after->rows[key];
+    return sketch_grant(d, row ? row->lease : 0, ttl_ms);
 }
 
 json_t *sketch_refuse(struct sketch *d, const char *error)

@@ -111,7 +111,7 @@ static json_t *operate(struct sketch *d, const char *op, const json_t *o)
     } else {
         result = item_of(
             sketch_put(d, key, value,
-                       has(o, "ttl_ms") ? sketch_grant(d, 0, number_of(o, "ttl_ms")) : lease),
+                       has(o, "ttl_ms") ? sketch_own_lease(d, key, number_of(o, "ttl_ms")) : lease),
             op[0] == 'A');
     }
     if (strcmp(op, "PUT") == 0) {
