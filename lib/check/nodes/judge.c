@@ -111,12 +111,18 @@ static json_t *run_model(struct sketch *d, const struct call *call, const struct
     return without_defaults(expected);
 }
 
+static bool crosses_border(uint32_t keys)
+{
+    return keys != 0 && keys >> __builtin_ctz(keys) / BORDER_KEYS * BORDER_KEYS >= KEY(BORDER_KEYS);
+}
+
 static bool try_commit(struct commit *x, void *trial)
 {
     struct trial *t = trial;
     const struct call *call = t->call;
     struct sketch *d = &t->sketch;
-    bool spans = truth_sharded() && has(call->request, "count") && (call->keys & ~x->after->owned);
+    bool spans = truth_sharded() && has(call->request, "count") && crosses_border(call->keys) &&
+                 (call->keys & ~x->after->owned);
     if ((call->version && !call->past && !spans && x->version != call->version) ||
         (t->applies && x->known_at < call->first->sent_at))
         return false;
