@@ -51,7 +51,6 @@ static void remove_tree(const char *path)
     nftw(path, remove_entry, FTW_DESCRIPTORS, FTW_DEPTH | FTW_PHYS);
 }
 
-/* All have the same length, because a path can become part of a response. */
 static const char *directory_of(const struct job *j)
 {
     static char path[PATH_MAX + sizeof("/000")];

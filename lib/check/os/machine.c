@@ -1,10 +1,12 @@
 /* Hides what would tell a process about the real machine, or let it change the real process. */
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <netdb.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -32,6 +34,18 @@ WRAP(int, open, const char *path, int flags, ...)
     unsigned mode = flags & (O_CREAT | O_TMPFILE) ? va_arg(ap, unsigned) : 0;
     va_end(ap);
     return hidden(path) ? -1 : real_open(path, flags, mode);
+}
+
+/* A path can become part of a message, whose length must not depend on the directory of the run. */
+WRAP(char *, realpath, const char *path, char *out)
+{
+    char here[PATH_MAX], *real = real_realpath(path, out);
+    size_t len = real && os.current && getcwd(here, sizeof(here)) ? strlen(here) : 0;
+    if (len > 1 && strncmp(real, here, len) == 0 && real[len] == '/') {
+        memmove(real + 1, real + len, strlen(real + len) + 1);
+        real[0] = '.';
+    }
+    return real;
 }
 
 /* Hosts have no names. */
