@@ -213,6 +213,7 @@ include lib/public/library.mk
 include tests/lint/lint.mk
 -include tests/fuzz/fuzz.mk
 include tests/museum/museum.mk
+include tests/mutants/mutants.mk
 include cmd/install.mk
 include lib/api_grpc/descriptors.mk
 
@@ -237,6 +238,8 @@ help:
 	@echo 'make soak N=10    rounds of the random tests with new seeds, or from SEED'
 	@echo 'make fuzz         libFuzzer, FUZZ_SECONDS=10 each'
 	@echo 'make museum       known bugs put back one by one, and caught; BUGS="18 54" for some'
+	@echo 'make mutants      the share of MUTANTS=60 random bugs, drawn from SEED=1, that simulated nodes find in SECONDS=60 each'
+	@echo 'make nodes-coverage  the share of the lines of the server, membership and etcd layers that they execute in TIME=10m'
 	@echo 'make lint         layers, symbols, format, clang-tidy, cppcheck, shellcheck, tables; needs Debian 12'
 	@echo 'make lint-all     the same, with the path analysis of every file'
 	@echo 'make asan|ubsan|tsan|cov   all tests with that instrumentation; totals in $(BUILD)/reports'

@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
-# Line coverage of lib/ and cmd/ by file, from a build with VARIANT=cov: cov.sh OUT
+# Line coverage by file, from a build with VARIANT=cov: cov.sh OUT [FOLDER…]. The default folders are lib and cmd.
 set -eu
 
 out=$1
-find "$out/obj/lib" "$out/obj/cmd" -name '*.gcda' 2>/dev/null | sort | while IFS= read -r data; do
+shift
+[ $# -gt 0 ] || set -- lib cmd
+find "${@/#/$out/obj/}" -name '*.gcda' 2>/dev/null | sort | while IFS= read -r data; do
     gcov -n -o "${data%/*}" "$data" 2>/dev/null
 done | awk '
     /^File / { file = $2; gsub(/\x27/, "", file) }
