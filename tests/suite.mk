@@ -55,23 +55,26 @@ e2e:
 # --- make test
 part_races = $(submake) VARIANT=tsan $(BUILD)/tsan/races && $(BUILD)/tsan/races 3 >/dev/null
 part_sim = $(checker) sim --seeds 1..500 --jobs $(JOBS)
+part_nodes = $(checker) nodes --seeds 1..300 --jobs $(JOBS)
 part_explore = tests/sim/explore.sh 100000 $(checker) --jobs $(JOBS)
 part_mirror = $(checker) mirror --seeds 1..100 && $(checker) mirror --search
 part_shards = $(checker) shards --seeds 1..100 && $(checker) shards --search
 
-test_parts := $(if $(unit_files),unit) $(call of_subject,races sim explore mirror shards) $(if $(e2e_files),e2e)
+test_parts := $(if $(unit_files),unit) $(call of_subject,races sim nodes explore mirror shards) $(if $(e2e_files),e2e)
 test:
 	$(if $(unit_files)$(e2e_files),,$(error no test has "$(SUBJECT)" in the name of its file))
 	+@$(call run_parts,build $(test_parts))
 
 # --- make test-all. Each part needs only the part "build" before it.
 part_clang = $(submake) BUILD=$(BUILD)/clang CC=clang all units tools && \
-	tests/sim/same.sh 20 $(checker) $(BUILD)/clang/bin/raftkv-check
+	tests/sim/same.sh 20 $(checker) $(BUILD)/clang/bin/raftkv-check && $(BUILD)/clang/bin/raftkv-check nodes --seeds 1..20
 part_flags = tests/compat/flags.sh $(BUILD)/flags-test $(JOBS)
 part_lint = $(submake) lint-all
 # Its power losses are simulated, so a real disk would only add the time of its syncs.
 part_points = TMPDIR=$$(TMPDIR= tests/scratch.sh) RAFTKV_POINTS=10000 $(BUILD)/san/tests/unit/store_points
 part_sim-long = $(checker) sim --seeds 1..10000 --coverage --jobs $(JOBS)
+part_nodes-long = $(checker) nodes --time 10m --coverage --jobs $(JOBS)
+part_nodes-san = $(BUILD)/san/bin/raftkv-check nodes --seeds 1..30 --jobs $(JOBS)
 part_explore-long = tests/sim/explore.sh 10000000 $(checker) --jobs $(JOBS)
 part_mirror-long = $(checker) mirror --seeds 1..5000 --coverage && $(BUILD)/san/bin/raftkv-check mirror
 part_hand-over = $(checker) mirror --search --writes 2 --switches 3
@@ -110,9 +113,10 @@ test-all: export E2E_FULL_LOAD = 1
 test-all: export TMPDIR ?= /tmp
 test-all: export WERROR = 1
 test-all:
-	+@PASSED=$(BUILD)/passed $(call run_parts,build clang flags lint unit points sim-long explore-long mirror-long \
-		hand-over shards-long moves histories odd e2e-release long kills memory join join-busy run-1 run-2 owners etcd \
-		etcd35 $(museum_shares:%=museum-%) debian13 package e2e-san-1 e2e-san-2 unit-tsan e2e-tsan-1 e2e-tsan-2 e2e-tsan-3 soak)
+	+@PASSED=$(BUILD)/passed $(call run_parts,build clang flags lint unit points sim-long nodes-long nodes-san \
+		explore-long mirror-long hand-over shards-long moves histories odd e2e-release long kills memory \
+		join join-busy run-1 run-2 owners etcd etcd35 $(museum_shares:%=museum-%) debian13 package e2e-san-1 e2e-san-2 \
+		unit-tsan e2e-tsan-1 e2e-tsan-2 e2e-tsan-3 soak)
 
 # --- the other ways to run them
 sim:

@@ -64,4 +64,4 @@ _raftkv() {
     done
 }
 
-complete -F _raftkv raftkv-node raftkv-ctl raftkv-check raftkv-bench
+complete -F _raftkv raftkv-node raftkv-ctl raftkv-check raftkv-sim raftkv-bench

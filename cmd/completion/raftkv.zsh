@@ -1,4 +1,4 @@
-#compdef raftkv-node raftkv-ctl raftkv-check raftkv-bench
+#compdef raftkv-node raftkv-ctl raftkv-check raftkv-sim raftkv-bench
 # zsh completion for RaftKV. The programs compute the candidates.
 
 local -a answer plain explained expl suffix

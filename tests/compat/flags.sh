@@ -9,5 +9,6 @@ eval "$(DEB_BUILD_MAINT_OPTIONS=hardening=+all dpkg-buildflags --export=sh)"
 make -s -j"$2" BUILD="$1/debian" WERROR=1 all
 for build in fortify debian; do
     "$1/$build/bin/raftkv-check" sim --seeds 1..20
+    "$1/$build/bin/raftkv-check" nodes --seeds 1..20
     "$1/$build/bin/raftkv-check" run --time 3s
 done

@@ -18,7 +18,7 @@ teardown() {
     local root="$BATS_TEST_TMPDIR/a root" program
     [ "$RAFTKV_BIN" = "$REPO/build/bin" ] || skip "another build is under test"
     env -u MAKEFLAGS -u MAKELEVEL -u VARIANT make -s -C "$REPO" install PREFIX=/opt/raftkv DESTDIR="$root"
-    for program in raftkv-node raftkv-ctl raftkv-check raftkv-bench; do
+    for program in raftkv-node raftkv-ctl raftkv-check raftkv-sim raftkv-bench; do
         run "$root/opt/raftkv/bin/$program" --version
         assert_success
         assert_output --partial "$program"
@@ -43,6 +43,7 @@ teardown() {
     assert_equal "$(ls "$root")" opt
     run "$root/opt/raftkv/bin/raftkv-check" scenario "$root/opt/raftkv/share/doc/raftkv/scenarios/learner-stands.txt"
     assert_success
+    "$root/opt/raftkv/bin/raftkv-check" nodes --seeds 1..2
     assert_equal "$(ls "$root/opt/raftkv")" $'bin\ninclude\nlib\nshare'
     env -u MAKEFLAGS -u MAKELEVEL -u VARIANT make -s -C "$REPO" uninstall PREFIX=/opt/raftkv DESTDIR="$root"
     assert_equal "$(find "$root" ! -type d)" ''
@@ -85,6 +86,8 @@ offers() { # EXPECTED PROGRAM WORD…
     offers directories node restore --data-dir ''
     offers files node restore --data-dir d ''
     offers directories check data a b ''
+    offers mirror check nodes --layout m
+    offers '--seed --seeds' sim --se
     offers kill,slow+transfer check run --faults kill,slow+transf
     offers '--key-file --key-order --key-prefix --keys' bench --key
     offers compare bench com

@@ -50,6 +50,7 @@ for program in "$@"; do
         continue
     fi
     text=$(plain "$page")
+    [ "$name" != raftkv-sim ] || text=$(plain man/raftkv-check.1.md) # its options are those of raftkv-check nodes
     help=$("$program" --help) || complain "$name --help fails"
     all=$help
     while read -r command; do
