@@ -48,7 +48,7 @@ uint32_t draw_neighbours(struct prng *p)
            (world.plan.layout == LAYOUT_SHARDS && !one_in(p, 8) ? near : ALL_KEYS);
 }
 
-/* Nearly all values are unique, and have a field for an index. */
+/* Nearly all values are unique, and have fields for indexes. */
 const char *draw_value(struct prng *p, int key)
 {
     static unsigned count;
@@ -57,7 +57,11 @@ const char *draw_value(struct prng *p, int key)
     if (one_in(p, 30))
         return "";
     int padding = one_in(p, 10) ? (int)between(p, 0, world.plan.value_bytes) : 0;
-    return text("{\"id\":%u,\"n\":%" PRIu64 "%*s}", ++count, prng_below(p, 5), padding, "");
+    const char *tags = text("\"%c\"", 'a' + (int)prng_below(p, 5));
+    if (one_in(p, 3))
+        tags = text("[%s,1,\"%c\"]", tags, 'a' + (int)prng_below(p, 5));
+    return text("{\"id\":%u,\"n\":%" PRIu64 ",\"t\":%s%*s}", ++count, prng_below(p, 5), tags,
+                padding, "");
 }
 
 uint32_t range_of(const json_t *request)

@@ -9,10 +9,7 @@
 enum { ATTEMPTS_MAX = 6, LATE_US = 3000000 };
 
 static const struct kind *const kind_lists[] = {
-    read_kinds,
-    etcd_kv_kinds,
-    write_kinds,
-    lease_kinds,
+    read_kinds, etcd_kv_kinds, write_kinds, lease_kinds, lease_read_kinds, index_kinds,
 };
 
 static const struct protocol {

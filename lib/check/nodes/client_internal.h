@@ -103,6 +103,7 @@ struct sketch {
     uint32_t needed; /* the keys that the cluster must own */
     uint32_t changed;
     struct change changes[KEYS];
+    bool changes_indexes;
     unsigned granted;            /* leases */
     uint64_t revoked;            /* a lease that must have ended */
     struct lease promises[KEYS]; /* the leases whose TTL begins with this call */
@@ -126,6 +127,7 @@ struct kind {
     /* May be NULL. It follows each answer, and may make further calls. */
     void (*follow)(struct client *c, const struct call *call);
     bool sessions;  /* it can have one */
+    bool merges;    /* in a sharded store, it asks all shards, and its `index` is only the node's */
     bool monotonic; /* a wrong answer breaks the promise of own writes */
     /* These may be NULL. The first rearranges a copy of the request; see `places` in native.c. The second
      * returns the reply for a response without an error, whose body may not be JSON. */
@@ -142,6 +144,7 @@ enum {
 
 /* Each list ends with a row without a name. */
 extern const struct kind read_kinds[], write_kinds[], lease_kinds[];
+extern const struct kind lease_read_kinds[], index_kinds[];
 const struct kind *kind_named(const char *name);
 
 /* ---- sketch.c ---- */
@@ -192,6 +195,16 @@ void draw_fences(struct client *c, struct call *call);
 /* Makes sketch_read show the version `at`. Returns the refusal if the reply says that it is compacted. */
 json_t *model_past(struct sketch *d, uint64_t at, uint32_t keys);
 const struct change *sketch_read(struct sketch *d, int key);
+bool sketch_merges(const struct sketch *d); /* the reply may combine moments of several shards */
+bool sketch_on_standby(const struct sketch *d); /* it is a stale read, tried on its own standby */
+uint64_t sketch_index(const struct sketch *d);  /* the field `index` of a read */
+void draw_page(struct client *c, struct call *call);
+const struct call *first_page(const struct call *call);
+void follow_pages(struct client *c, const struct call *call);
+
+/* ---- indexes.c ---- */
+const char *indexes_unsettled(
+    void); /* says which are not ready, or differ between shards, or NULL */
 
 /* ---- writes.c ---- */
 /* Returns the refusal by a fence or a condition, or NULL. `held` says which branch runs. */
@@ -204,6 +217,7 @@ void follow_write(struct client *c, const struct call *call);
 /* ---- leases.c ---- */
 const struct lease *model_lease(struct sketch *d,
                                 uint64_t id); /* of a call that finds it in any shard */
+json_t *refuse_lease(struct sketch *d);
 uint64_t model_revocation(struct sketch *d, uint64_t id,
                           bool *more); /* returns the number of deleted keys */
 
@@ -227,6 +241,10 @@ json_t *schema_decode(const char *method, struct slice response);
 
 /* ---- judge.c ---- */
 void judge_calls(void);
+/* Visits the commits that the call can have seen, until `visit` returns true. Returns whether it has. */
+bool judge_each_moment(const struct call *call, bool (*visit)(struct commit *x, void *),
+                       void *argument);
+const struct commit *cluster_at(const struct cluster *c, uint64_t at); /* its latest one, or NULL */
 /* Sets the keys that existed throughout a call, and those that existed at some time of it. */
 void judge_presence(const struct call *call, uint32_t *always, uint32_t *ever);
 bool judge_lease_lasts(const struct call *call,

@@ -50,6 +50,18 @@ static bool each_visible(const struct call *call, uint64_t from,
     return false;
 }
 
+bool judge_each_moment(const struct call *call, bool (*visit)(struct commit *x, void *),
+                       void *argument)
+{
+    return each_visible(call, earliest_of(call), visit, argument);
+}
+
+const struct commit *cluster_at(const struct cluster *c, uint64_t at)
+{
+    long i = last_known(c, at + 1);
+    return i >= 0 ? c->commits[i] : NULL;
+}
+
 struct presence {
     uint32_t absent, ever;
 };
@@ -129,7 +141,7 @@ static bool try_commit(struct commit *x, void *trial)
     if (x->applied_at > call->ended_at && x->op != COMMAND_PUT)
         return false;
     json_t *expected = run_model(d, call, x, t->applies);
-    d->shares_commit = x->changed == 0 && !x->changes_leases;
+    d->shares_commit = x->changed == 0 && !x->changes_leases && !x->changes_indexes;
     if (spans && has(call->reply, "index")) /* it is that of no part */
         set_number(expected, "index", number_of(call->reply, "index"));
     bool equal = json_equal(expected, call->reply);
@@ -394,7 +406,8 @@ static void judge_commits(void)
         struct commit *x = all[i];
         bool hands_over =
             x->op == COMMAND_SHARD || x->op == COMMAND_MIRROR || x->before->owned == 0;
-        if (x->cause || (x->changed == 0 && (!x->changes_leases || hands_over)))
+        if (x->cause ||
+            (x->changed == 0 && !x->changes_indexes && (!x->changes_leases || hands_over)))
             continue;
         if (x->op == COMMAND_TICK
                 ? only_deletes(x, true)
@@ -408,7 +421,7 @@ static void judge_commits(void)
                     key < 0                        ? "changed"
                     : present(x->after->rows[key]) ? "written"
                                                    : "deleted",
-                    key < 0 ? "a lease" : key_name(key));
+                    key < 0 ? "a lease or an index" : key_name(key));
     }
 }
 

@@ -69,7 +69,7 @@ const struct lease *model_lease(struct sketch *d, uint64_t id)
     return l;
 }
 
-static json_t *refuse_lease(struct sketch *d)
+json_t *refuse_lease(struct sketch *d)
 {
     bool unfit = d->unfit;
     json_t *refusal = sketch_refuse(d, "lease_unknown");

@@ -91,7 +91,10 @@ static void begin_http(struct stream *s, const struct kind *kind, json_t *fields
             continue;
         }
         name = text("%.*s", (int)strcspn(c + 1, "}"), c + 1);
-        append_escaped(&path, plain(json_object_get(fields, name)));
+        if (has(fields, name))
+            append_escaped(&path, plain(json_object_get(fields, name)));
+        else /* the route of the whole collection has no final slash */
+            path.data[--path.len] = '\0';
         json_object_del(fields, name);
         c = strchr(c, '}');
     }
@@ -221,7 +224,7 @@ static void end_http(const struct stream *s, struct call *call)
     if ((has(call->reply, "replayed") || has(call->request, "wait_ms")) &&
         number_of(body, "version") < call->version)
         call->version = number_of(body, "version");
-    if (code && code != ERR_NOT_FOUND)
+    if (code && (code != ERR_NOT_FOUND || !strstr(call->kind->route, "/kv/")))
         call->version = 0; /* it is only the node's */
 }
 
@@ -243,4 +246,6 @@ void native_end(struct client *c, struct call *call)
         violated(PROMISE_PROTOCOL, call->keys, "%s: the response is not one message",
                  call_shown(call));
     }
+    if (call->kind->merges && truth_sharded())
+        call->version = 0;
 }

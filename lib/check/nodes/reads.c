@@ -42,8 +42,22 @@ const struct change *sketch_read(struct sketch *d, int key)
     return present(d->at ? change_at(d->state->rows[key], d->at) : d->state->rows[key]);
 }
 
-static uint64_t index_of(const struct sketch *d)
+bool sketch_merges(const struct sketch *d)
 {
+    return d->call->kind->merges && d->call->version == 0 && truth_sharded();
+}
+
+bool sketch_on_standby(const struct sketch *d)
+{
+    return d->call->stale && world.plan.layout == LAYOUT_MIRROR && !d->state->owned &&
+           d->commit->cluster == d->call->node->cluster;
+}
+
+uint64_t sketch_index(const struct sketch *d)
+{
+    const struct commit *latest = cluster_at(d->call->node->cluster, d->call->ended_at);
+    if (sketch_merges(d) && latest && number_of(d->reply, "index") <= latest->version)
+        return number_of(d->reply, "index");
     return d->at ? d->at : d->commit->version;
 }
 
@@ -77,7 +91,7 @@ static json_t *model_get(struct sketch *d)
     reply = row ? item_of(row, true) : json_object();
     json_object_del(reply, "key");
     set_flag(reply, "found", row != NULL);
-    set_number(reply, "index", index_of(d));
+    set_number(reply, "index", sketch_index(d));
     return reply;
 }
 
@@ -101,7 +115,7 @@ static bool draw_span(struct client *c, struct call *call)
     return true;
 }
 
-static bool draw_scan(struct client *c, struct call *call)
+void draw_page(struct client *c, struct call *call)
 {
     struct prng *p = &c->prng;
     if (!one_in(p, 3))
@@ -110,10 +124,17 @@ static bool draw_scan(struct client *c, struct call *call)
         set_flag(call->request, "reverse", true);
     if (one_in(p, 3))
         set_flag(call->request, "keys_only", true);
+    if (call->protocol == API_BY_HTTP && one_in(p, 4))
+        set_number(call->request, "max_bytes", ONE_OF(p, 1, 6, 60, 200));
+}
+
+static bool draw_scan(struct client *c, struct call *call)
+{
+    draw_page(c, call);
     return draw_span(c, call);
 }
 
-static const struct call *first_page(const struct call *call)
+const struct call *first_page(const struct call *call)
 {
     return call->previous ? first_page(call->previous) : call;
 }
@@ -134,16 +155,23 @@ static json_t *model_page(struct sketch *d, const json_t *scan, uint32_t keys, u
 {
     bool reverse = flag_of(scan, "reverse");
     uint32_t run = sketch_run(d, keys, reverse), rest = keys & ~run;
-    json_t *reply = json_pack("{s:[],s:I}", "items", "index", (json_int_t)index_of(d));
-    uint64_t count = 0;
+    json_t *reply = json_pack("{s:[],s:I}", "items", "index", (json_int_t)sketch_index(d));
+    uint64_t count = 0, bytes = 0;
     for (int i = 0; i < KEYS; i++) {
         int key = reverse ? KEYS - 1 - i : i;
         const struct change *row = run & KEY(key) ? sketch_read(d, key) : NULL;
+        bytes +=
+            row ? strlen(key_name(key)) + (has(scan, "keys_only") ? 0 : strlen(row->value)) : 0;
+        if (has(scan, "max_bytes") && bytes > number_of(scan, "max_bytes") && count > 0 &&
+            count < limit)
+            limit = count;
         if (row && count++ < limit)
             append_to(reply, "items", item_of(row, !flag_of(scan, "keys_only")));
     }
     /* A full page, or one at a border, may have a cursor although no key follows. */
-    bool must = count > limit || rest != 0, may = count == limit || truth_sharded();
+    bool must = count > limit || rest != 0,
+         may = count == limit || truth_sharded() ||
+               (has(scan, "max_bytes") && bytes >= number_of(scan, "max_bytes"));
     if (must || (may && has(d->reply, "next")))
         set_string(reply, "next", has(d->reply, "next") ? string_of(d->reply, "next") : "a cursor");
     return without_defaults(reply);
@@ -189,9 +217,9 @@ static json_t *model_scan(struct sketch *d)
 }
 
 /* The cursor remembers everything but these. */
-static void follow_scan(struct client *c, const struct call *call)
+void follow_pages(struct client *c, const struct call *call)
 {
-    static const char *const repeated[] = {"limit", "consistency"};
+    static const char *const repeated[] = {"limit", "consistency", "max_bytes", "lease"};
     for (int pages = 1; pages < PAGES_MAX && call_succeeded(call) && has(call->reply, "next");
          pages++) {
         struct call *next = call_new(c, call->kind);
@@ -199,6 +227,8 @@ static void follow_scan(struct client *c, const struct call *call)
             if (has(call->request, repeated[i]))
                 json_object_set(next->request, repeated[i],
                                 json_object_get(call->request, repeated[i]));
+        if (has(call->request, "max_bytes"))
+            next->protocol = API_BY_HTTP;
         set_string(next->request, "cursor", string_of(call->reply, "next"));
         next->keys = call->keys;
         next->stale = call->stale;
@@ -235,13 +265,14 @@ static json_t *model_count(struct sketch *d)
             told <= (uint64_t)__builtin_popcount(ever & d->call->keys))
             count = told;
     }
-    return json_pack("{s:I,s:I}", "count", (json_int_t)count, "index", (json_int_t)index_of(d));
+    return json_pack("{s:I,s:I}", "count", (json_int_t)count, "index", (json_int_t)sketch_index(d));
 }
 
 const struct kind read_kinds[] = {
     {"get", 10, BY_NATIVE, NATIVE("Get"), "GET /kv/{key}", draw_get, model_get,
      .follow = follow_get},
-    {"scan", 4, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_scan, model_scan, .follow = follow_scan},
+    {"scan", 4, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_scan, model_scan,
+     .follow = follow_pages},
     {"count", 2, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_count, model_count, .follow = NULL},
     {NULL},
 };

@@ -55,6 +55,13 @@ void reach(const char *name)
     world.result->situations[number_of(numbers, name)]++;
 }
 
+/* A call that a node makes itself is not submitted, and a watch may never be finished, so both ends count. */
+WRAP(void, api_finish, struct api_call *call, struct api_response *response)
+{
+    world.result->situations[first_operation + call->request.op]++;
+    real_api_finish(call, response);
+}
+
 WRAP(void, server_submit, struct server *s, struct api_call *call)
 {
     world.result->situations[first_operation + call->request.op]++;

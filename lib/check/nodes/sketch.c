@@ -99,7 +99,7 @@ static bool leases_fit(const struct sketch *d)
 
 bool sketch_fits(const struct sketch *d)
 {
-    if (d->changed != d->commit->changed)
+    if (d->changed != d->commit->changed || d->changes_indexes != d->commit->changes_indexes)
         return false;
     EACH_KEY(k, d->changed)
         if (!rows_equal(&d->changes[k], d->commit->after->rows[k]))

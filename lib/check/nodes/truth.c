@@ -284,6 +284,8 @@ static void record(struct node *n, struct state *s, const struct entry *e, uint6
     if (!e || !now->members || e->kind == RAFT_CONFIGURATION)
         now->members = mem_dup(state_membership(s), sizeof(struct membership));
     now->compaction = state_header(s)->compacted;
+    facts_read(x, s, now);
+    x->term = e ? e->term : 0;
     x->after = now;
     x->moving = c->moving;
     x->number = world.result->commits++;

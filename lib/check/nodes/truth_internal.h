@@ -29,7 +29,19 @@ bool rows_equal(const struct change *a, const struct change *b); /* or both abse
 /* Returns the latest change up to that version, among this one and those before it. */
 const struct change *change_at(const struct change *c, uint64_t version);
 
+/* See facts.c. The JSON values are shared between commits, and must not be changed. */
+struct facts {
+    struct state_header header;
+    uint64_t cluster_ms;
+    uint64_t configuration; /* the index of the entry with `members` */
+    json_t *members;
+    json_t *map;         /* NULL if the store is not sharded */
+    json_t *indexes;     /* all of them, as they are listed */
+    json_t *definitions; /* of those that are not being dropped, by name */
+};
+
 struct snapshot {
+    const struct facts *facts;
     uint32_t owned;                  /* the keys that the cluster serves */
     uint8_t waiters[KEYS];           /* for each lock */
     const struct change *rows[KEYS]; /* the others are as they were when it last owned them */
@@ -53,6 +65,8 @@ struct commit {
     int op;           /* enum command_op; 0 if the entry is no command */
     uint32_t changed;
     bool changes_leases, moving;
+    bool changes_indexes;
+    uint64_t term;
     const struct snapshot *before, *after;
     const struct call *cause; /* the judge sets it */
 };
@@ -73,5 +87,10 @@ bool truth_expired(const struct change *c); /* it is a delete because a lease ha
 bool truth_sharded(void);
 /* Waits until a node is the first to apply a step of a mirror, a shard or a membership change, and returns it. */
 struct node *truth_await_step(uint64_t until);
+
+/* ---- facts.c ---- */
+void facts_read(struct commit *x, struct state *s, struct snapshot *now);
+bool facts_logged(const struct cluster *c, const json_t *members); /* a node had them in its log */
+const char *digest_shown(struct digest d);
 
 #endif
