@@ -101,7 +101,7 @@ static enum ending classify(const struct call *call)
         violated(PROMISE_PROTOCOL, call->keys, "%s: the error of a write has no outcome",
                  call_shown(call));
     if (call->writes && strcmp(outcome, "unknown") == 0 &&
-        (passing || has(call->request, "wait_ms")))
+        (passing || has(call->request, "wait_ms") || has(call->request, "client")))
         return CALL_UNKNOWN;
     return passing ? CALL_REFUSED : CALL_ANSWERED;
 }

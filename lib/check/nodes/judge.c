@@ -138,7 +138,7 @@ static bool try_commit(struct commit *x, void *trial)
     if ((call->version && !call->past && !spans && x->version != call->version) ||
         (t->applies && x->known_at < call->first->sent_at))
         return false;
-    if (x->applied_at > call->ended_at && x->op != COMMAND_PUT)
+    if (x->applied_at > call->ended_at && (x->op != COMMAND_PUT || !x->changed))
         return false;
     json_t *expected = run_model(d, call, x, t->applies);
     d->shares_commit = x->changed == 0 && !x->changes_leases && !x->changes_indexes;

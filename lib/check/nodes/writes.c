@@ -385,7 +385,7 @@ static bool draw_delete_range(struct client *c, struct call *call)
     return call->keys != 0;
 }
 
-/* In a sharded store it deletes in one run of a shard's keys, and others may or may not have more. */
+/* In a sharded store it deletes between two borders, which the node takes from a map that may be out of date. */
 static json_t *model_delete_range(struct sketch *d)
 {
     uint32_t range = range_of(d->request), keys = range & d->state->owned,
@@ -395,19 +395,22 @@ static json_t *model_delete_range(struct sketch *d)
     json_t *reply = model_conditions(d, &held);
     if (reply)
         return reply;
-    int first = changed ? __builtin_ctz(changed) : -1;
-    while (first > 0 && (keys & KEY(first - 1)))
-        first--;
-    if (!truth_sharded())
-        d->needed |= range;
-    else if (first >= 0 || keys != range)
-        keys = first < 0 ? 0 : sketch_run(d, range & ALL_KEYS << first, false);
+    uint32_t always = 0, ever;
+    if (truth_sharded()) {
+        int first = changed ? __builtin_ctz(changed) / BORDER_KEYS * BORDER_KEYS : 0;
+        int after = changed ? __builtin_clz(changed) / BORDER_KEYS * BORDER_KEYS : 0;
+        keys = changed ? range & ALL_KEYS << first & ALL_KEYS >> after : 0;
+        judge_presence(d->call, &always, &ever);
+    } else {
+        keys = range;
+    }
     EACH_KEY(k, keys)
         if (sketch_get(d, k) && found++ < limits_range_rows())
             deleted += sketch_delete(d, k);
     reply = json_pack("{s:I,s:I}", "deleted", (json_int_t)deleted, "version",
                       (json_int_t)d->commit->version);
-    set_flag(reply, "more", found > deleted || (truth_sharded() && flag_of(d->reply, "more")));
+    set_flag(reply, "more",
+             found > deleted || (always & range) || (truth_sharded() && flag_of(d->reply, "more")));
     return model_written(d, reply);
 }
 
