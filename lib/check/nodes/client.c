@@ -9,7 +9,8 @@
 enum { ATTEMPTS_MAX = 6, LATE_US = 3000000 };
 
 static const struct kind *const kind_lists[] = {
-    read_kinds, etcd_kv_kinds, write_kinds, lease_kinds, lease_read_kinds, index_kinds,
+    read_kinds,  etcd_kv_kinds,    write_kinds,     lease_kinds,       lease_read_kinds,
+    index_kinds, etcd_lease_kinds, etcd_lock_kinds, etcd_member_kinds,
 };
 
 static const struct protocol {
@@ -109,7 +110,8 @@ static enum ending classify(const struct call *call)
 static void give_up(struct client *c, struct call *call, bool early)
 {
     struct stream *s = &c->stream;
-    if (s->silent && !early && call->node->disturbed_until + OS_S < call->sent_at)
+    if (s->silent && !early && !(call->kind->endless && s->grpc) &&
+        call->node->disturbed_until + OS_S < call->sent_at)
         violated(PROMISE_PROGRESS, call->keys,
                  "%s has no response long after its timeout of %" PRIu64 " ms", call_shown(call),
                  call->timeout_ms + call->wait_ms);
@@ -117,15 +119,30 @@ static void give_up(struct client *c, struct call *call, bool early)
     (one_in(&c->prng, 2) ? stream_cancel : stream_close)(s);
 }
 
+static void enlist(struct call *call)
+{
+    if ((call_count & (call_count + 1)) == 0)
+        calls = mem_realloc(calls, (2 * call_count + 1) * sizeof(struct call *));
+    calls[call_count++] = call;
+    call->number = (unsigned)++world.result->calls;
+}
+
+void call_record(struct client *c, struct call *call)
+{
+    enlist(call);
+    call->ending = classify(call);
+    if (call->ending == CALL_ANSWERED)
+        reach(answer_situation(call->kind, call->protocol));
+    if (tells_detail(call->keys ? call->keys : ALL_KEYS))
+        tell(c->name, "%s (item %u)", call_shown(call), c->item);
+}
+
 void call_attempt(struct client *c, struct call *call)
 {
     struct stream *s = &c->stream;
     bool early = !c->patient && one_in(&c->prng, call->wait_ms > 0 ? 5 : 30);
     uint64_t limit = ((call->timeout_ms ? call->timeout_ms : 60000) + call->wait_ms) * OS_MS;
-    if ((call_count & (call_count + 1)) == 0)
-        calls = mem_realloc(calls, (2 * call_count + 1) * sizeof(struct call *));
-    calls[call_count++] = call;
-    call->number = (unsigned)++world.result->calls;
+    enlist(call);
     call->sent_at = os_now();
     if (tells_detail(call->keys ? call->keys : ALL_KEYS))
         tell(c->name, "%s (item %u)", call_shown(call), c->item);

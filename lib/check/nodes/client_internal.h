@@ -103,6 +103,7 @@ struct sketch {
     uint32_t needed; /* the keys that the cluster must own */
     uint32_t changed;
     struct change changes[KEYS];
+    unsigned steps[KEYS], step_count; /* the order of those changes */
     bool changes_indexes;
     unsigned granted;            /* leases */
     uint64_t revoked;            /* a lease that must have ended */
@@ -126,9 +127,9 @@ struct kind {
     json_t *(*model)(struct sketch *d);
     /* May be NULL. It follows each answer, and may make further calls. */
     void (*follow)(struct client *c, const struct call *call);
-    bool sessions;  /* it can have one */
-    bool merges;    /* in a sharded store, it asks all shards, and its `index` is only the node's */
-    bool monotonic; /* a wrong answer breaks the promise of own writes */
+    bool sessions; /* it can have one */
+    bool merges;   /* in a sharded store, it asks all shards, and its `index` is only the node's */
+    bool endless;  /* in gRPC, only its client heeds its deadline */
     /* These may be NULL. The first rearranges a copy of the request; see `places` in native.c. The second
      * returns the reply for a response without an error, whose body may not be JSON. */
     void (*for_http)(json_t *fields);
@@ -171,7 +172,8 @@ void client_init(struct client *c, const char *name);
 void client_run(void *client); /* `item` is its first request */
 struct call *call_new(struct client *c, const struct kind *kind);
 void call_attempt(struct client *c, struct call *call); /* one attempt, which waits for its end */
-/* Does both, for a request on one key. */
+void call_record(struct client *c, struct call *call);  /* one that a stream has answered */
+/* Makes a call and attempts it, for a request on one key. */
 struct call *call_simply(struct client *c, const char *kind, json_t *request, bool writes);
 const char *call_shown(const struct call *call);
 bool error_passes(

@@ -123,7 +123,7 @@ void etcd_require_recent(const struct call *call)
 
 /* ---- headers ---- */
 
-static bool has_had_id(const struct node *n, uint64_t id)
+bool etcd_is_member_id(const struct node *n, uint64_t id)
 {
     for (size_t i = n->cluster->commit_count; i-- > 0;) {
         const struct member_address *a =
@@ -152,7 +152,7 @@ static void take_header(struct call *call, json_t *message)
     bool joins = !has(h, "cluster_id") && !has(h, "revision");
     call->version = number_of(h, "revision");
     if (!joins && (!has(h, "raft_term") || !is_id_of(n->cluster, number_of(h, "cluster_id")) ||
-                   !has_had_id(n, number_of(h, "member_id"))))
+                   !etcd_is_member_id(n, number_of(h, "member_id"))))
         violated(PROMISE_PROTOCOL, call->keys, "%s: the header of %s is wrong", call_shown(call),
                  json_shown(message));
     const struct shown s = {shown[n - world.nodes], os_now(), call->version, .keys = call->keys,
@@ -298,4 +298,23 @@ void etcd_end(struct client *c, struct call *call)
         violated(PROMISE_PROTOCOL, call->keys, "%s: the response is not one message",
                  call_shown(call));
     etcd_require_recent(call);
+}
+
+void etcd_stream_open(struct client *c, struct call *call, json_t *requests)
+{
+    call->timeout_ms = 0;
+    call->sent_at = os_now();
+    etcd_open(c, call, requests, false);
+}
+
+struct call *etcd_stream_call(struct client *c, const struct call *call, uint64_t until)
+{
+    struct call next = *call;
+    while ((next.reply = etcd_next(c, &next)) == NULL)
+        if (!stream_advance(&c->stream, until))
+            return NULL;
+    struct call *copy = mem_dup(&next, sizeof(next));
+    copy->first = copy;
+    copy->ended_at = os_now();
+    return copy;
 }

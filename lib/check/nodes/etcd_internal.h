@@ -21,6 +21,11 @@ void etcd_write(struct client *c, const struct call *call, const json_t *request
 json_t *etcd_next(struct client *c, struct call *call);
 /* Ends the run if `version` is below a revision that the node had sent before the call was. */
 void etcd_require_recent(const struct call *call);
+/* For a stream whose responses the judge takes for calls. The second waits for one, and returns a copy of `call` with
+ * that reply, for call_record. It returns NULL at the end of the stream, and at the time `until`. */
+void etcd_stream_open(struct client *c, struct call *call, json_t *requests);
+struct call *etcd_stream_call(struct client *c, const struct call *call, uint64_t until);
+bool etcd_is_member_id(const struct node *n, uint64_t id); /* now or earlier */
 
 /* ---- etcd_kv.c ---- */
 extern const struct kind etcd_kv_kinds[];
@@ -28,5 +33,23 @@ json_t *etcd_kv(const struct change *row, bool with_value);
 /* Adds `key` and perhaps `range_end`, beginning at one of the keys, and returns all that they select. */
 uint32_t etcd_draw_span(struct prng *p, uint32_t keys, json_t *request);
 uint32_t etcd_span(const json_t *request);
+bool etcd_is_outdated(
+    const struct sketch *d); /* a later commit was known before the call was sent */
+
+/* ---- etcd_leases.c and etcd_members.c ---- */
+extern const struct kind etcd_lease_kinds[], etcd_member_kinds[];
+
+/* ---- etcd_locks.c ---- */
+struct state;
+extern const struct kind etcd_lock_kinds[];
+void etcd_read_contenders(const struct commit *x, struct state *s,
+                          struct snapshot *now); /* after its leases */
+void etcd_prove_progress(struct client *c);
+
+/* ---- etcd_watch.c ---- */
+struct watcher;
+void etcd_watches_register(void);
+void etcd_watch_once(struct watcher *w, uint64_t until); /* one stream */
+void etcd_judge_orders(void); /* of the events within revisions; after judge_calls */
 
 #endif

@@ -272,16 +272,14 @@ static int order_of(const json_t *a, const json_t *b, const char *field)
     return x != y ? (x < y ? -1 : 1) : strcmp(string_of(a, field), string_of(b, field));
 }
 
-/* The revisions from before a cluster got its keys count as compacted. */
-static const char *unreadable(const struct run *r, uint64_t at, uint32_t keys)
+/* A standby shows a state of its source, but has a history of its own. */
+static bool is_compacted(const struct sketch *d, uint64_t at)
 {
-    const struct commit *x = r->d->commit;
-    bool inherited = false;
-    EACH_KEY(k, truth_sharded() || x->cluster->number > 0 ? keys & r->d->state->owned : 0)
-        inherited |= at <= truth_gained(x, k);
-    if (at > r->now)
-        return "future_version";
-    return at < x->compacted || (inherited && reply_is(r->d, "compacted")) ? "compacted" : NULL;
+    const struct cluster *own = d->call->node->cluster;
+    if (world.plan.layout == LAYOUT_MIRROR && d->call->stale && own != d->commit->cluster)
+        return reply_is(d, "compacted") && own->commit_count > 0 &&
+               at < cluster_latest(own)->compacted;
+    return at < d->commit->compacted;
 }
 
 static bool passes_filters(const json_t *kv, const json_t *q)
@@ -309,10 +307,11 @@ static json_t *run_range(struct run *r, const json_t *q)
 {
     uint64_t at = number_of(q, "revision"), limit = number_of(q, "limit"), count = 0;
     uint32_t span = etcd_span(q);
-    const char *error = at > 0 ? unreadable(r, at, span) : NULL;
     r->d->needed |= span;
-    if (error)
-        return fail(r, error);
+    if (at > r->now)
+        return fail(r, "future_version");
+    if (at > 0 && is_compacted(r->d, at))
+        return fail(r, "compacted");
     json_t *kvs = json_array(), *reply = json_pack("{s:o}", "kvs", kvs);
     EACH_KEY(k, span) {
         const struct change *row =
@@ -449,8 +448,7 @@ static json_t *run_compact(struct run *r, const json_t *q)
     return json_object();
 }
 
-/* Even a serializable read asks the leader before it calls a revision a future one. */
-static bool is_outdated(const struct sketch *d)
+bool etcd_is_outdated(const struct sketch *d)
 {
     const struct cluster *c = d->commit->cluster;
     size_t next = d->commit->index - c->commits[0]->index + 1;
@@ -458,7 +456,27 @@ static bool is_outdated(const struct sketch *d)
            world.plan.layout != LAYOUT_MIRROR;
 }
 
-/* The limit of data format 3 also applies to deletions while a disk is short of space. */
+static bool reads_up_to(const json_t *q, uint64_t revision)
+{
+    bool reads = has(q, "key") && has(q, "revision") && number_of(q, "revision") <= revision;
+    for (size_t b = 0; b < COUNT(branches); b++)
+        EACH_IN(op, q, branches[b])
+            reads |= reads_up_to(json_object_iter_value(json_object_iter(op)), revision);
+    return reads;
+}
+
+/* A revision from before a cluster got any key of the call counts as compacted, in whichever branch it is. */
+static bool precedes_hand_over(const struct sketch *d)
+{
+    bool inherits = truth_sharded() || d->commit->cluster->number > 0;
+    EACH_KEY(k, inherits ? d->call->keys & d->state->owned : 0)
+        if (reads_up_to(d->request, truth_gained(d->commit, k)))
+            return true;
+    return false;
+}
+
+/* The limit of data format 3 also applies to deletions while a disk is short of space. Even a serializable
+ * read asks the leader before it calls a revision a future one. */
 static json_t *model_of(struct sketch *d, operation *run)
 {
     struct run r = {d, .now = d->commit->version - (d->state == d->commit->before)};
@@ -466,11 +484,14 @@ static json_t *model_of(struct sketch *d, operation *run)
     bool limited = world.plan.format < STATE_FORMAT_4 ? run != run_range : d->call->writes;
     if (limited && r.passed > limits_range_rows() && reply_is(d, "too_large"))
         r.error = "too_large";
+    if (reply_is(d, "compacted") && precedes_hand_over(d))
+        r.error = "compacted";
     if (!r.error)
         return reply;
     json_decref(reply);
     reply = sketch_refuse(d, r.error);
-    d->unfit = d->state == d->commit->before || (reply_is(d, "future_version") && is_outdated(d));
+    d->unfit =
+        d->state == d->commit->before || (reply_is(d, "future_version") && etcd_is_outdated(d));
     return reply;
 }
 

@@ -178,9 +178,7 @@ static bool try_applied(struct trial *t)
 _Noreturn static void unexplained(const struct trial *t)
 {
     const struct call *call = t->call;
-    enum promise broken = call->kind->monotonic          ? PROMISE_OWN_WRITES
-                          : has(call->request, "fences") ? PROMISE_FENCES
-                                                         : PROMISE_LINEARIZABILITY;
+    enum promise broken = has(call->request, "fences") ? PROMISE_FENCES : PROMISE_LINEARIZABILITY;
     if (!t->nearest)
         violated_at(call->ended_at, broken, call->keys,
                     "%s; but that version was not the latest at any time of the call",

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
-#include "lib/check/nodes/client_internal.h"
+#include "lib/check/nodes/etcd_internal.h"
 
 enum { PATIENCE_S = 90, POLL_US = 200000, QUIET_MS = 3000, STOP_S = 6 };
 
@@ -122,6 +122,7 @@ static void prove_progress(void)
     insist(&prober, "delete", json_pack("{s:s}", "key", key_name(lock)));
     insist(&prober, "lock", lock_request(lock, 1000, QUIET_MS));
     insist(&prober, "lock", lock_request(lock, 600000, QUIET_MS));
+    etcd_prove_progress(&prober);
     await_that(PROMISE_PROGRESS, watcher_behind);
     await_that(PROMISE_PROGRESS, member_behind);
 }
@@ -191,4 +192,5 @@ void run_seed(void)
     await_that(PROMISE_MEMORY, call_outlasts_client);
     stop_nodes();
     judge_calls();
+    etcd_judge_orders();
 }

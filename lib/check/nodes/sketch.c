@@ -20,6 +20,7 @@ const struct change *sketch_put(struct sketch *d, int key, const char *value, ui
                                       .writes = former ? former->writes + 1 : 1,
                                       .lease = lease};
     d->changed |= KEY(key);
+    d->steps[key] = ++d->step_count;
     return &d->changes[key];
 }
 
@@ -28,6 +29,7 @@ bool sketch_delete(struct sketch *d, int key)
     bool existed = sketch_get(d, key) != NULL;
     d->changes[key] = (struct change){.key = key};
     d->changed = present(d->state->rows[key]) ? d->changed | KEY(key) : d->changed & ~KEY(key);
+    d->steps[key] = existed ? ++d->step_count : d->steps[key];
     return existed;
 }
 

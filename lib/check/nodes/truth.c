@@ -4,7 +4,7 @@
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
-#include "lib/check/nodes/truth_internal.h"
+#include "lib/check/nodes/etcd_internal.h"
 #include "lib/check/os/seam.h"
 #include "lib/kv/mirror/mirror.h"
 #include "lib/kv/shard/shard_page.h"
@@ -284,6 +284,7 @@ static void record(struct node *n, struct state *s, const struct entry *e, uint6
     if (!e || !now->members || e->kind == RAFT_CONFIGURATION)
         now->members = mem_dup(state_membership(s), sizeof(struct membership));
     now->compaction = state_header(s)->compacted;
+    etcd_read_contenders(x, s, now);
     facts_read(x, s, now);
     x->term = e ? e->term : 0;
     x->after = now;

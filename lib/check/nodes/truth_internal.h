@@ -49,6 +49,7 @@ struct snapshot {
     struct lease *leases; /* in the order of their ids */
     const struct membership *members;
     uint64_t compaction; /* the revision of the last Compact */
+    json_t *contenders;  /* the keys of etcd's locks and elections, each with its KeyValue */
 };
 
 const struct lease *snapshot_lease(const struct snapshot *s, uint64_t id); /* or NULL */

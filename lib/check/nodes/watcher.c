@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
+#include "lib/check/nodes/etcd_internal.h"
 #include "lib/check/nodes/watcher_internal.h"
 
 static struct watcher *watchers[WATCHERS_MAX];
@@ -269,6 +270,7 @@ void watchers_register(void)
     situation_add("watch: compacted", true);
     situation_add("watch: initial state", true);
     situation_add("watch: slow client", true);
+    etcd_watches_register();
 }
 
 void watcher_sends(struct watcher *w)
@@ -323,7 +325,8 @@ void watcher_run(void *item)
         w->pause_us = one_in(p, 5) ? ONE_OF(p, 10000, 300000) : 0;
         if (w->pause_us > 0)
             reach("watch: slow client");
-        watch_natively(w, os_now() + between(p, 1, ONE_OF(p, 300, 3000, 12000)) * OS_MS);
+        uint64_t until = os_now() + between(p, 1, ONE_OF(p, 300, 3000, 12000)) * OS_MS;
+        (one_in(p, 3) ? etcd_watch_once : watch_natively)(w, until);
         bool served =
             w->client.stream.status == 200 && !has(w->client.stream.headers, "raftkv-error");
         if (!w->client.stream.complete)
