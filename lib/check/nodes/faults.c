@@ -1,6 +1,8 @@
 /* The faults of machines and networks. Each ends by itself, so that progress can be required afterwards. */
 #include "lib/check/nodes/truth_internal.h"
 
+enum { STEP_ODDS = 5 };
+
 struct fault {
     struct prng prng;
     struct node *node;
@@ -152,17 +154,14 @@ static const struct fault_kind *draw_kind(struct prng *p)
     return chosen;
 }
 
-/* Half of the faults wait for a step of a move, a switch or a membership change, and hit a node that has just applied
- * it. Those steps take milliseconds, so chance alone would rarely interrupt them. */
-static struct node *choose_victim(struct prng *p, uint64_t until)
+/* ---- when and where ---- */
+
+static unsigned pending; /* the faults that have not ended */
+
+static struct node *draw_victim(struct prng *p)
 {
-    struct node *victim = world.nodes;
+    struct node *victim = NULL;
     unsigned count = 0;
-    if (one_in(p, 2))
-        for (uint64_t steps = between(p, 1, 4); steps > 0 && (victim = truth_await_step(until));
-             steps--)
-            if (steps == 1)
-                return victim;
     EACH_NODE(n)
         if (!n->retired && one_in(p, ++count))
             victim = n;
@@ -171,31 +170,60 @@ static struct node *choose_victim(struct prng *p, uint64_t until)
                : victim;
 }
 
-void faults_run(void *unused)
+/* The steps of a move, a switch or a membership change take milliseconds, so chance alone would rarely interrupt
+ * them. This waits for one, and returns the leader of its cluster or of the partner. */
+static struct node *lie_in_wait(struct prng *p, uint64_t until)
+{
+    struct node *victim;
+    while ((victim = truth_await_step(until)) != NULL && !one_in(p, STEP_ODDS))
+        continue;
+    if (!victim)
+        return NULL;
+    const struct cluster *own = victim->cluster;
+    EACH_CLUSTER(c)
+        if (c != own && !c->stopped && (c->moving || c->role != 0) && one_in(p, 2))
+            victim = c->first_to_apply;
+    os_sleep(prng_below(p, ONE_OF(p, 1, 1, 1000, 20000)));
+    return victim;
+}
+
+static void strike(void *item)
 {
     const struct plan *plan = &world.plan;
-    uint64_t healed_at = 0;
-    (void)unused;
-    for (unsigned i = 0; i < plan->faults; i++) {
-        struct fault f = {.prng = chance_of("fault", i)};
-        uint64_t slot = plan->duration / plan->faults, from = world.began + i * slot;
-        if (!item_runs(ITEM_FAULTS + i))
-            continue;
-        const struct fault_kind *kind = draw_kind(&f.prng);
-        uint64_t duration = between(&f.prng, 1, ONE_OF(&f.prng, 100, 1000, 3000, 7000) * OS_MS);
-        os_sleep_until(between(&f.prng, from, from + slot));
-        f.node = choose_victim(&f.prng, os_now() + slot);
-        if (!f.node || !node_runs(f.node))
-            continue;
+    unsigned number = *(const unsigned *)item;
+    struct fault f = {.prng = chance_of("fault", number)};
+    struct prng *p = &f.prng;
+    const struct fault_kind *kind = draw_kind(p);
+    uint64_t longest_ms = ONE_OF(p, 100, 1000, 3000, 7000),
+             duration = between(p, 1, longest_ms * OS_MS);
+    bool waits = plan->acts > 0 && one_in(p, plan->clusters > 1 ? 2 : 4);
+    os_sleep(prng_below(p, plan->duration));
+    f.node = waits ? lie_in_wait(p, world.began + plan->duration) : draw_victim(p);
+    if (f.node && node_runs(f.node)) {
         f.until = os_now() + duration;
-        healed_at = f.until > healed_at ? f.until : healed_at;
         tell("fault", "%s at %s for %" PRIu64 " ms (item %u)", kind->name, f.node->host->name,
-             duration / OS_MS, ITEM_FAULTS + i);
+             duration / OS_MS, number);
         reach(text("fault: %s", kind->name));
         world.result->faults++;
         kind->begin(&f);
+        os_sleep_until(f.until);
     }
-    os_sleep_until(healed_at);
+    pending--;
+    os_notify(&pending);
+}
+
+void faults_run(void *unused)
+{
+    static unsigned items[FAULTS_MAX];
+    (void)unused;
+    for (unsigned i = 0; i < world.plan.faults; i++) {
+        if (item_runs(items[i] = ITEM_FAULTS + i)) {
+            pending++;
+            os_thread(strike, &items[i]);
+        }
+    }
+    while (pending > 0)
+        os_await(&pending, OS_NEVER);
     EACH_NODE(n)
         n->host->sync_fails = false;
     world.healed_at = os_now();

@@ -33,6 +33,11 @@ static void on_output(void *node, int fd, const char *line)
         violated(PROMISE_CRASH, ALL_KEYS, "%s: %s", n->host->name, line);
     if (strstr(line, " diverged "))
         violated(PROMISE_LINEARIZABILITY, ALL_KEYS, "%s: %s", n->host->name, after_time);
+    if (strstr(
+            line,
+            " range reclaimed ")) /* only an operator's --force or release 0.2.0 may cause that */
+        violated(PROMISE_PROGRESS, ALL_KEYS, "a range was left without an owner: %s: %s",
+                 n->host->name, after_time);
     last_lines[n - world.nodes] = text("%s", after_time);
     bool notable = strncmp(after_time, "info", 4) == 0
                        ? strstr(after_time, "state=leader") || strstr(after_time, "configuration")

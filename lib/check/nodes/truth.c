@@ -139,7 +139,8 @@ static uint32_t read_owned(struct cluster *c, struct state *s)
     const struct shard_map *map = h->shard_revision > 0 ? state_shards(s, &err) : NULL;
     uint32_t owned = 0;
     c->role = h->role;
-    c->moving = map && map->move.state != MOVE_IDLE;
+    c->move_state = map ? (int)map->move.state : MOVE_IDLE;
+    c->moving = c->move_state != MOVE_IDLE;
     c->in_store |= map || h->role != MIRROR_NONE || c->restored;
     sharded |= map != NULL;
     EACH_KEY(k, c->in_store && mirror_owns(h->role) ? ALL_KEYS : 0)
@@ -263,6 +264,8 @@ static void record(struct node *n, struct state *s, const struct entry *e, uint6
     struct cluster *c = n->cluster;
     struct commit *x = mem_zalloc(sizeof(*x));
     struct command command = {0};
+    uint64_t role = c->role;
+    int move_state = c->move_state;
     if (e && e->kind == RAFT_NORMAL)
         command_decode(slice_of(e->data, e->size), &command, NULL);
     *x = (struct commit){.cluster = c,
@@ -300,7 +303,7 @@ static void record(struct node *n, struct state *s, const struct entry *e, uint6
              "applies entry %" PRIu64 " of kind %d as version %" PRIu64
              ": changed %08x, owns %08x, %zu leases",
              x->index, x->op, x->version, x->changed, now->owned, now->lease_count);
-    if (x->op == COMMAND_SHARD || x->op == COMMAND_MIRROR || (e && e->kind == RAFT_CONFIGURATION)) {
+    if (c->role != role || c->move_state != move_state || (e && e->kind == RAFT_CONFIGURATION)) {
         stepped = n;
         os_notify_supervisor(&stepped);
     }

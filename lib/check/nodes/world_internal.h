@@ -74,6 +74,7 @@ struct cluster {
     bool in_store;          /* it has been connected to the first cluster, so clients use it */
     bool superseded;        /* another cluster has taken its keys by force */
     bool moving;            /* it takes part in a move */
+    int move_state;         /* enum move_state */
     uint64_t role;          /* enum mirror_role */
     struct cluster *source; /* whose backup it has restored, or whose standby it is */
     bool restored, has_served;
