@@ -316,11 +316,17 @@ bool shards_take_back(struct server *s, struct api_call *call, const struct api_
 {
     const struct api_error *e = response->error;
     const struct api_request *q = &call->request;
-    if (!e || !call->guard.passed || !is_routable(s, call) || s->shards->stopped ||
-        s->shards->map->revision == 0 || shards_header(s->shards)->catalog == 0 ||
-        shards_lack_users(s))
+    if (!e || !call->guard.passed || !is_routable(s, call) || s->shards->stopped)
         return false;
     bool uncertain = e->outcome == OUTCOME_UNKNOWN;
+    /* The store was split while the call waited, and this node has not read its first map yet. */
+    if (s->shards->map->revision == 0 && e->code == ERR_WRONG_SHARD && !uncertain) {
+        await_map(s->shards, call);
+        return true;
+    }
+    if (s->shards->map->revision == 0 || shards_header(s->shards)->catalog == 0 ||
+        shards_lack_users(s))
+        return false;
     bool moves = e->code == ERR_WRONG_SHARD || (e->code == ERR_MOVING && !q->caller.shard);
     uint64_t lease = q->caller.shard ? 0 : unknown_lease_of(q, response);
     if (lease != 0) {
