@@ -80,6 +80,7 @@ static bool promote(struct prng *p)
         if (!source->superseded)
             return true;
         ctl(cluster_urls(source), "mirror lost");
+        versions_read_lost();
         cluster_stop(source);
         ctl(urls, "mirror stop");
     }

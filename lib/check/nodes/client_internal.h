@@ -87,7 +87,8 @@ struct client {
     int last_key;
     int lock_key; /* the lock that it got last; -1: none */
     uint64_t lock_token, lock_lease;
-    bool patient; /* it never disconnects early */
+    json_t *options; /* those of its last request over HTTP; see draw_options in native.c */
+    bool patient;    /* it never disconnects early */
 };
 
 /* ---- the model ---- */
@@ -130,6 +131,9 @@ struct kind {
     bool sessions; /* it can have one */
     bool merges;   /* in a sharded store, it asks all shards, and its `index` is only the node's */
     bool endless;  /* in gRPC, only its client heeds its deadline */
+    bool local;    /* it concerns the cluster of its node, so all its pages go there */
+    /* May be NULL. It checks a report, which has no model. */
+    void (*judge)(const struct call *call);
     /* These may be NULL. The first rearranges a copy of the request; see `places` in native.c. The second
      * returns the reply for a response without an error, whose body may not be JSON. */
     void (*for_http)(json_t *fields);
@@ -145,7 +149,8 @@ enum {
 
 /* Each list ends with a row without a name. */
 extern const struct kind read_kinds[], write_kinds[], lease_kinds[];
-extern const struct kind lease_read_kinds[], index_kinds[];
+extern const struct kind lease_read_kinds[], index_kinds[], report_kinds[], mistake_kinds[],
+    version_kinds[];
 const struct kind *kind_named(const char *name);
 
 /* ---- sketch.c ---- */
@@ -208,6 +213,17 @@ void follow_pages(struct client *c, const struct call *call);
 const char *indexes_unsettled(
     void); /* says which are not ready, or differ between shards, or NULL */
 
+/* ---- reports.c ---- */
+void reports_hear(const struct call *call, const json_t *headers); /* of any response over HTTP */
+const char *reports_cluster_id(const struct cluster *c);           /* "" if none has told it yet */
+void reports_judge(void);
+
+/* ---- versions.c ---- */
+void versions_advance(struct client *c); /* in some seeds, before the first write */
+
+/* ---- mistakes.c ---- */
+void misuse_session(struct client *c, const struct call *write); /* now and then */
+
 /* ---- writes.c ---- */
 /* Returns the refusal by a fence or a condition, or NULL. `held` says which branch runs. */
 json_t *model_conditions(struct sketch *d, bool *held);
@@ -227,7 +243,8 @@ uint64_t model_revocation(struct sketch *d, uint64_t id,
 /* These two send the request of a call, and translate the response that is complete on the client's stream. */
 void native_begin(struct client *c, const struct call *call);
 void native_end(struct client *c, struct call *call);
-json_t *native_from_http(const char *body, size_t len); /* NULL if it is not JSON */
+json_t *native_from_http(const char *body, size_t len);           /* NULL if it is not JSON */
+uint64_t native_header(const struct stream *s, const char *name); /* a number, or 0 */
 json_t *native_error(const struct stream *s, json_t *body, const char **message);
 
 /* ---- schema.c; a method is named by its path ---- */
@@ -253,6 +270,7 @@ bool judge_lease_lasts(const struct call *call,
                        uint64_t id); /* one shard had it throughout the call */
 
 /* ---- watcher.c ---- */
+json_t *event_of_change(const struct change *c, bool values, bool http);
 void watchers_register(void);
 void watcher_run(void *item);
 const char *watcher_behind(void); /* the name of one that lacks a change, or NULL */

@@ -103,6 +103,7 @@ static void spawn(struct node *n)
     add(&a, text("--heartbeat-interval=%" PRIu64 "ms", plan->election_ms / 5));
     add(&a, text("--io-threads=%" PRIu64, ONE_OF(p, 0, 0, 0, 1, 2)));
     add(&a, one_in(p, 4) ? "--read-mode=lease" : NULL);
+    add(&a, plan->injects ? "--enable-faults" : NULL);
     if (plan->small)
         add_limits(&a, p);
     for (size_t i = 0; i < COUNT(n->start); i++)

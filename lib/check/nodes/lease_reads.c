@@ -44,6 +44,8 @@ static uint64_t most_remaining(const struct sketch *d, const struct lease *l)
     const struct call *call = d->call;
     const struct commit *x = d->commit;
     uint64_t now_ms = x->after->facts->cluster_ms;
+    if (call->stale && world.plan.layout == LAYOUT_MIRROR) /* a standby has its own time */
+        return l->ttl_ms;
     if (!call->stale && world.plan.faults == 0 && world.plan.acts == 0 &&
         call->ended_at < call->sent_at + OS_S / 10 && call->sent_at > x->applied_at + OS_S / 10 &&
         x->op == COMMAND_TXN && x->term == cluster_latest(x->cluster)->term)
@@ -56,7 +58,7 @@ static uint64_t most_remaining(const struct sketch *d, const struct lease *l)
 static json_t *lease_of(const struct sketch *d, const struct lease *l, const json_t *told)
 {
     uint64_t remaining = number_of(told, "remaining_ms"), least = least_remaining(d, l),
-             most = sketch_on_standby(d) ? l->ttl_ms : most_remaining(d, l);
+             most = most_remaining(d, l);
     remaining = remaining < least ? least : remaining;
     return without_defaults(json_pack("{s:I,s:I,s:I}", "lease", (json_int_t)l->id, "ttl_ms",
                                       (json_int_t)l->ttl_ms, "remaining_ms",

@@ -43,6 +43,10 @@ static const struct place {
     {"direct", HEADER, "RaftKV-Direct", "1", NULL},
     {"if_version", HEADER, "If-Match", "\"", "\""},
     {"if_absent", HEADER, "If-None-Match", "*", NULL},
+    {"unless_version", HEADER, "If-None-Match", "\"", "\""},
+    {"cluster", HEADER, "RaftKV-Cluster", "", ""},
+    {"last_event", HEADER, "Last-Event-ID", "", ""},
+    {"timings", QUERY, "timings", NULL, NULL},
     {"stream", HEADER, "Accept", "", ""},
     {"ttl_ms", QUERY, "ttl", "", "ms"},
     {"wait_ms", QUERY, "wait", "", "ms"},
@@ -71,8 +75,9 @@ static void place_field(const char *field, const json_t *value, struct buf *path
         set_string(r->headers, p.name, shown);
         return;
     }
-    buf_printf(path, "%c%s=", strchr((const char *)path->data, '?') ? '&' : '?', p.name);
-    append_escaped(path, shown);
+    buf_printf(path, "%c%s%s", strchr((const char *)path->data, '?') ? '&' : '?', p.name,
+               shown ? "=" : "");
+    append_escaped(path, shown ? shown : "");
 }
 
 static void begin_http(struct stream *s, const struct kind *kind, json_t *fields,
@@ -110,6 +115,26 @@ static void begin_http(struct stream *s, const struct kind *kind, json_t *fields
     buf_release(&path);
 }
 
+/* These options change the way that a request for keys takes, and its headers, but not its result. */
+static json_t *draw_options(struct prng *p, const struct call *call)
+{
+    const char *route = strchr(call->kind->route, '/'),
+               *cluster = reports_cluster_id(call->node->cluster);
+    json_t *options = json_object();
+    if (call->client->patient || !strstr("/kv /tx /ba /le /in", text("%.3s", route)) ||
+        call->kind->judge)
+        return options;
+    if (one_in(p, 10))
+        set_flag(options, "timings", true);
+    if (one_in(p, 20))
+        set_flag(options, "redirect", true);
+    if (one_in(p, 12))
+        set_flag(options, "direct", true);
+    if (*cluster && one_in(p, 10))
+        set_string(options, "cluster", cluster);
+    return options;
+}
+
 void native_begin(struct client *c, const struct call *call)
 {
     struct stream_request r = {.node = call->node,
@@ -121,6 +146,9 @@ void native_begin(struct client *c, const struct call *call)
         set_string(r.headers, "authorization", c->authorization);
     if (call->protocol == API_BY_HTTP) {
         json_t *fields = json_deep_copy(call->request);
+        json_decref(c->options);
+        c->options = draw_options(&c->prng, call);
+        json_object_update_missing(fields, c->options);
         if (call->timeout_ms > 0)
             set_string(fields, "timeout", text("%" PRIu64 "ms", call->timeout_ms));
         begin_http(&c->stream, call->kind, fields, &r);
@@ -168,9 +196,9 @@ json_t *native_from_http(const char *body, size_t len)
     return without_defaults(j);
 }
 
-static uint64_t number_in(const struct stream *s, const char *header)
+uint64_t native_header(const struct stream *s, const char *name)
 {
-    const char *value = string_of(s->headers, header);
+    const char *value = string_of(s->headers, name);
     return strtoull(value + (*value == '"'), NULL, 10);
 }
 
@@ -187,7 +215,7 @@ json_t *native_error(const struct stream *s, json_t *body, const char **message)
         json_object_del(e, "message");
     }
     for (size_t i = 0; s->grpc && i < COUNT(numbers); i++)
-        set_number(e, numbers[i], number_in(s, text("raftkv-%s", numbers[i])));
+        set_number(e, numbers[i], native_header(s, text("raftkv-%s", numbers[i])));
     for (size_t i = 0; s->grpc && i < COUNT(words); i++)
         set_string(e, words[i], string_of(s->headers, text("raftkv-%s", words[i])));
     if (err_by_name(string_of(e, "error")) == 0)
@@ -196,22 +224,63 @@ json_t *native_error(const struct stream *s, json_t *body, const char **message)
     return without_defaults(e);
 }
 
+static bool redirects_well(const struct stream *s, const struct call *call)
+{
+    EACH_NODE(n)
+        if (strstr(string_of(s->headers, "location"), text("%s/", n->url)))
+            return n != call->node && n->cluster == call->node->cluster;
+    return false;
+}
+
+static void check_options(const struct stream *s, const struct call *call, int code)
+{
+    const json_t *options = call->client->options;
+    const char *timings = string_of(s->headers, "server-timing");
+    bool reads = !call->writes && s->status == 200 && !call->kind->merges &&
+                 world.plan.layout != LAYOUT_SHARDS;
+    if (s->status == 307 ? !has(options, "redirect") || !redirects_well(s, call)
+        : has(options, "timings")
+            ? (*timings && !strstr(timings, ";dur=")) || (reads && !strstr(timings, "read;dur="))
+            : *timings || (code == ERR_WRONG_SHARD && !has(options, "direct")))
+        violated(PROMISE_PROTOCOL, call->keys,
+                 "%s: the status %d and the headers %s do not suit the options %s",
+                 call_shown(call), s->status, json_shown(s->headers), json_shown(options));
+}
+
+/* Of the errors of a HEAD, only the status is left. */
+static json_t *error_of_head(const struct stream *s)
+{
+    static const int codes[] = {ERR_NOT_FOUND, ERR_WRONG_CLUSTER,  ERR_UNAUTHENTICATED,
+                                ERR_FORBIDDEN, ERR_OVERLOADED,     ERR_NO_LEADER,
+                                ERR_TIMEOUT,   ERR_UPGRADE_PENDING};
+    int code = s->status != 421                     ? ERR_INTERNAL
+               : world.plan.layout == LAYOUT_MIRROR ? ERR_STANDBY
+                                                    : ERR_WRONG_SHARD;
+    for (size_t i = 0; i < COUNT(codes); i++)
+        code = err_http_status(codes[i]) == s->status ? codes[i] : code;
+    return json_pack("{s:{s:s}}", "error", "code", err_name(code));
+}
+
 static void end_http(const struct stream *s, struct call *call)
 {
-    json_t *body = native_from_http((const char *)s->body.data, s->body.len);
+    json_t *body = s->head_only && s->status >= 400
+                       ? error_of_head(s)
+                       : native_from_http((const char *)s->body.data, s->body.len);
     int code = err_by_name(string_of(json_object_get(body, "error"), "code"));
-    if (call->kind->from_http && s->status < 400)
-        body = without_defaults(call->kind->from_http(s, body));
+    reports_hear(call, s->headers);
+    check_options(s, call, code);
     if (s->status == 307) {
         call->reply = json_pack("{s:s,s:s}", "error", "no_leader", "outcome", "not_applied");
         call->message = "a redirection";
         return;
     }
-    call->version = number_in(s, "raftkv-index");
-    bool sound =
-        code ? s->status == err_http_status(code) : s->status < 400 || call->kind->from_http;
+    if (call->kind->from_http && !code)
+        body = without_defaults(call->kind->from_http(s, body));
+    call->version = native_header(s, "raftkv-index");
+    bool sound = code ? s->status == err_http_status(code) : s->status < 400 || call->kind->judge;
     if (!body || !sound ||
-        (has(s->headers, "etag") && !code && number_in(s, "etag") != number_of(body, "version")) ||
+        (has(s->headers, "etag") && !code &&
+         native_header(s, "etag") != number_of(body, "version")) ||
         (has(body, "index") && number_of(body, "index") != call->version) ||
         strcmp(string_of(s->headers, "raftkv-node"), s->node->host->name) != 0)
         violated(PROMISE_PROTOCOL, call->keys,

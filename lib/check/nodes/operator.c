@@ -6,6 +6,7 @@ enum { DRAWS_MAX = 8 };
 static const struct act *const act_lists[] = {
     member_acts,
     cluster_acts,
+    report_acts,
 };
 
 #define EACH_ACT(a)                                                                                \
@@ -92,7 +93,9 @@ void operator_inspect(void)
         EACH_NODE(n)
             if (n->cluster == c && n->member && !n->retired)
                 urls = text("%s%s%s", urls, *urls ? "," : "", n->url);
-        if (!c->stopped && cluster_latest(c)->after->owned && !c->superseded)
+        if (!c->stopped && cluster_latest(c)->after->owned && !c->superseded) {
             ctl_insist(0, urls, "health");
+            consult_doctor(urls);
+        }
     }
 }

@@ -15,6 +15,11 @@ struct act {
 /* Each list ends with a row without a name. */
 extern const struct act member_acts[], cluster_acts[];
 
+extern const struct act report_acts[];
+
+void consult_doctor(const char *urls); /* acts_reports.c; it must find no fault */
+void versions_read_lost(void);         /* versions.c; of a cluster that has been deposed */
+
 /* ---- ctl.c ---- */
 
 /* The text is split at spaces. These return the exit status, or OS_KILLED if the command has taken too long. */

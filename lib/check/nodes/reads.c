@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "lib/check/nodes/client_internal.h"
+#include "lib/store/state/kv_store.h"
 
 enum { PAGES_MAX = 12, PAGE_ITEMS = 1000 };
 
@@ -74,8 +75,6 @@ static bool draw_get(struct client *c, struct call *call)
         json_object_del(call->request, "min_index");
         call->own_write = NULL;
     }
-    if (call->protocol == API_BY_HTTP && one_in(&c->prng, 8))
-        set_flag(call->request, "direct", true);
     return true;
 }
 
@@ -99,6 +98,53 @@ static void follow_get(struct client *c, const struct call *call)
 {
     (void)c;
     hear_version(key_number(string_of(call->request, "key")), number_of(call->reply, "version"));
+}
+
+/* ---- the other forms of a get over HTTP ---- */
+
+static bool draw_raw(struct client *c, struct call *call)
+{
+    draw_get(c, call);
+    uint64_t version = draw_version(&c->prng, __builtin_ctz(call->keys));
+    if (version > 0 && one_in(&c->prng, 2))
+        set_number(call->request, "unless_version", version);
+    if (one_in(&c->prng, 2))
+        set_flag(call->request, "raw", true);
+    else
+        set_string(call->request, "stream", "application/octet-stream");
+    return true;
+}
+
+static json_t *raw_from_http(const struct stream *s, json_t *body)
+{
+    json_decref(body);
+    return json_pack("{s:i,s:s%,s:I,s:I,s:I}", "status", s->status, "value",
+                     s->body.len > 0 ? (const char *)s->body.data : "", s->body.len, "length",
+                     (json_int_t)native_header(s, "content-length"), "version",
+                     (json_int_t)native_header(s, "etag"), "lease",
+                     (json_int_t)native_header(s, "raftkv-lease"));
+}
+
+static json_t *model_raw(struct sketch *d)
+{
+    json_t *item = model_get(d);
+    if (has(item, "error"))
+        return item;
+    bool same = number_of(item, "version") == number_of(d->request, "unless_version");
+    const char *value = string_of(item, "value");
+    json_t *reply =
+        json_pack("{s:i,s:s,s:I,s:I,s:I}", "status", same ? 304 : 200, "value",
+                  same || d->call->kind->route[0] == 'H' ? "" : value, "length",
+                  (json_int_t)strlen(value), "version", (json_int_t)number_of(item, "version"),
+                  "lease", (json_int_t)number_of(item, "lease"));
+    json_decref(item);
+    return reply;
+}
+
+/* An error has no body, so it could not say up to which version the history is compacted. */
+static bool draw_head(struct client *c, struct call *call)
+{
+    return draw_raw(c, call) && !call->past;
 }
 
 /* ---- scan ---- */
@@ -131,6 +177,12 @@ void draw_page(struct client *c, struct call *call)
 static bool draw_scan(struct client *c, struct call *call)
 {
     draw_page(c, call);
+    if (call->protocol == API_BY_HTTP && !has(call->request, "keys_only") &&
+        world.plan.layout != LAYOUT_SHARDS && one_in(&c->prng, 4)) {
+        json_object_clear(
+            call->request); /* the cursor of a digest cannot be followed without items */
+        set_flag(call->request, "digest", true);
+    }
     return draw_span(c, call);
 }
 
@@ -149,6 +201,22 @@ static uint32_t keys_left(const struct call *call, bool reverse)
             return call->keys & (reverse ? KEY(last) - 1 : ~(KEY(last) | (KEY(last) - 1)));
     }
     return call->keys;
+}
+
+static json_t *model_digest(struct sketch *d, uint32_t keys)
+{
+    struct digest sum = {0};
+    json_int_t count = 0;
+    EACH_KEY(k, keys) {
+        const struct change *c = sketch_read(d, k);
+        if (c)
+            sum = digest_add(sum, kv_row_digest(&(struct row){
+                                      slice_str(key_name(k)), slice_str(c->value), c->version,
+                                      c->timestamp, c->created, c->writes, c->lease}));
+        count += c != NULL;
+    }
+    return json_pack("{s:s,s:I,s:I}", "digest", digest_shown(sum), "keys", count, "index",
+                     (json_int_t)sketch_index(d));
 }
 
 static json_t *model_page(struct sketch *d, const json_t *scan, uint32_t keys, uint64_t limit)
@@ -201,6 +269,8 @@ static json_t *model_scan(struct sketch *d)
     json_t *reply = d->call->past ? model_past(d, at, keys) : NULL;
     if (reply)
         return reply;
+    if (has(scan, "digest"))
+        return model_digest(d, keys);
     reply = model_page(d, scan, keys, limit);
     /* An earlier page may have passed the rest of its shard, so this one may begin at a border. */
     for (int i = BORDER_KEYS;
@@ -230,6 +300,7 @@ void follow_pages(struct client *c, const struct call *call)
         if (has(call->request, "max_bytes"))
             next->protocol = API_BY_HTTP;
         set_string(next->request, "cursor", string_of(call->reply, "next"));
+        next->node = call->kind->local ? call->node : next->node;
         next->keys = call->keys;
         next->stale = call->stale;
         next->past = call->past || has(call->request, "at_now");
@@ -271,6 +342,8 @@ static json_t *model_count(struct sketch *d)
 const struct kind read_kinds[] = {
     {"get", 10, BY_NATIVE, NATIVE("Get"), "GET /kv/{key}", draw_get, model_get,
      .follow = follow_get},
+    {"raw get", 2, BY_HTTP, NULL, "GET /kv/{key}", draw_raw, model_raw, .from_http = raw_from_http},
+    {"head", 1, BY_HTTP, NULL, "HEAD /kv/{key}", draw_head, model_raw, .from_http = raw_from_http},
     {"scan", 4, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_scan, model_scan,
      .follow = follow_pages},
     {"count", 2, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_count, model_count, .follow = NULL},

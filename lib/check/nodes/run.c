@@ -181,6 +181,7 @@ void run_seed(void)
         cluster_found(world.plan.members);
     os_thread(budget_watch, NULL);
     await_that(PROMISE_PROGRESS, without_leader);
+    versions_advance(&prober);
     operator_set_up();
     start_items();
     while (world.busy > 0)
@@ -193,4 +194,5 @@ void run_seed(void)
     stop_nodes();
     judge_calls();
     etcd_judge_orders();
+    reports_judge();
 }

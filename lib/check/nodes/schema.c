@@ -22,6 +22,7 @@ static size_t method_count;
 
 enum {
     NAME = 1,
+    FILE_PACKAGE = 2,
     FILE_MESSAGE = 4,
     FILE_ENUM = 5,
     FILE_SERVICE = 6,
@@ -114,13 +115,18 @@ void schema_add(const char *path, const struct protobuf_message *request,
 
 void schema_init(void)
 {
-    struct slice set = descriptor_set, file, service, method;
-    ASSERT(protobuf_next(&set, 1, &file) && strcmp(name_in(file, NAME), "raftkv.proto") == 0);
-    for (struct slice services = file; protobuf_next(&services, FILE_SERVICE, &service);)
-        for (struct slice rest = service; protobuf_next(&rest, PART, &method);)
-            schema_add(text("/raftkv.v1.%s/%s", name_in(service, NAME), name_in(method, NAME)),
-                       message_of(file, name_in(method, INPUT)),
-                       message_of(file, name_in(method, OUTPUT)));
+    struct slice file, service, method;
+    for (struct slice set = descriptor_set; protobuf_next(&set, 1, &file);) {
+        const char *package = name_in(file, FILE_PACKAGE);
+        if (strstr(package, "reflection")) /* it depends on no state */
+            continue;
+        for (struct slice services = file; protobuf_next(&services, FILE_SERVICE, &service);)
+            for (struct slice rest = service; protobuf_next(&rest, PART, &method);)
+                schema_add(
+                    text("/%s.%s/%s", package, name_in(service, NAME), name_in(method, NAME)),
+                    message_of(file, name_in(method, INPUT)),
+                    message_of(file, name_in(method, OUTPUT)));
+    }
 }
 
 static const struct method *method_of(const char *path)

@@ -9,6 +9,8 @@
 #include "lib/check/nodes/etcd_internal.h"
 #include "lib/check/nodes/watcher_internal.h"
 
+#define EVENT_STREAM "text/event-stream"
+
 static struct watcher *watchers[WATCHERS_MAX];
 
 /* ---- the truth ---- */
@@ -120,15 +122,21 @@ void watcher_begins_now(struct watcher *w, uint64_t next)
 
 /* ---- RaftKV's own API ---- */
 
-static json_t *event_of(const struct watcher *w, const struct change *c, bool initial)
+json_t *event_of_change(const struct change *c, bool values, bool http)
 {
-    const json_t *request = w->call->request;
-    bool values = !has(request, "keys_only"), http = w->call->protocol == API_BY_HTTP;
     json_t *event = item_of(c, values && c->value);
     set_string(event, "op", c->value ? "PUT" : "DELETE");
     set_flag(event, "expired", truth_expired(c));
     if (http)
         json_object_del(event, "timestamp");
+    return event;
+}
+
+static json_t *event_of(const struct watcher *w, const struct change *c, bool initial)
+{
+    const json_t *request = w->call->request;
+    bool values = !has(request, "keys_only");
+    json_t *event = event_of_change(c, values, w->call->protocol == API_BY_HTTP);
     if (has(request, "before") && !initial && present(c->former))
         json_object_set_new(event, "before", item_of(c->former, values));
     return event;
@@ -210,10 +218,28 @@ static void watch_for_http(json_t *fields)
 static const struct kind native_watch = {
     "watch", 0, BY_NATIVE, NATIVE("Watch"), "GET /watch", .for_http = watch_for_http};
 
+/* Jumps to a version of the node's cluster that has passed or is still to come. The latter might never come. */
+static void draw_position(struct watcher *w, const struct call *call)
+{
+    struct prng *p = &w->client.prng;
+    const struct commit *latest = cluster_latest(call->node->cluster);
+    if (world.busy == 0 && !w->sees)
+        watcher_forget(w);
+    if (world.busy == 0 || !latest || (latest->after->owned & w->keys) != w->keys || !one_in(p, 6))
+        return;
+    uint64_t back = between(p, 0, ONE_OF(p, 10, 200));
+    watcher_forget(w);
+    w->next = one_in(p, 3)             ? latest->version + between(p, 2, 20)
+              : back < latest->version ? latest->version - back
+                                       : 1;
+    reach(w->next > latest->version ? "watch: from the future" : "watch: from the past");
+}
+
 static void draw_native(struct watcher *w, struct call *call)
 {
     struct prng *p = &w->client.prng;
     json_t *q = call->request = json_deep_copy(w->range);
+    draw_position(w, call);
     if (w->next > 0 || !one_in(p, 3) || world.busy == 0)
         set_number(q, "from_version", w->next);
     if (one_in(p, 4))
@@ -221,11 +247,32 @@ static void draw_native(struct watcher *w, struct call *call)
     if (one_in(p, 2))
         set_flag(q, "before", true);
     if (call->protocol == API_BY_HTTP && !one_in(p, 3))
-        set_string(q, "stream", "application/x-ndjson");
+        set_string(q, "stream", one_in(p, 3) ? EVENT_STREAM : "application/x-ndjson");
+    if (strcmp(string_of(q, "stream"), EVENT_STREAM) == 0 && w->next > 0 && one_in(p, 2)) {
+        set_number(q, "last_event", w->next);
+        set_number(q, "from_version", 1);
+    }
     if (one_in(p, 3) || (call->protocol == API_BY_HTTP && !has(q, "stream")))
         set_number(q, "wait_ms", ONE_OF(p, 0, 200, 2000));
     call->timeout_ms = call->protocol == API_BY_HTTP ? 2000 : 0;
     schema_reach(native_watch.method, q);
+}
+
+/* Returns the message in a line, or NULL. The id of a server-sent event follows its data, and must be the position. */
+static json_t *message_in(const struct watcher *w, const struct buf *line)
+{
+    const char *rest = line->len > 0 ? (const char *)line->data : "";
+    if (strcmp(string_of(w->call->request, "stream"), EVENT_STREAM) != 0)
+        return native_from_http(rest, line->len);
+    if (strncmp(rest, "data: ", strlen("data: ")) == 0)
+        return native_from_http(rest + strlen("data: "), line->len - strlen("data: "));
+    if (*rest && strcmp(rest, "event: cut") != 0 &&
+        (w->next > 0 ? strcmp(rest, text("id: %" PRIu64, w->next))
+                     : strncmp(rest, "id: ", strlen("id: "))) != 0)
+        violated(PROMISE_WATCHES, w->keys, "%s: the line '%.100s' follows position %" PRIu64,
+                 w->client.name, rest, w->next);
+    reach("watch: server-sent events");
+    return NULL;
 }
 
 static void take_input(struct watcher *w)
@@ -236,7 +283,7 @@ static void take_input(struct watcher *w)
          buf_release(&part)) {
         json_t *message = s->grpc
                               ? schema_decode(native_watch.method, slice_of(part.data, part.len))
-                              : native_from_http((const char *)part.data, part.len);
+                              : message_in(w, &part);
         if (has(message, "error"))
             take_error(w, message);
         else if (message) /* otherwise it is a cut line */
@@ -269,6 +316,9 @@ void watchers_register(void)
 {
     situation_add("watch: compacted", true);
     situation_add("watch: initial state", true);
+    situation_add("watch: from the past", true);
+    situation_add("watch: from the future", true);
+    situation_add("watch: server-sent events", true);
     situation_add("watch: slow client", true);
     etcd_watches_register();
 }

@@ -59,7 +59,8 @@ struct plan {
     uint64_t election_ms;
     uint64_t memory_limit; /* 0: the node's default */
     bool tls;
-    bool small; /* the limits of the state machine and the replica are small */
+    bool injects; /* the nodes have --enable-faults */
+    bool small;   /* the limits of the state machine and the replica are small */
 };
 
 /* ---- clusters and nodes ---- */

@@ -168,6 +168,8 @@ static bool draw_single(struct client *c, struct call *call, const char *op)
     uint64_t version = draw_version(p, key);
     if (version > 0 && one_in(p, 4))
         set_number(call->request, "if_version", version);
+    else if (op[0] != 'D' && call->protocol == API_BY_GRPC && one_in(p, 12))
+        set_number(call->request, "if_version", 0);
     else if (op[0] != 'D' && one_in(p, 6))
         set_flag(call->request, "if_absent", true);
     draw_fences(c, call);
@@ -220,6 +222,7 @@ void follow_write(struct client *c, const struct call *call)
         c->last_write = call;
         c->last_key = key;
     }
+    misuse_session(c, call);
 }
 
 /* ---- transactions and batches ---- */
