@@ -1,9 +1,11 @@
-/* What sessions, waiters and leases keep when ranges move between two states, and the steps that are checked again
- * when they are applied. Each case also runs in format 3, whose results are those of version 0.2.0 for good. */
+/* What keys, sessions, waiters and leases keep when ranges move between two states, and the steps that are checked
+ * again when they are applied. Each case also runs in format 3, whose results are those of version 0.2.0 for good. */
 #include <stdio.h>
 
+#include "lib/kv/index/index.h"
 #include "lib/kv/shard/shard_orphan.h"
 #include "lib/kv/shard/shard_page.h"
+#include "lib/kv/watch/history.h"
 #include "tests/support/kv_pair.h"
 #include "tests/unit/tap.h"
 
@@ -140,6 +142,38 @@ static bool has(struct kv_rig *rig, const char *key)
     return kv_rig_version(rig, key) > 0;
 }
 
+/* ---- keys and indexes ---- */
+
+static void test_imported_rows(void)
+{
+    const struct index_query all = {.name = slice_str("n")};
+    struct index_count count = {0};
+    must(run(&a, "index n - - number") == 0 && run(&a, "put pear 1") == 0);
+    must(move(&a, "m", "") == MOVE_DONE);
+    uint32_t events = 0;
+    for (state_freeze(b.state); state_oldest_frozen(b.state); kv_rig_flush_oldest(&b))
+        events += memtable_event_count(state_oldest_frozen(b.state));
+    is_u64(events, 0, "an imported row is no event");
+    for (int i = 0; i < 4; i++)
+        run(&b, "step");
+    must(state_index_count(b.state, &all, &count, NULL) == 0);
+    is_u64(count.keys, 1, "it is added to the target's indexes");
+    offer(&b, "p", "");
+    must(feed(&b, id_of(&b)) == SHARD_TAKEN && run(&b, "put plum 2") == 0);
+    must(finish(&b) == MOVE_DONE);
+    count = (struct index_count){0};
+    must(state_index_count(a.state, &all, &count, NULL) == 0);
+    is_u64(count.keys, 2, "also to those that are built already");
+}
+
+static void test_late_catalog(void)
+{
+    offer(&a, "m", "");
+    must(run(&a, "index n - - number") == 0);
+    give(&a);
+    is_u64(next_of(&b).kind, SHARD_NO_STEP, "a target does not open with an outdated catalog");
+}
+
 /* ---- outdated steps ---- */
 
 static void test_outdated_target(void)
@@ -218,6 +252,14 @@ static void put_a_ahead(void)
 {
     while (state_version(a.state) < state_version(b.state) + 100)
         must(run(&a, "set apple 1") == 0);
+}
+
+static void test_carried_session(void)
+{
+    must(run(&a, "client=c seq=1 add z 1") == 0 && move(&a, "m", "") == MOVE_DONE);
+    ok(kv_pair_write(&b, "client=c seq=1 add z 1").replayed, "a retry is replayed after a move");
+    is_i64(run(&a, "client=c seq=3 set a 1"), ERR_SESSION_UNKNOWN,
+           "a copy of a session continues only with the next number");
 }
 
 static void test_forked_session(void)
@@ -311,6 +353,25 @@ static void test_many_graces(void)
     is_u64(has(&b, "n"), !frozen, "that time also outlasts more moves than the list holds");
 }
 
+static void test_deadline(void)
+{
+    must(run(&a, "at=1000 put z 1 ttl=20000") == 0 && run(&b, "at=100000 tick") == 0);
+    must(move(&a, "m", "") == MOVE_DONE);
+    run(&b, "at=119000 tick");
+    ok(has(&b, "z"), "a lease keeps its remaining time on the target's clock");
+    run(&b, "at=121000 tick");
+    ok(!has(&b, "z"), "and ends after it");
+}
+
+static void test_lease_id_taken(void)
+{
+    must(run(&a, "grant lease=5 ttl=9000") == 0 && run(&a, "put z 1 lease=5") == 0);
+    must(move(&a, "m", "") == MOVE_DONE);
+    must(run(&a, "grant lease=5 ttl=9000") == 0 && run(&a, "put c 1 lease=5") == 0);
+    offer(&a, "c", "m");
+    is_u64(feed(&a, id_of(&a)), SHARD_LEASE_TAKEN, "a lease does not replace one with its id");
+}
+
 static void test_home_stays(void)
 {
     must(run(&a, "grant lease=5 ttl=9000") == 0 &&
@@ -337,11 +398,15 @@ static void test_home_moves(void)
 
 int main(void)
 {
-    static void (*const cases[])(void) = {
-        test_outdated_target, test_outdated_steps,       test_reclaim,
-        test_forked_session,  test_session_opened_twice, test_failed_condition,
-        test_waiter,          test_waiter_forks,         test_grace,
-        test_many_graces,     test_home_stays,           test_home_moves};
+    static void (*const cases[])(void) = {test_imported_rows,    test_late_catalog,
+                                          test_outdated_target,  test_outdated_steps,
+                                          test_reclaim,          test_carried_session,
+                                          test_forked_session,   test_session_opened_twice,
+                                          test_failed_condition, test_waiter,
+                                          test_waiter_forks,     test_grace,
+                                          test_many_graces,      test_deadline,
+                                          test_lease_id_taken,   test_home_stays,
+                                          test_home_moves};
     struct state_options options = kv_rig_options();
     options.sessions_max = SESSIONS;
     for (size_t i = 0; i < 2 * (sizeof(cases) / sizeof(cases[0])); i++) {
