@@ -337,13 +337,15 @@ WRAP(int, state_apply, struct state *s, struct entry *e, struct apply_result *re
     uint64_t outcome = hash64(facts, sizeof(facts), 0);
     uint64_t first = c->commit_count > 0 ? c->commits[0]->index : e->index;
     os_unbilled_begin();
-    if (e->index == first + c->commit_count)
+    if (e->index == first + c->commit_count) {
         record(n, s, e, outcome);
-    else if (e->index < first || e->index > first + c->commit_count ||
-             c->commits[e->index - first]->outcome != outcome)
+        sessions_follow(cluster_latest(c), s, e, result);
+    } else if (e->index < first || e->index > first + c->commit_count ||
+               c->commits[e->index - first]->outcome != outcome) {
         violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
                  "%s has applied entry %" PRIu64 " differently from another member", n->host->name,
                  e->index);
+    }
     os_unbilled_end();
     n->applied = e->index;
     os_preempt();

@@ -94,4 +94,8 @@ void facts_read(struct commit *x, struct state *s, struct snapshot *now);
 bool facts_logged(const struct cluster *c, const json_t *members); /* a node had them in its log */
 const char *digest_shown(struct digest d);
 
+/* sessions.c checks each entry at its first application, for which `x` was recorded. */
+void sessions_follow(const struct commit *x, const struct state *s, const struct entry *e,
+                     const struct apply_result *result);
+
 #endif
