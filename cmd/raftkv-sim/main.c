@@ -90,7 +90,7 @@ static int print_coverage(const struct nodes_totals *t)
     unsigned missed = 0;
     bool required;
     const char *name;
-    for (size_t i = 0; (name = nodes_situation(i, &required)) != NULL; i++) {
+    for (size_t i = 0; (name = nodes_situation(i, setup.layout, &required)) != NULL; i++) {
         if (required || t->situations[i] > 0)
             printf("%8" PRIu64 "  %s\n", t->situations[i], name);
         missed += required && t->situations[i] == 0;

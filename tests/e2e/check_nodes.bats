@@ -71,7 +71,7 @@ has_run_directory() {
 }
 
 @test "nodes: --coverage is inconclusive if a situation was not reached" {
-    run -10 nodes --seeds 1..1 --layout quiet --coverage
+    run -10 nodes --seeds 1..1 --coverage
     assert_line --regexp '^ +1  operation '
     assert_line --regexp '^ +0  operation '
     assert_line --regexp '^[0-9]+ situations were never reached$'

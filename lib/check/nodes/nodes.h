@@ -96,7 +96,7 @@ int nodes_reduce(struct nodes_setup *setup, struct nodes_result *result, uint64_
 
 /* ---- situations.c ---- */
 
-/* Returns the name of a situation, or NULL after the last. `required` says that a long run must reach it. */
-const char *nodes_situation(size_t number, bool *required);
+/* Returns the name of a situation, or NULL after the last. `required` says that many seeds of the layout must reach it. */
+const char *nodes_situation(size_t number, enum layout layout, bool *required);
 
 #endif

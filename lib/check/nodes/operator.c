@@ -16,7 +16,7 @@ static const struct act *const act_lists[] = {
 void operator_register(void)
 {
     EACH_ACT(a)
-        situation_add(text("act: %s", a->name), true);
+        situation_add_to(a->layout, text("act: %s", a->name));
 }
 
 struct cluster *cluster_among(struct prng *p, bool in_store)

@@ -11,6 +11,7 @@
 static struct {
     const char *name;
     bool required;
+    enum layout layout; /* runs of only this layout must reach it too */
 } situations[NODES_SITUATIONS];
 static json_t *numbers;
 static size_t first_operation, first_mark;
@@ -24,6 +25,12 @@ void situation_add(const char *name, bool required)
     situations[number].name = name;
     situations[number].required = required;
     set_number(numbers, name, number);
+}
+
+void situation_add_to(enum layout layout, const char *name)
+{
+    situation_add(name, true);
+    situations[number_of(numbers, name)].layout = layout;
 }
 
 void situations_init(void)
@@ -41,11 +48,12 @@ void situations_init(void)
         situation_add(mark_sentence(m), false);
 }
 
-const char *nodes_situation(size_t number, bool *required)
+const char *nodes_situation(size_t number, enum layout layout, bool *required)
 {
     if (number >= json_object_size(numbers))
         return NULL;
-    *required = situations[number].required;
+    *required =
+        layout == LAYOUT_ANY ? situations[number].required : situations[number].layout == layout;
     return situations[number].name;
 }
 

@@ -153,8 +153,9 @@ const char *json_shown(const json_t *j); /* with long strings cut */
 
 /* ---- situations.c ---- */
 void situations_init(void);
-void situation_add(const char *name, bool required); /* only from situations_init */
-void reach(const char *name);                        /* it must have been added */
+void situation_add(const char *name, bool required);         /* only from situations_init */
+void situation_add_to(enum layout layout, const char *name); /* likewise; see nodes_situation */
+void reach(const char *name);                                /* it must have been added */
 void situations_finish(void);
 
 /* ---- limits.c ---- */
