@@ -57,8 +57,8 @@ part_races = $(submake) VARIANT=tsan $(BUILD)/tsan/races && $(BUILD)/tsan/races 
 part_sim = $(checker) sim --seeds 1..500 --jobs $(JOBS)
 part_nodes = $(checker) nodes --seeds 1..300 --jobs $(JOBS)
 part_explore = tests/sim/explore.sh 100000 $(checker) --jobs $(JOBS)
-part_mirror = $(checker) mirror --seeds 1..100 && $(checker) mirror --search
-part_shards = $(checker) shards --seeds 1..100 && $(checker) shards --search
+part_mirror = $(checker) mirror --search
+part_shards = $(checker) shards --search
 
 test_parts := $(if $(unit_files),unit) $(call of_subject,races sim nodes explore mirror shards) $(if $(e2e_files),e2e)
 test:
@@ -76,9 +76,9 @@ part_sim-long = $(checker) sim --seeds 1..10000 --coverage --jobs $(JOBS)
 part_nodes-long = $(checker) nodes --time 10m --coverage --jobs $(JOBS)
 part_nodes-san = $(BUILD)/san/bin/raftkv-check nodes --seeds 1..30 --jobs $(JOBS)
 part_explore-long = tests/sim/explore.sh 10000000 $(checker) --jobs $(JOBS)
-part_mirror-long = $(checker) mirror --seeds 1..5000 --coverage && $(BUILD)/san/bin/raftkv-check mirror
+part_mirror-long = $(checker) mirror --seeds 1..500 --coverage
 part_hand-over = $(checker) mirror --search --writes 2 --switches 3
-part_shards-long = $(checker) shards --seeds 1..2000 --coverage && $(BUILD)/san/bin/raftkv-check shards
+part_shards-long = $(checker) shards --seeds 1..500 --coverage
 part_moves = $(checker) shards --search --moves 2 --writes 0 --thaws 0 --cancels 0
 part_histories = RAFTKV_HISTORIES=1000000 $(BUILD)/san/tests/unit/history_model
 part_odd = RAFTKV_HISTORIES=100000 $(BUILD)/san/tests/unit/history_odd

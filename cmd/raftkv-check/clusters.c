@@ -1,20 +1,20 @@
-/* Runs the seeds or the search of a check of several clusters, and prints the result. */
+/* Runs the search of a check of several clusters and prints the result, or leaves its seeds to raftkv-sim. */
 #include "cmd/raftkv-check/clusters.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "lib/base/mem.h"
+enum { OPTION_BYTES = 64 };
 
 static void print_line(const char *line)
 {
     puts(line);
 }
 
-static int run_search(const struct clusters_check *check)
+static int run_search(clusters_search *search)
 {
     struct pair_report report;
-    check->search(print_line, &report);
+    search(print_line, &report);
     if (report.violation[0])
         printf("VIOLATED: %s\n", report.violation);
     printf("states        %" PRIu64 " distinct, depth %" PRIu32 ", %" PRIu64 " transitions\n",
@@ -29,40 +29,28 @@ static int run_search(const struct clusters_check *check)
     return report.complete ? EXIT_DONE : EXIT_INCONCLUSIVE;
 }
 
-static int run_seeds(const struct clusters_check *check, const struct clusters_options *o,
-                     uint64_t *counts, uint64_t first, uint64_t last)
+/* raftkv-sim reports the coverage only of a range, and traces only a single seed. */
+static int run_seeds(const struct program_command *command, const struct clusters_options *o,
+                     uint64_t first, uint64_t last)
 {
-    char violation[PAIR_VIOLATION_BYTES];
-    bool reached_all = true;
-    for (uint64_t seed = first; seed <= last; seed++) {
-        if (check->simulate(seed, o->seed > 0 ? print_line : NULL, counts, violation))
-            continue;
-        printf("VIOLATED with seed %" PRIu64 ": %s\n", seed, violation);
-        if (o->seed == 0)
-            printf("To see its log entries: raftkv-check %s --seed %" PRIu64 "\n",
-                   check->command->name, seed);
-        return EXIT_VIOLATED;
-    }
-    for (size_t i = 0; i < check->count; i++) {
-        printf("%10" PRIu64 " %s\n", counts[i], check->count_texts[i]);
-        reached_all &= counts[i] > 0;
-    }
-    printf("no violation with the seeds %" PRIu64 " to %" PRIu64 "\n", first, last);
-    if (reached_all || !o->coverage)
-        return EXIT_DONE;
-    printf("inconclusive: no seed reached the situations that are counted as 0\n");
-    return EXIT_INCONCLUSIVE;
+    char layout[OPTION_BYTES], seeds[OPTION_BYTES], trace[] = "--trace", coverage[] = "--coverage";
+    bool traces = o->seed > 0 && !o->coverage;
+    snprintf(layout, sizeof(layout), "--layout=%s", command->name);
+    if (traces)
+        snprintf(seeds, sizeof(seeds), "--seed=%" PRIu64, first);
+    else
+        snprintf(seeds, sizeof(seeds), "--seeds=%" PRIu64 "..%" PRIu64, first, last);
+    char *const options[] = {layout, seeds, traces ? trace : o->coverage ? coverage : NULL, NULL};
+    return nodes_execute(command, options);
 }
 
-int clusters_run(const struct clusters_check *check, const struct clusters_options *o)
+int clusters_run(const struct program_command *command, clusters_search *search,
+                 const struct clusters_options *o)
 {
     uint64_t first = o->seed > 0 ? o->seed : 1, last = o->seed > 0 ? o->seed : 100;
     if ((o->seed > 0) + (o->seeds != NULL) + o->search > 1)
-        return command_usage(check->command, "use only one of --seed, --seeds and --search");
+        return command_usage(command, "use only one of --seed, --seeds and --search");
     if (o->seeds && !seeds_parse(o->seeds, &first, &last))
-        return command_usage(check->command, "--seeds: '%s' is not a range like 1..100", o->seeds);
-    uint64_t *counts = mem_calloc(check->count, sizeof(*counts));
-    int code = o->search ? run_search(check) : run_seeds(check, o, counts, first, last);
-    mem_free(counts);
-    return code;
+        return command_usage(command, "--seeds: '%s' is not a range like 1..100", o->seeds);
+    return o->search ? run_search(search) : run_seeds(command, o, first, last);
 }

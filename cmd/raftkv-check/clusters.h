@@ -1,4 +1,4 @@
-/* What the commands mirror and shards share. Each simulates seeds or searches a protocol. */
+/* What the commands mirror and shards share. Each searches a protocol, or simulates whole nodes in its layout. */
 #ifndef RAFTKV_CHECK_CLUSTERS_H
 #define RAFTKV_CHECK_CLUSTERS_H
 
@@ -21,7 +21,7 @@ struct clusters_options {
          NULL,     NULL},                                                                          \
         {"coverage", 0,                                                                            \
          OPT_FLAG,   &(o).coverage,                                                                \
-         NULL,       "be inconclusive unless every counted situation was reached",                 \
+         NULL,       "be inconclusive unless the operator performed each act of the layout",       \
          0,          0,                                                                            \
          NULL,       NULL},                                                                        \
         {"search", 0, OPT_FLAG, &(o).search, NULL, "search all states of the protocol instead",    \
@@ -35,20 +35,14 @@ struct clusters_options {
     {                                                                                              \
         name, 0, OPT_UINT, &(budget), "N", text, 0, PAIR_BUDGET_MAX, NULL, shown                   \
     }
-#define CLUSTERS_COUNT_TEXT(id, text) text,
 #define CLUSTERS_FOOTER                                                                            \
     "Exit codes: 0 no violation, 9 a violation was found, 10 the search reached --states, or\n"    \
     "--coverage found a situation that was not reached.\n"
 
-struct clusters_check {
-    const struct program_command *command;
-    bool (*simulate)(uint64_t seed, pair_tracer *trace, uint64_t *counts, char *violation);
-    void (*search)(pair_tracer *trace, struct pair_report *report);
-    const char *const *count_texts;
-    size_t count;
-};
+typedef void clusters_search(pair_tracer *trace, struct pair_report *report);
 
-int clusters_run(const struct clusters_check *check,
-                 const struct clusters_options *o); /* returns the exit code */
+/* The command's name is that of the layout. Returns the exit code. */
+int clusters_run(const struct program_command *command, clusters_search *search,
+                 const struct clusters_options *o);
 
 #endif

@@ -25,12 +25,9 @@ static void search(pair_tracer *trace, struct pair_report *report)
 
 static int run(int operand_count, const char *const *operands)
 {
-    static const char *const texts[PAIR_COUNTS] = {PAIR_COUNT_TABLE(CLUSTERS_COUNT_TEXT)};
     (void)operand_count;
     (void)operands;
-    return clusters_run(
-        &(struct clusters_check){&mirror_command, pair_simulate, search, texts, PAIR_COUNTS},
-        &chosen);
+    return clusters_run(&mirror_command, search, &chosen);
 }
 
 const struct program_command mirror_command = {

@@ -31,12 +31,9 @@ static void search(pair_tracer *trace, struct pair_report *report)
 
 static int run(int operand_count, const char *const *operands)
 {
-    static const char *const texts[TRIO_COUNTS] = {TRIO_COUNT_TABLE(CLUSTERS_COUNT_TEXT)};
     (void)operand_count;
     (void)operands;
-    return clusters_run(
-        &(struct clusters_check){&shards_command, trio_simulate, search, texts, TRIO_COUNTS},
-        &chosen);
+    return clusters_run(&shards_command, search, &chosen);
 }
 
 const struct program_command shards_command = {

@@ -1,16 +1,23 @@
-# raftkv-check mirror: what it prints, how it ends, and what it refuses.
+# raftkv-check mirror and shards: what they print, how they end, and what they refuse.
 load helper
 
 check() {
     "$RAFTKV_BIN/raftkv-check" mirror "$@"
 }
 
-@test "mirror: a seed always gives the same run" {
-    run check --seed 3
-    assert_success
-    assert_line --regexp 'west [0-9]+: import: ok; standby at version [0-9]+'
-    assert_line 'no violation with the seeds 3 to 3'
-    assert_output "$(check --seed 3)"
+@test "mirror and shards: a seed is that of whole nodes in the layout" {
+    local layout
+    ! grep -q __tsan_init "$RAFTKV_BIN/raftkv-sim" || skip "ThreadSanitizer cannot follow simulated threads"
+    for layout in mirror shards; do
+        run -0 "$RAFTKV_BIN/raftkv-check" "$layout" --seed 3
+        assert_output --partial ' applies entry '
+        assert_output "$("$RAFTKV_BIN/raftkv-check" nodes --layout "$layout" --seed 3 --trace)"
+        run -0 "$RAFTKV_BIN/raftkv-check" "$layout" --seeds 2..3
+        assert_line --regexp '^2 seeds, '
+        run "$RAFTKV_BIN/raftkv-check" "$layout" --seed 3 --coverage
+        assert_line --regexp '^ +[01]  act: '
+        assert_equal "$status" "$(grep -q '^ *0  ' <<<"$output" && echo 10 || echo 0)"
+    done
 }
 
 @test "mirror: a search is complete, or says that it is not" {

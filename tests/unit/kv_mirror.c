@@ -1,6 +1,6 @@
 /*
- * Mirrors at the real limits, with a base that fails, and with malformed input. `raftkv-check mirror` checks
- * everything else, with limits that are tiny.
+ * Mirrors at the real limits, with a base that fails, and with malformed input. kv_mirror_switch.c has the
+ * ordinary cases, and `raftkv-check mirror` runs random ones with tiny limits.
  */
 #include <stdio.h>
 #include <string.h>

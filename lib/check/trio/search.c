@@ -11,7 +11,6 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
-#include "lib/check/pair/parts.h"
 #include "lib/check/trio/trio.h"
 #include "lib/kv/shard/shard_orphan.h"
 
@@ -392,7 +391,8 @@ static bool add(struct search *x, const struct situation *s, struct origin origi
     const uint32_t count = x->states.count;
     if (pool_add(&x->states, slice_of(s, sizeof(*s))) <= count)
         return false;
-    x->origins = array_grow(x->origins, count, sizeof(origin));
+    if ((count & (count - 1)) == 0)
+        x->origins = mem_realloc(x->origins, (count > 0 ? 2 * (size_t)count : 1) * sizeof(origin));
     x->origins[count] = origin;
     return true;
 }

@@ -4,7 +4,7 @@
  * The partner writes no key, but its versions raise the shift.
  *
  * This checks the shortcuts of the replica: puts that are answered at their commit, the read cache, and the map after a
- * restart or a snapshot. Transactions, leases and indexes in moves are left to lib/check/trio.
+ * restart or a snapshot. Transactions, leases and indexes in moves are left to lib/check/nodes.
  */
 #ifndef RAFTKV_SIM_SHARDS_H
 #define RAFTKV_SIM_SHARDS_H
