@@ -78,7 +78,7 @@ uint32_t draw_range(struct prng *p, json_t *request)
     if (!has(request, "prefix") || one_in(p, 4)) {
         if (!one_in(p, 4))
             set_string(request, "start", key_name(key));
-        if (end < KEYS || one_in(p, 2))
+        if (end < KEYS || !world.plan.unbounded)
             set_string(request, "end", end < KEYS ? key_name(end) : "e");
         else if (!has(request, "prefix") && !has(request, "start"))
             set_string(request, "prefix", "");

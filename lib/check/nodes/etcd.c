@@ -10,16 +10,12 @@
 
 enum { STRANDED_TIMEOUTS = 4, DRIFT_PERCENT = 1 };
 
-/* The table of methods has no messages for grpc.health.v1. */
+/* The methods of grpc.health.v1 have been added by schema_init. */
 void etcd_register(void)
 {
-    static const struct protobuf_field service = {1, PROTOBUF_STRING, .name = "service"},
-                                       status = {1, PROTOBUF_UINT, .name = "status"};
-    static const struct protobuf_message request = {&service, 1}, response = {&status, 1};
     for (const struct etcd_method *m = etcd_methods; m < etcd_methods + etcd_method_count; m++)
-        if (m->serve)
-            schema_add(m->name, m->request ? m->request : &request,
-                       m->response ? m->response : &response);
+        if (m->serve && !strstr(m->name, ".Health/"))
+            schema_add(m->name, m->request, m->response);
 }
 
 /* ---- requests ---- */

@@ -240,13 +240,13 @@ static bool contend(struct client *c, struct call *call, const char *name)
 
 static bool draw_lock(struct client *c, struct call *call)
 {
-    return contend(c, call, lock_name);
+    return !world.plan.unbounded && contend(c, call, lock_name);
 }
 
 static bool draw_campaign(struct client *c, struct call *call)
 {
     set_string(call->request, "value", c->name);
-    return contend(c, call, election_name);
+    return !world.plan.unbounded && contend(c, call, election_name);
 }
 
 static bool draw_leader(struct client *c, struct call *call)

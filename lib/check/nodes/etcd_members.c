@@ -5,8 +5,6 @@
 #include "lib/check/nodes/etcd_internal.h"
 #include "lib/kv/command.h"
 
-enum { SERVING = 1, SERVICE_UNKNOWN = 3 };
-
 static bool is_learner(const struct raft_member *m)
 {
     return !(m->flags & (RAFT_VOTER | RAFT_VOTER_OLD));
@@ -209,7 +207,7 @@ static bool draw_check(struct client *c, struct call *call)
 static json_t *model_check(struct sketch *d)
 {
     return has(d->request, "service") ? sketch_refuse(d, "unknown service")
-                                      : json_pack("{s:i}", "status", SERVING);
+                                      : json_pack("{s:s}", "status", "SERVING");
 }
 
 /* The first response of the stream becomes a call of its own, so this one is not sent. */
@@ -226,7 +224,7 @@ static bool draw_health_watch(struct client *c, struct call *call)
 
 static json_t *model_health_watch(struct sketch *d)
 {
-    return json_pack("{s:i}", "status", has(d->request, "service") ? SERVICE_UNKNOWN : SERVING);
+    return json_pack("{s:s}", "status", has(d->request, "service") ? "SERVICE_UNKNOWN" : "SERVING");
 }
 
 #define HEALTH(method) 1 << API_BY_ETCD_GRPC, "/grpc.health.v1.Health/" method

@@ -78,6 +78,7 @@ void plan_draw(void)
     plan->format = plan->clusters == 1 && one_in(p, 5) ? STATE_FORMAT_3 : STATE_FORMAT_LATEST;
     plan->election_ms = ONE_OF(p, 300, 500, 500, 1000);
     plan->small = !one_in(p, 3);
+    plan->unbounded = one_in(p, 4);
     plan->injects = one_in(p, 3);
     if (plan->layout == LAYOUT_QUIET)
         make_quiet(plan);

@@ -185,8 +185,8 @@ static void check_node(const struct call *call)
     if (has(digest, "index"))
         claim(call, text("the digest at entry %" PRIu64, number_of(digest, "index")),
               text("%s+%s", string_of(digest, "value"), string_of(digest, "sessions")));
-    /* The truth does not follow the keys that a cluster holds without owning them. */
-    bool counted = !has(q, "keys") || world.plan.clusters > 1;
+    /* The truth has neither the keys that a cluster holds without owning them, nor those of etcd's locks. */
+    bool counted = !has(q, "keys") || world.plan.clusters > 1 || !world.plan.unbounded;
     EACH_EARLIER(x, call)
     counted = counted || keys_of(x) == number_of(q, "keys");
     require(call, counted, "the cluster has never had that many keys");

@@ -122,7 +122,8 @@ static void prove_progress(void)
     insist(&prober, "delete", json_pack("{s:s}", "key", key_name(lock)));
     insist(&prober, "lock", lock_request(lock, 1000, QUIET_MS));
     insist(&prober, "lock", lock_request(lock, 600000, QUIET_MS));
-    etcd_prove_progress(&prober);
+    if (!world.plan.unbounded)
+        etcd_prove_progress(&prober);
     await_that(PROMISE_PROGRESS, watcher_behind);
     await_that(PROMISE_PROGRESS, member_behind);
 }

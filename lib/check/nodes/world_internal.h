@@ -59,8 +59,9 @@ struct plan {
     uint64_t election_ms;
     uint64_t memory_limit; /* 0: the node's default */
     bool tls;
-    bool injects; /* the nodes have --enable-faults */
-    bool small;   /* the limits of the state machine and the replica are small */
+    bool unbounded; /* ranges may lack an end, so no key is written beyond those of the model */
+    bool injects;   /* the nodes have --enable-faults */
+    bool small;     /* the limits of the state machine and the replica are small */
 };
 
 /* ---- clusters and nodes ---- */
