@@ -87,7 +87,7 @@ void etcd_begin(struct client *c, const struct call *call)
 
 static struct shown {
     const struct shown *earlier;
-    uint64_t at, revision;
+    uint64_t at, revision, term;
     uint32_t keys;
     unsigned start; /* of the node; 0 if it has restarted during the call */
 } const *shown[NODES_MAX];
@@ -141,18 +141,31 @@ static bool is_id_of(const struct cluster *c, uint64_t id)
     return fits;
 }
 
+static uint64_t term_before(const struct call *call)
+{
+    const struct shown *s = shown[call->node - world.nodes];
+    while (s && s->at >= call->sent_at)
+        s = s->earlier;
+    return s && s->start == call->node->starts ? s->term : 0;
+}
+
+/* A node that has applied nothing may have no cluster and no term yet. */
 static void take_header(struct call *call, json_t *message)
 {
     const json_t *h = json_object_get(message, "header");
     const struct node *n = call->node;
-    bool joins = !has(h, "cluster_id") && !has(h, "revision");
-    call->version = number_of(h, "revision");
-    if (!joins && (!has(h, "raft_term") || !is_id_of(n->cluster, number_of(h, "cluster_id")) ||
-                   !etcd_is_member_id(n, number_of(h, "member_id"))))
+    const struct shown s = {.earlier = shown[n - world.nodes],
+                            .at = os_now(),
+                            .revision = call->version = number_of(h, "revision"),
+                            .term = number_of(h, "raft_term"),
+                            .keys = call->keys,
+                            .start = n->started_at > call->sent_at ? 0 : n->starts};
+    bool identified =
+        s.revision == 0 || (s.term > 0 && is_id_of(n->cluster, number_of(h, "cluster_id")) &&
+                            etcd_is_member_id(n, number_of(h, "member_id")));
+    if (!h || !identified || s.term < term_before(call))
         violated(PROMISE_PROTOCOL, call->keys, "%s: the header of %s is wrong", call_shown(call),
                  json_shown(message));
-    const struct shown s = {shown[n - world.nodes], os_now(), call->version, .keys = call->keys,
-                            .start = n->started_at > call->sent_at ? 0 : n->starts};
     shown[n - world.nodes] = mem_dup(&s, sizeof(s));
     json_object_del(message, "header");
 }
@@ -293,6 +306,8 @@ void etcd_end(struct client *c, struct call *call)
     if (!call->reply || etcd_next(c, call))
         violated(PROMISE_PROTOCOL, call->keys, "%s: the response is not one message",
                  call_shown(call));
+    if (!has(call->reply, "error") && call->version == 0 && (call->keys || call->writes))
+        violated(PROMISE_PROTOCOL, call->keys, "%s: the header has no revision", call_shown(call));
     etcd_require_recent(call);
 }
 

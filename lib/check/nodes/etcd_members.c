@@ -22,7 +22,9 @@ static const struct node *node_with(const struct cluster *c, uint64_t id)
 /* A member tells of its own cluster, whoever owns the keys. */
 static const struct node *asked(struct sketch *d)
 {
-    d->unfit |= d->commit->cluster != d->call->node->cluster;
+    const struct cluster *own = d->call->node->cluster;
+    bool has_begun = own->commit_count > 0 && own->commits[0]->applied_at <= d->call->sent_at;
+    d->unfit |= has_begun && d->commit->cluster != own;
     return d->call->node;
 }
 
