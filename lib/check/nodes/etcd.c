@@ -200,6 +200,7 @@ static const struct {
     {GRPC_INVALID_ARGUMENT, "etcdserver: ", NULL},
     {GRPC_INVALID_ARGUMENT, "", "too_large"},
     {GRPC_FAILED_PRECONDITION, "etcdserver: ", NULL},
+    {GRPC_FAILED_PRECONDITION, "this needs data format", "upgrade_pending"},
     {GRPC_FAILED_PRECONDITION, "", "cross_shard"},
     {GRPC_UNIMPLEMENTED, "", "unimplemented"},
 };
