@@ -9,9 +9,9 @@
 enum { ATTEMPTS_MAX = 6, LATE_US = 3000000 };
 
 static const struct kind *const kind_lists[] = {
-    read_kinds,        etcd_kv_kinds, write_kinds,      lease_kinds,
-    lease_read_kinds,  index_kinds,   etcd_lease_kinds, etcd_lock_kinds,
-    etcd_member_kinds, report_kinds,  mistake_kinds,    version_kinds,
+    read_kinds,    etcd_kv_kinds,    write_kinds,     lease_kinds,       lease_read_kinds,
+    index_kinds,   etcd_lease_kinds, etcd_lock_kinds, etcd_member_kinds, report_kinds,
+    mistake_kinds, version_kinds,    user_kinds,
 };
 
 static const struct protocol {
@@ -42,6 +42,7 @@ void clients_register(void)
     schema_init();
     etcd_register();
     schema_register();
+    rights_register();
     EACH_KIND(k)
         for (unsigned p = 0; p < API_PROTOCOLS; p++)
             if (k->protocols & 1U << p)
@@ -86,6 +87,7 @@ bool error_passes(const char *error)
     const struct plan *plan = &world.plan;
     return is_one_of(error,
                      " no_leader overloaded timeout shutting_down removed too_stale disk_full ") ||
+           (plan->auth && is_one_of(error, " unauthenticated forbidden ")) ||
            (plan->layout == LAYOUT_MIRROR && is_one_of(error, " standby moving ")) ||
            (plan->layout == LAYOUT_SHARDS &&
             is_one_of(error, " wrong_shard cross_shard moving ")) ||
@@ -149,6 +151,7 @@ void call_attempt(struct client *c, struct call *call)
         tell(c->name, "%s (item %u)", call_shown(call), c->item);
     if (call->kind->method)
         schema_reach(call->kind->method, call->request);
+    rights_identify(c, call);
     protocols[call->protocol].begin(c, call);
     uint64_t until = os_now() + (early ? between(&c->prng, 0, ONE_OF(&c->prng, 3000, 50000, limit))
                                        : limit + LATE_US);
@@ -168,14 +171,17 @@ void call_attempt(struct client *c, struct call *call)
              call->reply ? json_shown(call->reply) : "no response",
              call->version ? text(" at version %" PRIu64, call->version) : "",
              call->message ? call->message : "");
+    rights_judge_call(call);
 }
 
 struct call *call_new(struct client *c, const struct kind *kind)
 {
     struct call *call = mem_zalloc(sizeof(*call));
-    if (!c->node || c->node->retired || one_in(&c->prng, 8))
+    unsigned restless = world.plan.tls ? 24 : 8; /* handshakes are slow */
+    c->authorization = admin_authorization;
+    if (!c->node || c->node->retired || one_in(&c->prng, restless))
         c->node = node_among(&c->prng, NULL);
-    if (!(kind->protocols & 1U << c->protocol) || one_in(&c->prng, 8))
+    if (!(kind->protocols & 1U << c->protocol) || one_in(&c->prng, restless))
         c->protocol = (enum api_protocol)key_among(&c->prng, kind->protocols);
     *call =
         (struct call){.kind = kind,
@@ -293,6 +299,7 @@ void client_run(void *client)
             continue;
         c->prng = chance_of("request", c->item);
         os_sleep_until(world.began + (i - i % burst) * slot + prng_below(&c->prng, slot));
+        rights_choose(c);
         struct call *call = call_new(c, draw_kind(&c->prng));
         if (!call->kind->draw(c, call))
             continue;

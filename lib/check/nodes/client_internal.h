@@ -38,6 +38,7 @@ enum ending {
 
 struct kind;
 struct client;
+struct pass;
 
 struct call {
     unsigned number;
@@ -52,8 +53,10 @@ struct call {
     const struct call *own_write; /* the one whose version is its min_index */
     struct call *first;           /* the first attempt in a session; otherwise the call itself */
     struct client *client;
+    const struct pass *pass; /* NULL: the administrator's */
     enum api_protocol protocol;
     struct node *node;
+    bool behind;                  /* that node may have lacked an applied entry when it was sent */
     uint64_t timeout_ms, wait_ms; /* `wait_ms` comes on top */
     uint64_t sent_at, ended_at;
     enum ending ending;
@@ -81,6 +84,8 @@ struct client {
     struct node *node; /* it mostly stays with this node and this protocol */
     enum api_protocol protocol;
     const char *authorization; /* NULL: none */
+    const struct pass *pass;   /* for the calls that it makes as a user */
+    bool denied;               /* that pass has met a refusal */
     const char *session;       /* NULL: it has none */
     uint64_t seq;
     const struct call *last_write; /* that has succeeded and changed `last_key` */
@@ -268,6 +273,18 @@ const struct commit *cluster_at(const struct cluster *c, uint64_t at); /* its la
 void judge_presence(const struct call *call, uint32_t *always, uint32_t *ever);
 bool judge_lease_lasts(const struct call *call,
                        uint64_t id); /* one shard had it throughout the call */
+
+/* ---- rights.c ---- */
+extern const struct kind user_kinds[];
+extern const char *admin_authorization; /* NULL until there is a token */
+void rights_register(void);
+void rights_choose(struct client *c);                      /* between two requests; it may log in */
+void rights_identify(struct client *c, struct call *call); /* sets `authorization` for an attempt */
+/* Each of these ends the run if a node has allowed or denied too much. */
+void rights_judge_call(const struct call *call);
+void rights_judge_denial(const struct call *call, const char *error); /* ignores other errors */
+void rights_judge_event(const struct call *watch, const struct change *c);
+void rights_judge_commits(void); /* after judge_calls */
 
 /* ---- watcher.c ---- */
 json_t *event_of_change(const struct change *c, bool values, bool http);

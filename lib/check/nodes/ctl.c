@@ -12,7 +12,12 @@
 enum { WORDS_MAX = 128, COMMAND_S = 120, RETRY_US = 700000 };
 
 static struct buf output = {.max = BUFFER_BYTES};
-static const char *last_error = "";
+static const char *last_error = "", *options = "";
+
+void ctl_add_options(const char *more)
+{
+    options = text("%s %s", options, more);
+}
 
 const char *ctl_output(void)
 {
@@ -64,7 +69,7 @@ __attribute__((format(printf, 2, 0))) static const char *ctl_line(const char *en
     char *arguments;
     if (vasprintf(&arguments, format, ap) < 0)
         mem_exhausted();
-    return text("raftkv-ctl --endpoints %s %s", endpoints, arguments);
+    return text("raftkv-ctl%s --endpoints %s %s", options, endpoints, arguments);
 }
 
 int ctl(const char *endpoints, const char *format, ...)

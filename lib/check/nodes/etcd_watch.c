@@ -199,6 +199,11 @@ static void take_cancellation(struct watches *s, struct watch *watch, const json
         watcher_compacted(watch->w, number_of(message, "compact_revision"));
     } else if (strstr(reason, "code = FailedPrecondition") && truth_sharded()) {
         watcher_narrow(watch->w);
+    } else if (world.plan.auth &&
+               (strstr(reason, "permission denied") || strstr(reason, "auth token"))) {
+        struct call refused = *s->w->call;
+        refused.request = watch->request;
+        rights_judge_denial(&refused, strstr(reason, "token") ? "unauthenticated" : "forbidden");
     } else if (watch->phase == WATCH_CANCELLING && !*reason) {
         reach("etcd watch: cancelled by its client");
     } else {
@@ -255,6 +260,7 @@ static void take_message(struct watches *s, const json_t *message)
     if (has(message, "error")) {
         if (!error_passes(string_of(message, "error")))
             wrong(s, message, s->w->call->message);
+        rights_judge_denial(s->w->call, string_of(message, "error"));
     } else if (has(message, "created")) {
         take_creation(s, message);
     } else if (id == NO_WATCH && json_object_size(message) == 1) {

@@ -104,6 +104,12 @@ static void spawn(struct node *n)
     add(&a, text("--io-threads=%" PRIu64, ONE_OF(p, 0, 0, 0, 1, 2)));
     add(&a, one_in(p, 4) ? "--read-mode=lease" : NULL);
     add(&a, plan->injects ? "--enable-faults" : NULL);
+    add(&a, plan->audit ? text("--audit-log=%s.audit", name) : NULL);
+    if (plan->tls) {
+        add(&a, "--tls-cert=tls/node.crt");
+        add(&a, "--tls-key=tls/node.key");
+        add(&a, "--tls-ca=tls/ca.crt");
+    }
     if (plan->small)
         add_limits(&a, p);
     for (size_t i = 0; i < COUNT(n->start); i++)

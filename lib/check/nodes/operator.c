@@ -7,6 +7,7 @@ static const struct act *const act_lists[] = {
     member_acts,
     cluster_acts,
     report_acts,
+    rights_acts,
 };
 
 #define EACH_ACT(a)                                                                                \
@@ -41,10 +42,14 @@ bool room_for(unsigned clusters, unsigned nodes)
 
 void operator_prepare(void)
 {
+    if (world.plan.tls)
+        rights_prepare();
 }
 
 void operator_set_up(void)
 {
+    if (world.plan.auth)
+        rights_set_up();
 }
 
 static const struct act *draw_act(struct prng *p)
@@ -88,6 +93,8 @@ void operator_run(void *unused)
 
 void operator_inspect(void)
 {
+    if (world.plan.auth)
+        rights_inspect();
     EACH_CLUSTER(c) {
         const char *urls = "";
         EACH_NODE(n)

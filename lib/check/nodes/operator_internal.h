@@ -30,8 +30,16 @@ void ctl_insist(int also, const char *endpoints, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* Pauses before another attempt, unless the attempts since `began` have taken too long. */
 void operator_waits(uint64_t began, const char *obstacle);
-const char *ctl_output(void); /* the standard output of the last command */
-const char *ctl_error(void);  /* its last line of standard error */
+void ctl_add_options(const char *more); /* for all later commands */
+const char *ctl_output(void);           /* the standard output of the last command */
+const char *ctl_error(void);            /* its last line of standard error */
+
+/* ---- acts_rights.c ---- */
+
+extern const struct act rights_acts[];
+void rights_prepare(void); /* issues the certificates */
+void rights_set_up(void);  /* enables authentication */
+void rights_inspect(void); /* may disable it */
 
 /* ---- operator.c ---- */
 

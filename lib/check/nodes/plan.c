@@ -51,6 +51,18 @@ static void make_quiet(struct plan *plan)
                           .election_ms = 500};
 }
 
+/* Handshakes are slow, so such a run is small. */
+static void add_security(struct prng *p, struct plan *plan)
+{
+    plan->tls = true;
+    plan->auth = !one_in(p, 6);
+    plan->members = plan->members < 3 ? plan->members : plan->clusters > 2 ? 2 : 3;
+    plan->clients = plan->clients < 4 ? plan->clients : 4;
+    plan->requests = plan->requests < 30 ? plan->requests : 30;
+    plan->watchers = (unsigned)between(p, 1, 3);
+    plan->acts += plan->auth ? 6 : 0;
+}
+
 void plan_draw(void)
 {
     static const char *const layouts[LAYOUTS] = {"", "one cluster", "a mirror", "shards",
@@ -80,12 +92,17 @@ void plan_draw(void)
     plan->small = !one_in(p, 3);
     plan->unbounded = one_in(p, 4);
     plan->injects = one_in(p, 3);
+    plan->audit = one_in(p, 6);
+    if (one_in(p, 6))
+        add_security(p, plan);
     if (plan->layout == LAYOUT_QUIET)
         make_quiet(plan);
     tell("plan", "%s: %u x %u nodes, format %u%s%s, %u clients, %u watchers, %" PRIu64 " s",
          layouts[plan->layout], plan->clusters, plan->members, plan->format,
-         plan->tls ? ", TLS" : "", plan->small ? ", small limits" : "", plan->clients,
-         plan->watchers, plan->duration / OS_S);
+         plan->auth  ? ", TLS and users"
+         : plan->tls ? ", TLS"
+                     : "",
+         plan->small ? ", small limits" : "", plan->clients, plan->watchers, plan->duration / OS_S);
 }
 
 bool item_runs(unsigned number)

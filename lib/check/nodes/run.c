@@ -196,4 +196,5 @@ void run_seed(void)
     judge_calls();
     etcd_judge_orders();
     reports_judge();
+    rights_judge_commits();
 }

@@ -60,6 +60,7 @@ size_t watcher_advance(struct watcher *w, uint64_t next, const struct change ***
         for (; c && c->version >= w->next; c = c->former) {
             *out = mem_realloc(*out, (count + 1) * sizeof(const struct change *));
             (*out)[count++] = c;
+            rights_judge_event(w->call, c);
         }
         if (w->sees && c != w->view[k] && (present(c) || present(w->view[k])))
             violated(PROMISE_WATCHES, KEY(k),
@@ -197,6 +198,7 @@ static void take_error(struct watcher *w, json_t *body)
     json_array_clear(w->events);
     if (number_of(body, "next") > 0)
         take_message(w, json_pack("{s:O}", "next", json_object_get(body, "next")));
+    rights_judge_denial(w->call, error);
     if (strcmp(error, "compacted") == 0) {
         watcher_compacted(w, number_of(e, "oldest"));
     } else if (strcmp(error, "cross_shard") == 0 && truth_sharded()) {
@@ -330,6 +332,7 @@ void watcher_sends(struct watcher *w)
         latest && (latest->after->owned & w->keys) == w->keys ? latest->version : 0;
     w->call->keys = w->keys;
     w->call->sent_at = os_now();
+    rights_identify(&w->client, w->call);
     json_array_clear(w->events);
     if (tells_detail(w->keys))
         tell(w->client.name, "%s", call_shown(w->call));
@@ -372,6 +375,7 @@ void watcher_run(void *item)
         w->keys = KEY(key);
     }
     while (!world.ending) {
+        rights_choose(&w->client);
         w->pause_us = one_in(p, 5) ? ONE_OF(p, 10000, 300000) : 0;
         if (w->pause_us > 0)
             reach("watch: slow client");

@@ -58,7 +58,7 @@ struct plan {
     unsigned format;
     uint64_t election_ms;
     uint64_t memory_limit; /* 0: the node's default */
-    bool tls;
+    bool tls, auth, audit;
     bool unbounded; /* ranges may lack an end, so no key is written beyond those of the model */
     bool injects;   /* the nodes have --enable-faults */
     bool small;     /* the limits of the state machine and the replica are small */

@@ -1,0 +1,307 @@
+/* The operator secures the store, and changes users, roles and tokens. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "lib/base/check.h"
+#include "lib/base/program.h"
+#include "lib/check/nodes/operator_internal.h"
+#include "lib/check/nodes/users_internal.h"
+
+enum { DRAWS_MAX = 40, RETRY_US = 200000, TOKEN_TTL_MS = 3600000 };
+enum { EXIT_UNKNOWN = 5, EXIT_DENIED = 6 }; /* see raftkv-ctl(1) */
+enum { HAS_USER = 1, HAS_ROLE = 2, HAS_RIGHT = 4 };
+
+static const struct form {
+    unsigned parts, weight;
+    const char *name, *command;
+    const char *etcd_method, *etcd_user, *etcd_role; /* the last two are the names of fields */
+} forms[ACTIONS] = {
+    [USER_ADD] = {HAS_USER, 1, "USER_ADD", "user add", "UserAdd", "name", NULL},
+    [USER_PASSWORD] = {HAS_USER, 3, "USER_PASSWORD", "user password", "UserChangePassword", "name",
+                       NULL},
+    [USER_REMOVE] = {HAS_USER, 1, "USER_REMOVE", "user remove", "UserDelete", "name", NULL},
+    [USER_GRANT] = {HAS_USER | HAS_ROLE, 2, "USER_GRANT", "user grant", "UserGrantRole", "user",
+                    "role"},
+    [USER_REVOKE] = {HAS_USER | HAS_ROLE, 6, "USER_REVOKE", "user revoke", "UserRevokeRole", "name",
+                     "role"},
+    [ROLE_ADD] = {HAS_ROLE, 1, "ROLE_ADD", "role add", "RoleAdd", NULL, "name"},
+    [ROLE_REMOVE] = {HAS_ROLE, 1, "ROLE_REMOVE", "role remove", "RoleDelete", NULL, "role"},
+    [ROLE_GRANT] = {HAS_ROLE | HAS_RIGHT, 3, "ROLE_GRANT", "role grant", "RoleGrantPermission",
+                    NULL, "name"},
+    [ROLE_REVOKE] = {HAS_ROLE | HAS_RIGHT, 24, "ROLE_REVOKE", "role revoke", "RoleRevokePermission",
+                     NULL, "role"},
+    [TOKEN_CREATE] = {HAS_USER, 1, "TOKEN_CREATE", "token create", NULL, NULL, NULL},
+    [TOKEN_REVOKE] = {0, 4, "TOKEN_REVOKE", "token revoke", NULL, NULL, NULL},
+};
+
+static void write_secret(const char *path, const char *secret)
+{
+    FILE *f = fopen(path, "we");
+    ASSERT(f && fputs(secret, f) >= 0 && fclose(f) == 0);
+}
+
+/* ---- the ways to send an edit ---- */
+
+struct answer {
+    unsigned applied;
+    bool objects;      /* it says that the edit does not fit the state */
+    const char *token; /* or "" */
+};
+
+static struct answer by_ctl(const struct edit *e)
+{
+    const struct form *form = &forms[e->action];
+    const struct scope *s = &scopes[e->scope];
+    const struct credential *c = e->credential >= 0 ? &credentials[e->credential] : NULL;
+    const char *access = e->access == READ ? "read" : e->access == WRITE ? "write" : "readwrite";
+    const char *keys = s->form == SCOPE_KEY      ? text("--key %s", s->low)
+                       : s->form == SCOPE_PREFIX ? *s->low ? s->low : "--all"
+                       : *s->high                ? text("--start %s --end %s", s->low, s->high)
+                                                 : text("--start %s", s->low);
+    const char *rest = form->parts & HAS_RIGHT ? text("%s %s", access, keys)
+                       : !c                    ? e->action == USER_PASSWORD ? "--no-password" : ""
+                       : c->password           ? "--password-file password"
+                       : c->secret             ? text("%" PRIu64, c->id)
+                       : c->ttl_ms             ? text("--ttl %" PRIu64 "ms", c->ttl_ms)
+                                               : "";
+    if (c && c->password)
+        write_secret("password", c->secret);
+    int status = ctl(store_urls(), "%s %s %s %s", form->command,
+                     form->parts & HAS_USER ? user_name(e->user) : "",
+                     form->parts & HAS_ROLE ? role_name(e->role) : "", rest);
+    if (status == EXIT_USAGE || (status == EXIT_DENIED && world.plan.clusters == 1))
+        violated(PROMISE_RIGHTS, ALL_KEYS, "'%s' was rejected: %s", form->command, ctl_error());
+    return (struct answer){status == EXIT_DONE                             ? YES
+                           : status == EXIT_UNKNOWN || status == OS_KILLED ? PERHAPS
+                                                                           : NO,
+                           status == EXIT_NOT_FOUND,
+                           text("%.*s", (int)strcspn(ctl_output(), "\n"), ctl_output())};
+}
+
+static struct answer answer_of(const struct call *call)
+{
+    bool succeeded = call_succeeded(call);
+    return (struct answer){succeeded                      ? YES
+                           : call->ending == CALL_UNKNOWN ? PERHAPS
+                                                          : NO,
+                           call->ending == CALL_ANSWERED && !succeeded,
+                           string_of(call->reply, "token")};
+}
+
+static struct answer by_grpc(struct prng *p, const struct edit *e)
+{
+    const struct form *form = &forms[e->action];
+    const struct credential *c = e->credential >= 0 ? &credentials[e->credential] : NULL;
+    json_t *q = json_pack("{s:s}", "action", form->name);
+    if (form->parts & HAS_USER)
+        set_string(q, "user", user_name(e->user));
+    if (form->parts & HAS_ROLE)
+        set_string(q, "role", role_name(e->role));
+    if (form->parts & HAS_RIGHT)
+        json_object_set_new(q, "right", right_of(e->scope, e->access));
+    if (c && c->password)
+        set_string(q, "password", c->secret);
+    else if (c)
+        set_number(q, c->secret ? "token_id" : "ttl_ms", c->secret ? c->id : c->ttl_ms);
+    return answer_of(users_call(p, "auth change", q, true));
+}
+
+static struct answer by_etcd(struct prng *p, const struct edit *e)
+{
+    const struct form *form = &forms[e->action];
+    json_t *q = e->action == ROLE_REVOKE ? permission_of(e->scope, READ) : json_object();
+    if (form->etcd_user)
+        set_string(q, form->etcd_user, user_name(e->user));
+    if (form->etcd_role)
+        set_string(q, form->etcd_role, role_name(e->role));
+    if (e->action == ROLE_GRANT)
+        json_object_set_new(q, "perm", permission_of(e->scope, e->access));
+    if (e->credential >= 0)
+        set_string(q, "password", credentials[e->credential].secret);
+    else if (e->action == USER_ADD)
+        json_object_set_new(q, "options", json_pack("{s:b}", "no_password", true));
+    return answer_of(users_call(p, text("etcd %s", form->etcd_method), q, true));
+}
+
+/* ---- edits ---- */
+
+static int credential_for(struct prng *p, const struct edit *e)
+{
+    bool password = (e->action == USER_ADD || e->action == USER_PASSWORD) && !one_in(p, 5);
+    if (!password && e->action != TOKEN_CREATE)
+        return e->action == TOKEN_REVOKE ? e->credential : -1;
+    ASSERT(credential_count < CREDENTIALS_MAX);
+    credentials[credential_count] =
+        (struct credential){.user = e->user,
+                            .password = password,
+                            .secret = password ? text("secret-%d", credential_count) : NULL,
+                            .ttl_ms = password ? 0 : ONE_OF(p, 0, TOKEN_TTL_MS)};
+    return credential_count++;
+}
+
+/* Half of the edits of unknown outcome are repeated. */
+static void perform(struct prng *p, struct edit e)
+{
+    uint64_t began = os_now();
+    unsigned losses = world.losses;
+    const struct users before = users_during(began, began);
+    e.credential = credential_for(p, &e);
+    bool etcd = one_in(p, 3) && forms[e.action].etcd_method &&
+                (e.action != USER_PASSWORD || e.credential >= 0);
+    e.replaces = etcd && e.action == ROLE_GRANT;
+    e.access = etcd && e.action == ROLE_REVOKE ? READWRITE : e.access;
+    edit_begins(&e);
+    bool command = one_in(p, world.busy > 0 ? 3 : 20) && *store_urls();
+    struct answer a = etcd ? by_etcd(p, &e) : command ? by_ctl(&e) : by_grpc(p, &e);
+    unsigned applies = losses == world.losses ? edit_applies(&e, &before) : PERHAPS;
+    if (a.applied == YES ? applies == NO : a.objects && applies == YES)
+        violated(PROMISE_RIGHTS, ALL_KEYS, "the last %s should have %s", forms[e.action].command,
+                 a.objects ? "succeeded" : "failed");
+    if (a.applied == YES && e.action == TOKEN_CREATE) {
+        credentials[e.credential].secret = a.token;
+        credentials[e.credential].received_at = os_now();
+        credentials[e.credential].id = strtoull(a.token + strlen("rkv_"), NULL, 10);
+    }
+    edit_ends(&e, a.applied);
+    if (a.applied == PERHAPS && one_in(p, 2))
+        perform(p, e);
+}
+
+static struct edit draw_edit(struct prng *p)
+{
+    struct edit e = {.credential = -1};
+    unsigned sum = 0, tokens = 0;
+    for (int i = 0; i < credential_count; i++)
+        if (!credentials[i].password && credentials[i].secret && one_in(p, ++tokens))
+            e.credential = i;
+    for (enum action a = 0; a < (tokens > 0 ? ACTIONS : TOKEN_REVOKE); a++)
+        if (prng_below(p, sum += forms[a].weight) < forms[a].weight)
+            e.action = a;
+    e.user = (int)prng_below(p, USERS);
+    e.role = (int)prng_below(p, ROLES);
+    e.scope = one_in(p, 3) ? 0 : (int)prng_below(p, SCOPES);
+    e.access = (unsigned)ONE_OF(p, READ, WRITE, READWRITE, READWRITE);
+    return e;
+}
+
+static bool fits(const struct edit *e)
+{
+    const struct users f = users_during(os_now(), os_now());
+    return edit_applies(e, &f) & YES;
+}
+
+static bool change_users(struct prng *p)
+{
+    if (!world.plan.auth)
+        return false;
+    for (uint64_t count = between(p, 1, 3); count > 0; count--) {
+        struct edit e = draw_edit(p);
+        for (int draws = one_in(p, 8) ? 0 : DRAWS_MAX; draws > 0 && !fits(&e); draws--)
+            e = draw_edit(p);
+        perform(p, e);
+    }
+    return !one_in(p, 3) || users_read(p);
+}
+
+/* Gives a user all that a client needs. */
+static void equip(struct prng *p, int user)
+{
+    static const enum action steps[] = {USER_ADD,   ROLE_ADD,   ROLE_GRANT,
+                                        ROLE_GRANT, USER_GRANT, TOKEN_CREATE};
+    int role = (int)prng_below(p, ROLES);
+    for (size_t i = 0; i < COUNT(steps); i++) {
+        struct edit e = draw_edit(p);
+        e.action = steps[i];
+        e.user = user;
+        e.role = role;
+        e.access = one_in(p, 2) ? READWRITE : e.access;
+        if (fits(&e))
+            perform(p, e);
+    }
+}
+
+static bool equip_user(struct prng *p)
+{
+    if (world.plan.auth)
+        equip(p, (int)prng_below(p, USERS));
+    return world.plan.auth;
+}
+
+const struct act rights_acts[] = {
+    {"users are changed", 12, LAYOUT_ANY, change_users},
+    {"users are changed again", 12, LAYOUT_ANY, change_users},
+    {"a user is equipped", 4, LAYOUT_ANY, equip_user},
+    {"users are read", 3, LAYOUT_ANY, users_read},
+    {NULL},
+};
+
+/* ---- the start and the end ---- */
+
+/* All nodes share one certificate, because issuing is slow. */
+void rights_prepare(void)
+{
+    const char *hosts = "10.0.0.1";
+    for (int host = 2; host < OS_HOSTS_MAX; host++)
+        hosts = text("%s,10.0.0.%d", hosts, host);
+    if (run_program(&world.programs->ctl,
+                    text("raftkv-ctl certs --dir tls --node node=%s", hosts)) != EXIT_DONE)
+        violated(PROMISE_CRASH, ALL_KEYS, "no certificates were issued: %s", ctl_error());
+    ctl_add_options("--tls-ca tls/ca.crt");
+}
+
+static const json_t *insist(struct prng *p, const char *kind, json_t *request)
+{
+    for (uint64_t began = os_now();; os_sleep(RETRY_US)) {
+        const struct call *call = users_call(p, kind, request, has(request, "action"));
+        if (call->ending == CALL_ANSWERED)
+            return call->reply;
+        if (os_now() > patience_from(began))
+            violated(PROMISE_PROGRESS, ALL_KEYS, "%s", call_shown(call));
+    }
+}
+
+static void switch_authentication(struct prng *p, bool on)
+{
+    const char *status = one_in(p, 2) ? "auth read" : "etcd AuthStatus";
+    for (uint64_t began = os_now(); flag_of(insist(p, status, json_object()), "enabled") != on;) {
+        if (os_now() > patience_from(began))
+            violated(PROMISE_RIGHTS, ALL_KEYS, "authentication cannot be switched");
+        if (one_in(p, 3))
+            ctl(store_urls(), "auth %s", on ? "enable" : "disable");
+        else if (one_in(p, 2))
+            users_call(p, on ? "etcd AuthEnable" : "etcd AuthDisable", json_object(), true);
+        else
+            users_call(p, "auth change", json_pack("{s:s}", "action", on ? "ENABLE" : "DISABLE"),
+                       true);
+    }
+}
+
+/* The administrator is created first, so a response that is lost does not lock the operator out. */
+void rights_set_up(void)
+{
+    struct prng chance = chance_of("users", 0), *p = &chance;
+    users_start();
+    insist(p, "auth change", json_pack("{s:s,s:s}", "action", "USER_ADD", "user", "root"));
+    insist(p, "auth change",
+           json_pack("{s:s,s:s,s:s}", "action", "USER_GRANT", "user", "root", "role", "admin"));
+    const char *token = string_of(
+        insist(p, "auth change", json_pack("{s:s,s:s}", "action", "TOKEN_CREATE", "user", "root")),
+        "token");
+    write_secret("admin.token", token);
+    ctl_add_options("--token-file admin.token");
+    admin_authorization = text("Bearer %s", token);
+    switch_authentication(p, true);
+    for (int user = 0; user < USERS; user++)
+        equip(p, user);
+    users_settle();
+}
+
+void rights_inspect(void)
+{
+    struct prng chance = chance_of("users", 1), *p = &chance;
+    for (int i = 0; i < 3; i++)
+        users_read(p);
+    if (one_in(p, 3))
+        switch_authentication(p, false);
+}

@@ -1,0 +1,168 @@
+/* The operator reads users, roles and tokens, and each response is compared with the model. */
+#include <string.h>
+
+#include "lib/check/nodes/users_internal.h"
+
+struct reading {
+    const struct call *call;
+    const json_t *reply; /* in the form of AuthService */
+    bool etcd;           /* its lists have only names, and no user shows a password */
+    struct users facts;
+    const char *name; /* the only user or role that it asks for, or "" */
+};
+
+static void expect(const struct reading *r, unsigned fact, bool seen, const char *what,
+                   const char *name)
+{
+    if (!(fact & (seen ? YES : NO)))
+        violated(PROMISE_RIGHTS, ALL_KEYS, "%s; but it must %sshow %s %s", call_shown(r->call),
+                 seen ? "not " : "", what, name);
+}
+
+static bool asks_for(const struct reading *r, const char *name)
+{
+    return !*r->name || strcmp(r->name, name) == 0;
+}
+
+static const json_t *named(const struct reading *r, const char *list, const char *name)
+{
+    EACH_IN(element, r->reply, list)
+        if (strcmp(string_of(element, "name"), name) == 0)
+            return element;
+    return NULL;
+}
+
+static void compare_user(const struct reading *r, int user)
+{
+    const char *name = user_name(user);
+    const json_t *found = named(r, "users", name);
+    size_t count = 0;
+    expect(r, asks_for(r, name) ? r->facts.user[user] : NO, found, "the user", name);
+    if (!found || (r->etcd && !*r->name))
+        return;
+    if (!r->etcd)
+        expect(r, r->facts.has_password[user], flag_of(found, "has_password"), "a password of",
+               name);
+    for (int role = 0; role < ROLES; role++) {
+        bool seen = false;
+        EACH_IN(element, found, "roles")
+            seen |= strcmp(json_string_value(element), role_name(role)) == 0;
+        expect(r, r->facts.member[user][role], seen, text("%s among the roles of", role_name(role)),
+               name);
+        count += seen;
+    }
+    expect(r, NO, count != json_array_size(json_object_get(found, "roles")), "further roles of",
+           name);
+}
+
+static void compare_role(const struct reading *r, int role)
+{
+    const char *name = role_name(role);
+    const json_t *found = named(r, "roles", name);
+    size_t count = 0;
+    expect(r, asks_for(r, name) ? r->facts.role[role] : NO, found, "the role", name);
+    if (!found || (r->etcd && !*r->name))
+        return;
+    expect(r, NO, flag_of(found, "built_in"), "as built in the role", name);
+    for (int scope = 0; scope < SCOPES; scope++) {
+        unsigned seen = 0;
+        for (unsigned access = READ; access <= READWRITE; access++)
+            EACH_IN(right, found, "rights")
+                seen = json_equal(right, (r->etcd ? permission_of : right_of)(scope, access))
+                           ? access
+                           : seen;
+        for (int i = 0; i < 2; i++)
+            expect(r, r->facts.right[role][scope][i], seen >> i & 1,
+                   text("%s for", json_shown(right_of(scope, 1U << i))), name);
+        count += seen != 0;
+    }
+    expect(r, NO, count != json_array_size(json_object_get(found, "rights")), "further rights of",
+           name);
+}
+
+static void compare_tokens(const struct reading *r, int user)
+{
+    const char *name = user_name(user);
+    unsigned unknown = 0; /* tokens that are listed, but were not received */
+    EACH_IN(token, r->reply, "tokens") {
+        if (strcmp(string_of(token, "user"), name) != 0)
+            continue;
+        expect(r, asks_for(r, name) ? r->facts.user[user] : NO, true, "a token of", name);
+        if (flag_of(token, "login"))
+            expect(r, r->facts.has_password[user], true, "a login of", name);
+        unknown += !flag_of(token, "login");
+    }
+    for (int i = 0; i < credential_count && asks_for(r, name); i++) {
+        const struct credential *c = &credentials[i];
+        const json_t *found = NULL;
+        if (c->user != user || c->password)
+            continue;
+        EACH_IN(token, r->reply, "tokens")
+            found = number_of(token, "id") == c->id ? token : found;
+        if (c->secret)
+            expect(r, r->facts.credential[i], found, "the token", text("%" PRIu64, c->id));
+        uint64_t expires = c->ttl_ms ? number_of(found, "created") + c->ttl_ms : 0;
+        expect(r, NO, found && number_of(found, "expires") != expires, "that expiry for", name);
+        unknown -= unknown > 0 && (found || (!c->secret && r->facts.credential[i] & YES));
+    }
+    expect(r, NO, unknown > 0, "further tokens of", name);
+}
+
+static const struct subject {
+    const char *name;
+    void (*compare)(const struct reading *r, int number);
+    bool of_roles;
+    /* The kinds and fields of etcd's calls, and the field of AuthService for what one of them returns. */
+    const char *list_kind, *get_kind, *list, *argument, *result, *part;
+} subjects[] = {
+    {"USERS", compare_user, false, "etcd UserList", "etcd UserGet", "users", "name", "roles",
+     "roles"},
+    {"ROLES", compare_role, true, "etcd RoleList", "etcd RoleGet", "roles", "role", "perm",
+     "rights"},
+    {"TOKENS", compare_tokens, .of_roles = false},
+};
+
+static void read_by_etcd(struct prng *p, const struct subject *s, struct reading *r)
+{
+    json_t *reply = json_object();
+    r->call = *r->name ? users_call(p, s->get_kind, json_pack("{s:s}", s->argument, r->name), false)
+                       : users_call(p, s->list_kind, json_object(), false);
+    r->reply = reply;
+    if (*r->name)
+        append_to(reply, s->list,
+                  json_pack("{s:s,s:O*}", "name", r->name, s->part,
+                            json_object_get(r->call->reply, s->result)));
+    else
+        EACH_IN(name, r->call->reply, s->list)
+            append_to(reply, s->list, json_pack("{s:O}", "name", name));
+}
+
+bool users_read(struct prng *p)
+{
+    _Static_assert(USERS == ROLES, "one number names either");
+    if (!world.plan.auth)
+        return false;
+    const struct subject *s = &subjects[prng_below(p, COUNT(subjects))];
+    int number = (int)prng_below(p, USERS);
+    struct reading r = {.name = one_in(p, 2) ? "" : (s->of_roles ? role_name : user_name)(number)};
+    r.etcd = s->list && one_in(p, 2);
+    if (r.etcd) {
+        read_by_etcd(p, s, &r);
+    } else {
+        json_t *q = json_pack("{s:s,s:s}", "subject", s->name, "name", r.name);
+        r.call = users_call(p, "auth read", without_defaults(q), false);
+        r.reply = r.call->reply;
+    }
+    if (r.call->ending != CALL_ANSWERED)
+        return true;
+    r.facts = users_during(rights_known_since(r.call), os_now());
+    if (!call_succeeded(r.call)) {
+        bool missing = *r.name && strstr(string_of(r.call->reply, "error"), "found");
+        expect(&r, missing ? (s->of_roles ? r.facts.role : r.facts.user)[number] : YES, false,
+               "the subject", s->name);
+        return true;
+    }
+    for (int i = 0; i < USERS; i++)
+        s->compare(&r, i);
+    return true;
+}
