@@ -2,11 +2,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/api_etcd/exchange_internal.h"
+#include "lib/api_etcd/methods.h"
 #include "lib/api_etcd/transcode.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/check/nodes/etcd_internal.h"
+#include "lib/net/grpc/grpc_server.h"
 
 enum { STRANDED_TIMEOUTS = 4, DRIFT_PERCENT = 1 };
 
