@@ -20,7 +20,8 @@ static bool draw_list(struct client *c, struct call *call)
 
 /* ---- the time that remains ---- */
 
-/* A lease lasts for its TTL from the sending of each call that has granted or renewed it. */
+/* A lease lasts for its TTL from the sending of each call that has granted or renewed it. A follower
+ * counts the whole round trip of its question to the leader, so the time of this call may count twice. */
 static uint64_t least_remaining(const struct sketch *d, const struct lease *l)
 {
     uint64_t least = 0;
@@ -30,7 +31,7 @@ static uint64_t least_remaining(const struct sketch *d, const struct lease *l)
             c->commit->number > d->commit->number || number_of(c->reply, "lease") != l->id ||
             !(has(c->reply, "ttl_ms") || has(c->request, "ttl_ms")))
             continue;
-        uint64_t passed_us = d->call->ended_at - c->first->sent_at,
+        uint64_t passed_us = 2 * d->call->ended_at - d->call->sent_at - c->first->sent_at,
                  passed_ms = passed_us * (100 + DRIFT_PERCENT) / 100 / OS_MS + ROUNDING_MS;
         if (passed_ms + least < l->ttl_ms)
             least = l->ttl_ms - passed_ms;

@@ -57,6 +57,20 @@ void versions_advance(struct client *c)
 
 /* ---- GET /mirror/lost ---- */
 
+/* The keys of etcd's locks are not part of the model, so their events are only counted. */
+static json_t *lost_from_http(const struct stream *s, json_t *body)
+{
+    json_t *events = json_object_get(body, "events");
+    (void)s;
+    for (size_t i = json_array_size(events); i-- > 0;) {
+        if (string_of(json_array_get(events, i), "key")[0] == 'z') {
+            json_array_remove(events, i);
+            set_number(body, "others", number_of(body, "others") + 1);
+        }
+    }
+    return body;
+}
+
 static json_t *model_lost(struct sketch *d)
 {
     const struct cluster *c = d->commit->cluster;
@@ -67,6 +81,8 @@ static json_t *model_lost(struct sketch *d)
     d->unfit |= c != d->call->node->cluster;
     if (has(reply, "error"))
         return reply;
+    set_number(reply, "others", number_of(d->reply, "others"));
+    limit -= number_of(d->reply, "others");
     for (const struct call *page = d->call->previous; page; page = page->previous)
         skipped += json_array_size(json_object_get(page->reply, "events"));
     for (size_t i = 0; i < c->commit_count; i++)
@@ -80,7 +96,8 @@ static json_t *model_lost(struct sketch *d)
     if (!has(reply, "parted"))
         set_number(reply, "parted", h->parted);
     set_flag(reply, "complete", h->floor <= h->parted);
-    if (count > skipped + limit)
+    if (count > skipped + limit ||
+        (count == skipped + limit && has(d->reply, "next") && !world.plan.unbounded))
         set_string(reply, "next", has(d->reply, "next") ? string_of(d->reply, "next") : "a cursor");
     return reply;
 }
@@ -111,6 +128,6 @@ const struct kind version_kinds[] = {
     {"advance", 1, BY_HTTP, NULL, "POST /advance", draw_advance, model_advance,
      .for_http = advance_for_http},
     {"lost writes", 1, BY_HTTP, NULL, "GET /mirror/lost", draw_lost, model_lost, follow_pages,
-     .local = true},
+     .local = true, .from_http = lost_from_http},
     {NULL},
 };
