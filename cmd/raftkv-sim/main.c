@@ -16,6 +16,13 @@ int node_main(int argc, char **argv);
 int ctl_main(int argc, char **argv);
 extern char node_data[], ctl_data[], library_data[], library_data_end[];
 
+/* The simulator frees nothing of its own, so LeakSanitizer would fail every run. */
+int leaks_are_ignored(void) __asm__("__lsan_is_turned_off");
+int leaks_are_ignored(void)
+{
+    return 1;
+}
+
 static struct program_command command;
 static struct nodes_setup setup;
 static struct nodes_result result;

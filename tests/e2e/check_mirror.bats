@@ -9,7 +9,7 @@ check() {
     local layout
     ! grep -q __tsan_init "$RAFTKV_BIN/raftkv-sim" || skip "ThreadSanitizer cannot follow simulated threads"
     for layout in mirror shards; do
-        run -0 "$RAFTKV_BIN/raftkv-check" "$layout" --seed 3
+        run -0 --separate-stderr "$RAFTKV_BIN/raftkv-check" "$layout" --seed 3
         assert_output --partial ' applies entry '
         assert_output "$("$RAFTKV_BIN/raftkv-check" nodes --layout "$layout" --seed 3 --trace)"
         run -0 "$RAFTKV_BIN/raftkv-check" "$layout" --seeds 2..3

@@ -31,7 +31,7 @@ has_run_directory() {
 
 @test "nodes: seeds run, with the same totals for any number of jobs, and leave no file" {
     use_empty_tmpdir
-    run -0 nodes --seeds 1..4 --jobs 1
+    run -0 --separate-stderr nodes --seeds 1..4 --jobs 1
     assert_line --regexp '^4 seeds, [1-9][0-9]* calls, [1-9][0-9]* entries, [0-9]+ events, [0-9]+ faults, [0-9]+ acts$'
     assert_line --regexp '^[0-9]+ virtual seconds in [0-9.]+ CPU seconds'
     assert_line 'no violation'
@@ -122,6 +122,6 @@ has_run_directory() {
     cd "$BATS_TEST_TMPDIR"
     install -D -t opt/bin "$RAFTKV_BIN"/raftkv-{check,sim}
     ln -s opt/bin/raftkv-check link
-    run -0 env -i ./link nodes --seed 1
+    run -0 --separate-stderr env -i ./link nodes --seed 1
     assert_output "$(nodes --seed 1)"
 }
