@@ -13,9 +13,12 @@ guest_objects += $(patsubst %,$(OUT)/obj/lib/store/fault/%.plain.o,fault_rules f
 $(OUT)/obj/%.plain.o: %.c $(OUT)/obj/%.o
 	$(Q)$(CC) $(ALL_CFLAGS) -URAFTKV_TEST_VFS -c -o $@ $<
 
+# A run writes its coverage through a weak reference, which alone would not fetch the function from libgcov.
+sim_ldflags_cov := -u __gcov_dump
+
 $(OUT)/bin/raftkv-sim: $(call objects,$(filter cmd/raftkv-sim/%,$(cmd_sources)) $(sim_sources) \
 		cmd/raftkv-check/nodes_options.c cmd/raftkv-check/seeds.c) $(guest_objects) \
 		$(archive) cmd/raftkv-sim/processes.ld $(OUT)/flags
 	$(link)
 	$(Q)$(CC) $(ALL_CFLAGS) $(filter-out $(fast_linker),$(ALL_LDFLAGS)) -Wl,-T,$(filter %.ld,$^) \
-		$(wrapped:%=-Wl,--wrap=%) -o $@ $(filter %.o %.a,$^) $(LIBS)
+		$(wrapped:%=-Wl,--wrap=%) $(sim_ldflags_$(VARIANT)) -o $@ $(filter %.o %.a,$^) $(LIBS)
