@@ -9,6 +9,7 @@ enum {
     ENTRIES_PER_CALL = 6,
     MEMORY_PERCENT = 115
 };
+enum { WAITER_ENTRIES = 25 };
 enum { CATCH_UP_S = 10 }; /* a node may be this far behind with the work that calls have caused */
 
 static void check_node(struct node *n, uint64_t causes)
@@ -49,14 +50,32 @@ static void check_log(const struct cluster *c, uint64_t since)
                  c->name, entries);
 }
 
+/* A waiter pauses for 50 ms before it repeats a request. */
+static void check_waiters(const struct cluster *c, uint64_t since)
+{
+    for (size_t i = c->commit_count; i > 0 && c->commits[i - 1]->applied_at >= since; i--) {
+        const struct commit *last = c->commits[i - 1];
+        unsigned entries = 0;
+        for (size_t j = i; last->waiter && j > 0 && c->commits[j - 1]->applied_at >= since; j--)
+            entries += c->commits[j - 1]->waiter == last->waiter;
+        if (entries > WAITER_ENTRIES)
+            violated(PROMISE_BUSY, ALL_KEYS,
+                     "one request for a lock has written %u entries in one second to the log of "
+                     "cluster %c",
+                     entries, c->name);
+    }
+}
+
 void budget_watch(void *unused)
 {
     (void)unused;
     for (;;) {
         uint64_t since = os_now(), commits = world.result->commits;
         os_sleep(OS_S);
-        EACH_CLUSTER(c)
+        EACH_CLUSTER(c) {
+            check_waiters(c, since);
             check_log(c, since);
+        }
         EACH_NODE(n)
             if (n->process)
                 check_node(n, calls_since(since) + world.result->commits - commits);

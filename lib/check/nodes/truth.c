@@ -278,6 +278,7 @@ static void record(struct node *n, struct state *s, const struct entry *e, uint6
                          .known_at = os_now(),
                          .outcome = outcome,
                          .op = (int)command.op,
+                         .waiter = command.queue == QUEUE_NONE ? 0 : command.waiter,
                          .before = c->commit_count > 0 ? cluster_latest(c)->after : &nothing};
     struct snapshot *now = mem_dup(x->before, sizeof(*now));
     now->owned = read_owned(c, s);

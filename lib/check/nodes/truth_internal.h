@@ -64,6 +64,7 @@ struct commit {
         known_at; /* the earliest time at which this or a later entry was applied or acknowledged */
     uint64_t outcome; /* a hash of the result, on which all members must agree */
     int op;           /* enum command_op; 0 if the entry is no command */
+    uint64_t waiter;  /* for a lock; 0: none */
     uint32_t changed;
     bool changes_leases, moving;
     bool changes_indexes;
