@@ -41,7 +41,10 @@ static void respond(struct kv_read *r, struct api_response *response)
 
 void shards_serve(struct server *s, struct api_call *call)
 {
-    shards_read(s, call, API_STALE, respond);
+    if (replica_membership(member_replica(s->member))->configuration.count == 0)
+        api_refuse(call, ERR_NO_LEADER, "this new member has not received the cluster's state yet");
+    else
+        shards_read(s, call, API_STALE, respond);
 }
 
 /* ---- TLS ---- */
