@@ -217,7 +217,7 @@ static void add_session(struct client *c, struct call *call)
     if (!c->session) {
         int key = call->keys ? __builtin_ctz(call->keys) : 0;
         bool one_shard =
-            world.plan.layout != LAYOUT_SHARDS ||
+            world.plan.layout != LAYOUT_SHARDS || call->repeatable ||
             (call->keys && (call->keys >> key / BORDER_KEYS * BORDER_KEYS) < KEY(BORDER_KEYS));
         const struct call *read =
             one_shard ? call_simply(c, "get", json_pack("{s:s}", "key", key_name(key)), false)
@@ -260,7 +260,7 @@ static struct call *send_in_session(struct client *c, struct call *call)
     for (int attempts = 1; attempts < ATTEMPTS_MAX; attempts++) {
         if (is_one_of(string_of(call->reply, "error"),
                       " session_unknown cross_shard lease_unknown ") ||
-            (call->ending == CALL_ANSWERED && !one_in(&c->prng, 5)))
+            (call->ending == CALL_ANSWERED && !one_in(&c->prng, call->repeatable ? 2 : 5)))
             break;
         call = retry(c, call);
     }
@@ -293,6 +293,7 @@ void client_run(void *client)
     unsigned first = c->item, session_odds = (unsigned)ONE_OF(&c->prng, 1, 2, 1000);
     unsigned burst =
         (unsigned)ONE_OF(&c->prng, 1, 1, 5); /* requests that follow each other without a pause */
+    bool queues = one_in(&c->prng, 5);       /* it nearly always waits for a lock */
     for (unsigned i = 0; i < plan->requests && os_now() < end; i++) {
         c->item = first + i;
         if (!item_runs(c->item))
@@ -300,7 +301,8 @@ void client_run(void *client)
         c->prng = chance_of("request", c->item);
         os_sleep_until(world.began + (i - i % burst) * slot + prng_below(&c->prng, slot));
         rights_choose(c);
-        struct call *call = call_new(c, draw_kind(&c->prng));
+        struct call *call =
+            call_new(c, queues && !one_in(&c->prng, 5) ? kind_named("lock") : draw_kind(&c->prng));
         if (!call->kind->draw(c, call))
             continue;
         if (call->writes && call->kind->sessions && one_in(&c->prng, session_odds))

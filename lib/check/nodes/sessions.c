@@ -4,10 +4,13 @@
  */
 #include "lib/base/mem.h"
 #include "lib/check/nodes/client_internal.h"
+#include "lib/kv/shard/shard_page.h"
 #include "lib/kv/txn/txn.h"
 
 struct last_write {
     uint64_t seq, losses;
+    uint64_t base, base_seq,
+        base_losses; /* the highest base of any copy, and the write that has left it */
     const struct commit *commit;
     bool forked; /* format 3 may continue the session in two shards from now on */
 };
@@ -40,6 +43,28 @@ static bool has_one_shard(const struct command *c)
     return true;
 }
 
+/* A shard continues a copy unless it has forgotten a session above the copy's base, so all later writes must lie there. */
+static void follow_base(struct last_write *last, const struct commit *x, const struct state *s,
+                        const struct command *c)
+{
+    char space[COMMAND_CLIENT_BYTES + 1];
+    uint64_t base = state_session_base(s, command_session(c, space));
+    if (state_format(state_header(s)) < STATE_FORMAT_4 || (c->seq == 1 && !c->has_since))
+        return;
+    if (c->seq > last->base_seq && x->version <= last->base && last->base_losses == world.losses)
+        violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
+                 "cluster %c applies write %" PRIu64 " of session %.*s as version %" PRIu64
+                 ", but another shard has a copy with the base %" PRIu64
+                 ", and could apply its retry again",
+                 x->cluster->name, c->seq, (int)c->client.len, (const char *)c->client.data,
+                 x->version, last->base);
+    if (base > last->base) {
+        last->base = base;
+        last->base_seq = c->seq;
+        last->base_losses = world.losses;
+    }
+}
+
 void sessions_follow(const struct commit *x, const struct state *s, const struct entry *e,
                      const struct apply_result *result)
 {
@@ -49,6 +74,7 @@ void sessions_follow(const struct commit *x, const struct state *s, const struct
         (result->status != 0 && result->status != ERR_PRECONDITION_FAILED))
         return;
     struct last_write *last = last_write_of(&c);
+    follow_base(last, x, s, &c);
     if (!has_one_shard(&c)) {
         last->forked |= state_format(state_header(s)) < STATE_FORMAT_4;
         return;
@@ -62,5 +88,7 @@ void sessions_follow(const struct commit *x, const struct state *s, const struct
                  ", after cluster %c has applied write %" PRIu64 " as version %" PRIu64,
                  x->cluster->name, c.seq, (int)c.client.len, (const char *)c.client.data,
                  x->version, last->commit->cluster->name, last->seq, last->commit->version);
-    *last = (struct last_write){c.seq, world.losses, x, last->forked};
+    last->seq = c.seq;
+    last->losses = world.losses;
+    last->commit = x;
 }

@@ -39,6 +39,12 @@ static kv_version base_of(const struct session *s)
     return tag_of(s) != 0 ? le64dec(s->batch_existed + BASE_AT) : s->version;
 }
 
+kv_version state_session_base(const struct state *s, struct slice name)
+{
+    const struct live_session *known = sessions_find(&s->sessions, name);
+    return known ? base_of(&known->session) : 0;
+}
+
 static void set_base(struct session *s, enum session_tag tag, kv_version base)
 {
     static const uint8_t unused[BATCH_EXISTED_BYTES - BASE_AT];
