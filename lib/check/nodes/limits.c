@@ -56,10 +56,14 @@ WRAP(int, replica_new, const struct replica_options *options, const struct repli
 
 WRAP(int, node_run, const struct node_options *options, struct err *err)
 {
-    os_memory_baseline(); /* the settings are never freed */
-    if (world.plan.memory_limit > 0)
+    struct node_options o = *options;
+    os_memory_baseline();              /* the settings are never freed */
+    if (world.plan.memory_limit > 0) { /* these two were chosen for the limit of the command line */
         budget_set(world.plan.memory_limit);
-    return real_node_run(options, err);
+        o.member.write_buffer_bytes = budget_scaled(o.member.write_buffer_bytes);
+        o.server.read_cache_bytes = budget_scaled(o.server.read_cache_bytes);
+    }
+    return real_node_run(&o, err);
 }
 
 int mallctl(const char *name, void *old, size_t *old_len, void *value, size_t len);

@@ -2,6 +2,8 @@
 #include "lib/check/nodes/world_internal.h"
 #include "lib/kv/state.h"
 
+enum { MEMORY_LIMIT_BYTES = 16 << 20 };
+
 struct world world;
 
 static void draw_system(struct prng *p, struct os_options *o)
@@ -95,6 +97,8 @@ void plan_draw(void)
     plan->audit = one_in(p, 6);
     if (one_in(p, 6))
         add_security(p, plan);
+    else if (one_in(p, 1))
+        plan->memory_limit = MEMORY_LIMIT_BYTES;
     if (plan->layout == LAYOUT_QUIET)
         make_quiet(plan);
     tell("plan", "%s: %u x %u nodes, format %u%s%s, %u clients, %u watchers, %" PRIu64 " s",

@@ -62,6 +62,7 @@ static void start_items(void)
     world.busy = plan->clients + 2;
     os_thread(faults_run, NULL);
     os_thread(operator_run, NULL);
+    floods_start();
     for (unsigned i = 0; i < plan->clients; i++) {
         struct client *c = mem_alloc(sizeof(*c));
         client_init(c, text("client%u", i + 1));

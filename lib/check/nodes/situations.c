@@ -37,6 +37,7 @@ void situations_init(void)
 {
     numbers = json_object();
     faults_register();
+    floods_register();
     operator_register();
     clients_register();
     watchers_register();

@@ -40,6 +40,7 @@ enum {
     ITEM_FAULTS = 0,
     ITEM_ACTS = 100,
     ITEM_WATCHERS = 200,
+    ITEM_FLOODS = 300,
     ITEM_REQUESTS = 400,
 };
 _Static_assert(ITEM_REQUESTS + CLIENTS_MAX * REQUESTS_MAX <= NODES_ITEMS, "each item has a number");
@@ -191,6 +192,10 @@ void operator_prepare(void); /* before the first node starts */
 void operator_set_up(void);  /* before the items begin */
 void operator_run(void *unused);
 void operator_inspect(void); /* at the end, when all is well */
+
+/* ---- floods.c ---- */
+void floods_register(void);
+void floods_start(void);
 
 /* ---- budget.c ---- */
 void budget_watch(void *unused);
