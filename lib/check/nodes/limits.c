@@ -106,6 +106,15 @@ WRAP(void, log_start, const struct log_options *options UNUSED)
 {
 }
 
+/* These would lock the queue, which all processes share. */
+WRAP(void, log_stop, void)
+{
+}
+
+WRAP(void, log_stop_within, unsigned ms UNUSED)
+{
+}
+
 WRAP(struct usage, usage_now, void)
 {
     return (struct usage){0};
