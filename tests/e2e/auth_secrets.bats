@@ -199,3 +199,17 @@ certificate_with_subject() { # FILE SUBJECT
     expect 403 @node GET node1 /users -H "Authorization: Bearer $token"
     expect 401 @node GET node1 /users -H 'Authorization: Bearer wrong'
 }
+
+@test "a watch that began before its node knew the user ends with an error that may be retried" {
+    local watcher out=$BATS_TEST_TMPDIR/watch
+    start_secure_node alone
+    secure_ready alone
+    curl -sN --max-time 60 --cacert "$CERTS/ca.crt" --user ann:secret -H 'Accept: application/x-ndjson' \
+        "$(secure_url_of alone)/watch?prefix=a/" >"$out" 3>&- &
+    watcher=$!
+    wait_until "$E2E_WAIT_SECONDS" test -s "$out"
+    expect 201 - POST alone /users '{"name":"ann","password":"secret"}'
+    enable_auth alone
+    wait "$watcher"
+    jq -es '.[-1].error | .code == "no_leader" and .retryable' "$out"
+}

@@ -364,12 +364,28 @@ void guard_begin(struct server *s, struct api_call *call)
     attempt(s, call);
 }
 
+/* A node without users, such as one that is joining, admits a call without examining its credentials. */
+static bool was_admitted_early(const struct server *s, const struct api_caller *caller)
+{
+    const struct api_credentials *c = &caller->credentials;
+    struct api_caller copy = *caller;
+    if (caller->who.user != 0)
+        return false;
+    if (c->proof == API_PASSWORD)
+        return auth_user_named(member_auth(s->member), slice_str(c->name)) != NULL;
+    return is_known(s, &copy);
+}
+
 int guard_check_again(const struct server *s, const struct api_call *call, struct err *err)
 {
     const struct authority a = authority_of(s);
     if (auth_enabled(a.auth) && has_expired(a.auth, call->request.caller.who))
         return err_set(err, ERR_UNAUTHENTICATED, "the token has expired");
-    return authorize(&a, &call->request, err);
+    int code = authorize(&a, &call->request, err);
+    if (code == ERR_UNAUTHENTICATED && was_admitted_early(s, &call->request.caller))
+        return err_set(err, ERR_NO_LEADER,
+                       "this node did not know the user yet when the call began; repeat the call");
+    return code;
 }
 
 /* Returns the refusal that a waiting read or lock request has earned, or 0. Other writes are left to the
