@@ -4,9 +4,11 @@
  */
 #include <inttypes.h>
 
+#include "lib/base/budget.h"
 #include "lib/base/mem.h"
 #include "lib/kv/gaps.h"
 #include "lib/kv/watch/history.h"
+#include "lib/net/intake.h"
 #include "lib/server/server_internal.h"
 #include "lib/store/state/kv_store.h"
 
@@ -153,6 +155,16 @@ static int refuse_lost(const struct kv_read *r, struct state *state, struct err 
     return code;
 }
 
+/* Results queue up while the event loop is busy, so one that does not fit must not wait for its refusal there. The
+ * kinds that any role serves are those of other clusters and of the node itself. */
+static int keep_result(struct kv_read *r, struct err *err)
+{
+    if (r->rest != READ_DONE || r->kind->any_role || budget_allows_message(r->body.len, 0))
+        return 0;
+    buf_release(&r->body);
+    return err_set(err, ERR_OVERLOADED, "%s", intake_no_memory);
+}
+
 static int evaluate(struct kv_read *r, struct state *state, struct err *err)
 {
     const struct state_header *header = state_header(state);
@@ -177,7 +189,7 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
     if (code == 0)
         code = r->seen < header->floor ? ERR_COMPACTED : r->kind->evaluate(r, state, err);
     if (code != ERR_COMPACTED)
-        return code;
+        return code != 0 ? code : keep_result(r, err);
     return err_set(err, code,
                    "version %" PRIu64 " is older than the history, which begins at %" PRIu64,
                    r->seen, r->oldest);
