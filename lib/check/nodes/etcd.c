@@ -186,6 +186,7 @@ static const struct {
     {GRPC_UNKNOWN, "but its response is lost", "timeout"},
     {GRPC_DEADLINE_EXCEEDED, "", "timeout"},
     {GRPC_RESOURCE_EXHAUSTED, "etcdserver: too many requests", "overloaded"},
+    {GRPC_RESOURCE_EXHAUSTED, "try again later", "overloaded"},
     {GRPC_RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded", "disk_full"},
     {GRPC_OUT_OF_RANGE, "etcdserver: mvcc: required revision has been compacted", "compacted"},
     {GRPC_OUT_OF_RANGE, "etcdserver: mvcc: required revision is a future revision",

@@ -199,11 +199,10 @@ static void take_cancellation(struct watches *s, struct watch *watch, const json
         watcher_compacted(watch->w, number_of(message, "compact_revision"));
     } else if (strstr(reason, "code = FailedPrecondition") && truth_sharded()) {
         watcher_narrow(watch->w);
-    } else if (world.plan.auth &&
-               (strstr(reason, "permission denied") || strstr(reason, "auth token"))) {
+    } else if (world.plan.auth && (strstr(reason, "permission denied") || strstr(reason, "auth"))) {
         struct call refused = *s->w->call;
         refused.request = watch->request;
-        rights_judge_denial(&refused, strstr(reason, "token") ? "unauthenticated" : "forbidden");
+        rights_judge_denial(&refused, strstr(reason, "denied") ? "forbidden" : "unauthenticated");
     } else if (watch->phase == WATCH_CANCELLING && !*reason) {
         reach("etcd watch: cancelled by its client");
     } else {

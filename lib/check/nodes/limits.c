@@ -49,6 +49,8 @@ WRAP(int, replica_new, const struct replica_options *options, const struct repli
         o.pending_reads_max = (uint32_t)ONE_OF(p, 8, o.pending_reads_max, o.pending_reads_max);
         o.flush_timeout_us = ONE_OF(p, 300 * OS_MS, o.flush_timeout_us);
     }
+    if (world.plan.memory_limit > 0) /* its size suits the lowest limit that a real node has */
+        o.append_bytes_max /= BUDGET_MIN_BYTES / world.plan.memory_limit;
     return real_replica_new(&o, io, start, out, err);
 }
 

@@ -101,12 +101,13 @@ void plan_draw(void)
         plan->memory_limit = MEMORY_LIMIT_BYTES;
     if (plan->layout == LAYOUT_QUIET)
         make_quiet(plan);
-    tell("plan", "%s: %u x %u nodes, format %u%s%s, %u clients, %u watchers, %" PRIu64 " s",
+    tell("plan", "%s: %u x %u nodes, format %u%s%s%s, %u clients, %u watchers, %" PRIu64 " s",
          layouts[plan->layout], plan->clusters, plan->members, plan->format,
          plan->auth  ? ", TLS and users"
          : plan->tls ? ", TLS"
                      : "",
-         plan->small ? ", small limits" : "", plan->clients, plan->watchers, plan->duration / OS_S);
+         plan->memory_limit > 0 ? ", little memory" : "", plan->small ? ", small limits" : "",
+         plan->clients, plan->watchers, plan->duration / OS_S);
 }
 
 bool item_runs(unsigned number)
