@@ -97,7 +97,7 @@ void plan_draw(void)
     plan->audit = one_in(p, 6);
     if (one_in(p, 6))
         add_security(p, plan);
-    else if (one_in(p, 1))
+    else if (one_in(p, 12))
         plan->memory_limit = MEMORY_LIMIT_BYTES;
     if (plan->layout == LAYOUT_QUIET)
         make_quiet(plan);
