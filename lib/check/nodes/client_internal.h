@@ -215,6 +215,8 @@ const struct call *first_page(const struct call *call);
 void follow_pages(struct client *c, const struct call *call);
 
 /* ---- indexes.c ---- */
+void indexes_create_all(struct client *c);
+void indexes_look_up_all(struct client *c);
 const char *indexes_unsettled(
     void); /* says which are not ready, or differ between shards, or NULL */
 

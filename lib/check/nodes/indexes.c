@@ -39,13 +39,17 @@ static bool is_ready(const json_t *index)
 
 /* ---- creating and dropping ---- */
 
+static json_t *creation_of(const struct field *f, const char *prefix)
+{
+    return json_pack("{s:s,s:s,s:s,s:s*}", "name", f->name, "prefix", prefix, "path", f->path,
+                     "type", f->number ? "INDEX_NUMBER" : NULL);
+}
+
 static bool draw_create(struct client *c, struct call *call)
 {
     const struct field *f = draw_field(&c->prng);
     int key = draw_key(&c->prng);
-    call->request = json_pack("{s:s,s:s,s:s,s:s*}", "name", f->name, "prefix",
-                              one_in(&c->prng, 3) ? text("%.2s", key_name(key)) : "", "path",
-                              f->path, "type", f->number ? "INDEX_NUMBER" : NULL);
+    call->request = creation_of(f, one_in(&c->prng, 3) ? text("%.2s", key_name(key)) : "");
     call->keys = KEY(0);
     call->writes = true;
     return true;
@@ -432,6 +436,18 @@ static void follow_lookup(struct client *c, const struct call *call)
     if (call_succeeded(call))
         reach("operation lookup");
     follow_pages(c, call);
+}
+
+void indexes_create_all(struct client *c)
+{
+    for (const struct field *f = fields; f < fields + COUNT(fields); f++)
+        call_simply(c, "index creation", creation_of(f, ""), true);
+}
+
+void indexes_look_up_all(struct client *c)
+{
+    for (const struct field *f = fields; f < fields + COUNT(fields); f++)
+        follow_pages(c, call_simply(c, "lookup", json_pack("{s:s}", "index", f->name), false));
 }
 
 const char *indexes_unsettled(void)

@@ -115,11 +115,14 @@ static json_t *lock_request(int key, int ttl_ms, int wait_ms)
 static void prove_progress(void)
 {
     int lock = key_among(&prober.prng, world.plan.keys) / GROUP_KEYS * GROUP_KEYS + LOCK_KEY;
+    if (one_in(&prober.prng, 2))
+        indexes_create_all(&prober);
+    await_that(PROMISE_PROGRESS, indexes_unsettled);
+    indexes_look_up_all(&prober);
     for (int key = 0; key < KEYS; key += BORDER_KEYS)
         insist(&prober, "put",
                json_pack("{s:s,s:s}", "key", key_name(key), "value", text("last %d", key)));
     await_that(PROMISE_PROGRESS, unsettled);
-    await_that(PROMISE_PROGRESS, indexes_unsettled);
     insist(&prober, "delete", json_pack("{s:s}", "key", key_name(lock)));
     insist(&prober, "lock", lock_request(lock, 1000, QUIET_MS));
     insist(&prober, "lock", lock_request(lock, 600000, QUIET_MS));
@@ -185,6 +188,8 @@ void run_seed(void)
     await_that(PROMISE_PROGRESS, without_leader);
     versions_advance(&prober);
     operator_set_up();
+    if (world.plan.layout != LAYOUT_QUIET && one_in(&prober.prng, 3))
+        indexes_create_all(&prober);
     start_items();
     while (world.busy > 0)
         os_await(&world.busy, OS_NEVER);
