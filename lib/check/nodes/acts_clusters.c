@@ -1,6 +1,4 @@
 /* The operator's acts on whole clusters: mirrors, moves, backups, restores and adoptions. */
-#include <string.h>
-
 #include "lib/base/program.h"
 #include "lib/check/nodes/operator_internal.h"
 #include "lib/kv/mirror/mirror.h"
@@ -180,7 +178,7 @@ static bool restore(struct prng *p)
     for (uint64_t began = os_now(); truth_sharded();
          operator_waits(began, "a restored shard cannot be adopted")) {
         int status = ctl(adoption_urls(first), "shard adopt");
-        if (status == EXIT_DONE || (c->has_served && strstr(ctl_error(), "restored")))
+        if (status == EXIT_DONE || (c->has_served && !c->adopting))
             break;
     }
     return true;

@@ -139,6 +139,7 @@ static uint32_t read_owned(struct cluster *c, struct state *s)
     const struct shard_map *map = h->shard_revision > 0 ? state_shards(s, &err) : NULL;
     uint32_t owned = 0;
     c->role = h->role;
+    c->adopting = h->adopting != 0;
     c->move_state = map ? (int)map->move.state : MOVE_IDLE;
     c->moving = c->move_state != MOVE_IDLE;
     c->in_store |= map || h->role != MIRROR_NONE || c->restored;

@@ -80,7 +80,7 @@ struct cluster {
     int move_state;         /* enum move_state */
     uint64_t role;          /* enum mirror_role */
     struct cluster *source; /* whose backup it has restored, or whose standby it is */
-    bool restored, has_served;
+    bool restored, adopting, has_served;
     struct node *first_to_apply; /* its latest entry; usually the leader */
     uint64_t restored_after;     /* the version of that backup */
     uint32_t backup_owned;       /* the keys that it owned at its own latest backup */
