@@ -207,6 +207,15 @@ static const struct {
     {GRPC_UNIMPLEMENTED, "", "unimplemented"},
 };
 
+const char *etcd_error_in(const char *reason)
+{
+    for (size_t i = 0; i < COUNT(errors); i++)
+        if (strstr(reason, text("rpc error: code = %s desc = %s",
+                                grpc_status_name(errors[i].status), errors[i].text)))
+            return errors[i].error ? errors[i].error : reason;
+    return reason;
+}
+
 /* An error without a name of ours is named by its message. */
 static json_t *error_of(struct call *call, uint64_t status, const char *message)
 {

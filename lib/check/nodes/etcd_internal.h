@@ -25,6 +25,8 @@ void etcd_require_recent(const struct call *call);
  * that reply, for call_record. It returns NULL at the end of the stream, and at the time `until`. */
 void etcd_stream_open(struct client *c, struct call *call, json_t *requests);
 struct call *etcd_stream_call(struct client *c, const struct call *call, uint64_t until);
+const char *etcd_error_in(
+    const char *reason); /* of a cancelled watch; the reason itself if it names none */
 bool etcd_is_member_id(const struct node *n, uint64_t id); /* now or earlier */
 
 /* ---- etcd_kv.c ---- */

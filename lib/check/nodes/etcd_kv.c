@@ -307,7 +307,8 @@ static json_t *run_range(struct run *r, const json_t *q)
 {
     uint64_t at = number_of(q, "revision"), limit = number_of(q, "limit"), count = 0;
     uint32_t span = etcd_span(q);
-    r->d->needed |= span;
+    /* A range of several shards may be refused for its revision first. */
+    r->d->needed |= has(r->d->reply, "error") && (span & r->d->state->owned) ? 0 : span;
     if (at > r->now)
         return fail(r, "future_version");
     if (at > 0 && is_compacted(r->d, at))

@@ -193,17 +193,18 @@ static bool is_open(const struct watch *watch)
 
 static void take_cancellation(struct watches *s, struct watch *watch, const json_t *message)
 {
-    const char *reason = string_of(message, "cancel_reason");
+    const char *error = etcd_error_in(string_of(message, "cancel_reason"));
     if (has(message, "compact_revision")) {
         reach("etcd watch: compacted");
         watcher_compacted(watch->w, number_of(message, "compact_revision"));
-    } else if (strstr(reason, "code = FailedPrecondition") && truth_sharded()) {
+    } else if (strcmp(error, "cross_shard") == 0 && truth_sharded()) {
         watcher_narrow(watch->w);
-    } else if (world.plan.auth && (strstr(reason, "permission denied") || strstr(reason, "auth"))) {
+    } else if (world.plan.auth &&
+               (strcmp(error, "forbidden") == 0 || strcmp(error, "unauthenticated") == 0)) {
         struct call refused = *s->w->call;
         refused.request = watch->request;
-        rights_judge_denial(&refused, strstr(reason, "denied") ? "forbidden" : "unauthenticated");
-    } else if (watch->phase == WATCH_CANCELLING && !*reason) {
+        rights_judge_denial(&refused, error);
+    } else if (watch->phase == WATCH_CANCELLING && !*error) {
         reach("etcd watch: cancelled by its client");
     } else {
         wrong(s, message, "without a cause");
