@@ -532,5 +532,5 @@ const struct kind etcd_kv_kinds[] = {
      .follow = follow_etcd_write},
     {"etcd compaction", 1, BY_ETCD, ETCD("KV/Compact"), NULL, draw_compact, model_compact,
      .follow = NULL},
-    {NULL},
+    {0},
 };

@@ -173,5 +173,5 @@ const struct kind etcd_lease_kinds[] = {
      .model = model_time_to_live},
     {"etcd list of leases", 1, BY_ETCD, ETCD("Lease/LeaseLeases"), NULL, draw_list,
      .model = model_list},
-    {NULL},
+    {0},
 };

@@ -318,5 +318,5 @@ const struct kind etcd_lock_kinds[] = {
     {"etcd leader", 1, BY_ETCD, ELECTION("Leader"), NULL, draw_leader, .model = model_leader},
     {"etcd observation", 1, BY_ETCD, ELECTION("Observe"), NULL, draw_observation,
      .model = model_leader},
-    {NULL},
+    {0},
 };

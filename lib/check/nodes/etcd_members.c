@@ -241,5 +241,5 @@ const struct kind etcd_member_kinds[] = {
      .model = model_move},
     {"etcd health check", 1, HEALTH("Check"), NULL, draw_check, .model = model_check},
     {"etcd health watch", 1, HEALTH("Watch"), NULL, draw_health_watch, .model = model_health_watch},
-    {NULL},
+    {0},
 };
