@@ -59,7 +59,7 @@ const char *draw_value(struct prng *p, int key)
     int padding = one_in(p, 10) ? (int)between(p, 0, world.plan.value_bytes) : 0;
     const char *tags = text("\"%c\"", 'a' + (int)prng_below(p, 5));
     if (one_in(p, 3))
-        tags = text("[%s,1,\"%c\"]", tags, 'a' + (int)prng_below(p, 5));
+        tags = text("[%s,1,\"%c\",\"c\"]", tags, 'a' + (int)prng_below(p, 5));
     return text("{\"id\":%u,\"n\":%" PRIu64 ",\"t\":%s%*s}", ++count, prng_below(p, 5), tags,
                 padding, "");
 }

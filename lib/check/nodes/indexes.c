@@ -213,6 +213,9 @@ static bool draw_lookup(struct client *c, struct call *call)
 {
     struct prng *p = &c->prng;
     const struct field *f = draw_field(p);
+    /* The first move turns a lookup into a walk, which is hardest for one that has begun. */
+    if (world.plan.layout == LAYOUT_SHARDS && !truth_sharded() && one_in(p, 2))
+        truth_await_step(os_now() + OS_S);
     set_string(call->request, "index", f->name);
     if (one_in(p, 4))
         set_string(call->request, "eq", draw_bound(p, f));
