@@ -11,6 +11,8 @@
 #include "lib/base/mem.h"
 #include "lib/server/shard/shard_internal.h"
 
+#define SHARD_IS_JOINING "this cluster is joining a sharded store, and does not have its users yet"
+
 /* ---- the keys of a request ---- */
 
 void scan_bounds_set(struct scan_bounds *out, const struct state_scan *scan)
@@ -304,12 +306,25 @@ bool shards_route(struct server *s, struct api_call *call)
     if (leaves && header->detached)
         api_refuse(call, ERR_REMOVED, SHARD_IS_DETACHED);
     else if (leaves && header->catalog == 0)
-        api_refuse(call, ERR_MOVING,
-                   "this cluster is joining a sharded store, and does not have its users yet");
+        api_refuse(call, ERR_MOVING, SHARD_IS_JOINING);
     else if (leaves)
         take_over(s->shards, call, &r, false);
     buf_release(&r.steps);
     return leaves;
+}
+
+/* The cluster became a shard while the call waited, and cannot forward it yet. The client has not asked for
+ * wrong_shard, so it is treated like one that arrives now. */
+static bool take_back_early(struct server *s, struct api_call *call)
+{
+    if (s->shards->map->revision == 0)
+        await_map(s->shards, call);
+    else if (!call->request.caller.shard)
+        api_refuse(call, ERR_MOVING, "%s",
+                   shards_lack_users(s) ? SHARD_LACKS_USERS : SHARD_IS_JOINING);
+    else
+        return false;
+    return true;
 }
 
 bool shards_take_back(struct server *s, struct api_call *call, const struct api_response *response)
@@ -319,14 +334,9 @@ bool shards_take_back(struct server *s, struct api_call *call, const struct api_
     if (!e || !call->guard.passed || !is_routable(s, call) || s->shards->stopped)
         return false;
     bool uncertain = e->outcome == OUTCOME_UNKNOWN;
-    /* The store was split while the call waited, and this node has not read its first map yet. */
-    if (s->shards->map->revision == 0 && e->code == ERR_WRONG_SHARD && !uncertain) {
-        await_map(s->shards, call);
-        return true;
-    }
     if (s->shards->map->revision == 0 || shards_header(s->shards)->catalog == 0 ||
         shards_lack_users(s))
-        return false;
+        return e->code == ERR_WRONG_SHARD && !uncertain && take_back_early(s, call);
     bool moves = e->code == ERR_WRONG_SHARD || (e->code == ERR_MOVING && !q->caller.shard);
     uint64_t lease = q->caller.shard ? 0 : unknown_lease_of(q, response);
     if (lease != 0) {
