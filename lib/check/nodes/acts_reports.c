@@ -97,5 +97,5 @@ const struct act report_acts[] = {
     {"the store is examined", 2, LAYOUT_ANY, look},
     {"a shard is retired", 2, LAYOUT_SHARDS, retire},
     {"a fault is injected", 3, LAYOUT_ANY, inject},
-    {NULL},
+    {.name = NULL},
 };

@@ -477,5 +477,5 @@ const struct kind index_kinds[] = {
      .merges = true, .from_http = list_from_http},
     {"lookup", 5, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_lookup, model_lookup, follow_lookup,
      .merges = true},
-    {NULL},
+    {.name = NULL},
 };

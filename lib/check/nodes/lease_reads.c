@@ -195,5 +195,5 @@ const struct kind lease_read_kinds[] = {
      follow_pages, .merges = true},
     {"lease", 2, BY_NATIVE, NATIVE("LeaseShow"), "GET /leases/{lease}", draw_show, model_show,
      follow_pages, .from_http = show_from_http},
-    {NULL},
+    {.name = NULL},
 };

@@ -147,5 +147,5 @@ static json_t *model_misuse(struct sketch *d)
 const struct kind mistake_kinds[] = {
     {"invalid request", 2, BY_NATIVE, .draw = draw_invalid, .model = model_invalid},
     {"misuse of a session", 0, BY_NATIVE, .model = model_misuse},
-    {NULL},
+    {.name = NULL},
 };

@@ -67,8 +67,8 @@ const char *reports_cluster_id(const struct cluster *c)
 
 /* Iterates over the commits that the cluster had applied by the end of the call, from the latest one back. */
 #define EACH_EARLIER(x, call)                                                                      \
-    for (const struct commit *x = cluster_at((call)->node->cluster, (call)->ended_at); x;          \
-         x = commit_at(x->cluster, x->index - 1))
+    for (const struct commit *(x) = cluster_at((call)->node->cluster, (call)->ended_at); (x);      \
+         (x) = commit_at((x)->cluster, (x)->index - 1))
 
 static const struct commit *commit_at(const struct cluster *c, uint64_t index)
 {
@@ -444,7 +444,7 @@ const struct kind report_kinds[] = {
      REPORT(check_mirror)},
     {"debug", 1, BY_HTTP, NULL, "GET /debug/{page}", draw_debug, REPORT(check_debug),
      .from_http = debug_from_http},
-    {NULL},
+    {.name = NULL},
 };
 
 void reports_judge(void)

@@ -129,5 +129,5 @@ const struct kind version_kinds[] = {
      .for_http = advance_for_http},
     {"lost writes", 1, BY_HTTP, NULL, "GET /mirror/lost", draw_lost, model_lost, follow_pages,
      .local = true, .from_http = lost_from_http},
-    {NULL},
+    {.name = NULL},
 };
