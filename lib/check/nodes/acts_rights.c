@@ -216,6 +216,7 @@ static void equip(struct prng *p, int user)
         e.user = user;
         e.role = role;
         e.access = one_in(p, 2) ? READWRITE : e.access;
+        e.scope = one_in(p, 4) ? 0 : e.scope;
         if (fits(&e))
             perform(p, e);
     }
@@ -228,9 +229,29 @@ static bool equip_user(struct prng *p)
     return world.plan.auth;
 }
 
+/* A random edit seldom concerns an open watch, and is seldom followed at once by a change that it must not show. */
+static bool cut_off_watcher(struct prng *p)
+{
+    if (watching_credential < 0)
+        return false;
+    const struct credential *c = &credentials[watching_credential];
+    struct edit e = {.user = c->user, .credential = watching_credential};
+    const char *key = key_name(watched_key);
+    watching_credential = -1;
+    e.action = one_in(p, 2) ? USER_REVOKE : c->password ? USER_PASSWORD : TOKEN_REVOKE;
+    for (; e.role < (e.action == USER_REVOKE ? ROLES : 1); e.role++)
+        if (fits(&e))
+            perform(p, e);
+    users_call(p, "put",
+               json_pack("{s:s,s:s}", "key", key, "value", draw_value(p, key_number(key))), true);
+    os_sleep(between(p, 0, OS_S));
+    equip(p, c->user);
+    return true;
+}
+
 const struct act rights_acts[] = {
-    {"users are changed", 12, LAYOUT_ANY, change_users},
-    {"users are changed again", 12, LAYOUT_ANY, change_users},
+    {"users are changed", 20, LAYOUT_ANY, change_users},
+    {"a watching user loses access", 24, LAYOUT_ANY, cut_off_watcher},
     {"a user is equipped", 4, LAYOUT_ANY, equip_user},
     {"users are read", 3, LAYOUT_ANY, users_read},
     {NULL},

@@ -18,6 +18,7 @@ struct pass {
 };
 
 const char *admin_authorization;
+int watching_credential = -1, watched_key;
 
 /* ---- what a request needs ---- */
 
@@ -323,6 +324,8 @@ void rights_judge_event(const struct call *watch, const struct change *c)
         violated(PROMISE_RIGHTS, KEY(c->key),
                  "%s shows version %" PRIu64 " of %s, although %s has not allowed it since then",
                  call_shown(watch), c->version, key_name(c->key), pass_shown(watch->pass));
+    watching_credential = watch->pass->credential;
+    watched_key = c->key;
     reach("rights: a user's watch shows a change");
 }
 
