@@ -254,7 +254,7 @@ const struct act rights_acts[] = {
     {"a watching user loses access", 24, LAYOUT_ANY, cut_off_watcher},
     {"a user is equipped", 4, LAYOUT_ANY, equip_user},
     {"users are read", 3, LAYOUT_ANY, users_read},
-    {NULL},
+    {.name = NULL},
 };
 
 /* ---- the start and the end ---- */

@@ -41,7 +41,7 @@ const struct kind user_kinds[] = {
     ETCD_KIND("RoleDelete"),
     ETCD_KIND("RoleGrantPermission"),
     ETCD_KIND("RoleRevokePermission"),
-    {NULL},
+    {.name = NULL},
 };
 
 struct call *users_call(struct prng *p, const char *kind, json_t *request, bool writes)
