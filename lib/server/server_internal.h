@@ -160,8 +160,9 @@ struct txn_call {
 enum refusal { REFUSAL_UNAUTHENTICATED, REFUSAL_FORBIDDEN, REFUSAL_LIMITED, REFUSALS };
 
 struct shown {
-    kv_version probed; /* the highest version from before the read index `round` */
-    kv_version recent; /* the highest one since then */
+    kv_version highest; /* since the start of the node; it is never forgotten */
+    kv_version probed;  /* the highest version from before the read index `round` */
+    kv_version recent;  /* the highest one since then */
     uint64_t round, probe_us;
 };
 

@@ -16,6 +16,8 @@ static kv_version later(kv_version a, kv_version b)
 void server_shows(struct server *s, kv_version version)
 {
     s->shown.recent = later(s->shown.recent, version);
+    if (version != SERVER_SHOWN_UNKNOWN)
+        s->shown.highest = later(s->shown.highest, version);
 }
 
 static bool is_ahead(const struct server *s)
@@ -39,10 +41,9 @@ bool shown_is_ahead(const struct server *s)
 kv_version server_present(const struct server *s)
 {
     const struct replica *replica = member_replica(s->member);
-    kv_version shown = later(s->shown.recent, s->shown.probed);
     bool own = replica && replica_header(replica)->shard_revision == 0 &&
-               replica_header(replica)->held == 0 && shown != SERVER_SHOWN_UNKNOWN;
-    return later(own ? shown : 0, s->site->applied(s->site));
+               replica_header(replica)->held == 0;
+    return later(own ? s->shown.highest : 0, s->site->applied(s->site));
 }
 
 void shown_turn(struct server *s, uint64_t now_us)
