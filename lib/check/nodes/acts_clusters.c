@@ -64,7 +64,6 @@ static bool promote(struct prng *p)
         for (uint64_t began = os_now(); standby->role != MIRROR_PROMOTED;
              operator_waits(began, "a standby cannot be promoted"))
             ctl(urls, "mirror promote --yes");
-        ctl(urls, "mirror stop");
     } else {
         uint64_t until = os_now() + between(p, 3, 8) * OS_S;
         tell("operator", "cuts the link between the sites");
@@ -80,8 +79,10 @@ static bool promote(struct prng *p)
         ctl(cluster_urls(source), "mirror lost");
         versions_read_lost();
         cluster_stop(source);
-        ctl(urls, "mirror stop");
     }
+    for (uint64_t began = os_now(); standby->role == MIRROR_PROMOTED;
+         operator_waits(began, "a mirror cannot be stopped"))
+        ctl(urls, "mirror stop");
     if (room_for(1, world.plan.members))
         cluster_found(world.plan.members);
     return true;

@@ -116,6 +116,12 @@ static json_t *run_model(struct sketch *d, const struct call *call, const struct
                          .http = call->protocol == API_BY_HTTP,
                          .commit = x,
                          .state = applies ? x->before : x->after};
+    static struct snapshot empty;
+    if (x->apart && call->stale) { /* a member may lag that far behind */
+        empty = *x->after;
+        empty.owned = ALL_KEYS;
+        d->state = &empty;
+    }
     json_t *expected = call->kind->model(d);
     if (has(call->request, "client"))
         set_flag(expected, "replayed", flag_of(d->reply, "replayed"));

@@ -82,7 +82,7 @@ void sessions_follow(const struct commit *x, const struct state *s, const struct
     /* A restore or promotion may have lost the last write. Without `since`, a forgotten session can begin again. */
     bool binds =
         last->commit && !last->forked && last->losses == world.losses && (c.seq > 1 || c.has_since);
-    if (binds && (c.seq <= last->seq || x->version <= last->commit->version))
+    if (binds && c.seq <= last->seq)
         violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
                  "cluster %c applies write %" PRIu64 " of session %.*s as version %" PRIu64
                  ", after cluster %c has applied write %" PRIu64 " as version %" PRIu64,

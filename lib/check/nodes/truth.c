@@ -294,6 +294,7 @@ static void record(struct node *n, struct state *s, const struct entry *e, uint6
     x->term = e ? e->term : 0;
     x->after = now;
     x->moving = c->moving;
+    x->apart = !c->in_store;
     x->number = world.result->commits++;
     c->has_served |= now->owned != 0;
     c->first_to_apply = n;

@@ -67,6 +67,7 @@ struct commit {
     uint64_t waiter;  /* for a lock; 0: none */
     uint32_t changed;
     bool changes_leases, moving;
+    bool apart; /* its cluster was still a store of its own, without keys */
     bool changes_indexes;
     uint64_t term;
     const struct snapshot *before, *after;

@@ -21,7 +21,7 @@ struct os_thread {
     size_t place; /* in the heap of threads with a time to wake; 0: it is not there */
     const void *awaited;
     bool ended;
-    unsigned unbilled;
+    unsigned unbilled, mutexes;
     void *(*run)(void *);
     void *argument;
     char *stack, *locals; /* `locals` keeps its thread-local variables while others run */

@@ -58,7 +58,8 @@ enum { FREE, HELD, WANTED };
 WRAP(int, pthread_mutex_lock, pthread_mutex_t *mutex)
 {
     char *state = (char *)mutex;
-    if (os.current)
+    if (os.current &&
+        os.current->mutexes++ == 0) /* other processes may share the one that it holds */
         os_preempt();
     while (*state != FREE) {
         *state = WANTED;
@@ -72,6 +73,8 @@ WRAP(int, pthread_mutex_unlock, pthread_mutex_t *mutex)
 {
     char *state = (char *)mutex;
     ASSERT(*state != FREE);
+    if (os.current)
+        os.current->mutexes--;
     if (*state == WANTED)
         os_notify(mutex);
     *state = FREE;
