@@ -87,9 +87,19 @@ static bool only_advises(void)
     return advises;
 }
 
+/* A source that lacks space gives up the history that its standby needs, and the doctor must say so. */
+static bool blames_full_disk(void)
+{
+    bool was_full = false;
+    EACH_NODE(n)
+        was_full |= n->host->full_until > 0;
+    return was_full && strstr(ctl_output(), "the source no longer has the changes");
+}
+
 void consult_doctor(const char *urls)
 {
-    for (uint64_t began = os_now(); ctl(urls, "doctor") != EXIT_DONE && !only_advises();)
+    for (uint64_t began = os_now();
+         ctl(urls, "doctor") != EXIT_DONE && !only_advises() && !blames_full_disk();)
         operator_waits(began, text("the doctor finds a fault in a healed store: %s", ctl_output()));
 }
 
