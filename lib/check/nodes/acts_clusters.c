@@ -186,11 +186,12 @@ static bool restore(struct prng *p)
 }
 
 const struct act cluster_acts[] = {
+    {"a cluster is restored", 3, LAYOUT_ANY, restore},
     {"a mirror is started", 12, LAYOUT_MIRROR, start_mirror},
     {"a mirror is switched", 6, LAYOUT_MIRROR, switch_mirror},
     {"a standby is promoted", 2, LAYOUT_MIRROR, promote},
     {"a range is moved", 12, LAYOUT_SHARDS, move},
     {"a backup is made", 1, LAYOUT_ANY, back_up},
-    {"a cluster is restored", 3, LAYOUT_ANY, restore},
-    {NULL},
+    {.name = NULL},
 };
+const struct act *const restore_act = &cluster_acts[0];

@@ -101,5 +101,5 @@ const struct act member_acts[] = {
     {"leadership is transferred", 3, LAYOUT_ANY, transfer},
     {"a zone is preferred", 1, LAYOUT_ANY, prefer},
     {"the format is upgraded", 3, LAYOUT_ANY, upgrade},
-    {NULL},
+    {.name = NULL},
 };

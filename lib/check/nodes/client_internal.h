@@ -76,6 +76,8 @@ static inline bool call_succeeded(const struct call *c)
     return c->ending == CALL_ANSWERED && !has(c->reply, "error");
 }
 
+enum { OLD_WRITES = 8 };
+
 struct client {
     char name[OS_NAME_BYTES];
     unsigned item;    /* its present request */
@@ -90,7 +92,8 @@ struct client {
     uint64_t seq;
     const struct call *last_write; /* that has succeeded and changed `last_key` */
     int last_key;
-    int lock_key; /* the lock that it got last; -1: none */
+    const struct call *old_writes[OLD_WRITES]; /* a random sample of the earlier ones */
+    int lock_key;                              /* the lock that it got last; -1: none */
     uint64_t lock_token, lock_lease;
     json_t *options; /* those of its last request over HTTP; see draw_options in native.c */
     bool patient;    /* it never disconnects early */

@@ -2,6 +2,7 @@
 #include "lib/check/nodes/truth_internal.h"
 
 enum { STEP_ODDS = 5 };
+enum { DEPOSING_KINDS = 3 }; /* the first rows of `kinds` */
 
 struct fault {
     struct prng prng;
@@ -119,12 +120,12 @@ static const struct fault_kind {
     bool needs_power_loss;
 } kinds[] = {
     {"crash", 4, crash, false},
+    {"pause", 4, pause_node, false},
+    {"isolation", 4, isolate, false},
     {"crash of the whole cluster", 1, crash_all, false},
     {"power loss", 3, lose_power, true},
     {"power loss of the whole cluster", 1, all_lose_power, true},
     {"orderly stop", 3, stop, false},
-    {"pause", 4, pause_node, false},
-    {"isolation", 4, isolate, false},
     {"cut of some links", 3, cut_some, false},
     {"cut between clusters", 2, cut_site, false},
     {"reset of connections", 4, reset, false},
@@ -197,6 +198,10 @@ static void strike(void *item)
     uint64_t longest_ms = ONE_OF(p, 100, 1000, 3000, 7000),
              duration = between(p, 1, longest_ms * OS_MS);
     bool waits = plan->acts > 0 && one_in(p, plan->clusters > 1 ? 2 : 4);
+    if (waits && one_in(p, 2)) { /* another leader must continue the step */
+        kind = &kinds[prng_below(p, DEPOSING_KINDS)];
+        duration += 2 * plan->election_ms * OS_MS;
+    }
     os_sleep(prng_below(p, plan->duration));
     f.node = waits ? lie_in_wait(p, world.began + plan->duration) : draw_victim(p);
     if (f.node && node_runs(f.node)) {

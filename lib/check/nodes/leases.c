@@ -184,5 +184,5 @@ const struct kind lease_kinds[] = {
      model_revoke, .sessions = true},
     {"lock", 3, BY_NATIVE, NATIVE("Put"), "PUT /kv/{key}", draw_lock, model_lock, follow_lock,
      .sessions = true},
-    {NULL},
+    {.name = NULL},
 };

@@ -79,7 +79,7 @@ void operator_run(void *unused)
             continue;
         os_sleep_until(world.began + i * slot + prng_below(&p, slot / 2));
         for (int draws = 0; draws < DRAWS_MAX; draws++) {
-            const struct act *a = draw_act(&p);
+            const struct act *a = i == plan->restore_at && draws == 0 ? restore_act : draw_act(&p);
             if (!a || !a->run(&p))
                 continue;
             tell("operator", "that was: %s (item %u)", a->name, ITEM_ACTS + i);

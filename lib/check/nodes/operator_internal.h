@@ -13,7 +13,7 @@ struct act {
 };
 
 /* Each list ends with a row without a name. */
-extern const struct act member_acts[], cluster_acts[];
+extern const struct act member_acts[], cluster_acts[], *const restore_act;
 
 extern const struct act report_acts[];
 

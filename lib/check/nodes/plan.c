@@ -1,4 +1,6 @@
 /* Draws the shape of a run. Each seed has its own mix, because a rare fault hides where everything happens at once. */
+#include <limits.h>
+
 #include "lib/check/nodes/world_internal.h"
 #include "lib/kv/state.h"
 
@@ -99,6 +101,9 @@ void plan_draw(void)
         add_security(p, plan);
     else if (one_in(p, 12))
         plan->memory_limit = MEMORY_LIMIT_BYTES;
+    plan->restore_at = plan->clusters > 1 && one_in(p, 3)
+                           ? (unsigned)between(p, 0, plan->layout == LAYOUT_SHARDS ? 2 : 0)
+                           : UINT_MAX;
     if (plan->layout == LAYOUT_QUIET)
         make_quiet(plan);
     tell("plan", "%s: %u x %u nodes, format %u%s%s%s, %u clients, %u watchers, %" PRIu64 " s",

@@ -67,10 +67,20 @@ uint64_t sketch_index(const struct sketch *d)
 static bool draw_get(struct client *c, struct call *call)
 {
     int key = c->last_write && one_in(&c->prng, 2) ? c->last_key : draw_key(&c->prng);
+    /* Since an old write, its key may have moved, or a recovery may have lost it. */
+    const struct call *old = c->old_writes[prng_below(&c->prng, OLD_WRITES)];
+    if (old && one_in(&c->prng, 2))
+        key = key_number(string_of(old->request, "key"));
+    else
+        old = NULL;
     set_string(call->request, "key", key_name(key));
     call->keys = KEY(key);
     draw_past(c, call, key);
     draw_consistency(c, call);
+    if (old) {
+        call->own_write = old;
+        set_number(call->request, "min_index", old->version);
+    }
     if (call->past) {
         json_object_del(call->request, "min_index");
         call->own_write = NULL;
@@ -347,5 +357,5 @@ const struct kind read_kinds[] = {
     {"scan", 4, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_scan, model_scan,
      .follow = follow_pages},
     {"count", 2, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_count, model_count, .follow = NULL},
-    {NULL},
+    {.name = NULL},
 };

@@ -52,6 +52,7 @@ struct plan {
     enum layout layout;
     struct os_options os;
     unsigned clusters, members, clients, watchers, faults, acts;
+    unsigned restore_at;  /* this act is a restore, so that the later ones meet what it leaves */
     unsigned requests;    /* of each client */
     uint64_t duration;    /* of the time with faults */
     uint32_t keys;        /* those that clients use */

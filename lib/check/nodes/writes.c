@@ -220,7 +220,7 @@ void follow_write(struct client *c, const struct call *call)
     }
     if (key >= 0 &&
         (has(call->request, "value") || has(call->request, "by") || has(call->reply, "deleted"))) {
-        c->last_write = call;
+        c->last_write = c->old_writes[prng_below(&c->prng, OLD_WRITES)] = call;
         c->last_key = key;
     }
     misuse_session(c, call);
@@ -431,5 +431,5 @@ const struct kind write_kinds[] = {
      .for_http = txn_for_http},
     {"range delete", 2, BY_NATIVE, NATIVE("DeleteRange"), "DELETE /kv", draw_delete_range,
      model_delete_range, .sessions = true},
-    {NULL},
+    {.name = NULL},
 };
