@@ -18,7 +18,6 @@
 #include "lib/net/net_internal.h"
 
 enum {
-    HOOKS_MAX = 8, /* for each stage */
     /* libuv's clock stops while the machine is suspended, but CLOCK_BOOTTIME does not. A timer
      * therefore checks CLOCK_BOOTTIME at least this often. */
     TIMER_LOOK_US = 1000000,
@@ -39,7 +38,8 @@ struct loop {
     uv_prepare_t prepare;
     uv_check_t check;
     uv_idle_t idle;
-    struct hook hooks[LOOP_STAGES][HOOKS_MAX];
+    struct hook *hooks[LOOP_STAGES]; /* a removed one leaves a free slot */
+    size_t hook_slots[LOOP_STAGES];
     struct clock_cache *clock;
     struct loop_signal *signals;
     bool timers_ran; /* a timer has fired since the hooks last ran */
@@ -93,10 +93,11 @@ static void run_hooks(struct loop *l)
     l->timers_ran = false;
     for (int stage = 0; stage < LOOP_STAGES; stage++) {
         l->next_stage = stage + 1;
-        for (int i = 0; i < HOOKS_MAX; i++) {
-            struct hook *h = &l->hooks[stage][i];
-            if (h->fn)
-                h->fn(h->argument);
+        for (size_t i = 0; i < l->hook_slots[stage]; i++) {
+            const struct hook h =
+                l->hooks[stage][i]; /* it may add another, which moves the array */
+            if (h.fn)
+                h.fn(h.argument);
         }
     }
     l->next_stage = 0; /* the hooks always run after timers and events */
@@ -180,6 +181,8 @@ void loop_free(struct loop *l)
     uv_run(&l->uv, UV_RUN_NOWAIT); /* libuv finishes closing handles only in an iteration */
     int code = uv_loop_close(&l->uv);
     ASSERT(code == 0); /* fails if something created on the loop was not freed */
+    for (int stage = 0; stage < LOOP_STAGES; stage++)
+        mem_free(l->hooks[stage]);
     mem_free(l->clock);
     mem_free(l);
 }
@@ -304,17 +307,18 @@ int loop_on_signal(struct loop *l, int signum, void (*fn)(void *, int), void *ar
 
 void loop_hook_add(struct loop *l, enum loop_stage stage, void (*fn)(void *), void *argument)
 {
-    for (int i = 0; i < HOOKS_MAX; i++)
-        if (!l->hooks[stage][i].fn) {
-            l->hooks[stage][i] = (struct hook){fn, argument};
-            return;
-        }
-    check_failed("a free hook of this stage", __FILE__, __LINE__);
+    size_t i = 0;
+    while (i < l->hook_slots[stage] && l->hooks[stage][i].fn)
+        i++;
+    if (i == l->hook_slots[stage])
+        l->hooks[stage] =
+            mem_realloc(l->hooks[stage], ++l->hook_slots[stage] * sizeof(struct hook));
+    l->hooks[stage][i] = (struct hook){fn, argument};
 }
 
 void loop_hook_remove(struct loop *l, enum loop_stage stage, void (*fn)(void *), void *argument)
 {
-    for (int i = 0; i < HOOKS_MAX; i++) {
+    for (size_t i = 0; i < l->hook_slots[stage]; i++) {
         struct hook *h = &l->hooks[stage][i];
         if (h->fn == fn && h->argument == argument)
             *h = (struct hook){NULL, NULL};

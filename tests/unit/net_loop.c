@@ -161,6 +161,27 @@ static void test_hook_order(void)
     loop_free(f.loop);
 }
 
+enum { MANY_HOOKS = 100 };
+
+static void add_next_hook(void *unused)
+{
+    if (++f.turns < MANY_HOOKS)
+        loop_hook_add(f.loop, LOOP_LAST, add_next_hook, unused);
+    else
+        loop_stop(f.loop);
+}
+
+/* Each server and each link of a node has hooks, and a link is opened by its first request. */
+static void test_many_hooks(void)
+{
+    begin();
+    loop_hook_add(f.loop, LOOP_LAST, add_next_hook, NULL);
+    loop_again(f.loop);
+    loop_run(f.loop);
+    is_u64(f.turns, MANY_HOOKS, "a stage takes any number of hooks, also while it runs");
+    loop_free(f.loop);
+}
+
 /* ---- wake-ups ---- */
 
 struct wakers {
@@ -270,6 +291,7 @@ int main(void)
     test_timer_off();
     test_hook_after_timer();
     test_hook_order();
+    test_many_hooks();
     test_wake();
     test_signal();
     test_poll();
