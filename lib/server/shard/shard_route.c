@@ -227,10 +227,14 @@ static bool concerns_keys(const struct api_request *q)
     return operations[q->op].shard.route != BY_NOTHING;
 }
 
+static bool may_be_routed(const struct api_call *call)
+{
+    return concerns_keys(&call->request) && !call->routed && !call->request.caller.member;
+}
+
 static bool is_routable(const struct server *s, const struct api_call *call)
 {
-    return shards_header(s->shards)->shard_revision > 0 && concerns_keys(&call->request) &&
-           !call->routed && !call->request.caller.member;
+    return shards_header(s->shards)->shard_revision > 0 && may_be_routed(call);
 }
 
 static void map_read(void *argument, const struct api_response *response, struct digest owner)
@@ -313,17 +317,21 @@ bool shards_route(struct server *s, struct api_call *call)
     return leaves;
 }
 
+static bool refuse_early(struct server *s, struct api_call *call)
+{
+    if (call->request.caller.shard)
+        return false;
+    api_refuse(call, ERR_MOVING, "%s", shards_lack_users(s) ? SHARD_LACKS_USERS : SHARD_IS_JOINING);
+    return true;
+}
+
 /* The cluster became a shard while the call waited, and cannot forward it yet. The client has not asked for
  * wrong_shard, so it is treated like one that arrives now. */
 static bool take_back_early(struct server *s, struct api_call *call)
 {
-    if (s->shards->map->revision == 0)
-        await_map(s->shards, call);
-    else if (!call->request.caller.shard)
-        api_refuse(call, ERR_MOVING, "%s",
-                   shards_lack_users(s) ? SHARD_LACKS_USERS : SHARD_IS_JOINING);
-    else
-        return false;
+    if (s->shards->map->revision > 0)
+        return refuse_early(s, call);
+    await_map(s->shards, call);
     return true;
 }
 
@@ -331,9 +339,11 @@ bool shards_take_back(struct server *s, struct api_call *call, const struct api_
 {
     const struct api_error *e = response->error;
     const struct api_request *q = &call->request;
-    if (!e || !call->guard.passed || !is_routable(s, call) || s->shards->stopped)
+    if (!e || !call->guard.passed || !may_be_routed(call) || s->shards->stopped)
         return false;
     bool uncertain = e->outcome == OUTCOME_UNKNOWN;
+    if (shards_header(s->shards)->shard_revision == 0) /* the leader may be ahead of this member */
+        return e->code == ERR_WRONG_SHARD && !uncertain && refuse_early(s, call);
     if (s->shards->map->revision == 0 || shards_header(s->shards)->catalog == 0 ||
         shards_lack_users(s))
         return e->code == ERR_WRONG_SHARD && !uncertain && take_back_early(s, call);
