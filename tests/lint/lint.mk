@@ -48,6 +48,8 @@ lint-cppcheck:
 	@mkdir -p $(lint_out)/cppcheck
 	@cppcheck -q -j$(JOBS) --std=c11 --enable=warning,performance,portability --inline-suppr \
 		--error-exitcode=1 --cppcheck-build-dir=$(lint_out)/cppcheck -D_GNU_SOURCE \
+		'-Djson_object_foreach(object,key,value)=while(json_next(object,&key,&value))' \
+		'-Djson_object_foreach_safe(object,next,key,value)=while(json_next(object,&key,&value,&next))' \
 		-DRAFTKV_TEST_VFS -I. $(addprefix --include=,$(bsd_macros)) --suppressions-list=tests/lint/cppcheck.txt $(sources)
 
 # It tells clang's own warnings too. Huge pages save it a fifth of its time.

@@ -311,8 +311,10 @@ void disk_end(const struct os_process *p, bool power_lost)
         }
         close(fd);
     }
-    while (power_lost && !LIST_EMPTY(&disk->dirty))
-        forget(LIST_FIRST(&disk->dirty));
+    for (struct dirty *d = LIST_FIRST(&disk->dirty), *next; power_lost && d; d = next) {
+        next = LIST_NEXT(d, link);
+        forget(d);
+    }
     listing_free(present);
     listing_free(disk->synced);
     disk->synced = os.options.power_fails ? list(h) : NULL;

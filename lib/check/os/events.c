@@ -36,8 +36,10 @@ struct event_loop {
     bool stops, closes;
 };
 
+/* NOLINTBEGIN(bugprone-macro-parentheses): `h` is declared */
 #define EACH(h, l, kind)                                                                           \
     for (struct handle *h = TAILQ_FIRST(&(l)->handles[kind]); h; h = TAILQ_NEXT(h, link))
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 static struct handle *handle_of(void *uv)
 {

@@ -60,7 +60,7 @@ WRAP(void, free, void *address)
 static void grow(void)
 {
     struct block *old = slots;
-    size_t old_count = slot_count;
+    size_t old_count = old ? slot_count : 0;
     slot_count = old ? 2 * old_count : FIRST_SLOTS;
     slots = os_alloc(slot_count * sizeof(*slots));
     for (size_t i = 0; i < old_count; i++)

@@ -213,6 +213,8 @@ REPLACE(int, connect, int fd, __CONST_SOCKADDR_ARG address, socklen_t len UNUSED
 {
     struct socket *s = socket_of(fd);
     uint32_t number = ntohl(address.__sockaddr_in__->sin_addr.s_addr) - (10U << 24);
+    if (!s->host)
+        return failure(EBADF);
     if (number == 0 || number > os.host_count)
         return failure(ENETUNREACH);
     s->port = CLIENT_PORT;
