@@ -113,6 +113,10 @@ has_run_directory() {
 @test "nodes: it names what it lacks: a directory for its files, or raftkv-sim" {
     run -70 env TMPDIR="$BATS_TEST_TMPDIR/missing" "$RAFTKV_BIN/raftkv-check" nodes
     assert_output --partial "cannot create a directory in $BATS_TEST_TMPDIR/missing"
+    run -70 prlimit --nofile=20 "$RAFTKV_BIN/raftkv-check" nodes
+    assert_output --partial 'raise ulimit -n'
+    run -70 prlimit --fsize=65536 "$RAFTKV_BIN/raftkv-check" nodes
+    assert_output --partial 'there is not enough space'
     cp "$RAFTKV_BIN/raftkv-check" "$BATS_TEST_TMPDIR"
     run -70 "$BATS_TEST_TMPDIR/raftkv-check" nodes
     assert_output --partial 'raftkv-sim, which must be in the same directory as this program'

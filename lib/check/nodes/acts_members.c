@@ -52,11 +52,20 @@ static bool remove_member(struct prng *p)
     return true;
 }
 
+/* Until it has answered, its partner knows it only by the addresses that the operator has given. */
+static bool awaits_first_contact(const struct cluster *c)
+{
+    EACH_CLUSTER(other)
+        if (other != c && !other->stopped && !c->in_store && (other->moving || other->role != 0))
+            return true;
+    return false;
+}
+
 static bool replace(struct prng *p)
 {
     struct cluster *c = cluster_among(p, false);
     struct node *old = c ? node_among(p, c) : NULL;
-    if (!old || !old->member || !room_for(0, 1))
+    if (!old || !old->member || !room_for(0, 1) || awaits_first_contact(c))
         return false;
     const char *urls = cluster_urls(c);
     const struct node *n = node_new(c, "--standby", NULL, NULL);

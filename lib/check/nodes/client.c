@@ -77,24 +77,6 @@ const char *call_shown(const struct call *call)
 
 /* ---- one attempt ---- */
 
-static bool is_one_of(const char *word, const char *list)
-{
-    return strstr(list, text(" %s ", word)) != NULL;
-}
-
-bool error_passes(const char *error)
-{
-    const struct plan *plan = &world.plan;
-    return is_one_of(error,
-                     " no_leader overloaded timeout shutting_down removed too_stale disk_full ") ||
-           (plan->auth && is_one_of(error, " unauthenticated forbidden ")) ||
-           (plan->layout == LAYOUT_MIRROR && is_one_of(error, " standby moving ")) ||
-           (plan->layout == LAYOUT_SHARDS &&
-            is_one_of(error, " wrong_shard cross_shard moving ")) ||
-           (strcmp(error, "session_unknown") == 0 &&
-            (plan->small || plan->layout == LAYOUT_SHARDS || world.losses > 0));
-}
-
 static enum ending classify(const struct call *call)
 {
     const char *error = string_of(call->reply, "error"),
@@ -104,6 +86,7 @@ static enum ending classify(const struct call *call)
     if (*error && call->writes && !*outcome)
         violated(PROMISE_PROTOCOL, call->keys, "%s: the error of a write has no outcome",
                  call_shown(call));
+    refusal_needs_cause(call);
     if (call->writes && strcmp(outcome, "unknown") == 0 &&
         (passing || has(call->request, "wait_ms") || has(call->request, "client")))
         return CALL_UNKNOWN;
@@ -271,6 +254,15 @@ static struct call *send_in_session(struct client *c, struct call *call)
     return call;
 }
 
+struct call *call_in_session(struct client *c, struct call *call)
+{
+    add_session(c, call);
+    if (has(call->request, "client"))
+        return send_in_session(c, call);
+    call_attempt(c, call);
+    return call;
+}
+
 /* ---- the thread ---- */
 
 static const struct kind *draw_kind(struct prng *p)
@@ -306,9 +298,7 @@ void client_run(void *client)
         if (!call->kind->draw(c, call))
             continue;
         if (call->writes && call->kind->sessions && one_in(&c->prng, session_odds))
-            add_session(c, call);
-        if (has(call->request, "client"))
-            call = send_in_session(c, call);
+            call = call_in_session(c, call);
         else
             call_attempt(c, call);
         if (call->ending != CALL_ANSWERED)

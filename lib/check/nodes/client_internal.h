@@ -188,9 +188,18 @@ void call_attempt(struct client *c, struct call *call); /* one attempt, which wa
 void call_record(struct client *c, struct call *call);  /* one that a stream has answered */
 /* Makes a call and attempts it, for a request on one key. */
 struct call *call_simply(struct client *c, const char *kind, json_t *request, bool writes);
+/* Attempts a write in the client's session, perhaps several times, and returns the last attempt. */
+struct call *call_in_session(struct client *c, struct call *call);
 const char *call_shown(const struct call *call);
-bool error_passes(
-    const char *error); /* it says nothing about the keys, and this run can cause it */
+
+/* ---- refusals.c ---- */
+
+bool is_one_of(const char *word, const char *list); /* each of its words stands between spaces */
+/* It says nothing about the keys, and this run can cause it. */
+bool error_passes(const char *error);
+void refusal_needs_cause(const struct call *call);
+bool crosses_border(uint32_t keys);
+bool sessions_replayed(const json_t *request); /* an entry has given it a stored result */
 
 /* ---- arguments.c ---- */
 void hear_version(int key, uint64_t version);

@@ -182,7 +182,7 @@ static const struct {
     {GRPC_UNAVAILABLE, "etcdserver: no leader", "no_leader"},
     {GRPC_UNAVAILABLE, "etcdserver: server stopped", "shutting_down"},
     {GRPC_UNAVAILABLE, "there is no connection available", "moving"},
-    {GRPC_UNAVAILABLE, "", "too_stale"},
+    {GRPC_UNAVAILABLE, "", "no_leader"},
     {GRPC_UNKNOWN, "but its response is lost", "timeout"},
     {GRPC_DEADLINE_EXCEEDED, "", "timeout"},
     {GRPC_RESOURCE_EXHAUSTED, "etcdserver: too many requests", "overloaded"},

@@ -488,12 +488,13 @@ static json_t *model_of(struct sketch *d, operation *run)
     if (reply_is(d, "compacted") && precedes_hand_over(d))
         r.error = "compacted";
     if (!r.error)
+        /* cppcheck-suppress returnDanglingLifetime ; it is on the heap */
         return reply;
     json_decref(reply);
-    reply = sketch_refuse(d, r.error);
+    json_t *refusal = sketch_refuse(d, r.error);
     d->unfit =
         d->state == d->commit->before || (reply_is(d, "future_version") && etcd_is_outdated(d));
-    return reply;
+    return refusal;
 }
 
 static json_t *model_range(struct sketch *d)

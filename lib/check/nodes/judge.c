@@ -31,8 +31,7 @@ static uint64_t earliest_of(const struct call *call)
 {
     uint64_t bound_ms = number_of(call->request, "max_stale_ms"), sent_at = call->first->sent_at;
     uint64_t age = (bound_ms + bound_ms * DRIFT_PERCENT / 100 + STALE_SLACK_MS) * OS_MS;
-    bool standby = call->stale && world.plan.layout == LAYOUT_MIRROR;
-    if (call->past || standby || (call->stale && bound_ms == 0))
+    if (call->past || (call->stale && bound_ms == 0))
         return 0;
     return call->stale ? sent_at - (age < sent_at ? age : sent_at) : sent_at;
 }
@@ -107,6 +106,13 @@ struct trial {
     struct sketch sketch;
 };
 
+/* The write has been acknowledged before, and no recovery can have lost it. */
+static bool must_be_replayed(const struct call *call)
+{
+    return call != call->first && call_succeeded(call->first) && call_succeeded(call) &&
+           !call->repeatable && world.losses == 0;
+}
+
 static json_t *run_model(struct sketch *d, const struct call *call, const struct commit *x,
                          bool applies)
 {
@@ -124,14 +130,11 @@ static json_t *run_model(struct sketch *d, const struct call *call, const struct
     }
     json_t *expected = call->kind->model(d);
     if (has(call->request, "client"))
-        set_flag(expected, "replayed", flag_of(d->reply, "replayed"));
+        set_flag(expected, "replayed",
+                 must_be_replayed(call) ||
+                     (flag_of(d->reply, "replayed") && sessions_replayed(call->request)));
     d->unfit |= (d->needed & ~d->state->owned) != 0;
     return without_defaults(expected);
-}
-
-static bool crosses_border(uint32_t keys)
-{
-    return keys != 0 && keys >> __builtin_ctz(keys) / BORDER_KEYS * BORDER_KEYS >= KEY(BORDER_KEYS);
 }
 
 static bool try_commit(struct commit *x, void *trial)
@@ -151,13 +154,15 @@ static bool try_commit(struct commit *x, void *trial)
     if (spans && has(call->reply, "index")) /* it is that of no part */
         set_number(expected, "index", number_of(call->reply, "index"));
     bool equal = json_equal(expected, call->reply);
-    const char *trouble = d->unfit                        ? "that state cannot give this reply"
-                          : t->applies && !sketch_fits(d) ? "that entry has made other changes"
-                          : t->applies && !d->shares_commit && x->cause && x->cause != call->first
-                              ? "that entry belongs to another call"
-                          : call->past && call->version && call->version != d->at
-                              ? "the reply names another version"
-                              : NULL;
+    /* Two shards can apply attempts of one range delete at the same version. */
+    bool anew = call->repeatable && !flag_of(call->reply, "replayed");
+    const char *trouble =
+        d->unfit                        ? "that state cannot give this reply"
+        : t->applies && !sketch_fits(d) ? "that entry has made other changes"
+        : t->applies && !d->shares_commit && x->cause && (x->cause != call->first || anew)
+            ? "that entry belongs to another call"
+        : call->past && call->version && call->version != d->at ? "the reply names another version"
+                                                                : NULL;
     if (!t->nearest || (!d->unfit && (t->trouble || equal))) {
         json_decref(t->expected);
         t->expected = json_incref(expected);

@@ -261,6 +261,15 @@ static json_t *error_of_head(const struct stream *s)
     return json_pack("{s:{s:s}}", "error", "code", err_name(code));
 }
 
+static uint64_t highest_version(void)
+{
+    uint64_t highest = 0;
+    EACH_CLUSTER(c)
+        if (c->commit_count > 0 && cluster_latest(c)->version > highest)
+            highest = cluster_latest(c)->version;
+    return highest;
+}
+
 static void end_http(const struct stream *s, struct call *call)
 {
     json_t *body = s->head_only && s->status >= 400
@@ -293,6 +302,9 @@ static void end_http(const struct stream *s, struct call *call)
     if ((has(call->reply, "replayed") || has(call->request, "wait_ms")) &&
         number_of(body, "version") < call->version)
         call->version = number_of(body, "version");
+    if (code && call->version > highest_version())
+        violated(PROMISE_PROTOCOL, call->keys, "%s: no cluster has reached that version",
+                 call_shown(call));
     if (code && (code != ERR_NOT_FOUND || !strstr(call->kind->route, "/kv/")))
         call->version = 0; /* it is only the node's */
 }

@@ -17,6 +17,11 @@ extern const struct act member_acts[], cluster_acts[], *const restore_act;
 
 extern const struct act report_acts[];
 
+/* escorts.c. The wait is for a lock among these keys, and goes on by itself. */
+void escort_waits(struct prng *p, uint32_t keys);
+struct escort *escort_begins_session(struct prng *p, int border);
+void escort_continues_session(struct escort *e);
+
 void consult_doctor(const char *urls); /* acts_reports.c; it must find no fault */
 void versions_read_lost(void);         /* versions.c; of a cluster that has been deposed */
 

@@ -298,13 +298,24 @@ static uint64_t shown_since(const struct call *call)
     return since == OS_NEVER ? 0 : since < call->sent_at ? since : call->sent_at;
 }
 
+/* A member that lags may still show its cluster as the empty store without users that it was before it joined. */
+static bool shows_former_store(const struct call *call)
+{
+    const struct cluster *c = call->node->cluster;
+    for (size_t i = 0; call->stale && i < c->commit_count && c->commits[i]->apart; i++)
+        if (c->commits[i]->version == call->version)
+            return true;
+    return false;
+}
+
 void rights_judge_call(const struct call *call)
 {
     const char *error = string_of(call->reply, "error");
     bool shows_state =
         !*error || strcmp(error, "not_found") == 0 || strcmp(error, "precondition_failed") == 0;
     rights_judge_denial(call, error);
-    if (call->ending != CALL_ANSWERED || !shows_state || !call->pass || is_login(call))
+    if (call->ending != CALL_ANSWERED || !shows_state || !call->pass || is_login(call) ||
+        shows_former_store(call))
         return;
     if (!may_allow(call, shown_since(call), os_now()))
         violated(PROMISE_RIGHTS, call->keys ? call->keys : ALL_KEYS,

@@ -5,7 +5,7 @@
 #include "lib/base/mem.h"
 #include "lib/check/nodes/etcd_internal.h"
 
-enum { PATIENCE_S = 90, POLL_US = 200000, QUIET_MS = 3000, STOP_S = 6 };
+enum { PATIENCE_S = 90, POLL_US = 200000, QUIET_MS = 3000, STOP_S = 6, RECALLS_MAX = 30 };
 
 static struct client prober;
 
@@ -111,6 +111,29 @@ static json_t *lock_request(int key, int ttl_ms, int wait_ms)
                      true, "ttl_ms", ttl_ms, "wait_ms", wait_ms);
 }
 
+/* Since a write, its key may have changed hands several times, or a recovery may have lost it. */
+static void recall_writes(void)
+{
+    size_t count = call_count;
+    unsigned odds = world.losses > 0 ? 1 : 8, left = RECALLS_MAX;
+    for (size_t i = 0; i < count && left > 0; i++) {
+        const struct call *write = calls[i];
+        if (write->kind != kind_named("put") || !call_succeeded(write) ||
+            !one_in(&prober.prng, odds))
+            continue;
+        struct call *call = call_new(&prober, kind_named("get"));
+        const char *key = string_of(write->request, "key");
+        call->request = json_pack("{s:s,s:s,s:I}", "key", key, "consistency", "STALE", "min_index",
+                                  (json_int_t)write->version);
+        call->keys = KEY(key_number(key));
+        call->stale = true;
+        call->own_write = write;
+        prober.node = NULL;
+        call_attempt(&prober, call);
+        left--;
+    }
+}
+
 /* The second request for the lock waits for the end of the first one's lease, while nothing else happens. */
 static void prove_progress(void)
 {
@@ -130,6 +153,7 @@ static void prove_progress(void)
         etcd_prove_progress(&prober);
     await_that(PROMISE_PROGRESS, watcher_behind);
     await_that(PROMISE_PROGRESS, member_behind);
+    recall_writes();
 }
 
 /* ---- the end ---- */

@@ -10,6 +10,7 @@
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -18,6 +19,7 @@
 #include "lib/check/sim/apart.h"
 
 enum { JOBS_MAX = 256, CPU_S = 120, DESCRIPTORS = 1000, SET_UP_FAILED = 70, FTW_DESCRIPTORS = 8 };
+enum { FREE_BYTES_MIN = 8 << 20 }; /* with less, a failure may be the host's fault */
 
 void write_coverage(void) __asm__("__gcov_dump") __attribute__((weak));
 
@@ -68,6 +70,9 @@ int nodes_init(struct nodes_programs *programs, struct err *err)
                 -1, 0);
     if (jobs == MAP_FAILED)
         return err_errno(err, ERR_IO, errno, "cannot allocate shared memory");
+    struct rlimit files;
+    if (getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_max < DESCRIPTORS)
+        return err_set(err, ERR_IO, "a run needs %d open files; raise ulimit -n", DESCRIPTORS);
     snprintf(top, sizeof(top), "%s/raftkv-sim.XXXXXX", parent);
     if (!mkdtemp(top))
         return err_errno(err, ERR_IO, errno, "cannot create a directory in %s", parent);
@@ -94,8 +99,7 @@ _Noreturn static void run_child(struct job *j, const struct nodes_setup *setup)
 {
     struct rlimit files;
     getrlimit(RLIMIT_NOFILE, &files);
-    files.rlim_cur =
-        files.rlim_max < DESCRIPTORS ? files.rlim_max : DESCRIPTORS; /* below the simulated ones */
+    files.rlim_cur = DESCRIPTORS; /* below the simulated ones */
     signal(SIGINT, SIG_DFL);
     signal(SIGTERM, SIG_DFL);
     signal(SIGHUP, SIG_DFL);
@@ -145,6 +149,9 @@ static int reap(struct job **out, uint64_t *cpu_us, struct err *err)
         j++;
     *out = j;
     j->pid = 0;
+    struct statfs disk; /* statvfs is simulated */
+    bool lacks_space =
+        statfs(top, &disk) == 0 && disk.f_bavail * (uint64_t)disk.f_bsize < FREE_BYTES_MIN;
     remove_tree(directory_of(j));
     *cpu_us += (uint64_t)(used.ru_utime.tv_sec + used.ru_stime.tv_sec) * OS_S +
                (uint64_t)(used.ru_utime.tv_usec + used.ru_stime.tv_usec);
@@ -154,6 +161,10 @@ static int reap(struct job **out, uint64_t *cpu_us, struct err *err)
         return err_set(err, ERR_IO, "the run of seed %" PRIu64 " was killed from outside", j->seed);
     if (!signum && WEXITSTATUS(status) == SET_UP_FAILED)
         return err_set(err, ERR_IO, "cannot prepare the directory %s", directory_of(j));
+    if (signum == SIGXFSZ || (lacks_space && (status != 0 || j->result.broken)))
+        return err_set(
+            err, ERR_IO,
+            "there is not enough space for the files in %s; set TMPDIR, or raise ulimit -f", top);
     if (status != 0) {
         j->result.broken = signum == SIGXCPU ? PROMISE_BUSY : PROMISE_CRASH;
         j->result.keys = ALL_KEYS;

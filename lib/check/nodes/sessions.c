@@ -65,12 +65,28 @@ static void follow_base(struct last_write *last, const struct commit *x, const s
     }
 }
 
+static json_t *replays; /* the writes to which some entry has given a stored result */
+
+bool sessions_replayed(const json_t *request)
+{
+    return has(replays,
+               text("%s %" PRIu64, string_of(request, "client"), number_of(request, "seq")));
+}
+
 void sessions_follow(const struct commit *x, const struct state *s, const struct entry *e,
                      const struct apply_result *result)
 {
     struct command c;
     if (e->kind != RAFT_NORMAL || command_decode(slice_of(e->data, e->size), &c, NULL) != 0 ||
-        c.client.len == 0 || result->replayed || x->cluster->superseded ||
+        c.client.len == 0)
+        return;
+    if (result->replayed) {
+        replays = replays ? replays : json_object();
+        set_flag(replays,
+                 text("%.*s %" PRIu64, (int)c.client.len, (const char *)c.client.data, c.seq),
+                 true);
+    }
+    if (result->replayed || x->cluster->superseded ||
         (result->status != 0 && result->status != ERR_PRECONDITION_FAILED))
         return;
     struct last_write *last = last_write_of(&c);

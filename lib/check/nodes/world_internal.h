@@ -150,6 +150,7 @@ bool tells_detail(uint32_t keys); /* whether something that concerns these keys 
 _Noreturn void violated_at(uint64_t at, enum promise p, uint32_t keys, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
 #define violated(...) violated_at(os_now(), __VA_ARGS__)
+bool disk_was_full(void); /* at any node, at any time so far */
 /* These return strings that last until the run ends. */
 const char *text(const char *format, ...) __attribute__((format(printf, 1, 2)));
 const char *json_shown(const json_t *j); /* with long strings cut */

@@ -1,0 +1,96 @@
+/*
+ * Clients that accompany a move. A wait or a session that spans a move and meets its border takes several requests in
+ * the right order, which independent draws would almost never give.
+ */
+#include "lib/base/mem.h"
+#include "lib/check/nodes/client_internal.h"
+#include "lib/check/nodes/operator_internal.h"
+
+enum { LEAD_MS = 300, HELD_MS = 3000, WAIT_MS = 6000, BURST_MAX = 30 };
+
+struct escort {
+    struct client client;
+    int key;
+};
+
+static struct escort *escort_new(struct prng *p, int key)
+{
+    static unsigned count;
+    struct escort *e = mem_zalloc(sizeof(*e));
+    client_init(&e->client, text("escort%u", ++count));
+    e->client.prng = chance_of("escort", (unsigned)prng_next(p));
+    e->client.patient = true;
+    e->key = key;
+    return e;
+}
+
+static json_t *put_request(struct client *c, int key)
+{
+    return json_pack("{s:s,s:s}", "key", key_name(key), "value", draw_value(&c->prng, key));
+}
+
+/* ---- a wait for a lock ---- */
+
+/* The second request waits for the end of the first one's lease. */
+static void wait_for_lock(void *escort)
+{
+    struct escort *e = escort;
+    for (int wait_ms = 0; wait_ms <= WAIT_MS; wait_ms += WAIT_MS) {
+        json_t *request = put_request(&e->client, e->key);
+        set_flag(request, "if_absent", true);
+        set_number(request, "ttl_ms", HELD_MS);
+        set_number(request, "wait_ms", (uint64_t)wait_ms);
+        call_simply(&e->client, "lock", request, true);
+    }
+    stream_close(&e->client.stream);
+    thread_ends();
+}
+
+void escort_waits(struct prng *p, uint32_t keys)
+{
+    uint32_t locks = 0;
+    EACH_KEY(k, keys)
+        locks |= k % GROUP_KEYS == LOCK_KEY ? KEY(k) : 0;
+    if (!locks)
+        return;
+    world.busy++;
+    os_thread(wait_for_lock, escort_new(p, key_among(p, locks)));
+    os_sleep(LEAD_MS * OS_MS);
+}
+
+/* ---- a session ---- */
+
+static void put_in_session(struct client *c, int key)
+{
+    struct call *call = call_new(c, kind_named("put"));
+    call->request = put_request(c, key);
+    call->keys = KEY(key);
+    call->writes = true;
+    call_in_session(c, call);
+}
+
+struct escort *escort_begins_session(struct prng *p, int border)
+{
+    struct escort *e = escort_new(p, border);
+    put_in_session(&e->client, border);
+    return e;
+}
+
+/* The burst lets the versions of one side run ahead of the other's. */
+void escort_continues_session(struct escort *e)
+{
+    struct client *c = &e->client;
+    const int sides[] = {e->key - BORDER_KEYS, e->key};
+    int ahead = (int)prng_below(&c->prng, 2);
+    call_simply(c, "put", put_request(c, sides[!ahead]), true);
+    for (uint64_t i = between(&c->prng, 1, BURST_MAX); i > 0; i--)
+        call_simply(c, "put", put_request(c, sides[ahead]), true);
+    struct call *call = call_new(c, kind_named("range delete"));
+    call->request =
+        json_pack("{s:s,s:s}", "start", key_name(sides[0]), "end", key_name(sides[1] + 1));
+    call->keys = range_of(call->request);
+    call->writes = call->repeatable = true;
+    call_in_session(c, call);
+    put_in_session(c, sides[!ahead]);
+    stream_close(&c->stream);
+}
