@@ -100,6 +100,7 @@ bool judge_lease_lasts(const struct call *call, uint64_t id)
 struct trial {
     struct call *call;
     bool applies;        /* it is a write that has been applied */
+    bool cached;         /* it may show an entry that is committed, but not yet applied */
     json_t *expected;    /* at the most plausible commit so far */
     const char *trouble; /* why that one does not fit, if not because of the reply */
     const struct commit *nearest;
@@ -147,7 +148,7 @@ static bool try_commit(struct commit *x, void *trial)
     if ((call->version && !call->past && !spans && x->version != call->version) ||
         (t->applies && x->known_at < call->first->sent_at))
         return false;
-    if (x->applied_at > call->ended_at && (x->op != COMMAND_PUT || !x->changed))
+    if (x->applied_at > call->ended_at && !t->cached && (x->op != COMMAND_PUT || !x->changed))
         return false;
     json_t *expected = run_model(d, call, x, t->applies);
     d->shares_commit = x->changed == 0 && !x->changes_leases && !x->changes_indexes;
@@ -181,6 +182,22 @@ static bool try_applied(struct trial *t)
     EACH_CLUSTER(c)
         for (size_t i = (size_t)(last_known(c, t->call->first->sent_at) + 1);
              i < c->commit_count && c->commits[i]->version <= t->call->version; i++)
+            if (try_commit(c->commits[i], t))
+                return true;
+    return false;
+}
+
+/* The read cache answers for all entries that have been passed to the state machine, if none of them writes the key. */
+static bool try_cached(struct trial *t)
+{
+    const struct call *call = t->call;
+    t->cached =
+        !call->writes && !call->past && has(call->request, "key") && !has(call->reply, "error");
+    EACH_CLUSTER(c)
+        for (size_t i = (size_t)(last_known(c, call->ended_at + 1) + 1);
+             t->cached && i < c->commit_count && c->commits[i]->version <= call->version &&
+             !(c->commits[i]->changed & call->keys);
+             i++)
             if (try_commit(c->commits[i], t))
                 return true;
     return false;
@@ -308,7 +325,7 @@ static void judge_answer(struct call *call)
     }
     if (call->previous && *error && (world.losses > 0 || world.plan.layout == LAYOUT_MIRROR))
         return; /* a cursor is valid only in its own history */
-    if (!each_visible(call, earliest_of(call), try_commit, &t))
+    if (!each_visible(call, earliest_of(call), try_commit, &t) && !try_cached(&t))
         unexplained(&t);
     if (call->own_write && !*error)
         judge_own_write(call, &t.sketch);
@@ -381,13 +398,15 @@ static bool releases_lock(const struct commit *x)
            !has(holder->request, "client");
 }
 
-/* A node that does not learn of a grant before the lease has ended asks for the lock again. */
+/* A node that does not learn of a grant before the lock is lost asks for the lock again. */
 static bool grants_lock_in_vain(struct commit *x)
 {
     for (size_t i = 0; i < call_count; i++) {
         struct call *call = calls[i];
-        bool may =
-            call->ending == CALL_UNKNOWN || (call->commit && call->commit->number > x->number);
+        bool taken_since = strcmp(string_of(call->reply, "error"), "precondition_failed") == 0 &&
+                           number_of(call->reply, "version") > x->version;
+        bool may = call->ending == CALL_UNKNOWN || taken_since ||
+                   (call->commit && call->commit->number > x->number);
         if (may && has(call->request, "wait_ms") && !has(call->request, "client") &&
             call->sent_at <= x->known_at && explains(call, x)) {
             x->cause = call;
