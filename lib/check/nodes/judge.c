@@ -407,8 +407,10 @@ static bool grants_lock_in_vain(struct commit *x)
                            number_of(call->reply, "version") > x->version;
         bool may = call->ending == CALL_UNKNOWN || taken_since ||
                    (call->commit && call->commit->number > x->number);
+        struct call unanswered = *call;
+        unanswered.ending = CALL_UNKNOWN;
         if (may && has(call->request, "wait_ms") && !has(call->request, "client") &&
-            call->sent_at <= x->known_at && explains(call, x)) {
+            call->sent_at <= x->known_at && explains(&unanswered, x)) {
             x->cause = call;
             return true;
         }
