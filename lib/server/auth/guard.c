@@ -364,15 +364,11 @@ void guard_begin(struct server *s, struct api_call *call)
     attempt(s, call);
 }
 
-/* A node without users, such as one that is joining, admits a call without examining its credentials. Every
- * password counts, so that the answer does not tell whether the user exists. */
-static bool was_admitted_early(const struct server *s, const struct api_caller *caller)
+/* A node without users, such as one that is joining, admits a call without examining its credentials. It may not
+ * have all users yet when it finds authentication enabled, so only a new call can tell whether they are valid. */
+static bool was_admitted_early(const struct api_caller *caller)
 {
-    const struct api_credentials *c = &caller->credentials;
-    struct api_caller copy = *caller;
-    if (caller->who.user != 0)
-        return false;
-    return c->proof == API_PASSWORD || is_known(s, &copy);
+    return caller->who.user == 0 && caller->credentials.proof != API_NO_PROOF;
 }
 
 int guard_check_again(const struct server *s, const struct api_call *call, struct err *err)
@@ -381,7 +377,7 @@ int guard_check_again(const struct server *s, const struct api_call *call, struc
     if (auth_enabled(a.auth) && has_expired(a.auth, call->request.caller.who))
         return err_set(err, ERR_UNAUTHENTICATED, "the token has expired");
     int code = authorize(&a, &call->request, err);
-    if (code == ERR_UNAUTHENTICATED && was_admitted_early(s, &call->request.caller))
+    if (code == ERR_UNAUTHENTICATED && was_admitted_early(&call->request.caller))
         return err_set(err, ERR_NO_LEADER,
                        "this node did not know the user yet when the call began; repeat the call");
     return code;
