@@ -77,7 +77,7 @@ uint32_t draw_range(struct prng *p, json_t *request)
         set_string(request, "prefix", text("%.*s", (int)ONE_OF(p, 1, 2, 2, 3), key_name(key)));
     if (!has(request, "prefix") || one_in(p, 4)) {
         if (!one_in(p, 4))
-            set_string(request, "start", key_name(key));
+            set_string(request, "start", text("%.*s", (int)ONE_OF(p, 2, 3, 3, 3), key_name(key)));
         if (end < KEYS || !world.plan.unbounded)
             set_string(request, "end", end < KEYS ? key_name(end) : "e");
         else if (!has(request, "prefix") && !has(request, "start"))

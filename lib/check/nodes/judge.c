@@ -398,14 +398,21 @@ static bool releases_lock(const struct commit *x)
            !has(holder->request, "client");
 }
 
+static bool is_lost_by(const struct commit *grant, uint64_t time)
+{
+    const struct commit *last = cluster_at(grant->cluster, time);
+    int key = grant->changed ? __builtin_ctz(grant->changed) : 0;
+    return grant->changed && last && last->index > grant->index &&
+           last->after->rows[key] != grant->after->rows[key];
+}
+
 /* A node that does not learn of a grant before the lock is lost asks for the lock again. */
 static bool grants_lock_in_vain(struct commit *x)
 {
     for (size_t i = 0; i < call_count; i++) {
         struct call *call = calls[i];
-        bool taken_since = strcmp(string_of(call->reply, "error"), "precondition_failed") == 0 &&
-                           number_of(call->reply, "version") > x->version;
-        bool may = call->ending == CALL_UNKNOWN || taken_since ||
+        bool may = call->ending == CALL_UNKNOWN ||
+                   (has(call->reply, "error") && is_lost_by(x, call->ended_at)) ||
                    (call->commit && call->commit->number > x->number);
         struct call unanswered = *call;
         unanswered.ending = CALL_UNKNOWN;

@@ -103,6 +103,8 @@ void operator_inspect(void)
         if (!c->stopped && cluster_latest(c)->after->owned && !c->superseded) {
             ctl_insist(0, urls, "health");
             consult_doctor(urls);
+            if (world.plan.format < STATE_FORMAT_LATEST)
+                ctl_insist(0, urls, "upgrade");
         }
     }
 }

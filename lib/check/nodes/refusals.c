@@ -37,9 +37,15 @@ bool crosses_border(uint32_t keys)
     return keys != 0 && keys >> __builtin_ctz(keys) / BORDER_KEYS * BORDER_KEYS >= KEY(BORDER_KEYS);
 }
 
+static bool is_native(const struct call *call)
+{
+    return call->protocol == API_BY_HTTP || call->protocol == API_BY_GRPC;
+}
+
+/* etcd's calls on locks and leases write no key of the model. */
 static bool lacks_space(const struct call *call)
 {
-    return disk_was_full() && call->writes;
+    return disk_was_full() && (call->writes || (!is_native(call) && !call->keys));
 }
 
 static bool bounds_staleness(const struct call *call)
@@ -50,10 +56,11 @@ static bool bounds_staleness(const struct call *call)
 /* A lease belongs to one shard. A range without an end, and etcd's locks, have keys that the model does not know. */
 static bool may_span_shards(const struct call *call)
 {
-    bool native = call->protocol == API_BY_HTTP || call->protocol == API_BY_GRPC;
+    if (call->kind == kind_named("etcd leader move")) /* its refusals have the same status */
+        return true;
     bool pages = call->kind == kind_named("scan") && !call->past;
     return truth_sharded() && !pages &&
-           (call->keys == 0 || crosses_border(call->keys) || !native ||
+           (call->keys == 0 || crosses_border(call->keys) || !is_native(call) ||
             !has(call->request, "key") || has(call->request, "lease") ||
             has(call->request, "wait_ms"));
 }

@@ -18,7 +18,13 @@
 #include "lib/check/nodes/world_internal.h"
 #include "lib/check/sim/apart.h"
 
-enum { JOBS_MAX = 256, CPU_S = 120, DESCRIPTORS = 1000, SET_UP_FAILED = 70, FTW_DESCRIPTORS = 8 };
+enum { JOBS_MAX = 256, DESCRIPTORS = 1000, SET_UP_FAILED = 70, FTW_DESCRIPTORS = 8 };
+/* A run that takes more CPU time is in an endless loop. */
+#ifdef __SANITIZE_ADDRESS__
+enum { CPU_S = 300 };
+#else
+enum { CPU_S = 30 };
+#endif
 enum { FREE_BYTES_MIN = 8 << 20 }; /* with less, a failure may be the host's fault */
 
 void write_coverage(void) __asm__("__gcov_dump") __attribute__((weak));
