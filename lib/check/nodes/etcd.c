@@ -110,7 +110,8 @@ void etcd_require_recent(const struct call *call)
     for (const struct shown *s = shown[n - world.nodes]; s && call->version; s = s->earlier) {
         if (s->at >= call->sent_at || s->revision <= call->version ||
             (forgets && s->start != n->starts) ||
-            (truth_sharded() && (!(s->keys & call->keys) || world.losses > 0)))
+            (truth_sharded() &&
+             (!(s->keys & call->keys) || crosses_border(s->keys) || world.losses > 0)))
             continue;
         violated(PROMISE_OWN_WRITES, call->keys | s->keys,
                  "%s; but %" PRIu64 " ms before that was sent, %s had shown revision %" PRIu64,

@@ -466,11 +466,21 @@ static bool reads_up_to(const json_t *q, uint64_t revision)
     return reads;
 }
 
+static bool puts_with_lease(const json_t *q)
+{
+    bool puts = has(q, "lease");
+    for (size_t b = 0; b < COUNT(branches); b++)
+        EACH_IN(op, q, branches[b])
+            puts |= puts_with_lease(json_object_iter_value(json_object_iter(op)));
+    return puts;
+}
+
 /* A revision from before a cluster got any key of the call counts as compacted, in whichever branch it is. */
 static bool precedes_hand_over(const struct sketch *d)
 {
     bool inherits = truth_sharded() || d->commit->cluster->number > 0;
-    EACH_KEY(k, inherits ? d->call->keys & d->state->owned : 0)
+    bool names_lease = puts_with_lease(d->request); /* which belongs to some other key */
+    EACH_KEY(k, inherits ? (names_lease ? ALL_KEYS : d->call->keys) & d->state->owned : 0)
         if (reads_up_to(d->request, truth_gained(d->commit, k)))
             return true;
     return false;
@@ -483,7 +493,9 @@ static json_t *model_of(struct sketch *d, operation *run)
     struct run r = {d, .now = d->commit->version - (d->state == d->commit->before)};
     json_t *reply = run(&r, d->request);
     bool limited = world.plan.format < STATE_FORMAT_4 ? run != run_range : d->call->writes;
-    if (limited && r.passed > limits_range_rows() && reply_is(d, "too_large"))
+    /* A write first counts its ranges of the past, in both branches. */
+    bool tried = world.plan.small && d->call->writes && reads_up_to(d->request, UINT64_MAX);
+    if (limited && (r.passed > limits_range_rows() || tried) && reply_is(d, "too_large"))
         r.error = "too_large";
     if (reply_is(d, "compacted") && precedes_hand_over(d))
         r.error = "compacted";

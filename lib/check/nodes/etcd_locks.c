@@ -290,6 +290,7 @@ void etcd_prove_progress(struct client *c)
         if (os_now() > patience_from(began))
             violated(PROMISE_PROGRESS, LAST_KEY,
                      "long after the last fault, etcd's lock cannot be had");
+        c->node = NULL; /* not every node is a member */
         uint64_t first = open_session(c, 0);
         uint64_t second =
             first && call_succeeded(await_lock(c, first)) ? open_session(c, PROOF_TTL_S) : 0;

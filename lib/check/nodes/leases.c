@@ -96,8 +96,8 @@ uint64_t model_revocation(struct sketch *d, uint64_t id, bool *more)
         const struct change *row = present(d->state->rows[k]);
         if (!row || row->lease != id)
             continue;
-        /* The rest is left to the cluster only if one entry cannot take it. */
-        if (deleted < limits_range_rows() || (d->commit->changed & KEY(k)))
+        /* The rest is left to the cluster only if one entry cannot take it. A small limit on indexes can end it at any key. */
+        if (deleted < (world.plan.small ? 1 : limits_range_rows()) || (d->commit->changed & KEY(k)))
             deleted += sketch_delete(d, k);
         else
             *more = true;

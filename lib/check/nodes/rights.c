@@ -8,6 +8,8 @@
 #include "lib/check/os/seam.h"
 #include "lib/member/member.h"
 
+enum { FETCH_S = 10 };
+
 enum { CATCH_UP_MS = 1000, DENIED_US = 150000 };
 
 /* What a client presents. A login is valid exactly as long as its password, so it shares that credential. */
@@ -276,6 +278,10 @@ void rights_judge_denial(const struct call *call, const char *error)
         valid = users_during(c->received_at + 1, os_now()).credential[pass->credential];
     /* A login can be lost, and waits only for a second until other shards have it. */
     if (pass && pass->login && (world.losses > 0 || truth_sharded()))
+        valid |= NO;
+    /* A new token is acknowledged even if a shard is down, and that shard refuses it until it has fetched it. */
+    if (c && !c->password && truth_sharded() && world.result->faults > 0 &&
+        (world.healed_at == OS_NEVER || call->sent_at < world.healed_at + FETCH_S * OS_S))
         valid |= NO;
     if (forbidden ? !pass || is_login(call) || !(valid & YES) || allows(&f, call) == YES
                   : valid == YES)
