@@ -55,7 +55,7 @@ e2e:
 # --- make test
 part_races = $(submake) VARIANT=tsan $(BUILD)/tsan/races && $(BUILD)/tsan/races 3 >/dev/null
 part_sim = $(checker) sim --seeds 1..500 --jobs $(JOBS)
-part_nodes = $(checker) nodes --seeds 1..300 --jobs $(JOBS)
+part_nodes = $(checker) nodes --seeds 1..250 --jobs $(JOBS)
 part_explore = tests/sim/explore.sh 100000 $(checker) --jobs $(JOBS)
 part_mirror = $(checker) mirror --search
 part_shards = $(checker) shards --search

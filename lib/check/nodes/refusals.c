@@ -42,10 +42,11 @@ static bool is_native(const struct call *call)
     return call->protocol == API_BY_HTTP || call->protocol == API_BY_GRPC;
 }
 
-/* etcd's calls on locks and leases write no key of the model. */
+/* etcd's calls on locks and leases write no key of the model, but they write. */
 static bool lacks_space(const struct call *call)
 {
-    return disk_was_full() && (call->writes || (!is_native(call) && !call->keys));
+    return disk_was_full() &&
+           (call->writes || (!is_native(call) && call->kind != kind_named("etcd range")));
 }
 
 static bool bounds_staleness(const struct call *call)
