@@ -190,6 +190,26 @@ static bool restore(struct prng *p)
     return true;
 }
 
+/* ---- the end ---- */
+
+void clusters_prove_progress(void)
+{
+    struct cluster *source = with_role(MIRROR_NONE, true), *spare = with_role(MIRROR_NONE, false);
+    bool mirrors = world.plan.layout == LAYOUT_MIRROR;
+    if (!source || !spare || truth_sharded())
+        return;
+    if (mirrors) {
+        spare->source = source;
+        source->source = source->restored && !source->has_served ? source->source : spare;
+    }
+    for (uint64_t began = os_now();
+         mirrors ? spare->role != MIRROR_STANDBY : !spare->in_store || !owned_by(spare);
+         operator_waits(began, mirrors ? "a mirror cannot be started" : "a range cannot be moved"))
+        ctl(cluster_urls(source), "%s --to %s --wait 10s",
+            mirrors ? "mirror start" : text("shard move --start=%s --force", border(KEYS / 2)),
+            cluster_urls(spare));
+}
+
 const struct act cluster_acts[] = {
     {"a cluster is restored", 3, LAYOUT_ANY, restore},
     {"a mirror is started", 12, LAYOUT_MIRROR, start_mirror},

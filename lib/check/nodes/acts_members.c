@@ -102,6 +102,17 @@ static bool upgrade(struct prng *p)
     return c != NULL;
 }
 
+void members_prove_progress(struct prng *p)
+{
+    struct cluster *c = one_in(p, 6) ? growing(p) : NULL;
+    if (!c)
+        return;
+    const char *urls = cluster_urls(c);
+    const struct node *n = node_new(c, "--standby", NULL, NULL);
+    for (uint64_t began = os_now(); !n->member; operator_waits(began, "a member cannot be added"))
+        ctl(urls, "member add %s %s --wait 5s", n->host->name, n->url);
+}
+
 const struct act member_acts[] = {
     {"a node joins", 2, LAYOUT_ANY, join},
     {"a member is added", 2, LAYOUT_ANY, add},

@@ -29,6 +29,9 @@ static bool retire(struct prng *p)
     if (!c || c->moving || (cluster_latest(c)->after->owned && !one_in(p, 4)))
         return false;
     uint32_t owned = cluster_latest(c)->after->owned;
+    EACH_CLUSTER(source)
+        if (source->moving && !source->stopped)
+            return false; /* it may not have reached its target yet */
     if (ctl(cluster_urls(c), "shard retire --yes") != EXIT_DONE)
         return true;
     if (owned & cluster_latest(c)->after->owned ||

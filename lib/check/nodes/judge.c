@@ -323,6 +323,8 @@ static void judge_answer(struct call *call)
                         call_shown(call->own_write));
         return;
     }
+    if (has(call->request, "min_index") && strcmp(error, "wrong_cluster") == 0 && world.losses > 0)
+        return; /* a flood waits for a version that the recovery has skipped */
     if (call->previous && *error && (world.losses > 0 || world.plan.layout == LAYOUT_MIRROR))
         return; /* a cursor is valid only in its own history */
     if (!each_visible(call, earliest_of(call), try_commit, &t) && !try_cached(&t))

@@ -91,6 +91,15 @@ void operator_run(void *unused)
     thread_ends();
 }
 
+void operator_prove_progress(void)
+{
+    struct prng p = chance_of("proof", 0);
+    if (world.plan.layout == LAYOUT_QUIET)
+        return;
+    members_prove_progress(&p);
+    clusters_prove_progress();
+}
+
 void operator_inspect(void)
 {
     if (world.plan.auth)

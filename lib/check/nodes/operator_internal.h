@@ -17,6 +17,10 @@ extern const struct act member_acts[], cluster_acts[], *const restore_act;
 
 extern const struct act report_acts[];
 
+/* An act may fail at any time, so these require at the end that a member can be added, and that a store which is still one cluster can get its standby or shard. */
+void members_prove_progress(struct prng *p);
+void clusters_prove_progress(void);
+
 /* escorts.c. The wait is for a lock among these keys, and goes on by itself. */
 void escort_waits(struct prng *p, uint32_t keys);
 struct escort *escort_begins_session(struct prng *p, int border);

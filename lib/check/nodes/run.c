@@ -146,6 +146,8 @@ static void prove_progress(void)
         insist(&prober, "put",
                json_pack("{s:s,s:s}", "key", key_name(key), "value", text("last %d", key)));
     await_that(PROMISE_PROGRESS, unsettled);
+    operator_prove_progress();
+    await_that(PROMISE_PROGRESS, unsettled);
     insist(&prober, "delete", json_pack("{s:s}", "key", key_name(lock)));
     insist(&prober, "lock", lock_request(lock, 1000, QUIET_MS));
     insist(&prober, "lock", lock_request(lock, 600000, QUIET_MS));

@@ -231,9 +231,10 @@ static void draw_position(struct watcher *w, const struct call *call)
         return;
     uint64_t back = between(p, 0, ONE_OF(p, 10, 200));
     watcher_forget(w);
-    w->next = one_in(p, 3)             ? latest->version + between(p, 2, 20)
-              : back < latest->version ? latest->version - back
-                                       : 1;
+    w->next = one_in(p, 3)                        ? latest->version + between(p, 2, 20)
+              : one_in(p, 4) && latest->floor > 0 ? latest->floor
+              : back < latest->version            ? latest->version - back
+                                                  : 1;
     reach(w->next > latest->version ? "watch: from the future" : "watch: from the past");
 }
 

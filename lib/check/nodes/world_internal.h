@@ -193,6 +193,7 @@ void operator_register(void);
 void operator_prepare(void); /* before the first node starts */
 void operator_set_up(void);  /* before the items begin */
 void operator_run(void *unused);
+void operator_prove_progress(void);
 void operator_inspect(void); /* at the end, when all is well */
 
 /* ---- floods.c ---- */
