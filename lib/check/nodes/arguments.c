@@ -76,8 +76,10 @@ uint32_t draw_range(struct prng *p, json_t *request)
     if (one_in(p, 2))
         set_string(request, "prefix", text("%.*s", (int)ONE_OF(p, 1, 2, 2, 3), key_name(key)));
     if (!has(request, "prefix") || one_in(p, 4)) {
+        /* A start before the first key of a group could lie in a shard that has no key of the range. */
+        int bytes = world.plan.layout == LAYOUT_SHARDS ? 3 : (int)ONE_OF(p, 2, 3, 3);
         if (!one_in(p, 4))
-            set_string(request, "start", text("%.*s", (int)ONE_OF(p, 2, 3, 3, 3), key_name(key)));
+            set_string(request, "start", text("%.*s", bytes, key_name(key)));
         if (end < KEYS || !world.plan.unbounded)
             set_string(request, "end", end < KEYS ? key_name(end) : "e");
         else if (!has(request, "prefix") && !has(request, "start"))

@@ -312,6 +312,14 @@ static void judge_own_write(const struct call *call, const struct sketch *d)
                     call_shown(call->own_write));
 }
 
+/* A restored shard lacks the earlier history, and may say so before it has been adopted. */
+static bool precedes_restore(const struct call *call)
+{
+    const struct commit *x = cluster_at(call->node->cluster, call->ended_at);
+    uint64_t at = number_of(call->request, "revision");
+    return x && x->cluster->restored && !x->after->owned && at > 0 && at < x->floor;
+}
+
 static void judge_answer(struct call *call)
 {
     struct trial t = {.call = call};
@@ -325,6 +333,8 @@ static void judge_answer(struct call *call)
     }
     if (has(call->request, "min_index") && strcmp(error, "wrong_cluster") == 0 && world.losses > 0)
         return; /* a flood waits for a version that the recovery has skipped */
+    if (strcmp(error, "compacted") == 0 && precedes_restore(call))
+        return;
     if (call->previous && *error && (world.losses > 0 || world.plan.layout == LAYOUT_MIRROR))
         return; /* a cursor is valid only in its own history */
     if (!each_visible(call, earliest_of(call), try_commit, &t) && !try_cached(&t))
