@@ -5,7 +5,7 @@
 
 #include "lib/check/nodes/client_internal.h"
 
-enum { OPERATIONS_MAX = 4 };
+enum { OPERATIONS_MAX = 4, COUNTER_BYTES_MAX = 48 /* with the spaces around it */ };
 
 /* ---- conditions ---- */
 
@@ -75,7 +75,7 @@ static bool parse_counter(const char *value, int64_t *out)
     char *end;
     errno = 0;
     *out = strtoll(value, &end, 10);
-    return *value && !*end && errno == 0;
+    return *value && !*end && errno == 0 && end - value <= COUNTER_BYTES_MAX;
 }
 
 /* Runs an operation with the fields of Operation. Returns its Result, or a refusal. */
