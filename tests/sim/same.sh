@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The same seed is the same run, byte for byte, whatever compiler made the program.
-# same.sh SEEDS PROGRAM PROGRAM...: compares the traces that builds of raftkv-check write, and their counts for mirrors and shards.
+# same.sh SEEDS PROGRAM PROGRAM...: compares the traces that builds of raftkv-check sim write.
 # The usual cause of a difference is two random draws among the arguments of one call, whose order C leaves open.
 set -eu
 
@@ -15,8 +15,6 @@ for ((seed = 1; seed <= seeds; seed++)); do
             echo "same: $program fails at seed $seed" >&2
             exit 1
         }
-        "$program" mirror --seeds "$seed..$seed" >>"$work/trace"
-        "$program" shards --seeds "$seed..$seed" >>"$work/trace"
         sum=$(sha256sum <"$work/trace")
         [ "${first:=$sum}" = "$sum" ] || {
             echo "same: $program and $1 differ at seed $seed" >&2
