@@ -94,8 +94,8 @@ static void run_hooks(struct loop *l)
     for (int stage = 0; stage < LOOP_STAGES; stage++) {
         l->next_stage = stage + 1;
         for (size_t i = 0; i < l->hook_slots[stage]; i++) {
-            const struct hook h =
-                l->hooks[stage][i]; /* it may add another, which moves the array */
+            /* A hook may add another one, which can move the array. */
+            const struct hook h = l->hooks[stage][i];
             if (h.fn)
                 h.fn(h.argument);
         }

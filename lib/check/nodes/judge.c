@@ -156,14 +156,15 @@ static bool try_commit(struct commit *x, void *trial)
         set_number(expected, "index", number_of(call->reply, "index"));
     bool equal = json_equal(expected, call->reply);
     /* Two shards can apply attempts of one range delete at the same version. */
-    bool anew = call->repeatable && !flag_of(call->reply, "replayed");
-    const char *trouble =
-        d->unfit                        ? "that state cannot give this reply"
-        : t->applies && !sketch_fits(d) ? "that entry has made other changes"
-        : t->applies && !d->shares_commit && x->cause && (x->cause != call->first || anew)
-            ? "that entry belongs to another call"
-        : call->past && call->version && call->version != d->at ? "the reply names another version"
-                                                                : NULL;
+    bool needs_own_entry = call->repeatable && !flag_of(call->reply, "replayed");
+    const char *trouble = d->unfit                        ? "that state cannot give this reply"
+                          : t->applies && !sketch_fits(d) ? "that entry has made other changes"
+                          : t->applies && !d->shares_commit && x->cause &&
+                                  (x->cause != call->first || needs_own_entry)
+                              ? "that entry belongs to another call"
+                          : call->past && call->version && call->version != d->at
+                              ? "the reply names another version"
+                              : NULL;
     if (!t->nearest || (!d->unfit && (t->trouble || equal))) {
         json_decref(t->expected);
         t->expected = json_incref(expected);
