@@ -217,6 +217,7 @@ struct health_verdict health_judge(const struct health_view *h, const struct hea
                                    uint64_t now_us)
 {
     const struct replica *replica = h->replica;
+    raft_id leader = raft_leader(replica_raft(replica));
     struct health_verdict v = {
         .fails =
             {
@@ -224,7 +225,8 @@ struct health_verdict health_judge(const struct health_view *h, const struct hea
                 [HEALTH_STOPPING] = facts->stopping,
                 [HEALTH_REMOVED] = replica_removed(replica),
                 [HEALTH_LEADER_MISSED] = facts->leader_missed,
-                [HEALTH_NO_LEADER] = raft_leader(replica_raft(replica)) == 0,
+                /* A node that is far behind may not know its leader's address yet. */
+                [HEALTH_NO_LEADER] = leader == 0 || !replica_address(replica, leader),
                 [HEALTH_NOTHING_APPLIED] = replica_applied_index(replica) == 0,
                 [HEALTH_INSTALLING] = replica_installing(replica),
                 [HEALTH_LACKS_SPACE] = facts->lacks_space,
