@@ -164,10 +164,20 @@ struct move {
     char name[LIMIT_NAME_BYTES + 1]; /* the target's */
 };
 
+/* The target may be a learner, or may have left since its name was looked up. */
+static void transferred(struct etcd_task *t, const struct api_response *response)
+{
+    const struct api_error *e = response->error;
+    if (e && (e->code == ERR_BAD_REQUEST || e->code == ERR_NOT_FOUND))
+        etcd_task_refuse(t, ETCD_BAD_TRANSFEREE);
+    else
+        etcd_task_acknowledge(t, response);
+}
+
 static void transfer(struct etcd_task *t)
 {
     etcd_task_prepare(t, API_LEADER_TRANSFER)->change.member = slice_str(((struct move *)t)->name);
-    etcd_task_submit(t, etcd_task_acknowledge);
+    etcd_task_submit(t, transferred);
 }
 
 static void candidates_known(struct etcd_task *t, const struct api_response *response)
@@ -180,7 +190,7 @@ static void candidates_known(struct etcd_task *t, const struct api_response *res
     }
     for (uint32_t i = 0; i < status->member_count; i++) {
         const struct api_member *m = &status->members[i];
-        if (etcd_member_id(m->id) == move->target && !is_learner(m))
+        if (etcd_member_id(m->id) == move->target)
             memcpy(move->name, m->name, sizeof(move->name));
     }
     if (strcmp(status->leader, server_site(t->x->api->server)->name) != 0)

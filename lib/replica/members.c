@@ -226,6 +226,10 @@ int replica_transfer(struct replica *replica, raft_id to, uint64_t now_us, struc
         return err_set(err, code,
                        "leadership cannot be transferred: there is no such member, or no other "
                        "voter responds");
+    case ERR_BAD_REQUEST:
+        return err_set(err, code,
+                       "leadership cannot be transferred: that member is a learner, or is being "
+                       "removed");
     case ERR_AGAIN:
     case ERR_CONFLICT:
         return err_set(err, ERR_CONFLICT, "a leadership transfer is already in progress");
