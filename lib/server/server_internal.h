@@ -120,6 +120,7 @@ struct kv_read {
     struct read_segment *segment; /* may be NULL */
     bool has_at;                  /* as in struct api_read_options */
     kv_version at;
+    bool of_whole_store;    /* one shard cannot answer it; see shards_would_walk */
     bool stale;             /* a standby may serve it */
     kv_version min_version; /* the request's min_index */
     bool may_be_lost;       /* that version may lie in a gap */
@@ -407,6 +408,8 @@ void lease_find_serve(struct server *s, struct api_call *call);
 /* These return true if they have taken the call over: before it is served here, or after that has failed. */
 bool shards_route(struct server *s, struct api_call *call);
 bool shards_take_back(struct server *s, struct api_call *call, const struct api_response *response);
+/* Returns whether the call is served here only because this node does not know of any shards yet. */
+bool shards_would_walk(const struct api_call *call);
 /* Returns ERR_MOVING if the command's range is sealed, and otherwise 0. It sets the number that struct
  * replica_request describes. */
 int shards_admit_write(const struct server *s, const struct command *c, uint64_t *served_revision);

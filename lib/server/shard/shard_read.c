@@ -31,7 +31,11 @@ int shard_judge_read(struct kv_read *r, struct state *state, struct err *err)
 {
     const struct slice key =
         r->segment ? shard_key(&r->segment->start) : slice_of(r->key, r->key_len);
-    if (state_header(state)->shard_revision == 0 || (r->key_len == 0 && !r->segment))
+    if (state_header(state)->shard_revision == 0)
+        return 0;
+    if (r->of_whole_store)
+        return err_set(err, ERR_WRONG_SHARD, SHARD_MOVING);
+    if (r->key_len == 0 && !r->segment)
         return 0;
     struct shard_reach reach = {.map = state_shards(state, err)};
     if (!reach.map)

@@ -232,6 +232,14 @@ static bool may_be_routed(const struct api_call *call)
     return concerns_keys(&call->request) && !call->routed && !call->request.caller.member;
 }
 
+bool shards_would_walk(const struct api_call *call)
+{
+    const struct api_request *q = &call->request;
+    unsigned route = operations[q->op].shard.route;
+    return (route == BY_LEASE || route == BY_SEGMENT) && may_be_routed(call) && !q->caller.shard &&
+           !q->segment.given;
+}
+
 static bool is_routable(const struct server *s, const struct api_call *call)
 {
     return shards_header(s->shards)->shard_revision > 0 && may_be_routed(call);
