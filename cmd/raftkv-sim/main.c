@@ -33,7 +33,9 @@ static uint64_t violations;
 static bool parse_only(const char *text)
 {
     memset(setup.skipped, true, sizeof(setup.skipped));
-    for (char *end; strcmp(text, "none") != 0; text = end + 1) {
+    if (strcmp(text, "none") == 0)
+        return true;
+    for (char *end;; text = end + 1) {
         unsigned long first = strtoul(text, &end, 10), last = first;
         if (end > text && *end == '-')
             last = strtoul(text = end + 1, &end, 10);
@@ -41,9 +43,8 @@ static bool parse_only(const char *text)
             return false;
         memset(setup.skipped + first, false, last - first + 1);
         if (!*end)
-            break;
+            return true;
     }
-    return true;
 }
 
 static void print_items(void)

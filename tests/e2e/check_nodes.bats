@@ -85,7 +85,7 @@ has_run_directory() {
     refused 'need --seed' --trace
     refused 'need --seed' --only 1
     refused "'5..1' is not a range" --seeds 5..1
-    for items in x '1,' 5-3 1-x 4096; do
+    for items in x '1,' 5-3 1-x 4096 3,none; do
         refused "'$items' is not a list of items" --seed 1 --only "$items"
     done
     refused --seed --seed 0

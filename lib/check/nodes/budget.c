@@ -70,7 +70,7 @@ void budget_watch(void *unused)
 {
     (void)unused;
     for (;;) {
-        uint64_t since = os_now(), commits = world.result->commits;
+        uint64_t since = os_now(), entries = world.result->commits + world.caught_up;
         os_sleep(OS_S);
         EACH_CLUSTER(c) {
             check_waiters(c, since);
@@ -78,6 +78,7 @@ void budget_watch(void *unused)
         }
         EACH_NODE(n)
             if (n->process)
-                check_node(n, calls_since(since) + world.result->commits - commits);
+                check_node(n,
+                           calls_since(since) + world.result->commits + world.caught_up - entries);
     }
 }

@@ -116,6 +116,7 @@ static void enlist(struct call *call)
 void call_record(struct client *c, struct call *call)
 {
     enlist(call);
+    call->streamed = true;
     call->ending = classify(call);
     if (call->ending == CALL_ANSWERED)
         reach(answer_situation(call->kind, call->protocol));

@@ -56,6 +56,7 @@ struct call {
     const struct pass *pass; /* NULL: the administrator's */
     enum api_protocol protocol;
     struct node *node;
+    bool streamed;                /* a stream has answered it */
     bool behind;                  /* that node may have lacked an applied entry when it was sent */
     uint64_t timeout_ms, wait_ms; /* `wait_ms` comes on top */
     uint64_t sent_at, ended_at;
@@ -198,6 +199,8 @@ bool is_one_of(const char *word, const char *list); /* each of its words stands 
 /* It says nothing about the keys, and this run can cause it. */
 bool error_passes(const char *error);
 void refusal_needs_cause(const struct call *call);
+/* Repeats some calls that met a timeout, a move or a missing leader, until they meet none. */
+void refusals_must_end(struct client *c);
 bool crosses_border(uint32_t keys);
 bool sessions_replayed(const json_t *request); /* an entry has given it a stored result */
 

@@ -4,7 +4,7 @@
 #include "lib/check/nodes/etcd_internal.h"
 #include "lib/kv/state.h"
 
-enum { OPERATIONS_MAX = 3, DEPTH_MAX = 2 };
+enum { OPERATIONS_MAX = 3, DEPTH_MAX = 2, OVERLAP_MAX = 16 };
 
 /* The fields of a KeyValue, by the names that sorting and comparisons give them. */
 static const struct {
@@ -321,6 +321,7 @@ static json_t *run_range(struct run *r, const json_t *q)
         if (kv && !has(q, "count_only") && passes_filters(kv, q))
             insert_sorted(kvs, kv, q);
         count += row != NULL;
+        r->passed += !row && present(r->d->state->rows[k]); /* this transaction has deleted it */
         json_decref(kv);
     }
     set_number(reply, "count", count);
@@ -486,6 +487,17 @@ static bool precedes_hand_over(const struct sketch *d)
     return false;
 }
 
+static unsigned spans_over(const json_t *q, int key)
+{
+    unsigned count = has(q, "range_end") && (etcd_span(q) & KEY(key));
+    EACH_IN(compare, q, "compare")
+        count += spans_over(compare, key);
+    for (size_t b = 0; b < COUNT(branches); b++)
+        EACH_IN(op, q, branches[b])
+            count += spans_over(json_object_iter_value(json_object_iter(op)), key);
+    return count;
+}
+
 /* The limit of data format 3 also applies to deletions while a disk is short of space. Even a serializable
  * read asks the leader before it calls a revision a future one. */
 static json_t *model_of(struct sketch *d, operation *run)
@@ -499,6 +511,8 @@ static json_t *model_of(struct sketch *d, operation *run)
         r.error = "too_large";
     if (reply_is(d, "compacted") && precedes_hand_over(d))
         r.error = "compacted";
+    EACH_KEY(k, reply_is(d, "too_large") ? d->call->keys : 0)
+        r.error = spans_over(d->request, k) > OVERLAP_MAX ? "too_large" : r.error;
     if (!r.error)
         /* cppcheck-suppress returnDanglingLifetime ; it is on the heap */
         return reply;

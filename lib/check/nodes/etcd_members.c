@@ -181,20 +181,24 @@ static bool draw_move(struct client *c, struct call *call)
     return call->stale = true;
 }
 
-/* The truth does not tell who leads, so a transfer to a member may be refused for any of its reasons. */
-static json_t *model_move(struct sketch *d)
+/* Entries do not tell who leads, so this compares the reply with the nodes' logs instead of a model. */
+static void check_move(struct client *c, const struct call *call)
 {
-    const struct membership *m = d->state->members;
-    const char *error = string_of(d->reply, "error");
-    bool votes = false;
-    for (uint32_t i = 0; i < m->configuration.count; i++)
-        votes |= m->addresses[i].id == number_of(d->request, "targetID") &&
-                 !is_learner(&m->configuration.members[i]);
-    asked(d);
-    if (strcmp(error, "etcdserver: not leader") == 0 ||
-        (votes && strcmp(error, "cross_shard") == 0))
-        return sketch_refuse(d, error);
-    return votes ? json_object() : json_pack("{s:s}", "error", "etcdserver: bad leader transferee");
+    const struct node *n = call->node;
+    uint64_t id = number_of(call->request, "targetID");
+    const struct node *target = node_with(n->cluster, id);
+    const char *error = string_of(call->reply, "error");
+    bool fits = false;
+    (void)c;
+    if (json_object_size(call->reply) == 0)
+        fits = target && target->led_until >= call->sent_at;
+    else if (strcmp(error, "etcdserver: not leader") == 0)
+        fits = n->led_from >= call->sent_at || n->led_until != OS_NEVER;
+    else if (strcmp(error, "etcdserver: bad leader transferee") == 0)
+        fits = !target || !facts_always_voted(target);
+    if (!fits)
+        violated(PROMISE_PROTOCOL, ALL_KEYS, "%s; but the leaders and voters were not these",
+                 call_shown(call));
 }
 
 /* ---- Health ---- */
@@ -238,7 +242,7 @@ const struct kind etcd_member_kinds[] = {
      .model = model_status},
     {"etcd alarm", 1, BY_ETCD, ETCD("Maintenance/Alarm"), NULL, draw_alarm, .model = model_alarm},
     {"etcd leader move", 1, BY_ETCD, ETCD("Maintenance/MoveLeader"), NULL, draw_move,
-     .model = model_move},
+     .follow = check_move},
     {"etcd health check", 1, HEALTH("Check"), NULL, draw_check, .model = model_check},
     {"etcd health watch", 1, HEALTH("Watch"), NULL, draw_health_watch, .model = model_health_watch},
     {0},

@@ -47,6 +47,16 @@ bool facts_logged(const struct cluster *c, const json_t *members)
     return false;
 }
 
+bool facts_always_voted(const struct node *n)
+{
+    const json_t *all = logged[n->cluster->number], *members, *m;
+    size_t i, j, votes = 0;
+    json_array_foreach(all, i, members) json_array_foreach(members, j, m) votes +=
+        strcmp(string_of(m, "name"), n->host->name) == 0 &&
+        strcmp(string_of(m, "role"), "voter") == 0;
+    return votes == json_array_size(all);
+}
+
 /* A configuration takes effect when it is in the log, although it may never be committed. */
 WRAP(size_t, membership_encode, const struct membership *m, struct buf *out)
 {

@@ -24,9 +24,17 @@ bool node_runs(const struct node *n)
 
 static const char *last_lines[NODES_MAX];
 
+static void note_leadership(struct node *n, bool leads)
+{
+    if (leads != (n->led_until == OS_NEVER)) {
+        n->led_from = leads ? os_now() : n->led_from;
+        n->led_until = leads ? OS_NEVER : os_now();
+    }
+}
+
 static void on_output(void *node, int fd, const char *line)
 {
-    const struct node *n = node;
+    struct node *n = node;
     const char *after_time = line[0] == '2' && strchr(line, ' ') ? strchr(line, ' ') + 1 : line;
     (void)fd;
     if (strncmp(line, "assertion failed", strlen("assertion failed")) == 0)
@@ -38,6 +46,9 @@ static void on_output(void *node, int fd, const char *line)
             " range reclaimed ")) /* only an operator's --force or release 0.2.0 may cause that */
         violated(PROMISE_PROGRESS, ALL_KEYS, "a range was left without an owner: %s: %s",
                  n->host->name, after_time);
+    if (strstr(line, " state state="))
+        note_leadership(n, strstr(line, " state=leader ") != NULL);
+    n->abandons |= strstr(line, " audit incomplete ") != NULL;
     last_lines[n - world.nodes] = text("%s", after_time);
     bool notable = strncmp(after_time, "info", 4) == 0
                        ? strstr(after_time, "state=leader") || strstr(after_time, "configuration")
@@ -52,13 +63,14 @@ static void on_end(void *node, int status)
     const struct os_host *h = n->host;
     bool disk_failed = h->sync_failed || os_now() < h->full_until + OS_S;
     node_disturb(n, os_now());
+    note_leadership(n, false);
     if (status == OS_KILLED)
         return;
     tell(h->name, "exits with status %d", status);
     if (status == EXIT_DONE ? !n->stopping : !disk_failed || status == OS_ABORTED)
         violated(PROMISE_CRASH, ALL_KEYS, "%s has ended with status %d: %s", h->name, status,
                  last_lines[n - world.nodes]);
-    if (!os_returned(n->process))
+    if (!os_returned(n->process) || n->abandons)
         return; /* a stop that is cut short frees nothing */
     if (os_leak(n->process) > 0 || os_usage(n->process)->sockets > 0)
         violated(PROMISE_MEMORY, ALL_KEYS,
@@ -114,7 +126,7 @@ static void spawn(struct node *n)
         add_limits(&a, p);
     for (size_t i = 0; i < COUNT(n->start); i++)
         add(&a, n->start[i]);
-    n->stopping = n->host->sync_fails = n->host->sync_failed = false;
+    n->stopping = n->abandons = n->host->sync_fails = n->host->sync_failed = false;
     n->restart_at = 0;
     n->started_at = os_now();
     n->usage = (struct os_usage){0};

@@ -5,6 +5,9 @@
 #include <string.h>
 
 #include "lib/check/nodes/client_internal.h"
+#include "lib/kv/mirror/mirror.h"
+
+enum { REPEATS_MAX = 12, REPEAT_US = 200000 };
 
 bool is_one_of(const char *word, const char *list)
 {
@@ -93,4 +96,57 @@ void refusal_needs_cause(const struct call *call)
             !causes[i].has_cause(call))
             violated(PROMISE_PROGRESS, call->keys, "%s; but nothing has caused this error",
                      call_shown(call));
+}
+
+/* ---- errors that may occur at any time, but must not last ---- */
+
+static bool is_held_up(const struct call *call)
+{
+    return is_one_of(string_of(call->reply, "error"), " timeout no_leader moving overloaded ");
+}
+
+/* The others wait for something that need not happen, depend on an earlier call, or change users. */
+static bool can_be_repeated(const struct call *call)
+{
+    const struct node *n = call->node;
+    return n->member && !n->retired && n->cluster->in_store && !n->cluster->superseded &&
+           mirror_owns(n->cluster->role) && call->kind->weight > 0 && !call->streamed &&
+           !call->previous && !call->kind->endless && call->wait_ms == 0 &&
+           (call->own_write || !has(call->request, "min_index")) &&
+           !has(call->request, "max_stale_ms") && !has(call->request, "client");
+}
+
+static struct call *repeat(struct client *c, const struct call *before)
+{
+    struct call *call = call_new(c, before->kind);
+    call->request = before->request;
+    call->keys = before->keys;
+    call->writes = before->writes;
+    call->stale = before->stale;
+    call->past = before->past;
+    call->repeatable = before->repeatable;
+    call->own_write = before->own_write;
+    call->protocol = before->protocol;
+    call->node = before->node;
+    call->timeout_ms =
+        before->timeout_ms > call->timeout_ms ? before->timeout_ms : call->timeout_ms;
+    call_attempt(c, call);
+    return call;
+}
+
+void refusals_must_end(struct client *c)
+{
+    size_t count = call_count, first = prng_below(&c->prng, count + 1), left = REPEATS_MAX;
+    for (size_t i = 0; i < count && left > 0; i++) {
+        const struct call *call = calls[(first + i) % count];
+        left -= is_held_up(call) && can_be_repeated(call);
+        for (uint64_t began = os_now(); is_held_up(call) && can_be_repeated(call);) {
+            if (os_now() > patience_from(began))
+                violated(PROMISE_PROGRESS, call->keys ? call->keys : ALL_KEYS,
+                         "long after the last fault, %s", call_shown(call));
+            if (os_now() > began)
+                os_sleep(REPEAT_US);
+            call = repeat(c, call);
+        }
+    }
 }

@@ -138,6 +138,7 @@ static void recall_writes(void)
 static void prove_progress(void)
 {
     int lock = key_among(&prober.prng, world.plan.keys) / GROUP_KEYS * GROUP_KEYS + LOCK_KEY;
+    refusals_must_end(&prober);
     if (one_in(&prober.prng, 2))
         indexes_create_all(&prober);
     await_that(PROMISE_PROGRESS, indexes_unsettled);

@@ -350,6 +350,7 @@ WRAP(int, state_apply, struct state *s, struct entry *e, struct apply_result *re
                  e->index);
     }
     os_unbilled_end();
+    world.caught_up += c->commits[e->index - first]->applied_at + OS_S < os_now();
     n->applied = e->index;
     os_preempt();
     return 0;

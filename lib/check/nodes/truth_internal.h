@@ -94,6 +94,7 @@ struct node *truth_await_step(uint64_t until);
 /* ---- facts.c ---- */
 void facts_read(struct commit *x, struct state *s, struct snapshot *now);
 bool facts_logged(const struct cluster *c, const json_t *members); /* a node had them in its log */
+bool facts_always_voted(const struct node *n);                     /* in all of those */
 const char *digest_shown(struct digest d);
 
 /* sessions.c checks each entry at its first application, for which `x` was recorded. */

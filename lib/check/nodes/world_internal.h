@@ -99,6 +99,9 @@ struct node {
     bool retired;         /* it is not started again */
     bool member;          /* according to the latest entry that any member has applied */
     bool stopping;        /* it has got SIGTERM */
+    bool abandons; /* it has given up waiting for its audit log, and leaves that to the exit */
+    uint64_t led_from,
+        led_until; /* its latest time as a leader; the end is OS_NEVER while it lasts */
     unsigned starts;
     uint64_t started_at, restart_at;
     uint64_t disturbed_until; /* it may not have answered until then */
@@ -117,9 +120,11 @@ extern struct world {
     uint64_t began;     /* when the items begin */
     uint64_t healed_at; /* when all faults have ended; OS_NEVER until the last has begun */
     unsigned busy;      /* the threads of clients, faults and the operator that have not ended */
-    unsigned losses;    /* the restores and promotions so far */
-    uint64_t lost_at;   /* the time of the last one */
-    bool ending;        /* the watchers stop */
+    uint64_t
+        caught_up;   /* the entries that nodes have applied over a second after the first one did */
+    unsigned losses; /* the restores and promotions so far */
+    uint64_t lost_at; /* the time of the last one */
+    bool ending;      /* the watchers stop */
 } world;
 
 #define EACH_NODE(n) for (struct node *n = world.nodes; n < world.nodes + world.node_count; n++)
