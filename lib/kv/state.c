@@ -279,6 +279,7 @@ int state_apply(struct state *s, struct entry *e, struct apply_result *result, s
         err_prefix(err, "entry %" PRIu64, e->index);
         return code;
     }
+    result->shift = state_header(s)->shift;
     s->applied = e->index;
     s->applied_term = e->term;
     active->last = e->index;

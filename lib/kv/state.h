@@ -259,6 +259,7 @@ extern const struct state_options state_options_default;
 
 struct apply_result {
     raft_index index;
+    uint64_t shift; /* of the header after this entry; only state_apply sets it */
     /* 0, ERR_PRECONDITION_FAILED, ERR_SEQ_OLD, ERR_SEQ_REUSED, ERR_SESSION_UNKNOWN, a status
      * of a transaction (txn.h), ERR_AGAIN (QUEUE_WAIT), ERR_UPGRADE_PENDING,
      * ERR_UNAUTHENTICATED, ERR_FORBIDDEN, ERR_STANDBY, ERR_MOVING, or an error from the base. A step of a

@@ -235,10 +235,9 @@ static void finish_committed(struct server *s, struct api_call *call,
 {
     const struct api_request *q = &call->request;
     const struct state_header *h = replica_header(member_replica(s->member));
-    /* A later entry of the same batch may have raised the shift. */
     bool own =
         (result->status == 0 || q->op == API_TXN) && !result->replayed && result->version > 0;
-    kv_version version = own ? result->version : result->index + h->shift;
+    kv_version version = own ? result->version : result->index + result->shift;
     struct api_response response = {.index = h->held > 0 && h->held < version ? h->held : version,
                                     .replayed = result->replayed,
                                     .written = result};
