@@ -532,6 +532,23 @@ assert_unknown() {
     assert_output 'node3  0000000000000002  voter'
 }
 
+# With -o json, the command prints the status that has ended its wait.
+@test "member remove waits until the configuration without the member is committed" {
+    local one before uncommitted
+    one=$(member_json node1 1 voter leader 1 9)
+    before=$(status_json "$one,$(member_json node2 2 voter follower 2 9)")
+    uncommitted=$(status_json "$one" '{"kind":"remove","phase":"final"}')
+    scripted_server reply 200 "$before" reply 200 "$uncommitted" reply 200 "$uncommitted" reply 200 "$(status_json "$one")"
+    scripted_ctl -o json member remove node2
+    assert_success
+    assert_equal "$(jq -c '[.members[].name, .change]' <<<"$output")" '["node1",null]'
+    # A learner that is still catching up belongs to another change.
+    scripted_server reply 200 "$before" \
+        reply 200 "$(status_json "$one,$(member_json node3 3 learner follower 3 5)" '{"kind":"add","phase":"catching_up"}')"
+    scripted_ctl member remove node2
+    assert_success
+}
+
 @test "a lost change that the membership does not show is of unknown outcome" {
     local one
     one=$(status_json "$(member_json node1 1 voter leader 1 9)")
