@@ -218,6 +218,37 @@ start_mirror() {
     holds '.result.TTL == "600"'
 }
 
+# Sets $output to what etcdctl prints up to the value "later", or up to its refusal.
+watch_far() { # KEY VERSION
+    local seen=$BATS_TEST_TMPDIR/seen.$1
+    etcd_ctl_at far put "$1" later
+    ETCDCTL_API=3 etcdctl --endpoints "$(etcd_address_of far)" watch "$1" --rev "$2" >"$seen" 2>&1 3>&- &
+    client=$!
+    wait_until "$E2E_WAIT_SECONDS" grep -qsE 'compacted|later' "$seen"
+    kill "$client" 2>/dev/null || true
+    run cat "$seen"
+}
+
+# The source is offered first, so that the batch is its last entry when the copy is taken.
+@test "an etcd watch from the version of a former standby's copy gets the events of that version, or is refused" {
+    start_member near
+    start_member far
+    wait_ready
+    put near gone 1
+    post near /mirror/offer "{\"cluster\":\"$(cluster_of far)\",\"urls\":[\"$(url_of far)\"]}"
+    holds '.role == "source"'
+    post near /batch '{"ops":[{"op":"delete","key":"gone"},{"op":"put","key":"kept","value":"copied"}]}'
+    version=$(the .version)
+    post far /mirror/follow "{\"cluster\":\"$(cluster_of near)\",\"urls\":[\"$(url_of near)\"]}"
+    await_mirror far '.role == "standby" and .lag_known'
+    post near /mirror/switch '{}'
+    replied 200
+    watch_far kept "$version"
+    assert_output --regexp 'copied|has been compacted'
+    watch_far gone "$version" # the copy has no trace of the deletion
+    assert_output --partial 'has been compacted'
+}
+
 # bats test_tags=long
 @test "the live page shows a standby's role, lag and keys, and follows a switch" {
     start_mirror
