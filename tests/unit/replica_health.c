@@ -554,6 +554,39 @@ static void former_leader_is_not_blocked(void)
     rig_free(r);
 }
 
+/* Node 3 misses the addition of node 4, and so cannot forward a write when that leads. */
+static void unknown_leader_is_no_leader(void)
+{
+    struct raft_change change = {.kind = RAFT_ADD_LEARNER, .id = 4, .auto_promote = true};
+    struct member_address added = {.id = 4, .name = "n4", .url = "http://n4"};
+    struct rig *r = rig_new((struct rig_plan){.spares = 1});
+    struct health_view h;
+    rig_elect(r, 1);
+    rig_run(r, 2 * RIG_HEARTBEAT);
+    rig_cut(r, 3, true);
+    rig_start(r, 4);
+    REQUIRE(replica_change(rig_replica(r, 1), &change, &added, r->now_us, NULL) == 0);
+    rig_run(r, 2 * RIG_ELECTION);
+    REQUIRE(replica_transfer(rig_replica(r, 1), 4, r->now_us, NULL) == 0);
+    rig_run(r, RIG_ELECTION);
+    rig_cut(r, 3, false);
+    r->held[4][3] = true;
+    rig_run(r, 2 * RIG_HEARTBEAT);
+    struct rig_packet *heartbeat = rig_find(r, RAFT_HEARTBEAT, 4, 3);
+    REQUIRE(heartbeat);
+    rig_deliver(r, heartbeat);
+    rig_settle(r);
+    REQUIRE(raft_leader(rig_core(r, 3)) == 4 && !replica_address(rig_replica(r, 3), 4));
+    health_init(&h, rig_replica(r, 3), 3, RIG_ELECTION);
+    struct health_verdict v = health_judge(&h, &(struct health_facts){0}, r->now_us);
+    CHECK(v.fails[HEALTH_NO_LEADER]);
+    CHECK(!v.ready && !v.writable);
+    r->held[4][3] = false;
+    rig_run(r, 2 * RIG_ELECTION);
+    CHECK(health_judge(&h, &(struct health_facts){0}, r->now_us).ready);
+    rig_free(r);
+}
+
 static const struct test_case cases[] = {
     {"writes that timed out count against the bound on memory", timed_out_writes_count},
     {"a follower whose log hangs takes no entries", hung_log_takes_nothing},
@@ -578,5 +611,6 @@ static const struct test_case cases[] = {
     {"… which is forgotten when another member leads", former_leader_is_not_blocked},
     {"no follower is writable while its leader shuts down", stopping_leader_is_blocked},
     {"no learner is writable while the only voter is stalled", stalled_only_voter_is_blocked},
+    {"a follower that lacks its leader's address is not ready", unknown_leader_is_no_leader},
 };
 CASES_MAIN(cases)
