@@ -145,9 +145,18 @@ lists_all() { # NODE
     lists "$lead" "$first" ''
 }
 
-@test "a learner is listed as one, and cannot be made the leader" {
+no_transferee() { # NODE ID
+    v3 node1 maintenance/transfer-leadership "{\"targetID\":\"$2\"}"
+    holds '.code == 9 and .message == "etcdserver: bad leader transferee"'
+    post node1 /leader "{\"to\":\"$1\"}"
+    refused 400 bad_request not_applied
+    holds '.error.message | contains("is a learner, or is being removed")'
+}
+
+@test "a learner is listed as one, and neither it nor a member that is leaving can be made the leader" {
+    local id
     own_nodes
-    start_etcd_node node1
+    start_etcd_node node1 --election-timeout 1m # it leads on without a majority
     start_etcd_node learner --standby
     wait_ready node1
     wait_until "$E2E_WAIT_SECONDS" says learner maintenance/status '.errors == ["etcdserver: no leader"]'
@@ -156,8 +165,13 @@ lists_all() { # NODE
     lists node1 learner "$(etcd_url_of learner)"
     holds '[.members[] | select(.isLearner).name] == ["learner"]'
     says learner maintenance/status .isLearner
-    v3 node1 maintenance/transfer-leadership "{\"targetID\":\"$(etcd_id_of learner)\"}"
-    holds '.message == "etcdserver: bad leader transferee"'
+    id=$(etcd_id_of learner)
+    no_transferee learner "$id"
+    ctl member promote learner
+    pause_node learner
+    curl -s -X DELETE "$(url_of node1)/members/learner?force" >/dev/null 3>&- 4>&- & # it ends with the node
+    wait_until "$E2E_WAIT_SECONDS" role_is learner outgoing
+    no_transferee learner "$id"
 }
 
 # bats test_tags=long
