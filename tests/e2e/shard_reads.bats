@@ -1,5 +1,6 @@
 #!/usr/bin/env bats
-# Reads at a member that has missed a move.
+# Reads that begin before their member knows of a move.
+# shellcheck disable=SC2154 # set by http
 
 load helper
 load ctl_jobs
@@ -26,4 +27,25 @@ load mirror
     resume_node "$late"
     run -0 timeout "$E2E_WAIT_SECONDS" cat <&5
     assert_output --partial '"value":"2"'
+}
+
+# Both reads wait for a version that the cluster reaches only after the move.
+@test "reads of leases that began before the first move find the leases of the new shard" {
+    local lease query
+    start_site a 1
+    start_site b 1
+    wait_ready
+    http PUT a1 '/kv/pear?ttl=1h' -d 1
+    lease=$(jq -r .lease <<<"$http_body")
+    query="consistency=stale&min_index=$(jq '.version + 100' <<<"$http_body")&timeout=${E2E_WAIT_SECONDS}s"
+    exec 6<>"/dev/tcp/127.0.0.1/$(port_of a1)" 7<>"/dev/tcp/127.0.0.1/$(port_of a1)"
+    printf 'GET /leases/%s?%s HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n' "$lease" "$query" >&6
+    printf 'GET /leases?%s HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n' "$query" >&7
+    at a shard move --to "$(site_urls b)" --start m --wait "${E2E_WAIT_SECONDS}s"
+    put_many b1 plum 1 100
+    put_many a1 apple 1 100
+    run -0 timeout "$E2E_WAIT_SECONDS" cat <&6
+    assert_output --partial '"pear"'
+    run -0 timeout "$E2E_WAIT_SECONDS" cat <&7
+    assert_output --partial "\"$lease\""
 }
