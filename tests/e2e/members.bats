@@ -91,6 +91,18 @@ member_json() { # NAME [NAME TO GIVE]
     same_everywhere
 }
 
+# The test plays a leader whose heartbeats arrive before its entries.
+@test "a new member that has no configuration yet refuses GET /shards, whose map would have no URLs" {
+    local heartbeat
+    start_standby node1
+    heartbeat=$(ask node1 /node | jq -c '{v: 1, cluster: ("a" * 32), from: ("b" * 16), to: .id, type: "heartbeat",
+        term: 2, round: 1, commit: 0, sent_us: 1, digest_index: 0, digest: ("0" * 32)}')
+    takes_heartbeat() { json_post node1 /raft/message "$heartbeat" && replied 200; }
+    wait_until "$E2E_WAIT_SECONDS" takes_heartbeat
+    http GET node1 /shards
+    refused 503 no_leader
+}
+
 @test "members that are far away: many heartbeats are on their way at once, and writes go on" {
     local name other
     start_cluster 3 --heartbeat-interval 10ms --election-timeout 1s --enable-faults
