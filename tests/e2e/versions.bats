@@ -60,6 +60,38 @@ is_sound() { # SITE
     "$RAFTKV_BIN/raftkv-check" data "$(data_dir_of "${1}1")"
 }
 
+log_ends_at() { [ "$(ask a1 /node | jq .index.last)" -ge "$1" ]; }
+
+# Sends a request to a1, and waits until its entry is the one after $last. Its headers go to FILE.
+propose() { # FILE PATH CURL_ARGUMENT…
+    in_background "$1" curl -si "$(url_of a1)$2?timeout=${E2E_WAIT_SECONDS}s" "${@:3}"
+    last=$((last + 1))
+    await log_ends_at "$last"
+}
+
+index_in() { # FILE STATUS
+    await grep -qi '^RaftKV-Index' "$1" && grep -q "^HTTP/1.1 $2" "$1" && tr -d '\r' <"$1" | sed -n 's/^RaftKV-Index: //Ip'
+}
+
+# The follower gets all entries at once when it returns, so the leader applies them in one batch.
+@test "a write has the version of its own entry as index, although the next entry raises the versions" {
+    local last grant=(--json '{"ttl":"1h"}' -H 'RaftKV-Client: c' -H 'RaftKV-Seq: 1')
+    new_site a --election-timeout 1m # it leads on without a majority
+    start_standby follower
+    at a member add follower "$(url_of follower)"
+    kill_node follower
+    last=$(ask a1 /node | jq .index.last)
+    propose granted /leases "${grant[@]}"
+    propose replayed /leases "${grant[@]}"
+    propose refused /kv/k -X PUT -d v -H 'If-Match: "1"'
+    propose advanced /advance --json '{"version":1000000}'
+    restart_node follower
+    assert [ "$(index_in advanced 200)" -ge 1000000 ]
+    assert [ "$(index_in granted 201)" -lt 1000 ]
+    assert [ "$(index_in replayed 201)" -lt 1000 ]
+    assert [ "$(index_in refused 412)" -lt 1000 ]
+}
+
 @test "tokens ascend when one backup is restored twice, and then an older one" {
     local step
     new_site a
