@@ -104,9 +104,9 @@ static bool may_be_stranded(const struct node *n)
 void etcd_require_recent(const struct call *call)
 {
     const struct node *n = call->node;
-    bool needs_no_leader =
-        strstr(call->kind->method, "/Status") || strstr(call->kind->method, "/MemberList");
-    bool forgets = needs_no_leader || (call->stale && may_be_stranded(n));
+    bool reads_no_keys =
+        strstr(call->kind->method, "Maintenance/") || strstr(call->kind->method, "/MemberList");
+    bool forgets = reads_no_keys || (call->stale && may_be_stranded(n));
     for (const struct shown *s = shown[n - world.nodes]; s && call->version; s = s->earlier) {
         if (s->at >= call->sent_at || s->revision <= call->version ||
             (forgets && s->start != n->starts) ||
