@@ -329,7 +329,10 @@ static bool refuse_early(struct server *s, struct api_call *call)
 {
     if (call->request.caller.shard)
         return false;
-    api_refuse(call, ERR_MOVING, "%s", shards_lack_users(s) ? SHARD_LACKS_USERS : SHARD_IS_JOINING);
+    api_refuse(call, ERR_MOVING, "%s",
+               shards_lack_users(s)                            ? SHARD_LACKS_USERS
+               : shards_header(s->shards)->shard_revision == 0 ? SHARD_MOVING
+                                                               : SHARD_IS_JOINING);
     return true;
 }
 
