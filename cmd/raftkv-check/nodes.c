@@ -7,6 +7,7 @@
 #include "cmd/raftkv-check/check.h"
 #include "cmd/raftkv-check/nodes_options.h"
 #include "lib/base/mem.h"
+#include "lib/check/nodes/nodes.h"
 
 struct program_command nodes_command;
 
@@ -31,8 +32,14 @@ int nodes_execute(const struct program_command *command, char *const *options)
 static int run_nodes(int operand_count, const char *const *operands)
 {
     char *const *arguments = program_arguments();
+    uint64_t first, last;
+    bool skipped[NODES_ITEMS];
     (void)operand_count;
     (void)operands;
+    /* Here an error names the program that the user has started. */
+    int status = nodes_options_read(&nodes_command, &first, &last, skipped);
+    if (status != EXIT_DONE)
+        return status;
     while (strcmp(*++arguments, nodes_command.name) != 0)
         continue;
     return nodes_execute(&nodes_command, arguments + 1);

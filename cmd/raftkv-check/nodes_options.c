@@ -1,5 +1,11 @@
 #include "cmd/raftkv-check/nodes_options.h"
 
+#include <stdlib.h>
+#include <string.h>
+
+#include "cmd/raftkv-check/check.h"
+#include "lib/check/nodes/nodes.h"
+
 struct nodes_options nodes_options = {.reduce_ms = 60000};
 
 static const char *const layouts[] = {"any", "cluster", "mirror", "shards", "quiet", NULL};
@@ -78,4 +84,38 @@ struct program_command nodes_command_with(int (*run)(int, const char *const *))
                   "reduced\n"
                   "timeline is printed and the exit status is 9.\n",
         .run = run};
+}
+
+static bool parse_only(const char *text, bool *skipped)
+{
+    memset(skipped, true, NODES_ITEMS * sizeof(*skipped));
+    if (strcmp(text, "none") == 0)
+        return true;
+    for (char *end;; text = end + 1) {
+        unsigned long first = strtoul(text, &end, 10), last = first;
+        if (end > text && *end == '-')
+            last = strtoul(text = end + 1, &end, 10);
+        if (end == text || (*end && *end != ',') || first > last || last >= NODES_ITEMS)
+            return false;
+        memset(skipped + first, false, last - first + 1);
+        if (!*end)
+            return true;
+    }
+}
+
+int nodes_options_read(const struct program_command *command, uint64_t *first, uint64_t *last,
+                       bool *skipped)
+{
+    const struct nodes_options *o = &nodes_options;
+    if (o->seed && (o->seeds || o->time_ms || o->coverage || o->keep_going))
+        return command_usage(
+            command, "--seed cannot be combined with --seeds, --time, --coverage or --keep-going");
+    if (!o->seed && (o->only || o->trace))
+        return command_usage(command, "--only and --trace need --seed");
+    if (o->seeds && !seeds_parse(o->seeds, first, last))
+        return command_usage(command, "--seeds: '%s' is not a range such as 1..100", o->seeds);
+    if (o->only && !parse_only(o->only, skipped))
+        return command_usage(command, "--only: '%s' is not a list of items such as 3,100,412-415",
+                             o->only);
+    return EXIT_DONE;
 }

@@ -1,12 +1,11 @@
 /* raftkv-sim simulates whole nodes for raftkv-check nodes. It only reads the options and prints the results. */
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 #include <unistd.h>
 
 #include "cmd/raftkv-check/check.h"
 #include "cmd/raftkv-check/nodes_options.h"
+#include "lib/base/clock.h"
 #include "lib/check/nodes/nodes.h"
 
 enum { SEEDS_DEFAULT = 100, FOCUS_S = 10 };
@@ -30,21 +29,12 @@ static uint64_t violations;
 
 /* ---- items ---- */
 
-static bool parse_only(const char *text)
+static size_t count_items(void)
 {
-    memset(setup.skipped, true, sizeof(setup.skipped));
-    if (strcmp(text, "none") == 0)
-        return true;
-    for (char *end;; text = end + 1) {
-        unsigned long first = strtoul(text, &end, 10), last = first;
-        if (end > text && *end == '-')
-            last = strtoul(text = end + 1, &end, 10);
-        if (end == text || (*end && *end != ',') || first > last || last >= NODES_ITEMS)
-            return false;
-        memset(setup.skipped + first, false, last - first + 1);
-        if (!*end)
-            return true;
-    }
+    size_t count = 0;
+    for (size_t i = 0; i < NODES_ITEMS; i++)
+        count += result.used[i];
+    return count;
 }
 
 static void print_items(void)
@@ -78,7 +68,13 @@ static int explain(struct err *err)
         printf("seed %" PRIu64 " breaks the promise of %s; looking for a smaller run\n", setup.seed,
                promise_names[result.broken]);
     setup.telling = TELL_NOTHING;
+    size_t items = count_items();
+    uint64_t until_us = clock_now_us() + nodes_options.reduce_ms * 1000;
     int code = nodes_reduce(&setup, &result, nodes_options.reduce_ms, err);
+    if (nodes_options.reduce_ms > 0)
+        printf("%zu of %zu items remain%s\n", count_items(), items,
+               clock_now_us() < until_us ? "" : "; a longer --reduce may leave fewer");
+    setup.verdict = result.text;
     setup.telling = TELL_STORY;
     setup.focus = result.keys;
     setup.focus_from = result.at > FOCUS_S * OS_S ? result.at - FOCUS_S * OS_S : 0;
@@ -161,19 +157,11 @@ static int run(int operand_count, const char *const *operands)
     const struct nodes_options *o = &nodes_options;
     struct nodes_series series = {.first = 1, .last = o->time_ms ? UINT64_MAX - 1 : SEEDS_DEFAULT};
     struct err err;
-    int status = EXIT_DONE;
     (void)operand_count;
     (void)operands;
-    if (o->seed && (o->seeds || o->time_ms || o->coverage || o->keep_going))
-        return command_usage(
-            &command, "--seed cannot be combined with --seeds, --time, --coverage or --keep-going");
-    if (!o->seed && (o->only || o->trace))
-        return command_usage(&command, "--only and --trace need --seed");
-    if (o->seeds && !seeds_parse(o->seeds, &series.first, &series.last))
-        return command_usage(&command, "--seeds: '%s' is not a range such as 1..100", o->seeds);
-    if (o->only && !parse_only(o->only))
-        return command_usage(&command, "--only: '%s' is not a list of items such as 3,100,412-415",
-                             o->only);
+    int status = nodes_options_read(&command, &series.first, &series.last, setup.skipped);
+    if (status != EXIT_DONE)
+        return status;
     setup.layout = (enum layout)o->layout;
     if (nodes_init(&programs, &err) != 0)
         return command_failed(&command, &err);

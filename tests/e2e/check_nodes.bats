@@ -18,6 +18,7 @@ nodes() {
 refused() { # TEXT OPTION…
     run -2 nodes "${@:2}"
     assert_output --partial -- "$1"
+    refute_output --partial raftkv-sim
 }
 
 use_empty_tmpdir() {

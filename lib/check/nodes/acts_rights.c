@@ -242,6 +242,8 @@ static bool cut_off_watcher(struct prng *p)
     for (; e.role < (e.action == USER_REVOKE ? ROLES : 1); e.role++)
         if (fits(&e))
             perform(p, e);
+    if (one_in(p, 2))
+        rights_read_as_watcher(p);
     users_call(p, "put",
                json_pack("{s:s,s:s}", "key", key, "value", draw_value(p, key_number(key))), true);
     os_sleep(between(p, 0, OS_S));

@@ -75,6 +75,13 @@ const char *call_shown(const struct call *call)
                 call->message ? ": " : "", call->message ? call->message : "");
 }
 
+static bool is_told(const struct call *call)
+{
+    const char *verdict = world.setup->verdict;
+    return tells_detail(call->keys ? call->keys : ALL_KEYS) ||
+           (verdict && strstr(verdict, text("call %u,", call->number)));
+}
+
 /* ---- one attempt ---- */
 
 static enum ending classify(const struct call *call)
@@ -120,7 +127,7 @@ void call_record(struct client *c, struct call *call)
     call->ending = classify(call);
     if (call->ending == CALL_ANSWERED)
         reach(answer_situation(call->kind, call->protocol));
-    if (tells_detail(call->keys ? call->keys : ALL_KEYS))
+    if (is_told(call))
         tell(c->name, "%s (item %u)", call_shown(call), c->item);
 }
 
@@ -131,7 +138,7 @@ void call_attempt(struct client *c, struct call *call)
     uint64_t limit = ((call->timeout_ms ? call->timeout_ms : 60000) + call->wait_ms) * OS_MS;
     enlist(call);
     call->sent_at = os_now();
-    if (tells_detail(call->keys ? call->keys : ALL_KEYS))
+    if (is_told(call))
         tell(c->name, "%s (item %u)", call_shown(call), c->item);
     if (call->kind->method)
         schema_reach(call->kind->method, call->request);
@@ -150,7 +157,7 @@ void call_attempt(struct client *c, struct call *call)
     }
     if (call->ending == CALL_ANSWERED)
         reach(answer_situation(call->kind, call->protocol));
-    if (tells_detail(call->keys ? call->keys : ALL_KEYS))
+    if (is_told(call))
         tell(c->name, "call %u: %s%s %s", call->number,
              call->reply ? json_shown(call->reply) : "no response",
              call->version ? text(" at version %" PRIu64, call->version) : "",

@@ -1,7 +1,7 @@
 /* etcd's Lease service: what clients ask, and what must happen. */
 #include "lib/check/nodes/etcd_internal.h"
 
-enum { TTL_MIN_S = 2, MS_PER_S = 1000, RENEWALS_MAX = 4, RENEWAL_PATIENCE_S = 8 };
+enum { TTL_MIN_S = 2, MS_PER_S = 1000, RENEWALS_MAX = 4, RENEWAL_PATIENCE_S = 20 };
 
 static bool draw_id(struct client *c, struct call *call)
 {
@@ -67,12 +67,16 @@ static bool draw_renewals(struct client *c, struct call *call)
     for (uint64_t count = ONE_OF(&c->prng, 1, 2, RENEWALS_MAX); count > 0; count--)
         json_array_append_new(requests, json_pack("{s:I}", "ID", (json_int_t)draw_lease(&c->prng)));
     json_t *first = call->request = json_incref(json_array_get(requests, 0));
-    uint64_t until = os_now() + ONE_OF(&c->prng, 1, RENEWAL_PATIENCE_S) * OS_S;
+    uint64_t began = os_now(), until = began + ONE_OF(&c->prng, 1, RENEWAL_PATIENCE_S) * OS_S;
     if (number_of(first, "ID") == 0)
         return false;
     etcd_stream_open(c, call, json_incref(requests));
     for (size_t i = 0; i < json_array_size(requests); i++) {
         struct call *renewal = etcd_stream_call(c, call, until);
+        if (!renewal && c->stream.silent && until > began + OS_S &&
+            call->node->disturbed_until + OS_S < began)
+            violated(PROMISE_PROGRESS, ALL_KEYS, "%s has no response after %d s", call_shown(call),
+                     RENEWAL_PATIENCE_S);
         if (!renewal)
             break;
         renewal->request = json_array_get(requests, i);

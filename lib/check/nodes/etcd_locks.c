@@ -11,7 +11,7 @@
 #define LAST_KEY         KEY(KEYS - 1)
 #define ELECTION(method) "/v3electionpb.Election/" method
 
-enum { PROOF_WAIT_MS = 10000, PROOF_TTL_S = 60, POLL_US = 200000 };
+enum { PROOF_WAIT_MS = 10000, PROOF_TTL_S = 600, POLL_US = 200000 };
 
 static const char lock_name[] = "z/lock", election_name[] = "z/election";
 static json_t
@@ -283,6 +283,22 @@ static struct call *await_lock(struct client *c, uint64_t lease)
     return call;
 }
 
+/* No lease ends this wait, so call_outlasts_client sees a node that keeps it. */
+static void abandon_wait(struct client *c)
+{
+    uint64_t lease = open_session(c, PROOF_TTL_S);
+    struct call *call = call_new(c, kind_named("etcd lock"));
+    if (lease == 0)
+        return;
+    prepare(call, lock_name, lease);
+    call->protocol = API_BY_ETCD_GRPC;
+    call->timeout_ms = 0;
+    etcd_begin(c, call);
+    for (uint64_t until = os_now() + OS_S; stream_advance(&c->stream, until);)
+        continue;
+    stream_close(&c->stream);
+}
+
 /* The second request waits for the end of the first one's lease. A repeated one would hide a lost wake-up. */
 void etcd_prove_progress(struct client *c)
 {
@@ -297,8 +313,10 @@ void etcd_prove_progress(struct client *c)
         if (second == 0)
             continue;
         const struct call *call = await_lock(c, second);
-        if (call_succeeded(call))
+        if (call_succeeded(call)) {
+            abandon_wait(c);
             return;
+        }
         if (call->ended_at - call->sent_at >= PROOF_WAIT_MS * OS_MS &&
             call->sent_at > world.healed_at && call->node->member &&
             call->node->disturbed_until < call->sent_at)

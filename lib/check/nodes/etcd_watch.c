@@ -69,9 +69,10 @@ static json_t *draw_create(struct watches *s, struct watcher *w, uint64_t start)
     return json_pack("{s:O}", "create_request", q);
 }
 
-static json_t *draw_other_watch(struct watches *s)
+static json_t *draw_other_watch(struct watches *s, bool from_floor)
 {
     struct prng *p = &s->w->client.prng;
+    const struct commit *latest = cluster_latest(s->w->call->node->cluster);
     struct watcher *w = mem_dup(s->w, sizeof(*w));
     json_t *span = json_object();
     w->keys = etcd_draw_span(p, one_in(p, 2) ? s->w->keys : world.plan.keys, span);
@@ -79,22 +80,26 @@ static json_t *draw_other_watch(struct watches *s)
     w->events = json_array();
     w->sees = false;
     w->next = one_in(p, 2) ? draw_version(p, key_among(p, w->keys)) : 0;
+    if (from_floor && latest && latest->after->owned == ALL_KEYS)
+        w->next = latest->compacted + 1;
     return draw_create(s, w, w->next);
+}
+
+static json_t *request_progress(struct watches *s)
+{
+    const struct commit *latest = cluster_latest(s->w->call->node->cluster);
+    s->floors[s->asked++] = latest ? latest->version : 0;
+    return json_pack("{s:{}}", "progress_request");
 }
 
 /* Returns NULL if it has drawn one that is not possible now. */
 static json_t *draw_request(struct watches *s)
 {
     struct prng *p = &s->w->client.prng;
-    const struct commit *latest = cluster_latest(s->w->call->node->cluster);
     struct watch *other = &s->watches[prng_below(p, s->count)];
     switch (prng_below(p, 3)) {
-    case 0: return s->count < WATCHES_MAX ? draw_other_watch(s) : NULL;
-    case 1:
-        if (s->asked == PROGRESS_MAX)
-            return NULL;
-        s->floors[s->asked++] = latest ? latest->version : 0;
-        return json_pack("{s:{}}", "progress_request");
+    case 0: return s->count < WATCHES_MAX ? draw_other_watch(s, false) : NULL;
+    case 1: return s->asked < PROGRESS_MAX ? request_progress(s) : NULL;
     default:
         if (other == s->watches || other->phase != WATCH_OPEN)
             return NULL;
@@ -296,6 +301,11 @@ void etcd_watch_once(struct watcher *w, uint64_t until)
     for (uint64_t count = between(&c->prng, 0, 3); count > 0; count--)
         if ((next = draw_request(&s)) != NULL)
             json_array_append_new(requests, next);
+    /* The reply must wait for a watch that is far behind. */
+    if (world.plan.slow_watches && world.busy > 0 && one_in(&c->prng, 2)) {
+        json_array_append_new(requests, draw_other_watch(&s, true));
+        json_array_append_new(requests, request_progress(&s));
+    }
     call->timeout_ms = 0;
     etcd_open(c, call, requests, grpc);
     while (s.watches[0].phase != WATCH_ENDED && watcher_waits(w, until)) {

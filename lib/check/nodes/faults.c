@@ -85,6 +85,13 @@ static void reset(struct fault *f)
     os_reset_connections(f->node->process, (unsigned)between(&f->prng, 1, 3));
 }
 
+static void lose_replies(struct fault *f)
+{
+    EACH_NODE(n)
+        if (n->cluster == f->node->cluster)
+            n->loses_replies_until = f->until;
+}
+
 static void slow_disk(struct fault *f)
 {
     f->node->host->slow_us = (uint32_t)ONE_OF(&f->prng, 30000, 300000);
@@ -129,6 +136,7 @@ static const struct fault_kind {
     {"cut of some links", 3, cut_some, false},
     {"cut between clusters", 2, cut_site, false},
     {"reset of connections", 4, reset, false},
+    {"loss of replies", 3, lose_replies, false},
     {"slow disk", 2, slow_disk, false},
     {"stalled disk", 2, stall_disk, false},
     {"full disk", 2, fill_disk, false},

@@ -249,6 +249,14 @@ static void judge_promise(const struct call *call, const struct commit *made, co
     }
 }
 
+static bool is_lost_by(const struct commit *grant, uint64_t time)
+{
+    const struct commit *last = cluster_at(grant->cluster, time);
+    int key = grant->changed ? __builtin_ctz(grant->changed) : 0;
+    return grant->changed && last && last->index > grant->index &&
+           last->after->rows[key] != grant->after->rows[key];
+}
+
 static void judge_applied(struct call *call)
 {
     struct trial t = {.call = call, .applies = true};
@@ -266,6 +274,9 @@ static void judge_applied(struct call *call)
         violated_at(call->ended_at, PROMISE_LINEARIZABILITY, call->keys,
                     "%s; but an earlier attempt was applied at version %" PRIu64, call_shown(call),
                     earlier->version);
+    if (call->wait_ms > 0 && call->kind == kind_named("lock") && is_lost_by(x, call->sent_at))
+        violated_at(call->ended_at, PROMISE_FENCES, call->keys,
+                    "%s; but that lock was lost before this attempt was sent", call_shown(call));
     call->commit = x;
     call->first->any_commit = earlier ? earlier : x;
     if (!t.sketch.shares_commit)
@@ -412,14 +423,6 @@ static bool releases_lock(const struct commit *x)
                                     : NULL;
     return holder && holder->ending == CALL_UNKNOWN && has(holder->request, "wait_ms") &&
            !has(holder->request, "client");
-}
-
-static bool is_lost_by(const struct commit *grant, uint64_t time)
-{
-    const struct commit *last = cluster_at(grant->cluster, time);
-    int key = grant->changed ? __builtin_ctz(grant->changed) : 0;
-    return grant->changed && last && last->index > grant->index &&
-           last->after->rows[key] != grant->after->rows[key];
 }
 
 /* A node that does not learn of a grant before the lock is lost asks for the lock again. */

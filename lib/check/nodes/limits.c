@@ -7,6 +7,7 @@
 #include "lib/base/usage.h"
 #include "lib/check/nodes/world_internal.h"
 #include "lib/check/os/seam.h"
+#include "lib/kv/watch/history.h"
 #include "lib/node/node.h"
 #include "lib/store/fault/fault_vfs.h"
 #include "lib/store/log/log_store.h"
@@ -52,6 +53,23 @@ WRAP(int, replica_new, const struct replica_options *options, const struct repli
     if (world.plan.memory_limit > 0) /* its size suits the lowest limit that a real node has */
         o.append_bytes_max /= BUDGET_MIN_BYTES / world.plan.memory_limit;
     return real_replica_new(&o, io, start, out, err);
+}
+
+/* ---- watches ---- */
+
+enum { SLOW_VISITS = 2, SLOW_US = 1500 };
+enum { WATCH_VISITS = 512 }; /* it tells a pass from readers that expect no pause */
+
+/* The history of a run is short, so only a slow reader leaves watches behind for several passes. */
+WRAP(int, state_events, struct state *s, struct event_position *at,
+     const struct event_reader *reader, struct err *err)
+{
+    struct event_reader slow = *reader;
+    if (world.plan.slow_watches && reader->visits_max == WATCH_VISITS) {
+        slow.visits_max = SLOW_VISITS;
+        os_sleep(SLOW_US);
+    }
+    return real_state_events(s, at, &slow, err);
 }
 
 /* ---- memory ---- */

@@ -47,6 +47,7 @@ struct nodes_setup {
     enum telling telling;
     uint32_t focus;                   /* a set of keys */
     uint64_t focus_from, focus_until; /* no call or log line is told outside this time */
+    const char *verdict;              /* but the calls that this names are; may be NULL */
 };
 
 struct nodes_result {

@@ -104,6 +104,7 @@ void plan_draw(void)
     plan->restore_at = plan->clusters > 1 && one_in(p, 3)
                            ? (unsigned)between(p, 0, plan->layout == LAYOUT_SHARDS ? 2 : 0)
                            : UINT_MAX;
+    plan->slow_watches = one_in(p, 4);
     if (plan->layout == LAYOUT_QUIET)
         make_quiet(plan);
     tell("plan", "%s: %u x %u nodes, format %u%s%s%s, %u clients, %u watchers, %" PRIu64 " s",

@@ -21,6 +21,7 @@ struct pass {
 
 const char *admin_authorization;
 int watching_credential = -1, watched_key;
+static const struct pass *watching_pass;
 
 /* ---- what a request needs ---- */
 
@@ -342,8 +343,22 @@ void rights_judge_event(const struct call *watch, const struct change *c)
                  "%s shows version %" PRIu64 " of %s, although %s has not allowed it since then",
                  call_shown(watch), c->version, key_name(c->key), pass_shown(watch->pass));
     watching_credential = watch->pass->credential;
+    watching_pass = watch->pass;
     watched_key = c->key;
     reach("rights: a user's watch shows a change");
+}
+
+/* A follower learns that the revocation is committed only from this read. */
+void rights_read_as_watcher(struct prng *p)
+{
+    static struct client reader;
+    if (!reader.name[0])
+        client_init(&reader, "reader");
+    prng_seed(&reader.prng, prng_next(p));
+    reader.pass = watching_pass;
+    reader.node = NULL;
+    call_simply(&reader, "get", json_pack("{s:s}", "key", key_name(watched_key)), false);
+    stream_close(&reader.stream);
 }
 
 /* The judge may have assigned the commit to the wrong one of several writes of unknown outcome. */

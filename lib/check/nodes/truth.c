@@ -259,6 +259,22 @@ static void read_leases(struct commit *x, struct state *s, struct snapshot *now)
         x->changes_leases |= !snapshot_lease(x->before, now->leases[i].id);
 }
 
+static const char *keys_shown(const char *verb, uint32_t keys)
+{
+    const char *shown = keys ? text("; it %s", verb) : "";
+    EACH_KEY(k, keys)
+        shown = text("%s %s", shown, key_name(k));
+    return shown;
+}
+
+static const char *effect_shown(const struct commit *x)
+{
+    return text("%s%s%s%s", keys_shown("changes", x->changed),
+                keys_shown("gains", x->after->owned & ~x->before->owned),
+                keys_shown("gives up", x->before->owned & ~x->after->owned),
+                x->changes_leases ? text("; %zu leases remain", x->after->lease_count) : "");
+}
+
 /* `e` is NULL for the state with which a cluster begins. */
 static void record(struct node *n, struct state *s, const struct entry *e, uint64_t outcome)
 {
@@ -302,10 +318,8 @@ static void record(struct node *n, struct state *s, const struct entry *e, uint6
         c->commits = mem_realloc(c->commits, (2 * c->commit_count + 1) * sizeof(struct commit *));
     c->commits[c->commit_count++] = x;
     if (x->changed ? tells_detail(x->changed) : world.setup->telling == TELL_ALL)
-        tell(n->host->name,
-             "applies entry %" PRIu64 " of kind %d as version %" PRIu64
-             ": changed %08x, owns %08x, %zu leases",
-             x->index, x->op, x->version, x->changed, now->owned, now->lease_count);
+        tell(n->host->name, "applies entry %" PRIu64 " as version %" PRIu64 "%s", x->index,
+             x->version, effect_shown(x));
     if (c->role != role || c->move_state != move_state || (e && e->kind == RAFT_CONFIGURATION)) {
         stepped = n;
         os_notify_supervisor(&stepped);
@@ -343,6 +357,8 @@ WRAP(int, state_apply, struct state *s, struct entry *e, struct apply_result *re
     if (e->index == first + c->commit_count) {
         record(n, s, e, outcome);
         sessions_follow(cluster_latest(c), s, e, result);
+        if (cluster_latest(c)->changed && os_now() < n->loses_replies_until)
+            os_reset_connections(n->process, 2);
     } else if (e->index < first || e->index > first + c->commit_count ||
                c->commits[e->index - first]->outcome != outcome) {
         violated(PROMISE_LINEARIZABILITY, ALL_KEYS,

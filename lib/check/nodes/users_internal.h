@@ -84,6 +84,7 @@ unsigned users_write_any(const struct users *f, int user);
 /* ---- rights.c ---- */
 /* These belong to the last change that a user's watch has shown. The first is -1 if there is none. */
 extern int watching_credential, watched_key;
+void rights_read_as_watcher(struct prng *p); /* that key, with the credentials of that watch */
 /* Returns the time from which on the node of a call must know all acknowledged changes, if it asks its leader. */
 uint64_t rights_known_since(const struct call *call);
 

@@ -61,9 +61,10 @@ struct plan {
     uint64_t election_ms;
     uint64_t memory_limit; /* 0: the node's default */
     bool tls, auth, audit;
-    bool unbounded; /* ranges may lack an end, so no key is written beyond those of the model */
-    bool injects;   /* the nodes have --enable-faults */
-    bool small;     /* the limits of the state machine and the replica are small */
+    bool unbounded;    /* ranges may lack an end, so no key is written beyond those of the model */
+    bool injects;      /* the nodes have --enable-faults */
+    bool slow_watches; /* the nodes read only a few events at a time */
+    bool small;        /* the limits of the state machine and the replica are small */
 };
 
 /* ---- clusters and nodes ---- */
@@ -104,7 +105,8 @@ struct node {
         led_until; /* its latest time as a leader; the end is OS_NEVER while it lasts */
     unsigned starts;
     uint64_t started_at, restart_at;
-    uint64_t disturbed_until; /* it may not have answered until then */
+    uint64_t disturbed_until;     /* it may not have answered until then */
+    uint64_t loses_replies_until; /* its connections may be reset when it applies a write */
     uint64_t applied;
     struct os_usage usage; /* at the last check of its budget */
 };
