@@ -237,13 +237,14 @@ static bool cut_off_watcher(struct prng *p)
     const struct credential *c = &credentials[watching_credential];
     struct edit e = {.user = c->user, .credential = watching_credential};
     const char *key = key_name(watched_key);
+    rights_read_as_watcher(p); /* it opens the connection */
     watching_credential = -1;
     e.action = one_in(p, 2) ? USER_REVOKE : c->password ? USER_PASSWORD : TOKEN_REVOKE;
     for (; e.role < (e.action == USER_REVOKE ? ROLES : 1); e.role++)
         if (fits(&e))
             perform(p, e);
-    if (one_in(p, 2))
-        rights_read_as_watcher(p);
+    rights_read_as_watcher(
+        p); /* a follower may learn only from this read that the right has ended */
     users_call(p, "put",
                json_pack("{s:s,s:s}", "key", key, "value", draw_value(p, key_number(key))), true);
     os_sleep(between(p, 0, OS_S));

@@ -348,7 +348,6 @@ void rights_judge_event(const struct call *watch, const struct change *c)
     reach("rights: a user's watch shows a change");
 }
 
-/* A follower learns that the revocation is committed only from this read. */
 void rights_read_as_watcher(struct prng *p)
 {
     static struct client reader;
@@ -356,9 +355,7 @@ void rights_read_as_watcher(struct prng *p)
         client_init(&reader, "reader");
     prng_seed(&reader.prng, prng_next(p));
     reader.pass = watching_pass;
-    reader.node = NULL;
     call_simply(&reader, "get", json_pack("{s:s}", "key", key_name(watched_key)), false);
-    stream_close(&reader.stream);
 }
 
 /* The judge may have assigned the commit to the wrong one of several writes of unknown outcome. */
