@@ -8,7 +8,7 @@
 #include "lib/check/nodes/operator_internal.h"
 #include "lib/check/nodes/users_internal.h"
 
-enum { DRAWS_MAX = 40, RETRY_US = 200000, TOKEN_TTL_MS = 3600000 };
+enum { DRAWS_MAX = 40, RETRY_US = 200000, LATE_US = 200000, TOKEN_TTL_MS = 3600000 };
 enum { EXIT_UNKNOWN = 5, EXIT_DENIED = 6 }; /* see raftkv-ctl(1) */
 enum { HAS_USER = 1, HAS_ROLE = 2, HAS_RIGHT = 4 };
 
@@ -237,14 +237,17 @@ static bool cut_off_watcher(struct prng *p)
     const struct credential *c = &credentials[watching_credential];
     struct edit e = {.user = c->user, .credential = watching_credential};
     const char *key = key_name(watched_key);
-    rights_read_as_watcher(p); /* it opens the connection */
+    const struct node *late = rights_read_as_watcher(p);
+    EACH_NODE(n)
+        if (late && late != late->cluster->first_to_apply && n->cluster == late->cluster &&
+            n->host->cut_until[late->host->number] < os_now() + LATE_US)
+            n->host->cut_until[late->host->number] = os_now() + LATE_US;
     watching_credential = -1;
     e.action = one_in(p, 2) ? USER_REVOKE : c->password ? USER_PASSWORD : TOKEN_REVOKE;
     for (; e.role < (e.action == USER_REVOKE ? ROLES : 1); e.role++)
         if (fits(&e))
             perform(p, e);
-    rights_read_as_watcher(
-        p); /* a follower may learn only from this read that the right has ended */
+    rights_read_as_watcher(p); /* its node may not have heard yet that the right has ended */
     users_call(p, "put",
                json_pack("{s:s,s:s}", "key", key, "value", draw_value(p, key_number(key))), true);
     os_sleep(between(p, 0, OS_S));

@@ -348,7 +348,7 @@ void rights_judge_event(const struct call *watch, const struct change *c)
     reach("rights: a user's watch shows a change");
 }
 
-void rights_read_as_watcher(struct prng *p)
+struct node *rights_read_as_watcher(struct prng *p)
 {
     static struct client reader;
     if (!reader.name[0])
@@ -356,6 +356,7 @@ void rights_read_as_watcher(struct prng *p)
     prng_seed(&reader.prng, prng_next(p));
     reader.pass = watching_pass;
     call_simply(&reader, "get", json_pack("{s:s}", "key", key_name(watched_key)), false);
+    return reader.node;
 }
 
 /* The judge may have assigned the commit to the wrong one of several writes of unknown outcome. */

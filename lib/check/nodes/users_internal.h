@@ -84,7 +84,8 @@ unsigned users_write_any(const struct users *f, int user);
 /* ---- rights.c ---- */
 /* These belong to the last change that a user's watch has shown. The first is -1 if there is none. */
 extern int watching_credential, watched_key;
-void rights_read_as_watcher(struct prng *p); /* that key, with the credentials of that watch */
+/* Reads that key with the credentials of that watch. Returns the node for the next such read, or NULL. */
+struct node *rights_read_as_watcher(struct prng *p);
 /* Returns the time from which on the node of a call must know all acknowledged changes, if it asks its leader. */
 uint64_t rights_known_since(const struct call *call);
 
