@@ -315,14 +315,16 @@ bool shards_route(struct server *s, struct api_call *call)
     r.way = route_of(s, &call->request, &r);
     bool leaves =
         r.way != WAY_HERE && !(r.way == WAY_KEY && shard_owns_row(map, row_of(map, &r.plan)));
+    bool early =
+        header->catalog == 0 && (leaves || operations[call->request.op].shard.route == BY_RECEIVER);
     if (leaves && header->detached)
         api_refuse(call, ERR_REMOVED, SHARD_IS_DETACHED);
-    else if (leaves && header->catalog == 0)
+    else if (early)
         api_refuse(call, ERR_MOVING, SHARD_IS_JOINING);
     else if (leaves)
         take_over(s->shards, call, &r, false);
     buf_release(&r.steps);
-    return leaves;
+    return leaves || early;
 }
 
 static bool refuse_early(struct server *s, struct api_call *call)
