@@ -322,6 +322,8 @@ void etcd_end(struct client *c, struct call *call)
     if (!has(call->reply, "error") && call->version == 0 && (call->keys || call->writes))
         violated(PROMISE_PROTOCOL, call->keys, "%s: the header has no revision", call_shown(call));
     etcd_require_recent(call);
+    if (call->kind->merges && truth_sharded() && !has(call->reply, "grantedTTL"))
+        call->version = 0;
 }
 
 void etcd_stream_open(struct client *c, struct call *call, json_t *requests)

@@ -174,8 +174,8 @@ const struct kind etcd_lease_kinds[] = {
     {"etcd renewal", 2, BY_ETCD, ETCD("Lease/LeaseKeepAlive"), NULL, draw_renewals,
      .model = model_renewal},
     {"etcd time to live", 1, BY_ETCD, ETCD("Lease/LeaseTimeToLive"), NULL, draw_time_to_live,
-     .model = model_time_to_live},
+     .model = model_time_to_live, .merges = true},
     {"etcd list of leases", 1, BY_ETCD, ETCD("Lease/LeaseLeases"), NULL, draw_list,
-     .model = model_list},
+     .model = model_list, .merges = true},
     {0},
 };
