@@ -333,6 +333,7 @@ void kv_read_submit(struct server *s, struct api_call *call, const struct read_k
         r->segment = mem_zalloc(sizeof(*r->segment));
         shard_border_set(&r->segment->start, q->segment.start);
     }
+    r->from_shard = q->caller.shard;
     r->of_whole_store = shards_would_walk(call);
     request->mode = kv_read_mode(s, q);
     r->stale = request->mode == REPLICA_STALE && q->read.max_stale_ms == 0;

@@ -121,6 +121,7 @@ struct kv_read {
     bool has_at;                  /* as in struct api_read_options */
     kv_version at;
     bool of_whole_store;    /* one shard cannot answer it; see shards_would_walk */
+    bool from_shard;        /* another shard has sent it */
     bool stale;             /* a standby may serve it */
     kv_version min_version; /* the request's min_index */
     bool may_be_lost;       /* that version may lie in a gap */

@@ -32,7 +32,9 @@ int shard_judge_read(struct kv_read *r, struct state *state, struct err *err)
     const struct slice key =
         r->segment ? shard_key(&r->segment->start) : slice_of(r->key, r->key_len);
     if (state_header(state)->shard_revision == 0)
-        return 0;
+        return r->from_shard && r->stale
+                   ? err_set(err, ERR_NO_LEADER, "this member has not caught up with its shard yet")
+                   : 0;
     if (r->of_whole_store)
         return err_set(err, ERR_WRONG_SHARD, SHARD_MOVING);
     if (r->key_len == 0 && !r->segment)
