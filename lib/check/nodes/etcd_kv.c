@@ -243,7 +243,6 @@ static void follow_etcd_write(struct client *c, const struct call *call)
 struct run {
     struct sketch *d;
     uint64_t now;      /* the revision of the state before the call */
-    uint64_t passed;   /* the keys that it has read or deleted */
     const char *error; /* the first one */
 };
 
@@ -321,7 +320,6 @@ static json_t *run_range(struct run *r, const json_t *q)
         if (kv && !has(q, "count_only") && passes_filters(kv, q))
             insert_sorted(kvs, kv, q);
         count += row != NULL;
-        r->passed += !row && present(r->d->state->rows[k]); /* this transaction has deleted it */
         json_decref(kv);
     }
     set_number(reply, "count", count);
@@ -330,7 +328,6 @@ static json_t *run_range(struct run *r, const json_t *q)
         json_array_remove(kvs, limit);
     EACH_IN(kv, reply, has(q, "keys_only") ? "kvs" : "")
         json_object_del(kv, "value");
-    r->passed += count;
     return reply;
 }
 
@@ -355,7 +352,6 @@ static json_t *run_put(struct run *r, const json_t *q)
         return fail(r, "lease_unknown");
     json_t *reply =
         json_pack("{s:o*}", "prev_kv", row && has(q, "prev_kv") ? etcd_kv(row, true) : NULL);
-    r->passed += row && (keeps_value || has(q, "prev_kv"));
     sketch_put(r->d, key, keeps_value ? row->value : string_of(q, "value"), lease);
     return reply;
 }
@@ -368,7 +364,6 @@ static json_t *run_delete(struct run *r, const json_t *q)
         const struct change *row = sketch_get(r->d, k);
         if (row && has(q, "prev_kv"))
             append_to(reply, "prev_kvs", etcd_kv(row, true));
-        r->passed += present(r->d->state->rows[k]) != NULL;
         deleted += sketch_delete(r->d, k);
     }
     set_number(reply, "deleted", deleted);
@@ -398,7 +393,6 @@ static bool compare_holds(struct run *r, const json_t *compare)
         const struct change *row = present(r->d->state->rows[k]);
         all &= !row || relation_holds(compare, field, row);
         any |= row != NULL;
-        r->passed += row != NULL;
     }
     return any ? all : field != fields[OF_VALUE].field && relation_holds(compare, field, NULL);
 }
@@ -498,6 +492,17 @@ static unsigned spans_over(const json_t *q, int key)
     return count;
 }
 
+/* Returns the most keys that the ranges of the request can pass, in whichever branches. */
+static unsigned keys_passed(const struct sketch *d)
+{
+    uint32_t puts = 0, deletes = 0;
+    unsigned count = 0;
+    writes_once(d->request, &puts, &deletes);
+    EACH_KEY(k, d->call->keys)
+        count += present(d->state->rows[k]) || (puts & KEY(k)) ? spans_over(d->request, k) : 0;
+    return count;
+}
+
 /* The limit of data format 3 also applies to deletions while a disk is short of space. Even a serializable
  * read asks the leader before it calls a revision a future one. */
 static json_t *model_of(struct sketch *d, operation *run)
@@ -507,7 +512,7 @@ static json_t *model_of(struct sketch *d, operation *run)
     bool limited = world.plan.format < STATE_FORMAT_4 ? run != run_range : d->call->writes;
     /* A write first counts its ranges of the past, in both branches. */
     bool tried = world.plan.small && d->call->writes && reads_up_to(d->request, UINT64_MAX);
-    if (limited && (r.passed > limits_range_rows() || tried) && reply_is(d, "too_large"))
+    if (limited && reply_is(d, "too_large") && (tried || keys_passed(d) > limits_range_rows()))
         r.error = "too_large";
     if (reply_is(d, "compacted") && precedes_hand_over(d))
         r.error = "compacted";

@@ -141,6 +141,14 @@ static void note_index(void *facts, const struct index *i)
     json_decref(live);
 }
 
+static const struct commit *last_as_owner(const struct cluster *c, uint64_t version)
+{
+    size_t i = c->commit_count;
+    while (i > 0 && (c->commits[i - 1]->version > version || !c->commits[i - 1]->after->owned))
+        i--;
+    return i > 0 ? c->commits[i - 1] : NULL;
+}
+
 /* A cluster that takes over from its partner, or from a backup, must have the indexes that belong to the keys. */
 static void check_inherited(const struct commit *x, const struct facts *f)
 {
@@ -148,11 +156,10 @@ static void check_inherited(const struct commit *x, const struct facts *f)
     uint64_t version = f->header.role == MIRROR_PROMOTED ? f->header.parted
                        : c->restored && !c->has_served   ? c->restored_after
                                                          : x->version;
-    size_t i = c->source->commit_count;
-    while (i > 0 && (c->source->commits[i - 1]->version > version ||
-                     !c->source->commits[i - 1]->after->owned))
-        i--;
-    const struct facts *due = i > 0 ? c->source->commits[i - 1]->after->facts : f;
+    const struct commit *theirs = last_as_owner(c->source, version),
+                        *own = last_as_owner(c, version);
+    const struct commit *last = !theirs || (own && own->version > theirs->version) ? own : theirs;
+    const struct facts *due = last ? last->after->facts : f;
     if (!json_equal(f->definitions, due->definitions))
         violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
                  "cluster %c has taken over the indexes %s instead of %s", c->name,
