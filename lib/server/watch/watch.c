@@ -1,8 +1,6 @@
-/* The beginning and the end of watches, and the scheduling of their work; see watch_feed_internal.h. */
+/* The beginning and the end of watches; see watch_feed_internal.h. */
 #include <inttypes.h>
-#include <string.h>
 
-#include "lib/base/budget.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/server/watch/watch_feed_internal.h"
@@ -10,10 +8,6 @@
 enum {
     SWEEP_US = 100000,
     SWEEPS_PER_CHECK = 10,
-    TURN_DELIVERIES = 128, /* in one loop iteration; each may cost a system call at its end */
-    TURN_US = 1000,
-    SHARES_BYTES = 8 << 20,
-    SHARE_MIN_BYTES = 3 << 10,
     SHARE_MAX_BYTES = 128 << 10,
 };
 
@@ -36,7 +30,7 @@ void watcher_end(struct watcher *w, const struct api_error *e)
                                             .index = e ? 0 : call->request.watch->position.index});
 }
 
-static void end_with(struct watcher *w, int code, const char *why)
+void watcher_fail(struct watcher *w, int code, const char *why)
 {
     struct api_error e;
     api_error_set(&e, code, OUTCOME_NONE, "%s", why);
@@ -58,7 +52,7 @@ void watcher_end_compacted(struct watcher *w, kv_version needed, kv_version olde
     watcher_end(w, &e);
 }
 
-static void end_compacted(struct watcher *w)
+void watcher_end_trimmed(struct watcher *w)
 {
     const struct watch_pass *p = &w->watches->pass;
     const struct kv_restored *restored = member_restored(w->watches->server->member);
@@ -72,10 +66,10 @@ static void end_compacted(struct watcher *w)
 static void end_all(struct watches *ws, int code, const char *why)
 {
     while (!TAILQ_EMPTY(&ws->all))
-        end_with(TAILQ_FIRST(&ws->all), code, why);
+        watcher_fail(TAILQ_FIRST(&ws->all), code, why);
 }
 
-static void end_if_unfit(struct watches *ws)
+void watches_end_if_unfit(struct watches *ws)
 {
     const struct replica *replica = member_replica(ws->server->member);
     if (replica && replica_removed(replica)) {
@@ -110,7 +104,7 @@ static bool end_refused(struct watches *ws)
     while ((w = TAILQ_FIRST(&refused)) != NULL) {
         err_set(&err, ERR_UNAUTHENTICATED, "the token has expired");
         guard_check_again(ws->server, w->call, &err);
-        end_with(w, err.code, err.text);
+        watcher_fail(w, err.code, err.text);
     }
     return any;
 }
@@ -154,14 +148,14 @@ void watch_serve(struct server *s, struct api_call *call)
     ws->probe_wanted = true;
 }
 
-static void begin(struct watcher *w, uint64_t now_us)
+void watcher_begin(struct watcher *w, uint64_t now_us)
 {
     const struct watch_pass *p = &w->watches->pass;
     const struct api_watch *q = w->call->request.watch;
     struct err err;
     if (!p->upgraded) {
         server_upgrade_pending(&err);
-        end_with(w, err.code, err.text);
+        watcher_fail(w, err.code, err.text);
         return;
     }
     enum watch_place place = w->watches->shards ? watch_shard_admit(w) : WATCH_HERE;
@@ -172,6 +166,7 @@ static void begin(struct watcher *w, uint64_t now_us)
     if (place != WATCH_HERE)
         return;
     w->began = p->version;
+    w->watches->began_us = now_us;
     w->at.version = q->begin == API_WATCH_VERSION ? q->from : p->version + 1;
     w->at.initial = q->begin == API_WATCH_STATE;
     w->deadline_us = q->wait_ms == API_WATCH_FOREVER ? UINT64_MAX : now_us + q->wait_ms * 1000;
@@ -182,187 +177,11 @@ static void begin(struct watcher *w, uint64_t now_us)
         (w->at.version == STATE_FIRST_VERSION && p->begun == STATE_FIRST_VERSION))
         w->at.version++;
     if (refused)
-        end_compacted(w);
+        watcher_end_trimmed(w);
     else if (w->at.version <= p->floor) /* it is accepted only once it has passed the floor */
         watcher_move(w, &w->watches->behind);
     else
         watcher_wake(w);
-}
-
-/* ---- passes ---- */
-
-static void copy_position(struct event_position *to, const struct event_position *from)
-{
-    to->version = from->version;
-    to->key_len = from->key_len;
-    memcpy(to->key, from->key, from->key_len);
-}
-
-/* A feed whose last version is unfinished stays in the list, so that its watchers learn of the end of
- * that version even if no more of it matches. After an error, each watcher reads for itself, because
- * the error need not concern one whose position lies in the future. */
-static void publish_live(struct watches *ws, bool read, uint64_t now_us)
-{
-    struct watch_pass *p = &ws->pass;
-    struct watch_feed *f, *next;
-    bool good = read && p->live_code == 0;
-    if (good)
-        copy_position(&ws->live, &p->live);
-    for (f = LIST_FIRST(&p->touched); f; f = next) {
-        next = LIST_NEXT(f, touched_link);
-        watch_feed_publish(ws, f, good, now_us);
-        f->touched = f->touched_version == ws->live.version;
-        if (!f->touched)
-            LIST_REMOVE(f, touched_link);
-    }
-    for (struct watcher *w = good ? NULL : TAILQ_FIRST(&ws->all); w; w = TAILQ_NEXT(w, all_link))
-        if (w->feed->shared)
-            watcher_fall_behind(w);
-    watch_feeds_prune(ws);
-    if (!ws->tree) {
-        ws->live.version = ws->version + 1;
-        ws->live.key_len = 0;
-    }
-}
-
-static void put_first(struct watcher *w)
-{
-    watcher_move(w, NULL);
-    w->list = &w->watches->behind;
-    TAILQ_INSERT_HEAD(w->list, w, link);
-}
-
-/* The watchers whose turn did not come return to the front, in their order. */
-static void publish_slices(struct watches *ws, uint64_t now_us)
-{
-    const struct watch_pass *p = &ws->pass;
-    for (uint32_t i = p->slice_count; i-- > 0;) {
-        struct watch_feed *f = p->slices[i];
-        struct watcher *w = f->owner;
-        f->reading = false;
-        bool bridging = f->bridge && f->end.version <= f->until;
-        f->has_end = i < p->slices_read && f->code == 0 && !bridging;
-        if (i < p->slices_read)
-            watch_feed_publish(ws, f, f->has_end, now_us);
-        if (!w) {
-            watch_feed_free(f);
-        } else if (i >= p->slices_read) {
-            put_first(w);
-        } else if (f->code == ERR_COMPACTED) {
-            end_compacted(w);
-        } else if (f->code != 0) {
-            end_with(w, f->code, p->err.text);
-        } else if (bridging) {
-            watcher_move(w, &ws->behind);
-        }
-    }
-}
-
-static void take_shards(struct watches *ws)
-{
-    struct watch_pass *p = &ws->pass;
-    mem_free(ws->shards);
-    ws->shards = p->shards;
-    p->shards = NULL;
-    p->shard_revision = ws->shards->revision;
-    watch_shards_changed(ws);
-}
-
-static void passed(struct work *work)
-{
-    struct watches *ws = ((struct machine_read *)work)->owner;
-    const struct watch_pass *p = &ws->pass;
-    uint64_t now_us = clock_now_us();
-    struct watcher *w;
-    ws->passing = false;
-    if (p->work.skipped)
-        watches_stop(ws);
-    end_if_unfit(ws);
-    if (p->shards)
-        take_shards(ws);
-    ws->version = p->version;
-    publish_live(ws, !p->work.skipped, now_us);
-    publish_slices(ws, now_us);
-    watch_feeds_shed(ws, now_us);
-    watch_probe_passed(ws, now_us);
-    while ((w = TAILQ_FIRST(&ws->starting)) != NULL && w->round <= ws->served)
-        begin(w, now_us);
-}
-
-static size_t share_bytes(const struct watches *ws)
-{
-    size_t bytes = SHARES_BYTES / (ws->open + 1);
-    return bytes < SHARE_MIN_BYTES   ? SHARE_MIN_BYTES
-           : bytes > SHARE_MAX_BYTES ? SHARE_MAX_BYTES
-                                     : bytes;
-}
-
-static void choose_slices(struct watches *ws)
-{
-    struct watch_pass *p = &ws->pass;
-    struct watcher *w;
-    p->slice_count = p->slices_read = 0;
-    p->slice_bytes = share_bytes(ws);
-    p->has_space = ws->private_bytes <= budget_scaled(WATCH_PRIVATE_BYTES);
-    if (p->has_space && !TAILQ_EMPTY(&ws->large))
-        put_first(TAILQ_FIRST(&ws->large));
-    while (p->slice_count < WATCH_PASS_SLICES && (w = TAILQ_FIRST(&ws->behind)) != NULL) {
-        watcher_move(w, NULL);
-        if (w->until == WATCH_ENDLESS && w->at.version > p->floor && watcher_share(w))
-            continue;
-        struct watch_feed *f = w->feed;
-        watch_cursor_set(&f->end, w->at.version, slice_of(w->at.key.data, w->at.key.len));
-        f->end.initial = w->at.initial;
-        f->needs_space = false;
-        f->etcd = w->call->request.watch->etcd;
-        f->ignores_puts = w->call->request.watch->ignores_puts;
-        f->until = w->until;
-        f->reading = true;
-        p->slices[p->slice_count++] = f;
-    }
-}
-
-static void post_pass(struct watches *ws)
-{
-    struct watch_pass *p = &ws->pass;
-    watch_feeds_prune(ws);
-    choose_slices(ws);
-    bool unread = ws->tree && (ws->advanced || ws->live.version <= ws->version);
-    if (!unread && p->slice_count == 0 && ws->indexed == ws->served)
-        return;
-    ws->passing = true;
-    ws->advanced = false;
-    p->round = ws->indexed;
-    p->tree = ws->tree;
-    copy_position(&p->live, &ws->live);
-    p->work = (struct machine_read){
-        .work.done = passed, .owner = ws, .request = &p->handle, .evaluate = watch_pass_evaluate};
-    machine_post_read(member_machine(p->member), &p->work);
-}
-
-void watches_applied(struct watches *ws)
-{
-    ws->advanced = true;
-}
-
-/* The state machine accepts no work while a snapshot replaces its file. */
-void watches_turn(struct watches *ws, uint64_t now_us)
-{
-    struct replica *replica = member_replica(ws->server->member);
-    struct watcher *w;
-    if (ws->open == 0 && ws->probe == PROBE_IDLE && !ws->probe_wanted && !ws->tree &&
-        locks_waiting(ws->server->locks) == 0)
-        return;
-    watch_probe_turn(ws, replica, now_us);
-    for (int n = 0; (w = TAILQ_FIRST(&ws->ready)) != NULL; n++) {
-        if (n == TURN_DELIVERIES || (n > 0 && clock_now_us() > now_us + TURN_US)) {
-            loop_wake_send(ws->wake);
-            break;
-        }
-        watcher_deliver(w, now_us);
-    }
-    if (!ws->passing && !ws->stopped && !replica_installing(replica))
-        post_pass(ws);
 }
 
 /* ---- time ---- */
@@ -373,12 +192,14 @@ static void sweep_watcher(struct watcher *w, uint64_t now_us)
     bool patient = w->call->request.watch->patient;
     if (w->list == &ws->starting) {
         if (now_us >= w->deadline_us)
-            end_with(w, ERR_TIMEOUT, "this node could not confirm in time that it is up to date");
+            watcher_fail(w, ERR_TIMEOUT,
+                         "this node could not confirm in time that it is up to date");
         else if (patient && w->call->responder->gone(w->call))
             watcher_end(w, NULL);
     } else if (!patient && watch_probe_overdue(ws, now_us)) {
-        end_with(w, ERR_NO_LEADER,
-                 "this node cannot confirm with a leader that it is up to date; use another node");
+        watcher_fail(
+            w, ERR_NO_LEADER,
+            "this node cannot confirm with a leader that it is up to date; use another node");
     } else if (w->why != API_WATCH_BEGIN && w->call->responder->gone(w->call)) {
         watcher_end(w, NULL);
     } else if (watcher_holds_too_much(w, now_us)) {
@@ -396,7 +217,7 @@ static void sweep(void *watches)
 {
     struct watches *ws = watches;
     uint64_t now_us = clock_now_us();
-    end_if_unfit(ws);
+    watches_end_if_unfit(ws);
     if (ws->sweeps++ % SWEEPS_PER_CHECK == 0) /* for tokens that expire */
         watches_check_rights(ws);
     for (struct watcher *w = TAILQ_FIRST(&ws->all), *next; w; w = next) {
@@ -432,7 +253,10 @@ void server_watch_cancel(struct api_watch *watch)
 
 size_t server_watch_share(const struct api_watch *watch)
 {
-    return share_bytes(watch->watcher->watches);
+    size_t bytes = WATCH_SHARES_BYTES / (watch->watcher->watches->open + 1);
+    return bytes < WATCH_SHARE_MIN_BYTES ? WATCH_SHARE_MIN_BYTES
+           : bytes > SHARE_MAX_BYTES     ? SHARE_MAX_BYTES
+                                         : bytes;
 }
 
 kv_version server_watch_floor(const struct server *s)
@@ -454,12 +278,14 @@ struct watches *watches_new(struct server *s)
     ws->server = s;
     ws->pass.member = s->member;
     ws->sweep = loop_timer_new(s->loop, sweep, ws);
+    ws->gathered = loop_timer_new(s->loop, woken, ws);
     ws->wake = loop_wake_new(s->loop, woken, ws);
     prng_seed(&ws->prng, random_id());
     TAILQ_INIT(&ws->all);
     TAILQ_INIT(&ws->starting);
     TAILQ_INIT(&ws->ready);
     TAILQ_INIT(&ws->behind);
+    TAILQ_INIT(&ws->gathering);
     TAILQ_INIT(&ws->large);
     TAILQ_INIT(&ws->confirming);
     return ws;
@@ -475,6 +301,7 @@ void watches_free(struct watches *ws)
 {
     watch_feeds_prune(ws);
     loop_timer_free(ws->sweep);
+    loop_timer_free(ws->gathered);
     loop_wake_free(ws->wake);
     mem_free(ws->shards);
     mem_free(ws);

@@ -1,7 +1,8 @@
 /*
  * The private state of the watches:
  *
- *   watch.c        their beginning and end, and the scheduling of passes
+ *   watch.c        their beginning and end
+ *   watch_turn.c   the scheduling of passes
  *   watch_admit.c  the checks of their arguments and of their number
  *   watch_probe.c  the read index that they share
  *   watch_feed.c   the delivery of events, and the memory that undelivered ones take
@@ -19,8 +20,8 @@
  *                        it holds too much, or the live position has left the history
  *
  * All reading is done by one pass at a time. A pass reads on from the live position for all shared
- * feeds, and then a slice for some private ones. While a pass runs, the loop leaves the tree and
- * the passes' fields of the feeds alone, so no lock is needed.
+ * feeds, and then a slice for some private ones, in one scan if it can. While a pass runs, the loop
+ * leaves the tree and the passes' fields of the feeds alone, so no lock is needed.
  */
 #ifndef RAFTKV_SERVER_WATCH_FEED_INTERNAL_H
 #define RAFTKV_SERVER_WATCH_FEED_INTERNAL_H
@@ -31,7 +32,10 @@
 #include "lib/server/watch/watch.h"
 
 enum {
-    WATCH_PASS_SLICES = 256,
+    WATCH_PASS_SLICES = 1024,
+    WATCH_SHARES_BYTES =
+        8 << 20, /* divided among the slices, and again among the front ends' buffers */
+    WATCH_SHARE_MIN_BYTES = 3 << 10,
     WATCH_HELD_BYTES = 32 << 20,    /* all queued events, apart from the largest */
     WATCH_PRIVATE_BYTES = 16 << 20, /* beyond this in private feeds, they read no large event */
 };
@@ -75,7 +79,7 @@ TAILQ_HEAD(watchers, watcher);
 struct watch_feed {
     struct watch_selection selection;
 
-    /* The tree of shared feeds. */
+    /* The tree of shared feeds, or of the private ones in a scan. */
     struct watch_feed *left, *right;
     struct slice reach; /* the highest `high` in this subtree */
     uint64_t priority;
@@ -90,6 +94,9 @@ struct watch_feed {
     struct bridge *bridge;      /* private: while its position is being moved past the floor */
     bool etcd, ignores_puts;    /* private: as in its watch */
     kv_version until;           /* private: that of its watcher */
+    bool was_read, scanning;    /* private: its slice has begun; the scan still adds to it */
+    size_t slice_bytes;         /* private: so far */
+    kv_version seen;            /* private: the state's version at its last slice, or 0 */
     int code;
 
     /* These belong to the loop. */
@@ -133,13 +140,14 @@ struct watch_pass {
     struct event_position live;
     struct watch_feed *slices[WATCH_PASS_SLICES];
     uint32_t slice_count;
-    size_t slice_bytes;
+    size_t slice_bytes, most_bytes; /* for one slice, and for a scan that is late */
+    uint64_t scans;
     bool has_space;          /* for large events in slices */
     uint64_t shard_revision; /* that of the map which the loop has */
 
     /* The results. */
     LIST_HEAD(, watch_feed) touched; /* shared feeds with new events, or an unfinished version */
-    uint32_t slices_read;
+    kv_version cut; /* where the time of a scan ran out although it had found little, or 0 */
     int live_code;
     struct err err;
     kv_version version, floor, begun;
@@ -154,7 +162,7 @@ enum watch_probe { PROBE_IDLE, PROBE_ASKED, PROBE_READY };
 
 struct watches {
     struct server *server;
-    struct loop_timer *sweep;
+    struct loop_timer *sweep, *gathered;
     struct loop_wake *wake;
     struct prng prng;
     bool stopped;
@@ -164,6 +172,7 @@ struct watches {
     struct watchers starting;   /* waiting for a read index, in the order of arrival */
     struct watchers ready;      /* due for a delivery */
     struct watchers behind;     /* due for a slice, or to join a shared feed */
+    struct watchers gathering;  /* the same, once a long scan continues */
     struct watchers large;      /* the same, once there is space for a large event */
     struct watchers confirming; /* see server_watch_confirm */
     uint64_t open, etcd_open, sharing, events, compacted;
@@ -176,6 +185,9 @@ struct watches {
     struct shard_map *shards;   /* as of the last pass; NULL unless the store is sharded */
     struct watch_feed *tree;
     SLIST_HEAD(, watch_feed) unused; /* shared feeds without members, which are still in the tree */
+
+    kv_version cut;            /* the last one of any pass */
+    uint64_t cut_us, began_us; /* when that pass ended, and when the last watcher began */
 
     size_t held_bytes, private_bytes;
     const struct watch_note *largest;
@@ -194,6 +206,11 @@ struct watches {
 
 /* ---- watch.c ---- */
 void watcher_end(struct watcher *w, const struct api_error *e); /* `e` may be NULL; frees `w` */
+void watcher_fail(struct watcher *w, int code, const char *why);
+void watcher_end_trimmed(struct watcher *w); /* its position has left the history */
+void watches_end_if_unfit(struct watches *ws);
+void watcher_begin(struct watcher *w,
+                   uint64_t now_us); /* after a pass that follows its read index */
 /* `cause` is empty, or the beginning of a clause. */
 void watcher_end_compacted(struct watcher *w, kv_version needed, kv_version oldest,
                            const char *cause);
