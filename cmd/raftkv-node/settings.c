@@ -274,7 +274,10 @@ int settings_convert(struct settings *set, struct node_options *o, struct err *e
     o->server.read_cache_bytes = set->memory.read_cache;
     o->member.write_buffer_bytes = set->memory.write_buffer;
     o->member.history_ms = set->history_ms;
-    o->member.history_bytes = set->history_bytes;
+    /* etcd's clients expect a revision to last until they compact it. */
+    o->member.history_bytes = set->history_bytes <= HISTORY_BYTES_MAX ? set->history_bytes
+                              : set->etcd_port > 0                    ? HISTORY_BYTES_MAX
+                                                                      : HISTORY_BYTES_USUAL;
     o->member.standby_bytes = set->standby_bytes;
     o->member.data_format = set->data_format;
     o->server.connections_max = set->connections_max;

@@ -5,6 +5,9 @@
 #include "lib/node/memory.h"
 #include "lib/node/node.h"
 
+#define HISTORY_BYTES_USUAL (UINT64_C(256) << 20)
+#define HISTORY_BYTES_MAX   (UINT64_C(1) << 40)
+
 struct settings {
     const char *node_id, *host, *advertise, *data_dir, *cluster, *join, *config, *allowed_hosts;
     /* Names the source of --advertise in messages, because a container image may set the

@@ -156,6 +156,11 @@ struct member {
     /* One past the index of the last flush that space.c requested. */
     raft_index flush_asked;
     struct ballast ballast;
+    uint64_t log_excess; /* what the next compaction may free */
+    uint64_t space_soon; /* for writes, after that and the next flush */
+    uint64_t
+        space_due_us; /* writes wait for it until then; 0: none has been refused since the last one fitted */
+    uint64_t cuts_told, cuts_quiet_us;
     bool space_told, space_small;
     bool space_gone; /* a write ran out of space, and free space has not been confirmed since */
     bool failed;     /* the node stops with the error in `fatal` */

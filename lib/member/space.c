@@ -35,6 +35,8 @@ enum {
     SPACE_BULK_FACTOR = 128,
     SPACE_BULK_STATES = 3,
     SPACE_BULK_WAL_STATES = 2,
+    SPACE_WAIT_US = 4000000, /* a trim, a flush and a compaction of the log free space by then */
+    SPACE_CUTS_QUIET_US = 600000000,
 };
 
 static uint64_t min_u64(uint64_t a, uint64_t b)
@@ -110,6 +112,7 @@ static void ask_flush(struct member *me)
 static void bound_log(struct member *me, uint64_t free_bytes, uint64_t log_bytes, uint64_t now_us)
 {
     uint64_t keep = min_u64(MEMBER_TRAILING_BYTES, (free_bytes + log_bytes) / SPACE_LOG_SHARE);
+    me->log_excess = above(log_bytes, keep);
     replica_trailing(me->replica, keep, now_us);
     if (replica_log_ahead(me->replica) > keep / 2)
         ask_flush(me);
@@ -128,6 +131,20 @@ static void say_changes(struct member *me, enum peer_space before)
         log_info("disk has room again", "free=%llu", (unsigned long long)me->least_free);
         me->space_told = false;
     }
+}
+
+static void say_cuts(struct member *me, uint64_t now_us)
+{
+    struct replica_stats stats;
+    replica_stats(me->replica, &stats);
+    if (stats.history_cuts == me->cuts_told || now_us < me->cuts_quiet_us)
+        return;
+    me->cuts_told = stats.history_cuts;
+    me->cuts_quiet_us = now_us + SPACE_CUTS_QUIET_US;
+    log_warn("history shortened",
+             "free=%llu what=\"a member lacks the disk space to keep changes for --history-time; "
+             "watches and reads of earlier versions may fail as compacted\"",
+             (unsigned long long)me->least_free);
 }
 
 static void say_small(struct member *me)
@@ -210,11 +227,34 @@ void space_poll(struct member *me, uint64_t now_us)
     /* The log retained for a snapshot's receiver may take half of the space that was free. */
     replica_log_space(me->replica, above(me->least_free, MEMBER_DISK_RESERVE));
     bound_log(me, me->least_free, d.log.file_bytes, now_us);
+    me->space_soon = above(me->least_free + me->log_excess, reserve);
     bool tight = history && space < SPACE_TIGHT && needed > space;
     if ((tight || replica_space(me->replica) != PEER_SPACE) && m.overlay_rows > 0)
         ask_flush(me); /* the flush releases the space that is reserved for it */
     say_small(me);
+    say_cuts(me, now_us);
     say_changes(me, before);
+}
+
+bool member_awaits_space(struct member *me, size_t bytes, uint64_t now_us)
+{
+    if (me->space_due_us == 0)
+        me->space_due_us = now_us + SPACE_WAIT_US;
+    if (now_us >= me->space_due_us || me->space_soon / REPLICA_COPIES <= bytes)
+        return false;
+    ask_flush(me);
+    return true;
+}
+
+void member_measure_space(struct member *me)
+{
+    if (!member_paused(me))
+        space_poll(me, clock_now_us());
+}
+
+void member_found_space(struct member *me)
+{
+    me->space_due_us = 0;
 }
 
 void space_turn(struct member *me, uint64_t now_us)

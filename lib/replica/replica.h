@@ -503,6 +503,8 @@ uint64_t replica_written(const struct replica *replica);
 /* Returns the approximate size of the log after the index that kv.db durably holds. */
 uint64_t replica_log_ahead(const struct replica *replica);
 
+enum { REPLICA_COPIES = 3 }; /* an entry is written to the log, to the WAL of kv.db and to kv.db */
+
 struct replica_stats {
     uint32_t pending_writes, pending_reads;
     uint64_t pending_bytes, cache_bytes, cache_entries;
@@ -510,6 +512,7 @@ struct replica_stats {
     uint64_t timeouts, refused, appends_sent, appends_held;
     uint64_t snapshots_installed, snapshots_sent;
     uint64_t zone_transfers; /* transfers of leadership begun because of the preferred zone */
+    uint64_t history_cuts;   /* ticks that have trimmed the history early, for lack of disk space */
     bool join_backpressure;  /* writes are slowed down for a joining member */
 };
 void replica_stats(const struct replica *replica, struct replica_stats *out);

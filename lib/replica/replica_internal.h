@@ -129,7 +129,6 @@ TAILQ_HEAD(replica_read_batches, replica_read_batch);
 enum replica_install { INSTALL_NONE, INSTALL_DRAINING, INSTALL_SWITCHING };
 
 enum {
-    REPLICA_COPIES = 3, /* an entry is written to the log, to the WAL of kv.db and to kv.db */
     REPLICA_DELETES = 8 << 20, /* the part of the space for deletes that nothing else may use */
 };
 

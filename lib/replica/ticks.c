@@ -166,6 +166,13 @@ uint64_t replica_ticks_wake_us(const struct replica *replica)
     return wait_ms < UINT64_MAX / 2000 ? replica->cluster_base_us + wait_ms * 1000 : UINT64_MAX;
 }
 
+static bool would_trim(const struct replica *replica, uint64_t keep_bytes)
+{
+    const struct replica_options *o = &replica->options;
+    return state_trim_due_ms(&replica->header, o->history_ms, keep_bytes, o->history_min_ms) <=
+           replica->ticked_ms;
+}
+
 void replica_ticks_turn(struct replica *replica, uint64_t now_us)
 {
     uint64_t due = due_ms(replica);
@@ -187,4 +194,6 @@ void replica_ticks_turn(struct replica *replica, uint64_t now_us)
                            ? replica_propose_own(replica, &tick, now_us)
                            : 0;
     replica->tick_refused = replica->ticking == 0;
+    replica->stats.history_cuts += !replica->tick_refused && would_trim(replica, tick.keep_bytes) &&
+                                   !would_trim(replica, replica->options.history_bytes);
 }

@@ -112,9 +112,10 @@ void kv_write_in_turn(struct server *s, struct api_call *call, enum turn_kind ki
     struct command command = command_of(&call->request);
     struct replica_answer refusal;
     raft_id leader = 0;
+    size_t bytes = command_encoded_bytes(&command);
+    enum command_need need = command_need(&command);
     enum replica_route route =
-        replica_route_write(replica, command_encoded_bytes(&command), command_need(&command),
-                            call->request.caller.member, &leader, &refusal);
+        replica_route_write(replica, bytes, need, call->request.caller.member, &leader, &refusal);
     if (route == REPLICA_HERE && !replica_admits(replica, &command, &refusal))
         route = REPLICA_REFUSE;
     uint64_t served_revision = 0;
@@ -122,6 +123,11 @@ void kv_write_in_turn(struct server *s, struct api_call *call, enum turn_kind ki
         refusal = (struct replica_answer){ERR_MOVING, OUTCOME_NOT_APPLIED, .retryable = true};
         route = REPLICA_REFUSE;
     }
+    if (route == REPLICA_REFUSE && refusal.code == ERR_DISK_FULL &&
+        turns_await_space(s->turns, call, kind, deadline_us, bytes))
+        return;
+    if (route == REPLICA_HERE && need == COMMAND_ADDS)
+        member_found_space(s->member);
     /* The replica decides which ceiling the entry gets. */
     command.ceiling = kind == TURN_LARGE ? 0 : COMMAND_TRIAL;
     switch (route) {
@@ -133,8 +139,8 @@ void kv_write_in_turn(struct server *s, struct api_call *call, enum turn_kind ki
     }
 }
 
-static void submit(struct server *s, struct api_call *call, enum turn_kind kind,
-                   uint64_t deadline_us)
+void kv_write_submit(struct server *s, struct api_call *call, enum turn_kind kind,
+                     uint64_t deadline_us)
 {
     if (kind == TURN_NONE || !turns_hold(s->turns, call, kind, deadline_us))
         kv_write_in_turn(s, call, kind, deadline_us);
@@ -146,7 +152,7 @@ void kv_write(struct server *s, struct api_call *call)
     if (api_needs_steps(&call->request) || call->request.value.len > s->options.value_bytes_max)
         txn_serve(s, call);
     else
-        submit(s, call, turn_kind_of(&call->request), deadline_of(call));
+        kv_write_submit(s, call, turn_kind_of(&call->request), deadline_of(call));
 }
 
 /* ---- the result ---- */
@@ -270,7 +276,7 @@ void kv_write_answered(struct kv_request *w, const struct replica_answer *a)
                &(struct replica_answer){status, OUTCOME_NOT_APPLIED,
                                         .retryable = status != ERR_CROSS_SHARD});
     else if (trial_failed(p->ceiling, status) && !a->result.replayed)
-        submit(w->server, w->call, TURN_LARGE, w->replica.deadline_us);
+        kv_write_submit(w->server, w->call, TURN_LARGE, w->replica.deadline_us);
     else if (a->code == 0)
         finish_committed(w->server, w->call, &a->result);
     else

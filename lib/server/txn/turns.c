@@ -12,6 +12,7 @@ enum {
     WINDOW_MAX = 128,
     APPLY_US = 25000,
     POLL_US = 5000,
+    SPACE_POLL_US = 50000,
     /* A forwarded write occupies one of its member's few connections, and this node does not learn when its
      * client leaves. Only this many large ones may therefore wait. */
     FORWARDED_MAX = 8,
@@ -20,6 +21,7 @@ enum {
 struct waiter {
     TAILQ_ENTRY(waiter) link;
     struct api_call *call;
+    enum turn_kind kind; /* in the queue for space */
     uint64_t deadline_us;
     uint64_t last_us; /* a later turn would leave it too little time */
 };
@@ -28,8 +30,11 @@ TAILQ_HEAD(waiters, waiter);
 
 struct turns {
     struct server *server;
-    struct loop_timer *timer;
-    struct waiters queues[TURN_NONE];
+    struct loop_timer *timer, *space_timer;
+    struct waiters queues[TURN_NONE], for_space;
+    unsigned awaiting_space;
+    uint64_t space_retry_us; /* when `space_timer` is due; 0: it is not set */
+    bool stopped;
     unsigned waiting, forwarded; /* the latter counts only large ones */
     uint64_t expiry_us;          /* no waiter has an earlier last_us */
     unsigned window, scans;
@@ -142,6 +147,47 @@ bool turns_hold(struct turns *t, struct api_call *call, enum turn_kind kind, uin
     return true;
 }
 
+/* A write that still does not fit returns to the end of the queue. */
+static void retry_for_space(void *turns)
+{
+    struct turns *t = turns;
+    t->space_retry_us = 0;
+    if (!t->stopped)
+        member_measure_space(t->server->member);
+    for (unsigned left = t->awaiting_space; left > 0 && t->awaiting_space > 0; left--) {
+        struct waiter *first = TAILQ_FIRST(&t->for_space);
+        const struct waiter w = *first;
+        TAILQ_REMOVE(&t->for_space, first, link);
+        t->awaiting_space--;
+        mem_free(first);
+        if (t->stopped || !member_replica(t->server->member))
+            kv_write_refuse(t->server, w.call, ERR_SHUTTING_DOWN, "this node is shutting down");
+        else if (w.call->responder->gone(w.call))
+            kv_write_refuse(t->server, w.call, ERR_TIMEOUT, "the client has disconnected");
+        else
+            kv_write_submit(t->server, w.call, w.kind, w.deadline_us);
+    }
+}
+
+bool turns_await_space(struct turns *t, struct api_call *call, enum turn_kind kind,
+                       uint64_t deadline_us, size_t bytes)
+{
+    uint64_t now_us = clock_now_us();
+    if (t->stopped || t->awaiting_space == MEMBER_PENDING_WRITES ||
+        now_us + SPACE_POLL_US > call->request.received_us / 4 + deadline_us / 4 * 3 ||
+        !member_awaits_space(t->server->member, bytes, now_us))
+        return false;
+    struct waiter *w = mem_alloc(sizeof(*w));
+    *w = (struct waiter){.call = call, .kind = kind, .deadline_us = deadline_us};
+    TAILQ_INSERT_TAIL(&t->for_space, w, link);
+    t->awaiting_space++;
+    if (t->space_retry_us == 0) {
+        t->space_retry_us = now_us + SPACE_POLL_US;
+        loop_timer_at(t->space_timer, t->space_retry_us);
+    }
+    return true;
+}
+
 void turns_scan_begins(struct turns *t)
 {
     t->scans++;
@@ -183,7 +229,9 @@ struct turns *turns_new(struct server *s)
     struct turns *t = mem_zalloc(sizeof(*t));
     t->server = s;
     t->timer = loop_timer_new(s->loop, serve, t);
+    t->space_timer = loop_timer_new(s->loop, retry_for_space, t);
     t->window = WINDOW_MIN;
+    TAILQ_INIT(&t->for_space);
     TAILQ_INIT(&t->queues[TURN_SCAN]);
     TAILQ_INIT(&t->queues[TURN_LARGE]);
     return t;
@@ -191,11 +239,14 @@ struct turns *turns_new(struct server *s)
 
 void turns_stop(struct turns *t)
 {
+    t->stopped = true;
+    retry_for_space(t);
     refuse_until(t, UINT64_MAX, ERR_SHUTTING_DOWN, "this node is shutting down");
 }
 
 void turns_free(struct turns *t)
 {
     loop_timer_free(t->timer);
+    loop_timer_free(t->space_timer);
     mem_free(t);
 }

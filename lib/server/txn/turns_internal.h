@@ -1,6 +1,7 @@
 /*
  * Writes whose cost depends on the stored keys wait for a turn on the leader before they enter the log.
  * Nothing can overtake an entry of the log, so a renewal would wait for all that were queued there.
+ * A write also waits here for disk space that the members can free by themselves.
  */
 #ifndef RAFTKV_SERVER_TURNS_INTERNAL_H
 #define RAFTKV_SERVER_TURNS_INTERNAL_H
@@ -23,6 +24,12 @@ enum turn_kind turn_kind_of(const struct api_request *q);
 bool turns_hold(struct turns *t, struct api_call *call, enum turn_kind kind, uint64_t deadline_us);
 void kv_write_in_turn(struct server *s, struct api_call *call, enum turn_kind kind,
                       uint64_t deadline_us);
+/* For a write of that size which has been refused for lack of space. Returns true if it has taken the call, to
+ * pass it to kv_write_submit soon. */
+bool turns_await_space(struct turns *t, struct api_call *call, enum turn_kind kind,
+                       uint64_t deadline_us, size_t bytes);
+void kv_write_submit(struct server *s, struct api_call *call, enum turn_kind kind,
+                     uint64_t deadline_us);
 
 /* A write of the kind TURN_SCAN has a place in the window while the replica has it, and again while its results
  * are read. The former ends with turns_scan_answered, and the latter with turns_scan_ends. */
