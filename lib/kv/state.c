@@ -20,6 +20,7 @@ const struct state_options state_options_default = {
     .memtable_rows_max = 65536,
     .memtable_bytes_max = 32 << 20,
     .index_stride = 65536,
+    .tally_stride = 256,
     .sessions_max = 100000,
     .session_ttl_ms = UINT64_C(24) * 3600 * 1000,
     .txn_rows_max = TXN_RANGE_ROWS,

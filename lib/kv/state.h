@@ -228,6 +228,7 @@ struct state_options {
     /* Also freeze it when the applied index is a multiple of this (default 65,536), so that all
      * nodes flush at common indexes. 0 disables this. */
     uint32_t index_stride;
+    uint32_t tally_stride;   /* the keys in a block of a tally (tally.h) */
     uint32_t sessions_max;   /* default 100,000 */
     uint64_t session_ttl_ms; /* in cluster time; default 24 h */
     uint32_t txn_rows_max;   /* the keys that the ranges of an entry delete, and that they read */

@@ -3,35 +3,26 @@
  * when it starts, and then runs in slices on the state machine thread, so that applies do not wait.
  *
  * A client that pages through a span asks for the count of the remainder with every page, which would
- * take quadratic time. The count of a span at a version never changes, so each page leaves a bookmark
- * with the count that the next one needs, and only the first page visits all keys.
+ * take quadratic time without the tallies of kv/tally.h.
  */
 #include <stdatomic.h>
 #include <string.h>
 
 #include "lib/base/budget.h"
 #include "lib/base/mem.h"
-#include "lib/kv/watch/history.h"
+#include "lib/kv/tally.h"
 #include "lib/server/server_internal.h"
 
 enum {
     RANGES_BYTES = SERVER_RANGE_BYTES / 2 * 3, /* held by all ranges that are in progress */
     LARGE_BYTES = SERVER_RANGE_BYTES / 128,
-    BOOKMARKS = 64,
     PAUSE = 1, /* stops a scan, or the emission of sorted rows */
 };
 
-struct bookmark {
-    kv_version version; /* 0: unused */
-    struct buf key, end;
-    uint64_t count;
-};
-
-/* What all ranges of a server share. Only the state machine thread uses the bookmarks. */
+/* What all ranges of a server share. Only the state machine thread uses the tallies. */
 struct ranges {
     _Atomic uint64_t bytes;
-    struct bookmark bookmarks[BOOKMARKS];
-    unsigned replaced_next;
+    struct tallies *tallies;
 };
 
 struct range {
@@ -45,15 +36,11 @@ struct range {
     bool reverse;     /* of the scan */
     bool with_values; /* the present scan reads them */
     bool scanned;     /* no further row is needed */
-    bool count_known; /* from a bookmark */
-    uint64_t count;
+    struct counter counter;
     uint64_t emitted;
     uint64_t slice_rows, slice_began; /* the rows emitted in this slice; the body's length before */
     uint64_t charged;                 /* its share of all->bytes */
     struct buf visited;               /* the next slice begins after this key */
-    /* Once a page is full: the key at which the next one begins, and the number of keys before it. */
-    struct buf next_key;
-    uint64_t passed;
 
     uint8_t bounds[];
 };
@@ -69,50 +56,17 @@ static size_t range_bytes_max(void)
     return part > 0 && part < SERVER_RANGE_BYTES ? (size_t)part : SERVER_RANGE_BYTES;
 }
 
-/* ---- bookmarks ---- */
-
 struct ranges *ranges_new(void)
 {
     struct ranges *all = mem_zalloc(sizeof(*all));
-    for (unsigned i = 0; i < BOOKMARKS; i++) {
-        buf_init(&all->bookmarks[i].key, SPAN_BOUND_BYTES);
-        buf_init(&all->bookmarks[i].end, SPAN_BOUND_BYTES);
-    }
+    all->tallies = tallies_new();
     return all;
 }
 
 void ranges_free(struct ranges *all)
 {
-    for (unsigned i = 0; i < BOOKMARKS; i++) {
-        buf_release(&all->bookmarks[i].key);
-        buf_release(&all->bookmarks[i].end);
-    }
+    tallies_free(all->tallies);
     mem_free(all);
-}
-
-static struct bookmark *bookmark_find(struct ranges *all, struct span span, kv_version version)
-{
-    for (unsigned i = 0; i < BOOKMARKS; i++) {
-        struct bookmark *b = &all->bookmarks[i];
-        if (b->version == version && slice_compare(contents(&b->key), span.key) == 0 &&
-            slice_compare(contents(&b->end), span.end) == 0)
-            return b;
-    }
-    return NULL;
-}
-
-/* The bookmark replaces that of the previous page, so one client uses only one. */
-static void bookmark_leave(const struct range *g, kv_version version)
-{
-    struct bookmark *b = bookmark_find(g->all, g->query.span, version);
-    if (!b)
-        b = &g->all->bookmarks[g->all->replaced_next++ % BOOKMARKS];
-    b->version = version;
-    b->count = g->count - g->passed;
-    buf_clear(&b->key);
-    buf_append(&b->key, g->next_key.data, g->next_key.len);
-    buf_clear(&b->end);
-    buf_append(&b->end, g->query.span.end.data, g->query.span.end.len);
 }
 
 /* ---- the evaluation ---- */
@@ -122,37 +76,36 @@ static bool is_sorted(const struct range *g)
     return g->query.order != FIELD_KEY;
 }
 
+static bool is_one_key(const struct range *g)
+{
+    return g->query.span.end.len == 0;
+}
+
 static int emit(void *range, const struct row *row)
 {
     struct range *g = range;
     struct kv_read *r = g->read;
     int code = r->encoder->page_row(&r->body, row, g->query.keys_only, g->emitted++ == 0);
-    if (code != 0)
+    if (code != 0 || !is_sorted(g))
         return code;
-    if (is_sorted(g)) {
-        bool full =
-            ++g->slice_rows == READ_SLICE_ROWS || r->body.len - g->slice_began >= API_PAGE_BYTES;
-        return full ? PAUSE : 0;
-    }
-    if (g->emitted == g->query.limit && !g->reverse) {
-        g->passed = g->selection.count;
-        buf_append(&g->next_key, row->key.data, row->key.len);
-        buf_append_byte(&g->next_key, 0);
-    }
-    return 0;
+    bool full =
+        ++g->slice_rows == READ_SLICE_ROWS || r->body.len - g->slice_began >= API_PAGE_BYTES;
+    return full ? PAUSE : 0;
 }
 
 static bool needs_rows(const struct range *g)
 {
-    return !g->count_known ||
+    return !g->counter.known ||
            (!g->query.count_only && (is_sorted(g) || !range_more(&g->selection)));
 }
 
 static int take(void *range, const struct row *row)
 {
     struct range *g = range;
+    counter_reach(&g->counter, row->key);
     if (!needs_rows(g) || g->with_values != range_needs_values(&g->selection))
         return PAUSE;
+    counter_pass(&g->counter, row->key);
     return range_add(&g->selection, row);
 }
 
@@ -174,6 +127,8 @@ static int scan_slice(struct range *g, struct state *state, struct err *err)
     int code = state_scan(state, &scan, take, g, &more, err);
     buf_release(&g->visited);
     g->visited = visited;
+    if (code == 0 && !more)
+        counter_end(&g->counter);
     g->scanned = !more || !needs_rows(g);
     return code;
 }
@@ -206,14 +161,14 @@ static int begin(struct range *g, struct kv_read *r, const struct state *state, 
     selected.descending &= !g->reverse;
     range_release(&g->selection);
     range_begin(&g->selection, &selected, range_bytes_max(), emit, g);
-    const struct bookmark *b = bookmark_find(g->all, g->query.span, r->seen);
-    g->count_known = b != NULL;
-    g->count = b ? b->count : 0;
+    const struct state_scan keys = span_scan(g->query.span);
+    if (!is_one_key(g))
+        counter_begin(&g->counter, g->all->tallies, state, keys.start, keys.end, r->seen,
+                      !g->reverse);
     g->read = r;
     g->scanned = false;
     g->emitted = 0;
     buf_clear(&g->visited);
-    buf_clear(&g->next_key);
     r->body.max = range_bytes_max();
     return 0;
 }
@@ -230,9 +185,12 @@ static void make_room(struct buf *body)
 /* Does the work of one slice. Returns 0 if the answer is complete, PAUSE, or an error. */
 static int advance(struct range *g, struct state *state, struct err *err)
 {
-    int code = 0;
+    int code = counter_prepare(&g->counter, state, err);
+    if (code != 0)
+        return code == ERR_AGAIN ? PAUSE : code;
     make_room(&g->read->body);
-    if (!g->scanned && g->query.span.end.len == 0) {
+    g->scanned |= !needs_rows(g);
+    if (!g->scanned && is_one_key(g)) {
         code = read_key(g, state, err);
     } else if (!g->scanned) {
         code = scan_slice(g, state, err);
@@ -263,11 +221,11 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
     const struct state_scan keys = span_scan(g->query.span);
     if (code == 0) /* the end of a single key is not above its start */
         code = shard_judge_range(
-            r, state,
-            (struct key_range){keys.start, g->query.span.end.len > 0 ? keys.end : keys.start}, err);
+            r, state, (struct key_range){keys.start, is_one_key(g) ? keys.start : keys.end}, err);
     if (code == 0)
         code = advance(g, state, err);
-    if (code == PAUSE && !charge(g, r->body.len + g->selection.kept_bytes))
+    if (code == PAUSE &&
+        !charge(g, r->body.len + g->selection.kept_bytes + counter_bytes(&g->counter)))
         code = err_set(err, ERR_OVERLOADED, "too many large ranges are being read at once");
     if (code < 0) { /* The other ranges run before this call ends, and need its memory. */
         buf_release(&r->body);
@@ -282,14 +240,7 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
     }
     if (code == PAUSE)
         r->rest = READ_CONTINUES;
-    if (code != 0)
-        return code == PAUSE ? 0 : code;
-    if (!g->count_known)
-        g->count = g->selection.count;
-    /* Counting a short remainder again costs less than displacing another client's bookmark. */
-    if (g->next_key.len > 0 && g->count - g->passed > READ_SLICE_ROWS / 8)
-        bookmark_leave(g, r->seen);
-    return 0;
+    return code == PAUSE ? 0 : code;
 }
 
 /* ---- the call ---- */
@@ -299,7 +250,7 @@ static void respond(struct kv_read *r, struct api_response *response)
     const struct range *g = r->query;
     response->index = g->present;
     response->range.rows = &r->body;
-    response->range.count = g->count;
+    response->range.count = is_one_key(g) ? g->selection.count : g->counter.count;
     response->range.more = range_more(&g->selection);
 }
 
@@ -310,7 +261,7 @@ static void release(void *range)
         charge(g, 0);
     range_release(&g->selection);
     buf_release(&g->visited);
-    buf_release(&g->next_key);
+    counter_release(&g->counter);
     mem_free(g);
 }
 
@@ -332,7 +283,6 @@ void range_read(struct server *s, struct api_call *call)
     g->query.span.key = copy_to(g->bounds, span.key);
     g->query.span.end = copy_to(g->bounds + span.key.len, span.end);
     buf_init(&g->visited, LIMIT_KEY_BYTES);
-    buf_init(&g->next_key, SPAN_BOUND_BYTES);
     q->read.consistency = server_consistency_at(s, q->read.consistency, q->range.at);
     kv_read_submit(s, call, &kind, g);
 }

@@ -31,6 +31,7 @@ void limits_choose(void)
     o->index_visits_max = (uint32_t)ONE_OF(p, 3, o->index_visits_max);
     o->group_ms = ONE_OF(p, 100, o->group_ms);
     o->history_min_ms = ONE_OF(p, 100, o->history_min_ms);
+    o->tally_stride = (uint32_t)ONE_OF(p, 1, 2, o->tally_stride);
 }
 
 unsigned limits_range_rows(void)
