@@ -43,7 +43,8 @@ static void check_log(const struct cluster *c, uint64_t since)
     uint64_t entries = 0,
              recent = calls_since(since > CATCH_UP_S * OS_S ? since - CATCH_UP_S * OS_S : 0);
     for (size_t i = c->commit_count; i > 0 && c->commits[i - 1]->applied_at >= since; i--)
-        entries += !c->commits[i - 1]->changed;
+        entries +=
+            !c->commits[i - 1]->changed && !c->commits[i - 1]->waiter; /* see check_waiters */
     if (entries > IDLE_ENTRIES + calls_since(since) * ENTRIES_PER_CALL + recent / 4)
         violated(PROMISE_BUSY, ALL_KEYS,
                  "cluster %c has applied %" PRIu64 " entries in one second that changed no key",

@@ -194,6 +194,9 @@ static void check_move(struct client *c, const struct call *call)
         fits = target && target->led_until >= call->sent_at;
     else if (strcmp(error, "etcdserver: not leader") == 0)
         fits = n->led_from >= call->sent_at || n->led_until != OS_NEVER;
+    else if (strcmp(error, "cross_shard") ==
+             0) /* the status of a transfer that conflicts with another */
+        fits = target != NULL;
     else if (strcmp(error, "etcdserver: bad leader transferee") == 0)
         fits = !target || !facts_always_voted(target);
     if (!fits)
