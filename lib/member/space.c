@@ -236,11 +236,23 @@ void space_poll(struct member *me, uint64_t now_us)
     say_changes(me, before);
 }
 
+/* What another member can free is not known, but it frees little unless much has been written lately. */
+static bool others_may_free(const struct member *me, uint64_t now_us)
+{
+    const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
+    bool lack = false;
+    for (uint32_t i = 0; i < c->count; i++)
+        lack |= c->members[i].id != me->id &&
+                replica_space_of(me->replica, c->members[i].id) != PEER_SPACE;
+    return !lack || now_us < me->space_busy_until_us;
+}
+
 bool member_awaits_space(struct member *me, size_t bytes, uint64_t now_us)
 {
     if (me->space_due_us == 0)
         me->space_due_us = now_us + SPACE_WAIT_US;
-    if (now_us >= me->space_due_us || me->space_soon / REPLICA_COPIES <= bytes)
+    if (now_us >= me->space_due_us || me->space_soon / REPLICA_COPIES <= bytes ||
+        !others_may_free(me, now_us))
         return false;
     ask_flush(me);
     return true;
@@ -259,8 +271,10 @@ void member_found_space(struct member *me)
 
 void space_turn(struct member *me, uint64_t now_us)
 {
-    if (replica_written(me->replica) - me->space_polled >= SPACE_POLL_BYTES)
+    if (replica_written(me->replica) - me->space_polled >= SPACE_POLL_BYTES) {
+        me->space_busy_until_us = now_us + 2 * (uint64_t)SPACE_WAIT_US;
         space_poll(me, now_us);
+    }
 }
 
 void space_applied(struct member *me, const struct machine_apply *a, uint64_t now_us)
