@@ -69,3 +69,10 @@ check() { # CHECK
     start_etcd_cluster 1 --history-size 1MiB
     check huge
 }
+
+@test "by default only the disk limits the history of a node with an etcd port" {
+    unset E2E_DIR
+    start_etcd_cluster 1
+    http GET node1 /metrics
+    grep -qx "raftkv_history_bytes_limit $((1 << 40))" <<<"$http_body"
+}

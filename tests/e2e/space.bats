@@ -221,6 +221,17 @@ deleted_values() { # NODE COUNT
     wait_until "$E2E_WAIT_SECONDS" large_put_answers 200
 }
 
+@test "overwrites of one large value wait for the space that the node frees, and it says that the history is short" {
+    small_disk 200
+    start_node node1 --data-dir "$small/data"
+    wait_ready
+    run -0 --separate-stderr "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 --value-size 1000000 \
+        -c 1 -n 150 --timeout 30s -o json
+    assert_equal "$(jq .operations.all.answered <<<"$output")" 150
+    (($(metric_of node1 raftkv_history_cuts_total) > 0))
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'history shortened' "$(log_of node1)"
+}
+
 # bats test_tags=long
 @test "deleted values give way to a snapshot for a follower that has space for writes" {
     local name list=''
@@ -319,7 +330,7 @@ all_flushed() {
         curl -s -Z --parallel-immediate -X DELETE "$(url_of node1)/kv?prefix=k1[0-7]" >/dev/null 2>&1
         http GET node1 '/kv?prefix=k&keys_only&limit=1' && jq -e '.items == []' <<<"$http_body" >/dev/null
     }
-    wait_until "$E2E_WAIT_SECONDS" emptied
+    wait_until $((4 * E2E_WAIT_SECONDS)) emptied # each of many rounds waits for a trim
     wait_until "$E2E_WAIT_SECONDS" put_done node1
     http POST node1 "/leases/$lease/renew"
     replied 200
