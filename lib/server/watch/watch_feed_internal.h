@@ -7,6 +7,7 @@
  *   watch_probe.c  the read index that they share
  *   watch_feed.c   the delivery of events, and the memory that undelivered ones take
  *   watch_pass.c   the reads on the state machine thread
+ *   watch_scan.c   the one among them that serves the watchers which are behind
  *   watch_shard.c  the versions of which a shard has the events
  *   watch_index.c  the tree that finds the feeds of a key
  *
