@@ -49,11 +49,16 @@ bool facts_logged(const struct cluster *c, const json_t *members)
 
 bool facts_always_voted(const struct node *n)
 {
-    const json_t *all = logged[n->cluster->number], *members, *m;
-    size_t i, j, votes = 0;
-    json_array_foreach(all, i, members) json_array_foreach(members, j, m) votes +=
-        strcmp(string_of(m, "name"), n->host->name) == 0 &&
-        strcmp(string_of(m, "role"), "voter") == 0;
+    const json_t *all = logged[n->cluster->number];
+    size_t votes = 0;
+    for (size_t i = 0; i < json_array_size(all); i++) {
+        const json_t *members = json_array_get(all, i);
+        for (size_t j = 0; j < json_array_size(members); j++) {
+            const json_t *m = json_array_get(members, j);
+            votes += strcmp(string_of(m, "name"), n->host->name) == 0 &&
+                     strcmp(string_of(m, "role"), "voter") == 0;
+        }
+    }
     return votes == json_array_size(all);
 }
 

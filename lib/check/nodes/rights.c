@@ -305,14 +305,14 @@ static uint64_t shown_since(const struct call *call)
     return since == OS_NEVER ? 0 : since < call->sent_at ? since : call->sent_at;
 }
 
-/* A member that lags may still show its cluster as the empty store without users that it was before it joined. */
+/* A member that lags may still show its cluster as the empty store without users that it was at first, or before it joined. */
 static bool shows_former_store(const struct call *call)
 {
     const struct cluster *c = call->node->cluster;
     for (size_t i = 0; call->stale && i < c->commit_count && c->commits[i]->apart; i++)
         if (c->commits[i]->version == call->version)
             return true;
-    return false;
+    return call->stale && call->version == 0 && !call->kind->merges;
 }
 
 void rights_judge_call(const struct call *call)
