@@ -8,7 +8,7 @@
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 
-enum { FEEDS = 100, OTHERS = 3000, NAME_BYTES = 8, PLENTY = 1 << 20 };
+enum { FEEDS = 100, OTHERS = 3000, NAME_BYTES = 16, PLENTY = 1 << 20 };
 
 static struct store_file file;
 static struct history_base counting;
@@ -105,7 +105,7 @@ static unsigned catch_up(size_t slice_bytes)
     p->slice_bytes = slice_bytes;
     p->has_space = true;
     for (int i = 0; i < FEEDS; i++) /* the odd ones begin after the first write of their key */
-        feeds[i] = feed_from(i, (kv_version)(2 + i + i % 2));
+        feeds[i] = feed_from(i, 2 + (kv_version)i + (kv_version)i % 2);
     do {
         p->slice_count = 0;
         for (int i = 0; i < FEEDS; i++) {
