@@ -309,6 +309,7 @@ struct survey {
     const json_t *lookup, *items;
     uint64_t newest_id; /* a later index cannot serve the cursor */
     struct place after, last;
+    bool since_first; /* the moments include those of the earlier pages */
     uint32_t shown;   /* the keys whose items were right at some moment */
     uint32_t in, out; /* the keys that were within the page at some moment, and outside it */
     const struct change *rows[KEYS]; /* those that `places` belong to */
@@ -327,9 +328,12 @@ static void survey_state(struct survey *v, const struct snapshot *s, const json_
     uint32_t covered = keys_with_prefix(string_of(index, "prefix"));
     EACH_KEY(k, s->owned) {
         bool fresh = v->rows[k] != s->rows[k];
+        const struct place later = v->places[k];
         if (fresh)
             v->places[k] = place_of(v->lookup, v->rows[k] = s->rows[k]);
         struct place p = v->places[k];
+        if (v->since_first && later.matches && p.matches && later.rank != p.rank)
+            v->out |= KEY(k); /* it may have moved behind the cursor */
         bool within = (covered & KEY(k)) && p.matches &&
                       (!v->after.matches || precedes(v->lookup, v->after, p)) &&
                       (!v->last.matches || !precedes(v->lookup, v->last, p));
@@ -388,6 +392,7 @@ static bool page_fits(const struct sketch *d, struct survey *v, uint32_t keys)
     if (call->previous && may_be_short && (keys | v->out) != ALL_KEYS) {
         struct call all = *call;
         all.first = first_page(call)->first;
+        v->since_first = true;
         judge_each_moment(&all, survey_moment, v);
     }
     return (keys | v->out) == ALL_KEYS;
