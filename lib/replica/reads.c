@@ -108,6 +108,7 @@ void replica_read_request(struct replica *replica, struct replica_request *r, ui
 {
     const char *why;
     ASSERT(r->state == REPLICA_IDLE && !r->write);
+    r->number = ++replica->requests;
     r->entry = NULL;
     r->term = 0;
     r->index = r->min_index;

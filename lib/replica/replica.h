@@ -78,6 +78,7 @@ struct replica_request {
      * index or read lease, and 0 before that. */
     raft_term term;
     uint64_t read_lease_until_us; /* lease read: valid only before this time */
+    uint64_t number;              /* in the order of arrival, in which equal requests are served */
     bool in_deadlines;
     /* Halfway to its deadline. Backpressure does not hold a write beyond this time. */
     uint64_t halfway_us;

@@ -219,6 +219,7 @@ struct replica {
     struct replica_deadline_tree deadlines;
     uint64_t deadline_us; /* the earliest deadline; UINT64_MAX: none */
     uint32_t pending_writes, pending_reads;
+    uint64_t requests; /* so far */
     uint64_t pending_bytes, pending_footprint;
     /* Leader: the memory footprint of this term's writes that were answered but are not applied
      * yet. */

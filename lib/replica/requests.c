@@ -14,7 +14,7 @@ static int replica_index_compare(const struct replica_request *a, const struct r
         return a->index < b->index ? -1 : 1;
     if (a->term != b->term)
         return a->term < b->term ? -1 : 1;
-    return a < b ? -1 : a > b;
+    return a->number < b->number ? -1 : a->number > b->number;
 }
 
 static int replica_deadline_compare(const struct replica_request *a,
@@ -22,7 +22,7 @@ static int replica_deadline_compare(const struct replica_request *a,
 {
     if (a->deadline_us != b->deadline_us)
         return a->deadline_us < b->deadline_us ? -1 : 1;
-    return a < b ? -1 : a > b;
+    return a->number < b->number ? -1 : a->number > b->number;
 }
 
 RB_GENERATE(replica_index_tree, replica_request, by_index, replica_index_compare)

@@ -196,6 +196,7 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
                            struct command *command, uint64_t now_us)
 {
     ASSERT(r->state == REPLICA_IDLE && r->write);
+    r->number = ++replica->requests;
     if (command->op != COMMAND_MIRROR || command->wall_ms == 0) /* see mirror_plan_promotion */
         command->wall_ms = replica->wall_ms;
     command->cluster_time_ms = replica_cluster_time_ms(replica, now_us);
