@@ -362,7 +362,7 @@ static void judge_answer(struct call *call)
         violated_at(call->ended_at, PROMISE_LINEARIZABILITY, call->keys,
                     "%s; but another attempt was applied at version %" PRIu64, call_shown(call),
                     made->version);
-    call->first->failed = call->writes && world.losses == 0;
+    call->first->failed = call->writes && world.losses == 0 && !homeless;
     json_decref(t.expected);
 }
 
