@@ -59,6 +59,10 @@ has_run_directory() {
     run -1 cmp -s trace.1 trace.2
 }
 
+@test "nodes: a run does not depend on addresses, which differ under a sanitizer" {
+    assert_equal "$("$RAFTKV_TEST_BIN/raftkv-check" nodes --seed 2 2>/dev/null)" "$(nodes --seed 2)"
+}
+
 @test "nodes: printing the trace does not change the run" {
     assert_equal "$(nodes --seed 5 | tail -n 2)" "$(nodes --seed 5 --trace | tail -n 2)"
 }
