@@ -110,12 +110,15 @@ void scan_read(struct watch_pass *p, struct state *state)
     struct event_position at;
     struct reading r = reading_of(p, state, &at);
     r.feeds = feeds;
-    for (uint32_t i = 0; i < p->slice_count; i++)
-        if (scan_concerns(p, p->slices[i]))
-            feeds[r.count++] = p->slices[i];
-    if (r.count == 0)
+    struct watch_feed *oldest = NULL;
+    for (uint32_t i = 0; i < p->slice_count; i++) {
+        if (!scan_concerns(p, p->slices[i]))
+            continue;
+        oldest = oldest ? oldest : p->slices[i];
+        feeds[r.count++] = p->slices[i];
+    }
+    if (!oldest)
         return;
-    struct watch_feed *oldest = feeds[0];
     qsort(feeds, r.count, sizeof(struct watch_feed *), by_position);
     if (++p->scans % PASS_FAIRNESS == 0)
         while (by_position(&feeds[r.joined], &oldest) < 0)
