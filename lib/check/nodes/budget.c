@@ -9,7 +9,7 @@ enum {
     ENTRIES_PER_CALL = 6,
     MEMORY_PERCENT = 115
 };
-enum { WAITER_ENTRIES = 25 };
+enum { WAITER_ENTRIES = 36 };
 enum { CATCH_UP_S = 10 }; /* a node may be this far behind with the work that calls have caused */
 
 static void check_node(struct node *n, uint64_t causes)
@@ -51,7 +51,7 @@ static void check_log(const struct cluster *c, uint64_t since)
                  c->name, entries);
 }
 
-/* A waiter pauses for 50 ms before it repeats a request. */
+/* A request is repeated after 50 ms, or while its key changes hands, after pauses that double from 2 to 32 ms. */
 static void check_waiters(const struct cluster *c, uint64_t since)
 {
     for (size_t i = c->commit_count; i > 0 && c->commits[i - 1]->applied_at >= since; i--) {
