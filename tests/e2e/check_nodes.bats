@@ -60,7 +60,9 @@ has_run_directory() {
 }
 
 @test "nodes: a run does not depend on addresses, which differ under a sanitizer" {
-    assert_equal "$("$RAFTKV_TEST_BIN/raftkv-check" nodes --seed 2 2>/dev/null)" "$(nodes --seed 2)"
+    run -0 --separate-stderr "$RAFTKV_TEST_BIN/raftkv-check" nodes --seed 2
+    assert_line --regexp 'trace [0-9a-f]{16}$'
+    assert_output "$(nodes --seed 2)"
 }
 
 @test "nodes: printing the trace does not change the run" {
