@@ -10,7 +10,7 @@ enum {
     TALLIES_MAX = 64,
     TALLIES_BYTES = 8 << 20,
     TALLY_BYTES = 1 << 20, /* beyond this, the blocks of a new tally are merged in pairs */
-    UNEVEN = 8,            /* a block that has grown this much is counted anew, with all after it */
+    UNEVEN = 8, /* a count that begins in a block which has grown this much scans again */
     /* A correction is given up once it has cost as much as a scan of the range twice over. An event of the range
      * costs more than one that is only passed, because its former row may have to be looked up. */
     EFFORT_PER_KEY = 4,

@@ -99,7 +99,7 @@ static void begin(struct run *r, struct count *c)
                   now - below(r, 1 + (span < 12 ? span : 12)), below(r, 8) > 0);
 }
 
-/* The list of states stands in for the scan. */
+/* The keys come from the recorded states, so no scan is needed. */
 static void finish(struct run *r, struct count *c)
 {
     struct counter *counter = &c->counter;
