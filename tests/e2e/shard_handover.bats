@@ -155,3 +155,21 @@ wait_for_lock() {
     at a lease revoke "$lease"
     run -1 at b get plum
 }
+
+@test "the retry of a revocation whose result is forgotten has an unknown outcome" {
+    two_clusters
+    move b --start m
+    lease=$(at a lease grant 5m pear)
+    session=(-H 'RaftKV-Client: revoker')
+    for _ in first replayed; do
+        http DELETE a1 "/leases/$lease" "${session[@]}" -H 'RaftKV-Seq: 1'
+        assert_equal "$http_status" 200
+    done
+    http PUT a1 /kv/plum -d 1 "${session[@]}" -H 'RaftKV-Seq: 2'
+    assert_equal "$http_status" 200
+    http DELETE a1 "/leases/$lease" "${session[@]}" -H 'RaftKV-Seq: 1'
+    jq -e '.error | .code == "lease_unknown" and .outcome == "unknown"' <<<"$http_body"
+    http DELETE a1 "/leases/$lease"
+    jq -e '.error | .code == "lease_unknown" and .outcome == "not_applied"' <<<"$http_body"
+    run -1 at a lease revoke "$lease"
+}

@@ -354,15 +354,12 @@ static void judge_answer(struct call *call)
     if (call->own_write && !*error)
         judge_own_write(call, &t.sketch);
     const struct commit *made = call->first->any_commit;
-    /* Without the lease, no shard is responsible for saying that it has forgotten the session. */
-    bool homeless = world.plan.small && truth_sharded() && call->keys == 0 &&
-                    strcmp(error, "lease_unknown") == 0;
-    if (call->writes && made && !homeless && !call->repeatable && !made->cluster->superseded &&
+    if (call->writes && made && !call->repeatable && !made->cluster->superseded &&
         !t.sketch.commit->cluster->superseded && made->cause == call->first)
         violated_at(call->ended_at, PROMISE_LINEARIZABILITY, call->keys,
                     "%s; but another attempt was applied at version %" PRIu64, call_shown(call),
                     made->version);
-    call->first->failed = call->writes && world.losses == 0 && !homeless;
+    call->first->failed = call->writes && world.losses == 0;
     json_decref(t.expected);
 }
 

@@ -265,15 +265,18 @@ static void end_unknown(struct walk *w)
     end_with(w, (struct api_response){.error = &w->error});
 }
 
+/* A shard without the lease does not judge the session, so it may have had the result and forgotten it. */
 static void looked_for_result(void *walk, const struct api_response *response, struct digest owner)
 {
     struct walk *w = walk;
-    if (!has_code(response, ERR_WRONG_SHARD))
+    if (!has_code(response, ERR_WRONG_SHARD)) {
         end(w, response, owner);
-    else if (skip(w))
+    } else if (skip(w)) {
         send_once(w, position(w), looked_for_result);
-    else
+    } else {
+        w->uncertain = true;
         end_unknown(w);
+    }
 }
 
 /* If the lease is gone, an earlier attempt may have ended it, and then some shard has that result. */
