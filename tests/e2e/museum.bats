@@ -95,3 +95,16 @@ To step through it without the bug
     assert_failure 1
     assert_output "museum: 01-votes: a line 'Caught-by:' lacks its 'Expect:'"
 }
+
+@test "museum: of a range of seeds, the one that finds the bug must pass without it" {
+    sed -i 's/^Caught-by: .*/Caught-by: sim --seeds 1..9/' tests/museum/01-votes.patch
+    cat >cmd/check <<'END'
+#!/bin/sh
+[ "$3" = 1..9 ] || [ "$3" = 7..7 ] || exit 64
+grep -q majority lib/rule || { echo 'VIOLATED, seed 7'; exit 9; }
+END
+    run -0 tell
+    sed -i 's/grep -q majority/grep -q everybody/' cmd/check
+    run -1 tell
+    assert_output --partial 'fails without the bug'
+}

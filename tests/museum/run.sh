@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # The bug museum: puts known bugs back, one by one, each into a private copy of the source, and
-# requires that the test named with it finds it, for the reason named with it. First the same tests
-# must hold on the source as it is.
+# requires that the test named with it finds it, for the reason named with it. The same tests must
+# hold on the source as it is. Of a range of seeds, that is required only of the seed that finds the bug.
 #
 #     BUGS="18 54"     only those classes or patches (18, 07a, 07a-majority-of-the-union), each with its story
 #     JOBS=2           bugs at a time
 #     BUILD=build      below it: museum/ for the copies, reports/museum.txt for the table
-#     SECONDS_MAX=300  for one run of a test
+#     SECONDS_MAX=300  for one run of a test; a range of seeds has four times as long
 #
 # A bug is a file NN-name.patch, NN its class in classes.tsv; a second one of a class is NNb-name.
 # In front of the diff (-p1) stand lines:
@@ -109,6 +109,10 @@ run_timed() { # FILE WORDS…
     return $status
 }
 
+is_search() { # COMMAND
+    [[ $1 == *' --seeds '* ]]
+}
+
 milliseconds() {
     echo $((${EPOCHREALTIME/[.,]/} / 1000))
 }
@@ -129,6 +133,12 @@ control() { # NUMBER COMMAND
         tail -n 5 "$room/control.$1.out" >&2
         echo "$2" >>"$room/controls.failed"
     fi
+}
+
+seed_holds() { # COMMAND SEED
+    local words
+    read -ra words <<<"$(sed -E "s/--seeds [0-9.]+/--seeds $2..$2/" <<<"$1")"
+    (cd "$base" && run_timed "$room/$name.control.out" "${words[@]}")
 }
 
 # ---- one bug: its row goes to results/NAME
@@ -165,7 +175,9 @@ excerpt() { # FILE EXPECT
 # Runs COMMAND in the tree where we are, and says what came of it.
 catch() { # COMMAND EXPECT
     local words status began ran events seed output=$room/$name.out
+    local seconds_max=$seconds_max
     read -ra words <<<"$1"
+    ! is_search "$1" || seconds_max=${seconds_max:-$((4 * SECONDS_MAX))}
     began=$(milliseconds)
     run_timed "$output" "${words[@]}"
     status=$?
@@ -181,6 +193,8 @@ catch() { # COMMAND EXPECT
         status="exit status $status"
     elif ! failing_lines "$output" | grep -aqF -- "$2"; then
         status='caught by another'
+    elif is_search "$1" && ! seed_holds "$1" "$seed"; then
+        status='fails without the bug'
     else
         status=caught
     fi
@@ -311,8 +325,8 @@ make -C "$base" -j"$jobs" "${make_arguments[@]}" "${targets[@]}" >"$room/base.ou
 
 number=0
 for patch in "${chosen[@]}"; do header "$patch" Caught-by; done | sort -u | while read -r command; do
-    printf '%s\0%s\0' "$((number += 1))" "$command"
-done | xargs -0 -P "$jobs" -n 2 "$museum/run.sh" --control
+    is_search "$command" || printf '%s\0%s\0' "$((number += 1))" "$command"
+done | xargs -0 -r -P "$jobs" -n 2 "$museum/run.sh" --control
 [ ! -e "$room/controls.failed" ] || die "a test that fails without the bug proves nothing"
 
 # ---- the bugs
