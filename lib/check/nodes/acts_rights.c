@@ -247,6 +247,7 @@ static bool cut_off_watcher(struct prng *p)
     for (; e.role < (e.action == USER_REVOKE ? ROLES : 1); e.role++)
         if (fits(&e))
             perform(p, e);
+    os_sleep(1);               /* a call of the same instant counts as concurrent with the edit */
     rights_read_as_watcher(p); /* its node may not have heard yet that the right has ended */
     users_call(p, "put",
                json_pack("{s:s,s:s}", "key", key, "value", draw_value(p, key_number(key))), true);

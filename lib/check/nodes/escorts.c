@@ -1,6 +1,6 @@
 /*
- * Clients that accompany a move. A wait or a session that spans a move and meets its border takes several requests in
- * the right order, which independent draws would almost never give.
+ * Clients that accompany a move or a fault. A wait or a session that spans a move and meets its border takes several
+ * requests in the right order, which independent draws would almost never give.
  */
 #include "lib/base/mem.h"
 #include "lib/check/nodes/client_internal.h"
@@ -11,6 +11,7 @@ enum { LEAD_MS = 300, HELD_MS = 3000, WAIT_MS = 6000, BURST_MAX = 30 };
 struct escort {
     struct client client;
     int key;
+    struct call *call;
 };
 
 static struct escort *escort_new(struct prng *p, int key)
@@ -93,4 +94,41 @@ void escort_continues_session(struct escort *e)
     call_in_session(c, call);
     put_in_session(c, sides[!ahead]);
     stream_close(&c->stream);
+}
+
+/* ---- writes that are forwarded when their leader fails ---- */
+
+static void write_once(void *escort)
+{
+    struct escort *e = escort;
+    if (e->call->kind->draw(&e->client, e->call))
+        call_attempt(&e->client, e->call);
+    stream_close(&e->client.stream);
+    thread_ends();
+}
+
+static void send_to_followers(struct prng *p, const struct cluster *c, const struct kind *kind,
+                              uint64_t timeout_ms)
+{
+    EACH_NODE(n) {
+        if (n->cluster != c || !c->in_store || n->retired || !n->member || n == c->first_to_apply)
+            continue;
+        struct escort *e = escort_new(p, 0);
+        e->call = call_new(&e->client, kind);
+        e->call->node = n;
+        e->call->timeout_ms = timeout_ms;
+        world.busy++;
+        os_thread(write_once, e);
+    }
+}
+
+void escorts_write(struct prng *p, const struct cluster *c, uint64_t timeout_ms)
+{
+    for (const struct kind *k = write_kinds; k->name; k++)
+        send_to_followers(p, c, k, timeout_ms);
+}
+
+void escorts_renew(struct prng *p, const struct cluster *c)
+{
+    send_to_followers(p, c, kind_named("etcd renewal"), 0);
 }

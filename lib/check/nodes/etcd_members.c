@@ -181,6 +181,16 @@ static bool draw_move(struct client *c, struct call *call)
     return call->stale = true;
 }
 
+/* Stops, faults and the operator's acts begin transfers too. */
+static bool may_meet_transfer(const struct call *call)
+{
+    bool may = world.result->faults > 0 || world.plan.acts > 0;
+    for (size_t i = 0; i < call_count; i++)
+        may |= calls[i] != call && calls[i]->kind == call->kind &&
+               calls[i]->node->cluster == call->node->cluster;
+    return may;
+}
+
 /* Entries do not tell who leads, so this compares the reply with the nodes' logs instead of a model. */
 static void check_move(struct client *c, const struct call *call)
 {
@@ -196,7 +206,7 @@ static void check_move(struct client *c, const struct call *call)
         fits = n->led_from >= call->sent_at || n->led_until != OS_NEVER;
     else if (strcmp(error, "cross_shard") ==
              0) /* the status of a transfer that conflicts with another */
-        fits = target != NULL;
+        fits = target && may_meet_transfer(call);
     else if (strcmp(error, "etcdserver: bad leader transferee") == 0)
         fits = !target || !facts_always_voted(target);
     if (!fits)

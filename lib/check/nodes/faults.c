@@ -1,7 +1,7 @@
 /* The faults of machines and networks. Each ends by itself, so that progress can be required afterwards. */
-#include "lib/check/nodes/truth_internal.h"
+#include "lib/check/nodes/operator_internal.h"
 
-enum { STEP_ODDS = 5 };
+enum { STEP_ODDS = 5, SILENT_TIMEOUTS = 4 };
 enum { DEPOSING_KINDS = 3 }; /* the first rows of `kinds` */
 
 struct fault {
@@ -16,9 +16,12 @@ static void cut(struct os_host *from, const struct os_host *to, uint64_t until)
         from->cut_until[to->number] = until;
 }
 
+/* Until the followers miss their leader, they fail at once, so a renewal is repeated many times. */
 static void crash(struct fault *f)
 {
     node_kill(f->node, f->until);
+    if (f->node == f->node->cluster->first_to_apply)
+        escorts_renew(&f->prng, f->node->cluster);
 }
 
 static void crash_all(struct fault *f)
@@ -92,6 +95,24 @@ static void lose_replies(struct fault *f)
             n->loses_replies_until = f->until;
 }
 
+/* A follower repeats a forwarded write only if it finds a new leader while the connection to the old one lasts. */
+static void silence_leader(struct fault *f)
+{
+    f->until += SILENT_TIMEOUTS * world.plan.election_ms * OS_MS;
+    f->node->cluster->silences_until = f->until;
+    escorts_write(&f->prng, f->node->cluster, (f->until - os_now()) / OS_MS);
+}
+
+void faults_follow_write(const struct node *n)
+{
+    struct cluster *c = n->cluster;
+    if (os_now() < n->loses_replies_until)
+        os_reset_connections(n->process, 2);
+    if (os_now() < c->silences_until)
+        isolate(&(struct fault){.node = c->first_to_apply, .until = c->silences_until});
+    c->silences_until = 0;
+}
+
 static void slow_disk(struct fault *f)
 {
     f->node->host->slow_us = (uint32_t)ONE_OF(&f->prng, 30000, 300000);
@@ -137,6 +158,7 @@ static const struct fault_kind {
     {"cut between clusters", 2, cut_site, false},
     {"reset of connections", 4, reset, false},
     {"loss of replies", 3, lose_replies, false},
+    {"isolation before a reply", 3, silence_leader, false},
     {"slow disk", 2, slow_disk, false},
     {"stalled disk", 2, stall_disk, false},
     {"full disk", 2, fill_disk, false},

@@ -363,6 +363,15 @@ static void judge_answer(struct call *call)
     json_decref(t.expected);
 }
 
+/* An unknown outcome concerns the earlier attempts, so the lease must still be gone. */
+static void judge_missing_lease(const struct call *call)
+{
+    if (strcmp(string_of(call->reply, "error"), "lease_unknown") == 0 && call->keys == 0 &&
+        judge_lease_lasts(call, number_of(call->request, "lease")))
+        violated_at(call->ended_at, PROMISE_FENCES, ALL_KEYS,
+                    "%s; but that lease existed throughout the call", call_shown(call));
+}
+
 /* ---- 3. the remaining commits ---- */
 
 static bool explains(const struct call *call, const struct commit *x)
@@ -494,6 +503,8 @@ void judge_calls(void)
         if (call->ending == CALL_ANSWERED && !(call->writes && call_succeeded(call)) &&
             call->kind->model)
             judge_answer(call);
+        if (call->ending == CALL_UNKNOWN)
+            judge_missing_lease(call);
     }
     judge_commits();
 }

@@ -13,6 +13,9 @@
 #include "lib/store/log/log_store.h"
 
 WRAP_VARIABLE(struct state_options, state_options_default);
+WRAP_VARIABLE(uint32_t, event_visits_default);
+
+enum { SLOW_VISITS = 2, SLOW_US = 1500 };
 
 /* All nodes must agree on these. */
 void limits_choose(void)
@@ -20,6 +23,7 @@ void limits_choose(void)
     struct state_options *o = &wrap_state_options_default;
     struct prng chance = chance_of("limits", 0), *p = &chance;
     *o = real_state_options_default;
+    wrap_event_visits_default = world.plan.slow_watches ? SLOW_VISITS : real_event_visits_default;
     if (!world.plan.small)
         return;
     o->memtable_rows_max = (uint32_t)ONE_OF(p, 8, 64, o->memtable_rows_max);
@@ -58,19 +62,13 @@ WRAP(int, replica_new, const struct replica_options *options, const struct repli
 
 /* ---- watches ---- */
 
-enum { SLOW_VISITS = 2, SLOW_US = 1500 };
-enum { WATCH_VISITS = 512 }; /* it tells a pass from readers that expect no pause */
-
 /* The history of a run is short, so only a slow reader leaves watches behind for several passes. */
 WRAP(int, state_events, struct state *s, struct event_position *at,
      const struct event_reader *reader, struct err *err)
 {
-    struct event_reader slow = *reader;
-    if (world.plan.slow_watches && reader->visits_max == WATCH_VISITS) {
-        slow.visits_max = SLOW_VISITS;
+    if (world.plan.slow_watches)
         os_sleep(SLOW_US);
-    }
-    return real_state_events(s, at, &slow, err);
+    return real_state_events(s, at, reader, err);
 }
 
 /* ---- memory ---- */

@@ -25,6 +25,9 @@ void clusters_prove_progress(void);
 void escort_waits(struct prng *p, uint32_t keys);
 struct escort *escort_begins_session(struct prng *p, int border);
 void escort_continues_session(struct escort *e);
+/* Sends writes of each kind to the followers at once, without sessions. They go on by themselves. */
+void escorts_write(struct prng *p, const struct cluster *c, uint64_t timeout_ms);
+void escorts_renew(struct prng *p, const struct cluster *c); /* the same with etcd's renewals */
 
 void consult_doctor(const char *urls); /* acts_reports.c; it must find no fault */
 void versions_read_lost(void);         /* versions.c; of a cluster that has been deposed */

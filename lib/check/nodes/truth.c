@@ -357,8 +357,8 @@ WRAP(int, state_apply, struct state *s, struct entry *e, struct apply_result *re
     if (e->index == first + c->commit_count) {
         record(n, s, e, outcome);
         sessions_follow(cluster_latest(c), s, e, result);
-        if (cluster_latest(c)->changed && os_now() < n->loses_replies_until)
-            os_reset_connections(n->process, 2);
+        if (cluster_latest(c)->changed)
+            faults_follow_write(n);
     } else if (e->index < first || e->index > first + c->commit_count ||
                c->commits[e->index - first]->outcome != outcome) {
         violated(PROMISE_LINEARIZABILITY, ALL_KEYS,

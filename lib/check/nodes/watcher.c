@@ -97,7 +97,8 @@ void watcher_compacted(struct watcher *w, uint64_t oldest)
     const struct commit *latest = cluster_latest(w->call->node->cluster);
     uint64_t most = latest->floor > latest->compacted ? latest->floor : latest->compacted;
     bool own_history = !truth_sharded() && latest->cluster->number == 0;
-    EACH_KEY(k, own_history ? 0 : w->keys & latest->after->owned)
+    /* A prefix begins before its first key, in a gap that moves with the key before that. */
+    EACH_KEY(k, own_history ? 0 : (w->keys | w->keys >> 1) & latest->after->owned)
         most = truth_gained(latest, k) > most ? truth_gained(latest, k) : most;
     if (w->next > 0 &&
         (oldest <= w->next ||

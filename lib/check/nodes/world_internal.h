@@ -84,6 +84,7 @@ struct cluster {
     struct cluster *source; /* whose backup it has restored, or whose standby it is */
     bool restored, adopting, has_served;
     struct node *first_to_apply; /* its latest entry; usually the leader */
+    uint64_t silences_until;     /* the next node to apply a write is isolated until then */
     uint64_t restored_after;     /* the version of that backup */
     uint32_t backup_owned;       /* the keys that it owned at its own latest backup */
     bool backup_sharded;
@@ -194,6 +195,7 @@ const char *cluster_urls(const struct cluster *c); /* of the same nodes, separat
 /* ---- faults.c ---- */
 void faults_register(void);
 void faults_run(void *unused);
+void faults_follow_write(const struct node *n); /* it is the first to have applied one */
 
 /* ---- operator.c ---- */
 void operator_register(void);

@@ -141,6 +141,8 @@ int state_stored_events(struct state *s, struct event_position *at,
     return code;
 }
 
+const uint32_t event_visits_default = 512;
+
 int state_events(struct state *s, struct event_position *at, const struct event_reader *reader,
                  struct err *err)
 {

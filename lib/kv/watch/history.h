@@ -97,6 +97,9 @@ struct event_reader {
     uint32_t visits_max; /* pause after this many events, wanted or not; must be > 0 */
 };
 
+/* The `visits_max` of a reader that looks at the clock after each pause, and then goes on. */
+extern const uint32_t event_visits_default;
+
 /* Reads the events from `*at` on, and advances `*at`. After a pause, at->key_len is 0 exactly if
  * the last event read was the last of its version. Once all events have been read, at->version is
  * above state_version. Returns ERR_COMPACTED unless at->version is above the floor,

@@ -142,7 +142,7 @@ static bool live_take(void *reading, const struct event *e)
 static int read_live(struct watch_pass *p, struct state *state, kv_version seen)
 {
     struct reading r = reading_of(p, state, &p->live);
-    const struct event_reader reader = {&r, live_wants, live_take, PASS_VISITS};
+    const struct event_reader reader = {&r, live_wants, live_take, event_visits_default};
     int code = 0;
     reading_keep_pace(&r, p->live.version, seen);
     for (bool more = true; more && code == 0 && p->live.version <= p->version;

@@ -14,7 +14,7 @@ enum {
     PASS_OVERTIME = 8,
     PASS_FAIRNESS = 4, /* one in so many scans begins with the feed that has waited longest */
     CUT_SHARE = 16,    /* a scan has found little if it has filled less than this part of a pass */
-    PASS_VISITS = 512, /* events or keys between looks at the clock, if none of them is wanted */
+    PASS_VISITS = 512, /* keys between looks at the clock, if none of them is wanted */
     PASS_TAKES = 32,   /* the same for events that are wanted */
     PASS_FORMS = 16,   /* the forms of one event that are remembered, to be shared */
     LARGE_BYTES = 16 << 10,

@@ -80,7 +80,7 @@ static bool scan_take(void *reading, const struct event *e)
 /* The scan jumps to the next feed whenever it has none left. */
 static int scan_history(struct reading *r)
 {
-    const struct event_reader reader = {r, scan_wants, scan_take, PASS_VISITS};
+    const struct event_reader reader = {r, scan_wants, scan_take, event_visits_default};
     int code = 0;
     do {
         if (r->scanning == 0) {
