@@ -19,8 +19,8 @@
  * The format is 1, plus 1 if `since u64` follows, plus 2 if `user u64, credential u64` follow after that,
  * plus 4 if `ceiling u64` comes last.
  *
- * Integers are little endian. Every command has exactly one encoding, so two commands are equal
- * if and only if their bytes are.
+ * Integers are little endian. Every command has exactly one encoding, apart from the packing of its
+ * steps (txn_pack.c).
  */
 #include "lib/kv/command.h"
 

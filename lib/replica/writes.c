@@ -171,11 +171,20 @@ enum outcome replica_refusal_outcome(int status)
                                                                   : OUTCOME_NOT_APPLIED;
 }
 
-static struct entry *command_entry(const struct command *command)
+static struct entry *command_entry(const struct replica *replica, struct command *command)
 {
+    const struct slice plain = command->steps;
+    struct buf packed = {0};
+    if (command->op == COMMAND_TXN && command->seq == 0 &&
+        replica->header.format >= STATE_FORMAT_4) {
+        txn_pack(plain, &packed);
+        command->steps = slice_of(packed.data, packed.len);
+    }
     struct entry *e = entry_alloc(RAFT_NORMAL, command_encoded_bytes(command));
     command_encode(command, e->data);
     entry_seal(e);
+    command->steps = plain;
+    buf_release(&packed);
     return e;
 }
 
@@ -201,7 +210,7 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
         command->wall_ms = replica->wall_ms;
     command->cluster_time_ms = replica_cluster_time_ms(replica, now_us);
     command->ceiling = replica_ceiling(replica, command, now_us);
-    r->entry = command_entry(command);
+    r->entry = command_entry(replica, command);
     r->plain = command->op == COMMAND_PUT && command->condition == CONDITION_NONE &&
                command->client.len == 0 && rules_settled(replica) &&
                r->served_revision == replica->header.shard_revision;
@@ -445,7 +454,7 @@ raft_index replica_propose_own(struct replica *replica, struct command *command,
     command->wall_ms = replica->wall_ms;
     command->cluster_time_ms = replica_cluster_time_ms(replica, now_us);
     command->ceiling = replica_ceiling(replica, command, now_us);
-    struct entry *e = command_entry(command);
+    struct entry *e = command_entry(replica, command);
     raft_index index = replica_step(replica, &event, &e, 1) == 0 ? e->index : 0;
     entry_unref(e);
     return index;

@@ -9,14 +9,14 @@
  *     range = limit u64, min_version u64, max_version u64, min_created u64, max_created u64,
  *             order u8, switches u8
  *
- * Integers are little endian.
+ * Integers are little endian. The log may have a step in a shorter form; see txn_pack.c.
  */
 #include <stdio.h>
 
 #include "lib/kv/txn/txn_internal.h"
 #include "lib/kv/wire_internal.h"
 
-enum { STEP_BYTES = 4 + 2 + 2 + 4 + 3 * 8, RANGE_NUMBERS = 5, RANGE_BYTES = RANGE_NUMBERS * 8 + 2 };
+enum { STEP_BYTES = 4 + 2 + 2 + 4 + 3 * 8, RANGE_NUMBERS = 5, RANGE_BYTES = TXN_RANGE_BYTES };
 enum { RANGE_DESCENDING = 1, RANGE_KEYS_ONLY = 2, RANGE_COUNT_ONLY = 4, RANGE_SWITCHES = 7 };
 
 const struct txn_traits txn_traits[TXN_KINDS] = {
@@ -72,6 +72,8 @@ int txn_step_append(struct buf *out, const struct txn_step *step)
 /* This is also safe for bytes that were not checked: it stops at a malformed step. */
 bool txn_step_next(struct slice *rest, struct txn_step *step)
 {
+    if (rest->len > 0 && rest->data[0] >= TXN_PACKED)
+        return txn_packed_next(rest, step);
     if (rest->len < STEP_BYTES)
         return false;
     const uint8_t *head = rest->data;
@@ -85,6 +87,7 @@ bool txn_step_next(struct slice *rest, struct txn_step *step)
     step->part = (enum txn_part)head[0];
     step->kind = (enum txn_kind)head[1];
     step->flags = head[2];
+    step->packed = false;
     step->field = (enum row_field)(head[3] / TXN_RELATIONS);
     step->relation = (enum txn_relation)(head[3] % TXN_RELATIONS);
     step->number = le64dec(head + 12);

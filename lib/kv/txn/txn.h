@@ -79,6 +79,7 @@ struct txn_step {
     unsigned flags;       /* enum txn_flag */
     enum row_field field; /* any but FIELD_KEY in a comparison */
     enum txn_relation relation;
+    bool packed; /* it was decoded from the output of txn_pack */
 };
 
 static inline struct span txn_span_of(const struct txn_step *step)
@@ -111,6 +112,10 @@ struct range_query txn_range_of(const struct txn_step *step);
 int txn_check(struct slice steps, struct err *err);
 /* Decodes the next step of one level and advances `*rest`. Returns false at the end. */
 bool txn_step_next(struct slice *rest, struct txn_step *step);
+
+/* Initialises `out` with a shorter encoding of the steps, which all functions here understand. Only entries of format 4
+ * may have it, and only those without a session, because a session identifies a retry by the bytes of its steps. */
+void txn_pack(struct slice steps, struct buf *out);
 
 /* Visits the steps of all levels and branches, each TXN_NESTED before those in it. Initialise it as
  * {.rest = {steps}}. It is also safe for steps that were not checked. */

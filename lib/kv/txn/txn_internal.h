@@ -41,9 +41,15 @@ static inline bool txn_step_deletes_range(const struct txn_step *s)
     return s->kind == TXN_DELETE_RANGE || (s->kind == TXN_CLEAR && s->end.len > 0);
 }
 
+enum { TXN_RANGE_BYTES = 5 * 8 + 2 };
 bool txn_range_valid(struct slice options); /* the value of a TXN_RANGE */
 uint32_t txn_rows(struct slice steps);      /* for command_weight; the steps need not be checked */
 bool txn_is_lock(struct slice steps); /* they have the form that enum command_queue requires */
+
+/* ---- txn_pack.c ---- */
+
+enum { TXN_PACKED = 128 }; /* the lowest first byte of a packed step */
+bool txn_packed_next(struct slice *rest, struct txn_step *step); /* as txn_step_next */
 
 /* ---- auth_change.c ---- */
 

@@ -124,7 +124,12 @@ void audit_time(struct sim_node *n, const struct command *c)
 void audit_command(struct sim_node *n, struct sim_op *op, const struct command *c)
 {
     struct ledger *l = &n->ledger;
-    op->bytes = command_encoded_bytes(c);
+    bool packs =
+        c->op == COMMAND_TXN && c->seq == 0 && replica_header(n->replica)->format >= STATE_FORMAT_4;
+    op->bytes = op->replica.entry->size;
+    SIM_MUST(n,
+             packs ? op->bytes < command_encoded_bytes(c) : op->bytes == command_encoded_bytes(c),
+             "packs the steps of the wrong transactions");
     op->weight = op->bytes + (c->op == COMMAND_BATCH ? c->write_count * COMMAND_ROW_BYTES : 0);
     if (c->op >= COMMAND_TXN)
         op->weight = command_weight(op->replica.entry);
