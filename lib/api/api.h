@@ -81,6 +81,9 @@ enum api_op {
     API_FAULT_ADD = 57,
     API_FAULT_REMOVE = 58,
     API_FAULT_CLEAR = 59,
+    /* between members: the writes in `value`, as in bundle_codec.h. The leader responds with `page`, which the link
+     * passes on as `results`. */
+    API_BUNDLE = 60,
     API_OPS
 };
 

@@ -1,7 +1,8 @@
 /*
- * The two routes that only followers use, in both directions:
+ * The routes that only followers use, in both directions:
  *
  *   POST /forward/command  a transaction as in the log; the reply is that of api/command_reply.h
+ *   POST /forward/bundle   several writes; see server/forward/bundle_codec.h
  *   GET /forward/clock     the leader's cluster time, as eight little-endian bytes
  *
  * They are not under /raft/, so that clients' load cannot take the connections that Raft needs.
@@ -39,6 +40,17 @@ int decode_command(struct http_exchange *x, struct slice argument, struct err *e
     code = code ? code : query_flag(&p[C_ETCD_LIMITS], &q->etcd_limits, err);
     query_release(p, C_COUNT);
     return code ? code : decode_write_headers(x, err);
+}
+
+int decode_bundle(struct http_exchange *x, struct slice argument, struct err *err)
+{
+    struct query_parameter timeout = {.name = "timeout"};
+    (void)argument;
+    x->call.request.value = x->http->body;
+    int code = query_parse(x->http->query, &timeout, 1, err);
+    code = code ? code : query_timeout(&timeout, &x->call.request.timeout_ms, err);
+    query_release(&timeout, 1);
+    return code;
 }
 
 void encode_command(const struct http_exchange *x, const struct api_response *response,
@@ -92,6 +104,10 @@ int forwarded_reply_decode(const struct api_request *q, struct slice body,
 {
     if (q->op == API_COMMAND)
         return command_reply_decode(body, q->command.command->steps, storage, response);
+    if (q->op == API_BUNDLE) {
+        response->results = body;
+        return 0;
+    }
     if (body.len != 8)
         return ERR_CORRUPT;
     response->cluster_time_ms = le64dec(body.data);

@@ -123,10 +123,10 @@ http_decoder decode_index_change, decode_index_read;
 http_encoder encode_index_change, encode_indexes;
 
 /* ---- forwarded.c ---- */
-http_decoder decode_command, decode_exchange;
+http_decoder decode_command, decode_bundle, decode_exchange;
 http_encoder encode_command, encode_clock, encode_exchange;
 void forwarded_command_encode(const struct command *command, struct buf *body);
-/* Decodes the body of a reply with status 200 to API_COMMAND or API_CLOCK. */
+/* Decodes the body of a reply with status 200 to API_COMMAND, API_BUNDLE or API_CLOCK. */
 int forwarded_reply_decode(const struct api_request *q, struct slice body,
                            struct apply_result *storage, struct api_response *response);
 

@@ -13,7 +13,7 @@
 #include "lib/json/api_mirror.h"
 
 enum {
-    LINK_BYTES_MAX = 64 << 20, /* for the body of a request or a reply */
+    LINK_BYTES_MAX = 64 << 20, /* for the body of a request */
     LINK_URL_BYTES = LIMIT_URL_BYTES + 3 * LIMIT_KEY_BYTES + LIMIT_QUERY_BYTES + 64,
 };
 
@@ -109,7 +109,7 @@ static int decode_response(const struct server_attempt *attempt, const struct li
         d->response.mirror = &d->mirror;
         return api_mirror_decode(reply->body, &d->mirror, &err);
     }
-    if (q->op == API_COMMAND || q->op == API_CLOCK)
+    if (q->op == API_COMMAND || q->op == API_BUNDLE || q->op == API_CLOCK)
         return forwarded_reply_decode(q, reply->body, &d->written, &d->response);
     if (q->op == API_PUT || q->op == API_DELETE || q->op == API_BATCH) {
         d->response.written = &d->written;
@@ -239,11 +239,11 @@ static void send_request(void *self, struct server_attempt *attempt,
                                    .body_take = &body,
                                    .body = q->value,
                                    .timeout_ms = attempt->timeout_ms,
-                                   .reply_max = LINK_BYTES_MAX,
-                                   .budgeted = q->op == API_COMMAND,
+                                   .reply_max = SERVER_REPLY_BYTES_MAX,
+                                   .budgeted = attempt->budgeted,
                                    .idempotent = attempt->may_resend};
     if (route->method == HTTP_POST)
-        request.content_type = q->op == API_COMMAND ? LINK_BINARY : "application/json";
+        request.content_type = route->body == BODY_COMMAND ? LINK_BINARY : "application/json";
     put_headers(q, &texts, request.headers);
     link_send(api->leader_link, &attempt->call, &request, call_ended, attempt);
     buf_release(&url);

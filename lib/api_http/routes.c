@@ -15,6 +15,7 @@ const struct operation_route operation_routes[] = {
     {API_GET, HTTP_GET, "/kv/*", BODY_NONE, decode_get, encode_get},
     {API_PUT, HTTP_PUT, "/kv/*", BODY_VALUE, decode_put, encode_put},
     {API_DELETE, HTTP_DELETE, "/kv/*", BODY_NONE, decode_delete, encode_delete},
+    {API_BUNDLE, HTTP_POST, "/forward/bundle", BODY_COMMAND, decode_bundle, encode_exchange},
     {API_SCAN, HTTP_GET, "/kv", BODY_NONE, decode_scan, encode_scan},
     {API_BATCH, HTTP_POST, "/batch", BODY_BATCH, decode_batch, encode_batch},
     {API_COMMAND, HTTP_POST, "/forward/command", BODY_COMMAND, decode_command, encode_command},

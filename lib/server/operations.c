@@ -127,7 +127,11 @@ const struct operation operations[API_OPS] = {
         NO_LIMITS, UNMEASURED, ROUTE_HERE, .serve = txn_serve_forwarded,
         .shard = {LOCAL},
         .audit = {KEYS_NONE, FIELDS_NONE}},
-    /* It needs no identity, because it is admitted only from members. */
+    /* These need no identity, because they are admitted only from members. Each write of a bundle has its own. */
+    [API_BUNDLE] = {"bundle", API_WRITES | API_MEMBERS_ONLY, RULE_OPEN,
+        NO_LIMITS, UNMEASURED, ROUTE_HERE, .serve = bundle_serve,
+        .shard = {LOCAL},
+        .audit = {KEYS_NONE, FIELDS_NONE}},
     [API_CLOCK] = {"clock", API_READS | API_MEMBERS_ONLY, RULE_OPEN,
         NO_LIMITS, UNMEASURED, ROUTE_HERE, .serve = lease_clock,
         .shard = {LOCAL},

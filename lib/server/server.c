@@ -4,6 +4,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/server/auth/passwords_internal.h"
+#include "lib/server/forward/bundles_internal.h"
 #include "lib/server/lease/renewals_internal.h"
 #include "lib/server/server_internal.h"
 #include "lib/server/txn/turns_internal.h"
@@ -115,7 +116,7 @@ unsigned server_access(enum api_op op)
 bool server_vital(enum api_op op)
 {
     return (operations[op].access & API_OPEN_HEALTH) || op == API_HEALTH || op == API_LEASE_RENEW ||
-           op == API_COMMAND || op == API_SHARD_CALL;
+           op == API_COMMAND || op == API_BUNDLE || op == API_SHARD_CALL;
 }
 
 int server_admit(struct server *s, unsigned access, const struct api_caller *caller,
@@ -470,6 +471,7 @@ void server_free(struct server *s)
     passwords_free(s->passwords);
     renewals_free(s->renewals);
     turns_free(s->turns);
+    bundles_free(s->bundles);
     loop_timer_free(s->watchdog);
     loop_timer_free(s->waits_timer);
     loop_timer_free(s->forward_timer);

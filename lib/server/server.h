@@ -137,12 +137,15 @@ const struct hist *server_client_waits(const struct server *s, enum api_op op);
 
 /* ---- the link over which requests are forwarded to the leader ---- */
 
+enum { SERVER_REPLY_BYTES_MAX = 256 << 20 };
+
 /* One transmission of a request. It stays in place until the link has called `ended`. */
 struct server_attempt {
     const struct api_request *request;
     raft_id sender;
     uint32_t timeout_ms;        /* the link ends the attempt after this time */
     uint32_t leader_timeout_ms; /* the timeout that the leader is given for a write */
+    bool budgeted;              /* the reply may be large, and must fit into the memory budget */
     bool may_resend;            /* the link may repeat it on a new connection */
     /* `response` is the decoded answer, or NULL if there is none or it is unusable. */
     void (*ended)(struct server_attempt *attempt, const struct link_reply *reply,

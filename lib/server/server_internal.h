@@ -21,7 +21,7 @@
  *   renewals.c    the quotas of renewals for connections and users
  *   watchdog.c    reads that the state machine does not answer in time, or that wait for a version
  *   watch*.c      watches; see watch_internal.h
- *   forward.c     requests that are forwarded to the leader
+ *   forward.c     requests that are forwarded to the leader; bundle*.c lets writes share a request
  *   mirror*.c     mirrors; see mirror_internal.h
  *   shard*.c      shards; see shard_internal.h
  *   reports.c     node status, readiness and health
@@ -201,6 +201,7 @@ struct server {
     uint64_t refusals[REFUSALS];
 
     struct forwarder *forwarder;
+    struct bundles *bundles;
     struct loop_timer *forward_timer;
 
     TAILQ_HEAD(, ready_watch) ready_watches;
@@ -211,7 +212,7 @@ struct server {
     struct stages stages;
     struct operation_meters *meters[API_OPS]; /* NULL if the operation is not measured */
     struct hist stage_times[API_WRITE_TIMINGS];
-    uint64_t forwarded, forward_failed, redirected, timeouts;
+    uint64_t forwarded, bundled, forward_failed, redirected, timeouts;
 };
 
 /* ---- server.c ---- */
@@ -360,7 +361,8 @@ void watchdog_note_wait(struct server *s); /* a read may have begun to wait for 
 void watchdog_stop(struct server *s);      /* ends the calls that are still waiting */
 bool watchdog_reads_hang(const struct server *s);
 
-/* ---- forward.c ---- */
+/* ---- forward.c, bundle_serve.c ---- */
+void bundle_serve(struct server *s, struct api_call *call);
 void forward_start(struct server *s);
 void forward_call(struct server *s, struct api_call *call);
 void forward_turn(struct server *s, uint64_t now_us);

@@ -277,6 +277,8 @@ END
 400 RaftKV-Since	PUT	/kv/a	x	RaftKV-Client: c	RaftKV-Seq: 1	RaftKV-Since: now
 403 members	POST	/forward/command	x
 400 command	POST	/forward/command	x	RaftKV-Forwarded: 1
+403 members	POST	/forward/bundle	x
+400 bundle	POST	/forward/bundle	x	RaftKV-Forwarded: 1
 END
     cut -f 2- "$table" | requests "$FOLLOWER"
     run jq -cs --rawfile table "$table" '[., ($table | rtrimstr("\n") | split("\n") | map(split("\t")[0]))]

@@ -98,3 +98,31 @@ put_at_once() { # NODE COUNT TIMEOUT
         [ "$(http_header Content-Length)" -ge $((length - 20)) ]
     done
 }
+
+metric_of() { curl -sf "$(url_of "$1")/metrics" | awk -v name="$2" '$1 == name { print $2 }'; }
+
+# Creates 200 keys through NODE, of which the first 100 exist: "KEY STATUS", a line for each.
+create_at_once() { # NODE
+    put_at_once "$1" 100 60s >/dev/null
+    curl -sS --parallel --parallel-immediate --parallel-max 200 -X PUT -H Expect: -H 'If-None-Match: *' -d y \
+        -o /dev/null -w '%{url} %{http_code}\n' "$(url_of "$1")/kv/k[1-200]?timeout=60s" |
+        sed -E 's|.*/k([0-9]+)[^ ]*|\1|' | sort -n
+}
+
+@test "concurrent writes share requests to the leader, and each has its own outcome" {
+    local other
+    start_cluster 3 --election-timeout 3s
+    other=$(followers | head -n 1)
+    assert_equal "$(create_at_once "$other")" "$(seq -f '%g 412' 100 && seq -f '%g 200' 101 200)"
+    bundles=$(metric_of "$other" raftkv_forward_bundles_total)
+    ((bundles > 0 && bundles < 300))
+    same_everywhere
+}
+
+@test "in format 3, whose leader may be of 0.2.0, each write is forwarded alone" {
+    local other
+    start_cluster 3 --election-timeout 3s --data-format 3
+    other=$(followers | head -n 1)
+    assert_equal "$(create_at_once "$other")" "$(seq -f '%g 412' 100 && seq -f '%g 200' 101 200)"
+    assert_equal "$(metric_of "$other" raftkv_forward_bundles_total)" 0
+}

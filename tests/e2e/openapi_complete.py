@@ -14,6 +14,7 @@ NOT_PUBLIC = {
     "POST /raft/mirror",
     "POST /raft/shard",
     "GET /forward/clock",
+    "POST /forward/bundle",
     "POST /forward/command",
     "POST /forward/shard",
     # These are the live page's own ways to reach operations that the document has.

@@ -18,6 +18,7 @@
 #include "lib/kv/gaps.h"
 #include "lib/kv/shard/shard_page.h"
 #include "lib/net/grpc/etcd_proto.h"
+#include "lib/server/forward/bundle_codec.h"
 #include "tests/fuzz/grpc_call.h"
 #include "tests/fuzz/shard_calls.h"
 #include "tests/support/command_text.h"
@@ -347,8 +348,14 @@ static void command_seeds(struct buf *b)
         t.command.wall_ms = 1;
         command_seed(&t.command);
         t.command.who = (struct identity){2, 6};
-        if (t.command.op == COMMAND_TXN)
+        if (t.command.op == COMMAND_TXN) {
+            struct buf packed;
             command_seed(&t.command);
+            txn_pack(t.command.steps, &packed);
+            t.command.steps = slice_of(packed.data, packed.len);
+            command_seed(&t.command);
+            buf_release(&packed);
+        }
         command_text_release(&t);
     }
     auth_seeds(b);
@@ -607,6 +614,20 @@ static void shard_call_seeds(struct buf *b)
     }
 }
 
+static void bundle_seeds(struct buf *b)
+{
+    const struct api_error e = {ERR_TIMEOUT, "late", OUTCOME_UNKNOWN};
+    begin("fuzz_bundle");
+    bundle_write_append(&(struct api_request){API_PUT, .key = slice_str("k"), .session = {"c", 1}},
+                        b);
+    bundle_write_append(&(struct api_request){API_DELETE, .key = slice_str("k")}, b);
+    seed_buf('w', b);
+    failed |=
+        !bundle_result_append(1, &(struct api_response){.error = &e}, b) ||
+        !bundle_result_append(0, &(struct api_response){.written = &(struct apply_result){0}}, b);
+    seed_buf('r', b);
+}
+
 static void mirror_seeds(struct buf *b)
 {
     struct mirror_message m = {.urls = slice_str("u,v"), .leads = true};
@@ -656,6 +677,7 @@ int main(int argc, char **argv)
     mirror_seeds(&b);
     shards_seeds(&b);
     shard_call_seeds(&b);
+    bundle_seeds(&b);
     block_seeds();
     wal_seeds();
     file_seeds();

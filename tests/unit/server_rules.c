@@ -30,6 +30,7 @@ static const unsigned allowed[API_OPS] = {
     [API_ROSTER] = ALL,          /* clients of etcd list the members before they log in */
     [API_MIRROR_EXCHANGE] = ALL, /* only from members and from the partner */
     [API_SHARD_EXCHANGE] = ALL,  /* only from members and from other shards */
+    [API_BUNDLE] = ALL,          /* likewise; each of its writes is authorized by itself */
     [API_SHARD_CALL] = ALL,      /* likewise; the call that it carries is authorized by itself */
     [API_LEADER] = USERS,
     [API_SHARDS] = USERS,
@@ -192,7 +193,8 @@ int main(void)
                admitted(&open, op) == (ALL | 1 << ADMIN),
            "%s heeds --open-health, and admits all while authentication is disabled", name);
     }
-    ok(operations[API_CLOCK].access & API_MEMBERS_ONLY, "only members can ask for the clock");
+    ok(operations[API_CLOCK].access & operations[API_BUNDLE].access & API_MEMBERS_ONLY,
+       "only members can ask for the clock, or send a bundle");
     ok(operations[API_SHARD_EXCHANGE].access & operations[API_SHARD_CALL].access & API_MEMBERS_ONLY,
        "only members can speak for a shard");
     buf_release(&writes);

@@ -9,6 +9,7 @@
 #include "lib/base/mem.h"
 #include "lib/policy/forward_window.h"
 #include "lib/policy/forwarder.h"
+#include "lib/server/forward/bundles_internal.h"
 #include "lib/server/txn/turns_internal.h"
 
 /* After this time, a node answers a query from its own knowledge. */
@@ -22,6 +23,7 @@ struct forward {
     struct server *server;
     struct api_call *call;
     struct server_attempt attempt;
+    struct link_call *carrier; /* the attempt's own call, or that of its bundle */
 };
 
 static struct forward_view view_of(const struct server *s, uint64_t now_us)
@@ -114,25 +116,35 @@ static void send_attempt(void *server, struct forward_item *item,
     const struct server *s = server;
     struct forward *f = (struct forward *)item;
     const struct member_address *leader = member_address_of(s->member, attempt->leader);
+    bool reads = f->call->request.op == API_COMMAND && item->kind != FORWARD_RENEWAL;
     f->attempt = (struct server_attempt){.request = &f->call->request,
                                          .sender = member_id(s->member),
                                          .timeout_ms = attempt->timeout_ms,
                                          .leader_timeout_ms = attempt->leader_timeout_ms,
                                          .may_resend = attempt->transport_may_resend,
+                                         .budgeted = reads,
                                          .ended = attempt_ended};
+    f->carrier = bundles_add(s->bundles, item, &f->attempt);
+    if (f->carrier)
+        return;
+    f->carrier = &f->attempt.call;
     s->host.link.send(s->host.link.self, &f->attempt, leader);
 }
 
 static bool was_sent(void *server, const struct forward_item *item)
 {
+    const struct link_call *call = ((const struct forward *)item)->carrier;
     (void)server;
-    return link_sent(&((const struct forward *)item)->attempt.call);
+    return call->pending && link_sent(call);
 }
 
+/* A bundle that has not left yet is never sent to a former leader. */
 static void shorten(void *server, struct forward_item *item, uint64_t until_us)
 {
+    struct link_call *call = ((struct forward *)item)->carrier;
     (void)server;
-    link_shorten(&((struct forward *)item)->attempt.call, until_us);
+    if (call->pending)
+        link_shorten(call, until_us);
 }
 
 static struct forward_request describe(const struct server *s, const struct api_request *q)
@@ -204,11 +216,13 @@ void forward_start(struct server *s)
                                     .relay = relay,
                                     .fail = fail};
     s->forwarder = forwarder_new(&options, &io);
+    s->bundles = bundles_new(s);
     s->forward_timer = loop_timer_new(s->loop, timer_fired, s);
 }
 
 void forward_stop(struct server *s)
 {
+    bundles_stop(s->bundles);
     forwarder_free(s->forwarder, clock_now_us());
     s->forwarder = NULL;
 }
