@@ -254,7 +254,8 @@ static void storage(const struct server *s, const struct member_stats *member, s
     machine_stats(member_machine(s->member), &m);
     disk_stats(member_disk(s->member), &d);
     const struct metric table[] = {
-        {"raftkv_log_file_bytes", "gauge", "size of raft.db", (double)d.log.file_bytes},
+        {"raftkv_log_file_bytes", "gauge", "size of raft.db and its segments",
+         (double)d.log.file_bytes},
         {"raftkv_log_wal_bytes", "gauge", "size of the WAL of raft.db", (double)d.log.wal_bytes},
         {"raftkv_log_entries", "gauge", "entries in the log",
          d.log.last >= d.log.first ? (double)(d.log.last - d.log.first + 1) : 0},

@@ -243,12 +243,31 @@ char *data_dir_join(const struct data_dir *d, const char *name)
     return path;
 }
 
+/* Returns where a missing file would be, and frees `path`. A link to raft.db has no target during a roll. */
+static char *link_follow_take(char *path)
+{
+    enum { LINKS_MAX = 8 };
+    char target[PATH_MAX];
+    ssize_t len;
+    for (int i = 0; i < LINKS_MAX && (len = readlink(path, target, sizeof(target))) > 0; i++) {
+        int kept = *target == '/' ? 0 : (int)(strrchr(path, '/') + 1 - path);
+        size_t space = (size_t)(kept + len + 1);
+        char *next = mem_alloc(space);
+        snprintf(next, space, "%.*s%.*s", kept, path, (int)len, target);
+        mem_free(path);
+        path = next;
+    }
+    return path;
+}
+
 int data_dir_resolve(const struct data_dir *d, const char *name, const char *suffix, char **out,
                      struct err *err)
 {
     char *path = data_dir_join(d, name), *real = realpath(path, NULL);
     int code =
         real || errno == ENOENT ? 0 : err_errno(err, ERR_IO, errno, "%s: cannot resolve", path);
+    if (!real)
+        path = link_follow_take(path);
     size_t len = strlen(real ? real : path) + strlen(suffix) + 1;
     *out = code == 0 ? mem_alloc(len) : NULL;
     if (*out)

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "lib/store/log/log_end.h"
+#include "lib/store/log/log_home.h"
 #include "lib/store/state/kv_file_internal.h"
 #include "lib/store/store_internal.h"
 
@@ -64,7 +65,8 @@ bool data_dir_name_is_reserved(const char *name)
     for (size_t i = 0; i < FIXED_NAMES; i++)
         if (strcmp(name, fixed_names[i].name) == 0)
             return true;
-    return kv_file_parse(name, &generation, &suffix) || kv_file_is_left_over(name);
+    return kv_file_parse(name, &generation, &suffix) || kv_file_is_left_over(name) ||
+           log_segment_parse("raft.db", name, &suffix) > 0;
 }
 
 /* A file that cannot be read is reported by the code that needs it. */

@@ -16,6 +16,7 @@
 #include "lib/base/mem.h"
 #include "lib/store/inspect_internal.h"
 #include "lib/store/log/log_end.h"
+#include "lib/store/log/log_home.h"
 
 enum { COPY_SPARE_BYTES = 16 << 20 };
 
@@ -124,15 +125,48 @@ int data_dir_recognise(const char *path, struct err *err)
 
 struct copying {
     struct data_dir *from, *to;
+    struct log_home home; /* of the log in `from` */
+    bool rolls;           /* a roll of that log is under way */
     uint64_t bytes;
     struct err *err;
 };
+
+/* During a roll, a link to raft.db may have no target. */
+static bool is_copied(const struct copying *c, const char *name)
+{
+    return is_ours(name) && !(c->rolls && strcmp(name, "raft.db") == 0 &&
+                              faccessat(c->from->fd, name, F_OK, 0) != 0 && errno == ENOENT);
+}
+
+static int count_segment(void *argument, const char *name)
+{
+    struct copying *c = argument;
+    const char *suffix;
+    if (log_segment_parse(c->home.name, name, &suffix) > 0) {
+        c->bytes += data_dir_file_bytes(&c->home.dir, name);
+        c->rolls |= strcmp(suffix, "-next") == 0;
+    }
+    return 0;
+}
+
+static int copy_segment(void *argument, const char *name)
+{
+    struct copying *c = argument;
+    char copy[LOG_NAME_BYTES];
+    struct plain_file in;
+    const char *suffix;
+    if (log_segment_parse(c->home.name, name, &suffix) == 0)
+        return 0;
+    snprintf(copy, sizeof(copy), "raft.db%s", name + strlen(c->home.name));
+    int code = plain_open(&in, &c->home.dir, name, false, c->err);
+    return code ? code : plain_copy(&in, c->to, copy, c->err);
+}
 
 static int count_bytes(void *argument, const char *name)
 {
     struct copying *c = argument;
     struct stat st;
-    if (!is_ours(name))
+    if (!is_copied(c, name))
         return 0;
     if (fstatat(c->from->fd, name, &st, 0) != 0)
         return err_errno(c->err, ERR_IO, errno, "%s/%s: cannot stat", c->from->path, name);
@@ -173,10 +207,8 @@ static int copy_file(void *argument, const char *name)
 {
     struct copying *c = argument;
     struct plain_file in = {.fd = -1};
-    if (!is_ours(name))
-        return 0;
-    int code = plain_open(&in, c->from, name, false, c->err);
-    if (code == 0)
+    int code = is_copied(c, name) ? plain_open(&in, c->from, name, false, c->err) : 0;
+    if (in.fd >= 0)
         code = plain_copy(&in, c->to, name, c->err);
     return code ? code : copy_linked_wal(c, name);
 }
@@ -232,11 +264,18 @@ int data_dir_copy(const char *from, const char *to, struct data_dir **copy, stru
     if (code == 0)
         code = data_dir_open(to, &c.to, err);
     if (code == 0)
+        code = log_home_open(&source, &c.home, err);
+    if (code == 0)
+        code = data_dir_each(&c.home.dir, count_segment, &c, err);
+    if (code == 0)
         code = data_dir_each(&source, count_bytes, &c, err);
     if (code == 0)
         code = space_check(&c, err);
     if (code == 0)
         code = data_dir_each(&source, copy_file, &c, err);
+    if (code == 0)
+        code = data_dir_each(&c.home.dir, copy_segment, &c, err);
+    log_home_close(&c.home);
     /* Without a lock file, nothing prevented a node from starting during the copy. */
     if (code == 0 && source.lock_fd < 0 && faccessat(source.fd, "lock", F_OK, 0) == 0)
         code = err_set(

@@ -46,7 +46,7 @@ struct inspection {
  * does not exist or contains neither, and ERR_IO if it cannot be read. */
 int data_dir_recognise(const char *path, struct err *err);
 /*
- * Copies raft.db and the state files, with their -wal and -journal files, and the finished
+ * Copies raft.db, its segments and the state files, with their -wal and -journal files, and the finished
  * snapshot files into the new directory `to`, and opens that directory. The caller releases it
  * with data_dir_close and then data_dir_erase. After an error, `to` may exist and must be erased
  * too.
@@ -86,7 +86,7 @@ struct log_facts {
     struct membership base_membership;
     uint64_t kv_generation;
     raft_index last; /* the last entry that follows `base` without a gap */
-    uint64_t rows;   /* rows of table log, including compacted ones that await deletion */
+    uint64_t rows;   /* entries in all files, including compacted ones that await deletion */
     bool whole;      /* every row is readable, in sequence, and has a correct CRC */
     /* raft.db is in WAL mode but has no WAL, so its newest entries may be missing */
     bool lacks_wal;
@@ -95,7 +95,7 @@ struct log_facts {
         lost_end; /* an acknowledged entry that the log lacks (log_end.h); 0 if none is known */
 };
 
-/* Checks raft.db: its WAL, pages, format and meta rows, and the log. The log is checked for
+/* Checks raft.db and its segments: its WAL, pages, format and meta rows, and the log. The log is checked for
  * wrong CRCs, gaps, terms that contradict each other or the hard state, and payloads or
  * memberships that do not decode. If `entry` is not NULL, it is called in order for each intact
  * entry after the base; the entry is borrowed. */

@@ -3,6 +3,7 @@
  * of them.
  */
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 
@@ -19,9 +20,13 @@ struct look {
     void (*entry)(void *self, const struct entry *e);
     void *self;
     sqlite3 *db;
-    raft_index expected; /* the index that the next row should have */
-    raft_term before;    /* the term of the previous entry */
-    unsigned told;       /* number of bad rows so far */
+    struct log_home home;
+    char file[LOG_NAME_BYTES]; /* whose rows are being read */
+    raft_index end;            /* that file supplies the entries before this one */
+    bool gap;                  /* an entry after the base was missing or damaged */
+    raft_index expected;       /* the index that the next row should have */
+    raft_term before;          /* the term of the previous entry */
+    unsigned told;             /* number of bad rows so far */
 };
 
 /* ---- rows of meta ---- */
@@ -39,6 +44,7 @@ static const char *const meta_names[] = {"member_id",
                                          "kv_generation",
                                          "snapshot_membership",
                                          "snapshot_membership_index",
+                                         "segments",
                                          NULL};
 
 static bool told_ok(struct look *l, int code, const struct err *err)
@@ -153,10 +159,9 @@ static void wrong_row(struct look *l, raft_index index, const char *what)
 {
     l->facts->whole = false;
     if (l->told++ < INSPECT_FINDINGS_MAX)
-        inspect_tell(l->in, FINDING_WRONG, FILE_NAME, "table log, row %" PRIu64 ": %s", index,
-                     what);
+        inspect_tell(l->in, FINDING_WRONG, l->file, "table log, row %" PRIu64 ": %s", index, what);
     else if (l->told == INSPECT_FINDINGS_MAX + 1)
-        inspect_tell(l->in, FINDING_WRONG, FILE_NAME,
+        inspect_tell(l->in, FINDING_WRONG, l->file,
                      "table log: more rows are wrong, but are not listed");
 }
 
@@ -196,32 +201,98 @@ static bool place_check(struct look *l, const struct entry *e)
     return next;
 }
 
-static void row_look(struct look *l, sqlite3_stmt *st, bool *gap)
+static void damaged(struct look *l, raft_index index, const struct err *err)
+{
+    wrong_row(l, index, err->text);
+    if (index >= l->expected)
+        l->expected = index + 1;
+    l->gap |= index > l->facts->base;
+}
+
+static void entry_look(struct look *l, const struct entry *e)
 {
     struct err err = {0};
-    raft_index index = sq_column_u64(st, 0);
-    struct slice data = sq_column_bytes(st, 4);
-    struct entry *e =
-        entry_restore((enum raft_entry_kind)sqlite3_column_int(st, 2), index, sq_column_u64(st, 1),
-                      (uint32_t)sq_column_u64(st, 3), data.data, data.len, &err);
     l->facts->rows++;
-    if (!e || payload_check(e, &err)) {
-        wrong_row(l, index, err.text);
-        entry_unref(e);
-        if (index >= l->expected)
-            l->expected = index + 1;
-        *gap = *gap || index > l->facts->base;
+    if (payload_check(e, &err)) {
+        damaged(l, e->index, &err);
         return;
     }
     /* Compacted rows are exempt: they may have gaps, and entries that were never committed. */
-    if (index > l->facts->base) {
-        *gap = !place_check(l, e) || *gap;
-        if (!*gap)
-            l->facts->last = index;
-        if (l->entry)
-            l->entry(l->self, e);
+    if (e->index <= l->facts->base)
+        return;
+    l->gap |= !place_check(l, e);
+    if (!l->gap)
+        l->facts->last = e->index;
+    if (l->entry)
+        l->entry(l->self, e);
+}
+
+static void row_look(struct look *l, sqlite3_stmt *st)
+{
+    struct err err = {0};
+    struct log_row row;
+    if (log_row_decode(st, &row, &err) != 0) {
+        l->facts->rows++;
+        damaged(l, sq_column_u64(st, 0), &err);
     }
-    entry_unref(e);
+    for (size_t i = 0; i < row.count && row.entries[i]->index < l->end; i++)
+        entry_look(l, row.entries[i]);
+    log_row_release(&row);
+}
+
+static void unreadable(struct look *l, const struct err *err)
+{
+    l->facts->whole = false;
+    l->gap = true;
+    inspect_tell_failure(l->in, err);
+}
+
+static void rows_read(struct look *l, sqlite3_stmt *st)
+{
+    struct err err = {0};
+    int code;
+    sq_bind_u64(st, 1, 0);
+    while ((code = sq_row(st, &err)) == 0)
+        row_look(l, st);
+    if (code != ERR_NOT_FOUND)
+        unreadable(l, &err);
+}
+
+static void segment_read(struct look *l, struct log_segments *g, size_t i)
+{
+    struct err err = {0};
+    sqlite3_stmt *st;
+    log_segment_name(&l->home, g->list[i].id, "", l->file);
+    l->end = g->list[i + 1].first;
+    if (log_segments_open(g, i, &st, &err) != 0) {
+        unreadable(l, &err);
+    } else {
+        inspect_pages(l->in, sqlite3_db_handle(st));
+        rows_read(l, st);
+        if (l->expected < l->end) {
+            wrong_row(l, l->expected, "missing; the segment or its WAL has lost its end");
+            l->gap = true;
+        }
+    }
+    l->expected = l->expected > l->end ? l->expected : l->end;
+}
+
+static void segments_read(struct look *l)
+{
+    struct log_segments g = {.home = &l->home, .member_id = l->facts->member_id};
+    struct sq_meta meta;
+    struct err err = {0};
+    int code = sq_meta_open(&meta, l->db, &err);
+    if (code == 0)
+        code = log_segments_load(&g, &meta, l->facts->base, &err);
+    sq_meta_close(&meta);
+    if (code == 0)
+        code = log_segments_survey(&g, &err);
+    if (code)
+        unreadable(l, &err);
+    for (size_t i = 0; code == 0 && i < g.count; i++)
+        segment_read(l, &g, i);
+    log_segments_release(&g);
 }
 
 static void log_read(struct look *l)
@@ -229,20 +300,18 @@ static void log_read(struct look *l)
     struct log_facts *f = l->facts;
     sqlite3_stmt *st = NULL;
     struct err err = {0};
-    bool gap = false;
     f->whole = true;
     f->last = f->base;
     l->expected = f->base + 1;
     l->before = f->base_term;
-    int code =
-        sq_prepare(l->db, "SELECT idx, term, kind, crc, data FROM log ORDER BY idx", &st, &err);
-    while (code == 0 && (code = sq_row(st, &err)) == 0)
-        row_look(l, st, &gap);
+    segments_read(l);
+    snprintf(l->file, sizeof(l->file), FILE_NAME);
+    l->end = UINT64_MAX;
+    if (sq_prepare(l->db, LOG_ROWS_FROM, &st, &err) == 0)
+        rows_read(l, st);
+    else
+        unreadable(l, &err);
     sqlite3_finalize(st);
-    if (code != ERR_NOT_FOUND) {
-        f->whole = false;
-        inspect_tell_failure(l->in, &err);
-    }
 }
 
 /* The loss is no reason to call the directory damaged, because what remains can be recovered. */
@@ -304,13 +373,18 @@ static int wal_presence(struct data_dir *dir, struct log_facts *facts, struct er
 }
 
 /* Returns false, after reporting the reason, if the file cannot be inspected. */
-static bool file_open(const struct inspection *in, sqlite3 **db, struct log_facts *facts)
+static bool file_open(const struct inspection *in, struct log_home *home, sqlite3 **db,
+                      struct log_facts *facts)
 {
     bool empty = false;
     struct err err = {0};
     char *path = data_dir_join(in->copy, FILE_NAME);
     *db = NULL;
-    int code = sq_format_probe(path, &log_format, &empty, &err);
+    int code = log_home_open(in->copy, home, &err);
+    if (code == 0)
+        code = log_home_settle(home, &err);
+    if (code == 0)
+        code = sq_format_probe(path, &log_format, &empty, &err);
     if (code == 0 && empty)
         code = err_set(&err, ERR_CORRUPT, "%s: missing or empty", path);
     if (code == 0)
@@ -336,7 +410,7 @@ void log_inspect(const struct inspection *in, void (*entry)(void *self, const st
 {
     struct look l = {.in = in, .facts = out, .entry = entry, .self = self};
     memset(out, 0, sizeof(*out));
-    if (file_open(in, &l.db, out)) {
+    if (file_open(in, &l.home, &l.db, out)) {
         inspect_pages(in, l.db);
         meta_read(&l);
         meta_judge(&l);
@@ -345,4 +419,5 @@ void log_inspect(const struct inspection *in, void (*entry)(void *self, const st
         end_look(&l);
     }
     sq_close(l.db);
+    log_home_close(&l.home);
 }

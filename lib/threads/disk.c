@@ -12,9 +12,6 @@
 
 enum {
     DISK_GROUP_MAX = 1024, /* limit on writes in one transaction */
-    /* The WAL size that triggers a checkpoint. Each checkpoint pauses the log, and frequent
-     * short pauses are better than rare long ones. */
-    DISK_CHECKPOINT_PAGES = 250,
     /* The interval between quota checks, in which a few MiB can be written. */
     DISK_QUOTA_US = 20000,
     /* The quota is also checked this often while idle, because all writes are refused until a
@@ -200,6 +197,7 @@ static void run_writes(struct disk *d, struct work_list *list)
             .entries = c->entries,
             .entry_count = c->entry_count,
             .only_voter = ((struct disk_write *)w)->only_voter,
+            .segmented = ((struct disk_write *)w)->segmented,
         };
         entries += c->entry_count;
         for (size_t i = 0; i < c->entry_count; i++)
@@ -344,7 +342,7 @@ static bool disk_batch(void *self, struct work_list *list)
     struct log_store_stats stats;
     struct err err = {0};
     struct work *w;
-    bool idle = STAILQ_EMPTY(list), moved;
+    bool idle = STAILQ_EMPTY(list);
     int code = 0;
     writes_first(list);
     while ((w = STAILQ_FIRST(list)) != NULL) {
@@ -363,9 +361,9 @@ static bool disk_batch(void *self, struct work_list *list)
     else if (idle && gives_space(d))
         code = give_space(d, &err);
     ask_quota(d);
+    if (code == 0)
+        code = log_store_tidy(d->store, log_segment_bytes_default, atomic_load(&d->scarce), &err);
     log_store_stats(d->store, &stats);
-    if (code == 0 && stats.wal_pages > DISK_CHECKPOINT_PAGES)
-        code = log_store_checkpoint(d->store, &moved, &err);
     if (code != 0 && code != ERR_DISK_FULL)
         d->fatal(d->argument, &err);
     pthread_mutex_lock(&d->mutex);

@@ -224,11 +224,12 @@ one_stopped() {
     local dir
     one_stopped
     cp -r "$dir" "$BATS_TEST_TMPDIR/other"
-    sqlite3 "$dir/raft.db" "UPDATE log SET data=x'00' WHERE idx=20; DELETE FROM log WHERE idx=30"
+    # The entries before the switch to format 4 have a row each.
+    sqlite3 "$dir/raft.db" "UPDATE log SET data=x'00' WHERE idx=1; DELETE FROM log WHERE idx=2"
     run check data "$dir"
     assert_failure 9
-    assert_line --regexp "^WRONG: $dir/raft\.db: table log, row 20: entry 20: checksum"
-    assert_line "WRONG: $dir/raft.db: table log, row 30: missing; the next row is 31"
+    assert_line --regexp "^WRONG: $dir/raft\.db: table log, row 1: entry 1: checksum"
+    assert_line "WRONG: $dir/raft.db: table log, row 2: missing; the next row is 3"
     run check replay "$dir"
     assert_failure 9
     run check data "$BATS_TEST_TMPDIR/other" "$BATS_TEST_TMPDIR/other"

@@ -99,8 +99,6 @@ put_at_once() { # NODE COUNT TIMEOUT
     done
 }
 
-metric_of() { curl -sf "$(url_of "$1")/metrics" | awk -v name="$2" '$1 == name { print $2 }'; }
-
 # Creates 200 keys through NODE, of which the first 100 exist: "KEY STATUS", a line for each.
 create_at_once() { # NODE
     put_at_once "$1" 100 60s >/dev/null

@@ -12,6 +12,7 @@
 
 enum {
     APPEND_MAX = 8,
+    SEGMENT_BYTES = 64 << 10,
     AHEAD_MAX = 60, /* how far a snapshot that comes from outside is ahead */
 };
 
@@ -268,7 +269,8 @@ static int append(struct world *w, struct err *err)
                               .hard.term = w->entries[w->attempted]->term,
                               .hard.vote = 1,
                               .entries = &w->entries[w->acked + 1],
-                              .entry_count = count};
+                              .entry_count = count,
+                              .segmented = w->upgrade_at > 0 && w->acked >= w->upgrade_at};
     int code = log_store_write(w->log, &write, 1, err);
     if (code)
         note(w, "append", err);
@@ -277,9 +279,11 @@ static int append(struct world *w, struct err *err)
         w->attempted = w->acked;
         return 0;
     }
-    if (code == 0)
-        w->acked = w->attempted;
-    return code;
+    if (code)
+        return code;
+    w->acked = w->attempted;
+    code = log_store_tidy(w->log, SEGMENT_BYTES, false, err);
+    return code == ERR_DISK_FULL ? 0 : code;
 }
 
 static int apply_some(struct world *w, struct err *err)

@@ -189,7 +189,8 @@ static void test_rows(void)
          "row 'kv_generation' of table meta is damaged"},
         {"DROP TABLE log", "schema does not match format 1"},
         {"ALTER TABLE log ADD COLUMN more", "schema does not match format 1"},
-        {"PRAGMA user_version=2", "format 2 is newer than this program's format 1"},
+        {"PRAGMA user_version=2", "row 'segments' of table meta is missing"},
+        {"PRAGMA user_version=3", "format 3 is newer than this program's format 2"},
         {"PRAGMA user_version=0", "format 0 is not a valid version"},
         {"PRAGMA application_id=1234", "database of another program"},
     };

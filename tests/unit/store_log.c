@@ -1,5 +1,5 @@
 /*
- * raft.db against a model: random append, truncate, compact, install, read, checkpoint, reopen;
+ * raft.db against a model: random append, truncate, compact, install, read, checkpoint, roll, reopen;
  * with power loss, I/O errors and a full disk at random calls. What was acknowledged is there, and
  * nothing beyond the one write that was under way.
  */
@@ -145,7 +145,8 @@ struct world {
     const char *path;
     struct data_dir *dir;
     struct log_store *store;
-    struct model now, then; /* then: if the operation under way took effect */
+    struct model now, then;    /* then: if the operation under way took effect */
+    raft_index segmented_from; /* the cluster has format 4 once the log is this long */
     unsigned writes, crashes, errors, fulls, unknown;
 };
 
@@ -185,7 +186,7 @@ static void stop(struct world *w)
 static void plan_write(struct world *w, struct log_write *out, struct entry **entries)
 {
     struct model *m = &w->then;
-    *out = (struct log_write){0};
+    *out = (struct log_write){.segmented = m->last >= w->segmented_from};
     if (pick(w, 3) == 0) {
         out->hard_state = true;
         if (pick(w, 2) || m->hard.vote == 0) {
@@ -203,7 +204,8 @@ static void plan_write(struct world *w, struct log_write *out, struct entry **en
         out->cluster_id = m->cluster_id = (struct digest){.hi = 7, .lo = 9};
     }
     if (m->last > m->base && pick(w, 5) == 0) {
-        out->truncate_from = m->last - pick(w, m->last - m->base < 9 ? m->last - m->base : 9);
+        uint64_t most = pick(w, 20) == 0 ? 90 : 9;
+        out->truncate_from = m->last - pick(w, m->last - m->base < most ? m->last - m->base : most);
         m->last = out->truncate_from - 1;
     }
     size_t count = m->hard.term ? pick(w, 20) : 0;
@@ -302,6 +304,9 @@ static int step(struct world *w, struct err *err)
     case 1: return log_store_compact_slice(w->store, err);
     case 2: return pick(w, 3) ? 0 : do_install(w, err);
     case 3: return log_store_checkpoint(w->store, &done, err);
+    case 4:
+    case 5:
+    case 6: return log_store_tidy(w->store, 40 << 10, false, err);
     default: return do_write(w, err);
     }
 }
@@ -331,6 +336,8 @@ static bool round_of(struct world *w)
         set_fault(w);
     for (unsigned i = 0; i < 60; i++) {
         int code = step(w, &err);
+        if (code == 0 && !faults && i % 20 == 19 && log_differs(&w->then, w->store))
+            code = err_set(&err, ERR_INTERNAL, "the log differs before a restart");
         if (code == ERR_INTERNAL || (code && !faults)) {
             diag("unexpected: %s", err.text);
             return false;
@@ -361,6 +368,7 @@ static void test_model(void)
     for (unsigned life = 0; life < 30 && good; life++) {
         w.path = store_fresh_path("model");
         w.now = w.then = (struct model){.generation = 1};
+        w.segmented_from = life % 3 == 0 ? ENTRIES_MAX : pick(&w, 500);
         good = start(&w);
         for (unsigned i = 0; i < 40 && good; i++, rounds++)
             good = round_of(&w);

@@ -14,6 +14,7 @@
 
 WRAP_VARIABLE(struct state_options, state_options_default);
 WRAP_VARIABLE(uint32_t, event_visits_default);
+WRAP_VARIABLE(uint32_t, log_segment_bytes_default);
 
 enum { SLOW_VISITS = 2, SLOW_US = 1500 };
 
@@ -24,6 +25,9 @@ void limits_choose(void)
     struct prng chance = chance_of("limits", 0), *p = &chance;
     *o = real_state_options_default;
     wrap_event_visits_default = world.plan.slow_watches ? SLOW_VISITS : real_event_visits_default;
+    struct prng segments = chance_of("segments", 0);
+    wrap_log_segment_bytes_default =
+        (uint32_t)ONE_OF(&segments, 128 << 10, 512 << 10, real_log_segment_bytes_default);
     if (!world.plan.small)
         return;
     o->memtable_rows_max = (uint32_t)ONE_OF(p, 8, 64, o->memtable_rows_max);

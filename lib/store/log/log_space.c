@@ -161,4 +161,6 @@ void log_space_close(struct log_store *s)
 {
     if (s->space.fd >= 0)
         close(s->space.fd);
+    s->space = (struct log_space){.fd = -1};
+    atomic_store(&s->free_bytes, 0);
 }

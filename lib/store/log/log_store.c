@@ -5,6 +5,7 @@
 #include "lib/store/log/log_store.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -22,6 +23,11 @@ static int count_frames(void *argument, sqlite3 *db, const char *name, int frame
     return SQLITE_OK;
 }
 
+void log_store_watch_wal(struct log_store *s)
+{
+    sqlite3_wal_hook(s->db, count_frames, s);
+}
+
 int log_store_open(struct data_dir *dir, const char *name, struct log_store **out,
                    struct log_store_state *state, struct err *err)
 {
@@ -34,7 +40,7 @@ int log_store_open(struct data_dir *dir, const char *name, struct log_store **ou
         log_store_close(s, NULL);
         return code;
     }
-    sqlite3_wal_hook(s->db, count_frames, s);
+    log_store_watch_wal(s);
     log_store_show(s);
     *out = s;
     return 0;
@@ -50,43 +56,57 @@ void log_store_forget_start(struct log_store *s)
     s->memberships = NULL;
 }
 
+static void finalize_statements(struct log_store *s)
+{
+    sqlite3_stmt **const all[] = {&s->begin, &s->commit, &s->insert,     &s->truncate, &s->cut,
+                                  &s->first, &s->range,  &s->free_pages, &s->sizes};
+    for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++) {
+        sqlite3_finalize(*all[i]);
+        *all[i] = NULL;
+    }
+    sq_meta_close(&s->meta);
+}
+
+void log_store_close_file(struct log_store *s)
+{
+    finalize_statements(s);
+    sq_close(s->db);
+    log_space_close(s);
+    s->db = NULL;
+    s->wal_frames = 0;
+    s->wal_entry_bytes = 0;
+    s->garbage = 0;
+}
+
 int log_store_close(struct log_store *s, struct err *err)
 {
     if (!s)
         return 0;
     int code = 0;
     log_store_forget_start(s);
-    sqlite3_finalize(s->begin);
-    sqlite3_finalize(s->commit);
-    sqlite3_finalize(s->insert);
-    sqlite3_finalize(s->truncate);
-    sqlite3_finalize(s->cut);
-    sqlite3_finalize(s->first);
-    sqlite3_finalize(s->term_at);
-    sqlite3_finalize(s->range);
-    sqlite3_finalize(s->free_pages);
-    sqlite3_finalize(s->sizes);
-    sq_meta_close(&s->meta);
-    if (!s->failed)
+    finalize_statements(s);
+    if (!s->failed && s->db)
         code = sq_drop_wal(s->db, err);
-    sq_close(s->db);
+    log_store_close_file(s);
     if (s->end_fd >= 0)
         close(s->end_fd);
     if (!s->failed && code == 0)
         log_end_delete(s->dir);
-    log_space_close(s);
+    log_segments_release(&s->segments);
+    log_home_close(&s->home);
     mem_free(s);
     return code;
 }
 
 void log_store_show(struct log_store *s)
 {
-    const char *path = sqlite3_db_filename(s->db, "main");
+    char wal[LOG_NAME_BYTES];
     uint64_t holes = (uint64_t)s->space.given * LOG_PAGE_BYTES;
-    uint64_t bytes = data_dir_file_bytes(s->dir, path);
+    uint64_t bytes = data_dir_file_bytes(&s->home.dir, s->home.name);
+    snprintf(wal, sizeof(wal), "%s-wal", s->home.name);
     s->space.pages = (uint32_t)(bytes / LOG_PAGE_BYTES);
-    atomic_store(&s->file_bytes, bytes > holes ? bytes - holes : 0);
-    atomic_store(&s->wal_bytes, data_dir_file_bytes(s->dir, sqlite3_filename_wal(path)));
+    atomic_store(&s->file_bytes, s->segments.bytes + (bytes > holes ? bytes - holes : 0));
+    atomic_store(&s->wal_bytes, data_dir_file_bytes(&s->home.dir, wal));
     atomic_store(&s->wal_pages, (uint64_t)s->wal_frames);
     atomic_store(&s->shown_first, s->base + 1);
     atomic_store(&s->shown_last, s->last);
@@ -114,19 +134,36 @@ struct change {
     struct raft_hard_state hard;
     raft_index base, last, garbage;
     uint64_t kv_generation;
+    raft_index first; /* the first entry that raft.db supplies */
+    bool segmented;
 };
 
 /* ERR_DISK_FULL may be retried. Any other error is fatal, because only a restart can tell
  * whether a failed commit reached the disk. */
 static int failed(struct log_store *s, int code)
 {
-    sq_rollback(s->db);
+    if (s->db)
+        sq_rollback(s->db);
     if (code == ERR_DISK_FULL) {
         s->unclean = true;
         return code;
     }
     s->failed = true;
     return code == ERR_CORRUPT ? code : ERR_IO;
+}
+
+/* No commit has failed, so the WAL needs no cleaning. */
+int log_store_failed(struct log_store *s, int code)
+{
+    return code == ERR_DISK_FULL ? code : failed(s, code);
+}
+
+int log_store_usable(struct log_store *s, struct err *err)
+{
+    if (s->failed)
+        return err_set(err, ERR_IO, "%s/%s: an earlier write failed", s->home.dir.path,
+                       s->home.name);
+    return log_store_finish_roll(s, err);
 }
 
 /*
@@ -148,18 +185,25 @@ static int clean_up(struct log_store *s, struct err *err)
     if (code == 0 && moved != frames)
         code = err_set(err, ERR_IO, "%s: a checkpoint copied only %d of %d frames",
                        sqlite3_db_filename(s->db, "main"), moved, frames);
-    if (code == 0)
+    if (code == 0) {
         s->unclean = false;
+        s->wal_entry_bytes = 0;
+    }
     return code;
 }
 
 static int begin(struct log_store *s, struct change *c, struct err *err)
 {
-    if (s->failed)
-        return err_set(err, ERR_IO, "%s: an earlier write failed",
-                       sqlite3_db_filename(s->db, "main"));
-    *c = (struct change){s->hard, s->base, s->last, s->garbage, s->kv_generation};
-    int code = s->unclean ? clean_up(s, err) : 0;
+    int code = log_store_usable(s, err);
+    *c = (struct change){s->hard,
+                         s->base,
+                         s->last,
+                         s->garbage,
+                         s->kv_generation,
+                         log_segments_newest(&s->segments)->first,
+                         s->segments.enabled};
+    if (code == 0 && s->unclean)
+        code = clean_up(s, err);
     if (code == 0)
         code = sq_done(s->begin, err);
     return code;
@@ -167,10 +211,17 @@ static int begin(struct log_store *s, struct change *c, struct err *err)
 
 static int end(struct log_store *s, const struct change *c, int code, struct err *err)
 {
+    const struct log_segment before = *log_segments_newest(&s->segments);
+    const struct log_segment newest = {.id = before.id, c->first};
+    if (code == 0 && c->segmented && (!s->segments.enabled || c->first != before.first))
+        code = log_segments_store(&s->segments, newest, &s->meta, err);
     if (code == 0)
         code = sq_done(s->commit, err);
     if (code)
         return failed(s, code);
+    s->segments.enabled = c->segmented;
+    if (c->first != before.first || c->base != s->base)
+        log_segments_change(&s->segments, newest, c->base);
     s->hard = c->hard;
     s->base = c->base;
     s->last = c->last;
@@ -238,19 +289,38 @@ static int slice_delete(struct log_store *s, struct change *c, uint64_t rows, ui
 static int entries_insert(struct log_store *s, struct change *c, const struct log_write *w,
                           struct err *err)
 {
-    int code = 0;
-    for (size_t i = 0; i < w->entry_count && code == 0; i++) {
-        const struct entry *e = w->entries[i];
-        ASSERT(e->index == c->last + 1);
-        sq_bind_u64(s->insert, 1, e->index);
-        sq_bind_u64(s->insert, 2, e->term);
-        sq_bind_u64(s->insert, 3, e->kind);
-        sq_bind_u64(s->insert, 4, e->crc);
-        sq_bind_bytes(s->insert, 5, slice_of(e->data, e->size));
-        code = sq_done(s->insert, err);
-        c->last = e->index;
-    }
+    for (size_t i = 0; i < w->entry_count; i++, c->last++)
+        ASSERT(w->entries[i]->index == c->last + 1);
+    return log_rows_insert(s->insert, w->entries, w->entry_count, c->segmented, err);
+}
+
+/* A run that begins earlier is stored again without its end. */
+static int entries_delete_from(struct log_store *s, struct change *c, raft_index from,
+                               struct err *err)
+{
+    struct log_row row = {0};
+    sq_bind_u64(s->range, 1, from);
+    int code = sq_row(s->range, err);
+    if (code == 0)
+        code = log_row_decode(s->range, &row, err);
+    sqlite3_reset(s->range);
+    sq_bind_u64(s->truncate, 1, from);
+    if (code == 0 || code == ERR_NOT_FOUND)
+        code = sq_done(s->truncate, err);
+    if (code == 0 && row.count > 0 && row.entries[0]->index < from)
+        code = log_rows_insert(s->insert, row.entries, from - row.entries[0]->index, true, err);
+    log_row_release(&row);
+    c->first = from < c->first ? from : c->first;
     return code;
+}
+
+/* Earlier releases refuse the file from then on. */
+static int segments_enable(struct log_store *s, struct change *c, struct err *err)
+{
+    char sql[64];
+    snprintf(sql, sizeof(sql), "PRAGMA user_version=%" PRIu32, log_format_segmented.version);
+    c->segmented = true;
+    return sq_exec(s->db, sql, err);
 }
 
 static int hard_state_store(struct log_store *s, const struct change *c, struct err *err)
@@ -322,10 +392,11 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
             ASSERT(w->hard.removed >= c.hard.removed); /* the removal index never decreases */
             c.hard = w->hard;
         }
+        if (code == 0 && w->segmented && !c.segmented)
+            code = segments_enable(s, &c, err);
         if (code == 0 && w->truncate_from) {
             ASSERT(w->truncate_from > c.base);
-            sq_bind_u64(s->truncate, 1, w->truncate_from);
-            code = sq_done(s->truncate, err);
+            code = entries_delete_from(s, &c, w->truncate_from, err);
             if (c.last >= w->truncate_from)
                 c.last = w->truncate_from - 1;
         }
@@ -342,9 +413,11 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
     if (code == 0)
         code = slice_delete(s, &c, rows_beside(entries, bytes), bytes, err);
     code = end(s, &c, code, err);
-    if (code == 0)
-        note_end(s, writes, count);
-    return code;
+    if (code)
+        return code;
+    s->wal_entry_bytes += bytes;
+    note_end(s, writes, count);
+    return 0;
 }
 
 /* ---- compaction ---- */
@@ -386,11 +459,13 @@ int log_store_compact(struct log_store *s, raft_index index, raft_term term,
 
 bool log_store_compacting(const struct log_store *s)
 {
-    return s->garbage > 0;
+    return s->garbage > 0 || s->segments.obsolete_count > 0;
 }
 
 int log_store_compact_slice(struct log_store *s, struct err *err)
 {
+    if (s->segments.obsolete_count > 0 && !s->failed)
+        return log_store_delete_segment(s, err) == 0 ? 0 : log_store_failed(s, ERR_IO);
     if (!s->garbage)
         return 0;
     struct change c;
@@ -400,21 +475,21 @@ int log_store_compact_slice(struct log_store *s, struct err *err)
     return end(s, &c, code, err);
 }
 
+static int note_term(void *term, struct entry *e, struct err *err)
+{
+    (void)err;
+    *(raft_term *)term = e->term;
+    return 0;
+}
+
 /* Finds the term of the entry at `index`, or 0 if the log does not have that entry. */
 static int term_find(struct log_store *s, raft_index index, raft_term *term, struct err *err)
 {
+    struct log_walk walk = {index, note_term, term};
     *term = 0;
     if (index <= s->base || index > s->last)
         return 0;
-    sq_bind_u64(s->term_at, 1, index);
-    int code = sq_row(s->term_at, err);
-    if (code == ERR_NOT_FOUND)
-        return err_set(err, ERR_CORRUPT, "%s: row %" PRIu64 " of the log is missing",
-                       sqlite3_db_filename(s->db, "main"), index);
-    if (code == 0)
-        *term = sq_column_u64(s->term_at, 0);
-    sqlite3_reset(s->term_at);
-    return code;
+    return log_segments_walk(&s->segments, s->range, &walk, index, err);
 }
 
 int log_store_install(struct log_store *s, uint64_t kv_generation, raft_index index, raft_term term,
@@ -442,8 +517,7 @@ int log_store_install(struct log_store *s, uint64_t kv_generation, raft_index in
     if (code == 0 && !keep) {
         /* The entries after `index` belong to a different history, and must never be taken for a
          * continuation of the snapshot (§5.3). */
-        sq_bind_u64(s->truncate, 1, index + 1);
-        code = sq_done(s->truncate, err);
+        code = entries_delete_from(s, &c, index + 1, err);
     }
     c.garbage = index < c.last ? index : c.last;
     c.last = keep ? c.last : index;
@@ -494,16 +568,29 @@ int log_store_name(struct log_store *s, const char *name, const struct membershi
 
 /* ---- reading ---- */
 
-static int row_read(struct log_store *s, raft_index expected, struct entry **out, struct err *err)
+struct reading {
+    struct log_read read;
+    struct entry **found;
+    size_t count, space;
+    uint64_t bytes;
+};
+
+/* Returns ERR_AGAIN when the reading is complete. */
+static int take_entry(void *reading, struct entry *e, struct err *err)
 {
-    raft_index index = sq_column_u64(s->range, 0);
-    struct slice data = sq_column_bytes(s->range, 4);
-    if (index != expected)
-        return err_set(err, ERR_CORRUPT, "row %" PRIu64 " of the log is missing", expected);
-    *out = entry_restore((enum raft_entry_kind)sqlite3_column_int(s->range, 2), index,
-                         sq_column_u64(s->range, 1), (uint32_t)sq_column_u64(s->range, 3),
-                         data.data, data.len, err);
-    return *out ? 0 : ERR_CORRUPT;
+    struct reading *r = reading;
+    (void)err;
+    r->bytes += e->size;
+    if (r->count > 0 && r->bytes > r->read.bytes_max)
+        return ERR_AGAIN;
+    if (r->count == r->space) {
+        r->space = r->space ? r->space * 2 : 16;
+        r->found = mem_realloc(r->found, r->space * sizeof(r->found[0]));
+    }
+    r->found[r->count++] = entry_ref(e);
+    bool late =
+        r->read.until_us && r->bytes >= r->read.bytes_min && clock_now_us() >= r->read.until_us;
+    return late ? ERR_AGAIN : 0;
 }
 
 int log_store_read(struct log_store *s, struct log_read read, struct entry ***entries,
@@ -518,40 +605,19 @@ int log_store_read(struct log_store *s, struct log_read read, struct entry ***en
         return err_set(err, ERR_AGAIN, "entry %" PRIu64 " is not written yet", first);
     if (last > s->last)
         last = s->last;
-    size_t space = 0, n = 0;
-    uint64_t bytes = 0;
-    struct entry **found = NULL;
-    sq_bind_u64(s->range, 1, first);
-    sq_bind_u64(s->range, 2, last);
-    int code = 0;
-    while (code == 0 && first + n <= last) {
-        code = sq_row(s->range, err);
-        if (code == ERR_NOT_FOUND)
-            code = err_set(err, ERR_CORRUPT, "row %" PRIu64 " of the log is missing", first + n);
-        if (code)
-            break;
-        bytes += (uint64_t)sqlite3_column_bytes(s->range, 4);
-        if (n && bytes > read.bytes_max)
-            break;
-        if (n == space)
-            found = mem_realloc(found, sizeof(found[0]) * (space = space ? space * 2 : 16));
-        code = row_read(s, first + n, &found[n], err);
-        n += code == 0;
-        if (read.until_us && bytes >= read.bytes_min && clock_now_us() >= read.until_us)
-            break;
-    }
-    sqlite3_reset(s->range);
-    if (code == 0) {
-        *entries = found;
-        *count = n;
+    struct reading r = {.read = read};
+    struct log_walk walk = {first, take_entry, &r};
+    int code = s->db ? log_segments_walk(&s->segments, s->range, &walk, last, err) : ERR_LOCKED;
+    if (code == 0 || code == ERR_AGAIN) {
+        *entries = r.found;
+        *count = r.count;
         return 0;
     }
-    if (code == ERR_CORRUPT)
-        err_prefix(err, "%s", sqlite3_db_filename(s->db, "main"));
-    while (n)
-        entry_unref(found[--n]);
-    mem_free(found);
-    return code;
+    log_row_release(&(struct log_row){r.found, r.count});
+    /* A roll waits for disk space, or an operator has opened the segment. */
+    return code == ERR_LOCKED
+               ? err_set(err, ERR_AGAIN, "entry %" PRIu64 " cannot be read now", walk.next)
+               : code;
 }
 
 /* ---- the WAL ---- */
@@ -560,17 +626,16 @@ int log_store_checkpoint(struct log_store *s, bool *done, struct err *err)
 {
     int frames = 0, moved = 0;
     *done = false;
-    if (s->failed)
-        return err_set(err, ERR_IO, "%s: an earlier write failed",
-                       sqlite3_db_filename(s->db, "main"));
-    int code = sq_checkpoint(s->db, SQLITE_CHECKPOINT_PASSIVE, &frames, &moved, err);
-    if (code == ERR_DISK_FULL)
-        return code;
+    int code = log_store_usable(s, err);
+    if (code == 0)
+        code = sq_checkpoint(s->db, SQLITE_CHECKPOINT_PASSIVE, &frames, &moved, err);
     if (code)
-        return failed(s, code);
+        return log_store_failed(s, code);
     *done = frames == moved;
-    if (*done)
-        s->wal_frames = 0; /* the next commit restarts the WAL */
+    if (*done) { /* the next commit restarts the WAL */
+        s->wal_frames = 0;
+        s->wal_entry_bytes = 0;
+    }
     log_store_show(s);
     return 0;
 }

@@ -18,11 +18,15 @@
  *   meta(name TEXT PRIMARY KEY, value, crc) WITHOUT ROWID, with the rows
  *       member_id, name, cluster_id, term, vote, removed, kv_generation,
  *       snapshot_index, snapshot_term, snapshot_membership, snapshot_membership_index,
- *       owes_term, owes_index
+ *       owes_term, owes_index, segments
  *
- * The last two rows hold lost_term and lost_index of the hard state. They exist only if the
+ * The two rows named "owes" hold lost_term and lost_index of the hard state. They exist only if the
  * member has ever lost entries that it had acknowledged. The database's user_version is the
  * format version, and its application_id identifies the kind of file.
+ *
+ * Version 2 belongs to data format 4, and has the same tables. A row may then hold a whole append
+ * (log_rows.h), and older entries lie in former files, called segments (log_home.h), which the row
+ * `segments` lists (log_segments.h).
  */
 #ifndef RAFTKV_STORE_LOG_STORE_H
 #define RAFTKV_STORE_LOG_STORE_H
@@ -122,6 +126,7 @@ struct log_write {
     struct entry *const *entries;
     size_t entry_count;
     bool only_voter; /* no other member could reveal the loss of these entries (log_end.h) */
+    bool segmented;  /* the cluster has data format 4, so the file may get version 2 */
     /* Set only in the first write that a member makes in a cluster, and zero otherwise. */
     bool set_cluster;
     struct digest cluster_id;
@@ -143,15 +148,13 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
 enum { LOG_SLICE_BYTES = 256 << 10 };
 
 /* Compacts the log up to `index`. The new base and the membership at `index` are durable on
- * return, and reading a compacted entry gives ERR_NOT_FOUND from then on. The rows are deleted
- * later, in slices. */
+ * return, and reading a compacted entry gives ERR_NOT_FOUND from then on. The rows and segments are
+ * deleted later, in slices. */
 int log_store_compact(struct log_store *s, raft_index index, raft_term term,
                       const struct membership *membership, struct err *err);
-bool log_store_compacting(const struct log_store *s); /* whether rows remain to be deleted */
-int log_store_compact_slice(struct log_store *s,
-                            /* Deletes one slice of rows. Called when there is nothing else to
-                             * write. */
-                            struct err *err);
+bool log_store_compacting(const struct log_store *s); /* whether any remain to be deleted */
+/* Deletes one segment, or one slice of rows. Called when there is nothing else to write. */
+int log_store_compact_slice(struct log_store *s, struct err *err);
 
 /* log_store_has_space says whether the file has more free pages than upcoming writes need. If
  * so, log_store_give_space returns a slice of them to the file system; it is called when the
@@ -175,7 +178,7 @@ static inline struct log_read log_range(raft_index first, raft_index last, uint6
 
 /* Reads entries and verifies their CRCs. The caller owns a reference to each entry, and frees
  * the array with mem_free. Returns ERR_NOT_FOUND if `first` is compacted, ERR_AGAIN if it is not
- * written yet, and ERR_CORRUPT if a row is damaged. */
+ * written yet or its file cannot be opened for now, and ERR_CORRUPT if a row is damaged. */
 int log_store_read(struct log_store *s, struct log_read read, struct entry ***entries,
                    size_t *count, struct err *err);
 
@@ -194,13 +197,18 @@ int log_store_found(struct log_store *s, struct digest cluster_id, uint64_t kv_g
 int log_store_name(struct log_store *s, const char *name, const struct membership *membership,
                    struct err *err);
 
-/* Copies WAL frames into the database file. Call it between two writes once wal_pages exceeds a
- * thousand. `*done` is set if all frames were copied, in which case the next write restarts the
+/* Does what is due between two writes. It deletes an obsolete segment, turns raft.db into a segment
+ * if that has `segment_bytes`, and runs a checkpoint if that pays or disk space is `scarce`.
+ * ERR_DISK_FULL may be retried. */
+int log_store_tidy(struct log_store *s, uint64_t segment_bytes, bool scarce, struct err *err);
+extern const uint32_t log_segment_bytes_default;
+
+/* Copies WAL frames into the database file. `*done` is set if all frames were copied, in which case the next write restarts the
  * WAL from its beginning. ERR_DISK_FULL may be retried. */
 int log_store_checkpoint(struct log_store *s, bool *done, struct err *err);
 
 struct log_store_stats {
-    uint64_t file_bytes, wal_bytes; /* as of the last checkpoint, excluding holes */
+    uint64_t file_bytes, wal_bytes; /* as of the last checkpoint; with segments, without holes */
     uint64_t free_bytes;            /* free pages that cannot be returned to the file system */
     uint64_t wal_pages;             /* not checkpointed yet */
     raft_index first, last;

@@ -1,6 +1,6 @@
 /*
  * The state of the log store, shared by log_store.c (normal operation), log_store_start.c
- * (startup) and log_space.c (returning free space).
+ * (startup), log_roll.c (the work between writes) and log_space.c (returning free space).
  */
 #ifndef RAFTKV_STORE_LOG_STORE_INTERNAL_H
 #define RAFTKV_STORE_LOG_STORE_INTERNAL_H
@@ -8,13 +8,14 @@
 #include <stdatomic.h>
 
 #include "lib/store/log/log_end.h"
+#include "lib/store/log/log_segments.h"
 #include "lib/store/sqlite/sqlite_util.h"
 #include "lib/store/sqlite/wal_scan.h"
 #include "lib/store/store_internal.h"
 
 enum { LOG_PAGE_BYTES = 4096 };
 
-extern const struct sq_format log_format;
+extern const struct sq_format log_format, log_format_segmented;
 
 struct log_space {
     int fd;               /* a descriptor separate from SQLite's; -1 until opened */
@@ -29,15 +30,16 @@ struct log_space {
 
 struct log_store {
     struct data_dir *dir;
-    sqlite3 *db;
+    struct log_home home;
+    struct log_segments segments;
+    sqlite3 *db; /* NULL during a roll, which a full disk may interrupt */
     struct sq_meta meta;
     sqlite3_stmt *begin, *commit;
     sqlite3_stmt *insert;   /* inserts a row of the log */
     sqlite3_stmt *truncate; /* deletes the rows from an index on */
     sqlite3_stmt *cut;      /* deletes the rows up to an index */
     sqlite3_stmt *first;    /* selects the smallest index */
-    sqlite3_stmt *term_at;
-    sqlite3_stmt *range;
+    sqlite3_stmt *range;    /* LOG_ROWS_FROM */
     sqlite3_stmt *free_pages;
     sqlite3_stmt *sizes; /* selects the payload sizes of a range */
 
@@ -53,7 +55,8 @@ struct log_store {
     /* The WAL must be checkpointed before the next write, because a commit or the checkpoint at
      * startup failed for lack of space. */
     bool unclean;
-    int wal_frames; /* frames in the WAL after the last commit */
+    int wal_frames;           /* frames in the WAL after the last commit */
+    uint64_t wal_entry_bytes; /* the size of the entries in those frames */
 
     struct log_space space;
 
@@ -74,6 +77,15 @@ int log_wal_restore(struct data_dir *dir, struct wal_scan *scan, unsigned *resto
  * that `state` points to remain the store's. */
 int log_store_start(struct log_store *s, const char *name, struct log_store_state *state,
                     struct err *err);
+int log_store_reopen(struct log_store *s,
+                     struct err *err); /* opens the file that a roll has left */
+void log_store_watch_wal(struct log_store *s);
+void log_store_close_file(struct log_store *s);                  /* without a checkpoint */
+int log_store_finish_roll(struct log_store *s, struct err *err); /* unless none is under way */
+int log_store_delete_segment(struct log_store *s, struct err *err);
+/* Returns 0 if raft.db is open and may be written. The caller passes an error to log_store_failed. */
+int log_store_usable(struct log_store *s, struct err *err);
+int log_store_failed(struct log_store *s, int code);
 void log_store_show(struct log_store *s); /* refreshes the statistics */
 
 void log_space_poll(struct log_store *s); /* recounts free pages after a transaction */

@@ -1,11 +1,12 @@
 /*
  * Startup of the log store: creates raft.db, or verifies the existing file.
  *
+ *   a roll       -> complete it, or drop it if it was not decided
  *   no file      -> refuse if state files exist; otherwise create it
  *   a file       -> check its identity -> scan the WAL -> open -> checkpoint(TRUNCATE)
- *                -> check its structure -> meta rows -> every row of the log -> the end mark
+ *                -> check its structure -> meta rows -> every entry, also in the segments -> the end mark
  *
- * Nothing is deleted. The only repair is that of a flipped bit in the WAL's last commit, which
+ * No entry is deleted. The only repair is that of a flipped bit in the WAL's last commit, which
  * the commit's seal identifies. Any other problem is reported as an error.
  */
 #include <inttypes.h>
@@ -20,13 +21,13 @@
 #include "lib/store/sqlite/wal_scan.h"
 #include "lib/store/state/kv_file_internal.h"
 
-const struct sq_format log_format = {
-    .application_id = 0x524b564c, /* "RKVL" */
-    .version = 1,
-    .schema =
-        "CREATE TABLE log(idx INTEGER PRIMARY KEY, term INTEGER NOT NULL, "
-        "kind INTEGER NOT NULL, crc INTEGER NOT NULL, data BLOB NOT NULL);\n" SQ_META_SCHEMA ";\n",
-};
+enum { APPLICATION_ID = 0x524b564c /* "RKVL" */ };
+static const char schema[] =
+    "CREATE TABLE log(idx INTEGER PRIMARY KEY, term INTEGER NOT NULL, "
+    "kind INTEGER NOT NULL, crc INTEGER NOT NULL, data BLOB NOT NULL);\n" SQ_META_SCHEMA ";\n";
+
+const struct sq_format log_format = {APPLICATION_ID, 1, schema, &log_format_segmented};
+const struct sq_format log_format_segmented = {APPLICATION_ID, 2, schema, NULL};
 
 /* ---- creating ---- */
 
@@ -48,6 +49,12 @@ static int refuse_left_over(void *argument, const char *name)
     return ERR_CORRUPT;
 }
 
+static int refuse_segment(void *home, const char *name)
+{
+    const char *suffix;
+    return log_segment_parse(((struct log_home *)home)->name, name, &suffix) > 0 ? ERR_CORRUPT : 0;
+}
+
 /* If a state file exists but raft.db is empty, the log has been lost. This member may have voted
  * and acknowledged entries, so it must not start again as if it had not. Snapshot files are
  * refused too: startup would delete them, and one that predates raft.db is not this node's and
@@ -63,6 +70,11 @@ static int refuse_orphans(struct log_store *s, struct err *err)
         code = data_dir_each(s->dir, refuse_left_over, name, err);
     if (code == ERR_CORRUPT)
         return data_dir_name_taken(s->dir->path, name, code, err);
+    if (code == 0)
+        code = data_dir_each(&s->home.dir, refuse_segment, &s->home, err);
+    if (code == ERR_CORRUPT)
+        return err_set(err, code, "%s: %s is missing or empty, but its segments exist",
+                       s->home.dir.path, s->home.name);
     return code;
 }
 
@@ -192,9 +204,7 @@ static int prepare_statements(struct log_store *s, struct err *err)
         {&s->truncate, "DELETE FROM log WHERE idx>=?1"},
         {&s->cut, "DELETE FROM log WHERE idx<=?1"},
         {&s->first, "SELECT min(idx) FROM log"},
-        {&s->term_at, "SELECT term FROM log WHERE idx=?1"},
-        {&s->range, "SELECT idx, term, kind, crc, data FROM log WHERE idx BETWEEN ?1 AND ?2 "
-                    "ORDER BY idx"},
+        {&s->range, LOG_ROWS_FROM},
         {&s->free_pages, "PRAGMA freelist_count"},
         {&s->sizes, "SELECT idx, length(data) FROM log WHERE idx BETWEEN ?1 AND ?2 ORDER BY idx"},
     };
@@ -263,6 +273,22 @@ static int open_database(struct log_store *s, const char *name, struct log_store
     state->created = empty;
     mem_free(path);
     return code;
+}
+
+int log_store_reopen(struct log_store *s, struct err *err)
+{
+    char *path = data_dir_join(&s->home.dir, s->home.name);
+    int code = sq_open(path, SQ_WRITE | SQ_SEALS, &s->db, err);
+    mem_free(path);
+    if (code == 0)
+        code = sq_exec(s->db, "PRAGMA locking_mode=EXCLUSIVE", err);
+    if (code == 0)
+        code = configure(s, err);
+    if (code == 0)
+        code = sq_use_wal(s->db, err);
+    if (code == 0)
+        log_store_watch_wal(s);
+    return code ? code : prepare_statements(s, err);
 }
 
 /* ---- reading and verifying the contents ---- */
@@ -344,50 +370,40 @@ static int membership_add(struct log_store *s, struct log_store_state *state, co
     return membership_decode(slice_of(e->data, e->size), e->index, &s->memberships[n], err);
 }
 
-static int row_check(struct log_store *s, struct log_store_state *state, struct err *err)
+struct checking {
+    struct log_store *store;
+    struct log_store_state *state;
+};
+
+static int entry_check(void *checking, struct entry *e, struct err *err)
 {
-    raft_index index = sq_column_u64(s->range, 0);
-    raft_term term = sq_column_u64(s->range, 1);
-    struct slice data = sq_column_bytes(s->range, 4);
-    if (index != state->last_index + 1)
-        return err_set(err, ERR_CORRUPT, "row %" PRIu64 " of the log is missing",
-                       state->last_index + 1);
+    struct log_store *s = ((struct checking *)checking)->store;
+    struct log_store_state *state = ((struct checking *)checking)->state;
     raft_term before = state->run_count ? s->runs[state->run_count - 1].term : state->snapshot_term;
-    struct entry *e =
-        entry_restore((enum raft_entry_kind)sqlite3_column_int(s->range, 2), index, term,
-                      (uint32_t)sq_column_u64(s->range, 3), data.data, data.len, err);
-    if (!e)
-        return ERR_CORRUPT;
-    int code = 0;
-    if (term < before || term > state->hard.term)
-        code = err_set(err, ERR_CORRUPT,
+    if (e->term < before || e->term > state->hard.term)
+        return err_set(err, ERR_CORRUPT,
                        "row %" PRIu64 " of the log has term %" PRIu64 ", expected %" PRIu64
                        " to %" PRIu64,
-                       index, term, before, state->hard.term);
-    if (code == 0 && e->kind == RAFT_CONFIGURATION)
-        code = membership_add(s, state, e, err);
+                       e->index, e->term, before, state->hard.term);
     mark_add(s, state, e);
-    entry_unref(e);
-    state->last_index = index;
-    run_add(s, state, index, term);
-    return code;
+    state->last_index = e->index;
+    run_add(s, state, e->index, e->term);
+    return e->kind == RAFT_CONFIGURATION ? membership_add(s, state, e, err) : 0;
 }
 
 static int log_check(struct log_store *s, struct log_store_state *state, struct err *err)
 {
+    struct log_walk walk = {state->snapshot_index + 1, entry_check, &(struct checking){s, state}};
+    s->segments = (struct log_segments){.home = &s->home, .member_id = state->member_id};
     state->last_index = state->snapshot_index;
-    sq_bind_u64(s->range, 1, state->snapshot_index + 1);
-    sq_bind_u64(s->range, 2, INT64_MAX);
-    int code;
-    while ((code = sq_row(s->range, err)) == 0) {
-        code = row_check(s, state, err);
-        if (code) {
-            err_prefix(err, "%s", sqlite3_db_filename(s->db, "main"));
-            break;
-        }
-    }
-    sqlite3_reset(s->range);
-    return code == ERR_NOT_FOUND ? 0 : code;
+    int code = log_segments_load(&s->segments, &s->meta, state->snapshot_index, err);
+    if (code == 0)
+        code = log_segments_survey(&s->segments, err);
+    if (code == 0 && s->segments.enabled) /* an earlier process may have failed to sync a roll */
+        code = data_dir_sync(&s->home.dir, err);
+    if (code == 0)
+        code = log_segments_walk(&s->segments, s->range, &walk, LOG_WALK_TO_END, err);
+    return code;
 }
 
 static int garbage_look(struct log_store *s, struct err *err)
@@ -418,7 +434,11 @@ int log_store_start(struct log_store *s, const char *name, struct log_store_stat
                     struct err *err)
 {
     memset(state, 0, sizeof(*state));
-    int code = open_database(s, name, state, err);
+    int code = log_home_open(s->dir, &s->home, err);
+    if (code == 0)
+        code = log_home_settle(&s->home, err);
+    if (code == 0)
+        code = open_database(s, name, state, err);
     if (code == 0)
         code = meta_read(s, name, state, err);
     if (code == 0)

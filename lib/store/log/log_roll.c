@@ -1,0 +1,148 @@
+/* The work between two writes: checkpoints, rolls (log_home.h), and the deletion of segments. */
+#include <sys/stat.h>
+
+#include "lib/base/check.h"
+#include "lib/base/mem.h"
+#include "lib/store/log/log_store_internal.h"
+
+/* Each checkpoint pauses the log, and frequent short pauses are better than rare long ones. */
+enum { CHECKPOINT_FRAMES = 250 };
+
+const uint32_t log_segment_bytes_default = 8 << 20;
+
+/* ---- the next file ---- */
+
+static int file_create(struct log_store *s, const char *name, struct err *err)
+{
+    struct plain_file f = {.fd = -1};
+    struct stat now;
+    int code = file_stat(s->home.dir.fd, s->home.name, 0, &now, err);
+    if (code == 0)
+        code = plain_open(&f, &s->home.dir, name, true, err);
+    if (code == 0) /* as in data_dir_share_new, a failure is ignored */
+        (void)fchmod(f.fd, now.st_mode & ACCESSPERMS);
+    plain_close(&f);
+    return code;
+}
+
+/* The rows keep their CRCs, so no damage is hidden. */
+static int meta_copy(sqlite3 *from, struct sq_meta *to, struct err *err)
+{
+    sqlite3_stmt *rows = NULL;
+    int code = sq_prepare(from, "SELECT name, value, crc FROM meta", &rows, err);
+    while (code == 0 && (code = sq_row(rows, err)) == 0) {
+        for (int i = 0; i < 3; i++) {
+            int rc = sqlite3_bind_value(to->set, i + 1, sqlite3_column_value(rows, i));
+            ASSERT(rc == SQLITE_OK);
+        }
+        code = sq_done(to->set, err);
+    }
+    sqlite3_finalize(rows);
+    return code == ERR_NOT_FOUND ? 0 : code;
+}
+
+static struct log_segment successor(const struct log_store *s)
+{
+    return (struct log_segment){.id = log_segments_newest(&s->segments)->id + 1, s->last + 1};
+}
+
+/* It needs no journal, because it means nothing before it is complete. */
+static int next_fill(struct log_store *s, const char *name, struct err *err)
+{
+    char *path = data_dir_join(&s->home.dir, name);
+    struct sq_meta meta = {0};
+    sqlite3 *db = NULL;
+    int code = sq_open(path, SQ_WRITE, &db, err);
+    if (code == 0)
+        code =
+            sq_exec(db,
+                    "PRAGMA page_size=4096; PRAGMA journal_mode=MEMORY; PRAGMA synchronous=FULL; "
+                    "BEGIN IMMEDIATE",
+                    err);
+    if (code == 0)
+        code = sq_format_create(db, &log_format_segmented, err);
+    if (code == 0)
+        code = sq_meta_open(&meta, db, err);
+    if (code == 0)
+        code = meta_copy(s->db, &meta, err);
+    if (code == 0)
+        code = log_segments_store(&s->segments, successor(s), &meta, err);
+    if (code == 0)
+        code = sq_exec(db, "COMMIT", err);
+    sq_meta_close(&meta);
+    sq_close(db);
+    mem_free(path);
+    return code;
+}
+
+/* ---- the roll ---- */
+
+int log_store_finish_roll(struct log_store *s, struct err *err)
+{
+    if (s->db)
+        return 0;
+    int code = log_home_roll(&s->home, log_segments_newest(&s->segments)->id, err);
+    if (code == 0)
+        code = log_store_reopen(s, err);
+    if (code) {
+        log_store_close_file(s);
+        return code;
+    }
+    log_segments_change(&s->segments, successor(s), s->base);
+    log_store_show(s);
+    return 0;
+}
+
+static int roll(struct log_store *s, struct err *err)
+{
+    char next[LOG_NAME_BYTES];
+    log_segment_name(&s->home, log_segments_newest(&s->segments)->id, "-next", next);
+    int code = file_create(s, next, err);
+    if (code == 0)
+        code = next_fill(s, next, err);
+    if (code == ERR_DISK_FULL && data_dir_unlink(&s->home.dir, next, err) != 0)
+        return ERR_IO;
+    if (code == 0)
+        code = data_dir_sync(&s->home.dir, err);
+    if (code)
+        return code;
+    log_store_close_file(s);
+    return log_store_finish_roll(s, err);
+}
+
+/* ---- what is due ---- */
+
+/* Small commits write the same few pages again and again, and a checkpoint lets them reuse the WAL for little work.
+ * After large ones it would only write each entry a second time. */
+static bool checkpoint_pays(const struct log_store *s, bool scarce)
+{
+    return s->wal_frames > CHECKPOINT_FRAMES &&
+           (scarce || !s->segments.enabled ||
+            2 * s->wal_entry_bytes < (uint64_t)s->wal_frames * LOG_PAGE_BYTES);
+}
+
+static bool is_full(const struct log_store *s, uint64_t segment_bytes)
+{
+    uint64_t pages = s->space.pages + (uint64_t)s->wal_frames;
+    return s->segments.enabled && !s->unclean && pages * LOG_PAGE_BYTES >= segment_bytes;
+}
+
+int log_store_tidy(struct log_store *s, uint64_t segment_bytes, bool scarce, struct err *err)
+{
+    bool done;
+    int code = log_store_usable(s, err);
+    if (code == 0 && s->segments.obsolete_count > 0)
+        code = log_store_delete_segment(s, err);
+    if (code == 0 && is_full(s, segment_bytes))
+        code = roll(s, err);
+    else if (code == 0 && checkpoint_pays(s, scarce))
+        return log_store_checkpoint(s, &done, err);
+    return code ? log_store_failed(s, code) : 0;
+}
+
+int log_store_delete_segment(struct log_store *s, struct err *err)
+{
+    int code = log_segments_delete_one(&s->segments, err);
+    log_store_show(s);
+    return code;
+}

@@ -1,0 +1,66 @@
+# The segments of the log, as an operator meets them.
+load helper
+load cluster
+
+# Writes COUNT values of 1 MB to the keys large1 and so on.
+put_large() { # NODE COUNT
+    head -c 1000000 /dev/urandom >"$BATS_TEST_TMPDIR/value"
+    curl -sSf -o /dev/null -X PUT -H Expect: --data-binary @"$BATS_TEST_TMPDIR/value" \
+        "$(url_of "$1")/kv/large[1-$2]?timeout=60s" >/dev/null
+}
+
+has_file() { [ -e "$(data_dir_of "$1")/$2" ]; }
+
+@test "a follower catches up from the segments of members that were killed" {
+    local behind name others
+    start_cluster 3 --election-timeout 2s
+    behind=$(followers | head -n 1)
+    mapfile -t others < <(all_nodes | grep -vx "$behind")
+    stop_node "$behind"
+    put_large "${others[0]}" 20
+    for name in "${others[@]}"; do
+        wait_until "$E2E_WAIT_SECONDS" has_file "$name" raft.db-segment-2-wal
+    done
+    for name in "${others[@]}"; do kill_node "$name"; done
+    run -0 "$RAFTKV_BIN/raftkv-check" data "$(data_dir_of "${others[0]}")" "$(data_dir_of "${others[1]}")"
+    for name in "${others[@]}" "$behind"; do restart_node "$name"; done
+    wait_ready
+    same_everywhere
+    assert_equal "$(metric_of "$behind" raftkv_snapshots_installed_total)" 0
+}
+
+@test "compaction deletes segments" {
+    start_node node1 --trailing-entries 12
+    wait_ready
+    put_large node1 10
+    wait_until "$E2E_WAIT_SECONDS" has_file node1 raft.db-segment-1
+    put_many node1 small 1 1500
+    wait_until "$E2E_WAIT_SECONDS" eval '! has_file node1 raft.db-segment-1'
+    run ! has_file node1 raft.db-segment-1-wal
+}
+
+@test "a segment that has lost its end is named by the node and by raftkv-check" {
+    local dir
+    start_node node1
+    wait_ready
+    put_large node1 10
+    stop_node node1
+    dir=$(data_dir_of node1)
+    truncate -s 5M "$dir/raft.db-segment-1-wal"
+    run -9 "$RAFTKV_BIN/raftkv-check" data "$dir"
+    assert_line --regexp "^WRONG: $dir/raft.db-segment-1: table log, row [0-9]+: missing"
+    run ! timeout "$E2E_WAIT_SECONDS" "$RAFTKV_BIN/raftkv-node" --node-id node1 --data-dir "$dir" --port "$(port_of node1)"
+    assert_output --regexp 'raft.db-segment-1: row [0-9]+ of the log is missing'
+}
+
+@test "in format 3, which 0.2.0 must be able to open, the log stays in raft.db" {
+    start_node node1 --data-format 3
+    wait_ready
+    put_large node1 10
+    run ! compgen -G "$(data_dir_of node1)/raft.db-segment*"
+    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" upgrade
+    put_large node1 1
+    wait_until "$E2E_WAIT_SECONDS" has_file node1 raft.db-segment-1
+    kill_node node1
+    run -0 "$RAFTKV_BIN/raftkv-check" data "$(data_dir_of node1)"
+}
