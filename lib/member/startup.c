@@ -21,6 +21,7 @@ enum {
     MEMBER_APPLY_AHEAD_BYTES = 16 << 20,
     /* Time that backpressure bridges; longer than a flush on a busy disk. */
     MEMBER_BRAKE_US = 4000000,
+    MEMBER_GATHER_US = 3000,
     MEMBER_FLUSH_TIMEOUT_US = 2 * MEMBER_BRAKE_US,
     MEMBER_INDEX_PAUSE_US = 80000, /* about ten times as long as a step and its flush take */
     MEMBER_PROBE_IDLE_US = 5000000,
@@ -86,6 +87,7 @@ static void replica_limits(const struct member *me, struct replica_options *o)
         .apply_ahead_bytes = MEMBER_APPLY_AHEAD_BYTES,
         .overlay_bytes_max = me->options.write_buffer_bytes,
         .brake_us = MEMBER_BRAKE_US,
+        .gather_us = MEMBER_GATHER_US,
         .flush_timeout_us = MEMBER_FLUSH_TIMEOUT_US,
         .probe_idle_us = MEMBER_PROBE_IDLE_US,
         .trailing_entries = me->options.trailing_entries,

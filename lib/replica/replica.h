@@ -200,6 +200,8 @@ struct replica_options {
      * a rate at which the remaining space would last this long. It is also the period of
      * join_pace.c. 0 disables both. */
     uint64_t brake_us;
+    /* While two proposals and eight entries are uncommitted, the next waits until this long after the latest. 0: never. */
+    uint64_t gather_us;
     /* A flush counts as hung if that quarter has been in use this long and no flush has ended. */
     uint64_t flush_timeout_us;
     uint64_t probe_idle_us; /* replica_probe_disk writes after the log is idle this long */

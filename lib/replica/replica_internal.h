@@ -211,6 +211,9 @@ struct replica {
     uint32_t urgent_count; /* those at its head that backpressure does not hold */
     uint64_t step_us;      /* under backpressure, when the next of them are proposed */
     uint64_t release_us;   /* when one has waited half its timeout, and all are proposed */
+    raft_index
+        proposals[2]; /* the last entries of the latest proposal of writes, and of the one before */
+    uint64_t proposed_us;                       /* the time of the latest */
     struct replica_list read_lists[READ_LISTS]; /* reads in REPLICA_BATCHED */
     uint64_t later_us;                          /* when the reads in READS_LATER are retried */
     struct replica_read_batches read_batches;

@@ -22,9 +22,10 @@
 #include "lib/replica/replica_internal.h"
 
 enum {
-    REPLICA_BRAKE_SHARE = 4,   /* backpressure applies in the last 1/N of the write buffer */
-    REPLICA_BRAKE_STEPS = 400, /* each proposal takes about 1/N of the remaining space */
-    REPLICA_BRAKE_PAUSES = 80, /* the pause between proposals is at most brake_us / N */
+    REPLICA_GATHER_ENTRIES = 8, /* with fewer uncommitted ones, too few writes would gather */
+    REPLICA_BRAKE_SHARE = 4,    /* backpressure applies in the last 1/N of the write buffer */
+    REPLICA_BRAKE_STEPS = 400,  /* each proposal takes about 1/N of the remaining space */
+    REPLICA_BRAKE_PAUSES = 80,  /* the pause between proposals is at most brake_us / N */
 };
 
 static enum replica_route refuse(struct replica *replica, struct replica_answer *a, int code,
@@ -319,11 +320,36 @@ static bool brakes(const struct replica *replica)
            !replica->shutting_down;
 }
 
+/* Returns the time until which writes gather, which may have passed. Each proposal costs every member a message and a
+ * sync, however few writes it has, and two that are uncommitted keep the members busy. */
+static uint64_t gathers_until(const struct replica *replica)
+{
+    raft_index commit = raft_commit_index(replica->raft);
+    bool busy = commit < replica->proposals[1] &&
+                commit + REPLICA_GATHER_ENTRIES <= replica->proposals[0] &&
+                raft_state(replica->raft) == RAFT_LEADER && !raft_handing_over(replica->raft) &&
+                !replica->shutting_down;
+    return busy ? replica->proposed_us + replica->options.gather_us : 0;
+}
+
+static void propose_all(struct replica *replica, uint64_t now_us)
+{
+    if (replica->write_batch_count == 0)
+        return;
+    while (replica->write_batch_count > 0)
+        propose(replica, UINT64_MAX, now_us);
+    replica->proposals[1] = replica->proposals[0];
+    replica->proposals[0] = raft_last_index(replica->raft);
+    replica->proposed_us = now_us;
+}
+
 uint64_t replica_writes_wake_us(const struct replica *replica)
 {
     if (replica->write_batch_count == 0)
         return UINT64_MAX;
-    if (!brakes(replica) || replica->urgent_count > 0)
+    if (!brakes(replica))
+        return gathers_until(replica);
+    if (replica->urgent_count > 0)
         return 0;
     return replica->step_us < replica->release_us ? replica->step_us : replica->release_us;
 }
@@ -368,12 +394,12 @@ static void propose_step(struct replica *replica, uint64_t now_us)
 
 void replica_writes_propose(struct replica *replica, uint64_t now_us)
 {
-    if (!brakes(replica) || must_release(replica, now_us)) {
-        while (replica->write_batch_count > 0)
-            propose(replica, UINT64_MAX, now_us);
-    } else if (replica->write_batch_count > 0 && now_us >= replica->step_us) {
+    if (!brakes(replica) && now_us < gathers_until(replica))
+        return;
+    if (!brakes(replica) || must_release(replica, now_us))
+        propose_all(replica, now_us);
+    else if (replica->write_batch_count > 0 && now_us >= replica->step_us)
         propose_step(replica, now_us);
-    }
     while (replica->urgent_count > 0)
         propose(replica, 0, now_us);
 }

@@ -19,6 +19,44 @@ static struct rig *leader_with(struct replica_options options)
     return r;
 }
 
+/* Returns how many entries the turn after `count` writes has proposed. */
+static uint64_t proposes(struct rig *r, int count)
+{
+    raft_index before = raft_last_index(rig_core(r, 1));
+
+    for (int i = 0; i < count; i++) {
+        rig_write(r, 1, (struct rig_write){.key = "k", .value_bytes = 10});
+    }
+    rig_turn(r, 1);
+    return raft_last_index(rig_core(r, 1)) - before;
+}
+
+static void writes_gather(void)
+{
+    struct replica_options options = rig_options();
+    struct rig *r;
+
+    options.gather_us = 3000;
+    r = rig_new((struct rig_plan){.options = &options});
+    rig_elect(r, 1);
+    for (int i = 0; i < 8; i++) {
+        CHECK_EQ(proposes(r, 1), 1);
+    }
+    CHECK_EQ(proposes(r, 2), 0);
+    rig_sleep(r, 2999);
+    CHECK_EQ(proposes(r, 2), 0);
+    rig_sleep(r, 1);
+    CHECK_EQ(proposes(r, 0), 4);
+    rig_settle(r);
+    CHECK_EQ(proposes(r, 20), 20);
+    CHECK_EQ(proposes(r, 20), 20);
+    CHECK_EQ(proposes(r, 1), 0);
+    raft_index held = raft_last_index(rig_core(r, 1)) + 1;
+    rig_settle(r); /* a commit ends the wait, although no time passes */
+    CHECK_EQ(raft_commit_index(rig_core(r, 1)), held);
+    rig_free(r);
+}
+
 static void put_many(struct rig *r, int count, size_t bytes)
 {
     for (int i = 0; i < count; i++) {
@@ -1150,6 +1188,7 @@ static void who_is_told(void)
 }
 
 static const struct test_case cases[] = {
+    {"out: writes gather while two proposals are uncommitted", writes_gather},
     {"out: slices by bytes", slices_by_bytes},
     {"out: one entry always fits", one_entry_always_fits},
     {"out: one burst between two ticks", one_burst_between_ticks},

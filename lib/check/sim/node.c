@@ -232,6 +232,7 @@ static struct replica_options replica_limits(const struct sim_node *n)
         .apply_ahead_bytes = p->apply_ahead_bytes,
         .overlay_bytes_max = p->overlay_bytes,
         .brake_us = sim_has(n->sim, SIM_WITH_BURSTS) ? 80 * p->heartbeat_us : 0,
+        .gather_us = sim_has(n->sim, SIM_WITH_BURSTS) ? p->heartbeat_us / 16 : 0,
         .flush_timeout_us = SIM_FLUSH_TIMEOUTS * p->election_us,
         .probe_idle_us = SIM_SECOND_US,
         .trailing_entries = p->trailing,

@@ -345,14 +345,14 @@ void audit_step(struct sim_node *n, const struct raft_event *event, const struct
 
 /* ---- between calls into the replica ---- */
 
-/* A renewal may wait for the log and for the state machine, but never for the brake or a flush. */
+/* A renewal may wait for the next proposal, the log and the state machine, but never for the brake or a flush. */
 static void check_renewal(const struct sim_node *n, const struct replica_request *r,
                           uint64_t wake_us)
 {
     const struct raft *core = replica_raft(n->replica);
     bool may_apply = r->state == REPLICA_APPLYING && raft_state(core) == RAFT_LEADER &&
                      r->index <= sim_min(raft_commit_index(core), raft_durable_index(core));
-    SIM_MUST(n, r->state != REPLICA_BATCHED || wake_us <= sim_clock(n),
+    SIM_MUST(n, r->state != REPLICA_BATCHED || wake_us <= sim_clock(n) + n->options.gather_us,
              "holds back the renewal of a lease");
     SIM_MUST(n,
              !may_apply || !n->ledger.has_leases || n->ledger.applied < n->handed ||
