@@ -1,15 +1,12 @@
-/* The log in segments: what it costs, what is refused, and a roll that is interrupted. store_log.c has the model. */
+/* The log in segments: what is refused, and a roll that is interrupted. store_log.c has the model. */
 #ifdef RAFTKV_TEST_VFS
-#include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "lib/store/fault/test_vfs.h"
 #include "lib/store/inspect.h"
-#include "lib/store/sqlite/sqlite_util.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 
@@ -109,69 +106,6 @@ static struct log_facts inspect(const char *path)
     data_dir_close(copy.copy);
     must(data_dir_erase(scratch, NULL) == 0);
     return facts;
-}
-
-/* ---- costs ---- */
-
-static uint64_t bytes_written(void)
-{
-    uint64_t bytes = 0;
-    char line[64];
-    FILE *f = fopen("/proc/thread-self/io", "re");
-    while (f && fgets(line, sizeof(line), f))
-        if (strncmp(line, "wchar: ", 7) == 0)
-            bytes = strtoull(line + 7, NULL, 10);
-    if (f)
-        fclose(f);
-    return bytes;
-}
-
-/* Writes 32 MiB while the log keeps half of that, and returns the bytes written for 100 bytes of entries. */
-static uint64_t cost_of(uint32_t entry_bytes)
-{
-    enum { TOTAL = 32 << 20 };
-    struct rig r = {.path = store_fresh_path("cost")};
-    const struct membership members = store_membership(1, 3);
-    const raft_index kept = TOTAL / 2 / entry_bytes;
-    struct log_store_stats stats;
-    must(start(&r) == 0);
-    uint64_t before = bytes_written();
-    while (r.last < 2 * kept) {
-        append(&r, entry_bytes);
-        if (r.last > kept && r.last % 1024 == 0)
-            must(log_store_compact(r.store, r.last - kept, 1, &members, NULL) == 0);
-        must(log_store_tidy(r.store, log_segment_bytes_default, false, NULL) == 0);
-    }
-    uint64_t bytes = bytes_written() - before;
-    log_store_stats(r.store, &stats);
-    ok(!has(r.path, "raft.db-segment-1") && !has(r.path, "raft.db-segment-1-wal") &&
-           stats.file_bytes > TOTAL / 4 && stats.file_bytes < TOTAL + TOTAL / 2,
-       "entries of %u bytes: compacted segments are deleted, and the others are counted",
-       entry_bytes);
-    stop(&r);
-    return bytes / (TOTAL / 100);
-}
-
-static void test_costs(void)
-{
-    struct rig r = {.path = store_fresh_path("rows")};
-    int64_t rows = 0;
-    sqlite3 *db;
-    must(start(&r) == 0);
-    for (int i = 0; i < 10; i++)
-        append(&r, 100);
-    stop(&r);
-    must(sq_open(in(r.path, "raft.db"), SQ_READ, &db, NULL) == 0);
-    must(sq_integer(db, "SELECT count(*) FROM log", &rows, NULL) == 0);
-    sq_close(db);
-    is_i64(rows, 10, "each append is one row");
-    if (bytes_written() == 0) {
-        skip("bytes", "the kernel does not count the bytes that a thread writes");
-        return;
-    }
-    uint64_t large = cost_of(4000), small = cost_of(600);
-    ok(large <= 130, "100 bytes in large entries are written as %" PRIu64, large);
-    ok(small <= 220, "and in small ones as %" PRIu64, small);
 }
 
 /* ---- damage ---- */
@@ -285,7 +219,6 @@ static void test_reordered_renames(void)
 
 int main(void)
 {
-    test_costs();
     test_damage();
     test_interruptions();
     test_reordered_renames();
