@@ -2,7 +2,7 @@
 # shellcheck disable=SC2030,SC2031,SC2154
 load helper
 
-setup_file() {
+setup() {
     ! grep -q __tsan_init "$RAFTKV_BIN/raftkv-sim" || skip "ThreadSanitizer cannot follow simulated threads"
 }
 

@@ -113,7 +113,13 @@ grpc_coordination() { # WHAT ARGUMENT…
 }
 
 @test "a forwarded write whose reply cannot be read has an unknown outcome" {
+    options=(--data-format 3)
     between='replace:(garbled|precondition_failed)":x' start_speaking node1 node2
+    grpc_calls garbled "${grpc[@]}"
+}
+
+@test "so has a write whose result is not in the reply to its bundle" {
+    between='replace:(octet-stream[\s\S]*?\r\n\r\n)\x00:\g<1>x' start_speaking node1 node2
     grpc_calls garbled "${grpc[@]}"
 }
 

@@ -320,7 +320,7 @@ def repeated(*addresses):
 
 
 def garbled(*addresses):
-    """The leader's replies about this key are no JSON when they reach the follower."""
+    """The leader's replies about this key are damaged when they reach the follower."""
     kv = next(kv for kv in map(Client, addresses) if kv.GetNodeInfo().state != "leader")
     for write, fields, there in (kv.Put, {}, True), (kv.Put, {"if_absent": True}, True), (kv.Delete, {}, False):
         told = fails(grpc.StatusCode.UNKNOWN, write, key=b"garbled", **fields)

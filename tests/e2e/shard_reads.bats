@@ -37,7 +37,7 @@ load mirror
     wait_ready
     http PUT a1 '/kv/pear?ttl=1h' -d 1
     lease=$(jq -r .lease <<<"$http_body")
-    query="consistency=stale&min_index=$(jq '.version + 100' <<<"$http_body")&timeout=${E2E_WAIT_SECONDS}s"
+    query="consistency=stale&min_index=$(jq '.version + 100' <<<"$http_body")&timeout=60s"
     exec 6<>"/dev/tcp/127.0.0.1/$(port_of a1)" 7<>"/dev/tcp/127.0.0.1/$(port_of a1)"
     printf 'GET /leases/%s?%s HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n' "$lease" "$query" >&6
     printf 'GET /leases?%s HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n' "$query" >&7

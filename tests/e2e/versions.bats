@@ -64,7 +64,7 @@ log_ends_at() { [ "$(ask a1 /node | jq .index.last)" -ge "$1" ]; }
 
 # Sends a request to a1, and waits until its entry is the one after $last. Its headers go to FILE.
 propose() { # FILE PATH CURL_ARGUMENT…
-    in_background "$1" curl -si "$(url_of a1)$2?timeout=${E2E_WAIT_SECONDS}s" "${@:3}"
+    in_background "$1" curl -si "$(url_of a1)$2?timeout=60s" "${@:3}"
     last=$((last + 1))
     await log_ends_at "$last"
 }
