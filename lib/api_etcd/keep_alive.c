@@ -1,6 +1,6 @@
 /*
  * LeaseKeepAlive: a stream of renewals. They run concurrently, because a client renews all its leases
- * on one stream and each renewal is an entry of the log. They are answered in the order of their
+ * on one stream and each renewal goes through the log. They are answered in the order of their
  * arrival.
  *
  * A response without a TTL makes the client give up its lease, so only the state machine's verdict

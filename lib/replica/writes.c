@@ -148,6 +148,11 @@ bool replica_admits(struct replica *replica, struct command *command, struct rep
         refuse_for_space(replica, a);
         return false;
     }
+    if (replica->header.format < STATE_FORMAT_4 && txn_renews_several(command->steps)) {
+        refuse(replica, a, ERR_UPGRADE_PENDING, "only data format 4 renews several leases at once");
+        a->retryable = false;
+        return false;
+    }
     if (state_upgraded(&replica->header) ||
         (command->op < COMMAND_TXN && !command->has_since && command->who.user == 0))
         return true;

@@ -5,6 +5,7 @@
 #include "lib/base/mem.h"
 #include "lib/server/auth/passwords_internal.h"
 #include "lib/server/forward/bundles_internal.h"
+#include "lib/server/lease/groups_internal.h"
 #include "lib/server/lease/renewals_internal.h"
 #include "lib/server/server_internal.h"
 #include "lib/server/txn/turns_internal.h"
@@ -428,6 +429,7 @@ struct server *server_new(struct loop *loop, struct member *member,
     s->locks = locks_new(s);
     s->turns = turns_new(s);
     s->renewals = renewals_new(s);
+    s->groups = groups_new(s);
     s->passwords = passwords_new(loop);
     s->mover = mirror_new(s);
     s->shards = shards_new(s);
@@ -458,6 +460,7 @@ void server_stop(struct server *s)
     server_quiesce(s);
     passwords_stop(s->passwords);
     renewals_stop(s->renewals);
+    groups_stop(s->groups);
     turns_stop(s->turns);
     mirror_stop(s->mover);
     kv_read_turn(s);
@@ -470,6 +473,7 @@ void server_free(struct server *s)
 {
     passwords_free(s->passwords);
     renewals_free(s->renewals);
+    groups_free(s->groups);
     turns_free(s->turns);
     bundles_free(s->bundles);
     loop_timer_free(s->watchdog);

@@ -18,7 +18,7 @@
  *   range_read.c  ranges with the options of etcd's API
  *   read_state.c  the part of a read that runs on the state machine thread
  *   turns.c       writes that may pass many keys, and wait for a turn
- *   renewals.c    the quotas of renewals for connections and users
+ *   renewals.c    the quotas of renewals for connections and users; groups.c lets renewals share an entry
  *   watchdog.c    reads that the state machine does not answer in time, or that wait for a version
  *   watch*.c      watches; see watch_internal.h
  *   forward.c     requests that are forwarded to the leader; bundle*.c lets writes share a request
@@ -202,6 +202,7 @@ struct server {
 
     struct forwarder *forwarder;
     struct bundles *bundles;
+    struct renewal_groups *groups;
     struct loop_timer *forward_timer;
 
     TAILQ_HEAD(, ready_watch) ready_watches;

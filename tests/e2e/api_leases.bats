@@ -110,6 +110,30 @@ is_absent() { # NODE KEY
     holds '.items | map(.key) == ["l/detached", "l/own"]'
 }
 
+# Prints the answers to renewals that arrive together, each on its own connection, in the order of the arguments.
+renew_at_once() { # LEASE…
+    local lease calls=()
+    for lease; do
+        calls+=(-o "$BATS_TEST_TMPDIR/renewed-$lease" "$(url_of "$FOLLOWER")/leases/$lease/renew?timeout=60s")
+    done
+    curl -sS --parallel --parallel-immediate --parallel-max $# -X POST "${calls[@]}"
+    jq -r '.ttl_ms // .error.code' "${@/#/$BATS_TEST_TMPDIR/renewed-}"
+}
+
+@test "concurrent renewals share entries, and each has its own TTL and outcome" {
+    local leases=() minutes before
+    for minutes in {100..199}; do
+        leases+=("$(curl -sf --json "{\"ttl\":\"${minutes}m\"}" "$(url_of "$LEADER")/leases" | jq -r .lease)")
+    done
+    before=$(ask "$LEADER" /status | jq .commit_index)
+    assert_equal "$(renew_at_once "${leases[@]}")" "$(seq 6000000 60000 11940000)"
+    (($(ask "$LEADER" /status | jq .commit_index) - before < 100))
+
+    http DELETE "$LEADER" "/leases/${leases[49]}"
+    replied 200
+    assert_equal "$(renew_at_once "${leases[@]}")" "$(seq 6000000 60000 11940000 | sed '50s/.*/lease_unknown/')"
+}
+
 @test "waiters get a lock in the order of their arrival at any node, and one that hangs up leaves" {
     take "$FOLLOWER" fair
     waiter first "$FOLLOWER" fair 1

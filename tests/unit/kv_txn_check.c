@@ -56,6 +56,9 @@ static void test_rules(void)
         {"{revoke lease=1}", ERR_BAD_REQUEST, "cannot be nested"},
         {"range a b; get a", ERR_BAD_REQUEST, "cannot be combined"},
         {"if present a; renew lease=1", ERR_BAD_REQUEST, "cannot be combined"},
+        {"renew lease=1; renew lease=2", 0, ""},
+        {"renew lease=1; renew lease=2; get a", ERR_BAD_REQUEST, "cannot be combined"},
+        {"renew lease=1; revoke lease=2", ERR_BAD_REQUEST, "cannot be combined"},
         {"compact 1; get a", ERR_BAD_REQUEST, "cannot be combined"},
         {"else advance 1", ERR_BAD_REQUEST, "cannot be combined"},
     };

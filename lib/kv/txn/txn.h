@@ -44,7 +44,8 @@ enum txn_kind {
     TXN_RANGE = 10, /* see txn_range_append; unless it has `at`, it sees the operations before it */
     TXN_CLEAR = 11, /* key, end, the flag TXN_FORMER: deletes all keys of the span */
     TXN_NESTED = 12, /* value: the encoded steps of a transaction, which may be none */
-    /* Each of the following must be the only step of its transaction, apart from fences. */
+    /* Each of the following must be the only step of its transaction, apart from fences. From format 4 on, there may
+     * be several renewals. */
     TXN_DELETE_RANGE = 13, /* from key up to, but not including, value; empty means unbounded */
     TXN_GRANT = 14,  /* ttl_ms; lease, if the client chooses the id; key, which selects its shard */
     TXN_RENEW = 15,  /* lease */
@@ -126,6 +127,7 @@ struct txn_walk {
 bool txn_walk_next(struct txn_walk *walk, struct txn_step *step);
 
 bool txn_only_reads(struct slice steps);
+bool txn_renews_several(struct slice steps);
 /* Returns step number `position` of the outermost level, counted from 0 over all parts, and writes its
  * name in the API, such as "then[2]". */
 enum { TXN_NAME_BYTES = 24 };

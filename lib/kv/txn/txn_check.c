@@ -27,6 +27,7 @@ struct part_check {
     uint16_t position; /* of its present step */
     uint16_t steps;    /* at all levels */
     bool alone, fenced;
+    uint16_t renewals;
     struct err *err;
 
     /* The steps that write one key fill `writes` from the front, and TXN_CLEAR from the back. */
@@ -113,6 +114,8 @@ static int check_step(struct part_check *c, const struct txn_step *s, uint16_t s
         return err_set(c->err, ERR_TOO_LARGE, "%s: more than %u items", txn_part_names[c->part],
                        most);
     c->alone |= (has & ALONE) != 0;
+    if (s->kind == TXN_RENEW && s->part == TXN_THEN)
+        c->renewals++;
     if (has & WRITES) {
         size_t at = s->kind == TXN_CLEAR ? TXN_STEPS_MAX - ++c->clears : c->keys++;
         c->writes[at] =
@@ -230,6 +233,7 @@ int txn_check(struct slice steps, struct err *err)
     struct part_check c; /* its arrays are large, and are filled as needed */
     uint32_t counts[TXN_PARTS];
     c.alone = c.fenced = false;
+    c.renewals = 0;
     c.err = err;
     if (steps.len > TXN_BYTES_MAX)
         return err_set(err, ERR_TOO_LARGE, "the transaction has more than %d bytes", TXN_BYTES_MAX);
@@ -243,7 +247,8 @@ int txn_check(struct slice steps, struct err *err)
     }
     if (steps.len > 0)
         return err_set(err, ERR_BAD_REQUEST, "a step of the transaction is malformed or misplaced");
-    if (c.alone && (counts[TXN_THEN] != 1 || counts[TXN_IF] + counts[TXN_ELSE] > 0)) {
+    uint32_t allowed = c.renewals > 1 ? c.renewals : 1;
+    if (c.alone && (counts[TXN_THEN] != allowed || counts[TXN_IF] + counts[TXN_ELSE] > 0)) {
         return err_set(err, ERR_BAD_REQUEST,
                        "a range delete or a call on a lease cannot be combined with other steps");
     }

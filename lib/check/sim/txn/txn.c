@@ -424,7 +424,9 @@ static void chosen_grant(struct draft *d)
 
 static void renewal(struct draft *d)
 {
-    add_step(d, TXN_THEN, TXN_RENEW, SIM_NO_KEY)->lease = sim_draw_lease(d->sim);
+    bool groups = d->sim->model.now.header.format >= STATE_FORMAT_4;
+    for (uint64_t left = groups ? 1 + prng_below(d->g, 2) : 1; left > 0; left--)
+        add_step(d, TXN_THEN, TXN_RENEW, SIM_NO_KEY)->lease = sim_draw_lease(d->sim);
 }
 
 static void revocation(struct draft *d)
