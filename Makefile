@@ -105,7 +105,7 @@ headers := $(call files_below,lib cmd tests,*.h)
 sources := $(lib_sources) $(cmd_sources) $(support_sources) $(unit_sources) $(tool_sources) \
 	$(fuzz_sources) $(public_sources) $(sim_sources) $(library_test_sources)
 programs := $(notdir $(sort $(wildcard cmd/raftkv-*)))
-shell_files := $(sort $(wildcard cmd/*.sh tests/*.sh tests/*/*.sh tests/*/*.bash \
+shell_files := $(sort $(wildcard cmd/*.sh tests/*.sh tests/*/*.sh tests/*/*/*.sh tests/*/*.bash \
 	tests/*/*.bats man/*.sh cmd/*/*.bash debian/*rm debian/*inst examples/*.sh examples/*/*.sh .ci/run))
 man_pages := $(patsubst %.md,$(BUILD)/%,$(wildcard man/*.[137].md))
 version = $(shell sed -n 's/.*RAFTKV_VERSION "\(.*\)"/\1/p' lib/base/version.h)
@@ -205,8 +205,9 @@ bench:
 
 bench-peers:
 	+@$(submake) all tools
-	@PATH="$$PATH:$(CURDIR)/build/etcd/usr/bin" RAFTKV_BIN=$(BUILD)/bin RESULTS=$(BUILD)/bench/peers.jsonl \
-		tests/measure/bench_peers.sh
+	@tests/compat/debian13_unpack.sh $(BUILD)/etcd-3.5 etcd-server || echo 'bench-peers: no etcd 3.5 from Debian 13' >&2
+	@PATH="$(abspath $(BUILD))/etcd-3.5/root/usr/bin:$$PATH:$(CURDIR)/build/redis/usr/bin" RAFTKV_BIN=$(BUILD)/bin \
+		RESULTS=$(BUILD)/bench/peers.jsonl tests/measure/bench_peers.sh
 
 include tests/suite.mk
 include lib/public/library.mk
@@ -233,7 +234,7 @@ help:
 	@echo 'make steady       the end-to-end tests beside a load on CPU and disk, ROUNDS=5 times'
 	@echo 'make sim          the simulator for SIM_TIME=60s, in a profile-guided build of its own'
 	@echo 'make bench        raftkv-bench on one node and three, BENCH_TIME=10s each; figures in $(BUILD)/bench'
-	@echo 'make bench-peers  RaftKV, etcd and Redis in turn (ROUNDS=3), as the page $(BUILD)/bench/peers.html; skipped without them'
+	@echo 'make bench-peers  RaftKV, etcd 3.5 and Redis in turn (ROUNDS=3), then the load of Kubernetes (PODS=150000)'
 	@echo 'make bench-bounds the durations of failovers, refusals and the demo against their bounds; needs an idle machine'
 	@echo 'make soak N=10    rounds of the random tests with new seeds, or from SEED'
 	@echo 'make fuzz         libFuzzer, FUZZ_SECONDS=10 each'

@@ -17,14 +17,15 @@ for_tests=(
     etcd-client python3-etcd3 python3-jsonschema
     bash-completion zsh fish python3-pexpect systemd
 )
-for_lint=(clang-format clang-tidy cppcheck shellcheck flake8 eslint node-typescript git patch man-db)
+for_go=(golang-go golang-etcd-server-dev)
+for_lint=(clang-format clang-tidy cppcheck shellcheck flake8 eslint node-typescript git patch man-db "${for_go[@]}")
 for_fuzz=(clang libclang-rt-dev)
 for_bench=("${for_demo[@]}" wrk nghttp2-client python3 procps)
 for_package=(dpkg-dev lintian mmdebstrap buildah systemd-container python3-kubernetes python3-yaml)
 # Unlike other servers, PostgreSQL is installed, because Patroni's tests need its system user.
-for_etcd_clients=(python3-etcd3gw golang-go golang-etcd-server-dev patroni postgresql python3-etcd python3-dnspython)
+for_etcd_clients=(python3-etcd3gw "${for_go[@]}" patroni postgresql python3-etcd python3-dnspython)
 
-servers='' etcd_clients=''
+servers='' etcd_clients='' redis=''
 for goal in "$@"; do
     case $goal in
     all | man | install* | uninstall | clean | help | units | tools | sim) ;;
@@ -34,8 +35,8 @@ for goal in "$@"; do
     lint*) packages+=("${for_lint[@]}") ;;
     fuzz) packages+=("${for_fuzz[@]}") ;;
     bench) packages+=("${for_bench[@]}") ;;
-    test-all) packages+=("${for_lint[@]}" "${for_fuzz[@]}" "${for_package[@]}" "${for_etcd_clients[@]}") etcd_clients=yes ;&
-    bench-peers) packages+=("${for_bench[@]}") ;&
+    bench-peers) packages+=("${for_bench[@]}" "${for_go[@]}" iproute2 redis-tools) redis=yes ;;
+    test-all) packages+=("${for_lint[@]}" "${for_fuzz[@]}" "${for_package[@]}" "${for_etcd_clients[@]}" "${for_bench[@]}") etcd_clients=yes ;&
     *) packages+=("${for_tests[@]}") servers=yes ;;
     esac
 done
@@ -93,6 +94,9 @@ fetch_etcd_clients() {
 }
 
 fetch_servers() {
+    [ -z "$redis" ] || command -v redis-server >/dev/null || unpack redis usr/bin/redis-server redis-server redis-tools ||
+        echo "deps: no Redis: bench-peers is skipped" >&2
+    [ -n "$servers" ] || return 0
     [ -z "$etcd_clients" ] || fetch_etcd_clients ||
         echo "deps: no Kubernetes, CoreDNS and Traefik (they need micromamba): the part etcd will fail" >&2
     fetch_openapi_validator || echo "deps: no OpenAPI validator (it needs Debian 13 or micromamba): its test is skipped" >&2
@@ -110,7 +114,7 @@ for package in "${packages[@]}"; do
 done
 if [ ${#missing[@]} -eq 0 ]; then
     echo "deps: all ${#packages[@]} packages are installed"
-    [ -z "$servers" ] || fetch_servers
+    fetch_servers
     exit 0
 fi
 
@@ -122,4 +126,4 @@ echo "deps: installing ${missing[*]}"
 "${root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get update -q
 "${root[@]}" env DEBIAN_FRONTEND=noninteractive \
     apt-get install -q -y --no-install-recommends "${missing[@]}"
-[ -z "$servers" ] || fetch_servers
+fetch_servers

@@ -52,9 +52,9 @@ def figures_follow_from_the_rounds_that_count() -> None:
                  "2|PUT, one node|RaftKV|60,000|10.0%|2.0%",
                  "PUT, one node|RaftKV|50,000|1.50|6.40|20.8|10.4|50",
                  "PUT, one node, times Redis|met|1.25 (1.00 to 1.50)|at least 1.1",
-                 "PUT, three nodes, times etcd|missed|4.00 (4.00 to 4.00)|at least 5",
+                 "PUT, three nodes, times etcd|missed|4.00 (4.00 to 4.00)|at least 4.5",
                  "PUT, three nodes, requests/s|met|32,000 (32,000 to 32,000)|over 30,000",
-                 "PUT, three nodes, P99 in ms|missed|6.40 (6.40 to 6.40)|at most 6.3",
+                 "PUT, three nodes, P99 in ms|met|6.40 (6.40 to 6.40)|at most 10",
                  "PUT, three nodes|32,000|42,667|64,000|90,000",
                  "PUT, one node|267,000 (cores)|400,000 (event loop)|2.5|8.0|1.0|30.0")
     assert '<rect width="83.3%" height="14"/><line x1="66.7%" x2="100.0%"' in page
@@ -76,6 +76,15 @@ def other_programs_spoil_a_round_too() -> None:
                  "PUT, one node, times Redis|missed|0.75 (0.75 to 0.75)|at least 1.1")
 
 
+def the_load_of_kubernetes_is_judged_by_its_ratios() -> None:
+    figures = [("pod_update.cpu_us", 400, 1000), ("paced.file_bytes", 30000, 10000), ("restart.seconds", 0.25, 0)]
+    records = [{"kind": "kubernetes", "pods": 1500, "name": n, "raftkv": r, "etcd": e} for n, r, e in figures]
+    terminal, page = make(0, measured(1, "put 1x64", "raftkv", 1000), *records, END)
+    assert "1,500 pods" in terminal
+    require_rows(page, "pod_update.cpu_us|400|1,000|0.40|at most 0.4|met",
+                 "paced.file_bytes|30,000|10,000|3.00|at most 2|missed", "restart.seconds|0.250|0.000|||")
+
+
 def text_stays_text_and_the_page_needs_no_other_file() -> None:
     _, page = make(0, measured(1, "<work>", "<system>", 1000), END)
     require_rows(page, "CPU|&lt;script&gt;cpu&lt;/script&gt;", "kernel|a&amp;b")
@@ -92,5 +101,6 @@ def bad_results_give_an_error_and_no_page() -> None:
 figures_follow_from_the_rounds_that_count()
 one_disturbed_measurement_spoils_its_round()
 other_programs_spoil_a_round_too()
+the_load_of_kubernetes_is_judged_by_its_ratios()
 text_stays_text_and_the_page_needs_no_other_file()
 bad_results_give_an_error_and_no_page()

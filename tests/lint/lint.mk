@@ -5,13 +5,13 @@ lint_cflags = -std=c11 $(DEFINES) -DRAFTKV_TEST_VFS $(WARNINGS) -Werror $(PKG_CF
 
 .PHONY: lint lint-layers lint-pure lint-words lint-format lint-shell lint-cppcheck \
 	lint-tidy lint-conformance lint-man lint-museum lint-scripts lint-python lint-rules lint-analysers \
-	lint-all lint-tidy-changed lint-links
+	lint-all lint-tidy-changed lint-links lint-go
 lint:
 	+@$(submake) -k lint-analysers lint-rules lint-tidy-changed
 lint-all:
 	+@$(submake) -k lint-analysers lint-rules lint-tidy
 lint-rules: lint-layers lint-pure lint-words lint-links lint-format lint-conformance lint-man lint-museum
-lint-analysers: lint-shell lint-scripts lint-python lint-cppcheck
+lint-analysers: lint-shell lint-scripts lint-python lint-go lint-cppcheck
 
 lint-layers:
 	@tests/lint/layers.sh
@@ -34,6 +34,9 @@ lint-scripts:
 	@tests/lint/scripts.sh
 lint-python:
 	@tests/lint/python.sh
+lint-go:
+	@! gofmt -d tests/measure/kubeload | grep .
+	@tests/measure/kubeload/go.sh vet
 lint-conformance:
 	+@$(submake) VARIANT=san units && BUILD=$(BUILD)/san tests/lint/conformance.sh
 lint-museum:

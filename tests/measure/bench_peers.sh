@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
 # Runs the same work on RaftKV, on etcd and on Redis (appendfsync always), in turn and for several rounds. The results are
 # JSON lines, from which bench_peers_page.py prints a summary and writes a page. The page describes the method.
+# After the rounds, three members of RaftKV and of etcd take the load of Kubernetes once (kubeload/main.go).
 # Usage: tests/measure/bench_peers.sh [SECONDS [DIRECTORY]]: the length of a measurement (5, so that it includes a flush),
 # and where the stores keep data.
 #   ROUNDS      the number of rounds (3)
+#   PODS        the pods in the load of Kubernetes (150000, for which it needs 10 GB of memory and 8 GB of disk); 0 omits it
 #   RESULTS     the file for the results (build/bench/peers.jsonl). The page has the same name with .html.
 #   WORK=grpc   compares RaftKV's gRPC with its HTTP and with etcd, all loaded by h2load with one key. It records no
 #               latencies, because their log slows h2load down.
@@ -13,9 +15,9 @@
 set -euo pipefail
 export LC_ALL=C
 
-seconds=${1:-5} rounds=${ROUNDS:-3} work=${WORK:-all} streams=1 keys=100000
+seconds=${1:-5} rounds=${ROUNDS:-3} work=${WORK:-all} streams=1 keys=100000 pods=${PODS:-150000}
 results=${RESULTS:-build/bench/peers.jsonl}
-[ "$work" != grpc ] || streams=${STREAMS:-1}
+[ "$work" != grpc ] || streams=${STREAMS:-1} pods=0
 here=$(dirname "$0")
 # shellcheck source=tests/measure/nodes.bash
 . "$here/nodes.bash"
@@ -30,16 +32,18 @@ check_setup() {
         [[ $number =~ ^[1-9][0-9]*$ ]] || fail "SECONDS, ROUNDS and STREAMS must be positive integers, not '$number'"
     done
     [[ $work =~ ^(all|grpc)$ ]] || fail "WORK must be all or grpc, not '$work'"
+    [[ $pods =~ ^(0|[1-9][0-9]*)$ ]] || fail "PODS must be a number, not '$pods'"
     [ "$work" = grpc ] || programs+=(wrk redis-server redis-benchmark redis-cli)
+    ((pods == 0)) || programs+=(go ss)
     for program in "${programs[@]}"; do
         command -v "$program" >/dev/null || missing+=" $program"
     done
     if [ -n "$missing" ]; then
-        echo "bench-peers: skipped, not installed:$missing" \
-            "(packages etcd-server, nghttp2-client, python3, wrk, redis-server, redis-tools)"
+        echo "bench-peers: skipped, not installed:$missing (see make deps bench-peers)"
         exit 0
     fi
     [ "$work" = grpc ] || [ -x "$bin/../tests/tools/constant" ] || fail 'tests/tools/constant is not built: make tools'
+    ((pods == 0)) || "$here/kubeload/go.sh" build -o "$dir/kubeload" || fail 'kubeload cannot be built'
 }
 
 # Writes the bodies for h2load, and the requests that fill RaftKV and Redis with the keys that redis-benchmark draws.
@@ -201,6 +205,14 @@ run_redis() {
     discard_servers
 }
 
+# ---- the load of Kubernetes
+
+run_kubernetes() {
+    "$dir/kubeload" "$bin/raftkv-node" etcd "$pods" "$dir" >"$dir/answer" || fail 'the load of Kubernetes failed'
+    jq -Rc --argjson pods "$pods" 'capture("(?<name>.+) raftkv=(?<raftkv>.+) etcd=(?<etcd>[^ ]+)") |
+        {kind: "kubernetes", $pods} + . | (.raftkv, .etcd) |= tonumber' "$dir/answer" >>"$results"
+}
+
 check_setup
 page=${results%.jsonl}.html
 mkdir -p "$(dirname "$results")"
@@ -225,5 +237,6 @@ for ((round = 1; round <= rounds; round++)); do
         run_raftkv_threads 3
     fi
 done
+((pods == 0)) || run_kubernetes
 echo '{"kind":"end"}' >>"$results"
 "$here/bench_peers_page.py" "$results" "$page"

@@ -36,6 +36,10 @@ MARKS = {"met": "good", "counts": "good", "missed": "bad", "does not count": "ba
 TARGETS = "The targets are set for two cores and 64 connections. The median of the rounds decides."
 RATIOS = ("RaftKV's throughput as a multiple of the other system's in the same round. etcd has no read lease, so its "
           "linearizable reads stand in for those.")
+KUBERNETES = ("Three members of each store take the same calls of etcd's API once. CPU time and bytes are sums over "
+              "the members for one operation, and sizes are those of the largest member. Lower is better, except for "
+              "per_s. Rates and times need an idle machine, which is not checked here. tests/measure/kubeload "
+              "defines the phases.")
 LIMITS = ("RaftKV's requests a second, beside two upper bounds. The limit of the cores is their number divided by "
           "the CPU time that the servers and the load generator spend on a request. The load generator has one thread, "
           "so its own time is a second limit. The constant reply is the measured rate of a server that reads a request "
@@ -165,6 +169,7 @@ def page(results: Results) -> str:
         section("Targets", TARGETS, table_html(results.targets_table())),
         chart_sections(results),
         section("Ratios", RATIOS, table_html(results.ratios_table()) + folded("All figures", results.figures_table())),
+        section("The load of Kubernetes", KUBERNETES, table_html(results.kubernetes_table())),
         section("The limit of this machine", LIMITS, table_html(results.limits_table())),
         section("Calculated for 8 and 16 cores", CALCULATED, table_html(results.calculated_table())),
         section("Stolen CPU time", STEAL_RULE,
@@ -195,7 +200,7 @@ def main(arguments: list[str]) -> int:
         return 1
     print()
     for table in (results.figures_table(), results.ratios_table(), results.limits_table(), results.calculated_table(),
-                  results.targets_table(), results.rounds_table()):
+                  results.kubernetes_table(), results.targets_table(), results.rounds_table()):
         print_table(table)
     print(STEAL_RULE, results.verdict(), f"The page is {arguments[1]}.", sep="\n")
     return 0 if results.counted else 3

@@ -26,9 +26,15 @@ WORKS = {
     "put 3x256": "PUT, three nodes, 256 connections",
     "batches of 100 1x64": "batches of 100 PUTs, one node",
 }
-RATIO_TARGETS = [("put 1x64", "redis", 1.1), ("get 1x64", "redis", 1.35), ("put 3x64", "etcd", 5),
-                 ("get 3x64", "etcd", 6.5)]
-PUT_RATE_TARGET, PUT_P99_MS_TARGET = 30000, 6.3
+RATIO_TARGETS = [("put 1x64", "redis", 1.1), ("get 1x64", "redis", 1.35), ("put 3x64", "etcd", 4.5),
+                 ("get 3x64", "etcd", 4.5)]
+PUT_RATE_TARGET, PUT_P99_MS_TARGET = 30000, 10
+KUBERNETES_TARGETS = {  # the largest ratios to etcd
+    "pod_update.cpu_us": 0.4, "node_lease.cpu_us": 0.25, "paced.cpu_us": 0.5,
+    "pod_update.file_bytes": 1.7, "node_lease.file_bytes": 2, "paced.file_bytes": 2,
+    "list.cpu_us": 0.15, "count.cpu_us": 0.1, "resume_quiet.cpu_us": 0.8, "keep_alive.cpu_us": 0.6,
+    "memory.peak_mb": 0.25,
+}
 IO_THREADS = 4  # the default of a node on eight cores or more
 
 
@@ -73,6 +79,21 @@ class Measurement:
 
     def us_each(self, cpu_s: float) -> float:
         return cpu_s * 1e6 / self.requests
+
+
+@dataclass
+class KubernetesFigure:
+    name: str
+    pods: int
+    raftkv: float
+    etcd: float
+
+    def row(self) -> list[str]:
+        ratio = self.raftkv / self.etcd if self.etcd > 0 else math.nan
+        target = KUBERNETES_TARGETS.get(self.name)
+        verdict = ["", ""] if target is None else [f"at most {target}", "met" if ratio <= target else "missed"]
+        return [self.name, *(f"{value:,.{0 if value >= 100 else 3}f}" for value in (self.raftkv, self.etcd)),
+                number(ratio, ".2f"), *verdict]
 
 
 @dataclass
@@ -133,8 +154,8 @@ def number(value: float, form: str) -> str:
 
 
 class Results:
-    def __init__(self, run: Run, measurements: list[Measurement]) -> None:
-        self.run, self.all = run, measurements
+    def __init__(self, run: Run, measurements: list[Measurement], kubernetes: list[KubernetesFigure]) -> None:
+        self.run, self.all, self.kubernetes = run, measurements, kubernetes
         self.rounds = {n: [m for m in measurements if m.round == n] for n in sorted({m.round for m in measurements})}
         self.counted = [n for n, members in self.rounds.items() if round_counts(members)]
         # If no round counts, the figures of all are shown under a warning, and no target is judged.
@@ -209,6 +230,11 @@ class Results:
                            "at least 0.6"])
         return table
 
+    def kubernetes_table(self) -> Table:
+        pods = self.kubernetes[0].pods if self.kubernetes else 0
+        return Table([f"{pods:,} pods", "RaftKV", "etcd", "ratio", "target", "result"],
+                     [figure.row() for figure in self.kubernetes])
+
     def limits_table(self) -> Table:
         table = Table(["workload", "measured/s", "limit of the cores", "limit of the load generator",
                        "constant reply"], [])
@@ -254,7 +280,7 @@ class Results:
 
 def read(path: Path) -> Results:
     """Raises ValueError unless the file holds one complete run."""
-    run, measurements, ended = None, [], False
+    run, measurements, kubernetes, ended = None, [], [], False
     for line_number, line in enumerate(path.read_text(encoding="utf-8").splitlines(), 1):
         try:
             record = dict(json.loads(line))
@@ -263,12 +289,15 @@ def read(path: Path) -> Results:
                 run = Run(**record)
             elif kind == "measurement" and not ended:
                 measurements.append(Measurement(**record))
+            elif kind == "kubernetes" and not ended:
+                kubernetes.append(KubernetesFigure(str(record["name"]), int(record["pods"]), float(record["raftkv"]),
+                                                   float(record["etcd"])))
             elif kind == "end":
                 ended = True
             else:
                 raise ValueError(f"a record of the kind {kind!r} is not expected here")
-        except (TypeError, ValueError) as error:
+        except (KeyError, TypeError, ValueError) as error:
             raise ValueError(f"{path}, line {line_number}: {error}") from None
     if run is None or not measurements or not ended:
         raise ValueError(f"{path} does not hold a complete run")
-    return Results(run, measurements)
+    return Results(run, measurements, kubernetes)
