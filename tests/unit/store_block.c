@@ -11,6 +11,8 @@
 #define HASH "0123456789abcdef"
 /* At version 5 and time 3, "ab" is created with the value "v". */
 #define CREATE "\5\6\0\2ab\0\0\1\0\1v"
+/* An event that writes "abcdefgh" over a row of the version before, whose value is abridged. */
+#define ABRIDGED "\5\6\0\1k\24\1\2\0\10abcdefgh\1\0"
 
 static const struct {
     const char *name;
@@ -33,7 +35,16 @@ static const struct {
     {"a prefix that could be longer", BYTES(CREATE "\1\0\1\1b\1"), -1},
     {"a key twice at one version", BYTES(CREATE "\0\0\2\0\1"), -1},
     {"keys out of order", BYTES(CREATE "\0\0\1\1a\1"), -1},
-    {"an unknown flag", BYTES("\5\6\0\1k\21"), -1},
+    {"an unknown flag", BYTES("\5\6\0\1k\41"), -1},
+    {"an abridged value", BYTES(ABRIDGED "\2\3\0\1\0\1X"), 1},
+    {"an unchanged value", BYTES(ABRIDGED "\10\0\0\1\0\0"), 1},
+    {"a head that could be longer", BYTES(ABRIDGED "\2\3\0\1\0\2cX"), -1},
+    {"a tail that could be longer", BYTES(ABRIDGED "\2\3\0\1\0\2Xe"), -1},
+    {"too little in common", BYTES(ABRIDGED "\2\2\0\1\0\1X"), -1},
+    {"more in common than there is", BYTES(ABRIDGED "\5\4\0\1\0\1X"), -1},
+    {"an abridged large value", BYTES(ABRIDGED "\2\3\0\1\0\x91\3\7" HASH), -1},
+    {"no former value to abridge", BYTES("\5\6\0\1k\20\0\1\0\0"), -1},
+    {"an abridged delete", BYTES("\5\6\0\1k\25\1\0\0\0\0\1\0\1v"), -1},
     {"a delete at step 65535", BYTES("\5\6\0\1k\11\xff\xff\3"), 1},
     {"a put at step 2", BYTES(CREATE "\0\0\2\1c\10\2\0\1\0\0"), 2},
     {"step 0 written out", BYTES("\5\6\0\1k\11\0"), -1},
@@ -61,6 +72,16 @@ static int repack(struct slice block)
         return -1;
     must(slice_compare(slice_of(packer.block, packer.len), block) == 0);
     return count;
+}
+
+static void test_abridged(void)
+{
+    static struct kv_unpacker unpacker;
+    struct kv_event e;
+    kv_unpacker_init(&unpacker, (struct slice)BYTES(ABRIDGED "\2\3\0\1\0\1X"));
+    must(kv_unpacker_next(&unpacker, &e) == 0);
+    ok(slice_compare(e.former.row.value, slice_str("abXfgh")) == 0,
+       "an abridged value is restored");
 }
 
 static void test_digests(void)
@@ -98,6 +119,7 @@ int main(void)
 {
     for (size_t i = 0; i < sizeof(blocks) / sizeof(blocks[0]); i++)
         is_i64(repack(blocks[i].block), blocks[i].events, "a block with %s", blocks[i].name);
+    test_abridged();
     test_digests();
     return done();
 }

@@ -126,14 +126,14 @@ static void flush(struct store_file *file, struct state *s)
     store_file_checkpoint(file);
 }
 
-/* Creates the keys, and then measures a flush that replaces all of them. */
-static void test_state_bytes(size_t value_bytes, uint64_t most)
+/* Creates the keys, and then measures a flush that changes some bytes of each value. */
+static void test_state_bytes(size_t value_bytes, size_t changed, uint64_t most)
 {
     enum { KEYS = 2000 };
     const struct state_options options = state_options_default;
     struct store_file file = {0};
     struct kv_image image;
-    uint8_t *value = mem_alloc(value_bytes);
+    uint8_t *value = mem_zalloc(value_bytes);
     uint64_t before = 0;
     store_file_open(&file);
     must(kv_writer_image(file.writer, &image, NULL) == 0);
@@ -141,7 +141,7 @@ static void test_state_bytes(size_t value_bytes, uint64_t most)
     apply(s, (struct command){.op = COMMAND_UPGRADE, .format = STATE_FORMAT_4});
     for (int round = 0; round < 2; round++) {
         before = bytes_written();
-        memset(value, 'a' + round, value_bytes);
+        memset(value + (value_bytes - changed) / 2, 'a' + round, changed);
         for (unsigned i = 0; i < KEYS; i++) {
             char key[16];
             snprintf(key, sizeof(key), "key%04u", i);
@@ -152,7 +152,8 @@ static void test_state_bytes(size_t value_bytes, uint64_t most)
         flush(&file, s);
     }
     uint64_t each = (bytes_written() - before) / KEYS;
-    ok(each <= most, "the state writes %" PRIu64 " bytes for a value of %zu", each, value_bytes);
+    ok(each <= most, "the state writes %" PRIu64 " bytes for a value of %zu with %zu new ones",
+       each, value_bytes, changed);
     state_free(s);
     store_file_close(&file);
     mem_free(image.sessions);
@@ -168,7 +169,8 @@ int main(void)
     }
     test_log_bytes(4000, 5100);
     test_log_bytes(600, 1280);
-    test_state_bytes(4000, 9300);
-    test_state_bytes(100, 860);
+    test_state_bytes(4000, 4000, 9300);
+    test_state_bytes(100, 100, 860);
+    test_state_bytes(100, 10, 660);
     return done();
 }

@@ -5,7 +5,8 @@
 
 #include "lib/base/check.h"
 
-enum { DELETED = 1, EXPIRED = 2, HAS_FORMER = 4, HAS_STEP = 8, OUT_OF_LINE = KV_INLINE_BYTES + 1 };
+enum { DELETED = 1, EXPIRED = 2, HAS_FORMER = 4, HAS_STEP = 8, ABRIDGED = 16, ALL_FLAGS = 31 };
+enum { OUT_OF_LINE = KV_INLINE_BYTES + 1, COMMON_BYTES_MIN = 5 };
 
 struct event kv_event_plain(const struct kv_event *e)
 {
@@ -39,6 +40,27 @@ static void place_clear(struct kv_block_place *place)
     place->version = 0;
     place->timestamp_ms = 0;
     place->key_len = 0;
+}
+
+/* What an abridged former value leaves out. */
+struct common {
+    size_t head, tail;
+};
+
+/* Returns false if the former value cannot be abridged. */
+static bool common_of(const struct kv_event *e, struct common *c)
+{
+    const struct slice a = e->now.row.value, b = e->former.row.value;
+    const size_t most = a.len < b.len ? a.len : b.len;
+    size_t head = 0, tail = 0;
+    if (e->deleted || !e->former.row.version || e->now.value_id || e->former.value_id)
+        return false;
+    while (head < most && a.data[head] == b.data[head])
+        head++;
+    while (head + tail < most && a.data[a.len - 1 - tail] == b.data[b.len - 1 - tail])
+        tail++;
+    *c = (struct common){head, tail};
+    return head + tail >= COMMON_BYTES_MIN;
 }
 
 /* ---- encoding ---- */
@@ -82,10 +104,14 @@ static uint8_t *put_fields(uint8_t *at, const struct kv_stored *s)
 size_t kv_body_encode(const struct kv_event *e, uint8_t out[KV_BODY_BYTES_MAX])
 {
     const struct row *row = &e->now.row, *former = &e->former.row;
+    struct kv_stored kept = e->former;
+    struct common c = {0};
+    const bool abridged = e->abridge && common_of(e, &c);
     uint8_t *at = out;
     ASSERT(former->version < row->version && (e->deleted || !e->expired));
     *at++ = (uint8_t)((e->deleted ? DELETED : 0) | (e->expired ? EXPIRED : 0) |
-                      (former->version ? HAS_FORMER : 0) | (e->step ? HAS_STEP : 0));
+                      (former->version ? HAS_FORMER : 0) | (e->step ? HAS_STEP : 0) |
+                      (abridged ? ABRIDGED : 0));
     if (e->step)
         at = put_number(at, e->step);
     if (!e->deleted)
@@ -93,7 +119,12 @@ size_t kv_body_encode(const struct kv_event *e, uint8_t out[KV_BODY_BYTES_MAX])
     if (former->version) {
         at = put_number(at, row->version - former->version);
         at = put_difference(at, row->timestamp_ms - former->timestamp_ms);
-        at = put_fields(at, &e->former);
+        if (abridged) {
+            at = put_number(put_number(at, c.head), c.tail);
+            kept.row.value =
+                slice_of(former->value.data + c.head, former->value.len - c.head - c.tail);
+        }
+        at = put_fields(at, &kept);
     }
     return (size_t)(at - out);
 }
@@ -214,13 +245,30 @@ static void take_head(struct input *in, struct kv_block_place *last)
     last->timestamp_ms += difference;
 }
 
-static void take_body(struct input *in, struct kv_event *e)
+static void take_abridged(struct input *in, struct kv_event *e, uint8_t whole[KV_INLINE_BYTES])
+{
+    uint64_t head = take_number(in), tail = take_number(in);
+    take_fields(in, &e->former);
+    const struct slice now = e->now.row.value, middle = e->former.row.value;
+    struct common c;
+    if (!need(in, now.len > 0 && head <= now.len && tail <= now.len - head &&
+                      head + middle.len + tail <= KV_INLINE_BYTES))
+        return;
+    uint8_t *at = put_bytes(put_bytes(whole, now.data, head), middle.data, middle.len);
+    at = put_bytes(at, now.data + now.len - tail, tail);
+    e->former.row.value = slice_of(whole, (size_t)(at - whole));
+    need(in, common_of(e, &c) && c.head == head && c.tail == tail);
+}
+
+static void take_body(struct input *in, struct kv_event *e, uint8_t former[KV_INLINE_BYTES])
 {
     const struct row *row = &e->now.row;
     uint64_t flags = take_number(in);
     e->deleted = flags & DELETED;
     e->expired = flags & EXPIRED;
-    need(in, flags <= (DELETED | EXPIRED | HAS_FORMER | HAS_STEP) && (e->deleted || !e->expired));
+    e->abridge = flags & ABRIDGED;
+    need(in, flags <= ALL_FLAGS && (e->deleted || !e->expired) &&
+                 (!e->abridge || (flags & HAS_FORMER)));
     if (flags & HAS_STEP) {
         uint64_t step = take_number(in);
         need(in, step > 0 && step <= UINT16_MAX);
@@ -235,7 +283,10 @@ static void take_body(struct input *in, struct kv_event *e)
     e->former.row.key = row->key;
     e->former.row.version = row->version - age;
     e->former.row.timestamp_ms = row->timestamp_ms - take_difference(in);
-    take_fields(in, &e->former);
+    if (e->abridge)
+        take_abridged(in, e, former);
+    else
+        take_fields(in, &e->former);
 }
 
 void kv_unpacker_init(struct kv_unpacker *u, struct slice block)
@@ -255,7 +306,7 @@ int kv_unpacker_next(struct kv_unpacker *u, struct kv_event *e)
                                        .version = u->last.version,
                                        .timestamp_ms = u->last.timestamp_ms}};
     u->body = in.rest;
-    take_body(&in, e);
+    take_body(&in, e, u->former);
     u->body.len -= in.rest.len;
     if (!need(&in, !first || u->rest.len <= KV_BLOCK_BYTES || in.rest.len == 0))
         return ERR_CORRUPT;

@@ -7,13 +7,19 @@
  *   head:   the increase of the version; the difference of the timestamps; the length of the prefix
  *           that the key shares with the one before; the length of the rest; the rest
  *   body:   one byte of flags (1: deleted, 2: expired, 4: there is a former row, 8: its step is
- *           not 0); that step; the new row's
- *           `fields` unless it was deleted; the `former` row if there is one
- *   former: how far its version and its timestamp lie before those of the event; its `fields`
+ *           not 0, 16: the former value is abridged); that step; the new row's `fields` unless it
+ *           was deleted; the `former` row if there is one
+ *   former: how far its version and its timestamp lie before those of the event; if it is abridged,
+ *           the lengths of its value's head and tail; its `fields`
  *   fields: version - created; writes; lease; then either the value's length and the value, or
  *           KV_INLINE_BYTES + 1, the value's id in table large, and its hash (16 bytes)
  *
- * A sequence of events has exactly one encoding. The decoder is safe on arbitrary input.
+ * From format 4 on, a former value is abridged if it begins or ends like the new one: `fields` then holds only
+ * the bytes between the longest common head and the longest common tail that remains. Both values must lie in
+ * the block, and have more than four such bytes in common.
+ *
+ * A sequence of events (with their flags `abridge`) has exactly one encoding.
+ * The decoder is safe on arbitrary input.
  */
 #ifndef RAFTKV_STORE_KV_BLOCK_H
 #define RAFTKV_STORE_KV_BLOCK_H
@@ -38,6 +44,7 @@ struct kv_stored {
 struct kv_event {
     struct kv_stored now, former;
     bool deleted, expired;
+    bool abridge; /* the former value is abridged if it can be */
     uint16_t step;
 };
 
@@ -72,8 +79,9 @@ bool kv_packer_add(struct kv_packer *p, const struct row *row, struct slice body
 
 struct kv_unpacker {
     struct kv_block_place last;
-    struct slice rest; /* borrowed */
-    struct slice body; /* that of the last event */
+    struct slice rest;               /* borrowed */
+    struct slice body;               /* that of the last event */
+    uint8_t former[KV_INLINE_BYTES]; /* its former value, if that was abridged */
 };
 void kv_unpacker_init(struct kv_unpacker *u, struct slice block);
 /* Decodes the next event, which is valid until the next call. Returns ERR_NOT_FOUND at the end, and

@@ -319,6 +319,7 @@ static int event_note(struct kv_flush *f, const struct memtable_change *c,
                                .former = f->former,
                                .deleted = c->deleted,
                                .expired = c->expired,
+                               .abridge = f->head->header.format >= STATE_FORMAT_4,
                                .step = c->step};
     size_t len = kv_body_encode(&e, f->bodies + f->bodies_len);
     f->pending[c->position] =
