@@ -227,11 +227,11 @@ void forwarder_done(struct forwarder *f, struct forward_item *item,
     lane_of(f, item)->in_flight_count--;
     if (by_member)
         forward_window_answered(&f->window, view->now_us - item->sent_us);
-    if (by_member && settles(item, result->code)) {
+    if (by_member && !result->again && settles(item, result->code)) {
         release(f, item);
         f->io.relay(f->io.self, item, result);
-    } else if (!by_member && may_retry(item, result->sent, view)) {
-        item->in_doubt |= result->sent;
+    } else if (result->again || (!by_member && may_retry(item, result->sent, view))) {
+        item->in_doubt |= result->sent && is_idempotent(item);
         TAILQ_INSERT_HEAD(&lane_of(f, item)->waiting, item, link);
         wake_by(f, item->deadline_us);
     } else if (!item->in_doubt && result->refused_unread) {

@@ -76,6 +76,7 @@ struct forward_result {
     int code;
     /* FORWARD_BY_FOREIGN: a node without free connections refused the request unread */
     bool refused_unread;
+    bool again; /* FORWARD_BY_MEMBER: the write has changed nothing, and is to be sent once more */
     const void *reply; /* opaque; passed on to the owner's `relay` callback */
 };
 

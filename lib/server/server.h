@@ -146,7 +146,8 @@ struct server_attempt {
     uint32_t timeout_ms;        /* the link ends the attempt after this time */
     uint32_t leader_timeout_ms; /* the timeout that the leader is given for a write */
     bool budgeted;              /* the reply may be large, and must fit into the memory budget */
-    bool may_resend;            /* the link may repeat it on a new connection */
+    bool alone;      /* a bundle has returned it without effect, and none may carry it again */
+    bool may_resend; /* the link may repeat it on a new connection */
     /* `response` is the decoded answer, or NULL if there is none or it is unusable. */
     void (*ended)(struct server_attempt *attempt, const struct link_reply *reply,
                   const struct api_response *response);

@@ -117,6 +117,25 @@ create_at_once() { # NODE
     same_everywhere
 }
 
+@test "large results reach their clients, and do not fail the writes beside them" {
+    local other key body calls=()
+    start_cluster 3 --election-timeout 3s --memory-limit 256MiB
+    other=$(followers | head -n 1)
+    head -c 1000000 /dev/zero | tr '\0' v >"$BATS_TEST_TMPDIR/large"
+    put "$other" large "@$BATS_TEST_TMPDIR/large"
+    local get='{"op":"get","key":"large"}' put='{"op":"put","key":"small","value":"x"}'
+    for key in {1..8}; do
+        for body in "{\"then\":[$put]}" "{\"then\":[$put,$get]}" \
+            "{\"if\":[{\"key\":\"large\",\"version\":0}],\"then\":[$put],\"else\":[$get]}"; do
+            calls+=(--next --json "$body" -o "$BATS_TEST_TMPDIR/answer-${#calls[@]}" "$(url_of "$other")/txn?timeout=60s")
+        done
+    done
+    curl -sS --parallel --parallel-immediate "${calls[@]:1}"
+    run jq -cs 'map([.succeeded, (.results | map(.value | length) | add)]) | group_by(.) | map([length] + .[0])' \
+        "$BATS_TEST_TMPDIR"/answer-*
+    assert_output '[[8,false,1000000],[8,true,0],[8,true,1000000]]'
+}
+
 @test "in format 3, whose leader may be of 0.2.0, each write is forwarded alone" {
     local other
     start_cluster 3 --election-timeout 3s --data-format 3

@@ -94,8 +94,37 @@ static void test_results(void)
     buf_release(&reply);
 }
 
+static void test_large_results(void)
+{
+    static const struct {
+        const char *steps;
+        bool admitted, held, excluded;
+    } cases[] = {
+        {"put a 1; put b 2", true, true, false},
+        {"put a 1; get b", false, true, false},
+        {"if present a; put a 1; else get a", true, true, false},
+        {"if present a; put a 1; else get a", true, false, true},
+        {"if present a; get a; else put a 1", true, true, true},
+        {"put a 1; {else get b}", false, true, false},
+        {"if present a; {put a 1}; else {get a}", true, false, true},
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        struct command_text t;
+        command_text_parse(&t, cases[i].steps);
+        const struct command c = t.command;
+        const struct apply_result written = {.existed = cases[i].held};
+        const struct api_response large = {.written = &written,
+                                           .results.len = BUNDLE_RESULTS_BYTES + 1};
+        ok(bundle_admits(&c) == cases[i].admitted &&
+               (!cases[i].admitted || bundle_excludes(&c, &large) == cases[i].excluded),
+           "large results of: %s", cases[i].steps);
+        command_text_release(&t);
+    }
+}
+
 int main(void)
 {
+    test_large_results();
     test_writes();
     test_results();
     return done();

@@ -175,6 +175,21 @@ bool txn_only_reads(struct slice steps)
     return true;
 }
 
+struct txn_branch txn_branch_of(struct slice steps, enum txn_part part)
+{
+    struct txn_branch branch = {0};
+    struct txn_step s;
+    bool inside = false;
+    for (struct txn_walk walk = {.rest = {steps}}; txn_walk_next(&walk, &s);) {
+        if (walk.depth == (s.kind == TXN_NESTED ? 1 : 0))
+            inside = s.part == part;
+        branch.writes |= inside && (txn_traits[s.kind].has & (WRITES | ALONE));
+        branch.returns_rows |=
+            inside && (s.kind == TXN_GET || s.kind == TXN_RANGE || (s.flags & TXN_FORMER));
+    }
+    return branch;
+}
+
 bool txn_renews_several(struct slice steps)
 {
     struct txn_step s;

@@ -127,6 +127,11 @@ struct txn_walk {
 bool txn_walk_next(struct txn_walk *walk, struct txn_step *step);
 
 bool txn_only_reads(struct slice steps);
+/* What TXN_THEN or TXN_ELSE may do, with all that is nested in it. */
+struct txn_branch {
+    bool writes, returns_rows;
+};
+struct txn_branch txn_branch_of(struct slice steps, enum txn_part part);
 bool txn_renews_several(struct slice steps);
 /* Returns step number `position` of the outermost level, counted from 0 over all parts, and writes its
  * name in the API, such as "then[2]". */

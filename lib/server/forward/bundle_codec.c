@@ -7,7 +7,14 @@
 #include "lib/base/check.h"
 #include "lib/server/server_internal.h"
 
-enum { HEAD_BYTES = 1 + 4, ETCD_LIMITS = 1, WRITTEN = 0, FAILED = 1, WRITTEN_BYTES = 1 + 8 };
+enum {
+    HEAD_BYTES = 1 + 4,
+    ETCD_LIMITS = 1,
+    WRITTEN = 0,
+    FAILED = 1,
+    ALONE = 2,
+    WRITTEN_BYTES = 1 + 8
+};
 
 /* An error has the same encoding for every write. */
 static const struct api_request any_write = {.op = API_PUT};
@@ -26,6 +33,24 @@ static bool item_next(struct slice *rest, unsigned *tag, struct slice *item)
     *item = slice_of(rest->data + HEAD_BYTES, le32dec(rest->data + 1));
     *rest = slice_of(item->data + item->len, rest->len - HEAD_BYTES - item->len);
     return true;
+}
+
+/* ---- what a bundle may hold ---- */
+
+bool bundle_admits(const struct command *c)
+{
+    for (enum txn_part part = TXN_THEN; c->op == COMMAND_TXN && part <= TXN_ELSE; part++) {
+        const struct txn_branch branch = txn_branch_of(c->steps, part);
+        if (branch.returns_rows && (branch.writes || c->queue != QUEUE_NONE))
+            return false;
+    }
+    return true;
+}
+
+bool bundle_excludes(const struct command *c, const struct api_response *response)
+{
+    return response->results.len > BUNDLE_RESULTS_BYTES && response->written->status == 0 &&
+           txn_branch_of(c->steps, response->written->existed ? TXN_THEN : TXN_ELSE).returns_rows;
 }
 
 /* ---- writes ---- */
@@ -77,7 +102,7 @@ bool bundle_write_next(struct slice *rest, struct api_request *q, struct command
     unsigned flags;
     if (!item_next(&after, &flags, &encoded) || flags > ETCD_LIMITS ||
         encoded.len > BUNDLE_WRITE_BYTES || command_decode(encoded, storage, NULL) != 0 ||
-        storage->seq > API_NUMBER_MAX || !request_of(storage, q))
+        storage->seq > API_NUMBER_MAX || !bundle_admits(storage) || !request_of(storage, q))
         return false;
     q->etcd_limits = flags == ETCD_LIMITS;
     *rest = after;
@@ -89,6 +114,8 @@ bool bundle_write_next(struct slice *rest, struct api_request *q, struct command
 static bool result_encode(const struct api_response *r, struct buf *out)
 {
     uint8_t head[WRITTEN_BYTES] = {WRITTEN};
+    if (!r)
+        return buf_append_byte(out, ALONE) == 0;
     if (r->error) {
         const struct api_response error = {r->error, .index = r->index, .replayed = r->replayed};
         return buf_append_byte(out, FAILED) == 0 &&
@@ -117,6 +144,11 @@ void bundle_results_split(struct slice reply, struct slice results[BUNDLE_WRITES
     memset(results, 0, BUNDLE_WRITES * sizeof(*results));
     while (item_next(&reply, &position, &result) && position < BUNDLE_WRITES)
         results[position] = result;
+}
+
+bool bundle_result_is_alone(struct slice result)
+{
+    return result.len == 1 && result.data[0] == ALONE;
 }
 
 bool bundle_result_decode(const struct api_request *q, struct slice result,

@@ -1,7 +1,6 @@
 /* Serves a bundle on the leader. Each write passes the same checks as if it had been forwarded alone. */
 #include <string.h>
 
-#include "lib/base/budget.h"
 #include "lib/base/mem.h"
 #include "lib/server/forward/bundle_codec.h"
 #include "lib/server/server_internal.h"
@@ -34,13 +33,8 @@ static bool done(struct api_call *call, const struct api_response *response)
 {
     struct served_write *w = (struct served_write *)call;
     struct served *b = w->bundle;
-    if (!budget_allows_message(response->results.len, 0) ||
-        !bundle_result_append(w->position, response, &b->reply)) {
-        struct api_response shortened = *response;
-        shortened.results = (struct slice){0};
-        shortened.results_gone = true;
-        bundle_result_append(w->position, &shortened, &b->reply);
-    }
+    bundle_result_append(w->position, bundle_excludes(&w->command, response) ? NULL : response,
+                         &b->reply);
     mem_free(w);
     release(b);
     return true;

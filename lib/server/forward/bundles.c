@@ -19,6 +19,7 @@ struct bundle {
     struct bundles *all;
     struct api_request request;
     enum forward_kind kind;
+    enum command_need need;
     raft_id leader;
     uint32_t longest_ms; /* of the writes' timeouts */
     struct buf body;
@@ -40,6 +41,7 @@ static void end_write(struct server_attempt *write, const struct link_reply *rep
 {
     struct decoded_response d;
     struct api_error e;
+    write->alone = bundle_result_is_alone(result);
     if (bundle_result_decode(write->request, result, &d)) {
         write->ended(write, reply, &d.response);
     } else {
@@ -97,13 +99,16 @@ static void send_all(void *bundles)
 /* ---- gathering ---- */
 
 static bool may_share(const struct server *s, const struct forward_item *item,
-                      const struct api_request *q)
+                      const struct server_attempt *write)
 {
-    return (q->op == API_PUT || q->op == API_DELETE || q->op == API_BATCH ||
+    const struct api_request *q = write->request;
+    return !write->alone &&
+           (q->op == API_PUT || q->op == API_DELETE || q->op == API_BATCH ||
             q->op == API_COMMAND) &&
            !item->scans && !q->timings &&
            item->bytes + q->key.len + FRAMING_BYTES <= BUNDLE_WRITE_BYTES &&
-           replica_header(member_replica(s->member))->format >= STATE_FORMAT_4;
+           replica_header(member_replica(s->member))->format >= STATE_FORMAT_4 &&
+           (q->op != API_COMMAND || bundle_admits(q->command.command));
 }
 
 static bool takes(const struct bundle *b, const struct forward_item *item, uint32_t timeout_ms)
@@ -117,13 +122,15 @@ static bool takes(const struct bundle *b, const struct forward_item *item, uint3
 static struct bundle *bundle_for(struct bundles *all, const struct forward_item *item,
                                  const struct server_attempt *write)
 {
+    const struct command command = command_of(write->request);
+    const enum command_need need = command_need(&command);
     struct bundle *b = TAILQ_LAST(&all->unsent, bundle_list);
     if (!b)
         loop_timer_at(all->timer, all->in_flight < BUSY_BUNDLES
                                       ? 0
                                       : loop_now_us(all->server->loop) + GATHER_US);
     for (unsigned i = 0; b && i < OPEN_MAX; i++, b = TAILQ_PREV(b, bundle_list, link))
-        if (takes(b, item, write->timeout_ms))
+        if (b->need == need && takes(b, item, write->timeout_ms))
             return b;
     b = mem_alloc(sizeof(*b));
     *b = (struct bundle){.attempt = {.request = &b->request,
@@ -133,6 +140,7 @@ static struct bundle *bundle_for(struct bundles *all, const struct forward_item 
                          .all = all,
                          .request.op = API_BUNDLE,
                          .kind = item->kind,
+                         .need = need,
                          .leader = item->leader};
     buf_init(&b->body, BUNDLE_BYTES);
     TAILQ_INSERT_TAIL(&all->unsent, b, link);
@@ -142,7 +150,7 @@ static struct bundle *bundle_for(struct bundles *all, const struct forward_item 
 struct link_call *bundles_add(struct bundles *all, const struct forward_item *item,
                               struct server_attempt *attempt)
 {
-    if (!may_share(all->server, item, attempt->request))
+    if (!may_share(all->server, item, attempt))
         return NULL;
     struct bundle *b = bundle_for(all, item, attempt);
     if (attempt->timeout_ms < b->attempt.timeout_ms) {
@@ -151,7 +159,6 @@ struct link_call *bundles_add(struct bundles *all, const struct forward_item *it
     }
     if (attempt->timeout_ms > b->longest_ms)
         b->longest_ms = attempt->timeout_ms;
-    b->attempt.budgeted |= attempt->budgeted;
     b->writes[b->count++] = attempt;
     bundle_write_append(attempt->request, &b->body);
     return &b->attempt.call;

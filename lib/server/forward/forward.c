@@ -105,6 +105,7 @@ static void attempt_ended(struct server_attempt *attempt, const struct link_repl
         .sent = !not_applied || unread,
         .code = code_of(attempt->request, response),
         .refused_unread = unread,
+        .again = attempt->alone && f->carrier != &attempt->call,
         .reply = response,
     };
     forwarder_done(f->server->forwarder, &f->item, &ended, &view);
@@ -123,6 +124,7 @@ static void send_attempt(void *server, struct forward_item *item,
                                          .leader_timeout_ms = attempt->leader_timeout_ms,
                                          .may_resend = attempt->transport_may_resend,
                                          .budgeted = reads,
+                                         .alone = f->attempt.alone,
                                          .ended = attempt_ended};
     f->carrier = bundles_add(s->bundles, item, &f->attempt);
     if (f->carrier)
