@@ -166,8 +166,10 @@ void watcher_begin(struct watcher *w, uint64_t now_us)
     if (place != WATCH_HERE)
         return;
     w->began = p->version;
-    w->watches->began_us = now_us;
+    w->began_us = now_us;
     w->at.version = q->begin == API_WATCH_VERSION ? q->from : p->version + 1;
+    if (w->at.version <= w->watches->cut)
+        w->watches->began_us = now_us;
     w->at.initial = q->begin == API_WATCH_STATE;
     w->deadline_us = q->wait_ms == API_WATCH_FOREVER ? UINT64_MAX : now_us + q->wait_ms * 1000;
     w->progress_us = now_us + API_WATCH_PROGRESS_MS * UINT64_C(1000);

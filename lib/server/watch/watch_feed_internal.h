@@ -123,6 +123,7 @@ struct watcher {
     struct watchers *list; /* the list that `link` is in, or NULL */
     uint64_t round;        /* the first read index after its arrival, or its request for one */
     kv_version began;      /* the node's version when it was accepted */
+    uint64_t began_us;
     /* The last version whose events this shard has, or WATCH_ENDLESS. With a limit, the feed stays private. */
     kv_version until;
     uint64_t deadline_us, progress_us, delivered_us;
@@ -187,8 +188,9 @@ struct watches {
     struct watch_feed *tree;
     SLIST_HEAD(, watch_feed) unused; /* shared feeds without members, which are still in the tree */
 
-    kv_version cut;            /* the last one of any pass */
-    uint64_t cut_us, began_us; /* when that pass ended, and when the last watcher began */
+    kv_version cut; /* the last one of any pass */
+    uint64_t cut_us,
+        began_us; /* when that pass ended, and when the last watcher began that far back */
 
     size_t held_bytes, private_bytes;
     const struct watch_note *largest;

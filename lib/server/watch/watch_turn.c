@@ -11,6 +11,7 @@ enum {
     TURN_US = 1000,
     ARRIVAL_US = 10000, /* more watches are expected for this long after one has begun */
     GATHER_US = 40000,
+    PATIENCE_US = 500000, /* a watcher that has begun this long ago waits for no others */
 };
 
 static void copy_position(struct event_position *to, const struct event_position *from)
@@ -145,7 +146,7 @@ static void choose_slices(struct watches *ws, uint64_t now_us)
         watcher_move(w, NULL);
         if (w->until == WATCH_ENDLESS && w->at.version > p->floor && watcher_share(w))
             continue;
-        if (w->at.version <= paused) {
+        if (w->at.version <= paused && now_us < w->began_us + PATIENCE_US) {
             watcher_move(w, &ws->gathering);
             continue;
         }
