@@ -18,6 +18,11 @@ WRAP_VARIABLE(uint32_t, log_segment_bytes_default);
 
 enum { SLOW_VISITS = 2, SLOW_US = 1500 };
 
+static void enlarge_segments(void)
+{
+    wrap_log_segment_bytes_default = real_log_segment_bytes_default;
+}
+
 /* All nodes must agree on these. */
 void limits_choose(void)
 {
@@ -28,6 +33,7 @@ void limits_choose(void)
     struct prng segments = chance_of("segments", 0);
     wrap_log_segment_bytes_default =
         (uint32_t)ONE_OF(&segments, 128 << 10, 512 << 10, real_log_segment_bytes_default);
+    os_disk_crowded = enlarge_segments;
     if (!world.plan.small)
         return;
     o->memtable_rows_max = (uint32_t)ONE_OF(p, 8, 64, o->memtable_rows_max);

@@ -51,6 +51,8 @@ static struct disk {
     struct listing *synced; /* the directory at its last sync, or at the host's start */
 } disks[OS_HOSTS_MAX];
 
+void (*os_disk_crowded)(void);
+
 /* ---- directories ---- */
 
 static struct listing *list(const struct os_host *h)
@@ -71,6 +73,8 @@ static struct listing *list(const struct os_host *h)
         free(entries);
         close(dir);
     }
+    if (l->count >= NAMES_MAX / 2 && os_disk_crowded)
+        os_disk_crowded();
     return l;
 }
 

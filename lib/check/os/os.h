@@ -117,6 +117,8 @@ void os_reset_connections(const struct os_process *p, unsigned odds);
 /* ---- disk.c ---- */
 
 uint64_t os_disk_used(const struct os_host *h);
+/* If set, this is called when a host has half as many files as it may have. */
+extern void (*os_disk_crowded)(void);
 /* Kills the process, undoes some or all of what its host has not synced, and keeps the host silent until then. */
 void os_power_loss(struct os_process *p, uint64_t until);
 
