@@ -160,6 +160,7 @@ struct member {
     uint64_t space_soon; /* for writes, after that and the next flush */
     uint64_t
         space_due_us; /* writes wait for it until then; 0: none has been refused since the last one fitted */
+    uint64_t space_seen_us;       /* when there last was space for writes */
     uint64_t space_busy_until_us; /* until then, much has been written lately */
     uint64_t cuts_told, cuts_quiet_us;
     bool space_told, space_small;

@@ -36,6 +36,7 @@ enum {
     SPACE_BULK_STATES = 3,
     SPACE_BULK_WAL_STATES = 2,
     SPACE_WAIT_US = 4000000, /* a trim, a flush and a compaction of the log free space by then */
+    SPACE_LEAD_US = 3000000, /* for this long, a leader that can free space does not hand over */
     SPACE_CUTS_QUIET_US = 600000000,
 };
 
@@ -108,11 +109,15 @@ static void ask_flush(struct member *me)
 /* Limits the log that is kept before the checkpoint. That log only helps slow followers, so on a
  * small disk less is kept and the space goes to clients. The log can be compacted only after a
  * flush, and repeated writes to a few keys never fill a memtable, so a growing log also triggers
- * a flush. */
-static void bound_log(struct member *me, uint64_t free_bytes, uint64_t log_bytes, uint64_t now_us)
+ * a flush. A segment frees nothing until all of it is compacted, and the one that an upgrade leaves may hold
+ * the whole log. */
+static void bound_log(struct member *me, const struct log_store_stats *log, uint64_t now_us)
 {
-    uint64_t keep = min_u64(MEMBER_TRAILING_BYTES, (free_bytes + log_bytes) / SPACE_LOG_SHARE);
-    me->log_excess = above(log_bytes, keep);
+    uint64_t share = (me->least_free + log->file_bytes) / SPACE_LOG_SHARE;
+    uint64_t keep = min_u64(MEMBER_TRAILING_BYTES, share);
+    bool pinned = above(log->file_bytes, share) > 2 * (uint64_t)log_segment_bytes_default;
+    me->log_excess = above(log->file_bytes, keep);
+    replica_shed_log(me->replica, pinned ? log->oldest_end : 0);
     replica_trailing(me->replica, keep, now_us);
     if (replica_log_ahead(me->replica) > keep / 2)
         ask_flush(me);
@@ -222,11 +227,17 @@ void space_poll(struct member *me, uint64_t now_us)
         deletes = 0;
     report_bulk(me, &m, space, now_us);
     replica_flush_pending(me->replica, m.frozen > 0, now_us);
+    if (space > 0)
+        me->space_seen_us = now_us;
+    /* A transfer would refuse the writes that wait, and the next leader would be as short of space. */
+    bool frees =
+        me->least_free + me->log_excess > reserve && now_us < me->space_seen_us + SPACE_LEAD_US;
+    replica_expect_space(me->replica, frees && !d.full && !m.flush_failing);
     replica_disk_space(me->replica, space, deletes, now_us);
     disk_scarce(me->disk, space < SPACE_SCARCE);
     /* The log retained for a snapshot's receiver may take half of the space that was free. */
     replica_log_space(me->replica, above(me->least_free, MEMBER_DISK_RESERVE));
-    bound_log(me, me->least_free, d.log.file_bytes, now_us);
+    bound_log(me, &d.log, now_us);
     me->space_soon = above(me->least_free + me->log_excess, reserve);
     bool tight = history && space < SPACE_TIGHT && needed > space;
     if ((tight || replica_space(me->replica) != PEER_SPACE) && m.overlay_rows > 0)
@@ -247,12 +258,12 @@ static bool others_may_free(const struct member *me, uint64_t now_us)
     return !lack || now_us < me->space_busy_until_us;
 }
 
-bool member_awaits_space(struct member *me, size_t bytes, uint64_t now_us)
+bool member_awaits_space(struct member *me, size_t bytes, uint64_t since_us, uint64_t now_us)
 {
     if (me->space_due_us == 0)
         me->space_due_us = now_us + SPACE_WAIT_US;
-    if (now_us >= me->space_due_us || me->space_soon / REPLICA_COPIES <= bytes ||
-        !others_may_free(me, now_us))
+    if (now_us >= min_u64(me->space_due_us, since_us + SPACE_WAIT_US) ||
+        me->space_soon / REPLICA_COPIES <= bytes || !others_may_free(me, now_us))
         return false;
     ask_flush(me);
     return true;

@@ -347,6 +347,8 @@ void replica_log_read(struct replica *replica, uint64_t id, int code, struct ent
                       size_t count, uint64_t now_us);
 /* Reports that kv.db durably holds everything up to `index`. */
 void replica_checkpointed(struct replica *replica, raft_index index, uint64_t now_us);
+/* No trailing entries are kept up to `index`, which may be 0. It takes effect at the next compaction. */
+void replica_shed_log(struct replica *replica, raft_index index);
 /* Replaces options.trailing_bytes, and compacts the log immediately if it is now too long. */
 void replica_trailing(struct replica *replica, uint64_t bytes, uint64_t now_us);
 /* Reports the size of the write buffer. While it exceeds options.overlay_bytes_max, no entries
@@ -366,6 +368,8 @@ void replica_flush_pending(struct replica *replica, bool pending, uint64_t now_u
  * successor in this call.
  */
 void replica_disk_space(struct replica *replica, uint64_t space, uint64_t deletes, uint64_t now_us);
+/* While `soon` is set, a lack of space does not make the leader transfer leadership. */
+void replica_expect_space(struct replica *replica, bool soon);
 /* Reports the size of the state, which limits what range deletes and revocations may write. */
 void replica_state_bytes(struct replica *replica, uint64_t bytes);
 /* Reports the largest memtable_bulk_size that the disk of this member, or of another, can flush. 0 means

@@ -175,6 +175,7 @@ struct replica {
     struct log_cache cache;
     uint32_t known_count, peer_count;
     raft_index checkpointed; /* kv.db durably holds everything up to here */
+    raft_index shed;         /* see replica_shed_log */
     raft_index kept;         /* see replica_keep_log */
     uint32_t held_count;     /* out-of-order appends held, for all peers together */
     bool sends_left;         /* sending was interrupted by options.burst_bytes_max */
@@ -280,6 +281,7 @@ struct replica {
     uint64_t space, delete_space; /* see replica_disk_space */
     /* The term in which an inherited tail was last refused: see takes_tail in space.c. */
     raft_term tail_refused;
+    bool expects_space;
     uint64_t low_due_us; /* the earliest next transfer because of a full or unfit disk */
     bool transfer_told;  /* see replica_transfer_told */
     uint64_t next_stream;

@@ -56,6 +56,8 @@ static raft_index where_to_cut(const struct replica *replica)
         replica->checkpointed < replica->applied ? replica->checkpointed : replica->applied;
     raft_index by_count = end > trailing ? end - trailing : 0;
     raft_index by_bytes = log_marks_find(&replica->marks, end, replica->options.trailing_bytes);
+    if (replica->shed > by_bytes && replica->shed <= end)
+        by_bytes = replica->shed;
     by_count = by_count < floor ? by_count : floor;
     by_bytes = by_bytes < floor ? by_bytes : floor;
     if (by_bytes > by_count && by_bytes > began)
@@ -90,6 +92,11 @@ void replica_checkpointed(struct replica *replica, raft_index index, uint64_t no
 {
     replica->checkpointed = index;
     cut(replica, now_us);
+}
+
+void replica_shed_log(struct replica *replica, raft_index index)
+{
+    replica->shed = index;
 }
 
 void replica_trailing(struct replica *replica, uint64_t bytes, uint64_t now_us)

@@ -320,8 +320,8 @@ void replica_disk_space(struct replica *replica, uint64_t space, uint64_t delete
     replica_charges_settle(replica);
     replica->space = space;
     replica->delete_space = deletes > space ? deletes : space;
-    if ((space > 0 && !replica_disk_unfit(replica, now_us)) || now_us < replica->low_due_us ||
-        raft_state(replica->raft) != RAFT_LEADER)
+    if (((space > 0 || replica->expects_space) && !replica_disk_unfit(replica, now_us)) ||
+        now_us < replica->low_due_us || raft_state(replica->raft) != RAFT_LEADER)
         return;
     raft_id to = best_with_space(replica, PEER_SPACE);
     if (to == 0 && replica->delete_space == 0) /* that member can at least delete keys */
@@ -331,6 +331,11 @@ void replica_disk_space(struct replica *replica, uint64_t space, uint64_t delete
     if (space > 0 && replica_flush_hangs(replica, now_us))
         MARK(FLUSH_HANGS);
     replica->low_due_us = now_us + REPLICA_LOW_TIMEOUTS * replica->options.raft.election_timeout_us;
+}
+
+void replica_expect_space(struct replica *replica, bool soon)
+{
+    replica->expects_space = soon;
 }
 
 enum peer_space replica_space_of(const struct replica *replica, raft_id id)

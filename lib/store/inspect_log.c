@@ -346,8 +346,8 @@ static void wal_look(const struct inspection *in)
 
 /* A node that stops cleanly takes raft.db out of WAL mode, and a node that is killed leaves its
  * WAL. So if a file in WAL mode has no WAL, it was copied without the WAL, or sqlite3 has since
- * merged it. A WAL without a header is ambiguous: a node that is killed between startup and its
- * first write leaves one, but so does sqlite3 when it reads a copy that has none. */
+ * merged it. A WAL without a header is ambiguous: a node that is killed between startup or a roll and its
+ * next write leaves one, but so does sqlite3 when it reads a copy that has none. */
 static int wal_presence(struct data_dir *dir, struct log_facts *facts, struct err *err)
 {
     enum {

@@ -26,7 +26,7 @@ behind_a_slow_disk() { # FILE DELAY_MS
     post "$victim" /faults "{\"kind\":\"fsync-delay\",\"file\":\"$1\",\"delay_ms\":$2}"
     replied 200
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(leader_url)" --target leader -w put --keys 1000000 \
-        --key-order sequential --value-size 65536 -c 8 -n 2000 >/dev/null
+        --key-order sequential --value-size 65536 -c 8 -n 4000 >/dev/null
     peak=$(peak_mib "$victim")
     echo "peak: $peak MiB"
     is_sanitized || [ "$peak" -lt 160 ]
@@ -221,6 +221,36 @@ deleted_values() { # NODE COUNT
     wait_until "$E2E_WAIT_SECONDS" large_put_answers 200
 }
 
+@test "the log that an upgrade leaves in one segment gives way when others fill the disk" {
+    small_disk 400
+    start_node node1 --data-dir "$small/data" --data-format 3 --history-size 1MiB
+    wait_ready
+    "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 --value-size 500000 -c 1 -n 140 --warmup 0s \
+        --timeout 30s >/dev/null
+    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" upgrade
+    rolled() { put_done node1 && [ -e "$small/data/raft.db-segment-1" ]; }
+    wait_until "$E2E_WAIT_SECONDS" rolled
+    fallocate -l "$(($(free_mib) - 20))M" "$small/others"
+    wait_until "$E2E_WAIT_SECONDS" test ! -e "$small/data/raft.db-segment-1"
+    wait_until "$E2E_WAIT_SECONDS" put_done node1
+}
+
+@test "a node goes on writing when no further file can be created" {
+    small_disk 400
+    start_node node1 --data-dir "$small/data"
+    wait_ready
+    wait_until "$E2E_WAIT_SECONDS" test -s "$small/data/raftkv.ballast"
+    local spare used
+    for spare in 0 1 2; do
+        used=$(df --output=iused "$small" | tail -n 1)
+        mount -o "remount,nr_inodes=$((used + spare))" "$small"
+        run -0 --separate-stderr "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 \
+            --value-size 1000000 -c 1 -n 12 --warmup 0s --timeout 30s -o json
+        assert_equal "$(jq .operations.all.answered <<<"$output")" 12
+    done
+    compgen -G "$small/data/raft.db-segment-*"
+}
+
 @test "overwrites of one large value wait for the space that the node frees, and it says that the history is short" {
     small_disk 200
     start_node node1 --data-dir "$small/data"
@@ -230,6 +260,26 @@ deleted_values() { # NODE COUNT
     assert_equal "$(jq .operations.all.answered <<<"$output")" 150
     (($(metric_of node1 raftkv_history_cuts_total) > 0))
     wait_until "$E2E_WAIT_SECONDS" grep -q 'history shortened' "$(log_of node1)"
+}
+
+# bats test_tags=timed,long
+@test "a leader that can free its space does not hand over, which would fail the writes that wait" {
+    local name list='' term
+    small_disk 400
+    for name in node1 node2 node3; do
+        prepare_node "$name"
+        list=$list,$name=$(url_of "$name")
+    done
+    start_node node1 --cluster "${list#,}" --election-timeout 3s --data-dir "$small/data"
+    start_node node2 --cluster "${list#,}" --election-timeout 3s
+    start_node node3 --cluster "${list#,}" --election-timeout 3s
+    wait_ready
+    [ "$(leader)" = node1 ] || wait_until "$E2E_WAIT_SECONDS" handed_over node2 '{"to":"node1"}'
+    term=$(ask node1 /status | jq .term)
+    run -0 --separate-stderr "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 --value-size 1000000 \
+        -c 8 -n 400 --warmup 0s --timeout 30s -o json
+    assert_equal "$(jq .operations.all.answered <<<"$output")" 400
+    assert_equal "$(ask node1 /status | jq .term)" "$term"
 }
 
 # bats test_tags=long

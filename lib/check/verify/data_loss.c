@@ -20,11 +20,12 @@ void data_note_loss(const struct data_directory *d)
                      "raft.db was a symbolic link, it is beside the link's target",
                      f->last);
     if (f->empty_wal)
-        inspect_tell(&d->in, FINDING_NOTE, "raft.db-wal",
-                     "empty. A node that was killed before its first write leaves such a file, but "
-                     "so does sqlite3 in a copy that was made without it. If this directory is a "
-                     "copy, look in the original for entries after %" PRIu64,
-                     f->last);
+        inspect_tell(
+            &d->in, FINDING_NOTE, "raft.db-wal",
+            "empty. A node that was killed before its first write to it leaves such a file, but "
+            "so does sqlite3 in a copy that was made without it. If this directory is a "
+            "copy, look in the original for entries after %" PRIu64,
+            f->last);
     if (f->lost_end)
         inspect_tell(
             &d->in, FINDING_NOTE, "raft.db-end",

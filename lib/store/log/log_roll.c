@@ -1,5 +1,8 @@
 /* The work between two writes: checkpoints, rolls (log_home.h), and the deletion of segments. */
+#include <stdio.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
@@ -7,6 +10,7 @@
 
 /* Each checkpoint pauses the log, and frequent short pauses are better than rare long ones. */
 enum { CHECKPOINT_FRAMES = 250 };
+enum { ROLL_INODES = 2 };
 
 const uint32_t log_segment_bytes_default = 8 << 20;
 
@@ -19,8 +23,10 @@ static int file_create(struct log_store *s, const char *name, struct err *err)
     int code = file_stat(s->home.dir.fd, s->home.name, 0, &now, err);
     if (code == 0)
         code = plain_open(&f, &s->home.dir, name, true, err);
-    if (code == 0) /* as in data_dir_share_new, a failure is ignored */
+    if (code == 0) { /* as in data_dir_share_new, a failure is ignored */
+        (void)!fchown(f.fd, now.st_uid, now.st_gid);
         (void)fchmod(f.fd, now.st_mode & ACCESSPERMS);
+    }
     plain_close(&f);
     return code;
 }
@@ -79,9 +85,13 @@ static int next_fill(struct log_store *s, const char *name, struct err *err)
 
 int log_store_finish_roll(struct log_store *s, struct err *err)
 {
+    char wal[LOG_NAME_BYTES];
     if (s->db)
         return 0;
+    snprintf(wal, sizeof(wal), "%s-wal", s->home.name);
     int code = log_home_roll(&s->home, log_segments_newest(&s->segments)->id, err);
+    if (code == 0) /* SQLite would report a lack of space for it as an I/O error */
+        code = file_create(s, wal, err);
     if (code == 0)
         code = log_store_reopen(s, err);
     if (code) {
@@ -93,9 +103,18 @@ int log_store_finish_roll(struct log_store *s, struct err *err)
     return 0;
 }
 
+/* A roll that has been decided stops the log until its WAL can be created too. */
+static bool lacks_inodes(const struct log_store *s)
+{
+    struct statvfs v;
+    return fstatvfs(s->home.dir.fd, &v) == 0 && v.f_files > 0 && v.f_favail < ROLL_INODES;
+}
+
 static int roll(struct log_store *s, struct err *err)
 {
     char next[LOG_NAME_BYTES];
+    if (lacks_inodes(s))
+        return ERR_DISK_FULL;
     log_segment_name(&s->home, log_segments_newest(&s->segments)->id, "-next", next);
     int code = file_create(s, next, err);
     if (code == 0)
@@ -133,9 +152,12 @@ int log_store_tidy(struct log_store *s, uint64_t segment_bytes, bool scarce, str
     int code = log_store_usable(s, err);
     if (code == 0 && s->segments.obsolete_count > 0)
         code = log_store_delete_segment(s, err);
-    if (code == 0 && is_full(s, segment_bytes))
+    if (code == 0 && is_full(s, segment_bytes)) {
         code = roll(s, err);
-    else if (code == 0 && checkpoint_pays(s, scarce))
+        scarce = code == ERR_DISK_FULL && s->db; /* the present file can still be written */
+        code = scarce ? 0 : code;
+    }
+    if (code == 0 && checkpoint_pays(s, scarce))
         return log_store_checkpoint(s, &done, err);
     return code ? log_store_failed(s, code) : 0;
 }

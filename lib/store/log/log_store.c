@@ -110,6 +110,7 @@ void log_store_show(struct log_store *s)
     atomic_store(&s->wal_pages, (uint64_t)s->wal_frames);
     atomic_store(&s->shown_first, s->base + 1);
     atomic_store(&s->shown_last, s->last);
+    atomic_store(&s->oldest_end, s->segments.count > 0 ? s->segments.list[1].first - 1 : 0);
 }
 
 struct data_dir *log_store_dir(const struct log_store *s)
@@ -125,6 +126,7 @@ void log_store_stats(struct log_store *s, struct log_store_stats *out)
     out->wal_pages = atomic_load(&s->wal_pages);
     out->first = atomic_load(&s->shown_first);
     out->last = atomic_load(&s->shown_last);
+    out->oldest_end = atomic_load(&s->oldest_end);
 }
 
 /* ---- transactions ---- */

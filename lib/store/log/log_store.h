@@ -212,6 +212,7 @@ struct log_store_stats {
     uint64_t free_bytes;            /* free pages that cannot be returned to the file system */
     uint64_t wal_pages;             /* not checkpointed yet */
     raft_index first, last;
+    raft_index oldest_end; /* the last entry of the oldest segment, or 0 if there is none */
 };
 /* Any thread may call this. It never blocks. */
 void log_store_stats(struct log_store *s, struct log_store_stats *out);
