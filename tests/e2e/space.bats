@@ -230,7 +230,9 @@ deleted_values() { # NODE COUNT
     "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" upgrade
     rolled() { put_done node1 && [ -e "$small/data/raft.db-segment-1" ]; }
     wait_until "$E2E_WAIT_SECONDS" rolled
-    fallocate -l "$(($(free_mib) - 20))M" "$small/others"
+    wait_until "$E2E_WAIT_SECONDS" all_flushed
+    filled() { fallocate -l "$(($(free_mib) - 20))M" "$small/others"; } # a checkpoint may take space meanwhile
+    wait_until "$E2E_WAIT_SECONDS" filled
     wait_until "$E2E_WAIT_SECONDS" test ! -e "$small/data/raft.db-segment-1"
     wait_until "$E2E_WAIT_SECONDS" put_done node1
 }
@@ -411,7 +413,8 @@ all_flushed() {
     replied 200
     json_post "$lead" /batch "$(jq -c '{ops: .[1000:]}' <<<"$keys")"
     replied 200
-    same_everywhere
+    # The leader gives up its log ten election timeouts after the last entry for which the follower has found space.
+    E2E_WAIT_SECONDS=$((E2E_WAIT_SECONDS + 40)) same_everywhere
     kill_node "$lead"
     wait_until "$E2E_WAIT_SECONDS" put_done node3
 }
@@ -464,7 +467,7 @@ overwrite() { # FLAG…: of raftkv-bench
     local calls=$BATS_TEST_TMPDIR/calls
     needs_speed 'a load under which a write always waits'
     small_disk 2000
-    start_node node1 --data-dir "$small/data"
+    start_node node1 --data-dir "$small/data" --data-format 3 # format 4 deletes whole segments instead
     wait_ready
     overwrite --value-size 1048576 -c 1 -n 100
     strace -ttt -o "$calls" -e trace=fallocate -e inject=fallocate:delay_exit=30000 \

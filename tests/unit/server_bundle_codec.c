@@ -18,6 +18,7 @@ static void test_writes(void)
                                          {COMMAND_DELETE, slice_str("b"), slice_str("")}};
     struct buf space, sent, again;
     struct command_text t;
+    buf_init(&space, BUNDLE_WRITE_BYTES);
     const struct command batch = make_batch(&space, pair, 2);
     command_text_parse(&t, "renew lease=4");
     const struct api_request writes[] = {
