@@ -118,13 +118,13 @@ create_at_once() { # NODE
 }
 
 @test "large results reach their clients, and do not fail the writes beside them" {
-    local other key body calls=()
+    local other body calls=()
     start_cluster 3 --election-timeout 3s --memory-limit 256MiB
     other=$(followers | head -n 1)
     head -c 1000000 /dev/zero | tr '\0' v >"$BATS_TEST_TMPDIR/large"
     put "$other" large "@$BATS_TEST_TMPDIR/large"
     local get='{"op":"get","key":"large"}' put='{"op":"put","key":"small","value":"x"}'
-    for key in {1..8}; do
+    for _ in {1..8}; do
         for body in "{\"then\":[$put]}" "{\"then\":[$put,$get]}" \
             "{\"if\":[{\"key\":\"large\",\"version\":0}],\"then\":[$put],\"else\":[$get]}"; do
             calls+=(--next --json "$body" -o "$BATS_TEST_TMPDIR/answer-${#calls[@]}" "$(url_of "$other")/txn?timeout=60s")

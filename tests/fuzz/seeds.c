@@ -616,10 +616,11 @@ static void shard_call_seeds(struct buf *b)
 
 static void bundle_seeds(struct buf *b)
 {
-    const struct api_error e = {ERR_TIMEOUT, "late", OUTCOME_UNKNOWN};
+    const struct api_error e = {ERR_TIMEOUT, "late", .outcome = OUTCOME_UNKNOWN};
     begin("fuzz_bundle");
-    bundle_write_append(&(struct api_request){API_PUT, .key = slice_str("k"), .session = {"c", 1}},
-                        b);
+    bundle_write_append(
+        &(struct api_request){API_PUT, .key = slice_str("k"), .session = {.client = "c", .seq = 1}},
+        b);
     bundle_write_append(&(struct api_request){API_DELETE, .key = slice_str("k")}, b);
     seed_buf('w', b);
     failed |=

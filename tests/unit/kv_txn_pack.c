@@ -39,8 +39,8 @@ static void test_kinds(void)
 {
     static const char *const texts[] = {
         "if version a 7; put a 1 lease=5 former; else read a",
-        "fence version l 3; if present a; if version a 0; get a; get a; get a; get a; put a 1 "
-        "ttl=5000",
+        ("fence version l 3; if present a; if version a 0; get a; get a; get a; get a; put a 1 "
+         "ttl=5000"),
         "read a..c; {if present a; put b 1; else get a}; else nothing",
         "clear a..c former",
         "add n 5",

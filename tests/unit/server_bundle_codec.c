@@ -26,7 +26,7 @@ static void test_writes(void)
          .condition = {CONDITION_ABSENT, 0}},
         {API_DELETE, .key = slice_str("k"), .session = {"client", 1, true, 33},
          .condition = {CONDITION_VERSION, 9}},
-        {API_BATCH, .session = {"c", 5}, .batch = {batch.writes, 2}},
+        {API_BATCH, .session = {.client = "c", .seq = 5}, .batch = {batch.writes, 2}},
         {API_COMMAND, .etcd_limits = true, .command = {&t.command, API_LEASE_RENEW}},
     };
     buf_init(&sent, BUNDLE_BYTES);
