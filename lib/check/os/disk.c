@@ -73,8 +73,6 @@ static struct listing *list(const struct os_host *h)
         free(entries);
         close(dir);
     }
-    if (l->count >= NAMES_MAX / 2 && os_disk_crowded)
-        os_disk_crowded();
     return l;
 }
 
@@ -234,14 +232,14 @@ REPLACE(int, fsync, int fd)
         errno = EIO;
         return -1;
     }
-    if (!os.options.power_fails)
-        return 0;
     struct stat st = status_of(fd), own;
-    if (!S_ISDIR(st.st_mode)) {
+    if (!S_ISDIR(st.st_mode) && os.options.power_fails) {
         forget(dirty_of(h, st.st_ino));
-    } else if (stat(h->name, &own) == 0 && own.st_ino == st.st_ino) {
+    } else if (S_ISDIR(st.st_mode) && stat(h->name, &own) == 0 && own.st_ino == st.st_ino) {
         listing_free(disk->synced);
         disk->synced = list(h);
+        if (disk->synced->count >= NAMES_MAX / 2 && os_disk_crowded)
+            os_disk_crowded();
     }
     return 0;
 }
