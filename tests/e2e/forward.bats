@@ -134,6 +134,9 @@ create_at_once() { # NODE
     run jq -cs 'map([.succeeded, (.results | map(.value | length) | add)]) | group_by(.) | map([length] + .[0])' \
         "$BATS_TEST_TMPDIR"/answer-*
     assert_output '[[8,false,1000000],[8,true,0],[8,true,1000000]]'
+    http POST "$other" /txn --json "$body" -H 'RaftKV-Client: c' -H 'RaftKV-Seq: 1'
+    replied 200
+    assert_equal "$(http_header RaftKV-Replayed)" ''
 }
 
 @test "in format 3, whose leader may be of 0.2.0, each write is forwarded alone" {

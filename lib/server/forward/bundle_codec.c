@@ -41,7 +41,7 @@ bool bundle_admits(const struct command *c)
 {
     for (enum txn_part part = TXN_THEN; c->op == COMMAND_TXN && part <= TXN_ELSE; part++) {
         const struct txn_branch branch = txn_branch_of(c->steps, part);
-        if (branch.returns_rows && (branch.writes || c->queue != QUEUE_NONE))
+        if (branch.returns_rows && (branch.writes || c->queue != QUEUE_NONE || c->seq > 0))
             return false;
     }
     return true;

@@ -22,7 +22,7 @@ enum {
 };
 
 /* Returns whether a bundle may hold the command. It may not if a branch both changes something and returns rows, whose
- * size nobody knows beforehand. */
+ * size nobody knows beforehand. A queue and a session are changed by every branch. */
 bool bundle_admits(const struct command *c);
 /* Returns whether the results of such a command are too large for a bundle. */
 bool bundle_excludes(const struct command *c, const struct api_response *response);
