@@ -326,6 +326,8 @@ static const json_t *index_for(const struct survey *v, const struct snapshot *s)
 static void survey_state(struct survey *v, const struct snapshot *s, const json_t *index)
 {
     uint32_t covered = keys_with_prefix(string_of(index, "prefix"));
+    if (!(covered & ~s->owned)) /* no other shard is asked, so its definition does not matter */
+        v->out |= ALL_KEYS & ~covered;
     EACH_KEY(k, s->owned) {
         bool fresh = v->rows[k] != s->rows[k];
         const struct place later = v->places[k];
