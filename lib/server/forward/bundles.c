@@ -107,8 +107,7 @@ static bool may_share(const struct server *s, const struct forward_item *item,
             q->op == API_COMMAND) &&
            !item->scans && !q->timings &&
            item->bytes + q->key.len + FRAMING_BYTES <= BUNDLE_WRITE_BYTES &&
-           replica_header(member_replica(s->member))->format >= STATE_FORMAT_4 &&
-           (q->op != API_COMMAND || bundle_admits(q->command.command));
+           replica_header(member_replica(s->member))->format >= STATE_FORMAT_4;
 }
 
 static bool takes(const struct bundle *b, const struct forward_item *item, uint32_t timeout_ms)
@@ -120,10 +119,8 @@ static bool takes(const struct bundle *b, const struct forward_item *item, uint3
 }
 
 static struct bundle *bundle_for(struct bundles *all, const struct forward_item *item,
-                                 const struct server_attempt *write)
+                                 const struct server_attempt *write, enum command_need need)
 {
-    const struct command command = command_of(write->request);
-    const enum command_need need = command_need(&command);
     struct bundle *b = TAILQ_LAST(&all->unsent, bundle_list);
     if (!b)
         loop_timer_at(all->timer, all->in_flight < BUSY_BUNDLES
@@ -152,7 +149,10 @@ struct link_call *bundles_add(struct bundles *all, const struct forward_item *it
 {
     if (!may_share(all->server, item, attempt))
         return NULL;
-    struct bundle *b = bundle_for(all, item, attempt);
+    const struct command command = command_of(attempt->request);
+    if (!bundle_admits(&command))
+        return NULL;
+    struct bundle *b = bundle_for(all, item, attempt, command_need(&command));
     if (attempt->timeout_ms < b->attempt.timeout_ms) {
         b->attempt.timeout_ms = attempt->timeout_ms;
         b->attempt.leader_timeout_ms = attempt->leader_timeout_ms;
