@@ -374,21 +374,31 @@ static void set_up(struct wire *w, const struct wire_request *request, struct cu
     }
 }
 
-/* Returns the number of request bytes still in the kernel's send queue. */
-static int64_t bytes_waiting(const struct wire *w)
+/* Returns the descriptor of the exchange's only connection, or -1 if libcurl does not report it. */
+static int socket_of(const struct wire *w)
 {
+#if CURL_AT_LEAST_VERSION(8, 8, 0)
+    /* Here curl_multi_fdset also lists connections that are being shut down, and overruns the sets with a high
+     * descriptor (curl pull request 19439). Those connections come last. */
+    struct curl_waitfd all[64];
+    unsigned count = 0;
+    CURLMcode code = curl_multi_waitfds(w->multi, all, sizeof(all) / sizeof(all[0]), &count);
+    return code == CURLM_OK && count > 0 ? all[0].fd : -1;
+#else
     fd_set in, out, other;
-    int fd = -1, waiting = 0;
+    int fd = -1;
     FD_ZERO(&in);
     FD_ZERO(&out);
     FD_ZERO(&other);
-    /* An exchange has only one connection, so the highest descriptor is the right one. If it is
-     * too large for an fd_set, libcurl reports none, and all bytes handed to the kernel count as
-     * sent. */
-    if (w->reply->sends == 0 || curl_multi_fdset(w->multi, &in, &out, &other, &fd) != CURLM_OK ||
-        fd < 0 || ioctl(fd, SIOCOUTQ, &waiting) != 0)
-        return 0;
-    return waiting;
+    return curl_multi_fdset(w->multi, &in, &out, &other, &fd) == CURLM_OK ? fd : -1;
+#endif
+}
+
+/* Returns the number of request bytes still in the kernel's send queue. If that is unknown, all count as sent. */
+static int64_t bytes_waiting(const struct wire *w)
+{
+    int fd = w->reply->sends > 0 ? socket_of(w) : -1, waiting = 0;
+    return fd >= 0 && ioctl(fd, SIOCOUTQ, &waiting) == 0 ? waiting : 0;
 }
 
 static int64_t bytes_handed(const struct wire *w)
