@@ -38,13 +38,20 @@ static uint64_t calls_since(uint64_t since)
     return count;
 }
 
+/* Only the state machine can tell that a lease is changing hands, so its renewal is repeated like a waiter's request. */
 static void check_log(const struct cluster *c, uint64_t since)
 {
-    uint64_t entries = 0,
+    uint64_t entries = 0, repeats = world.renewals_lately * WAITER_ENTRIES,
              recent = calls_since(since > CATCH_UP_S * OS_S ? since - CATCH_UP_S * OS_S : 0);
-    for (size_t i = c->commit_count; i > 0 && c->commits[i - 1]->applied_at >= since; i--)
-        entries +=
-            !c->commits[i - 1]->changed && !c->commits[i - 1]->waiter; /* see check_waiters */
+    for (size_t i = c->commit_count; i > 0 && c->commits[i - 1]->applied_at >= since; i--) {
+        const struct commit *x = c->commits[i - 1];
+        if (x->changed || x->waiter) /* see check_waiters */
+            continue;
+        if (x->moving && x->op == COMMAND_TXN && repeats > 0)
+            repeats--;
+        else
+            entries++;
+    }
     if (entries > IDLE_ENTRIES + calls_since(since) * ENTRIES_PER_CALL + recent / 4)
         violated(PROMISE_BUSY, ALL_KEYS,
                  "cluster %c has applied %" PRIu64 " entries in one second that changed no key",
@@ -72,6 +79,7 @@ void budget_watch(void *unused)
     (void)unused;
     for (;;) {
         uint64_t since = os_now(), entries = world.result->commits + world.caught_up;
+        world.renewals_lately = world.renewals;
         os_sleep(OS_S);
         EACH_CLUSTER(c) {
             check_waiters(c, since);

@@ -70,6 +70,8 @@ static bool draw_renewals(struct client *c, struct call *call)
     uint64_t began = os_now(), until = began + ONE_OF(&c->prng, 1, RENEWAL_PATIENCE_S) * OS_S;
     if (number_of(first, "ID") == 0)
         return false;
+    world.renewals += json_array_size(requests);
+    world.renewals_lately += json_array_size(requests);
     etcd_stream_open(c, call, json_incref(requests));
     for (size_t i = 0; i < json_array_size(requests); i++) {
         struct call *renewal = etcd_stream_call(c, call, until);
@@ -87,6 +89,7 @@ static bool draw_renewals(struct client *c, struct call *call)
         call_record(c, renewal);
     }
     stream_cancel(&c->stream);
+    world.renewals -= json_array_size(requests);
     return false;
 }
 

@@ -122,7 +122,9 @@ extern struct world {
     unsigned cluster_count, node_count;
     uint64_t began;     /* when the items begin */
     uint64_t healed_at; /* when all faults have ended; OS_NEVER until the last has begun */
-    unsigned busy;      /* the threads of clients, faults and the operator that have not ended */
+    /* The renewals on open streams, and those that have been there in this second. They become calls only when answered. */
+    uint64_t renewals, renewals_lately;
+    unsigned busy; /* the threads of clients, faults and the operator that have not ended */
     uint64_t
         caught_up;   /* the entries that nodes have applied over a second after the first one did */
     unsigned losses; /* the restores and promotions so far */

@@ -8,6 +8,7 @@ enum {
     GROUP_RENEWALS = 16, /* their TTLs always fit into the numbers of an apply_result */
     OPEN_MAX = 8,        /* only this many of the latest groups take further renewals */
     DEADLINE_SHARE = 8,  /* a renewal's timeout may be cut by 1/N, to that of its group */
+    MOVE_US = 1000000,   /* after a move has refused a group, renewals stay alone for this long */
 };
 
 struct group {
@@ -24,6 +25,7 @@ struct renewal_groups {
     struct server *server;
     struct loop_timer *timer;
     TAILQ_HEAD(group_list, group) open;
+    uint64_t alone_until_us;
 };
 
 static void group_free(struct group *g)
@@ -65,6 +67,8 @@ static void answer_each(struct server *s, struct group *g, const struct api_resp
 static void ended(void *server, struct api_call *inner, struct api_response *response)
 {
     struct group *g = (struct group *)inner;
+    if ((response->error ? response->error->code : response->written->status) == ERR_MOVING)
+        ((struct server *)server)->groups->alone_until_us = clock_now_us() + MOVE_US;
     if (blames_a_lease(response))
         propose_each(server, g);
     else
@@ -150,7 +154,7 @@ static struct group *group_for(struct renewal_groups *all, const struct api_requ
 
 bool groups_take(struct renewal_groups *all, struct api_call *call, uint64_t deadline_us)
 {
-    if (!may_share(all->server, &call->request))
+    if (!may_share(all->server, &call->request) || clock_now_us() < all->alone_until_us)
         return false;
     struct group *g = group_for(all, &call->request, deadline_us);
     g->earliest_us = deadline_us < g->earliest_us ? deadline_us : g->earliest_us;
