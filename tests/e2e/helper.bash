@@ -382,6 +382,15 @@ ready_or_ended() {
     fi
 }
 
+# The first election of a new cluster may begin a whole election timeout after its start.
+seconds_to_get_ready() { # NAME
+    local longer=0
+    if [[ $(tr '\0' ' ' <"$(node_dir "$1")/command") =~ --election-timeout\ ([0-9]+)s ]]; then
+        longer=${BASH_REMATCH[1]}
+    fi
+    echo $((E2E_WAIT_SECONDS + longer))
+} 2>/dev/null
+
 wait_ready() {
     local name ready
     if [ $# -eq 0 ]; then
@@ -389,7 +398,7 @@ wait_ready() {
         set -- $(running_nodes)
     fi
     for name in "$@"; do
-        wait_until "$E2E_WAIT_SECONDS" ready_or_ended "$name" 2>/dev/null || true
+        wait_until "$(seconds_to_get_ready "$name")" ready_or_ended "$name" 2>/dev/null || true
         [ -n "$ready" ] || {
             echo "$name is not ready: $(curl -s --max-time 2 "$(url_of "$name")/readyz?verbose")"
             tail -n 5 "$(log_of "$name")"

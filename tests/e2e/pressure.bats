@@ -49,11 +49,7 @@ flood() { # NODE
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 400 --key-order sequential \
         --value-size 100000 -c 4 -n 400 >/dev/null
     same_everywhere
-    full() { # Others also take what the node frees of its log.
-        (($(free_mib) <= 50)) || fallocate -l "$(($(free_mib) - 50))M" "$(mktemp -p "$small")"
-        http PUT node1 /kv/probe -d 1 && [ "$http_status" = 507 ]
-    }
-    wait_until "$E2E_WAIT_SECONDS" full
+    fill_until_refused node1 50
     http POST node1 "/leases/$kept/renew"
     replied 200
     http DELETE node1 "/leases/$ending"

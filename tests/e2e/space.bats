@@ -56,10 +56,6 @@ full_disk() { # NODE
     replied 200
 }
 
-refused_for_room() { # NODE
-    http PUT "$1" /kv/probe --data-binary x && [ "$http_status" = 507 ]
-}
-
 put_done() { # NODE
     http PUT "$1" /kv/probe --data-binary x && [ "$http_status" = 200 ]
 }
@@ -376,8 +372,7 @@ all_flushed() {
     checkpoint node1
     wal_is_small() { [ "$(stat -c %s "$small/data/kv.1.db-wal")" -lt 1000000 ]; }
     wait_until "$E2E_WAIT_SECONDS" wal_is_small
-    fallocate -l "$(($(free_mib) - 45))M" "$small/others"
-    wait_until "$E2E_WAIT_SECONDS" refused_for_room node1
+    fill_until_refused node1 45
     emptied() {
         curl -s -Z --parallel-immediate -X DELETE "$(url_of node1)/kv?prefix=k1[0-7]" >/dev/null 2>&1
         http GET node1 '/kv?prefix=k&keys_only&limit=1' && jq -e '.items == []' <<<"$http_body" >/dev/null
@@ -482,7 +477,6 @@ overwrite() { # FLAG…: of raftkv-bench
 }
 
 @test "where the log's room cannot be given back, it is not taken for the state's" {
-    local free
     small_disk 700
     start_node node1 --data-dir "$small/data" --data-format 2 # a trimmed history would leave free pages in kv.db
     wait_ready
@@ -491,9 +485,7 @@ overwrite() { # FLAG…: of raftkv-bench
     overwrite --value-size 1048576 -c 1 -n 120
     overwrite -c 16 -n 11000 # push them out of the log
     wait_until "$E2E_WAIT_SECONDS" grep -q 'no holes' "$(log_of node1)"
-    free=$(free_mib)
-    fallocate -l "$((free - 44))M" "$small/others"
-    wait_until "$E2E_WAIT_SECONDS" refused_for_room node1
+    fill_until_refused node1 44
     deletes() { http DELETE node1 /kv/probe && [ "$http_status" = 200 ]; }
     wait_until "$E2E_WAIT_SECONDS" deletes
 }
