@@ -125,8 +125,11 @@ struct api_member {
     uint64_t match;
     int64_t last_contact_ms; /* -1: unknown, which is null in JSON */
     bool reachable;
+    /* The remaining fields are only for API_ROSTER. */
     const char
-        *etcd_url; /* only for API_ROSTER; borrowed, and NULL if it has none or it is unknown */
+        *etcd_url; /* borrowed, and NULL if unknown; raftkv-etcd has a list, separated by commas */
+    bool auto_promote; /* it is a learner that becomes a voter by itself */
+    bool unclaimed;    /* no node has started as this member yet; see lib/member/etcd */
 };
 struct api_change {    /* the membership change in progress; `kind` is NULL if there is none */
     const char *kind;  /* "add", "promote", "remove", "replace" */

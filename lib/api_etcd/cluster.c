@@ -1,64 +1,10 @@
-/* The calls of etcd's Cluster and Maintenance services that have a counterpart here. */
+/* The calls of etcd's Maintenance service that concern the cluster: Status, Alarm and MoveLeader. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "lib/api_etcd/handlers_internal.h"
 #include "lib/api_etcd/task_internal.h"
-
-static bool is_learner(const struct api_member *m)
-{
-    return strcmp(m->role, "learner") == 0;
-}
-
-/* ---- MemberList ---- */
-
-static void members_known(struct etcd_task *t, const struct api_response *response)
-{
-    for (uint32_t i = 0; !response->error && i < response->status->member_count; i++) {
-        const struct api_member *m = &response->status->members[i];
-        const struct etcd_member member = {
-            .id = etcd_member_id(m->id), .name = slice_str(m->name), .is_learner = is_learner(m)};
-        size_t mark;
-        protobuf_open(ETCD_MEMBER_LIST_MEMBERS, &mark, &t->reply);
-        protobuf_encode(&etcd_member_message, &member, &t->reply);
-        protobuf_nest(ETCD_MEMBER_PEER_URLS, slice_str(m->url), &t->reply);
-        if (m->etcd_url)
-            protobuf_nest(ETCD_MEMBER_CLIENT_URLS, slice_str(m->etcd_url), &t->reply);
-        protobuf_close(mark, &t->reply);
-    }
-    etcd_task_acknowledge(t, response);
-}
-
-static void list_members(struct etcd_task *t)
-{
-    etcd_task_prepare(t, API_ROSTER);
-    etcd_task_submit(t, members_known);
-}
-
-static void caught_up(struct etcd_task *t, const struct api_response *response)
-{
-    if (response->error && response->error->code != ERR_UPGRADE_PENDING)
-        etcd_task_fail_error(t, response->error);
-    else
-        etcd_task_continue(t, list_members);
-}
-
-void etcd_member_list(struct etcd_exchange *x, struct slice request)
-{
-    struct etcd_member_list_request r = {0};
-    if (!etcd_decoded(x, request, &etcd_member_list_request_message, &r))
-        return;
-    struct etcd_task *t = etcd_task_new(x, sizeof(*t));
-    if (!r.linearizable) {
-        list_members(t);
-        return;
-    }
-    /* After any linearizable read, this node has every change of the members that was committed. This
-     * one needs no right. */
-    etcd_task_prepare(t, API_AUTH_READ)->auth_read.subject = API_AUTH_STATUS;
-    etcd_task_submit(t, caught_up);
-}
 
 /* ---- Status and Alarm ---- */
 

@@ -171,7 +171,7 @@ void etcd_dispatch(struct etcd_exchange *x, struct slice request)
     char text[ETCD_UNIMPLEMENTED_BYTES];
     if (m && m->shape == ETCD_DUPLEX)
         x->password = server_password_version(x->api->server, &x->caller);
-    if (!m || !m->serve) {
+    if (!m || !m->serve || (m->instead && !server_replaces_etcd(x->api->server))) {
         etcd_unimplemented(m, text);
         etcd_fail(x, GRPC_UNIMPLEMENTED, text);
     } else if (x->needs_leader && !has_leader(x->api)) {

@@ -25,6 +25,8 @@
 #define CHANGES(in, action)     AUTH_CALL(in, auth_empty, auth_change, WRITES, AUTH_##action)
 #define SHOWS(in, out, subject) AUTH_CALL(in, out, auth_read, READS, API_AUTH_##subject)
 
+#define MEMBER_CALL(in, handler) AUTH_CALL(in, member_list, handler, WRITES, 0)
+
 static const char compare_states[] =
     "members compare their states by themselves, and raftkv-ctl doctor reports a difference";
 
@@ -50,6 +52,22 @@ const struct etcd_method etcd_methods[] = {
      {"lease/leases", "kv/lease/leases"},
      SERVED(lease_leases, UNARY, lease_leases, READS)},
     {CLUSTER "MemberList", {"cluster/member/list"}, SERVED(member_list, UNARY, member_list, READS)},
+    {CLUSTER "MemberAdd",
+     {"cluster/member/add"},
+     SERVED(member_add, UNARY, member_add, WRITES),
+     .instead = "use raftkv-ctl member add"},
+    {CLUSTER "MemberRemove",
+     {"cluster/member/remove"},
+     MEMBER_CALL(member, member_remove),
+     .instead = "use raftkv-ctl member remove"},
+    {CLUSTER "MemberPromote",
+     {"cluster/member/promote"},
+     MEMBER_CALL(member, member_promote),
+     .instead = "use raftkv-ctl member promote"},
+    {CLUSTER "MemberUpdate",
+     {"cluster/member/update"},
+     MEMBER_CALL(member_update, member_update),
+     .instead = "restart the member with raftkv-node --advertise and its new URL"},
     {MAINTENANCE "Status", {"maintenance/status"}, SERVED(status, UNARY, status, READS)},
     {MAINTENANCE "Alarm", {"maintenance/alarm"}, SERVED(alarm, UNARY, alarm, READS)},
     {MAINTENANCE "MoveLeader",
@@ -85,14 +103,6 @@ const struct etcd_method etcd_methods[] = {
     {HEALTH "Watch", .shape = ETCD_STREAMS, .serve = etcd_health_watch, .access = API_OPEN_HEALTH},
 
     {KV "RangeStream", .instead = "use Range with a limit, or raftkv-ctl scan"},
-    {CLUSTER "MemberAdd", {"cluster/member/add"}, .instead = "use raftkv-ctl member add"},
-    {CLUSTER "MemberRemove", {"cluster/member/remove"}, .instead = "use raftkv-ctl member remove"},
-    {CLUSTER "MemberPromote",
-     {"cluster/member/promote"},
-     .instead = "use raftkv-ctl member promote"},
-    {CLUSTER "MemberUpdate",
-     {"cluster/member/update"},
-     .instead = "restart the member with raftkv-node --advertise and its new URL"},
     {MAINTENANCE "Snapshot", {"maintenance/snapshot"}, .instead = "use raftkv-ctl backup"},
     {MAINTENANCE "Defragment",
      {"maintenance/defragment"},

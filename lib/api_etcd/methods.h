@@ -22,9 +22,10 @@ struct etcd_method {
     /* It must end the exchange, now or later. In a unary call the request stays valid until then, and
      * otherwise only until this returns. */
     void (*serve)(struct etcd_exchange *x, struct slice request);
-    const char *instead; /* if `serve` is NULL: the rest of the message of Unimplemented */
-    unsigned access;     /* for server_gate */
-    unsigned variant;    /* tells apart the methods that share a handler */
+    /* The rest of the message of Unimplemented. If `serve` is set too, only raftkv-etcd serves the method. */
+    const char *instead;
+    unsigned access;  /* for server_gate */
+    unsigned variant; /* tells apart the methods that share a handler */
 };
 
 extern const struct etcd_method etcd_methods[];

@@ -199,6 +199,10 @@ const struct member_address *membership_by_name(const struct membership *m, cons
 /* Returns the cluster id, which is the hash of the first membership (entry 1). */
 struct digest membership_cluster_id(const struct membership *m);
 
+/* raftkv-etcd lists a member before a node runs as it. Until then, its name is derived from its id. */
+void member_unclaim(struct member_address *a);
+bool member_unclaimed(const struct member_address *a);
+
 bool member_name_valid(const char *name, size_t len); /* [A-Za-z0-9._-]{1,64} */
 
 #endif

@@ -5,6 +5,7 @@
  *     member     = id u64, replaces u64, flags u8, name_len u8, url_len u8, name, url
  */
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "lib/base/check.h"
@@ -39,6 +40,18 @@ bool member_name_valid(const char *name, size_t len)
             return false;
     }
     return true;
+}
+
+void member_unclaim(struct member_address *a)
+{
+    snprintf(a->name, sizeof(a->name), "unstarted-%016" PRIx64, a->id);
+}
+
+bool member_unclaimed(const struct member_address *a)
+{
+    struct member_address blank = {.id = a->id};
+    member_unclaim(&blank);
+    return strcmp(a->name, blank.name) == 0;
 }
 
 /* Rejects only text that would break a log line or an HTTP header. The code that accepts a URL

@@ -25,7 +25,24 @@ enum {
 
 struct tls;
 
+/* What raftkv-etcd adds to the options of a member; see lib/member/etcd. */
+struct member_etcd {
+    /* etcd's own directories. The member's data_dir is MEMBER_ETCD_FOLDER in the first. */
+    const char *data_dir, *wal_dir; /* `wal_dir` is NULL if it has the default place */
+    /* These and the member's `cluster` count only while the directories have no data. If `cluster` is
+     * unusable, `cluster_flaw` is the message with which such a member stops; otherwise it is NULL. */
+    const char *token, *cluster_flaw;
+    bool existing;        /* --initial-cluster-state existing */
+    bool force_new;       /* the member becomes the only one of its cluster */
+    bool strict;          /* a change of members is refused if it would cost the majority */
+    uint64_t quota_bytes; /* 0: none */
+    /* What automatic compaction keeps. At most one is not 0. */
+    uint64_t retain_ms, retain_revisions;
+};
+#define MEMBER_ETCD_FOLDER "raftkv"
+
 struct member_options {
+    const struct member_etcd *etcd; /* NULL in raftkv-node */
     const char *name;
     const char *advertise; /* the URL at which other nodes reach this one */
     const char *etcd_url;  /* the URL of its etcd port; NULL if it has none */

@@ -132,6 +132,8 @@ void member_status(const struct member *me, struct api_status *s)
     for (uint32_t i = 0; i < s->member_count; i++) {
         struct api_member *out = &s->members[i];
         out->id = m->addresses[i].id;
+        out->auto_promote = m->configuration.members[i].flags & RAFT_AUTO_PROMOTE;
+        out->unclaimed = member_unclaimed(&m->addresses[i]);
         snprintf(out->name, sizeof(out->name), "%s", m->addresses[i].name);
         snprintf(out->url, sizeof(out->url), "%s", member_address_of(me, out->id)->url);
         snprintf(out->zone, sizeof(out->zone), "%s", replica_zone_of(me->replica, out->id));

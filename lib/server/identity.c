@@ -13,3 +13,8 @@ void server_identity(struct server *s, struct server_identity *out)
     out->removed = replica_removed(replica);
     out->has_leader = raft_leader(replica_raft(replica)) != 0 && !out->removed;
 }
+
+bool server_replaces_etcd(const struct server *s)
+{
+    return member_options(s->member)->etcd != NULL;
+}

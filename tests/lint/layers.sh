@@ -5,7 +5,7 @@
 set -u
 cd "$(dirname "$0")/../.." || exit 70
 
-layers=(base raft kv api replica policy json store net client public threads member server api_http api_grpc api_etcd page node
+layers=(base raft kv api replica policy json store net etcd_files client public threads member server api_http api_grpc api_etcd page node
     check/{history,sim,scenario,explore,pair,trio,verify,run,os,nodes} bench)
 declare -A rank
 for i in "${!layers[@]}"; do rank[${layers[i]}]=$i; done
@@ -13,10 +13,10 @@ for i in "${!layers[@]}"; do rank[${layers[i]}]=$i; done
 # header pattern -> layers that may include it. What is in no row and in angle brackets is the C
 # library, listed in `system` below.
 declare -A owner=(
-    [jansson]="json check/os check/nodes" [sqlite3]="store check/os" [uv]="net check/os"
+    [jansson]="json check/os check/nodes" [sqlite3]="store etcd_files check/os" [uv]="net check/os"
     [openssl/]="net check/os check/nodes" [nghttp2/]="net check/nodes" [curl/]="net client bench"
     [isa-l]="base" [xxhash]="base" [nettle/]="base" [systemd/]="node" [zlib]="base store net" [bsd/]="any"
-    [argon2]="server check/nodes"
+    [argon2]="server check/nodes" [crypt]="server" [yaml]="base"
 )
 system='^(assert|ctype|dirent|dlfcn|endian|errno|fcntl|float|ftw|getopt|glob|inttypes|libgen|limits|link|locale|math|netdb|poll|pthread|regex|sched|semaphore|setjmp|signal|spawn|stdalign|stdarg|stdatomic|stdbool|stddef|stdint|stdio|stdlib|string|strings|termios|time|ucontext|unistd|wchar|arpa/inet|execinfo|net/if|netinet/(in|tcp|ip)|sys/(epoll|eventfd|file|inotify|ioctl|mman|param|prctl|queue|quota|random|resource|select|signalfd|socket|stat|statfs|statvfs|syscall|sysinfo|time|timerfd|types|uio|un|utsname|vfs|wait)|linux/[a-z_/]+)\.h$'
 

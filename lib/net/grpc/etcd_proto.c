@@ -136,6 +136,14 @@ MESSAGE(member, NAMED(1, UINT, member, id, "ID"), PLAIN(2, STRING, member, name)
 MESSAGE(member_list_request, PLAIN(1, BOOL, member_list_request, linearizable));
 MESSAGE(member_list_response, HEADER(member_list_response),
         INNER(2, REPEATED, member_list_response, members, member));
+MESSAGE(member_add_request, NAMED(1, REPEATED_STRING, member_add_request, peer_urls, "peerURLs"),
+        NAMED(2, BOOL, member_add_request, is_learner, "isLearner"));
+MESSAGE(member_add_response, HEADER(member_add_response),
+        INNER(2, NESTED, member_add_response, member, member),
+        INNER(3, REPEATED, member_add_response, members, member));
+MESSAGE(member_request, NAMED(1, UINT, member_update_request, id, "ID"));
+MESSAGE(member_update_request, NAMED(1, UINT, member_update_request, id, "ID"),
+        NAMED(2, REPEATED_STRING, member_update_request, peer_urls, "peerURLs"));
 const struct protobuf_message etcd_status_request_message = {NULL, 0};
 MESSAGE(status_response, HEADER(status_response), PLAIN(2, STRING, status_response, version),
         NAMED(3, INT, status_response, db_size, "dbSize"), PLAIN(4, UINT, status_response, leader),

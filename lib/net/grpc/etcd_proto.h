@@ -242,6 +242,10 @@ enum {
     ETCD_MEMBER_PEER_URLS = 3,
     ETCD_MEMBER_CLIENT_URLS = 4,
     ETCD_MEMBER_LIST_MEMBERS = 2,
+    ETCD_MEMBER_ADD_URLS = 1,
+    ETCD_MEMBER_ADD_MEMBER = 2,
+    ETCD_MEMBER_ADD_MEMBERS = 3,
+    ETCD_MEMBER_UPDATE_URLS = 2,
     ETCD_STATUS_ERRORS = 8,
     ETCD_ALARM_ALARMS = 2,
 };
@@ -258,6 +262,19 @@ struct etcd_member_list_request {
 struct etcd_member_list_response {
     struct slice header;
     uint64_t members; /* repeated member */
+};
+struct etcd_member_add_request {
+    uint64_t peer_urls; /* repeated string */
+    bool is_learner;
+};
+struct etcd_member_add_response {
+    struct slice header, member;
+    uint64_t members; /* repeated member */
+};
+/* The requests of MemberRemove and MemberPromote have only the id. All three get a list of members. */
+struct etcd_member_update_request {
+    uint64_t id;
+    uint64_t peer_urls; /* repeated string */
 };
 struct etcd_status_response {
     struct slice header, version;
@@ -290,7 +307,9 @@ struct etcd_move_leader_response {
 };
 
 extern const struct protobuf_message etcd_member_message, etcd_member_list_request_message,
-    etcd_member_list_response_message, etcd_status_request_message, etcd_status_response_message,
+    etcd_member_list_response_message, etcd_member_add_request_message,
+    etcd_member_add_response_message, etcd_member_request_message,
+    etcd_member_update_request_message, etcd_status_request_message, etcd_status_response_message,
     etcd_alarm_request_message, etcd_alarm_member_message, etcd_alarm_response_message,
     etcd_move_leader_request_message, etcd_move_leader_response_message;
 
