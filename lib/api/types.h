@@ -254,6 +254,8 @@ struct api_sample {
     } labels[3];
     double value;                 /* NAN: the metric exists, but has no series now */
     const struct hist *histogram; /* in place of `value` if the kind is "histogram" */
+    /* If there are any, the histogram has this many buckets, whose edges double from `first_edge_us`. */
+    uint32_t edges, first_edge_us;
 };
 
 /* ---- the durations of a request's stages ---- */

@@ -371,7 +371,7 @@ static void contend(struct etcd_exchange *x, const struct etcd_campaign_request 
     char id[HEX64_BYTES];
     if (!etcd_queue_name_fits(x, r->name))
         return;
-    if (r->lease < 0 || r->value.len > API_ETCD_BYTES) {
+    if (r->lease < 0 || r->value.len > x->api->settings.request_bytes) {
         etcd_refuse(x, r->lease < 0 ? ETCD_LEASE_NOT_FOUND : ETCD_REQUEST_TOO_LARGE);
         return;
     }

@@ -49,7 +49,7 @@ void etcd_proclaim(struct etcd_exchange *x, struct slice request)
     if (!etcd_decoded(x, request, &etcd_proclaim_request_message, &r) ||
         !leader_decoded(x, r.leader, &leader))
         return;
-    if (leader.lease < 0 || r.value.len > API_ETCD_BYTES) {
+    if (leader.lease < 0 || r.value.len > x->api->settings.request_bytes) {
         etcd_refuse(x, leader.lease < 0 ? ETCD_LEASE_NOT_FOUND : ETCD_REQUEST_TOO_LARGE);
         return;
     }

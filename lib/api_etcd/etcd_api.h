@@ -9,14 +9,27 @@ struct http_api;
 struct io_threads;
 struct tls;
 
+/* What raftkv-etcd lets its user choose. */
+struct etcd_api_settings {
+    uint32_t txn_ops, request_bytes;
+    uint64_t progress_ms; /* between the notifications of a watch; 0: as in the other protocols */
+    bool gateway;
+    bool timed_calls; /* the metrics include the durations of calls */
+};
+
 struct etcd_api_options {
+    const struct etcd_api_settings *settings; /* NULL: etcd's defaults */
+    /* If set, it listens on those of these ports that are not for peers, in place of the next fields. */
+    struct port *ports;
+    unsigned port_count;
     struct tls *tls; /* NULL: none */
     struct io_threads *threads;
     const char *host;
     uint16_t port;
     unsigned connections_max;
     uint64_t election_timeout_ms;
-    const struct http_api *http; /* its rules for Host and Origin apply to the gateway too */
+    /* Its rules for Host and Origin apply to the gateway too. It gets the other requests on client ports. */
+    struct http_api *http;
 };
 
 int etcd_api_listen(struct loop *loop, struct server *server,
@@ -29,6 +42,8 @@ bool etcd_api_calls(const struct etcd_api *api, size_t *at, struct server_etcd_c
 void etcd_api_quiesce(struct etcd_api *api);
 /* Call this in each turn of the loop. It quiesces the port once the node has been removed. */
 void etcd_api_turn(struct etcd_api *api);
+/* Lets in the gRPC connections of `ports`. Until then they wait, so that clients prefer other members. */
+void etcd_api_open(struct etcd_api *api);
 bool etcd_api_answering(const struct etcd_api *api); /* responses remain to be sent */
 /* Closes all connections. `api` may be NULL, here and below. */
 void etcd_api_stop(struct etcd_api *api);

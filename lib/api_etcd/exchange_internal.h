@@ -8,22 +8,21 @@
 
 #include <bsd/sys/queue.h>
 
+#include "lib/api_etcd/etcd_api.h"
 #include "lib/api_etcd/methods.h"
+#include "lib/base/version.h"
 #include "lib/net/grpc/grpc_server.h"
 #include "lib/net/grpc/protobuf.h"
+#include "lib/net/http/http_server.h"
 #include "lib/server/server.h"
 
 struct etcd_exchange;
 struct http_api;
 
-/* The release of etcd whose behaviour clients may expect. */
-#define ETCD_SERVER_VERSION  "3.5.13"
-#define ETCD_CLUSTER_VERSION "3.5.0"
-
 enum {
     /* As in etcd, a message may exceed the limit on writes by 512 KiB. A write of such a size gets
      * etcd's own error from its handler. */
-    ETCD_MESSAGE_BYTES = 2 << 20,
+    ETCD_OVERHEAD_BYTES = 512 << 10,
     ETCD_METHODS_MAX = 64,
 };
 
@@ -33,7 +32,11 @@ LIST_HEAD(etcd_exchanges, etcd_exchange);
 struct etcd_api {
     struct loop *loop;
     struct server *server;
-    const struct http_api *http;   /* for origin_check */
+    const struct http_api *http;       /* for origin_check */
+    struct http_server_options native; /* its callbacks */
+    struct etcd_api_settings settings;
+    size_t message_bytes;          /* the limit on a request of any kind */
+    struct etcd_meters *meters;    /* belongs to meters.c; NULL in raftkv-node */
     LIST_HEAD(, etcd_task) paused; /* belongs to task.c */
     size_t translating_bytes;      /* belongs to gateway_exchange.c */
 
@@ -153,7 +156,6 @@ void etcd_tasks_stop(struct etcd_api *api);
 
 /* ---- transports ---- */
 
-struct http_server_options;
 /* These set the callbacks and `self` of the two servers that share the port. */
 void etcd_grpc_callbacks(struct etcd_api *api, struct grpc_server_options *options);
 void etcd_gateway_callbacks(struct etcd_api *api, struct http_server_options *options);

@@ -127,7 +127,8 @@ static struct route route_of(const struct http_request *r)
 
 static struct server_visitor visitor_of(const struct http_request *r, struct route route)
 {
-    return (struct server_visitor){.encrypted = r->encrypted,
+    return (struct server_visitor){.port = r->port,
+                                   .encrypted = r->encrypted,
                                    .peer = r->peer,
                                    .protocol = API_BY_ETCD_JSON,
                                    .address = r->address,
@@ -217,7 +218,8 @@ static size_t body_max(void *self, const struct http_request *head, struct http_
         return 0;
     if (http_request_throttled(head))
         server_verify_early(api->server, &visitor, gateway_proof(head));
-    return route.method ? GATEWAY_BODY_BYTES : route.probe ? PROBE_BODY_BYTES : 0;
+    /* Twice the size allows for base64 and the names of fields. */
+    return route.method ? 2 * api->message_bytes : route.probe ? PROBE_BODY_BYTES : 0;
 }
 
 static bool from_stranger(void *self, const struct http_request *head)

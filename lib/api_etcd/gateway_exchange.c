@@ -444,7 +444,7 @@ static bool read_request(struct gateway_exchange *g)
     const struct etcd_method *method = g->x.method;
     struct err err;
     int code = read_timeout(g, &err);
-    buf_init(&g->requests, ETCD_MESSAGE_BYTES);
+    buf_init(&g->requests, g->x.api->message_bytes);
     if (code == 0)
         code = count_values(g->http->body, &err);
     if (code == 0 && method->serve && method->shape == ETCD_DUPLEX)
@@ -456,7 +456,8 @@ static bool read_request(struct gateway_exchange *g)
     struct gateway_error e = {.status = GRPC_INVALID_ARGUMENT, .text = err.text};
     if (code == ERR_TOO_LARGE) {
         e.status = GRPC_RESOURCE_EXHAUSTED;
-        err_set(&err, code, "grpc: received message larger than max (%d)", ETCD_MESSAGE_BYTES);
+        err_set(&err, code, "grpc: received message larger than max (%zu)",
+                g->x.api->message_bytes);
     }
     etcd_count(g->x.api, method, e.status);
     gateway_error_reply(g->http, &e);
@@ -488,7 +489,8 @@ void gateway_call(struct etcd_api *api, const struct etcd_method *method, struct
         exchange_free(g);
         return;
     }
-    const struct server_visitor visitor = {.encrypted = r->encrypted, .peer = r->peer};
+    const struct server_visitor visitor = {
+        .port = r->port, .encrypted = r->encrypted, .peer = r->peer};
     etcd_identify(&g->x, &visitor, r->address, gateway_proof(r));
     struct slice request = slice_of(g->requests.data, g->requests.len);
     if (method->shape == ETCD_DUPLEX || request.len == 0)

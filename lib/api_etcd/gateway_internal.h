@@ -12,10 +12,9 @@
 #include "lib/net/http/http_server.h"
 
 enum {
-    GATEWAY_BODY_BYTES = 2 * ETCD_MESSAGE_BYTES, /* allows for base64 and the names of fields */
-    GATEWAY_REQUESTS_MAX = 1024,                 /* in the body of a duplex call */
-    GATEWAY_VALUES_MAX = 100000,                 /* twice what the largest Txn needs */
-    GATEWAY_RESPONSE_BYTES = 1 << 30,            /* of JSON for one message */
+    GATEWAY_REQUESTS_MAX = 1024,      /* in the body of a duplex call */
+    GATEWAY_VALUES_MAX = 100000,      /* twice what the largest Txn needs */
+    GATEWAY_RESPONSE_BYTES = 1 << 30, /* of JSON for one message */
     /* A larger response to Range is translated over several turns of the loop, this much in each, so
      * that it does not delay heartbeats. */
     GATEWAY_STEP_BYTES = 1 << 20,

@@ -107,7 +107,8 @@ static bool admitted(struct grpc_call *call)
 
 static struct server_visitor visitor_of(const struct grpc_call *call, const struct etcd_method *m)
 {
-    return (struct server_visitor){.encrypted = call->encrypted,
+    return (struct server_visitor){.port = call->port,
+                                   .encrypted = call->encrypted,
                                    .peer = call->peer,
                                    .access = m ? m->access : 0,
                                    .protocol = API_BY_ETCD_GRPC,

@@ -8,7 +8,7 @@
 #include "lib/api/api.h"
 #include "lib/net/grpc/etcd_proto.h"
 
-enum { ETCD_TXN_OPS_MAX = 128 };
+enum { ETCD_TXN_OPS_MAX = 128 }; /* unless --max-txn-ops is set */
 
 /* ---- requests ---- */
 
@@ -25,7 +25,8 @@ struct etcd_txn_steps {
     kv_version newest; /* the highest revision that one of its ranges names */
 };
 /* The caller releases out->steps, also after an error. */
-int etcd_txn_steps(struct slice request, struct etcd_txn_steps *out, struct err *err);
+int etcd_txn_steps(struct slice request, uint32_t ops_max, struct etcd_txn_steps *out,
+                   struct err *err);
 
 /* ---- responses ---- */
 

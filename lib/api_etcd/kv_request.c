@@ -6,7 +6,7 @@
 #include "lib/base/mem.h"
 
 /* A step is larger than the operation that it encodes, but txn_check admits only a few thousand. */
-enum { STEPS_BYTES = ETCD_MESSAGE_BYTES + (1 << 20) };
+enum { STEPS_BYTES = TXN_BYTES_MAX + (2 << 20) };
 
 static int refuse(enum etcd_error error, struct err *err)
 {
@@ -259,10 +259,11 @@ static int check_overlap(struct slice steps, struct err *err)
                    "at most %d ranges of a transaction may cover the same key", OVERLAP_MAX);
 }
 
-int etcd_txn_steps(struct slice request, struct etcd_txn_steps *out, struct err *err)
+int etcd_txn_steps(struct slice request, uint32_t ops_max, struct etcd_txn_steps *out,
+                   struct err *err)
 {
     *out = (struct etcd_txn_steps){.serializable = true};
     buf_init(&out->steps, STEPS_BYTES);
-    int code = add_txn(&(struct level){out, &out->steps, ETCD_TXN_OPS_MAX, 0}, request, err);
+    int code = add_txn(&(struct level){out, &out->steps, ops_max, 0}, request, err);
     return code ? code : check_overlap(slice_of(out->steps.data, out->steps.len), err);
 }

@@ -1,6 +1,8 @@
 /* The life cycle of the etcd port and of its two servers. */
 #include "lib/api_etcd/etcd_api.h"
 #include "lib/api_etcd/exchange_internal.h"
+#include "lib/api_etcd/kv_messages.h"
+#include "lib/api_http/http_api.h"
 #include "lib/base/mem.h"
 #include "lib/net/shared_port.h"
 
@@ -19,8 +21,11 @@ static int start_servers(struct etcd_api *api, const struct etcd_api_options *o,
                                        .shared = true,
                                        .keep_idle = true,
                                        .calls_max = ETCD_CONNECTION_CALLS,
-                                       .message_max = ETCD_MESSAGE_BYTES};
+                                       .message_max = api->message_bytes};
     struct http_server_options http = {.threads = o->threads,
+                                       .ports = o->ports,
+                                       .port_count = o->port_count,
+                                       .role = PORT_METRICS,
                                        .shared = true,
                                        .connections_max = o->connections_max,
                                        .header_timeout_ms = ETCD_HEADER_TIMEOUT_MS,
@@ -35,6 +40,9 @@ static int start_servers(struct etcd_api *api, const struct etcd_api_options *o,
 static int start_port(struct etcd_api *api, const struct etcd_api_options *o, struct err *err)
 {
     const struct shared_port_options port = {.threads = o->threads,
+                                             .ports = o->ports,
+                                             .port_count = o->port_count,
+                                             .held = o->ports != NULL,
                                              .tls = o->tls,
                                              .host = o->host,
                                              .port = o->port,
@@ -48,7 +56,12 @@ static int start_port(struct etcd_api *api, const struct etcd_api_options *o, st
 int etcd_api_listen(struct loop *loop, struct server *server,
                     const struct etcd_api_options *options, struct etcd_api **out, struct err *err)
 {
+    static const struct etcd_api_settings usual = {
+        .txn_ops = ETCD_TXN_OPS_MAX, .request_bytes = API_ETCD_BYTES, .gateway = true};
     struct etcd_api *api = mem_zalloc(sizeof(*api));
+    api->settings = options->settings ? *options->settings : usual;
+    api->message_bytes = api->settings.request_bytes + (size_t)ETCD_OVERHEAD_BYTES;
+    http_api_callbacks(options->http, &api->native);
     api->loop = loop;
     api->server = server;
     api->http = options->http;
@@ -89,6 +102,12 @@ void etcd_api_turn(struct etcd_api *api)
     server_identity(api->server, &self);
     if (self.removed && !api->quiet)
         etcd_api_quiesce(api);
+}
+
+void etcd_api_open(struct etcd_api *api)
+{
+    if (api->port)
+        shared_port_release(api->port);
 }
 
 bool etcd_api_answering(const struct etcd_api *api)

@@ -110,7 +110,7 @@ static struct write_call *call_new(struct etcd_exchange *x, enum api_op op, body
     etcd_call_init(&c->call, x, op, &responder);
     c->exchange = x;
     c->body = body;
-    buf_init(&c->steps, ETCD_MESSAGE_BYTES);
+    buf_init(&c->steps, x->api->message_bytes);
     buf_init(&c->trial, TXN_BYTES_MAX);
     return c;
 }
@@ -120,9 +120,9 @@ static bool accepted(struct etcd_exchange *x, int code, const struct err *err, s
 {
     if (code != 0)
         etcd_fail(x, GRPC_INVALID_ARGUMENT, err->text);
-    else if (bytes > API_ETCD_BYTES)
+    else if (bytes > x->api->settings.request_bytes)
         etcd_refuse(x, ETCD_REQUEST_TOO_LARGE);
-    return code == 0 && bytes <= API_ETCD_BYTES;
+    return code == 0 && bytes <= x->api->settings.request_bytes;
 }
 
 /* A plain write would also succeed in format 2. */
@@ -202,7 +202,7 @@ void etcd_txn(struct etcd_exchange *x, struct slice request)
     struct server *server = x->api->server;
     struct etcd_txn_steps t;
     struct err err;
-    int code = etcd_txn_steps(request, &t, &err);
+    int code = etcd_txn_steps(request, x->api->settings.txn_ops, &t, &err);
     bool reads = code == 0 && txn_only_reads(slice_of(t.steps.data, t.steps.len));
     if (!accepted(x, code, &err, reads ? 0 : request.len)) {
         buf_release(&t.steps);

@@ -6,6 +6,9 @@
  * A reverse proxy may replace the Host header or drop its port, so that it no longer equals the
  * Origin of our own page. Such a request is accepted if the Origin's host is a name of this node
  * and the browser shows that the page and the request have the same origin.
+ *
+ * raftkv-etcd has etcd's rule for Host instead: --host-whitelist, which by default admits any host,
+ * applies to the requests that reach a client port without TLS.
  */
 #include <arpa/inet.h>
 #include <string.h>
@@ -49,15 +52,31 @@ static bool host_of_member(const struct http_api *api, const char *host, size_t 
     return url && host_of_url(host, len, url);
 }
 
+static size_t without_port(const char *host)
+{
+    const char *colon = strrchr(host, ':');
+    return colon && (host[0] != '[' || colon[-1] == ']') ? (size_t)(colon - host) : strlen(host);
+}
+
+static bool whitelisted(const char *list, const char *host)
+{
+    size_t len = without_port(host), skip = len > 2 && host[0] == '[';
+    for (size_t n; *list; list += n + (list[n] == ',')) {
+        n = strcspn(list, ",");
+        if (same_host("*", 1, list, n) || same_host(host + skip, len - 2 * skip, list, n))
+            return true;
+    }
+    return false;
+}
+
 /* Accepts an IP address, localhost, the advertised host, the host in this member's logged URL,
  * and the names of --allowed-hosts. Any other name could belong to a web page that has made it
  * resolve to this node. */
 static bool host_allowed(const struct http_api *api, const char *host)
 {
-    size_t len = strlen(host);
-    const char *colon = strrchr(host, ':');
-    if (colon && (host[0] != '[' || colon[-1] == ']'))
-        len = (size_t)(colon - host);
+    size_t len = without_port(host);
+    if (api->options.host_whitelist)
+        return whitelisted(api->options.host_whitelist, host);
     if (host_numeric(host, len) || same_host(host, len, "localhost", 9) ||
         host_of_url(host, len, api->options.advertise) || host_of_member(api, host, len))
         return true;
@@ -101,10 +120,12 @@ int origin_check(const struct http_api *api, const struct http_request *r, struc
     unsigned origins;
     const char *host = http_request_header(r, "Host", NULL);
     const char *origin = http_request_header(r, "Origin", &origins);
-    if (host && !host_allowed(api, host)) { /* only HTTP/1.0 may omit Host; browsers never do */
-        return err_set(
-            err, ERR_FORBIDDEN,
-            "Host %.100s is not this node; to allow that name, add it to --allowed-hosts", host);
+    bool checked = !r->port || (r->port->role == PORT_CLIENTS && !r->encrypted);
+    if (host && checked &&
+        !host_allowed(api, host)) { /* only HTTP/1.0 may omit Host; browsers never do */
+        return err_set(err, ERR_FORBIDDEN,
+                       "Host %.100s is not this node; to allow that name, add it to --%s", host,
+                       r->port ? "host-whitelist" : "allowed-hosts");
     }
     if (origins > 1 || (origin && !origin_allowed(api, r, origin, host))) {
         return err_set(err, ERR_FORBIDDEN, "Origin %.100s is not this node; %s", origin,

@@ -86,7 +86,8 @@ static bool forwarded(const struct http_request *r)
 
 static struct server_visitor visitor_of(const struct http_request *r, const struct router_entry *e)
 {
-    return (struct server_visitor){.encrypted = r->encrypted,
+    return (struct server_visitor){.port = r->port,
+                                   .encrypted = r->encrypted,
                                    .peer = r->peer,
                                    .as_member = has_peer_path(r) || forwarded(r),
                                    .access = e ? e->route.access : 0,
@@ -469,9 +470,25 @@ struct http_api *http_api_new(struct loop *loop, struct server *server,
     return api;
 }
 
+void http_api_callbacks(struct http_api *api, struct http_server_options *options)
+{
+    options->member = from_peer;
+    options->probe = is_probe;
+    options->stranger = from_stranger;
+    options->vital = is_vital;
+    options->body_max = body_max;
+    options->part = body_arriving;
+    options->handle = handle;
+    options->refusal = listener_refuses;
+    options->self = api;
+}
+
 int http_api_listen(struct http_api *api, struct err *err)
 {
-    const struct http_server_options options = {
+    struct http_server_options options = {
+        .ports = api->options.ports,
+        .port_count = api->options.port_count,
+        .role = PORT_PEERS,
         .tls = api->options.tls,
         .threads = api->options.threads,
         .host = api->options.host,
@@ -480,16 +497,8 @@ int http_api_listen(struct http_api *api, struct err *err)
         .header_timeout_ms = ROUTER_HEADER_TIMEOUT_MS,
         .body_timeout_ms = ROUTER_BODY_TIMEOUT_MS,
         .idle_timeout_ms = ROUTER_IDLE_TIMEOUT_MS,
-        .member = from_peer,
-        .probe = is_probe,
-        .stranger = from_stranger,
-        .vital = is_vital,
-        .body_max = body_max,
-        .part = body_arriving,
-        .handle = handle,
-        .refusal = listener_refuses,
-        .self = api,
     };
+    http_api_callbacks(api, &options);
     return http_server_start(api->loop, &options, &api->listener, err);
 }
 

@@ -48,6 +48,8 @@ static struct {
     bool stuck; /* a logging thread failed to end, so no other is started */
     uint64_t stop_at_us;
     int fd;
+    int copies[LOG_COPIES_MAX];
+    unsigned copy_count;
     char node[NODE_BYTES];
     struct lines buffers[2];
     struct lines *filling; /* the other buffer belongs to the logging thread */
@@ -340,6 +342,13 @@ static bool write_piece(int fd, const char *bytes, size_t len)
     return true;
 }
 
+static void write_copies(const char *bytes, size_t len)
+{
+    for (unsigned i = 0; i < queue.copy_count; i++)
+        if (writable(queue.copies[i], 0))
+            write_piece(queue.copies[i], bytes, len);
+}
+
 static bool given_up(void)
 {
     pthread_mutex_lock(&queue.mutex);
@@ -361,6 +370,7 @@ static void write_lines(struct lines *lines)
         size_t piece = piece_length(lines->bytes + at, lines->len - at);
         if (!write_piece(queue.fd, lines->bytes + at, piece))
             atomic_fetch_add(&dropped_lines, count_lines(lines->bytes + at, piece));
+        write_copies(lines->bytes + at, piece);
         at += piece;
     }
     lines->len = 0;
@@ -418,6 +428,8 @@ void log_start(const struct log_options *options)
     atomic_store(&level_now, (int)options->level);
     atomic_store(&format_now, (int)options->format);
     queue.fd = options->fd;
+    memcpy(queue.copies, options->copies, sizeof(queue.copies));
+    queue.copy_count = options->copy_count;
     snprintf(queue.node, sizeof(queue.node), "%s", options->node ? options->node : "");
     if (queue.stuck)
         return;
@@ -498,6 +510,7 @@ void log_write(enum log_level level, const char *event, const char *fields, ...)
         return;
     }
     pthread_mutex_unlock(&queue.mutex);
+    write_copies(line.text, line.len);
     if (!writable(queue.fd, DIRECT_MS) || !write_piece(queue.fd, line.text, line.len))
         atomic_fetch_add(&dropped_lines, 1);
 }

@@ -18,11 +18,16 @@
 enum log_level { LOG_DEBUG, LOG_INFO, LOG_WARN, LOG_ERROR };
 enum log_format { LOG_TEXT, LOG_JSON };
 
+enum { LOG_COPIES_MAX = 7 };
+
 struct log_options {
     enum log_level level;
     enum log_format format;
     int fd;           /* normally STDERR_FILENO */
     const char *node; /* added to every line as node=…; copied */
+    int copies
+        [LOG_COPIES_MAX]; /* further outputs, which miss the lines that they do not take at once */
+    unsigned copy_count;
 };
 
 enum { LOG_STOP_MS = 1000 };

@@ -4,4 +4,8 @@
 
 #define RAFTKV_VERSION "0.3.0"
 
+/* The release of etcd whose behaviour clients may expect. */
+#define ETCD_SERVER_VERSION  "3.5.24"
+#define ETCD_CLUSTER_VERSION "3.5.0"
+
 #endif

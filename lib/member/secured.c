@@ -4,6 +4,8 @@
  *
  * Every member is asked before authentication is enabled, and every node that is added afterwards. A member
  * can still be restarted with other options; lib/server/gate.c then refuses its peers.
+ *
+ * etcd has authentication without TLS, so raftkv-etcd asks nobody, and only warns.
  */
 #include <string.h>
 
@@ -81,7 +83,7 @@ int secured_judge_newcomer(const struct member *me, const struct http_result *he
                            const char *url, struct err *err)
 {
     const char *flaw = hello_flaw(hello, url);
-    if (!flaw || !auth_enabled(me->auth))
+    if (!flaw || !auth_enabled(me->auth) || me->options.etcd)
         return 0;
     return err_set(err, ERR_CONFLICT, "the node at %s %s; authentication is enabled, so " ADVICE,
                    url, flaw);
@@ -131,6 +133,10 @@ void member_check_tls(struct member *me, uint64_t timeout_ms, member_checked *do
     const struct raft_configuration *members = &replica_membership(me->replica)->configuration;
     uint32_t ask_ms =
         (uint32_t)(timeout_ms / 2 < SECURED_ASK_MS ? timeout_ms / 2 + 1 : SECURED_ASK_MS);
+    if (me->options.etcd) {
+        done(argument, NULL);
+        return;
+    }
     struct tls_check *c = mem_alloc(sizeof(*c));
     *c = (struct tls_check){me, done, argument, .configuration = members->index};
     note_flaw(c, me->options.name, member_tls_flaw(me));

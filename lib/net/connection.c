@@ -180,8 +180,9 @@ static void on_input(struct connection *c, struct slice bytes)
         (t->warned_us == 0 || loop_now_us(t->home.loop) > t->warned_us + WARN_US)) {
         t->warned_us = loop_now_us(t->home.loop);
         log_warn("tls on a plain port",
-                 "what=\"a client began a TLS handshake, but this node has no --tls-cert; use "
-                 "http:// in the client, or give the node a certificate\"");
+                 "what=\"a client began a TLS handshake, but this %s; use "
+                 "http:// in the client, or give the node a certificate\"",
+                 c->port ? "port has an http URL" : "node has no --tls-cert");
     }
     c->spoken = true;
     if (c->peer)
@@ -274,6 +275,16 @@ enum tls_lane connection_lane(const struct connection *c)
 void connection_address(const struct connection *c, uint8_t out[16])
 {
     memcpy(out, c->address, sizeof(c->address));
+}
+
+void connection_set_port(struct connection *c, struct port *port)
+{
+    c->port = port;
+}
+
+struct port *connection_port(const struct connection *c)
+{
+    return c->port;
 }
 
 bool connection_encrypted(const struct connection *c)

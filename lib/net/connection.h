@@ -16,6 +16,7 @@
 #include "lib/net/tls/tls_lane.h"
 
 struct connection;
+struct port;
 struct tls;
 struct tls_peer;
 
@@ -39,6 +40,9 @@ struct connection_protocol {
  * read until connection_window allows it. */
 struct connection *connection_new(struct io_threads *threads, int fd, struct tls *tls,
                                   const struct connection_protocol *protocol, void *self);
+/* Records the port on which it has arrived. Without this call, connection_port returns NULL. */
+void connection_set_port(struct connection *c, struct port *port);
+struct port *connection_port(const struct connection *c);
 /* Passes the connection to another protocol, which gets all further callbacks. */
 void connection_pass(struct connection *c, const struct connection_protocol *protocol, void *self);
 /* Closes and frees the connection; no callback follows. Output that the socket does not accept at

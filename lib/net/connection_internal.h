@@ -102,6 +102,7 @@ struct connection {
     /* These never change. */
     int fd;
     struct tls *tls;
+    struct port *port;
     const char *alpn;
     struct io_threads *threads;
     uint64_t accepted_us;

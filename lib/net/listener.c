@@ -75,7 +75,7 @@ static void on_ready(void *listener, int events)
         }
         int fd = accept4(l->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (fd >= 0) {
-            l->options.accepted(l->options.self, fd);
+            l->options.accepted(l->options.self, fd, l->options.rules);
         } else if (errno == EAGAIN) {
             return;
         } else if ((errno == EMFILE || errno == ENFILE) && l->spare_fd >= 0) {
@@ -105,9 +105,21 @@ static bool set_options(int fd)
     return true;
 }
 
+/* As in Go, a wildcard address of a struct port covers both families, where the system has IPv6. */
+static bool open_for_both(struct listener *l)
+{
+    const struct port *p = l->options.rules;
+    if (!p || (strcmp(p->host, "0.0.0.0") != 0 && strcmp(p->host, "::") != 0))
+        return false;
+    l->fd = socket(AF_INET6, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (l->fd >= 0)
+        setsockopt(l->fd, IPPROTO_IPV6, IPV6_V6ONLY, &(int){0}, sizeof(int));
+    return l->fd >= 0;
+}
+
 static int open_socket(struct listener *l, struct err *err)
 {
-    const char *host = l->options.host;
+    const char *host = open_for_both(l) ? "::" : l->options.host;
     bool six = strchr(host, ':');
     union address a;
     memset(&a, 0, sizeof(a));
@@ -117,7 +129,8 @@ static int open_socket(struct listener *l, struct err *err)
     if (inet_pton(a.any.sa_family, host, six ? (void *)&a.v6.sin6_addr : &a.v4.sin_addr) != 1)
         return err_set(err, ERR_IO, "cannot listen on '%s': not a numeric IP address", host);
     *port = htons(l->options.port);
-    l->fd = socket(a.any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (l->fd < 0)
+        l->fd = socket(a.any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (l->fd < 0 || !set_options(l->fd) || bind(l->fd, &a.any, len) < 0 ||
         listen(l->fd, LIMIT_HTTP_BACKLOG) < 0 || getsockname(l->fd, &a.any, &len) < 0)
         return err_errno(err, ERR_IO, errno,
@@ -132,6 +145,10 @@ int listener_new(struct loop *loop, const struct listener_options *options, stru
 {
     struct listener *l = mem_alloc(sizeof(*l));
     *l = (struct listener){.loop = loop, .options = *options, .fd = -1, .spare_fd = -1};
+    if (options->rules) {
+        l->options.host = options->rules->host;
+        l->options.port = options->rules->number;
+    }
     l->pause = loop_timer_new(loop, resume, l);
     int code = open_socket(l, err);
     if (code != 0) {
@@ -159,4 +176,31 @@ void listener_free(struct listener *l)
     if (l->spare_fd >= 0)
         close(l->spare_fd);
     mem_free(l);
+}
+
+/* ---- several listeners ---- */
+
+int listeners_add(struct listeners *all, struct loop *l, const struct listener_options *options,
+                  struct err *err)
+{
+    int code = listener_new(l, options, &all->list[all->count], err);
+    all->count += code == 0;
+    return code;
+}
+
+int listeners_open(struct listeners *all, struct loop *l, struct listener_options options,
+                   struct port *ports, unsigned count, enum port_role role, struct err *err)
+{
+    int code = 0;
+    for (unsigned i = 0; code == 0 && i < count; i++) {
+        options.rules = &ports[i];
+        code = ports[i].role == role ? listeners_add(all, l, &options, err) : 0;
+    }
+    return code;
+}
+
+void listeners_release(struct listeners *all)
+{
+    while (all->count > 0)
+        listener_free(all->list[--all->count]);
 }

@@ -24,7 +24,7 @@ struct newcomer {
 struct shared_port {
     struct loop *loop;
     struct shared_port_options options;
-    struct listener *listener;
+    struct listeners listeners;
     struct loop_timer *timer;
     TAILQ_HEAD(, newcomer) newcomers; /* oldest first */
     unsigned count;
@@ -48,15 +48,27 @@ static void on_input(void *newcomer, struct slice bytes)
 {
     struct newcomer *n = newcomer;
     const struct shared_port_options *o = &n->port->options;
+    const struct port *rules = connection_port(n->connection);
     memcpy(n->first + n->len, bytes.data, bytes.len);
     n->len += bytes.len;
     if (memcmp(n->first, preface, n->len) != 0)
         http_server_adopt(o->http, n->connection, slice_of(n->first, n->len));
-    else if (n->len == sizeof(n->first))
-        grpc_server_adopt(o->grpc, n->connection, slice_of(n->first, n->len));
-    else
+    else if (n->len < sizeof(n->first) || o->held)
         return;
+    else if (rules && !rules->grpc)
+        connection_close(n->connection, false);
+    else
+        grpc_server_adopt(o->grpc, n->connection, slice_of(n->first, n->len));
     forget(n);
+}
+
+void shared_port_release(struct shared_port *p)
+{
+    struct newcomer *n, *next;
+    p->options.held = false;
+    TAILQ_FOREACH_SAFE(n, &p->newcomers, link, next)
+    if (n->len == sizeof(n->first))
+        on_input(n, slice_str(""));
 }
 
 static void on_ended(void *newcomer, bool broken)
@@ -94,7 +106,7 @@ static bool make_place(struct shared_port *p, unsigned open)
            dismiss_after(p, SPARE_US) || http_server_evict(o->http) || grpc_server_evict(o->grpc);
 }
 
-static void on_accepted(void *port, int fd)
+static void on_accepted(void *port, int fd, struct port *rules)
 {
     /* Nothing is sent before a server has the connection, so there is no `sent`. */
     static const struct connection_protocol protocol = {
@@ -109,7 +121,8 @@ static void on_accepted(void *port, int fd)
     }
     struct newcomer *n = mem_zalloc(sizeof(*n));
     n->port = p;
-    n->connection = connection_new(o->threads, fd, o->tls, &protocol, n);
+    n->connection = connection_new(o->threads, fd, rules ? rules->tls : o->tls, &protocol, n);
+    connection_set_port(n->connection, rules);
     if (guest)
         intake_guest(n->connection);
     connection_window(n->connection, sizeof(n->first));
@@ -131,7 +144,9 @@ int shared_port_new(struct loop *l, const struct shared_port_options *options,
     p->options = *options;
     p->timer = loop_timer_new(l, check_deadlines, p);
     TAILQ_INIT(&p->newcomers);
-    int code = listener_new(l, &listener, &p->listener, err);
+    int code = options->ports ? listeners_open(&p->listeners, l, listener, options->ports,
+                                               options->port_count, PORT_CLIENTS, err)
+                              : listeners_add(&p->listeners, l, &listener, err);
     if (code == 0)
         *out = p;
     else
@@ -148,7 +163,7 @@ void shared_port_free(struct shared_port *p)
 {
     if (!p)
         return;
-    listener_free(p->listener);
+    listeners_release(&p->listeners);
     while (dismiss_after(p, 0))
         continue;
     loop_timer_free(p->timer);

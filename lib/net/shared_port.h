@@ -16,6 +16,10 @@ struct shared_port_options {
     struct tls *tls; /* as in struct http_server_options */
     const char *host;
     uint16_t port;
+    /* If set, it listens on those of these ports that are for clients, in place of the three fields above. */
+    struct port *ports;
+    unsigned port_count;
+    bool held; /* connections for gRPC wait until shared_port_release, or until `timeout_ms` */
     /* The limit for both servers together. At the limit, a new connection replaces a silent or idle
      * one, or is closed unread. */
     unsigned connections_max;
@@ -28,6 +32,7 @@ struct shared_port_options {
 struct shared_port;
 int shared_port_new(struct loop *l, const struct shared_port_options *options,
                     struct shared_port **out, struct err *err);
+void shared_port_release(struct shared_port *p);
 unsigned shared_port_undecided(
     const struct shared_port *p); /* connections that no server has yet */
 /* Stops listening, and closes those connections. `p` may be NULL. */

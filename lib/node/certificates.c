@@ -12,27 +12,38 @@
 enum { CERTIFICATES_POLL_US = 1000000, CERTIFICATES_STOP_US = 100000 };
 
 /* Each item of the list is a request for a reload. */
-static bool reload(void *tls, struct work_list *asked)
+static bool reload(void *self, struct work_list *asked)
 {
-    tls_reload(tls, !STAILQ_EMPTY(asked));
+    struct tls **sets = self;
+    for (int i = 0; i < NODE_TLS_SETS; i++)
+        if (sets[i])
+            tls_reload(sets[i], !STAILQ_EMPTY(asked));
     for (struct work *w; (w = STAILQ_FIRST(asked)) != NULL; mem_free(w))
         STAILQ_REMOVE_HEAD(asked, link);
     return false;
 }
 
-int certificates_start(struct certificates *c, const struct node_options *options, struct err *err)
+static int read_own(struct certificates *c, const struct node_options *o, struct err *err)
 {
-    if (!options->tls.cert)
-        return 0;
-    int code = tls_new(&options->tls, &c->tls, err);
-    if (code != 0)
-        return code;
-    const struct worker_options reloader = {
-        .name = "raftkv-tls", .batch = reload, .self = c->tls, .idle_us = CERTIFICATES_POLL_US};
     char host[LIMIT_URL_BYTES + 1];
-    if (url_host(options->member.advertise, host))
+    int code = o->tls.cert ? tls_new(&o->tls, &c->sets[0], err) : 0;
+    c->tls = c->sets[0];
+    if (c->tls && url_host(o->member.advertise, host))
         tls_keep_name(c->tls, host);
-    curl_usual_tls(c->tls);
+    return code;
+}
+
+int certificates_start(struct certificates *c, const struct node_options *o, struct err *err)
+{
+    c->sets = mem_calloc(NODE_TLS_SETS, sizeof(struct tls *));
+    const struct worker_options reloader = {
+        .name = "raftkv-tls", .batch = reload, .self = c->sets, .idle_us = CERTIFICATES_POLL_US};
+    int code = read_own(c, o, err);
+    for (int i = 0; code == 0 && o->etcd && i < NODE_TLS_SETS; i++)
+        code = o->etcd->tls[i].rules.options ? tls_new(&o->etcd->tls[i], &c->sets[i], err) : 0;
+    if (code != 0 || !(c->sets[NODE_TLS_CLIENTS] || c->sets[NODE_TLS_OUTGOING]))
+        return code;
+    curl_usual_tls(c->tls ? c->tls : c->sets[NODE_TLS_OUTGOING]);
     return worker_start(&reloader, &c->reloader, err);
 }
 
@@ -48,7 +59,9 @@ void certificates_stop(struct certificates *c)
         return; /* it waits for a file, and ends with the process */
     worker_stop(c->reloader);
     curl_usual_tls(NULL);
-    tls_free(c->tls);
+    for (int i = 0; i < NODE_TLS_SETS; i++)
+        tls_free(c->sets[i]);
+    mem_free(c->sets);
 }
 
 /* ---- warnings ---- */
@@ -64,10 +77,30 @@ static bool is_loopback(const char *address)
             (IN6_IS_ADDR_V4MAPPED(&v6) && v6.s6_addr[12] == IN_LOOPBACKNET));
 }
 
+static void warn_of_ports(const struct node_etcd *e)
+{
+    for (const struct port *p = e->ports; p < e->ports + e->port_count; p++) {
+        bool peers = p->role == PORT_PEERS;
+        if (p->role == PORT_METRICS || is_loopback(p->host) ||
+            (!p->plain && e->tls[peers ? NODE_TLS_PEERS : NODE_TLS_CLIENTS].client_ca))
+            continue;
+        log_warn("open to the network",
+                 "host=%s port=%u what=\"%swhoever reaches this address can read and change all "
+                 "data; use a "
+                 "trusted network, or https and --%strusted-ca-file\"",
+                 p->host, p->number, peers ? "" : "unless authentication is enabled, ",
+                 peers ? "peer-" : "");
+    }
+}
+
 void certificates_warn(const struct certificates *c, const struct node_options *o)
 {
     char host[LIMIT_URL_BYTES + 1];
     struct tls_status status = {0};
+    if (o->etcd) {
+        warn_of_ports(o->etcd);
+        return;
+    }
     if (c->tls)
         tls_status(c->tls, &status);
     if (status.any_subject) {

@@ -10,9 +10,11 @@
 
 struct worker;
 
-/* Both fields are NULL on a node without TLS. */
+/* All fields are NULL on a node without TLS. */
 struct certificates {
-    struct tls *tls;
+    struct tls *tls; /* of raftkv-node */
+    struct tls *
+        *sets; /* NODE_TLS_SETS of them, which may be NULL; the thread may outlive this struct */
     struct worker *reloader;
 };
 

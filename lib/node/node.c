@@ -31,6 +31,10 @@ enum {
 struct node {
     struct node_options options;
     struct certificates certificates;
+    struct port ports[PORTS_MAX]; /* of raftkv-etcd */
+    unsigned port_count;
+    bool open; /* it has begun to serve clients */
+    bool asked_to_stop;
     struct loop *loop;
     struct io_threads *threads;
     struct member *member;
@@ -70,18 +74,24 @@ static void quiesce_streams(const struct node *n)
 
 /* The node reports that it is not ready, refuses new writes and transfers leadership. Pending
  * requests get NODE_STOP_MS to finish. A second signal ends that wait. */
+static void stop_begin(struct node *n)
+{
+    n->stop_deadline_us = clock_now_us() + (uint64_t)NODE_STOP_MS * 1000;
+    loop_timer_at(n->stop_timer, n->stop_deadline_us);
+    quiesce_streams(n);
+    member_shutdown(n->member);
+}
+
 static void stop_asked(void *argument, int signum)
 {
     struct node *n = argument;
+    n->asked_to_stop = true;
     if (member_stopping(n->member)) {
         loop_stop(n->loop);
         return;
     }
     log_info("stopping", "signal=%d", signum);
-    n->stop_deadline_us = clock_now_us() + (uint64_t)NODE_STOP_MS * 1000;
-    loop_timer_at(n->stop_timer, n->stop_deadline_us);
-    quiesce_streams(n);
-    member_shutdown(n->member);
+    stop_begin(n);
 }
 
 /* SIGHUP reopens the audit log and reloads the TLS files. The other log goes to standard error, and
@@ -90,7 +100,7 @@ static void hung_up(void *argument, int signum)
 {
     struct node *n = argument;
     audit_file_reopen(n->options.server.audit);
-    if (n->certificates.tls)
+    if (n->certificates.reloader)
         certificates_reload(&n->certificates);
     else if (!n->options.server.audit)
         log_info("hangup", "signal=%d what=\"SIGHUP is ignored; use SIGTERM to stop this node\"",
@@ -176,12 +186,34 @@ static void watch_memory(struct node *n, uint64_t now_us)
              (unsigned long long)(budget_limit() >> 20));
 }
 
+static void systemd_due(void *argument);
+
+/* Like etcd, raftkv-etcd keeps its clients waiting until it serves, and ends when it has been removed. */
+static void follow_etcd(struct node *n)
+{
+    struct server_identity self;
+    server_identity(n->server, &self);
+    if (member_stopping(n->member))
+        return;
+    if (self.removed) {
+        log_info("stopping", "why=\"this member has been removed from the cluster\"");
+        stop_begin(n);
+    } else if (!n->open && server_serves(n->server)) {
+        n->open = true;
+        log_info("serving", "what=\"ready to serve client requests\"");
+        etcd_api_open(n->etcd);
+        systemd_due(n);
+    }
+}
+
 static void turn_ends(void *argument)
 {
     struct node *n = argument;
     uint64_t now_us = clock_now_us();
     if (member_turn(n->member, now_us))
         server_turn(n->server, now_us);
+    if (n->options.etcd)
+        follow_etcd(n);
     if (n->etcd)
         etcd_api_turn(n->etcd);
     if (member_stopping(n->member))
@@ -198,7 +230,7 @@ static void systemd_due(void *argument)
 {
     struct node *n = argument;
     loop_timer_at(n->systemd_timer, clock_now_us() + systemd_interval_us());
-    systemd_notify(n->member, n->server);
+    systemd_notify(n->member, n->server, n->open || !n->options.etcd);
 }
 
 static void listener_stats(void *self, struct server_listener_stats *out)
@@ -242,8 +274,10 @@ static void raise_descriptors(struct node *n)
     most = limit.rlim_cur > 2 * kept ? limit.rlim_cur - kept : limit.rlim_cur / 2;
     /* The limit applies to each port. */
     most /= 1U + (n->options.grpc_port != 0) + (n->options.etcd_port != 0);
-    if (most < n->options.server.connections_max) {
-        n->options.server.connections_max = most;
+    if (most >= n->options.server.connections_max)
+        return;
+    n->options.server.connections_max = most;
+    if (!n->options.etcd) { /* nobody has asked raftkv-etcd for a number */
         log_warn("fewer connections",
                  "max=%llu why=\"the limit on open files (ulimit -Hn) is too low for "
                  "--max-connections\"",
@@ -251,10 +285,33 @@ static void raise_descriptors(struct node *n)
     }
 }
 
+static void distribute_tls(struct node *n)
+{
+    const struct node_etcd *e = n->options.etcd;
+    struct tls **sets = n->certificates.sets;
+    _Static_assert((int)NODE_TLS_SETS <= (int)SERVER_TLS_MAX, "the server reports on all files");
+    n->options.member.tls = n->certificates.tls;
+    for (int i = 0, count = 0; i < NODE_TLS_SETS; i++)
+        if (sets[i])
+            n->options.server.tls[count++] = sets[i];
+    for (; e && n->port_count < e->port_count; n->port_count++) {
+        struct port *p = &n->ports[n->port_count];
+        *p = e->ports[n->port_count];
+        if (p->encrypted)
+            p->tls = sets[p->role == PORT_PEERS ? NODE_TLS_PEERS : NODE_TLS_CLIENTS];
+    }
+    n->options.server.ports = n->ports;
+    n->options.server.port_count = n->port_count;
+}
+
 static void assemble(struct node *n)
 {
     const struct node_options *o = &n->options;
-    const struct http_api_options http = {.tls = n->certificates.tls,
+    const struct http_api_options http = {.ports = o->etcd ? n->ports : NULL,
+                                          .port_count = n->port_count,
+                                          .host_whitelist =
+                                              o->etcd ? o->etcd->host_whitelist : NULL,
+                                          .tls = n->certificates.tls,
                                           .threads = n->threads,
                                           .host = o->host,
                                           .port = o->port,
@@ -278,6 +335,7 @@ static void assemble(struct node *n)
 
 static int start_listeners(struct node *n, struct err *err)
 {
+    const struct node_etcd *own = n->options.etcd;
     const struct server_host host = {.link = http_api_link(n->http, member_link(n->member)),
                                      .listener_stats = listener_stats,
                                      .etcd_calls = etcd_calls,
@@ -288,7 +346,10 @@ static int start_listeners(struct node *n, struct err *err)
                                           .port = n->options.grpc_port,
                                           .connections_max =
                                               (unsigned)n->options.server.connections_max};
-    const struct etcd_api_options etcd = {.tls = grpc.tls,
+    const struct etcd_api_options etcd = {.settings = own ? &own->api : NULL,
+                                          .ports = own ? n->ports : NULL,
+                                          .port_count = n->port_count,
+                                          .tls = grpc.tls,
                                           .threads = n->threads,
                                           .host = grpc.host,
                                           .port = n->options.etcd_port,
@@ -300,7 +361,7 @@ static int start_listeners(struct node *n, struct err *err)
     int code = http_api_listen(n->http, err);
     if (code == 0 && grpc.port != 0)
         code = grpc_api_listen(n->loop, n->server, &grpc, &n->grpc, err);
-    if (code == 0 && etcd.port != 0)
+    if (code == 0 && (etcd.port != 0 || own))
         code = etcd_api_listen(n->loop, n->server, &etcd, &n->etcd, err);
     return code;
 }
@@ -316,15 +377,15 @@ static int node_start(struct node *n, struct err *err)
 }
 
 /* Freeing the loop removes its signal handlers, and the default action kills. The signals are
- * blocked so that a second one cannot change the exit status. */
-static void ignore_further_signals(void)
+ * blocked so that a second one cannot change the exit status. It then waits for the next run, if there is one. */
+static void mask_signals(int how)
 {
     sigset_t set;
     sigemptyset(&set);
     sigaddset(&set, SIGTERM);
     sigaddset(&set, SIGINT);
     sigaddset(&set, SIGHUP);
-    pthread_sigmask(SIG_BLOCK, &set, NULL);
+    pthread_sigmask(how, &set, NULL);
 }
 
 int node_run(const struct node_options *options, struct err *err)
@@ -345,7 +406,7 @@ int node_run(const struct node_options *options, struct err *err)
         certificates_stop(&n.certificates);
         return code;
     }
-    n.options.member.tls = n.certificates.tls;
+    distribute_tls(&n);
     assemble(&n);
     code = node_start(&n, err);
     if (code == 0) {
@@ -353,6 +414,7 @@ int node_run(const struct node_options *options, struct err *err)
                  hex64(member_id(n.member), hex), options->host,
                  http_server_port(http_api_listener(n.http)), options->member.data_dir);
         certificates_warn(&n.certificates, options);
+        mask_signals(SIG_UNBLOCK);
         systemd_due(&n);
         member_run(n.member);
         io_threads_guard(n.threads, server_guarded(n.server));
@@ -364,7 +426,7 @@ int node_run(const struct node_options *options, struct err *err)
         if (err)
             *err = *failure;
     }
-    ignore_further_signals();
+    mask_signals(SIG_BLOCK);
     node_stop(&n);
-    return code;
+    return code == ERR_AGAIN && n.asked_to_stop ? 0 : code;
 }

@@ -5,12 +5,26 @@
 #ifndef RAFTKV_NODE_NODE_H
 #define RAFTKV_NODE_NODE_H
 
+#include "lib/api_etcd/etcd_api.h"
 #include "lib/api_http/http_api.h"
 #include "lib/member/member.h"
 #include "lib/net/tls/tls.h"
 #include "lib/server/server.h"
 
+/* raftkv-etcd has TLS files for each of these. raftkv-node uses the first for everything. */
+enum node_tls { NODE_TLS_CLIENTS, NODE_TLS_PEERS, NODE_TLS_OUTGOING, NODE_TLS_SETS };
+
+/* What raftkv-etcd has in place of a node's three ports and its TLS files. */
+struct node_etcd {
+    struct port ports[PORTS_MAX];
+    unsigned port_count;
+    struct tls_files tls[NODE_TLS_SETS]; /* one that is not in use has no `rules.options` */
+    const char *host_whitelist;
+    struct etcd_api_settings api;
+};
+
 struct node_options {
+    const struct node_etcd *etcd; /* NULL in raftkv-node */
     struct member_options member;
     struct server_options server;
     struct tls_files tls;  /* `cert` is NULL without TLS */
@@ -26,7 +40,8 @@ struct node_options {
 };
 
 /* Runs the node until SIGTERM or SIGINT stops it. Returns 0, or the error that kept it from
- * starting or continuing. */
+ * starting or continuing. After ERR_AGAIN the caller is to run it again. A node that replaces etcd also
+ * stops when it has been removed. */
 int node_run(const struct node_options *options, struct err *err);
 
 #endif

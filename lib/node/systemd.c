@@ -22,6 +22,7 @@ static struct {
     pthread_mutex_t mutex;
     pthread_cond_t news;
     char status[STATUS_BYTES]; /* the status to send; empty once the thread has taken it */
+    bool ready;
     bool started;
 } teller = {.mutex = PTHREAD_MUTEX_INITIALIZER, .news = PTHREAD_COND_INITIALIZER};
 
@@ -34,9 +35,11 @@ static void *tell(void *unused)
             pthread_cond_wait(&teller.news, &teller.mutex);
         memcpy(status, teller.status, sizeof(status));
         teller.status[0] = '\0';
+        bool ready = teller.ready;
         pthread_mutex_unlock(&teller.mutex);
-        if (sd_notifyf(0, "%sWATCHDOG=1\nSTATUS=%s", ready_told ? "" : "READY=1\n", status) > 0)
-            ready_told = true;
+        const char *news = ready_told ? "" : ready ? "READY=1\n" : "EXTEND_TIMEOUT_USEC=90000000\n";
+        if (sd_notifyf(0, "%sWATCHDOG=1\nSTATUS=%s", news, status) > 0)
+            ready_told |= ready;
     }
     return unused;
 }
@@ -85,13 +88,14 @@ uint64_t systemd_interval_us(void)
     return timeout_us / 3 > INTERVAL_MIN_US ? timeout_us / 3 : INTERVAL_MIN_US;
 }
 
-void systemd_notify(const struct member *member, struct server *server)
+void systemd_notify(const struct member *member, struct server *server, bool started)
 {
     if (!getenv("NOTIFY_SOCKET"))
         return;
     teller.started = teller.started || start_teller();
     pthread_mutex_lock(&teller.mutex);
     describe(member, server, teller.status);
+    teller.ready = started;
     pthread_cond_signal(&teller.news);
     pthread_mutex_unlock(&teller.mutex);
 }

@@ -5,10 +5,14 @@
  * for each other and a boot must not wait for other machines. STATUS says whether the node
  * serves. The watchdog monitors only the event loop, because a restart neither restores a
  * majority nor repairs a disk.
+ *
+ * Like etcd, raftkv-etcd reports READY only when it serves. Until then it extends systemd's timeout,
+ * which would otherwise interrupt a long conversion.
  */
 #ifndef RAFTKV_NODE_SYSTEMD_H
 #define RAFTKV_NODE_SYSTEMD_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 struct member;
@@ -17,7 +21,7 @@ struct server;
 /* Returns the interval for systemd_notify(): a second, or less if the watchdog requires it. */
 uint64_t systemd_interval_us(void);
 /* Sends the status and the watchdog's keep-alive without blocking. Called periodically on the
- * event loop's thread once the node listens. */
-void systemd_notify(const struct member *member, struct server *server);
+ * event loop's thread once the node listens. READY is sent once it has `started`. */
+void systemd_notify(const struct member *member, struct server *server, bool started);
 
 #endif

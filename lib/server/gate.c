@@ -9,6 +9,9 @@
  *     is a probe, with --open-health       always
  *     is any other, with --tls-client-ca   it has a client's or a member's certificate
  *     is any other                         always
+ *
+ * In raftkv-etcd the port decides, as in etcd. The request must have the port's scheme, and a certificate if
+ * the port has an authority. Peer ports admit only members' requests, and the other ports none of those.
  */
 #include <string.h>
 #include <time.h>
@@ -41,10 +44,11 @@ static int refuse_name(const struct server *s, const struct tls_description *d, 
         d->names, s->site->name);
 }
 
-static int refuse_certificate(const struct server *s, const struct tls_peer *peer,
-                              enum tls_verdict verdict, bool as_member, struct err *err)
+static int refuse_certificate(const struct server *s, const struct tls *tls,
+                              const struct tls_peer *peer, enum tls_verdict verdict, bool as_member,
+                              struct err *err)
 {
-    const char *option = tls_option(as_member ? TLS_CA : TLS_CLIENT_CA), *node = s->site->name;
+    const char *option = tls_option(tls, as_member ? TLS_CA : TLS_CLIENT_CA), *node = s->site->name;
     struct tls_description d;
     if (verdict == TLS_NO_CERTIFICATE) {
         return err_set(err, ERR_UNAUTHENTICATED, "no certificate was presented: %s",
@@ -88,9 +92,52 @@ static int refuse_certificate(const struct server *s, const struct tls_peer *pee
     }
 }
 
+static int refuse_plain(struct err *err)
+{
+    return err_set(err, ERR_BAD_REQUEST,
+                   "this port requires TLS, but the request was sent without it; use https://");
+}
+
+static int judge_at_port(const struct server *s, const struct server_visitor *v, struct err *err)
+{
+    struct tls_description d;
+    enum tls_verdict verdict = tls_peer_admitted(v->port->tls, v->peer, v->address);
+    if (verdict == TLS_ACCEPTED)
+        return 0;
+    if (verdict != TLS_WRONG_NAME && verdict != TLS_WRONG_SUBJECT)
+        return refuse_certificate(s, v->port->tls, v->peer, verdict, v->as_member, err);
+    tls_peer_describe(v->peer, &d);
+    if (verdict == TLS_WRONG_NAME) {
+        return err_set(
+            err, ERR_FORBIDDEN,
+            "wrong name: the connection comes from none of the addresses in the certificate (%s); "
+            "add its address there, or set --peer-skip-client-san-verification",
+            d.names);
+    }
+    return err_set(err, ERR_FORBIDDEN,
+                   "wrong subject: %s does not list the certificate of '%s' in "
+                   "--%s-cert-allowed-cn or -hostname",
+                   s->site->name, d.subject, v->as_member ? "peer" : "client");
+}
+
+static int gate_port(const struct server *s, const struct server_visitor *v, struct err *err)
+{
+    if (!v->encrypted && !v->port->plain)
+        return refuse_plain(err);
+    if (v->as_member != (v->port->role == PORT_PEERS)) {
+        return err_set(err, ERR_FORBIDDEN, "%s",
+                       v->as_member ? "only a peer URL serves the requests of members"
+                                    : "a peer URL serves only members; use a client URL");
+    }
+    return v->encrypted ? judge_at_port(s, v, err) : 0;
+}
+
 int server_gate(const struct server *s, const struct server_visitor *v, struct err *err)
 {
     const struct member_options *o = member_options(s->member);
+    if (o->etcd)
+        return v->port ? gate_port(s, v, err)
+                       : err_set(err, ERR_FORBIDDEN, "no rule allows this request");
     if (v->as_member && !v->encrypted && (!o->tls || o->tls_transition) &&
         auth_enabled(member_auth(s->member))) {
         return err_set(err, ERR_FORBIDDEN,
@@ -100,10 +147,8 @@ int server_gate(const struct server *s, const struct server_visitor *v, struct e
     }
     if (!o->tls || (!v->encrypted && o->tls_transition))
         return 0;
-    if (!v->encrypted) {
-        return err_set(err, ERR_BAD_REQUEST,
-                       "this port requires TLS, but the request was sent without it; use https://");
-    }
+    if (!v->encrypted)
+        return refuse_plain(err);
     if (v->as_member && !o->tls_members) {
         return err_set(err, ERR_FORBIDDEN, "%s has no --tls-ca, so it recognises no other members",
                        s->site->name);
@@ -113,7 +158,9 @@ int server_gate(const struct server *s, const struct server_visitor *v, struct e
         return 0;
     enum tls_verdict verdict =
         v->as_member ? tls_peer_member(o->tls, v->peer) : tls_peer_client(o->tls, v->peer);
-    return verdict == TLS_ACCEPTED ? 0 : refuse_certificate(s, v->peer, verdict, v->as_member, err);
+    return verdict == TLS_ACCEPTED
+               ? 0
+               : refuse_certificate(s, o->tls, v->peer, verdict, v->as_member, err);
 }
 
 void server_gate_refused(struct server *s, const struct server_visitor *v, const struct err *why)
@@ -139,9 +186,10 @@ void server_visitor_credentials(const struct server *s, const struct server_visi
         api_credentials_parse(authorization, bare, out);
         return;
     }
-    if (!v->peer || v->as_member)
+    if (!v->peer || v->as_member || (v->port && !s->options.certificate_users))
         return;
-    struct tls *tls = member_options(s->member)->tls;
+    /* The files of a port name no authority of members, so it takes any certificate for a client's. */
+    struct tls *tls = v->port ? v->port->tls : member_options(s->member)->tls;
     if (tls_peer_member(tls, v->peer) == TLS_ACCEPTED) {
         out->proof = API_MEMBER_CERTIFICATE;
     } else if (tls_peer_client(tls, v->peer) == TLS_ACCEPTED) {
@@ -157,14 +205,32 @@ void server_visitor_credentials(const struct server *s, const struct server_visi
 
 #define UNSECURED "authentication is enabled, but this node %s"
 
+static bool has_plain_port(const struct server *s, enum port_role role)
+{
+    for (unsigned i = 0; i < s->options.port_count; i++)
+        if (s->options.ports[i].role == role && s->options.ports[i].plain)
+            return true;
+    return false;
+}
+
 static const char *unsecured(const struct server *s)
 {
-    return auth_enabled(member_auth(s->member)) ? member_tls_flaw(s->member) : NULL;
+    if (!auth_enabled(member_auth(s->member)))
+        return NULL;
+    if (!server_replaces_etcd(s))
+        return member_tls_flaw(s->member);
+    if (!s->options.member_certificates)
+        return "admits members without a certificate";
+    return has_plain_port(s, PORT_CLIENTS) ? "serves clients without TLS" : NULL;
 }
 
 static const char *consequence(const struct server *s)
 {
     const struct member_options *o = member_options(s->member);
+    if (o->etcd) {
+        return s->options.member_certificates ? "passwords and tokens can be read on the network"
+                                              : "whoever reaches its peer URL can act as any user";
+    }
     return o->tls && !o->tls_transition
                ? "it refuses other members"
                : "it refuses members that connect without TLS, and passwords and tokens can be "
@@ -189,32 +255,35 @@ bool gate_expires_soon(const struct tls_validity *v)
 }
 
 /* raftkv-ctl doctor matches parts of these texts. */
-void gate_describe(const struct server *s, struct buf *checks)
+static void describe_files(struct tls *tls, bool transition, struct buf *checks)
 {
-    const struct member_options *o = member_options(s->member);
     struct tls_status status;
     char when[TLS_TIME_BYTES];
     int64_t now_s = time(NULL);
-    if (unsecured(s))
-        buf_printf(checks, "[!]tls " UNSECURED "; %s\n", unsecured(s), consequence(s));
-    if (!o->tls)
-        return;
-    tls_status(o->tls, &status);
+    tls_status(tls, &status);
     for (enum tls_file file = 0; file < (enum tls_file)TLS_CERTIFICATE_FILES; file++) {
         const struct tls_validity *v = &status.validity[file];
         if (now_s < v->from_s) {
             buf_printf(checks, "[!]tls a certificate in %s is not valid until %s\n",
-                       tls_option(file), tls_time(v->from_s, when));
+                       tls_option(tls, file), tls_time(v->from_s, when));
         } else if (v->until_s != 0 && gate_expires_soon(v)) {
-            buf_printf(checks, "[!]tls a certificate in %s %s at %s\n", tls_option(file),
+            buf_printf(checks, "[!]tls a certificate in %s %s at %s\n", tls_option(tls, file),
                        now_s < v->until_s ? "expires" : "expired", tls_time(v->until_s, when));
         }
     }
     if (status.failure.code != 0)
         buf_printf(checks, "[!]tls the last reload failed: %s\n", status.failure.text);
-    if (o->tls_transition)
+    if (transition)
         buf_append_str(checks, "[!]tls --tls-transition admits any connection without TLS\n");
     /* This names no option, because the doctor of 0.2.0 would then stop a rolling upgrade. */
     if (status.any_subject)
         buf_append_str(checks, "[!]tls members are recognized by host name alone\n");
+}
+
+void gate_describe(const struct server *s, struct buf *checks)
+{
+    if (unsecured(s))
+        buf_printf(checks, "[!]tls " UNSECURED "; %s\n", unsecured(s), consequence(s));
+    for (size_t i = 0; i < SERVER_TLS_MAX && s->options.tls[i]; i++)
+        describe_files(s->options.tls[i], member_options(s->member)->tls_transition, checks);
 }

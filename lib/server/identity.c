@@ -1,4 +1,4 @@
-/* The numbers by which a response identifies the node that has sent it. */
+/* The facts about a node that front ends show: its identity and its condition. */
 #include "lib/base/hash.h"
 #include "lib/server/server_internal.h"
 
@@ -12,6 +12,24 @@ void server_identity(struct server *s, struct server_identity *out)
     out->term = raft_term_current(replica_raft(replica));
     out->removed = replica_removed(replica);
     out->has_leader = raft_leader(replica_raft(replica)) != 0 && !out->removed;
+}
+
+bool server_serves(struct server *s)
+{
+    const struct replica *replica = member_replica(s->member);
+    return member_ready(s->member, NULL) ||
+           (replica && replica_space(replica) != PEER_SPACE && member_leader(s->member) &&
+            !member_stopping(s->member));
+}
+
+bool server_reads_hang(const struct server *s)
+{
+    return watchdog_reads_hang(s);
+}
+
+void server_describe(struct server *s, struct api_node *out)
+{
+    member_describe(s->member, 0, out);
 }
 
 bool server_replaces_etcd(const struct server *s)

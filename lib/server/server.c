@@ -255,6 +255,8 @@ void server_route_to_best(struct server *s, struct api_call *call)
 void server_submit(struct server *s, struct api_call *call)
 {
     call->decoded = true;
+    if (server_replaces_etcd(s)) /* the leader's URL is one that serves no clients */
+        call->request.redirect = false;
     if (!begin(s, call))
         return;
     if (call->request.timeout_ms == 0)

@@ -10,6 +10,7 @@
 
 #include "lib/api/api.h"
 #include "lib/net/link.h"
+#include "lib/net/port.h"
 
 struct audit_file;
 struct loop;
@@ -21,6 +22,7 @@ struct tls_peer;
 
 /* The sender of a request, as far as it is known before the body is read. */
 struct server_visitor {
+    const struct port *port; /* NULL in raftkv-node */
     bool encrypted;
     struct tls_peer *peer;
     bool as_member;  /* the request is one that only members send */
@@ -133,6 +135,14 @@ int server_find_member(const struct server *s, struct slice name, struct member_
                        bool *self, struct err *err);
 /* If `checks` is not NULL, it receives the lines of struct api_readiness. */
 bool server_ready(struct server *s, struct buf *checks);
+/* Like server_ready, but a lack of disk space does not count, because reads and deletes are still served. */
+bool server_serves(struct server *s);
+bool server_reads_hang(const struct server *s);               /* the disk does not answer them */
+void server_describe(struct server *s, struct api_node *out); /* as API_NODE does */
+/* Passes the samples of API_METRICS to `take`, without a call and so without authorization. */
+void server_metrics(struct server *s,
+                    void (*take)(void *self, const struct api_sample *samples, size_t count),
+                    void *self);
 /* Returns the histogram of clients' latencies for this operation, or NULL if it is not measured. */
 const struct hist *server_client_waits(const struct server *s, enum api_op op);
 
@@ -175,6 +185,8 @@ struct server_etcd_calls {
     uint64_t count;
 };
 
+enum { SERVER_TLS_MAX = 3 };
+
 struct server_options {
     enum api_consistency read_mode; /* default consistency of reads */
     uint64_t value_bytes_max;
@@ -183,6 +195,16 @@ struct server_options {
     bool client_certificates;  /* every client needs a certificate */
     bool open_health;          /* except for what is marked API_OPEN_HEALTH */
     struct audit_file *audit;  /* NULL without an audit log */
+    struct tls
+        *tls[SERVER_TLS_MAX]; /* the node's TLS files, for reports; those in use come first */
+
+    /* The remaining fields are only for raftkv-etcd. */
+    const struct port *ports;
+    unsigned port_count;
+    bool member_certificates; /* every peer port requires a certificate */
+    bool certificate_users;   /* the common name of a client's certificate is a user */
+    unsigned bcrypt_cost;     /* new passwords are hashed with bcrypt, and not with Argon2id */
+    uint64_t login_ttl_ms; /* a login that a node has not seen for this long is not valid there */
 };
 
 /* What the server needs from the process that runs it. */

@@ -83,7 +83,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct err err = {0};
     fuzz_choose(&data, &size); /* every seed begins with such a byte */
     const struct slice request = slice_of(data, size);
-    int code = etcd_txn_steps(request, &t, &err);
+    int code = etcd_txn_steps(request, ETCD_TXN_OPS_MAX, &t, &err);
     if (code != 0) {
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
     } else {

@@ -56,6 +56,7 @@ static int on_begin(nghttp2_session *session, const nghttp2_frame *frame, void *
     s->id = frame->hd.stream_id;
     s->call.method = s->method;
     s->call.received_us = loop_now_us(c->server->loop);
+    s->call.port = connection_port(c->connection);
     s->call.encrypted = connection_encrypted(c->connection);
     s->call.peer = connection_peer(c->connection);
     connection_address(c->connection, s->call.address);

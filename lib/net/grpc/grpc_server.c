@@ -312,9 +312,10 @@ bool grpc_server_evict(struct grpc_server *s)
 }
 
 /* A rejected connection is closed before any call is executed, so its client can try another node. */
-static void on_accepted(void *server, int fd)
+static void on_accepted(void *server, int fd, struct port *none)
 {
     struct grpc_server *s = server;
+    (void)none;
     if (intake_has_place(s->connection_count, s->options.connections_max, BUDGET_CONNECTION) ||
         grpc_server_evict(s))
         take_connection(s, fd, false);

@@ -32,6 +32,7 @@
 
 struct connection;
 struct io_threads;
+struct port;
 struct tls;
 struct tls_peer;
 
@@ -73,10 +74,11 @@ struct grpc_call {
     char *metadata[GRPC_METADATA_MAX];
     /* The metadata of these names, or NULL. One that is repeated is "", which proves nothing. */
     char *authorization, *token;
-    uint8_t address[16];   /* the client's: IPv6, or IPv4 mapped to it */
-    bool encrypted;        /* the call arrived over TLS */
-    struct tls_peer *peer; /* the client's certificate, or NULL; valid inside callbacks only */
-    void *user;            /* for the handler's use */
+    uint8_t address[16];     /* the client's: IPv6, or IPv4 mapped to it */
+    const struct port *port; /* NULL in raftkv-node */
+    bool encrypted;          /* the call arrived over TLS */
+    struct tls_peer *peer;   /* the client's certificate, or NULL; valid inside callbacks only */
+    void *user;              /* for the handler's use */
 };
 
 /* A trailer that accompanies the status. Characters other than printable ASCII become '?'.

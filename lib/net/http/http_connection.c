@@ -372,11 +372,13 @@ static struct http_connection *connection_begin(struct http_server *s)
     return c;
 }
 
-void http_connection_accepted(void *server, int fd)
+void http_connection_accepted(void *server, int fd, struct port *port)
 {
     struct http_server *s = server;
     struct http_connection *c = connection_begin(s);
-    c->connection = connection_new(s->options.threads, fd, s->options.tls, &protocol, c);
+    c->connection =
+        connection_new(s->options.threads, fd, port ? port->tls : s->options.tls, &protocol, c);
+    connection_set_port(c->connection, port);
     if (c->slot == SLOT_CLIENT)
         intake_arrived(&s->intake, c->connection);
     connection_window(c->connection, window_of(c));

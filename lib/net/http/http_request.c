@@ -23,6 +23,7 @@ struct request *request_new(struct http_server *s, struct http_connection *c, si
     buf_init(&r->body, 0);
     if (c) {
         c->request = r;
+        r->pub.port = connection_port(c->connection);
         r->pub.encrypted = connection_encrypted(c->connection);
         r->pub.peer = connection_peer(c->connection);
         connection_address(c->connection, r->pub.address);
@@ -288,6 +289,8 @@ static bool hand_over(struct request *r)
     r->state = REQUEST_HANDED;
     LIST_INSERT_HEAD(&s->handed, r, link);
     s->pending++;
+    if (r->pub.port)
+        r->pub.port->bytes_in += r->body.len;
     s->options.handle(s->options.self, &r->pub);
     return true;
 }

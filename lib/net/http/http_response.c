@@ -237,6 +237,8 @@ bool http_reply(struct http_request *request, const struct http_reply *reply)
     }
     take_from_handler(r);
     r->head.close |= reply->close || s->quiet;
+    if (r->pub.port)
+        r->pub.port->bytes_out += reply->body_len;
     if (r->connection) {
         queue_reply(r, reply);
         finish(r);

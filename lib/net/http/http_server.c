@@ -31,11 +31,11 @@ static void turn_ends(void *server)
     s->decoding = (struct decoding){0};
 }
 
-/* A TLS client could not read the refusal, so it gets none. */
+/* A TLS client could not read the refusal, so a server that may have some sends none. */
 static void refuse_socket(void *server, int fd)
 {
     struct http_server *s = server;
-    if (s->options.tls)
+    if (s->options.tls || s->options.ports)
         return;
     struct request *r = request_new(s, NULL, 0, 0);
     r->fd = fd;
@@ -81,13 +81,16 @@ int http_server_start(struct loop *l, const struct http_server_options *options,
     if (s->own_threads)
         s->options.threads = s->own_threads;
     listener.threads = s->options.threads;
-    if (code == 0 && !options->shared)
-        code = listener_new(l, &listener, &s->listener, err);
+    if (code == 0 && options->ports)
+        code = listeners_open(&s->listeners, l, listener, options->ports, options->port_count,
+                              options->role, err);
+    else if (code == 0 && !options->shared)
+        code = listeners_add(&s->listeners, l, &listener, err);
     if (code != 0) {
         http_server_stop(s);
         return code;
     }
-    s->port = s->listener ? listener_port(s->listener) : 0;
+    s->port = s->listeners.count > 0 ? listener_port(s->listeners.list[0]) : 0;
     *out = s;
     return 0;
 }
@@ -99,8 +102,7 @@ uint16_t http_server_port(const struct http_server *s)
 
 void http_server_quiesce(struct http_server *s)
 {
-    listener_free(s->listener);
-    s->listener = NULL;
+    listeners_release(&s->listeners);
     s->quiet = true;
 }
 

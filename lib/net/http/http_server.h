@@ -24,6 +24,7 @@
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
 #include "lib/net/loop.h"
+#include "lib/net/port.h"
 
 struct api_caller;
 struct connection;
@@ -38,6 +39,7 @@ struct http_request {
     struct slice path;  /* as received, not decoded; ends before any '?' */
     struct slice query; /* not decoded, without the '?'; data is NULL if there is none */
     struct slice body;
+    struct port *port;     /* NULL in raftkv-node */
     bool encrypted;        /* the request arrived over TLS */
     struct tls_peer *peer; /* the client's certificate, or NULL; valid inside callbacks only */
     uint8_t address[16];   /* the client's: IPv6, or IPv4 mapped to it */
@@ -135,6 +137,10 @@ struct http_server_options {
     const char *host; /* numeric address */
     uint16_t port;    /* 0: any free one */
     bool shared;      /* it does not listen, but gets its connections from a shared_port */
+    /* It listens on those of these ports that have the role, in place of `host` and `port`; borrowed. */
+    struct port *ports;
+    unsigned port_count;
+    enum port_role role;
     /* The limit on the bodies of clients' unanswered requests, and again on the incomplete bodies of
      * members. 0 selects the usual one. */
     size_t bodies_max;

@@ -108,7 +108,7 @@ struct http_server {
     struct loop *loop;
     struct http_server_options options;
     struct io_threads *own_threads; /* if the options name none */
-    struct listener *listener;      /* NULL: no longer accepting, or the port is shared */
+    struct listeners listeners;     /* empty when it no longer accepts, or the port is shared */
     bool quiet;                     /* each reply ends its connection */
     uint16_t port;
     struct loop_timer *timer;
@@ -131,7 +131,7 @@ struct http_server {
 extern const char http_connections_full[];
 
 /* ---- http_connection.c ---- */
-void http_connection_accepted(void *server, int fd);
+void http_connection_accepted(void *server, int fd, struct port *port);
 void http_connection_phase(struct http_connection *c, enum phase phase);
 void http_connection_deadlines(void *server); /* the timer's callback */
 /* Finds a slot for a connection whose headers have arrived. Returns false if there is none. */

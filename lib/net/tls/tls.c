@@ -20,16 +20,20 @@ enum {
 /* Applies what servers and clients have in common, whatever the system's openssl.cnf says. Only
  * ciphers with forward secrecy and authenticated encryption are offered. The groups are named
  * because P-384, which some systems prefer, makes a handshake several times as expensive. */
-bool tls_configure(SSL_CTX *context, const struct tls_set *set)
+bool tls_configure(const struct tls *t, SSL_CTX *context, const struct tls_set *set)
 {
+    const struct tls_rules *r = &t->rules;
     if (SSL_CTX_get_security_level(context) < TLS_SECURITY_LEVEL)
         SSL_CTX_set_security_level(context, TLS_SECURITY_LEVEL);
     SSL_CTX_set_options(context,
                         SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET | SSL_OP_NO_COMPRESSION);
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_mode(context, SSL_MODE_NO_AUTO_CHAIN);
-    return SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION) == 1 &&
-           SSL_CTX_set_cipher_list(context, "ECDHE+AESGCM:ECDHE+CHACHA20") == 1 &&
+    return SSL_CTX_set_min_proto_version(context,
+                                         r->without_1_2 ? TLS1_3_VERSION : TLS1_2_VERSION) == 1 &&
+           (!r->without_1_3 || SSL_CTX_set_max_proto_version(context, TLS1_2_VERSION) == 1) &&
+           SSL_CTX_set_cipher_list(context,
+                                   r->ciphers ? r->ciphers : "ECDHE+AESGCM:ECDHE+CHACHA20") == 1 &&
            SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:"
                                              "TLS_CHACHA20_POLY1305_SHA256") == 1 &&
            SSL_CTX_set1_groups_list(context, "X25519:P-256:P-384:P-521") == 1 &&
@@ -82,13 +86,13 @@ static int make_server(const struct tls *t, struct tls_set *set, struct err *err
 {
     ERR_clear_error();
     SSL_CTX *context = set->server = SSL_CTX_new(TLS_server_method());
-    if (!context || !tls_configure(context, set) || SSL_CTX_set_num_tickets(context, 0) != 1) {
+    if (!context || !tls_configure(t, context, set) || SSL_CTX_set_num_tickets(context, 0) != 1) {
         const char *reason = ERR_reason_error_string(ERR_peek_error());
-        return err_set(
-            err, ERR_USAGE,
-            "--tls-cert %s: the certificate cannot be used (%s); it needs an EC key or an "
-            "RSA key of at least 2048 bits, and a signature with SHA-256 or better",
-            t->paths[TLS_CERT], reason ? reason : "unknown error");
+        return err_set(err, ERR_USAGE,
+                       "%s %s: the certificate cannot be used (%s); it needs an EC key or an "
+                       "RSA key of at least 2048 bits, and a signature with SHA-256 or better",
+                       tls_option(t, TLS_CERT), t->paths[TLS_CERT],
+                       reason ? reason : "unknown error");
     }
     SSL_CTX_set_options(context, SSL_OP_IGNORE_UNEXPECTED_EOF | SSL_OP_CIPHER_SERVER_PREFERENCE);
     SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ENABLE_PARTIAL_WRITE |
@@ -126,6 +130,7 @@ int tls_new(const struct tls_files *files, struct tls **out, struct err *err)
     struct tls *t = mem_zalloc(sizeof(*t));
     pthread_mutex_init(&t->mutex, NULL);
     t->serves = files->serves;
+    t->rules = files->rules;
     t->member_subjects = files->member_subjects ? mem_strdup(files->member_subjects) : NULL;
     for (int file = 0; file < TLS_FILES; file++) {
         char lasting[PATH_MAX];
@@ -203,9 +208,9 @@ static int check_dates(const struct tls *t, const struct tls_set *old, const str
     char from[TLS_TIME_BYTES], until[TLS_TIME_BYTES];
     if (valid_now(fresh) || !valid_now(old))
         return 0;
-    return err_set(err, ERR_USAGE,
-                   "--tls-cert %s: the certificate %s; it is valid from %s until %s",
-                   t->paths[TLS_CERT], time(NULL) < v->from_s ? "is not valid yet" : "has expired",
+    return err_set(err, ERR_USAGE, "%s %s: the certificate %s; it is valid from %s until %s",
+                   tls_option(t, TLS_CERT), t->paths[TLS_CERT],
+                   time(NULL) < v->from_s ? "is not valid yet" : "has expired",
                    tls_time(v->from_s, from), tls_time(v->until_s, until));
 }
 
@@ -221,9 +226,9 @@ static int check_name(const struct tls *t, const struct tls_set *old, const stru
         !tls_certificate_has_name(old->certificate, t->own_host))
         return 0;
     return err_set(err, ERR_USAGE,
-                   "--tls-cert %s: the advertised host %s is not a subject alternative name of the "
+                   "%s %s: the advertised host %s is not a subject alternative name of the "
                    "new certificate",
-                   t->paths[TLS_CERT], t->own_host);
+                   tls_option(t, TLS_CERT), t->paths[TLS_CERT], t->own_host);
 }
 
 /* Reads the files into `fresh`, which the caller releases, and checks them if they have changed. */
@@ -421,7 +426,7 @@ bool tls_connect(struct tls *t, struct ssl_ctx_st *context)
 {
     struct tls_set *set = tls_current(t);
     X509_STORE *authorities = set->authorities[TLS_CA];
-    bool done = tls_configure(context, set) &&
+    bool done = tls_configure(t, context, set) &&
                 (!authorities || SSL_CTX_set1_verify_cert_store(context, authorities) == 1);
     SSL_CTX_set_cert_verify_callback(context, tls_verify_server, t);
     tls_set_release(set);

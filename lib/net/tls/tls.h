@@ -23,6 +23,17 @@ struct ssl_ctx_st;
 struct tls;
 struct tls_peer;
 
+/* What etcd's flags add. The strings are borrowed for the life of the struct tls, and may be NULL. */
+struct tls_rules {
+    const char *const *options; /* the option of each enum tls_file, for messages */
+    const char *ciphers;        /* a subset of the usual ones of TLS 1.2, in OpenSSL's notation */
+    bool without_1_2, without_1_3;
+    /* The common names or the hosts, separated by commas, of which the other side needs one. */
+    const char *allowed_names, *allowed_hosts;
+    bool servers_only;     /* a client's certificate must also be valid for a server */
+    bool from_own_address; /* see tls_peer_admitted */
+};
+
 /* Paths of PEM files. NULL means that the option was not given. */
 struct tls_files {
     const char *cert, *key; /* this program's certificate chain and private key */
@@ -33,6 +44,7 @@ struct tls_files {
     bool serves;
     /* The subject attributes of which a member's certificate needs one, such as "CN=a,CN=b". */
     const char *member_subjects;
+    struct tls_rules rules;
 };
 
 /* Reads and checks the files, whose paths are copied. The error, ERR_USAGE, names the file and what
@@ -104,6 +116,9 @@ void tls_member_names(struct tls *t, const char *const *names, size_t count, boo
  */
 enum tls_verdict tls_peer_member(struct tls *t, struct tls_peer *p);
 enum tls_verdict tls_peer_client(struct tls *t, struct tls_peer *p);
+/* Like tls_peer_client, but with `from_own_address` a certificate whose alternative names are all IP
+ * addresses must have the client's, which is IPv6 or mapped to it. Without `client_ca`, anybody is accepted. */
+enum tls_verdict tls_peer_admitted(struct tls *t, struct tls_peer *p, const uint8_t address[16]);
 /* Returns the certificate's standing: one bit if it is accepted as a client's, and another if it is
  * accepted as a member's. */
 unsigned tls_peer_standing(struct tls *t, struct tls_peer *p);
@@ -160,7 +175,7 @@ struct tls_status {
 };
 void tls_status(struct tls *t, struct tls_status *out);
 
-const char *tls_option(enum tls_file file);                     /* such as "--tls-cert" */
-const char *tls_time(int64_t time_s, char out[TLS_TIME_BYTES]); /* as in RFC 3339; returns `out` */
+const char *tls_option(const struct tls *t, enum tls_file file); /* such as "--tls-cert" */
+const char *tls_time(int64_t time_s, char out[TLS_TIME_BYTES]);  /* as in RFC 3339; returns `out` */
 
 #endif

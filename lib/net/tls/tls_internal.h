@@ -41,6 +41,7 @@ struct tls {
     char *lasting_paths[TLS_FILES];
     _Atomic uint64_t read_us; /* when a client last did so */
     bool serves;
+    struct tls_rules rules;
     char *member_subjects; /* may be NULL */
     char *own_host;        /* see tls_keep_name; may be NULL */
     /* These count the changes of the authorities and of `names`. They are incremented with the
@@ -79,7 +80,7 @@ struct tls_validity tls_validity_of(const STACK_OF(X509) * certificates);
 
 /* ---- tls.c ---- */
 struct tls_set *tls_current(struct tls *t); /* the caller releases it */
-bool tls_configure(SSL_CTX *context, const struct tls_set *set);
+bool tls_configure(const struct tls *t, SSL_CTX *context, const struct tls_set *set);
 
 /* ---- tls_trial.c ---- */
 /* Performs a handshake in memory with the set's certificate on both sides, without verifying it. */
@@ -97,6 +98,8 @@ int tls_verify(const struct tls *t, const struct tls_set *set, enum tls_file fil
 
 /* ---- tls_subject.c ---- */
 int tls_subject_check_list(const char *list, struct err *err); /* `list` may be NULL */
+/* Returns whether the certificate has one of the allowed names or hosts of the rules, if they list any. */
+bool tls_subject_allowed(const struct tls *t, X509 *certificate);
 /* Returns whether the members of this authority need one of tls_member_subjects. */
 bool tls_subject_required(const struct tls *t, const X509 *authority);
 /* Returns whether a verified chain, which ends with its authority, satisfies that rule. */

@@ -17,10 +17,22 @@ struct tls_peer {
     bool named;               /* the certificate has the name of a member */
     unsigned authorities_version, names_version; /* what these results are based on */
     int64_t until_s;                             /* when the chain must be verified again */
+    bool at_home;                                /* tls_peer_admitted has accepted its address */
     char *common_name;                           /* may be NULL */
 };
 
 /* ---- chains ---- */
+
+/* Applies our own rules to a chain that OpenSSL has verified. */
+static int judge_verified(const struct tls *t, enum tls_file file, const STACK_OF(X509) * verified)
+{
+    X509 *certificate = sk_X509_value(verified, 0);
+    if (file == TLS_CA)
+        return tls_subject_accepted(t, verified) ? X509_V_OK : TLS_V_ERR_SUBJECT;
+    if (t->rules.servers_only && X509_check_purpose(certificate, X509_PURPOSE_SSL_SERVER, 0) != 1)
+        return X509_V_ERR_INVALID_PURPOSE;
+    return tls_subject_allowed(t, certificate) ? X509_V_OK : TLS_V_ERR_SUBJECT;
+}
 
 int tls_verify(const struct tls *t, const struct tls_set *set, enum tls_file file,
                X509 *certificate, STACK_OF(X509) * chain, unsigned long flags, int64_t *until_s)
@@ -36,8 +48,7 @@ int tls_verify(const struct tls *t, const struct tls_set *set, enum tls_file fil
             const STACK_OF(X509) *verified = X509_STORE_CTX_get0_chain(context);
             int64_t expires_s = tls_validity_of(verified).until_s;
             *until_s = expires_s < *until_s ? expires_s : *until_s;
-            result =
-                file != TLS_CA || tls_subject_accepted(t, verified) ? X509_V_OK : TLS_V_ERR_SUBJECT;
+            result = judge_verified(t, file, verified);
         } else if (X509_STORE_CTX_get_error(context) != X509_V_OK) {
             result = X509_STORE_CTX_get_error(context);
         }
@@ -148,7 +159,8 @@ int tls_verify_server(X509_STORE_CTX *context, void *tls)
     struct tls_peer server = {.certificate = X509_STORE_CTX_get0_cert(context)};
     if (X509_verify_cert(context) != 1)
         return 0;
-    if (t->serves && !tls_subject_accepted(t, X509_STORE_CTX_get0_chain(context))) {
+    if ((t->serves && !tls_subject_accepted(t, X509_STORE_CTX_get0_chain(context))) ||
+        !tls_subject_allowed(t, server.certificate)) {
         X509_STORE_CTX_set_error(context, TLS_V_ERR_SUBJECT);
         return 0;
     }
@@ -231,6 +243,35 @@ enum tls_verdict tls_peer_client(struct tls *t, struct tls_peer *p)
     if (!p || member == TLS_ACCEPTED || (of_node && p->as_client != X509_V_OK))
         return member;
     return verdict_of(p->as_client);
+}
+
+/* etcd resolves host names for this comparison. A handshake must not wait for that, so any host name suffices. */
+static bool may_come_from(X509 *certificate, const uint8_t address[16])
+{
+    static const uint8_t mapped[12] = {[10] = 0xff, 0xff};
+    size_t skip = memcmp(address, mapped, sizeof(mapped)) == 0 ? sizeof(mapped) : 0;
+    GENERAL_NAMES *names = X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
+    bool has_host = false, has_address = false;
+    for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
+        has_host |= sk_GENERAL_NAME_value(names, i)->type == GEN_DNS;
+        has_address |= sk_GENERAL_NAME_value(names, i)->type == GEN_IPADD;
+    }
+    GENERAL_NAMES_free(names);
+    bool may =
+        has_host || !has_address || X509_check_ip(certificate, address + skip, 16 - skip, 0) == 1;
+    ERR_clear_error();
+    return may;
+}
+
+enum tls_verdict tls_peer_admitted(struct tls *t, struct tls_peer *p, const uint8_t address[16])
+{
+    if (!t->paths[TLS_CLIENT_CA])
+        return TLS_ACCEPTED;
+    enum tls_verdict verdict = tls_peer_client(t, p);
+    if (verdict != TLS_ACCEPTED || !t->rules.from_own_address)
+        return verdict;
+    p->at_home = p->at_home || may_come_from(p->certificate, address);
+    return p->at_home ? TLS_ACCEPTED : TLS_WRONG_NAME;
 }
 
 unsigned tls_peer_standing(struct tls *t, struct tls_peer *p)

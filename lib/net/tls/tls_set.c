@@ -11,18 +11,18 @@
 
 enum { TLS_FILE_BYTES_MAX = 4 << 20 };
 
-const char *tls_option(enum tls_file file)
+const char *tls_option(const struct tls *t, enum tls_file file)
 {
     static const char *const options[TLS_FILES] = {[TLS_CERT] = "--tls-cert",
                                                    [TLS_CA] = "--tls-ca",
                                                    [TLS_CLIENT_CA] = "--tls-client-ca",
                                                    [TLS_KEY] = "--tls-key"};
-    return options[file];
+    return (t && t->rules.options ? t->rules.options : options)[file];
 }
 
 static int refuse(const struct tls *t, enum tls_file file, const char *why, struct err *err)
 {
-    return err_set(err, ERR_USAGE, "%s %s: %s", tls_option(file), t->paths[file], why);
+    return err_set(err, ERR_USAGE, "%s %s: %s", tls_option(t, file), t->paths[file], why);
 }
 
 /* ---- reading ---- */
@@ -37,7 +37,7 @@ static int read_file(const struct tls *t, enum tls_file file, const struct tls_s
         return buf_append(out, before->text[file].data, before->text[file].len);
     }
     if (text_file_whole(path, TLS_FILE_BYTES_MAX, out, &detail) != 0)
-        return err_set(err, ERR_USAGE, "%s: %s", tls_option(file), detail.text);
+        return err_set(err, ERR_USAGE, "%s: %s", tls_option(t, file), detail.text);
     return out->len > 0 ? 0 : refuse(t, file, "the file is empty", err);
 }
 
@@ -195,8 +195,8 @@ static int parse_key(const struct tls *t, struct tls_set *set, struct err *err)
     }
     if (X509_check_private_key(set->certificate, set->key) != 1) {
         return err_set(err, ERR_USAGE,
-                       "--tls-key %s: the key does not belong to the first certificate in %s",
-                       t->paths[TLS_KEY], t->paths[TLS_CERT]);
+                       "%s %s: the key does not belong to the first certificate in %s",
+                       tls_option(t, TLS_KEY), t->paths[TLS_KEY], t->paths[TLS_CERT]);
     }
     return 0;
 }
@@ -221,15 +221,16 @@ static int check_serves(const struct tls *t, const struct tls_set *set, struct e
     if (result == TLS_V_ERR_SUBJECT) {
         return err_set(
             err, ERR_USAGE,
-            "--tls-cert %s: wrong subject: the certificate is not a member's; issue one with a "
+            "%s %s: wrong subject: the certificate is not a member's; issue one with a "
             "member's subject (%.200s), or list its own in --tls-member-subjects on every node",
-            t->paths[TLS_CERT], tls_member_subjects(t));
+            tls_option(t, TLS_CERT), t->paths[TLS_CERT], tls_member_subjects(t));
     }
     return err_set(err, ERR_USAGE,
-                   "--tls-cert %s: the authorities in --tls-ca %s do not accept the certificate "
+                   "%s %s: the authorities in --tls-ca %s do not accept the certificate "
                    "(%s); add its authority there first, and put any intermediate certificates "
                    "after it in its own file",
-                   t->paths[TLS_CERT], t->paths[TLS_CA], X509_verify_cert_error_string(result));
+                   tls_option(t, TLS_CERT), t->paths[TLS_CERT], t->paths[TLS_CA],
+                   X509_verify_cert_error_string(result));
 }
 
 int tls_set_parse(const struct tls *t, struct tls_set *set, struct err *err)

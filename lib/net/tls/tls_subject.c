@@ -1,7 +1,9 @@
 /* Decides whether the subject of a certificate identifies a member; see tls.h. */
 #include <openssl/err.h>
+#include <stdio.h>
 #include <string.h>
 
+#include "lib/base/limits.h"
 #include "lib/net/tls/tls_internal.h"
 
 struct attribute {
@@ -92,4 +94,20 @@ bool tls_subject_accepted(const struct tls *t, const STACK_OF(X509) * chain)
 {
     return !tls_subject_required(t, sk_X509_value(chain, sk_X509_num(chain) - 1)) ||
            matches(sk_X509_value(chain, 0), tls_member_subjects(t));
+}
+
+bool tls_subject_allowed(const struct tls *t, X509 *certificate)
+{
+    const char *list = t->rules.allowed_names ? t->rules.allowed_names : t->rules.allowed_hosts;
+    char host[LIMIT_URL_BYTES + 1];
+    bool found = !list;
+    for (size_t len; !found && *list; list += len + (list[len] == ',')) {
+        len = strcspn(list, ",");
+        snprintf(host, sizeof(host), "%.*s", (int)len, list);
+        found = t->rules.allowed_names
+                    ? has_attribute(certificate,
+                                    (struct attribute){NID_commonName, slice_of(list, len)})
+                    : len > 0 && tls_certificate_has_name(certificate, host);
+    }
+    return found;
 }

@@ -30,7 +30,7 @@ int tls_trial_handshake(const struct tls *t, const struct tls_set *set, struct e
     if (!set->certificate)
         return 0;
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
-    SSL *client = context && tls_configure(context, set) ? SSL_new(context) : NULL;
+    SSL *client = context && tls_configure(t, context, set) ? SSL_new(context) : NULL;
     SSL *server = SSL_new(set->server);
     ERR_clear_error();
     bool done = client && server && shake_hands(client, server);
@@ -41,11 +41,10 @@ int tls_trial_handshake(const struct tls *t, const struct tls_set *set, struct e
     ERR_clear_error();
     if (done)
         return 0;
-    return err_set(
-        err, ERR_USAGE,
-        "--tls-cert %s: a handshake with the certificate fails (%s); use an RSA key or an "
-        "EC key on P-256, P-384 or P-521, and a chain of less than 32 KiB",
-        t->paths[TLS_CERT], reason ? reason : "unknown error");
+    return err_set(err, ERR_USAGE,
+                   "%s %s: a handshake with the certificate fails (%s); use an RSA key or an "
+                   "EC key on P-256, P-384 or P-521, and a chain of less than 32 KiB",
+                   tls_option(t, TLS_CERT), t->paths[TLS_CERT], reason ? reason : "unknown error");
 }
 
 /* Verifies a certificate whose authority is unknown. The trust anchors are the other certificates
@@ -86,14 +85,14 @@ int tls_trial_verify(const struct tls *t, const struct tls_set *set, enum tls_fi
         return 0;
     if (file != TLS_CERT)
         return err_set(err, ERR_USAGE, "%s %s: each authority has expired or is not valid yet",
-                       tls_option(file), t->paths[file]);
+                       tls_option(t, file), t->paths[file]);
     int result = t->serves && t->paths[TLS_CA]
                      ? tls_verify(t, set, TLS_CA, set->certificate, set->chain, 0, &until_s)
                      : verify_alone(set);
     ERR_clear_error();
     if (result == X509_V_OK)
         return 0;
-    return err_set(err, ERR_USAGE,
-                   "--tls-cert %s: the certificate's chain cannot be verified now (%s)",
-                   t->paths[TLS_CERT], X509_verify_cert_error_string(result));
+    return err_set(err, ERR_USAGE, "%s %s: the certificate's chain cannot be verified now (%s)",
+                   tls_option(t, TLS_CERT), t->paths[TLS_CERT],
+                   X509_verify_cert_error_string(result));
 }
