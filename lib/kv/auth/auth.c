@@ -139,14 +139,20 @@ static void remove_all(struct auth *a)
 
 /* ---- rows; each function gets the value, or NULL if the row is deleted ---- */
 
+/* A cluster that was converted from etcd may have an ordinary role called monitor. The built-in one is absent
+ * for as long as that exists. */
 static bool take_role(struct auth *a, uint64_t id, const struct slice *name)
 {
+    const struct slice monitor = slice_str(AUTH_MONITOR_NAME);
     struct role *r = auth_index_find(&a->roles, id, nothing);
     if (!name) {
         if (r && id > AUTH_ROLE_MONITOR)
             role_remove(a, r);
-        return true;
+        return auth_role_named(a, monitor) || take_role(a, AUTH_ROLE_MONITOR, &monitor);
     }
+    struct role *built_in = auth_index_find(&a->roles, AUTH_ROLE_MONITOR, nothing);
+    if (!r && built_in && slice_compare(*name, monitor) == 0)
+        role_remove(a, built_in);
     if (r || !auth_name_valid(*name) || auth_index_find(&a->role_names, 0, *name))
         return false;
     r = mem_zalloc(sizeof(*r));
