@@ -101,6 +101,14 @@ void auth_clear(struct auth *a);
 /* Takes a row, which is deleted if its version is 0. Returns false if it is malformed. */
 bool auth_take_row(struct auth *a, const struct row *row);
 
+/* ---- auth_run.c: these encode the parts of rows into `b` ---- */
+
+struct system_bytes;
+struct slice auth_row_name(struct system_bytes *b, uint64_t number, enum auth_letter letter,
+                           struct slice rest);
+struct slice auth_right_rest(struct system_bytes *b, struct span span);
+struct slice auth_user_value(struct system_bytes *b, const struct auth_user *u);
+
 /* ---- auth_check.c ---- */
 
 void powers_free(struct powers *p);

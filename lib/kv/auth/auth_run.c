@@ -33,8 +33,8 @@ static bool exceeds(const struct run *r, uint64_t bytes)
 
 /* ---- rows ---- */
 
-static struct slice row_name(struct system_bytes *b, uint64_t number, enum auth_letter letter,
-                             struct slice rest)
+struct slice auth_row_name(struct system_bytes *b, uint64_t number, enum auth_letter letter,
+                           struct slice rest)
 {
     const uint8_t byte = (uint8_t)letter;
     system_name(b, SYSTEM_AUTH, number, slice_of(&byte, 1));
@@ -45,13 +45,13 @@ static void row_put(struct run *r, uint64_t number, enum auth_letter letter, str
                     const uint64_t *numbers, size_t count, struct slice tail)
 {
     struct system_bytes name;
-    system_put(r->draft, row_name(&name, number, letter, rest), numbers, count, tail);
+    system_put(r->draft, auth_row_name(&name, number, letter, rest), numbers, count, tail);
 }
 
 static void row_delete(struct run *r, uint64_t number, enum auth_letter letter, struct slice rest)
 {
     struct system_bytes name;
-    draft_delete(r->draft, TABLE_SYSTEM, row_name(&name, number, letter, rest), false);
+    draft_delete(r->draft, TABLE_SYSTEM, auth_row_name(&name, number, letter, rest), false);
 }
 
 static void append_text(struct system_bytes *b, const char *text)
@@ -61,18 +61,33 @@ static void append_text(struct system_bytes *b, const char *text)
     system_append(b, slice_of(text, len));
 }
 
-static void user_put(struct run *r, const struct auth_user *u)
+struct slice auth_user_value(struct system_bytes *b, const struct auth_user *u)
 {
-    const uint64_t numbers[] = {u->password_version, u->logins};
-    struct system_bytes tail = {0};
-    append_text(&tail, u->name);
-    append_text(&tail, u->password);
+    le64enc(b->data, u->password_version);
+    le64enc(b->data + sizeof(uint64_t), u->logins);
+    b->len = 2 * sizeof(uint64_t);
+    append_text(b, u->name);
+    append_text(b, u->password);
     for (uint32_t i = 0; i < u->role_count; i++) {
         uint8_t role[8];
         le64enc(role, u->roles[i]);
-        system_append(&tail, slice_of(role, sizeof(role)));
+        system_append(b, slice_of(role, sizeof(role)));
     }
-    row_put(r, u->id, ROW_USER, nothing, numbers, 2, slice_of(tail.data, tail.len));
+    return slice_of(b->data, b->len);
+}
+
+struct slice auth_right_rest(struct system_bytes *b, struct span span)
+{
+    be16enc(b->data, (uint16_t)span.key.len);
+    b->len = sizeof(uint16_t);
+    system_append(b, span.key);
+    return system_append(b, span.end);
+}
+
+static void user_put(struct run *r, const struct auth_user *u)
+{
+    struct system_bytes value;
+    row_put(r, u->id, ROW_USER, nothing, NULL, 0, auth_user_value(&value, u));
 }
 
 /* ---- tokens ---- */
@@ -241,10 +256,8 @@ static enum auth_refusal change_right(struct run *r)
 {
     const struct auth_change *c = r->change;
     const struct auth_index *rights = &((const struct role *)r->role)->rights;
-    struct system_bytes bytes = {.len = 2};
-    be16enc(bytes.data, (uint16_t)c->span.key.len);
-    system_append(&bytes, c->span.key);
-    const struct slice rest = system_append(&bytes, c->span.end);
+    struct system_bytes bytes;
+    const struct slice rest = auth_right_rest(&bytes, c->span);
     const struct auth_right *known = auth_index_find(rights, 0, rest);
     unsigned before = known ? known->access : 0;
     uint64_t access = c->action == AUTH_ROLE_SET     ? c->access

@@ -5,6 +5,7 @@
  *   mirror_wire.c    the encoding of steps, pages and messages
  *   mirror_run.c     applying a step; mirror_import.c applies a page
  *   mirror_export.c  making a page
+ *   mirror_compose.c making a page from a source that is not a state
  *   journal.c        the changes of the system table that a source keeps
  *
  * They have these rows in the system table, none of which a page carries:
