@@ -19,7 +19,7 @@ struct etcd_dir_member {
 
 struct etcd_dir_facts {
     uint64_t cluster_id, member_id;
-    uint64_t last_term, last_index; /* the end of its Raft log, or its snapshot */
+    uint64_t last_term, last_index; /* the end of its Raft log, snapshot or database */
     /* The members follow from all entries of the log, committed or not. Their ids ascend. */
     uint32_t member_count;
     struct etcd_dir_member members[RAFT_MEMBERS_MAX];
@@ -38,6 +38,10 @@ struct etcd_dir;
  * ERR_TOO_LARGE or ERR_IO. */
 int etcd_dir_open(const char *data_dir, const char *wal_dir, struct etcd_dir **out,
                   struct err *err);
+/* The same without the locks, for a directory that etcd is using. If etcd overwrites what is being read, this
+ * function or the build of an image reports damage that does not exist. Such an image must give no pages. */
+int etcd_dir_open_unlocked(const char *data_dir, const char *wal_dir, struct etcd_dir **out,
+                           struct err *err);
 const struct etcd_dir_facts *etcd_dir_facts(const struct etcd_dir *d);
 void etcd_dir_close(struct etcd_dir *d); /* `d` may be NULL */
 
@@ -48,6 +52,7 @@ struct etcd_image_options {
     const volatile bool *cancelled;
     void (*progress)(void *self, uint64_t done, uint64_t total); /* may be NULL */
     void *self;
+    const struct mirror_page_limits *limits; /* NULL: mirror_page_limits_default */
 };
 
 struct etcd_image_facts {
@@ -56,15 +61,20 @@ struct etcd_image_facts {
     uint64_t keys;      /* that exist at the end */
     uint64_t events;    /* after the compaction */
     uint64_t leases, users, roles;
-    uint64_t replayed;     /* the entries that the database lacked */
-    uint64_t bytes_needed; /* an estimate of the disk space that a converted member needs */
+    uint64_t replayed;      /* the entries that the database lacked */
+    uint64_t bytes_needed;  /* an estimate of the disk space that a converted member needs */
+    uint64_t etcd_revision; /* the one that etcd reports; `revision` may be a little higher */
+    /* `compacted` was raised above etcd's own, because RaftKV's history cannot hold that revision. */
+    bool history_cut;
+    bool auth_enabled;
 };
 
 struct etcd_image;
 
 /* Verifies the database, replays the entries after its consistent index, and checks RaftKV's limits.
- * Damage is ERR_CORRUPT and a broken limit is ERR_TOO_LARGE; the text names the file and the cause. The
- * directory must stay open until the image is freed. */
+ * Damage is ERR_CORRUPT and a broken limit is ERR_TOO_LARGE; the text names the file and the cause. It
+ * returns ERR_CONFLICT if the database is beyond `index` already. The directory must stay open until the
+ * image is freed. */
 int etcd_image_build(struct etcd_dir *d, const struct etcd_image_options *o,
                      struct etcd_image **out, struct err *err);
 const struct etcd_image_facts *etcd_image_facts(const struct etcd_image *i);

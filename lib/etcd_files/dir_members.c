@@ -1,0 +1,331 @@
+/* Reads etcd's members from a .snap file, and applies the changes in its log. */
+#include "lib/etcd_files/dir_members.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "lib/base/json_text.h"
+
+enum {
+    SNAP_BYTES_MAX = 64 << 20, /* only keys of the v2 API make it this large */
+    URLS_BYTES_MAX = 64 << 10,
+    REMOVED_BYTES_MAX = 8 << 20,
+};
+
+void dir_members_init(struct dir_members *m)
+{
+    m->count = 0;
+    buf_init(&m->removed, REMOVED_BYTES_MAX);
+}
+
+void dir_members_release(struct dir_members *m)
+{
+    while (m->count > 0)
+        buf_release(&m->list[--m->count].urls);
+    buf_release(&m->removed);
+}
+
+static struct dir_member *find(struct dir_members *m, uint64_t id)
+{
+    for (size_t i = 0; i < m->count; i++)
+        if (m->list[i].id == id)
+            return &m->list[i];
+    return NULL;
+}
+
+static const char *next_url(const struct dir_member *m, const char *url)
+{
+    const char *first = (const char *)m->urls.data;
+    size_t at = url ? (size_t)(url - first) + strlen(url) + 1 : 0;
+    return at < m->urls.len ? first + at : NULL;
+}
+
+/* ---- one member as JSON ---- */
+
+struct description {
+    struct dir_member member;
+    bool promotes;
+};
+
+static bool take_url(void *urls, struct json_text *t)
+{
+    struct slice url;
+    return json_text_string(t, &url) && url.len > 0 && !memchr(url.data, 0, url.len) &&
+           buf_append(urls, url.data, url.len) == 0 && buf_append_byte(urls, 0) == 0;
+}
+
+static bool take_attribute(void *description, struct json_text *t, struct slice name)
+{
+    struct description *d = description;
+    if (disk_is(name, "peerURLs"))
+        return json_text_null(t) || json_text_array(t, take_url, &d->member.urls);
+    if (disk_is(name, "isLearner"))
+        return json_text_bool(t, &d->member.learner);
+    return disk_is(name, "isPromote") ? json_text_bool(t, &d->promotes) : json_text_skip(t);
+}
+
+/* The caller releases the URLs, after a failure too. */
+static bool describe(uint64_t id, struct slice json, struct description *d)
+{
+    struct json_text t;
+    struct buf scratch;
+    *d = (struct description){.member.id = id};
+    buf_init(&d->member.urls, URLS_BYTES_MAX);
+    if (json.len == 0)
+        return false;
+    buf_init(&scratch, json.len);
+    json_text_init(&t, json, &scratch);
+    bool valid = json_text_object(&t, take_attribute, d) && json_text_end(&t);
+    buf_release(&scratch);
+    return valid && id != 0;
+}
+
+static bool add_take(struct dir_members *m, struct dir_member *member)
+{
+    if (m->count == DIR_MEMBERS_MAX)
+        return false;
+    m->list[m->count++] = *member;
+    member->urls = (struct buf){0};
+    return true;
+}
+
+/* ---- the v2 store, in which each node has "Children" or a "Value" ---- */
+
+enum place { STORE, ROOT, CLUSTER, KEYS, MEMBERS, REMOVED, MEMBER, ATTRIBUTES };
+
+struct store {
+    struct dir_members *members;
+    enum place place;
+    uint64_t id;
+    bool has_key;
+    struct dir_quoted key;
+};
+
+static bool take_field(void *store, struct json_text *t, struct slice name);
+
+static bool enter(struct store *s, struct json_text *t, enum place place)
+{
+    enum place outer = s->place;
+    s->place = place;
+    bool valid = json_text_object(t, take_field, s);
+    s->place = outer;
+    return valid;
+}
+
+/* etcd writes ids without leading zeros. */
+static bool parse_id(struct slice name, uint64_t *id)
+{
+    char digits[16];
+    if (name.len == 0 || name.len > sizeof(digits))
+        return false;
+    memset(digits, '0', sizeof(digits));
+    memcpy(digits + sizeof(digits) - name.len, name.data, name.len);
+    return hex64_parse(digits, sizeof(digits), id) == 0;
+}
+
+static bool take_child(void *store, struct json_text *t, struct slice name)
+{
+    static const struct {
+        enum place parent, child;
+        const char *name;
+    } paths[] = {{ROOT, CLUSTER, "0"},
+                 {ROOT, KEYS, "1"},
+                 {CLUSTER, MEMBERS, "members"},
+                 {CLUSTER, REMOVED, "removed_members"},
+                 {MEMBER, ATTRIBUTES, "raftAttributes"}};
+    struct store *s = store;
+    for (size_t i = 0; i < sizeof(paths) / sizeof(paths[0]); i++)
+        if (paths[i].parent == s->place && disk_is(name, paths[i].name))
+            return enter(s, t, paths[i].child);
+    if (s->place == KEYS) {
+        s->has_key = true;
+        s->key = dir_file_quote(name);
+        return false;
+    }
+    if (s->place == MEMBERS)
+        return parse_id(name, &s->id) && enter(s, t, MEMBER);
+    if (s->place == REMOVED &&
+        (!parse_id(name, &s->id) || buf_append(&s->members->removed, &s->id, sizeof(s->id)) != 0))
+        return false;
+    return json_text_skip(t);
+}
+
+static bool take_field(void *store, struct json_text *t, struct slice name)
+{
+    struct store *s = store;
+    struct slice value;
+    if (s->place == STORE)
+        return disk_is(name, "Root") ? enter(s, t, ROOT) : json_text_skip(t);
+    if (disk_is(name, "Children"))
+        return json_text_null(t) || json_text_object(t, take_child, s);
+    if (s->place != ATTRIBUTES || !disk_is(name, "Value"))
+        return json_text_skip(t);
+    if (!json_text_string(t, &value))
+        return false;
+    struct description d;
+    bool valid =
+        describe(s->id, value, &d) && !find(s->members, s->id) && add_take(s->members, &d.member);
+    buf_release(&d.member.urls);
+    return valid;
+}
+
+static int take_store(struct dir_members *m, const struct dir_file *snap, struct slice json,
+                      struct err *err)
+{
+    struct store s = {.members = m};
+    struct json_text t;
+    struct buf scratch;
+    buf_init(&scratch, json.len);
+    json_text_init(&t, json, &scratch);
+    bool valid = enter(&s, &t, STORE) && json_text_end(&t);
+    buf_release(&scratch);
+    if (s.has_key)
+        return err_set(err, ERR_TOO_LARGE, "%s has the key %s of the v2 API. " DIR_V2_ADVICE,
+                       snap->path, s.key.text);
+    return valid && m->count > 0 ? 0
+                                 : dir_file_damaged(snap, err, "it has no valid list of members");
+}
+
+/* An update of a learner's URLs clears its flag in the store, but not its role in Raft's configuration. */
+static bool take_roles(struct dir_members *m, struct slice configuration)
+{
+    static const struct protobuf_field fields[] = {
+        {.number = DISK_CONFIGURATION_VOTERS, .kind = PROTOBUF_UINT},
+        {.number = DISK_CONFIGURATION_LEARNERS, .kind = PROTOBUF_UINT}};
+    static const struct protobuf_message message = PROTOBUF_MESSAGE(fields);
+    for (struct protobuf_value v; configuration.len > 0;) {
+        if (protobuf_take(&configuration, &message, &v, NULL) != 0)
+            return false;
+        struct dir_member *member = v.field ? find(m, v.number) : NULL;
+        if (member)
+            member->learner = v.field->number == DISK_CONFIGURATION_LEARNERS;
+    }
+    return true;
+}
+
+static int take_snap(struct dir_members *m, const struct dir_file *snap, struct slice bytes,
+                     struct disk_marker expected, struct err *err)
+{
+    struct disk_snap_file file = {0};
+    struct disk_snapshot snapshot = {0};
+    struct disk_snapshot_head head = {0};
+    if (!disk_decode(bytes, &disk_snap_file_message, &file) || file.data.len == 0)
+        return dir_file_damaged(snap, err, "it is malformed");
+    if (crc32c(0, file.data.data, file.data.len) != file.crc)
+        return dir_file_damaged(snap, err, "it has a wrong checksum");
+    if (!disk_decode(file.data, &disk_snapshot_message, &snapshot) || snapshot.store.len == 0 ||
+        !disk_decode(snapshot.head, &disk_snapshot_head_message, &head))
+        return dir_file_damaged(snap, err, "it has no snapshot of etcd 3.4 to 3.6");
+    if (head.index != expected.index || head.term != expected.term)
+        return dir_file_damaged(snap, err, "it has another snapshot than its name says");
+    int code = take_store(m, snap, snapshot.store, err);
+    if (code == 0 && !take_roles(m, head.configuration))
+        return dir_file_damaged(snap, err, "its configuration is malformed");
+    return code;
+}
+
+int dir_members_load(struct dir_members *m, const struct dir_file *snap,
+                     struct disk_marker snapshot, struct err *err)
+{
+    if (snap->size > SNAP_BYTES_MAX)
+        return err_set(err, ERR_TOO_LARGE,
+                       "%s is so large that it has keys of the v2 API. " DIR_V2_ADVICE, snap->path);
+    struct buf bytes;
+    buf_init(&bytes, SNAP_BYTES_MAX);
+    int code = dir_file_load(snap, 0, snap->size, &bytes, err);
+    code = code ? code : take_snap(m, snap, slice_of(bytes.data, bytes.len), snapshot, err);
+    buf_release(&bytes);
+    return code;
+}
+
+/* ---- changes, which etcd logs first and judges afterwards ---- */
+
+static bool was_removed(const struct dir_members *m, uint64_t id)
+{
+    for (size_t at = 0; at < m->removed.len; at += sizeof(id))
+        if (memcmp(m->removed.data + at, &id, sizeof(id)) == 0)
+            return true;
+    return false;
+}
+
+static bool url_is_taken(const struct dir_members *m, const struct dir_member *by)
+{
+    for (const struct dir_member *other = m->list; other < m->list + m->count; other++)
+        for (const char *a = NULL; other->id != by->id && (a = next_url(other, a)) != NULL;)
+            for (const char *b = NULL; (b = next_url(by, b)) != NULL;)
+                if (strcmp(a, b) == 0)
+                    return true;
+    return false;
+}
+
+static bool has_learner(const struct dir_members *m)
+{
+    for (size_t i = 0; i < m->count; i++)
+        if (m->list[i].learner)
+            return true;
+    return false;
+}
+
+bool dir_members_change(struct dir_members *m, struct slice change, dir_members_oracle *accepted,
+                        void *argument)
+{
+    struct disk_change c = {0};
+    if (!disk_decode(change, &disk_change_message, &c) || c.type > DISK_ADD_LEARNER)
+        return false;
+    struct dir_member *known = find(m, c.member);
+    if (was_removed(m, c.member) || (!known && (c.type == DISK_REMOVE || c.type == DISK_UPDATE)))
+        return true;
+    if (c.type == DISK_REMOVE) {
+        buf_release(&known->urls);
+        *known = m->list[--m->count];
+        return buf_append(&m->removed, &c.member, sizeof(c.member)) == 0;
+    }
+    struct description d;
+    bool valid = describe(c.member, c.context, &d);
+    if (valid && c.type == DISK_UPDATE) {
+        if (!url_is_taken(m, &d.member)) {
+            const struct buf former = known->urls;
+            known->urls = d.member.urls;
+            d.member.urls = former;
+        }
+    } else if (valid && d.promotes) {
+        if (known)
+            known->learner = false;
+    } else if (valid && !known && !url_is_taken(m, &d.member) &&
+               (!d.member.learner || !has_learner(m) || accepted(argument, c.member))) {
+        valid = add_take(m, &d.member);
+    }
+    buf_release(&d.member.urls);
+    return valid;
+}
+
+static int by_id(const void *one, const void *other)
+{
+    const struct etcd_dir_member *a = one, *b = other;
+    return (a->id > b->id) - (a->id < b->id);
+}
+
+int dir_members_report(const struct dir_members *m, struct etcd_dir_facts *facts, struct err *err)
+{
+    if (m->count > RAFT_MEMBERS_MAX)
+        return err_set(err, ERR_TOO_LARGE, "the cluster has %zu members, but RaftKV allows %d",
+                       m->count, RAFT_MEMBERS_MAX);
+    for (size_t i = 0; i < m->count; i++) {
+        const struct dir_member *member = &m->list[i];
+        const char *lowest = next_url(member, NULL);
+        if (!lowest)
+            return err_set(err, ERR_CORRUPT, "the member %" PRIx64 " has no peer URL", member->id);
+        for (const char *url = lowest; (url = next_url(member, url)) != NULL;)
+            lowest = strcmp(url, lowest) < 0 ? url : lowest;
+        if (strlen(lowest) > LIMIT_URL_BYTES)
+            return err_set(err, ERR_TOO_LARGE,
+                           "the peer URL of the member %" PRIx64 " has more than %d bytes",
+                           member->id, LIMIT_URL_BYTES);
+        facts->members[i] = (struct etcd_dir_member){.id = member->id, .learner = member->learner};
+        memcpy(facts->members[i].url, lowest, strlen(lowest));
+    }
+    facts->member_count = (uint32_t)m->count;
+    qsort(facts->members, m->count, sizeof(*facts->members), by_id);
+    return 0;
+}

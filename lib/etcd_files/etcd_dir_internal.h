@@ -1,0 +1,23 @@
+/* The state of an open directory. */
+#ifndef RAFTKV_ETCD_FILES_ETCD_DIR_INTERNAL_H
+#define RAFTKV_ETCD_FILES_ETCD_DIR_INTERNAL_H
+
+#include "lib/etcd_files/bolt_read.h"
+#include "lib/etcd_files/etcd_dir.h"
+#include "lib/etcd_files/wal_log.h"
+
+struct etcd_dir {
+    char *snap_dir, *wal_dir;
+    struct etcd_dir_facts facts;
+    struct wal_log log;
+    struct disk_marker snapshot; /* zeros if there is none */
+    struct dir_file db;          /* snap/db, which has the lock */
+    struct dir_file received;    /* a newer *.snap.db, which etcd has not yet renamed */
+
+    const struct dir_file *database; /* one of those two */
+    struct bolt_reader *bolt;
+    struct disk_marker applied; /* the last entry that it has; etcd 3.4 records no term */
+    int64_t compacted;          /* -1 if there was no compaction */
+};
+
+#endif
