@@ -27,6 +27,7 @@
 #ifndef RAFTKV_THREADS_MACHINE_H
 #define RAFTKV_THREADS_MACHINE_H
 
+#include "lib/base/hist.h"
 #include "lib/kv/state.h"
 #include "lib/replica/replica.h"
 #include "lib/store/state/kv_store.h"
@@ -169,6 +170,7 @@ void machine_hand_over(struct machine *m);
 void machine_close(struct machine *m, void (*closed)(void *), void *argument);
 void machine_open(struct machine *m, uint64_t generation, void (*opened)(void *), void *argument);
 
+const struct hist *machine_commit_times(const struct machine *m); /* one for each flush */
 void machine_stats(struct machine *m, struct machine_stats *out); /* event loop only */
 /* The first half of machine_stop. Posted entries are applied for up to one second, and no more
  * reads are evaluated. The `count` of each machine_apply then says how many of its entries were

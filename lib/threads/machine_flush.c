@@ -259,6 +259,7 @@ static void flush_next(struct work *w)
     /* The flush is reported only now, when the reader no longer blocks a checkpoint. */
     case FLUSH_DROPPING:
         m->stats.flushes++;
+        hist_record(&m->commit_times, kv_writer_commit_us(m->writer));
         m->stats.keys = m->keys;
         m->stats.flushed = m->memtable_last;
         note_digest(m);
@@ -282,6 +283,11 @@ static void flush_next(struct work *w)
     case FLUSH_TIDYING: flush_tidied(m); break;
     case FLUSH_RELEASING: flush_send(m, m->flusher, FLUSHER_CHECKPOINT, FLUSH_CHECKPOINTING); break;
     }
+}
+
+const struct hist *machine_commit_times(const struct machine *m)
+{
+    return &m->commit_times;
 }
 
 void machine_flush_due(void *argument)

@@ -114,6 +114,7 @@ struct machine {
     void (*switched)(void *);
     void *switched_argument;
     struct machine_stats stats;
+    struct hist commit_times;
 
     /* Protects the fields below, which the state machine thread publishes after each batch. */
     pthread_mutex_t mutex;

@@ -181,6 +181,8 @@ bool kv_writer_catching_up(const struct kv_writer *w);
  * flushes. While space is scarce, a fully checkpointed WAL is truncated before each flush and
  * each checkpoint. Any thread may call this. */
 void kv_writer_scarce(struct kv_writer *w, bool scarce);
+/* Returns how long the commit of the last flush took. Any thread may call it. */
+uint64_t kv_writer_commit_us(const struct kv_writer *w);
 /* Sizes, which any thread may read. kv_writer_wal_bytes counts the frames that have not been
  * checkpointed. */
 uint64_t kv_writer_file_bytes(const struct kv_writer *w);

@@ -48,7 +48,7 @@ struct kv_writer {
     int seen_frames, moved_frames; /* of the WAL, and copied from it, after the last checkpoint */
     struct long_checkpoint *backlog;
     /* Any thread may read the sizes and set the flags. */
-    atomic_uint_fast64_t file_bytes, wal_bytes, free_bytes, wal_space, owed_bytes;
+    atomic_uint_fast64_t file_bytes, wal_bytes, free_bytes, wal_space, owed_bytes, commit_us;
     atomic_bool calm, scarce, given_up;
     atomic_bool untrimmed, unmoved; /* the two kinds of work for kv_writer_tidy */
     atomic_bool catching_up;
@@ -322,6 +322,11 @@ uint64_t kv_writer_free_bytes(const struct kv_writer *w)
     return atomic_load(&w->free_bytes);
 }
 
+uint64_t kv_writer_commit_us(const struct kv_writer *w)
+{
+    return atomic_load(&w->commit_us);
+}
+
 uint64_t kv_writer_wal_bytes(const struct kv_writer *w)
 {
     return atomic_load(&w->wal_bytes);
@@ -480,7 +485,9 @@ static int begin_flush(struct kv_writer *w, struct err *err)
 /* Ends what begin_flush began, and frees `head`, which describes the file if the commit succeeds. */
 static int end_flush(struct kv_writer *w, struct kv_head *head, int code, struct err *err)
 {
+    uint64_t began_us = clock_now_us();
     code = finish(w, code, err);
+    atomic_store(&w->commit_us, clock_now_us() - began_us);
     if (code && atomic_load(&w->given_up)) /* SQLite reports the interrupt as an error */
         code = usable(w, err);
     write_pace_end();
