@@ -9,6 +9,7 @@
 
 #include "lib/api_etcd/handlers_internal.h"
 #include "lib/api_etcd/task_internal.h"
+#include "lib/base/hash.h"
 #include "lib/base/mem.h"
 
 #define ROOT "root" /* etcd's name of the administrators' role, and of their first user */
@@ -196,6 +197,7 @@ struct change {
     struct auth_change change;
     struct slice password;
     bool has_permission;
+    uint8_t hash[AUTH_PASSWORD_BYTES];
 };
 
 static void apply(struct etcd_task *t)
@@ -270,6 +272,22 @@ static void set_right(struct auth_change *c, const struct etcd_permission *p)
         c->span.key = slice_of("", 1); /* the least key */
 }
 
+/* Takes the field hashedPassword, which is a hash of bcrypt in base64, in place of an empty password. */
+static void take_hash(struct change *c, struct slice request)
+{
+    enum { IN_USER_ADD = 4, IN_CHANGE_PASSWORD = 3 };
+    struct slice text;
+    size_t len = 0;
+    if (protobuf_next(&request,
+                      c->change.action == AUTH_USER_ADD ? IN_USER_ADD : IN_CHANGE_PASSWORD,
+                      &text) &&
+        text.len <= sizeof(c->hash) &&
+        base64_decode(c->hash, &len, (const char *)text.data, text.len) == 0 && len > 0) {
+        c->change.secret = slice_of(c->hash, len);
+        c->password = (struct slice){0};
+    }
+}
+
 /* A change that may end here is first authorized by a read that only administrators may make. */
 void etcd_auth_change(struct etcd_exchange *x, struct slice request)
 {
@@ -286,6 +304,8 @@ void etcd_auth_change(struct etcd_exchange *x, struct slice request)
     c->has_permission = r.perm.data != NULL;
     if ((action == AUTH_USER_ADD && !options.no_password) || action == AUTH_USER_PASSWORD)
         c->password = r.password.data ? r.password : slice_str("");
+    if (c->password.data && c->password.len == 0 && server_replaces_etcd(x->api->server))
+        take_hash(c, request);
     if (action == AUTH_ROLE_REVOKE)
         permission = (struct etcd_permission){ETCD_PERMIT_READWRITE, r.key, r.range_end};
     if (action == AUTH_ROLE_SET || action == AUTH_ROLE_REVOKE)

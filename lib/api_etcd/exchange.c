@@ -19,9 +19,22 @@ _Static_assert(ETCD_METHODS_MAX *GRPC_STATUSES <= SERVER_ETCD_CALLS_MAX, "all co
 
 /* ---- counts ---- */
 
+static size_t row_of(const struct etcd_method *method)
+{
+    return method ? (size_t)(method - etcd_methods) : etcd_method_count;
+}
+
 void etcd_count(struct etcd_api *api, const struct etcd_method *method, enum grpc_status status)
 {
-    api->calls[method ? (size_t)(method - etcd_methods) : etcd_method_count][status]++;
+    api->meters.started[row_of(method)]++;
+    api->calls[row_of(method)][status]++;
+    etcd_meters_time(&api->meters, row_of(method), 0);
+}
+
+static void count_start(struct etcd_exchange *x)
+{
+    x->api->meters.started[row_of(x->method)] += !x->started;
+    x->started = true;
 }
 
 bool etcd_api_calls(const struct etcd_api *api, size_t *at, struct server_etcd_calls *out)
@@ -56,8 +69,12 @@ static void unlist(struct etcd_exchange *x)
 static void retire(struct etcd_exchange *x, enum grpc_status status)
 {
     unlist(x);
-    if (!x->left)
-        etcd_count(x->api, x->method, status);
+    if (x->left)
+        return;
+    count_start(x);
+    x->api->calls[row_of(x->method)][status]++;
+    if (x->api->settings.timed_calls)
+        etcd_meters_time(&x->api->meters, row_of(x->method), clock_now_us() - x->received_us);
 }
 
 void etcd_reply(struct etcd_exchange *x, struct buf *response)
@@ -169,6 +186,7 @@ void etcd_dispatch(struct etcd_exchange *x, struct slice request)
 {
     const struct etcd_method *m = x->method;
     char text[ETCD_UNIMPLEMENTED_BYTES];
+    count_start(x);
     if (m && m->shape == ETCD_DUPLEX)
         x->password = server_password_version(x->api->server, &x->caller);
     if (!m || !m->serve || (m->instead && !server_replaces_etcd(x->api->server))) {

@@ -28,6 +28,17 @@ enum {
 
 LIST_HEAD(etcd_exchanges, etcd_exchange);
 
+enum { ETCD_DURATION_EDGES = 11 };
+
+/* What meters.c counts. The rows are those of the table of methods. */
+struct etcd_meters {
+    uint64_t started[ETCD_METHODS_MAX];
+    uint64_t durations[ETCD_METHODS_MAX][ETCD_DURATION_EDGES + 1], sum_us[ETCD_METHODS_MAX];
+    uint64_t grpc_bytes_in, grpc_bytes_out;
+    uint64_t leader_changes;
+    raft_term led_term; /* the last one in which a leader was known */
+};
+
 /* What all calls of a port share. */
 struct etcd_api {
     struct loop *loop;
@@ -35,8 +46,8 @@ struct etcd_api {
     const struct http_api *http;       /* for origin_check */
     struct http_server_options native; /* its callbacks */
     struct etcd_api_settings settings;
-    size_t message_bytes;          /* the limit on a request of any kind */
-    struct etcd_meters *meters;    /* belongs to meters.c; NULL in raftkv-node */
+    size_t message_bytes; /* the limit on a request of any kind */
+    struct etcd_meters meters;
     LIST_HEAD(, etcd_task) paused; /* belongs to task.c */
     size_t translating_bytes;      /* belongs to gateway_exchange.c */
 
@@ -101,7 +112,7 @@ struct etcd_exchange {
 
     /* These belong to exchange.c. */
     LIST_ENTRY(etcd_exchange) link;
-    bool listed, left;
+    bool started, listed, left;
     kv_version password;      /* of a duplex call; see server_still_admits */
     struct slice request;     /* of a unary call */
     struct loop_timer *again; /* while it is postponed */
@@ -153,6 +164,12 @@ void etcd_check_leader(void *api);
 void etcd_quiesce(struct etcd_api *api);
 /* Ends the tasks (task.c) that are between two steps. `quiet` must be set. */
 void etcd_tasks_stop(struct etcd_api *api);
+
+/* ---- metrics with etcd's names (meters.c) ---- */
+
+void etcd_meters_time(struct etcd_meters *m, size_t row, uint64_t us);
+void etcd_meters_write(const struct etcd_api *api,
+                       struct buf *out); /* in Prometheus' text format */
 
 /* ---- transports ---- */
 

@@ -1,128 +1,63 @@
 /* Every HTTP request on etcd's port passes through here: its route is found, and its headers are
- * checked. The probes are answered here too. */
+ * checked. The client ports of raftkv-etcd pass what etcd has no route for to RaftKV's own API. */
 #include <string.h>
 #include <strings.h>
 
 #include "lib/api_etcd/gateway_internal.h"
-#include "lib/api_etcd/transcode.h"
 #include "lib/api_http/http_api.h"
 
 enum {
-    CHECKS_BYTES = 16 << 10,
     PATH_SHOWN = 100,
     PROBE_BODY_BYTES = 1024, /* it is ignored; Patroni sends one with GET /version */
 };
 
-/* ---- probes ---- */
-
-static void reply_with(struct http_request *r, bool good, const char *type, struct slice body)
-{
-    http_reply(r, &(struct http_reply){.status = good ? 200 : 503,
-                                       .content_type = type,
-                                       .body = body.data,
-                                       .body_len = body.len});
-}
-
-/* Returns whether the node is ready. Initialises `checks` with the lines of struct api_readiness. */
-static bool is_ready(const struct etcd_api *api, struct buf *checks)
-{
-    const struct api_caller anybody = {0};
-    struct api_error e;
-    buf_init(checks, CHECKS_BYTES);
-    if (server_admit(api->server, server_access(API_READY), &anybody, &e) != 0) {
-        buf_printf(checks, "[-]node %s\n", e.message);
-        return false;
-    }
-    if (!server_ready(api->server, checks))
-        return false;
-    if (!server_upgraded(api->server))
-        buf_append_str(checks,
-                       "[-]format etcd's API needs data format 3; run raftkv-ctl upgrade\n");
-    return server_upgraded(api->server);
-}
-
-/* Returns the explanation of the first check that has failed, without the name of the check. */
-static struct slice first_failed(const struct buf *checks)
-{
-    const char *line = checks->len ? strstr((const char *)checks->data, "[-]") : NULL;
-    const char *why = line ? strchr(line, ' ') : NULL;
-    return why ? slice_of(why + 1, strcspn(why + 1, "\n")) : slice_str("not ready");
-}
-
-/* It says whether a linearizable read would be served. With serializable=true it is a liveness probe,
- * which must not depend on the other members. */
-static void serve_health(const struct etcd_api *api, struct http_request *r)
-{
-    static const char alone[] = "serializable=true";
-    struct buf checks, body;
-    bool good = (is_ready(api, &checks) && server_primary(api->server, &checks)) ||
-                (r->query.len > 0 && memmem(r->query.data, r->query.len, alone, sizeof(alone) - 1));
-    buf_init(&body, 8 * (size_t)CHECKS_BYTES);
-    buf_printf(&body, "{\"health\":\"%s\",\"reason\":", good ? "true" : "false");
-    transcode_quote(good ? slice_str("") : first_failed(&checks), &body);
-    buf_append_str(&body, "}");
-    reply_with(r, good, NULL, slice_of(body.data, body.len));
-    buf_release(&body);
-    buf_release(&checks);
-}
-
-static void serve_readyz(const struct etcd_api *api, struct http_request *r)
-{
-    struct buf checks;
-    bool good = is_ready(api, &checks);
-    reply_with(r, good, "text/plain; charset=utf-8",
-               good ? slice_str("ok\n") : slice_of(checks.data, checks.len));
-    buf_release(&checks);
-}
-
-static void serve_livez(const struct etcd_api *api, struct http_request *r)
-{
-    (void)api;
-    reply_with(r, true, "text/plain; charset=utf-8", slice_str("ok\n"));
-}
-
-static void serve_version(const struct etcd_api *api, struct http_request *r)
-{
-    (void)api;
-    reply_with(r, true, NULL,
-               slice_str("{\"etcdserver\":\"" ETCD_SERVER_VERSION
-                         "\",\"etcdcluster\":\"" ETCD_CLUSTER_VERSION "\"}"));
-}
-
-static const struct probe {
-    const char *path;
-    unsigned access;
-    void (*serve)(const struct etcd_api *api, struct http_request *r);
-} probes[] = {
-    {"/health", API_OPEN_HEALTH, serve_health},
-    {"/livez", API_OPEN_HEALTH, serve_livez},
-    {"/readyz", API_OPEN_HEALTH, serve_readyz},
-    {"/version", API_READS, serve_version},
-};
-
 /* ---- routes ---- */
 
-/* At most one of the two is set. */
+/* At most one of the fields is set. */
 struct route {
     const struct etcd_method *method;
     const struct probe *probe;
+    bool native; /* lib/api_http serves it */
 };
 
-static struct route route_of(const struct http_request *r)
+/* Returns false unless the path lies below one of the gateway's prefixes. */
+static bool is_of_gateway(struct slice path, struct slice *rest)
 {
     static const char *const prefixes[] = {"/v3/", "/v3beta/", "/v3alpha/"};
-    struct route route = {0};
     for (size_t i = 0; i < sizeof(prefixes) / sizeof(prefixes[0]); i++) {
         size_t len = strlen(prefixes[i]);
-        if (r->path.len > len && memcmp(r->path.data, prefixes[i], len) == 0) {
-            route.method = etcd_method_at(slice_of(r->path.data + len, r->path.len - len));
-            return route;
+        if (path.len > len && memcmp(path.data, prefixes[i], len) == 0) {
+            *rest = slice_of(path.data + len, path.len - len);
+            return true;
         }
     }
-    for (size_t i = 0; i < sizeof(probes) / sizeof(probes[0]); i++)
-        if (slice_compare(r->path, slice_str(probes[i].path)) == 0)
-            route.probe = &probes[i];
-    return route;
+    return false;
+}
+
+/* Returns whether the sender is raftkv-ctl, libraftkv or the live page. This chooses the form of an answer,
+ * and grants no right. */
+static bool expects_native(const struct http_request *r)
+{
+    static const char ours[] = "raftkv/";
+    const char *agent = http_request_header(r, "User-Agent", NULL);
+    return (agent && strncmp(agent, ours, strlen(ours)) == 0) ||
+           http_request_header(r, "RaftKV-Page", NULL);
+}
+
+static struct route route_of(const struct etcd_api *api, const struct http_request *r)
+{
+    const struct port *port = r->port;
+    bool for_clients = !port || port->role == PORT_CLIENTS;
+    struct slice rest;
+    if (port && !port->http)
+        return (struct route){.native = expects_native(r)};
+    if (is_of_gateway(r->path, &rest))
+        return (struct route){.method = for_clients && api->settings.gateway ? etcd_method_at(rest)
+                                                                             : NULL};
+    const struct probe *probe = probe_at(r);
+    if (port && for_clients && (!probe || (probe->also_native && expects_native(r))))
+        return (struct route){.native = true};
+    return (struct route){.probe = probe};
 }
 
 static struct server_visitor visitor_of(const struct http_request *r, struct route route)
@@ -167,6 +102,19 @@ static void refuse(struct etcd_api *api, struct http_request *r, struct route ro
     gateway_error_reply(r, e);
 }
 
+static const char *what_is_served(const struct etcd_api *api, const struct port *port)
+{
+    if (!port)
+        return "this port serves version 3 of etcd's API, below /v3/, and the node's main port has "
+               "the live page and /metrics";
+    if (port->role == PORT_METRICS)
+        return "this port serves only /metrics and the health checks";
+    if (!port->http)
+        return "this port serves gRPC; use one of --listen-client-http-urls";
+    return api->settings.gateway ? "raftkv-etcd(7) lists the methods"
+                                 : "--enable-grpc-gateway is false";
+}
+
 /* Refuses a request that may not or cannot be served whatever its body is, and then returns true. */
 static bool refused(struct etcd_api *api, struct http_request *r, struct route route)
 {
@@ -184,11 +132,9 @@ static bool refused(struct etcd_api *api, struct http_request *r, struct route r
         e.status = GRPC_PERMISSION_DENIED;
     } else if (!route.method && !route.probe) {
         e.status = GRPC_NOT_FOUND;
-        err_set(&err, ERR_NOT_FOUND,
-                "no such path: %.*s; this port serves version 3 of etcd's API, below /v3/, and "
-                "the node's main port has the live page and /metrics",
+        err_set(&err, ERR_NOT_FOUND, "no such path: %.*s; %s",
                 r->path.len < PATH_SHOWN ? (int)r->path.len : PATH_SHOWN,
-                r->path.len > 0 ? (const char *)r->path.data : "");
+                r->path.len > 0 ? (const char *)r->path.data : "", what_is_served(api, r->port));
     } else if (route.method ? r->method != HTTP_POST : http_request_writes(r)) {
         e.status = GRPC_UNIMPLEMENTED;
         e.http_status = 405;
@@ -211,9 +157,10 @@ static bool refused(struct etcd_api *api, struct http_request *r, struct route r
 static size_t body_max(void *self, const struct http_request *head, struct http_reply *refusal)
 {
     const struct etcd_api *api = self;
-    struct route route = route_of(head);
+    struct route route = route_of(api, head);
     const struct server_visitor visitor = visitor_of(head, route);
-    (void)refusal;
+    if (route.native)
+        return api->native.body_max(api->native.self, head, refusal);
     if (server_gate(api->server, &visitor, NULL) != 0)
         return 0;
     if (http_request_throttled(head))
@@ -226,38 +173,53 @@ static bool from_stranger(void *self, const struct http_request *head)
 {
     const struct etcd_api *api = self;
     const struct server_visitor visitor = visitor_of(head, (struct route){0});
+    if (route_of(api, head).native)
+        return api->native.stranger(api->native.self, head);
     return server_stranger(api->server, &visitor, gateway_proof(head));
 }
 
-static bool is_vital(void *api, const struct http_request *head)
+static bool is_probe(void *api, const struct http_request *head)
 {
-    struct route route = route_of(head);
-    (void)api;
+    return route_of(api, head).probe != NULL;
+}
+
+static bool is_vital(void *self, const struct http_request *head)
+{
+    const struct etcd_api *api = self;
+    struct route route = route_of(api, head);
+    if (route.native)
+        return api->native.vital(api->native.self, head);
     return route.probe || etcd_method_vital(route.method);
 }
 
-static void handle(void *api, struct http_request *r)
+static void handle(void *self, struct http_request *r)
 {
-    struct route route = route_of(r);
-    if (refused(api, r, route))
+    struct etcd_api *api = self;
+    struct route route = route_of(api, r);
+    if (!route.native && refused(api, r, route))
         return;
-    if (route.probe)
+    if (route.native)
+        api->native.handle(api->native.self, r);
+    else if (route.probe)
         route.probe->serve(api, r);
     else
         gateway_call(api, route.method, r);
 }
 
-static void listener_refuses(void *api, struct http_request *r, int status, const char *why,
+static void listener_refuses(void *self, struct http_request *r, int status, const char *why,
                              uint64_t limit, uint64_t actual)
 {
     struct gateway_error e = {.status = GRPC_INVALID_ARGUMENT, .text = why, .http_status = status};
-    (void)limit;
-    (void)actual;
+    struct etcd_api *api = self;
+    struct route route = route_of(api, r);
+    if (route.native) {
+        api->native.refusal(api->native.self, r, status, why, limit, actual);
+        return;
+    }
     if (http_request_handed(r)) {
         gateway_abandon(r);
         return;
     }
-    struct route route = route_of(r);
     if ((status == 405 || status == 413) && refused(api, r, route))
         return;
     if (status == 413 || status == 429)
@@ -271,6 +233,7 @@ void etcd_gateway_callbacks(struct etcd_api *api, struct http_server_options *op
 {
     options->body_max = body_max;
     options->stranger = from_stranger;
+    options->probe = options->ports ? is_probe : NULL;
     options->vital = is_vital;
     options->handle = handle;
     options->refusal = listener_refuses;

@@ -1,7 +1,8 @@
 /*
  * etcd's JSON gateway, which serves the same methods as gRPC over HTTP/1.1.
  *
- *   gateway.c           finds the route of a request and checks its headers; the probes
+ *   gateway.c           finds the route of a request and checks its headers
+ *   probes.c            the routes for monitoring
  *   gateway_exchange.c  the transport of an exchange
  *   gateway_error.c     the forms of errors
  */
@@ -20,6 +21,17 @@ enum {
     GATEWAY_STEP_BYTES = 1 << 20,
     GATEWAY_TRANSLATING_BYTES = 256 << 20, /* of all such responses, unless there is only one */
 };
+
+/* ---- probes.c ---- */
+
+struct probe {
+    const char *path;
+    unsigned access;
+    bool also_native; /* RaftKV's own API has this path too, with another answer */
+    void (*serve)(const struct etcd_api *api, struct http_request *r);
+};
+
+const struct probe *probe_at(const struct http_request *r); /* NULL if the path has none */
 
 /* ---- gateway_exchange.c ---- */
 

@@ -16,6 +16,14 @@ static struct grpc_call *call_of(const struct etcd_exchange *x)
     return ((const struct etcd_grpc *)x)->call;
 }
 
+static void count_bytes(struct etcd_api *api, size_t in, size_t out)
+{
+    server_site(api->server)->bytes_in += in;
+    server_site(api->server)->bytes_out += out;
+    api->meters.grpc_bytes_in += in;
+    api->meters.grpc_bytes_out += out;
+}
+
 /* ---- output ---- */
 
 static void end_call(struct etcd_exchange *x, enum grpc_status status, const char *text,
@@ -32,7 +40,7 @@ static void end_call(struct etcd_exchange *x, enum grpc_status status, const cha
         answer = (struct grpc_answer){.status = etcd_errors[ETCD_TIMED_OUT].status,
                                       .message = etcd_errors[ETCD_TIMED_OUT].text};
     } else if (response && !x->left) {
-        server_site(x->api->server)->bytes_out += response->len;
+        count_bytes(x->api, 0, response->len);
     }
     grpc_reply(call, &answer);
     mem_free(x);
@@ -50,7 +58,7 @@ static void abort_call(struct etcd_exchange *x)
 
 static void send_message(struct etcd_exchange *x, struct buf *response)
 {
-    server_site(x->api->server)->bytes_out += response->len;
+    count_bytes(x->api, 0, response->len);
     grpc_queue(call_of(x), response);
 }
 
@@ -86,7 +94,7 @@ static void on_gone(struct grpc_call *call)
 static void on_message(struct grpc_call *call, struct slice message)
 {
     struct etcd_exchange *x = call->user;
-    server_site(x->api->server)->bytes_in += message.len;
+    count_bytes(x->api, message.len, 0);
     if (x->follower->request)
         x->follower->request(x, message);
 }
@@ -168,7 +176,7 @@ static void handle(void *self, struct grpc_call *call)
     call->user = &g->x;
     if (lasts)
         grpc_follow(call, &flow);
-    server_site(api->server)->bytes_in += call->message.len;
+    count_bytes(api, call->message.len, 0);
     etcd_dispatch(&g->x, call->message);
 }
 

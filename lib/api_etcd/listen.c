@@ -100,6 +100,10 @@ void etcd_api_turn(struct etcd_api *api)
 {
     struct server_identity self;
     server_identity(api->server, &self);
+    if (self.has_leader && self.term != api->meters.led_term) {
+        api->meters.led_term = self.term;
+        api->meters.leader_changes++;
+    }
     if (self.removed && !api->quiet)
         etcd_api_quiesce(api);
 }

@@ -49,6 +49,7 @@ static void free_if_unused(struct etcd_stream *s)
     if (!LIST_EMPTY(&all->streams))
         return;
     all->api->watches = NULL;
+    loop_timer_free(all->progress_timer);
     loop_timer_free(all->timer);
     mem_free(all);
 }
@@ -140,6 +141,30 @@ static void notify(struct etcd_watcher *w)
     etcd_stream_tell(w->stream, revision, (struct etcd_watch_response){.watch_id = w->id});
 }
 
+static void notify_if_idle(struct etcd_watcher *w)
+{
+    const struct etcd_stream *s = w->stream;
+    if (w->notifies && w->created && !w->busy && s->task != ETCD_STREAM_REACHING && !is_clogged(s))
+        notify(w);
+    w->busy = false;
+}
+
+static void await_progress(struct etcd_watches *all)
+{
+    loop_timer_at(all->progress_timer,
+                  loop_now_us(all->api->loop) + all->api->settings.progress_ms * 1000);
+}
+
+static void progress_due(void *watches)
+{
+    struct etcd_watches *all = watches;
+    struct etcd_stream *s;
+    await_progress(all);
+    LIST_FOREACH(s, &all->streams, link)
+    for (size_t i = 0; s->x && i < s->count; i++)
+        notify_if_idle(s->watchers[i]);
+}
+
 /* clientv3 panics if a reply for all watches follows soon after a cancellation that it has not asked
  * for. After such a cancellation, each remaining watch therefore gets a reply of its own. */
 static void tell_progress(struct etcd_stream *s, kv_version revision)
@@ -227,11 +252,8 @@ static enum api_watch_demand flush(struct api_call *call, enum api_watch_flush w
     if (why == API_WATCH_BEGIN)
         tell_created(w, w->watch.from > 0 ? at->index : at->next - 1);
     etcd_events_flush(w);
-    if (why == API_WATCH_PROGRESS) {
-        if (w->notifies && !w->busy && s->task != ETCD_STREAM_REACHING && !is_clogged(s))
-            notify(w);
-        w->busy = false;
-    }
+    if (why == API_WATCH_PROGRESS && !s->all->progress_timer)
+        notify_if_idle(w);
     check_progress(s);
     return w->overflowed ? API_WATCH_END : w->paused ? API_WATCH_PAUSE : API_WATCH_MORE;
 }
@@ -491,6 +513,10 @@ static struct etcd_watches *watches_of(struct etcd_api *api)
         api->watches->timer = loop_timer_new(api->loop, etcd_watches_evict, api->watches);
         buf_init(&api->watches->batch, ETCD_WATCH_RESPONSE_BYTES);
         TAILQ_INIT(&api->watches->waiting);
+        if (api->settings.progress_ms > 0) {
+            api->watches->progress_timer = loop_timer_new(api->loop, progress_due, api->watches);
+            await_progress(api->watches);
+        }
     }
     return api->watches;
 }

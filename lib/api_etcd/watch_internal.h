@@ -93,6 +93,7 @@ struct etcd_watches {
     struct etcd_stream *debtor;
     struct loop_timer *timer;
     bool timer_set;
+    struct loop_timer *progress_timer; /* NULL unless the port has an interval of its own */
 };
 
 /* ---- watch.c ---- */

@@ -6,6 +6,8 @@
  * What a member says of itself always counts, and is kept while that member is down. What it says of
  * another one counts only until that one has answered, which helps a node that starts in its absence.
  */
+#include "lib/member/roster.h"
+
 #include <stdio.h>
 #include <string.h>
 
@@ -18,6 +20,7 @@
 
 enum {
     ROSTER_ASK_MS = 2000,
+    ROSTER_URLS_BYTES = 4 * (LIMIT_URL_BYTES + 1),
     ROSTER_REFRESH_US = 5000000,
     ROSTER_PATIENCE_US = 250000, /* a call waits for a question only while that is this young */
     ROSTER_CALLS_MAX = 256,      /* any further call is answered without waiting */
@@ -25,9 +28,10 @@ enum {
 
 struct roster_entry {
     raft_id id;
-    char url[LIMIT_URL_BYTES + 1]; /* "": none */
-    uint64_t asked_us;             /* when the question in flight was sent; 0: there is none */
-    uint64_t heard_us;             /* when the member last answered; 0: never */
+    char url[ROSTER_URLS_BYTES]; /* "": none; raftkv-etcd may have several, separated by commas */
+    struct hist *round_trips;    /* only in raftkv-etcd */
+    uint64_t asked_us;           /* when the question in flight was sent; 0: there is none */
+    uint64_t heard_us;           /* when the member last answered; 0: never */
 };
 
 struct roster {
@@ -63,21 +67,37 @@ static struct roster_entry *entry_of(const struct member *me, raft_id id)
         if (!raft_configuration_find(members(me), e->id))
             unused = e;
     }
-    if (unused)
+    if (unused) {
+        mem_free(unused->round_trips);
         *unused = (struct roster_entry){.id = id};
+    }
     return unused;
+}
+
+/* Copies the first URL of a list, and returns the rest. */
+static const char *next_url(const char *urls, char url[LIMIT_URL_BYTES + 1])
+{
+    size_t len = strcspn(urls, ",");
+    snprintf(url, LIMIT_URL_BYTES + 1, "%.*s", (int)len, urls);
+    return urls + len + (urls[len] == ',');
+}
+
+/* A member with several URLs has several items in a row. */
+static void append_urls(struct buf *text, raft_id id, const char *urls)
+{
+    char url[LIMIT_URL_BYTES + 1];
+    while (urls && *urls) {
+        urls = next_url(urls, url);
+        url_list_append(text, id, url);
+    }
 }
 
 void roster_hello_header(const struct member *me, struct reply *reply, struct buf *text)
 {
     buf_init(text, (size_t)(RAFT_MEMBERS_MAX + 1) * URL_LIST_ITEM_BYTES);
-    if (me->options.etcd_url)
-        url_list_append(text, me->id, me->options.etcd_url);
-    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
-        const struct roster_entry *e = &me->roster->entries[i];
-        if (e->url[0])
-            url_list_append(text, e->id, e->url);
-    }
+    append_urls(text, me->id, me->options.etcd_url);
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
+        append_urls(text, me->roster->entries[i].id, me->roster->entries[i].url);
     if (text->len > 0)
         reply_header(reply, ETCD_HEADER, (const char *)text->data);
 }
@@ -89,10 +109,43 @@ static void take_list(const struct member *me, struct roster_entry *from, const 
     raft_id id;
     from->heard_us = clock_now_us();
     from->url[0] = '\0';
-    while (list && url_list_next(&list, &id, url)) {
+    for (raft_id before = 0; list && url_list_next(&list, &id, url); before = id) {
         struct roster_entry *e = entry_of(me, id);
-        if (e && (e == from || e->heard_us == 0))
-            snprintf(e->url, sizeof(e->url), "%s", url);
+        if (!e || (e != from && e->heard_us != 0))
+            continue;
+        size_t len = id == before ? strlen(e->url) : 0;
+        if (len + 1 + strlen(url) < sizeof(e->url))
+            snprintf(e->url + len, sizeof(e->url) - len, "%s%s", len > 0 ? "," : "", url);
+    }
+}
+
+static bool is_local(const char *url)
+{
+    char host[LIMIT_URL_BYTES + 1];
+    return url_host(url, host) && (strncmp(host, "127.", 4) == 0 ||
+                                   strcmp(host, "localhost") == 0 || strcmp(host, "::1") == 0);
+}
+
+/* Members often advertise a loopback address beside the one that is of use to others. */
+void roster_url_for_clients(const struct member *me, raft_id id, char url[LIMIT_URL_BYTES + 1])
+{
+    const struct roster_entry *e = me->options.etcd ? entry_of(me, id) : NULL;
+    const char *urls = e ? e->url : id == me->id && me->options.etcd ? me->options.etcd_url : NULL;
+    for (bool first = true; urls && *urls && (first || is_local(url)); first = false)
+        urls = next_url(urls, url);
+}
+
+void roster_traffic(const struct member *me, struct roster_traffic *out)
+{
+    const struct http_traffic bytes = peer_transport_traffic(me->transport);
+    *out = (struct roster_traffic){.sent_bytes = bytes.sent, .received_bytes = bytes.received};
+    for (uint32_t i = 0; me->replica && i < members(me)->count; i++) {
+        const struct roster_entry *e = entry_of(me, members(me)->members[i].id);
+        if (!e)
+            continue;
+        out->peers[out->count].id = e->id;
+        out->peers[out->count].failures = peer_transport_failures(me->transport, e->id);
+        out->peers[out->count++].round_trips = e->round_trips;
     }
 }
 
@@ -141,6 +194,10 @@ static void answered(void *argument, const struct http_result *result)
     mem_free(q);
     if (!e)
         return;
+    if (me->options.etcd && result->code == 0 && e->asked_us != 0) {
+        e->round_trips = e->round_trips ? e->round_trips : mem_zalloc(sizeof(*e->round_trips));
+        hist_record(e->round_trips, clock_now_us() - e->asked_us);
+    }
     e->asked_us = 0;
     if (result->code == 0 && result->status == 200 && hello_decode(result->body, &h, NULL) == 0 &&
         h.id == e->id)
@@ -210,6 +267,8 @@ void roster_stop(struct member *me)
 
 void roster_free(struct roster *r)
 {
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
+        mem_free(r->entries[i].round_trips);
     loop_timer_free(r->patience);
     mem_free(r);
 }

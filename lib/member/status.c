@@ -5,6 +5,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/version.h"
 #include "lib/member/member_internal.h"
+#include "lib/member/roster.h"
 
 const char *member_role(const struct raft_configuration *c, const struct raft_member *m)
 {
@@ -148,6 +149,8 @@ void member_report_status(struct member *me, struct api_call *call)
 {
     struct api_status status;
     member_status(me, &status);
+    for (uint32_t i = 0; i < status.member_count; i++)
+        roster_url_for_clients(me, status.members[i].id, status.members[i].url);
     api_finish(call, &(struct api_response){.status = &status});
 }
 
@@ -160,6 +163,7 @@ void member_report_leader(struct member *me, struct api_call *call)
         api_refuse(call, ERR_NO_LEADER, "no leader is known");
     } else {
         struct api_leader leader = {*address, raft_term_current(replica_raft(me->replica))};
+        roster_url_for_clients(me, address->id, leader.address.url);
         api_finish(call, &(struct api_response){.leader = &leader});
     }
 }

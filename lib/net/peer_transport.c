@@ -34,6 +34,7 @@ struct peer {
     uint64_t bytes;   /* the size of all messages in flight */
     uint64_t stamp;   /* orders the peers by when their address was last set */
     uint64_t warm_us; /* until then, a connection is assumed to be open */
+    uint64_t failures;
     enum http_trouble trouble;
     char url[LIMIT_URL_BYTES + sizeof(message_path)];
 };
@@ -136,6 +137,7 @@ static void on_done(void *argument, const struct http_result *result)
     struct peer_refusal refusal;
     --*inflight(s->peer, s->asked.type);
     s->peer->bytes -= s->bytes;
+    s->peer->failures += result->code < 0;
     s->peer->trouble = result->trouble;
     s->peer->warm_us = loop_now_us(t->loop) + WARM_US;
     bool known = s->peer->id == s->asked.to && !t->finishing; /* otherwise it is not reported */
@@ -417,6 +419,18 @@ enum http_trouble peer_transport_trouble(struct peer_transport *t, raft_id peer)
 uint64_t peer_transport_bytes_sent(const struct peer_transport *t)
 {
     return t->bytes_sent;
+}
+
+struct http_traffic peer_transport_traffic(const struct peer_transport *t)
+{
+    struct http_traffic a = http_client_traffic(t->messages), b = http_client_traffic(t->client);
+    return (struct http_traffic){a.sent + b.sent, a.received + b.received};
+}
+
+uint64_t peer_transport_failures(struct peer_transport *t, raft_id peer)
+{
+    const struct peer *p = find_peer(t, peer);
+    return p ? p->failures : 0;
 }
 
 struct http_client *peer_transport_client(struct peer_transport *t)

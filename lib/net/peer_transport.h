@@ -67,6 +67,10 @@ enum http_trouble peer_transport_trouble(struct peer_transport *t, raft_id peer)
 /* Sends a request. `m` is encoded before this returns, so it is only borrowed. */
 void peer_transport_send(struct peer_transport *t, const struct peer_message *m);
 uint64_t peer_transport_bytes_sent(const struct peer_transport *t);
+struct http_traffic peer_transport_traffic(
+    const struct peer_transport *t); /* of both HTTP clients */
+uint64_t peer_transport_failures(struct peer_transport *t,
+                                 raft_id peer); /* messages without a reply */
 /* Returns the HTTP client for forwarded requests and snapshots. */
 struct http_client *peer_transport_client(struct peer_transport *t);
 /* Injects faults into all traffic of both HTTP clients; see http_client_fates. */

@@ -151,9 +151,9 @@ static void node_stop(struct node *n)
     page_stop(n->page);
     member_leave(n->member);
     server_stop(n->server);
+    etcd_api_stop(n->etcd); /* first, because it passes requests to the HTTP front end */
     http_api_free(n->http);
     grpc_server_stop(n->grpc);
-    etcd_api_stop(n->etcd);
     io_threads_free(n->threads);
     page_free(n->page);
     audit_file_stop(n->options.server.audit);

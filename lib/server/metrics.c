@@ -53,6 +53,17 @@ void metrics_add_labelled(struct samples *out, const struct metric *m, const cha
     label(add(out, m), name, value);
 }
 
+void metrics_add_doubling(struct samples *out, const struct metric *m, const struct hist *h,
+                          uint32_t first_edge_us, uint32_t edges, const char *name,
+                          const char *value)
+{
+    struct api_sample *sample = add_histogram(out, m->name, m->help, h);
+    sample->first_edge_us = first_edge_us;
+    sample->edges = edges;
+    if (name)
+        label(sample, name, value);
+}
+
 static void identity(const struct server *s, struct samples *out)
 {
     struct api_sample *info = add(
@@ -367,6 +378,22 @@ static void etcd_calls(const struct server *s, struct samples *out)
     }
 }
 
+/* raftkv-etcd has several sets of files. Of each kind, the certificate that expires first counts. */
+static void add_status(struct tls *tls, struct tls_status *sum)
+{
+    struct tls_status one;
+    tls_status(tls, &one);
+    for (int i = 0; i < TLS_CERTIFICATE_FILES; i++) {
+        int64_t until_s = one.validity[i].until_s, earliest_s = sum->validity[i].until_s;
+        if (until_s != 0 && (earliest_s == 0 || until_s < earliest_s))
+            sum->validity[i] = one.validity[i];
+    }
+    sum->reloads += one.reloads;
+    sum->reload_failures += one.reload_failures;
+    if (one.failure.code != 0)
+        sum->failure = one.failure;
+}
+
 static void certificates(const struct server *s, struct samples *out)
 {
     static const char *const files[TLS_CERTIFICATE_FILES] = {
@@ -377,8 +404,8 @@ static void certificates(const struct server *s, struct samples *out)
         NAN};
     struct tls_status status = {.reloads = 0};
     bool soon = false;
-    if (member_options(s->member)->tls)
-        tls_status(member_options(s->member)->tls, &status);
+    for (size_t i = 0; i < SERVER_TLS_MAX && s->options.tls[i]; i++)
+        add_status(s->options.tls[i], &status);
     for (int i = 0; i < TLS_CERTIFICATE_FILES; i++) {
         if (status.validity[i].until_s != 0) {
             expiry.value = (double)status.validity[i].until_s;
@@ -430,7 +457,9 @@ static void process(struct samples *out)
     metrics_add(out, table, sizeof(table) / sizeof(table[0]));
 }
 
-void report_metrics(struct server *s, struct api_call *call)
+void server_metrics(struct server *s,
+                    void (*take)(void *self, const struct api_sample *samples, size_t count),
+                    void *self)
 {
     const struct replica *replica = member_replica(s->member);
     const struct member_stats *member = member_stats(s->member);
@@ -454,6 +483,18 @@ void report_metrics(struct server *s, struct api_call *call)
     metrics_security(s, out);
     health(s, member, out);
     process(out);
-    api_finish(call, &(struct api_response){.metrics = {out->list, out->count}});
+    if (server_replaces_etcd(s))
+        metrics_etcd(s, member, out);
+    take(self, out->list, out->count);
     mem_free(out);
+}
+
+static void finish(void *call, const struct api_sample *samples, size_t count)
+{
+    api_finish(call, &(struct api_response){.metrics = {samples, count}});
+}
+
+void report_metrics(struct server *s, struct api_call *call)
+{
+    server_metrics(s, finish, call);
 }

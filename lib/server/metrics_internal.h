@@ -5,7 +5,7 @@
 #include "lib/server/server_internal.h"
 
 enum {
-    SAMPLES_MAX = 220 + MIRROR_ROLES + 3 * API_OPS + 2 * RAFT_MEMBERS_MAX + SERVER_ETCD_CALLS_MAX
+    SAMPLES_MAX = 250 + MIRROR_ROLES + 3 * API_OPS + 4 * RAFT_MEMBERS_MAX + SERVER_ETCD_CALLS_MAX
 };
 
 struct samples {
@@ -22,6 +22,11 @@ struct metric {
 void metrics_add(struct samples *out, const struct metric *table, size_t count);
 void metrics_add_labelled(struct samples *out, const struct metric *m, const char *name,
                           const char *value);
+/* Adds a histogram whose edges double. `m->value` is not used, and the label's name may be NULL. */
+void metrics_add_doubling(struct samples *out, const struct metric *m, const struct hist *h,
+                          uint32_t first_edge_us, uint32_t edges, const char *name,
+                          const char *value);
+void metrics_etcd(struct server *s, const struct member_stats *member, struct samples *out);
 void metrics_security(const struct server *s, struct samples *out);
 void metrics_shards(const struct server *s, struct samples *out);
 void metrics_mirror(const struct server *s, const struct replica *replica, struct samples *out);

@@ -433,6 +433,7 @@ struct server *server_new(struct loop *loop, struct member *member,
     s->renewals = renewals_new(s);
     s->groups = groups_new(s);
     s->passwords = passwords_new(loop);
+    passwords_use_bcrypt(s->passwords, options->bcrypt_cost);
     s->mover = mirror_new(s);
     s->shards = shards_new(s);
     forward_start(s);
@@ -474,6 +475,7 @@ void server_stop(struct server *s)
 void server_free(struct server *s)
 {
     passwords_free(s->passwords);
+    logins_release(&s->logins);
     renewals_free(s->renewals);
     groups_free(s->groups);
     turns_free(s->turns);

@@ -36,6 +36,7 @@
 #include "lib/net/loop.h"
 #include "lib/policy/read_cache.h"
 #include "lib/server/audit/audit_file.h"
+#include "lib/server/auth/logins_internal.h"
 #include "lib/server/operations_internal.h"
 #include "lib/server/server.h"
 #include "lib/server/stages_internal.h"
@@ -195,6 +196,7 @@ struct server {
     struct turns *turns;
     struct renewals *renewals;
     struct passwords *passwords;
+    struct logins logins;
     struct mover *mover;
     struct shards *shards;
     uint64_t rights_changes;

@@ -25,6 +25,7 @@ struct http_pending {
     uint64_t due_us;   /* when a held call is sent or fails */
     uint64_t until_us; /* the call's deadline */
     unsigned sendings;
+    size_t body_len;
     bool failed;            /* the call failed, or the wrong server answered */
     uint64_t names_version; /* the version of the addresses that the handle last received */
     char detail[CURL_ERROR_SIZE];
@@ -39,6 +40,7 @@ struct http_client {
     struct curl_sockets *sockets;
     struct names *names;
     struct http_pending *running, *unused;
+    struct http_traffic traffic;
     unsigned pending, held, nameless, unused_count;
     http_fate_of *fate_of; /* NULL: no faults are injected */
     void *fate_argument;

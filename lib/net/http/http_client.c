@@ -190,6 +190,7 @@ struct http_pending *http_client_call(struct http_client *c, const struct http_c
     call->idempotent = wanted->idempotent;
     call->budgeted = wanted->budgeted;
     call->no_memory = false;
+    call->body_len = wanted->body_len;
     if (wanted->body_take)
         call->body = body.out;
     else if (wanted->body_len)
@@ -265,6 +266,8 @@ void call_finish(struct http_pending *call, CURLcode code)
         result.trouble = tls == CURL_TLS_NONE ? trouble_of(call, code) : HTTP_TLS;
     }
     call->failed = result.code != 0;
+    c->traffic.sent += call->sendings * call->body_len;
+    c->traffic.received += call->reply.len;
     if (call->held)
         c->held--; /* happens only in http_client_free */
     if (call->nameless)
@@ -403,6 +406,11 @@ void http_client_user_agent(struct http_client *c, const char *text)
 {
     mem_free(c->user_agent);
     c->user_agent = mem_strdup(text);
+}
+
+struct http_traffic http_client_traffic(const struct http_client *c)
+{
+    return c->traffic;
 }
 
 unsigned http_client_pending(const struct http_client *c)

@@ -101,6 +101,10 @@ void http_client_look_up(struct http_client *c, const char *url);
 /* Sets the function that chooses the injected fault for each later call. With NULL, the default,
  * all calls are sent at once. */
 void http_client_fates(struct http_client *c, http_fate_of *fate_of, void *argument);
+struct http_traffic {
+    uint64_t sent, received; /* bytes of the bodies of the calls that have ended */
+};
+struct http_traffic http_client_traffic(const struct http_client *c);
 unsigned http_client_pending(const struct http_client *c);
 /* Returns a header of the reply, or NULL if it is absent. Use it only inside the callback. */
 const char *http_result_header(const struct http_result *r, const char *name);

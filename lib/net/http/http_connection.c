@@ -351,11 +351,11 @@ static const struct connection_protocol protocol = {.name = "http/1.1",
                                                     .identified = identified};
 
 /* The caller must give the result its `connection`. */
-static struct http_connection *connection_begin(struct http_server *s)
+static struct http_connection *connection_begin(struct http_server *s, bool adopted)
 {
     enum slot slot = SLOT_CLIENT;
     /* A shared port has made its own decision. No user has to go while a stranger is connected. */
-    if (!s->options.shared && !has_client_slot(s, BUDGET_CONNECTION) &&
+    if (!adopted && !has_client_slot(s, BUDGET_CONNECTION) &&
         (s->intake.strangers.count > 0 ? !http_server_evict(s) : !push_out(s, PHASE_IDLE))) {
         slot = SLOT_DOOR;
         make_space_at_door(s);
@@ -375,7 +375,7 @@ static struct http_connection *connection_begin(struct http_server *s)
 void http_connection_accepted(void *server, int fd, struct port *port)
 {
     struct http_server *s = server;
-    struct http_connection *c = connection_begin(s);
+    struct http_connection *c = connection_begin(s, false);
     c->connection =
         connection_new(s->options.threads, fd, port ? port->tls : s->options.tls, &protocol, c);
     connection_set_port(c->connection, port);
@@ -386,7 +386,7 @@ void http_connection_accepted(void *server, int fd, struct port *port)
 
 void http_server_adopt(struct http_server *s, struct connection *connection, struct slice first)
 {
-    struct http_connection *c = connection_begin(s);
+    struct http_connection *c = connection_begin(s, true);
     c->connection = connection;
     connection_pass(connection, &protocol, c);
     intake_arrived(&s->intake, connection);

@@ -19,7 +19,7 @@ enum {
     BCRYPT_COST_MAX = 31,
     NAME_SUFFIX_BYTES = 9,
     HOUR_MS = 3600 * 1000,
-    TOKEN_TTL_MAX_S = 365 * 24 * 3600,
+    TOKEN_TTL_MAX_S = API_LOGIN_TTL_MS / 1000,
 };
 
 /* What etcd has no flags for. History follows compaction, so its own limits are the highest. */

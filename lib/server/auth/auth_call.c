@@ -10,6 +10,7 @@
  * change has no session, because a repetition would carry another secret.
  */
 #include <inttypes.h>
+#include <string.h>
 
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
@@ -275,7 +276,8 @@ static void enabler_caught_up(void *server, struct api_call *inner, struct api_r
     }
 }
 
-static const char *request_flaw(const struct api_request *q, const struct auth_change *c)
+static const char *request_flaw(const struct server *s, const struct api_request *q,
+                                const struct auth_change *c)
 {
     const struct slice password = q->auth_change.password;
     const char *flaw = auth_change_flaw(c);
@@ -290,6 +292,11 @@ static const char *request_flaw(const struct api_request *q, const struct auth_c
     bool sets_password = c->action == AUTH_USER_ADD || c->action == AUTH_USER_PASSWORD;
     if (sets_password && password.data && (password.len == 0 || password.len > API_PASSWORD_BYTES))
         return "a password must have 1 to 255 bytes";
+    if (sets_password && password.data && s->options.bcrypt_cost > 0 &&
+        (password.len > PASSWORDS_BCRYPT_BYTES || memchr(password.data, 0, password.len)))
+        return "a password must have at most 72 bytes and no NUL, because it is hashed with bcrypt";
+    if (sets_password && c->secret.len > 0 && !passwords_is_bcrypt(c->secret))
+        return "a hashed password must be a hash of bcrypt";
     return NULL;
 }
 
@@ -302,7 +309,10 @@ void auth_change_serve(struct server *s, struct api_call *call)
     inner_call_init(&c->inner, s, call, API_ADMIT, enabler_caught_up);
     c->inner.call.request.redirect = false;
     c->change = q->auth_change.change;
-    c->change.secret = (struct slice){0};
+    /* Only etcd's API lets a client bring the hash of a password, which then replaces it. */
+    if (!q->etcd_limits || q->auth_change.password.data ||
+        (action != AUTH_USER_ADD && action != AUTH_USER_PASSWORD))
+        c->change.secret = (struct slice){0};
     c->makes_token = action == AUTH_TOKEN_ADD || action == AUTH_LOGIN ||
                      (action == AUTH_ENABLE && q->auth_change.with_admin);
     if (c->makes_token) {
@@ -311,7 +321,7 @@ void auth_change_serve(struct server *s, struct api_call *call)
     }
     if (action == AUTH_LOGIN)
         c->change.number = API_LOGIN_TTL_MS;
-    const char *flaw = request_flaw(q, &c->change);
+    const char *flaw = request_flaw(s, q, &c->change);
     if (flaw) {
         err_set(&err, ERR_BAD_REQUEST, "%s", flaw);
         change_refuse(c, &err);

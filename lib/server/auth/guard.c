@@ -147,6 +147,20 @@ static int by_token(const struct auth *auth, struct api_caller *caller, struct e
     return 0;
 }
 
+/* Only a new call counts as a use, and a stream that is open outlasts the time without one. */
+static int by_used_token(struct server *s, struct api_caller *caller, struct err *err)
+{
+    const struct auth *auth = member_auth(s->member);
+    int code = by_token(auth, caller, err);
+    const struct auth_token *t =
+        code == 0 && s->options.login_ttl_ms > 0 ? auth_token(auth, caller->who.credential) : NULL;
+    if (!t || !t->login ||
+        logins_use(&s->logins, auth, t, s->options.login_ttl_ms, clock_wall_ms()))
+        return code;
+    caller->who = (struct identity){0};
+    return err_set(err, ERR_UNAUTHENTICATED, "the token has expired");
+}
+
 static void verified(void *argument, int code, const char *hash)
 {
     struct api_call *call = wait_end(argument);
@@ -195,7 +209,7 @@ static int identify(struct server *s, struct api_call *call, struct err *err)
         return 0;
     caller->who = (struct identity){0};
     switch (caller->credentials.proof) {
-    case API_TOKEN: return by_token(auth, caller, err);
+    case API_TOKEN: return by_used_token(s, caller, err);
     case API_PASSWORD: return by_password(s, call, err);
     case API_MEMBER_CERTIFICATE: caller->who.user = AUTH_MEMBER; return 0;
     case API_CERTIFICATE:

@@ -3,6 +3,7 @@
  * the loop can reorder and drop the others. The thread and the tables are created at the first use.
  */
 #include <argon2.h>
+#include <crypt.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/resource.h>
@@ -25,6 +26,7 @@ enum {
     ARGON_LANES = 1,
     ARGON_SALT_BYTES = 16,
     ARGON_TAG_BYTES = 32,
+    BCRYPT_HASH_BYTES = 60,
 
     THREAD_NICENESS = 10,  /* a tenth of a contended core, so that logins slow down but go on */
     WAIT_US_MAX = 5000000, /* a job that has not begun by then is dropped */
@@ -61,6 +63,7 @@ struct passwords {
     struct work_list lanes[LANES];
     unsigned queued[LANES];
     struct job *running;
+    unsigned bcrypt_cost; /* 0: new hashes are those of Argon2id */
     bool stopped;
     bool lowered; /* belongs to the thread */
     struct passwords_stats stats;
@@ -68,11 +71,42 @@ struct passwords {
 
 /* ---- the thread ---- */
 
+bool passwords_is_bcrypt(struct slice hash)
+{
+    static const char alphabet[] =
+        "./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+    char text[BCRYPT_HASH_BYTES + 1] = "";
+    if (hash.len != BCRYPT_HASH_BYTES)
+        return false;
+    memcpy(text, hash.data, hash.len);
+    return strncmp(text, "$2", 2) == 0 && text[2] && strchr("aby", text[2]) && text[3] == '$' &&
+           strspn(text + 4, "0123456789") == 2 && text[6] == '$' &&
+           strspn(text + 7, alphabet) == BCRYPT_HASH_BYTES - 7;
+}
+
+/* `setting` is a hash to verify, or the beginning of a new one. */
+static int compute_bcrypt(struct job *j, const char *setting)
+{
+    struct crypt_data *data = mem_zalloc(sizeof(*data));
+    bool is_new = !j->hash[0], whole = !memchr(j->password, 0, j->password_len);
+    memcpy(data->input, j->password, j->password_len);
+    const char *hash = crypt_rn(data->input, setting, data, sizeof(*data));
+    bool good =
+        hash && whole && (is_new ? !j->verifies : secret_equal(hash, j->hash, BCRYPT_HASH_BYTES));
+    if (good && is_new)
+        snprintf(j->hash, sizeof(j->hash), "%s", hash);
+    secret_wipe(data, sizeof(*data));
+    mem_free(data);
+    return good ? 0 : j->verifies ? ERR_UNAUTHENTICATED : ERR_OVERLOADED;
+}
+
 /* A name without a password gets a new hash, which takes as long as a verification. */
 static int compute(struct job *j)
 {
     uint8_t salt[ARGON_SALT_BYTES];
     int result;
+    if (passwords_is_bcrypt(slice_str(j->hash)))
+        return compute_bcrypt(j, j->hash);
     if (j->hash[0]) {
         result = argon2id_verify(j->hash, j->password, j->password_len);
         if (result == ARGON2_MEMORY_ALLOCATION_ERROR)
@@ -80,6 +114,12 @@ static int compute(struct job *j)
         return result == ARGON2_OK ? 0 : ERR_UNAUTHENTICATED;
     }
     secret_random(salt, sizeof(salt));
+    if (j->passwords->bcrypt_cost > 0) {
+        char setting[CRYPT_GENSALT_OUTPUT_SIZE] = "";
+        crypt_gensalt_rn("$2a$", j->passwords->bcrypt_cost, (const char *)salt, sizeof(salt),
+                         setting, sizeof(setting));
+        return compute_bcrypt(j, setting);
+    }
     result = argon2id_hash_encoded(ARGON_PASSES, ARGON_MEMORY_KIB, ARGON_LANES, j->password,
                                    j->password_len, salt, sizeof(salt), ARGON_TAG_BYTES, j->hash,
                                    sizeof(j->hash));
@@ -301,6 +341,11 @@ struct passwords *passwords_new(struct loop *loop)
     for (int lane = 0; lane < LANES; lane++)
         STAILQ_INIT(&p->lanes[lane]);
     return p;
+}
+
+void passwords_use_bcrypt(struct passwords *p, unsigned cost)
+{
+    p->bcrypt_cost = cost;
 }
 
 void passwords_stop(struct passwords *p)

@@ -17,6 +17,12 @@ struct loop;
 struct passwords;
 
 struct passwords *passwords_new(struct loop *loop);
+/* Makes new hashes those of bcrypt, which etcd can read, unless `cost` is 0. Both kinds are always verified. */
+void passwords_use_bcrypt(struct passwords *p, unsigned cost);
+enum {
+    PASSWORDS_BCRYPT_BYTES = 72
+}; /* bcrypt ignores the rest of a password, and cannot take a NUL */
+bool passwords_is_bcrypt(struct slice hash);
 /* Ends all pending work with ERR_SHUTTING_DOWN, and refuses more. May be called again. */
 void passwords_stop(struct passwords *p);
 void passwords_free(struct passwords *p);
@@ -39,7 +45,7 @@ int passwords_hash(struct passwords *p, struct slice password, passwords_done *d
                    void *argument);
 
 struct passwords_stats {
-    uint64_t hashed;     /* runs of Argon2id */
+    uint64_t hashed;     /* runs of Argon2id or bcrypt */
     uint64_t remembered; /* right passwords that needed none */
     uint64_t failed;     /* wrong passwords and unknown names */
     uint64_t limited;    /* attempts that were refused because too many had failed */

@@ -1,0 +1,113 @@
+/*
+ * The metrics of raftkv-etcd that have etcd's names and describe the member; lib/api_etcd/meters.c has those
+ * of its calls. The histograms have etcd's buckets, because alerts interpolate their quantiles within them.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "lib/base/version.h"
+#include "lib/member/roster.h"
+#include "lib/server/metrics_internal.h"
+#include "lib/threads/machine.h"
+
+enum { DISK_EDGE_US = 1000, DISK_EDGES = 14, NETWORK_EDGE_US = 100, NETWORK_EDGES = 16 };
+
+/* etcd writes ids without leading zeros. */
+static const char *id_text(raft_id id, char out[HEX64_BYTES])
+{
+    snprintf(out, HEX64_BYTES, "%" PRIx64, id);
+    return out;
+}
+
+static void identity(const struct api_node *node, struct samples *out)
+{
+    char id[HEX64_BYTES];
+    metrics_add_labelled(
+        out,
+        &(struct metric){
+            "etcd_server_version", "gauge",
+            "always 1; the label is the release of etcd that this member stands in for", 1},
+        "server_version", ETCD_SERVER_VERSION);
+    metrics_add_labelled(
+        out,
+        &(struct metric){"etcd_server_id", "gauge", "always 1; the label is this member's id", 1},
+        "server_id", id_text(node->id, id));
+}
+
+static void state(struct server *s, const struct api_node *node, struct samples *out)
+{
+    uint64_t quota = member_options(s->member)->etcd->quota_bytes;
+    uint64_t unused = node->kv_free_bytes < node->kv_bytes ? node->kv_free_bytes : 0;
+    const struct metric table[] = {
+        {"etcd_server_has_leader", "gauge", "1 if this member knows a leader",
+         node->leader_id != 0},
+        {"etcd_server_is_leader", "gauge", "1 if this member is the leader",
+         node->leader_id != 0 && node->leader_id == node->id},
+        {"etcd_server_is_learner", "gauge", "1 if this member is a learner", node->learner},
+        {"etcd_server_proposals_committed_total", "gauge",
+         "highest log index known to be committed", (double)node->commit},
+        {"etcd_server_proposals_applied_total", "gauge",
+         "highest log index applied to the state machine", (double)node->applied},
+        {"etcd_server_quota_backend_bytes", "gauge",
+         "the quota or, without one, the size to which kv.db can grow on its disk",
+         (double)(quota ? quota : node->kv_bytes + node->disk_free)},
+        {"etcd_mvcc_db_total_size_in_bytes", "gauge", "size of kv.db", (double)node->kv_bytes},
+        {"etcd_mvcc_db_total_size_in_use_in_bytes", "gauge", "size of kv.db without its free pages",
+         (double)(node->kv_bytes - unused)},
+        {"etcd_debugging_mvcc_keys_total", "gauge", "keys in kv.db as of the last flush",
+         (double)node->keys},
+    };
+    metrics_add(out, table, sizeof(table) / sizeof(table[0]));
+}
+
+static void disk(const struct server *s, const struct member_stats *member, struct samples *out)
+{
+    const struct metric sync = {"etcd_disk_wal_fsync_duration_seconds", "histogram",
+                                "time to write and fsync one batch of the Raft log", 0};
+    const struct metric commit = {"etcd_disk_backend_commit_duration_seconds", "histogram",
+                                  "time to commit one flush to kv.db", 0};
+    metrics_add_doubling(out, &sync, &member->persist, DISK_EDGE_US, DISK_EDGES, NULL, NULL);
+    metrics_add_doubling(out, &commit, machine_commit_times(member_machine(s->member)),
+                         DISK_EDGE_US, DISK_EDGES, NULL, NULL);
+}
+
+static void network(const struct server *s, struct samples *out)
+{
+    struct metric failures = {"etcd_network_peer_sent_failures_total", "counter",
+                              "Raft messages to each member that got no reply", 0};
+    const struct metric trips = {"etcd_network_peer_round_trip_time_seconds", "histogram",
+                                 "time in which each member answers a small request", 0};
+    struct roster_traffic t;
+    char id[HEX64_BYTES];
+    roster_traffic(s->member, &t);
+    for (const struct port *p = s->options.ports; p < s->options.ports + s->options.port_count;
+         p++) {
+        t.sent_bytes += p->role == PORT_PEERS ? p->bytes_out : 0;
+        t.received_bytes += p->role == PORT_PEERS ? p->bytes_in : 0;
+    }
+    const struct metric table[] = {
+        {"etcd_network_peer_sent_bytes_total", "counter",
+         "bytes of the bodies sent to all other members", (double)t.sent_bytes},
+        {"etcd_network_peer_received_bytes_total", "counter",
+         "bytes of the bodies received from all other members", (double)t.received_bytes},
+    };
+    metrics_add(out, table, sizeof(table) / sizeof(table[0]));
+    for (uint32_t i = 0; i < t.count; i++) {
+        failures.value = (double)t.peers[i].failures;
+        metrics_add_labelled(out, &failures, "To", id_text(t.peers[i].id, id));
+    }
+    for (uint32_t i = 0; i < t.count; i++)
+        if (t.peers[i].round_trips)
+            metrics_add_doubling(out, &trips, t.peers[i].round_trips, NETWORK_EDGE_US,
+                                 NETWORK_EDGES, "To", id_text(t.peers[i].id, id));
+}
+
+void metrics_etcd(struct server *s, const struct member_stats *member, struct samples *out)
+{
+    struct api_node node;
+    server_describe(s, &node);
+    identity(&node, out);
+    state(s, &node, out);
+    disk(s, member, out);
+    network(s, out);
+}
