@@ -94,7 +94,9 @@ struct machine_stats {
     uint32_t frozen, memtable_rows; /* memtable_rows is that of the largest memtable */
     struct machine_digest digest;   /* the digest of the state at `flushed` */
     uint64_t kv_bytes, wal_bytes, kv_free_bytes, kv_wal_space, kv_owed_bytes;
-    bool catching_up; /* see kv_writer_catching_up */
+    bool catching_up;           /* see kv_writer_catching_up */
+    bool shrinking, can_shrink; /* these three are as in kv_store.h */
+    uint64_t shrinks;
     uint64_t flushes, flush_failures;
     bool flush_failing;
 };
@@ -132,6 +134,8 @@ const struct state_header *machine_start_header(
 void machine_start_auth(struct machine *m, struct auth *auth);
 /* Flushes the entries up to `index`, which have been applied, without waiting for `pace_ms`. */
 void machine_flush_soon(struct machine *m, raft_index index);
+/* Lets kv.db shrink as far as it can. The flush of every entry that frees space must have ended. */
+void machine_shrink(struct machine *m);
 struct kv_restored machine_restored(const struct machine *m); /* also valid after machine_open */
 
 /* Sets the cluster id, which the flusher writes to kv.db. Call it once. */

@@ -128,6 +128,14 @@ void machine_flush_soon(struct machine *m, raft_index index)
     machine_flush_start(m);
 }
 
+void machine_shrink(struct machine *m)
+{
+    if (m->open) {
+        kv_writer_shrink(m->writer);
+        machine_flush_start(m);
+    }
+}
+
 /* Runs the current flush at full speed, because the next memtable, a new generation or the
  * shutdown is waiting for it. */
 void machine_flush_hurry(struct machine *m)

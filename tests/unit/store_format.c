@@ -113,7 +113,7 @@ static void test_switch(void)
     must(b->view(b->self, &before, NULL) == 0 &&
          b->seek(b->self, slice_str("key"), false, true, NULL) == 0);
     upgrade();
-    ok(kv_writer_wal_bytes(file.writer) < 12 * PAGE_BYTES, "the switch rewrites no rows");
+    ok(kv_writer_wal_bytes(file.writer) < 20 * PAGE_BYTES, "the switch rewrites no rows");
     write_keys(1, 1000);
     flush();
     ok(b->get(b->self, slice_str("key00000"), true, &row, NULL) == 0 && row.version == 1 &&

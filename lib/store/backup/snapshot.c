@@ -111,6 +111,8 @@ static int copy_rows(sqlite3 *from, struct plain_file *file, const char *path,
     sqlite3_stmt *st = NULL;
     int code = sq_exec(from, "COMMIT", err);
     if (code == 0)
+        code = kv_file_want_map(from, err);
+    if (code == 0)
         code = sq_prepare(from, "VACUUM INTO ?1", &st, err);
     if (code == 0) {
         sqlite3_bind_text(st, 1, path, -1, SQLITE_STATIC);

@@ -255,7 +255,10 @@ static int fill_new(sqlite3 *db, struct err *err)
     struct buf encoded;
     buf_init(&encoded, LIMIT_MEMBERSHIP_BYTES);
     membership_encode(&(struct membership){0}, &encoded);
-    int code = sq_exec(db, "PRAGMA page_size=4096; PRAGMA synchronous=FULL; BEGIN IMMEDIATE", err);
+    int code = sq_exec(db,
+                       "PRAGMA page_size=4096; PRAGMA synchronous=FULL; "
+                       "PRAGMA auto_vacuum=INCREMENTAL; BEGIN IMMEDIATE",
+                       err);
     if (code == 0)
         code = sq_format_create(db, &kv_format, err);
     if (code == 0)

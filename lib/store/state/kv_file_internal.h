@@ -63,6 +63,8 @@ int kv_cache_set(sqlite3 *db, int kib, struct err *err);
 int kv_file_view(struct data_dir *dir, uint64_t generation, sqlite3 **db, struct err *err);
 /* Makes a reader of a connection that is open already. It takes `db` over, even after an error. */
 int kv_reader_adopt(struct data_dir *dir, sqlite3 *db, struct kv_reader **out, struct err *err);
+/* While this is on, the reader gives each value of table large only its length, and NULL as data. */
+void kv_reader_measure(struct kv_reader *r, bool on);
 /* Fills in `info` from table meta, and sets its `bytes` and `crc` to 0. */
 int snapshot_info_read(sqlite3 *db, struct snapshot_info *info, struct err *err);
 /* Changes page 1 to say that the database has no WAL, as a copy needs, and updates its checksum. */
@@ -70,6 +72,14 @@ void kv_page_without_wal(uint8_t first[PAGE_BYTES]);
 
 /* Whether this is the name of a snapshot or a temporary file, which a node deletes at startup. */
 bool kv_file_is_left_over(const char *name);
+
+/* ---- kv_shrink.c ---- */
+
+bool kv_file_has_map(sqlite3 *db);
+/* Makes the connection give a pointer map to the file that it rewrites or copies next. */
+int kv_file_want_map(sqlite3 *db, struct err *err);
+/* Rewrites the file with a map and without free pages, through memory and in one transaction. */
+int kv_file_rewrite(sqlite3 *db, struct err *err);
 
 /* ---- kv_format.c ---- */
 

@@ -55,6 +55,8 @@ struct kv_reader {
     sqlite3 *db;
     struct sq_meta meta;
     sqlite3_stmt *begin, *commit;
+    sqlite3_stmt *length; /* of a large value */
+    bool measures;        /* see kv_reader_measure */
     bool in_transaction;
     uint64_t epoch;     /* kv_epoch when the transaction began */
     raft_index applied; /* as the transaction sees it */
@@ -138,7 +140,8 @@ static int prepare_format_3(struct kv_reader *r, struct err *err)
         code = sq_prepare(r->db, sql[i], &r->events.queries[i], err);
     for (size_t i = 0; i < sizeof(large) / sizeof(large[0]) && code == 0; i++)
         code = sq_prepare(r->db, KV_LARGE_SELECT, large[i], err);
-    return code;
+    return code ? code
+                : sq_prepare(r->db, "SELECT length(value) FROM large WHERE id=?1", &r->length, err);
 }
 
 static void finalize(sqlite3_stmt **st)
@@ -159,6 +162,7 @@ static void finalize_all(struct kv_reader *r)
     finalize(&r->rows.cursor.large);
     finalize(&r->events.large);
     finalize(&r->events.large_former);
+    finalize(&r->length);
     r->format = 0;
 }
 
@@ -313,6 +317,25 @@ void kv_reader_close(struct kv_reader *r)
 
 /* ---- rows ---- */
 
+void kv_reader_measure(struct kv_reader *r, bool on)
+{
+    r->measures = on;
+}
+
+static int large_read(struct kv_reader *r, sqlite3_stmt *st, uint64_t id, struct slice *value,
+                      struct err *err)
+{
+    if (!r->measures)
+        return kv_value_read(st, id, value, err);
+    sq_bind_u64(r->length, 1, id);
+    int code = sq_row(r->length, err);
+    if (code)
+        return code == ERR_NOT_FOUND ? kv_value_missing(r->db, id, err) : code;
+    *value = (struct slice){NULL, (size_t)sq_column_u64(r->length, 0)};
+    sqlite3_reset(r->length);
+    return 0;
+}
+
 static int step(struct table *t, struct lookup *l, struct row *row, struct err *err)
 {
     enum { VALUE = 3, CREATED, WRITES, LEASE, VALUE_ID };
@@ -335,7 +358,7 @@ static int step(struct table *t, struct lookup *l, struct row *row, struct err *
     uint64_t id = l->with_value && row->value.len == 0 ? sq_column_u64(st, VALUE_ID) : 0;
     if (id == 0 || (l == &t->cursor && is_hidden(t, row->key, row->version)))
         return 0;
-    return outcome(t->reader, kv_value_read(l->large, id, &row->value, err));
+    return outcome(t->reader, large_read(t->reader, l->large, id, &row->value, err));
 }
 
 static int reader_get(void *self, struct slice key, bool with_value, struct row *row,
@@ -459,9 +482,9 @@ static int history_values(void *self, unsigned parts, struct event *event, struc
     int code = 0;
     ASSERT(e->open && !e->waiting);
     if ((parts & EVENT_VALUE) && e->event.now.value_id)
-        code = kv_value_read(e->large, e->event.now.value_id, &event->row.value, err);
+        code = large_read(r, e->large, e->event.now.value_id, &event->row.value, err);
     if (code == 0 && (parts & EVENT_FORMER) && e->event.former.value_id)
-        code = kv_value_read(e->large_former, e->event.former.value_id, &event->former.value, err);
+        code = large_read(r, e->large_former, e->event.former.value_id, &event->former.value, err);
     return outcome(r, code);
 }
 

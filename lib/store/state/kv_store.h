@@ -30,6 +30,9 @@
  *            digests of all events and of those that were removed; and unmoved, the key from which
  *            rows of format 2 may still hold large values themselves, or empty if none does
  *
+ * A new file has SQLite's pointer map (auto_vacuum=INCREMENTAL), so that it can shrink; see
+ * kv_shrink.c. The files of releases up to 0.2.0 lack it. Every release reads both kinds.
+ *
  * In format 4, meta also has the row tombstones (tombstones.h), which is not part of the digest.
  *
  * The digest of a file is the sum of the digests of its rows and, in format 3, of its system rows,
@@ -156,13 +159,21 @@ int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest
 int kv_writer_make_way(struct kv_writer *w, const struct memtable *m, struct err *err);
 /*
  * Returns true if the file needs work that changes neither the state nor its digest: events up to
- * the floor remain to be removed, or large values of format 2 remain to be moved to their own
- * table. Values are not moved while disk space is scarce. Any thread may call this.
+ * the floor remain to be removed, large values of format 2 remain to be moved to their own
+ * table, or the file is shrinking. Values are not moved while disk space is scarce. Any thread may call this.
  */
 bool kv_writer_untidy(const struct kv_writer *w);
 /* Does a bounded part of that work in one transaction. It does nothing unless the WAL has been
  * checkpointed completely, so that the WAL stays small. Errors are those of kv_writer_flush. */
 int kv_writer_tidy(struct kv_writer *w, struct err *err);
+/* A file with many free pages shrinks by itself: tidying returns those pages to the file system,
+ * and then the space of the WAL. This asks for that however few pages are free. Any thread may call
+ * these functions. */
+void kv_writer_shrink(struct kv_writer *w);
+bool kv_writer_shrinking(const struct kv_writer *w);
+uint64_t kv_writer_shrinks(const struct kv_writer *w); /* how often it has finished */
+bool kv_writer_can_shrink(
+    const struct kv_writer *w); /* not if it is large and has no pointer map */
 /*
  * Copies WAL frames into the database file. If all frames were copied (nLog == nCkpt),
  * `*checkpointed` is set to the applied index that is now durable in the file itself, and the

@@ -61,7 +61,7 @@ int kv_tables_flush(struct kv_tables *t, struct kv_head *head, const struct memt
                     uint64_t trim_budget, struct err *err);
 
 /*
- * The next three functions stop when they have done about `budget` bytes of work, which is an
+ * The next four functions stop when they have done about `budget` bytes of work, which is an
  * estimate of what they add to the WAL. They always make some progress.
  */
 
@@ -74,8 +74,10 @@ int kv_tables_move(struct kv_tables *t, struct kv_head *head, uint64_t budget, s
  * `*done`. */
 int kv_tables_move_for(struct kv_tables *t, const struct memtable *m, uint32_t *done,
                        uint64_t budget, struct err *err);
+/* Shortens a file that has a pointer map by about `free_pages` (kv_shrink.c). */
+int kv_tables_shrink(struct kv_tables *t, uint64_t free_pages, uint64_t budget, struct err *err);
 
-/* ---- shared by the two files ---- */
+/* ---- shared by these files ---- */
 
 /* Accounts for the handling of one row or event with this many bytes, and rests from time to time. */
 int kv_tables_pace(struct kv_tables *t, size_t bytes, struct err *err);

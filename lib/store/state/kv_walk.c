@@ -25,13 +25,21 @@ enum {
     DEPTH_MAX = 20,
     AHEAD = 32, /* pages to read ahead during sequential access */
     RECORD_MAX = 32 << 20,
+    MAP_ENTRY_BYTES = 1 + LINK,
+    MAP_STRIDE =
+        USABLE / MAP_ENTRY_BYTES + 1, /* a page of the pointer map, and those it describes */
 };
+
+/* What the pointer map says of a page. */
+enum role { ROOT = 1, FREE = 2, FIRST_OVERFLOW = 3, NEXT_OVERFLOW = 4, CHILD = 5 };
 
 struct walker {
     struct kv_walk *file;
     bool wrong;
     uint8_t *used; /* one bit per page */
     uint32_t used_count;
+    bool mapped;       /* the file has a pointer map */
+    struct digest map; /* its entries as they must be, minus those that it has */
     enum kv_tree tree;
     uint64_t last_rowid;
     unsigned leaf_depth; /* 0 until the first leaf is seen */
@@ -180,6 +188,18 @@ static struct slice use_and_read(struct walker *w, uint64_t page)
     return w->wrong ? slice_of(w->window[0], 0) : slice_of(w->window[page - w->first], USABLE);
 }
 
+static struct digest map_entry(uint64_t page, uint64_t role, uint64_t parent)
+{
+    const uint64_t entry[] = {page, role, parent};
+    return digest_bytes(entry, sizeof(entry), 0);
+}
+
+static void expect(struct walker *w, uint64_t page, enum role role, uint64_t parent)
+{
+    if (w->mapped)
+        w->map = digest_add(w->map, map_entry(page, role, parent));
+}
+
 static void keep_part(struct walker *w, struct slice part)
 {
     need(w, buf_append(&w->record, part.data, part.len) == 0);
@@ -190,7 +210,7 @@ static bool has_rowids(const struct walker *w)
     return w->tree >= KV_TREE_HISTORY;
 }
 
-static struct slice take_record(struct walker *w, struct slice *cell)
+static struct slice take_record(struct walker *w, struct slice *cell, uint64_t parent)
 {
     bool rowids = has_rowids(w);
     uint64_t len = take_varint(w, cell), local_max = rowids ? LOCAL_MAX_ROWID : LOCAL_MAX;
@@ -202,7 +222,9 @@ static struct slice take_record(struct walker *w, struct slice *cell)
     buf_clear(&w->record);
     keep_part(w, take(w, cell, local <= local_max ? local : LOCAL_MIN));
     uint64_t next = take_number(w, cell, LINK);
-    while (!w->wrong && w->record.len < len) {
+    for (enum role role = FIRST_OVERFLOW; !w->wrong && w->record.len < len; role = NEXT_OVERFLOW) {
+        expect(w, next, role, parent);
+        parent = next;
         struct slice page = use_and_read(w, next);
         uint64_t left = len - w->record.len;
         next = take_number(w, &page, LINK);
@@ -248,22 +270,23 @@ static void claim_free_blocks(struct walker *w, struct space *s, uint64_t at)
 }
 
 /* Reads the rest of a cell. In a WITHOUT ROWID table, interior pages hold rows too. */
-static void take_cell(struct walker *w, struct slice *cell, bool inner)
+static void take_cell(struct walker *w, struct slice *cell, uint64_t page, bool inner)
 {
     if (inner && has_rowids(w)) {
         take_rowid(w, cell, true);
         return;
     }
-    struct slice record = take_record(w, cell);
+    struct slice record = take_record(w, cell, page);
     if (w->tree == KV_TREE_ROWS && !w->wrong)
         add_row(w, record);
     else if (w->tree == KV_TREE_LARGE && !w->wrong)
         add_value(w, record);
 }
 
-static void walk_tree(struct walker *w, uint64_t number, unsigned depth)
+static void walk_tree(struct walker *w, uint64_t number, uint64_t parent, unsigned depth)
 {
     uint8_t page[USABLE];
+    expect(w, number, parent ? CHILD : ROOT, parent);
     struct slice head = use_and_read(w, number);
     if (!need(w, depth <= DEPTH_MAX))
         return;
@@ -286,13 +309,13 @@ static void walk_tree(struct walker *w, uint64_t number, unsigned depth)
         uint64_t at = take_number(w, &head, 2);
         struct slice cell = from_offset(w, &space, at);
         if (inner)
-            walk_tree(w, take_number(w, &cell, LINK), depth + 1);
-        take_cell(w, &cell, inner);
+            walk_tree(w, take_number(w, &cell, LINK), number, depth + 1);
+        take_cell(w, &cell, number, inner);
         claim(w, &space, at, USABLE - cell.len - at);
     }
     need(w, space.left == fragments);
     if (inner)
-        walk_tree(w, rightmost, depth + 1);
+        walk_tree(w, rightmost, number, depth + 1);
 }
 
 static void need_number(struct walker *w, struct slice page, size_t at, size_t len, uint64_t number)
@@ -301,21 +324,55 @@ static void need_number(struct walker *w, struct slice page, size_t at, size_t l
     need(w, take_number(w, &page, len) == number);
 }
 
+/* If the file has a pointer map, the header names the last root page, and the vacuum is incremental. */
+static void check_vacuum(struct walker *w, struct slice header)
+{
+    struct slice at = header;
+    uint32_t last_root = 0;
+    for (int i = 0; i < (w->file->upgraded ? KV_WALK_TREES : KV_TREE_SYSTEM); i++)
+        last_root = w->file->roots[i] > last_root ? w->file->roots[i] : last_root;
+    take(w, &at, AT_VACUUM);
+    w->mapped = take_number(w, &at, 4) != 0;
+    need_number(w, header, AT_VACUUM, 4, w->mapped ? last_root : 0);
+    need_number(w, header, AT_VACUUM_STEPS, 4, w->mapped);
+}
+
+/* With pages of this size, the map never falls on the lock page. */
+_Static_assert((LOCK_PAGE - 2) % MAP_STRIDE != 0, "the map is evenly spaced");
+
+static void walk_map(struct walker *w)
+{
+    for (uint64_t first = 2; w->mapped && first <= w->file->pages && !w->wrong;
+         first += MAP_STRIDE) {
+        struct slice entries = use_and_read(w, first);
+        for (uint64_t page = first + 1; page < first + MAP_STRIDE && page <= w->file->pages;
+             page++) {
+            uint64_t role = take_number(w, &entries, 1), parent = take_number(w, &entries, LINK);
+            if (page != LOCK_PAGE)
+                w->map = digest_sub(w->map, map_entry(page, role, parent));
+        }
+    }
+    need(w, digest_equal(w->map, (struct digest){0}));
+}
+
 /* Checks that the header describes the layout assumed here, and walks the freelist. */
 static void walk_header(struct walker *w)
 {
     struct slice page = use_and_read(w, 1);
     need_number(w, page, AT_RESERVED, 1, PAGE_SUM_BYTES);
-    need_number(w, page, AT_VACUUM, 4, 0);
-    need_number(w, page, AT_VACUUM_STEPS, 4, 0);
+    check_vacuum(w, page);
     take(w, &page, AT_FREE_LIST);
     uint64_t next = take_number(w, &page, LINK);
     uint64_t used_then = w->used_count + take_number(w, &page, 4);
     while (next != 0 && !w->wrong) {
+        expect(w, next, FREE, 0);
         page = use_and_read(w, next);
         next = take_number(w, &page, LINK);
-        for (uint64_t leaves = take_number(w, &page, 4); leaves > 0 && !w->wrong; leaves--)
-            use(w, take_number(w, &page, LINK));
+        for (uint64_t leaves = take_number(w, &page, 4); leaves > 0 && !w->wrong; leaves--) {
+            uint64_t leaf = take_number(w, &page, LINK);
+            expect(w, leaf, FREE, 0);
+            use(w, leaf);
+        }
     }
     need(w, w->used_count == used_then);
 }
@@ -336,8 +393,9 @@ bool kv_walk(struct kv_walk *file)
         w->tree = (enum kv_tree)i;
         w->last_rowid = 0;
         w->leaf_depth = 0;
-        walk_tree(w, file->roots[i], 1);
+        walk_tree(w, file->roots[i], 0, 1);
     }
+    walk_map(w);
     bool whole = need(w, w->used_count == file->pages);
     buf_release(&w->record);
     buf_release(&w->last_key);

@@ -5,7 +5,8 @@
  *
  * Page checksums show that SQLite wrote each page. This walk shows that the pages belong
  * together: every page, and every byte in it, has exactly one use, all leaves have the same
- * depth, and rowids and the keys of table kv are in order. The walk does no I/O of its own, and is safe on arbitrary input.
+ * depth, rowids and the keys of table kv are in order, and the pointer map, if there is one, names the
+ * parent of each page. The walk does no I/O of its own, and is safe on arbitrary input.
  */
 #ifndef RAFTKV_STORE_KV_WALK_H
 #define RAFTKV_STORE_KV_WALK_H

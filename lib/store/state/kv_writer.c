@@ -1,6 +1,7 @@
 /*
  * The only connection that writes to kv.db. It flushes whole memtables, each in one transaction,
- * and runs checkpoints. kv_tables.c and kv_tidy.c change the rows and events for it.
+ * and runs checkpoints. kv_tables.c and kv_tidy.c change the rows and events for it, and kv_shrink.c
+ * moves its pages.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -30,6 +31,13 @@ enum {
     TIDY_SCARCE_BYTES = 1 << 20,
     TRIM_ROW_BYTES = 2 * PAGE_BYTES,
     TRIM_SCARCE_ROW_BYTES = 256,
+    /* The file shrinks by itself if this many bytes, and 1/SHRINK_SHARE of it, can be returned. */
+    SHRINK_BYTES = 16 << 20,
+    SHRINK_SHARE = 4,
+    /* On a full disk, this many bytes of free pages admit more writes than free space would
+     * (member/space.c). */
+    SHRINK_SCARCE_KEPT_BYTES = 17 << 20,
+    REWRITE_BYTES = 32 << 20, /* a file without a pointer map shrinks if it holds no more */
 };
 
 struct kv_writer {
@@ -50,7 +58,10 @@ struct kv_writer {
     /* Any thread may read the sizes and set the flags. */
     atomic_uint_fast64_t file_bytes, wal_bytes, free_bytes, wal_space, owed_bytes, commit_us;
     atomic_bool calm, scarce, given_up;
-    atomic_bool untrimmed, unmoved; /* the two kinds of work for kv_writer_tidy */
+    atomic_bool untrimmed, unmoved;                   /* two kinds of work for kv_writer_tidy */
+    atomic_bool shrink_due, shrink_asked, can_shrink; /* the third kind */
+    atomic_uint_fast64_t shrinks;
+    uint64_t shrunk_from; /* the file's size when it began to shrink; 0: it is not shrinking */
     atomic_bool catching_up;
     bool settled; /* the WAL is empty */
 };
@@ -136,6 +147,24 @@ static int cluster_check(struct kv_writer *w, const struct digest *cluster_id, s
                    hex128(*cluster_id, ours));
 }
 
+/* Returns the bytes of the free pages that shrinking is to return. */
+static uint64_t spare_bytes(const struct kv_writer *w)
+{
+    bool keeps = atomic_load(&w->scarce) && !atomic_load(&w->shrink_asked);
+    uint64_t kept = keeps ? SHRINK_SCARCE_KEPT_BYTES : 0, unused = atomic_load(&w->free_bytes);
+    return atomic_load(&w->can_shrink) && unused > kept ? unused - kept : 0;
+}
+
+/* A rewrite needs space in the WAL for all that the file holds. */
+static void show_shrinking(struct kv_writer *w, uint64_t whole)
+{
+    bool small = whole - atomic_load(&w->free_bytes) <= REWRITE_BYTES;
+    bool rewrites = small && (!atomic_load(&w->scarce) || atomic_load(&w->shrink_asked));
+    atomic_store(&w->can_shrink, rewrites || kv_file_has_map(w->db));
+    if (spare_bytes(w) >= SHRINK_BYTES && spare_bytes(w) >= whole / SHRINK_SHARE)
+        atomic_store(&w->shrink_due, true);
+}
+
 static void show(struct kv_writer *w)
 {
     enum { WAL_HEADER = 32, FRAME_HEADER = 24 };
@@ -158,6 +187,8 @@ static void show(struct kv_writer *w)
         sq_integer(w->db, "SELECT min(version) FROM history_starts", &oldest, NULL);
     atomic_store(&w->untrimmed, oldest > 0 && (kv_version)oldest <= w->head.header.floor);
     atomic_store(&w->unmoved, w->head.unmoved_len > 0);
+    if (!w->failed)
+        show_shrinking(w, (uint64_t)pages * PAGE_BYTES);
 }
 
 /* Checkpoints the WAL at startup. A checkpoint that lacks disk space is postponed, so that the
@@ -589,9 +620,83 @@ int kv_writer_make_way(struct kv_writer *w, const struct memtable *m, struct err
     return done < count ? err_set(err, ERR_AGAIN, "%s: more values must be moved", w->name) : 0;
 }
 
-bool kv_writer_untidy(const struct kv_writer *w)
+/* ---- tidying ---- */
+
+void kv_writer_shrink(struct kv_writer *w)
+{
+    atomic_store(&w->shrink_asked, true);
+}
+
+bool kv_writer_shrinking(const struct kv_writer *w)
+{
+    return atomic_load(&w->shrink_due) || atomic_load(&w->shrink_asked);
+}
+
+bool kv_writer_can_shrink(const struct kv_writer *w)
+{
+    return atomic_load(&w->can_shrink);
+}
+
+uint64_t kv_writer_shrinks(const struct kv_writer *w)
+{
+    return atomic_load(&w->shrinks);
+}
+
+/* A reader may prevent the truncation of the WAL, which then keeps its space. */
+static int shrink_end(struct kv_writer *w, struct err *err)
+{
+    int frames, moved,
+        code = sq_checkpoint(w->db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, err);
+    if (code != 0 && code != ERR_LOCKED)
+        return atomic_load(&w->given_up) ? usable(w, err) : failed(w, code, err);
+    show(w);
+    uint64_t bytes = atomic_load(&w->file_bytes);
+    if (bytes < w->shrunk_from)
+        log_info("kv.db has shrunk", "from=%" PRIu64 " bytes=%" PRIu64, w->shrunk_from, bytes);
+    w->shrunk_from = 0;
+    atomic_fetch_add(&w->shrinks, 1);
+    atomic_store(&w->shrink_due, false);
+    atomic_store(&w->shrink_asked, false);
+    return 0;
+}
+
+static int rewrite(struct kv_writer *w, struct err *err)
+{
+    write_pace_begin(slice_pause_us(w));
+    int code = kv_file_rewrite(w->db, err);
+    write_pace_end();
+    if (code)
+        code = atomic_load(&w->given_up) ? usable(w, err) : failed(w, code, err);
+    atomic_fetch_add(&w->dir->kv_epoch, 1);
+    w->settled = false;
+    show(w);
+    return code;
+}
+
+static int shrink(struct kv_writer *w, struct err *err)
+{
+    show(w);
+    uint64_t pages = spare_bytes(w) / PAGE_BYTES;
+    if (w->shrunk_from == 0)
+        w->shrunk_from = atomic_load(&w->file_bytes);
+    if (pages == 0)
+        return shrink_end(w, err);
+    if (!kv_file_has_map(w->db))
+        return rewrite(w, err);
+    int code = begin_flush(w, err);
+    if (code == 0)
+        code = kv_tables_shrink(&w->tables, pages, tidy_budget(w), err);
+    return end_flush(w, mem_dup(&w->head, sizeof(w->head)), code, err);
+}
+
+static bool has_rows_to_tidy(const struct kv_writer *w)
 {
     return atomic_load(&w->untrimmed) || (atomic_load(&w->unmoved) && !atomic_load(&w->scarce));
+}
+
+bool kv_writer_untidy(const struct kv_writer *w)
+{
+    return has_rows_to_tidy(w) || kv_writer_shrinking(w);
 }
 
 int kv_writer_tidy(struct kv_writer *w, struct err *err)
@@ -599,6 +704,8 @@ int kv_writer_tidy(struct kv_writer *w, struct err *err)
     int code = usable(w, err);
     if (code || w->wal_frames > 0 || !kv_writer_untidy(w))
         return code;
+    if (!has_rows_to_tidy(w))
+        return shrink(w, err);
     struct kv_head *head = mem_dup(&w->head, sizeof(w->head));
     code = begin_flush(w, err);
     if (code == 0 && atomic_load(&w->untrimmed))
