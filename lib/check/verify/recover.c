@@ -252,25 +252,43 @@ static void tell_uncommitted(const struct recovery *r, const struct data_directo
 /* ---- the new cluster ---- */
 
 /* Applies the whole log to the state file, and closes that so that it has no WAL. */
-static int apply_log(struct data_dir *copy, uint64_t *generation, struct err *err)
+static int apply_log(struct data_dir *copy, struct log_store_state *start, struct err *err)
 {
-    struct log_store_state start;
     struct log_store *log = NULL;
     struct replay_side side = {0};
     uint64_t resealed;
-    int code = log_store_open(copy, NULL, &log, &start, err);
+    int code = log_store_open(copy, NULL, &log, start, err);
     if (code)
         return code;
-    *generation = start.kv_generation;
-    code = kv_store_ready(copy, *generation, start.snapshot_index == 0, err);
+    code = kv_store_ready(copy, start->kv_generation, start->snapshot_index == 0, err);
     if (code == 0)
-        code = kv_store_reseal(copy, *generation, &resealed, err);
+        code = kv_store_reseal(copy, start->kv_generation, &resealed, err);
     if (code == 0)
-        code = replay_side_open(&side, copy, *generation, &start.cluster_id, err);
+        code = replay_side_open(&side, copy, start->kv_generation, &start->cluster_id, err);
     if (code == 0)
-        code = replay_side_advance(&side, log, start.last_index, err);
+        code = replay_side_advance(&side, log, start->last_index, err);
     replay_side_close(&side);
     log_store_close(log, NULL);
+    return code;
+}
+
+int verify_latest_state(const char *path, const char *scratch, struct latest_state *out,
+                        struct err *err)
+{
+    char *to = scratch_path(scratch, SCRATCH_COPY), name[64];
+    struct data_dir *copy = NULL;
+    struct log_store_state start;
+    int code = data_dir_copy(path, to, &copy, err);
+    if (code == 0)
+        code = apply_log(copy, &start, err);
+    data_dir_close(copy);
+    if (code == 0) {
+        snprintf(name, sizeof(name), "kv.%" PRIu64 ".db", start.kv_generation);
+        *out = (struct latest_state){.file = path_join(to, name),
+                                     .removed = start.hard.removed > 0,
+                                     .lacks_some = start.hard.lost_index > 0};
+    }
+    mem_free(to);
     return code;
 }
 
@@ -278,21 +296,13 @@ static int copy_and_found(const char *from, const char *to, kv_version above, co
                           struct restored *restored, struct err *err)
 {
     char *path = scratch_path(scratch, SCRATCH_COPY);
-    struct data_dir *copy = NULL;
-    uint64_t generation = 0;
-    int code = data_dir_copy(from, path, &copy, err);
+    struct latest_state latest = {0};
+    int code = verify_latest_state(from, scratch, &latest, err);
     if (code == 0)
-        code = apply_log(copy, &generation, err);
-    data_dir_close(copy);
-    if (code == 0) {
-        size_t space = strlen(path) + 64;
-        char *file = mem_alloc(space);
-        snprintf(file, space, "%s/kv.%" PRIu64 ".db", path, generation);
-        code = restore_state_above(file, to, above, restored, err);
-        mem_free(file);
-    }
+        code = restore_state_above(latest.file, to, above, restored, err);
     if (data_dir_erase(path, code ? NULL : err) != 0 && code == 0)
         code = ERR_IO;
+    mem_free(latest.file);
     mem_free(path);
     return code;
 }

@@ -24,4 +24,15 @@
 int verify_recover(const char *const *paths, size_t count, const char *to, uint64_t above,
                    const char *scratch, const struct finding_sink *sink, struct err *err);
 
+/* A directory's state with all entries of its log applied, whether or not they were committed. */
+struct latest_state {
+    char *file;      /* a state file without a WAL; the caller frees the name with mem_free */
+    bool removed;    /* the member was removed from its cluster, which may have gone on */
+    bool lacks_some; /* the member has lost entries that it had acknowledged */
+};
+/* Builds that state from a copy of the directory in `scratch`, which the caller erases with
+ * verify_scratch_erase. The errors are those of data_dir_copy, and ERR_CORRUPT. */
+int verify_latest_state(const char *path, const char *scratch, struct latest_state *out,
+                        struct err *err);
+
 #endif
