@@ -84,6 +84,9 @@ enum api_op {
     /* between members: the writes in `value`, as in bundle_codec.h. The leader responds with `page`, which the link
      * passes on as `results`. */
     API_BUNDLE = 60,
+    API_EXPORT = 61,     /* flow; a stream of the state as a snapshot of etcd */
+    API_HASH = 62,       /* version, or 0 for the present one */
+    API_DEFRAGMENT = 63, /* it ends when this node's files have shrunk */
     API_OPS
 };
 
@@ -170,6 +173,13 @@ struct api_segment {
     struct slice start; /* a read fails with ERR_WRONG_SHARD unless the shard owns this key */
 };
 
+/* Lets a front end say that it can take the event that it has declined, or that its client has gone.
+ * The handler sets this while it serves the call. `wake` never calls the responder itself. */
+struct api_flow {
+    void (*wake)(void *self); /* may be NULL */
+    void *self;
+};
+
 struct api_fault;
 struct api_watch;
 
@@ -237,7 +247,8 @@ struct api_request {
         struct mirror_step mirror;
         /* One of the steps that an operator asks for. The server adds `self` and `own_urls`. */
         struct shard_step shard_change;
-        struct api_watch *watch;          /* see watch.h */
+        struct api_watch *watch; /* see watch.h */
+        struct api_flow *flow;
         struct api_change_request change; /* membership changes, leadership transfer */
         bool primary;                     /* readiness: the cluster must also own its keys */
         uint64_t partner_format; /* an exchange: the sender's data format; 0 if it does not say */
@@ -320,6 +331,14 @@ struct api_response {
             uint64_t bytes;
             struct buf *piece; /* NULL unless a piece was requested */
         } backup;
+        struct {
+            struct slice bytes;
+            uint64_t left; /* after these */
+        } exported;        /* an event of API_EXPORT */
+        struct {
+            uint32_t crc;
+            kv_version at, compacted; /* `compacted` is 0 if the history is complete */
+        } hash;
         struct {
             const struct api_fault *list;
             size_t count;

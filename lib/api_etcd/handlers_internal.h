@@ -13,6 +13,7 @@ etcd_handler etcd_lease_grant, etcd_lease_revoke, etcd_lease_keep_alive, etcd_le
 etcd_handler etcd_member_list, etcd_member_add, etcd_member_remove, etcd_member_update,
     etcd_member_promote;
 etcd_handler etcd_status, etcd_alarm, etcd_move_leader;
+etcd_handler etcd_snapshot, etcd_hash, etcd_defragment;
 etcd_handler etcd_lock, etcd_unlock;
 etcd_handler etcd_campaign, etcd_proclaim, etcd_leader, etcd_observe, etcd_resign;
 etcd_handler etcd_authenticate, etcd_auth_read, etcd_auth_change;

@@ -27,9 +27,6 @@
 
 #define MEMBER_CALL(in, handler) AUTH_CALL(in, member_list, handler, WRITES, 0)
 
-static const char compare_states[] =
-    "members compare their states by themselves, and raftkv-ctl doctor reports a difference";
-
 /* The table is searched from its beginning, so the most frequent methods come first. */
 const struct etcd_method etcd_methods[] = {
     {KV "Range", {"kv/range"}, SERVED(range, UNARY, range, READS)},
@@ -73,6 +70,12 @@ const struct etcd_method etcd_methods[] = {
     {MAINTENANCE "MoveLeader",
      {"maintenance/transfer-leadership"},
      SERVED(move_leader, UNARY, move_leader, WRITES)},
+    {MAINTENANCE "Snapshot", {"maintenance/snapshot"}, SERVED(snapshot, STREAMS, snapshot, READS)},
+    {MAINTENANCE "Defragment",
+     {"maintenance/defragment"},
+     SERVED(defragment, WAITS, defragment, WRITES)},
+    {MAINTENANCE "Hash", {"maintenance/hash"}, SERVED(hash, UNARY, hash, READS)},
+    {MAINTENANCE "HashKV", {"maintenance/hashkv"}, SERVED(hash_kv, UNARY, hash, READS)},
     {LOCK "Lock", {"lock/lock"}, SERVED(lock, WAITS, lock, WRITES)},
     {LOCK "Unlock", {"lock/unlock"}, SERVED(unlock, UNARY, unlock, WRITES)},
     {ELECTION "Campaign", {"election/campaign"}, SERVED(campaign, WAITS, campaign, WRITES)},
@@ -103,13 +106,6 @@ const struct etcd_method etcd_methods[] = {
     {HEALTH "Watch", .shape = ETCD_STREAMS, .serve = etcd_health_watch, .access = API_OPEN_HEALTH},
 
     {KV "RangeStream", .instead = "use Range with a limit, or raftkv-ctl scan"},
-    {MAINTENANCE "Snapshot", {"maintenance/snapshot"}, .instead = "use raftkv-ctl backup"},
-    {MAINTENANCE "Defragment",
-     {"maintenance/defragment"},
-     .instead =
-         "a node reuses free space by itself, and raftkv-ctl node shows the size of its files"},
-    {MAINTENANCE "Hash", {"maintenance/hash"}, .instead = compare_states},
-    {MAINTENANCE "HashKV", {"maintenance/hashkv"}, .instead = compare_states},
     {MAINTENANCE "Downgrade",
      {"maintenance/downgrade"},
      .instead = "the data format cannot be lowered; use raftkv-ctl dump and raftkv-ctl load"},

@@ -177,7 +177,8 @@ static bool may_begin(struct member *me, struct api_call *call, raft_index index
     } else if (machine.flushed > index) {
         api_refuse(call, ERR_CONFLICT,
                    "this node's state is past index %" PRIu64 ": ask for a later one", index);
-    } else if (at_work(b) || (wanted && clock_now_us() < b->used_us + BACKUP_ASK_US)) {
+    } else if (at_work(b) || (wanted && clock_now_us() < b->used_us + BACKUP_ASK_US) ||
+               exports_running(s)) {
         api_refuse(call, ERR_OVERLOADED, "another backup is being fetched from this node");
     } else if (s->taking || s->held || s->receive.stage != RECEIVE_IDLE) {
         api_refuse(call, ERR_OVERLOADED, "this node is busy with a snapshot for a member");

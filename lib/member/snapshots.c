@@ -67,6 +67,7 @@ static bool helper_batch(void *self, struct work_list *list)
         case HELPER_VERIFY: snapshots_run_verify(s, &s->receive); break;
         case HELPER_DELETE: run_deletion(s, (struct snapshot_deletion *)w); break;
         case HELPER_BACKUP_READ: backup_run_read(s); break;
+        case HELPER_EXPORT: exports_run(w); break;
         }
         done_post_one(s->member->done, w);
     }
@@ -512,6 +513,7 @@ void snapshots_poll(struct member *me, uint64_t now_us)
     snapshots_hold_poll(s, now_us);
     snapshots_receive_poll(s);
     backup_poll(s, now_us);
+    exports_poll(s, now_us);
 }
 
 /* ---- descriptions for /health ---- */
@@ -596,6 +598,8 @@ void snapshots_leave(struct member *me)
         snapshot_cancel(&s->stop);
         s->receive.request = NULL; /* the HTTP server answers it when it stops */
         backup_leave(s);
+        exports_drop(s, ERR_SHUTTING_DOWN, "this node is shutting down");
+        defragment_drop(s, ERR_SHUTTING_DOWN, "this node is shutting down");
     }
 }
 

@@ -30,6 +30,8 @@
  * - snapshots_receive.c: receiving and installing
  * - snapshots_hold.c: retaining the log that the receiver needs after the snapshot
  * - backup.c: sending the state to a backup client
+ * - exports.c: sending it as a snapshot of etcd
+ * - defragment.c: shrinking the files
  */
 #ifndef RAFTKV_MEMBER_SNAPSHOTS_INTERNAL_H
 #define RAFTKV_MEMBER_SNAPSHOTS_INTERNAL_H
@@ -100,7 +102,8 @@ enum helper_kind {
     HELPER_RECEIVE,
     HELPER_VERIFY,
     HELPER_DELETE,
-    HELPER_BACKUP_READ
+    HELPER_BACKUP_READ,
+    HELPER_EXPORT
 };
 
 /* Files that are no longer needed. They may have gigabytes, so the helper thread deletes them. */
@@ -172,6 +175,14 @@ struct backup {
     struct backup_piece piece;
 };
 
+enum { EXPORTS_MAX = 4 };
+
+struct defragment {
+    struct defragment_call *calls;
+    uint64_t shrinks; /* of machine_stats, when `shed` was chosen */
+    raft_index shed;  /* the log's tail is given up to this index */
+};
+
 struct snapshots {
     struct member *member;
     struct worker *helper;
@@ -204,6 +215,8 @@ struct snapshots {
     struct snapshot_info receiver_info; /* used only by the helper thread */
     struct disk_install install;
     struct backup backup;
+    struct export_call *exports[EXPORTS_MAX]; /* NULL: free */
+    struct defragment defragment;
 };
 
 /* snapshots.c. snapshots_help() queues a work item for the helper thread. */
@@ -235,6 +248,9 @@ bool snapshots_space(const struct snapshots *s, uint64_t bytes);
  * including a margin for writes. */
 uint64_t snapshots_space_to_free(const struct snapshots *s);
 
+/* Returns whether a reader that holds kv.db must let go, because its WAL takes the space for writes. */
+bool snapshots_hold_hinders_writes(const struct snapshots *s);
+
 /* snapshots_hold.c. These do nothing unless this node is the leader. */
 void snapshots_hold(struct snapshots *s, raft_id peer, raft_index from);
 void snapshots_hold_poll(struct snapshots *s, uint64_t now_us); /* once a second */
@@ -245,6 +261,19 @@ void backup_run_read(struct snapshots *s);
 void backup_poll(struct snapshots *s, uint64_t now_us); /* once a second */
 void backup_drop(struct snapshots *s);                  /* releases the held state */
 void backup_leave(struct snapshots *s);                 /* called when the node stops */
+
+/* exports.c. The first function runs on the helper thread. */
+void exports_run(struct work *w);
+void exports_flushed(struct snapshots *s);
+void exports_poll(struct snapshots *s, uint64_t now_us); /* once a second */
+bool exports_running(const struct snapshots *s);
+void exports_drop(struct snapshots *s, int code, const char *why); /* ends all calls */
+
+/* defragment.c */
+void defragment_turn(struct member *me, uint64_t now_us);
+void defragment_drop(struct snapshots *s, int code, const char *why); /* ends all calls */
+/* Returns the index up to which the log should keep no tail, or 0. */
+raft_index defragment_shed(struct member *me, const struct machine_stats *m);
 
 /* snapshots_receive.c, on the helper thread */
 void snapshots_run_receive(struct snapshots *s, struct snapshot_receive *r);

@@ -60,7 +60,7 @@ uint64_t snapshots_space_to_free(const struct snapshots *s)
     return (needed > free_bytes ? needed - free_bytes : 0) + SNAPSHOT_SPARE_BYTES;
 }
 
-static bool hold_hinders_writes(const struct snapshots *s)
+bool snapshots_hold_hinders_writes(const struct snapshots *s)
 {
     struct machine_stats stats;
     machine_stats(s->member->machine, &stats);
@@ -213,7 +213,7 @@ void snapshots_source_take(struct snapshots *s)
 
 static void poll_hold(struct snapshots *s)
 {
-    if (s->held && !s->taking && hold_hinders_writes(s)) {
+    if (s->held && !s->taking && snapshots_hold_hinders_writes(s)) {
         s->hold_given_up = true;
         drop(s);
     }
@@ -225,6 +225,7 @@ void snapshots_flushed(struct member *me)
     if (!me->replica)
         return;
     poll_hold(s);
+    exports_flushed(s);
     if (s->holding && snapshots_source_awaited(s))
         snapshots_source_take(s);
 }

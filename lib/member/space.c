@@ -10,7 +10,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
-#include "lib/member/member_internal.h"
+#include "lib/member/snapshots_internal.h"
 
 enum {
     SPACE_POLL_BYTES = 4 << 20, /* bytes written between two measurements */
@@ -111,13 +111,14 @@ static void ask_flush(struct member *me)
  * flush, and repeated writes to a few keys never fill a memtable, so a growing log also triggers
  * a flush. A segment frees nothing until all of it is compacted, and the one that an upgrade leaves may hold
  * the whole log. */
-static void bound_log(struct member *me, const struct log_store_stats *log, uint64_t now_us)
+static void bound_log(struct member *me, const struct log_store_stats *log, raft_index shed,
+                      uint64_t now_us)
 {
     uint64_t share = (me->least_free + log->file_bytes) / SPACE_LOG_SHARE;
     uint64_t keep = min_u64(MEMBER_TRAILING_BYTES, share);
     bool pinned = above(log->file_bytes, share) > 2 * (uint64_t)log_segment_bytes_default;
     me->log_excess = above(log->file_bytes, keep);
-    replica_shed_log(me->replica, pinned ? log->oldest_end : 0);
+    replica_shed_log(me->replica, shed > 0 ? shed : pinned ? log->oldest_end : 0);
     replica_trailing(me->replica, keep, now_us);
     if (replica_log_ahead(me->replica) > keep / 2)
         ask_flush(me);
@@ -237,7 +238,7 @@ void space_poll(struct member *me, uint64_t now_us)
     disk_scarce(me->disk, space < SPACE_SCARCE);
     /* The log retained for a snapshot's receiver may take half of the space that was free. */
     replica_log_space(me->replica, above(me->least_free, MEMBER_DISK_RESERVE));
-    bound_log(me, &d.log, now_us);
+    bound_log(me, &d.log, defragment_shed(me, &m), now_us);
     me->space_soon = above(me->least_free + me->log_excess, reserve);
     bool tight = history && space < SPACE_TIGHT && needed > space;
     if ((tight || replica_space(me->replica) != PEER_SPACE) && m.overlay_rows > 0)
@@ -282,6 +283,7 @@ void member_found_space(struct member *me)
 
 void space_turn(struct member *me, uint64_t now_us)
 {
+    defragment_turn(me, now_us);
     if (replica_written(me->replica) - me->space_polled >= SPACE_POLL_BYTES) {
         me->space_busy_until_us = now_us + 2 * (uint64_t)SPACE_WAIT_US;
         space_poll(me, now_us);

@@ -272,6 +272,22 @@ const struct operation operations[API_OPS] = {
         .shard = {LOCAL},
         .audit = {KEYS_NONE, FIELDS_MEMBER_CHANGE}},
 
+    /* ---- maintenance of one node ---- */
+
+    /* It counts as a write so that the audit log records it, and so that it is authorized only once. */
+    [API_EXPORT] = {"export", API_WRITES, RULE_ADMIN,
+        NO_LIMITS, UNMEASURED, ROUTE_HERE, .serve = export_serve,
+        .shard = {LOCAL},
+        .audit = {KEYS_NONE, FIELDS_NONE}},
+    [API_HASH] = {"hash", API_READS, RULE_ADMIN,
+        NO_LIMITS, UNMEASURED, ROUTE_HERE, .serve = hash_serve,
+        .shard = {LOCAL},
+        .audit = {KEYS_NONE, FIELDS_NONE}},
+    [API_DEFRAGMENT] = {"defragment", API_WRITES, RULE_ADMIN,
+        NO_LIMITS, UNMEASURED, ROUTE_HERE, .serve = defragment_serve,
+        .shard = {LOCAL},
+        .audit = {KEYS_NONE, FIELDS_NONE}},
+
     /* ---- backups and injected faults ---- */
 
     [API_BACKUP_READ] = {"backup_read", API_READS, RULE_ADMIN,

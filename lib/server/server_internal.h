@@ -16,6 +16,7 @@
  *   kv_read.c     the path of a read; get, scan and count; scan.c checks a scan's arguments
  *   index_read.c  lookups in an index, and the list of indexes
  *   range_read.c  ranges with the options of etcd's API
+ *   maintenance.c exports, hashes of the keys, and defragmentation
  *   read_state.c  the part of a read that runs on the state machine thread
  *   turns.c       writes that may pass many keys, and wait for a turn
  *   renewals.c    the quotas of renewals for connections and users; groups.c lets renewals share an entry
@@ -339,6 +340,11 @@ void mirror_lost_serve(struct server *s, struct api_call *call);
 struct ranges *ranges_new(void);
 void ranges_free(struct ranges *all);
 void range_read(struct server *s, struct api_call *call);
+
+/* ---- maintenance.c ---- */
+void export_serve(struct server *s, struct api_call *call);
+void hash_serve(struct server *s, struct api_call *call);
+void defragment_serve(struct server *s, struct api_call *call);
 
 /* ---- scan.c ---- */
 /* If the cursor has a version, this sets `at` in the request. */

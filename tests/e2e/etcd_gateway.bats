@@ -57,8 +57,8 @@ has_keys() { # KEY RANGE_END COUNT
     assert_equal "$(http_header Allow)" POST
     post "$url" /health '{}'
     expect 405 'only GET, HEAD'
-    call maintenance/snapshot 'not even JSON'
-    expect 501 '"code":12.*raftkv-ctl backup'
+    call maintenance/downgrade 'not even JSON'
+    expect 501 '"code":12.*raftkv-ctl dump'
 }
 
 @test "a foreign page cannot call it, and curl needs no Content-Type" {

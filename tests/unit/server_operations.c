@@ -23,6 +23,9 @@ static const bool without_http_route[API_OPS] = {
     [API_COMPACT] = true,
     [API_ROSTER] = true,
     [API_READY_WATCH] = true,
+    [API_EXPORT] = true,
+    [API_HASH] = true,
+    [API_DEFRAGMENT] = true,
     /* These arrive only within API_SHARD_CALL. */
     [API_SHARD_SYNC] = true,
     [API_LEASE_FIND] = true,

@@ -9,9 +9,11 @@
 enum { ATTEMPTS_MAX = 6, LATE_US = 3000000 };
 
 static const struct kind *const kind_lists[] = {
-    read_kinds,    etcd_kv_kinds,    write_kinds,     lease_kinds,       lease_read_kinds,
-    index_kinds,   etcd_lease_kinds, etcd_lock_kinds, etcd_member_kinds, report_kinds,
-    mistake_kinds, version_kinds,    user_kinds,
+    read_kinds,       etcd_kv_kinds,          write_kinds,
+    lease_kinds,      lease_read_kinds,       index_kinds,
+    etcd_lease_kinds, etcd_lock_kinds,        etcd_member_kinds,
+    report_kinds,     mistake_kinds,          version_kinds,
+    user_kinds,       etcd_maintenance_kinds,
 };
 
 static const struct protocol {

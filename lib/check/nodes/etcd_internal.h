@@ -38,8 +38,8 @@ uint32_t etcd_span(const json_t *request);
 bool etcd_is_outdated(
     const struct sketch *d); /* a later commit was known before the call was sent */
 
-/* ---- etcd_leases.c and etcd_members.c ---- */
-extern const struct kind etcd_lease_kinds[], etcd_member_kinds[];
+/* ---- etcd_leases.c, etcd_members.c and etcd_maintenance.c ---- */
+extern const struct kind etcd_lease_kinds[], etcd_member_kinds[], etcd_maintenance_kinds[];
 
 /* ---- etcd_locks.c ---- */
 struct state;

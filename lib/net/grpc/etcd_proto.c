@@ -128,6 +128,7 @@ MESSAGE(lease_leases_response, HEADER(lease_leases_response),
 
 static const char *const alarm_actions[] = {"GET", "ACTIVATE", "DEACTIVATE", NULL};
 static const char *const alarm_types[] = {"NONE", "NOSPACE", "CORRUPT", NULL};
+static const char *const no_names[] = {"0", NULL}; /* see struct etcd_hash_response */
 
 MESSAGE(member, NAMED(1, UINT, member, id, "ID"), PLAIN(2, STRING, member, name),
         NAMED(3, REPEATED_STRING, member, peer_urls, "peerURLs"),
@@ -164,6 +165,18 @@ MESSAGE(alarm_response, HEADER(alarm_response),
         INNER(2, REPEATED, alarm_response, alarms, alarm_member));
 MESSAGE(move_leader_request, NAMED(1, UINT, move_leader_request, target_id, "targetID"));
 MESSAGE(move_leader_response, HEADER(move_leader_response));
+const struct protobuf_message etcd_snapshot_request_message = {NULL, 0};
+MESSAGE(snapshot_response, HEADER(snapshot_response),
+        PLAIN(2, UINT, snapshot_response, remaining_bytes),
+        PLAIN(3, BYTES, snapshot_response, blob), PLAIN(4, STRING, snapshot_response, version));
+const struct protobuf_message etcd_hash_request_message = {NULL, 0};
+MESSAGE(hash_response, HEADER(hash_response), NAMES(2, ENUM, hash_response, hash, no_names));
+MESSAGE(hash_kv_request, PLAIN(1, INT, hash_kv_request, revision));
+MESSAGE(hash_kv_response, HEADER(hash_response), NAMES(2, ENUM, hash_response, hash, no_names),
+        PLAIN(3, INT, hash_response, compact_revision),
+        PLAIN(4, INT, hash_response, hash_revision));
+const struct protobuf_message etcd_defragment_request_message = {NULL, 0};
+MESSAGE(defragment_response, HEADER(hash_response));
 
 /* ---- Lock and Election ---- */
 

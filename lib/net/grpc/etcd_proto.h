@@ -305,13 +305,31 @@ struct etcd_move_leader_request {
 struct etcd_move_leader_response {
     struct slice header;
 };
+struct etcd_snapshot_response {
+    struct slice header;
+    uint64_t remaining_bytes;
+    struct slice blob, version;
+};
+struct etcd_hash_kv_request {
+    int64_t revision;
+};
+struct etcd_hash_response { /* also that of HashKV, and of Defragment */
+    struct slice header;
+    /* It is a uint32, which JSON shows without quotes. Only an enum is shown like that here, so the
+     * value must be below 2^31. */
+    int64_t hash;
+    int64_t compact_revision, hash_revision;
+};
 
 extern const struct protobuf_message etcd_member_message, etcd_member_list_request_message,
     etcd_member_list_response_message, etcd_member_add_request_message,
     etcd_member_add_response_message, etcd_member_request_message,
     etcd_member_update_request_message, etcd_status_request_message, etcd_status_response_message,
     etcd_alarm_request_message, etcd_alarm_member_message, etcd_alarm_response_message,
-    etcd_move_leader_request_message, etcd_move_leader_response_message;
+    etcd_move_leader_request_message, etcd_move_leader_response_message,
+    etcd_snapshot_request_message, etcd_snapshot_response_message, etcd_hash_request_message,
+    etcd_hash_response_message, etcd_hash_kv_request_message, etcd_hash_kv_response_message,
+    etcd_defragment_request_message, etcd_defragment_response_message;
 
 /* ---- Lock and Election ---- */
 

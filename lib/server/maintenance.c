@@ -1,0 +1,143 @@
+/* The operations behind etcd's Snapshot, HashKV and Defragment. Each concerns only this node. */
+#include <bsd/sys/endian.h>
+
+#include "lib/base/mem.h"
+#include "lib/member/maintenance.h"
+#include "lib/server/server_internal.h"
+
+enum {
+    DEFRAGMENT_CATCH_UP_MS = 1000,
+    HASH_SLICE_ROWS = 512,
+    HASH_SLICE_BYTES = 256 << 10,
+};
+
+/* ---- exports and defragmentation ---- */
+
+static void catch_up(struct server *s, struct api_call *call, uint64_t timeout_ms,
+                     api_finisher *ended)
+{
+    struct inner_call *inner = mem_alloc(sizeof(*inner));
+    inner_call_init(inner, s, call, API_ADMIT, ended);
+    inner->call.request.redirect = false;
+    inner->call.request.timeout_ms = timeout_ms;
+    kv_read_barrier(s, &inner->call);
+}
+
+static void export_caught_up(void *server, struct api_call *inner, struct api_response *response)
+{
+    struct api_call *call = ((struct inner_call *)inner)->outer;
+    if (response->error)
+        api_refuse(call, response->error->code, "%s", response->error->message);
+    else
+        member_export(((struct server *)server)->member, call);
+    mem_free(inner);
+}
+
+void export_serve(struct server *s, struct api_call *call)
+{
+    catch_up(s, call, call->request.timeout_ms, export_caught_up);
+}
+
+static void defragment_caught_up(void *server, struct api_call *inner,
+                                 struct api_response *response)
+{
+    (void)response;
+    member_defragment(((struct server *)server)->member, ((struct inner_call *)inner)->outer);
+    mem_free(inner);
+}
+
+/* The node should know of the deletes and the compaction before the call, but needs no leader. */
+void defragment_serve(struct server *s, struct api_call *call)
+{
+    catch_up(s, call, DEFRAGMENT_CATCH_UP_MS, defragment_caught_up);
+}
+
+/* ---- the hash of the keys at one version ---- */
+
+struct hash {
+    kv_version at; /* 0: the present */
+    /* The progress, which is written on the state machine thread. */
+    kv_version present, compacted;
+    uint32_t crc;
+    struct buf visited; /* the next slice begins after this key */
+};
+
+/* Members of different releases must agree, so this encoding cannot change. */
+static int hash_row(void *hash, const struct row *row)
+{
+    struct hash *h = hash;
+    const uint64_t numbers[] = {row->key.len, row->value.len, row->version,
+                                row->created, row->writes,    row->lease};
+    uint8_t head[sizeof(numbers)];
+    for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
+        le64enc(head + 8 * i, numbers[i]);
+    h->crc = crc32c(h->crc, head, sizeof(head));
+    h->crc = crc32c(h->crc, row->key.data, row->key.len);
+    h->crc = crc32c(h->crc, row->value.data, row->value.len);
+    return 0;
+}
+
+static int hash_begin(struct hash *h, struct kv_read *r, const struct state *state, struct err *err)
+{
+    const struct state_header *header = state_header(state);
+    kv_version compacted = state_compacted(header);
+    h->present = state_version(state);
+    h->compacted = compacted > STATE_FIRST_VERSION || header->compacted > 0 ? compacted : 0;
+    h->crc = 0;
+    buf_clear(&h->visited);
+    r->seen = h->at ? h->at : h->present;
+    if (r->seen > h->present)
+        return err_set(err, ERR_FUTURE_VERSION, "version %llu does not exist yet",
+                       (unsigned long long)r->seen);
+    return h->at && h->at < compacted ? ERR_COMPACTED : 0;
+}
+
+static int hash_evaluate(struct kv_read *r, struct state *state, struct err *err)
+{
+    struct hash *h = r->query;
+    struct buf visited;
+    bool more = false;
+    int code = r->continued ? 0 : hash_begin(h, r, state, err);
+    if (code != 0)
+        return code;
+    buf_init(&visited, LIMIT_KEY_BYTES);
+    const struct state_scan scan = {.after = slice_of(h->visited.data, h->visited.len),
+                                    .limit = HASH_SLICE_ROWS,
+                                    .bytes_max = HASH_SLICE_BYTES,
+                                    .at = r->seen,
+                                    .visited = &visited};
+    code = state_scan(state, &scan, hash_row, h, &more, err);
+    buf_release(&h->visited);
+    h->visited = visited;
+    if (code == 0 && more)
+        r->rest = READ_CONTINUES;
+    return code;
+}
+
+static void hash_respond(struct kv_read *r, struct api_response *response)
+{
+    const struct hash *h = r->query;
+    response->index = h->present;
+    response->hash.crc = h->crc;
+    response->hash.at = r->seen;
+    response->hash.compacted = h->compacted;
+}
+
+static void hash_release(void *hash)
+{
+    buf_release(&((struct hash *)hash)->visited);
+    mem_free(hash);
+}
+
+void hash_serve(struct server *s, struct api_call *call)
+{
+    static const struct read_kind kind = {hash_evaluate, hash_respond, hash_release,
+                                          .needs_upgrade = true};
+    struct api_request *q = &call->request;
+    struct hash *h = mem_zalloc(sizeof(*h));
+    h->at = q->version;
+    buf_init(&h->visited, LIMIT_KEY_BYTES);
+    q->read = (struct api_read_options){.consistency = server_consistency_at(s, API_STALE, h->at),
+                                        .monotonic = true};
+    kv_read_submit(s, call, &kind, h);
+}

@@ -1,0 +1,160 @@
+# etcd's Snapshot, HashKV and Defragment, and files that shrink by themselves. A real etcd judges the snapshots.
+# shellcheck disable=SC2030,SC2031,SC2154
+load helper
+load etcd
+
+teardown() {
+    [ -z "${real_pid:-}" ] || { kill -KILL "$real_pid" && wait "$real_pid"; } 2>/dev/null || true
+    end_test
+}
+
+real() { etcd_ctl_with "127.0.0.1:$real_port" "$@"; }
+one() { etcd_ctl_at node1 "$@"; }
+field() { "${@:2}" -w fields | sed -n "s/^\"$1\" : //p"; }
+keys() { "$@" get '' --from-key -w fields | grep -aE '^"(Key|Value|CreateRevision|ModRevision|Version|Lease)"' | cksum; }
+has_logged() { grep -qF -- "$2" "$(log_of "$1")"; }
+kv_bytes() { field DBSize one endpoint status; }
+kv_above() { (($(kv_bytes) > $1)); }
+disk_below() { (($(du -sk --exclude raftkv.ballast "$(data_dir_of node1)" | cut -f1) < $1 * 1024)); }
+
+megabytes() { # COUNT
+    local i
+    head -c 750000 /dev/urandom | base64 -w0 >"$BATS_TEST_TMPDIR/megabyte"
+    for ((i = 0; i < $1; i++)); do one put "bulk/$i" <"$BATS_TEST_TMPDIR/megabyte" >/dev/null; done
+}
+
+# Restores the snapshot and starts etcd on it.
+serve_by_etcd() { # FILE
+    local peer
+    command -v etcd >/dev/null || skip "etcd is not installed"
+    free_port real_port
+    free_port peer
+    local member=(--name real --data-dir "$BATS_TEST_TMPDIR/real" --initial-cluster "real=http://127.0.0.1:$peer"
+        --initial-advertise-peer-urls "http://127.0.0.1:$peer")
+    ETCDCTL_API=3 etcdctl snapshot restore "$1" "${member[@]}"
+    etcd "${member[@]}" --listen-peer-urls "http://127.0.0.1:$peer" --{listen,advertise}-client-urls="http://127.0.0.1:$real_port" \
+        --heartbeat-interval 10 --election-timeout 50 >"$BATS_TEST_TMPDIR/real.log" 2>&1 3>&- &
+    real_pid=$!
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'ready to serve client requests' "$BATS_TEST_TMPDIR/real.log"
+}
+
+@test "etcd serves a follower's snapshot with the same keys, history and leases" {
+    local follower lease past last file=$BATS_TEST_TMPDIR/snapshot.db
+    start_etcd_cluster 3
+    follower=$(followers | head -n 1)
+    megabytes 2
+    { echo && seq -f 'put many/%g x' 120 && printf '\n\n'; } | one txn
+    one put h/a 1
+    one put h/gone 1
+    floor=$(field Revision one put h/new 1)
+    one compact "$floor"
+    past=$(field Revision one put h/a 2)
+    printf '\nput h/z 1\ndel h/gone\nput h/b 1\n\n\n' | one txn
+    one del --prefix many/1
+    lease=$(one lease grant 3000 | cut -d' ' -f2)
+    one put h/last end --lease "$lease"
+    last=$(field Revision one lease grant 4000)
+    etcd_ctl_at "$follower" snapshot save "$file"
+    serve_by_etcd "$file"
+    assert_equal "$(keys real)" "$(keys one)"
+    assert_equal "$(real get '' --from-key --rev "$past" | cksum)" "$(one get '' --from-key --rev "$past" | cksum)"
+    assert_equal "$(real get '' --from-key --rev "$floor" | cksum)" "$(one get '' --from-key --rev "$floor" | cksum)"
+    run ! real get h/a --rev $((floor - 1))
+    assert_output --partial 'has been compacted'
+    for port in "$real_port" "$(etcd_port_of node1)"; do
+        ETCDCTL_API=3 timeout 1 etcdctl --endpoints "127.0.0.1:$port" watch --prefix h/ --rev "$floor" --prev-kv >"$file.$port" || true
+    done
+    grep -qx end "$file.$real_port"
+    diff "$file.$real_port" "$file.$(etcd_port_of node1)"
+    assert_equal "$(real lease list | sort)" "$(one lease list | sort)"
+    (($(field Revision real put a b) > last))
+    real lease revoke "$lease"
+    assert_equal "$(real get h/last)" ''
+    real del '' --from-key
+    real compact --physical "$(field Revision real put a b)"
+}
+
+@test "the gateway streams the same file" {
+    start_etcd_cluster 1
+    megabytes 3
+    curl -sSf -d '{}' "$(etcd_url_of node1)/v3/maintenance/snapshot" | jq -r .result.blob | base64 -d >"$BATS_TEST_TMPDIR/json.db"
+    serve_by_etcd "$BATS_TEST_TMPDIR/json.db"
+    assert_equal "$(keys real)" "$(keys one)"
+}
+
+@test "a snapshot ends when its client leaves or the node stops, and only four run at once" {
+    local i socket sockets=()
+    start_etcd_cluster 1
+    megabytes 12
+    for i in 1 2 3 4; do
+        exec {socket}<>"/dev/tcp/127.0.0.1/$(etcd_port_of node1)"
+        printf 'POST /v3/maintenance/snapshot HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 0\r\n\r\n' >&"$socket"
+        read -r -t "$E2E_WAIT_SECONDS" -u "$socket" line
+        assert_equal "${line:0:12}" 'HTTP/1.1 200'
+        sockets+=("$socket")
+    done
+    run ! one snapshot save "$BATS_TEST_TMPDIR/fifth.db"
+    assert_output --partial 'too many requests'
+    one put during yes
+    socket=${sockets[0]}
+    exec {socket}>&-
+    wait_until "$E2E_WAIT_SECONDS" has_logged node1 'the client has gone'
+    wait_until "$E2E_WAIT_SECONDS" one snapshot save "$BATS_TEST_TMPDIR/fifth.db"
+    stop_node node1
+    run ! has_logged node1 'last flush'
+}
+
+hash_at() { etcd_ctl_at "$1" endpoint hashkv --rev "$2" -w json | jq -e '.[0].HashKV.hash'; }
+
+@test "all members have the same hash for a revision, and it changes with the keys" {
+    local first second hash
+    start_etcd_cluster 3
+    megabytes 2
+    first=$(field Revision one put a 1)
+    hash=$(hash_at node1 "$first")
+    second=$(field Revision one put a 2)
+    assert_equal "$(hash_at node2 "$first") $(hash_at node3 "$first")" "$hash $hash"
+    assert_equal "$(hash_at node3 "$second")" "$(hash_at node1 0)"
+    refute [ "$(hash_at node2 "$second")" = "$hash" ]
+    post "$(etcd_url_of node1)" /v3/maintenance/hashkv "{\"revision\":$first}"
+    assert_equal "$(jq -c '[.hash, .compact_revision, .hash_revision]' <<<"$http_body")" "[$hash,\"-1\",\"$first\"]"
+    post "$(etcd_url_of node1)" /v3/maintenance/hash '{}'
+    assert_equal "$(jq .hash <<<"$http_body")" "$(hash_at node1 0)"
+    one compact "$second"
+    run ! one endpoint hashkv --rev "$first"
+    assert_output --partial 'has been compacted'
+    run ! one endpoint hashkv --rev $((second + 1000))
+    assert_output --partial 'is a future revision'
+}
+
+@test "after a large delete the files shrink by themselves" {
+    start_etcd_cluster 1 --history-time 1s
+    megabytes 36
+    one put kept yes
+    one defrag
+    kv_above 36000000
+    one del --prefix bulk/
+    wait_until "$E2E_WAIT_SECONDS" has_logged node1 'kv.db has shrunk'
+    wait_until "$E2E_WAIT_SECONDS" disk_below 28
+    ctl backup "$BATS_TEST_TMPDIR/backup.db"
+    kill_node node1
+    restart_node node1
+    wait_ready node1
+    assert_equal "$(one get kept --print-value-only)" yes
+}
+
+is_compacted() { ! one get kept --rev "$1"; }
+
+@test "Defragment returns even a little free space" {
+    local deleted
+    start_etcd_cluster 1 --history-time 1s
+    megabytes 4
+    one put kept yes
+    one defrag
+    kv_above 4000000
+    deleted=$(field Revision one del --prefix bulk/)
+    wait_until "$E2E_WAIT_SECONDS" is_compacted "$deleted"
+    one defrag
+    refute kv_above 200000
+    assert_equal "$(one get kept --print-value-only)" yes
+}
