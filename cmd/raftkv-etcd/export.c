@@ -1,0 +1,249 @@
+/*
+ * The data directory is only read. Its log is applied to a copy in a scratch directory, whose files
+ * lose their names as soon as the state is open. All messages go to standard error, because the
+ * snapshot may go to standard output.
+ */
+#include "cmd/raftkv-etcd/export.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <libgen.h>
+#include <limits.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "lib/base/mem.h"
+#include "lib/base/program.h"
+#include "lib/check/verify/recover.h"
+#include "lib/etcd_files/export.h"
+#include "lib/member/member.h"
+#include "lib/store/backup/backup.h"
+
+static const char *temp_dir;
+
+static const struct opt options[] = {
+    {.name = "temp-dir",
+     .type = OPT_STRING,
+     .value = &temp_dir,
+     .argument = "DIR",
+     .help = "where to put a temporary copy of the data directory",
+     .fallback = "the directory of FILE, or $TMPDIR"},
+};
+
+static const struct opt_set option_set = {
+    .program = "raftkv-etcd export",
+    .usage = "[options] DATA-DIR FILE",
+    .summary = "Writes the data of a stopped member as a snapshot of etcd.",
+    .options = options,
+    .option_count = sizeof(options) / sizeof(options[0]),
+    .footer =
+        "DATA-DIR may also be a data directory of raftkv-node, or a backup. FILE may be -.\n"
+        "Of several members, use the one with the highest term, and then the highest index.\n",
+};
+
+static void say(const char *text)
+{
+    fprintf(stderr, "%s: %s\n", option_set.program, text);
+}
+
+static void warn(void *self, const char *text)
+{
+    (void)self;
+    fprintf(stderr, "%s: warning: %s\n", option_set.program, text);
+}
+
+/* ---- the state ---- */
+
+static bool is_directory(const char *path)
+{
+    struct stat st;
+    return stat(path, &st) == 0 && S_ISDIR(st.st_mode);
+}
+
+/* A signal takes effect only once the copy has been deleted. */
+static int open_copy(const char *path, struct kv_view **view, struct err *err)
+{
+    char scratch[PATH_MAX + 32];
+    struct latest_state latest = {0};
+    sigset_t ending, before;
+    sigemptyset(&ending);
+    sigaddset(&ending, SIGINT);
+    sigaddset(&ending, SIGTERM);
+    sigaddset(&ending, SIGHUP);
+    sigprocmask(SIG_BLOCK, &ending, &before);
+    snprintf(scratch, sizeof(scratch), "%s/raftkv-export-XXXXXX", temp_dir);
+    bool made = mkdtemp(scratch) != NULL;
+    int code = made ? verify_latest_state(path, scratch, &latest, err)
+                    : err_errno(err, ERR_IO, errno, "cannot create a directory in %s", temp_dir);
+    if (code == 0)
+        code = kv_view_open_file(latest.file, true, view, err);
+    if (made && verify_scratch_erase(scratch, code ? NULL : err) != 0 && code == 0)
+        code = ERR_IO;
+    sigprocmask(SIG_SETMASK, &before, NULL);
+    if (latest.removed)
+        warn(NULL, "this member was removed from its cluster, and lacks all later writes");
+    if (latest.lacks_some)
+        warn(NULL, "this member has lost writes that it had acknowledged; prefer another one");
+    mem_free(latest.file);
+    return code;
+}
+
+/* A cluster of raftkv-etcd leaves format 2 before it takes any keys. */
+static int open_directory(const char *given, struct kv_view **view, struct err *err)
+{
+    char ours[PATH_MAX + 32], etcds[PATH_MAX + 32];
+    snprintf(ours, sizeof(ours), "%s/" MEMBER_ETCD_FOLDER, given);
+    snprintf(etcds, sizeof(etcds), "%s/member", given);
+    const char *path = is_directory(ours) ? ours : given;
+    int code = data_dir_recognise(path, err);
+    if (code == ERR_NOT_FOUND && is_directory(etcds))
+        return err_set(err, ERR_CONFLICT,
+                       "%s has only etcd's own files, so etcd can be started on it", given);
+    if (code == 0)
+        code = open_copy(path, view, err);
+    if (code)
+        return code;
+    const struct state *state = (*view)->state;
+    if (state_applied(state) == 0 || (path == ours && !state_upgraded(state_header(state))))
+        return err_set(err, ERR_CONFLICT,
+                       "%s has no state yet: its member has not joined a cluster, or its "
+                       "conversion from etcd is unfinished",
+                       given);
+    return 0;
+}
+
+static int open_state(const char *path, struct kv_view **view, struct err *err)
+{
+    struct backup_facts facts;
+    if (is_directory(path))
+        return open_directory(path, view, err);
+    int code = backup_prove(path, &facts, err);
+    return code ? code : kv_view_open_file(path, !facts.sqlite_copy, view, err);
+}
+
+/* ---- the output ---- */
+
+static int write_failed(const char *name, struct err *err)
+{
+    return err_errno(err, errno == ENOSPC || errno == EDQUOT ? ERR_DISK_FULL : ERR_IO, errno,
+                     "cannot write %s", name);
+}
+
+static int write_all(struct export *e, int fd, const char *name, struct err *err)
+{
+    while (export_left(e) > 0) {
+        struct slice piece = {0};
+        int code = export_step(e, &piece, err);
+        if (code)
+            return code;
+        for (size_t done = 0; done < piece.len;) {
+            ssize_t n = write(fd, piece.data + done, piece.len - done);
+            if (n < 0 && errno != EINTR)
+                return write_failed(name, err);
+            done += n > 0 ? (size_t)n : 0;
+        }
+    }
+    return 0;
+}
+
+static int sync_directory(const char *directory, struct err *err)
+{
+    int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int code = fd >= 0 && fsync(fd) == 0 ? 0 : write_failed(directory, err);
+    if (fd >= 0)
+        close(fd);
+    return code;
+}
+
+/* Like etcdctl, it gives the file its name only once that is complete. */
+static int write_file(struct export *e, const char *file, const char *directory, struct err *err)
+{
+    char part[PATH_MAX + 32];
+    snprintf(part, sizeof(part), "%s.part-XXXXXX", file);
+    int fd = mkostemp(part, O_CLOEXEC);
+    if (fd < 0)
+        return write_failed(file, err);
+    int code = write_all(e, fd, file, err);
+    if (code == 0 && (fsync(fd) != 0 || rename(part, file) != 0))
+        code = write_failed(file, err);
+    close(fd);
+    if (code)
+        unlink(part);
+    return code ? code : sync_directory(directory, err);
+}
+
+/* ---- the command ---- */
+
+static int refuse_output(const char *file, struct err *err)
+{
+    struct stat st;
+    if (strcmp(file, "-") == 0 && isatty(STDOUT_FILENO))
+        return err_set(err, ERR_USAGE, "standard output is a terminal; name a file, or use a pipe");
+    if (strcmp(file, "-") != 0 && lstat(file, &st) == 0)
+        return err_set(err, ERR_USAGE, "%s exists; choose another name", file);
+    return 0;
+}
+
+static void say_position(const struct state *state)
+{
+    char text[128];
+    snprintf(text, sizeof(text), "Raft term %" PRIu64 ", index %" PRIu64 ", revision %" PRIu64,
+             state_applied_term(state), state_applied(state), state_version(state));
+    say(text);
+}
+
+static int run(const char *source, const char *file, struct err *err)
+{
+    bool piped = strcmp(file, "-") == 0;
+    const char *tmp = getenv("TMPDIR");
+    char *copy = mem_strdup(file);
+    const char *directory = dirname(copy);
+    struct kv_view *view = NULL;
+    struct export *e = NULL;
+    if (!temp_dir)
+        temp_dir = !piped ? directory : tmp && *tmp ? tmp : "/tmp";
+    int code = refuse_output(file, err);
+    if (code == 0)
+        code = open_state(source, &view, err);
+    if (code == 0)
+        code = export_new(view, &(struct export_options){.scratch = temp_dir}, &e, err);
+    if (code == 0) {
+        say_position(view->state);
+        export_losses(e, warn, NULL);
+        code = piped ? write_all(e, STDOUT_FILENO, "standard output", err)
+                     : write_file(e, file, directory, err);
+    }
+    export_free(e);
+    kv_view_close(view);
+    mem_free(copy);
+    return code;
+}
+
+int export_main(int argc, char **argv)
+{
+    const char **operands = mem_calloc((size_t)argc + 1, sizeof(*operands));
+    struct err err = {0};
+    bool help = false;
+    int count = 0;
+    int code = opt_parse(&option_set, argc, argv, false, operands, &count, &help, NULL, &err);
+    if (code == 0 && help) {
+        char *text = opt_help(&option_set);
+        code = fputs(text, stdout) >= 0 && fflush(stdout) == 0
+                   ? 0
+                   : write_failed("standard output", &err);
+        mem_free(text);
+    } else if (code == 0 && count != 2) {
+        code = err_set(&err, ERR_USAGE, "give DATA-DIR and FILE (see raftkv-etcd export --help)");
+    } else if (code == 0) {
+        code = run(operands[0], operands[1], &err);
+    }
+    if (code)
+        say(err.text);
+    mem_free(operands);
+    return err_exit_status(code);
+}
