@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "lib/base/mark.h"
+#include "lib/kv/mirror/mirror_internal.h"
 #include "lib/kv/shard/shard_internal.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/txn/trial.h"
@@ -187,6 +188,7 @@ static void run(struct draft *d, struct entry *e, const struct command *c,
         for (uint32_t i = 0; i < c->expire_count && d->header.held == 0; i++)
             sessions_expire(&s->sessions, state_active(s), c->expire[i], c->cluster_time_ms);
         break;
+    case COMMAND_STAGE: result->status = mirror_end_stage(d, c, e->index); break;
     case COMMAND_PREFER: zone_prefer(&d->header, c->zone); break;
     case COMMAND_UPGRADE:
         upgrade(d, c->blank_index > 0 && c->blank_index + 1 == e->index);

@@ -10,7 +10,9 @@
  *                  { op u8, key_len u16, value_len u32, key, value }…  keys strictly ascending
  *     txn        = client_len u8, queue u8, [waiter u64] if there is a queue,
  *                  [seq u64] if client_len > 0, client, steps (see txn.c)
- *     tick       = keep_ms u64, keep_bytes u64, standby_version u64, standby_bytes u64
+ *     tick       = keep_ms u64, keep_bytes u64, standby_version u64, standby_bytes u64,
+ *                  [floor u64] if it is not 0
+ *     stage      = stage u8, mirror_revision u64
  *     mirror     = a step (see mirror_wire.c)
  *     upgrade    = [data format u8, blank index u64] from format 4 on
  *     index step = nothing
@@ -165,7 +167,7 @@ static bool is_housekeeping(enum command_op op)
 {
     return op == COMMAND_EXPIRE_SESSIONS || op == COMMAND_UPGRADE || op == COMMAND_TICK ||
            op == COMMAND_INDEX_STEP || op == COMMAND_MIRROR || op == COMMAND_PREFER ||
-           op == COMMAND_SHARD;
+           op == COMMAND_SHARD || op == COMMAND_STAGE;
 }
 
 const char *command_flaw(const struct command *c)
@@ -189,6 +191,7 @@ const char *command_flaw(const struct command *c)
     case COMMAND_SHARD:
         return shard_step_decode(c->shard, &(struct shard_step){0}) ? NULL
                                                                     : "invalid step of a shard";
+    case COMMAND_STAGE: return c->stage > STAGE_NEW && c->stage < STAGES ? NULL : "unknown stage";
     case COMMAND_TXN: return txn_flaw(c);
     case COMMAND_PUT:
     case COMMAND_DELETE: return write_flaw(c);
@@ -211,6 +214,10 @@ size_t command_encoded_bytes(const struct command *c)
                    (c->who.user ? IDENTITY_BYTES : 0) + (c->ceiling ? sizeof(c->ceiling) : 0);
     if (c->op == COMMAND_UPGRADE)
         return bytes + (c->format > 0 ? 1 + sizeof(c->blank_index) : 0);
+    if (c->op == COMMAND_STAGE)
+        return bytes + 1 + sizeof(c->mirror_revision);
+    if (c->op == COMMAND_TICK)
+        return bytes + TICK_BYTES + (c->floor > 0 ? sizeof(c->floor) : 0);
     if (c->op == COMMAND_PREFER)
         return bytes + 1 + c->zone.len;
     if (c->op == COMMAND_EXPIRE_SESSIONS) {
@@ -220,7 +227,7 @@ size_t command_encoded_bytes(const struct command *c)
         return bytes;
     }
     if (is_housekeeping(c->op))
-        return bytes + (c->op == COMMAND_TICK ? TICK_BYTES : c->mirror.len + c->shard.len);
+        return bytes + c->mirror.len + c->shard.len;
     bytes += c->client.len > 0 ? 8 + c->client.len : 0;
     if (c->op == COMMAND_TXN)
         return bytes + TXN_BYTES + (c->queue != QUEUE_NONE ? sizeof(c->waiter) : 0) + c->steps.len;
@@ -314,6 +321,11 @@ void command_encode(const struct command *c, uint8_t *out)
     case COMMAND_TICK:
         out = put_u64(put_u64(out, c->keep_ms), c->keep_bytes);
         out = put_u64(put_u64(out, c->standby_version), c->standby_bytes);
+        if (c->floor > 0)
+            out = put_u64(out, c->floor);
+        break;
+    case COMMAND_STAGE:
+        out = put_u64(put_bytes(out, slice_of(&c->stage, 1)), c->mirror_revision);
         break;
     case COMMAND_SHARD: out = put_bytes(out, c->shard); break;
     case COMMAND_MIRROR: out = put_bytes(out, c->mirror); break;
@@ -443,6 +455,11 @@ static void decode_fields(struct reader *r, struct command *c)
         c->keep_bytes = reader_u64(r);
         c->standby_version = reader_u64(r);
         c->standby_bytes = reader_u64(r);
+        c->floor = r->left >= sizeof(c->floor) && le64dec(r->at) > 0 ? reader_u64(r) : 0;
+        break;
+    case COMMAND_STAGE:
+        c->stage = reader_u8(r);
+        c->mirror_revision = reader_u64(r);
         break;
     case COMMAND_SHARD: c->shard = reader_bytes(r, r->left); break;
     case COMMAND_MIRROR: c->mirror = reader_bytes(r, r->left); break;

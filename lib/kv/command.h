@@ -35,6 +35,7 @@ enum command_op {
     COMMAND_MIRROR = 9,     /* see mirror.h */
     COMMAND_PREFER = 10,    /* sets the zone that should have the leader; see zone.h */
     COMMAND_SHARD = 11,     /* see shard.h */
+    COMMAND_STAGE = 12,     /* format 4: ends the first stage; see enum state_stage */
 };
 
 /*
@@ -105,6 +106,11 @@ struct command {
      * history is larger than `standby_bytes`. */
     kv_version standby_version;
     uint64_t standby_bytes;
+    /* COMMAND_TICK, format 4: the floor rises to this version, if it is below state_header.compacted. */
+    kv_version floor;
+    /* COMMAND_STAGE: the next stage. It has no effect unless the mirror still has this revision. */
+    uint8_t stage;
+    uint64_t mirror_revision;
     /* Format 4, if command_passes_keys: the entry may delete more than the bounds of state_options
      * allow, while state_header.history_bytes plus the size of its deletes stays below this. Entries
      * that are pending together thus share the room. The leader sets it; 0 means none. */
@@ -200,6 +206,7 @@ const struct member_address *membership_by_name(const struct membership *m, cons
 struct digest membership_cluster_id(const struct membership *m);
 
 /* raftkv-etcd lists a member before a node runs as it. Until then, its name is derived from its id. */
+#define MEMBER_UNSTARTED "unstarted"
 void member_unclaim(struct member_address *a);
 bool member_unclaimed(const struct member_address *a);
 

@@ -39,6 +39,7 @@ void command_changes(const struct entry *e, command_change_visitor *visit, void 
         if (shard_step_decode(c.shard, &shard) && shard.kind != SHARD_PURGE)
             visit(argument, &any); /* the owners, the shift or the rights may change */
         break;
+    case COMMAND_STAGE:
     case COMMAND_MIRROR:                                /* the keys may change hands */
     case COMMAND_UPGRADE: visit(argument, &any); break; /* every row gains fields */
     case COMMAND_PREFER:

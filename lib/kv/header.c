@@ -61,6 +61,8 @@ static const struct {
     FIELD(lacks_users),
     FIELD(adopting),
     FIELD(begun),
+    FIELD(stage),
+    FIELD(over_quota),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 
@@ -125,6 +127,8 @@ int state_header_decode(struct slice in, struct state_header *h, struct err *err
     if (h->detached + h->giving > 1 || h->lacks_users > 1 ||
         (h->shard_revision > 0 && h->role != MIRROR_NONE))
         return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about its shard");
+    if (h->stage >= STAGES || h->over_quota > 1)
+        return err_set(err, ERR_CORRUPT, "the state's header has an unknown stage or alarm");
     if (zone_preferred(h, zone)[0] && !zone_valid(slice_str(zone)))
         return err_set(err, ERR_CORRUPT, "the state's header prefers a zone with an invalid name");
     return 0;
@@ -139,7 +143,7 @@ void state_header_restore(struct state_header *h, raft_index begins, uint64_t no
     h->role = MIRROR_NONE; /* the partner is bound to the former cluster's id */
     h->held = 0;
     h->detached = h->shard_revision > 0; /* other clusters may have taken over its ranges */
-    h->giving = 0;
+    h->giving = h->over_quota = 0;
     h->floor = h->forgotten = begins + h->shift;
     h->floor_bytes = h->open_bytes = h->history_bytes;
     h->open_version = 0;

@@ -44,7 +44,7 @@ bool member_name_valid(const char *name, size_t len)
 
 void member_unclaim(struct member_address *a)
 {
-    snprintf(a->name, sizeof(a->name), "unstarted-%016" PRIx64, a->id);
+    snprintf(a->name, sizeof(a->name), MEMBER_UNSTARTED "-%016" PRIx64, a->id);
 }
 
 bool member_unclaimed(const struct member_address *a)

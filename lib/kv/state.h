@@ -96,9 +96,15 @@ struct state_header {
     /* Each change of a key after this version has been an event of this state; see bridge.h. It is
      * STATE_FIRST_VERSION in a cluster that began in format 4, and that version has no events. */
     kv_version begun;
+    uint64_t stage;      /* enum state_stage */
+    uint64_t over_quota; /* 1 while writes that add data are refused; see TXN_ALARM */
 };
 
 enum { STATE_FIRST_VERSION = 1 };
+
+/* A cluster of raftkv-etcd serves no client until it is open, because it may first have to convert
+ * etcd's data. Other clusters stay in the first stage. The numbers are stored. */
+enum state_stage { STAGE_NEW = 0, STAGE_OPEN = 1, STAGE_ABANDONED = 2, STAGES };
 
 /* Must follow each change of the floor other than by trimming. */
 static inline void state_history_begins(struct state_header *h)

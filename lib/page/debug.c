@@ -55,6 +55,7 @@ static struct summary txn_summary(const struct command *c)
         [TXN_CLEAR] = "delete",
         [TXN_COMPACT] = "compact",
         [TXN_ADVANCE] = "advance",
+        [TXN_ALARM] = "alarm",
         [TXN_AUTH] = "auth",
         [TXN_INDEX] = "index",
         [TXN_GRANT] = "grant",
@@ -83,6 +84,7 @@ static struct summary summary_of(const struct command *c)
     struct slice writes = c->writes;
     switch (c->op) {
     case COMMAND_EXPIRE_SESSIONS: return (struct summary){0};
+    case COMMAND_STAGE: return (struct summary){.op = "stage"};
     case COMMAND_PREFER: return (struct summary){.op = "prefer"};
     case COMMAND_UPGRADE: return (struct summary){.op = "upgrade"};
     case COMMAND_TICK: return (struct summary){.op = "tick"};

@@ -256,8 +256,12 @@ struct replica {
      * cluster time of that proposal. If that was refused, the next attempt waits a while. */
     raft_index ticking;
     uint64_t ticked_ms;
-    uint64_t ticks_resume_ms;   /* no tick is proposed before this cluster time */
-    kv_version ticked_floor;    /* the floor of the history before the last tick */
+    uint64_t ticks_resume_ms; /* no tick is proposed before this cluster time */
+    kv_version ticked_floor;  /* the floor of the history before the last tick */
+    /* The floor that a compaction allows from this cluster time on, which spares the results of
+     * transactions that are still being read. */
+    kv_version allowed_floor;
+    uint64_t allowed_ms;
     kv_version standby_version; /* see replica_standby_has; 0: not known */
     raft_index
         index_step; /* the last step of an index that it has proposed; 0 if that was refused */

@@ -3,7 +3,7 @@
  * ticks. A tick is due
  *
  *   - when a lease or a waiter may have reached its deadline;
- *   - when the history has grown too old or too large, or disk space is short;
+ *   - when the history has grown too old or too large, has been compacted, or disk space is short;
  *   - when the journal of a mirror has rows that are no longer needed;
  *   - when leases exist and the log has been idle for a tenth of the time to the next deadline, or
  *     of the time that this leader has been in office. An election loses the time since the last
@@ -77,7 +77,7 @@ void replica_standby_has(struct replica *replica, kv_version version)
 void replica_ticks_begin(struct replica *replica)
 {
     replica->standby_version = 0;
-    replica->ticking = replica->ticked_ms = replica->index_step = 0;
+    replica->ticking = replica->ticked_ms = replica->index_step = replica->allowed_floor = 0;
     replica->tick_refused = false;
     replica->wanted_floor_bytes = 0;
     replica->elected_ms = replica->cluster_time_ms;
@@ -123,6 +123,8 @@ static uint64_t work_due_ms(const struct replica *replica)
         return UINT64_MAX;
     uint64_t pause_ms = later(o->history_min_ms, 1), short_ms = later(pause_ms / DEADLINE_TICKS, 1);
     uint64_t due = state_trim_due_ms(h, o->history_ms, history_bytes(replica), o->history_min_ms);
+    if (replica->allowed_floor > h->floor)
+        due = sooner(due, replica->allowed_ms);
     bool awaited = state_feeds(h) && h->floor == replica->ticked_floor;
     due = later(due, replica->ticked_ms + (due == 0 && !awaited ? short_ms : pause_ms));
     if (h->journal_rows > 0 &&
@@ -173,8 +175,21 @@ static bool would_trim(const struct replica *replica, uint64_t keep_bytes)
            replica->ticked_ms;
 }
 
+static void note_compaction(struct replica *replica, uint64_t now_us)
+{
+    const struct state_header *h = &replica->header;
+    if (!replica->options.follows_compaction || h->format < STATE_FORMAT_4 ||
+        replica->allowed_floor > h->floor || h->compacted <= h->floor + 1 ||
+        !replica_may_propose(replica))
+        return;
+    replica->allowed_floor = h->compacted - 1;
+    replica->allowed_ms =
+        replica_cluster_time_ms(replica, now_us) + replica->options.history_min_ms;
+}
+
 void replica_ticks_turn(struct replica *replica, uint64_t now_us)
 {
+    note_compaction(replica, now_us);
     uint64_t due = due_ms(replica);
     if (replica_time_stands(replica)) {
         replica->cluster_base_ms = replica->cluster_time_ms;
@@ -189,6 +204,10 @@ void replica_ticks_turn(struct replica *replica, uint64_t now_us)
                            .standby_bytes = replica_standby_bytes(replica)};
     replica->ticked_floor = replica->header.floor;
     replica->ticked_ms = replica_cluster_time_ms(replica, now_us);
+    tick.floor =
+        replica->ticked_ms >= replica->allowed_ms && replica->allowed_floor > replica->header.floor
+            ? replica->allowed_floor
+            : 0;
     replica->ticking = replica_has_space(replica, command_encoded_bytes(&tick), true) &&
                                replica_others_have_space(replica, true)
                            ? replica_propose_own(replica, &tick, now_us)

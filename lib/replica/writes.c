@@ -132,7 +132,8 @@ static bool has_right(struct replica *replica, const struct command *command,
 
 bool replica_admits(struct replica *replica, struct command *command, struct replica_answer *a)
 {
-    bool is_local = command->op == COMMAND_MIRROR || command->op == COMMAND_PREFER;
+    bool is_local = command->op == COMMAND_MIRROR || command->op == COMMAND_PREFER ||
+                    command->op == COMMAND_STAGE;
     int refusal = is_local ? 0 : mirror_refusal(replica->header.role);
     if (refusal != 0) {
         refuse(replica, a, refusal, "this cluster takes no writes");
@@ -140,6 +141,10 @@ bool replica_admits(struct replica *replica, struct command *command, struct rep
     }
     if (!has_right(replica, command, a))
         return false;
+    if (replica->header.over_quota && command_need(command) == COMMAND_ADDS) {
+        refuse(replica, a, ERR_DISK_FULL, "the data exceeds --quota-backend-bytes");
+        return false;
+    }
     if (replica_sweeps_crowd(replica, command)) {
         refuse(replica, a, ERR_OVERLOADED, "too many range deletes and revocations are pending");
         return false;

@@ -168,6 +168,7 @@ static const struct {
     {NAMED(COMMAND_INDEX_STEP), 8},
     {NAMED(COMMAND_MIRROR), 9},
     {NAMED(COMMAND_PREFER), 10},
+    {NAMED(COMMAND_STAGE), 12},
     {NAMED(COMMAND_SHARD), 11},
 
     {NAMED(QUEUE_NONE), 0},
@@ -352,6 +353,7 @@ static const struct {
     {NAMED(TXN_REVOKE), 16},
     {NAMED(TXN_COMPACT), 17},
     {NAMED(TXN_ADVANCE), 18},
+    {NAMED(TXN_ALARM), 21},
     {NAMED(TXN_AUTH), 19},
     {NAMED(TXN_INDEX), 20},
     {NAMED(TXN_KINDS), 21},

@@ -155,6 +155,7 @@ static void step_note(struct data_directory *d, struct data_line *line, const st
     case TXN_COMPARE:
     case TXN_RANGE:
     case TXN_NESTED:
+    case TXN_ALARM:
     case TXN_COMPACT:
     case TXN_ADVANCE:
     case TXN_AUTH:
@@ -238,6 +239,7 @@ static void command_note(struct data_directory *d, struct data_line *line, const
     case COMMAND_MIRROR: mirror_note(d, line, c->mirror); return;
     case COMMAND_TICK: line->deletes = DATA_DELETES_LEASED; return;
     case COMMAND_SHARD: shard_note(d, line, c->shard); return;
+    case COMMAND_STAGE:
     case COMMAND_PREFER:
     case COMMAND_INDEX_STEP:
     case COMMAND_UPGRADE: return;

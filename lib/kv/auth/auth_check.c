@@ -210,6 +210,7 @@ static bool may_run(const struct auth *a, const struct powers *p, struct identit
     case TXN_REVOKE: return has_any(p, AUTH_WRITE);
     case TXN_NOTHING:
     case TXN_NESTED: return true;
+    case TXN_ALARM:
     case TXN_COMPACT:
     case TXN_INDEX:
     case TXN_ADVANCE: return has_any(p, AUTH_ADMIN);
@@ -255,6 +256,7 @@ int auth_check_command(const struct auth *a, const struct command *c)
                                (struct span){.key = c->key});
     case COMMAND_BATCH: return check_batch(a, c);
     case COMMAND_TXN: return auth_check_steps(a, c->who, c->steps);
+    case COMMAND_STAGE:
     case COMMAND_PREFER:
     case COMMAND_EXPIRE_SESSIONS:
     case COMMAND_UPGRADE:

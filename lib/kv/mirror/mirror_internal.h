@@ -96,6 +96,7 @@ void mirror_load(struct draft *d, struct mirror *m);
 void mirror_store(struct draft *d, const struct mirror *m);
 /* These return the status of struct apply_result. */
 int mirror_run(struct draft *d, struct slice step, raft_index index);
+int mirror_end_stage(struct draft *d, const struct command *c, raft_index index);
 int mirror_import(struct draft *d, struct mirror *m, struct slice page, raft_index index);
 void mirror_drop_parts(struct draft *d, struct mirror *m);
 

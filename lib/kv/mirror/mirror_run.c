@@ -241,3 +241,23 @@ int mirror_run(struct draft *d, struct slice encoded, raft_index index)
     mem_free(m);
     return status;
 }
+
+/* A cluster converts etcd's data as the standby of a log that can no longer grow. It therefore opens
+ * without a jump. Every lease begins anew, as it does when etcd starts. */
+int mirror_end_stage(struct draft *d, const struct command *c, raft_index index)
+{
+    struct state_header *h = &d->header;
+    bool opens = c->stage == STAGE_OPEN;
+    if (h->format < STATE_FORMAT_4 || h->stage != STAGE_NEW || h->revision != c->mirror_revision ||
+        (opens && h->role != MIRROR_NONE && h->role != MIRROR_STANDBY))
+        return ERR_CONFLICT;
+    if (opens && h->role == MIRROR_STANDBY) {
+        resume(d, index, h->held + 1);
+        h->role = MIRROR_NONE;
+        h->revision++;
+        h->renewed_ms = d->now_ms > 0 ? d->now_ms : 1;
+    }
+    h->stage = c->stage;
+    d->ends_memtable = true;
+    return 0;
+}

@@ -15,6 +15,7 @@ static bool range_of_step(const struct txn_step *s, struct key_range *range)
     switch (s->kind) {
     case TXN_NOTHING:
     case TXN_NESTED:
+    case TXN_ALARM:
     case TXN_COMPACT: /* it concerns this cluster's own versions */
     case TXN_RENEW:
     case TXN_REVOKE: return false;

@@ -39,6 +39,7 @@ const struct txn_traits txn_traits[TXN_KINDS] = {
     [TXN_REVOKE] = {.has = ALONE | HAS_LEASE},
     [TXN_COMPACT] = {.has = ALONE | HAS_NUMBER},
     [TXN_ADVANCE] = {.has = ALONE | HAS_NUMBER},
+    [TXN_ALARM] = {.has = ALONE | HAS_NUMBER},
     [TXN_AUTH] = {.has = ALONE | HAS_VALUE},
     [TXN_INDEX] = {.has = ALONE | NEEDS_KEY | HAS_VALUE},
 };

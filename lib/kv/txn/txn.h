@@ -57,6 +57,8 @@ enum txn_kind {
     TXN_ADVANCE = 18,
     TXN_AUTH = 19,  /* see auth_change_append; it cannot have fences either */
     TXN_INDEX = 20, /* see index_create_append */
+    TXN_ALARM =
+        21, /* format 4; number: sets state_header.over_quota if it is not 0, and clears it otherwise */
     TXN_KINDS
 };
 

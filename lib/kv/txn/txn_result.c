@@ -166,6 +166,7 @@ static void from_numbers(struct builder *b, const struct txn_step *s)
     switch (s->kind) {
     case TXN_GET:
     case TXN_RANGE:
+    case TXN_ALARM:
     case TXN_COMPACT:
     case TXN_ADVANCE:
     case TXN_AUTH: break;

@@ -1,7 +1,7 @@
 /*
  * Decides how far the history reaches back. Events are counted in groups, and a system row records
  * when each closed group ended and how large the history was by then. A tick raises the floor past
- * whole groups. All of this is replicated, so every leader knows the age of the history.
+ * whole groups, or to the version before a compaction. All of this is replicated, so every leader knows the age of the history.
  */
 #include "lib/kv/mirror/mirror.h"
 #include "lib/kv/state_internal.h"
@@ -81,13 +81,25 @@ static bool is_awaited(const struct state_header *h, const struct command *tick,
            h->history_bytes - h->floor_bytes <= tick->standby_bytes;
 }
 
+/* Returns whether the tick removes the oldest group, which ends with the version `last`. */
+static bool goes(const struct draft *d, const struct command *tick, kv_version last)
+{
+    const struct state_header *h = &d->header;
+    return !is_awaited(h, tick, last) &&
+           ((last <= tick->floor && tick->floor < h->compacted) ||
+            state_trim_due_ms(h, tick->keep_ms, tick->keep_bytes,
+                              d->state->options.history_min_ms) <= d->now_ms);
+}
+
 void trim_history(struct draft *d, const struct command *tick)
 {
-    uint64_t keep_ms = tick->keep_ms, keep_bytes = tick->keep_bytes;
     static const uint8_t kind = SYSTEM_GROUP;
     struct state_header *h = &d->header;
     const struct state_options *o = &d->state->options;
-    if (state_trim_due_ms(h, keep_ms, keep_bytes, o->history_min_ms) > d->now_ms)
+    bool follows =
+        h->format >= STATE_FORMAT_4 && h->floor < tick->floor && tick->floor < h->compacted;
+    if (!follows &&
+        state_trim_due_ms(h, tick->keep_ms, tick->keep_bytes, o->history_min_ms) > d->now_ms)
         return;
     const struct state_scan scan = {.prefix = slice_of(&kind, 1), .limit = o->tick_rows_max + 1};
     struct row_list groups = draft_scan(d, TABLE_SYSTEM, ROW_VALUE, &scan);
@@ -101,8 +113,8 @@ void trim_history(struct draft *d, const struct command *tick)
         kv_version last = be64dec(row->key.data + 1);
         if (last > h->floor) { /* a restore leaves older groups behind */
             h->oldest_ms = group[GROUP_MS];
-            if (i == o->tick_rows_max || is_awaited(h, tick, last) ||
-                state_trim_due_ms(h, keep_ms, keep_bytes, o->history_min_ms) > d->now_ms)
+            follows &= i < o->tick_rows_max; /* the next tick continues */
+            if (i == o->tick_rows_max || !goes(d, tick, last))
                 break;
             h->floor = last;
             h->floor_bytes = group[GROUP_BYTES];
@@ -110,10 +122,11 @@ void trim_history(struct draft *d, const struct command *tick)
         draft_delete(d, TABLE_SYSTEM, row->key, false);
     }
     row_list_release(&groups);
-    if (!has_closed_groups(h) && !is_awaited(h, tick, h->open_version) &&
-        state_trim_due_ms(h, keep_ms, keep_bytes, o->history_min_ms) <= d->now_ms) {
+    if (!has_closed_groups(h) && h->open_version > 0 && goes(d, tick, h->open_version)) {
         h->floor = h->open_version;
         h->floor_bytes = h->open_bytes = h->history_bytes;
         h->open_version = 0;
     }
+    if (follows && h->floor < tick->floor && !is_awaited(h, tick, tick->floor))
+        h->floor = tick->floor; /* the group that it lies in counts whole until it goes */
 }

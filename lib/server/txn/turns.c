@@ -175,6 +175,7 @@ bool turns_await_space(struct turns *t, struct api_call *call, enum turn_kind ki
     uint64_t now_us = clock_now_us();
     if (t->stopped || t->awaiting_space == MEMBER_PENDING_WRITES ||
         now_us + SPACE_POLL_US > call->request.received_us / 4 + deadline_us / 4 * 3 ||
+        replica_header(member_replica(t->server->member))->over_quota ||
         !member_awaits_space(t->server->member, bytes, call->request.received_us, now_us))
         return false;
     struct waiter *w = mem_alloc(sizeof(*w));
