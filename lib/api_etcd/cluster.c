@@ -68,6 +68,7 @@ void etcd_status(struct etcd_exchange *x, struct slice request)
 struct alarm_query {
     struct etcd_task task;
     int64_t type; /* ETCD_ALARM_NONE: all */
+    struct etcd_alarm_member disarmed;
 };
 
 static void alarms_known(struct etcd_task *t, const struct api_response *response)
@@ -85,11 +86,34 @@ static void alarms_known(struct etcd_task *t, const struct api_response *respons
     etcd_task_reply_bare(t); /* as etcd 3.4 does */
 }
 
+static void disarmed(struct etcd_task *t, const struct api_response *response)
+{
+    if (!response->error)
+        protobuf_put(ETCD_ALARM_ALARMS, &etcd_alarm_member_message,
+                     &((struct alarm_query *)t)->disarmed, &t->reply);
+    etcd_task_acknowledge(t, response);
+}
+
+/* The leader raises the alarm again if the data still exceeds the quota. */
+static void disarm(struct etcd_exchange *x, const struct etcd_alarm_request *r)
+{
+    struct alarm_query *query = etcd_task_new(x, sizeof(*query));
+    query->disarmed = (struct etcd_alarm_member){r->member_id, ETCD_ALARM_NOSPACE};
+    txn_step_append(&query->task.steps, &(struct txn_step){.part = TXN_THEN, .kind = TXN_ALARM});
+    etcd_task_prepare_txn(&query->task);
+    etcd_task_submit(&query->task, disarmed);
+}
+
 void etcd_alarm(struct etcd_exchange *x, struct slice request)
 {
     struct etcd_alarm_request r = {0};
     if (!etcd_decoded(x, request, &etcd_alarm_request_message, &r))
         return;
+    if (r.action == ETCD_ALARM_DEACTIVATE && r.alarm == ETCD_ALARM_NOSPACE &&
+        server_replaces_etcd(x->api->server)) {
+        disarm(x, &r);
+        return;
+    }
     if (r.action != ETCD_ALARM_GET) {
         etcd_fail(x, GRPC_UNIMPLEMENTED,
                   "RaftKV raises and clears alarms itself. NOSPACE ends when disk space is freed, "

@@ -154,7 +154,7 @@ static void submit_change(struct etcd_task *t)
 }
 
 /* Returns ETCD_ERRORS if nothing in the list speaks against the change. */
-static enum etcd_error obstacle(struct change *c, const struct api_status *status)
+static enum etcd_error obstacle(const struct change *c, const struct api_status *status)
 {
     const struct api_member *subject = NULL, *holder = member_at(status, c->node.url);
     for (uint32_t i = 0; i < status->member_count; i++)
@@ -166,7 +166,6 @@ static enum etcd_error obstacle(struct change *c, const struct api_status *statu
         return ETCD_PEER_URL_EXISTS;
     if (c->kind == CHANGE_PROMOTE && !is_learner(&c->task, subject))
         return ETCD_NOT_LEARNER;
-    snprintf(c->node.name, sizeof(c->node.name), "%s", subject ? subject->name : "unstarted");
     return ETCD_ERRORS;
 }
 
@@ -237,6 +236,7 @@ static void begin(struct etcd_exchange *x, struct slice request, uint32_t urls_f
         return;
     }
     struct change *c = etcd_task_new(x, sizeof(*c));
+    snprintf(wanted.node.name, sizeof(wanted.node.name), MEMBER_UNSTARTED);
     wanted.task = c->task;
     *c = wanted;
     etcd_task_prepare(&c->task, API_ADMIT)->needs = AUTH_ADMIN;

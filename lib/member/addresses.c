@@ -164,6 +164,7 @@ void addresses_start(struct member *me)
     struct discovery_options o = {.id = me->id,
                                   .advertise = me->options.advertise,
                                   .tls_only = member_tls_only(me),
+                                  .log_fixed = me->dropin != NULL,
                                   .election_timeout_us = me->options.election_timeout_ms * 1000};
     for (uint32_t i = 0; i < me->options.cluster_count; i++)
         o.seeds[o.seed_count++] = me->options.cluster[i].url;
@@ -198,6 +199,7 @@ bool addresses_moved(struct member *me, const struct hello *h, const char *url)
 void addresses_membership(struct member *me, const struct membership *m)
 {
     discovery_membership(&me->discovery, m);
+    dropin_members_changed(me);
     names_update(me, m);
 }
 

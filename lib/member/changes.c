@@ -5,11 +5,12 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/base/prng.h"
 #include "lib/member/change_guard_internal.h"
 
 /* ---- waiting requests ---- */
 
-enum waiter_kind { WAIT_ADDED, WAIT_VOTER, WAIT_GONE, WAIT_LEADER };
+enum waiter_kind { WAIT_ADDED, WAIT_MOVED, WAIT_VOTER, WAIT_GONE, WAIT_LEADER };
 
 struct waiter {
     struct waiter *next;
@@ -17,6 +18,7 @@ struct waiter {
     enum waiter_kind kind;
     raft_id id;
     raft_id replaced; /* WAIT_ADDED: the member that it replaces, or 0 */
+    raft_index index; /* WAIT_MOVED: that of the configuration */
     uint64_t deadline_us;
     /* WAIT_LEADER: a member was told to campaign, and may do so even after the transfer has
      * timed out. */
@@ -47,6 +49,7 @@ static bool reached(const struct member *me, const struct waiter *w)
     const struct raft_member *m = raft_configuration_find(committed, w->id);
     switch (w->kind) {
     case WAIT_ADDED: return is_added(w, committed);
+    case WAIT_MOVED: return raft_state(raft) == RAFT_LEADER && committed->index >= w->index;
     case WAIT_VOTER: return m && !committed->joint && (m->flags & RAFT_VOTER);
     case WAIT_GONE: return !m && !committed->joint;
     case WAIT_LEADER:
@@ -183,7 +186,8 @@ static void log_change(const struct member *me, const struct change_order *o)
     static const char *const kinds[] = {[RAFT_ADD_LEARNER] = "add",
                                         [RAFT_PROMOTE] = "promote",
                                         [RAFT_REMOVE] = "remove",
-                                        [RAFT_REPLACE] = "replace"};
+                                        [RAFT_REPLACE] = "replace",
+                                        [RAFT_MOVE] = "move"};
     bool adds = o->address.id != 0;
     log_info("membership change", "kind=%s name=%s%s%s%s", kinds[o->change.kind],
              adds ? o->address.name : member_name_of(me, o->change.id), adds ? " url=" : "",
@@ -193,7 +197,10 @@ static void log_change(const struct member *me, const struct change_order *o)
 static void await_change(struct member *me, const struct change_order *o)
 {
     struct waiter w = {.call = o->call, .id = o->change.id, .deadline_us = o->deadline_us};
-    if (o->address.id != 0) {
+    if (o->change.kind == RAFT_MOVE) {
+        w.kind = WAIT_MOVED;
+        w.index = raft_configuration_latest(replica_raft(me->replica))->index;
+    } else if (o->address.id != 0) {
         w.kind = WAIT_ADDED;
         w.id = o->address.id;
         w.replaced = o->change.kind == RAFT_REPLACE ? o->change.id : 0;
@@ -413,16 +420,51 @@ static raft_id subject_of(const struct member *me, struct api_call *call, bool l
     return id;
 }
 
+static bool is_forced(const struct member *me, const struct api_call *call)
+{
+    return call->request.change.force || (me->dropin && !me->options.etcd->strict);
+}
+
+/* raftkv-etcd lists a URL without asking who is there, for a new member or for the member `id`. */
+static void list_url(struct member *me, struct api_call *call, raft_id id)
+{
+    const struct api_member_request *node = call->request.change.node;
+    struct change_order o = {.call = call,
+                             .change = {.kind = id ? RAFT_MOVE : RAFT_ADD_LEARNER,
+                                        .id = id ? id : random_id(),
+                                        .auto_promote = node->auto_promote},
+                             .deadline_us = deadline_of(call),
+                             .force = is_forced(me, call),
+                             .apply = apply_change};
+    struct err err = {0};
+    if (strcmp(node->name, MEMBER_UNSTARTED) != 0) {
+        api_refuse(call, ERR_BAD_REQUEST,
+                   "this is a cluster of raftkv-etcd; change its members with etcdctl member");
+        return;
+    }
+    if (check_newcomer_url(me, node->url, &err) != 0) {
+        api_refuse_err(call, &err);
+        return;
+    }
+    o.address.id = o.change.id;
+    if (id != 0)
+        o.address = *replica_address(me->replica, id);
+    else
+        member_unclaim(&o.address);
+    snprintf(o.address.url, sizeof(o.address.url), "%s", node->url);
+    submit_change(me, &o);
+}
+
 void member_add(struct member *me, struct api_call *call)
 {
-    ask_newcomer(me, call, 0);
+    (me->dropin ? list_url : ask_newcomer)(me, call, 0);
 }
 
 void member_replace(struct member *me, struct api_call *call)
 {
     raft_id replaced = subject_of(me, call, false);
     if (replaced != 0)
-        ask_newcomer(me, call, replaced);
+        (me->dropin ? list_url : ask_newcomer)(me, call, replaced);
 }
 
 static void change_member(struct member *me, struct api_call *call, enum raft_change_kind kind)
@@ -433,10 +475,12 @@ static void change_member(struct member *me, struct api_call *call, enum raft_ch
     const struct change_order order = {.call = call,
                                        .change = {.kind = kind, .id = id},
                                        .deadline_us = deadline_of(call),
-                                       .force = call->request.change.force,
+                                       .force = is_forced(me, call),
                                        .apply = apply_change};
     if (kind == RAFT_PROMOTE && reached(me, &(struct waiter){.kind = WAIT_VOTER, .id = id}))
         member_report_status(me, call); /* it is a voter already */
+    else if (kind == RAFT_PROMOTE && me->dropin && !dropin_in_sync(me, id))
+        api_refuse(call, ERR_CONFLICT, "the learner has not caught up with the leader");
     else
         submit_change(me, &order);
 }

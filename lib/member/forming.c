@@ -357,7 +357,7 @@ void forming_describe(struct member *me, struct buf *out)
     const struct forming *f = me->forming;
     bool any = false;
     if (!f) {
-        buf_append_str(out, "starting");
+        buf_append_str(out, me->dropin ? dropin_describe(me) : "starting");
         return;
     }
     switch (f->mode) {

@@ -27,6 +27,8 @@ int member_admit(struct member *me, unsigned access, const struct api_caller *ca
     }
     if (!me->replica && !(access & API_BEFORE_CLUSTER))
         return refuse_while_forming(me, err);
+    if (dropin_closed(me) && !(access & API_BEFORE_CLUSTER))
+        return err_set(err, ERR_NO_LEADER, "not serving yet: %s", dropin_describe(me));
     if (!me->faults && (access & API_NEEDS_FAULTS)) {
         return err_set(err, ERR_FORBIDDEN,
                        "faults are not enabled here: start the node with --enable-faults");
@@ -127,7 +129,7 @@ static void describe_checks(struct member *me, const struct health_verdict *v, s
         buf_release(&forming);
         return;
     }
-    check_line(out, "cluster", NULL);
+    check_line(out, "cluster", dropin_closed(me) ? dropin_describe(me) : NULL);
     check_line(out, "running", first_failure(v, HEALTH_PAUSED, HEALTH_STOPPING));
     check_line(out, "member", first_failure(v, HEALTH_REMOVED, HEALTH_REMOVED));
     check_line(out, "leader", leader_missing(me, v, why, sizeof(why)));
@@ -147,7 +149,7 @@ bool member_ready(struct member *me, struct buf *out)
     struct health_verdict v = presence_judge(me, false);
     if (out)
         describe_checks(me, &v, out);
-    return v.ready && !upgrade_awaited(me);
+    return v.ready && !upgrade_awaited(me) && !dropin_closed(me);
 }
 
 /* ---- health ---- */
@@ -164,9 +166,14 @@ void member_health(struct member *me, struct api_health *out, struct buf *proble
     char why[512];
     presence_poll(me, clock_now_us());
     struct health_verdict v = presence_judge(me, refusals_describe(me, add_problem, problems));
+    if (dropin_closed(me)) {
+        v.status = HEALTH_UNAVAILABLE;
+        add_problem(problems, dropin_describe(me));
+    }
+    v.writable &= !dropin_closed(me) && !(me->replica && replica_header(me->replica)->over_quota);
     *out = (struct api_health){.status = statuses[v.status],
                                .serves = v.status != HEALTH_UNAVAILABLE,
-                               .ready = v.ready && !upgrade_awaited(me),
+                               .ready = v.ready && !upgrade_awaited(me) && !dropin_closed(me),
                                .writable = v.writable,
                                .fault_tolerance = v.fault_tolerance};
     if (me->replica) {

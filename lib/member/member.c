@@ -157,6 +157,7 @@ struct member *member_new(struct loop *loop, const struct member_options *option
     me->tick = loop_timer_new(loop, tick_due, me);
     me->second = loop_timer_new(loop, second_passed, me);
     me->roster = roster_new(me);
+    me->dropin = options->etcd ? dropin_new(me) : NULL;
     if (options->faults) {
         me->faults = faults_new(member_peer_at, me);
         log_warn("faults enabled",
@@ -198,6 +199,7 @@ void member_leave(struct member *me)
     if (me->faults)
         faults_clear(me->faults); /* a stalled disk would otherwise block the stop forever */
     forming_stop(me);
+    dropin_leave(me->dropin);
     roster_stop(me);
     replica_free(me->replica);
     me->replica = NULL;
@@ -213,6 +215,7 @@ void member_leave(struct member *me)
 void member_close(struct member *me)
 {
     struct err err = {0};
+    dropin_close(me->dropin);
     snapshots_stop(me);
     machine_stop(me->machine);
     me->machine = NULL;
@@ -234,6 +237,7 @@ void member_free(struct member *me)
     loop_timer_free(me->tick);
     loop_timer_free(me->second);
     roster_free(me->roster);
+    dropin_free(me->dropin);
     mem_free(me->shard_urls);
     faults_free(me->faults);
     auth_free(me->auth);

@@ -25,6 +25,7 @@
  *   space.c          disk space accounting
  *   ballast.c        the ballast file, which reserves disk space for emergencies
  *   fault_control.c  injected faults
+ *   etcd/            what only raftkv-etcd does
  *
  * A "hello" is a GET /raft/hello, which a node answers with its name, member id, cluster id and
  * list of members. Functions named *_turn are called once in each loop iteration, and those
@@ -113,6 +114,7 @@ struct member {
     struct auth *auth;       /* as of the last entry that the state machine has reported */
     struct snapshots *snapshots;
     struct forming *forming;
+    struct dropin *dropin; /* NULL in raftkv-node */
     struct joining joining;
     struct refusal refusals[RAFT_MEMBERS_MAX];     /* members' refusals of this leader's appends */
     struct refusal tls_failures[RAFT_MEMBERS_MAX]; /* why TLS with each member fails */
@@ -306,6 +308,26 @@ bool forming_waits(const struct member *me); /* the node has no cluster and is n
  * probably lost. The node waits for an operator to run `member replace` instead of exiting, so
  * that a supervisor can keep starting it with the same command. */
 bool forming_stand_by(struct member *me, const char *url, const struct hello *h);
+
+/* ---- etcd/ ---- */
+#define DROPIN_LOG_NAME                                                                            \
+    "raftkv-etcd" /* raft.db has no name of a node, since etcd allows that to change */
+/* The life cycle, in the order of the calls. The last three accept NULL. */
+struct dropin *dropin_new(struct member *me);
+int dropin_prepare(struct member *me, struct err *err);  /* before the data directory is opened */
+int dropin_open_log(struct member *me, struct err *err); /* in place of log_store_open */
+int dropin_start(struct member *me, struct err *err);    /* in place of forming_start */
+void dropin_leave(struct dropin *d);
+void dropin_close(struct dropin *d);
+void dropin_free(struct dropin *d);
+void dropin_members_changed(struct member *me); /* also called when the leader has */
+/* Returns whether this is raftkv-etcd, and its cluster serves no clients yet. The second says why. */
+bool dropin_closed(const struct member *me);
+const char *dropin_describe(const struct member *me);
+void dropin_hello_header(const struct member *me, struct reply *reply);
+bool dropin_in_sync(const struct member *me, raft_id id); /* a leader may promote that member */
+/* Takes the replica's answer, and returns true, if the request is one of its own. */
+bool dropin_answered(struct member *me, struct replica_request *r, const struct replica_answer *a);
 
 /* ---- joining.c ---- */
 /* Asks the next node of --join to add this one, unless a request is in flight or has succeeded. */

@@ -74,7 +74,7 @@ static void io_read(void *self, struct replica_request *r)
 static void io_answer(void *self, struct replica_request *r, const struct replica_answer *a)
 {
     struct member *me = self;
-    if (!upgrade_answered(me, r, a) && !zones_answered(me, r, a))
+    if (!upgrade_answered(me, r, a) && !zones_answered(me, r, a) && !dropin_answered(me, r, a))
         me->clients.answer(me->clients.self, r, a);
 }
 
@@ -238,6 +238,7 @@ void member_io_state_changed(void *self)
         refusals_forget(me);
     addresses_state(me);
     roster_poll(me, clock_now_us());
+    dropin_members_changed(me);
     say_state(me, leader);
 }
 

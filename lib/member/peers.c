@@ -96,6 +96,10 @@ static bool verify(struct member *me, struct http_request *r, const struct peer_
         refuse_stranger(me, r, m);
         return false;
     }
+    if (!me->replica && me->dropin) {
+        refuse(me, r, ERR_NO_LEADER, 0, "this node has not entered the cluster yet");
+        return false;
+    }
     if (m->message.to != me->id) {
         refuse(me, r, ERR_FORBIDDEN, 0, "this is member %s (%s), not %s", hex64(me->id, own),
                me->options.name, hex64(m->message.to, b));

@@ -94,6 +94,7 @@ static void replica_limits(const struct member *me, struct replica_options *o)
         .trailing_bytes = MEMBER_TRAILING_BYTES,
         .sending_bytes_max = MEMBER_SENDING_BYTES,
         .history_ms = me->options.history_ms,
+        .follows_compaction = me->options.etcd != NULL,
         .history_bytes = me->options.history_bytes,
         .standby_bytes = me->options.standby_bytes,
         .history_min_ms = state_options_default.history_min_ms,
@@ -220,7 +221,7 @@ static int start_member(struct member *me, const struct log_store_state *s, stru
         code = restored_check_options(&me->options, s, &me->restored, err);
     if (code == 0)
         code = start_replica(me, &start, err);
-    if (code == 0 && !replica_left_out(me->replica) &&
+    if (code == 0 && !me->dropin && !replica_left_out(me->replica) &&
         (me->options.cluster_count > 0 || me->options.join_count > 0 || me->options.standby)) {
         log_info("cluster known",
                  "note=\"%s belongs to a cluster already: --cluster and --join only help to find "
@@ -246,7 +247,8 @@ static int start_stores(struct member *me, struct log_store_state *s, struct err
     };
     uint64_t resealed = 0;
     uint64_t memtable_bytes = me->options.write_buffer_bytes / MEMBER_MEMTABLES;
-    int code = data_dir_open(me->options.data_dir, &me->dir, err);
+    int code = me->dropin ? dropin_prepare(me, err) : 0;
+    code = code ? code : data_dir_open(me->options.data_dir, &me->dir, err);
     if (memtable_bytes < machine.state.memtable_bytes_max)
         machine.state.memtable_bytes_max = memtable_bytes;
     if (code == 0) {
@@ -255,7 +257,8 @@ static int start_stores(struct member *me, struct log_store_state *s, struct err
         code = ballast_start(me, err);
     }
     if (code == 0)
-        code = log_store_open(me->dir, me->options.name, &me->log_store, s, err);
+        code = me->dropin ? dropin_open_log(me, err)
+                          : log_store_open(me->dir, me->options.name, &me->log_store, s, err);
     if (code == 0 && s->unnamed)
         code = restore_check_start(me->dir, s, err);
     if (code == 0) /* before a restored directory is given its name */
@@ -273,7 +276,8 @@ static int start_stores(struct member *me, struct log_store_state *s, struct err
     if (code == 0)
         code = kv_store_reseal(me->dir, s->kv_generation, &resealed, err);
     if (code == 0 && s->unnamed)
-        code = restore_settle(me->log_store, s, me->options.name, me->options.advertise, err);
+        code = restore_settle(me->log_store, s, me->dropin ? DROPIN_LOG_NAME : me->options.name,
+                              me->options.advertise, err);
     if (code != 0)
         return code;
     if (resealed > 0) {
@@ -325,7 +329,9 @@ int member_open(struct member *me, struct err *err)
 int member_start(struct member *me, struct err *err)
 {
     names_update(me, NULL);
-    int code = me->stored.has_cluster ? start_member(me, &me->stored, err) : forming_start(me, err);
+    int code = me->stored.has_cluster ? start_member(me, &me->stored, err)
+               : me->dropin           ? dropin_start(me, err)
+                                      : forming_start(me, err);
     if (code == 0 && me->replica && me->options.tls && !me->options.tls_members &&
         replica_membership(me->replica)->configuration.count > 1) {
         code = err_set(err, ERR_USAGE,

@@ -136,7 +136,8 @@ void member_status(const struct member *me, struct api_status *s)
         out->auto_promote = m->configuration.members[i].flags & RAFT_AUTO_PROMOTE;
         out->unclaimed = member_unclaimed(&m->addresses[i]);
         snprintf(out->name, sizeof(out->name), "%s", m->addresses[i].name);
-        snprintf(out->url, sizeof(out->url), "%s", member_address_of(me, out->id)->url);
+        snprintf(out->url, sizeof(out->url), "%s",
+                 (me->dropin ? &m->addresses[i] : member_address_of(me, out->id))->url);
         snprintf(out->zone, sizeof(out->zone), "%s", replica_zone_of(me->replica, out->id));
         out->role = member_role(&m->configuration, &m->configuration.members[i]);
         member_seen(me, views, view_count, now_us, out);
@@ -198,6 +199,8 @@ static void describe_members(const struct member *me, struct api_node *out)
             alarm.diverged = replica_diverged(me->replica);
             out->learner = !(c->members[i].flags & (RAFT_VOTER | RAFT_VOTER_OLD));
         }
+        alarm.full |= replica_header(me->replica)->over_quota &&
+                      id == (out->leader_id ? out->leader_id : me->id);
         if (alarm.full || alarm.diverged)
             out->alarms[out->alarm_count++] = alarm;
     }

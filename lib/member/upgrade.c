@@ -49,7 +49,10 @@ void upgrade_hello_headers(const struct member *me, struct reply *reply)
     static const char *const names[] = {[STATE_FORMAT_2] = "2", "3", "4"};
     _Static_assert(sizeof(names) / sizeof(names[0]) == STATE_FORMAT_LATEST + 1, "each has a name");
     reply_header(reply, FORMAT_HEADER, names[STATE_FORMAT_LATEST]);
-    reply_header(reply, NEW_FORMAT_HEADER, names[me->options.data_format]);
+    if (me->dropin)
+        dropin_hello_header(me, reply);
+    else
+        reply_header(reply, NEW_FORMAT_HEADER, names[me->options.data_format]);
 }
 
 static uint64_t format_in(const struct http_result *hello, const char *header)
@@ -250,6 +253,7 @@ void upgrade_turn(struct member *me, uint64_t now_us)
         me->format_said = replica_header(me->replica)->format;
         me->founding_until_us = 0;
         log_info("data format", "format=%" PRIu64, me->format_said);
+        dropin_members_changed(me);
     }
     if (me->founding_until_us == UINT64_MAX && raft_leader(raft) != 0) {
         me->founding_until_us =
@@ -257,4 +261,7 @@ void upgrade_turn(struct member *me, uint64_t now_us)
     }
     if (!me->upgrade && raft_state(raft) == RAFT_LEADER && upgrade_awaited(me))
         propose(begin(me, NULL, me->founding_format, API_TIMEOUT_MAX_MS));
+    /* No release of raftkv-etcd lacks format 4. */
+    if (!me->upgrade && raft_leader_ready(raft) && me->dropin && me->format_said < STATE_FORMAT_4)
+        propose(begin(me, NULL, STATE_FORMAT_4, API_TIMEOUT_MAX_MS));
 }

@@ -130,11 +130,15 @@ void discovery_membership(struct discovery *d, const struct membership *m)
     for (uint32_t i = 0; i < m->configuration.count; i++) {
         const struct member_address *a = &m->addresses[i];
         struct whereabouts *w = whereabouts(d, a->id);
+        memcpy(w->today.name, a->name, sizeof(w->today.name));
         if (strcmp(w->logged, a->url) != 0) { /* a new entry supersedes what was found before */
+            /* An operator announces a move before the member makes it. */
+            if (!d->options.log_fixed || member_unclaimed(a))
+                w->today.url[0] = '\0';
+            else if (!w->today.url[0])
+                memcpy(w->today.url, w->logged, sizeof(w->today.url));
             snprintf(w->logged, sizeof(w->logged), "%s", a->url);
-            w->today.url[0] = '\0';
             if (d->options.tls_only && !is_tls(a->url)) {
-                memcpy(w->today.name, a->name, sizeof(w->today.name));
                 usable_url(d, a->url, w->today.url);
                 w->own_word = false;
             }
@@ -489,8 +493,9 @@ void discovery_turn(struct discovery *d, uint64_t now_us)
         discovery_poll(d, now_us);
     }
     if (d->addresses_due && !replica_installing(d->replica)) {
-        d->addresses_due =
-            raft_state(replica_raft(d->replica)) == RAFT_LEADER && write_addresses(d, now_us);
+        d->addresses_due = !d->options.log_fixed &&
+                           raft_state(replica_raft(d->replica)) == RAFT_LEADER &&
+                           write_addresses(d, now_us);
     }
 }
 

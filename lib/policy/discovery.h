@@ -102,7 +102,8 @@ struct discovery_io {
 struct discovery_options {
     raft_id id;
     const char *advertise;
-    bool tls_only; /* this node makes no connections without TLS */
+    bool tls_only;  /* this node makes no connections without TLS */
+    bool log_fixed; /* only an operator changes an address in the log, as in etcd */
     uint64_t election_timeout_us;
     const char *seeds[DISCOVERY_SEEDS_MAX];
     uint32_t seed_count;

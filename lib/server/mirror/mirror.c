@@ -254,6 +254,8 @@ void mirror_turn(struct server *s, uint64_t now_us)
     raft_term term = raft_state(raft) == RAFT_LEADER && !member_stopping(s->member)
                          ? raft_term_current(raft)
                          : 0;
+    if (server_replaces_etcd(s) && replica_header(replica)->stage != STAGE_OPEN)
+        return; /* it is the standby of etcd's files; see lib/member/etcd */
     if (term != m->term) {
         m->term = term;
         m->load_us = 0;

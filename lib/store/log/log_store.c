@@ -406,6 +406,11 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
             code = entries_insert(s, &c, w, err);
         if (code == 0 && w->set_cluster)
             code = sq_meta_set_digest(&s->meta, "cluster_id", w->cluster_id, err);
+        if (code == 0 && w->member_id != 0) {
+            code = sq_meta_set_u64(&s->meta, "member_id", w->member_id, err);
+            s->member_id = s->segments.member_id =
+                w->member_id; /* a failed write is repeated, or fatal */
+        }
         entries += w->entry_count;
         for (size_t k = 0; k < w->entry_count; k++)
             bytes += w->entries[k]->size;

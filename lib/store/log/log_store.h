@@ -130,6 +130,7 @@ struct log_write {
     /* Set only in the first write that a member makes in a cluster, and zero otherwise. */
     bool set_cluster;
     struct digest cluster_id;
+    raft_id member_id; /* if not 0, it replaces the random one */
 };
 
 /*

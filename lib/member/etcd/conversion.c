@@ -1,0 +1,219 @@
+/*
+ * How a leader opens its cluster. A cluster that converts etcd's data is the standby of one of etcd's logs,
+ * and the tip of that log takes the place of its partner's id. Each step follows from the state, so
+ * any leader continues where its predecessor stopped.
+ *
+ *     no log chosen --a majority has named its logs--> copying --the last page--> open
+ *                                                         '--no member has that log for long--> abandoned
+ */
+#include <stddef.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/member/etcd/dropin_internal.h"
+
+enum { CONVERSION_PATIENCE = 30 }; /* election timeouts without a member that has the chosen log */
+
+static const struct state_header *header_of(const struct dropin *d)
+{
+    return replica_header(d->member->replica);
+}
+
+static struct log_tip chosen(const struct dropin *d)
+{
+    return (struct log_tip){d->record.side.partner.hi, d->record.side.partner.lo};
+}
+
+/* Returns whether the leader may take a step that follows from d->record. */
+static bool is_current(const struct dropin *d)
+{
+    return dropin_may_decide(d) && !d->reading.busy && header_of(d)->stage == STAGE_NEW &&
+           d->record.side.revision == header_of(d)->revision;
+}
+
+/* ---- steps ---- */
+
+static void propose(struct dropin *d, struct command *command)
+{
+    struct replica_answer refusal;
+    if (!dropin_propose(d, command, &refusal))
+        dropin_doing(d, "the conversion waits: %s", refusal.message);
+}
+
+static void end_stage(struct dropin *d, enum state_stage next)
+{
+    propose(d, &(struct command){.op = COMMAND_STAGE,
+                                 .stage = (uint8_t)next,
+                                 .mirror_revision = header_of(d)->revision});
+}
+
+static void take_step(struct dropin *d, const struct mirror_step *step)
+{
+    struct buf encoded;
+    buf_init(&encoded, LIMIT_ENTRY_BYTES);
+    mirror_step_append(&encoded, step);
+    propose(d,
+            &(struct command){.op = COMMAND_MIRROR, .mirror = slice_of(encoded.data, encoded.len)});
+    buf_release(&encoded);
+}
+
+/* ---- choosing a log ---- */
+
+/* By the rule of Raft's elections, the most advanced log of a majority has every acknowledged write. */
+static void choose(struct dropin *d)
+{
+    const struct raft_configuration *c = &replica_membership(d->member->replica)->configuration;
+    struct log_tip best = d->origin.tip;
+    uint32_t voters = 0, logs = best.index > 0;
+    for (uint32_t i = 0; i < c->count; i++)
+        voters += raft_configuration_is_voter(c, c->members[i].id);
+    for (const struct surveyed *s = d->surveyed; s < d->surveyed + d->surveyed_count; s++) {
+        if (!survey_is_member(s) || s->says.tip.index == 0 ||
+            !raft_configuration_is_voter(c, s->asked.id))
+            continue;
+        logs++;
+        best = tip_precedes(best, s->says.tip) ? s->says.tip : best;
+    }
+    if (logs <= voters / 2) {
+        dropin_doing(d, "waiting for the data of %u of etcd's %u voters", voters / 2 + 1, voters);
+        return;
+    }
+    log_info("log of etcd chosen", "term=%llu index=%llu", (unsigned long long)best.term,
+             (unsigned long long)best.index);
+    take_step(d, &(struct mirror_step){.kind = MIRROR_FOLLOW,
+                                       .partner = {.hi = best.term, .lo = best.index},
+                                       .urls = slice_str("etcd")});
+}
+
+static void find_holder(struct dropin *d)
+{
+    struct member *me = d->member;
+    const struct raft_configuration *c = &replica_membership(me->replica)->configuration;
+    uint64_t now_us = clock_now_us();
+    for (const struct surveyed *s = d->surveyed; s < d->surveyed + d->surveyed_count; s++) {
+        if (survey_is_member(s) && tip_contains(s->says.tip, chosen(d)) &&
+            raft_configuration_is_voter(c, s->asked.id)) {
+            d->held_us = now_us;
+            replica_transfer(me->replica, s->asked.id, now_us, NULL);
+            return;
+        }
+    }
+    dropin_doing(d, "waiting for a member that has the log of etcd that is being converted");
+    if (now_us - d->held_us > CONVERSION_PATIENCE * me->options.election_timeout_ms * 1000)
+        end_stage(d, STAGE_ABANDONED);
+}
+
+/* ---- copying ---- */
+
+static void page_made(struct dropin *d)
+{
+    const struct reading *r = &d->reading;
+    if (!is_current(d))
+        return;
+    dropin_doing(d, "converting etcd's data: %u%%", r->copied / 10);
+    if (r->done)
+        end_stage(d, STAGE_OPEN);
+    else
+        take_step(d, &(struct mirror_step){.kind = MIRROR_IMPORT,
+                                           .revision = d->record.side.revision,
+                                           .page = slice_of(r->page.data, r->page.len)});
+}
+
+static void copy(struct dropin *d)
+{
+    struct reading *r = &d->reading;
+    if (r->image && r->index == chosen(d).index) {
+        reading_post(d, READING_PAGE, page_made);
+        return;
+    }
+    r->index = chosen(d).index;
+    dropin_doing(d, "reading etcd's files");
+    reading_post(d, READING_IMAGE, dropin_wake);
+}
+
+static void evaluate_record(struct replica_request *request, struct state *state)
+{
+    struct dropin *d = (struct dropin *)((char *)request - offsetof(struct dropin, request));
+    d->read_code = state_mirror(state, &d->record, NULL);
+}
+
+static void record_read(struct work *w)
+{
+    struct dropin *d = ((struct machine_read *)w)->owner;
+    d->waits = false;
+    if (d->read.skipped || d->read_code != 0)
+        d->record.side.revision = 0;
+    else
+        dropin_wake(d);
+}
+
+static void read_record(struct dropin *d)
+{
+    d->waits = true;
+    d->read = (struct machine_read){
+        .work.done = record_read, .owner = d, .request = &d->request, .evaluate = evaluate_record};
+    machine_post_read(d->member->machine, &d->read);
+}
+
+/* ---- each turn ---- */
+
+static void lead(struct dropin *d)
+{
+    raft_term term = raft_term_current(replica_raft(d->member->replica));
+    if (d->term != term) {
+        d->term = term;
+        d->held_us = clock_now_us();
+    }
+    if (cluster_attempt(d->member->cluster_id) == 0)
+        end_stage(d, STAGE_OPEN);
+    else if (!is_current(d))
+        read_record(d);
+    else if (header_of(d)->role != MIRROR_NONE && tip_contains(d->origin.tip, chosen(d)))
+        copy(d);
+}
+
+void conversion_turn(struct dropin *d)
+{
+    struct member *me = d->member;
+    uint64_t attempt = cluster_attempt(me->cluster_id);
+    if (header_of(d)->stage == STAGE_ABANDONED) {
+        entering_again(d, attempt + 1);
+        return;
+    }
+    if (dropin_may_decide(d) && !d->reading.busy)
+        lead(d);
+    else if (attempt > 0 && raft_state(replica_raft(me->replica)) != RAFT_LEADER)
+        dropin_doing(
+            d, "waiting for a leader to convert etcd's data; this member has reached revision %llu",
+            (unsigned long long)(header_of(d)->role == MIRROR_STANDBY ? header_of(d)->held : 0));
+    if (attempt > 0)
+        survey_begin(d, replica_membership(me->replica), NULL);
+}
+
+/* A cluster never opens once the others have begun a later attempt, or have a leader in another cluster of the
+ * same data. This member may have missed the entry that says so, or may have founded its cluster alone. */
+static bool is_superseded_by(const struct dropin *d, const struct surveyed *s)
+{
+    const struct digest ours = d->member->cluster_id, theirs = s->says.cluster;
+    return s->answered && theirs.hi == ours.hi && !digest_equal(theirs, ours) &&
+           cluster_attempt(ours) > 0 &&
+           (cluster_attempt(theirs) > cluster_attempt(ours) ||
+            (cluster_attempt(theirs) == cluster_attempt(ours) && s->says.leads &&
+             raft_last_index(replica_raft(d->member->replica)) <= 1));
+}
+
+void conversion_surveyed(struct dropin *d)
+{
+    for (const struct surveyed *s = d->surveyed; s < d->surveyed + d->surveyed_count; s++) {
+        if (is_superseded_by(d, s)) {
+            entering_again(d, cluster_attempt(s->says.cluster));
+            return;
+        }
+    }
+    if (cluster_attempt(d->member->cluster_id) == 0 || !is_current(d))
+        return;
+    if (header_of(d)->role == MIRROR_NONE)
+        choose(d);
+    else if (!tip_contains(d->origin.tip, chosen(d)))
+        find_holder(d);
+}

@@ -1,0 +1,176 @@
+/*
+ * What a member does only as raftkv-etcd. README.md has the protocol and its reasons.
+ *
+ *   dropin.c      the life cycle, the timer, and the member's own entries
+ *   origin.c      the files that keep etcd away from the directory, and --force-new-cluster
+ *   survey.c      a round of hellos, and what they say besides the usual
+ *   entering.c    founding a cluster, or taking a place in one
+ *   reading.c     the thread that reads etcd's files
+ *   conversion.c  how a leader chooses one of etcd's logs, copies it, and opens the cluster
+ *   claims.c      members that are listed before they run
+ *   retention.c   the quota, and automatic compaction
+ */
+#ifndef RAFTKV_MEMBER_DROPIN_INTERNAL_H
+#define RAFTKV_MEMBER_DROPIN_INTERNAL_H
+
+#include "lib/etcd_files/etcd_dir.h"
+#include "lib/member/member_internal.h"
+
+/* The end of one of etcd's logs. Its index is 0 if there is no log. */
+struct log_tip {
+    uint64_t term, index;
+};
+
+static inline bool tip_precedes(struct log_tip a, struct log_tip b)
+{
+    return a.term != b.term ? a.term < b.term : a.index < b.index;
+}
+
+/* A leader never rewrites its own entries, so a log of the same term that is as long contains the other. */
+static inline bool tip_contains(struct log_tip own, struct log_tip other)
+{
+    return own.term == other.term && own.index >= other.index;
+}
+
+/* What a member has recorded of etcd's files when it shut etcd out. */
+struct origin {
+    uint64_t fingerprint; /* 0: there were none */
+    struct log_tip tip;
+    uint64_t attempt; /* the lowest attempt of a conversion that it may take part in */
+    uint64_t wipes;   /* 1: its own files belong to a cluster that will never open */
+};
+
+/* What a node says of itself in a hello, besides struct hello. */
+struct statement {
+    struct digest cluster; /* that it has or would found; zero while it does not know */
+    struct log_tip tip;
+    bool leads;
+};
+
+struct surveyed {
+    struct dropin *dropin;
+    struct member_address asked;
+    bool answered; /* the remaining fields are valid */
+    char why[200]; /* otherwise: why it has not */
+    struct hello hello;
+    struct statement says;
+};
+
+enum reading_kind { READING_IMAGE, READING_PAGE, READING_ORIGIN, READING_END };
+
+/* The one piece of work that the thread has at a time. The loop may read `dir` and `image` in between. */
+struct reading {
+    struct work work;
+    struct worker *worker; /* NULL until there is work */
+    bool busy, cancelled;  /* the second is atomic */
+    unsigned share;        /* atomic: the progress of a build, from 0 to 1000 */
+    void (*done_with)(struct dropin *d);
+    struct etcd_dir *dir;
+    struct etcd_image *image;
+    uint64_t index; /* READING_IMAGE: that of the image; 0 stands for the end of the log */
+    /* The results. */
+    int code;
+    struct err err;
+    struct buf page;
+    bool done;
+    unsigned copied; /* from 0 to 1000 */
+};
+
+enum { RETENTION_SAMPLES = 61 };
+
+struct retention {
+    struct {
+        uint64_t at_us, history_bytes;
+        kv_version version;
+    } samples[RETENTION_SAMPLES];
+    uint64_t count;           /* of all samples that were taken */
+    uint64_t compacted_bytes; /* `history_bytes` of the last sample that was compacted */
+};
+
+struct dropin {
+    struct member *member;
+    const struct member_etcd *options;
+    struct loop_timer *timer;
+    bool stopped;
+    struct origin origin;
+    bool fenced;     /* `origin` is on the disk */
+    char doing[800]; /* why the member serves no clients yet */
+    uint64_t doing_said_us;
+
+    /* The cluster that this node would found, and its place there. They are known once `id` is not 0. */
+    raft_id id;
+    struct membership founders;
+    struct digest cluster;
+    bool entering, founds; /* the decision has been made */
+    struct disk_cluster write;
+
+    struct surveyed surveyed[RAFT_MEMBERS_MAX];
+    uint32_t surveyed_count, unanswered;
+    char statement[128];
+
+    struct reading reading;
+
+    /* A leader's work. It has at most one entry or one read of the state in flight. */
+    struct replica_request request;
+    bool waits;
+    raft_term term;
+    struct machine_read read;
+    struct mirror record; /* as last read */
+    int read_code;
+    uint64_t held_us; /* when it last saw a member that has the chosen log */
+
+    struct retention retention;
+};
+
+/* ---- dropin.c ---- */
+void dropin_wake(struct dropin *d); /* makes the timer due */
+/* Sets `doing`, and logs it now and then. */
+void dropin_doing(struct dropin *d, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+/* Returns whether this member leads, has applied its whole log, and has no work in flight. */
+bool dropin_may_decide(const struct dropin *d);
+/* Proposes an entry, and wakes the timer when it has been applied. Returns false if it is refused for now. */
+bool dropin_propose(struct dropin *d, struct command *command, struct replica_answer *refusal);
+
+/* ---- origin.c ---- */
+/* These run before the data directory is opened, and after the log has been. */
+int origin_prepare(struct dropin *d, struct err *err);
+int origin_verify(struct dropin *d, struct err *err);
+int origin_force(struct dropin *d, struct err *err);
+/* Shuts etcd out, and stores d->origin. It blocks. */
+int origin_store(const struct dropin *d, struct err *err);
+
+/* ---- survey.c ---- */
+/* Asks those of the members that `wanted` accepts, or all if that is NULL, and calls `dropin_surveyed` once all have
+ * answered or failed. It does nothing while a survey runs. */
+void survey_begin(struct dropin *d, const struct membership *members,
+                  bool (*wanted)(const struct member_address *a));
+void dropin_surveyed(struct dropin *d);
+/* Returns whether the node that has answered is that member of this member's cluster. */
+bool survey_is_member(const struct surveyed *s);
+
+/* ---- entering.c ---- */
+int entering_start(struct dropin *d, struct err *err);
+void entering_turn(struct dropin *d);
+void entering_surveyed(struct dropin *d);
+/* Returns which attempt of a conversion a cluster is, from 1 on, or 0 if it began without etcd's data. */
+uint64_t cluster_attempt(struct digest cluster);
+/* Stops the node, so that it starts again without its files and takes part in this attempt. */
+void entering_again(struct dropin *d, uint64_t attempt);
+
+/* ---- reading.c ---- */
+/* `done` runs on the loop if the work succeeds. Otherwise the member gives up. */
+void reading_post(struct dropin *d, enum reading_kind kind, void (*done)(struct dropin *d));
+void reading_close(struct dropin *d); /* waits for the thread */
+
+/* ---- conversion.c ---- */
+void conversion_turn(struct dropin *d);
+void conversion_surveyed(struct dropin *d);
+
+/* ---- claims.c ---- */
+bool claims_turn(struct dropin *d); /* returns whether a member is unclaimed */
+void claims_surveyed(struct dropin *d);
+
+/* ---- retention.c ---- */
+void retention_turn(struct dropin *d, uint64_t now_us);
+
+#endif

@@ -1,0 +1,109 @@
+/* What bounds the data as etcd does: the alarm of --quota-backend-bytes, and automatic compaction. */
+#include "lib/base/log.h"
+#include "lib/kv/auth/auth.h"
+#include "lib/kv/txn/txn.h"
+#include "lib/member/etcd/dropin_internal.h"
+
+enum {
+    QUOTA_CLEAR_PERCENT = 80,
+    RETENTION_REVISIONS_US = 300000000, /* between two compactions by the number of revisions */
+    STEP_BYTES = 256,
+};
+
+static bool propose_step(struct dropin *d, enum txn_kind kind, uint64_t number)
+{
+    struct replica_answer refusal;
+    struct buf steps;
+    buf_init(&steps, STEP_BYTES);
+    txn_step_append(&steps, &(struct txn_step){.part = TXN_THEN, .kind = kind, .number = number});
+    struct command command = {
+        .op = COMMAND_TXN, .who.user = AUTH_MEMBER, .steps = slice_of(steps.data, steps.len)};
+    bool proposed = dropin_propose(d, &command, &refusal);
+    buf_release(&steps);
+    return proposed;
+}
+
+/* ---- the quota ---- */
+
+/* Free pages do not count. Rows that are being flushed may be in the file already, so they do not either. */
+static uint64_t bytes_in_use(struct member *me)
+{
+    struct machine_stats m;
+    machine_stats(me->machine, &m);
+    uint64_t pages = m.kv_bytes + m.kv_owed_bytes;
+    return (pages > m.kv_free_bytes ? pages - m.kv_free_bytes : 0) +
+           (m.frozen == 0 ? m.overlay_bytes : 0);
+}
+
+static void keep_quota(struct dropin *d)
+{
+    uint64_t quota = d->options->quota_bytes;
+    bool raised = replica_header(d->member->replica)->over_quota;
+    uint64_t used = quota > 0 ? bytes_in_use(d->member) : 0;
+    bool over = used > (raised ? quota / 100 * QUOTA_CLEAR_PERCENT : quota);
+    if (over == raised || !propose_step(d, TXN_ALARM, over))
+        return;
+    log_write(over ? LOG_WARN : LOG_INFO, "quota", "used=%llu quota=%llu what=\"%s\"",
+              (unsigned long long)used, (unsigned long long)quota,
+              over ? "the alarm NOSPACE refuses writes that add data; delete keys and compact"
+                   : "the alarm NOSPACE has ended");
+}
+
+/* ---- compaction ---- */
+
+/* Every member takes samples, so that a new leader knows the age of versions. */
+static bool take_sample(struct dropin *d, uint64_t interval_us, uint64_t now_us)
+{
+    struct retention *r = &d->retention;
+    const struct replica *replica = d->member->replica;
+    if (r->count > 0 && now_us - r->samples[(r->count - 1) % RETENTION_SAMPLES].at_us < interval_us)
+        return false;
+    size_t i = r->count++ % RETENTION_SAMPLES;
+    r->samples[i].at_us = now_us;
+    r->samples[i].history_bytes = replica_header(replica)->history_bytes;
+    r->samples[i].version =
+        state_version_at(replica_header(replica), replica_applied_index(replica));
+    return true;
+}
+
+/* A compaction takes a version itself, so it is left out unless a key has changed since the last one. */
+static void compact(struct dropin *d, kv_version version, uint64_t history_bytes)
+{
+    if (history_bytes != d->retention.compacted_bytes && dropin_may_decide(d) &&
+        version > replica_header(d->member->replica)->compacted &&
+        propose_step(d, TXN_COMPACT, version))
+        d->retention.compacted_bytes = history_bytes;
+}
+
+static void compact_by_time(struct dropin *d, uint64_t retain_us, uint64_t now_us)
+{
+    const struct retention *r = &d->retention;
+    take_sample(d, retain_us / (RETENTION_SAMPLES - 1) + 1, now_us);
+    for (uint64_t age = 1; age <= r->count && age <= RETENTION_SAMPLES; age++) {
+        size_t i = (r->count - age) % RETENTION_SAMPLES;
+        if (now_us - r->samples[i].at_us >= retain_us) {
+            compact(d, r->samples[i].version, r->samples[i].history_bytes);
+            return;
+        }
+    }
+}
+
+static void compact_by_count(struct dropin *d, uint64_t revisions, uint64_t now_us)
+{
+    const struct retention *r = &d->retention;
+    if (!take_sample(d, RETENTION_REVISIONS_US, now_us) || r->count == 1)
+        return;
+    size_t i = (r->count - 1) % RETENTION_SAMPLES;
+    if (r->samples[i].version > revisions)
+        compact(d, r->samples[i].version - revisions, r->samples[i].history_bytes);
+}
+
+void retention_turn(struct dropin *d, uint64_t now_us)
+{
+    if (dropin_may_decide(d))
+        keep_quota(d);
+    if (d->options->retain_ms > 0)
+        compact_by_time(d, d->options->retain_ms * 1000, now_us);
+    else if (d->options->retain_revisions > 0)
+        compact_by_count(d, d->options->retain_revisions, now_us);
+}
