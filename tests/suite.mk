@@ -94,6 +94,9 @@ part_owners = $(checker) run --moves 300 --switches 100
 part_etcd = $(usual_programs) tests/etcd/all.sh
 part_etcd35 = tests/compat/debian13_unpack.sh $(BUILD)/etcd-3.5 etcd-server $(foreach count,1 3,&& $(usual_programs) \
 	tests/etcd/run.sh --members $(count) differential.py --reference $(BUILD)/etcd-3.5/root/usr/bin/etcd)
+part_dropin = tests/compat/debian13_unpack.sh $(BUILD)/etcd-3.5 etcd-server etcd-client && \
+	export PATH="$(abspath $(BUILD))/etcd-3.5/root/usr/bin:$$PATH:$(CURDIR)/build/etcd-clients/bin" && \
+	tests/etcd/dropin.sh $(BUILD)/bin/raftkv-etcd && $(usual_programs) tests/etcd/run.sh --etcd --members 3 swap.sh
 part_debian13 = tests/compat/debian13.sh $(BUILD)
 part_package = tests/deploy/package.sh $(BUILD)
 # Together these run every test with each number of I/O threads, and under each sanitizer.
@@ -115,7 +118,7 @@ test-all: export WERROR = 1
 test-all:
 	+@PASSED=$(BUILD)/passed $(call run_parts,build clang flags lint unit points sim-long nodes-long nodes-san \
 		explore-long mirror-long hand-over shards-long moves histories odd e2e-release long kills memory \
-		join join-busy run-1 run-2 owners etcd etcd35 $(museum_shares:%=museum-%) debian13 package e2e-san-1 e2e-san-2 \
+		join join-busy run-1 run-2 owners etcd etcd35 dropin $(museum_shares:%=museum-%) debian13 package e2e-san-1 e2e-san-2 \
 		unit-tsan e2e-tsan-1 e2e-tsan-2 e2e-tsan-3 soak)
 
 # --- the other ways to run them

@@ -75,13 +75,13 @@ await_member() {
     return 1
 }
 
-# The member runs below a shell that records its exit status.
+# The member runs below a shell that records its exit status. ETCD_PROGRAM names a program to run in place of etcd.
 launch() { # MEMBER
     local dir=$STORE/$1 client peer member cluster='' command
     client=$(client_url "$1") peer=$(peer_url "$1")
     for member in $(members); do cluster+=${cluster:+,}n$member=$(peer_url "$member"); done
     if is_etcd; then
-        command=(etcd --name "n$1" --data-dir "$dir/data" --initial-cluster "$cluster"
+        command=("${ETCD_PROGRAM:-etcd}" --name "n$1" --data-dir "$dir/data" --initial-cluster "$cluster"
             --{listen,advertise}-client-urls="$client" --{listen,initial-advertise}-peer-urls="$peer")
     else
         command=("$bin/raftkv-node" --node-id "n$1" --data-dir "$dir/data" --cluster "$cluster"
