@@ -72,10 +72,11 @@ static void test_results(void)
     struct decoded_response d;
     const struct api_response *r = &d.response;
     struct buf reply;
-    buf_init(&reply, 600);
+    buf_init(&reply, BUNDLE_BYTES);
     must(bundle_result_append(2, &(struct api_response){&refusal, .index = 13}, &reply));
     must(bundle_result_append(0, &(struct api_response){.index = 12, .written = &written}, &reply));
     size_t len = reply.len;
+    reply.max = len + 10;
     ok(!bundle_result_append(1, &(struct api_response){.written = &written}, &reply) &&
            reply.len == len,
        "a result that does not fit leaves no trace");
