@@ -196,6 +196,12 @@ static bool turned_away(struct http_api *api, struct http_request *r, const stru
     struct api_error error;
     struct err err;
     const struct server_visitor visitor = visitor_of(r, e);
+    if (http_request_header(r, "X-Etcd-Cluster-ID", NULL)) {
+        /* A member of etcd takes the status 403 or 410 for the news of its removal, and exits. */
+        reply_failure(api->site, r, ERR_NOT_FOUND,
+                      "this is RaftKV, which cannot serve together with etcd");
+        return true;
+    }
     if (server_gate(api->server, &visitor, &err) == 0)
         return false;
     server_gate_refused(api->server, &visitor, &err);
