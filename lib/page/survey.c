@@ -11,8 +11,7 @@
  * The connections have this member's certificate, which counts as admin unless a request has an
  * Authorization header. This node's knowledge of the users may be old, so it lends that right only
  * to fetch views for an administrator, and the other member decides about everything else.
- *
- * The peer ports of raftkv-etcd admit only forwarded requests, so there a request names its user instead.
+ * The peer ports of raftkv-etcd admit only forwarded requests, so there a request names that right.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -223,15 +222,6 @@ static struct link_request view_request(const struct live_page *page, const char
         .idempotent = true};
 }
 
-/* This replaces the first header, which is Authorization. */
-static void mark_forwarded(const struct live_page *page, struct identity who,
-                           char user[ROUTE_USER_BYTES], struct link_request *request)
-{
-    request->forwarded_by = member_id(page->member);
-    request->headers[0].name = "RaftKV-User";
-    request->headers[0].value = route_user(who, user);
-}
-
 static void ask(struct respondent *p)
 {
     const struct live_page *page = p->round->page;
@@ -240,8 +230,11 @@ static void ask(struct respondent *p)
                                                page->site->cluster, SURVEY_VIEW_BYTES);
     char user[ROUTE_USER_BYTES];
     request.member = to->name;
-    if (server_replaces_etcd(page->server))
-        mark_forwarded(page, (struct identity){.user = AUTH_MEMBER}, user, &request);
+    if (server_replaces_etcd(page->server)) {
+        request.forwarded_by = member_id(page->member);
+        request.headers[0].name = "RaftKV-User";
+        request.headers[0].value = route_user((struct identity){.user = AUTH_MEMBER}, user);
+    }
     p->pending_us = clock_now_us();
     link_send(page->survey->link, &p->call, &request, view_came, p);
 }
@@ -348,8 +341,7 @@ static void relay(struct live_page *page, struct http_request *r, const struct m
     const char *credentials = http_request_header(r, "Authorization", NULL);
     if (!credentials || !server_auth_enabled(page->server))
         credentials = r->caller->credentials.proof == API_MEMBER_CERTIFICATE ? NULL : anonymous;
-    char user[ROUTE_USER_BYTES];
-    struct link_request request = {
+    const struct link_request request = {
         .headers = {{"Authorization", credentials},
                     {"If-Match", http_request_header(r, "If-Match", NULL)},
                     {"If-None-Match", http_request_header(r, "If-None-Match", NULL)}},
@@ -358,12 +350,6 @@ static void relay(struct live_page *page, struct http_request *r, const struct m
         .timeout_ms = API_TIMEOUT_DEFAULT_MS + SURVEY_TIMEOUT_MS,
         .reply_max = LIMIT_PEER_MESSAGE_BYTES,
         .idempotent = !http_request_writes(r)};
-    if (server_replaces_etcd(page->server)) {
-        mark_forwarded(page, r->caller->who, user, &request);
-        /* A follower does not forward a write a second time. */
-        to = http_request_writes(r) && member_leader(page->member) ? member_leader(page->member)
-                                                                   : to;
-    }
     route_relay(page->site, r, page->survey->link, to, path, request, &page->survey->relays);
 }
 
@@ -380,8 +366,7 @@ void serve_survey_relay(void *self, struct http_request *r, struct slice member)
         reply_failure(page->site, r, err.code, "%s", err.text);
     else if (http_request_header(r, "RaftKV-Client", NULL))
         reply_failure(page->site, r, ERR_BAD_REQUEST, "RaftKV-Client is not supported here");
-    else if (r->caller->credentials.proof == API_CERTIFICATE && server_auth_enabled(page->server) &&
-             !server_replaces_etcd(page->server))
+    else if (r->caller->credentials.proof == API_CERTIFICATE && server_auth_enabled(page->server))
         reply_failure(page->site, r, ERR_FORBIDDEN,
                       "a client certificate cannot be relayed; use a token, or ask that member");
     else if (page->survey->relays == SURVEY_RELAYS)
