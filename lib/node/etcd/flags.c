@@ -121,12 +121,14 @@ static int assign(struct flags *f, const struct flag *flag, const char *spelling
 {
     size_t row = (size_t)(flag - flag_table);
     int64_t value = 0;
+    mem_free(f->text[row]);
+    text = f->text[row] = mem_strdup(text);
+    for (char *c = f->text[row]; (c = strpbrk(c, "\r\n")) != NULL;)
+        *c = ' '; /* a list in YAML may span lines */
     if (!parse(flag, text, yaml, &value)) {
         return err_set(err, ERR_USAGE, "invalid value '%.100s' for %s: it must be %s%s", text,
                        spelling, expected(flag), flag->words ? flag->words : "");
     }
-    mem_free(f->text[row]);
-    f->text[row] = mem_strdup(text);
     f->number[row] = value;
     return 0;
 }
@@ -362,7 +364,7 @@ int flags_read(struct flags *f, int argc, char *const *argv, char *const *enviro
 void flags_help(struct buf *out)
 {
     for (const struct flag *flag = flag_table; flag < flag_table + FLAGS_USED; flag++) {
-        buf_printf(out, "  --%s%s%s\n      %s", flag->name, flag->words ? " " : "",
+        buf_printf(out, "  --%s%s%s\n          %s", flag->name, flag->words ? " " : "",
                    flag->words ? flag->words : "", flag->help);
         if (flag->usual && strcmp(flag->usual, "false") != 0)
             buf_printf(out, " (default: %s)", flag->usual);
