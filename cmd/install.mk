@@ -11,7 +11,7 @@ page_of = $(to)/share/man/man$(patsubst .%,%,$(suffix $(1)))/$(notdir $(1))
 # Calls $(1) with source and place of each file that goes into a directory of others.
 define placed_files
 $(foreach page,$(man_pages),$(call $(1),$(page),$(call page_of,$(page))))
-$(foreach program,$(programs),
+$(foreach program,$(filter-out raftkv-etcd,$(programs)),
 $(call $(1),cmd/completion/raftkv.bash,$(to)/share/bash-completion/completions/$(program))
 $(call $(1),cmd/completion/raftkv.fish,$(to)/share/fish/vendor_completions.d/$(program).fish))
 $(call $(1),lib/public/raftkv.h,$(to)/include/raftkv.h)
