@@ -273,7 +273,7 @@ static void raise_descriptors(struct node *n)
     kept = others + (kept < LIMIT_PEER_CONNECTIONS ? kept : LIMIT_PEER_CONNECTIONS);
     most = limit.rlim_cur > 2 * kept ? limit.rlim_cur - kept : limit.rlim_cur / 2;
     /* The limit applies to each port. */
-    most /= 1U + (n->options.grpc_port != 0) + (n->options.etcd_port != 0);
+    most /= 1U + (n->options.grpc_port != 0) + (n->options.etcd_port != 0 || n->options.etcd);
     if (most >= n->options.server.connections_max)
         return;
     n->options.server.connections_max = most;

@@ -48,7 +48,8 @@ struct tls {
      * mutex held, and let a peer check its verdicts without it. */
     atomic_uint authorities_version, names_version;
     _Atomic uint64_t reloaded_us, renamed_us;
-    struct err suspected; /* the failure of the last reload; used only by tls_reload */
+    atomic_bool said_unresolved; /* see may_come_from */
+    struct err suspected;        /* the failure of the last reload; used only by tls_reload */
 
     pthread_mutex_t mutex; /* protects the remaining fields, and is never held during I/O */
     struct tls_set *set;

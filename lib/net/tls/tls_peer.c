@@ -6,6 +6,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/net/tls/tls_internal.h"
 #include "lib/net/url.h"
@@ -246,7 +247,7 @@ enum tls_verdict tls_peer_client(struct tls *t, struct tls_peer *p)
 }
 
 /* etcd resolves host names for this comparison. A handshake must not wait for that, so any host name suffices. */
-static bool may_come_from(X509 *certificate, const uint8_t address[16])
+static bool may_come_from(struct tls *t, X509 *certificate, const uint8_t address[16])
 {
     static const uint8_t mapped[12] = {[10] = 0xff, 0xff};
     size_t skip = memcmp(address, mapped, sizeof(mapped)) == 0 ? sizeof(mapped) : 0;
@@ -257,10 +258,13 @@ static bool may_come_from(X509 *certificate, const uint8_t address[16])
         has_address |= sk_GENERAL_NAME_value(names, i)->type == GEN_IPADD;
     }
     GENERAL_NAMES_free(names);
-    bool may =
-        has_host || !has_address || X509_check_ip(certificate, address + skip, 16 - skip, 0) == 1;
+    bool listed = X509_check_ip(certificate, address + skip, 16 - skip, 0) == 1;
     ERR_clear_error();
-    return may;
+    if (!listed && has_host && !atomic_exchange(&t->said_unresolved, true))
+        log_warn("tls names not resolved",
+                 "what=\"a member's certificate has host names, and unlike in etcd they are not "
+                 "compared with its address; --peer-cert-allowed-hostname can restrict them\"");
+    return listed || has_host || !has_address;
 }
 
 enum tls_verdict tls_peer_admitted(struct tls *t, struct tls_peer *p, const uint8_t address[16])
@@ -270,7 +274,7 @@ enum tls_verdict tls_peer_admitted(struct tls *t, struct tls_peer *p, const uint
     enum tls_verdict verdict = tls_peer_client(t, p);
     if (verdict != TLS_ACCEPTED || !t->rules.from_own_address)
         return verdict;
-    p->at_home = p->at_home || may_come_from(p->certificate, address);
+    p->at_home = p->at_home || may_come_from(t, p->certificate, address);
     return p->at_home ? TLS_ACCEPTED : TLS_WRONG_NAME;
 }
 
