@@ -216,6 +216,36 @@ static void test_flood(void)
     is_i64(submit(&r, 2, "alice", "changed"), ERR_SHUTTING_DOWN, "and refuses more");
 }
 
+static void test_bcrypt(void)
+{
+    static const char known[] =
+        "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW"; /* of U*U */
+    struct result r;
+    passwords = passwords_new(loop);
+    snprintf(alice.password, sizeof(alice.password), "%s", known);
+    submit(&r, 1, "alice", "U*U");
+    is_i64(await(&r), 0, "any node verifies a hash of bcrypt");
+    submit(&r, 1, "alice", "U*V");
+    is_i64(await(&r), ERR_UNAUTHENTICATED, "and refuses another password");
+    struct api_caller longer = caller_of(1, "alice", "U*U");
+    longer.credentials.secret[longer.credentials.secret_len++] = '\0';
+    r.code = passwords_verify(passwords, &longer, &alice, ended, &r);
+    is_i64(await(&r), ERR_UNAUTHENTICATED, "even one that differs only after a NUL");
+
+    set_password("older");
+    passwords_use_bcrypt(passwords, 4);
+    submit(&r, 1, "alice", "older");
+    is_i64(await(&r), 0, "a node that hashes with bcrypt verifies Argon2id");
+    set_password("newer");
+    ok(passwords_is_bcrypt(slice_str(alice.password)) && strstr(alice.password, "$2a$04$"),
+       "a new hash has the cost");
+    submit(&r, 1, "alice", "newer");
+    is_i64(await(&r), 0, "and is verified");
+    submit(&r, 1, "nobody", "newer");
+    is_i64(await(&r), ERR_UNAUTHENTICATED, "an unknown name is refused");
+    passwords_free(passwords);
+}
+
 int main(void)
 {
     test_limits();
@@ -224,6 +254,7 @@ int main(void)
     test_verdicts();
     test_flood();
     passwords_free(passwords);
+    test_bcrypt();
     loop_free(loop);
     return done();
 }
