@@ -84,17 +84,17 @@ free_mib() {
 }
 
 refused_for_room() { # NODE
+    # shellcheck disable=SC2154 # http sets it
     http PUT "$1" /kv/probe --data-binary x && [ "$http_status" = 507 ]
 }
 
 # Other programs take all but MIB of the small disk, and then also what the node frees of its log.
-fill_until_refused() { # NODE MIB
-    filled_and_refused() {
-        (($(free_mib) <= $2)) || fallocate -l "$(($(free_mib) - $2))M" "$(mktemp -p "$small")"
-        refused_for_room "$1"
-    }
-    wait_until "$E2E_WAIT_SECONDS" filled_and_refused "$@"
+filled_and_refused() { # NODE MIB
+    (($(free_mib) <= $2)) || fallocate -l "$(($(free_mib) - $2))M" "$(mktemp -p "$small")"
+    refused_for_room "$1"
 }
+
+fill_until_refused() { wait_until "$E2E_WAIT_SECONDS" filled_and_refused "$@"; }
 
 teardown() {
     [ -z "${load_pid:-}" ] || kill -KILL "$load_pid" 2>/dev/null || true
