@@ -55,7 +55,8 @@ e2e:
 # --- make test
 part_races = $(submake) VARIANT=tsan $(BUILD)/tsan/races && $(BUILD)/tsan/races 3 >/dev/null
 part_sim = $(checker) sim --seeds 1..500 --jobs $(JOBS)
-part_nodes = $(checker) nodes --seeds 1..250 --jobs $(JOBS)
+part_nodes = $(checker) nodes --seeds 1..250 --jobs $(JOBS) && \
+	$(checker) nodes --layout conversion --seeds 1..100 --coverage --jobs $(JOBS)
 part_explore = tests/sim/explore.sh 100000 $(checker) --jobs $(JOBS)
 part_mirror = $(checker) mirror --search
 part_shards = $(checker) shards --search
@@ -73,7 +74,8 @@ part_lint = $(submake) lint-all
 # Its power losses are simulated, so a real disk would only add the time of its syncs.
 part_points = TMPDIR=$$(TMPDIR= tests/scratch.sh) RAFTKV_POINTS=10000 $(BUILD)/san/tests/unit/store_points
 part_sim-long = $(checker) sim --seeds 1..10000 --coverage --jobs $(JOBS)
-part_nodes-long = $(checker) nodes --time 10m --coverage --jobs $(JOBS)
+part_nodes-long = $(checker) nodes --time 10m --coverage --jobs $(JOBS) && \
+	$(checker) nodes --layout conversion --time 3m --jobs $(JOBS)
 part_nodes-san = $(BUILD)/san/bin/raftkv-check nodes --seeds 1..30 --jobs $(JOBS)
 part_explore-long = tests/sim/explore.sh 10000000 $(checker) --jobs $(JOBS)
 part_mirror-long = $(checker) mirror --seeds 1..500 --coverage

@@ -8,7 +8,8 @@
 
 struct nodes_options nodes_options = {.reduce_ms = 60000};
 
-static const char *const layouts[] = {"any", "cluster", "mirror", "shards", "quiet", NULL};
+static const char *const layouts[] = {"any",   "cluster",    "mirror", "shards",
+                                      "quiet", "conversion", NULL};
 
 static const struct opt options[] = {
     {.name = "seed",
@@ -43,7 +44,7 @@ static const struct opt options[] = {
      .type = OPT_WORD,
      .value = &nodes_options.layout,
      .argument = "WORD",
-     .help = "what to simulate: any, cluster, mirror, shards or quiet",
+     .help = "what to simulate: any, cluster, mirror, shards, quiet or conversion",
      .words = layouts,
      .fallback = "any"},
     {.name = "only",

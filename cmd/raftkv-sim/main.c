@@ -10,10 +10,11 @@
 
 enum { SEEDS_DEFAULT = 100, FOCUS_S = 10 };
 
-/* sim.mk renames the two functions, and processes.ld defines the bounds. */
+/* sim.mk renames these functions, and processes.ld defines the bounds. */
 int node_main(int argc, char **argv);
 int ctl_main(int argc, char **argv);
-extern char node_data[], ctl_data[], library_data[], library_data_end[];
+int etcd_main(int argc, char **argv);
+extern char node_data[], ctl_data[], etcd_data[], library_data[], library_data_end[];
 
 /* The simulator frees nothing of its own, so LeakSanitizer would fail every run. */
 int leaks_are_ignored(void) __asm__("__lsan_is_turned_off");
@@ -61,8 +62,12 @@ static void print_violation(uint64_t seed, const struct nodes_result *r)
 
 static int explain(struct err *err)
 {
-    static const char *const layouts[LAYOUTS] = {"", " --layout cluster", " --layout mirror",
-                                                 " --layout shards", " --layout quiet"};
+    static const char *const layouts[LAYOUTS] = {"",
+                                                 " --layout cluster",
+                                                 " --layout mirror",
+                                                 " --layout shards",
+                                                 " --layout quiet",
+                                                 " --layout conversion"};
     static struct nodes_result told;
     if (nodes_options.reduce_ms > 0)
         printf("seed %" PRIu64 " breaks the promise of %s; looking for a smaller run\n", setup.seed,
@@ -149,7 +154,8 @@ static int run_many(struct nodes_series *series, int *status, struct err *err)
 
 static struct nodes_programs programs = {
     .node = {.main = node_main, .data = node_data, .data_end = ctl_data},
-    .ctl = {.main = ctl_main, .data = ctl_data, .data_end = library_data},
+    .ctl = {.main = ctl_main, .data = ctl_data, .data_end = etcd_data},
+    .etcd = {.main = etcd_main, .data = etcd_data, .data_end = library_data},
     .libraries = {.data = library_data, .data_end = library_data_end}};
 
 static int run(int operand_count, const char *const *operands)
@@ -184,6 +190,7 @@ int main(int argc, char **argv)
         .otherwise = &command};
     os_program_init(&programs.node);
     os_program_init(&programs.ctl);
+    os_program_init(&programs.etcd);
     os_program_init(&programs.libraries);
     command = nodes_command_with(run);
     return program_main(&program, argc, argv);

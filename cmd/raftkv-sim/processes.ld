@@ -14,6 +14,9 @@ SECTIONS
         *.a:credentials.o(.data .data.rel .data.rel.local* .bss*)
         *.a:*_options.o(.data .data.rel .data.rel.local* .bss*)
         . = ALIGN(64);
+        etcd_data = .;
+        */raftkv-etcd/*.o(.data .data.rel .data.rel.local .bss)
+        . = ALIGN(64);
         library_data = .;
         *.a:budget.o(.bss*)
         *.a:check.o(.bss*)

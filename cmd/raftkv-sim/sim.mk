@@ -1,6 +1,6 @@
-# raftkv-sim contains raftkv-node and raftkv-ctl, whose main functions get other names. The simulator's layers replace
-# functions of the C library, so they stay out of the archive that the other programs use.
-guests := node ctl
+# raftkv-sim contains raftkv-node, raftkv-ctl and raftkv-etcd, whose main functions get other names. The simulator's
+# layers replace functions of the C library, so they stay out of the archive that the other programs use.
+guests := node ctl etcd
 guest_objects := $(call objects,$(filter-out %/main.c,$(filter $(guests:%=cmd/raftkv-%/%),$(cmd_sources)))) \
 	$(guests:%=$(OUT)/obj/cmd/raftkv-%/guest.o)
 wrapped = $(shell sed -nE 's/^WRAP[^,]*, ([a-z_0-9]+).*/\1/p' $(sim_sources))

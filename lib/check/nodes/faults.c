@@ -177,8 +177,9 @@ static const struct fault_kind *draw_kind(struct prng *p)
     const struct fault_kind *chosen = kinds;
     unsigned sum = 0;
     for (const struct fault_kind *k = kinds; k < kinds + COUNT(kinds); k++) {
-        unsigned weight =
-            k->needs_power_loss && !world.plan.os.power_fails ? 0 : weight_of(k->name, k->weight);
+        bool impossible = (k->needs_power_loss && !world.plan.os.power_fails) ||
+                          (k->begin == silence_leader && world.plan.layout == LAYOUT_CONVERSION);
+        unsigned weight = impossible ? 0 : weight_of(k->name, k->weight);
         if (weight > 0 && prng_below(p, sum += weight) < weight)
             chosen = k;
     }
@@ -227,12 +228,14 @@ static void strike(void *item)
     const struct fault_kind *kind = draw_kind(p);
     uint64_t longest_ms = ONE_OF(p, 100, 1000, 3000, 7000),
              duration = between(p, 1, longest_ms * OS_MS);
-    bool waits = plan->acts > 0 && one_in(p, plan->clusters > 1 ? 2 : 4);
+    bool waits = plan->acts > 0 &&
+                 one_in(p, plan->clusters > 1 || plan->layout == LAYOUT_CONVERSION ? 2 : 4);
     if (waits && one_in(p, 2)) { /* another leader must continue the step */
         kind = &kinds[prng_below(p, DEPOSING_KINDS)];
         duration += 2 * plan->election_ms * OS_MS;
     }
-    os_sleep(prng_below(p, plan->duration));
+    uint64_t delay = prng_below(p, plan->duration);
+    os_sleep(waits && plan->layout == LAYOUT_CONVERSION ? 0 : delay);
     f.node = waits ? lie_in_wait(p, world.began + plan->duration) : draw_victim(p);
     if (f.node && node_runs(f.node)) {
         f.until = os_now() + duration;

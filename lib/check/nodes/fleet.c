@@ -5,7 +5,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/program.h"
-#include "lib/check/nodes/world_internal.h"
+#include "lib/check/nodes/conversion_internal.h"
 
 enum { ARGUMENTS_MAX = 64, RESTART_US = 500000, DRIFT_PPM = 4000 };
 
@@ -48,6 +48,7 @@ static void on_output(void *node, int fd, const char *line)
                  n->host->name, after_time);
     if (strstr(line, " state state="))
         note_leadership(n, strstr(line, " state=leader ") != NULL);
+    conversion_logged(n, line);
     n->abandons |= strstr(line, " audit incomplete ") != NULL;
     last_lines[n - world.nodes] = text("%s", after_time);
     bool notable = strncmp(after_time, "info", 4) == 0
@@ -98,11 +99,27 @@ static void add_limits(struct arguments *a, struct prng *p)
     add(a, text("--read-cache=%" PRIu64, ONE_OF(p, 0, 4096, 1 << 20)));
 }
 
-static void spawn(struct node *n)
+static struct arguments etcd_arguments(const struct node *n)
+{
+    const char *name = n->host->name,
+               *client = text("http://10.0.0.%u:%d", n->host->number, PORT_ETCD);
+    struct arguments a = {{"raftkv-etcd", "--log-format=console"}, 2};
+    add(&a, text("--name=%s", name));
+    add(&a, text("--data-dir=%s.etcd", name));
+    add(&a, text("--listen-peer-urls=%s", n->url));
+    add(&a, text("--initial-advertise-peer-urls=%s", n->url));
+    add(&a, text("--listen-client-urls=%s", client));
+    add(&a, text("--advertise-client-urls=%s", client));
+    add(&a, text("--election-timeout=%" PRIu64, world.plan.election_ms));
+    add(&a, text("--heartbeat-interval=%" PRIu64, world.plan.election_ms / 5));
+    return a;
+}
+
+static struct arguments node_arguments(const struct node *n)
 {
     const struct plan *plan = &world.plan;
     const char *name = n->host->name;
-    struct prng chance = chance_of(name, n->starts++), *p = &chance;
+    struct prng chance = chance_of(name, n->starts), *p = &chance;
     struct arguments a = {{"raftkv-node", "--memory-limit=1280MiB"}, 2};
     add(&a, text("--node-id=%s", name));
     add(&a, text("--data-dir=%s", name));
@@ -126,18 +143,27 @@ static void spawn(struct node *n)
         add_limits(&a, p);
     for (size_t i = 0; i < COUNT(n->start); i++)
         add(&a, n->start[i]);
+    return a;
+}
+
+static void spawn(struct node *n)
+{
+    bool converts = world.plan.layout == LAYOUT_CONVERSION;
+    const struct arguments a = converts ? etcd_arguments(n) : node_arguments(n);
+    n->starts++;
     n->stopping = n->abandons = n->host->sync_fails = n->host->sync_failed = false;
     n->restart_at = 0;
     n->started_at = os_now();
     n->usage = (struct os_usage){0};
     node_disturb(n, os_now());
-    tell(name, "starts");
-    n->process = os_spawn(&(struct os_command){.host = n->host,
-                                               .program = &world.programs->node,
-                                               .arguments = a.list,
-                                               .owner = n,
-                                               .output = on_output,
-                                               .ended = on_end});
+    tell(n->host->name, "starts");
+    n->process = os_spawn(
+        &(struct os_command){.host = n->host,
+                             .program = converts ? &world.programs->etcd : &world.programs->node,
+                             .arguments = a.list,
+                             .owner = n,
+                             .output = on_output,
+                             .ended = on_end});
 }
 
 static void keep_running(void *node)

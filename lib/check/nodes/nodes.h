@@ -29,7 +29,15 @@ enum promise {
 };
 extern const char *const promise_names[PROMISES];
 
-enum layout { LAYOUT_ANY, LAYOUT_CLUSTER, LAYOUT_MIRROR, LAYOUT_SHARDS, LAYOUT_QUIET, LAYOUTS };
+enum layout {
+    LAYOUT_ANY,
+    LAYOUT_CLUSTER,
+    LAYOUT_MIRROR,
+    LAYOUT_SHARDS,
+    LAYOUT_QUIET,
+    LAYOUT_CONVERSION,
+    LAYOUTS
+};
 
 /* The faults, the operator's acts, the watchers and the requests of a run are its items. Each has a number. */
 enum { NODES_ITEMS = 4096, NODES_TEXT_BYTES = 4096, NODES_SITUATIONS = 1024 };
@@ -61,7 +69,7 @@ struct nodes_result {
 };
 
 struct nodes_programs {
-    struct os_program node, ctl, libraries;
+    struct os_program node, ctl, etcd, libraries;
 };
 
 /* ---- seeds.c ---- */

@@ -55,6 +55,19 @@ static void make_quiet(struct plan *plan)
                           .election_ms = 500};
 }
 
+/* The faults are dense, because the conversion takes only a few seconds. */
+static void make_conversion(struct prng *p, struct plan *plan)
+{
+    plan->members = (unsigned)ONE_OF(p, 3, 3, 3, 5);
+    plan->format = STATE_FORMAT_LATEST;
+    plan->duration = ONE_OF(p, 3, 6, 12) * OS_S;
+    plan->value_bytes = (uint32_t)ONE_OF(p, 1, 1, 1000, 600000);
+    plan->acts = 1; /* so that faults wait for steps */
+    plan->watchers = 0;
+    plan->memory_limit = 0;
+    plan->tls = plan->auth = false;
+}
+
 /* Handshakes are slow, so such a run is small. */
 static void add_security(struct prng *p, struct plan *plan)
 {
@@ -69,8 +82,8 @@ static void add_security(struct prng *p, struct plan *plan)
 
 void plan_draw(void)
 {
-    static const char *const layouts[LAYOUTS] = {"", "one cluster", "a mirror", "shards",
-                                                 "no faults"};
+    static const char *const layouts[LAYOUTS] = {"",       "one cluster", "a mirror",
+                                                 "shards", "no faults",   "a conversion"};
     struct plan *plan = &world.plan;
     struct prng chance = chance_of("plan", 0), *p = &chance;
     plan->layout = (enum layout)ONE_OF(p, LAYOUT_CLUSTER, LAYOUT_CLUSTER, LAYOUT_MIRROR,
@@ -107,6 +120,8 @@ void plan_draw(void)
     plan->slow_watches = one_in(p, 4);
     if (plan->layout == LAYOUT_QUIET)
         make_quiet(plan);
+    if (plan->layout == LAYOUT_CONVERSION)
+        make_conversion(p, plan);
     tell("plan", "%s: %u x %u nodes, format %u%s%s%s, %u clients, %u watchers, %" PRIu64 " s",
          layouts[plan->layout], plan->clusters, plan->members, plan->format,
          plan->auth  ? ", TLS and users"

@@ -191,7 +191,7 @@ static const char *call_outlasts_client(void)
     return NULL;
 }
 
-static void stop_nodes(void)
+void nodes_stop(void)
 {
     EACH_NODE(n) {
         n->retired = true;
@@ -225,7 +225,7 @@ void run_seed(void)
     world.ending = true;
     operator_inspect();
     await_that(PROMISE_MEMORY, call_outlasts_client);
-    stop_nodes();
+    nodes_stop();
     judge_calls();
     etcd_judge_orders();
     reports_judge();

@@ -15,7 +15,7 @@
 #include <unistd.h>
 
 #include "lib/base/clock.h"
-#include "lib/check/nodes/world_internal.h"
+#include "lib/check/nodes/conversion_internal.h"
 #include "lib/check/sim/apart.h"
 
 enum { JOBS_MAX = 256, DESCRIPTORS = 1000, SET_UP_FAILED = 70, FTW_DESCRIPTORS = 8 };
@@ -103,13 +103,15 @@ void nodes_release(void)
 
 _Noreturn static void run_child(struct job *j, const struct nodes_setup *setup)
 {
+    static char *no_variables[] = {NULL};
     struct rlimit files;
+    environ = no_variables;
     getrlimit(RLIMIT_NOFILE, &files);
     files.rlim_cur = DESCRIPTORS; /* below the simulated ones */
     signal(SIGINT, SIG_DFL);
     signal(SIGTERM, SIG_DFL);
     signal(SIGHUP, SIG_DFL);
-    if (mkdir(directory_of(j), 0700) != 0 || chdir(directory_of(j)) != 0 || clearenv() != 0 ||
+    if (mkdir(directory_of(j), 0700) != 0 || chdir(directory_of(j)) != 0 ||
         !freopen("/dev/null", "r", stdin) || setrlimit(RLIMIT_NOFILE, &files) != 0)
         _exit(SET_UP_FAILED);
     setrlimit(RLIMIT_CPU, &(struct rlimit){CPU_S, CPU_S + 1});
@@ -118,7 +120,8 @@ _Noreturn static void run_child(struct job *j, const struct nodes_setup *setup)
     world.result = &j->result;
     timeline_start();
     plan_draw();
-    os_run(&world.plan.os, &world.programs->libraries, run_seed);
+    os_run(&world.plan.os, &world.programs->libraries,
+           world.plan.layout == LAYOUT_CONVERSION ? conversion_run : run_seed);
     j->result.trace = os_trace();
     j->result.virtual_us = os_now();
     situations_finish();

@@ -4,7 +4,7 @@
  */
 #include "lib/base/check.h"
 #include "lib/base/mark.h"
-#include "lib/check/nodes/client_internal.h"
+#include "lib/check/nodes/conversion_internal.h"
 #include "lib/check/os/seam.h"
 #include "lib/server/server.h"
 
@@ -29,7 +29,7 @@ void situation_add(const char *name, bool required)
 
 void situation_add_to(enum layout layout, const char *name)
 {
-    situation_add(name, true);
+    situation_add(name, layout != LAYOUT_CONVERSION); /* no seed chooses that by itself */
     situations[number_of(numbers, name)].layout = layout;
 }
 
@@ -41,6 +41,7 @@ void situations_init(void)
     operator_register();
     clients_register();
     watchers_register();
+    conversion_register();
     first_operation = json_object_size(numbers);
     for (enum api_op op = 0; op < API_OPS; op++)
         situation_add(text("operation %s", server_operation_name(op)), true);

@@ -4,6 +4,7 @@
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
+#include "lib/check/nodes/conversion_internal.h"
 #include "lib/check/nodes/etcd_internal.h"
 #include "lib/check/os/seam.h"
 #include "lib/kv/mirror/mirror.h"
@@ -80,6 +81,12 @@ bool truth_expired(const struct change *c)
 bool truth_sharded(void)
 {
     return sharded;
+}
+
+void truth_step(struct node *n)
+{
+    stepped = n;
+    os_notify_supervisor(&stepped);
 }
 
 struct node *truth_await_step(uint64_t until)
@@ -321,8 +328,7 @@ static void record(struct node *n, struct state *s, const struct entry *e, uint6
         tell(n->host->name, "applies entry %" PRIu64 " as version %" PRIu64 "%s", x->index,
              x->version, effect_shown(x));
     if (c->role != role || c->move_state != move_state || (e && e->kind == RAFT_CONFIGURATION)) {
-        stepped = n;
-        os_notify_supervisor(&stepped);
+        truth_step(n);
     }
 }
 
@@ -331,7 +337,8 @@ WRAP(struct state *, state_new, const struct state_options *options, const struc
 {
     struct state *s = real_state_new(options, base, image);
     struct node *n = node_current();
-    if (n && n->cluster->commit_count == 0 && (!n->cluster->restored || image->origin.begins > 0)) {
+    if (n && world.plan.layout != LAYOUT_CONVERSION && n->cluster->commit_count == 0 &&
+        (!n->cluster->restored || image->origin.begins > 0)) {
         n->cluster->restored_after = image->origin.after;
         os_unbilled_begin();
         record(n, s, NULL, 0);
@@ -347,6 +354,10 @@ WRAP(int, state_apply, struct state *s, struct entry *e, struct apply_result *re
     int code = real_state_apply(s, e, result, err);
     if (code != 0)
         return code;
+    if (world.plan.layout == LAYOUT_CONVERSION) {
+        conversion_applied(n, state_header(s));
+        return 0;
+    }
     const struct cluster *c = n->cluster;
     const uint64_t facts[] = {e->term,         e->crc,           (uint64_t)result->status,
                               result->version, result->replayed, result->existed,

@@ -90,6 +90,7 @@ bool truth_expired(const struct change *c); /* it is a delete because a lease ha
 bool truth_sharded(void);
 /* Waits until a node is the first to apply a step of a mirror, a shard or a membership change, and returns it. */
 struct node *truth_await_step(uint64_t until);
+void truth_step(struct node *n); /* ends those waits */
 
 /* ---- facts.c ---- */
 void facts_read(struct commit *x, struct state *s, struct snapshot *now);

@@ -215,7 +215,8 @@ void floods_start(void);
 void budget_watch(void *unused);
 
 /* ---- run.c ---- */
-void run_seed(void); /* the first thread */
+void run_seed(void);   /* the first thread */
+void nodes_stop(void); /* each must stop in order */
 /* Returns the time by which something that begins now must have succeeded. It recedes while faults last. */
 uint64_t patience_from(uint64_t since);
 void thread_ends(void); /* of one that `busy` counts */
