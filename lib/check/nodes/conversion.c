@@ -61,7 +61,7 @@ void conversion_applied(struct node *n, const struct state_header *after)
     if (after->revision > 2 && copier != n)
         reach("conversion: another leader continues the copy");
     revision = after->revision;
-    copier = n;
+    copier = revision > 1 ? n : NULL; /* the first step only chooses the log */
     truth_step(n);
 }
 

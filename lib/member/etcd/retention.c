@@ -25,21 +25,21 @@ static bool propose_step(struct dropin *d, enum txn_kind kind, uint64_t number)
 
 /* ---- the quota ---- */
 
-/* Free pages do not count. Rows that are being flushed may be in the file already, so they do not either. */
-static uint64_t bytes_in_use(struct member *me)
+/* Free pages do not count. Rows that are being flushed may be in the file already, so they count only `at_most`. */
+static uint64_t bytes_in_use(struct member *me, bool at_most)
 {
     struct machine_stats m;
     machine_stats(me->machine, &m);
     uint64_t pages = m.kv_bytes + m.kv_owed_bytes;
     return (pages > m.kv_free_bytes ? pages - m.kv_free_bytes : 0) +
-           (m.frozen == 0 ? m.overlay_bytes : 0);
+           (at_most || m.frozen == 0 ? m.overlay_bytes : 0);
 }
 
 static void keep_quota(struct dropin *d)
 {
     uint64_t quota = d->options->quota_bytes;
     bool raised = replica_header(d->member->replica)->over_quota;
-    uint64_t used = quota > 0 ? bytes_in_use(d->member) : 0;
+    uint64_t used = quota > 0 ? bytes_in_use(d->member, raised) : 0;
     bool over = used > (raised ? quota / 100 * QUOTA_CLEAR_PERCENT : quota);
     if (over == raised || !propose_step(d, TXN_ALARM, over))
         return;
