@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cmd/raftkv-etcd/check.h"
 #include "cmd/raftkv-etcd/export.h"
 #include "lib/base/budget.h"
 #include "lib/base/mem.h"
@@ -143,6 +144,8 @@ int main(int argc, char **argv)
     struct err err = {0};
     if (stdfd_open(&err) != 0)
         return failed(&err);
+    if (argc > 1 && strcmp(argv[1], "check") == 0)
+        return check_main(argc - 1, argv + 1);
     if (argc > 1 && strcmp(argv[1], "export") == 0)
         return export_main(argc - 1, argv + 1);
     flags_init(&flags);
