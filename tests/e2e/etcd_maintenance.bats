@@ -2,6 +2,7 @@
 # shellcheck disable=SC2030,SC2031,SC2154
 load helper
 load etcd
+load dropin
 
 teardown() {
     [ -z "${real_pid:-}" ] || { kill -KILL "$real_pid" && wait "$real_pid"; } 2>/dev/null || true
@@ -104,6 +105,69 @@ serve_by_etcd() { # FILE
     run ! has_logged node1 'last flush'
 }
 
+@test "only root gets a snapshot, and etcd has its users with their passwords and rights" {
+    local file=$BATS_TEST_TMPDIR/snapshot.db
+    start_member node1 --initial-cluster "$(initial_cluster node1)" --bcrypt-cost 4
+    wait_healthy node1
+    one user add root:first
+    one user add app:second
+    one role add admin
+    one role grant-permission admin readwrite --prefix app/
+    one user grant-role app admin
+    one user grant-role root root
+    one auth enable
+    for command in "snapshot save $file" defrag 'endpoint hashkv'; do
+        # shellcheck disable=SC2086
+        run ! one --user app:second $command
+        assert_output --partial 'permission denied'
+    done
+    one --user root:first snapshot save "$file"
+    serve_by_etcd "$file"
+    real --user app:second put app/a b
+    run ! real --user app:second put other b
+    assert_output --partial 'permission denied'
+    run ! real --user app:wrong get app/a
+    assert_equal "$(real --user root:first role list | xargs)" 'admin root'
+}
+
+export_to() { "$RAFTKV_BIN/raftkv-etcd" export "$@"; }
+
+@test "export has the writes that a killed member has only in its log, and changes no file" {
+    local dir before files file=$BATS_TEST_TMPDIR/snapshot.db
+    start_etcd_cluster 1
+    dir=$(data_dir_of node1)
+    megabytes 2
+    ctl backup "$BATS_TEST_TMPDIR/backup.db"
+    run -4 export_to "$dir" "$file"
+    one put last yes
+    before=$(keys one)
+    kill_node node1
+    files=$(cksum "$dir"/*)
+    run -0 export_to "$dir" "$file"
+    assert_output --regexp '^raftkv-etcd export: Raft term [0-9]+, index [0-9]+, revision [0-9]+$'
+    export_to "$dir" - | cmp - "$file"
+    assert_equal "$(cksum "$dir"/*)" "$files"
+    run -2 export_to "$dir" "$file"
+    assert_output --partial 'exists; choose another name'
+    export_to "$BATS_TEST_TMPDIR/backup.db" "$file.earlier"
+    ETCDCTL_API=3 etcdctl snapshot status "$file.earlier"
+    refute compgen -G "$BATS_TEST_TMPDIR/raftkv-export-*"
+    serve_by_etcd "$file"
+    assert_equal "$(keys real)" "$before"
+}
+
+@test "export refuses a directory that has only etcd's files, or no state" {
+    mkdir -p "$BATS_TEST_TMPDIR/dir/member"
+    run -4 export_to "$BATS_TEST_TMPDIR/dir" "$BATS_TEST_TMPDIR/file"
+    assert_output --partial "has only etcd's own files"
+    start_member m1 --initial-cluster "$(initial_cluster m1 m2 m3)"
+    wait_until "$E2E_WAIT_SECONDS" member_get m1 /version
+    stop_node m1
+    run -4 export_to "$(data_dir_of m1)" "$BATS_TEST_TMPDIR/file"
+    assert_output --partial 'has no state yet'
+    refute compgen -G "$BATS_TEST_TMPDIR/file*"
+}
+
 hash_at() { etcd_ctl_at "$1" endpoint hashkv --rev "$2" -w json | jq -e '.[0].HashKV.hash'; }
 
 @test "all members have the same hash for a revision, and it changes with the keys" {
@@ -157,4 +221,23 @@ is_compacted() { ! one get kept --rev "$1"; }
     one defrag
     refute kv_above 200000
     assert_equal "$(one get kept --print-value-only)" yes
+}
+
+@test "release 0.2.0 accepts the snapshot of a file that has shrunk, and opens the file" {
+    local deleted
+    build_release ceb4eeb6
+    start_etcd_cluster 1 --history-time 1s --data-format 3
+    megabytes 4
+    one put kept yes
+    deleted=$(field Revision one del --prefix bulk/)
+    wait_until "$E2E_WAIT_SECONDS" is_compacted "$deleted"
+    one defrag
+    NODE_PROGRAM=$old_node start_standby late
+    post node1 /members "{\"name\":\"late\",\"url\":\"$(url_of late)\"}"
+    wait_until "$E2E_WAIT_SECONDS" has_logged late 'snapshot installed'
+    stop_node node1
+    NODE_PROGRAM=$old_node start_node node1
+    wait_ready node1 late
+    ctl put more yes
+    assert_equal "$(ctl get kept)" yes
 }
