@@ -181,19 +181,21 @@ static void begin_walk(struct bolt_reader *b, const char *name, bolt_visitor *vi
     buf_clear(&b->last_key);
 }
 
-static struct bucket *bucket_named(struct bolt_reader *b, struct slice name)
+/* Returns BUCKETS if the name is unknown. */
+static size_t bucket_number(struct slice name)
 {
-    for (size_t i = 0; i < BUCKETS; i++)
-        if (slice_compare(name, slice_str(bucket_names[i])) == 0)
-            return &b->buckets[i];
-    return NULL;
+    size_t i = 0;
+    while (i < BUCKETS && slice_compare(name, slice_str(bucket_names[i])) != 0)
+        i++;
+    return i;
 }
 
 int bolt_read_walk(struct bolt_reader *b, const char *name, bolt_visitor *visit, void *argument,
                    struct err *err)
 {
-    const struct bucket *bucket = bucket_named(b, slice_str(name));
-    ASSERT(bucket);
+    size_t number = bucket_number(slice_str(name));
+    ASSERT(number < BUCKETS);
+    const struct bucket *bucket = &b->buckets[number];
     begin_walk(b, name, visit, argument);
     if (!bucket->found)
         return 0;
@@ -205,10 +207,10 @@ int bolt_read_walk(struct bolt_reader *b, const char *name, bolt_visitor *visit,
 
 int bolt_read_hold_end(struct bolt_reader *b, const char *name, struct err *err)
 {
-    const struct bucket *bucket = bucket_named(b, slice_str(name));
-    ASSERT(bucket && b->held[0].id == 0);
+    size_t number = bucket_number(slice_str(name));
+    ASSERT(number < BUCKETS && b->held[0].id == 0);
     b->name = name;
-    uint64_t id = bucket->root.id;
+    uint64_t id = b->buckets[number].root.id;
     for (struct node *n = b->held; id > 0 && n < b->held + DEPTH_MAX; n++) {
         int code = load_node(b, id, n, err);
         if (code != 0) {
@@ -274,14 +276,15 @@ static int choose_meta(const struct dir_file *f, struct meta *m, struct err *err
 static int take_bucket(void *reader, const struct bolt_row *row, struct err *err)
 {
     struct bolt_reader *b = reader;
-    struct bucket *bucket = bucket_named(b, row->key);
-    if (!bucket)
+    size_t number = bucket_number(row->key);
+    if (number == BUCKETS)
         return dir_file_damaged(b->file, err, "etcd 3.4 to 3.6 have no bucket %s",
                                 dir_file_quote(row->key).text);
     uint64_t root = row->value.len >= BUCKET_BYTES ? le64dec(row->value.data) : 0;
     if (root > 0 ? row->value.len != BUCKET_BYTES : row->value.len < BUCKET_BYTES + HEAD_BYTES)
         return dir_file_damaged(b->file, err, "the bucket %s has a wrong length",
                                 dir_file_quote(row->key).text);
+    struct bucket *bucket = &b->buckets[number];
     bucket->found = true;
     bucket->root.id = root;
     bucket->root.offset = row->offset + BUCKET_BYTES;
