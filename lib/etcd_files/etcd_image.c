@@ -11,7 +11,7 @@
 enum {
     REVISION_BYTES = 17, /* main, '_', sub; a delete has a further 't' */
     TICK_STRIDE = 256,
-    SHARES = 1000,
+    SHARES = 1000000,          /* of the whole build */
     RESERVE_BYTES = 256 << 20, /* for the Raft log and the WAL of kv.db during the conversion */
 };
 
@@ -22,7 +22,7 @@ enum {
 int image_tick(struct etcd_image *i, enum image_phase phase, uint64_t done, uint64_t total,
                struct err *err)
 {
-    static const unsigned begins[] = {0, 800, 850, SHARES};
+    static const unsigned begins[] = {0, SHARES / 20 * 16, SHARES / 20 * 17, SHARES};
     const struct etcd_image_options *o = &i->options;
     if (i->ticks++ % TICK_STRIDE != 0)
         return 0;
