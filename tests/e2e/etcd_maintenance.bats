@@ -16,7 +16,8 @@ keys() { "$@" get '' --from-key -w fields | grep -aE '^"(Key|Value|CreateRevisio
 has_logged() { grep -qF -- "$2" "$(log_of "$1")"; }
 kv_bytes() { field DBSize one endpoint status; }
 kv_above() { (($(kv_bytes) > $1)); }
-disk_below() { (($(du -sk --exclude raftkv.ballast "$(data_dir_of node1)" | cut -f1) < $1 * 1024)); }
+# A test build keeps deleted files as .lost-* until the directory is synced.
+disk_below() { (($(du -sk --exclude raftkv.ballast --exclude '.lost-*' "$(data_dir_of node1)" | cut -f1) < $1 * 1024)); }
 
 megabytes() { # COUNT
     local i
