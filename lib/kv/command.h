@@ -106,7 +106,7 @@ struct command {
      * history is larger than `standby_bytes`. */
     kv_version standby_version;
     uint64_t standby_bytes;
-    /* COMMAND_TICK, format 4: the floor rises to this version, if it is below state_header.compacted. */
+    /* COMMAND_TICK, format 4: the floor rises to this version, unless it is above state_header.compacted. */
     kv_version floor;
     /* COMMAND_STAGE: the next stage. It has no effect unless the mirror still has this revision. */
     uint8_t stage;

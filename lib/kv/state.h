@@ -144,6 +144,12 @@ static inline kv_version state_compacted(const struct state_header *h)
     kv_version whole = h->floor + (h->floor_bytes > 0);
     return h->compacted > whole ? h->compacted : whole;
 }
+/* Returns the lowest version that they may read. The floor of raftkv-etcd follows compaction, and the state
+ * at the floor is known although its events are gone. */
+static inline kv_version state_readable(const struct state_header *h)
+{
+    return h->stage == STAGE_OPEN && h->compacted == h->floor ? h->floor : state_compacted(h);
+}
 /* Returns the cluster time from which a tick that keeps this much history would trim some, or
  * UINT64_MAX. `min_ms` is state_options.history_min_ms. */
 uint64_t state_trim_due_ms(const struct state_header *h, uint64_t keep_ms, uint64_t keep_bytes,

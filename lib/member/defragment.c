@@ -2,7 +2,7 @@
  * Returns unused space to the file system. kv.db shrinks in the flusher's spare time, by itself or when
  * asked (store/state/kv_shrink.c), so a call to defragment only hurries that along and waits:
  *
- *   TRIMMING --the floor has followed the last compaction--> FLUSHING --> SHRINKING
+ *   TRIMMING --the floor has reached the last compaction--> FLUSHING --> SHRINKING
  *
  * Whenever kv.db has shrunk, the log gives up its tail too if that is the larger of the two.
  */
@@ -25,8 +25,8 @@ struct defragment_call {
     struct defragment_call *next;
     struct api_call *call;
     enum defragment_stage stage;
-    kv_version compacted; /* its own events stay, so the floor is to reach the version before it */
-    uint64_t trimmed_us;  /* it waits no longer for the floor */
+    kv_version floor;
+    uint64_t trimmed_us; /* it waits no longer for the floor */
     raft_index index;
 };
 
@@ -71,8 +71,7 @@ static bool advance(struct member *me, struct defragment_call *c, uint64_t now_u
     const struct state_header *h = replica_header(me->replica);
     struct machine_stats m;
     if (c->stage == DEFRAGMENT_TRIMMING &&
-        (h->floor + 1 >= c->compacted || h->history_bytes == h->floor_bytes ||
-         now_us >= c->trimmed_us)) {
+        (h->floor >= c->floor || h->history_bytes == h->floor_bytes || now_us >= c->trimmed_us)) {
         c->stage = DEFRAGMENT_FLUSHING;
         c->index = replica_applied_index(me->replica);
         machine_flush_soon(me->machine, c->index);
@@ -150,7 +149,7 @@ void member_defragment(struct member *me, struct api_call *call)
     const struct defragment_call c = {
         .next = d->calls,
         .call = call,
-        .compacted = me->options.etcd ? replica_header(me->replica)->compacted : 0,
+        .floor = me->options.etcd ? replica_header(me->replica)->compacted : 0,
         .trimmed_us = clock_now_us() + DEFRAGMENT_TRIM_US};
     d->calls = mem_dup(&c, sizeof(c));
 }

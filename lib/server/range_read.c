@@ -154,7 +154,7 @@ static int begin(struct range *g, struct kv_read *r, const struct state *state, 
         return err_set(err, ERR_FUTURE_VERSION, "version %llu does not exist yet",
                        (unsigned long long)r->seen);
     }
-    if (g->query.at && g->query.at < state_compacted(state_header(state)))
+    if (g->query.at && g->query.at < state_readable(state_header(state)))
         return ERR_COMPACTED;
     /* A scan in reverse yields a descending order of keys without sorting. */
     g->reverse = !is_sorted(g) && g->query.descending;

@@ -18,7 +18,8 @@ join() { start_member "$1" --initial-cluster="$(initial_cluster "$@")" --initial
 gives_up() { # NAME TEXT
     local status=0
     wait_exit "$1" || status=$?
-    ((status != 0 && status != 99)) && grep -q "$2" "$(log_of "$1")" || fail_with "status $status: $(tail -n 5 "$(log_of "$1")")"
+    ((status != 0 && status != 99)) && grep -q "$2" "$(log_of "$1")" && return
+    fail_with "status $status: $(tail -n 5 "$(log_of "$1")")"
 }
 
 # ---- members
@@ -102,7 +103,6 @@ gives_up() { # NAME TEXT
     eventually refuses
     at "$other" alarm list | grep NOSPACE
     at "$other" compact "$(at "$other" del --prefix large/ -w json | jq .header.revision)"
-    at "$other" compact "$(at "$other" get a -w json | jq .header.revision)"
     eventually at "$other" put small 1
     assert_equal "$(at "$other" alarm list)" ''
     at "$other" put small 2

@@ -106,20 +106,21 @@ static void test_floor(void)
     for (unsigned kept = 1; kept < WRITES; kept++) {
         kv_version versions[WRITES];
         begin(STATE_FORMAT_4);
+        must(end_stage(STAGE_OPEN, 0) == 0);
         for (uint64_t i = 0; i < WRITES; i++)
             versions[i] = run("set a 1", 400 * i).version;
         const kv_version before = header()->floor, compacted = versions[kept];
-        tick(compacted - 1);
-        must(run_step(TXN_COMPACT, compacted) == 0);
         tick(compacted);
+        must(run_step(TXN_COMPACT, compacted) == 0);
+        tick(compacted + 1);
         wrong += header()->floor != before; /* no tick passes what clients may still ask for */
-        tick(compacted - 1);
-        slow += header()->floor < compacted - 1;
-        tick(compacted - 1);
-        tick(compacted - 1);
+        tick(compacted);
+        slow += header()->floor < compacted;
+        tick(compacted);
+        tick(compacted);
         kv_rig_settle(&rig, KV_RESTARTED);
-        wrong += header()->floor != compacted - 1 || state_compacted(header()) != compacted ||
-                 read_at(compacted - 1) != 0 || read_at(compacted - 2) != ERR_COMPACTED;
+        wrong += header()->floor != compacted || state_readable(header()) != compacted ||
+                 read_at(compacted) != 0 || read_at(compacted - 1) != ERR_COMPACTED;
         run("tick 1 1", 1000000);
         run("tick 1 1", 1000000);
         run("tick 1 1", 1000000);
@@ -128,7 +129,7 @@ static void test_floor(void)
         kv_rig_release(&rig);
     }
     is_u64(wrong, 0,
-           "the floor rises to the version before a compaction, and trimming by time goes on from "
+           "the floor rises to a compaction, and trimming by time goes on from "
            "there");
     ok(slow > 0, "a long history takes several ticks");
 }

@@ -174,11 +174,10 @@ static bool shrink_into(struct store_file *f, const char *fault, unsigned after)
         code = kv_writer_tidy(f->writer, NULL);
         code = code ? code : kv_writer_checkpoint(f->writer, &index, NULL);
     }
-    bool died = test_vfs_dead();
-    if (died)
+    if (code != ERR_DISK_FULL)
         store_file_stop(f);
     test_vfs_restart();
-    if (died)
+    if (code != ERR_DISK_FULL)
         store_file_reopen(f);
     return code != 0;
 }

@@ -77,7 +77,7 @@ static int run_range(struct run *r, const struct txn_step *s)
                        .exact = range_in_key_order(&q) && (d->step == 0 || q.at > 0)};
     if (q.at > state_version(d->state))
         return ERR_FUTURE_VERSION;
-    if (q.at > 0 && q.at < state_compacted(&d->header))
+    if (q.at > 0 && q.at < state_readable(&d->header))
         return ERR_COMPACTED;
     /* A scan of the past also passes every key that has been created since. */
     if (q.at > 0 && q.span.end.len > 0 && txn_visit(d, q.span, 0, ROW_BARE, count_present, r) != 0)

@@ -1,7 +1,7 @@
 /*
  * Decides how far the history reaches back. Events are counted in groups, and a system row records
  * when each closed group ended and how large the history was by then. A tick raises the floor past
- * whole groups, or to the version before a compaction. All of this is replicated, so every leader knows the age of the history.
+ * whole groups, or to a compaction. All of this is replicated, so every leader knows the age of the history.
  */
 #include "lib/kv/mirror/mirror.h"
 #include "lib/kv/state_internal.h"
@@ -86,7 +86,7 @@ static bool goes(const struct draft *d, const struct command *tick, kv_version l
 {
     const struct state_header *h = &d->header;
     return !is_awaited(h, tick, last) &&
-           ((last <= tick->floor && tick->floor < h->compacted) ||
+           ((last <= tick->floor && tick->floor <= h->compacted) ||
             state_trim_due_ms(h, tick->keep_ms, tick->keep_bytes,
                               d->state->options.history_min_ms) <= d->now_ms);
 }
@@ -97,7 +97,7 @@ void trim_history(struct draft *d, const struct command *tick)
     struct state_header *h = &d->header;
     const struct state_options *o = &d->state->options;
     bool follows =
-        h->format >= STATE_FORMAT_4 && h->floor < tick->floor && tick->floor < h->compacted;
+        h->format >= STATE_FORMAT_4 && h->floor < tick->floor && tick->floor <= h->compacted;
     if (!follows &&
         state_trim_due_ms(h, tick->keep_ms, tick->keep_bytes, o->history_min_ms) > d->now_ms)
         return;
