@@ -273,15 +273,10 @@ static void set_right(struct auth_change *c, const struct etcd_permission *p)
 }
 
 /* Takes the field hashedPassword, which is a hash of bcrypt in base64, in place of an empty password. */
-static void take_hash(struct change *c, struct slice request)
+static void take_hash(struct change *c, struct slice text)
 {
-    enum { IN_USER_ADD = 4, IN_CHANGE_PASSWORD = 3 };
-    struct slice text;
     size_t len = 0;
-    if (protobuf_next(&request,
-                      c->change.action == AUTH_USER_ADD ? IN_USER_ADD : IN_CHANGE_PASSWORD,
-                      &text) &&
-        text.len <= sizeof(c->hash) &&
+    if (text.len > 0 && text.len <= sizeof(c->hash) &&
         base64_decode(c->hash, &len, (const char *)text.data, text.len) == 0 && len > 0) {
         c->change.secret = slice_of(c->hash, len);
         c->password = (struct slice){0};
@@ -305,7 +300,7 @@ void etcd_auth_change(struct etcd_exchange *x, struct slice request)
     if ((action == AUTH_USER_ADD && !options.no_password) || action == AUTH_USER_PASSWORD)
         c->password = r.password.data ? r.password : slice_str("");
     if (c->password.data && c->password.len == 0 && server_replaces_etcd(x->api->server))
-        take_hash(c, request);
+        take_hash(c, r.hashed_password);
     if (action == AUTH_ROLE_REVOKE)
         permission = (struct etcd_permission){ETCD_PERMIT_READWRITE, r.key, r.range_end};
     if (action == AUTH_ROLE_SET || action == AUTH_ROLE_REVOKE)

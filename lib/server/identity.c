@@ -36,3 +36,8 @@ bool server_replaces_etcd(const struct server *s)
 {
     return member_options(s->member)->etcd != NULL;
 }
+
+uint64_t server_quota_bytes(const struct server *s)
+{
+    return server_replaces_etcd(s) ? member_options(s->member)->etcd->quota_bytes : 0;
+}

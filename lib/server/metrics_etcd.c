@@ -36,7 +36,7 @@ static void identity(const struct api_node *node, struct samples *out)
 
 static void state(struct server *s, const struct api_node *node, struct samples *out)
 {
-    uint64_t quota = member_options(s->member)->etcd->quota_bytes;
+    uint64_t quota = server_quota_bytes(s);
     uint64_t unused = node->kv_free_bytes < node->kv_bytes ? node->kv_free_bytes : 0;
     const struct metric table[] = {
         {"etcd_server_has_leader", "gauge", "1 if this member knows a leader",

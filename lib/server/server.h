@@ -104,7 +104,8 @@ uint64_t server_value_bytes_max(const struct server *s);
 bool server_auth_enabled(const struct server *s); /* as far as this node knows */
 /* Returns whether a stream that has renewals in progress should submit another; see api_caller.connection. */
 bool server_takes_renewal(const struct server *s, uint64_t connection);
-bool server_replaces_etcd(const struct server *s); /* the program is raftkv-etcd */
+bool server_replaces_etcd(const struct server *s);   /* the program is raftkv-etcd */
+uint64_t server_quota_bytes(const struct server *s); /* 0: there is no quota */
 bool server_stopping(const struct server *s);
 bool server_upgraded(const struct server *s); /* this node's state is in format 3 */
 /* Returns whether the cluster owns its keys, as far as this node knows. Otherwise it appends a line about that

@@ -207,11 +207,13 @@ MESSAGE(permission, ROW(1, ENUM, permission, type, .name = "permType", .values =
         PLAIN(2, BYTES, permission, key), PLAIN(3, BYTES, permission, range_end));
 const struct protobuf_message etcd_auth_empty_request_message = {NULL, 0};
 MESSAGE(password_request, NAMED(1, STRING, auth_request, user, "name"),
-        PLAIN(2, STRING, auth_request, password));
+        PLAIN(2, STRING, auth_request, password),
+        NAMED(3, STRING, auth_request, hashed_password, "hashedPassword"));
 MESSAGE(user_request, NAMED(1, STRING, auth_request, user, "name"));
 MESSAGE(user_add_request, NAMED(1, STRING, auth_request, user, "name"),
         PLAIN(2, STRING, auth_request, password),
-        INNER(3, NESTED, auth_request, options, user_options));
+        INNER(3, NESTED, auth_request, options, user_options),
+        NAMED(4, STRING, auth_request, hashed_password, "hashedPassword"));
 MESSAGE(user_grant_request, PLAIN(1, STRING, auth_request, user),
         PLAIN(2, STRING, auth_request, role));
 MESSAGE(user_revoke_request, NAMED(1, STRING, auth_request, user, "name"),

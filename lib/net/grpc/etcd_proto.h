@@ -398,7 +398,7 @@ enum { ETCD_AUTH_LIST = 2 }; /* the users, roles or permissions of a response */
 
 /* All requests of the service share this struct, and all responses the next one. */
 struct etcd_auth_request {
-    struct slice user, role, password, key, range_end;
+    struct slice user, role, password, hashed_password, key, range_end;
     struct slice options; /* user_options */
     struct slice perm;    /* permission */
 };
