@@ -35,16 +35,25 @@ build() {
     buildah inspect --type image raftkv | jq .OCIv1.config >"$ROOM/image.json"
     mv "$(buildah mount "$(buildah from --pull-never raftkv)")" "$ROOM/image"
     cp "$ROOM"/image/usr/src/*raftkv*.deb "$ROOM"
+    buildah build --isolation chroot --pull-never --build-arg BASE=localhost/base \
+        -f examples/deploy/container/Containerfile --target etcd -t raftkv-etcd .
+    mv "$(buildah mount "$(buildah from --pull-never raftkv-etcd)")" "$ROOM/etcd-image"
     rm -r "$ROOM"/{storage,run}
 }
 
 mkdir -p "$ROOM"
-rm -rf "$ROOM"/{storage,run,source,image,raftkv_*,libraftkv*}
+rm -rf "$ROOM"/{storage,run,source,image,etcd-image,raftkv[_-]*,libraftkv*}
 echo "package: building, see $ROOM/log"
 build >"$ROOM/log"
 tests/files.sh | tar -cf - -T - | tar -xf - -C "$ROOM" --one-top-level=source
 (cd "$ROOM" && dpkg-source -b source)
-lintian --allow-root --fail-on error,warning --display-info "$ROOM"/raftkv_*.{deb,dsc} "$ROOM"/libraftkv*.deb
+lintian --allow-root --fail-on error,warning --display-info "$ROOM"/raftkv_*.{deb,dsc} "$ROOM"/{lib,}raftkv[-0]*.deb
+
+# A manifest of kubeadm runs "etcd", and scripts use etcdctl in the same container.
+# shellcheck disable=SC2016 # the inner shell expands it
+unshare --net --mount --pid --fork --kill-child sh -ec 'ip link set lo up; mount --rbind /dev "$0/dev"; mount -t proc proc "$0/proc"
+    exec chroot "$0" sh -ec "etcd --version | grep RaftKV; etcd --data-dir /var/lib/etcd 2>/dev/null &
+        etcdctl --dial-timeout 30s --command-timeout 30s put a b"' "$ROOM/etcd-image"
 
 # Machines have no way out, so they get beforehand what the package depends on.
 needed=systemd,dbus,curl,$(dpkg-deb -f "$ROOM"/raftkv_*.deb Depends | sed -E 's/ [(|][^,]*//g; s/ //g')
