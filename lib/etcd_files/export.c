@@ -417,7 +417,7 @@ static int refuse_partial(const struct state_header *h, struct err *err)
 }
 
 /* etcd can be read and watched from its revision of compaction on, so that one's events are exported.
- * Format 2 has no history. */
+ * If they are gone, the next revision takes its place, so that no watch misses a delete. Format 2 has no history. */
 static void bounds_choose(struct export *e, const struct state *state)
 {
     const struct state_header *h = state_header(state);

@@ -80,7 +80,7 @@ static int hash_row(void *hash, const struct row *row)
 static int hash_begin(struct hash *h, struct kv_read *r, const struct state *state, struct err *err)
 {
     const struct state_header *header = state_header(state);
-    kv_version compacted = state_compacted(header);
+    kv_version compacted = state_readable(header);
     h->present = state_version(state);
     h->compacted = compacted > STATE_FIRST_VERSION || header->compacted > 0 ? compacted : 0;
     h->crc = 0;

@@ -11,11 +11,12 @@
 
 enum { STRANDED_TIMEOUTS = 4, DRIFT_PERCENT = 1 };
 
-/* The methods of grpc.health.v1 have been added by schema_init. */
+/* The methods of grpc.health.v1 have been added by schema_init. The clients call raftkv-node, which lacks some
+ * methods of raftkv-etcd. */
 void etcd_register(void)
 {
     for (const struct etcd_method *m = etcd_methods; m < etcd_methods + etcd_method_count; m++)
-        if (m->serve && !strstr(m->name, ".Health/"))
+        if (m->serve && !m->instead && !strstr(m->name, ".Health/"))
             schema_add(m->name, m->request, m->response);
 }
 
