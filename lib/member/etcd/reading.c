@@ -37,6 +37,10 @@ static int build_image(struct dropin *d, struct reading *r)
              (unsigned long long)etcd_dir_facts(r->dir)->last_term, (unsigned long long)r->index,
              (unsigned long long)f->revision, (unsigned long long)f->keys,
              (unsigned long long)f->leases, (unsigned long long)f->users);
+    if (f->history_cut)
+        log_warn("history shortened",
+                 "revision=%llu what=\"the history cannot hold this revision, so it begins there\"",
+                 (unsigned long long)f->compacted);
     return 0;
 }
 
