@@ -293,6 +293,8 @@ static void storage(const struct server *s, const struct member_stats *member, s
          (double)m.flushes},
         {"raftkv_flush_failures_total", "counter", "flushes of the write buffer that failed",
          (double)m.flush_failures},
+        {"raftkv_shrinks_total", "counter", "times that kv.db has returned its free pages",
+         (double)m.shrinks},
         {"raftkv_flush_failing", "gauge", "1 while kv.db cannot be written", m.flush_failing},
         {"raftkv_overlay_bytes", "gauge",
          "size of the write buffer: changes that are applied but not yet flushed",

@@ -115,7 +115,8 @@ void audit_call(struct server *s, const struct api_call *call, const struct api_
     struct buf *line = audit_file_begin(s->options.audit, class);
     if (!line)
         return;
-    audit_word(line, "event", refused ? "refusal" : q->op == API_BACKUP_READ ? "backup" : "change");
+    bool copies = q->op == API_BACKUP_READ || q->op == API_EXPORT;
+    audit_word(line, "event", refused ? "refusal" : copies ? "backup" : "change");
     put_caller(s, line, &q->caller, served);
     audit_word(line, "op", operations[operation_of(q)].name);
     if (call->decoded)
