@@ -78,6 +78,21 @@ int dir_file_damaged(const struct dir_file *f, struct err *err, const char *fmt,
     return ERR_CORRUPT;
 }
 
+int dir_file_follow(char *path, struct err *err)
+{
+    struct stat status;
+    while (stat(path, &status) != 0 && errno == ENOENT) {
+        char *slash = strrchr(path, '/');
+        if (lstat(path, &status) == 0)
+            return err_set(err, ERR_IO, "%s is a symbolic link to something that does not exist",
+                           path);
+        if (!slash || slash == path)
+            break;
+        *slash = '\0';
+    }
+    return 0;
+}
+
 static bool parse_name(const char *text, const char *suffix, struct dir_name *name)
 {
     enum { DIGITS = 16, STEM = 2 * DIGITS + 1 };

@@ -25,6 +25,9 @@ int dir_file_load(const struct dir_file *f, uint64_t offset, size_t len, struct 
 int dir_file_damaged(const struct dir_file *f, struct err *err, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
 
+/* Fails if `path` is missing because it, or a directory above it, is a dangling link. It shortens the text. */
+int dir_file_follow(char *path, struct err *err);
+
 /* Segments of the WAL are named by a sequence number and an index, and snapshots by a term and an index. */
 struct dir_name {
     uint64_t first, index;

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/stat.h>
 
 #include "lib/base/mem.h"
 #include "lib/etcd_files/dir_members.h"
@@ -27,6 +28,38 @@ static struct etcd_dir *dir_new(const char *data_dir, const char *wal_dir)
     d->snap_dir = joined(data_dir, "/member/snap");
     d->wal_dir = wal_dir && *wal_dir ? mem_strdup(wal_dir) : joined(data_dir, "/member/wal");
     return d;
+}
+
+/* A link to a volume that is not mounted must not pass for a directory without data. */
+static int check_links(const struct etcd_dir *d, struct err *err)
+{
+    char *paths[] = {joined(d->snap_dir, "/db"), mem_strdup(d->wal_dir)};
+    int code = 0;
+    for (size_t i = 0; i < sizeof(paths) / sizeof(paths[0]); i++) {
+        code = code ? code : dir_file_follow(paths[i], err);
+        mem_free(paths[i]);
+    }
+    return code;
+}
+
+/* A restore without --wal-dir leaves the former WAL there, which would be replayed over the restored data. */
+static int check_one_wal(const struct etcd_dir *d, const char *data_dir, struct err *err)
+{
+    char *usual = joined(data_dir, "/member/wal");
+    struct stat one, other;
+    struct dir_name *names = NULL;
+    size_t count = 0;
+    bool same = stat(usual, &one) == 0 && stat(d->wal_dir, &other) == 0 &&
+                one.st_dev == other.st_dev && one.st_ino == other.st_ino;
+    int code = same ? 0 : dir_file_list(usual, ".wal", &names, &count, err);
+    if (code == 0 && count > 0)
+        code = err_set(err, ERR_CORRUPT,
+                       "%s has a WAL although --wal-dir is %s; after a restore, move the first in "
+                       "place of the second, and otherwise move it away",
+                       usual, d->wal_dir);
+    mem_free(names);
+    mem_free(usual);
+    return code;
 }
 
 void etcd_dir_close(struct etcd_dir *d)
@@ -242,7 +275,9 @@ static int open_dir(const char *data_dir, const char *wal_dir, bool lock, struct
                     struct err *err)
 {
     struct etcd_dir *d = dir_new(data_dir, wal_dir);
-    int code = lock ? open_db(d, true, err) : 0;
+    int code = check_links(d, err);
+    code = code ? code : check_one_wal(d, data_dir, err);
+    code = code || !lock ? code : open_db(d, true, err);
     code = code ? code : wal_log_open(&d->log, d->wal_dir, lock, err);
     if (code == 0 && !lock) /* the file may have grown meanwhile */
         code = open_db(d, false, err);
@@ -312,10 +347,11 @@ int etcd_dir_fingerprint(const char *data_dir, const char *wal_dir, uint64_t *pr
                          struct err *err)
 {
     struct etcd_dir *d = dir_new(data_dir, wal_dir);
-    struct dir_name *names;
-    size_t count;
+    struct dir_name *names = NULL;
+    size_t count = 0;
     uint64_t hash = 0;
-    int code = dir_file_list(d->wal_dir, ".wal", &names, &count, err);
+    int code = check_links(d, err);
+    code = code ? code : dir_file_list(d->wal_dir, ".wal", &names, &count, err);
     code = code ? code : open_db(d, false, err);
     if (code == 0 && (count > 0 || !is_unused(d))) {
         code = count > 0 ? hash_wal(d, names[count - 1].text, &hash, err) : 0;

@@ -192,3 +192,31 @@ teardown() {
     assert_equal "$(value m1 old) $(value m1 new)" 'yes yes'
     [ -d "$data/member" ]
 }
+
+@test "data that is out of reach is not taken for none, before and after a conversion" {
+    local data
+    start_etcd 1
+    data=$(data_dir_of m1)
+    at m1 put balance old
+    kill_node m1
+    mv "$data/member" "$data.volume"
+    ln -s "$data.absent" "$data/member"
+    run_as m1 "$MEMBER_PROGRAM"
+    gives_up m1 'member is a symbolic link to something that does not exist'
+    mv "$data.volume" "$data.absent"
+    cp -r "$data/member/wal" "$data.wal"
+    run -70 "$MEMBER_PROGRAM" check --wal-dir "$data.wal" "$data"
+    assert_output --partial 'has a WAL although --wal-dir is'
+    restart_node m1
+    wait_healthy m1
+    at m1 put balance new
+    eventually grep -q 'opened 1' "$data/proxy/raftkv-origin"
+    kill_node m1
+    rm -r "$data/raftkv"
+    restart_node m1
+    gives_up m1 'has lost the data with which this member has served'
+    rm -r "$data/proxy"
+    restart_node m1
+    wait_healthy m1
+    assert_equal "$(value m1 balance)" old
+}

@@ -109,6 +109,18 @@ void dropin_surveyed(struct dropin *d)
     claims_surveyed(d);
 }
 
+static void end_conversion(struct dropin *d)
+{
+    if (d->reading.busy)
+        return;
+    if (!d->origin.opened) {
+        d->origin.opened = 1;
+        reading_post(d, READING_ORIGIN, dropin_wake);
+    } else if (d->reading.dir) {
+        reading_post(d, READING_END, dropin_wake);
+    }
+}
+
 static void timer_due(void *dropin)
 {
     struct dropin *d = dropin;
@@ -125,8 +137,7 @@ static void timer_due(void *dropin)
         conversion_turn(d);
         claims_turn(d);
     } else {
-        if (d->reading.dir && !d->reading.busy)
-            reading_post(d, READING_END, dropin_wake);
+        end_conversion(d);
         busy |= claims_turn(d);
         retention_turn(d, now_us);
     }

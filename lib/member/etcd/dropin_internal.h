@@ -38,6 +38,7 @@ struct origin {
     struct log_tip tip;
     uint64_t attempt; /* the lowest attempt of a conversion that it may take part in */
     uint64_t wipes;   /* 1: its own files belong to a cluster that will never open */
+    uint64_t opened;  /* 1: its own files have served, so they may have writes that etcd's lack */
 };
 
 /* What a node says of itself in a hello, besides struct hello. */

@@ -101,9 +101,19 @@ static void files_verified(struct dropin *d)
 int entering_start(struct dropin *d, struct err *err)
 {
     const struct member_etcd *o = d->options;
+    const struct origin before = d->origin;
     d->origin.tip = (struct log_tip){0};
+    d->origin.opened = 0;
     int code = etcd_dir_fingerprint(o->data_dir, o->wal_dir, &d->origin.fingerprint, err);
-    if (code == 0 && d->origin.fingerprint != 0)
+    bool renewed =
+        d->origin.fingerprint ? d->origin.fingerprint != before.fingerprint : o->existing;
+    if (code == 0 && before.opened && !renewed)
+        code =
+            err_set(err, ERR_LOCKED,
+                    "%s has lost the data with which this member has served. Bring that back, or "
+                    "replace the member; to start without those writes, also delete proxy/",
+                    d->member->options.data_dir);
+    else if (code == 0 && d->origin.fingerprint != 0)
         reading_post(d, READING_IMAGE, files_verified);
     else if (code == 0 && o->cluster_flaw)
         code = err_set(err, ERR_USAGE, "%s", o->cluster_flaw);

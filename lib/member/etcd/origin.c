@@ -20,7 +20,8 @@
 #define FENCE  "proxy"
 #define RECORD FENCE "/raftkv-origin"
 #define RECORD_TEXT                                                                                \
-    "files %" PRIx64 " term %" PRIu64 " index %" PRIu64 " attempt %" PRIu64 " wipes %" PRIu64
+    "files %" PRIx64 " term %" PRIu64 " index %" PRIu64 " attempt %" PRIu64 " wipes %" PRIu64      \
+    " opened %" PRIu64
 
 enum { RECORD_BYTES = 256 };
 
@@ -72,7 +73,7 @@ static int make_directory(const char *path, struct err *err)
 static size_t record_format(const struct origin *o, char out[RECORD_BYTES])
 {
     size_t len = (size_t)snprintf(out, RECORD_BYTES, RECORD_TEXT, o->fingerprint, o->tip.term,
-                                  o->tip.index, o->attempt, o->wipes);
+                                  o->tip.index, o->attempt, o->wipes, o->opened);
     return len + (size_t)snprintf(out + len, RECORD_BYTES - len, " sum %" PRIx64 "\n",
                                   hash64(out, len, 0));
 }
@@ -87,7 +88,8 @@ static int record_load(struct dropin *d, struct err *err)
     int code = read(fd, text, sizeof(text) - 1) < 0 ? failure(err, path, "read") : 0;
     close(fd);
     /* NOLINTNEXTLINE(cert-err34-c): the text is compared with that of the result */
-    sscanf(text, RECORD_TEXT, &o->fingerprint, &o->tip.term, &o->tip.index, &o->attempt, &o->wipes);
+    sscanf(text, RECORD_TEXT, &o->fingerprint, &o->tip.term, &o->tip.index, &o->attempt, &o->wipes,
+           &o->opened);
     record_format(o, again);
     if (code == 0 && strcmp(text, again) != 0)
         return err_set(err, ERR_CORRUPT, "%s is damaged", path);
