@@ -168,7 +168,8 @@ static void enlist(struct etcd_exchange *x)
 
 /* ---- calls ---- */
 
-/* clientv3 sends an empty token while it logs in again, and must not then act as its certificate's user. */
+/* clientv3 sends an empty token while it logs in again, and must not then act as its certificate's user.
+ * As in etcd, the gateway of raftkv-etcd takes no user from a certificate, which may be that of a proxy. */
 void etcd_identify(struct etcd_exchange *x, const struct server_visitor *visitor,
                    const uint8_t address[16], const char *proof)
 {
@@ -177,6 +178,8 @@ void etcd_identify(struct etcd_exchange *x, const struct server_visitor *visitor
     memcpy(caller->address, address, sizeof(caller->address));
     if (proof)
         api_credentials_parse(slice_str(proof), true, &caller->credentials);
+    else if (x->transport->json && server_replaces_etcd(x->api->server))
+        caller->credentials.proof = API_NO_PROOF;
     else
         server_visitor_credentials(x->api->server, visitor, slice_str(""), true,
                                    &caller->credentials);

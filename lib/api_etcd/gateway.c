@@ -48,14 +48,14 @@ static struct route route_of(const struct etcd_api *api, const struct http_reque
 {
     const struct port *port = r->port;
     bool for_clients = !port || port->role == PORT_CLIENTS;
+    bool data = for_clients && api->settings.gateway; /* whether HTTP reaches the keys at all */
     struct slice rest;
     if (port && !port->http)
-        return (struct route){.native = expects_native(r)};
+        return (struct route){.native = data && expects_native(r)};
     if (is_of_gateway(r->path, &rest))
-        return (struct route){.method = for_clients && api->settings.gateway ? etcd_method_at(rest)
-                                                                             : NULL};
+        return (struct route){.method = data ? etcd_method_at(rest) : NULL};
     const struct probe *probe = probe_at(r);
-    if (port && for_clients && (!probe || (probe->also_native && expects_native(r))))
+    if (port && data && (!probe || (probe->also_native && expects_native(r))))
         return (struct route){.native = true};
     return (struct route){.probe = probe};
 }

@@ -61,8 +61,13 @@ static int read_value(struct reader *r, const yaml_node_t *node, struct err *err
     if (node->type != YAML_SEQUENCE_NODE)
         return append(r, node, "", err);
     const yaml_node_item_t *first = node->data.sequence.items.start;
-    for (const yaml_node_item_t *i = first; code == 0 && i < node->data.sequence.items.top; i++)
-        code = append(r, yaml_document_get_node(&r->document, *i), i > first ? "," : "", err);
+    for (const yaml_node_item_t *i = first; code == 0 && i < node->data.sequence.items.top; i++) {
+        const yaml_node_t *item = yaml_document_get_node(&r->document, *i);
+        const char *text = text_of(item);
+        if (text && (!text[0] || strchr(text, ','))) /* the joined list would have other items */
+            return refuse(item, "an item of a list must not be empty or contain a comma", err);
+        code = append(r, item, i > first ? "," : "", err);
+    }
     return code;
 }
 

@@ -189,6 +189,8 @@ void member_status(const struct member *me, struct api_status *out);
 void member_describe(struct member *me, raft_index digest_at, struct api_node *out);
 /* If `checks` is not NULL, it receives the lines of struct api_readiness. */
 bool member_ready(struct member *me, struct buf *checks);
+/* Returns whether this is raftkv-etcd, and its cluster serves no clients yet. */
+bool dropin_closed(const struct member *me);
 /* `problems` receives the text that out->problems refers to. */
 void member_health(struct member *me, struct api_health *out, struct buf *problems);
 

@@ -320,10 +320,8 @@ int dropin_start(struct member *me, struct err *err);    /* in place of forming_
 void dropin_leave(struct dropin *d);
 void dropin_close(struct dropin *d);
 void dropin_free(struct dropin *d);
-void dropin_members_changed(struct member *me); /* also called when the leader has */
-/* Returns whether this is raftkv-etcd, and its cluster serves no clients yet. The second says why. */
-bool dropin_closed(const struct member *me);
-const char *dropin_describe(const struct member *me);
+void dropin_members_changed(struct member *me);       /* also called when the leader has */
+const char *dropin_describe(const struct member *me); /* why `dropin_closed` holds */
 void dropin_hello_header(const struct member *me, struct reply *reply);
 bool dropin_in_sync(const struct member *me, raft_id id); /* a leader may promote that member */
 /* Takes the replica's answer, and returns true, if the request is one of its own. */

@@ -19,7 +19,7 @@ bool server_serves(struct server *s)
     const struct replica *replica = member_replica(s->member);
     return member_ready(s->member, NULL) ||
            (replica && replica_space(replica) != PEER_SPACE && member_leader(s->member) &&
-            !member_stopping(s->member));
+            !member_stopping(s->member) && !dropin_closed(s->member));
 }
 
 bool server_reads_hang(const struct server *s)

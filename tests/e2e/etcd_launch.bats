@@ -62,8 +62,13 @@ refused() { # MESSAGE FLAG…
     ETCD_PEER_AUTO_TLS=true refused '--peer-auto-tls is not supported'
     ETCD_NAME=other refused 'ETCD_NAME conflicts'
     CLIENT_SCHEME=https refused '--key-file peer.key: the key does not belong' "${for_clients[@]}" --key-file=peer.key
-    start_member m1 --unsafe-no-fsync --log-outputs=stderr,own.log
+    echo "client-transport-security: {allowed-cn: ['']}" >etcd.yaml
+    refused 'must not be empty or contain a comma' --config-file=etcd.yaml
+    start_member m1 --unsafe-no-fsync --log-outputs=stderr,own.log --enable-grpc-gateway=false
     wait_healthy m1
+    etcd_ctl put a b
+    status_is 404 - "$(url_of m1)/v3/kv/range" "${key[@]}"
+    status_is 404 - "$(url_of m1)/kv/a" -A raftkv/1
     wait_until "$E2E_WAIT_SECONDS" grep -q -- '--unsafe-no-fsync is ignored' own.log
     jq -se 'any(.what == "this is RaftKV in place of etcd")' own.log
     grep -q -- '--unsafe-no-fsync is ignored' "$(log_of m1)"
@@ -85,11 +90,12 @@ refused() { # MESSAGE FLAG…
     status_is 404 - "http://127.0.0.1:$metrics/status" -A raftkv/0
     status_is 404 - "http://127.0.0.1:$metrics/v3/kv/range" "${key[@]}"
     stop_node m1
-    restart_node m1 --host-whitelist='*' --listen-client-http-urls="http://127.0.0.1:$json" --enable-grpc-gateway=false
+    restart_node m1 --host-whitelist='*' --listen-client-http-urls="http://127.0.0.1:$json"
     etcd_ctl put a b
     status_is 404 - "$(url_of m1)/health"
     status_is 200 - "http://127.0.0.1:$json/health" -H 'Host: a.example'
-    status_is 404 - "http://127.0.0.1:$json/v3/kv/range" "${key[@]}"
+    status_is 200 - "http://127.0.0.1:$json/v3/kv/range" "${key[@]}"
+    status_is 404 - "$(url_of m1)/v3/kv/range" "${key[@]}"
     assert_equal "$(ctl get a)" b
 }
 
@@ -134,7 +140,11 @@ refused() { # MESSAGE FLAG…
     "${ask[@]}" auth enable
     "${ask[@]}" put a b
     status_is 200 apiserver "$(client_url_of m1)/kv/a"
+    status_is 400 apiserver "$(client_url_of m1)/v3/kv/range" "${key[@]}"
     status_is 401 peer "$(client_url_of m1)/kv/a"
+    etcd_ctl_with "$(client_url_of m1)" --cacert peers.crt --cert peer.crt --key peer.key endpoint health
+    status_is 200 peer "$(client_url_of m1)/v3/maintenance/status" -d '{}'
+    status_is 401 peer "$(client_url_of m1)/node"
     status_is 403 peer "$(client_url_of m1)/kv/a" -H 'RaftKV-Forwarded: 0000000000000001' -H 'RaftKV-User: 1:0'
     stop_node m1
     restart_node m1 --client-cert-auth=false

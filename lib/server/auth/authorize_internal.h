@@ -6,7 +6,7 @@
 
 struct authority {
     const struct auth *auth;
-    bool open_health;
+    bool open_health, replaces_etcd;
     raft_index restored; /* for the cursors of scans */
 };
 
