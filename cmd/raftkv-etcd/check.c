@@ -149,6 +149,10 @@ static int judge(const char *data_dir, const struct findings *f, struct err *err
         printf("Revision %" PRIu64 " changes one key twice, or deletes too many keys for RaftKV's "
                "history.\nThe conversion will therefore compact at that revision.\n",
                f->image.compacted);
+    if (free_bytes >= f->image.bytes_needed && free_bytes < f->image.bytes_wanted)
+        printf("Keeping the whole history needs about %" PRIu64 " MiB. With less, its oldest part "
+               "may be\ndropped right after the conversion, as if it had been compacted.\n",
+               mebibytes(f->image.bytes_wanted) + 1);
     if (f->running)
         puts(
             "The directory is in use, so this verdict does not cover what is written from now on.");

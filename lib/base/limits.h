@@ -16,8 +16,10 @@ enum {
     LIMIT_BATCH_WRITES = 1024,                   /* operations in one batch */
     LIMIT_BATCH_BYTES = 2 << 20,                 /* keys and values of a batch */
     LIMIT_ENTRY_BYTES = (16 << 20) + (64 << 10), /* payload of a log entry */
-    LIMIT_LOG_LINE_BYTES = 4096,                 /* one log line; longer ones are truncated */
-    LIMIT_LOG_QUEUE_BYTES = 1 << 20,             /* lines queued for the logging thread */
+    LIMIT_HISTORY_SHARE =
+        8, /* the history takes at most this part of the space that writes could use */
+    LIMIT_LOG_LINE_BYTES = 4096,     /* one log line; longer ones are truncated */
+    LIMIT_LOG_QUEUE_BYTES = 1 << 20, /* lines queued for the logging thread */
     /* an option's name, from which its environment variable is derived */
     LIMIT_OPT_NAME_BYTES = 64,
 };

@@ -250,6 +250,7 @@ static int check_keys(struct etcd_image *i, struct err *err)
     uint64_t stored = (s.live_bytes > i->copy_bytes ? s.live_bytes : i->copy_bytes) +
                       i->event_bytes + i->facts.leases * 2 * IMAGE_ROW_BYTES;
     i->facts.bytes_needed = stored + stored / 2 + scratch_bytes(i->scratch) + RESERVE_BYTES;
+    i->facts.bytes_wanted = i->facts.bytes_needed + (LIMIT_HISTORY_SHARE - 1) * i->event_bytes;
     return s.code;
 }
 

@@ -148,7 +148,7 @@ static void say_cuts(struct member *me, uint64_t now_us)
     me->cuts_told = stats.history_cuts;
     me->cuts_quiet_us = now_us + SPACE_CUTS_QUIET_US;
     log_warn("history shortened",
-             "free=%llu what=\"a member lacks the disk space to keep changes for --history-time; "
+             "free=%llu what=\"a member lacks the disk space to keep the whole history; "
              "watches and reads of earlier versions may fail as compacted\"",
              (unsigned long long)me->least_free);
 }

@@ -17,7 +17,6 @@
 
 enum {
     IDLE_SHARE = 10,
-    HISTORY_SHARE = 8, /* the history takes at most this part of the space that writes could use */
     /* Ticks for deadlines, or for a history that is far too large, are this many times as frequent at most as the others, so that one of
      * them ends many leases. */
     DEADLINE_TICKS = 100,
@@ -92,7 +91,7 @@ static uint64_t affordable_bytes(const struct replica *replica, uint64_t wanted)
                           replica->header.floor_bytes < replica->wanted_floor_bytes ||
                           !replica_others_have_space(replica, false);
     uint64_t bytes = replica->header.history_bytes - replica->header.floor_bytes;
-    uint64_t share = replica->space / HISTORY_SHARE + bytes / HISTORY_SHARE;
+    uint64_t share = replica->space / LIMIT_HISTORY_SHARE + bytes / LIMIT_HISTORY_SHARE;
     return short_of_space ? 0 : sooner(wanted, share);
 }
 
