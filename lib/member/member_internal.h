@@ -322,6 +322,8 @@ void dropin_close(struct dropin *d);
 void dropin_free(struct dropin *d);
 void dropin_members_changed(struct member *me);       /* also called when the leader has */
 const char *dropin_describe(const struct member *me); /* why `dropin_closed` holds */
+/* Returns whether the sender belongs to the cluster that this one has left by --force-new-cluster. */
+bool dropin_forced_out(const struct member *me, const struct raft_message *m);
 void dropin_hello_header(const struct member *me, struct reply *reply);
 bool dropin_in_sync(const struct member *me, raft_id id); /* a leader may promote that member */
 /* Takes the replica's answer, and returns true, if the request is one of its own. */

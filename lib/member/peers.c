@@ -12,6 +12,7 @@
 #include "lib/member/member_internal.h"
 
 enum { PEER_REPLY_MAX = 64 << 10 };
+#define PEER_INDEX_LAST (UINT64_C(1) << 52) /* above any index of a log */
 
 void peers_reply(void *member, uint64_t context, const struct raft_message *reply)
 {
@@ -110,6 +111,11 @@ static bool verify(struct member *me, struct http_request *r, const struct peer_
             refuse(me, r, ERR_NO_LEADER, 0, "this node is entering the cluster");
         else
             refuse(me, r, ERR_FORBIDDEN, 0, "this node belongs to no cluster");
+        return false;
+    }
+    if (dropin_forced_out(me, &m->message)) {
+        refuse(me, r, ERR_FORBIDDEN, PEER_INDEX_LAST, "%s has been removed by --force-new-cluster",
+               hex64(m->message.from, b));
         return false;
     }
     return true;

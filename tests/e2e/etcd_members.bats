@@ -77,6 +77,37 @@ gives_up() { # NAME TEXT
     assert_equal "$(at m1 member list | wc -l)" 1
 }
 
+@test "a member without a majority saves a snapshot, and once it is forced, the former members exit" {
+    start_members 3
+    at m1 put kept yes
+    assert_equal "$(value m1 kept)" yes
+    kill_node m1
+    eventually at m2 put missed yes
+    eventually at m2 member add m4 --learner --peer-urls="$(peer_url_of m4)"
+    kill_node m3
+    at m2 snapshot save "$BATS_TEST_TMPDIR/alone.db"
+    grep -qa missed "$BATS_TEST_TMPDIR/alone.db"
+    restart_node m3
+    wait_healthy m2 m3
+    restart_node m1 --force-new-cluster
+    wait_healthy m1
+    at m1 put forced yes
+    wait_exit m2
+    wait_exit m3
+    assert_equal "$(value m1 kept) $(value m1 forced) $(value m1 missed)" 'yes yes '
+}
+
+@test "the leader of two members is removed through the other" {
+    start_members 2
+    local leader=m1 other=m2
+    [ "$(member_metric m1 etcd_server_is_leader)" = 1 ] || leader=m2 other=m1
+    all_claimed() { [ "$(at m1 member list | grep -c ', started,')" = 2 ]; }
+    eventually all_claimed
+    eventually at $other member remove "$(id_of $other $leader)"
+    wait_exit $leader
+    eventually at $other put alone yes
+}
+
 @test "a backup that raftkv-node has restored is served" {
     start_members 1
     at m1 put kept yes

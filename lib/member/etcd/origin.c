@@ -60,7 +60,7 @@ static int make_directory(const char *path, struct err *err)
         len--;
     while (len > 0 && parent[len - 1] != '/')
         len--;
-    strcpy(parent + len, len > 0 ? "" : ".");
+    snprintf(parent + len, sizeof(parent) - len, "%s", len > 0 ? "" : ".");
     int code = strcmp(parent, path) != 0 ? make_directory(parent, err) : 0;
     if (code == 0 && mkdir(path, 0700) != 0 && errno != EEXIST)
         code = failure(err, path, "create the directory");
@@ -167,14 +167,27 @@ int origin_verify(struct dropin *d, struct err *err)
 
 /* ---- --force-new-cluster ---- */
 
+/* A forced cluster begins at the next multiple of this term, which its former members never learn. */
+enum { FORCED_TERMS = 1000000000 };
+
+bool dropin_forced_out(const struct member *me, const struct raft_message *m)
+{
+    const struct raft *raft = replica_raft(me->replica);
+    return me->dropin && m->term / FORCED_TERMS < raft_term_current(raft) / FORCED_TERMS &&
+           !raft_configuration_find(raft_configuration_latest(raft), m->from);
+}
+
 static int append_membership(struct member *me, const struct membership *m, struct err *err)
 {
     struct buf b;
     buf_init(&b, LIMIT_MEMBERSHIP_BYTES);
     membership_encode(m, &b);
     struct entry *e = entry_new(RAFT_CONFIGURATION, b.data, b.len);
-    const struct log_write write = {
-        .hard_state = true, .hard.term = me->stored.hard.term + 1, .entries = &e, .entry_count = 1};
+    const struct log_write write = {.hard_state = true,
+                                    .hard.term =
+                                        (me->stored.hard.term / FORCED_TERMS + 1) * FORCED_TERMS,
+                                    .entries = &e,
+                                    .entry_count = 1};
     entry_place(e, me->stored.last_index + 1, write.hard.term);
     int code = log_store_write(me->log_store, &write, 1, err);
     entry_unref(e);
@@ -199,7 +212,7 @@ int origin_force(struct dropin *d, struct err *err)
     snprintf(alone.addresses[0].name, sizeof(alone.addresses[0].name), "%s", me->options.name);
     snprintf(alone.addresses[0].url, sizeof(alone.addresses[0].url), "%s", me->options.advertise);
     log_warn("cluster forced", "what=\"this node is now the only member; writes that it lacks are "
-                               "lost, and the other members must not start with their data\"");
+                               "lost, and the other members will exit when they reach it\"");
     int code = append_membership(me, &alone, err);
     int closed = log_store_close(me->log_store, code ? NULL : err);
     me->log_store = NULL;
