@@ -84,7 +84,7 @@ enum api_op {
     /* between members: the writes in `value`, as in bundle_codec.h. The leader responds with `page`, which the link
      * passes on as `results`. */
     API_BUNDLE = 60,
-    API_EXPORT = 61,     /* flow; a stream of the state as a snapshot of etcd */
+    API_EXPORT = 61,     /* flow, read.consistency; a stream of the state as a snapshot of etcd */
     API_HASH = 62,       /* version, or 0 for the present one */
     API_DEFRAGMENT = 63, /* it ends when this node's files have shrunk */
     API_OPS

@@ -2,6 +2,7 @@
 #include "lib/api_etcd/handlers_internal.h"
 #include "lib/api_etcd/task_internal.h"
 #include "lib/base/clock.h"
+#include "lib/base/log.h"
 
 /* ---- Snapshot ---- */
 
@@ -15,7 +16,7 @@ struct snapshot {
     struct etcd_task task;
     struct api_responder responder;
     struct api_flow flow;
-    bool begun;
+    bool begun, local; /* the second: it no longer waits for a majority */
 };
 
 static void send_blob(struct snapshot *s, struct slice blob, uint64_t left, kv_version revision)
@@ -48,14 +49,24 @@ static bool take_piece(struct api_call *call, const struct api_response *event)
 
 static void snapshot_begin(struct etcd_task *t);
 
-/* Like a unary call, it waits out an election. */
+/* Like a unary call, it waits out an election. After that it sends what this member has, as etcd does,
+ * because that is how the data of a cluster without a majority is saved. */
 static void snapshot_ended(struct etcd_task *t, const struct api_response *response)
 {
+    struct snapshot *s = (struct snapshot *)t;
     const struct api_error *e = response->error;
     bool early = clock_now_us() < t->x->received_us + API_TIMEOUT_DEFAULT_MS * UINT64_C(1000);
     if (e && e->code == ERR_NO_LEADER && early && !etcd_gone(t->x) &&
         etcd_task_retry(t, e, snapshot_begin))
         return;
+    if (e && (e->code == ERR_NO_LEADER || e->code == ERR_TIMEOUT) && !s->begun && !s->local &&
+        !etcd_gone(t->x)) {
+        log_warn("no majority",
+                 "what=\"the snapshot has only the writes that this member knows of\"");
+        s->local = true;
+        etcd_task_continue(t, snapshot_begin);
+        return;
+    }
     if (e && e->code == ERR_TIMEOUT && etcd_buffered(t->x) > 0)
         t->x->transport->abort(t->x); /* the client would not read the error either */
     if (e)
@@ -67,7 +78,9 @@ static void snapshot_ended(struct etcd_task *t, const struct api_response *respo
 static void snapshot_begin(struct etcd_task *t)
 {
     struct snapshot *s = (struct snapshot *)t;
-    etcd_task_prepare(t, API_EXPORT)->flow = &s->flow;
+    struct api_request *q = etcd_task_prepare(t, API_EXPORT);
+    q->flow = &s->flow;
+    q->read.consistency = s->local ? API_STALE : API_LINEARIZABLE;
     s->responder = *t->call.responder;
     s->responder.event = take_piece;
     t->call.responder = &s->responder;

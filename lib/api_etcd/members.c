@@ -123,7 +123,6 @@ static void change_failed(struct change *c, const struct api_error *e)
 static void changed(struct etcd_task *t, const struct api_response *response)
 {
     struct change *c = (struct change *)t;
-    struct server_identity self;
     if (response->error) {
         change_failed(c, response->error);
         return;
@@ -131,8 +130,7 @@ static void changed(struct etcd_task *t, const struct api_response *response)
     const struct api_member *added = member_at(response->status, c->node.url);
     if (c->kind == CHANGE_ADD && added)
         c->id = added->id;
-    server_identity(t->x->api->server, &self);
-    if (c->kind == CHANGE_REMOVE && c->id == self.member) /* it can no longer read */
+    if (c->kind == CHANGE_REMOVE) /* this node or its leader may be gone, so a read could fail */
         members_known(t, response);
     else
         etcd_task_continue(t, list_latest_members);

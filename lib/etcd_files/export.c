@@ -408,7 +408,8 @@ static int refuse_partial(const struct state_header *h, struct err *err)
     if (h->role == MIRROR_COPYING || h->role == MIRROR_STANDBY)
         return err_set(err, ERR_CONFLICT,
                        "the state is a copy that may be incomplete: its conversion from etcd is "
-                       "unfinished, or it belongs to the standby of a mirror");
+                       "unfinished (see GOING BACK in raftkv-dropin(7)), or it belongs to the "
+                       "standby of a mirror");
     if (h->shard_revision > 0 || h->detached > 0)
         return err_set(err, ERR_CONFLICT,
                        "the state is that of a shard, which has only a part of the keys; use "

@@ -35,7 +35,10 @@ static void export_caught_up(void *server, struct api_call *inner, struct api_re
 
 void export_serve(struct server *s, struct api_call *call)
 {
-    catch_up(s, call, call->request.timeout_ms, export_caught_up);
+    if (call->request.read.consistency == API_STALE)
+        member_export(s->member, call);
+    else
+        catch_up(s, call, call->request.timeout_ms, export_caught_up);
 }
 
 static void defragment_caught_up(void *server, struct api_call *inner,
