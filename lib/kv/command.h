@@ -207,8 +207,8 @@ struct digest membership_cluster_id(const struct membership *m);
 
 /* raftkv-etcd lists a member before a node runs as it. Until then, its name is derived from its id. */
 #define MEMBER_UNSTARTED "unstarted"
-void member_unclaim(struct member_address *a);
-bool member_unclaimed(const struct member_address *a);
+void membership_unclaim(struct member_address *a);
+bool membership_unclaimed(const struct member_address *a);
 
 bool member_name_valid(const char *name, size_t len); /* [A-Za-z0-9._-]{1,64} */
 

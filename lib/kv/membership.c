@@ -42,15 +42,15 @@ bool member_name_valid(const char *name, size_t len)
     return true;
 }
 
-void member_unclaim(struct member_address *a)
+void membership_unclaim(struct member_address *a)
 {
     snprintf(a->name, sizeof(a->name), MEMBER_UNSTARTED "-%016" PRIx64, a->id);
 }
 
-bool member_unclaimed(const struct member_address *a)
+bool membership_unclaimed(const struct member_address *a)
 {
     struct member_address blank = {.id = a->id};
-    member_unclaim(&blank);
+    membership_unclaim(&blank);
     return strcmp(a->name, blank.name) == 0;
 }
 

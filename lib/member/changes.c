@@ -450,7 +450,7 @@ static void list_url(struct member *me, struct api_call *call, raft_id id)
     if (id != 0)
         o.address = *replica_address(me->replica, id);
     else
-        member_unclaim(&o.address);
+        membership_unclaim(&o.address);
     snprintf(o.address.url, sizeof(o.address.url), "%s", node->url);
     submit_change(me, &o);
 }

@@ -134,7 +134,7 @@ void member_status(const struct member *me, struct api_status *s)
         struct api_member *out = &s->members[i];
         out->id = m->addresses[i].id;
         out->auto_promote = m->configuration.members[i].flags & RAFT_AUTO_PROMOTE;
-        out->unclaimed = member_unclaimed(&m->addresses[i]);
+        out->unclaimed = membership_unclaimed(&m->addresses[i]);
         snprintf(out->name, sizeof(out->name), "%s", m->addresses[i].name);
         snprintf(out->url, sizeof(out->url), "%s",
                  (me->dropin ? &m->addresses[i] : member_address_of(me, out->id))->url);

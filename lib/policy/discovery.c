@@ -133,7 +133,7 @@ void discovery_membership(struct discovery *d, const struct membership *m)
         memcpy(w->today.name, a->name, sizeof(w->today.name));
         if (strcmp(w->logged, a->url) != 0) { /* a new entry supersedes what was found before */
             /* An operator announces a move before the member makes it. */
-            if (!d->options.log_fixed || member_unclaimed(a))
+            if (!d->options.log_fixed || membership_unclaimed(a))
                 w->today.url[0] = '\0';
             else if (!w->today.url[0])
                 memcpy(w->today.url, w->logged, sizeof(w->today.url));

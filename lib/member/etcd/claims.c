@@ -59,9 +59,9 @@ bool claims_turn(struct dropin *d)
         return false;
     write_name(d, me->id, me->options.name);
     for (uint32_t i = 0; i < m->configuration.count; i++)
-        any |= member_unclaimed(&m->addresses[i]);
+        any |= membership_unclaimed(&m->addresses[i]);
     if (any)
-        survey_begin(d, m, dropin_closed(me) ? NULL : member_unclaimed);
+        survey_begin(d, m, dropin_closed(me) ? NULL : membership_unclaimed);
     return any;
 }
 
@@ -69,6 +69,6 @@ bool dropin_in_sync(const struct member *me, raft_id id)
 {
     const struct raft *raft = replica_raft(me->replica);
     raft_index match = raft_match_index(raft, id);
-    return !member_unclaimed(replica_address(me->replica, id)) && presence_answers(me, id) &&
+    return !membership_unclaimed(replica_address(me->replica, id)) && presence_answers(me, id) &&
            match > 0 && match + CLAIMS_LAG_ENTRIES >= raft_commit_index(raft);
 }

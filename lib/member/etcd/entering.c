@@ -34,7 +34,7 @@ static void add_founder(struct membership *m, raft_id id, const char *url, bool 
         (struct raft_member){.id = id, .flags = learner ? 0U : RAFT_VOTER};
     m->addresses[i] = (struct member_address){.id = id};
     snprintf(m->addresses[i].url, sizeof(m->addresses[i].url), "%s", url);
-    member_unclaim(&m->addresses[i]);
+    membership_unclaim(&m->addresses[i]);
 }
 
 static void found_by_flags(struct dropin *d)
@@ -239,7 +239,7 @@ static void follow_leader(struct dropin *d, const struct surveyed *s)
                 "the cluster at %s does not list this node; run etcdctl member add, and "
                 "start this node with an empty directory",
                 s->asked.url);
-    else if (!member_unclaimed(place))
+    else if (!membership_unclaimed(place))
         refuse_claimed(d, s, place);
     else
         enter(d, s->hello.cluster, place->id);
@@ -307,7 +307,7 @@ void entering_surveyed(struct dropin *d)
     }
     for (const struct surveyed *s = d->surveyed; s < end; s++) {
         const struct member_address *place = has_our_cluster(d, s) ? place_in(d, &s->hello) : NULL;
-        if (place && !member_unclaimed(place)) {
+        if (place && !membership_unclaimed(place)) {
             refuse_claimed(d, s, place);
             return;
         }
