@@ -6,7 +6,7 @@ guest_objects := $(call objects,$(filter-out %/main.c,$(filter $(guests:%=cmd/ra
 wrapped = $(shell sed -nE 's/^WRAP[^,]*, ([a-z_0-9]+).*/\1/p' $(sim_sources))
 
 $(OUT)/obj/cmd/raftkv-%/guest.o: $(OUT)/obj/cmd/raftkv-%/main.o
-	$(Q)objcopy --redefine-sym main=$*_main --localize-symbol malloc_conf $< $@
+	$(Q)objcopy --redefine-sym main=$*_main --wildcard --localize-symbol '*malloc_conf' $< $@
 
 # The simulated disk takes the place of the test VFS.
 guest_objects += $(patsubst %,$(OUT)/obj/lib/store/fault/%.plain.o,fault_rules fault_vfs)
