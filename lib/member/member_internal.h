@@ -324,6 +324,9 @@ void dropin_members_changed(struct member *me);       /* also called when the le
 const char *dropin_describe(const struct member *me); /* why `dropin_closed` holds */
 /* Returns whether the sender belongs to the cluster that this one has left by --force-new-cluster. */
 bool dropin_forced_out(const struct member *me, const struct raft_message *m);
+#define DROPIN_FORCED_OUT                                                                          \
+    (UINT64_C(1) << 52) /* the configuration's index in the refusal of that sender */
+void dropin_told_forced_out(struct member *me, raft_id by);
 void dropin_hello_header(const struct member *me, struct reply *reply);
 bool dropin_in_sync(const struct member *me, raft_id id); /* a leader may promote that member */
 /* Takes the replica's answer, and returns true, if the request is one of its own. */

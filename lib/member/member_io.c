@@ -300,7 +300,9 @@ void member_peer_failed(void *self, const struct peer_asked *asked, int code,
     if (code == ERR_OVERLOADED && !refusal && asked->type != RAFT_APPEND)
         /* Too many were in flight, so this one was never sent; that says nothing about the peer. */
         return;
-    if (code == ERR_FORBIDDEN && refusal && refusal->configuration_index > 0)
+    if (code == ERR_FORBIDDEN && refusal && refusal->configuration_index == DROPIN_FORCED_OUT)
+        dropin_told_forced_out(me, asked->to);
+    else if (code == ERR_FORBIDDEN && refusal && refusal->configuration_index > 0)
         replica_told_removed(me->replica, refusal->configuration_index, clock_now_us());
     if (code == ERR_WRONG_CLUSTER && refusal) {
         char what[ERR_TEXT_BYTES];

@@ -12,7 +12,6 @@
 #include "lib/member/member_internal.h"
 
 enum { PEER_REPLY_MAX = 64 << 10 };
-#define PEER_INDEX_LAST (UINT64_C(1) << 52) /* above any index of a log */
 
 void peers_reply(void *member, uint64_t context, const struct raft_message *reply)
 {
@@ -114,8 +113,8 @@ static bool verify(struct member *me, struct http_request *r, const struct peer_
         return false;
     }
     if (dropin_forced_out(me, &m->message)) {
-        refuse(me, r, ERR_FORBIDDEN, PEER_INDEX_LAST, "%s has been removed by --force-new-cluster",
-               hex64(m->message.from, b));
+        refuse(me, r, ERR_FORBIDDEN, DROPIN_FORCED_OUT,
+               "%s has been removed by --force-new-cluster", hex64(m->message.from, b));
         return false;
     }
     return true;

@@ -9,6 +9,7 @@ value() { at "$1" get --print-value-only "${@:2}"; }
 revision_of_put() { at "$1" put -w json "${@:2}" | jq .header.revision; }
 id_of() { at "$1" member list | grep -F "$(peer_url_of "$2")" | cut -d, -f1; }
 lists() { at "$1" member list | grep -qE "$2"; }
+votes() { member_get "$1" /status | jq -e --arg name "$1" '.members[] | select(.name == $name).role == "voter"'; }
 eventually() { wait_until "$E2E_WAIT_SECONDS" "$@"; }
 
 # A change is refused while the leader still writes a name.
@@ -92,9 +93,32 @@ gives_up() { # NAME TEXT
     restart_node m1 --force-new-cluster
     wait_healthy m1
     at m1 put forced yes
-    wait_exit m2
-    wait_exit m3
+    gives_up m2 'm1 has left this cluster'
+    gives_up m3 'm1 has left this cluster'
     assert_equal "$(value m1 kept) $(value m1 forced) $(value m1 missed)" 'yes yes '
+    kill_node m1
+    restart_node m2
+    restart_node m3
+    wait_healthy m2 m3
+    assert_equal "$(value m2 missed)" yes
+}
+
+@test "members that were added after a copy was made cannot take over the member that is forced from it" {
+    start_members 1
+    kill_node m1
+    cp -a "$(data_dir_of m1)" "$BATS_TEST_TMPDIR/copy"
+    restart_node m1
+    wait_healthy m1
+    add m2
+    join m2 m1
+    wait_healthy m2
+    eventually votes m2
+    kill_node m1
+    rm -r "$(data_dir_of m1)"
+    mv "$BATS_TEST_TMPDIR/copy" "$(data_dir_of m1)"
+    restart_node m1 --force-new-cluster
+    gives_up m2 'm1 has left this cluster'
+    wait_healthy m1
 }
 
 @test "the leader of two members is removed through the other" {
@@ -105,6 +129,8 @@ gives_up() { # NAME TEXT
     eventually all_claimed
     eventually at $other member remove "$(id_of $other $leader)"
     wait_exit $leader
+    restart_node $leader --force-new-cluster
+    gives_up $leader 'cannot be forced'
     eventually at $other put alone yes
 }
 

@@ -13,6 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/hash.h"
 #include "lib/base/log.h"
 #include "lib/member/etcd/dropin_internal.h"
@@ -167,14 +168,32 @@ int origin_verify(struct dropin *d, struct err *err)
 
 /* ---- --force-new-cluster ---- */
 
-/* A forced cluster begins at the next multiple of this term, which its former members never learn. */
-enum { FORCED_TERMS = 1000000000 };
+/* A forced cluster has a range of this many terms to itself, which its former members never learn. */
+enum { FORCED_TERMS = 1000000 };
+
+/* The clock chooses the range, because this directory may be an old copy that knows of no later one. */
+static raft_term forced_term(raft_term last)
+{
+    uint64_t next = last / FORCED_TERMS + 1, now_s = clock_wall_ms() / 1000 % (UINT64_C(1) << 32);
+    return (now_s > next ? now_s : next) * FORCED_TERMS;
+}
 
 bool dropin_forced_out(const struct member *me, const struct raft_message *m)
 {
     const struct raft *raft = replica_raft(me->replica);
     return me->dropin && m->term / FORCED_TERMS < raft_term_current(raft) / FORCED_TERMS &&
            !raft_configuration_find(raft_configuration_latest(raft), m->from);
+}
+
+/* The force may have been a mistake, so nothing is recorded. */
+void dropin_told_forced_out(struct member *me, raft_id by)
+{
+    struct err err;
+    err_set(&err, ERR_LOCKED,
+            "%s has left this cluster by --force-new-cluster. If that was a mistake, stop it and "
+            "start this member again; otherwise add this one there with an empty directory",
+            member_name_of(me, by));
+    member_give_up(me, &err);
 }
 
 static int append_membership(struct member *me, const struct membership *m, struct err *err)
@@ -184,8 +203,7 @@ static int append_membership(struct member *me, const struct membership *m, stru
     membership_encode(m, &b);
     struct entry *e = entry_new(RAFT_CONFIGURATION, b.data, b.len);
     const struct log_write write = {.hard_state = true,
-                                    .hard.term =
-                                        (me->stored.hard.term / FORCED_TERMS + 1) * FORCED_TERMS,
+                                    .hard.term = forced_term(me->stored.hard.term),
                                     .entries = &e,
                                     .entry_count = 1};
     entry_place(e, me->stored.last_index + 1, write.hard.term);
@@ -200,15 +218,13 @@ int origin_force(struct dropin *d, struct err *err)
 {
     struct member *me = d->member;
     const struct log_store_state *s = &me->stored;
-    const struct membership *last = s->membership_count > 0
-                                        ? &s->memberships[s->membership_count - 1]
-                                        : &s->snapshot_membership;
     struct membership alone = {
         .configuration = {.count = 1, .members = {{.id = s->member_id, .flags = RAFT_VOTER}}},
         .addresses = {{.id = s->member_id}}};
-    if (last->configuration.count == 1 &&
-        raft_configuration_sole_voter(&last->configuration, s->member_id))
-        return 0;
+    if (s->hard.removed > 0)
+        return err_set(err, ERR_LOCKED,
+                       "this member has been removed, so it cannot be forced; to use its data, "
+                       "restore the result of raftkv-etcd export");
     snprintf(alone.addresses[0].name, sizeof(alone.addresses[0].name), "%s", me->options.name);
     snprintf(alone.addresses[0].url, sizeof(alone.addresses[0].url), "%s", me->options.advertise);
     log_warn("cluster forced", "what=\"this node is now the only member; writes that it lacks are "
