@@ -353,10 +353,10 @@ static const struct {
     {NAMED(TXN_REVOKE), 16},
     {NAMED(TXN_COMPACT), 17},
     {NAMED(TXN_ADVANCE), 18},
-    {NAMED(TXN_ALARM), 21},
     {NAMED(TXN_AUTH), 19},
     {NAMED(TXN_INDEX), 20},
-    {NAMED(TXN_KINDS), 21},
+    {NAMED(TXN_ALARM), 21},
+    {NAMED(TXN_KINDS), 22},
 
     {NAMED(TXN_FORMER), 1},
     {NAMED(TXN_KEEP_VALUE), 2},

@@ -177,8 +177,11 @@ static bool shrink_into(struct store_file *f, const char *fault, unsigned after)
     if (code != ERR_DISK_FULL)
         store_file_stop(f);
     test_vfs_restart();
-    if (code != ERR_DISK_FULL)
+    if (code != ERR_DISK_FULL) { /* as a node starts, because closing may have torn page 1 */
+        uint64_t resealed;
+        must(kv_store_reseal(f->dir, 1, &resealed, NULL) == 0 && resealed <= 1);
         store_file_reopen(f);
+    }
     return code != 0;
 }
 
