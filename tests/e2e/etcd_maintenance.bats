@@ -201,7 +201,7 @@ hash_at() { etcd_ctl_at "$1" endpoint hashkv --rev "$2" -w json | jq -e '.[0].Ha
     one del --prefix bulk/
     wait_until "$E2E_WAIT_SECONDS" has_logged node1 'kv.db has shrunk'
     wait_until "$E2E_WAIT_SECONDS" disk_below 28
-    (($(metric_of node1 raftkv_shrinks_total) > 0))
+    curl -sf "$(url_of node1)/metrics" | grep -E '^raftkv_shrinks_total [1-9]'
     ctl backup "$BATS_TEST_TMPDIR/backup.db"
     kill_node node1
     restart_node node1
