@@ -4,7 +4,7 @@
 #     dropin.sh convert|maintain|large [DIRECTORY]
 #
 # convert   Three members convert MIB (1024) of data. That is compared with restoring and starting three members of etcd
-#           from the same snapshot. Each time ends when all three serve the last key.
+#           from the same snapshot. Each time ends when all three serve.
 # maintain  P99 of RATE (1000) writes a second on three members with MIB of data: alone, during Snapshot, and during
 #           the Defragment that follows a delete of half of the data.
 # large     One member gets MIB (16384) of data and restarts, and a new member replaces it. Prints their peak memory.
@@ -117,17 +117,19 @@ p99_during() { # COMMAND...
 }
 
 alone() { sleep 10; }
-snapshot() { ectl 1 snapshot save "$dir/snapshot.db"; }
+snapshot() { ectl 1 snapshot save "$memory/snapshot.db"; } # a backup does not go to the members' disk
 defragment() { compact && ectl 1 defrag --cluster; }
 
 part_maintain() {
     local round
+    memory=$(mktemp -d /dev/shm/raftkv-load.XXXXXX)
+    trap 'cleanup; rm -r "$memory"' EXIT
     for ((round = 0; round < ${ROUNDS:-3}; round++)); do
         start_filled "${MIB:-1024}" 1 2 3
         sync -f "$dir"
         p99_during alone
         p99_during snapshot
-        ectl 1 del '' "$(ectl 1 get --prefix '' --keys-only --limit $(($(count 1) / 2)) | grep . | tail -n 1)" >"$dir/answer"
+        ectl 1 del --range ' ' "$(ectl 1 get --prefix '' --keys-only --limit $(($(count 1) / 2)) | grep . | tail -n 1)" >"$dir/answer"
         p99_during defragment
         echo "$(du -sm "$dir/n1" | cut -f 1) MiB remain (target: P99 at most 2 times that alone)"
         end_all
