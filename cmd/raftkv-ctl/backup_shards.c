@@ -162,9 +162,9 @@ static int fill(struct set *set, struct survey *v, struct err *err)
     buf_init(&manifest, MANIFEST_BYTES);
     put_manifest(set, &manifest);
     code = write_manifest(set, &manifest, err);
-    for (size_t i = 0; code == 0 && v->c->output == OUTPUT_TEXT && i < set->count; i++)
-        backup_report(v->c, set->how, &set->files[i]);
-    if (code == 0 && v->c->output == OUTPUT_JSON)
+    for (size_t i = 0; code == 0 && survey_ctl(v)->output == OUTPUT_TEXT && i < set->count; i++)
+        backup_report(survey_ctl(v), set->how, &set->files[i]);
+    if (code == 0 && survey_ctl(v)->output == OUTPUT_JSON)
         fputs((const char *)manifest.data, stdout);
     buf_release(&manifest);
     return code;

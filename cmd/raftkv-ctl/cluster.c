@@ -17,36 +17,11 @@
 #include "lib/json/walk.h"
 #include "lib/kv/zone.h"
 
-enum { POLL_MS = 50 };
-
-bool poll_wait(uint64_t deadline_us)
-{
-    struct timespec pause = {.tv_nsec = POLL_MS * 1000000L};
-    if (clock_now_us() + POLL_MS * UINT64_C(1000) >= deadline_us)
-        return false;
-    nanosleep(&pause, NULL);
-    return true;
-}
-
 int read_status(struct ctl *c, const char *path, struct api_status *s)
 {
     struct err err;
     int code = client_status(c->client, path, CLIENT_LEADER, &c->reply, s, &err);
     return code == 0 ? EXIT_DONE : ctl_failed(c, code, &err, NULL);
-}
-
-const struct api_member *status_leader(const struct api_status *s)
-{
-    for (uint32_t i = 0; i < s->member_count; i++)
-        if (strcmp(s->members[i].state, "leader") == 0)
-            return &s->members[i];
-    return NULL;
-}
-
-bool leader_is_outside_zone(const struct api_status *s)
-{
-    const struct api_member *leader = status_leader(s);
-    return leader && s->preferred_zone[0] && strcmp(leader->zone, s->preferred_zone) != 0;
 }
 
 /* ---- status ---- */

@@ -13,7 +13,9 @@
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
 #include "lib/base/program.h"
+#include "lib/base/shown.h"
 #include "lib/client/client.h"
+#include "lib/doctor/reports.h"
 #include "lib/json/client_replies.h"
 
 enum ctl_output { OUTPUT_TEXT, OUTPUT_JSON };
@@ -81,7 +83,6 @@ void ctl_print_body(const struct ctl *c);
 enum { SHOWN_KEY_BYTES = 160 };
 const char *shown_key(const char *key, char out[SHOWN_KEY_BYTES]);
 const char *shown_bytes(struct slice key, char out[SHOWN_KEY_BYTES]);
-const char *shown_bytes_within(struct slice key, char *out, size_t size); /* at least 16 bytes */
 /* Prints bytes as a part of one line, with escapes that printf's %b understands. */
 void print_escaped(struct slice bytes);
 /* Prints the version, the operation, the key, and the value or `remark` if there is one. */
@@ -118,15 +119,9 @@ void mirror_add_role(struct ctl *c, struct table *t);
 
 /* ---- cluster.c ---- */
 
-struct api_status;
-const struct api_member *status_leader(const struct api_status *s); /* NULL if there is none */
-bool leader_is_outside_zone(const struct api_status *s);
 /* Sorts the members by name and prints the table of `status` and `member list`. */
 void print_members(struct api_status *s);
 /* Calls client_status. On failure, prints the error and returns its exit status. */
 int read_status(struct ctl *c, const char *path, struct api_status *s);
-/* Sleeps for one poll interval. Returns false without sleeping if that would reach
- * `deadline_us`. */
-bool poll_wait(uint64_t deadline_us);
 
 #endif

@@ -8,7 +8,6 @@
 
 #include "cmd/raftkv-ctl/ctl.h"
 #include "lib/base/check.h"
-#include "lib/base/hash.h"
 #include "lib/base/mem.h"
 #include "lib/client/auth_options.h"
 
@@ -67,19 +66,9 @@ void ctl_print_body(const struct ctl *c)
         putchar('\n');
 }
 
-/* Whether the key is valid UTF-8 and has none of the control characters U+0080 to U+009F, which
- * terminals interpret. */
-static bool is_text(struct slice key)
-{
-    for (size_t i = 1; i < key.len; i++)
-        if (key.data[i - 1] == 0xc2 && key.data[i] < 0xa0)
-            return false;
-    return utf8_valid(key.data, key.len);
-}
-
 void print_escaped(struct slice bytes)
 {
-    bool text = is_text(bytes);
+    bool text = shown_as_text(bytes);
     for (size_t i = 0; i < bytes.len; i++) {
         uint8_t byte = bytes.data[i];
         if (byte == '\\' || byte == '\n' || byte == '\t')
@@ -106,27 +95,6 @@ void print_item_line(uint64_t version, const char *op, const struct reply_item *
 const char *shown_key(const char *key, char out[SHOWN_KEY_BYTES])
 {
     return shown_bytes(slice_str(key), out);
-}
-
-const char *shown_bytes_within(struct slice key, char *out, size_t size)
-{
-    size_t at = 0;
-    bool text = is_text(key);
-    out[at++] = '"';
-    for (size_t i = 0; i < key.len; i++) {
-        uint8_t byte = key.data[i];
-        if (at + 12 > size) {
-            while (text && (out[at - 1] & 0xc0) == 0x80)
-                at--; /* do not split a UTF-8 sequence */
-            at -= text && (out[at - 1] & 0xc0) == 0xc0;
-            at += (size_t)snprintf(out + at, size - at, "…");
-            break;
-        }
-        bool plain = (isprint(byte) || (text && byte >= 0x80)) && byte != '"' && byte != '\\';
-        at += (size_t)snprintf(out + at, size - at, plain ? "%c" : "\\x%02x", byte);
-    }
-    snprintf(out + at, size - at, "\"");
-    return out;
 }
 
 const char *shown_bytes(struct slice key, char out[SHOWN_KEY_BYTES])

@@ -246,6 +246,8 @@ static void fill_http(struct trial *t, struct wire_request *request)
     add_condition(request, call);
     if (call_is_fenced(call))
         request->long_headers = slice_of(c->fences.data, c->fences.len);
+    else if (call->kind == CALL_READ)
+        request->long_headers = c->read_headers;
     if (t->session) {
         add_header(request, "RaftKV-Client", t->session->id);
         add_number(request, "RaftKV-Seq", t->session->seq);

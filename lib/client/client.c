@@ -80,6 +80,7 @@ int client_new(const struct client_options *options, struct client **out, struct
     c->protocol = options->protocol;
     c->etcd_cluster = options->etcd_cluster;
     c->tls = options->tls;
+    c->read_headers = options->read_headers;
     c->stop = options->stop;
     c->argument = options->argument;
     if (options->cluster) {

@@ -88,6 +88,8 @@ struct client_options {
     uint64_t seen;           /* a version of that cluster that the caller has seen; 0: none */
     enum client_protocol protocol;
     const struct credentials *credentials; /* copied; NULL: credentials_usual */
+    /* Further headers of the reads over HTTP, each as "Name: value" and a NUL. They must outlive the client. */
+    struct slice read_headers;
     /* It must outlive the client, and makes https the default scheme. NULL: that of the process. */
     struct tls *tls;
     uint64_t etcd_cluster; /* with CLIENT_ETCD, replies from other clusters are ignored; 0: any */

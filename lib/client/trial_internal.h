@@ -54,6 +54,7 @@ struct client {
     struct buf fences;                   /* RaftKV-If headers, each terminated by a NUL */
     struct shard_border fence_key;       /* the start of the first fence's key */
     bool format3;                        /* the cluster is known to use format 3 */
+    struct slice read_headers;
     struct credentials credentials;
     char former_secret[CREDENTIALS_SECRET_BYTES + 1];  /* "" once its successor has been accepted */
     char authorization[CREDENTIALS_HEADER_BYTES + 16]; /* the header that carries them, or "" */

@@ -15,6 +15,7 @@
 #include "lib/net/io_threads.h"
 #include "lib/node/certificates.h"
 #include "lib/node/systemd.h"
+#include "lib/page/doctor.h"
 #include "lib/page/page.h"
 #include "lib/server/audit/audit_file.h"
 #include "lib/threads/work.h"
@@ -40,6 +41,7 @@ struct node {
     struct member *member;
     struct server *server;
     struct live_page *page;
+    struct page_doctor *doctor;
     struct http_api *http;
     struct grpc_server *grpc; /* NULL without a gRPC port */
     struct etcd_api *etcd;    /* NULL without an etcd port */
@@ -149,6 +151,7 @@ static void node_stop(struct node *n)
     http_api_quiesce(n->http);
     quiesce_streams(n);
     page_stop(n->page);
+    page_doctor_stop(n->doctor);
     member_leave(n->member);
     server_stop(n->server);
     etcd_api_stop(n->etcd); /* first, because it passes requests to the HTTP front end */
@@ -156,6 +159,7 @@ static void node_stop(struct node *n)
     grpc_server_stop(n->grpc);
     io_threads_free(n->threads);
     page_free(n->page);
+    page_doctor_free(n->doctor);
     audit_file_stop(n->options.server.audit);
     struct worker *limit = limit_stop(n);
     member_close(n->member);
@@ -323,10 +327,13 @@ static void assemble(struct node *n)
     n->member = member_new(n->loop, &o->member);
     n->server = server_new(n->loop, n->member, &o->server);
     n->page = page_new(n->loop, n->member, n->server);
+    n->doctor = page_doctor_new(n->loop, n->member, n->server);
     n->http = http_api_new(n->loop, n->server, &http);
     member_routes(n->member, &routes);
     http_api_mount(n->http, &routes);
     page_routes(n->page, &routes);
+    http_api_mount(n->http, &routes);
+    page_doctor_routes(n->doctor, &routes);
     http_api_mount(n->http, &routes);
     n->systemd_timer = loop_timer_new(n->loop, systemd_due, n);
     n->stop_timer = loop_timer_new(n->loop, stop_poll, n);

@@ -44,6 +44,13 @@ check() { "$RAFTKV_BIN/raftkv-check" "$@"; }
     assert_equal "$http_status" 200
 }
 
+@test "a monitor gets doctor's findings from a node, and a user without that role does not" {
+    finds_nothing() { as "$MONITOR" GET "$FOLLOWER" /debug/doctor && [ "$http_body" = '{"findings":[]}' ]; }
+    wait_until "$E2E_WAIT_SECONDS" finds_nothing
+    as "$ANN" GET "$FOLLOWER" /debug/doctor
+    assert_equal "$http_status" 403
+}
+
 @test "the page's routes show no hash, and lend nobody a member's rights" {
     local path token
     for path in raft log trace cluster cluster/trace "members/$LEADER/kv"; do

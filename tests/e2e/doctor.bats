@@ -3,6 +3,8 @@
 load helper
 load api
 load cluster
+load etcd
+load auth
 
 @test "doctor names endpoints that are dead, are not members, or belong to another cluster" {
     start_node node1
@@ -31,6 +33,50 @@ load cluster
     wait_until "$E2E_WAIT_SECONDS" grep -q ' removed ' "$(log_of node2)"
     run -4 ctl doctor
     assert_line --index 0 "$(url_of node2): node2 is not a member: this node was removed"
+}
+
+@test "a node reports what doctor finds, writes nothing for it, and does not wait for it when it stops" {
+    local name lost left before
+    start_cluster 3
+    wait_until "$E2E_WAIT_SECONDS" ctl doctor
+    before=$(ask "$(leader)" /status | jq .commit)
+    for name in $(all_nodes); do
+        assert_equal "$(ask "$name" /debug/doctor)" '{"findings":[]}'
+    done
+    assert_equal "$(ask "$(leader)" /status | jq .commit)" "$before"
+
+    lost=$(followers | head -n 1) left=$(followers | tail -n 1)
+    kill_node "$lost"
+    names_lost() { ask "$left" /debug/doctor | jq -e --arg lost "$lost" '[.findings[] | [.about, .do[:14]]] == [[$lost, "start it again"]]'; }
+    wait_until "$E2E_WAIT_SECONDS" names_lost
+
+    restart_node "$lost"
+    wait_ready
+    pause_node "$left"
+    ask "$lost" /debug/doctor >"$BATS_TEST_TMPDIR/answer" &
+    examines() { grep -qs raftkv-doctor "/proc/$(pid_of "$lost")"/task/*/comm; }
+    wait_until "$E2E_WAIT_SECONDS" examines
+    stop_node "$lost"
+    wait $!
+    assert_equal "$(jq -r .error.code "$BATS_TEST_TMPDIR/answer")" shutting_down
+}
+
+@test "a node with users examines itself even without TLS, but not with TLS and no authority" {
+    start_secure_cluster 1
+    enable_auth node1
+    stop_node node1
+    start_node node1 --tls-cert "$CERTS/node.crt" --tls-key "$CERTS/node.key"
+    secure_ready node1
+    as "$ADMIN_TOKEN" GET node1 /debug/doctor
+    assert_equal "$http_status" 409
+    stop_node node1
+    start_node node1
+    wait_ready node1
+    agrees() {
+        http GET node1 /debug/doctor -H "Authorization: Bearer $ADMIN_TOKEN"
+        [[ $http_body == *'has no TLS'* && $http_body == "$(RAFTKV_TOKEN=$ADMIN_TOKEN ctl -o json doctor)" ]]
+    }
+    wait_until "$E2E_WAIT_SECONDS" agrees
 }
 
 @test "without a majority the cause is said once, and first" {

@@ -192,6 +192,9 @@ END
     member_get m1 /debug/cluster -u root:secret >views
     assert_equal "$(jq '[.members[] | select(.view)] | length' views)" 3
     status_is 401 - "$(url_of m1)/debug/cluster"
+    RAFTKV_PASSWORD=secret run -4 "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of m1)" --user root -o json doctor
+    assert_equal "$(member_get m1 /debug/doctor -u root:secret)" "$output"
+    status_is 401 - "$(url_of m1)/debug/doctor"
 }
 
 @test "clients wait for the first leader, and the health checks say what is missing" {

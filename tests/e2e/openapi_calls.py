@@ -152,7 +152,7 @@ def reports(call):
     follower = find_leader(call)
     for path in ("/", "/openapi.json", "/livez", "/readyz", "/readyz?verbose=true", "/health", "/metrics", "/status",
                  "/members", "/node?digest_at=1", f"/members/{follower}/node", "/debug/raft", "/debug/log",
-                 "/debug/trace", "/debug/cluster", "/debug/cluster/trace"):
+                 "/debug/trace", "/debug/cluster", "/debug/cluster/trace", "/debug/doctor"):
         call(f"GET {path}")
         call(f"HEAD {path}")
     call("GET /members/none/node", expect="not_found")

@@ -54,6 +54,8 @@ answers() { # STATUS WHO METHOD NODE PATH [ARGUMENT…]
     answers 403 "$shop" DELETE a1 "/leases/$lease"
     answers 403 "$shop" POST b1 /shards/retire '{}'
     answers 401 - GET a1 /kv/shop/z
+    answers 200 "$(<admin.token)" GET b1 /debug/doctor
+    jq -e '.findings == []' <<<"$http_body"
     for route in /forward/shard /raft/shard; do
         answers 401 "$shop" POST b1 $route -H 'RaftKV-Forwarded: 0000000000000001' -d x
         answers 403 @stranger POST b1 $route -H 'RaftKV-Forwarded: 0000000000000001' -d x

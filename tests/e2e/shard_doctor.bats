@@ -16,6 +16,7 @@ load shard
     await shard_is c '.ranges | length == 3'
     run -4 at c doctor
     assert_output --regexp "no shard that answers $range: their source .*take the keys back"
+    [[ $(ask c1 /debug/doctor | jq -r '.findings[].what') == *"no shard that answers $range"* ]]
     kill_node a1
     revive b
     run -4 at c doctor

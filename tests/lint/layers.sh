@@ -5,7 +5,7 @@
 set -u
 cd "$(dirname "$0")/../.." || exit 70
 
-layers=(base raft kv api replica policy json store net etcd_files client public threads member server api_http api_grpc api_etcd page node
+layers=(base raft kv api replica policy json store net etcd_files client public doctor threads member server api_http api_grpc api_etcd page node
     check/{history,sim,scenario,explore,pair,trio,verify,run,os,nodes} bench)
 declare -A rank
 for i in "${!layers[@]}"; do rank[${layers[i]}]=$i; done

@@ -49,9 +49,6 @@ void sites_release(struct sites *s);
 /* Selects the one site whose role is in the set `roles`. `what` names that role in a message. */
 int sites_choose(struct sites *s, unsigned roles, const char *what, struct site **out,
                  struct err *err);
-/* Decodes a response of the routes under /mirror, unless `code` is an error already. */
-int mirror_decode(int code, const struct client_reply *reply, struct api_mirror *m,
-                  struct err *err);
 
 /* ---- the subcommands ---- */
 
@@ -62,8 +59,5 @@ int mirror_lost(struct ctl *c, struct sites *s, struct err *err);
 /* ---- mirror_print.c ---- */
 
 void mirror_print_json(const struct api_mirror *m);
-/* Formats the lag, such as "12 ms" or "at least 3.4 s". */
-enum { MIRROR_SPAN_BYTES = 48 };
-const char *mirror_lag(const struct api_mirror *m, char out[MIRROR_SPAN_BYTES]);
 
 #endif

@@ -10,21 +10,6 @@
 
 /* ---- status ---- */
 
-static const char *span(const char *lead, uint64_t ms, char out[MIRROR_SPAN_BYTES])
-{
-    if (ms < 1000)
-        snprintf(out, MIRROR_SPAN_BYTES, "%s%" PRIu64 " ms", lead, ms);
-    else
-        snprintf(out, MIRROR_SPAN_BYTES, "%s%" PRIu64 ".%" PRIu64 " s", lead, ms / 1000,
-                 ms % 1000 / 100);
-    return out;
-}
-
-const char *mirror_lag(const struct api_mirror *m, char out[MIRROR_SPAN_BYTES])
-{
-    return span(m->lag_known ? "" : "at least ", m->lag_ms, out);
-}
-
 void mirror_print_json(const struct api_mirror *m)
 {
     struct buf json;
@@ -53,9 +38,9 @@ static void add_link(struct table *t, const struct api_mirror *m)
     if (m->partner_heard) {
         row(t, "partner role", mirror_role_names[m->partner_role]);
         table_cell(t, "last contact");
-        table_cell(t, "%s ago", span("", m->silent_ms, text));
+        table_cell(t, "%s ago", mirror_span("", m->silent_ms, text));
     } else {
-        row(t, "last contact", span("none for ", m->silent_ms, text));
+        row(t, "last contact", mirror_span("none for ", m->silent_ms, text));
     }
     if (m->side.role == MIRROR_STANDBY || m->side.role == MIRROR_SOURCE)
         row(t, "lag", mirror_lag(m, text));

@@ -6,19 +6,6 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 
-int mirror_decode(int code, const struct client_reply *reply, struct api_mirror *m, struct err *err)
-{
-    if (code == ERR_NOT_FOUND)
-        return err_set(err, ERR_UPGRADE_PENDING,
-                       "%s runs an earlier release, which has no mirrors; install this release on "
-                       "every member, and then run raftkv-ctl upgrade",
-                       reply->endpoint);
-    if (code != 0 || api_mirror_decode(slice_of(reply->body.data, reply->body.len), m, err) == 0)
-        return code;
-    err_prefix(err, "invalid reply from %s", reply->endpoint);
-    return err->code = ERR_INTERNAL;
-}
-
 struct inquiry {
     pthread_t thread;
     struct client *client;

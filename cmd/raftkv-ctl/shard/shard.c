@@ -133,7 +133,7 @@ static int cancel(struct survey *v, struct err *err)
         confirm(err, "the shard at %s deletes its copy of %s, which may be the only one",
                 shard_url(s), shown_range(shard_move_range(&move), range)) != 0)
         return ERR_USAGE;
-    code = shard_cancel_at(v->c, s, move.id, shard_options.force && !move.gives, err);
+    code = shard_cancel_at(survey_ctl(v), s, move.id, shard_options.force && !move.gives, err);
     if (code == ERR_CONFLICT && move.state == MOVE_GIVEN)
         return err_set(err, code,
                        "the range has already changed hands; if the target is permanently lost, "
@@ -146,7 +146,7 @@ static int cancel(struct survey *v, struct err *err)
                        "drop it with --force");
     if (code != 0)
         return code;
-    if (v->c->output == OUTPUT_JSON)
+    if (survey_ctl(v)->output == OUTPUT_JSON)
         shard_print_json(s);
     else if (move.gives)
         printf("cancelled the move; %s stay at %s\n", shown_range(shard_move_range(&move), range),
@@ -227,8 +227,9 @@ static int retire(struct survey *v, struct err *err)
         code = confirm(err, "the cluster at %s leaves the store, and can never take a range again",
                        shard_url(s));
     if (code == 0 && !s->map->detached)
-        code = shard_change_as_read(v->c, s, CLIENT_POST, "/shards/retire", slice_str("{}"), err);
-    if (code == 0 && v->c->output == OUTPUT_JSON)
+        code = shard_change_as_read(survey_ctl(v), s, CLIENT_POST, "/shards/retire",
+                                    slice_str("{}"), err);
+    if (code == 0 && survey_ctl(v)->output == OUTPUT_JSON)
         shard_print_json(s);
     else if (code == 0)
         printf("the cluster at %s has left the store; its nodes can be stopped\n", shard_url(s));

@@ -2,25 +2,19 @@
  * Declarations shared by the commands that concern all shards of a store.
  *
  *   shard.c           the options of the shard command, and the subcommands cancel and retire
- *   shard_survey.c    finds the shards, and merges their maps
+ *   shard_survey.c    starts a survey of the shards, and changes one of them
  *   shard_move.c      the subcommand move
  *   shard_adopt.h     the subcommand adopt
  *   shard_print.c     the subcommand list, and the table of status
  *   backup_shards.c   the backup of a sharded store
- *   doctor_shards.c   the checks of doctor
  */
 #ifndef RAFTKV_CMD_CTL_SHARD_H
 #define RAFTKV_CMD_CTL_SHARD_H
 
 #include "cmd/raftkv-ctl/ctl.h"
-#include "lib/json/api_shards.h"
+#include "lib/doctor/survey.h"
 
-/* A survey also meets the predecessors of restored clusters. */
-enum { SURVEY_MAX = 2 * SHARD_CLUSTERS_MAX };
 #define SHARD_WAIT_FOREVER UINT64_MAX
-/* How a detached cluster gets back the ranges that no other shard has taken. */
-#define SHARD_RECOVERY                                                                             \
-    "run raftkv-ctl backup --shard at that cluster, restore the file, and adopt the result"
 
 struct shard_options {
     const char *start, *end, *to;
@@ -29,79 +23,19 @@ struct shard_options {
 };
 extern struct shard_options shard_options;
 
-/* A cluster that an endpoint leads to, or that a map names. */
-struct shard {
-    struct digest id;
-    char name[HEX128_BYTES]; /* the same as text */
-    bool given;              /* the user has named one of its nodes */
-    struct buf endpoints;    /* separated by commas */
-    size_t endpoint_count;
-    struct client *client; /* for these endpoints and this cluster only; NULL before shard_ask */
-    uint32_t timeout_ms;
-    bool asked, answers;
-    struct err trouble;            /* why it does not answer */
-    const struct shard *successor; /* in an adoption: the restored cluster that replaces it */
-    bool adopted;                  /* by this command */
-    /* The rest is from its last answer. `map` has no rows if there was none. */
-    size_t at; /* the endpoint that gave it */
-    bool leads, has_leader, mirrored;
-    struct shard_map *map;
-    struct api_shards report;
-    struct client_reply reply;
-};
-
-struct survey {
-    struct ctl *c;
-    struct shard *list[SURVEY_MAX]; /* the first is at the endpoints */
-    size_t count;
-    struct shard_map
-        *view;      /* the newest row that any map has for each key; only its rows are set */
-    bool overflows; /* those rows do not fit, so the view is the first cluster's map */
-    struct err failures[LIMIT_ENDPOINTS]; /* of each endpoint in survey_add_all */
-};
-
 /* ---- shard_survey.c ---- */
 
 struct survey *survey_new(struct ctl *c);
-void survey_free(struct survey *v);
-/* Adds the cluster of the first of these endpoints that answers. Fails with ERR_UPGRADE_PENDING at a
- * node of an earlier release. */
-int survey_add_first(struct survey *v, struct client *endpoints, struct shard **out,
-                     struct err *err);
+static inline struct ctl *survey_ctl(const struct survey *v)
+{
+    return v->context;
+}
 /* Adds the clusters of all endpoints, and fails if none answers. */
 int survey_add_all(struct survey *v, struct err *err);
 /* Fails if one of those endpoints has not answered, and belongs to no cluster of the survey. */
 int survey_check_endpoints(const struct survey *v, struct err *err);
-/* Adds a cluster, or further URLs of one. Returns NULL if there are too many clusters. */
-struct shard *survey_add(struct survey *v, struct digest id, const char *urls);
-/* Adds a cluster with the URLs that any map has for it. */
-void survey_add_named(struct survey *v, struct digest id);
-/* Asks the clusters that have not been asked, and then the owners and partners that they name, and
- * sets the view. It does not ask a cluster of which it has a restored copy. */
-void survey_complete(struct survey *v);
-void survey_repeat(struct survey *v); /* the same, but asks all again */
 /* Returns a complete survey if the endpoints lead to a part of a sharded store, and otherwise NULL. */
 struct survey *survey_if_sharded(struct ctl *c, struct client *endpoints);
-
-bool survey_has_store_of(const struct survey *v, const struct shard *s); /* as the first cluster */
-/* Fails if the maps together have more ranges than one can hold. */
-int survey_check_view(const struct survey *v, struct err *err);
-struct shard *survey_find(const struct survey *v, struct digest id); /* or NULL */
-struct shard *survey_owner(const struct survey *v, struct slice key);
-/* Returns whether a row of the view names a target that has been given the range, but has not opened it. */
-bool survey_awaits_owner(const struct survey *v, const struct shard_row *row);
-/* Returns the restored cluster whose backup was taken from `id`, or NULL. */
-struct shard *survey_restored_from(const struct survey *v, struct digest id);
-
-/* Reads the cluster's map, from its leader if that answers. Returns s->answers. */
-bool shard_ask(struct shard *s);
-bool shard_is_serving(const struct shard *s);  /* it answers, and is part of a sharded store */
-bool shard_is_restored(const struct shard *s); /* and has not been adopted */
-bool shard_is_moving(
-    const struct shard *s); /* it has a move that is undecided, or not yet opened */
-/* Returns the URL by which messages name the cluster. It is valid until the next shard_ask. */
-const char *shard_url(const struct shard *s);
-int shard_silent(const struct shard *s, struct err *err); /* makes s->trouble the error */
 /* Requests a change, and takes the response as the cluster's last answer. */
 int shard_change(struct ctl *c, struct shard *s, enum client_change how, const char *path,
                  struct slice body, struct err *err);
@@ -111,11 +45,6 @@ int shard_change_as_read(struct ctl *c, struct shard *s, enum client_change how,
                          struct slice body, struct err *err);
 /* Appends the URLs of the cluster's members. Fails if it has no leader, or is not in format 3. */
 int shard_members(struct shard *s, struct buf *urls, struct err *err);
-
-/* Returns the lowest border above `key` in any of the maps, or an empty slice. */
-struct slice next_border(const struct shard_map *const *maps, size_t count, struct slice key);
-/* Appends a row that begins at `key`, unless it continues the last one. Returns false if the map is full. */
-bool append_row(struct shard_map *map, struct slice key, const struct shard_row *row);
 
 /* ---- the subcommands ---- */
 
@@ -130,18 +59,11 @@ int shard_cancel_at(struct ctl *c, struct shard *s, uint64_t id, bool force, str
 
 /* ---- shard_print.c ---- */
 
-/* Formats a range for a message, such as: the keys from "m" on. */
-enum { SHOWN_BORDER_BYTES = 64, SHOWN_RANGE_BYTES = 2 * SHOWN_BORDER_BYTES + 32 };
-const char *shown_range(struct key_range range, char out[SHOWN_RANGE_BYTES]);
 /* Appends the ranges of the map that belong to `owner`, as a JSON array. */
 void put_ranges(const struct shard_map *map, struct digest owner, struct buf *out);
 /* Returns the value of raftkv_NAME in the text of GET /metrics, or 0. */
 double shard_metric(const struct buf *text, const char *name);
 void shard_print_json(const struct shard *s);
-/* Describes what the cluster is doing, or returns false if it just serves. */
-bool shard_describe(const struct survey *v, const struct shard *s, struct err *text);
-/* Describes the cluster's unfinished adoption, or returns false if it has recorded none. */
-bool shard_describe_adoption(const struct shard *s, struct err *text);
 void print_shards(struct ctl *c); /* prints nothing unless the store is sharded */
 
 /* ---- backup.c and backup_shards.c ---- */

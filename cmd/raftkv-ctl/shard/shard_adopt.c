@@ -76,7 +76,7 @@ static int send_map(struct survey *v, struct shard *s, const struct shard_map *m
         &(struct api_shards){.map = sent, .catalog = latest_catalog(v, map)}, &body);
     ASSERT(code == 0);
     code = (purpose == CONFIRM || purpose == BEGIN ? shard_change_as_read : shard_change)(
-        v->c, s, CLIENT_POST, path_for(s, purpose), slice_of(body.data, body.len), err);
+        survey_ctl(v), s, CLIENT_POST, path_for(s, purpose), slice_of(body.data, body.len), err);
     buf_release(&body);
     mem_free(sent);
     if (code == 0 || (code == ERR_CONFLICT && (purpose == TELL || purpose == CONFIRM)))
@@ -168,7 +168,7 @@ static int introduce(struct survey *v, struct shard *adopted, struct err *err)
 /* A denial shows that the shard has taken later users than those by which it has allowed the adoption. */
 static int await_catalog(struct survey *v, struct shard *s, struct err *err)
 {
-    const uint64_t deadline_us = clock_now_us() + v->c->timeout_ms * 1000;
+    const uint64_t deadline_us = clock_now_us() + survey_ctl(v)->timeout_ms * 1000;
     const kv_version catalog = latest_catalog(v, s->map);
     while (s->report.catalog < catalog && poll_wait(deadline_us))
         if (!shard_ask(s) && client_denied(s->trouble.code))
@@ -224,7 +224,7 @@ int adopt_finish(struct survey *v, struct err *err)
                 "to raise them, back it up, and restore and adopt it with that option",
                 shard_url(due[i]));
     for (size_t i = 0; code == 0 && i < count; i++) {
-        (v->c->output == OUTPUT_JSON ? shard_print_json : print_owned)(due[i]);
+        (survey_ctl(v)->output == OUTPUT_JSON ? shard_print_json : print_owned)(due[i]);
         code = introduce(v, due[i], err);
     }
     /* A shard that waits since an earlier adoption does not make this one fail. */
@@ -232,7 +232,7 @@ int adopt_finish(struct survey *v, struct err *err)
         if (await_catalog(v, due[i], err) == 0)
             continue;
         if (resumes || due[i]->adopted) {
-            v->c->reply.outcome = OUTCOME_UNKNOWN;
+            survey_ctl(v)->reply.outcome = OUTCOME_UNKNOWN;
             return ERR_UNKNOWN;
         }
         ctl_note("shard adopt: %s", err->text);

@@ -374,13 +374,13 @@ static void print_result(const struct move *m)
 
 int shard_move(struct survey *v, struct err *err)
 {
-    struct move m = {.c = v->c,
+    struct move m = {.c = survey_ctl(v),
                      .v = v,
                      .deadline_us = shard_deadline_us(),
                      .settled_us = clock_now_us() + SETTLE_US,
                      .progress = {.command = "shard move"}};
     shard_border_set(&m.start, slice_str(shard_options.start));
-    int code = survey_add_first(v, v->c->client, &m.source, err);
+    int code = survey_add_first(v, survey_ctl(v)->client, &m.source, err);
     code = code ? code : find_target(&m, err);
     if (code != 0)
         return code;

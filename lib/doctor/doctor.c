@@ -1,24 +1,18 @@
-/*
- * The doctor command, which queries every endpoint and member, and reports each problem with
- * advice on how to fix it.
- */
-#include "cmd/raftkv-ctl/doctor/doctor.h"
+/* The report of doctor, and the checks of the cluster as a whole. */
+#include "lib/doctor/doctor_internal.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
-#include "cmd/raftkv-ctl/shard/shard.h"
 #include "lib/base/mem.h"
 #include "lib/client/auth.h"
-#include "lib/client/credentials.h"
 #include "lib/client/indexes.h"
-#include "lib/client/tls_options.h"
 #include "lib/json/walk.h"
 #include "lib/kv/jump.h"
 #include "lib/net/url.h"
 
-enum { TEXT_BYTES = 4096, FINDINGS_BYTES = 1 << 20 };
+enum { TEXT_BYTES = 4096 };
 
 /* Problems in the leader's /health that may duplicate a finding about a member, recognized by
  * the text before and after the member's name. These fragments must match lib/member/presence.c. */
@@ -51,18 +45,18 @@ void doctor_find(struct doctor *d, const char *about, const char *what, const ch
             buf_append(&todo, advice, 1);
     }
     const char *text = todo.len > 0 ? (const char *)todo.data : "";
-    if (d->c->output == OUTPUT_TEXT) {
-        printf("%s: %s\n", about, what);
+    if (!d->options.json) {
+        buf_printf(d->report, "%s: %s\n", about, what);
         if (text[0])
-            printf("    %s\n", text);
+            buf_printf(d->report, "    %s\n", text);
     } else {
-        buf_append_str(&d->found, d->count ? ",{\"about\":" : "{\"about\":");
-        json_quote(slice_str(about), &d->found);
-        buf_append_str(&d->found, ",\"what\":");
-        json_quote(slice_str(what), &d->found);
-        buf_append_str(&d->found, ",\"do\":");
-        json_quote(slice_str(text), &d->found);
-        buf_append_str(&d->found, "}");
+        buf_append_str(d->report, d->count ? ",{\"about\":" : "{\"about\":");
+        json_quote(slice_str(about), d->report);
+        buf_append_str(d->report, ",\"what\":");
+        json_quote(slice_str(what), d->report);
+        buf_append_str(d->report, ",\"do\":");
+        json_quote(slice_str(text), d->report);
+        buf_append_str(d->report, "}");
     }
     d->count++;
     buf_release(&todo);
@@ -169,7 +163,7 @@ static int verify_progress(struct doctor *d, struct err *err)
 {
     const struct sighting *s = d->health.leader;
     struct slice key = slice_str("raftkv-probe");
-    if (!doctor_choose_key(d, &key))
+    if (d->options.inside || !doctor_choose_key(d, &key))
         return 0;
     int code = client_probe_write_at(s->client, s->at, key, &d->reply, err);
     d->write_denied = code == ERR_FORBIDDEN;
@@ -183,7 +177,7 @@ static int verify_progress(struct doctor *d, struct err *err)
     return code;
 }
 
-/* Returns whether a probe write was committed or, if the user may not make it, whether the leader
+/* Returns whether a probe write was committed or, if doctor may not make it, whether the leader
  * says that it is writable. */
 static bool examine_writes(struct doctor *d)
 {
@@ -247,8 +241,10 @@ static void examine_change(struct doctor *d, bool commits)
 static bool authenticates(struct doctor *d)
 {
     struct reply_auth caller;
-    if ((!credentials_usual.secret[0] && !tls_options_files.cert) ||
-        client_auth_read(d->c->client, REPLY_CALLER, NULL, &d->reply, &caller, NULL) != 0)
+    if (d->options.inside)
+        return d->options.inside->auth_enabled;
+    if (!d->options.has_credentials ||
+        client_auth_read(d->options.endpoints, REPLY_CALLER, NULL, &d->reply, &caller, NULL) != 0)
         return false;
     bool enabled = caller.subjects->enabled;
     reply_auth_release(&caller);
@@ -364,7 +360,7 @@ static void examine_setup(struct doctor *d)
     doctor_examine_zones(d);
 }
 
-/* ---- the command ---- */
+/* ---- the report ---- */
 
 /* A pending upgrade is not a finding, because a cluster may stay in its format on purpose. */
 #define UPGRADE_ADVICE                                                                             \
@@ -383,10 +379,12 @@ static const char write_note[] =
 
 void doctor_note(const struct doctor *d, unsigned *count, const char *text)
 {
-    if (d->c->output == OUTPUT_JSON)
-        printf("%s\"%s\"", *count ? "," : ",\"notes\":[", text);
-    else
-        printf("note: %s\n", text);
+    if (d->options.json) {
+        buf_append_str(d->report, *count ? "," : ",\"notes\":[");
+        json_quote(slice_str(text), d->report);
+    } else {
+        buf_printf(d->report, "note: %s\n", text);
+    }
     ++*count;
 }
 
@@ -421,6 +419,8 @@ static void examine(struct doctor *d)
 {
     unsigned notes = 0;
     struct err role, identity;
+    if (d->options.json)
+        buf_append_str(d->report, "{\"findings\":[");
     ask_leader(d);
     doctor_survey_mirror(d);
     doctor_survey_shards(d);
@@ -434,11 +434,12 @@ static void examine(struct doctor *d)
     doctor_examine_mirror(d);
     doctor_examine_shards(d);
     bool note_identity = examine_identity(d, &identity);
-    if (d->c->output == OUTPUT_JSON)
-        printf("{\"findings\":[%s]", d->found.data ? (const char *)d->found.data : "");
+    if (d->options.json)
+        buf_append_byte(d->report, ']');
     else if (d->count == 0)
-        printf("nothing is wrong: leader %s, members %" PRIu32 ", of which %d may fail\n",
-               d->status.leader, d->status.member_count, d->status.fault_tolerance);
+        buf_printf(d->report,
+                   "nothing is wrong: leader %s, members %" PRIu32 ", of which %d may fail\n",
+                   d->status.leader, d->status.member_count, d->status.fault_tolerance);
     if (d->status.member_count > 0 && d->status.format >= STATE_FORMAT_2 &&
         d->status.format < STATE_FORMAT_LATEST)
         doctor_note(d, &notes, upgrade_notes[d->status.format]);
@@ -453,44 +454,28 @@ static void examine(struct doctor *d)
         doctor_note(d, &notes, write_note);
     if (doctor_describe_mirror(d, &role))
         doctor_note(d, &notes, role.text);
-    if (commits && d->status.format >= 3)
+    if (commits && d->status.format >= 3 && !d->options.inside)
         note_indexes(d, &notes);
-    if (d->c->output == OUTPUT_JSON)
-        printf("%s}\n", notes > 0 ? "]" : "");
+    if (d->options.json)
+        buf_printf(d->report, "%s}", notes > 0 ? "]" : "");
 }
 
-static int run_doctor(struct ctl *c, int argc, const char *const *argv)
+int doctor_run(const struct doctor_options *options, struct buf *report, unsigned *findings,
+               struct err *err)
 {
-    (void)argc;
-    (void)argv;
     struct doctor *d = mem_zalloc(sizeof(*d));
-    struct err err;
-    d->c = c;
+    d->options = *options;
+    d->report = report;
     client_reply_init(&d->reply);
-    buf_init(&d->found, FINDINGS_BYTES);
-    int code = doctor_survey(d, &err);
+    int code = doctor_survey(d, err);
     if (code == 0)
         examine(d);
-    int status = d->count ? EXIT_UNAVAILABLE : EXIT_DONE;
+    *findings = d->count;
     for (size_t i = 0; i < d->health.problem_count; i++)
         mem_free(d->health.problems[i]);
     survey_free(d->shards);
     client_free(d->member_client);
     client_reply_release(&d->reply);
-    buf_release(&d->found);
     mem_free(d);
-    return code != 0 ? ctl_failed(c, code, &err, NULL) : status;
+    return code;
 }
-
-const struct ctl_command doctor_command = {
-    .command =
-        {
-            .name = "doctor",
-            .usage = "[options]",
-            .summary = "diagnose problems in the cluster, and suggest fixes",
-            .footer = "The exit status is 0 if no problem is found, 6 if access is denied, and 4 "
-                      "otherwise.\n",
-            .operands_max = 0,
-        },
-    .run = run_doctor,
-};

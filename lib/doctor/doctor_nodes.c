@@ -9,9 +9,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cmd/raftkv-ctl/doctor/doctor.h"
 #include "lib/base/clock.h"
-#include "lib/client/auth_options.h"
+#include "lib/doctor/doctor_internal.h"
 
 enum {
     BEHIND = 1000,     /* entries by which a follower may lag under load without a finding */
@@ -91,6 +90,16 @@ static const char *url_of(const struct sighting *s)
     return client_endpoint(s->client, s->at);
 }
 
+/* The status of raftkv-etcd has the URLs for clients, but a node must use those for peers. */
+static const char *address_of(const struct doctor *d, uint32_t member)
+{
+    const struct doctor_inside *node = d->options.inside;
+    for (size_t i = 0; node && i < node->address_count; i++)
+        if (node->addresses[i].id == d->status.members[member].id)
+            return node->addresses[i].url;
+    return d->status.members[member].url;
+}
+
 /* ---- requests ---- */
 
 int doctor_ask(struct doctor *d, const struct sighting *s, doctor_question *ask, const char *path,
@@ -148,9 +157,16 @@ static bool knows_more(const struct api_status *a, const struct api_status *b)
     return a->commit != b->commit ? a->commit > b->commit : a->change.kind && !b->change.kind;
 }
 
+/* A follower passes a client's request for the status on to its leader, but answers a node's itself. */
+static bool is_same_leader(const struct doctor *d, const struct api_status *s)
+{
+    return d->options.inside && s->leader[0] && d->status.leader[0] &&
+           digest_equal(s->cluster, d->status.cluster) && s->term == d->status.term;
+}
+
 static void survey_endpoints(struct doctor *d)
 {
-    struct client *client = d->c->client;
+    struct client *client = d->options.endpoints;
     struct api_status status;
     d->endpoint_count = client_endpoint_count(client);
     for (size_t i = 0; i < d->endpoint_count; i++) {
@@ -160,7 +176,8 @@ static void survey_endpoints(struct doctor *d)
         if (s->answers &&
             doctor_ask(d, &any_node, client_fetch_from, "/status", &s->trouble) == 0 &&
             api_status_decode(reply_body(d), &status, &s->trouble) == 0 &&
-            knows_more(&status, &d->status))
+            (is_same_leader(d, &status) ? strcmp(status.leader, d->reply.node) == 0
+                                        : knows_more(&status, &d->status)))
             d->status = status;
     }
     hex128(d->status.cluster, d->cluster);
@@ -224,14 +241,15 @@ int doctor_survey(struct doctor *d, struct err *err)
         return denial(d, err);
     buf_init(&urls, sizeof(s->members));
     for (uint32_t i = 0; i < s->member_count; i++)
-        buf_printf(&urls, "%s%s", i ? "," : "", s->members[i].url);
-    struct client_options options = {.endpoints = (const char *)urls.data,
-                                     .timeout_ms = (uint32_t)d->c->timeout_ms};
-    auth_options_warn(&credentials_usual, options.endpoints);
+        buf_printf(&urls, "%s%s", i ? "," : "", address_of(d, i));
+    struct client_options options = d->options.how;
+    options.endpoints = (const char *)urls.data;
+    if (d->options.members_found)
+        d->options.members_found(options.endpoints);
     int code = client_new(&options, &d->member_client, err);
     buf_release(&urls);
     for (uint32_t i = 0; code == 0 && i < s->member_count; i++) {
-        const struct sighting *known = endpoint_at(d, s->members[i].url);
+        const struct sighting *known = endpoint_at(d, address_of(d, i));
         if (known)
             d->members[i] = *known;
         else
@@ -487,7 +505,7 @@ void doctor_examine_members(struct doctor *d)
 static bool is_covered(const struct doctor *d, const struct sighting *s)
 {
     for (uint32_t i = 0; i < d->status.member_count; i++)
-        if (is_member(d, s, i) || strcmp(d->status.members[i].url, url_of(s)) == 0)
+        if (is_member(d, s, i) || strcmp(address_of(d, i), url_of(s)) == 0)
             return true;
     return false;
 }
@@ -551,9 +569,10 @@ static void report_without_status(struct doctor *d, const struct sighting *s)
                 "run doctor again, with the members' own URLs as endpoints");
 }
 
+/* A node's endpoints after its own are members that it remembers, and nobody's mistake. */
 void doctor_examine_endpoints(struct doctor *d)
 {
-    for (size_t i = 0; i < d->endpoint_count; i++) {
+    for (size_t i = 0; i < (d->options.inside ? 1 : d->endpoint_count); i++) {
         const struct sighting *s = &d->endpoints[i];
         if (endpoint_at(d, url_of(s)) != s || report_clone(d, s) || is_covered(d, s) ||
             doctor_examine_partner(d, s) || doctor_is_other_shard(d, s))

@@ -1,7 +1,7 @@
 /*
- * Declarations shared by the parts of the doctor command.
+ * Declarations shared by the parts of doctor.
  *
- *   doctor.c          the command, its output, and the checks of the cluster as a whole
+ *   doctor.c          the report, and the checks of the cluster as a whole
  *   doctor_nodes.c    the checks of each endpoint and each member
  *   doctor_zones.c    the checks of how the voters are spread over zones
  *   doctor_mirror.c   the checks of a mirror
@@ -9,11 +9,12 @@
  *
  * A finding is one reported problem: its subject, a description, and advice.
  */
-#ifndef RAFTKV_CMD_CTL_DOCTOR_H
-#define RAFTKV_CMD_CTL_DOCTOR_H
+#ifndef RAFTKV_DOCTOR_DOCTOR_INTERNAL_H
+#define RAFTKV_DOCTOR_DOCTOR_INTERNAL_H
 
-#include "cmd/raftkv-ctl/ctl.h"
-#include "lib/json/api.h"
+#include "lib/doctor/doctor.h"
+#include "lib/doctor/reports.h"
+#include "lib/doctor/survey.h"
 
 enum { DOCTOR_PROBLEMS_MAX = 4 * RAFT_MEMBERS_MAX };
 
@@ -53,7 +54,7 @@ struct leader_health {
 };
 
 struct doctor {
-    struct ctl *c;
+    struct doctor_options options;
     struct client_reply reply; /* the reply to the most recent request */
     struct sighting endpoints[LIMIT_ENDPOINTS];
     size_t endpoint_count;
@@ -68,8 +69,8 @@ struct doctor {
     const struct sighting *partner; /* an endpoint of the mirror's other cluster, or NULL */
     struct survey *shards;          /* NULL unless the store is sharded */
 
-    struct buf found; /* the findings as JSON */
-    unsigned count;
+    struct buf *report;
+    unsigned count;                  /* of findings */
     unsigned told[RAFT_MEMBERS_MAX]; /* for each member, the reported topics as a bit set */
     bool write_denied;               /* the user may not make the trial write */
     bool by_host[RAFT_MEMBERS_MAX];  /* it recognizes members by host name alone */
@@ -80,7 +81,7 @@ struct doctor {
 
 /* Reports a finding. `advice` may be empty; each '@' in it is replaced with `about`. */
 void doctor_find(struct doctor *d, const char *about, const char *what, const char *advice);
-/* A note does not count as a finding. Its text must need no escapes in JSON. */
+/* A note does not count as a finding. */
 void doctor_note(const struct doctor *d, unsigned *count, const char *text);
 /* Whether a problem in the leader's /health already includes a command that fixes it. */
 bool doctor_has_command(const char *problem);

@@ -2,8 +2,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "cmd/raftkv-ctl/doctor/doctor.h"
-#include "cmd/raftkv-ctl/mirror/mirror.h"
+#include "lib/doctor/doctor_internal.h"
 
 enum { LAG_MS = 5000 }; /* a standby may lag by this much without a finding */
 

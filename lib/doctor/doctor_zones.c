@@ -1,7 +1,7 @@
 /* The part of doctor that judges how the voters are spread over zones. */
 #include <string.h>
 
-#include "cmd/raftkv-ctl/doctor/doctor.h"
+#include "lib/doctor/doctor_internal.h"
 
 /* With `zone` NULL, counts all voters. The zone "" holds those whose zone is not known. */
 static unsigned voters_in(const struct api_status *s, const char *zone)

@@ -2,9 +2,8 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "cmd/raftkv-ctl/doctor/doctor.h"
-#include "cmd/raftkv-ctl/shard/shard.h"
 #include "lib/base/clock.h"
+#include "lib/doctor/doctor_internal.h"
 #include "lib/json/walk.h"
 
 enum {
@@ -23,7 +22,7 @@ enum {
 void doctor_survey_shards(struct doctor *d)
 {
     if (d->status.format >= 3)
-        d->shards = survey_if_sharded(d->c, d->c->client);
+        d->shards = survey_of_store(&d->options.how, d->options.endpoints);
 }
 
 bool doctor_is_other_shard(const struct doctor *d, const struct sighting *s)

@@ -1,0 +1,36 @@
+/*
+ * Doctor queries every endpoint and member, and reports each problem with advice on how to fix it. It
+ * serves both raftkv-ctl doctor and GET /debug/doctor.
+ */
+#ifndef RAFTKV_DOCTOR_DOCTOR_H
+#define RAFTKV_DOCTOR_DOCTOR_H
+
+#include "lib/client/client.h"
+
+enum { DOCTOR_REPORT_BYTES = 2 << 20 };
+
+/* What a node knows when it runs doctor itself. Its own URL must be the first endpoint. */
+struct doctor_inside {
+    struct member_address addresses[RAFT_MEMBERS_MAX]; /* at which it reaches the members */
+    size_t address_count;
+    bool auth_enabled;
+};
+
+struct doctor_options {
+    struct client *endpoints;
+    struct client_options how; /* for the clients of the members and of other shards */
+    bool json;
+    bool has_credentials;
+    /* Optional. Gets the members' URLs, separated by commas, before they are contacted. */
+    void (*members_found)(const char *urls);
+    /* NULL for a client. A node makes no trial write, and leaves out the notes on indexes, which depend on the
+     * rights of the user. */
+    const struct doctor_inside *inside;
+};
+
+/* Appends the report as lines of text, or as a JSON object. It blocks for several of the clients' timeouts if
+ * nodes hang. Fails if no endpoint answers and one of them has denied access. */
+int doctor_run(const struct doctor_options *options, struct buf *report, unsigned *findings,
+               struct err *err);
+
+#endif
