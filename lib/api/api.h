@@ -10,6 +10,7 @@
 
 #include "lib/api/caller.h"
 #include "lib/api/types.h"
+#include "lib/base/past.h"
 #include "lib/kv/index/index.h"
 #include "lib/kv/txn/txn.h"
 
@@ -130,10 +131,16 @@ struct api_read_options {
     kv_version min_index;
     uint64_t max_stale_ms; /* 0: no bound */
     bool monotonic;        /* even a stale read is not behind any version of server_shows */
-    bool has_at;           /* get, scan, count: read the state as of version `at` */
-    kv_version at;
+    bool has_at;           /* get, scan, count: read the state as of `at` */
+    uint64_t at; /* a version, or a PAST_TIME, for which each shard finds its own version */
 };
 #define API_AT_NOW UINT64_MAX /* as `at`: the present version, which a scan's cursor then keeps */
+
+/* Returns whether the read names a version, which has a meaning in only one shard. */
+static inline bool api_reads_version(const struct api_read_options *read)
+{
+    return read->has_at && past_is_version(read->at);
+}
 
 enum api_choice { API_UNSET = 0, API_NO = 1, API_YES = 2 };
 
@@ -144,6 +151,9 @@ struct api_scan {
     uint64_t limit, max_bytes; /* 0: the default */
     bool digest;               /* return the sum of the rows' digests instead of the rows */
     bool diverged_too;         /* a node whose state has diverged answers too */
+    /* All keys that have this character after the prefix, and agree up to it, become one row: a folder. Its key
+     * ends with the delimiter, and its other fields are 0. Data is NULL if it is not given. */
+    struct slice delimiter;
     /* A lookup names an index instead of a range, and may have bounds as in struct index_query. For
      * both, data is NULL if they are not given. The cursor of a lookup is sufficient by itself. */
     struct slice index;

@@ -3,7 +3,7 @@
  * fields, shown with their sizes in bytes:
  *
  *   version 1 | flags 1 | length of prefix, start, end, after 2 each | start | end | after |
- *   at 8, only with CURSOR_AT | crc 4
+ *   time 8, only with CURSOR_TIME | at 8, only with CURSOR_AT | crc 4
  *
  * The prefix is not stored separately, because `after`, like every key of the scan, begins with
  * it. The cursor of a lookup in an index has these fields instead:
@@ -37,12 +37,14 @@ enum {
     CURSOR_REVERSE = 1,
     CURSOR_KEYS_ONLY = 2,
     CURSOR_AT = 4,
-    CURSOR_FROM_BORDER = 8,
+    CURSOR_INCLUSIVE = 8,
+    CURSOR_TIME = 16,
     CURSOR_AT_BYTES = 8,
     CURSOR_FIELDS = 4,
     CURSOR_HEAD_BYTES = 2 + 2 * CURSOR_FIELDS,
     CURSOR_CRC_BYTES = 4,
-    CURSOR_RAW_MAX = CURSOR_HEAD_BYTES + 3 * LIMIT_KEY_BYTES + CURSOR_AT_BYTES + CURSOR_CRC_BYTES,
+    CURSOR_RAW_MAX =
+        CURSOR_HEAD_BYTES + 3 * LIMIT_KEY_BYTES + 2 * CURSOR_AT_BYTES + CURSOR_CRC_BYTES,
     CURSOR_DECODED_MAX = (LIMIT_CURSOR_BYTES + 3) / 4 * 3,
     EVENT_HEAD_BYTES = 1 + 8,
     LOOKUP_HEAD_BYTES = 2,
@@ -134,9 +136,11 @@ static int unseal(struct slice text, uint64_t restored, size_t head_bytes,
 
 /* ---- scans ---- */
 
-static int encode_scan(const struct state_scan *scan, uint64_t restored, struct slice last_key,
-                       unsigned flags, struct buf *out)
+int scan_cursor_encode_at(const struct state_scan *scan, uint64_t restored,
+                          const struct cursor_place *place, struct buf *out)
 {
+    const struct slice last_key = place->key;
+    unsigned flags = (place->inclusive ? CURSOR_INCLUSIVE : 0) | (place->time ? CURSOR_TIME : 0);
     ASSERT(last_key.len > 0 && last_key.len <= LIMIT_KEY_BYTES);
     ASSERT(starts_with(last_key, scan->prefix));
     if (scan->start.len > LIMIT_KEY_BYTES || scan->end.len > LIMIT_KEY_BYTES)
@@ -156,10 +160,10 @@ static int encode_scan(const struct state_scan *scan, uint64_t restored, struct 
             memcpy(raw + len, parts[i].data, parts[i].len);
         len += parts[i].len;
     }
-    if (scan->at) {
-        uint64_t at = htole64(scan->at);
-        memcpy(raw + len, &at, sizeof(at));
-        len += sizeof(at);
+    const uint64_t numbers[] = {htole64(place->time), htole64(scan->at)};
+    for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++) {
+        memcpy(raw + len, &numbers[i], CURSOR_AT_BYTES);
+        len += numbers[i] ? CURSOR_AT_BYTES : 0;
     }
     return seal(raw, len, restored, out);
 }
@@ -167,15 +171,18 @@ static int encode_scan(const struct state_scan *scan, uint64_t restored, struct 
 int scan_cursor_encode(const struct state_scan *scan, uint64_t restored, struct slice last_key,
                        struct buf *out)
 {
-    return encode_scan(scan, restored, last_key, 0, out);
+    return scan_cursor_encode_at(scan, restored, &(struct cursor_place){.key = last_key}, out);
 }
 
-int scan_cursor_encode_border(const struct state_scan *scan, uint64_t restored, struct slice border,
-                              struct buf *out)
+/* Removes a number from the end of the fields. Returns 0 if there is none. */
+static uint64_t take_last(const uint8_t *raw, size_t *len)
 {
-    struct state_scan next = *scan;
-    next.at = scan->at ? API_AT_NOW : 0;
-    return encode_scan(&next, restored, border, scan->reverse ? 0 : CURSOR_FROM_BORDER, out);
+    uint64_t number = 0;
+    if (*len >= CURSOR_HEAD_BYTES + CURSOR_AT_BYTES) {
+        *len -= CURSOR_AT_BYTES;
+        memcpy(&number, raw + *len, sizeof(number));
+    }
+    return le64toh(number);
 }
 
 static void cursor_init(struct scan_cursor *c)
@@ -211,19 +218,17 @@ int scan_cursor_decode(struct slice text, uint64_t restored, struct scan_cursor 
 
     size_t prefix_len = get16(raw + 2), start_len = get16(raw + 4), end_len = get16(raw + 6),
            after_len = get16(raw + 8);
-    uint64_t at = 0;
-    if (raw[1] & CURSOR_AT) {
-        len -= CURSOR_AT_BYTES; /* the head alone is longer */
-        memcpy(&at, raw + len, sizeof(at));
-        at = le64toh(at);
-        if (at == 0 || (at > API_NUMBER_MAX && at != API_AT_NOW))
-            return err_set(err, ERR_BAD_REQUEST, bad);
-    }
-    if (raw[1] & ~(CURSOR_REVERSE | CURSOR_KEYS_ONLY | CURSOR_AT | CURSOR_FROM_BORDER) ||
-        ((raw[1] & CURSOR_FROM_BORDER) && (raw[1] & CURSOR_REVERSE)) ||
-        start_len > LIMIT_KEY_BYTES || end_len > LIMIT_KEY_BYTES || after_len == 0 ||
-        after_len > LIMIT_KEY_BYTES || prefix_len > after_len ||
-        CURSOR_HEAD_BYTES + start_len + end_len + after_len != len)
+    uint64_t at = raw[1] & CURSOR_AT ? take_last(raw, &len) : 0;
+    uint64_t time = raw[1] & CURSOR_TIME ? take_last(raw, &len) : 0;
+    if (((raw[1] & CURSOR_AT) && at == 0) ||
+        ((raw[1] & CURSOR_TIME) && (at == 0 || !past_is_time(time))) ||
+        (at > API_NUMBER_MAX && at != (time ? time : API_AT_NOW)))
+        return err_set(err, ERR_BAD_REQUEST, bad);
+    if (raw[1] &
+            ~(CURSOR_REVERSE | CURSOR_KEYS_ONLY | CURSOR_AT | CURSOR_INCLUSIVE | CURSOR_TIME) ||
+        ((raw[1] & CURSOR_INCLUSIVE) && (raw[1] & CURSOR_REVERSE)) || start_len > LIMIT_KEY_BYTES ||
+        end_len > LIMIT_KEY_BYTES || after_len == 0 || after_len > LIMIT_KEY_BYTES ||
+        prefix_len > after_len || CURSOR_HEAD_BYTES + start_len + end_len + after_len != len)
         return err_set(err, ERR_BAD_REQUEST, bad);
     struct slice start = slice_of(raw + CURSOR_HEAD_BYTES, start_len);
     struct slice end = slice_of(start.data + start_len, end_len);
@@ -242,8 +247,9 @@ int scan_cursor_decode(struct slice text, uint64_t restored, struct scan_cursor 
     ASSERT(code == 0);
     c->reverse = raw[1] & CURSOR_REVERSE;
     c->keys_only = raw[1] & CURSOR_KEYS_ONLY;
-    c->from_border = raw[1] & CURSOR_FROM_BORDER;
+    c->inclusive = raw[1] & CURSOR_INCLUSIVE;
     c->at = at;
+    c->time = time;
     return 0;
 }
 

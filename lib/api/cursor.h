@@ -13,14 +13,20 @@
 struct scan_cursor {
     struct buf prefix, start, end, after;
     bool reverse, keys_only;
-    bool from_border; /* `after` is the first key of the next shard, and so is included */
-    kv_version at;    /* 0: each page shows the present */
+    bool
+        inclusive; /* `after` is the border of a shard or the end of a folder, and so is included */
+    uint64_t at;   /* as in struct api_read_options; 0: each page shows the present */
+    uint64_t time; /* the PAST_TIME at which the next shard is read; 0: none */
 };
 int scan_cursor_encode(const struct state_scan *scan, uint64_t restored, struct slice last_key,
                        struct buf *out);
-/* The same for a page that ends at the border of a shard. With `at`, the next page takes a new version there. */
-int scan_cursor_encode_border(const struct state_scan *scan, uint64_t restored, struct slice border,
-                              struct buf *out);
+struct cursor_place {
+    struct slice key;
+    bool inclusive;
+    uint64_t time;
+};
+int scan_cursor_encode_at(const struct state_scan *scan, uint64_t restored,
+                          const struct cursor_place *place, struct buf *out);
 int scan_cursor_decode(struct slice text, uint64_t restored, struct scan_cursor *c,
                        struct err *err);
 void scan_cursor_release(struct scan_cursor *c);

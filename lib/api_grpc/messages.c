@@ -33,7 +33,8 @@ static struct proto_item item_of(const struct row *row, bool with_value)
 
 static int page_row(struct buf *out, const struct row *row, bool keys_only, bool first)
 {
-    const struct proto_item item = item_of(row, !keys_only);
+    struct proto_item item = item_of(row, !keys_only);
+    item.folder = row->version == 0;
     (void)first;
     return nest(PROTO_PAGE_ITEMS, &proto_item, &item, out);
 }

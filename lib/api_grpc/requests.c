@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "lib/api_grpc/grpc_internal.h"
+#include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/net/grpc/raftkv_proto.h"
 
@@ -33,12 +34,18 @@ int grpc_take_read_options(struct grpc_exchange *x, uint64_t consistency, uint64
 }
 
 static int take_at(struct api_read_options *read, const struct protobuf_optional *at, bool now,
-                   struct err *err)
+                   struct slice time, struct err *err)
 {
     if (at->has && now)
         return err_set(err, ERR_BAD_REQUEST, "at and at_now cannot be combined");
-    read->has_at = at->has || now;
+    if (time.len > 0 && (at->has || now))
+        return err_set(err, ERR_BAD_REQUEST, "at_time cannot be combined with at or at_now");
+    read->has_at = at->has || now || time.len > 0;
     read->at = now ? API_AT_NOW : at->value;
+    if (time.len > 0 && (!past_parse(time, &read->at) || past_is_version(read->at)))
+        return err_set(err, ERR_BAD_REQUEST,
+                       "at_time must be a time ago such as 10m, or a time of RFC 3339");
+    read->at = time.len > 0 ? past_anchor(read->at, clock_wall_ms()) : read->at;
     return check_version("at", at->value, err);
 }
 
@@ -156,7 +163,7 @@ int grpc_decode_get(struct grpc_exchange *x, struct slice message, struct err *e
     int code = protobuf_decode(message, &proto_get_request, &m, err);
     x->call.request.key = m.key;
     code = code ? code : grpc_take_read_options(x, m.consistency, m.min_index, err);
-    return code ? code : take_at(&x->call.request.read, &m.at, m.at_now, err);
+    return code ? code : take_at(&x->call.request.read, &m.at, m.at_now, m.at_time, err);
 }
 
 int grpc_decode_scan(struct grpc_exchange *x, struct slice message, struct err *err)
@@ -174,10 +181,11 @@ int grpc_decode_scan(struct grpc_exchange *x, struct slice message, struct err *
                                              .reverse = m.reverse ? API_YES : API_UNSET,
                                              .keys_only = m.keys_only ? API_YES : API_UNSET,
                                              .limit = m.limit,
+                                             .delimiter = if_given(m.delimiter),
                                              .index = if_given(m.index),
                                              .bounds = {m.eq, m.gt, m.gte, m.lt, m.lte}};
     code = code ? code : grpc_take_read_options(x, m.consistency, m.min_index, err);
-    return code ? code : take_at(&x->call.request.read, &m.at, m.at_now, err);
+    return code ? code : take_at(&x->call.request.read, &m.at, m.at_now, m.at_time, err);
 }
 
 int grpc_decode_range(struct grpc_exchange *x, struct slice message, struct err *err)

@@ -4,6 +4,7 @@
 #include <strings.h>
 
 #include "lib/api_http/decode_internal.h"
+#include "lib/base/clock.h"
 #include "lib/base/opt.h"
 
 /* ---- headers ---- */
@@ -138,8 +139,10 @@ static int decode_at(const struct query_parameter *p, struct api_read_options *r
         read->at = API_AT_NOW;
         return 0;
     }
-    bool good = query_number(p, API_NUMBER_MAX, &read->at, err) == 0;
-    return parameter_flaw(p, good ? NULL : "must be a version, or now", err);
+    if (p->seen && !past_parse(given_bytes(p), &read->at))
+        return parameter_flaw(p, "must be now, " PAST_FORMS, err);
+    read->at = p->seen ? past_anchor(read->at, clock_wall_ms()) : 0;
+    return 0;
 }
 
 enum { W_TTL = P_WRITE_COUNT, W_LEASE, W_OWN, W_COUNT };
@@ -307,6 +310,7 @@ enum {
     S_DIVERGED,
     S_AT,
     S_COUNTS,
+    S_DELIMITER,
     S_INDEX,
     S_EQ, /* the bounds are in the order of enum index_bound */
     S_GT,
@@ -330,6 +334,7 @@ static int decode_range(struct api_scan *s, const struct query_parameter *p, str
     s->start = given_bytes(&p[S_START]);
     s->end = given_bytes(&p[S_END]);
     s->cursor = given_bytes(&p[S_CURSOR]);
+    s->delimiter = given_bytes(&p[S_DELIMITER]);
     s->index = given_bytes(&p[S_INDEX]);
     for (int bound = 0; bound < INDEX_BOUNDS; bound++)
         s->bounds[bound] = given_bytes(&p[S_EQ + bound]);
@@ -360,6 +365,7 @@ int decode_scan(struct http_exchange *x, struct slice argument, struct err *err)
         [S_DIVERGED] = {.name = "fenced"},
         [S_AT] = {.name = "at"},
         [S_COUNTS] = {.name = "count"},
+        [S_DELIMITER] = {.name = "delimiter"},
         [S_INDEX] = {.name = "index"},
         [S_EQ] = {.name = "eq"},
         [S_GT] = {.name = "gt"},

@@ -28,6 +28,7 @@ enum opt_type {
     OPT_UINT,     /* uint64_t, within min … max */
     OPT_DURATION, /* uint64_t milliseconds: "500ms", "5s", "2m", "1h"; within min … max */
     OPT_BYTES,    /* uint64_t: "64", "10KiB", "1MiB", "2GiB"; within min … max */
+    OPT_PAST,     /* uint64_t: a version above 0 or a time, as in past.h */
     OPT_WORD,     /* int: index into `words` */
     OPT_EACH,     /* struct opt_each: the value of each repetition, which may contain commas */
 };

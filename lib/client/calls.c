@@ -44,13 +44,13 @@ void target_number(struct buf *b, const char *name, uint64_t value, const char *
 
 int target_read(struct buf *b, const struct client *c, uint64_t at, struct err *err)
 {
+    char text[PAST_TEXT_BYTES];
     const char *consistency = client_consistency(c);
     int code = consistency ? target_parameter(b, "consistency", slice_str(consistency), err) : 0;
     if (code == 0 && at == CLIENT_NOW)
         return target_parameter(b, "at", slice_str("now"), err);
-    if (at > 0)
-        target_number(b, "at", at, "");
-    return code;
+    return code == 0 && at > 0 ? target_parameter(b, "at", slice_str(past_text(at, text)), err)
+                               : code;
 }
 
 int target_range(struct buf *b, const struct client_range *range, struct err *err)
@@ -269,6 +269,8 @@ int client_scan(struct client *c, const struct client_scan *scan, struct client_
     int code = scan->cursor ? target_parameter(&target, "cursor", slice_str(scan->cursor), err)
                             : scan_bounds(scan, &target, err);
     code = code ? code : target_read(&target, c, scan->cursor ? 0 : scan->at, err);
+    if (code == 0 && scan->delimiter.data)
+        code = target_parameter(&target, "delimiter", scan->delimiter, err);
     if (scan->limit > 0)
         target_number(&target, "limit", scan->limit, "");
     return client_call_target(c, &call, &target, code, reply, err);

@@ -64,6 +64,7 @@
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
 #include "lib/base/limits.h"
+#include "lib/base/past.h"
 #include "lib/json/api.h"
 #include "lib/kv/command.h"
 #include "lib/kv/index/index.h"
@@ -169,7 +170,7 @@ int client_get(struct client *c, struct slice key, bool raw, struct client_reply
 
 /* Where a version is expected, this asks the node for the present one. */
 #define CLIENT_NOW UINT64_MAX
-/* Like client_get, for the state as of version `at`; 0 is an ordinary read. Fails with
+/* Like client_get, for the state as of `at`, a version or a time (past.h); 0 is an ordinary read. Fails with
  * ERR_COMPACTED if the history does not reach back that far. */
 int client_get_at(struct client *c, struct slice key, uint64_t at, bool raw,
                   struct client_reply *reply, struct err *err);
@@ -184,10 +185,11 @@ int client_count(struct client *c, const struct client_range *range, uint64_t at
 struct client_scan { /* a slice whose data is NULL is not set */
     struct slice prefix, start, end;
     uint64_t at; /* as for client_get_at; the cursor keeps it, so all pages show one moment */
-    /* NULL for the first page. Otherwise it overrides all fields but `limit`, except in etcd's API. */
+    /* NULL for the first page. Otherwise it overrides all fields but `limit` and `delimiter`, except in etcd's API. */
     const char *cursor;
     uint32_t limit; /* 0 uses the node's default */
     bool reverse, keys_only;
+    struct slice delimiter; /* CLIENT_HTTP only */
     /* If set, the scan is a lookup in the index of this name (CLIENT_HTTP only), and has no prefix,
      * start, end or `at`. Keep it set when there is a cursor. A page of a lookup may be empty although
      * more follow. */

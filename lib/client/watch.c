@@ -314,6 +314,8 @@ static int open_http(struct client_watch *w, struct call *call, struct client_re
         code = target_parameter(&target, "from", slice_str("now"), err);
     if (o->no_values)
         target_number(&target, "values", 0, "");
+    if (o->catches_up)
+        target_number(&target, "wait", 0, "s");
     if (o->before)
         target_number(&target, "before", 1, "");
     return client_call_target(w->c, call, &target, code, reply, err);
@@ -438,7 +440,8 @@ static int read_line(struct client_watch *w, uint64_t until_us, struct client_re
     }
     code = events->error.code;
     /* The next shard has only the versions after those of this one, so that counts as progress. */
-    if (code == ERR_WRONG_SHARD && events->next > w->next && w->c->protocol == CLIENT_HTTP) {
+    bool arrived = code == ERR_WRONG_SHARD || (code == ERR_TIMEOUT && w->options.catches_up);
+    if (arrived && events->next > w->next && w->c->protocol == CLIENT_HTTP) {
         events->ended = false;
         w->next = events->next;
         leave_stream(w);

@@ -25,6 +25,7 @@ struct client_watch_options {
      * a scan at one version, which, unlike a stream, can continue at another node. */
     uint64_t from;
     bool no_values, before;
+    bool catches_up;     /* progress is reported as soon as the watch has reached the present */
     uint32_t silence_ms; /* a stream is abandoned after this long without a byte; 0: 15 s */
 };
 

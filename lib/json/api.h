@@ -49,6 +49,7 @@ struct api_item {
     uint64_t version, timestamp_ms;
     uint64_t created, writes, lease; /* 0: absent */
     bool has_deleted, deleted;
+    bool folder; /* in a scan with a delimiter; it has only a key */
 };
 void api_item_release(struct api_item *i);
 int api_item_decode(struct slice body, struct api_item *i, struct err *err);

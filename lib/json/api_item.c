@@ -67,7 +67,11 @@ int api_page_begin(struct buf *out)
 int api_page_row(struct buf *out, const struct row *row, bool keys_only, bool first)
 {
     int code = first ? 0 : buf_append_byte(out, ',');
-    return code < 0 ? code : put_item(out, row, !keys_only);
+    if (code < 0 || row->version > 0)
+        return code < 0 ? code : put_item(out, row, !keys_only);
+    code = buf_append_byte(out, '{');
+    code = code < 0 ? code : json_bytes_member("key", row->key, out);
+    return code < 0 ? code : buf_append_str(out, ",\"folder\":true}");
 }
 
 static int page_tail(const char *next, uint64_t index, struct buf *out)
@@ -130,7 +134,8 @@ static void read_item(struct json_reader *r, struct api_item *i)
     i->has_value =
         json_read_bytes(r, "value", "value_base64", false, LIMIT_VALUE_BYTES_CEILING, &i->value);
     i->has_deleted = json_read_bool(r, "deleted", false, &i->deleted);
-    json_read_u64(r, "version", true, &i->version);
+    json_read_bool(r, "folder", false, &i->folder);
+    json_read_u64(r, "version", !i->folder, &i->version);
     json_read_u64(r, "timestamp", false, &i->timestamp_ms);
     json_read_u64(r, "created", false, &i->created);
     json_read_u64(r, "writes", false, &i->writes);

@@ -63,6 +63,7 @@ static const struct {
     FIELD(begun),
     FIELD(stage),
     FIELD(over_quota),
+    FIELD(timed_ms),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 

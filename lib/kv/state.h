@@ -98,6 +98,8 @@ struct state_header {
     kv_version begun;
     uint64_t stage;      /* enum state_stage */
     uint64_t over_quota; /* 1 while writes that add data are refused; see TXN_ALARM */
+    /* The history has every change of the cluster's keys after this wall time. If it is 0, the next command sets it. */
+    uint64_t timed_ms;
 };
 
 enum { STATE_FIRST_VERSION = 1 };
@@ -110,6 +112,7 @@ enum state_stage { STAGE_NEW = 0, STAGE_OPEN = 1, STAGE_ABANDONED = 2, STAGES };
 static inline void state_history_begins(struct state_header *h)
 {
     h->begun = h->format >= STATE_FORMAT_4 ? h->floor : 0;
+    h->timed_ms = 0;
 }
 
 /* Returns the version of the state that has this header at log index `index`. */

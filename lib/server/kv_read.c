@@ -16,6 +16,7 @@
 enum {
     READ_BODY_MAX = 160 << 20, /* a page of 1 MiB, or a value of 16 MiB, with every byte escaped */
     READ_CACHE_TURN_BYTES = 16 << 20, /* most bytes copied from the cache in one loop iteration */
+    READ_SKEW_MS = 5000, /* how far the clock of a client or another shard may be ahead */
 };
 
 static struct slice key_of(const struct kv_read *r)
@@ -269,10 +270,16 @@ static bool scans(const struct api_request *q)
 static int check_options(const struct server *s, const struct api_request *q, struct err *err)
 {
     bool stale = kv_read_mode(s, q) == REPLICA_STALE;
+    bool timed = q->read.has_at && past_is_time(q->read.at) && (q->op == API_GET || scans(q));
+    char now[PAST_TEXT_BYTES];
     if (q->read.max_stale_ms > 0 && !stale)
         return err_set(err, ERR_BAD_REQUEST, "max_stale_ms requires consistency=stale");
-    if (q->read.has_at && q->read.at > API_NUMBER_MAX && q->read.at != API_AT_NOW)
+    if (q->read.has_at && q->read.at > API_NUMBER_MAX && q->read.at != API_AT_NOW && !timed)
         return err_set(err, ERR_BAD_REQUEST, "'at' must be below 2^53");
+    if (timed && past_ms(q->read.at) > clock_wall_ms() + READ_SKEW_MS)
+        return err_set(err, ERR_BAD_REQUEST,
+                       "that time lies in the future; this node's clock says %s",
+                       past_text(PAST_TIME | clock_wall_ms(), now));
     if (scans(q) && q->scan.diverged_too && !stale)
         return err_set(err, ERR_BAD_REQUEST, "the parameter 'fenced' requires consistency=stale");
     return 0;

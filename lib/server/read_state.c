@@ -12,7 +12,7 @@
 #include "lib/server/server_internal.h"
 #include "lib/store/state/kv_store.h"
 
-enum { PAGE_IS_FULL = 1 };
+enum { PAGE_IS_FULL = 1, PAGE_HAS_FOLDER = 2 };
 
 int read_get(struct kv_read *r, struct state *state, struct err *err)
 {
@@ -28,6 +28,13 @@ int read_get(struct kv_read *r, struct state *state, struct err *err)
                             : buf_append(&r->body, row.value.data, row.value.len);
 }
 
+/* Moves the start of a range past the last folder of the page. */
+static void skip_folder(const struct scan *scan, struct state_scan *range)
+{
+    if (scan->resume.len > 0)
+        range->start = slice_of(scan->resume.data, scan->resume.len);
+}
+
 /* Scans the next slice of the range, as of the read's version. Sets r->rest if more slices follow. */
 static int scan_slice(struct kv_read *r, struct state *state,
                       int (*emit)(void *, const struct row *), struct err *err)
@@ -41,10 +48,13 @@ static int scan_slice(struct kv_read *r, struct state *state,
     range.limit = READ_SLICE_ROWS;
     range.bytes_max = API_PAGE_BYTES;
     range.visited = &visited;
-    if (r->continued)
+    if (r->continued &&
+        scan->visited.len > 0) /* a slice may have ended at its first key, with a folder */
         range.after = slice_of(scan->visited.data, scan->visited.len);
     int code = shard_clip_scan(r, state, &range, err);
+    skip_folder(scan, &range);
     code = code ? code : state_scan(state, &range, emit, r, &more, err);
+    code = code == PAGE_HAS_FOLDER ? 0 : code;
     buf_release(&scan->visited);
     scan->visited = visited;
     if (code == 0 && more)
@@ -53,6 +63,17 @@ static int scan_slice(struct kv_read *r, struct state *state,
 }
 
 /* ---- a page ---- */
+
+/* Adds the folder whose first key this is. The scan must then seek past its other keys. */
+static int page_folder(struct kv_read *r, struct slice name, bool first)
+{
+    struct scan *scan = r->query;
+    buf_clear(&scan->resume);
+    buf_append(&scan->resume, name.data, name.len);
+    scan->resume.data[name.len - 1]++; /* the delimiter is ASCII, so it does not overflow */
+    int code = r->encoder->page_row(&r->body, &(struct row){.key = name}, true, first);
+    return code ? code : PAGE_HAS_FOLDER;
+}
 
 static int page_row(void *read, const struct row *row)
 {
@@ -65,31 +86,61 @@ static int page_row(void *read, const struct row *row)
     scan->end.rows++;
     buf_clear(&scan->last);
     buf_append(&scan->last, row->key.data, row->key.len);
+    const struct slice name = scan_folder_of(scan, row->key);
+    if (name.len > 0)
+        return page_folder(r, name, first);
     if (!scan->digest)
         return r->encoder->page_row(&r->body, row, scan->range.keys_only, first);
     scan->end.digest = digest_add(scan->end.digest, kv_row_digest(row));
     return 0;
 }
 
-static int page_end(struct kv_read *r, bool more)
+/* A folder may reach across the border of a shard. The next page then begins after it, so that it appears once. */
+static int encode_cursor(const struct kv_read *r, bool more, struct buf *out)
 {
-    struct scan *scan = r->query;
+    const struct scan *scan = r->query;
+    const struct slice last = slice_of(scan->last.data, scan->last.len),
+                       border = shard_key(&scan->border),
+                       resume = slice_of(scan->resume.data, scan->resume.len);
     struct state_scan range = scan->range;
-    struct api_page_end end = scan->end;
-    struct buf cursor;
-    int code = 0;
-    buf_init(&cursor, LIMIT_CURSOR_BYTES);
+    struct cursor_place place = {.key = last, .time = scan->time};
     range.at = r->has_at ? r->seen : 0;
     range.start = slice_of(scan->bounds.start.data, scan->bounds.start.len);
-    if (more) {
-        code = scan_cursor_encode(&range, scan->restored, slice_of(scan->last.data, scan->last.len),
-                                  &cursor);
-    } else if (scan->border.len > 0) {
-        code = scan_cursor_encode_border(&range, scan->restored, shard_key(&scan->border), &cursor);
+    if (!more && border.len == 0)
+        return 0;
+    if (!more) {
+        place = (struct cursor_place){border, !range.reverse, scan->time};
+        range.at = !r->has_at ? 0 : scan->time ? scan->time : API_AT_NOW;
     }
+    if (resume.len > 0 && slice_compare(resume, place.key) > 0) {
+        if (range.end.len > 0 && slice_compare(resume, range.end) >= 0)
+            return 0;
+        place = (struct cursor_place){resume, true, scan->time};
+    }
+    return scan_cursor_encode_at(&range, scan->restored, &place, out);
+}
+
+static int page_end(struct kv_read *r, bool more)
+{
+    struct api_page_end end = ((const struct scan *)r->query)->end;
+    struct buf cursor;
+    buf_init(&cursor, LIMIT_CURSOR_BYTES);
+    int code = encode_cursor(r, more, &cursor);
     end.next = cursor.len > 0 ? (const char *)cursor.data : NULL;
     code = code ? code : r->encoder->page_end(&end, &r->body);
     buf_release(&cursor);
+    return code;
+}
+
+static int scan_present(struct kv_read *r, struct state *state, bool *more, struct err *err)
+{
+    const struct scan *scan = r->query;
+    struct state_scan range = scan->range;
+    int code = shard_clip_scan(r, state, &range, err);
+    if (code != 0)
+        return code;
+    while ((code = state_scan(state, &range, page_row, r, more, err)) == PAGE_HAS_FOLDER)
+        skip_folder(scan, &range);
     return code;
 }
 
@@ -101,15 +152,12 @@ int read_page(struct kv_read *r, struct state *state, struct err *err)
     if (!r->continued) {
         scan->end = (struct api_page_end){.index = r->seen};
         scan->bytes = 0;
+        buf_clear(&scan->resume);
+        buf_clear(&scan->last);
         code = r->encoder->page_begin ? r->encoder->page_begin(&r->body) : 0;
     }
-    struct state_scan range = scan->range;
-    if (code == 0 && !r->has_at)
-        code = shard_clip_scan(r, state, &range, err);
-    if (code == 0) {
-        code = r->has_at ? scan_slice(r, state, page_row, err)
-                         : state_scan(state, &range, page_row, r, &more, err);
-    }
+    if (code == 0)
+        code = r->has_at ? scan_slice(r, state, page_row, err) : scan_present(r, state, &more, err);
     if (code < 0 || r->rest == READ_CONTINUES)
         return code;
     return page_end(r, more || code == PAGE_IS_FULL);
@@ -165,6 +213,18 @@ static int keep_result(struct kv_read *r, struct err *err)
     return err_set(err, ERR_OVERLOADED, "%s", intake_no_memory);
 }
 
+/* Only the owner of the keys may say that a time is too old, so a scan's range is judged at the present first. */
+static int go_to_time(struct kv_read *r, struct state *state, struct err *err)
+{
+    if (!r->kind->keyed) {
+        struct state_scan range = ((const struct scan *)r->query)->range;
+        int code = shard_clip_scan(r, state, &range, err);
+        if (code != 0)
+            return code;
+    }
+    return state_version_at_time(state, past_ms(r->at), &r->seen, err);
+}
+
 static int evaluate(struct kv_read *r, struct state *state, struct err *err)
 {
     const struct state_header *header = state_header(state);
@@ -172,7 +232,7 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
         return server_upgrade_pending(err);
     if (!r->continued) {
         buf_clear(&r->body);
-        r->seen = r->has_at && r->at != API_AT_NOW ? r->at : state_version(state);
+        r->seen = r->has_at && past_is_version(r->at) ? r->at : state_version(state);
     }
     r->held = header->held > 0;
     int code = mirror_judge_read(r, state, err);
@@ -184,6 +244,12 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
     }
     r->oldest = header->floor;
     code = shard_judge_read(r, state, err);
+    if (code == 0 && !r->continued && r->has_at && past_is_time(r->at)) {
+        code = go_to_time(r, state, err);
+        if (code != 0)
+            return code;
+        code = shard_judge_read(r, state, err);
+    }
     if (code == 0 && r->may_be_lost && !r->continued)
         code = refuse_lost(r, state, err);
     if (code == 0)

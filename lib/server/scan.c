@@ -1,5 +1,6 @@
 /* Checks the arguments of a scan, and combines them with its cursor. */
 #include <inttypes.h>
+#include <string.h>
 
 #include "lib/base/mem.h"
 #include "lib/server/server_internal.h"
@@ -80,7 +81,10 @@ static int take_version(struct api_request *q, const struct scan_cursor *c, stru
 {
     if (!q->scan.cursor.data)
         return 0;
-    if (q->read.has_at && (c->at == 0 || (q->read.at != API_AT_NOW && q->read.at != c->at))) {
+    /* A duration means a later time with each page, so any time repeats the cursor's. */
+    bool repeats = q->read.at == API_AT_NOW || q->read.at == c->at ||
+                   (past_is_time(q->read.at) && c->time > 0);
+    if (q->read.has_at && (c->at == 0 || !repeats)) {
         return err_set(err, ERR_BAD_REQUEST,
                        "'at' differs from the scan that the cursor continues; repeat the original "
                        "parameter, or leave it out");
@@ -92,15 +96,36 @@ static int take_version(struct api_request *q, const struct scan_cursor *c, stru
 
 static int check_count(const struct api_scan *q, struct err *err)
 {
-    const char *name = q->cursor.data ? "cursor"
-                       : q->limit     ? "limit"
-                       : q->max_bytes ? "max_bytes"
-                       : q->digest    ? "digest"
-                                      : NULL;
+    const char *name = q->cursor.data      ? "cursor"
+                       : q->limit          ? "limit"
+                       : q->max_bytes      ? "max_bytes"
+                       : q->digest         ? "digest"
+                       : q->delimiter.data ? "delimiter"
+                                           : NULL;
     if (!name)
         return 0;
     return err_set(err, ERR_BAD_REQUEST,
                    "count cannot be combined with %s, because it covers the whole range", name);
+}
+
+static int check_delimiter(const struct api_scan *q, bool reverse, struct err *err)
+{
+    if (!q->delimiter.data)
+        return 0;
+    if (q->delimiter.len != 1 || q->delimiter.data[0] == 0 || q->delimiter.data[0] > 0x7f)
+        return err_set(err, ERR_BAD_REQUEST, "delimiter: must be one ASCII character, such as /");
+    if (reverse || q->digest)
+        return err_set(err, ERR_BAD_REQUEST, "delimiter cannot be combined with %s",
+                       reverse ? "reverse" : "digest");
+    return 0;
+}
+
+struct slice scan_folder_of(const struct scan *scan, struct slice key)
+{
+    size_t from = scan->range.prefix.len;
+    const uint8_t *end =
+        scan->delimiter ? memchr(key.data + from, scan->delimiter, key.len - from) : NULL;
+    return slice_of(key.data, end ? (size_t)(end - key.data) + 1 : 0);
 }
 
 int scan_limits(const struct api_request *q, struct state_scan *page, struct err *err)
@@ -125,6 +150,7 @@ int scan_new(struct api_request *q, raft_index restored, struct scan **out, stru
     code = code ? code : scan_limits(q, &page, err);
     code = code ? code : take_bounds(arguments, restored, &scan->bounds, err);
     code = code ? code : take_version(q, c, err);
+    code = code ? code : check_delimiter(arguments, c->reverse, err);
     if (code == 0 && arguments->digest && c->keys_only)
         code = err_set(
             err, ERR_BAD_REQUEST,
@@ -134,15 +160,20 @@ int scan_new(struct api_request *q, raft_index restored, struct scan **out, stru
         return code;
     }
     buf_init(&scan->last, LIMIT_KEY_BYTES);
+    buf_init(&scan->resume, LIMIT_KEY_BYTES);
     scan->restored = restored;
     scan->digest = arguments->digest;
-    scan->is_past = q->read.has_at && q->read.at != API_AT_NOW && !arguments->cursor.data;
+    scan->delimiter = arguments->delimiter.len > 0 ? arguments->delimiter.data[0] : 0;
+    scan->time = arguments->cursor.data                       ? c->time
+                 : q->read.has_at && past_is_time(q->read.at) ? q->read.at
+                                                              : 0;
+    scan->is_past = api_reads_version(&q->read) && !arguments->cursor.data;
     scan->may_end_early = !scan->is_past && (q->op == API_SCAN || q->segment.given);
     scan->range = (struct state_scan){
         .prefix = bytes_of(&c->prefix),
-        .start = bytes_of(c->from_border ? &c->after : &c->start),
+        .start = bytes_of(c->inclusive ? &c->after : &c->start),
         .end = bytes_of(&c->end),
-        .after = c->from_border ? slice_of(NULL, 0) : bytes_of(&c->after),
+        .after = c->inclusive ? slice_of(NULL, 0) : bytes_of(&c->after),
         .reverse = c->reverse,
         .keys_only = c->keys_only || q->op == API_COUNT,
         .limit = page.limit,
@@ -157,6 +188,7 @@ void scan_free(void *argument)
     struct scan *scan = argument;
     scan_cursor_release(&scan->bounds);
     buf_release(&scan->last);
+    buf_release(&scan->resume);
     buf_release(&scan->visited);
     mem_free(scan);
 }

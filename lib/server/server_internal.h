@@ -65,6 +65,8 @@ struct scan {
     struct scan_cursor bounds;
     raft_index restored; /* kv_restored.begins when the request arrived */
     bool digest;
+    uint8_t delimiter;  /* 0: none */
+    uint64_t time;      /* the PAST_TIME that the first page has named; 0: none */
     bool may_end_early; /* at the border of a shard */
     bool is_past;       /* the client has chosen its version */
 
@@ -74,7 +76,10 @@ struct scan {
     struct shard_border border; /* at which it ends early; empty if it does not */
     struct buf last;            /* the key of the last row */
     struct buf visited;         /* the next slice begins after this key */
+    struct buf resume;          /* the first possible key after the last folder of the page */
 };
+/* Returns the name of the folder that has this key of the scan, or an empty slice. */
+struct slice scan_folder_of(const struct scan *scan, struct slice key);
 
 struct gap;
 struct kv_read;

@@ -3,6 +3,7 @@
 #include "lib/base/complete.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
+#include "lib/base/past.h"
 #include "lib/json/api.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -99,6 +100,14 @@ static void fuzz_file(struct slice text)
         fuzz_check_error(code, code == ERR_USAGE ? code : ERR_BAD_REQUEST, &err);
 }
 
+static void fuzz_past(struct slice text)
+{
+    char shown[PAST_TEXT_BYTES];
+    uint64_t past, again;
+    if (past_parse(text, &past))
+        FUZZ_CHECK(past_parse(slice_str(past_text(past, shown)), &again) && again == past);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     v.port = v.size = 1;
@@ -106,6 +115,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     switch (fuzz_choose(&data, &size)) {
     case 'l': fuzz_line(slice_of(data, size)); break;
     case 'f': fuzz_file(slice_of(data, size)); break;
+    case 't': fuzz_past(slice_of(data, size)); break;
     default: return -1;
     }
     check_values();

@@ -489,6 +489,8 @@ static void file_seeds(void)
     seed_text(
         'f',
         "{\"port\":80,\"flag\":true,\"duration\":\"5s\",\"size\":\"1MiB\",\"mode\":\"lease\"}");
+    seed_text('t', "2024-02-29T17:30:00.25+05:30");
+    seed_text('t', "10m");
     begin("fuzz_text_file");
     seed('a', "\r\nb\r", 4);
     seed('\xef', "\xbb\xbf{}\r\n", 6);

@@ -284,6 +284,16 @@ static enum shard_refusal run_step(struct draft *d, struct shard_map *map,
     return SHARD_TAKEN;
 }
 
+/* Returns the version at which keys have last come to this cluster without their history. */
+static kv_version last_arrival(const struct shard_map *map)
+{
+    kv_version epoch = STATE_FIRST_VERSION;
+    for (uint32_t i = 0; i < map->row_count; i++)
+        if (shard_owns_row(map, &map->rows[i]) && epoch < map->rows[i].epoch)
+            epoch = map->rows[i].epoch;
+    return epoch;
+}
+
 enum shard_refusal shard_run(struct draft *d, struct slice encoded, raft_index index)
 {
     struct shard_map *map = shard_map_new();
@@ -294,9 +304,12 @@ enum shard_refusal shard_run(struct draft *d, struct slice encoded, raft_index i
     ASSERT(valid);
     shard_map_copy(map, draft_shards(d));
     shard_position_load(d, &at);
+    kv_version arrival = last_arrival(map);
     enum shard_refusal refusal = d->code == 0 ? run_step(d, map, &at, &step, index) : SHARD_LATE;
     if (refusal == SHARD_TAKEN) {
         position_store(d, &at);
+        if (last_arrival(map) > arrival)
+            d->header.timed_ms = 0;
     } else {
         draft_discard(d);
         d->version = version;

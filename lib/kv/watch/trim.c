@@ -91,6 +91,17 @@ static bool goes(const struct draft *d, const struct command *tick, kv_version l
                               d->state->options.history_min_ms) <= d->now_ms);
 }
 
+/* Groups know only their cluster time. That is never faster than a wall clock, so the group has not ended later than
+ * the time that this computes. */
+static void raise_floor(struct draft *d, kv_version floor, uint64_t ended_ms)
+{
+    struct state_header *h = &d->header;
+    uint64_t age_ms = d->now_ms - ended_ms;
+    h->floor = floor;
+    if (h->timed_ms > 0 && d->wall_ms > age_ms && h->timed_ms < d->wall_ms - age_ms)
+        h->timed_ms = d->wall_ms - age_ms;
+}
+
 void trim_history(struct draft *d, const struct command *tick)
 {
     static const uint8_t kind = SYSTEM_GROUP;
@@ -116,17 +127,18 @@ void trim_history(struct draft *d, const struct command *tick)
             follows &= i < o->tick_rows_max; /* the next tick continues */
             if (i == o->tick_rows_max || !goes(d, tick, last))
                 break;
-            h->floor = last;
+            raise_floor(d, last, group[GROUP_MS]);
             h->floor_bytes = group[GROUP_BYTES];
         }
         draft_delete(d, TABLE_SYSTEM, row->key, false);
     }
     row_list_release(&groups);
     if (!has_closed_groups(h) && h->open_version > 0 && goes(d, tick, h->open_version)) {
-        h->floor = h->open_version;
+        raise_floor(d, h->open_version, h->open_last_ms);
         h->floor_bytes = h->open_bytes = h->history_bytes;
         h->open_version = 0;
     }
+    /* The group that the compaction lies in counts whole until it goes. */
     if (follows && h->floor < tick->floor && !is_awaited(h, tick, tick->floor))
-        h->floor = tick->floor; /* the group that it lies in counts whole until it goes */
+        raise_floor(d, tick->floor, has_closed_groups(h) ? h->oldest_ms : h->open_last_ms);
 }

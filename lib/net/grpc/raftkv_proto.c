@@ -30,7 +30,8 @@ static const struct protobuf_field get_request_fields[] = {
     PROTOBUF_FIELD(2, UINT, proto_get_request, consistency),
     PROTOBUF_FIELD(3, UINT, proto_get_request, min_index),
     PROTOBUF_FIELD(4, OPTIONAL, proto_get_request, at),
-    PROTOBUF_FIELD(5, BOOL, proto_get_request, at_now)};
+    PROTOBUF_FIELD(5, BOOL, proto_get_request, at_now),
+    PROTOBUF_FIELD(6, STRING, proto_get_request, at_time)};
 static const struct protobuf_field get_response_fields[] = {
     PROTOBUF_FIELD(1, BOOL, proto_item, found),   PROTOBUF_FIELD(2, BYTES, proto_item, value),
     PROTOBUF_FIELD(3, UINT, proto_item, version), PROTOBUF_FIELD(4, UINT, proto_item, timestamp),
@@ -54,7 +55,9 @@ static const struct protobuf_field scan_request_fields[] = {
     PROTOBUF_FIELD(15, STRING, proto_scan_request, gt),
     PROTOBUF_FIELD(16, STRING, proto_scan_request, gte),
     PROTOBUF_FIELD(17, STRING, proto_scan_request, lt),
-    PROTOBUF_FIELD(18, STRING, proto_scan_request, lte)};
+    PROTOBUF_FIELD(18, STRING, proto_scan_request, lte),
+    PROTOBUF_FIELD(19, STRING, proto_scan_request, at_time),
+    PROTOBUF_FIELD(20, STRING, proto_scan_request, delimiter)};
 static const struct protobuf_field page_end_fields[] = {
     PROTOBUF_FIELD(2, STRING, proto_page_end, next), PROTOBUF_FIELD(3, UINT, proto_page_end, index),
     PROTOBUF_FIELD(4, UINT, proto_page_end, count)};
@@ -113,7 +116,8 @@ static const struct protobuf_field node_info_fields[] = {
         PROTOBUF_FIELD(4, UINT, proto_item, timestamp),                                            \
         PROTOBUF_FIELD(5, UINT, proto_item, created), PROTOBUF_FIELD(6, UINT, proto_item, writes), \
         PROTOBUF_FIELD(7, UINT, proto_item, lease)
-static const struct protobuf_field item_fields[] = {ITEM_FIELDS};
+static const struct protobuf_field item_fields[] = {ITEM_FIELDS,
+                                                    PROTOBUF_FIELD(8, BOOL, proto_item, folder)};
 static const struct protobuf_field guards_fields[] = {
     PROTOBUF_FIELD(14, OPTIONAL, proto_guards, since),
     PROTOBUF_FIELD(PROTO_FENCES, REPEATED, proto_guards, fences)};

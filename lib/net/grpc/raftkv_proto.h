@@ -46,7 +46,7 @@ struct proto_written {
 };
 
 struct proto_get_request {
-    struct slice key;
+    struct slice key, at_time;
     uint64_t consistency, min_index;
     struct protobuf_optional at;
     bool at_now;
@@ -54,13 +54,13 @@ struct proto_get_request {
 
 /* Also GetResponse, Result and Event. */
 struct proto_item {
-    bool found, deleted, expired;
+    bool found, deleted, expired, folder;
     struct slice key, value;
     uint64_t version, timestamp, created, writes, lease, index, op;
 };
 
 struct proto_scan_request {
-    struct slice prefix, start, end, cursor;
+    struct slice prefix, start, end, cursor, at_time, delimiter;
     struct slice index, eq, gt, gte, lt, lte;
     uint64_t limit, consistency, min_index;
     struct protobuf_optional at;

@@ -110,11 +110,12 @@ static void respond_lookup(struct kv_read *r, struct api_response *response)
 static int check_arguments(const struct api_request *q, struct err *err)
 {
     const struct api_scan *a = &q->scan;
-    const char *foreign = a->prefix.data  ? "prefix"
-                          : a->start.data ? "start"
-                          : a->end.data   ? "end"
-                          : a->digest     ? "digest"
-                                          : NULL;
+    const char *foreign = a->prefix.data      ? "prefix"
+                          : a->start.data     ? "start"
+                          : a->end.data       ? "end"
+                          : a->digest         ? "digest"
+                          : a->delimiter.data ? "delimiter"
+                                              : NULL;
     if (!a->index.data && !cursor_is_lookup(a->cursor))
         return err_set(err, ERR_BAD_REQUEST, "'eq', 'gt', 'gte', 'lt' and 'lte' need 'index'");
     if (a->index.data && a->index.len == 0)

@@ -88,6 +88,12 @@ static void status(struct codec *c, int *code)
     c->failed |= *code != 0 && *code > ERR_AGAIN;
 }
 
+/* Returns whether a message ends with fields that release 0.2.0 does not know. */
+static bool has_tail(const struct codec *c, bool needed)
+{
+    return c->out ? needed : c->in.len > 0;
+}
+
 /* ---- requests ---- */
 
 static void scan_arguments(struct codec *c, struct api_scan *scan)
@@ -105,6 +111,10 @@ static void scan_arguments(struct codec *c, struct api_scan *scan)
     string(c, &scan->index, LIMIT_KEY_BYTES);
     for (size_t i = 0; i < INDEX_BOUNDS; i++)
         string(c, &scan->bounds[i], LIMIT_VALUE_BYTES_CEILING);
+    if (has_tail(c, scan->delimiter.data != NULL)) {
+        string(c, &scan->delimiter, LIMIT_KEY_BYTES);
+        c->failed |= !scan->delimiter.data;
+    }
 }
 
 static void span(struct codec *c, struct span *s)
@@ -147,12 +157,6 @@ static void auth_arguments(struct codec *c, struct api_request *q)
     NUMBER(c, change->number);
     string(c, &q->auth_change.password, API_PASSWORD_BYTES);
     FLAG(c, q->auth_change.with_admin);
-}
-
-/* Returns whether a message ends with fields that only a cluster in format 4 sends. */
-static bool has_tail(const struct codec *c, bool needed)
-{
-    return c->out ? needed : c->in.len > 0;
 }
 
 static void step_arguments(struct codec *c, struct shard_step *step)

@@ -89,8 +89,7 @@ static enum way route_range(const struct server *s, const struct api_request *q,
     if (q->op == API_DELETE_RANGE && !q->scan.prefix.data &&
         q->scan.start.len + q->scan.end.len == 0)
         return WAY_HERE;
-    bool is_past = q->read.has_at && q->read.at != API_AT_NOW;
-    return q->fence_count > 0 ? WAY_KEY : is_past ? WAY_REFUSED : WAY_WALK;
+    return q->fence_count > 0 ? WAY_KEY : api_reads_version(&q->read) ? WAY_REFUSED : WAY_WALK;
 }
 
 static enum way route_txn(const struct server *s, const struct api_request *q, struct route *r)
@@ -372,7 +371,7 @@ bool shards_take_back(struct server *s, struct api_call *call, const struct api_
         r.way = route_of(s, q, &r);
     /* A count that the map took for one shard's has met a border. */
     if (r.way == WAY_KEY && operation_of(q) == API_COUNT && !q->caller.shard && !q->caller.direct &&
-        !(q->read.has_at && q->read.at != API_AT_NOW))
+        !api_reads_version(&q->read))
         r.way = WAY_WALK;
     if (r.way != WAY_HERE)
         take_over(s->shards, call, &r, uncertain);

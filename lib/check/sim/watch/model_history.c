@@ -75,6 +75,8 @@ void sim_model_trim(struct sim *s, uint64_t keep_bytes)
             (age_ms < s->plan.history_ms && !too_large))
             return;
         header->floor = g->last;
+        if (header->timed_ms > 0 && s->model.entry.wall_ms > age_ms)
+            header->timed_ms = sim_max(header->timed_ms, s->model.entry.wall_ms - age_ms);
         header->floor_bytes += g->bytes;
     }
 }
@@ -139,6 +141,8 @@ void sim_model_header(const struct sim_node *n, const struct state_header *h, ra
               (h->floor == w->floor && h->begun == w->begun && h->floor_bytes == w->floor_bytes)) &&
                  h->compacted == w->compacted,
              "has a floor or a compaction that does not follow from the log");
+    SIM_MUST(n, !counted || w->shard_revision > 0 || h->timed_ms == w->timed_ms,
+             "misjudges the time at which its history begins");
     SIM_MUST(n, h->forgotten == w->forgotten, "misjudges which sessions it has forgotten");
     SIM_MUST(n,
              h->leases == w->leases && h->waiters == w->waiters && h->last_lease == w->last_lease,

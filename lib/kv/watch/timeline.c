@@ -1,0 +1,51 @@
+/* Finds the version that the state had at a time, by a binary search of the events' timestamps. */
+#include "lib/base/past.h"
+#include "lib/kv/state_internal.h"
+#include "lib/kv/watch/history.h"
+
+static unsigned wants_key(void *found, struct slice key)
+{
+    (void)found, (void)key;
+    return EVENT_KEY;
+}
+
+static bool take_first(void *found, const struct event *e)
+{
+    *(struct row *)found =
+        (struct row){.version = e->row.version, .timestamp_ms = e->row.timestamp_ms};
+    return false;
+}
+
+int state_version_at_time(struct state *s, uint64_t wall_ms, kv_version *version, struct err *err)
+{
+    const struct state_header *h = &s->header;
+    char asked[PAST_TEXT_BYTES], oldest[PAST_TEXT_BYTES];
+    if (h->format < STATE_FORMAT_4)
+        return err_set(
+            err, ERR_UPGRADE_PENDING,
+            "a time in place of a version needs data format 4; run 'raftkv-ctl upgrade'");
+    if (h->timed_ms == 0 || wall_ms < h->timed_ms)
+        return err_set(err, ERR_COMPACTED, "%s is older than the history, which begins %s%s",
+                       past_text(PAST_TIME | wall_ms, asked), h->timed_ms ? "at " : "",
+                       h->timed_ms ? past_text(PAST_TIME | h->timed_ms, oldest)
+                                   : "with the next write");
+    /* The first later event is `later`, unless one lies after `low` and up to `high`. */
+    kv_version low = h->floor, high = state_version(s), later = high + 1;
+    while (low < high) {
+        struct row found = {0};
+        const struct event_reader reader = {&found, wants_key, take_first, 1};
+        const kv_version middle = low + (high - low) / 2;
+        struct event_position at = {.version = middle + 1};
+        int code = state_events(s, &at, &reader, err);
+        if (code != 0)
+            return code;
+        if (found.version > 0 && found.timestamp_ms <= wall_ms) {
+            low = found.version;
+        } else {
+            later = found.version > 0 ? found.version : later;
+            high = middle;
+        }
+    }
+    *version = later - 1;
+    return 0;
+}
