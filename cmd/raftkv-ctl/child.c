@@ -34,6 +34,7 @@ static void export_file(const char *name, const char *path)
 
 void child_export(const struct ctl *c)
 {
+    unsetenv("RAFTKV_CONTEXT"); /* all that it has supplied is exported */
     setenv("RAFTKV_ENDPOINTS", c->endpoints, 1);
     export_file("RAFTKV_TLS_CA", tls_options_files.ca);
     export_file("RAFTKV_TLS_CERT", tls_options_files.cert);

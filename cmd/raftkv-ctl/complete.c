@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cmd/raftkv-ctl/ctl.h"
+#include "cmd/raftkv-ctl/context.h"
 #include "lib/client/auth.h"
 #include "lib/client/coordinate.h"
 #include "lib/client/indexes.h"
@@ -179,6 +179,7 @@ static const struct {
     {"USER", NULL, offer_users},
     {"ROLE", NULL, offer_roles},
     {"ACCESS", NULL, offer_accesses},
+    {"CONTEXT", NULL, context_offer},
     {"CMD", NULL, offer_files},
     {"KEY", NULL, offer_keys},
     {"PREFIX", NULL, offer_keys},

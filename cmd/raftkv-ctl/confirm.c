@@ -10,6 +10,7 @@
 #include "lib/client/credentials.h"
 
 bool confirm_yes;
+const char *confirm_context, *confirm_endpoints;
 
 /* A script inherits the terminal, and must not stop at a question. An interactive shell makes each
  * command the leader of the foreground process group, whereas a script keeps it in its own group.
@@ -20,18 +21,33 @@ static bool was_typed(void)
            !getenv("RAFTKV_LOCK_LEASE");
 }
 
-static int warn_and_ask(const char *consequence, bool needs_consent, struct err *err)
+static int ask(struct err *err)
 {
     char answer[16];
-    ctl_note("this cannot be undone: %s", consequence);
-    if (confirm_yes || !needs_consent)
-        return 0;
     if (!isatty(STDIN_FILENO) || !secret_can_prompt())
         return err_set(err, ERR_USAGE, "nothing was changed; give --yes to accept this");
+    if (confirm_context)
+        fprintf(stderr, "The cluster is %s, at %s.\n", confirm_context, confirm_endpoints);
+    else if (confirm_endpoints)
+        fprintf(stderr, "The cluster is the one at %s.\n", confirm_endpoints);
     fputs("Type yes to continue: ", stderr);
     if (fgets(answer, sizeof(answer), stdin) && strcmp(answer, "yes\n") == 0)
         return 0;
     return err_set(err, ERR_USAGE, "not confirmed, so nothing was changed");
+}
+
+static int warn_and_ask(const char *consequence, bool needs_consent, struct err *err)
+{
+    ctl_note("this cannot be undone: %s", consequence);
+    return confirm_yes || !needs_consent ? 0 : ask(err);
+}
+
+int confirm_quietly(struct err *err, const char *consequence)
+{
+    if (confirm_yes || !was_typed())
+        return 0;
+    ctl_note("%s", consequence);
+    return ask(err);
 }
 
 int confirm(struct err *err, const char *consequence, ...)

@@ -11,11 +11,15 @@
     " cannot be undone.\nOn a terminal you are asked first, unless you give --yes.\n"
 
 extern bool confirm_yes; /* the option --yes */
+/* A question names the cluster by these. Each may be NULL. */
+extern const char *confirm_context, *confirm_endpoints;
 
 /* Prints the consequence on standard error, and asks if the command was typed at a terminal. Fails
  * with ERR_USAGE unless the answer is yes. An immediate repetition is accepted silently. */
 int confirm(struct err *err, const char *consequence, ...) __attribute__((format(printf, 2, 3)));
 /* The same, but a script is asked too, and needs --yes if it has no terminal. */
 int confirm_always(struct err *err, const char *consequence);
+/* For a change that can be undone: like confirm, but it prints nothing unless it asks. */
+int confirm_quietly(struct err *err, const char *consequence);
 
 #endif

@@ -35,6 +35,7 @@ struct ctl_command {
     int (*run)(struct ctl *c, int argc, const char *const *argv);
     void (*prepare)(const char *const *argv); /* optional; precedes the use of global options */
     bool offline;                             /* it contacts no node, and gets no client */
+    bool stores_options; /* it is offline, but takes the options for TLS and credentials */
 };
 
 extern const struct ctl_command put_command, get_command, delete_command, batch_command,
@@ -42,7 +43,10 @@ extern const struct ctl_command put_command, get_command, delete_command, batch_
     doctor_command, fault_command, backup_command, certs_command, txn_command, add_command,
     lease_command, lock_command, watch_command, dump_command, load_command, upgrade_command,
     import_etcd_command, auth_command, user_command, role_command, token_command, index_command,
-    find_command, mirror_command, shard_command;
+    find_command, mirror_command, shard_command, ls_command, du_command, history_command,
+    diff_command, revert_command, context_command;
+
+#define WHEN_HELP "WHEN is " PAST_FORMS ".\n"
 
 static inline struct slice ctl_body(const struct ctl *c)
 {
@@ -70,6 +74,9 @@ int ctl_fence_add(struct ctl *c, struct slice key, uint64_t version, struct err 
 /* Reads a whole file, or standard input for "-", into `out`. Set the maximum of `out` to one
  * byte more than the largest allowed input: input that fills it fails with ERR_TOO_LARGE. */
 int ctl_read_file(const char *path, struct buf *out, struct err *err);
+
+/* Returns the directory for temporary files, which may be large. */
+const char *ctl_temp_dir(void);
 
 /* ---- output.c ---- */
 
@@ -100,6 +107,15 @@ struct waiting {
 void waiting_explain(struct waiting *p, const char *reason); /* unless it is "" or the last one */
 void waiting_copied(struct waiting *p, uint64_t keys);       /* only on a terminal */
 void waiting_clear(struct waiting *p);
+
+/* A count of keys on standard error. */
+struct key_progress {
+    bool on, shown;
+    const char *doing;              /* precedes the count; may be NULL */
+    uint64_t keys, total, shown_us; /* `total` is 0 if it is not known */
+};
+void progress_add(struct key_progress *p, size_t keys);
+void progress_end(struct key_progress *p); /* clears the line; more keys may follow */
 
 /* A text table with aligned columns. Cells are added row by row. */
 struct table;

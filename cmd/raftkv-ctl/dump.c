@@ -6,36 +6,13 @@
 
 #include "cmd/raftkv-ctl/ctl.h"
 #include "lib/base/check.h"
-#include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/text_file.h"
 
 enum {
     PAGE_ITEMS = 1000,
     BATCH_BYTES = 1 << 20, /* a larger value is written alone, by a put */
-    PROGRESS_US = 200 * 1000,
 };
-
-struct progress {
-    bool on, shown;
-    uint64_t keys, shown_us;
-};
-
-static void progress_add(struct progress *p, size_t keys)
-{
-    p->keys += keys;
-    if (!p->on || clock_now_us() - p->shown_us < PROGRESS_US)
-        return;
-    fprintf(stderr, "\r%" PRIu64 " keys", p->keys);
-    p->shown = true;
-    p->shown_us = clock_now_us();
-}
-
-static void progress_end(const struct progress *p)
-{
-    if (p->shown)
-        fputs("\r\033[K", stderr);
-}
 
 /* ---- dump ---- */
 
@@ -55,7 +32,7 @@ static int run_dump(struct ctl *c, int argc, const char *const *argv)
 {
     struct client_scan scan = {
         .prefix = slice_str(argc > 0 ? argv[0] : ""), .at = CLIENT_NOW, .limit = PAGE_ITEMS};
-    struct progress progress = {.on = isatty(STDERR_FILENO) && !isatty(STDOUT_FILENO)};
+    struct key_progress progress = {.on = isatty(STDERR_FILENO) && !isatty(STDOUT_FILENO)};
     struct reply_events page;
     struct err err;
     char *cursor = NULL;
@@ -103,7 +80,7 @@ const struct ctl_command dump_command = {
 
 struct load {
     struct ctl *c;
-    struct progress progress;
+    struct key_progress progress;
     uint64_t line;     /* the number of lines that were taken */
     uint64_t written;  /* the last line up to which everything is written */
     uint64_t leased;   /* the number of keys that were left out */
@@ -208,7 +185,7 @@ static int take_file(struct load *l, struct text_file *file, struct err *err)
     return code;
 }
 
-static int report(const struct load *l, const char *name, int code, const struct err *err)
+static int report(struct load *l, const char *name, int code, const struct err *err)
 {
     int status = EXIT_DONE;
     progress_end(&l->progress);

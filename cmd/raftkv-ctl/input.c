@@ -1,6 +1,7 @@
 /* Reads a whole file, or all of standard input, into memory. */
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -39,4 +40,10 @@ int ctl_read_file(const char *path, struct buf *out, struct err *err)
     int code = read_all(fd, path, out, err);
     close(fd);
     return code;
+}
+
+const char *ctl_temp_dir(void)
+{
+    const char *dir = getenv("TMPDIR");
+    return dir && *dir ? dir : "/var/tmp";
 }

@@ -164,12 +164,10 @@ static const char *get_default;
 static const struct opt get_options[] = {
     {
         .name = "at",
-        .type = OPT_UINT,
+        .type = OPT_PAST,
         .value = &get_at,
-        .argument = "VERSION",
-        .help = "read the value that the key had at this version",
-        .min = 1,
-        .max = API_NUMBER_MAX,
+        .argument = "WHEN",
+        .help = "read the value that the key had at this version or time",
     },
     {
         .name = "default",

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "cmd/raftkv-ctl/confirm.h"
-#include "cmd/raftkv-ctl/ctl.h"
+#include "cmd/raftkv-ctl/context.h"
 #include "lib/client/auth_options.h"
 #include "lib/client/tls_options.h"
 #include "lib/net/url.h"
@@ -13,28 +13,31 @@
 enum { TIMEOUT_DEFAULT_MS = 5000, TIMEOUT_COMPLETE_MS = 500, TIMEOUT_MAX_MS = 60000 };
 
 static const struct program_command *const commands[] = {
-    &put_command.command,         &get_command.command,
-    &delete_command.command,      &batch_command.command,
-    &scan_command.command,        &find_command.command,
-    &index_command.command,       &txn_command.command,
-    &add_command.command,         &watch_command.command,
-    &lock_command.command,        &lease_command.command,
-    &dump_command.command,        &load_command.command,
-    &import_etcd_command.command, &member_command.command,
-    &leader_command.command,      &status_command.command,
-    &node_command.command,        &health_command.command,
-    &doctor_command.command,      &backup_command.command,
-    &mirror_command.command,      &shard_command.command,
-    &upgrade_command.command,     &certs_command.command,
-    &auth_command.command,        &user_command.command,
-    &role_command.command,        &token_command.command,
-    &fault_command.command,       NULL,
+    &put_command.command,    &get_command.command,
+    &delete_command.command, &batch_command.command,
+    &scan_command.command,   &ls_command.command,
+    &du_command.command,     &history_command.command,
+    &diff_command.command,   &revert_command.command,
+    &find_command.command,   &index_command.command,
+    &txn_command.command,    &add_command.command,
+    &watch_command.command,  &lock_command.command,
+    &lease_command.command,  &dump_command.command,
+    &load_command.command,   &import_etcd_command.command,
+    &member_command.command, &leader_command.command,
+    &status_command.command, &node_command.command,
+    &health_command.command, &doctor_command.command,
+    &backup_command.command, &mirror_command.command,
+    &shard_command.command,  &upgrade_command.command,
+    &certs_command.command,  &auth_command.command,
+    &user_command.command,   &role_command.command,
+    &token_command.command,  &context_command.command,
+    &fault_command.command,  NULL,
 };
 
 static const char *const outputs[] = {"text", "json", NULL};
 static const char *const modes[] = {"linearizable", "lease", "stale", NULL};
 
-static const char *endpoints = URL_LOCAL;
+static const char *endpoints;
 static int output = OUTPUT_TEXT;
 static uint64_t timeout_ms = TIMEOUT_DEFAULT_MS;
 static int consistency = -1;
@@ -44,10 +47,17 @@ static const struct opt globals[] = {
     {
         .name = "endpoints",
         .type = OPT_STRING,
-        .value = &endpoints,
+        .value = &endpoints_option,
         .argument = "URL,URL",
         .help = "nodes to contact, tried in this order",
         .fallback = URL_LOCAL,
+    },
+    {
+        .name = "context",
+        .type = OPT_STRING,
+        .value = &context_option,
+        .argument = "CONTEXT",
+        .help = "take endpoints and credentials from this context",
     },
     {
         .name = "output",
@@ -100,14 +110,21 @@ static const char footer[] =
     "9 older than the history, 70 internal error.\n";
 
 static const char *const meant[] = {
-    "set",    "put",         "del",     "delete",        "rm",      "delete",
-    "remove", "delete",      "ls",      "scan",          "list",    "scan",
-    "keys",   "scan",        "members", "member list",   "incr",    "add",
-    "elect",  "lock",        "export",  "dump",          "import",  "load",
-    "users",  "user list",   "roles",   "role list",     "tokens",  "token list",
-    "whoami", "auth status", "passwd",  "user password", "indexes", "index list",
-    "shards", "shard list",  "split",   "shard move",    "query",   "find",
-    NULL};
+    "set",     "put",        "del",    "delete",      "rm",      "delete",
+    "remove",  "delete",     "undo",   "revert",      "log",     "history",
+    "list",    "scan",       "keys",   "scan",        "members", "member list",
+    "incr",    "add",        "elect",  "lock",        "export",  "dump",
+    "import",  "load",       "users",  "user list",   "roles",   "role list",
+    "tokens",  "token list", "whoami", "auth status", "passwd",  "user password",
+    "indexes", "index list", "shards", "shard list",  "split",   "shard move",
+    "query",   "find",       NULL};
+
+static int choose_cluster(struct err *err)
+{
+    int code = context_apply(&confirm_context, err);
+    confirm_endpoints = endpoints = endpoints_option ? endpoints_option : URL_LOCAL;
+    return code;
+}
 
 static int start_options(bool offline, struct err *err)
 {
@@ -122,6 +139,9 @@ static int run(const struct program_command *command, int argc, const char *cons
 {
     const struct ctl_command *of_ctl = (const struct ctl_command *)command;
     struct err err;
+    if (of_ctl->prepare)
+        of_ctl->prepare(argv);
+    int code = of_ctl->offline ? 0 : choose_cluster(&err);
     struct ctl c = {.output = (enum ctl_output)output,
                     .endpoints = endpoints,
                     .timeout_ms = timeout_ms,
@@ -129,9 +149,8 @@ static int run(const struct program_command *command, int argc, const char *cons
     struct client_options options = {.endpoints = endpoints,
                                      .timeout_ms = (uint32_t)timeout_ms,
                                      .consistency = consistency < 0 ? NULL : modes[consistency]};
-    if (of_ctl->prepare)
-        of_ctl->prepare(argv);
-    int code = start_options(of_ctl->offline, &err);
+    if (code == 0 && !of_ctl->stores_options)
+        code = start_options(of_ctl->offline, &err);
     if (code == 0 && !of_ctl->offline)
         code = client_new(&options, &c.client, &err);
     buf_init(&c.fences, LIMIT_HTTP_HEAD_BYTES);
@@ -152,6 +171,8 @@ static int run(const struct program_command *command, int argc, const char *cons
 static void complete(struct completion *to, const char *what)
 {
     struct err err;
+    if (choose_cluster(&err) != 0)
+        return;
     struct ctl c = {.timeout_ms =
                         timeout_ms == TIMEOUT_DEFAULT_MS ? TIMEOUT_COMPLETE_MS : timeout_ms};
     struct client_options options = {

@@ -8,6 +8,7 @@
 
 #include "cmd/raftkv-ctl/ctl.h"
 #include "lib/base/check.h"
+#include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/client/auth_options.h"
 
@@ -125,6 +126,28 @@ void waiting_copied(struct waiting *p, uint64_t keys)
     p->on_screen = isatty(STDERR_FILENO);
     if (p->on_screen)
         fprintf(stderr, "\r\033[Kcopying: %" PRIu64 " keys", keys);
+}
+
+enum { PROGRESS_US = 200 * 1000 };
+
+void progress_add(struct key_progress *p, size_t keys)
+{
+    p->keys += keys;
+    if (!p->on || clock_now_us() - p->shown_us < PROGRESS_US)
+        return;
+    fprintf(stderr, "\r%s%" PRIu64, p->doing ? p->doing : "", p->keys);
+    if (p->total > 0)
+        fprintf(stderr, " of %" PRIu64, p->total);
+    fputs(" keys", stderr);
+    p->shown = true;
+    p->shown_us = clock_now_us();
+}
+
+void progress_end(struct key_progress *p)
+{
+    if (p->shown)
+        fputs("\r\033[K", stderr);
+    p->shown = false;
 }
 
 /* ---- tables ---- */

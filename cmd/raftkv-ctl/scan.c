@@ -54,12 +54,10 @@ static const struct opt scan_options[] = {
     OUTPUT_OPTIONS,
     {
         .name = "at",
-        .type = OPT_UINT,
+        .type = OPT_PAST,
         .value = &scan_at,
-        .argument = "VERSION",
-        .help = "read the keys as they were at this version",
-        .min = 1,
-        .max = API_NUMBER_MAX,
+        .argument = "WHEN",
+        .help = "read the keys as they were at this version or time",
     },
 };
 

@@ -119,11 +119,8 @@ static int open_directory(const char *given, struct kv_view **view, struct err *
 
 static int open_state(const char *path, struct kv_view **view, struct err *err)
 {
-    struct backup_facts facts;
-    if (is_directory(path))
-        return open_directory(path, view, err);
-    int code = backup_prove(path, &facts, err);
-    return code ? code : kv_view_open_file(path, !facts.sqlite_copy, view, err);
+    return is_directory(path) ? open_directory(path, view, err)
+                              : backup_view(path, temp_dir, view, err);
 }
 
 /* ---- the output ---- */

@@ -91,6 +91,7 @@ fi
 export RAFTKV_STOP_TIMEOUT=1h
 # The tests of a file take turns at 0, 1 and 3 I/O threads, unless E2E_IO_THREADS names one number for all.
 export RAFTKV_IO_THREADS=${E2E_IO_THREADS:-$(((1 << (${BATS_TEST_NUMBER:-0} > 0 ? BATS_TEST_NUMBER : 0) % 3) - 1))}
+export RAFTKV_CONTEXT=none # whichever one the developer uses
 unset RAFTKV_{ENDPOINTS,USER,{TOKEN,PASSWORD}{,_FILE}} http_proxy https_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY all_proxy
 
 # Sets dir. Each $(…) is a process, and these are asked for all the time.

@@ -40,8 +40,8 @@ static const struct opt watch_options[] = {
         .name = "from",
         .type = OPT_STRING,
         .value = &watch_from,
-        .argument = "VERSION",
-        .help = "first version to report; 0 reports the present state first",
+        .argument = "WHEN",
+        .help = "first version or time to report; 0 reports the present state first",
         .fallback = "now",
     },
     {
@@ -76,6 +76,8 @@ struct part {
     struct client_reply reply;
     pthread_t thread;
     bool running, interrupted;
+    bool
+        timed; /* its position was found from the time of --from, and no shard has accepted it yet */
 };
 
 /* The mutex protects all of it, and is held while events are handled. */
@@ -85,12 +87,40 @@ struct follower {
     struct cursor_file file;
     struct part first;
     uint64_t events;
+    uint64_t time; /* that of --from, as in past.h; 0: none */
     bool begun;
     bool divisible; /* the position is not a version that the user has chosen in one shard */
     int status;
     atomic_bool ended;
     pthread_mutex_t mutex;
 };
+
+/* Finds the first version after the time of --from, in the shard of the first watched key from `start` on. The
+ * watch's own client may be in use by another thread. */
+static int position_at_time(const struct follower *f, struct slice start, uint64_t *position,
+                            struct err *err)
+{
+    const struct client_watch_options *o = f->file.watched;
+    const struct client_scan scan = {.prefix = o->key.data ? o->key : o->range.prefix,
+                                     .start = start,
+                                     .end = o->key.len % LIMIT_KEY_BYTES
+                                                ? slice_of(o->key.data, o->key.len + 1)
+                                                : slice_of(NULL, 0),
+                                     .at = f->time,
+                                     .limit = 1,
+                                     .keys_only = true};
+    const struct client_options options = {.endpoints = f->c->endpoints,
+                                           .timeout_ms = (uint32_t)f->c->timeout_ms};
+    struct client *client = NULL;
+    struct api_page page = {0};
+    int code = client_new(&options, &client, err);
+    code = code ? code : client_scan(client, &scan, &f->c->reply, &page, err);
+    f->c->reply.endpoint = NULL;
+    *position = page.index + 1;
+    api_page_release(&page);
+    client_free(client);
+    return code;
+}
 
 /* Divides a part at `border`, and returns the upper half, or NULL. */
 static struct part *part_split(struct part *p, struct slice border, uint64_t position,
@@ -120,7 +150,10 @@ static int restore_parts(struct follower *f, struct client_watch_options *option
     int code = watch_cursor_file ? cursor_read(&f->file, &saved, err) : 0;
     if (saved.count > 0)
         options->from = saved.ranges[0].position;
-    f->divisible = saved.count > 0 || options->from == 0 || options->from == CLIENT_NOW;
+    p->timed = saved.count == 0 && f->time > 0;
+    if (code == 0 && p->timed)
+        code = position_at_time(f, slice_of(NULL, 0), &options->from, err);
+    f->divisible = saved.count > 0 || p->timed || options->from == 0 || options->from == CLIENT_NOW;
     p->range.position = options->from;
     p->watch = client_watch_new(f->c->client, options);
     for (size_t i = 0; code == 0 && i < saved.count; i++) {
@@ -316,7 +349,7 @@ static int take(struct part *p, const struct reply_events *events)
                  events->next, events->index);
     int status = handle(p, events);
     f->begun = f->divisible = true;
-    p->interrupted = false;
+    p->interrupted = p->timed = false;
     f->ended = has_enough(f);
     return status;
 }
@@ -338,8 +371,13 @@ static int divide(struct part *p, struct err *err)
     if (!p->f->divisible || slice_compare(border, shard_key(&p->range.start)) <= 0 ||
         (p->next && slice_compare(border, shard_key(&p->next->range.start)) >= 0))
         return failed(p, ERR_CROSS_SHARD, err);
-    struct part *upper = part_split(p, border, p->range.position, err);
-    return upper ? part_start(upper) : ctl_failed(p->f->c, err->code, err, NULL);
+    uint64_t position = p->range.position;
+    int code = p->timed ? position_at_time(p->f, border, &position, err) : 0;
+    struct part *upper = code == 0 ? part_split(p, border, position, err) : NULL;
+    if (!upper)
+        return ctl_failed(p->f->c, err->code, err, NULL);
+    upper->timed = p->timed;
+    return part_start(upper);
 }
 
 static void *follow(void *part)
@@ -416,9 +454,9 @@ static int run_watch(struct ctl *c, int argc, const char *const *argv)
     if (own > 0 && watch_key)
         return command_usage(c->command, "PREFIX and --key cannot be combined");
     if (watch_from && strcmp(watch_from, "now") != 0 &&
-        (opt_parse_uint(watch_from, &options.from) != 0 || options.from > API_NUMBER_MAX))
-        return command_usage(c->command, "--from: '%.64s' is neither a version nor now",
-                             watch_from);
+        !past_parse(slice_str(watch_from), &options.from))
+        return command_usage(c->command, "--from: '%.64s' is not now, " PAST_FORMS, watch_from);
+    f.time = options.from == CLIENT_NOW || past_is_version(options.from) ? 0 : options.from;
     f.first.f = &f;
     f.file = (struct cursor_file){.path = watch_cursor_file, .watched = &options};
     client_reply_init(&f.first.reply);

@@ -58,6 +58,10 @@ const char *backup_input_name(const char *path);
 int backup_prove_stream(const char *path, const char *scratch, struct backup_facts *out,
                         struct err *err);
 
+struct kv_view;
+/* Verifies a backup, and opens it for reading. A stream is unpacked in `temp_dir`. Close `*view` also after an error. */
+int backup_view(const char *path, const char *temp_dir, struct kv_view **view, struct err *err);
+
 /* Returns ERR_USAGE if a backup at this path would replace a file of a node, or be mistaken for
  * one. */
 int backup_refuse_name(const char *path, struct err *err);

@@ -10,6 +10,8 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -18,6 +20,8 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/store/backup/backup_internal.h"
+#include "lib/store/backup/view.h"
+#include "lib/store/inspect.h"
 #include "lib/store/store_internal.h"
 
 enum {
@@ -242,8 +246,9 @@ int backup_stream_unpack(struct backup_stream *s, struct data_dir *dir, const ch
     return code;
 }
 
-int backup_prove_stream(const char *path, const char *scratch, struct backup_facts *out,
-                        struct err *err)
+/* The view, unless that is NULL, keeps the file open after it is deleted. */
+static int unpack(const char *path, const char *scratch, struct backup_facts *out,
+                  struct kv_view **view, struct err *err)
 {
     static const char name[] = "unpacked.db";
     struct backup_stream *s = NULL;
@@ -253,9 +258,36 @@ int backup_prove_stream(const char *path, const char *scratch, struct backup_fac
         code = data_dir_open(scratch, &dir, err);
     if (code == 0)
         code = backup_stream_unpack(s, dir, name, out, err);
+    if (code == 0 && view) {
+        char *file = data_dir_join(dir, name);
+        code = kv_view_open_file(file, !out->sqlite_copy, view, err);
+        mem_free(file);
+    }
     if (code == 0)
         code = data_dir_unlink(dir, name, err);
     data_dir_close(dir);
     backup_stream_close(s);
+    return code;
+}
+
+int backup_prove_stream(const char *path, const char *scratch, struct backup_facts *out,
+                        struct err *err)
+{
+    return unpack(path, scratch, out, NULL, err);
+}
+
+int backup_view(const char *path, const char *temp_dir, struct kv_view **view, struct err *err)
+{
+    char scratch[PATH_MAX];
+    struct backup_facts facts;
+    if (!backup_is_stream(path)) {
+        int code = backup_prove(path, &facts, err);
+        return code ? code : kv_view_open_file(path, !facts.sqlite_copy, view, err);
+    }
+    snprintf(scratch, sizeof(scratch), "%s/raftkv-backup-XXXXXX", temp_dir);
+    if (!mkdtemp(scratch))
+        return err_errno(err, ERR_IO, errno, "cannot create a directory in %s", temp_dir);
+    int code = unpack(path, scratch, &facts, view, err);
+    data_dir_erase(scratch, NULL);
     return code;
 }

@@ -1,0 +1,171 @@
+/* The ls and du commands, which show keys as folders. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cmd/raftkv-ctl/undo/rows.h"
+#include "lib/base/check.h"
+#include "lib/base/mem.h"
+
+static const char *delimiter = "/";
+static uint64_t browse_at;
+static bool ls_null;
+
+enum { OPTIONS_OF_BOTH = 2 };
+static const struct opt options[] = {
+    {.name = "delimiter",
+     .type = OPT_STRING,
+     .value = &delimiter,
+     .argument = "CHAR",
+     .help = "the character that ends the name of a folder",
+     .fallback = "/"},
+    {.name = "at",
+     .type = OPT_PAST,
+     .value = &browse_at,
+     .argument = "WHEN",
+     .help = "read the keys as they were at this version or time"},
+    {.name = "null",
+     .letter = '0',
+     .type = OPT_FLAG,
+     .value = &ls_null,
+     .help = "end each name with a NUL, and escape nothing"},
+};
+
+static int check_delimiter(const struct ctl *c)
+{
+    bool valid = strlen(delimiter) == 1 && (unsigned char)delimiter[0] < 0x80;
+    return valid ? EXIT_DONE : command_usage(c->command, "--delimiter must be one ASCII character");
+}
+
+/* ---- ls ---- */
+
+static void print_names(const struct api_page *page)
+{
+    for (const struct api_item *i = page->items; i < page->items + page->count; i++) {
+        if (ls_null)
+            fwrite(i->key.data, 1, i->key.len, stdout);
+        else
+            print_escaped(slice_of(i->key.data, i->key.len));
+        putchar(ls_null ? '\0' : '\n');
+    }
+}
+
+static int run_ls(struct ctl *c, int argc, const char *const *argv)
+{
+    struct client_scan scan = {.prefix = slice_str(argc > 0 ? argv[0] : ""),
+                               .at = browse_at,
+                               .keys_only = true,
+                               .delimiter = slice_str(delimiter)};
+    struct api_page last = {0}, page;
+    struct err err;
+    int code;
+    if (check_delimiter(c) != EXIT_DONE)
+        return EXIT_USAGE;
+    if (ls_null && c->output == OUTPUT_JSON)
+        return command_usage(c->command, "-0 and -o json cannot be combined");
+    while ((code = client_scan(c->client, &scan, &c->reply, &page, &err)) == 0) {
+        if (c->output == OUTPUT_JSON)
+            ctl_print_body(c);
+        else
+            print_names(&page);
+        api_page_release(&last);
+        last = page;
+        scan.cursor = last.next;
+        if (!last.next || ferror(stdout))
+            break;
+    }
+    api_page_release(&last);
+    return code == 0 ? EXIT_DONE : ctl_failed(c, code, &err, NULL);
+}
+
+const struct ctl_command ls_command = {
+    .command = {.name = "ls",
+                .usage = "[options] [PREFIX]",
+                .summary = "print one level of keys and folders",
+                .footer =
+                    "A folder is a prefix that ends with a slash. Each line is a full name.\n\n"
+                    "  raftkv-ctl ls cfg/\n",
+                .options = options,
+                .option_count = sizeof(options) / sizeof(options[0]),
+                .operands_max = 1},
+    .run = run_ls,
+};
+
+/* ---- du ---- */
+
+struct usage {
+    uint64_t keys, bytes;
+};
+
+static void print_usage(const struct ctl *c, struct slice name, struct usage u, bool is_total)
+{
+    struct buf member;
+    if (c->output == OUTPUT_TEXT) {
+        printf("%" PRIu64 "\t%" PRIu64 "\t", u.keys, u.bytes);
+        print_escaped(is_total ? slice_str("total") : name);
+        putchar('\n');
+        return;
+    }
+    buf_init(&member, ITEM_JSON_BYTES);
+    ASSERT(json_bytes_member("prefix", name, &member) == 0);
+    printf("{%s,\"keys\":%" PRIu64 ",\"bytes\":%" PRIu64 "%s}\n", (const char *)member.data, u.keys,
+           u.bytes, is_total ? ",\"total\":true" : "");
+    buf_release(&member);
+}
+
+static struct slice folder_of(struct slice key, size_t prefix_len)
+{
+    const uint8_t *end = key.len > prefix_len
+                             ? memchr(key.data + prefix_len, delimiter[0], key.len - prefix_len)
+                             : NULL;
+    return slice_of(key.data, end ? (size_t)(end - key.data) + 1 : 0);
+}
+
+static int run_du(struct ctl *c, int argc, const char *const *argv)
+{
+    struct rows rows = {.c = c, .keys.name = slice_str(argc > 0 ? argv[0] : ""), .at = browse_at};
+    struct usage total = {0}, inside = {0};
+    const struct row *row;
+    struct buf folder;
+    struct err err;
+    int code;
+    if (check_delimiter(c) != EXIT_DONE)
+        return EXIT_USAGE;
+    buf_init(&folder, LIMIT_KEY_BYTES);
+    while ((code = rows_next(&rows, &row, &err)) == 0 && !ferror(stdout)) {
+        const struct slice name = row ? folder_of(row->key, rows.keys.name.len) : slice_of(NULL, 0),
+                           last = slice_of(folder.data, folder.len);
+        if (slice_compare(name, last) != 0) {
+            if (last.len > 0)
+                print_usage(c, last, inside, false);
+            inside = (struct usage){0};
+            buf_clear(&folder);
+            buf_append(&folder, name.data, name.len);
+        }
+        if (!row)
+            break;
+        const uint64_t bytes = row->key.len + row->value.len;
+        inside = (struct usage){inside.keys + 1, inside.bytes + bytes};
+        total = (struct usage){total.keys + 1, total.bytes + bytes};
+    }
+    if (code == 0)
+        print_usage(c, rows.keys.name, total, true);
+    buf_release(&folder);
+    rows_release(&rows);
+    return code == 0 ? EXIT_DONE : ctl_failed(c, code, &err, NULL);
+}
+
+const struct ctl_command du_command = {
+    .command = {.name = "du",
+                .usage = "[options] [PREFIX]",
+                .summary = "print the keys and bytes in each folder",
+                .footer = "Each line has the number of keys, the bytes of keys and values, and a "
+                          "folder. The last line\n"
+                          "has the total, with the keys that are in no folder. All values under "
+                          "PREFIX are read.\n\n"
+                          "  raftkv-ctl du | sort -k 2 -n\n",
+                .options = options,
+                .option_count = OPTIONS_OF_BOTH,
+                .operands_max = 1},
+    .run = run_du,
+};

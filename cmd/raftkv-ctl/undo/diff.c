@@ -1,0 +1,113 @@
+/* The diff command, which compares keys at two points of their history. */
+#include <stdio.h>
+
+#include "cmd/raftkv-ctl/undo/rows.h"
+#include "lib/base/check.h"
+
+enum { EXIT_DIFFERENT = 1 };
+
+static const char *diff_prefix;
+static uint64_t diff_from, diff_to = CLIENT_NOW;
+static bool diff_keys_only;
+
+static const struct opt options[] = {
+    {.name = "prefix",
+     .type = OPT_STRING,
+     .value = &diff_prefix,
+     .argument = "PREFIX",
+     .help = "compare all keys that begin with PREFIX"},
+    {.name = "from",
+     .type = OPT_PAST,
+     .value = &diff_from,
+     .argument = "WHEN",
+     .help = "the earlier version or time"},
+    {.name = "to",
+     .type = OPT_PAST,
+     .value = &diff_to,
+     .argument = "WHEN",
+     .help = "the later version or time",
+     .fallback = "the present"},
+    {.name = "keys-only",
+     .type = OPT_FLAG,
+     .value = &diff_keys_only,
+     .help = "print keys without their values"},
+};
+
+struct diff {
+    const struct ctl *c;
+    bool differs;
+};
+
+static void print_line(char sign, const struct row *row)
+{
+    if (!row)
+        return;
+    putchar(sign);
+    print_escaped(row->key);
+    if (!diff_keys_only) {
+        putchar('\t');
+        print_escaped(row->value);
+    }
+    putchar('\n');
+}
+
+static void print_json(const char *lead, const struct row *row)
+{
+    struct buf item;
+    buf_init(&item, ITEM_JSON_BYTES);
+    ASSERT((row ? api_item_encode(row, !diff_keys_only, &item) : buf_append_str(&item, "null")) ==
+           0);
+    printf("%s%s", lead, (const char *)item.data);
+    buf_release(&item);
+}
+
+static int compare(void *diff, const struct row *from, const struct row *to, struct err *err)
+{
+    struct diff *d = diff;
+    if (from && to && slice_compare(from->value, to->value) == 0)
+        return 0;
+    d->differs = true;
+    if (d->c->output == OUTPUT_JSON) {
+        print_json("{\"from\":", from);
+        print_json(",\"to\":", to);
+        puts("}");
+    } else {
+        print_line('-', from);
+        print_line('+', to);
+    }
+    return ferror(stdout) ? err_set(err, ERR_IO, "cannot write the output") : 0;
+}
+
+static int run_diff(struct ctl *c, int argc, const char *const *argv)
+{
+    struct rows from = {.c = c, .at = diff_from}, to = {.c = c, .at = diff_to};
+    struct diff d = {.c = c};
+    struct err err;
+    if (selection_from(c, argc > 0 ? argv[0] : NULL, diff_prefix, &from.keys) != EXIT_DONE)
+        return EXIT_USAGE;
+    if (diff_from == 0)
+        return command_usage(c->command, "--from is required");
+    to.keys = from.keys;
+    int code = rows_merge(&from, &to, compare, &d, &err);
+    rows_release(&from);
+    rows_release(&to);
+    if (code == 0)
+        return d.differs ? EXIT_DIFFERENT : EXIT_DONE;
+    int status = ctl_failed(c, code, &err, NULL);
+    return status == EXIT_DIFFERENT ? EXIT_USAGE : status;
+}
+
+const struct ctl_command diff_command = {
+    .command = {.name = "diff",
+                .usage = "[options] --from WHEN KEY | --from WHEN --prefix PREFIX",
+                .summary = "print how keys differ between two versions or times",
+                .footer = WHEN_HELP
+                "A line with - has a key and its earlier value, and one with + its later value.\n"
+                "The exit status is 0 if nothing differs, 1 if something does, and higher after an "
+                "error.\n\n"
+                "  raftkv-ctl diff --prefix cfg/ --from 10m\n",
+                .options = options,
+                .option_count = sizeof(options) / sizeof(options[0]),
+                .operands_max = 1},
+    .run = run_diff,
+};

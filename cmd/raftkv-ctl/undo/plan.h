@@ -1,0 +1,56 @@
+/*
+ * The plan of a revert: all its writes, in a file. The writes of a revert push the state that it restores out of the
+ * history, so the plan is complete before the first of them, and outlasts an interruption.
+ *
+ *     file  = head, chunk ...
+ *     head  = magic 8 | cluster id 32 | the numbers of struct plan_progress, 8 each | CRC32C 4
+ *     chunk = length 4 | CRC32C 4 | steps, as row_append writes them
+ *
+ * Numbers are little endian. A chunk is meant to be one transaction.
+ */
+#ifndef RAFTKV_CMD_CTL_PLAN_H
+#define RAFTKV_CMD_CTL_PLAN_H
+
+#include <limits.h>
+
+#include "lib/kv/state.h"
+
+/* A step is a row with the key, value and lease to write. Its version is the one that the key must still have, or 0 if
+ * the key must be absent. */
+static inline bool step_deletes(const struct row *step)
+{
+    return step->writes == 0;
+}
+
+struct plan_progress {
+    uint64_t next, end; /* the offsets of the first chunk that is not done, and after the last */
+    uint64_t steps;
+    uint64_t put, deleted, changed; /* the steps that are done, by their result */
+    uint64_t leased;                /* the keys that have no step because of a lease */
+    uint64_t writes, version;       /* the number of writes so far, and the version of the last */
+};
+
+struct plan {
+    char path[PATH_MAX];
+    int fd;
+    char cluster[HEX128_BYTES];
+    struct plan_progress at;
+    struct buf chunk;
+    uint32_t chunk_steps;
+    uint64_t chunks; /* that were added */
+};
+
+/* The file is deleted if a signal ends the process before plan_keep. Call plan_close also after an error. */
+int plan_create(struct plan *p, struct err *err);
+int plan_add(struct plan *p, const struct row *step, struct err *err);
+int plan_finish(struct plan *p, const char *cluster, struct err *err);
+int plan_keep(struct plan *p, struct err *err);
+int plan_open(struct plan *p, const char *path, struct err *err);
+void plan_close(struct plan *p, bool remove);
+
+/* Reads the next chunk into p->chunk, and sets p->chunk_steps. There must be one. */
+int plan_read(struct plan *p, struct err *err);
+/* Records that this chunk is done, together with the other numbers of p->at. */
+int plan_advance(struct plan *p, struct err *err);
+
+#endif

@@ -1,0 +1,161 @@
+#include "cmd/raftkv-ctl/undo/revert_write.h"
+
+#include <inttypes.h>
+
+#include "lib/base/mem.h"
+#include "lib/client/coordinate.h"
+#include "lib/kv/range.h"
+
+enum { BODY_BYTES = 4 << 20 }; /* a node accepts this much JSON */
+
+struct writer {
+    struct ctl *c;
+    struct plan_progress *at;
+    struct key_progress *progress;
+};
+
+static void count_done(struct writer *w, const struct row *step)
+{
+    (*(step_deletes(step) ? &w->at->deleted : &w->at->put))++;
+}
+
+/* A key that differs from the plan may already be what the step wants, for example after an interruption. */
+static int judge_changed(struct writer *w, const struct row *step, struct err *err)
+{
+    char shown[SHOWN_KEY_BYTES];
+    int code = client_get(w->c->client, step->key, true, &w->c->reply, err);
+    if (code != 0 && code != ERR_NOT_FOUND)
+        return code;
+    if (step_deletes(step) ? code != 0
+                           : code == 0 && slice_compare(ctl_body(w->c), step->value) == 0) {
+        count_done(w, step);
+        return 0;
+    }
+    w->at->changed++;
+    progress_end(w->progress);
+    ctl_note("revert: %s has changed since the plan was made, and is left alone",
+             shown_bytes(step->key, shown));
+    return 0;
+}
+
+/* ---- requests ---- */
+
+/* A value may be too large for a transaction. */
+static int send_one(struct ctl *c, const struct row *step, struct err *err)
+{
+    const enum command_condition condition = step->version ? CONDITION_VERSION : CONDITION_ABSENT;
+    if (step_deletes(step))
+        return client_delete(c->client, step->key, condition, step->version, &c->reply, err);
+    if (step->lease)
+        return client_put_leased(c->client, step->key, step->value,
+                                 (struct client_life){.lease = step->lease}, condition,
+                                 step->version, &c->reply, err);
+    return client_put(c->client, step->key, step->value, condition, step->version, &c->reply, err);
+}
+
+static int put_condition(const struct row *step, struct buf *out)
+{
+    int code = json_bytes_member("key", step->key, out);
+    if (code != 0 || step->version == 0)
+        return code ? code : buf_append_str(out, ",\"absent\":true");
+    return buf_printf(out, ",\"version\":%" PRIu64, step->version);
+}
+
+static int put_operation(const struct row *step, struct buf *out)
+{
+    int code = buf_append_str(out, step_deletes(step) ? "\"op\":\"delete\"," : "\"op\":\"put\",");
+    code = code ? code : json_bytes_member("key", step->key, out);
+    if (code != 0 || step_deletes(step))
+        return code;
+    code = step->lease ? buf_printf(out, ",\"lease\":\"%" PRIu64 "\",", step->lease)
+                       : buf_append_byte(out, ',');
+    return code ? code : json_bytes_member("value", step->value, out);
+}
+
+static int put_list(const char *lead, int (*put)(const struct row *, struct buf *),
+                    const struct row *steps, size_t count, struct buf *out)
+{
+    int code = 0;
+    for (size_t i = 0; code == 0 && i < count; i++) {
+        code = buf_append_str(out, i == 0 ? lead : "},{");
+        code = code ? code : put(&steps[i], out);
+    }
+    return code;
+}
+
+static int send_many(struct ctl *c, const struct row *steps, size_t count, struct err *err)
+{
+    struct buf body;
+    buf_init(&body, BODY_BYTES);
+    int code = put_list("{\"if\":[{", put_condition, steps, count, &body);
+    code = code ? code : put_list("}],\"then\":[{", put_operation, steps, count, &body);
+    code = code ? code : buf_append_str(&body, "}]}");
+    code = code ? code : client_txn(c->client, slice_of(body.data, body.len), &c->reply, NULL, err);
+    buf_release(&body);
+    return code;
+}
+
+/* ---- refusals ---- */
+
+/* Removes the steps whose conditions the refusal names, and sets `*count` to the number that is left. */
+static int drop_changed(struct writer *w, struct row *steps, size_t *count, struct err *err)
+{
+    struct reply_found found;
+    size_t kept = 0;
+    int code = 0;
+    if (reply_found_decode(ctl_body(w->c), &found, NULL) != 0)
+        return 0;
+    if (found.count >= *count) {
+        const struct reply_condition *conditions =
+            found.conditions + found.count - *count; /* after the fences */
+        for (size_t i = 0; code == 0 && i < *count; i++) {
+            if (conditions[i].held)
+                steps[kept++] = steps[i];
+            else
+                code = judge_changed(w, &steps[i], err);
+        }
+        *count = kept;
+    }
+    reply_found_release(&found);
+    return code;
+}
+
+/* Steps that are too large or span shards, or whose refusal names no key, are sent again in two halves. */
+static int write_steps(struct writer *w, struct row *steps, size_t count, struct err *err)
+{
+    size_t before = count;
+    int code = count == 0   ? 0
+               : count == 1 ? send_one(w->c, steps, err)
+                            : send_many(w->c, steps, count, err);
+    if (code == 0) {
+        w->at->writes += count > 0;
+        w->at->version = count > 0 ? w->c->reply.version : w->at->version;
+        for (size_t i = 0; i < count; i++)
+            count_done(w, &steps[i]);
+        return 0;
+    }
+    bool failed = code == ERR_PRECONDITION_FAILED && !reply_fence_failed(ctl_body(w->c));
+    bool changed = failed || code == ERR_LEASE_UNKNOWN;
+    if (count == 1)
+        return changed ? judge_changed(w, steps, err) : code;
+    if (!changed && code != ERR_TOO_LARGE && code != ERR_CROSS_SHARD)
+        return code;
+    code = failed ? drop_changed(w, steps, &count, err) : 0;
+    if (code != 0 || count < before)
+        return code ? code : write_steps(w, steps, count, err);
+    code = write_steps(w, steps, count / 2, err);
+    return code ? code : write_steps(w, steps + count / 2, count - count / 2, err);
+}
+
+int revert_write_chunk(struct ctl *c, struct plan *p, struct key_progress *progress,
+                       struct err *err)
+{
+    struct writer w = {c, &p->at, progress};
+    struct row *steps = mem_calloc(p->chunk_steps, sizeof(*steps));
+    struct slice rest = slice_of(p->chunk.data, p->chunk.len);
+    for (uint32_t i = 0; i < p->chunk_steps; i++)
+        row_next(&rest, &steps[i]);
+    int code = write_steps(&w, steps, p->chunk_steps, err);
+    mem_free(steps);
+    return code;
+}

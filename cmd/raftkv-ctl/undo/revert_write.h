@@ -1,0 +1,13 @@
+/* Writes the steps of a plan, each only if its key is still as the plan has seen it. */
+#ifndef RAFTKV_CMD_CTL_REVERT_WRITE_H
+#define RAFTKV_CMD_CTL_REVERT_WRITE_H
+
+#include "cmd/raftkv-ctl/ctl.h"
+#include "cmd/raftkv-ctl/undo/plan.h"
+
+/* Writes p->chunk, in one transaction if it can, and counts the results in p->at. Each key that has changed
+ * is named on standard error. */
+int revert_write_chunk(struct ctl *c, struct plan *p, struct key_progress *progress,
+                       struct err *err);
+
+#endif

@@ -1,0 +1,66 @@
+#!/usr/bin/env bats
+# raftkv-ctl context, and which of options, variables and contexts wins.
+# shellcheck disable=SC2154 # set by run
+
+load helper
+load ctl_jobs
+load mirror
+load etcd
+load auth
+
+setup() {
+    cd "$BATS_TEST_TMPDIR" || return
+    export XDG_CONFIG_HOME=$PWD/config PATH=$RAFTKV_BIN:$PATH
+    unset RAFTKV_CONTEXT
+}
+
+@test "a context supplies endpoints and credentials, and options and variables win" {
+    start_secure_cluster 1
+    enable_auth node1
+    secure_ctl "$ADMIN_TOKEN" put site a
+    prod=$(secure_url_of node1) stranger=$(make_user stranger)
+    start_site b 1
+    wait_ready b1
+    at b put site b
+    (umask 077 && echo "$ADMIN_TOKEN" >token)
+    raftkv-ctl context add prod --endpoints "$prod" --token-file token --tls-ca "$CERTS/ca.crt"
+    raftkv-ctl context add test --endpoints "$(site_urls b)"
+    raftkv-ctl context use prod
+    run ! grep -rF "$(<token)" config
+    cd /
+    assert_equal "$(raftkv-ctl get site)" a
+    assert_equal "$(raftkv-ctl get site --context test)" b
+    assert_equal "$(RAFTKV_CONTEXT='test' raftkv-ctl get site)" b
+    assert_equal "$(RAFTKV_ENDPOINTS=$(site_urls b) raftkv-ctl get site)" b
+    assert_equal "$(raftkv-ctl --context test lock l -- raftkv-ctl get site)" b
+    RAFTKV_TOKEN=$stranger run -6 raftkv-ctl get site
+    run -6 raftkv-ctl --endpoints "$prod" --tls-ca "$CERTS/ca.crt" get site
+    run -0 raftkv-ctl --endpoints "$prod" --context prod get site
+    assert_equal "$(raftkv-ctl lock l -- raftkv-ctl get site)" a
+    RAFTKV_ENDPOINTS=$(site_urls b) run raftkv-ctl --context prod get site
+    assert_output --partial 'RAFTKV_ENDPOINTS replaces the endpoints of the context prod'
+    SHELL=$BASH run -2 script -qec 'set -m; raftkv-ctl delete --all; exit $?' /dev/null <<<no
+    assert_output --partial "The cluster is prod, at $prod."
+}
+
+@test "contexts are listed and removed, and mistakes are refused by name" {
+    run -0 raftkv-ctl context list
+    assert_output ''
+    raftkv-ctl context add one --endpoints 127.0.0.1:1 --user app
+    raftkv-ctl context add two --endpoints 127.0.0.1:2
+    raftkv-ctl context use two
+    assert_equal "$(raftkv-ctl context list -o json | jq -c '[.name, .current, .user]' | xargs)" '[one,false,app] [two,true,null]'
+    for arguments in 'one --endpoints a' '../x --endpoints a' 'none --endpoints a' x 'x --endpoints ftp://a' \
+        'x --endpoints a --token-file missing' 'x --endpoints a --user a:secret'; do
+        # shellcheck disable=SC2086
+        run -2 raftkv-ctl context add $arguments
+    done
+    run -2 raftkv-ctl context use three
+    run -2 raftkv-ctl --context three status
+    assert_output --partial "no context 'three'"
+    printf '\xef\xbb\xbf{"endpoints":"a",\r\n"colour":"red"}\r\n' >config/raftkv/contexts/two.json
+    run -2 raftkv-ctl status
+    assert_output --regexp "two.json.*no setting 'colour'"
+    raftkv-ctl context remove two
+    assert_equal "$(ls config/raftkv/contexts)" one.json
+}

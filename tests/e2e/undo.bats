@@ -1,0 +1,214 @@
+#!/usr/bin/env bats
+# raftkv-ctl ls, du, history, diff and revert, and times in place of versions.
+# shellcheck disable=SC2154 # set by run
+
+load helper
+load ctl_jobs
+load mirror
+load shard
+load etcd
+load auth
+
+setup() {
+    cd "$BATS_TEST_TMPDIR" && mkdir plans
+    export RAFTKV_ENDPOINTS TMPDIR=$PWD/plans PATH=$RAFTKV_BIN:$PATH
+}
+
+one_node() {
+    start_site a 1 "$@"
+    wait_ready a1
+    RAFTKV_ENDPOINTS=$(site_urls a)
+}
+
+version() { raftkv-ctl -o json put mark x | jq .version; }
+time_of() { raftkv-ctl history "$1" | tail -n 1 | cut -f 2; } # KEY: of its last change
+later_than() { (($(date +%s%3N) > $(date -d "$1" +%s%3N) + 20)); }
+instant() { # a time after all writes so far, and before the next
+    local when
+    version >/dev/null
+    when=$(time_of mark)
+    await later_than "$when"
+    echo "$when"
+}
+fill() { seq -f '{"key":"big/%05g","value":"v"}' "$1" | raftkv-ctl load -; }
+no_plans() { assert_equal "$(ls plans)" ''; }
+compacted() { raftkv-ctl scan --at "$1" --limit 1 2>&1 | grep -q 'older than the history'; }
+
+# Runs a revert up to its question, then the command, and then answers.
+answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
+    rm -f screen
+    { await grep -qs 'Type yes' screen && eval "$2" >/dev/null && echo "$1"; } |
+        SHELL=$BASH script -qfec "set -m; raftkv-ctl revert ${*:3}; exit \$?" screen
+}
+
+@test "ls, du, history and diff show keys, folders and changes" {
+    one_node
+    for key in cfg/a cfg/db/host cfg/db/port cfg/db0 $'cfg/line\nbreak' other; do raftkv-ctl put "$key" one; done
+    first=$(version)
+    run -0 raftkv-ctl ls
+    assert_output $'cfg/\nmark\nother'
+    run -0 raftkv-ctl ls cfg/
+    assert_output $'cfg/a\ncfg/db/\ncfg/db0\ncfg/line\\nbreak'
+    run -0 raftkv-ctl du cfg/
+    assert_output $'2\t28\tcfg/db/\n5\t63\ttotal'
+    for query in delimiter=ab delimiter= 'delimiter=/&reverse' 'delimiter=/&count' 'delimiter=/&index=i' at=yesterday at=2999-01-01T00:00:00Z; do
+        http GET a1 "/kv?$query"
+        assert_equal "$query $http_status" "$query 400"
+    done
+
+    when=$(instant)
+    raftkv-ctl put cfg/a two
+    raftkv-ctl delete cfg/a cfg/db/host cfg/db/port
+    raftkv-ctl put cfg/a three
+    raftkv-ctl put cfg/new 1
+    raftkv-ctl put cfg/db0 one
+    assert_equal "$(raftkv-ctl history cfg/a | cut -f 3-)" $'put\tone\nput\ttwo\ndelete\nput\tthree'
+    assert_equal "$(raftkv-ctl history -o json cfg/db/host | jq -r .op)" $'put\ndelete'
+    run -1 raftkv-ctl history never
+    for past in "$first" "$when"; do
+        run -1 raftkv-ctl diff --prefix cfg/ --from "$past"
+        assert_output $'-cfg/a\tone\n+cfg/a\tthree\n-cfg/db/host\tone\n-cfg/db/port\tone\n+cfg/new\t1'
+        assert_equal "$(raftkv-ctl get --at "$past" cfg/a)" one
+        assert_equal "$(raftkv-ctl ls --at "$past" cfg/d)" $'cfg/db/\ncfg/db0'
+        assert_equal "$(raftkv-ctl watch --from "$past" --key cfg/a --limit 1 | cut -f 4)" two
+    done
+    run -0 raftkv-ctl diff --prefix cfg/ --from "$first" --to "$when"
+    run -0 raftkv-ctl diff cfg/db0 --from "$first"
+    run -9 raftkv-ctl diff cfg/a --from 1h
+}
+
+@test "revert writes the former state as new versions, and spares leases and later changes" {
+    one_node
+    lease=$(raftkv-ctl lease grant 1h)
+    for key in gone edited raced timed; do raftkv-ctl put "r/$key" old; done
+    for key in released held; do raftkv-ctl put --lease "$lease" "r/$key" old; done
+    head -c 1000000 /dev/zero | raftkv-ctl put large -
+    past=$(version)
+    raftkv-ctl delete r/gone r/released large
+    for key in edited raced added; do raftkv-ctl put "r/$key" new; done
+    for key in held timed lock; do raftkv-ctl put --lease "$lease" "r/$key" new; done
+    run -0 --separate-stderr raftkv-ctl revert --prefix r/ --to "$past" --dry-run
+    assert_equal "$(xargs <<<"$output")" \
+        'delete r/added overwrite r/edited create r/gone overwrite r/held skip r/lock overwrite r/raced skip r/released overwrite r/timed'
+    run -2 answer_after no true --prefix r/ --to "$past"
+    assert_output --partial "$RAFTKV_ENDPOINTS"
+    run -3 raftkv-ctl --if mark=1 revert --prefix r/ --to "$past"
+    run -1 raftkv-ctl get r/gone
+
+    run -3 answer_after yes 'raftkv-ctl put r/raced later' --prefix r/ --to "$past"
+    assert_output --regexp '"r/raced" has changed.*4 put and 1 deleted, in one atomic write'
+    assert_equal "$(raftkv-ctl scan r/ | xargs)" 'r/edited old r/gone old r/held old r/lock new r/raced later r/timed old'
+    assert_equal "$(raftkv-ctl scan -o json r/ | jq -r '.items[] | select(.lease) | .key' | xargs)" 'r/held r/lock'
+    assert [ "$(raftkv-ctl get -o json r/gone | jq .version)" -gt "$past" ]
+    raftkv-ctl put larger 1
+    run -0 raftkv-ctl revert large --to "$past"
+    assert_equal "$(raftkv-ctl get large | wc -c) $(raftkv-ctl get larger)" '1000000 1'
+    run -0 raftkv-ctl revert large --to "$past"
+    assert_output 'no key was reverted'
+    no_plans
+}
+
+@test "an interrupted revert continues from its plan after the history has moved on" {
+    one_node --history-time 1h
+    fill 3000
+    past=$(version)
+    raftkv-ctl delete --prefix big/
+    # The first write changes the key of the fence, which stops the second.
+    run -3 raftkv-ctl --if big/00001=0 revert --prefix big/ --to "$past"
+    assert_output --partial "1024 of 3000 keys are known to be done; continue with --resume $(echo "$TMPDIR"/*)"
+    plan=$(echo plans/*)
+    assert_equal "$(stat -c %a "$plan")" 600
+    raftkv-ctl delete big/00002
+    raftkv-ctl put big/02000 v
+    stop_node a1
+    restart_node a1 --history-time 1s
+    await compacted "$past"
+    run -9 raftkv-ctl revert --prefix big/ --to "$past"
+    assert_equal "$(raftkv-ctl scan --count big/)" 1024
+
+    start_site b 1
+    wait_ready b1
+    run -2 at b revert --resume "$plan"
+    head -c 70000 "$plan" >cut.plan
+    run -2 raftkv-ctl revert --resume cut.plan
+    assert_output --partial damaged
+    run -0 raftkv-ctl revert --resume "$plan"
+    assert_output '3000 put and 0 deleted, in several writes, so not atomically'
+    assert_equal "$(raftkv-ctl scan --count big/)" 2999
+    no_plans
+}
+
+@test "a time is served as long as no later change has left the history" {
+    one_node --history-time 1s
+    early=$(instant)
+    raftkv-ctl put key old
+    last=$(version)
+    await compacted $((last - 1))
+    quiet=$(date --iso-8601=ns | tr , .)
+    stop_node a1
+    restart_node a1 --history-time 1h
+    raftkv-ctl delete key
+    run -9 raftkv-ctl revert key --to "$early"
+    assert_equal "$(raftkv-ctl history key | cut -f 3-)" $'put\told\ndelete'
+    raftkv-ctl revert key --to "$quiet"
+    assert_equal "$(raftkv-ctl get key)" old
+}
+
+@test "one prefix is restored from a backup, and a shard's backup affects only its own keys" {
+    two_clusters
+    RAFTKV_ENDPOINTS=$(site_urls a)
+    fill 1500
+    raftkv-ctl backup - | gzip >whole.db.gz
+    before_move=$(instant)
+    raftkv-ctl put pear 3
+    move b --start big/01000
+    raftkv-ctl backup shards/
+    run -9 raftkv-ctl get pear --at "$before_move"
+    assert_equal "$(raftkv-ctl history pear | cut -f 4 | xargs)" '2 3'
+    when=$(instant)
+    raftkv-ctl delete --all
+    assert_equal "$(raftkv-ctl watch --from "$when" --limit 1503 | wc -l)" 1503
+    raftkv-ctl put big/new 1
+    run -0 raftkv-ctl revert --prefix big/ --from-backup whole.db.gz
+    assert_output --partial '1500 put and 1 deleted'
+    run -1 raftkv-ctl get apple
+    raftkv-ctl revert --prefix '' --from-backup shards/shard1.db
+    assert_equal "$(raftkv-ctl ls | xargs) $(raftkv-ctl scan --count big/)" 'apple big/ 1500'
+    run -2 raftkv-ctl revert pear --from-backup shards/shard1.db
+    run -2 raftkv-ctl revert pear --from-backup shards
+    run -2 raftkv-ctl revert pear --from-backup missing.db
+    printf x | dd of=shards/shard2.db bs=1 seek=9000 conv=notrunc
+    run ! raftkv-ctl revert pear --from-backup shards/shard2.db
+    no_plans
+}
+
+@test "folders, times and reverts agree with a model, with borders of shards inside folders" {
+    start_site a 1
+    start_site b 1
+    wait_ready a1 b1
+    move b --start m/a --end m/m/
+    RAFTKV_SEED=${RAFTKV_SEED:-1} /usr/bin/python3 -B "$REPO/tests/e2e/undo_model.py" "$(url_of a1)" "$(url_of b1)"
+}
+
+@test "the commands need the rights of the keys that they touch, and no others" {
+    start_secure_cluster 1
+    RAFTKV_ENDPOINTS=$(secure_endpoints)
+    export RAFTKV_TLS_CA=$CERTS/ca.crt RAFTKV_TOKEN
+    enable_auth node1
+    RAFTKV_TOKEN=$ADMIN_TOKEN
+    for key in mine/a read/a only secret/a; do raftkv-ctl put "$key" old; done
+    past=$(instant)
+    raftkv-ctl delete --all
+    token=$(make_user app readwrite:mine/ read:read/)
+    raftkv-ctl role grant app readwrite --key only
+    RAFTKV_TOKEN=$token
+    for command in ls du 'ls secret/' 'history secret/a' "diff secret/a --from $past" "revert --prefix read/ --to $past"; do
+        # shellcheck disable=SC2086
+        run -6 raftkv-ctl $command
+    done
+    run -1 raftkv-ctl diff --prefix read/ --from "$past"
+    raftkv-ctl revert --prefix mine/ --to "$past"
+    raftkv-ctl revert only --to "$past"
+    assert_equal "$(raftkv-ctl ls mine/) $(raftkv-ctl history only | wc -l)" 'mine/a 3'
+    no_plans
+}
