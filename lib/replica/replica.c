@@ -421,6 +421,7 @@ void replica_tick(struct replica *replica, uint64_t now_us, uint64_t wall_ms)
     struct raft_event event = {.type = RAFT_TICK, .now_us = now_us};
     replica->now_us = now_us;
     replica->wall_ms = wall_ms;
+    replica->wall_read_us = now_us;
     replica_check_stall(replica, now_us);
     if (replica->install != INSTALL_SWITCHING) {
         replica_step(replica, &event, NULL, 0);
@@ -433,6 +434,7 @@ void replica_turn(struct replica *replica, uint64_t now_us, uint64_t wall_ms)
 {
     replica->now_us = now_us;
     replica->wall_ms = wall_ms;
+    replica->wall_read_us = now_us;
     replica_join_turn(replica, now_us);
     replica_requests_turn(replica, now_us);
     replica_ticks_turn(replica, now_us); /* after the renewals that have arrived */
@@ -511,6 +513,7 @@ int replica_new(const struct replica_options *options, const struct replica_io *
     replica->cluster_id = start->cluster_id;
     replica->now_us = replica->persist_since_us = start->now_us;
     replica->wall_ms = start->wall_ms;
+    replica->wall_read_us = start->now_us;
     replica->space = replica->delete_space = UINT64_MAX;
     replica->handed = replica->applied = replica->checkpointed = start->applied;
     replica->cluster_time_ms = replica->cluster_base_ms = start->cluster_time_ms;

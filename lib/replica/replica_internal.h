@@ -167,7 +167,8 @@ struct replica {
     struct raft *raft;
     struct digest cluster_id;
     uint64_t wall_ms;
-    uint64_t wake_us; /* when the core next needs a tick */
+    uint64_t wall_read_us; /* when the wall clock showed that */
+    uint64_t wake_us;      /* when the core next needs a tick */
     enum raft_state seen_state;
     bool removed; /* raft_removed after the core's last step */
     bool beyond;  /* the last heartbeat's commit index lay beyond the end of our log */

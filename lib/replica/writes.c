@@ -212,13 +212,21 @@ static bool changes_rules(const struct command *command)
     return command->op == COMMAND_UPGRADE || command->op == COMMAND_MIRROR;
 }
 
+/* The wall clock was last read before the loop slept. A write must not seem older than the moment at which it was
+ * sent, because reads find the past by these timestamps. */
+static uint64_t wall_ms_at(const struct replica *replica, uint64_t now_us)
+{
+    return replica->wall_ms +
+           (now_us > replica->wall_read_us ? (now_us - replica->wall_read_us) / 1000 : 0);
+}
+
 void replica_write_request(struct replica *replica, struct replica_request *r,
                            struct command *command, uint64_t now_us)
 {
     ASSERT(r->state == REPLICA_IDLE && r->write);
     r->number = ++replica->requests;
     if (command->op != COMMAND_MIRROR || command->wall_ms == 0) /* see mirror_plan_promotion */
-        command->wall_ms = replica->wall_ms;
+        command->wall_ms = wall_ms_at(replica, now_us);
     command->cluster_time_ms = replica_cluster_time_ms(replica, now_us);
     command->ceiling = replica_ceiling(replica, command, now_us);
     r->entry = command_entry(replica, command);
@@ -487,7 +495,7 @@ void replica_writes_superseded(struct replica *replica, raft_index up_to)
 raft_index replica_propose_own(struct replica *replica, struct command *command, uint64_t now_us)
 {
     struct raft_event event = {.type = RAFT_PROPOSE, .now_us = now_us, .propose.count = 1};
-    command->wall_ms = replica->wall_ms;
+    command->wall_ms = wall_ms_at(replica, now_us);
     command->cluster_time_ms = replica_cluster_time_ms(replica, now_us);
     command->ceiling = replica_ceiling(replica, command, now_us);
     struct entry *e = command_entry(replica, command);
