@@ -172,7 +172,8 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     run -0 raftkv-ctl revert --prefix big/ --from-backup whole.db.gz
     assert_output --partial '1500 put and 1 deleted'
     run -1 raftkv-ctl get apple
-    raftkv-ctl revert --prefix '' --from-backup shards/shard1.db
+    run -2 raftkv-ctl revert --prefix '' --from-backup shards/shard1.db
+    raftkv-ctl revert --all --from-backup shards/shard1.db
     assert_equal "$(raftkv-ctl ls | xargs) $(raftkv-ctl scan --count big/)" 'apple big/ 1500'
     run -2 raftkv-ctl revert pear --from-backup shards/shard1.db
     run -2 raftkv-ctl revert pear --from-backup shards

@@ -104,7 +104,7 @@ def main():
         assert call("GET", "/kv", count="1", at=when)["count"] == len(old)
         prefix = rng.choice([b"", b"m", b"m/", b"a"])
         check_diff(old, state, when, prefix)
-        result = ctl("revert", "--prefix", prefix, "--to", when)
+        result = ctl("revert", *(["--prefix", prefix] if prefix else ["--all"]), "--to", when)
         assert result.returncode == 0, result
         state = {k: v for k, v in state.items() if not k.startswith(prefix)}
         state |= {k: v for k, v in old.items() if k.startswith(prefix)}

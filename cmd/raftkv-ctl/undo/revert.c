@@ -12,7 +12,7 @@
 
 static const char *revert_prefix, *revert_backup, *revert_resume;
 static uint64_t revert_to;
-static bool revert_dry_run;
+static bool revert_all, revert_dry_run;
 
 static const struct opt options[] = {
     {.name = "prefix",
@@ -20,6 +20,7 @@ static const struct opt options[] = {
      .value = &revert_prefix,
      .argument = "PREFIX",
      .help = "revert all keys that begin with PREFIX"},
+    {.name = "all", .type = OPT_FLAG, .value = &revert_all, .help = "revert every key"},
     {.name = "to",
      .type = OPT_PAST,
      .value = &revert_to,
@@ -222,9 +223,13 @@ static int run_revert(struct ctl *c, int argc, const char *const *argv)
     struct err err;
     if (!!revert_to + !!revert_backup + !!revert_resume != 1)
         return command_usage(c->command, "give one of --to, --from-backup and --resume");
-    if (revert_resume && (argc > 0 || revert_prefix || revert_dry_run))
+    if (revert_resume && (argc > 0 || revert_prefix || revert_all || revert_dry_run))
         return command_usage(c->command,
-                             "--resume cannot be combined with KEY, --prefix or --dry-run");
+                             "--resume cannot be combined with KEY, --prefix, --all or --dry-run");
+    if (revert_prefix &&
+        (revert_all || !*revert_prefix)) /* it usually comes from a variable that is not set */
+        return command_usage(c->command, "give either a prefix that is not empty, or --all");
+    revert_prefix = revert_all ? "" : revert_prefix;
     if (!revert_resume &&
         selection_from(c, argc > 0 ? argv[0] : NULL, revert_prefix, &keys) != EXIT_DONE)
         return EXIT_USAGE;
@@ -248,7 +253,7 @@ static int run_revert(struct ctl *c, int argc, const char *const *argv)
 const struct ctl_command revert_command = {
     .command =
         {.name = "revert",
-         .usage = "[options] KEY | --prefix PREFIX | --resume FILE",
+         .usage = "[options] KEY | --prefix PREFIX | --all | --resume FILE",
          .summary = "make keys what they were, with new writes",
          .footer = WHEN_HELP
          "Keys that were created since then are deleted. Keys with a lease are left alone, and so\n"
