@@ -1,6 +1,7 @@
 /* Gets, scans and counts: what clients ask, and what they must be told. */
 #include <string.h>
 
+#include "lib/base/past.h"
 #include "lib/check/nodes/client_internal.h"
 #include "lib/store/state/kv_store.h"
 
@@ -35,6 +36,52 @@ json_t *model_past(struct sketch *d, uint64_t at, uint32_t keys)
                !one_history && told > at && told <= oldest + 1 ? told : d->commit->floor);
     d->unfit |= at >= number_of(refusal, "oldest");
     return refusal;
+}
+
+/* Clocks differ, so the version that stands for a time is known only within WALL_SHIFT_MS. The small simulator
+ * checks since when a time is served. */
+static json_t *model_time(struct sketch *d)
+{
+    const char *error = string_of(d->reply, "error");
+    const uint64_t at = number_of(d->reply, "index");
+    uint64_t time = 0;
+    past_parse(slice_str(string_of(d->request, "at_time")), &time);
+    if (strcmp(error, "compacted") == 0 ||
+        (strcmp(error, "upgrade_pending") == 0 && world.plan.format < STATE_FORMAT_4))
+        return json_deep_copy(d->reply);
+    for (const struct change *c = truth_head(__builtin_ctz(d->call->keys)); c && world.losses == 0;
+         c = c->former) {
+        bool known = !d->call->stale && c->commit->known_at < d->call->sent_at;
+        d->unfit |= c->timestamp > 0 &&
+                    (c->version <= at ? c->timestamp > past_ms(time) + WALL_SHIFT_MS
+                                      : known && c->timestamp + WALL_SHIFT_MS < past_ms(time));
+    }
+    return model_past(d, at, d->call->keys);
+}
+
+static json_t *model_at(struct sketch *d)
+{
+    if (has(d->request, "at_time"))
+        return model_time(d);
+    return d->call->past ? model_past(d, number_of(d->request, "at"), d->call->keys) : NULL;
+}
+
+/* Only gRPC says which version it has read when the key is absent. */
+static bool draw_time(struct client *c, struct call *call, const char *field)
+{
+    char shown[PAST_TEXT_BYTES];
+    int key = draw_key(&c->prng);
+    const struct change *change = truth_head(key);
+    while (change && change->former && !one_in(&c->prng, 4))
+        change = change->former;
+    if (!change || change->timestamp == 0)
+        return false;
+    set_string(call->request, field, key_name(key));
+    set_string(call->request, "at_time",
+               past_text(PAST_TIME | (change->timestamp - prng_below(&c->prng, 2)), shown));
+    call->keys = KEY(key);
+    call->past = true;
+    return true;
 }
 
 const struct change *sketch_read(struct sketch *d, int key)
@@ -88,10 +135,15 @@ static bool draw_get(struct client *c, struct call *call)
     return true;
 }
 
+static bool draw_timed_get(struct client *c, struct call *call)
+{
+    return draw_time(c, call, "key");
+}
+
 static json_t *model_get(struct sketch *d)
 {
     int key = key_number(string_of(d->request, "key"));
-    json_t *reply = d->call->past ? model_past(d, number_of(d->request, "at"), KEY(key)) : NULL;
+    json_t *reply = model_at(d);
     if (reply)
         return reply;
     const struct change *row = sketch_read(d, key);
@@ -192,6 +244,8 @@ static bool draw_scan(struct client *c, struct call *call)
         json_object_clear(
             call->request); /* the cursor of a digest cannot be followed without items */
         set_flag(call->request, "digest", true);
+    } else if (!has(call->request, "reverse") && one_in(&c->prng, 3)) {
+        set_string(call->request, "delimiter", "/");
     }
     return draw_span(c, call);
 }
@@ -201,12 +255,19 @@ const struct call *first_page(const struct call *call)
     return call->previous ? first_page(call->previous) : call;
 }
 
+/* Returns the keys of the folder that has this one. */
+static uint32_t folder_keys(int key)
+{
+    return (KEY(GROUP_KEYS) - 1) << (key / GROUP_KEYS * GROUP_KEYS);
+}
+
 /* Returns the keys of the range that come after the last item of the earlier pages. */
 static uint32_t keys_left(const struct call *call, bool reverse)
 {
     for (const struct call *page = call->previous; page; page = page->previous) {
         const json_t *items = json_object_get(page->reply, "items");
-        int last = key_number(string_of(json_array_get(items, json_array_size(items) - 1), "key"));
+        const json_t *item = json_array_get(items, json_array_size(items) - 1);
+        int last = key_number(text("%s%s", string_of(item, "key"), has(item, "folder") ? "7" : ""));
         if (last >= 0)
             return call->keys & (reverse ? KEY(last) - 1 : ~(KEY(last) | (KEY(last) - 1)));
     }
@@ -232,6 +293,7 @@ static json_t *model_digest(struct sketch *d, uint32_t keys)
 static json_t *model_page(struct sketch *d, const json_t *scan, uint32_t keys, uint64_t limit)
 {
     bool reverse = flag_of(scan, "reverse");
+    bool folds = has(scan, "delimiter") && !strchr(string_of(scan, "prefix"), '/');
     uint32_t run = sketch_run(d, keys, reverse), rest = keys & ~run;
     json_t *reply = json_pack("{s:[],s:I}", "items", "index", (json_int_t)sketch_index(d));
     uint64_t count = 0, bytes = 0;
@@ -243,8 +305,14 @@ static json_t *model_page(struct sketch *d, const json_t *scan, uint32_t keys, u
         if (has(scan, "max_bytes") && bytes > number_of(scan, "max_bytes") && count > 0 &&
             count < limit)
             limit = count;
-        if (row && count++ < limit)
-            append_to(reply, "items", item_of(row, !flag_of(scan, "keys_only")));
+        if (!row || count++ >= limit)
+            continue;
+        append_to(reply, "items",
+                  folds ? json_pack("{s:s,s:b}", "key", text("%.2s", key_name(key)), "folder", true)
+                        : item_of(row, !flag_of(scan, "keys_only")));
+        d->needed |= folds ? run & folder_keys(key) : 0;
+        run &= folds ? ~folder_keys(key) : ALL_KEYS;
+        rest &= folds ? ~folder_keys(key) : ALL_KEYS;
     }
     /* A full page, or one at a border, may have a cursor although no key follows. */
     bool must = count > limit || rest != 0,
@@ -299,7 +367,8 @@ static json_t *model_scan(struct sketch *d)
 /* The cursor remembers everything but these. */
 void follow_pages(struct client *c, const struct call *call)
 {
-    static const char *const repeated[] = {"limit", "consistency", "max_bytes", "lease"};
+    static const char *const repeated[] = {"limit", "consistency", "max_bytes", "lease",
+                                           "delimiter"};
     for (int pages = 1; pages < PAGES_MAX && call_succeeded(call) && has(call->reply, "next");
          pages++) {
         struct call *next = call_new(c, call->kind);
@@ -329,10 +398,15 @@ static bool draw_count(struct client *c, struct call *call)
     return draw_span(c, call);
 }
 
+static bool draw_timed_count(struct client *c, struct call *call)
+{
+    set_flag(call->request, "count", true);
+    return draw_time(c, call, "prefix");
+}
+
 static json_t *model_count(struct sketch *d)
 {
-    json_t *reply =
-        d->call->past ? model_past(d, number_of(d->request, "at"), d->call->keys) : NULL;
+    json_t *reply = model_at(d);
     uint64_t count = 0, told = number_of(d->reply, "count");
     if (reply)
         return reply;
@@ -357,5 +431,9 @@ const struct kind read_kinds[] = {
     {"scan", 4, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_scan, model_scan,
      .follow = follow_pages},
     {"count", 2, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_count, model_count, .follow = NULL},
+    {"get at a time", 1, 1 << API_BY_GRPC, NATIVE("Get"), "GET /kv/{key}", draw_timed_get,
+     model_get, .follow = NULL},
+    {"count at a time", 1, 1 << API_BY_GRPC, NATIVE("Scan"), "GET /kv", draw_timed_count,
+     model_count, .follow = NULL},
     {.name = NULL},
 };

@@ -34,6 +34,8 @@ static const struct need {
     {"get", .access = READ},
     {"scan", .access = READ},
     {"count", .access = READ},
+    {"get at a time", .access = READ},
+    {"count at a time", .access = READ},
     {"watch", .access = READ},
     {"put", .access = WRITE},
     {"delete", .access = WRITE},
