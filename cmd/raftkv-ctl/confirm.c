@@ -42,6 +42,13 @@ static int warn_and_ask(const char *consequence, bool needs_consent, struct err 
     return confirm_yes || !needs_consent ? 0 : ask(err);
 }
 
+int confirm_delete(struct err *err, const char *keys)
+{
+    ctl_note("this cannot be undone once it has left the history: all keys %s will be deleted",
+             keys);
+    return confirm_yes || !was_typed() ? 0 : ask(err);
+}
+
 int confirm_quietly(struct err *err, const char *consequence)
 {
     if (confirm_yes || !was_typed())

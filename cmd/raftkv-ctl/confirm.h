@@ -19,6 +19,8 @@ extern const char *confirm_context, *confirm_endpoints;
 int confirm(struct err *err, const char *consequence, ...) __attribute__((format(printf, 2, 3)));
 /* The same, but a script is asked too, and needs --yes if it has no terminal. */
 int confirm_always(struct err *err, const char *consequence);
+/* Like confirm, for a range delete, which a revert can undo for a while. `keys` completes "all keys". */
+int confirm_delete(struct err *err, const char *keys);
 /* For a change that can be undone: like confirm, but it prints nothing unless it asks. */
 int confirm_quietly(struct err *err, const char *consequence);
 

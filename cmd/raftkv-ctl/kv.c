@@ -275,9 +275,9 @@ static int delete_range(struct ctl *c, const char *prefix)
     char shown[SHOWN_KEY_BYTES];
     uint64_t deleted = 0;
     struct err err;
-    if (confirm(&err, "all keys %s%s will be deleted",
-                *prefix ? "that begin with " : "of the store",
-                *prefix ? shown_key(prefix, shown) : "") != 0)
+    char keys[SHOWN_KEY_BYTES + 32];
+    snprintf(keys, sizeof(keys), "that begin with %s", shown_key(prefix, shown));
+    if (confirm_delete(&err, *prefix ? keys : "of the store") != 0)
         return ctl_failed(c, ERR_USAGE, &err, NULL);
     do {
         int code = client_delete_range(c->client, &range, &c->reply, &err);

@@ -13,7 +13,7 @@ typed() { on_terminal "$1" "set -m; raftkv-ctl --endpoints $(site_urls "$2") ${*
 
 declined() { # SITE ARGUMENT…
     run -2 typed no "$@"
-    assert_output --regexp 'cannot be undone: .*Type yes.*nothing was changed'
+    assert_output --regexp 'cannot be undone.*: .*Type yes.*nothing was changed'
     run -0 raftkv-ctl "$2" --help
     assert_output --partial 'you are asked first'
 }

@@ -147,6 +147,9 @@ def calls(address):
     assert [(i.key, i.value) for i in items] == [(b"p/%02d" % i, b"%d" % i) for i in range(25)]
     page = kv.Scan(start=b"p/", end=b"p/05", reverse=True, keys_only=True)
     assert [(i.key, i.value) for i in page.items] == [(b"p/%02d" % i, b"") for i in (4, 3, 2, 1, 0)]
+    page = kv.Scan(prefix=b"p", delimiter="/", at_time="0s")
+    assert [(i.key, i.folder) for i in page.items if i.key.startswith(b"p/")] == [(b"p/", True)]
+    assert kv.Get(key=key, at_time="0s").found
     assert kv.Delete(key=key).deleted and not kv.Delete(key=key).deleted
     status, node = kv.GetClusterStatus(), kv.GetNodeInfo()
     assert status.leader == node.leader == node.name == "node1" and node.ready and len(status.members) == 1

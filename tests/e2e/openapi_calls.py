@@ -60,6 +60,9 @@ def keys(call):
     cursor = call("GET /kv?limit=1&max_bytes=100&start=a&end=z&reverse=true&keys_only=true")["next"]
     for query in f"cursor={cursor}", "timings", "count=true&prefix=a", "digest=true&fenced=true&consistency=stale":
         call(f"GET /kv?{query}")
+    call("PUT /kv/%ff/1", b"x")
+    assert sum("folder" in item for item in call("GET /kv?delimiter=/")["items"]) == 2
+    call("DELETE /kv/%ff/1")
     call("GET /kv?at=1", expect="compacted")
     call("DELETE /kv/a/1", expect="precondition_failed", headers={"If-Match": '"1"'})
     call("DELETE /kv/a/1", headers={"If-Match": tag})
