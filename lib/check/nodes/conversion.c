@@ -27,7 +27,7 @@ static const struct {
     const char *event, *situation;
 } logged[] = {
     {" log of etcd chosen ", "conversion: a log is chosen"},
-    {" conversion abandoned ", "conversion: it begins anew"},
+    {" conversion abandoned ", "conversion: it begins again"},
     {" cluster formed ", "conversion: a member founds the cluster"},
 };
 

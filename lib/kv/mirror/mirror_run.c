@@ -243,7 +243,7 @@ int mirror_run(struct draft *d, struct slice encoded, raft_index index)
 }
 
 /* A cluster converts etcd's data as the standby of a log that can no longer grow. It therefore opens
- * without a jump. Every lease begins anew, as it does when etcd starts. */
+ * without a jump. Every lease begins again, as it does when etcd starts. */
 int mirror_end_stage(struct draft *d, const struct command *c, raft_index index)
 {
     struct state_header *h = &d->header;

@@ -174,7 +174,7 @@ static void enter(struct dropin *d, struct digest cluster, raft_id id)
 
 static void start_again(struct dropin *d)
 {
-    give_up(d, ERR_AGAIN, "the conversion begins anew");
+    give_up(d, ERR_AGAIN, "the conversion begins again");
 }
 
 void entering_again(struct dropin *d, uint64_t attempt)

@@ -155,7 +155,7 @@ int origin_verify(struct dropin *d, struct err *err)
     if (code == 0 && fingerprint != 0 && fingerprint != d->origin.fingerprint) {
         return err_set(err, ERR_USAGE,
                        "%s has data of both etcd and RaftKV, and etcd's has changed since the "
-                       "conversion. To convert etcd's data anew, move " MEMBER_ETCD_FOLDER
+                       "conversion. To convert etcd's data again, move " MEMBER_ETCD_FOLDER
                        "/ away on all members; to keep RaftKV's data, move member/ away",
                        dir);
     }

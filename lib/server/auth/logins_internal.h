@@ -1,5 +1,5 @@
 /*
- * When this node has last seen each login, for etcd's --auth-token-ttl. As in etcd, that time begins anew
+ * When this node has last seen each login, for etcd's --auth-token-ttl. As in etcd, that time begins again
  * with each use, and each member counts it by itself. A token's own expiry is replicated, and still applies.
  */
 #ifndef RAFTKV_SERVER_LOGINS_INTERNAL_H
