@@ -128,29 +128,41 @@ static void cluster_written(struct work *w)
     forming_free(f);
 }
 
+struct entry *forming_entry(const struct membership *m, raft_index index, raft_term term)
+{
+    struct buf b;
+    buf_init(&b, LIMIT_MEMBERSHIP_BYTES);
+    membership_encode(m, &b);
+    struct entry *e = entry_new(RAFT_CONFIGURATION, b.data, b.len);
+    entry_place(e, index, term);
+    buf_release(&b);
+    return e;
+}
+
+void forming_write(struct member *me, struct disk_cluster *c, struct digest cluster_id,
+                   const struct membership *first)
+{
+    c->work.kind = DISK_CLUSTER;
+    c->write.set_cluster = true;
+    c->write.cluster_id = cluster_id;
+    if (first) {
+        c->entry = forming_entry(first, 1, 1);
+        c->write.hard_state = true;
+        c->write.hard.term = 1;
+    }
+    worker_post(disk_worker(me->disk), &c->work);
+    worker_flush(disk_worker(me->disk));
+}
+
 static void write_cluster(struct forming *f, struct digest cluster_id)
 {
     struct disk_cluster *c = &f->work;
     f->writing = true;
     f->calls++;
     loop_timer_at(f->timer, UINT64_MAX);
-    c->work.kind = DISK_CLUSTER;
     c->work.done = cluster_written;
     c->owner = f;
-    c->write.set_cluster = true;
-    c->write.cluster_id = cluster_id;
-    if (!f->adopting) {
-        struct buf b;
-        buf_init(&b, LIMIT_MEMBERSHIP_BYTES);
-        membership_encode(&f->first, &b);
-        c->entry = entry_new(RAFT_CONFIGURATION, b.data, b.len);
-        entry_place(c->entry, 1, 1);
-        buf_release(&b);
-        c->write.hard_state = true;
-        c->write.hard.term = 1;
-    }
-    worker_post(disk_worker(f->member->disk), &c->work);
-    worker_flush(disk_worker(f->member->disk));
+    forming_write(f->member, c, cluster_id, f->adopting ? NULL : &f->first);
 }
 
 bool forming_adopt(struct member *me, struct digest cluster_id)

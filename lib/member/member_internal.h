@@ -296,6 +296,11 @@ bool presence_majority_missing(const struct member *me, char *out, size_t bytes)
  * to none. */
 int forming_start(struct member *me, struct err *err);
 void forming_stop(struct member *me);
+/* Makes a configuration entry that no leader has proposed. The caller has its only reference. */
+struct entry *forming_entry(const struct membership *m, raft_index index, raft_term term);
+/* Posts `c`, which has its callback, to the disk thread. `first` is NULL if entry 1 will come from a leader. */
+void forming_write(struct member *me, struct disk_cluster *c, struct digest cluster_id,
+                   const struct membership *first);
 /* Appends what this node is waiting for, as /readyz reports it. */
 void forming_describe(struct member *me, struct buf *out);
 void forming_hello(const struct member *me, struct hello *h);

@@ -142,24 +142,10 @@ static void cluster_written(struct work *w)
 
 static void write_cluster(struct dropin *d)
 {
-    struct disk_cluster *c = &d->write;
     d->fenced = true;
-    *c = (struct disk_cluster){
-        .work = {.kind = DISK_CLUSTER, .done = cluster_written},
-        .owner = d,
-        .write = {.set_cluster = true, .cluster_id = d->cluster, .member_id = d->id}};
-    if (d->founds) {
-        struct buf b;
-        buf_init(&b, LIMIT_MEMBERSHIP_BYTES);
-        membership_encode(&d->founders, &b);
-        c->entry = entry_new(RAFT_CONFIGURATION, b.data, b.len);
-        entry_place(c->entry, 1, 1);
-        buf_release(&b);
-        c->write.hard_state = true;
-        c->write.hard.term = 1;
-    }
-    worker_post(disk_worker(d->member->disk), &c->work);
-    worker_flush(disk_worker(d->member->disk));
+    d->write =
+        (struct disk_cluster){.work.done = cluster_written, .owner = d, .write.member_id = d->id};
+    forming_write(d->member, &d->write, d->cluster, d->founds ? &d->founders : NULL);
 }
 
 /* etcd is shut out first, because the others will rely on its log as it is now. */

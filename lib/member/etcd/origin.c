@@ -198,18 +198,12 @@ void dropin_told_forced_out(struct member *me, raft_id by)
 
 static int append_membership(struct member *me, const struct membership *m, struct err *err)
 {
-    struct buf b;
-    buf_init(&b, LIMIT_MEMBERSHIP_BYTES);
-    membership_encode(m, &b);
-    struct entry *e = entry_new(RAFT_CONFIGURATION, b.data, b.len);
-    const struct log_write write = {.hard_state = true,
-                                    .hard.term = forced_term(me->stored.hard.term),
-                                    .entries = &e,
-                                    .entry_count = 1};
-    entry_place(e, me->stored.last_index + 1, write.hard.term);
+    const raft_term term = forced_term(me->stored.hard.term);
+    struct entry *e = forming_entry(m, me->stored.last_index + 1, term);
+    const struct log_write write = {
+        .hard_state = true, .hard.term = term, .entries = &e, .entry_count = 1};
     int code = log_store_write(me->log_store, &write, 1, err);
     entry_unref(e);
-    buf_release(&b);
     return code;
 }
 
