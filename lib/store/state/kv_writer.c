@@ -1,69 +1,22 @@
-/*
- * The only connection that writes to kv.db. It flushes whole memtables, each in one transaction,
- * and runs checkpoints. kv_tables.c and kv_tidy.c change the rows and events for it, and kv_shrink.c
- * moves its pages.
- */
+/* Opens and closes the writer of kv.db, measures its files, and runs checkpoints. */
+#include "lib/store/state/kv_writer_internal.h"
+
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 #include <time.h>
 
 #include "lib/base/budget.h"
-#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
-#include "lib/kv/mirror/mirror.h"
 #include "lib/store/sqlite/write_pace.h"
-#include "lib/store/state/kv_tables_internal.h"
-#include "lib/store/state/long_checkpoint.h"
 
 enum {
     PACE_RESTS = 2,       /* a pause lasts this many times as long as the work before it */
     PACE_SLICE_US = 1000, /* the pause after each slice that is written to disk */
-    WAL_KEPT_BYTES = 64 << 20,
-    WAL_STEP_BYTES = 8 << 20,
     /* A step of a long checkpoint copies this many pages, and GAIN for each page just flushed. */
     LONG_STEP_PAGES = 2048,
     LONG_STEP_GAIN = 3,
-    /* The budgets of kv_tidy.c: for one step, and in addition for each row of a flush. */
-    TIDY_BYTES = 16 << 20,
-    TIDY_SCARCE_BYTES = 1 << 20,
-    TRIM_ROW_BYTES = 2 * PAGE_BYTES,
-    TRIM_SCARCE_ROW_BYTES = 256,
-    /* The file shrinks by itself if this many bytes, and 1/SHRINK_SHARE of it, can be returned. */
-    SHRINK_BYTES = 16 << 20,
-    SHRINK_SHARE = 4,
-    /* On a full disk, this many bytes of free pages admit more writes than free space would
-     * (member/space.c). */
-    SHRINK_SCARCE_KEPT_BYTES = 17 << 20,
-    REWRITE_BYTES = 32 << 20, /* a file without a pointer map shrinks if it holds no more */
-};
-
-struct kv_writer {
-    struct data_dir *dir;
-    char name[KV_NAME_BYTES];
-    sqlite3 *db;
-    struct sq_meta meta;
-    sqlite3_stmt *session_put, *session_delete;
-    struct kv_tables tables;
-    uint32_t way_made;   /* the changes of the next memtable that kv_writer_make_way has passed */
-    struct kv_head head; /* table meta, as last committed */
-    uint64_t rested_ns;  /* when the flush last resumed work */
-    int wal_frames;      /* frames after the last commit that are not known to be checkpointed */
-    uint64_t wal_needed; /* size of the WAL's pages at the last commit */
-    bool failed;         /* after any error but a full disk, nothing is written or synced */
-    int seen_frames, moved_frames; /* of the WAL, and copied from it, after the last checkpoint */
-    struct long_checkpoint *backlog;
-    /* Any thread may read the sizes and set the flags. */
-    atomic_uint_fast64_t file_bytes, wal_bytes, free_bytes, wal_space, owed_bytes, commit_us;
-    atomic_bool calm, scarce, given_up;
-    atomic_bool untrimmed, unmoved;                   /* two kinds of work for kv_writer_tidy */
-    atomic_bool shrink_due, shrink_asked, can_shrink; /* the third kind */
-    atomic_uint_fast64_t shrinks;
-    uint64_t shrunk_from; /* the file's size when it began to shrink; 0: it is not shrinking */
-    atomic_bool catching_up;
-    bool settled; /* the WAL is empty */
 };
 
 static int count_frames(void *argument, sqlite3 *db, const char *name, int frames)
@@ -90,12 +43,12 @@ static void rest(void *writer)
     w->rested_ns = clock_now_ns();
 }
 
-static uint64_t slice_pause_us(const struct kv_writer *w)
+uint64_t writer_slice_pause_us(const struct kv_writer *w)
 {
     return atomic_load(&w->calm) ? PACE_SLICE_US : 0;
 }
 
-static int usable(void *writer, struct err *err)
+int writer_usable(void *writer, struct err *err)
 {
     const struct kv_writer *w = writer;
     if (atomic_load(&w->given_up))
@@ -131,7 +84,8 @@ static int prepare_statements(struct kv_writer *w, struct err *err)
     for (size_t i = 0; i < sizeof(all) / sizeof(all[0]) && code == 0; i++)
         code = sq_prepare(w->db, all[i].sql, all[i].st, err);
     if (code == 0)
-        code = kv_tables_open(&w->tables, w->db, &w->meta, (struct kv_pace){rest, usable, w}, err);
+        code = kv_tables_open(&w->tables, w->db, &w->meta, (struct kv_pace){rest, writer_usable, w},
+                              err);
     return code;
 }
 
@@ -147,25 +101,7 @@ static int cluster_check(struct kv_writer *w, const struct digest *cluster_id, s
                    hex128(*cluster_id, ours));
 }
 
-/* Returns the bytes of the free pages that shrinking is to return. */
-static uint64_t spare_bytes(const struct kv_writer *w)
-{
-    bool keeps = atomic_load(&w->scarce) && !atomic_load(&w->shrink_asked);
-    uint64_t kept = keeps ? SHRINK_SCARCE_KEPT_BYTES : 0, unused = atomic_load(&w->free_bytes);
-    return atomic_load(&w->can_shrink) && unused > kept ? unused - kept : 0;
-}
-
-/* A rewrite needs space in the WAL for all that the file holds. */
-static void show_shrinking(struct kv_writer *w, uint64_t whole)
-{
-    bool small = whole - atomic_load(&w->free_bytes) <= REWRITE_BYTES;
-    bool rewrites = small && (!atomic_load(&w->scarce) || atomic_load(&w->shrink_asked));
-    atomic_store(&w->can_shrink, rewrites || kv_file_has_map(w->db));
-    if (spare_bytes(w) >= SHRINK_BYTES && spare_bytes(w) >= whole / SHRINK_SHARE)
-        atomic_store(&w->shrink_due, true);
-}
-
-static void show(struct kv_writer *w)
+void writer_show(struct kv_writer *w)
 {
     enum { WAL_HEADER = 32, FRAME_HEADER = 24 };
     uint64_t frames = (uint64_t)w->wal_frames;
@@ -188,7 +124,7 @@ static void show(struct kv_writer *w)
     atomic_store(&w->untrimmed, oldest > 0 && (kv_version)oldest <= w->head.header.floor);
     atomic_store(&w->unmoved, w->head.unmoved_len > 0);
     if (!w->failed)
-        show_shrinking(w, (uint64_t)pages * PAGE_BYTES);
+        writer_show_shrinking(w, (uint64_t)pages * PAGE_BYTES);
 }
 
 /* Checkpoints the WAL at startup. A checkpoint that lacks disk space is postponed, so that the
@@ -274,7 +210,7 @@ int kv_writer_open(struct data_dir *dir, uint64_t generation, const struct diges
         kv_writer_close(w);
         return code;
     }
-    show(w);
+    writer_show(w);
     *out = w;
     return 0;
 }
@@ -366,7 +302,7 @@ uint64_t kv_writer_wal_bytes(const struct kv_writer *w)
 /* After an I/O error the contents of the disk are unknown: the kernel reports the error once,
  * and then treats the unwritten pages as written. The writer therefore stops, and the next
  * startup rewrites everything in the WAL. */
-static int failed(struct kv_writer *w, int code, struct err *err)
+int writer_failed(struct kv_writer *w, int code, struct err *err)
 {
     if (code == ERR_DISK_FULL)
         return code;
@@ -404,14 +340,14 @@ int kv_writer_image(struct kv_writer *w, struct kv_image *out, struct err *err)
     return 0;
 }
 
-static int finish(struct kv_writer *w, int code, struct err *err)
+int writer_finish(struct kv_writer *w, int code, struct err *err)
 {
     if (code == 0)
         code = sq_exec(w->db, "COMMIT", err);
     if (code) {
         /* SQLite may or may not have ended the transaction already. */
         sq_rollback(w->db);
-        return failed(w, code, err);
+        return writer_failed(w, code, err);
     }
     atomic_fetch_add(&w->dir->kv_epoch, 1);
     return 0;
@@ -422,308 +358,36 @@ int kv_writer_set_cluster(struct kv_writer *w, struct digest cluster_id, struct 
     int code = cluster_check(w, &cluster_id, err);
     if (code || digest_equal(w->head.cluster_id, cluster_id))
         return code;
-    code = usable(w, err);
+    code = writer_usable(w, err);
     if (code)
         return code;
     code = sq_exec(w->db, "BEGIN IMMEDIATE", err);
     if (code == 0)
         code = sq_meta_set_digest(&w->meta, "cluster_id", cluster_id, err);
-    code = finish(w, code, err);
+    code = writer_finish(w, code, err);
     if (code == 0)
         w->head.cluster_id = cluster_id;
     return code;
 }
 
-/* ---- flushing ---- */
-
-static int session_flush(struct kv_writer *w, const struct session *s, bool gone, struct err *err)
-{
-    sqlite3_stmt *st = gone ? w->session_delete : w->session_put;
-    int code = sqlite3_bind_text(st, 1, s->client, -1, SQLITE_STATIC);
-    ASSERT(code == SQLITE_OK);
-    if (!gone) {
-        sq_bind_u64(st, 2, s->seq);
-        sq_bind_u64(st, 3, s->fingerprint);
-        code = sqlite3_bind_int(st, 4, s->status);
-        ASSERT(code == SQLITE_OK);
-        sq_bind_u64(st, 5, s->existed);
-        sq_bind_bytes(st, 6, kv_session_batch(s));
-        sq_bind_u64(st, 7, s->version);
-        sq_bind_u64(st, 8, s->timestamp_ms);
-        sq_bind_u64(st, 9, s->used_ms);
-        sq_bind_u64(st, 10, s->used_index);
-        sq_bind_u64(st, 11, kv_session_crc(s));
-    }
-    return sq_done(st, err);
-}
-
-static int membership_flush(struct kv_writer *w, const struct membership *m, struct err *err)
-{
-    struct buf encoded;
-    buf_init(&encoded, LIMIT_MEMBERSHIP_BYTES);
-    size_t len = membership_encode(m, &encoded);
-    ASSERT(len > 0);
-    int code = sq_meta_set_u64(&w->meta, "membership_index", m->configuration.index, err);
-    if (code == 0)
-        code = sq_meta_set_bytes(&w->meta, "membership", slice_of(encoded.data, encoded.len), err);
-    buf_release(&encoded);
-    return code;
-}
-
-static int head_flush(struct kv_writer *w, const struct kv_head *head, struct err *err)
-{
-    int code = sq_meta_set_u64(&w->meta, "applied_index", head->applied, err);
-    if (code == 0)
-        code = sq_meta_set_u64(&w->meta, "applied_term", head->applied_term, err);
-    if (code == 0)
-        code = sq_meta_set_u64(&w->meta, "cluster_time_ms", head->cluster_time_ms, err);
-    if (code == 0)
-        code = sq_meta_set_digest(&w->meta, "digest", head->digest, err);
-    if (code == 0)
-        code = sq_meta_set_u64(&w->meta, "keys", head->keys, err);
-    if (code == 0 && head->membership.configuration.index != w->head.membership.configuration.index)
-        code = membership_flush(w, &head->membership, err);
-    return code ? code : kv_head_write_format(&w->meta, head, err);
-}
+/* ---- checkpoints ---- */
 
 /* Truncates a fully checkpointed WAL if disk space is scarce. The WAL may be large, especially
  * after a flush that ran out of space. If a reader prevents the truncation, the next call tries
  * again. */
-static void give_wal(struct kv_writer *w)
+void writer_give_wal(struct kv_writer *w)
 {
     int frames, moved;
     if (atomic_load(&w->scarce) && w->wal_frames == 0 && atomic_load(&w->wal_space) > 0 &&
         sq_checkpoint(w->db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, NULL) == 0)
-        show(w);
+        writer_show(w);
 }
-
-/* The WAL may grow to gigabytes while a snapshot or backup is read. Truncating it delays the
- * syncs of raft.db, so each flush shrinks it by only one step, and keeps the space that the next
- * flush is likely to need. */
-static int begin_flush(struct kv_writer *w, struct err *err)
-{
-    char sql[80];
-    give_wal(w);
-    uint64_t bytes = atomic_load(&w->wal_space);
-    uint64_t kept = 2 * w->wal_needed > WAL_KEPT_BYTES ? 2 * w->wal_needed : WAL_KEPT_BYTES;
-    snprintf(sql, sizeof(sql), "PRAGMA journal_size_limit=%" PRIu64 "; BEGIN IMMEDIATE",
-             bytes > kept + WAL_STEP_BYTES ? bytes - WAL_STEP_BYTES : kept);
-    write_pace_begin(slice_pause_us(w));
-    w->rested_ns = clock_now_ns();
-    return sq_exec(w->db, sql, err);
-}
-
-/* Ends what begin_flush began, and frees `head`, which describes the file if the commit succeeds. */
-static int end_flush(struct kv_writer *w, struct kv_head *head, int code, struct err *err)
-{
-    uint64_t began_us = clock_now_us();
-    code = finish(w, code, err);
-    atomic_store(&w->commit_us, clock_now_us() - began_us);
-    if (code && atomic_load(&w->given_up)) /* SQLite reports the interrupt as an error */
-        code = usable(w, err);
-    write_pace_end();
-    if (code == 0) {
-        w->head = *head;
-        w->settled = false;
-    }
-    show(w); /* also after a failure, since a full disk leaves a large WAL */
-    mem_free(head);
-    return code;
-}
-
-static uint64_t tidy_budget(const struct kv_writer *w)
-{
-    return atomic_load(&w->scarce) ? TIDY_SCARCE_BYTES : TIDY_BYTES;
-}
-
-/* Takes the memtable's header, and switches the file if that is the first in a later format. */
-static int header_flush(struct kv_writer *w, struct kv_head *head, const struct memtable *m,
-                        struct err *err)
-{
-    int code = 0;
-    kv_head_set_header(head, memtable_header(m));
-    if (!state_upgraded(&head->header))
-        return 0;
-    if (head->header.format != w->head.header.format)
-        code = kv_file_switch(w->db, state_format(&w->head.header), head->header.format, err);
-    if (code == 0 && head->header.format >= STATE_FORMAT_4 &&
-        w->head.header.format < STATE_FORMAT_4)
-        code = sq_meta_set_bytes(&w->meta, "tombstones", slice_str(""), err);
-    if (!state_upgraded(&w->head.header)) {
-        head->unmoved[0] = 0; /* the lowest key */
-        head->unmoved_len = head->keys > 0;
-    }
-    return code ? code : kv_tables_upgraded(&w->tables, err);
-}
-
-/* The budget grows with the memtable, so that trimming keeps up. */
-static uint64_t trim_budget(const struct kv_writer *w, const struct memtable *m)
-{
-    uint64_t each = atomic_load(&w->scarce) ? TRIM_SCARCE_ROW_BYTES : TRIM_ROW_BYTES;
-    return tidy_budget(w) + memtable_row_count(m) * each;
-}
-
-int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest *digest,
-                    uint64_t *keys, struct err *err)
-{
-    ASSERT(memtable_first_index(m) == w->head.applied + 1);
-    ASSERT(memtable_event_count(m) == 0 ||
-           (state_upgraded(&w->head.header) && w->head.header.role != MIRROR_COPYING));
-    int code = usable(w, err);
-    if (code)
-        return code;
-    struct kv_head *head = mem_dup(&w->head, sizeof(w->head));
-    head->applied = memtable_last_index(m);
-    head->applied_term = memtable_last_term(m);
-    head->cluster_time_ms = memtable_cluster_time_ms(m);
-    head->membership = *memtable_membership(m);
-    code = begin_flush(w, err);
-    if (code == 0)
-        code = header_flush(w, head, m, err);
-    /* If disk space is scarce, the rows must find the pages of old events free too. */
-    uint64_t budget = trim_budget(w, m);
-    if (code == 0 && state_upgraded(&head->header) && atomic_load(&w->scarce)) {
-        code = kv_tables_trim(&w->tables, head, budget, err);
-        budget = 0;
-    }
-    if (code == 0)
-        code = kv_tables_flush(&w->tables, head, m, budget, err);
-    for (uint32_t i = 0; code == 0 && i < memtable_session_count(m); i++) {
-        bool gone;
-        const struct session *s = memtable_session(m, i, &gone);
-        code = session_flush(w, s, gone, err);
-    }
-    if (code == 0)
-        code = head_flush(w, head, err);
-    code = end_flush(w, head, code, err);
-    if (code == 0) {
-        w->way_made = 0;
-        *digest = w->head.digest;
-        *keys = w->head.keys;
-    }
-    return code;
-}
-
-int kv_writer_make_way(struct kv_writer *w, const struct memtable *m, struct err *err)
-{
-    uint32_t done = w->way_made, count = memtable_row_count(m);
-    int code = usable(w, err);
-    if (code || w->head.unmoved_len == 0 || done == count)
-        return code;
-    code = begin_flush(w, err);
-    if (code == 0)
-        code = kv_tables_move_for(&w->tables, m, &done, tidy_budget(w), err);
-    code = end_flush(w, mem_dup(&w->head, sizeof(w->head)), code, err);
-    if (code)
-        return code;
-    w->way_made = done;
-    return done < count ? err_set(err, ERR_AGAIN, "%s: more values must be moved", w->name) : 0;
-}
-
-/* ---- tidying ---- */
-
-void kv_writer_shrink(struct kv_writer *w)
-{
-    atomic_store(&w->shrink_asked, true);
-}
-
-bool kv_writer_shrinking(const struct kv_writer *w)
-{
-    return atomic_load(&w->shrink_due) || atomic_load(&w->shrink_asked);
-}
-
-bool kv_writer_can_shrink(const struct kv_writer *w)
-{
-    return atomic_load(&w->can_shrink);
-}
-
-uint64_t kv_writer_shrinks(const struct kv_writer *w)
-{
-    return atomic_load(&w->shrinks);
-}
-
-/* A reader may prevent the truncation of the WAL, which then keeps its space. */
-static int shrink_end(struct kv_writer *w, struct err *err)
-{
-    int frames, moved,
-        code = sq_checkpoint(w->db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, err);
-    if (code != 0 && code != ERR_LOCKED)
-        return atomic_load(&w->given_up) ? usable(w, err) : failed(w, code, err);
-    show(w);
-    uint64_t bytes = atomic_load(&w->file_bytes);
-    if (bytes < w->shrunk_from)
-        log_info("kv.db has shrunk", "from=%" PRIu64 " bytes=%" PRIu64, w->shrunk_from, bytes);
-    w->shrunk_from = 0;
-    atomic_fetch_add(&w->shrinks, 1);
-    atomic_store(&w->shrink_due, false);
-    atomic_store(&w->shrink_asked, false);
-    return 0;
-}
-
-static int rewrite(struct kv_writer *w, struct err *err)
-{
-    write_pace_begin(slice_pause_us(w));
-    int code = kv_file_rewrite(w->db, err);
-    write_pace_end();
-    if (code)
-        code = atomic_load(&w->given_up) ? usable(w, err) : failed(w, code, err);
-    atomic_fetch_add(&w->dir->kv_epoch, 1);
-    w->settled = false;
-    show(w);
-    return code;
-}
-
-static int shrink(struct kv_writer *w, struct err *err)
-{
-    show(w);
-    uint64_t pages = spare_bytes(w) / PAGE_BYTES;
-    if (w->shrunk_from == 0)
-        w->shrunk_from = atomic_load(&w->file_bytes);
-    if (pages == 0)
-        return shrink_end(w, err);
-    if (!kv_file_has_map(w->db))
-        return rewrite(w, err);
-    int code = begin_flush(w, err);
-    if (code == 0)
-        code = kv_tables_shrink(&w->tables, pages, tidy_budget(w), err);
-    return end_flush(w, mem_dup(&w->head, sizeof(w->head)), code, err);
-}
-
-static bool has_rows_to_tidy(const struct kv_writer *w)
-{
-    return atomic_load(&w->untrimmed) || (atomic_load(&w->unmoved) && !atomic_load(&w->scarce));
-}
-
-bool kv_writer_untidy(const struct kv_writer *w)
-{
-    return has_rows_to_tidy(w) || kv_writer_shrinking(w);
-}
-
-int kv_writer_tidy(struct kv_writer *w, struct err *err)
-{
-    int code = usable(w, err);
-    if (code || w->wal_frames > 0 || !kv_writer_untidy(w))
-        return code;
-    if (!has_rows_to_tidy(w))
-        return shrink(w, err);
-    struct kv_head *head = mem_dup(&w->head, sizeof(w->head));
-    code = begin_flush(w, err);
-    if (code == 0 && atomic_load(&w->untrimmed))
-        code = kv_tables_trim(&w->tables, head, tidy_budget(w), err);
-    else if (code == 0)
-        code = kv_tables_move(&w->tables, head, tidy_budget(w), err);
-    if (code == 0)
-        code = kv_head_write_format(&w->meta, head, err);
-    return end_flush(w, head, code, err);
-}
-
-/* ---- checkpoints ---- */
 
 static int checkpoint_at_once(struct kv_writer *w, raft_index *checkpointed, struct err *err)
 {
     int frames, moved;
-    give_wal(w);
-    write_pace_begin(slice_pause_us(w));
+    writer_give_wal(w);
+    write_pace_begin(writer_slice_pause_us(w));
     int code = sq_checkpoint(w->db, SQLITE_CHECKPOINT_PASSIVE, &frames, &moved, err);
     write_pace_end();
     if (code)
@@ -751,14 +415,14 @@ static int64_t step_pages(const struct kv_writer *w)
 int kv_writer_checkpoint(struct kv_writer *w, raft_index *checkpointed, struct err *err)
 {
     int64_t pages = step_pages(w);
-    int before = w->moved_frames, code = usable(w, err);
+    int before = w->moved_frames, code = writer_usable(w, err);
     if (code)
         return code;
     if (!w->backlog && w->wal_frames - w->moved_frames > pages)
         w->backlog = long_checkpoint_new(sqlite3_db_filename(w->db, "main"), &w->given_up);
     bool unfinished = w->backlog != NULL;
     if (unfinished) {
-        code = long_checkpoint_step(&w->backlog, (uint64_t)pages, slice_pause_us(w),
+        code = long_checkpoint_step(&w->backlog, (uint64_t)pages, writer_slice_pause_us(w),
                                     &w->moved_frames, err);
         unfinished = w->backlog || w->wal_frames - w->moved_frames > pages;
     }
@@ -767,8 +431,8 @@ int kv_writer_checkpoint(struct kv_writer *w, raft_index *checkpointed, struct e
     w->seen_frames = w->wal_frames;
     atomic_store(&w->catching_up, w->backlog || (unfinished && w->moved_frames > before));
     if (code)
-        return atomic_load(&w->given_up) ? usable(w, err) : failed(w, code, err);
-    show(w);
+        return atomic_load(&w->given_up) ? writer_usable(w, err) : writer_failed(w, code, err);
+    writer_show(w);
     return 0;
 }
 

@@ -1,0 +1,192 @@
+/* Flushes a whole memtable to kv.db in one transaction. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "lib/base/check.h"
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
+#include "lib/kv/mirror/mirror.h"
+#include "lib/store/sqlite/write_pace.h"
+#include "lib/store/state/kv_writer_internal.h"
+
+enum {
+    WAL_KEPT_BYTES = 64 << 20,
+    WAL_STEP_BYTES = 8 << 20,
+    /* The budgets of kv_tidy.c: for one step, and in addition for each row of a flush. */
+    TIDY_BYTES = 16 << 20,
+    TIDY_SCARCE_BYTES = 1 << 20,
+    TRIM_ROW_BYTES = 2 * PAGE_BYTES,
+    TRIM_SCARCE_ROW_BYTES = 256,
+};
+
+static int session_flush(struct kv_writer *w, const struct session *s, bool gone, struct err *err)
+{
+    sqlite3_stmt *st = gone ? w->session_delete : w->session_put;
+    int code = sqlite3_bind_text(st, 1, s->client, -1, SQLITE_STATIC);
+    ASSERT(code == SQLITE_OK);
+    if (!gone) {
+        sq_bind_u64(st, 2, s->seq);
+        sq_bind_u64(st, 3, s->fingerprint);
+        code = sqlite3_bind_int(st, 4, s->status);
+        ASSERT(code == SQLITE_OK);
+        sq_bind_u64(st, 5, s->existed);
+        sq_bind_bytes(st, 6, kv_session_batch(s));
+        sq_bind_u64(st, 7, s->version);
+        sq_bind_u64(st, 8, s->timestamp_ms);
+        sq_bind_u64(st, 9, s->used_ms);
+        sq_bind_u64(st, 10, s->used_index);
+        sq_bind_u64(st, 11, kv_session_crc(s));
+    }
+    return sq_done(st, err);
+}
+
+static int membership_flush(struct kv_writer *w, const struct membership *m, struct err *err)
+{
+    struct buf encoded;
+    buf_init(&encoded, LIMIT_MEMBERSHIP_BYTES);
+    size_t len = membership_encode(m, &encoded);
+    ASSERT(len > 0);
+    int code = sq_meta_set_u64(&w->meta, "membership_index", m->configuration.index, err);
+    if (code == 0)
+        code = sq_meta_set_bytes(&w->meta, "membership", slice_of(encoded.data, encoded.len), err);
+    buf_release(&encoded);
+    return code;
+}
+
+static int head_flush(struct kv_writer *w, const struct kv_head *head, struct err *err)
+{
+    int code = sq_meta_set_u64(&w->meta, "applied_index", head->applied, err);
+    if (code == 0)
+        code = sq_meta_set_u64(&w->meta, "applied_term", head->applied_term, err);
+    if (code == 0)
+        code = sq_meta_set_u64(&w->meta, "cluster_time_ms", head->cluster_time_ms, err);
+    if (code == 0)
+        code = sq_meta_set_digest(&w->meta, "digest", head->digest, err);
+    if (code == 0)
+        code = sq_meta_set_u64(&w->meta, "keys", head->keys, err);
+    if (code == 0 && head->membership.configuration.index != w->head.membership.configuration.index)
+        code = membership_flush(w, &head->membership, err);
+    return code ? code : kv_head_write_format(&w->meta, head, err);
+}
+
+/* The WAL may grow to gigabytes while a snapshot or backup is read. Truncating it delays the
+ * syncs of raft.db, so each flush shrinks it by only one step, and keeps the space that the next
+ * flush is likely to need. */
+int writer_begin_flush(struct kv_writer *w, struct err *err)
+{
+    char sql[80];
+    writer_give_wal(w);
+    uint64_t bytes = atomic_load(&w->wal_space);
+    uint64_t kept = 2 * w->wal_needed > WAL_KEPT_BYTES ? 2 * w->wal_needed : WAL_KEPT_BYTES;
+    snprintf(sql, sizeof(sql), "PRAGMA journal_size_limit=%" PRIu64 "; BEGIN IMMEDIATE",
+             bytes > kept + WAL_STEP_BYTES ? bytes - WAL_STEP_BYTES : kept);
+    write_pace_begin(writer_slice_pause_us(w));
+    w->rested_ns = clock_now_ns();
+    return sq_exec(w->db, sql, err);
+}
+
+int writer_end_flush(struct kv_writer *w, struct kv_head *head, int code, struct err *err)
+{
+    uint64_t began_us = clock_now_us();
+    code = writer_finish(w, code, err);
+    atomic_store(&w->commit_us, clock_now_us() - began_us);
+    if (code && atomic_load(&w->given_up)) /* SQLite reports the interrupt as an error */
+        code = writer_usable(w, err);
+    write_pace_end();
+    if (code == 0) {
+        w->head = *head;
+        w->settled = false;
+    }
+    writer_show(w); /* also after a failure, since a full disk leaves a large WAL */
+    mem_free(head);
+    return code;
+}
+
+uint64_t writer_tidy_budget(const struct kv_writer *w)
+{
+    return atomic_load(&w->scarce) ? TIDY_SCARCE_BYTES : TIDY_BYTES;
+}
+
+/* Takes the memtable's header, and switches the file if that is the first in a later format. */
+static int header_flush(struct kv_writer *w, struct kv_head *head, const struct memtable *m,
+                        struct err *err)
+{
+    int code = 0;
+    kv_head_set_header(head, memtable_header(m));
+    if (!state_upgraded(&head->header))
+        return 0;
+    if (head->header.format != w->head.header.format)
+        code = kv_file_switch(w->db, state_format(&w->head.header), head->header.format, err);
+    if (code == 0 && head->header.format >= STATE_FORMAT_4 &&
+        w->head.header.format < STATE_FORMAT_4)
+        code = sq_meta_set_bytes(&w->meta, "tombstones", slice_str(""), err);
+    if (!state_upgraded(&w->head.header)) {
+        head->unmoved[0] = 0; /* the lowest key */
+        head->unmoved_len = head->keys > 0;
+    }
+    return code ? code : kv_tables_upgraded(&w->tables, err);
+}
+
+/* The budget grows with the memtable, so that trimming keeps up. */
+static uint64_t trim_budget(const struct kv_writer *w, const struct memtable *m)
+{
+    uint64_t each = atomic_load(&w->scarce) ? TRIM_SCARCE_ROW_BYTES : TRIM_ROW_BYTES;
+    return writer_tidy_budget(w) + memtable_row_count(m) * each;
+}
+
+int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest *digest,
+                    uint64_t *keys, struct err *err)
+{
+    ASSERT(memtable_first_index(m) == w->head.applied + 1);
+    ASSERT(memtable_event_count(m) == 0 ||
+           (state_upgraded(&w->head.header) && w->head.header.role != MIRROR_COPYING));
+    int code = writer_usable(w, err);
+    if (code)
+        return code;
+    struct kv_head *head = mem_dup(&w->head, sizeof(w->head));
+    head->applied = memtable_last_index(m);
+    head->applied_term = memtable_last_term(m);
+    head->cluster_time_ms = memtable_cluster_time_ms(m);
+    head->membership = *memtable_membership(m);
+    code = writer_begin_flush(w, err);
+    if (code == 0)
+        code = header_flush(w, head, m, err);
+    /* If disk space is scarce, the rows must find the pages of old events free too. */
+    uint64_t budget = trim_budget(w, m);
+    if (code == 0 && state_upgraded(&head->header) && atomic_load(&w->scarce)) {
+        code = kv_tables_trim(&w->tables, head, budget, err);
+        budget = 0;
+    }
+    if (code == 0)
+        code = kv_tables_flush(&w->tables, head, m, budget, err);
+    for (uint32_t i = 0; code == 0 && i < memtable_session_count(m); i++) {
+        bool gone;
+        const struct session *s = memtable_session(m, i, &gone);
+        code = session_flush(w, s, gone, err);
+    }
+    if (code == 0)
+        code = head_flush(w, head, err);
+    code = writer_end_flush(w, head, code, err);
+    if (code == 0) {
+        w->way_made = 0;
+        *digest = w->head.digest;
+        *keys = w->head.keys;
+    }
+    return code;
+}
+
+int kv_writer_make_way(struct kv_writer *w, const struct memtable *m, struct err *err)
+{
+    uint32_t done = w->way_made, count = memtable_row_count(m);
+    int code = writer_usable(w, err);
+    if (code || w->head.unmoved_len == 0 || done == count)
+        return code;
+    code = writer_begin_flush(w, err);
+    if (code == 0)
+        code = kv_tables_move_for(&w->tables, m, &done, writer_tidy_budget(w), err);
+    code = writer_end_flush(w, mem_dup(&w->head, sizeof(w->head)), code, err);
+    if (code)
+        return code;
+    w->way_made = done;
+    return done < count ? err_set(err, ERR_AGAIN, "%s: more values must be moved", w->name) : 0;
+}
