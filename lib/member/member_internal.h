@@ -327,8 +327,10 @@ void dropin_close(struct dropin *d);
 void dropin_free(struct dropin *d);
 void dropin_members_changed(struct member *me);       /* also called when the leader has */
 const char *dropin_describe(const struct member *me); /* why `dropin_closed` holds */
-/* Returns whether the sender belongs to the cluster that this one has left by --force-new-cluster. */
-bool dropin_forced_out(const struct member *me, const struct raft_message *m);
+int dropin_force(struct member *me, struct err *err); /* before the disk thread has the log */
+/* A sender of the cluster that this one has left by --force-new-cluster is not heard. */
+enum dropin_sender { SENDER_HEARD, SENDER_REFUSED, SENDER_FORCED_OUT };
+enum dropin_sender dropin_judge_sender(const struct member *me, const struct raft_message *m);
 #define DROPIN_FORCED_OUT                                                                          \
     (UINT64_C(1) << 52) /* the configuration's index in the refusal of that sender */
 void dropin_told_forced_out(struct member *me, raft_id by);

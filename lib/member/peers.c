@@ -112,8 +112,9 @@ static bool verify(struct member *me, struct http_request *r, const struct peer_
             refuse(me, r, ERR_FORBIDDEN, 0, "this node belongs to no cluster");
         return false;
     }
-    if (dropin_forced_out(me, &m->message)) {
-        refuse(me, r, ERR_FORBIDDEN, DROPIN_FORCED_OUT,
+    const enum dropin_sender sender = dropin_judge_sender(me, &m->message);
+    if (sender != SENDER_HEARD) {
+        refuse(me, r, ERR_FORBIDDEN, sender == SENDER_FORCED_OUT ? DROPIN_FORCED_OUT : 0,
                "%s has been removed by --force-new-cluster", hex64(m->message.from, b));
         return false;
     }

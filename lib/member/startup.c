@@ -231,6 +231,15 @@ static int start_member(struct member *me, const struct log_store_state *s, stru
     return code;
 }
 
+/* The stores are checked first, because the forced entry would hide that the log has lost its end. */
+static int force_if_asked(struct member *me, const struct log_store_state *s, struct err *err)
+{
+    if (!me->dropin || !me->options.etcd->force_new || !s->has_cluster || s->unnamed)
+        return 0;
+    int code = check_stores(me, s, err);
+    return code ? code : dropin_force(me, err);
+}
+
 static int start_stores(struct member *me, struct log_store_state *s, struct err *err)
 {
     struct machine_options machine = {
@@ -291,6 +300,7 @@ static int start_stores(struct member *me, struct log_store_state *s, struct err
     machine.cluster_id = s->has_cluster ? &s->cluster_id : NULL;
     machine.done = me->done;
     code = machine_start(&machine, &me->machine, err);
+    code = code ? code : force_if_asked(me, s, err);
     if (code == 0) {
         me->restored = machine_restored(me->machine);
         space_memtables(me);

@@ -121,6 +121,42 @@ gives_up() { # NAME TEXT
     wait_healthy m1
 }
 
+@test "a forced member whose clock was behind is not taken over by a former leader with a later term" {
+    start_members 1
+    at m1 put kept yes
+    kill_node m1
+    restart_node m1 --force-new-cluster
+    wait_healthy m1
+    refuses_heartbeat() { # JQ_CONDITION
+        member_get m1 /status | jq -c '{v: 1, cluster, from: "00000000000000aa", to: .members[0].id, type: "heartbeat",
+            term: (.term + 86400e6), commit: 0, round: 1, sent_us: 1, digest_index: 0, digest: ("0" * 32)}' |
+            curl -s --json @- "$(peer_url_of m1)/raft/message" | jq -e ".error | (.message | test(\"force-new\")) and $1"
+    }
+    refuses_heartbeat '.configuration_index > 0'
+    kill_node m1
+    start_member m1
+    wait_healthy m1
+    refuses_heartbeat '.configuration_index == null'
+    at m1 put still yes
+}
+
+@test "forcing does not hide that the log is older than the state" {
+    local files
+    start_members 1
+    files=$(data_dir_of m1)/raftkv
+    stop_node m1
+    mkdir "$BATS_TEST_TMPDIR/old"
+    cp -a "$files"/raft.* "$BATS_TEST_TMPDIR/old"
+    restart_node m1
+    wait_healthy m1
+    stop_node m1
+    rm -r "$files"/raft.*
+    cp -a "$BATS_TEST_TMPDIR"/old/* "$files"
+    restart_node m1 --force-new-cluster
+    gives_up m1 'the log is an older copy'
+    run -1 grep 'cluster forced' "$(log_of m1)"
+}
+
 @test "the leader of two members is removed through the other" {
     start_members 2
     local leader=m1 other=m2
@@ -189,10 +225,10 @@ gives_up() { # NAME TEXT
 
 # ---- taking over from etcd
 
-run_as() { # NAME PROGRAM
+run_as() { # NAME PROGRAM [FLAG…]
     stop_or_kill "$1"
     sed -zi "1s|.*|$2|" "$(node_dir "$1")/command"
-    restart_node "$1"
+    restart_node "$1" "${@:3}"
 }
 stop_or_kill() { ! node_runs "$1" || kill_node "$1"; }
 
@@ -223,6 +259,41 @@ teardown() {
     run_as m3 "$MEMBER_PROGRAM"
     wait_healthy m3
     assert_equal "$(value m1 meanwhile) $(value m3 before)" 'yes yes'
+}
+
+@test "a conversion that is stuck is not ready, with or without a leader, and goes on when it can" {
+    local name port
+    start_etcd 3
+    at m1 put before yes
+    for name in m1 m2 m3; do
+        kill_node $name
+    done
+    fails() { http GET "$1" "$2" && [[ $http_status == 503 && $http_body == *"$3"* ]]; } # NAME PATH REASON
+    is_unready() { fails "$1" /readyz "$2" && fails "$1" /health "${3:-$2}"; }
+    free_port port
+    has_formed() { grep -q 'cluster formed' "$(log_of "$1")"; }
+    run_as m1 "$MEMBER_PROGRAM" --election-timeout=50000 --listen-peer-urls="http://127.0.0.1:$port"
+    eventually is_unready m1 'waiting for 2 of the 3 voters' 'RAFT NO LEADER'
+
+    # m2 loses etcd's files before the first election, so the leader never has the logs of a majority. It
+    # reaches m1 only after a restart, which keeps that from voting for one election timeout.
+    run_as m2 "$MEMBER_PROGRAM" --election-timeout=50000
+    eventually has_formed m1
+    run_as m1 "$MEMBER_PROGRAM" --election-timeout=50000 --listen-peer-urls="$(peer_url_of m1)"
+    eventually has_formed m2
+    kill_node m1
+    kill_node m2
+    rm -r "$(data_dir_of m2)"/member/*
+    restart_node m1 --election-timeout=500
+    restart_node m2 --election-timeout=500
+    leader_waits() { is_unready m1 "$1" || is_unready m2 "$1"; }
+    eventually leader_waits "waiting for the data of 2 of etcd's 3 voters"
+    eventually is_unready m1 waiting
+    eventually is_unready m2 waiting
+
+    run_as m3 "$MEMBER_PROGRAM"
+    wait_healthy m1 m2 m3
+    assert_equal "$(value m2 before)" yes
 }
 
 @test "etcd is shut out, its files may be deleted, and newer ones are not overlooked" {

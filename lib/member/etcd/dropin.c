@@ -163,12 +163,8 @@ struct dropin *dropin_new(struct member *me)
 
 int dropin_open_log(struct member *me, struct err *err)
 {
-    struct dropin *d = me->dropin;
     int code = log_store_open(me->dir, DROPIN_LOG_NAME, &me->log_store, &me->stored, err);
-    if (code != 0 || !me->stored.has_cluster)
-        return code;
-    code = origin_verify(d, err);
-    return code == 0 && d->options->force_new && !me->stored.unnamed ? origin_force(d, err) : code;
+    return code == 0 && me->stored.has_cluster ? origin_verify(me->dropin, err) : code;
 }
 
 int dropin_prepare(struct member *me, struct err *err)

@@ -136,7 +136,6 @@ bool dropin_propose(struct dropin *d, struct command *command, struct replica_an
 /* These run before the data directory is opened, and after the log has been. */
 int origin_prepare(struct dropin *d, struct err *err);
 int origin_verify(struct dropin *d, struct err *err);
-int origin_force(struct dropin *d, struct err *err);
 /* Shuts etcd out, and stores d->origin. It blocks. */
 int origin_store(const struct dropin *d, struct err *err);
 

@@ -178,11 +178,18 @@ static raft_term forced_term(raft_term last)
     return (now_s > next ? now_s : next) * FORCED_TERMS;
 }
 
-bool dropin_forced_out(const struct member *me, const struct raft_message *m)
+/* A later range means that the clock was behind at the force, or that this directory is an old copy
+ * of a forced member. Only the flag tells which, so without it the others are not made to exit. */
+enum dropin_sender dropin_judge_sender(const struct member *me, const struct raft_message *m)
 {
     const struct raft *raft = replica_raft(me->replica);
-    return me->dropin && m->term / FORCED_TERMS < raft_term_current(raft) / FORCED_TERMS &&
-           !raft_configuration_find(raft_configuration_latest(raft), m->from);
+    const struct raft_configuration *c = raft_configuration_latest(raft);
+    const uint64_t theirs = m->term / FORCED_TERMS, ours = raft_term_current(raft) / FORCED_TERMS;
+    if (!me->dropin || ours == 0 || theirs == ours || raft_configuration_find(c, m->from))
+        return SENDER_HEARD;
+    if (theirs < ours || me->options.etcd->force_new)
+        return SENDER_FORCED_OUT;
+    return raft_configuration_sole_voter(c, me->id) ? SENDER_REFUSED : SENDER_HEARD;
 }
 
 /* The force may have been a mistake, so nothing is recorded. */
@@ -190,8 +197,9 @@ void dropin_told_forced_out(struct member *me, raft_id by)
 {
     struct err err;
     err_set(&err, ERR_LOCKED,
-            "%s has left this cluster by --force-new-cluster. If that was a mistake, stop it and "
-            "start this member again; otherwise add this one there with an empty directory",
+            "%s has left this cluster by --force-new-cluster. If that was a mistake, stop it, "
+            "move its directory away, and start this member again; otherwise add this one there "
+            "with an empty directory",
             member_name_of(me, by));
     member_give_up(me, &err);
 }
@@ -208,9 +216,8 @@ static int append_membership(struct member *me, const struct membership *m, stru
 }
 
 /* The member keeps its whole log, and appends a configuration in which it is alone. */
-int origin_force(struct dropin *d, struct err *err)
+int dropin_force(struct member *me, struct err *err)
 {
-    struct member *me = d->member;
     const struct log_store_state *s = &me->stored;
     struct membership alone = {
         .configuration = {.count = 1, .members = {{.id = s->member_id, .flags = RAFT_VOTER}}},
