@@ -3,6 +3,7 @@
 # number of its directories, and RAFTKV_SEED the first seed.
 # shellcheck disable=SC2030,SC2031,SC2154
 load helper
+load disk
 
 setup() {
     command -v etcd >/dev/null || skip "etcd is not installed"
@@ -14,19 +15,23 @@ setup() {
 old_ctl() { ETCDCTL_API=3 etcdctl --endpoints "127.0.0.1:$client_port" --command-timeout "${E2E_WAIT_SECONDS}s" "$@"; }
 check() { "$RAFTKV_BIN/raftkv-etcd" check --temp-dir temp "$@"; }
 
+start_old() { # sets $pid
+    mkdir temp
+    etcd --name old --data-dir old --initial-cluster "old=http://127.0.0.1:$peer_port" \
+        --{listen,advertise}-client-urls="http://127.0.0.1:$client_port" \
+        --{listen,initial-advertise}-peer-urls="http://127.0.0.1:$peer_port" 2>old.log 3>&- 4>&- &
+    pid=$!
+    echo $pid >>scripted.pids
+    wait_until "$E2E_WAIT_SECONDS" grep -Eq 'serving .*client (requests|traffic)' old.log
+}
+
 @test "after etcd is killed under random calls, the same keys, history, leases and users are served" {
     /usr/bin/python3 -B "$REPO/tests/e2e/etcd_convert.py" "$(command -v etcd)" "$RAFTKV_BIN/raftkv-etcd" . \
         "$client_port" "$peer_port" "${RAFTKV_SEED:-1}" "${RAFTKV_CONVERSIONS:-4}"
 }
 
 @test "check describes the directory of a running and of a stopped etcd, and names damage" {
-    mkdir temp
-    etcd --name old --data-dir old --initial-cluster "old=http://127.0.0.1:$peer_port" \
-        --{listen,advertise}-client-urls="http://127.0.0.1:$client_port" \
-        --{listen,initial-advertise}-peer-urls="http://127.0.0.1:$peer_port" 2>old.log 3>&- 4>&- &
-    local pid=$!
-    echo $pid >>scripted.pids
-    wait_until "$E2E_WAIT_SECONDS" grep -Eq 'serving .*client (requests|traffic)' old.log
+    start_old
     old_ctl put a 1
     old_ctl put b 2
     check old >running
@@ -47,4 +52,30 @@ check() { "$RAFTKV_BIN/raftkv-etcd" check --temp-dir temp "$@"; }
     run check absent
     [ "$status" = 1 ]
     [ "$(echo old/* temp/*)" = 'old/member temp/*' ]
+}
+
+@test "check warns if the space suffices for the conversion, but not for the whole history" {
+    local needed wanted
+    small_disk 1024
+    ln -s "$small" old
+    start_old
+    head -c 1000000 /dev/zero | tr '\0' x >value
+    old_ctl put a <value
+    old_ctl put a <value
+    kill "$pid"
+    wait "$pid" || true
+    leave_free() { rm -f old/filler && fallocate -l "$(($(free_mib) - $1))M" old/filler; }
+    run -0 check old
+    refute_output --partial 'whole history'
+    needed=$(awk '$1 == "space" { print $3 }' <<<"$output")
+    leave_free $((needed + 1))
+    run -0 check old
+    assert_line --regexp '^Keeping the whole history needs about [0-9]+ MiB'
+    wanted=$(awk '$1 == "Keeping" { print $7 }' <<<"$output")
+    leave_free $((wanted + 1))
+    run -0 check old
+    refute_output --partial 'whole history'
+    leave_free $((needed - 3))
+    run -7 check old
+    refute_output --partial 'whole history'
 }
