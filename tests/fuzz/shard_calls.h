@@ -19,18 +19,9 @@ static const struct api_request sample_condition = {.condition = {CONDITION_VERS
                                 sample_txn = {.txn.encoded = BYTES("steps")},
                                 sample_version = {.version = 21}, sample_plain = {0};
 static const struct api_request sample_scan = {
-    .scan = {BYTES("prefix"),
-             BYTES(""),
-             BYTES("end"),
-             BYTES("cursor"),
-             API_YES,
-             API_NO,
-             22,
-             23,
-             true,
-             true,
-             BYTES("index"),
-             {BYTES("eq"), BYTES("gt"), BYTES("gte"), BYTES("lt"), BYTES("lte")}}};
+    .scan = {BYTES("prefix"), BYTES(""), BYTES("end"), BYTES("cursor"), API_YES, API_NO, 22, 23,
+             true, true, .index = BYTES("index"),
+             .bounds = {BYTES("eq"), BYTES("gt"), BYTES("gte"), BYTES("lt"), BYTES("lte")}}};
 static const struct api_request sample_range = {
     .range = {
         {BYTES("from"), BYTES("to")}, 24, 25, -26, 27, 28, 29, FIELD_LEASE, true, true, true}};
