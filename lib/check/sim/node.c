@@ -132,6 +132,7 @@ static void turn(struct sim_node *n)
 {
     n->due_us[SIM_DUE_TURN] = UINT64_MAX;
     n->ledger.wall_ms = sim_wall_ms(n);
+    n->ledger.wall_read_us = sim_clock(n);
     sim_zones_turn(n);
     sim_health_turn(n);
     sim_discovery_turn(n);

@@ -7,6 +7,7 @@
 void audit_start(struct sim_node *n)
 {
     n->ledger = (struct ledger){.wall_ms = sim_wall_ms(n),
+                                .wall_read_us = sim_clock(n),
                                 .time_ms = state_cluster_time_ms(n->state),
                                 .applied = n->handed,
                                 .has_leases = state_header(n->state)->leases > 0,
@@ -136,7 +137,7 @@ void audit_command(struct sim_node *n, struct sim_op *op, const struct command *
     l->writes++;
     l->write_bytes += op->bytes;
     l->write_footprint += entry_footprint(op->weight);
-    SIM_MUST(n, c->wall_ms == l->wall_ms,
+    SIM_MUST(n, c->wall_ms == l->wall_ms + (sim_clock(n) - l->wall_read_us) / 1000,
              "stamps a write with a time that differs from its wall clock");
     audit_time(n, c);
 }

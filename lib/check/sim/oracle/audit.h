@@ -55,7 +55,7 @@ struct ledger {
     uint32_t writes, reads; /* pending client requests */
     uint64_t write_bytes, write_footprint;
     bool stopping;
-    uint64_t wall_ms;
+    uint64_t wall_ms, wall_read_us; /* the last reading of the wall clock, and its own clock then */
     uint64_t time_ms; /* the highest cluster time of the entries that it has applied */
     /* When it became leader, its cluster time then, and the highest cluster time of any node
      * then. */
