@@ -2,6 +2,7 @@
 #include <bsd/sys/endian.h>
 
 #include "lib/base/mem.h"
+#include "lib/kv/shard/shard_page.h"
 #include "lib/member/maintenance.h"
 #include "lib/server/server_internal.h"
 
@@ -62,7 +63,8 @@ struct hash {
     /* The progress, which is written on the state machine thread. */
     kv_version present, compacted;
     uint32_t crc;
-    struct buf visited; /* the next slice begins after this key */
+    struct buf visited;       /* the next slice begins after this key */
+    struct shard_border from; /* in a shard: the range of the map that it has reached */
 };
 
 /* Members of different releases must agree, so this encoding cannot change. */
@@ -88,11 +90,28 @@ static int hash_begin(struct hash *h, struct kv_read *r, const struct state *sta
     h->compacted = compacted > STATE_FIRST_VERSION || header->compacted > 0 ? compacted : 0;
     h->crc = 0;
     buf_clear(&h->visited);
+    h->from.len = 0;
     r->seen = h->at ? h->at : h->present;
     if (r->seen > h->present)
         return err_set(err, ERR_FUTURE_VERSION, "version %llu does not exist yet",
                        (unsigned long long)r->seen);
     return h->at && h->at < compacted ? ERR_COMPACTED : 0;
+}
+
+/* A shard also holds keys that it does not own, and keys that have come without their history. The hash therefore
+ * covers one range of the map at a time. Returns ERR_WRONG_SHARD if that is another shard's. */
+static int clip_to_range(struct hash *h, struct state *state, struct state_scan *scan,
+                         struct err *err)
+{
+    if (state_header(state)->shard_revision == 0)
+        return 0;
+    const struct shard_map *map = state_shards(state, err);
+    if (!map)
+        return err->code;
+    const struct shard_row *row = shard_row_of(map, shard_key(&h->from));
+    scan->start = shard_key(&h->from);
+    scan->end = shard_row_range(map, row).high;
+    return !shard_owns_row(map, row) ? ERR_WRONG_SHARD : scan->at < row->epoch ? ERR_COMPACTED : 0;
 }
 
 static int hash_evaluate(struct kv_read *r, struct state *state, struct err *err)
@@ -104,15 +123,22 @@ static int hash_evaluate(struct kv_read *r, struct state *state, struct err *err
     if (code != 0)
         return code;
     buf_init(&visited, LIMIT_KEY_BYTES);
-    const struct state_scan scan = {.after = slice_of(h->visited.data, h->visited.len),
-                                    .limit = HASH_SLICE_ROWS,
-                                    .bytes_max = HASH_SLICE_BYTES,
-                                    .at = r->seen,
-                                    .visited = &visited};
-    code = state_scan(state, &scan, hash_row, h, &more, err);
+    struct state_scan scan = {.after = slice_of(h->visited.data, h->visited.len),
+                              .limit = HASH_SLICE_ROWS,
+                              .bytes_max = HASH_SLICE_BYTES,
+                              .at = r->seen,
+                              .visited = &visited};
+    code = clip_to_range(h, state, &scan, err);
+    if (code != 0 && code != ERR_WRONG_SHARD)
+        return code;
+    struct shard_border end;
+    shard_border_set(&end, scan.end);
+    scan.end = shard_key(&end);
+    code = code ? 0 : state_scan(state, &scan, hash_row, h, &more, err);
     buf_release(&h->visited);
     h->visited = visited;
-    if (code == 0 && more)
+    h->from = more ? h->from : end;
+    if (code == 0 && (more || end.len > 0))
         r->rest = READ_CONTINUES;
     return code;
 }
