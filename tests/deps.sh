@@ -21,7 +21,7 @@ for_tests=(
 for_go=(golang-go golang-etcd-server-dev)
 for_lint=(clang-format clang-tidy cppcheck shellcheck flake8 eslint node-typescript git patch man-db "${for_go[@]}")
 for_fuzz=(clang libclang-rt-dev)
-for_bench=("${for_demo[@]}" wrk nghttp2-client python3 procps)
+for_bench=("${for_demo[@]}" wrk nghttp2-client python3 procps time)
 for_package=(dpkg-dev lintian mmdebstrap buildah systemd-container python3-kubernetes python3-yaml)
 # Unlike other servers, PostgreSQL is installed, because Patroni's tests need its system user.
 for_etcd_clients=(python3-etcd3gw "${for_go[@]}" patroni postgresql python3-etcd python3-dnspython)

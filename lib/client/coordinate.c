@@ -45,6 +45,28 @@ int client_txn(struct client *c, struct slice body, struct client_reply *reply,
     return client_call_target(c, &call, &target, code, reply, err);
 }
 
+static int accept_txn_version(const struct call *call, struct client_reply *reply, struct err *err)
+{
+    (void)call;
+    int code = reply_txn_version(reply_body(reply), &reply->version, err);
+    reply->has_version = code == 0;
+    return code;
+}
+
+int client_txn_write(struct client *c, struct slice key, struct slice body,
+                     struct client_reply *reply, struct err *err)
+{
+    struct call call = {.kind = CALL_WRITE,
+                        .method = "POST",
+                        .target = "/txn",
+                        .format3 = true,
+                        .body = body,
+                        .content_type = "application/json",
+                        .home = key,
+                        .accept = accept_txn_version};
+    return client_call(c, &call, reply, err);
+}
+
 /* Accepts the reply to a put, or to an addition if the call wants the sum. */
 static int accept_written(const struct call *call, struct client_reply *reply, struct err *err)
 {

@@ -13,6 +13,10 @@
  * versions that were found from the reply's body. */
 int client_txn(struct client *c, struct slice body, struct client_reply *reply,
                struct reply_txn *txn, struct err *err);
+/* The same for a large transaction that writes, and whose results are not needed. It parses neither, so the caller names
+ * one of the keys. */
+int client_txn_write(struct client *c, struct slice key, struct slice body,
+                     struct client_reply *reply, struct err *err);
 /* Adds to the decimal integer under `key`. Sets reply->version and `sum`. */
 int client_add(struct client *c, struct slice key, int64_t amount, struct client_reply *reply,
                int64_t *sum, struct err *err);

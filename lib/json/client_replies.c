@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "lib/base/json_text.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 #include "lib/json/api.h"
@@ -257,6 +258,25 @@ int reply_txn_decode(struct slice body, struct reply_txn *txn, struct err *err)
     if (code != 0)
         reply_txn_release(txn);
     return code;
+}
+
+static bool take_version(void *version, struct json_text *t, struct slice name)
+{
+    return json_text_is(name, "version") ? json_text_u64(t, JSON_INTEGER_MAX, version)
+                                         : json_text_skip(t);
+}
+
+int reply_txn_version(struct slice body, uint64_t *version, struct err *err)
+{
+    struct json_text t;
+    struct buf scratch;
+    *version = 0;
+    buf_init(&scratch, body.len);
+    json_text_init(&t, body, &scratch);
+    bool valid = json_text_object(&t, take_version, version) && json_text_end(&t) &&
+                 (*version > 0 || json_text_fail(&t, "the field 'version' is missing"));
+    buf_release(&scratch);
+    return valid ? 0 : err_set(err, ERR_BAD_REQUEST, "%s", t.why);
 }
 
 static bool branch_writes(const json_t *branch)

@@ -54,6 +54,8 @@ struct reply_txn {
 };
 int reply_txn_decode(struct slice body, struct reply_txn *txn, struct err *err);
 void reply_txn_release(struct reply_txn *txn);
+/* Reads only the version of that reply, without building a tree of the results. */
+int reply_txn_version(struct slice body, uint64_t *version, struct err *err);
 /* Returns false if the body of POST /txn has no operation but get. */
 bool request_txn_writes(struct slice body);
 /* Finds a key that the body of POST /txn or POST /batch names. The caller releases `key` in any case. */

@@ -18,7 +18,7 @@ delete_and_revert() { # PREFIX
     version=$(curl -sf "$url/kv?limit=1" | jq .index)
     ctl delete --prefix "$1"
     ctl revert --prefix "$1" --to "$version"
-    echo "$(<"$dir/time") for $(cut -d , -f 1 "$dir/answer")"
+    echo "$(<"$dir/time") for $(tail -n 1 "$dir/answer" | cut -d , -f 1)"
 }
 
 node_options=(--history-size 2GiB)

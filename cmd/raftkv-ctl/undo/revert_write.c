@@ -90,7 +90,9 @@ static int send_many(struct ctl *c, const struct row *steps, size_t count, struc
     int code = put_list("{\"if\":[{", put_condition, steps, count, &body);
     code = code ? code : put_list("}],\"then\":[{", put_operation, steps, count, &body);
     code = code ? code : buf_append_str(&body, "}]}");
-    code = code ? code : client_txn(c->client, slice_of(body.data, body.len), &c->reply, NULL, err);
+    code = code ? code
+                : client_txn_write(c->client, steps->key, slice_of(body.data, body.len), &c->reply,
+                                   err);
     buf_release(&body);
     return code;
 }
