@@ -1,8 +1,11 @@
-/* The responses of a node (debug.c, survey.c), how to request them, and conversions between bytes and text. */
+/* The responses of a node (debug.c, survey.c), and how to request them. */
 
 /**
  * @typedef {{key?: string, key_base64?: string, value?: string, value_base64?: string}} Bytes
- * @typedef {Bytes & {version: number, lease?: string}} Item
+ * @typedef {Bytes & {version: number, timestamp: number, created?: number, writes?: number, lease?: string,
+ *     folder?: boolean}} Item
+ * @typedef {{message: string, outcome?: string, code?: string, version?: number, oldest?: number,
+ *     owner?: {cluster: string}, found?: (Bytes & {held: boolean})[]}} ApiError
  * @typedef {Bytes & {index: number, term: number, kind?: string, op?: string, lease?: string,
  *     keys: number, key_bytes: number}} Entry
  * @typedef {{number: number, at_us: number, term: number, decision: string, kind: string,
@@ -37,13 +40,14 @@ const API_ROOT = location.origin + location.pathname.replace(/\/?$/, '/');
 
 /** A request that failed. Its message is a sentence for the user, which gives the outcome of a write. */
 class Failure extends Error {
-    /** @param {string} method @param {{message: string, outcome: string, code?: string, version?: number}} error */
-    constructor(method, {message, outcome, code, version}) {
+    /** @param {string} method @param {ApiError} error */
+    constructor(method, error) {
+        const {message, outcome, code} = error;
         super(method === 'GET' ? `The read failed: ${message}.` : outcome === 'not_applied' ? `Not done: ${message}.`
             : `${code === 'timeout' ? 'Timed out' : `No result (${message})`}; it may still take effect.`);
         this.code = code;
         this.reason = message;
-        this.version = version || 0;
+        this.details = error;
     }
 }
 
@@ -61,7 +65,8 @@ const pageHeaders = () => ({'RaftKV-Page': '1', ...session.token && {Authorizati
 async function call(method, path, body, headers, timeoutMs = 8000) {
     const abort = new AbortController(), timer = setTimeout(() => abort.abort(), timeoutMs);
     const json = body && !(body instanceof Uint8Array);
-    let error = {message: 'the node did not answer', outcome: 'unknown', code: ''};
+    /** @type {ApiError} */
+    let error = {message: 'the node did not answer', outcome: 'unknown'};
     try {
         const response = await fetch(API_ROOT + path, {method, signal: abort.signal, cache: 'no-store',
             body: body instanceof Uint8Array ? body : JSON.stringify(body),
@@ -82,64 +87,93 @@ async function call(method, path, body, headers, timeoutMs = 8000) {
     throw new Failure(method, error);
 }
 
+/** Yields the pages of several scans, one scan after the other.
+ * @param {string[]} queries @param {string} repeated the parameters that a cursor does not remember
+ * @returns {AsyncGenerator<{items: Item[], index: number}>} */
+async function* scanPages(queries, repeated, route = '') {
+    for (let query of queries) {
+        while (query) {
+            const page = await readPage(`${route}kv?${repeated}&${query}`);
+            yield page;
+            query = page.next && `cursor=${page.next}`;
+        }
+    }
+}
+
+/**
+ * @typedef {Bytes & {version: number, op: string, expired?: boolean, before?: Item}} Change
+ * @typedef {{next: number, timestamp?: number, events?: Change[], error?: ApiError}} WatchLine
+ */
+
+/** Passes each line of a watch to `take`, and returns the error that has ended it. An EventSource is not used,
+ * because it could carry a token only in its URL.
+ * @param {string} path @param {AbortSignal} signal @param {(line: WatchLine, length: number) => void} take
+ * @returns {Promise<ApiError>} */
+async function readWatch(path, signal, take) {
+    /** @type {ApiError} */
+    let error = {message: 'the connection was lost'};
+    try {
+        const response = await fetch(API_ROOT + path,
+            {signal, cache: 'no-store', headers: {...pageHeaders(), Accept: 'application/x-ndjson', 'RaftKV-Direct': '1'}});
+        if (!response.ok || !response.body) {
+            error.message = `HTTP status ${response.status}`;
+            error = (await response.json()).error || error;
+        } else {
+            for await (const text of linesOf(response.body)) {
+                const line = JSON.parse(text);
+                error = line.error || error;
+                if (!signal.aborted)
+                    take(line, text.length);
+            }
+        }
+    } catch {
+        // `error` describes how far the request got. A stream that is cut off may end inside a line.
+    }
+    if (error.code === 'unauthenticated')
+        credentialsRefused(error.message);
+    return error;
+}
+
+/** @param {ReadableStream<Uint8Array>} body */
+async function* linesOf(body) {
+    const reader = body.getReader(), decoder = new TextDecoder();
+    let rest = '';
+    for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+        const lines = (rest + decoder.decode(chunk.value, {stream: true})).split('\n');
+        rest = lines.pop() || '';
+        yield* lines.filter(Boolean);
+    }
+}
+
+/** Returns a function that runs the task if it is due, or if its argument is true. After each run the task rests for
+ * `restMs`, or for as long as it has taken. A hidden page asks nothing.
+ * @param {number} restMs @param {() => Promise<unknown>} task */
+function poller(restMs, task) {
+    let dueAt = 0;
+    return async (now = false) => {
+        const began = performance.now();
+        if (!now && (document.hidden || began < dueAt))
+            return;
+        dueAt = Infinity;
+        await task().finally(() => { dueAt = performance.now() + Math.max(restMs, performance.now() - began); });
+    };
+}
+
+/** Empties the element `id`, and takes it away from the task that would report there.
+ * @param {string} id */
+function retract(id) {
+    show(id);
+    return $(id).dataset.turn = String(Number($(id).dataset.turn || 0) + 1);
+}
+
 /**
  * Runs a task, and shows its result or its error in the element `id`, unless a later task has taken the element.
  * @param {string} id @param {() => Promise<Child | Child[]>} task
  */
 async function report(id, task) {
-    const turn = $(id).dataset.turn = String(Number($(id).dataset.turn || 0) + 1);
+    const turn = retract(id);
     show(id, '…');
     const said = await task().catch(error => el('span', {class: 'bad'}, error.message));
     if ($(id).dataset.turn === turn)
         show(id, said);
 }
-
-/* ---- bytes ---- */
-
-/** @param {string} text */
-const utf8 = text => new TextEncoder().encode(text);
-
-/** @param {Bytes} item @param {'key' | 'value'} name */
-function bytesOf(item, name) {
-    const encoded = name === 'key' ? item.key_base64 : item.value_base64;
-    return encoded ? Uint8Array.from(atob(encoded), c => c.charCodeAt(0)) : utf8(item[name] || '');
-}
-
-/** @param {Uint8Array} bytes */
-const latin1 = bytes => Array.from(bytes, byte => String.fromCharCode(byte)).join('');
-
-/** @param {Iterable<number>} bytes @param {string} prefix */
-const hex = (bytes, prefix) =>
-    Array.from(bytes, byte => prefix + byte.toString(16).toUpperCase().padStart(2, '0')).join('');
-
-/** Percent-encodes bytes for a query. Common characters stay as they are, so that long keys fit.
- * @param {Uint8Array} bytes */
-const inQuery = bytes => latin1(bytes).replace(/[^\w./-]/g, c => hex([c.charCodeAt(0)], '%'));
-
-/** @param {Uint8Array} a @param {Uint8Array} b */
-const sameBytes = (a, b) => a.length === b.length && a.every((byte, i) => byte === b[i]);
-
-/** Returns a key in the form in which a node sends it: as text if it is UTF-8, and in base64 otherwise.
- * @param {Uint8Array} key @returns {Bytes} */
-function asItem(key) {
-    const text = new TextDecoder('utf-8', {ignoreBOM: true}).decode(key);
-    return sameBytes(utf8(text), key) ? {key: text} : {key_base64: btoa(latin1(key))};
-}
-
-/**
- * Returns text in which every byte is visible. \xNN replaces backslashes, invisible characters, characters
- * that change the direction of writing, and bytes that are not UTF-8.
- * @param {Bytes} item @param {'key' | 'value'} name
- */
-function escaped(item, name, lengthMax = Infinity) {
-    const text = item[name];
-    if (text !== undefined)
-        return text.slice(0, lengthMax).replace(/[\\\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, c => hex(utf8(c), '\\x'));
-    return latin1(bytesOf(item, name).subarray(0, lengthMax))
-        .replace(/\\|[^ -~]/g, c => hex([c.charCodeAt(0)], '\\x'));
-}
-
-/** @param {string} text */
-const unescaped = text => Uint8Array.from(
-    latin1(utf8(text)).replace(/\\x([0-9a-f]{2})/gi, (_, digits) => String.fromCharCode(parseInt(digits, 16))),
-    c => c.charCodeAt(0));

@@ -1,126 +1,226 @@
-/* The key browser, which lists keys page by page. A slash in a key separates folders. */
+/* The view of keys, and its list: one page of a folder, or of the keys that a search finds. A slash separates folders. */
 
-const ROWS_A_PAGE = 10, KEY_SHOWN = 200, SLASH = 0x2f;
+const ROWS_A_PAGE = 50;
+const VALUES_LISTED_BYTES = 256 << 10; // After this much, the rest of a page is listed without values.
+const SEARCHED_KEYS = 2000000; // A search then pauses, and offers to go on.
 
-/** @typedef {{key: Uint8Array, item?: Item}} Row a key with its item, or a folder without one */
+/**
+ * @typedef {{key: string, item: Item}} Row
+ * @typedef {{prefix: string, start: string, flat: boolean, contains: string, values: boolean}} Listing
+ * @typedef {{rows: Row[], next: string, note: string}} Listed `next` is the first key of the next page, if there is one
+ */
 
 const browser = {
-    prefix: new Uint8Array(),
-    starts: [new Uint8Array()], // The first key of each page, up to the one that is shown.
-    rows: /** @type {Row[]} */ ([]), // The rows that are shown, and the first row of the next page.
+    listing: /** @type {Listing} */ ({prefix: '', start: '', flat: false, contains: '', values: false}),
+    rows: /** @type {Row[]} */ ([]),
+    next: '',
+    note: '',
+    failure: '',
     requests: 0, // Only the answer to the latest request is shown.
     pending: 0, // The number of requests that have not been answered.
 };
 
-/** Returns the row that stands for an item: the item itself, or the folder below `prefix` that holds it.
- * @param {Item} item @param {Uint8Array} prefix @returns {Row} */
-function rowOf(item, prefix) {
-    const key = bytesOf(item, 'key'), slash = $('folders').checked ? key.indexOf(SLASH, prefix.length) : -1;
-    return slash < 0 ? {key, item} : {key: key.subarray(0, slash + 1)};
-}
+/** @param {Item} item @returns {Row} */
+const rowOf = item => ({key: bytesOf(item, 'key'), item});
 
-/** Fetches one row more than a page shows. A scan that ends inside a folder continues after the folder, so
- * the number of requests does not depend on how many keys the folders hold.
- * @param {Uint8Array} prefix @param {Uint8Array} start */
-async function fetchRows(prefix, start) {
-    /** @type {Row[]} */
-    const rows = [];
-    for (let queries = readableQueries(prefix, start); queries.length > 0 && rows.length <= ROWS_A_PAGE;) {
-        const page = await readPage(`${keyRoute()}kv?limit=${ROWS_A_PAGE + 1}&${queries[0]}`);
-        for (const row of /** @type {Item[]} */ (page.items).map(item => rowOf(item, prefix)))
-            if (rows.length === 0 || !sameBytes(row.key, lastOf(rows).key))
-                rows.push(row);
-        const last = lastOf(rows);
-        if (!page.next)
-            queries.shift();
-        else if (page.items.length === 0 || last.item) // A page that ends at the border of a shard may be empty.
-            queries[0] = `cursor=${page.next}`;
-        else
-            queries = readableQueries(prefix, Uint8Array.from([...last.key.subarray(0, -1), SLASH + 1]));
+/** Fetches a page and the first row of the next one.
+ * @param {Listing} listing @param {Row[]} rows that were fetched already @returns {Promise<Listed>} */
+async function fetchRows(listing, rows = [], keysOnly = '') {
+    const queries = readableQueries(listing.prefix, rows.length > 0 ? lastOf(rows).key : listing.start);
+    const repeated = `limit=${ROWS_A_PAGE + 2}${listing.flat ? '' : '&delimiter=/'}`;
+    let bytes = 0;
+    for await (const {items} of scanPages(queries.map(query => query + keysOnly), repeated, keyRoute())) {
+        // Two ranges of a user's rights may lie in the same folder.
+        rows.push(...items.map(rowOf).filter(({key}) => rows.length === 0 || key > lastOf(rows).key));
+        bytes += items.reduce((sum, item) => sum + (item.value || item.value_base64 || '').length, 0);
+        if (rows.length > ROWS_A_PAGE)
+            break;
+        if (bytes > VALUES_LISTED_BYTES)
+            return fetchRows(listing, rows, '&keys_only');
     }
-    return rows.slice(0, ROWS_A_PAGE + 1);
+    return {rows: rows.slice(0, ROWS_A_PAGE), next: rows.length > ROWS_A_PAGE ? rows[ROWS_A_PAGE].key : '',
+        note: rows.length > 0 ? '' : queries.length > 0 ? 'There are no keys here.' : 'Your roles allow reading no key here.'};
 }
 
-/** @param {Row} row @param {number} i */
-const drawRow = ({key, item}, i) => el('tr', {},
-    el('td', {}, button(escaped(asItem(key), 'key', KEY_SHOWN), 'open', i)),
-    item ? el('td', {}, escaped(item, 'value', KEY_SHOWN)) : el('td', {class: 'dim'}, 'folder'),
-    el('td', {}, item && String(item.version)));
-
-/** @param {number[]} versions */
-const versionHeading = versions =>
-    el('th', {class: versions.some(v => String(v).length > INDEX_DIGITS_MAX) ? 'long' : ''}, 'Version');
+/** Reads keys until a page of them matches. A node has no search, so this takes as long as a scan.
+ * @param {Listing} listing @param {() => boolean} wanted @returns {Promise<Listed>} */
+async function searchRows({prefix, start, contains, values}, wanted) {
+    const needle = (textOf(contains) || escaped(contains)).toLowerCase(), rows = /** @type {Row[]} */ ([]);
+    /** @param {Item} item @param {'key' | 'value'} name */
+    const has = (item, name) => (item[name] || escaped(bytesOf(item, name))).toLowerCase().includes(needle);
+    const queries = readableQueries(prefix, start).map(query => values ? query : `${query}&keys_only`);
+    let searched = 0;
+    const listed = (next = '', more = '') => ({rows, next, note: `${rows.length} of ${counted(searched, 'key')} match${more}.`});
+    for await (const {items} of scanPages(queries, 'limit=10000', keyRoute())) {
+        for (const item of items) {
+            const matches = has(item, 'key') || (values && has(item, 'value'));
+            if ((matches && rows.length === ROWS_A_PAGE) || searched === SEARCHED_KEYS)
+                return listed(bytesOf(item, 'key'), ', and the next page searches on');
+            searched++;
+            if (matches)
+                rows.push(rowOf(item));
+        }
+        if (!wanted())
+            break;
+        Object.assign(browser, listed('', ' so far; still searching'));
+        showKeys();
+    }
+    return listed();
+}
 
 /** Returns false if the keys could not be read. */
 async function listKeys() {
-    const request = ++browser.requests;
+    const request = ++browser.requests, {listing} = browser, wanted = () => request === browser.requests;
     let failure = '';
     browser.pending++;
-    const rows = await fetchRows(browser.prefix, lastOf(browser.starts)).catch(error => {
+    const listed = await (listing.contains ? searchRows(listing, wanted) : fetchRows(listing)).catch(error => {
         failure = error.message;
-        return /** @type {Row[]} */ ([]);
+        return {rows: [], next: ''};
     });
     browser.pending--;
-    if (request === browser.requests)
-        showKeys(rows, failure);
+    if (wanted()) {
+        Object.assign(browser, listed, {failure});
+        showKeys();
+    }
     return !failure;
 }
 
-/** @param {Row[]} rows @param {string} failure */
-function showKeys(rows, failure) {
-    browser.rows = rows;
-    $('up').disabled = browser.prefix.length === 0;
-    $('previous').disabled = browser.starts.length === 1;
-    $('next').disabled = rows.length <= ROWS_A_PAGE;
-    const when = new Date().toString().slice(4, 24);
-    show('keys', el('caption', {class: 'dim'}, failure || (rows.length === 0 && 'No keys were found.'),
-        ` Page ${browser.starts.length}, as of ${when}.`),
-    rows.length > 0 && el('tr', {}, el('th', {}, 'Key'), el('th', {}, 'Value'),
-        versionHeading(rows.map(({item}) => item ? item.version : 0))),
-    rows.slice(0, ROWS_A_PAGE).map(drawRow));
+/** @param {string} key */
+const keyLink = key => link(escaped(key, KEY_SHOWN), 'keys', {prefix: folderOf(key), key}, asRow());
+
+/** Returns a table of keys, in which `named` draws the first cell of each row.
+ * @param {Row[]} rows @param {(row: Row) => Child} named */
+const drawRows = (rows, named) => rows.length > 0 && [
+    el('tr', {}, el('th', {}, 'Key'), el('th', {}, 'Value'), el('th', {class: 'brief optional'}, 'Changed')),
+    ...rows.map(row => el('tr', {class: row.item.folder ? 'folder' : ''}, el('td', {class: 'bytes'}, named(row)),
+        el('td', {class: 'bytes'}, row.item.lease && el('span', {class: 'tag'}, 'lease'),
+            'value' in row.item || 'value_base64' in row.item ? preview(row.item)
+                : el('span', {class: 'dim'}, row.item.folder ? 'folder' : 'not loaded')),
+        el('td', {class: 'brief optional dim'}, !row.item.folder && wallTime(row.item.timestamp))))];
+
+function showKeys() {
+    const {query} = here, folder = folderOf(browser.listing.prefix), focused = $('keys').contains(document.activeElement);
+    show('keys', tableNote(browser.note, browser.failure), drawRows(browser.rows, ({key, item}) => link(
+        escaped(key.startsWith(folder) && key.slice(folder.length) || key, KEY_SHOWN), 'keys',
+        item.folder ? {prefix: key} : {...query, key, new: ''}, asRow(!item.folder && key === query.key))));
+    show('key-pages', pageLinks('start', browser.next));
+    if (focused && !$('keys').contains(document.activeElement))
+        focusRow(0);
 }
 
-/** Shows the first page of the keys that begin with `prefix`.
- * @param {Uint8Array} prefix */
-function browse(prefix) {
-    $('prefix').value = escaped(asItem(prefix), 'key');
-    browser.prefix = prefix;
-    browser.starts = [new Uint8Array()];
-    browser.rows = [];
-    listKeys();
+/** Returns a link to each folder on the way to a key or a prefix.
+ * @param {string} path */
+function crumbs(path) {
+    let prefix = '';
+    return [link('Keys', 'keys'), ...(path.match(/[^/]*\/|[^/]+/g) || []).flatMap(name => {
+        prefix += name;
+        return [el('span', {class: 'dim', 'aria-hidden': 'true'}, ' › '),
+            el('bdi', {}, name.endsWith('/') ? link(escaped(name, 60), 'keys', {prefix}) : escaped(name, 60))];
+    })];
 }
 
-actions.open = i => {
-    const row = browser.rows[Number(i)];
-    if (row && row.item)
-        report('outcome', () => readKey(row.key));
-    else if (row)
-        browse(row.key);
-};
+/** @param {string} prefix */
+const mayDeleteAll = prefix => [may.read, may.write].every(ranges =>
+    ranges.some(({low, high}) => low <= prefix && prefixRange(prefix).high <= high));
 
-actions.up = () => browse(browser.prefix.subarray(0, browser.prefix.subarray(0, -1).lastIndexOf(SLASH) + 1));
+function showFolder() {
+    const {prefix} = browser.listing, limited = !may.admin && !mayDeleteAll('');
+    /** @param {string} verb @param {KeyRange[]} ranges */
+    const covered = (verb, ranges) => ranges.length === 0 ? [] : [`You may ${verb} `, ...ranges.slice(0, 8).flatMap((range, i) =>
+        [i > 0 && ', ', link(rangeWords(range), 'keys', {prefix: folderAround(range)})]), ranges.length > 8 ? ' and more. ' : '. '];
+    show('crumbs', crumbs(prefix));
+    show('covered', limited && (JSON.stringify(may.read) === JSON.stringify(may.write) ? covered('read and write', may.read)
+        : [...covered('read', may.read), ...covered('write', may.write)]));
+    show('folder-actions', may.write.length > 0 && link('New key', 'keys', {...here.query, key: '', new: '1'}, AS_BUTTON),
+        views.undo.allowed() && link('Compare and undo', 'undo', {prefix}, AS_BUTTON),
+        lookup.indexes.length > 0 && link('Indexes', 'lookup', {}, AS_BUTTON),
+        upgraded() && prefix.endsWith('/') && mayDeleteAll(prefix) && button('Delete folder', 'deleteFolder', '', 'danger'));
+}
 
-actions.next = () => {
-    const [first] = browser.rows.splice(ROWS_A_PAGE); // A second click before the answer finds none.
-    if (first) {
-        browser.starts.push(first.key);
-        listKeys();
+/** Returns how a question before a destructive change names the cluster. */
+const inCluster = () => `in the cluster at ${location.host}`;
+
+/** @param {string} prefix */
+async function deleteFolder(prefix) {
+    const range = `prefix=${inQuery(prefix)}&timeout=60s`, stillHere = whileHere();
+    const {count, index} = await call('GET', `kv?count&${range}`, undefined, undefined, 65000);
+    if (!stillHere() || !confirm(`Delete ${counted(count, 'key')} below ${escaped(prefix, KEY_SHOWN)} ${inCluster()}?`))
+        return '';
+    const to = momentOf(prefix, String(index), Date.now());
+    let deleted = 0, failure = '';
+    for (let more = true; more;) {
+        const answer = await call('DELETE', `kv?${range}`, undefined, undefined, 65000).catch(error => {
+            failure = error.message;
+            return {deleted: 0, more: false};
+        });
+        deleted += answer.deleted;
+        more = answer.more;
     }
-};
-
-actions.previous = () => {
-    if (browser.starts.length > 1)
-        browser.starts.pop();
     listKeys();
+    return [`Deleted ${counted(deleted, 'key')}. `, failure && el('span', {class: 'bad'}, `${failure} `), link('Undo', 'undo', {prefix, to})];
+}
+
+actions.deleteFolder = () => report('swept', () => deleteFolder(browser.listing.prefix));
+
+/** @param {boolean} returned */
+function enterKeys(returned) {
+    const {prefix = '', start = '', flat, contains = '', values, key} = here.query;
+    const listing = {prefix, start, flat: Boolean(flat), contains, values: Boolean(values)};
+    const moved = JSON.stringify(listing) !== JSON.stringify(browser.listing), picking = $('keys').contains(document.activeElement);
+    browser.listing = listing;
+    $('keys-view').classList.toggle('opened', Boolean(key || here.query.new));
+    if (moved || returned) {
+        $('prefix').value = escaped(prefix);
+        $('contains').value = textOf(contains) || '';
+        $('folders').checked = !flat;
+        $('in-values').checked = Boolean(values);
+        retract('swept');
+        scrollTo(0, 0);
+        listKeys().then(() => picking && browser.listing === listing && $('keys').contains(document.activeElement) && focusRow(-ROWS_A_PAGE));
+    }
+    if (returned && moved)
+        Object.assign(browser, {rows: [], next: '', note: '', failure: ''});
+    showKeys();
+    showFolder();
+    enterEditor(returned);
+}
+
+function submitSearch() {
+    const contains = utf8($('contains').value), before = browser.requests;
+    go('keys', {prefix: unescaped($('prefix').value), flat: $('folders').checked ? '' : '1', contains,
+        values: contains && $('in-values').checked ? '1' : ''});
+    if (browser.requests === before)
+        listKeys();
+}
+
+onSubmit('search', submitSearch);
+$('folders').onchange = $('in-values').onchange = () => {
+    const values = $('in-values').checked; // Without a search, the URL does not keep it.
+    submitSearch();
+    $('in-values').checked = values;
 };
 
-$('folders').onchange = () => browse(browser.prefix);
-
-$('search').onsubmit = event => {
-    const prefix = unescaped($('prefix').value);
-    event.preventDefault();
-    if (sameBytes(prefix, browser.prefix))
-        listKeys();
-    else
-        browse(prefix);
+views.keys = {
+    tab: 'keys',
+    title: () => 'Keys',
+    allowed: () => may.read.length + may.write.length > 0,
+    enter: enterKeys,
+    tick() {
+        followKeys();
+        showChanges();
+        showKeyRoutes();
+        showFolder();
+        if (upgraded() && may.read.length > 0)
+            pollIndexes();
+    },
+    leave() {
+        browser.requests++;
+        closeWatch();
+    },
+    shortcuts: [...ROW_SHORTCUTS,
+        ['u', 'up', () => go('keys', here.query.key || here.query.new ? {...here.query, key: '', new: ''} : {prefix: parentOf(browser.listing.prefix)})],
+        ['/', 'search', () => $('contains').focus()],
+        ['n', 'new key', () => go('keys', {...here.query, key: '', new: '1'})],
+        ['e', 'edit', () => $('value').focus()],
+        ['h', 'history', () => editor.key && go('history', {key: editor.key})]],
 };

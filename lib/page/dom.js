@@ -67,8 +67,33 @@ const show = (id, ...children) => patchChildren($(id), el('div', {}, ...children
 const actions = {};
 
 /** @param {string} label @param {string} action @param {string | number} argument */
-const button = (label, action, argument) =>
-    el('button', {type: 'button', 'data-do': action, 'data-with': argument}, label);
+const button = (label, action, argument, style = '') =>
+    el('button', {type: 'button', class: style, 'data-do': action, 'data-with': argument}, label);
+
+/** @param {string} id of a form @param {(event: SubmitEvent) => unknown} handle */
+function onSubmit(id, handle) {
+    $(id).onsubmit = event => {
+        event.preventDefault();
+        handle(event);
+    };
+}
+
+/** @param {Element} e */
+const isVisible = e => e.getClientRects().length > 0;
+
+/** @param {...string} names */
+const headings = (...names) => el('tr', {class: 'headings'}, names.map(name => el('th', {scope: 'col'}, name)));
+
+/** @param {string} text @param {string} [failure] replaces the text */
+const tableNote = (text, failure) => el('caption', {class: failure ? 'warn' : 'dim'}, failure || text);
+
+/** Shows the time alone for today, and the date as well for other days.
+ * @param {number} ms since 1970 */
+function wallTime(ms) {
+    const date = new Date(ms), day = date.toDateString(), time = date.toTimeString(), today = new Date().toDateString();
+    return el('time', {title: date.toString()}, day === today ? time.slice(0, 8)
+        : day.slice(-4) === today.slice(-4) ? `${day.slice(4, 10)} ${time.slice(0, 5)}` : day.slice(4));
+}
 
 /** @param {number} term */
 const termColour = term => `c${term % 6}`;
@@ -80,7 +105,7 @@ const rounded = n => Number(n.toPrecision(3)).toLocaleString('en');
 const duration = ms => ms < 1000 ? `${rounded(ms)} ms` : `${rounded(ms / 1000)} s`;
 
 /** @param {number} n @param {string} noun */
-const counted = (n, noun) => `${n} ${noun}${n === 1 ? '' : 's'}`;
+const counted = (n, noun) => `${n.toLocaleString('en')} ${noun}${n === 1 ? '' : 's'}`;
 
 /** @param {number} first @param {number} last */
 const entryRange = (first, last) => first === last ? `entry ${last}` : `entries ${first} to ${last}`;

@@ -39,15 +39,14 @@ function leaderNow() {
 
 /** Returns a key of this shard, so that the write appears in the logs that are shown. */
 function experimentKey() {
-    const own = ownRanges(), keys = [EXPERIMENT_KEY, ...own.map(({low}) => `${low}-${EXPERIMENT_KEY}`)].map(fromLatin1);
-    return asItem(keys.find(key => covers(own, key)) || keys[0]);
+    const own = ownRanges(), keys = [EXPERIMENT_KEY, ...own.map(({low}) => `${low}-${EXPERIMENT_KEY}`)];
+    return asField('key', keys.find(key => covers(own, key)) || keys[0]);
 }
 
 /** Writes the experiments' key without a condition, through a batch, which members of every release accept.
  * @param {string} route @param {string} value */
 async function writeDemoKey(route, value) {
     const {version} = await call('POST', `${route}batch`, {ops: [{op: 'put', ...experimentKey(), value}]});
-    listKeys();
     return committed('Written', version);
 }
 

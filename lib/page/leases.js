@@ -1,36 +1,33 @@
 /*
- * The table of leases and locks. A lock is a key with a lease, whose value names its holder. Renewals and waiters
- * change no key, so no watch reports them, and the table is polled while the cluster has any lease.
+ * The view of leases and locks. A lock is a key with a lease, whose value names its holder. Renewals and waiters
+ * change no key, so no watch reports them, and the view is polled.
  */
 
-const LEASES_A_PAGE = 8, KEYS_A_LEASE = 3, LEASES_POLL_MS = 1000;
+const LEASES_A_PAGE = 20, KEYS_A_LEASE = 3, LEASES_POLL_MS = 1000;
 
 /**
- * @typedef {{lease: string, ttl_ms: number, remaining_ms: number, at: number, more: boolean,
+ * @typedef {{lease: string, ttl_ms: number, remaining_ms: number, at: number, next: string | null,
  *     keys: (Item & {waiters: number})[]}} Lease `at` is the time at which `remaining_ms` arrived
  */
 
 const leases = {
-    cursors: [''], // The cursor of each page, up to the one that is shown.
+    shown: /** @type {Lease[] | undefined} */ (undefined),
     next: '',
-    shown: /** @type {Lease[]} */ ([]),
     failure: '',
-    requests: 0, // Only the answer to the latest request is shown.
-    pollAt: 0,
 };
 
-/** Returns a lease with its first keys, or nothing if it has ended meanwhile.
- * @param {string} id @returns {Promise<Lease[]>} */
-async function fetchLease(id) {
-    const found = await readPage(`leases/${id}?limit=${KEYS_A_LEASE}`).catch(error => {
+/** Returns a lease with a page of its keys, or nothing if it has ended meanwhile.
+ * @param {string} id @param {Query} query @returns {Promise<Lease[]>} */
+async function fetchLease(id, query) {
+    const found = /^\d+$/.test(id) && await readPage(`leases/${id}?${queryText(query)}`).catch(error => {
         if (error.code !== 'lease_unknown')
             throw error;
     });
     if (!found)
         return [];
-    const lease = {...found, at: performance.now(), more: Boolean(found.next), keys: []};
+    const lease = {...found, at: performance.now(), keys: []};
     for (const named of found.keys) {
-        const item = await fetchKey(bytesOf(named, 'key'), '');
+        const item = await fetchKey(bytesOf(named, 'key'), '', '');
         if (item && item.lease === id)
             lease.keys.push({...item, waiters: named.waiters});
     }
@@ -38,28 +35,23 @@ async function fetchLease(id) {
 }
 
 /* The requests are sent one at a time, so that they leave the browser's other connections free. */
-async function listLeases() {
-    const request = ++leases.requests, began = performance.now(), cursor = lastOf(leases.cursors), shown = [];
+const pollLeases = poller(LEASES_POLL_MS, async () => {
+    const {lease: only, cursor} = here.query, query = {limit: String(LEASES_A_PAGE), cursor}, stillHere = whileHere();
     let result;
-    leases.pollAt = Infinity;
     try {
-        const page = await readPage(`leases?limit=${LEASES_A_PAGE}${cursor && `&cursor=${cursor}`}`);
+        const shown = only ? await fetchLease(only, query) : [];
+        const page = only ? {leases: [], next: shown.length > 0 && shown[0].next} : await readPage(`leases?${queryText(query)}`);
         for (const {lease} of page.leases)
-            shown.push(...await fetchLease(lease));
+            shown.push(...stillHere() ? await fetchLease(lease, {limit: String(KEYS_A_LEASE)}) : []);
         result = {shown, next: page.next || '', failure: ''};
     } catch (error) {
         result = {failure: /** @type {Error} */ (error).message};
     }
-    if (request === leases.requests)
-        Object.assign(leases, result, {pollAt: performance.now() + Math.max(LEASES_POLL_MS, performance.now() - began)});
-}
-
-function pollLeases() {
-    if (storeTotal('leases') === 0)
-        Object.assign(leases, {cursors: [''], next: '', shown: [], failure: '', requests: leases.requests + 1, pollAt: 0});
-    else if (!document.hidden && performance.now() >= leases.pollAt)
-        listLeases();
-}
+    if (stillHere()) {
+        Object.assign(leases, result);
+        showLeases();
+    }
+});
 
 /** Uses the largest unit of which there are at least two.
  * @param {number} ms */
@@ -73,44 +65,70 @@ function roughly(ms) {
 const remaining = lease =>
     Math.min(Math.max(lease.remaining_ms - (leases.failure ? 0 : performance.now() - lease.at), 0), lease.ttl_ms);
 
+/** Shows a dot for each of the first clients in the queue of a lock.
+ * @param {number} waiters */
+const drawQueue = waiters => waiters === 0 ? el('span', {class: 'dim'}, 'nobody')
+    : [`${counted(waiters, 'client')} `, el('span', {class: 'warn', 'aria-hidden': 'true'}, '●'.repeat(Math.min(waiters, 5)))];
+
 /** @param {Lease} lease */
 function drawLease(lease) {
-    /** @param {string} text */
-    const remark = text => [el('td', {colspan: 3, class: 'dim'}, text)];
-    const rows = lease.keys.map(item => [el('td', {class: 'bytes'}, escaped(item, 'key', KEY_SHOWN)),
-        el('td', {class: 'bytes'}, escaped(item, 'value', KEY_SHOWN)), el('td', {}, String(item.waiters))]);
-    if (lease.more || rows.length === 0)
-        rows.push(remark(lease.more ? 'and more keys' : 'no keys'));
-    return rows.map((cells, i) => el('tr', {class: i === 0 ? 'first' : ''}, cells, i === 0 && [
-        el('td', {rowspan: rows.length}, el('meter', {max: lease.ttl_ms, value: Math.round(remaining(lease)), 'aria-hidden': 'true'}),
+    const query = {lease: lease.lease};
+    /** @param {Child} text */
+    const remark = text => [el('td', {colspan: 3, class: 'dim lead'}, text)];
+    const rows = lease.keys.map(item => [el('td', {class: 'bytes lead'}, keyLink(bytesOf(item, 'key'))),
+        el('td', {class: 'bytes', 'data-label': 'Holder or value'}, preview(item)), el('td', {'data-label': 'Waiting'}, drawQueue(item.waiters))]);
+    if (lease.next && !here.query.lease)
+        rows.push(remark(link('and more keys', 'leases', query)));
+    else if (rows.length === 0)
+        rows.push(remark('no keys'));
+    return rows.map((cells, i) => el('tr', {class: i === 0 ? '' : 'continued'}, cells, i === 0 && [
+        el('td', {rowspan: rows.length, 'data-label': 'Time left'},
+            el('meter', {max: lease.ttl_ms, value: Math.round(remaining(lease)), 'aria-hidden': 'true'}),
             `${roughly(remaining(lease))} of ${roughly(lease.ttl_ms)}`),
-        el('td', {rowspan: rows.length}, lease.lease)]));
+        el('td', {rowspan: rows.length, 'data-label': 'Lease'}, link(lease.lease, 'leases', query))]));
+}
+
+/** @param {Lease[]} shown */
+function leasesNote(shown) {
+    if (here.query.lease)
+        return shown.length > 0 ? '' : 'This lease does not exist, or has ended.';
+    if (shown.length === 0 && !leases.next)
+        return may.admin ? 'There are no leases.' : 'There are no leases that you may see.';
+    return recording.frames.length === 0 ? ''
+        : `${counted(storeTotal('leases'), 'lease')}, and ${counted(storeTotal('waiters'), 'client')} waiting for a lock.`;
 }
 
 function showLeases() {
-    const {format} = selfNow().view, count = storeTotal('leases'), waiters = storeTotal('waiters');
-    $('upgrade').hidden = format !== 2;
-    $('leased').hidden = !upgraded();
-    $('lease-pages').hidden = leases.cursors.length === 1 && !leases.next;
-    $('earlier-leases').disabled = leases.cursors.length === 1;
-    $('later-leases').disabled = !leases.next;
-    show('leases', el('caption', {class: leases.failure ? 'warn' : 'dim'},
-        leases.failure ? `${leases.failure} The table may be out of date.` : count === 0 ? 'There are no leases.'
-            : `${counted(count, 'lease')}, and ${counted(waiters, 'client')} waiting for a lock.`),
-    leases.shown.length > 0 &&
-        el('tr', {}, ['Key', 'Holder or value', 'Waiting', 'Time left', 'Lease'].map(name => el('th', {}, name))),
-    leases.shown.flatMap(drawLease));
+    const {lease} = here.query, {shown = [], failure} = leases;
+    show('leases-title', lease ? [link('Leases and locks', 'leases'), el('span', {class: 'dim'}, ' › '), escaped(lease, 20)] : 'Leases and locks');
+    show('lease-actions', lease && shown.length > 0 && may.write.length > 0 && button('Revoke lease', 'revokeLease', shown[0].lease, 'danger'));
+    show('leases', tableNote(leases.shown ? leasesNote(shown) : '…', failure && `${failure} The table may be out of date.`),
+        shown.length > 0 && headings('Key', 'Holder or value', 'Waiting', 'Time left', 'Lease'), shown.flatMap(drawLease));
+    show('lease-pages', pageLinks('cursor', leases.next));
 }
 
-actions.laterLeases = () => {
-    if (leases.next)
-        leases.cursors.push(leases.next);
-    leases.next = ''; // A second click before the answer finds none.
-    listLeases();
+actions.revokeLease = id => {
+    if (confirm(`Revoke the lease ${id} ${inCluster()}? That deletes its keys and releases its locks, and cannot be undone.`))
+        report('revoked', async () => {
+            const {deleted, more} = await call('DELETE', `leases/${id}`).finally(() => here.view === 'leases' && pollLeases(true));
+            return `The lease was revoked, and ${counted(deleted, 'key')} deleted.${more ? ' The cluster deletes the others.' : ''}`;
+        });
 };
 
-actions.earlierLeases = () => {
-    if (leases.cursors.length > 1)
-        leases.cursors.pop();
-    listLeases();
+views.leases = {
+    tab: 'leases',
+    title: () => 'Leases and locks',
+    allowed: () => upgraded() && may.read.length > 0,
+    enter() {
+        Object.assign(leases, {shown: undefined, next: '', failure: ''});
+        retract('revoked');
+        showLeases();
+        pollLeases(true);
+    },
+    tick() {
+        pollShards();
+        pollLeases();
+        showLeases();
+    },
+    shortcuts: ROW_SHORTCUTS,
 };

@@ -46,7 +46,7 @@ function entryText(entry) {
     if (!entry.keys)
         return entry.lease ? `${op} ${entry.lease}` : op;
     const cut = entry.key_bytes > bytesOf(entry, 'key').length ? '…' : '';
-    return `${op} ${escaped(entry, 'key')}${cut}${entry.keys > 1 ? ` and ${entry.keys - 1} more` : ''}`;
+    return `${op} ${escaped(bytesOf(entry, 'key'))}${cut}${entry.keys > 1 ? ` and ${entry.keys - 1} more` : ''}`;
 }
 
 /**

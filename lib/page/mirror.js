@@ -1,15 +1,15 @@
-/* The line that describes the mirror, if the cluster has a partner. */
+/* The mirror, if the cluster has a partner: a line above every view, and the details in the view of shards. */
 
 const MIRROR_POLL_MS = 1000;
 
 /**
- * @typedef {{role: string, partner: string | null, copied: number, parted: number | null,
- *     partner_role: string | null, lag_ms: number, lag_known: boolean, broken: boolean, problem: string | null}} Mirror
+ * @typedef {{role: string, partner: string | null, copied: number, parted: number | null, urls: string[],
+ *     version: number, partner_role: string | null, partner_version: number | null, silent_ms: number, lag_ms: number,
+ *     lag_known: boolean, broken: boolean, problem: string | null}} Mirror
  */
 
 const mirror = {
     status: /** @type {Mirror | undefined} */ (undefined),
-    pollAt: 0,
     stale: false, // The latest read of keys was answered by a standby.
 };
 
@@ -35,16 +35,30 @@ function showMirror() {
     mirror.stale && ' A standby takes no writes, and the keys that it shows may be out of date.');
 }
 
+function showStandby() {
+    const m = mirror.status;
+    /** @param {string} name @param {Child | Child[]} value */
+    const fact = (name, value) => el('div', {}, el('dt', {}, name), el('dd', {}, value));
+    $('unmirrored').hidden = partnered;
+    show('standby', m && m.partner !== null && [
+        fact('This cluster', `${m.role}, at version ${m.version}`),
+        fact(`Its partner ${m.partner.slice(0, 8)}`, m.partner_role === null ? 'has not reported yet'
+            : `${m.partner_role}, at version ${m.partner_version}, as of ${duration(m.silent_ms)} ago`),
+        fact('Lag', m.lag_known ? duration(m.lag_ms) : 'not known'),
+        fact('Members of the partner', m.urls.flatMap(url => [linkTo({name: url, url}), ' ']))]);
+}
+
+const askMirror = poller(MIRROR_POLL_MS, async () => {
+    mirror.status = await call('GET', 'mirror').catch(() => undefined);
+});
+
 /* A cluster without a partner is not asked. */
-async function pollMirror() {
+function pollMirror() {
     if (!partnered)
         Object.assign(mirror, {status: undefined, stale: false});
+    else if (may.monitor)
+        askMirror();
     showMirror();
-    if (!partnered || !may.monitor || document.hidden || performance.now() < mirror.pollAt)
-        return;
-    mirror.pollAt = Infinity;
-    const status = await call('GET', 'mirror').catch(() => undefined);
-    Object.assign(mirror, {status, pollAt: performance.now() + MIRROR_POLL_MS});
 }
 
 /** Reads a page of keys or leases. A standby refuses linearizable reads, and is then asked for a stale one.

@@ -13,28 +13,36 @@ EMBED(common_css, "lib/base/page.css");
 EMBED(live_css, "lib/page/live.css");
 EMBED(live_html, "lib/page/live.html");
 EMBED(dom_js, "lib/page/dom.js");
+EMBED(bytes_js, "lib/page/bytes.js");
 EMBED(api_js, "lib/page/api.js");
 EMBED(session_js, "lib/page/session.js");
+EMBED(route_js, "lib/page/route.js");
 EMBED(story_js, "lib/page/story.js");
 EMBED(recording_js, "lib/page/recording.js");
 EMBED(members_js, "lib/page/members.js");
 EMBED(logs_js, "lib/page/logs.js");
 EMBED(curves_js, "lib/page/curves.js");
+EMBED(status_js, "lib/page/status.js");
+EMBED(cluster_js, "lib/page/cluster.js");
+EMBED(faults_js, "lib/page/faults.js");
 EMBED(browse_js, "lib/page/browse.js");
-EMBED(lookup_js, "lib/page/lookup.js");
 EMBED(keys_js, "lib/page/keys.js");
 EMBED(follow_js, "lib/page/follow.js");
+EMBED(diff_js, "lib/page/diff.js");
+EMBED(history_js, "lib/page/history.js");
+EMBED(undo_js, "lib/page/undo.js");
+EMBED(lookup_js, "lib/page/lookup.js");
 EMBED(leases_js, "lib/page/leases.js");
-EMBED(faults_js, "lib/page/faults.js");
-EMBED(status_js, "lib/page/status.js");
+EMBED(users_js, "lib/page/users.js");
 EMBED(mirror_js, "lib/page/mirror.js");
 EMBED(shards_js, "lib/page/shards.js");
 EMBED(main_js, "lib/page/main.js");
 
-static const char *const scripts[] = {dom_js,     api_js,    session_js, story_js,  recording_js,
-                                      members_js, logs_js,   curves_js,  browse_js, lookup_js,
-                                      keys_js,    follow_js, leases_js,  faults_js, status_js,
-                                      mirror_js,  shards_js, main_js};
+static const char *const scripts[] = {dom_js,    bytes_js,     api_js,     session_js, route_js,
+                                      story_js,  recording_js, members_js, logs_js,    curves_js,
+                                      status_js, cluster_js,   faults_js,  browse_js,  keys_js,
+                                      follow_js, diff_js,      history_js, undo_js,    lookup_js,
+                                      leases_js, users_js,     mirror_js,  shards_js,  main_js};
 
 /* The Content-Security-Policy. Whatever a key contains, the browser runs only our script, never
  * parses a string as markup, and connects only to this node. Other pages may not frame this one,
@@ -92,6 +100,7 @@ static const struct http_route routes[] = {
      ROUTE_ADMIN},
     {HTTP_GET, "/debug/shards/{id}/debug/cluster", BODY_NONE, API_WHILE_PAUSED, serve_survey_shard,
      ROUTE_ADMIN},
+    {HTTP_GET, "/debug/shards/{id}/watch", BODY_NONE, API_READS, serve_survey_watch, ROUTE_USER},
     {HTTP_GET, "/debug/members/{id}/kv", BODY_NONE, RELAY, serve_survey_relay, ROUTE_ADMIN},
     {HTTP_PUT, "/debug/members/{id}/debug/kv", BODY_VALUE, RELAY | API_WRITES, serve_survey_relay,
      ROUTE_ADMIN},

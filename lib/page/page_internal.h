@@ -34,5 +34,6 @@ void serve_survey_raft(void *page, struct http_request *r, struct slice none);
 void serve_survey_trace(void *page, struct http_request *r, struct slice none);
 void serve_survey_relay(void *self, struct http_request *r, struct slice member);
 void serve_survey_shard(void *self, struct http_request *r, struct slice cluster);
+void serve_survey_watch(void *self, struct http_request *r, struct slice cluster);
 
 #endif

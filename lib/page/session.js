@@ -8,7 +8,7 @@
 const IDENTIFY_MS = 2000;
 
 /**
- * @typedef {{low: string, high: string}} KeyRange from `low` up to but excluding `high`, with a character for each byte
+ * @typedef {{low: string, high: string}} KeyRange from `low` up to but excluding `high`, which are byte strings
  * @typedef {Record<string, string>} Right
  * @typedef {{enabled: boolean, user: string | null, roles: string[], rights: Right[]}} Caller
  */
@@ -24,7 +24,7 @@ const session = {
     secured: document.documentElement.dataset.auth !== 'disabled',
     token: '',
     ours: false, // The page obtained the token with a password, and revokes it at the end.
-    caller: '', // The node's latest description of the user, as JSON.
+    caller: /** @type {Caller | undefined} */ (undefined), // The node's latest description of the user.
     identifyAt: 0,
 };
 
@@ -50,9 +50,6 @@ function keptInTab() {
 
 /* ---- rights ---- */
 
-/** @param {string} text with a character for each byte */
-const fromLatin1 = text => Uint8Array.from(text, c => c.charCodeAt(0));
-
 /** @param {string} prefix @returns {KeyRange} */
 function prefixRange(prefix) {
     const stem = prefix.replace(/\xff+$/, '');
@@ -62,7 +59,7 @@ function prefixRange(prefix) {
 /** @param {Right} right @returns {KeyRange} */
 function rangeOf(right) {
     const [prefix, key, start, end] = ['prefix', 'key', 'start', 'end'].map(name =>
-        name in right ? latin1(utf8(right[name])) : `${name}_base64` in right ? atob(right[`${name}_base64`]) : undefined);
+        name in right || `${name}_base64` in right ? bytesOf(right, name) : undefined);
     return prefix !== undefined ? prefixRange(prefix)
         : key !== undefined ? {low: key, high: `${key}\0`} : {low: start || '', high: end || ENDLESS};
 }
@@ -81,8 +78,8 @@ function rangesWith(rights, access) {
     return joined;
 }
 
-/** @param {KeyRange[]} ranges @param {Uint8Array} key */
-const covers = (ranges, key) => ranges.some(({low, high}) => low <= latin1(key) && latin1(key) < high);
+/** @param {KeyRange[]} ranges @param {string} key */
+const covers = (ranges, key) => ranges.some(({low, high}) => low <= key && key < high);
 
 /** Returns the keys that both have in common, as a list of at most one range.
  * @param {KeyRange} a @param {KeyRange} b */
@@ -92,36 +89,60 @@ function overlap(a, b) {
 }
 
 /** Returns a query for each readable range among the keys that begin with `prefix` and do not precede `start`.
- * @param {Uint8Array} prefix @param {Uint8Array} start */
-function readableQueries(prefix, start = new Uint8Array(), ranges = may.read) {
-    const whole = prefixRange(latin1(prefix));
+ * @param {string} prefix @param {string} start */
+function readableQueries(prefix, start = '', ranges = may.read) {
+    const whole = prefixRange(prefix);
     return ranges.flatMap(({low, high}) => {
-        const from = lastOf([whole.low, latin1(start), low].sort());
+        const from = lastOf([whole.low, start, low].sort());
         return from >= high || from >= whole.high ? [] : `prefix=${inQuery(prefix)}${
-            from > whole.low ? `&start=${inQuery(fromLatin1(from))}` : ''}${
-            high < whole.high ? `&end=${inQuery(fromLatin1(high))}` : ''}`;
+            from > whole.low ? `&start=${inQuery(from)}` : ''}${high < whole.high ? `&end=${inQuery(high)}` : ''}`;
     });
+}
+
+/** Returns the deepest folder that holds all keys of a range.
+ * @param {KeyRange} range */
+function folderAround({low, high}) {
+    let folder = folderOf(low);
+    while (prefixRange(folder).high < high)
+        folder = parentOf(folder);
+    return folder;
+}
+
+/** Returns the folder in which the user begins: the deepest one that holds all keys that they may read. */
+function homePrefix() {
+    const ranges = may.read.length > 0 ? may.read : may.write;
+    return ranges.length > 0 ? folderAround({low: ranges[0].low, high: lastOf(ranges).high}) : '';
 }
 
 function showParts() {
     const running = session.state === 'running';
-    const shown = {admin: may.admin, status: may.monitor && !may.admin, keys: may.read.length + may.write.length > 0};
-    for (const [name, allowed] of Object.entries(shown))
-        document.body.classList.toggle(`sees-${name}`, running && allowed);
+    document.body.classList.toggle('admin', may.admin);
+    $('main').hidden = !running;
     $('login').hidden = session.state !== 'login';
     $('logout').hidden = !running || !session.token;
+    showTabs();
+}
+
+/** Hides what the node has refused, until it has told the user's present rights.
+ * @param {Partial<typeof may>} remaining */
+function loseRights(remaining) {
+    Object.assign(may, remaining);
+    session.identifyAt = 0;
+    showParts();
+    if (here.view)
+        arrive();
 }
 
 /** @param {Caller} caller */
 function takeCaller(caller) {
-    if (session.caller === JSON.stringify(caller))
+    if (JSON.stringify(session.caller) === JSON.stringify(caller))
         return;
     if (session.state === 'running') {
         session.state = 'ending';
         location.reload();
         return;
     }
-    session.caller = JSON.stringify(caller);
+    session.caller = caller;
     may.admin = !caller.enabled || caller.roles.includes('admin');
     may.monitor = may.admin || caller.roles.includes('monitor');
     may.read = may.admin ? ALL_KEYS : rangesWith(caller.rights, 'read');
@@ -207,13 +228,12 @@ async function logIn() {
         await beginSession((await call('POST', 'auth/login', {user, password})).token, true);
 }
 
-$('login').onsubmit = async event => {
-    event.preventDefault();
+onSubmit('login', async () => {
     $('login-button').disabled = true;
     show('login-note');
     await logIn().catch(error => askForLogin(`Not logged in: ${error.reason}.`));
     $('login-button').disabled = false;
-};
+});
 
 /* A token that the user has entered may be in use elsewhere, so it is only forgotten. */
 $('logout').onclick = async () => {
@@ -221,6 +241,7 @@ $('logout').onclick = async () => {
     showParts();
     closeWatch();
     keepInTab({});
+    history.replaceState(null, '', location.pathname + location.search); // The next user begins at their own first view.
     const failure = session.ours &&
         await call('DELETE', `tokens/${session.token.split('_')[1]}`).then(() => undefined, error => error);
     endSession(!failure || failure.code === 'unauthenticated' ? 'You have logged out.'

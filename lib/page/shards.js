@@ -1,6 +1,6 @@
 /*
- * The table of shards, which appears in a sharded store. The node relays the requests for the other clusters
- * (survey.c). The load is the difference between two answers of each member.
+ * The view of shards and the standby. The node relays the requests for the other clusters (survey.c). The load is the
+ * difference between two answers of each member.
  */
 
 const SHARDS_POLL_MS = 2000, SHARDS_AT_ONCE = 2; // The browser's other connections stay free.
@@ -9,24 +9,19 @@ const SHARDS_POLL_MS = 2000, SHARDS_AT_ONCE = 2; // The browser's other connecti
  * @typedef {{start?: string, start_base64?: string, end?: string, end_base64?: string}} Borders
  * @typedef {Borders & {role: string, state: string, partner: string, force: boolean, crossings: number,
  *     copied: number, problem?: string}} Move
- * @typedef {{cluster: string, detached: boolean, ranges: (Borders & {owner: string})[],
+ * @typedef {{cluster: string, revision: number, detached: boolean, ranges: (Borders & {owner: string})[],
  *     clusters: {id: string, urls: string[]}[], move?: Move}} ShardMap
  * @typedef {{position: number, pollAt: number, failures: number, failure: string, map?: ShardMap,
  *     members: Respondent[], writes: number, reads: number}} Shard `position` selects one of its URLs
  */
 
 const shards = {
-    refused: false, // A watch was refused because of a border. Only an administrator can tell sooner.
-    map: /** @type {ShardMap | undefined} */ (undefined),
-    pollAt: 0,
+    map: /** @type {ShardMap | undefined} */ (undefined), // Only a sharded store has one.
     known: /** @type {Map<string, Shard>} */ (new Map()),
 };
 
-const sharded = () => shards.refused || (may.admin && selfNow().view.shard_revision > 0);
-
 /** @param {Borders} b @returns {KeyRange} */
-const bordersOf = b => ({low: latin1(bytesOf({key: b.start, key_base64: b.start_base64}, 'key')),
-    high: latin1(bytesOf({key: b.end, key_base64: b.end_base64}, 'key')) || ENDLESS});
+const bordersOf = b => ({low: bytesOf(b, 'start'), high: bytesOf(b, 'end') || ENDLESS});
 
 /** Returns the ranges, joined where adjacent ones have the same owner.
  * @param {ShardMap} map */
@@ -92,21 +87,15 @@ async function askShard(map, id, shard) {
     shard.pollAt = performance.now() + (shard.failures > 0 ? 0 : SHARDS_POLL_MS);
 }
 
-async function readMap() {
-    shards.pollAt = Infinity;
-    shards.map = await call('GET', 'shards').catch(() => shards.map);
-    shards.pollAt = performance.now() + SHARDS_POLL_MS;
-}
+const pollMap = poller(SHARDS_POLL_MS, async () => {
+    /** @type {ShardMap | undefined} */
+    const map = await call('GET', 'shards').catch(() => shards.map);
+    shards.map = map && map.revision > 0 ? map : undefined;
+});
 
 function pollShards() {
     const {map, known} = shards, now = performance.now();
-    if (!sharded())
-        Object.assign(shards, {map: undefined, known: new Map()});
-    if (!sharded() || document.hidden)
-        return;
-    if (now >= shards.pollAt)
-        readMap();
-    if (!map || !may.admin)
+    if (!map || !may.admin || document.hidden)
         return;
     shards.known = new Map(clustersOf(map).map(id => [id,
         known.get(id) || {position: 0, pollAt: 0, failures: 0, failure: '', members: [], writes: NaN, reads: NaN}]));
@@ -123,17 +112,18 @@ const storeTotal = figure => !shards.map ? selfNow().view[figure]
 
 /* ---- drawing ---- */
 
-/** @param {string} border with a character for each byte */
-const borderText = border => escaped(asItem(fromLatin1(border)), 'key');
-
 /** @param {KeyRange} range */
 function rangeWords({low, high}) {
-    const [from, below] = [low, high].map(border => el('bdi', {class: 'border'}, borderText(border)));
-    return high === ENDLESS ? low ? ['the keys from ', from, ' on'] : ['all keys']
-        : low ? ['the keys from ', from, ' and below ', below] : ['the keys below ', below];
+    if (high === ENDLESS)
+        return low ? ['the keys from ', literal(low), ' on'] : ['all keys'];
+    if (high === `${low}\0`)
+        return ['the key ', literal(low)];
+    if (high === prefixRange(low).high)
+        return ['the keys that begin with ', literal(low)];
+    return low ? ['the keys from ', literal(low), ' and below ', literal(high)] : ['the keys below ', literal(high)];
 }
 
-/** @param {string} id @param {Shard} shard @returns {Child[]} */
+/** @param {string} id @param {Pick<Shard, 'map' | 'failure'>} shard @returns {Child[]} */
 function shardNote(id, {map, failure}) {
     const name = `Shard ${id.slice(0, 8)}`, move = map && map.move;
     if (failure)
@@ -155,33 +145,46 @@ function shardNote(id, {map, failure}) {
     return [name, ...sentences[move.state], move.problem && el('span', {class: 'warn'}, ` Problem: ${move.problem}.`)];
 }
 
+const SHARD_FIGURES = ['Keys', 'Size', 'Writes/s', 'Reads/s'];
+
 /** @param {Shard} shard */
 function shardCells(shard) {
     const speaker = speakerOf(shard), view = speaker && speaker.view;
     const figures = view ? [view.keys, view.state_bytes / 2 ** 20, shard.writes, shard.reads] : Array(4).fill(NaN);
-    return [el('td', {}, shard.members.flatMap((m, i) => [i > 0 && ', ', linkTo(m),
+    return [el('td', {'data-label': 'Members'}, shard.members.flatMap((m, i) => [i > 0 && ', ', linkTo(m),
         !m.view ? el('span', {class: 'bad'}, ' (silent)') : m.view === view && view.state === 'leader' && ' (leader)']),
     view && view.state !== 'leader' && el('span', {class: 'bad'}, ' There is no leader.')),
-    ...figures.map((n, i) => el('td', {class: 'figure'},
+    ...figures.map((n, i) => el('td', {class: 'figure', 'data-label': SHARD_FIGURES[i]},
         Number.isNaN(n) ? '–' : i === 1 ? `${n.toFixed(1)} MiB` : Math.round(n).toLocaleString('en')))];
 }
 
-/* The figures are those of a whole shard, so only its first range has them. */
+/* The figures are those of a whole shard, so only its first range has them. They need the role admin. */
 function showShards() {
     const {map, known} = shards, ranges = map ? runsOf(map) : [];
-    $('sharded').hidden = !map;
+    $('unsharded').hidden = Boolean(map);
+    $('shards').hidden = $('moves').hidden = !map;
     if (!map)
         return;
     /** @param {string} id @param {Child[]} keys @param {boolean} first */
     const row = (id, keys, first) => {
-        const shard = first && known.get(id);
-        return el('tr', {}, el('td', {}, keys), el('td', {}, id.slice(0, 8), id === map.cluster && ' (this one)'),
-            shard ? shardCells(shard) : el('td', {colspan: 5, class: 'dim'}, !first && 'see above'));
+        const shard = first && known.get(id), urls = map.clusters.flatMap(c => c.id === id ? c.urls : []);
+        return el('tr', {}, el('td', {class: 'lead'}, keys),
+            el('td', {'data-label': 'Shard'}, id.slice(0, 8), id === map.cluster && ' (this one)'),
+            shard ? shardCells(shard) : el('td', {colspan: 5, class: 'dim'},
+                first ? urls.flatMap(url => [linkTo({name: url, url}), ' ']) : 'see above'));
     };
-    show('shards', el('tr', {}, ['Range', 'Shard', 'Members'].map(name => el('th', {}, name)),
-        ['Keys', 'Size', 'Writes/s', 'Reads/s'].map(name => el('th', {class: 'figure'}, name))),
+    show('shards', el('tr', {class: 'headings'}, ['Range', 'Shard', 'Members'].map(name => el('th', {}, name)),
+        may.admin && SHARD_FIGURES.map(name => el('th', {class: 'figure'}, name))),
     ranges.map((run, i) => row(run.owner, rangeWords(run), ranges.findIndex(r => r.owner === run.owner) === i)),
     [...known.keys()].filter(id => !ranges.some(run => run.owner === id)).map(id => row(id, ['none'], true)));
-    show('moves', [...known].map(([id, shard]) => shardNote(id, shard)).filter(note => note.length > 0)
-        .map(note => el('p', {}, note)));
+    const notes = may.admin ? [...known].map(([id, shard]) => shardNote(id, shard)) : [shardNote(map.cluster, {map, failure: ''})];
+    show('moves', notes.filter(note => note.length > 0).map(note => el('p', {}, note)));
 }
+
+function tickShards() {
+    pollShards();
+    showShards();
+    showStandby();
+}
+
+views.shards = {tab: 'shards', title: () => 'Shards and standby', allowed: () => may.monitor, enter: tickShards, tick: tickShards};

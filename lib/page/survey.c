@@ -2,7 +2,7 @@
  * The state of all members in one response. /debug/cluster asks each member for its view, which
  * is the JSON that debug.c produces, and returns them together. A browser talks only to the node
  * that served its page, so /debug/members relays its requests to another member, and
- * /debug/shards fetches the map and the views of another shard.
+ * /debug/shards fetches the map, the views and past events of another shard.
  *
  * Members are polled only while a page is open, and all open pages share one round of requests.
  * These requests use their own connections, which injected faults do not affect, so a member
@@ -20,6 +20,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/json_text.h"
 #include "lib/base/mem.h"
+#include "lib/base/prng.h"
 #include "lib/page/page_internal.h"
 
 enum {
@@ -334,47 +335,60 @@ void serve_survey_trace(void *page, struct http_request *r, struct slice none)
     join_round(page, r, SUBJECT_TRACE);
 }
 
-/* `path` is the part of the request's path after the member's id. */
-static void relay(struct live_page *page, struct http_request *r, const struct member_address *to,
-                  struct slice path)
+/* Returns an error unless the request can be passed on with its sender's own credentials. */
+static int check_relay(const struct live_page *page, const struct http_request *r,
+                       unsigned relays_max, struct err *err)
 {
+    if (http_request_header(r, "RaftKV-Client", NULL))
+        return err_set(err, ERR_BAD_REQUEST, "RaftKV-Client is not supported here");
+    if (r->caller->credentials.proof == API_CERTIFICATE && server_auth_enabled(page->server))
+        return err_set(err, ERR_FORBIDDEN,
+                       "a client certificate cannot be relayed; use a token, or ask that member");
+    if (page->survey->relays >= relays_max)
+        return err_set(err, ERR_OVERLOADED, "%u requests are already being relayed", relays_max);
+    return 0;
+}
+
+/* `id` is the part of the request's path that names the receiver, and the rest of the path is passed on.
+ * `cluster` is NULL for a member of this cluster. */
+static void relay(struct live_page *page, struct http_request *r, const struct member_address *to,
+                  const char *cluster, struct slice id)
+{
+    const uint8_t *rest = id.data + id.len;
     const char *credentials = http_request_header(r, "Authorization", NULL);
     if (!credentials || !server_auth_enabled(page->server))
         credentials = r->caller->credentials.proof == API_MEMBER_CERTIFICATE ? NULL : anonymous;
     const struct link_request request = {
+        .cluster = cluster,
         .headers = {{"Authorization", credentials},
+                    {"Accept", cluster ? http_request_header(r, "Accept", NULL) : NULL},
+                    {"RaftKV-Direct", cluster ? "1" : NULL},
                     {"If-Match", http_request_header(r, "If-Match", NULL)},
                     {"If-None-Match", http_request_header(r, "If-None-Match", NULL)}},
         .content_type = "application/json",
         .body = r->body,
         .timeout_ms = API_TIMEOUT_DEFAULT_MS + SURVEY_TIMEOUT_MS,
         .reply_max = LIMIT_PEER_MESSAGE_BYTES,
+        .budgeted = cluster != NULL,
         .idempotent = !http_request_writes(r)};
-    route_relay(page->site, r, page->survey->link, to, path, request, &page->survey->relays);
+    route_relay(page->site, r, page->survey->link, to,
+                slice_of(rest, (size_t)(r->path.data + r->path.len - rest)), request,
+                &page->survey->relays);
 }
 
 void serve_survey_relay(void *self, struct http_request *r, struct slice member)
 {
     struct live_page *page = self;
-    const uint8_t *rest = member.data + member.len;
     char name[LIMIT_NAME_BYTES + 1];
     struct err err;
     raft_id id;
     if (!survey_start(page, r))
         return;
-    if (member_find(page->member, route_member(member, name), false, &id, &err) != 0)
+    if (member_find(page->member, route_member(member, name), false, &id, &err) != 0 ||
+        check_relay(page, r, SURVEY_RELAYS, &err) != 0)
         reply_failure(page->site, r, err.code, "%s", err.text);
-    else if (http_request_header(r, "RaftKV-Client", NULL))
-        reply_failure(page->site, r, ERR_BAD_REQUEST, "RaftKV-Client is not supported here");
-    else if (r->caller->credentials.proof == API_CERTIFICATE && server_auth_enabled(page->server))
-        reply_failure(page->site, r, ERR_FORBIDDEN,
-                      "a client certificate cannot be relayed; use a token, or ask that member");
-    else if (page->survey->relays == SURVEY_RELAYS)
-        reply_failure(page->site, r, ERR_OVERLOADED, "%d requests are already being relayed",
-                      SURVEY_RELAYS);
     else
-        relay(page, r, member_address_of(page->member, id),
-              slice_of(rest, (size_t)(r->path.data + r->path.len - rest)));
+        relay(page, r, member_address_of(page->member, id), NULL, member);
 }
 
 /* ---- other shards ---- */
@@ -398,20 +412,13 @@ static void shard_answered(void *question, const struct link_reply *reply)
     mem_free(q);
 }
 
-/* Copies the cluster's URL at the position that the query names, which wraps around. */
-static int locate_shard(const struct live_page *page, const struct http_request *r,
-                        struct slice cluster, char url[LIMIT_URL_BYTES + 1], struct err *err)
+/* Copies the cluster's URL at this position, which wraps around. */
+static int locate_shard(const struct live_page *page, struct slice cluster, uint64_t position,
+                        char url[LIMIT_URL_BYTES + 1], struct err *err)
 {
     const struct shard_map *map = server_shards(page->server);
     const struct shard_cluster *c = NULL;
-    struct query_parameter p = {.name = "position"};
     struct digest id;
-    uint64_t position = 0;
-    int code = query_parse(r->query, &p, 1, err);
-    code = code ? code : query_number(&p, API_NUMBER_MAX, &position, err);
-    query_release(&p, 1);
-    if (code != 0)
-        return code;
     if (map->revision > 0 && hex128_parse((const char *)cluster.data, cluster.len, &id) == 0)
         c = shard_cluster_of(map, id);
     if (!c)
@@ -426,10 +433,15 @@ void serve_survey_shard(void *self, struct http_request *r, struct slice cluster
     struct live_page *page = self;
     const uint8_t *rest = cluster.data + cluster.len;
     char url[LIMIT_URL_BYTES + 1], path[LINK_PATH_BYTES + 1], id[HEX128_BYTES];
+    struct query_parameter p = {.name = "position"};
+    uint64_t position = 0;
     struct err err;
     if (!survey_start(page, r))
         return;
-    int code = locate_shard(page, r, cluster, url, &err);
+    int code = query_parse(r->query, &p, 1, &err);
+    code = code ? code : query_number(&p, API_NUMBER_MAX, &position, &err);
+    query_release(&p, 1);
+    code = code ? code : locate_shard(page, cluster, position, url, &err);
     if (code == 0 && page->survey->relays == SURVEY_RELAYS)
         code =
             err_set(&err, ERR_OVERLOADED, "%d requests are already being relayed", SURVEY_RELAYS);
@@ -445,4 +457,23 @@ void serve_survey_shard(void *self, struct http_request *r, struct slice cluster
     *q = (struct shard_question){.page = page, .request = r};
     page->survey->relays++;
     link_send(page->survey->link, &q->call, &request, shard_answered, q);
+}
+
+/* The receiver varies, so that a retry gets past a node that is down. Any user may send this request, so it
+ * leaves half of the relays to the administrators. */
+void serve_survey_watch(void *self, struct http_request *r, struct slice cluster)
+{
+    struct live_page *page = self;
+    struct member_address to = {0};
+    char id[HEX128_BYTES];
+    struct err err;
+    if (!survey_start(page, r))
+        return;
+    if (locate_shard(page, cluster, random_id(), to.url, &err) != 0 ||
+        check_relay(page, r, SURVEY_RELAYS / 2, &err) != 0) {
+        reply_err(page->site, r, &err, OUTCOME_NONE);
+        return;
+    }
+    snprintf(id, sizeof(id), "%.*s", (int)cluster.len, (const char *)cluster.data);
+    relay(page, r, &to, id, cluster);
 }

@@ -27,6 +27,7 @@ NOT_PUBLIC = {
     "POST /debug/members/{}/faults",
     "DELETE /debug/members/{}/faults",
     "GET /debug/shards/{}/shards",
+    "GET /debug/shards/{}/watch",
     "GET /debug/shards/{}/debug/cluster",
 }
 ONLY_IN_OTHER_APIS = {"lease_exists", "future_version"}  # no HTTP request chooses a lease's id, or compacts

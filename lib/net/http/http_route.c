@@ -178,14 +178,16 @@ static void relay_ended(void *relayed, const struct link_reply *reply)
     struct relayed *p = relayed;
     bool writes = http_request_writes(p->request);
     bool unknown = reply->verdict == LINK_UNKNOWN && (writes || reply->code != ERR_UNREACHABLE);
+    bool named = p->call.member[0] != '\0';
     enum outcome outcome = unknown ? OUTCOME_UNKNOWN : OUTCOME_NOT_APPLIED;
     struct err err;
     --*p->in_flight;
     if (reply->verdict == LINK_ANSWERED) {
         pass_back(p, reply);
     } else {
-        err_set(&err, unknown ? ERR_TIMEOUT : ERR_NO_LEADER, "%s cannot reach the member %s: %s",
-                p->site->name, p->call.member, reply->why);
+        err_set(&err, unknown ? ERR_TIMEOUT : ERR_NO_LEADER, "%s cannot reach the %s %s: %s",
+                p->site->name, named ? "member" : "cluster",
+                named ? p->call.member : p->call.cluster, reply->why);
         reply_err(p->site, p->request, &err, writes ? outcome : OUTCOME_NONE);
     }
     mem_free(p);
@@ -204,7 +206,7 @@ void route_relay(struct api_site *site, struct http_request *r, struct link link
         buf_printf(&url, "?%.*s", (int)r->query.len, (const char *)r->query.data);
     q.method = http_request_writes(r) ? (enum link_method)r->method : LINK_GET;
     q.url = (const char *)url.data;
-    q.cluster = site->cluster;
+    q.cluster = q.cluster ? q.cluster : site->cluster;
     q.member = to->name;
     ++*in_flight;
     link_send(link, &p->call, &q, relay_ended, p);

@@ -101,7 +101,8 @@ void reply_failure(struct api_site *site, struct http_request *r, int code, cons
     __attribute__((format(printf, 4, 5)));
 
 /* Passes the request on to `path` of another member, and replies with that member's answer. The caller
- * sets the credentials, the body and the limits in `q`. `*in_flight` counts the request until its end. */
+ * sets the credentials, the body and the limits in `q`. `*in_flight` counts the request until its end.
+ * To reach any member of another cluster, set `q.cluster` and leave the name in `to` empty. */
 void route_relay(struct api_site *site, struct http_request *r, struct link link,
                  const struct member_address *to, struct slice path, struct link_request q,
                  unsigned *in_flight);
