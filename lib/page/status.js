@@ -1,7 +1,7 @@
 /* What the role monitor may see of the cluster: its status, and the findings of doctor. */
 
 const STATUS_POLL_MS = 1000;
-const DOCTOR_POLL_MS = 60000, DOCTOR_REST_MS = 5000, DOCTOR_TIMEOUT_MS = 60000; // Doctor asks every member.
+const DOCTOR_POLL_MS = 20000, DOCTOR_REST_MS = 5000, DOCTOR_TIMEOUT_MS = 60000; // Doctor asks every member.
 
 /**
  * @typedef {{leader: string | null, term: number, fault_tolerance: number, preferred_zone?: string,

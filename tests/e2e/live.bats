@@ -1,4 +1,4 @@
-# The live page, and the calls that it is made of.
+# The console, and the calls that it is made of.
 # shellcheck disable=SC2016,SC2030,SC2031,SC2154,SC2317
 load helper
 load api
@@ -20,7 +20,7 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     refused 403 forbidden not_applied
 }
 
-@test "the page shows leases and locks, follows keys and uses indexes, from the upgrade on" {
+@test "the console shows locks, follows keys, undoes changes and uses indexes, from the upgrade on" {
     start_node node1 --data-format 2
     wait_ready
     put node1 old 'of format 2'

@@ -54,6 +54,12 @@ answers() { # STATUS WHO METHOD NODE PATH [ARGUMENT…]
     answers 403 "$shop" DELETE a1 "/leases/$lease"
     answers 403 "$shop" POST b1 /shards/retire '{}'
     answers 401 - GET a1 /kv/shop/z
+    as "$shop" GET b1 /shards
+    route="/debug/shards/$(jq -r .cluster <<<"$http_body")/watch?from=0&wait=0s"
+    answers 200 "$shop" GET a1 "$route&key=shop/z"
+    jq -e '[.events[].key] == ["shop/z"]' <<<"$http_body"
+    answers 403 "$shop" GET a1 "$route&key=tax"
+    answers 401 - GET a1 "$route&key=shop/z"
     answers 200 "$(<admin.token)" GET b1 /debug/doctor
     jq -e '.findings == []' <<<"$http_body"
     for route in /forward/shard /raft/shard; do

@@ -8,7 +8,7 @@ unchecked=(
     tests/compat/{check_data,make_data,nodes,surface}.py
     tests/deploy/pods.py
     tests/e2e/{between,chromium,flipped,grpc_calls,shells}.py
-    tests/e2e/{history,live,report,run,scenario}_page.py
+    tests/e2e/{history,report,run,scenario}_page.py
 )
 excluded=$(printf './%s,' build 'build-*' "${unchecked[@]}")
 flake8 --isolated --max-line-length 120 --extend-exclude "${excluded%,}" .

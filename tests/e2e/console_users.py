@@ -1,0 +1,140 @@
+"""The visit of live_page.py to a cluster with authentication."""
+
+import sys
+
+from selenium.webdriver.common.keys import Keys
+
+from visitor import (agree, complaints, enter, find, js, open_view, pictures, press, reload, script, sees, texts, until)
+
+ROWS = "#keys .pick"
+
+
+def log_in(**fields):
+    until(lambda: texts("#login", "hidden") == [False])
+    for name, text in fields.items():
+        enter(f"#login-{name}", text)
+    press("Log in")
+
+
+def log_out():
+    press("Log out")
+    sees("#login-note", "logged out")
+    assert not find("#main").is_displayed() and "rkv_" not in js("JSON.stringify(sessionStorage)")
+
+
+def ann():
+    """She has a password and several ranges of keys."""
+    log_in(user="ann", password="ann-password")
+    sees(ROWS, "^app/\nshared/$")
+    assert texts("#tabs a") == ["Keys", "Leases and locks", "Account"]
+    press("app/", "#keys")
+    sees("#changes caption", "Waiting")
+    until(lambda: js("follower.next"))
+    for key, verb, outcome in (("app/new", "Write", "Written"), ("other", "Read", "do not allow"),
+                               ("shared/a", "Write", "do not allow")):
+        enter("#key", key)
+        press(verb)
+        sees("#outcome", outcome)
+    sees("#changes td", "^app/new\nwritten")
+    reload()
+    sees("#facts", "^0 bytes")
+    assert js("document.cookie") == "" and js("localStorage.length") == 0
+    open_view("cluster")
+    sees("#no-view", "do not allow this view")
+    log_out()
+
+
+def administration():
+    """Returns the token of a new user who may read one prefix."""
+    name = "<b>team/é"
+    press("Users and roles")
+    enter("#new-role", name + Keys.ENTER)
+    sees("#subject", f"^Role {name}$")
+    for prefix in "app/", "wrong\\xFF":
+        enter("#right-keys", prefix + Keys.ENTER)
+        sees("#rights", "May read the keys that begin with " + prefix[:4])
+    press("Revoke", "#rights tr:last-child")
+    agree("wrong\\xFF")
+    sees("#rights", "^May read the keys that begin with app/Revoke$")
+    pictures("role")
+
+    enter("#new-user", ".." + Keys.ENTER)
+    sees("#subject", r"^User \.\.$")
+    press("Remove user")
+    agree()
+    sees("#managed", "cannot address")
+    for user in "gone", name:
+        enter("#new-user", user + Keys.ENTER)
+        sees("#subject", f"^User {user}$")
+    for role in "monitor", name:
+        find("#granted-role").send_keys(role[:3])
+        press("Grant role")
+        sees("#user-roles", role)
+    press("Revoke", "#user-roles tr:has([data-with=monitor])")
+    agree()
+    sees("#user-roles a", f"^{name}$")
+    enter("#password", "a password" + Keys.ENTER)
+    press("Remove password")
+    agree()
+    sees("#managed", "password was removed")
+    press("Create token")
+    press("Revoke", "#tokens")
+    agree()
+    sees("#tokens", "^There are no tokens")
+    enter("#token-ttl", "1h" + Keys.ENTER)
+    token = sees("#managed pre", r"rkv_\S+")[0]
+    sees("#tokens", ", expires")
+    pictures("user")
+    press("gone")
+    sees("#subject", "^User gone$")
+    assert "rkv_" not in texts("#managed")[0] and not texts("#users-view b")
+    press("Remove user")
+    agree("Remove the user gone")
+    until(lambda: "gone" not in texts("#users a"))
+    pictures("users")
+    return token
+
+
+def reader(token):
+    log_in(token=token)
+    sees("#crumbs", "^Keys › app/$")
+    sees("#covered", "^You may read the keys that begin with app/")
+    press("a")
+    sees("#value", "^value$", "value")
+    assert not find("#write").is_displayed() and texts("#folder-actions > *") == ["Compare and undo"]
+    pictures("reader")
+    press("History")
+    sees("#version ins", "value")
+    press("Leases and locks")
+    sees("#leases", "no leases that you may see")
+    press("Account")
+    sees("#tokens", "this tab")
+    pictures("account")
+    assert complaints() == []  # Not one request has failed.
+    press("Revoke", "#tokens")
+    agree()
+    sees("#login-note", "The login has ended")
+    assert not find("#main").is_displayed() and texts("#keys td") == []
+
+
+def logins():
+    """The arguments are the tokens of a monitor and of an administrator."""
+    monitor, admin = sys.argv[3:]
+    ann()
+
+    log_in(token=monitor)
+    sees("#status td", "node1\nvoter")
+    sees("#examined", "as of")
+    assert texts("#tabs a") == ["Cluster", "Account", "Shards and standby"] and not find("#ring").is_displayed()
+    pictures("monitor")
+    log_out()
+
+    script("location.hash = '#/keys'")  # A link leads to its view after the login.
+    log_in(token=admin)
+    sees(ROWS, "^app/\nother\nshared/$")
+    token = administration()
+    log_out()
+
+    reader(token)
+    log_in(user="ann", password="wrong")
+    sees("#login-note", "password is wrong")

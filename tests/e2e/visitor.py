@@ -1,0 +1,153 @@
+"""What a person does in the console, for the visits of live_page.py.
+
+With PICTURES, a directory, it leaves screenshots there.
+"""
+
+import json
+import os
+import re
+import sys
+import urllib.parse
+import urllib.request
+
+from selenium.common.exceptions import StaleElementReferenceException, TimeoutException
+from selenium.webdriver import ActionChains
+from selenium.webdriver.common.by import By
+from selenium.webdriver.common.keys import Keys
+from selenium.webdriver.support.wait import WebDriverWait
+
+import chromium
+
+url = sys.argv[2]
+browser = None
+
+
+def run(visit):
+    global browser
+    with chromium.page(url) as browser:
+        visit()
+        errors = [line for line in complaints() if line["source"] != "network"]
+        assert not errors, errors
+        assert all(name.startswith(url) for name in js("performance.getEntriesByType('resource').map(r => r.name)"))
+
+
+def complaints():
+    return browser.get_log("browser")
+
+
+def script(text, *arguments):
+    return browser.execute_script(text, *arguments)
+
+
+def js(expression, *arguments):
+    return script(f"return {expression}", *arguments)
+
+
+def find(selector):
+    return browser.find_element(By.CSS_SELECTOR, selector)
+
+
+def texts(selector, attribute="textContent"):
+    return js("[...document.querySelectorAll(arguments[0])].map(e => e[arguments[1]])", selector, attribute)
+
+
+def until(condition):
+    patience = WebDriverWait(browser, int(os.environ["E2E_WAIT_SECONDS"]), 0.05, [StaleElementReferenceException])
+    return patience.until(lambda _: condition())
+
+
+def sees(selector, pattern, attribute="textContent"):
+    try:
+        return until(lambda: re.search(pattern, "\n".join(texts(selector, attribute))))
+    except TimeoutException:
+        sys.exit(f"{selector} lacks {pattern}: {str(texts(selector, attribute))[:2000]} {complaints()}")
+
+
+def press(label, within="body"):
+    """Activates a visible button or link by keyboard."""
+    def activate():
+        target = js("""[...document.querySelectorAll(`${arguments[1]} :is(a, button)`)]
+            .find(e => e.textContent === arguments[0] && e.checkVisibility())""", label, within)
+        return target and not target.send_keys(Keys.ENTER)
+
+    try:
+        until(activate)
+    except TimeoutException:
+        sys.exit(f"{within} lacks {label}: {find('body').text[:2000]} {complaints()}")
+
+
+def agree(question=""):
+    alert = browser.switch_to.alert
+    assert question in alert.text, alert.text
+    alert.accept()
+
+
+def enter(selector, text):
+    until(find(selector).is_displayed)
+    find(selector).clear()
+    find(selector).send_keys(text)
+
+
+def shortcut(keys):
+    """Types wherever the focus is."""
+    ActionChains(browser).send_keys(keys).perform()
+
+
+def open_view(view, **query):
+    """As from the address bar."""
+    until(lambda: js("here.view"))
+    arrivals = js("here.arrivals")
+    browser.get(f"{url}#/{view}?{urllib.parse.urlencode(query, quote_via=urllib.parse.quote)}")
+    until(lambda: js("here.arrivals") != arrivals)
+
+
+def back():
+    browser.back()
+
+
+def reload():
+    browser.refresh()
+
+
+def emulate(*screen):
+    chromium.emulate(browser, *screen)
+
+
+def picture(name, width=1400, scheme="light", height=900):
+    emulate(width, height, scheme)
+    script("render(true); scrollTo(0, 0)")
+    assert js("document.documentElement.scrollWidth") <= width, name
+    if "PICTURES" in os.environ:
+        browser.save_screenshot(f"{os.environ['PICTURES']}/{name}.png")
+    emulate()
+
+
+def pictures(name):
+    picture(name)
+    picture(f"{name}-phone", 360, "dark")
+
+
+def kv(method, key, value=None, query=""):
+    request = urllib.request.Request(f"{url}/kv/{urllib.parse.quote(key, safe='')}{query}", value, method=method)
+    with urllib.request.urlopen(request) as answer:
+        return answer.read()
+
+
+def put(key, value=b"", query=""):
+    return json.loads(kv("PUT", key, value, query))["version"]
+
+
+def api(method, target, body=None, base=url, **headers):
+    body = json.dumps(body).encode() if isinstance(body, dict) else body
+    request = urllib.request.Request(base + target, body, {"Content-Type": "application/json"} | headers, method=method)
+    with urllib.request.urlopen(request) as answer:
+        return json.load(answer)
+
+
+def put_all(values):
+    ops = [{"op": "put", "key": key, "value": value} for key, value in values.items()]
+    return [api("POST", "/batch", {"ops": ops[i:i + 1000]})["version"] for i in range(0, len(ops), 1000)][-1]
+
+
+def stored(prefix):
+    return {item["key"]: item["value"] for item in api("GET", f"/kv?limit=10000&prefix={prefix}")["items"]}
