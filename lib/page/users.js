@@ -91,7 +91,7 @@ function showNames(kind, all, chosen, describe) {
 const itemRow = (what, action) => el('tr', {}, el('td', {}, what), el('td', {}, action));
 
 /** @param {User} user */
-function showUser({roles, password}) {
+function showUser({name: userName, roles, password}) {
     const grantable = accounts.roles.filter(({name}) => !roles.includes(name)), chosen = $('granted-role').value;
     const rights = may.admin || !session.caller ? [] : session.caller.rights;
     show('user-roles', tableNote(roles.length === 0 ? 'This user has no roles, and so no rights.' : ''),
@@ -106,6 +106,7 @@ function showUser({roles, password}) {
             el('span', {class: 'dim'}, 'created ', wallTime(created), expires ? [', expires ', wallTime(expires)] : ', never expires')],
         button('Revoke', 'revokeToken', id))));
     $('no-password').hidden = !password;
+    $('password-user').value = userName; // A password manager would otherwise replace the administrator's own password.
 }
 
 /** @param {Role} role */
