@@ -178,9 +178,10 @@ function enterKeys(returned) {
         scrollTo(0, 0);
         listKeys().then(() => picking && browser.listing === listing && $('keys').contains(document.activeElement) && focusRow(-ROWS_A_PAGE));
     }
-    if (returned && moved)
-        Object.assign(browser, {rows: [], next: '', note: '', failure: ''});
-    showKeys();
+    if (moved) // Within the view, the old rows stay until the answer, so that the list does not flicker.
+        Object.assign(browser, {rows: returned || contains ? [] : browser.rows, next: '', note: contains ? 'Searching …' : '', failure: ''});
+    if (!moved || browser.rows.length === 0)
+        showKeys();
     showFolder();
     enterEditor(returned);
 }

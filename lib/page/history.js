@@ -8,7 +8,7 @@ const HISTORY_POLL_MS = 2000, HISTORY_TIMEOUT_MS = 60000, HISTORY_TRIES = 8;
 
 /**
  * @typedef {{version: number, timestamp: number, verb: string, at: string, exists: boolean}} KeyState
- *     `at` is a version at which the state can be read
+ *     `at` is the last version at which the key had this state, since earlier ones may no longer be readable
  * @typedef {{item?: Item, failure?: string}} PastItem
  */
 
@@ -60,10 +60,10 @@ async function readChanges(c) {
  * @param {typeof chronicle} c @returns {KeyState[]} */
 function statesOf({changes, present}) {
     const [first] = changes, oldest = first ? first.before : present;
-    const states = changes.map(change => ({...change, at: String(change.version), exists: change.op === 'put',
+    const states = changes.map(change => ({...change, exists: change.op === 'put',
         verb: change.op === 'put' && !change.before ? 'created' : changeVerb(change)}));
-    return [...states.reverse(),
-        ...oldest ? [{...oldest, verb: 'oldest known', at: first ? String(first.version - 1) : 'now', exists: true}] : []];
+    return [...states.reverse(), ...oldest ? [{...oldest, verb: 'oldest known', exists: true}] : []]
+        .map((state, i, all) => ({...state, at: i === 0 ? 'now' : String(all[i - 1].version - 1)}));
 }
 
 /** Returns the states from the first one of the page on, and the position of the chosen one among all.

@@ -57,7 +57,7 @@ function fillEditor(key, value, escapes = false) {
 
 function showEditor() {
     const {key, value, item} = editor;
-    show('editing', key ? 'Key' : may.write.length > 0 ? 'New key' : 'Read a key');
+    show('editing', key ? el('bdi', {}, escaped(key.slice(folderOf(key).length) || key, 40)) : may.write.length > 0 ? 'New key' : 'Read a key');
     show('key-actions', key && views.history.allowed() && link('History', 'history', {key}, AS_BUTTON),
         (key || here.query.new) && link('Close', 'keys', {...here.query, key: '', new: ''}, AS_BUTTON));
     show('facts', item && [`${counted(value.length, 'byte')}, version ${item.version}, changed `, wallTime(item.timestamp), '.'],
@@ -167,7 +167,7 @@ async function conflict(key, value, expected) {
         : expected ? `the key has changed since you read it (version ${now.version}, expected ${expected})`
             : `the key already exists (version ${now.version})`;
     actions.force = () => report('outcome', () => changeKey(key, value, now ? now.version : 0));
-    return [el('span', {class: 'bad'}, `${refused}: ${why}.`), now && ' Your change would do this to its present value:',
+    return [el('span', {class: 'bad'}, `${refused}: ${why}.`), now ? ' Your change would do this to its present value:' : ' ',
         now && drawDiff(bytesOf(now, 'value'), value),
         (Boolean(now) || puts) && button(puts ? 'Write anyway' : 'Delete anyway', 'force', '', 'danger')];
 }

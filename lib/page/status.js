@@ -44,7 +44,7 @@ const doctor = {
 function showDiagnosis({findings, notes = []}) {
     show('verdict', findings.length > 0 && button(`Doctor has ${counted(findings.length, 'finding')}`, 'findings', '', 'danger'));
     show('findings', findings.length === 0 && el('li', {class: 'good'}, 'Nothing is wrong.'),
-        findings.map(finding => el('li', {class: 'finding'}, el('b', {}, finding.about), ` ${finding.what}`,
+        findings.map(finding => el('li', {class: 'finding'}, el('b', {}, finding.what),
             el('p', {class: 'dim'}, finding.do))),
         notes.map(note => el('li', {class: 'dim'}, `Note: ${note}`)));
 }

@@ -191,7 +191,7 @@ function revertCommand(prefix, to, index, askedAt) {
     if (prefix.includes('\0'))
         return [' Choose a longer prefix.'];
     return [' Choose a longer prefix, or run this command, which has no such limit:', el('pre', {class: 'command'},
-        `raftkv-ctl revert --prefix ${shellWord(prefix)} --to ${shellWord(unitMs || moment === String(index) ? moment : to)}`)];
+        `raftkv-ctl revert ${prefix ? `--prefix ${shellWord(prefix)}` : '--all'} --to ${shellWord(unitMs || moment === String(index) ? moment : to)}`)];
 }
 
 /** @param {Step} step */

@@ -243,7 +243,7 @@ def undoing():
     put_all(many)
     open_view("keys", prefix="many/")
     press("Delete folder")
-    until(lambda: not agree("Delete 1,100 keys below many/"))
+    agree("Delete 1,100 keys below many/")
     press("Undo", "#swept")
     press("Undo 1,100 changes")
     agree()

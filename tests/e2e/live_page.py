@@ -257,6 +257,7 @@ def shards():
     press("Keys")
     sees("#changes", r"among the keys below m<b>\\xFF")
     assert not texts("#shards-view b, #changes b")
+    until(lambda: js("follower.next"))
     put("b")
     sees("#changes td", "^b\nwritten")
     put("z", b"holder", "?ttl=1m")

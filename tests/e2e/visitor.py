@@ -10,7 +10,7 @@ import sys
 import urllib.parse
 import urllib.request
 
-from selenium.common.exceptions import StaleElementReferenceException, TimeoutException
+from selenium.common.exceptions import NoAlertPresentException, StaleElementReferenceException, TimeoutException
 from selenium.webdriver import ActionChains
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
@@ -52,8 +52,8 @@ def texts(selector, attribute="textContent"):
 
 
 def until(condition):
-    patience = WebDriverWait(browser, int(os.environ["E2E_WAIT_SECONDS"]), 0.05, [StaleElementReferenceException])
-    return patience.until(lambda _: condition())
+    passing = NoAlertPresentException, StaleElementReferenceException
+    return WebDriverWait(browser, int(os.environ["E2E_WAIT_SECONDS"]), 0.05, passing).until(lambda _: condition())
 
 
 def sees(selector, pattern, attribute="textContent"):
@@ -77,7 +77,7 @@ def press(label, within="body"):
 
 
 def agree(question=""):
-    alert = browser.switch_to.alert
+    alert = until(lambda: browser.switch_to.alert)
     assert question in alert.text, alert.text
     alert.accept()
 
