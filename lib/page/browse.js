@@ -143,21 +143,23 @@ const inCluster = () => `in the cluster at ${location.host}`;
 /** @param {string} prefix */
 async function deleteFolder(prefix) {
     const range = `prefix=${inQuery(prefix)}&timeout=60s`, stillHere = whileHere();
-    const {count, index} = await call('GET', `kv?count&${range}`, undefined, undefined, 65000);
+    const {count} = await call('GET', `kv?count&${range}`, undefined, undefined, 65000);
     if (!stillHere() || !confirm(`Delete ${counted(count, 'key')} below ${escaped(prefix, KEY_SHOWN)} ${inCluster()}?`))
         return '';
-    const to = momentOf(prefix, String(index), Date.now());
-    let deleted = 0, failure = '';
+    const began = Date.now();
+    let deleted = 0, firstVersion = 0, failure = '';
     for (let more = true; more;) {
         const answer = await call('DELETE', `kv?${range}`, undefined, undefined, 65000).catch(error => {
             failure = error.message;
             return {deleted: 0, more: false};
         });
         deleted += answer.deleted;
+        firstVersion = firstVersion || answer.version;
         more = answer.more;
     }
     listKeys();
-    return [`Deleted ${counted(deleted, 'key')}. `, failure && el('span', {class: 'bad'}, `${failure} `), link('Undo', 'undo', {prefix, to})];
+    return [`Deleted ${counted(deleted, 'key')}. `, failure && el('span', {class: 'bad'}, `${failure} `),
+        link('Undo', 'undo', {prefix, to: momentOf(prefix, firstVersion ? String(firstVersion - 1) : '', began)})];
 }
 
 actions.deleteFolder = () => report('swept', () => deleteFolder(browser.listing.prefix));

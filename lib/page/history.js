@@ -156,6 +156,7 @@ views.history = {
             pollHistory(true);
         }
         showHistory();
+        $('version').scrollIntoView({block: 'nearest'}); // A narrow window has it above the list.
         readValues(chronicle);
     },
     tick: () => chronicle.loaded && pollHistory(),

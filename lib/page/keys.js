@@ -228,6 +228,6 @@ onSubmit('editor', ({submitter}) => {
 });
 
 onbeforeunload = event => {
-    if (session.state === 'running' && (unsaved() || drafts.size > 0))
+    if (session.state === 'running' && (unsaved() || drafts.size > 0 || undoing))
         event.preventDefault();
 };

@@ -65,8 +65,11 @@ const openTabs = () => TABS.filter(tab => views[tab].allowed());
 
 function showTabs() {
     const view = viewShown();
-    show('tabs', session.state === 'running' && openTabs().map(tab =>
-        el('a', {href: tabHash(tab), 'aria-current': view && view.tab === tab ? 'page' : 'false'}, views[tab].title())));
+    show('tabs', session.state === 'running' && openTabs().map(tab => {
+        const [first, rest] = views[tab].title().split(/( .*)/); // A narrow window has room for one word.
+        return el('a', {href: tabHash(tab), 'aria-current': view && view.tab === tab ? 'page' : 'false'},
+            first, rest && el('span', {class: 'optional'}, rest));
+    }));
 }
 
 /** @param {boolean} [warning] */
@@ -95,10 +98,11 @@ function arrive() {
     showShortcuts();
     if (view)
         view.enter(before !== view);
-    if (before !== view)
+    const focused = document.activeElement;
+    if (before && (before !== view || (focused && !isVisible(focused)))) {
         scrollTo(0, 0);
-    if (before && (before !== view || !document.activeElement || !isVisible(document.activeElement)))
         $('main').focus({preventScroll: true});
+    }
 }
 
 onhashchange = () => session.state === 'running' && here.view && arrive();

@@ -14,6 +14,7 @@ const TXN_OPERATIONS = 1024, TXN_CHARACTERS = 3 << 19; // A transaction may have
  */
 
 let plan = /** @type {Plan | undefined} */ (undefined);
+let undoing = false; // The writes go on in any view, and their result waits for the user.
 
 /** Returns a past moment in a form that does not drift. A version names one only within a shard.
  * @param {string} prefix @param {string} version @param {number} ms since 1970 */
@@ -142,13 +143,12 @@ async function writeSteps(steps, undone) {
 
 /** @param {Step[]} steps @returns {Promise<Child[]>} */
 async function carryOut(steps) {
-    const undone = {written: 0, transactions: 0, skipped: /** @type {string[]} */ ([])}, stillHere = whileHere();
+    const undone = {written: 0, transactions: 0, skipped: /** @type {string[]} */ ([])};
     let failure = '';
     try {
         for (const group of transactionsOf(steps)) {
             await writeSteps(group, undone);
-            if (stillHere())
-                show('undone', `${undone.written.toLocaleString('en')} of ${counted(steps.length, 'key')} are done …`);
+            show('undone', `${undone.written.toLocaleString('en')} of ${counted(steps.length, 'key')} are done …`);
         }
     } catch (error) {
         failure = `${/** @type {Error} */ (error).message} Compare again to see what remains.`;
@@ -164,13 +164,14 @@ async function carryOut(steps) {
 
 actions.undo = () => {
     const steps = plan ? plan.steps.filter(({obstacle}) => !obstacle) : [];
-    if (steps.length === 0 || !confirm(`Revert ${counted(steps.length, 'key')} ${inCluster()}?`))
+    if (undoing || steps.length === 0 || !confirm(`Revert ${counted(steps.length, 'key')} ${inCluster()}?`))
         return;
     plan = undefined;
+    undoing = true;
     retract('planned');
     show('plan');
     $('main').focus({preventScroll: true});
-    report('undone', () => carryOut(steps));
+    report('undone', () => carryOut(steps).finally(() => { undoing = false; }));
 };
 
 /* ---- drawing ---- */
@@ -249,7 +250,7 @@ views.undo = {
         $('undo-scope').value = key ? 'key' : 'prefix';
         $('undo-keys').value = escaped(key || prefix);
         $('undo-to').value = escaped(to || '10m');
-        ['planned', 'undone', 'plan'].forEach(retract);
+        ['planned', 'plan', ...undoing ? [] : ['undone']].forEach(retract);
         if (to)
             report('planned', compare);
     },

@@ -125,7 +125,8 @@ def logins():
     log_in(token=monitor)
     sees("#status td", "node1\nvoter")
     sees("#examined", "as of")
-    assert texts("#tabs a") == ["Cluster", "Account", "Shards and standby"] and not find("#ring").is_displayed()
+    assert texts("#tabs a") == ["Cluster", "Account", "Shards and standby"]
+    assert not find("#ring").is_displayed() and not find("#timeline").is_displayed()
     pictures("monitor")
     log_out()
 

@@ -115,7 +115,7 @@ def emulate(*screen):
 
 def picture(name, width=1400, scheme="light", height=900):
     emulate(width, height, scheme)
-    script("render(true); scrollTo(0, 0)")
+    script("may.admin && render(true); scrollTo(0, 0)")
     assert js("document.documentElement.scrollWidth") <= width, name
     if "PICTURES" in os.environ:
         browser.save_screenshot(f"{os.environ['PICTURES']}/{name}.png")
