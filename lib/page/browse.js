@@ -178,10 +178,12 @@ function enterKeys(returned) {
         $('in-values').checked = Boolean(values);
         retract('swept');
         scrollTo(0, 0);
-        listKeys().then(() => picking && browser.listing === listing && $('keys').contains(document.activeElement) && focusRow(-ROWS_A_PAGE));
+        listKeys().then(() => picking && browser.listing === listing && $('keys').contains(document.activeElement) &&
+            focusRow(-ROWS_A_PAGE));
     }
     if (moved) // Within the view, the old rows stay until the answer, so that the list does not flicker.
-        Object.assign(browser, {rows: returned || contains ? [] : browser.rows, next: '', note: contains ? 'Searching …' : '', failure: ''});
+        Object.assign(browser,
+            {rows: returned || contains ? [] : browser.rows, next: '', note: contains ? 'Searching …' : '', failure: ''});
     if (!moved || browser.rows.length === 0)
         showKeys();
     showFolder();
@@ -221,7 +223,8 @@ views.keys = {
         closeWatch();
     },
     shortcuts: [...ROW_SHORTCUTS,
-        ['u', 'up', () => go('keys', here.query.key || here.query.new ? {...here.query, key: '', new: ''} : {prefix: parentOf(browser.listing.prefix)})],
+        ['u', 'up', () => go('keys', here.query.key || here.query.new ? {...here.query, key: '', new: ''}
+            : {prefix: parentOf(browser.listing.prefix)})],
         ['/', 'search', () => $('contains').focus()],
         ['n', 'new key', () => go('keys', {...here.query, key: '', new: '1'})],
         ['e', 'edit', () => $('value').focus()],

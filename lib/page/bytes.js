@@ -5,7 +5,7 @@
 
 const KEY_SHOWN = 200; // A list shows this many bytes of a key or a value.
 const INVISIBLE = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u; // These include the characters that change the direction of writing.
-const NEEDS_ESCAPE = new RegExp(`\\\\|${INVISIBLE.source}`, 'gu');
+const NEEDS_ESCAPE = new RegExp(`\\\\(?=x)|${INVISIBLE.source}`, 'gu');
 
 /** @param {string} text */
 const isAscii = text => !/[\u0080-\uffff]/.test(text);
@@ -20,7 +20,8 @@ const asArray = bytes => new Uint8Array(bytes.length).map((_, i) => bytes.charCo
  * @param {string} bytes @param {boolean} cut true if the last character may be incomplete */
 function textOf(bytes, cut = false) {
     try {
-        return isAscii(bytes) ? bytes : new TextDecoder('utf-8', {fatal: true, ignoreBOM: true}).decode(asArray(bytes), {stream: cut});
+        return isAscii(bytes) ? bytes
+            : new TextDecoder('utf-8', {fatal: true, ignoreBOM: true}).decode(asArray(bytes), {stream: cut});
     } catch {
         return undefined;
     }
@@ -35,7 +36,8 @@ const bytesOf = (object, name) => object[`${name}_base64`] ? atob(object[`${name
 const asField = (name, bytes) => ({[`${name}_base64`]: btoa(bytes)});
 
 /** @param {string} bytes @param {string} prefix */
-const hex = (bytes, prefix) => Array.from(bytes, c => prefix + c.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0')).join('');
+const hex = (bytes, prefix) =>
+    Array.from(bytes, c => prefix + c.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0')).join('');
 
 /** @param {string} _ @param {string} digits */
 const unhex = (_, digits) => String.fromCharCode(parseInt(digits, 16));
@@ -47,13 +49,14 @@ const inQuery = bytes => bytes.replace(/[^\w./-]/g, c => hex(c, '%'));
 /** @param {string} text */
 const fromQuery = text => utf8(text).replace(/%([0-9a-f]{2})/gi, unhex);
 
-/** Returns text in which every byte is visible. \xNN replaces backslashes, invisible characters, and bytes that are
- * not UTF-8.
+/** Returns text in which every byte is visible. \xNN replaces invisible characters, bytes that are not UTF-8,
+ * and a backslash before an x. Other backslashes stay, because JSON has many.
  * @param {string} bytes */
 function escaped(bytes, bytesMax = Infinity) {
     const cut = bytes.length > bytesMax, head = bytes.slice(0, bytesMax), text = textOf(head, cut);
-    return (text === undefined ? head.replace(/\\|[^ -~]/g, c => hex(c, '\\x')) : text.replace(NEEDS_ESCAPE, c => hex(utf8(c), '\\x'))) +
-        (cut ? '…' : '');
+    const shown = text === undefined ? head.replace(/\\(?=x)|[^ -~]/g, c => hex(c, '\\x'))
+        : text.replace(NEEDS_ESCAPE, c => hex(utf8(c), '\\x'));
+    return cut ? `${shown}…` : shown;
 }
 
 /** @param {string} text */

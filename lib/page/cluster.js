@@ -123,7 +123,8 @@ actions.live = () => goTo(LIVE);
 actions.seek = at => goTo(Number(at));
 actions.replay = at => goTo(Number(at), READING_MS);
 actions.forth = () => goTo(nextStop());
-actions.back = () => recording.frames.length > 0 && goTo(lastOf(stops().filter(at => at < cursor)) || Math.min(cursor, recording.begin));
+actions.back = () => recording.frames.length > 0 &&
+    goTo(lastOf(stops().filter(at => at < cursor)) || Math.min(cursor, recording.begin));
 actions.play = () => cursor === LIVE || replay ? recording.frames.length > 0 && goTo(Math.min(cursor, recording.end)) : playOn();
 
 $('time').oninput = () =>

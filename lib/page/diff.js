@@ -90,9 +90,11 @@ function drawDiff(before, after) {
     for (; i < lines.length && rows.length < DIFF_LINES; i++) {
         const {sign, bytes} = lines[i];
         if (near(i))
-            rows.push(el(sign === '-' ? 'del' : sign === '+' ? 'ins' : 'div', {}, `${sign} `, drawLine(bytes, counterpartOf(lines, i))));
+            rows.push(el(sign === '-' ? 'del' : sign === '+' ? 'ins' : 'div', {}, `${sign} `,
+                drawLine(bytes, counterpartOf(lines, i))));
         else if (i === 0 || near(i - 1))
             rows.push(el('div', {class: 'dim'}, '  ⋮'));
     }
-    return el('div', {class: 'diff'}, rows, i < lines.length && el('div', {class: 'dim'}, `and ${counted(lines.length - i, 'more line')}`));
+    return el('div', {class: 'diff'}, rows,
+        i < lines.length && el('div', {class: 'dim'}, `and ${counted(lines.length - i, 'more line')}`));
 }

@@ -112,15 +112,18 @@ function showHistory() {
     const {key, items, loaded, dropped, failure} = chronicle, states = statesOf(chronicle), {page, chosen} = historyPage(states);
     show('history-title', crumbs(folderOf(key)), el('span', {class: 'dim'}, ' › '), 'History of ',
         link(el('bdi', {}, escaped(key.slice(folderOf(key).length) || key, 60)), 'keys', {prefix: folderOf(key), key}));
-    show('versions', tableNote(!loaded ? 'Reading the history …' : states.length === 0 ? 'The key does not exist, and has no retained changes.'
+    show('versions', tableNote(!loaded ? 'Reading the history …'
+        : states.length === 0 ? 'The key does not exist, and has no retained changes.'
         : dropped > 0 ? `These are the latest changes; raftkv-ctl history lists ${dropped.toLocaleString('en')} more.`
             : `${counted(chronicle.changes.length, 'change')} in the history that the cluster retains.`, failure),
-    page.length > 0 && el('tr', {}, el('th', {class: String(page[0].version).length > INDEX_DIGITS_MAX ? 'long' : 'short'}, 'Version'),
+    page.length > 0 &&
+        el('tr', {}, el('th', {class: String(page[0].version).length > INDEX_DIGITS_MAX ? 'long' : 'short'}, 'Version'),
         el('th', {class: 'brief'}, 'Time'), el('th', {class: 'brief optional'}, 'Change'), el('th', {}, 'Value')),
     page.slice(0, VERSIONS_A_PAGE).map(state => {
         const {item} = items.get(state.version) || {item: undefined};
         return el('tr', {},
-            el('td', {}, link(String(state.version), 'history', {...here.query, version: String(state.version)}, asRow(state === states[chosen]))),
+            el('td', {}, link(String(state.version), 'history', {...here.query, version: String(state.version)},
+                asRow(state === states[chosen]))),
             el('td', {}, wallTime(state.timestamp)), el('td', {class: 'optional'}, state.verb),
             el('td', {class: 'bytes'}, item ? preview(item) : el('span', {class: 'dim'}, state.exists ? '…' : 'no key')));
     }));

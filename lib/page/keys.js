@@ -57,7 +57,8 @@ function fillEditor(key, value, escapes = false) {
 
 function showEditor() {
     const {key, value, item} = editor;
-    show('editing', key ? el('bdi', {}, escaped(key.slice(folderOf(key).length) || key, 40)) : may.write.length > 0 ? 'New key' : 'Read a key');
+    show('editing', key ? el('bdi', {}, escaped(key.slice(folderOf(key).length) || key, 40))
+        : may.write.length > 0 ? 'New key' : 'Read a key');
     show('key-actions', key && views.history.allowed() && link('History', 'history', {key}, AS_BUTTON),
         (key || here.query.new) && link('Close', 'keys', {...here.query, key: '', new: ''}, AS_BUTTON));
     show('facts', item && [`${counted(value.length, 'byte')}, version ${item.version}, changed `, wallTime(item.timestamp), '.'],

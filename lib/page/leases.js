@@ -76,7 +76,8 @@ function drawLease(lease) {
     /** @param {Child} text */
     const remark = text => [el('td', {colspan: 3, class: 'dim lead'}, text)];
     const rows = lease.keys.map(item => [el('td', {class: 'bytes lead'}, keyLink(bytesOf(item, 'key'))),
-        el('td', {class: 'bytes', 'data-label': 'Holder or value'}, preview(item)), el('td', {'data-label': 'Waiting'}, drawQueue(item.waiters))]);
+        el('td', {class: 'bytes', 'data-label': 'Holder or value'}, preview(item)),
+        el('td', {'data-label': 'Waiting'}, drawQueue(item.waiters))]);
     if (lease.next && !here.query.lease)
         rows.push(remark(link('and more keys', 'leases', query)));
     else if (rows.length === 0)
@@ -100,8 +101,10 @@ function leasesNote(shown) {
 
 function showLeases() {
     const {lease} = here.query, {shown = [], failure} = leases;
-    show('leases-title', lease ? [link('Leases and locks', 'leases'), el('span', {class: 'dim'}, ' › '), escaped(lease, 20)] : 'Leases and locks');
-    show('lease-actions', lease && shown.length > 0 && may.write.length > 0 && button('Revoke lease', 'revokeLease', shown[0].lease, 'danger'));
+    show('leases-title', lease ? [link('Leases and locks', 'leases'), el('span', {class: 'dim'}, ' › '), escaped(lease, 20)]
+        : 'Leases and locks');
+    show('lease-actions',
+        lease && shown.length > 0 && may.write.length > 0 && button('Revoke lease', 'revokeLease', shown[0].lease, 'danger'));
     show('leases', tableNote(leases.shown ? leasesNote(shown) : '…', failure && `${failure} The table may be out of date.`),
         shown.length > 0 && headings('Key', 'Holder or value', 'Waiting', 'Time left', 'Lease'), shown.flatMap(drawLease));
     show('lease-pages', pageLinks('cursor', leases.next));

@@ -16,7 +16,8 @@ function showIndexes() {
     show('index', lookup.indexes.map(({name}) => el('option', {value: name}, name)));
     $('index').value = index ? index.name : '';
     show('indexed', !index ? 'There is no index that you may read.'
-        : [`The ${index.type}s at ${escaped(utf8(index.path)) || 'the top'} in the values of `, ...rangeWords(prefixRange(prefix)), '.',
+        : [`The ${index.type}s at ${escaped(utf8(index.path)) || 'the top'} in the values of `,
+            ...rangeWords(prefixRange(prefix)), '.',
             index.state === 'building' && ` It is still being built, and has passed ${counted(index.done, 'key')}.`]);
 }
 

@@ -16,12 +16,12 @@ const TXN_OPERATIONS = 1024, TXN_CHARACTERS = 3 << 19; // A transaction may have
 let plan = /** @type {Plan | undefined} */ (undefined);
 let undoing = false; // The writes go on in any view, and their result waits for the user.
 
+/** @param {string} prefix */
+const spansShards = prefix => (shards.map ? runsOf(shards.map) : []).flatMap(run => overlap(run, prefixRange(prefix))).length > 1;
+
 /** Returns a past moment in a form that does not drift. A version names one only within a shard.
  * @param {string} prefix @param {string} version @param {number} ms since 1970 */
-function momentOf(prefix, version, ms) {
-    const runs = shards.map ? runsOf(shards.map).flatMap(run => overlap(run, prefixRange(prefix))) : [];
-    return runs.length > 1 ? new Date(ms).toISOString() : version;
-}
+const momentOf = (prefix, version, ms) => spansShards(prefix) ? new Date(ms).toISOString() : version;
 
 /* ---- planning ---- */
 
@@ -155,7 +155,8 @@ async function carryOut(steps) {
     }
     const {written, transactions, skipped} = undone;
     return [el('p', {class: failure ? '' : skipped.length > 0 ? 'warn' : 'good'}, `Reverted ${counted(written, 'key')}`,
-        transactions > 1 ? ` in ${transactions} transactions, so not atomically.` : written > 0 && !failure ? ' in one atomic write.' : '.'),
+        transactions > 1 ? ` in ${transactions} transactions, so not atomically.`
+            : written > 0 && !failure ? ' in one atomic write.' : '.'),
     failure && el('p', {class: 'bad'}, failure),
     skipped.length > 0 && el('p', {}, `Skipped ${counted(skipped.length, 'key')} that changed after the comparison: `,
         skipped.slice(0, STEPS_SHOWN).flatMap((key, i) => [i > 0 && ', ', link(literal(key), 'history', {key})]),
@@ -192,7 +193,8 @@ function revertCommand(prefix, to, index, askedAt) {
     if (prefix.includes('\0'))
         return [' Choose a longer prefix.'];
     return [' Choose a longer prefix, or run this command, which has no such limit:', el('pre', {class: 'command'},
-        `raftkv-ctl revert ${prefix ? `--prefix ${shellWord(prefix)}` : '--all'} --to ${shellWord(unitMs || moment === String(index) ? moment : to)}`)];
+        'raftkv-ctl revert ', prefix ? `--prefix ${shellWord(prefix)}` : '--all',
+        ` --to ${shellWord(unitMs || !spansShards(prefix) ? moment : to)}`)];
 }
 
 /** @param {Step} step */
@@ -201,7 +203,8 @@ const stepVerb = ({then, now}) => !now ? 'deleted' : !then ? 'created' : 'change
 /** @param {Step} step @param {boolean} open */
 const drawStep = (step, open) => el('details', open ? {open: ''} : {},
     el('summary', {class: 'pick'}, el('span', {class: `tag ${stepVerb(step)}`}, stepVerb(step)),
-        el('bdi', {class: 'bytes'}, escaped(step.key, KEY_SHOWN)), step.obstacle && el('span', {class: 'warn'}, ` left alone: ${step.obstacle}`)),
+        el('bdi', {class: 'bytes'}, escaped(step.key, KEY_SHOWN)),
+        step.obstacle && el('span', {class: 'warn'}, ` left alone: ${step.obstacle}`)),
     drawDiff(step.then && bytesOf(step.then, 'value'), step.now && bytesOf(step.now, 'value')),
     link('History', 'history', {key: step.key}));
 
@@ -217,17 +220,20 @@ async function compare() {
         if (!oldest)
             throw error;
         return [el('span', {class: 'bad'}, 'The history does not reach back that far. '),
-            !momentOf(query.key || prefix, '', 0) && link(`Compare with version ${oldest}, the oldest`, 'undo', {...query, to: String(oldest)})];
+            !spansShards(query.key || prefix) &&
+                link(`Compare with version ${oldest}, the oldest`, 'undo', {...query, to: String(oldest)})];
     }
     if (!stillHere())
         return '';
     const {steps, compared, complete, index} = made, free = steps.filter(({obstacle}) => !obstacle).length;
-    const counts = ['deleted', 'changed', 'created'].map(verb => `${steps.filter(step => stepVerb(step) === verb).length.toLocaleString('en')} ${verb}`);
+    const counts = ['deleted', 'changed', 'created']
+        .map(verb => `${steps.filter(step => stepVerb(step) === verb).length.toLocaleString('en')} ${verb}`);
     plan = complete ? made : undefined;
     show('plan', steps.slice(0, STEPS_SHOWN).map(step => drawStep(step, steps.length <= STEPS_OPEN)),
         steps.length > STEPS_SHOWN && el('p', {class: 'dim'}, `These are the first ${STEPS_SHOWN}; raftkv-ctl diff lists all.`));
     if (!complete)
-        return [el('span', {class: 'warn'}, `This is too much for the console, which stopped after ${counted(compared, 'key')}: ${counts.join(', ')}.`),
+        return [el('span', {class: 'warn'},
+            `This is too much for the console, which stopped after ${counted(compared, 'key')}: ${counts.join(', ')}.`),
             ...revertCommand(prefix, to, index, askedAt)];
     if (steps.length === 0)
         return `Nothing differs among ${counted(compared, 'key')}.`;
@@ -237,7 +243,8 @@ async function compare() {
     free > 0 && button(`Undo ${counted(free, 'change')}`, 'undo', '', 'primary'));
 }
 
-onSubmit('compare', () => go('undo', {[$('undo-scope').value]: unescaped($('undo-keys').value), to: utf8($('undo-to').value.trim())}));
+onSubmit('compare',
+    () => go('undo', {[$('undo-scope').value]: unescaped($('undo-keys').value), to: utf8($('undo-to').value.trim())}));
 
 views.undo = {
     tab: 'keys',

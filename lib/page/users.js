@@ -45,7 +45,8 @@ const pollAccounts = poller(USERS_POLL_MS, async () => {
     const stillHere = whileHere(), user = chosenUser();
     let found;
     try {
-        const {users} = may.admin ? await call('GET', 'users') : {users: [{name: user, roles: (session.caller || {roles: []}).roles}]};
+        const {users} = may.admin ? await call('GET', 'users')
+            : {users: [{name: user, roles: (session.caller || {roles: []}).roles}]};
         const {roles} = may.admin ? await call('GET', 'roles') : {roles: []};
         const known = /** @type {User[]} */ (users).some(({name}) => name === user);
         const {tokens} = known ? await call('GET', `tokens?user=${inQuery(utf8(user))}`) : {tokens: []};
@@ -81,7 +82,8 @@ function roleWords(name) {
  * @param {(entry: T) => Child[]} describe */
 function showNames(kind, all, chosen, describe) {
     const filter = $('name-filter').value.toLowerCase(), matching = all.filter(({name}) => name.toLowerCase().includes(filter));
-    show(`${kind}s`, tableNote(matching.length > NAMES_SHOWN ? `These are ${NAMES_SHOWN} of ${counted(matching.length, kind)}; the filter finds the others.`
+    show(`${kind}s`, tableNote(matching.length > NAMES_SHOWN
+        ? `These are ${NAMES_SHOWN} of ${counted(matching.length, kind)}; the filter finds the others.`
         : matching.length === 0 && accounts.loaded ? `There are no ${filter ? 'such ' : ''}${kind}s.` : '', accounts.failure),
     matching.slice(0, NAMES_SHOWN).map(entry => el('tr', {},
         el('td', {}, nameLink(kind, entry.name, asRow(entry.name === chosen))), el('td', {class: 'dim'}, describe(entry)))));
@@ -98,12 +100,14 @@ function showUser({name: userName, roles, password}) {
         roles.map(name => itemRow([nameLink('role', name), ' ', el('span', {class: 'dim'}, roleWords(name))],
             may.admin && button('Revoke', 'revokeRole', name))),
         rights.map(right => itemRow(el('span', {class: 'dim'}, 'You may ', rightWords(right), '.'), false)));
-    show('granted-role', el('option', {value: ''}, 'choose'), grantable.map(({name}) => el('option', {value: name}, shownName(name))));
+    show('granted-role', el('option', {value: ''}, 'choose'),
+        grantable.map(({name}) => el('option', {value: name}, shownName(name))));
     $('granted-role').value = grantable.some(({name}) => name === chosen) ? chosen : '';
     show('tokens', tableNote(accounts.tokens.length === 0 ? 'There are no tokens.' : '', may.admin ? '' : accounts.failure),
         accounts.tokens.map(({id, created, expires, login}) => itemRow([`${login ? 'Login' : 'Token'} ${id} `,
             id === session.token.split('_')[1] && el('span', {class: 'tag'}, 'this tab'),
-            el('span', {class: 'dim'}, 'created ', wallTime(created), expires ? [', expires ', wallTime(expires)] : ', never expires')],
+            el('span', {class: 'dim'}, 'created ', wallTime(created),
+                expires ? [', expires ', wallTime(expires)] : ', never expires')],
         button('Revoke', 'revokeToken', id))));
     $('no-password').hidden = !password;
     $('password-user').value = userName; // A password manager would otherwise replace the administrator's own password.
@@ -113,11 +117,14 @@ function showUser({name: userName, roles, password}) {
 function showRole({name, built_in: builtIn, rights}) {
     const holders = accounts.users.filter(({roles}) => roles.includes(name));
     const sorted = [...rights].sort((a, b) => rangeOf(a).low < rangeOf(b).low ? -1 : 1);
-    show('rights', tableNote(builtIn ? `This role is built in, and ${BUILT_IN_ROLES[name]}.` : rights.length === 0 ? 'This role has no rights.' : ''),
-        !builtIn && sorted.map(right => itemRow(['May ', ...rightWords(right)], button('Revoke', 'revokeRight', JSON.stringify(right)))));
+    show('rights', tableNote(builtIn ? `This role is built in, and ${BUILT_IN_ROLES[name]}.`
+        : rights.length === 0 ? 'This role has no rights.' : ''),
+        !builtIn && sorted.map(right =>
+            itemRow(['May ', ...rightWords(right)], button('Revoke', 'revokeRight', JSON.stringify(right)))));
     $('grant-right').hidden = Boolean(builtIn);
     show('holders', holders.length === 0 ? el('span', {class: 'dim'}, 'Nobody has this role.')
-        : listed(holders.slice(0, NAMES_SHOWN).map(user => [nameLink('user', user.name)])), holders.length > NAMES_SHOWN && ' and more');
+        : listed(holders.slice(0, NAMES_SHOWN).map(user => [nameLink('user', user.name)])),
+            holders.length > NAMES_SHOWN && ' and more');
 }
 
 function showAccounts() {
@@ -128,9 +135,11 @@ function showAccounts() {
     showNames('user', accounts.users, userName, ({roles}) => [roles.map(shownName).join(', ') || 'no roles']);
     showNames('role', accounts.roles, roleName, ({name}) => roleWords(name));
     show('subject', user ? `User ${shownName(userName)}` : role ? `Role ${shownName(roleName)}`
-        : el('span', {class: 'dim'}, !accounts.loaded ? accounts.failure || '…' : userName || roleName ? 'There is no such user or role.' : 'Choose a user or a role.'));
+        : el('span', {class: 'dim'}, !accounts.loaded ? accounts.failure || '…'
+            : userName || roleName ? 'There is no such user or role.' : 'Choose a user or a role.'));
     show('subject-actions', user && button('Remove user', 'removeUser', '', 'danger'),
-        role && !role.built_in && button('Remove role', 'removeRole', '', 'danger'), (userName || roleName) && link('Close', 'users', {}, AS_BUTTON));
+        role && !role.built_in && button('Remove role', 'removeRole', '', 'danger'),
+        (userName || roleName) && link('Close', 'users', {}, AS_BUTTON));
     $('of-user').hidden = !user;
     $('of-role').hidden = !role;
     if (user)
@@ -203,9 +212,11 @@ actions.removePassword = () => manage(`Remove the password of ${shownName(chosen
 
 /* An empty prefix means all keys, which should not be granted by a slip. */
 onSubmit('grant-right', () => {
-    const scope = $('scope').value, keys = unescaped($('right-keys').value), end = scope === 'start' && unescaped($('right-end').value);
+    const scope = $('scope').value, keys = unescaped($('right-keys').value),
+        end = scope === 'start' && unescaped($('right-end').value);
     manage(keys || end || scope === 'key' ? '' : 'Grant this right to all keys', async () => {
-        await call('POST', `${rolePath()}/grant`, {access: $('access').value, ...asField(scope, keys), ...end && asField('end', end)});
+        await call('POST', `${rolePath()}/grant`,
+            {access: $('access').value, ...asField(scope, keys), ...end && asField('end', end)});
         $('right-keys').value = $('right-end').value = '';
         return 'The right was granted.';
     });

@@ -97,9 +97,9 @@ def conflicts():
     press("Write anyway")
     sees("#outcome", "Written")
     assert stored("c") == {"c": "mine"}
-    enter("#value", "a\\b")
+    enter("#value", r"a\b\x")
     find("#escapes").click()
-    assert texts("#value", "value") == [r"a\x5Cb"]
+    assert texts("#value", "value") == [r"a\b\x5Cx"]
     enter("#value", r"a\x0Db")
     find("#escapes").click()
     assert texts("#escapes", "checked") == [True] and texts("#value", "value") == [r"a\x0Db"]

@@ -106,7 +106,7 @@ def reader(token):
     press("History")
     sees("#version ins", "value")
     press("Leases and locks")
-    sees("#leases", "no leases that you may see")
+    sees("#leases .pick", "^app/lock$")
     press("Account")
     sees("#tokens", "this tab")
     pictures("account")
@@ -134,6 +134,8 @@ def logins():
     log_in(token=admin)
     sees(ROWS, "^app/\nother\nshared/$")
     token = administration()
+    for key in "app/lock", "hidden-lock":
+        js("call('PUT', `kv/${arguments[0]}?ttl=1h`, asArray('holder'))", key)
     log_out()
 
     reader(token)
