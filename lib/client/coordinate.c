@@ -58,13 +58,14 @@ int client_txn_write(struct client *c, struct slice key, struct slice body,
 {
     struct call call = {.kind = CALL_WRITE,
                         .method = "POST",
-                        .target = "/txn",
                         .format3 = true,
                         .body = body,
                         .content_type = "application/json",
                         .home = key,
                         .accept = accept_txn_version};
-    return client_call(c, &call, reply, err);
+    struct buf target;
+    target_init(&target, "/txn");
+    return client_call_target(c, &call, &target, 0, reply, err);
 }
 
 /* Accepts the reply to a put, or to an addition if the call wants the sum. */
