@@ -49,3 +49,19 @@ load mirror
     run -0 timeout "$E2E_WAIT_SECONDS" cat <&7
     assert_output --partial "\"$lease\""
 }
+
+@test "HashKV of a shard refuses a revision from before its keys came" {
+    local port
+    free_port port
+    start_site a 1
+    start_site b 1 --etcd-port "$port"
+    wait_ready a1 b1
+    for value in 1 2 3 4 5; do before=$(at a put pear "$value"); done
+    move b --start m
+    stop_node b1 # it writes the keys to its file
+    restart_node b1
+    await at b get pear
+    run -0 curl -s "127.0.0.1:$port/v3/maintenance/hashkv" -d "{\"revision\":$((before - 1))}"
+    assert_output --partial compacted
+    curl -sf "127.0.0.1:$port/v3/maintenance/hashkv" -d '{}' | jq -e .hash
+}
