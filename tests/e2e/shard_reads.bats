@@ -57,7 +57,7 @@ load mirror
     start_site b 1 --etcd-port "$port"
     wait_ready a1 b1
     for value in 1 2 3 4 5; do before=$(at a put pear "$value"); done
-    move b --start m
+    at a shard move --to "$(site_urls b)" --start m --wait "${E2E_WAIT_SECONDS}s"
     stop_node b1 # it writes the keys to its file
     restart_node b1
     await at b get pear
