@@ -98,13 +98,28 @@ const drawRows = (rows, named) => rows.length > 0 && [
                 : el('span', {class: 'dim'}, row.item.folder ? 'folder' : 'not loaded')),
         el('td', {class: 'brief optional dim'}, !row.item.folder && wallTime(row.item.timestamp))))];
 
+/** Moves the focus to the row that shows this text, and returns whether there is one.
+ * @param {string | null} name */
+function focusKey(name, preventScroll = false) {
+    const rows = /** @type {HTMLElement[]} */ ([...$('keys').querySelectorAll('.pick')]).filter(row => row.textContent === name);
+    if (rows.length > 0 && !rows.some(row => row === document.activeElement))
+        rows[0].focus({preventScroll});
+    return rows.length > 0;
+}
+
+/** @param {string} key */
+function rowName(key) {
+    const folder = folderOf(browser.listing.prefix);
+    return escaped(key.startsWith(folder) && key.slice(folder.length) || key, KEY_SHOWN);
+}
+
+/* The focus stays with its key when rows above it come or go. */
 function showKeys() {
-    const {query} = here, folder = folderOf(browser.listing.prefix), focused = $('keys').contains(document.activeElement);
-    show('keys', tableNote(browser.note, browser.failure), drawRows(browser.rows, ({key, item}) => link(
-        escaped(key.startsWith(folder) && key.slice(folder.length) || key, KEY_SHOWN), 'keys',
+    const {query} = here, focused = $('keys').querySelector(':focus'), name = focused && focused.textContent;
+    show('keys', tableNote(browser.note, browser.failure), drawRows(browser.rows, ({key, item}) => link(rowName(key), 'keys',
         item.folder ? {prefix: key} : {...query, key, new: ''}, asRow(!item.folder && key === query.key))));
     show('key-pages', pageLinks('start', browser.next));
-    if (focused && !$('keys').contains(document.activeElement))
+    if (focused && !focusKey(name, true) && !$('keys').contains(document.activeElement))
         focusRow(0);
 }
 
@@ -124,7 +139,7 @@ const mayDeleteAll = prefix => [may.read, may.write].every(ranges =>
     ranges.some(({low, high}) => low <= prefix && prefixRange(prefix).high <= high));
 
 function showFolder() {
-    const {prefix} = browser.listing, limited = !may.admin && !mayDeleteAll('');
+    const {prefix, contains} = browser.listing, limited = !may.admin && !mayDeleteAll('');
     /** @param {string} verb @param {KeyRange[]} ranges */
     const covered = (verb, ranges) => ranges.length === 0 ? [] : [`You may ${verb} `, ...ranges.slice(0, 8).flatMap((range, i) =>
         [i > 0 && ', ', link(rangeWords(range), 'keys', {prefix: folderAround(range)})]), ranges.length > 8 ? ' and more. ' : '. '];
@@ -134,32 +149,44 @@ function showFolder() {
     show('folder-actions', may.write.length > 0 && link('New key', 'keys', {...here.query, key: '', new: '1'}, AS_BUTTON),
         views.undo.allowed() && link('Compare and undo', 'undo', {prefix}, AS_BUTTON),
         lookup.indexes.length > 0 && link('Indexes', 'lookup', {}, AS_BUTTON),
-        upgraded() && prefix.endsWith('/') && mayDeleteAll(prefix) && button('Delete folder', 'deleteFolder', '', 'danger'));
+        upgraded() && prefix.endsWith('/') && !contains && mayDeleteAll(prefix) &&
+            button('Delete folder', 'deleteFolder', '', 'danger'));
 }
 
 /** Returns how a question before a destructive change names the cluster. */
 const inCluster = () => `in the cluster at ${location.host}`;
 
-/** @param {string} prefix */
+/** Deletes each shard's part of the folder by itself, so that the undo has a version for each.
+ * @param {string} prefix */
 async function deleteFolder(prefix) {
-    const range = `prefix=${inQuery(prefix)}&timeout=60s`, stillHere = whileHere();
-    const {count} = await call('GET', `kv?count&${range}`, undefined, undefined, 65000);
-    if (!stillHere() || !confirm(`Delete ${counted(count, 'key')} below ${escaped(prefix, KEY_SHOWN)} ${inCluster()}?`))
+    const queries = readableQueries(prefix, '', partsOf(prefix)), stillHere = whileHere();
+    /** @param {string} method @param {string} query */
+    const ask = (method, query) => call(method, `kv?${query}&timeout=60s`, undefined, undefined, 65000);
+    const versions = []; // Those of the count serve for a part whose delete gets no answer.
+    let total = 0, deleted = 0, failure = '';
+    for (const query of queries) {
+        const {count, index} = await ask('GET', `count&${query}`);
+        total += count;
+        versions.push(index);
+    }
+    if (!stillHere() || !confirm(`Delete ${counted(total, 'key')} below ${escaped(prefix, KEY_SHOWN)} ${inCluster()}?`))
         return '';
     const began = Date.now();
-    let deleted = 0, firstVersion = 0, failure = '';
-    for (let more = true; more;) {
-        const answer = await call('DELETE', `kv?${range}`, undefined, undefined, 65000).catch(error => {
-            failure = error.message;
-            return {deleted: 0, more: false};
-        });
-        deleted += answer.deleted;
-        firstVersion = firstVersion || answer.version;
-        more = answer.more;
+    try {
+        for (const [i, query] of queries.entries()) {
+            let answer = await ask('DELETE', query);
+            versions[i] = answer.version - 1;
+            for (deleted += answer.deleted; answer.more; deleted += answer.deleted)
+                answer = await ask('DELETE', query);
+        }
+    } catch (error) {
+        failure = /** @type {Error} */ (error).message;
     }
     listKeys();
-    return [`Deleted ${counted(deleted, 'key')}. `, failure && el('span', {class: 'bad'}, `${failure} `),
-        link('Undo', 'undo', {prefix, to: momentOf(prefix, firstVersion ? String(firstVersion - 1) : '', began)})];
+    return [`Deleted ${counted(deleted, 'key')} below `, literal(prefix), '. ',
+        failure && el('span', {class: 'bad'}, `${failure} `),
+        link('Undo', 'undo', {prefix, to: momentOf(prefix, String(versions[0]), began), left: 'absent',
+            parts: versions.length > 1 ? versions.join() : ''})];
 }
 
 actions.deleteFolder = () => report('swept', () => deleteFolder(browser.listing.prefix));
@@ -176,7 +203,6 @@ function enterKeys(returned) {
         $('contains').value = textOf(contains) || '';
         $('folders').checked = !flat;
         $('in-values').checked = Boolean(values);
-        retract('swept');
         scrollTo(0, 0);
         listKeys().then(() => picking && browser.listing === listing && $('keys').contains(document.activeElement) &&
             focusRow(-ROWS_A_PAGE));
@@ -186,6 +212,8 @@ function enterKeys(returned) {
             {rows: returned || contains ? [] : browser.rows, next: '', note: contains ? 'Searching …' : '', failure: ''});
     if (!moved || browser.rows.length === 0)
         showKeys();
+    if (!moved && !returned && editor.key && !key && !here.query.new) // A key was closed.
+        focusKey(rowName(editor.key));
     showFolder();
     enterEditor(returned);
 }

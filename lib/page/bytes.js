@@ -59,8 +59,9 @@ function escaped(bytes, bytesMax = Infinity) {
     return cut ? `${shown}…` : shown;
 }
 
-/** @param {string} text */
-const unescaped = text => utf8(text).replace(/\\x([0-9a-f]{2})/gi, unhex);
+/** The x must be in lower case, because `escaped` leaves a backslash before an X alone.
+ * @param {string} text */
+const unescaped = text => utf8(text).replace(/\\x([0-9a-fA-F]{2})/g, unhex);
 
 /** Shows bytes within a sentence.
  * @param {string} bytes */

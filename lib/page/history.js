@@ -100,9 +100,9 @@ function drawVersion(state, earlier, latest) {
     /** @param {PastItem} past */
     const valueOf = ({item}) => item && bytesOf(item, 'value');
     const back = latest ? earlier : state, restores = covers(may.write, key) && (back || state.verb === 'created');
-    const to = latest ? String(state.version - 1) : state.at;
+    const query = latest ? undoOf(key, state.version, state.exists) : {key, to: state.at};
     return [el('div', {class: 'title'}, el('h2', {}, `Version ${state.version}`),
-        restores && link(latest ? 'Undo this change' : 'Return to this version', 'undo', {key, to}, AS_BUTTON)),
+        restores && link(latest ? 'Undo this change' : 'Return to this version', 'undo', query, AS_BUTTON)),
     el('p', {class: 'dim'}, `${state.verb}, ${new Date(state.timestamp).toString().slice(0, 33)}`),
     !now || !then ? '…' : now.failure ? el('p', {class: 'warn'}, now.failure) : drawDiff(valueOf(then), valueOf(now)),
     then && then.failure && el('p', {class: 'dim'}, 'The value before it is not known.')];

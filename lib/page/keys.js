@@ -44,6 +44,15 @@ const typed = id => $('escapes').checked ? unescaped($(id).value) : utf8($(id).v
 
 const unsaved = () => typed('value') !== editor.value;
 
+/** Returns whether loading the page again would lose text, or interrupt an undo. */
+const unfinished = () => unsaved() || drafts.size > 0 || undoing;
+
+/** @param {string} key the name to show with the text */
+function keepDraft(key) {
+    if (unsaved())
+        drafts.set(editor.key, {known: {...editor}, key, value: typed('value')});
+}
+
 /** Puts a key and its value into the editor. It uses hex escapes if asked to, or if a text field would hide or change
  * any byte.
  * @param {string} key @param {string} value */
@@ -89,6 +98,8 @@ async function readKey(key) {
     const edit = ++edits, item = await fetchKey(key);
     if (edit !== edits)
         return 'The answer is not shown, because you have typed since. Press Read to ask again.';
+    if (item && key !== editor.key)
+        keepDraft(editor.key || key);
     if (item)
         openItem(key, item);
     else
@@ -133,42 +144,46 @@ const committed = (verb, version) => `${verb}: a majority has version ${version}
  * @returns {Promise<Child | Child[]>} */
 async function changeKey(key, value, expected) {
     const blind = !covers(may.read, key), puts = value !== undefined; // A condition needs the right to read.
-    const open = editor.key;
+    const open = editor.key, edit = edits;
     if (!covers(may.write, key))
         throw new Error('Your roles do not allow changing this key.');
     if (blind && puts && !confirm('You may not read this key. Replace whatever value it has?'))
         return 'Not written.';
     if (!puts && !expected && !blind) // A delete cannot require that the key is absent, so an unseen key is read first.
-        return await fetchKey(key, '&keys_only') ? conflict(key, value, expected) : 'There is no such key.';
+        return await fetchKey(key, '&keys_only') ? conflict(key, value, expected, edit) : 'There is no such key.';
     const condition = blind ? {} : unchangedSince(expected);
     try {
         const answer = await call(puts ? 'PUT' : 'DELETE', `${keyRoute()}debug/kv?key=${inQuery(key)}`,
             puts ? asArray(value) : undefined, condition);
-        drafts.delete(open);
+        if (!puts || (drafts.get(open) || {}).value === value) // The user may have typed on.
+            drafts.delete(open);
         if (editor.key === open)
             takeKey(key, puts ? answer : undefined, puts ? value : typed('value'));
         if (here.view === 'keys' && !browser.listing.contains)
             listKeys();
         return [committed(puts ? 'Written' : 'Deleted', answer.version), ' ',
-            upgraded() && !blind && link('Undo', 'undo', {key, to: String(answer.version - 1)})];
+            upgraded() && !blind && link('Undo', 'undo', undoOf(key, answer.version, puts))];
     } catch (error) {
         if (!(error instanceof Failure) || error.code !== 'precondition_failed')
             throw error;
-        return conflict(key, value, expected);
+        return conflict(key, value, expected, edit);
     }
 }
 
-/** Shows what the key is now, and offers to repeat the change against that.
- * @param {string} key @param {string | undefined} value @param {number | undefined} expected
+/** Shows what the key is now, and offers to repeat the change against that unless the editor has moved on.
+ * @param {string} key @param {string | undefined} value @param {number | undefined} expected @param {number} edit
  * @returns {Promise<Child[]>} */
-async function conflict(key, value, expected) {
+async function conflict(key, value, expected, edit) {
     const puts = value !== undefined, refused = `Conflict, not ${puts ? 'written' : 'deleted'}`;
     const now = await fetchKey(key).catch(error => Promise.reject(new Error(`${refused}. ${error.message}`)));
     const why = !now ? 'the key was deleted after you read it'
         : expected ? `the key has changed since you read it (version ${now.version}, expected ${expected})`
             : `the key already exists (version ${now.version})`;
+    const refusal = el('span', {class: 'bad'}, `${refused}: ${why}.`);
+    if (edit !== edits)
+        return [refusal];
     actions.force = () => report('outcome', () => changeKey(key, value, now ? now.version : 0));
-    return [el('span', {class: 'bad'}, `${refused}: ${why}.`), now ? ' Your change would do this to its present value:' : ' ',
+    return [refusal, now ? ' Your change would do this to its present value:' : ' ',
         now && drawDiff(bytesOf(now, 'value'), value),
         (Boolean(now) || puts) && button(puts ? 'Write anyway' : 'Delete anyway', 'force', '', 'danger')];
 }
@@ -184,8 +199,7 @@ function showKeyRoutes() {
 function enterEditor(returned) {
     const key = here.query.key || '';
     if (key !== editor.key || !unsaved() && (returned || !key)) {
-        if (unsaved())
-            drafts.set(editor.key, {known: {...editor}, key: typed('key'), value: typed('value')});
+        keepDraft(typed('key'));
         const draft = drafts.get(key);
         drafts.delete(key);
         edits++;
@@ -229,6 +243,6 @@ onSubmit('editor', ({submitter}) => {
 });
 
 onbeforeunload = event => {
-    if (session.state === 'running' && (unsaved() || drafts.size > 0 || undoing))
+    if (session.state === 'running' && unfinished())
         event.preventDefault();
 };

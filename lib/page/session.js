@@ -3,6 +3,7 @@
  * avoid requests that would be refused.
  *
  * When the session ends or the rights change, the page is loaded again, so that nothing of the former view remains.
+ * If rights were only added, that waits until no work would be lost.
  */
 
 const IDENTIFY_MS = 2000;
@@ -134,8 +135,13 @@ function loseRights(remaining) {
 }
 
 /** @param {Caller} caller */
+const grantsOf = ({enabled, user, roles, rights}) => [[enabled, user], ...roles, ...rights].map(grant => JSON.stringify(grant));
+
+/** @param {Caller} caller */
 function takeCaller(caller) {
-    if (JSON.stringify(session.caller) === JSON.stringify(caller))
+    const grants = new Set(grantsOf(caller));
+    const keepsAll = session.caller && grantsOf(session.caller).every(grant => grants.has(grant));
+    if (JSON.stringify(session.caller) === JSON.stringify(caller) || (keepsAll && unfinished()))
         return;
     if (session.state === 'running') {
         session.state = 'ending';

@@ -1,6 +1,10 @@
 /*
  * The view that compares keys with their past, and undoes the difference by the rules of raftkv-ctl revert. The plan
  * comes from two scans. Each write is conditional on the version that the plan saw, so no later change is overwritten.
+ *
+ * The link that undoes one particular change has further parameters. `left` is the version at which that change left
+ * its keys, or "absent", and protects what others have written since. `parts` has a version for each shard's part of the
+ * prefix. It takes the place of `to`, because no two clocks agree well enough to name the moment before a write.
  */
 
 const PLAN_STEPS = 5000, PLAN_KEYS = 200000, PLAN_CHARACTERS = 64 << 20; // The page gives up above any of these.
@@ -14,34 +18,58 @@ const TXN_OPERATIONS = 1024, TXN_CHARACTERS = 3 << 19; // A transaction may have
  */
 
 let plan = /** @type {Plan | undefined} */ (undefined);
-let undoing = false; // The writes go on in any view, and their result waits for the user.
+let undoing = false; // The writes go on in any view.
+let undoneUnseen = false; // They have ended in another view, and their result waits for the user.
+
+/** Returns the ranges into which shards divide a prefix.
+ * @param {string} prefix */
+const partsOf = prefix => (shards.map ? runsOf(shards.map) : ALL_KEYS).flatMap(run => overlap(run, prefixRange(prefix)));
 
 /** @param {string} prefix */
-const spansShards = prefix => (shards.map ? runsOf(shards.map) : []).flatMap(run => overlap(run, prefixRange(prefix))).length > 1;
+const spansShards = prefix => partsOf(prefix).length > 1;
 
 /** Returns a past moment in a form that does not drift. A version names one only within a shard.
  * @param {string} prefix @param {string} version @param {number} ms since 1970 */
 const momentOf = (prefix, version, ms) => spansShards(prefix) ? new Date(ms).toISOString() : version;
 
+/** Returns the query of the view that undoes one change of a key.
+ * @param {string} key @param {number} version @param {boolean} exists after the change */
+const undoOf = (key, version, exists) => ({key, to: String(version - 1), left: exists ? String(version) : 'absent'});
+
 /* ---- planning ---- */
 
 /** Returns why a key must be left alone, if it must. A lock or a key whose lease has ended is never revived, and a
  * key that a client holds now is never taken from it.
- * @param {string} key @param {Item | undefined} then @param {Item | undefined} now */
-function obstacleOf(key, then, now) {
+ * @param {string} key @param {Item | undefined} then @param {Item | undefined} now @param {string} [left] */
+function obstacleOf(key, then, now, left) {
     const leased = (then && then.lease) || (now && now.lease);
     if (leased && !(then && now && then.created === now.created && (!then.lease || then.lease === now.lease)))
         return now && now.lease ? 'it has a lease' : 'it had a lease';
+    if (left && left !== (now ? String(now.version) : 'absent'))
+        return 'it has a later change';
     return covers(may.write, key) ? '' : 'you may not write it';
 }
 
 /** @param {Item} a @param {Item} b */
 const sameContents = (a, b) => a.value === b.value && a.value_base64 === b.value_base64 && a.lease === b.lease;
 
+/** @param {string[]} queries @param {string} at */
+const asOf = (queries, at) => queries.map(query => `${query}&at=${inQuery(at)}`);
+
+/** Returns the scans that read each shard's part of a prefix at a version of its own.
+ * @param {string} prefix @param {string[]} versions */
+function partsAsOf(prefix, versions) {
+    const parts = partsOf(prefix);
+    if (parts.length !== versions.length)
+        throw new Error('The shards have changed since. Press Compare to go by the time instead.');
+    return parts.flatMap((part, i) =>
+        asOf(readableQueries(prefix, '', may.read.flatMap(range => overlap(range, part))), versions[i]));
+}
+
 /** Returns a reader of a scan, whose `head` is the next row, or undefined at the end.
- * @param {string[]} queries @param {string} at @param {string} [only] the one key that is wanted */
-function scanReader(queries, at, only) {
-    const pages = scanPages(queries.map(query => `${query}&at=${inQuery(at)}`), `limit=${only ? 1 : 10000}`);
+ * @param {string[]} queries @param {string} [only] the one key that is wanted */
+function scanReader(queries, only) {
+    const pages = scanPages(queries, `limit=${only ? 1 : 10000}`);
     const reader = {
         rows: /** @type {Row[]} */ ([]), // The next one is the last.
         index: 0,
@@ -59,9 +87,10 @@ function scanReader(queries, at, only) {
 }
 
 /** @param {Query} query @param {() => boolean} wanted @returns {Promise<Plan>} */
-async function makePlan({key: only, prefix = '', to = ''}, wanted) {
+async function makePlan({key: only, prefix = '', to = '', left, parts}, wanted) {
     const queries = only ? [keyQuery(only)] : readableQueries(prefix);
-    const past = scanReader(queries, to, only), present = scanReader(queries, 'now', only), steps = [];
+    const past = scanReader(parts ? partsAsOf(prefix, parts.split(',')) : asOf(queries, to), only);
+    const present = scanReader(asOf(queries, 'now'), only), steps = [];
     let compared = 0, characters = 0;
     if (queries.length === 0)
         throw new Error('Your roles allow reading no key here.');
@@ -74,7 +103,7 @@ async function makePlan({key: only, prefix = '', to = ''}, wanted) {
         for (const item of [then, now])
             characters += item ? key.length + (item.value || item.value_base64 || '').length : 0;
         if (!then || !now || !sameContents(then, now))
-            steps.push({key, then, now, obstacle: obstacleOf(key, then, now)});
+            steps.push({key, then, now, obstacle: obstacleOf(key, then, now, left)});
     }
     return {steps, compared, complete: false, index: past.index};
 }
@@ -169,10 +198,12 @@ actions.undo = () => {
         return;
     plan = undefined;
     undoing = true;
-    retract('planned');
-    show('plan');
+    ['planned', 'plan', 'swept'].forEach(retract);
     $('main').focus({preventScroll: true});
-    report('undone', () => carryOut(steps).finally(() => { undoing = false; }));
+    report('undone', () => carryOut(steps).finally(() => {
+        undoing = false;
+        undoneUnseen = here.view !== 'undo';
+    }));
 };
 
 /* ---- drawing ---- */
@@ -220,8 +251,8 @@ async function compare() {
         if (!oldest)
             throw error;
         return [el('span', {class: 'bad'}, 'The history does not reach back that far. '),
-            !spansShards(query.key || prefix) &&
-                link(`Compare with version ${oldest}, the oldest`, 'undo', {...query, to: String(oldest)})];
+            spansShards(query.key || prefix) ? 'Choose a later moment.'
+                : link(`Compare with version ${oldest}, the oldest`, 'undo', {...query, to: String(oldest)})];
     }
     if (!stillHere())
         return '';
@@ -229,17 +260,21 @@ async function compare() {
     const counts = ['deleted', 'changed', 'created']
         .map(verb => `${steps.filter(step => stepVerb(step) === verb).length.toLocaleString('en')} ${verb}`);
     plan = complete ? made : undefined;
-    show('plan', steps.slice(0, STEPS_SHOWN).map(step => drawStep(step, steps.length <= STEPS_OPEN)),
+    // If not all steps fit, those that replace a present value come first.
+    const shown = steps.length > STEPS_SHOWN ? [...steps].sort((a, b) => Number(!a.now) - Number(!b.now)) : steps;
+    show('plan', shown.slice(0, STEPS_SHOWN).map(step => drawStep(step, steps.length <= STEPS_OPEN)),
         steps.length > STEPS_SHOWN && el('p', {class: 'dim'}, `These are the first ${STEPS_SHOWN}; raftkv-ctl diff lists all.`));
     if (!complete)
         return [el('span', {class: 'warn'},
             `This is too much for the console, which stopped after ${counted(compared, 'key')}: ${counts.join(', ')}.`),
-            ...revertCommand(prefix, to, index, askedAt)];
+            ...revertCommand(prefix, to, index, askedAt),
+            query.left && 'The command also reverts later changes, so try it with --dry-run first.'];
     if (steps.length === 0)
         return `Nothing differs among ${counted(compared, 'key')}.`;
     return el('div', {class: 'title'}, el('span', {}, el('b', {}, `Since then: ${counts.join(', ')}.`),
         ' Undoing writes the old values (-) again in place of the present ones (+).',
-        free < steps.length && ` It leaves ${counted(steps.length - free, 'key')} alone.`),
+        free < steps.length && ` It leaves ${counted(steps.length - free, 'key')} alone.`,
+        free < steps.length && query.left && ' To undo later changes as well, press Compare.'),
     free > 0 && button(`Undo ${counted(free, 'change')}`, 'undo', '', 'primary'));
 }
 
@@ -257,7 +292,8 @@ views.undo = {
         $('undo-scope').value = key ? 'key' : 'prefix';
         $('undo-keys').value = escaped(key || prefix);
         $('undo-to').value = escaped(to || '10m');
-        ['planned', 'plan', ...undoing ? [] : ['undone']].forEach(retract);
+        ['planned', 'plan', ...undoing || undoneUnseen ? [] : ['undone']].forEach(retract);
+        undoneUnseen = false;
         if (to)
             report('planned', compare);
     },

@@ -159,18 +159,21 @@ function manage(question, change) {
 
 /** @param {'user' | 'role'} kind */
 const addName = kind => report('added', async () => {
-    const name = $(`new-${kind}`).value;
+    const name = $(`new-${kind}`).value, stillHere = whileHere();
     await call('POST', `${kind}s`, {name});
     $(`new-${kind}`).value = '';
     await pollAccounts(true);
-    go('users', {[kind]: utf8(name)});
+    if (stillHere())
+        go('users', {[kind]: utf8(name)});
     return '';
 });
 
 /** @param {'user' | 'role'} kind @param {string} name @param {() => string} path */
 const removeName = (kind, name, path) => manage(`Remove the ${kind} ${shownName(name)}`, async () => {
+    const stillHere = whileHere();
     await call('DELETE', path());
-    go('users');
+    if (stillHere())
+        go('users');
     show('added', `The ${kind} ${shownName(name)} was removed.`);
     return '';
 });

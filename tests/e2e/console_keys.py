@@ -7,8 +7,8 @@ import threading
 
 from selenium.webdriver.common.keys import Keys
 
-from visitor import (agree, api, back, emulate, enter, find, js, kv, open_view, picture, pictures, press, put, put_all,
-                     reload, script, sees, shortcut, stored, texts, until)
+from visitor import (agree, api, back, emulate, enter, find, js, kv, late, open_view, picture, pictures, press, put,
+                     put_all, reload, script, sees, shortcut, stored, texts, until)
 
 ROWS = "#keys .pick"
 MARKUP = "</script><img src=x onerror=\"document.title='run'\">"
@@ -16,8 +16,8 @@ MARKUP = "</script><img src=x onerror=\"document.title='run'\">"
 
 def odd_keys():
     """What is opened, found again by its URL and written stays the same."""
-    odd = {MARKUP.encode(): MARKUP.encode(), b"..": b"dots", b"\xff\x00\\x41": bytes(range(256)),
-           "a\u202eb".encode(): b"one\r\ntwo", "é +&#?%=".encode(): b"C:\\x41\n", b"\xfe" * 4096: b""}
+    odd = {MARKUP.encode(): MARKUP.encode(), b"..": b"dots", b"\xff\x00\\x41\\X41": bytes(range(256)),
+           "a\u202eb".encode(): b"C:\\XFER\r\n", "é +&#?%=".encode(): b"C:\\x41\n", b"\xfe" * 4096: b""}
     for key, value in odd.items():
         put(key, value)
     sees("#logs", "put </script><img")
@@ -45,15 +45,70 @@ def odd_keys():
 
 
 def late_answers():
-    script("""const real = call, held = new Promise(resolve => { window.release = resolve; });
-        call = (method, path, ...rest) => real(method, path, ...rest).finally(() => path.includes('limit=1&') && held);
-    """)
-    enter("#key", "..")
-    press("Read")
-    enter("#value", "typed")
-    script("release()")
+    with late("limit=1&"):
+        enter("#key", "..")
+        press("Read")
+        enter("#value", "typed")
     sees("#outcome", "you have typed since")
     assert texts("#value", "value") == ["typed"]
+
+
+def late_writes():
+    """The answer for one key neither acts on another, nor takes away what was typed."""
+    def edit(key):
+        press(key, "#keys")
+        sees("#value", f"^old {key}$", "value")
+        enter("#value", f"mine {key}")
+
+    put_all({f"late/{key}": f"old {key}" for key in "abc"})
+    open_view("keys", prefix="late/")
+    edit("a")
+    put("late/a", b"theirs")
+    with late("^GET.*late/a%00$") as wait:
+        press("Write")
+        wait()
+        edit("b")
+        put("late/b", b"theirs")
+        press("Write")
+        sees("#outcome", "mine b")
+    press("Write anyway")
+    sees("#outcome", "Written")
+    assert stored("late/") == {"late/a": "theirs", "late/b": "mine b", "late/c": "old c"}
+
+    put("late/b", b"later")
+    press("Undo", "#outcome")
+    sees("#plan summary", "left alone: it has a later change")
+    press("Compare")
+    with late("^PUT") as wait:
+        press("Undo 1 change")
+        agree()
+        wait()
+        back()
+        back()
+        until(find("#keys").is_displayed)
+    script("history.forward()")
+    sees("#undone", "^Reverted 1 key")
+    until(find("#undone").is_displayed)
+    back()
+
+    edit("c")
+    with late("^PUT") as wait:
+        press("Write")
+        wait()
+        enter("#value", "more")
+        press("b", "#keys")
+        sees("#editing", "^b$")
+    back()
+    sees("#value", "^more$", "value")
+    enter("#key", "late/b" + Keys.ENTER)
+    sees("#editing", "^b$")
+    back()
+    sees("#value", "^more$", "value")
+    for key in "ca":  # Reading a key again gives up its text, so that the page can be left.
+        press(key, "#keys")
+        sees("#editing", f"^{key}$")
+        press("Read")
+        until(lambda: not js("unsaved()"))
 
 
 def conflicts():
@@ -83,7 +138,7 @@ def conflicts():
     other = put("c", b"other")
     sees("#elsewhere", "changed after you read it")
     press("a\\xE2\\x80\\xAEb")  # What was typed survives a look at another key.
-    sees("#facts", "^8 bytes")
+    sees("#facts", "^9 bytes")
     back()
     sees("#value", "^mine$", "value")
     press("Write")
@@ -119,7 +174,12 @@ def folders():
     sees(ROWS, "^48\n49\n50\n51$")
     press("Previous")
     sees(ROWS, first_page)
-    shortcut("jjjj" + Keys.DOWN + Keys.ENTER)
+    shortcut("jjjj" + Keys.DOWN)
+    for method, rows in ("PUT", "^00\n000\n"), ("DELETE", first_page):  # The focus stays with its key.
+        kv(method, "p/000")
+        sees(ROWS, rows)
+        assert texts(":focus") == ["03/"]
+    shortcut(Keys.ENTER)
     sees(ROWS, "^00\n(.*\n){48}49$")
     sees("#crumbs", "^Keys › p/ › 03/$")
     back()
@@ -130,6 +190,7 @@ def folders():
     enter("#contains", "VALUE 5" + Keys.ENTER)
     sees(ROWS, "^05\n50\n51$")
     sees("#keys caption", "^3 of 113 keys match.$")
+    assert "Delete folder" not in texts("#folder-actions > *")
     pictures("search")
 
     emulate(360, 800)  # A narrow window shows the list or the key.
@@ -137,7 +198,7 @@ def folders():
     sees("#value", "^value 50$", "value")
     assert not find("#keys").is_displayed()
     shortcut("u")
-    assert find("#keys").is_displayed() and not find("#editor").is_displayed()
+    assert find("#keys").is_displayed() and not find("#editor").is_displayed() and texts(":focus") == ["50"]
     emulate()
     shortcut("u")
     sees(ROWS, "\np/\n")
@@ -244,11 +305,17 @@ def undoing():
     open_view("keys", prefix="many/")
     press("Delete folder")
     agree("Delete 1,100 keys below many/")
+    sees("#swept", "^Deleted 1,100 keys below many/")
+    later = {"many/999": "later", "many/new": "later"}
+    put_all(later)
+    press("Keys", "#crumbs")
     press("Undo", "#swept")
-    press("Undo 1,100 changes")
+    sees("#plan summary", "^changedmany/999 left alone: it has a later change\ncreatedmany/new left alone")
+    pictures("undo-folder")
+    press("Undo 1,099 changes")
     agree()
-    sees("#undone", "^Reverted 1,100 keys in 2 transactions, so not atomically.$")
-    assert stored("many/") == many
+    sees("#undone", "^Reverted 1,099 keys in 2 transactions, so not atomically.$")
+    assert stored("many/") == many | later
 
     prefix = "it's $(a) é/"
     put_all({f"{prefix}{i}": "" for i in range(5001)})

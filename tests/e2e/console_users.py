@@ -4,7 +4,8 @@ import sys
 
 from selenium.webdriver.common.keys import Keys
 
-from visitor import (agree, complaints, enter, find, js, open_view, pictures, press, reload, script, sees, texts, until)
+from visitor import (agree, complaints, enter, find, js, late, open_view, pictures, press, reload, script, sees, texts,
+                     until)
 
 ROWS = "#keys .pick"
 
@@ -38,6 +39,9 @@ def ann():
     sees("#changes td", "^app/new\nwritten")
     reload()
     sees("#facts", "^0 bytes")
+    enter("#value", "typed")  # A further role does not take it away.
+    assert js("(takeCaller({...session.caller, roles: [...session.caller.roles, 'more']}), session.state)") == "running"
+    find("#value").clear()
     assert js("document.cookie") == "" and js("localStorage.length") == 0
     open_view("cluster")
     sees("#no-view", "do not allow this view")
@@ -92,6 +96,12 @@ def administration():
     agree("Remove the user gone")
     until(lambda: "gone" not in texts("#users a"))
     pictures("users")
+    with late("^POST roles") as wait:
+        enter("#new-role", "late" + Keys.ENTER)
+        wait()
+        press("Keys", "#tabs")
+    until(lambda: js("accounts.roles.some(role => role.name === 'late')"))
+    assert js("here.view") == "keys"
     return token
 
 

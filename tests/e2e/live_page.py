@@ -175,6 +175,7 @@ def coordination():
     console_keys.locks()
     console_keys.following()
     console_keys.history()
+    console_keys.late_writes()
     console_keys.undoing()
     console_keys.lookups()
 
@@ -243,19 +244,19 @@ def shards():
     until(find("#unsharded").is_displayed)
     pictures("unsharded")
     put("a/1")
-    move = {"start_base64": base64.b64encode(b"m<b>\xff").decode()}
+    move = {"start_base64": base64.b64encode(b"m/<b>\xff").decode()}
     offered = post(url, {**move, "role": "source", "partner": partner, "urls": [other]})
     api("POST", "/batch", {"ops": [{"op": "delete", "key": key} for key in "az"]})
     post(other, {**move, "role": "target", "partner": offered["cluster"], "urls": [url], "store": offered["store"],
                  "id": offered["move"]["id"]})
-    sees("#moves", r"giving shard \w{8} the keys from m<b>\\xFF on.*refused 1 write.*receiving.*has copied 1 key")
+    sees("#moves", r"giving shard \w{8} the keys from m/<b>\\xFF on.*refused 1 write.*receiving.*has copied 1 key")
     picture("moving")
 
     post(url, {**move, "role": "source", "partner": partner, "urls": [other], "force": True})
-    sees("#shards tr", r"below m<b>\\xFF\w{8} \(this one\)a1 \(leader\).*\n.*xFF on\w{8}b1 \(leader\)[\d.]+ MiB\d+$")
+    sees("#shards tr", r"below m/<b>\\xFF\w{8} \(this one\)a1 \(leader\).*\n.*xFF on\w{8}b1 \(leader\)[\d.]+ MiB\d+$")
     pictures("shards")
     press("Keys")
-    sees("#changes", r"among the keys below m<b>\\xFF")
+    sees("#changes", r"among the keys below m/<b>\\xFF")
     assert not texts("#shards-view b, #changes b")
     until(lambda: js("follower.next"))
     put("b")
@@ -278,6 +279,18 @@ def shards():
     agree()
     sees("#undone", "^Reverted 2 keys in 2 transactions, so not atomically")
     assert kv("GET", "pear", query="?raw") == b"1" and kv("GET", "b")
+
+    script("const now = Date.now; Date.now = () => now() + 60000")  # The undo of a folder depends on no clock.
+    for key in "m/1", "m/z":
+        put(key, b"kept")
+    open_view("keys", prefix="m/")
+    press("Delete folder")
+    agree("Delete 2 keys")
+    press("Undo", "#swept")
+    press("Undo 2 changes")
+    agree()
+    sees("#undone", "^Reverted 2 keys")
+    assert kv("GET", "m/1", query="?raw") == kv("GET", "m/z", query="?raw") == b"kept"
 
     press("Cluster")
     press("Write a key")  # raft-demo itself belongs to the other shard

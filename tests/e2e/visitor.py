@@ -9,6 +9,7 @@ import re
 import sys
 import urllib.parse
 import urllib.request
+from contextlib import contextmanager
 
 from selenium.common.exceptions import NoAlertPresentException, StaleElementReferenceException, TimeoutException
 from selenium.webdriver import ActionChains
@@ -99,6 +100,24 @@ def open_view(view, **query):
     arrivals = js("here.arrivals")
     browser.get(f"{url}#/{view}?{urllib.parse.urlencode(query, quote_via=urllib.parse.quote)}")
     until(lambda: js("here.arrivals") != arrivals)
+
+
+@contextmanager
+def late(pattern):
+    """Holds back the answers to the requests whose method and path match. Yields a function that awaits one."""
+    script("""const pattern = new RegExp(arguments[0]), real = call;
+        const held = new Promise(resolve => { window.release = () => { call = real; resolve(); }; });
+        window.answered = window.waiting = 0;
+        call = (method, path, ...rest) => real(method, path, ...rest).finally(async () => {
+            if (pattern.test(`${method} ${path}`)) {
+                waiting++;
+                await held;
+                setTimeout(() => answered++);
+            }
+        });""", pattern)
+    yield lambda: until(lambda: js("waiting"))
+    script("release()")
+    until(lambda: js("answered === waiting"))
 
 
 def back():
