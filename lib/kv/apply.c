@@ -246,8 +246,7 @@ static int apply_command(struct state *s, struct entry *e, struct apply_result *
     }
     if (s->sessions.forgotten > 0 && state_upgraded(&d->header))
         note_forgotten(&d->header, s->sessions.forgotten);
-    if (d->header.format >= STATE_FORMAT_4 && d->header.timed_ms == 0)
-        d->header.timed_ms = c.wall_ms;
+    timeline_note_command(&d->header, d->version, c.wall_ms);
     result->turn = d->turn;
     draft_commit(d);
     return 0;

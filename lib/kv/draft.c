@@ -355,6 +355,9 @@ void draft_commit(struct draft *d)
     write_table(d, TABLE_KEYS);
     if (d->event_bytes > 0 && state_upgraded(&d->header))
         trim_note(d, d->event_bytes);
+    if (d->event_bytes > 0 &&
+        d->header.held == 0) /* a standby's events have its source's timestamps */
+        timeline_note_event(&d->header, d->version, d->wall_ms);
     write_table(d, TABLE_SYSTEM);
     d->state->header = d->header;
     d->state->cluster_time_ms = d->now_ms;

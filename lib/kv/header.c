@@ -64,6 +64,8 @@ static const struct {
     FIELD(stage),
     FIELD(over_quota),
     FIELD(timed_ms),
+    FIELD(timed_version),
+    FIELD(stamped_ms),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 

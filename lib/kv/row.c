@@ -117,6 +117,8 @@ static int base_get_past(struct state *s, const struct lookup *l, struct row *ro
     if (code != ERR_NOT_FOUND)
         return base_result(code, &detail, err);
     code = base_get(s, TABLE_KEYS, l->key, l->parts & ROW_VALUE, row, err);
+    if (code == 0 && row->created > l->at) /* an earlier life would have ended with a landmark */
+        *row = (struct row){0};
     return code == 0 && row->version > l->at ? walk_back(s, l, row->version, row, err) : code;
 }
 

@@ -98,8 +98,11 @@ struct state_header {
     kv_version begun;
     uint64_t stage;      /* enum state_stage */
     uint64_t over_quota; /* 1 while writes that add data are refused; see TXN_ALARM */
-    /* The history has every change of the cluster's keys after this wall time. If it is 0, the next command sets it. */
+    /* The history has every change of the cluster's keys after this wall time, and the timestamps of the events after that
+     * version ascend; see timeline.c. If the time is 0, the next command sets both. */
     uint64_t timed_ms;
+    kv_version timed_version;
+    uint64_t stamped_ms; /* the latest of those timestamps */
 };
 
 enum { STATE_FIRST_VERSION = 1 };
@@ -112,7 +115,7 @@ enum state_stage { STAGE_NEW = 0, STAGE_OPEN = 1, STAGE_ABANDONED = 2, STAGES };
 static inline void state_history_begins(struct state_header *h)
 {
     h->begun = h->format >= STATE_FORMAT_4 ? h->floor : 0;
-    h->timed_ms = 0;
+    h->timed_ms = h->stamped_ms = 0;
 }
 
 /* Returns the version of the state that has this header at log index `index`. */

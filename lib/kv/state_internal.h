@@ -161,6 +161,9 @@ int state_stored_events(struct state *s, struct event_position *at,
 uint64_t trim_event_bytes(const struct row *row);
 /* Adds the events of the draft's entry, which take `bytes`, to the open group. It cannot fail. */
 void trim_note(struct draft *d, uint64_t bytes);
+/* These keep the header's numbers for reads at a time, for each command and for each event's timestamp. */
+void timeline_note_command(struct state_header *h, kv_version version, uint64_t wall_ms);
+void timeline_note_event(struct state_header *h, kv_version version, uint64_t wall_ms);
 /* Raises the floor past the groups that are too old, or too many. */
 void trim_history(struct draft *d, const struct command *tick);
 

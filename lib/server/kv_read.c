@@ -16,7 +16,6 @@
 enum {
     READ_BODY_MAX = 160 << 20, /* a page of 1 MiB, or a value of 16 MiB, with every byte escaped */
     READ_CACHE_TURN_BYTES = 16 << 20, /* most bytes copied from the cache in one loop iteration */
-    READ_SKEW_MS = 5000, /* how far the clock of a client or another shard may be ahead */
 };
 
 static struct slice key_of(const struct kv_read *r)

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 
 #include "lib/base/budget.h"
+#include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/gaps.h"
 #include "lib/kv/watch/history.h"
@@ -13,6 +14,8 @@
 #include "lib/store/state/kv_store.h"
 
 enum { PAGE_IS_FULL = 1, PAGE_HAS_FOLDER = 2 };
+/* A page of the past ends after this many slices, because it may pass millions of keys that did not exist then. */
+enum { PAGE_SLICES_MAX = 128 };
 
 int read_get(struct kv_read *r, struct state *state, struct err *err)
 {
@@ -151,13 +154,23 @@ int read_page(struct kv_read *r, struct state *state, struct err *err)
     int code = 0;
     if (!r->continued) {
         scan->end = (struct api_page_end){.index = r->seen};
-        scan->bytes = 0;
+        scan->bytes = scan->slices = 0;
         buf_clear(&scan->resume);
         buf_clear(&scan->last);
         code = r->encoder->page_begin ? r->encoder->page_begin(&r->body) : 0;
     }
     if (code == 0)
         code = r->has_at ? scan_slice(r, state, page_row, err) : scan_present(r, state, &more, err);
+    /* Slices differ between members, whose pages of digests must not. */
+    if (code == 0 && r->rest == READ_CONTINUES && !scan->digest &&
+        ++scan->slices == PAGE_SLICES_MAX) {
+        if (scan->visited.len > 0) {
+            buf_clear(&scan->last);
+            buf_append(&scan->last, scan->visited.data, scan->visited.len);
+        }
+        r->rest = READ_DONE;
+        more = true;
+    }
     if (code < 0 || r->rest == READ_CONTINUES)
         return code;
     return page_end(r, more || code == PAGE_IS_FULL);
@@ -222,6 +235,10 @@ static int go_to_time(struct kv_read *r, struct state *state, struct err *err)
         if (code != 0)
             return code;
     }
+    if (state_header(state)->stamped_ms > clock_wall_ms() + READ_SKEW_MS)
+        return err_set(err, ERR_COMPACTED,
+                       "the last write has a timestamp in the future, so the history has no times; "
+                       "give a version");
     return state_version_at_time(state, past_ms(r->at), &r->seen, err);
 }
 

@@ -72,7 +72,7 @@ struct scan {
 
     /* The progress, which is written on the state machine thread. */
     struct api_page_end end;
-    uint64_t bytes;
+    uint64_t bytes, slices;
     struct shard_border border; /* at which it ends early; empty if it does not */
     struct buf last;            /* the key of the last row */
     struct buf visited;         /* the next slice begins after this key */
@@ -101,6 +101,7 @@ struct read_kind {
 
 /* A long read lets other work run after it has visited this many keys. */
 enum { READ_SLICE_ROWS = 2048 };
+enum { READ_SKEW_MS = 5000 }; /* how far the clock of a client or another node may be ahead */
 
 #define READ_TOO_LONG "the read timed out: its range is too large for this timeout"
 

@@ -213,6 +213,8 @@ static bool stage_item(struct import *x, const struct item *item)
     const struct memwrite w = write_of(item);
     if (!is_wanted(x, item))
         return true;
+    if (!x->copying && !(item->flags & ITEM_SYSTEM))
+        timeline_note_event(&x->draft->header, w.row.version, w.row.timestamp_ms);
     if (item->flags & ITEM_SYSTEM)
         take_system_row(x, item);
     else if (x->packs && w.deleted && w.row.timestamp_ms == x->last.row.timestamp_ms)

@@ -1,7 +1,35 @@
-/* Finds the version that the state had at a time, by a binary search of the events' timestamps. */
+/*
+ * Finds the version that the state had at a time, by a binary search of the events' timestamps. That needs ascending
+ * timestamps, so the searched part of the history begins again where a leader's clock has gone back.
+ */
 #include "lib/base/past.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/watch/history.h"
+
+static void begin_at(struct state_header *h, kv_version version, uint64_t wall_ms)
+{
+    h->timed_version = version;
+    h->timed_ms = wall_ms;
+}
+
+void timeline_note_command(struct state_header *h, kv_version version, uint64_t wall_ms)
+{
+    if (h->format >= STATE_FORMAT_4 &&
+        (h->timed_ms == 0 || h->timed_ms > wall_ms + TIMELINE_SLACK_MS))
+        begin_at(h, version, wall_ms);
+}
+
+/* Events that were converted from etcd have no timestamp. */
+void timeline_note_event(struct state_header *h, kv_version version, uint64_t wall_ms)
+{
+    bool goes_back = h->stamped_ms > wall_ms + TIMELINE_SLACK_MS;
+    if (h->format < STATE_FORMAT_4 || wall_ms == 0)
+        return;
+    if (goes_back)
+        begin_at(h, version, wall_ms);
+    if (goes_back || h->stamped_ms < wall_ms)
+        h->stamped_ms = wall_ms;
+}
 
 static unsigned wants_key(void *found, struct slice key)
 {
@@ -30,7 +58,8 @@ int state_version_at_time(struct state *s, uint64_t wall_ms, kv_version *version
                        h->timed_ms ? past_text(PAST_TIME | h->timed_ms, oldest)
                                    : "with the next write");
     /* The first later event is `later`, unless one lies after `low` and up to `high`. */
-    kv_version low = h->floor, high = state_version(s), later = high + 1;
+    kv_version low = h->floor > h->timed_version ? h->floor : h->timed_version,
+               high = state_version(s), later = high + 1;
     while (low < high) {
         struct row found = {0};
         const struct event_reader reader = {&found, wants_key, take_first, 1};

@@ -456,7 +456,8 @@ static void apply_command(struct sim *s, const struct entry *e, struct sim_expec
     } else {
         apply_request(s, e, &c, out);
     }
-    if (m->now.header.format >= STATE_FORMAT_4 && m->now.header.timed_ms == 0)
+    if (m->now.header.format >= STATE_FORMAT_4 &&
+        (m->now.header.timed_ms == 0 || m->now.header.timed_ms > c.wall_ms + TIMELINE_SLACK_MS))
         m->now.header.timed_ms = c.wall_ms;
     m->now.time_ms = now_ms;
 }

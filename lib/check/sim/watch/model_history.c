@@ -56,8 +56,15 @@ void sim_model_history_settle(struct sim *s)
         h->changes[h->count++] = (struct sim_change){now->version, key, now->time_ms};
         bytes += event_bytes(s, key);
     }
-    if (bytes > 0)
-        group_add(s, bytes);
+    if (bytes == 0)
+        return;
+    group_add(s, bytes);
+    struct state_header *header = &s->model.now.header;
+    if (header->format < STATE_FORMAT_4)
+        return;
+    if (header->stamped_ms > now->wall_ms + TIMELINE_SLACK_MS)
+        header->timed_ms = header->stamped_ms = now->wall_ms;
+    header->stamped_ms = sim_max(header->stamped_ms, now->wall_ms);
 }
 
 void sim_model_trim(struct sim *s, uint64_t keep_bytes)
