@@ -156,7 +156,27 @@ static int load(const char *name, struct context *x, struct err *err)
 
 /* ---- use by other commands ---- */
 
-/* The current context is for the usual cluster, so its credentials are not sent to other endpoints. */
+static bool is_from_variable(const char *option, const char *variable)
+{
+    return is_set(variable) && strcmp(getenv(variable), option) == 0;
+}
+
+/* The variables that lock and watch export are no choice of the user, so they must not redirect a named context. */
+static int judge_other_endpoints(const char *chosen, struct err *err)
+{
+    if (!is_from_variable(endpoints_option, "RAFTKV_ENDPOINTS"))
+        return 0;
+    if (is_set("RAFTKV_LOCK_LEASE") || is_set("RAFTKV_EVENT_OP"))
+        return err_set(err, ERR_USAGE,
+                       "the context %s is another cluster than that of the lock or watch that runs "
+                       "this command; "
+                       "clear the RAFTKV_ variables, for example with env -i",
+                       chosen);
+    ctl_note("warning: RAFTKV_ENDPOINTS is set, so the context %s is not used", chosen);
+    return 0;
+}
+
+/* A context's credentials go to other endpoints only if one command line names both. */
 int context_apply(const char **name, struct err *err)
 {
     static struct context x;
@@ -169,18 +189,17 @@ int context_apply(const char **name, struct err *err)
     int code = load(chosen, &x, err);
     if (code != 0)
         return code;
-    for (size_t i = 0; i < FIELDS; i++)
+    endpoints_option = endpoints_option ? endpoints_option : x.values[0];
+    if (strcmp(endpoints_option, x.values[0]) == 0)
+        *name = chosen;
+    else if (is_from_variable(endpoints_option, "RAFTKV_ENDPOINTS") ||
+             is_from_variable(chosen, "RAFTKV_CONTEXT"))
+        return judge_other_endpoints(chosen, err);
+    for (size_t i = 1; i < FIELDS; i++)
         given |= *fields[i].option ? fields[i].gives : 0;
     for (size_t i = 1; i < FIELDS; i++)
         if (x.values[i][0] && !(given & fields[i].yields_to))
             ASSERT(setenv(fields[i].variable, x.values[i], 1) == 0);
-    endpoints_option = endpoints_option ? endpoints_option : x.values[0];
-    const char *variable = getenv(fields[0].variable);
-    if (strcmp(endpoints_option, x.values[0]) == 0)
-        *name = chosen;
-    else if (variable && strcmp(variable, endpoints_option) == 0)
-        ctl_note("warning: %s replaces the endpoints of the context %s", fields[0].variable,
-                 chosen);
     return 0;
 }
 

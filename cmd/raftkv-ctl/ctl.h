@@ -35,6 +35,7 @@ struct ctl_command {
     int (*run)(struct ctl *c, int argc, const char *const *argv);
     void (*prepare)(const char *const *argv); /* optional; precedes the use of global options */
     bool offline;                             /* it contacts no node, and gets no client */
+    bool reads_latest;   /* its reads are linearizable whatever the options and the node say */
     bool stores_options; /* it is offline, but takes the options for TLS and credentials */
 };
 

@@ -148,7 +148,9 @@ static int run(const struct program_command *command, int argc, const char *cons
                     .command = command};
     struct client_options options = {.endpoints = endpoints,
                                      .timeout_ms = (uint32_t)timeout_ms,
-                                     .consistency = consistency < 0 ? NULL : modes[consistency]};
+                                     .consistency = of_ctl->reads_latest ? modes[0]
+                                                    : consistency < 0    ? NULL
+                                                                         : modes[consistency]};
     if (code == 0 && !of_ctl->stores_options)
         code = start_options(of_ctl->offline, &err);
     if (code == 0 && !of_ctl->offline)

@@ -119,8 +119,9 @@ static int open_directory(const char *given, struct kv_view **view, struct err *
 
 static int open_state(const char *path, struct kv_view **view, struct err *err)
 {
+    struct backup_facts facts;
     return is_directory(path) ? open_directory(path, view, err)
-                              : backup_view(path, temp_dir, view, err);
+                              : backup_view(path, temp_dir, &facts, view, err);
 }
 
 /* ---- the output ---- */

@@ -43,7 +43,7 @@ const undoOf = (key, version, exists) => ({key, to: String(version - 1), left: e
  * @param {string} key @param {Item | undefined} then @param {Item | undefined} now @param {string} [left] */
 function obstacleOf(key, then, now, left) {
     const leased = (then && then.lease) || (now && now.lease);
-    if (leased && !(then && now && then.created === now.created && (!then.lease || then.lease === now.lease)))
+    if (leased && !(then && now && then.created === now.created && then.lease === now.lease))
         return now && now.lease ? 'it has a lease' : 'it had a lease';
     if (left && left !== (now ? String(now.version) : 'absent'))
         return 'it has a later change';

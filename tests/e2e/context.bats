@@ -38,7 +38,10 @@ setup() {
     run -0 raftkv-ctl --endpoints "$prod" --context prod get site
     assert_equal "$(raftkv-ctl lock l -- raftkv-ctl get site)" a
     RAFTKV_ENDPOINTS=$(site_urls b) run raftkv-ctl --context prod get site
-    assert_output --partial 'RAFTKV_ENDPOINTS replaces the endpoints of the context prod'
+    assert_output --partial 'RAFTKV_ENDPOINTS is set, so the context prod is not used'
+    RAFTKV_CONTEXT=prod run -6 raftkv-ctl --endpoints "$prod,$prod" --tls-ca "$CERTS/ca.crt" get site
+    run -2 raftkv-ctl lock l -- raftkv-ctl --context test delete site
+    assert_equal "$(raftkv-ctl get site)" a
     SHELL=$BASH run -2 script -qec 'set -m; raftkv-ctl delete --all; exit $?' /dev/null <<<no
     assert_output --partial "The cluster is prod, at $prod."
 }

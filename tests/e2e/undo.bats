@@ -10,6 +10,7 @@ load etcd
 load auth
 
 setup() {
+    started=()
     cd "$BATS_TEST_TMPDIR" && mkdir plans
     export RAFTKV_ENDPOINTS TMPDIR=$PWD/plans PATH=$RAFTKV_BIN:$PATH
 }
@@ -89,16 +90,17 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     for key in held timed lock; do raftkv-ctl put --lease "$lease" "r/$key" new; done
     run -0 --separate-stderr raftkv-ctl revert --prefix r/ --to "$past" --dry-run
     assert_equal "$(xargs <<<"$output")" \
-        'delete r/added overwrite r/edited create r/gone overwrite r/held skip r/lock overwrite r/raced skip r/released overwrite r/timed'
+        'delete r/added overwrite r/edited create r/gone overwrite r/held skip r/lock overwrite r/raced skip r/released skip r/timed'
     run -2 answer_after no true --prefix r/ --to "$past"
     assert_output --partial "$RAFTKV_ENDPOINTS"
     run -3 raftkv-ctl --if mark=1 revert --prefix r/ --to "$past"
     run -1 raftkv-ctl get r/gone
 
     run -3 answer_after yes 'raftkv-ctl put r/raced later' --prefix r/ --to "$past"
-    assert_output --regexp '"r/raced" has changed.*4 put and 1 deleted, in one atomic write'
-    assert_equal "$(raftkv-ctl scan r/ | xargs)" 'r/edited old r/gone old r/held old r/lock new r/raced later r/timed old'
-    assert_equal "$(raftkv-ctl scan -o json r/ | jq -r '.items[] | select(.lease) | .key' | xargs)" 'r/held r/lock'
+    assert_output --regexp '"r/raced" has changed.*3 put and 1 deleted, in one atomic write'
+    assert_equal "$(raftkv-ctl scan r/ | xargs)" 'r/edited old r/gone old r/held old r/lock new r/raced later r/timed new'
+    assert_equal "$(raftkv-ctl scan -o json r/ | jq -r '.items[] | select(.lease) | .key' | xargs)" 'r/held r/lock r/timed'
+    run -3 raftkv-ctl revert r/released --to "$past"
     assert [ "$(raftkv-ctl get -o json r/gone | jq .version)" -gt "$past" ]
     raftkv-ctl put larger 1
     run -0 raftkv-ctl revert large --to "$past"
@@ -154,6 +156,70 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     assert_equal "$(raftkv-ctl get key)" old
 }
 
+@test "a time is refused, and not misread, where a leader's clock was ahead" {
+    one_node --enable-faults
+    fill 10
+    early=$(instant)
+    raftkv-ctl fault add clock-offset offset_ms=3600000
+    await eval '[[ $(version >/dev/null && time_of mark) > $(date -u -d "30 min" +%FT%T) ]]'
+    raftkv-ctl fault clear
+    run -9 raftkv-ctl get mark --at 0s
+    await eval 'version >/dev/null && raftkv-ctl get mark --at 0s'
+    for i in {1..11}; do raftkv-ctl put "cfg/$i" good; done
+    when=$(instant)
+    raftkv-ctl put cfg/1 oops
+    run -9 raftkv-ctl diff --prefix cfg/ --from "$early"
+    run -0 raftkv-ctl revert --prefix cfg/ --to "$when"
+    assert_output '1 put and 0 deleted, in one atomic write'
+}
+
+@test "a page of the past ends early where it passes many changed keys, and no key is missed" {
+    one_node
+    seq -f '{"key":"big/%05g/a","value":"v"}' 300 | raftkv-ctl load -
+    past=$(version)
+    raftkv-ctl delete --prefix big/
+    http GET a1 "/kv?prefix=big/&delimiter=/&at=$past"
+    jq -e '.next and (.items | length) < 300' <<<"$http_body"
+    assert_equal "$(raftkv-ctl ls big/ --at "$past")" "$(seq -f 'big/%05g/' 300)"
+}
+
+@test "a revert keeps its plan at a signal, and passes over a refused value" {
+    start_site b 1 --max-value-size 2MiB
+    wait_ready b1
+    one_node --enable-faults
+    for key in k/a k/c; do at b put "$key" old; done
+    head -c 1500000 /dev/zero | at b put k/b -
+    at b backup other.db
+    run -7 raftkv-ctl revert --prefix k/ --from-backup other.db
+    assert_output --regexp 'the backup is of cluster.*"k/b" is left alone.*2 put'
+
+    past=$(version)
+    raftkv-ctl delete k/a
+    raftkv-ctl fault add disk-stall file=raft.db
+    in_background said raftkv-ctl --timeout 60s revert k/a --to "$past"
+    await eval '[ -s plans/* ] && ask a1 /node | jq -e ".index.last > .index.commit"'
+    kill -TERM "$job"
+    ends_with 143
+    raftkv-ctl fault clear
+    grep -- "--resume $(echo "$TMPDIR"/*)" said
+    raftkv-ctl revert --resume plans/*
+    assert_equal "$(raftkv-ctl get k/a)" old
+}
+
+@test "a node that may be behind is not trusted, whatever its read mode" {
+    start_site a 2 --read-mode stale
+    wait_ready a1 a2
+    RAFTKV_ENDPOINTS=$(url_of a1)
+    past=$(version)
+    await raftkv-ctl get mark
+    kill_node a2
+    raftkv-ctl get mark
+    for command in 'history mark' "diff mark --from $past" "revert mark --to $past"; do
+        # shellcheck disable=SC2086
+        run -4 raftkv-ctl --consistency stale --timeout 300ms $command
+    done
+}
+
 @test "one prefix is restored from a backup, and a shard's backup affects only its own keys" {
     two_clusters
     RAFTKV_ENDPOINTS=$(site_urls a)
@@ -177,6 +243,8 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     assert_equal "$(raftkv-ctl ls | xargs) $(raftkv-ctl scan --count big/)" 'apple big/ 1500'
     run -2 raftkv-ctl revert pear --from-backup shards/shard1.db
     run -2 raftkv-ctl revert pear --from-backup shards
+    run -2 raftkv-ctl revert --prefix mark/ --from-backup whole.db.gz
+    assert_output --partial 'has none of these keys'
     run -2 raftkv-ctl revert pear --from-backup missing.db
     printf x | dd of=shards/shard2.db bs=1 seek=9000 conv=notrunc
     run ! raftkv-ctl revert pear --from-backup shards/shard2.db

@@ -110,4 +110,5 @@ const struct ctl_command diff_command = {
                 .option_count = sizeof(options) / sizeof(options[0]),
                 .operands_max = 1},
     .run = run_diff,
+    .reads_latest = true,
 };

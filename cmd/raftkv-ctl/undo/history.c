@@ -112,4 +112,5 @@ const struct ctl_command history_command = {
                 .operands_min = 1,
                 .operands_max = 1},
     .run = run_history,
+    .reads_latest = true,
 };

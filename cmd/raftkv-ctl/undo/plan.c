@@ -27,12 +27,19 @@ enum {
 };
 
 static const int ending_signals[] = {SIGINT, SIGTERM, SIGHUP, SIGPIPE};
-static const char *volatile unkept;
+static const char *volatile unkept, *volatile kept;
 
 static void remove_and_end(int number)
 {
     if (unkept)
         unlink(unkept);
+    if (kept && number != SIGPIPE) {
+        const char *const parts[] = {"\nraftkv-ctl: revert: interrupted; continue with --resume ",
+                                     kept, ", or delete that file\n"};
+        for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++)
+            if (write(STDERR_FILENO, parts[i], strlen(parts[i])) < 0)
+                break;
+    }
     signal(number, SIG_DFL);
     raise(number);
 }
@@ -117,6 +124,7 @@ int plan_finish(struct plan *p, const char *cluster, struct err *err)
 int plan_keep(struct plan *p, struct err *err)
 {
     unkept = NULL;
+    kept = p->path;
     return fdatasync(p->fd) == 0
                ? 0
                : err_errno(err, ERR_IO, errno, "cannot write the plan %s", p->path);
@@ -181,6 +189,6 @@ void plan_close(struct plan *p, bool remove)
         unlink(p->path);
     if (p->fd >= 0)
         close(p->fd);
-    unkept = NULL;
+    unkept = kept = NULL;
     buf_release(&p->chunk);
 }

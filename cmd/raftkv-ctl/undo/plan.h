@@ -25,9 +25,9 @@ static inline bool step_deletes(const struct row *step)
 struct plan_progress {
     uint64_t next, end; /* the offsets of the first chunk that is not done, and after the last */
     uint64_t steps;
-    uint64_t put, deleted, changed; /* the steps that are done, by their result */
-    uint64_t leased;                /* the keys that have no step because of a lease */
-    uint64_t writes, version;       /* the number of writes so far, and the version of the last */
+    uint64_t put, deleted, changed, refused; /* the steps that are done, by their result */
+    uint64_t leased;                         /* the keys that have no step because of a lease */
+    uint64_t writes, version; /* the number of writes so far, and the version of the last */
 };
 
 struct plan {
@@ -40,7 +40,7 @@ struct plan {
     uint64_t chunks; /* that were added */
 };
 
-/* The file is deleted if a signal ends the process before plan_keep. Call plan_close also after an error. */
+/* The file is deleted if a signal ends the process before plan_keep, and named if one does later. Call plan_close also after an error. */
 int plan_create(struct plan *p, struct err *err);
 int plan_add(struct plan *p, const struct row *step, struct err *err);
 int plan_finish(struct plan *p, const char *cluster, struct err *err);

@@ -54,14 +54,13 @@ struct planning {
     uint64_t counts[ACTIONS];
 };
 
-/* A key with a lease may be a lock, which nothing tells from other such keys. It is therefore never created, deleted,
- * or given another holder. */
+/* A key with a lease may be a lock, which nothing tells from other such keys. It is therefore never created or deleted,
+ * and neither gains nor loses its lease. */
 static enum action action_for(const struct row *old, const struct row *now)
 {
     bool stayed = old && now && old->created == now->created;
     if ((old && old->lease) || (now && now->lease))
-        return stayed && (old->lease == 0 || old->lease == now->lease) ? ACTION_OVERWRITE
-                                                                       : ACTION_SKIP;
+        return stayed && old->lease == now->lease ? ACTION_OVERWRITE : ACTION_SKIP;
     return !old ? ACTION_DELETE : now ? ACTION_OVERWRITE : ACTION_CREATE;
 }
 
@@ -106,6 +105,8 @@ static int make_plan(struct ctl *c, struct selection keys, struct planning *p, s
         .on = isatty(STDERR_FILENO) && (p->plan || !isatty(STDOUT_FILENO)), .doing = "comparing: "};
     code = code ? code : rows_merge(&old, &now, plan_key, p, err);
     progress_end(&p->progress);
+    if (code == 0 && revert_backup)
+        code = rows_judge_backup(&old, err);
     rows_release(&old);
     rows_release(&now);
     if (code == ERR_CROSS_SHARD)
@@ -155,10 +156,12 @@ static int prepare(struct ctl *c, struct selection keys, struct plan *plan, stru
     code = code ? code : plan_finish(plan, client_cluster(c->client), err);
     describe(&p, text);
     code = code || plan->at.steps == 0 ? code : confirm_quietly(err, text);
-    if (code != 0 || plan->chunks <= 1)
+    if (code != 0 || plan->at.steps == 0)
         return code;
-    ctl_note("revert: this takes several writes; if it is interrupted, continue with --resume %s",
-             plan->path);
+    if (plan->chunks > 1)
+        ctl_note(
+            "revert: this takes several writes; if it is interrupted, continue with --resume %s",
+            plan->path);
     return plan_keep(plan, err);
 }
 
@@ -172,7 +175,8 @@ static int reopen(struct ctl *c, struct plan *plan, struct err *err)
     row_next(&(struct slice){plan->chunk.data, plan->chunk.len}, &step);
     const struct client_scan nothing = {.start = step.key, .end = step.key, .keys_only = true};
     code = client_scan(c->client, &nothing, &c->reply, NULL, err);
-    if (code == 0 && strcmp(client_cluster(c->client), plan->cluster) != 0)
+    if (code == 0 && strcmp(client_cluster(c->client), plan->cluster) != 0 &&
+        strcmp(c->reply.partner, plan->cluster) != 0)
         return err_set(err, ERR_USAGE,
                        "the plan was made at cluster %.32s, but the endpoints lead to %s",
                        plan->cluster, client_cluster(c->client));
@@ -185,7 +189,8 @@ static int carry_out(struct ctl *c, struct plan *plan, struct err *err)
 {
     struct key_progress progress = {.on = isatty(STDERR_FILENO),
                                     .doing = "writing: ",
-                                    .keys = plan->at.put + plan->at.deleted + plan->at.changed,
+                                    .keys = plan->at.put + plan->at.deleted + plan->at.changed +
+                                            plan->at.refused,
                                     .total = plan->at.steps};
     int code = 0;
     while (code == 0 && plan->at.next < plan->at.end) {
@@ -198,7 +203,7 @@ static int carry_out(struct ctl *c, struct plan *plan, struct err *err)
     return code;
 }
 
-static int report(const struct ctl *c, const struct plan_progress *at)
+static int report(const struct ctl *c, const struct plan_progress *at, bool one_key)
 {
     const bool atomic = at->writes <= 1 && !revert_resume;
     if (c->output == OUTPUT_JSON)
@@ -213,7 +218,10 @@ static int report(const struct ctl *c, const struct plan_progress *at)
                atomic ? "in one atomic write" : "in several writes, so not atomically");
     fflush(stdout);
     note_leased(at->leased);
-    return at->changed > 0 ? err_exit_status(ERR_PRECONDITION_FAILED) : EXIT_DONE;
+    if (at->refused > 0)
+        return err_exit_status(ERR_TOO_LARGE);
+    return at->changed > 0 || (one_key && at->leased > 0) ? err_exit_status(ERR_PRECONDITION_FAILED)
+                                                          : EXIT_DONE;
 }
 
 static int run_revert(struct ctl *c, int argc, const char *const *argv)
@@ -235,13 +243,16 @@ static int run_revert(struct ctl *c, int argc, const char *const *argv)
         return EXIT_USAGE;
     if (revert_dry_run)
         return dry_run(c, keys);
+    if (revert_backup && strcmp(revert_backup, "-") == 0 && isatty(STDERR_FILENO) && !confirm_yes)
+        return command_usage(c->command,
+                             "it cannot ask while the backup is its standard input; give --yes");
     int code = revert_resume ? reopen(c, &plan, &err) : prepare(c, keys, &plan, &err);
     const bool began = code == 0;
     code = code ? code : carry_out(c, &plan, &err);
     const bool refused =
         plan.at.writes == 0 && code != ERR_UNKNOWN && !client_is_outage(code, &c->reply);
     const bool keeps = code != 0 && (revert_resume || (began && !refused));
-    int status = code == 0 ? report(c, &plan.at) : ctl_failed(c, code, &err, NULL);
+    int status = code == 0 ? report(c, &plan.at, keys.is_key) : ctl_failed(c, code, &err, NULL);
     if (keeps && began)
         ctl_note("revert: %" PRIu64 " of %" PRIu64
                  " keys are known to be done; continue with --resume %s, or delete that file",
@@ -265,4 +276,5 @@ const struct ctl_command revert_command = {
          .option_count = sizeof(options) / sizeof(options[0]),
          .operands_max = 1},
     .run = run_revert,
+    .reads_latest = true,
 };

@@ -99,6 +99,16 @@ static int send_many(struct ctl *c, const struct row *steps, size_t count, struc
 
 /* ---- refusals ---- */
 
+/* A backup may have a value that this cluster does not accept. It must not block the other keys. */
+static int pass_over(struct writer *w, const struct row *step, const struct err *why)
+{
+    char shown[SHOWN_KEY_BYTES];
+    w->at->refused++;
+    progress_end(w->progress);
+    ctl_note("revert: %s is left alone: %s", shown_bytes(step->key, shown), why->text);
+    return 0;
+}
+
 /* Removes the steps whose conditions the refusal names, and sets `*count` to the number that is left. */
 static int drop_changed(struct writer *w, struct row *steps, size_t *count, struct err *err)
 {
@@ -138,6 +148,8 @@ static int write_steps(struct writer *w, struct row *steps, size_t count, struct
     }
     bool failed = code == ERR_PRECONDITION_FAILED && !reply_fence_failed(ctl_body(w->c));
     bool changed = failed || code == ERR_LEASE_UNKNOWN;
+    if (count == 1 && code == ERR_TOO_LARGE)
+        return pass_over(w, steps, err);
     if (count == 1)
         return changed ? judge_changed(w, steps, err) : code;
     if (!changed && code != ERR_TOO_LARGE && code != ERR_CROSS_SHARD)

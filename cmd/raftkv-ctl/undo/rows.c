@@ -79,16 +79,31 @@ static int check_ranges(struct rows *r, struct err *err)
 
 int rows_open_backup(struct rows *r, const char *path, struct err *err)
 {
+    struct backup_facts facts = {0};
     struct stat st;
     if (stat(path, &st) == 0 && S_ISDIR(st.st_mode))
         return err_set(err, ERR_USAGE,
                        "%s is a directory; name one backup in it, or each shard's file in turn",
                        path);
-    int code = backup_view(path, ctl_temp_dir(), &r->view, err);
+    int code = backup_view(path, ctl_temp_dir(), &facts, &r->view, err);
+    r->cluster = facts.cluster_id;
     if (code == ERR_NOT_FOUND) /* its exit status would mean that a key is missing */
         return err->code = ERR_USAGE;
     return code == 0 && state_header(r->view->state)->shard_revision > 0 ? check_ranges(r, err)
                                                                          : code;
+}
+
+int rows_judge_backup(const struct rows *r, struct err *err)
+{
+    char id[HEX128_BYTES];
+    if (r->row.version == 0)
+        return err_set(err, ERR_USAGE,
+                       "nothing was changed, because the backup has none of these keys; to remove "
+                       "them, use delete");
+    if (!r->map && strcmp(hex128(r->cluster, id), client_cluster(r->c->client)) != 0)
+        ctl_note("%s: the backup is of cluster %s, and the endpoints lead to %s",
+                 r->c->command->name, id, client_cluster(r->c->client));
+    return 0;
 }
 
 static int keep_row(void *rows, const struct row *row)

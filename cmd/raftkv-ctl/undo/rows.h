@@ -25,6 +25,7 @@ struct rows {
 
     const struct shard_map *map; /* of a shard's backup, which knows only the keys that it owns */
     uint64_t version;            /* of the last page */
+    struct digest cluster;       /* of a backup */
     bool begun, more;
     char *cursor;
     struct buf page, after;
@@ -32,6 +33,8 @@ struct rows {
     struct row row;
 };
 int rows_open_backup(struct rows *r, const char *path, struct err *err);
+/* Call it after reading all rows. Says so if the backup is another cluster's, and fails if it had no row. */
+int rows_judge_backup(const struct rows *r, struct err *err);
 void rows_release(struct rows *r);
 /* Sets `*row` to the next row, which is valid until the next call, or to NULL at the end. */
 int rows_next(struct rows *r, const struct row **row, struct err *err);

@@ -110,7 +110,8 @@ static int position_at_time(const struct follower *f, struct slice start, uint64
                                      .limit = 1,
                                      .keys_only = true};
     const struct client_options options = {.endpoints = f->c->endpoints,
-                                           .timeout_ms = (uint32_t)f->c->timeout_ms};
+                                           .timeout_ms = (uint32_t)f->c->timeout_ms,
+                                           .consistency = "linearizable"};
     struct client *client = NULL;
     struct api_page page = {0};
     int code = client_new(&options, &client, err);

@@ -60,7 +60,8 @@ int backup_prove_stream(const char *path, const char *scratch, struct backup_fac
 
 struct kv_view;
 /* Verifies a backup, and opens it for reading. A stream is unpacked in `temp_dir`. Close `*view` also after an error. */
-int backup_view(const char *path, const char *temp_dir, struct kv_view **view, struct err *err);
+int backup_view(const char *path, const char *temp_dir, struct backup_facts *facts,
+                struct kv_view **view, struct err *err);
 
 /* Returns ERR_USAGE if a backup at this path would replace a file of a node, or be mistaken for
  * one. */

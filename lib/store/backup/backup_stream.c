@@ -276,18 +276,18 @@ int backup_prove_stream(const char *path, const char *scratch, struct backup_fac
     return unpack(path, scratch, out, NULL, err);
 }
 
-int backup_view(const char *path, const char *temp_dir, struct kv_view **view, struct err *err)
+int backup_view(const char *path, const char *temp_dir, struct backup_facts *facts,
+                struct kv_view **view, struct err *err)
 {
     char scratch[PATH_MAX];
-    struct backup_facts facts;
     if (!backup_is_stream(path)) {
-        int code = backup_prove(path, &facts, err);
-        return code ? code : kv_view_open_file(path, !facts.sqlite_copy, view, err);
+        int code = backup_prove(path, facts, err);
+        return code ? code : kv_view_open_file(path, !facts->sqlite_copy, view, err);
     }
     snprintf(scratch, sizeof(scratch), "%s/raftkv-backup-XXXXXX", temp_dir);
     if (!mkdtemp(scratch))
         return err_errno(err, ERR_IO, errno, "cannot create a directory in %s", temp_dir);
-    int code = unpack(path, scratch, &facts, view, err);
+    int code = unpack(path, scratch, facts, view, err);
     data_dir_erase(scratch, NULL);
     return code;
 }
