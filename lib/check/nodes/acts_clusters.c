@@ -1,4 +1,6 @@
 /* The operator's acts on whole clusters: mirrors, moves, backups, restores and adoptions. */
+#include <string.h>
+
 #include "lib/base/program.h"
 #include "lib/check/nodes/operator_internal.h"
 #include "lib/kv/mirror/mirror.h"
