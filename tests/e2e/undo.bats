@@ -10,6 +10,7 @@ load etcd
 load auth
 
 setup() {
+    # shellcheck disable=SC2034 # read by the teardown of ctl_jobs.bash
     started=()
     cd "$BATS_TEST_TMPDIR" && mkdir plans
     export RAFTKV_ENDPOINTS TMPDIR=$PWD/plans PATH=$RAFTKV_BIN:$PATH
@@ -31,6 +32,7 @@ instant() { # a time after all writes so far, and before the next
     await later_than "$when"
     echo "$when"
 }
+stamps_ahead() { [[ $(version >/dev/null && time_of mark) > $(date -u -d "30 min" +%FT%T) ]]; }
 fill() { seq -f '{"key":"big/%05g","value":"v"}' "$1" | raftkv-ctl load -; }
 no_plans() { assert_equal "$(ls plans)" ''; }
 compacted() { raftkv-ctl scan --at "$1" --limit 1 2>&1 | grep -q 'older than the history'; }
@@ -161,7 +163,7 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     fill 10
     early=$(instant)
     raftkv-ctl fault add clock-offset offset_ms=3600000
-    await eval '[[ $(version >/dev/null && time_of mark) > $(date -u -d "30 min" +%FT%T) ]]'
+    await stamps_ahead
     raftkv-ctl fault clear
     run -9 raftkv-ctl get mark --at 0s
     await eval 'version >/dev/null && raftkv-ctl get mark --at 0s'
