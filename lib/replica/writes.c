@@ -492,10 +492,20 @@ void replica_writes_superseded(struct replica *replica, raft_index up_to)
     }
 }
 
+/* An entry that overtakes held writes must not be stamped later than they are, or the clock would seem to go back. */
+static uint64_t wall_ms_ahead_of_batch(const struct replica *replica, uint64_t now_us)
+{
+    uint64_t wall_ms = wall_ms_at(replica, now_us);
+    const struct replica_request *r = TAILQ_FIRST(&replica->write_batch);
+    for (uint32_t i = 0; r && i < replica->urgent_count; i++)
+        r = TAILQ_NEXT(r, link);
+    return r && r->wall_ms < wall_ms ? r->wall_ms : wall_ms;
+}
+
 raft_index replica_propose_own(struct replica *replica, struct command *command, uint64_t now_us)
 {
     struct raft_event event = {.type = RAFT_PROPOSE, .now_us = now_us, .propose.count = 1};
-    command->wall_ms = wall_ms_at(replica, now_us);
+    command->wall_ms = wall_ms_ahead_of_batch(replica, now_us);
     command->cluster_time_ms = replica_cluster_time_ms(replica, now_us);
     command->ceiling = replica_ceiling(replica, command, now_us);
     struct entry *e = command_entry(replica, command);

@@ -231,6 +231,30 @@ static void renewal_passes_overload(void)
     rig_free(r);
 }
 
+static void tick_overtakes_held_writes(void)
+{
+    struct replica_options options = rig_options();
+    options.brake_us = 4 * SECOND;
+    struct rig *r = upgraded(options);
+    const struct rig_request *held = NULL;
+    run(r, 1, "grant ttl=1000");
+    replica_overlay(rig_replica(r, 1), options.overlay_bytes_max - 100, r->now_us);
+    for (int i = 0; i < 20; i++)
+        held = rig_put(r, 1, "k", "v");
+    rig_run(r, 3 * SECOND / 2);
+    CHECK(header_of(r, 1)->leases == 0 && held->answers == 0);
+    replica_overlay(rig_replica(r, 1), 0, r->now_us);
+    rig_run(r, SECOND);
+    REQUIRE(held->answers == 1 && held->answer.code == 0);
+    for (raft_index i = 4; i < held->answer.result.index; i++) {
+        const struct entry *e = rig_disk_entry(&r->nodes[1], i);
+        struct command c;
+        REQUIRE(command_decode(slice_of(e->data, e->size), &c, NULL) == 0);
+        CHECK(c.wall_ms <= held->answer.result.timestamp_ms);
+    }
+    rig_free(r);
+}
+
 static const struct test_case cases[] = {
     {"pending revocations are charged disk space, but renewals pass", sweeps_are_charged},
     {"many revocations at once are overload, and other writes pass", sweeps_leave_space},
@@ -244,5 +268,6 @@ static const struct test_case cases[] = {
      history_gives_way},
     {"a renewal passes backpressure, the limit on pending writes and a full buffer",
      renewal_passes_overload},
+    {"a tick that overtakes held writes is not stamped later", tick_overtakes_held_writes},
 };
 CASES_MAIN(cases)
