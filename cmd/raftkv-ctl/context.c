@@ -167,11 +167,11 @@ static int judge_other_endpoints(const char *chosen, struct err *err)
     if (!is_from_variable(endpoints_option, "RAFTKV_ENDPOINTS"))
         return 0;
     if (is_set("RAFTKV_LOCK_LEASE") || is_set("RAFTKV_EVENT_OP"))
-        return err_set(err, ERR_USAGE,
-                       "the context %s is another cluster than that of the lock or watch that runs "
-                       "this command; "
-                       "clear the RAFTKV_ variables, for example with env -i",
-                       chosen);
+        return err_set(
+            err, ERR_USAGE,
+            "the context %s has other endpoints than the lock or watch that runs this command; "
+            "clear the RAFTKV_ variables, for example with env -i",
+            chosen);
     ctl_note("warning: RAFTKV_ENDPOINTS is set, so the context %s is not used", chosen);
     return 0;
 }

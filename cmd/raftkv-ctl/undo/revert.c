@@ -208,9 +208,10 @@ static int report(const struct ctl *c, const struct plan_progress *at, bool one_
     const bool atomic = at->writes <= 1 && !revert_resume;
     if (c->output == OUTPUT_JSON)
         printf("{\"put\":%" PRIu64 ",\"deleted\":%" PRIu64 ",\"changed\":%" PRIu64
-               ",\"leased\":%" PRIu64 ",\"atomic\":%s,\"version\":%" PRIu64 "}\n",
-               at->put, at->deleted, at->changed, at->leased, atomic ? "true" : "false",
-               at->version);
+               ",\"leased\":%" PRIu64 ",\"refused\":%" PRIu64 ",\"atomic\":%s,\"version\":%" PRIu64
+               "}\n",
+               at->put, at->deleted, at->changed, at->leased, at->refused,
+               atomic ? "true" : "false", at->version);
     else if (at->put + at->deleted == 0)
         puts("no key was reverted");
     else
