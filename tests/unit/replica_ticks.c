@@ -238,11 +238,14 @@ static void tick_overtakes_held_writes(void)
     struct rig *r = upgraded(options);
     const struct rig_request *held = NULL;
     run(r, 1, "grant ttl=1000");
-    replica_overlay(rig_replica(r, 1), options.overlay_bytes_max - 100, r->now_us);
-    for (int i = 0; i < 20; i++)
-        held = rig_put(r, 1, "k", "v");
+    replica_overlay(rig_replica(r, 1), options.overlay_bytes_max - 10000, r->now_us);
+    for (int i = 0; i < 60; i++)
+        held = rig_write(
+            r, 1,
+            (struct rig_write){.key = "k", .value = "v", .timeout_us = (uint64_t)20 * SECOND});
     rig_run(r, 3 * SECOND / 2);
-    CHECK(header_of(r, 1)->leases == 0 && held->answers == 0);
+    CHECK_EQ(header_of(r, 1)->leases, 0);
+    CHECK_EQ(held->answers, 0);
     replica_overlay(rig_replica(r, 1), 0, r->now_us);
     rig_run(r, SECOND);
     REQUIRE(held->answers == 1 && held->answer.code == 0);
