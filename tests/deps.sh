@@ -90,7 +90,7 @@ fetch_grpcurl() {
 fetch_etcd_clients() {
     local to
     to=$(cd "$(dirname "$0")/.." && pwd)/build/etcd-clients
-    [ -e "$to/bin/traefik" ] || hash kube-apiserver kube-controller-manager kubectl coredns traefik 2>/dev/null ||
+    [ -e "$to/bin/traefik" ] || hash kubeadm kube-apiserver kube-controller-manager kubectl coredns traefik 2>/dev/null ||
         from_conda "$to" kubernetes-{server,client}=1.34.3 coredns=1.8.4 traefik=3.7.1
 }
 
@@ -99,7 +99,7 @@ fetch_servers() {
         echo "deps: no Redis: bench-peers is skipped" >&2
     [ -n "$servers" ] || return 0
     [ -z "$etcd_clients" ] || fetch_etcd_clients ||
-        echo "deps: no Kubernetes, CoreDNS and Traefik (they need micromamba): the part etcd will fail" >&2
+        echo "deps: no Kubernetes, CoreDNS and Traefik (they need micromamba): the parts etcd and dropin will fail" >&2
     fetch_openapi_validator || echo "deps: no OpenAPI validator (it needs Debian 13 or micromamba): its test is skipped" >&2
     fetch_grpcurl || echo "deps: no grpcurl (it needs micromamba): its test is skipped" >&2
     unpack proxies usr/sbin/varnishd haproxy nginx-light varnish || echo "deps: no proxies: tests with them are skipped" >&2
