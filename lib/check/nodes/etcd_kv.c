@@ -275,10 +275,11 @@ static int order_of(const json_t *a, const json_t *b, const char *field)
 static bool is_compacted(const struct sketch *d, uint64_t at)
 {
     const struct cluster *own = d->call->node->cluster;
-    if (world.plan.layout == LAYOUT_MIRROR && d->call->stale && own != d->commit->cluster)
-        return reply_is(d, "compacted") && own->commit_count > 0 &&
-               at < cluster_latest(own)->compacted;
-    return at < d->commit->compacted;
+    bool on_standby = world.plan.layout == LAYOUT_MIRROR && d->call->stale;
+    if (on_standby && reply_is(d, "compacted") && own->commit_count > 0 &&
+        at < cluster_latest(own)->compacted)
+        return true;
+    return !(on_standby && own != d->commit->cluster) && at < d->commit->compacted;
 }
 
 static bool passes_filters(const json_t *kv, const json_t *q)

@@ -134,6 +134,22 @@ static void recall_writes(void)
     }
 }
 
+/* A client's write of unknown outcome may arrive only now, and replace the lock by a key that stays. */
+static void take_lock(int key, int ttl_ms)
+{
+    for (uint64_t began = os_now();; os_sleep(POLL_US)) {
+        struct call *call = call_simply(&prober, "lock", lock_request(key, ttl_ms, QUIET_MS), true);
+        const struct change *holder = present(truth_head(key));
+        if (call_succeeded(call))
+            return;
+        if (os_now() > patience_from(began))
+            violated(PROMISE_PROGRESS, call->keys, "%d s after the last fault, %s", PATIENCE_S,
+                     call_shown(call));
+        if (holder && strcmp(holder->value, "last") != 0)
+            insist(&prober, "delete", json_pack("{s:s}", "key", key_name(key)));
+    }
+}
+
 /* The second request for the lock waits for the end of the first one's lease, while nothing else happens. */
 static void prove_progress(void)
 {
@@ -150,8 +166,8 @@ static void prove_progress(void)
     operator_prove_progress();
     await_that(PROMISE_PROGRESS, unsettled);
     insist(&prober, "delete", json_pack("{s:s}", "key", key_name(lock)));
-    insist(&prober, "lock", lock_request(lock, 1000, QUIET_MS));
-    insist(&prober, "lock", lock_request(lock, 600000, QUIET_MS));
+    take_lock(lock, 1000);
+    take_lock(lock, 600000);
     if (!world.plan.unbounded)
         etcd_prove_progress(&prober);
     await_that(PROMISE_PROGRESS, watcher_behind);
