@@ -24,6 +24,7 @@ struct socket_watch {
     bool ours;      /* on_open created the socket */
     bool connected; /* it has connected, so libcurl will report its closing */
     bool wanted;    /* libcurl is waiting for an event on it */
+    bool reads;     /* it would read; it does not once it has a whole reply and is still sending */
 };
 
 struct curl_sockets {
@@ -47,11 +48,13 @@ static void on_socket_event(void *argument, int events)
     }
     /* A reply may precede the error, for example if the server refused the request without
      * reading it. libcurl would not read after an error event, so report the socket as readable
-     * until it has seen both the reply and the error. */
-    if (events & POLL_ERROR)
-        loop_poll_set(w->poll, POLL_READ);
-    int bits = (events & (POLL_READ | POLL_ERROR) ? CURL_CSELECT_IN : 0) |
-               (events & POLL_WRITE ? CURL_CSELECT_OUT : 0);
+     * until it has seen both the reply and the error. If it only sends, it must meet the error there. */
+    if (events & POLL_ERROR) {
+        loop_poll_set(w->poll, w->reads ? POLL_READ : POLL_WRITE);
+        events |= w->reads ? POLL_READ : POLL_WRITE;
+    }
+    int bits =
+        (events & POLL_READ ? CURL_CSELECT_IN : 0) | (events & POLL_WRITE ? CURL_CSELECT_OUT : 0);
     int running;
     curl_multi_socket_action(s->multi, w->fd, bits, &running);
     s->events.moved(s->events.self);
@@ -140,8 +143,8 @@ static int on_want(CURL *easy, curl_socket_t fd, int what, void *all, void *igno
         s->events.unwatched(s->events.self, easy);
         return 0;
     }
-    /* Always watch for reading, so that the watch rarely changes. */
-    loop_poll_set(w->poll, POLL_READ | (what & CURL_POLL_OUT ? POLL_WRITE : 0));
+    w->reads = what != CURL_POLL_OUT;
+    loop_poll_set(w->poll, (w->reads ? POLL_READ : 0) | (what & CURL_POLL_OUT ? POLL_WRITE : 0));
     return 0;
 }
 
