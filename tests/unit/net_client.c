@@ -299,6 +299,30 @@ static void script_unread(void)
     close(fd);
 }
 
+static void script_accepted_unread(void)
+{
+    int fd = http_accept(f.listening);
+    char byte;
+    must(recv(fd, &byte, 1, MSG_PEEK) == 1);
+    good_reply(fd);
+    close(fd);
+}
+
+/* After a reply that is no refusal, libcurl goes on sending, and reads no more. */
+static void test_reset_while_only_sending(void)
+{
+    enum { BODY_BYTES = 32 << 20 }; /* more than the sockets hold */
+    char *body = mem_zalloc(BODY_BYTES);
+    begin();
+    script_start(script_accepted_unread);
+    struct http_call c = put_call("/kv/a", body);
+    c.body_len = BODY_BYTES;
+    ok(call(c)->code != ERR_TIMEOUT, "a reset ends a request that only sends");
+    end();
+    script_end();
+    mem_free(body);
+}
+
 static void script_redirect(void)
 {
     int fd = http_accept(f.listening);
@@ -793,6 +817,7 @@ int main(void)
     test_closed_after_request(true);
     test_closed_idle();
     test_failures();
+    test_reset_while_only_sending();
     test_unreachable();
     test_given_up_while_connecting();
     test_wire();
