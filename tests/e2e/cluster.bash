@@ -83,10 +83,15 @@ digests() {
 }
 
 # At some time all nodes were at one index, and each has shown the same digest for it. That may have been
-# later: while a lease lives, ticks and flushes can alternate so that no flush is ever at the latest index.
+# later: while a lease lives, ticks and flushes can alternate so that no flush is ever at the latest index,
+# or even so that the nodes never flush at the same one. After a while they are therefore asked to.
 digests_agree() {
-    local seen=$BATS_TEST_TMPDIR/digests
+    local seen=$BATS_TEST_TMPDIR/digests name index
     echo "[$(digests "$@" | paste -sd,)]" >>"$seen"
+    if ((SECONDS > ${digests_began:-SECONDS} + 10)); then
+        index=$(tail -n 1 "$seen" | jq 'map(.[0]) | max // 1')
+        for name; do ask "$name" "/node?digest_at=$index" 2 >/dev/null; done
+    fi
     jq -es --argjson count $# 'map(select(length == $count)) | . as $polls |
         [.[] | map(.[:2]) | unique | select(length == 1)[0][0]] | any(. as $index |
             [range($count) as $node | [$polls[][$node] | select(.[2] == $index)[3]] | unique] |
@@ -94,6 +99,7 @@ digests_agree() {
 }
 
 same_everywhere() {
+    local digests_began=$SECONDS
     # shellcheck disable=SC2046
     [ $# -gt 0 ] || set -- $(running_nodes)
     : >"$BATS_TEST_TMPDIR/digests"

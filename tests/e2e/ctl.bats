@@ -139,7 +139,7 @@ usage_error() { # what the line must name, arguments…
 }
 
 @test "other programs' names of commands: what is meant" {
-    run --separate-stderr ctl ls
+    run --separate-stderr ctl list
     assert_equal "$status" 2
     assert_complaint 'raftkv-ctl scan'
     run ctl help
