@@ -89,8 +89,14 @@ static void fuzz_page(struct slice body)
     FUZZ_CHECK(api_page_end(&text, p.next, p.index) == 0);
     FUZZ_CHECK(api_page_decode(slice_of_buf(&text), &again, &err) == 0);
     FUZZ_CHECK(again.count == p.count && again.index == p.index && !again.next == !p.next);
-    for (size_t i = 0; i < p.count; i++)
-        check_items(&p.items[i], &again.items[i]);
+    for (size_t i = 0; i < p.count; i++) {
+        FUZZ_CHECK(again.items[i].folder ==
+                   (p.items[i].version == 0)); /* no key has that version */
+        if (again.items[i].folder)
+            fuzz_check_same(&p.items[i].key, &again.items[i].key);
+        else
+            check_items(&p.items[i], &again.items[i]);
+    }
     api_page_release(&again);
     api_page_release(&p);
     buf_release(&text);
