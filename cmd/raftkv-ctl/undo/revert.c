@@ -83,7 +83,9 @@ static int print_action(const struct ctl *c, enum action action, struct slice ke
 static int plan_key(void *planning, const struct row *old, const struct row *now, struct err *err)
 {
     struct planning *p = planning;
-    struct row step = old ? *old : (struct row){.key = now->key};
+    const struct row *either = old ? old : now;
+    ASSERT(either);
+    struct row step = old ? *old : (struct row){.key = either->key};
     progress_add(&p->progress, 1);
     if (old && now && old->lease == now->lease && slice_compare(old->value, now->value) == 0)
         return 0;
