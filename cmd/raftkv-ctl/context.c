@@ -158,7 +158,8 @@ static int load(const char *name, struct context *x, struct err *err)
 
 static bool is_from_variable(const char *option, const char *variable)
 {
-    return is_set(variable) && strcmp(getenv(variable), option) == 0;
+    const char *text = getenv(variable);
+    return text && strcmp(text, option) == 0;
 }
 
 /* The variables that lock and watch export are no choice of the user, so they must not redirect a named context. */
