@@ -93,7 +93,8 @@ static json_t *move_of(const struct shard_move *m)
     set_string(move, "role", m->gives ? "source" : "target");
     set_string(move, "state", move_state_names[m->state]);
     set_string(move, "outcome", move_outcome_names[m->outcome]);
-    set_string(move, "partner", digest_shown(m->partner));
+    if (!digest_equal(m->partner, (struct digest){0}))
+        set_string(move, "partner", digest_shown(m->partner));
     set_flag(move, "force", m->forced);
     return move;
 }

@@ -317,6 +317,16 @@ static void check_metrics(const struct call *call)
 
 /* ---- shards and mirrors ---- */
 
+/* The purge that follows an adoption is a move without a partner. Its id is zeros in HTTP, and empty in gRPC. */
+static json_t *shards_from_http(const struct stream *s, json_t *body)
+{
+    json_t *move = json_object_get(body, "move");
+    (void)s;
+    if (says(move, "partner", digest_shown((struct digest){0})))
+        json_object_del(move, "partner");
+    return body;
+}
+
 /* The progress of a move belongs to the leader, and the rest to the state. */
 static void check_shards(const struct call *call)
 {
@@ -439,7 +449,8 @@ const struct kind report_kinds[] = {
      .from_http = health_from_http},
     {"metrics", 1, BY_HTTP, NULL, "GET /metrics", draw_report, REPORT(check_metrics),
      .from_http = metrics_from_http},
-    {"map", 1, BY_NATIVE, NATIVE("GetShards"), "GET /shards", draw_report, REPORT(check_shards)},
+    {"map", 1, BY_NATIVE, NATIVE("GetShards"), "GET /shards", draw_report, REPORT(check_shards),
+     .from_http = shards_from_http},
     {"mirror", 1, BY_NATIVE, NATIVE("GetMirrorStatus"), "GET /mirror", draw_report,
      REPORT(check_mirror)},
     {"debug", 1, BY_HTTP, NULL, "GET /debug/{page}", draw_debug, REPORT(check_debug),
