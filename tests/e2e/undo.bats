@@ -204,6 +204,15 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     ends_with 143
     raftkv-ctl fault clear
     grep -- "--resume $(echo "$TMPDIR"/*)" said
+
+    await raftkv-ctl put mark x
+    raftkv-ctl fault add disk-stall file=raft.db
+    in_background said raftkv-ctl --timeout 60s revert --resume plans/*
+    await eval 'ask a1 /node | jq -e ".index.last > .index.commit"'
+    kill -TERM "$job"
+    ends_with 143
+    raftkv-ctl fault clear
+    grep -- "--resume $(echo plans/*)" said
     raftkv-ctl revert --resume plans/*
     assert_equal "$(raftkv-ctl get k/a)" old
 }

@@ -6,7 +6,6 @@
 #include <sys/stat.h>
 
 #include "lib/api/command_reply.h"
-#include "lib/api_etcd/transcode.h"
 #include "lib/base/buf.h"
 #include "lib/base/mem.h"
 #include "lib/json/api.h"
@@ -16,52 +15,52 @@
 #include "lib/kv/command.h"
 #include "lib/kv/entry.h"
 #include "lib/kv/gaps.h"
+#include "lib/kv/range.h"
 #include "lib/kv/shard/shard_page.h"
-#include "lib/net/grpc/etcd_proto.h"
 #include "lib/server/forward/bundle_codec.h"
 #include "tests/fuzz/grpc_call.h"
+#include "tests/fuzz/seeds.h"
 #include "tests/fuzz/shard_calls.h"
 #include "tests/support/command_text.h"
-#include "tests/support/etcd_maker.h"
 #include "tests/support/kv_pair.h"
 
-static const char *directory;
+const char *seeds_directory;
 static const char *target;
 static int number;
-static int failed;
+bool seeds_failed;
 
-static void begin(const char *name)
+void seeds_begin(const char *name)
 {
     char path[4096];
     target = name;
     number = 0;
-    snprintf(path, sizeof(path), "%s/%s", directory, name);
+    snprintf(path, sizeof(path), "%s/%s", seeds_directory, name);
     if (mkdir(path, 0777) < 0 && errno != EEXIST) {
         perror(path);
-        failed = 1;
+        seeds_failed = true;
     }
 }
 
-static void seed(char choice, const void *bytes, size_t len)
+void seed(char choice, const void *bytes, size_t len)
 {
     char path[4096];
-    snprintf(path, sizeof(path), "%s/%s/%02d", directory, target, number++);
+    snprintf(path, sizeof(path), "%s/%s/%02d", seeds_directory, target, number++);
     FILE *f = fopen(path, "w");
     if (!f || fputc((unsigned char)choice, f) == EOF ||
         (len > 0 && fwrite(bytes, len, 1, f) != 1)) {
         perror(path);
-        failed = 1;
+        seeds_failed = true;
     }
     if (f && fclose(f) != 0)
-        failed = 1;
+        seeds_failed = true;
 }
 
-static void seed_text(char choice, const char *text)
+void seed_text(char choice, const char *text)
 {
     seed(choice, text, strlen(text));
 }
 
-static void seed_buf(char choice, struct buf *b)
+void seed_buf(char choice, struct buf *b)
 {
     seed(choice, b->data, b->len);
     buf_clear(b);
@@ -76,7 +75,7 @@ static struct entry *entry_at(raft_index index, raft_term term, const void *data
 
 static void peer_seeds(struct buf *b)
 {
-    begin("fuzz_peer");
+    seeds_begin("fuzz_peer");
     for (int type = 0; type < RAFT_SEND_SNAPSHOT; type++) {
         struct peer_message m = {.cluster = {1, 2},
                                  .message = {.type = (enum raft_message_type)type,
@@ -116,7 +115,7 @@ static void peer_seeds(struct buf *b)
 
 static void api_seeds(struct buf *b)
 {
-    begin("fuzz_api");
+    seeds_begin("fuzz_api");
     struct api_error e = {.code = ERR_TOO_LARGE,
                           .message = "m",
                           .outcome = OUTCOME_UNKNOWN,
@@ -190,7 +189,7 @@ static void txn_seeds(struct buf *b)
 {
     const struct apply_result refused = {.status = ERR_PRECONDITION_FAILED, .version = 7};
     struct buf condition, results;
-    begin("fuzz_txn");
+    seeds_begin("fuzz_txn");
     seed_text('t',
               "{\"if\":[{\"key\":\"a\",\"version\":7},{\"key_base64\":\"YQ==\",\"absent\":true},"
               "{\"key\":\"c\",\"value\":\"\\n\"},{\"key\":\"d\",\"present\":true}],\"else\":[],"
@@ -212,7 +211,7 @@ static void txn_seeds(struct buf *b)
 
 static void credential_seeds(void)
 {
-    begin("fuzz_credentials");
+    seeds_begin("fuzz_credentials");
     seed_text('h', "Basic YWxpY2U6b3Blbjpz");
     seed_text('h', "bearer  rkv_18446744073709551615_0123456789012345678901234567890123456789_-A");
     seed_text('b', "rkv_7_0123456789012345678901234567890123456789abc");
@@ -220,7 +219,7 @@ static void credential_seeds(void)
 
 static void target_seeds(void)
 {
-    begin("fuzz_target");
+    seeds_begin("fuzz_target");
     seed_text('p', "a%2Fb/../%00+%c3%A9");
     seed_text('+', "a+b%2B");
     seed_text('q', "prefix=a%2fb&limit=10&reverse&start=&a%20b=x&a=%");
@@ -250,23 +249,14 @@ static void reply_seeds(void)
         "\"number\",\"state\":\"ready\",\"done\":1,\"truncated\":0}],\"version\":7,\"created\":"
         "true}",
     };
-    begin("fuzz_replies");
+    seeds_begin("fuzz_replies");
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++)
         seed_text(texts[i][0], texts[i] + 1);
 }
 
-/* Responses of etcd's API, each beginning with its header: Range, Txn and Watch. */
-static void etcd_reply_seeds(void)
-{
-    begin("fuzz_etcd_replies");
-    seed_text(0x0a, "\x02\x18\x07\x12\x08\x0a\x01k\x18\x07\x2a\x01v\x18\x01");
-    seed_text(0x0a, "\x02\x18\x07\x1a\x09\x0a\x07\x12\x05\x0a\x01k\x18\x07");
-    seed_text(0x0a, "\x02\x18\x07\x5a\x0e\x12\x05\x0a\x01k\x18\x07\x1a\x05\x0a\x01k\x18\x06");
-}
-
 static void http_seeds(void)
 {
-    begin("fuzz_http");
+    seeds_begin("fuzz_http");
     seed_text(1, "\r\nGET http://a/kv/a?raw HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
     seed_text(7,
               "PUT /a HTTP/1.0\nHost:a\nContent-Length: 2\nConnection: keep-alive\n\nabGET / HT");
@@ -303,7 +293,7 @@ static void auth_seeds(struct buf *b)
         if (changes[i].action >= AUTH_TOKEN_REVOKE)
             c.who = (struct identity){2, 2};
         buf_clear(b);
-        failed |= auth_change_append(b, &changes[i]) != 0;
+        seeds_failed |= auth_change_append(b, &changes[i]) != 0;
         c.steps = slice_of(b->data, b->len);
         command_seed(&c);
     }
@@ -312,7 +302,7 @@ static void auth_seeds(struct buf *b)
 
 static void command_seeds(struct buf *b)
 {
-    begin("fuzz_command");
+    seeds_begin("fuzz_command");
     struct command c = {.op = COMMAND_PUT,
                         .wall_ms = 1,
                         .cluster_time_ms = 2,
@@ -400,7 +390,7 @@ static void index_seeds(void)
 {
     static const char definition[] = "by-email\n\0\2\0u//a~1b/0";
     static const char cursor[] = "\200\2\0\0\0\0\0\0\0\2\0\2\0b\0c\1b\0b";
-    begin("fuzz_index");
+    seeds_begin("fuzz_index");
     seed_text(
         'v', "/f\n{\"f\":[\"a\",1,\"b\"]}\n{\"f\":\"b\",\"\\u0066\":[\"\\ud83d\\ude00\",-0.5e+3]}");
     seed_text('v', "/a~1b/1/~0\n\n\xef\xbb\xbf{\"a/b\":[null,{\"~\":\"\\n\"},true,false]}");
@@ -418,13 +408,13 @@ static void block_seeds(void)
     static const char events[] = "\6\0\2ab\0\0\1\0\1v"
                                  "\1\1\2\0\7\1\1\0\1\0\1v"
                                  "\0\0\1\1c\0\2\3\11\x91\3\7hash of 16 bytes";
-    begin("fuzz_kv_block");
+    seeds_begin("fuzz_kv_block");
     seed(5, events, sizeof(events) - 1);
 }
 
 static void wal_seeds(void)
 {
-    begin("fuzz_wal");
+    seeds_begin("fuzz_wal");
     seed('f', "\2\3\4\5\7\0\1\0x", 9);
     seed('f', "\3\3\3\0\0\60x\4\60y", 10);
     seed('f', "\2\2\3\2\0\10\7\1", 8);
@@ -434,7 +424,7 @@ static void wal_seeds(void)
 /* As users save them; those without a choice begin with their first character. */
 static void file_seeds(void)
 {
-    begin("fuzz_history");
+    seeds_begin("fuzz_history");
     seed_text('a',
               "{\"process\":1,\"type\":\"invoke\",\"op\":\"put\",\"key\":\"k\",\"value\":\"v\"}\n"
               "{\"process\":1,\"type\":\"ok\",\"version\":7}\n"
@@ -479,19 +469,19 @@ static void file_seeds(void)
     seed_text('l', "0 :invoke :read nil\n0 :ok :read 3");
     seed_text('e', "; x\n[#_{:a 1} {:process 0, :type :invoke, :f :write, :value [7 1.0]}\n"
                    " #t{:type :ok :process 0 :f :write :value [7 1N] :error #{\"}\" ()}}]");
-    begin("fuzz_scenario");
+    seeds_begin("fuzz_scenario");
     seed_text('#', " three nodes\ncluster a b c\ntimeout a\n    a: asks\nquietly deliver all\n");
     seed_text(
         'c',
         "luster a b c learners d\nlog a terms 1 1 2 commit 1\nrun 2s\ncut a | b c\nwrite a x\n");
-    begin("fuzz_options");
+    seeds_begin("fuzz_options");
     seed_text('l', "--port=80\n-fd\n5s\n--size\n10KiB\n--mode\nstale\nkey\n--\n-V");
     seed_text(
         'f',
         "{\"port\":80,\"flag\":true,\"duration\":\"5s\",\"size\":\"1MiB\",\"mode\":\"lease\"}");
     seed_text('t', "2024-02-29T17:30:00.25+05:30");
     seed_text('t', "10m");
-    begin("fuzz_text_file");
+    seeds_begin("fuzz_text_file");
     seed('a', "\r\nb\r", 4);
     seed('\xef', "\xbb\xbf{}\r\n", 6);
     seed('\xff', "\xfe\x61\0\x3d\xd8\0\xde\r\0\n\0", 11);
@@ -503,7 +493,7 @@ static void grpc_seeds(void)
     static const char once[] = GRPC_CALL("\6", "\1", "x"), kept[] = GRPC_CALL("\7", "\2", "hi");
     static const char streams[][sizeof(GRPC_STREAM("x"))] = {GRPC_STREAM("x"), GRPC_STREAM("r"),
                                                              GRPC_STREAM("c")};
-    begin("fuzz_grpc");
+    seeds_begin("fuzz_grpc");
     for (size_t i = 0; i < sizeof(streams) / sizeof(streams[0]); i++) {
         seed('\5', streams[i], sizeof(streams[i]) - 1);
         seed('\7', streams[i], sizeof(streams[i]) - 1);
@@ -513,18 +503,18 @@ static void grpc_seeds(void)
     seed('\3', kept, sizeof(kept) - 1);
     seed('\1', GRPC_COMPRESSED, sizeof(GRPC_COMPRESSED) - 1);
     seed('\5', GRPC_COMPRESSED, sizeof(GRPC_COMPRESSED) - 1);
-    begin("fuzz_gzip");
+    seeds_begin("fuzz_gzip");
     seed('\0', GRPC_GZIP_X GRPC_GZIP_X, 2 * (sizeof(GRPC_GZIP_X) - 1));
-    begin("fuzz_grpc_reflection");
+    seeds_begin("fuzz_grpc_reflection");
     seed_text('\12', "\1h\32\14raftkv.proto");
     seed_text('\42', "\16raftkv.v1.Item");
     seed_text('\62', "\16raftkv.v1.Item");
-    begin("fuzz_grpc_requests");
+    seeds_begin("fuzz_grpc_requests");
     seed('\0', "\x0a\1k\x12\1v\x20\1\x2a\1c\x30\1\x38\xe8\7\x48\1\x70\1\x7a\5\x0a\1f\x10\7", 27);
     seed('\4', "\x0a\5\x0a\1k\x10\7\x12\x08\x08\1\x12\1k\x1a\1v\x1a\5\x08\4\x12\1k", 24);
     seed('\15', "\12\1u\22\1p", 6);
     seed('\17', "\10\12\32\1r\52\7\10\3\22\1k\40\1", 14);
-    begin("fuzz_etcd_kv");
+    seeds_begin("fuzz_etcd_kv");
     seed('\0',
          "\12\7\20\2\32\1a\60\0\22\12\22\10\12\1a\22\1v\40\1\22\12\22\10\12\1b\22\1v\40\1\32\16\12"
          "\14\12\1a\22\1z\30\1\50\2\60\3",
@@ -533,31 +523,8 @@ static void grpc_seeds(void)
          "\22\44\42\42\12\10\20\3\32\1a\72\1v\22\12\32\10\12\1a\22\1c\30\1\32\12\22\10\12\1a\22\1v"
          "\40\1\22\16\12\14\12\1a\22\1z\30\1\50\2\60\3",
          54);
-    begin("fuzz_protobuf");
+    seeds_begin("fuzz_protobuf");
     seed('\x08', "\x96\1\x10\0\x18\1\x22\2\0\xff\x2a\1x", 13);
-}
-
-/* Each message is a seed in both of its forms. */
-static void etcd_message_seeds(struct buf *b)
-{
-    static const struct {
-        const struct protobuf_message *message; /* in the order of the fuzzer's table */
-        const char *json;
-    } seeds[] = {
-        {&etcd_txn_request_message,
-         "{\"compare\":[{\"target\":\"MOD\",\"modRevision\":0}],\"success\":[{\"request_txn\":"
-         "{\"failure\":[{\"request_put\":{\"key\":\"YQ==\",\"lease\":\"-7\"}}]}}]}"},
-        {&etcd_watch_request_message,
-         "{\"create_request\":{\"key\":\"-_8\",\"filters\":[\"NOPUT\",1],\"prev_kv\":true}}"},
-        {&etcd_compare_message, "{\"result\":3,\"value\":\"YW\\nJj\",\"key\":null,\"x\":[{}]}"},
-    };
-    begin("fuzz_etcd_messages");
-    for (size_t i = 0; i < sizeof(seeds) / sizeof(seeds[0]); i++) {
-        struct slice text = slice_str(seeds[i].json);
-        seed_text((char)(0x80 | i), seeds[i].json);
-        failed |= transcode_from_json(&text, seeds[i].message, b, NULL) != 0;
-        seed_buf((char)i, b);
-    }
 }
 
 /* Appends the pages that the standby lacks, each after its length. */
@@ -578,28 +545,28 @@ static void shards_seeds(struct buf *b)
     struct kv_pair p;
     struct buf page;
     struct err err;
-    begin("fuzz_shards");
+    seeds_begin("fuzz_shards");
     buf_init(&page, SHARD_PAGE_BYTES_MAX);
     kv_pair_init(&p);
     kv_pair_write(&p.source, "index n - - number");
     kv_pair_write(&p.source, "client=c seq=1 put a 1 ttl=5000; put b 2");
-    failed |= shard_step_append(b, &offer) != 0;
+    seeds_failed |= shard_step_append(b, &offer) != 0;
     kv_rig_apply(&p.source, (struct command){COMMAND_SHARD, .shard = slice_of(b->data, b->len)});
     seed_buf('s', b);
-    failed |= state_shard_side(p.source.state, &m.side, &m.position, &err) != 0;
-    failed |= shard_map_append(b, m.side.map) != 0;
+    seeds_failed |= state_shard_side(p.source.state, &m.side, &m.position, &err) != 0;
+    seeds_failed |= shard_map_append(b, m.side.map) != 0;
     seed_buf('a', b);
-    failed |= shard_message_append(b, &m) != 0;
+    seeds_failed |= shard_message_append(b, &m) != 0;
     seed_buf('m', b);
-    failed |= api_shards_encode(&(struct api_shards){.map = m.side.map}, b) != 0;
+    seeds_failed |= api_shards_encode(&(struct api_shards){.map = m.side.map}, b) != 0;
     seed_buf('j', b);
-    failed |= state_shard_catalog(p.source.state, 0, b, &err) != 0;
+    seeds_failed |= state_shard_catalog(p.source.state, 0, b, &err) != 0;
     seed_buf('c', b);
     gaps_add(b, (struct gap){.after = 5, .before = 9});
     gaps_add(b, (struct gap){20, 30, .keys = {slice_str("a"), slice_str("m")}});
     seed_buf('g', b);
-    failed |= state_shard_export(p.source.state, &m.position, &shard_page_limits_default, &page,
-                                 &(struct shard_failure){0}, &err) != 0;
+    seeds_failed |= state_shard_export(p.source.state, &m.position, &shard_page_limits_default,
+                                       &page, &(struct shard_failure){0}, &err) != 0;
     seed_buf('p', &page);
     buf_release(&page);
     kv_pair_release(&p);
@@ -608,11 +575,11 @@ static void shards_seeds(struct buf *b)
 static void shard_call_seeds(struct buf *b)
 {
     struct shard_sample s;
-    begin("fuzz_shard_calls");
+    seeds_begin("fuzz_shard_calls");
     for (size_t i = 0; shard_sample_make(i, &s); i++) {
-        failed |= !shard_request_encode(&s.request, b);
+        seeds_failed |= !shard_request_encode(&s.request, b);
         seed_buf((char)API_OPS, b);
-        failed |= !shard_response_encode(&s.request, &s.response, slice_str("u"), b);
+        seeds_failed |= !shard_response_encode(&s.request, &s.response, slice_str("u"), b);
         seed_buf((char)s.request.op, b);
     }
 }
@@ -620,13 +587,13 @@ static void shard_call_seeds(struct buf *b)
 static void bundle_seeds(struct buf *b)
 {
     const struct api_error e = {ERR_TIMEOUT, "late", .outcome = OUTCOME_UNKNOWN};
-    begin("fuzz_bundle");
+    seeds_begin("fuzz_bundle");
     bundle_write_append(
         &(struct api_request){API_PUT, .key = slice_str("k"), .session = {.client = "c", .seq = 1}},
         b);
     bundle_write_append(&(struct api_request){API_DELETE, .key = slice_str("k")}, b);
     seed_buf('w', b);
-    failed |=
+    seeds_failed |=
         !bundle_result_append(1, &(struct api_response){.error = &e}, b) ||
         !bundle_result_append(0, &(struct api_response){.written = &(struct apply_result){0}}, b);
     seed_buf('r', b);
@@ -635,7 +602,7 @@ static void bundle_seeds(struct buf *b)
 static void mirror_seeds(struct buf *b)
 {
     struct mirror_message m = {.urls = slice_str("u,v"), .leads = true};
-    begin("fuzz_mirror");
+    seeds_begin("fuzz_mirror");
     for (uint32_t items = 2; items <= 32; items *= 4) {
         struct kv_pair p;
         kv_pair_init(&p);
@@ -653,122 +620,18 @@ static void mirror_seeds(struct buf *b)
         m.side =
             (struct mirror_side){.role = items > 2 ? MIRROR_STANDBY : MIRROR_COPYING, .version = 2};
         m.page = slice_of(p.page.data, p.page.len);
-        failed |= mirror_message_append(b, &m) != 0;
+        seeds_failed |= mirror_message_append(b, &m) != 0;
         seed_buf('m', b);
         kv_pair_release(&p);
     }
 }
 
-/* Appends a piece as tests/fuzz/etcd_dir.h reads it. */
-static void add_piece(struct buf *b, const struct buf *piece)
+static void plan_seeds(struct buf *b)
 {
-    const uint8_t len[] = {(uint8_t)piece->len, (uint8_t)(piece->len >> 8)};
-    failed |= buf_append(b, len, sizeof(len)) != 0;
-    failed |= piece->len > 0 && buf_append(b, piece->data, piece->len) != 0;
-}
-
-static void add_etcd_users(struct etcd_maker *m)
-{
-    static const struct {
-        enum disk_request_field field;
-        const char *name, *second;
-    } changes[] = {{DISK_USER_ADD, "root", ""},
-                   {DISK_USER_GRANT, "root", "root"},
-                   {DISK_ROLE_ADD, "monitor", ""},
-                   {DISK_USER_GRANT, "app", "monitor"},
-                   {DISK_ROLE_GRANT, "monitor", "\x08\x02\x12\x01k\x1a\x01l"},
-                   {DISK_AUTH_ENABLE, "", ""},
-                   {DISK_USER_PASSWORD, "app", ""},
-                   {DISK_ROLE_REVOKE, "readers", "a"},
-                   {DISK_USER_REVOKE, "app", "readers"},
-                   {DISK_ROLE_DELETE, "readers", ""},
-                   {DISK_USER_DELETE, "other", ""}};
-    const struct disk_header root = {1, slice_str("root"), 99}, app = {2, slice_str("app"), 99};
-    for (size_t i = 0; i < sizeof(changes) / sizeof(changes[0]); i++)
-        wal_write_request(etcd_maker_entry(m), &root, changes[i].field, &disk_auth_request_message,
-                          &(struct disk_auth_request){.name = slice_str(changes[i].name),
-                                                      .second = slice_str(changes[i].second)});
-    wal_write_request(etcd_maker_entry(m), &app, DISK_PUT, &etcd_put_request_message,
-                      &(struct etcd_put_request){.key = slice_str("key/01"), .lease = 1});
-    wal_write_request(etcd_maker_entry(m), &root, DISK_ALARM, &etcd_alarm_request_message,
-                      &(struct etcd_alarm_request){ETCD_ALARM_ACTIVATE, 1, ETCD_ALARM_NOSPACE});
-}
-
-static void add_etcd_comparison(struct etcd_maker *m, enum etcd_compare_target field)
-{
-    const struct etcd_compare compare = {
-        .target = field, .key = slice_str("key/"), .range_end = slice_str("key0")};
-    struct buf *out = etcd_maker_entry(m);
-    size_t marks[3];
-    protobuf_open(DISK_TXN, &marks[0], out);
-    protobuf_put(ETCD_TXN_COMPARE, &etcd_compare_message, &compare, out);
-    protobuf_open(ETCD_TXN_FAILURE, &marks[1], out);
-    protobuf_open(ETCD_OP_TXN, &marks[2], out);
-    protobuf_put(ETCD_TXN_COMPARE, &etcd_compare_message, &compare, out);
-    for (size_t i = 3; i-- > 0;)
-        protobuf_close(marks[i], out);
-}
-
-static void etcd_replay_seeds(struct buf *b)
-{
-    struct prng p;
-    begin("fuzz_etcd_dir_replay");
-    prng_seed(&p, 1);
-    for (int i = 0; i < 10; i++) {
-        struct etcd_maker *m = etcd_maker_new();
-        for (int n = 0; n < 6; n++)
-            etcd_maker_random(m, &p);
-        add_etcd_comparison(m, (enum etcd_compare_target)(i / 2));
-        if (i % 2 == 1)
-            add_etcd_users(m);
-        for (size_t n = 0; n < m->count; n++)
-            add_piece(b, &m->data[n]);
-        seed_buf('e', b);
-        etcd_maker_free(m);
-    }
-}
-
-static void etcd_file_seeds(struct buf *b)
-{
-    static const char member[] =
-        "{\"peerURLs\":[\"http://b\"],\"isLearner\":true,\"isPromote\":false}";
-    struct etcd_maker *m = etcd_maker_new();
-    struct disk_snap_file snap = {0};
-    struct buf file, change;
-    char path[4096];
-    begin("fuzz_etcd_dir_bolt");
-    for (uint8_t page = 0; page < 16; page++)
-        seed((char)(page % 2), (const uint8_t[]){page, 10, 0, 1, page, 20, 0, 1}, 8);
-
-    begin("fuzz_etcd_dir_wal");
-    snprintf(path, sizeof(path), "%s/etcd", directory);
-    etcd_maker_entry(m);
-    etcd_maker_write(m, path, 0, false);
-    etcd_maker_load(path, "member/wal/0000000000000000-0000000000000000.wal", &file);
-    seed('w', file.data, file.len);
-    buf_release(&file);
-    etcd_maker_load(path, "member/snap/0000000000000001-0000000000000003.snap", &file);
-    failed |= !disk_decode(slice_of(file.data, file.len), &disk_snap_file_message, &snap);
-    seed('s', snap.data.data, snap.data.len);
-    buf_init(&change, 1024);
-    for (uint64_t type = DISK_ADD; type <= DISK_ADD_LEARNER; type++) {
-        buf_clear(&change);
-        buf_clear(&file);
-        protobuf_encode(&disk_change_message,
-                        &(struct disk_change){type, MAKER_MEMBER + type % 2, slice_str(member)},
-                        &change);
-        buf_append_byte(&file, DISK_ENTRY);
-        protobuf_encode(&disk_entry_message,
-                        &(struct disk_entry){DISK_ENTRY_CHANGE, 2, MAKER_SNAPSHOT + 1 + type,
-                                             slice_of(change.data, change.len)},
-                        &file);
-        add_piece(b, &file);
-    }
-    seed_buf('r', b);
-    buf_release(&change);
-    buf_release(&file);
-    etcd_maker_remove(path);
-    etcd_maker_free(m);
+    seeds_begin("fuzz_revert_plan");
+    row_append(b, &(struct row){.key = slice_str("a"), .value = slice_str("old"), .writes = 1});
+    row_append(b, &(struct row){.key = slice_str("b"), .version = 7});
+    seed_buf((char)b->len, b);
 }
 
 int main(int argc, char **argv)
@@ -777,7 +640,7 @@ int main(int argc, char **argv)
         fprintf(stderr, "usage: seeds DIRECTORY\n");
         return 2;
     }
-    directory = argv[1];
+    seeds_directory = argv[1];
     struct buf b;
     buf_init(&b, 1 << 20);
     peer_seeds(&b);
@@ -786,7 +649,6 @@ int main(int argc, char **argv)
     credential_seeds();
     target_seeds();
     reply_seeds();
-    etcd_reply_seeds();
     http_seeds();
     command_seeds(&b);
     index_seeds();
@@ -798,9 +660,8 @@ int main(int argc, char **argv)
     wal_seeds();
     file_seeds();
     grpc_seeds();
-    etcd_message_seeds(&b);
-    etcd_replay_seeds(&b);
-    etcd_file_seeds(&b);
+    plan_seeds(&b);
+    etcd_seeds(&b);
     buf_release(&b);
-    return failed;
+    return seeds_failed;
 }

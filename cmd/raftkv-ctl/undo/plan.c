@@ -10,7 +10,6 @@
 #include <sys/file.h>
 #include <unistd.h>
 
-#include "cmd/raftkv-ctl/ctl.h"
 #include "lib/base/check.h"
 #include "lib/kv/range.h"
 
@@ -44,6 +43,13 @@ static void remove_and_end(int number)
     raise(number);
 }
 
+static void catch_signals(void)
+{
+    for (size_t i = 0; i < sizeof(ending_signals) / sizeof(ending_signals[0]); i++)
+        if (signal(ending_signals[i], remove_and_end) == SIG_IGN)
+            signal(ending_signals[i], SIG_IGN);
+}
+
 static int write_at(const struct plan *p, const uint8_t *data, size_t len, uint64_t offset,
                     struct err *err)
 {
@@ -73,19 +79,17 @@ static int write_head(const struct plan *p, struct err *err)
 
 /* ---- making it ---- */
 
-int plan_create(struct plan *p, struct err *err)
+int plan_create(struct plan *p, const char *directory, struct err *err)
 {
     *p = (struct plan){.at = {.next = HEAD_BYTES, .end = HEAD_BYTES}};
     buf_init(&p->chunk, LIMIT_ENTRY_BYTES);
-    snprintf(p->path, sizeof(p->path), "%s/raftkv-revert-XXXXXX", ctl_temp_dir());
+    snprintf(p->path, sizeof(p->path), "%s/raftkv-revert-XXXXXX", directory);
     p->fd = mkostemp(p->path, O_CLOEXEC);
     if (p->fd < 0 || flock(p->fd, LOCK_EX) != 0)
         return err_errno(err, ERR_USAGE, errno, "cannot create a plan in %s, which TMPDIR chooses",
-                         ctl_temp_dir());
+                         directory);
     unkept = p->path;
-    for (size_t i = 0; i < sizeof(ending_signals) / sizeof(ending_signals[0]); i++)
-        if (signal(ending_signals[i], remove_and_end) == SIG_IGN)
-            signal(ending_signals[i], SIG_IGN);
+    catch_signals();
     return 0;
 }
 
@@ -125,6 +129,7 @@ int plan_keep(struct plan *p, struct err *err)
 {
     unkept = NULL;
     kept = p->path;
+    catch_signals();
     return fdatasync(p->fd) == 0
                ? 0
                : err_errno(err, ERR_IO, errno, "cannot write the plan %s", p->path);

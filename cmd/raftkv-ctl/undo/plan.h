@@ -30,6 +30,11 @@ struct plan_progress {
     uint64_t writes, version; /* the number of writes so far, and the version of the last */
 };
 
+static inline uint64_t plan_steps_done(const struct plan_progress *at)
+{
+    return at->put + at->deleted + at->changed + at->refused;
+}
+
 struct plan {
     char path[PATH_MAX];
     int fd;
@@ -40,8 +45,9 @@ struct plan {
     uint64_t chunks; /* that were added */
 };
 
-/* The file is deleted if a signal ends the process before plan_keep, and named if one does later. Call plan_close also after an error. */
-int plan_create(struct plan *p, struct err *err);
+/* If a signal ends the process, a new file is deleted, unless plan_keep has been called. After that call, the process
+ * prints how to continue. Call plan_close also after an error. */
+int plan_create(struct plan *p, const char *directory, struct err *err);
 int plan_add(struct plan *p, const struct row *step, struct err *err);
 int plan_finish(struct plan *p, const char *cluster, struct err *err);
 int plan_keep(struct plan *p, struct err *err);

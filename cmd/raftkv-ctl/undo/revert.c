@@ -152,7 +152,7 @@ static int prepare(struct ctl *c, struct selection keys, struct plan *plan, stru
 {
     struct planning p = {.c = c, .plan = plan};
     char text[ERR_TEXT_BYTES];
-    int code = plan_create(plan, err);
+    int code = plan_create(plan, ctl_temp_dir(), err);
     code = code ? code : make_plan(c, keys, &p, err);
     plan->at.leased = p.counts[ACTION_SKIP];
     code = code ? code : plan_finish(plan, client_cluster(c->client), err);
@@ -182,7 +182,7 @@ static int reopen(struct ctl *c, struct plan *plan, struct err *err)
         return err_set(err, ERR_USAGE,
                        "the plan was made at cluster %.32s, but the endpoints lead to %s",
                        plan->cluster, client_cluster(c->client));
-    return code;
+    return code ? code : plan_keep(plan, err);
 }
 
 /* ---- the writes ---- */
@@ -191,8 +191,7 @@ static int carry_out(struct ctl *c, struct plan *plan, struct err *err)
 {
     struct key_progress progress = {.on = isatty(STDERR_FILENO),
                                     .doing = "writing: ",
-                                    .keys = plan->at.put + plan->at.deleted + plan->at.changed +
-                                            plan->at.refused,
+                                    .keys = plan_steps_done(&plan->at),
                                     .total = plan->at.steps};
     int code = 0;
     while (code == 0 && plan->at.next < plan->at.end) {
@@ -259,7 +258,7 @@ static int run_revert(struct ctl *c, int argc, const char *const *argv)
     if (keeps && began)
         ctl_note("revert: %" PRIu64 " of %" PRIu64
                  " keys are known to be done; continue with --resume %s, or delete that file",
-                 plan.at.put + plan.at.deleted + plan.at.changed, plan.at.steps, plan.path);
+                 plan_steps_done(&plan.at), plan.at.steps, plan.path);
     plan_close(&plan, !keeps);
     return status;
 }
