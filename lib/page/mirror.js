@@ -69,7 +69,7 @@ async function readPage(path) {
         if (error.code !== 'standby')
             throw error;
         stale = true;
-        return call('GET', `${path}&consistency=stale`);
+        return call('GET', `${path.replace(/&consistency=\w+/, '')}&consistency=stale`);
     });
     mirror.stale = stale;
     return page;

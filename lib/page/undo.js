@@ -66,10 +66,11 @@ function partsAsOf(prefix, versions) {
         asOf(readableQueries(prefix, '', may.read.flatMap(range => overlap(range, part))), versions[i]));
 }
 
-/** Returns a reader of a scan, whose `head` is the next row, or undefined at the end.
+/** Returns a reader of a scan, whose `head` is the next row, or undefined at the end. It overrides the node's read mode,
+ * because a node that is behind would overlook the very change that is to be undone.
  * @param {string[]} queries @param {string} [only] the one key that is wanted */
 function scanReader(queries, only) {
-    const pages = scanPages(queries, `limit=${only ? 1 : 10000}`);
+    const pages = scanPages(queries, `limit=${only ? 1 : 10000}&consistency=linearizable`);
     const reader = {
         rows: /** @type {Row[]} */ ([]), // The next one is the last.
         index: 0,

@@ -31,6 +31,14 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     visit coordination node1
 }
 
+@test "the console does not plan an undo from a node that may be behind" {
+    start_cluster 2 --read-mode stale
+    put node1 a old
+    wait_until "$E2E_WAIT_SECONDS" surveyed node1 'all(.members[]; any(.view.entries[]?; .key == "a"))'
+    kill_node node2
+    visit behind node1
+}
+
 @test "the log view names transactions, counters, ranges and calls on leases" {
     local lease
     start_node node1

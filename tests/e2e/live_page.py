@@ -297,5 +297,13 @@ def shards():
     sees("#logs .entry", "put -raft-demo", "title")
 
 
+def behind():
+    """The node answers stale reads by default, and has lost its majority."""
+    open_view("keys", key="a")
+    sees("#value", "^old$", "value")
+    open_view("undo", prefix="a", to="0s")
+    sees("#planned .bad", "leader|in time|majority")
+
+
 run({visit.__name__: visit for visit in (learner, operator, coordination, upgrade, zones, proxied, logins, standby,
-                                         shards)}[sys.argv[1]])
+                                         shards, behind)}[sys.argv[1]])
