@@ -200,6 +200,9 @@ struct client_scan { /* a slice whose data is NULL is not set */
  * there; free it with api_page_release. */
 int client_scan(struct client *c, const struct client_scan *scan, struct client_reply *reply,
                 struct api_page *page, struct err *err);
+/* Returns the `end` that limits a scan with the prefix `key` to that key, as a right to a single key requires. It is
+ * not set if `key` is not set, or is so long that no other key begins with it. */
+struct slice client_key_end(struct slice key, uint8_t space[LIMIT_KEY_BYTES]);
 /* Sets reply->count to the number of keys that a lookup selects. Uses only `index` and `bounds`. */
 int client_lookup_count(struct client *c, const struct client_scan *lookup,
                         struct client_reply *reply, struct err *err);

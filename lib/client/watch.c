@@ -227,27 +227,20 @@ static int invalid_reply(const struct client_reply *reply, const struct err *why
     return err_set(err, ERR_INTERNAL, "invalid reply from %s: %s", reply->endpoint, why->text);
 }
 
-/* One key is read with a scan, which gives a version even if the key is absent. The user may have the
- * right to only this key, so the scan ends after it, unless it is too long for such a right. */
-static struct client_range range_of(const struct client_watch *w, uint8_t end[AUTH_BOUND_BYTES + 1])
+/* One key is read with a scan, which gives a version even if the key is absent. */
+static struct client_range range_of(const struct client_watch *w, uint8_t end[LIMIT_KEY_BYTES])
 {
-    const struct slice key = w->options.key;
-    struct client_range range = {.prefix = key};
-    if (!key.data)
-        return w->options.range;
-    if (key.len <= AUTH_BOUND_BYTES && w->c->protocol == CLIENT_HTTP) {
-        memcpy(end, key.data, key.len);
-        end[key.len] = 0;
-        range.end = slice_of(end, key.len + 1);
-    }
-    return range;
+    struct client_range range = {.prefix = w->options.key};
+    if (w->c->protocol == CLIENT_HTTP)
+        range.end = client_key_end(w->options.key, end);
+    return w->options.key.data ? range : w->options.range;
 }
 
 static int read_state(struct client_watch *w, struct client_reply *reply,
                       struct reply_events *events, struct err *err)
 {
     const struct client_watch_options *o = &w->options;
-    uint8_t end[AUTH_BOUND_BYTES + 1];
+    uint8_t end[LIMIT_KEY_BYTES];
     const struct client_range range = range_of(w, end);
     struct client_scan scan = {.prefix = range.prefix,
                                .start = range.start,

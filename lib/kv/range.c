@@ -7,6 +7,7 @@
 #include "lib/kv/range.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "lib/base/mem.h"
 #include "lib/kv/draft_internal.h"
@@ -53,6 +54,14 @@ enum { ROW_NUMBERS = 5, ROW_HEAD_BYTES = 2 + 4 + ROW_NUMBERS * 8 };
 static int order_of(uint64_t a, uint64_t b)
 {
     return ((int64_t)a > (int64_t)b) - ((int64_t)a < (int64_t)b);
+}
+
+struct slice key_folder(struct slice key, size_t prefix_len, uint8_t delimiter)
+{
+    const uint8_t *end = delimiter && key.len > prefix_len
+                             ? memchr(key.data + prefix_len, delimiter, key.len - prefix_len)
+                             : NULL;
+    return slice_of(key.data, end ? (size_t)(end - key.data) + 1 : 0);
 }
 
 int row_compare(const struct row *a, const struct row *b, enum row_field field)

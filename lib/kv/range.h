@@ -20,6 +20,10 @@ bool span_has(struct span span, struct slice key);
 /* Returns the bounds of a scan of a span that has an `end`. The other fields are zero. */
 struct state_scan span_scan(struct span span);
 
+/* Returns `key` up to and including the first delimiter after its prefix. The result is empty if there is none, or if
+ * `delimiter` is 0. */
+struct slice key_folder(struct slice key, size_t prefix_len, uint8_t delimiter);
+
 enum row_field {
     FIELD_KEY = 0,
     FIELD_WRITES = 1,  /* etcd calls it the version */

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
+#include "lib/kv/range.h"
 #include "lib/server/server_internal.h"
 
 enum { SCAN_DEFAULT_ROWS = 1000 };
@@ -122,10 +123,7 @@ static int check_delimiter(const struct api_scan *q, bool reverse, struct err *e
 
 struct slice scan_folder_of(const struct scan *scan, struct slice key)
 {
-    size_t from = scan->range.prefix.len;
-    const uint8_t *end =
-        scan->delimiter ? memchr(key.data + from, scan->delimiter, key.len - from) : NULL;
-    return slice_of(key.data, end ? (size_t)(end - key.data) + 1 : 0);
+    return key_folder(key, scan->range.prefix.len, scan->delimiter);
 }
 
 int scan_limits(const struct api_request *q, struct state_scan *page, struct err *err)

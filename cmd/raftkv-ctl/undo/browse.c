@@ -6,6 +6,7 @@
 #include "cmd/raftkv-ctl/undo/rows.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/kv/range.h"
 
 static const char *delimiter = "/";
 static uint64_t browse_at;
@@ -113,14 +114,6 @@ static void print_usage(const struct ctl *c, struct slice name, struct usage u, 
     buf_release(&member);
 }
 
-static struct slice folder_of(struct slice key, size_t prefix_len)
-{
-    const uint8_t *end = key.len > prefix_len
-                             ? memchr(key.data + prefix_len, delimiter[0], key.len - prefix_len)
-                             : NULL;
-    return slice_of(key.data, end ? (size_t)(end - key.data) + 1 : 0);
-}
-
 static int run_du(struct ctl *c, int argc, const char *const *argv)
 {
     struct rows rows = {.c = c, .keys.name = slice_str(argc > 0 ? argv[0] : ""), .at = browse_at};
@@ -133,7 +126,9 @@ static int run_du(struct ctl *c, int argc, const char *const *argv)
         return EXIT_USAGE;
     buf_init(&folder, LIMIT_KEY_BYTES);
     while ((code = rows_next(&rows, &row, &err)) == 0 && !ferror(stdout)) {
-        const struct slice name = row ? folder_of(row->key, rows.keys.name.len) : slice_of(NULL, 0),
+        const struct slice name =
+                               row ? key_folder(row->key, rows.keys.name.len, (uint8_t)delimiter[0])
+                                   : slice_of(NULL, 0),
                            last = slice_of(folder.data, folder.len);
         if (slice_compare(name, last) != 0) {
             if (last.len > 0)

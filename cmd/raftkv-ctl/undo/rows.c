@@ -24,11 +24,9 @@ int selection_from(const struct ctl *c, const char *key, const char *prefix, str
     return EXIT_DONE;
 }
 
-/* A single key ends before itself with a zero byte, which its text has. The longest key is alone with its prefix. */
-static struct slice end_of(const struct selection *keys)
+static struct slice end_of(struct rows *r)
 {
-    bool bounded = keys->is_key && keys->name.len < LIMIT_KEY_BYTES;
-    return bounded ? slice_of(keys->name.data, keys->name.len + 1) : slice_of(NULL, 0);
+    return r->keys.is_key ? client_key_end(r->keys.name, r->end) : slice_of(NULL, 0);
 }
 
 /* ---- from the cluster ---- */
@@ -36,7 +34,7 @@ static struct slice end_of(const struct selection *keys)
 static int fetch_page(struct rows *r, struct err *err)
 {
     const struct client_scan scan = {.prefix = r->keys.name,
-                                     .end = end_of(&r->keys),
+                                     .end = end_of(r),
                                      .at = r->at,
                                      .cursor = r->cursor,
                                      .limit = PAGE_ITEMS};
@@ -63,7 +61,7 @@ static int fetch_page(struct rows *r, struct err *err)
 static int check_ranges(struct rows *r, struct err *err)
 {
     uint8_t space[LIMIT_KEY_BYTES];
-    const struct slice end = end_of(&r->keys);
+    const struct slice end = end_of(r);
     struct shard_reach reach = {.map = r->map = state_shards(r->view->state, err)};
     if (!r->map)
         return err->code;
@@ -117,7 +115,7 @@ static int read_page(struct rows *r, struct err *err)
     buf_append(&r->after, r->row.key.data, r->row.key.len);
     buf_clear(&r->page);
     const struct state_scan scan = {.prefix = r->keys.name,
-                                    .end = end_of(&r->keys),
+                                    .end = end_of(r),
                                     .after = slice_of(r->after.data, r->after.len),
                                     .limit = PAGE_ITEMS,
                                     .bytes_max = PAGE_BYTES_WANTED};

@@ -28,6 +28,7 @@ struct rows {
     struct digest cluster;       /* of a backup */
     bool begun, more;
     char *cursor;
+    uint8_t end[LIMIT_KEY_BYTES]; /* of a single key */
     struct buf page, after;
     struct slice rest; /* of the page */
     struct row row;

@@ -101,11 +101,10 @@ static int position_at_time(const struct follower *f, struct slice start, uint64
                             struct err *err)
 {
     const struct client_watch_options *o = f->file.watched;
+    uint8_t end[LIMIT_KEY_BYTES];
     const struct client_scan scan = {.prefix = o->key.data ? o->key : o->range.prefix,
                                      .start = start,
-                                     .end = o->key.len % LIMIT_KEY_BYTES
-                                                ? slice_of(o->key.data, o->key.len + 1)
-                                                : slice_of(NULL, 0),
+                                     .end = client_key_end(o->key, end),
                                      .at = f->time,
                                      .limit = 1,
                                      .keys_only = true};

@@ -81,7 +81,8 @@ struct history_base {
 int state_get_at(struct state *s, struct slice key, kv_version at, struct row *row,
                  struct err *err);
 
-/* The timestamps of events may go back by this much, as between two leaders, without ending the timeline. */
+/* The timeline is the period for which the history can find the version of a time. The timestamps of events may go
+ * back by this much, as between two leaders, without ending it. */
 enum { TIMELINE_SLACK_MS = 1000 };
 
 /* Finds the version before the first event whose timestamp is after `wall_ms`, or the present one. Returns ERR_COMPACTED
