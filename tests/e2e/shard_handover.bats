@@ -173,3 +173,15 @@ wait_for_lock() {
     jq -e '.error | .code == "lease_unknown" and .outcome == "not_applied"' <<<"$http_body"
     run -1 at a lease revoke "$lease"
 }
+
+@test "a wait above the limit is refused by every shard, also one that would overflow a deadline" {
+    two_clusters
+    move b --start m
+    for wait in 600001ms 18446744073709552ms; do
+        for name in a1 b1; do
+            run -0 curl -s -X PUT -H 'If-None-Match: *' -d holder "$(url_of $name)/kv/quince?ttl=1m&wait=$wait"
+            assert_output --regexp 'bad_request.*10m'
+        done
+    done
+    run -1 at ab get quince
+}

@@ -212,9 +212,15 @@ static void replied(void *trip, const struct link_reply *reply)
 
 /* ---- attempts ---- */
 
+/* A wait above the limit counts as none. It must be passed on unchanged, so that it is refused. */
+static uint64_t wait_of(const struct api_request *q)
+{
+    return q->op == API_LOCK && q->wait_ms <= API_LOCK_WAIT_MAX_MS ? q->wait_ms : 0;
+}
+
 uint64_t trip_deadline_us(const struct api_request *q)
 {
-    return q->received_us + (q->timeout_ms + (q->op == API_LOCK ? q->wait_ms : 0)) * 1000;
+    return q->received_us + (q->timeout_ms + wait_of(q)) * 1000;
 }
 
 /* Returns the request with the time that is left. */
@@ -225,7 +231,8 @@ static struct api_request remainder_of(const struct trip *t, uint64_t now_us)
              patience_ms = t->outer->request.timeout_ms;
     q.received_us = now_us;
     q.timeout_ms = left_ms < patience_ms ? left_ms : patience_ms;
-    q.wait_ms = q.wait_ms > 0 && left_ms > q.timeout_ms ? left_ms - q.timeout_ms : q.wait_ms > 0;
+    if (wait_of(&q) > 0)
+        q.wait_ms = left_ms > q.timeout_ms ? left_ms - q.timeout_ms : 1;
     q.redirect = q.timings = false;
     return q;
 }
