@@ -493,14 +493,15 @@ static unsigned spans_over(const json_t *q, int key)
     return count;
 }
 
-/* Returns the most keys that the ranges of the request can pass, in whichever branches. */
+/* Returns the most keys that the ranges of the request can pass, in whichever branches. A key that the
+ * request overwrites is passed in its old and its new state. */
 static unsigned keys_passed(const struct sketch *d)
 {
     uint32_t puts = 0, deletes = 0;
     unsigned count = 0;
     writes_once(d->request, &puts, &deletes);
     EACH_KEY(k, d->call->keys)
-        count += present(d->state->rows[k]) || (puts & KEY(k)) ? spans_over(d->request, k) : 0;
+        count += spans_over(d->request, k) * (!!present(d->state->rows[k]) + (puts >> k & 1));
     return count;
 }
 
