@@ -185,3 +185,19 @@ wait_for_lock() {
     done
     run -1 at ab get quince
 }
+
+@test "a node stops forwarding to a member that has left the other shard before a move" {
+    start_site a 2
+    start_site b 3
+    wait_ready a1 a2 b1 b2 b3
+    move b --start m
+    # Unlike the leader, a follower learns the other shard's leader only from the requests that it forwards.
+    follower=$(at a leader | tr 12 21)
+    former=$(at b leader)
+    curl -sf -X PUT -d 1 "$(url_of "$follower")/kv/pear"
+    at b member remove "$former"
+    await eval 'curl -sf "$(url_of "$former")/node" | jq -e ".leader == null"'
+    move b --start f --end g
+    await eval 'curl -sf "$(url_of "$follower")/shards" | jq -e "any(.ranges[]; .start == \"f\")"'
+    curl -sS --fail-with-body -X PUT -d 2 "$(url_of "$follower")/kv/fig"
+}

@@ -171,6 +171,9 @@ static void take_reply(struct trip *t, const struct decoded_response *d)
         return;
     if (peer && d->leader.len > 0 && !peer->asking)
         link_prefer(&peer->choice, d->leader);
+    /* A member that has been removed or cut off would answer by its obsolete map for ever. */
+    if (peer && d->leader.len == 0)
+        link_give_up(&peer->choice, t->url);
     t->failures = 0;
     if (e)
         snprintf(t->delay, sizeof(t->delay), "%s", e->code == ERR_MOVING ? e->message : "");
