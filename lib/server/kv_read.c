@@ -177,8 +177,8 @@ void kv_read_ready(void *server, struct replica_request *request)
         return;
     r->work.work.done = evaluated;
     r->handed_us = r->request.call && r->request.call->request.timings ? clock_now_us() : 0;
-    r->may_be_lost = gaps_may_hold(header_of(s), *member_restored(s->member), r->min_version);
-    r->cached = !r->may_be_lost && cache_get(s, r);
+    r->origin = *member_restored(s->member);
+    r->cached = !gaps_may_hold(header_of(s), r->origin, r->min_version) && cache_get(s, r);
     if (r->cached) { /* deferred, because the replica cannot be called from its own callback */
         STAILQ_INSERT_TAIL(&s->cache_hits, &r->work.work, link);
         return;

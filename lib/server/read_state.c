@@ -267,7 +267,8 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
             return code;
         code = shard_judge_read(r, state, err);
     }
-    if (code == 0 && r->may_be_lost && !r->continued)
+    /* A promotion may have been applied since the event loop handed this read over. */
+    if (code == 0 && !r->continued && gaps_may_hold(header, r->origin, r->min_version))
         code = refuse_lost(r, state, err);
     if (code == 0)
         code = r->seen < header->floor ? ERR_COMPACTED : r->kind->evaluate(r, state, err);

@@ -132,8 +132,9 @@ struct kv_read {
     bool from_shard;        /* another shard has sent it */
     bool stale;             /* a standby may serve it */
     kv_version min_version; /* the request's min_index */
-    bool may_be_lost;       /* that version may lie in a gap */
-    bool continued;         /* earlier slices have been accepted */
+    struct kv_restored
+        origin;         /* of the log; with the state, it says whether that version may be lost */
+    bool continued;     /* earlier slices have been accepted */
     uint64_t handed_us; /* when it went to the state machine; set only if timings were requested */
     bool cached;        /* the result is from the read cache */
 
