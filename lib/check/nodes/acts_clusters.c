@@ -136,6 +136,7 @@ static bool back_up(struct prng *p)
         return false;
     uint32_t owned = owned_by(c);
     bool sharded = truth_sharded();
+    uint64_t version = cluster_latest(c)->version;
     if (ctl(cluster_urls(c), "backup %s backup-%u", truth_sharded() ? "--shard" : "", ++backups) !=
         EXIT_DONE)
         c = NULL;
@@ -143,6 +144,7 @@ static bool back_up(struct prng *p)
     if (backed_up) {
         backed_up->backup_owned = owned;
         backed_up->backup_sharded = sharded;
+        backed_up->backup_version = version;
     }
     return true;
 }

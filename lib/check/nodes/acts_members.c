@@ -39,6 +39,13 @@ static bool add(struct prng *p)
     return true;
 }
 
+/* The change is committed, so it survives any fault, but it need not have been applied yet. */
+static void await_departure(const struct node *n)
+{
+    for (uint64_t began = os_now(); n->member;)
+        operator_waits(began, "a member has not left, although its removal was acknowledged");
+}
+
 /* A removed node mostly keeps running, and clients keep trying it. */
 static bool remove_member(struct prng *p)
 {
@@ -46,9 +53,11 @@ static bool remove_member(struct prng *p)
     struct node *n = c ? node_among(p, c) : NULL;
     if (!n || member_count(c) < 2 || !n->member)
         return false;
-    if (ctl(cluster_urls(c), "member remove %s --wait 5s", n->host->name) == EXIT_DONE &&
-        one_in(p, 3))
+    if (ctl(cluster_urls(c), "member remove %s --wait 5s", n->host->name) != EXIT_DONE)
+        return true;
+    if (one_in(p, 3))
         node_retire(n);
+    await_departure(n);
     return true;
 }
 
@@ -69,10 +78,12 @@ static bool replace(struct prng *p)
         return false;
     const char *urls = cluster_urls(c);
     const struct node *n = node_new(c, "--standby", NULL, NULL);
-    if (ctl(urls, "member replace %s %s %s --wait 5s", old->host->name, n->host->name, n->url) ==
-            EXIT_DONE &&
-        one_in(p, 2))
+    if (ctl(urls, "member replace %s %s %s --wait 5s", old->host->name, n->host->name, n->url) !=
+        EXIT_DONE)
+        return true;
+    if (one_in(p, 2))
         node_retire(old);
+    await_departure(old);
     return true;
 }
 

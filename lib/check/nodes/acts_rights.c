@@ -121,6 +121,8 @@ static struct answer by_etcd(struct prng *p, const struct edit *e)
         set_string(q, "password", credentials[e->credential].secret);
     else if (e->action == USER_ADD)
         json_object_set_new(q, "options", json_pack("{s:b}", "no_password", true));
+    if (e->credential % 2 == 1) /* it counts only in place of an empty password */
+        set_string(q, "hashedPassword", "aWdub3JlZA==");
     return answer_of(users_call(p, text("etcd %s", form->etcd_method), q, true));
 }
 

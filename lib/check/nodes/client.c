@@ -45,6 +45,7 @@ void clients_register(void)
     etcd_register();
     schema_register();
     rights_register();
+    situation_add("a read at a time is served", true);
     EACH_KIND(k)
         for (unsigned p = 0; p < API_PROTOCOLS; p++)
             if (k->protocols & 1U << p)
@@ -133,11 +134,20 @@ void call_record(struct client *c, struct call *call)
         tell(c->name, "%s (item %u)", call_shown(call), c->item);
 }
 
+static bool takes_consistency(const struct call *call)
+{
+    const char *route = call->kind->route ? strchr(call->kind->route, '/') : "";
+    return !call->writes && (1U << call->protocol & BY_NATIVE) &&
+           is_one_of(text("%.4s", route), " /kv /kv/ /txn /lea /ind ") && !call->kind->judge;
+}
+
 void call_attempt(struct client *c, struct call *call)
 {
     struct stream *s = &c->stream;
     bool early = !c->patient && one_in(&c->prng, call->wait_ms > 0 ? 5 : 30);
     uint64_t limit = ((call->timeout_ms ? call->timeout_ms : 60000) + call->wait_ms) * OS_MS;
+    if (world.plan.reads_stale && takes_consistency(call) && !has(call->request, "consistency"))
+        set_string(call->request, "consistency", "LINEARIZABLE");
     enlist(call);
     call->sent_at = os_now();
     if (is_told(call))
@@ -157,14 +167,14 @@ void call_attempt(struct client *c, struct call *call)
     } else {
         give_up(c, call, early);
     }
-    if (call->ending == CALL_ANSWERED)
-        reach(answer_situation(call->kind, call->protocol));
     if (is_told(call))
         tell(c->name, "call %u: %s%s %s", call->number,
              call->reply ? json_shown(call->reply) : "no response",
              call->version ? text(" at version %" PRIu64, call->version) : "",
              call->message ? call->message : "");
     rights_judge_call(call);
+    if (call->ending == CALL_ANSWERED)
+        reach(answer_situation(call->kind, call->protocol));
 }
 
 struct call *call_new(struct client *c, const struct kind *kind)

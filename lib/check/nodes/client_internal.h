@@ -297,7 +297,10 @@ extern const char *admin_authorization; /* NULL until there is a token */
 void rights_register(void);
 void rights_choose(struct client *c);                      /* between two requests; it may log in */
 void rights_identify(struct client *c, struct call *call); /* sets `authorization` for an attempt */
+/* Returns whether the call's node may have answered without hearing from a leader. */
+bool rights_may_lag(const struct call *call);
 /* Each of these ends the run if a node has allowed or denied too much. */
+void rights_try_administration(void); /* as a user, when the faults have ended */
 void rights_judge_call(const struct call *call);
 void rights_judge_denial(const struct call *call, const char *error); /* ignores other errors */
 void rights_judge_event(const struct call *watch, const struct change *c);

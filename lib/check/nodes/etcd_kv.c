@@ -511,7 +511,8 @@ static json_t *model_of(struct sketch *d, operation *run)
 {
     struct run r = {d, .now = d->commit->version - (d->state == d->commit->before)};
     json_t *reply = run(&r, d->request);
-    bool limited = world.plan.format < STATE_FORMAT_4 ? run != run_range : d->call->writes;
+    bool limited =
+        world.plan.format < STATE_FORMAT_4 ? run != run_range : d->call->writes && disk_was_full();
     /* A write first counts its ranges of the past, in both branches. */
     bool tried = world.plan.small && d->call->writes && reads_up_to(d->request, UINT64_MAX);
     if (limited && reply_is(d, "too_large") && (tried || keys_passed(d) > limits_range_rows()))

@@ -84,6 +84,17 @@ static void check_sum(const struct call *call, const struct buf *file)
                  call->node->host->name);
 }
 
+/* The first response has the revision of the file. */
+static void check_revision(const struct call *first)
+{
+    const struct commit *known = cluster_at(first->node->cluster, first->sent_at);
+    if (known && first->version < known->version && !known->apart && !rights_may_lag(first))
+        violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
+                 "a snapshot of %s has revision %" PRIu64 ", but %" PRIu64
+                 " was committed before it began",
+                 first->node->host->name, first->version, known->version);
+}
+
 /* The stream is read here, so this call is not sent. Some clients leave early. */
 static bool draw_snapshot(struct client *c, struct call *call)
 {
@@ -95,13 +106,17 @@ static bool draw_snapshot(struct client *c, struct call *call)
     call->stale = true;
     etcd_stream_open(c, call, json_pack("[O]", call->request));
     while (left > 0 && (part = etcd_stream_call(c, call, until)) && !has(part->reply, "error")) {
+        if (left == UINT64_MAX)
+            check_revision(part);
         left = take_blob(part, left, &file);
         json_object_clear(part->reply);
     }
     if (left == 0)
         check_sum(call, &file);
-    if (part && (left == 0 || strcmp(string_of(part->reply, "error"), "cross_shard") != 0))
-        call_record(c, part); /* a shard or a standby refuses with that status */
+    /* A shard or a standby refuses with the status of cross_shard. */
+    if (part &&
+        (world.plan.clusters == 1 || strcmp(string_of(part->reply, "error"), "cross_shard") != 0))
+        call_record(c, part);
     stream_cancel(&c->stream);
     buf_release(&file);
     return false;

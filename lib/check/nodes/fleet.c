@@ -131,7 +131,8 @@ static struct arguments node_arguments(const struct node *n)
     add(&a, text("--election-timeout=%" PRIu64 "ms", plan->election_ms));
     add(&a, text("--heartbeat-interval=%" PRIu64 "ms", plan->election_ms / 5));
     add(&a, text("--io-threads=%" PRIu64, ONE_OF(p, 0, 0, 0, 1, 2)));
-    add(&a, one_in(p, 4) ? "--read-mode=lease" : NULL);
+    const char *mode = one_in(p, 4) ? "--read-mode=lease" : NULL;
+    add(&a, plan->reads_stale ? "--read-mode=stale" : mode);
     add(&a, plan->injects ? "--enable-faults" : NULL);
     add(&a, plan->audit ? text("--audit-log=%s.audit", name) : NULL);
     if (plan->tls) {

@@ -118,17 +118,20 @@ void plan_draw(void)
                            ? (unsigned)between(p, 0, plan->layout == LAYOUT_SHARDS ? 2 : 0)
                            : UINT_MAX;
     plan->slow_watches = one_in(p, 4);
+    struct prng read_mode = chance_of("read mode", 0);
+    plan->reads_stale = plan->clusters == 1 && one_in(&read_mode, 6);
     if (plan->layout == LAYOUT_QUIET)
         make_quiet(plan);
     if (plan->layout == LAYOUT_CONVERSION)
         make_conversion(p, plan);
-    tell("plan", "%s: %u x %u nodes, format %u%s%s%s, %u clients, %u watchers, %" PRIu64 " s",
+    tell("plan", "%s: %u x %u nodes, format %u%s%s%s%s, %u clients, %u watchers, %" PRIu64 " s",
          layouts[plan->layout], plan->clusters, plan->members, plan->format,
          plan->auth  ? ", TLS and users"
          : plan->tls ? ", TLS"
                      : "",
          plan->memory_limit > 0 ? ", little memory" : "", plan->small ? ", small limits" : "",
-         plan->clients, plan->watchers, plan->duration / OS_S);
+         plan->reads_stale ? ", stale reads by default" : "", plan->clients, plan->watchers,
+         plan->duration / OS_S);
 }
 
 bool item_runs(unsigned number)

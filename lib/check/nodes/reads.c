@@ -56,6 +56,7 @@ static json_t *model_time(struct sketch *d)
                     (c->version <= at ? c->timestamp > past_ms(time) + WALL_SHIFT_MS
                                       : known && c->timestamp + WALL_SHIFT_MS < past_ms(time));
     }
+    reach("a read at a time is served");
     return model_past(d, at, d->call->keys);
 }
 

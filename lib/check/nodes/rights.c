@@ -55,6 +55,9 @@ static const struct need {
     {"etcd delete", .access = WRITE},
     {"etcd txn", .access = 0},
     {"etcd compaction", .more = ADMINISTRATION},
+    {"etcd hash", .more = ADMINISTRATION},
+    {"etcd defragment", .more = ADMINISTRATION},
+    {"administration", .more = ADMINISTRATION},
 };
 
 static const struct need *need_of(const struct call *call)
@@ -159,6 +162,7 @@ void rights_register(void)
     situation_add("rights: forbidden", true);
     situation_add("rights: unauthenticated", true);
     situation_add("rights: a user's call is answered", true);
+    situation_add("rights: a user tries to administer", true);
     situation_add("rights: a user's watch shows a change", true);
 }
 
@@ -170,12 +174,22 @@ static const char *basic(const struct credential *c)
     return text("Basic %s", encoded);
 }
 
+static struct pass *pass_of(int credential)
+{
+    const struct credential *with = &credentials[credential];
+    const struct pass pass = {
+        credential, with->password ? basic(with) : text("Bearer %s", with->secret), false};
+    return mem_dup(&pass, sizeof(pass));
+}
+
 static void log_in(struct client *c, struct pass *pass)
 {
     const struct credential *with = &credentials[pass->credential];
     bool etcd = one_in(&c->prng, 3);
     json_t *request = json_pack("{s:s,s:s}", etcd ? "name" : "user", user_name(with->user),
                                 "password", with->secret);
+    if (etcd && pass->credential % 2 == 1)
+        set_string(request, "hashedPassword", "aWdub3JlZA=="); /* it must be ignored */
     const struct call *call = call_simply(c, etcd ? "etcd login" : "login", request, true);
     if (!call_succeeded(call))
         return;
@@ -205,12 +219,9 @@ void rights_choose(struct client *c)
     c->denied = false;
     if (chosen < 0 || one_in(&c->prng, 6))
         return;
-    const struct credential *with = &credentials[chosen];
-    struct pass *pass = mem_zalloc(sizeof(*pass));
-    pass->credential = chosen;
-    pass->authorization = with->password ? basic(with) : text("Bearer %s", with->secret);
+    struct pass *pass = pass_of(chosen);
     c->pass = pass;
-    if (with->password && one_in(&c->prng, 2))
+    if (credentials[chosen].password && one_in(&c->prng, 2))
         log_in(c, pass);
 }
 
@@ -230,6 +241,43 @@ void rights_identify(struct client *c, struct call *call)
                                       : admin_authorization;
     if (call->pass && tells_detail(call->keys ? call->keys : ALL_KEYS))
         tell(c->name, "presents %s", pass_shown(call->pass));
+}
+
+/* Each request is valid, so only the lack of the right explains its refusal. */
+void rights_try_administration(void)
+{
+    static const char *const requests[][2] = {
+        {"POST /members", "{\"name\":\"x\",\"url\":\"https://10.0.0.99:5001\"}"},
+        {"POST /members/p1/replace", "{\"name\":\"x\",\"url\":\"https://10.0.0.99:5001\"}"},
+        {"POST /members/p1/promote", "{}"},
+        {"DELETE /members/p1"},
+        {"POST /leader", "{\"to\":\"p1\"}"},
+        {"POST /leader/prefer", "{\"zone\":\"z1\"}"},
+        {"POST /upgrade", "{}"},
+        {"POST /mirror/switch", "{}"},
+        {"POST /mirror/promote", "{}"},
+        {"DELETE /mirror"},
+        {"GET /mirror/lost"},
+        {"DELETE /moves/1"},
+        {"POST /shards/retire", "{}"},
+    };
+    static struct client user;
+    client_init(&user, "user");
+    user.patient = true;
+    const struct users f = users_during(os_now(), os_now());
+    for (int i = 0; i < credential_count; i++)
+        if (credentials[i].secret && f.credential[i] == YES)
+            user.pass = pass_of(i);
+    for (size_t i = 0; user.pass && i < COUNT(requests); i++) {
+        struct kind *kind = mem_dup(kind_named("administration"), sizeof(*kind));
+        kind->route = requests[i][0];
+        kind->protocols = BY_HTTP;
+        struct call *call = call_new(&user, kind);
+        if (requests[i][1])
+            json_object_set_new(call->request, "body", json_loads(requests[i][1], 0, NULL));
+        call_attempt(&user, call);
+        reach("rights: a user tries to administer");
+    }
 }
 
 /* ---- checks ---- */
@@ -256,7 +304,7 @@ uint64_t rights_known_since(const struct call *call)
 
 /* A node asks its leader before it refuses, but decides by what it knows if no answer comes within a second. It also
  * ends an open watch when it applies a revocation, although the right may have been granted again long ago. */
-static bool may_lag(const struct call *call)
+bool rights_may_lag(const struct call *call)
 {
     const struct node *n = call->node;
     uint64_t patience_ms =
@@ -273,7 +321,7 @@ void rights_judge_denial(const struct call *call, const char *error)
         return;
     const struct pass *pass = call->pass;
     const struct credential *c = pass ? &credentials[pass->credential] : NULL;
-    uint64_t known = rights_known_since(call), since = may_lag(call) ? 0 : known;
+    uint64_t known = rights_known_since(call), since = rights_may_lag(call) ? 0 : known;
     const struct users f = users_during(since, os_now());
     unsigned valid = c ? f.credential[pass->credential] : known > 0 ? YES : PERHAPS;
     /* Even a node that lags can tell that a token is newer than its state. */
@@ -314,7 +362,8 @@ static bool shows_former_store(const struct call *call)
     for (size_t i = 0; call->stale && i < c->commit_count && c->commits[i]->apart; i++)
         if (c->commits[i]->version == call->version)
             return true;
-    return call->stale && call->version == 0 && !call->kind->merges;
+    return call->stale && call->version == 0 && !call->kind->merges && !has(call->reply, "value") &&
+           !has(call->reply, "items") && !has(call->reply, "kvs") && !has(call->reply, "count");
 }
 
 void rights_judge_call(const struct call *call)
@@ -323,6 +372,9 @@ void rights_judge_call(const struct call *call)
     bool shows_state =
         !*error || strcmp(error, "not_found") == 0 || strcmp(error, "precondition_failed") == 0;
     rights_judge_denial(call, error);
+    if (call->ending == CALL_ANSWERED && strcmp(call->kind->name, "administration") == 0)
+        violated(PROMISE_RIGHTS, ALL_KEYS, "%s; but only an administrator may %s", call_shown(call),
+                 call->kind->route);
     if (call->ending != CALL_ANSWERED || !shows_state || !call->pass || is_login(call) ||
         shows_former_store(call))
         return;

@@ -173,6 +173,8 @@ static void prove_progress(void)
     await_that(PROMISE_PROGRESS, watcher_behind);
     await_that(PROMISE_PROGRESS, member_behind);
     recall_writes();
+    if (world.plan.auth)
+        rights_try_administration();
 }
 
 /* ---- the end ---- */

@@ -340,6 +340,11 @@ WRAP(struct state *, state_new, const struct state_options *options, const struc
     if (n && world.plan.layout != LAYOUT_CONVERSION && n->cluster->commit_count == 0 &&
         (!n->cluster->restored || image->origin.begins > 0)) {
         n->cluster->restored_after = image->origin.after;
+        if (n->cluster->restored && image->origin.after < n->cluster->source->backup_version)
+            violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
+                     "a backup has version %" PRIu64 ", but %" PRIu64
+                     " was committed before it began",
+                     image->origin.after, n->cluster->source->backup_version);
         os_unbilled_begin();
         record(n, s, NULL, 0);
         os_unbilled_end();

@@ -22,6 +22,7 @@ static void login_for_http(json_t *fields)
 /* None of them is drawn, and they do not concern the model of the keys. raftkv-ctl makes the changes over HTTP. */
 const struct kind user_kinds[] = {
     {"login", 0, BY_NATIVE, AUTH("Login"), "POST /auth/login", .for_http = login_for_http},
+    {"administration", 0, .route = NULL}, /* see rights_try_administration */
     {"auth change", 0, 1 << API_BY_GRPC, AUTH("Change"), .route = NULL},
     {"auth read", 0, 1 << API_BY_GRPC, AUTH("Read"), .route = NULL},
     {"etcd login", 0, BY_ETCD, ETCD("Auth/Authenticate"), .route = NULL},

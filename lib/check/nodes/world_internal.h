@@ -63,6 +63,7 @@ struct plan {
     bool tls, auth, audit;
     bool unbounded;    /* ranges may lack an end, so no key is written beyond those of the model */
     bool injects;      /* the nodes have --enable-faults */
+    bool reads_stale;  /* the nodes have --read-mode=stale, so each read names its consistency */
     bool slow_watches; /* the nodes read only a few events at a time */
     bool small;        /* the limits of the state machine and the replica are small */
 };
@@ -87,6 +88,7 @@ struct cluster {
     uint64_t silences_until;     /* the next node to apply a write is isolated until then */
     uint64_t restored_after;     /* the version of that backup */
     uint32_t backup_owned;       /* the keys that it owned at its own latest backup */
+    uint64_t backup_version;     /* it had been committed when that backup began */
     bool backup_sharded;
     struct commit **commits;
     size_t commit_count;
