@@ -128,13 +128,12 @@ struct kv_read {
     struct read_segment *segment; /* may be NULL */
     bool has_at;                  /* as in struct api_read_options */
     kv_version at;
-    bool of_whole_store;    /* one shard cannot answer it; see shards_would_walk */
-    bool from_shard;        /* another shard has sent it */
-    bool stale;             /* a standby may serve it */
-    kv_version min_version; /* the request's min_index */
-    struct kv_restored
-        origin;         /* of the log; with the state, it says whether that version may be lost */
-    bool continued;     /* earlier slices have been accepted */
+    bool of_whole_store;       /* one shard cannot answer it; see shards_would_walk */
+    bool from_shard;           /* another shard has sent it */
+    bool stale;                /* a standby may serve it */
+    kv_version min_version;    /* the request's min_index */
+    struct kv_restored origin; /* for gaps_may_hold */
+    bool continued;            /* earlier slices have been accepted */
     uint64_t handed_us; /* when it went to the state machine; set only if timings were requested */
     bool cached;        /* the result is from the read cache */
 
