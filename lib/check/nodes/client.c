@@ -138,7 +138,8 @@ static bool takes_consistency(const struct call *call)
 {
     const char *route = call->kind->route ? strchr(call->kind->route, '/') : "";
     return !call->writes && (1U << call->protocol & BY_NATIVE) &&
-           is_one_of(text("%.4s", route), " /kv /kv/ /txn /lea /ind ") && !call->kind->judge;
+           is_one_of(text("%.4s", route), " /kv /kv/ /txn /lea /ind ") &&
+           strncmp(route, "/leader", strlen("/leader")) != 0;
 }
 
 void call_attempt(struct client *c, struct call *call)

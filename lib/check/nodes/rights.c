@@ -355,11 +355,19 @@ static uint64_t shown_since(const struct call *call)
     return since == OS_NEVER ? 0 : since < call->sent_at ? since : call->sent_at;
 }
 
+/* The target of a move gets the users before any key. */
+static bool precedes_users(const struct commit *x)
+{
+    const struct state_header *h = &x->after->facts->header;
+    return x->apart ||
+           (x->cluster->number > 0 && !x->after->owned && h->shard_revision > 0 && h->catalog == 0);
+}
+
 /* A member that lags may still show its cluster as the empty store without users that it was at first, or before it joined. */
 static bool shows_former_store(const struct call *call)
 {
     const struct cluster *c = call->node->cluster;
-    for (size_t i = 0; call->stale && i < c->commit_count && c->commits[i]->apart; i++)
+    for (size_t i = 0; call->stale && i < c->commit_count && precedes_users(c->commits[i]); i++)
         if (c->commits[i]->version == call->version)
             return true;
     return call->stale && call->version == 0 && !call->kind->merges && !has(call->reply, "value") &&

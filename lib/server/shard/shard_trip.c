@@ -171,8 +171,10 @@ static void take_reply(struct trip *t, const struct decoded_response *d)
         return;
     if (peer && d->leader.len > 0 && !peer->asking)
         link_prefer(&peer->choice, d->leader);
-    /* A member that has been removed or cut off would answer by its obsolete map for ever. */
-    if (peer && d->leader.len == 0)
+    /* A member that has been removed or cut off would refuse by its obsolete map and users for ever. It is kept
+     * while it serves stale reads, because the others may hang. */
+    if (peer && d->leader.len == 0 && e &&
+        (e->code == ERR_MOVING || e->code == ERR_WRONG_SHARD || guard_is_refusal(e->code)))
         link_give_up(&peer->choice, t->url);
     t->failures = 0;
     if (e)
