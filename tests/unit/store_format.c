@@ -136,6 +136,20 @@ static void test_switch(void)
     end();
 }
 
+/* The roots of the new tables displace other pages to the end of the file, and in a small file displace those again. */
+static void test_switch_of_small_files(void)
+{
+    for (unsigned keys = 0; keys <= 300; keys += 30) {
+        begin();
+        write_keys(keys, 100);
+        flush();
+        store_file_checkpoint(&file);
+        upgrade();
+        is_whole("a small file is whole after the switch");
+        end();
+    }
+}
+
 static void test_moving(void)
 {
     begin();
@@ -386,6 +400,7 @@ static void fill_all_tables(void)
 int main(void)
 {
     test_switch();
+    test_switch_of_small_files();
     test_moving();
     test_trimming();
 #ifdef RAFTKV_TEST_VFS

@@ -19,6 +19,7 @@ enum {
 };
 
 static _Thread_local uint64_t wrong_page;
+static _Thread_local bool creating_tables;
 static _Thread_local struct {
     bool (*allows)(void *self);
     void *self;
@@ -54,6 +55,11 @@ void page_sum_guard_writes(bool (*allows)(void *self), void *self)
     write_guard.self = self;
 }
 
+void page_sum_creating_tables(bool on)
+{
+    creating_tables = on;
+}
+
 /* ---- files ---- */
 
 static sqlite3_file *real(sqlite3_file *file)
@@ -71,13 +77,13 @@ static uint64_t number_at(sqlite3_int64 offset)
     return (uint64_t)(offset / PAGE_BYTES) + 1;
 }
 
-/* SQLite would pad a short read with zeros and use it. It asks only for pages that the database has,
- * so a missing one means that the file was cut. */
+/* SQLite would pad a short read with zeros and use it. Unless it is creating a table, it asks only for
+ * pages that the file has had, so a missing one means that the file was cut. */
 static int read_page(sqlite3_file *file, uint8_t *out, sqlite3_int64 offset)
 {
     int code = real(file)->pMethods->xRead(real(file), out, PAGE_BYTES, offset);
     if (code == SQLITE_OK ? page_sum_is_right(out, number_at(offset))
-                          : code != SQLITE_IOERR_SHORT_READ)
+                          : code != SQLITE_IOERR_SHORT_READ || creating_tables)
         return code;
     wrong_page = number_at(offset);
     return SQLITE_IOERR_DATA;

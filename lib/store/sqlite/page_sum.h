@@ -52,6 +52,10 @@ int page_sum_read_raw(sqlite3 *db, uint64_t offset, void *out, size_t len, struc
  * holds no mutex. The write fails if that returns false. */
 void page_sum_guard_writes(bool (*allows)(void *self), void *self);
 
+/* While this is on, the calling thread may read beyond the end of a file. To make room for the root of a new table,
+ * SQLite moves a page away and then reads its place, although the same transaction may have appended that page. */
+void page_sum_creating_tables(bool on);
+
 /* The page for which this thread last got SQLITE_IOERR_DATA. */
 uint64_t page_sum_wrong_page(void);
 

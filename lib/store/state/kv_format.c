@@ -75,7 +75,9 @@ int kv_file_switch(sqlite3 *db, uint64_t from, uint64_t to, struct err *err)
         ADDED_COLUMNS(AS_ADDED) HISTORY_TABLES LANDMARKS_TABLE LARGE_TABLE SYSTEM_TABLE;
     char version[48];
     snprintf(version, sizeof(version), "PRAGMA user_version=%" PRIu64, to);
+    page_sum_creating_tables(true);
     int code = from == STATE_FORMAT_2 ? sq_exec(db, additions, err) : 0;
+    page_sum_creating_tables(false);
     code = code ? code : sq_exec(db, version, err);
     return code ? code : kv_file_check(db, err);
 }
