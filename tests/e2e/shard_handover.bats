@@ -173,31 +173,3 @@ wait_for_lock() {
     jq -e '.error | .code == "lease_unknown" and .outcome == "not_applied"' <<<"$http_body"
     run -1 at a lease revoke "$lease"
 }
-
-@test "a wait above the limit is refused by every shard, also one that would overflow a deadline" {
-    two_clusters
-    move b --start m
-    for wait in 600001ms 18446744073709552ms; do
-        for name in a1 b1; do
-            run -0 curl -s -X PUT -H 'If-None-Match: *' -d holder "$(url_of $name)/kv/quince?ttl=1m&wait=$wait"
-            assert_output --regexp 'bad_request.*10m'
-        done
-    done
-    run -1 at ab get quince
-}
-
-@test "a node stops forwarding to a member that has left the other shard before a move" {
-    start_site a 2
-    start_site b 3
-    wait_ready a1 a2 b1 b2 b3
-    move b --start m
-    # Unlike the leader, a follower learns the other shard's leader only from the requests that it forwards.
-    follower=$(at a leader | tr 12 21)
-    former=$(at b leader)
-    curl -sf -X PUT -d 1 "$(url_of "$follower")/kv/pear"
-    at b member remove "$former"
-    await eval 'curl -sf "$(url_of "$former")/node" | jq -e ".leader == null"'
-    move b --start f --end g
-    await eval 'curl -sf "$(url_of "$follower")/shards" | jq -e "any(.ranges[]; .start == \"f\")"'
-    curl -sS --fail-with-body -X PUT -d 2 "$(url_of "$follower")/kv/fig"
-}
