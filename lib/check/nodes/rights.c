@@ -6,6 +6,7 @@
 #include "lib/base/mem.h"
 #include "lib/check/nodes/users_internal.h"
 #include "lib/check/os/seam.h"
+#include "lib/kv/mirror/mirror.h"
 #include "lib/member/member.h"
 
 enum { FETCH_S = 10 };
@@ -273,6 +274,9 @@ void rights_try_administration(void)
         kind->route = requests[i][0];
         kind->protocols = BY_HTTP;
         struct call *call = call_new(&user, kind);
+        user.node = NULL;
+        if (!cluster_latest(call->node->cluster)->after->owned) /* it may have no users */
+            continue;
         if (requests[i][1])
             json_object_set_new(call->request, "body", json_loads(requests[i][1], 0, NULL));
         call_attempt(&user, call);
@@ -355,12 +359,12 @@ static uint64_t shown_since(const struct call *call)
     return since == OS_NEVER ? 0 : since < call->sent_at ? since : call->sent_at;
 }
 
-/* The target of a move gets the users before any key. */
+/* The target of a move or a mirror has no users at first. */
 static bool precedes_users(const struct commit *x)
 {
     const struct state_header *h = &x->after->facts->header;
-    return x->apart ||
-           (x->cluster->number > 0 && !x->after->owned && h->shard_revision > 0 && h->catalog == 0);
+    bool awaits = h->shard_revision > 0 ? h->catalog == 0 : h->role == MIRROR_COPYING;
+    return x->apart || (x->cluster->number > 0 && !x->after->owned && awaits);
 }
 
 /* A member that lags may still show its cluster as the empty store without users that it was at first, or before it joined. */
