@@ -253,8 +253,6 @@ static int scan_bounds(const struct client_scan *scan, struct buf *b, struct err
     return code;
 }
 
-/* A cursor encodes the bounds, so it is sent without them. With the longest bounds, both together
- * would not fit into a request. */
 struct slice client_key_end(struct slice key, uint8_t space[LIMIT_KEY_BYTES])
 {
     if (!key.data || key.len >= LIMIT_KEY_BYTES)
@@ -264,6 +262,8 @@ struct slice client_key_end(struct slice key, uint8_t space[LIMIT_KEY_BYTES])
     return slice_of(space, key.len + 1);
 }
 
+/* A cursor encodes the bounds, so it is sent without them. With the longest bounds, both together
+ * would not fit into a request. */
 int client_scan(struct client *c, const struct client_scan *scan, struct client_reply *reply,
                 struct api_page *page, struct err *err)
 {
