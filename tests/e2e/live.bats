@@ -34,7 +34,7 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
 @test "the console does not plan an undo from a node that may be behind" {
     start_cluster 2 --read-mode stale
     put node1 a old
-    wait_until "$E2E_WAIT_SECONDS" surveyed node1 'all(.members[]; any(.view.entries[]?; .key == "a"))'
+    wait_until "$E2E_WAIT_SECONDS" curl -sf "$(url_of node1)/kv/a"
     kill_node node2
     visit behind node1
 }

@@ -34,6 +34,7 @@ instant() { # a time after all writes so far, and before the next
 }
 stamps_ahead() { [[ $(version >/dev/null && time_of mark) > $(date -u -d "30 min" +%FT%T) ]]; }
 fill() { seq -f '{"key":"big/%05g","value":"v"}' "$1" | raftkv-ctl load -; }
+catches_term() { [ "$(<"/proc/$1/comm")" = raftkv-ctl ] && (($(sed -n 's/^SigCgt:\s*/0x/p' "/proc/$1/status") >> 14 & 1)); }
 no_plans() { assert_equal "$(ls plans)" ''; }
 compacted() { raftkv-ctl scan --at "$1" --limit 1 2>&1 | grep -q 'older than the history'; }
 
@@ -208,7 +209,7 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     await raftkv-ctl put mark x
     raftkv-ctl fault add disk-stall file=raft.db
     in_background said raftkv-ctl --timeout 60s revert --resume plans/*
-    await eval 'ask a1 /node | jq -e ".index.last > .index.commit"'
+    await catches_term "$job"
     kill -TERM "$job"
     ends_with 143
     raftkv-ctl fault clear
