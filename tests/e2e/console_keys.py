@@ -75,8 +75,10 @@ def late_writes():
     sees("#outcome", "Written")
     assert stored("late/") == {"late/a": "theirs", "late/b": "mine b", "late/c": "old c"}
 
+    undo = find("#outcome a").get_property("hash")
     put("late/b", b"later")
-    press("Undo", "#outcome")
+    sees("#elsewhere", "this is its new value")  # The link goes away, but it may be open in another window.
+    script("location.hash = arguments[0]", undo)
     sees("#plan summary", "left alone: it has a later change")
     press("Compare")
     with late("^PUT") as wait:
