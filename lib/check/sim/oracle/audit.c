@@ -100,6 +100,13 @@ void audit_admission(struct sim_node *n, const struct sim_record *r, const struc
         audit_denial(n, r, refusal->code);
         return;
     }
+    /* Another member may have applied the upgrade before this leader. */
+    if (txn_renews_several(c->steps) &&
+        n->sim->model.after[l->applied].header.format < STATE_FORMAT_4) {
+        SIM_MUST(n, refusal->code == ERR_UPGRADE_PENDING && !refusal->retryable,
+                 "does not refuse a group of renewals properly before format 4");
+        return;
+    }
     bool upgraded = n->sim->plan.shift > 0 ||
                     (l->applied > 0 && state_upgraded(&n->sim->model.after[l->applied].header));
     bool is_new = r->kind == SIM_TXN || r->kind == SIM_PREFER;
