@@ -397,7 +397,7 @@ struct api_guard {
     bool asked, current; /* the node has tried to catch up with the leader, and has succeeded */
     bool passed;         /* the call is being served */
     bool reads;          /* no entry of the log will check it */
-    bool verified;       /* `verdict` is that on the password, for `password_version` */
+    bool verified;       /* `verdict` is that on the token, or on `password_version` */
     int verdict;
     kv_version password_version;
     uint64_t changes;        /* the number of changes to rights before it passed */

@@ -417,6 +417,11 @@ bool shards_miss_owner(const struct server *s);
 /* Returns true, and replaces a refusal of credentials, if this cluster's users may be outdated. */
 bool shards_leave_to_others(const struct server *s, const struct api_request *q,
                             const struct api_error *e, struct api_error *out);
+/* Returns whether a token or password of that version may exist although this shard does not have it. */
+bool shards_may_lack(const struct server *s, const struct api_request *q, kv_version credential);
+/* Asks the owner of the first range, and ends the call with ERR_NOT_FOUND if that proves that it does not exist. */
+void shards_ask_for(struct server *s, struct api_call *call, kv_version credential);
+bool shards_can_ask(const struct server *s);
 void shards_serve(struct server *s, struct api_call *call);
 void shard_change_serve(struct server *s, struct api_call *call);
 void shard_exchange_serve(struct server *s, struct api_call *call);

@@ -90,6 +90,34 @@ answers() { # STATUS WHO METHOD NODE PATH [ARGUMENT…]
     await answers 401 "$token" GET a1 /auth
 }
 
+@test "a shard that has missed a token does not call it unknown" {
+    local site token forged
+    for site in a b; do
+        start_secure_site $site --tls-member-names a.example,b.example
+    done
+    at a auth enable >admin.token
+    export RAFTKV_TOKEN_FILE=admin.token
+    move b --start m
+    kill_node b1
+    token=$(at a token create admin)
+    forged=rkv_99999999_${token#rkv_*_}
+    pause_node a1
+    restart_node b1
+    await answers 200 @b PUT b1 /kv/x -d 1
+    answers 503 "$token" GET b1 /kv/x
+    jq -e '.error | .code == "moving" and .retryable and (.message | test("newer than"))' <<<"$http_body"
+    answers 503 "$forged" GET b1 /kv/x
+    answers 401 "$forged" GET b1 /shards # by which an adoption knows that the shard is running
+    resume_node a1
+    await answers 200 "$token" GET b1 /kv/x
+    await answers 401 "$forged" GET b1 /kv/x
+    answers 401 "$forged" GET a1 /kv/x
+    at a token revoke "$(cut -d_ -f2 <<<"$token")"
+    pause_node a1
+    answers 401 "$token" GET b1 /kv/x
+    resume_node a1
+}
+
 shows() { as @a GET "$1" /metrics && grep -qx "$2" <<<"$http_body"; } # NODE LINE
 
 @test "reads and lock requests stop waiting when their credentials end, here and in another shard" {

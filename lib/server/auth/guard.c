@@ -7,7 +7,8 @@
  *        '-- catch up <----'  (once)
  *
  * This node's copy of the users may be behind the leader's, in both directions. A refusal is therefore
- * confirmed after a read index, so that a new token works at once on every node. A right that has been
+ * confirmed after a read index, so that a new token works at once on every node. A shard may be behind
+ * the others too, so it also asks the owner of the first range about a token. A right that has been
  * revoked is caught later: a write when it is applied, a read after its evaluation, and a watch when
  * this node applies the revocation. The other calls of administrators catch up before they are served.
  * A read or a lock request that waits is given up like one whose client has gone; see guard_unwanted.
@@ -124,6 +125,43 @@ static bool catch_up(struct server *s, struct api_call *call)
     if (inner->call.request.timeout_ms > GUARD_CATCH_UP_MS)
         inner->call.request.timeout_ms = GUARD_CATCH_UP_MS;
     kv_read_barrier(s, &inner->call);
+    return true;
+}
+
+/* ---- asking the first shard ---- */
+
+static void token_judged(void *server, struct api_call *inner, struct api_response *response)
+{
+    int code = response->error ? response->error->code : 0;
+    struct api_call *call = wait_end((struct inner_call *)inner);
+    (void)server;
+    if (!call)
+        return;
+    call->guard.verdict = code;
+    resume(call, code);
+}
+
+/* Returns whether the call is refused only for credentials that this shard may have missed. Those that another shard
+ * has accepted certainly exist. */
+static bool may_have_missed(const struct server *s, const struct api_call *call)
+{
+    const struct api_request *q = &call->request;
+    if (q->caller.credentials.proof == API_TOKEN)
+        return call->guard.verdict != ERR_NOT_FOUND &&
+               shards_may_lack(s, q, q->caller.credentials.token);
+    return q->caller.shard && shards_may_lack(s, q, q->caller.who.credential);
+}
+
+/* Returns false if the call has had its turn, or need not ask. */
+static bool ask_first_shard(struct server *s, struct api_call *call)
+{
+    const struct api_credentials *c = &call->request.caller.credentials;
+    if (c->proof != API_TOKEN || call->guard.verified || !shards_can_ask(s))
+        return false;
+    struct inner_call *inner = wait_begin(s, call);
+    inner->call.finish = token_judged;
+    call->guard.verified = true;
+    shards_ask_for(s, &inner->call, c->token);
     return true;
 }
 
@@ -324,11 +362,18 @@ static void refuse(struct server *s, struct api_call *call, const struct err *er
     if (guard_is_refusal(err->code) && catch_up(s, call))
         return;
     call->guard.asked = true;
+    bool missed = err->code == ERR_UNAUTHENTICATED && may_have_missed(s, call);
+    if (missed && ask_first_shard(s, call))
+        return;
     api_error_from(&e, err, call->refused_outcome);
     if (err->code == ERR_OVERLOADED)
         e.retry_after_ms = 1000;
-    if (err->code == ERR_UNAUTHENTICATED && !call->guard.current && c->proof == API_TOKEN &&
-        c->token > s->site->applied(s->site)) {
+    if (missed) {
+        api_error_set(&e, ERR_MOVING, call->refused_outcome,
+                      "the credentials are newer than what this shard knows, and it has not been "
+                      "able to fetch the latest users; try again");
+    } else if (err->code == ERR_UNAUTHENTICATED && !call->guard.current && c->proof == API_TOKEN &&
+               call->guard.verdict != ERR_NOT_FOUND && c->token > s->site->applied(s->site)) {
         api_error_set(&e, ERR_NO_LEADER, call->refused_outcome,
                       "the token is newer than what this node knows, and no leader answers");
     }

@@ -9,6 +9,7 @@
  *   shard_route.c     which shard a call belongs to
  *   shard_trip.c      taking a request to the owner of a key
  *   shard_walk.c      calls that need several shards; shard_index.c has those about indexes
+ *   shard_token.c     tokens that this shard may have missed
  *   shard_call.c      serving the requests of other shards; shard_codec.c encodes them
  *   shard_read.c      the ownership of what a read returns, on the state machine thread
  */
@@ -84,6 +85,7 @@ struct shards {
     bool stopped;
     TAILQ_HEAD(, trip) trips;
     uint32_t trip_count;
+    uint32_t questions; /* the trips among them that ask about a token */
     struct loop_timer *trip_timer;
     uint64_t trip_us;
     uint64_t forwarded; /* the requests that it has sent to other shards */

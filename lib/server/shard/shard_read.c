@@ -1,4 +1,5 @@
 /* Judges the ownership of what a read returns, in the state that gives the result. */
+#include <bsd/sys/endian.h>
 #include <string.h>
 
 #include "lib/base/mem.h"
@@ -93,9 +94,12 @@ int shard_clip_scan(struct kv_read *r, struct state *state, struct state_scan *r
 
 static int evaluate_sync(struct kv_read *r, struct state *state, struct err *err)
 {
-    if (state_header(state)->catalog >= *(const kv_version *)r->query)
-        return 0;
-    return err_set(err, ERR_MOVING, "the shard does not have the change yet");
+    const struct state_header *h = state_header(state);
+    uint8_t catalog[sizeof(uint64_t)];
+    if (h->catalog < *(const kv_version *)r->query)
+        return err_set(err, ERR_MOVING, "the shard does not have the change yet");
+    le64enc(catalog, h->catalog > h->catalog_users ? h->catalog : h->catalog_users);
+    return buf_append(&r->body, catalog, sizeof(catalog));
 }
 
 static int evaluate_find(struct kv_read *r, struct state *state, struct err *err)
@@ -105,19 +109,25 @@ static int evaluate_find(struct kv_read *r, struct state *state, struct err *err
     return code == ERR_LEASE_UNKNOWN ? 0 : code;
 }
 
-static void respond(struct kv_read *r, struct api_response *response)
+static void respond_sync(struct kv_read *r, struct api_response *response)
+{
+    response->page = &r->body;
+}
+
+static void respond_find(struct kv_read *r, struct api_response *response)
 {
     response->page = r->row.lease ? &r->body : NULL;
 }
 
 void shard_sync_serve(struct server *s, struct api_call *call)
 {
-    static const struct read_kind kind = {evaluate_sync, respond, .release = mem_free};
+    static const struct read_kind kind = {evaluate_sync, respond_sync, .release = mem_free};
     kv_read_submit(s, call, &kind, mem_dup(&call->request.version, sizeof(kv_version)));
 }
 
 void lease_find_serve(struct server *s, struct api_call *call)
 {
-    static const struct read_kind kind = {evaluate_find, respond, mem_free, .needs_upgrade = true};
+    static const struct read_kind kind = {evaluate_find, respond_find, mem_free,
+                                          .needs_upgrade = true};
     kv_read_submit(s, call, &kind, mem_dup(&call->request.lease, sizeof(uint64_t)));
 }
