@@ -134,20 +134,13 @@ void call_record(struct client *c, struct call *call)
         tell(c->name, "%s (item %u)", call_shown(call), c->item);
 }
 
-static bool takes_consistency(const struct call *call)
-{
-    const char *route = call->kind->route ? strchr(call->kind->route, '/') : "";
-    return !call->writes && (1U << call->protocol & BY_NATIVE) &&
-           is_one_of(text("%.4s", route), " /kv /kv/ /txn /lea /ind ") &&
-           strncmp(route, "/leader", strlen("/leader")) != 0;
-}
-
 void call_attempt(struct client *c, struct call *call)
 {
     struct stream *s = &c->stream;
     bool early = !c->patient && one_in(&c->prng, call->wait_ms > 0 ? 5 : 30);
     uint64_t limit = ((call->timeout_ms ? call->timeout_ms : 60000) + call->wait_ms) * OS_MS;
-    if (world.plan.reads_stale && takes_consistency(call) && !has(call->request, "consistency"))
+    if (world.plan.reads_stale && call->kind->has_mode && !call->writes &&
+        !has(call->request, "consistency"))
         set_string(call->request, "consistency", "LINEARIZABLE");
     enlist(call);
     call->sent_at = os_now();

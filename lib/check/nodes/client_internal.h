@@ -140,6 +140,7 @@ struct kind {
     bool sessions; /* it can have one */
     bool merges;   /* in a sharded store, it asks all shards, and its `index` is only the node's */
     bool endless;  /* in gRPC, only its client heeds its deadline */
+    bool has_mode; /* unless it writes, it takes a consistency */
     bool local;    /* it concerns the cluster of its node, so all its pages go there */
     /* May be NULL. It checks a report, which has no model. */
     void (*judge)(const struct call *call);

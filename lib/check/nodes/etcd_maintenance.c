@@ -1,10 +1,15 @@
 /* The calls of etcd's API that concern one member's data: Defragment, the hashes, and Snapshot. */
+#include <stdio.h>
 #include <string.h>
+#include <sys/mman.h>
 
+#include "lib/base/check.h"
 #include "lib/base/sha256.h"
 #include "lib/check/nodes/etcd_internal.h"
+#include "lib/etcd_files/bolt_read.h"
+#include "lib/net/grpc/protobuf.h"
 
-enum { SNAPSHOT_US = 3000000, BOLT_PAGE_BYTES = 4096 };
+enum { SNAPSHOT_US = 3000000, BOLT_PAGE_BYTES = 4096, REVISION_BYTES = 17, RANGE_RESPONSE_KVS = 2 };
 
 /* ---- Defragment ---- */
 
@@ -95,24 +100,83 @@ static void check_revision(const struct call *first)
                  first->node->host->name, first->version, known->version);
 }
 
+/* A row has the revision and perhaps the mark of a delete, and a KeyValue. The keys of etcd's locks are left out. */
+static int note_revision(void *latest, const struct bolt_row *row, struct err *err)
+{
+    struct buf response;
+    (void)err;
+    buf_init(&response, BUFFER_BYTES);
+    protobuf_nest(RANGE_RESPONSE_KVS, row->value, &response);
+    json_t *range = schema_decode(ETCD("KV/Range"), slice_of(response.data, response.len));
+    EACH_IN(kv, range, "kvs") {
+        if (row->key.len > REVISION_BYTES)
+            json_object_del(latest, string_of(kv, "key"));
+        else if (key_number(string_of(kv, "key")) >= 0)
+            json_object_set(latest, string_of(kv, "key"), kv);
+    }
+    json_decref(range);
+    buf_release(&response);
+    return 0;
+}
+
+static json_t *keys_in(const struct call *call, const struct buf *file)
+{
+    static char name[] = "the snapshot";
+    const struct dir_file copy = {name, memfd_create(name, MFD_CLOEXEC), file->len - SHA256_BYTES};
+    FILE *stream = fdopen(copy.fd, "w");
+    struct bolt_reader *reader = NULL;
+    json_t *keys = json_object();
+    struct err err;
+    ASSERT(stream && fwrite(file->data, file->len, 1, stream) == 1 && fflush(stream) == 0);
+    if (bolt_read_open(&copy, &reader, &err) != 0 ||
+        bolt_read_walk(reader, "key", note_revision, keys, &err) != 0)
+        violated(PROMISE_PROTOCOL, ALL_KEYS, "%s: %s", call->node->host->name, err.text);
+    bolt_read_close(reader);
+    fclose(stream);
+    return keys;
+}
+
+static void check_keys(const struct call *call, uint64_t revision, const struct buf *file)
+{
+    json_t *keys = keys_in(call, file);
+    EACH_KEY(k, ALL_KEYS) {
+        const struct change *row;
+        if (!truth_at(call->node->cluster, k, revision, &row))
+            continue;
+        json_t *due = present(row) ? without_defaults(etcd_kv(row, true)) : NULL,
+               *found = json_object_get(keys, key_name(k));
+        if ((due || found) && !json_equal(due, found))
+            violated(PROMISE_LINEARIZABILITY, KEY(k),
+                     "a snapshot of %s at revision %" PRIu64 " has %s instead of %s",
+                     call->node->host->name, revision, found ? json_shown(found) : "nothing",
+                     due ? json_shown(due) : "nothing");
+        json_decref(due);
+    }
+    json_decref(keys);
+}
+
 /* The stream is read here, so this call is not sent. Some clients leave early. */
 static bool draw_snapshot(struct client *c, struct call *call)
 {
     uint64_t until = os_now() + (one_in(&c->prng, 4) ? between(&c->prng, 0, 20000) : SNAPSHOT_US);
-    uint64_t left = UINT64_MAX;
+    uint64_t left = UINT64_MAX, revision = 0;
     struct call *part = NULL;
     struct buf file;
     buf_init(&file, BUFFER_BYTES);
     call->stale = true;
     etcd_stream_open(c, call, json_pack("[O]", call->request));
     while (left > 0 && (part = etcd_stream_call(c, call, until)) && !has(part->reply, "error")) {
-        if (left == UINT64_MAX)
+        if (left == UINT64_MAX) {
             check_revision(part);
+            revision = part->version;
+        }
         left = take_blob(part, left, &file);
         json_object_clear(part->reply);
     }
-    if (left == 0)
+    if (left == 0) {
         check_sum(call, &file);
+        check_keys(call, revision, &file);
+    }
     /* A shard or a standby refuses with the status of cross_shard. */
     if (part &&
         (world.plan.clusters == 1 || strcmp(string_of(part->reply, "error"), "cross_shard") != 0))

@@ -481,8 +481,8 @@ const struct kind index_kinds[] = {
     {"index drop", 1, BY_NATIVE, NATIVE("IndexDrop"), "DELETE /indexes/{name}", draw_drop,
      model_change, follow_change, .sessions = true},
     {"index list", 1, BY_NATIVE, NATIVE("IndexList"), "GET /indexes/{name}", draw_list, model_list,
-     .merges = true, .from_http = list_from_http},
+     .merges = true, .has_mode = true, .from_http = list_from_http},
     {"lookup", 5, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_lookup, model_lookup, follow_lookup,
-     .merges = true},
+     .merges = true, .has_mode = true},
     {.name = NULL},
 };

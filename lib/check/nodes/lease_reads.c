@@ -192,8 +192,8 @@ static json_t *model_show(struct sketch *d)
 
 const struct kind lease_read_kinds[] = {
     {"lease list", 1, BY_NATIVE, NATIVE("LeaseList"), "GET /leases", draw_list, model_list,
-     follow_pages, .merges = true},
+     follow_pages, .merges = true, .has_mode = true},
     {"lease", 2, BY_NATIVE, NATIVE("LeaseShow"), "GET /leases/{lease}", draw_show, model_show,
-     follow_pages, .from_http = show_from_http},
+     follow_pages, .has_mode = true, .from_http = show_from_http},
     {.name = NULL},
 };

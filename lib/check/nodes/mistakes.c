@@ -76,6 +76,7 @@ static void disguise(struct call *call, const struct kind *as, const char *reply
     struct disguise *d = mem_dup(&(struct disguise){*call->kind, parse(reply)}, sizeof(*d));
     d->kind.method = as->method;
     d->kind.route = as->route;
+    d->kind.has_mode = as->has_mode;
     d->kind.for_http = as->for_http;
     call->kind = &d->kind;
 }

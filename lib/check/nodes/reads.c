@@ -19,14 +19,9 @@ static void draw_past(struct client *c, struct call *call, int key)
     call->past = has(call->request, "at");
 }
 
-json_t *model_past(struct sketch *d, uint64_t at, uint32_t keys)
+static json_t *refuse_past(struct sketch *d, uint64_t at, uint32_t keys)
 {
     uint64_t oldest = d->commit->floor;
-    if (strcmp(string_of(d->reply, "error"), "compacted") != 0) {
-        d->unfit |= at > d->commit->version;
-        d->at = at;
-        return NULL;
-    }
     EACH_KEY(k, keys & d->state->owned)
         oldest = truth_gained(d->commit, k) > oldest ? truth_gained(d->commit, k) : oldest;
     json_t *refusal = sketch_refuse(d, "compacted");
@@ -34,20 +29,47 @@ json_t *model_past(struct sketch *d, uint64_t at, uint32_t keys)
     bool one_history = !truth_sharded() && d->commit->cluster->number == 0;
     set_number(refusal, "oldest",
                !one_history && told > at && told <= oldest + 1 ? told : d->commit->floor);
+    return refusal;
+}
+
+json_t *model_past(struct sketch *d, uint64_t at, uint32_t keys)
+{
+    if (strcmp(string_of(d->reply, "error"), "compacted") != 0) {
+        d->unfit |= at > d->commit->version;
+        d->at = at;
+        return NULL;
+    }
+    json_t *refusal = refuse_past(d, at, keys);
     d->unfit |= at >= number_of(refusal, "oldest");
     return refusal;
 }
 
-/* Clocks differ, so the version that stands for a time is known only within WALL_SHIFT_MS. The small simulator
- * checks since when a time is served. */
+/* A time is too old if it precedes the history, or may precede the key's arrival in this shard. The small simulator
+ * checks at which time the history begins. */
+static json_t *refuse_time(struct sketch *d, uint64_t wall_ms)
+{
+    const int key = __builtin_ctz(d->call->keys);
+    const uint64_t begins_ms = d->state->facts->header.timed_ms;
+    bool moved = truth_sharded();
+    for (const struct change *c = d->state->rows[key]; c && moved; c = c->former)
+        moved =
+            c->version <= truth_gained(d->commit, key) || c->timestamp + WALL_SHIFT_MS > wall_ms;
+    json_t *refusal = refuse_past(d, 0, d->call->keys);
+    d->needed |= d->call->keys;
+    d->unfit |= begins_ms > 0 && begins_ms <= wall_ms && !moved;
+    return refusal;
+}
+
+/* Clocks differ, so the version that stands for a time is known only within WALL_SHIFT_MS. */
 static json_t *model_time(struct sketch *d)
 {
     const char *error = string_of(d->reply, "error");
     const uint64_t at = number_of(d->reply, "index");
     uint64_t time = 0;
     past_parse(slice_str(string_of(d->request, "at_time")), &time);
-    if (strcmp(error, "compacted") == 0 ||
-        (strcmp(error, "upgrade_pending") == 0 && world.plan.format < STATE_FORMAT_4))
+    if (strcmp(error, "compacted") == 0)
+        return refuse_time(d, past_ms(time));
+    if (strcmp(error, "upgrade_pending") == 0 && world.plan.format < STATE_FORMAT_4)
         return json_deep_copy(d->reply);
     for (const struct change *c = truth_head(__builtin_ctz(d->call->keys)); c && world.losses == 0;
          c = c->former) {
@@ -426,15 +448,17 @@ static json_t *model_count(struct sketch *d)
 
 const struct kind read_kinds[] = {
     {"get", 10, BY_NATIVE, NATIVE("Get"), "GET /kv/{key}", draw_get, model_get,
-     .follow = follow_get},
-    {"raw get", 2, BY_HTTP, NULL, "GET /kv/{key}", draw_raw, model_raw, .from_http = raw_from_http},
-    {"head", 1, BY_HTTP, NULL, "HEAD /kv/{key}", draw_head, model_raw, .from_http = raw_from_http},
-    {"scan", 4, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_scan, model_scan,
-     .follow = follow_pages},
-    {"count", 2, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_count, model_count, .follow = NULL},
+     .follow = follow_get, .has_mode = true},
+    {"raw get", 2, BY_HTTP, NULL, "GET /kv/{key}", draw_raw, model_raw, .from_http = raw_from_http,
+     .has_mode = true},
+    {"head", 1, BY_HTTP, NULL, "HEAD /kv/{key}", draw_head, model_raw, .from_http = raw_from_http,
+     .has_mode = true},
+    {"scan", 4, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_scan, model_scan, .follow = follow_pages,
+     .has_mode = true},
+    {"count", 2, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_count, model_count, .has_mode = true},
     {"get at a time", 1, 1 << API_BY_GRPC, NATIVE("Get"), "GET /kv/{key}", draw_timed_get,
-     model_get, .follow = NULL},
+     model_get, .has_mode = true},
     {"count at a time", 1, 1 << API_BY_GRPC, NATIVE("Scan"), "GET /kv", draw_timed_count,
-     model_count, .follow = NULL},
+     model_count, .has_mode = true},
     {.name = NULL},
 };

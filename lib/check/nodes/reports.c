@@ -5,9 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/base/mem.h"
 #include "lib/base/version.h"
-#include "lib/check/nodes/client_internal.h"
+#include "lib/check/nodes/reports_internal.h"
 #include "lib/kv/mirror/mirror.h"
 
 enum { REPORT_MS = 5000 }; /* the timeout that a report has, which HTTP cannot change */
@@ -15,14 +14,14 @@ enum { REPORT_MS = 5000 }; /* the timeout that a report has, which HTTP cannot c
 /* What the nodes of each cluster have said. */
 static json_t *claims[CLUSTERS_MAX];
 
-static void require(const struct call *call, bool holds, const char *otherwise)
+void require(const struct call *call, bool holds, const char *otherwise)
 {
     if (!holds)
         violated_at(call->ended_at, PROMISE_PROTOCOL, ALL_KEYS, "%s, in %s", otherwise,
                     call_shown(call));
 }
 
-static bool says(const json_t *object, const char *name, const char *word)
+bool says(const json_t *object, const char *name, const char *word)
 {
     return strcmp(string_of(object, name), word) == 0;
 }
@@ -65,12 +64,7 @@ const char *reports_cluster_id(const struct cluster *c)
     return string_of(claims[c->number], "the id of the cluster");
 }
 
-/* Iterates over the commits that the cluster had applied by the end of the call, from the latest one back. */
-#define EACH_EARLIER(x, call)                                                                      \
-    for (const struct commit *(x) = cluster_at((call)->node->cluster, (call)->ended_at); (x);      \
-         (x) = commit_at((x)->cluster, (x)->index - 1))
-
-static const struct commit *commit_at(const struct cluster *c, uint64_t index)
+const struct commit *commit_at(const struct cluster *c, uint64_t index)
 {
     uint64_t position = c->commit_count > 0 ? index - c->commits[0]->index : 0;
     return position < c->commit_count ? c->commits[position] : NULL;
@@ -97,11 +91,27 @@ static void check_indexes(const struct call *call)
     claim_leader(call, string_of(call->reply, "leader"), number_of(call->reply, "term"));
 }
 
+/* A node's clock may run fast. */
+static uint64_t longest_duration(const struct call *call)
+{
+    return call->ended_at + call->ended_at / 100;
+}
+
+/* The leader answers if it can, and otherwise the node itself. */
+static void check_core_of_any(const struct call *call, const char *const names[CORE_FIELDS])
+{
+    bool had = false;
+    EACH_NODE(n)
+        had = had || (n->cluster == call->node->cluster && core_had(n, call, names));
+    require(call, had, "the Raft core of no member was in that state");
+}
+
 static void check_members(const struct call *call)
 {
     const json_t *q = call->reply;
     json_t *members = json_array();
     uint64_t voters = 0;
+    bool joint = false;
     EACH_IN(m, q, "members") {
         const struct node *n = node_named(call, string_of(m, "name"));
         require(call, n != NULL, "a member is no node of the cluster");
@@ -110,6 +120,13 @@ static void check_members(const struct call *call)
         require(call,
                 !has(q, "term") || says(m, "state", "leader") == says(q, "leader", n->host->name),
                 "the states of the members disagree with the leader");
+        require(call, number_of(m, "match") <= core_durable(n, call),
+                "a member is said to have entries that were never on its disk");
+        require(call, !says(m, "state", "follower") || has(m, "reachable"),
+                "a member that does not answer counts as a follower");
+        require(call, number_of(m, "last_contact_ms") * OS_MS <= longest_duration(call),
+                "the last contact is older than the run");
+        joint |= says(m, "role", "incoming") || says(m, "role", "outgoing");
         voters += !says(m, "role", "learner");
         json_array_append_new(members, json_pack("{s:s,s:s,s:s,s:s}", "name", n->host->name, "id",
                                                  string_of(m, "id"), "url", string_of(m, "url"),
@@ -117,11 +134,22 @@ static void check_members(const struct call *call)
     }
     require(call, 2 * number_of(q, "fault_tolerance") < voters || !has(q, "fault_tolerance"),
             "a majority may not fail");
+    require(call,
+            call->protocol != API_BY_HTTP ||
+                joint == says(json_object_get(q, "change"), "phase", "joint"),
+            "the phase of the change disagrees with the roles");
     bool had = !has(q, "members") || facts_logged(call->node->cluster, members);
     EACH_EARLIER(x, call)
-    had = had || json_equal(x->after->facts->members, members);
+        had = had || json_equal(x->after->facts->members, members);
     require(call, had, "the cluster has never had these members");
     json_decref(members);
+}
+
+static void check_configuration(const struct call *call)
+{
+    check_members(call);
+    check_core_of_any(
+        call, (const char *const[CORE_FIELDS]){[CORE_CONFIGURATION] = "configuration_index"});
 }
 
 static void check_status(const struct call *call)
@@ -129,6 +157,8 @@ static void check_status(const struct call *call)
     const struct commit *x = commit_at(call->node->cluster, number_of(call->reply, "applied"));
     check_indexes(call);
     check_members(call);
+    check_core_of_any(
+        call, (const char *const[CORE_FIELDS]){[CORE_TERM] = "term", [CORE_COMMIT] = "commit"});
     claim(call, "the id of the cluster", string_of(call->reply, "cluster"));
     if (!x || !has(call->reply, "cluster"))
         return;
@@ -159,6 +189,34 @@ static unsigned keys_of(const struct commit *x)
     return count;
 }
 
+/* The truth has neither the keys that a cluster holds without owning them, nor those of etcd's locks. */
+bool had_keys(const struct call *call, uint64_t count)
+{
+    bool had = count == 0 || world.plan.clusters > 1 || !world.plan.unbounded;
+    EACH_EARLIER(x, call)
+        had = had || keys_of(x) == count;
+    return had;
+}
+
+/* gRPC has only some of the fields. */
+static void check_log(const struct call *call)
+{
+    const json_t *q = call->reply;
+    bool http = call->protocol == API_BY_HTTP;
+    const char *const names[CORE_FIELDS] = {[CORE_TERM] = "term",
+                                            [CORE_FIRST] = http ? "first" : NULL,
+                                            [CORE_SNAPSHOT] = http ? "snapshot" : NULL,
+                                            [CORE_COMMIT] = "commit",
+                                            [CORE_LAST] = "last"};
+    require(call, core_had(call->node, call, names), "its Raft core was never in that state");
+    require(call,
+            !has(q, "first") ||
+                number_of(q, "log_entries") == number_of(q, "last") + 1 - number_of(q, "first"),
+            "its log has another number of entries");
+    require(call, !http || number_of(q, "election_timeout_ms") == world.plan.election_ms,
+            "it has another election timeout");
+}
+
 static void check_version(const struct call *call)
 {
     const struct commit *known = cluster_at(call->node->cluster, call->ended_at);
@@ -177,19 +235,14 @@ static void check_node(const struct call *call)
     require(call,
             says(q, "state", "leader") == says(q, "leader", name) || says(q, "state", "removed"),
             "its state disagrees with its leader");
-    require(call, number_of(q, "commit") <= number_of(q, "last"),
-            "its log lacks a committed entry");
-    require(call, number_of(q, "uptime_ms") * OS_MS <= call->ended_at + call->ended_at / 100,
+    check_log(call);
+    require(call, number_of(q, "uptime_ms") * OS_MS <= longest_duration(call),
             "it is older than the run");
     claim(call, text("the id of %s", name), string_of(q, "id"));
     if (has(digest, "index"))
         claim(call, text("the digest at entry %" PRIu64, number_of(digest, "index")),
               text("%s+%s", string_of(digest, "value"), string_of(digest, "sessions")));
-    /* The truth has neither the keys that a cluster holds without owning them, nor those of etcd's locks. */
-    bool counted = !has(q, "keys") || world.plan.clusters > 1 || !world.plan.unbounded;
-    EACH_EARLIER(x, call)
-    counted = counted || keys_of(x) == number_of(q, "keys");
-    require(call, counted, "the cluster has never had that many keys");
+    require(call, had_keys(call, number_of(q, "keys")), "the cluster has never had that many keys");
 }
 
 /* ---- health ---- */
@@ -200,7 +253,7 @@ static void check_readiness(const struct call *call)
          owner = !has(call->request, "primary") && !says(call->request, "service", "primary");
     require(call, ready || says(call->reply, "status", "NOT_SERVING"), "the status is unknown");
     EACH_EARLIER(x, call)
-    owner |= mirror_owns(x->after->facts->header.role) && !x->after->facts->header.detached;
+        owner |= mirror_owns(x->after->facts->header.role) && !x->after->facts->header.detached;
     require(call, !ready || owner, "the cluster has never been the primary");
 }
 
@@ -274,47 +327,6 @@ static void check_health(const struct call *call)
             "a majority may not fail");
 }
 
-/* ---- metrics ---- */
-
-static const char *const gauges[] = {"raftkv_leases", "raftkv_lock_waiters", "raftkv_data_format"};
-
-/* Keeps the gauges of the replicated state, and any line that is neither a comment nor a sample of the last metric. */
-static json_t *metrics_from_http(const struct stream *s, json_t *body)
-{
-    char *copy = mem_strdup((const char *)s->body.data), *rest = copy, *end;
-    const char *metric = "-";
-    body = json_object();
-    for (char *line; (line = strtok_r(NULL, "\n", &rest)) != NULL;) {
-        if (strncmp(line, "# HELP ", strlen("# HELP ")) == 0)
-            metric = strsep(&(char *){line + strlen("# HELP ")}, " ");
-        if (*line == '#')
-            continue;
-        const char *digits = strrchr(line, ' ') ? strrchr(line, ' ') + 1 : "-";
-        double value = strtod(digits, &end);
-        if (*end || !*digits || strncmp(line, metric, strlen(metric)) != 0)
-            set_string(body, "malformed", line);
-        for (size_t i = 0; i < COUNT(gauges); i++)
-            if (strcmp(metric, gauges[i]) == 0)
-                set_number(body, metric, (uint64_t)value);
-    }
-    mem_free(copy);
-    return body;
-}
-
-static void check_metrics(const struct call *call)
-{
-    bool had = number_of(call->reply, gauges[2]) < STATE_FORMAT_3;
-    require(call, !has(call->reply, "malformed"), "a line is malformed");
-    EACH_EARLIER(x, call)
-    {
-        const struct state_header *h = &x->after->facts->header;
-        had |= number_of(call->reply, gauges[0]) == h->leases &&
-               number_of(call->reply, gauges[1]) == h->waiters &&
-               number_of(call->reply, gauges[2]) == state_format(h);
-    }
-    require(call, had, "the cluster has never had that state");
-}
-
 /* ---- shards and mirrors ---- */
 
 /* The purge that follows an adoption is a move without a partner. Its id is zeros in HTTP, and empty in gRPC. */
@@ -342,7 +354,7 @@ static void check_shards(const struct call *call)
     bool had = !has(map, "revision") && json_array_size(ranges) == 1 &&
                says(json_array_get(ranges, 0), "owner", string_of(map, "cluster"));
     EACH_EARLIER(x, call)
-    had = had || json_equal(x->after->facts->map, map);
+        had = had || json_equal(x->after->facts->map, map);
     require(call, had, "the cluster has never had that map");
     require(call, !known || number_of(call->reply, "version") <= known->version,
             "the cluster had not reached that version");
@@ -355,8 +367,7 @@ static void check_mirror(const struct call *call)
     bool had = says(q, "role", "none") && !has(q, "partner") && !has(q, "version"),
          partnered = !has(q, "partner_version");
     claim(call, "the id of the cluster", string_of(q, "cluster"));
-    EACH_EARLIER(x, call)
-    {
+    EACH_EARLIER(x, call) {
         const struct state_header *h = &x->after->facts->header;
         had |= says(q, "role", mirror_role_names[h->role]) && number_of(q, "version") == x->version;
     }
@@ -438,7 +449,7 @@ static json_t *flattened(const struct stream *s, json_t *body)
 const struct kind report_kinds[] = {
     {"status", 1, BY_NATIVE, NATIVE("GetClusterStatus"), "GET /status", draw_report,
      REPORT(check_status), .from_http = flattened},
-    {"members", 1, BY_HTTP, NULL, "GET /members", draw_report, REPORT(check_members)},
+    {"members", 1, BY_HTTP, NULL, "GET /members", draw_report, REPORT(check_configuration)},
     {"leader", 1, BY_HTTP, NULL, "GET /leader", draw_report, REPORT(check_leader)},
     {"node", 1, BY_NATIVE, NATIVE("GetNodeInfo"), "GET /node", draw_report, REPORT(check_node),
      .from_http = flattened},

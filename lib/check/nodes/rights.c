@@ -9,8 +9,6 @@
 #include "lib/kv/mirror/mirror.h"
 #include "lib/member/member.h"
 
-enum { FETCH_S = 10 };
-
 enum { CATCH_UP_MS = 1000, DENIED_US = 150000 };
 
 /* What a client presents. A login is valid exactly as long as its password, so it shares that credential. */
@@ -30,9 +28,15 @@ static const struct pass *watching_pass;
 static const struct need {
     const char *kind;
     unsigned access; /* to its key, or else to its range */
-    enum { NOTHING_MORE, ANY_WRITE, ADMINISTRATION } more;
+    enum {
+        NOTHING_MORE,
+        ANY_WRITE,
+        ITS_RESULTS, /* the right to read the keys of its reply, which are those of an index or a lease */
+        ADMINISTRATION,
+    } more;
 } needs[] = {
     {"get", .access = READ},
+    {"raw get", .access = READ},
     {"scan", .access = READ},
     {"count", .access = READ},
     {"get at a time", .access = READ},
@@ -48,6 +52,8 @@ static const struct need {
     {"grant", .more = ANY_WRITE},
     {"renewal", .more = ANY_WRITE},
     {"revocation", .more = ANY_WRITE},
+    {"lease", .more = ITS_RESULTS},
+    {"lookup", .more = ITS_RESULTS},
     {"index creation", .more = ADMINISTRATION},
     {"index drop", .more = ADMINISTRATION},
     {"etcd range", .access = READ},
@@ -55,6 +61,12 @@ static const struct need {
     {"etcd put", .access = WRITE},
     {"etcd delete", .access = WRITE},
     {"etcd txn", .access = 0},
+    {"etcd grant", .more = ANY_WRITE},
+    {"etcd revocation", .more = ANY_WRITE},
+    {"etcd time to live", .more = ITS_RESULTS},
+    {"etcd lock", .access = READWRITE},
+    {"etcd campaign", .access = READWRITE},
+    {"etcd leader", .access = READ},
     {"etcd compaction", .more = ADMINISTRATION},
     {"etcd hash", .more = ADMINISTRATION},
     {"etcd defragment", .more = ADMINISTRATION},
@@ -82,6 +94,8 @@ static unsigned allows_part(const struct users *f, int user, unsigned access, co
     bool unsure = has(part, "lease") || has(part, "ignore_lease") || has(part, "ignore_value");
     if (has(part, "if_version") || has(part, "if_absent") || flag_of(part, "prev_kv"))
         access |= READ;
+    if (has(part, "name")) /* of one of etcd's locks or elections */
+        return both(unsure ? PERHAPS : YES, allows_key(f, user, access, string_of(part, "name")));
     if (has(part, "range_end")) {
         low = string_of(part, "key");
         high = string_of(part, "range_end");
@@ -115,16 +129,24 @@ static unsigned allows_steps(const struct users *f, int user, const json_t *txn)
     return allowed;
 }
 
+static unsigned allows_results(const struct users *f, int user, const json_t *reply)
+{
+    unsigned allowed = YES;
+    EACH_IN(item, reply, has(reply, "keys") ? "keys" : "items") {
+        const char *key = json_is_string(item) ? json_string_value(item) : string_of(item, "key");
+        allowed = both(allowed, allows_key(f, user, READ, key));
+    }
+    return allowed;
+}
+
 /* A cursor narrows the range of the first page, so a later page needs at least the right to its own items. */
 static unsigned allows_page(const struct users *f, int user, const struct call *call)
 {
     const struct call *first = call;
     while (first->previous)
         first = first->previous;
-    unsigned allowed = allows_part(f, user, READ, first->request) | YES;
-    EACH_IN(item, call->reply, "items")
-        allowed = both(allowed, allows_key(f, user, READ, string_of(item, "key")));
-    return allowed;
+    return both(allows_part(f, user, READ, first->request) | YES,
+                allows_results(f, user, call->reply));
 }
 
 static unsigned allows(const struct users *f, const struct call *call)
@@ -132,12 +154,17 @@ static unsigned allows(const struct users *f, const struct call *call)
     const struct need *need = need_of(call);
     int user = credentials[call->pass->credential].user;
     unsigned allowed = need->access ? allows_part(f, user, need->access, call->request) : YES;
+    if (need->more == ITS_RESULTS) /* no index is denied to a user who may read everything */
+        return both(strcmp(need->kind, "lookup") == 0 ? users_allow(f, user, READ, "", "") | YES
+                                                      : PERHAPS,
+                    allows_results(f, user, call->reply));
     if (call->previous)
         return allows_page(f, user, call);
     if (need->more == ADMINISTRATION)
         return NO;
     if (need->more == ANY_WRITE)
-        allowed = both(users_write_any(f, user), has(call->request, "lease") ? PERHAPS : YES);
+        allowed = both(users_write_any(f, user),
+                       has(call->request, "lease") || has(call->request, "ID") ? PERHAPS : YES);
     return both(allowed, allows_steps(f, user, call->request));
 }
 
@@ -331,12 +358,7 @@ void rights_judge_denial(const struct call *call, const char *error)
     /* Even a node that lags can tell that a token is newer than its state. */
     if (c && !c->password && !forbidden && known > since && !truth_sharded())
         valid = users_during(c->received_at + 1, os_now()).credential[pass->credential];
-    /* A login can be lost, and waits only for a second until other shards have it. */
-    if (pass && pass->login && (world.losses > 0 || truth_sharded()))
-        valid |= NO;
-    /* A new token is acknowledged even if a shard is down, and that shard refuses it until it has fetched it. */
-    if (c && !c->password && truth_sharded() && world.result->faults > 0 &&
-        (world.healed_at == OS_NEVER || call->sent_at < world.healed_at + FETCH_S * OS_S))
+    if (pass && pass->login && world.losses > 0) /* a login can be lost */
         valid |= NO;
     if (forbidden ? !pass || is_login(call) || !(valid & YES) || allows(&f, call) == YES
                   : valid == YES)

@@ -247,5 +247,6 @@ void run_seed(void)
     judge_calls();
     etcd_judge_orders();
     reports_judge();
+    changes_judge();
     rights_judge_commits();
 }

@@ -42,6 +42,7 @@ void situations_init(void)
     clients_register();
     watchers_register();
     conversion_register();
+    changes_register();
     first_operation = json_object_size(numbers);
     for (enum api_op op = 0; op < API_OPS; op++)
         situation_add(text("operation %s", server_operation_name(op)), true);
@@ -69,6 +70,8 @@ void reach(const char *name)
 WRAP(void, api_finish, struct api_call *call, struct api_response *response)
 {
     world.result->situations[first_operation + call->request.op]++;
+    if (world.plan.layout != LAYOUT_CONVERSION)
+        changes_hear(call, response);
     real_api_finish(call, response);
 }
 

@@ -174,6 +174,13 @@ void situation_add_to(enum layout layout, const char *name); /* likewise; see no
 void reach(const char *name);                                /* it must have been added */
 void situations_finish(void);
 
+/* ---- changes.c ---- */
+struct api_call;
+struct api_response;
+void changes_register(void);
+void changes_hear(const struct api_call *call, const struct api_response *response); /* any one */
+void changes_judge(void);
+
 /* ---- limits.c ---- */
 void limits_choose(void);
 unsigned limits_range_rows(void); /* the most keys that one range delete removes */

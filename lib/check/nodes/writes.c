@@ -426,7 +426,7 @@ const struct kind write_kinds[] = {
     {"add", 4, BY_NATIVE, NATIVE("Add"), "POST /kv/{key}", draw_add, model_single, follow_write,
      .sessions = true},
     {"txn", 6, BY_NATIVE, NATIVE("Txn"), "POST /txn", draw_txn, model_txn, follow_write,
-     .sessions = true, .for_http = txn_for_http},
+     .sessions = true, .has_mode = true, .for_http = txn_for_http},
     {"batch", 3, BY_HTTP, NULL, "POST /batch", draw_batch, model_batch, .sessions = true,
      .for_http = txn_for_http},
     {"range delete", 2, BY_NATIVE, NATIVE("DeleteRange"), "DELETE /kv", draw_delete_range,

@@ -1,0 +1,103 @@
+/* The states through which the Raft core of each node has passed, with which its reports are compared. */
+#include <string.h>
+
+#include "lib/base/mem.h"
+#include "lib/check/nodes/reports_internal.h"
+#include "lib/check/os/seam.h"
+#include "lib/raft/raft.h"
+
+struct moment {
+    uint64_t at;
+    unsigned start; /* of the node */
+    uint64_t fields[CORE_FIELDS];
+};
+
+static struct {
+    struct moment *moments;
+    size_t count;
+} cores[NODES_MAX];
+
+static void note(const struct raft *r)
+{
+    const struct node *n = node_current();
+    if (!n)
+        return;
+    __typeof__(*cores) *core = &cores[n - world.nodes];
+    const struct moment *last = core->count > 0 ? &core->moments[core->count - 1] : NULL;
+    const struct moment now = {os_now(),
+                               n->starts,
+                               {[CORE_TERM] = raft_term_current(r),
+                                [CORE_LEADS] = raft_state(r) == RAFT_LEADER,
+                                [CORE_HAS_LEADER] = raft_leader(r) != 0,
+                                [CORE_FIRST] = raft_first_index(r),
+                                [CORE_SNAPSHOT] = raft_snapshot_index(r),
+                                [CORE_COMMIT] = raft_commit_index(r),
+                                [CORE_DURABLE] = raft_durable_index(r),
+                                [CORE_LAST] = raft_last_index(r),
+                                [CORE_CONFIGURATION] = raft_configuration_latest(r)->index}};
+    if (last && last->start == now.start &&
+        memcmp(last->fields, now.fields, sizeof(now.fields)) == 0)
+        return;
+    os_unbilled_begin();
+    if ((core->count & (core->count + 1)) == 0)
+        core->moments = mem_realloc(core->moments, (2 * core->count + 1) * sizeof(now));
+    os_unbilled_end();
+    core->moments[core->count++] = now;
+}
+
+WRAP(int, raft_init, struct raft *r, const struct raft_options *options,
+     const struct raft_start *start)
+{
+    int code = real_raft_init(r, options, start);
+    if (code == 0)
+        note(r);
+    return code;
+}
+
+WRAP(int, raft_step, struct raft *r, const struct raft_event *event, struct raft_update *update)
+{
+    int code = real_raft_step(r, event, update);
+    note(r);
+    return code;
+}
+
+/* Iterates over the node's moments up to the end of the call, from the latest one back. */
+#define EACH_MOMENT(m, n, call)                                                                    \
+    for (size_t i_ = cores[(n)-world.nodes].count; i_-- > 0;)                                      \
+        for (const struct moment *(m) = &cores[(n)-world.nodes].moments[i_];                       \
+             (m) && (m)->at <= (call)->ended_at; (m) = NULL)
+
+/* A node that has no cluster yet has no core, and reports zeros. */
+bool core_had(const struct node *n, const struct call *call, const char *const names[CORE_FIELDS])
+{
+    bool empty = true;
+    for (int f = 0; f < CORE_FIELDS; f++)
+        empty &= !names[f] || number_of(call->reply, names[f]) == 0;
+    EACH_MOMENT(m, n, call) {
+        bool equal = true;
+        for (int f = 0; f < CORE_FIELDS; f++)
+            equal &= !names[f] || number_of(call->reply, names[f]) == m->fields[f];
+        if (equal || m->at < call->sent_at)
+            return equal;
+    }
+    return empty;
+}
+
+uint64_t core_durable(const struct node *n, const struct call *call)
+{
+    uint64_t highest = 0;
+    EACH_MOMENT(m, n, call)
+        highest = m->fields[CORE_DURABLE] > highest ? m->fields[CORE_DURABLE] : highest;
+    return highest;
+}
+
+bool core_lasted(const struct call *earlier, const struct call *later)
+{
+    unsigned start = 0;
+    EACH_MOMENT(m, later->node, later) {
+        start = start > 0 ? start : m->start;
+        if (m->at < earlier->sent_at)
+            return m->start == start;
+    }
+    return false;
+}
