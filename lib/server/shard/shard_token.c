@@ -23,6 +23,8 @@ struct question {
 bool shards_may_lack(const struct server *s, const struct api_request *q, kv_version credential)
 {
     const struct state_header *h = shards_header(s->shards);
+    if (h->shard_revision == 0) /* a member that another shard calls is then behind its own */
+        return q->caller.shard;
     return h->shard_revision > 0 && !h->detached && !h->lacks_users && q->op != API_SHARDS &&
            credential > h->catalog && credential > h->catalog_users;
 }
