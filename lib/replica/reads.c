@@ -66,6 +66,16 @@ static void batch_read(struct replica *replica, struct replica_request *r,
     TAILQ_INSERT_TAIL(&replica->read_lists[list], r, link);
 }
 
+/* While the version stands still there is none to wait for, and the state machine decides. */
+static raft_index index_awaited(const struct replica *replica, const struct replica_request *r)
+{
+    const struct state_header *h = &replica->header;
+    raft_index least = r->min_version == 0                         ? r->min_index
+                       : h->held == 0 && r->min_version > h->shift ? r->min_version - h->shift
+                                                                   : 0;
+    return r->read_index > least ? r->read_index : least;
+}
+
 /* A read waits until its index is handed out, and also while the state machine switches files,
  * when it accepts no requests. */
 static void dispatch_read(struct replica *replica, struct replica_request *r, uint64_t now_us)
@@ -104,6 +114,18 @@ void replica_reads_ready(struct replica *replica, uint64_t now_us)
     }
 }
 
+void replica_reads_follow_shift(struct replica *replica)
+{
+    struct replica_index_tree waiting = replica->reads;
+    struct replica_request *r;
+    RB_INIT(&replica->reads);
+    while ((r = RB_MIN(replica_index_tree, &waiting)) != NULL) {
+        RB_REMOVE(replica_index_tree, &waiting, r);
+        r->index = index_awaited(replica, r);
+        RB_INSERT(replica_index_tree, &replica->reads, r);
+    }
+}
+
 void replica_read_request(struct replica *replica, struct replica_request *r, uint64_t now_us)
 {
     const char *why;
@@ -111,7 +133,8 @@ void replica_read_request(struct replica *replica, struct replica_request *r, ui
     r->number = ++replica->requests;
     r->entry = NULL;
     r->term = 0;
-    r->index = r->min_index;
+    r->read_index = 0;
+    r->index = index_awaited(replica, r);
     r->read_lease_until_us = 0;
     replica->pending_reads++;
     int code = unfit(replica, r, &why);
@@ -252,7 +275,8 @@ void replica_read_result(struct replica *replica, const struct raft_read_result 
         TAILQ_REMOVE(&b->reads, r, link);
         r->batch = NULL;
         if (result->status == 0) {
-            r->index = result->index > r->min_index ? result->index : r->min_index;
+            r->read_index = result->index;
+            r->index = index_awaited(replica, r);
             r->read_lease_until_us = result->read_lease_until_us;
             r->term = raft_term_current(replica->raft);
             if (result->read_lease_until_us > 0)

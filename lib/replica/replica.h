@@ -61,6 +61,7 @@ struct replica_request {
     bool write;
     enum replica_read_mode mode; /* read */
     raft_index min_index;        /* read: serve once the applied index is at least this */
+    kv_version min_version;      /* read: unless it is 0, wait for this version instead */
     uint64_t max_stale_us;       /* stale read: the bound on staleness; 0: none */
     bool diverged_too;           /* read: serve it even on a diverged node, for diagnosis */
     uint64_t received_us;
@@ -73,7 +74,8 @@ struct replica_request {
     uint64_t served_revision;
     bool plain;       /* write: it is a plain put, whose result is just its index and timestamp */
     uint64_t wall_ms; /* write: that timestamp */
-    raft_index index; /* write: the index of its entry; read: its read index */
+    raft_index index; /* write: the index of its entry; read: the index for which it waits */
+    raft_index read_index; /* read: the one that it has obtained, or 0 */
     /* For a write, the term of its entry. For a read, the term in which it obtained its read
      * index or read lease, and 0 before that. */
     raft_term term;

@@ -366,6 +366,8 @@ void replica_reads_fail(struct replica *replica, struct replica_list *reads, int
 void replica_read_result(struct replica *replica, const struct raft_read_result *result,
                          uint64_t now_us);
 void replica_reads_ready(struct replica *replica, uint64_t now_us);
+/* Computes the indexes for which reads wait again, because versions now belong to other indexes. */
+void replica_reads_follow_shift(struct replica *replica);
 
 /* writes.c */
 /* Returns true if the last quarter of the write buffer is in use. */

@@ -59,7 +59,10 @@ void replica_header_changed(struct replica *replica, const struct state_header *
 {
     if (!state_feeds(header))
         replica->standby_version = 0;
+    bool shifts = header->shift != replica->header.shift || header->held != replica->header.held;
     replica->header = *header;
+    if (shifts)
+        replica_reads_follow_shift(replica);
     replica_zones_header(replica);
 }
 

@@ -30,14 +30,6 @@ static const struct state_header *header_of(const struct server *s)
     return replica ? replica_header(replica) : &none;
 }
 
-/* Returns the log index at which the state has that version. While the version stands still there is none to
- * wait for, and mirror_judge_read decides. */
-static raft_index index_of(const struct server *s, kv_version version)
-{
-    const struct state_header *h = header_of(s);
-    return h->held == 0 && version > h->shift ? version - h->shift : 0;
-}
-
 static void read_free(struct kv_read *r)
 {
     buf_release(&r->body);
@@ -143,7 +135,7 @@ static bool resume(struct server *s, struct kv_read *r)
     r->continued |= r->rest == READ_CONTINUES;
     request->mode = REPLICA_STALE;
     request->max_stale_us = 0;
-    request->min_index = index_of(s, r->seen);
+    request->min_version = r->seen;
     watchdog_note_wait(s);
     replica_read_request(member_replica(s->member), request, now_us);
     return true;
@@ -346,9 +338,8 @@ void kv_read_submit(struct server *s, struct api_call *call, const struct read_k
     if (r->stale && q->read.monotonic && shown_is_ahead(s))
         request->mode =
             s->options.read_mode == API_READ_LEASE ? REPLICA_READ_LEASE : REPLICA_LINEARIZABLE;
-    r->min_version = q->read.min_index;
-    request->min_index = index_of(s, q->read.min_index);
-    if (request->min_index > 0)
+    r->min_version = request->min_version = q->read.min_index;
+    if (request->min_version > 0)
         watchdog_note_wait(s);
     request->max_stale_us = q->read.max_stale_ms * 1000;
     request->diverged_too = scans(q) && q->scan.diverged_too;

@@ -44,11 +44,11 @@ void watchdog_note_wait(struct server *s)
     s->waits_timer_set = true;
 }
 
-/* Only a struct kv_read has a min_index. */
+/* Only a struct kv_read has a min_version. */
 static bool is_unwanted(struct replica_request *request)
 {
     const struct kv_request *r = (struct kv_request *)request;
-    return request->min_index > 0 && (!r->call || guard_unwanted(r->call));
+    return request->min_version > 0 && (!r->call || guard_unwanted(r->call));
 }
 
 static void poll_waits(void *server)

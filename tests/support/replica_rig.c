@@ -296,6 +296,7 @@ struct rig_request *rig_read(struct rig *r, raft_id id, struct rig_read read)
 
     q->replica.mode = read.mode;
     q->replica.min_index = read.min_index;
+    q->replica.min_version = read.min_version;
     q->replica.diverged_too = read.diverged_too;
     q->replica.max_stale_us = read.max_stale_us;
     q->replica.deadline_us = r->now_us + (read.timeout_us ? read.timeout_us : RIG_TIMEOUT);

@@ -72,6 +72,7 @@ struct rig_read {
     const char *key;
     enum replica_read_mode mode;
     raft_index min_index;
+    kv_version min_version;
     uint64_t max_stale_us, timeout_us;
     bool diverged_too;
 };

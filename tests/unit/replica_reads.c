@@ -678,6 +678,35 @@ static void min_index(void)
     }
 }
 
+static void min_version_follows_a_jump(void)
+{
+    enum { JUMP = 1000000 };
+    for (int mode = REPLICA_LINEARIZABLE; mode <= REPLICA_STALE; mode++) {
+        struct rig *r = rig_new((struct rig_plan){0});
+        struct rig_read read = {.key = "k", .mode = (enum replica_read_mode)mode};
+        struct rig_request *q[2];
+
+        case_row("mode %d", mode);
+        rig_elect(r, 1);
+        read.min_version = JUMP + rig_put_now(r, 1, "k", "1");
+        rig_run(r, RIG_HEARTBEAT);
+        q[0] = rig_read(r, 2, read);
+        read.min_version++;
+        q[1] = rig_read(r, 2, read);
+        rig_settle(r);
+        CHECK_EQ(q[0]->answers + q[1]->answers, 0);
+        struct state_header header = *replica_header(rig_replica(r, 2));
+        header.shift += JUMP;
+        replica_header_changed(rig_replica(r, 2), &header);
+        rig_run(r, RIG_HEARTBEAT);
+        check_served(q[0], "1");
+        CHECK_EQ(q[1]->answers, 0);
+        rig_run(r, RIG_TIMEOUT);
+        check_failed(q[1], ERR_TIMEOUT);
+        rig_free(r);
+    }
+}
+
 /* ---- deadlines ---- */
 
 static void deadlines(void)
@@ -758,6 +787,7 @@ static const struct test_case cases[] = {
     {"stale: a bound on the leader", stale_bound_on_a_leader},
     {"stale: a new leader that still replays its log", new_leader_that_replays},
     {"min_index waits until it is applied", min_index},
+    {"a wait for a version follows a jump of the versions", min_version_follows_a_jump},
     {"deadlines", deadlines},
     {"a deadline that is past already", deadline_already_past},
 };
