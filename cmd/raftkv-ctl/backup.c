@@ -163,10 +163,16 @@ static int status_of(struct ctl *c, int code, struct err *err)
 static bool run_for_shards(struct ctl *c, const struct backup_options *how, int *status)
 {
     const size_t len = strlen(how->path);
-    struct err err;
+    struct err err = {0};
     if (one_shard || len == 0 || (keep == 0 && how->path[len - 1] != '/'))
         return false;
-    struct survey *v = survey_if_sharded(c, c->client);
+    struct survey *v = survey_if_sharded(c, c->client, &err);
+    /* An earlier release has no map, but these errors leave open whether the store is sharded. */
+    if (err.code == ERR_UNAUTHENTICATED || err.code == ERR_UNREACHABLE || err.code == ERR_TIMEOUT ||
+        err.code == ERR_NO_LEADER) {
+        *status = status_of(c, err.code, &err);
+        return true;
+    }
     if (!v || (keep > 0 && shard_owns_row(v->list[0]->map, v->view->rows) &&
                shard_run_of(v->view, v->view->rows).high.len == 0)) {
         survey_free(v);

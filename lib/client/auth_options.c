@@ -161,7 +161,7 @@ void auth_options_advise(int code, struct err *err)
     if (code == ERR_FORBIDDEN && (strstr(told.text, "role") || strstr(told.text, "right") ||
                                   strstr(told.text, "permission")))
         advice = "'raftkv-ctl auth status' shows your rights, and an administrator can grant more";
-    else if (code != ERR_UNAUTHENTICATED ||
+    else if (code != ERR_UNAUTHENTICATED || strstr(told.text, "try again") ||
              (strstr(told.text, "certificate") && !strstr(told.text, "user")))
         return;
     else if (c->user[0])

@@ -403,7 +403,7 @@ static bool settled(struct trial *t)
         t->maybe_applied = true;
         t->unsettled = (struct failure){*v, t->reply->endpoint};
     }
-    if (v->answered && client_denied(v->code))
+    if (v->answered && client_denied(v->code) && v->kind != VERDICT_RETRY)
         return true;
     switch (v->kind) {
     case VERDICT_DONE: return true;

@@ -22,7 +22,7 @@ enum {
 void doctor_survey_shards(struct doctor *d)
 {
     if (d->status.format >= 3)
-        d->shards = survey_of_store(&d->options.how, d->options.endpoints);
+        d->shards = survey_of_store(&d->options.how, d->options.endpoints, NULL);
 }
 
 bool doctor_is_other_shard(const struct doctor *d, const struct sighting *s)

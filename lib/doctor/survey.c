@@ -363,12 +363,16 @@ void survey_repeat(struct survey *v)
     survey_complete(v);
 }
 
-struct survey *survey_of_store(const struct client_options *how, struct client *endpoints)
+struct survey *survey_of_store(const struct client_options *how, struct client *endpoints,
+                               struct err *err)
 {
     struct survey *v = survey_create(how);
     struct shard *first;
-    struct err ignored;
-    if (survey_add_first(v, endpoints, &first, &ignored) != 0 || v->list[0]->map->revision == 0) {
+    struct err why;
+    int code = survey_add_first(v, endpoints, &first, &why);
+    if (code != 0)
+        err_set(err, code, "%s", why.text);
+    if (code != 0 || v->list[0]->map->revision == 0) {
         survey_free(v);
         return NULL;
     }

@@ -63,8 +63,10 @@ void survey_add_named(struct survey *v, struct digest id);
  * sets the view. It does not ask a cluster of which it has a restored copy. */
 void survey_complete(struct survey *v);
 void survey_repeat(struct survey *v); /* the same, but asks all again */
-/* Returns a complete survey if the endpoints lead to a part of a sharded store, and otherwise NULL. */
-struct survey *survey_of_store(const struct client_options *how, struct client *endpoints);
+/* Returns a complete survey if the endpoints lead to a part of a sharded store, and otherwise NULL. It sets
+ * `err`, which may be NULL, only if they give no map. */
+struct survey *survey_of_store(const struct client_options *how, struct client *endpoints,
+                               struct err *err);
 
 bool survey_has_store_of(const struct survey *v, const struct shard *s); /* as the first cluster */
 /* Fails if the maps together have more ranges than one can hold. */

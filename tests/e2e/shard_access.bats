@@ -90,6 +90,8 @@ answers() { # STATUS WHO METHOD NODE PATH [ARGUMENT…]
     await answers 401 "$token" GET a1 /auth
 }
 
+shows() { as @a GET "$1" /metrics && grep -qx "$2" <<<"$http_body"; } # NODE LINE
+
 @test "a shard that has missed a token does not call it unknown" {
     local site token forged
     for site in a b; do
@@ -108,7 +110,13 @@ answers() { # STATUS WHO METHOD NODE PATH [ARGUMENT…]
     jq -e '.error | .code == "moving" and .retryable and (.message | test("newer than"))' <<<"$http_body"
     answers 503 "$forged" GET b1 /kv/x
     answers 401 "$forged" GET b1 /shards # by which an adoption knows that the shard is running
+    shows b1 'raftkv_auth_refusals_total{reason="unauthenticated"} 3'
+    echo "$token" >new.token
+    run ! at b --token-file new.token --timeout 5s backup all/
+    assert_output --partial 'newer than what this shard knows'
+    refute_output --partial 'make a new token'
     resume_node a1
+    at b --token-file new.token shard list
     await answers 200 "$token" GET b1 /kv/x
     await answers 401 "$forged" GET b1 /kv/x
     answers 401 "$forged" GET a1 /kv/x
@@ -117,8 +125,6 @@ answers() { # STATUS WHO METHOD NODE PATH [ARGUMENT…]
     answers 401 "$token" GET b1 /kv/x
     resume_node a1
 }
-
-shows() { as @a GET "$1" /metrics && grep -qx "$2" <<<"$http_body"; } # NODE LINE
 
 @test "reads and lock requests stop waiting when their credentials end, here and in another shard" {
     local site user key id pids=() proofs=() identity

@@ -101,7 +101,7 @@ static int choose_source(struct start *s, struct sites *sites, struct err *err)
 static int check_source(const struct start *s, struct err *err)
 {
     const struct mirror_side *side = &s->source->mirror.side;
-    struct survey *shards = survey_if_sharded(s->c, s->source->client);
+    struct survey *shards = survey_if_sharded(s->c, s->source->client, NULL);
     const bool sharded = shards != NULL;
     char id[HEX128_BYTES];
     survey_free(shards);

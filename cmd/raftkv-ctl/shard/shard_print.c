@@ -248,7 +248,7 @@ int shard_list(struct survey *v, struct err *err)
 
 void print_shards(struct ctl *c)
 {
-    struct survey *v = survey_if_sharded(c, c->client);
+    struct survey *v = survey_if_sharded(c, c->client, NULL);
     if (!v)
         return;
     putchar('\n');

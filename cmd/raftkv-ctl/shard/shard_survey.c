@@ -13,10 +13,10 @@ struct survey *survey_new(struct ctl *c)
     return v;
 }
 
-struct survey *survey_if_sharded(struct ctl *c, struct client *endpoints)
+struct survey *survey_if_sharded(struct ctl *c, struct client *endpoints, struct err *err)
 {
-    struct survey *v =
-        survey_of_store(&(struct client_options){.timeout_ms = (uint32_t)c->timeout_ms}, endpoints);
+    struct survey *v = survey_of_store(
+        &(struct client_options){.timeout_ms = (uint32_t)c->timeout_ms}, endpoints, err);
     if (v)
         v->context = c;
     return v;

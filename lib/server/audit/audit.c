@@ -85,7 +85,8 @@ static enum refusal refusal_of(const struct api_call *call, int code)
 {
     if (code == ERR_OVERLOADED && call->guard.verdict == ERR_OVERLOADED)
         return REFUSAL_LIMITED;
-    if (code == ERR_UNAUTHENTICATED)
+    if (code == ERR_UNAUTHENTICATED ||
+        ((code == ERR_MOVING || code == ERR_NO_LEADER) && call->guard.verdict == code))
         return REFUSAL_UNAUTHENTICATED;
     return code == ERR_FORBIDDEN ? REFUSAL_FORBIDDEN : REFUSALS;
 }

@@ -369,14 +369,19 @@ static void refuse(struct server *s, struct api_call *call, const struct err *er
     if (err->code == ERR_OVERLOADED)
         e.retry_after_ms = 1000;
     if (missed) {
-        api_error_set(&e, ERR_MOVING, call->refused_outcome,
+        /* An adoption tells a running shard from a lost one by its denial of the map. */
+        api_error_set(&e, call->request.op == API_SHARDS ? ERR_UNAUTHENTICATED : ERR_MOVING,
+                      call->refused_outcome,
                       "the credentials are newer than what this shard knows, and it has not been "
                       "able to fetch the latest users; try again");
+        e.retryable = true;
     } else if (err->code == ERR_UNAUTHENTICATED && !call->guard.current && c->proof == API_TOKEN &&
                call->guard.verdict != ERR_NOT_FOUND && c->token > s->site->applied(s->site)) {
         api_error_set(&e, ERR_NO_LEADER, call->refused_outcome,
                       "the token is newer than what this node knows, and no leader answers");
     }
+    if (e.code != err->code)
+        call->guard.verdict = e.code; /* so that it counts as a refusal */
     server_fail_here(s, call, &e);
 }
 

@@ -18,15 +18,14 @@ struct question {
     kv_version credential;
 };
 
-/* An adoption must be able to tell a running shard from a lost one, and does so by its denial of the map. For a
- * cluster that is detached or awaits its users, see shards_leave_to_others. */
+/* For a cluster that is detached or awaits its users, see shards_leave_to_others. */
 bool shards_may_lack(const struct server *s, const struct api_request *q, kv_version credential)
 {
     const struct state_header *h = shards_header(s->shards);
     if (h->shard_revision == 0) /* a member that another shard calls is then behind its own */
         return q->caller.shard;
-    return h->shard_revision > 0 && !h->detached && !h->lacks_users && q->op != API_SHARDS &&
-           credential > h->catalog && credential > h->catalog_users;
+    return !h->detached && !h->lacks_users && credential > h->catalog &&
+           credential > h->catalog_users;
 }
 
 /* Version 0.2.0 does not name its catalog, and the token then counts as unknown. */
@@ -38,9 +37,10 @@ static void answered(void *question, const struct api_response *response, struct
     (void)owner;
     mem_free(question);
     s->shards->questions--;
-    if (response->error)
-        api_finish_error(asked.call, response->error);
-    else if (page && page->len == sizeof(uint64_t) && le64dec(page->data) >= asked.credential)
+    if (s->shards->stopped || member_stopping(s->member))
+        api_refuse(asked.call, ERR_SHUTTING_DOWN, "this node is shutting down");
+    else if (response->error ||
+             (page && page->len == sizeof(uint64_t) && le64dec(page->data) >= asked.credential))
         api_finish(asked.call, &(struct api_response){0});
     else
         api_refuse(asked.call, ERR_NOT_FOUND, "no shard has had that token");
