@@ -302,6 +302,7 @@ void rights_identify(struct client *c, struct call *call); /* sets `authorizatio
 bool rights_may_lag(const struct call *call);
 /* Each of these ends the run if a node has allowed or denied too much. */
 void rights_try_administration(void); /* as a user, when the faults have ended */
+void rights_try_others_keys(void);    /* likewise */
 void rights_judge_call(const struct call *call);
 void rights_judge_denial(const struct call *call, const char *error); /* ignores other errors */
 void rights_judge_event(const struct call *watch, const struct change *c);

@@ -4,7 +4,7 @@
 #include "lib/base/mem.h"
 #include "lib/check/nodes/reports_internal.h"
 #include "lib/check/os/seam.h"
-#include "lib/raft/raft.h"
+#include "lib/replica/replica.h"
 
 struct moment {
     uint64_t at;
@@ -15,6 +15,7 @@ struct moment {
 static struct {
     struct moment *moments;
     size_t count;
+    uint64_t applied;
 } cores[NODES_MAX];
 
 static void note(const struct raft *r)
@@ -24,6 +25,8 @@ static void note(const struct raft *r)
         return;
     __typeof__(*cores) *core = &cores[n - world.nodes];
     const struct moment *last = core->count > 0 ? &core->moments[core->count - 1] : NULL;
+    if (core->applied < raft_snapshot_index(r))
+        core->applied = raft_snapshot_index(r);
     const struct moment now = {os_now(),
                                n->starts,
                                {[CORE_TERM] = raft_term_current(r),
@@ -31,6 +34,7 @@ static void note(const struct raft *r)
                                 [CORE_HAS_LEADER] = raft_leader(r) != 0,
                                 [CORE_FIRST] = raft_first_index(r),
                                 [CORE_SNAPSHOT] = raft_snapshot_index(r),
+                                [CORE_APPLIED] = core->applied,
                                 [CORE_COMMIT] = raft_commit_index(r),
                                 [CORE_DURABLE] = raft_durable_index(r),
                                 [CORE_LAST] = raft_last_index(r),
@@ -49,9 +53,19 @@ WRAP(int, raft_init, struct raft *r, const struct raft_options *options,
      const struct raft_start *start)
 {
     int code = real_raft_init(r, options, start);
-    if (code == 0)
+    if (code == 0 && node_current()) {
+        cores[node_current() - world.nodes].applied = start->commit;
         note(r);
+    }
     return code;
+}
+
+WRAP(void, replica_applied, struct replica *replica, const struct replica_applied_entry *results,
+     size_t count, uint64_t now_us)
+{
+    real_replica_applied(replica, results, count, now_us);
+    cores[node_current() - world.nodes].applied = replica_applied_index(replica);
+    note(replica_raft(replica));
 }
 
 WRAP(int, raft_step, struct raft *r, const struct raft_event *event, struct raft_update *update)

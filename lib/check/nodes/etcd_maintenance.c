@@ -119,26 +119,60 @@ static int note_revision(void *latest, const struct bolt_row *row, struct err *e
     return 0;
 }
 
-static json_t *keys_in(const struct call *call, const struct buf *file)
+struct stored_lease {
+    uint64_t id, ttl_s;
+};
+
+/* A row has the id, and a message with the id and the TTL in seconds. */
+static int note_lease(void *ttls, const struct bolt_row *row, struct err *err)
+{
+    static const struct protobuf_field fields[] = {PROTOBUF_FIELD(1, UINT, stored_lease, id),
+                                                   PROTOBUF_FIELD(2, UINT, stored_lease, ttl_s)};
+    static const struct protobuf_message message = PROTOBUF_MESSAGE(fields);
+    struct stored_lease lease = {0};
+    int code = protobuf_decode(row->value, &message, &lease, err);
+    set_number(ttls, text("%" PRIu64, lease.id), lease.ttl_s);
+    return code;
+}
+
+static void read_file(const struct call *call, const struct buf *file, json_t *keys, json_t *ttls)
 {
     static char name[] = "the snapshot";
     const struct dir_file copy = {name, memfd_create(name, MFD_CLOEXEC), file->len - SHA256_BYTES};
     FILE *stream = fdopen(copy.fd, "w");
     struct bolt_reader *reader = NULL;
-    json_t *keys = json_object();
     struct err err;
     ASSERT(stream && fwrite(file->data, file->len, 1, stream) == 1 && fflush(stream) == 0);
     if (bolt_read_open(&copy, &reader, &err) != 0 ||
-        bolt_read_walk(reader, "key", note_revision, keys, &err) != 0)
+        bolt_read_walk(reader, "key", note_revision, keys, &err) != 0 ||
+        bolt_read_walk(reader, "lease", note_lease, ttls, &err) != 0)
         violated(PROMISE_PROTOCOL, ALL_KEYS, "%s: %s", call->node->host->name, err.text);
     bolt_read_close(reader);
     fclose(stream);
-    return keys;
 }
 
-static void check_keys(const struct call *call, uint64_t revision, const struct buf *file)
+static void check_leases(const struct call *call, uint64_t revision, const json_t *ttls)
 {
-    json_t *keys = keys_in(call, file);
+    const struct cluster *c = call->node->cluster;
+    size_t i = c->commit_count;
+    while (i > 0 && c->commits[i - 1]->version != revision)
+        i--;
+    const struct snapshot *s = i > 0 ? c->commits[i - 1]->after : NULL;
+    for (size_t j = 0; s && j < s->lease_count; j++) {
+        const struct lease *l = &s->leases[j];
+        if (number_of(ttls, text("%" PRIu64, l->id)) != (l->ttl_ms + 999) / 1000)
+            violated(PROMISE_FENCES, ALL_KEYS,
+                     "a snapshot of %s at revision %" PRIu64 " lacks lease %" PRIu64
+                     " or its TTL: %s",
+                     call->node->host->name, revision, l->id, json_shown(ttls));
+    }
+}
+
+static void check_contents(const struct call *call, uint64_t revision, const struct buf *file)
+{
+    json_t *keys = json_object(), *ttls = json_object();
+    read_file(call, file, keys, ttls);
+    check_leases(call, revision, ttls);
     EACH_KEY(k, ALL_KEYS) {
         const struct change *row;
         if (!truth_at(call->node->cluster, k, revision, &row))
@@ -153,6 +187,7 @@ static void check_keys(const struct call *call, uint64_t revision, const struct 
         json_decref(due);
     }
     json_decref(keys);
+    json_decref(ttls);
 }
 
 /* The stream is read here, so this call is not sent. Some clients leave early. */
@@ -175,7 +210,7 @@ static bool draw_snapshot(struct client *c, struct call *call)
     }
     if (left == 0) {
         check_sum(call, &file);
-        check_keys(call, revision, &file);
+        check_contents(call, revision, &file);
     }
     /* A shard or a standby refuses with the status of cross_shard. */
     if (part &&

@@ -11,6 +11,7 @@ static const char *const core_gauges[CORE_FIELDS] = {
     [CORE_HAS_LEADER] = "raftkv_raft_has_leader",
     [CORE_FIRST] = "raftkv_raft_first_index",
     [CORE_SNAPSHOT] = "raftkv_raft_snapshot_index",
+    [CORE_APPLIED] = "raftkv_raft_applied_index",
     [CORE_COMMIT] = "raftkv_raft_commit_index",
     [CORE_DURABLE] = "raftkv_raft_durable_index",
     [CORE_LAST] = "raftkv_raft_last_index",
@@ -73,22 +74,20 @@ static void check_counters(const struct call *call)
 void check_metrics(const struct call *call)
 {
     const json_t *q = call->reply;
-    bool had = number_of(q, "raftkv_data_format") < STATE_FORMAT_3;
+    const struct commit *x =
+        commit_at(call->node->cluster, number_of(q, "raftkv_raft_applied_index"));
+    const struct state_header *h = x ? &x->after->facts->header : NULL;
     require(call, !has(q, "malformed"), text("a line is malformed: %s", string_of(q, "malformed")));
-    EACH_EARLIER(x, call) {
-        const struct state_header *h = &x->after->facts->header;
-        had |= number_of(q, "raftkv_leases") == h->leases &&
-               number_of(q, "raftkv_lock_waiters") == h->waiters &&
-               number_of(q, "raftkv_data_format") == state_format(h) &&
-               number_of(q, "raftkv_history_oldest_version") == h->floor;
-    }
-    require(call, had, "the cluster has never had that state");
-    require(call, core_had(call->node, call, core_gauges), "its Raft core was never in that state");
-    require(call, had_keys(call, number_of(q, "raftkv_keys")),
-            "the cluster has never had that many keys");
     require(call,
-            number_of(q, "raftkv_raft_applied_index") <= number_of(q, "raftkv_raft_commit_index"),
-            "an entry is applied before it is committed");
+            !has(q, "raftkv_raft_applied_index") || !h ||
+                (number_of(q, "raftkv_leases") == h->leases &&
+                 number_of(q, "raftkv_lock_waiters") == h->waiters &&
+                 number_of(q, "raftkv_data_format") == state_format(h) &&
+                 number_of(q, "raftkv_history_oldest_version") == h->floor),
+            "the applied entry has another state");
+    require(call, core_had(call->node, call, core_gauges), "its Raft core was never in that state");
+    require(call, had_keys(call, number_of(q, "raftkv_keys"), number_of(q, "raftkv_flushed_index")),
+            "the cluster has never had that many keys");
     require(call, number_of(q, "raftkv_voters_up") <= number_of(q, "raftkv_voters"),
             "more voters are up than exist");
     check_counters(call);

@@ -190,11 +190,11 @@ static unsigned keys_of(const struct commit *x)
 }
 
 /* The truth has neither the keys that a cluster holds without owning them, nor those of etcd's locks. */
-bool had_keys(const struct call *call, uint64_t count)
+bool had_keys(const struct call *call, uint64_t count, uint64_t index)
 {
-    bool had = count == 0 || world.plan.clusters > 1 || !world.plan.unbounded;
+    bool had = (count == 0 && index == 0) || world.plan.clusters > 1 || !world.plan.unbounded;
     EACH_EARLIER(x, call)
-        had = had || keys_of(x) == count;
+        had = had || (keys_of(x) == count && (index == 0 || index == x->index));
     return had;
 }
 
@@ -206,6 +206,7 @@ static void check_log(const struct call *call)
     const char *const names[CORE_FIELDS] = {[CORE_TERM] = "term",
                                             [CORE_FIRST] = http ? "first" : NULL,
                                             [CORE_SNAPSHOT] = http ? "snapshot" : NULL,
+                                            [CORE_APPLIED] = "applied",
                                             [CORE_COMMIT] = "commit",
                                             [CORE_LAST] = "last"};
     require(call, core_had(call->node, call, names), "its Raft core was never in that state");
@@ -242,7 +243,8 @@ static void check_node(const struct call *call)
     if (has(digest, "index"))
         claim(call, text("the digest at entry %" PRIu64, number_of(digest, "index")),
               text("%s+%s", string_of(digest, "value"), string_of(digest, "sessions")));
-    require(call, had_keys(call, number_of(q, "keys")), "the cluster has never had that many keys");
+    require(call, had_keys(call, number_of(q, "keys"), number_of(digest, "index")),
+            "the cluster has never had that many keys");
 }
 
 /* ---- health ---- */

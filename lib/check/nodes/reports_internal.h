@@ -8,7 +8,8 @@
 void require(const struct call *call, bool holds, const char *otherwise);
 bool says(const json_t *object, const char *name, const char *word);
 const struct commit *commit_at(const struct cluster *c, uint64_t index); /* or NULL */
-bool had_keys(const struct call *call, uint64_t count);
+/* Returns whether the cluster had that many keys, and had them at that index unless it is 0. */
+bool had_keys(const struct call *call, uint64_t count, uint64_t index);
 
 /* Iterates over the commits that the cluster had applied by the end of the call, from the latest one back. */
 #define EACH_EARLIER(x, call)                                                                      \
@@ -23,6 +24,7 @@ enum core_field {
     CORE_HAS_LEADER,
     CORE_FIRST,
     CORE_SNAPSHOT,
+    CORE_APPLIED, /* as the replica has heard it */
     CORE_COMMIT,
     CORE_DURABLE,
     CORE_LAST,

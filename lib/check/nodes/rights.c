@@ -189,6 +189,8 @@ void rights_register(void)
 {
     situation_add("rights: forbidden", true);
     situation_add("rights: unauthenticated", true);
+    situation_add("rights: a lookup is forbidden", true);
+    situation_add("rights: a lease is forbidden", true);
     situation_add("rights: a user's call is answered", true);
     situation_add("rights: a user tries to administer", true);
     situation_add("rights: a user's watch shows a change", true);
@@ -311,6 +313,27 @@ void rights_try_administration(void)
     }
 }
 
+/* Clients seldom meet an index or a lease beyond their rights by chance. */
+void rights_try_others_keys(void)
+{
+    static struct client user;
+    const struct users f = users_during(os_now(), os_now());
+    client_init(&user, "reader of all");
+    user.patient = true;
+    for (int i = 0; i < credential_count; i++)
+        if (credentials[i].secret && f.credential[i] == YES &&
+            users_allow(&f, credentials[i].user, READ, "", "") == NO)
+            user.pass = pass_of(i);
+    if (!user.pass)
+        return;
+    indexes_look_up_all(&user);
+    EACH_KEY(k, ALL_KEYS) {
+        const struct change *row = present(truth_head(k));
+        if (row && row->lease)
+            call_simply(&user, "lease", json_pack("{s:I}", "lease", (json_int_t)row->lease), false);
+    }
+}
+
 /* ---- checks ---- */
 
 static uint64_t leaderless_at[NODES_MAX];
@@ -366,6 +389,8 @@ void rights_judge_denial(const struct call *call, const char *error)
                  "%s; but %s cannot be refused as %s", call_shown(call), pass_shown(pass), error);
     call->client->denied = true;
     reach(text("rights: %s", error));
+    if (forbidden && is_one_of(call->kind->name, " lookup lease "))
+        reach(text("rights: a %s is forbidden", call->kind->name));
 }
 
 /* A read that may be stale is judged by the rights from the version on that it shows. */

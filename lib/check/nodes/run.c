@@ -173,8 +173,10 @@ static void prove_progress(void)
     await_that(PROMISE_PROGRESS, watcher_behind);
     await_that(PROMISE_PROGRESS, member_behind);
     recall_writes();
-    if (world.plan.auth)
+    if (world.plan.auth) {
         rights_try_administration();
+        rights_try_others_keys();
+    }
 }
 
 /* ---- the end ---- */
