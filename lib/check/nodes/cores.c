@@ -31,7 +31,6 @@ static void note(const struct raft *r)
                                n->starts,
                                {[CORE_TERM] = raft_term_current(r),
                                 [CORE_LEADS] = raft_state(r) == RAFT_LEADER,
-                                [CORE_HAS_LEADER] = raft_leader(r) != 0,
                                 [CORE_FIRST] = raft_first_index(r),
                                 [CORE_SNAPSHOT] = raft_snapshot_index(r),
                                 [CORE_APPLIED] = core->applied,

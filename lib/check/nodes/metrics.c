@@ -8,7 +8,6 @@
 static const char *const core_gauges[CORE_FIELDS] = {
     [CORE_TERM] = "raftkv_raft_term",
     [CORE_LEADS] = "raftkv_raft_is_leader",
-    [CORE_HAS_LEADER] = "raftkv_raft_has_leader",
     [CORE_FIRST] = "raftkv_raft_first_index",
     [CORE_SNAPSHOT] = "raftkv_raft_snapshot_index",
     [CORE_APPLIED] = "raftkv_raft_applied_index",

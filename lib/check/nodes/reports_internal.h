@@ -21,7 +21,6 @@ bool had_keys(const struct call *call, uint64_t count, uint64_t index);
 enum core_field {
     CORE_TERM,
     CORE_LEADS,
-    CORE_HAS_LEADER,
     CORE_FIRST,
     CORE_SNAPSHOT,
     CORE_APPLIED, /* as the replica has heard it */
