@@ -42,7 +42,7 @@ static void note(const struct raft *r)
         memcmp(last->fields, now.fields, sizeof(now.fields)) == 0)
         return;
     os_unbilled_begin();
-    if ((core->count & (core->count + 1)) == 0)
+    if (!core->moments || (core->count & (core->count + 1)) == 0)
         core->moments = mem_realloc(core->moments, (2 * core->count + 1) * sizeof(now));
     os_unbilled_end();
     core->moments[core->count++] = now;
