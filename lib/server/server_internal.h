@@ -420,7 +420,8 @@ bool shards_leave_to_others(const struct server *s, const struct api_request *q,
 /* Returns whether a token or password of that version may exist although this shard does not have it. */
 bool shards_may_lack(const struct server *s, const struct api_request *q, kv_version credential);
 /* Asks the owner of the first range, and ends the call with ERR_NOT_FOUND if that proves that it does not exist. */
-void shards_ask_for(struct server *s, struct api_call *call, kv_version credential);
+void shards_ask_for(struct server *s, struct api_call *call, enum api_op wanted,
+                    kv_version credential);
 bool shards_can_ask(const struct server *s);
 void shards_serve(struct server *s, struct api_call *call);
 void shard_change_serve(struct server *s, struct api_call *call);

@@ -119,7 +119,7 @@ shows() { as @a GET "$1" /metrics && grep -qx "$2" <<<"$http_body"; } # NODE LIN
     at b --token-file new.token shard list
     await answers 200 "$token" GET b1 /kv/x
     await answers 401 "$forged" GET b1 /kv/x
-    answers 401 "$forged" GET a1 /kv/x
+    await answers 401 "$forged" GET a1 /kv/x
     at a token revoke "$(cut -d_ -f2 <<<"$token")"
     pause_node a1
     answers 401 "$token" GET b1 /kv/x

@@ -161,7 +161,7 @@ static bool ask_first_shard(struct server *s, struct api_call *call)
     struct inner_call *inner = wait_begin(s, call);
     inner->call.finish = token_judged;
     call->guard.verified = true;
-    shards_ask_for(s, &inner->call, c->token);
+    shards_ask_for(s, &inner->call, call->request.op, c->token);
     return true;
 }
 

@@ -11,6 +11,8 @@
 enum {
     QUESTIONS_MAX = 16, /* at a time, because anybody can cause one */
     QUESTION_US = 1000000,
+    /* An adoption takes a shard for lost if neither its map nor a denial arrives in time. */
+    MAP_QUESTION_US = 100000,
 };
 
 struct question {
@@ -51,8 +53,10 @@ bool shards_can_ask(const struct server *s)
     return s->shards->questions < QUESTIONS_MAX && !s->shards->stopped;
 }
 
-void shards_ask_for(struct server *s, struct api_call *call, kv_version credential)
+void shards_ask_for(struct server *s, struct api_call *call, enum api_op wanted,
+                    kv_version credential)
 {
+    const uint64_t patience_us = wanted == API_SHARDS ? MAP_QUESTION_US : QUESTION_US;
     const struct question question = {call, credential};
     const struct api_request q = {
         .op = API_SHARD_SYNC,
@@ -60,6 +64,6 @@ void shards_ask_for(struct server *s, struct api_call *call, kv_version credenti
         .segment.given = true,
         .read.consistency = server_strong_consistency(s)};
     s->shards->questions++;
-    trip_begin(s->shards, call, &q, &(struct trip_plan){.until_us = clock_now_us() + QUESTION_US},
+    trip_begin(s->shards, call, &q, &(struct trip_plan){.until_us = clock_now_us() + patience_us},
                answered, mem_dup(&question, sizeof(question)));
 }
