@@ -4,6 +4,7 @@
 
 #include "lib/base/mem.h"
 #include "lib/check/nodes/etcd_internal.h"
+#include "lib/kv/mirror/mirror.h"
 
 enum { PATIENCE_S = 90, POLL_US = 200000, QUIET_MS = 3000, STOP_S = 6, RECALLS_MAX = 30 };
 
@@ -105,6 +106,24 @@ static const char *member_behind(void)
     return NULL;
 }
 
+/* A source that lacks space gives up the history that its standby needs. */
+static const char *standby_behind(void)
+{
+    EACH_CLUSTER(c) {
+        const struct cluster *source = c->source;
+        if ((c->role != MIRROR_COPYING && c->role != MIRROR_STANDBY) || c->stopped || !source ||
+            source->stopped || source->role != MIRROR_SOURCE || source->source != c ||
+            disk_was_full())
+            continue;
+        if (c->role == MIRROR_COPYING)
+            return text("cluster %c is still copying its source", c->name);
+        EACH_KEY(k, ALL_KEYS)
+            if (truth_head(k) && truth_head(k)->version > cluster_latest(c)->version)
+                return text("the standby %c lacks the last change of %s", c->name, key_name(k));
+    }
+    return NULL;
+}
+
 static json_t *lock_request(int key, int ttl_ms, int wait_ms)
 {
     return json_pack("{s:s,s:s,s:b,s:i,s:i}", "key", key_name(key), "value", "last", "if_absent",
@@ -172,6 +191,7 @@ static void prove_progress(void)
         etcd_prove_progress(&prober);
     await_that(PROMISE_PROGRESS, watcher_behind);
     await_that(PROMISE_PROGRESS, member_behind);
+    await_that(PROMISE_PROGRESS, standby_behind);
     recall_writes();
     if (world.plan.auth) {
         rights_try_administration();
