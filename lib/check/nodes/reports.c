@@ -236,6 +236,8 @@ static void check_node(const struct call *call)
     require(call,
             says(q, "state", "leader") == says(q, "leader", name) || says(q, "state", "removed"),
             "its state disagrees with its leader");
+    require(call, number_of(q, "commit") <= number_of(q, "last"),
+            "its log lacks a committed entry");
     check_log(call);
     require(call, number_of(q, "uptime_ms") * OS_MS <= longest_duration(call),
             "it is older than the run");
