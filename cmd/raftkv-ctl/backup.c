@@ -167,9 +167,7 @@ static bool run_for_shards(struct ctl *c, const struct backup_options *how, int 
     if (one_shard || len == 0 || (keep == 0 && how->path[len - 1] != '/'))
         return false;
     struct survey *v = survey_if_sharded(c, c->client, &err);
-    /* An earlier release has no map, but these errors leave open whether the store is sharded. */
-    if (err.code == ERR_UNAUTHENTICATED || err.code == ERR_UNREACHABLE || err.code == ERR_TIMEOUT ||
-        err.code == ERR_NO_LEADER) {
+    if (err.code != 0) {
         *status = status_of(c, err.code, &err);
         return true;
     }

@@ -68,6 +68,7 @@ struct doctor {
     struct api_mirror mirror;       /* its role is MIRROR_NONE if it is not known */
     const struct sighting *partner; /* an endpoint of the mirror's other cluster, or NULL */
     struct survey *shards;          /* NULL unless the store is sharded */
+    struct err no_map;              /* set if it is not known whether the store is sharded */
 
     struct buf *report;
     unsigned count;                  /* of findings */

@@ -22,7 +22,7 @@ enum {
 void doctor_survey_shards(struct doctor *d)
 {
     if (d->status.format >= 3)
-        d->shards = survey_of_store(&d->options.how, d->options.endpoints, NULL);
+        d->shards = survey_of_store(&d->options.how, d->options.endpoints, &d->no_map);
 }
 
 bool doctor_is_other_shard(const struct doctor *d, const struct sighting *s)
@@ -246,6 +246,8 @@ void doctor_examine_shards(struct doctor *d)
 {
     struct survey *v = d->shards;
     struct err what;
+    if (d->no_map.code != 0 && d->count == 0) /* any other finding probably names the cause */
+        doctor_find(d, "shards", d->no_map.text, "run raftkv-ctl doctor again");
     if (!v)
         return;
     if (survey_check_view(v, &what) != 0)

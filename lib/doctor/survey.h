@@ -64,7 +64,7 @@ void survey_add_named(struct survey *v, struct digest id);
 void survey_complete(struct survey *v);
 void survey_repeat(struct survey *v); /* the same, but asks all again */
 /* Returns a complete survey if the endpoints lead to a part of a sharded store, and otherwise NULL. It sets
- * `err`, which may be NULL, only if they give no map. */
+ * `err` only if it remains open whether the store is sharded. An earlier release has no shards. */
 struct survey *survey_of_store(const struct client_options *how, struct client *endpoints,
                                struct err *err);
 

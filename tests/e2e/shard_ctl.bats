@@ -2,6 +2,7 @@
 # Moves and backups of a sharded store with raftkv-ctl.
 
 load helper
+load backup
 load ctl_jobs
 load mirror
 load shard
@@ -74,6 +75,25 @@ load shard
     wait_ready d1
     run -4 at a mirror start --to "$(site_urls d)"
     mirror_is d '.role == "none"'
+}
+
+@test "no command takes a store whose map it cannot fetch for an unsharded one" {
+    two_clusters
+    move b --start m
+    start_site c 1
+    wait_ready c1
+    between silent:/shards a1
+    # shellcheck disable=SC2154 # set by between
+    export RAFTKV_ENDPOINTS=$via
+    run -0 raftkv-ctl --timeout 2s status
+    assert_output --partial 'warning: cannot tell whether the store is sharded'
+    run -4 raftkv-ctl --timeout 2s doctor
+    assert_output --partial 'cannot tell whether the store is sharded'
+    run ! raftkv-ctl --timeout 2s backup all/
+    assert_output --partial 'cannot tell whether the store is sharded'
+    run ! raftkv-ctl --timeout 2s mirror start --to "$(site_urls c)"
+    assert_output --partial 'cannot tell whether the store is sharded'
+    mirror_is c '.role == "none"'
 }
 
 @test "backup --keep keeps the newest backups of a sharded store" {

@@ -101,10 +101,13 @@ static int choose_source(struct start *s, struct sites *sites, struct err *err)
 static int check_source(const struct start *s, struct err *err)
 {
     const struct mirror_side *side = &s->source->mirror.side;
-    struct survey *shards = survey_if_sharded(s->c, s->source->client, NULL);
+    struct err why = {0};
+    struct survey *shards = survey_if_sharded(s->c, s->source->client, &why);
     const bool sharded = shards != NULL;
     char id[HEX128_BYTES];
     survey_free(shards);
+    if (why.code != 0)
+        return err_set(err, why.code, "the source: %s", why.text);
     if (sharded)
         return err_set(err, ERR_CONFLICT,
                        "the source is or has been a shard, and cannot have a standby");

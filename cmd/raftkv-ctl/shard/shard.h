@@ -34,7 +34,7 @@ static inline struct ctl *survey_ctl(const struct survey *v)
 int survey_add_all(struct survey *v, struct err *err);
 /* Fails if one of those endpoints has not answered, and belongs to no cluster of the survey. */
 int survey_check_endpoints(const struct survey *v, struct err *err);
-/* Returns a complete survey if the endpoints lead to a part of a sharded store, and otherwise NULL. */
+/* Calls survey_of_store with the command's timeout. */
 struct survey *survey_if_sharded(struct ctl *c, struct client *endpoints, struct err *err);
 /* Requests a change, and takes the response as the cluster's last answer. */
 int shard_change(struct ctl *c, struct shard *s, enum client_change how, const char *path,

@@ -248,7 +248,10 @@ int shard_list(struct survey *v, struct err *err)
 
 void print_shards(struct ctl *c)
 {
-    struct survey *v = survey_if_sharded(c, c->client, NULL);
+    struct err err = {0};
+    struct survey *v = survey_if_sharded(c, c->client, &err);
+    if (err.code != 0)
+        ctl_note("%s: warning: %s", c->command->name, err.text);
     if (!v)
         return;
     putchar('\n');
