@@ -118,11 +118,13 @@ static struct write_call *call_new(struct etcd_exchange *x, enum api_op op, body
 /* Ends the exchange unless `code`, the result of the translation, is 0 and the write may have this size. */
 static bool accepted(struct etcd_exchange *x, int code, const struct err *err, size_t bytes)
 {
+    if (code == 0 && bytes <= x->api->settings.request_bytes)
+        return true;
     if (code != 0)
         etcd_fail(x, GRPC_INVALID_ARGUMENT, err->text);
-    else if (bytes > x->api->settings.request_bytes)
+    else
         etcd_refuse(x, ETCD_REQUEST_TOO_LARGE);
-    return code == 0 && bytes <= x->api->settings.request_bytes;
+    return false;
 }
 
 /* A plain write would also succeed in format 2. */

@@ -59,6 +59,8 @@ refused() { # MESSAGE FLAG…
 }
 
 @test "requests that are too large get etcd's errors" {
+    own_nodes
+    NODE_PROGRAM=$RAFTKV_TEST_BIN/raftkv-node start_etcd_cluster 1
     check sizes
 }
 
