@@ -32,10 +32,16 @@ attempts() { # NODE
 # Makes these attempts in turn, and prints their statuses on one line.
 try() { attempts node1 | curl -sS --config - | xargs; }
 
-guesses() { seq 12 | sed "s/.*/$1 $2:guess-$RANDOM-&/"; } # HOST USER
+guesses() { seq "$3" | sed "s/.*/$1 $2:guess-$RANDOM-&/"; } # HOST USER COUNT
+
+# On a busy machine, the allowance recovers while a password is hashed. These guesses therefore do not await their verdicts.
+exhausts_allowance() { # HOST USER
+    [[ $(guesses "$@" 7 | attempts node1 | sed 's/^max-time=.*/max-time=2/' |
+        curl -s --parallel --parallel-immediate --config - 2>/dev/null) == *429* ]]
+}
 
 blocks_the_right_password() { # HOST USER
-    [[ $({ guesses "$@" && echo "$1 $2:$2-password"; } | try) == *'429 429' ]]
+    exhausts_allowance "$@" && [ "$(echo "$1 $2:$2-password" | try)" = 429 ]
 }
 
 @test "guessing is limited alike for users and unknown names, and locks out nobody else" {
@@ -44,12 +50,13 @@ blocks_the_right_password() { # HOST USER
     enable_auth
     token=$(with_password=1 make_user alice)
     with_password=1 make_user bob
-    assert_equal "$(printf '127.0.0.%s\n' '2 alice:alice-password' '3 alice:alice-password' | try)" '200 200'
+    assert_equal "$(printf '127.0.0.%s\n' {2,3}' alice:alice-password' '2 bob:bob-password' | try)" '200 200 200'
 
     assert_regex "$(seq 12 | sed 's/.*/127.0.0.2 alice:outdated/' | try)" '^(401 ){11}401$'
     for name in alice nobody; do
-        assert_regex "$(guesses 127.0.0.3 $name | try)" '^(401 ){5}.*429'
+        assert_equal "$(guesses 127.0.0.3 $name 5 | try)" '401 401 401 401 401'
     done
+    wait_until "$E2E_WAIT_SECONDS" exhausts_allowance 127.0.0.3 nobody
     wait_until "$E2E_WAIT_SECONDS" blocks_the_right_password 127.0.0.3 alice
     expect 200 alice:alice-password GET node1 /auth --interface 127.0.0.2
     expect 200 bob:bob-password GET node1 /auth --interface 127.0.0.3
