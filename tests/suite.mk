@@ -101,13 +101,16 @@ part_dropin = tests/compat/debian13_unpack.sh $(BUILD)/etcd-3.5 etcd-server etcd
 	tests/etcd/dropin.sh $(BUILD)/bin/raftkv-etcd && $(usual_programs) tests/etcd/run.sh --etcd --members 3 swap.sh
 part_debian13 = tests/compat/debian13.sh $(BUILD)
 part_package = tests/deploy/package.sh $(BUILD)
-# Together these run every test with each number of I/O threads, and under each sanitizer.
+# Together these run every test with each number of I/O threads, and under each sanitizer. A sanitizer
+# leaves a node too little time to absorb the pauses of a disk, so those parts keep their files in memory.
 e2e_of_variant = $(call run_e2e,E2E_WAIT_SECONDS=90 $(call programs_in,$(BUILD)/$(1),$(BUILD)/$(1)),!long,$(E2E_JOBS),$(2))
 e2e_share = $(shell printf '%s\n' $(e2e_files) | sed -n $(1)~$(2)p)
 part_e2e-release = E2E_IO_THREADS=0 $(part_e2e)
-$(foreach n,1 2,$(eval part_e2e-san-$(n) = E2E_IO_THREADS=1 $$(call e2e_of_variant,san,$$(call e2e_share,$(n),2))))
+$(foreach n,1 2,$(eval part_e2e-san-$(n) = \
+	unset TMPDIR && E2E_IO_THREADS=1 $$(call e2e_of_variant,san,$$(call e2e_share,$(n),2))))
 $(foreach n,1 2 3,$(eval part_e2e-tsan-$(n) = \
-	$$(submake) VARIANT=tsan all tools && E2E_IO_THREADS=3 $$(call e2e_of_variant,tsan,$$(call e2e_share,$(n),3))))
+	$$(submake) VARIANT=tsan all tools && \
+	unset TMPDIR && E2E_IO_THREADS=3 $$(call e2e_of_variant,tsan,$$(call e2e_share,$(n),3))))
 part_unit-tsan = $(submake) VARIANT=tsan units && $(call run_units,tsan,900)
 part_soak = $(again) soak N=$(N) SEED=$(SEED) SUBJECT="$(SUBJECT)"
 museum_shares := 1 2 3 4
