@@ -28,7 +28,7 @@ enum {
     ARGON_TAG_BYTES = 32,
     BCRYPT_HASH_BYTES = 60,
 
-    THREAD_NICENESS = 10,  /* a tenth of a contended core, so that logins slow down but go on */
+    THREAD_NICENESS = 5,   /* a quarter of a contended core, so that logins slow down but go on */
     WAIT_US_MAX = 5000000, /* a job that has not begun by then is dropped */
 };
 
