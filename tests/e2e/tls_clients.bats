@@ -162,6 +162,9 @@ EOT
 
 # ---- the programs against a cluster
 
+# A backup does not wait for a member that lags.
+backup_is_unanimous() { [[ $(raftkv-ctl --endpoints "$FIRST" backup - 2>&1 >/dev/null) == *'the same on 3 of 3 members' ]]; }
+
 @test "raftkv-ctl works with variables or options, and an address without a scheme means https" {
     raftkv-ctl put color blue
     run -0 without_tls raftkv-ctl --endpoints "localhost:${FIRST##*:}" --tls-ca "$TLS/ca.crt" get color \
@@ -171,8 +174,8 @@ EOT
     raftkv-ctl put large --file large
     raftkv-ctl get large | cmp - large
     raftkv-ctl health
-    run -0 raftkv-ctl --endpoints "$FIRST" backup backup.db
-    assert_output --partial 'the same on 3 of 3 members'
+    raftkv-ctl --endpoints "$FIRST" backup backup.db
+    wait_until "$E2E_WAIT_SECONDS" backup_is_unanimous
     raftkv-check backup backup.db
 }
 
