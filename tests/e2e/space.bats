@@ -20,13 +20,14 @@ caught_up() { # NODE
 }
 
 behind_a_slow_disk() { # FILE DELAY_MS
-    local victim peak
+    local victim peak count=4000
+    ! is_sanitized || count=600 # the memory is not judged then, and this still fills the write buffer four times
     start_cluster 3 --enable-faults --write-buffer 8MiB --read-cache 0
     victim=$(followers | head -n 1)
     post "$victim" /faults "{\"kind\":\"fsync-delay\",\"file\":\"$1\",\"delay_ms\":$2}"
     replied 200
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(leader_url)" --target leader -w put --keys 1000000 \
-        --key-order sequential --value-size 65536 -c 8 -n 4000 >/dev/null
+        --key-order sequential --value-size 65536 -c 8 -n $count >/dev/null
     peak=$(peak_mib "$victim")
     echo "peak: $peak MiB"
     is_sanitized || [ "$peak" -lt 160 ]
