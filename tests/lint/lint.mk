@@ -67,10 +67,10 @@ lint-tidy: $(sources:%.c=$(lint_out)/tidy/%.ok)
 $(lint_out)/tidy/%.ok: %.c .clang-tidy $(OUT)/flags
 	$(call tidy)
 
-# The path analysis of all files takes a quarter of an hour on two cores. `make lint` therefore repeats it only
+# The path analysis of all files takes half an hour on two cores. `make lint` therefore repeats it only
 # for the files that differ from the commit below, at which all of them passed it, and gives the others
 # the remaining checks. After `make lint-all` has passed on a later commit, name that one here.
-analysed_commit := 24088d9d
+analysed_commit := 78b940ad
 unchanged := $(filter $(shell tests/lint/unchanged.sh $(analysed_commit)),$(sources))
 lint-tidy-changed: $(patsubst %.c,$(lint_out)/tidy/%.ok,$(filter-out $(unchanged),$(sources))) \
 	$(unchanged:%.c=$(lint_out)/tidy-quick/%.ok)
