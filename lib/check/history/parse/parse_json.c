@@ -169,9 +169,9 @@ static bool read_batch(struct line *l, struct json_text *t)
 {
     if (!json_text_array(t, batched_item, l))
         return false;
-    struct history_item *items = l->parser->history->items + l->event.items;
     if (l->event.item_count == 0)
         return json_text_fail(t, "'ops' is empty");
+    struct history_item *items = l->parser->history->items + l->event.items;
     qsort(items, l->event.item_count, sizeof(*items), item_order);
     for (uint32_t i = 1; i < l->event.item_count; i++)
         if (items[i].key == items[i - 1].key)
