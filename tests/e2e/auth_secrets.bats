@@ -34,14 +34,14 @@ try() { attempts node1 | curl -sS --config - | xargs; }
 
 guesses() { seq "$3" | sed "s/.*/$1 $2:guess-$RANDOM-&/"; } # HOST USER COUNT
 
-# On a busy machine, the allowance recovers while a password is hashed. These guesses therefore do not await their verdicts.
-exhausts_allowance() { # HOST USER
-    [[ $(guesses "$@" 7 | attempts node1 | sed 's/^max-time=.*/max-time=2/' |
+# Makes seven guesses at once, because on a busy machine the allowance recovers while a password is hashed.
+exhausts_allowance() { # HOST USER SECONDS_TO_WAIT
+    [[ $(guesses "$1" "$2" 7 | attempts node1 | sed "s/^max-time=.*/max-time=$3/" |
         curl -s --parallel --parallel-immediate --config - 2>/dev/null) == *429* ]]
 }
 
 blocks_the_right_password() { # HOST USER
-    exhausts_allowance "$@" && [ "$(echo "$1 $2:$2-password" | try)" = 429 ]
+    exhausts_allowance "$@" 2 && [ "$(echo "$1 $2:$2-password" | try)" = 429 ]
 }
 
 @test "guessing is limited alike for users and unknown names, and locks out nobody else" {
@@ -55,8 +55,8 @@ blocks_the_right_password() { # HOST USER
     assert_regex "$(seq 12 | sed 's/.*/127.0.0.2 alice:outdated/' | try)" '^(401 ){11}401$'
     for name in alice nobody; do
         assert_equal "$(guesses 127.0.0.3 $name 5 | try)" '401 401 401 401 401'
+        exhausts_allowance 127.0.0.3 $name 60
     done
-    wait_until "$E2E_WAIT_SECONDS" exhausts_allowance 127.0.0.3 nobody
     wait_until "$E2E_WAIT_SECONDS" blocks_the_right_password 127.0.0.3 alice
     expect 200 alice:alice-password GET node1 /auth --interface 127.0.0.2
     expect 200 bob:bob-password GET node1 /auth --interface 127.0.0.3
