@@ -370,8 +370,7 @@ struct survey *survey_of_store(const struct client_options *how, struct client *
     struct shard *first;
     struct err why;
     int code = survey_add_first(v, endpoints, &first, &why);
-    if (code == ERR_UNAUTHENTICATED || code == ERR_UNREACHABLE || code == ERR_TIMEOUT ||
-        code == ERR_NO_LEADER)
+    if (code != 0 && code != ERR_UPGRADE_PENDING)
         err_set(err, code, "cannot tell whether the store is sharded: %s", why.text);
     if (code != 0 || v->list[0]->map->revision == 0) {
         survey_free(v);

@@ -82,18 +82,20 @@ load shard
     move b --start m
     start_site c 1
     wait_ready c1
-    between silent:/shards a1
-    # shellcheck disable=SC2154 # set by between
-    export RAFTKV_ENDPOINTS=$via
-    run -0 raftkv-ctl --timeout 2s status
-    assert_output --partial 'warning: cannot tell whether the store is sharded'
-    run -4 raftkv-ctl --timeout 2s doctor
-    assert_output --partial 'cannot tell whether the store is sharded'
-    run ! raftkv-ctl --timeout 2s backup all/
-    assert_output --partial 'cannot tell whether the store is sharded'
-    run ! raftkv-ctl --timeout 2s mirror start --to "$(site_urls c)"
-    assert_output --partial 'cannot tell whether the store is sharded'
-    mirror_is c '.role == "none"'
+    for fault in silent:/shards 'replace:"ranges":"rang'; do
+        between "$fault" a1
+        # shellcheck disable=SC2154 # set by between
+        export RAFTKV_ENDPOINTS=$via
+        run -0 raftkv-ctl --timeout 2s status
+        assert_output --partial 'warning: cannot tell whether the store is sharded'
+        run -4 raftkv-ctl --timeout 2s doctor
+        assert_output --partial 'cannot tell whether the store is sharded'
+        run ! raftkv-ctl --timeout 2s backup all/
+        assert_output --partial 'cannot tell whether the store is sharded'
+        run ! raftkv-ctl --timeout 2s mirror start --to "$(site_urls c)"
+        assert_output --partial 'cannot tell whether the store is sharded'
+        mirror_is c '.role == "none"'
+    done
 }
 
 @test "backup --keep keeps the newest backups of a sharded store" {
