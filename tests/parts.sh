@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the parts of a test run one after the other, and ends with the time of each and the skipped tests:
+# Runs the parts of a test run one after the other, and ends with the skipped and failed tests and the time of each:
 #
 #     parts.sh NAME COMMAND [NAME COMMAND]...
 #
@@ -55,12 +55,17 @@ run() { # NAME COMMAND RECORD: a part that passes leaves its skipped tests in th
     row "$1" $state $((SECONDS - began)) \
         "$(grep -aE '^(Files=|Result:)' "$dir/output" | sed 's/, *[0-9]* wallclock.*//' | paste -sd' ' -)"
     cat "$dir/new" >>"$dir/skipped"
+    [ $state = ok ] || grep -aE '^not ok |\(Wstat: ' "$dir/output" | head -n 20 | tr -s ' ' >>"$dir/failed"
     [ $state = ok ] && cp "$dir/new" "$3"
 }
 
 summary() {
     echo "=== skipped tests: $(wc -l <"$dir/skipped")"
     cat "$dir/skipped"
+    if [ -s "$dir/failed" ]; then
+        echo "=== failed tests, at most 20 lines for each part"
+        cat "$dir/failed"
+    fi
     echo "=== parts"
     cat "$dir/rows"
 }

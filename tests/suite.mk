@@ -34,7 +34,8 @@ checker = $(BUILD)/bin/raftkv-check
 programs_in = RAFTKV_BIN=$(abspath $(1)/bin) RAFTKV_TEST_BIN=$(abspath $(2)/bin) \
 	RAFTKV_TEST_TOOLS=$(abspath $(2)/tests/tools)
 usual_programs = $(call programs_in,$(BUILD),$(BUILD)/san)
-run_units = TMPDIR=$$(tests/scratch.sh) prove --timer -j$(JOBS) -e "tests/tap.sh timeout -k 10 $(or $(2),$(UNIT_SECONDS))" $(abspath $(call unit_programs,$(1)))
+run_units = TMPDIR=$$(tests/scratch.sh) prove --timer -j$(JOBS) --failures --comments \
+	-e "tests/tap.sh timeout -k 10 $(or $(2),$(UNIT_SECONDS))" $(abspath $(call unit_programs,$(1)))
 # The arguments are the settings of programs_in, the tags, the number of files at a time, and the files if not all.
 run_e2e = TMPDIR=$$(tests/scratch.sh) $(1) prove --timer -j$(3) --failures --comments \
 	-e "tests/tap.sh bats --tap --print-output-on-failure --filter-tags $(2)" $(or $(4),$(e2e_files))
@@ -64,7 +65,7 @@ part_shards = $(checker) shards --search
 test_parts := $(if $(unit_files),unit) $(call of_subject,races sim nodes explore mirror shards) $(if $(e2e_files),e2e)
 test:
 	$(if $(unit_files)$(e2e_files),,$(error no test has "$(SUBJECT)" in the name of its file))
-	+@$(call run_parts,build $(test_parts))
+	+@REPORT=$(BUILD)/reports/test.txt $(call run_parts,build $(test_parts))
 
 # --- make test-all. Each part needs only the part "build" before it.
 part_clang = $(submake) BUILD=$(BUILD)/clang CC=clang all units tools && \

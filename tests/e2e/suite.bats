@@ -45,6 +45,15 @@ ran() { assert_equal "$(xargs <build/ran)" "$1"; }
     run -1 prove -e 'tests/tap.sh cat missing' a.tap
 }
 
+@test "the end of a run names each failed test and its file" {
+    printf '1..2\nok 1 holds\nnot ok 2 breaks\n' >a.tap
+    REPORT=build/report run -1 tests/parts.sh one 'prove --failures -e "tests/tap.sh cat" a.tap'
+    run -0 cat build/report
+    assert_line 'not ok 2 breaks'
+    assert_line --regexp '^a\.tap .*Failed: 1'
+    refute_output --partial holds
+}
+
 @test "the check of words works without git" {
     tests/lint/words.sh
     echo 'FIX''ME' >note
