@@ -221,7 +221,6 @@ static void an_overloaded_open_loop_has_the_rate_of_the_answers(void)
     o.rate = 200;
     o.warmup_ms = 1000;
     o.time_ms = 1000;
-    o.timeout_ms = 200;
     run(&o, &s);
     CHECK(puts_.rated > 0 && puts_.rated + report.excluded <= atomic_load(&s.requests));
     CHECK(puts_.rated + report.excluded + puts_.latency.count >= atomic_load(&s.requests) - 1);

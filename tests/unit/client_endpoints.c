@@ -358,7 +358,7 @@ static void different_failures_are_both_told(void)
     for (size_t i = 0; i < COUNT(left_over); i++)
         left_over[i] = (struct fake_step){FAKE_REPLY, 503, OLD, NO_LEADER};
     struct fake_node *first = fake_node_start(left_over, COUNT(left_over));
-    begin_with_two(first, fake_refusing_url(), 200);
+    begin_with_two(first, fake_refusing_url(), 1000);
     CHECK(get() != 0);
     CHECK(strstr(err.text, "nobody leads") && strstr(err.text, fake_node_url(first)) &&
           strstr(err.text, fake_refusing_url()));

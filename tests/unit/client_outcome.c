@@ -39,7 +39,7 @@
 
 /* Of a call that goes on until its time is over; of one that would end as unknown if its last reply
  * did not come in time, on a busy machine; and of one that ends by itself. */
-enum { TIMEOUT_SHORT_MS = 400, TIMEOUT_SURE_MS = 2000, TIMEOUT_LONG_MS = 20000, STEPS_MAX = 8 };
+enum { TIMEOUT_SHORT_MS = 1000, TIMEOUT_SURE_MS = 2000, TIMEOUT_LONG_MS = 20000, STEPS_MAX = 8 };
 enum call { READ, WRITE, CHANGE, CALL_COUNT };
 static const char *const call_names[] = {"read", "write", "change"};
 

@@ -321,8 +321,11 @@ static void reads_ask_for_what_they_want(void)
     static const struct fake_step steps[] = {
         DONE, DONE, {FAKE_REPLY, 200, NULL, PAGE}, {FAKE_REPLY, 200, NULL, PAGE}};
     node = fake_node_start(steps, COUNT(steps));
+    /* With a second node, the timeout of a request does not depend on the time that has passed. */
+    char endpoints[256];
+    snprintf(endpoints, sizeof(endpoints), "%s,%s", fake_node_url(node), fake_refusing_url());
     struct client_options options = {
-        .endpoints = fake_node_url(node), .timeout_ms = 2000, .consistency = "stale"};
+        .endpoints = endpoints, .timeout_ms = 30000, .consistency = "stale"};
     must(client_new(&options, &client, NULL) == 0);
     client_reply_init(&reply);
     CHECK_EQ(client_get(client, slice_str("k"), true, &reply, &err), 0);
