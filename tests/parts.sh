@@ -55,7 +55,10 @@ run() { # NAME COMMAND RECORD: a part that passes leaves its skipped tests in th
     row "$1" $state $((SECONDS - began)) \
         "$(grep -aE '^(Files=|Result:)' "$dir/output" | sed 's/, *[0-9]* wallclock.*//' | paste -sd' ' -)"
     cat "$dir/new" >>"$dir/skipped"
-    [ $state = ok ] || grep -aE '^not ok |\(Wstat: ' "$dir/output" | head -n 20 | tr -s ' ' >>"$dir/failed"
+    if [ $state != ok ]; then
+        grep -a -m 20 '^not ok ' "$dir/output"
+        grep -aF '(Wstat: ' "$dir/output" | tr -s ' '
+    fi >>"$dir/failed"
     [ $state = ok ] && cp "$dir/new" "$3"
 }
 
@@ -63,7 +66,7 @@ summary() {
     echo "=== skipped tests: $(wc -l <"$dir/skipped")"
     cat "$dir/skipped"
     if [ -s "$dir/failed" ]; then
-        echo "=== failed tests, at most 20 lines for each part"
+        echo "=== failed tests (at most 20 of each part) and their files"
         cat "$dir/failed"
     fi
     echo "=== parts"
