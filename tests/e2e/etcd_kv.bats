@@ -21,6 +21,8 @@ check() { # CHECK
 }
 
 @test "etcd's limits hold on the leader and on a follower, and bad requests are named" {
+    unset E2E_DIR
+    start_etcd_cluster 3 --election-timeout 5s # under ThreadSanitizer, the largest write takes longer than the default
     check limits
 }
 

@@ -2,6 +2,7 @@
 import concurrent.futures
 import contextlib
 import json
+import os
 import sys
 import time
 import urllib.request
@@ -12,6 +13,7 @@ from etcd3.etcdrpc import rpc_pb2 as pb
 Code = grpc.StatusCode
 STEMS = {"Compact": "Compaction"}
 MIB = 1 << 20
+WAIT = int(os.environ.get("E2E_WAIT_SECONDS", 30))
 
 
 class Node:
@@ -20,11 +22,11 @@ class Node:
         self.channel = grpc.insecure_channel(
             address, [("grpc.enable_http_proxy", 0), ("grpc.max_receive_message_length", -1)])
 
-    def raw(self, method, wire, timeout=60):
+    def raw(self, method, wire, timeout=2 * WAIT):
         return self.channel.unary_unary("/etcdserverpb.KV/" + method)(wire, timeout=timeout)
 
     def __getattr__(self, method):
-        def call(timeout=60, **fields):
+        def call(timeout=2 * WAIT, **fields):
             stem = STEMS.get(method, method)
             wire = getattr(pb, stem + "Request")(**fields).SerializeToString()
             return getattr(pb, stem + "Response").FromString(self.raw(method, wire, timeout))
@@ -74,7 +76,7 @@ def refused(code, text, call, *arguments, **fields):
 
 
 def eventually(holds):
-    until = time.monotonic() + 30
+    until = time.monotonic() + WAIT
     while not holds():
         assert time.monotonic() < until, "the condition did not come to hold"
         time.sleep(0.02)
