@@ -70,7 +70,7 @@ static int take_health(void *health, const char *path, struct slice text)
     if (strcmp(path, "status") == 0) {
         h->ok = slice_compare(text, slice_str("ok")) == 0;
     } else if (strcmp(path, "writable") == 0) {
-        h->writable = slice_compare(text, slice_str("true")) == 0;
+        h->unwritable = slice_compare(text, slice_str("true")) != 0;
     } else if (strcmp(path, "warnings[0]") == 0) {
         err_set(&h->warning, ERR_CONFLICT, "%.*s", (int)text.len, (const char *)text.data);
     } else if (strncmp(path, "problems[", 9) == 0 && h->problem_count < DOCTOR_PROBLEMS_MAX) {
@@ -191,12 +191,12 @@ static bool examine_writes(struct doctor *d)
     }
     if (doctor_is_detached(d))
         return false;
-    if (!d->health.writable && mirror_takes_writes(d->mirror.side.role))
+    if (d->health.unwritable && mirror_takes_writes(d->mirror.side.role))
         err_set(&err, 0, "the leader %s reports that it is not writable", d->status.leader);
     else if (verify_progress(d, &err) == 0)
         return true;
     err_prefix(&err, "writes cannot commit");
-    if (d->health.writable || !said)
+    if (!d->health.unwritable || !said)
         doctor_find(d, "cluster", err.text,
                     "a majority of the voters must be connected and able to write to their "
                     "disks: see the other findings, and the logs of the members");

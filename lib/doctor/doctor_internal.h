@@ -46,7 +46,8 @@ enum topic {
 /* The leader's answer to GET /health. */
 struct leader_health {
     const struct sighting *leader; /* NULL if there is no leader or it did not answer */
-    bool ok, writable;
+    bool ok;
+    bool unwritable; /* the first release does not say */
     struct err warning;
     uint64_t version; /* the one that the leader has applied */
     size_t problem_count;

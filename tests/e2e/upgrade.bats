@@ -133,8 +133,11 @@ founder_keeps_format() { # COMMIT FORMAT
     holds '.format == 4'
 }
 
-@test "the live page shows members of c87eca1" {
+@test "doctor and the live page understand members of c87eca1" {
     start_release c87eca1
+    run "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" doctor
+    refute_output --partial 'writes cannot commit'
+    assert_output --partial 'node1'
     upgrade_node node1
     visit upgrade node1
 }
