@@ -49,9 +49,9 @@ int confirm_delete(struct err *err, const char *keys)
     return confirm_yes || !was_typed() ? 0 : ask(err);
 }
 
-int confirm_quietly(struct err *err, const char *consequence)
+int confirm_quietly(struct err *err, const char *consequence, bool always)
 {
-    if (confirm_yes || !was_typed())
+    if (confirm_yes || !(always || was_typed()))
         return 0;
     ctl_note("%s", consequence);
     return ask(err);

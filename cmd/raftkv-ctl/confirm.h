@@ -21,7 +21,7 @@ int confirm(struct err *err, const char *consequence, ...) __attribute__((format
 int confirm_always(struct err *err, const char *consequence);
 /* Like confirm, for a range delete, which a revert can undo for a while. `keys` completes "all keys". */
 int confirm_delete(struct err *err, const char *keys);
-/* For a change that can be undone: like confirm, but it prints nothing unless it asks. */
-int confirm_quietly(struct err *err, const char *consequence);
+/* For a change that can be undone: like confirm or confirm_always, but it prints nothing unless it asks. */
+int confirm_quietly(struct err *err, const char *consequence, bool always);
 
 #endif

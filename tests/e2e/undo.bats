@@ -193,7 +193,10 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     for key in k/a k/c; do at b put "$key" old; done
     head -c 1500000 /dev/zero | at b put k/b -
     at b backup other.db
-    run -7 raftkv-ctl revert --prefix k/ --from-backup other.db
+    run -2 raftkv-ctl revert --prefix k/ --from-backup other.db
+    assert_output --regexp 'the backup is of cluster.*nothing was changed; give --yes'
+    run -1 raftkv-ctl get k/a
+    run -7 raftkv-ctl revert --prefix k/ --from-backup other.db --yes
     assert_output --regexp 'the backup is of cluster.*"k/b" is left alone.*2 put'
 
     past=$(version)

@@ -52,6 +52,7 @@ struct planning {
     struct plan *plan; /* NULL in a dry run */
     struct key_progress progress;
     uint64_t counts[ACTIONS];
+    bool foreign; /* the backup is another cluster's, which may be a mistake */
 };
 
 /* A key with a lease may be a lock, which nothing tells from other such keys. It is therefore never created or deleted,
@@ -108,7 +109,7 @@ static int make_plan(struct ctl *c, struct selection keys, struct planning *p, s
     code = code ? code : rows_merge(&old, &now, plan_key, p, err);
     progress_end(&p->progress);
     if (code == 0 && revert_backup)
-        code = rows_judge_backup(&old, err);
+        code = rows_judge_backup(&old, &p->foreign, err);
     rows_release(&old);
     rows_release(&now);
     if (code == ERR_CROSS_SHARD)
@@ -157,7 +158,7 @@ static int prepare(struct ctl *c, struct selection keys, struct plan *plan, stru
     plan->at.leased = p.counts[ACTION_SKIP];
     code = code ? code : plan_finish(plan, client_cluster(c->client), err);
     describe(&p, text);
-    code = code || plan->at.steps == 0 ? code : confirm_quietly(err, text);
+    code = code || plan->at.steps == 0 ? code : confirm_quietly(err, text, p.foreign);
     if (code != 0 || plan->at.steps == 0)
         return code;
     if (plan->chunks > 1)

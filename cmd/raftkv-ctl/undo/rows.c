@@ -91,14 +91,17 @@ int rows_open_backup(struct rows *r, const char *path, struct err *err)
                                                                          : code;
 }
 
-int rows_judge_backup(const struct rows *r, struct err *err)
+int rows_judge_backup(const struct rows *r, bool *foreign, struct err *err)
 {
     char id[HEX128_BYTES];
     if (r->row.version == 0)
         return err_set(err, ERR_USAGE,
                        "nothing was changed, because the backup has none of these keys; to remove "
                        "them, use delete");
-    if (!r->map && strcmp(hex128(r->cluster, id), client_cluster(r->c->client)) != 0)
+    hex128(r->cluster, id);
+    *foreign = !r->map && strcmp(id, client_cluster(r->c->client)) != 0 &&
+               strcmp(id, r->c->reply.partner) != 0;
+    if (*foreign)
         ctl_note("%s: the backup is of cluster %s, and the endpoints lead to %s",
                  r->c->command->name, id, client_cluster(r->c->client));
     return 0;
