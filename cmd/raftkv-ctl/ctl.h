@@ -57,8 +57,8 @@ static inline struct slice ctl_body(const struct ctl *c)
 /* ---- auth.c ---- */
 
 extern const char *const ctl_accesses[]; /* ends with NULL */
-/* Finds out whether the cluster requires authentication. */
-int ctl_auth_enabled(struct ctl *c, struct client *cluster, bool *enabled, struct err *err);
+/* Finds out whether the cluster requires authentication, and if so fails for a user without the role admin. */
+int ctl_check_admin(struct ctl *c, struct client *cluster, bool *enabled, struct err *err);
 
 /* ---- complete.c ---- */
 

@@ -78,6 +78,9 @@ start_secure_site() { # SITE DIRECTORY_OF_ITS_AUTHORITY [AUTHORITIES_IT_TRUSTS]
     assert_output --partial -- --to-token-file
     run -6 at a --token-file shop.token mirror start --to "$(site_urls b)" --to-user former --to-password-file former.password
     mirror_is a '.role == "none"'
+    run -6 at a --token-file shop.token mirror start --to "$(site_urls b)" --to-token-file former.token
+    assert_output --partial "'shop' lacks the role admin"
+    RAFTKV_TOKEN_FILE=former.token mirror_is b '.role == "none"'
     for _ in first repeated; do
         at a mirror start --to "$(site_urls b)" --to-token-file former.token
     done

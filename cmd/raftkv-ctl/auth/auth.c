@@ -16,15 +16,22 @@ enum { BODY_BYTES = 16 * AUTH_BOUND_BYTES };
 
 const char *const ctl_accesses[] = {"read", "write", "readwrite", NULL};
 
-int ctl_auth_enabled(struct ctl *c, struct client *cluster, bool *enabled, struct err *err)
+int ctl_check_admin(struct ctl *c, struct client *cluster, bool *enabled, struct err *err)
 {
     struct reply_auth caller;
     int code = client_auth_read(cluster, REPLY_CALLER, NULL, &c->reply, &caller, err);
     if (code != 0)
         return code;
-    *enabled = caller.subjects->enabled;
+    const struct reply_subject *who = caller.subjects;
+    bool allowed = !who->enabled || who->member;
+    for (size_t i = 0; i < who->role_count; i++)
+        allowed |= strcmp(who->roles[i], AUTH_ADMIN_NAME) == 0;
+    *enabled = who->enabled;
+    if (!allowed)
+        code = err_set(err, ERR_FORBIDDEN, "'%s' lacks the role admin (%s)", who->name,
+                       c->reply.endpoint);
     reply_auth_release(&caller);
-    return 0;
+    return code;
 }
 
 static const char *new_password_file, *right_key, *right_start, *right_end;

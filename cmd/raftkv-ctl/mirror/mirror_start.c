@@ -133,16 +133,17 @@ static int check_target(const struct start *s, struct err *err)
     return m->broken ? err_set(err, ERR_CONFLICT, "the mirror cannot go on: %s", m->problem) : 0;
 }
 
-/* The copy replaces the target's users, and also whether it asks for them. */
+/* The copy replaces the target's users, and also whether it asks for them. The source must not refuse the
+ * caller after the target has begun to follow. */
 static int check_users(struct start *s, struct err *err)
 {
     bool source = false, target = false;
     if (s->standby.side.role != MIRROR_NONE)
         return 0;
-    int code = ctl_auth_enabled(s->c, s->target, &target, err);
+    int code = ctl_check_admin(s->c, s->target, &target, err);
     if (code != 0)
         return target_failed(code, err);
-    code = target ? ctl_auth_enabled(s->c, s->source->client, &source, err) : 0;
+    code = ctl_check_admin(s->c, s->source->client, &source, err);
     if (code != 0 || source || !target)
         return code;
     return err_set(err, ERR_CONFLICT,

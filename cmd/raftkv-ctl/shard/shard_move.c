@@ -125,7 +125,7 @@ static int check_newcomer(struct move *m, struct err *err)
     bool source = false, target = false;
     int code = client_text_from(m->target->client, m->target->at, "/metrics", &c->reply, err);
     bool used = code == 0 && shows_use(&c->reply.body);
-    code = code ? code : ctl_auth_enabled(c, m->target->client, &target, err);
+    code = code ? code : ctl_check_admin(c, m->target->client, &target, err);
     if (code != 0)
         return target_failed(code, err);
     if (used)
@@ -133,7 +133,7 @@ static int check_newcomer(struct move *m, struct err *err)
                                      "it has or has had keys, leases or indexes; give --to the "
                                      "endpoints of a new, empty cluster"),
                              err);
-    code = target ? ctl_auth_enabled(c, m->source->client, &source, err) : 0;
+    code = target ? ctl_check_admin(c, m->source->client, &source, err) : 0;
     if (code != 0 || source || !target)
         return code;
     return err_set(err, ERR_CONFLICT,
