@@ -232,10 +232,10 @@ is_unhealthy() { ! is_healthy "$1"; }
 }
 
 @test "the limits and the interval of progress notifications follow their flags" {
-    start_members 2 --max-request-bytes=10000000 --max-txn-ops=2 --watch-progress-notify-interval=100ms --election-timeout=2000
+    start_members 2 --max-request-bytes=10000000 --max-txn-ops=2 --watch-progress-notify-interval=100ms --election-timeout=10000
     printf '{"key":"YQ==","value":"%s"}' "$(head -c 9999000 /dev/zero | base64 -w0)" >large
-    status_is 200 - "$(url_of m1)/v3/kv/put" -d @large
-    status_is 200 - "$(url_of m2)/v3/kv/put" -d @large
+    status_is 200 - "$(url_of m1)/v3/kv/put" -d @large -H "Grpc-Timeout: ${E2E_WAIT_SECONDS}S"
+    status_is 200 - "$(url_of m2)/v3/kv/put" -d @large -H "Grpc-Timeout: ${E2E_WAIT_SECONDS}S"
     assert_equal "$(member_get m1 /v3/kv/range "${key[@]}" | jq '.kvs[0].value | length')" 13332000
     run -1 etcd_ctl txn <<<$'\nget a\nget b\nget c\n\n\n'
     assert_output --partial 'too many operations'
