@@ -152,6 +152,7 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     quiet=$(date --iso-8601=ns | tr , .)
     stop_node a1
     restart_node a1 --history-time 1h
+    wait_ready a1
     raftkv-ctl delete key
     run -9 raftkv-ctl revert key --to "$early"
     assert_equal "$(raftkv-ctl history key | cut -f 3-)" $'put\told\ndelete'
