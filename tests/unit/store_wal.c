@@ -539,6 +539,7 @@ static void test_rotten_proof(void)
     is_i64(scan_bytes(wal, HEADER + 5 * FRAME, &scan, &err), 0,
            "in the last transaction they are a torn tail");
     ok(scan.frames == 2 && scan.committed == 0, "and only what is before them counts");
+    ok(scan.torn, "its checksums tell it from a frame of an older generation");
 }
 
 /* Sectors are written whole, frames are not: a header of which the beginning is of an older frame,

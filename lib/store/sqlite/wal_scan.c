@@ -333,7 +333,7 @@ int wal_scan(const char *path, uint32_t page_bytes, struct wal_scan *out, struct
     while (frame_next(&s)) {
         uint32_t before[2] = {s.sum[0], s.sum[1]};
         if (!frame_good(&s, before) && !rot_undo(&s, before, out)) {
-            out->torn = frame_of_generation(&s);
+            out->torn = frame_of_generation(&s) || sum_goes_on(&s, before);
             if (commit_synced_behind(&s, out->frames, before))
                 code = err_set(err, ERR_CORRUPT,
                                "%s: frame %" PRIu64 " is damaged, and committed frames follow it: "
