@@ -111,7 +111,7 @@ $(foreach n,1 2,$(eval part_e2e-san-$(n) = \
 	unset TMPDIR && E2E_IO_THREADS=1 $$(call e2e_of_variant,san,$$(call e2e_share,$(n),2))))
 $(foreach n,1 2 3,$(eval part_e2e-tsan-$(n) = \
 	$$(submake) VARIANT=tsan all tools && \
-	unset TMPDIR && E2E_IO_THREADS=3 $$(call e2e_of_variant,tsan,$$(call e2e_share,$(n),3))))
+	unset TMPDIR && BATS_TEST_TIMEOUT=1800 E2E_IO_THREADS=3 $$(call e2e_of_variant,tsan,$$(call e2e_share,$(n),3))))
 part_unit-tsan = $(submake) VARIANT=tsan units && $(call run_units,tsan,900)
 part_soak = $(again) soak N=$(N) SEED=$(SEED) SUBJECT="$(SUBJECT)"
 museum_shares := 1 2 3 4

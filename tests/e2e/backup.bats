@@ -447,11 +447,10 @@ CASES
 }
 
 @test "check backup: every flipped byte is refused, and what restore refuses" {
-    local file stride=1
-    ! is_thread_sanitized || stride=61 # there, all bytes take more than ten minutes
+    local file
     one_node --data-format 2 # The work grows with the square of the size; backup_leases.bats samples format 3.
     ctl backup b.db
-    /usr/bin/python3 "$REPO/tests/e2e/flipped.py" "$RAFTKV_BIN/raftkv-check" b.db $stride
+    /usr/bin/python3 "$REPO/tests/e2e/flipped.py" "$RAFTKV_BIN/raftkv-check" b.db
     head -c -4096 b.db >short
     cat b.db b.db >long
     cp "$(data_dir_of node1)/kv.1.db" running

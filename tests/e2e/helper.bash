@@ -154,11 +154,10 @@ timed() {
 
 # A sanitizer's allocator and shadow memory exceed any bound that is meant for a release.
 is_sanitized() { grep -qE '__(a|t)san_init' "$RAFTKV_BIN/raftkv-node"; }
-is_thread_sanitized() { grep -q __tsan_init "$RAFTKV_BIN/raftkv-node"; }
 
 # Skips a test whose situation arises only at a speed that a node does not reach under ThreadSanitizer.
 needs_speed() { # WHAT
-    ! is_thread_sanitized || skip "ThreadSanitizer is too slow for $1"
+    ! grep -q __tsan_init "$RAFTKV_BIN/raftkv-node" || skip "ThreadSanitizer is too slow for $1"
 }
 
 # ---- ports: below the range of ephemeral ones, reserved for the life of this bats run
