@@ -267,6 +267,37 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     no_plans
 }
 
+@test "a script needs consent for the backup of another store, but not for that of a sibling or partner" {
+    two_clusters
+    at a backup whole.db
+    move b --start m
+    at a backup shards/
+    at a delete --all
+    at b revert apple --from-backup shards/shard1.db
+    at a revert pear --from-backup shards/shard2.db
+    assert_equal "$(at a ls | xargs)" 'apple pear'
+    at a delete --all
+    at b revert --all --from-backup whole.db
+    assert_equal "$(at a ls | xargs)" 'apple pear'
+
+    start_site c 1
+    start_site d 1
+    wait_ready c1 d1
+    at c mirror start --to "$(site_urls d)" --wait "${E2E_WAIT_SECONDS}s"
+    for file in whole.db shards/shard{1,2}.db; do
+        run -2 at c revert --all --from-backup "$file"
+        assert_output --regexp 'the backup is of cluster.*nothing was changed; give --yes'
+    done
+    assert_equal "$(at c ls)" ''
+    at c put apple mirrored
+    at c backup source.db
+    run -2 at a revert apple --from-backup source.db
+    at cd mirror switch
+    at d delete apple
+    at d revert apple --from-backup source.db
+    assert_equal "$(at a get apple) $(at d get apple)" '1 mirrored'
+}
+
 @test "folders, times and reverts agree with a model, with borders of shards inside folders" {
     start_site a 1
     start_site b 1

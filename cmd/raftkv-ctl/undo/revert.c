@@ -52,7 +52,7 @@ struct planning {
     struct plan *plan; /* NULL in a dry run */
     struct key_progress progress;
     uint64_t counts[ACTIONS];
-    bool foreign; /* the backup is another cluster's, which may be a mistake */
+    bool foreign; /* the backup is another store's, which may be a mistake */
 };
 
 /* A key with a lease may be a lock, which nothing tells from other such keys. It is therefore never created or deleted,

@@ -3,6 +3,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "cmd/raftkv-ctl/shard/shard.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/kv/range.h"
@@ -91,6 +92,18 @@ int rows_open_backup(struct rows *r, const char *path, struct err *err)
                                                                          : code;
 }
 
+/* A store keeps the id of its first cluster, which may have been backed up before it became a shard. */
+static bool is_of_sibling(const struct rows *r)
+{
+    struct survey *v = survey_new(r->c);
+    struct shard *s;
+    struct err why;
+    const bool same = survey_add_first(v, r->c->client, &s, &why) == 0 && s->map->revision > 0 &&
+                      digest_equal(s->map->store, r->map ? r->map->store : r->cluster);
+    survey_free(v);
+    return same;
+}
+
 int rows_judge_backup(const struct rows *r, bool *foreign, struct err *err)
 {
     char id[HEX128_BYTES];
@@ -99,8 +112,8 @@ int rows_judge_backup(const struct rows *r, bool *foreign, struct err *err)
                        "nothing was changed, because the backup has none of these keys; to remove "
                        "them, use delete");
     hex128(r->cluster, id);
-    *foreign = !r->map && strcmp(id, client_cluster(r->c->client)) != 0 &&
-               strcmp(id, r->c->reply.partner) != 0;
+    *foreign = strcmp(id, client_cluster(r->c->client)) != 0 &&
+               strcmp(id, r->c->reply.partner) != 0 && !is_of_sibling(r);
     if (*foreign)
         ctl_note("%s: the backup is of cluster %s, and the endpoints lead to %s",
                  r->c->command->name, id, client_cluster(r->c->client));

@@ -34,7 +34,7 @@ struct rows {
     struct row row;
 };
 int rows_open_backup(struct rows *r, const char *path, struct err *err);
-/* Call it after reading all rows. Says so if the backup is another cluster's, and fails if it had no row. */
+/* Call it after reading all rows. Says so if the backup is another store's, and fails if it had no row. */
 int rows_judge_backup(const struct rows *r, bool *foreign, struct err *err);
 void rows_release(struct rows *r);
 /* Sets `*row` to the next row, which is valid until the next call, or to NULL at the end. */
