@@ -92,6 +92,25 @@ answers() { # STATUS WHO METHOD NODE PATH [ARGUMENT…]
 
 shows() { as @a GET "$1" /metrics && grep -qx "$2" <<<"$http_body"; } # NODE LINE
 
+@test "a move by a user without the role admin changes neither cluster" {
+    local site
+    for site in a b; do
+        start_secure_site $site --tls-member-names a.example,b.example
+    done
+    at a auth enable >admin.token
+    export RAFTKV_TOKEN_FILE=admin.token
+    at a user add watcher
+    at a user grant watcher monitor
+    at a token create watcher >watcher.token
+    RAFTKV_TOKEN_FILE=watcher.token run -6 move b --start m
+    assert_output --partial admin
+    for site in a b; do
+        answers 200 @$site GET ${site}1 /shards
+        jq -e '.revision == 0' <<<"$http_body"
+    done
+    move b --start m
+}
+
 @test "a shard that has missed a token does not call it unknown" {
     local site token forged
     for site in a b; do
