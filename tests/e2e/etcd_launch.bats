@@ -189,8 +189,8 @@ END
     etcd_ctl auth enable
     RAFTKV_PASSWORD=secret "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of m2)" --user root backup copy
     member_get m1 / | grep -i '<!doctype html'
-    member_get m1 /debug/cluster -u root:secret >views
-    assert_equal "$(jq '[.members[] | select(.view)] | length' views)" 3
+    sees_all() { [ "$(member_get m1 /debug/cluster -u root:secret | jq '[.members[] | select(.view)] | length')" = 3 ]; }
+    wait_until "$E2E_WAIT_SECONDS" sees_all
     status_is 401 - "$(url_of m1)/debug/cluster"
     RAFTKV_PASSWORD=secret run -4 "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of m1)" --user root -o json doctor
     assert_equal "$(member_get m1 /debug/doctor -u root:secret)" "$output"
@@ -232,7 +232,8 @@ is_unhealthy() { ! is_healthy "$1"; }
 }
 
 @test "the limits and the interval of progress notifications follow their flags" {
-    start_members 2 --max-request-bytes=10000000 --max-txn-ops=2 --watch-progress-notify-interval=100ms --election-timeout=10000
+    start_members 2 --max-request-bytes=10000000 --max-txn-ops=2 --watch-progress-notify-interval=100ms \
+        --election-timeout=$((E2E_WAIT_SECONDS * 1000 / 3))
     printf '{"key":"YQ==","value":"%s"}' "$(head -c 9999000 /dev/zero | base64 -w0)" >large
     status_is 200 - "$(url_of m1)/v3/kv/put" -d @large -H "Grpc-Timeout: ${E2E_WAIT_SECONDS}S"
     status_is 200 - "$(url_of m2)/v3/kv/put" -d @large -H "Grpc-Timeout: ${E2E_WAIT_SECONDS}S"

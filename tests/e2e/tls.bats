@@ -301,7 +301,8 @@ has_expired() { ! openssl x509 -in "$1.crt" -noout -checkend 0 >/dev/null; }
     soon '200$' alice node2 /kv/color -X PUT -d blue
     expect "Location: $(https_of node1)/kv/k" alice node2 '/kv/k?redirect' -X PUT -d v -i
     expect '"name":"node3".*200$' alice node2 /members/node3/node
-    as alice node2 /debug/cluster | head -c -3 | jq -e '[.members[].view | select(.)] | length == 3'
+    sees_all() { [ "$(as alice node2 /debug/cluster | head -c -3 | jq '[.members[].view | select(.)] | length')" = 3 ]; }
+    wait_until "$E2E_WAIT_SECONDS" sees_all
     expect 'must begin with https.*400$' alice node1 /members --json "{\"name\":\"n\",\"url\":\"$(url_of node1)\"}"
     start_tls node4 "${mutual[@]}" --join "$(https_of node2)"
     expect 'blue.*200$' alice node4 /kv/color
