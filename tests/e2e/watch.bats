@@ -6,7 +6,8 @@ load cluster
 
 setup_file() {
     export E2E_DIR=$BATS_FILE_TMPDIR
-    three_nodes --enable-faults --max-value-size 2MiB --election-timeout 1s
+    # A leader that needs longer than the election timeout for a large value steps down, which ends its watches.
+    three_nodes --enable-faults --max-value-size 2MiB --election-timeout "$(is_sanitized && echo 5s || echo 2s)"
 }
 
 teardown() {
