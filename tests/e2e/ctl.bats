@@ -322,7 +322,7 @@ usage_error() { # what the line must name, arguments…
 
 @test "the longest bounds: each page goes on behind the last" {
     local base i
-    local -x RAFTKV_TIMEOUT=${E2E_WAIT_SECONDS}s # a page has 6 MiB in JSON
+    local -x RAFTKV_TIMEOUT=30s # a page has 6 MiB in JSON
     base=$(head -c 4095 /dev/zero | tr '\0' k)
     head -c $((1 << 20)) /dev/zero >"$BATS_TEST_TMPDIR/value"
     for i in 1 2 3 4; do # a page each

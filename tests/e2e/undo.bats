@@ -13,7 +13,7 @@ setup() {
     # shellcheck disable=SC2034 # read by the teardown of ctl_jobs.bash
     started=()
     cd "$BATS_TEST_TMPDIR" && mkdir plans
-    export RAFTKV_ENDPOINTS RAFTKV_TIMEOUT=${E2E_WAIT_SECONDS}s TMPDIR=$PWD/plans PATH=$RAFTKV_BIN:$PATH
+    export RAFTKV_ENDPOINTS RAFTKV_TIMEOUT=30s TMPDIR=$PWD/plans PATH=$RAFTKV_BIN:$PATH
 }
 
 one_node() {
