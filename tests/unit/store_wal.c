@@ -540,6 +540,9 @@ static void test_rotten_proof(void)
            "in the last transaction they are a torn tail");
     ok(scan.frames == 2 && scan.committed == 0, "and only what is before them counts");
     ok(scan.torn, "its checksums tell it from a frame of an older generation");
+    memset(wal + HEADER + 2 * FRAME, 0, 512);
+    ok(scan_bytes(wal, HEADER + 5 * FRAME, &scan, &err) == 0 && scan.frames == 2 && scan.torn,
+       "if they are lost too, the salts of the later frames do");
 }
 
 /* Sectors are written whole, frames are not: a header of which the beginning is of an older frame,

@@ -47,7 +47,8 @@ struct scan {
     uint8_t salts[8];
     uint32_t sum[2];
     uint8_t *frame;
-    size_t read; /* bytes read of the frame; short only at the end of the file */
+    size_t read;      /* bytes read of the frame; short only at the end of the file */
+    bool ours_behind; /* the first bad frame or a later one has the salts of this generation */
 };
 
 static void sum_add(struct scan *s, const uint8_t *p, size_t len)
@@ -267,6 +268,7 @@ static bool commit_synced_behind(struct scan *s, uint64_t frame, const uint32_t 
     memcpy(computed, s->sum, sizeof(computed));
     for (uint64_t first = frame;; frame++) {
         bool ours = frame_of_generation(s);
+        s->ours_behind |= ours;
         /* If only a frame's salts are corrupt, the next frame still continues its checksums. */
         if (frame > first && ours && (commit || (salts_only && sum_goes_on(s, before))))
             return true;
@@ -339,6 +341,7 @@ int wal_scan(const char *path, uint32_t page_bytes, struct wal_scan *out, struct
                                "%s: frame %" PRIu64 " is damaged, and committed frames follow it: "
                                "acknowledged log entries are lost",
                                path, out->frames + 1);
+            out->torn |= s.ours_behind;
             break;
         }
         out->frames++;

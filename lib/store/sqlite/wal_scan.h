@@ -27,9 +27,9 @@
 #include "lib/base/err.h"
 
 struct wal_scan {
-    uint64_t frames;    /* consecutive valid frames from the beginning */
-    uint64_t committed; /* of these, the frames up to the last commit frame, which SQLite uses */
-    bool torn; /* an invalid frame follows whose salts or checksums are this generation's */
+    uint64_t frames;     /* consecutive valid frames from the beginning */
+    uint64_t committed;  /* of these, the frames up to the last commit frame, which SQLite uses */
+    bool torn;           /* what follows them has salts or checksums of this generation */
     uint64_t rotten_bit; /* offset of a bit to repair before scanning again; 0 if none */
 };
 
