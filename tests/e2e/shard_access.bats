@@ -103,7 +103,8 @@ shows() { as @a GET "$1" /metrics && grep -qx "$2" <<<"$http_body"; } # NODE LIN
     at a user grant watcher monitor
     at a token create watcher >watcher.token
     RAFTKV_TOKEN_FILE=watcher.token run -6 move b --start m
-    assert_output --partial admin
+    assert_output --partial "'watcher' lacks the role admin"
+    refute_output --partial 'cannot be undone'
     for site in a b; do
         answers 200 @$site GET ${site}1 /shards
         jq -e '.revision == 0' <<<"$http_body"

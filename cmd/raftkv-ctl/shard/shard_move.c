@@ -133,7 +133,7 @@ static int check_newcomer(struct move *m, struct err *err)
                                      "it has or has had keys, leases or indexes; give --to the "
                                      "endpoints of a new, empty cluster"),
                              err);
-    code = target ? ctl_check_admin(c, m->source->client, &source, err) : 0;
+    code = ctl_check_admin(c, m->source->client, &source, err);
     if (code != 0 || source || !target)
         return code;
     return err_set(err, ERR_CONFLICT,
