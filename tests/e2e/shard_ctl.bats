@@ -80,6 +80,7 @@ load shard
 @test "no command takes a store whose map it cannot fetch for an unsharded one" {
     two_clusters
     move b --start m
+    at b backup --shard b.db
     start_site c 1
     wait_ready c1
     for fault in silent:/shards 'replace:"ranges":"rang'; do
@@ -95,6 +96,8 @@ load shard
         run ! raftkv-ctl --timeout 2s mirror start --to "$(site_urls c)"
         assert_output --partial 'cannot tell whether the store is sharded'
         mirror_is c '.role == "none"'
+        run ! raftkv-ctl --timeout 2s revert pear --from-backup b.db
+        assert_output --partial 'cannot tell whether the backup is of this store'
     done
 }
 

@@ -93,15 +93,18 @@ int rows_open_backup(struct rows *r, const char *path, struct err *err)
 }
 
 /* A store keeps the id of its first cluster, which may have been backed up before it became a shard. */
-static bool is_of_sibling(const struct rows *r)
+static int compare_stores(const struct rows *r, bool *foreign, struct err *err)
 {
     struct survey *v = survey_new(r->c);
     struct shard *s;
     struct err why;
-    const bool same = survey_add_first(v, r->c->client, &s, &why) == 0 && s->map->revision > 0 &&
-                      digest_equal(s->map->store, r->map ? r->map->store : r->cluster);
+    int code = survey_add_first(v, r->c->client, &s, &why);
+    *foreign = code != 0 || s->map->revision == 0 ||
+               !digest_equal(s->map->store, r->map ? r->map->store : r->cluster);
     survey_free(v);
-    return same;
+    if (code == 0 || code == ERR_UPGRADE_PENDING) /* an earlier release has no shards */
+        return 0;
+    return err_set(err, code, "cannot tell whether the backup is of this store: %s", why.text);
 }
 
 int rows_judge_backup(const struct rows *r, bool *foreign, struct err *err)
@@ -112,12 +115,13 @@ int rows_judge_backup(const struct rows *r, bool *foreign, struct err *err)
                        "nothing was changed, because the backup has none of these keys; to remove "
                        "them, use delete");
     hex128(r->cluster, id);
-    *foreign = strcmp(id, client_cluster(r->c->client)) != 0 &&
-               strcmp(id, r->c->reply.partner) != 0 && !is_of_sibling(r);
-    if (*foreign)
+    *foreign =
+        strcmp(id, client_cluster(r->c->client)) != 0 && strcmp(id, r->c->reply.partner) != 0;
+    int code = *foreign ? compare_stores(r, foreign, err) : 0;
+    if (code == 0 && *foreign)
         ctl_note("%s: the backup is of cluster %s, and the endpoints lead to %s",
                  r->c->command->name, id, client_cluster(r->c->client));
-    return 0;
+    return code;
 }
 
 static int keep_row(void *rows, const struct row *row)
