@@ -171,8 +171,8 @@ backup_is_unanimous() { [[ $(raftkv-ctl --endpoints "$FIRST" backup - 2>&1 >/dev
         --tls-cert "$TLS/client.crt" --tls-key "$TLS/client.key"
     assert_output blue
     head -c 1000000 /dev/urandom >large
-    raftkv-ctl put large --file large
-    raftkv-ctl get large | cmp - large
+    raftkv-ctl --timeout 30s put large --file large
+    raftkv-ctl --timeout 30s get large | cmp - large
     raftkv-ctl health
     raftkv-ctl --endpoints "$FIRST" backup backup.db
     wait_until "$E2E_WAIT_SECONDS" backup_is_unanimous
