@@ -7,7 +7,8 @@ load cluster
 setup_file() {
     export E2E_DIR=$BATS_FILE_TMPDIR
     # A leader that needs longer than the election timeout for a large value steps down, which ends its watches.
-    three_nodes --enable-faults --max-value-size 2MiB --election-timeout "$(is_sanitized && echo 5s || echo 2s)"
+    # With a much longer timeout, stalled readers are disconnected before an isolated leader ends their streams.
+    three_nodes --enable-faults --max-value-size 2MiB --election-timeout 2s
 }
 
 teardown() {
