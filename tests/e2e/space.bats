@@ -251,7 +251,6 @@ deleted_values() { # NODE COUNT
 }
 
 @test "overwrites of one large value wait for the space that the node frees, and it says that the history is short" {
-    needs_speed 'freeing space within the 4 s that a write waits for it'
     small_disk 200
     start_node node1 --data-dir "$small/data"
     wait_ready
