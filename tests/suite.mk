@@ -104,7 +104,9 @@ part_debian13 = tests/compat/debian13.sh $(BUILD)
 part_package = tests/deploy/package.sh $(BUILD)
 # Together these run every test with each number of I/O threads, and under each sanitizer. A sanitizer
 # leaves a node too little time to absorb the pauses of a disk, so those parts keep their files in memory.
-e2e_of_variant = $(call run_e2e,E2E_WAIT_SECONDS=90 $(call programs_in,$(BUILD)/$(1),$(BUILD)/$(1)),!long,$(E2E_JOBS),$(2))
+# Under ThreadSanitizer a test needs a core to itself, or the programs run into their own time limits.
+e2e_of_variant = $(call run_e2e,E2E_WAIT_SECONDS=90 $(call programs_in,$(BUILD)/$(1),$(BUILD)/$(1)),!long,$(if \
+	$(filter tsan,$(1)),$(JOBS),$(E2E_JOBS)),$(2))
 e2e_share = $(shell printf '%s\n' $(e2e_files) | sed -n $(1)~$(2)p)
 part_e2e-release = E2E_IO_THREADS=0 $(part_e2e)
 $(foreach n,1 2,$(eval part_e2e-san-$(n) = \
