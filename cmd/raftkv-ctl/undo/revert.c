@@ -115,7 +115,7 @@ static int make_plan(struct ctl *c, struct selection keys, struct planning *p, s
     if (code == ERR_CROSS_SHARD)
         err_prefix(err, "give a time instead of a version");
     if (code == ERR_COMPACTED)
-        err_prefix(err, "nothing was changed; use --from-backup for an older state");
+        err_prefix(err, "nothing was changed; choose a later state, or use --from-backup");
     return code;
 }
 
