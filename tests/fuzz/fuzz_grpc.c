@@ -4,6 +4,7 @@
  * requests are streamed. No connection and no call may be left.
  */
 #include <arpa/inet.h>
+#include <errno.h>
 #include <netinet/in.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -171,7 +172,9 @@ static void visit(const uint8_t *data, size_t size)
                              .sin_port = htons(grpc_server_port(server)),
                              .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     int fd = socket(AF_INET, SOCK_STREAM, 0);
-    FUZZ_CHECK(fd >= 0 && connect(fd, (struct sockaddr *)&to, sizeof(to)) == 0);
+    FUZZ_CHECK(fd >= 0);
+    /* The timer of libFuzzer can interrupt the call, and the connection is then made all the same. */
+    FUZZ_CHECK(connect(fd, (struct sockaddr *)&to, sizeof(to)) == 0 || errno == EINTR);
     holds = choice & 2;
     streamed = choice & 4;
     came = false;
