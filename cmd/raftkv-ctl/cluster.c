@@ -135,10 +135,10 @@ static const struct opt upgrade_options[] = {
      .type = OPT_UINT,
      .value = &new_format,
      .argument = "N",
-     .help = "format to switch to; version 0.2.0 can read format 3",
+     .help = "format to switch to; version 0.3.0 reads the formats up to 4",
      .min = STATE_FORMAT_3,
      .max = STATE_FORMAT_LATEST,
-     .fallback = "4"},
+     .fallback = "5"},
 };
 
 static int run_upgrade(struct ctl *c, int argc, const char *const *argv)

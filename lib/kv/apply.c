@@ -169,6 +169,17 @@ static void upgrade(struct draft *d, bool blank)
     };
 }
 
+/* Format 3 has kept no record of the events that it trimmed. Later switches leave the history as it is. */
+static void raise_format(struct state_header *h, uint64_t format)
+{
+    uint64_t former = h->format;
+    if (former >= format)
+        return;
+    h->format = format;
+    if (former < STATE_FORMAT_4)
+        state_history_begins(h);
+}
+
 static void run(struct draft *d, struct entry *e, const struct command *c,
                 struct apply_result *result)
 {
@@ -192,10 +203,7 @@ static void run(struct draft *d, struct entry *e, const struct command *c,
     case COMMAND_PREFER: zone_prefer(&d->header, c->zone); break;
     case COMMAND_UPGRADE:
         upgrade(d, c->blank_index > 0 && c->blank_index + 1 == e->index);
-        if (d->header.format < c->format) {
-            d->header.format = c->format;
-            state_history_begins(&d->header);
-        }
+        raise_format(&d->header, c->format);
         result->version = d->version;
         break;
     case COMMAND_TICK:

@@ -43,7 +43,13 @@ struct row {
 /* The longest key in the system table, which holds rows that clients cannot see; see draft_internal.h. */
 enum { SYSTEM_KEY_BYTES = LIMIT_KEY_BYTES + 288 };
 
-enum { STATE_FORMAT_2 = 2, STATE_FORMAT_3 = 3, STATE_FORMAT_4 = 4, STATE_FORMAT_LATEST = 4 };
+enum {
+    STATE_FORMAT_2 = 2,
+    STATE_FORMAT_3 = 3,
+    STATE_FORMAT_4 = 4,
+    STATE_FORMAT_5 = 5,
+    STATE_FORMAT_LATEST = STATE_FORMAT_5,
+};
 /* The message of ERR_UPGRADE_PENDING. */
 #define STATE_UPGRADE_ADVICE                                                                       \
     "this needs data format 3, but the cluster still uses format 2; run 'raftkv-ctl upgrade'"

@@ -5,7 +5,9 @@
  *   requested --> asking --all can--> proposed --applied--> answered
  *                   '--one cannot, or the members have changed--> refused
  *
- * A new cluster skips the asking, because its founders have just told each other what they can do.
+ * A new cluster skips the asking, because its founders have just told each other what they can do. A majority
+ * suffices to found a cluster of raftkv-etcd, so there the leader asks, and takes the latest format that all who
+ * answer have.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -46,7 +48,7 @@ struct upgrade {
 
 void upgrade_hello_headers(const struct member *me, struct reply *reply)
 {
-    static const char *const names[] = {[STATE_FORMAT_2] = "2", "3", "4"};
+    static const char *const names[] = {[STATE_FORMAT_2] = "2", "3", "4", "5"};
     _Static_assert(sizeof(names) / sizeof(names[0]) == STATE_FORMAT_LATEST + 1, "each has a name");
     reply_header(reply, FORMAT_HEADER, names[STATE_FORMAT_LATEST]);
     if (me->dropin)
@@ -181,8 +183,12 @@ static void member_answered(void *argument, const struct http_result *result)
     struct upgrade *u = q->upgrade;
     struct err *obstacle = u->obstacle.code == 0 ? &u->obstacle : NULL;
     struct hello h;
-    if (result->code != 0 || result->status != 200 || hello_decode(result->body, &h, NULL) != 0 ||
-        h.id != q->member.id) {
+    if (!u->call) {
+        uint64_t known = format_in(result, FORMAT_HEADER);
+        if (known >= STATE_FORMAT_4 && known < u->format) /* no release of raftkv-etcd has less */
+            u->format = known;
+    } else if (result->code != 0 || result->status != 200 ||
+               hello_decode(result->body, &h, NULL) != 0 || h.id != q->member.id) {
         err_set(obstacle, ERR_CONFLICT,
                 "not upgraded: %s does not answer at %s, so its release is unknown; start that "
                 "member, or remove it",
@@ -208,21 +214,10 @@ static struct upgrade *begin(struct member *me, struct api_call *call, uint64_t 
     return u;
 }
 
-void member_upgrade(struct member *me, struct api_call *call)
+static void ask_members(struct upgrade *u, uint32_t ask_ms)
 {
+    struct member *me = u->member;
     const struct raft_configuration *c = &replica_membership(me->replica)->configuration;
-    uint64_t timeout_ms = call->request.timeout_ms, format = call->request.change.format;
-    uint32_t ask_ms =
-        (uint32_t)(timeout_ms / 2 < UPGRADE_ASK_MS ? timeout_ms / 2 + 1 : UPGRADE_ASK_MS);
-    if (state_format(replica_header(me->replica)) >= format) {
-        member_report_status(me, call);
-        return;
-    }
-    if (me->upgrade) {
-        api_refuse(call, ERR_OVERLOADED, "another request for the upgrade is in progress");
-        return;
-    }
-    struct upgrade *u = begin(me, call, format, timeout_ms);
     u->configuration = c->index;
     for (uint32_t i = 0; i < c->count; i++) {
         if (c->members[i].id == me->id)
@@ -234,6 +229,22 @@ void member_upgrade(struct member *me, struct api_call *call)
     }
     if (u->unanswered == 0)
         decide(u);
+}
+
+void member_upgrade(struct member *me, struct api_call *call)
+{
+    uint64_t timeout_ms = call->request.timeout_ms, format = call->request.change.format;
+    uint32_t ask_ms =
+        (uint32_t)(timeout_ms / 2 < UPGRADE_ASK_MS ? timeout_ms / 2 + 1 : UPGRADE_ASK_MS);
+    if (state_format(replica_header(me->replica)) >= format) {
+        member_report_status(me, call);
+        return;
+    }
+    if (me->upgrade) {
+        api_refuse(call, ERR_OVERLOADED, "another request for the upgrade is in progress");
+        return;
+    }
+    ask_members(begin(me, call, format, timeout_ms), ask_ms);
 }
 
 /* ---- a new cluster ---- */
@@ -261,7 +272,7 @@ void upgrade_turn(struct member *me, uint64_t now_us)
     }
     if (!me->upgrade && raft_state(raft) == RAFT_LEADER && upgrade_awaited(me))
         propose(begin(me, NULL, me->founding_format, API_TIMEOUT_MAX_MS));
-    /* No release of raftkv-etcd lacks format 4. */
     if (!me->upgrade && raft_leader_ready(raft) && me->dropin && me->format_said < STATE_FORMAT_4)
-        propose(begin(me, NULL, STATE_FORMAT_4, API_TIMEOUT_MAX_MS));
+        ask_members(begin(me, NULL, me->options.data_format, API_TIMEOUT_MAX_MS),
+                    (uint32_t)me->options.election_timeout_ms);
 }

@@ -385,7 +385,7 @@ run_went_wrong() { # WHAT: fails with the run's output, and with the logs that i
 --workload txn --node-program /bin/true|/bin/true does not
 --upgrade --data-format 3|--upgrade cannot be used
 --upgrade --endpoints http://a|cannot be used with --endpoints
---upgrade --data-format 4|--upgrade cannot be used
+--upgrade --data-format 5|--upgrade cannot be used
 --data-format 5|data-format
 --promote|--promote needs --mirror
 --faults partition-sites|partition-sites needs --mirror

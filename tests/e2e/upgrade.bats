@@ -51,7 +51,7 @@ upgrade_from() { # COMMIT FORMAT
     holds ".format == $2"
     post node2 /upgrade '{}'
     holds ".format == $(($2 > 3 ? $2 : 3))"
-    ctl upgrade | grep 'format 4'
+    ctl upgrade | grep 'format 5'
     await_acks 300
     http POST node2 '/kv/old?add=1'
     holds '.value == "2" and .writes == 2 and .created < .version'
@@ -138,7 +138,7 @@ founder_keeps_format() { # COMMIT FORMAT
     http GET "$away" "/kv/leased?at=$version&consistency=stale"
     holds '.value == "1" and .lease == $lease' --arg lease "$lease"
     post "$away" /upgrade '{}'
-    holds '.format == 4'
+    holds '.format == 5'
 }
 
 # bats test_tags=full

@@ -80,6 +80,15 @@ static void add_security(struct prng *p, struct plan *plan)
     plan->acts += plan->auth ? 6 : 0;
 }
 
+/* The model does not know the faults that format 3 has when keys change their cluster. */
+static unsigned draw_format(struct prng *p, const struct plan *plan)
+{
+    if (plan->clusters == 1 && one_in(p, 5))
+        return STATE_FORMAT_3;
+    struct prng chance = random_stream("format", 0);
+    return one_in(&chance, 4) ? STATE_FORMAT_4 : STATE_FORMAT_LATEST;
+}
+
 void plan_draw(void)
 {
     static const char *const layouts[LAYOUTS] = {"",       "one cluster", "a mirror",
@@ -104,7 +113,7 @@ void plan_draw(void)
     plan->acts = (unsigned)(plan->clusters > 1 ? between(p, 2, 12) : ONE_OF(p, 0, 2, 4, 8));
     plan->keys = draw_keys(p);
     plan->value_bytes = (uint32_t)ONE_OF(p, 100, 100, 5000, 60000);
-    plan->format = plan->clusters == 1 && one_in(p, 5) ? STATE_FORMAT_3 : STATE_FORMAT_LATEST;
+    plan->format = draw_format(p, plan);
     plan->election_ms = ONE_OF(p, 300, 500, 500, 1000);
     plan->small = !one_in(p, 3);
     plan->unbounded = one_in(p, 4);

@@ -41,10 +41,17 @@ enum { APPLICATION_ID = 0x524b564b }; /* "RKVK" */
 static const char upgraded_schema[] = HISTORY_TABLES KV_TABLE(ADDED_COLUMNS(AS_LISTED))
     LANDMARKS_TABLE LARGE_TABLE SQ_META_SCHEMA ";\n" SESSIONS_TABLE SYSTEM_TABLE;
 
+static const struct sq_format kv_format_5 = {
+    .application_id = APPLICATION_ID,
+    .version = STATE_FORMAT_5,
+    .schema = upgraded_schema,
+};
+
 static const struct sq_format kv_format_4 = {
     .application_id = APPLICATION_ID,
     .version = STATE_FORMAT_4,
     .schema = upgraded_schema,
+    .newer = &kv_format_5,
 };
 
 static const struct sq_format kv_format_3 = {

@@ -232,10 +232,10 @@ static void upgrade(struct sim *s, const struct command *c, struct sim_expected 
             (struct state_header){.format = STATE_FORMAT_3,
                                   .floor = blank ? STATE_FIRST_VERSION : out->version,
                                   .session_floor = (oldest ? oldest->used : out->version) - 1};
-    if (c->format > s->model.now.header.format) {
-        s->model.now.header.format = STATE_FORMAT_4;
+    if (c->format >= STATE_FORMAT_4 && s->model.now.header.format < STATE_FORMAT_4)
         s->model.now.header.history_start = s->model.now.header.floor;
-    }
+    if (c->format > s->model.now.header.format)
+        s->model.now.header.format = c->format;
 }
 
 static void prefer(struct sim *s, const struct sim_record *r, struct sim_expected *out)
