@@ -231,6 +231,7 @@ void upgrade_hello_headers(const struct member *me, struct reply *reply);
 /* These two judge a node by its answer to a hello. The first returns the format in which it would
  * found a cluster, and the second refuses a node that could not read this cluster's log. */
 uint64_t upgrade_founder_format(const struct http_result *hello);
+uint64_t upgrade_known_format(const struct http_result *hello); /* the latest that it reads */
 int upgrade_judge_newcomer(const struct member *me, const struct http_result *hello,
                            const char *url, struct err *err);
 bool upgrade_awaited(const struct member *me);         /* a new cluster is about to switch */
@@ -338,6 +339,7 @@ enum dropin_sender dropin_judge_sender(const struct member *me, const struct raf
     (UINT64_C(1) << 52) /* the configuration's index in the refusal of that sender */
 void dropin_told_forced_out(struct member *me, raft_id by);
 void dropin_hello_header(const struct member *me, struct reply *reply);
+bool dropin_withholds_log(const struct member *me, raft_id id); /* from an unclaimed learner */
 bool dropin_in_sync(const struct member *me,
                     raft_id id); /* a leader may make that member a voter */
 /* Takes the replica's answer, and returns true, if the request is one of its own. */

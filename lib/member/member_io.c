@@ -112,7 +112,10 @@ static void io_send(void *self, const struct peer_message *m)
     struct member *me = self;
     if (m->message.type == RAFT_HEARTBEAT)
         zones_announce(me);
-    peer_transport_send(me->transport, m);
+    if (m->message.type == RAFT_APPEND && dropin_withholds_log(me, m->message.to))
+        peer_transport_withhold(me->transport, m);
+    else
+        peer_transport_send(me->transport, m);
 }
 
 static void compacted(struct work *w)

@@ -63,6 +63,11 @@ static uint64_t format_in(const struct http_result *hello, const char *header)
     return text ? strtoull(text, NULL, 10) : STATE_FORMAT_2;
 }
 
+uint64_t upgrade_known_format(const struct http_result *hello)
+{
+    return format_in(hello, FORMAT_HEADER);
+}
+
 uint64_t upgrade_founder_format(const struct http_result *hello)
 {
     return format_in(hello, NEW_FORMAT_HEADER);
@@ -71,8 +76,7 @@ uint64_t upgrade_founder_format(const struct http_result *hello)
 int upgrade_judge_newcomer(const struct member *me, const struct http_result *hello,
                            const char *url, struct err *err)
 {
-    uint64_t known = format_in(hello, FORMAT_HEADER),
-             used = state_format(replica_header(me->replica));
+    uint64_t known = upgrade_known_format(hello), used = state_format(replica_header(me->replica));
     if (known >= STATE_FORMAT_LATEST)
         return 0;
     if (known < used) {
@@ -184,7 +188,7 @@ static void member_answered(void *argument, const struct http_result *result)
     struct err *obstacle = u->obstacle.code == 0 ? &u->obstacle : NULL;
     struct hello h;
     if (!u->call) {
-        uint64_t known = format_in(result, FORMAT_HEADER);
+        uint64_t known = upgrade_known_format(result);
         if (known >= STATE_FORMAT_4 && known < u->format) /* no release of raftkv-etcd has less */
             u->format = known;
     } else if (result->code != 0 || result->status != 200 ||
@@ -193,7 +197,7 @@ static void member_answered(void *argument, const struct http_result *result)
                 "not upgraded: %s does not answer at %s, so its release is unknown; start that "
                 "member, or remove it",
                 q->member.name, q->member.url);
-    } else if (format_in(result, FORMAT_HEADER) < u->format) {
+    } else if (upgrade_known_format(result) < u->format) {
         err_set(obstacle, ERR_CONFLICT,
                 "not upgraded: %s runs an earlier release; install version " RAFTKV_VERSION
                 " there and restart it",

@@ -187,6 +187,11 @@ static void refuse_sending(struct peer_transport *t, const struct peer_message *
     loop_again(t->loop);
 }
 
+void peer_transport_withhold(struct peer_transport *t, const struct peer_message *m)
+{
+    refuse_sending(t, m, ERR_OVERLOADED);
+}
+
 /* ---- sending ---- */
 
 /* Returns the number of bytes that a message's timeout must allow for. On a slow link, all

@@ -67,6 +67,8 @@ void peer_transport_zones(struct peer_transport *t, const char *text);
 enum http_trouble peer_transport_trouble(struct peer_transport *t, raft_id peer);
 /* Sends a request. `m` is encoded before this returns, so it is only borrowed. */
 void peer_transport_send(struct peer_transport *t, const struct peer_message *m);
+/* Reports a request as failed, without sending it. */
+void peer_transport_withhold(struct peer_transport *t, const struct peer_message *m);
 uint64_t peer_transport_bytes_sent(const struct peer_transport *t);
 struct http_traffic peer_transport_traffic(
     const struct peer_transport *t); /* of both HTTP clients */

@@ -13,12 +13,14 @@ git -C "$top" cat-file -e "$commit^{commit}" 2>/dev/null || exit 3
 mkdir -p "$2"
 exec 9>"$2/lock"
 flock 9
-if [ ! -e "$room/done" ]; then
+if [ ! "$room/done" -nt "${BASH_SOURCE[0]}" ]; then
     rm -rf "$room"
     mkdir "$room"
     git -C "$top" archive "$commit" | tar -x -C "$room"
+    programs=(build/bin/raftkv-node)
+    [ ! -d "$room/cmd/raftkv-etcd" ] || programs+=(build/bin/raftkv-etcd)
     env -u MAKEFLAGS -u MAKELEVEL -u MFLAGS make -C "$room" -s -j2 BUILD=build CFLAGS="$level -w" LTO= \
-        build/bin/raftkv-node >"$room.log" 2>&1 || {
+        "${programs[@]}" >"$room.log" 2>&1 || {
         tail -n 20 "$room.log" >&2
         exit 1
     }

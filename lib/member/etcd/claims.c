@@ -8,6 +8,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/hash.h"
 #include "lib/base/log.h"
+#include "lib/base/version.h"
 #include "lib/member/etcd/dropin_internal.h"
 
 enum {
@@ -43,11 +44,37 @@ static void write_name(struct dropin *d, raft_id id, const char *name)
         log_info("membership change", "kind=claim name=%s id=%s", a.name, hex64(id, hex));
 }
 
+static void say_earlier_release(struct dropin *d, const struct surveyed *s)
+{
+    if (d->outdated_told == s->asked.id)
+        return;
+    d->outdated_told = s->asked.id;
+    log_warn("earlier release",
+             "url=%s what=\"this node cannot read the cluster's data format, so it cannot become a "
+             "member; install version " RAFTKV_VERSION " there\"",
+             s->asked.url);
+}
+
 void claims_surveyed(struct dropin *d)
 {
-    for (const struct surveyed *s = d->surveyed; s < d->surveyed + d->surveyed_count; s++)
-        if (survey_is_member(s))
+    for (const struct surveyed *s = d->surveyed; s < d->surveyed + d->surveyed_count; s++) {
+        if (!survey_is_member(s))
+            continue;
+        if (s->format < member_data_format(d->member))
+            say_earlier_release(d, s);
+        else
             write_name(d, s->asked.id, s->hello.name);
+    }
+}
+
+/* A node of an earlier release stores entries before it finds that it cannot apply them. In between it would be
+ * promoted, and its exit could then cost the majority. */
+bool dropin_withholds_log(const struct member *me, raft_id id)
+{
+    const struct member_address *a =
+        me->dropin && me->replica ? replica_address(me->replica, id) : NULL;
+    return a && membership_unclaimed(a) &&
+           !raft_configuration_is_voter(raft_configuration_latest(replica_raft(me->replica)), id);
 }
 
 bool claims_turn(struct dropin *d)

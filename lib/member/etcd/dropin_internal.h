@@ -80,6 +80,7 @@ struct surveyed {
     char why[200]; /* otherwise: why it has not */
     struct hello hello;
     struct statement says;
+    uint64_t format; /* the latest data format that it reads */
 };
 
 enum reading_kind { READING_IMAGE, READING_PAGE, READING_ORIGIN, READING_SEAL };
@@ -154,6 +155,7 @@ struct dropin {
     uint64_t held_us;       /* when it last saw a member that has the chosen log */
 
     struct retention retention;
+    raft_id outdated_told; /* the last member whose earlier release has been logged */
 };
 
 /* ---- dropin.c ---- */

@@ -73,6 +73,7 @@ static void take_answer(struct surveyed *s, const struct http_result *result)
     s->answered = result->code == 0 && result->status == 200 &&
                   hello_decode(result->body, &s->hello, NULL) == 0 &&
                   statement_parse(http_result_header(result, STATEMENT_HEADER), &s->says);
+    s->format = upgrade_known_format(result);
     if (s->answered && is_other_founder(s)) {
         s->answered = false;
         snprintf(s->why, sizeof(s->why), "leads to another member");

@@ -1,0 +1,54 @@
+# Members of raftkv-etcd 0.3.0 beside ours, and the switch of their cluster to the latest data format.
+# shellcheck disable=SC2030,SC2031,SC2154,SC2317
+load helper
+load etcd
+load dropin
+
+at() { etcd_ctl_at "$@"; }
+value() { at "$1" get --print-value-only "${@:2}"; }
+eventually() { wait_until "$E2E_WAIT_SECONDS" "$@"; }
+has_format() { [ "$(member_metric "$1" raftkv_data_format)" = "$2" ]; }
+upgrade() { "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of m1)" upgrade --yes; }
+start_old() { MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_member "$@"; }
+
+@test "a cluster with a founder of 0.3.0 keeps format 4 until that is replaced, and then keeps its history" {
+    local cluster revision
+    build_release "$LAST_RELEASE"
+    cluster=--initial-cluster=$(initial_cluster m1 m2)
+    start_old m2 "$cluster" --election-timeout=5000 # so that ours chooses the format
+    start_member m1 "$cluster"
+    wait_healthy m1 m2
+    revision=$(at m1 put -w json key first | jq .header.revision)
+    at m2 put key second
+    has_format m1 4
+    run -4 upgrade
+    assert_output --partial 'm2 runs an earlier release'
+
+    stop_node m2
+    start_member m2 "$cluster"
+    wait_healthy m1 m2
+    eventually upgrade
+    at m2 put key third
+    eventually has_format m2 5
+    assert_equal "$(value m2 key --rev "$revision")" first
+    assert_equal "$(value m1 key)" third
+}
+
+@test "a node of 0.3.0 gets no vote in a cluster of format 5, and joins with our program" {
+    local flags
+    build_release "$LAST_RELEASE"
+    start_members 1
+    at m1 put key 1
+    has_format m1 5
+    eventually at m1 member add m2 --peer-urls="$(peer_url_of m2)"
+    flags=(--initial-cluster="$(initial_cluster m1 m2)" --initial-cluster-state=existing)
+    start_old m2 "${flags[@]}"
+    eventually grep -q '"earlier release"' "$(log_of m1)"
+    at m1 put key 2
+    at m1 member list | grep ', unstarted, '
+
+    stop_node m2
+    start_member m2 "${flags[@]}"
+    wait_healthy m2
+    assert_equal "$(value m2 key)" 2
+}
