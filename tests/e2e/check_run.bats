@@ -69,7 +69,7 @@ nothing_left() {
 }
 
 @test "run: the nodes start in the data format that is asked for" {
-    for format in 3 4; do
+    for format in 3 4 5; do
         paced_run --nodes 1 --time 1s --data-format "$format" --report "$format"
         run check data "$format/node1.raftkv"
         assert_output --partial "; format $format,"

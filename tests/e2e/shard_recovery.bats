@@ -13,7 +13,7 @@ recovery() { /usr/bin/python3 -B "$REPO/tests/e2e/shard_recovery.py" "$RAFTKV_BI
 @test "so can the backups of a whole store" { recovery whole_store; }
 
 @test "a store that was restored as a whole can use those backups for single shards" {
-    recovery shard_of_restored_store --format 3,4
+    recovery shard_of_restored_store --format 3,4,5
 }
 
 @test "a lost range can be taken over again and again" { recovery lost_range; }
@@ -32,7 +32,7 @@ recovery() { /usr/bin/python3 -B "$REPO/tests/e2e/shard_recovery.py" "$RAFTKV_BI
 # bats test_tags=long
 @test "the procedures work in each data format" {
     local format procedure
-    for format in 3 4; do
+    for format in 3 4 5; do
         for procedure in one_shard several_shards whole_store lost_range lost_target lost_source rivals; do
             cd "$(mktemp -dp "$BATS_TEST_TMPDIR")"
             recovery $procedure --format $format
@@ -46,12 +46,12 @@ recovery() { /usr/bin/python3 -B "$REPO/tests/e2e/shard_recovery.py" "$RAFTKV_BI
     for seed in ${RAFTKV_SEEDS:-1 2 3}; do
         echo "seed $seed"
         cd "$(mktemp -dp "$BATS_TEST_TMPDIR")"
-        recovery random --format 3,4 --seed "$seed"
+        recovery random --format 3,4,5 --seed "$seed"
     done
 }
 
 # bats test_tags=long
 @test "so they do if some shards run 0.2.0" {
     build_release ceb4eeb6
-    recovery random --format 3,4 --old "$(dirname "${old_node:?}")"
+    recovery random --format 3,4,5 --old "$(dirname "${old_node:?}")"
 }

@@ -43,7 +43,7 @@ upgrade_from() { # COMMIT FORMAT
     check=$!
     for name in node1 node2 node3; do
         await_acks 300
-        [[ $name != node3 || $2 == 4 ]] || upgrade_is_refused_for node3 "$2"
+        [[ $name != node3 ]] || upgrade_is_refused_for node3 "$2"
         upgrade_node "$name"
         await_acks 300
     done
@@ -102,6 +102,10 @@ founder_keeps_format() { # COMMIT FORMAT
     http POST alone /members -H 'Content-Type: application/json' -d "{\"name\":\"late\",\"url\":\"$(url_of late)\"}"
     refused 409 conflict not_applied
     holds '.error.message | contains("runs an earlier release")'
+}
+
+@test "a cluster with a founder of 0.3.0 stays in format 4, and a later one refuses such a node" {
+    founder_keeps_format "$LAST_RELEASE" 4
 }
 
 # bats test_tags=full

@@ -164,10 +164,10 @@ lost_after_switch() { # FORMAT_OF_SOURCE FORMAT_OF_STANDBY
     refuses b key "$lost"
 }
 
-@test "a standby refuses reads and watches from a lost write: format 4" { lost_after_switch 4 4; }
+@test "a standby refuses reads and watches from a lost write: from format 5 to 4" { lost_after_switch 5 4; }
 @test "a standby refuses reads and watches from a lost write: format 3" { lost_after_switch 3 3; }
 @test "a standby refuses reads and watches from a lost write: from format 4 to 3" { lost_after_switch 4 3; }
-@test "a standby refuses reads and watches from a lost write: a backup in format 2" { lost_after_switch 2 4; }
+@test "a standby refuses reads and watches from a lost write: a backup in format 2" { lost_after_switch 2 5; }
 
 # Sets $lost. Afterwards b has the keys from "m" up to "x".
 moves_after_restore() { # FORMAT_OF_SOURCE FORMAT_OF_TARGET

@@ -261,6 +261,11 @@ static void beginnings(void)
                "a history begins at 1 only if the upgrade directly follows the blank log");
         kv_pair_write(&rig, "advance 1000");
         is_u64(state_header(rig.state)->history_start, 1000, "an advance begins it again");
+        kv_pair_write(&rig, "set a v");
+        kv_rig_apply(&rig, (struct command){.op = COMMAND_TICK, .cluster_time_ms = 1000000});
+        must(state_header(rig.state)->floor > 1000);
+        kv_rig_apply(&rig, (struct command){.op = COMMAND_UPGRADE, .format = STATE_FORMAT_5});
+        is_u64(state_header(rig.state)->history_start, 1000, "the switch to format 5 does not");
         kv_rig_release(&rig);
     }
     kv_pair_init(&p);
