@@ -24,7 +24,8 @@ struct write_call {
     body_writer *body;  /* NULL if the response has only a header */
     enum txn_kind kind; /* of a Put or DeleteRange; otherwise TXN_NOTHING */
     struct buf steps;
-    struct buf trial; /* see submit_trial */
+    struct buf trial;               /* see submit_trial */
+    struct apply_result compaction; /* the result of a physical one, while it waits */
 };
 
 static struct slice steps_of(const struct write_call *c)
@@ -84,6 +85,14 @@ static void reply(const struct write_call *c, const struct api_response *respons
     fail_applied(c, response->written);
 }
 
+static bool call_free(struct write_call *c)
+{
+    buf_release(&c->steps);
+    buf_release(&c->trial);
+    mem_free(c);
+    return true;
+}
+
 static bool done(struct api_call *call, const struct api_response *response)
 {
     struct write_call *c = (struct write_call *)call;
@@ -94,10 +103,7 @@ static bool done(struct api_call *call, const struct api_response *response)
         etcd_refuse(c->exchange, ETCD_DUPLICATE_KEY);
     else
         etcd_fail_error(c->exchange, e);
-    buf_release(&c->steps);
-    buf_release(&c->trial);
-    mem_free(c);
-    return true;
+    return call_free(c);
 }
 
 static bool gone(const struct api_call *call)
@@ -232,9 +238,38 @@ void etcd_txn(struct etcd_exchange *x, struct slice request)
         server_submit(server, &c->call);
 }
 
-/* Compaction frees nothing, so `physical` has nothing to wait for. */
+/* The compaction has been applied, so a failure has the status of fail_applied. */
+static bool history_removed(struct api_call *call, const struct api_response *response)
+{
+    struct write_call *c = (struct write_call *)call;
+    struct err why;
+    if (!response->error)
+        return done(call, &(struct api_response){.written = &c->compaction});
+    err_set(&why, response->error->code, "the compaction was applied, but %s",
+            response->error->message);
+    etcd_fail(c->exchange, GRPC_UNKNOWN, why.text);
+    return call_free(c);
+}
+
+static bool compacted_physically(struct api_call *call, const struct api_response *response)
+{
+    static const struct api_responder removal = {.done = history_removed, .gone = gone};
+    struct write_call *c = (struct write_call *)call;
+    kv_version version = call->request.version;
+    if (response->error)
+        return done(call, response);
+    c->compaction = *response->written;
+    etcd_call_init(call, c->exchange, API_COMPACT, &removal);
+    call->request.version = version;
+    if (c->exchange->timeout_ms == 0 || c->exchange->timeout_ms > API_TIMEOUT_MAX_MS)
+        call->request.timeout_ms = 0; /* it waits for as long as its client does */
+    server_await_compaction(c->exchange->api->server, call);
+    return true;
+}
+
 void etcd_compact(struct etcd_exchange *x, struct slice request)
 {
+    static const struct api_responder physical = {.done = compacted_physically, .gone = gone};
     struct etcd_compaction_request r = {0};
     struct err err;
     if (!accepted(x, protobuf_decode(request, &etcd_compaction_request_message, &r, &err), &err, 0))
@@ -245,5 +280,7 @@ void etcd_compact(struct etcd_exchange *x, struct slice request)
     }
     struct write_call *c = call_new(x, API_COMPACT, NULL);
     c->call.request.version = (kv_version)r.revision;
+    if (r.physical)
+        c->call.responder = &physical;
     server_submit(x->api->server, &c->call);
 }

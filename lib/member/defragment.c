@@ -1,8 +1,11 @@
 /*
- * Returns unused space to the file system. kv.db shrinks in the flusher's spare time, by itself or when
- * asked (store/state/kv_shrink.c), so a call to defragment only hurries that along and waits:
+ * The calls that wait for disk space to be freed: Defragment, and a physical compaction. The history
+ * is trimmed and kv.db shrinks in the background, so these calls only speed that up and wait:
  *
- *   TRIMMING --the floor has reached the last compaction--> FLUSHING --> SHRINKING
+ *   TRIMMING --the floor has reached the compaction--> REMOVING --its events have left kv.db--> SHRINKING
+ *
+ * A physical compaction ends before the last stage. A call never succeeds before its work is done,
+ * and fails if that work stands still for a cause that may last.
  *
  * Whenever kv.db has shrunk, the log gives up its tail too if that is the larger of the two.
  */
@@ -15,19 +18,24 @@
 
 enum {
     DEFRAGMENT_CALLS_MAX = 64,
-    DEFRAGMENT_TRIM_US =
-        3000000, /* the floor follows a compaction sooner, unless it is held back */
+    /* A call fails if it has made no progress for this long and the cause is known. That is shorter
+     * than etcdctl's default timeout, so that the operator sees the cause. */
+    DEFRAGMENT_STALL_US = 3000000,
+    DEFRAGMENT_UNEXPLAINED_US =
+        30000000, /* the same for a floor that stays without a known cause */
 };
 
-enum defragment_stage { DEFRAGMENT_TRIMMING, DEFRAGMENT_FLUSHING, DEFRAGMENT_SHRINKING };
+enum defragment_stage { DEFRAGMENT_TRIMMING, DEFRAGMENT_REMOVING, DEFRAGMENT_SHRINKING };
 
 struct defragment_call {
     struct defragment_call *next;
     struct api_call *call;
+    bool shrinks;
     enum defragment_stage stage;
-    kv_version floor;
-    uint64_t trimmed_us; /* it waits no longer for the floor */
-    raft_index index;
+    kv_version compaction; /* the floor must reach this version */
+    kv_version floor;      /* as last seen while TRIMMING */
+    raft_index index; /* the entry that must be applied while TRIMMING, and flushed afterwards */
+    uint64_t progress_us, deadline_us;
 };
 
 /* ---- the log ---- */
@@ -65,37 +73,87 @@ raft_index defragment_shed(struct member *me, const struct machine_stats *m)
 
 /* ---- calls ---- */
 
-/* Returns whether the files have shrunk as far as they can. */
-static bool advance(struct member *me, struct defragment_call *c, uint64_t now_us)
+/* Otherwise a compaction only hides the history, and has nothing to free. */
+static bool floor_follows_compaction(const struct member *me)
+{
+    return me->options.etcd && member_data_format(me) >= STATE_FORMAT_4;
+}
+
+/* Defragment concerns the last compaction that was committed when the call began. */
+static bool is_trimmed(struct member *me, struct defragment_call *c, uint64_t now_us)
 {
     const struct state_header *h = replica_header(me->replica);
+    if (h->floor != c->floor)
+        c->progress_us = now_us;
+    c->floor = h->floor;
+    if (replica_applied_index(me->replica) < c->index)
+        return false;
+    if (c->compaction == 0 && floor_follows_compaction(me))
+        c->compaction = h->compacted;
+    return h->floor >= c->compaction ||
+           (h->compacted >= c->compaction && h->history_bytes == h->floor_bytes);
+}
+
+/* Returns whether the call's work is done. */
+static bool advance(struct member *me, struct defragment_call *c, uint64_t now_us)
+{
     struct machine_stats m;
-    if (c->stage == DEFRAGMENT_TRIMMING &&
-        (h->floor >= c->floor || h->history_bytes == h->floor_bytes || now_us >= c->trimmed_us)) {
-        c->stage = DEFRAGMENT_FLUSHING;
+    if (c->stage == DEFRAGMENT_TRIMMING) {
+        if (!is_trimmed(me, c, now_us))
+            return false;
+        c->stage = DEFRAGMENT_REMOVING;
+        c->progress_us = now_us;
         c->index = replica_applied_index(me->replica);
         machine_flush_soon(me->machine, c->index);
     }
     machine_stats(me->machine, &m);
-    if (c->stage == DEFRAGMENT_FLUSHING && m.flushed >= c->index) {
-        c->stage = DEFRAGMENT_SHRINKING;
-        machine_shrink(me->machine);
+    if (c->stage == DEFRAGMENT_SHRINKING)
+        return !m.shrinking;
+    if (m.flushed < c->index || (m.untrimmed > 0 && m.untrimmed <= c->floor))
         return false;
-    }
-    return c->stage == DEFRAGMENT_SHRINKING && !m.shrinking;
+    if (!c->shrinks)
+        return true;
+    c->stage = DEFRAGMENT_SHRINKING;
+    machine_shrink(me->machine);
+    return false;
 }
 
-static void finish(struct member *me, struct api_call *call, uint64_t now_us)
+/* Returns why the call should wait no longer, or NULL. */
+static const char *obstacle(struct member *me, const struct defragment_call *c, uint64_t now_us)
+{
+    struct machine_stats m;
+    if (now_us >= c->deadline_us)
+        return "the call's time has run out; the work continues in the background";
+    if (now_us < c->progress_us + DEFRAGMENT_STALL_US)
+        return NULL;
+    machine_stats(me->machine, &m);
+    if (m.flush_failing ||
+        (c->stage == DEFRAGMENT_TRIMMING && replica_space(me->replica) == PEER_SPACE_NONE))
+        return "this member's disk is full; free some space on it";
+    if (c->stage != DEFRAGMENT_TRIMMING || replica_applied_index(me->replica) < c->index)
+        return NULL;
+    if (!member_leader(me))
+        return "the cluster has no leader to trim the history; try again when it has one";
+    if (state_feeds(replica_header(me->replica)))
+        return "the history is kept for a standby or a move that has not received it; try again "
+               "when that has caught up";
+    if (now_us >= c->progress_us + DEFRAGMENT_UNEXPLAINED_US)
+        return "the leader does not trim the history; check that it runs raftkv-etcd, and that a "
+               "majority has free disk space";
+    return NULL;
+}
+
+static void finish(struct member *me, const struct defragment_call *c, uint64_t now_us)
 {
     struct machine_stats m;
     space_poll(me, now_us); /* compacts the log */
     machine_stats(me->machine, &m);
-    if (m.can_shrink || m.kv_free_bytes < m.kv_bytes / 4) {
-        api_finish(call, &(struct api_response){.error = NULL});
+    if (!c->shrinks || m.can_shrink || m.kv_free_bytes < m.kv_bytes / 4) {
+        api_finish(c->call, &(struct api_response){.error = NULL});
         return;
     }
     api_refuse(
-        call, ERR_CONFLICT,
+        c->call, ERR_CONFLICT,
         "an earlier release has created this member's kv.db, so it cannot shrink; its %" PRIu64
         " MiB of free pages will be reused. A member that replaces this one gets a file "
         "that can shrink",
@@ -107,17 +165,28 @@ void defragment_turn(struct member *me, uint64_t now_us)
     if (!me->snapshots || replica_installing(me->replica))
         return;
     for (struct defragment_call **at = &me->snapshots->defragment.calls, *c; (c = *at) != NULL;) {
-        bool gone = c->call->responder->gone(c->call);
-        if (!gone && !advance(me, c, now_us)) {
+        bool gone = c->call->responder->gone(c->call), done = !gone && advance(me, c, now_us);
+        const char *why = gone || done ? NULL : obstacle(me, c, now_us);
+        if (!gone && !done && !why) {
             at = &c->next;
             continue;
         }
         *at = c->next;
         if (gone)
             api_refuse(c->call, ERR_AGAIN, "the client has gone");
+        else if (why)
+            api_refuse(c->call, ERR_CONFLICT, "the space has not been freed, because %s", why);
         else
-            finish(me, c->call, now_us);
+            finish(me, c, now_us);
         mem_free(c);
+    }
+}
+
+void defragment_restart(struct snapshots *s)
+{
+    for (struct defragment_call *c = s->defragment.calls; c; c = c->next) {
+        c->stage = DEFRAGMENT_TRIMMING;
+        c->progress_us = clock_now_us();
     }
 }
 
@@ -131,25 +200,43 @@ void defragment_drop(struct snapshots *s, int code, const char *why)
     }
 }
 
-void member_defragment(struct member *me, struct api_call *call)
+static void enlist(struct member *me, struct defragment_call c)
 {
     unsigned count = 0;
     if (!me->replica) {
-        api_refuse(call, ERR_SHUTTING_DOWN, "this node is shutting down");
+        api_refuse(c.call, ERR_SHUTTING_DOWN, "this node is shutting down");
         return;
     }
     struct defragment *d = &me->snapshots->defragment;
-    for (const struct defragment_call *c = d->calls; c; c = c->next)
+    for (const struct defragment_call *other = d->calls; other; other = other->next)
         count++;
     if (count == DEFRAGMENT_CALLS_MAX) {
-        api_refuse(call, ERR_OVERLOADED, "too many calls wait for this node's files to shrink");
+        api_refuse(c.call, ERR_OVERLOADED, "too many calls wait for this node to free disk space");
         return;
     }
-    /* Only the floor of raftkv-etcd follows a compaction. */
-    const struct defragment_call c = {
-        .next = d->calls,
-        .call = call,
-        .floor = me->options.etcd ? replica_header(me->replica)->compacted : 0,
-        .trimmed_us = clock_now_us() + DEFRAGMENT_TRIM_US};
+    c.next = d->calls;
+    c.progress_us = clock_now_us();
     d->calls = mem_dup(&c, sizeof(c));
+}
+
+void member_defragment(struct member *me, struct api_call *call)
+{
+    struct defragment_call c = {.call = call, .shrinks = true, .deadline_us = UINT64_MAX};
+    if (me->replica) { /* a follower answers a write before it hears of the commit */
+        const struct snapshots *s = me->snapshots;
+        replica_commit_reported(me->replica, s->noted_commit, s->noted_term, clock_now_us());
+        c.index = raft_commit_index(replica_raft(me->replica));
+    }
+    enlist(me, c);
+}
+
+void member_await_compaction(struct member *me, struct api_call *call)
+{
+    const struct api_request *q = &call->request;
+    uint64_t deadline_us = q->timeout_ms ? q->received_us + q->timeout_ms * 1000 : UINT64_MAX;
+    if (me->replica && !floor_follows_compaction(me))
+        api_finish(call, &(struct api_response){.error = NULL});
+    else
+        enlist(me, (struct defragment_call){
+                       .call = call, .compaction = q->version, .deadline_us = deadline_us});
 }

@@ -9,7 +9,10 @@ void member_note_commit(struct member *me, raft_index index, raft_term term);
 /* Includes all entries that this member has and knows to be committed. It refuses the call if those do not reach the
  * version `needed`. It has no timeout. */
 void member_export(struct member *me, struct api_call *call, kv_version needed);
-/* Concerns at least the entries that this member has applied, and has no timeout. */
+/* Concerns at least the entries that this member knows to be committed, and has no timeout. */
 void member_defragment(struct member *me, struct api_call *call);
+/* Ends the call when the events that a compaction at request.version discards have left kv.db. A
+ * timeout of 0 means none. */
+void member_await_compaction(struct member *me, struct api_call *call);
 
 #endif

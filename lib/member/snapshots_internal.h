@@ -273,6 +273,7 @@ void exports_drop(struct snapshots *s, int code, const char *why); /* ends all c
 
 /* defragment.c */
 void defragment_turn(struct member *me, uint64_t now_us);
+void defragment_restart(struct snapshots *s); /* another state has been installed */
 void defragment_drop(struct snapshots *s, int code, const char *why); /* ends all calls */
 /* Returns the index up to which the log should keep no tail, or 0. */
 raft_index defragment_shed(struct member *me, const struct machine_stats *m);

@@ -397,7 +397,7 @@ static void installed(struct work *w)
     snapshots_source_replaced(s);
     backup_drop(s);
     exports_drop(s, ERR_AGAIN, "this node has received a new state; try again");
-    defragment_drop(s, ERR_AGAIN, "this node has received a new state; try again");
+    defragment_restart(s);
     snapshots_delete(s, DELETE_OTHERS, me->kv_generation);
     machine_open(me->machine, i->generation, opened, s);
 }

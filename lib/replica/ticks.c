@@ -20,8 +20,8 @@ enum {
     /* A history that clients compact gives way only once it is larger than the space that is left. A member needs that
      * much to receive a snapshot beside its state. */
     COMPACTED_HISTORY_SHARE = 2,
-    /* Ticks for deadlines, or for a history that is far too large, are this many times as frequent at most as the others, so that one of
-     * them ends many leases. */
+    /* Ticks for deadlines, and those that continue a trim, are at most this many times as frequent as
+     * the others, so that one of them ends many leases. */
     DEADLINE_TICKS = 100,
     TAKE_OVER_PAUSE_MS =
         6000, /* the five seconds for the holders of leases, and one for the entry */
@@ -134,7 +134,9 @@ static uint64_t work_due_ms(const struct replica *replica)
     if (replica->allowed_floor > h->floor)
         due = sooner(due, replica->allowed_ms);
     bool awaited = state_feeds(h) && h->floor == replica->ticked_floor;
-    due = later(due, replica->ticked_ms + (due == 0 && !awaited ? short_ms : pause_ms));
+    /* One tick passes a bounded number of groups, so what was due before it may still be due. */
+    bool unfinished = due == 0 || (due <= replica->ticked_ms && !replica->tick_refused);
+    due = later(due, replica->ticked_ms + (unfinished && !awaited ? short_ms : pause_ms));
     if (h->journal_rows > 0 &&
         h->journal_first_version <= state_journal_needless(h, replica->standby_version))
         due = sooner(due, replica->ticked_ms +

@@ -68,6 +68,18 @@ void defragment_serve(struct server *s, struct api_call *call)
     catch_up(s, call, DEFRAGMENT_CATCH_UP_MS, defragment_caught_up);
 }
 
+static void compaction_awaited(void *server, struct api_call *call, struct api_response *response)
+{
+    (void)server;
+    call->responder->done(call, response);
+}
+
+void server_await_compaction(struct server *s, struct api_call *call)
+{
+    call->finish = compaction_awaited;
+    member_await_compaction(s->member, call);
+}
+
 /* ---- the hash of the keys at one version ---- */
 
 struct hash {

@@ -75,6 +75,10 @@ void server_submit(struct server *s, struct api_call *call);
 /* Submits a call whose request could not be decoded; only its operation, caller and time of
  * arrival must be set. The call ends with `e`, unless it would not have been admitted anyway. */
 void server_reject(struct server *s, struct api_call *call, const struct api_error *e);
+/* Takes the request of an API_COMPACT that has succeeded, and ends the call once this node has removed
+ * the compacted history from its files. The call is not authorized or counted again. A timeout of 0
+ * means none. */
+void server_await_compaction(struct server *s, struct api_call *call);
 /* Counts a request that a front end has refused without creating a call for it. */
 void server_count_refusal(struct server *s, enum api_op op, uint64_t received_us);
 

@@ -260,6 +260,7 @@ void machine_stats(struct machine *m, struct machine_stats *out)
         out->catching_up = kv_writer_catching_up(m->writer);
         out->shrinking = kv_writer_shrinking(m->writer);
         out->shrinks = kv_writer_shrinks(m->writer);
+        out->untrimmed = kv_writer_untrimmed(m->writer);
         out->can_shrink = kv_writer_can_shrink(m->writer);
         out->wal_bytes = kv_writer_wal_bytes(m->writer);
         out->kv_free_bytes = kv_writer_free_bytes(m->writer);

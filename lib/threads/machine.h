@@ -96,6 +96,7 @@ struct machine_stats {
     bool catching_up;           /* see kv_writer_catching_up */
     bool shrinking, can_shrink; /* these three are as in kv_store.h */
     uint64_t shrinks;
+    kv_version untrimmed; /* see kv_writer_untrimmed */
     uint64_t flushes, flush_failures;
     bool flush_failing;
 };

@@ -153,6 +153,31 @@ static void history_is_trimmed(void)
     rig_free(r);
 }
 
+/* Each second with a write is a group of its own, and one tick passes COMMAND_TICK_ROWS groups. */
+static void old_history_goes_without_pauses(void)
+{
+    enum { GROUPS = 2 * COMMAND_TICK_ROWS + 10 };
+    struct replica_options options = rig_options();
+    options.history_ms = UINT64_MAX;
+    options.follows_compaction = true;
+    struct rig *r = rig_new((struct rig_plan){.options = &options});
+    char compact[40];
+    kv_version last = 0;
+    rig_elect(r, 1);
+    const struct command upgrade = {.op = COMMAND_UPGRADE, .format = STATE_FORMAT_4};
+    rig_write(r, 1, (struct rig_write){.command = &upgrade});
+    rig_settle(r);
+    for (int i = 0; i < GROUPS; i++) {
+        last = run(r, 1, "set a 1").version;
+        rig_run(r, SECOND);
+    }
+    snprintf(compact, sizeof(compact), "compact %llu", (unsigned long long)last);
+    CHECK_EQ(run(r, 1, compact).status, 0);
+    rig_run(r, SECOND + SECOND / 2);
+    CHECK_EQ(header_of(r, 1)->floor, last);
+    rig_free(r);
+}
+
 static void standby_keeps_its_history(void)
 {
     const struct mirror_step offer = {MIRROR_OFFER, .partner = {1, 1}, .urls = slice_str("url")};
@@ -266,6 +291,7 @@ static const struct test_case cases[] = {
     {"an election neither resets nor ends a lease", election_keeps_the_time},
     {"a lease ends even if no term lasts a tenth of its TTL", short_terms_add_up},
     {"the history is trimmed by age, and when disk space is short", history_is_trimmed},
+    {"a history of many seconds is trimmed without long pauses", old_history_goes_without_pauses},
     {"what a standby lacks is kept until a majority is short of space", standby_keeps_its_history},
     {"the history gives way to work that does not fit, and is kept again afterwards",
      history_gives_way},

@@ -186,6 +186,7 @@ static const struct {
     {GRPC_UNAVAILABLE, "there is no connection available", "moving"},
     {GRPC_UNAVAILABLE, "", "no_leader"},
     {GRPC_UNKNOWN, "but its response is lost", "timeout"},
+    {GRPC_UNKNOWN, "the compaction was applied, but", "timeout"},
     {GRPC_DEADLINE_EXCEEDED, "", "timeout"},
     {GRPC_RESOURCE_EXHAUSTED, "etcdserver: too many requests", "overloaded"},
     {GRPC_RESOURCE_EXHAUSTED, "try again later", "overloaded"},
@@ -205,6 +206,7 @@ static const struct {
     {GRPC_INVALID_ARGUMENT, "", "too_large"},
     {GRPC_FAILED_PRECONDITION, "etcdserver: ", NULL},
     {GRPC_FAILED_PRECONDITION, "this needs data format", "upgrade_pending"},
+    {GRPC_FAILED_PRECONDITION, "not been freed, because this member's disk", "disk_full"},
     {GRPC_FAILED_PRECONDITION, "", "cross_shard"},
     {GRPC_UNIMPLEMENTED, "", "unimplemented"},
 };

@@ -164,6 +164,9 @@ int kv_writer_make_way(struct kv_writer *w, const struct memtable *m, struct err
  * table, or the file is shrinking. Values are not moved while disk space is scarce. Any thread may call this.
  */
 bool kv_writer_needs_cleanup(const struct kv_writer *w);
+/* Returns the version of the file's oldest event if that is due for removal, and otherwise 0. Any
+ * thread may call this. */
+kv_version kv_writer_untrimmed(const struct kv_writer *w);
 /* Does a bounded part of that work in one transaction. It does nothing unless the WAL has been
  * checkpointed completely, so that the WAL stays small. Errors are those of kv_writer_flush. */
 int kv_writer_cleanup(struct kv_writer *w, struct err *err);

@@ -121,7 +121,8 @@ void writer_show(struct kv_writer *w)
     int64_t oldest = 0;
     if (state_upgraded(&w->head.header) && !w->failed)
         sq_integer(w->db, "SELECT min(version) FROM history_starts", &oldest, NULL);
-    atomic_store(&w->untrimmed, oldest > 0 && (kv_version)oldest <= w->head.header.floor);
+    atomic_store(&w->untrimmed,
+                 (kv_version)oldest <= w->head.header.floor ? (kv_version)oldest : 0);
     atomic_store(&w->unmoved, w->head.unmoved_len > 0);
     if (!w->failed)
         writer_show_shrinking(w, (uint64_t)pages * PAGE_BYTES);

@@ -106,6 +106,11 @@ static bool has_rows_to_tidy(const struct kv_writer *w)
     return atomic_load(&w->untrimmed) || (atomic_load(&w->unmoved) && !atomic_load(&w->scarce));
 }
 
+kv_version kv_writer_untrimmed(const struct kv_writer *w)
+{
+    return atomic_load(&w->untrimmed);
+}
+
 bool kv_writer_needs_cleanup(const struct kv_writer *w)
 {
     return has_rows_to_tidy(w) || kv_writer_shrinking(w);

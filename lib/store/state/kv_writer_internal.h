@@ -32,7 +32,8 @@ struct kv_writer {
     /* Any thread may read the sizes and set the flags. */
     atomic_uint_fast64_t file_bytes, wal_bytes, free_bytes, wal_space, owed_bytes, commit_us;
     atomic_bool calm, scarce, given_up;
-    atomic_bool untrimmed, unmoved;                   /* two kinds of work for kv_writer_cleanup */
+    atomic_uint_fast64_t untrimmed;                   /* see kv_writer_untrimmed */
+    atomic_bool unmoved;                              /* a second kind of work for cleanup */
     atomic_bool shrink_due, shrink_asked, can_shrink; /* the third kind */
     atomic_uint_fast64_t shrinks;
     uint64_t shrunk_from; /* the file's size when it began to shrink; 0: it is not shrinking */

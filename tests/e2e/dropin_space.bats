@@ -1,0 +1,38 @@
+# A physical compaction and Defragment of raftkv-etcd succeed only when their work is done.
+# shellcheck disable=SC2030,SC2031,SC2154
+load helper
+load etcd
+load dropin
+
+one() { etcd_ctl_at m1 --command-timeout=60s "$@"; }
+field() { "${@:2}" -w fields | sed -n "s/^\"$1\" : //p"; }
+in_use() { member_metric m1 etcd_mvcc_db_total_size_in_use_in_bytes; }
+
+# Prints the last revision.
+overwrite() { # MEGABYTES
+    local i
+    head -c 750000 /dev/urandom | base64 -w0 >"$BATS_TEST_TMPDIR/megabyte"
+    for ((i = 0; i < $1; i++)); do one put key <"$BATS_TEST_TMPDIR/megabyte" >/dev/null; done
+    field Revision one put key last
+}
+
+@test "a physical compaction returns when the history has left the file" {
+    local last
+    start_members 1
+    last=$(overwrite 4)
+    one defrag
+    (($(in_use) > 4000000))
+    one compact --physical "$last"
+    (($(in_use) < 500000))
+}
+
+@test "Defragment fails if no leader can trim the compacted history" {
+    local last
+    start_members 2
+    last=$(overwrite 1)
+    one compact "$last"
+    kill_node m2
+    run one defrag
+    ((status == 0)) && (($(field DBSize one endpoint status) < 500000)) && return # the trim came first
+    assert_output --partial 'the cluster has no leader to trim the history'
+}
