@@ -486,16 +486,19 @@ static void apply_request(struct replay *r)
     apply_accounts(r);
 }
 
-/* etcd 3.4 records its position in the log only with a write, so it would replay a refused entry for ever. */
+/* etcd 3.4 records its position in the log only with a write, so it would replay a refused entry for ever. An etcd
+ * whose majority has converted may never learn that the entry is committed, but nobody needs its files. */
 static void fail_as_disputed(struct replay *r)
 {
     struct err why;
-    err_set(
-        &why, ERR_TOO_LARGE,
-        "%s. Releases of etcd apply that differently, and the database does not have the outcome "
-        "yet; "
-        "start etcd and stop it cleanly%s. See \"What cannot be converted\" in raftkv-dropin(7)",
-        r->disputed, r->version < RELEASE_3_5 ? ", with a write to any key in between" : "");
+    err_set(&why, ERR_TOO_LARGE,
+            "%s. Releases of etcd apply that differently; start etcd and stop it cleanly%s.%s See "
+            "\"What cannot be converted\" in raftkv-dropin(7)",
+            r->disputed, r->version < RELEASE_3_5 ? ", with a write to any key in between" : "",
+            r->image->dir->facts.member_count > 1
+                ? " If the others already serve as RaftKV, move this member's files away instead, "
+                  "and start it with --initial-cluster-state existing."
+                : "");
     fail(r, why.code, why.text);
 }
 

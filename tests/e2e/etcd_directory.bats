@@ -149,4 +149,30 @@ unseal() {
     starts m3 "${join[@]}"
     assert_equal "$(value m3 key)" kept
     assert_equal "$(sqlite3 "$data"/raftkv/former.*/kv.1.db 'SELECT value FROM kv')" kept
+    mkdir "$data.former"
+    cp -a "$data"/raftkv/former.* "$data.former/raftkv"
+    "$MEMBER_PROGRAM" export "$data.former" "$data.db"
+    grep -q kept "$data.db"
+}
+
+@test "a member whose files are refused after the others have converted joins without them, as the refusal says" {
+    local etcd name flags
+    etcd=$(command -v etcd) || skip 'needs etcd'
+    flags=(--initial-cluster="$(initial_cluster m1 m2 m3)")
+    for name in m1 m2; do MEMBER_PROGRAM=$etcd start_member $name "${flags[@]}"; done
+    wait_healthy m1 m2
+    MEMBER_PROGRAM=$etcd starts m3 "${flags[@]}" --backend-batch-interval=1h
+    run ! member_get m3 /v3/kv/txn \
+        -d '{"success": [{"request_put": {"key": "YQ=="}}, {"request_range": {"key": "YQ==", "revision": 99}}]}'
+    assert_output --partial 'future revision'
+    kill_node m3
+    eventually at m1 put key kept
+    assert_equal "$(value m2 key)" kept
+    for name in m1 m2; do stop_node $name || true; done # etcd ends by raising the signal again
+    for name in m1 m2; do start_member $name "${flags[@]}"; done
+    wait_healthy m1 m2
+    refuses "move this member's files away instead, and start it with --initial-cluster-state existing. See .*(7)$" m3 "${flags[@]}"
+    rm -r "$(data_dir_of m3)"
+    starts m3 "${flags[@]}" --initial-cluster-state=existing
+    assert_equal "$(value m3 key)" kept
 }
