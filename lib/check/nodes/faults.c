@@ -126,9 +126,8 @@ static void stall_disk(struct fault *f)
 
 static void fill_disk(struct fault *f)
 {
-    f->node->host->disk_bytes =
-        os_disk_used(f->node->host) + ONE_OF(&f->prng, 0, 1 << 20, 60 << 20);
-    f->node->host->full_until = f->until;
+    struct os_host *h = f->node->host;
+    os_disk_limit(h, os_disk_used(h) + ONE_OF(&f->prng, 0, 1 << 20, 60 << 20), f->until);
 }
 
 static void fail_sync(struct fault *f)

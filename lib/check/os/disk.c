@@ -11,15 +11,13 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
 #include "lib/base/check.h"
 #include "lib/check/os/os_internal.h"
 
-enum { SECTOR_BYTES = 512, BLOCK_BYTES = 4096, NAMES_MAX = 64 };
-#define DISK_BYTES (UINT64_C(100) << 30)
+enum { SECTOR_BYTES = 512, NAMES_MAX = 64 };
 
 /* The bytes that a write or truncation has replaced. */
 struct undo {
@@ -90,39 +88,6 @@ static struct stat status_of(int fd)
     return st;
 }
 
-uint64_t os_disk_used(const struct os_host *h)
-{
-    struct listing *l = list(h);
-    uint64_t used = 0;
-    for (size_t i = 0; i < l->count; i++)
-        used += (uint64_t)status_of(l->files[i].fd).st_size;
-    listing_free(l);
-    return used;
-}
-
-static uint64_t free_bytes(void)
-{
-    const struct os_host *h = os_host();
-    if (os.now >= h->full_until)
-        return DISK_BYTES;
-    return h->disk_bytes - os_earlier(h->disk_bytes, os_disk_used(h));
-}
-
-WRAP(int, fstatvfs, int fd UNUSED, struct statvfs *out)
-{
-    *out = (struct statvfs){.f_bsize = BLOCK_BYTES,
-                            .f_frsize = BLOCK_BYTES,
-                            .f_blocks = DISK_BYTES / BLOCK_BYTES,
-                            .f_bavail = free_bytes() / BLOCK_BYTES};
-    out->f_bfree = out->f_bavail;
-    return 0;
-}
-
-WRAP(int, statvfs, const char *path UNUSED, struct statvfs *out)
-{
-    return wrap_fstatvfs(-1, out);
-}
-
 /* A dead process keeps its real descriptors, and so would keep its locks. */
 WRAP(int, flock, int fd UNUSED, int operation UNUSED)
 {
@@ -154,13 +119,15 @@ static void forget(struct dirty *d)
 /* Prepares a change of the bytes from `offset` to `end`, after which the file has at least `size`. */
 static bool prepare(int fd, off_t offset, off_t end, off_t size)
 {
-    if (!os.current || (!os.options.power_fails && os.now >= os_host()->full_until))
+    if (!os.current || (!os.options.power_fails && !disk_is_limited()))
         return true;
     const struct stat st = status_of(fd);
-    if (size > st.st_size && (uint64_t)(size - st.st_size) > free_bytes()) {
+    if (!disk_space_take(st.st_size, size)) {
         errno = ENOSPC;
         return false;
     }
+    if (!os.options.power_fails)
+        return true;
     struct dirty *d = dirty_of(os_host(), st.st_ino);
     if (!d) {
         d = os_alloc(sizeof(*d));
@@ -201,9 +168,13 @@ REPLACE(int, ftruncate64, int fd, off64_t size)
     return replace_ftruncate(fd, size);
 }
 
-/* The space counts as used, but the file stays sparse. */
+/* The space counts as used, but the file stays sparse. Holes are not counted, so a limited disk refuses them. */
 WRAP(int, fallocate, int fd, int mode, off_t offset, off_t len)
 {
+    if (mode & FALLOC_FL_PUNCH_HOLE && disk_is_limited()) {
+        errno = EOPNOTSUPP;
+        return -1;
+    }
     bool grows = mode == 0 && offset + len > status_of(fd).st_size;
     return grows ? replace_ftruncate(fd, offset + len) : 0;
 }

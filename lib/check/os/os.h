@@ -43,7 +43,7 @@ struct os_host {
     uint64_t stall_until;             /* syncs wait */
     uint64_t slow_until;              /* syncs take up to `slow_us` longer */
     uint32_t slow_us;
-    uint64_t full_until; /* the files cannot grow beyond `disk_bytes` together */
+    uint64_t full_until; /* see os_disk_limit */
     uint64_t disk_bytes;
     bool sync_fails; /* syncs fail */
     bool sync_failed;
@@ -114,9 +114,14 @@ const struct os_usage *os_usage(const struct os_process *p);
 /* Resets each of the process's connections with a chance of one in `odds`. */
 void os_reset_connections(const struct os_process *p, unsigned odds);
 
-/* ---- disk.c ---- */
+/* ---- disk_space.c ---- */
 
 uint64_t os_disk_used(const struct os_host *h);
+/* Until then, foreign files leave only that much of the disk to the host's own. */
+void os_disk_limit(struct os_host *h, uint64_t bytes, uint64_t until);
+
+/* ---- disk.c ---- */
+
 /* If set, this is called when a host has half as many files as it may have. */
 extern void (*os_disk_crowded)(void);
 /* Kills the process, undoes some or all of what its host has not synced, and keeps the host silent until then. */

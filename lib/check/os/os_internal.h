@@ -3,6 +3,7 @@
 #define RAFTKV_OS_OS_INTERNAL_H
 
 #include <bsd/sys/queue.h>
+#include <sys/types.h>
 #include <ucontext.h>
 
 #include "lib/check/os/interpose.h"
@@ -105,6 +106,13 @@ void sockets_end(const struct os_process *p);
 
 /* ---- disk.c ---- */
 void disk_end(const struct os_process *p, bool power_lost);
+
+/* ---- disk_space.c ---- */
+bool disk_is_limited(void); /* that of the calling process */
+/* Returns whether that disk has the space for a file to change its size like this, and counts it as used. */
+bool disk_space_take(off_t size, off_t new_size);
+void disk_space_close(int fd);
+void disk_space_end(const struct os_host *h); /* its process has ended */
 
 /* ---- memory.c ---- */
 void *os_alloc(size_t size); /* zeroed, and charged to no process; free releases it */

@@ -126,6 +126,7 @@ static void end(struct os_process *p, int status, bool power_lost)
         p->command.ended(p->command.owner, status);
     sockets_end(p);
     disk_end(p, power_lost);
+    disk_space_end(p->command.host);
     os_unbilled_end();
     os_notify_supervisor(p);
 }

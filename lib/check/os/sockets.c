@@ -154,6 +154,7 @@ static void close_slot(int slot)
 
 REPLACE(int, close, int fd)
 {
+    disk_space_close(fd);
     if (!os.current || fd < OS_FIRST_FD)
         return (int)syscall(SYS_close, fd);
     if (socket_of(fd)->closed)
