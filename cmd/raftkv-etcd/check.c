@@ -164,7 +164,7 @@ static int judge(const struct member_etcd *member, const struct findings *f, str
                                 .image = &f->image,
                                 .free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize,
                                 .objects = print_objection};
-    printf("size       up to %" PRIu64 " bytes after the conversion, ", f->image.bytes_in_use);
+    printf("size       up to %" PRIu64 " bytes after the conversion, ", f->image.data_bytes);
     if (member->quota_bytes > 0)
         printf("and the quota is %" PRIu64 "\n", member->quota_bytes);
     else

@@ -174,8 +174,9 @@ struct api_node {
     struct digest sessions_digest;
     uint64_t log_bytes, kv_bytes, wal_bytes, disk_free, log_entries, keys;
     /* The remaining fields are not sent in JSON. */
-    uint64_t kv_free_bytes; /* the unused part of kv_bytes */
-    raft_id leader_id;      /* 0: none is known */
+    /* The sizes that etcd's clients compare with the quota, and that quota; see raftkv-dropin(7). */
+    uint64_t db_bytes, db_bytes_in_use, db_quota_bytes;
+    raft_id leader_id; /* 0: none is known */
     bool learner;
     uint32_t alarm_count;
     struct api_alarm alarms[RAFT_MEMBERS_MAX];

@@ -23,15 +23,14 @@ static size_t alarms_of(const struct api_node *node, struct etcd_alarm_member ou
     return count;
 }
 
-static void append_status(const struct api_node *node, uint64_t quota, struct buf *out)
+static void append_status(const struct api_node *node, struct buf *out)
 {
-    uint64_t unused = node->kv_free_bytes < node->kv_bytes ? node->kv_free_bytes : 0;
     const struct etcd_status_response r = {
         .version = slice_str(ETCD_SERVER_VERSION),
         .storage_version = slice_str(ETCD_CLUSTER_VERSION),
-        .db_size = (int64_t)node->kv_bytes,
-        .db_size_in_use = (int64_t)(node->kv_bytes - unused),
-        .db_size_quota = (int64_t)(quota > 0 ? quota : node->kv_bytes + node->disk_free),
+        .db_size = (int64_t)node->db_bytes,
+        .db_size_in_use = (int64_t)node->db_bytes_in_use,
+        .db_size_quota = (int64_t)node->db_quota_bytes,
         .leader = node->leader_id ? etcd_member_id(node->leader_id) : 0,
         .raft_index = node->commit,
         .raft_term = node->term,
@@ -54,7 +53,7 @@ static void append_status(const struct api_node *node, uint64_t quota, struct bu
 static void status_known(struct etcd_task *t, const struct api_response *response)
 {
     if (!response->error)
-        append_status(response->node, server_quota_bytes(t->x->api->server), &t->reply);
+        append_status(response->node, &t->reply);
     etcd_task_acknowledge(t, response);
 }
 

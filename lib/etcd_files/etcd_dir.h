@@ -66,7 +66,8 @@ struct etcd_image_facts {
     uint64_t events;    /* after the compaction */
     uint64_t leases, users, roles;
     uint64_t replayed;      /* the entries that the database lacked */
-    uint64_t bytes_in_use;  /* an estimate of what the quota counts after the conversion */
+    uint64_t data_bytes;    /* what the quota counts after the conversion */
+    uint64_t bytes_in_use;  /* an estimate of the size of kv.db then */
     uint64_t bytes_needed;  /* one of the disk space for the conversion and for the whole history */
     uint64_t scratch_bytes; /* the part of that which the image's temporary file has taken */
     uint64_t etcd_revision; /* the one that etcd reports; `revision` may be a little higher */

@@ -251,7 +251,8 @@ static int check_keys(struct etcd_image *i, struct err *err)
     buf_release(&s.key);
     image_size_add_records(&s.size, i->facts.leases + i->facts.users + i->facts.roles);
     i->facts.scratch_bytes = scratch_bytes(i->scratch);
-    i->facts.bytes_in_use = image_size_in_use(&s.size);
+    i->facts.data_bytes = s.size.data_bytes;
+    i->facts.bytes_in_use = s.size.page_bytes;
     i->facts.bytes_needed = image_size_needed(&s.size) + i->facts.scratch_bytes;
     return s.code;
 }

@@ -13,7 +13,6 @@ enum {
     LOCAL_MAX_NUMBERED = 4061, /* the same in a table with row ids */
     CELL_FIELDS = 8,         /* the pointer to a cell, and its length and row id or overflow page */
     KEYED_FILL_PERCENT = 85, /* of pages whose rows do not arrive in the order of their keys */
-    EMPTY_FILE_BYTES = 32 * PAGE,
 
     ROW_FIELDS = 20,                     /* the other columns of table kv, without a lease */
     ID_BYTES = 8,                        /* of a lease */
@@ -23,8 +22,6 @@ enum {
     HISTORY_FIELDS = 64, /* what the size of the history counts for an event besides its bytes */
     RECORD_BYTES = 256,
 
-    BUFFERED_ROW_BYTES = 240, /* what the write buffer adds to a key and its value */
-    BUFFERED_ROWS_MAX = 65536,
     /* The member's reserve and ballast, and the least with which the Raft log and the WAL of kv.db make good progress. */
     WORKING_BYTES = 256 << 20,
     WORKING_SHARE = 4, /* those two also take this part of the size of kv.db */
@@ -85,9 +82,7 @@ void image_size_add_row(struct image_size *s, const struct scratch_row *row)
     if (row->value.len > KV_INLINE_BYTES)
         append(s, &s->large_room, cell_of(row->value.len + 4, LOCAL_MAX_NUMBERED, &s->page_bytes),
                PAGE_CELLS);
-    s->rows += row->lease ? 2 : 1;
-    s->buffered_bytes +=
-        (row->lease ? 2 : 1) * (BUFFERED_ROW_BYTES + row->key.len) + row->value.len;
+    s->data_bytes += row_data_bytes(row->key.len, row->value.len);
 }
 
 void image_size_add_event(struct image_size *s, const struct scratch_row *row,
@@ -108,17 +103,6 @@ void image_size_add_event(struct image_size *s, const struct scratch_row *row,
 void image_size_add_records(struct image_size *s, uint64_t count)
 {
     s->page_bytes += count * RECORD_BYTES;
-    s->rows += 2 * count;
-    s->buffered_bytes += count * (RECORD_BYTES + 2 * BUFFERED_ROW_BYTES);
-}
-
-/* The last rows count with their size in memory until they are flushed. */
-uint64_t image_size_in_use(const struct image_size *s)
-{
-    uint64_t excess = larger(s->buffered_bytes, s->page_bytes) - s->page_bytes;
-    if (s->rows > BUFFERED_ROWS_MAX)
-        excess = excess / s->rows * BUFFERED_ROWS_MAX;
-    return EMPTY_FILE_BYTES + s->page_bytes + excess;
 }
 
 /* A leader shortens a history that is larger than the space that is left (replica/ticks.c). */

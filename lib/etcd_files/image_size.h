@@ -13,7 +13,7 @@ struct image_size {
     uint64_t page_bytes;
     uint64_t key_bytes;                /* what the row of the current key has been counted with */
     uint64_t large_room, history_room; /* left in the last page of these tables */
-    uint64_t rows, buffered_bytes;     /* what the rows take in the write buffer */
+    uint64_t data_bytes;               /* what the quota counts; this is exact */
     uint64_t history_bytes;            /* as in struct state_header */
 };
 
@@ -26,8 +26,6 @@ void image_size_add_event(struct image_size *s, const struct scratch_row *row,
 /* Adds leases, users or roles, each of which has a few short rows. */
 void image_size_add_records(struct image_size *s, uint64_t count);
 
-/* Returns the most that the quota counts right after the conversion. */
-uint64_t image_size_in_use(const struct image_size *s);
 /* Returns the disk space with which the conversion ends and the whole history stays, without the scratch file. */
 uint64_t image_size_needed(const struct image_size *s);
 

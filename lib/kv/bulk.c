@@ -20,6 +20,7 @@ void bulk_append(struct bulk *b, struct packed *run, const struct memwrite *w)
     ASSERT(w->deleted);
     packed_append(run, &(struct packed_key){w->row.key, w->step, w->expired});
     b->sizes[w->table] += trim_event_bytes(&w->row);
+    b->data_bytes += w->table == TABLE_KEYS ? row_data_bytes(w->row.key.len, 0) : 0;
 }
 
 /* The rows of leases and indexes come in no order. Merging only sets of a similar size keeps the work
@@ -87,6 +88,12 @@ uint64_t memtable_bulk_size(const struct memtable *m)
 uint32_t memtable_bulk_events(const struct memtable *m)
 {
     return m->bulk && m->keeps_history ? m->bulk->rows[TABLE_KEYS].count : 0;
+}
+
+bool memtable_has_only_events(const struct memtable *m)
+{
+    return memtable_event_count(m) == memtable_row_count(m) &&
+           (m->keeps_history || !m->bulk || m->bulk->rows[TABLE_KEYS].count == 0);
 }
 
 int memtable_bulk_visit(const struct memtable *m, bool system, memtable_visitor *visit,

@@ -15,6 +15,7 @@ struct bulk {
     kv_version version;
     uint64_t timestamp_ms;
     uint64_t sizes[TABLES]; /* of its deletes, as trim_event_bytes counts them */
+    uint64_t data_bytes;    /* the sum of row_data_bytes over its deletes of keys */
     uint64_t bytes;         /* the memory that it takes */
     /* While it is collected, level n is empty or is the union of 2^n sorted runs. */
     struct packed levels[TABLES][BULK_LEVELS];

@@ -303,6 +303,7 @@ static void write_bulk(struct draft *d)
     packed_remove(&m->bulk->rows[TABLE_SYSTEM], is_written_again, d);
     m->bytes += m->bulk->bytes;
     d->event_bytes += m->keeps_history ? m->bulk->sizes[TABLE_KEYS] : 0;
+    m->data_bytes += m->keeps_history ? m->bulk->data_bytes : 0;
     d->ends_memtable = true;
 }
 

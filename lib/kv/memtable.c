@@ -192,6 +192,7 @@ void memtable_write(struct memtable *m, struct hash_index row_hashes[TABLES],
     to->expired = w->expired;
     to->step = w->step;
     m->bytes += memrow_bytes(w->entry);
+    m->data_bytes += event ? row_data_bytes(w->row.key.len, w->row.value.len) : 0;
     if (to->event || w->row.writes > 0) /* the latter is a row from another cluster */
         m->overflow_bytes += growth_of_key(w->row.key.len, w->row.value.len, w->deleted);
     else if (w->table == TABLE_SYSTEM && !w->deleted)
@@ -419,6 +420,11 @@ struct digest memtable_sessions_digest(const struct memtable *m)
 const struct membership *memtable_membership(const struct memtable *m)
 {
     return &m->membership->value;
+}
+
+uint64_t memtable_data_bytes(const struct memtable *m)
+{
+    return m->data_bytes;
 }
 
 uint32_t memtable_row_count(const struct memtable *m)

@@ -88,6 +88,7 @@ struct memtable {
     struct shared_membership *membership;
     uint64_t bytes;
     uint64_t overflow_bytes; /* see growth.h */
+    uint64_t data_bytes;     /* see memtable_data_bytes */
     uint32_t row_count;      /* in both tables */
     bool keeps_history;      /* false in format 2, and while the role is MIRROR_COPYING */
     struct memrows rows[TABLES];

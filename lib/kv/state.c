@@ -52,6 +52,8 @@ static void publish(struct state *s)
     atomic_store_explicit(&s->published.overflow, s->frozen_overflow + active->overflow_bytes,
                           memory_order_relaxed);
     atomic_store_explicit(&s->published.bulk, s->frozen_bulk, memory_order_relaxed);
+    atomic_store_explicit(&s->published.data, s->frozen_data + active->data_bytes,
+                          memory_order_relaxed);
     atomic_store_explicit(&s->published.frozen, s->frozen, memory_order_relaxed);
     atomic_store_explicit(&s->published.rows_most,
                           s->frozen_rows_most > active->row_count ? s->frozen_rows_most
@@ -78,7 +80,7 @@ static void load(struct state *s, const struct state_image *image)
     s->flushed = image->applied;
     s->flushed_version = state_version(s);
     s->frozen = 0;
-    s->frozen_bulk = 0;
+    s->frozen_bulk = s->frozen_data = 0;
     s->frozen_bytes = s->frozen_overflow = s->frozen_rows = s->frozen_rows_most = 0;
     hash_index_init(&s->row_hash[TABLE_KEYS],
                     (size_t)s->options.memtable_rows_max * ROW_HASH_TABLES_EXPECTED);
@@ -169,6 +171,7 @@ static void freeze(struct state *s)
     s->frozen_bytes += m->bytes;
     s->frozen_overflow += m->overflow_bytes;
     s->frozen_bulk += memtable_bulk_size(m);
+    s->frozen_data += m->data_bytes;
     s->frozen_rows += m->row_count;
     if (s->frozen_rows_most < m->row_count)
         s->frozen_rows_most = m->row_count;
@@ -251,6 +254,7 @@ void state_flushed(struct state *s, const struct memtable *m)
     s->frozen_bytes -= oldest->bytes;
     s->frozen_overflow -= oldest->overflow_bytes;
     s->frozen_bulk -= memtable_bulk_size(oldest);
+    s->frozen_data -= oldest->data_bytes;
     s->frozen_rows -= oldest->row_count;
     s->frozen_rows_most = 0;
     const struct memtable *t = state_active(s);
@@ -356,6 +360,7 @@ void state_limits(const struct state *s, struct state_limits *out)
         .write_buffer_rows = atomic_load_explicit(&s->published.rows, memory_order_relaxed),
         .overflow_bytes = atomic_load_explicit(&s->published.overflow, memory_order_relaxed),
         .bulk_size = atomic_load_explicit(&s->published.bulk, memory_order_relaxed),
+        .data_bytes = atomic_load_explicit(&s->published.data, memory_order_relaxed),
         .frozen = atomic_load_explicit(&s->published.frozen, memory_order_relaxed),
         .memtable_rows = atomic_load_explicit(&s->published.rows_most, memory_order_relaxed),
         .applied = atomic_load_explicit(&s->published.applied, memory_order_relaxed),

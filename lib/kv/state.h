@@ -40,6 +40,13 @@ struct row {
     uint64_t lease;     /* 0: none */
 };
 
+/* Returns what one version of a key, or a delete, adds to the data size, which the quota of raftkv-etcd limits. etcd
+ * stores at least 36 bytes besides the key and the value, so no data counts as larger here than there. */
+static inline uint64_t row_data_bytes(size_t key_len, size_t value_len)
+{
+    return (uint64_t)key_len + value_len + 32;
+}
+
 /* The longest key in the system table, which holds rows that clients cannot see; see draft_internal.h. */
 enum { SYSTEM_KEY_BYTES = LIMIT_KEY_BYTES + 288 };
 
@@ -424,6 +431,7 @@ struct state_limits {
     uint64_t write_buffer_bytes, write_buffer_rows; /* in all memtables */
     uint64_t overflow_bytes; /* what their long keys add to kv.db; see growth.h */
     uint64_t bulk_size;      /* the sum of memtable_bulk_size; such deletes do not count as rows */
+    uint64_t data_bytes;     /* the sum of memtable_data_bytes */
     uint32_t frozen;
     uint32_t memtable_rows; /* the rows in the largest memtable */
     raft_index applied, flushed;
@@ -447,6 +455,10 @@ struct memtable_change {
 const struct state_header *memtable_header(const struct memtable *m);
 /* Returns the number of its changes that are events. A key may have several of those. */
 uint32_t memtable_event_count(const struct memtable *m);
+/* Returns whether all its changes of keys are events, and the sum of row_data_bytes over those that are. Both include a
+ * bulk delete. */
+bool memtable_has_only_events(const struct memtable *m);
+uint64_t memtable_data_bytes(const struct memtable *m);
 raft_index memtable_first_index(const struct memtable *m);
 raft_index memtable_last_index(const struct memtable *m);
 raft_term memtable_last_term(const struct memtable *m);

@@ -45,7 +45,7 @@ struct state {
     struct memtable_queue tables; /* newest first: the active one, then the frozen ones */
     uint64_t table_number;        /* the active memtable's number; increases even across resets */
     uint32_t frozen;
-    uint64_t frozen_bytes, frozen_rows, frozen_overflow, frozen_bulk;
+    uint64_t frozen_bytes, frozen_rows, frozen_overflow, frozen_bulk, frozen_data;
     uint32_t frozen_rows_most; /* the rows in the largest frozen memtable */
     raft_index flushed;
     kv_version flushed_version;
@@ -74,7 +74,7 @@ struct state {
     uint32_t past_effort_max;
 
     struct { /* read by state_limits on other threads */
-        _Atomic uint64_t bytes, rows, overflow, bulk, applied, flushed;
+        _Atomic uint64_t bytes, rows, overflow, bulk, data, applied, flushed;
         _Atomic uint32_t frozen, rows_most;
     } published;
     uint64_t leases_expired; /* see state_take_expired_leases; it is no part of the state */

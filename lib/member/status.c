@@ -207,6 +207,19 @@ static void describe_members(const struct member *me, struct api_node *out)
     }
 }
 
+/* etcd's alerts divide the size by the quota, and take its unused part for what a defragmentation would return. */
+static void describe_db(const struct member *me, const struct machine_stats *m,
+                        struct api_node *out)
+{
+    uint64_t quota = me->options.etcd ? me->options.etcd->quota_bytes : 0;
+    uint64_t unused = m->kv_free_bytes < m->kv_bytes ? m->kv_free_bytes : 0;
+    out->db_bytes_in_use = m->kv_bytes - unused;
+    if (quota > 0 && m->data.known) /* clients divide by the size */
+        out->db_bytes_in_use = m->data.bytes > 0 ? m->data.bytes : 1;
+    out->db_bytes = out->db_bytes_in_use + unused;
+    out->db_quota_bytes = quota > 0 ? quota : m->kv_bytes + out->disk_free;
+}
+
 void member_describe(struct member *me, raft_index digest_at, struct api_node *described)
 {
     struct machine_stats machine;
@@ -239,10 +252,10 @@ void member_describe(struct member *me, raft_index digest_at, struct api_node *d
         digest_wanted(me, digest_at, &out);
     out.log_bytes = disk.log.file_bytes;
     out.kv_bytes = machine.kv_bytes;
-    out.kv_free_bytes = machine.kv_free_bytes;
     out.wal_bytes = disk.log.wal_bytes + machine.wal_bytes;
     out.disk_free = me->disk_free == UINT64_MAX ? 0 : me->disk_free;
     out.keys = machine.keys;
+    describe_db(me, &machine, &out);
     *described = out;
 }
 

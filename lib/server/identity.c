@@ -52,8 +52,3 @@ bool server_users_unknown(const struct server *s)
 {
     return dropin_closed(s->member);
 }
-
-uint64_t server_quota_bytes(const struct server *s)
-{
-    return server_replaces_etcd(s) ? member_options(s->member)->etcd->quota_bytes : 0;
-}

@@ -44,10 +44,8 @@ static void identity(const struct api_node *node, struct samples *out)
         "cluster_version", minor);
 }
 
-static void state(struct server *s, const struct api_node *node, struct samples *out)
+static void state(const struct api_node *node, struct samples *out)
 {
-    uint64_t quota = server_quota_bytes(s);
-    uint64_t unused = node->kv_free_bytes < node->kv_bytes ? node->kv_free_bytes : 0;
     const struct metric table[] = {
         {"etcd_server_has_leader", "gauge", "1 if this member knows a leader",
          node->leader_id != 0},
@@ -60,10 +58,12 @@ static void state(struct server *s, const struct api_node *node, struct samples 
          "highest log index applied to the state machine", (double)node->applied},
         {"etcd_server_quota_backend_bytes", "gauge",
          "the quota or, without one, the size to which kv.db can grow on its disk",
-         (double)(quota ? quota : node->kv_bytes + node->disk_free)},
-        {"etcd_mvcc_db_total_size_in_bytes", "gauge", "size of kv.db", (double)node->kv_bytes},
-        {"etcd_mvcc_db_total_size_in_use_in_bytes", "gauge", "size of kv.db without its free pages",
-         (double)(node->kv_bytes - unused)},
+         (double)node->db_quota_bytes},
+        {"etcd_mvcc_db_total_size_in_bytes", "gauge",
+         "the size in use plus the free pages of kv.db", (double)node->db_bytes},
+        {"etcd_mvcc_db_total_size_in_use_in_bytes", "gauge",
+         "what the quota counts or, without one, the size of kv.db without its free pages",
+         (double)node->db_bytes_in_use},
         {"etcd_debugging_mvcc_keys_total", "gauge", "keys in kv.db as of the last flush",
          (double)node->keys},
     };
@@ -149,7 +149,7 @@ void metrics_etcd(struct server *s, const struct member_stats *member, struct sa
     struct api_node node;
     server_describe(s, &node);
     identity(&node, out);
-    state(s, &node, out);
+    state(&node, out);
     activity(s, member, out);
     disk(s, member, out);
     network(s, out);

@@ -114,7 +114,6 @@ bool server_replaces_etcd(const struct server *s); /* the program is raftkv-etcd
 /* These get and set all peer URLs of a member of raftkv-etcd; see member/peer_urls.h. */
 const char *server_peer_urls(const struct server *s, const char *logged);
 void server_set_peer_urls(struct server *s, const char *urls, uint64_t version);
-uint64_t server_quota_bytes(const struct server *s); /* 0: there is no quota */
 bool server_stopping(const struct server *s);
 bool server_upgraded(const struct server *s); /* this node's state is in format 3 */
 /* Returns whether the cluster owns its keys, as far as this node knows. Otherwise it appends a line about that

@@ -252,11 +252,17 @@ void machine_stats(struct machine *m, struct machine_stats *out)
     out->frozen = m->limits.frozen;
     out->memtable_rows = m->limits.memtable_rows;
     out->sessions = m->sessions;
+    /* The file may have a memtable that the write buffer still counts. */
+    bool in_both = (m->stage == FLUSH_WRITING || m->stage == FLUSH_DROPPING) &&
+                   m->limits.flushed < m->memtable_last;
+    uint64_t buffered_data = m->limits.data_bytes;
     pthread_mutex_unlock(&m->mutex);
     if (out->bulk_size > 0 && !m->stopped && m->failures == 0)
         out->flusher_cpu_us = worker_cpu_us(m->flusher);
     if (m->open) { /* otherwise only the flusher may touch the writer */
         out->kv_bytes = kv_writer_file_bytes(m->writer);
+        out->data = in_both ? m->data_before : kv_writer_data_size(m->writer);
+        out->data.bytes += buffered_data;
         out->catching_up = kv_writer_catching_up(m->writer);
         out->shrinking = kv_writer_shrinking(m->writer);
         out->shrinks = kv_writer_shrinks(m->writer);

@@ -96,7 +96,8 @@ struct machine_stats {
     bool catching_up;           /* see kv_writer_catching_up */
     bool shrinking, can_shrink; /* these three are as in kv_store.h */
     uint64_t shrinks;
-    kv_version untrimmed; /* see kv_writer_untrimmed */
+    kv_version untrimmed;     /* see kv_writer_untrimmed */
+    struct kv_data_size data; /* of kv.db and the write buffer together; see machine_count_data */
     uint64_t flushes, flush_failures;
     bool flush_failing;
 };
@@ -132,6 +133,7 @@ const struct state_header *machine_start_header(
 /* Gives `auth` the users and roles of the state that machine_start or machine_open has loaded. Call it
  * once after each. */
 void machine_start_auth(struct machine *m, struct auth *auth);
+void machine_count_data(struct machine *m); /* see kv_writer_count_data */
 /* Flushes the entries up to `index`, which have been applied, without waiting for `pace_ms`. */
 void machine_flush_soon(struct machine *m, raft_index index);
 /* Lets kv.db shrink as far as it can. The flush of every entry that frees space must have ended. */

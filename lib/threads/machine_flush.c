@@ -128,6 +128,14 @@ void machine_flush_soon(struct machine *m, raft_index index)
     machine_flush_start(m);
 }
 
+void machine_count_data(struct machine *m)
+{
+    if (m->open) {
+        kv_writer_count_data(m->writer);
+        machine_flush_start(m);
+    }
+}
+
 void machine_shrink(struct machine *m)
 {
     if (m->open) {
@@ -232,6 +240,7 @@ static void flush_frozen(struct machine *m)
     m->cleanup_until_us = 0;
     if (m->memtable) {
         m->memtable_last = memtable_last_index(m->memtable);
+        m->data_before = kv_writer_data_size(m->writer);
         kv_writer_calm(m->writer, !m->more_frozen && !m->closing &&
                                       m->memtable_last != m->awaited &&
                                       memtable_bulk_size(m->memtable) == 0);

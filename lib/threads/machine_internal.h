@@ -89,6 +89,7 @@ struct machine {
     enum flush_stage stage;
     const struct memtable *memtable; /* the one being flushed */
     raft_index memtable_last;
+    struct kv_data_size data_before; /* of kv.db without that memtable */
     raft_index checkpointed;
     struct digest digest;                         /* the digest of the rows */
     struct digest sessions_digest;                /* as of the last flush, or of opening the file */

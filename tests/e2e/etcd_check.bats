@@ -78,20 +78,21 @@ refuses_to_convert() { # STATUS TEXT [FLAG…]
 }
 
 @test "data that would exceed the quota is not converted, and the lowest quota that check approves suffices" {
-    local size used
+    local size
     fill 600 700 350 2
     size=$(check "$data" | awk '$1 == "size" { print $4 }')
+    assert_equal "$size" $((600 * 2 * (700 + 350 + 32)))
+    [ "$size" -lt "$(stat -c %s "$data/member/snap/db")" ]
     refuses_to_convert 7 'set --quota-backend-bytes=' --quota-backend-bytes=$((size - 1))
     check "$data" --quota-backend-bytes="$size"
     start_member m1 --quota-backend-bytes="$size"
     wait_healthy m1
+    counts() { [ "$(member_metric m1 etcd_mvcc_db_total_size_in_use_in_bytes)" = "$size" ]; }
+    wait_until "$E2E_WAIT_SECONDS" counts
     stop_node m1
     restart_node m1
-    wait_healthy m1
+    wait_until "$E2E_WAIT_SECONDS" counts
     etcd_ctl_at m1 put a b
-    used=$(member_metric m1 etcd_mvcc_db_total_size_in_use_in_bytes)
-    [ "$used" -le "$size" ]
-    [ "$used" -gt $((size * 2 / 3)) ]
 }
 
 @test "the member and check need the same free space" {

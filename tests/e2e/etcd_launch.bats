@@ -233,6 +233,7 @@ is_unhealthy() { ! is_healthy "$1"; }
 @test "an alarm fails /health unless it is excluded, but not /readyz" {
     start_member m1 --quota-backend-bytes=1
     wait_until "$E2E_WAIT_SECONDS" member_get m1 /readyz
+    member_get m1 /v3/kv/put -d '{"key": "YQ=="}'
     wait_until "$E2E_WAIT_SECONDS" is_unhealthy m1
     status_is 503 - "$(url_of m1)/health"
     assert_equal "$(jq -r .reason body)" 'ALARM NOSPACE'

@@ -112,6 +112,12 @@ struct retention {
     } samples[RETENTION_SAMPLES];
     uint64_t count;           /* of all samples that were taken */
     uint64_t compacted_bytes; /* `history_bytes` of the last sample that was compacted */
+
+    uint64_t count_due_us;    /* the data size is not asked for again before this time */
+    kv_version flushed_floor; /* the floor for which a flush was last hurried */
+    /* While the data exceeds the quota without an alarm: the compaction that may still lower it, and until when. */
+    kv_version awaited;
+    uint64_t awaited_until_us;
 };
 
 struct dropin {

@@ -53,10 +53,10 @@ static void judge_settings(struct verdict *v)
 /* The advice leaves half as much again for new writes. */
 static void judge_quota(struct verdict *v)
 {
-    const uint64_t quota = v->p->options->quota_bytes, used = v->p->image->bytes_in_use;
+    const uint64_t quota = v->p->options->quota_bytes, used = v->p->image->data_bytes;
     if (quota > 0 && used > quota)
         object(v, ERR_TOO_LARGE,
-               "the converted data would take up to %" PRIu64
+               "the converted data would count as %" PRIu64
                " bytes, which exceeds the quota of %" PRIu64
                ", so writes would be refused; set --quota-backend-bytes=%" PRIu64
                " or more on all members, or compact etcd's history first",

@@ -6,6 +6,8 @@
 
 enum {
     QUOTA_CLEAR_PERCENT = 80,
+    QUOTA_COUNT_US = 1000000,
+    QUOTA_TRIM_US = 60000000, /* the longest that the alarm waits for a compaction to take effect */
     RETENTION_REVISIONS_US = 300000000, /* between two compactions by the number of revisions */
     STEP_BYTES = 256,
 };
@@ -25,23 +27,52 @@ static bool propose_step(struct dropin *d, enum txn_kind kind, uint64_t number)
 
 /* ---- the quota ---- */
 
-/* Free pages do not count. Rows that are being flushed may be in the file already, so they count only `at_most`. */
-static uint64_t bytes_in_use(struct member *me, bool at_most)
+/* Every member knows its data size, so that a new leader can decide at once. The size falls when the events of a
+ * compaction leave kv.db, which takes a flush. */
+static struct kv_data_size follow_data_size(struct dropin *d, uint64_t now_us)
 {
+    struct retention *r = &d->retention;
+    struct member *me = d->member;
+    const struct state_header *h = replica_header(me->replica);
     struct machine_stats m;
     machine_stats(me->machine, &m);
-    uint64_t pages = m.kv_bytes + m.kv_owed_bytes;
-    return (pages > m.kv_free_bytes ? pages - m.kv_free_bytes : 0) +
-           (at_most || m.frozen == 0 ? m.write_buffer_bytes : 0);
+    if (!m.data.known && now_us >= r->count_due_us) {
+        r->count_due_us = now_us + QUOTA_COUNT_US;
+        machine_count_data(me->machine);
+    }
+    if ((h->over_quota || m.data.bytes > d->options->quota_bytes) && h->floor != r->flushed_floor) {
+        r->flushed_floor = h->floor;
+        machine_flush_soon(me->machine, replica_applied_index(me->replica));
+    }
+    return m.data;
 }
 
-static void keep_quota(struct dropin *d)
+/* A compaction has lowered etcd's size when it returns, so an operator disarms the alarm right after it. Later
+ * compactions are not awaited, because frequent ones would suspend the quota. */
+static bool awaits_compaction(struct dropin *d, struct kv_data_size size, uint64_t now_us)
 {
-    uint64_t quota = d->options->quota_bytes;
+    struct retention *r = &d->retention;
+    if (r->awaited_until_us == 0) {
+        r->awaited = replica_header(d->member->replica)->compacted;
+        r->awaited_until_us = now_us + QUOTA_TRIM_US;
+    }
+    return size.trimmed < r->awaited && now_us < r->awaited_until_us;
+}
+
+static void keep_quota(struct dropin *d, uint64_t now_us)
+{
+    const uint64_t quota = d->options->quota_bytes;
+    const struct kv_data_size size =
+        quota > 0 ? follow_data_size(d, now_us) : (struct kv_data_size){.known = true};
+    const uint64_t used = size.bytes;
     bool raised = replica_header(d->member->replica)->over_quota;
-    uint64_t used = quota > 0 ? bytes_in_use(d->member, raised) : 0;
     bool over = used > (raised ? quota / 100 * QUOTA_CLEAR_PERCENT : quota);
-    if (over == raised || !propose_step(d, TXN_ALARM, over))
+    bool decides = size.known && dropin_may_decide(d);
+    if (raised || !over || !decides)
+        d->retention.awaited_until_us = 0;
+    else if (awaits_compaction(d, size, now_us))
+        return;
+    if (!decides || over == raised || !propose_step(d, TXN_ALARM, over))
         return;
     log_write(over ? LOG_WARN : LOG_INFO, "quota", "used=%llu quota=%llu what=\"%s\"",
               (unsigned long long)used, (unsigned long long)quota,
@@ -100,8 +131,7 @@ static void compact_by_count(struct dropin *d, uint64_t revisions, uint64_t now_
 
 void retention_turn(struct dropin *d, uint64_t now_us)
 {
-    if (dropin_may_decide(d))
-        keep_quota(d);
+    keep_quota(d, now_us);
     if (d->options->retain_ms > 0)
         compact_by_time(d, d->options->retain_ms * 1000, now_us);
     else if (d->options->retain_revisions > 0)

@@ -60,7 +60,7 @@ const struct flag flag_table[] = {
     [FLAG_ELECTION_TIMEOUT] = {"election-timeout", FLAG_COUNT, "1000",
                                .help = "milliseconds without a leader before an election"},
     [FLAG_QUOTA_BYTES] = {"quota-backend-bytes", FLAG_INTEGER, "0",
-                          .help = "bytes in use at which NOSPACE is raised; 0 sets no quota"},
+                          .help = "bytes of data at which NOSPACE is raised; 0 sets no quota"},
     [FLAG_COMPACTION_MODE] = {"auto-compaction-mode", FLAG_WORD, "periodic",
                               .help = "unit of the retention", .words = "periodic,revision"},
     [FLAG_COMPACTION_RETENTION] =

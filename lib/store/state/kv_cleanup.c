@@ -20,8 +20,10 @@ static void spend(uint64_t *budget, uint64_t bytes)
 
 /* ---- trimming ---- */
 
-static int value_delete(struct kv_tables *t, uint64_t id, uint64_t *budget, struct err *err)
+static int value_delete(struct kv_tables *t, const struct kv_event *e, uint64_t *budget,
+                        struct err *err)
 {
+    const uint64_t id = e->former.value_id;
     sqlite3_stmt *length = t->st[SQL_LARGE_LENGTH];
     sq_bind_u64(length, 1, id);
     int code = sq_row(length, err);
@@ -29,6 +31,7 @@ static int value_delete(struct kv_tables *t, uint64_t id, uint64_t *budget, stru
         return code == ERR_NOT_FOUND ? kv_value_missing(t->db, id, err) : code;
     size_t bytes = (size_t)sq_column_u64(length, 0);
     sqlite3_reset(length);
+    data_size_remove(&t->data_size, e, bytes);
     spend(budget, PAGE_BYTES + bytes / DELETED_BYTES_SHARE);
     code = kv_tables_delete_value(t, id, err);
     return code ? code : kv_tables_pace(t, bytes, err);
@@ -63,7 +66,9 @@ static int event_remove(struct kv_tables *t, struct kv_head *head, const struct 
     if (code == 0 && plain.deleted && head->header.format >= STATE_FORMAT_4)
         code = tombstone_add(t, &plain.row, budget, err);
     if (code == 0 && e->former.value_id)
-        code = value_delete(t, e->former.value_id, budget, err);
+        code = value_delete(t, e, budget, err);
+    else if (code == 0)
+        data_size_remove(&t->data_size, e, e->former.row.value.len);
     return code;
 }
 

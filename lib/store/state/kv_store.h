@@ -196,6 +196,15 @@ bool kv_writer_catching_up(const struct kv_writer *w);
  * flushes. While space is scarce, a fully checkpointed WAL is truncated before each flush and
  * each checkpoint. Any thread may call this. */
 void kv_writer_scarce(struct kv_writer *w, bool scarce);
+/* The data size of the file (data_size.h) is unknown until it has been asked for, and flushes or cleanup have
+ * counted it. It can become unknown again. Any thread may call these functions. */
+struct kv_data_size {
+    bool known;
+    uint64_t bytes;
+    kv_version trimmed; /* it includes no event up to this version */
+};
+void kv_writer_count_data(struct kv_writer *w);
+struct kv_data_size kv_writer_data_size(const struct kv_writer *w);
 /* Returns how long the commit of the last flush took. Any thread may call it. */
 uint64_t kv_writer_commit_us(const struct kv_writer *w);
 /* Sizes, which any thread may read. kv_writer_wal_bytes counts the frames that have not been

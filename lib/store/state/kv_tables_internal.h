@@ -7,6 +7,7 @@
 #ifndef RAFTKV_STORE_KV_TABLES_INTERNAL_H
 #define RAFTKV_STORE_KV_TABLES_INTERNAL_H
 
+#include "lib/store/state/data_size.h"
 #include "lib/store/state/kv_file_internal.h"
 
 enum kv_statement {
@@ -42,6 +43,7 @@ struct kv_tables {
     sqlite3 *db;
     struct sq_meta *meta;
     struct tombstones *tombstones; /* while kv_tables_trim removes deletes */
+    struct data_size data_size;
     struct kv_pace pace;
     size_t worked; /* since the last rest; see kv_tables_pace */
     sqlite3_stmt *st[SQL_STATEMENTS];

@@ -123,6 +123,8 @@ void writer_show(struct kv_writer *w)
         sq_integer(w->db, "SELECT min(version) FROM history_starts", &oldest, NULL);
     atomic_store(&w->untrimmed,
                  (kv_version)oldest <= w->head.header.floor ? (kv_version)oldest : 0);
+    atomic_store(&w->tables.data_size.trimmed,
+                 atomic_load(&w->untrimmed) ? (kv_version)oldest - 1 : w->head.header.floor);
     atomic_store(&w->unmoved, w->head.unmoved_len > 0);
     if (!w->failed)
         writer_show_shrinking(w, (uint64_t)pages * PAGE_BYTES);

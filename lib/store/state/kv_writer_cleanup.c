@@ -111,15 +111,22 @@ kv_version kv_writer_untrimmed(const struct kv_writer *w)
     return atomic_load(&w->untrimmed);
 }
 
+static bool has_data_to_count(const struct kv_writer *w)
+{
+    return atomic_load(&w->tables.data_size.asked) || atomic_load(&w->tables.data_size.counting);
+}
+
 bool kv_writer_needs_cleanup(const struct kv_writer *w)
 {
-    return has_rows_to_tidy(w) || kv_writer_shrinking(w);
+    return has_rows_to_tidy(w) || has_data_to_count(w) || kv_writer_shrinking(w);
 }
 
 int kv_writer_cleanup(struct kv_writer *w, struct err *err)
 {
     int code = writer_usable(w, err);
-    if (code || w->wal_frames > 0 || !kv_writer_needs_cleanup(w))
+    if (code == 0)
+        data_size_count(w);
+    if (code || w->wal_frames > 0 || !(has_rows_to_tidy(w) || kv_writer_shrinking(w)))
         return code;
     if (!has_rows_to_tidy(w))
         return shrink(w, err);

@@ -97,6 +97,7 @@ int writer_end_flush(struct kv_writer *w, struct kv_head *head, int code, struct
         w->head = *head;
         w->settled = false;
     }
+    data_size_end_transaction(&w->tables.data_size, code == 0);
     writer_show(w); /* also after a failure, since a full disk leaves a large WAL */
     mem_free(head);
     return code;
@@ -168,6 +169,8 @@ int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest
         code = head_flush(w, head, err);
     code = writer_end_flush(w, head, code, err);
     if (code == 0) {
+        data_size_flushed(w, m);
+        data_size_count(w); /* a busy member has no time for cleanup */
         w->way_made = 0;
         *digest = w->head.digest;
         *keys = w->head.keys;
