@@ -36,6 +36,7 @@ int configure(struct flags *flags, struct etcd_settings *s, struct memory_option
               struct err *err)
 {
     int code = etcd_settings_convert(flags, s, err);
+    code = code ? code : etcd_settings_read_key(s, err);
     return code ? code : choose_memory(&s->node, memory, err);
 }
 

@@ -215,6 +215,8 @@ struct server_options {
     unsigned bcrypt_cost;     /* new passwords are hashed with bcrypt, and not with Argon2id */
     uint64_t login_ttl_ms; /* a login that a node has not seen for this long is not valid there */
     bool login_ttl_fixed;  /* that time counts from the login, however often it is used */
+    const uint8_t
+        *login_key; /* logins are valid only with the same SECRET_KEY_BYTES; NULL: no key */
 };
 
 /* What the server needs from the process that runs it. */

@@ -155,7 +155,8 @@ login() { member_get "$1" /v3/auth/authenticate -d "{\"name\": \"$2\", \"passwor
 
 @test "with --auth-token=jwt a login is valid on all members, and use does not extend it" {
     local token
-    start_members 2 --bcrypt-cost=4 --auth-token=jwt,priv-key=unread.pem,sign-method=RS256,ttl=3s
+    echo secret >"$BATS_TEST_TMPDIR/key"
+    start_members 2 --bcrypt-cost=4 --auth-token="jwt,priv-key=$BATS_TEST_TMPDIR/key,sign-method=HS256,ttl=3s"
     etcd_ctl user add root:secret
     etcd_ctl auth enable
     token=$(login m1 root secret)

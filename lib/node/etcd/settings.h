@@ -5,6 +5,7 @@
 #include <limits.h>
 
 #include "lib/base/log.h"
+#include "lib/net/tls/signing_key.h"
 #include "lib/net/url_groups.h"
 #include "lib/node/etcd/flags.h"
 #include "lib/node/node.h"
@@ -24,12 +25,17 @@ struct etcd_settings {
     char data_dir[PATH_MAX], own_dir[PATH_MAX + sizeof(MEMBER_ETCD_FOLDER)];
     char ciphers[SETTINGS_CIPHERS_BYTES];
     struct err cluster_flaw;
+    struct signing_key signing_key;
+    uint8_t login_key[SECRET_KEY_BYTES];
     bool set_member_local_addr; /* the feature gate SetMemberLocalAddr */
 };
 
 /* Checks the flags against each other, and adds warnings to their notes. It reads no file. Returns 0 or
  * ERR_USAGE. */
 int etcd_settings_convert(struct flags *f, struct etcd_settings *out, struct err *err);
+
+/* Reads the key of --auth-token=jwt, if there is one, and binds logins to it. Returns 0 or ERR_USAGE. */
+int etcd_settings_read_key(struct etcd_settings *s, struct err *err);
 
 /* Turns any name into a valid one of a member. A name that has to change gets a hash of the original
  * as its suffix, so that different names remain different. */

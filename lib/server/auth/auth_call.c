@@ -319,8 +319,10 @@ void auth_change_serve(struct server *s, struct api_call *call)
         secret_token_init(&c->token);
         c->change.secret = slice_of(c->token.hash, sizeof(c->token.hash));
     }
-    if (action == AUTH_LOGIN)
+    if (action == AUTH_LOGIN) {
+        logins_bind(s->options.login_key, c->token.hash);
         c->change.number = API_LOGIN_TTL_MS;
+    }
     const char *flaw = request_flaw(s, q, &c->change);
     if (flaw) {
         err_set(&err, ERR_BAD_REQUEST, "%s", flaw);

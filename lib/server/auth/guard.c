@@ -174,11 +174,14 @@ static bool has_expired(const struct auth *auth, struct identity who)
     return t && t->expires_ms > 0 && t->expires_ms <= clock_wall_ms();
 }
 
-static int by_token(const struct auth *auth, struct api_caller *caller, struct err *err)
+static int by_token(const struct server *s, struct api_caller *caller, struct err *err)
 {
     const struct api_credentials *c = &caller->credentials;
-    const struct auth_token *t = auth_token(auth, c->token);
-    if (!t || !secret_equal(t->hash, c->secret, AUTH_TOKEN_BYTES))
+    const struct auth_token *t = auth_token(member_auth(s->member), c->token);
+    uint8_t hash[AUTH_TOKEN_BYTES];
+    memcpy(hash, c->secret, sizeof(hash));
+    logins_bind(t && t->login ? s->options.login_key : NULL, hash);
+    if (!t || !secret_equal(t->hash, hash, AUTH_TOKEN_BYTES))
         return err_set(err, ERR_UNAUTHENTICATED, "the token is unknown, or has been revoked");
     if (t->expires_ms > 0 && t->expires_ms <= clock_wall_ms())
         return err_set(err, ERR_UNAUTHENTICATED, "the token has expired");
@@ -198,7 +201,7 @@ static bool is_past_fixed_ttl(const struct server *s, struct identity who)
 static int by_used_token(struct server *s, struct api_caller *caller, struct err *err)
 {
     const struct auth *auth = member_auth(s->member);
-    int code = by_token(auth, caller, err);
+    int code = by_token(s, caller, err);
     const struct auth_token *t =
         code == 0 && s->options.login_ttl_ms > 0 ? auth_token(auth, caller->who.credential) : NULL;
     if (!t || !t->login ||
@@ -298,7 +301,7 @@ static bool is_known(const struct server *s, struct api_caller *caller)
 {
     const struct auth *auth = member_auth(s->member);
     switch (caller->credentials.proof) {
-    case API_TOKEN: return by_token(auth, caller, NULL) == 0;
+    case API_TOKEN: return by_token(s, caller, NULL) == 0;
     case API_PASSWORD: return passwords_familiar(s->passwords, caller);
     case API_CERTIFICATE: return auth_user_named(auth, slice_str(caller->credentials.name)) != NULL;
     default: return caller->credentials.proof == API_MEMBER_CERTIFICATE;

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
+#include "lib/base/secret.h"
 #include "lib/server/auth/logins_internal.h"
 
 struct login_use {
@@ -52,4 +53,10 @@ bool logins_use(struct logins *l, const struct auth *auth, const struct auth_tok
 void logins_release(struct logins *l)
 {
     mem_free(l->uses);
+}
+
+void logins_bind(const uint8_t *key, uint8_t hash[AUTH_TOKEN_BYTES])
+{
+    if (key)
+        secret_keyed_hash(key, hash, AUTH_TOKEN_BYTES, hash);
 }

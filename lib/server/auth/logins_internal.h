@@ -18,4 +18,8 @@ bool logins_use(struct logins *l, const struct auth *auth, const struct auth_tok
                 uint64_t ttl_ms, uint64_t now_ms);
 void logins_release(struct logins *l);
 
+/* Turns the hash of a login's token into the one that is stored. With a key, the token matches that only at members that
+ * have the same key. `key` may be NULL. */
+void logins_bind(const uint8_t *key, uint8_t hash[AUTH_TOKEN_BYTES]);
+
 #endif
