@@ -1,5 +1,11 @@
-/* What one member says to another: messages, hellos, refusals. The first byte chooses. */
+/* What one member says to another: messages, hellos, refusals, commit indexes. The first byte chooses. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/mem.h"
 #include "lib/json/peer.h"
+#include "lib/server/forward/commit_header.h"
 #include "tests/fuzz/fuzz.h"
 
 enum { TEXT_MAX = 1 << 20 };
@@ -107,12 +113,28 @@ static void fuzz_entries(const uint8_t *damage, size_t size)
     buf_release(&text);
 }
 
+static void fuzz_commit_header(struct slice value)
+{
+    char again[COMMIT_HEADER_BYTES];
+    uint64_t term, index, same_term, same_index;
+    char *text = mem_zalloc(value.len + 1);
+    memcpy(text, value.data, value.len);
+    if (commit_header_parse(text, &term, &index)) {
+        FUZZ_CHECK(strspn(text, "0123456789:") == strlen(text));
+        snprintf(again, sizeof(again), "%" PRIu64 ":%" PRIu64, term, index);
+        FUZZ_CHECK(commit_header_parse(again, &same_term, &same_index));
+        FUZZ_CHECK(same_term == term && same_index == index);
+    }
+    mem_free(text);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     switch (fuzz_choose(&data, &size)) {
     case 'm': fuzz_message(slice_of(data, size)); break;
     case 'h': fuzz_hello(slice_of(data, size)); break;
     case 'r': fuzz_refusal(slice_of(data, size)); break;
+    case 'c': fuzz_commit_header(slice_of(data, size)); break;
     case 'e': fuzz_entries(data, size); break;
     default: return -1;
     }

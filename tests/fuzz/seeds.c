@@ -110,6 +110,7 @@ static void peer_seeds(struct buf *b)
     struct peer_refusal r = {.code = ERR_FORBIDDEN, .configuration_index = 9, .message = "no"};
     peer_refusal_encode(&r, b);
     seed_buf('r', b);
+    seed('c', "3:18446744073709551615", 22);
     seed('e', "\1\40x\0\2y", 6);
 }
 

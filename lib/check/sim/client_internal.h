@@ -40,6 +40,9 @@ struct sim_op {
     uint64_t called_us;      /* when it arrived at its node */
     /* at a read's arrival: the cluster's commit index, and that node's last index */
     raft_index commit, last;
+    /* what the reply to a forwarded op reports of its sender; the index is 0 if it reports nothing */
+    raft_index reported_commit;
+    raft_term reported_term;
 };
 
 struct sim_client {
@@ -89,6 +92,7 @@ void sim_request_draw(struct sim *s, struct sim_client *c, struct sim_record *r,
 void sim_forward_start(struct sim_node *n);
 void sim_forward_stop(struct sim_node *n); /* call after the replica has been freed */
 void sim_forward_submit(struct sim_node *n, struct sim_op *write, size_t bytes);
+void sim_forward_use_report(struct sim_node *n); /* causes RAFT_COMMITTED */
 void sim_forward_poll(struct sim_node *n);
 void sim_forward_timer(struct sim_node *n);
 /* The attempt's target has answered it or, if `broken`, has dropped the connection. */

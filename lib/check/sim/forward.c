@@ -14,6 +14,8 @@
 enum {
     SIM_BREAK_US = 300000, /* a connection that fails visibly does so within this time */
     SIM_UNREAD_SHARE = 5,  /* attempts per thousand that find the leader out of connections */
+    SIM_REPORT_SEEDS = 4,  /* one seed in so many uses the commit indexes of replies */
+    SIM_REPORT_EVERY = 16, /* one reply in so many has its commit index used at once */
 };
 
 static struct sim_op *write_of(struct forward_item *item)
@@ -147,7 +149,13 @@ static bool is_awaited(const struct sim_op *attempt)
 void sim_forward_reply(struct sim *s, struct sim_op *attempt, bool broken)
 {
     struct sim_node *n = &s->nodes[attempt->forwarder];
+    const struct replica *sender = s->nodes[attempt->at].replica;
     uint64_t at_us;
+    if (sender && !broken &&
+        attempt->answer.code == 0) { /* as server/forward/commit_header.c does */
+        attempt->reported_commit = raft_commit_index(replica_raft(sender));
+        attempt->reported_term = raft_term_current(replica_raft(sender));
+    }
     if (is_awaited(attempt) && !broken && sim_net_latency(s, attempt->at, n->id, &at_us)) {
         sim_op_later(s, attempt, SIM_PASSED_ON, at_us);
         return;
@@ -155,6 +163,17 @@ void sim_forward_reply(struct sim *s, struct sim_op *attempt, bool broken)
     if (is_awaited(attempt))
         lose(n, attempt->origin);
     sim_op_free(s, attempt);
+}
+
+/* As member/exports.c does when a snapshot is requested, which may be long after the report. */
+void sim_forward_use_report(struct sim_node *n)
+{
+    if (n->sim->setup.seed % SIM_REPORT_SEEDS != 1)
+        return;
+    if (!n->replica || n->noted_commit <= raft_commit_index(replica_raft(n->replica)))
+        return;
+    replica_commit_reported(n->replica, n->noted_commit, n->noted_term, sim_clock(n));
+    sim_node_after(n);
 }
 
 void sim_forward_replied(struct sim *s, struct sim_op *attempt)
@@ -173,7 +192,13 @@ void sim_forward_replied(struct sim *s, struct sim_op *attempt)
         f->unrefused -= a->code != 0 && a->outcome == OUTCOME_NOT_APPLIED;
         if (f->item.in_doubt && a->code != 0)
             MARK(FORWARD_REFUSED_LATER);
+        if (attempt->reported_commit > n->noted_commit) {
+            n->noted_commit = attempt->reported_commit;
+            n->noted_term = attempt->reported_term;
+        }
         end_attempt(n, attempt->origin);
+        if (attempt->generation % SIM_REPORT_EVERY == 0)
+            sim_forward_use_report(n);
     }
     sim_op_free(s, attempt);
 }
@@ -290,6 +315,7 @@ void sim_forward_start(struct sim_node *n)
         .fail = fail,
     };
     n->forwarder = forwarder_new(&options, &io);
+    n->noted_commit = 0;
     n->forward_wake_us = UINT64_MAX;
 }
 

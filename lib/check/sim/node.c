@@ -146,6 +146,7 @@ void sim_node_space(struct sim_node *n)
 static void second_passed(struct sim_node *n)
 {
     n->due_us[SIM_DUE_SECOND] = n->sim->now_us + SIM_SECOND_US;
+    sim_forward_use_report(n);
     sim_node_space(n);
     /* A disk that was slow is known to be sound again only after its next write. */
     if (sim_has(n->sim, SIM_WITH_HARDSHIPS) || n->witness.slow_writes > 0)

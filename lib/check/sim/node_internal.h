@@ -125,7 +125,9 @@ struct sim_node {
     struct buf cached_body;
 
     struct forwarder *forwarder;
-    uint32_t forwarding;      /* the number of writes that the forwarder holds */
+    uint32_t forwarding;     /* the number of writes that the forwarder holds */
+    raft_index noted_commit; /* the highest that a reply to a forwarded write has reported */
+    raft_term noted_term;
     uint64_t forward_wake_us; /* when forwarder_expire() is due, by the node's clock */
 
     bool installing;

@@ -16,14 +16,19 @@ const char *commit_header_write(const struct server *s, char out[COMMIT_HEADER_B
     return out;
 }
 
+bool commit_header_parse(const char *value, uint64_t *term, uint64_t *index)
+{
+    const char *colon = strchr(value, ':');
+    char digits[DECIMAL_BYTES];
+    if (!colon || colon - value >= DECIMAL_BYTES)
+        return false;
+    snprintf(digits, sizeof(digits), "%.*s", (int)(colon - value), value);
+    return opt_parse_uint(digits, term) == 0 && opt_parse_uint(colon + 1, index) == 0;
+}
+
 void commit_header_note(struct server *s, const char *value)
 {
-    const char *colon = value ? strchr(value, ':') : NULL;
-    char digits[DECIMAL_BYTES];
     uint64_t term, index;
-    if (!colon || colon - value >= DECIMAL_BYTES)
-        return;
-    snprintf(digits, sizeof(digits), "%.*s", (int)(colon - value), value);
-    if (opt_parse_uint(digits, &term) == 0 && opt_parse_uint(colon + 1, &index) == 0)
+    if (value && commit_header_parse(value, &term, &index))
         member_note_commit(s->member, index, term);
 }

@@ -12,6 +12,7 @@
 enum { COMMIT_HEADER_BYTES = 2 * DECIMAL_BYTES };
 
 const char *commit_header_write(const struct server *s, char out[COMMIT_HEADER_BYTES]);
+bool commit_header_parse(const char *value, uint64_t *term, uint64_t *index);
 /* `value` is NULL if the leader runs an earlier release. A malformed one is ignored. */
 void commit_header_note(struct server *s, const char *value);
 

@@ -137,6 +137,11 @@ static void check_follower(const struct witness_step *x)
         w->verified = sim_max(told, sim_min(w->verified, raft_last_index(x->after)));
     } else if (x->led || x->leads) {
         return;
+    } else if (x->event->type == RAFT_COMMITTED) {
+        /* An entry of the reporter's term shows that the logs are equal up to there. */
+        raft_index held = sim_min(x->event->index, raft_last_index(x->before));
+        if (held > commit && raft_term_at(x->before, held) == x->event->term)
+            commit = held;
     }
     commit = sim_max(commit, sim_min(told, w->verified));
     SIM_MUST(x->n, x->u->commit <= commit,
