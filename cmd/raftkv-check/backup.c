@@ -17,15 +17,21 @@ static const char *temp_dir;
 
 static const struct opt options[] = {SCRATCH_PROCESS_OPTION(temp_dir)};
 
-static void tell_facts(const char *path, const struct backup_facts *f)
+static void tell_facts(const struct finding_sink *sink, const char *path,
+                       const struct backup_facts *f)
 {
     char cluster[HEX128_BYTES], digest[HEX128_BYTES], format[VERIFY_FORMAT_BYTES];
-    printf("%s: the state of cluster %s at log index %" PRIu64 ", %" PRIu64
-           " keys, digest %s, members",
-           path, hex128(f->cluster_id, cluster), f->index, f->keys, hex128(f->digest, digest));
+    struct buf line;
+    buf_init(&line, PATH_MAX + sizeof(f->membership) + ERR_TEXT_BYTES);
+    buf_printf(&line,
+               "%s: the state of cluster %s at log index %" PRIu64 ", %" PRIu64
+               " keys, digest %s, members",
+               path, hex128(f->cluster_id, cluster), f->index, f->keys, hex128(f->digest, digest));
     for (uint32_t i = 0; i < f->membership.configuration.count; i++)
-        printf("%s %s", i ? "," : "", f->membership.addresses[i].name);
-    printf("; %s\n", verify_format(&f->header, format));
+        buf_printf(&line, "%s %s", i ? "," : "", f->membership.addresses[i].name);
+    buf_printf(&line, "; %s", verify_format(&f->header, format));
+    sink->tell(sink->self, FINDING_FACT, (const char *)line.data);
+    buf_release(&line);
     if (f->sqlite_copy)
         printf("note: %s is a copy made by SQLite, so its contents were verified without the "
                "checksums of its pages\n",
@@ -77,7 +83,7 @@ static void check_store(const char *directory, const struct finding_sink *sink)
                           !digest_equal(facts.digest, file->digest)))
             code = err_set(&why, ERR_CORRUPT, "%s is not the backup that the manifest lists", path);
         if (code == 0)
-            tell_facts(path, &facts);
+            tell_facts(sink, path, &facts);
         else
             tell_failure(sink, code == ERR_NOT_FOUND ? ERR_CORRUPT : code, &why);
     }
@@ -100,7 +106,7 @@ static int check_all(const char *const *paths, size_t path_count, const char *sc
                        ? backup_prove_stream(paths[i], scratch, &facts, &why)
                        : backup_prove(paths[i], &facts, &why);
         if (code == 0)
-            tell_facts(backup_input_name(paths[i]), &facts);
+            tell_facts(sink, backup_input_name(paths[i]), &facts);
         else
             tell_failure(sink, code, &why);
     }

@@ -9,7 +9,10 @@ static void print_finding(void *self, enum finding kind, const char *text)
 {
     struct findings *f = self;
     switch (kind) {
-    case FINDING_FACT: printf("%s\n", text); break;
+    case FINDING_FACT:
+        f->facts++;
+        printf("%s\n", text);
+        break;
     case FINDING_NOTE: printf("note: %s\n", text); break;
     case FINDING_LOSS: snprintf(f->loss, sizeof(f->loss), "%s", text); break;
     case FINDING_WRONG:
@@ -38,7 +41,9 @@ int findings_result(const struct findings *f)
     }
     if (f->unknown > 0) {
         printf("result: inconclusive, %s\n",
-               f->loss[0] ? f->loss : "nothing is wrong in the parts that could be checked");
+               f->loss[0]      ? f->loss
+               : f->facts == 0 ? "nothing could be checked"
+                               : "nothing is wrong in the parts that could be checked");
         return EXIT_INCONCLUSIVE;
     }
     printf("result: %s\n", f->loss[0] ? f->loss : "nothing is wrong");

@@ -6,7 +6,7 @@
 
 struct findings {
     struct finding_sink sink;
-    unsigned long wrong, unknown;
+    unsigned long facts, wrong, unknown;
     /* The text of a FINDING_LOSS, kept for the result line; empty if there was none. */
     char loss[ERR_TEXT_BYTES];
 };

@@ -92,7 +92,11 @@ int data_dir_open(const char *path, struct data_dir **out, struct err *err)
     atomic_init(&d->log_quota_left, UINT64_MAX);
     bool made = mkdir(path, 0700) == 0;
     if (!made && errno != EEXIST) {
-        code = err_errno(err, ERR_IO, errno, "%s: cannot create the data directory", path);
+        code =
+            err_errno(err, ERR_IO, errno, "%s: cannot create the data directory%s", path,
+                      errno == ENOENT
+                          ? ", because its parent directory is missing; mount or create that first"
+                          : "");
         goto out;
     }
     d->fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);

@@ -462,6 +462,9 @@ CASES
         run -70 "$RAFTKV_BIN/raftkv-node" restore --data-dir new "$file"
     done
     run -10 check backup missing
+    assert_output --partial 'result: inconclusive, nothing could be checked'
+    run -10 check backup b.db missing
+    assert_output --partial 'nothing is wrong in the parts that could be checked'
 }
 
 @test "restore: a file that the next backup replaces after its proof is not taken" {

@@ -426,6 +426,9 @@ static void test_directories(void)
     snprintf(below, sizeof(below), "%s/below", path);
     is_i64(data_dir_open(below, &dir, &err), ERR_IO, "a directory below a file");
     has_str(err.text, "cannot create", "cannot be created");
+    snprintf(below, sizeof(below), "%s.missing/below", path);
+    is_i64(data_dir_open(below, &dir, &err), ERR_IO, "a directory without a parent");
+    has_str(err.text, "its parent directory is missing", "names the cause");
     is_i64(data_dir_open("/proc/raftkv", &dir, &err), ERR_IO, "a place that cannot be written");
 
     const char *closed = store_fresh_path("closed");
