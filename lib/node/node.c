@@ -205,7 +205,7 @@ static void follow_etcd(struct node *n)
         n->refused = true;
         stop_begin(n);
     } else if (self.removed) {
-        log_info("stopping", "why=\"this member has been removed from the cluster\"");
+        log_info("stopping", "why=\"the member has been permanently removed from the cluster\"");
         stop_begin(n);
     } else if (!n->open && server_serves(n->server)) {
         n->open = true;

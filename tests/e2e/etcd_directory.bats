@@ -72,7 +72,7 @@ unseal() {
     at m1 put key newer
     stop_node m1
     put_back "$data.whole/member"
-    refuses 'has been replaced by a copy' m1
+    refuses 'is older than .* has been replaced by a copy' m1
     rm -r "$data/raftkv" "$data/proxy"
     run -4 "$MEMBER_PROGRAM" export "$data" "$data.db"
     assert_output --partial 'has lost the data'
@@ -143,6 +143,7 @@ unseal() {
     starts m3
     eventually at m1 member remove "$id"
     wait_exit m3
+    grep -q 'the member has been permanently removed from the cluster' "$(log_of m3)"
     refuses "permanently removed.*move everything in $data away" m3
     rm -r "$data/member"
     eventually at m1 member add m3 --peer-urls="$(peer_url_of m3)"
@@ -175,4 +176,40 @@ unseal() {
     rm -r "$(data_dir_of m3)"
     starts m3 "${flags[@]}" --initial-cluster-state=existing
     assert_equal "$(value m3 key)" kept
+}
+
+@test "a sole member without data refuses to wait for a cluster that it could join" {
+    local join
+    join=(--initial-cluster="$(initial_cluster m1)" --initial-cluster-state=existing)
+    refuses 'no other member that this one could join' m1 "${join[@]}"
+    convert
+    starts m1 "${join[@]}"
+    stop_node m1
+    rm -r "$data/member"
+    refuses 'member/ has been emptied' m1 "${join[@]}"
+    mv "$data/raftkv" "$data.raftkv"
+    refuses 'has lost the data' m1 "${join[@]}"
+    rm -r "$data/raftkv" "$data/proxy"
+    mv "$data.raftkv" "$data/raftkv"
+    serves new
+}
+
+@test "a copy whose parts are from different moments is named as such, and the remedy works" {
+    convert
+    cp "$data/proxy/raftkv-seal" "$data.early"
+    serves new
+    cp "$data.early" "$data/proxy/raftkv-seal"
+    refuses 'is newer than the rest of the directory: that was copied while its member ran' m1
+    rm -r "$data/member" "$data/proxy"
+    serves new
+}
+
+@test "raftkv-check data derives the id of a converted and of a founded cluster" {
+    convert
+    run -0 "$RAFTKV_BIN/raftkv-check" data "$data/raftkv"
+    for name in f1 f2 f3 f4; do # the id of every other one differs from the hash of its founders
+        starts "$name" --initial-cluster="$(initial_cluster "$name")"
+        stop_node "$name"
+        run -0 "$RAFTKV_BIN/raftkv-check" data "$(data_dir_of "$name")/raftkv"
+    done
 }

@@ -11,6 +11,7 @@
 #include "lib/base/mem.h"
 #include "lib/check/verify/data_internal.h"
 #include "lib/check/verify/scratch_internal.h"
+#include "lib/kv/cluster_id.h"
 #include "lib/kv/mirror/mirror_verify.h"
 #include "lib/store/state/kv_store.h"
 
@@ -35,6 +36,7 @@ static void membership_note(struct data_directory *d, raft_index index, const st
         .index = index,
         .value = membership_cluster_id(m),
         .has_self = membership_by_id(m, d->log.member_id) != NULL,
+        .unclaimed = m->configuration.count > 0 && membership_unclaimed(&m->addresses[0]),
     };
 }
 
@@ -60,6 +62,13 @@ static const struct data_membership *membership_at(const struct data_directory *
     return found;
 }
 
+/* Only raftkv-etcd founds a cluster with unclaimed members. etcd's id and the attempt are not in entry 1. */
+static struct digest founded_id(const struct data_membership *first, struct digest stored)
+{
+    return first->unclaimed ? cluster_id_derive(first->value, stored.hi, cluster_attempt(stored))
+                            : first->value;
+}
+
 static void log_judge(const struct data_directory *d)
 {
     const struct log_facts *f = &d->log;
@@ -71,10 +80,11 @@ static void log_judge(const struct data_directory *d)
         inspect_tell(in, FINDING_WRONG, "raft.db",
                      "the log is not empty, but table meta has no cluster id");
     if (d->membership_count > 0 && d->memberships[0].index == 1 && has_cluster &&
-        !digest_equal(d->memberships[0].value, f->cluster_id))
+        !digest_equal(founded_id(d->memberships, f->cluster_id), f->cluster_id))
         inspect_tell(in, FINDING_WRONG, "raft.db",
                      "the membership in entry 1 gives cluster id %s, but table meta says %s",
-                     hex128(d->memberships[0].value, found), hex128(f->cluster_id, stored));
+                     hex128(founded_id(d->memberships, f->cluster_id), found),
+                     hex128(f->cluster_id, stored));
     const struct data_membership *m = membership_at(d, f->hard.removed);
     if ((f->has & LOG_HAS_REMOVED) && f->hard.removed > 0 && m && m->index == f->hard.removed &&
         m->has_self)

@@ -45,7 +45,8 @@ struct data_items { /* sorted by name once the state has been read */
 struct data_membership {
     raft_index index;
     struct digest value;
-    bool has_self; /* the configuration includes this member */
+    bool unclaimed; /* no node has run as its first member yet */
+    bool has_self;  /* the configuration includes this member */
 };
 
 /* The state at an index: kv.<generation>.db, or a snapshot file. */

@@ -20,15 +20,7 @@
 
 /* ---- the cluster that this node would found ---- */
 
-/* The first half of a cluster's id is the one that etcd's clients see. The second half of a conversion's
- * has this mark, a hash of the founders, and the attempt. */
-#define CONVERSION_MARK UINT64_C(0xe7cd0c0f)
-enum { ATTEMPTS_MAX = 255, EMPTY_LOG_BYTES = 1 << 20 };
-
-uint64_t cluster_attempt(struct digest cluster)
-{
-    return cluster.lo >> 32 == CONVERSION_MARK ? cluster.lo & ATTEMPTS_MAX : 0;
-}
+enum { EMPTY_LOG_BYTES = 1 << 20 };
 
 static void add_founder(struct membership *m, raft_id id, const char *url, bool learner)
 {
@@ -63,16 +55,14 @@ static int found_by_flags(struct dropin *d, struct err *err)
                 o->name, url, o->advertise);
         d->id = id;
     }
-    d->cluster = membership_cluster_id(&d->founders);
-    d->cluster.lo &= INT64_MAX; /* so that it lacks the mark */
+    d->cluster = cluster_id_derive(membership_cluster_id(&d->founders), 0, 0);
     return 0;
 }
 
 static void set_attempt(struct dropin *d, uint64_t attempt)
 {
     d->origin.attempt = attempt;
-    d->cluster.lo =
-        CONVERSION_MARK << 32 | (membership_cluster_id(&d->founders).lo & 0xffffff00) | attempt;
+    d->cluster = cluster_id_derive(membership_cluster_id(&d->founders), d->cluster.hi, attempt);
 }
 
 static void give_up(struct dropin *d, int code, const char *fmt, ...)
@@ -128,18 +118,27 @@ int bootstrap_start(struct dropin *d, struct err *err)
 {
     const struct member_etcd *o = d->options;
     struct directory found;
+    /* Only another member could let this node in. */
+    const bool can_join = o->existing && !o->cluster_flaw && d->member->options.cluster_count > 1;
     int code = directory_examine(o->data_dir, o->wal_dir, false, &found, err);
     d->origin.fingerprint = found.fingerprint;
     d->origin.tip = (struct log_tip){0};
     d->origin.opened = 0;
-    if (code == 0 && found.lost && (found.fingerprint != 0 || !o->existing))
-        code = directory_refuse_lost(o->data_dir, &found, err);
-    else if (code == 0 && d->former_id != 0 && o->cluster_flaw)
+    if (code == 0 && d->former_id != 0 && !can_join)
         code = err_set(err, d->emptied.code, "%s", d->emptied.text);
+    else if (code == 0 && found.lost && (found.fingerprint != 0 || !can_join))
+        code = directory_refuse_lost(o->data_dir, &found, err);
     else if (code == 0 && d->origin.fingerprint != 0)
         reader_thread_post(d, READING_IMAGE, files_verified);
     else if (code == 0 && o->cluster_flaw)
         code = err_set(err, ERR_USAGE, "%s", o->cluster_flaw);
+    else if (code == 0 && o->existing && !can_join)
+        code = err_set(
+            err, ERR_USAGE,
+            "%s has no data, and --initial-cluster has no other member that this one could join. "
+            "Check --data-dir, or list the other members; to found an empty cluster, set "
+            "--initial-cluster-state new",
+            o->data_dir);
     else if (code == 0)
         code = found_by_flags(d, err);
     return code;
@@ -190,8 +189,8 @@ void bootstrap_again(struct dropin *d, uint64_t attempt)
 {
     if (d->reading.busy || d->origin.wipes)
         return;
-    if (attempt > ATTEMPTS_MAX) {
-        give_up(d, ERR_CONFLICT, "the conversion was abandoned %d times", ATTEMPTS_MAX);
+    if (attempt > CLUSTER_ATTEMPTS_MAX) {
+        give_up(d, ERR_CONFLICT, "the conversion was abandoned %d times", CLUSTER_ATTEMPTS_MAX);
         return;
     }
     log_warn(

@@ -150,12 +150,15 @@ static int examine_sealed(const char *data_dir, const char *wal_dir, uint64_t se
         out->kind = DIRECTORY_EMPTIED;
         return refuse(data_dir, wal_dir, "has RaftKV's data, but member/ has been emptied", err);
     }
-    if (seal != out->serial && seal != out->serial + 1) /* a renewal writes this half first */
-        return err_set(err, ERR_USAGE,
-                       "%s/member has been replaced by a copy, which has none of RaftKV's data. "
-                       "To keep the present data, move member/ and proxy/ away. To return to "
-                       "earlier data, restore a snapshot, or a copy of the whole directory",
-                       data_dir);
+    /* A renewal writes this half first. A copy of a running member can have its halves from different renewals. */
+    if (seal != out->serial && seal != out->serial + 1)
+        return err_set(
+            err, ERR_USAGE,
+            "%s/member is %s than the rest of the directory: that was copied while its member "
+            "ran, or member/ has been replaced by a copy, which has none of RaftKV's data. "
+            "To keep the data in raftkv/, move member/ and proxy/ away. To return to "
+            "other data, restore a snapshot, or a copy of a stopped member's whole directory",
+            data_dir, seal < out->serial ? "older" : "newer");
     return 0;
 }
 

@@ -19,6 +19,7 @@
 #include <limits.h>
 
 #include "lib/etcd_files/etcd_dir.h"
+#include "lib/kv/cluster_id.h"
 #include "lib/member/etcd/directory.h"
 #include "lib/member/member_internal.h"
 
@@ -206,8 +207,6 @@ bool survey_is_member(const struct surveyed *s);
 int bootstrap_start(struct dropin *d, struct err *err);
 void bootstrap_turn(struct dropin *d);
 void bootstrap_surveyed(struct dropin *d);
-/* Returns which attempt of a conversion a cluster is, from 1 on, or 0 if it began without etcd's data. */
-uint64_t cluster_attempt(struct digest cluster);
 /* Stops the node, so that it starts again without its files and takes part in this attempt. */
 void bootstrap_again(struct dropin *d, uint64_t attempt);
 
