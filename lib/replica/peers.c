@@ -161,12 +161,13 @@ static bool send_slice(struct replica *replica, struct replica_peer *p)
     struct entry *entries[REPLICA_SLICE_ENTRIES];
     struct peer_message m;
     uint64_t bytes = 0, bytes_max = append_bytes_max(replica, p);
-    uint32_t n = 0;
-    while (n < a->left && n < REPLICA_SLICE_ENTRIES) {
+    uint32_t n = 0, configurations = 0; /* deliver() would drop what follows too many of those */
+    while (n < a->left && n < REPLICA_SLICE_ENTRIES && configurations < RAFT_CONFIGURATIONS_MAX) {
         struct entry *e = entry_for(replica, p, a->prev_index + n + 1);
         if (!e || (n > 0 && bytes + e->size > bytes_max))
             break;
         bytes += e->size;
+        configurations += e->kind == RAFT_CONFIGURATION;
         entries[n++] = e;
     }
     if (n == 0 && a->left > 0) {

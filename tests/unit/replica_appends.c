@@ -131,6 +131,27 @@ static void slices_by_bytes(void)
     rig_free(r);
 }
 
+/* A follower would cut a slice with more of them, and the leader would resend the rest only after a timeout. */
+static void slices_by_configurations(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+
+    rig_elect(r, 1);
+    rig_stop(r, 3);
+    for (int i = 0; i < 3 * RAFT_CONFIGURATIONS_MAX; i++) {
+        struct member_address a = *replica_address(rig_replica(r, 1), 2);
+        const struct raft_change move = {.kind = RAFT_MOVE, .id = 2};
+
+        snprintf(a.url, sizeof(a.url), "http://moved:%d", 5000 + i);
+        REQUIRE(replica_change(rig_replica(r, 1), &move, &a, r->now_us, NULL) == 0);
+        rig_settle(r);
+    }
+    rig_start(r, 3);
+    rig_run(r, rig_options().raft.election_timeout_us / 2);
+    CHECK_EQ(raft_last_index(rig_core(r, 3)), raft_last_index(rig_core(r, 1)));
+    rig_free(r);
+}
+
 /* One entry always fits, and does not take another along. */
 static void one_entry_always_fits(void)
 {
@@ -1190,6 +1211,7 @@ static void who_is_told(void)
 static const struct test_case cases[] = {
     {"out: writes gather while two proposals are uncommitted", writes_gather},
     {"out: slices by bytes", slices_by_bytes},
+    {"out: slices by configurations", slices_by_configurations},
     {"out: one entry always fits", one_entry_always_fits},
     {"out: one burst between two ticks", one_burst_between_ticks},
     {"out: a burst ends with the leadership", burst_ends_with_the_leadership},
