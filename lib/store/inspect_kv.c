@@ -168,16 +168,6 @@ static void wrong_row(struct look *l, struct slice key, const char *what)
     buf_release(&shown);
 }
 
-/* This must precede any other use of the columns, which could convert them. */
-static bool types_are_right(sqlite3_stmt *st)
-{
-    static const char types[] = "biibiiiib"; /* blobs and integers, as in KV_COLUMNS */
-    for (int i = 0; i < sqlite3_column_count(st); i++)
-        if (sqlite3_column_type(st, i) != (types[i] == 'b' ? SQLITE_BLOB : SQLITE_INTEGER))
-            return false;
-    return true;
-}
-
 static void row_check(struct look *l, const struct row *row, const struct buf *before)
 {
     const struct kv_facts *f = l->facts;
@@ -199,18 +189,16 @@ static void row_check(struct look *l, const struct row *row, const struct buf *b
         wrong_row(l, row->key, "the version of its creation or its number of writes is impossible");
 }
 
-/* Checks the statement's row, and returns it with its value, which `large` may hold. */
-static struct row row_read(struct look *l, sqlite3_stmt *st, sqlite3_stmt *large,
-                           const struct buf *before)
+/* Checks a row, and returns it with its value, which `large` may hold. */
+static struct row row_read(struct look *l, const struct kv_stored *s, const char *flaw,
+                           sqlite3_stmt *large, const struct buf *before)
 {
-    struct kv_stored s;
     struct err err = {0};
-    bool typed = types_are_right(st), formed = kv_stored_read(st, &s);
-    struct row row = s.row;
-    if (!typed || !formed)
-        wrong_row(l, row.key, typed ? KV_REFERENCE_WRONG : "a column has the wrong type");
-    kv_audit_row(&l->audit, &s);
-    int code = formed ? kv_audit_value(large, &s, &row.value, &err) : 0;
+    struct row row = s->row;
+    if (flaw)
+        wrong_row(l, row.key, flaw);
+    kv_audit_row(&l->audit, s);
+    int code = flaw ? 0 : kv_audit_value(large, s, &row.value, &err);
     if (code == ERR_CORRUPT)
         wrong_row(l, row.key, "its value in table large is missing or damaged");
     else if (code)
@@ -224,22 +212,24 @@ static struct row row_read(struct look *l, sqlite3_stmt *st, sqlite3_stmt *large
 static void rows_read(struct look *l)
 {
     struct kv_facts *f = l->facts;
-    sqlite3_stmt *st = NULL, *large = NULL;
+    struct kv_rows *c = kv_rows_new(l->db, KV_TABLE_KEYS);
+    sqlite3_stmt *large = NULL;
+    struct kv_stored s;
     struct err err = {0};
     struct buf before;
     buf_init(&before, LIMIT_KEY_BYTES * 2);
-    int code = sq_prepare(l->db, kv_rows_select(f->format >= STATE_FORMAT_3), &st, &err);
-    if (code == 0 && f->format >= STATE_FORMAT_3)
-        code = sq_prepare(l->db, KV_LARGE_SELECT, &large, &err);
-    while (code == 0 && (code = sq_row(st, &err)) == 0) {
-        struct row row = row_read(l, st, large, &before);
+    int code = f->format >= STATE_FORMAT_3 ? sq_prepare(l->db, KV_LARGE_SELECT, &large, &err) : 0;
+    kv_rows_seek(c, (struct slice){0}, false, KV_PARTS_ALL);
+    while (code == 0 && ((code = kv_rows_next(c, &s, &err)) == 0 || kv_rows_flaw(c))) {
+        struct row row = row_read(l, &s, kv_rows_flaw(c), large, &before);
+        code = 0;
         f->rows++;
         buf_clear(&before);
         if (row.key.len <= LIMIT_KEY_BYTES)
             ASSERT(buf_append(&before, row.key.data, row.key.len) == 0);
         l->eyes->row(l->eyes->self, &row);
     }
-    sqlite3_finalize(st);
+    kv_rows_free(c);
     sqlite3_finalize(large);
     buf_release(&before);
     f->whole = code == ERR_NOT_FOUND;

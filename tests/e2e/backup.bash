@@ -12,9 +12,9 @@ backup_from() { "$RAFTKV_BIN/raftkv-ctl" --endpoints "$1" backup "${@:2}"; } # U
 
 rows() { # FILE
     local rest='hex(sha3(value))'
-    [ "$(sqlite3 -readonly "$1" 'PRAGMA user_version')" -eq 2 ] ||
+    [ "$(kv_select "$1" 'PRAGMA user_version')" -eq 2 ] ||
         rest='hex(sha3(coalesce((SELECT value FROM large WHERE id = value_id), value))), created, writes, lease'
-    sqlite3 -readonly "$1" "SELECT hex(key), version, timestamp, $rest FROM kv"
+    kv_select "$1" "SELECT hex(key), version, timestamp, $rest FROM kv"
 }
 
 one_node() { # [FLAG…]

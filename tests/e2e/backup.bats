@@ -44,7 +44,7 @@ flushed() { # NODE INDEX
         ctl put last "$name"
         backup_from "$(url_of "$name")" -o json "/$PWD/a 100%?.db" >../said
         jq -e --arg name "$name" '.from == $name and .same >= 2 and .voters == 3' ../said
-        assert_equal "$(sqlite3 -readonly ./*.db "SELECT value FROM kv WHERE key = CAST('last' AS BLOB)")" "$name"
+        assert_equal "$(kv_select ./*.db "SELECT value FROM kv WHERE key = CAST('last' AS BLOB)")" "$name"
         run -0 check backup ./*.db
         assert_output --partial "$(jq -r '"at log index \(.index), \(.keys) keys, digest \(.digest)"' ../said)"
     done
@@ -60,7 +60,7 @@ flushed() { # NODE INDEX
     between "replace:(\"applied\".)[0-9]+:\\g<1>$old" node1
     ctl put last new
     backup_from "$via" b.db
-    assert_equal "$(sqlite3 -readonly b.db "SELECT value FROM kv WHERE key = CAST('last' AS BLOB)")" new
+    assert_equal "$(kv_select b.db "SELECT value FROM kv WHERE key = CAST('last' AS BLOB)")" new
 }
 
 @test "backup: waits for a slow flush at its index, though later writes are applied" {
@@ -231,7 +231,7 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
     go_on
     assert_success
     cmp before.db b.db
-    wal_is_moved() { [ "$(rows "file:$(data_dir_of node1)/kv.1.db?immutable=1")" != "$(rows b.db)" ]; }
+    wal_is_moved() { [ "$(rows "$(data_dir_of node1)/kv.1.db")" != "$(rows b.db)" ]; }
     wait_until "$E2E_WAIT_SECONDS" wal_is_moved
 }
 

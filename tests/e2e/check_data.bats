@@ -169,7 +169,7 @@ one_stopped() {
     all_flushed 40
     kill_all
     dir=$(data_dir_of node1)
-    [ "$(sqlite3 "$dir/kv.1.db" 'SELECT count(*) FROM kv')" -eq 40 ]
+    [ "$(sqlite3 "$dir/kv.1.db" "SELECT value FROM meta WHERE name = 'keys'")" -eq 40 ]
     for command in data replay recover; do
         run -0 check "$command" "$dir"
         refute_output --partial 'could not be checked by replay'

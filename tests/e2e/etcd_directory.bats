@@ -149,7 +149,7 @@ unseal() {
     eventually at m1 member add m3 --peer-urls="$(peer_url_of m3)"
     starts m3 "${join[@]}"
     assert_equal "$(value m3 key)" kept
-    assert_equal "$(sqlite3 "$data"/raftkv/former.*/kv.1.db 'SELECT value FROM kv')" kept
+    assert_equal "$(kv_select "$data"/raftkv/former.*/kv.1.db 'SELECT value FROM kv')" kept
     mkdir "$data.former"
     cp -a "$data"/raftkv/former.* "$data.former/raftkv"
     "$MEMBER_PROGRAM" export "$data.former" "$data.db"

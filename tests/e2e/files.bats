@@ -34,7 +34,7 @@ starts_whole() {
 }
 
 look() { # a SELECT that goes through all, on each database
-    sqlite3 "$dir/kv.1.db" 'SELECT count(*), sum(length(value)) FROM kv'
+    sqlite3 "$dir/kv.1.db" "SELECT value, (SELECT sum(length(rows)) FROM blocks) FROM meta WHERE name = 'keys'"
     sqlite3 "$dir/raft.db" 'SELECT count(*), sum(length(data)) FROM log'
 }
 
@@ -124,7 +124,7 @@ look() { # a SELECT that goes through all, on each database
     local dir
     node_with_rows
     stop_node node1
-    sqlite3 "$dir/kv.1.db" "UPDATE kv SET value = x'00' WHERE key = CAST('k000007' AS BLOB)"
+    sqlite3 "$dir/kv.1.db" "UPDATE blocks SET rows = $CHANGED_BLOCK WHERE id = 1"
     restart_node node1
     run wait_exit node1
     assert_failure 70

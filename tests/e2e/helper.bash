@@ -664,3 +664,17 @@ teardown() {
 teardown_file() {
     [ -z "${E2E_DIR:-}" ] || stop_nodes
 }
+
+# Queries a copy of a state file, without its WAL, in which the rows of blocks lie in the SQL tables.
+kv_select() { # FILE SQL
+    local copy=$BATS_TEST_TMPDIR/selected.$BASHPID.db
+    cp "$1" "$copy"
+    "$RAFTKV_TEST_TOOLS/kv-sql" --tables "$copy" ''
+    sqlite3 "$copy" "$2"
+    rm -f "$copy" "$copy"-*
+}
+
+# An SQL expression for a block of keys in which the last byte of the last value is another.
+# shellcheck disable=SC2034 # read by the tests
+CHANGED_BLOCK="(SELECT CAST(substr(rows, 1, at - 1) || '~' || substr(rows, at + 1) AS BLOB)
+    FROM (SELECT length(rows) - 3 - 2 * ifnull(unicode(substr(rows, -3, 1)), 0) AS at))"

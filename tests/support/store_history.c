@@ -108,6 +108,13 @@ struct entry *store_history_entry(struct prng *p, const struct state *s, raft_in
     return e;
 }
 
+struct entry *store_upgrade_entry(raft_index index, raft_term term, uint8_t format)
+{
+    const struct command c = with_time((struct command){.op = COMMAND_UPGRADE, .format = format},
+                                       1700000000000 + index, index * 10);
+    return make_entry(&c, index, term);
+}
+
 bool store_same_row(const struct row *a, const struct row *b)
 {
     struct row x = *a, y = *b;

@@ -44,7 +44,10 @@ static void know(struct world *w, raft_index until)
 {
     while (w->known < until && w->known < WORLD_ENTRIES) {
         w->rig.term += world_pick(w, 40) == 0;
-        struct entry *e = store_history_entry(&w->prng, w->rig.state, w->upgrade_at, w->rig.term);
+        struct entry *e =
+            w->known + 1 == w->format_5_at
+                ? store_upgrade_entry(w->format_5_at, w->rig.term, STATE_FORMAT_5)
+                : store_history_entry(&w->prng, w->rig.state, w->upgrade_at, w->rig.term);
         w->known++;
         must(state_apply(w->rig.state, e, &w->answers[w->known], NULL) == 0);
         w->entries[w->known] = e;

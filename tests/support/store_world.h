@@ -30,6 +30,7 @@ struct world {
     struct entry *entries[WORLD_ENTRIES + 1];
     struct apply_result answers[WORLD_ENTRIES + 1];
     raft_index known, upgrade_at;
+    raft_index format_5_at; /* after `upgrade_at`; 0: never */
     /* A member that has it, and a snapshot that it sends. */
     const char *source_path;
     struct data_dir *source;

@@ -36,6 +36,7 @@ struct state_options store_options(void);
  * include transactions, leases and ticks. If `upgrade_at` is 0, this is store_random_entry. */
 struct entry *store_history_entry(struct prng *p, const struct state *s, raft_index upgrade_at,
                                   raft_term term);
+struct entry *store_upgrade_entry(raft_index index, raft_term term, uint8_t format);
 bool store_same_row(const struct row *a, const struct row *b); /* after row_complete */
 /* Compares the events and landmarks after the floor. Returns NULL, or what differs. */
 const char *store_history_differs(const struct history_base *a, const struct history_base *b,

@@ -83,6 +83,8 @@ static bool run_seed(uint64_t seed, struct totals *sum)
 {
     bool upgrades = seed % SEEDS >= SEEDS - UPGRADING;
     struct world *w = world_new(seed, upgrades ? 1 + seed % UPGRADING * 20 : 0, sum);
+    if (upgrades && seed % 2)
+        w->format_5_at = w->upgrade_at + 1 + seed % 3 * 30;
     world_start(w);
     for (unsigned i = 0; i < ROUNDS && !w->failure; i++)
         run_round(w);

@@ -1,5 +1,5 @@
 /*
- * kv.db in format 3 against the same state in memory. Three stores take the same entries: a
+ * kv.db in formats 3 and 5 against the same state in memory. Three stores take the same entries: a
  * base_map; the file under test, with a state on top of it; and a second file that is flushed at
  * other indexes and is never tidied.
  *
@@ -55,10 +55,12 @@ static bool add_event(void *sum, const struct event *e)
     return true;
 }
 
-static void apply(struct run *r, raft_index upgrade_at)
+static void apply(struct run *r, raft_index upgrade_at, raft_index format_5_at)
 {
     const struct event_reader reader = {&r->events, wants_all, add_event, UINT32_MAX};
-    struct entry *e = store_history_entry(&r->prng, r->rig.state, upgrade_at, 1);
+    struct entry *e = r->rig.index + 1 == format_5_at
+                          ? store_upgrade_entry(format_5_at, 1, STATE_FORMAT_5)
+                          : store_history_entry(&r->prng, r->rig.state, upgrade_at, 1);
     struct apply_result want, got;
     must(state_apply(r->rig.state, e, &want, NULL) == 0);
     must(state_apply(r->state, e, &got, NULL) == 0);
@@ -66,7 +68,7 @@ static void apply(struct run *r, raft_index upgrade_at)
     expect(r, got.status == want.status && got.version == want.version, "an answer");
     struct event_position position = {.version = ++r->rig.index};
     /* A tick may move the floor, but never past its own events. */
-    if (r->rig.index > upgrade_at)
+    if (r->rig.index > upgrade_at && r->rig.index != format_5_at)
         must(state_events(r->rig.state, &position, &reader, NULL) == 0);
 }
 
@@ -163,6 +165,7 @@ static void step(struct run *r)
 
 static bool run_seed(uint64_t seed)
 {
+    static const raft_index format_5_at[] = {2, 201, 500, 0};
     struct run *r = mem_zalloc(sizeof(*r));
     struct state_options options = store_options();
     prng_seed(&r->prng, seed);
@@ -172,7 +175,7 @@ static bool run_seed(uint64_t seed)
     restart(r);
     kv_writer_scarce(r->other.writer, true);
     while (r->rig.index < ENTRIES && !r->failure) {
-        apply(r, seed % 4 ? 200 : 1);
+        apply(r, seed % 4 ? 200 : 1, format_5_at[seed % 4]);
         step(r);
     }
     compare_files(r);

@@ -47,17 +47,21 @@ static const struct {
 enum { KINDS = sizeof(kinds) / sizeof(kinds[0]) };
 
 /* A member with some past, stopped; a snapshot for it is there with every other seed. Of four
- * seeds, two stay in format 2, one has had format 3 from the start, and one is about to switch. */
+ * seeds, two stay in format 2, one has had format 5 from the start, and one is about to switch to
+ * formats 3 and 5. */
 static struct world *prepare(uint64_t seed, struct totals *sum)
 {
     struct world *w = world_new(seed, seed % 4 == 3, sum);
     struct err err = {0};
+    w->format_5_at = seed % 4 == 3 ? 2 : 0;
     world_start(w);
     for (unsigned i = 0; i < BEFORE && !w->failure; i++)
         if (world_step(w, &err) != 0)
             world_fail(w, "an error without a fault", &err);
-    if (seed % 4 == 0)
+    if (seed % 4 == 0) {
         w->upgrade_at = w->known + 1;
+        w->format_5_at = w->upgrade_at + 10;
+    }
     if (seed % 2)
         world_make_snapshot(w);
     must(test_vfs_rules("* any crash", NULL) == 0);

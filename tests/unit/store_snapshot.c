@@ -419,7 +419,7 @@ static void test_refused(void)
     info = s.info;
     info.state_digest.lo++;
     refused(dir, &info, bytes, ERR_CORRUPT, "digest differs", "another digest");
-    bytes[63] += 3; /* user_version */
+    bytes[63] = STATE_FORMAT_LATEST + 1; /* user_version */
     info = s.info;
     info.crc = crc32c(0, bytes, info.bytes);
     refused(dir, &info, bytes, ERR_CORRUPT, "newer than", "a newer format");

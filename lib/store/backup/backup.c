@@ -141,19 +141,19 @@ int backup_prove(const char *path, struct backup_facts *out, struct err *err)
 int backup_read_shards(const char *path, struct shard_map *map, struct err *err)
 {
     /* lib/kv/shard/shard_internal.h describes this row. */
-    static const char sql[] = "SELECT value FROM system WHERE key = x'730000000000000000'";
+    static const uint8_t key[9] = {'s'};
     struct backup_facts facts;
-    sqlite3_stmt *st = NULL;
+    struct kv_stored s;
     sqlite3 *db = NULL;
     int code = backup_read(path, &facts, err);
     code = code ? code : file_open(path, &facts, &db, err);
-    code = code ? code : sq_prepare(db, sql, &st, err);
-    code = code ? code : sq_row(st, err);
-    if (code == ERR_NOT_FOUND || (code == 0 && !shard_map_decode(sq_column_bytes(st, 0), map)))
+    struct kv_rows *c = kv_rows_new(db, KV_TABLE_SYSTEM);
+    code = code ? code : kv_rows_get(c, slice_of(key, sizeof(key)), KV_PARTS_VALUE, &s, err);
+    if (code == ERR_NOT_FOUND || (code == 0 && !shard_map_decode(s.row.value, map)))
         code = err_set(err, ERR_CORRUPT, "%s: the map of the shards is missing or malformed", path);
     if (code == 0)
         map->detached = facts.header.detached > 0;
-    sqlite3_finalize(st);
+    kv_rows_free(c);
     sq_close(db);
     return code;
 }

@@ -233,47 +233,36 @@ static int membership_store(struct sq_meta *meta, const struct membership *m, st
 /* Takes the row of gaps out of the digest, and copies its value. */
 static int gaps_read(sqlite3 *db, struct kv_head *head, struct buf *list, struct err *err)
 {
-    struct row row = {.key = slice_str(GAPS_ROW)};
-    sqlite3_stmt *st = NULL;
-    int code = sq_prepare(db, "SELECT version, value FROM system WHERE key=?1", &st, err);
-    if (code)
-        return code;
-    sq_bind_bytes(st, 1, row.key);
-    code = sq_row(st, err);
+    struct kv_rows *c = kv_rows_new(db, KV_TABLE_SYSTEM);
+    struct kv_stored s;
+    int code = kv_rows_get(c, slice_str(GAPS_ROW), KV_PARTS_VALUE, &s, err);
     if (code == 0) {
-        row.version = (uint64_t)sqlite3_column_int64(st, 0);
-        row.value = sq_column_bytes(st, 1);
-        head->digest = digest_sub(head->digest, kv_system_digest(&row));
-        code = gaps_valid(row.value)
-                   ? buf_append(list, row.value.data, row.value.len)
+        head->digest = digest_sub(head->digest, kv_system_digest(&s.row));
+        code = gaps_valid(s.row.value)
+                   ? buf_append(list, s.row.value.data, s.row.value.len)
                    : kv_damaged(db, "system", "the list of lost versions is malformed", err);
     }
-    sqlite3_finalize(st);
+    kv_rows_free(c);
     return code == ERR_NOT_FOUND ? 0 : code;
 }
 
 /* Records the versions that the restore skips. `head` is still that of the backup. */
 static int gaps_store(sqlite3 *db, struct kv_head *head, const struct restored *r, struct err *err)
 {
-    sqlite3_stmt *st = NULL;
+    struct kv_rows_writer *w = kv_rows_writer_new(db);
     struct buf list;
     buf_init(&list, GAPS_BYTES_MAX);
     int code = gaps_read(db, head, &list, err);
-    if (code == 0)
-        code =
-            sq_prepare(db, "REPLACE INTO system(key, version, value) VALUES(?1, ?2, ?3)", &st, err);
     if (code == 0) {
         gaps_restore(&list, &head->header, head->restored,
                      (struct kv_restored){r->version, r->begins});
         const struct row row = {slice_str(GAPS_ROW), slice_of(list.data, list.len),
                                 .version = r->begins};
         head->digest = digest_add(head->digest, kv_system_digest(&row));
-        sq_bind_bytes(st, 1, row.key);
-        sq_bind_u64(st, 2, row.version);
-        sq_bind_bytes(st, 3, row.value);
-        code = sq_done(st, err);
+        code = kv_rows_put(w, KV_TABLE_SYSTEM, &(struct kv_stored){.row = row}, NULL, NULL, err);
     }
-    sqlite3_finalize(st);
+    code = kv_rows_finish(w, code, err);
+    kv_rows_writer_free(w);
     buf_release(&list);
     return code;
 }

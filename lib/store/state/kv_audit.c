@@ -45,16 +45,17 @@ struct order {
     uint8_t key[SYSTEM_KEY_BYTES];
 };
 
-/* Returns false if the row does not follow the last one, or if its key has an impossible length. */
+/* Returns false if the row does not follow the last one, or if its key is too long. */
 static bool follows(struct order *last, struct slice key, kv_version version, bool by_key)
 {
     struct slice before = slice_of(last->key, last->key_len);
     int order = by_key ? slice_compare(before, key) : 0;
     if (order == 0)
         order = kv_event_order(last->version, before, version, key);
-    if (order >= 0 || key.len == 0 || key.len > sizeof(last->key))
+    if (order >= 0 || key.len > sizeof(last->key))
         return false;
-    memcpy(last->key, key.data, key.len);
+    if (key.len > 0)
+        memcpy(last->key, key.data, key.len);
     last->key_len = key.len;
     last->version = version;
     return true;
@@ -80,28 +81,35 @@ static struct digest place_digest(struct slice key, kv_version version, uint64_t
 
 /* ---- the tables ---- */
 
+static int blocks_audit(struct kv_audit *a, struct err *err)
+{
+    return a->head->header.format >= STATE_FORMAT_5 ? kv_rows_audit(a->db, err) : 0;
+}
+
 static int system_audit(struct kv_audit *a, struct err *err)
 {
-    sqlite3_stmt *st = NULL;
+    struct kv_rows *c = kv_rows_new(a->db, KV_TABLE_SYSTEM);
     struct order last = {0};
-    int code = sq_prepare(a->db, "SELECT key, version, value FROM system ORDER BY key", &st, err);
-    while (code == 0 && (code = next_row(st, "system", "bib", err)) == 0) {
-        const struct row row = {.key = sq_column_bytes(st, 0),
-                                .version = sq_column_u64(st, 1),
-                                .value = sq_column_bytes(st, 2)};
-        a->system = digest_add(a->system, kv_system_digest(&row));
+    struct kv_stored s;
+    int code = 0;
+    kv_rows_seek(c, (struct slice){0}, false, KV_PARTS_ALL);
+    while (code == 0 && (code = kv_rows_next(c, &s, err)) == 0) {
+        a->system = digest_add(a->system, kv_system_digest(&s.row));
         a->system_rows++;
-        if (!follows(&last, row.key, 0, true))
+        if (!follows(&last, s.row.key, 0, true))
             code = kv_damaged(a->db, "system", "its keys are not in order", err);
         else if (a->eyes && a->eyes->system)
-            a->eyes->system(a->eyes->self, &row);
+            a->eyes->system(a->eyes->self, &s.row);
     }
-    sqlite3_finalize(st);
+    kv_rows_free(c);
     return code == ERR_NOT_FOUND ? 0 : code;
 }
 
+#define STARTS_SELECT "SELECT key, version, block FROM history_starts ORDER BY version, key"
+
 struct history_audit {
     sqlite3_stmt *blocks, *value, *former;
+    sqlite3_stmt *starts; /* only from format 5 on */
     struct order last;
     struct digest sum;
 };
@@ -130,15 +138,32 @@ static int event_audit(struct kv_audit *a, struct history_audit *h, const struct
     return code;
 }
 
+/* Returns the key that table history_starts should have for a block. In format 5, that is the one
+ * which it has, if it separates the block from the one before. */
+static struct slice start_key(struct history_audit *h, const struct row *first)
+{
+    if (!h->starts || sq_row(h->starts, NULL) != 0)
+        return first->key;
+    const struct slice key = sq_column_bytes(h->starts, 0);
+    const struct slice last = slice_of(h->last.key, h->last.key_len);
+    const bool separates = slice_compare(key, first->key) <= 0 &&
+                           kv_event_order(h->last.version, last, first->version, key) < 0;
+    return separates ? key : first->key;
+}
+
 static int block_audit(struct kv_audit *a, struct history_audit *h, struct err *err)
 {
+    const struct slice block = sq_column_bytes(h->blocks, 1);
     struct kv_unpacker unpacker;
     struct kv_event e;
-    kv_unpacker_init(&unpacker, sq_column_bytes(h->blocks, 1));
+    kv_unpacker_init(&unpacker, block);
     int code = kv_block_next(a->db, &unpacker, &e, err);
+    if (code == 0 && a->head->header.format < STATE_FORMAT_5 && block.len > KV_BLOCK_BYTES &&
+        unpacker.rest.len > 0)
+        code = kv_damaged(a->db, "history", "a block is too long for the file's format", err);
     if (code == 0)
-        a->starts = digest_add(
-            a->starts, place_digest(e.now.row.key, e.now.row.version, sq_column_u64(h->blocks, 0)));
+        a->starts = digest_add(a->starts, place_digest(start_key(h, &e.now.row), e.now.row.version,
+                                                       sq_column_u64(h->blocks, 0)));
     while (code == 0 && (code = event_audit(a, h, &e, err)) == 0)
         code = kv_block_next(a->db, &unpacker, &e, err);
     return code == ERR_NOT_FOUND ? 0 : code;
@@ -152,32 +177,24 @@ static int history_audit(struct kv_audit *a, struct err *err)
         code = sq_prepare(a->db, KV_LARGE_SELECT, &h.value, err);
     if (code == 0)
         code = sq_prepare(a->db, KV_LARGE_SELECT, &h.former, err);
+    if (code == 0 && a->head->header.format >= STATE_FORMAT_5)
+        code = sq_prepare(a->db, STARTS_SELECT, &h.starts, err);
     while (code == 0 && (code = next_row(h.blocks, "history", "ib", err)) == 0)
         code = block_audit(a, &h, err);
     sqlite3_finalize(h.blocks);
     sqlite3_finalize(h.value);
     sqlite3_finalize(h.former);
+    sqlite3_finalize(h.starts);
     if (code == ERR_NOT_FOUND && !digest_equal(h.sum, a->head->events_ever))
         code = kv_damaged(a->db, "history", "its events do not match the sums in table meta", err);
     a->incomplete |= code != ERR_NOT_FOUND;
     return code == ERR_NOT_FOUND ? 0 : code;
 }
 
-/* Checks a table that indexes events. `sql` returns a key, a version and a block for each row. */
-static int index_audit(struct kv_audit *a, const char *table, const char *sql, bool by_key,
+/* Ends the check of a table that indexes events. */
+static int index_judge(struct kv_audit *a, const char *table, int code, struct digest sum,
                        struct digest expected, struct err *err)
 {
-    sqlite3_stmt *st = NULL;
-    struct order last = {0};
-    struct digest sum = {0};
-    int code = sq_prepare(a->db, sql, &st, err);
-    while (code == 0 && (code = next_row(st, table, "bii", err)) == 0) {
-        struct slice key = sq_column_bytes(st, 0);
-        sum = digest_add(sum, place_digest(key, sq_column_u64(st, 1), sq_column_u64(st, 2)));
-        if (!follows(&last, key, sq_column_u64(st, 1), by_key))
-            code = kv_damaged(a->db, table, "its rows are not in order", err);
-    }
-    sqlite3_finalize(st);
     if (code == ERR_NOT_FOUND && !a->incomplete && !digest_equal(sum, expected))
         return kv_damaged(a->db, table, "its rows do not match the events", err);
     return code == ERR_NOT_FOUND ? 0 : code;
@@ -185,16 +202,35 @@ static int index_audit(struct kv_audit *a, const char *table, const char *sql, b
 
 static int starts_audit(struct kv_audit *a, struct err *err)
 {
-    return index_audit(a, "history_starts",
-                       "SELECT key, version, block FROM history_starts ORDER BY version, key",
-                       false, a->starts, err);
+    sqlite3_stmt *st = NULL;
+    struct order last = {0};
+    struct digest sum = {0};
+    int code = sq_prepare(a->db, STARTS_SELECT, &st, err);
+    while (code == 0 && (code = next_row(st, "history_starts", "bii", err)) == 0) {
+        struct slice key = sq_column_bytes(st, 0);
+        sum = digest_add(sum, place_digest(key, sq_column_u64(st, 1), sq_column_u64(st, 2)));
+        if (!follows(&last, key, sq_column_u64(st, 1), false))
+            code = kv_damaged(a->db, "history_starts", "its rows are not in order", err);
+    }
+    sqlite3_finalize(st);
+    return index_judge(a, "history_starts", code, sum, a->starts, err);
 }
 
 static int landmarks_audit(struct kv_audit *a, struct err *err)
 {
-    return index_audit(a, "landmarks",
-                       "SELECT key, version, 0 FROM landmarks ORDER BY key, version", true,
-                       a->landmarks, err);
+    struct kv_rows *c = kv_rows_new(a->db, KV_TABLE_LANDMARKS);
+    struct order last = {0};
+    struct digest sum = {0};
+    struct kv_stored s;
+    int code = 0;
+    kv_rows_seek(c, (struct slice){0}, false, KV_PARTS_ALL);
+    while (code == 0 && (code = kv_rows_next(c, &s, err)) == 0) {
+        sum = digest_add(sum, place_digest(s.row.key, s.row.version, 0));
+        if (!follows(&last, s.row.key, s.row.version, true))
+            code = kv_damaged(a->db, "landmarks", "its rows are not in order", err);
+    }
+    kv_rows_free(c);
+    return index_judge(a, "landmarks", code, sum, a->landmarks, err);
 }
 
 static int large_count(struct kv_audit *a, struct err *err)
@@ -219,4 +255,4 @@ static int large_audit(struct kv_audit *a, struct err *err)
 }
 
 int (*const kv_audit_tables[KV_AUDIT_TABLES])(struct kv_audit *a, struct err *err) = {
-    system_audit, history_audit, starts_audit, landmarks_audit, large_audit};
+    blocks_audit, system_audit, history_audit, starts_audit, landmarks_audit, large_audit};

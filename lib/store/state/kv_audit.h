@@ -2,7 +2,7 @@
  * Checks that the tables of a state file agree with each other and with table meta. Both the proof
  * of a file and its inspection use this. The checks keep only sums, so they need little memory.
  *
- * The caller adds all rows of table kv, runs the checks of kv_audit_tables in order if the file has
+ * The caller adds all keys, runs the checks of kv_audit_tables in order if the file has
  * format 3, and then compares kv_audit_digest with the stored digest.
  */
 #ifndef RAFTKV_STORE_KV_AUDIT_H
@@ -31,7 +31,7 @@ int kv_audit_value(sqlite3_stmt *st, const struct kv_stored *s, struct slice *va
                    struct err *err);
 
 /* Each checks one table, and returns ERR_CORRUPT for the first fault that it finds there. */
-enum { KV_AUDIT_TABLES = 5 };
+enum { KV_AUDIT_TABLES = 6 };
 extern int (*const kv_audit_tables[KV_AUDIT_TABLES])(struct kv_audit *a, struct err *err);
 
 struct digest kv_audit_digest(const struct kv_audit *a);

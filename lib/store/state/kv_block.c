@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/store/state/kv_coding_internal.h"
 
 enum { DELETED = 1, EXPIRED = 2, HAS_FORMER = 4, HAS_STEP = 8, ABRIDGED = 16, ALL_FLAGS = 31 };
 enum { OUT_OF_LINE = KV_INLINE_BYTES + 1, COMMON_BYTES_MIN = 5 };
@@ -65,24 +66,9 @@ static bool common_of(const struct kv_event *e, struct common *c)
 
 /* ---- encoding ---- */
 
-static uint8_t *put_number(uint8_t *at, uint64_t number)
-{
-    for (; number >= 0x80; number >>= 7)
-        *at++ = (uint8_t)(number | 0x80);
-    *at = (uint8_t)number;
-    return at + 1;
-}
-
 static uint8_t *put_difference(uint8_t *at, uint64_t difference)
 {
     return put_number(at, difference >> 63 ? ~(difference << 1) : difference << 1);
-}
-
-static uint8_t *put_bytes(uint8_t *at, const uint8_t *data, size_t len)
-{
-    if (len > 0)
-        memcpy(at, data, len);
-    return at + len;
 }
 
 static uint8_t *put_fields(uint8_t *at, const struct kv_stored *s)
@@ -129,29 +115,55 @@ size_t kv_body_encode(const struct kv_event *e, uint8_t out[KV_BODY_BYTES_MAX])
     return (size_t)(at - out);
 }
 
+bool kv_block_takes(size_t len, size_t more, size_t shared)
+{
+    enum { WASTE_SHARE = 8, SHARED_BYTES_PER_PAGE = 400 };
+    if (len == 0 || len + more <= KV_BLOCK_BYTES)
+        return true;
+    size_t pages = 1, room = KV_BLOCK_BYTES;
+    for (; room < len; room += KV_OVERFLOW_BYTES)
+        pages++;
+    return len + more <= KV_WIDE_BYTES && (len + more <= room || room - len > room / WASTE_SHARE ||
+                                           pages <= shared / SHARED_BYTES_PER_PAGE);
+}
+
 void kv_packer_clear(struct kv_packer *p)
 {
     place_clear(&p->last);
     p->len = 0;
 }
 
+size_t kv_packer_separator(const struct kv_packer *p, const struct row *next)
+{
+    const struct kv_block_place *last = &p->last;
+    if (next->version != last->version)
+        return 0;
+    return common_prefix(slice_of(last->key, last->key_len), next->key) + 1;
+}
+
 bool kv_packer_add(struct kv_packer *p, const struct row *row, struct slice body)
+{
+    return kv_packer_fill(p, row, body, KV_FILL_PAGE);
+}
+
+bool kv_packer_fill(struct kv_packer *p, const struct row *row, struct slice body,
+                    enum kv_fill fill)
 {
     struct kv_block_place *last = &p->last;
     uint8_t numbers[32];
-    size_t shared = 0;
+    const size_t shared = common_prefix(slice_of(last->key, last->key_len), row->key);
+    const bool same_version = row->version == last->version;
     ASSERT(row->key.len <= LIMIT_KEY_BYTES && body.len <= KV_BODY_BYTES_MAX);
     ASSERT(kv_event_order(last->version, slice_of(last->key, last->key_len), row->version,
                           row->key) < 0);
-    while (shared < last->key_len && shared < row->key.len &&
-           last->key[shared] == row->key.data[shared])
-        shared++;
     size_t rest = row->key.len - shared;
     uint8_t *at = put_number(numbers, row->version - last->version);
     at = put_difference(at, row->timestamp_ms - last->timestamp_ms);
     at = put_number(put_number(at, shared), rest);
     size_t numbers_len = (size_t)(at - numbers), len = p->len + numbers_len + rest + body.len;
-    if (p->len > 0 && len > KV_BLOCK_BYTES)
+    if (p->len > 0 && len > (fill == KV_FILL_PAGE ? KV_BLOCK_BYTES : KV_WIDE_BYTES))
+        return false;
+    if (fill == KV_FILL_PAGES && !kv_block_takes(p->len, len - p->len, same_version ? shared : 0))
         return false;
     at = put_bytes(p->block + p->len, numbers, numbers_len);
     at = put_bytes(at, row->key.data + shared, rest);
@@ -165,42 +177,6 @@ bool kv_packer_add(struct kv_packer *p, const struct row *row, struct slice body
 }
 
 /* ---- decoding ---- */
-
-struct input {
-    struct slice rest;
-    bool wrong;
-};
-
-/* Records a failed condition. Returns false if this or any earlier condition has failed. */
-static bool need(struct input *in, bool holds)
-{
-    in->wrong |= !holds;
-    return !in->wrong;
-}
-
-static struct slice take(struct input *in, uint64_t len)
-{
-    if (!need(in, len <= in->rest.len) || len == 0)
-        return (struct slice){.data = in->rest.data};
-    struct slice taken = {.data = in->rest.data, .len = (size_t)len};
-    in->rest.data += len;
-    in->rest.len -= taken.len;
-    return taken;
-}
-
-static uint64_t take_number(struct input *in)
-{
-    uint64_t number = 0;
-    for (unsigned shift = 0;; shift += 7) {
-        struct slice byte = take(in, 1);
-        if (byte.len == 0 ||
-            !need(in, (shift == 0 || byte.data[0] != 0) && (shift < 63 || byte.data[0] == 1)))
-            return 0;
-        number |= (uint64_t)(byte.data[0] & 0x7f) << shift;
-        if (byte.data[0] < 0x80)
-            return number;
-    }
-}
 
 static uint64_t take_difference(struct input *in)
 {
@@ -308,7 +284,7 @@ int kv_unpacker_next(struct kv_unpacker *u, struct kv_event *e)
     u->body = in.rest;
     take_body(&in, e, u->former);
     u->body.len -= in.rest.len;
-    if (!need(&in, !first || u->rest.len <= KV_BLOCK_BYTES || in.rest.len == 0))
+    if (!need(&in, u->rest.len <= KV_WIDE_BYTES))
         return ERR_CORRUPT;
     u->rest = in.rest;
     return 0;

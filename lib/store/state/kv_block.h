@@ -27,7 +27,10 @@
 #include "lib/store/state/kv_store.h"
 
 enum {
-    KV_BLOCK_BYTES = 4040, /* fills one page; only a block of a single event may be larger */
+    /* This fills one page. Up to format 4, only a block of a single event may be larger. */
+    KV_BLOCK_BYTES = 4040,
+    KV_OVERFLOW_BYTES = 4084, /* what each further page holds */
+    KV_WIDE_BYTES = KV_BLOCK_BYTES + 3 * KV_OVERFLOW_BYTES,
     KV_HASH_BYTES = 16,
     KV_BODY_BYTES_MAX = 2 * KV_INLINE_BYTES + 128,
     KV_EVENT_BYTES_MAX = 32 + LIMIT_KEY_BYTES + KV_BODY_BYTES_MAX,
@@ -67,15 +70,31 @@ int kv_event_order(kv_version a, struct slice a_key, kv_version b, struct slice 
 /* Encodes the body of an event, and returns its length. */
 size_t kv_body_encode(const struct kv_event *e, uint8_t out[KV_BODY_BYTES_MAX]);
 
+/* Whether a block of format 5 that has `len` bytes takes an item of `more` bytes. It ends with a page
+ * unless that would waste over an eighth of its space, and has at most KV_WIDE_BYTES. `shared` is the
+ * prefix that the next block and its separator would have to repeat; a long one calls for more pages. */
+bool kv_block_takes(size_t len, size_t more, size_t shared);
+
+enum kv_fill {
+    KV_FILL_PAGE,  /* up to format 4 */
+    KV_FILL_PAGES, /* by kv_block_takes */
+    KV_FILL_ALL,   /* up to KV_WIDE_BYTES */
+};
+
 struct kv_packer {
     struct kv_block_place last;
     size_t len;
-    uint8_t block[KV_EVENT_BYTES_MAX];
+    uint8_t block[KV_WIDE_BYTES];
 };
 void kv_packer_clear(struct kv_packer *p);
 /* Appends the event that has this body and the key, version and timestamp of `row`. It must follow
  * the last one. Returns false, and changes nothing, if the block is full. */
 bool kv_packer_add(struct kv_packer *p, const struct row *row, struct slice body);
+bool kv_packer_fill(struct kv_packer *p, const struct row *row, struct slice body,
+                    enum kv_fill fill);
+/* Returns the length of the shortest prefix of the next event's key that, with that event's version,
+ * lies behind the packer's last event. */
+size_t kv_packer_separator(const struct kv_packer *p, const struct row *next);
 
 struct kv_unpacker {
     struct kv_block_place last;

@@ -61,7 +61,7 @@ static int event_remove(struct kv_tables *t, struct kv_head *head, const struct 
     head->events_trimmed = digest_add(head->events_trimmed, kv_stored_event_digest(e));
     if (code == 0 && event_is_landmark(&plain)) {
         spend(budget, PAGE_BYTES);
-        code = kv_tables_run(t, SQL_LANDMARK_DELETE, &plain.row, err);
+        code = kv_rows_delete(t->rows, KV_TABLE_LANDMARKS, &plain.row, NULL, NULL, err);
     }
     if (code == 0 && plain.deleted && head->header.format >= STATE_FORMAT_4)
         code = tombstone_add(t, &plain.row, budget, err);
@@ -73,7 +73,7 @@ static int event_remove(struct kv_tables *t, struct kv_head *head, const struct 
 }
 
 /* Copies the oldest block, because it is changed while its events are in use. */
-static int block_fetch(struct kv_tables *t, uint64_t *id, uint8_t block[KV_EVENT_BYTES_MAX],
+static int block_fetch(struct kv_tables *t, uint64_t *id, uint8_t block[KV_WIDE_BYTES],
                        struct kv_unpacker *u, struct err *err)
 {
     sqlite3_stmt *st = t->st[SQL_BLOCK_FIRST];
@@ -82,7 +82,7 @@ static int block_fetch(struct kv_tables *t, uint64_t *id, uint8_t block[KV_EVENT
         return code;
     *id = sq_column_u64(st, 0);
     struct slice found = sq_column_bytes(st, 1);
-    size_t len = found.len <= KV_EVENT_BYTES_MAX ? found.len : 0; /* the decoder refuses 0 */
+    size_t len = found.len <= KV_WIDE_BYTES ? found.len : 0; /* the decoder refuses 0 */
     if (len > 0)
         memcpy(block, found.data, len);
     sqlite3_reset(st);
@@ -95,7 +95,7 @@ static int block_fetch(struct kv_tables *t, uint64_t *id, uint8_t block[KV_EVENT
  * Returns ERR_NOT_FOUND if no event is left to remove. */
 static int block_trim(struct kv_tables *t, struct kv_head *head, uint64_t *budget, struct err *err)
 {
-    uint8_t block[KV_EVENT_BYTES_MAX];
+    uint8_t block[KV_WIDE_BYTES];
     struct kv_unpacker u;
     struct kv_event e = {0};
     uint64_t id = 0;
@@ -116,8 +116,9 @@ static int block_trim(struct kv_tables *t, struct kv_head *head, uint64_t *budge
         return sq_done(t->st[SQL_BLOCK_DELETE], err);
     }
     kv_packer_clear(&t->packer);
+    t->start_len = head->header.format >= STATE_FORMAT_5 ? 0 : SIZE_MAX;
     for (; code == 0; code = kv_block_next(t->db, &u, &e, err)) {
-        bool fits = kv_packer_add(&t->packer, &e.now.row, u.body);
+        bool fits = kv_packer_fill(&t->packer, &e.now.row, u.body, KV_FILL_ALL);
         ASSERT(fits);
     }
     return code == ERR_NOT_FOUND ? kv_tables_store_block(t, id, err) : code;
@@ -132,64 +133,61 @@ int kv_tables_trim(struct kv_tables *t, struct kv_head *head, uint64_t budget, s
         code = sq_meta_set_bytes(t->meta, "tombstones", tombstones_encode(t->tombstones), err);
     tombstones_free(t->tombstones);
     t->tombstones = NULL;
-    return code == ERR_NOT_FOUND ? 0 : code;
+    return kv_rows_finish(t->rows, code == ERR_NOT_FOUND ? 0 : code, err);
 }
 
 /* ---- moving large values ---- */
 
 /* Does nothing unless the key exists and holds a large value itself. */
-static int value_move(struct kv_tables *t, struct slice key, uint64_t *budget, struct err *err)
+static int value_move(struct kv_tables *t, struct kv_rows *c, struct slice key, uint64_t *budget,
+                      struct err *err)
 {
-    sqlite3_stmt *find = t->st[SQL_VALUE], *move = t->st[SQL_MOVE];
-    uint8_t hash[KV_HASH_BYTES];
-    sq_bind_bytes(find, 1, key);
-    sq_bind_u64(find, 2, KV_INLINE_BYTES);
-    int code = sq_row(find, err);
+    struct kv_stored s;
+    int code = kv_rows_get(c, key, KV_PARTS_VALUE, &s, err);
+    if (code == ERR_NOT_FOUND || (code == 0 && s.row.value.len <= KV_INLINE_BYTES))
+        return kv_tables_pace(t, 0, err);
     if (code)
-        return code == ERR_NOT_FOUND ? kv_tables_pace(t, 0, err) : code;
-    struct kv_stored s = {.row.value = sq_column_bytes(find, 0)};
+        return code;
     size_t bytes = s.row.value.len;
     spend(budget, PAGE_BYTES + key.len + bytes);
     code = kv_tables_store_value(t, &s, err);
-    sqlite3_reset(find);
-    if (code)
-        return code;
-    kv_hash_encode(s.hash, hash);
-    sq_bind_bytes(move, 1, key);
-    sq_bind_u64(move, 2, s.value_id);
-    sq_bind_bytes(move, 3, slice_of(hash, sizeof(hash)));
-    code = sq_done(move, err);
+    s.row.key = key;
+    kv_rows_end(c);
+    if (code == 0)
+        code = kv_rows_put(t->rows, KV_TABLE_KEYS, &s, NULL, NULL, err);
+    code = kv_rows_finish(t->rows, code, err);
     return code ? code : kv_tables_pace(t, bytes, err);
 }
 
 /* Advances head->unmoved to the next row that holds a large value, or as far as the budget goes. */
-static int unmoved_advance(struct kv_tables *t, struct kv_head *head, uint64_t *budget,
-                           struct err *err)
+static int unmoved_advance(struct kv_tables *t, struct kv_rows *c, struct kv_head *head,
+                           uint64_t *budget, struct err *err)
 {
-    sqlite3_stmt *st = t->st[SQL_LENGTHS];
-    sq_bind_bytes(st, 1, slice_of(head->unmoved, head->unmoved_len));
+    struct kv_stored s;
     int code;
-    while ((code = sq_row(st, err)) == 0 && *budget > 0 &&
-           sq_column_u64(st, 1) <= KV_INLINE_BYTES && (code = kv_tables_pace(t, 0, err)) == 0)
-        spend(budget, PASSED_ROW_BYTES + sq_column_bytes(st, 0).len);
-    struct slice key = code == 0 ? sq_column_bytes(st, 0) : (struct slice){0};
+    kv_rows_seek(c, slice_of(head->unmoved, head->unmoved_len), false, KV_PARTS_VALUE);
+    while ((code = kv_rows_next(c, &s, err)) == 0 && *budget > 0 &&
+           s.row.value.len <= KV_INLINE_BYTES && (code = kv_tables_pace(t, 0, err)) == 0)
+        spend(budget, PASSED_ROW_BYTES + s.row.key.len);
+    struct slice key = code == 0 ? s.row.key : (struct slice){0};
     if (code == 0 && (key.len == 0 || key.len > sizeof(head->unmoved)))
         code = kv_damaged(t->db, "kv", "the length of a key is out of range", err);
     else if (code == 0)
         memcpy(head->unmoved, key.data, key.len);
     head->unmoved_len = code == 0 ? key.len : 0;
-    sqlite3_reset(st);
     return code;
 }
 
 int kv_tables_move(struct kv_tables *t, struct kv_head *head, uint64_t budget, struct err *err)
 {
+    struct kv_rows *c = kv_rows_new(t->db, KV_TABLE_KEYS);
     int code = 0;
     while (code == 0 && budget > 0 && head->unmoved_len > 0) {
-        code = unmoved_advance(t, head, &budget, err);
+        code = unmoved_advance(t, c, head, &budget, err);
         if (code == 0)
-            code = value_move(t, slice_of(head->unmoved, head->unmoved_len), &budget, err);
+            code = value_move(t, c, slice_of(head->unmoved, head->unmoved_len), &budget, err);
     }
+    kv_rows_free(c);
     return code == ERR_NOT_FOUND ? 0 : code;
 }
 
@@ -197,9 +195,11 @@ int kv_tables_move_for(struct kv_tables *t, const struct memtable *m, uint32_t *
                        uint64_t budget, struct err *err)
 {
     struct memtable_change *changes = memtable_changes(m, t->pace.rest, t->pace.self);
+    struct kv_rows *c = kv_rows_new(t->db, KV_TABLE_KEYS);
     int code = 0;
     while (code == 0 && budget > 0 && *done < memtable_row_count(m))
-        code = value_move(t, changes[(*done)++].row->key, &budget, err);
+        code = value_move(t, c, changes[(*done)++].row->key, &budget, err);
+    kv_rows_free(c);
     mem_free(changes);
     return code;
 }

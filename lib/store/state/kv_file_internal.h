@@ -5,6 +5,7 @@
 #include "lib/store/sqlite/page_sum.h"
 #include "lib/store/sqlite/sqlite_util.h"
 #include "lib/store/state/kv_digest.h"
+#include "lib/store/state/kv_rows.h"
 #include "lib/store/state/kv_store.h"
 #include "lib/store/state/tombstones.h"
 #include "lib/store/store_internal.h"
@@ -84,23 +85,15 @@ int kv_file_rewrite(sqlite3 *db, struct err *err);
 /* ---- kv_format.c ---- */
 
 int kv_file_format(sqlite3 *db, uint64_t *format, struct err *err);
-/* Takes the file to a later format, inside the caller's transaction. */
+/* Takes the file to a later format, inside the caller's transaction. In format 5, a small file
+ * also gets blocks. */
 int kv_file_switch(sqlite3 *db, uint64_t from, uint64_t to, struct err *err);
 /* These set and return ERR_CORRUPT. */
 int kv_damaged(sqlite3 *db, const char *table, const char *what, struct err *err);
 int kv_value_missing(sqlite3 *db, uint64_t id, struct err *err);
 
-#define KV_COLUMNS_2 "key, version, timestamp, value"
-#define KV_COLUMNS   KV_COLUMNS_2 ", created, writes, lease, value_id, value_hash"
-enum { KV_COLUMN_COUNT_2 = 4, KV_COLUMN_COUNT = 9 };
-/* Returns the query for all rows in key order, with the columns of the file's format. */
-const char *kv_rows_select(bool upgraded);
-#define KV_REFERENCE_WRONG "the reference to a large value is malformed"
-/* These decode either list of columns, from the arguments of an SQL function or from the current
- * row of a statement. They return false if the reference to a large value is malformed. */
-bool kv_stored_from(sqlite3_value **columns, int count, struct kv_stored *s);
-bool kv_stored_read(sqlite3_stmt *st, struct kv_stored *s);
-/* The last step of both: checks and decodes column value_hash, once the other fields are set. */
+/* Checks and decodes the hash of a row's large value, once the other fields are set. Returns false
+ * if the reference to that value is malformed. */
 bool kv_stored_hash(struct kv_stored *s, struct slice hash);
 
 #define KV_LARGE_SELECT "SELECT value FROM large WHERE id=?1"

@@ -2,14 +2,15 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "lib/base/check.h"
 #include "lib/store/state/kv_file_internal.h"
+#include "lib/store/state/kv_sorted.h"
 
 enum { APPLICATION_ID = 0x524b564b }; /* "RKVK" */
+enum { CONVERTED_PAGES_MAX = 256 };   /* a larger file gets its blocks from a copy */
 
 /* In format 2 `value` is the last column, so that reading the others does not touch its overflow
  * pages. That stays true for such a row in format 3, since its record lacks the added columns. */
-#define KV_TABLE(more)                                                                             \
+#define KV_SQL_TABLE(more)                                                                         \
     "CREATE TABLE kv(key BLOB PRIMARY KEY NOT NULL, version INTEGER NOT NULL, "                    \
     "timestamp INTEGER NOT NULL, value BLOB NOT NULL" more ") WITHOUT ROWID;\n"
 #define SESSIONS_TABLE                                                                             \
@@ -38,13 +39,20 @@ enum { APPLICATION_ID = 0x524b564b }; /* "RKVK" */
     "CREATE TABLE system(key BLOB PRIMARY KEY NOT NULL, version INTEGER NOT NULL, "                \
     "value BLOB NOT NULL) WITHOUT ROWID;\n"
 
-static const char upgraded_schema[] = HISTORY_TABLES KV_TABLE(ADDED_COLUMNS(AS_LISTED))
-    LANDMARKS_TABLE LARGE_TABLE SQ_META_SCHEMA ";\n" SESSIONS_TABLE SYSTEM_TABLE;
+#define BLOCK_TABLES                                                                               \
+    "CREATE TABLE block_starts" KV_STARTS_COLUMNS ";\n"                                            \
+    "CREATE TABLE blocks(id INTEGER PRIMARY KEY, rows BLOB NOT NULL);\n"
+
+#define UPGRADED_TABLES                                                                            \
+    HISTORY_TABLES KV_SQL_TABLE(ADDED_COLUMNS(AS_LISTED))                                          \
+        LANDMARKS_TABLE LARGE_TABLE SQ_META_SCHEMA ";\n" SESSIONS_TABLE SYSTEM_TABLE
+
+static const char upgraded_schema[] = UPGRADED_TABLES;
 
 static const struct sq_format kv_format_5 = {
     .application_id = APPLICATION_ID,
     .version = STATE_FORMAT_5,
-    .schema = upgraded_schema,
+    .schema = BLOCK_TABLES UPGRADED_TABLES,
 };
 
 static const struct sq_format kv_format_4 = {
@@ -64,7 +72,7 @@ static const struct sq_format kv_format_3 = {
 const struct sq_format kv_format = {
     .application_id = APPLICATION_ID,
     .version = STATE_FORMAT_2, /* version 1 had no page checksums */
-    .schema = KV_TABLE("") SQ_META_SCHEMA ";\n" SESSIONS_TABLE,
+    .schema = KV_SQL_TABLE("") SQ_META_SCHEMA ";\n" SESSIONS_TABLE,
     .newer = &kv_format_3,
 };
 
@@ -82,11 +90,20 @@ int kv_file_switch(sqlite3 *db, uint64_t from, uint64_t to, struct err *err)
         ADDED_COLUMNS(AS_ADDED) HISTORY_TABLES LANDMARKS_TABLE LARGE_TABLE SYSTEM_TABLE;
     char version[48];
     snprintf(version, sizeof(version), "PRAGMA user_version=%" PRIu64, to);
+    const bool adds_blocks = from < STATE_FORMAT_5 && to >= STATE_FORMAT_5;
+    int64_t pages = 0, free_pages = 0;
     page_sum_creating_tables(true);
     int code = from == STATE_FORMAT_2 ? sq_exec(db, additions, err) : 0;
+    if (code == 0 && adds_blocks)
+        code = sq_exec(db, BLOCK_TABLES, err);
     page_sum_creating_tables(false);
     code = code ? code : sq_exec(db, version, err);
-    return code ? code : kv_file_check(db, err);
+    code = code ? code : kv_file_check(db, err);
+    if (code || !adds_blocks)
+        return code;
+    code = sq_integer(db, "PRAGMA page_count", &pages, err);
+    code = code ? code : sq_integer(db, "PRAGMA freelist_count", &free_pages, err);
+    return code || pages - free_pages > CONVERTED_PAGES_MAX ? code : kv_rows_convert(db, true, err);
 }
 
 int kv_damaged(sqlite3 *db, const char *table, const char *what, struct err *err)
@@ -100,49 +117,6 @@ int kv_value_missing(sqlite3 *db, uint64_t id, struct err *err)
     struct err what;
     err_set(&what, ERR_CORRUPT, "value %" PRIu64 " is missing", id);
     return kv_damaged(db, "large", what.text, err);
-}
-
-const char *kv_rows_select(bool upgraded)
-{
-    return upgraded ? "SELECT " KV_COLUMNS " FROM kv ORDER BY key"
-                    : "SELECT " KV_COLUMNS_2 " FROM kv ORDER BY key";
-}
-
-bool kv_stored_from(sqlite3_value **columns, int count, struct kv_stored *s)
-{
-    *s = (struct kv_stored){.row = {.key = sq_value_bytes(columns[0]),
-                                    .version = (uint64_t)sqlite3_value_int64(columns[1]),
-                                    .timestamp_ms = (uint64_t)sqlite3_value_int64(columns[2]),
-                                    .value = sq_value_bytes(columns[3])}};
-    if (count == KV_COLUMN_COUNT_2)
-        return true;
-    s->row.created = (uint64_t)sqlite3_value_int64(columns[4]);
-    s->row.writes = (uint64_t)sqlite3_value_int64(columns[5]);
-    s->row.lease = (uint64_t)sqlite3_value_int64(columns[6]);
-    s->value_id = (uint64_t)sqlite3_value_int64(columns[7]);
-    return kv_stored_hash(s, sq_value_bytes(columns[8]));
-}
-
-bool kv_stored_hash(struct kv_stored *s, struct slice hash)
-{
-    if (s->value_id == 0)
-        return hash.len == 0;
-    if (s->value_id > INT64_MAX || hash.len != KV_HASH_BYTES || s->row.value.len > 0)
-        return false;
-    s->hash = kv_hash_decode(hash.data);
-    return true;
-}
-
-/* The values that sqlite3_column_value returns are unprotected, which matters only if several
- * threads use a connection at once (https://www.sqlite.org/c3ref/value.html). */
-bool kv_stored_read(sqlite3_stmt *st, struct kv_stored *s)
-{
-    sqlite3_value *columns[KV_COLUMN_COUNT] = {0};
-    int count = sqlite3_column_count(st);
-    ASSERT(count == KV_COLUMN_COUNT_2 || count == KV_COLUMN_COUNT);
-    for (int i = 0; i < count; i++)
-        columns[i] = sqlite3_column_value(st, i);
-    return kv_stored_from(columns, count, s);
 }
 
 int kv_value_read(sqlite3_stmt *st, uint64_t id, struct slice *value, struct err *err)

@@ -7,10 +7,9 @@
  * checkpoint, which the writer signals by incrementing the data directory's kv_epoch.
  * kv_reader_refresh ends the transaction for a state machine that is not reading.
  *
- * Each transaction begins by reading the applied index and the format. If the writer has switched
- * the file, the statements are prepared anew.
+ * Each transaction begins by reading the applied index. Until the file has a history it also reads
+ * the format, and the cursors find the layout of the rows anew.
  */
-#include <stdio.h>
 #include <string.h>
 
 #include "lib/base/budget.h"
@@ -19,20 +18,17 @@
 #include "lib/store/sqlite/page_cache.h"
 #include "lib/store/state/kv_file_internal.h"
 
-enum { GET, FORWARD, REVERSE, REVERSE_FROM_END, QUERIES };
-enum { BLOCKS, LANDMARK, KEY_FORWARD, KEY_REVERSE, KEY_LAST, HISTORY_QUERIES };
-
 /* A statement stays open while the row that it returned is in use. */
 struct lookup {
-    sqlite3_stmt *open;  /* a query of the table, or NULL */
+    struct kv_rows *rows;
     sqlite3_stmt *large; /* for the value of its row */
     bool with_value;
+    bool has_large; /* that statement is open */
 };
 
-/* Table kv or system. The statements are NULL while the file lacks the table. */
+/* The keys or the system rows. */
 struct table {
     struct kv_reader *reader;
-    sqlite3_stmt *queries[QUERIES][2]; /* the second index is with_value */
     struct lookup point, cursor;
     struct hiding {
         state_has_newer *has; /* NULL if no values are to be skipped */
@@ -41,9 +37,10 @@ struct table {
 };
 
 struct events {
-    sqlite3_stmt *queries[HISTORY_QUERIES];
+    sqlite3_stmt *blocks;
+    struct kv_rows *landmarks;
     sqlite3_stmt *large, *large_former;
-    bool open;    /* `unpacker` has a block of the query BLOCKS */
+    bool open;    /* `unpacker` has a block of the query `blocks` */
     bool waiting; /* `event` was found by a seek, and has not been returned */
     struct kv_event event;
     struct kv_unpacker unpacker;
@@ -74,70 +71,14 @@ static bool is_hidden(const struct table *t, struct slice key, kv_version versio
     return t->hiding.has && t->hiding.has(t->hiding.argument, key, version);
 }
 
-/* The SQL function superseded(key, version): whether the write buffer has a newer row or a
- * delete. */
-static void superseded(sqlite3_context *context, int count, sqlite3_value **values)
-{
-    (void)count;
-    sqlite3_result_int(context, is_hidden(sqlite3_user_data(context), sq_value_bytes(values[0]),
-                                          (uint64_t)sqlite3_value_int64(values[1])));
-}
-
-/* The result of each query has the first of the columns KV_COLUMNS. */
-struct columns {
-    const char *table, *bare, *get, *seek;
-};
-
-/* A row of format 2 with a value of more than 1000 bytes has overflow pages. Asking whether the
- * write buffer supersedes it is cheaper than reading them. */
-#define UNLESS_HIDDEN                                                                              \
-    "CASE WHEN length(value)>1000 AND superseded(key, version) THEN x'' ELSE value END"
-
-static const struct columns rows_2 = {"kv", "timestamp", "timestamp, value",
-                                      "timestamp, " UNLESS_HIDDEN};
-static const struct columns rows_3 = {"kv", "timestamp, x'', created, writes, lease",
-                                      "timestamp, value, created, writes, lease, value_id",
-                                      "timestamp, " UNLESS_HIDDEN
-                                      ", created, writes, lease, value_id"};
-static const struct columns system_3 = {"system", "0", "0, value", "0, value"};
-
-static int table_prepare(struct table *t, const struct columns *c, struct err *err)
-{
-    static const char *const ends[QUERIES] = {[GET] = "WHERE key=?1",
-                                              [FORWARD] = "WHERE key>=?1 ORDER BY key",
-                                              [REVERSE] = "WHERE key<?1 ORDER BY key DESC",
-                                              [REVERSE_FROM_END] = "ORDER BY key DESC"};
-    int code = 0;
-    for (int i = 0; i < 2 * QUERIES && code == 0; i++) {
-        int query = i / 2, with_value = i % 2;
-        const char *valued = query == GET ? c->get : c->seek;
-        char sql[320];
-        snprintf(sql, sizeof(sql), "SELECT key, version, %s FROM %s %s",
-                 with_value ? valued : c->bare, c->table, ends[query]);
-        code = sq_prepare(t->reader->db, sql, &t->queries[query][with_value], err);
-    }
-    return code;
-}
-
 static int prepare_format_3(struct kv_reader *r, struct err *err)
 {
-    static const char *const sql[HISTORY_QUERIES] = {
-        [BLOCKS] =
-            "SELECT events FROM history WHERE id>=coalesce((SELECT block FROM history_starts "
-            "WHERE (version, key)<=(?2, ?1) ORDER BY version DESC, key DESC LIMIT 1), 0) "
-            "ORDER BY id",
-        [LANDMARK] = "SELECT version FROM landmarks WHERE key=?1 AND version>?2 ORDER BY version",
-        [KEY_FORWARD] = "SELECT key FROM landmarks WHERE key>=?1 ORDER BY key",
-        [KEY_REVERSE] = "SELECT key FROM landmarks WHERE key<?1 ORDER BY key DESC",
-        [KEY_LAST] = "SELECT key FROM landmarks ORDER BY key DESC",
-    };
+    static const char blocks[] =
+        "SELECT events FROM history WHERE id>=coalesce((SELECT block FROM history_starts "
+        "WHERE (version, key)<=(?2, ?1) ORDER BY version DESC, key DESC LIMIT 1), 0) ORDER BY id";
     sqlite3_stmt **large[] = {&r->rows.point.large, &r->rows.cursor.large, &r->events.large,
                               &r->events.large_former};
-    int code = table_prepare(&r->rows, &rows_3, err);
-    if (code == 0)
-        code = table_prepare(&r->system, &system_3, err);
-    for (size_t i = 0; i < HISTORY_QUERIES && code == 0; i++)
-        code = sq_prepare(r->db, sql[i], &r->events.queries[i], err);
+    int code = sq_prepare(r->db, blocks, &r->events.blocks, err);
     for (size_t i = 0; i < sizeof(large) / sizeof(large[0]) && code == 0; i++)
         code = sq_prepare(r->db, KV_LARGE_SELECT, large[i], err);
     return code ? code
@@ -152,12 +93,7 @@ static void finalize(sqlite3_stmt **st)
 
 static void finalize_all(struct kv_reader *r)
 {
-    for (int i = 0; i < 2 * QUERIES; i++) {
-        finalize(&r->rows.queries[i / 2][i % 2]);
-        finalize(&r->system.queries[i / 2][i % 2]);
-    }
-    for (int i = 0; i < HISTORY_QUERIES; i++)
-        finalize(&r->events.queries[i]);
+    finalize(&r->events.blocks);
     finalize(&r->rows.point.large);
     finalize(&r->rows.cursor.large);
     finalize(&r->events.large);
@@ -174,30 +110,36 @@ static int follow_format(struct kv_reader *r, struct err *err)
         return code;
     finalize_all(r);
     code = kv_file_check(r->db, err);
-    if (code == 0)
-        code = format == STATE_FORMAT_2 ? table_prepare(&r->rows, &rows_2, err)
-                                        : prepare_format_3(r, err);
+    if (code == 0 && format >= STATE_FORMAT_3)
+        code = prepare_format_3(r, err);
     if (code == 0)
         r->format = format;
     return code;
+}
+
+static void each_cursor(struct kv_reader *r, void (*call)(struct kv_rows *c))
+{
+    call(r->rows.point.rows);
+    call(r->rows.cursor.rows);
+    call(r->system.point.rows);
+    call(r->system.cursor.rows);
+    call(r->events.landmarks);
 }
 
 /* ---- the transaction ---- */
 
 static void lookup_close(struct lookup *l)
 {
-    if (!l->open)
-        return;
-    sqlite3_reset(l->open);
-    sqlite3_reset(l->large);
-    l->open = NULL;
+    if (l->has_large)
+        sqlite3_reset(l->large);
+    l->has_large = false;
 }
 
 static void events_close(struct events *e)
 {
     if (!e->open)
         return;
-    sqlite3_reset(e->queries[BLOCKS]);
+    sqlite3_reset(e->blocks);
     sqlite3_reset(e->large);
     sqlite3_reset(e->large_former);
     e->open = e->waiting = false;
@@ -208,14 +150,14 @@ static void close_all(struct kv_reader *r)
 {
     lookup_close(&r->rows.point);
     lookup_close(&r->rows.cursor);
-    lookup_close(&r->system.point);
-    lookup_close(&r->system.cursor);
+    each_cursor(r, kv_rows_end);
     events_close(&r->events);
 }
 
 void kv_reader_refresh(struct kv_reader *r)
 {
     close_all(r);
+    each_cursor(r, kv_rows_reset);
     if (r->in_transaction && !sqlite3_get_autocommit(r->db)) {
         sqlite3_step(r->commit);
         sqlite3_reset(r->commit);
@@ -264,9 +206,12 @@ int kv_reader_adopt(struct data_dir *dir, sqlite3 *db, struct kv_reader **out, s
     r->dir = dir;
     r->db = db;
     r->rows.reader = r->system.reader = r;
-    int rc =
-        sqlite3_create_function(db, "superseded", 2, SQLITE_UTF8, &r->rows, superseded, NULL, NULL);
-    int code = rc == SQLITE_OK ? sq_meta_open(&r->meta, db, err) : sq_fail(db, rc, err);
+    r->rows.point.rows = kv_rows_new(db, KV_TABLE_KEYS);
+    r->rows.cursor.rows = kv_rows_new(db, KV_TABLE_KEYS);
+    r->system.point.rows = kv_rows_new(db, KV_TABLE_SYSTEM);
+    r->system.cursor.rows = kv_rows_new(db, KV_TABLE_SYSTEM);
+    r->events.landmarks = kv_rows_new(db, KV_TABLE_LANDMARKS);
+    int code = sq_meta_open(&r->meta, db, err);
     if (code == 0)
         code = sq_prepare(db, "BEGIN", &r->begin, err);
     if (code == 0)
@@ -308,6 +253,7 @@ void kv_reader_close(struct kv_reader *r)
         return;
     kv_reader_refresh(r);
     finalize_all(r);
+    each_cursor(r, kv_rows_free);
     sq_meta_close(&r->meta);
     sqlite3_finalize(r->begin);
     sqlite3_finalize(r->commit);
@@ -336,44 +282,34 @@ static int large_read(struct kv_reader *r, sqlite3_stmt *st, uint64_t id, struct
     return 0;
 }
 
-static int step(struct table *t, struct lookup *l, struct row *row, struct err *err)
+/* Completes a read whose result so far is `code` and `s`. */
+static int row_give(struct table *t, struct lookup *l, int code, const struct kv_stored *s,
+                    struct row *row, struct err *err)
 {
-    enum { VALUE = 3, CREATED, WRITES, LEASE, VALUE_ID };
-    sqlite3_stmt *st = l->open;
-    int code = st ? sq_row(st, err) : ERR_NOT_FOUND;
-    if (code) {
-        lookup_close(l);
+    if (code)
         return outcome(t->reader, code);
-    }
-    *row = (struct row){.key = sq_column_bytes(st, 0),
-                        .version = sq_column_u64(st, 1),
-                        .timestamp_ms = sq_column_u64(st, 2)};
-    if (l->with_value)
-        row->value = sq_column_bytes(st, VALUE);
-    if (!l->large) /* format 2, or table system */
+    *row = s->row;
+    if (!l->with_value)
+        row->value = (struct slice){0};
+    if (!l->with_value || s->value_id == 0 ||
+        (l == &t->cursor && is_hidden(t, row->key, row->version)))
         return 0;
-    row->created = sq_column_u64(st, CREATED);
-    row->writes = sq_column_u64(st, WRITES);
-    row->lease = sq_column_u64(st, LEASE);
-    uint64_t id = l->with_value && row->value.len == 0 ? sq_column_u64(st, VALUE_ID) : 0;
-    if (id == 0 || (l == &t->cursor && is_hidden(t, row->key, row->version)))
-        return 0;
-    return outcome(t->reader, large_read(t->reader, l->large, id, &row->value, err));
+    l->has_large = true;
+    return outcome(t->reader, large_read(t->reader, l->large, s->value_id, &row->value, err));
 }
 
 static int reader_get(void *self, struct slice key, bool with_value, struct row *row,
                       struct err *err)
 {
     struct table *t = self;
+    struct kv_stored s;
     lookup_close(&t->point);
     int code = ensure_transaction(t->reader, err);
     if (code)
         return code;
-    t->point.open = t->queries[GET][with_value];
     t->point.with_value = with_value;
-    if (t->point.open)
-        sq_bind_bytes(t->point.open, 1, key);
-    return step(t, &t->point, row, err);
+    code = kv_rows_get(t->point.rows, key, with_value ? KV_PARTS_VALUE : KV_PARTS_BARE, &s, err);
+    return row_give(t, &t->point, code, &s, row, err);
 }
 
 /* SQLite must copy the key of a cursor, which outlives the call that begins it. */
@@ -394,18 +330,18 @@ static int reader_seek(void *self, struct slice from, bool reverse, bool with_va
     int code = ensure_transaction(t->reader, err);
     if (code)
         return code;
-    int query = !reverse ? FORWARD : from.len ? REVERSE : REVERSE_FROM_END;
-    t->cursor.open = t->queries[query][with_value];
     t->cursor.with_value = with_value;
-    if (t->cursor.open && query != REVERSE_FROM_END)
-        bind_copy(t->cursor.open, from);
+    kv_rows_hide(t->cursor.rows, t->hiding.has, t->hiding.argument);
+    kv_rows_seek(t->cursor.rows, from, reverse, with_value ? KV_PARTS_VALUE : KV_PARTS_BARE);
     return 0;
 }
 
 static int reader_next(void *self, struct row *row, struct err *err)
 {
     struct table *t = self;
-    return step(t, &t->cursor, row, err);
+    struct kv_stored s;
+    int code = kv_rows_next(t->cursor.rows, &s, err);
+    return row_give(t, &t->cursor, code, &s, row, err);
 }
 
 static void reader_hide(void *self, state_has_newer *has, const void *argument)
@@ -425,12 +361,12 @@ static void bind_version(sqlite3_stmt *st, kv_version version)
 static int next_block(struct kv_reader *r, struct err *err)
 {
     struct events *e = &r->events;
-    int code = sq_row(e->queries[BLOCKS], err);
+    int code = sq_row(e->blocks, err);
     if (code) {
         events_close(e);
         return code;
     }
-    kv_unpacker_init(&e->unpacker, sq_column_bytes(e->queries[BLOCKS], 0));
+    kv_unpacker_init(&e->unpacker, sq_column_bytes(e->blocks, 0));
     return kv_block_next(r->db, &e->unpacker, &e->event, err);
 }
 
@@ -451,8 +387,8 @@ static int history_seek(void *self, kv_version version, struct slice key, struct
     int code = ensure_transaction(r, err);
     if (code || r->format < STATE_FORMAT_3)
         return code;
-    bind_copy(e->queries[BLOCKS], key);
-    bind_version(e->queries[BLOCKS], version);
+    bind_copy(e->blocks, key);
+    bind_version(e->blocks, version);
     e->open = true;
     code = next_block(r, err);
     const struct row *row = &e->event.now.row;
@@ -495,13 +431,15 @@ static int history_landmark(void *self, struct slice key, kv_version after, kv_v
     int code = ensure_transaction(r, err);
     if (code || r->format < STATE_FORMAT_3)
         return code ? code : ERR_NOT_FOUND;
-    sqlite3_stmt *st = r->events.queries[LANDMARK];
-    sq_bind_bytes(st, 1, key);
-    bind_version(st, after);
-    code = sq_row(st, err);
+    if (after >= INT64_MAX)
+        return ERR_NOT_FOUND;
+    struct kv_stored s;
+    kv_rows_seek_landmark(r->events.landmarks, key, after + 1);
+    code = kv_rows_next(r->events.landmarks, &s, err);
+    if (code == 0 && slice_compare(s.row.key, key) != 0)
+        code = ERR_NOT_FOUND;
     if (code == 0)
-        *version = sq_column_u64(st, 0);
-    sqlite3_reset(st);
+        *version = s.row.version;
     return outcome(r, code);
 }
 
@@ -512,19 +450,16 @@ static int history_landmark_key(void *self, struct slice from, bool reverse, str
     int code = ensure_transaction(r, err);
     if (code || r->format < STATE_FORMAT_3)
         return code ? code : ERR_NOT_FOUND;
-    int query = !reverse ? KEY_FORWARD : from.len ? KEY_REVERSE : KEY_LAST;
-    sqlite3_stmt *st = r->events.queries[query];
-    if (query != KEY_LAST)
-        sq_bind_bytes(st, 1, from);
-    code = sq_row(st, err);
+    struct kv_stored s;
+    kv_rows_seek(r->events.landmarks, from, reverse, KV_PARTS_BARE);
+    code = kv_rows_next(r->events.landmarks, &s, err);
     if (code == 0) {
-        struct slice found = sq_column_bytes(st, 0);
+        struct slice found = s.row.key;
         if (found.len == 0 || found.len > sizeof(r->events.key))
             code = kv_damaged(r->db, "landmarks", "the length of a key is out of range", err);
         else
             *key = slice_of(memcpy(r->events.key, found.data, found.len), found.len);
     }
-    sqlite3_reset(st);
     return outcome(r, code);
 }
 

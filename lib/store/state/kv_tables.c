@@ -1,7 +1,7 @@
 /*
  * Writes a memtable to the tables of a state file.
  *
- * Rows are written in key order, with one statement for all changes of a key. That statement also
+ * Rows are written in key order, with one write for all changes of a key. That write also
  * reports the row that it replaces, so the changes can be completed to events. The bodies of the
  * events are kept in memory, and a second pass packs them into blocks in the order of events. A
  * memtable that keeps no history has one change for each key, whose row is stored as it is.
@@ -23,25 +23,7 @@ enum {
     PACE_BYTES = 128 * PACE_ROW_BYTES, /* between two rests; well under a millisecond of work */
 };
 
-/* The SQL functions let the statement that changes a row also report the previous contents; a
- * separate SELECT would search the tree a second time. SQLite evaluates WHERE before SET. */
-#define NOTE_OLD_2      "note_old(key, version, timestamp, value)"
-#define NOTE_OLD        "note_old(" KV_COLUMNS ")"
-#define NOTE_OLD_SYSTEM "note_old_system(key, version, value)"
-
 static const char *const statements[SQL_STATEMENTS] = {
-    [SQL_PUT_2] = "INSERT INTO kv(key, version, timestamp, value) VALUES(?1, ?2, ?3, ?4) "
-                  "ON CONFLICT(key) DO UPDATE SET version=?2, timestamp=?3, value=?4 "
-                  "WHERE " NOTE_OLD_2,
-    [SQL_DELETE_2] = "DELETE FROM kv WHERE key=?1 AND " NOTE_OLD_2,
-    [SQL_PUT] = "INSERT INTO kv(" KV_COLUMNS ") VALUES(?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9) "
-                "ON CONFLICT(key) DO UPDATE SET version=?2, timestamp=?3, value=?4, "
-                "created=new_created(), writes=new_writes(), lease=?7, value_id=?8, value_hash=?9 "
-                "WHERE " NOTE_OLD,
-    [SQL_DELETE] = "DELETE FROM kv WHERE key=?1 AND " NOTE_OLD,
-    [SQL_SYSTEM_PUT] = "INSERT INTO system(key, version, value) VALUES(?1, ?2, ?3) "
-                       "ON CONFLICT(key) DO UPDATE SET version=?2, value=?3 WHERE " NOTE_OLD_SYSTEM,
-    [SQL_SYSTEM_DELETE] = "DELETE FROM system WHERE key=?1 AND " NOTE_OLD_SYSTEM,
     [SQL_LARGE_PUT] = "INSERT INTO large(value) VALUES(?1)",
     [SQL_LARGE_LENGTH] = "SELECT length(value) FROM large WHERE id=?1",
     [SQL_LARGE_DELETE] = "DELETE FROM large WHERE id=?1",
@@ -49,12 +31,7 @@ static const char *const statements[SQL_STATEMENTS] = {
     [SQL_BLOCK_FIRST] = "SELECT id, events FROM history ORDER BY id LIMIT 1",
     [SQL_BLOCK_DELETE] = "DELETE FROM history WHERE id=?1",
     [SQL_START_PUT] = "INSERT INTO history_starts(key, version, block) VALUES(?1, ?2, ?3)",
-    [SQL_START_DELETE] = "DELETE FROM history_starts WHERE key=?1 AND version=?2",
-    [SQL_LANDMARK_PUT] = "INSERT INTO landmarks(key, version) VALUES(?1, ?2)",
-    [SQL_LANDMARK_DELETE] = "DELETE FROM landmarks WHERE key=?1 AND version=?2",
-    [SQL_LENGTHS] = "SELECT key, length(value) FROM kv WHERE key>=?1 ORDER BY key",
-    [SQL_VALUE] = "SELECT value FROM kv WHERE key=?1 AND length(value)>?2",
-    [SQL_MOVE] = "UPDATE kv SET value=x'', value_id=?2, value_hash=?3 WHERE key=?1",
+    [SQL_START_DELETE] = "DELETE FROM history_starts WHERE (version, key)<=(?2, ?1)",
 };
 
 /* An event that waits for the second pass. */
@@ -83,7 +60,7 @@ struct kv_flush {
     size_t bodies_len;
 };
 
-/* ---- SQL functions ---- */
+/* ---- replaced rows ---- */
 
 /* Sets `created` and `writes` of the newest row, given the row before the key's first change. */
 static void follow_all(struct kv_flush *f)
@@ -103,18 +80,13 @@ static void follow_all(struct kv_flush *f)
     f->newest.row.writes = before.writes;
 }
 
-static struct kv_flush *flush_of(sqlite3_context *call)
+/* Takes the old row out of the digest, and keeps it if events need it. */
+static void note_old(void *flush, const struct kv_stored *replaced)
 {
-    return ((struct kv_tables *)sqlite3_user_data(call))->flush;
-}
-
-/* Takes the old row out of the digest, keeps it if events need it, and returns true. */
-static void note_old(sqlite3_context *call, int count, sqlite3_value **columns)
-{
-    struct kv_flush *f = flush_of(call);
+    struct kv_flush *f = flush;
     struct kv_stored *old = &f->former;
-    ASSERT(old->row.version == 0); /* a statement visits at most one row */
-    f->damaged = !kv_stored_from(columns, count, old);
+    ASSERT(old->row.version == 0); /* a change replaces at most one row */
+    *old = *replaced;
     f->former_digest = kv_stored_digest(old);
     f->head->digest = digest_sub(f->head->digest, f->former_digest);
     f->head->keys--;
@@ -128,77 +100,36 @@ static void note_old(sqlite3_context *call, int count, sqlite3_value **columns)
         old->row.value = slice_of(f->former_value.data, f->former_value.len);
         follow_all(f);
     }
-    sqlite3_result_int(call, 1);
 }
 
-static void new_created(sqlite3_context *call, int count, sqlite3_value **columns)
+static void note_old_system(void *flush, const struct kv_stored *replaced)
 {
-    (void)count;
-    (void)columns;
-    sqlite3_result_int64(call, (sqlite3_int64)flush_of(call)->newest.row.created);
-}
-
-static void new_writes(sqlite3_context *call, int count, sqlite3_value **columns)
-{
-    (void)count;
-    (void)columns;
-    sqlite3_result_int64(call, (sqlite3_int64)flush_of(call)->newest.row.writes);
-}
-
-static void note_old_system(sqlite3_context *call, int count, sqlite3_value **columns)
-{
-    struct kv_head *head = flush_of(call)->head;
-    const struct row row = {.key = sq_value_bytes(columns[0]),
-                            .version = (uint64_t)sqlite3_value_int64(columns[1]),
-                            .value = sq_value_bytes(columns[2])};
-    (void)count;
-    head->digest = digest_sub(head->digest, kv_system_digest(&row));
-    sqlite3_result_int(call, 1);
+    struct kv_head *head = ((struct kv_flush *)flush)->head;
+    head->digest = digest_sub(head->digest, kv_system_digest(&replaced->row));
 }
 
 /* ---- statements ---- */
 
-static int prepare(struct kv_tables *t, enum kv_statement end, struct err *err)
+void kv_tables_open(struct kv_tables *t, sqlite3 *db, struct sq_meta *meta, struct kv_pace pace)
+{
+    t->db = db;
+    t->meta = meta;
+    t->pace = pace;
+    t->rows = kv_rows_writer_new(db);
+}
+
+int kv_tables_upgraded(struct kv_tables *t, struct err *err)
 {
     int code = 0;
-    for (size_t i = 0; i < end && code == 0; i++)
+    for (size_t i = 0; i < SQL_STATEMENTS && code == 0; i++)
         if (!t->st[i])
             code = sq_prepare(t->db, statements[i], &t->st[i], err);
     return code;
 }
 
-int kv_tables_open(struct kv_tables *t, sqlite3 *db, struct sq_meta *meta, struct kv_pace pace,
-                   struct err *err)
-{
-    static const struct {
-        const char *name;
-        int arguments;
-        void (*call)(sqlite3_context *, int, sqlite3_value **);
-    } functions[] = {
-        {"note_old", KV_COLUMN_COUNT_2, note_old}, {"note_old", KV_COLUMN_COUNT, note_old},
-        {"new_created", 0, new_created},           {"new_writes", 0, new_writes},
-        {"note_old_system", 3, note_old_system},
-    };
-    t->db = db;
-    t->meta = meta;
-    t->pace = pace;
-    for (size_t i = 0; i < sizeof(functions) / sizeof(functions[0]); i++) {
-        int rc = sqlite3_create_function(db, functions[i].name, functions[i].arguments,
-                                         SQLITE_UTF8 | SQLITE_DIRECTONLY, t, functions[i].call,
-                                         NULL, NULL);
-        if (rc != SQLITE_OK)
-            return sq_fail(db, rc, err);
-    }
-    return prepare(t, SQL_PUT, err);
-}
-
-int kv_tables_upgraded(struct kv_tables *t, struct err *err)
-{
-    return prepare(t, SQL_STATEMENTS, err);
-}
-
 void kv_tables_close(struct kv_tables *t)
 {
+    kv_rows_writer_free(t->rows);
     for (size_t i = 0; i < SQL_STATEMENTS; i++)
         sqlite3_finalize(t->st[i]);
 }
@@ -248,6 +179,8 @@ int kv_tables_store_block(struct kv_tables *t, uint64_t id, struct err *err)
     kv_unpacker_init(&unpacker, block);
     int code = kv_unpacker_next(&unpacker, &first);
     ASSERT(code == 0);
+    if (t->start_len < first.now.row.key.len)
+        first.now.row.key.len = t->start_len;
     kv_packer_clear(&t->packer);
     sq_bind_u64(t->st[SQL_BLOCK_PUT], 1, id);
     sq_bind_bytes(t->st[SQL_BLOCK_PUT], 2, block);
@@ -260,26 +193,11 @@ int kv_tables_store_block(struct kv_tables *t, uint64_t id, struct err *err)
 
 static int row_put(struct kv_flush *f, struct err *err)
 {
-    const struct kv_stored *s = &f->newest;
-    sqlite3_stmt *st = f->tables->st[f->upgraded ? SQL_PUT : SQL_PUT_2];
-    uint8_t hash[KV_HASH_BYTES];
-    if (f->upgraded) {
-        int code = kv_tables_store_value(f->tables, &f->newest, err);
-        if (code)
-            return code;
-        follow_all(f); /* as if the key were new; note_old corrects that */
-        kv_hash_encode(s->hash, hash);
-        sq_bind_u64(st, 5, s->row.created);
-        sq_bind_u64(st, 6, s->row.writes);
-        sq_bind_u64(st, 7, s->row.lease);
-        sq_bind_u64(st, 8, s->value_id);
-        sq_bind_bytes(st, 9, slice_of(hash, s->value_id ? sizeof(hash) : 0));
-    }
-    sq_bind_bytes(st, 1, s->row.key);
-    sq_bind_u64(st, 2, s->row.version);
-    sq_bind_u64(st, 3, s->row.timestamp_ms);
-    sq_bind_bytes(st, 4, s->row.value);
-    return sq_done(st, err);
+    int code = f->upgraded ? kv_tables_store_value(f->tables, &f->newest, err) : 0;
+    if (code)
+        return code;
+    follow_all(f); /* as if the key were new; note_old corrects that */
+    return kv_rows_put(f->tables->rows, KV_TABLE_KEYS, &f->newest, note_old, f, err);
 }
 
 /* Writes the outcome of the changes of one key, which begin at `first`, and sets f->former. */
@@ -295,13 +213,10 @@ static int key_flush(struct kv_flush *f, const struct memtable_change *first,
     f->newest = (struct kv_stored){.row = *f->last->row};
     f->former = (struct kv_stored){0};
     f->former_digest = (struct digest){0};
-    if (f->last->deleted) {
-        sqlite3_stmt *st = f->tables->st[f->upgraded ? SQL_DELETE : SQL_DELETE_2];
-        sq_bind_bytes(st, 1, first->row->key);
-        code = sq_done(st, err);
-    } else {
+    if (f->last->deleted)
+        code = kv_rows_delete(f->tables->rows, KV_TABLE_KEYS, first->row, note_old, f, err);
+    else
         code = row_put(f, err);
-    }
     if (code == 0 && f->damaged)
         return kv_damaged(f->tables->db, "kv", "a row has impossible contents", err);
     if (code == 0 && f->keeps_history) /* a row of format 2 may hold a large value itself */
@@ -336,7 +251,9 @@ static int event_note(struct kv_flush *f, const struct memtable_change *c,
         f->former_digest = digest;
     }
     const struct event plain = kv_event_plain(&e);
-    return event_is_landmark(&plain) ? kv_tables_run(f->tables, SQL_LANDMARK_PUT, c->row, err) : 0;
+    if (!event_is_landmark(&plain))
+        return 0;
+    return kv_rows_put(f->tables->rows, KV_TABLE_LANDMARKS, now, NULL, NULL, err);
 }
 
 static int change_flush(struct kv_flush *f, const struct memtable_change *c, struct err *err)
@@ -393,9 +310,18 @@ static int event_pack(struct kv_flush *f, const struct pending *p, struct err *e
 {
     struct kv_tables *t = f->tables;
     const struct row row = {.key = p->key, .version = p->version, .timestamp_ms = p->timestamp_ms};
+    const bool format_5 = f->head->header.format >= STATE_FORMAT_5;
     int code = 0;
-    while (code == 0 && !kv_packer_add(&t->packer, &row, slice_of(f->bodies + p->at, p->len))) {
+    if (t->packer.len == 0) /* the first event of the flush */
+        t->start_len =
+            format_5 && t->newest_packed > 0 && t->newest_packed < row.version ? 0 : SIZE_MAX;
+    if (t->newest_packed < row.version)
+        t->newest_packed = row.version;
+    while (code == 0 && !kv_packer_fill(&t->packer, &row, slice_of(f->bodies + p->at, p->len),
+                                        format_5 ? KV_FILL_PAGES : KV_FILL_PAGE)) {
+        const size_t start_len = format_5 ? kv_packer_separator(&t->packer, &row) : SIZE_MAX;
         code = kv_tables_store_block(t, 0, err);
+        t->start_len = start_len;
         if (code == 0)
             code = kv_tables_pace(t, KV_BLOCK_BYTES, err);
     }
@@ -448,14 +374,15 @@ static int events_flush(struct kv_flush *f, const struct memtable *m, struct err
 static int system_row_flush(void *flush, const struct memtable_change *c, struct err *err)
 {
     struct kv_flush *f = flush;
-    sqlite3_stmt *st = f->tables->st[c->deleted ? SQL_SYSTEM_DELETE : SQL_SYSTEM_PUT];
-    sq_bind_bytes(st, 1, c->row->key);
-    if (!c->deleted) {
-        sq_bind_u64(st, 2, c->row->version);
-        sq_bind_bytes(st, 3, c->row->value);
+    struct kv_rows_writer *rows = f->tables->rows;
+    int code;
+    if (c->deleted) {
+        code = kv_rows_delete(rows, KV_TABLE_SYSTEM, c->row, note_old_system, f, err);
+    } else {
         f->head->digest = digest_add(f->head->digest, kv_system_digest(c->row));
+        code = kv_rows_put(rows, KV_TABLE_SYSTEM, &(struct kv_stored){.row = *c->row},
+                           note_old_system, f, err);
     }
-    int code = sq_done(st, err);
     return code ? code : kv_tables_pace(f->tables, c->row->value.len, err);
 }
 
@@ -478,7 +405,6 @@ int kv_tables_flush(struct kv_tables *t, struct kv_head *head, const struct memt
     f.pending = mem_calloc(places, sizeof(*f.pending));
     f.bodies = mem_alloc(places * KV_BODY_BYTES_MAX);
     buf_init(&f.former_value, LIMIT_VALUE_BYTES_CEILING);
-    t->flush = &f;
     /* Old events go before new ones are added, so that their pages are used again. That is done after the
      * rows, which may be more than SQLite's cache holds: if a page is changed again after it has left the
      * cache, the commit reads and rewrites all of the WAL behind it. */
@@ -489,7 +415,7 @@ int kv_tables_flush(struct kv_tables *t, struct kv_head *head, const struct memt
         code = events_flush(&f, m, err);
     if (code == 0 && f.upgraded)
         code = system_flush(&f, m, err);
-    t->flush = NULL;
+    code = kv_rows_finish(t->rows, code, err);
     buf_release(&f.former_value);
     mem_free(f.bodies);
     mem_free(f.pending);

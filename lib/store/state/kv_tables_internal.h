@@ -10,27 +10,16 @@
 #include "lib/store/state/data_size.h"
 #include "lib/store/state/kv_file_internal.h"
 
-enum kv_statement {
-    SQL_PUT_2,
-    SQL_DELETE_2,
-    SQL_PUT, /* this and the following ones need format 3 */
-    SQL_DELETE,
-    SQL_SYSTEM_PUT,
-    SQL_SYSTEM_DELETE,
-    SQL_LARGE_PUT,
-    SQL_LARGE_LENGTH,
-    SQL_LARGE_DELETE,
-    SQL_BLOCK_PUT,
-    SQL_BLOCK_FIRST,
-    SQL_BLOCK_DELETE,
-    SQL_START_PUT,
-    SQL_START_DELETE,
-    SQL_LANDMARK_PUT,
-    SQL_LANDMARK_DELETE,
-    SQL_LENGTHS,
-    SQL_VALUE,
-    SQL_MOVE,
-    SQL_STATEMENTS
+enum kv_statement { /* all need format 3 */
+                    SQL_LARGE_PUT,
+                    SQL_LARGE_LENGTH,
+                    SQL_LARGE_DELETE,
+                    SQL_BLOCK_PUT,
+                    SQL_BLOCK_FIRST,
+                    SQL_BLOCK_DELETE,
+                    SQL_START_PUT,
+                    SQL_START_DELETE,
+                    SQL_STATEMENTS
 };
 
 struct kv_pace {
@@ -47,13 +36,13 @@ struct kv_tables {
     struct kv_pace pace;
     size_t worked; /* since the last rest; see kv_tables_pace */
     sqlite3_stmt *st[SQL_STATEMENTS];
-    struct kv_flush *flush; /* the flush in progress, for the SQL functions */
+    struct kv_rows_writer *rows;
     struct kv_packer packer;
+    size_t start_len; /* at most this much of its first key goes into table history_starts */
+    kv_version newest_packed; /* no event in the file is later; 0: unknown */
 };
 
-/* The caller calls kv_tables_close even after an error. */
-int kv_tables_open(struct kv_tables *t, sqlite3 *db, struct sq_meta *meta, struct kv_pace pace,
-                   struct err *err);
+void kv_tables_open(struct kv_tables *t, sqlite3 *db, struct sq_meta *meta, struct kv_pace pace);
 void kv_tables_close(struct kv_tables *t);
 /* Prepares the statements of format 3, which the file must have, unless that was done before. */
 int kv_tables_upgraded(struct kv_tables *t, struct err *err);

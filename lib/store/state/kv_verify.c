@@ -12,22 +12,21 @@
 /* The order is checked because a lookup would not find a key that is out of order. */
 static int rows_audit(struct kv_audit *a, struct err *err)
 {
-    sqlite3_stmt *st = NULL;
+    struct kv_rows *c = kv_rows_new(a->db, KV_TABLE_KEYS);
+    struct kv_stored s;
     struct buf before;
+    int code;
     bool ordered = true;
     buf_init(&before, LIMIT_KEY_BYTES);
-    int code = sq_prepare(a->db, kv_rows_select(state_upgraded(&a->head->header)), &st, err);
-    while (code == 0 && (code = sq_row(st, err)) == 0) {
-        struct kv_stored s;
-        if (!kv_stored_read(st, &s))
-            code = kv_damaged(a->db, "kv", KV_REFERENCE_WRONG, err);
+    kv_rows_seek(c, (struct slice){0}, false, KV_PARTS_ALL);
+    while ((code = kv_rows_next(c, &s, err)) == 0) {
         kv_audit_row(a, &s);
         ordered = ordered && slice_compare(slice_of(before.data, before.len), s.row.key) < 0;
         buf_clear(&before);
         ordered = ordered && buf_append(&before, s.row.key.data, s.row.key.len) == 0;
     }
     buf_release(&before);
-    sqlite3_finalize(st);
+    kv_rows_free(c);
     if (code != ERR_NOT_FOUND)
         return code;
     return ordered ? 0
@@ -119,11 +118,14 @@ bool kv_file_is_whole(sqlite3 *db, const struct kv_head *head)
                                                       [KV_TREE_STARTS] = "history_starts",
                                                       [KV_TREE_LANDMARKS] = "landmarks",
                                                       [KV_TREE_HISTORY] = "history",
-                                                      [KV_TREE_LARGE] = "large"};
+                                                      [KV_TREE_LARGE] = "large",
+                                                      [KV_TREE_BLOCKS] = "blocks",
+                                                      [KV_TREE_BLOCK_STARTS] = "block_starts"};
     struct kv_walk file = {.read = read_pages,
                            .self = db,
                            .pages = number_or_0(db, "PRAGMA page_count"),
-                           .upgraded = state_upgraded(&head->header)};
+                           .upgraded = state_upgraded(&head->header),
+                           .has_blocks = head->header.format >= STATE_FORMAT_5};
     for (size_t i = 0; i < KV_WALK_TREES; i++) {
         char sql[96];
         snprintf(sql, sizeof(sql), "SELECT rootpage FROM sqlite_schema WHERE name='%s'", tables[i]);
@@ -137,5 +139,7 @@ bool kv_file_is_whole(sqlite3 *db, const struct kv_head *head)
                              .rows = file.digest,
                              .values = file.values,
                              .values_counted = true};
+    if (file.has_blocks && file.keys == 0 && rows_audit(&audit, NULL) != 0)
+        return false;
     return audit_finish(&audit, NULL) == 0 && small_tables_are_whole(db);
 }

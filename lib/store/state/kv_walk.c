@@ -207,7 +207,7 @@ static void keep_part(struct walker *w, struct slice part)
 
 static bool has_rowids(const struct walker *w)
 {
-    return w->tree >= KV_TREE_HISTORY;
+    return w->tree >= KV_TREE_HISTORY && w->tree <= KV_TREE_BLOCKS;
 }
 
 static struct slice take_record(struct walker *w, struct slice *cell, uint64_t parent)
@@ -318,6 +318,13 @@ static void walk_tree(struct walker *w, uint64_t number, uint64_t parent, unsign
         walk_tree(w, rightmost, number, depth + 1);
 }
 
+static int tree_count(const struct kv_walk *file)
+{
+    if (!file->upgraded)
+        return KV_TREE_SYSTEM;
+    return file->has_blocks ? KV_WALK_TREES : KV_TREE_BLOCKS;
+}
+
 static void need_number(struct walker *w, struct slice page, size_t at, size_t len, uint64_t number)
 {
     take(w, &page, at);
@@ -329,7 +336,7 @@ static void check_vacuum(struct walker *w, struct slice header)
 {
     struct slice at = header;
     uint32_t last_root = 0;
-    for (int i = 0; i < (w->file->upgraded ? KV_WALK_TREES : KV_TREE_SYSTEM); i++)
+    for (int i = 0; i < tree_count(w->file); i++)
         last_root = w->file->roots[i] > last_root ? w->file->roots[i] : last_root;
     take(w, &at, AT_VACUUM);
     w->mapped = take_number(w, &at, 4) != 0;
@@ -389,7 +396,7 @@ bool kv_walk(struct kv_walk *file)
     if (file->pages >= LOCK_PAGE)
         use(w, LOCK_PAGE);
     walk_header(w);
-    for (int i = 0; i < (file->upgraded ? KV_WALK_TREES : KV_TREE_SYSTEM); i++) {
+    for (int i = 0; i < tree_count(file); i++) {
         w->tree = (enum kv_tree)i;
         w->last_rowid = 0;
         w->leaf_depth = 0;

@@ -24,8 +24,10 @@ enum kv_tree {
     KV_TREE_SYSTEM, /* this and the following ones exist only in format 3 */
     KV_TREE_STARTS,
     KV_TREE_LANDMARKS,
-    KV_TREE_HISTORY, /* this and the following one have rowids */
+    KV_TREE_HISTORY, /* this and the following two have rowids */
     KV_TREE_LARGE,
+    KV_TREE_BLOCKS, /* this and the following one exist only in format 5 */
+    KV_TREE_BLOCK_STARTS,
     KV_WALK_TREES
 };
 
@@ -34,7 +36,8 @@ struct kv_walk {
     bool (*read)(void *self, uint64_t offset, void *out, size_t len);
     void *self;
     uint32_t pages;
-    bool upgraded;                 /* the file has format 3 */
+    bool upgraded;   /* the file has format 3 */
+    bool has_blocks; /* it has the tables of format 5, whose rows the walk does not decode */
     uint32_t roots[KV_WALK_TREES]; /* root pages */
     struct digest digest;          /* results: the digest and number of the rows of table kv */
     uint64_t keys;

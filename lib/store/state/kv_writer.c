@@ -83,9 +83,7 @@ static int prepare_statements(struct kv_writer *w, struct err *err)
     int code = sq_meta_open(&w->meta, w->db, err);
     for (size_t i = 0; i < sizeof(all) / sizeof(all[0]) && code == 0; i++)
         code = sq_prepare(w->db, all[i].sql, all[i].st, err);
-    if (code == 0)
-        code = kv_tables_open(&w->tables, w->db, &w->meta, (struct kv_pace){rest, writer_usable, w},
-                              err);
+    kv_tables_open(&w->tables, w->db, &w->meta, (struct kv_pace){rest, writer_usable, w});
     return code;
 }
 
