@@ -102,8 +102,8 @@ struct row draft_get(struct draft *d, enum table table, struct slice key, unsign
         return own->write.row;
     if (d->bulk && bulk_has_collected(d->bulk, table, key))
         return (struct row){0};
-    return draft_lookup(d,
-                        &(struct lookup){table, key, state_newest(d->state, table, key), 0, parts});
+    return draft_lookup(
+        d, &(struct lookup){table, key, state_newest(d->state, table, key), 0, parts, NULL});
 }
 
 struct entry *row_copy(struct row *row)

@@ -101,25 +101,55 @@ static int walk_back(struct state *s, const struct lookup *l, kv_version version
     return code;
 }
 
+/* Only an empty value may stand for a long one, which the event itself must supply. */
+static int take_former(struct state *s, const struct lookup *l, const struct first_event *e,
+                       struct row *row, struct err *err)
+{
+    if (e->former.version > 0 && e->former.value.len == 0 && (l->parts & ROW_VALUE))
+        return walk_back(s, l, e->version, row, err);
+    s->past_keys++; /* for the last step of its walk */
+    *row = e->former.version > 0 ? e->former : (struct row){0};
+    return 0;
+}
+
+/* Finds the row of a key that has an event at `version`, by a pass or by a walk. */
+static int find_former(struct state *s, const struct lookup *l, kv_version version, struct row *row,
+                       struct err *err)
+{
+    const struct first_event *first;
+    const uint32_t steps_before = s->steps_back;
+    int code = pass_advance(s, l, &first, err);
+    if (code != 0 || first)
+        return code != 0 ? code : take_former(s, l, first, row, err);
+    code = walk_back(s, l, version, row, err);
+    pass_note_walk(s, l, s->steps_back - steps_before);
+    return code;
+}
+
 static int base_get_past(struct state *s, const struct lookup *l, struct row *row, struct err *err)
 {
     const struct history_base *history = s->base->history;
     kv_version landmark;
     struct err detail;
-    if (s->past_effort_max > 0 && ++s->past_keys + s->steps_back > s->past_effort_max) {
+    if (s->past_effort_max > 0 && (++s->past_keys + s->steps_back > s->past_effort_max ||
+                                   s->passes.steps > s->past_effort_max)) {
         return err_set(err, ERR_TOO_LARGE,
                        "too much has changed since the revision that the transaction reads; read "
                        "it with a Range outside a transaction");
     }
+    /* A limit of effort charges no step for a new key, which only the lookups below recognize. */
+    const struct first_event *first = pass_find(s, l);
+    if (first && (first->former.version > 0 || s->past_effort_max == 0))
+        return take_former(s, l, first, row, err);
     int code = history->landmark(history->self, l->key, l->at, &landmark, &detail);
     if (code == 0)
-        return walk_back(s, l, landmark, row, err);
+        return find_former(s, l, landmark, row, err);
     if (code != ERR_NOT_FOUND)
         return base_result(code, &detail, err);
     code = base_get(s, TABLE_KEYS, l->key, l->parts & ROW_VALUE, row, err);
     if (code == 0 && row->created > l->at) /* an earlier life would have ended with a landmark */
         *row = (struct row){0};
-    return code == 0 && row->version > l->at ? walk_back(s, l, row->version, row, err) : code;
+    return code == 0 && row->version > l->at ? find_former(s, l, row->version, row, err) : code;
 }
 
 /* ---- the memtables ---- */
@@ -195,8 +225,8 @@ int state_check_past(const struct state *s, kv_version at, struct err *err)
 
 static int get(struct state *s, struct slice key, kv_version at, struct row *row, struct err *err)
 {
-    const struct lookup l = {TABLE_KEYS, key, state_newest(s, TABLE_KEYS, key), at,
-                             ROW_VALUE | ROW_COUNTS};
+    const struct lookup l = {
+        TABLE_KEYS, key, state_newest(s, TABLE_KEYS, key), at, ROW_VALUE | ROW_COUNTS, NULL};
     state_begin(s);
     int code = state_lookup(s, &l, row, err);
     return code == 0 && row->version == 0 ? err_set(err, ERR_NOT_FOUND, "no such key") : code;

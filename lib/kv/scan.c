@@ -3,7 +3,7 @@
  * same key, the newest wins, and a delete in it hides the older rows.
  *
  * A scan of the past also merges the keys that have landmarks, which include all keys that have
- * been deleted since. It looks up the former row of each key that has changed.
+ * been deleted since. It looks up the former row of each key that has changed (past_internal.h).
  */
 #include <string.h>
 
@@ -13,12 +13,8 @@
 #include "lib/kv/state_internal.h"
 #include "lib/kv/watch/history.h"
 
-enum { SCAN_STEPS_BACK = 256 }; /* these take a few milliseconds */
-
-/* The keys from `low` (inclusive) to `high` (exclusive; empty means unbounded). */
-struct range {
-    struct slice low, high;
-};
+/* With the work for the key that exceeds them, these take a few milliseconds. */
+enum { SCAN_STEPS_BACK = 128 };
 
 #define AGE_LANDMARKS (UINT32_MAX - 1)
 #define AGE_BASE      UINT32_MAX /* its row is in merge.base_row */
@@ -32,8 +28,7 @@ struct source {
 struct merge {
     struct state *state;
     enum table table;
-    struct range range;
-    bool reverse;
+    struct scan_range range;
     unsigned parts;
     kv_version at; /* 0: the present */
     struct row base_row;
@@ -72,11 +67,12 @@ struct slice prefix_end(struct slice prefix, uint8_t *out)
 }
 
 /* `space` must hold prefix.len + after.len + 1 bytes. */
-static struct range range_of(const struct state_scan *scan, uint8_t *space)
+static struct scan_range range_of(const struct state_scan *scan, uint8_t *space)
 {
-    struct range r = {
+    struct scan_range r = {
         .low = larger(scan->prefix, scan->start),
         .high = tighter(prefix_end(scan->prefix, space), scan->end),
+        .reverse = scan->reverse,
     };
     if (scan->after.len > 0 && scan->reverse) {
         r.high = tighter(r.high, scan->after);
@@ -90,9 +86,9 @@ static struct range range_of(const struct state_scan *scan, uint8_t *space)
     return r;
 }
 
-static bool range_has(const struct range *r, struct slice key, bool reverse)
+static bool range_has(const struct scan_range *r, struct slice key)
 {
-    if (reverse)
+    if (r->reverse)
         return slice_compare(key, r->low) >= 0;
     return r->high.len == 0 || slice_compare(key, r->high) < 0;
 }
@@ -104,7 +100,7 @@ static bool source_before(const struct merge *m, const struct source *a, const s
     int order = slice_compare(a->key, b->key);
     if (order == 0)
         return a->age < b->age;
-    return m->reverse ? order > 0 : order < 0;
+    return m->range.reverse ? order > 0 : order < 0;
 }
 
 static void sift_down(struct merge *m, uint32_t i)
@@ -131,7 +127,7 @@ static int base_next(struct merge *m, bool *found, struct err *err)
     const struct state_base *base = state_base_of(m->state, m->table);
     struct err detail;
     int code = base->next(base->self, &m->base_row, &detail);
-    *found = code == 0 && range_has(&m->range, m->base_row.key, m->reverse);
+    *found = code == 0 && range_has(&m->range, m->base_row.key);
     return base_result(code, &detail, err);
 }
 
@@ -141,8 +137,8 @@ static int landmark_next(struct merge *m, struct slice from, struct slice *key, 
 {
     const struct history_base *history = m->state->base->history;
     struct err detail;
-    int code = history->landmark_key(history->self, from, m->reverse, key, &detail);
-    *found = code == 0 && range_has(&m->range, *key, m->reverse);
+    int code = history->landmark_key(history->self, from, m->range.reverse, key, &detail);
+    *found = code == 0 && range_has(&m->range, *key);
     return base_result(code, &detail, err);
 }
 
@@ -167,7 +163,7 @@ static int add_base(struct merge *m, struct slice from, struct err *err)
     if (code == 0 && with_value && m->table == TABLE_KEYS && base->hide)
         base->hide(base->self, has_newer, m);
     if (code == 0)
-        code = base->seek(base->self, from, m->reverse, with_value, err);
+        code = base->seek(base->self, from, m->range.reverse, with_value, err);
     if (code == 0)
         code = base_next(m, &found, err);
     if (found)
@@ -183,15 +179,15 @@ static int add_base(struct merge *m, struct slice from, struct err *err)
 
 static int merge_start(struct merge *m, struct err *err)
 {
-    struct slice from = m->reverse ? m->range.high : m->range.low;
+    struct slice from = m->range.reverse ? m->range.high : m->range.low;
     m->heap = mem_calloc((size_t)m->state->frozen + 3, sizeof(*m->heap));
     m->count = 0;
     uint32_t age = 0;
     struct memtable *table;
     TAILQ_FOREACH(table, &m->state->tables, tables)
     {
-        struct memrow *at = memtable_seek(table, m->table, from, m->reverse);
-        if (at && range_has(&m->range, at->row.key, m->reverse))
+        struct memrow *at = memtable_seek(table, m->table, from, m->range.reverse);
+        if (at && range_has(&m->range, at->row.key))
             m->heap[m->count++] = (struct source){.key = at->row.key, .at = at, .age = age};
         age++;
     }
@@ -208,8 +204,8 @@ static int merge_step(struct merge *m, struct err *err)
     bool found;
     int code = 0;
     if (top->at) {
-        top->at = memtable_step(top->at, m->reverse);
-        found = top->at && range_has(&m->range, top->at->row.key, m->reverse);
+        top->at = memtable_step(top->at, m->range.reverse);
+        found = top->at && range_has(&m->range, top->at->row.key);
         if (found)
             top->key = top->at->row.key;
     } else if (top->age == AGE_BASE) {
@@ -219,7 +215,7 @@ static int merge_step(struct merge *m, struct err *err)
         ASSERT(m->landmark && top->key.len <= LIMIT_KEY_BYTES);
         memcpy(m->landmark, top->key.data, top->key.len);
         m->landmark[top->key.len] = 0; /* with this byte it is the next possible key */
-        struct slice from = slice_of(m->landmark, top->key.len + !m->reverse);
+        struct slice from = slice_of(m->landmark, top->key.len + !m->range.reverse);
         code = landmark_next(m, from, &top->key, &found, err);
     }
     if (code != 0)
@@ -250,7 +246,7 @@ static int merge_row(const struct merge *m, struct row *row, struct err *err)
 {
     const struct source *top = &m->heap[0];
     if (top->age != AGE_BASE || (m->at > 0 && m->base_row.version > m->at)) {
-        const struct lookup l = {m->table, top->key, top->at, m->at, m->parts};
+        const struct lookup l = {m->table, top->key, top->at, m->at, m->parts, &m->range};
         return state_lookup(m->state, &l, row, err);
     }
     bool deleted = bulk_hides(m->state, m->table, top->key, m->at, NULL, NULL);
@@ -278,7 +274,8 @@ static int merge_run(struct merge *m, const struct state_scan *scan,
         if (row.version > 0 || scan->visited) {
             uint64_t size = row.key.len + row.value.len;
             *more = rows == scan->limit || (bytes > 0 && bytes + size > scan->bytes_max) ||
-                    (rows > 0 && scan->visited && m->state->steps_back > SCAN_STEPS_BACK);
+                    (rows > 0 && scan->visited &&
+                     m->state->steps_back + m->state->passes.steps > SCAN_STEPS_BACK);
             if (*more) {
                 MARK(PAGE_FULL);
                 return 0;
@@ -312,7 +309,6 @@ int table_scan(struct state *s, enum table table, unsigned parts, const struct s
         .state = s,
         .table = table,
         .range = range_of(scan, space),
-        .reverse = scan->reverse,
         .parts = parts,
         .at = scan->at,
     };

@@ -87,6 +87,7 @@ static void load(struct state *s, const struct state_image *image)
     hash_index_init(&s->row_hash[TABLE_SYSTEM], s->options.memtable_rows_max);
     sessions_init(&s->sessions, s->options.sessions_max, s->options.session_ttl_ms);
     sessions_load(&s->sessions, image->sessions, image->session_count);
+    passes_init(&s->passes);
     TAILQ_INIT(&s->tables);
     struct memtable *active =
         memtable_new(++s->table_number, s->applied + 1, false, keeps_history(s));
@@ -106,6 +107,7 @@ static void unload(struct state *s)
     s->retired = NULL;
     shared_membership_unref(s->membership);
     index_catalog_forget(&s->indexes);
+    passes_release(&s->passes);
     mem_free(s->shards);
     s->shards = NULL;
     for (int table = 0; table < TABLES; table++)
@@ -229,6 +231,7 @@ void state_end_at(struct state *s, raft_index index)
 
 const struct memtable *state_freeze(struct state *s)
 {
+    passes_age(&s->passes);
     drop_retired(s, UINT32_MAX);
     if (!memtable_empty(state_active(s))) {
         freeze(s);

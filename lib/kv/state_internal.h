@@ -15,6 +15,7 @@
  *   trim.c     the groups in which the history is trimmed
  *   bridge.c   watches that resume from the trimmed history
  *   row.c      one key, now or in the past; scan.c reads ranges, and events.c the history
+ *   past.c     the passes over the events that speed up scans of the past
  */
 #ifndef RAFTKV_KV_STATE_INTERNAL_H
 #define RAFTKV_KV_STATE_INTERNAL_H
@@ -26,6 +27,7 @@
 #include "lib/kv/draft_internal.h"
 #include "lib/kv/index/index_internal.h"
 #include "lib/kv/memtable_internal.h"
+#include "lib/kv/past_internal.h"
 #include "lib/kv/session_internal.h"
 #include "lib/kv/state.h"
 
@@ -69,9 +71,10 @@ struct state {
     kv_version base_version; /* the version that the base then showed */
     uint32_t steps_back;     /* the events that it has looked up to read the past */
     uint32_t past_keys;      /* the keys whose past it has looked up in the base */
-    /* If not 0, a read fails once the sum of those two exceeds this. They differ between members, so it
-     * is never set while an entry is applied. */
+    /* If not 0, a read fails once the sum of those two, or the cost of its passes, exceeds this. They differ
+     * between members, so it is never set while an entry is applied. */
     uint32_t past_effort_max;
+    struct passes passes;
 
     struct { /* read by state_limits on other threads */
         _Atomic uint64_t bytes, rows, overflow, bulk, data, applied, flushed;
@@ -108,7 +111,8 @@ void state_auth_write(struct state *s, const struct memwrite *w); /* a row has b
 static inline void state_begin(struct state *s)
 {
     s->viewed = false;
-    s->steps_back = s->past_keys = 0;
+    s->steps_back = s->past_keys = s->passes.steps = 0;
+    s->passes.operation++;
 }
 /* Must precede the first use of the base after state_begin. It sets `base_version`. */
 int state_view(struct state *s, struct err *err);
@@ -129,9 +133,10 @@ enum row_parts { ROW_BARE = 0, ROW_VALUE = 1 << 0, ROW_COUNTS = 1 << 1 /* create
 struct lookup {
     enum table table;
     struct slice key;
-    struct memrow *newest; /* the result of state_newest */
-    kv_version at;         /* 0: the present */
-    unsigned parts;        /* enum row_parts */
+    struct memrow *newest;         /* the result of state_newest */
+    kv_version at;                 /* 0: the present */
+    unsigned parts;                /* enum row_parts */
+    const struct scan_range *scan; /* that which has come to the key; may be NULL */
 };
 /* Finds a row, which is valid until the next lookup. If the key is absent, the row is all zeros. */
 int state_lookup(struct state *s, const struct lookup *l, struct row *row, struct err *err);

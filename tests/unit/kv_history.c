@@ -200,7 +200,7 @@ static void one_round(uint64_t seed)
     mem_free(w);
 }
 
-/* Each key of this scan takes 60 steps back. */
+/* Each key of this scan takes 60 steps back, and a pass would meet only another key for a long time. */
 static void deep_scan_is_sliced(void)
 {
     struct state_options options = kv_rig_options();
@@ -209,14 +209,17 @@ static void deep_scan_is_sliced(void)
     bool more = false;
     kv_rig_init(&rig, &options);
     kv_rig_apply(&rig, (struct command){.op = COMMAND_UPGRADE});
-    for (int i = 0; i < 61 * 26; i++)
+    for (int i = 0; i < 61 * 26; i++) {
         kv_rig_apply(&rig, make_put((char[]){(char)('a' + i % 26), 0}, "v"));
+        for (int other = 0; i == 26 && other < 10000; other++)
+            kv_rig_apply(&rig, make_put("~", "v"));
+    }
     kv_rig_flush(&rig);
     buf_init(&visited, LIMIT_KEY_BYTES);
     buf_init(&rows, TEXT_BYTES);
     const struct state_scan scan = {.limit = 100, .bytes_max = 1000, .at = 27, .visited = &visited};
     must(state_scan(rig.state, &scan, add_row, &rows, &more, NULL) == 0 && more);
-    is_str((const char *)visited.data, "d", "a scan of the deep past pauses early");
+    is_str((const char *)visited.data, "a", "a scan of the deep past pauses early");
     buf_release(&visited);
     buf_release(&rows);
     kv_rig_release(&rig);

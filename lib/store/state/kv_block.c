@@ -48,12 +48,12 @@ struct common {
     size_t head, tail;
 };
 
-/* Returns false if the former value cannot be abridged. */
+/* Extends `*c`, which is known to be common, as far as possible. Returns false if the former value cannot be abridged. */
 static bool common_of(const struct kv_event *e, struct common *c)
 {
     const struct slice a = e->now.row.value, b = e->former.row.value;
     const size_t most = a.len < b.len ? a.len : b.len;
-    size_t head = 0, tail = 0;
+    size_t head = c->head, tail = c->tail;
     if (e->deleted || !e->former.row.version || e->now.value_id || e->former.value_id)
         return false;
     while (head < most && a.data[head] == b.data[head])
@@ -226,7 +226,7 @@ static void take_abridged(struct input *in, struct kv_event *e, uint8_t whole[KV
     uint64_t head = take_number(in), tail = take_number(in);
     take_fields(in, &e->former);
     const struct slice now = e->now.row.value, middle = e->former.row.value;
-    struct common c;
+    struct common c = {(size_t)head, (size_t)tail};
     if (!need(in, now.len > 0 && head <= now.len && tail <= now.len - head &&
                       head + middle.len + tail <= KV_INLINE_BYTES))
         return;
