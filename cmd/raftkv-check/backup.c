@@ -41,6 +41,8 @@ static void tell_facts(const struct finding_sink *sink, const char *path,
 static void tell_failure(const struct finding_sink *sink, int code, const struct err *why)
 {
     sink->tell(sink->self, code == ERR_CORRUPT ? FINDING_WRONG : FINDING_UNKNOWN, why->text);
+    if (code == ERR_CORRUPT)
+        sink->tell(sink->self, FINDING_NOTE, BACKUP_SALVAGE_ADVICE);
 }
 
 static int read_manifest(const char *directory, struct manifest *out, struct err *err)

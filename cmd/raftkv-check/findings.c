@@ -14,7 +14,11 @@ static void print_finding(void *self, enum finding kind, const char *text)
         printf("%s\n", text);
         break;
     case FINDING_NOTE: printf("note: %s\n", text); break;
-    case FINDING_LOSS: snprintf(f->loss, sizeof(f->loss), "%s", text); break;
+    case FINDING_LOSS:
+    case FINDING_LOST:
+        f->incomplete |= kind == FINDING_LOST;
+        snprintf(f->loss, sizeof(f->loss), "%s", text);
+        break;
     case FINDING_WRONG:
         f->wrong++;
         printf("WRONG: %s\n", text);
@@ -47,5 +51,5 @@ int findings_result(const struct findings *f)
         return EXIT_INCONCLUSIVE;
     }
     printf("result: %s\n", f->loss[0] ? f->loss : "nothing is wrong");
-    return EXIT_DONE;
+    return f->incomplete ? EXIT_INCOMPLETE : EXIT_DONE;
 }

@@ -9,6 +9,7 @@ struct findings {
     unsigned long facts, wrong, unknown;
     /* The text of a FINDING_LOSS, kept for the result line; empty if there was none. */
     char loss[ERR_TEXT_BYTES];
+    bool incomplete; /* there was a FINDING_LOST */
 };
 
 void findings_init(struct findings *f);

@@ -21,8 +21,8 @@ static const struct program_command *const commands[] = {
 };
 
 static const char footer[] =
-    "Exit codes: 0 done, 2 usage, 9 a check found a violation, 10 a check was inconclusive,\n"
-    "70 internal error.\n";
+    "Exit codes: 0 done, 2 usage, 3 a recovery is incomplete, 9 a check found a violation,\n"
+    "10 a check was inconclusive, 70 internal error.\n";
 
 static void complete(struct completion *c, const char *what)
 {

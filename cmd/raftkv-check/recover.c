@@ -9,6 +9,7 @@
 
 static const char *temp_dir, *to;
 static uint64_t above_version;
+static struct salvage_options salvage;
 
 static const struct opt options[] = {
     {"write", 0, OPT_STRING, &to, "NEWDIR",
@@ -20,6 +21,7 @@ static const struct opt options[] = {
      .help = "with --write: a version that the former cluster cannot have passed",
      .max = JUMP_VERSION_MAX - 1,
      .fallback = "by the clock"},
+    SALVAGE_OPTIONS(salvage),
     SCRATCH_PROCESS_OPTION(temp_dir),
 };
 
@@ -28,7 +30,14 @@ static int look(const char *const *paths, size_t path_count, const char *scratch
 {
     if (above_version > 0 && !to)
         return err_set(err, ERR_USAGE, "--above-version can be used only with --write");
-    return verify_recover(paths, path_count, to, above_version, scratch, sink, err);
+    if (salvage.wanted && path_count > 1)
+        return err_set(err, ERR_USAGE,
+                       "--salvage takes one directory. Recover from the intact ones without it, or "
+                       "compare what it drops from each");
+    if (salvage.wanted)
+        return verify_recover_salvaging(paths[0], to, above_version, &salvage, scratch, sink, err);
+    int code = salvage_options_check(&salvage, err);
+    return code ? code : verify_recover(paths, path_count, to, above_version, scratch, sink, err);
 }
 
 static int run(int operand_count, const char *const *operands)
@@ -44,6 +53,7 @@ const struct program_command recover_command = {
     .option_count = sizeof(options) / sizeof(options[0]),
     .operands_min = 1,
     .operands_max = VERIFY_DIRECTORIES_MAX,
-    .footer = SCRATCH_PROCESS_EXIT_CODES,
+    .footer = "With --salvage, DIR may also be a backup file.\n" SCRATCH_PROCESS_EXIT_CODES
+              "It is 3 if the result is known to be incomplete.\n",
     .run = run,
 };

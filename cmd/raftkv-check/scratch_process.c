@@ -44,7 +44,7 @@ static _Noreturn void child(const struct job *job, const char *scratch, const si
     int status = look(job, scratch);
     if (fflush(stdout) != 0 || ferror(stdout)) {
         fprintf(stderr, "raftkv-check: cannot write the output: %s\n", strerror(errno));
-        status = status == EXIT_DONE ? EXIT_INTERNAL : status;
+        status = status == EXIT_DONE || status == EXIT_INCOMPLETE ? EXIT_INTERNAL : status;
     }
     _exit(status);
 }

@@ -25,6 +25,7 @@
 #include "lib/store/backup/backup.h"
 
 static const char *temp_dir;
+static struct salvage_options salvage = {.keeps_history = true};
 static struct err incomplete; /* why the snapshot lacks writes; its code is 0 if it does not */
 
 static const struct opt options[] = {
@@ -34,6 +35,7 @@ static const struct opt options[] = {
      .argument = "DIR",
      .help = "where to put a temporary copy of the data directory",
      .fallback = "the directory of FILE, or $TMPDIR"},
+    SALVAGE_OPTIONS(salvage),
 };
 
 static const struct opt_set option_set = {
@@ -84,6 +86,27 @@ static void note_loss(const struct latest_state *latest)
                 "had any "
                 "writes that this member acknowledged after entry %" PRIu64 ". " LOSS_ADVICE,
                 latest->last);
+    else if (latest->removed)
+        err_set(&incomplete, ERR_PRECONDITION_FAILED,
+                "the snapshot was written, but it ends where this member was removed. Export a "
+                "present member, and restore this snapshot only if there is none");
+}
+
+static void tell(void *self, enum finding kind, const char *text)
+{
+    (void)self;
+    fprintf(stderr, "%s: %s%s\n", option_set.program, kind == FINDING_NOTE ? "note: " : "", text);
+}
+
+static int open_salvaged(const char *path, struct kv_view **view, struct err *err)
+{
+    bool lacks;
+    int code = state_copy_salvage(path, temp_dir, &salvage, &(struct finding_sink){.tell = tell},
+                                  &lacks, view, err);
+    if (lacks)
+        err_set(&incomplete, ERR_PRECONDITION_FAILED,
+                "the snapshot was written, but it lacks what the lines above list as dropped");
+    return code;
 }
 
 static int open_copy(const char *path, struct kv_view **view, struct err *err)
@@ -111,7 +134,7 @@ static int open_directory(const char *given, struct kv_view **view, struct err *
         return err_set(err, ERR_CONFLICT,
                        "%s has only etcd's own files, so etcd can be started on it", given);
     if (code == 0)
-        code = open_copy(path, view, err);
+        code = salvage.wanted ? open_salvaged(path, view, err) : open_copy(path, view, err);
     if (code)
         return code;
     const struct state *state = (*view)->state;
@@ -126,8 +149,10 @@ static int open_directory(const char *given, struct kv_view **view, struct err *
 static int open_state(const char *path, struct kv_view **view, struct err *err)
 {
     struct backup_facts facts;
-    return is_directory(path) ? open_directory(path, view, err)
-                              : backup_view(path, temp_dir, &facts, view, err);
+    if (is_directory(path))
+        return open_directory(path, view, err);
+    return salvage.wanted ? open_salvaged(path, view, err)
+                          : backup_view(path, temp_dir, &facts, view, err);
 }
 
 /* ---- the output ---- */
@@ -211,7 +236,9 @@ static int run(const char *source, const char *file, struct err *err)
     struct export *e = NULL;
     if (!temp_dir)
         temp_dir = !piped ? directory : tmp && *tmp ? tmp : "/tmp";
-    int code = refuse_output(file, err);
+    int code = salvage_options_check(&salvage, err);
+    if (code == 0)
+        code = refuse_output(file, err);
     if (code == 0)
         code = open_state(source, &view, err);
     if (code == 0)
@@ -250,6 +277,9 @@ int export_main(int argc, char **argv)
     }
     if (code)
         say(err.text);
+    if (code == ERR_CORRUPT && !salvage.wanted)
+        say("export another member or backup. If there is none, --salvage saves all that is "
+            "readable of damaged data");
     mem_free(operands);
     return err_exit_status(code);
 }

@@ -18,6 +18,8 @@ const char *malloc_conf = "background_thread:true,dirty_decay_ms:2000,narenas:1"
 
 static int failed(const struct err *err)
 {
+    if (err->code == ERR_CORRUPT) /* the cause is on the last line */
+        fputs("raftkv-etcd: " MEMBER_DAMAGE_ADVICE "\n", stderr);
     fprintf(stderr, "raftkv-etcd: %s\n", err->text);
     return err_exit_status(err->code);
 }

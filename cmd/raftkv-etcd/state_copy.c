@@ -9,27 +9,60 @@
 
 #include "lib/base/mem.h"
 
-int state_copy_open(const char *path, const char *temp_dir, struct latest_state *latest,
-                    struct kv_view **view, struct err *err)
+struct scratch {
+    char path[PATH_MAX + 32];
+    bool made;
+    sigset_t before;
+};
+
+static int scratch_begin(struct scratch *s, const char *temp_dir, struct err *err)
 {
-    char scratch[PATH_MAX + 32];
-    sigset_t ending, before;
-    *latest = (struct latest_state){0};
+    sigset_t ending;
     sigemptyset(&ending);
     sigaddset(&ending, SIGINT);
     sigaddset(&ending, SIGTERM);
     sigaddset(&ending, SIGHUP);
-    sigprocmask(SIG_BLOCK, &ending, &before);
-    snprintf(scratch, sizeof(scratch), "%s/raftkv-export-XXXXXX", temp_dir);
-    bool made = mkdtemp(scratch) != NULL;
-    int code = made ? verify_latest_state(path, scratch, latest, err)
-                    : err_errno(err, ERR_IO, errno, "cannot create a directory in %s", temp_dir);
+    sigprocmask(SIG_BLOCK, &ending, &s->before);
+    snprintf(s->path, sizeof(s->path), "%s/raftkv-export-XXXXXX", temp_dir);
+    s->made = mkdtemp(s->path) != NULL;
+    return s->made ? 0 : err_errno(err, ERR_IO, errno, "cannot create a directory in %s", temp_dir);
+}
+
+/* Opens `file` unless `code` is an error, and frees its name. */
+static int scratch_end(struct scratch *s, int code, char *file, struct kv_view **view,
+                       struct err *err)
+{
     if (code == 0)
-        code = kv_view_open_file(latest->file, true, view, err);
-    if (made && verify_scratch_erase(scratch, code ? NULL : err) != 0 && code == 0)
+        code = kv_view_open_file(file, true, view, err);
+    if (s->made && verify_scratch_erase(s->path, code ? NULL : err) != 0 && code == 0)
         code = ERR_IO;
-    sigprocmask(SIG_SETMASK, &before, NULL);
-    mem_free(latest->file);
+    sigprocmask(SIG_SETMASK, &s->before, NULL);
+    mem_free(file);
+    return code;
+}
+
+int state_copy_open(const char *path, const char *temp_dir, struct latest_state *latest,
+                    struct kv_view **view, struct err *err)
+{
+    struct scratch s;
+    *latest = (struct latest_state){0};
+    int code = scratch_begin(&s, temp_dir, err);
+    if (code == 0)
+        code = verify_latest_state(path, s.path, latest, err);
+    code = scratch_end(&s, code, latest->file, view, err);
     latest->file = NULL;
     return code;
+}
+
+int state_copy_salvage(const char *path, const char *temp_dir,
+                       const struct salvage_options *options, const struct finding_sink *sink,
+                       bool *incomplete, struct kv_view **view, struct err *err)
+{
+    struct scratch s;
+    struct salvaged saved = {0};
+    int code = scratch_begin(&s, temp_dir, err);
+    if (code == 0)
+        code = verify_salvage(path, s.path, options, sink, &saved, err);
+    *incomplete = saved.incomplete;
+    return scratch_end(&s, code, saved.file, view, err);
 }

@@ -114,6 +114,8 @@ int restore_main(int argc, char **argv)
         code = restore_state_above(file, data_dir, above_version, &restored, &err);
     if (code != 0) {
         fprintf(stderr, "raftkv-node: " RESTORE_COMMAND ": %s\n", err.text);
+        if (code == ERR_CORRUPT)
+            fputs("raftkv-node: " RESTORE_COMMAND ": " BACKUP_SALVAGE_ADVICE "\n", stderr);
         return err_exit_status(code);
     }
     tell(file, &restored);

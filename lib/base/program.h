@@ -20,6 +20,7 @@ enum {
     EXIT_DONE = 0,
     EXIT_NOT_FOUND = 1,
     EXIT_USAGE = 2,
+    EXIT_INCOMPLETE = 3, /* a result was written, but data is missing from it */
     EXIT_UNAVAILABLE = 4,
     EXIT_VIOLATED = 9,
     EXIT_INCONCLUSIVE = 10,

@@ -16,7 +16,11 @@ enum { MEMBER_SECOND_US = 1000000 };
 void member_fatal(void *member, const struct err *err)
 {
     (void)member;
-    log_error("fatal", "code=%s what=\"%s\"", err_name(err->code), err->text);
+    if (err->code == ERR_CORRUPT)
+        log_error("fatal", "code=%s what=\"%s\" advice=\"%s\"", err_name(err->code), err->text,
+                  MEMBER_DAMAGE_ADVICE);
+    else
+        log_error("fatal", "code=%s what=\"%s\"", err_name(err->code), err->text);
     log_stop();
     _exit(err_exit_status(err->code));
 }

@@ -27,6 +27,7 @@ enum finding {
     FINDING_WRONG,   /* corruption, or a violated invariant */
     FINDING_UNKNOWN, /* something could not be checked */
     FINDING_LOSS,    /* acknowledged writes are or may be missing: a clause for the result line */
+    FINDING_LOST,    /* the same for a recovery whose result is known to be incomplete */
 };
 
 /* Receives findings. Each is one line without a newline, and begins with the file concerned. */

@@ -43,7 +43,7 @@ check() { run "$RAFTKV_BIN/raftkv-check" "$@"; }
         check "$command" brought
         assert_line --partial 'note: brought/raft.db-wal: missing'
         refute_output --partial 'nothing that was acknowledged is lost'
-        assert_regex "${lines[-1]}" '^result: (acknowledged writes may be missing|something is wrong)'
+        assert_regex "${lines[-1]}" '^result: (acknowledged writes (are|may be) missing|something is wrong)'
     done
     check recover brought
     assert_output --partial 'missing: node1 (only its raft.db-wal), the only voter.'
@@ -51,5 +51,5 @@ check() { run "$RAFTKV_BIN/raftkv-check" "$@"; }
     check recover brought
     assert_line --partial 'note: brought/raft.db-wal: empty'
     refute_output --partial 'nothing that was acknowledged is lost'
-    assert_regex "${lines[-1]}" '^result: (acknowledged writes may be missing|something is wrong)'
+    assert_regex "${lines[-1]}" '^result: (acknowledged writes (are|may be) missing|something is wrong)'
 }

@@ -244,9 +244,10 @@ void verify_set_entry(const char *dir, const struct entry *e)
 
 static void note(void *self, enum finding kind, const char *text)
 {
-    static const char *const names[] = {"fact", "note", "wrong", "unknown", "loss"};
+    static const char *const names[] = {"fact", "note", "wrong", "unknown", "loss", "lost"};
     struct found *f = self;
-    unsigned *const counts[] = {&f->facts, &f->notes, &f->wrong, &f->unknown, &f->losses};
+    unsigned *const counts[] = {&f->facts,   &f->notes,  &f->wrong,
+                                &f->unknown, &f->losses, &f->losses};
     ++*counts[kind];
     must(buf_printf(&f->text, "%s: %s\n", names[kind], text) == 0);
 }

@@ -400,7 +400,7 @@ void data_directory_look(struct data_directory *d, const char *path, const char 
 static void tell_loss(const struct data_directory *all, size_t count,
                       const struct finding_sink *sink)
 {
-    if (data_tell_owed(all, count, sink))
+    if (data_tell_owed(all, count, FINDING_LOSS, sink))
         return;
     for (size_t i = 0; i < count; i++) {
         if (all[i].log.lacks_wal || all[i].log.lost_end) {

@@ -117,8 +117,8 @@ void data_tell(const struct finding_sink *sink, enum finding kind, const char *f
 /* Reports signs that `d` lacks entries that its member had acknowledged (data_loss.c). */
 void data_note_loss(const struct data_directory *d);
 /* Reports acknowledged entries that a directory records as lost and that no directory has.
- * Returns whether there are any. */
-bool data_tell_owed(const struct data_directory *all, size_t count,
+ * Returns whether there are any. `kind` is FINDING_LOSS or FINDING_LOST. */
+bool data_tell_owed(const struct data_directory *all, size_t count, enum finding kind,
                     const struct finding_sink *sink);
 
 /* Compares every directory with every other. */

@@ -48,7 +48,8 @@ static bool any_has(const struct data_directory *all, size_t count, raft_term te
     return false;
 }
 
-bool data_tell_owed(const struct data_directory *all, size_t count, const struct finding_sink *sink)
+bool data_tell_owed(const struct data_directory *all, size_t count, enum finding kind,
+                    const struct finding_sink *sink)
 {
     const struct log_facts *most = NULL;
     for (size_t i = 0; i < count; i++) {
@@ -65,7 +66,7 @@ bool data_tell_owed(const struct data_directory *all, size_t count, const struct
               "%" PRIu64 " had them. To go on without them, use recover --write, or see \"Copies "
               "of a data directory\" in raftkv-operations(7)",
               most->hard.lost_index, most->name, most->hard.lost_term);
-    data_tell(sink, FINDING_LOSS,
+    data_tell(sink, kind,
               "acknowledged writes are missing: no directory has the log up to entry %" PRIu64,
               most->hard.lost_index);
     return true;

@@ -105,7 +105,10 @@ static const char *remedy(const struct recovery *r)
             if (data_clusters_differ(&r->all[i], &r->all[k]))
                 return "the directories belong to different clusters. Run this again with those of "
                        "one cluster only";
-    return "there are problems (see above). Run this again without the damaged directories";
+    return r->count > 1 ? "there are problems (see above). Run this again without the damaged "
+                          "directories; if all are damaged, give one of them with --salvage"
+                        : "there are problems (see above). Run this again without the damaged "
+                          "directories; if there is no other, --salvage saves all that is readable";
 }
 
 /* ---- what may be lost ---- */
@@ -203,7 +206,7 @@ static void tell_loss(const struct recovery *r, const struct data_directory *new
     buf_init(&names, ERR_TEXT_BYTES);
     list_missing(r, m, &names);
     const char *missing = names.len ? (const char *)names.data : "none";
-    bool owed = data_tell_owed(r->all, r->count, r->sink);
+    bool owed = data_tell_owed(r->all, r->count, FINDING_LOST, r->sink);
     if (lost && v.all == 1)
         tell(r, FINDING_FACT,
              "missing: %s, the only voter. Any writes that it acknowledged after entry %" PRIu64
@@ -235,6 +238,24 @@ static void tell_loss(const struct recovery *r, const struct data_directory *new
              ", unless each empty raft.db-wal is the one that its node left",
              newest->log.last);
     buf_release(&names);
+}
+
+/* Reports a loss that is certain. This follows tell_loss, whose clause for the result line it replaces. */
+static void tell_known_loss(const struct recovery *r, const struct data_directory *newest)
+{
+    raft_index lost = 0;
+    for (size_t i = 0; i < r->count; i++)
+        if (r->all[i].log.lost_end > lost && r->all[i].log.hard.term >= last_term(newest))
+            lost = r->all[i].log.lost_end;
+    if (lost > newest->log.last)
+        tell(r, FINDING_LOST,
+             "acknowledged writes are missing: no directory has the log up to entry %" PRIu64,
+             lost);
+    else if (newest->log.hard.removed > 0)
+        tell(r, FINDING_LOST,
+             "acknowledged writes may be missing after entry %" PRIu64
+             ": the newest directory is that of a removed member, which lacks all later writes",
+             newest->log.last);
 }
 
 static void tell_uncommitted(const struct recovery *r, const struct data_directory *newest)
@@ -319,37 +340,41 @@ static int copy_and_found(const char *from, const char *to, kv_version above, co
     return code;
 }
 
+static void tell_founded(const struct recovery *r, const char *to, const struct restored *restored)
+{
+    char id[HEX128_BYTES], format[VERIFY_FORMAT_BYTES];
+    tell(r, FINDING_FACT,
+         "%s: the first member of cluster %s, with %" PRIu64 " keys; its log begins at index "
+         "%" PRIu64,
+         to, hex128(restored->cluster_id, id), restored->keys, restored->begins);
+    tell(r, FINDING_FACT, "%s: %s", to, verify_format(&restored->header, format));
+    const char *advice = restore_mirror_advice(restored);
+    if (advice)
+        tell(r, FINDING_NOTE, "%s", advice);
+    advice = restore_version_advice(restored, r->above);
+    if (advice)
+        tell(r, FINDING_NOTE, "%s", advice);
+    if (restored->header.detached)
+        tell(r, FINDING_NOTE,
+             "the cluster was a shard, and serves no keys until 'raftkv-ctl shard adopt' has "
+             "returned it to its store; see raftkv-shards(7)");
+    tell(r, FINDING_FACT, "start it: raftkv-node --data-dir %s --node-id NAME …", to);
+    tell(r, FINDING_FACT,
+         "do not give it --cluster; start the other members with empty data directories and "
+         "--join");
+}
+
 static void found(const struct recovery *r, const struct data_directory *newest, const char *to,
                   const char *scratch)
 {
     struct restored restored;
     struct err err = {0};
-    char id[HEX128_BYTES], format[VERIFY_FORMAT_BYTES];
-    if (r->flaws > 0) {
+    if (r->flaws > 0)
         tell(r, FINDING_UNKNOWN, "%s was not created because of the problems above", to);
-    } else if (copy_and_found(newest->in.shown, to, r->above, scratch, &restored, &err) != 0) {
+    else if (copy_and_found(newest->in.shown, to, r->above, scratch, &restored, &err) != 0)
         tell(r, FINDING_UNKNOWN, "%s was not created: %s", to, err.text);
-    } else {
-        tell(r, FINDING_FACT,
-             "%s: the first member of cluster %s, with %" PRIu64 " keys; its log begins at index "
-             "%" PRIu64,
-             to, hex128(restored.cluster_id, id), restored.keys, restored.begins);
-        tell(r, FINDING_FACT, "%s: %s", to, verify_format(&restored.header, format));
-        const char *advice = restore_mirror_advice(&restored);
-        if (advice)
-            tell(r, FINDING_NOTE, "%s", advice);
-        advice = restore_version_advice(&restored, r->above);
-        if (advice)
-            tell(r, FINDING_NOTE, "%s", advice);
-        if (restored.header.detached)
-            tell(r, FINDING_NOTE,
-                 "the cluster was a shard, and serves no keys until 'raftkv-ctl shard adopt' has "
-                 "returned it to its store; see raftkv-shards(7)");
-        tell(r, FINDING_FACT, "start it: raftkv-node --data-dir %s --node-id NAME …", to);
-        tell(r, FINDING_FACT,
-             "do not give it --cluster; start the other members with empty data directories and "
-             "--join");
-    }
+    else
+        tell_founded(r, to, &restored);
 }
 
 /* ---- the whole recovery ---- */
@@ -376,6 +401,7 @@ int verify_recover(const char *const *paths, size_t count, const char *to, uint6
         if (r.flaws == 0) {
             tell_newest(&r, newest);
             tell_loss(&r, newest);
+            tell_known_loss(&r, newest);
             tell_uncommitted(&r, newest);
         } else {
             tell(&r, FINDING_FACT, "cannot tell which directory is the newest: %s", remedy(&r));
@@ -386,5 +412,33 @@ int verify_recover(const char *const *paths, size_t count, const char *to, uint6
     for (size_t i = 0; i < count; i++)
         data_directory_release(&r.all[i]);
     mem_free(r.all);
+    return 0;
+}
+
+int verify_recover_salvaging(const char *path, const char *to, uint64_t above,
+                             const struct salvage_options *options, const char *scratch,
+                             const struct finding_sink *sink, struct err *err)
+{
+    const struct recovery r = {.sink = sink, .above = above};
+    struct salvaged saved = {0};
+    struct restored restored;
+    int code = to ? restore_refuse_data(to, err) : 0;
+    if (code)
+        return code;
+    code = verify_salvage(path, scratch, options, sink, &saved, err);
+    if (code == ERR_USAGE || code == ERR_NOT_FOUND)
+        return code;
+    if (code != 0)
+        tell(&r, code == ERR_CORRUPT ? FINDING_WRONG : FINDING_UNKNOWN, "%s", err->text);
+    else if (to && restore_state_above(saved.file, to, above, &restored, err) != 0)
+        tell(&r, FINDING_UNKNOWN, "%s was not created: %s", to, err->text);
+    else if (to)
+        tell_founded(&r, to, &restored);
+    if (saved.incomplete)
+        tell(&r, FINDING_LOST,
+             "the salvage is incomplete; see the lines above that begin with 'dropped'");
+    else if (code == 0)
+        tell(&r, FINDING_LOSS, "the salvage has all the data that a recovery takes from %s", path);
+    mem_free(saved.file);
     return 0;
 }

@@ -10,7 +10,7 @@
 #ifndef RAFTKV_VERIFY_RECOVER_H
 #define RAFTKV_VERIFY_RECOVER_H
 
-#include "lib/check/verify/verify.h"
+#include "lib/check/verify/salvage.h"
 
 /*
  * Inspects the directories as verify_data does, and reports the findings. If `to` is given, it
@@ -23,6 +23,11 @@
  */
 int verify_recover(const char *const *paths, size_t count, const char *to, uint64_t above,
                    const char *scratch, const struct finding_sink *sink, struct err *err);
+
+/* The same for one directory or backup that may be damaged; see salvage.h. */
+int verify_recover_salvaging(const char *path, const char *to, uint64_t above,
+                             const struct salvage_options *options, const char *scratch,
+                             const struct finding_sink *sink, struct err *err);
 
 /* A directory's state with all entries of its log applied, whether or not they were committed. */
 struct latest_state {

@@ -148,7 +148,7 @@ static int begin(struct replay *p, const char *from, struct err *err)
 
 struct advance {
     struct replay_side *side;
-    struct log_store *log;
+    const char *name;
     struct state *state;
 };
 
@@ -178,7 +178,7 @@ static int apply(struct advance *a, struct entry *e, struct err *err)
                                            ": they do not belong together",
                                            e->index, e->term, before);
     if (code) {
-        err_prefix(err, "%s/raft.db", data_dir_path(log_store_dir(a->log)));
+        err_prefix(err, "%s/raft.db", a->name);
         return code;
     }
     const struct memtable *m;
@@ -187,37 +187,61 @@ static int apply(struct advance *a, struct entry *e, struct err *err)
     return code;
 }
 
-static int apply_until(struct advance *a, raft_index to, struct err *err)
+int replay_side_apply(struct replay_side *s, const struct replay_source *source, raft_index to,
+                      struct err *err)
 {
+    struct advance a = {.side = s, .name = source->name};
+    const struct memtable *m;
     int code = 0;
-    while (code == 0 && state_applied(a->state) < to) {
+    a.state = state_new(&state_options_default, &s->base, &s->image.image);
+    while (code == 0 && state_applied(a.state) < to) {
+        struct entry *e = NULL;
+        code = source->next(source->self, state_applied(a.state) + 1, &e, err);
+        if (code == 0)
+            code = apply(&a, e, err);
+        entry_unref(e);
+    }
+    while (code == 0 && ((m = state_oldest_frozen(a.state)) || (m = state_freeze(a.state))))
+        code = flush(&a, m, err);
+    state_free(a.state);
+    return code ? code : replay_side_read(s, err);
+}
+
+/* The entries that have been read from the log, and how many of them have been passed on. */
+struct log_source {
+    struct log_store *log;
+    raft_index to;
+    struct entry **entries;
+    size_t count, taken;
+};
+
+static int log_next(void *self, raft_index index, struct entry **out, struct err *err)
+{
+    struct log_source *l = self;
+    if (l->taken == l->count) {
         struct entry **entries;
         size_t count;
-        code = log_store_read(a->log, log_range(state_applied(a->state) + 1, to, READ_BYTES),
-                              &entries, &count, err);
+        int code =
+            log_store_read(l->log, log_range(index, l->to, READ_BYTES), &entries, &count, err);
         if (code)
             return code;
-        for (size_t i = 0; i < count; i++) {
-            if (code == 0)
-                code = apply(a, entries[i], err);
-            entry_unref(entries[i]);
-        }
-        mem_free(entries);
+        mem_free(l->entries);
+        *l = (struct log_source){l->log, l->to, entries, count, 0};
     }
-    const struct memtable *m;
-    while (code == 0 && ((m = state_oldest_frozen(a->state)) || (m = state_freeze(a->state))))
-        code = flush(a, m, err);
-    return code;
+    *out = l->entries[l->taken++];
+    return 0;
 }
 
 int replay_side_advance(struct replay_side *s, struct log_store *log, raft_index to,
                         struct err *err)
 {
-    struct advance a = {.side = s, .log = log};
-    a.state = state_new(&state_options_default, &s->base, &s->image.image);
-    int code = apply_until(&a, to, err);
-    state_free(a.state);
-    return code ? code : replay_side_read(s, err);
+    struct log_source l = {.log = log, .to = to};
+    const struct replay_source source = {data_dir_path(log_store_dir(log)), log_next, &l};
+    int code = replay_side_apply(s, &source, to, err);
+    while (l.taken < l.count)
+        entry_unref(l.entries[l.taken++]);
+    mem_free(l.entries);
+    return code;
 }
 
 static int rebuild(struct replay *p, struct err *err)

@@ -21,6 +21,14 @@ int replay_side_read(struct replay_side *s, struct err *err);
 /* Applies the log's entries up to `to`, and flushes the result to the file. */
 int replay_side_advance(struct replay_side *s, struct log_store *log, raft_index to,
                         struct err *err);
+/* The same for entries from elsewhere. `next` is called for each index in turn, and gives away a reference. */
+struct replay_source {
+    const char *name; /* the directory, for messages */
+    int (*next)(void *self, raft_index index, struct entry **out, struct err *err);
+    void *self;
+};
+int replay_side_apply(struct replay_side *s, const struct replay_source *source, raft_index to,
+                      struct err *err);
 void replay_side_close(struct replay_side *s);
 
 struct replay_inputs {

@@ -36,6 +36,10 @@ struct backup_facts {
     "the cluster is a standby whose copy of its primary is incomplete; back up the primary "       \
     "instead"
 
+#define BACKUP_SALVAGE_ADVICE                                                                      \
+    "if this is a damaged backup and there is no other, 'raftkv-check recover --salvage --write "  \
+    "NEWDIR FILE' saves all that is readable"
+
 /* Reads the metadata of a backup without verifying the rest of the file. Errors: ERR_NOT_FOUND,
  * ERR_IO, ERR_CORRUPT. */
 int backup_read(const char *path, struct backup_facts *out, struct err *err);

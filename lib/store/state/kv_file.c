@@ -283,7 +283,7 @@ static int fill_new(sqlite3 *db, struct err *err)
 }
 
 /* The file is built under a temporary name, so a file with the final name is always complete. */
-static int create(struct data_dir *dir, const char *name, struct err *err)
+int kv_file_create(struct data_dir *dir, const char *name, struct err *err)
 {
     char *path = data_dir_join(dir, "kv.new");
     sqlite3 *db = NULL;
@@ -341,7 +341,7 @@ int kv_store_ready(struct data_dir *dir, uint64_t generation, bool may_create, s
     /* A leftover WAL must be deleted first, or SQLite would apply it to the new file. */
     code = kv_store_clean(dir, generation, NULL, err);
     if (code == 0)
-        code = create(dir, name, err);
+        code = kv_file_create(dir, name, err);
     return code ? code : data_dir_sync(dir, err);
 }
 

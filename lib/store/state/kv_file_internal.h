@@ -32,6 +32,8 @@ struct kv_head {
 };
 
 void kv_file_name(uint64_t generation, char out[KV_NAME_BYTES]);
+/* Creates an empty state of format 2. The directory is not synced. */
+int kv_file_create(struct data_dir *dir, const char *name, struct err *err);
 int kv_head_read(struct sq_meta *meta, struct kv_head *out, struct err *err);
 /* These read and write only the fields that format 3 adds. */
 int kv_head_read_format(struct sq_meta *meta, struct kv_head *out, struct err *err);

@@ -1,0 +1,159 @@
+/* The format of the WAL is described in https://www.sqlite.org/fileformat2.html, section 4. */
+#include <bsd/sys/endian.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/mem.h"
+#include "lib/store/log/log_dir.h"
+#include "lib/store/salvage/pages.h"
+#include "lib/store/sqlite/wal_scan.h"
+#include "lib/store/sqlite/wal_seal.h"
+
+enum {
+    FRAME_BYTES = WAL_FRAME_HEADER_BYTES + PAGE_BYTES,
+    AT_COMMIT = 4, /* in a frame's header: the number of pages after a commit, or 0 */
+    AT_SALTS = 8,
+    SALTS_BYTES = 8,
+    AT_PAGE_COUNT = 28, /* in page 1 */
+    PAGES_MAX = 1 << 28,
+    /* A search for a flipped bit takes milliseconds, so it is given up after this many failures. */
+    FAILED_SEARCHES_MAX = 256,
+};
+
+static bool read_at(struct pages *p, struct plain_file *f, uint64_t offset, uint8_t *out,
+                    size_t len)
+{
+    size_t got = len;
+    memset(out, 0, len);
+    if (p->code != 0 || f->fd < 0)
+        return false;
+    p->code = plain_read(f, offset, out, &got, p->err);
+    return p->code == 0 && got == len;
+}
+
+static uint64_t frame_offset(uint64_t frame)
+{
+    return WAL_HEADER_BYTES + frame * FRAME_BYTES;
+}
+
+/* Returns the size of the file, which is 0 if it is missing. */
+static uint64_t open_if_present(struct pages *p, struct plain_file *f, struct data_dir *dir,
+                                const char *name)
+{
+    struct stat st = {0};
+    if (p->code == 0)
+        p->code = file_stat(dir->fd, name, 0, &st, p->err);
+    if (p->code == 0 && st.st_size > 0)
+        p->code = plain_open(f, dir, name, true, p->err);
+    return (uint64_t)st.st_size;
+}
+
+/* Frames of earlier generations may follow the present ones, and have other salts. The WAL's header
+ * may be damaged, so the salts are those of the first frame that two readings agree on. */
+static void salts_find(struct pages *p, uint64_t frames, uint8_t salts[SALTS_BYTES])
+{
+    enum { AT_HEADER_SALTS = 16 };
+    uint8_t next[SALTS_BYTES];
+    read_at(p, &p->wal, AT_HEADER_SALTS, salts, SALTS_BYTES);
+    for (uint64_t i = 0; i < frames; i++) {
+        read_at(p, &p->wal, frame_offset(i) + AT_SALTS, next, sizeof(next));
+        if (be64dec(next) != 0 && memcmp(next, salts, sizeof(next)) == 0)
+            return;
+        memcpy(salts, next, sizeof(next));
+    }
+}
+
+/* Takes the first `valid` frames, and of the others up to `frames` those that seem to belong to a commit. */
+static void wal_index(struct pages *p, uint64_t valid, uint64_t frames)
+{
+    uint8_t head[WAL_FRAME_HEADER_BYTES], salts[SALTS_BYTES];
+    salts_find(p, frames, salts);
+    for (; frames > 0; frames--) {
+        read_at(p, &p->wal, frame_offset(frames - 1), head, sizeof(head));
+        if (be32dec(head + AT_COMMIT) != 0 && memcmp(head + AT_SALTS, salts, sizeof(salts)) == 0)
+            break;
+    }
+    if (frames > 0)
+        p->count = frames == valid ? be32dec(head + AT_COMMIT) : p->count + (uint32_t)frames;
+    p->in_wal = mem_calloc((size_t)p->count + 1, sizeof(*p->in_wal));
+    for (uint64_t i = 0; i < frames; i++) {
+        read_at(p, &p->wal, frame_offset(i), head, sizeof(head));
+        if (be32dec(head) <= p->count && memcmp(head + AT_SALTS, salts, sizeof(salts)) == 0)
+            p->in_wal[be32dec(head)] = frame_offset(i) + WAL_FRAME_HEADER_BYTES;
+    }
+}
+
+int pages_open(struct pages *p, struct data_dir *dir, const char *name, bool summed,
+               enum wal_use use, struct err *err)
+{
+    char wal[LOG_NAME_BYTES + sizeof("-wal")];
+    uint8_t first[PAGE_BYTES];
+    struct wal_scan scan = {0};
+    struct err why;
+    *p = (struct pages){.file.fd = -1, .wal.fd = -1, .summed = summed, .err = err};
+    snprintf(wal, sizeof(wal), "%s-wal", name);
+    p->count = (uint32_t)((open_if_present(p, &p->file, dir, name) + PAGE_BYTES - 1) / PAGE_BYTES);
+    /* The pages that a cut file has lost still count, because others may name them as their parents. */
+    if (summed && read_at(p, &p->file, 0, first, PAGE_BYTES) && page_sum_is_right(first, 1) &&
+        be32dec(first + AT_PAGE_COUNT) > p->count && be32dec(first + AT_PAGE_COUNT) < PAGES_MAX)
+        p->count = be32dec(first + AT_PAGE_COUNT);
+    uint64_t bytes = use == WAL_IGNORED ? 0 : open_if_present(p, &p->wal, dir, wal);
+    int code = p->wal.fd >= 0 ? wal_scan(p->wal.path, PAGE_BYTES, &scan, &why) : 0;
+    p->wal_damaged = code == ERR_CORRUPT;
+    if (code != 0 && !p->wal_damaged)
+        p->code = err_set(err, code, "%s", why.text);
+    wal_index(p, scan.committed,
+              p->wal_damaged && use == WAL_ALL ? bytes / FRAME_BYTES : scan.committed);
+    return p->code;
+}
+
+void pages_close(struct pages *p)
+{
+    plain_close(&p->file);
+    plain_close(&p->wal);
+    mem_free(p->in_wal);
+    p->in_wal = NULL;
+}
+
+bool pages_read(struct pages *p, uint64_t number, uint8_t out[PAGE_BYTES])
+{
+    if (number == 0 || number > p->count) {
+        memset(out, 0, PAGE_BYTES);
+        return false;
+    }
+    if (p->in_wal[number] != 0)
+        return read_at(p, &p->wal, p->in_wal[number], out, PAGE_BYTES);
+    return read_at(p, &p->file, (number - 1) * PAGE_BYTES, out, PAGE_BYTES) &&
+           (!p->summed || page_sum_is_right(out, number));
+}
+
+/* The checksum has 64 bits, so the chance that a wrong bit satisfies it is 2^-49. */
+static bool bit_correct(uint8_t page[PAGE_BYTES], uint64_t number)
+{
+    for (size_t bit = 0; bit < (size_t)PAGE_BYTES * 8; bit++) {
+        page[bit / 8] ^= (uint8_t)(1U << bit % 8);
+        if (page_sum_is_right(page, number))
+            return true;
+        page[bit / 8] ^= (uint8_t)(1U << bit % 8);
+    }
+    return false;
+}
+
+uint64_t pages_correct(struct pages *p)
+{
+    uint64_t corrected = 0;
+    uint8_t page[PAGE_BYTES];
+    for (uint64_t number = 1, failed = 0; number <= p->count && p->code == 0; number++) {
+        if (number == PAGE_NEVER_WRITTEN || pages_read(p, number, page))
+            continue;
+        bool searches = failed < FAILED_SEARCHES_MAX && p->code == 0 &&
+                        be64dec(page + PAGE_BYTES - PAGE_SUM_BYTES) != 0;
+        if (searches && bit_correct(page, number)) {
+            p->code = plain_write(&p->file, (number - 1) * PAGE_BYTES, page, PAGE_BYTES, p->err);
+            corrected++;
+        } else {
+            failed += searches;
+        }
+    }
+    return corrected;
+}
