@@ -199,7 +199,7 @@ static struct slice sickness(struct server *s, const struct http_request *r, str
     struct api_node node;
     server_describe(s, &node);
     for (uint32_t i = 0; i < node.alarm_count; i++) {
-        if (node.alarms[i].full && !has_parameter(r, "exclude", "NOSPACE"))
+        if (node.alarms[i].full && node.lacks_space && !has_parameter(r, "exclude", "NOSPACE"))
             return slice_str("ALARM NOSPACE");
         if (node.alarms[i].diverged && !has_parameter(r, "exclude", "CORRUPT"))
             return slice_str("ALARM CORRUPT");

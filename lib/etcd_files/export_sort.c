@@ -9,19 +9,23 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "lib/base/budget.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 
 enum { LENGTH_BYTES = 2, WINDOW_BYTES = 2 * EXPORT_SORT_RECORD_BYTES };
+/* Runs stay in memory, up to KEPT_BYTES, if they would leave less than SPARED_BYTES of the disk. */
+enum { KEPT_BYTES = 256 << 20, SPARED_BYTES = 64 << 20 };
 _Static_assert(EXPORT_SORT_RECORD_BYTES <= UINT16_MAX, "a length fits");
 
 struct run {
-    uint64_t begin, end; /* in the file */
+    uint64_t begin, end; /* in the file; both are 0 if the run is in memory */
     uint64_t unread;     /* where the part begins that has not been in the window */
-    uint8_t *window;
-    size_t at, len; /* the run's present record is at `at` */
+    uint8_t *window;     /* the whole run, if that is not in the file */
+    size_t at, len;      /* the run's present record is at `at` */
 };
 
 struct export_sort {
@@ -30,10 +34,10 @@ struct export_sort {
     bool reading;
     struct buf records; /* those that are not in the file */
     size_t count;
-    size_t at; /* the next of them to be read, if there is no file */
+    size_t at; /* the next of them to be read, if there is no run */
 
     int fd;
-    uint64_t file_bytes;
+    uint64_t file_bytes, kept_bytes; /* of the runs in the file, and of those in memory */
     struct run *runs;
     size_t run_count;
     size_t heap_count; /* the first so many runs have records left, and form a binary heap */
@@ -108,13 +112,26 @@ static void records_sort(struct export_sort *s)
     mem_free(order);
 }
 
+static bool is_disk_short(const struct export_sort *s)
+{
+    struct statvfs v;
+    return statvfs(s->directory, &v) == 0 &&
+           (uint64_t)v.f_bavail * v.f_frsize < SPARED_BYTES + s->records.len;
+}
+
 static int run_write(struct export_sort *s, struct err *err)
 {
     struct run run = {.begin = s->file_bytes, .end = s->file_bytes + s->records.len};
-    int code = s->fd < 0 ? file_create(s, err) : 0;
+    bool keeps = is_disk_short(s) && s->kept_bytes < budget_scaled(KEPT_BYTES);
+    int code = s->fd < 0 && !keeps ? file_create(s, err) : 0;
     if (code)
         return code;
     records_sort(s);
+    if (keeps) {
+        s->kept_bytes += s->records.len;
+        run =
+            (struct run){.window = mem_dup(s->records.data, s->records.len), .len = s->records.len};
+    }
     while (s->file_bytes < run.end) {
         ssize_t n = pwrite(s->fd, s->records.data + (s->file_bytes - run.begin),
                            (size_t)(run.end - s->file_bytes), (off_t)s->file_bytes);
@@ -122,7 +139,8 @@ static int run_write(struct export_sort *s, struct err *err)
             return file_failed(s, "write", err);
         s->file_bytes += n > 0 ? (uint64_t)n : 0;
     }
-    run.window = mem_alloc(WINDOW_BYTES);
+    if (!keeps)
+        run.window = mem_alloc(WINDOW_BYTES);
     s->runs = mem_realloc(s->runs, (s->run_count + 1) * sizeof(*s->runs));
     s->runs[s->run_count++] = run;
     buf_release(&s->records);
@@ -194,7 +212,7 @@ static void sift_down(struct export_sort *s, size_t at)
 int export_sort_rewind(struct export_sort *s, struct err *err)
 {
     int code = 0;
-    if (s->fd >= 0 && s->count > 0)
+    if (s->run_count > 0 && s->count > 0)
         code = run_write(s, err);
     else if (!s->reading)
         records_sort(s);
@@ -205,7 +223,8 @@ int export_sort_rewind(struct export_sort *s, struct err *err)
     for (size_t i = s->run_count; code == 0 && i-- > 0;) {
         struct run *r = &s->runs[i];
         r->unread = r->begin;
-        r->at = r->len = 0;
+        r->at = 0;
+        r->len = r->end > r->begin ? 0 : r->len;
         code = run_fill(s, r, err);
         if (code == 0)
             sift_down(s, i);
@@ -235,7 +254,7 @@ static int merge_next(struct export_sort *s, struct slice *record, struct err *e
 int export_sort_next(struct export_sort *s, struct slice *record, struct err *err)
 {
     ASSERT(s->reading);
-    if (s->fd >= 0)
+    if (s->run_count > 0)
         return merge_next(s, record, err);
     if (s->at == s->records.len)
         return ERR_NOT_FOUND;

@@ -1,6 +1,7 @@
 /*
  * Sorts records by slice_compare, in bounded memory. Records that exceed it are written in sorted
- * runs to a scratch file, which has no name, and the runs are merged whenever they are read.
+ * runs to a scratch file, which has no name, and the runs are merged whenever they are read. On a nearly
+ * full disk, some hundred MiB of runs stay in memory instead.
  */
 #ifndef RAFTKV_ETCD_FILES_EXPORT_SORT_H
 #define RAFTKV_ETCD_FILES_EXPORT_SORT_H

@@ -32,6 +32,10 @@ enum { PEER_PROTOCOL_VERSION = 1 };
 const char *peer_space_name(enum peer_space space);
 enum peer_space peer_space_of(const char *name); /* PEER_SPACE for NULL or an unknown name */
 
+/* The reply headers for peer_message.free, as decimal numbers. */
+#define PEER_FREE_HEADER         "RaftKV-Write-Space"
+#define PEER_FREE_DELETES_HEADER "RaftKV-Delete-Space"
+
 /* The reply header for peer_message.bulk_limit, as a decimal number. 0 is not sent. */
 #define PEER_BULK_HEADER "RaftKV-Bulk-Limit"
 

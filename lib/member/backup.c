@@ -20,7 +20,6 @@
 
 enum {
     BACKUP_PIECE = 1 << 20,
-    BACKUP_SPARE = 32 << 20,   /* disk space left for writes, enough for the largest one */
     BACKUP_KEEP_US = 60000000, /* how long a state is held after the last request for it */
     BACKUP_ASK_US = 5000000,   /* the same if it is not ready yet, or another backup is requested */
 };
@@ -114,19 +113,13 @@ static raft_index flushed(const struct member *me)
     return machine.flushed;
 }
 
-/* The replica is asked too, because it also accounts for quotas and for a log on a separate
- * disk. */
-static bool has_space(const struct snapshots *s)
-{
-    return snapshots_space(s, BACKUP_SPARE) && replica_space(s->member->replica) == PEER_SPACE;
-}
-
 /* Abandons the backup if disk space is short. A held state costs space only once something has
  * been flushed after it. */
 static void spare_space(struct snapshots *s)
 {
     struct backup *b = &s->backup;
-    if (b->stage != BACKUP_READY || at_work(b) || flushed(s->member) == b->index || has_space(s))
+    if (b->stage != BACKUP_READY || at_work(b) || flushed(s->member) == b->index ||
+        !snapshots_hold_hinders_writes(s))
         return;
     backup_drop(s);
     err_set(&b->held.err, ERR_DISK_FULL,

@@ -52,16 +52,14 @@ int ballast_start(struct member *me, struct err *err)
     return worker_start(&options, &me->ballast.worker, err);
 }
 
-/* The file is deleted only for raft.db, which writes little while clients' writes are refused. A
- * flush would need more space than the file frees. */
-void ballast_keep(struct member *me, uint64_t spare, bool log_full, bool full)
+void ballast_keep(struct member *me, uint64_t spare, bool wanted, bool full)
 {
     struct ballast *b = &me->ballast;
     me->space_gone |= full;
-    b->drop_waits = b->busy && log_full;
+    b->drop_waits = b->busy && wanted;
     if (b->busy)
         return;
-    if (log_full)
+    if (wanted)
         post(b, BALLAST_DROP); /* an earlier process may have created the file */
     else if (!full && (me->space_gone || !b->held) &&
              spare > (b->held ? 0 : (uint64_t)MEMBER_BALLAST))

@@ -245,7 +245,8 @@ void member_fault_text(const struct api_fault *fault,
 
 /* Returns whether a write that was refused for lack of space may fit soon, because the members can free
  * that space by themselves. Once a wait has been in vain, there is none until member_found_space. */
-bool member_awaits_space(struct member *me, size_t bytes, uint64_t since_us, uint64_t now_us);
+bool member_awaits_space(struct member *me, uint64_t bytes, bool deletes, uint64_t since_us,
+                         uint64_t now_us);
 void member_measure_space(struct member *me); /* at once, instead of within a second */
 void member_found_space(struct member *me);   /* a write that adds data has been admitted */
 

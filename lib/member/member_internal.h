@@ -94,6 +94,7 @@ struct ballast {
     bool busy;       /* `work` is with the worker thread */
     bool drop_waits; /* the file must be deleted once that work has ended */
     bool held;
+    uint64_t bytes; /* of the file, at the last space_poll() */
 };
 
 struct member {
@@ -159,8 +160,8 @@ struct member {
     /* One past the index of the last flush that space.c requested. */
     raft_index flush_asked;
     struct ballast ballast;
-    uint64_t log_excess; /* what the next compaction may free */
-    uint64_t space_soon; /* for writes, after that and the next flush */
+    uint64_t log_excess;               /* what the next compaction may free */
+    uint64_t space_soon, deletes_soon; /* for writes and deletes, after that and the next flush */
     uint64_t
         space_due_us; /* writes wait for it until then; 0: none has been refused since the last one fitted */
     uint64_t space_seen_us;       /* when there last was space for writes */
@@ -442,9 +443,9 @@ void space_tick(struct member *me, uint64_t now_us);
 /* ---- ballast.c ---- */
 int ballast_start(struct member *me, struct err *err);
 /* Creates or deletes the ballast file as needed; called by space_poll(). `spare` is the free
- * space beyond the reserve. `log_full` means that a write to raft.db is out of space, and `full`
- * that a write to raft.db or kv.db is. */
-void ballast_keep(struct member *me, uint64_t spare, bool log_full, bool full);
+ * space beyond the reserve. `wanted` means that something cannot be written without the file's space,
+ * and `full` that a write to raft.db or kv.db has run out of space. */
+void ballast_keep(struct member *me, uint64_t spare, bool wanted, bool full);
 uint64_t ballast_to_come(const struct ballast *b); /* bytes that the file is about to occupy */
 
 #endif

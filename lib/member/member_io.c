@@ -286,6 +286,8 @@ void member_peer_replied(void *self, const struct peer_request_info *asked,
         replica_peer_zone(me->replica, asked->to,
                           peer_zone_of(slice_str(reply->zone ? reply->zone : ""), zone));
         replica_peer_space(me->replica, asked->to, reply->space);
+        if (asked->type != RAFT_APPEND)
+            replica_peer_free_space(me->replica, asked->to, reply->free);
         replica_peer_condition(me->replica, asked->to, reply->condition);
         replica_bulk_limit(me->replica, asked->to, reply->bulk_limit);
         replica_peer_reply(me->replica, asked, &reply->message, now_us);

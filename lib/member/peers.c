@@ -19,8 +19,8 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
     struct member *me = member;
     struct peer_message m = {.cluster = me->cluster_id, .message = *reply};
     struct buf body;
-    struct http_header headers[4];
-    char bulk_limit[24];
+    struct http_header headers[6];
+    char bulk_limit[24], writes[24], deletes[24];
     struct http_reply out = {.status = 200, .content_type = "application/json", .headers = headers};
     const char *space = peer_space_name(replica_space(me->replica));
     const char *condition = peer_condition_name(replica_condition(me->replica, clock_now_us()));
@@ -31,6 +31,13 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
     if (me->bulk_limit > 0) {
         snprintf(bulk_limit, sizeof(bulk_limit), "%llu", (unsigned long long)me->bulk_limit);
         headers[out.header_count++] = (struct http_header){PEER_BULK_HEADER, bulk_limit};
+    }
+    if (reply->type != RAFT_APPEND_REPLY) {
+        const struct peer_free free_bytes = replica_free_space(me->replica);
+        snprintf(writes, sizeof(writes), "%llu", (unsigned long long)free_bytes.writes);
+        snprintf(deletes, sizeof(deletes), "%llu", (unsigned long long)free_bytes.deletes);
+        headers[out.header_count++] = (struct http_header){PEER_FREE_HEADER, writes};
+        headers[out.header_count++] = (struct http_header){PEER_FREE_DELETES_HEADER, deletes};
     }
     if (me->options.zone)
         headers[out.header_count++] = (struct http_header){PEER_ZONE_HEADER, me->options.zone};

@@ -157,7 +157,6 @@ static void copy_spoilt(struct snapshot_send *send, const char *why)
  * the state and the receiver's free space may both change. */
 static void no_space(struct snapshot_send *send, uint64_t bytes)
 {
-    replica_space_lacked(send->snapshots->member->replica);
     send->no_space = true;
     send->refused_bytes = bytes;
     send->failed += send->failed < SNAPSHOT_FAILED_MAX;

@@ -21,6 +21,7 @@ enum {
     SOURCE_PAGE_BYTES = 4096,
     SOURCE_KEEP_US = 10000000,  /* how long an unused copy is kept for the next transfer */
     SOURCE_WAL_BYTES = 8 << 20, /* a smaller WAL does not justify abandoning a transfer */
+    SOURCE_WAL_SHARE = 3,       /* unless it takes this part of the space for deletes */
 };
 
 /* ---- disk space ---- */
@@ -64,8 +65,10 @@ bool snapshots_hold_hinders_writes(const struct snapshots *s)
 {
     struct machine_stats stats;
     machine_stats(s->member->machine, &stats);
-    return stats.wal_bytes >= SOURCE_WAL_BYTES && (!snapshots_space(s, SNAPSHOT_SPARE_BYTES) ||
-                                                   replica_space(s->member->replica) != PEER_SPACE);
+    uint64_t share = s->member->deletes_soon / SOURCE_WAL_SHARE;
+    return stats.wal_bytes > (share < SOURCE_WAL_BYTES ? share : SOURCE_WAL_BYTES) &&
+           (!snapshots_space(s, SNAPSHOT_SPARE_BYTES) ||
+            replica_space(s->member->replica) != PEER_SPACE);
 }
 
 /* ---- releasing the source ---- */

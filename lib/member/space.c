@@ -2,9 +2,10 @@
  * Disk space accounting. This file computes how much may still be written, so that every
  * accepted write can be stored and the node can always restart.
  *
- * Free space must cover the reserve plus the next flush, which writes each buffered row twice
- * (to the WAL, then to kv.db) and at worst one WAL page per row. The replica accounts for
- * pending writes. Free space is measured once a second, and after every few MiB of writes.
+ * The next flush writes each buffered row twice (to the WAL, then to kv.db) and at worst one WAL page
+ * per row. What is free beyond that is available to writes down to the reserve, and to deletes, together
+ * with the ballast, down to the floor. The replica accounts for pending writes. Free space is measured
+ * once a second, and after every few MiB of writes.
  */
 #include <stdio.h>
 
@@ -20,12 +21,23 @@ enum {
     SPACE_EVENT_BYTES = LIMIT_KEY_BYTES + SPACE_FORMER_BYTES, /* the rest of an event, at most */
     SPACE_FLUSH_ROWS = 65536,   /* most rows in a memtable; the WAL is reset after each flush */
     SPACE_FLUSH_SHARE = 4,      /* the WAL of one flush may take a quarter of the free space */
-    SPACE_FLUSH_ROWS_MIN = 512, /* lower bound of the row limit on a small disk */
-    SPACE_DELETES = MEMBER_DISK_RESERVE / 2, /* the part of the reserve that deletes may use */
-    /* With this many bytes of free pages in kv.db, all writes may use that part. */
-    SPACE_KV_FREE = 16 << 20,
-    SPACE_KV_REUSED = 8 << 20, /* the most bytes of those pages that count as space for deletes */
-    /* The trailing log may take a quarter of the free space plus the log's size. */
+    SPACE_FLUSH_ROWS_MIN = 128, /* lower bound of the row limit on a small disk */
+    /* No entry may use this space. It remains for terms, votes and a step of trimming. */
+    SPACE_FLOOR = 3 << 19,
+    SPACE_LOGIN_MARGIN = 1 << 20, /* see struct replica_margins */
+    /* Each byte of kv.db's free pages beyond SPACE_KV_SLACK lowers the reserve by SPACE_KV_WEIGHT
+     * bytes, because rows reuse them. The log and the WAL cannot, so the reserve and the ballast
+     * together stay at least SPACE_RESERVE_MIN. */
+    SPACE_KV_SLACK = 8 << 20,
+    SPACE_KV_WEIGHT = 4,
+    SPACE_RESERVE_MIN = 12 << 20,
+    SPACE_LOG_REUSED = 16 << 20, /* the most by which the log's free pages lower the reserve */
+    /* On a nearly full disk, the trailing log and a segment may each take this part of the free
+     * space, within the two bounds that follow. The space is also measured after that much. */
+    SPACE_SMALL_SHARE = 16,
+    SPACE_LOG_MIN = 128 << 10,
+    SPACE_LOG_SMALL = 1 << 20,
+    /* Otherwise they may take a quarter of what lies above the reserve. */
     SPACE_LOG_SHARE = 4,
     SPACE_TIGHT = 48 << 20, /* with less space for writes, a single one may not fit */
     /* With less space for writes, the log's unused space is released sooner. */
@@ -45,6 +57,11 @@ static uint64_t min_u64(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
+static uint64_t max_u64(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
 static uint64_t above(uint64_t a, uint64_t b)
 {
     return a > b ? a - b : 0;
@@ -56,9 +73,10 @@ static uint64_t state_bytes(const struct machine_stats *m)
            m->overflow_bytes;
 }
 
-static uint64_t bulk_needs(const struct machine_stats *m)
+static uint64_t bulk_needs(struct member *me, const struct machine_stats *m)
 {
-    return min_u64(m->bulk_size * SPACE_BULK_FACTOR, SPACE_BULK_STATES * state_bytes(m));
+    return min_u64(replica_bulk_charge(me->replica, m->bulk_size > 0),
+                   min_u64(m->bulk_size * SPACE_BULK_FACTOR, SPACE_BULK_STATES * state_bytes(m)));
 }
 
 /* What a flush needs stays reserved while its WAL grows, so the limit allows for both. Otherwise a
@@ -67,7 +85,7 @@ static void report_bulk(struct member *me, const struct machine_stats *m, uint64
                         uint64_t now_us)
 {
     bool ample =
-        space + bulk_needs(m) > (SPACE_BULK_STATES + SPACE_BULK_WAL_STATES) * state_bytes(m);
+        space + bulk_needs(me, m) > (SPACE_BULK_STATES + SPACE_BULK_WAL_STATES) * state_bytes(m);
     me->bulk_limit = ample ? 0 : space / 2 / SPACE_BULK_FACTOR + 1;
     replica_bulk_limit(me->replica, raft_self(replica_raft(me->replica)), me->bulk_limit);
     if (m->flusher_cpu_us > me->flusher_cpu_us)
@@ -106,21 +124,43 @@ static void ask_flush(struct member *me)
     }
 }
 
+/* A leader keeps what a member lacks that still follows, because it may have no space for a snapshot. */
+static raft_index stored_by_all(const struct member *me, raft_index index)
+{
+    const struct raft *raft = replica_raft(me->replica);
+    const struct raft_configuration *c = raft_configuration_latest(raft);
+    for (uint32_t i = 0; i < c->count && raft_state(raft) == RAFT_LEADER; i++) {
+        raft_id id = c->members[i].id;
+        raft_index match = raft_match_index(raft, id);
+        if (id != me->id && availability_answers(me, id) && match >= raft_snapshot_index(raft))
+            index = min_u64(index, match);
+    }
+    return index;
+}
+
 /* Limits the log that is kept before the checkpoint. That log only helps slow followers, so on a
  * small disk less is kept and the space goes to clients. The log can be compacted only after a
  * flush, and repeated writes to a few keys never fill a memtable, so a growing log also triggers
  * a flush. A segment frees nothing until all of it is compacted, and the one that an upgrade leaves may hold
  * the whole log. */
-static void bound_log(struct member *me, const struct log_store_stats *log, raft_index shed,
-                      uint64_t now_us)
+static void bound_log(struct member *me, const struct log_store_stats *log, uint64_t reserve,
+                      raft_index shed, uint64_t now_us)
 {
-    uint64_t share = (me->least_free + log->file_bytes) / SPACE_LOG_SHARE;
+    uint64_t least =
+        min_u64(max_u64(me->least_free / SPACE_SMALL_SHARE, SPACE_LOG_MIN), SPACE_LOG_SMALL);
+    uint64_t share =
+        max_u64(above(me->least_free + log->file_bytes, reserve) / SPACE_LOG_SHARE, least);
     uint64_t keep = min_u64(MEMBER_TRAILING_BYTES, share);
-    bool pinned = above(log->file_bytes, share) > 2 * (uint64_t)log_segment_bytes_default;
+    uint64_t segment = max_u64(above(me->least_free, reserve) / SPACE_LOG_SHARE, least);
+    segment = min_u64(segment, log_segment_bytes_default);
+    bool pinned = above(log->file_bytes, share) > 2 * segment;
     me->log_excess = above(log->file_bytes, keep);
-    replica_drop_trailing(me->replica, shed > 0 ? shed : pinned ? log->oldest_end : 0);
+    disk_segment_bytes(me->disk, (uint32_t)segment);
+    if (shed == 0 && pinned)
+        shed = stored_by_all(me, log->oldest_end);
+    replica_drop_trailing(me->replica, shed);
     replica_set_trailing_bytes(me->replica, keep, now_us);
-    if (replica_log_ahead(me->replica) > keep / 2)
+    if (replica_log_ahead(me->replica) > keep / 2 || (pinned && share == least))
         ask_flush(me);
 }
 
@@ -189,17 +229,35 @@ void space_start(struct member *me)
     }
 }
 
+/* Returns the free space below which writes are refused. The log has free pages if its file system
+ * cannot punch holes. */
+static uint64_t reserve_of(const struct member *me, const struct machine_stats *m,
+                           const struct log_store_stats *log)
+{
+    uint64_t reused = SPACE_KV_WEIGHT * above(m->kv_free_bytes, SPACE_KV_SLACK) +
+                      min_u64(log->free_bytes, SPACE_LOG_REUSED);
+    return max_u64(above(MEMBER_DISK_RESERVE, reused),
+                   max_u64(above(SPACE_RESERVE_MIN, me->ballast.bytes), SPACE_FLOOR));
+}
+
+/* Returns whether accepted entries, which need `bytes`, depend on the ballast's space. */
+static bool wants_ballast(const struct member *me, uint64_t bytes)
+{
+    return me->ballast.bytes > 0 && bytes > above(me->least_free, SPACE_FLOOR);
+}
+
 void space_poll(struct member *me, uint64_t now_us)
 {
     struct machine_stats m;
     struct disk_stats d;
-    uint64_t needed, reserve = MEMBER_DISK_RESERVE, space, deletes, log_free;
     if (data_dir_free_bytes(me->dir, &me->disk_free, NULL) != 0)
         return;
-    log_free = data_dir_log_free_bytes(me->dir);
+    uint64_t log_free = data_dir_log_free_bytes(me->dir);
     me->least_free = min_u64(me->disk_free, log_free);
     if (!me->replica)
         return;
+    /* It is read after the free space, so that a deletion in between is not counted twice. */
+    me->ballast.bytes = ballast_to_come(&me->ballast) > 0 ? 0 : data_dir_ballast_bytes(me->dir);
     space_memtables(me);
     machine_stats(me->machine, &m);
     disk_stats(me->disk, &d);
@@ -207,25 +265,23 @@ void space_poll(struct member *me, uint64_t now_us)
     me->space_polled = replica_written(me->replica);
     me->space_added = 0;
     replica_state_bytes(me->replica, state_bytes(&m));
-    bool history = state_upgraded(replica_header(me->replica));
-    needed = flush_needs(&m, history) + bulk_needs(&m);
-    /* Free pages in the databases lower the reserve. The log has some if its file system cannot
-     * punch holes. Only the log can reuse those, so they count only in part, and deletes keep their
-     * share. */
-    if (m.kv_free_bytes >= SPACE_KV_FREE)
-        reserve = SPACE_DELETES;
-    else
-        reserve -= min_u64(d.log.free_bytes, SPACE_DELETES / 2);
-    ballast_keep(me, above(me->least_free, reserve), d.full, d.full || m.flush_failing);
+    bool history = state_upgraded(replica_header(me->replica)), fails = d.full || m.flush_failing;
+    uint64_t needed = flush_needs(&m, history) + bulk_needs(me, &m);
+    uint64_t reserve = reserve_of(me, &m, &d.log), ballast = me->ballast.bytes;
+    bool wanted = d.full || wants_ballast(me, needed + replica_reserved_space(me->replica));
+    ballast_keep(me, above(me->least_free, reserve + needed), wanted, fails);
     reserve += ballast_to_come(&me->ballast);
-    /* The events of deletes enlarge kv.db, and the next ones reuse those pages after a trim. */
-    uint64_t reused = history ? min_u64(m.kv_free_bytes, SPACE_KV_REUSED) : 0;
-    deletes = above(me->disk_free + reused, needed + SPACE_DELETES);
-    space = me->space_gone ? 0 : above(me->disk_free, needed + reserve);
-    deletes = min_u64(deletes, above(log_free + d.log.free_bytes + reused, SPACE_DELETES));
-    space = min_u64(space, above(log_free + d.log.free_bytes, reserve));
-    if (d.full || m.flush_failing) /* a failing write overrides the file system's figure */
-        deletes = 0;
+    uint64_t left =
+        min_u64(above(me->disk_free + ballast, needed), log_free + d.log.free_bytes + ballast);
+    uint64_t space = me->space_gone ? 0 : above(left, ballast + reserve);
+    /* A failing write overrides the file system's figure. A flush that is due only makes deletes wait. */
+    me->deletes_soon = fails ? 0 : above(me->least_free + ballast + me->log_excess, SPACE_FLOOR);
+    uint64_t deletes = me->deletes_soon == 0 ? 0 : max_u64(above(left, SPACE_FLOOR), 1);
+    replica_set_margins(
+        me->replica,
+        (struct replica_margins){.puts = ballast + max_u64(reserve / 8 * 5, SPACE_LOGIN_MARGIN),
+                                 .awaited_puts = SPACE_LOGIN_MARGIN,
+                                 .logins = SPACE_LOGIN_MARGIN});
     report_bulk(me, &m, space, now_us);
     replica_flush_pending(me->replica, m.frozen > 0, now_us);
     if (space > 0)
@@ -233,12 +289,12 @@ void space_poll(struct member *me, uint64_t now_us)
     /* A transfer would refuse the writes that wait, and the next leader would be as short of space. */
     bool frees =
         me->least_free + me->log_excess > reserve && now_us < me->space_seen_us + SPACE_LEAD_US;
-    replica_expect_space(me->replica, frees && !d.full && !m.flush_failing);
+    replica_expect_space(me->replica, frees && !fails);
     replica_disk_space(me->replica, space, deletes, now_us);
     disk_scarce(me->disk, space < SPACE_SCARCE);
     /* The log retained for a snapshot's receiver may take half of the space that was free. */
     replica_log_space(me->replica, above(me->least_free, MEMBER_DISK_RESERVE));
-    bound_log(me, &d.log, defragment_shed(me, &m), now_us);
+    bound_log(me, &d.log, reserve, defragment_shed(me, &m), now_us);
     me->space_soon = above(me->least_free + me->log_excess, reserve);
     bool tight = history && space < SPACE_TIGHT && needed > space;
     if ((tight || replica_space(me->replica) != PEER_SPACE) && m.write_buffer_rows > 0)
@@ -248,19 +304,18 @@ void space_poll(struct member *me, uint64_t now_us)
     say_changes(me, before);
 }
 
-/* What another member can free is not known, but it frees little unless much has been written lately. */
+/* What other members can free is not known, but they free little unless much has been written lately. */
 static bool others_may_free(const struct member *me, uint64_t now_us)
 {
-    const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
-    bool lack = false;
-    for (uint32_t i = 0; i < c->count; i++)
-        lack |= c->members[i].id != me->id &&
-                replica_space_of(me->replica, c->members[i].id) != PEER_SPACE;
-    return !lack || now_us < me->space_busy_until_us;
+    return replica_others_have_space(me->replica, false) || now_us < me->space_busy_until_us;
 }
 
-bool member_awaits_space(struct member *me, size_t bytes, uint64_t since_us, uint64_t now_us)
+bool member_awaits_space(struct member *me, uint64_t bytes, bool deletes, uint64_t since_us,
+                         uint64_t now_us)
 {
+    if (deletes)
+        return now_us < since_us + SPACE_WAIT_US && me->deletes_soon / REPLICA_COPIES > bytes &&
+               replica_others_have_space(me->replica, true);
     if (me->space_due_us == 0)
         me->space_due_us = now_us + SPACE_WAIT_US;
     if (now_us >= min_u64(me->space_due_us, since_us + SPACE_WAIT_US) ||
@@ -288,13 +343,18 @@ void space_turn(struct member *me, uint64_t now_us)
         me->space_busy_until_us = now_us + 2 * (uint64_t)SPACE_WAIT_US;
         space_poll(me, now_us);
     }
+    if (!me->ballast.busy && wants_ballast(me, replica_reserved_space(me->replica)))
+        space_poll(me, now_us);
 }
 
 void space_applied(struct member *me, const struct machine_apply *a, uint64_t now_us)
 {
     if (state_upgraded(&a->header))
         me->space_added += a->added_rows * SPACE_FORMER_BYTES + a->added_overflow_bytes;
-    if (me->space_added >= SPACE_POLL_ADDED)
+    /* On a nearly full disk, the pages that small entries change in the log and in kv.db matter too. */
+    bool is_tight = me->least_free < 2 * (uint64_t)SPACE_RESERVE_MIN;
+    me->space_added += is_tight ? 2 * (a->added_rows + 1) * SPACE_PAGE : 0;
+    if (me->space_added >= min_u64(SPACE_POLL_ADDED, me->least_free / SPACE_SMALL_SHARE))
         space_poll(me, now_us);
 }
 

@@ -189,6 +189,7 @@ static void digest_wanted(struct member *me, raft_index index, struct api_node *
 static void describe_members(const struct member *me, struct api_node *out)
 {
     const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
+    uint32_t voters = 0, with_space = 0;
     for (uint32_t i = 0; i < c->count; i++) {
         raft_id id = c->members[i].id;
         enum peer_trouble what = out->leader_id != 0
@@ -200,11 +201,16 @@ static void describe_members(const struct member *me, struct api_node *out)
             alarm.diverged = replica_diverged(me->replica);
             out->learner = !(c->members[i].flags & (RAFT_VOTER | RAFT_VOTER_OLD));
         }
+        voters += (c->members[i].flags & RAFT_VOTER) != 0;
+        with_space += (c->members[i].flags & RAFT_VOTER) && !alarm.full;
         alarm.full |= replica_header(me->replica)->over_quota &&
                       id == (out->leader_id ? out->leader_id : me->id);
         if (alarm.full || alarm.diverged)
             out->alarms[out->alarm_count++] = alarm;
     }
+    out->lacks_space = replica_space(me->replica) != PEER_SPACE ||
+                       replica_header(me->replica)->over_quota ||
+                       (voters > 0 && with_space <= voters / 2);
 }
 
 /* etcd's alerts divide the size by the quota, and take its unused part for what a defragmentation would return. */

@@ -123,6 +123,10 @@ static void on_reply(struct sending *s, const struct http_result *result)
     const char *bulk_limit = http_result_header(result, PEER_BULK_HEADER);
     if (!bulk_limit || opt_parse_uint(bulk_limit, &m.bulk_limit) != 0)
         m.bulk_limit = 0;
+    const char *writes = http_result_header(result, PEER_FREE_HEADER);
+    const char *deletes = http_result_header(result, PEER_FREE_DELETES_HEADER);
+    m.free.known = writes && deletes && opt_parse_uint(writes, &m.free.writes) == 0 &&
+                   opt_parse_uint(deletes, &m.free.deletes) == 0;
     m.zone = http_result_header(result, PEER_ZONE_HEADER);
     if (!digest_equal(m.cluster, s->cluster))
         report(t, &s->asked, ERR_WRONG_CLUSTER, NULL);

@@ -63,8 +63,10 @@ size_t replica_take_entries(struct replica *replica, struct entry **batch, size_
         bytes += weight;
         replica->applying_bytes += weight;
         replica->applying++;
-        if (command_has_delete_limit(e))
+        if (command_has_delete_limit(e)) {
             replica->large_applying = replica->applying;
+            replica_bulk_applying(replica, e);
+        }
     }
     if (replica->read_count > 0 &&
         replica->read[replica->read_count - 1]->index <= replica->applying)

@@ -44,8 +44,10 @@ void replica_index_turn(struct replica *replica, uint64_t now_us)
         return;
     step = (struct command){.op = COMMAND_INDEX_STEP};
     bool fits = has_space(replica);
-    if (!fits)
-        replica_space_lacked(replica);
+    if (!fits) {
+        replica_space_lacked(replica, true);
+        replica_yield_for_space(replica, now_us);
+    }
     replica->index_step = fits ? replica_propose_own(replica, &step, now_us) : 0;
     replica->index_step_us =
         now_us + (replica->index_step == 0 ? replica->options.raft.heartbeat_interval_us : 0);

@@ -24,6 +24,12 @@ enum peer_space {
     PEER_SPACE_NONE,
 };
 
+/* The same in bytes, as in replica_disk_space. Members of earlier releases do not report it. */
+struct peer_free {
+    bool known;
+    uint64_t writes, deletes;
+};
+
 /* Whether a member is able to store entries and to lead. A header of its replies carries this, as
  * it does enum peer_space. */
 enum peer_condition {
@@ -76,6 +82,7 @@ struct peer_message {
         retained_index;    /* HEARTBEAT: the sender's replica_log_retained; also sent as a header */
     enum peer_space space; /* in replies */
     enum peer_condition condition; /* in replies */
+    struct peer_free free;         /* in replies, except those to appends */
     uint64_t bulk_limit;           /* in replies; see replica_bulk_limit */
     const char *zone; /* in replies that have been received; borrowed, and NULL if there is none */
     /* APPEND: an array of message.entry_count entries. The message owns the array and one

@@ -515,6 +515,7 @@ int replica_new(const struct replica_options *options, const struct replica_io *
     replica->wall_ms = start->wall_ms;
     replica->wall_read_us = start->now_us;
     replica->space = replica->delete_space = UINT64_MAX;
+    replica->margins.puts = replica->margins.awaited_puts = REPLICA_DELETE_RESERVE_BYTES;
     replica->applying = replica->applied = replica->checkpointed = start->applied;
     replica->cluster_time_ms = replica->cluster_base_ms = start->cluster_time_ms;
     replica_header_changed(replica, &start->header);

@@ -391,16 +391,30 @@ void replica_bulk_limit(struct replica *replica, raft_id id, uint64_t bytes);
 void replica_flush_busy(struct replica *replica, uint64_t now_us);
 /* Returns the disk space that this member reports to its peers. */
 enum peer_space replica_space(const struct replica *replica);
-/* Records that a write, a step of an index or a snapshot did not fit on a member's disk. A leader
- * then gives up the history that exists now, because the size of a history does not show how much
- * space its deleted and replaced values take. */
-void replica_space_lacked(struct replica *replica);
-/* Records the disk space that a peer has reported. */
+struct peer_free replica_free_space(const struct replica *replica); /* the same in bytes */
+/* How much of the space for deletes must remain after entries that do not delete. */
+struct replica_margins {
+    uint64_t puts;         /* on a follower that has no space for writes */
+    uint64_t awaited_puts; /* the same if the cluster cannot commit them without this member */
+    uint64_t logins;       /* and other changes of users; an administrator needs half of it */
+};
+void replica_set_margins(struct replica *replica, struct replica_margins margins);
+/* Returns the disk space that is reserved for the entries that are not applied yet. */
+uint64_t replica_reserved_space(const struct replica *replica);
+/* Returns the most that the flush of the bulk deletes in the write buffer needs according to their
+ * entries, or UINT64_MAX if those do not tell. `buffered` says whether the buffer has any. */
+uint64_t replica_bulk_charge(struct replica *replica, bool buffered);
+/* Called when a write is finally refused for lack of space. If only the leader's own disk was too
+ * small for it, this transfers leadership to a member with more space, and returns true. */
+bool replica_yield_for_space(struct replica *replica, uint64_t now_us);
+/* Record the disk space that a peer has reported. */
 void replica_peer_space(struct replica *replica, raft_id peer, enum peer_space space);
-/* Returns the disk space that a member reported last, or this node's own. */
+void replica_peer_free_space(struct replica *replica, raft_id peer, struct peer_free free_bytes);
+/* Returns the disk space that a member reported last, or this node's own. A leader forgets the report
+ * of a member that has been silent for long. */
 enum peer_space replica_space_of(const struct replica *replica, raft_id id);
-/* On a leader, returns true if a majority of the voters reports enough disk space, or if no peer
- * reports a lack of it. */
+/* On a leader, returns true if a majority of the voters reports enough disk space, or if no voter
+ * that responds reports a lack of it. */
 bool replica_others_have_space(const struct replica *replica, bool deletes);
 /* Sessions that the state machine says have expired; the leader puts them into the log. */
 void replica_sessions_expired(struct replica *replica, char (*ids)[COMMAND_CLIENT_BYTES + 1],

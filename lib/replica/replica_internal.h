@@ -98,6 +98,7 @@ struct replica_peer {
     struct replica_digests digests;
     enum peer_space space;
     enum peer_condition condition;
+    struct peer_free free;
     uint64_t bulk_limit;
     char zone[LIMIT_ZONE_BYTES + 1];
     uint32_t steady_rounds;    /* the examinations of zones.c that it has passed in a row */
@@ -131,12 +132,21 @@ TAILQ_HEAD(replica_read_batches, replica_read_batch);
 enum replica_install { INSTALL_NONE, INSTALL_DRAINING, INSTALL_SWITCHING };
 
 enum {
-    /* The part of the space for deletes that nothing else may use. */
-    REPLICA_DELETE_RESERVE_BYTES = 8 << 20,
+    REPLICA_DELETE_RESERVE_BYTES = 8 << 20, /* the margins for puts until replica_set_margins */
+    /* A measured delete is charged this many times the size that its delete limit allows. */
+    REPLICA_LIMIT_FACTOR = 4,
+};
+
+/* The space that entries take beyond their own size. Like that size, it counts REPLICA_COPIES times. */
+struct replica_charge {
+    uint64_t overflow; /* see struct growth */
+    uint64_t swept;    /* for range deletes and revocations */
+    uint64_t named;    /* for the pages of the keys that a single entry deletes by name */
+    bool measured;     /* `swept` is not the worst case, but what the leader has found */
 };
 
 struct replica_reservation {
-    struct growth growth;
+    struct replica_charge charge;
     raft_index until; /* the last entry of the group; 0 if there is none */
 };
 
@@ -234,6 +244,7 @@ struct replica {
     uint64_t answered_footprint;
     struct replica_reservation reservations[2]; /* the older and the newer group */
     uint64_t state_bytes, bulk_limit;
+    uint64_t bulk_charge; /* see replica_bulk_charge */
     /* Leader: the index of the last write with a delete limit that it has proposed. */
     raft_index large_index;
     /* When that write was handed to the state machine, and until when the next one must wait. */
@@ -293,7 +304,13 @@ struct replica {
     uint64_t space, delete_space; /* see replica_disk_space */
     /* The term in which an inherited tail was last refused: see takes_tail in space.c. */
     raft_term tail_refused;
+    struct replica_margins margins;
+    /* The last uncommitted entry that was refused for lack of space, and when that first happened. */
+    raft_index refused_index;
+    uint64_t refused_us;
+    uint64_t awaited_until_us; /* until then, the cluster is taken to need this member's disk */
     bool expects_space;
+    bool outgrown; /* since the last report, something did not fit here that would fit a majority */
     uint64_t disk_transfer_due_us; /* the earliest next transfer because of a full or unfit disk */
     bool timeout_now_sent;         /* see replica_timeout_now_sent */
     uint64_t next_stream;
@@ -387,6 +404,9 @@ bool replica_write_buffer_full(const struct replica *replica); /* no entries are
 /* Returns the memory taken by unapplied entries that no client waits for, beyond what the log
  * cache may hold anyway. */
 uint64_t replica_backlog(const struct replica *replica);
+/* Like replica_admits, for a command with that charge. */
+bool replica_admits_charge(struct replica *replica, struct command *command,
+                           struct replica_charge charge, struct replica_answer *a);
 uint64_t replica_writes_wake_us(const struct replica *replica);
 /* Proposes the batched writes, or as many as backpressure allows. */
 void replica_writes_propose(struct replica *replica, uint64_t now_us);
@@ -427,17 +447,31 @@ raft_index replica_retention_floor(const struct replica *replica);
 
 /* space.c */
 bool replica_has_space(const struct replica *replica, size_t bytes, bool deletes);
-struct growth replica_growth(const struct replica *replica, const struct command *command);
-void replica_reservation_add(struct replica *replica, struct growth growth, raft_index index);
+/* Returns the bytes for writes, or for deletes, that a majority of the voters has. */
+uint64_t replica_majority_space(const struct replica *replica, bool deletes);
+/* The same for decisions that cannot be undone: a member that is only restarting still counts. */
+uint64_t replica_lasting_space(const struct replica *replica);
+/* Records that a write or a step of an index did not fit on the leader's disk. Unless a majority has
+ * much more space, and if `trims` is set, the leader then gives up the history that exists now, because the
+ * size of a history does not show how much space its deleted and replaced values take. */
+void replica_space_lacked(struct replica *replica, bool trims);
+struct replica_charge replica_charge_of(const struct replica *replica,
+                                        const struct command *command);
+void replica_reservation_add(struct replica *replica, struct replica_charge charge,
+                             raft_index index);
+uint64_t replica_state_charge(const struct replica *replica); /* for deleting everything */
+/* Adds an entry with a delete limit to replica_bulk_charge. */
+void replica_bulk_applying(struct replica *replica, const struct entry *e);
 /* Releases the reservations of applied entries. */
 void replica_reservations_release(struct replica *replica);
 /* Returns the bytes that are reserved for the entries that are not applied yet, and for `more`. */
-uint64_t replica_reserved_bytes(const struct replica *replica, struct growth more);
-/* Returns true if a leader has the space for a command, including all reservations. */
-bool replica_reservation_fits(const struct replica *replica, const struct command *command);
+uint64_t replica_reserved_bytes(const struct replica *replica, struct replica_charge more);
+/* Returns true if a leader has the space for a command with that charge, and for all reservations. */
+bool replica_charge_fits(const struct replica *replica, const struct command *command,
+                         struct replica_charge charge);
 /* Returns true if a range delete or a revocation must wait, because its reservation would take the
  * space that other writes need. */
-bool replica_reservation_crowds_out(const struct replica *replica, const struct command *command);
+bool replica_reservation_crowds_out(const struct replica *replica, struct replica_charge charge);
 /* Returns true if this leader cannot commit its no-op because the other members lack the disk
  * space for the entries before it. */
 bool replica_tail_is_stuck(const struct replica *replica, uint64_t now_us);
@@ -485,9 +519,8 @@ bool replica_may_propose(const struct replica *replica); /* an entry of its own 
 
 /* delete_limit.c */
 /* Returns command.delete_limit for a command whose cluster time is set. A command that is marked as
- * a trial (kv/txn/trial.h) keeps that mark if it may visit many keys. */
-uint64_t replica_delete_limit(const struct replica *replica, const struct command *command,
-                              uint64_t now_us);
+ * a trial (kv/txn/trial.h) keeps that mark if it may visit many keys, and a measured one its limit. */
+uint64_t replica_delete_limit(const struct replica *replica, const struct command *command);
 void replica_large_applied(struct replica *replica, uint64_t now_us);
 
 /* apply_pace.c */

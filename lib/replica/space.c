@@ -5,7 +5,8 @@
  * A write needs its entry on the disks of a majority. Each member checks its own disk and
  * reports the result in its replies, so that a leader can immediately refuse a write that could
  * only time out. Writes that only delete may use more of the reserved space, because deleting is
- * how a full cluster recovers.
+ * how a full cluster recovers. Whatever the leader decides for all members follows the space that a
+ * majority has, so a full minority takes nothing from the others.
  *
  * A follower accepts no entry for which it lacks the space. It still votes and follows its
  * leader, and its state can still be flushed. It later receives the missing entries as a
@@ -13,6 +14,7 @@
  *
  * An inherited tail is the uncommitted entries of earlier terms in a new leader's log.
  */
+#include "lib/kv/txn/trial.h"
 #include "lib/replica/replica_internal.h"
 
 enum {
@@ -22,6 +24,10 @@ enum {
     /* A leader gives up its inherited tail when a voter without space has accepted nothing for
      * this many election timeouts. */
     REPLICA_STUCK_TIMEOUTS = 3,
+    /* The last report of a silent member expires after this many election timeouts. */
+    REPLICA_REPORT_TIMEOUTS = 20,
+    /* A majority has much more space than the leader if it has this much and a quarter more. */
+    REPLICA_AMPLE_BYTES = 48 << 20,
 };
 
 /* Returns true if this member has refused an inherited tail and no leader has committed anything
@@ -46,41 +52,87 @@ static bool has_space(enum peer_space space, bool deletes)
     return space == PEER_SPACE || (deletes && space == PEER_SPACE_DELETES);
 }
 
-/* Returns true if a majority of the voters with the flag `voter` responds and has space. A
- * member that has not yet had time to reply to a new leader is assumed to have the space that it
- * last reported. */
-static bool majority_has_space(const struct replica *replica, uint32_t voter, bool deletes)
+static const struct replica_peer *peer_of(const struct replica *replica, raft_id id)
 {
-    struct raft_progress_view views[RAFT_MEMBERS_MAX];
-    const struct raft_configuration *latest = raft_configuration_latest(replica->raft);
-    uint32_t view_count = raft_progress(replica->raft, views), voters = 0, able = 0;
-    for (uint32_t i = 0; i < latest->count; i++) {
-        raft_id id = latest->members[i].id;
-        enum peer_space space =
-            id == raft_self(replica->raft) ? replica_space(replica) : PEER_SPACE_NONE;
-        if (!(latest->members[i].flags & voter))
-            continue;
-        for (uint32_t k = 0; k < view_count; k++)
-            if (views[k].id == id &&
-                replica->now_us < views[k].awaited_us + replica->options.raft.election_timeout_us)
-                space = replica_space_of(replica, id);
-        voters++;
-        able += has_space(space, deletes);
-    }
-    return able > voters / 2;
+    for (uint32_t i = 0; i < replica->peer_count; i++)
+        if (replica->peer_ids[i] == id)
+            return &replica->peers[i];
+    return NULL;
 }
 
-/* If no member reports a lack of space, the write is attempted even if some members do not
- * respond. */
+/* A member that reports no figure is taken to have as much as this one, unless that is nothing. */
+static uint64_t bytes_of(const struct replica *replica, raft_id id, bool deletes)
+{
+    const struct replica_peer *p = peer_of(replica, id);
+    uint64_t own = deletes ? replica->delete_space : replica->space;
+    if (id == raft_self(replica->raft))
+        return has_space(replica_space(replica), deletes) ? own : 0;
+    if (p && !has_space(p->space, deletes))
+        return 0;
+    if (!p || !p->free.known)
+        return own > 0 ? own : UINT64_MAX;
+    uint64_t bytes = deletes ? p->free.deletes : p->free.writes;
+    return bytes > 0 ? bytes : 1; /* p->space may be newer */
+}
+
+/* A member that has not yet had time to reply to a new leader is not silent. */
+static bool is_silent(const struct replica *replica, const struct raft_progress_view *view,
+                      uint64_t timeouts)
+{
+    return view->id != raft_self(replica->raft) &&
+           replica->now_us >=
+               view->awaited_us + timeouts * replica->options.raft.election_timeout_us;
+}
+
+/* Returns the most that a majority of the voters with the flag `voter` has, leaving out those that
+ * have been silent for `timeouts`. If no majority is left, it is the least that any of the rest has. */
+static uint64_t quorum_space(const struct replica *replica, uint32_t voter, bool deletes,
+                             uint64_t timeouts)
+{
+    struct raft_progress_view views[RAFT_MEMBERS_MAX];
+    uint64_t sorted[RAFT_MEMBERS_MAX];
+    uint32_t view_count = raft_progress(replica->raft, views), voters = 0, count = 0;
+    for (uint32_t i = 0; i < view_count; i++) {
+        voters += (views[i].flags & voter) != 0;
+        if (!(views[i].flags & voter) || is_silent(replica, &views[i], timeouts))
+            continue;
+        uint64_t bytes = bytes_of(replica, views[i].id, deletes);
+        uint32_t at = count++;
+        for (; at > 0 && sorted[at - 1] < bytes; at--)
+            sorted[at] = sorted[at - 1];
+        sorted[at] = bytes;
+    }
+    return count == 0 ? UINT64_MAX : sorted[count > voters / 2 ? voters / 2 : count - 1];
+}
+
+static uint64_t majority_space(const struct replica *replica, bool deletes, uint64_t timeouts)
+{
+    if (raft_state(replica->raft) != RAFT_LEADER)
+        return bytes_of(replica, raft_self(replica->raft), deletes);
+    uint64_t bytes = quorum_space(replica, RAFT_VOTER, deletes, timeouts);
+    uint64_t before = raft_configuration_latest(replica->raft)->joint
+                          ? quorum_space(replica, RAFT_VOTER_OLD, deletes, timeouts)
+                          : bytes;
+    return before < bytes ? before : bytes;
+}
+
+uint64_t replica_majority_space(const struct replica *replica, bool deletes)
+{
+    return majority_space(replica, deletes, 1);
+}
+
+uint64_t replica_lasting_space(const struct replica *replica)
+{
+    return majority_space(replica, false, REPLICA_REPORT_TIMEOUTS);
+}
+
 bool replica_others_have_space(const struct replica *replica, bool deletes)
 {
-    const struct raft_configuration *latest = raft_configuration_latest(replica->raft);
     bool all = true;
     for (uint32_t i = 0; i < replica->peer_count; i++)
         all &= has_space(replica->peers[i].space, deletes);
     return all || raft_state(replica->raft) != RAFT_LEADER ||
-           (majority_has_space(replica, RAFT_VOTER, deletes) &&
-            (!latest->joint || majority_has_space(replica, RAFT_VOTER_OLD, deletes)));
+           replica_majority_space(replica, deletes) > 0;
 }
 
 bool replica_has_space(const struct replica *replica, size_t bytes, bool deletes)
@@ -89,9 +141,22 @@ bool replica_has_space(const struct replica *replica, size_t bytes, bool deletes
     return space > 0 && replica->pending_bytes + bytes <= space / REPLICA_COPIES;
 }
 
-void replica_space_lacked(struct replica *replica)
+static bool exceeds_own(const struct replica *replica, uint64_t bytes)
 {
-    replica->wanted_floor_bytes = replica->header.history_bytes;
+    return bytes > replica->space &&
+           bytes - replica->space > replica->space / 4 + REPLICA_AMPLE_BYTES;
+}
+
+void replica_space_lacked(struct replica *replica, bool trims)
+{
+    replica->outgrown = exceeds_own(replica, replica_lasting_space(replica));
+    if (trims && !replica->outgrown)
+        replica->wanted_floor_bytes = replica->header.history_bytes;
+}
+
+void replica_set_margins(struct replica *replica, struct replica_margins margins)
+{
+    replica->margins = margins;
 }
 
 /* ---- appends ---- */
@@ -105,30 +170,63 @@ static bool only_deletes(const struct replica *replica, const struct entry *e)
            (command.op != COMMAND_INDEX_STEP || replica->header.indexes_dropping > 0);
 }
 
-static struct growth entry_growth(const struct replica *replica, const struct entry *e)
+/* A leader does not ask a member without space for writes how much an entry may delete. Unless it has
+ * measured the delete, that member must therefore allow for the whole state. */
+static struct replica_charge entry_charge(const struct replica *replica, const struct entry *e)
 {
     struct command command;
     if (e->kind != RAFT_NORMAL || command_decode(slice_of(e->data, e->size), &command, NULL) != 0)
-        return (struct growth){0};
-    return replica_growth(replica, &command);
+        return (struct replica_charge){0};
+    struct replica_charge charge = replica_charge_of(replica, &command);
+    if (command.delete_limit > COMMAND_TRIAL && !charge.measured && replica->space == 0 &&
+        (charge.swept > 0 || command.op == COMMAND_TICK))
+        charge.swept = replica_state_charge(replica);
+    return charge;
+}
+
+/* An entry that is offered again after a while, and is still not committed, shows that no majority
+ * is left without this member. */
+static void note_refusal(struct replica *replica, const struct raft_message *m,
+                         const struct entry *e)
+{
+    uint64_t timeout_us = replica->options.raft.election_timeout_us;
+    if (e->index <= m->commit)
+        return;
+    if (replica->refused_index != e->index) {
+        replica->refused_index = e->index;
+        replica->refused_us = replica->now_us;
+    } else if (replica->now_us > replica->refused_us + timeout_us / 2) {
+        replica->awaited_until_us = replica->now_us + REPLICA_STARVED_TIMEOUTS * timeout_us;
+    }
 }
 
 /* Returns true if there is space for entry `e`. `ahead` is the size of the earlier entries that
  * are not applied yet. A put may use part of the space for deletes: the leader accepted it when
  * there seemed to be space, and refusing it would block the later deletes that free some.
- * Entries that the leader creates itself are small and always accepted. */
-static bool has_place(const struct replica *replica, const struct entry *e, struct growth growth,
-                      uint64_t ahead)
+ * Entries that the leader creates itself are small and always accepted.
+ *
+ * The leader has checked an entry against the space of a majority. If that includes this member,
+ * a worst case no longer counts, and a measured charge counts without its margin of safety. */
+static bool has_place(const struct replica *replica, const struct raft_message *m,
+                      const struct entry *e, struct replica_charge charge, uint64_t ahead)
 {
-    ahead += replica_reserved_bytes(replica, (struct growth){0});
+    bool awaited = e->index > m->commit && replica->now_us < replica->awaited_until_us;
+    uint64_t reserved = replica_reserved_bytes(replica, (struct replica_charge){0});
+    uint64_t margin = awaited ? replica->margins.awaited_puts : replica->margins.puts;
+    struct replica_charge deleted = {.swept = charge.swept, .named = charge.named};
+    if (awaited)
+        deleted = (struct replica_charge){.swept = charge.measured ? charge.swept / 2 : 0};
+    uint64_t with_deleted = replica_reserved_bytes(replica, deleted);
+    if (with_deleted > reserved && ahead + with_deleted > replica->delete_space / REPLICA_COPIES)
+        return false;
+    ahead += reserved;
     if (e->kind != RAFT_NORMAL || (replica->space > 0 && ahead <= replica->space / REPLICA_COPIES))
         return true;
     if (replica->delete_space > 0 && ahead <= replica->delete_space / REPLICA_COPIES &&
         only_deletes(replica, e))
         return true;
-    return replica->delete_space > REPLICA_DELETE_RESERVE_BYTES &&
-           ahead + e->size + growth.overflow_bytes <=
-               (replica->delete_space - REPLICA_DELETE_RESERVE_BYTES) / REPLICA_COPIES;
+    return replica->delete_space > margin &&
+           ahead + e->size + charge.overflow <= (replica->delete_space - margin) / REPLICA_COPIES;
 }
 
 /* Returns the size of the log after `index`. One step is subtracted, because the nearest mark
@@ -182,8 +280,9 @@ bool replica_space_trim_append(struct replica *replica, struct peer_message *m)
         if (e->index <= raft_snapshot_index(replica->raft) ||
             raft_term_at(replica->raft, e->index) == e->term)
             continue; /* the log already has it */
-        struct growth growth = entry_growth(replica, e);
-        if (!has_place(replica, e, growth, ahead)) {
+        struct replica_charge charge = entry_charge(replica, e);
+        if (!has_place(replica, &m->message, e, charge, ahead)) {
+            note_refusal(replica, &m->message, e);
             if (!must_come_first(replica, &m->message, e) || unwritten >= replica->space)
                 break;
             if (e->index > raft_last_index(replica->raft) &&
@@ -191,7 +290,7 @@ bool replica_space_trim_append(struct replica *replica, struct peer_message *m)
                 break;
             MARK(TAIL_TAKEN);
         }
-        replica_reservation_add(replica, growth, e->index);
+        replica_reservation_add(replica, charge, e->index);
         ahead += e->size;
         unwritten += e->size;
     }
@@ -208,15 +307,10 @@ bool replica_space_trim_append(struct replica *replica, struct peer_message *m)
  * is back. */
 static bool is_starved(const struct replica *replica, raft_id id)
 {
-    for (uint32_t i = 0; i < replica->peer_count; i++) {
-        if (replica->peer_ids[i] == id) {
-            return replica->peers[i].space != PEER_SPACE &&
-                   replica->now_us >
-                       replica->peers[i].no_space_since_us +
-                           REPLICA_STARVED_TIMEOUTS * replica->options.raft.election_timeout_us;
-        }
-    }
-    return false;
+    const struct replica_peer *p = peer_of(replica, id);
+    return p && p->space != PEER_SPACE &&
+           replica->now_us > p->no_space_since_us + REPLICA_STARVED_TIMEOUTS *
+                                                        replica->options.raft.election_timeout_us;
 }
 
 static void note_starved(struct replica *replica, struct replica_peer *p)
@@ -286,8 +380,8 @@ static bool may_succeed(const struct replica *replica, raft_id id)
 }
 
 /* Returns the voter with the highest match index among those that respond, are sound and report
- * `space`, or 0 if there is none. */
-static raft_id best_with_space(const struct replica *replica, enum peer_space space)
+ * `space` and at least `bytes` for writes, or 0 if there is none. */
+static raft_id best_with_space(const struct replica *replica, enum peer_space space, uint64_t bytes)
 {
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
     uint32_t count = raft_progress(replica->raft, views);
@@ -298,12 +392,30 @@ static raft_id best_with_space(const struct replica *replica, enum peer_space sp
             replica->now_us <
                 views[i].last_contact_us + replica->options.raft.election_timeout_us &&
             may_succeed(replica, views[i].id) && replica_space_of(replica, views[i].id) == space &&
+            bytes_of(replica, views[i].id, false) >= bytes &&
             (best == 0 || views[i].match > match)) {
             best = views[i].id;
             match = views[i].match;
         }
     }
     return best;
+}
+
+static bool hand_over(struct replica *replica, raft_id to, uint64_t now_us)
+{
+    if (to == 0 || now_us < replica->disk_transfer_due_us ||
+        replica_transfer(replica, to, now_us, NULL) != 0)
+        return false;
+    replica->disk_transfer_due_us =
+        now_us + REPLICA_DISK_TRANSFER_TIMEOUTS * replica->options.raft.election_timeout_us;
+    return true;
+}
+
+bool replica_yield_for_space(struct replica *replica, uint64_t now_us)
+{
+    uint64_t bytes = replica->outgrown ? replica_majority_space(replica, false) : 0;
+    return bytes < UINT64_MAX && exceeds_own(replica, bytes) &&
+           hand_over(replica, best_with_space(replica, PEER_SPACE, bytes), now_us);
 }
 
 /*
@@ -320,18 +432,15 @@ void replica_disk_space(struct replica *replica, uint64_t space, uint64_t delete
     replica_reservations_release(replica);
     replica->space = space;
     replica->delete_space = deletes > space ? deletes : space;
+    replica->outgrown = false;
     if (((space > 0 || replica->expects_space) && !replica_disk_unfit(replica, now_us)) ||
-        now_us < replica->disk_transfer_due_us || raft_state(replica->raft) != RAFT_LEADER)
+        raft_state(replica->raft) != RAFT_LEADER)
         return;
-    raft_id to = best_with_space(replica, PEER_SPACE);
+    raft_id to = best_with_space(replica, PEER_SPACE, 0);
     if (to == 0 && replica->delete_space == 0) /* that member can at least delete keys */
-        to = best_with_space(replica, PEER_SPACE_DELETES);
-    if (to == 0 || replica_transfer(replica, to, now_us, NULL) != 0)
-        return;
-    if (space > 0 && replica_flush_hangs(replica, now_us))
+        to = best_with_space(replica, PEER_SPACE_DELETES, 0);
+    if (hand_over(replica, to, now_us) && space > 0 && replica_flush_hangs(replica, now_us))
         MARK(FLUSH_HANGS);
-    replica->disk_transfer_due_us =
-        now_us + REPLICA_DISK_TRANSFER_TIMEOUTS * replica->options.raft.election_timeout_us;
 }
 
 void replica_expect_space(struct replica *replica, bool soon)
@@ -341,12 +450,29 @@ void replica_expect_space(struct replica *replica, bool soon)
 
 enum peer_space replica_space_of(const struct replica *replica, raft_id id)
 {
+    struct raft_progress_view views[RAFT_MEMBERS_MAX];
+    const struct replica_peer *p = peer_of(replica, id);
     if (id == raft_self(replica->raft))
         return replica_space(replica);
-    for (uint32_t i = 0; i < replica->peer_count; i++)
-        if (replica->peer_ids[i] == id)
-            return replica->peers[i].space;
-    return PEER_SPACE;
+    if (!p || p->space == PEER_SPACE)
+        return PEER_SPACE;
+    uint32_t count = raft_progress(replica->raft, views);
+    for (uint32_t i = 0; i < count; i++)
+        if (views[i].id == id && is_silent(replica, &views[i], REPLICA_REPORT_TIMEOUTS))
+            return PEER_SPACE;
+    return p->space;
+}
+
+struct peer_free replica_free_space(const struct replica *replica)
+{
+    return (struct peer_free){true, replica->space, replica->delete_space};
+}
+
+void replica_peer_free_space(struct replica *replica, raft_id peer, struct peer_free free_bytes)
+{
+    struct replica_peer *p = replica_peer(replica, peer, false);
+    if (p)
+        p->free = free_bytes;
 }
 
 void replica_peer_space(struct replica *replica, raft_id peer, enum peer_space space)

@@ -91,15 +91,14 @@ void replica_ticks_begin(struct replica *replica)
 }
 
 /* A value that was replaced or deleted takes disk space until it leaves the history. The history
- * therefore gives way to new writes. */
+ * therefore gives way to new writes, but only if a majority needs the space. */
 static uint64_t affordable_bytes(const struct replica *replica, uint64_t wanted, unsigned parts)
 {
-    bool short_of_space = replica_space(replica) != PEER_SPACE ||
-                          replica->header.floor_bytes < replica->wanted_floor_bytes ||
-                          !replica_others_have_space(replica, false);
+    uint64_t space = replica_lasting_space(replica);
     uint64_t bytes = replica->header.history_bytes - replica->header.floor_bytes;
-    uint64_t share = replica->space / parts + bytes / parts;
-    return short_of_space ? 0 : sooner(wanted, share);
+    if (space == 0 || replica->header.floor_bytes < replica->wanted_floor_bytes)
+        return 0;
+    return sooner(wanted, space / parts + bytes / parts);
 }
 
 uint64_t replica_standby_bytes(const struct replica *replica)
@@ -107,14 +106,8 @@ uint64_t replica_standby_bytes(const struct replica *replica)
     return affordable_bytes(replica, replica->options.standby_bytes, LIMIT_HISTORY_SHARE);
 }
 
-/* The history also gives way to a single member that is short of space. What a standby lacks does
- * not, because writes go on without that member, whereas the mirror would be broken for good. */
 static uint64_t history_bytes(const struct replica *replica)
 {
-    for (uint32_t i = 0; i < replica->peer_count; i++)
-        if (replica->peers[i].space != PEER_SPACE &&
-            replica_address(replica, replica->peers[i].id) != NULL)
-            return 0;
     return affordable_bytes(replica, replica->options.history_bytes,
                             replica->options.follows_compaction ? COMPACTED_HISTORY_SHARE
                                                                 : LIMIT_HISTORY_SHARE);

@@ -42,7 +42,7 @@ static enum replica_route refuse(struct replica *replica, struct replica_answer 
 
 static enum replica_route refuse_for_space(struct replica *replica, struct replica_answer *a)
 {
-    replica_space_lacked(replica);
+    replica_space_lacked(replica, true);
     return refuse(replica, a, ERR_DISK_FULL, "the leader's disk is nearly full");
 }
 
@@ -131,7 +131,25 @@ static bool has_right(struct replica *replica, const struct command *command,
     return false;
 }
 
+/* Logins may use most of the space for deletes, because nobody could delete without one. */
+static bool leaves_space_for_deletes(const struct replica *replica, const struct command *command)
+{
+    struct auth_change change;
+    if (command->op != COMMAND_TXN || !auth_change_of(command->steps, &change))
+        return true;
+    bool is_admin = change.action == AUTH_LOGIN && replica->auth &&
+                    auth_check(replica->auth, command->who, AUTH_ADMIN) == 0;
+    uint64_t margin = replica->margins.logins / (is_admin ? 2 : 1);
+    return replica->delete_space >= margin && replica_majority_space(replica, true) >= margin;
+}
+
 bool replica_admits(struct replica *replica, struct command *command, struct replica_answer *a)
+{
+    return replica_admits_charge(replica, command, replica_charge_of(replica, command), a);
+}
+
+bool replica_admits_charge(struct replica *replica, struct command *command,
+                           struct replica_charge charge, struct replica_answer *a)
 {
     bool is_local = command->op == COMMAND_MIRROR || command->op == COMMAND_PREFER ||
                     command->op == COMMAND_STAGE;
@@ -146,11 +164,15 @@ bool replica_admits(struct replica *replica, struct command *command, struct rep
         refuse(replica, a, ERR_DISK_FULL, "the data exceeds --quota-backend-bytes");
         return false;
     }
-    if (replica_reservation_crowds_out(replica, command)) {
+    if (!leaves_space_for_deletes(replica, command)) {
+        refuse(replica, a, ERR_DISK_FULL, "the disk space that is left is kept for deletes");
+        return false;
+    }
+    if (replica_reservation_crowds_out(replica, charge)) {
         refuse(replica, a, ERR_OVERLOADED, "too many range deletes and revocations are pending");
         return false;
     }
-    if (!replica_reservation_fits(replica, command)) {
+    if (!replica_charge_fits(replica, command, charge)) {
         refuse_for_space(replica, a);
         return false;
     }
@@ -229,7 +251,7 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
     if (command->op != COMMAND_MIRROR || command->wall_ms == 0) /* see mirror_plan_promotion */
         command->wall_ms = wall_ms_at(replica, now_us);
     command->cluster_time_ms = replica_cluster_time_ms(replica, now_us);
-    command->delete_limit = replica_delete_limit(replica, command, now_us);
+    command->delete_limit = replica_delete_limit(replica, command);
     r->entry = command_entry(replica, command);
     r->plain = command->op == COMMAND_PUT && command->condition == CONDITION_NONE &&
                command->client.len == 0 && rules_settled(replica) &&
@@ -252,7 +274,7 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
         TAILQ_INSERT_TAIL(&replica->write_batch, r, link);
     }
     replica->write_batch_count++;
-    replica_reservation_add(replica, replica_growth(replica, command),
+    replica_reservation_add(replica, replica_charge_of(replica, command),
                             raft_last_index(replica->raft) + replica->write_batch_count);
 }
 
@@ -508,7 +530,7 @@ raft_index replica_propose_own(struct replica *replica, struct command *command,
     struct raft_event event = {.type = RAFT_PROPOSE, .now_us = now_us, .propose.count = 1};
     command->wall_ms = wall_ms_ahead_of_batch(replica, now_us);
     command->cluster_time_ms = replica_cluster_time_ms(replica, now_us);
-    command->delete_limit = replica_delete_limit(replica, command, now_us);
+    command->delete_limit = replica_delete_limit(replica, command);
     struct entry *e = command_entry(replica, command);
     raft_index index = replica_step(replica, &event, &e, 1) == 0 ? e->index : 0;
     entry_unref(e);

@@ -4,8 +4,10 @@
 
 #include "lib/api/steps.h"
 #include "lib/base/clock.h"
+#include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/kv/txn/trial.h"
+#include "lib/replica/delete_limit.h"
 #include "lib/server/lease/renewal_groups_internal.h"
 #include "lib/server/txn/turns_internal.h"
 
@@ -106,18 +108,55 @@ static void refuse(struct server *s, struct api_call *call, const struct replica
         server_fail_here(s, call, &e);
 }
 
-void kv_write_in_turn(struct server *s, struct api_call *call, enum turn_kind kind,
-                      uint64_t deadline_us)
+/* etcd's clients recognize the error by its exact text, so they find the advice only in the log. */
+static void advise_on_delete(const struct delete_cost *cost, struct replica_answer *a)
 {
+    snprintf(a->message, sizeof(a->message),
+             "the delete needs %" PRIu64 " MiB of disk space while it is written; delete narrower "
+             "ranges one after another, or free that much",
+             (cost->bytes >> 20) + 1);
+    log_warn("delete refused", "what=\"%s\"", a->message);
+}
+
+/* Returns true if the write waits for space. Otherwise it completes the refusal. */
+static bool awaits_space(struct server *s, const struct turn *turn, const struct command *command,
+                         const struct delete_cost *cost, struct replica_answer *refusal)
+{
+    uint64_t bytes = command_encoded_bytes(command) + (cost ? cost->bytes / REPLICA_COPIES : 0);
+    if (turns_await_space(s->turns, turn, bytes, command_need(command) != COMMAND_ADDS))
+        return true;
+    if (replica_yield_for_space(member_replica(s->member), clock_now_us())) {
+        refusal->code = ERR_NO_LEADER;
+        snprintf(refusal->message, sizeof(refusal->message),
+                 "leadership is being transferred to a member with more disk space");
+    } else if (cost && (command_need(command) != COMMAND_ADDS || refusal->message[0] == 0)) {
+        advise_on_delete(cost, refusal);
+    }
+    return false;
+}
+
+void kv_write_in_turn(struct server *s, const struct turn *turn, const struct delete_cost *cost)
+{
+    struct api_call *call = turn->call;
     struct replica *replica = member_replica(s->member);
     struct command command = command_of(&call->request);
     struct replica_answer refusal;
     raft_id leader = 0;
-    size_t bytes = command_encoded_bytes(&command);
     enum command_need need = command_need(&command);
-    enum replica_route route =
-        replica_route_write(replica, bytes, need, call->request.caller.member, &leader, &refusal);
-    if (route == REPLICA_HERE && !replica_admits(replica, &command, &refusal))
+    enum replica_route route = replica_route_write(replica, command_encoded_bytes(&command), need,
+                                                   call->request.caller.member, &leader, &refusal);
+    /* The replica decides which delete limit the entry gets. */
+    command.delete_limit = 0;
+    if (route == REPLICA_HERE && !cost && turn->kind != TURN_NONE &&
+        replica_wants_cost(replica, &command, turn->kind == TURN_LARGE)) {
+        if (turn->kind == TURN_LARGE)
+            turns_measure(s->turns, turn);
+        else
+            kv_write_submit(s, call, TURN_LARGE, turn->deadline_us);
+        return;
+    }
+    if (route == REPLICA_HERE && !(cost ? replica_admits_cost(replica, &command, cost, &refusal)
+                                        : replica_admits(replica, &command, &refusal)))
         route = REPLICA_REFUSE;
     uint64_t served_revision = 0;
     if (route == REPLICA_HERE && shards_admit_write(s, &command, &served_revision) != 0) {
@@ -125,15 +164,15 @@ void kv_write_in_turn(struct server *s, struct api_call *call, enum turn_kind ki
         route = REPLICA_REFUSE;
     }
     if (route == REPLICA_REFUSE && refusal.code == ERR_DISK_FULL &&
-        turns_await_space(s->turns, call, kind, deadline_us, bytes))
+        awaits_space(s, turn, &command, cost, &refusal))
         return;
     if (route == REPLICA_HERE && need == COMMAND_ADDS)
         member_found_space(s->member);
-    /* The replica decides which delete limit the entry gets. */
-    command.delete_limit = kind == TURN_LARGE ? 0 : COMMAND_TRIAL;
+    if (turn->kind != TURN_LARGE)
+        command.delete_limit = COMMAND_TRIAL;
     switch (route) {
     case REPLICA_HERE:
-        propose(proposal_new(s, call, kind, deadline_us), &command, served_revision);
+        propose(proposal_new(s, call, turn->kind, turn->deadline_us), &command, served_revision);
         break;
     case REPLICA_FORWARD: send_to_leader(s, call, leader); break;
     case REPLICA_REFUSE: refuse(s, call, &refusal); break;
@@ -144,7 +183,7 @@ void kv_write_submit(struct server *s, struct api_call *call, enum turn_kind kin
                      uint64_t deadline_us)
 {
     if (kind == TURN_NONE || !turns_hold(s->turns, call, kind, deadline_us))
-        kv_write_in_turn(s, call, kind, deadline_us);
+        kv_write_in_turn(s, &(struct turn){call, kind, deadline_us}, NULL);
 }
 
 void kv_write(struct server *s, struct api_call *call)

@@ -52,6 +52,11 @@ int data_dir_ballast_make(struct data_dir *d, uint64_t bytes)
     return code;
 }
 
+uint64_t data_dir_ballast_bytes(const struct data_dir *d)
+{
+    return data_dir_file_bytes(d, name);
+}
+
 bool data_dir_ballast_drop(struct data_dir *d)
 {
     char *second = beside_log(d);

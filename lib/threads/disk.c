@@ -39,7 +39,8 @@ struct disk {
     struct faults *faults;
     struct worker *worker;
     atomic_bool stopping, scarce;
-    pthread_mutex_t mutex; /* protects `stats` and `uncut` */
+    atomic_uint segment_bytes; /* 0: the default */
+    pthread_mutex_t mutex;     /* protects `stats` and `uncut` */
     struct disk_stats stats;
     struct disk_compact uncut; /* a compaction that is requested but not done; index 0: none */
     uint64_t quota_us;         /* when the quota was last checked */
@@ -361,8 +362,11 @@ static bool disk_batch(void *self, struct work_list *list)
     else if (idle && gives_space(d))
         code = give_space(d, &err);
     ask_quota(d);
+    uint32_t segment_bytes = atomic_load(&d->segment_bytes);
     if (code == 0)
-        code = log_store_tidy(d->store, log_segment_bytes_default, atomic_load(&d->scarce), &err);
+        code =
+            log_store_tidy(d->store, segment_bytes > 0 ? segment_bytes : log_segment_bytes_default,
+                           atomic_load(&d->scarce), &err);
     log_store_stats(d->store, &stats);
     if (code != 0 && code != ERR_DISK_FULL)
         d->fatal(d->argument, &err);
@@ -407,6 +411,11 @@ struct worker *disk_worker(struct disk *d)
 void disk_scarce(struct disk *d, bool scarce)
 {
     atomic_store(&d->scarce, scarce);
+}
+
+void disk_segment_bytes(struct disk *d, uint32_t bytes)
+{
+    atomic_store(&d->segment_bytes, bytes);
 }
 
 void disk_stats(struct disk *d, struct disk_stats *out)

@@ -206,8 +206,11 @@ deleted_values() { # NODE COUNT
     deleted_values node1 240
     wal_is_small() { [ "$(stat -c %s "$small/data/kv.1.db-wal")" -lt 1000000 ]; }
     wait_until "$E2E_WAIT_SECONDS" wal_is_small
-    fallocate -l "$(($(free_mib) - 76))M" "$small/others"
-    measured() { [ "$(metric_of node1 raftkv_disk_free_bytes)" -lt 100000000 ]; }
+    measured() { # the log gives way meanwhile
+        (($(free_mib) <= 76)) || fallocate -l "$(($(free_mib) - 76))M" "$(mktemp -p "$small")"
+        [ "$(metric_of node1 raftkv_disk_free_bytes)" -le $((76 << 20)) ] &&
+            [ "$(du -cm "$small"/data/raft.db* | awk 'END { print $1 }')" -le 10 ]
+    }
     wait_until "$E2E_WAIT_SECONDS" measured
     put node1 small x
     head -c 7000000 /dev/zero >"$BATS_TEST_TMPDIR/large"
@@ -269,7 +272,7 @@ deleted_values() { # NODE COUNT
         prepare_node "$name"
         list=$list,$name=$(url_of "$name")
     done
-    start_node node1 --cluster "${list#,}" --election-timeout 3s --data-dir "$small/data"
+    start_node node1 --cluster "${list#,}" --election-timeout 3s --data-dir "$small/data" --history-size 32MiB
     start_node node2 --cluster "${list#,}" --election-timeout 3s
     start_node node3 --cluster "${list#,}" --election-timeout 3s
     wait_ready
@@ -282,7 +285,7 @@ deleted_values() { # NODE COUNT
 }
 
 # bats test_tags=long
-@test "deleted values give way to a snapshot for a follower that has space for writes" {
+@test "a follower without space for a snapshot gets one when deleted values have left the history" {
     local name list=''
     small_disk 120
     for name in node1 node2 node3; do
@@ -290,7 +293,8 @@ deleted_values() { # NODE COUNT
         list=$list,$name=$(url_of "$name")
     done
     for name in node1 node2; do
-        start_node "$name" --cluster "${list#,}" --election-timeout 2s --history-size 1MiB --trailing-entries 1
+        start_node "$name" --cluster "${list#,}" --election-timeout 2s --history-size 1MiB --trailing-entries 1 \
+            --history-time 20s
     done
     start_node node3 --cluster "${list#,}" --election-timeout 2s --data-dir "$small/data"
     wait_ready
@@ -392,8 +396,8 @@ all_flushed() {
         prepare_node "$name"
         list=$list,$name=$(url_of "$name")
     done
-    start_node node1 --cluster "${list#,}" --election-timeout 2s
-    start_node node2 --cluster "${list#,}" --election-timeout 2s
+    start_node node1 --cluster "${list#,}" --election-timeout 2s --history-time 5s
+    start_node node2 --cluster "${list#,}" --election-timeout 2s --history-time 5s
     start_node node3 --cluster "${list#,}" --election-timeout 2s --data-dir "$small/data"
     wait_ready
     # As a leader it would refuse writes before it hands over.

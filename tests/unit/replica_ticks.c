@@ -70,12 +70,13 @@ static void sweeps_are_charged(void)
     snprintf(revoke, sizeof(revoke), "revoke lease=%llu",
              (unsigned long long)run(r, 1, "grant ttl=20000").version);
     replica_state_bytes(rig_replica(r, 1), 1 << 30);
-    replica_disk_space(rig_replica(r, 1), 1, 7 << 20, r->now_us);
-    CHECK_EQ(submit(r, 1, revoke)->answer.code, ERR_DISK_FULL);
-    replica_disk_space(rig_replica(r, 1), 1, 8 << 20, r->now_us);
-    CHECK_EQ(submit(r, 1, revoke)->answers, 0); /* it does not fit, but is alone */
-    CHECK_EQ(submit(r, 1, revoke)->answer.code, ERR_DISK_FULL);
+    replica_disk_space(rig_replica(r, 1), 1, 26 << 20, r->now_us);
+    CHECK_EQ(submit(r, 1, revoke)->answer.code, ERR_DISK_FULL); /* it must be measured */
+    replica_disk_space(rig_replica(r, 1), 1, 28 << 20, r->now_us);
+    CHECK_EQ(submit(r, 1, revoke)->answers, 0);
+    CHECK_EQ(submit(r, 1, revoke)->answer.code, ERR_OVERLOADED);
     CHECK_EQ(run(r, 1, renew).status, 0);
+    replica_disk_space(rig_replica(r, 1), 1, 28 << 20, r->now_us);
     CHECK_EQ(submit(r, 1, revoke)->answers, 0); /* the first one is applied */
     replica_state_bytes(rig_replica(r, 1), 1 << 20);
     CHECK_EQ(submit(r, 1, revoke)->answers, 0); /* a small state has little to delete */
@@ -149,6 +150,9 @@ static void history_is_trimmed(void)
     CHECK_EQ(header_of(r, 1)->floor, first);
     replica_peer_space(rig_replica(r, 1), 3, PEER_SPACE_DELETES);
     rig_run(r, 2 * SECOND);
+    CHECK_EQ(header_of(r, 1)->floor, first);
+    replica_peer_space(rig_replica(r, 1), 2, PEER_SPACE_DELETES);
+    rig_run(r, 2 * SECOND);
     CHECK_EQ(header_of(r, 1)->floor, second);
     rig_free(r);
 }
@@ -196,7 +200,7 @@ static void standby_keeps_its_history(void)
     kv_version lacked = run(r, 1, "set a 2").version;
     replica_peer_space(rig_replica(r, 1), 3, PEER_SPACE_DELETES);
     rig_run(r, 3 * SECOND);
-    CHECK_EQ(header_of(r, 1)->floor, copied);
+    CHECK(header_of(r, 1)->floor < copied);
     replica_peer_space(rig_replica(r, 1), 2, PEER_SPACE_DELETES);
     rig_run(r, 3 * SECOND);
     CHECK_EQ(header_of(r, 1)->floor, lacked);
@@ -290,8 +294,8 @@ static const struct test_case cases[] = {
     {"a lease ends just after its TTL, with few ticks", lease_ends_on_time},
     {"an election neither resets nor ends a lease", election_keeps_the_time},
     {"a lease ends even if no term lasts a tenth of its TTL", short_terms_add_up},
-    {"the history is trimmed by age, and when disk space is short", history_is_trimmed},
     {"a history of many seconds is trimmed without long pauses", old_history_goes_without_pauses},
+    {"the history is trimmed by age, and when a majority lacks space", history_is_trimmed},
     {"what a standby lacks is kept until a majority is short of space", standby_keeps_its_history},
     {"the history gives way to work that does not fit, and is kept again afterwards",
      history_gives_way},

@@ -34,7 +34,7 @@ struct turns {
     struct waiters queues[TURN_NONE], for_space;
     unsigned awaiting_space;
     uint64_t space_retry_us; /* when `space_timer` is due; 0: it is not set */
-    bool stopped;
+    bool stopped, measuring;
     unsigned waiting, forwarded; /* the latter counts only large ones */
     uint64_t expiry_us;          /* no waiter has an earlier last_us */
     unsigned window, scans;
@@ -61,7 +61,7 @@ static bool is_open(struct turns *t, enum turn_kind kind)
     if (raft_state(replica_raft(replica)) != RAFT_LEADER)
         return true;
     if (kind == TURN_LARGE)
-        return replica_admits_large(replica, clock_now_us());
+        return !t->measuring && replica_admits_large(replica, clock_now_us());
     if (replica_applied_index(replica) >= t->abandoned_index ||
         raft_last_index(replica_raft(replica)) < t->abandoned_index) {
         t->abandoned = 0;
@@ -107,7 +107,7 @@ static void release(struct turns *t, enum turn_kind kind)
         if (taken.call->responder->gone(taken.call))
             kv_write_refuse(t->server, taken.call, ERR_TIMEOUT, "the client has disconnected");
         else
-            kv_write_in_turn(t->server, taken.call, kind, taken.deadline_us);
+            kv_write_in_turn(t->server, &(struct turn){taken.call, kind, taken.deadline_us}, NULL);
     }
 }
 
@@ -169,17 +169,17 @@ static void retry_for_space(void *turns)
     }
 }
 
-bool turns_await_space(struct turns *t, struct api_call *call, enum turn_kind kind,
-                       uint64_t deadline_us, size_t bytes)
+bool turns_await_space(struct turns *t, const struct turn *turn, uint64_t bytes, bool deletes)
 {
-    uint64_t now_us = clock_now_us();
+    struct member *member = t->server->member;
+    uint64_t now_us = clock_now_us(), since_us = turn->call->request.received_us;
     if (t->stopped || t->awaiting_space == MEMBER_PENDING_WRITES ||
-        now_us + SPACE_POLL_US > call->request.received_us / 4 + deadline_us / 4 * 3 ||
-        replica_header(member_replica(t->server->member))->over_quota ||
-        !member_awaits_space(t->server->member, bytes, call->request.received_us, now_us))
+        now_us + SPACE_POLL_US > since_us / 4 + turn->deadline_us / 4 * 3 ||
+        (!deletes && replica_header(member_replica(member))->over_quota) ||
+        !member_awaits_space(member, bytes, deletes, since_us, now_us))
         return false;
     struct waiter *w = mem_alloc(sizeof(*w));
-    *w = (struct waiter){.call = call, .kind = kind, .deadline_us = deadline_us};
+    *w = (struct waiter){.call = turn->call, .kind = turn->kind, .deadline_us = turn->deadline_us};
     TAILQ_INSERT_TAIL(&t->for_space, w, link);
     t->awaiting_space++;
     if (t->space_retry_us == 0) {
@@ -187,6 +187,43 @@ bool turns_await_space(struct turns *t, struct api_call *call, enum turn_kind ki
         loop_timer_at(t->space_timer, t->space_retry_us);
     }
     return true;
+}
+
+struct measurement {
+    struct inner_call inner; /* must be the first field */
+    struct turn turn;
+    struct delete_cost cost;
+};
+
+static void measured(void *server, struct api_call *inner, struct api_response *read)
+{
+    struct server *s = server;
+    struct measurement *m = (struct measurement *)inner;
+    s->turns->measuring = false;
+    if (s->turns->stopped || !member_replica(s->member))
+        kv_write_refuse(s, m->turn.call, ERR_SHUTTING_DOWN, "this node is shutting down");
+    else if (read->error)
+        kv_write_refuse(s, m->turn.call, read->error->code, read->error->message);
+    else
+        kv_write_in_turn(s, &m->turn, &m->cost);
+    mem_free(m);
+}
+
+void turns_measure(struct turns *t, const struct turn *turn)
+{
+    struct measurement *m = mem_zalloc(sizeof(*m));
+    uint64_t now_us = clock_now_us();
+    if (now_us >= turn->deadline_us) {
+        mem_free(m);
+        kv_write_refuse(t->server, turn->call, ERR_OVERLOADED, TRIAL_BUSY);
+        return;
+    }
+    m->turn = *turn;
+    t->measuring = true;
+    inner_call_init(&m->inner, t->server, turn->call, API_COMMAND, measured);
+    m->inner.call.request.timeout_ms = (turn->deadline_us - now_us) / 1000 + 1;
+    txn_measure_submit(t->server, &m->inner.call, turn->call->request.command.command->steps,
+                       &m->cost);
 }
 
 void turns_scan_begins(struct turns *t)

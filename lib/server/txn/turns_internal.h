@@ -6,12 +6,19 @@
 #ifndef RAFTKV_SERVER_TURNS_INTERNAL_H
 #define RAFTKV_SERVER_TURNS_INTERNAL_H
 
+#include "lib/kv/txn/delete_cost.h"
 #include "lib/server/server_internal.h"
 
 enum turn_kind {
     TURN_SCAN,  /* it has a range or revokes a lease; as many run as are applied without delay */
-    TURN_LARGE, /* its trial has failed (kv/txn/trial.h); one runs at a time */
+    TURN_LARGE, /* its trial has failed (kv/txn/trial.h), or it is measured; one runs at a time */
     TURN_NONE,
+};
+
+struct turn {
+    struct api_call *call;
+    enum turn_kind kind;
+    uint64_t deadline_us;
 };
 
 struct turns *turns_new(struct server *s);
@@ -22,12 +29,16 @@ enum turn_kind turn_kind_of(const struct api_request *q);
 /* Returns false if the write may be proposed now. Otherwise it has taken the call, and either passes it to
  * kv_write_in_turn later or refuses it before the deadline. */
 bool turns_hold(struct turns *t, struct api_call *call, enum turn_kind kind, uint64_t deadline_us);
-void kv_write_in_turn(struct server *s, struct api_call *call, enum turn_kind kind,
-                      uint64_t deadline_us);
+/* `cost` is NULL unless the write has been measured. */
+void kv_write_in_turn(struct server *s, const struct turn *turn, const struct delete_cost *cost);
+/* Measures the deletes of a large write that has its turn, and passes it to kv_write_in_turn again. */
+void turns_measure(struct turns *t, const struct turn *turn);
 /* For a write of that size which has been refused for lack of space. Returns true if it has taken the call, to
  * pass it to kv_write_submit soon. */
-bool turns_await_space(struct turns *t, struct api_call *call, enum turn_kind kind,
-                       uint64_t deadline_us, size_t bytes);
+bool turns_await_space(struct turns *t, const struct turn *turn, uint64_t bytes, bool deletes);
+/* Measures the deletes of `steps` for `inner`, which has been initialized as a read. */
+void txn_measure_submit(struct server *s, struct api_call *inner, struct slice steps,
+                        struct delete_cost *out);
 void kv_write_submit(struct server *s, struct api_call *call, enum turn_kind kind,
                      uint64_t deadline_us);
 

@@ -11,6 +11,7 @@ enum { RESULTS_TIMEOUT_MIN_MS = 50 };
 struct txn_query {
     struct apply_result result;
     struct buf steps;
+    struct delete_cost cost, *cost_out; /* the latter is written on the event loop */
 };
 
 static struct txn_query *query_new(struct slice steps)
@@ -87,6 +88,33 @@ void txn_read_submit(struct server *s, struct api_call *call)
     static const struct read_kind kind = {evaluate_txn, respond, query_free, .needs_upgrade = true,
                                           .touches = touches};
     kv_read_submit(s, call, &kind, query_new(call->request.command.command->steps));
+}
+
+/* ---- the cost of a transaction's deletes ---- */
+
+static int evaluate_cost(struct kv_read *r, struct state *state, struct err *err)
+{
+    struct txn_query *query = r->query;
+    return delete_cost_measure(state, slice_of(query->steps.data, query->steps.len), &query->cost,
+                               err);
+}
+
+static void respond_cost(struct kv_read *r, struct api_response *response)
+{
+    const struct txn_query *query = r->query;
+    *query->cost_out = query->cost;
+    respond(r, response);
+}
+
+void txn_measure_submit(struct server *s, struct api_call *inner, struct slice steps,
+                        struct delete_cost *out)
+{
+    static const struct read_kind kind = {evaluate_cost, respond_cost, .release = query_free};
+    struct txn_query *query = query_new(steps);
+    query->cost_out = out;
+    inner->request.command.counted_as = API_COMMAND;
+    inner->request.read.consistency = API_STALE; /* the leader allows for its pending writes */
+    kv_read_submit(s, inner, &kind, query);
 }
 
 /* ---- the results of a transaction that was applied ---- */

@@ -112,8 +112,8 @@ static const char *excess_of(const struct txn_step *step)
                "dropped";
     if (step->kind == TXN_CLEAR || step->kind == TXN_NESTED) {
         return "one write may delete 4,000,000 keys (fewer with long names, leases or indexes; "
-               "10,000 in format 3 or if disk space is short) and return 30 MiB; 'raftkv-ctl "
-               "delete --prefix' deletes more in several steps";
+               "10,000 in format 3) and return 30 MiB; delete narrower ranges, as 'raftkv-ctl "
+               "delete --prefix' does";
     }
     if (writes && step->flags != 0)
         return "the transaction keeps or returns too many values, or " INDEX_ROWS_EXCESS;

@@ -133,9 +133,11 @@ static int roll(struct log_store *s, struct err *err)
 
 /* Small commits write the same few pages again and again, and a checkpoint lets them reuse the WAL for little work.
  * After large ones it would only write each entry a second time. */
-static bool checkpoint_pays(const struct log_store *s, bool scarce)
+static bool checkpoint_pays(const struct log_store *s, uint64_t segment_bytes, bool scarce)
 {
-    return s->wal_frames > CHECKPOINT_FRAMES &&
+    bool outgrows =
+        !s->segments.enabled && (uint64_t)s->wal_frames * LOG_PAGE_BYTES > segment_bytes;
+    return (s->wal_frames > CHECKPOINT_FRAMES || outgrows) &&
            (scarce || !s->segments.enabled ||
             2 * s->wal_entry_bytes < (uint64_t)s->wal_frames * LOG_PAGE_BYTES);
 }
@@ -157,7 +159,7 @@ int log_store_tidy(struct log_store *s, uint64_t segment_bytes, bool scarce, str
         scarce = code == ERR_DISK_FULL && s->db; /* the present file can still be written */
         code = scarce ? 0 : code;
     }
-    if (code == 0 && checkpoint_pays(s, scarce))
+    if (code == 0 && checkpoint_pays(s, segment_bytes, scarce))
         return log_store_checkpoint(s, &done, err);
     return code ? log_store_failed(s, code) : 0;
 }

@@ -68,6 +68,7 @@ uint64_t data_dir_disk_bytes(const struct data_dir *d); /* size of the file syst
  * on a full disk, and returns whether it existed. */
 int data_dir_ballast_make(struct data_dir *d, uint64_t bytes);
 bool data_dir_ballast_drop(struct data_dir *d);
+uint64_t data_dir_ballast_bytes(const struct data_dir *d); /* 0 if there is no such file */
 
 /* ---- the log store ---- */
 

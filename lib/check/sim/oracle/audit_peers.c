@@ -303,10 +303,10 @@ bool audit_others_lack_space(const struct sim_node *n, bool deletes, bool for_ce
     if (__builtin_popcount(able) == (int)n->sim->node_count)
         return false;
     for (raft_id id = 1; id <= n->sim->node_count; id++) {
-        if (for_certain && !is_counted(n, id))
+        bool silent = id != n->id && sim_clock(n) >= n->witness.peers[id].heard_us + n->election_us;
+        if (for_certain && (silent || !is_counted(n, id))) /* its report no longer counts */
             able |= witness_bit(id);
-        if (!for_certain && id != n->id &&
-            sim_clock(n) >= n->witness.peers[id].heard_us + n->election_us)
+        if (!for_certain && silent)
             able &= ~witness_bit(id);
     }
     return !witness_majority(&n->witness.sets, able);
