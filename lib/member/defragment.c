@@ -9,8 +9,6 @@
  *
  * Whenever kv.db has shrunk, the log gives up its tail too if that is the larger of the two.
  */
-#include <inttypes.h>
-
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/member/maintenance.h"
@@ -35,6 +33,7 @@ struct defragment_call {
     kv_version compaction; /* the floor must reach this version */
     kv_version floor;      /* as last seen while TRIMMING */
     raft_index index; /* the entry that must be applied while TRIMMING, and flushed afterwards */
+    uint64_t request; /* for machine_shrunk */
     uint64_t progress_us, deadline_us;
 };
 
@@ -94,28 +93,29 @@ static bool is_trimmed(struct member *me, struct defragment_call *c, uint64_t no
            (h->compacted >= c->compaction && h->history_bytes == h->floor_bytes);
 }
 
-/* Returns whether the call's work is done. */
-static bool advance(struct member *me, struct defragment_call *c, uint64_t now_us)
+/* Returns 0 if the call's work is done, ERR_AGAIN if it goes on, or the error of the copy. */
+static int advance(struct member *me, struct defragment_call *c, uint64_t now_us, struct err *err)
 {
     struct machine_stats m;
+    if (c->stage == DEFRAGMENT_SHRINKING)
+        return machine_shrunk(me->machine, c->request, err);
     if (c->stage == DEFRAGMENT_TRIMMING) {
         if (!is_trimmed(me, c, now_us))
-            return false;
+            return ERR_AGAIN;
         c->stage = DEFRAGMENT_REMOVING;
         c->progress_us = now_us;
         c->index = replica_applied_index(me->replica);
         machine_flush_soon(me->machine, c->index);
     }
     machine_stats(me->machine, &m);
-    if (c->stage == DEFRAGMENT_SHRINKING)
-        return !m.shrinking;
     if (m.flushed < c->index || (m.untrimmed > 0 && m.untrimmed <= c->floor))
-        return false;
+        return ERR_AGAIN;
     if (!c->shrinks)
-        return true;
+        return 0;
     c->stage = DEFRAGMENT_SHRINKING;
-    machine_shrink(me->machine);
-    return false;
+    space_poll(me, now_us); /* measures the room for the copy */
+    c->request = machine_shrink(me->machine);
+    return ERR_AGAIN;
 }
 
 /* Returns why the call should wait no longer, or NULL. */
@@ -143,41 +143,27 @@ static const char *obstacle(struct member *me, const struct defragment_call *c, 
     return NULL;
 }
 
-static void finish(struct member *me, const struct defragment_call *c, uint64_t now_us)
-{
-    struct machine_stats m;
-    space_poll(me, now_us); /* compacts the log */
-    machine_stats(me->machine, &m);
-    if (!c->shrinks || m.can_shrink || m.kv_free_bytes < m.kv_bytes / 4) {
-        api_finish(c->call, &(struct api_response){.error = NULL});
-        return;
-    }
-    api_refuse(
-        c->call, ERR_CONFLICT,
-        "an earlier release has created this member's kv.db, so it cannot shrink; its %" PRIu64
-        " MiB of free pages will be reused. A member that replaces this one gets a file "
-        "that can shrink",
-        m.kv_free_bytes >> 20);
-}
-
 void defragment_turn(struct member *me, uint64_t now_us)
 {
     if (!me->snapshots || replica_installing(me->replica))
         return;
     for (struct defragment_call **at = &me->snapshots->defragment.calls, *c; (c = *at) != NULL;) {
-        bool gone = c->call->responder->gone(c->call), done = !gone && advance(me, c, now_us);
-        const char *why = gone || done ? NULL : obstacle(me, c, now_us);
-        if (!gone && !done && !why) {
+        struct err err;
+        bool gone = c->call->responder->gone(c->call);
+        int code = gone ? 0 : advance(me, c, now_us, &err);
+        const char *why = code == ERR_AGAIN ? obstacle(me, c, now_us) : code ? err.text : NULL;
+        if (code == ERR_AGAIN && !why) {
             at = &c->next;
             continue;
         }
         *at = c->next;
+        space_poll(me, now_us); /* compacts the log */
         if (gone)
             api_refuse(c->call, ERR_AGAIN, "the client has gone");
         else if (why)
             api_refuse(c->call, ERR_CONFLICT, "the space has not been freed, because %s", why);
         else
-            finish(me, c, now_us);
+            api_finish(c->call, &(struct api_response){.error = NULL});
         mem_free(c);
     }
 }

@@ -282,6 +282,8 @@ void space_poll(struct member *me, uint64_t now_us)
         (struct replica_margins){.puts = ballast + max_u64(reserve / 8 * 5, SPACE_LOGIN_MARGIN),
                                  .awaited_puts = SPACE_LOGIN_MARGIN,
                                  .logins = SPACE_LOGIN_MARGIN});
+    /* A copy of kv.db counts as free space, and is deleted before less than this is really left. */
+    machine_room(me->machine, (int64_t)me->disk_free - (int64_t)(needed + MEMBER_DISK_RESERVE / 2));
     report_bulk(me, &m, space, now_us);
     replica_flush_pending(me->replica, m.frozen > 0, now_us);
     if (space > 0)

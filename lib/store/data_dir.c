@@ -218,7 +218,8 @@ int data_dir_free_bytes(const struct data_dir *d, uint64_t *bytes, struct err *e
     struct statvfs v;
     if (fstatvfs(d->fd, &v) != 0)
         return err_errno(err, ERR_IO, errno, "%s: cannot get the free disk space", d->path);
-    *bytes = fault_rules_full() ? 0 : free_under(&v, atomic_load(&d->quota_left));
+    *bytes = free_under(&v, atomic_load(&d->quota_left)) + atomic_load(&d->yielding_bytes);
+    *bytes = fault_rules_full() ? 0 : *bytes;
     return 0;
 }
 
@@ -227,8 +228,13 @@ uint64_t data_dir_log_free_bytes(const struct data_dir *d)
     struct statvfs v;
     char *path = data_dir_join(d, "raft.db");
     bool there = statvfs(path, &v) == 0;
+    uint64_t yielding = atomic_load(&d->yielding_bytes);
+    struct stat log, own;
+    if (yielding > 0 &&
+        (stat(path, &log) != 0 || fstat(d->fd, &own) != 0 || log.st_dev != own.st_dev))
+        yielding = 0;
     mem_free(path);
-    return there ? free_under(&v, atomic_load(&d->log_quota_left)) : UINT64_MAX / 2;
+    return there ? free_under(&v, atomic_load(&d->log_quota_left)) + yielding : UINT64_MAX / 2;
 }
 
 uint64_t data_dir_disk_bytes(const struct data_dir *d)
@@ -314,6 +320,20 @@ int data_dir_sync(struct data_dir *d, struct err *err)
     return 0;
 }
 
+int data_dir_sync_beside(const char *path, struct err *err)
+{
+    struct data_dir parent = {.path = mem_strdup(path)};
+    char *slash = strrchr(parent.path, '/');
+    slash[slash == parent.path] = '\0';
+    parent.fd = open(parent.path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int code = parent.fd < 0 ? err_errno(err, ERR_IO, errno, "%s: cannot open", parent.path)
+                             : data_dir_sync(&parent, err);
+    if (parent.fd >= 0)
+        close(parent.fd);
+    mem_free(parent.path);
+    return code;
+}
+
 int data_dir_rename(struct data_dir *d, const char *from, const char *to, struct err *err)
 {
     char *from_path = data_dir_join(d, from), *to_path = data_dir_join(d, to);
@@ -379,7 +399,7 @@ uint64_t data_dir_file_bytes(const struct data_dir *d, const char *name)
  * they may be a user's copies, which must be left alone. */
 bool kv_file_parse(const char *name, uint64_t *generation, const char **suffix)
 {
-    static const char *const suffixes[] = {"", "-wal", "-shm", "-journal"};
+    static const char *const suffixes[] = {"", "-wal", "-shm", "-journal", KV_REPACK_SUFFIX};
     if (strncmp(name, "kv.", 3) != 0 || name[3] < '1' || name[3] > '9')
         return false;
     char *end;

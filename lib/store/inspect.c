@@ -46,7 +46,7 @@ static bool is_ours(const char *name)
         if (strcmp(name, logs[i]) == 0)
             return true;
     if (kv_file_parse(name, &generation, &suffix))
-        return strcmp(suffix, "-shm") != 0;
+        return strcmp(suffix, "-shm") != 0 && strcmp(suffix, KV_REPACK_SUFFIX) != 0;
     return inspect_snapshot_index(name) > 0;
 }
 

@@ -22,6 +22,10 @@ struct data_dir {
     /* Incremented after each flush and complete checkpoint, so that the reader of the state file
      * renews its transaction. */
     atomic_uint_fast64_t kv_epoch;
+    atomic_uint_fast64_t kv_replacements; /* how often a copy has replaced the state file */
+    atomic_int kv_views;                  /* see kv_views.c */
+    /* The size of a file that is deleted as soon as writes need its space, which therefore counts as free. */
+    atomic_uint_fast64_t yielding_bytes;
     atomic_uint_fast64_t quota_left, log_quota_left; /* bytes, as of the last query */
     /* Whether this process can query quotas without being killed by a system call filter.
      * Determined at startup. */
@@ -44,6 +48,8 @@ int data_dir_check_link(const struct data_dir *d, const char *name, struct err *
  * and it must be on disk to repair a torn checkpoint. */
 int data_dir_keep_wal(struct data_dir *d, const char *name, struct err *err);
 int data_dir_sync(struct data_dir *d, struct err *err);
+/* Syncs the directory that holds `path`, which is absolute. */
+int data_dir_sync_beside(const char *path, struct err *err);
 /* A rename replaces an existing file. Renames and unlinks are durable only after data_dir_sync. */
 int data_dir_rename(struct data_dir *d, const char *from, const char *to, struct err *err);
 /* a missing file is not an error */
@@ -63,6 +69,7 @@ bool kv_file_parse(const char *name, uint64_t *generation, const char **suffix);
  * their own files beside ours. */
 bool data_dir_name_is(const char *name, const char *pattern);
 #define INCOMING_PATTERN "incoming.#.#.#.@.db"
+#define KV_REPACK_SUFFIX "-repack" /* of the copy that is to replace a state file */
 #define BALLAST_NAME     "raftkv.ballast"
 /* Whether a node uses this name in its data directory. */
 bool data_dir_name_is_reserved(const char *name);

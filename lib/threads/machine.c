@@ -264,10 +264,13 @@ void machine_stats(struct machine *m, struct machine_stats *out)
         out->data = in_both ? m->data_before : kv_writer_data_size(m->writer);
         out->data.bytes += buffered_data;
         out->catching_up = kv_writer_catching_up(m->writer);
-        out->shrinking = kv_writer_shrinking(m->writer);
-        out->shrinks = kv_writer_shrinks(m->writer);
+        struct kv_shrink_stats shrink;
+        kv_writer_shrink_stats(m->writer, &shrink);
+        out->shrinks += shrink.ended;
+        out->shrinks_abandoned += shrink.abandoned;
+        out->copy_bytes = shrink.copy_bytes;
+        out->copy_expected_bytes = shrink.expected_bytes;
         out->untrimmed = kv_writer_untrimmed(m->writer);
-        out->can_shrink = kv_writer_can_shrink(m->writer);
         out->wal_bytes = kv_writer_wal_bytes(m->writer);
         out->kv_free_bytes = kv_writer_free_bytes(m->writer);
         out->kv_owed_bytes = kv_writer_owed_bytes(m->writer);

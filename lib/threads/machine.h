@@ -93,9 +93,9 @@ struct machine_stats {
     uint32_t frozen, memtable_rows; /* memtable_rows is that of the largest memtable */
     struct machine_digest digest;   /* the digest of the state at `flushed` */
     uint64_t kv_bytes, wal_bytes, kv_free_bytes, kv_wal_space, kv_owed_bytes;
-    bool catching_up;           /* see kv_writer_catching_up */
-    bool shrinking, can_shrink; /* these three are as in kv_store.h */
-    uint64_t shrinks;
+    bool catching_up;                    /* see kv_writer_catching_up */
+    uint64_t shrinks, shrinks_abandoned; /* these four are as in struct kv_shrink_stats */
+    uint64_t copy_bytes, copy_expected_bytes;
     kv_version untrimmed;     /* see kv_writer_untrimmed */
     struct kv_data_size data; /* of kv.db and the write buffer together; see machine_count_data */
     uint64_t flushes, flush_failures;
@@ -136,8 +136,11 @@ void machine_start_auth(struct machine *m, struct auth *auth);
 void machine_count_data(struct machine *m); /* see kv_writer_count_data */
 /* Flushes the entries up to `index`, which have been applied, without waiting for `pace_ms`. */
 void machine_flush_soon(struct machine *m, raft_index index);
-/* Lets kv.db shrink as far as it can. The flush of every entry that frees space must have ended. */
-void machine_shrink(struct machine *m);
+/* These are kv_writer_shrink, kv_writer_shrunk and kv_writer_room. A request is lost when the machine
+ * is closed. */
+uint64_t machine_shrink(struct machine *m);
+int machine_shrunk(struct machine *m, uint64_t request, struct err *err);
+void machine_room(struct machine *m, int64_t bytes);
 struct kv_restored machine_restored(const struct machine *m); /* also valid after machine_open */
 
 /* Sets the cluster id, which the flusher writes to kv.db. Call it once. */

@@ -68,6 +68,10 @@ static void opened_writer(struct work *w)
 
 static void close_continue(struct machine *m)
 {
+    struct machine_stats stats;
+    machine_stats(m, &stats); /* the next writer counts from 0 */
+    m->stats.shrinks = stats.shrinks;
+    m->stats.shrinks_abandoned = stats.shrinks_abandoned;
     m->closing = false;
     m->open = false;
     m->switching.kind = MACHINE_CLOSE;
@@ -136,10 +140,25 @@ void machine_count_data(struct machine *m)
     }
 }
 
-void machine_shrink(struct machine *m)
+uint64_t machine_shrink(struct machine *m)
 {
-    if (m->open) {
-        kv_writer_shrink(m->writer);
+    uint64_t request = m->open ? kv_writer_shrink(m->writer) : UINT64_MAX;
+    machine_flush_start(m);
+    return request;
+}
+
+int machine_shrunk(struct machine *m, uint64_t request, struct err *err)
+{
+    return m->open ? kv_writer_shrunk(m->writer, request, err) : ERR_AGAIN;
+}
+
+void machine_room(struct machine *m, int64_t bytes)
+{
+    if (!m->open)
+        return;
+    kv_writer_room(m->writer, bytes);
+    if (kv_writer_crowded(m->writer)) {
+        machine_flush_hurry(m);
         machine_flush_start(m);
     }
 }
@@ -205,6 +224,16 @@ static bool gives_wal(const struct machine *m)
     return m->rows_max < m->options.state.memtable_rows_max && kv_writer_wal_space(m->writer) > 0;
 }
 
+/* Cleanup runs at full speed if a flush waits for it, or if a client does and nobody writes. */
+static bool cleans_calmly(struct machine *m)
+{
+    struct kv_shrink_stats shrink;
+    struct machine_stats stats;
+    kv_writer_shrink_stats(m->writer, &shrink);
+    machine_stats(m, &stats);
+    return !m->more_frozen && (!shrink.asked || stats.applied > stats.flushed);
+}
+
 /* Continues after a checkpoint. Cleanup takes turns with flushes, so that neither starves. */
 static void flush_continue(struct machine *m)
 {
@@ -216,10 +245,11 @@ static void flush_continue(struct machine *m)
         m->cleanup_until_us = now_us + pace_us;
     if (m->closing || (!more && !cleans)) {
         flush_end(m, m->cleanup_until_us > now_us ? m->cleanup_until_us - now_us : 0);
-    } else if (more || now_us > m->cleanup_until_us) {
+    } else if ((more || now_us > m->cleanup_until_us) &&
+               !(cleans && kv_writer_cleanup_first(m->writer))) {
         machine_flush_start(m);
     } else {
-        kv_writer_calm(m->writer, true);
+        kv_writer_calm(m->writer, cleans_calmly(m));
         flush_send(m, m->flusher, FLUSHER_CLEANUP, FLUSH_CLEANING);
     }
 }

@@ -36,3 +36,32 @@ overwrite() { # MEGABYTES
     ((status == 0)) && (($(field DBSize one endpoint status) < 500000)) && return # the trim came first
     assert_output --partial 'the cluster has no leader to trim the history'
 }
+
+# The keys are written in transactions of 100.
+many_keys() { # OPERATION STRIDE
+    local batch
+    for ((batch = 0; batch < 30; batch++)); do
+        jq -nc --argjson from $((batch * 100)) --argjson stride "$2" --arg operation "$1" '{success: [range($from; $from + 100; $stride) |
+            {($operation): ({key: "k\(10000 + .)" | @base64} + if $operation == "request_put" then {value: ("v" * 300 | @base64)} else {} end)}]}' |
+            member_get m1 /v3/kv/txn -d @- >/dev/null
+    done
+}
+
+@test "Defragment repacks pages that are partly empty, and the member restarts from the copy" {
+    local before
+    start_members 1
+    many_keys request_put 1
+    one compact "$(field Revision one put key value)"
+    one defrag
+    before=$(field DBSize one endpoint status)
+    many_keys request_delete_range 2
+    one compact "$(field Revision one put key value)"
+    one defrag
+    (($(field DBSize one endpoint status) < before * 6 / 10))
+    (($(member_metric m1 raftkv_shrinks_total) >= 2 && $(member_metric m1 raftkv_shrinks_abandoned_total) == 0))
+    one put key later
+    kill_node m1
+    restart_node m1
+    wait_healthy m1
+    assert_equal "$(field Count one get --prefix k1 --limit 1) $(one get key --print-value-only)" '1500 later'
+}

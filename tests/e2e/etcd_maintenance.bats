@@ -244,6 +244,21 @@ is_compacted() { ! one get kept --rev "$1"; }
     assert_equal "$(one get kept --print-value-only)" yes
 }
 
+has_shrunk() { curl -sf "$(url_of node1)/metrics" | grep -x "raftkv_shrinks_total $1"; } # TIMES
+
+@test "a large file of format 4 gets the blocks of format 5 by itself" {
+    start_etcd_cluster 1 --data-format 4
+    megabytes 2
+    one put kept yes
+    one defrag
+    ctl upgrade
+    wait_until "$E2E_WAIT_SECONDS" has_shrunk 2
+    assert_equal "$(one get kept --print-value-only)" yes
+    stop_node node1
+    assert_equal "$(sqlite3 -readonly "$(data_dir_of node1)/kv.1.db" 'SELECT count(*) FROM kv')" 0
+    "$RAFTKV_BIN/raftkv-check" data "$(data_dir_of node1)"
+}
+
 # bats test_tags=full
 @test "release 0.2.0 accepts the snapshot of a file that has shrunk, and opens the file" {
     local deleted

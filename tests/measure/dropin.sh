@@ -1,15 +1,16 @@
 #!/usr/bin/env bash
 # Measures raftkv-etcd in the place of etcd. It needs etcd, etcdctl and etcdutl of release 3.5 on PATH.
 #
-#     dropin.sh convert|maintain|large [DIRECTORY]
+#     dropin.sh convert|maintain|shrink|large [DIRECTORY]
 #
 # convert   Three members convert MIB (1024) of data. That is compared with restoring and starting three members of etcd
 #           from the same snapshot. Each time ends when all three serve.
 # maintain  P99 of RATE (1000) writes a second on three members with MIB of data: alone, during Snapshot, and during
 #           the Defragment that follows a delete of half of the data.
+# shrink    The CPU time in which one member frees the oldest three quarters of 50 MB and of 400 MB of history.
 # large     One member gets MIB (16384) of data and restarts, and a new member replaces it. Prints their peak memory.
 #
-# VALUE (4000) is the size of the values, and ROUNDS (3) repeats the first two parts.
+# VALUE (4000) is the size of the values, and ROUNDS (3) repeats the first three parts.
 set -eu -o pipefail
 # shellcheck source=tests/measure/nodes.bash
 . "$(dirname "$0")/nodes.bash"
@@ -136,6 +137,35 @@ part_maintain() {
     done
 }
 
+# Sets `spent_us`.
+shrink() { # MEGABYTES
+    local i revision before began
+    set_list 1
+    start_all "$bin/raftkv-etcd" 1
+    printf '{"key":"aw==","value":"%s"}' "$(head -c 1000000 /dev/urandom | base64 -w0)" >"$dir/put.json"
+    for ((i = 0; i < $1; i++)); do
+        curl -sf -H Expect: "$(client_url 1)/v3/kv/put" -d "@$dir/put.json" >"$dir/answer"
+        ((i != $1 * 3 / 4)) || revision=$(jq -r .header.revision "$dir/answer")
+    done
+    ectl 1 defrag >"$dir/answer"
+    before=$(grep -c 'kv.db has shrunk' "$dir/n1.log" || true) began=$(cpu_us)
+    ectl 1 compact --physical "$revision" >"$dir/answer"
+    until (($(grep -c 'kv.db has shrunk' "$dir/n1.log") > before)); do sleep 0.1; done
+    spent_us=$(($(cpu_us) - began))
+    end_all
+}
+
+part_shrink() {
+    local round small_us spent_us
+    for ((round = 0; round < ${ROUNDS:-3}; round++)); do
+        shrink 50
+        small_us=$spent_us
+        shrink 400
+        printf '50 MB take %d ms, and 400 MB %d ms; ratio %s (target: at most 10)\n' $((small_us / 1000)) \
+            $((spent_us / 1000)) "$(jq -n "10 * $spent_us / $small_us | round / 10")"
+    done
+}
+
 part_large() {
     local began keys id
     start_filled "${MIB:-16384}" 1
@@ -158,6 +188,6 @@ part_large() {
 }
 
 case ${1:-} in
-convert | maintain | large) "part_$1" ;;
-*) echo 'usage: dropin.sh convert|maintain|large [DIRECTORY]' >&2 && exit 64 ;;
+convert | maintain | shrink | large) "part_$1" ;;
+*) echo 'usage: dropin.sh convert|maintain|shrink|large [DIRECTORY]' >&2 && exit 64 ;;
 esac

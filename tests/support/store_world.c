@@ -319,6 +319,17 @@ static int flush(struct world *w, struct err *err)
     return 0;
 }
 
+static int clean_up(struct world *w, struct err *err)
+{
+    kv_reader_refresh(w->reader);
+    int code = kv_writer_checkpoint(w->writer, &w->checkpointed, err);
+    if (code)
+        note(w, "checkpoint", err);
+    else
+        code = kv_writer_cleanup(w->writer, err);
+    return code == ERR_DISK_FULL ? 0 : code;
+}
+
 static int cut(struct world *w, struct err *err)
 {
     raft_index trailing = world_pick(w, 20);
@@ -413,13 +424,7 @@ int world_step(struct world *w, struct err *err)
         code = log_store_checkpoint(w->log, &done, err);
         return code == ERR_DISK_FULL ? 0 : code;
     case 3:
-    case 4:
-        code = kv_writer_checkpoint(w->writer, &w->checkpointed, err);
-        if (code)
-            note(w, "checkpoint", err);
-        else
-            code = kv_writer_cleanup(w->writer, err);
-        return code == ERR_DISK_FULL ? 0 : code;
+    case 4: return clean_up(w, err);
     case 5:
     case 6: return flush(w, err);
     case 7:
@@ -440,6 +445,24 @@ int world_advance(struct world *w, struct err *err)
     for (int i = 0; i < 2 && code == 0; i++)
         code = flush(w, err);
     return code;
+}
+
+int world_shrink(struct world *w, struct err *err)
+{
+    enum { STEPS_MAX = 200, FLUSHES = 3 };
+    uint64_t request = kv_writer_shrink(w->writer);
+    int code = 0;
+    for (int i = 0; code == 0 && kv_writer_shrunk(w->writer, request, NULL) == ERR_AGAIN; i++) {
+        must(i < STEPS_MAX);
+        code = clean_up(w, err);
+        if (code == 0 && i < FLUSHES) {
+            code = append(w, err);
+            code = code ? code : apply_some(w, err);
+            code = code ? code : flush(w, err);
+        }
+    }
+    w->sum->copies += kv_writer_shrunk(w->writer, request, NULL) == 0;
+    return code ? code : world_advance(w, err);
 }
 
 void world_catch_up(struct world *w)

@@ -17,6 +17,7 @@ enum { WORLD_ENTRIES = 6000 };
 
 struct totals {
     unsigned starts, power_losses, crashes, errors, fulls, flushes, cuts, taken, installs, tails;
+    unsigned copies;
 };
 
 struct world {
@@ -71,6 +72,9 @@ void world_stop(struct world *w);
 int world_step(struct world *w, struct err *err);
 /* Appends and applies a few dozen entries, and flushes twice. The result is that of world_step. */
 int world_advance(struct world *w, struct err *err);
+/* Lets a copy replace the state file, with flushes between its steps and after it. The result is that of
+ * world_step. */
+int world_shrink(struct world *w, struct err *err);
 /* A snapshot that the member with the right state sends, in memory until it is dropped. */
 void world_make_snapshot(struct world *w);
 void world_drop_snapshot(struct world *w);

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
+#include "lib/store/state/kv_writer_internal.h"
 #include "tests/unit/store_proof.h"
 #include "tests/unit/tap.h"
 
@@ -26,7 +27,7 @@ struct run {
 };
 
 static struct {
-    uint64_t events, large, expired, stepped, landmarks, past_reads, ahead, tidied;
+    uint64_t events, large, expired, stepped, landmarks, past_reads, ahead, tidied, copies;
 } seen;
 
 static void expect(struct run *r, bool holds, const char *what)
@@ -145,6 +146,20 @@ static void restart(struct run *r)
     mem_free(image.sessions);
 }
 
+/* Copies of the file follow each other in steps of a few rows, so that flushes change all parts of them. */
+static void copy_step(struct run *r)
+{
+    struct kv_shrink_stats before, after;
+    kv_writer_shrink_stats(r->file.writer, &before);
+    if (!before.asked)
+        kv_writer_shrink(r->file.writer);
+    r->file.writer->shrink.step_bytes = 1 + prng_below(&r->prng, 6000);
+    store_file_tidy(&r->file);
+    kv_writer_shrink_stats(r->file.writer, &after);
+    expect(r, after.abandoned == 0, "a copy");
+    seen.copies += after.ended - before.ended;
+}
+
 static void step(struct run *r)
 {
     uint64_t choice = prng_below(&r->prng, 300);
@@ -160,6 +175,8 @@ static void step(struct run *r)
         compare_files(r);
         if (prng_chance(&r->prng, 1, 2))
             restart(r);
+    } else if (choice < 120) {
+        copy_step(r);
     }
 }
 
@@ -201,5 +218,6 @@ int main(void)
        " with the file ahead; %" PRIu64 " steps of tidying",
        seen.events, seen.large, seen.expired, seen.stepped, seen.landmarks, seen.past_reads,
        seen.ahead, seen.tidied);
+    ok(seen.copies > 4, "%" PRIu64 " copies have replaced the file meanwhile", seen.copies);
     return done();
 }

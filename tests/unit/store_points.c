@@ -23,6 +23,7 @@
 
 #include "lib/base/log.h"
 #include "lib/store/fault/test_vfs.h"
+#include "lib/store/state/kv_writer_internal.h"
 #include "tests/support/store_world.h"
 #include "tests/unit/tap.h"
 
@@ -80,7 +81,10 @@ static int live(struct world *w, struct err *err)
     for (unsigned i = 0; i < 2 && w->upgrade_at && code == 0 && !w->failure && !test_vfs_dead();
          i++)
         code = world_advance(w, err);
-    return code;
+    if (code || w->failure || test_vfs_dead())
+        return code;
+    w->writer->shrink.step_bytes = kv_writer_file_bytes(w->writer) / 16;
+    return world_shrink(w, err);
 }
 
 /* Of a run without a fault. */
@@ -91,7 +95,7 @@ static void count_calls(uint64_t seed, uint64_t calls[KINDS])
     struct err err = {0};
     for (int k = 0; k < KINDS; k++)
         calls[k] = test_vfs_calls(kinds[k].calls);
-    if (live(w, &err) != 0)
+    if (live(w, &err) != 0 || sum.copies == 0)
         world_fail(w, "an error without a fault", &err);
     for (int k = 0; k < KINDS; k++)
         calls[k] = test_vfs_calls(kinds[k].calls) - calls[k];

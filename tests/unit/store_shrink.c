@@ -1,30 +1,35 @@
-/* State files that shrink: when they do, with and without a pointer map, and under faults. */
+/* State files that shrink: when they do, with and without room for a copy, and under faults. */
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
+#include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/store/backup/backup.h"
 #include "lib/store/fault/test_vfs.h"
-#include "lib/store/state/kv_file_internal.h"
+#include "lib/store/state/kv_writer_internal.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 
 enum { MIB = 1 << 20, VALUE_BYTES = 64 << 10, KEYS_EACH_MIB = MIB / VALUE_BYTES };
 
-/* The state stays in format 2, where a delete frees its pages at once. */
-static void change_keys(struct store_file *f, unsigned from, unsigned to, bool deletes)
+/* Changes every `stride`-th key. The state stays in format 2, where a delete frees its pages at once. */
+static void change_some(struct store_file *f, unsigned from, unsigned to, unsigned stride,
+                        size_t value_bytes)
 {
     static char value[VALUE_BYTES];
     const struct state_options options = kv_rig_options();
     struct kv_image image;
-    memset(value, 'v', sizeof(value) - 1);
+    memset(value, 'v', value_bytes);
+    value[value_bytes] = '\0';
     must(kv_writer_image(f->writer, &image, NULL) == 0);
     struct state *s = state_new(&options, &f->base, &image.image);
-    for (unsigned i = from * KEYS_EACH_MIB; i < to * KEYS_EACH_MIB; i++) {
+    for (unsigned i = from; i < to; i += stride) {
         struct apply_result result;
         char key[16];
         snprintf(key, sizeof(key), "%06u", i);
-        const struct command c = deletes ? make_delete(key) : make_put(key, value);
+        const struct command c = value_bytes == 0 ? make_delete(key) : make_put(key, value);
         struct entry *e = make_entry(&c, state_applied(s) + 1, 1);
         must(state_apply(s, e, &result, NULL) == 0);
         entry_unref(e);
@@ -34,6 +39,12 @@ static void change_keys(struct store_file *f, unsigned from, unsigned to, bool d
     state_free(s);
     mem_free(image.sessions);
     store_file_checkpoint(f);
+}
+
+/* The bounds are in MiB. */
+static void change_keys(struct store_file *f, unsigned from, unsigned to, bool deletes)
+{
+    change_some(f, from * KEYS_EACH_MIB, to * KEYS_EACH_MIB, 1, deletes ? 0 : VALUE_BYTES - 1);
 }
 
 static char *file_of(const struct store_file *f)
@@ -104,18 +115,148 @@ static void test_when(void)
     ok(is_intact(&f), "a file with a map and free pages passes the walk");
     change_keys(&f, 8, 24, true);
     is_u64(mib_after_tidying(&f), 16, "with many, the file shrinks by itself");
-    ok(f.wal_most < 16 * MIB && kv_writer_wal_space(f.writer) == 0,
-       "in bounded steps, and the WAL gives up its space");
+    ok(f.wal_most == 0 && kv_writer_wal_space(f.writer) == 0,
+       "without the WAL, which gives up its space");
     change_keys(&f, 24, 25, true);
-    kv_writer_shrink(f.writer);
+    uint64_t request = kv_writer_shrink(f.writer);
     is_u64(mib_after_tidying(&f), 15, "when asked, it returns even a few");
-    ok(is_intact(&f), "the keys and the checksums are intact");
+    ok(kv_writer_shrunk(f.writer, request, NULL) == 0 && is_intact(&f),
+       "the keys and the checksums are intact");
     store_file_close(&f);
+}
 
+static void test_partly_empty_pages(void)
+{
+    enum { KEYS = 26000 };
+    struct store_file f;
+    store_file_open(&f);
+    change_some(&f, 0, KEYS, 1, 750);
+    uint64_t before = mib_after_tidying(&f);
+    kv_writer_room(f.writer, 40 * (int64_t)MIB);
+    change_some(&f, 0, KEYS, 2, 0);
+    ok(kv_writer_free_bytes(f.writer) < before * MIB / 8, "every other key leaves few pages free");
+    ok(mib_after_tidying(&f) <= before * 6 / 10 && is_intact(&f),
+       "but the file is repacked by itself");
+    store_file_close(&f);
+}
+
+static void test_without_room(void)
+{
+    struct store_file f;
+    struct err err;
     prepare(&f, true, 40, 38);
     kv_writer_scarce(f.writer, true);
-    is_u64(mib_after_tidying(&f), 19, "on a full disk it keeps the pages that admit writes");
-    ok(f.wal_most < 2 * MIB, "and takes small steps");
+    kv_writer_room(f.writer, -16 * (int64_t)MIB);
+    is_u64(mib_after_tidying(&f), 23, "a full disk gets all but the pages that admit writes");
+    ok(f.wal_most < 2 * MIB, "in small steps");
+    uint64_t request = kv_writer_shrink(f.writer);
+    ok(mib_after_tidying(&f) == 2 && kv_writer_shrunk(f.writer, request, NULL) == 0,
+       "a request makes room for its copy");
+    kv_writer_room(f.writer, MIB);
+    request = kv_writer_shrink(f.writer);
+    mib_after_tidying(&f);
+    ok(kv_writer_shrunk(f.writer, request, &err) == ERR_DISK_FULL && strstr(err.text, "lacks 12"),
+       "and otherwise names the missing bytes");
+    store_file_close(&f);
+}
+
+static bool has_copy(const struct store_file *f)
+{
+    return store_count_files(f->path, "kv.1.db" KV_REPACK_SUFFIX) > 0;
+}
+
+static void test_giving_way(void)
+{
+    struct store_file f;
+    struct kv_shrink_stats stats;
+    prepare(&f, true, 12, 4);
+    kv_writer_room(f.writer, 20 * (int64_t)MIB);
+    must(store_file_tidy(&f) && store_file_tidy(&f) && has_copy(&f));
+    kv_writer_shrink_stats(f.writer, &stats);
+    ok(stats.copy_bytes > MIB && stats.copy_bytes < stats.expected_bytes,
+       "a copy shows its progress");
+    kv_writer_room(f.writer, MIB);
+    store_file_checkpoint(&f);
+    ok(!has_copy(&f), "it gives way when its space is needed");
+    kv_writer_room(f.writer, 10 * (int64_t)MIB);
+    ok(!kv_writer_needs_cleanup(f.writer), "and does not start again as soon as it would just fit");
+    kv_writer_room(f.writer, 20 * (int64_t)MIB);
+    is_u64(mib_after_tidying(&f), 8, "but when there is clearly more room");
+    store_file_close(&f);
+}
+
+/* Keys are appended faster than single steps would copy them. */
+static void test_keeping_ahead(void)
+{
+    struct store_file f;
+    unsigned mib = 2;
+    prepare(&f, true, mib, 0);
+    f.writer->shrink.step_bytes = MIB / 4;
+    uint64_t request = kv_writer_shrink(f.writer);
+    for (; mib < 20 && kv_writer_shrunk(f.writer, request, NULL) == ERR_AGAIN; mib++) {
+        change_keys(&f, mib - 2, mib - 1, true);
+        change_keys(&f, mib, mib + 1, false);
+        while (kv_writer_cleanup_first(f.writer))
+            store_file_tidy(&f);
+    }
+    ok(kv_writer_shrunk(f.writer, request, NULL) == 0 && is_intact(&f),
+       "a copy overtakes the writes");
+    store_file_close(&f);
+}
+
+static void test_views(void)
+{
+    struct store_file f;
+    struct row row;
+    sqlite3 *view = NULL;
+    raft_index applied;
+    char linked[4200];
+    prepare(&f, true, 6, 5);
+    snprintf(linked, sizeof(linked), "%s/linked", f.path);
+    must(link(file_of(&f), linked) == 0 && kv_file_view(f.dir, 1, &view, NULL) == 0);
+    kv_writer_shrink(f.writer);
+    ok(mib_after_tidying(&f) == 6 && has_copy(&f), "a complete copy waits for a view of the file");
+    sq_close(view);
+    must(f.base.view(f.base.self, &applied, NULL) == 0 && kv_writer_cleanup(f.writer, NULL) == 0);
+    ok(!has_copy(&f) && f.base.get(f.base.self, slice_str("000090"), true, &row, NULL) == 0,
+       "but not for the reader, which goes on with the old file");
+    ok(mib_after_tidying(&f) == 1 && store_file_bytes(f.path, "linked") / MIB == 6,
+       "another link to the old file is left intact");
+    store_file_close(&f);
+}
+
+static void test_symbolic_link(void)
+{
+    struct store_file f;
+    struct stat st;
+    char target[4200];
+    prepare(&f, true, 2, 1);
+    store_file_stop(&f);
+    snprintf(target, sizeof(target), "%s/target", f.path);
+    must(rename(file_of(&f), target) == 0 && symlink("target", file_of(&f)) == 0);
+    store_file_reopen(&f);
+    kv_writer_shrink(f.writer);
+    ok(mib_after_tidying(&f) == 1 && lstat(file_of(&f), &st) == 0 && S_ISLNK(st.st_mode),
+       "the copy replaces the target of a symbolic link");
+    store_file_close(&f);
+}
+
+/* The page gets a right checksum, as after a fault of the memory. */
+static void test_damaged_row(void)
+{
+    struct store_file f;
+    sqlite3 *db = NULL;
+    prepare(&f, true, 3, 1);
+    store_file_stop(&f);
+    must(sq_open(file_of(&f), SQ_WRITE | SQ_SUMS, &db, NULL) == 0);
+    must(sq_exec(db, "UPDATE kv SET value=x'00' WHERE key=CAST('000020' AS BLOB)", NULL) == 0);
+    sq_close(db);
+    store_file_reopen(&f);
+    kv_writer_room(f.writer, 20 * (int64_t)MIB);
+    uint64_t request = kv_writer_shrink(f.writer);
+    ok(mib_after_tidying(&f) == 3 && kv_writer_shrunk(f.writer, request, NULL) == ERR_CORRUPT &&
+           !has_copy(&f),
+       "the copy of a wrong row is dropped, and not repeated");
     store_file_close(&f);
 }
 
@@ -126,18 +267,15 @@ static void test_without_map(void)
     char path[4200];
     sqlite3 *db = NULL;
     const volatile bool never = false;
-    prepare(&f, false, 56, 20);
-    kv_writer_shrink(f.writer);
-    ok(mib_after_tidying(&f) == 56 && !kv_writer_can_shrink(f.writer),
-       "a large file without a map does not shrink");
+    prepare(&f, false, 6, 2);
     must(snapshot_take(f.dir, 1, &never, &never, &info, NULL) == 0);
     snprintf(path, sizeof(path), "%s/snapshot.%u.db", f.path, (unsigned)info.index);
     must(sq_open_immutable(path, &db, NULL) == 0);
-    ok(kv_file_has_map(db) && walks(path), "but its snapshot has a map");
+    ok(kv_file_has_map(db) && walks(path), "the snapshot of a file without a map has one");
     sq_close(db);
-    change_keys(&f, 20, 50, true);
-    is_u64(mib_after_tidying(&f), 6, "once it holds little, it is rewritten");
-    ok(store_file_number(&f, "PRAGMA auto_vacuum") == 2 && is_intact(&f), "with a map");
+    kv_writer_shrink(f.writer);
+    is_u64(mib_after_tidying(&f), 4, "the file shrinks too");
+    ok(store_file_number(&f, "PRAGMA auto_vacuum") == 2 && is_intact(&f), "and gets a map");
     store_file_close(&f);
 }
 
@@ -165,14 +303,15 @@ static bool shrink_into(struct store_file *f, const char *fault, unsigned after)
     char rule[96];
     raft_index index;
     int code = 0;
-    snprintf(rule, sizeof(rule), "kv %s after=%u seed=%u", fault, after, after + 1);
-    kv_reader_refresh(f->reader);
-    kv_writer_shrink(f->writer);
+    snprintf(rule, sizeof(rule), "* %s after=%u seed=%u", fault, after, after + 1);
+    uint64_t request = kv_writer_shrink(f->writer);
     must(test_vfs_rules(rule, NULL) == 0);
-    while (code == 0 && kv_writer_needs_cleanup(f->writer)) {
+    while (code == 0 && kv_writer_shrunk(f->writer, request, NULL) == ERR_AGAIN) {
         code = kv_writer_cleanup(f->writer, NULL);
+        kv_reader_refresh(f->reader);
         code = code ? code : kv_writer_checkpoint(f->writer, &index, NULL);
     }
+    code = code ? code : kv_writer_shrunk(f->writer, request, NULL);
     if (code != ERR_DISK_FULL)
         store_file_stop(f);
     test_vfs_restart();
@@ -184,32 +323,45 @@ static bool shrink_into(struct store_file *f, const char *fault, unsigned after)
     return code != 0;
 }
 
-static void test_faults(bool mapped, const char *fault, unsigned stride)
+/* With little room, a vacuum precedes the copy. */
+static void test_faults(int64_t room, const char *fault, unsigned stride)
 {
     bool intact = true, struck = true;
     unsigned after = 0;
     for (; struck; after += stride) {
         struct store_file f;
-        prepare(&f, mapped, 2, 1);
+        prepare(&f, true, 2, 1);
+        kv_writer_room(f.writer, room);
         struck = shrink_into(&f, fault, after);
+        intact &= is_intact(&f) && !has_copy(&f);
         kv_writer_shrink(f.writer);
         intact &= mib_after_tidying(&f) == 1 && is_intact(&f);
         store_file_close(&f);
     }
-    ok(intact && after > stride, "%s a map, '%s' at %u points loses nothing",
-       mapped ? "with" : "without", fault, after / stride - 1);
+    ok(intact && after > stride, "with room for %d KiB, '%s' at %u points loses nothing",
+       (int)(room >> 10), fault, after / stride - 1);
 }
 
 int main(void)
 {
+    log_start(&(struct log_options){.level = LOG_ERROR, .fd = 2});
     test_when();
+    test_partly_empty_pages();
+    test_without_room();
+    test_giving_way();
+    test_keeping_ahead();
+    test_views();
+    test_symbolic_link();
+    test_damaged_row();
     test_without_map();
     test_damaged_map();
-    for (int mapped = 0; mapped < 2; mapped++) {
-        test_faults(mapped, "write powerloss", 61);
-        test_faults(mapped, "sync powerloss", 1);
-        test_faults(mapped, "truncate crash", 1);
-        test_faults(mapped, "write full", 61);
-    }
+    test_faults(MIB / 2, "write powerloss", 61);
+    test_faults(MIB / 2, "sync powerloss", 1);
+    test_faults(MIB / 2, "truncate crash", 1);
+    test_faults(MIB / 2, "write full", 61);
+    test_faults(2 * (int64_t)MIB, "rename powerloss", 1);
+    test_faults(2 * (int64_t)MIB, "rename full", 1);
+    test_faults(2 * (int64_t)MIB, "open crash", 1);
+    log_stop();
     return done();
 }

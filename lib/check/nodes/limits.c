@@ -11,10 +11,12 @@
 #include "lib/node/node.h"
 #include "lib/store/fault/fault_vfs.h"
 #include "lib/store/log/log_store.h"
+#include "lib/store/state/kv_repack.h"
 
 WRAP_VARIABLE(struct state_options, state_options_default);
 WRAP_VARIABLE(uint32_t, event_visits_default);
 WRAP_VARIABLE(uint32_t, log_segment_bytes_default);
+WRAP_VARIABLE(uint32_t, kv_repack_step_bytes_default);
 
 enum { SLOW_VISITS = 2, SLOW_US = 1500 };
 
@@ -34,6 +36,10 @@ void limits_choose(void)
     wrap_log_segment_bytes_default =
         (uint32_t)ONE_OF(&segments, 128 << 10, 512 << 10, real_log_segment_bytes_default);
     os_disk_crowded = enlarge_segments;
+    wrap_kv_repack_step_bytes_default =
+        world.plan.small
+            ? 2048
+            : real_kv_repack_step_bytes_default; /* so that flushes come between steps */
     if (!world.plan.small)
         return;
     o->memtable_rows_max = (uint32_t)ONE_OF(p, 8, 64, o->memtable_rows_max);

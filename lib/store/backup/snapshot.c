@@ -35,11 +35,7 @@ int snapshot_cancelled(struct err *err)
 
 int kv_file_view(struct data_dir *dir, uint64_t generation, sqlite3 **db, struct err *err)
 {
-    char name[KV_NAME_BYTES];
-    kv_file_name(generation, name);
-    char *path = data_dir_join(dir, name);
-    int code = sq_open(path, SQ_READ | SQ_SHARED | SQ_SUMS, db, err);
-    mem_free(path);
+    int code = kv_file_connect(dir, generation, db, err);
     if (code == 0)
         code = kv_cache_set(*db, LIMIT_HELPER_CACHE_KIB, err);
     if (code == 0)
@@ -49,9 +45,7 @@ int kv_file_view(struct data_dir *dir, uint64_t generation, sqlite3 **db, struct
     return code;
 }
 
-/* The copy needs no journal file and no syncs, because it is used only once it is complete, and
- * is synced then. */
-static int copy_open(const char *path, sqlite3 **db, struct err *err)
+int kv_copy_open(const char *path, sqlite3 **db, struct err *err)
 {
     int code = sq_open(path, SQ_CREATE | SQ_SUMS, db, err);
     if (code == 0)
@@ -110,8 +104,8 @@ static int copy_rows(sqlite3 *from, struct plain_file *file, const char *path,
     struct rows_copy c = {.file = file, .cancelled = cancelled};
     sqlite3_stmt *st = NULL;
     int code = sq_exec(from, "COMMIT", err);
-    if (code == 0)
-        code = kv_file_want_map(from, err);
+    if (code == 0 && !kv_file_has_map(from)) /* otherwise the pragma would begin to write */
+        code = sq_exec(from, "PRAGMA auto_vacuum=INCREMENTAL", err);
     if (code == 0)
         code = sq_prepare(from, "VACUUM INTO ?1", &st, err);
     if (code == 0) {
@@ -141,24 +135,27 @@ static int copy_state(sqlite3 *from, struct plain_file *file, const char *path,
     if (code == 0 && snapshot_bytes((uint64_t)pages, (uint64_t)free_pages) < (uint64_t)pages)
         return copy_rows(from, file, path, cancelled, err);
     if (code == 0)
-        code = copy_open(path, &to, err);
+        code = kv_copy_open(path, &to, err);
     if (code == 0)
         code = copy_pages(from, file, to, cancelled, err);
     sq_close(to);
     return code;
 }
 
-/* Like the original, the copy says in bytes 18 and 19 that it is in WAL mode
- * (https://www.sqlite.org/fileformat2.html#file_format_version_numbers). It has no WAL, however,
- * and gets one only when it is opened as kv.<generation>.db. */
-void kv_page_without_wal(uint8_t first[PAGE_BYTES])
+/* See https://www.sqlite.org/fileformat2.html#file_format_version_numbers. */
+static void page_set_wal(uint8_t first[PAGE_BYTES], bool wal)
 {
-    enum { AT_WRITING = 18, ROLLBACK_JOURNAL = 1 };
-    first[AT_WRITING] = first[AT_WRITING + 1] = ROLLBACK_JOURNAL;
+    enum { AT_WRITING = 18, ROLLBACK_JOURNAL = 1, WAL = 2 };
+    first[AT_WRITING] = first[AT_WRITING + 1] = wal ? WAL : ROLLBACK_JOURNAL;
     page_sum_set(first, 1);
 }
 
-static int make_plain(struct plain_file *f, struct err *err)
+void kv_page_without_wal(uint8_t first[PAGE_BYTES])
+{
+    page_set_wal(first, false);
+}
+
+int kv_copy_set_wal(struct plain_file *f, bool wal, struct err *err)
 {
     uint8_t page[PAGE_BYTES];
     size_t len = sizeof(page);
@@ -167,7 +164,7 @@ static int make_plain(struct plain_file *f, struct err *err)
         return code;
     if (len != sizeof(page))
         return err_set(err, ERR_CORRUPT, "%s: the snapshot file is shorter than one page", f->path);
-    kv_page_without_wal(page);
+    page_set_wal(page, wal);
     return plain_write(f, 0, page, sizeof(page), err);
 }
 
@@ -242,8 +239,8 @@ int snapshot_take(struct data_dir *dir, uint64_t generation, const volatile bool
     if (code == 0)
         code = copy_state(from, &f, path, cancelled, err);
     sq_close(from);
-    if (code == 0)
-        code = make_plain(&f, err);
+    if (code == 0) /* it gets a WAL only when it is opened as kv.<generation>.db */
+        code = kv_copy_set_wal(&f, false, err);
     if (code == 0)
         code = copy_read(path, taken, err);
     if (code == 0)

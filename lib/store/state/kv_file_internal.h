@@ -70,6 +70,10 @@ int kv_reader_adopt(struct data_dir *dir, sqlite3 *db, struct kv_reader **out, s
 void kv_reader_measure(struct kv_reader *r, bool on);
 /* Fills in `info` from table meta, and sets its `bytes` and `crc` to 0. */
 int snapshot_info_read(sqlite3 *db, struct snapshot_info *info, struct err *err);
+/* Opens a new file that is used only once it is complete and synced, and so needs no journal file. */
+int kv_copy_open(const char *path, sqlite3 **db, struct err *err);
+/* Makes such a file, which SQLite has closed, say whether it is in WAL mode. */
+int kv_copy_set_wal(struct plain_file *f, bool wal, struct err *err);
 /* Changes page 1 to say that the database has no WAL, as a copy needs, and updates its checksum. */
 void kv_page_without_wal(uint8_t first[PAGE_BYTES]);
 
@@ -79,10 +83,20 @@ bool kv_file_is_left_over(const char *name);
 /* ---- kv_shrink.c ---- */
 
 bool kv_file_has_map(sqlite3 *db);
-/* Makes the connection give a pointer map to the file that it rewrites or copies next. */
-int kv_file_want_map(sqlite3 *db, struct err *err);
-/* Rewrites the file with a map and without free pages, through memory and in one transaction. */
-int kv_file_rewrite(sqlite3 *db, struct err *err);
+/* Estimates from a sample how many bytes of a page in use are unused, on average. The file must have a
+ * pointer map and this many pages, none of them in the WAL. */
+uint32_t kv_file_slack(sqlite3 *db, uint64_t pages);
+
+/* ---- kv_views.c ---- */
+
+/* Opens a read-only connection, which is a view: no copy replaces the file until it is closed. The
+ * caller closes `*db`, even after an error. */
+int kv_file_connect(struct data_dir *dir, uint64_t generation, sqlite3 **db, struct err *err);
+/* Lets the file be replaced although the connection stays open. It must have read from the file. */
+int kv_file_end_view(sqlite3 *db, struct err *err);
+/* Returns false if a view is open. Otherwise new ones wait until kv_file_admit_views. */
+bool kv_file_exclude_views(struct data_dir *dir);
+void kv_file_admit_views(struct data_dir *dir);
 
 /* ---- kv_format.c ---- */
 

@@ -7,6 +7,9 @@
  * checkpoint, which the writer signals by incrementing the data directory's kv_epoch.
  * kv_reader_refresh ends the transaction for a state machine that is not reading.
  *
+ * When a copy replaces the file, the reader goes on with the old one, which holds the same state, until
+ * its transaction ends. It then connects to the new one.
+ *
  * Each transaction begins by reading the applied index. Until the file has a history it also reads
  * the format, and the cursors find the layout of the rows anew.
  */
@@ -49,7 +52,9 @@ struct events {
 
 struct kv_reader {
     struct data_dir *dir;
-    sqlite3 *db;
+    sqlite3 *db;           /* NULL if the new file could not be opened yet */
+    uint64_t generation;   /* 0 if the connection was adopted */
+    uint64_t replacements; /* kv_replacements when the file was opened */
     struct sq_meta meta;
     sqlite3_stmt *begin, *commit;
     sqlite3_stmt *length; /* of a large value */
@@ -154,8 +159,10 @@ static void close_all(struct kv_reader *r)
     events_close(&r->events);
 }
 
-void kv_reader_refresh(struct kv_reader *r)
+static void end_transaction(struct kv_reader *r)
 {
+    if (!r->db)
+        return;
     close_all(r);
     each_cursor(r, kv_rows_reset);
     if (r->in_transaction && !sqlite3_get_autocommit(r->db)) {
@@ -166,44 +173,8 @@ void kv_reader_refresh(struct kv_reader *r)
     r->in_transaction = false;
 }
 
-/* After an error, the next read starts a new transaction. */
-static int outcome(struct kv_reader *r, int code)
+static int attach(struct kv_reader *r, sqlite3 *db, struct err *err)
 {
-    if (code != 0 && code != ERR_NOT_FOUND)
-        kv_reader_refresh(r);
-    return code;
-}
-
-static int ensure_transaction(struct kv_reader *r, struct err *err)
-{
-    if (r->in_transaction)
-        return 0;
-    r->epoch = atomic_load_explicit(&r->dir->kv_epoch, memory_order_acquire);
-    int code = sq_done(r->begin, err);
-    r->in_transaction = code == 0;
-    if (code == 0) /* this first read fixes what the transaction sees */
-        code = sq_meta_u64(&r->meta, "applied_index", &r->applied, err);
-    if (code == 0 && r->format < STATE_FORMAT_3)
-        code = follow_format(r, err);
-    return outcome(r, code);
-}
-
-static int reader_view(void *self, raft_index *applied, struct err *err)
-{
-    struct kv_reader *r = ((struct table *)self)->reader;
-    if (r->epoch == atomic_load_explicit(&r->dir->kv_epoch, memory_order_acquire))
-        close_all(r);
-    else
-        kv_reader_refresh(r);
-    int code = ensure_transaction(r, err);
-    *applied = r->applied;
-    return code;
-}
-
-int kv_reader_adopt(struct data_dir *dir, sqlite3 *db, struct kv_reader **out, struct err *err)
-{
-    struct kv_reader *r = mem_zalloc(sizeof(*r));
-    r->dir = dir;
     r->db = db;
     r->rows.reader = r->system.reader = r;
     r->rows.point.rows = kv_rows_new(db, KV_TABLE_KEYS);
@@ -216,23 +187,33 @@ int kv_reader_adopt(struct data_dir *dir, sqlite3 *db, struct kv_reader **out, s
         code = sq_prepare(db, "BEGIN", &r->begin, err);
     if (code == 0)
         code = sq_prepare(db, "COMMIT", &r->commit, err);
-    if (code) {
-        kv_reader_close(r);
-        return code;
-    }
-    *out = r;
-    return 0;
+    return code;
 }
 
-int kv_reader_open(struct data_dir *dir, uint64_t generation, struct kv_reader **out,
-                   struct err *err)
+static void detach(struct kv_reader *r)
+{
+    if (!r->db)
+        return;
+    end_transaction(r);
+    finalize_all(r);
+    each_cursor(r, kv_rows_free);
+    sq_meta_close(&r->meta);
+    r->meta = (struct sq_meta){0};
+    finalize(&r->begin);
+    finalize(&r->commit);
+    sq_close(r->db);
+    r->db = NULL;
+}
+
+/* Connects to the present state file, unless the reader is connected to it already. */
+static int follow_file(struct kv_reader *r, struct err *err)
 {
     sqlite3 *db = NULL;
-    char name[KV_NAME_BYTES];
-    kv_file_name(generation, name);
-    char *path = data_dir_join(dir, name);
-    int code = sq_open(path, SQ_READ | SQ_SHARED | SQ_SUMS, &db, err);
-    mem_free(path);
+    if (r->db && (r->generation == 0 || r->replacements == atomic_load(&r->dir->kv_replacements)))
+        return 0;
+    detach(r);
+    int code = kv_file_connect(r->dir, r->generation, &db, err);
+    r->replacements = atomic_load(&r->dir->kv_replacements);
     if (code == 0)
         code = kv_file_check(db, err);
     if (code == 0) {
@@ -240,24 +221,90 @@ int kv_reader_open(struct data_dir *dir, uint64_t generation, struct kv_reader *
         code = kv_cache_set(db, (int)budget_scaled(LIMIT_READER_CACHE_KIB), err);
         page_cache_selective(false);
     }
+    if (code == 0)
+        code = kv_file_end_view(db, err);
     if (code) {
         sq_close(db);
         return code;
     }
-    return kv_reader_adopt(dir, db, out, err);
+    code = attach(r, db, err);
+    if (code)
+        detach(r);
+    return code;
+}
+
+/* If the new file cannot be opened, the next read tries again and reports the error. */
+void kv_reader_refresh(struct kv_reader *r)
+{
+    end_transaction(r);
+    follow_file(r, NULL);
+}
+
+/* After an error, the next read starts a new transaction. */
+static int outcome(struct kv_reader *r, int code)
+{
+    if (code != 0 && code != ERR_NOT_FOUND)
+        end_transaction(r);
+    return code;
+}
+
+static int ensure_transaction(struct kv_reader *r, struct err *err)
+{
+    if (r->in_transaction)
+        return 0;
+    r->epoch = atomic_load_explicit(&r->dir->kv_epoch, memory_order_acquire);
+    int code = follow_file(r, err);
+    code = code ? code : sq_done(r->begin, err);
+    r->in_transaction = code == 0;
+    if (code == 0) /* this first read fixes what the transaction sees */
+        code = sq_meta_u64(&r->meta, "applied_index", &r->applied, err);
+    if (code == 0 && r->format < STATE_FORMAT_3)
+        code = follow_format(r, err);
+    return outcome(r, code);
+}
+
+static int reader_view(void *self, raft_index *applied, struct err *err)
+{
+    struct kv_reader *r = ((struct table *)self)->reader;
+    if (r->db && r->epoch == atomic_load_explicit(&r->dir->kv_epoch, memory_order_acquire))
+        close_all(r);
+    else
+        end_transaction(r);
+    int code = ensure_transaction(r, err);
+    *applied = r->applied;
+    return code;
+}
+
+/* Frees the reader unless `code` is 0. */
+static int opened(struct kv_reader *r, int code, struct kv_reader **out)
+{
+    if (code == 0)
+        *out = r;
+    else
+        kv_reader_close(r);
+    return code;
+}
+
+int kv_reader_adopt(struct data_dir *dir, sqlite3 *db, struct kv_reader **out, struct err *err)
+{
+    struct kv_reader *r = mem_zalloc(sizeof(*r));
+    r->dir = dir;
+    return opened(r, attach(r, db, err), out);
+}
+
+int kv_reader_open(struct data_dir *dir, uint64_t generation, struct kv_reader **out,
+                   struct err *err)
+{
+    struct kv_reader *r = mem_zalloc(sizeof(*r));
+    r->dir = dir;
+    r->generation = generation;
+    return opened(r, follow_file(r, err), out);
 }
 
 void kv_reader_close(struct kv_reader *r)
 {
-    if (!r)
-        return;
-    kv_reader_refresh(r);
-    finalize_all(r);
-    each_cursor(r, kv_rows_free);
-    sq_meta_close(&r->meta);
-    sqlite3_finalize(r->begin);
-    sqlite3_finalize(r->commit);
-    sq_close(r->db);
+    if (r)
+        detach(r);
     mem_free(r);
 }
 

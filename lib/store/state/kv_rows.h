@@ -86,6 +86,10 @@ int kv_rows_put(struct kv_rows_writer *w, enum kv_table table, const struct kv_s
 /* Uses the key of `row` and, for a landmark, its version. The row need not exist. */
 int kv_rows_delete(struct kv_rows_writer *w, enum kv_table table, const struct row *row,
                    kv_rows_replaced *replaced, void *self, struct err *err);
+/* Reports each change that has succeeded from now on. `observer` may be NULL. */
+typedef void kv_rows_observer(void *self, enum kv_table table, const struct kv_stored *s,
+                              bool deleted);
+void kv_rows_writer_observe(struct kv_rows_writer *w, kv_rows_observer *observer, void *self);
 /* Writes the changes that the writer has held back, or drops them if `code` is not 0, and returns
  * the outcome. Call it before the transaction ends, and before a cursor is to see the changes. */
 int kv_rows_finish(struct kv_rows_writer *w, int code, struct err *err);

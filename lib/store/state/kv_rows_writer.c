@@ -47,6 +47,8 @@ struct kv_rows_writer {
     bool malformed;              /* the row that it replaces */
     struct kv_sorted_writer *sorted[KV_TABLES];
     struct buf payload;
+    kv_rows_observer *observer;
+    void *observer_self;
 };
 
 struct kv_rows_writer *kv_rows_writer_new(sqlite3 *db)
@@ -187,7 +189,16 @@ static int change(struct kv_rows_writer *w, const struct change *c, struct err *
     int code = w->layout != KV_LAYOUT_UNKNOWN ? 0 : kv_layout_find(w->db, &w->layout, err);
     if (code)
         return code;
-    return w->layout == KV_LAYOUT_BLOCKS ? block_change(w, c, err) : table_change(w, c, err);
+    code = w->layout == KV_LAYOUT_BLOCKS ? block_change(w, c, err) : table_change(w, c, err);
+    if (code == 0 && w->observer)
+        w->observer(w->observer_self, c->table, c->s, c->deletes);
+    return code;
+}
+
+void kv_rows_writer_observe(struct kv_rows_writer *w, kv_rows_observer *observer, void *self)
+{
+    w->observer = observer;
+    w->observer_self = self;
 }
 
 int kv_rows_put(struct kv_rows_writer *w, enum kv_table table, const struct kv_stored *s,

@@ -1,11 +1,8 @@
 /*
- * Returns the free pages of a state file to the file system, in steps that are ordinary transactions.
- * SQLite's incremental vacuum moves the last pages of the file into free ones, and the next complete
- * checkpoint truncates the file.
- *
- * To move a page, SQLite needs the file's pointer map, which names the parent of each page. Only a
- * rewrite of the whole file can add that map, so a file without one shrinks only if it holds little.
+ * What SQLite's pointer map, which names the kind and the parent of each page, allows: an estimate of
+ * the unused space within pages, and moving the last pages of the file into free ones.
  */
+#include <bsd/sys/endian.h>
 #include <stdio.h>
 
 #include "lib/base/clock.h"
@@ -16,21 +13,27 @@ enum {
     STEP_US = 250000,
     PAGES_AT_ONCE = 16,
     WAL_PAGES_EACH = 2, /* a page that is moved, and its parent */
+    SAMPLE_PAGES = 256,
+    /* https://www.sqlite.org/fileformat2.html#pointer_map_or_ptrmap_pages */
+    MAP_ENTRY_BYTES = 5,
+    MAP_SPAN = (PAGE_BYTES - PAGE_SUM_BYTES) / MAP_ENTRY_BYTES + 1,
+    MAP_FREE = 2,
+    MAP_TREE = 5,
 };
 
-int kv_tables_shrink(struct kv_tables *t, uint64_t free_pages, uint64_t budget, struct err *err)
+int kv_tables_vacuum(struct kv_tables *t, uint64_t *pages, uint64_t budget, struct err *err)
 {
-    uint64_t until_us = clock_now_us() + STEP_US, pages = budget / WAL_PAGES_EACH / PAGE_BYTES;
+    uint64_t until_us = clock_now_us() + STEP_US, most = budget / WAL_PAGES_EACH / PAGE_BYTES;
+    uint64_t left = *pages > most ? *pages - most : 0;
     char sql[48];
     int code;
     snprintf(sql, sizeof(sql), "PRAGMA incremental_vacuum(%d)", PAGES_AT_ONCE);
-    pages = pages < free_pages ? pages : free_pages;
     do {
-        pages -= pages < PAGES_AT_ONCE ? pages : PAGES_AT_ONCE;
+        *pages -= *pages < PAGES_AT_ONCE ? *pages : PAGES_AT_ONCE;
         code = sq_exec(t->db, sql, err);
         if (code == 0)
             code = kv_tables_pace(t, (size_t)PAGES_AT_ONCE * PAGE_BYTES, err);
-    } while (code == 0 && pages > 0 && clock_now_us() < until_us);
+    } while (code == 0 && *pages > left && clock_now_us() < until_us);
     return code;
 }
 
@@ -40,14 +43,33 @@ bool kv_file_has_map(sqlite3 *db)
     return sq_integer(db, "PRAGMA auto_vacuum", &mode, NULL) == 0 && mode != 0;
 }
 
-/* On a file that has a map, the pragma would begin to write. */
-int kv_file_want_map(sqlite3 *db, struct err *err)
+/* See https://www.sqlite.org/fileformat2.html#b_tree_pages. The page may be damaged. */
+static uint64_t unused_bytes(const uint8_t page[PAGE_BYTES])
 {
-    return kv_file_has_map(db) ? 0 : sq_exec(db, "PRAGMA auto_vacuum=INCREMENTAL", err);
+    enum { AT_FREE_BLOCK = 1, AT_CELLS = 3, AT_CONTENT = 5, AT_FRAGMENTS = 7, HEADER = 12 };
+    uint64_t taken = HEADER + 2 * (uint64_t)be16dec(page + AT_CELLS);
+    uint64_t bytes = be16dec(page + AT_CONTENT) + (uint64_t)page[AT_FRAGMENTS];
+    for (size_t at = be16dec(page + AT_FREE_BLOCK), before = 0; before < at && at + 4 <= PAGE_BYTES;
+         before = at, at = be16dec(page + at))
+        bytes += be16dec(page + at + 2);
+    return bytes > taken && bytes - taken < PAGE_BYTES ? bytes - taken : 0;
 }
 
-int kv_file_rewrite(sqlite3 *db, struct err *err)
+/* The steps of the sample are the golden section of the file, which no pattern of pages shares. */
+uint32_t kv_file_slack(sqlite3 *db, uint64_t pages)
 {
-    int code = kv_file_want_map(db, err);
-    return code ? code : sq_exec(db, "VACUUM", err);
+    uint8_t page[PAGE_BYTES];
+    uint64_t used = 0, unused = 0;
+    for (uint32_t i = 1; i <= SAMPLE_PAGES && pages > 2; i++) {
+        uint64_t place = (uint64_t)(uint32_t)(i * 2654435769U) * (pages - 1) >> 32;
+        uint64_t entry = place % MAP_SPAN, map = 1 + place - entry; /* counted from 0 */
+        uint8_t kind = MAP_FREE;
+        if (entry > 0)
+            page_sum_read_raw(db, map * PAGE_BYTES + (entry - 1) * MAP_ENTRY_BYTES, &kind, 1, NULL);
+        used += kind != MAP_FREE;
+        if (kind == MAP_TREE &&
+            page_sum_read_raw(db, (map + entry) * PAGE_BYTES, page, sizeof(page), NULL) == 0)
+            unused += unused_bytes(page);
+    }
+    return used > 0 ? (uint32_t)(unused / used) : 0;
 }

@@ -30,8 +30,8 @@
  *            digests of all events and of those that were removed; and unmoved, the key from which
  *            rows of format 2 may still hold large values themselves, or empty if none does
  *
- * A new file has SQLite's pointer map (auto_vacuum=INCREMENTAL), so that it can shrink; see
- * kv_shrink.c. The files of releases up to 0.2.0 lack it. Every release reads both kinds.
+ * A new file has SQLite's pointer map (auto_vacuum=INCREMENTAL), so that it can shrink on a full disk;
+ * see kv_shrink.c. The files of releases up to 0.2.0 lack it. Every release reads both kinds.
  *
  * In format 4, meta also has the row tombstones (tombstones.h), which is not part of the digest.
  *
@@ -167,17 +167,35 @@ bool kv_writer_needs_cleanup(const struct kv_writer *w);
 /* Returns the version of the file's oldest event if that is due for removal, and otherwise 0. Any
  * thread may call this. */
 kv_version kv_writer_untrimmed(const struct kv_writer *w);
-/* Does a bounded part of that work in one transaction. It does nothing unless the WAL has been
- * checkpointed completely, so that the WAL stays small. Errors are those of kv_writer_flush. */
+/* Does a bounded part of that work. It does nothing unless the WAL has been checkpointed completely,
+ * so that the WAL stays small. Each reader must be refreshed between two calls, because one call may
+ * replace the file and the next one destroy the old file. Errors are those of kv_writer_flush. */
 int kv_writer_cleanup(struct kv_writer *w, struct err *err);
-/* A file with many free pages shrinks by itself: cleanup returns those pages to the file system,
- * and then the space of the WAL. This asks for that however few pages are free. Any thread may call
- * these functions. */
-void kv_writer_shrink(struct kv_writer *w);
-bool kv_writer_shrinking(const struct kv_writer *w);
-uint64_t kv_writer_shrinks(const struct kv_writer *w); /* how often it has finished */
-bool kv_writer_can_shrink(
-    const struct kv_writer *w); /* not if it is large and has no pointer map */
+
+/*
+ * Cleanup returns unused space to the file system: it copies the rows into a new file, which then
+ * replaces the old one. It does so by itself if enough is gained. Any thread may call the functions below.
+ */
+
+/* Returns true if cleanup must have its turn before the next flush, so that the copy ends under any load. */
+bool kv_writer_cleanup_first(const struct kv_writer *w);
+/* Says how much disk space a copy may take; a negative amount is lacking even without one. There is no
+ * limit at first. data_dir_free_bytes counts the space of the copy as free. */
+void kv_writer_room(struct kv_writer *w, int64_t bytes);
+/* Returns true if the copy exceeds that. The next flush, checkpoint or cleanup then deletes it. */
+bool kv_writer_crowded(const struct kv_writer *w);
+/* Asks for a copy however little it gains, and returns the number of the request. */
+uint64_t kv_writer_shrink(struct kv_writer *w);
+/* Returns ERR_AGAIN until a copy that began after the request has ended, and then its outcome.
+ * ERR_DISK_FULL names the missing bytes. */
+int kv_writer_shrunk(struct kv_writer *w, uint64_t request, struct err *err);
+struct kv_shrink_stats {
+    uint64_t ended, abandoned; /* how often the file has shrunk, and a copy was given up */
+    uint64_t copy_bytes, expected_bytes; /* of the copy in progress; 0 if there is none */
+    bool asked;                          /* a request waits */
+};
+void kv_writer_shrink_stats(const struct kv_writer *w, struct kv_shrink_stats *out);
+
 /*
  * Copies WAL frames into the database file. If all frames were copied (nLog == nCkpt),
  * `*checkpointed` is set to the applied index that is now durable in the file itself, and the

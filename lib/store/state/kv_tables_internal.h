@@ -37,6 +37,7 @@ struct kv_tables {
     size_t worked; /* since the last rest; see kv_tables_pace */
     sqlite3_stmt *st[SQL_STATEMENTS];
     struct kv_rows_writer *rows;
+    struct kv_repack *repack; /* the copy that follows the changes, for its SQL function */
     struct kv_packer packer;
     size_t start_len; /* at most this much of its first key goes into table history_starts */
     kv_version newest_packed; /* no event in the file is later; 0: unknown */
@@ -65,8 +66,9 @@ int kv_tables_move(struct kv_tables *t, struct kv_head *head, uint64_t budget, s
  * `*done`. */
 int kv_tables_move_for(struct kv_tables *t, const struct memtable *m, uint32_t *done,
                        uint64_t budget, struct err *err);
-/* Shortens a file that has a pointer map by about `free_pages` (kv_shrink.c). */
-int kv_tables_shrink(struct kv_tables *t, uint64_t free_pages, uint64_t budget, struct err *err);
+/* Shortens a file that has a pointer map by up to about `*pages` free pages, and subtracts them
+ * (kv_shrink.c). */
+int kv_tables_vacuum(struct kv_tables *t, uint64_t *pages, uint64_t budget, struct err *err);
 
 /* ---- shared by these files ---- */
 

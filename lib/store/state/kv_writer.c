@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 #include <time.h>
 
 #include "lib/base/budget.h"
@@ -24,6 +25,7 @@ static int count_frames(void *argument, sqlite3 *db, const char *name, int frame
     struct kv_writer *w = argument;
     (void)db;
     (void)name;
+    w->shrink.changed_pages += (uint64_t)(frames > w->wal_frames ? frames - w->wal_frames : frames);
     w->wal_frames = frames;
     w->wal_needed = (uint64_t)frames * PAGE_BYTES;
     return SQLITE_OK;
@@ -55,8 +57,7 @@ int writer_usable(void *writer, struct err *err)
         return err_set(err, ERR_AGAIN, "%s: writing was cancelled because the node is stopping",
                        w->name);
     if (w->failed)
-        return err_set(err, ERR_IO, "%s: an earlier write failed",
-                       sqlite3_db_filename(w->db, "main"));
+        return err_set(err, ERR_IO, "%s/%s: an earlier write failed", w->dir->path, w->name);
     return 0;
 }
 
@@ -125,7 +126,7 @@ void writer_show(struct kv_writer *w)
                  atomic_load(&w->untrimmed) ? (kv_version)oldest - 1 : w->head.header.floor);
     atomic_store(&w->unmoved, w->head.unmoved_len > 0);
     if (!w->failed)
-        writer_show_shrinking(w, (uint64_t)pages * PAGE_BYTES);
+        writer_shrink_measure(w, (uint64_t)pages * PAGE_BYTES);
 }
 
 /* Checkpoints the WAL at startup. A checkpoint that lacks disk space is postponed, so that the
@@ -185,7 +186,37 @@ static int writer_open(struct kv_writer *w, const struct digest *cluster_id, str
         code = sq_use_wal(w->db, err);
     if (code == 0)
         code = data_dir_sync(w->dir, err);
+    if (code == 0)
+        sqlite3_wal_hook(w->db, count_frames, w);
     mem_free(path);
+    return code;
+}
+
+static void finalize_all(struct kv_writer *w)
+{
+    sq_meta_close(&w->meta);
+    kv_tables_close(&w->tables);
+    sqlite3_finalize(w->session_put);
+    sqlite3_finalize(w->session_delete);
+    w->meta = (struct sq_meta){0};
+    memset(w->tables.st, 0, sizeof(w->tables.st));
+    w->tables.rows = NULL;
+    w->session_put = w->session_delete = NULL;
+}
+
+/* Either this sees `given_up`, or kv_writer_give_up sees `reopening` and leaves the connection alone. */
+int writer_reopen(struct kv_writer *w, struct err *err)
+{
+    atomic_store(&w->reopening, true);
+    int code = writer_usable(w, err);
+    if (code == 0) {
+        finalize_all(w);
+        sq_close(w->db);
+        w->db = NULL;
+        w->settled = false;
+        code = writer_open(w, NULL, err);
+    }
+    atomic_store(&w->reopening, false);
     return code;
 }
 
@@ -196,13 +227,14 @@ int kv_writer_open(struct data_dir *dir, uint64_t generation, const struct diges
     w->dir = dir;
     kv_file_name(generation, w->name);
     struct err why = {0};
+    writer_shrink_init(w);
     int code = writer_open(w, cluster_id, err);
+    code = code ? code : writer_shrink_open(w, err);
     if (code) {
         w->failed = true;
         kv_writer_close(w);
         return code;
     }
-    sqlite3_wal_hook(w->db, count_frames, w);
     if (cluster_id && !digest_equal(*cluster_id, (struct digest){0}))
         code = kv_writer_set_cluster(w, *cluster_id, &why);
     if (code && code != ERR_DISK_FULL) { /* on a full disk the id can be stored later */
@@ -240,7 +272,8 @@ void kv_writer_settle(struct kv_writer *w)
 void kv_writer_give_up(struct kv_writer *w)
 {
     atomic_store(&w->given_up, true);
-    sqlite3_interrupt(w->db); /* also interrupts a checkpoint */
+    if (!atomic_load(&w->reopening) && w->db)
+        sqlite3_interrupt(w->db); /* also interrupts a checkpoint */
 }
 
 void kv_writer_close(struct kv_writer *w)
@@ -250,10 +283,8 @@ void kv_writer_close(struct kv_writer *w)
         return;
     kv_writer_settle(w);
     long_checkpoint_abandon(w->backlog);
-    sq_meta_close(&w->meta);
-    kv_tables_close(&w->tables);
-    sqlite3_finalize(w->session_put);
-    sqlite3_finalize(w->session_delete);
+    writer_shrink_release(w);
+    finalize_all(w);
     if (w->db && !w->failed && !atomic_load(&w->given_up) && sq_drop_wal(w->db, &err) == ERR_IO)
         closing_failed(w, &err);
     sq_close(w->db);
@@ -348,6 +379,7 @@ int writer_finish(struct kv_writer *w, int code, struct err *err)
     if (code) {
         /* SQLite may or may not have ended the transaction already. */
         sq_rollback(w->db);
+        writer_shrink_interrupt(w, code);
         return writer_failed(w, code, err);
     }
     atomic_fetch_add(&w->dir->kv_epoch, 1);
@@ -419,6 +451,7 @@ int kv_writer_checkpoint(struct kv_writer *w, raft_index *checkpointed, struct e
     int before = w->moved_frames, code = writer_usable(w, err);
     if (code)
         return code;
+    writer_shrink_give_way(w);
     if (!w->backlog && w->wal_frames - w->moved_frames > pages)
         w->backlog = long_checkpoint_new(sqlite3_db_filename(w->db, "main"), &w->given_up);
     bool unfinished = w->backlog != NULL;
@@ -431,8 +464,10 @@ int kv_writer_checkpoint(struct kv_writer *w, raft_index *checkpointed, struct e
         code = checkpoint_at_once(w, checkpointed, err);
     w->seen_frames = w->wal_frames;
     atomic_store(&w->catching_up, w->backlog || (unfinished && w->moved_frames > before));
-    if (code)
+    if (code) {
+        writer_shrink_interrupt(w, code);
         return atomic_load(&w->given_up) ? writer_usable(w, err) : writer_failed(w, code, err);
+    }
     writer_show(w);
     return 0;
 }

@@ -149,6 +149,9 @@ int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest
     head->applied_term = memtable_last_term(m);
     head->cluster_time_ms = memtable_cluster_time_ms(m);
     head->membership = *memtable_membership(m);
+    writer_shrink_give_way(w);
+    if (state_format(memtable_header(m)) != state_format(&w->head.header))
+        writer_shrink_interrupt(w, 0);
     code = writer_begin_flush(w, err);
     if (code == 0)
         code = header_flush(w, head, m, err);
@@ -171,6 +174,7 @@ int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest
     if (code == 0) {
         data_size_flushed(w, m);
         data_size_count(w); /* a busy member has no time for cleanup */
+        writer_shrink_flushed(w);
         w->way_made = 0;
         *digest = w->head.digest;
         *keys = w->head.keys;

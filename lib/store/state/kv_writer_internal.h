@@ -1,10 +1,10 @@
 /*
- * The only connection that writes to kv.db. kv_tables.c and kv_cleanup.c change the rows and events for it,
- * and kv_shrink.c moves its pages.
+ * The only connection that writes to kv.db. kv_tables.c and kv_cleanup.c change the rows and events for it.
  *
  *   kv_writer.c          its life cycle, the sizes of its files, and checkpoints
  *   kv_writer_flush.c    the flush of a memtable
- *   kv_writer_cleanup.c  cleanup and shrinking between flushes
+ *   kv_writer_cleanup.c  cleanup between flushes
+ *   kv_writer_shrink.c   returning space to the file system, as a part of that
  */
 #ifndef RAFTKV_STORE_KV_WRITER_INTERNAL_H
 #define RAFTKV_STORE_KV_WRITER_INTERNAL_H
@@ -13,6 +13,36 @@
 
 #include "lib/store/state/kv_tables_internal.h"
 #include "lib/store/state/long_checkpoint.h"
+
+enum shrink_stage { SHRINK_IDLE, SHRINK_COPYING, SHRINK_COPIED, SHRINK_DELETING, SHRINK_VACUUMING };
+
+struct kv_shrink {
+    char *path, *copy_path; /* of the file and its copy; absolute if `linked` */
+    bool linked;            /* kv.db is a symbolic link, perhaps to another file system */
+    struct kv_repack *copy;
+    uint64_t step_bytes;
+    struct plain_file old; /* the file that the copy replaces */
+    uint64_t serves;       /* the last request before the present attempt began */
+    uint64_t from_bytes;   /* the size of the file then */
+    int64_t room_before;   /* room_bytes then */
+    uint64_t vacuum_pages; /* that remain to be returned */
+    bool vacuumed;         /* the last attempt was a vacuum */
+    bool sampled;
+    uint32_t slack, usual_slack; /* kv_file_slack now, and at the first sample of this file */
+    uint64_t changed_pages;      /* since the last sample */
+    /* Any thread may use the rest. */
+    _Atomic enum shrink_stage stage;
+    atomic_uint_fast64_t asked, answered; /* the numbers of requests */
+    atomic_int_fast64_t room_bytes;       /* see kv_writer_room */
+    atomic_uint_fast64_t retry_bytes;     /* the room that a copy must leave to start by itself */
+    atomic_uint_fast64_t expected_bytes, gain_bytes; /* of a copy, and the rest of the file */
+    atomic_uint_fast64_t copy_bytes;                 /* the size of the copy, or later of `old` */
+    atomic_uint_fast64_t owed_bytes;                 /* to be copied before the next flush */
+    atomic_uint_fast64_t ended, abandoned;
+    atomic_bool has_map, wants_blocks;
+    pthread_mutex_t mutex; /* protects `answer` */
+    struct err answer;
+};
 
 struct kv_writer {
     struct data_dir *dir;
@@ -32,11 +62,10 @@ struct kv_writer {
     /* Any thread may read the sizes and set the flags. */
     atomic_uint_fast64_t file_bytes, wal_bytes, free_bytes, wal_space, owed_bytes, commit_us;
     atomic_bool calm, scarce, given_up;
-    atomic_uint_fast64_t untrimmed;                   /* see kv_writer_untrimmed */
-    atomic_bool unmoved;                              /* a second kind of work for cleanup */
-    atomic_bool shrink_due, shrink_asked, can_shrink; /* the third kind */
-    atomic_uint_fast64_t shrinks;
-    uint64_t shrunk_from; /* the file's size when it began to shrink; 0: it is not shrinking */
+    atomic_uint_fast64_t untrimmed; /* see kv_writer_untrimmed */
+    atomic_bool unmoved;            /* a second kind of work for cleanup */
+    struct kv_shrink shrink;        /* the third kind */
+    atomic_bool reopening;          /* `db` is being replaced */
     atomic_bool catching_up;
     bool settled; /* the WAL is empty */
 };
@@ -50,6 +79,8 @@ int writer_finish(struct kv_writer *w, int code, struct err *err);
 void writer_show(struct kv_writer *w); /* updates the sizes and flags that other threads read */
 uint64_t writer_slice_pause_us(const struct kv_writer *w);
 void writer_give_wal(struct kv_writer *w);
+/* Connects to the file that has replaced the present one. The WAL must be empty. */
+int writer_reopen(struct kv_writer *w, struct err *err);
 
 /* ---- kv_writer_flush.c ---- */
 
@@ -58,8 +89,20 @@ int writer_begin_flush(struct kv_writer *w, struct err *err);
 int writer_end_flush(struct kv_writer *w, struct kv_head *head, int code, struct err *err);
 uint64_t writer_cleanup_budget(const struct kv_writer *w);
 
-/* ---- kv_writer_cleanup.c ---- */
+/* ---- kv_writer_shrink.c; none of these may be called within a transaction ---- */
 
-void writer_show_shrinking(struct kv_writer *w, uint64_t whole);
+void writer_shrink_init(struct kv_writer *w);
+int writer_shrink_open(struct kv_writer *w,
+                       struct err *err); /* deletes a copy that a crash has left */
+void writer_shrink_release(struct kv_writer *w);
+void writer_shrink_measure(struct kv_writer *w, uint64_t whole); /* the bytes of all pages */
+bool writer_shrink_due(const struct kv_writer *w);               /* any thread may call it */
+/* Needs a checkpointed WAL. Unless `may_begin` is set, only a request starts another attempt. */
+int writer_shrink_step(struct kv_writer *w, bool may_begin, struct err *err);
+void writer_shrink_flushed(struct kv_writer *w);
+/* Deletes a copy that has failed, or whatever takes space that writes need. */
+void writer_shrink_give_way(struct kv_writer *w);
+/* Deletes the copy, because a transaction has failed with `code` or, if that is 0, changes the format. */
+void writer_shrink_interrupt(struct kv_writer *w, int code);
 
 #endif
