@@ -268,19 +268,49 @@ static const struct opt delete_options[] = {
     },
 };
 
+/* Deletes the first `keys` keys of the range, or as many as one write takes if that is 0. */
+static int delete_first(struct ctl *c, struct client_range range, uint32_t keys, struct err *err)
+{
+    const struct client_scan scan = {.prefix = range.prefix, .limit = keys + 1, .keys_only = true};
+    struct api_page page = {0};
+    int code = keys > 0 ? client_scan(c->client, &scan, &c->reply, &page, err) : 0;
+    if (code != 0)
+        return code;
+    bool more = page.count > 1 && (page.count > keys || page.next);
+    if (more)
+        range.end =
+            slice_of(page.items[page.count - 1].key.data, page.items[page.count - 1].key.len);
+    code = client_delete_range(c->client, &range, &c->reply, err);
+    c->reply.more |= more;
+    api_page_release(&page);
+    return code;
+}
+
+/* On a nearly full disk, a write must delete fewer keys. `*keys` keeps the number that has worked. */
+static int delete_step(struct ctl *c, struct client_range range, uint32_t *keys, struct err *err)
+{
+    enum { FEWER_KEYS = 512, FEWER_SHARE = 8 };
+    int code;
+    while ((code = delete_first(c, range, *keys, err)) == ERR_DISK_FULL &&
+           c->reply.outcome == OUTCOME_NOT_APPLIED && *keys != 1)
+        *keys = *keys == 0 ? FEWER_KEYS : *keys / FEWER_SHARE;
+    return code;
+}
+
 /* One write deletes a limited number of keys, so a large range takes several. */
 static int delete_range(struct ctl *c, const char *prefix)
 {
     struct client_range range = {.prefix = slice_str(prefix)};
     char shown[SHOWN_KEY_BYTES];
     uint64_t deleted = 0;
+    uint32_t step_keys = 0;
     struct err err;
     char keys[SHOWN_KEY_BYTES + 32];
     snprintf(keys, sizeof(keys), "that begin with %s", shown_key(prefix, shown));
     if (confirm_delete(&err, *prefix ? keys : "of the store") != 0)
         return ctl_failed(c, ERR_USAGE, &err, NULL);
     do {
-        int code = client_delete_range(c->client, &range, &c->reply, &err);
+        int code = delete_step(c, range, &step_keys, &err);
         if (code != 0) {
             int status = ctl_failed(c, code, &err, shown_key(prefix, shown));
             if (deleted > 0)

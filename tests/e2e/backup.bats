@@ -352,6 +352,9 @@ CASES
     one_node --enable-faults
     three_pieces
     held_backup offset=1048576 node1
+    three_pieces
+    three_pieces
+    three_pieces
     wait_until "$E2E_WAIT_SECONDS" flushed node1 "$(ctl put k more)"
     ctl fault add disk-full
     wait_until "$E2E_WAIT_SECONDS" grep -q 'backup given up' "$(log_of node1)"

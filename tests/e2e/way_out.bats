@@ -102,6 +102,7 @@ no_flush_failed() {
     members_on_own_disks 120 m1
     load_keys large/ 100 100000
     load_keys small/ 1000 10
+    load_keys wide/ 3000 400
     enable_authentication
     wait_until "$E2E_WAIT_SECONDS" is_settled m1
     as_root defrag
@@ -116,6 +117,11 @@ no_flush_failed() {
     leave_free m1 4
     run -0 as_root del --prefix small/
     assert_output 1000
+    as_root auth disable
+    leave_free m1 4
+    run -0 --separate-stderr ctl delete --prefix wide/
+    assert_output 3000
+    grep 'delete refused' "$(log_of m1)"
     no_flush_failed m1
 }
 
@@ -140,6 +146,7 @@ no_flush_failed() {
     no_flush_failed m1
 }
 
+# bats test_tags=full
 @test "a full follower costs the others neither history nor a large delete, and comes back with space" {
     local name full revision
     members_on_own_disks 200 m1 m2 m3
@@ -165,4 +172,14 @@ no_flush_failed() {
     is_emptied() { [ -z "$(etcd_ctl_at "$full" get --prefix dir/ --limit 1 --consistency s)" ]; }
     wait_until "$E2E_WAIT_SECONDS" is_emptied
     no_flush_failed m1 m2 m3
+}
+
+# bats test_tags=full
+@test "a snapshot sorts more names than a full disk could hold" {
+    members_on_own_disks 200 m1
+    load_keys "$(printf %04000d 0)" 2300 1
+    wait_until "$E2E_WAIT_SECONDS" is_settled m1
+    wait_until "$E2E_WAIT_SECONDS" is_full m1 1
+    leave_free m1 1
+    etcd_ctl snapshot save "$BATS_TEST_TMPDIR/saved.db"
 }
