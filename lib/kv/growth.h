@@ -4,6 +4,9 @@
  * SQLite keeps at most a quarter of a page of a record in an index tree, and puts the rest on
  * overflow pages that belong to that record alone (https://www.sqlite.org/fileformat2.html). A key
  * of 1 KiB therefore takes a whole page in each table that holds it. Short keys have no overflow.
+ *
+ * The blocks of format 5 need no such pages, but those of long rows span several pages, all of which
+ * a change rewrites. The same estimates cover that.
  */
 #ifndef RAFTKV_KV_GROWTH_H
 #define RAFTKV_KV_GROWTH_H

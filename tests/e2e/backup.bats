@@ -35,7 +35,7 @@ flushed() { # NODE INDEX
     http GET "$1" "/node?digest_at=$2" && holds ".digest.index == $2"
 }
 
-@test "backup: from any member under load, with all that was acknowledged, and sqlite3 reads it" {
+@test "backup: from any member under load, with all that was acknowledged, as an SQLite database" {
     local name
     start_cluster 3
     begin_load -c 4

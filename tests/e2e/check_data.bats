@@ -199,6 +199,17 @@ one_stopped() {
     nothing_left
 }
 
+@test "data: a damaged or misplaced block is named" {
+    local dir
+    one_stopped
+    "$RAFTKV_TEST_TOOLS/kv-sql" --blocks "$dir/kv.1.db" "UPDATE block_starts SET tab = 2 WHERE tab = 0"
+    run -9 check data "$dir"
+    assert_line --regexp '^WRONG: .*table blocks is damaged: block [0-9]+ is misplaced$'
+    "$RAFTKV_TEST_TOOLS/kv-sql" --blocks "$dir/kv.1.db" "UPDATE blocks SET rows = substr(rows, 2)"
+    run -9 check data "$dir"
+    assert_line --regexp '^WRONG: .*table blocks is damaged: block [0-9]+ cannot be decoded$'
+}
+
 @test "data, replay: a row that was altered by hand is named" {
     local dir what
     one_stopped

@@ -411,6 +411,14 @@ static void block_seeds(void)
                                  "\0\0\1\1c\0\2\3\11\x91\3\7hash of 16 bytes";
     seeds_begin("fuzz_kv_block");
     seed(5, events, sizeof(events) - 1);
+    /* Three rows, of which the last is a restart row; and one landmark. */
+    static const char rows[] = "\2\4ab\0\5\6v"
+                               "\2\1\6c\3\7\7\1\2\11"
+                               "\1\1\24c\4\7\7\3hash of 16 bytes\23\0\1\0\0";
+    static const char landmark[] = "\15\0k\0\1\0\0\0\0\0\0\0\0\0\7\0\0\2";
+    seeds_begin("fuzz_kv_row_block");
+    seed(0, rows, sizeof(rows) - 1);
+    seed(0, landmark, sizeof(landmark) - 1);
 }
 
 static void wal_seeds(void)

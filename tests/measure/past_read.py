@@ -7,6 +7,7 @@ KEYS keys (1500) with values of 100 bytes are written 61 times, in the order `ro
 first READ_KEYS of them (all) are then read as of their first revision, through the JSON gateway. The target is at most
 3 times etcd's time. RAFTKV_BIN says where the programs are, and TMPDIR where their data goes."""
 import base64
+import contextlib
 import glob
 import http.client
 import json
@@ -76,7 +77,9 @@ def measure(pid, url, count, value_bytes, order, read):
     return sorted(times)[READS // 2]
 
 
-def run(program, *workload):
+@contextlib.contextmanager
+def started(program):
+    """Yields the process id, the URL and the data directory of a new member."""
     url, peer = free_url(), free_url()
     with tempfile.TemporaryDirectory() as directory:
         member = subprocess.Popen(
@@ -85,10 +88,15 @@ def run(program, *workload):
              "--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls", peer,
              "--initial-advertise-peer-urls", peer, "--initial-cluster", "default=" + peer], stderr=subprocess.DEVNULL)
         try:
-            return measure(member.pid, url, *workload)
+            yield member.pid, url, directory + "/data"
         finally:
             member.kill()
             member.wait()
+
+
+def run(program, *workload):
+    with started(program) as (pid, url, _):
+        return measure(pid, url, *workload)
 
 
 def main(count=1500, value_bytes=100, order="rounds", read=None):
@@ -98,4 +106,5 @@ def main(count=1500, value_bytes=100, order="rounds", read=None):
     print(f"raftkv-etcd {ours:.1f} ms, etcd {theirs:.1f} ms: {ours / theirs:.2f} times (target: at most 3)")
 
 
-main(*sys.argv[1:])
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,4 +1,4 @@
-/* Format 3 of kv.db, case by case: the switch, large values, trimming, damage and restoring. */
+/* Formats 3 and 5 of kv.db, case by case: the switch, large values, trimming, damage and restoring. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -65,6 +65,12 @@ static void write_keys(unsigned count, size_t len)
 static void upgrade(void)
 {
     apply((struct command){.op = COMMAND_UPGRADE});
+    flush();
+}
+
+static void upgrade_to_5(void)
+{
+    apply((struct command){.op = COMMAND_UPGRADE, .format = STATE_FORMAT_5});
     flush();
 }
 
@@ -148,6 +154,39 @@ static void test_switch_of_small_files(void)
         is_whole("a small file is whole after the switch");
         end();
     }
+}
+
+static void test_switch_to_blocks(void)
+{
+    for (unsigned keys = 0; keys <= 300; keys += 75) {
+        begin();
+        write_keys(keys, 100);
+        write_keys(keys / 15, 5000);
+        flush();
+        upgrade();
+        is_whole("the reader has seen the SQL tables");
+        upgrade_to_5();
+        is_i64(store_file_number(&file, "SELECT count(*) FROM kv"), 0, "a small file gets blocks");
+        is_whole("the reader follows the switch");
+        write_keys(keys / 30, 0);
+        flush();
+        tidy_up();
+        is_i64(store_file_number(&file, LARGE_VALUES), keys / 15,
+               "old large values leave the blocks");
+        is_whole("the file is whole after they have moved");
+        end();
+    }
+    begin();
+    upgrade();
+    write_keys(3000, 300);
+    flush();
+    upgrade_to_5();
+    write_keys(10, 0);
+    flush();
+    is_i64(store_file_number(&file, "SELECT count(*) FROM kv"), 2990,
+           "a larger file keeps its tables");
+    is_whole("it is whole in format 5");
+    end();
 }
 
 static void test_moving(void)
@@ -262,9 +301,31 @@ static void test_unread_values(void)
 
 /* ---- damage that has correct page checksums ---- */
 
-static const struct {
+struct damage {
     const char *sql, *proof, *finding; /* NULL: the finding has the text of the proof */
-} damages[] = {
+};
+
+/* The keys lie in the blocks 1 to 3. */
+static const struct damage block_damages[] = {
+    {"UPDATE blocks SET rows=substr(rows, 2) WHERE id=2", "block 2 cannot be decoded", NULL},
+    {"UPDATE blocks SET rows=7 WHERE id=2", "block 2 is missing or has the wrong type", NULL},
+    {"DELETE FROM blocks WHERE id=2", "block 2 is missing", NULL},
+    {"UPDATE block_starts SET block=5-block WHERE block IN (2, 3)", "is misplaced", NULL},
+    {"UPDATE block_starts SET key=x'00' WHERE block=2", "block 2 overlaps", NULL},
+    {"UPDATE block_starts SET key=x'ff' WHERE block=3", "block 3 is misplaced", NULL},
+    {"UPDATE block_starts SET block=1 WHERE tab=1", "block 1 is misplaced", NULL},
+    {"UPDATE block_starts SET key=x'00' WHERE block=1", "table block_starts", NULL},
+    {"DELETE FROM block_starts WHERE block=2", "table block_starts", NULL},
+    {"INSERT INTO blocks(rows) SELECT rows FROM blocks WHERE id=1", "table block_starts", NULL},
+    {"DELETE FROM blocks WHERE id=2; DELETE FROM block_starts WHERE block=2", "stored digest",
+     "row 'keys'"},
+    {"INSERT INTO system VALUES(x'6b', 1, x'')", "outside of its blocks", NULL},
+    {"UPDATE history_starts SET key=x'ff'", "table history_starts", NULL},
+    {"UPDATE history_starts SET version=version-1", "table history_starts", NULL},
+    {"PRAGMA user_version=4", "does not match format 4", NULL},
+};
+
+static const struct damage damages[] = {
     {"UPDATE kv SET created=created-1 WHERE writes>1", "stored digest", "the digest of the rows"},
     {"UPDATE kv SET lease=0", "stored digest", "the digest of the rows"},
     {"UPDATE kv SET value_hash=x'00' WHERE value_id", "reference to a large value", NULL},
@@ -329,7 +390,7 @@ static int judge(const char *sql, struct err *err, struct buf *findings, struct 
     return code;
 }
 
-static void test_damage(void)
+static void test_damage(uint64_t format, const struct damage *cases, size_t count)
 {
     struct kv_facts facts;
     struct err err = {0};
@@ -337,21 +398,21 @@ static void test_damage(void)
     buf_init(&findings, 1 << 20);
     must(buf_reserve(&findings, 1) == 0);
     ok(judge("", &err, &findings, &facts) == 0 && findings.len == 0 && facts.whole &&
-           facts.format == 3 && facts.header.leases == 1 && facts.system_rows > 0 &&
+           facts.format == format && facts.header.leases == 1 && facts.system_rows > 0 &&
            facts.events == 104 && facts.rows == 100,
        "an intact file is proved, and its inspection finds nothing wrong");
-    for (size_t i = 0; i < sizeof(damages) / sizeof(damages[0]); i++) {
-        const char *finding = damages[i].finding ? damages[i].finding : damages[i].proof;
-        int code = judge(damages[i].sql, &err, &findings, &facts);
-        if (!ok(code == ERR_CORRUPT && strstr(err.text, damages[i].proof) &&
+    for (size_t i = 0; i < count; i++) {
+        const char *finding = cases[i].finding ? cases[i].finding : cases[i].proof;
+        int code = judge(cases[i].sql, &err, &findings, &facts);
+        if (!ok(code == ERR_CORRUPT && strstr(err.text, cases[i].proof) &&
                     strstr((const char *)findings.data, finding),
-                "%s", damages[i].sql))
+                "%s", cases[i].sql))
             diag("%s\n%s", err.text, (const char *)findings.data);
     }
     buf_release(&findings);
 }
 
-static void test_restore(void)
+static void test_restore(uint64_t format)
 {
     struct store_file restored = {.path = store_fresh_path("restored")};
     struct restored r;
@@ -361,7 +422,7 @@ static void test_restore(void)
     mem_free(path);
     must(data_dir_open(restored.path, &restored.dir, NULL) == 0);
     path = data_dir_join(restored.dir, "kv.2.db");
-    ok(backup_prove(path, &facts, NULL) == 0 && facts.header.format == 3 &&
+    ok(backup_prove(path, &facts, NULL) == 0 && facts.header.format == format &&
            facts.header.leases == 1 && facts.header.floor == r.begins && facts.keys == 100,
        "a restored file keeps its format and leases, and its history begins anew");
     mem_free(path);
@@ -377,7 +438,7 @@ static void test_restore(void)
 }
 
 /* A stopped file in which each table has rows. Values 1 and 2 are from before the switch. */
-static void fill_all_tables(void)
+static void fill_all_tables(uint64_t format)
 {
     const struct txn_step step = {
         .part = TXN_THEN, .kind = TXN_PUT, .key = slice_str("leased"), .ttl_ms = 100000};
@@ -386,6 +447,8 @@ static void fill_all_tables(void)
     must(txn_step_append(&steps, &step) == 0);
     write_keys(2, 500);
     upgrade();
+    if (format == STATE_FORMAT_5)
+        upgrade_to_5();
     write_keys(100, 100);
     write_keys(2, 600);
     write_keys(1, 0);
@@ -399,13 +462,19 @@ int main(void)
 {
     test_switch();
     test_switch_of_small_files();
+    test_switch_to_blocks();
     test_moving();
     test_trimming();
     test_unread_values();
     begin();
-    fill_all_tables();
-    test_damage();
-    test_restore();
+    fill_all_tables(STATE_FORMAT_3);
+    test_damage(STATE_FORMAT_3, damages, sizeof(damages) / sizeof(damages[0]));
+    test_restore(STATE_FORMAT_3);
+    end();
+    begin();
+    fill_all_tables(STATE_FORMAT_5);
+    test_damage(STATE_FORMAT_5, block_damages, sizeof(block_damages) / sizeof(block_damages[0]));
+    test_restore(STATE_FORMAT_5);
     end();
     return done();
 }

@@ -1,6 +1,5 @@
 /*
- * The cursor and the writer of kv_rows.h against a model, in both layouts; the density of blocks;
- * and scans that go on after damage.
+ * The cursor and the writer of kv_rows.h against a model, in both layouts, and the density of blocks.
  *
  *     RAFTKV_SEEDS=N   so many seeds, from RAFTKV_SEED on
  */
@@ -19,11 +18,11 @@ enum { SEEDS = 5, ROUNDS = 16, SLOTS = 700, HUGE_VALUE = 40000 };
 static uint8_t noise[2 * HUGE_VALUE];
 static sqlite3 *db;
 static const char *dir;
-static char path[4096];
 
 static void file_create(uint64_t format)
 {
     struct data_dir *d;
+    char path[4096];
     must(data_dir_open(dir = store_fresh_path("rows"), &d, NULL) == 0);
     must(kv_store_prepare(d, 1, true, NULL) == 0);
     data_dir_close(d);
@@ -310,47 +309,6 @@ static void test_merging(void)
     file_remove();
 }
 
-/* ---- damage ---- */
-
-/* Returns the number of rows that a scan gets by going on after each error. */
-static unsigned salvage(unsigned *errors)
-{
-    struct kv_rows *c = kv_rows_new(db, KV_TABLE_KEYS);
-    struct kv_stored s;
-    unsigned rows = 0;
-    kv_version last = 0;
-    int code;
-    kv_rows_seek(c, slice_str(""), false, KV_PARTS_ALL);
-    while ((code = kv_rows_next(c, &s, NULL)) != ERR_NOT_FOUND) {
-        must(code == 0 ? s.row.version > last : ++*errors < 1000 && kv_rows_resume(c, NULL) == 0);
-        last = code == 0 ? s.row.version : last;
-        rows += code == 0;
-    }
-    kv_rows_free(c);
-    return rows;
-}
-
-static void test_damaged_pages(uint64_t format)
-{
-    enum { COUNT = 600, PAGE_ROWS = 34 };
-    static const size_t shape[] = {8, 0, 110};
-    unsigned errors = 0, worse = 0;
-    file_create(format);
-    numbered_write(COUNT, 1, 0, shape, false);
-    for (uint64_t page = (uint64_t)number("PRAGMA page_count"); page > 1; page--) {
-        sq_close(db);
-        store_flip_bit(dir, "kv.1.db", (page * PAGE_BYTES - 100) * 8);
-        must(sq_open_immutable(path, &db, NULL) == 0);
-        worse += salvage(&errors) < COUNT - PAGE_ROWS;
-        store_flip_bit(dir, "kv.1.db", (page * PAGE_BYTES - 100) * 8);
-    }
-    ok(errors > COUNT / PAGE_ROWS && worse == 1,
-       "format %" PRIu64
-       ": a damaged page costs only its own rows, unless it is their root (%u, %u)",
-       format, errors, worse);
-    file_remove();
-}
-
 int main(void)
 {
     const char *seeds = getenv("RAFTKV_SEEDS");
@@ -363,7 +321,5 @@ int main(void)
             test_model(seed, table);
     test_density();
     test_merging();
-    test_damaged_pages(STATE_FORMAT_4);
-    test_damaged_pages(STATE_FORMAT_5);
     return done();
 }

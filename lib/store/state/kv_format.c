@@ -3,7 +3,6 @@
 #include <stdio.h>
 
 #include "lib/store/state/kv_file_internal.h"
-#include "lib/store/state/kv_sorted.h"
 
 enum { APPLICATION_ID = 0x524b564b }; /* "RKVK" */
 enum { CONVERTED_PAGES_MAX = 256 };   /* a larger file gets its blocks from a copy */
@@ -40,7 +39,8 @@ enum { CONVERTED_PAGES_MAX = 256 };   /* a larger file gets its blocks from a co
     "value BLOB NOT NULL) WITHOUT ROWID;\n"
 
 #define BLOCK_TABLES                                                                               \
-    "CREATE TABLE block_starts" KV_STARTS_COLUMNS ";\n"                                            \
+    "CREATE TABLE block_starts(tab INTEGER NOT NULL, key BLOB NOT NULL, "                          \
+    "block INTEGER NOT NULL, PRIMARY KEY(tab, key)) WITHOUT ROWID;\n"                              \
     "CREATE TABLE blocks(id INTEGER PRIMARY KEY, rows BLOB NOT NULL);\n"
 
 #define UPGRADED_TABLES                                                                            \

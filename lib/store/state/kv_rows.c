@@ -9,12 +9,7 @@
 enum query { GET, FORWARD, FORWARD_FROM_START, REVERSE, REVERSE_FROM_END, QUERIES };
 enum { PARTS = KV_PARTS_ALL + 1 };
 
-enum scan {
-    SCAN_ENDED,
-    SCAN_SOUGHT, /* the first row is still to be found */
-    SCAN_RUNNING,
-    SCAN_RESUMED, /* the first row is the last before `from`, and a forward scan from there follows */
-};
+enum scan { SCAN_ENDED, SCAN_SOUGHT /* the first row is still to be found */, SCAN_RUNNING };
 
 struct kv_rows {
     sqlite3 *db;
@@ -30,7 +25,6 @@ struct kv_rows {
     enum kv_parts parts;
     struct buf from;
     kv_version from_version; /* of a landmark */
-    struct buf unread;       /* with KV_PARTS_ALL, the lowest key that the scan has not passed */
     struct kv_sorted sorted;
     uint8_t key[LIMIT_KEY_BYTES]; /* of a landmark in a block */
 };
@@ -41,8 +35,7 @@ struct kv_rows *kv_rows_new(sqlite3 *db, enum kv_table table)
     c->db = c->sorted.db = db;
     c->table = table;
     c->sorted.map = (uint8_t)table;
-    buf_init(&c->from, KV_SORTED_KEY_BYTES + 2);
-    buf_init(&c->unread, KV_SORTED_KEY_BYTES + 2);
+    buf_init(&c->from, SYSTEM_KEY_BYTES + 1);
     return c;
 }
 
@@ -60,7 +53,6 @@ void kv_rows_free(struct kv_rows *c)
     queries_finalize(c);
     kv_sorted_release(&c->sorted);
     buf_release(&c->from);
-    buf_release(&c->unread);
     mem_free(c);
 }
 
@@ -104,14 +96,7 @@ static struct slice contents(const struct buf *b)
 static void assign(struct buf *b, struct slice key)
 {
     buf_clear(b);
-    int code = buf_append(b, key.data, key.len < b->max - 1 ? key.len : b->max - 1);
-    ASSERT(code == 0);
-}
-
-static void assign_successor(struct buf *b, struct slice key)
-{
-    assign(b, key);
-    int code = buf_append_byte(b, 0);
+    int code = buf_append(b, key.data, key.len < b->max ? key.len : b->max);
     ASSERT(code == 0);
 }
 
@@ -220,7 +205,7 @@ static int block_row(struct kv_rows *c, int code, struct kv_stored *s, struct er
     return code;
 }
 
-static int block_seek(struct kv_rows *c, bool reverse, struct err *err)
+static int block_seek(struct kv_rows *c, struct err *err)
 {
     uint8_t encoded[KV_SORTED_KEY_BYTES];
     struct slice from = contents(&c->from);
@@ -228,7 +213,7 @@ static int block_seek(struct kv_rows *c, bool reverse, struct err *err)
         from = kv_landmark_encode(slice_of(from.data, LIMIT_KEY_BYTES), UINT64_MAX, encoded);
     else if (c->table == KV_TABLE_LANDMARKS && from.len > 0)
         from = kv_landmark_encode(from, c->from_version, encoded);
-    return kv_sorted_seek(&c->sorted, from, reverse, err);
+    return kv_sorted_seek(&c->sorted, from, c->reverse, err);
 }
 
 /* ---- reading ---- */
@@ -241,10 +226,7 @@ static int layout_know(struct kv_rows *c, struct err *err)
 
 void kv_rows_seek(struct kv_rows *c, struct slice from, bool reverse, enum kv_parts parts)
 {
-    if (from.data != c->from.data || from.len != c->from.len)
-        assign(&c->from, from);
-    if (parts == KV_PARTS_ALL)
-        assign(&c->unread, contents(&c->from));
+    assign(&c->from, from);
     kv_rows_end(c);
     c->scan = SCAN_SOUGHT;
     c->from_version = 0;
@@ -258,41 +240,34 @@ void kv_rows_seek_landmark(struct kv_rows *c, struct slice key, kv_version versi
     c->from_version = version;
 }
 
-static int first_row(struct kv_rows *c, bool reverse, struct kv_stored *s, struct err *err)
+static int first_row(struct kv_rows *c, struct kv_stored *s, struct err *err)
 {
-    kv_rows_end(c);
-    c->flaw = NULL;
     int code = layout_know(c, err);
     if (code == 0 && c->layout == KV_LAYOUT_BLOCKS)
-        return block_row(c, block_seek(c, reverse, err), s, err);
+        return block_row(c, block_seek(c, err), s, err);
     /* A key of the wrong type would precede even the empty one. */
     const enum query forward = c->from.len > 0 ? FORWARD : FORWARD_FROM_START;
     const enum query backward = c->from.len > 0 ? REVERSE : REVERSE_FROM_END;
     if (code == 0)
-        code = query_open(c, reverse ? backward : forward, contents(&c->from), err);
+        code = query_open(c, c->reverse ? backward : forward, contents(&c->from), err);
     return code ? code : query_step(c, s, err);
 }
 
 int kv_rows_next(struct kv_rows *c, struct kv_stored *s, struct err *err)
 {
-    const enum scan scan = c->scan;
     int code;
     c->flaw = NULL;
-    if (scan == SCAN_ENDED)
+    if (c->scan == SCAN_ENDED)
         return ERR_NOT_FOUND;
-    if (scan != SCAN_RUNNING)
-        code = first_row(c, c->reverse || scan == SCAN_RESUMED, s, err);
+    if (c->scan == SCAN_SOUGHT)
+        code = first_row(c, s, err);
     else if (c->layout == KV_LAYOUT_BLOCKS)
         code = block_row(c, kv_sorted_step(&c->sorted, c->reverse, err), s, err);
     else
         code = query_step(c, s, err);
-    if (code != 0 && !c->flaw) {
+    c->scan = SCAN_RUNNING;
+    if (code != 0 && !c->flaw)
         kv_rows_end(c);
-        return code;
-    }
-    c->scan = scan == SCAN_RESUMED ? SCAN_SOUGHT : SCAN_RUNNING;
-    if (c->parts == KV_PARTS_ALL)
-        assign_successor(&c->unread, s->row.key);
     return code;
 }
 
@@ -311,76 +286,4 @@ int kv_rows_get(struct kv_rows *c, struct slice key, enum kv_parts parts, struct
     if (code == 0)
         code = query_open(c, GET, key, err);
     return code ? code : query_step(c, s, err);
-}
-
-/* ---- going on after damage ---- */
-
-/* Returns 0 if a forward scan can begin at `from`, and otherwise its error. */
-static int from_try(struct kv_rows *c, struct err *err)
-{
-    struct kv_stored s;
-    int code = first_row(c, false, &s, err);
-    code = code == ERR_NOT_FOUND || c->flaw ? 0 : code;
-    kv_rows_end(c);
-    return code;
-}
-
-/* SQLite does not say which keys a damaged page has, so this tries ever more distant ones: it raises
- * the last byte, then the one before that, and so on. */
-static int readable_key_find(struct kv_rows *c, struct err *err)
-{
-    int code = ERR_CORRUPT;
-    while (code == ERR_CORRUPT && c->from.len > 0) {
-        uint8_t *last = &c->from.data[c->from.len - 1];
-        if (*last == UINT8_MAX) {
-            c->from.len--;
-        } else {
-            (*last)++;
-            code = from_try(c, err);
-        }
-    }
-    return code == ERR_CORRUPT ? ERR_NOT_FOUND : code;
-}
-
-/* Scans backwards from a readable key to the damage. The last row on that way may lie in an interior
- * page, where only a backward search finds it. */
-static int table_resume(struct kv_rows *c, struct err *err)
-{
-    struct kv_stored s;
-    struct buf lowest;
-    if (c->from.len == 0)
-        assign_successor(&c->from, (struct slice){0});
-    int code = readable_key_find(c, err);
-    if (code != 0 && code != ERR_NOT_FOUND)
-        return code;
-    enum scan scan = code == 0 ? SCAN_SOUGHT : SCAN_ENDED;
-    buf_init(&lowest, c->from.max);
-    for (code = first_row(c, true, &s, err);
-         (code == 0 || c->flaw) && slice_compare(s.row.key, contents(&c->unread)) >= 0;
-         code = query_step(c, &s, err)) {
-        assign_successor(&lowest, s.row.key);
-        scan = SCAN_RESUMED;
-        c->flaw = NULL;
-    }
-    kv_rows_end(c);
-    if (scan == SCAN_RESUMED)
-        assign(&c->from, contents(&lowest));
-    c->scan = scan;
-    buf_release(&lowest);
-    return code == ERR_CORRUPT || code == ERR_NOT_FOUND ? 0 : code;
-}
-
-int kv_rows_resume(struct kv_rows *c, struct err *err)
-{
-    ASSERT(c->table != KV_TABLE_LANDMARKS && c->parts == KV_PARTS_ALL && !c->reverse);
-    if (c->flaw)
-        return 0;
-    assign(&c->from, contents(&c->unread));
-    if (c->layout != KV_LAYOUT_BLOCKS)
-        return table_resume(c, err);
-    int code = from_try(c, err);
-    while (code == ERR_CORRUPT && (code = kv_sorted_pass(&c->sorted, &c->from, err)) == 0)
-        code = from_try(c, err);
-    c->scan = code == 0 ? SCAN_SOUGHT : SCAN_ENDED;
-    return code == ERR_CORRUPT || code == ERR_NOT_FOUND ? 0 : code;
 }

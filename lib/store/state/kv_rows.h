@@ -12,7 +12,7 @@
 
 #include <sqlite3.h>
 
-#include "lib/store/state/kv_block.h"
+#include "lib/store/state/kv_row_block.h"
 
 /* Blocks store these numbers. In format 2, the last two tables read as empty. */
 enum kv_table {
@@ -64,10 +64,6 @@ void kv_rows_hide(struct kv_rows *c, state_has_newer *has, const void *argument)
 /* If kv_rows_next has returned ERR_CORRUPT for one malformed row of an SQL table, this says what is
  * wrong with it. The row has been filled in, and the scan can go on. Otherwise it returns NULL. */
 const char *kv_rows_flaw(const struct kv_rows *c);
-/* Continues a forward scan of keys or system rows with KV_PARTS_ALL after ERR_CORRUPT. kv_rows_next then returns the first
- * readable row behind the damage, or ERR_NOT_FOUND. The lost rows lie between that row and the last
- * one that was returned. Fails only with errors other than ERR_CORRUPT. */
-int kv_rows_resume(struct kv_rows *c, struct err *err);
 
 /* ---- a writer ---- */
 
@@ -93,5 +89,16 @@ void kv_rows_writer_observe(struct kv_rows_writer *w, kv_rows_observer *observer
 /* Writes the changes that the writer has held back, or drops them if `code` is not 0, and returns
  * the outcome. Call it before the transaction ends, and before a cursor is to see the changes. */
 int kv_rows_finish(struct kv_rows_writer *w, int code, struct err *err);
+
+/* ---- the rows of one block, as kv_rows_internal.h describes them ---- */
+
+/* `key` has at most LIMIT_KEY_BYTES. */
+struct slice kv_landmark_encode(struct slice key, kv_version version,
+                                uint8_t out[KV_SORTED_KEY_BYTES]);
+/* Replaces the contents of `out`. Returns ERR_TOO_LARGE if the value does not fit. */
+int kv_payload_encode(enum kv_table table, const struct kv_stored *s, struct buf *out);
+/* Returns false if the row is malformed. The key of a landmark is put into `space`. */
+bool kv_payload_decode(enum kv_table table, struct slice key, struct slice payload,
+                       uint8_t space[LIMIT_KEY_BYTES], struct kv_stored *s);
 
 #endif

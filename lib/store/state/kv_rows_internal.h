@@ -41,13 +41,4 @@ int kv_rows_define(sqlite3 *db, const char *name,
 void kv_rows_bind_self(sqlite3_stmt *st, void *self); /* to the parameter :self, if there is one */
 void *kv_rows_self(sqlite3_value *argument);
 
-/* `key` has at most LIMIT_KEY_BYTES. */
-struct slice kv_landmark_encode(struct slice key, kv_version version,
-                                uint8_t out[KV_SORTED_KEY_BYTES]);
-/* Replaces the contents of `out`. Returns ERR_TOO_LARGE if the value does not fit. */
-int kv_payload_encode(enum kv_table table, const struct kv_stored *s, struct buf *out);
-/* Returns false if the row is malformed. The key of a landmark is put into `space`. */
-bool kv_payload_decode(enum kv_table table, struct slice key, struct slice payload,
-                       uint8_t space[LIMIT_KEY_BYTES], struct kv_stored *s);
-
 #endif

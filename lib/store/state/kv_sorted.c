@@ -166,10 +166,6 @@ int kv_sorted_seek(struct kv_sorted *c, struct slice from, bool reverse, struct 
         return code ? code : decoded(c, kv_row_unpacker_last(&c->block), err);
     }
     code = search(c, from, err);
-    if (code == ERR_NOT_FOUND && !c->open && !reverse) {
-        code = block_find(c, KV_SORTED_AFTER, from, err);
-        return code ? code : kv_sorted_step(c, false, err);
-    }
     return code == ERR_NOT_FOUND || (code == 0 && reverse) ? kv_sorted_step(c, reverse, err) : code;
 }
 
@@ -195,8 +191,6 @@ int kv_sorted_next_start(struct kv_sorted *c, struct buf *key, struct err *err)
     return code;
 }
 
-/* ---- checks and damage ---- */
-
 int kv_sorted_audit(sqlite3 *db, unsigned maps, struct err *err)
 {
     sqlite3_stmt *st = NULL;
@@ -213,59 +207,4 @@ int kv_sorted_audit(sqlite3 *db, unsigned maps, struct err *err)
         code = kv_damaged(db, "block_starts", "its rows do not match the blocks", err);
     sqlite3_finalize(st);
     return code;
-}
-
-/* A damaged page hides how many ids it holds, so the following ones are tried one by one. */
-static int starts_derive(struct kv_sorted *c, sqlite3_stmt *read, sqlite3_stmt *put,
-                         struct err *err)
-{
-    enum { FAILURES_MAX = 1 << 16 };
-    uint64_t id = 0;
-    int code = 0;
-    for (unsigned failures = 0; code == 0 && failures < FAILURES_MAX; id++) {
-        sqlite3_reset(read);
-        sq_bind_u64(read, 1, id);
-        code = sq_row(read, err);
-        if (code == ERR_CORRUPT || (code == 0 && sq_column_u64(read, 0) < id)) {
-            failures++;
-            code = 0;
-            continue;
-        }
-        if (code)
-            break;
-        failures = 0;
-        id = sq_column_u64(read, 0);
-        if (kv_row_unpacker_init(&c->block, sq_column_bytes(read, 1)) != 0)
-            continue;
-        sq_bind_u64(put, 1, c->block.table);
-        sq_bind_bytes(put, 2, c->block.first);
-        sq_bind_u64(put, 3, id);
-        code = sq_done(put, err);
-    }
-    return code == ERR_NOT_FOUND ? 0 : code;
-}
-
-static int starts_rebuild(struct kv_sorted *c, struct err *err)
-{
-    sqlite3_stmt *read = NULL, *put = NULL;
-    kv_sorted_release(c); /* its statements refer to the damaged table */
-    c->rebuilt = true;
-    int code =
-        sq_exec(c->db, "CREATE TEMP TABLE IF NOT EXISTS block_starts" KV_STARTS_COLUMNS, err);
-    if (code == 0)
-        code =
-            sq_prepare(c->db, "SELECT id, rows FROM blocks WHERE id>=?1 ORDER BY id", &read, err);
-    if (code == 0)
-        code = sq_prepare(c->db, "REPLACE INTO temp.block_starts VALUES(?1, ?2, ?3)", &put, err);
-    if (code == 0)
-        code = starts_derive(c, read, put, err);
-    sqlite3_finalize(read);
-    sqlite3_finalize(put);
-    return code;
-}
-
-int kv_sorted_pass(struct kv_sorted *c, struct buf *key, struct err *err)
-{
-    int code = kv_sorted_next_start(c, key, err);
-    return code == ERR_CORRUPT && !c->rebuilt ? starts_rebuild(c, err) : code;
 }

@@ -15,10 +15,6 @@
 
 #include "lib/store/state/kv_row_block.h"
 
-#define KV_STARTS_COLUMNS                                                                          \
-    "(tab INTEGER NOT NULL, key BLOB NOT NULL, block INTEGER NOT NULL, PRIMARY KEY(tab, key)) "    \
-    "WITHOUT ROWID"
-
 /* Checks that each block has a separator in one of the first `maps` maps, and that those maps begin
  * with the empty one. A scan with `checks` finds the remaining faults. */
 int kv_sorted_audit(sqlite3 *db, unsigned maps, struct err *err);
@@ -40,8 +36,7 @@ enum kv_sorted_query {
 struct kv_sorted {
     sqlite3 *db;
     uint8_t map;
-    bool checks;  /* each block is checked completely when it is read */
-    bool rebuilt; /* see kv_sorted_pass */
+    bool checks; /* each block is checked completely when it is read */
     sqlite3_stmt *queries[KV_SORTED_QUERIES];
     sqlite3_stmt *open; /* the query whose row is the block, or NULL */
     int changes;        /* those of the connection when the block was read */
@@ -62,10 +57,6 @@ int kv_sorted_step(struct kv_sorted *c, bool reverse, struct err *err);
 int kv_sorted_load(struct kv_sorted *c, struct slice key, struct err *err);
 /* Replaces `key` with the first separator behind it. */
 int kv_sorted_next_start(struct kv_sorted *c, struct buf *key, struct err *err);
-/* Advances `key`, at which a seek has met damage, to the next place that may be readable. If table
- * block_starts is damaged, this instead derives a temporary one from the readable blocks, which the
- * connection then uses. */
-int kv_sorted_pass(struct kv_sorted *c, struct buf *key, struct err *err);
 
 /* ---- writing (kv_sorted_writer.c) ---- */
 

@@ -35,9 +35,14 @@
  *
  * In format 4, meta also has the row tombstones (tombstones.h), which is not part of the digest.
  *
+ * Format 5 adds the tables blocks and block_starts (kv_sorted.h). They hold the rows of kv, system and
+ * landmarks, unless the file still has those in the SQL tables; see kv_rows.h. A block of events may
+ * span several pages, and history_starts has the version of its first event with any key that
+ * separates it from the block before.
+ *
  * The digest of a file is the sum of the digests of its rows and, in format 3, of its system rows,
- * its header and events_ever. Value ids, the borders of blocks, and the progress of trimming and
- * moving differ between members, and are not part of it.
+ * its header and events_ever. Value ids, the layout, the borders of blocks, and the progress of trimming
+ * and moving differ between members, and are not part of it.
  *
  * A flush changes rows, sessions, applied index and digest in one transaction. After a crash the
  * file may therefore be out of date but is always consistent, and the missing entries are
