@@ -67,7 +67,8 @@ static int explain(struct err *err)
                                                  " --layout mirror",
                                                  " --layout shards",
                                                  " --layout quiet",
-                                                 " --layout conversion"};
+                                                 " --layout conversion",
+                                                 " --layout space"};
     static struct nodes_result told;
     if (nodes_options.reduce_ms > 0)
         printf("seed %" PRIu64 " breaks the promise of %s; looking for a smaller run\n", setup.seed,

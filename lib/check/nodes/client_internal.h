@@ -281,6 +281,14 @@ void schema_encode(const char *method, const json_t *request,
                    struct buf *out); /* initialises `out` */
 json_t *schema_decode(const char *method, struct slice response);
 
+/* ---- gateway.c ---- */
+/* Sends JSON with the administrator's token, if any. Returns the last message of the response, which may be an
+ * error, or NULL if there is none. */
+json_t *gateway_post(struct stream *s, const struct node *n, const char *path, const char *body);
+const char *gateway_encoded(const char *plain); /* bytes are in base64 */
+const char *gateway_decoded(const json_t *object, const char *name);
+uint64_t gateway_integer(const json_t *object, const char *name);
+
 /* ---- judge.c ---- */
 void judge_calls(void);
 /* Visits the commits that the call can have seen, until `visit` returns true. Returns whether it has. */

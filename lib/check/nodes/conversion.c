@@ -4,16 +4,13 @@
  */
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "lib/base/check.h"
-#include "lib/base/hash.h"
 #include "lib/base/mem.h"
 #include "lib/check/nodes/conversion_internal.h"
 #include "lib/check/nodes/operator_internal.h"
 
-enum { CALL_S = 8, PAUSE_MS = 400, WRITES_MAX = CLIENTS_MAX * REQUESTS_MAX };
+enum { PAUSE_MS = 400, WRITES_MAX = CLIENTS_MAX * REQUESTS_MAX };
 
 static uint32_t candidates; /* the members whose logs agree with all answers so far */
 static struct {
@@ -55,7 +52,6 @@ void conversion_logged(struct node *n, const char *line)
 void conversion_applied(struct node *n, const struct state_header *after)
 {
     static uint64_t revision;
-    world.result->commits++;
     if (after->mirror_revision <= revision || n->led_until != OS_NEVER)
         return;
     if (after->mirror_revision > 2 && copier != n)
@@ -84,42 +80,6 @@ static void lose_member(void *unused)
 
 /* ---- calls ---- */
 
-static const char *encoded(const char *plain)
-{
-    char out[128] = "";
-    ASSERT(base64_encoded_len(strlen(plain)) < sizeof(out));
-    base64_encode(out, plain, strlen(plain));
-    return text("%s", out);
-}
-
-static const char *decoded(const json_t *object, const char *name)
-{
-    const char *in = string_of(object, name);
-    size_t len = 0;
-    uint8_t *out = mem_zalloc(strlen(in) + 1);
-    ASSERT(base64_decode(out, &len, in, strlen(in)) == 0);
-    return (const char *)out;
-}
-
-static uint64_t integer(const json_t *object, const char *name)
-{
-    return strtoull(string_of(object, name), NULL, 10);
-}
-
-/* Returns the reply, which may be an error, or NULL if there is none. */
-static json_t *post(struct stream *s, const struct node *n, const char *path, const char *body)
-{
-    stream_begin(s, &(struct stream_request){n, PORT_ETCD, "POST", path, json_object(),
-                                             .body = slice_str(body)});
-    for (uint64_t until = os_now() + CALL_S * OS_S; stream_advance(s, until);)
-        continue;
-    world.result->calls++;
-    if (s->complete)
-        return json_loadb((const char *)s->body.data, s->body.len, 0, NULL);
-    stream_close(s);
-    return NULL;
-}
-
 static void judge_keys(const struct node *n, uint64_t at, const char *keys)
 {
     const char *wanted = "";
@@ -143,21 +103,21 @@ static void judge_keys(const struct node *n, uint64_t at, const char *keys)
 static bool read_keys(struct stream *s, const struct node *n, uint64_t at, bool serializable)
 {
     const char *keys = "";
-    json_t *reply = post(s, n, "/v3/kv/range",
-                         text("{\"key\":\"%s\",\"range_end\":\"%s\",\"revision\":%" PRIu64
-                              ",\"serializable\":%s}",
-                              encoded("a"), encoded("b"), at, serializable ? "true" : "false"));
+    json_t *reply = gateway_post(
+        s, n, "/v3/kv/range",
+        text("{\"key\":\"%s\",\"range_end\":\"%s\",\"revision\":%" PRIu64 ",\"serializable\":%s}",
+             gateway_encoded("a"), gateway_encoded("b"), at, serializable ? "true" : "false"));
     if (reply && strstr(string_of(reply, "message"), "has been compacted"))
         keys = "compacted";
     else if (!reply || s->status != 200)
         return false;
     EACH_IN(kv, reply, "kvs")
-        keys =
-            text("%s" CONVERSION_KEY_FORMAT, keys, decoded(kv, "key"),
-                 (uint64_t)strtoull(decoded(kv, "value"), NULL, 10), integer(kv, "create_revision"),
-                 integer(kv, "mod_revision"), integer(kv, "version"));
+        keys = text("%s" CONVERSION_KEY_FORMAT, keys, gateway_decoded(kv, "key"),
+                    (uint64_t)strtoull(gateway_decoded(kv, "value"), NULL, 10),
+                    gateway_integer(kv, "create_revision"), gateway_integer(kv, "mod_revision"),
+                    gateway_integer(kv, "version"));
     if (strcmp(keys, "compacted") != 0 || at == 0 ||
-        !disk_was_full()) /* the history yields to that */
+        !majority_lacked_space()) /* the history yields to that */
         judge_keys(n, at, keys);
     return true;
 }
@@ -166,12 +126,12 @@ static bool write_key(struct stream *s, const struct node *n)
 {
     unsigned number = write_count++;
     ASSERT(number < WRITES_MAX);
-    json_t *reply =
-        post(s, n, "/v3/kv/put", text("{\"key\":\"%s\"}", encoded(text("new/%u", number))));
+    json_t *reply = gateway_post(s, n, "/v3/kv/put",
+                                 text("{\"key\":\"%s\"}", gateway_encoded(text("new/%u", number))));
     if (!reply || s->status != 200)
         return false;
     writes[number].acknowledged = true;
-    writes[number].revision = integer(json_object_get(reply, "header"), "revision");
+    writes[number].revision = gateway_integer(json_object_get(reply, "header"), "revision");
     return true;
 }
 
@@ -203,13 +163,10 @@ static void client_thread(void *item)
 
 /* ---- the run ---- */
 
-/* The simulated disk knows only the files in the host's own directory, so that becomes RaftKV's. */
 static void prepare_directory(struct node *n, unsigned member)
 {
-    const char *data_dir = text("%s.etcd", n->host->name);
-    etcd_logs_write(member, data_dir);
-    ASSERT(mkdir(n->host->name, 0700) == 0);
-    ASSERT(symlink(text("../%s", n->host->name), text("%s/raftkv", data_dir)) == 0);
+    etcd_logs_write(member, text("%s.etcd", n->host->name));
+    node_link_directory(n);
     if (!etcd_logs_outcome(member, 0).allowed) {
         reach("conversion: a log lacks acknowledged writes");
         candidates &= ~(UINT32_C(1) << member);
@@ -227,19 +184,20 @@ static void start_late(void *node)
 
 static void check_member(struct stream *s, const struct node *n)
 {
-    const char *new_keys =
-        text("{\"key\":\"%s\",\"range_end\":\"%s\"}", encoded("new/"), encoded("new0"));
+    const char *new_keys = text("{\"key\":\"%s\",\"range_end\":\"%s\"}", gateway_encoded("new/"),
+                                gateway_encoded("new0"));
     uint64_t began = os_now(), found[WRITES_MAX] = {0};
     json_t *reply = NULL;
     while (!read_keys(s, n, 0, false) || !write_key(s, n) ||
-           !(reply = post(s, n, "/v3/kv/range", new_keys)) || s->status != 200) {
+           !(reply = gateway_post(s, n, "/v3/kv/range", new_keys)) || s->status != 200) {
         if (os_now() > patience_from(began))
             violated(PROMISE_PROGRESS, ALL_KEYS, "%s does not serve after the last fault: %.300s",
                      n->host->name, s->body.len > 0 ? (const char *)s->body.data : "");
         os_sleep(PAUSE_MS * OS_MS);
     }
     EACH_IN(kv, reply, "kvs")
-        found[strtoul(decoded(kv, "key") + strlen("new/"), NULL, 10)] = integer(kv, "mod_revision");
+        found[strtoul(gateway_decoded(kv, "key") + strlen("new/"), NULL, 10)] =
+            gateway_integer(kv, "mod_revision");
     for (unsigned i = 0; i < write_count; i++)
         if (writes[i].acknowledged &&
             (found[i] != writes[i].revision || found[i] <= lowest_revision()))

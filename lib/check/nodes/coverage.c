@@ -5,6 +5,7 @@
 #include "lib/base/check.h"
 #include "lib/base/mark.h"
 #include "lib/check/nodes/conversion_internal.h"
+#include "lib/check/nodes/space_internal.h"
 #include "lib/check/os/interpose.h"
 #include "lib/server/server.h"
 
@@ -29,7 +30,7 @@ void coverage_add(const char *name, bool required)
 
 void coverage_add_to(enum layout layout, const char *name)
 {
-    coverage_add(name, layout != LAYOUT_CONVERSION); /* no seed chooses that by itself */
+    coverage_add(name, layout < LAYOUT_CONVERSION); /* no seed chooses the others by itself */
     situations[number_of(numbers, name)].layout = layout;
 }
 
@@ -42,6 +43,7 @@ void coverage_init(void)
     clients_register();
     watchers_register();
     conversion_register();
+    space_register();
     changes_register();
     first_operation = json_object_size(numbers);
     for (enum api_op op = 0; op < API_OPS; op++)
@@ -70,7 +72,7 @@ void reach(const char *name)
 WRAP(void, api_finish, struct api_call *call, struct api_response *response)
 {
     world.result->situations[first_operation + call->request.op]++;
-    if (world.plan.layout != LAYOUT_CONVERSION)
+    if (plan_has_model())
         changes_hear(call, response);
     real_api_finish(call, response);
 }

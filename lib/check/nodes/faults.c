@@ -2,6 +2,8 @@
 #include "lib/check/nodes/operator_internal.h"
 
 enum { STEP_ODDS = 5, SILENT_TIMEOUTS = 4 };
+/* A leader counts on the space of a member until that has been silent for 20 election timeouts. */
+enum { LASTING_TIMEOUTS = 15, RETURN_TIMEOUTS = 3 };
 enum { DEPOSING_KINDS = 3 }; /* the first rows of `kinds` */
 
 struct fault {
@@ -177,7 +179,8 @@ static const struct fault_kind *draw_kind(struct prng *p)
     unsigned sum = 0;
     for (const struct fault_kind *k = kinds; k < kinds + COUNT(kinds); k++) {
         bool impossible = (k->needs_power_loss && !world.plan.os.power_fails) ||
-                          (k->begin == silence_leader && world.plan.layout == LAYOUT_CONVERSION);
+                          (k->begin == silence_leader && !plan_has_model()) ||
+                          (k->begin == fill_disk && world.plan.layout == LAYOUT_SPACE);
         unsigned weight = impossible ? 0 : weight_of(k->name, k->weight);
         if (weight > 0 && prng_below(p, sum += weight) < weight)
             chosen = k;
@@ -188,6 +191,21 @@ static const struct fault_kind *draw_kind(struct prng *p)
 /* ---- when and where ---- */
 
 static unsigned pending; /* the faults that have not ended */
+static uint64_t longest_outage;
+
+/* A member needs some time to be heard again, so faults that follow each other closely count as one. */
+static void note_outage(uint64_t until)
+{
+    static uint64_t began, ends;
+    began = os_now() > ends + RETURN_TIMEOUTS * world.plan.election_ms * OS_MS ? os_now() : began;
+    ends = until > ends ? until : ends;
+    longest_outage = ends - began > longest_outage ? ends - began : longest_outage;
+}
+
+bool faults_have_lasted(void)
+{
+    return longest_outage >= LASTING_TIMEOUTS * world.plan.election_ms * OS_MS;
+}
 
 static struct node *draw_victim(struct prng *p)
 {
@@ -243,6 +261,8 @@ static void strike(void *item)
         reach(text("fault: %s", kind->name));
         world.result->faults++;
         kind->begin(&f);
+        if (kind->begin != fill_disk)
+            note_outage(f.until);
         os_sleep_until(f.until);
     }
     pending--;

@@ -2,10 +2,13 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include "lib/base/check.h"
 #include "lib/base/program.h"
 #include "lib/check/nodes/conversion_internal.h"
+#include "lib/check/nodes/space_internal.h"
 
 enum { ARGUMENTS_MAX = 64, RESTART_US = 500000, DRIFT_PPM = 4000 };
 
@@ -48,7 +51,8 @@ static void on_output(void *node, int fd, const char *line)
                  n->host->name, after_time);
     if (strstr(line, " state state="))
         note_leadership(n, strstr(line, " state=leader ") != NULL);
-    conversion_logged(n, line);
+    if (world.plan.layout == LAYOUT_CONVERSION)
+        conversion_logged(n, line);
     n->abandons |= strstr(line, " audit incomplete ") != NULL;
     last_lines[n - world.nodes] = text("%s", after_time);
     bool notable = strncmp(after_time, "info", 4) == 0
@@ -62,7 +66,9 @@ static void on_end(void *node, int status)
 {
     struct node *n = node;
     const struct os_host *h = n->host;
-    bool disk_failed = h->sync_failed || os_now() < h->full_until + OS_S;
+    /* A disk that stays full always has some space left, so it is no reason to exit. */
+    bool disk_failed =
+        h->sync_failed || (world.plan.layout != LAYOUT_SPACE && os_now() < h->full_until + OS_S);
     node_disturb(n, os_now());
     note_leadership(n, false);
     if (status == OS_KILLED)
@@ -112,6 +118,9 @@ static struct arguments etcd_arguments(const struct node *n)
     add(&a, text("--advertise-client-urls=%s", client));
     add(&a, text("--election-timeout=%" PRIu64, world.plan.election_ms));
     add(&a, text("--heartbeat-interval=%" PRIu64, world.plan.election_ms / 5));
+    if (world.plan.quota_bytes > 0)
+        add(&a, text("--quota-backend-bytes=%" PRIu64, world.plan.quota_bytes));
+    add(&a, n->start[0]);
     return a;
 }
 
@@ -142,6 +151,8 @@ static struct arguments node_arguments(const struct node *n)
     }
     if (plan->small)
         add_limits(&a, p);
+    if (plan->layout == LAYOUT_SPACE)
+        add(&a, text("--history-time=%ds", SPACE_HISTORY_S));
     for (size_t i = 0; i < COUNT(n->start); i++)
         add(&a, n->start[i]);
     return a;
@@ -149,8 +160,7 @@ static struct arguments node_arguments(const struct node *n)
 
 static void spawn(struct node *n)
 {
-    bool converts = world.plan.layout == LAYOUT_CONVERSION;
-    const struct arguments a = converts ? etcd_arguments(n) : node_arguments(n);
+    const struct arguments a = world.plan.etcd ? etcd_arguments(n) : node_arguments(n);
     n->starts++;
     n->stopping = n->abandons = n->host->sync_fails = n->host->sync_failed = false;
     n->restart_at = 0;
@@ -158,13 +168,13 @@ static void spawn(struct node *n)
     n->usage = (struct os_usage){0};
     node_disturb(n, os_now());
     tell(n->host->name, "starts");
-    n->process = os_spawn(
-        &(struct os_command){.host = n->host,
-                             .program = converts ? &world.programs->etcd : &world.programs->node,
-                             .arguments = a.list,
-                             .owner = n,
-                             .output = on_output,
-                             .ended = on_end});
+    n->process = os_spawn(&(struct os_command){.host = n->host,
+                                               .program = world.plan.etcd ? &world.programs->etcd
+                                                                          : &world.programs->node,
+                                               .arguments = a.list,
+                                               .owner = n,
+                                               .output = on_output,
+                                               .ended = on_end});
 }
 
 static void keep_running(void *node)
@@ -194,6 +204,15 @@ struct node *node_prepare(struct cluster *c)
     snprintf(n->url, sizeof(n->url), "http%s://10.0.0.%u:%d", world.plan.tls ? "s" : "",
              n->host->number, PORT_HTTP);
     return n;
+}
+
+/* The simulated disk knows only the files in the host's own directory, so that becomes RaftKV's. */
+void node_link_directory(const struct node *n)
+{
+    const char *name = n->host->name;
+    mkdir(text("%s.etcd", name), 0700); /* etcd may have left it */
+    ASSERT(mkdir(name, 0700) == 0);
+    ASSERT(symlink(text("../%s", name), text("%s.etcd/raftkv", name)) == 0);
 }
 
 void node_start(struct node *n)
@@ -270,13 +289,15 @@ struct cluster *cluster_found(unsigned members)
 {
     struct cluster *c = cluster_new();
     struct node *first = &world.nodes[world.node_count];
-    const char *list = "--cluster";
+    const char *list = world.plan.etcd ? "--initial-cluster" : "--cluster";
     for (unsigned i = 0; i < members; i++) {
         const struct node *n = node_prepare(c);
         list = text("%s%c%s=%s", list, i == 0 ? '=' : ',', n->host->name, n->url);
     }
     for (struct node *n = first; n < first + members; n++) {
         n->start[0] = list;
+        if (world.plan.etcd)
+            node_link_directory(n);
         node_start(n);
     }
     return c;

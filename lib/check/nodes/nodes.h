@@ -36,6 +36,7 @@ enum layout {
     LAYOUT_SHARDS,
     LAYOUT_QUIET,
     LAYOUT_CONVERSION,
+    LAYOUT_SPACE,
     LAYOUTS
 };
 

@@ -31,7 +31,8 @@ void scripted_clients_renew(struct prng *p,
                             const struct cluster *c); /* the same with etcd's renewals */
 
 void consult_doctor(const char *urls); /* operator_reports.c; it must find no fault */
-void versions_read_lost(void);         /* versions.c; of a cluster that has been deposed */
+bool blames_full_disk(void);   /* the doctor's output rightly says that a mirror is broken */
+void versions_read_lost(void); /* versions.c; of a cluster that has been deposed */
 
 /* ---- ctl.c ---- */
 
@@ -50,6 +51,7 @@ const char *ctl_error(void);            /* its last line of standard error */
 /* ---- operator_rights.c ---- */
 
 extern const struct act rights_acts[];
+void write_secret(const char *path, const char *secret);
 void rights_prepare(void); /* issues the certificates */
 void rights_set_up(void);  /* enables authentication */
 void rights_inspect(void); /* may disable it */

@@ -91,9 +91,9 @@ static bool only_advises(void)
 }
 
 /* A source that lacks space gives up the history that its standby needs, and the doctor must say so. */
-static bool blames_full_disk(void)
+bool blames_full_disk(void)
 {
-    return disk_was_full() && strstr(ctl_output(), "the primary no longer has the changes");
+    return majority_lacked_space() && strstr(ctl_output(), "the primary no longer has the changes");
 }
 
 void consult_doctor(const char *urls)

@@ -35,7 +35,7 @@ static const struct form {
     [TOKEN_REVOKE] = {0, 4, "TOKEN_REVOKE", "token revoke", NULL, NULL, NULL},
 };
 
-static void write_secret(const char *path, const char *secret)
+void write_secret(const char *path, const char *secret)
 {
     FILE *f = fopen(path, "we");
     ASSERT(f && fputs(secret, f) >= 0 && fclose(f) == 0);

@@ -62,10 +62,33 @@ static void make_conversion(struct prng *p, struct plan *plan)
     plan->format = STATE_FORMAT_LATEST;
     plan->duration = ONE_OF(p, 3, 6, 12) * OS_S;
     plan->value_bytes = (uint32_t)ONE_OF(p, 1, 1, 1000, 600000);
+    plan->etcd = true;
     plan->acts = 1; /* so that faults wait for steps */
     plan->watchers = 0;
     plan->memory_limit = 0;
     plan->tls = plan->auth = false;
+}
+
+/* The limits are the real ones, and the memory is ample, so that only space is short. */
+static void make_space(struct prng *p, struct plan *plan)
+{
+    bool etcd = prng_below(p, 7) < 3, auth = one_in(p, 2);
+    unsigned clusters = !etcd && one_in(p, 2) ? 2 : 1;
+    *plan = (struct plan){.layout = LAYOUT_SPACE,
+                          .os = plan->os,
+                          .clusters = clusters,
+                          .format = STATE_FORMAT_LATEST,
+                          .election_ms = plan->election_ms,
+                          .etcd = etcd,
+                          .tls = auth && !etcd,
+                          .auth = auth};
+    plan->members = (unsigned)(clusters > 1 ? ONE_OF(p, 1, 3, 3) : ONE_OF(p, 1, 3, 3, 3, 3, 5));
+    plan->mirrors = clusters > 1 && one_in(p, 2);
+    plan->quota_bytes = etcd && one_in(p, 3) ? ONE_OF(p, 2, 3) << 20 : 0;
+    plan->format = !etcd && one_in(p, 4) ? STATE_FORMAT_4 : plan->format;
+    plan->faults = (unsigned)ONE_OF(p, 0, 2, 4, 8);
+    plan->duration = ONE_OF(p, 8, 16) * OS_S;
+    plan->value_bytes = (uint32_t)ONE_OF(p, 380, 1000, 30000, 30000, 200000);
 }
 
 /* Handshakes are slow, so such a run is small. */
@@ -91,8 +114,8 @@ static unsigned draw_format(struct prng *p, const struct plan *plan)
 
 void plan_draw(void)
 {
-    static const char *const layouts[LAYOUTS] = {"",       "one cluster", "a mirror",
-                                                 "shards", "no faults",   "a conversion"};
+    static const char *const layouts[LAYOUTS] = {"",          "one cluster",  "a mirror",  "shards",
+                                                 "no faults", "a conversion", "full disks"};
     struct plan *plan = &world.plan;
     struct prng chance = random_stream("plan", 0), *p = &chance;
     plan->layout = (enum layout)ONE_OF(p, LAYOUT_CLUSTER, LAYOUT_CLUSTER, LAYOUT_MIRROR,
@@ -133,14 +156,21 @@ void plan_draw(void)
         make_quiet(plan);
     if (plan->layout == LAYOUT_CONVERSION)
         make_conversion(p, plan);
+    if (plan->layout == LAYOUT_SPACE)
+        make_space(p, plan);
     tell("plan", "%s: %u x %u nodes, format %u%s%s%s%s, %u clients, %u watchers, %" PRIu64 " s",
          layouts[plan->layout], plan->clusters, plan->members, plan->format,
-         plan->auth  ? ", TLS and users"
+         plan->auth  ? plan->tls ? ", TLS and users" : ", users"
          : plan->tls ? ", TLS"
                      : "",
          plan->memory_limit > 0 ? ", little memory" : "", plan->small ? ", small limits" : "",
          plan->reads_stale ? ", stale reads by default" : "", plan->clients, plan->watchers,
          plan->duration / OS_S);
+}
+
+bool plan_has_model(void)
+{
+    return world.plan.layout != LAYOUT_CONVERSION && world.plan.layout != LAYOUT_SPACE;
 }
 
 bool item_runs(unsigned number)

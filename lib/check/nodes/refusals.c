@@ -35,6 +35,36 @@ bool disk_was_full(void)
     return false;
 }
 
+/* With `m` NULL, all nodes of the cluster vote. */
+static bool lacks_majority(const struct cluster *c, const struct membership *m)
+{
+    unsigned voters = 0, full = 0, lost = 0;
+    EACH_NODE(n) {
+        const struct member_address *a = m ? membership_by_name(m, n->host->name) : NULL;
+        if (n->cluster != c ||
+            (m && (!a || !(m->configuration.members[a - m->addresses].flags & RAFT_VOTER))))
+            continue;
+        voters++;
+        full += n->host->full_until > 0;
+        lost += n->host->full_until == 0 && n->retired;
+    }
+    return full > 0 && (faults_have_lasted() || voters - full - lost <= voters / 2);
+}
+
+bool majority_lacked_space(void)
+{
+    bool lacked = false;
+    EACH_CLUSTER(c) {
+        lacked |= c->commit_count == 0 && lacks_majority(c, NULL);
+        for (size_t i = 0; i < c->commit_count; i++) {
+            const struct membership *m = c->commits[i]->after->members;
+            if (i == 0 || m != c->commits[i - 1]->after->members)
+                lacked |= lacks_majority(c, m);
+        }
+    }
+    return lacked;
+}
+
 bool crosses_border(uint32_t keys)
 {
     return keys != 0 && keys >> __builtin_ctz(keys) / BORDER_KEYS * BORDER_KEYS >= KEY(BORDER_KEYS);

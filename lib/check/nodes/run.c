@@ -113,7 +113,7 @@ static const char *standby_behind(void)
         const struct cluster *source = c->source;
         if ((c->role != MIRROR_COPYING && c->role != MIRROR_STANDBY) || c->stopped || !source ||
             source->stopped || source->role != MIRROR_SOURCE || source->source != c ||
-            disk_was_full())
+            majority_lacked_space())
             continue;
         if (c->role == MIRROR_COPYING)
             return text("cluster %c is still copying its primary", c->name);

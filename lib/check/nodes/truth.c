@@ -337,7 +337,7 @@ WRAP(struct state *, state_new, const struct state_options *options, const struc
 {
     struct state *s = real_state_new(options, base, image);
     struct node *n = node_current();
-    if (n && world.plan.layout != LAYOUT_CONVERSION && n->cluster->commit_count == 0 &&
+    if (n && plan_has_model() && n->cluster->commit_count == 0 &&
         (!n->cluster->restored || image->origin.begins > 0)) {
         n->cluster->restored_after = image->origin.after;
         if (n->cluster->restored && image->origin.after < n->cluster->source->backup_version)
@@ -359,8 +359,10 @@ WRAP(int, state_apply, struct state *s, struct entry *e, struct apply_result *re
     int code = real_state_apply(s, e, result, err);
     if (code != 0)
         return code;
-    if (world.plan.layout == LAYOUT_CONVERSION) {
-        conversion_applied(n, state_header(s));
+    if (!plan_has_model()) {
+        world.result->commits++;
+        if (world.plan.layout == LAYOUT_CONVERSION)
+            conversion_applied(n, state_header(s));
         return 0;
     }
     const struct cluster *c = n->cluster;

@@ -60,6 +60,9 @@ struct plan {
     unsigned format;
     uint64_t election_ms;
     uint64_t memory_limit; /* 0: the node's default */
+    uint64_t quota_bytes;  /* of raftkv-etcd; 0: none */
+    bool etcd;             /* the nodes are raftkv-etcd */
+    bool mirrors;          /* the second cluster is a standby, not a shard */
     bool tls, auth, audit;
     bool unbounded;    /* ranges may lack an end, so no key is written beyond those of the model */
     bool injects;      /* the nodes have --enable-faults */
@@ -152,6 +155,7 @@ unsigned weight_of(const char *choice, unsigned usual);
 
 /* ---- plan.c ---- */
 void plan_draw(void);
+bool plan_has_model(void); /* otherwise no commits are recorded, and the layout has its own judge */
 bool item_runs(unsigned number); /* also records that the run has this item */
 
 /* ---- timeline.c ---- */
@@ -162,7 +166,6 @@ bool tells_detail(uint32_t keys); /* whether something that concerns these keys 
 _Noreturn void violated_at(uint64_t at, enum promise p, uint32_t keys, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
 #define violated(...) violated_at(os_now(), __VA_ARGS__)
-bool disk_was_full(void); /* at any node, at any time so far */
 /* These return strings that last until the run ends. */
 const char *text(const char *format, ...) __attribute__((format(printf, 1, 2)));
 const char *json_shown(const json_t *j); /* with long strings cut */
@@ -181,6 +184,10 @@ void changes_register(void);
 void changes_hear(const struct api_call *call, const struct api_response *response); /* any one */
 void changes_judge(void);
 
+/* ---- refusals.c; both ask about any cluster, at any time so far ---- */
+bool disk_was_full(void);
+bool majority_lacked_space(void); /* only then may a cluster give up its history */
+
 /* ---- limits.c ---- */
 void limits_choose(void);
 unsigned limits_range_rows(void); /* the most keys that one range delete removes */
@@ -189,7 +196,8 @@ unsigned limits_range_rows(void); /* the most keys that one range delete removes
 struct cluster *cluster_new(void);
 /* Starts a node, with up to three further options. A thread of its own restarts it until it is retired. */
 struct node *node_new(struct cluster *c, const char *first, const char *second, const char *third);
-struct node *node_prepare(struct cluster *c); /* the same without starting it */
+struct node *node_prepare(struct cluster *c);   /* the same without starting it */
+void node_link_directory(const struct node *n); /* before raftkv-etcd first starts */
 void node_start(struct node *n);
 struct cluster *cluster_found(unsigned members);
 bool node_runs(const struct node *n);
@@ -206,6 +214,7 @@ const char *cluster_urls(const struct cluster *c); /* of the same nodes, separat
 /* ---- faults.c ---- */
 void faults_register(void);
 void faults_run(void *unused);
+bool faults_have_lasted(void); /* so long that a leader may have stopped counting on a member */
 void faults_follow_write(const struct node *n); /* it is the first to have applied one */
 
 /* ---- operator.c ---- */
