@@ -18,9 +18,9 @@ const char *malloc_conf = "background_thread:true,dirty_decay_ms:2000,narenas:1"
 
 static int failed(const struct err *err)
 {
-    if (err->code == ERR_CORRUPT) /* the cause is on the last line */
-        fputs("raftkv-etcd: " MEMBER_DAMAGE_ADVICE "\n", stderr);
-    fprintf(stderr, "raftkv-etcd: %s\n", err->text);
+    /* The salvage cannot read etcd's own files. */
+    const char *advice = strstr(err->text, "/member/") ? NULL : member_damage_advice(err);
+    fprintf(stderr, "raftkv-etcd: %s%s%s\n", err->text, advice ? "; " : "", advice ? advice : "");
     return err_exit_status(err->code);
 }
 

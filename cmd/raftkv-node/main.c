@@ -40,10 +40,11 @@ static bool completed(int argc, char **argv)
 
 static int failed(int code, const struct err *err, const char *data_dir)
 {
+    const char *salvage = member_damage_advice(err);
     struct err advice;
-    if (code == ERR_CORRUPT) /* the cause is on the last line */
-        fputs("raftkv-node: " MEMBER_DAMAGE_ADVICE "\n", stderr);
-    if (access_advise(&options_of_node, data_dir, err, &advice))
+    if (salvage)
+        fprintf(stderr, "raftkv-node: %s; %s\n", err->text, salvage);
+    else if (access_advise(&options_of_node, data_dir, err, &advice))
         fprintf(stderr, "raftkv-node: %s; %s\n", err->text, advice.text);
     else
         fprintf(stderr, "raftkv-node: %s\n", err->text);

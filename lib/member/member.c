@@ -1,5 +1,6 @@
 /* The life cycle and the periodic work of a member; see member.h. */
 #include <stddef.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "lib/base/clock.h"
@@ -13,12 +14,26 @@ enum { MEMBER_SECOND_US = 1000000 };
 
 /* ---- fatal errors ---- */
 
+/* ERR_CORRUPT also stands for files that are intact but belong elsewhere, whose messages have other remedies. */
+const char *member_damage_advice(const struct err *err)
+{
+    static const char *const signs[] = {"damaged",    "malformed", "truncated",
+                                        "checksum",   "CRC",       "not a database",
+                                        "is missing", "Page ",     "page "};
+    for (size_t i = 0; err->code == ERR_CORRUPT && i < sizeof(signs) / sizeof(signs[0]); i++)
+        if (strstr(err->text, signs[i]))
+            return "if no other member has the data, 'raftkv-check recover --salvage' or "
+                   "'raftkv-etcd export --salvage' saves all that is readable";
+    return NULL;
+}
+
 void member_fatal(void *member, const struct err *err)
 {
+    const char *advice = member_damage_advice(err);
     (void)member;
-    if (err->code == ERR_CORRUPT)
+    if (advice)
         log_error("fatal", "code=%s what=\"%s\" advice=\"%s\"", err_name(err->code), err->text,
-                  MEMBER_DAMAGE_ADVICE);
+                  advice);
     else
         log_error("fatal", "code=%s what=\"%s\"", err_name(err->code), err->text);
     log_stop();

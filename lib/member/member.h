@@ -131,11 +131,8 @@ void member_leave(struct member *me);
 void member_close(struct member *me);
 void member_free(struct member *me);
 
-/* The advice that follows an error ERR_CORRUPT which ends a member. */
-#define MEMBER_DAMAGE_ADVICE                                                                       \
-    "If a file is damaged, replace this member. If it is the only one, save its data with "        \
-    "'raftkv-check recover --salvage' or 'raftkv-etcd export --salvage'; see raftkv-operations(7)"
-
+/* Returns what to do if the error that ends a member is about a damaged file, and otherwise NULL. */
+const char *member_damage_advice(const struct err *err);
 /* Returns the error that made the member stop the event loop, or NULL. */
 const struct err *member_failure(const struct member *me);
 /* Logs the error and ends the process with its exit status. Any thread may call it. */

@@ -147,7 +147,8 @@ static void taken(struct work *w)
 {
     struct snapshots *s = (struct snapshots *)((char *)w - offsetof(struct snapshots, take));
     s->taking = false;
-    if (s->take_code == ERR_CORRUPT) /* this node's own kv.db is corrupt */
+    /* This node's own kv.db is corrupt. */
+    if (s->take_code == ERR_CORRUPT && !kv_store_outlives(s->member->dir, &s->take_err))
         member_fatal(s->member, &s->take_err);
     s->copy_too_large |= s->take_code == ERR_DISK_FULL && !s->opened.source;
     s->opened.source = NULL;

@@ -14,6 +14,9 @@
 #include "lib/base/err.h"
 #include "lib/store/log/log_store.h"
 
+/* See kv_damage.c. The tools leave it at the first, in which all damage is an error. */
+enum kv_damage_stage { KV_UNWATCHED, KV_SOUND, KV_DAMAGED, KV_LASTING };
+
 struct data_dir {
     char *path; /* absolute */
     int fd;
@@ -23,6 +26,8 @@ struct data_dir {
      * renews its transaction. */
     atomic_uint_fast64_t kv_epoch;
     atomic_uint_fast64_t kv_replacements; /* how often a copy has replaced the state file */
+    atomic_int kv_damage;                 /* enum kv_damage_stage */
+    atomic_uint_fast64_t kv_damages;      /* how often it has left KV_SOUND */
     atomic_int kv_views;                  /* see kv_views.c */
     /* The size of a file that is deleted as soon as writes need its space, which therefore counts as free. */
     atomic_uint_fast64_t yielding_bytes;

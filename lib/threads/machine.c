@@ -151,8 +151,10 @@ static int open_files(struct machine *m, struct err *err)
 {
     int code =
         kv_writer_open(m->options.dir, m->generation, m->options.cluster_id, &m->writer, err);
-    if (code == 0)
+    if (code == 0) {
+        kv_writer_watch_damage(m->writer);
         code = kv_writer_image(m->writer, &m->image, err);
+    }
     if (code == 0)
         code = kv_reader_open(m->options.dir, m->generation, &m->reader, err);
     return code;
@@ -270,6 +272,7 @@ void machine_stats(struct machine *m, struct machine_stats *out)
         out->shrinks_abandoned += shrink.abandoned;
         out->copy_bytes = shrink.copy_bytes;
         out->copy_expected_bytes = shrink.expected_bytes;
+        out->damage = kv_writer_damage(m->writer);
         out->untrimmed = kv_writer_untrimmed(m->writer);
         out->wal_bytes = kv_writer_wal_bytes(m->writer);
         out->kv_free_bytes = kv_writer_free_bytes(m->writer);

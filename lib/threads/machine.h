@@ -96,6 +96,7 @@ struct machine_stats {
     bool catching_up;                    /* see kv_writer_catching_up */
     uint64_t shrinks, shrinks_abandoned; /* these four are as in struct kv_shrink_stats */
     uint64_t copy_bytes, copy_expected_bytes;
+    struct kv_damage_stats damage;
     kv_version untrimmed;     /* see kv_writer_untrimmed */
     struct kv_data_size data; /* of kv.db and the write buffer together; see machine_count_data */
     uint64_t flushes, flush_failures;

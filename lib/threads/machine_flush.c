@@ -257,7 +257,7 @@ static void flush_continue(struct machine *m)
 /* No write waits for cleanup, so a step that lacks disk space is simply tried again later. */
 static void flush_tidied(struct machine *m)
 {
-    if (m->flush_code == 0)
+    if (m->flush_code == 0 || m->flush_code == ERR_AGAIN)
         flush_send(m, m->machine, MACHINE_REFRESH, FLUSH_RELEASING);
     else if (m->flush_code == ERR_DISK_FULL)
         flush_end(m, (uint64_t)m->options.pace_ms * 1000);

@@ -70,6 +70,7 @@ static int open_writer(struct machine *m, struct err *err)
         m->writer = NULL;
         return code;
     }
+    kv_writer_watch_damage(m->writer);
     code = kv_writer_image(m->writer, &m->image, err);
     if (code != 0) {
         kv_writer_close(m->writer);

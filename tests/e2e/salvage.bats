@@ -22,7 +22,8 @@ zero_pages() { # FILE TEXT
 each_page() { # FORMAT CASES
     local port
     free_port port
-    python3 "$BATS_TEST_DIRNAME/salvage.py" "$RAFTKV_BIN" "$port" "$1" "${RAFTKV_SEED:-1}" "$(by_tier "$2" 0)"
+    KV_SQL=$RAFTKV_TEST_TOOLS/kv-sql \
+        python3 "$BATS_TEST_DIRNAME/salvage.py" "$RAFTKV_BIN" "$port" "$1" "${RAFTKV_SEED:-1}" "$(by_tier "$2" 0)"
 }
 
 @test "salvage: what is saved and what is listed are the original, in format 2" { each_page 2 4; }

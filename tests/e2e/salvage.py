@@ -1,11 +1,12 @@
 """Damages each page of a store in turn, and salvages it: salvage.py BIN PORT FORMAT SEED COUNT.
 
 What is saved and what is listed must together be the original. COUNT cases are sampled, or all if it is 0. Works in
-the current directory.
+the current directory. $KV_SQL is the tool kv-sql.
 """
 import contextlib
 import http.client
 import json
+import os
 import pathlib
 import random
 import shutil
@@ -70,6 +71,8 @@ def make_originals():
     flags = ("--data-format", str(data_format))
     with node("first", *flags, end=signal.SIGTERM):
         put("seed", 10)
+    if data_format == 2:  # as releases up to 0.2.0 have made it, without a pointer map
+        subprocess.run([os.environ["KV_SQL"], "first/kv.1.db", "PRAGMA auto_vacuum=NONE; VACUUM"], check=True)
     assert run("raftkv-node", "restore", "--data-dir", "killed", "first/kv.1.db").returncode == 0
     with node("killed", *flags, end=signal.SIGTERM):
         if data_format > 2:

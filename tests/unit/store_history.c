@@ -141,6 +141,7 @@ static void restart(struct run *r)
     if (r->state)
         state_free(r->state);
     store_file_reopen(&r->file);
+    kv_writer_watch_damage(r->file.writer);
     must(kv_writer_image(r->file.writer, &image, NULL) == 0);
     r->state = state_new(&options, &r->file.base, &image.image);
     mem_free(image.sessions);
@@ -151,6 +152,9 @@ static void copy_step(struct run *r)
 {
     struct kv_shrink_stats before, after;
     kv_writer_shrink_stats(r->file.writer, &before);
+    /* After a report of damage, the copy takes only the live data. */
+    if (!before.asked && prng_chance(&r->prng, 1, 2))
+        must(kv_store_outlives(r->file.dir, &(struct err){ERR_CORRUPT, PAGE_SUM_WRONG}));
     if (!before.asked)
         kv_writer_shrink(r->file.writer);
     r->file.writer->shrink.step_bytes = 1 + prng_below(&r->prng, 6000);

@@ -245,7 +245,7 @@ static void pass_on(void *self, enum finding kind, const char *text)
 int verify_salvage(const char *path, const char *scratch, const struct salvage_options *options,
                    const struct finding_sink *sink, struct salvaged *out, struct err *err)
 {
-    struct salvage s = {.options = options, .list = {options, sink}};
+    struct salvage s = {.options = options, .list = {.options = options, .sink = sink}};
     struct verdict result = {0};
     char *to = scratch_path(scratch, SCRATCH_COPY), name[NAME_BYTES];
     s.sink = (struct salvage_sink){dropped_list_add, &s.list, {NULL, path, {pass_on, &s}}};

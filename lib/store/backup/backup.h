@@ -86,8 +86,8 @@ struct backup_source;
 int backup_source_open(struct data_dir *dir, uint64_t generation, struct kv_writer *w,
                        struct backup_source **out, raft_index *index, struct err *err);
 uint64_t backup_source_bytes(const struct backup_source *s);
-/* Reads a range, which must lie within backup_source_bytes. Checksums are not checked here: the
- * receiver detects corruption with backup_prove. */
+/* Reads a range, which must lie within backup_source_bytes. A damaged page is passed to
+ * kv_store_outlives, but is no error here: the receiver detects it with backup_prove. */
 int backup_source_read(struct backup_source *s, uint64_t offset, uint8_t *out, size_t len,
                        struct err *err);
 /* Reads the whole source and fills in `info`, so that it can be sent as a snapshot. Returns

@@ -15,6 +15,7 @@ enum { BLOCK_BYTES = 64 * PAGE_BYTES };
 struct backup_source {
     sqlite3 *db; /* in a read transaction */
     uint64_t bytes;
+    struct data_dir *dir;
 };
 
 int backup_source_open(struct data_dir *dir, uint64_t generation, struct kv_writer *w,
@@ -35,28 +36,13 @@ int backup_source_open(struct data_dir *dir, uint64_t generation, struct kv_writ
         return code;
     }
     *out = mem_alloc(sizeof(**out));
-    **out = (struct backup_source){.db = db, .bytes = (uint64_t)pages * PAGE_BYTES};
+    **out = (struct backup_source){.db = db, .dir = dir, .bytes = (uint64_t)pages * PAGE_BYTES};
     return 0;
 }
 
 uint64_t backup_source_bytes(const struct backup_source *s)
 {
     return s->bytes;
-}
-
-int backup_source_read(struct backup_source *s, uint64_t offset, uint8_t *out, size_t len,
-                       struct err *err)
-{
-    uint8_t first[PAGE_BYTES];
-    int code = page_sum_read_raw(s->db, offset, out, len, err);
-    if (code || offset >= PAGE_BYTES)
-        return code;
-    code = page_sum_read_raw(s->db, 0, first, sizeof(first), err);
-    if (code == 0 && page_sum_is_right(first, 1)) { /* a bad checksum must stay bad */
-        kv_page_without_wal(first);
-        memcpy(out, first + offset, len < PAGE_BYTES - offset ? len : PAGE_BYTES - offset);
-    }
-    return code;
 }
 
 static int check_block(const struct backup_source *s, const uint8_t *block, uint64_t at, size_t len,
@@ -69,6 +55,25 @@ static int check_block(const struct backup_source *s, const uint8_t *block, uint
                            sqlite3_db_filename(s->db, "main"), number);
     }
     return 0;
+}
+
+int backup_source_read(struct backup_source *s, uint64_t offset, uint8_t *out, size_t len,
+                       struct err *err)
+{
+    uint8_t first[PAGE_BYTES];
+    struct err damage;
+    int code = page_sum_read_raw(s->db, offset, out, len, err);
+    if (code == 0 && offset % PAGE_BYTES == 0 &&
+        check_block(s, out, offset, len - len % PAGE_BYTES, &damage) != 0)
+        kv_store_outlives(s->dir, &damage);
+    if (code || offset >= PAGE_BYTES)
+        return code;
+    code = page_sum_read_raw(s->db, 0, first, sizeof(first), err);
+    if (code == 0 && page_sum_is_right(first, 1)) { /* a bad checksum must stay bad */
+        kv_page_without_wal(first);
+        memcpy(out, first + offset, len < PAGE_BYTES - offset ? len : PAGE_BYTES - offset);
+    }
+    return code;
 }
 
 int snapshot_describe(struct backup_source *s, const volatile bool *cancelled,

@@ -35,6 +35,7 @@ static const struct verbatim {
     {"sessions", "client", 1, false, NULL},
     {"meta", "name", 1, false, NULL},
 };
+enum { LARGE, HISTORY, STARTS }; /* their places in that list */
 enum { VERBATIM = sizeof(verbatim) / sizeof(verbatim[0]), TABLES = KV_TABLES + VERBATIM };
 
 struct kv_repack {
@@ -53,6 +54,7 @@ struct kv_repack {
     struct row last;
     uint8_t last_key[SYSTEM_KEY_BYTES];
     sqlite3_value *last_columns[KEY_COLUMNS_MAX];
+    struct kv_live *live; /* if not NULL, it fills the tables of the history */
     struct kv_repack_sums sums;
     uint64_t added_bytes;
     struct err failure;
@@ -67,6 +69,8 @@ static uint64_t row_bytes(const struct kv_stored *s)
 
 static bool has_row(const struct kv_repack *c, enum kv_table table, const struct row *row)
 {
+    if (c->live && table == KV_TABLE_LANDMARKS)
+        return false;
     if (table != c->table)
         return table < c->table;
     int order = slice_compare(row->key, c->last.key);
@@ -113,6 +117,8 @@ static int row_copy(struct kv_repack *c, const struct kv_stored *s, uint64_t *bu
     c->last.version = s->row.version;
     *budget -= row_bytes(s) < *budget ? row_bytes(s) : *budget;
     int code = row_write(c, (enum kv_table)c->table, s, false, err);
+    if (code == 0 && c->live)
+        code = kv_live_value(c->live, s->value_id, budget, err);
     return code ? code : kv_tables_pace(c->source, s->row.value.len, err);
 }
 
@@ -120,6 +126,8 @@ static int row_copy(struct kv_repack *c, const struct kv_stored *s, uint64_t *bu
 static int rows_copy(struct kv_repack *c, uint64_t *budget, struct err *err)
 {
     enum kv_table table = (enum kv_table)c->table;
+    if (c->live && table == KV_TABLE_LANDMARKS)
+        return ERR_NOT_FOUND;
     struct kv_rows *rows = kv_rows_new(c->source->db, table);
     struct kv_stored s;
     int code = 0;
@@ -147,6 +155,8 @@ static uint64_t columns_bytes(sqlite3_value **columns, int count)
 
 static bool has_columns(const struct kv_repack *c, size_t which, sqlite3_value **columns)
 {
+    if (c->live && which <= STARTS) /* every new value is live */
+        return which == LARGE;
     if (KV_TABLES + which != c->table || !c->last_columns[0])
         return KV_TABLES + which < c->table;
     int order = 0;
@@ -257,6 +267,8 @@ static int verbatim_copy(struct kv_repack *c, uint64_t *budget, struct err *err)
     const struct verbatim *t = &verbatim[which];
     sqlite3_value *columns[COLUMNS_MAX] = {0};
     sqlite3_stmt *st = NULL;
+    if (c->live && which <= STARTS)
+        return which == HISTORY ? kv_live_history(c->live, budget, err) : ERR_NOT_FOUND;
     if (!c->st[which].insert)
         return ERR_NOT_FOUND;
     char *sql = c->last_columns[0]
@@ -376,7 +388,7 @@ static int create(struct kv_repack *c, uint64_t format, struct err *err)
 }
 
 int kv_repack_new(struct kv_tables *source, struct data_dir *dir, const char *path,
-                  struct kv_repack **out, struct err *err)
+                  const struct kv_head *live, struct kv_repack **out, struct err *err)
 {
     struct kv_repack *c = mem_zalloc(sizeof(*c));
     uint64_t format = 0;
@@ -387,6 +399,9 @@ int kv_repack_new(struct kv_tables *source, struct data_dir *dir, const char *pa
     int code = kv_file_format(source->db, &format, err);
     if (code == 0)
         code = create(c, format, err);
+    if (code == 0 && live && format > STATE_FORMAT_2)
+        code = kv_live_new(&(struct kv_live_copy){source, live, c->db, c->rows, &c->sums}, &c->live,
+                           err);
     if (code == 0)
         code = follow(c, format > STATE_FORMAT_2, err);
     if (code == 0)
@@ -399,6 +414,7 @@ int kv_repack_new(struct kv_tables *source, struct data_dir *dir, const char *pa
 static void disconnect(struct kv_repack *c)
 {
     stop_following(c);
+    kv_live_free(c->live);
     kv_rows_writer_free(c->rows);
     for (size_t i = 0; i < VERBATIM; i++) {
         sqlite3_finalize(c->st[i].find);
@@ -425,6 +441,11 @@ void kv_repack_free(struct kv_repack *c)
 int kv_repack_failure(const struct kv_repack *c, struct err *err)
 {
     return c->failure.code ? err_set(err, c->failure.code, "%s", c->failure.text) : 0;
+}
+
+bool kv_repack_in_history(const struct kv_repack *c)
+{
+    return c->table == KV_TABLES + HISTORY;
 }
 
 bool kv_repack_complete(const struct kv_repack *c)
@@ -483,7 +504,10 @@ static int check(struct kv_repack *c, const struct kv_head *head, struct err *er
 int kv_repack_finish(struct kv_repack *c, const struct kv_head *head, struct err *err)
 {
     ASSERT(kv_repack_complete(c));
-    int code = kv_rows_finish(c->rows, kv_repack_failure(c, err), err);
+    int code = kv_repack_failure(c, err);
+    if (code == 0 && c->live)
+        code = kv_live_finish(c->live, err);
+    code = kv_rows_finish(c->rows, code, err);
     code = code ? code : check(c, head, err);
     code = code ? code : sq_exec(c->db, "COMMIT", err);
     disconnect(c);

@@ -238,6 +238,18 @@ uint64_t kv_writer_free_bytes(const struct kv_writer *w); /* in free pages of th
 uint64_t kv_writer_wal_space(const struct kv_writer *w);  /* size of the WAL file */
 uint64_t kv_writer_owed_bytes(const struct kv_writer *w); /* growth at the next checkpoint */
 
+/* From now on, a damaged page that the writer meets is no error at first. Cleanup copies the live data into a new
+ * file, and a flush may return ERR_AGAIN until then, or ERR_DISK_FULL if the copy does not fit (kv_damage.c). */
+void kv_writer_watch_damage(struct kv_writer *w);
+/* Starts that copy for the error of a snapshot or a backup. Returns false if the copy cannot remedy the error. Any
+ * thread may call these two. */
+bool kv_store_outlives(struct data_dir *dir, const struct err *err);
+struct kv_damage_stats {
+    uint64_t found;
+    bool present;
+};
+struct kv_damage_stats kv_writer_damage(const struct kv_writer *w);
+
 /* ---- a reader: the state machine thread ---- */
 
 struct kv_reader;

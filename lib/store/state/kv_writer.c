@@ -380,6 +380,8 @@ int writer_finish(struct kv_writer *w, int code, struct err *err)
         /* SQLite may or may not have ended the transaction already. */
         sq_rollback(w->db);
         writer_shrink_interrupt(w, code);
+        if (code == ERR_CORRUPT && writer_outlives(w, err))
+            return err_set(err, ERR_AGAIN, "%s", err->text);
         return writer_failed(w, code, err);
     }
     atomic_fetch_add(&w->dir->kv_epoch, 1);

@@ -4,7 +4,8 @@
 
 static bool has_rows_to_tidy(const struct kv_writer *w)
 {
-    return atomic_load(&w->untrimmed) || (atomic_load(&w->unmoved) && !atomic_load(&w->scarce));
+    return writer_may_tidy(w) &&
+           (atomic_load(&w->untrimmed) || (atomic_load(&w->unmoved) && !atomic_load(&w->scarce)));
 }
 
 kv_version kv_writer_untrimmed(const struct kv_writer *w)

@@ -132,7 +132,7 @@ static int header_flush(struct kv_writer *w, struct kv_head *head, const struct 
 static uint64_t trim_budget(const struct kv_writer *w, const struct memtable *m)
 {
     uint64_t each = atomic_load(&w->scarce) ? TRIM_SCARCE_ROW_BYTES : TRIM_ROW_BYTES;
-    return writer_cleanup_budget(w) + memtable_row_count(m) * each;
+    return writer_may_tidy(w) ? writer_cleanup_budget(w) + memtable_row_count(m) * each : 0;
 }
 
 int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest *digest,
@@ -141,7 +141,7 @@ int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest
     ASSERT(memtable_first_index(m) == w->head.applied + 1);
     ASSERT(memtable_event_count(m) == 0 ||
            (state_upgraded(&w->head.header) && w->head.header.mirror_role != MIRROR_COPYING));
-    int code = writer_usable(w, err);
+    int code = writer_may_flush(w, err);
     if (code)
         return code;
     struct kv_head *head = mem_dup(&w->head, sizeof(w->head));
@@ -185,7 +185,7 @@ int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest
 int kv_writer_make_way(struct kv_writer *w, const struct memtable *m, struct err *err)
 {
     uint32_t done = w->way_made, count = memtable_row_count(m);
-    int code = writer_usable(w, err);
+    int code = writer_may_flush(w, err);
     if (code || w->head.unmoved_len == 0 || done == count)
         return code;
     code = writer_begin_flush(w, err);

@@ -5,6 +5,7 @@
  *   kv_writer_flush.c    the flush of a memtable
  *   kv_writer_cleanup.c  cleanup between flushes
  *   kv_writer_shrink.c   returning space to the file system, as a part of that
+ *   kv_damage.c          going on despite a damaged page
  */
 #ifndef RAFTKV_STORE_KV_WRITER_INTERNAL_H
 #define RAFTKV_STORE_KV_WRITER_INTERNAL_H
@@ -20,6 +21,7 @@ struct kv_shrink {
     char *path, *copy_path; /* of the file and its copy; absolute if `linked` */
     bool linked;            /* kv.db is a symbolic link, perhaps to another file system */
     struct kv_repack *copy;
+    bool is_live; /* the copy takes only the live data */
     uint64_t step_bytes;
     struct plain_file old; /* the file that the copy replaces */
     uint64_t serves;       /* the last request before the present attempt began */
@@ -44,6 +46,12 @@ struct kv_shrink {
     struct err answer;
 };
 
+struct kv_damage {
+    atomic_bool stops_tidying, stops_flushes;
+    kv_version retry_floor; /* unless it is 0, the copy is tried again above this floor */
+    uint64_t retry_us;
+};
+
 struct kv_writer {
     struct data_dir *dir;
     char name[KV_NAME_BYTES];
@@ -66,6 +74,7 @@ struct kv_writer {
     atomic_bool unmoved;            /* a second kind of work for cleanup */
     struct kv_shrink shrink;        /* the third kind */
     atomic_bool reopening;          /* `db` is being replaced */
+    struct kv_damage damage;
     atomic_bool catching_up;
     bool settled; /* the WAL is empty */
 };
@@ -104,5 +113,16 @@ void writer_shrink_flushed(struct kv_writer *w);
 void writer_shrink_give_way(struct kv_writer *w);
 /* Deletes the copy, because a transaction has failed with `code` or, if that is 0, changes the format. */
 void writer_shrink_interrupt(struct kv_writer *w, int code);
+
+/* ---- kv_damage.c ---- */
+
+bool writer_is_damaged(const struct kv_writer *w); /* a copy of the live data is due */
+bool writer_may_tidy(const struct kv_writer *w);
+/* Returns whether a transaction that has failed with this error may be tried again. */
+bool writer_outlives(struct kv_writer *w, const struct err *err);
+int writer_may_flush(struct kv_writer *w, struct err *err); /* includes writer_usable */
+/* The two outcomes of that copy. */
+void writer_damage_lasts(struct kv_writer *w, bool in_history, const struct err *why);
+void writer_damage_ends(struct kv_writer *w);
 
 #endif

@@ -93,7 +93,11 @@ static enum shrink_stage choose(const struct kv_writer *w, uint64_t *vacuum_byte
     bool asked = is_asked(s), pays = copy_pays(s, room);
     bool harms =
         unused >= USEFUL_BYTES && lacking(WRITE_ROOM_BYTES, room) > atomic_load(&s->gain_bytes);
-    bool may_retry = left_by_copy(s, room) >= atomic_load(&s->retry_bytes);
+    uint64_t retry_bytes = atomic_load(&s->retry_bytes);
+    bool may_retry = left_by_copy(s, room) >= retry_bytes;
+    if (writer_is_damaged(w)) /* a vacuum could not move the page */
+        return missing == 0 && (asked || may_retry || retry_bytes == UINT64_MAX) ? SHRINK_COPYING
+                                                                                 : SHRINK_IDLE;
     if (missing == 0 && (asked || (pays && !harms && may_retry)))
         return SHRINK_COPYING;
     if (atomic_load(&s->has_map))
@@ -188,7 +192,7 @@ bool kv_writer_crowded(const struct kv_writer *w)
 
 bool kv_writer_cleanup_first(const struct kv_writer *w)
 {
-    return atomic_load(&w->shrink.owed_bytes) > 0;
+    return atomic_load(&w->shrink.owed_bytes) > 0 || atomic_load(&w->damage.stops_flushes);
 }
 
 void kv_writer_shrink_stats(const struct kv_writer *w, struct kv_shrink_stats *out)
@@ -283,9 +287,15 @@ static void abandon(struct kv_writer *w, struct err *why)
 {
     struct kv_shrink *s = &w->shrink;
     bool full = why->code == ERR_DISK_FULL;
+    if (!s->is_live && kv_store_outlives(w->dir, why)) { /* a copy of the live data follows */
+        drop_copy(w);
+        return;
+    }
     if (full)
         say_missing(s, why);
-    if (why->code == ERR_CORRUPT)
+    if (s->is_live && !full && why->code != ERR_AGAIN)
+        writer_damage_lasts(w, s->copy && kv_repack_in_history(s->copy), why);
+    else if (why->code == ERR_CORRUPT)
         log_error("kv.db is damaged", "what=\"%s; it cannot shrink, so replace this member\"",
                   why->text);
     else if (!atomic_load(&w->given_up))
@@ -343,7 +353,9 @@ static void begin(struct kv_writer *w)
     s->vacuum_pages = (bytes + PAGE_BYTES - 1) / PAGE_BYTES;
     s->vacuumed = stage == SHRINK_VACUUMING && !vacuumed;
     if (stage == SHRINK_COPYING) {
-        if (kv_repack_new(&w->tables, w->dir, s->copy_path, &s->copy, &why) != 0)
+        s->is_live = writer_is_damaged(w);
+        if (kv_repack_new(&w->tables, w->dir, s->copy_path, s->is_live ? &w->head : NULL, &s->copy,
+                          &why) != 0)
             abandon(w, &why);
         else
             atomic_store(&s->stage, stage);
@@ -405,6 +417,8 @@ static int replace(struct kv_writer *w, struct err *err)
     code = code ? code : writer_reopen(w, err);
     if (code)
         return code == ERR_DISK_FULL ? ERR_IO : code; /* the writer cannot try again */
+    if (atomic_load(&w->dir->kv_damage) >= KV_DAMAGED)
+        writer_damage_ends(w);
     atomic_fetch_add(&w->dir->kv_replacements, 1);
     atomic_fetch_add(&w->dir->kv_epoch, 1);
     return 0;

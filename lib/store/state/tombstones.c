@@ -79,6 +79,16 @@ kv_version tombstones_last(struct slice encoded, struct slice low, struct slice 
     return last;
 }
 
+struct slice tombstones_all(kv_version version, uint8_t out[TOMBSTONES_ALL_BYTES])
+{
+    memset(out, 0xff, TOMBSTONES_ALL_BYTES);
+    le64enc(out, version);
+    out[AT_FIRST_LEN] = 1;
+    out[AT_LAST_LEN] = TOMBSTONE_KEY_BYTES;
+    out[HEAD_BYTES] = 0;
+    return slice_of(out, TOMBSTONES_ALL_BYTES);
+}
+
 struct tombstones *tombstones_new(struct slice encoded)
 {
     struct tombstones *t = mem_zalloc(sizeof(*t));

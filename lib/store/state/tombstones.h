@@ -22,6 +22,10 @@ bool tombstones_valid(struct slice encoded); /* the other functions require this
 /* Returns a version after which no key from `low` up to `high` (exclusive; empty: unbounded) was deleted. */
 kv_version tombstones_last(struct slice encoded, struct slice low, struct slice high);
 
+/* Encodes a summary that reports a delete of every key at this version. */
+enum { TOMBSTONES_ALL_BYTES = 8 + 2 + 1 + TOMBSTONE_KEY_BYTES };
+struct slice tombstones_all(kv_version version, uint8_t out[TOMBSTONES_ALL_BYTES]);
+
 struct tombstones *tombstones_new(struct slice encoded);
 void tombstones_free(struct tombstones *t); /* accepts NULL */
 void tombstones_add(struct tombstones *t, struct slice key, kv_version version);
