@@ -373,10 +373,12 @@ static uint64_t state_file_bytes(const struct node *n)
     return bytes;
 }
 
-/* Only then can the member give up the deleted values. */
+/* Only then can the member give up the deleted values. The oldest revision that raftkv-node shows still has its
+ * events, whereas a compaction of raftkv-etcd removes them. */
 static bool has_forgotten_deletes(const struct node *n)
 {
-    const char *before = text(",\"serializable\":true,\"revision\":%" PRIu64, deleted_at - 1);
+    uint64_t revision = world.plan.etcd ? deleted_at - 1 : deleted_at;
+    const char *before = text(",\"serializable\":true,\"revision\":%" PRIu64, revision);
     if (!attempt(n, "kv/range", key_request("fill", before)))
         return complains_of("has been compacted");
     complaint = text("%s still has the deleted keys in its history", n->host->name);
