@@ -65,7 +65,7 @@ part_sim-long = $(checker) sim --seeds 1..10000 --coverage --jobs $(JOBS)
 part_nodes-long = $(checker) nodes --time 10m --coverage --jobs $(JOBS)
 part_conversions = $(checker) nodes --layout conversion --seeds 1..100 --coverage --jobs $(JOBS) && \
 	$(checker) nodes --layout conversion --time 3m --jobs $(JOBS)
-part_nodes-space = $(checker) nodes --layout space --seeds 1..100 --coverage --jobs $(JOBS)
+part_nodes-space = $(checker) nodes --layout space --seeds 1..120 --coverage --jobs $(JOBS)
 part_nodes-san = $(BUILD)/san/bin/raftkv-check nodes --seeds 1..30 --jobs $(JOBS)
 part_explore-long = tests/sim/explore.sh 10000000 $(checker) --jobs $(JOBS)
 part_mirror-long = $(checker) mirror --seeds 1..500 --coverage

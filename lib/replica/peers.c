@@ -20,6 +20,7 @@ enum {
     REPLICA_QUIET_SHARE = 2,
     /* The size limit of an append to a peer that may have no disk space for it. */
     REPLICA_TRY_BYTES = 64 << 10,
+    REPLICA_RETRY_US_A_BYTE = 1, /* the pause after such a peer has refused an append */
 };
 
 static void slice_drop(struct replica_peer *p)
@@ -202,6 +203,7 @@ static bool send_slice(struct replica *replica, struct replica_peer *p)
         p->outbox_head = p->outbox_count > 0 ? (p->outbox_head + 1) % REPLICA_OUTBOX : 0;
     }
     p->sent_end = m.message.prev_index + n;
+    p->sent_bytes = bytes;
     p->burst_bytes += bytes;
     p->inflight++;
     if (p->stream_inflight++ == 0)
@@ -209,6 +211,23 @@ static bool send_slice(struct replica *replica, struct replica_peer *p)
     replica->stats.appends_sent++;
     replica->io.send(replica->io.self, &m);
     return true;
+}
+
+/* A full disk can last for days, and each heartbeat would send the refused entries again. Committed ones, for which no
+ * client waits, are therefore offered in one slice at a time, and at a bounded rate. */
+static bool awaits_retry(const struct replica *replica, const struct replica_peer *p)
+{
+    return p->retry_us > 0 && p->space != PEER_SPACE &&
+           p->outbox[p->outbox_head].prev_index < raft_commit_index(replica->raft) &&
+           (p->stream_inflight > 0 || replica->now_us < p->retry_us);
+}
+
+static void note_refusal(const struct replica *replica, struct replica_peer *p, uint64_t now_us)
+{
+    uint64_t pause_us = p->sent_bytes * REPLICA_RETRY_US_A_BYTE;
+    uint64_t most_us = replica->options.raft.election_timeout_us;
+    if (p->space != PEER_SPACE)
+        p->retry_us = now_us + (pause_us < most_us ? pause_us : most_us);
 }
 
 void replica_outbox_send(struct replica *replica, struct replica_peer *p)
@@ -221,8 +240,8 @@ void replica_outbox_send(struct replica *replica, struct replica_peer *p)
             outbox_forget(p);
             return;
         }
-        if (p->condition == PEER_LOG_HANGS) /* a heartbeat reply will report its recovery */
-            return;
+        if (p->condition == PEER_LOG_HANGS || awaits_retry(replica, p))
+            return; /* the next heartbeat reply continues */
         /* Encoding everything that the network accepts would delay clients by tens of
          * milliseconds. */
         if (p->burst_bytes > replica->options.burst_bytes_max) {
@@ -318,6 +337,8 @@ void replica_peer_reply(struct replica *replica, const struct peer_request_info 
         if (!m.accepted)
             outbox_clear(p);
     }
+    if (p && asked->type == RAFT_APPEND && m.accepted)
+        p->retry_us = 0;
     if (p && asked->type == RAFT_HEARTBEAT && raft_state(replica->raft) == RAFT_LEADER)
         ask_for_appends(replica, p, now_us);
     /* Appends of an earlier stream do not count as in flight, because the peer may hold them
@@ -339,8 +360,10 @@ void replica_peer_failed(struct replica *replica, const struct peer_request_info
     bool is_news = asked->type != RAFT_APPEND;
     if (p && asked->type == RAFT_APPEND) {
         is_news = append_back(p, asked, now_us);
-        if (is_news)
+        if (is_news) {
             outbox_clear(p); /* the peer would only hold the later appends of this stream */
+            note_refusal(replica, p, now_us);
+        }
     }
     if (replica->install == INSTALL_SWITCHING)
         return;

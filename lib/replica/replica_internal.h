@@ -78,6 +78,8 @@ struct replica_peer {
     /* The `seq` of the empty append that tests whether the others arrived (see ask_for_appends);
      * 0 if none is in flight. */
     uint64_t check_seq;
+    uint64_t sent_bytes;  /* the payload of the last append */
+    uint64_t retry_us;    /* 0 unless it has refused the last append while it lacked space */
     uint64_t burst_bytes; /* payload sent since the last tick */
     uint64_t log_read;    /* id of the log read in progress for the outbox's head; 0: none */
     struct entry **slice; /* references to the entries that the log read returned */

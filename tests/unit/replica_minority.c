@@ -68,6 +68,25 @@ static void minority_keeps_history(void)
     case_row_done();
 }
 
+static void full_follower_costs_little(void)
+{
+    enum { WRITES = 8, SECONDS = 4 };
+    struct rig *r = started(3, false);
+    struct replica_peer *full = replica_peer(rig_replica(r, 1), 2, true);
+    set_space(r, 2, 0, 0);
+    for (int i = 0; i < WRITES; i++)
+        rig_write(r, 1, (struct rig_write){.key = "k", .value_bytes = 250000});
+    rig_run(r, SECOND);
+    uint64_t before = rig_replica(r, 1)->stats.appends_sent;
+    rig_run(r, SECONDS * SECOND);
+    uint64_t offers = rig_replica(r, 1)->stats.appends_sent - before;
+    CHECK(full->retry_us > 0 && offers > 0 && offers <= 4 * SECONDS + 1);
+    set_space(r, 2, PLENTY, PLENTY);
+    rig_run(r, RIG_ELECTION);
+    CHECK_EQ(replica_applied_index(rig_replica(r, 2)), replica_applied_index(rig_replica(r, 1)));
+    rig_free(r);
+}
+
 static void silent_reports_expire(void)
 {
     struct rig *r = started(3, false);
@@ -201,6 +220,8 @@ static void awaited_put_is_taken(void)
 
 static const struct test_case cases[] = {
     {"one full member, leader or follower, costs no history", minority_keeps_history},
+    {"a full follower is offered a megabyte a second, until it has space",
+     full_follower_costs_little},
     {"the report of a silent member expires", silent_reports_expire},
     {"a full member costs history only once another has been gone for long", restart_keeps_history},
     {"the history takes a share of the majority's space, half if it is compacted",
