@@ -144,7 +144,7 @@ static void test_owed(void)
     verify_set_u64(paths[1], "raft.db", "owes_index", 80);
     find_recover(paths, 2, NULL, &f);
     found_fact(&f, "entries up to 80 were acknowledged by", "a majority that lacks them");
-    has_str(found_text(&f), "loss: acknowledged writes are missing", "the result says so");
+    has_str(found_text(&f), "lost: acknowledged writes are missing", "the result says so");
     ok(!strstr(found_text(&f), "nothing that was") && !strstr(found_text(&f), "Start these"),
        "and no assurance is given");
     found_release(&f);
