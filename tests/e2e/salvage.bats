@@ -137,3 +137,17 @@ each_page() { # FORMAT CASES
     assert_failure 3
     assert_line --regexp '^dropped: log entries [0-9]+ to [0-9]+$'
 }
+
+@test "a member that is killed before its first write after a start has lost nothing" {
+    start_cluster 2
+    ctl put a 1
+    stop_node node1
+    stop_node node2
+    restart_node node1
+    wait_until "$E2E_WAIT_SECONDS" curl -sf "$(url_of node1)/node"
+    kill_node node1
+    export_data "$(data_dir_of node1)" etcd.db
+    assert_success
+    check recover --salvage "$(data_dir_of node1)"
+    assert_success
+}

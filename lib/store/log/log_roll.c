@@ -81,17 +81,22 @@ static int next_fill(struct log_store *s, const char *name, struct err *err)
     return code;
 }
 
+int log_store_create_wal(struct log_store *s, struct err *err)
+{
+    char wal[LOG_NAME_BYTES];
+    snprintf(wal, sizeof(wal), "%s-wal", s->home.name);
+    return faccessat(s->home.dir.fd, wal, F_OK, 0) == 0 ? 0 : file_create(s, wal, err);
+}
+
 /* ---- the roll ---- */
 
 int log_store_finish_roll(struct log_store *s, struct err *err)
 {
-    char wal[LOG_NAME_BYTES];
     if (s->db)
         return 0;
-    snprintf(wal, sizeof(wal), "%s-wal", s->home.name);
     int code = log_dir_roll(&s->home, log_segments_newest(&s->segments)->id, err);
     if (code == 0) /* SQLite would report a lack of space for it as an I/O error */
-        code = file_create(s, wal, err);
+        code = log_store_create_wal(s, err);
     if (code == 0)
         code = log_store_reopen(s, err);
     if (code) {

@@ -80,6 +80,7 @@ int log_store_start(struct log_store *s, const char *name, struct log_store_stat
                     struct err *err);
 int log_store_reopen(struct log_store *s,
                      struct err *err); /* opens the file that a roll has left */
+int log_store_create_wal(struct log_store *s, struct err *err); /* an empty one, if there is none */
 void log_store_watch_wal(struct log_store *s);
 void log_store_close_file(struct log_store *s);                  /* without a checkpoint */
 int log_store_finish_roll(struct log_store *s, struct err *err); /* unless none is under way */

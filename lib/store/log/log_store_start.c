@@ -456,6 +456,10 @@ int log_store_start(struct log_store *s, const char *name, struct log_store_stat
     state->memberships = s->memberships;
     state->marks = s->marks;
     code = garbage_look(s, err);
+    /* SQLite creates the WAL only when it is used, and a crash before that would look like its loss. A
+     * disk that is too full for it must not prevent the start. */
+    if (code == 0)
+        (void)log_store_create_wal(s, NULL);
     /* This comes last, so that a failed startup leaves the file's journal mode unchanged. */
     return code ? code : sq_use_wal(s->db, err);
 }
