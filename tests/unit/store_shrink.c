@@ -150,8 +150,16 @@ static void test_without_room(void)
     is_u64(mib_after_tidying(&f), 23, "a full disk gets all but the pages that admit writes");
     ok(f.wal_most < 2 * MIB, "in small steps");
     uint64_t request = kv_writer_shrink(f.writer);
+    ok(mib_after_tidying(&f) == 23 && kv_writer_shrunk(f.writer, request, &err) == ERR_DISK_FULL &&
+           strstr(err.text, "writes depend on the free pages"),
+       "a request does not take those either");
+    store_file_close(&f);
+
+    prepare(&f, true, 10, 8);
+    kv_writer_room(f.writer, -4 * (int64_t)MIB);
+    request = kv_writer_shrink(f.writer);
     ok(mib_after_tidying(&f) == 2 && kv_writer_shrunk(f.writer, request, NULL) == 0,
-       "a request makes room for its copy");
+       "with fewer free pages, a request makes room for its copy");
     kv_writer_room(f.writer, MIB);
     request = kv_writer_shrink(f.writer);
     mib_after_tidying(&f);

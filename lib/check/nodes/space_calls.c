@@ -409,6 +409,7 @@ void space_try_defragment(const struct node *n)
 
 void space_defragment(const struct node *n)
 {
-    for (uint64_t began = os_now(); !defragment(n);)
+    for (uint64_t began = os_now();
+         !defragment(n) && !complains_of("writes depend on the free pages");)
         space_pause(began, "Defragment");
 }

@@ -83,6 +83,14 @@ static bool copy_pays(const struct kv_shrink *s, int64_t room)
     return atomic_load(&s->wants_blocks) || (gain >= least && gain >= whole / GAIN_SHARE);
 }
 
+/* Returns how much room writes would lack once the free pages that now admit them have been returned. */
+static uint64_t harm_bytes(const struct kv_writer *w, int64_t room)
+{
+    if (atomic_load(&w->free_bytes) < USEFUL_BYTES)
+        return 0;
+    return above(lacking(WRITE_ROOM_BYTES, room), atomic_load(&w->shrink.gain_bytes));
+}
+
 /* Returns the next stage, and for SHRINK_VACUUMING sets the bytes that are to be returned. */
 static enum shrink_stage choose(const struct kv_writer *w, uint64_t *vacuum_bytes)
 {
@@ -90,9 +98,8 @@ static enum shrink_stage choose(const struct kv_writer *w, uint64_t *vacuum_byte
     int64_t room = atomic_load(&s->room_bytes);
     uint64_t unused = atomic_load(&w->free_bytes), missing = lacking(copy_needs(s), room),
              spare = 0;
-    bool asked = is_asked(s), pays = copy_pays(s, room);
-    bool harms =
-        unused >= USEFUL_BYTES && lacking(WRITE_ROOM_BYTES, room) > atomic_load(&s->gain_bytes);
+    bool harms = harm_bytes(w, room) > 0, pays = copy_pays(s, room);
+    bool asked = is_asked(s) && (!harms || writer_is_damaged(w));
     uint64_t retry_bytes = atomic_load(&s->retry_bytes);
     bool may_retry = left_by_copy(s, room) >= retry_bytes;
     if (writer_is_damaged(w)) /* a vacuum could not move the page */
@@ -361,6 +368,14 @@ static void begin(struct kv_writer *w)
             atomic_store(&s->stage, stage);
     } else if (s->vacuumed) {
         atomic_store(&s->stage, stage);
+    } else if (!writer_is_damaged(w) && harm_bytes(w, s->room_before) > 0) {
+        err_set(
+            &why, ERR_DISK_FULL,
+            "the disk is so full that writes depend on the free pages of kv.db, which they reuse; "
+            "nothing needs to be done. To return those pages, first free %" PRIu64
+            " bytes or delete more keys",
+            harm_bytes(w, s->room_before));
+        answer(s, &why);
     } else { /* a request gets one vacuum */
         say_missing(s, &why);
         answer(s, &why);
