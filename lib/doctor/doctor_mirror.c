@@ -102,10 +102,17 @@ void doctor_examine_mirror(struct doctor *d)
         return;
     err_set(&what, 0, "the standby's lag is %s%s%s", mirror_lag(m, lag), m->problem[0] ? ": " : "",
             m->problem);
-    doctor_find(d, "mirror", what.text,
-                "check that both clusters have a leader and can reach each other at the URLs that "
-                "raftkv-ctl mirror status shows; the mirror then continues by itself; if those "
-                "URLs are out of date, repeat raftkv-ctl mirror start with the present ones");
+    if (strstr(m->problem, "nearly full"))
+        doctor_find(d, "mirror", what.text,
+                    "free space on the standby's disks, or replace the standby; see A FULL DISK in "
+                    "raftkv-operations(7)");
+    else
+        doctor_find(
+            d, "mirror", what.text,
+            "check that both clusters have a leader and can reach each other at the URLs that "
+            "raftkv-ctl mirror status shows; the mirror then continues by itself; if those "
+            "URLs are out of date, repeat raftkv-ctl mirror start with the present ones; "
+            "also run doctor with the endpoints of the standby, whose disks may be full");
 }
 
 bool doctor_describe_mirror(const struct doctor *d, struct err *text)

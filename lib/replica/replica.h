@@ -280,6 +280,11 @@ enum replica_route replica_route_write(struct replica *replica, size_t bytes,
  * in `a` if the command is refused. In format 3 it refuses a command with ERR_DISK_FULL if the rows
  * that it may write do not fit on the disk. */
 bool replica_admits(struct replica *replica, struct command *command, struct replica_answer *a);
+/* A second check for a step of a mirror or a move that has been refused with ERR_DISK_FULL. It may use the
+ * space for deletes, of which its own deletes need `cost_bytes`. Unless it `frees` space, it must leave as
+ * much as a put does on a follower. `a` keeps the first refusal if space is still lacking. */
+bool replica_admits_step(struct replica *replica, const struct command *command,
+                         uint64_t cost_bytes, bool frees, struct replica_answer *a);
 /* Submits a write that these two functions have accepted in the same loop
  * iteration. The replica holds the request until io->answer. It fills in the times of `command`. */
 void replica_write_request(struct replica *replica, struct replica_request *r,

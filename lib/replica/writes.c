@@ -197,6 +197,22 @@ bool replica_admits_charge(struct replica *replica, struct command *command,
     return false;
 }
 
+/* Followers that know only the worst case accept the entry once they see that it is awaited. */
+bool replica_admits_step(struct replica *replica, const struct command *command,
+                         uint64_t cost_bytes, bool frees, struct replica_answer *a)
+{
+    const struct replica_charge charge = {.overflow = replica_charge_of(replica, command).overflow};
+    const size_t size = command_encoded_bytes(command);
+    const uint64_t bytes = replica_backlog(replica) + size +
+                           replica_reserved_bytes(replica, charge) +
+                           (cost_bytes + (frees ? 0 : replica->margins.puts)) / REPLICA_COPIES;
+    raft_id leader;
+    return state_upgraded(&replica->header) && (frees || !replica->header.over_quota) &&
+           replica_has_space(replica, bytes, true) &&
+           bytes <= replica_majority_space(replica, true) / REPLICA_COPIES &&
+           replica_route_write(replica, size, COMMAND_FREES, true, &leader, a) == REPLICA_HERE;
+}
+
 /* If the sequence number is old or the session has been forgotten, the outcome is unknown,
  * because an earlier attempt may have been applied. */
 enum outcome replica_refusal_outcome(int status)

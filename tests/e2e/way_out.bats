@@ -6,6 +6,7 @@ load cluster
 load etcd
 load dropin
 load disk
+load mirror
 
 own_disk() { # NAME MIB
     [ "$(id -u)" -eq 0 ] || skip "needs root, for a small file system"
@@ -95,6 +96,9 @@ no_flush_failed() {
     as_root compact "$revision"
     as_root alarm disarm
     wait_until "$E2E_WAIT_SECONDS" as_root put k v
+    run -1 etcd_ctl_at m1 --user root:secret defrag
+    assert_output --partial 'writes depend on the free pages'
+    wait_until "$E2E_WAIT_SECONDS" is_healthy m1
     no_flush_failed m1 m2 m3
 }
 
@@ -182,4 +186,56 @@ no_flush_failed() {
     wait_until "$E2E_WAIT_SECONDS" is_full m1 1
     leave_free m1 1
     etcd_ctl snapshot save "$BATS_TEST_TMPDIR/saved.db"
+}
+
+# ---- shards and mirrors
+
+site_on_own_disk() { # SITE
+    own_disk "${1}1" 200
+    start_site "$1" 1 --data-dir "$BATS_TEST_TMPDIR/disks/${1}1/data"
+    wait_ready "${1}1"
+}
+
+load_at() { # SITE PREFIX COUNT VALUE_BYTES
+    seq -f "{\"key\":\"$2%06g\",\"value\":\"$(printf "%0$4d" 0)\"}" "$3" | at "$1" load - >/dev/null
+}
+
+fill_node() { # NAME MIB
+    is_flushed() { [ "$(metric_of "$1" raftkv_overlay_rows)" = 0 ]; }
+    wait_until "$E2E_WAIT_SECONDS" is_flushed "$1"
+    wait_until "$E2E_WAIT_SECONDS" is_full "$@"
+}
+
+standby_has() { mirror_is b ".version >= $1"; }
+
+@test "a full shard gets its space back by moving a range away" {
+    site_on_own_disk a
+    start_site b 1
+    wait_ready b1
+    load_at a m/large/ 300 100000
+    load_at a m/small/ 3000 10
+    at a put m/held v --ttl 1h
+    fill_node a1 4
+    at a shard move --start m --to "$(site_urls b)" --yes --wait "${E2E_WAIT_SECONDS}s"
+    wait_until "$E2E_WAIT_SECONDS" at a put k v
+    is_purged() { ask a1 /shards | jq -e '.move.state == "idle"'; }
+    wait_until "$E2E_WAIT_SECONDS" is_purged
+    no_flush_failed a1
+}
+
+@test "the deletes of a primary empty its full standby" {
+    start_site a 1
+    site_on_own_disk b
+    wait_ready a1
+    at a mirror start --to "$(site_urls b)" --wait "${E2E_WAIT_SECONDS}s"
+    load_at a large/ 300 100000
+    load_at a small/ 3000 10
+    wait_until "$E2E_WAIT_SECONDS" standby_has "$(at a put k 1)"
+    fill_node b1 8
+    at a put k 2
+    at a delete --prefix small/
+    at a delete --prefix large/
+    wait_until "$E2E_WAIT_SECONDS" standby_has "$(at a put k 3)"
+    wait_until "$E2E_WAIT_SECONDS" standby_has "$(at a put k 4)"
+    no_flush_failed b1
 }

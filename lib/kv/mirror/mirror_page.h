@@ -67,6 +67,9 @@ struct mirror_page_facts {
     bool current;   /* the standby then has all that the source had when it made the page */
     uint32_t items; /* with its sessions */
     uint64_t overflow_bytes; /* see growth.h */
+    uint64_t delete_bytes;   /* the most that the flush of its deletes needs */
+    bool frees;              /* it deletes more keys than it writes */
+    bool partial;            /* it is a part of a version, which a later page completes */
 };
 /* Returns false if the page is malformed. `facts` may be NULL. */
 bool mirror_page_check(struct slice page, struct mirror_page_facts *facts);

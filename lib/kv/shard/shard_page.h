@@ -52,6 +52,8 @@ const struct shard_map *state_shards(struct state *s, struct err *err);
 /* The same, with the rest of the cluster's side and its position. */
 int state_shard_side(struct state *s, struct shard_side *side, struct shard_position *at,
                      struct err *err);
+/* Measures the disk space that the flush of the next SHARD_PURGE needs. */
+int state_purge_cost(struct state *s, uint64_t *bytes, struct err *err);
 /* Finds the home of a lease that this cluster owns, and otherwise returns ERR_LEASE_UNKNOWN. `home` needs space
  * for a key. */
 int state_lease_home(struct state *s, uint64_t id, struct buf *home, struct err *err);

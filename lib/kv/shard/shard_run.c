@@ -7,6 +7,7 @@
 #include "lib/kv/shard/shard_adopt.h"
 #include "lib/kv/shard/shard_internal.h"
 #include "lib/kv/state_internal.h"
+#include "lib/kv/txn/delete_cost.h"
 
 static const struct slice nothing = {NULL, 0};
 
@@ -146,14 +147,19 @@ static bool purge_keys(struct draft *d, const struct shard_map *map, struct shar
     return true;
 }
 
+static struct state_scan lease_scan(const struct draft *d, struct slice after)
+{
+    static const uint8_t first = SYSTEM_LEASE_KEY, end = SYSTEM_LEASE + 1;
+    return (struct state_scan){.start = slice_of(&first, 1),
+                               .end = slice_of(&end, 1),
+                               .after = after,
+                               .limit = d->state->options.tick_rows_max};
+}
+
 /* The lists of keys sort before the leases, which say whom they belong to. Returns true if none is left. */
 static bool purge_leases(struct draft *d, const struct shard_map *map, struct shard_position *at)
 {
-    static const uint8_t first = SYSTEM_LEASE_KEY, end = SYSTEM_LEASE + 1;
-    const struct state_scan scan = {.start = slice_of(&first, 1),
-                                    .end = slice_of(&end, 1),
-                                    .after = slice_of(at->cursor + 1, at->cursor_len - 1),
-                                    .limit = d->state->options.tick_rows_max};
+    const struct state_scan scan = lease_scan(d, slice_of(at->cursor + 1, at->cursor_len - 1));
     struct row_list list = draft_scan(d, TABLE_SYSTEM, ROW_BARE, &scan);
     struct system_bytes home;
     for (uint32_t i = 0; i < list.count; i++) {
@@ -182,6 +188,29 @@ static void purge(struct draft *d, struct shard_map *map, struct shard_position 
         shard_purged(map);
         map_store(d, map);
     }
+}
+
+int state_purge_cost(struct state *s, uint64_t *bytes, struct err *err)
+{
+    struct draft *d = draft_for_reading(s, err);
+    struct shard_position at;
+    shard_position_load(d, &at);
+    const struct shard_map *map = draft_shards(d);
+    const bool in_keys = at.cursor_len == 0 || at.cursor[0] == CURSOR_KEYS;
+    const struct slice after = at.cursor_len ? slice_of(at.cursor + 1, at.cursor_len - 1) : nothing;
+    struct state_scan scan = {.after = after, .limit = s->options.tick_rows_max};
+    *bytes = 0;
+    for (uint32_t i = 0; d->code == 0 && in_keys && i < map->row_count && *bytes == 0; i++) {
+        const struct key_range range = shard_row_range(map, &map->rows[i]);
+        scan.start = range.low;
+        scan.end = range.high;
+        if (!shard_owns_row(map, &map->rows[i]))
+            *bytes = delete_cost_of_scan(d, true, &scan);
+    }
+    scan = lease_scan(d, in_keys ? nothing : after);
+    if (*bytes == 0)
+        *bytes = delete_cost_of_scan(d, false, &scan);
+    return d->code;
 }
 
 /* ---- steps ---- */

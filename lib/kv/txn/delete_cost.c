@@ -165,6 +165,42 @@ static void add_lease(struct measure *m, uint64_t id)
     row_list_release(&names);
 }
 
+static uint64_t leases_of(const struct measure *m)
+{
+    return min_u64(m->lease_changes, m->draft->header.leases);
+}
+
+static uint64_t bytes_of(const struct measure *m)
+{
+    uint64_t pages = COST_FIXED_PAGES + m->apart + leases_of(m) * COST_LEASE_PAGES;
+    return pages * COST_PAGE + m->added + (m->added > m->changed ? m->added : m->changed);
+}
+
+uint64_t delete_cost_of_scan(struct draft *d, bool of_keys, const struct state_scan *scan)
+{
+    struct measure m = {.draft = d, .cost = &(struct delete_cost){0}, .apart = COST_APART_PAGES};
+    const unsigned parts = of_keys && d->header.indexes > 0 ? ROW_VALUE : ROW_BARE;
+    struct row_list list = draft_scan(d, of_keys ? TABLE_KEYS : TABLE_SYSTEM, parts, scan);
+    const uint32_t count = list.count;
+    for (uint32_t i = 0; i < count && m.index_rows < d->state->options.index_rows_step; i++) {
+        if (of_keys) {
+            add_key(&m, &list.rows[i], parts);
+        } else {
+            add_system_row(&m, list.rows[i].key.len);
+            m.apart += list.rows[i].key.data[0] == SYSTEM_LEASE; /* its deadline */
+        }
+    }
+    row_list_release(&list);
+    return count > 0 ? bytes_of(&m) : 0;
+}
+
+uint64_t delete_cost_of_name(size_t key_len, bool apart)
+{
+    return 2 * (key_len + COST_INLINE_BYTES + COST_FIELDS + growth_of_key(key_len, 0, true)) +
+           3 * min_u64(key_len + COST_INLINE_BYTES + COST_FIELDS, COST_LOCAL_BYTES) / 2 +
+           (apart ? COST_APART_PAGES * COST_PAGE : 0);
+}
+
 int delete_cost_measure(struct state *s, struct slice steps, struct delete_cost *out,
                         struct err *err)
 {
@@ -186,10 +222,8 @@ int delete_cost_measure(struct state *s, struct slice steps, struct delete_cost 
             add_named_key(&m, step.key, step.key);
         }
     }
-    uint64_t leases = min_u64(m.lease_changes, m.draft->header.leases);
-    uint64_t pages = COST_FIXED_PAGES + m.apart + leases * COST_LEASE_PAGES;
-    out->size += leases * COST_LEASE_SIZE;
-    out->bytes = pages * COST_PAGE + m.added + (m.added > m.changed ? m.added : m.changed);
+    out->size += leases_of(&m) * COST_LEASE_SIZE;
+    out->bytes = bytes_of(&m);
     out->large =
         (clears || revokes) && (exceeds_step(&m) || m.index_rows > s->options.index_rows_ceiling);
     out->divisible = !clears;

@@ -18,4 +18,12 @@ struct delete_cost {
 int delete_cost_measure(struct state *s, struct slice steps, struct delete_cost *out,
                         struct err *err);
 
+struct draft;
+/* Returns `bytes` for one step of a purge, which deletes the rows that `scan` finds, or 0 if it finds
+ * none. Unless they are keys, they must be leases and their lists of keys. */
+uint64_t delete_cost_of_scan(struct draft *d, bool of_keys, const struct state_scan *scan);
+
+/* Returns the most `bytes` for one key, of which only the name is known. */
+uint64_t delete_cost_of_name(size_t key_len, bool apart);
+
 #endif

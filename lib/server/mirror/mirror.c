@@ -170,17 +170,31 @@ static void step_ended(void *server, struct api_call *call, struct api_response 
     mem_free(c);
 }
 
+/* Like a follower, a standby gets the deletes that would free its space only after the writes before them. The
+ * cost of a version that arrives in parts is unknown. */
+static bool fits_reserve(struct mover *m, const struct mirror_step *step,
+                         const struct command *command, struct replica_answer *refusal)
+{
+    struct mirror_page_facts facts;
+    return refusal->code == ERR_DISK_FULL && m->record.side.role == MIRROR_STANDBY &&
+           m->record.parts == 0 && mirror_page_check(step->page, &facts) && !facts.partial &&
+           replica_admits_step(member_replica(m->server->member), command, facts.delete_bytes,
+                               facts.frees, refusal);
+}
+
 /* Only a page is large enough to be refused for load or for the disk's reserve. A source must be able to thaw,
  * and to be deposed, whatever its clients do. */
-static bool is_admitted(struct replica *replica, const struct mirror_step *step,
-                        struct command *command, struct replica_answer *refusal)
+static bool is_admitted(struct mover *m, const struct mirror_step *step, struct command *command,
+                        struct replica_answer *refusal)
 {
+    struct replica *replica = member_replica(m->server->member);
     raft_id leader;
     bool routed =
         replica_route_write(replica, command_encoded_bytes(command), command_need(command), true,
                             &leader, refusal) == REPLICA_HERE;
     if (step->kind == MIRROR_IMPORT || !state_upgraded(replica_header(replica)))
-        return routed && replica_admits(replica, command, refusal);
+        return (routed && replica_admits(replica, command, refusal)) ||
+               fits_reserve(m, step, command, refusal);
     return routed || refusal->code == ERR_OVERLOADED || refusal->code == ERR_DISK_FULL;
 }
 
@@ -201,7 +215,7 @@ static void propose(struct mover *m, const struct mirror_step *step, uint64_t wa
     if (flaw) {
         api_error_set(&e, ERR_BAD_REQUEST, OUTCOME_NOT_APPLIED, "%s", flaw);
         api_finish_error(&c->call, &e);
-    } else if (is_admitted(member_replica(m->server->member), step, &command, &refusal)) {
+    } else if (is_admitted(m, step, &command, &refusal)) {
         kv_write_propose(m->server, &c->call, &command);
         mover_wake(m, 0); /* the replica may have had its turn in this iteration */
     } else {

@@ -215,7 +215,8 @@ static void step_ended(void *server, struct api_call *call, struct api_response 
 /* Only the steps that change many rows are refused for load or for the disk's reserve. A source must be able to
  * thaw, and a revocation of rights must arrive, whatever the clients do. */
 static bool is_admitted(struct replica *replica, const struct shard_step *step,
-                        struct command *command, struct replica_answer *refusal)
+                        struct command *command, const uint64_t *cost_bytes,
+                        struct replica_answer *refusal)
 {
     raft_id leader;
     bool routed =
@@ -223,12 +224,15 @@ static bool is_admitted(struct replica *replica, const struct shard_step *step,
                             &leader, refusal) == REPLICA_HERE;
     if (step->kind == SHARD_IMPORT || step->kind == SHARD_PURGE ||
         !state_upgraded(replica_header(replica)))
-        return routed && replica_admits(replica, command, refusal);
+        return (routed && replica_admits(replica, command, refusal)) ||
+               (cost_bytes && refusal->code == ERR_DISK_FULL &&
+                replica_admits_step(replica, command, *cost_bytes, true, refusal));
     return routed || refusal->code == ERR_OVERLOADED || refusal->code == ERR_DISK_FULL;
 }
 
-void shards_step(struct shards *h, const struct shard_step *step, shard_step_ended *ended,
-                 void *argument)
+/* `cost_bytes` is NULL unless the step has been measured. */
+static void propose(struct shards *h, const struct shard_step *step, const uint64_t *cost_bytes,
+                    shard_step_ended *ended, void *argument)
 {
     struct step_call *c = mem_alloc(sizeof(*c));
     struct replica_answer refusal;
@@ -242,7 +246,8 @@ void shards_step(struct shards *h, const struct shard_step *step, shard_step_end
     if (code != 0 || command_flaw(&command)) {
         api_error_set(&e, ERR_BAD_REQUEST, OUTCOME_NOT_APPLIED, "the step is not valid");
         api_finish_error(&c->call, &e);
-    } else if (is_admitted(member_replica(h->server->member), step, &command, &refusal)) {
+    } else if (is_admitted(member_replica(h->server->member), step, &command, cost_bytes,
+                           &refusal)) {
         kv_write_propose(h->server, &c->call, &command);
         shards_wake(h, 0); /* the replica may have had its turn in this iteration */
     } else {
@@ -252,7 +257,13 @@ void shards_step(struct shards *h, const struct shard_step *step, shard_step_end
     buf_release(&encoded);
 }
 
-/* ---- each loop iteration ---- */
+void shards_step(struct shards *h, const struct shard_step *step, shard_step_ended *ended,
+                 void *argument)
+{
+    propose(h, step, NULL, ended, argument);
+}
+
+/* ---- purging ---- */
 
 static void purged(struct shards *h, enum shard_refusal refusal, const struct api_error *e,
                    void *argument)
@@ -261,7 +272,49 @@ static void purged(struct shards *h, enum shard_refusal refusal, const struct ap
     snprintf(h->watch.trouble, sizeof(h->watch.trouble), "%s", e ? e->message : "");
     if (!e)
         h->step_us = clock_now_us() + PURGE_PAUSE_US;
+    else if (e->code == ERR_DISK_FULL)
+        h->watch.measures_purge = true;
 }
+
+static int evaluate_cost(struct kv_read *r, struct state *state, struct err *err)
+{
+    return state_purge_cost(state, r->query, err);
+}
+
+static void respond_cost(struct kv_read *r, struct api_response *response)
+{
+    struct shards *h = r->request.server->shards;
+    (void)response;
+    if (!h->stopped && h->map->move.state == MOVE_PURGING)
+        propose(h, &(struct shard_step){.kind = SHARD_PURGE}, r->query, purged, NULL);
+}
+
+static void measured(void *server, struct api_call *call, struct api_response *response)
+{
+    struct shards *h = ((struct server *)server)->shards;
+    h->steps--;
+    if (response->error)
+        h->step_us = clock_now_us() + PAUSE_US;
+    shards_wake(h, 0);
+    mem_free(call);
+}
+
+/* Once the worst case of a step has not fitted on the disk, each step is measured first. */
+static void purge(struct shards *h)
+{
+    static const struct read_kind kind = {evaluate_cost, respond_cost, mem_free, .any_role = true};
+    if (!h->watch.measures_purge) {
+        shards_step(h, &(struct shard_step){.kind = SHARD_PURGE}, purged, NULL);
+        return;
+    }
+    struct api_call call = shards_own_call(h, API_SHARDS, measured);
+    call.request.read.consistency = API_STALE;
+    h->steps++;
+    kv_read_submit(h->server, mem_dup(&call, sizeof(call)), &kind, mem_zalloc(sizeof(uint64_t)));
+    shards_wake(h, 0); /* the replica has had its turn in this iteration */
+}
+
+/* ---- each loop iteration ---- */
 
 /* The steps that need no word from another cluster. */
 static void take_own_step(struct shards *h, uint64_t now_us)
@@ -274,7 +327,7 @@ static void take_own_step(struct shards *h, uint64_t now_us)
     if (now_us < due_us) {
         shards_wake(h, due_us);
     } else if (move->state == MOVE_PURGING) {
-        shards_step(h, &(struct shard_step){.kind = SHARD_PURGE}, purged, NULL);
+        purge(h);
     } else {
         h->watch.seal_us = now_us + RESEAL_US;
         h->watch.thawed_pages = h->watch.pages;

@@ -59,6 +59,7 @@ struct shard_watch {
     uint64_t thawed_pages;       /* that number at the last THAW */
     uint64_t sealed_us, seal_us; /* when it has seen the seal, and the earliest time of the next */
     enum move_outcome failure;   /* why this target has refused a page */
+    bool measures_purge;         /* a step of it was refused for lack of space */
     char trouble[ERR_TEXT_BYTES];
 };
 
