@@ -229,7 +229,7 @@ standby_has() { mirror_is b ".version >= $1"; }
     wait_ready a1
     at a mirror start --to "$(site_urls b)" --wait "${E2E_WAIT_SECONDS}s"
     load_at a large/ 300 100000
-    load_at a small/ 3000 10
+    load_at a small/ 9000 10
     wait_until "$E2E_WAIT_SECONDS" standby_has "$(at a put k 1)"
     fill_node b1 8
     at a put k 2

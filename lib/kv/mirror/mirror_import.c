@@ -9,6 +9,7 @@
 #include "lib/kv/gaps.h"
 #include "lib/kv/mirror/mirror_internal.h"
 #include "lib/kv/state_internal.h"
+#include "lib/kv/txn/delete_cost.h"
 #include "lib/kv/watch/history.h"
 #include "lib/kv/wire_internal.h"
 
@@ -350,4 +351,39 @@ int mirror_import(struct draft *d, struct mirror *m, struct slice page, raft_ind
         take_numbers(&x);
     }
     return fits ? 0 : ERR_BAD_REQUEST;
+}
+
+/* ---- its cost ---- */
+
+struct deletes {
+    struct slice rest;
+    int64_t freed; /* the keys that are deleted, less those that are written */
+};
+
+static bool next_delete(void *deletes, struct slice *key)
+{
+    struct deletes *all = deletes;
+    for (struct item item; item_next(&all->rest, &item);) {
+        if (item.flags & ITEM_SYSTEM)
+            continue;
+        all->freed += item.flags & ITEM_DELETED ? 1 : -1;
+        *key = item.row.key;
+        if (item.flags & ITEM_DELETED)
+            return true;
+    }
+    return false;
+}
+
+int state_page_cost(struct state *s, struct slice page, struct mirror_page_cost *out,
+                    struct err *err)
+{
+    struct draft *d = draft_for_reading(s, err);
+    struct page p;
+    *out = (struct mirror_page_cost){.known = page_decode(page, &p) && !(p.flags & PAGE_PARTIAL)};
+    if (out->known) {
+        struct deletes all = {.rest = p.items};
+        out->bytes = delete_cost_of_keys(d, next_delete, &all);
+        out->frees = all.freed > 0;
+    }
+    return d->code;
 }

@@ -67,12 +67,18 @@ struct mirror_page_facts {
     bool current;   /* the standby then has all that the source had when it made the page */
     uint32_t items; /* with its sessions */
     uint64_t overflow_bytes; /* see growth.h */
-    uint64_t delete_bytes;   /* the most that the flush of its deletes needs */
-    bool frees;              /* it deletes more keys than it writes */
-    bool partial;            /* it is a part of a version, which a later page completes */
 };
 /* Returns false if the page is malformed. `facts` may be NULL. */
 bool mirror_page_check(struct slice page, struct mirror_page_facts *facts);
+
+/* What a page needs of a standby's disk, besides its own size. */
+struct mirror_page_cost {
+    uint64_t bytes; /* for the flush of its deletes */
+    bool frees;     /* it deletes more keys than it writes */
+    bool known;     /* false for a version that arrives in parts */
+};
+int state_page_cost(struct state *s, struct slice page, struct mirror_page_cost *out,
+                    struct err *err);
 
 /* What two clusters send each other, as a request and as its reply. */
 struct mirror_message {

@@ -18,7 +18,6 @@
 #include "lib/kv/gaps.h"
 #include "lib/kv/growth.h"
 #include "lib/kv/mirror/mirror_internal.h"
-#include "lib/kv/txn/delete_cost.h"
 #include "lib/kv/wire_internal.h"
 
 enum {
@@ -247,23 +246,12 @@ bool mirror_page_check(struct slice page, struct mirror_page_facts *facts)
 {
     struct mirror_page_facts found = {0};
     struct session session, before = {0};
-    struct item item, last = {0};
+    struct item item;
     struct page p;
-    int64_t freed = 0;
-    kv_version scattered = 0;
-    uint32_t in_step = 0;
     if (!page_decode(page, &p))
         return false;
-    for (; item_next(&p.items, &item); last = item, found.items++) {
+    for (; item_next(&p.items, &item); found.items++) {
         size_t key_len = item.row.key.len, value_len = item.row.value.len;
-        const bool deleted = item.flags & ITEM_DELETED, system = item.flags & ITEM_SYSTEM;
-        /* The keys that one step deletes are neighbours, unless they may be those of a batch, or of a lease,
-         * whose system rows come first. */
-        scattered = deleted && system ? item.row.version : scattered;
-        in_step = item.row.version == last.row.version && item.step == last.step ? in_step + 1 : 0;
-        const bool apart = item.row.version == scattered || in_step < LIMIT_BATCH_WRITES;
-        found.delete_bytes += deleted ? delete_cost_of_name(key_len, apart) : 0;
-        freed += system ? 0 : deleted ? 1 : -1;
         found.overflow_bytes += item.flags & ITEM_SYSTEM
                                     ? growth_of_system_row(key_len, value_len)
                                     : growth_of_key(key_len, value_len, item.flags & ITEM_DELETED);
@@ -275,8 +263,6 @@ bool mirror_page_check(struct slice page, struct mirror_page_facts *facts)
     }
     found.news = p.from != p.version || p.count > 0 || (p.flags & (PAGE_PARTIAL | PAGE_WHOLE));
     found.current = p.flags & PAGE_CURRENT;
-    found.frees = freed > 0;
-    found.partial = p.flags & PAGE_PARTIAL;
     if (facts)
         *facts = found;
     return p.items.len == 0 && p.sessions.len == 0 && found.items == p.count;

@@ -194,11 +194,13 @@ uint64_t delete_cost_of_scan(struct draft *d, bool of_keys, const struct state_s
     return count > 0 ? bytes_of(&m) : 0;
 }
 
-uint64_t delete_cost_of_name(size_t key_len, bool apart)
+uint64_t delete_cost_of_keys(struct draft *d, bool (*next)(void *self, struct slice *key),
+                             void *self)
 {
-    return 2 * (key_len + COST_INLINE_BYTES + COST_FIELDS + growth_of_key(key_len, 0, true)) +
-           3 * min_u64(key_len + COST_INLINE_BYTES + COST_FIELDS, COST_LOCAL_BYTES) / 2 +
-           (apart ? COST_APART_PAGES * COST_PAGE : 0);
+    struct measure m = {.draft = d, .cost = &(struct delete_cost){0}};
+    for (struct slice before = {0}, key; d->code == 0 && next(self, &key); before = key)
+        add_named_key(&m, before, key);
+    return bytes_of(&m);
 }
 
 int delete_cost_measure(struct state *s, struct slice steps, struct delete_cost *out,

@@ -23,7 +23,8 @@ struct draft;
  * none. Unless they are keys, they must be leases and their lists of keys. */
 uint64_t delete_cost_of_scan(struct draft *d, bool of_keys, const struct state_scan *scan);
 
-/* Returns the most `bytes` for one key, of which only the name is known. */
-uint64_t delete_cost_of_name(size_t key_len, bool apart);
+/* Returns `bytes` for the keys that `next` yields until it returns false. They must remain valid. */
+uint64_t delete_cost_of_keys(struct draft *d, bool (*next)(void *self, struct slice *key),
+                             void *self);
 
 #endif

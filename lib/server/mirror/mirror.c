@@ -170,36 +170,26 @@ static void step_ended(void *server, struct api_call *call, struct api_response 
     mem_free(c);
 }
 
-/* Like a follower, a standby gets the deletes that would free its space only after the writes before them. The
- * cost of a version that arrives in parts is unknown. */
-static bool fits_reserve(struct mover *m, const struct mirror_step *step,
-                         const struct command *command, struct replica_answer *refusal)
-{
-    struct mirror_page_facts facts;
-    return refusal->code == ERR_DISK_FULL && m->record.side.role == MIRROR_STANDBY &&
-           m->record.parts == 0 && mirror_page_check(step->page, &facts) && !facts.partial &&
-           replica_admits_step(member_replica(m->server->member), command, facts.delete_bytes,
-                               facts.frees, refusal);
-}
-
 /* Only a page is large enough to be refused for load or for the disk's reserve. A source must be able to thaw,
  * and to be deposed, whatever its clients do. */
-static bool is_admitted(struct mover *m, const struct mirror_step *step, struct command *command,
+static bool is_admitted(struct replica *replica, const struct mirror_step *step,
+                        struct command *command, const struct mirror_page_cost *cost,
                         struct replica_answer *refusal)
 {
-    struct replica *replica = member_replica(m->server->member);
     raft_id leader;
     bool routed =
         replica_route_write(replica, command_encoded_bytes(command), command_need(command), true,
                             &leader, refusal) == REPLICA_HERE;
     if (step->kind == MIRROR_IMPORT || !state_upgraded(replica_header(replica)))
         return (routed && replica_admits(replica, command, refusal)) ||
-               fits_reserve(m, step, command, refusal);
+               (cost && cost->known && refusal->code == ERR_DISK_FULL &&
+                replica_admits_step(replica, command, cost->bytes, cost->frees, refusal));
     return routed || refusal->code == ERR_OVERLOADED || refusal->code == ERR_DISK_FULL;
 }
 
+/* `cost` is NULL unless the step is a page that has been measured. */
 static void propose(struct mover *m, const struct mirror_step *step, uint64_t wall_ms,
-                    mover_step_ended *ended, uint64_t argument)
+                    const struct mirror_page_cost *cost, mover_step_ended *ended, uint64_t argument)
 {
     struct step_call *c = mem_alloc(sizeof(*c));
     struct replica_answer refusal;
@@ -215,7 +205,7 @@ static void propose(struct mover *m, const struct mirror_step *step, uint64_t wa
     if (flaw) {
         api_error_set(&e, ERR_BAD_REQUEST, OUTCOME_NOT_APPLIED, "%s", flaw);
         api_finish_error(&c->call, &e);
-    } else if (is_admitted(m, step, &command, &refusal)) {
+    } else if (is_admitted(member_replica(m->server->member), step, &command, cost, &refusal)) {
         kv_write_propose(m->server, &c->call, &command);
         mover_wake(m, 0); /* the replica may have had its turn in this iteration */
     } else {
@@ -225,10 +215,63 @@ static void propose(struct mover *m, const struct mirror_step *step, uint64_t wa
     buf_release(&encoded);
 }
 
+struct page_read {
+    struct mirror_step step;
+    mover_step_ended *ended;
+    uint64_t argument;
+    struct mirror_page_cost cost;
+    uint8_t page[];
+};
+
+static int evaluate_cost(struct kv_read *r, struct state *state, struct err *err)
+{
+    struct page_read *read = r->query;
+    return state_page_cost(state, read->step.page, &read->cost, err);
+}
+
+static void respond_cost(struct kv_read *r, struct api_response *response)
+{
+    const struct page_read *read = r->query;
+    struct mover *m = r->request.server->mover;
+    (void)response;
+    if (m->term > 0)
+        propose(m, &read->step, 0, &read->cost, read->ended, read->argument);
+}
+
+static void measured(void *server, struct api_call *call, struct api_response *response)
+{
+    struct mover *m = ((struct server *)server)->mover;
+    m->steps--;
+    if (response->error)
+        m->ask_us = clock_now_us() + LOAD_PAUSE_US;
+    mover_wake(m, 0);
+    mem_free(call);
+}
+
+/* Like a follower, a standby gets the deletes that would free its space only after the writes before them. It
+ * therefore uses its reserve for a page, once it has measured that. */
+static bool needs_reserve(const struct mover *m, const struct mirror_step *step)
+{
+    return step->kind == MIRROR_IMPORT && m->record.side.role == MIRROR_STANDBY &&
+           m->record.parts == 0 && m->watch.lacks_space;
+}
+
 void mover_step(struct mover *m, const struct mirror_step *step, mover_step_ended *ended,
                 uint64_t argument)
 {
-    propose(m, step, 0, ended, argument);
+    static const struct read_kind kind = {evaluate_cost, respond_cost, mem_free, .any_role = true};
+    if (!needs_reserve(m, step)) {
+        propose(m, step, 0, NULL, ended, argument);
+        return;
+    }
+    struct page_read *read = mem_alloc(sizeof(*read) + step->page.len);
+    struct api_call call = own_call(m, API_MIRROR_STATUS, measured);
+    *read = (struct page_read){.step = *step, .ended = ended, .argument = argument};
+    read->step.page.data = memcpy(read->page, step->page.data, step->page.len);
+    call.request.read.consistency = API_STALE;
+    m->steps++;
+    kv_read_submit(m->server, mem_dup(&call, sizeof(call)), &kind, read);
+    mover_wake(m, 0); /* the replica may have had its turn in this iteration */
 }
 
 int mover_promote(struct mover *m, kv_version above, mover_step_ended *ended, struct err *err)
@@ -240,7 +283,7 @@ int mover_promote(struct mover *m, kv_version above, mover_step_ended *ended, st
     int code =
         mirror_plan_promotion(&step, state_format(h), mine > theirs ? mine : theirs, &wall_ms, err);
     if (code == 0)
-        propose(m, &step, wall_ms, ended, 0);
+        propose(m, &step, wall_ms, NULL, ended, 0);
     else
         err_prefix(err, "not promoted");
     return code;

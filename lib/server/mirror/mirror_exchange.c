@@ -176,11 +176,19 @@ static void failed(struct mover *m, const char *why)
     m->ask_us = clock_now_us() + PAUSE_FAILED_US;
 }
 
+static bool has_space(const struct replica *replica)
+{
+    return !replica || replica_space(replica) == PEER_SPACE;
+}
+
 /* `asked_us` is 0 unless the page was current. */
 static void imported(struct mover *m, int code, const struct api_error *e, uint64_t asked_us)
 {
     if (code == 0 && asked_us >= m->watch.since_us)
         m->watch.caught_us = asked_us;
+    if (code == ERR_DISK_FULL || code == 0)
+        m->watch.lacks_space =
+            code != 0 || (m->watch.lacks_space && !has_space(member_replica(m->server->member)));
     if (code == ERR_BAD_REQUEST)
         m->watch.refusal = code;
     if (e)

@@ -28,6 +28,7 @@ struct mover_watch {
     uint64_t their_lag_ms, their_lag_us;
     uint64_t caught_us; /* when a standby asked for the last page that was current; 0: never */
     int refusal;        /* the error with which the last page was withheld or refused */
+    bool lacks_space;   /* a page was refused for that, so pages are measured */
     char trouble[ERR_TEXT_BYTES]; /* why the last request or import failed; "" if it did not */
 };
 
