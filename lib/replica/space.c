@@ -28,6 +28,7 @@ enum {
     REPLICA_REPORT_TIMEOUTS = 20,
     /* A majority has much more space than the leader if it has this much and a quarter more. */
     REPLICA_AMPLE_BYTES = 48 << 20,
+    REPLICA_PURGED_ROW_BYTES = 12 << 10,
 };
 
 /* Returns true if this member has refused an inherited tail and no leader has committed anything
@@ -181,6 +182,9 @@ static struct replica_charge entry_charge(const struct replica *replica, const s
     if (command.delete_limit > COMMAND_TRIAL && !charge.measured && replica->space == 0 &&
         (charge.swept > 0 || command.op == COMMAND_TICK))
         charge.swept = replica_state_charge(replica);
+    /* A step of a purge cannot state what its leader has measured. Without indexes it changes few rows. */
+    if (command.op == COMMAND_SHARD && charge.swept > 0 && replica->header.indexes == 0)
+        charge.swept = COMMAND_TICK_ROWS * (uint64_t)REPLICA_PURGED_ROW_BYTES / REPLICA_COPIES;
     return charge;
 }
 
