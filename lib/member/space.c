@@ -20,7 +20,7 @@ enum {
     SPACE_FORMER_BYTES = 450, /* the largest former row in an event */
     SPACE_EVENT_BYTES = LIMIT_KEY_BYTES + SPACE_FORMER_BYTES, /* the rest of an event, at most */
     SPACE_FLUSH_ROWS = 65536,   /* most rows in a memtable; the WAL is reset after each flush */
-    SPACE_FLUSH_SHARE = 4,      /* the WAL of one flush may take a quarter of the free space */
+    SPACE_FLUSH_SHARE = 6,      /* a memtable may have a row for this many free pages */
     SPACE_FLUSH_ROWS_MIN = 128, /* lower bound of the row limit on a small disk */
     /* No entry may use this space. It remains for terms, votes and a step of trimming. */
     SPACE_FLOOR = 3 << 19,
@@ -111,6 +111,13 @@ static uint64_t flush_needs(const struct machine_stats *m, bool history)
     }
     uint64_t wal = grown + min_u64(pages, m->kv_bytes);
     return m->kv_owed_bytes + grown + above(m->wal_bytes + wal, m->kv_wal_space);
+}
+
+/* Returns the most by which so many rows enlarge kv.db through splits. Each may fall into a full page
+ * or block, as all are after a copy, and a split turns two of those into three. */
+static uint64_t split_bytes(const struct machine_stats *m, uint64_t rows)
+{
+    return min_u64(rows * SPACE_PAGE, m->kv_bytes / 2);
 }
 
 /* Requests an immediate flush up to the commit index. No further flush is requested until a
@@ -206,12 +213,16 @@ static void say_small(struct member *me)
 }
 
 /* Limits the rows of a memtable according to the free space. Small writes may arrive much faster
- * than the space is measured, and each may dirty a page. */
+ * than the space is measured, and each may dirty several pages. Space is reserved for the splits of
+ * only one memtable, so each must fit into what the splits of those before it may leave. */
 void space_memtables(struct member *me)
 {
+    struct machine_stats m;
     uint64_t free_bytes, rows = SPACE_FLUSH_ROWS;
+    machine_stats(me->machine, &m);
+    uint64_t splits = split_bytes(&m, m.write_buffer_rows);
     if (data_dir_free_bytes(me->dir, &free_bytes, NULL) == 0)
-        rows = min_u64(rows, free_bytes / (SPACE_FLUSH_SHARE * SPACE_PAGE));
+        rows = min_u64(rows, above(free_bytes, splits) / (SPACE_FLUSH_SHARE * SPACE_PAGE));
     machine_rows(me->machine, rows > SPACE_FLUSH_ROWS_MIN ? (uint32_t)rows : SPACE_FLUSH_ROWS_MIN);
 }
 
@@ -273,7 +284,9 @@ void space_poll(struct member *me, uint64_t now_us)
     reserve += ballast_to_come(&me->ballast);
     uint64_t left =
         min_u64(above(me->disk_free + ballast, needed), log_free + d.log.free_bytes + ballast);
-    uint64_t space = me->space_gone ? 0 : above(left, ballast + reserve);
+    /* Splits add their pages to the WAL and to kv.db. They may use half of the reserve. */
+    uint64_t splits = above(2 * split_bytes(&m, m.memtable_rows), reserve / 2);
+    uint64_t space = me->space_gone ? 0 : above(left, ballast + reserve + splits);
     /* A failing write overrides the file system's figure. A flush that is due only makes deletes wait. */
     me->deletes_soon = fails ? 0 : above(me->least_free + ballast + me->log_excess, SPACE_FLOOR);
     uint64_t deletes = me->deletes_soon == 0 ? 0 : max_u64(above(left, SPACE_FLOOR), 1);

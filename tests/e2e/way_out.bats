@@ -239,3 +239,21 @@ standby_has() { mirror_is b ".version >= $1"; }
     wait_until "$E2E_WAIT_SECONDS" standby_has "$(at a put k 4)"
     no_flush_failed b1
 }
+
+# bats test_tags=full
+@test "a burst of inserts that each split a block is admitted only as far as it can be flushed" {
+    members_on_own_disks 1000 m1
+    load_keys k 540000 390
+    etcd_ctl --command-timeout 120s compact --physical "$(etcd_ctl put k v -w json | jq .header.revision)"
+    etcd_ctl --command-timeout 120s defrag
+    wait_until "$E2E_WAIT_SECONDS" is_full m1 10 # the log gives up its tail
+    has_short_log() { (($(du -cm "$BATS_TEST_TMPDIR"/disks/m1/data/raftkv/raft.db* | tail -n 1 | cut -f 1) < 50)); }
+    wait_until "$E2E_WAIT_SECONDS" has_short_log
+    rm "$BATS_TEST_TMPDIR"/disks/m1/other.*
+    leave_free m1 430
+    wait_until "$E2E_WAIT_SECONDS" etcd_ctl put k v
+    seq -f "{\"key\":\"k%06gx\",\"value\":\"$(printf %0390d 0)\"}" 1 18 540000 | shuf | ctl --timeout 60s load -
+    wait_until "$E2E_WAIT_SECONDS" is_settled m1
+    etcd_ctl put k v
+    no_flush_failed m1
+}

@@ -1,7 +1,6 @@
 /*
  * What a flush adds to a state file of format 5 and to its WAL stays within the estimate by which writes are admitted
  * (lib/kv/growth.h, lib/member/space.c). Each write falls into a full block of its own, which is the worst case.
- * The estimate leaves splits to the node's reserve, in any format, so inserts have a limit of their own.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -12,7 +11,7 @@
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 
-enum { WRITES = 20, SPACING_BYTES = 40000, FORMER_BYTES = 450, SPLIT_PERCENT = 175 };
+enum { WRITES = 20, SPACING_BYTES = 40000, FORMER_BYTES = 450 };
 enum {
     FIXED_BYTES = 12 * PAGE_BYTES
 }; /* table meta, the pointer map and the upper levels of trees */
@@ -69,10 +68,10 @@ static void test_shape(const struct shape *s)
             kv_writer_wal_bytes(file.writer);
         const uint64_t grown = 2 * (s->key + (kind == 2 ? 0 : s->value)) + FORMER_BYTES +
                                growth_of_key(s->key, kind == 2 ? 0 : s->value, kind == 2);
-        const uint64_t bound = WRITES * (2 * grown + 2 * PAGE_BYTES) + FIXED_BYTES;
-        ok(taken <= (kind == 1 ? bound * SPLIT_PERCENT / 100 : bound),
-           "keys of %zu bytes, %zu in common, values of %zu: %s take %" PRIu64 "%%", s->key,
-           s->common, s->value, names[kind], taken * 100 / bound);
+        const uint64_t split = kind == 1 ? PAGE_BYTES : 0;
+        const uint64_t bound = WRITES * (2 * (grown + split) + 2 * PAGE_BYTES) + FIXED_BYTES;
+        ok(taken <= bound, "keys of %zu bytes, %zu in common, values of %zu: %s take %" PRIu64 "%%",
+           s->key, s->common, s->value, names[kind], taken * 100 / bound);
     }
     store_file_close(&file);
     kv_rig_release(&rig);
