@@ -147,9 +147,10 @@ static void taken(struct work *w)
 {
     struct snapshots *s = (struct snapshots *)((char *)w - offsetof(struct snapshots, take));
     s->taking = false;
-    /* This node's own kv.db is corrupt. */
+    /* This node's own kv.db is corrupt. Its repair may wait for disk space, so another member should send. */
     if (s->take_code == ERR_CORRUPT && !kv_store_outlives(s->member->dir, &s->take_err))
         member_fatal(s->member, &s->take_err);
+    const bool damaged = s->take_code == ERR_CORRUPT;
     s->copy_too_large |= s->take_code == ERR_DISK_FULL && !s->opened.source;
     s->opened.source = NULL;
     if (s->discard) {
@@ -164,6 +165,8 @@ static void taken(struct work *w)
     }
     snapshots_source_ready(s, s->take_code != 0 ? &s->take_err : NULL);
     snapshots_source_used(s);
+    if (damaged && s->member->replica && !s->member->failed)
+        replica_yield(s->member->replica, clock_now_us());
 }
 
 void snapshots_source_reuse(struct snapshots *s)

@@ -412,6 +412,8 @@ uint64_t replica_bulk_charge(struct replica *replica, bool buffered);
 /* Called when a write is finally refused for lack of space. If only the leader's own disk was too
  * small for it, this transfers leadership to a member with more space, and returns true. */
 bool replica_yield_for_space(struct replica *replica, uint64_t now_us);
+/* Transfers leadership to a sound voter with space, if there is one and no such transfer was tried lately. */
+void replica_yield(struct replica *replica, uint64_t now_us);
 /* Record the disk space that a peer has reported. */
 void replica_peer_space(struct replica *replica, raft_id peer, enum peer_space space);
 void replica_peer_free_space(struct replica *replica, raft_id peer, struct peer_free free_bytes);

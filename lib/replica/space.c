@@ -415,6 +415,13 @@ static bool hand_over(struct replica *replica, raft_id to, uint64_t now_us)
     return true;
 }
 
+void replica_yield(struct replica *replica, uint64_t now_us)
+{
+    replica->now_us = now_us;
+    if (raft_state(replica->raft) == RAFT_LEADER)
+        hand_over(replica, best_with_space(replica, PEER_SPACE, 0), now_us);
+}
+
 bool replica_yield_for_space(struct replica *replica, uint64_t now_us)
 {
     uint64_t bytes = replica->outgrown ? replica_majority_space(replica, false) : 0;

@@ -121,6 +121,8 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     printf 'rot' | dd of="$(data_dir_of node1)/kv.1.db" bs=1 seek=2000000 conv=notrunc status=none
     disk node1 'snapshot write full'
     add_node node2
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot not sent.*page 489 is damaged' "$(log_of node1)"
+    disk node1 # the repair can begin, and finds that the page is live
     run wait_exit node1 "$E2E_WAIT_SECONDS"
     grep -q 'fatal.*page 489 is damaged' "$(log_of node1)"
     lacks_file node2 'kv.2.db'

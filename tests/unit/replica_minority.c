@@ -154,6 +154,16 @@ static void small_leader_yields(void)
 }
 
 /* Returns the refusal of a large delete that needs 100 MiB, or proposes it. */
+static void leader_yields_to_space(void)
+{
+    struct rig *r = started(3, false);
+    set_space(r, 2, 0, PLENTY);
+    replica_yield(rig_replica(r, 1), r->now_us);
+    rig_run(r, RIG_ELECTION);
+    CHECK_EQ(raft_leader(replica_raft(rig_replica(r, 1))), 3);
+    rig_free(r);
+}
+
 static int delete_large(struct rig *r)
 {
     const struct delete_cost cost = {.size = 2 * MIB, .bytes = 100 * MIB, .large = true};
@@ -227,6 +237,8 @@ static const struct test_case cases[] = {
     {"the history takes a share of the majority's space, half if it is compacted",
      share_of_history},
     {"a leader that is too small for a write hands over to a larger member", small_leader_yields},
+    {"a leader that cannot make a snapshot hands over to a member with space",
+     leader_yields_to_space},
     {"a measured delete must fit a majority, and the others wait for space", delete_fits_majority},
     {"it must also fit each member of an earlier release", delete_fits_earlier_release},
     {"full followers accept a put that would block the deletes behind it", awaited_put_is_taken},

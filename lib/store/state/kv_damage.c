@@ -30,7 +30,9 @@ bool kv_store_outlives(struct data_dir *dir, const struct err *err)
     if (!atomic_compare_exchange_strong(&dir->kv_damage, &stage, KV_DAMAGED))
         return stage == KV_DAMAGED;
     atomic_fetch_add(&dir->kv_damages, 1);
-    log_error("kv.db is damaged", "what=\"%s; the live data will be copied into a new file\"",
+    log_error("kv.db is damaged",
+              "what=\"%s; the live data will be copied into a new file as soon as the disk has "
+              "space for it\"",
               err->text);
     return true;
 }
