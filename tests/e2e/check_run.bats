@@ -386,7 +386,7 @@ run_went_wrong() { # WHAT: fails with the run's output, and with the logs that i
 --upgrade --data-format 3|--upgrade cannot be used
 --upgrade --endpoints http://a|cannot be used with --endpoints
 --upgrade --data-format 5|--upgrade cannot be used
---data-format 5|data-format
+--data-format 6|data-format
 --promote|--promote needs --mirror
 --faults partition-sites|partition-sites needs --mirror
 --mirror --endpoints http://a|cannot be used with --endpoints

@@ -152,7 +152,8 @@ unseal() {
     assert_equal "$(kv_select "$data"/raftkv/former.*/kv.1.db 'SELECT value FROM kv')" kept
     mkdir "$data.former"
     cp -a "$data"/raftkv/former.* "$data.former/raftkv"
-    "$MEMBER_PROGRAM" export "$data.former" "$data.db"
+    run -3 "$MEMBER_PROGRAM" export "$data.former" "$data.db"
+    assert_output --partial 'it ends where this member was removed'
     grep -q kept "$data.db"
 }
 

@@ -236,12 +236,20 @@ static void columns_changed(sqlite3_context *call, int count, sqlite3_value **va
         c->failure.code = columns_insert(c, which, values + 1, &c->failure);
 }
 
-static void set_last_columns(struct kv_repack *c, sqlite3_value **columns, int count)
+static void clear_last_columns(struct kv_repack *c)
 {
     for (int i = 0; i < KEY_COLUMNS_MAX; i++) {
         sqlite3_value_free(c->last_columns[i]);
-        c->last_columns[i] = i < count ? sqlite3_value_dup(columns[i]) : NULL;
-        ASSERT(i >= count || c->last_columns[i]);
+        c->last_columns[i] = NULL;
+    }
+}
+
+static void set_last_columns(struct kv_repack *c, sqlite3_value **columns, int count)
+{
+    clear_last_columns(c);
+    for (int i = 0; i < count; i++) {
+        c->last_columns[i] = sqlite3_value_dup(columns[i]);
+        ASSERT(c->last_columns[i]);
     }
 }
 
@@ -433,7 +441,7 @@ void kv_repack_free(struct kv_repack *c)
         disconnect(c);
     plain_close(&c->file);
     data_dir_unlink(c->dir, c->path, NULL);
-    set_last_columns(c, NULL, 0);
+    clear_last_columns(c);
     mem_free(c->path);
     mem_free(c);
 }
@@ -469,7 +477,7 @@ int kv_repack_step(struct kv_repack *c, uint64_t bytes, struct err *err)
         if (code == ERR_NOT_FOUND) {
             c->table++;
             c->last = (struct row){0};
-            set_last_columns(c, NULL, 0);
+            clear_last_columns(c);
             code = 0;
         }
     }

@@ -136,7 +136,7 @@ static int table_change(struct kv_rows_writer *w, const struct change *c, struct
         sq_bind_u64(st, 2, row->version);
     if (!c->deletes && target != KV_TABLE_LANDMARKS) {
         sq_bind_u64(st, 3, row->timestamp_ms);
-        sq_bind_bytes(st, 4, c->s->value_id ? (struct slice){0} : row->value);
+        sq_bind_bytes(st, 4, slice_of(row->value.data, c->s->value_id ? 0 : row->value.len));
     }
     if (!c->deletes && target == KV_TABLE_KEYS) {
         kv_hash_encode(c->s->hash, hash);
