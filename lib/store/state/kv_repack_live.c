@@ -11,8 +11,8 @@ enum { FIRST_BLOCK, FIRST_NEW_BLOCK, BLOCKS, VALUE, SOURCE_STATEMENTS };
 enum { HAS_VALUE = SOURCE_STATEMENTS, VALUE_PUT, BLOCK_PUT, START_PUT, STATEMENTS };
 static const char *const statements[STATEMENTS] = {
     [FIRST_BLOCK] =
-        "SELECT coalesce((SELECT block FROM history_starts WHERE (version, key)<=(?1+1, "
-        "x'') ORDER BY version DESC, key DESC LIMIT 1), 1)",
+        ("SELECT coalesce((SELECT block FROM history_starts WHERE (version, key)<=(?1+1, "
+         "x'') ORDER BY version DESC, key DESC LIMIT 1), 1)"),
     [FIRST_NEW_BLOCK] = "SELECT block FROM history_starts WHERE version>?1 ORDER BY version, key",
     [BLOCKS] = "SELECT id, events FROM history WHERE id>=?1 ORDER BY id",
     [VALUE] = "SELECT id, value FROM large WHERE id=?1",
