@@ -44,7 +44,11 @@ struct ledger_peer {
     bool flows; /* no append of the newest stream has failed */
     enum peer_space space;
     enum peer_condition condition;
-    bool log_hung;       /* its condition before its last reply was PEER_LOG_HANGS */
+    /* It has refused an append while it lacked space, and accepted none since. The pause that may follow ends
+     * with the first tick from `pause_end_us` on, which is then 0. */
+    bool refuses;
+    uint64_t pause_end_us;
+    bool was_held; /* before its last reply, its condition or a refusal could hold entries back */
     uint64_t starves_us; /* since when it has replied, but lacked disk space and accepted nothing */
 
     struct peer_digest digest;

@@ -72,6 +72,12 @@ void audit_sent(struct sim_node *n, const struct peer_message *m)
         p->quiet_us = sim_clock(n);
 }
 
+static bool may_be_held(const struct ledger_peer *p)
+{
+    return p->condition == PEER_LOG_HANGS ||
+           (p->refuses && p->space != PEER_SPACE && (p->pause_end_us > 0 || p->in_stream > 0));
+}
+
 void audit_settled(struct sim_node *n, const struct sim_exchange *x, bool replied)
 {
     struct ledger_peer *p = &n->ledger.peers[x->to];
@@ -82,8 +88,9 @@ void audit_settled(struct sim_node *n, const struct sim_exchange *x, bool replie
         if (p->space == PEER_SPACE || !w->answered || now_us > w->heard_us + n->election_us / 2 ||
             w->acknowledged == raft_last_index(n->before))
             p->starves_us = now_us;
+        p->was_held = may_be_held(p);
+        p->refuses &= x->type != RAFT_APPEND || !x->reply.accepted;
         p->space = x->space;
-        p->log_hung = p->condition == PEER_LOG_HANGS;
         p->condition = x->condition;
         n->ledger.lack_heard |= x->space != PEER_SPACE;
     }
@@ -106,6 +113,10 @@ void audit_failed(struct sim_node *n, const struct peer_request_info *asked)
     bool news = !n->installing && !old &&
                 (!append || (p->flows && p->sent == p->decided && is_counted(n, asked->to)));
     p->flows &= !append || old;
+    if (append && !old && p->space != PEER_SPACE) {
+        p->refuses = true;
+        p->pause_end_us = sim_clock(n) + n->election_us;
+    }
     uint64_t steps = n->sim->result->steps;
     replica_peer_failed(n->replica, asked, sim_clock(n));
     SIM_MUST(n, n->sim->result->steps > steps ? !old : !news,
@@ -118,15 +129,15 @@ void audit_ticked(struct sim_node *n)
         struct ledger_peer *p = &n->ledger.peers[id];
         p->burst_was_full = p->burst_bytes > n->options.burst_bytes_max;
         p->burst_bytes = 0;
+        p->pause_end_us = sim_clock(n) < p->pause_end_us ? p->pause_end_us : 0;
     }
 }
 
-/* Unsent entries may wait for a free in-flight slot, for a disk, or for a tick that is already
- * due. */
+/* Unsent entries may wait for a free in-flight slot, for a disk, for the pause after a refusal, or for a tick
+ * that is already due. */
 static bool may_wait(const struct sim_node *n, const struct ledger_peer *p)
 {
-    return p->wire == n->options.message_inflight_max || n->disk.read_count > 0 ||
-           p->condition == PEER_LOG_HANGS ||
+    return p->wire == n->options.message_inflight_max || n->disk.read_count > 0 || may_be_held(p) ||
            ((p->burst_was_full || p->burst_bytes > n->options.burst_bytes_max) &&
             replica_wake_us(n->replica) == 0);
 }
@@ -175,7 +186,7 @@ void audit_message(struct sim_node *n, const struct raft_message *m)
                  sim_clock(n) < p->quiet_us + n->election_us,
              "does not probe a member that leaves appends unanswered");
     if (m->append_in_flight)
-        SIM_MUST(n, p->in_stream > 0 || may_wait(n, p) || p->log_hung,
+        SIM_MUST(n, p->in_stream > 0 || may_wait(n, p) || p->was_held,
                  "waits for an append that is not in flight");
     else
         SIM_MUST(n, !p->flows || p->in_stream == 0,
