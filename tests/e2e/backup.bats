@@ -349,13 +349,16 @@ CASES
 }
 
 @test "backup: a node with a full disk sends one, but gives it up if it keeps room from writes" {
-    one_node --enable-faults
+    one_node --enable-faults --history-time 1s
     three_pieces
     held_backup offset=1048576 node1
     three_pieces
     three_pieces
     three_pieces
-    wait_until "$E2E_WAIT_SECONDS" flushed node1 "$(ctl put k more)"
+    # The fault also fails the writes that the ballast would admit, so no tick may be due to trim the history.
+    has_no_history() { [ "$(metric_of node1 raftkv_history_bytes)" = 0 ]; }
+    wait_until "$E2E_WAIT_SECONDS" has_no_history
+    wait_until "$E2E_WAIT_SECONDS" flushed node1 "$(ask node1 /node | jq .index.applied)"
     ctl fault add disk-full
     wait_until "$E2E_WAIT_SECONDS" grep -q 'backup given up' "$(log_of node1)"
     go_on

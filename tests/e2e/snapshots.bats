@@ -122,9 +122,8 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     disk node1 'snapshot write full'
     add_node node2
     wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot not sent.*page 489 is damaged' "$(log_of node1)"
-    disk node1 # the repair can begin, and finds that the page is live
-    run wait_exit node1 "$E2E_WAIT_SECONDS"
-    grep -q 'fatal.*page 489 is damaged' "$(log_of node1)"
+    # Its repair waits for disk space. damage_discarded.bats tests both ways in which that ends.
+    [ "$(metric_of node1 raftkv_kv_damaged)" = 1 ]
     lacks_file node2 'kv.2.db'
 }
 
