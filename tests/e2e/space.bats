@@ -207,8 +207,8 @@ deleted_values() { # NODE COUNT
     wal_is_small() { [ "$(stat -c %s "$small/data/kv.1.db-wal")" -lt 1000000 ]; }
     wait_until "$E2E_WAIT_SECONDS" wal_is_small
     measured() { # the log gives way meanwhile
-        (($(free_mib) <= 76)) || fallocate -l "$(($(free_mib) - 76))M" "$(mktemp -p "$small")"
-        [ "$(metric_of node1 raftkv_disk_free_bytes)" -le $((76 << 20)) ] &&
+        (($(free_mib) <= 72)) || fallocate -l "$(($(free_mib) - 72))M" "$(mktemp -p "$small")"
+        [ "$(metric_of node1 raftkv_disk_free_bytes)" -le $((72 << 20)) ] &&
             [ "$(du -cm "$small"/data/raft.db* | awk 'END { print $1 }')" -le 10 ]
     }
     wait_until "$E2E_WAIT_SECONDS" measured
