@@ -1,6 +1,6 @@
 /*
  * Makes a consistent state of the rows that remain of a damaged one. The rows that follow from others are derived
- * anew: the order of deadlines, the lists of the leases' keys, and the contents of indexes. The history and the
+ * again: the order of deadlines, the lists of the leases' keys, and the contents of indexes. The history and the
  * journal of a mirror are left out. No user gains a right, because rights only add up, and authentication is
  * enabled if the row that says whether it was may be lost.
  *

@@ -60,7 +60,7 @@ int salvage_state_correct(const struct salvage_sink *sink, uint64_t generation, 
 
 struct salvage_rebuild {
     uint64_t from, to;              /* generations; the second has no file yet */
-    const struct salvaged_log *log; /* it stands in for lost rows of table meta */
+    const struct salvaged_log *log; /* it replaces lost rows of table meta */
     bool without_auth;              /* as in struct repair_plan */
     bool lacks_rows;                /* the result: rows or sessions may be missing */
 };

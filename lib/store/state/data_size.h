@@ -31,7 +31,7 @@ struct data_size {
 };
 
 struct kv_writer;
-/* Begins the count anew. Whatever adds or removes versions without the calls below must call this. */
+/* Restarts the count. Whatever adds or removes versions without the calls below must call this. */
 void data_size_forget(struct data_size *d);
 /* Trimming removes this event. `former_len` is the length of its former value. */
 void data_size_remove(struct data_size *d, const struct kv_event *e, size_t former_len);

@@ -11,7 +11,7 @@
  * its transaction ends. It then connects to the new one.
  *
  * Each transaction begins by reading the applied index. Until the file has a history it also reads
- * the format, and the cursors find the layout of the rows anew.
+ * the format, and the cursors find the layout of the rows again.
  */
 #include <string.h>
 
