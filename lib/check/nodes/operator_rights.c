@@ -335,3 +335,18 @@ void rights_inspect(void)
     if (one_in(p, 3))
         switch_authentication(p, false);
 }
+
+/* Handshakes are slow, so such a run is small. */
+bool rights_plan(struct prng *p, struct plan *plan)
+{
+    if (!one_in(p, 6))
+        return false;
+    plan->tls = true;
+    plan->auth = !one_in(p, 6);
+    plan->members = plan->members < 3 ? plan->members : plan->clusters > 2 ? 2 : 3;
+    plan->clients = plan->clients < 4 ? plan->clients : 4;
+    plan->requests = plan->requests < 30 ? plan->requests : 30;
+    plan->watchers = (unsigned)between(p, 1, 3);
+    plan->acts += plan->auth ? 6 : 0;
+    return true;
+}

@@ -91,18 +91,6 @@ static void make_space(struct prng *p, struct plan *plan)
     plan->value_bytes = (uint32_t)ONE_OF(p, 380, 1000, 30000, 30000, 200000);
 }
 
-/* Handshakes are slow, so such a run is small. */
-static void add_security(struct prng *p, struct plan *plan)
-{
-    plan->tls = true;
-    plan->auth = !one_in(p, 6);
-    plan->members = plan->members < 3 ? plan->members : plan->clusters > 2 ? 2 : 3;
-    plan->clients = plan->clients < 4 ? plan->clients : 4;
-    plan->requests = plan->requests < 30 ? plan->requests : 30;
-    plan->watchers = (unsigned)between(p, 1, 3);
-    plan->acts += plan->auth ? 6 : 0;
-}
-
 /* The model does not know the faults that format 3 has when keys change their cluster. */
 static unsigned draw_format(struct prng *p, const struct plan *plan)
 {
@@ -142,9 +130,7 @@ void plan_draw(void)
     plan->unbounded = one_in(p, 4);
     plan->injects = one_in(p, 3);
     plan->audit = one_in(p, 6);
-    if (one_in(p, 6))
-        add_security(p, plan);
-    else if (one_in(p, 12))
+    if (!rights_plan(p, plan) && one_in(p, 12))
         plan->memory_limit = MEMORY_LIMIT_BYTES;
     plan->restore_at = plan->clusters > 1 && one_in(p, 3)
                            ? (unsigned)between(p, 0, plan->layout == LAYOUT_SHARDS ? 2 : 0)

@@ -192,6 +192,15 @@ bool majority_lacked_space(void); /* only then may a cluster give up its history
 void limits_choose(void);
 unsigned limits_range_rows(void); /* the most keys that one range delete removes */
 
+/* ---- command_lines.c ---- */
+enum { ARGUMENTS_MAX = 64 };
+struct arguments {
+    const char *list[ARGUMENTS_MAX];
+    size_t count;
+};
+
+struct arguments node_command_line(const struct node *n);
+
 /* ---- fleet.c ---- */
 struct cluster *cluster_new(void);
 /* Starts a node, with up to three further options. A thread of its own restarts it until it is retired. */
@@ -224,6 +233,9 @@ void operator_set_up(void);  /* before the items begin */
 void operator_run(void *unused);
 void operator_prove_progress(void);
 void operator_inspect(void); /* at the end, when all is well */
+
+/* ---- operator_rights.c ---- */
+bool rights_plan(struct prng *p, struct plan *plan); /* returns whether it has added TLS or users */
 
 /* ---- floods.c ---- */
 void floods_register(void);
