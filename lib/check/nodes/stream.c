@@ -30,6 +30,7 @@ static void start_tls(struct stream *s)
     const char *alpn = s->grpc ? "\2h2" : "\10http/1.1";
     context = context ? context : SSL_CTX_new(TLS_client_method());
     s->ssl = SSL_new(context);
+    SSL_set1_groups_list(s->ssl, "X25519"); /* the system's openssl.cnf may prefer a slow one */
     SSL_set_fd(s->ssl, s->fd);
     SSL_set_mode(s->ssl, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
     SSL_set_alpn_protos(s->ssl, (const unsigned char *)alpn, (unsigned)strlen(alpn));
