@@ -9,12 +9,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-LAYERS = ("lib/server", "lib/member", "lib/api_etcd")
+LAYERS = ("lib/server", "lib/member", "lib/api_etcd", "lib/kv", "lib/store", "lib/replica")
 
-# What is left out, because it decides nothing: metrics, audit texts, log lines, the wording of messages, assertions.
-REPORTING_FILES = re.compile(r"/(metrics\w*|stages|audit_subject)\.c$")
+# What is left out, because it decides nothing: metrics, audit texts, log lines, the wording of messages, assertions,
+# and the injection of faults into files.
+OMITTED_FILES = re.compile(r"/(metrics\w*|stages|audit_subject|store/fault/\w+)\.c$")
 REPORTING_CALLS = r"log_(?:debug|info|warn|error|write)|hist_record|metrics_add\w*"
-WORDING_CALLS = r"err_(?:set|errno|prefix)|v?snprintf|buf_printf|ASSERT|_Static_assert|static_assert"
+WORDING_CALLS = r"err_(?:set|errno|prefix)|v?snprintf|buf_printf|ASSERT|MARK|_Static_assert|static_assert"
 COUNTERS = r"[\w.>-]*\bstats(?:\.|->)(?!waiting)[\w.>\[\]-]*(?:\+\+|--| [-+]?= [^;]*)"
 
 REPLACEMENTS = {
@@ -122,6 +123,6 @@ def draw(tree: Path, seed: int) -> list[Mutant]:
     for layer in LAYERS:
         for path in (tree / layer).rglob("*.c"):
             file = str(path.relative_to(tree))
-            if not REPORTING_FILES.search(file):
+            if not OMITTED_FILES.search(file):
                 ranked += ranked_mutants(file, path.read_text(encoding="utf-8"), seed)
     return [mutant for _, mutant in sorted(ranked, key=lambda pair: pair[0])]
