@@ -113,6 +113,11 @@ static int print_program_help(const struct opt_set *set)
     int width = 0;
     struct buf footer;
     struct opt_set with = *set;
+    if (!running->commands[0]) {
+        with.usage = "[options]";
+        with.footer = running->otherwise->footer;
+        return print_help(&with);
+    }
     buf_init(&footer, HELP_BYTES);
     for (const struct program_command *const *c = running->commands; *c; c++)
         if ((int)strlen((*c)->name) > width)
