@@ -20,8 +20,9 @@ SKIPPED = ("does not compile", "gives the same object code")
 SIM_LAYERS, SIM_SHARE, SIM_SPEED = ("lib/kv/", "lib/replica/"), 6, 15
 SLOWDOWN_MAX = 4  # by other work on the machine, or by the mutant
 TEST_SECONDS = 120
-# Some tests need the test VFS, and a mutant may cause warnings.
-MAKE = ("make", "-s", "VARIANT=release", "BUILD=build", "EXTRA_CFLAGS=-DRAFTKV_TEST_VFS", "WERROR=")
+# Some tests need the test VFS.
+MAKE = ("make", "-s", "VARIANT=release", "BUILD=build", "EXTRA_CFLAGS=-DRAFTKV_TEST_VFS")
+LENIENT_MAKE = (*MAKE, "WERROR=")  # A mutant may cause warnings.
 
 Process = subprocess.CompletedProcess[str]
 
@@ -61,7 +62,7 @@ class Tree:
         return done
 
     def make(self, *targets: str) -> None:
-        require(self.run(*MAKE, *targets), f"cannot make {' '.join(targets)} in {self.path}")
+        require(self.run(*LENIENT_MAKE, *targets), f"cannot make {' '.join(targets)} in {self.path}")
 
     def object_code(self, target: str) -> bytes:
         require(self.run("objcopy", "--strip-debug", target, "stripped.o"), f"cannot read {target}")
@@ -75,7 +76,7 @@ class Tree:
         code = self.object_code(target)
         try:
             source.write_text(mutant.apply(text), encoding="utf-8")
-            if self.run(*MAKE, f"--assume-new={mutant.file}", target).returncode != 0:
+            if self.run(*LENIENT_MAKE, f"--assume-new={mutant.file}", target).returncode != 0:
                 yield SKIPPED[0]
             else:
                 yield SKIPPED[1] if self.object_code(target) == code else ""
@@ -112,7 +113,7 @@ class Tree:
             for name, command, last in runs:
                 done = self.simulate(command, 1, last, "--time", f"{seconds * SLOWDOWN_MAX}s")
                 used += cpu_seconds(done)
-                violation = re.search(r"^VIOLATED, (seed \d+: [^:\n]+)", done.stdout, re.MULTILINE)
+                violation = re.search(r"^VIOLATED, (seed \d+: .{0,100})", done.stdout, re.MULTILINE)
                 if done.returncode == EXIT_VIOLATED:
                     return Result("found", f"{name}, {violation[1]}" if violation else name, round(used, 1))
                 require(done, "the simulator has failed")
@@ -149,5 +150,6 @@ def build_base(path: Path, jobs: int, for_tests: bool) -> Tree:
         shutil.copytree(TOP / part, path / part)
     shutil.copy2(TOP / "Makefile", path)
     base = Tree(path)
-    base.make(f"-j{jobs}", NODES, CHECKER, *(("all", "tools", "units") if for_tests else ()))
+    targets = (NODES, CHECKER, *(("all", "tools", "units") if for_tests else ()))
+    require(base.run(*MAKE, f"-j{jobs}", *targets), "the source does not compile")
     return base
