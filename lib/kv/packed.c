@@ -9,11 +9,11 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/base/tuning.h"
 #include "lib/kv/packed_internal.h"
 #include "lib/kv/wire_internal.h"
 
 enum {
-    PACKED_BLOCK_KEYS = 32,
     PACKED_BLOCK_BYTES = 40, /* the memory of a block without its keys */
     PACKED_HEAD_BYTES = 6,
     PACKED_EXPIRED = 1 << 15,
@@ -68,7 +68,8 @@ static void add_block(struct packed *p, struct packed_block *b)
 void packed_append(struct packed *p, const struct packed_key *k)
 {
     ASSERT(k->key.len > 0 && k->key.len <= SYSTEM_KEY_BYTES);
-    if (p->block_count == 0 || p->blocks[p->block_count - 1]->count == PACKED_BLOCK_KEYS)
+    if (p->block_count == 0 ||
+        p->blocks[p->block_count - 1]->count == tuning_default.packed_block_keys)
         add_block(p, mem_zalloc(sizeof(struct packed_block)));
     struct packed_block *b = p->blocks[p->block_count - 1];
     size_t shared = b->count > 0 ? shared_with(b, k->key) : 0, rest = k->key.len - shared;

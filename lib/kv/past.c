@@ -4,13 +4,12 @@
 
 #include "lib/base/budget.h"
 #include "lib/base/mem.h"
+#include "lib/base/tuning.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/watch/history.h"
 
 enum {
-    PASS_BYTES = 8 << 20,
     PASS_VALUE_BYTES = 400, /* a longer value is not copied */
-    PASS_AFTER_STEPS = 8,   /* an operation that walks less does not displace another pass */
     PASS_AGE_MAX = 8,
     /* Costs are counted in events that are passed over. */
     COST_OF_KEEPING = 2,
@@ -159,7 +158,7 @@ static void pass_drop(struct pass **place)
 
 void passes_init(struct passes *all)
 {
-    *all = (struct passes){.bytes_max = budget_scaled(PASS_BYTES)};
+    *all = (struct passes){.bytes_max = budget_scaled(tuning_default.pass_bytes)};
 }
 
 void passes_release(struct passes *all)
@@ -240,7 +239,7 @@ const struct first_event *pass_find(struct state *s, const struct lookup *l)
 void pass_note_walk(struct state *s, const struct lookup *l, uint32_t steps)
 {
     struct pass *p = pass_of(s, l);
-    if (!p && l->scan && s->steps_back >= PASS_AFTER_STEPS)
+    if (!p && l->scan && s->steps_back >= tuning_default.pass_after_steps)
         p = pass_begin(s, l);
     if (p) {
         p->walk_steps = steps;

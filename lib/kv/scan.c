@@ -10,11 +10,11 @@
 #include "lib/base/check.h"
 #include "lib/base/mark.h"
 #include "lib/base/mem.h"
+#include "lib/base/tuning.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/watch/history.h"
 
 /* With the work for the key that exceeds them, these take a few milliseconds. */
-enum { SCAN_STEPS_BACK = 128 };
 
 #define AGE_LANDMARKS (UINT32_MAX - 1)
 #define AGE_BASE      UINT32_MAX /* its row is in merge.base_row */
@@ -273,9 +273,10 @@ static int merge_run(struct merge *m, const struct state_scan *scan,
             row.value = (struct slice){NULL, 0};
         if (row.version > 0 || scan->visited) {
             uint64_t size = row.key.len + row.value.len;
-            *more = rows == scan->limit || (bytes > 0 && bytes + size > scan->bytes_max) ||
-                    (rows > 0 && scan->visited &&
-                     m->state->steps_back + m->state->passes.steps > SCAN_STEPS_BACK);
+            *more =
+                rows == scan->limit || (bytes > 0 && bytes + size > scan->bytes_max) ||
+                (rows > 0 && scan->visited &&
+                 m->state->steps_back + m->state->passes.steps > tuning_default.scan_steps_back);
             if (*more) {
                 MARK(PAGE_FULL);
                 return 0;

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
+#include "lib/base/tuning.h"
 #include "lib/kv/state_internal.h"
 
 enum {
@@ -15,7 +16,6 @@ enum {
      * costs more than one that is only passed, because its former row may have to be looked up. */
     EFFORT_PER_KEY = 4,
     EFFORT_PER_CHANGE = 8,
-    EVENTS_A_STEP = 1024,
 };
 
 struct block {
@@ -276,7 +276,7 @@ static bool correct(void *counter, const struct event *e)
 
 int counter_prepare(struct counter *c, struct state *s, struct err *err)
 {
-    const struct event_reader reader = {c, wants, correct, EVENTS_A_STEP};
+    const struct event_reader reader = {c, wants, correct, tuning_default.tally_events};
     if (!c->at)
         return 0;
     bool possible = c->at->version > s->header.floor &&

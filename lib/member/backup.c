@@ -15,11 +15,11 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
+#include "lib/base/tuning.h"
 #include "lib/member/snapshots_internal.h"
 #include "lib/store/backup/backup.h"
 
 enum {
-    BACKUP_PIECE = 1 << 20,
     BACKUP_KEEP_US = 60000000, /* how long a state is held after the last request for it */
     BACKUP_ASK_US = 5000000,   /* the same if it is not ready yet, or another backup is requested */
 };
@@ -41,8 +41,9 @@ void backup_run_read(struct snapshots *s)
     struct backup *b = &s->backup;
     struct backup_piece *p = &b->piece;
     uint64_t left = bytes_of(b) - p->offset;
-    size_t len = left < BACKUP_PIECE ? (size_t)left : BACKUP_PIECE;
-    buf_init(&p->data, BACKUP_PIECE);
+    size_t len =
+        left < tuning_default.backup_piece_bytes ? (size_t)left : tuning_default.backup_piece_bytes;
+    buf_init(&p->data, tuning_default.backup_piece_bytes);
     p->code = buf_reserve(&p->data, len);
     if (p->code == 0)
         p->code = backup_source_read(b->held.source, p->offset, p->data.data, len, &p->err);

@@ -11,10 +11,10 @@
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
+#include "lib/base/tuning.h"
 #include "lib/member/snapshots_internal.h"
 
 enum {
-    SNAPSHOT_CHUNK = 1 << 20,
     SNAPSHOT_ASK_US = 100000,  /* interval for polling a receiver that is verifying or busy */
     SNAPSHOT_FAILED_MAX = 6,   /* the delay before a retry doubles at most this many times */
     SNAPSHOT_UNHELD_MAX = 3,   /* the same limit after a held kv.db was released early */
@@ -45,8 +45,10 @@ static void run_deletion(struct snapshots *s, struct snapshot_deletion *d)
 static void run_read(struct snapshots *s, struct snapshot_send *send)
 {
     uint64_t left = s->info.bytes - send->offset;
-    send->chunk_len = left < SNAPSHOT_CHUNK ? (size_t)left : SNAPSHOT_CHUNK;
-    send->chunk = mem_alloc(SNAPSHOT_CHUNK);
+    send->chunk_len = left < tuning_default.snapshot_chunk_bytes
+                          ? (size_t)left
+                          : tuning_default.snapshot_chunk_bytes;
+    send->chunk = mem_alloc(tuning_default.snapshot_chunk_bytes);
     send->code = send->held ? backup_source_read(send->held, send->offset, send->chunk,
                                                  send->chunk_len, &send->err)
                             : snapshot_read(s->member->dir, s->info.index, send->offset,

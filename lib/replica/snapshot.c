@@ -12,9 +12,8 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/base/tuning.h"
 #include "lib/replica/replica_internal.h"
-
-enum { REPLICA_COMPACT_STEP = 64 }; /* the fewest entries that are worth a compaction */
 
 /* ---- log compaction ---- */
 
@@ -66,7 +65,7 @@ static raft_index where_to_cut(const struct replica *replica)
     end = replica_space_compaction_index(replica, end < floor ? end : floor);
     if (end > began)
         return end;
-    return by_count >= began + REPLICA_COMPACT_STEP ? by_count : 0;
+    return by_count >= began + tuning_default.compaction_entries ? by_count : 0;
 }
 
 static void cut(struct replica *replica, uint64_t now_us)

@@ -2,13 +2,13 @@
 #include <bsd/sys/endian.h>
 
 #include "lib/base/mem.h"
+#include "lib/base/tuning.h"
 #include "lib/kv/shard/shard_page.h"
 #include "lib/member/maintenance.h"
 #include "lib/server/server_internal.h"
 
 enum {
     DEFRAGMENT_CATCH_UP_MS = 1000,
-    HASH_SLICE_ROWS = 512,
     HASH_SLICE_BYTES = 256 << 10,
 };
 
@@ -148,7 +148,7 @@ static int hash_evaluate(struct kv_read *r, struct state *state, struct err *err
         return code;
     buf_init(&visited, LIMIT_KEY_BYTES);
     struct state_scan scan = {.after = slice_of(h->visited.data, h->visited.len),
-                              .limit = HASH_SLICE_ROWS,
+                              .limit = tuning_default.hash_slice_rows,
                               .bytes_max = HASH_SLICE_BYTES,
                               .at = r->seen,
                               .visited = &visited};

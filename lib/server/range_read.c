@@ -10,6 +10,7 @@
 
 #include "lib/base/budget.h"
 #include "lib/base/mem.h"
+#include "lib/base/tuning.h"
 #include "lib/kv/tally.h"
 #include "lib/server/server_internal.h"
 
@@ -88,8 +89,8 @@ static int emit(void *range, const struct row *row)
     int code = r->encoder->page_row(&r->body, row, g->query.keys_only, g->emitted++ == 0);
     if (code != 0 || !is_sorted(g))
         return code;
-    bool full =
-        ++g->slice_rows == READ_SLICE_ROWS || r->body.len - g->slice_began >= API_PAGE_BYTES;
+    bool full = ++g->slice_rows == tuning_default.read_slice_rows ||
+                r->body.len - g->slice_began >= API_PAGE_BYTES;
     return full ? PAUSE : 0;
 }
 
@@ -120,7 +121,7 @@ static int scan_slice(struct range *g, struct state *state, struct err *err)
     scan.after = contents(&g->visited);
     scan.reverse = g->reverse;
     scan.keys_only = !g->with_values;
-    scan.limit = READ_SLICE_ROWS;
+    scan.limit = tuning_default.read_slice_rows;
     scan.bytes_max = API_PAGE_BYTES;
     scan.at = g->read->seen;
     scan.visited = &visited;

@@ -7,6 +7,7 @@
 #include "lib/base/budget.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/base/tuning.h"
 #include "lib/kv/gaps.h"
 #include "lib/kv/watch/history.h"
 #include "lib/net/intake.h"
@@ -14,8 +15,6 @@
 #include "lib/store/state/kv_store.h"
 
 enum { PAGE_IS_FULL = 1, PAGE_HAS_FOLDER = 2 };
-/* A page of the past ends after this many slices, because it may pass millions of keys that did not exist then. */
-enum { PAGE_SLICES_MAX = 128 };
 
 int read_get(struct kv_read *r, struct state *state, struct err *err)
 {
@@ -48,7 +47,7 @@ static int scan_slice(struct kv_read *r, struct state *state,
     bool more = false;
     buf_init(&visited, LIMIT_KEY_BYTES);
     range.at = r->seen;
-    range.limit = READ_SLICE_ROWS;
+    range.limit = tuning_default.read_slice_rows;
     range.bytes_max = API_PAGE_BYTES;
     range.visited = &visited;
     if (r->continued &&
@@ -163,7 +162,7 @@ int read_page(struct kv_read *r, struct state *state, struct err *err)
         code = r->has_at ? scan_slice(r, state, page_row, err) : scan_present(r, state, &more, err);
     /* Slices differ between members, whose pages of digests must not. */
     if (code == 0 && r->rest == READ_CONTINUES && !scan->digest &&
-        ++scan->slices == PAGE_SLICES_MAX) {
+        ++scan->slices == tuning_default.page_slices) {
         if (scan->visited.len > 0) {
             buf_clear(&scan->last);
             buf_append(&scan->last, scan->visited.data, scan->visited.len);

@@ -100,7 +100,6 @@ struct read_kind {
 };
 
 /* A long read lets other work run after it has visited this many keys. */
-enum { READ_SLICE_ROWS = 2048 };
 enum { READ_SKEW_MS = 5000 }; /* how far the clock of a client or another node may be ahead */
 
 #define READ_TOO_LONG "the read timed out: its range is too large for this timeout"

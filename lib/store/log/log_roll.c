@@ -6,10 +6,10 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/base/tuning.h"
 #include "lib/store/log/log_store_internal.h"
 
 /* Each checkpoint pauses the log, and frequent short pauses are better than rare long ones. */
-enum { CHECKPOINT_FRAMES = 250 };
 enum { ROLL_INODES = 2 };
 
 const uint32_t log_segment_bytes_default = 8 << 20;
@@ -142,7 +142,7 @@ static bool checkpoint_pays(const struct log_store *s, uint64_t segment_bytes, b
 {
     bool outgrows =
         !s->segments.enabled && (uint64_t)s->wal_frames * LOG_PAGE_BYTES > segment_bytes;
-    return (s->wal_frames > CHECKPOINT_FRAMES || outgrows) &&
+    return ((uint32_t)s->wal_frames > tuning_default.log_checkpoint_frames || outgrows) &&
            (scarce || !s->segments.enabled ||
             2 * s->wal_entry_bytes < (uint64_t)s->wal_frames * LOG_PAGE_BYTES);
 }

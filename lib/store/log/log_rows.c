@@ -5,10 +5,10 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/base/tuning.h"
 
 enum {
     KIND_RUN = -1,
-    RUN_BYTES = 128 << 10, /* a reader decodes a whole run to get one of its entries */
 };
 
 /* ---- reading ---- */
@@ -111,7 +111,7 @@ static int run_insert(sqlite3_stmt *insert, struct entry *const *entries, size_t
                       struct err *err)
 {
     struct buf run;
-    buf_init(&run, RUN_BYTES);
+    buf_init(&run, tuning_default.log_run_bytes);
     int code = entries_encode(&run, entries, count);
     ASSERT(code == 0);
     code = row_insert(insert, entries[count - 1], KIND_RUN, 0, slice_of(run.data, run.len), err);
@@ -122,7 +122,8 @@ static int run_insert(sqlite3_stmt *insert, struct entry *const *entries, size_t
 static size_t run_length(struct entry *const *entries, size_t count)
 {
     size_t length = 1, bytes = entry_encoded_bytes(entries[0]);
-    while (length < count && (bytes += entry_encoded_bytes(entries[length])) <= RUN_BYTES)
+    while (length < count &&
+           (bytes += entry_encoded_bytes(entries[length])) <= tuning_default.log_run_bytes)
         length++;
     return length;
 }

@@ -12,6 +12,7 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/base/tuning.h"
 #include "lib/store/log/log_store_internal.h"
 
 static int count_frames(void *argument, sqlite3 *db, const char *name, int frames)
@@ -348,7 +349,7 @@ static uint64_t rows_beside(uint64_t entries, uint64_t bytes)
 {
     enum { SMALL_ROW_BYTES = 256 };
     uint64_t rows = bytes / SMALL_ROW_BYTES > 2 * entries ? bytes / SMALL_ROW_BYTES : 2 * entries;
-    return rows > LIMIT_COMPACT_ROWS_MIN ? rows : LIMIT_COMPACT_ROWS_MIN;
+    return rows > tuning_default.log_compact_rows_min ? rows : tuning_default.log_compact_rows_min;
 }
 
 static bool keeps_hard_state(const struct change *c, const struct log_write *w)
@@ -478,7 +479,7 @@ int log_store_compact_slice(struct log_store *s, struct err *err)
     struct change c;
     int code = begin(s, &c, err);
     if (code == 0)
-        code = slice_delete(s, &c, LIMIT_COMPACT_ROWS_MAX, 0, err);
+        code = slice_delete(s, &c, tuning_default.log_compact_rows_max, 0, err);
     return end(s, &c, code, err);
 }
 

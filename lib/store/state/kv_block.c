@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/base/tuning.h"
 #include "lib/store/state/kv_coding_internal.h"
 
 enum { DELETED = 1, EXPIRED = 2, HAS_FORMER = 4, HAS_STEP = 8, ABRIDGED = 16, ALL_FLAGS = 31 };
@@ -115,16 +116,27 @@ size_t kv_body_encode(const struct kv_event *e, uint8_t out[KV_BODY_BYTES_MAX])
     return (size_t)(at - out);
 }
 
+static size_t overflow_bytes(void)
+{
+    return tuning_default.block_bytes + (KV_OVERFLOW_BYTES - KV_BLOCK_BYTES);
+}
+
+size_t kv_block_wide_bytes(void)
+{
+    return tuning_default.block_bytes + KV_WIDE_OVERFLOWS * overflow_bytes();
+}
+
 bool kv_block_takes(size_t len, size_t more, size_t shared)
 {
     enum { WASTE_SHARE = 8, SHARED_BYTES_PER_PAGE = 400 };
-    if (len == 0 || len + more <= KV_BLOCK_BYTES)
+    if (len == 0 || len + more <= tuning_default.block_bytes)
         return true;
-    size_t pages = 1, room = KV_BLOCK_BYTES;
-    for (; room < len; room += KV_OVERFLOW_BYTES)
+    size_t pages = 1, room = tuning_default.block_bytes;
+    for (; room < len; room += overflow_bytes())
         pages++;
-    return len + more <= KV_WIDE_BYTES && (len + more <= room || room - len > room / WASTE_SHARE ||
-                                           pages <= shared / SHARED_BYTES_PER_PAGE);
+    return len + more <= kv_block_wide_bytes() &&
+           (len + more <= room || room - len > room / WASTE_SHARE ||
+            pages <= shared / SHARED_BYTES_PER_PAGE);
 }
 
 void kv_packer_clear(struct kv_packer *p)
@@ -161,7 +173,7 @@ bool kv_packer_fill(struct kv_packer *p, const struct row *row, struct slice bod
     at = put_difference(at, row->timestamp_ms - last->timestamp_ms);
     at = put_number(put_number(at, shared), rest);
     size_t numbers_len = (size_t)(at - numbers), len = p->len + numbers_len + rest + body.len;
-    if (p->len > 0 && len > (fill == KV_FILL_PAGE ? KV_BLOCK_BYTES : KV_WIDE_BYTES))
+    if (p->len > 0 && len > (fill == KV_FILL_PAGE ? tuning_default.block_bytes : KV_WIDE_BYTES))
         return false;
     if (fill == KV_FILL_PAGES && !kv_block_takes(p->len, len - p->len, same_version ? shared : 0))
         return false;

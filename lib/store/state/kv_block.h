@@ -30,7 +30,8 @@ enum {
     /* This fills one page. Up to format 4, only a block of a single event may be larger. */
     KV_BLOCK_BYTES = 4040,
     KV_OVERFLOW_BYTES = 4084, /* what each further page holds */
-    KV_WIDE_BYTES = KV_BLOCK_BYTES + 3 * KV_OVERFLOW_BYTES,
+    KV_WIDE_OVERFLOWS = 3,
+    KV_WIDE_BYTES = KV_BLOCK_BYTES + KV_WIDE_OVERFLOWS * KV_OVERFLOW_BYTES,
     KV_HASH_BYTES = 16,
     KV_BODY_BYTES_MAX = 2 * KV_INLINE_BYTES + 128,
     KV_EVENT_BYTES_MAX = 32 + LIMIT_KEY_BYTES + KV_BODY_BYTES_MAX,
@@ -74,6 +75,7 @@ size_t kv_body_encode(const struct kv_event *e, uint8_t out[KV_BODY_BYTES_MAX]);
  * unless that would waste over an eighth of its space, and has at most KV_WIDE_BYTES. `shared` is the
  * prefix that the next block and its separator would have to repeat; a long one calls for more pages. */
 bool kv_block_takes(size_t len, size_t more, size_t shared);
+size_t kv_block_wide_bytes(void); /* KV_WIDE_BYTES for blocks of tuning.block_bytes */
 
 enum kv_fill {
     KV_FILL_PAGE,  /* up to format 4 */

@@ -2,10 +2,10 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "lib/base/tuning.h"
 #include "lib/store/state/kv_file_internal.h"
 
 enum { APPLICATION_ID = 0x524b564b }; /* "RKVK" */
-enum { CONVERTED_PAGES_MAX = 256 };   /* a larger file gets its blocks from a copy */
 
 /* In format 2 `value` is the last column, so that reading the others does not touch its overflow
  * pages. That stays true for such a row in format 3, since its record lacks the added columns. */
@@ -103,7 +103,9 @@ int kv_file_switch(sqlite3 *db, uint64_t from, uint64_t to, struct err *err)
         return code;
     code = sq_integer(db, "PRAGMA page_count", &pages, err);
     code = code ? code : sq_integer(db, "PRAGMA freelist_count", &free_pages, err);
-    return code || pages - free_pages > CONVERTED_PAGES_MAX ? code : kv_rows_convert(db, true, err);
+    return code || pages - free_pages > tuning_default.converted_pages
+               ? code
+               : kv_rows_convert(db, true, err);
 }
 
 int kv_damaged(sqlite3 *db, const char *table, const char *what, struct err *err)

@@ -18,6 +18,7 @@
 #include "lib/base/budget.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/base/tuning.h"
 #include "lib/store/sqlite/page_cache.h"
 #include "lib/store/state/kv_file_internal.h"
 
@@ -218,7 +219,7 @@ static int follow_file(struct kv_reader *r, struct err *err)
         code = kv_file_check(db, err);
     if (code == 0) {
         page_cache_selective(true);
-        code = kv_cache_set(db, (int)budget_scaled(LIMIT_READER_CACHE_KIB), err);
+        code = kv_cache_set(db, (int)budget_scaled(tuning_default.reader_cache_kib), err);
         page_cache_selective(false);
     }
     if (code == 0)

@@ -11,11 +11,12 @@
  */
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/base/tuning.h"
 #include "lib/store/state/kv_coding_internal.h"
 #include "lib/store/state/kv_file_internal.h"
 #include "lib/store/state/kv_sorted.h"
 
-enum { HELD_MAX = 3, UNDERFULL_BYTES = KV_BLOCK_BYTES * 3 / 8 };
+enum { HELD_MAX = 3 };
 enum { BLOCK_INSERT, BLOCK_UPDATE, BLOCK_DELETE, START_INSERT, START_DELETE, STATEMENTS };
 
 static const char *const statements[STATEMENTS] = {
@@ -233,16 +234,17 @@ static int rewrite_begin(struct kv_sorted_writer *w, struct slice key, struct er
 static int successor_take(struct kv_sorted_writer *w, struct err *err)
 {
     struct rewrite *r = &w->now;
+    const size_t page = tuning_default.block_bytes;
     const size_t first_bytes = r->held > 0 ? w->held[0]->packer.bytes.len : 0;
-    const bool overflows = r->held == 2 && !r->extended && first_bytes <= KV_BLOCK_BYTES;
-    const bool underfull = r->held == 1 && first_bytes < UNDERFULL_BYTES && r->removed > r->added;
+    const bool overflows = r->held == 2 && !r->extended && first_bytes <= page;
+    const bool underfull = r->held == 1 && first_bytes < page * 3 / 8 && r->removed > r->added;
     const bool leads = r->held == 0 && w->start.len == 0; /* the empty separator must remain */
     if (!r->bounded || !r->changed || !(overflows || underfull || leads))
         return ERR_NOT_FOUND;
     int code = kv_sorted_load(&w->cursor, contents(&w->bound), err);
     if (code)
         return code;
-    if (!leads && w->cursor.bytes.len > (overflows ? KV_BLOCK_BYTES : KV_WIDE_BYTES)) {
+    if (!leads && w->cursor.bytes.len > (overflows ? page : kv_block_wide_bytes())) {
         kv_sorted_reset(&w->cursor);
         return ERR_NOT_FOUND;
     }
@@ -263,7 +265,7 @@ static int spread(struct kv_sorted_writer *w, struct err *err)
     const size_t count = r->held;
     int code = 0;
     for (size_t i = 0; i < count; i++) {
-        if (w->held[i]->packer.bytes.len > KV_WIDE_BYTES)
+        if (w->held[i]->packer.bytes.len > kv_block_wide_bytes())
             return 0;
         rows += w->held[i]->packer.rows;
     }

@@ -1,4 +1,5 @@
 /* Opens and closes the writer of kv.db, measures its files, and runs checkpoints. */
+#include "lib/base/tuning.h"
 #include "lib/store/state/kv_writer_internal.h"
 
 #include <inttypes.h>
@@ -65,7 +66,7 @@ static int configure(struct kv_writer *w, struct err *err)
 {
     int code = sq_exec(w->db, "PRAGMA synchronous=NORMAL; PRAGMA secure_delete=OFF", err);
     if (code == 0)
-        code = kv_cache_set(w->db, (int)budget_scaled(LIMIT_WRITER_CACHE_KIB), err);
+        code = kv_cache_set(w->db, (int)budget_scaled(tuning_default.writer_cache_kib), err);
     return code;
 }
 

@@ -5,6 +5,7 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/base/tuning.h"
 #include "lib/kv/mirror/mirror.h"
 #include "lib/store/sqlite/write_pace.h"
 #include "lib/store/state/kv_writer_internal.h"
@@ -13,7 +14,6 @@ enum {
     WAL_KEPT_BYTES = 64 << 20,
     WAL_STEP_BYTES = 8 << 20,
     /* The budgets of kv_cleanup.c: for one step, and in addition for each row of a flush. */
-    TIDY_BYTES = 16 << 20,
     TIDY_SCARCE_BYTES = 1 << 20,
     TRIM_ROW_BYTES = 2 * PAGE_BYTES,
     TRIM_SCARCE_ROW_BYTES = 256,
@@ -105,7 +105,7 @@ int writer_end_flush(struct kv_writer *w, struct kv_head *head, int code, struct
 
 uint64_t writer_cleanup_budget(const struct kv_writer *w)
 {
-    return atomic_load(&w->scarce) ? TIDY_SCARCE_BYTES : TIDY_BYTES;
+    return atomic_load(&w->scarce) ? TIDY_SCARCE_BYTES : tuning_default.cleanup_bytes;
 }
 
 /* Takes the memtable's header, and switches the file if that is the first in a later format. */

@@ -16,15 +16,15 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/base/tuning.h"
 #include "lib/store/sqlite/write_pace.h"
 #include "lib/store/state/kv_repack.h"
 #include "lib/store/state/kv_writer_internal.h"
 
 enum {
     MIB = 1 << 20,
-    /* A copy is due if it would return this many bytes, and 1/GAIN_SHARE of the file. The second
-     * amount applies while writes are short of space. */
-    GAIN_BYTES = 16 * MIB,
+    /* A copy is due if it would return tuning.copy_gain_bytes, and 1/GAIN_SHARE of the file. This
+     * amount suffices while writes are short of space. */
     GAIN_SHORT_BYTES = MIB,
     GAIN_SHARE = 4,
     WRITE_ROOM_BYTES = 48 * MIB,  /* with less room, writes are short of space */
@@ -35,8 +35,9 @@ enum {
     KEPT_BYTES = 21 * MIB,
     /* The cost of each page that a vacuum returns grows with the file, so their number is bounded. */
     VACUUM_BYTES_MAX = 256 * MIB,
-    MARGIN_BYTES = 4 * MIB, /* for the error of the estimates */
-    CUT_BYTES = 4 * MIB,    /* the old file is cut by this much at a time, CUTS times in a step */
+    VACUUM_BYTES_MIN = 16 * MIB, /* fewer spare bytes are returned only for a copy */
+    MARGIN_BYTES = 4 * MIB,      /* for the error of the estimates */
+    CUT_BYTES = 4 * MIB, /* the old file is cut by this much at a time, CUTS times in a step */
     CUTS = 4,
     LEAD = 2,          /* the copy advances by this many times what a flush has added to its work */
     SAMPLE_SHARE = 16, /* the slack is measured again when this part of the file has changed */
@@ -79,7 +80,7 @@ static uint64_t left_by_copy(const struct kv_shrink *s, int64_t room)
 static bool copy_pays(const struct kv_shrink *s, int64_t room)
 {
     uint64_t gain = atomic_load(&s->gain_bytes), whole = gain + atomic_load(&s->expected_bytes);
-    uint64_t least = room < WRITE_ROOM_BYTES ? GAIN_SHORT_BYTES : GAIN_BYTES;
+    uint64_t least = room < WRITE_ROOM_BYTES ? GAIN_SHORT_BYTES : tuning_default.copy_gain_bytes;
     return atomic_load(&s->wants_blocks) || (gain >= least && gain >= whole / GAIN_SHARE);
 }
 
@@ -109,7 +110,7 @@ static enum shrink_stage choose(const struct kv_writer *w, uint64_t *vacuum_byte
         return SHRINK_COPYING;
     if (atomic_load(&s->has_map))
         spare = min_u64(asked ? unused : above(unused, KEPT_BYTES), VACUUM_BYTES_MAX);
-    *vacuum_bytes = spare >= GAIN_BYTES ? min_u64(spare, lacking(AMPLE_ROOM_BYTES, room)) : 0;
+    *vacuum_bytes = spare >= VACUUM_BYTES_MIN ? min_u64(spare, lacking(AMPLE_ROOM_BYTES, room)) : 0;
     if (missing > *vacuum_bytes && (asked || (pays && may_retry && missing <= spare)))
         *vacuum_bytes = min_u64(missing + MARGIN_BYTES, spare);
     return *vacuum_bytes >= (asked ? PAGE_BYTES : MIB) ? SHRINK_VACUUMING : SHRINK_IDLE;
@@ -132,7 +133,7 @@ void writer_shrink_measure(struct kv_writer *w, uint64_t whole)
     struct kv_shrink *s = &w->shrink;
     uint64_t used = above(whole, atomic_load(&w->free_bytes)), pages = whole / PAGE_BYTES;
     bool mapped = kv_file_has_map(w->db);
-    if (used < GAIN_BYTES || !mapped) {
+    if (used < tuning_default.copy_gain_bytes || !mapped) {
         s->sampled = false;
     } else if (w->wal_frames == 0 && (!s->sampled || s->changed_pages >= pages / SAMPLE_SHARE)) {
         s->slack = kv_file_slack(w->db, pages);

@@ -1,0 +1,27 @@
+#include "lib/base/tuning.h"
+
+#include "lib/base/limits.h"
+
+const struct tuning tuning_default = {
+    .packed_block_keys = 32,
+    .scan_steps_back = 128,
+    .pass_after_steps = 8,
+    .pass_bytes = 8 << 20,
+    .tally_events = 1024,
+    .compaction_entries = 64,
+    .log_run_bytes = 128 << 10,
+    .log_checkpoint_frames = 250,
+    .log_compact_rows_min = LIMIT_COMPACT_ROWS_MIN,
+    .log_compact_rows_max = LIMIT_COMPACT_ROWS_MAX,
+    .block_bytes = 4040,
+    .writer_cache_kib = LIMIT_WRITER_CACHE_KIB,
+    .reader_cache_kib = LIMIT_READER_CACHE_KIB,
+    .cleanup_bytes = 16 << 20,
+    .copy_gain_bytes = 16 << 20,
+    .converted_pages = 256,
+    .snapshot_chunk_bytes = 1 << 20,
+    .backup_piece_bytes = 1 << 20,
+    .read_slice_rows = 2048,
+    .hash_slice_rows = 512,
+    .page_slices = 128,
+};
