@@ -3,7 +3,8 @@
 
 #include "lib/check/nodes/client_internal.h"
 
-enum { VERSIONS_KEPT = 4, LEASES_KEPT = 6 };
+enum { VERSIONS_KEPT = 4, LEASES_KEPT = 6, NOISE_BYTES_MAX = 5000 };
+enum { OLD_CHANGES = 30 }; /* the mean age of an old version, in changes of its key */
 
 static uint64_t versions[KEYS][VERSIONS_KEPT]; /* the latest first */
 static uint64_t leases[LEASES_KEPT];
@@ -26,6 +27,11 @@ void hear_lease(uint64_t id)
 
 uint64_t draw_version(struct prng *p, int key)
 {
+    const struct change *old = one_in(p, 8) ? truth_head(key) : NULL;
+    while (old && old->former && !one_in(p, OLD_CHANGES))
+        old = old->former;
+    if (old && old->version <= versions[key][0])
+        return old->version;
     return versions[key][one_in(p, 3) ? prng_below(p, VERSIONS_KEPT) : 0];
 }
 
@@ -48,6 +54,19 @@ uint32_t draw_neighbours(struct prng *p)
            (world.plan.layout == LAYOUT_SHARDS && !one_in(p, 8) ? near : ALL_KEYS);
 }
 
+/* Spaces can be compressed, and the random characters of a further field hardly. */
+static const char *draw_padding(struct prng *p)
+{
+    size_t len = one_in(p, world.plan.large_odds) ? between(p, 0, world.plan.value_bytes) : 0;
+    if (len == 0 || len > NOISE_BYTES_MAX || one_in(p, 2))
+        return text("%*s", (int)len, "");
+    char noise[NOISE_BYTES_MAX];
+    for (size_t i = 0; i < len; i++)
+        noise[i] =
+            "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"[prng_below(p, 62)];
+    return text(",\"p\":\"%.*s\"", (int)len, noise);
+}
+
 /* Nearly all values are unique, and have fields for indexes. */
 const char *draw_value(struct prng *p, int key)
 {
@@ -56,12 +75,12 @@ const char *draw_value(struct prng *p, int key)
         return one_in(p, 8) ? text("%" PRId64, INT64_MAX - 1) : text("%u", ++count * 1000);
     if (one_in(p, 30))
         return "";
-    int padding = one_in(p, 10) ? (int)between(p, 0, world.plan.value_bytes) : 0;
+    const char *padding = draw_padding(p);
     const char *tags = text("\"%c\"", 'a' + (int)prng_below(p, 5));
     if (one_in(p, 3))
         tags = text("[%s,1,\"%c\",\"c\"]", tags, 'a' + (int)prng_below(p, 5));
-    return text("{\"id\":%u,\"n\":%" PRIu64 ",\"t\":%s%*s}", ++count, prng_below(p, 5), tags,
-                padding, "");
+    return text("{\"id\":%u,\"n\":%" PRIu64 ",\"t\":%s%s}", ++count, prng_below(p, 5), tags,
+                padding);
 }
 
 uint32_t range_of(const json_t *request)

@@ -224,7 +224,7 @@ static bool draw_lookup(struct client *c, struct call *call)
         if (one_in(p, 2))
             set_string(call->request, bound, draw_bound(p, f));
     }
-    if (one_in(p, 4))
+    if (one_in(p, theme_weight("count") > 0 ? 2 : 4))
         set_flag(call->request, "count", true);
     else
         draw_page(c, call);
@@ -382,7 +382,8 @@ static bool page_fits(const struct sketch *d, struct survey *v, uint32_t keys)
     const struct call *call = d->call;
     uint64_t limit = has(v->lookup, "limit") ? number_of(v->lookup, "limit") : PAGE_ITEMS,
              count = json_array_size(v->items), bytes = 0;
-    bool may_be_short = world.plan.small || truth_sharded() || has(v->lookup, "max_bytes");
+    bool may_be_short =
+        limit_is_small("index_visits_max") || truth_sharded() || has(v->lookup, "max_bytes");
     EACH_IN(item, call->reply, "items")
         bytes += strlen(string_of(item, "key")) + strlen(string_of(item, "value"));
     if (count > limit || (keys & ~v->shown) ||

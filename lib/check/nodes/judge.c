@@ -257,6 +257,18 @@ static bool is_lost_by(const struct commit *grant, uint64_t time)
            last->after->rows[key] != grant->after->rows[key];
 }
 
+/* A retry explains an entry only if an attempt that was sent in time has left its outcome open. */
+static void judge_earlier_attempts(const struct call *call, const struct commit *x)
+{
+    for (size_t i = call->first->number - 1; i < call_count; i++)
+        if (calls[i]->first == call->first && calls[i]->sent_at <= x->known_at &&
+            (calls[i]->ending == CALL_UNKNOWN || call_succeeded(calls[i])))
+            return;
+    violated_at(call->first->ended_at, PROMISE_LINEARIZABILITY, call->keys,
+                "%s; but it was applied at version %" PRIu64 ", before any attempt that admits it",
+                call_shown(call->first), x->version);
+}
+
 static void judge_applied(struct call *call)
 {
     struct trial t = {.call = call, .applies = true};
@@ -277,6 +289,8 @@ static void judge_applied(struct call *call)
     if (call->wait_ms > 0 && call->kind == kind_named("lock") && is_lost_by(x, call->sent_at))
         violated_at(call->ended_at, PROMISE_FENCES, call->keys,
                     "%s; but that lock was lost before this attempt was sent", call_shown(call));
+    if (call != call->first && !t.sketch.shares_commit)
+        judge_earlier_attempts(call, x);
     call->commit = x;
     call->first->any_commit = earlier ? earlier : x;
     if (!t.sketch.shares_commit)
@@ -332,6 +346,27 @@ static bool precedes_restore(const struct call *call)
     return x && x->cluster->restored && !x->after->owned && at > 0 && at < x->floor;
 }
 
+/* A read in slices keeps the version of its first or its last one, which a short history may leave meanwhile. */
+static bool outlasts_history(const struct call *call)
+{
+    bool sliced =
+        call->kind == kind_named("lookup")
+            ? has(call->request, "count") && limit_is_small("index_visits_max")
+            : (has(call->request, "count") || has(call->request, "at_now")) &&
+                  (limit_is_small("read_slice_rows") || limit_is_small("scan_steps_back"));
+    EACH_CLUSTER(c) {
+        long first = last_known(c, earliest_of(call)), last = last_known(c, call->ended_at + 1);
+        uint64_t began = first < 0 ? 0 : c->commits[first]->version;
+        for (long i = last; sliced && !call->past && i > first; i--)
+            if (c->commits[i]->floor > began &&
+                c->commits[i]->floor == number_of(call->reply, "oldest")) {
+                reach("a read in slices outlasts the history");
+                return true;
+            }
+    }
+    return false;
+}
+
 static void judge_answer(struct call *call)
 {
     struct trial t = {.call = call};
@@ -345,7 +380,7 @@ static void judge_answer(struct call *call)
     }
     if (has(call->request, "min_index") && strcmp(error, "wrong_cluster") == 0 && world.losses > 0)
         return; /* a flood waits for a version that the recovery has skipped */
-    if (strcmp(error, "compacted") == 0 && precedes_restore(call))
+    if (strcmp(error, "compacted") == 0 && (precedes_restore(call) || outlasts_history(call)))
         return;
     if (call->previous && *error && (world.losses > 0 || world.plan.layout == LAYOUT_MIRROR))
         return; /* a cursor is valid only in its own history */

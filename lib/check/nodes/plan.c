@@ -51,6 +51,7 @@ static void make_quiet(struct plan *plan)
                           .duration = 30 * OS_S,
                           .keys = ALL_KEYS,
                           .value_bytes = 100,
+                          .large_odds = 10,
                           .format = STATE_FORMAT_LATEST,
                           .election_ms = 500};
 }
@@ -100,6 +101,14 @@ static unsigned draw_format(struct prng *p, const struct plan *plan)
     return one_in(&chance, 4) ? STATE_FORMAT_4 : STATE_FORMAT_LATEST;
 }
 
+void plan_register(void)
+{
+    themes_register();
+    limits_register();
+    scripted_clients_register();
+    coverage_add("a read in slices outlasts the history", false);
+}
+
 void plan_draw(void)
 {
     static const char *const layouts[LAYOUTS] = {"",          "one cluster",  "a mirror",  "shards",
@@ -110,6 +119,7 @@ void plan_draw(void)
                                        LAYOUT_SHARDS, LAYOUT_SHARDS);
     if (world.setup->layout != LAYOUT_ANY)
         plan->layout = world.setup->layout;
+    theme_draw(plan);
     draw_system(p, &plan->os);
     plan->clusters = plan->layout == LAYOUT_SHARDS   ? (unsigned)between(p, 2, 3)
                      : plan->layout == LAYOUT_MIRROR ? 2
@@ -123,19 +133,19 @@ void plan_draw(void)
     plan->faults = (unsigned)ONE_OF(p, 0, 2, 4, 8, 16);
     plan->acts = (unsigned)(plan->clusters > 1 ? between(p, 2, 12) : ONE_OF(p, 0, 2, 4, 8));
     plan->keys = draw_keys(p);
-    plan->value_bytes = (uint32_t)ONE_OF(p, 100, 100, 5000, 60000);
+    plan->value_bytes = (uint32_t)ONE_OF(p, 100, 400, 800, 5000, 60000);
+    plan->large_odds = plan->value_bytes <= 5000 && one_in(p, 2) ? 2 : 10;
     plan->format = draw_format(p, plan);
     plan->election_ms = ONE_OF(p, 300, 500, 500, 1000);
-    plan->small = !one_in(p, 3);
     plan->unbounded = one_in(p, 4);
     plan->injects = one_in(p, 3);
     plan->audit = one_in(p, 6);
+    theme_apply(plan);
     if (!rights_plan(p, plan) && one_in(p, 12))
         plan->memory_limit = MEMORY_LIMIT_BYTES;
     plan->restore_at = plan->clusters > 1 && one_in(p, 3)
                            ? (unsigned)between(p, 0, plan->layout == LAYOUT_SHARDS ? 2 : 0)
                            : UINT_MAX;
-    plan->slow_watches = one_in(p, 4);
     struct prng read_mode = random_stream("read mode", 0);
     plan->reads_stale = plan->clusters == 1 && one_in(&read_mode, 6);
     if (plan->layout == LAYOUT_QUIET)
@@ -144,14 +154,16 @@ void plan_draw(void)
         make_conversion(p, plan);
     if (plan->layout == LAYOUT_SPACE)
         make_space(p, plan);
-    tell("plan", "%s: %u x %u nodes, format %u%s%s%s%s, %u clients, %u watchers, %" PRIu64 " s",
+    limits_draw(plan);
+    tell("plan", "%s: %u x %u nodes, format %u%s%s%s, %u clients, %u watchers, %" PRIu64 " s",
          layouts[plan->layout], plan->clusters, plan->members, plan->format,
          plan->auth  ? plan->tls ? ", TLS and users" : ", users"
          : plan->tls ? ", TLS"
                      : "",
-         plan->memory_limit > 0 ? ", little memory" : "", plan->small ? ", small limits" : "",
+         plan->memory_limit > 0 ? ", little memory" : "",
          plan->reads_stale ? ", stale reads by default" : "", plan->clients, plan->watchers,
          plan->duration / OS_S);
+    theme_tell();
 }
 
 bool plan_has_model(void)

@@ -66,5 +66,7 @@ int key_among(struct prng *p, uint32_t keys)
 unsigned weight_of(const char *choice, unsigned usual)
 {
     struct prng p = random_stream(choice, 0);
+    if (theme_weight(choice) > 0)
+        return theme_weight(choice);
     return usual * (unsigned)ONE_OF(&p, 0, 0, 0, 1, 1, 1, 2, 3, 8);
 }

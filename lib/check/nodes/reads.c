@@ -12,7 +12,7 @@ enum { PAGES_MAX = 12, PAGE_ITEMS = 1000 };
 static void draw_past(struct client *c, struct call *call, int key)
 {
     uint64_t version = draw_version(&c->prng, key);
-    if (version > 1 && one_in(&c->prng, 4))
+    if (version > 1 && one_in(&c->prng, theme_weight("get at a time") > 0 ? 2 : 4))
         set_number(call->request, "at", version - prng_below(&c->prng, 2));
     else if (one_in(&c->prng, 8))
         set_flag(call->request, "at_now", true);
@@ -374,6 +374,12 @@ static json_t *model_scan(struct sketch *d)
         return reply;
     if (has(scan, "digest"))
         return model_digest(d, keys);
+    /* A page of the past ends after a number of slices, however few keys they had. */
+    uint64_t items = json_array_size(json_object_get(d->reply, "items"));
+    if ((d->call->past || has(scan, "at_now")) && has(d->reply, "next") && items < limit &&
+        limit_is_small("page_slices") &&
+        (limit_is_small("read_slice_rows") || limit_is_small("scan_steps_back")))
+        limit = items;
     reply = model_page(d, scan, keys, limit);
     /* An earlier page may have passed the rest of its shard, so this one may begin at a border. */
     for (int i = BORDER_KEYS;

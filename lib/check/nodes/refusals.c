@@ -24,7 +24,8 @@ bool error_passes(const char *error)
            (plan->layout == LAYOUT_SHARDS &&
             is_one_of(error, " wrong_shard cross_shard moving ")) ||
            (strcmp(error, "session_unknown") == 0 &&
-            (plan->small || plan->layout == LAYOUT_SHARDS || world.losses > 0));
+            (limit_is_small("sessions_max") || limit_is_small("session_ttl_ms") ||
+             plan->layout == LAYOUT_SHARDS || world.losses > 0));
 }
 
 bool disk_was_full(void)
@@ -108,7 +109,9 @@ static bool was_disturbed(const struct call *call)
 static bool may_be_overloaded(const struct call *call)
 {
     const struct plan *plan = &world.plan;
-    return plan->small || plan->memory_limit > 0 || plan->auth || was_disturbed(call);
+    return limit_is_small("pending_writes_max") || limit_is_small("pending_reads_max") ||
+           limit_is_small("raft.uncommitted_max") || plan->memory_limit > 0 || plan->auth ||
+           was_disturbed(call);
 }
 
 void refusal_needs_cause(const struct call *call)

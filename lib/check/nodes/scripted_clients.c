@@ -8,6 +8,10 @@
 #include "lib/check/nodes/operator_internal.h"
 
 enum { LEAD_MS = 300, HELD_MS = 3000, WAIT_MS = 6000, BURST_MAX = 30 };
+enum { LOOK_MS = 50, LOSS_MS = 100, LOST_REPLIES = 12 };
+
+#define LATE_RETRY        "a retry after a long pause or a change of owner is recognized"
+#define UNKNOWN_ELSEWHERE "a shard reports that the outcome in another one is unknown"
 
 struct scripted_client {
     struct client client;
@@ -62,13 +66,13 @@ void scripted_client_waits(struct prng *p, uint32_t keys)
 
 /* ---- a session ---- */
 
-static void put_in_session(struct client *c, int key)
+static struct call *put_in_session(struct client *c, int key)
 {
     struct call *call = call_new(c, kind_named("put"));
     call->request = put_request(c, key);
     call->keys = KEY(key);
     call->writes = true;
-    call_in_session(c, call);
+    return call_in_session(c, call);
 }
 
 struct scripted_client *scripted_client_begins_session(struct prng *p, int border)
@@ -95,6 +99,144 @@ void scripted_client_continues_session(struct scripted_client *e)
     call_in_session(c, call);
     put_in_session(c, sides[!ahead]);
     stream_close(&c->stream);
+}
+
+/* ---- sessions whose retries come late ---- */
+
+static bool is_running(void)
+{
+    return os_now() < world.began + world.plan.duration;
+}
+
+static struct cluster *owner_of(int key)
+{
+    EACH_CLUSTER(c)
+        if (!c->stopped && !c->superseded && c->commit_count > 0 &&
+            (cluster_latest(c)->after->owned & KEY(key)))
+            return c;
+    return NULL;
+}
+
+/* It changes whenever keys reach a cluster or leave one. */
+static uint64_t ownership(void)
+{
+    uint64_t sum = 0;
+    EACH_KEY(k, ALL_KEYS)
+        sum = sum * 31 + (owner_of(k) ? owner_of(k)->number + 1 : 0);
+    return sum;
+}
+
+static void retry_late(struct client *c, const struct call *before)
+{
+    c->node = NULL;
+    struct call *call = call_new(c, before->kind);
+    call->request = before->request;
+    call->keys = before->keys;
+    call->writes = true;
+    call->first = before->first;
+    call->protocol = before->protocol;
+    call_attempt(c, call);
+    if (flag_of(call->reply, "replayed"))
+        reach(LATE_RETRY);
+    if (!call_succeeded(call))
+        c->session = NULL;
+}
+
+/* Each move copies all sessions, so from the second one on, both sides have this one, in different states. In a single
+ * cluster, the pause leaves time for a flush and a restart, or for a snapshot. */
+static void keep_session(void *scripted)
+{
+    struct scripted_client *e = scripted;
+    struct client *c = &e->client;
+    while (is_running()) {
+        const struct call *write = put_in_session(c, e->key);
+        uint64_t owners = ownership(), until = os_now() + between(&c->prng, 1, 4) * OS_S;
+        while (is_running() && ownership() == owners && (os_now() < until || truth_sharded()))
+            os_sleep(LOOK_MS * OS_MS);
+        for (until = os_now() + OS_S;
+             os_now() < until && (!owner_of(e->key) || owner_of(e->key)->moving);)
+            os_sleep(LOOK_MS * OS_MS);
+        if (call_succeeded(write) && has(write->request, "client"))
+            retry_late(c, write);
+    }
+    stream_close(&c->stream);
+    thread_ends();
+}
+
+/* ---- writes whose replies are lost on their way to another shard ---- */
+
+static struct node *node_outside(struct prng *p, const struct cluster *owner)
+{
+    struct node *chosen = NULL;
+    unsigned count = 0;
+    EACH_NODE(n)
+        if (n->cluster != owner && n->cluster->in_store && n->member && !n->retired &&
+            one_in(p, ++count))
+            chosen = n;
+    return chosen;
+}
+
+static void write_through_shards(void *scripted)
+{
+    static const char *const kinds[] = {"put",   "put",          "add",      "txn",
+                                        "batch", "range delete", "etcd put", "index creation"};
+    struct client *c = &((struct scripted_client *)scripted)->client;
+    struct prng *p = &c->prng;
+    for (; is_running(); os_sleep(between(p, 0, world.plan.duration / LOST_REPLIES * 2))) {
+        struct call *call = call_new(c, kind_named(kinds[prng_below(p, COUNT(kinds))]));
+        if (!truth_sharded() || !call->kind->draw(c, call) || !call->writes)
+            continue;
+        const struct cluster *owner = owner_of(__builtin_ctz(call->keys));
+        if (!owner || !(call->node = node_outside(p, owner)))
+            continue;
+        EACH_NODE(n)
+            if (n->cluster == owner && n->loses_replies_until < os_now() + LOSS_MS * OS_MS)
+                n->loses_replies_until = os_now() + LOSS_MS * OS_MS;
+        tell("fault", "cluster %c loses replies for %d ms", owner->name, LOSS_MS);
+        world.result->faults++;
+        if (call->kind->sessions && one_in(p, 3)) {
+            call->timeout_ms = ONE_OF(p, 20, 100, 1000);
+            call_in_session(c, call);
+        } else {
+            call_attempt(c, call);
+        }
+        if (call->reply && call->ending == CALL_UNKNOWN)
+            reach(UNKNOWN_ELSEWHERE);
+    }
+    stream_close(&c->stream);
+    thread_ends();
+}
+
+/* ---- the scripts that last for the whole time with faults ---- */
+
+void scripted_clients_register(void)
+{
+    coverage_add(LATE_RETRY, true);
+    coverage_add(UNKNOWN_ELSEWHERE, true);
+}
+
+static void start_script(unsigned number, unsigned odds, void (*script)(void *), int key)
+{
+    struct prng p = random_stream("script", number);
+    if (!one_in(&p, odds) || !item_runs(ITEM_SCRIPTS + number))
+        return;
+    struct scripted_client *e = scripted_client_new(&p, key);
+    e->client.item = ITEM_SCRIPTS + number;
+    world.busy++;
+    os_thread(script, e);
+}
+
+void scripted_clients_start(void)
+{
+    const struct plan *plan = &world.plan;
+    unsigned number = 0;
+    if (plan->layout == LAYOUT_QUIET)
+        return;
+    for (int key = 0; key < KEYS; key += BORDER_KEYS)
+        start_script(number++, plan->layout == LAYOUT_SHARDS && !plan->tls ? 2 : 8, keep_session,
+                     key);
+    if (plan->layout == LAYOUT_SHARDS && plan->faults > 0)
+        start_script(number, 2, write_through_shards, 0);
 }
 
 /* ---- writes that are forwarded when their leader fails ---- */

@@ -41,6 +41,7 @@ enum {
     ITEM_ACTS = 100,
     ITEM_WATCHERS = 200,
     ITEM_FLOODS = 300,
+    ITEM_SCRIPTS = 350,
     ITEM_REQUESTS = 400,
 };
 _Static_assert(ITEM_REQUESTS + CLIENTS_MAX * REQUESTS_MAX <= NODES_ITEMS, "each item has a number");
@@ -56,7 +57,9 @@ struct plan {
     unsigned requests;    /* of each client */
     uint64_t duration;    /* of the time with faults */
     uint32_t keys;        /* those that clients use */
-    uint32_t value_bytes; /* of a rare large value */
+    uint32_t value_bytes; /* of a large value */
+    unsigned large_odds;  /* one in so many values is large */
+    const struct theme *theme; /* the feature on which the run concentrates; may be NULL */
     unsigned format;
     uint64_t election_ms;
     uint64_t memory_limit; /* 0: the node's default */
@@ -64,11 +67,12 @@ struct plan {
     bool etcd;             /* the nodes are raftkv-etcd */
     bool mirrors;          /* the second cluster is a standby, not a shard */
     bool tls, auth, audit;
+    bool certificates; /* the nodes have --tls-client-ca, so each client presents a certificate */
     bool unbounded;    /* ranges may lack an end, so no key is written beyond those of the model */
     bool injects;      /* the nodes have --enable-faults */
     bool reads_stale;  /* the nodes have --read-mode=stale, so each read names its consistency */
     bool slow_watches; /* the nodes read only a few events at a time */
-    bool small;        /* the limits of the state machine and the replica are small */
+    bool small;        /* an entry may pass or delete only a few rows */
 };
 
 /* ---- clusters and nodes ---- */
@@ -150,13 +154,23 @@ bool one_in(struct prng *p, unsigned odds);
 #define ONE_OF(p, ...)                                                                             \
     ((const uint64_t[]){__VA_ARGS__})[prng_below(p, COUNT(((const uint64_t[]){__VA_ARGS__})))]
 int key_among(struct prng *p, uint32_t keys); /* there must be one */
-/* Returns the weight of a choice in this seed: 0 in a third of them, and otherwise up to eight times the usual. */
+/* Returns the weight of a choice in this seed: 0 in a third of them, and otherwise up to eight times the usual. It is
+ * much higher if the theme favours the choice. */
 unsigned weight_of(const char *choice, unsigned usual);
 
 /* ---- plan.c ---- */
+void plan_register(void);
 void plan_draw(void);
 bool plan_has_model(void); /* otherwise no commits are recorded, and the layout has its own judge */
 bool item_runs(unsigned number); /* also records that the run has this item */
+
+/* ---- themes.c ---- */
+void themes_register(void);
+void theme_draw(struct plan *plan);  /* it may choose the layout */
+void theme_apply(struct plan *plan); /* after the independent draws */
+void theme_tell(void);
+unsigned theme_weight(
+    const char *choice); /* of a call, an act, a fault or a limit; 0 unless it is favoured */
 
 /* ---- timeline.c ---- */
 void timeline_start(void);
@@ -188,10 +202,6 @@ void changes_judge(void);
 bool disk_was_full(void);
 bool majority_lacked_space(void); /* only then may a cluster give up its history */
 
-/* ---- limits.c ---- */
-void limits_choose(void);
-unsigned limits_range_rows(void); /* the most keys that one range delete removes */
-
 /* ---- command_lines.c ---- */
 enum { ARGUMENTS_MAX = 64 };
 struct arguments {
@@ -199,7 +209,16 @@ struct arguments {
     size_t count;
 };
 
+void arguments_add(struct arguments *a, const char *argument); /* NULL adds nothing */
 struct arguments node_command_line(const struct node *n);
+
+/* ---- limits.c ---- */
+void limits_register(void);
+void limits_draw(struct plan *plan);
+void limits_choose(void); /* puts them into effect, before the first node starts */
+void limits_add_options(struct arguments *a, struct prng *p);
+bool limit_is_small(const char *name); /* at some node; the name is that of a row of the table */
+unsigned limits_range_rows(void);      /* the most keys that one range delete removes */
 
 /* ---- fleet.c ---- */
 struct cluster *cluster_new(void);
@@ -240,6 +259,13 @@ bool rights_plan(struct prng *p, struct plan *plan); /* returns whether it has a
 /* ---- floods.c ---- */
 void floods_register(void);
 void floods_start(void);
+
+/* ---- scripted_clients.c ---- */
+void scripted_clients_register(void);
+void scripted_clients_start(void); /* those that run beside the ordinary clients */
+
+/* ---- read_back.c ---- */
+void read_back(void); /* when all members have caught up */
 
 /* ---- budget.c ---- */
 void budget_watch(void *unused);

@@ -410,8 +410,13 @@ static json_t *model_delete_range(struct sketch *d)
     } else {
         keys = range;
     }
+    /* The rows of indexes can end it at any key. */
+    bool indexed = limit_is_small("index_rows_step") && changed &&
+                   json_array_size(d->state->facts->indexes) > 0;
+    unsigned most = indexed ? (unsigned)__builtin_popcount(changed) : KEYS;
+    most = most < limits_range_rows() ? most : limits_range_rows();
     EACH_KEY(k, keys)
-        if (sketch_get(d, k) && found++ < limits_range_rows())
+        if (sketch_get(d, k) && found++ < most)
             deleted += sketch_delete(d, k);
     reply = json_pack("{s:I,s:I}", "deleted", (json_int_t)deleted, "version",
                       (json_int_t)d->commit->version);
