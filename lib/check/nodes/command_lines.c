@@ -24,7 +24,8 @@ static struct arguments etcd_arguments(const struct node *n)
     arguments_add(&a, text("--heartbeat-interval=%" PRIu64, world.plan.election_ms / 5));
     if (world.plan.quota_bytes > 0)
         arguments_add(&a, text("--quota-backend-bytes=%" PRIu64, world.plan.quota_bytes));
-    arguments_add(&a, n->start[0]);
+    for (size_t i = 0; i < COUNT(n->start); i++)
+        arguments_add(&a, n->start[i]);
     return a;
 }
 

@@ -19,7 +19,7 @@ static void draw_system(struct prng *p, struct os_options *o)
     o->socket_bytes = (uint32_t)ONE_OF(p, 16 << 10, 256 << 10, 4 << 20);
     o->split_percent = (uint32_t)ONE_OF(p, 0, 2, 30);
     o->sync_us = (uint32_t)ONE_OF(p, 100, 2000, 20000);
-    o->power_fails = one_in(p, 2);
+    o->power_fails = !one_in(p, 3);
 }
 
 /* Few keys make clients collide, and many fill pages. Each group that is used has its counter and its lock. */
