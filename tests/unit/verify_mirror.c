@@ -162,6 +162,35 @@ static void test_damage(void)
     find_damage(cases, sizeof(cases) / sizeof(cases[0]));
 }
 
+/* ---- false alarms ---- */
+
+/* The keys are short and alike, and so are their versions. The copy ends as a conversion of etcd's data does. */
+static void test_conversion(void)
+{
+    const struct slice urls = slice_str("http://partner.example");
+    struct found f;
+    release_sites();
+    east = (struct site){.id = east.id};
+    west = (struct site){.id = west.id};
+    begin(&east);
+    begin(&west);
+    append(&west, store_upgrade_entry(west.rig.index + 1, 1, STATE_FORMAT_4));
+    for (unsigned i = 0; i < 200; i++) {
+        char key[] = {'a', '/', (char)('0' + i * 7 % 64), '\0'};
+        command(&east, make_put(key, key));
+    }
+    take(&west, (struct mirror_step){.kind = MIRROR_FOLLOW, .partner = east.id, .urls = urls});
+    take(&east, (struct mirror_step){.kind = MIRROR_OFFER, .partner = west.id, .urls = urls});
+    catch_up(&east, &west);
+    command(&west,
+            (struct command){.op = COMMAND_STAGE,
+                             .stage = STAGE_OPEN,
+                             .mirror_revision = state_header(west.rig.state)->mirror_revision});
+    find_data_of(make(&west, west.rig.index, 0), &f);
+    found_sound(&f, "a cluster that has opened after a conversion");
+    found_release(&f);
+}
+
 /* ---- restores ---- */
 
 static void test_restore(const struct site *s, const char *name)
@@ -230,6 +259,7 @@ int main(void)
     test_restore(&west, "promoted");
     test_restore(&east, "deposed");
     test_incomplete_copy();
+    test_conversion();
     release_sites();
     return done();
 }

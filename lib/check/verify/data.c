@@ -116,16 +116,19 @@ static void session_seen(void *self, const struct session *s)
 }
 
 /* Returns the version after which each row was written by the entry at version - shift. The header of
- * a shard does not say where its shift last rose, but the log shows the last entry that can have raised it. */
+ * a shard or a converted cluster does not say where its shift last rose, but the log shows the last entry that
+ * can have raised it. */
 static kv_version own_after(const struct rows_look *l)
 {
     const struct kv_facts *f = &l->state->facts;
-    if (f->header.shard_revision == 0)
-        return mirror_own_after(&f->header);
     const struct data_line *last = data_line_at(l->d, f->applied);
+    bool is_shard = f->header.shard_revision > 0;
+    kv_version known =
+        is_shard ? f->header.imported_sessions_version : mirror_own_after(&f->header);
+    if (!is_shard && !(last && last->shifted > 0))
+        return known;
     kv_version shifted = (last ? last->shifted : f->applied) + f->header.shift;
-    return shifted > f->header.imported_sessions_version ? shifted
-                                                         : f->header.imported_sessions_version;
+    return shifted > known ? shifted : known;
 }
 
 /* Returns whether the log contradicts the row, and then says how. */

@@ -23,8 +23,8 @@ struct data_line {
     uint32_t imported_sessions;
     bool drops_sessions; /* it may remove sessions without naming them */
     bool is_command;
-    /* The last entry up to this one that is a step of a shard and may have raised the shift or
-     * imported rows; 0 if the log has none. */
+    /* The last entry up to this one that is a step of a shard or ends a conversion, and may have raised
+     * the shift or imported rows; 0 if the log has none. */
     raft_index shifted;
 };
 

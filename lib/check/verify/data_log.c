@@ -86,9 +86,11 @@ bool data_line_writes(const struct data_directory *d, const struct data_line *li
     return false;
 }
 
+/* The version cannot serve as the seed, because short keys that are alike collide under seeds that are alike. */
 static struct data_item import_of(const struct row *row)
 {
-    return (struct data_item){.name = hash64(row->key.data, row->key.len, row->version),
+    const uint64_t name[] = {data_key_name(row->key), row->version};
+    return (struct data_item){.name = hash64(name, sizeof(name), 0),
                               .content = put_hash(row->key, row->value, row->timestamp_ms)};
 }
 
@@ -239,7 +241,7 @@ static void command_note(struct data_directory *d, struct data_line *line, const
     case COMMAND_MIRROR: mirror_note(d, line, c->mirror); return;
     case COMMAND_TICK: line->deletes = DATA_DELETES_LEASED; return;
     case COMMAND_SHARD: shard_note(d, line, c->shard); return;
-    case COMMAND_STAGE:
+    case COMMAND_STAGE: line->shifted = d->shifted = index_of(d, line); return;
     case COMMAND_PREFER:
     case COMMAND_INDEX_STEP:
     case COMMAND_UPGRADE: return;
