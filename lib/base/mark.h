@@ -118,10 +118,9 @@ enum mark {
 
 extern uint64_t mark_counts[MARKS];
 
-#define MARK(id)                                                                                   \
-    __atomic_store_n(&mark_counts[MARK_##id],                                                      \
-                     __atomic_load_n(&mark_counts[MARK_##id], __ATOMIC_RELAXED) + 1,               \
-                     __ATOMIC_RELAXED)
+/* This is a function, so that the simulator of whole nodes can aim a fault at the moment of its call. */
+void mark_reach(enum mark mark);
+#define MARK(id) mark_reach(MARK_##id)
 
 const char *mark_sentence(enum mark mark);
 

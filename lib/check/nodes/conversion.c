@@ -44,7 +44,7 @@ void conversion_logged(struct node *n, const char *line)
     for (size_t i = 0; i < COUNT(logged); i++) {
         if (strstr(line, logged[i].event)) {
             reach(logged[i].situation);
-            truth_step(n);
+            truth_step(n, AIM_CONVERSION);
         }
     }
 }
@@ -58,7 +58,7 @@ void conversion_applied(struct node *n, const struct state_header *after)
         reach("conversion: another leader continues the copy");
     revision = after->mirror_revision;
     copier = revision > 1 ? n : NULL; /* the first step only chooses the log */
-    truth_step(n);
+    truth_step(n, AIM_CONVERSION);
 }
 
 static void lose_member(void *unused)
@@ -165,8 +165,7 @@ static void client_thread(void *item)
 
 static void prepare_directory(struct node *n, unsigned member)
 {
-    etcd_logs_write(member, text("%s.etcd", n->host->name));
-    node_link_directory(n);
+    etcd_logs_write(member, n->host->directory);
     if (!etcd_logs_outcome(member, 0).allowed) {
         reach("conversion: a log lacks acknowledged writes");
         candidates &= ~(UINT32_C(1) << member);

@@ -5,6 +5,7 @@
 #include "lib/base/check.h"
 #include "lib/base/mark.h"
 #include "lib/check/nodes/conversion_internal.h"
+#include "lib/check/nodes/faults_internal.h"
 #include "lib/check/nodes/space_internal.h"
 #include "lib/check/os/interpose.h"
 #include "lib/server/server.h"
@@ -38,6 +39,8 @@ void coverage_init(void)
 {
     numbers = json_object();
     faults_register();
+    aims_register();
+    directories_register();
     floods_register();
     operator_register();
     clients_register();

@@ -1,10 +1,12 @@
 /* The faults of machines and networks. Each ends by itself, so that progress can be required afterwards. */
 #include "lib/check/nodes/operator_internal.h"
 
-enum { STEP_ODDS = 5, SILENT_TIMEOUTS = 4 };
+enum { SILENT_TIMEOUTS = 4 };
+/* The last items are power losses that wait for the renames of one situation each. */
+enum { ITEM_RENAMES = ITEM_FAULTS + FAULTS_MAX - AIMS_WITH_RENAME, RENAME_LOSSES = 3 };
 /* A leader counts on the space of a member until that has been silent for 20 election timeouts. */
 enum { LASTING_TIMEOUTS = 15, RETURN_TIMEOUTS = 3 };
-enum { DEPOSING_KINDS = 3 }; /* the first rows of `kinds` */
+enum { DEPOSING_KINDS = 3 }; /* the first rows of `kinds`, which the power loss follows */
 
 struct fault {
     struct prng prng;
@@ -35,9 +37,10 @@ static void crash_all(struct fault *f)
 
 static void lose_power(struct fault *f)
 {
-    if (!node_runs(f->node))
+    if (!f->node->process)
         return;
-    f->node->restart_at = f->until;
+    if (node_runs(f->node))
+        f->node->restart_at = f->until;
     node_disturb(f->node, f->until);
     os_power_loss(f->node->process, f->until);
 }
@@ -53,6 +56,14 @@ static void all_lose_power(struct fault *f)
 static void stop(struct fault *f)
 {
     node_stop(f->node, f->until);
+}
+
+static void shut_down(struct fault *f)
+{
+    struct os_process *process = f->node->process;
+    stop(f);
+    if (os_wait(process, f->until) == OS_RUNNING || f->node->process == process)
+        lose_power(f);
 }
 
 static void pause_node(struct fault *f)
@@ -151,10 +162,11 @@ static const struct fault_kind {
     {"crash", 4, crash, false},
     {"pause", 4, pause_node, false},
     {"isolation", 4, isolate, false},
-    {"crash of the whole cluster", 1, crash_all, false},
     {"power loss", 3, lose_power, true},
+    {"crash of the whole cluster", 1, crash_all, false},
     {"power loss of the whole cluster", 1, all_lose_power, true},
     {"orderly stop", 3, stop, false},
+    {"power loss after a stop", 1, shut_down, true},
     {"cut of some links", 3, cut_some, false},
     {"cut between clusters", 2, cut_site, false},
     {"reset of connections", 4, reset, false},
@@ -219,52 +231,58 @@ static struct node *draw_victim(struct prng *p)
                : victim;
 }
 
-/* The steps of a move, a switch or a membership change take milliseconds, so chance alone would rarely interrupt
- * them. This waits for one, and returns the leader of its cluster or of the partner. */
-static struct node *lie_in_wait(struct prng *p, uint64_t until)
+static void begin(struct fault *f, const struct fault_kind *kind, uint64_t duration, unsigned item)
 {
-    struct node *victim;
-    while ((victim = truth_await_step(until)) != NULL && !one_in(p, STEP_ODDS))
-        continue;
-    if (!victim)
-        return NULL;
-    const struct cluster *own = victim->cluster;
-    EACH_CLUSTER(c)
-        if (c != own && !c->stopped && (c->moving || c->role != 0) && one_in(p, 2))
-            victim = c->first_to_apply;
-    os_sleep(prng_below(p, ONE_OF(p, 1, 1, 1000, 20000)));
-    return victim;
+    if (!f->node || !node_runs(f->node))
+        return;
+    f->until = os_now() + duration;
+    tell("fault", "%s at %s for %" PRIu64 " ms (item %u)", kind->name, f->node->host->name,
+         duration / OS_MS, item);
+    reach(text("fault: %s", kind->name));
+    world.result->faults++;
+    kind->begin(f);
+    if (kind->begin != fill_disk)
+        note_outage(f->until);
+    os_sleep_until(f->until);
 }
 
-static void strike(void *item)
+static void strike(struct fault *f, unsigned item)
 {
     const struct plan *plan = &world.plan;
-    unsigned number = *(const unsigned *)item;
-    struct fault f = {.prng = random_stream("fault", number)};
-    struct prng *p = &f.prng;
+    struct prng *p = &f->prng;
     const struct fault_kind *kind = draw_kind(p);
     uint64_t longest_ms = ONE_OF(p, 100, 1000, 3000, 7000),
              duration = between(p, 1, longest_ms * OS_MS);
-    bool waits = plan->acts > 0 &&
-                 one_in(p, plan->clusters > 1 || plan->layout == LAYOUT_CONVERSION ? 2 : 4);
-    if (waits && one_in(p, 2)) { /* another leader must continue the step */
-        kind = &kinds[prng_below(p, DEPOSING_KINDS)];
+    bool converts = plan->layout == LAYOUT_CONVERSION,
+         aimed = one_in(p, plan->clusters > 1 || converts ? 2 : 3);
+    if (aimed && one_in(p, 2)) { /* another leader must continue the step */
+        kind = &kinds[prng_below(p, DEPOSING_KINDS + plan->os.power_fails)];
         duration += 2 * plan->election_ms * OS_MS;
     }
     uint64_t delay = prng_below(p, plan->duration);
-    os_sleep(waits && plan->layout == LAYOUT_CONVERSION ? 0 : delay);
-    f.node = waits ? lie_in_wait(p, world.began + plan->duration) : draw_victim(p);
-    if (f.node && node_runs(f.node)) {
-        f.until = os_now() + duration;
-        tell("fault", "%s at %s for %" PRIu64 " ms (item %u)", kind->name, f.node->host->name,
-             duration / OS_MS, number);
-        reach(text("fault: %s", kind->name));
-        world.result->faults++;
-        kind->begin(&f);
-        if (kind->begin != fill_disk)
-            note_outage(f.until);
-        os_sleep_until(f.until);
+    os_sleep(aimed && converts ? 0 : delay);
+    f->node = aimed ? aims_await_any(p, world.began + plan->duration) : draw_victim(p);
+    begin(f, kind, duration, item);
+}
+
+/* A missing sync of a directory does harm only for a few syncs, so these losses are short and are repeated. */
+static void strike_renames(struct fault *f, unsigned item)
+{
+    for (int i = 0; i < RENAME_LOSSES; i++) {
+        f->node = aims_await_rename(&f->prng, (enum aim)(item - ITEM_RENAMES),
+                                    world.began + world.plan.duration);
+        begin(f, &kinds[DEPOSING_KINDS], between(&f->prng, 1, 100 * OS_MS), item);
     }
+}
+
+static void run_item(void *argument)
+{
+    unsigned item = *(const unsigned *)argument;
+    struct fault f = {.prng = random_stream("fault", item)};
+    if (item < ITEM_RENAMES)
+        strike(&f, item);
+    else
+        strike_renames(&f, item);
     pending--;
     os_notify(&pending);
 }
@@ -272,11 +290,15 @@ static void strike(void *item)
 void faults_run(void *unused)
 {
     static unsigned items[FAULTS_MAX];
+    const struct plan *plan = &world.plan;
     (void)unused;
-    for (unsigned i = 0; i < world.plan.faults; i++) {
-        if (item_runs(items[i] = ITEM_FAULTS + i)) {
+    for (unsigned i = 0; i < FAULTS_MAX; i++) {
+        items[i] = ITEM_FAULTS + i;
+        bool planned =
+            items[i] < ITEM_RENAMES ? i < plan->faults : plan->faults > 0 && plan->os.power_fails;
+        if (planned && item_runs(items[i])) {
             pending++;
-            os_thread(strike, &items[i]);
+            os_thread(run_item, &items[i]);
         }
     }
     while (pending > 0)

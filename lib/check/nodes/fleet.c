@@ -2,12 +2,11 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "lib/base/check.h"
 #include "lib/base/program.h"
 #include "lib/check/nodes/conversion_internal.h"
+#include "lib/check/nodes/faults_internal.h"
 
 enum { RESTART_US = 500000, DRIFT_PPM = 4000 };
 
@@ -125,6 +124,8 @@ struct node *node_prepare(struct cluster *c)
     struct prng p = random_stream("host", world.node_count);
     n->cluster = c;
     n->host = os_host_new(text("%c%u", c->name, ordinal));
+    if (world.plan.etcd)
+        n->host->directory = text("%s.etcd", n->host->name);
     n->host->rate_ppm = (int32_t)between(&p, 0, 2 * DRIFT_PPM) - DRIFT_PPM;
     n->host->wall_shift_ms = (int64_t)between(&p, 0, WALL_SHIFT_MS);
     snprintf(n->url, sizeof(n->url), "http%s://10.0.0.%u:%d", world.plan.tls ? "s" : "",
@@ -132,13 +133,9 @@ struct node *node_prepare(struct cluster *c)
     return n;
 }
 
-/* The simulated disk knows only the files in the host's own directory, so that becomes RaftKV's. */
-void node_link_directory(const struct node *n)
+const char *node_directory(const struct node *n)
 {
-    const char *name = n->host->name;
-    mkdir(text("%s.etcd", name), 0700); /* etcd may have left it */
-    ASSERT(mkdir(name, 0700) == 0);
-    ASSERT(symlink(text("../%s", name), text("%s.etcd/raftkv", name)) == 0);
+    return world.plan.etcd ? text("%s/raftkv", n->host->directory) : n->host->directory;
 }
 
 void node_start(struct node *n)
@@ -222,8 +219,6 @@ struct cluster *cluster_found(unsigned members)
     }
     for (struct node *n = first; n < first + members; n++) {
         n->start[0] = list;
-        if (world.plan.etcd)
-            node_link_directory(n);
         node_start(n);
     }
     return c;

@@ -1,4 +1,7 @@
-/* The states through which the Raft core of each node has passed, with which its reports are compared. */
+/*
+ * The states through which the Raft core of each node has passed, with which its reports are compared. A
+ * node must also keep what it has promised: it votes once in a term, and starts again with all that was durable.
+ */
 #include <string.h>
 
 #include "lib/base/mem.h"
@@ -16,6 +19,8 @@ static struct {
     struct moment *moments;
     size_t count;
     uint64_t applied;
+    raft_id id;
+    struct raft_message vote; /* the last one that it has granted */
 } cores[NODES_MAX];
 
 static void note(const struct raft *r)
@@ -48,15 +53,49 @@ static void note(const struct raft *r)
     core->moments[core->count++] = now;
 }
 
+/* The installation of a snapshot may drop entries before the core learns of it. */
+static void check_start(const struct node *n, const struct raft_start *start)
+{
+    const __typeof__(*cores) *core = &cores[n - world.nodes];
+    const uint64_t *last = core->moments[core->count - 1].fields;
+    if (start->last_index < last[CORE_DURABLE] && start->snapshot.index <= last[CORE_SNAPSHOT])
+        violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
+                 "%s starts with a log that ends at entry %" PRIu64 ", although entry %" PRIu64
+                 " was durable",
+                 n->host->name, start->last_index, last[CORE_DURABLE]);
+    if (start->hard.term < core->vote.term ||
+        (start->hard.term == core->vote.term && core->vote.to && start->hard.vote != core->vote.to))
+        violated(PROMISE_LINEARIZABILITY, ALL_KEYS, "%s has forgotten its vote of term %" PRIu64,
+                 n->host->name, core->vote.term);
+}
+
+/* A conversion that begins again founds another cluster with the same ids. */
 WRAP(int, raft_init, struct raft *r, const struct raft_options *options,
      const struct raft_start *start)
 {
+    const struct node *n = node_current();
     int code = real_raft_init(r, options, start);
-    if (code == 0 && node_current()) {
-        cores[node_current() - world.nodes].applied = start->commit;
-        note(r);
-    }
-    return code;
+    if (code != 0 || !n)
+        return code;
+    __typeof__(*cores) *core = &cores[n - world.nodes];
+    if (core->id == options->id && !(start->fresh && world.plan.layout == LAYOUT_CONVERSION))
+        check_start(n, start);
+    else
+        core->vote = (struct raft_message){0};
+    core->id = options->id;
+    core->applied = start->commit;
+    note(r);
+    return 0;
+}
+
+static void note_vote(const struct node *n, const struct raft_message *m)
+{
+    struct raft_message *last = &cores[n - world.nodes].vote;
+    if (m->term < last->term || (m->term == last->term && m->to != last->to))
+        violated(PROMISE_LINEARIZABILITY, ALL_KEYS, "%s votes twice in term %" PRIu64,
+                 n->host->name, m->term);
+    *last = *m;
+    aims_pass(AIM_VOTE);
 }
 
 WRAP(void, replica_applied, struct replica *replica, const struct replica_applied_entry *results,
@@ -70,7 +109,15 @@ WRAP(void, replica_applied, struct replica *replica, const struct replica_applie
 WRAP(int, raft_step, struct raft *r, const struct raft_event *event, struct raft_update *update)
 {
     int code = real_raft_step(r, event, update);
+    const struct node *n = node_current();
     note(r);
+    for (uint32_t i = 0; code == 0 && n && i < update->message_count; i++) {
+        const struct raft_message *m = &update->messages[i];
+        if (m->type == RAFT_VOTE_REPLY && m->granted)
+            note_vote(n, m);
+        if (m->type == RAFT_TIMEOUT_NOW || m->type == RAFT_TIMEOUT_NOW_REPLY)
+            aims_pass(AIM_TRANSFER);
+    }
     return code;
 }
 

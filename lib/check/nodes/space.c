@@ -137,7 +137,7 @@ static bool fill(void)
         space_delete_nothing();
         os_sleep(SETTLE_S * OS_S);
         EACH_SHORT_NODE(n)
-        if (access(text("%s/raftkv.ballast", n->host->name), F_OK) != 0)
+        if (access(text("%s/raftkv.ballast", node_directory(n)), F_OK) != 0)
             reach("space: a foreign file takes the space of the ballast");
     }
     limit_disks(shortage.left);

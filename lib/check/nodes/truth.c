@@ -83,8 +83,9 @@ bool truth_sharded(void)
     return sharded;
 }
 
-void truth_step(struct node *n)
+void truth_step(struct node *n, enum aim aim)
 {
+    aims_pass(aim);
     stepped = n;
     os_notify_supervisor(&stepped);
 }
@@ -327,9 +328,10 @@ static void record(struct node *n, struct state *s, const struct entry *e, uint6
     if (x->changed ? tells_detail(x->changed) : world.setup->telling == TELL_ALL)
         tell(n->host->name, "applies entry %" PRIu64 " as version %" PRIu64 "%s", x->index,
              x->version, effect_shown(x));
-    if (c->role != role || c->move_state != move_state || (e && e->kind == RAFT_CONFIGURATION)) {
-        truth_step(n);
-    }
+    if (c->role != role || c->move_state != move_state)
+        truth_step(n, AIM_KEYS);
+    else if (e && e->kind == RAFT_CONFIGURATION)
+        truth_step(n, AIM_MEMBERS);
 }
 
 WRAP(struct state *, state_new, const struct state_options *options, const struct state_base *base,
@@ -357,7 +359,7 @@ WRAP(int, state_apply, struct state *s, struct entry *e, struct apply_result *re
 {
     struct node *n = node_current();
     int code = real_state_apply(s, e, result, err);
-    if (code != 0)
+    if (code != 0 || !n)
         return code;
     if (!plan_has_model()) {
         world.result->commits++;

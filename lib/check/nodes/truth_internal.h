@@ -6,7 +6,7 @@
 #ifndef RAFTKV_NODES_TRUTH_INTERNAL_H
 #define RAFTKV_NODES_TRUTH_INTERNAL_H
 
-#include "lib/check/nodes/world_internal.h"
+#include "lib/check/nodes/faults_internal.h"
 #include "lib/kv/lease/lease.h"
 
 struct call;
@@ -90,7 +90,7 @@ bool truth_expired(const struct change *c); /* it is a delete because a lease ha
 bool truth_sharded(void);
 /* Waits until a node is the first to apply a step of a mirror, a shard or a membership change, and returns it. */
 struct node *truth_await_step(uint64_t until);
-void truth_step(struct node *n); /* ends those waits */
+void truth_step(struct node *n, enum aim aim); /* ends those waits, and those of faults */
 
 /* ---- metadata.c ---- */
 void metadata_read(struct commit *x, struct state *s, struct snapshot *now);

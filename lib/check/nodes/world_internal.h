@@ -225,7 +225,6 @@ struct cluster *cluster_new(void);
 /* Starts a node, with up to three further options. A thread of its own restarts it until it is retired. */
 struct node *node_new(struct cluster *c, const char *first, const char *second, const char *third);
 struct node *node_prepare(struct cluster *c);   /* the same without starting it */
-void node_link_directory(const struct node *n); /* before raftkv-etcd first starts */
 void node_start(struct node *n);
 struct cluster *cluster_found(unsigned members);
 bool node_runs(const struct node *n);

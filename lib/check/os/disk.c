@@ -1,23 +1,21 @@
 /*
  * The disks of hosts. Files are real ones in the host's directory, but no sync reaches the real disk. A sync takes
  * virtual time, and what it would make durable is recorded, so that a power loss can undo the rest.
+ * disk_names.c does the same for the entries of directories.
  */
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
-#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
 #include "lib/base/check.h"
-#include "lib/check/os/os_internal.h"
+#include "lib/check/os/disk_internal.h"
 
-enum { SECTOR_BYTES = 512, NAMES_MAX = 64 };
+enum { SECTOR_BYTES = 512, CROWDED_FILES = 32 };
 
 /* The bytes that a write or truncation has replaced. */
 struct undo {
@@ -36,49 +34,14 @@ struct dirty {
     SLIST_HEAD(, undo) undos; /* newest first */
 };
 
-struct listing {
-    size_t count;
-    struct {
-        char name[NAME_MAX + 1];
-        int fd;
-    } files[NAMES_MAX];
-};
-
-static struct disk {
-    LIST_HEAD(, dirty) dirty;
-    struct listing *synced; /* the directory at its last sync, or at the host's start */
-} disks[OS_HOSTS_MAX];
+static LIST_HEAD(, dirty) dirty_files[OS_HOSTS_MAX];
 
 void (*os_disk_crowded)(void);
+void (*os_disk_renaming)(const char *name);
 
-/* ---- directories ---- */
-
-static struct listing *list(const struct os_host *h)
+bool disk_is_recorded(void)
 {
-    struct listing *l = os_alloc(sizeof(*l));
-    struct dirent **entries;
-    int dir = open(h->name, O_RDONLY | O_DIRECTORY),
-        count = scandir(h->name, &entries, NULL, alphasort);
-    for (int i = 0; i < count; i++) {
-        if (entries[i]->d_type == DT_REG) {
-            ASSERT(l->count < NAMES_MAX);
-            snprintf(l->files[l->count].name, NAME_MAX + 1, "%s", entries[i]->d_name);
-            l->files[l->count++].fd = openat(dir, entries[i]->d_name, O_RDONLY);
-        }
-        free(entries[i]);
-    }
-    if (count >= 0) {
-        free(entries);
-        close(dir);
-    }
-    return l;
-}
-
-static void listing_free(struct listing *l)
-{
-    for (size_t i = 0; l && i < l->count; i++)
-        close(l->files[i].fd);
-    free(l);
+    return os.options.power_fails && os_owner();
 }
 
 static struct stat status_of(int fd)
@@ -99,7 +62,7 @@ WRAP(int, flock, int fd UNUSED, int operation UNUSED)
 static struct dirty *dirty_of(const struct os_host *h, ino_t inode)
 {
     struct dirty *d;
-    LIST_FOREACH(d, &disks[h->number].dirty, link)
+    LIST_FOREACH(d, &dirty_files[h->number], link)
     if (d->inode == inode)
         break;
     return d;
@@ -116,35 +79,88 @@ static void forget(struct dirty *d)
     free(d);
 }
 
-/* Prepares a change of the bytes from `offset` to `end`, after which the file has at least `size`. */
+void disk_forget_writes(const struct os_host *h, int fd)
+{
+    forget(dirty_of(h, status_of(fd).st_ino));
+}
+
+/* The process may have opened the file only for writing, or for appending. */
+static int reopen(int fd)
+{
+    char link[32];
+    if ((fcntl(fd, F_GETFL) & (O_ACCMODE | O_APPEND)) == O_RDWR)
+        return dup(fd);
+    snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
+    return disk_open(AT_FDCWD, link, O_RDWR, 0);
+}
+
+/* Records the bytes from `offset` to `end`, or to the end of the file if that is negative. */
+static void record(int fd, const struct stat *st, off_t offset, off_t end)
+{
+    struct dirty *d = dirty_of(os_host(), st->st_ino);
+    if (!d) {
+        d = os_alloc(sizeof(*d));
+        *d = (struct dirty){.inode = st->st_ino, .fd = reopen(fd), .synced_size = st->st_size};
+        ASSERT(d->fd >= 0);
+        LIST_INSERT_HEAD(&dirty_files[os_host()->number], d, link);
+    }
+    if (end < 0 && (offset >= st->st_size || st->st_blocks == 0))
+        return;
+    size_t len = (size_t)((end < 0 ? st->st_size : end) - offset);
+    struct undo *u = os_alloc(sizeof(*u) + len);
+    u->offset = offset;
+    u->len = len;
+    ASSERT(offset >= st->st_size || pread(d->fd, u->old, len, offset) >= 0);
+    SLIST_INSERT_HEAD(&d->undos, u, link);
+}
+
+/* Prepares a change of those bytes, after which the file has at least `size`. */
 static bool prepare(int fd, off_t offset, off_t end, off_t size)
 {
-    if (!os.current || (!os.options.power_fails && !disk_is_limited()))
+    if (!disk_is_recorded() && !disk_is_limited())
         return true;
     const struct stat st = status_of(fd);
     if (!disk_space_take(st.st_size, size)) {
         errno = ENOSPC;
         return false;
     }
-    if (!os.options.power_fails)
-        return true;
-    struct dirty *d = dirty_of(os_host(), st.st_ino);
-    if (!d) {
-        d = os_alloc(sizeof(*d));
-        *d = (struct dirty){.inode = st.st_ino, .fd = dup(fd), .synced_size = st.st_size};
-        LIST_INSERT_HEAD(&disks[os_host()->number].dirty, d, link);
-    }
-    size_t len = (size_t)((end < 0 ? st.st_size : end) - offset);
-    if (end < 0 && (offset >= st.st_size || st.st_blocks == 0))
-        return true;
-    struct undo *u = os_alloc(sizeof(*u) + len);
-    u->offset = offset;
-    u->len = len;
-    if (offset >= st.st_size || pread(fd, u->old, len, offset) >= 0)
-        SLIST_INSERT_HEAD(&d->undos, u, link);
-    else
-        free(u); /* the file is open only for writing */
+    if (disk_is_recorded())
+        record(fd, &st, offset, end);
     return true;
+}
+
+WRAP(ssize_t, write, int fd, const void *data, size_t len)
+{
+    struct stat st;
+    if (fd > STDERR_FILENO && fd < OS_FIRST_FD && disk_is_recorded() && fstat(fd, &st) == 0 &&
+        S_ISREG(st.st_mode)) {
+        off_t offset = fcntl(fd, F_GETFL) & O_APPEND ? st.st_size : lseek(fd, 0, SEEK_CUR);
+        record(fd, &st, offset, offset + (off_t)len);
+    }
+    return real_write(fd, data, len);
+}
+
+static ssize_t stream_write(void *fd, const char *data, size_t len)
+{
+    return wrap_write(*(int *)fd, data, len);
+}
+
+static int stream_close(void *fd)
+{
+    int code = close(*(int *)fd);
+    free(fd);
+    return code;
+}
+
+/* stdio does not call write through its public name. */
+WRAP(FILE *, fdopen, int fd, const char *mode)
+{
+    if (*mode == 'r' || !disk_is_recorded())
+        return real_fdopen(fd, mode);
+    int *cookie = os_alloc(sizeof(*cookie));
+    *cookie = fd;
+    return fopencookie(cookie, mode,
+                       (cookie_io_functions_t){.write = stream_write, .close = stream_close});
 }
 
 REPLACE(ssize_t, pwrite, int fd, const void *data, size_t len, off_t offset)
@@ -191,28 +207,45 @@ static void wait_for_disk(void)
         os_sleep_until(h->stall_until);
 }
 
+static void count_file(void *count, const char *path UNUSED, const struct stat *st)
+{
+    *(unsigned *)count += S_ISREG(st->st_mode);
+}
+
 REPLACE(int, fsync, int fd)
 {
     if (!os.current)
         return (int)syscall(SYS_fsync, fd);
     struct os_host *h = os_host();
-    struct disk *disk = &disks[h->number];
+    const char *renamed = disk_names_renamed(h);
+    if (renamed && os_disk_renaming)
+        os_disk_renaming(renamed);
     wait_for_disk();
     if (h->sync_fails) {
         h->sync_failed = true;
         errno = EIO;
         return -1;
     }
-    struct stat st = status_of(fd), own;
-    if (!S_ISDIR(st.st_mode) && os.options.power_fails) {
+    const struct stat st = status_of(fd);
+    if (!S_ISDIR(st.st_mode)) {
         forget(dirty_of(h, st.st_ino));
-    } else if (S_ISDIR(st.st_mode) && stat(h->name, &own) == 0 && own.st_ino == st.st_ino) {
-        listing_free(disk->synced);
-        disk->synced = list(h);
-        if (disk->synced->count >= NAMES_MAX / 2 && os_disk_crowded)
-            os_disk_crowded();
+        return 0;
     }
+    unsigned files = 0;
+    disk_names_sync(h, fd);
+    disk_walk(h->directory, count_file, &files);
+    if (files >= CROWDED_FILES && os_disk_crowded)
+        os_disk_crowded();
     return 0;
+}
+
+void os_disk_write_back(const struct os_host *h)
+{
+    disk_names_sync(h, -1);
+    for (struct dirty *d = LIST_FIRST(&dirty_files[h->number]), *next; d; d = next) {
+        next = LIST_NEXT(d, link);
+        forget(d);
+    }
 }
 
 REPLACE(int, fdatasync, int fd)
@@ -230,8 +263,9 @@ WRAP(int, sync_file_range, int fd UNUSED, off64_t offset UNUSED, off64_t len UNU
 /* ---- the end of a process ---- */
 
 /* Each sector keeps what it had at the last sync, or at any later time. */
-static void undo_writes(int fd, const struct dirty *d, bool all)
+static void undo_writes(const struct dirty *d, bool all)
 {
+    const int fd = d->fd;
     const struct undo *u;
     off_t size = all || os_draw(1) ? d->synced_size : status_of(fd).st_size;
     SLIST_FOREACH(u, &d->undos, link)
@@ -247,10 +281,22 @@ static void undo_writes(int fd, const struct dirty *d, bool all)
     ASSERT(syscall(SYS_ftruncate, fd, size) == 0);
 }
 
-static int copy(int from, int dir, const char *name)
+/* The writes to one file say nothing about those to another, or about the names. */
+void disk_lose_power(const struct os_host *h)
+{
+    const struct dirty *d;
+    bool all = os_draw(3) == 0;
+    LIST_FOREACH(d, &dirty_files[h->number], link)
+    if (all || os_draw(2) > 0)
+        undo_writes(d, all || os_draw(2) == 0);
+    disk_names_lose(h, all);
+    os_disk_write_back(h);
+}
+
+int disk_copy(int from, const char *path)
 {
     const struct stat st = status_of(from);
-    int to = openat(dir, name, O_RDWR | O_CREAT | O_EXCL, st.st_mode & 0777);
+    int to = disk_open(AT_FDCWD, path, O_RDWR | O_CREAT | O_EXCL, st.st_mode & 0777);
     off_t offset = 0;
     ASSERT(to >= 0);
     while (st.st_blocks > 0 && offset < st.st_size)
@@ -259,37 +305,26 @@ static int copy(int from, int dir, const char *name)
     return to;
 }
 
-/* The dead process keeps its files open, and SQLite remembers their locks by inode. The next process therefore gets
- * copies. What was not synced stays at risk, unless it is lost now. */
-void disk_end(const struct os_process *p, bool power_lost)
+static void replace_by_copy(void *host, const char *path, const struct stat *st)
 {
-    const struct os_host *h = p->command.host;
-    struct disk *disk = &disks[h->number];
-    int dir = p->returned ? -1 : open(h->name, O_RDONLY | O_DIRECTORY);
-    if (dir < 0)
+    if (!S_ISREG(st->st_mode))
         return;
-    bool all = os_draw(1);
-    struct listing *present = list(h);
-    struct listing *kept = power_lost && disk->synced && all ? disk->synced : present;
-    for (size_t i = 0; i < present->count; i++)
-        ASSERT(unlinkat(dir, present->files[i].name, 0) == 0);
-    for (size_t i = 0; i < kept->count; i++) {
-        int fd = copy(kept->files[i].fd, dir, kept->files[i].name);
-        struct dirty *d = dirty_of(h, status_of(kept->files[i].fd).st_ino);
-        if (d && power_lost)
-            undo_writes(fd, d, all);
-        if (d) {
-            d->inode = status_of(fd).st_ino;
-            ASSERT(dup2(fd, d->fd) == d->fd);
-        }
-        close(fd);
+    struct dirty *d = dirty_of(host, st->st_ino);
+    int from = disk_open(AT_FDCWD, path, O_RDONLY, 0);
+    ASSERT(from >= 0 && syscall(SYS_unlinkat, AT_FDCWD, path, 0) == 0);
+    int to = disk_copy(from, path);
+    if (d) {
+        d->inode = status_of(to).st_ino;
+        ASSERT(dup2(to, d->fd) == d->fd);
     }
-    for (struct dirty *d = LIST_FIRST(&disk->dirty), *next; power_lost && d; d = next) {
-        next = LIST_NEXT(d, link);
-        forget(d);
-    }
-    listing_free(present);
-    listing_free(disk->synced);
-    disk->synced = os.options.power_fails ? list(h) : NULL;
-    close(dir);
+    close(to);
+    close(from);
+}
+
+/* The dead process keeps its files open, and SQLite remembers their locks by inode. The next process therefore gets
+ * copies. What was not synced stays at risk. */
+void disk_end(const struct os_process *p)
+{
+    if (!p->returned)
+        disk_walk(p->command.host->directory, replace_by_copy, p->command.host);
 }

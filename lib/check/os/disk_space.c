@@ -1,15 +1,12 @@
 /*
- * The space on the disks of hosts. A disk holds the files in its host's directory, and those that have been deleted
+ * The space on the disks of hosts. A disk holds the files below its host's directory, and those that have been deleted
  * but are still open. Space is counted only while it is limited.
  */
-#include <dirent.h>
 #include <fcntl.h>
-#include <stdio.h>
-#include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "lib/check/os/os_internal.h"
+#include "lib/check/os/disk_internal.h"
 
 enum { BLOCK_BYTES = 4096 };
 #define DISK_BYTES (UINT64_C(100) << 30)
@@ -36,7 +33,7 @@ static uint64_t in_blocks(off_t size)
 /* ---- files that are deleted but open ---- */
 
 /* The simulator keeps files open too, but only its descriptors lack FD_CLOEXEC. */
-static void note_deletion(const struct stat *file)
+void disk_space_delete(const struct stat *file)
 {
     struct stat st;
     for (int fd = 0; fd < OS_FIRST_FD; fd++) {
@@ -46,37 +43,6 @@ static void note_deletion(const struct stat *file)
             deleted[fd].inode = st.st_ino;
         }
     }
-}
-
-static bool is_on_limited_disk(int dir, const char *path, struct stat *st)
-{
-    return disk_is_limited() && fstatat(dir, path, st, AT_SYMLINK_NOFOLLOW) == 0 &&
-           S_ISREG(st->st_mode);
-}
-
-WRAP(int, unlinkat, int dir, const char *path, int flags)
-{
-    struct stat st;
-    bool counts = is_on_limited_disk(dir, path, &st);
-    int code = real_unlinkat(dir, path, flags);
-    if (counts)
-        note_deletion(&st);
-    return code;
-}
-
-REPLACE(int, unlink, const char *path)
-{
-    return wrap_unlinkat(AT_FDCWD, path, 0);
-}
-
-WRAP(int, renameat, int from_dir, const char *from, int to_dir, const char *to)
-{
-    struct stat st;
-    bool counts = is_on_limited_disk(to_dir, to, &st);
-    int code = real_renameat(from_dir, from, to_dir, to);
-    if (counts)
-        note_deletion(&st);
-    return code;
 }
 
 void disk_space_close(int fd)
@@ -109,16 +75,15 @@ static uint64_t deleted_bytes(const struct os_host *h)
 
 /* ---- measurements ---- */
 
+static void add_file(void *used, const char *path UNUSED, const struct stat *st)
+{
+    *(uint64_t *)used += S_ISREG(st->st_mode) ? in_blocks(st->st_size) : 0;
+}
+
 uint64_t os_disk_used(const struct os_host *h)
 {
     uint64_t used = deleted_bytes(h);
-    DIR *dir = opendir(h->name);
-    struct stat st;
-    for (const struct dirent *e; dir && (e = readdir(dir)) != NULL;)
-        if (fstatat(dirfd(dir), e->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(st.st_mode))
-            used += in_blocks(st.st_size);
-    if (dir)
-        closedir(dir);
+    disk_walk(h->directory, add_file, &used);
     return used;
 }
 

@@ -33,11 +33,12 @@ struct os_options {
     bool power_fails;       /* os_power_loss may be called, so unsynced writes must be recorded */
 };
 
-/* A fault is a time until which it lasts. The supervisor may set each field but the first three at any time. */
+/* A fault is a time until which it lasts. The supervisor may set each field but the first four at any time. */
 struct os_host {
-    unsigned number;          /* its address is 10.0.0.NUMBER */
-    char name[OS_NAME_BYTES]; /* also its directory, relative to the working directory */
-    int32_t rate_ppm;         /* how much faster its clocks run; set it before the first process */
+    unsigned number; /* its address is 10.0.0.NUMBER */
+    char name[OS_NAME_BYTES];
+    const char *directory; /* its disk; at first its name, relative to the working directory */
+    int32_t rate_ppm;      /* how much faster its clocks run; set both before the first process */
     int64_t wall_shift_ms;
     uint64_t cut_until[OS_HOSTS_MAX]; /* packets to that host wait, as TCP would repeat them */
     uint64_t stall_until;             /* syncs wait */
@@ -122,10 +123,18 @@ void os_disk_limit(struct os_host *h, uint64_t bytes, uint64_t until);
 
 /* ---- disk.c ---- */
 
-/* If set, this is called when a host has half as many files as it may have. */
+/* If set, this is called when a host has so many files that copying them after a crash becomes slow. */
 extern void (*os_disk_crowded)(void);
-/* Kills the process, undoes some or all of what its host has not synced, and keeps the host silent until then. */
+/* If set, this is called at the start of each sync while the rename of the file `name` is not durable. */
+extern void (*os_disk_renaming)(const char *name);
+/* Kills the process if it runs, undoes some or all of what its host has not synced, and keeps the host silent until
+ * then. Only the changes of processes that have an owner can be undone. */
 void os_power_loss(struct os_process *p, uint64_t until);
+void os_disk_write_back(const struct os_host *h); /* makes all its changes durable at once */
+
+/* ---- disk_names.c ---- */
+
+void os_disk_erase(const char *path); /* a file, or a directory with its contents */
 
 /* ---- memory.c ---- */
 

@@ -105,12 +105,10 @@ uint64_t socket_ready_at(int fd, short events, short *revents, bool wait);
 void sockets_end(const struct os_process *p);
 
 /* ---- disk.c ---- */
-void disk_end(const struct os_process *p, bool power_lost);
+void disk_end(const struct os_process *p);
+void disk_lose_power(const struct os_host *h); /* no process runs on it */
 
 /* ---- disk_space.c ---- */
-bool disk_is_limited(void); /* that of the calling process */
-/* Returns whether that disk has the space for a file to change its size like this, and counts it as used. */
-bool disk_space_take(off_t size, off_t new_size);
 void disk_space_close(int fd);
 void disk_space_end(const struct os_host *h); /* its process has ended */
 

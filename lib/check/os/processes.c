@@ -14,6 +14,7 @@ struct os_host *os_host_new(const char *name)
     ASSERT(os.host_count + 1 < OS_HOSTS_MAX);
     h->number = ++os.host_count;
     snprintf(h->name, sizeof(h->name), "%s", name);
+    h->directory = h->name;
     return os.hosts[h->number] = h;
 }
 
@@ -114,7 +115,7 @@ struct os_process *process_supervisor(void)
     return p;
 }
 
-static void end(struct os_process *p, int status, bool power_lost)
+static void end(struct os_process *p, int status)
 {
     if (p->status != OS_RUNNING)
         return;
@@ -125,7 +126,7 @@ static void end(struct os_process *p, int status, bool power_lost)
     if (p->command.ended)
         p->command.ended(p->command.owner, status);
     sockets_end(p);
-    disk_end(p, power_lost);
+    disk_end(p);
     disk_space_end(p->command.host);
     os_unbilled_end();
     os_notify_supervisor(p);
@@ -133,7 +134,7 @@ static void end(struct os_process *p, int status, bool power_lost)
 
 _Noreturn static void end_self(int status)
 {
-    end(os_process(), status, false);
+    end(os_process(), status);
     thread_block(OS_NEVER);
     __builtin_unreachable();
 }
@@ -184,7 +185,7 @@ void os_signal(struct os_process *p, int signum)
 {
     struct os_thread *t;
     if (signum == SIGKILL)
-        end(p, OS_KILLED, false);
+        end(p, OS_KILLED);
     p->signal = signum;
     LIST_FOREACH(t, &p->threads, link)
     thread_wake(t, os.now);
@@ -197,7 +198,8 @@ void os_power_loss(struct os_process *p, uint64_t until)
         h->cut_until[i] = os_later(h->cut_until[i], until);
         os.hosts[i]->cut_until[h->number] = os_later(os.hosts[i]->cut_until[h->number], until);
     }
-    end(p, OS_KILLED, true);
+    end(p, OS_KILLED);
+    disk_lose_power(h);
 }
 
 void os_pause(struct os_process *p, uint64_t until)

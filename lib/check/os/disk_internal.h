@@ -1,0 +1,30 @@
+/* What the parts of the simulated disk share. */
+#ifndef RAFTKV_OS_DISK_INTERNAL_H
+#define RAFTKV_OS_DISK_INTERNAL_H
+
+#include <sys/stat.h>
+
+#include "lib/check/os/os_internal.h"
+
+/* ---- disk.c ---- */
+bool disk_is_recorded(void); /* a power loss may undo what the calling process changes */
+void disk_forget_writes(const struct os_host *h, int fd);
+int disk_copy(int from, const char *path); /* creates that file, and returns its descriptor */
+
+/* ---- disk_names.c ---- */
+int disk_open(int dir, const char *path, int flags, unsigned mode); /* the real openat */
+/* Visits all that is below a directory, in the order of the names, and each directory after its contents. */
+typedef void disk_visit(void *argument, const char *path, const struct stat *st);
+void disk_walk(const char *directory, disk_visit *visit, void *argument);
+/* Returns the former name of the last file whose rename is not durable, or NULL. */
+const char *disk_names_renamed(const struct os_host *h);
+void disk_names_sync(const struct os_host *h, int fd); /* of that directory, or with -1 of all */
+void disk_names_lose(const struct os_host *h, bool all);
+
+/* ---- disk_space.c ---- */
+bool disk_is_limited(void); /* that of the calling process */
+/* Returns whether that disk has the space for a file to change its size like this, and counts it as used. */
+bool disk_space_take(off_t size, off_t new_size);
+void disk_space_delete(const struct stat *file); /* it has lost its name, but may still be open */
+
+#endif
