@@ -471,6 +471,30 @@ static void test_catalog(void)
     end();
 }
 
+/* A standby gets the rows in pages, and may judge a request between any two. */
+static void test_rows_in_pages(void)
+{
+    struct buf changes;
+    struct row row;
+    begin(0);
+    const struct identity ann = {make((struct auth_change){AUTH_USER_ADD, USER("ann")}), 0};
+    make((struct auth_change){AUTH_ROLE_ADD, ROLE("r")});
+    make((struct auth_change){AUTH_ROLE_GRANT, ROLE("r"), .span = {.key = TEXT("a")}, AUTH_READ});
+    make((struct auth_change){AUTH_USER_GRANT, USER("ann"), ROLE("r")});
+    make((struct auth_change){AUTH_ENABLE, .secret = HASH});
+    buf_init(&changes, 1 << 30);
+    must(state_auth_changes(rig.state, &changes, NULL) == 0);
+    int code = ERR_FORBIDDEN;
+    for (struct slice rest = slice_of(changes.data, changes.len), page = rest;
+         row_next(&rest, &row); page = rest) {
+        auth_update(copy, slice_of(page.data, page.len - rest.len));
+        code = auth_check(copy, ann, AUTH_READ);
+    }
+    ok(code == 0, "a user who was refused during a copy has the rights that later pages bring");
+    buf_release(&changes);
+    end();
+}
+
 int main(void)
 {
     for (int where = 0; where < KV_MODES; where++)
@@ -480,5 +504,6 @@ int main(void)
     test_logins();
     test_coverage();
     test_catalog();
+    test_rows_in_pages();
     return done();
 }

@@ -274,7 +274,11 @@ bool auth_take_row(struct auth *a, const struct row *row)
         return false;
     uint64_t number = be64dec(row->key.data + 1);
     struct slice rest = slice_of(row->key.data + HEAD_BYTES, row->key.len - HEAD_BYTES);
-    switch (row->key.data[HEAD_BYTES - 1]) {
+    uint8_t letter = row->key.data[HEAD_BYTES - 1];
+    /* The pages of a first copy bring a role and its rights later than the switch, and later than its users. */
+    if (letter == ROW_ROLE || letter == ROW_RIGHT)
+        a->generation++;
+    switch (letter) {
     case ROW_SWITCH: /* every change but a login writes this row */
         if (row->value.len != 8)
             return false;
