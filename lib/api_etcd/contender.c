@@ -349,7 +349,7 @@ static void grant(struct contender *c)
 {
     struct api_request *q = etcd_task_prepare(&c->task, API_LEASE_GRANT);
     q->key = c->queue.keys.key;
-    q->ttl_ms = ETCD_QUEUE_TTL_MS;
+    q->ttl_ms = etcd_queue_ttl_ms;
     etcd_task_submit(&c->task, granted);
 }
 

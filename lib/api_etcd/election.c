@@ -58,7 +58,7 @@ void etcd_proclaim(struct etcd_exchange *x, struct slice request)
                                  .key = leader.key,
                                  .value = r.value,
                                  .lease = (uint64_t)leader.lease,
-                                 .ttl_ms = leader.lease == 0 ? ETCD_QUEUE_TTL_MS : 0};
+                                 .ttl_ms = leader.lease == 0 ? etcd_queue_ttl_ms : 0};
     act_as(x, &leader, &put, proclaimed);
 }
 

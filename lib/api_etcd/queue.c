@@ -8,6 +8,8 @@
 
 enum { NAME_BYTES = LIMIT_KEY_BYTES - HEX64_BYTES }; /* leaves space for "/" and 16 digits */
 
+const uint32_t etcd_queue_ttl_ms = 60000;
+
 static bool fits(struct etcd_exchange *x, struct slice text, const char *what, size_t bytes_max)
 {
     char message[96];

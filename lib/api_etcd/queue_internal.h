@@ -10,7 +10,7 @@
 #include "lib/api_etcd/task_internal.h"
 
 /* The TTL of the lease that is granted for a request without one. Nobody renews it. */
-enum { ETCD_QUEUE_TTL_MS = 60000 };
+extern const uint32_t etcd_queue_ttl_ms;
 
 struct etcd_queue {
     struct slice name;

@@ -17,6 +17,8 @@
 
 enum { REPLIES_BYTES_MAX = 2 << 20 }; /* beyond this in its queue, a stream takes no request */
 
+const uint32_t etcd_fragment_bytes = API_ETCD_BYTES - ETCD_WATCH_TAIL_BYTES;
+
 static bool is_clogged(const struct etcd_stream *s)
 {
     return s->queued > REPLIES_BYTES_MAX || !budget_allows_message(s->queued, 0);

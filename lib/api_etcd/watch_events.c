@@ -165,7 +165,7 @@ static void send_fragments(struct etcd_watcher *w, kv_version revision, struct b
     size_t sent = 0, fits = 0;
     while (protobuf_next(&rest, ETCD_WATCH_EVENTS, &event)) {
         size_t ends = events->len - rest.len;
-        if (fits > sent && ends - sent > API_ETCD_BYTES - ETCD_WATCH_TAIL_BYTES) {
+        if (fits > sent && ends - sent > etcd_fragment_bytes) {
             struct buf out;
             buf_init(&out, fits - sent + ETCD_WATCH_TAIL_BYTES);
             buf_append(&out, events->data + sent, fits - sent);
@@ -183,7 +183,7 @@ static void send_batch(struct etcd_watcher *w)
     struct etcd_watches *all = w->stream->all;
     if (all->batch.len == 0)
         return;
-    if (w->fragments && all->batch.len > API_ETCD_BYTES - ETCD_WATCH_TAIL_BYTES)
+    if (w->fragments && all->batch.len > etcd_fragment_bytes)
         send_fragments(w, all->batch_revision, &all->batch);
     send_response(w->stream, all->batch_revision, &(struct etcd_watch_response){.watch_id = w->id},
                   &all->batch);

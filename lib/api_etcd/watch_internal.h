@@ -24,6 +24,9 @@ enum {
     ETCD_WATCH_ID_NONE = -1,
 };
 
+/* The most bytes of events in a fragment, unless it has only one. */
+extern const uint32_t etcd_fragment_bytes;
+
 TAILQ_HEAD(etcd_watch_list, etcd_watcher);
 
 struct etcd_watcher {

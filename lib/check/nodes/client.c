@@ -5,8 +5,9 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/check/nodes/etcd_internal.h"
+#include "lib/check/nodes/rights_internal.h"
 
-enum { ATTEMPTS_MAX = 6, LATE_US = 3000000 };
+enum { ATTEMPTS_MAX = 6, LATE_US = 3000000, PROBES = 4, KINDS_MAX = 256 };
 
 static const struct kind *const kind_lists[] = {
     read_kinds,       etcd_kv_kinds,          write_kinds,
@@ -50,6 +51,26 @@ void clients_register(void)
         for (unsigned p = 0; p < API_PROTOCOLS; p++)
             if (k->protocols & 1U << p)
                 coverage_add(answer_situation(k, p), true);
+    EACH_KIND(k)
+        rights_register_kind(k);
+}
+
+const char *protocol_name(unsigned protocol)
+{
+    return protocols[protocol].name;
+}
+
+const struct kind *kind_numbered(size_t number)
+{
+    static const struct kind *all[KINDS_MAX];
+    size_t count = 0;
+    if (!all[0]) {
+        EACH_KIND(k) {
+            ASSERT(count + 1 < KINDS_MAX);
+            all[count++] = k;
+        }
+    }
+    return all[number];
 }
 
 const struct kind *kind_named(const char *name)
@@ -132,6 +153,7 @@ void call_record(struct client *c, struct call *call)
         reach(answer_situation(call->kind, call->protocol));
     if (is_told(call))
         tell(c->name, "%s (item %u)", call_shown(call), c->item);
+    rights_judge_call(call);
 }
 
 void call_attempt(struct client *c, struct call *call)
@@ -207,18 +229,23 @@ struct call *call_simply(struct client *c, const char *kind, json_t *request, bo
 
 /* ---- sessions ---- */
 
-/* `since` must come from the shard of the write's keys. */
+/* `since` must come from the shard of the write's keys. The user may lack the right to read them. */
 static void add_session(struct client *c, struct call *call)
 {
     static unsigned sessions;
+    if (!rights_keep_session(c))
+        return;
     if (!c->session) {
+        const struct pass *pass = c->pass;
         int key = call->keys ? __builtin_ctz(call->keys) : 0;
         bool one_shard =
             world.plan.layout != LAYOUT_SHARDS || call->repeatable ||
             (call->keys && (call->keys >> key / BORDER_KEYS * BORDER_KEYS) < KEY(BORDER_KEYS));
+        c->pass = NULL;
         const struct call *read =
             one_shard ? call_simply(c, "get", json_pack("{s:s}", "key", key_name(key)), false)
                       : NULL;
+        c->pass = pass;
         if (!read || read->ending != CALL_ANSWERED)
             return;
         c->session = text("%s-%u", c->name, ++sessions);
@@ -291,6 +318,31 @@ static const struct kind *draw_kind(struct prng *p)
     return chosen;
 }
 
+static void follow(struct client *c, const struct call *call)
+{
+    if (call->ending == CALL_ANSWERED && call->kind->follow)
+        call->kind->follow(c, call);
+    else if (call->ending != CALL_ANSWERED &&
+             !is_one_of(string_of(call->reply, "error"), " forbidden unauthenticated "))
+        c->node = NULL;
+}
+
+/* What follows from a probe, such as further pages, belongs to the same user. */
+static void probe_rights(struct client *c)
+{
+    const struct pass *own = c->pass;
+    const char *session = c->session;
+    struct call *call = rights_draw_probe(c);
+    if (!call)
+        return;
+    c->pass = call->pass;
+    call_attempt(c, call);
+    follow(c, call);
+    c->pass = own;
+    c->session = session;
+    c->denied = false;
+}
+
 void client_run(void *client)
 {
     struct client *c = client;
@@ -315,10 +367,10 @@ void client_run(void *client)
             call = call_in_session(c, call);
         else
             call_attempt(c, call);
-        if (call->ending != CALL_ANSWERED)
-            c->node = NULL;
-        else if (call->kind->follow)
-            call->kind->follow(c, call);
+        follow(c, call);
+        for (int probes = plan->auth ? PROBES : 0; probes > 0 && c->node && os_now() < end;
+             probes--)
+            probe_rights(c);
     }
     stream_close(&c->stream);
     thread_ends();

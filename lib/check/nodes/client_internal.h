@@ -56,9 +56,11 @@ struct call {
     const struct pass *pass; /* NULL: the administrator's */
     enum api_protocol protocol;
     struct node *node;
-    bool streamed;                /* a stream has answered it */
-    bool behind;                  /* that node may have lacked an applied entry when it was sent */
-    uint64_t timeout_ms, wait_ms; /* `wait_ms` comes on top */
+    bool streamed; /* a stream has answered it */
+    bool behind;   /* that node may have lacked an applied entry when it was sent */
+    bool guarded;  /* that node certainly knew then that authentication is enabled */
+    uint64_t wall_sent_ms, wall_ended_ms; /* by its clock */
+    uint64_t timeout_ms, wait_ms;         /* `wait_ms` comes on top */
     uint64_t sent_at, ended_at;
     enum ending ending;
     json_t *reply;
@@ -89,6 +91,7 @@ struct client {
     const char *authorization; /* NULL: none */
     const struct pass *pass;   /* for the calls that it makes as a user */
     bool denied;               /* that pass has met a refusal */
+    bool aims;                 /* some of its calls are sent by another user; see rights_identify */
     const char *session;       /* NULL: it has none */
     uint64_t seq;
     const struct call *last_write; /* that has succeeded and changed `last_key` */
@@ -162,6 +165,8 @@ extern const struct kind read_kinds[], write_kinds[], lease_kinds[];
 extern const struct kind lease_read_kinds[], index_kinds[], report_kinds[], invalid_request_kinds[],
     version_kinds[];
 const struct kind *kind_named(const char *name);
+const struct kind *kind_numbered(size_t number); /* NULL after the last */
+const char *protocol_name(unsigned protocol);
 
 /* ---- sketch.c ---- */
 const struct change *sketch_get(struct sketch *d, int key); /* NULL if it is absent */
@@ -276,6 +281,8 @@ void schema_init(void);
 void schema_add(const char *path, const struct protobuf_message *request,
                 const struct protobuf_message *response);
 void schema_register(void); /* each method, and each field of its request, is a situation */
+const char *schema_field(const char *method,
+                         size_t number); /* of its request; NULL after the last */
 void schema_reach(const char *method, const json_t *request);
 void schema_encode(const char *method, const json_t *request,
                    struct buf *out); /* initialises `out` */
@@ -306,15 +313,17 @@ extern const char *admin_authorization; /* NULL until there is a token */
 void rights_register(void);
 void rights_choose(struct client *c);                      /* between two requests; it may log in */
 void rights_identify(struct client *c, struct call *call); /* sets `authorization` for an attempt */
+/* A certificate outlasts the removal of its user, and a session would then continue as another user's. */
+bool rights_keep_session(const struct client *c);
 /* Returns whether the call's node may have answered without hearing from a leader. */
 bool rights_may_lag(const struct call *call);
 /* Each of these ends the run if a node has allowed or denied too much. */
 void rights_try_administration(void); /* as a user, when the faults have ended */
 void rights_try_others_keys(void);    /* likewise */
-void rights_judge_call(const struct call *call);
+void rights_judge_call(struct call *call);
 void rights_judge_denial(const struct call *call, const char *error); /* ignores other errors */
 void rights_judge_event(const struct call *watch, const struct change *c);
-void rights_judge_commits(void); /* after judge_calls */
+void rights_judge_commits(void); /* and the audit logs; after judge_calls */
 
 /* ---- watcher.c ---- */
 json_t *event_of_change(const struct change *c, bool values, bool http);

@@ -18,6 +18,7 @@ void etcd_register(void)
     for (const struct etcd_method *m = etcd_methods; m < etcd_methods + etcd_method_count; m++)
         if (m->serve && !m->instead && !strstr(m->name, ".Health/"))
             schema_add(m->name, m->request, m->response);
+    etcd_locks_register();
 }
 
 /* ---- requests ---- */
@@ -335,6 +336,7 @@ void etcd_stream_open(struct client *c, struct call *call, json_t *requests)
 {
     call->timeout_ms = 0;
     call->sent_at = os_now();
+    rights_identify(c, call);
     etcd_open(c, call, requests, false);
 }
 

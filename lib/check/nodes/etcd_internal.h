@@ -46,6 +46,7 @@ struct state;
 extern const struct kind etcd_lock_kinds[];
 void etcd_read_contenders(const struct commit *x, struct state *s,
                           struct snapshot *now); /* after its leases */
+void etcd_locks_register(void);
 void etcd_prove_progress(struct client *c);
 
 /* ---- etcd_watch.c ---- */

@@ -1,5 +1,6 @@
 /* etcd's Lease service: what clients ask, and what must happen. */
 #include "lib/check/nodes/etcd_internal.h"
+#include "lib/check/nodes/rights_internal.h"
 
 enum { TTL_MIN_S = 2, MS_PER_S = 1000, RENEWALS_MAX = 4, RENEWAL_PATIENCE_S = 20 };
 
@@ -82,6 +83,10 @@ static bool draw_renewals(struct client *c, struct call *call)
         if (!renewal)
             break;
         renewal->request = json_array_get(requests, i);
+        for (size_t j = i + 1; has(renewal->reply, "error") && j < json_array_size(requests); j++)
+            append_to(renewal->request, "later", json_deep_copy(json_array_get(requests, j)));
+        if (number_of(renewal->request, "ID") == 0 && !has(renewal->reply, "error"))
+            renewal->pass = NULL; /* no lease has that id, so the answer needs no right */
         renewal->writes = has(renewal->reply, "TTL");
         if (!renewal->writes && (truth_sharded() || number_of(renewal->request, "ID") == 0))
             renewal->version = 0; /* it is only the node's */
@@ -159,13 +164,18 @@ static json_t *model_list(struct sketch *d)
     bool parts = truth_sharded() && !has(d->reply, "error");
     d->unfit |= !parts && d->state->owned == 0;
     for (size_t i = 0; !parts && i < d->state->lease_count; i++)
-        append_to(reply, "leases", json_pack("{s:I}", "ID", (json_int_t)d->state->leases[i].id));
+        if (rights_list_lease(d->call, d->commit, d->state->leases[i].id,
+                              is_listed(d->reply, d->state->leases[i].id)))
+            append_to(reply, "leases",
+                      json_pack("{s:I}", "ID", (json_int_t)d->state->leases[i].id));
     EACH_IN(lease, d->reply, parts ? "leases" : "")
-        if (has_existed(number_of(lease, "ID")) && !is_listed(reply, number_of(lease, "ID")))
+        if (has_existed(number_of(lease, "ID")) && !is_listed(reply, number_of(lease, "ID")) &&
+            rights_list_lease(d->call, NULL, number_of(lease, "ID"), true))
             append_to(reply, "leases", json_incref(lease));
     for (size_t i = 0; parts && i < d->state->lease_count; i++)
         d->unfit |= !is_listed(reply, d->state->leases[i].id) &&
-                    judge_lease_lasts(d->call, d->state->leases[i].id);
+                    judge_lease_lasts(d->call, d->state->leases[i].id) &&
+                    rights_list_lease(d->call, NULL, d->state->leases[i].id, false);
     return reply;
 }
 

@@ -3,19 +3,31 @@
  * snapshot has them as `contenders`. Two rules give mutual exclusion and ascending tokens: a call succeeds only while
  * its key is the oldest of its name, and the key of a holder goes only with its lease or at its client's request.
  */
+#include <stdlib.h>
 #include <string.h>
 
 #include "lib/check/nodes/etcd_internal.h"
+#include "lib/check/os/interpose.h"
 #include "lib/kv/state.h"
 
 #define LAST_KEY         KEY(KEYS - 1)
 #define ELECTION(method) "/v3electionpb.Election/" method
 
 enum { PROOF_WAIT_MS = 10000, PROOF_TTL_S = 600, POLL_US = 200000 };
+/* The TTL for a request without a lease, which no other has, and the most grants that such a request is taken to make. */
+enum { OWN_TTL_S = 5, GRANTS_MAX = 8 };
+
+WRAP_VARIABLE(uint32_t, etcd_queue_ttl_ms);
 
 static const char lock_name[] = "z/lock", election_name[] = "z/election";
 static json_t
     *held; /* the keys whose clients believe that they hold them; NULL before the first contender */
+
+void etcd_locks_register(void)
+{
+    wrap_etcd_queue_ttl_ms = OWN_TTL_S * 1000;
+    coverage_add("etcd lock: it gets a lease of its own", true);
+}
 
 /* ---- the truth ---- */
 
@@ -94,6 +106,9 @@ static json_t *model_contention(struct sketch *d)
     bool lives = snapshot_lease(d->state, number_of(d->request, "lease")),
          campaigns = has(d->request, "value");
     d->needed |= LAST_KEY;
+    if (!has(d->request,
+             "lease")) /* it has failed, and only time or a recovery can have ended its lease */
+        lives = d->call->ended_at - d->call->sent_at < (OWN_TTL_S - 1) * OS_S && world.losses == 0;
     if (strcmp(error, "lease_unknown") == 0)
         return refuse_if(d, !lives, error);
     if (strcmp(error, "too_large") == 0) /* it reads its own key, and then all of its name */
@@ -181,7 +196,8 @@ static uint64_t open_session(struct client *c, uint64_t ttl_s)
 static void prepare(struct call *call, const char *name, uint64_t lease)
 {
     set_string(call->request, "name", name);
-    set_number(call->request, "lease", lease);
+    if (lease)
+        set_number(call->request, "lease", lease);
     call->keys = LAST_KEY;
     call->past = has(call->request, "value");
 }
@@ -216,9 +232,42 @@ static void hold(struct client *c, const struct call *call)
             true);
 }
 
+/* The node grants the lease, and does so again after an unknown outcome. The judge gets these grants as calls, and the
+ * request gets the lease that the reply names. */
+static void contend_without_lease(struct client *c, struct call *call, const char *name)
+{
+    held = held ? held : json_object();
+    prepare(call, name, 0);
+    call_attempt(c, call);
+    bool calm = call->ending == CALL_ANSWERED && world.result->faults == 0 && world.plan.acts == 0;
+    for (int i = 0; i < (calm ? 1 : GRANTS_MAX); i++) {
+        struct call *grant = call_new(c, kind_named("etcd grant"));
+        grant->request = json_pack("{s:i}", "TTL", OWN_TTL_S);
+        grant->reply = json_pack("{s:s,s:s}", "error", "timeout", "outcome", "unknown");
+        grant->node = call->node;
+        grant->pass = call->pass;
+        grant->writes = true;
+        grant->sent_at = call->sent_at;
+        grant->ended_at = call->ended_at;
+        call_record(c, grant);
+    }
+    if (!call_succeeded(call))
+        return;
+    const json_t *won =
+        has(call->reply, "leader") ? json_object_get(call->reply, "leader") : call->reply;
+    const char *id = strrchr(string_of(won, "key"), '/');
+    set_number(call->request, "lease", id ? strtoull(id + 1, NULL, 16) : 0);
+    reach("etcd lock: it gets a lease of its own");
+    hold(c, call);
+}
+
 /* It makes its calls itself, because one that gets no answer is repeated at another node. */
 static bool contend(struct client *c, struct call *call, const char *name)
 {
+    if (one_in(&c->prng, 5)) {
+        contend_without_lease(c, call, name);
+        return false;
+    }
     uint64_t lease = open_session(c, between(&c->prng, 2, 3));
     if (lease == 0)
         return false;

@@ -4,12 +4,19 @@
 #include <sys/mman.h>
 
 #include "lib/base/check.h"
+#include "lib/base/mem.h"
 #include "lib/base/sha256.h"
 #include "lib/check/nodes/etcd_internal.h"
+#include "lib/check/nodes/rights_internal.h"
 #include "lib/etcd_files/bolt_read.h"
 #include "lib/net/grpc/protobuf.h"
 
 enum { SNAPSHOT_US = 3000000, BOLT_PAGE_BYTES = 4096, REVISION_BYTES = 17, RANGE_RESPONSE_KVS = 2 };
+enum {
+    AUTH_RESPONSE_LIST = 2,
+    USER_ROLES = 3,
+    ROLE_PERMISSIONS = 2
+}; /* fields of etcd's messages */
 
 /* ---- Defragment ---- */
 
@@ -135,7 +142,48 @@ static int note_lease(void *ttls, const struct bolt_row *row, struct err *err)
     return code;
 }
 
-static void read_file(const struct call *call, const struct buf *file, json_t *keys, json_t *ttls)
+/* Returns an account with the name of the row. Its `part` is a repeated field of the row, which a response of etcd's
+ * `method` has too. */
+static json_t *account_of(const struct bolt_row *row, uint32_t field, const char *method,
+                          const char *result, const char *part)
+{
+    struct slice rest = row->value, element;
+    struct buf response;
+    buf_init(&response, BUFFER_BYTES);
+    while (protobuf_next(&rest, field, &element))
+        protobuf_nest(AUTH_RESPONSE_LIST, element, &response);
+    json_t *decoded = schema_decode(method, slice_of(response.data, response.len));
+    buf_release(&response);
+    return json_pack("{s:s%,s:O*}", "name", row->key.data, row->key.len, part,
+                     json_object_get(decoded, result));
+}
+
+static int note_user(void *accounts, const struct bolt_row *row, struct err *err)
+{
+    (void)err;
+    append_to(accounts, "users",
+              account_of(row, USER_ROLES, ETCD("Auth/UserGet"), "roles", "roles"));
+    return 0;
+}
+
+static int note_role(void *accounts, const struct bolt_row *row, struct err *err)
+{
+    (void)err;
+    append_to(accounts, "roles",
+              account_of(row, ROLE_PERMISSIONS, ETCD("Auth/RoleGet"), "perm", "rights"));
+    return 0;
+}
+
+static int note_switch(void *accounts, const struct bolt_row *row, struct err *err)
+{
+    (void)err;
+    if (slice_compare(row->key, slice_str("authEnabled")) == 0)
+        set_flag(accounts, "enabled", row->value.len == 1 && row->value.data[0] == 1);
+    return 0;
+}
+
+static void read_file(const struct call *call, const struct buf *file, json_t *keys, json_t *ttls,
+                      json_t *accounts)
 {
     static char name[] = "the snapshot";
     const struct dir_file copy = {name, memfd_create(name, MFD_CLOEXEC), file->len - SHA256_BYTES};
@@ -145,7 +193,10 @@ static void read_file(const struct call *call, const struct buf *file, json_t *k
     ASSERT(stream && fwrite(file->data, file->len, 1, stream) == 1 && fflush(stream) == 0);
     if (bolt_read_open(&copy, &reader, &err) != 0 || bolt_read_check_buckets(reader, &err) != 0 ||
         bolt_read_walk(reader, "key", note_revision, keys, &err) != 0 ||
-        bolt_read_walk(reader, "lease", note_lease, ttls, &err) != 0)
+        bolt_read_walk(reader, "lease", note_lease, ttls, &err) != 0 ||
+        bolt_read_walk(reader, "auth", note_switch, accounts, &err) != 0 ||
+        bolt_read_walk(reader, "authUsers", note_user, accounts, &err) != 0 ||
+        bolt_read_walk(reader, "authRoles", note_role, accounts, &err) != 0)
         violated(PROMISE_PROTOCOL, ALL_KEYS, "%s: %s", call->node->host->name, err.text);
     bolt_read_close(reader);
     fclose(stream);
@@ -171,7 +222,13 @@ static void check_leases(const struct call *call, uint64_t revision, const json_
 static void check_contents(const struct call *call, uint64_t revision, const struct buf *file)
 {
     json_t *keys = json_object(), *ttls = json_object();
-    read_file(call, file, keys, ttls);
+    struct call *whole = mem_dup(call, sizeof(*call));
+    whole->version = revision;
+    whole->ended_at = os_now();
+    whole->reply = json_object();
+    read_file(call, file, keys, ttls, whole->reply);
+    if (call->guarded && call->node->started_at < call->sent_at)
+        users_judge_snapshot(whole);
     check_leases(call, revision, ttls);
     EACH_KEY(k, ALL_KEYS) {
         const struct change *row;

@@ -6,7 +6,9 @@
 
 #include "lib/base/mem.h"
 #include "lib/check/nodes/etcd_internal.h"
+#include "lib/check/nodes/rights_internal.h"
 #include "lib/check/nodes/watcher_internal.h"
+#include "lib/check/os/interpose.h"
 
 #define NO_WATCH UINT64_MAX /* the id -1 */
 
@@ -39,8 +41,13 @@ static struct order {
 
 static const struct kind watch_kind = {"etcd watch", 0, BY_ETCD, .method = ETCD("Watch/Watch")};
 
+WRAP_VARIABLE(uint32_t, etcd_fragment_bytes);
+
 void etcd_watches_register(void)
 {
+    wrap_etcd_fragment_bytes = real_etcd_fragment_bytes;
+    rights_register_kind(&watch_kind);
+    coverage_add("etcd watch: fragment", true);
     coverage_add("etcd watch: cancelled by its client", true);
     coverage_add("etcd watch: compacted", true);
     coverage_add("etcd watch: progress notification", true);
@@ -59,7 +66,7 @@ static json_t *draw_create(struct watches *s, struct watcher *w, uint64_t start)
         set_string(q, "range_end", end < KEYS ? key_name(end) : "e");
     set_flag(q, "prev_kv", one_in(p, 2));
     set_flag(q, "progress_notify", one_in(p, 2));
-    set_flag(q, "fragment", one_in(p, 4));
+    set_flag(q, "fragment", one_in(p, 2));
     set_number(q, "watch_id", one_in(p, 3) ? 100 + s->count : 0);
     if (world.busy > 0 && one_in(p, 5))
         append_to(q, "filters", json_string(one_in(p, 2) ? "NOPUT" : "NODELETE"));
@@ -232,6 +239,9 @@ static void take_creation(struct watches *s, const json_t *message)
         take_cancellation(s, watch, message);
         return;
     }
+    struct call accepted = *s->w->call;
+    accepted.request = watch->request;
+    rights_judge_watch(&accepted, false);
     watch->phase = WATCH_OPEN;
     etcd_require_recent(s->w->call);
     if (!has(watch->request, "start_revision"))
@@ -279,6 +289,8 @@ static void take_message(struct watches *s, const json_t *message)
         catch_up(s, watch, message);
     } else {
         json_array_extend(watch->w->events, json_object_get(message, "events"));
+        if (has(message, "fragment"))
+            reach("etcd watch: fragment");
         if (has(message, "fragment") ? !has(watch->request, "fragment")
                                      : catch_up(s, watch, message) != s->w->call->version)
             wrong(s, message, "which is not how these events are to be sent");
@@ -294,6 +306,8 @@ void etcd_watch_once(struct watcher *w, uint64_t until)
     struct call *call = w->call = call_new(c, &watch_kind);
     json_t *requests = json_array(), *next;
     bool grpc = call->protocol == API_BY_ETCD_GRPC;
+    struct prng sizes = random_stream("fragments", 0);
+    wrap_etcd_fragment_bytes = (uint32_t)ONE_OF(&sizes, 1, 200, real_etcd_fragment_bytes);
     call->request = draw_create(&s, w, w->next);
     watcher_sends(w);
     call->keys = truth_sharded() ? 0 : call->keys; /* its headers may be those of other watches */

@@ -1,7 +1,8 @@
 /* The list of leases, and one lease with its keys. */
+#include <stdlib.h>
 #include <string.h>
 
-#include "lib/check/nodes/client_internal.h"
+#include "lib/check/nodes/rights_internal.h"
 
 enum { PAGE_ITEMS = 1000, DRIFT_PERCENT = 1, ROUNDING_MS = 2 };
 
@@ -68,6 +69,23 @@ static json_t *lease_of(const struct sketch *d, const struct lease *l, const jso
 
 /* ---- the list ---- */
 
+/* A user's page also passes the leases that it leaves out, so only its cursor tells where it ends. */
+static uint64_t page_end(const struct call *page)
+{
+    uint64_t last = page->pass ? strtoull(string_of(page->reply, "next"), NULL, 10) : 0;
+    EACH_IN(lease, page->reply, page->pass ? "" : "leases")
+        last = number_of(lease, "lease");
+    return last;
+}
+
+static const json_t *listed_in(const json_t *reply, uint64_t id)
+{
+    EACH_IN(lease, reply, "leases")
+        if (number_of(lease, "lease") == id)
+            return lease;
+    return NULL;
+}
+
 struct search {
     struct sketch sketch;
     const json_t *told;
@@ -79,7 +97,8 @@ static bool shows_lease(struct commit *x, void *search)
     const struct lease *l = snapshot_lease(x->after, number_of(s->told, "lease"));
     s->sketch.commit = x;
     json_t *lease = l ? lease_of(&s->sketch, l, s->told) : NULL;
-    bool equal = json_equal(lease, s->told);
+    bool equal =
+        l && json_equal(lease, s->told) && rights_list_lease(s->sketch.call, x, l->id, true);
     json_decref(lease);
     return equal;
 }
@@ -99,10 +118,9 @@ static bool merged_list_fits(const struct sketch *d, uint64_t after)
         const struct commit *x = cluster_at(c, d->call->sent_at);
         for (size_t i = 0; x && i < x->after->lease_count; i++) {
             uint64_t id = x->after->leases[i].id;
-            bool listed = id <= after || (has(d->reply, "next") && id > last);
-            EACH_IN(lease, d->reply, "leases")
-                listed |= number_of(lease, "lease") == id;
-            if (!listed && judge_lease_lasts(d->call, id))
+            bool beyond = id <= after || (has(d->reply, "next") && id > page_end(d->call));
+            if (!beyond && !listed_in(d->reply, id) && judge_lease_lasts(d->call, id) &&
+                rights_list_lease(d->call, NULL, id, false))
                 return false;
         }
     }
@@ -113,20 +131,22 @@ static json_t *model_list(struct sketch *d)
 {
     const json_t *told = json_object_get(d->reply, "leases");
     json_t *reply = json_pack("{s:I}", "index", (json_int_t)sketch_index(d));
-    uint64_t after = 0, count = 0;
-    if (d->call->previous)
-        EACH_IN(lease, d->call->previous->reply, "leases")
-            after = number_of(lease, "lease");
+    uint64_t after = d->call->previous ? page_end(d->call->previous) : 0, count = 0, last = 0;
     if (sketch_merges(d) && !has(d->reply, "error") && merged_list_fits(d, after)) {
         json_object_set_new(reply, "leases", json_deep_copy(told));
         set_string(reply, "next", string_of(d->reply, "next"));
         return reply;
     }
     d->needed |= sketch_on_standby(d) ? 0 : ALL_KEYS;
-    for (size_t i = 0; i < d->state->lease_count; i++)
-        if (d->state->leases[i].id > after && count++ < limit_of(d->call))
-            append_to(reply, "leases",
-                      lease_of(d, &d->state->leases[i], json_array_get(told, count - 1)));
+    for (size_t i = 0; i < d->state->lease_count; i++) {
+        const struct lease *l = &d->state->leases[i];
+        if (l->id <= after || count++ >= limit_of(d->call))
+            continue;
+        last = l->id;
+        if (rights_list_lease(d->call, d->commit, l->id, listed_in(d->reply, l->id)))
+            append_to(reply, "leases", lease_of(d, l, listed_in(d->reply, l->id)));
+    }
+    d->unfit |= has(d->reply, "next") && page_end(d->call) != last;
     if (count > limit_of(d->call) || (count == limit_of(d->call) && has(d->reply, "next")))
         set_string(reply, "next", has(d->reply, "next") ? string_of(d->reply, "next") : "a cursor");
     return reply;

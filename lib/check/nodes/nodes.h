@@ -41,7 +41,7 @@ enum layout {
 };
 
 /* The faults, the operator's acts, the watchers and the requests of a run are its items. Each has a number. */
-enum { NODES_ITEMS = 4096, NODES_TEXT_BYTES = 4096, NODES_SITUATIONS = 1024 };
+enum { NODES_ITEMS = 4096, NODES_TEXT_BYTES = 4096, NODES_SITUATIONS = 2048 };
 
 enum telling {
     TELL_NOTHING,

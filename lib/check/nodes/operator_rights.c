@@ -6,9 +6,15 @@
 #include "lib/base/check.h"
 #include "lib/base/program.h"
 #include "lib/check/nodes/operator_internal.h"
-#include "lib/check/nodes/users_internal.h"
+#include "lib/check/nodes/rights_internal.h"
 
-enum { DRAWS_MAX = 40, RETRY_US = 200000, LATE_US = 200000, TOKEN_TTL_MS = 3600000 };
+enum {
+    DRAWS_MAX = 40,
+    RETRY_US = 200000,
+    LATE_US = 200000,
+    TOKEN_TTL_MS = 3600000,
+    SHORT_TTL_MS = 5000
+};
 enum { EXIT_UNKNOWN = 5, EXIT_DENIED = 6 }; /* see raftkv-ctl(1) */
 enum { HAS_USER = 1, HAS_ROLE = 2, HAS_RIGHT = 4 };
 
@@ -61,11 +67,11 @@ static struct answer by_ctl(const struct edit *e)
                                                  : text("--start %s", s->low);
     const char *rest = form->parts & HAS_RIGHT ? text("%s %s", access, keys)
                        : !c                    ? e->action == USER_PASSWORD ? "--no-password" : ""
-                       : c->password           ? "--password-file password"
+                       : c->form == PASSWORD   ? "--password-file password"
                        : c->secret             ? text("%" PRIu64, c->id)
                        : c->ttl_ms             ? text("--ttl %" PRIu64 "ms", c->ttl_ms)
                                                : "";
-    if (c && c->password)
+    if (c && c->form == PASSWORD)
         write_secret("password", c->secret);
     int status = ctl(store_urls(), "%s %s %s %s", form->command,
                      form->parts & HAS_USER ? user_name(e->user) : "",
@@ -100,11 +106,25 @@ static struct answer by_grpc(struct prng *p, const struct edit *e)
         set_string(q, "role", role_name(e->role));
     if (form->parts & HAS_RIGHT)
         json_object_set_new(q, "right", right_of(e->scope, e->access));
-    if (c && c->password)
+    if (c && c->form == PASSWORD)
         set_string(q, "password", c->secret);
     else if (c)
         set_number(q, c->secret ? "token_id" : "ttl_ms", c->secret ? c->id : c->ttl_ms);
     return answer_of(users_call(p, "auth change", q, true));
+}
+
+/* Users may revoke their own tokens. The edit is uncertain while it is under way, so a refusal is judged here. */
+static struct answer by_owner(struct prng *p, const struct edit *e, const struct pass *pass)
+{
+    bool http = one_in(p, 2);
+    json_t *q = json_pack("{s:I,s:s*}", "token_id", (json_int_t)credentials[e->credential].id,
+                          "action", http ? NULL : forms[e->action].name);
+    const struct call *call = users_call_as(p, pass, http ? "own account" : "auth change", q, true);
+    struct answer a = answer_of(call);
+    a.objects |= call->ending == CALL_REFUSED &&
+                 strcmp(string_of(call->reply, "error"), "forbidden") == 0 &&
+                 !rights_may_lag(call) && rights_known_since(call) > 0;
+    return a;
 }
 
 static struct answer by_etcd(struct prng *p, const struct edit *e)
@@ -134,11 +154,12 @@ static int credential_for(struct prng *p, const struct edit *e)
     if (!password && e->action != TOKEN_CREATE)
         return e->action == TOKEN_REVOKE ? e->credential : -1;
     ASSERT(credential_count < CREDENTIALS_MAX);
-    credentials[credential_count] =
-        (struct credential){.user = e->user,
-                            .password = password,
-                            .secret = password ? text("secret-%d", credential_count) : NULL,
-                            .ttl_ms = password ? 0 : ONE_OF(p, 0, TOKEN_TTL_MS)};
+    credentials[credential_count] = (struct credential){
+        .user = e->user,
+        .form = password ? PASSWORD : TOKEN,
+        .asked_at = os_now(),
+        .secret = password ? text("secret-%d", credential_count) : NULL,
+        .ttl_ms = password ? 0 : ONE_OF(p, 0, 0, TOKEN_TTL_MS, TOKEN_TTL_MS, SHORT_TTL_MS, 1)};
     return credential_count++;
 }
 
@@ -153,18 +174,28 @@ static void perform(struct prng *p, struct edit e)
                 (e.action != USER_PASSWORD || e.credential >= 0);
     e.replaces = etcd && e.action == ROLE_GRANT;
     e.access = etcd && e.action == ROLE_REVOKE ? READWRITE : e.access;
+    const struct pass *owner = e.action == TOKEN_REVOKE && one_in(p, 2)
+                                   ? users_pass(p, credentials[e.credential].user)
+                                   : NULL;
     edit_begins(&e);
     bool command = one_in(p, world.busy > 0 ? 3 : 20) && *store_urls();
-    struct answer a = etcd ? by_etcd(p, &e) : command ? by_ctl(&e) : by_grpc(p, &e);
+    struct answer a = owner     ? by_owner(p, &e, owner)
+                      : etcd    ? by_etcd(p, &e)
+                      : command ? by_ctl(&e)
+                                : by_grpc(p, &e);
     unsigned applies = losses == world.losses ? edit_applies(&e, &before) : PERHAPS;
+    if (e.action == TOKEN_REVOKE && credentials[e.credential].ttl_ms < TOKEN_TTL_MS &&
+        credentials[e.credential].ttl_ms > 0)
+        applies |= NO; /* it may have expired meanwhile */
     if (a.applied == YES ? applies == NO : a.objects && applies == YES)
         violated(PROMISE_RIGHTS, ALL_KEYS, "the last %s should have %s", forms[e.action].command,
                  a.objects ? "succeeded" : "failed");
     if (a.applied == YES && e.action == TOKEN_CREATE) {
         credentials[e.credential].secret = a.token;
-        credentials[e.credential].received_at = os_now();
         credentials[e.credential].id = strtoull(a.token + strlen("rkv_"), NULL, 10);
     }
+    if (e.credential >= 0 && e.action != TOKEN_REVOKE)
+        credentials[e.credential].received_at = os_now();
     edit_ends(&e, a.applied);
     if (a.applied == PERHAPS && one_in(p, 2))
         perform(p, e);
@@ -175,13 +206,13 @@ static struct edit draw_edit(struct prng *p)
     struct edit e = {.credential = -1};
     unsigned sum = 0, tokens = 0;
     for (int i = 0; i < credential_count; i++)
-        if (!credentials[i].password && credentials[i].secret && one_in(p, ++tokens))
+        if (credentials[i].form == TOKEN && credentials[i].secret && one_in(p, ++tokens))
             e.credential = i;
     for (enum action a = 0; a < (tokens > 0 ? ACTIONS : TOKEN_REVOKE); a++)
         if (prng_below(p, sum += forms[a].weight) < forms[a].weight)
             e.action = a;
     e.user = (int)prng_below(p, USERS);
-    e.role = (int)prng_below(p, ROLES);
+    e.role = (int)prng_below(p, forms[e.action].parts & HAS_USER ? ROLES : MONITOR);
     e.scope = one_in(p, 3) ? 0 : (int)prng_below(p, SCOPES);
     e.access = (unsigned)ONE_OF(p, READ, WRITE, READWRITE, READWRITE);
     return e;
@@ -206,22 +237,69 @@ static bool change_users(struct prng *p)
     return !one_in(p, 3) || users_read(p);
 }
 
-/* Gives a user all that a client needs. */
+static void perform_if_it_fits(struct prng *p, struct edit e)
+{
+    if (fits(&e))
+        perform(p, e);
+}
+
+/* Prefers one that has some of the keys in use, but not all. */
+static int draw_partial_scope(struct prng *p)
+{
+    int scope = 0;
+    for (int draws = one_in(p, 4) ? 1 : DRAWS_MAX; draws > 0; draws--) {
+        scope = (int)between(p, 1, SCOPES - 1);
+        uint32_t keys = keys_between(scopes[scope].low, scopes[scope].high) & world.plan.keys;
+        if (keys != 0 && keys != world.plan.keys)
+            break;
+    }
+    return scope;
+}
+
+static bool has_lasting_token(int user)
+{
+    const struct users f = users_during(os_now(), os_now());
+    bool found = false;
+    for (int i = 0; i < credential_count; i++)
+        found |= credentials[i].user == user && credentials[i].form == TOKEN &&
+                 credentials[i].ttl_ms != SHORT_TTL_MS && pass_is_valid(&f, i);
+    return found;
+}
+
+/* One user may write all keys and read some, one may read all and write some, and one has both rights to some and to
+ * etcd's locks. A request therefore often lacks exactly one right of some user. */
 static void equip(struct prng *p, int user)
 {
-    static const enum action steps[] = {USER_ADD,   ROLE_ADD,   ROLE_GRANT,
-                                        ROLE_GRANT, USER_GRANT, TOKEN_CREATE};
-    int role = (int)prng_below(p, ROLES);
-    for (size_t i = 0; i < COUNT(steps); i++) {
-        struct edit e = draw_edit(p);
-        e.action = steps[i];
-        e.user = user;
-        e.role = role;
-        e.access = one_in(p, 2) ? READWRITE : e.access;
-        e.scope = one_in(p, 4) ? 0 : e.scope;
-        if (fits(&e))
-            perform(p, e);
+    static const struct {
+        unsigned everywhere, in_part, in_locks;
+    } profiles[USERS] = {{WRITE, READ, 0}, {READ, WRITE, 0}, {0, READWRITE, READWRITE}};
+    struct edit e = {
+        .user = user, .role = one_in(p, 8) ? (int)prng_below(p, MONITOR) : user, .credential = -1};
+    const struct {
+        int scope;
+        unsigned access;
+    } rights[] = {{0, profiles[user].everywhere},
+                  {draw_partial_scope(p), profiles[user].in_part},
+                  {SCOPES - 1, profiles[user].in_locks}};
+    for (int i = 0; i < 2; i++) {
+        e.action = i == 0 ? USER_ADD : ROLE_ADD;
+        perform_if_it_fits(p, e);
     }
+    for (size_t i = 0; i < COUNT(rights); i++) {
+        e.action = ROLE_GRANT;
+        e.scope = rights[i].scope;
+        e.access = rights[i].access;
+        if (e.access && !one_in(p, 8))
+            perform_if_it_fits(p, e);
+    }
+    e.action = USER_GRANT;
+    perform_if_it_fits(p, e);
+    e.role = MONITOR;
+    if (one_in(p, 4))
+        perform_if_it_fits(p, e);
+    e.action = TOKEN_CREATE;
+    for (int i = 0; i < 3 && !has_lasting_token(user); i++)
+        perform_if_it_fits(p, e);
 }
 
 static bool equip_user(struct prng *p)
@@ -245,10 +323,11 @@ static bool cut_off_watcher(struct prng *p)
             n->host->cut_until[late->host->number] < os_now() + LATE_US)
             n->host->cut_until[late->host->number] = os_now() + LATE_US;
     watching_credential = -1;
-    e.action = one_in(p, 2) ? USER_REVOKE : c->password ? USER_PASSWORD : TOKEN_REVOKE;
+    e.action = one_in(p, 2) || c->form == CERTIFICATE ? USER_REVOKE
+               : c->form == PASSWORD                  ? USER_PASSWORD
+                                                      : TOKEN_REVOKE;
     for (; e.role < (e.action == USER_REVOKE ? ROLES : 1); e.role++)
-        if (fits(&e))
-            perform(p, e);
+        perform_if_it_fits(p, e);
     os_sleep(1);               /* a call of the same instant counts as concurrent with the edit */
     rights_read_as_watcher(p); /* its node may not have heard yet that the right has ended */
     users_call(p, "put",
@@ -274,10 +353,15 @@ void rights_prepare(void)
     const char *hosts = "10.0.0.1";
     for (int host = 2; host < OS_HOSTS_MAX; host++)
         hosts = text("%s,10.0.0.%d", hosts, host);
-    if (run_program(&world.programs->ctl,
-                    text("raftkv-ctl certs --dir tls --node node=%s", hosts)) != EXIT_DONE)
+    const char *clients = "";
+    for (int user = 0; world.plan.certificates && user < USERS; user++)
+        clients = text("%s --client %s", clients, user_name(user));
+    if (run_program(&world.programs->ctl, text("raftkv-ctl certs --dir tls --node node=%s%s", hosts,
+                                               clients)) != EXIT_DONE)
         violated(PROMISE_CRASH, ALL_KEYS, "no certificates were issued: %s", ctl_error());
     ctl_add_options("--tls-ca tls/ca.crt");
+    if (world.plan.certificates)
+        ctl_add_options("--tls-cert tls/node.crt --tls-key tls/node.key");
 }
 
 static const json_t *insist(struct prng *p, const char *kind, json_t *request)
@@ -307,6 +391,28 @@ static void switch_authentication(struct prng *p, bool on)
     }
 }
 
+/* With --tls-client-ca, a client without a header is identified by its certificate. */
+static void add_fixed_credentials(const char *token)
+{
+    const char *forged =
+        text("%.*s%c%s", (int)strlen(token) - 2, token, token[strlen(token) - 2] == '0' ? '1' : '0',
+             token + strlen(token) - 1);
+    credentials[credential_count++] = (struct credential){.form = FORGED, .secret = forged};
+    if (!world.plan.certificates)
+        credentials[credential_count++] = (struct credential){.form = FORGED, .secret = ""};
+    for (int user = 0; world.plan.certificates && user < USERS; user++)
+        credentials[credential_count++] = (struct credential){user, CERTIFICATE, .secret = ""};
+}
+
+/* Users may not create indexes, and few of the others' would have a prefix that some user may read. */
+static void create_index(struct prng *p)
+{
+    users_call(p, "index creation",
+               json_pack("{s:s,s:s,s:s}", "name", "by-tag", "path", "/t", "prefix",
+                         text("%.2s", key_name(draw_key(p)))),
+               true);
+}
+
 /* The administrator is created first, so a response that is lost does not lock the operator out. */
 void rights_set_up(void)
 {
@@ -321,10 +427,14 @@ void rights_set_up(void)
     write_secret("admin.token", token);
     ctl_add_options("--token-file admin.token");
     admin_authorization = text("Bearer %s", token);
+    admin_token_id = strtoull(token + strlen("rkv_"), NULL, 10);
+    add_fixed_credentials(token);
     switch_authentication(p, true);
     for (int user = 0; user < USERS; user++)
         equip(p, user);
     users_settle();
+    if (plan_has_model() && !one_in(p, 3))
+        create_index(p);
 }
 
 void rights_inspect(void)
@@ -339,10 +449,12 @@ void rights_inspect(void)
 /* Handshakes are slow, so such a run is small. */
 bool rights_plan(struct prng *p, struct plan *plan)
 {
-    if (!one_in(p, 6))
+    if (!one_in(p, 5))
         return false;
     plan->tls = true;
-    plan->auth = !one_in(p, 6);
+    plan->auth = !one_in(p, 10);
+    plan->certificates = one_in(p, 4);
+    plan->audit |= one_in(p, 3);
     plan->members = plan->members < 3 ? plan->members : plan->clusters > 2 ? 2 : 3;
     plan->clients = plan->clients < 4 ? plan->clients : 4;
     plan->requests = plan->requests < 30 ? plan->requests : 30;

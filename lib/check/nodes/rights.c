@@ -1,186 +1,59 @@
 /* Gives clients their credentials, and compares what they were allowed and denied with the model of the users. */
-#include <ctype.h>
 #include <string.h>
 
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
-#include "lib/check/nodes/users_internal.h"
+#include "lib/check/nodes/rights_internal.h"
 #include "lib/check/os/interpose.h"
 #include "lib/kv/mirror/mirror.h"
 #include "lib/member/member.h"
 
-enum { CATCH_UP_MS = 1000, DENIED_US = 150000 };
-
-/* What a client presents. A login is valid exactly as long as its password, so it shares that credential. */
-struct pass {
-    int credential;
-    const char *authorization;
-    bool login;
-};
+enum { CATCH_UP_MS = 1000, DENIED_US = 150000, EXPIRED_WATCH_US = 2000000 };
 
 const char *admin_authorization;
+uint64_t admin_token_id;
 int watching_credential = -1, watched_key;
 static const struct pass *watching_pass;
 
-/* ---- what a request needs ---- */
-
-/* A call of any other kind is made by the administrator. */
-static const struct need {
-    const char *kind;
-    unsigned access; /* to its key, or else to its range */
-    enum {
-        NOTHING_MORE,
-        ANY_WRITE,
-        ITS_RESULTS, /* the right to read the keys of its reply, which are those of an index or a lease */
-        ADMINISTRATION,
-    } more;
-} needs[] = {
-    {"get", .access = READ},
-    {"raw get", .access = READ},
-    {"scan", .access = READ},
-    {"count", .access = READ},
-    {"get at a time", .access = READ},
-    {"count at a time", .access = READ},
-    {"watch", .access = READ},
-    {"put", .access = WRITE},
-    {"delete", .access = WRITE},
-    {"range delete", .access = WRITE},
-    {"add", .access = READWRITE},
-    {"lock", .access = READWRITE},
-    {"txn", .access = 0},
-    {"batch", .access = 0},
-    {"grant", .more = ANY_WRITE},
-    {"renewal", .more = ANY_WRITE},
-    {"revocation", .more = ANY_WRITE},
-    {"lease", .more = ITS_RESULTS},
-    {"lookup", .more = ITS_RESULTS},
-    {"index creation", .more = ADMINISTRATION},
-    {"index drop", .more = ADMINISTRATION},
-    {"etcd range", .access = READ},
-    {"etcd watch", .access = READ},
-    {"etcd put", .access = WRITE},
-    {"etcd delete", .access = WRITE},
-    {"etcd txn", .access = 0},
-    {"etcd grant", .more = ANY_WRITE},
-    {"etcd revocation", .more = ANY_WRITE},
-    {"etcd time to live", .more = ITS_RESULTS},
-    {"etcd lock", .access = READWRITE},
-    {"etcd campaign", .access = READWRITE},
-    {"etcd leader", .access = READ},
-    {"etcd compaction", .more = ADMINISTRATION},
-    {"etcd hash", .more = ADMINISTRATION},
-    {"etcd defragment", .more = ADMINISTRATION},
-    {"administration", .more = ADMINISTRATION},
-};
-
-static const struct need *need_of(const struct call *call)
+static bool is_login(const struct call *call)
 {
-    for (size_t i = 0; i < COUNT(needs); i++)
-        if (strcmp(needs[i].kind, call->kind->name) == 0)
-            return &needs[i];
-    return NULL;
+    return strstr(call->kind->name, "login") != NULL;
 }
 
-static unsigned allows_key(const struct users *f, int user, unsigned access, const char *key)
+static bool is_open_to_all(const struct call *call)
 {
-    return users_allow(f, user, access, key, text("%s\1", key));
+    const struct need *need = need_of(call->kind->name);
+    return need && need->rule == NEEDS_NOTHING && !has(call->request, "linearizable");
 }
 
-/* The keys of a lease, and who was granted it, are not modelled, so each use of a lease may be refused. */
-static unsigned allows_part(const struct users *f, int user, unsigned access, const json_t *part)
+static unsigned allows(const struct users *f, const struct call *call, const struct commit *applied)
 {
-    const char *prefix = string_of(part, "prefix"), *low = string_of(part, "start"),
-               *high = string_of(part, "end");
-    bool unsure = has(part, "lease") || has(part, "ignore_lease") || has(part, "ignore_value");
-    if (has(part, "if_version") || has(part, "if_absent") || flag_of(part, "prev_kv"))
-        access |= READ;
-    if (has(part, "name")) /* of one of etcd's locks or elections */
-        return both(unsure ? PERHAPS : YES, allows_key(f, user, access, string_of(part, "name")));
-    if (has(part, "range_end")) {
-        low = string_of(part, "key");
-        high = string_of(part, "range_end");
-    } else if (has(part, "key")) {
-        return both(unsure ? PERHAPS : YES, allows_key(f, user, access, string_of(part, "key")));
-    }
-    int last = (int)strlen(prefix) - 1;
-    const char *beyond = last < 0 ? "" : text("%.*s%c", last, prefix, prefix[last] + 1);
-    low = strcmp(prefix, low) > 0 ? prefix : low;
-    high = *beyond && (!*high || strcmp(beyond, high) < 0) ? beyond : high;
-    return *high && strcmp(low, high) >= 0 ? PERHAPS : users_allow(f, user, access, low, high);
+    return needs_judge(f, credentials[call->pass->credential].user, call, applied).allowed;
 }
 
-/* Both branches count, at every depth. */
-static unsigned allows_steps(const struct users *f, int user, const json_t *txn)
-{
-    static const char *const lists[] = {"fences", "if_all",  "then_ops", "else_ops",
-                                        "ops",    "compare", "success",  "failure"};
-    unsigned allowed = YES;
-    for (size_t i = 0; i < COUNT(lists); i++) {
-        EACH_IN(step, txn, lists[i]) {
-            const char *member = json_object_iter_key(json_object_iter(step));
-            bool wrapped = member && strncmp(member, "request_", strlen("request_")) == 0;
-            const json_t *part = wrapped ? json_object_get(step, member) : step;
-            int op = wrapped ? toupper(member[strlen("request_")]) : string_of(step, "op")[0];
-            unsigned access = op == 'A' ? READWRITE : op == 'P' || op == 'D' ? WRITE : READ;
-            allowed = both(allowed, op == 'T' ? allows_steps(f, user, part)
-                                              : allows_part(f, user, access, part));
-        }
-    }
-    return allowed;
-}
-
-static unsigned allows_results(const struct users *f, int user, const json_t *reply)
-{
-    unsigned allowed = YES;
-    EACH_IN(item, reply, has(reply, "keys") ? "keys" : "items") {
-        const char *key = json_is_string(item) ? json_string_value(item) : string_of(item, "key");
-        allowed = both(allowed, allows_key(f, user, READ, key));
-    }
-    return allowed;
-}
-
-/* A cursor narrows the range of the first page, so a later page needs at least the right to its own items. */
-static unsigned allows_page(const struct users *f, int user, const struct call *call)
-{
-    const struct call *first = call;
-    while (first->previous)
-        first = first->previous;
-    return both(allows_part(f, user, READ, first->request) | YES,
-                allows_results(f, user, call->reply));
-}
-
-static unsigned allows(const struct users *f, const struct call *call)
-{
-    const struct need *need = need_of(call);
-    int user = credentials[call->pass->credential].user;
-    unsigned allowed = need->access ? allows_part(f, user, need->access, call->request) : YES;
-    if (need->more == ITS_RESULTS) /* no index is denied to a user who may read everything */
-        return both(strcmp(need->kind, "lookup") == 0 ? users_allow(f, user, READ, "", "") | YES
-                                                      : PERHAPS,
-                    allows_results(f, user, call->reply));
-    if (call->previous)
-        return allows_page(f, user, call);
-    if (need->more == ADMINISTRATION)
-        return NO;
-    if (need->more == ANY_WRITE)
-        allowed = both(users_write_any(f, user),
-                       has(call->request, "lease") || has(call->request, "ID") ? PERHAPS : YES);
-    return both(allowed, allows_steps(f, user, call->request));
-}
-
-static bool may_allow(const struct call *call, uint64_t from, uint64_t until)
+/* The expiry of a token is judged where the request arrives. */
+static bool may_allow(const struct call *call, uint64_t from, uint64_t until,
+                      const struct commit *applied)
 {
     const struct users f = users_during(from, until);
-    return both(f.credential[call->pass->credential], allows(&f, call)) & YES;
+    int credential = call->pass->credential;
+    return !credential_has_expired(credential, call->first->sent_at) &&
+           (both(f.credential[credential], allows(&f, call, applied)) & YES);
 }
 
 static const char *pass_shown(const struct pass *pass)
 {
-    const struct credential *c = pass ? &credentials[pass->credential] : NULL;
-    return !c            ? "the administrator's token"
-           : c->password ? text("%s%s's password %s", pass->login ? "a login with " : "",
-                                user_name(c->user), c->secret)
-                         : text("%s's token %" PRIu64, user_name(c->user), c->id);
+    if (!pass)
+        return "the administrator's token";
+    const struct credential *c = &credentials[pass->credential];
+    switch (c->form) {
+    case TOKEN: return text("%s's token %" PRIu64, user_name(c->user), c->id);
+    case CERTIFICATE: return text("%s's certificate", user_name(c->user));
+    case FORGED: return *c->secret ? "a forged token" : "no credentials";
+    case PASSWORD: break;
+    }
+    return text("%s%s's password %s", pass->login ? "a login with " : "", user_name(c->user),
+                c->secret);
 }
 
 /* ---- credentials ---- */
@@ -189,11 +62,15 @@ void rights_register(void)
 {
     coverage_add("rights: forbidden", true);
     coverage_add("rights: unauthenticated", true);
-    coverage_add("rights: a lookup is forbidden", true);
-    coverage_add("rights: a lease is forbidden", true);
+    coverage_add("rights: a certificate identifies a user", true);
+    coverage_add("rights: an expired token is refused", true);
+    coverage_add("rights: a list leaves out a lease", true);
+    coverage_add("rights: a list leaves out an index", true);
     coverage_add("rights: a user's call is answered", true);
     coverage_add("rights: a user tries to administer", true);
     coverage_add("rights: a user's watch shows a change", true);
+    coverage_add("rights: a snapshot has the users", true);
+    audit_register();
 }
 
 static const char *basic(const struct credential *c)
@@ -204,16 +81,26 @@ static const char *basic(const struct credential *c)
     return text("Basic %s", encoded);
 }
 
-static struct pass *pass_of(int credential)
+const struct pass *pass_of(int credential)
 {
+    static struct pass passes[CREDENTIALS_MAX];
     const struct credential *with = &credentials[credential];
-    const struct pass pass = {
-        credential, with->password ? basic(with) : text("Bearer %s", with->secret), false};
-    return mem_dup(&pass, sizeof(pass));
+    struct pass *pass = &passes[credential];
+    pass->credential = credential;
+    if (!pass->authorization && *with->secret)
+        pass->authorization =
+            with->form == PASSWORD ? basic(with) : text("Bearer %s", with->secret);
+    return pass;
 }
 
-static void log_in(struct client *c, struct pass *pass)
+bool pass_is_valid(const struct users *f, int credential)
 {
+    return credentials[credential].secret && f->credential[credential] == YES;
+}
+
+static void log_in(struct client *c)
+{
+    const struct pass *pass = c->pass;
     const struct credential *with = &credentials[pass->credential];
     bool etcd = one_in(&c->prng, 3);
     json_t *request = json_pack("{s:s,s:s}", etcd ? "name" : "user", user_name(with->user),
@@ -226,13 +113,15 @@ static void log_in(struct client *c, struct pass *pass)
     if (users_during(call->sent_at, os_now()).credential[pass->credential] == NO)
         violated(PROMISE_RIGHTS, ALL_KEYS, "%s, although that password has ended",
                  call_shown(call));
-    pass->login = true;
-    pass->authorization = text("Bearer %s", string_of(call->reply, "token"));
+    const struct pass login = {pass->credential, text("Bearer %s", string_of(call->reply, "token")),
+                               true};
+    c->pass = mem_dup(&login, sizeof(login));
 }
 
 /* A client mostly keeps its pass, also after a revocation. A session belongs to one user, so it ends with the pass. */
 void rights_choose(struct client *c)
 {
+    c->aims = world.plan.auth;
     if (!world.plan.auth || (world.busy > 0 && !one_in(&c->prng, c->pass && !c->denied ? 12 : 2)))
         return;
     if (c->denied)
@@ -241,7 +130,8 @@ void rights_choose(struct client *c)
     bool any = one_in(&c->prng, 8);
     int chosen = -1;
     for (int i = 0, count = 0; i < credential_count && world.busy > 0; i++)
-        if (credentials[i].secret && (any || f.credential[i] & YES) &&
+        if (credentials[i].secret &&
+            (any || (f.credential[i] & YES && !credential_has_expired(i, os_now()))) &&
             one_in(&c->prng, (unsigned)++count))
             chosen = i;
     c->session = NULL;
@@ -249,89 +139,98 @@ void rights_choose(struct client *c)
     c->denied = false;
     if (chosen < 0 || one_in(&c->prng, 6))
         return;
-    struct pass *pass = pass_of(chosen);
-    c->pass = pass;
-    if (credentials[chosen].password && one_in(&c->prng, 2))
-        log_in(c, pass);
+    c->pass = pass_of(chosen);
+    if (credentials[chosen].form == PASSWORD && one_in(&c->prng, 2))
+        log_in(c);
 }
 
-static bool is_login(const struct call *call)
+bool rights_keep_session(const struct client *c)
 {
-    return strstr(call->kind->name, "login") != NULL;
+    return !c->pass || credentials[c->pass->credential].form != CERTIFICATE;
 }
 
+static bool is_behind(const struct node *n)
+{
+    const struct commit *latest = cluster_latest(n->cluster);
+    return !latest || n->applied < latest->index || n->started_at > latest->applied_at;
+}
+
+/* A cluster that owns keys has the users, and the event loop of a node learns of them soon after its state has them. */
+bool node_knows_users(const struct node *n)
+{
+    static struct {
+        unsigned start;
+        uint64_t at;
+    } caught_up[NODES_MAX];
+    if (!admin_authorization)
+        return false;
+    EACH_NODE(other) {
+        size_t i = (size_t)(other - world.nodes);
+        if (caught_up[i].start != other->starts && !is_behind(other) &&
+            cluster_latest(other->cluster)->after->owned &&
+            cluster_latest(other->cluster)->applied_at >= users_settled_at) {
+            caught_up[i].start = other->starts;
+            caught_up[i].at = os_now();
+        }
+    }
+    size_t i = (size_t)(n - world.nodes);
+    return n->starts > 0 && caught_up[i].start == n->starts && caught_up[i].at + OS_S < os_now();
+}
+
+/* The model of the list sees only the indexes that the user may read. */
+static json_t *model_filtered_indexes(struct sketch *d)
+{
+    const struct snapshot *whole = d->state;
+    struct facts facts = *whole->facts;
+    struct snapshot view = *whole;
+    view.facts = &facts;
+    facts.indexes = json_array();
+    for (size_t i = 0; i < json_array_size(whole->facts->indexes); i++) {
+        json_t *index = json_array_get(whole->facts->indexes, i);
+        unsigned allowed =
+            d->call->pass ? needs_see_index(rights_during(d->call), d->call, index) : YES;
+        bool listed = false;
+        EACH_IN(told, d->reply, "indexes")
+            listed |= number_of(told, "id") == number_of(index, "id");
+        if (allowed == YES || (allowed == PERHAPS && listed))
+            json_array_append(facts.indexes, index);
+        else
+            reach("rights: a list leaves out an index");
+    }
+    d->state = &view;
+    json_t *reply = kind_named("index list")->model(d);
+    d->state = whole;
+    json_decref(facts.indexes);
+    return reply;
+}
+
+/* Now and then a call of a user, which may follow from earlier ones, is sent by another who lacks one right. */
 void rights_identify(struct client *c, struct call *call)
 {
-    const struct commit *latest = cluster_latest(call->node->cluster);
-    call->behind = !latest || call->node->applied < latest->index ||
-                   call->node->started_at > latest->applied_at;
-    call->pass = need_of(call) || is_login(call) ? c->pass : NULL;
+    static struct kind filtered;
+    call->behind = is_behind(call->node);
+    call->guarded = node_knows_users(call->node);
+    call->wall_sent_ms = os_wall_ms(call->node->host, os_now());
+    if (!call->pass && c->pass && (need_of(call->kind->name) || is_login(call))) {
+        bool aims = c->aims && world.busy > 0 && !is_login(call) && !has(call->request, "client") &&
+                    call->kind->model && one_in(&c->prng, 4);
+        call->pass = aims ? rights_aim(c, call) : NULL;
+        call->pass = call->pass ? call->pass : c->pass;
+    }
+    if (call->pass && strcmp(call->kind->name, "index list") == 0) {
+        filtered = *call->kind;
+        filtered.model = model_filtered_indexes;
+        call->kind = &filtered;
+    }
+    const struct credential *with = call->pass ? &credentials[call->pass->credential] : NULL;
+    if (with && with->form == CERTIFICATE)
+        stream_present(&c->stream, user_name(with->user));
     c->authorization = is_login(call) ? NULL
-                       : call->pass   ? call->pass->authorization
+                       : with         ? call->pass->authorization
                                       : admin_authorization;
+    needs_hear_grant(call);
     if (call->pass && tells_detail(call->keys ? call->keys : ALL_KEYS))
         tell(c->name, "presents %s", pass_shown(call->pass));
-}
-
-/* Each request is valid, so only the lack of the right explains its refusal. */
-void rights_try_administration(void)
-{
-    static const char *const requests[][2] = {
-        {"POST /members", "{\"name\":\"x\",\"url\":\"https://10.0.0.99:5001\"}"},
-        {"POST /members/p1/replace", "{\"name\":\"x\",\"url\":\"https://10.0.0.99:5001\"}"},
-        {"POST /members/p1/promote", "{}"},
-        {"DELETE /members/p1"},
-        {"POST /leader", "{\"to\":\"p1\"}"},
-        {"POST /leader/prefer", "{\"zone\":\"z1\"}"},
-        {"POST /upgrade", "{}"},
-        {"POST /mirror/switch", "{}"},
-        {"POST /mirror/promote", "{}"},
-        {"DELETE /mirror"},
-        {"GET /mirror/lost"},
-        {"DELETE /moves/1"},
-        {"POST /shards/retire", "{}"},
-    };
-    static struct client user;
-    client_init(&user, "user");
-    user.patient = true;
-    const struct users f = users_during(os_now(), os_now());
-    for (int i = 0; i < credential_count; i++)
-        if (credentials[i].secret && f.credential[i] == YES)
-            user.pass = pass_of(i);
-    for (size_t i = 0; user.pass && i < COUNT(requests); i++) {
-        struct kind *kind = mem_dup(kind_named("administration"), sizeof(*kind));
-        kind->route = requests[i][0];
-        kind->protocols = BY_HTTP;
-        struct call *call = call_new(&user, kind);
-        user.node = NULL;
-        if (!cluster_latest(call->node->cluster)->after->owned) /* it may have no users */
-            continue;
-        if (requests[i][1])
-            json_object_set_new(call->request, "body", json_loads(requests[i][1], 0, NULL));
-        call_attempt(&user, call);
-        reach("rights: a user tries to administer");
-    }
-}
-
-/* Clients seldom meet an index or a lease beyond their rights by chance. */
-void rights_try_others_keys(void)
-{
-    static struct client user;
-    const struct users f = users_during(os_now(), os_now());
-    client_init(&user, "reader of all");
-    user.patient = true;
-    for (int i = 0; i < credential_count; i++)
-        if (credentials[i].secret && f.credential[i] == YES &&
-            users_allow(&f, credentials[i].user, READ, "", "") == NO)
-            user.pass = pass_of(i);
-    if (!user.pass)
-        return;
-    indexes_look_up_all(&user);
-    EACH_KEY(k, ALL_KEYS) {
-        const struct change *row = present(truth_head(k));
-        if (row && row->lease)
-            call_simply(&user, "lease", json_pack("{s:I}", "lease", (json_int_t)row->lease), false);
-    }
 }
 
 /* ---- checks ---- */
@@ -364,8 +263,14 @@ bool rights_may_lag(const struct call *call)
     uint64_t patience_ms =
         call->timeout_ms > 0 && call->timeout_ms < CATCH_UP_MS ? call->timeout_ms : CATCH_UP_MS;
     return leaderless_at[n - world.nodes] >= call->sent_at || n->stopping || !n->member ||
-           (call->ended_at == 0 ? call->behind
-                                : call->ended_at - call->sent_at > patience_ms * OS_MS * 3 / 4);
+           (call->behind && (call->ended_at == 0 || call->streamed)) ||
+           (call->ended_at > 0 && call->ended_at - call->sent_at > patience_ms * OS_MS * 3 / 4);
+}
+
+bool rights_hide_unknown_user(const struct call *call)
+{
+    return call->pass && credentials[call->pass->credential].form == CERTIFICATE &&
+           (1U << call->protocol & BY_ETCD);
 }
 
 void rights_judge_denial(const struct call *call, const char *error)
@@ -379,18 +284,23 @@ void rights_judge_denial(const struct call *call, const char *error)
     const struct users f = users_during(since, os_now());
     unsigned valid = c ? f.credential[pass->credential] : known > 0 ? YES : PERHAPS;
     /* Even a node that lags can tell that a token is newer than its state. */
-    if (c && !c->password && !forbidden && known > since && !truth_sharded())
+    if (c && c->form == TOKEN && !forbidden && known > since && !truth_sharded())
         valid = users_during(c->received_at + 1, os_now()).credential[pass->credential];
     if (pass && pass->login && world.losses > 0) /* a login can be lost */
         valid |= NO;
-    if (forbidden ? !pass || is_login(call) || !(valid & YES) || allows(&f, call) == YES
-                  : valid == YES)
+    if (rights_hide_unknown_user(call) && valid != YES) /* it may stand for either refusal */
+        forbidden = false;
+    if (is_open_to_all(call) ||
+        (forbidden ? !pass || is_login(call) || !(valid & YES) || allows(&f, call, NULL) == YES
+                   : valid == YES))
         violated(PROMISE_RIGHTS, call->keys ? call->keys : ALL_KEYS,
                  "%s; but %s cannot be refused as %s", call_shown(call), pass_shown(pass), error);
-    call->client->denied = true;
+    call->client->denied |= pass == call->client->pass;
     reach(text("rights: %s", error));
-    if (forbidden && is_one_of(call->kind->name, " lookup lease "))
-        reach(text("rights: a %s is forbidden", call->kind->name));
+    if (forbidden)
+        rights_reach(call, false);
+    else if (pass && credential_has_expired(pass->credential, call->sent_at))
+        reach("rights: an expired token is refused");
 }
 
 /* A read that may be stale is judged by the rights from the version on that it shows. */
@@ -426,25 +336,66 @@ static bool shows_former_store(const struct call *call)
            !has(call->reply, "items") && !has(call->reply, "kvs") && !has(call->reply, "count");
 }
 
-void rights_judge_call(const struct call *call)
+const struct users *rights_during(const struct call *call)
 {
-    const char *error = string_of(call->reply, "error");
-    bool shows_state =
-        !*error || strcmp(error, "not_found") == 0 || strcmp(error, "precondition_failed") == 0;
-    rights_judge_denial(call, error);
-    if (call->ending == CALL_ANSWERED && strcmp(call->kind->name, "administration") == 0)
-        violated(PROMISE_RIGHTS, ALL_KEYS, "%s; but only an administrator may %s", call_shown(call),
-                 call->kind->route);
-    if (call->ending != CALL_ANSWERED || !shows_state || !call->pass || is_login(call) ||
-        shows_former_store(call))
-        return;
-    if (!may_allow(call, shown_since(call), os_now()))
+    static const struct call *cached;
+    static struct users facts;
+    if (call != cached) {
+        uint64_t since = shown_since(call), known = rights_known_since(call);
+        facts = users_during(since < known ? since : known, call->ended_at);
+    }
+    cached = call;
+    return &facts;
+}
+
+bool rights_list_lease(const struct call *call, const struct commit *x, uint64_t id, bool listed)
+{
+    unsigned allowed = call->pass ? needs_see_lease(rights_during(call), call, x, id) : YES;
+    if (allowed == NO)
+        reach("rights: a list leaves out a lease");
+    return allowed == YES || (allowed == PERHAPS && listed);
+}
+
+static void require_right(const struct call *call, uint64_t since)
+{
+    if (!is_open_to_all(call) && !may_allow(call, since, os_now(), NULL))
         violated(PROMISE_RIGHTS, call->keys ? call->keys : ALL_KEYS,
                  "%s, although %s has not allowed it at any time of the call", call_shown(call),
                  pass_shown(call->pass));
     reach("rights: a user's call is answered");
+    rights_reach(call, true);
+    if (credentials[call->pass->credential].form == CERTIFICATE)
+        reach("rights: a certificate identifies a user");
 }
 
+/* A node makes its reports by the rights that it knows, and one without users makes them for anybody. */
+void rights_judge_call(struct call *call)
+{
+    const char *error = string_of(call->reply, "error");
+    call->wall_ended_ms = os_wall_ms(call->node->host, os_now());
+    needs_hear_grant(call);
+    rights_judge_denial(call, error);
+    if (call->ending == CALL_ANSWERED && is_one_of(call->kind->name, " administration monitoring "))
+        violated(PROMISE_RIGHTS, ALL_KEYS, "%s; but %s may not %s", call_shown(call),
+                 pass_shown(call->pass), call->kind->route);
+    if (call->ending != CALL_ANSWERED || !call->pass || is_login(call) ||
+        (*error &&
+         !is_one_of(error, " not_found precondition_failed not_a_number overflow lease_exists ")))
+        return;
+    bool reports =
+        call->kind->judge || call->kind->local || need_of(call->kind->name)->rule == NEEDS_MONITOR;
+    bool guarded = call->guarded && call->node->started_at < call->sent_at;
+    if (guarded || !(reports || shows_former_store(call)))
+        require_right(call, reports ? 0 : shown_since(call));
+}
+
+void rights_judge_watch(const struct call *watch, bool shows_state)
+{
+    if (watch->pass && watch->guarded && watch->node->started_at < watch->sent_at)
+        require_right(watch, shows_state ? rights_known_since(watch) : 0);
+}
+
+/* A watch ends about a second after its token has expired, if its node runs. */
 void rights_judge_event(const struct call *watch, const struct change *c)
 {
     struct call part = *watch;
@@ -452,7 +403,10 @@ void rights_judge_event(const struct call *watch, const struct change *c)
         return;
     if (watch->kind->protocols & BY_ETCD) /* its stream has several ranges */
         part.request = json_pack("{s:s}", "key", key_name(c->key));
-    if (!may_allow(&part, c->commit->applied_at, os_now()))
+    uint64_t at = c->commit->applied_at;
+    if (!may_allow(&part, at, os_now(), NULL) ||
+        (at > watch->node->disturbed_until + EXPIRED_WATCH_US &&
+         credential_has_expired(watch->pass->credential, at - EXPIRED_WATCH_US)))
         violated(PROMISE_RIGHTS, KEY(c->key),
                  "%s shows version %" PRIu64 " of %s, although %s has not allowed it since then",
                  call_shown(watch), c->version, key_name(c->key), pass_shown(watch->pass));
@@ -481,7 +435,7 @@ static bool may_be_anothers(const struct commit *x)
         const struct call *other = calls[i];
         if (other->ending == CALL_UNKNOWN && other->kind->model &&
             other->sent_at <= x->applied_at && (!other->keys || !(x->changed & ~other->keys)) &&
-            (!other->pass || may_allow(other, x->applied_at, x->applied_at)))
+            (!other->pass || may_allow(other, x->applied_at, x->applied_at, x)))
             return true;
     }
     return false;
@@ -494,11 +448,12 @@ void rights_judge_commits(void)
         for (size_t i = 0; i < c->commit_count; i++) {
             const struct commit *x = c->commits[i];
             if (x->cause && x->cause->pass && (x->changed || x->changes_leases) &&
-                !may_allow(x->cause, x->applied_at, x->applied_at) && !may_be_anothers(x))
+                !may_allow(x->cause, x->applied_at, x->applied_at, x) && !may_be_anothers(x))
                 violated_at(x->applied_at, PROMISE_RIGHTS, x->changed ? x->changed : ALL_KEYS,
                             "%s; but it was applied at version %" PRIu64
                             ", when %s did not allow it",
                             call_shown(x->cause), x->version, pass_shown(x->cause->pass));
         }
     }
+    audit_judge();
 }

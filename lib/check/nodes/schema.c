@@ -149,6 +149,12 @@ void schema_register(void)
     }
 }
 
+const char *schema_field(const char *method, size_t number)
+{
+    const struct protobuf_message *m = method_of(method)->request;
+    return number < m->field_count ? m->fields[number].name : NULL;
+}
+
 void schema_reach(const char *method, const json_t *request)
 {
     const struct protobuf_message *m = method_of(method)->request;

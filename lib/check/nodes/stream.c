@@ -8,9 +8,10 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/check.h"
 #include "lib/check/nodes/stream_internal.h"
 
-enum { READ_BYTES = 64 << 10, SLOW_READ_BYTES = 2048, IDLE_US = 20000000 };
+enum { READ_BYTES = 64 << 10, SLOW_READ_BYTES = 2048, IDLE_US = 20000000, HOLDERS_MAX = 8 };
 
 void stream_close(struct stream *s)
 {
@@ -24,12 +25,38 @@ void stream_close(struct stream *s)
     s->fd = 0;
 }
 
+void stream_present(struct stream *s, const char *holder)
+{
+    if (s->holder != holder)
+        stream_close(s);
+    s->holder = holder;
+}
+
+static SSL_CTX *context_of(const char *holder)
+{
+    static struct {
+        const char *holder;
+        SSL_CTX *context;
+    } known[HOLDERS_MAX];
+    size_t i = 0;
+    while (i < HOLDERS_MAX && known[i].context && known[i].holder != holder)
+        i++;
+    ASSERT(i < HOLDERS_MAX);
+    if (known[i].context)
+        return known[i].context;
+    SSL_CTX *context = SSL_CTX_new(TLS_client_method());
+    const char *stem = text("tls/%s", holder ? holder : "node");
+    if (world.plan.certificates)
+        ASSERT(SSL_CTX_use_certificate_file(context, text("%s.crt", stem), SSL_FILETYPE_PEM) == 1 &&
+               SSL_CTX_use_PrivateKey_file(context, text("%s.key", stem), SSL_FILETYPE_PEM) == 1);
+    known[i].holder = holder;
+    return known[i].context = context;
+}
+
 static void start_tls(struct stream *s)
 {
-    static SSL_CTX *context;
     const char *alpn = s->grpc ? "\2h2" : "\10http/1.1";
-    context = context ? context : SSL_CTX_new(TLS_client_method());
-    s->ssl = SSL_new(context);
+    s->ssl = SSL_new(context_of(s->holder));
     SSL_set1_groups_list(s->ssl, "X25519"); /* the system's openssl.cnf may prefer a slow one */
     SSL_set_fd(s->ssl, s->fd);
     SSL_set_mode(s->ssl, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);

@@ -29,6 +29,7 @@ struct stream {
     int fd; /* 0: there is no connection */
     bool connected, grpc;
     uint64_t used_at;
+    const char *holder; /* of the certificate; NULL: a member, if the nodes ask for one */
     struct ssl_st *ssl;
     struct buf input, output;
     /* HTTP/1.1 */
@@ -47,6 +48,7 @@ void stream_begin(struct stream *s, const struct stream_request *r);
 /* Sends and receives until there is more input. Returns false at the response's end, or at the time `until`. */
 bool stream_advance(struct stream *s, uint64_t until);
 void stream_close(struct stream *s);
+void stream_present(struct stream *s, const char *holder); /* that certificate from now on */
 /* These take the next line or gRPC message from the body, if it has arrived whole. The caller frees its data. */
 bool stream_line(struct stream *s, struct buf *out);
 bool stream_message(struct stream *s, struct buf *out);

@@ -6,14 +6,25 @@
 
 /* Some of them touch or overlap, so that a range may need several. */
 const struct scope scopes[SCOPES] = {
-    {SCOPE_PREFIX, "", ""},      {SCOPE_PREFIX, "a", "b"}, {SCOPE_PREFIX, "b/", "b0"},
-    {SCOPE_PREFIX, "c/", "c0"},  {SCOPE_PREFIX, "d", "e"}, {SCOPE_RANGE, "a/4", "c/4"},
-    {SCOPE_RANGE, "b", "d"},     {SCOPE_RANGE, "c/6", ""}, {SCOPE_KEY, "a/0", "a/0\1"},
+    {SCOPE_PREFIX, "", ""},
+    {SCOPE_PREFIX, "a", "b"},
+    {SCOPE_PREFIX, "b/", "b0"},
+    {SCOPE_PREFIX, "c/", "c0"},
+    {SCOPE_PREFIX, "d", "e"},
+    {SCOPE_RANGE, "a/4", "c/4"},
+    {SCOPE_RANGE, "b", "d"},
+    {SCOPE_RANGE, "c/6", ""},
+    {SCOPE_KEY, "a/0", "a/0\1"},
     {SCOPE_KEY, "b/7", "b/7\1"},
+    {SCOPE_RANGE, "a/7", "b/6"},
+    {SCOPE_RANGE, "d/4", "z"},
+    {SCOPE_PREFIX, "z/lock/", "z/lock0"},
+    {SCOPE_PREFIX, "z", "{"},
 };
 
 struct credential credentials[CREDENTIALS_MAX];
 int credential_count;
+uint64_t users_settled_at = OS_NEVER;
 
 static struct step {
     uint64_t at;
@@ -34,7 +45,7 @@ const char *user_name(int user)
 
 const char *role_name(int role)
 {
-    return (const char *const[ROLES]){"app", "job", "ops"}[role];
+    return (const char *const[ROLES]){"app", "job", "ops", "monitor"}[role];
 }
 
 /* ---- the timeline ---- */
@@ -55,12 +66,14 @@ void users_start(void)
 {
     struct users none;
     memset(&none, NO, sizeof(none));
+    none.role[MONITOR] = YES;
     add_step(0, none);
 }
 
 void users_settle(void)
 {
     settled = step_count - 1;
+    users_settled_at = os_now();
 }
 
 /* A restored shard takes the latest users from the others, so only a cluster that had all keys loses any. */
@@ -80,6 +93,20 @@ static void count_losses(void)
     losses_counted_at = os_now();
 }
 
+/* The clock of the leader that has created a token differs from that of the node that judges it. */
+static uint64_t clock_error_us(uint64_t at)
+{
+    return WALL_SHIFT_MS * OS_MS + at / 100;
+}
+
+bool credential_has_expired(int credential, uint64_t at)
+{
+    const struct credential *c = &credentials[credential];
+    return c->ttl_ms > 0 && c->secret &&
+           at > c->received_at + c->ttl_ms * OS_MS + clock_error_us(at);
+}
+
+/* A token that has expired is no longer certain to be valid or even to exist, but a write that it has begun goes on. */
 struct users users_during(uint64_t from, uint64_t until)
 {
     struct users f = {0};
@@ -87,6 +114,11 @@ struct users users_during(uint64_t from, uint64_t until)
     for (size_t i = 0; i < step_count && steps[i].at <= until; i++)
         if (i + 1 == step_count || steps[i + 1].at >= from)
             merge(&f, &steps[i].facts);
+    for (int i = 0; i < credential_count; i++) {
+        const struct credential *c = &credentials[i];
+        if (c->ttl_ms > 0 && until + clock_error_us(until) >= c->asked_at + c->ttl_ms * OS_MS)
+            f.credential[i] |= NO;
+    }
     return f;
 }
 
@@ -124,8 +156,8 @@ static struct users edited(const struct edit *e, struct users f)
     if (new_user || e->action == USER_PASSWORD) {
         f.has_password[e->user] = e->credential >= 0 ? YES : NO;
         for (int i = 0; i < credential_count; i++)
-            if (credentials[i].user == e->user && (new_user || credentials[i].password))
-                f.credential[i] = NO;
+            if (credentials[i].user == e->user && (new_user || credentials[i].form == PASSWORD))
+                f.credential[i] = credentials[i].form == CERTIFICATE ? f.user[e->user] : NO;
     }
     if (e->action == USER_GRANT || e->action == USER_REVOKE)
         f.member[e->user][e->role] = e->action == USER_GRANT ? YES : NO;
@@ -193,9 +225,10 @@ static bool covers(const struct users *f, int user, unsigned access, const char 
 {
     for (int i = 0; i < SCOPES; i++) {
         const struct scope *s = &scopes[i];
+        if (strcmp(s->low, low) > 0 || (*s->high && strcmp(s->high, low) <= 0))
+            continue;
         unsigned held = holds(f, user, i, access);
-        if ((certainly ? held != YES : held == NO) || strcmp(s->low, low) > 0 ||
-            (*s->high && strcmp(s->high, low) <= 0))
+        if (certainly ? held != YES : held == NO)
             continue;
         return !*s->high || (*high && strcmp(high, s->high) <= 0) ||
                covers(f, user, access, s->high, high, certainly);
@@ -213,10 +246,10 @@ unsigned users_allow(const struct users *f, int user, unsigned access, const cha
                                                        : NO;
 }
 
-unsigned users_write_any(const struct users *f, int user)
+unsigned users_allow_some(const struct users *f, int user, unsigned access)
 {
     unsigned held = NO;
     for (int scope = 0; scope < SCOPES; scope++)
-        held = either(held, holds(f, user, scope, WRITE));
+        held = either(held, holds(f, user, scope, access));
     return held;
 }

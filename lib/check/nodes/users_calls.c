@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "lib/check/nodes/etcd_internal.h"
-#include "lib/check/nodes/users_internal.h"
+#include "lib/check/nodes/rights_internal.h"
 
 #define AUTH(method) "/raftkv.v1.AuthService/" method
 #define ETCD_KIND(method)                                                                          \
@@ -22,7 +22,10 @@ static void login_for_http(json_t *fields)
 /* None of them is drawn, and they do not concern the model of the keys. raftkv-ctl makes the changes over HTTP. */
 const struct kind user_kinds[] = {
     {"login", 0, BY_NATIVE, AUTH("Login"), "POST /auth/login", .for_http = login_for_http},
-    {"administration", 0, .route = NULL}, /* see rights_try_administration */
+    /* These three get their routes in rights_attempts.c. */
+    {"administration", 0, .route = NULL},
+    {"monitoring", 0, .route = NULL},
+    {"own account", 0, BY_HTTP, .route = "DELETE /tokens/{token_id}"},
     {"auth change", 0, 1 << API_BY_GRPC, AUTH("Change"), .route = NULL},
     {"auth read", 0, 1 << API_BY_GRPC, AUTH("Read"), .route = NULL},
     {"etcd login", 0, BY_ETCD, ETCD("Auth/Authenticate"), .route = NULL},
@@ -45,14 +48,32 @@ const struct kind user_kinds[] = {
     {.name = NULL},
 };
 
-struct call *users_call(struct prng *p, const char *kind, json_t *request, bool writes)
+struct call *users_call_as(struct prng *p, const struct pass *pass, const char *kind,
+                           json_t *request, bool writes)
 {
     static struct client admin;
     if (!admin.name[0])
         client_init(&admin, "operator");
     prng_seed(&admin.prng, prng_next(p));
     admin.patient = world.busy == 0;
+    admin.pass = pass;
     return call_simply(&admin, kind, request, writes);
+}
+
+struct call *users_call(struct prng *p, const char *kind, json_t *request, bool writes)
+{
+    return users_call_as(p, NULL, kind, request, writes);
+}
+
+const struct pass *users_pass(struct prng *p, int user)
+{
+    const struct users f = users_during(os_now(), os_now());
+    const struct pass *chosen = NULL;
+    unsigned count = 0;
+    for (int i = 0; i < credential_count; i++)
+        if (credentials[i].user == user && pass_is_valid(&f, i) && one_in(p, ++count))
+            chosen = pass_of(i);
+    return chosen;
 }
 
 json_t *right_of(int scope, unsigned access)

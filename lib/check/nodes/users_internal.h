@@ -20,7 +20,8 @@ static inline unsigned either(unsigned a, unsigned b)
     return ((a | b) & YES) | (a & b & NO);
 }
 
-enum { USERS = 3, ROLES = 3, SCOPES = 10, CREDENTIALS_MAX = 256 };
+enum { USERS = 3, ROLES = 4, SCOPES = 14, CREDENTIALS_MAX = 256 };
+enum { MONITOR = ROLES - 1 }; /* the built-in role, which has no rights to keys */
 enum { READ = 1, WRITE = 2, READWRITE = READ | WRITE };
 
 /* The keys of a right are those from `low` up to `high`, which is unbounded if it is empty. */
@@ -35,12 +36,12 @@ struct users {
     uint8_t credential[CREDENTIALS_MAX];
 };
 
-/* A token or a password. No secret is used twice. */
+/* No secret is used twice. */
 extern struct credential {
     int user;
-    bool password;
-    const char *secret; /* NULL for a token that was not received */
-    uint64_t id, ttl_ms, received_at;
+    enum { TOKEN, PASSWORD, CERTIFICATE, FORGED } form; /* the last is never valid */
+    const char *secret; /* NULL for a token that was not received; "" if no header carries it */
+    uint64_t id, ttl_ms, asked_at, received_at;
 } credentials[CREDENTIALS_MAX];
 extern int credential_count;
 
@@ -72,6 +73,9 @@ const char *user_name(int user);
 const char *role_name(int role);
 void users_start(void);
 void users_settle(void); /* the changes so far are in every backup and standby */
+extern uint64_t users_settled_at;
+bool credential_has_expired(int credential,
+                            uint64_t at); /* certainly, by the clock of every node */
 /* Returns what may have been true at some time from `from` to `until`. */
 struct users users_during(uint64_t from, uint64_t until);
 unsigned edit_applies(const struct edit *e, const struct users *f);
@@ -79,7 +83,7 @@ void edit_begins(const struct edit *e);
 void edit_ends(const struct edit *e, unsigned applied);
 unsigned users_allow(const struct users *f, int user, unsigned access, const char *low,
                      const char *high);
-unsigned users_write_any(const struct users *f, int user);
+unsigned users_allow_some(const struct users *f, int user, unsigned access); /* to any one key */
 
 /* ---- rights.c ---- */
 /* These belong to the last change that a user's watch has shown. The first is -1 if there is none. */
@@ -92,10 +96,15 @@ uint64_t rights_known_since(const struct call *call);
 /* ---- users_calls.c ---- */
 /* Makes one attempt with the administrator's token. */
 struct call *users_call(struct prng *p, const char *kind, json_t *request, bool writes);
-json_t *right_of(int scope, unsigned access);      /* in the form of AuthService */
-json_t *permission_of(int scope, unsigned access); /* in that of etcd */
+struct call *users_call_as(struct prng *p, const struct pass *pass, const char *kind,
+                           json_t *request, bool writes);
+const struct pass *users_pass(struct prng *p, int user); /* a valid one, or NULL */
+json_t *right_of(int scope, unsigned access);            /* in the form of AuthService */
+json_t *permission_of(int scope, unsigned access);       /* in that of etcd */
 
 /* ---- users_reads.c ---- */
 bool users_read(struct prng *p); /* an act */
+/* The reply has the users and roles of a snapshot, in the form of AuthService but with etcd's names and permissions. */
+void users_judge_snapshot(const struct call *call);
 
 #endif

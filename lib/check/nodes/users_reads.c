@@ -1,12 +1,14 @@
-/* The operator reads users, roles and tokens, and each response is compared with the model. */
+/* The operator and the users read users, roles and tokens, and each response is compared with the model. */
 #include <string.h>
 
-#include "lib/check/nodes/users_internal.h"
+#include "lib/check/nodes/rights_internal.h"
 
 struct reading {
     const struct call *call;
     const json_t *reply; /* in the form of AuthService */
     bool etcd;           /* its lists have only names, and no user shows a password */
+    bool snapshot;       /* it has the form of etcd, but is complete, and lacks the role monitor */
+    const struct pass *pass;
     struct users facts;
     const char *name; /* the only user or role that it asks for, or "" */
 };
@@ -38,7 +40,7 @@ static void compare_user(const struct reading *r, int user)
     const json_t *found = named(r, "users", name);
     size_t count = 0;
     expect(r, asks_for(r, name) ? r->facts.user[user] : NO, found, "the user", name);
-    if (!found || (r->etcd && !*r->name))
+    if (!found || (r->etcd && !*r->name && !r->snapshot))
         return;
     if (!r->etcd)
         expect(r, r->facts.has_password[user], flag_of(found, "has_password"), "a password of",
@@ -47,8 +49,8 @@ static void compare_user(const struct reading *r, int user)
         bool seen = false;
         EACH_IN(element, found, "roles")
             seen |= strcmp(json_string_value(element), role_name(role)) == 0;
-        expect(r, r->facts.member[user][role], seen, text("%s among the roles of", role_name(role)),
-               name);
+        expect(r, r->snapshot && role == MONITOR ? NO : r->facts.member[user][role], seen,
+               text("%s among the roles of", role_name(role)), name);
         count += seen;
     }
     expect(r, NO, count != json_array_size(json_object_get(found, "roles")), "further roles of",
@@ -60,10 +62,12 @@ static void compare_role(const struct reading *r, int role)
     const char *name = role_name(role);
     const json_t *found = named(r, "roles", name);
     size_t count = 0;
-    expect(r, asks_for(r, name) ? r->facts.role[role] : NO, found, "the role", name);
-    if (!found || (r->etcd && !*r->name))
+    expect(r, asks_for(r, name) && !(r->snapshot && role == MONITOR) ? r->facts.role[role] : NO,
+           found, "the role", name);
+    if (!found || (r->etcd && !*r->name && !r->snapshot))
         return;
-    expect(r, NO, flag_of(found, "built_in"), "as built in the role", name);
+    expect(r, role == MONITOR && !r->etcd ? YES : NO, flag_of(found, "built_in"),
+           "as built in the role", name);
     for (int scope = 0; scope < SCOPES; scope++) {
         unsigned seen = 0;
         for (unsigned access = READ; access <= READWRITE; access++)
@@ -95,7 +99,7 @@ static void compare_tokens(const struct reading *r, int user)
     for (int i = 0; i < credential_count && asks_for(r, name); i++) {
         const struct credential *c = &credentials[i];
         const json_t *found = NULL;
-        if (c->user != user || c->password)
+        if (c->user != user || c->form != TOKEN)
             continue;
         EACH_IN(token, r->reply, "tokens")
             found = number_of(token, "id") == c->id ? token : found;
@@ -106,6 +110,38 @@ static void compare_tokens(const struct reading *r, int user)
         unknown -= unknown > 0 && (found || (!c->secret && r->facts.credential[i] & YES));
     }
     expect(r, NO, unknown > 0, "further tokens of", name);
+}
+
+/* Besides the names of the model, a list has the administrators and their role. Enabling may add the user admin. */
+static void compare_names(const struct reading *r, bool of_roles)
+{
+    const char *list = of_roles ? "roles" : "users", *previous = "",
+               *own = of_roles && !r->etcd ? "admin" : "root";
+    expect(r, YES, named(r, list, own), "the administrator's", own);
+    EACH_IN(element, r->reply, list) {
+        const char *name = string_of(element, "name");
+        bool known = strcmp(name, own) == 0 || (!of_roles && strcmp(name, "admin") == 0);
+        for (int i = 0; i < (of_roles ? ROLES : USERS); i++)
+            known |= strcmp(name, (of_roles ? role_name : user_name)(i)) == 0;
+        expect(r, NO, !known || named(r, list, name) != element, "the name", name);
+        expect(r, NO, r->etcd && strcmp(previous, name) > 0, "out of order the name", name);
+        previous = name;
+    }
+}
+
+void users_judge_snapshot(const struct call *call)
+{
+    const struct reading r = {
+        call,      call->reply, .etcd = true, .snapshot = true, .facts = *rights_during(call),
+        .name = ""};
+    expect(&r, YES, flag_of(call->reply, "enabled"), "authentication", "as enabled");
+    for (int i = 0; i < USERS; i++)
+        compare_user(&r, i);
+    for (int i = 0; i < ROLES; i++)
+        compare_role(&r, i);
+    compare_names(&r, false);
+    compare_names(&r, true);
+    reach("rights: a snapshot has the users");
 }
 
 static const struct subject {
@@ -125,8 +161,9 @@ static const struct subject {
 static void read_by_etcd(struct prng *p, const struct subject *s, struct reading *r)
 {
     json_t *reply = json_object();
-    r->call = *r->name ? users_call(p, s->get_kind, json_pack("{s:s}", s->argument, r->name), false)
-                       : users_call(p, s->list_kind, json_object(), false);
+    r->call = *r->name ? users_call_as(p, r->pass, s->get_kind,
+                                       json_pack("{s:s}", s->argument, r->name), false)
+                       : users_call_as(p, r->pass, s->list_kind, json_object(), false);
     r->reply = reply;
     if (*r->name)
         append_to(reply, s->list,
@@ -139,18 +176,21 @@ static void read_by_etcd(struct prng *p, const struct subject *s, struct reading
 
 bool users_read(struct prng *p)
 {
-    _Static_assert(USERS == ROLES, "one number names either");
     if (!world.plan.auth)
         return false;
     const struct subject *s = &subjects[prng_below(p, COUNT(subjects))];
-    int number = (int)prng_below(p, USERS);
+    int count = s->of_roles ? ROLES : USERS, number = (int)prng_below(p, (uint64_t)count);
     struct reading r = {.name = one_in(p, 2) ? "" : (s->of_roles ? role_name : user_name)(number)};
     r.etcd = s->list && one_in(p, 2);
+    int reader = s->of_roles || one_in(p, 3) ? (int)prng_below(p, USERS) : number;
+    r.pass = *r.name && one_in(p, 2) ? users_pass(p, reader) : NULL;
     if (r.etcd) {
         read_by_etcd(p, s, &r);
     } else {
         json_t *q = json_pack("{s:s,s:s}", "subject", s->name, "name", r.name);
-        r.call = users_call(p, "auth read", without_defaults(q), false);
+        if (r.pass && s == subjects && reader == number && one_in(p, 2))
+            json_object_clear(q); /* the subject CALLER */
+        r.call = users_call_as(p, r.pass, "auth read", without_defaults(q), false);
         r.reply = r.call->reply;
     }
     if (r.call->ending != CALL_ANSWERED)
@@ -162,7 +202,9 @@ bool users_read(struct prng *p)
                "the subject", s->name);
         return true;
     }
-    for (int i = 0; i < USERS; i++)
+    for (int i = 0; i < count; i++)
         s->compare(&r, i);
+    if (s->list && !*r.name)
+        compare_names(&r, s->of_roles);
     return true;
 }

@@ -7,6 +7,7 @@
 
 #include "lib/base/mem.h"
 #include "lib/check/nodes/etcd_internal.h"
+#include "lib/check/nodes/rights_internal.h"
 #include "lib/check/nodes/watcher_internal.h"
 
 #define EVENT_STREAM "text/event-stream"
@@ -164,6 +165,9 @@ static void take_message(struct watcher *w, json_t *message)
     const struct change **changes;
     if (tells_detail(w->keys))
         tell(w->client.name, "%s", json_shown(message));
+    if (!w->accepted || has(message, "initial"))
+        rights_judge_watch(w->call, has(message, "initial"));
+    w->accepted = true;
     json_array_extend(w->events, json_object_get(message, "events"));
     if (next == 0 || has(message, "partial"))
         return;
@@ -197,6 +201,7 @@ static void take_error(struct watcher *w, json_t *body)
     if (tells_detail(w->keys))
         tell(w->client.name, "%s: %s", json_shown(e), message);
     json_array_clear(w->events);
+    w->accepted = true; /* a position in an error shows nothing */
     if (number_of(body, "next") > 0)
         take_message(w, json_pack("{s:O}", "next", json_object_get(body, "next")));
     rights_judge_denial(w->call, error);
@@ -324,6 +329,7 @@ void watchers_register(void)
     coverage_add("watch: from the future", true);
     coverage_add("watch: server-sent events", true);
     coverage_add("watch: slow client", true);
+    rights_register_kind(&native_watch);
     etcd_watches_register();
 }
 
@@ -334,6 +340,7 @@ void watcher_sends(struct watcher *w)
         latest && (latest->after->owned & w->keys) == w->keys ? latest->version : 0;
     w->call->keys = w->keys;
     w->call->sent_at = os_now();
+    w->accepted = false;
     rights_identify(&w->client, w->call);
     json_array_clear(w->events);
     if (tells_detail(w->keys))

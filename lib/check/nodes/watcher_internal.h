@@ -14,6 +14,7 @@ struct watcher {
     /* These belong to its present watch. */
     struct call *call;
     uint64_t version_at_start; /* of the node's cluster */
+    bool accepted;             /* a message has arrived */
     uint64_t pause_us;         /* between its reads */
     json_t *events;            /* of a version that is not complete yet */
 };
