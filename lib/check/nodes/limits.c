@@ -9,7 +9,7 @@
 #include "lib/base/budget.h"
 #include "lib/base/check.h"
 #include "lib/base/tuning.h"
-#include "lib/check/nodes/world_internal.h"
+#include "lib/check/nodes/truth_internal.h"
 #include "lib/check/os/interpose.h"
 #include "lib/kv/index/index.h"
 #include "lib/kv/mirror/mirror_page.h"
@@ -51,8 +51,8 @@ static const struct limit {
     void *variable;
     size_t offset, size; /* of a field of the options */
     unsigned rarity;     /* above 1 for a limit that hides other situations, or costs much time */
-    uint64_t values[2];
-    const char *unit; /* of an option */
+    uint64_t values[2];  /* a theme prefers the first */
+    const char *unit;    /* of an option */
 } limits[] = {
     /* the log */
     {VARIABLE(log_segment_bytes), 1, {128 << 10, 512 << 10}, ""},
@@ -170,11 +170,11 @@ void limits_draw(struct plan *plan)
     EACH_LIMIT(l)
     {
         struct prng p = random_stream(l->name, 1);
-        bool small = theme_weight(l->name) > 0
-                         ? !one_in(&p, 8)
-                         : prng_below(&p, 100 * (uint64_t)l->rarity) < percent;
+        bool small =
+            theme_weight(l->name) > 0 || prng_below(&p, 100 * (uint64_t)l->rarity) < percent;
+        bool smallest = theme_weight(l->name) > 0 && !one_in(&p, 4);
         choice_of(l)->small = small && may_be_small(plan, l);
-        choice_of(l)->value = l->values[prng_below(&p, COUNT(l->values))];
+        choice_of(l)->value = l->values[smallest ? 0 : prng_below(&p, COUNT(l->values))];
     }
     plan->slow_watches = limit_is_small("event_visits");
     plan->small = limit_is_small("txn_rows_max") || limit_is_small("tick_rows_max") ||
@@ -272,7 +272,7 @@ WRAP(int, machine_start, const struct machine_options *options, struct machine *
 
 /* ---- the time that slices take ---- */
 
-enum { EVENTS_US = 1500, SLICE_MS_MAX = 200 };
+enum { EVENTS_US = 1500, SLICE_MS = 40, TRIM_MS = 400 };
 
 /* The history of a run is short, so only a slow reader leaves watches behind for several passes. */
 WRAP(int, state_events, struct state *s, struct event_position *at,
@@ -283,13 +283,21 @@ WRAP(int, state_events, struct state *s, struct event_position *at,
     return real_state_events(s, at, reader, err);
 }
 
-/* Computing takes no virtual time, so no write and no trim would otherwise come between two slices of a read. */
-static void end_slice(void)
+/* Computing takes no virtual time, so no write would otherwise come between two slices of a read. If the history is
+ * short, a follower's slice lasts until the leader has trimmed the read's version. */
+static void end_slice(unsigned odds, kv_version version)
 {
     static uint64_t slices;
     struct prng p = random_stream("slice", slices++);
-    if (world.busy > 0 && one_in(&p, theme_weight("count") > 0 ? 4 : 10))
-        os_sleep(prng_below(&p, SLICE_MS_MAX * OS_MS));
+    if (world.busy == 0 || !plan_has_model() || !one_in(&p, odds))
+        return;
+    const struct node *n = node_current();
+    bool awaits = limit_is_small("history-size") && limit_is_small("history_min_ms") &&
+                  n->led_until != OS_NEVER;
+    uint64_t until = os_now() + (awaits ? TRIM_MS * OS_MS : 0);
+    do
+        os_sleep(between(&p, 1, SLICE_MS) * OS_MS);
+    while (os_now() < until && cluster_latest(n->cluster)->floor <= version);
 }
 
 WRAP(int, state_index_count, struct state *s, const struct index_query *query,
@@ -297,7 +305,7 @@ WRAP(int, state_index_count, struct state *s, const struct index_query *query,
 {
     int code = real_state_index_count(s, query, count, err);
     if (code == 0 && !count->complete)
-        end_slice();
+        end_slice(3, count->version);
     return code;
 }
 
@@ -307,6 +315,6 @@ WRAP(int, state_scan, struct state *s, const struct state_scan *scan,
     int code = real_state_scan(s, scan, emit, argument, more, err);
     if (code == 0 && *more && scan->visited && scan->at > 0 &&
         scan->limit == wrap_tuning_default.read_slice_rows)
-        end_slice();
+        end_slice(16, scan->at);
     return code;
 }

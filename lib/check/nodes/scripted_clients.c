@@ -1,5 +1,5 @@
 /*
- * Clients that follow a fixed script during a move or a fault. Some situations need several
+ * Clients that follow a fixed script, mostly during a move or a fault. Some situations need several
  * requests in a particular order, such as a wait for a lock or a session that spans a move and
  * crosses its border. Independent random requests would almost never produce them.
  */
@@ -8,7 +8,7 @@
 #include "lib/check/nodes/operator_internal.h"
 
 enum { LEAD_MS = 300, HELD_MS = 3000, WAIT_MS = 6000, BURST_MAX = 30 };
-enum { LOOK_MS = 50, LOSS_MS = 100, LOST_REPLIES = 12 };
+enum { LOOK_MS = 50, LOSS_MS = 100, LOST_REPLIES = 12, COUNTS = 15, COUNTED_WRITES = 60 };
 
 #define LATE_RETRY        "a retry after a long pause or a change of owner is recognized"
 #define UNKNOWN_ELSEWHERE "a shard reports that the outcome in another one is unknown"
@@ -207,6 +207,44 @@ static void write_through_shards(void *scripted)
     thread_ends();
 }
 
+/* ---- counts of an index whose keys keep changing ---- */
+
+static bool counting;
+
+/* It prefers followers, because a leader whose state machine is busy trims nothing. */
+static void count_index(void *scripted)
+{
+    struct client *c = &((struct scripted_client *)scripted)->client;
+    for (int counts = 0; counts < COUNTS && is_running(); os_sleep(LOOK_MS * OS_MS)) {
+        c->node = node_among(&c->prng, owner_of(0));
+        if (!c->node->member || (c->node->led_until == OS_NEVER && !one_in(&c->prng, 8)))
+            continue;
+        json_t *request = json_pack("{s:s,s:b}", "index", "by-n", "count", true);
+        counts += call_simply(c, "lookup", request, false)->ending == CALL_ANSWERED;
+    }
+    counting = false;
+    stream_close(&c->stream);
+    thread_ends();
+}
+
+/* The writes go on between the slices of the counts, and a short history soon drops them. */
+static void write_during_counts(void *scripted)
+{
+    struct client *c = &((struct scripted_client *)scripted)->client;
+    indexes_create_all(c);
+    counting = true;
+    world.busy++;
+    os_thread(count_index, scripted_client_new(&c->prng, 0));
+    for (int i = 0; i < COUNTED_WRITES && counting; i++, os_sleep(LOOK_MS * OS_MS)) {
+        c->node = owner_of(0) ? owner_of(0)->first_to_apply : NULL;
+        struct call *call = call_new(c, kind_named("batch"));
+        if (call->kind->draw(c, call))
+            call_attempt(c, call);
+    }
+    stream_close(&c->stream);
+    thread_ends();
+}
+
 /* ---- the scripts that last for the whole time with faults ---- */
 
 void scripted_clients_register(void)
@@ -237,6 +275,9 @@ void scripted_clients_start(void)
                      key);
     if (plan->layout == LAYOUT_SHARDS && plan->faults > 0)
         start_script(number, 2, write_through_shards, 0);
+    if (limit_is_small("index_visits_max") && limit_is_small("history-size") &&
+        limit_is_small("history_min_ms"))
+        start_script(number + 1, 1, write_during_counts, 0);
 }
 
 /* ---- writes that are forwarded when their leader fails ---- */

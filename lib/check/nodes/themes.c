@@ -14,13 +14,12 @@ static const struct theme {
     const char *name;
     unsigned weight;
     enum layout layout;
-    uint32_t keys;         /* each group that is used must have its counter and its lock */
-    unsigned requests;     /* of all clients together */
-    unsigned acts, faults; /* at least */
-    unsigned watchers;     /* at least */
+    uint32_t keys;              /* each group that is used must have its counter and its lock */
+    unsigned requests;          /* of all clients together */
+    unsigned acts, faults;      /* at least */
+    unsigned watchers, members; /* at least */
     struct favour {
-        const char *
-            name; /* of a call, an act or a fault; or of a limit, which is then nearly always small */
+        const char *name; /* of a call, an act or a fault; or of a limit, which is then small */
         unsigned weight;
     } favours[FAVOURS_MAX];
 } themes[] = {
@@ -42,7 +41,7 @@ static const struct theme {
     {"watches", 2, LAYOUT_ANY, 0xf3, 300, .faults = 2, .watchers = 4,
      .favours = {{"put", 12}, {"batch", 8}, {"txn", 6}, {"range delete", 3}, {"etcd txn", 4},
                  {"pace_ms", 1}, {"block_bytes", 1}}},
-    {"indexes and counts", 3, LAYOUT_ANY, 0xffff, 400,
+    {"indexes and counts", 3, LAYOUT_ANY, 0xffff, 250, .members = 2,
      .favours = {{"lookup", 18}, {"count", 4}, {"etcd range", 6}, {"index creation", 2},
                  {"put", 14}, {"batch", 10}, {"delete", 4}, {"index_visits_max", 1},
                  {"read_slice_rows", 1}, {"tally_stride", 1}, {"history-size", 1},
@@ -57,6 +56,7 @@ static const struct theme {
                  {"the format is upgraded", 2}, {"pace_ms", 1}, {"block_bytes", 1},
                  {"pack_bytes", 1}, {"read-cache", 1}, {"copy_gain_bytes", 1}}},
     {"snapshots and members", 3, LAYOUT_CLUSTER, 0xd1d1, 200, .acts = 6, .faults = 6,
+     .members = 3,
      .favours = {{"put", 10}, {"a node joins", 2}, {"a member is added", 2},
                  {"a member is removed", 2}, {"a member is replaced", 2},
                  {"leadership is transferred", 2}, {"crash", 2}, {"isolation", 2},
@@ -113,6 +113,7 @@ void theme_apply(struct plan *plan)
     plan->duration = (t->acts > 2 ? 8 : ONE_OF(&p, 3, 6)) * OS_S;
     plan->clients = at_least(plan->clients, 4);
     plan->requests = t->requests / plan->clients;
+    plan->members = at_least(plan->members, t->members);
     plan->acts = at_least(plan->acts, t->acts);
     plan->faults = at_least(plan->faults, t->faults);
     plan->watchers = at_least(plan->watchers, t->watchers);
