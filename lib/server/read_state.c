@@ -287,7 +287,13 @@ void read_evaluate(struct replica_request *request, struct state *state)
     err.text[0] = '\0';
     r->index = state_applied(state);
     r->rest = READ_DONE;
-    err.code = r->code = evaluate(r, state, &err);
+    r->code = evaluate(r, state, &err);
+    /* The history has been trimmed between two slices. A read of the present can choose a later version. */
+    if (r->code == ERR_COMPACTED && r->continued) {
+        r->continued = false;
+        r->code = evaluate(r, state, &err);
+    }
+    err.code = r->code;
     if (r->code == ERR_CORRUPT)
         member_fatal(r->request.server->member, &err);
     mem_free(r->err);

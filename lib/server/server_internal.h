@@ -99,7 +99,6 @@ struct read_kind {
     bool (*touches)(const struct kv_read *r, const struct gap *gap);
 };
 
-/* A long read lets other work run after it has visited this many keys. */
 enum { READ_SKEW_MS = 5000 }; /* how far the clock of a client or another node may be ahead */
 
 #define READ_TOO_LONG "the read timed out: its range is too large for this timeout"
