@@ -1,7 +1,7 @@
 /*
- * The sizes by which a node divides its work and its files. They affect only the cost: the result of an entry and the
- * data format do not depend on them, so members need not agree on them. The simulator of whole nodes makes them small,
- * so that a few keys reach the code for large amounts of data.
+ * The sizes by which a node divides its work and its files. The result of an entry and the data format do not depend on
+ * them, so members need not agree on them. The simulator of whole nodes makes them small, so that a few keys reach the
+ * code for large amounts of data.
  */
 #ifndef RAFTKV_BASE_TUNING_H
 #define RAFTKV_BASE_TUNING_H
@@ -13,6 +13,7 @@ struct tuning {
     uint32_t packed_block_keys; /* in one block of a bulk delete */
     uint32_t scan_steps_back;   /* a slice of a scan of the past ends after this many */
     uint32_t pass_after_steps;  /* an operation that walks less does not displace another pass */
+    uint32_t pass_cost_min;     /* a pass reads about this many events at a time, or more */
     uint32_t pass_bytes;        /* the memory of one pass over the events */
     uint32_t tally_events;      /* those that one step of the correction of a tally reads */
 
@@ -30,6 +31,7 @@ struct tuning {
     uint32_t writer_cache_kib; /* the page cache of the connection that writes kv.db */
     uint32_t reader_cache_kib; /* that of the connection that reads it */
     uint32_t cleanup_bytes;    /* the work of one step of the cleanup */
+    uint32_t tombstones;       /* more are merged; from 4 to TOMBSTONES_MAX */
     uint32_t copy_gain_bytes;  /* a copy of kv.db must return at least this much */
     uint32_t converted_pages;  /* a larger file gets the blocks of format 5 from a copy */
 

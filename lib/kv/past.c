@@ -272,19 +272,19 @@ static uint64_t take_event(struct state *s, struct pass *p, const struct lookup 
 int pass_advance(struct state *s, const struct lookup *l, const struct first_event **found,
                  struct err *err)
 {
-    enum { COST_MIN = 8 * COST_OF_STEP };
+    const uint64_t cost_min = tuning_default.pass_cost_min;
     const struct history_base *history = s->base->history;
     struct pass *p = pass_of(s, l);
     struct event e;
     struct err detail;
     uint64_t cost = COST_OF_STEP;
     *found = p ? find(p, l->key, hash_index_hash(&p->index, l->key)) : NULL;
-    if (!p || *found || p->credit < COST_MIN || p->next.version > s->base_version)
+    if (!p || *found || p->credit < cost_min || p->next.version > s->base_version)
         return 0;
     int code = history->seek(history->self, p->next.version, slice_of(p->next.key, p->next.key_len),
                              &detail);
     while (code == 0 && (code = history->next(history->self, &e, &detail)) == 0 &&
-           cost < (*found ? COST_MIN : p->credit))
+           cost < (*found ? cost_min : p->credit))
         cost += take_event(s, p, l, &e, found);
     if (code == 0) {
         p->next.version = e.row.version;

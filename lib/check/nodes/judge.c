@@ -346,27 +346,6 @@ static bool precedes_restore(const struct call *call)
     return x && x->cluster->restored && !x->after->owned && at > 0 && at < x->floor;
 }
 
-/* A read in slices keeps the version of its first or its last one, which a short history may leave meanwhile. */
-static bool outlasts_history(const struct call *call)
-{
-    bool sliced =
-        call->kind == kind_named("lookup")
-            ? has(call->request, "count") && limit_is_small("index_visits_max")
-            : (has(call->request, "count") || has(call->request, "at_now")) &&
-                  (limit_is_small("read_slice_rows") || limit_is_small("scan_steps_back"));
-    EACH_CLUSTER(c) {
-        long first = last_known(c, earliest_of(call)), last = last_known(c, call->ended_at + 1);
-        uint64_t began = first < 0 ? 0 : c->commits[first]->version;
-        for (long i = last; sliced && !call->past && i > first; i--)
-            if (c->commits[i]->floor > began &&
-                c->commits[i]->floor == number_of(call->reply, "oldest")) {
-                reach("a read in slices outlasts the history");
-                return true;
-            }
-    }
-    return false;
-}
-
 static void judge_answer(struct call *call)
 {
     struct trial t = {.call = call};
@@ -380,7 +359,7 @@ static void judge_answer(struct call *call)
     }
     if (has(call->request, "min_index") && strcmp(error, "wrong_cluster") == 0 && world.losses > 0)
         return; /* a flood waits for a version that the recovery has skipped */
-    if (strcmp(error, "compacted") == 0 && (precedes_restore(call) || outlasts_history(call)))
+    if (strcmp(error, "compacted") == 0 && precedes_restore(call))
         return;
     if (call->previous && *error && (world.losses > 0 || world.plan.layout == LAYOUT_MIRROR))
         return; /* a cursor is valid only in its own history */

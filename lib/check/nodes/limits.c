@@ -15,6 +15,7 @@
 #include "lib/kv/mirror/mirror_page.h"
 #include "lib/kv/shard/shard_page.h"
 #include "lib/kv/watch/history.h"
+#include "lib/member/member.h"
 #include "lib/replica/replica.h"
 #include "lib/store/log/log_store.h"
 #include "lib/store/state/kv_repack.h"
@@ -28,10 +29,12 @@ WRAP_VARIABLE(uint32_t, event_visits_default);
 WRAP_VARIABLE(uint32_t, log_segment_bytes_default);
 WRAP_VARIABLE(uint32_t, kv_repack_step_bytes_default);
 
+#define TRIM_BETWEEN_SLICES "the history is trimmed between two slices of a read"
+
 /* ---- the table ---- */
 
 /* All nodes share a default. Each start of a node decides again about the others. */
-enum setting { BY_DEFAULT, BY_OPTION, BY_REPLICA, BY_MACHINE };
+enum setting { BY_DEFAULT, BY_OPTION, BY_MEMBER, BY_REPLICA, BY_MACHINE };
 
 #define FIELD(type, field) offsetof(type, field), sizeof(((type *)0)->field)
 #define DEFAULT(name, variable, field)                                                             \
@@ -41,6 +44,7 @@ enum setting { BY_DEFAULT, BY_OPTION, BY_REPLICA, BY_MACHINE };
 #define MOVE(field)    DEFAULT("move_page." #field, shard_page_limits_default, field)
 #define MIRROR(field)  DEFAULT("mirror_page." #field, mirror_page_limits_default, field)
 #define VARIABLE(name) #name, BY_DEFAULT, &wrap_##name##_default, 0, sizeof(wrap_##name##_default)
+#define MEMBER(field)  #field, BY_MEMBER, NULL, FIELD(struct member_options, field)
 #define REPLICA(field) #field, BY_REPLICA, NULL, FIELD(struct replica_options, field)
 #define MACHINE(field) #field, BY_MACHINE, NULL, FIELD(struct machine_options, field)
 #define OPTION(name)   name, BY_OPTION, NULL, 0, 0
@@ -84,6 +88,7 @@ static const struct limit {
     {STATE(memtable_rows_max), 1, {8, 64}, ""},
     {STATE(memtable_bytes_max), 3, {4096, 32768}, ""},
     {STATE(index_stride), 1, {16, 64}, ""},
+    {MEMBER(write_buffer_bytes), 3, {64 << 10, 256 << 10}, ""},
     {MACHINE(pace_ms), 1, {200, 1000}, ""},
     {STATE(pack_bytes), 1, {0, 100}, ""},
     {TUNING(packed_block_keys), 1, {1, 3}, ""},
@@ -100,6 +105,7 @@ static const struct limit {
     {STATE(history_min_ms), 1, {50, 100}, ""},
     {STATE(group_ms), 1, {20, 100}, ""},
     {STATE(group_bytes), 2, {1, 1000}, ""},
+    {TUNING(tombstones), 1, {4, 8}, ""},
     /* reads */
     {OPTION("read-cache"), 1, {0, 4096}, ""},
     {TUNING(read_slice_rows), 1, {1, 3}, ""},
@@ -107,6 +113,7 @@ static const struct limit {
     {TUNING(page_slices), 2, {2, 4}, ""},
     {TUNING(scan_steps_back), 2, {1, 8}, ""},
     {TUNING(pass_after_steps), 1, {0, 2}, ""},
+    {TUNING(pass_cost_min), 1, {96, 160}, ""},
     {TUNING(pass_bytes), 2, {300, 1000}, ""},
     {STATE(tally_stride), 1, {1, 2}, ""},
     {TUNING(tally_events), 1, {1, 4}, ""},
@@ -145,30 +152,32 @@ static struct choice *choice_of(const struct limit *l)
 void limits_register(void)
 {
     EACH_LIMIT(l)
-    coverage_add(text("small: %s", l->name), true);
+        coverage_add(text("small: %s", l->name), true);
+    coverage_add(TRIM_BETWEEN_SLICES, true);
 }
 
 bool limit_is_small(const char *name)
 {
     EACH_LIMIT(l)
-    if (strcmp(l->name, name) == 0)
-        return choice_of(l)->small;
+        if (strcmp(l->name, name) == 0)
+            return choice_of(l)->small;
     check_failed("a known limit", __FILE__, __LINE__);
 }
 
-/* The speed is measured with the real limits, and the checks of full disks rely on all but the first. */
+/* The speed is measured with the real limits, and the checks of full disks rely on all but the first. A write
+ * buffer must hold the largest request. */
 static bool may_be_small(const struct plan *plan, const struct limit *l)
 {
     return plan->layout != LAYOUT_QUIET && (plan->layout != LAYOUT_SPACE || l == limits) &&
-           (l->setting != BY_OPTION || !plan->etcd);
+           (l->setting != BY_OPTION || !plan->etcd) &&
+           (l->setting != BY_MEMBER || (plan->value_bytes <= 5000 && plan->memory_limit == 0));
 }
 
 void limits_draw(struct plan *plan)
 {
     struct prng chance = random_stream("limits", 0);
     uint64_t percent = ONE_OF(&chance, 0, 30, 50, 50, 70, 90);
-    EACH_LIMIT(l)
-    {
+    EACH_LIMIT(l) {
         struct prng p = random_stream(l->name, 1);
         bool small =
             theme_weight(l->name) > 0 || prng_below(&p, 100 * (uint64_t)l->rarity) < percent;
@@ -191,8 +200,7 @@ static bool applies(const struct limit *l, enum setting setting, struct prng *p)
 
 static void set_fields(enum setting setting, void *options, struct prng *p)
 {
-    EACH_LIMIT(l)
-    {
+    EACH_LIMIT(l) {
         if (!applies(l, setting, p))
             continue;
         void *field = options ? (char *)options + l->offset : l->variable;
@@ -221,8 +229,7 @@ void limits_choose(void)
     wrap_kv_repack_step_bytes_default = real_kv_repack_step_bytes_default;
     set_fields(BY_DEFAULT, NULL, NULL);
     os_disk_crowded = enlarge_segments;
-    EACH_LIMIT(l)
-    {
+    EACH_LIMIT(l) {
         if (!choice_of(l)->small)
             continue;
         reach(text("small: %s", l->name));
@@ -240,14 +247,20 @@ unsigned limits_range_rows(void)
 void limits_add_options(struct arguments *a, struct prng *p)
 {
     EACH_LIMIT(l)
-    if (applies(l, BY_OPTION, p))
-        arguments_add(a, text("--%s=%" PRIu64 "%s", l->name, choice_of(l)->value, l->unit));
+        if (applies(l, BY_OPTION, p))
+            arguments_add(a, text("--%s=%" PRIu64 "%s", l->name, choice_of(l)->value, l->unit));
 }
 
 static struct prng stream_of_start(const char *part)
 {
     const struct node *n = node_current();
     return random_stream(part, (uint64_t)n->starts * NODES_MAX + n->host->number);
+}
+
+void limits_set_member(struct member_options *o)
+{
+    struct prng p = stream_of_start("member");
+    set_fields(BY_MEMBER, o, &p);
 }
 
 WRAP(int, replica_new, const struct replica_options *options, const struct replica_io *io,
@@ -298,6 +311,8 @@ static void end_slice(unsigned odds, kv_version version)
     do
         os_sleep(between(&p, 1, SLICE_MS) * OS_MS);
     while (os_now() < until && cluster_latest(n->cluster)->floor <= version);
+    if (cluster_latest(n->cluster)->floor > version)
+        reach(TRIM_BETWEEN_SLICES);
 }
 
 WRAP(int, state_index_count, struct state *s, const struct index_query *query,

@@ -106,7 +106,6 @@ void plan_register(void)
     themes_register();
     limits_register();
     scripted_clients_register();
-    coverage_add("a read in slices outlasts the history", false);
 }
 
 void plan_draw(void)

@@ -110,8 +110,8 @@ static bool may_be_overloaded(const struct call *call)
 {
     const struct plan *plan = &world.plan;
     return limit_is_small("pending_writes_max") || limit_is_small("pending_reads_max") ||
-           limit_is_small("raft.uncommitted_max") || plan->memory_limit > 0 || plan->auth ||
-           was_disturbed(call);
+           limit_is_small("raft.uncommitted_max") || limit_is_small("write_buffer_bytes") ||
+           plan->memory_limit > 0 || plan->auth || was_disturbed(call);
 }
 
 void refusal_needs_cause(const struct call *call)

@@ -9,6 +9,7 @@
 
 enum { LEAD_MS = 300, HELD_MS = 3000, WAIT_MS = 6000, BURST_MAX = 30 };
 enum { LOOK_MS = 50, LOSS_MS = 100, LOST_REPLIES = 12, COUNTS = 15, COUNTED_WRITES = 60 };
+enum { LISTS = 12, PAGES = 3 };
 
 #define LATE_RETRY        "a retry after a long pause or a change of owner is recognized"
 #define UNKNOWN_ELSEWHERE "a shard reports that the outcome in another one is unknown"
@@ -245,6 +246,65 @@ static void write_during_counts(void *scripted)
     thread_ends();
 }
 
+/* ---- lists in pages, as Kubernetes reads them ---- */
+
+/* Returns the key at which the next page begins, or -1. */
+static int list_page(struct client *c, struct node *n, int key, uint64_t *revision)
+{
+    struct call *call = call_new(c, kind_named("etcd range"));
+    call->request = json_pack("{s:s,s:s}", "key", key_name(key), "range_end", "e");
+    set_number(call->request, "limit", between(&c->prng, 1, 4));
+    if (*revision > 0)
+        set_number(call->request, "revision", *revision);
+    call->keys = ALL_KEYS << key;
+    call->node = n;
+    call_attempt(c, call);
+    if (!call_succeeded(call) || !flag_of(call->reply, "more"))
+        return -1;
+    EACH_IN(kv, call->reply, "kvs")
+        key = key_number(string_of(kv, "key")) + 1;
+    if (*revision == 0 || one_in(&c->prng, 4))
+        *revision =
+            one_in(&c->prng, 3) ? draw_version(&c->prng, draw_key(&c->prng)) : call->version;
+    return key < KEYS ? key : -1;
+}
+
+/* A member corrects the counts of an earlier list (kv/tally.h) only for a range with the same end. */
+static void list_in_pages(void *scripted)
+{
+    struct client *c = &((struct scripted_client *)scripted)->client;
+    struct node *n = NULL;
+    for (int lists = 0; lists < LISTS && is_running(); lists++) {
+        int key = one_in(&c->prng, 2) ? 0 : draw_key(&c->prng);
+        uint64_t revision = 0;
+        os_sleep(between(&c->prng, 0, world.plan.duration / LISTS));
+        n = n && !n->retired && !one_in(&c->prng, 8) ? n : node_among(&c->prng, NULL);
+        for (int pages = 0; pages < PAGES && key >= 0; pages++)
+            key = list_page(c, n, key, &revision);
+    }
+    stream_close(&c->stream);
+    thread_ends();
+}
+
+/* ---- leases that a border may separate from their keys ---- */
+
+static void spread_leases(void *scripted)
+{
+    struct client *c = &((struct scripted_client *)scripted)->client;
+    for (; is_running(); os_sleep(between(&c->prng, 1, 3) * OS_S)) {
+        int home = (int)prng_below(&c->prng, KEYS);
+        json_t *request = json_pack("{s:s,s:i}", "key", key_name(home), "ttl_ms", HELD_MS);
+        uint64_t lease = number_of(call_simply(c, "grant", request, true)->reply, "lease");
+        for (uint64_t keys = lease ? ONE_OF(&c->prng, 1, 1, 2) : 0; keys > 0; keys--) {
+            request = put_request(c, (int)prng_below(&c->prng, KEYS));
+            set_number(request, "lease", lease);
+            call_simply(c, "put", request, true);
+        }
+    }
+    stream_close(&c->stream);
+    thread_ends();
+}
+
 /* ---- the scripts that last for the whole time with faults ---- */
 
 void scripted_clients_register(void)
@@ -278,6 +338,10 @@ void scripted_clients_start(void)
     if (limit_is_small("index_visits_max") && limit_is_small("history-size") &&
         limit_is_small("history_min_ms"))
         start_script(number + 1, 1, write_during_counts, 0);
+    if (limit_is_small("tally_stride") && plan->layout != LAYOUT_SHARDS)
+        start_script(number + 2, 2, list_in_pages, 0);
+    if (plan->layout == LAYOUT_SHARDS)
+        start_script(number + 3, 3, spread_leases, 0);
 }
 
 /* ---- writes that are forwarded when their leader fails ---- */

@@ -21,6 +21,7 @@ WRAP(int, node_run, const struct node_options *options, struct err *err)
         o.member.write_buffer_bytes = budget_scaled(o.member.write_buffer_bytes);
         o.server.read_cache_bytes = budget_scaled(o.server.read_cache_bytes);
     }
+    limits_set_member(&o.member);
     return real_node_run(&o, err);
 }
 

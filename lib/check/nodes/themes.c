@@ -49,7 +49,8 @@ static const struct theme {
     {"reads of the past", 3, LAYOUT_ANY, 0xc3, 450,
      .favours = {{"put", 8}, {"batch", 14}, {"add", 4}, {"get", 6}, {"scan", 8},
                  {"etcd range", 6}, {"get at a time", 2}, {"count at a time", 1},
-                 {"etcd hash of a revision", 1}, {"pace_ms", 1}, {"pass_after_steps", 1}}},
+                 {"etcd hash of a revision", 1}, {"pace_ms", 1}, {"pass_after_steps", 1},
+                 {"pass_cost_min", 1}}},
     {"kv.db", 3, LAYOUT_CLUSTER, ALL_KEYS, 350, .acts = 2, .faults = 4,
      .favours = {{"batch", 14}, {"put", 6}, {"range delete", 3}, {"etcd delete", 2}, {"get", 4},
                  {"scan", 6}, {"etcd range", 4}, {"etcd defragment", 1}, {"crash", 2},
@@ -78,7 +79,7 @@ static const struct theme {
 void themes_register(void)
 {
     EACH_THEME(t)
-    coverage_add(text("theme: %s", t->name), true);
+        coverage_add(text("theme: %s", t->name), true);
 }
 
 void theme_draw(struct plan *plan)
@@ -87,8 +88,7 @@ void theme_draw(struct plan *plan)
     unsigned sum = 0;
     if (plan->layout > LAYOUT_SHARDS || prng_below(&p, 100) >= THEME_PERCENT)
         return;
-    EACH_THEME(t)
-    {
+    EACH_THEME(t) {
         bool possible = t->layout == LAYOUT_ANY || world.setup->layout == LAYOUT_ANY ||
                         t->layout == world.setup->layout;
         if (possible && prng_below(&p, sum += t->weight) < t->weight)
@@ -139,7 +139,7 @@ void theme_tell(void)
     if (!t)
         return;
     EACH_FAVOUR(f, t)
-    ASSERT(is_known(f->name));
+        ASSERT(is_known(f->name));
     tell("plan", "theme: %s", t->name);
     reach(text("theme: %s", t->name));
 }
@@ -148,7 +148,7 @@ unsigned theme_weight(const char *choice)
 {
     if (world.plan.theme)
         EACH_FAVOUR(f, world.plan.theme)
-    if (strcmp(f->name, choice) == 0)
-        return f->weight * WEIGHT_FACTOR;
+            if (strcmp(f->name, choice) == 0)
+                return f->weight * WEIGHT_FACTOR;
     return 0;
 }

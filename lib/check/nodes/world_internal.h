@@ -217,6 +217,8 @@ void limits_register(void);
 void limits_draw(struct plan *plan);
 void limits_choose(void); /* puts them into effect, before the first node starts */
 void limits_add_options(struct arguments *a, struct prng *p);
+struct member_options;
+void limits_set_member(struct member_options *o); /* of the node that is starting */
 bool limit_is_small(const char *name); /* at some node; the name is that of a row of the table */
 unsigned limits_range_rows(void);      /* the most keys that one range delete removes */
 
@@ -224,7 +226,7 @@ unsigned limits_range_rows(void);      /* the most keys that one range delete re
 struct cluster *cluster_new(void);
 /* Starts a node, with up to three further options. A thread of its own restarts it until it is retired. */
 struct node *node_new(struct cluster *c, const char *first, const char *second, const char *third);
-struct node *node_prepare(struct cluster *c);   /* the same without starting it */
+struct node *node_prepare(struct cluster *c); /* the same without starting it */
 void node_start(struct node *n);
 struct cluster *cluster_found(unsigned members);
 bool node_runs(const struct node *n);

@@ -7,6 +7,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/base/tuning.h"
 
 enum { AT_FIRST_LEN = 8, AT_LAST_LEN, HEAD_BYTES };
 
@@ -210,6 +211,6 @@ void tombstones_add(struct tombstones *t, struct slice key, kv_version version)
     }
     memmove(t->all + at + 1, t->all + at, (t->count++ - at) * sizeof(t->all[0]));
     t->all[at] = make(t, key, key, version);
-    while (t->count > TOMBSTONES_MAX || t->bytes > TOMBSTONES_BYTES)
+    while (t->count > tuning_default.tombstones || t->bytes > TOMBSTONES_BYTES)
         coarsen(t);
 }
