@@ -7,7 +7,7 @@
 #include "lib/check/nodes/etcd_internal.h"
 #include "lib/check/nodes/rights_internal.h"
 
-enum { ATTEMPTS_MAX = 6, LATE_US = 3000000, PROBES = 4, KINDS_MAX = 256 };
+enum { ATTEMPTS_MAX = 6, LATE_US = 3000000, PROBES = 6, KINDS_MAX = 256 };
 
 static const struct kind *const kind_lists[] = {
     read_kinds,       etcd_kv_kinds,          write_kinds,
@@ -328,18 +328,31 @@ static void follow(struct client *c, const struct call *call)
 }
 
 /* What follows from a probe, such as further pages, belongs to the same user. */
-static void probe_rights(struct client *c)
+static void probe_rights(struct client *c, uint64_t until)
 {
     const struct pass *own = c->pass;
     const char *session = c->session;
-    struct call *call = rights_draw_probe(c);
-    if (!call)
-        return;
-    c->pass = call->pass;
-    call_attempt(c, call);
-    follow(c, call);
+    uint64_t seq = c->seq;
+    bool of_leases = one_in(&c->prng, 8);
+    c->pass = NULL;
+    if (of_leases)
+        rights_share_lease(c);
+    for (int probes = 0; probes < PROBES && c->node && os_now() < until; probes++) {
+        c->pass = own;
+        struct call *call = rights_draw_probe(c, of_leases);
+        if (!call)
+            continue;
+        c->pass = call->pass;
+        c->session = NULL;
+        if (call->writes && call->kind->sessions && one_in(&c->prng, 6))
+            call = call_in_session(c, call);
+        else
+            call_attempt(c, call);
+        follow(c, call);
+    }
     c->pass = own;
     c->session = session;
+    c->seq = seq;
     c->denied = false;
 }
 
@@ -368,9 +381,8 @@ void client_run(void *client)
         else
             call_attempt(c, call);
         follow(c, call);
-        for (int probes = plan->auth ? PROBES : 0; probes > 0 && c->node && os_now() < end;
-             probes--)
-            probe_rights(c);
+        if (plan->auth && c->node)
+            probe_rights(c, end);
     }
     stream_close(&c->stream);
     thread_ends();

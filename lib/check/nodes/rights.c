@@ -379,8 +379,8 @@ void rights_judge_call(struct call *call)
         violated(PROMISE_RIGHTS, ALL_KEYS, "%s; but %s may not %s", call_shown(call),
                  pass_shown(call->pass), call->kind->route);
     if (call->ending != CALL_ANSWERED || !call->pass || is_login(call) ||
-        (*error &&
-         !is_one_of(error, " not_found precondition_failed not_a_number overflow lease_exists ")))
+        (*error && !is_one_of(error, " not_found precondition_failed not_a_number overflow "
+                                     "lease_exists election: no leader ")))
         return;
     bool reports =
         call->kind->judge || call->kind->local || need_of(call->kind->name)->rule == NEEDS_MONITOR;

@@ -8,7 +8,7 @@
 #include "lib/base/mem.h"
 #include "lib/check/nodes/rights_internal.h"
 
-enum { DRAWS_MAX = 24, NEEDS_MAX = 128 };
+enum { DRAWS_MAX = 24, NEEDS_MAX = 128, SHARED_TTL_MS = 3000 };
 
 static uint8_t tried[NEEDS_MAX][API_PROTOCOLS][GROUNDS];
 
@@ -47,6 +47,7 @@ static struct choice choose(struct prng *p, const struct cast *cast, const struc
     struct choice chosen = {-1, NULL};
     struct call now = *call;
     size_t row = (size_t)(need_of(call->kind->name) - needs);
+    unsigned api = 1U << call->protocol & BY_ETCD ? API_BY_ETCD_GRPC : call->protocol;
     int first = (int)prng_below(p, USERS);
     now.first = &now;
     now.sent_at = now.ended_at = os_now() + 1;
@@ -58,7 +59,7 @@ static struct choice choose(struct prng *p, const struct cast *cast, const struc
         const struct verdict v = needs_judge(&cast->facts, user, &now, NULL);
         if (allowed ? v.allowed == YES : v.ground && (!chosen.tried || *chosen.tried))
             chosen = (struct choice){cast->credential[user],
-                                     allowed ? NULL : &tried[row][call->protocol][v.ground]};
+                                     allowed ? NULL : &tried[row][api][v.ground]};
     }
     return chosen;
 }
@@ -79,7 +80,7 @@ const struct pass *rights_aim(struct client *c, const struct call *call)
 /* ---- requests for the users ---- */
 
 /* It keeps the client's protocol, and so its connection. The kinds with most options come most often. */
-static const struct kind *draw_kind(struct client *c)
+static const struct kind *draw_kind(struct client *c, bool of_leases)
 {
     const struct kind *chosen = NULL;
     unsigned sum = 0;
@@ -87,12 +88,12 @@ static const struct kind *draw_kind(struct client *c)
         const struct kind *k = kind_numbered(i);
         const struct need *need =
             k->weight > 0 && k->protocols & 1U << c->protocol ? need_of(k->name) : NULL;
-        unsigned weight = !need                        ? 0
-                          : strstr(k->name, "txn")     ? 24
-                          : need->sends                ? 1
-                          : need->lease                ? 6
-                          : need->rule == NEEDS_RIGHTS ? 3
-                                                       : 1;
+        unsigned weight = !need || (of_leases && (!need->lease || need->sends)) ? 0
+                          : strstr(k->name, "txn")                              ? 24
+                          : need->sends                                         ? 1
+                          : need->lease                                         ? 6
+                          : need->rule == NEEDS_RIGHTS                          ? 3
+                                                                                : 1;
         if (weight > 0 && prng_below(&c->prng, sum += weight) < weight)
             chosen = k;
     }
@@ -113,15 +114,57 @@ static const struct pass *draw_invalid_pass(struct prng *p, const struct users *
     return chosen >= 0 ? pass_of(chosen) : NULL;
 }
 
-struct call *rights_draw_probe(struct client *c)
+/* Few of the transactions that clients draw lack a right only in a nested one. */
+static void nest(struct prng *p, struct call *call)
+{
+    json_t *inner = call->request;
+    if (one_in(p, 2)) /* the first branch is the longer one */
+        call->request = json_pack("{s:O*,s:O*,s:O*}", "compare", json_object_get(inner, "compare"),
+                                  "success", json_object_get(inner, "failure"), "failure",
+                                  json_object_get(inner, "success"));
+    call->request = json_pack("{s:[{s:o}]}", one_in(p, 2) ? "success" : "failure", "request_txn",
+                              call->request);
+    call->stale = false;
+}
+
+/* The administrator attaches two keys to a new lease, if possible such that some user has a right to only the first. */
+void rights_share_lease(struct client *c)
 {
     struct prng *p = &c->prng;
-    const struct kind *kind = draw_kind(c);
+    const struct users f = users_during(os_now(), os_now());
+    const char *keys[2];
+    bool divides = false;
+    for (int draws = 0; draws < DRAWS_MAX && !divides; draws++) {
+        uint32_t near = draw_neighbours(p);
+        int user = (int)prng_below(p, USERS);
+        unsigned access = one_in(p, 2) ? READ : WRITE, allowed[2];
+        for (int i = 0; i < 2; i++) {
+            keys[i] = key_name(key_among(p, near));
+            allowed[i] = users_allow(&f, user, access, keys[i], text("%s\1", keys[i]));
+        }
+        divides = strcmp(keys[0], keys[1]) < 0 && allowed[0] == YES && allowed[1] == NO;
+    }
+    const struct call *grant = call_simply(
+        c, "grant", json_pack("{s:i,s:s}", "ttl_ms", SHARED_TTL_MS, "key", keys[0]), true);
+    json_int_t lease = (json_int_t)number_of(grant->reply, "lease");
+    for (int i = 0; i < 2 && lease; i++)
+        call_simply(c, "put",
+                    json_pack("{s:s,s:s,s:I}", "key", keys[i], "value",
+                              draw_value(p, key_number(keys[i])), "lease", lease),
+                    true);
+    hear_lease((uint64_t)lease);
+}
+
+struct call *rights_draw_probe(struct client *c, bool of_leases)
+{
+    struct prng *p = &c->prng;
+    const struct kind *kind = draw_kind(c, of_leases);
     const struct need *need = need_of(kind->name);
     const struct cast cast = draw_cast(p);
     bool allowed = one_in(p, 4) || need->rule == NEEDS_NOTHING || need->rule == NEEDS_USER;
     /* The draw of a lookup may wait. */
     bool varies = need->rule == NEEDS_RIGHTS && !need->sends && strcmp(kind->name, "lookup") != 0;
+    bool nests = strcmp(kind->name, "etcd txn") == 0 && one_in(p, 2);
     struct call *fresh = call_new(c, kind), *best = NULL;
     struct choice chosen = {-1, NULL};
     for (int draws = varies ? DRAWS_MAX : 1; draws > 0; draws--) {
@@ -130,6 +173,8 @@ struct call *rights_draw_probe(struct client *c)
         call->request = json_object();
         if (!kind->draw(c, call))
             continue;
+        if (nests)
+            nest(p, call);
         const struct choice next = choose(p, &cast, call, allowed);
         if (!best || next.credential >= 0) {
             best = call;

@@ -4,6 +4,9 @@
 #include "lib/base/mem.h"
 #include "lib/check/nodes/rights_internal.h"
 
+/* These are listed, but some hundred seeds are not certain to combine each with each operation. */
+#define RARE_OPTIONS " client seq since cursor fences redirect direct last_event "
+
 static json_t *registered;
 
 /* Several kinds may share a method, and HTTP has the fields of gRPC. */
@@ -29,17 +32,18 @@ static void add(const char *situation, bool required)
 static void register_outcome(const struct kind *k, const struct need *need, bool allowed)
 {
     const char *rare = need->rare ? need->rare : "", *field;
+    bool common = !is_one_of("all", rare) && !(allowed && need->rule == NEEDS_MONITOR);
     for (unsigned p = 0; p < API_PROTOCOLS; p++)
         if (k->protocols & 1U << p)
-            add(protocol_situation(k, p, allowed), !is_one_of("all", rare));
+            add(protocol_situation(k, p, allowed), common);
     if (allowed && need->rule == NEEDS_SELF) /* most fields are those of administration */
         return;
     for (size_t i = 0; k->method && (field = schema_field(k->method, i)) != NULL; i++)
         if (!is_one_of(field, rare))
-            add(option_situation(k, field, allowed), true);
+            add(option_situation(k, field, allowed), common && !is_one_of(field, RARE_OPTIONS));
     char *rest = mem_strdup(need->options ? need->options : "");
     while ((field = strtok_r(NULL, " ", &rest)) != NULL)
-        add(option_situation(k, field, allowed), true);
+        add(option_situation(k, field, allowed), common && !is_one_of(field, RARE_OPTIONS));
 }
 
 /* A kind without a row is never sent by a user, so it is missed until it gets one. */

@@ -29,7 +29,7 @@ struct need {
     unsigned some;   /* to any one key */
     unsigned lease;  /* to the keys of the lease that it names */
     bool sends;      /* its `draw` makes the calls itself */
-    /* For --coverage: the options that gRPC's message lacks, and the fields that a user seldom gets to send. Each
+    /* For --coverage: the options that gRPC's message lacks, and the fields that a user seldom gets to send, or "all". Each
      * word stands between spaces. */
     const char *options, *rare;
 };
@@ -77,7 +77,8 @@ void rights_reach(const struct call *call, bool allowed);
 /* Returns the pass of another user, who lacks exactly one right that the call needs, or NULL. */
 const struct pass *rights_aim(struct client *c, const struct call *call);
 /* Returns a call with a request and a pass that were chosen for each other, or NULL. */
-struct call *rights_draw_probe(struct client *c);
+struct call *rights_draw_probe(struct client *c, bool of_leases);
+void rights_share_lease(struct client *c); /* which must have no pass */
 
 /* ---- audit.c ---- */
 void audit_register(void);

@@ -34,7 +34,7 @@ const struct need needs[] = {
     {"index list", .rule = NEEDS_USER},
     {"index creation", .rule = NEEDS_ADMIN},
     {"index drop", .rule = NEEDS_ADMIN},
-    {"advance", .rule = NEEDS_ADMIN},
+    {"advance", .rule = NEEDS_ADMIN, .rare = " all "},
     {"lost writes", .rule = NEEDS_ADMIN},
     {"invalid request", .rule = NEEDS_UNSPECIFIED},
     {"misuse of a session", .access = WRITE, .rare = " all "},
@@ -71,19 +71,19 @@ const struct need needs[] = {
     {"etcd time to live", .some = READ, .lease = READ},
     {"etcd list of leases", .some = READ},
     {"etcd lock", .access = READWRITE, .lease = READWRITE, .sends = true},
-    {"etcd unlock", .access = WRITE},
-    {"etcd campaign", .access = READWRITE, .lease = READWRITE, .sends = true},
-    {"etcd proclamation", .access = READWRITE, .lease = WRITE},
-    {"etcd resignation", .access = READWRITE},
+    {"etcd unlock", .access = WRITE, .rare = " all "},
+    {"etcd campaign", .access = READWRITE, .lease = READWRITE, .sends = true, .rare = " all "},
+    {"etcd proclamation", .access = READWRITE, .lease = WRITE, .rare = " all "},
+    {"etcd resignation", .access = READWRITE, .rare = " all "},
     {"etcd leader", .access = READ},
-    {"etcd observation", .access = READ, .sends = true},
+    {"etcd observation", .access = READ, .sends = true, .rare = " all "},
 
     {"etcd health check", .rule = NEEDS_NOTHING},
     {"etcd health watch", .rule = NEEDS_NOTHING, .sends = true},
     {"etcd member list", .rule = NEEDS_NOTHING},
     {"etcd status", .rule = NEEDS_MONITOR},
     {"etcd alarm", .rule = NEEDS_MONITOR, .rare = " action memberID "},
-    {"etcd leader move", .rule = NEEDS_ADMIN},
+    {"etcd leader move", .rule = NEEDS_ADMIN, .rare = " all "},
     {"etcd defragment", .rule = NEEDS_ADMIN},
     {"etcd hash", .rule = NEEDS_ADMIN},
     {"etcd hash of a revision", .rule = NEEDS_ADMIN},
@@ -390,7 +390,7 @@ static void demand_steps(struct inquiry *q, const json_t *txn, unsigned nested)
             if (!op)
                 demand_keys(q, READ, part, where);
             else if (op == 'T')
-                demand_steps(q, part, IN_NESTED | (where & IN_SECOND_BRANCH));
+                demand_steps(q, part, IN_NESTED);
             else
                 demand_operation(q, &need, part, where);
         }
