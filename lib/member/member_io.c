@@ -31,8 +31,6 @@ static void io_persist(void *self, struct replica_write *w)
     dw->owner = me;
     dw->write = w;
     dw->persist = w->persist;
-    dw->only_voter = me->replica && raft_configuration_sole_voter(
-                                        &replica_membership(me->replica)->configuration, me->id);
     dw->segmented = me->replica && replica_header(me->replica)->format >= STATE_FORMAT_4;
     worker_post(disk_worker(me->disk), &dw->work);
 }

@@ -197,7 +197,7 @@ static void run_writes(struct disk *d, struct work_list *list)
             .truncate_from = c->truncate_from,
             .entries = c->entries,
             .entry_count = c->entry_count,
-            .only_voter = ((struct disk_write *)w)->only_voter,
+            .marks_end = true,
             .segmented = ((struct disk_write *)w)->segmented,
         };
         entries += c->entry_count;

@@ -171,7 +171,7 @@ export_to() { "$RAFTKV_BIN/raftkv-etcd" export "$@"; }
     assert_output --regexp 'is incomplete: this member acknowledged entries up to [0-9]+, .* ends at entry [0-9]+'
     ETCDCTL_API=3 etcdctl snapshot status "$file"
 
-    rm "$dir/raft.db-end" # only a sole voter has this file
+    rm "$dir/raft.db-end" # a member of release 0.3.0 has this file only as the sole voter
     run -3 export_to "$dir" "$file.unmarked"
     assert_output --partial 'may be incomplete: raft.db-wal is missing'
 }

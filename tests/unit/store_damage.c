@@ -502,6 +502,30 @@ static void test_lock_of_killed(void)
     close(ready[1]);
 }
 
+/* The WAL loses its last commit, which has a vote and nothing else. */
+static void test_lost_vote(void)
+{
+    const char *path = store_fresh_path("voter"), *copy = store_fresh_path("forgetful");
+    struct data_dir *dir;
+    struct log_store *s;
+    struct log_store_state state;
+    struct err err = {0};
+    struct log_write w = {.hard_state = true, .hard.term = 9, .marks_end = true};
+    must(data_dir_open(path, &dir, &err) == 0 && log_store_open(dir, "n", &s, &state, &err) == 0);
+    must(log_store_write(s, &w, 1, &err) == 0);
+    uint64_t bytes = store_file_bytes(path, "raft.db-wal");
+    w.hard.vote = 5;
+    must(log_store_write(s, &w, 1, &err) == 0);
+    store_copy_dir(path, copy);
+    log_store_close(s, NULL);
+    data_dir_close(dir);
+    store_cut_file(copy, "raft.db-wal", bytes);
+    must(data_dir_open(copy, &dir, &err) == 0);
+    is_i64(log_store_open(dir, "n", &s, &state, &err), ERR_CORRUPT, "a lost vote is noticed");
+    has_str(err.text, "lacks the vote of term 9", "and named");
+    data_dir_close(dir);
+}
+
 int main(void)
 {
     test_directories();
@@ -510,6 +534,7 @@ int main(void)
     test_terms();
     test_rot_behind_start();
     test_lost();
+    test_lost_vote();
     test_sessions();
     test_foreign();
     test_every_region();

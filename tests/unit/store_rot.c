@@ -18,12 +18,15 @@
 
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
+#include "lib/store/sqlite/page_sum.h"
+#include "lib/store/sqlite/wal_seal.h"
 #include "lib/store/state/kv_file_internal.h"
 #include "lib/store/state/kv_store.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 
 enum { FLIPS = 400, ENTRIES = 260, MORE = 60 };
+enum { FRAME_BYTES = WAL_FRAME_HEADER_BYTES + PAGE_BYTES };
 
 /* The same twice: one stops at what is in the file, the other goes on to what is in the WAL. */
 struct right {
@@ -150,6 +153,73 @@ static unsigned percent_in_use(const char *dir)
     return 100 - 100 * ntohl(header[9]) / ntohl(header[7]);
 }
 
+/* Leaves two flushes in the WAL of an open file: one up to the early state, and one up to the late. */
+static void flush_twice(struct store_file *f, struct right *r)
+{
+    struct state_options options = kv_rig_options();
+    struct prng p, same;
+    prng_seed(&p, test_seed());
+    same = p;
+    kv_rig_init(&r->early, &options);
+    kv_rig_init(&r->late, &options);
+    store_file_open(f);
+    store_apply_random(&r->early, &same, ENTRIES);
+    store_apply_random(&r->late, &p, ENTRIES);
+    flush_to(NULL, &r->early);
+    flush_to(f->writer, &r->late);
+    store_file_checkpoint(f);
+    store_apply_random(&r->early, &same, 2);
+    store_apply_random(&r->late, &p, 2);
+    flush_to(NULL, &r->early);
+    flush_to(f->writer, &r->late);
+    store_apply_random(&r->late, &p, MORE);
+    flush_to(f->writer, &r->late);
+}
+
+static uint64_t newest_frame_end(struct store_file *f)
+{
+    return WAL_HEADER_BYTES + kv_writer_wal_bytes(f->writer) / PAGE_BYTES * FRAME_BYTES;
+}
+
+static void test_flip_in_open_wal(void)
+{
+    static struct right r;
+    struct store_file f = {0};
+    struct err err = {0};
+    raft_index checkpointed;
+    const char *what = "", *copy = store_fresh_path("after");
+    flush_twice(&f, &r);
+    store_flip_bit(f.path, "kv.1.db-wal", (newest_frame_end(&f) - 100) * 8);
+    is_i64(kv_writer_checkpoint(f.writer, &checkpointed, &err), ERR_CORRUPT,
+           "a checkpoint does not give a damaged frame a valid checksum");
+    has_str(err.text, "kv.1.db-wal: a frame is damaged", "the WAL is named");
+    store_copy_dir(f.path, copy);
+    is_i64(judge(copy, &r, &what), REFUSED, "the next start refuses the half-written file");
+    store_file_close(&f);
+    kv_rig_release(&r.early);
+    kv_rig_release(&r.late);
+}
+
+static void test_cut_after_checkpoint(void)
+{
+    static struct right r;
+    struct store_file f = {0};
+    const char *what = "", *copy = store_fresh_path("cut");
+    flush_twice(&f, &r);
+    uint64_t end = newest_frame_end(&f);
+    store_file_checkpoint(&f);
+    for (uint64_t lost = 1; lost <= FRAME_BYTES; lost += FRAME_BYTES - 1) {
+        store_copy_dir(f.path, copy);
+        store_cut_file(copy, "kv.1.db-wal", end - lost);
+        ok(judge(copy, &r, &what) != WRONG,
+           "a WAL that lacks %" PRIu64 " bytes is not mixed with the newer file", lost);
+        store_remove_dir(copy);
+    }
+    store_file_close(&f);
+    kv_rig_release(&r.early);
+    kv_rig_release(&r.late);
+}
+
 int main(void)
 {
     const char *text = getenv("RAFTKV_FLIPS"), *what = "", *crashed = store_fresh_path("crashed"),
@@ -173,5 +243,7 @@ int main(void)
        "most flips in the %u %% of pages in use were reported", used);
     kv_rig_release(&r.early);
     kv_rig_release(&r.late);
+    test_flip_in_open_wal();
+    test_cut_after_checkpoint();
     return done();
 }

@@ -1,9 +1,9 @@
 /*
- * The end mark, raft.db-end: the term and index of an entry that raft.db has synced.
+ * The end mark, raft.db-end: the last entry and the last vote that raft.db has synced.
  *
- * A WAL that has lost its end looks like one whose last commits were never synced. In a cluster the
- * leader notices such a loss, but nobody could tell the only voter. That member therefore notes its
- * last entry after each sync, and refuses to start with a log that ends before the note.
+ * A WAL that has lost its end looks like one whose last commits were never synced. A member that went on with it could
+ * vote twice, or help to elect a leader that lacks acknowledged entries. It therefore notes both after each sync, and
+ * refuses to start with a log that ends before a note.
  *
  * The mark itself is never synced, so it costs one write to the page cache. It may be old, damaged
  * or missing, which only hides a loss, but it is never ahead of the log. It names only entries of
@@ -11,6 +11,7 @@
  * means nothing, so it stays harmless if a release that does not know it has run meanwhile.
  *
  *     term | index | XXH3 of both, seeded with the member's id       (8 bytes each, little-endian)
+ *     term | vote  | the same                                       (not in release 0.3.0)
  */
 #ifndef RAFTKV_STORE_LOG_END_H
 #define RAFTKV_STORE_LOG_END_H
@@ -27,6 +28,11 @@ struct log_end {
 
 /* `*fd` is -1 until the first call opens it, and the caller closes it. Failures are ignored. */
 void log_end_note(struct data_dir *dir, int *fd, struct log_end synced);
+void log_end_note_vote(struct data_dir *dir, int *fd, raft_id member,
+                       struct raft_hard_state synced);
+/* Returns the term of the vote in the mark if the log has lost that vote, and otherwise 0. */
+raft_term log_end_lost_vote(const struct data_dir *dir, raft_id member,
+                            struct raft_hard_state found);
 /* Returns the index in the mark if the log has lost that entry, and otherwise 0. */
 raft_index log_end_lost(const struct data_dir *dir, struct log_end found);
 /* Call it when raft.db has no WAL any more. */

@@ -369,9 +369,14 @@ static int touch_disk(struct log_store *s, struct err *err)
 
 static void note_end(struct log_store *s, const struct log_write *writes, size_t count)
 {
+    bool votes = false;
+    for (size_t i = 0; i < count; i++)
+        votes |= writes[i].marks_end && writes[i].hard_state && writes[i].hard.vote != 0;
+    if (votes && s->hard.vote != 0)
+        log_end_note_vote(s->dir, &s->end_fd, s->member_id, s->hard);
     while (count > 0 && writes[count - 1].entry_count == 0)
         count--;
-    if (count == 0 || !writes[count - 1].only_voter)
+    if (count == 0 || !writes[count - 1].marks_end)
         return;
     const struct entry *e = writes[count - 1].entries[writes[count - 1].entry_count - 1];
     if (e->term == s->hard.term && e->index == s->last)

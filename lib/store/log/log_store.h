@@ -126,8 +126,8 @@ struct log_write {
     raft_index truncate_from; /* first index to delete; 0 for no truncation */
     struct entry *const *entries;
     size_t entry_count;
-    bool only_voter; /* no other member could reveal the loss of these entries (log_end.h) */
-    bool segmented;  /* the cluster has data format 4, so the file may get version 2 */
+    bool marks_end; /* others will rely on it, so its loss must be noticed (log_end.h) */
+    bool segmented; /* the cluster has data format 4, so the file may get version 2 */
     /* Set only in the first write that a member makes in a cluster, and zero otherwise. */
     bool set_cluster;
     struct digest cluster_id;

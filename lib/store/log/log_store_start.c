@@ -420,14 +420,22 @@ static int end_check(struct log_store *s, const struct log_store_state *state, s
 {
     struct log_end found = {state->member_id, state->hard.term, state->last_index};
     raft_index lost = log_end_lost(s->dir, found);
-    if (lost == 0)
+    raft_term vote = log_end_lost_vote(s->dir, state->member_id, state->hard);
+    char what[96];
+    if (lost == 0 && vote == 0)
         return 0;
-    return err_set(err, ERR_CORRUPT,
-                   "%s-wal is missing, cut short or damaged: the log ends at entry %" PRIu64
-                   ", but entry %" PRIu64 " was acknowledged. Restore that file. To go on without "
-                   "the lost entries, delete %s/%s and start again",
-                   sqlite3_db_filename(s->db, "main"), found.index, lost, s->dir->path,
-                   LOG_END_NAME);
+    if (lost > 0)
+        snprintf(what, sizeof(what),
+                 "ends at entry %" PRIu64 ", but entry %" PRIu64 " was acknowledged", found.index,
+                 lost);
+    else
+        snprintf(what, sizeof(what), "lacks the vote of term %" PRIu64, vote);
+    return err_set(
+        err, ERR_CORRUPT,
+        "%s-wal is missing, cut short or damaged: the log %s. Restore that file, or replace this "
+        "member. "
+        "If it is the only one, and is to go on without what is lost, delete %s/%s and start again",
+        sqlite3_db_filename(s->db, "main"), what, s->dir->path, LOG_END_NAME);
 }
 
 int log_store_start(struct log_store *s, const char *name, struct log_store_state *state,

@@ -7,6 +7,7 @@
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
 #include "lib/store/sqlite/vfs_wrap.h"
+#include "lib/store/sqlite/wal_sums.h"
 
 enum {
     SUMMED_BYTES = PAGE_BYTES - PAGE_SUM_BYTES,
@@ -137,6 +138,9 @@ static int sum_device(sqlite3_file *file)
 
 /* ---- the VFS ---- */
 
+enum { ALONE, SHARED };
+static sqlite3_vfs wrappers[2];
+static const char *const names[2] = {[ALONE] = "raftkv-sum", [SHARED] = "raftkv-sum-excl"};
 static sqlite3_io_methods methods;
 
 static int sum_open(sqlite3_vfs *vfs, const char *path, sqlite3_file *file, int flags,
@@ -144,6 +148,8 @@ static int sum_open(sqlite3_vfs *vfs, const char *path, sqlite3_file *file, int 
 {
     sqlite3_vfs *under = vfs->pAppData;
     struct wrapped_file *f = (struct wrapped_file *)(void *)file;
+    if (flags & SQLITE_OPEN_WAL && vfs == &wrappers[SHARED])
+        return wal_sums_open(under, path, file, flags, out_flags);
     if (!(flags & SQLITE_OPEN_MAIN_DB))
         return under->xOpen(under, path, file, flags, out_flags);
     f->base.pMethods = NULL;
@@ -154,20 +160,16 @@ static int sum_open(sqlite3_vfs *vfs, const char *path, sqlite3_file *file, int 
     return code;
 }
 
-enum { ALONE, SHARED };
-static sqlite3_vfs wrappers[2];
-static const char *const names[2] = {[ALONE] = "raftkv-sum", [SHARED] = "raftkv-sum-excl"};
-
 void page_sum_register(const char *shared)
 {
+    size_t file_bytes = wal_sums_file_bytes(); /* a WAL has the larger wrapper */
     methods = wrapped_methods;
     methods.xRead = sum_read;
     methods.xWrite = sum_write;
     methods.xTruncate = sum_truncate;
     methods.xDeviceCharacteristics = sum_device;
     for (int i = ALONE; i <= SHARED; i++) {
-        bool there = vfs_wrap(&wrappers[i], names[i], i == SHARED ? shared : NULL,
-                              sizeof(struct wrapped_file));
+        bool there = vfs_wrap(&wrappers[i], names[i], i == SHARED ? shared : NULL, file_bytes);
         ASSERT(there);
         wrappers[i].xOpen = sum_open;
         int code = sqlite3_vfs_register(&wrappers[i], false);

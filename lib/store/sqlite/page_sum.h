@@ -5,7 +5,7 @@
  * as well as the contents, so a page at the wrong position is detected too.
  *
  * A VFS sets the checksum whenever a page is written to the database file, and verifies it
- * whenever one is read. WAL frames have SQLite's own checksums, and get ours when they are
+ * whenever one is read. WAL frames are covered by wal_sums.h, and get these checksums when they are
  * checkpointed. A page with a wrong checksum is never returned: the read fails with
  * SQLITE_IOERR_DATA, which sq_fail turns into ERR_CORRUPT with the page number.
  *

@@ -12,6 +12,7 @@
 #include "lib/store/sqlite/page_cache.h"
 #include "lib/store/sqlite/page_sum.h"
 #include "lib/store/sqlite/wal_seal.h"
+#include "lib/store/sqlite/wal_sums.h"
 #include "lib/store/sqlite/write_pace.h"
 #include "lib/store/store_internal.h"
 
@@ -47,6 +48,11 @@ int sq_fail(sqlite3 *db, int rc, struct err *err)
     if (rc == SQLITE_IOERR_DATA)
         return err_set(err, ERR_CORRUPT, "%s: page %" PRIu64 " is damaged: " PAGE_SUM_WRONG,
                        path ? path : "database", page_sum_wrong_page());
+    if (rc == WAL_SUMS_WRONG)
+        return err_set(err, ERR_CORRUPT,
+                       "%s-wal: a frame is damaged. The file has been deleted, and the next start "
+                       "takes its contents from the log",
+                       path ? path : "database");
     const char *text = db && sqlite3_errcode(db) != SQLITE_OK ? sqlite3_errmsg(db) : NULL;
     int errnum = db ? sqlite3_system_errno(db) : 0;
     if ((rc & 0xff) == SQLITE_IOERR && errnum)

@@ -80,6 +80,11 @@ void kv_page_without_wal(uint8_t first[PAGE_BYTES]);
 /* Whether this is the name of a snapshot or a temporary file, which a node deletes at startup. */
 bool kv_file_is_left_over(const char *name);
 
+/* ---- kv_wal_check.c ---- */
+
+/* Returns ERR_CORRUPT if the WAL does not fit the file any more. Call it before the first checkpoint. */
+int kv_file_check_wal(struct data_dir *dir, sqlite3 *db, struct err *err);
+
 /* ---- kv_shrink.c ---- */
 
 bool kv_file_has_map(sqlite3 *db);

@@ -179,6 +179,8 @@ static int writer_open(struct kv_writer *w, const struct digest *cluster_id, str
     if (code == 0)
         code = cluster_check(w, cluster_id, err);
     if (code == 0)
+        code = kv_file_check_wal(w->dir, w->db, err);
+    if (code == 0)
         code = take_wal_in(w, err);
     if (code == 0)
         code = length_check(w, err);

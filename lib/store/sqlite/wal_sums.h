@@ -1,0 +1,26 @@
+/*
+ * Checksums for the pages in the WAL of a state file that is in use.
+ *
+ * SQLite verifies a WAL only when it recovers it. A page that the disk damages later would be read as it is, and a
+ * checkpoint would give it a valid checksum (page_sum.h). The page cannot hold its checksum yet, because SQLite has
+ * summed the frame before it is written. The checksums are therefore kept in memory, four bytes for each frame, and are
+ * shared by the connections of the process.
+ *
+ * A read of a wrong page fails with WAL_SUMS_WRONG, and deletes the WAL. A checkpoint may have been cut short by that
+ * read, and a missing WAL makes the next start verify the whole file (kv_checksum_repair.c). The log has all that the
+ * WAL had.
+ */
+#ifndef RAFTKV_STORE_WAL_SUMS_H
+#define RAFTKV_STORE_WAL_SUMS_H
+
+#include <sqlite3.h>
+#include <stddef.h>
+
+enum { WAL_SUMS_WRONG = SQLITE_IOERR_CORRUPTFS };
+
+size_t wal_sums_file_bytes(void); /* the size of the wrapper of a file */
+/* Opens a WAL, as xOpen does. No other process may write to it. */
+int wal_sums_open(sqlite3_vfs *under, const char *path, sqlite3_file *file, int flags,
+                  int *out_flags);
+
+#endif
