@@ -224,6 +224,7 @@ void conversion_run(void)
     for (unsigned i = 0; i < plan->members; i++)
         prepare_directory(&world.nodes[i], i);
     bool loses_member = one_in(&p, 3) && plan->members > 2 && item_runs(ITEM_ACTS);
+    damage_expect_departures(c, loses_member);
     world.began = os_now();
     world.healed_at = OS_NEVER;
     world.busy = 1 + plan->members + plan->clients + loses_member;
@@ -238,6 +239,7 @@ void conversion_run(void)
     }
     while (world.busy > 0)
         os_await(&world.busy, OS_NEVER);
+    remedies_finish();
     EACH_NODE(n)
         if (!n->retired)
             check_member(&stream, n);

@@ -38,6 +38,7 @@ void coverage_add_to(enum layout layout, const char *name)
 void coverage_init(void)
 {
     numbers = json_object();
+    plan_register();
     faults_register();
     aims_register();
     directories_register();

@@ -1,7 +1,6 @@
 /* Verifies the members' data directories as raftkv-check data does. That finds errors in files that no client has read. */
 #include <sys/stat.h>
 
-#include "lib/base/check.h"
 #include "lib/check/nodes/faults_internal.h"
 #include "lib/check/verify/verify.h"
 
@@ -21,25 +20,45 @@ static void on_finding(void *unused, enum finding kind, const char *line)
         tell("check", "%s", line);
 }
 
-/* A node that has applied nothing may not have entered the cluster yet. */
+static int verify(const char *const *paths, size_t count, struct finding_sink sink, struct err *err)
+{
+    mkdir("scratch", 0700);
+    return verify_data(paths, count, "scratch", &sink, err);
+}
+
+static void on_damage(void *passes, enum finding kind, const char *line)
+{
+    if (kind == FINDING_FACT || kind == FINDING_NOTE)
+        return;
+    *(bool *)passes = false;
+    tell("check", "%s", line);
+}
+
+bool directories_pass(const struct node *n)
+{
+    const char *path = node_directory(n);
+    bool passes = true;
+    return verify(&path, 1, (struct finding_sink){on_damage, &passes}, NULL) == 0 && passes;
+}
+
 static void verify_cluster(const struct cluster *c)
 {
     const char *paths[NODES_MAX];
     size_t count = 0;
     struct err err;
     EACH_NODE(n)
-        if (n->cluster == c && (plan_has_model() ? n->member && n->applied > 0 : n->stopping))
+        if (n->cluster == c && !damage_of(n)->present && raft_states_id(n) != 0 &&
+            (plan_has_model() ? n->member : n->stopping))
             paths[count++] = node_directory(n);
     if (count == 0)
         return;
-    if (verify_data(paths, count, "scratch", &(struct finding_sink){.tell = on_finding}, &err) != 0)
+    if (verify(paths, count, (struct finding_sink){.tell = on_finding}, &err) != 0)
         violated(PROMISE_CRASH, ALL_KEYS, "raftkv-check data fails: %s", err.text);
     reach(verified);
 }
 
 void directories_verify(void)
 {
-    ASSERT(mkdir("scratch", 0700) == 0);
     EACH_CLUSTER(c)
         verify_cluster(c);
 }

@@ -12,6 +12,7 @@ struct fault {
     struct prng prng;
     struct node *node;
     uint64_t until;
+    enum damage_kind damage;
 };
 
 static void cut(struct os_host *from, const struct os_host *to, uint64_t until)
@@ -42,6 +43,8 @@ static void lose_power(struct fault *f)
     if (node_runs(f->node))
         f->node->restart_at = f->until;
     node_disturb(f->node, f->until);
+    if (damage_of(f->node)->present) /* it would take raft.db-end too; see raftkv-limits(7) */
+        os_disk_write_back(f->node->host);
     os_power_loss(f->node->process, f->until);
 }
 
@@ -153,36 +156,56 @@ static void shift_clock(struct fault *f)
     f->node->host->wall_shift_ms = (int64_t)between(&f->prng, 0, WALL_SHIFT_MS);
 }
 
+/* A cluster that cannot spare the node gets a crash instead. */
+static void damage(struct fault *f)
+{
+    if (!damage_strike(&f->prng, f->node, f->damage, f->until)) {
+        f->damage = DAMAGE_NONE;
+        if (node_runs(f->node))
+            crash(f);
+    }
+}
+
 static const struct fault_kind {
     const char *name;
     unsigned weight;
     void (*begin)(struct fault *f);
     bool needs_power_loss;
+    enum damage_kind damage;
 } kinds[] = {
-    {"crash", 4, crash, false},
-    {"pause", 4, pause_node, false},
-    {"isolation", 4, isolate, false},
-    {"power loss", 3, lose_power, true},
-    {"crash of the whole cluster", 1, crash_all, false},
-    {"power loss of the whole cluster", 1, all_lose_power, true},
-    {"orderly stop", 3, stop, false},
-    {"power loss after a stop", 1, shut_down, true},
-    {"cut of some links", 3, cut_some, false},
-    {"cut between clusters", 2, cut_site, false},
-    {"reset of connections", 4, reset, false},
-    {"loss of replies", 3, lose_replies, false},
-    {"isolation before a reply", 3, silence_leader, false},
-    {"slow disk", 2, slow_disk, false},
-    {"stalled disk", 2, stall_disk, false},
-    {"full disk", 2, fill_disk, false},
-    {"failing sync", 1, fail_sync, false},
-    {"jump of the wall clock", 1, shift_clock, false},
+    {"crash", 4, crash, false, DAMAGE_NONE},
+    {"pause", 4, pause_node, false, DAMAGE_NONE},
+    {"isolation", 4, isolate, false, DAMAGE_NONE},
+    {"power loss", 3, lose_power, true, DAMAGE_NONE},
+    {"crash of the whole cluster", 1, crash_all, false, DAMAGE_NONE},
+    {"power loss of the whole cluster", 1, all_lose_power, true, DAMAGE_NONE},
+    {"orderly stop", 3, stop, false, DAMAGE_NONE},
+    {"power loss after a stop", 1, shut_down, true, DAMAGE_NONE},
+    {"cut of some links", 3, cut_some, false, DAMAGE_NONE},
+    {"cut between clusters", 2, cut_site, false, DAMAGE_NONE},
+    {"reset of connections", 4, reset, false, DAMAGE_NONE},
+    {"loss of replies", 3, lose_replies, false, DAMAGE_NONE},
+    {"isolation before a reply", 3, silence_leader, false, DAMAGE_NONE},
+    {"slow disk", 2, slow_disk, false, DAMAGE_NONE},
+    {"stalled disk", 2, stall_disk, false, DAMAGE_NONE},
+    {"full disk", 2, fill_disk, false, DAMAGE_NONE},
+    {"failing sync", 1, fail_sync, false, DAMAGE_NONE},
+    {"jump of the wall clock", 1, shift_clock, false, DAMAGE_NONE},
+    {"flipped bit", 3, damage, false, DAMAGE_BIT},
+    {"lost write of a sector", 2, damage, false, DAMAGE_LOST},
+    {"zeroed sector", 1, damage, false, DAMAGE_ZEROS},
+    {"misdirected sector", 2, damage, false, DAMAGE_MISDIRECTED},
+    {"cut file", 2, damage, false, DAMAGE_CUT},
+    {"deleted file", 2, damage, false, DAMAGE_DELETED},
+    {"wipe", 1, damage, false, DAMAGE_WIPE},
 };
 
 void faults_register(void)
 {
     for (size_t i = 0; i < COUNT(kinds); i++)
         coverage_add(text("fault: %s", kinds[i].name), true);
+    damage_register();
+    remedies_register();
 }
 
 static const struct fault_kind *draw_kind(struct prng *p)
@@ -190,9 +213,11 @@ static const struct fault_kind *draw_kind(struct prng *p)
     const struct fault_kind *chosen = kinds;
     unsigned sum = 0;
     for (const struct fault_kind *k = kinds; k < kinds + COUNT(kinds); k++) {
-        bool impossible = (k->needs_power_loss && !world.plan.os.power_fails) ||
-                          (k->begin == silence_leader && !plan_has_model()) ||
-                          (k->begin == fill_disk && world.plan.layout == LAYOUT_SPACE);
+        bool impossible =
+            (k->needs_power_loss && !world.plan.os.power_fails) ||
+            (k->begin == silence_leader && !plan_has_model()) ||
+            (k->damage && (world.plan.members < 3 || world.plan.layout == LAYOUT_SPACE)) ||
+            (k->begin == fill_disk && world.plan.layout == LAYOUT_SPACE);
         unsigned weight = impossible ? 0 : weight_of(k->name, k->weight);
         if (weight > 0 && prng_below(p, sum += weight) < weight)
             chosen = k;
@@ -216,6 +241,9 @@ static void note_outage(uint64_t until)
 
 bool faults_have_lasted(void)
 {
+    EACH_NODE(n)
+        if (damage_of(n)->exits > 0 || damage_of(n)->wipes > 0)
+            return true; /* it stays away until the operator has time for it */
     return longest_outage >= LASTING_TIMEOUTS * world.plan.election_ms * OS_MS;
 }
 
@@ -238,9 +266,11 @@ static void begin(struct fault *f, const struct fault_kind *kind, uint64_t durat
     f->until = os_now() + duration;
     tell("fault", "%s at %s for %" PRIu64 " ms (item %u)", kind->name, f->node->host->name,
          duration / OS_MS, item);
-    reach(text("fault: %s", kind->name));
     world.result->faults++;
+    f->damage = kind->damage;
     kind->begin(f);
+    if (f->damage == kind->damage)
+        reach(text("fault: %s", kind->name));
     if (kind->begin != fill_disk)
         note_outage(f->until);
     os_sleep_until(f->until);
@@ -255,7 +285,7 @@ static void strike(struct fault *f, unsigned item)
              duration = between(p, 1, longest_ms * OS_MS);
     bool converts = plan->layout == LAYOUT_CONVERSION,
          aimed = one_in(p, plan->clusters > 1 || converts ? 2 : 3);
-    if (aimed && one_in(p, 2)) { /* another leader must continue the step */
+    if (aimed && !kind->damage && one_in(p, 2)) { /* another leader must continue the step */
         kind = &kinds[prng_below(p, DEPOSING_KINDS + plan->os.power_fails)];
         duration += 2 * plan->election_ms * OS_MS;
     }

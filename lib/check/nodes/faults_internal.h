@@ -6,6 +6,12 @@
 
 /* ---- fleet.c ---- */
 const char *node_directory(const struct node *n); /* the one that has RaftKV's files */
+void node_hold(const struct node *n);             /* it is not started again until it is released */
+void node_release(const struct node *n);
+
+/* ---- raft_states.c ---- */
+uint64_t raft_states_id(const struct node *n); /* 0 until it has entered a cluster */
+void raft_states_forget(const struct node *n); /* its directory is gone */
 
 /* ---- aims.c ---- */
 
@@ -35,8 +41,45 @@ void aims_pass(enum aim aim); /* the node whose code is running is in that situa
 struct node *aims_await_any(struct prng *p, uint64_t until);
 struct node *aims_await_rename(struct prng *p, enum aim aim, uint64_t until);
 
+/* ---- damage.c ---- */
+
+enum damage_kind {
+    DAMAGE_NONE,
+    DAMAGE_BIT,
+    DAMAGE_LOST,
+    DAMAGE_ZEROS,
+    DAMAGE_MISDIRECTED,
+    DAMAGE_CUT,
+    DAMAGE_DELETED,
+    DAMAGE_WIPE
+};
+
+struct damage {
+    bool present;   /* the node's files may be damaged */
+    bool found;     /* the operator knows that the node cannot go on */
+    unsigned exits; /* because of this damage */
+    unsigned wipes; /* of its directory in the whole run; each gives it another id */
+    uint64_t id;    /* the one that it had when it was damaged */
+};
+
+void damage_register(void);
+struct damage *damage_of(const struct node *n);
+bool cluster_is_damaged(const struct cluster *c);
+/* Counts the voters that may still leave the cluster, and on which its majority must therefore not depend. */
+void damage_expect_departures(const struct cluster *c, int more);
+/* Returns false if the cluster cannot spare the node. If that is stopped first, it starts again at `until`. */
+bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64_t until);
+void damage_erase(struct node *n); /* deletes its directory; it must not run */
+bool damage_explains_exit(const struct node *n, int status, const char *last_line);
+
+/* ---- remedies.c; only the operator's thread may call these while it runs ---- */
+void remedies_register(void);
+void remedies_apply(void);  /* to the damage that is known */
+void remedies_finish(void); /* after the faults; it also looks for damage that no node has met */
+
 /* ---- directories.c ---- */
 void directories_register(void);
-void directories_verify(void); /* after all nodes have stopped */
+bool directories_pass(const struct node *n); /* that of one stopped node */
+void directories_verify(void);               /* after all nodes have stopped */
 
 #endif

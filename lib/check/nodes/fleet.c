@@ -24,6 +24,7 @@ bool node_runs(const struct node *n)
 }
 
 static const char *last_lines[NODES_MAX];
+static bool held[NODES_MAX];
 
 static void note_leadership(struct node *n, bool leads)
 {
@@ -72,7 +73,8 @@ static void on_end(void *node, int status)
     if (status == OS_KILLED)
         return;
     tell(h->name, "exits with status %d", status);
-    if (status == EXIT_DONE ? !n->stopping : !disk_failed || status == OS_ABORTED)
+    bool has_cause = damage_explains_exit(n, status, last_lines[n - world.nodes]) || disk_failed;
+    if (status == EXIT_DONE ? !n->stopping : !has_cause || status == OS_ABORTED)
         violated(PROMISE_CRASH, ALL_KEYS, "%s has ended with status %d: %s", h->name, status,
                  last_lines[n - world.nodes]);
     if (!os_returned(n->process) || n->abandons)
@@ -109,7 +111,23 @@ static void keep_running(void *node)
         spawn(n);
         os_wait(n->process, OS_NEVER);
         os_sleep_until(n->restart_at > 0 ? n->restart_at : os_now() + RESTART_US);
+        if (damage_of(n)->found && damage_of(n)->exits > 1)
+            node_hold(n); /* further starts would only cost time */
+        while (held[n - world.nodes])
+            os_await(&held[n - world.nodes], OS_NEVER);
     }
+}
+
+void node_hold(const struct node *n)
+{
+    held[n - world.nodes] = true;
+}
+
+void node_release(const struct node *n)
+{
+    damage_of(n)->exits = 0;
+    held[n - world.nodes] = false;
+    os_notify(&held[n - world.nodes]);
 }
 
 /* ---- nodes ---- */

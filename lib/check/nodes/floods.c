@@ -138,7 +138,6 @@ static void flood(void *item)
 
 void floods_register(void)
 {
-    plan_register();
     for (size_t i = 0; i < COUNT(waves); i++)
         coverage_add(waves[i].name, true);
     coverage_add("flood: a request is refused for lack of memory", true);
@@ -147,7 +146,6 @@ void floods_register(void)
 void floods_start(void)
 {
     static unsigned items[FLOODS];
-    scripted_clients_start();
     for (unsigned i = 0; i < FLOODS && world.plan.memory_limit > 0; i++) {
         if (!item_runs(items[i] = ITEM_FLOODS + i))
             continue;

@@ -1,7 +1,7 @@
 /* The operator's thread, which performs one act after the other. */
 #include "lib/check/nodes/operator_internal.h"
 
-enum { DRAWS_MAX = 8 };
+enum { DRAWS_MAX = 8, REMEDY_US = 300000 };
 
 static const struct act *const act_lists[] = {
     member_acts,
@@ -78,6 +78,7 @@ void operator_run(void *unused)
         if (!item_runs(ITEM_ACTS + i))
             continue;
         os_sleep_until(world.began + i * slot + prng_below(&p, slot / 2));
+        remedies_apply();
         for (int draws = 0; draws < DRAWS_MAX; draws++) {
             const struct act *a = i == plan->restore_at && draws == 0 ? restore_act : draw_act(&p);
             if (!a || !a->run(&p))
@@ -88,6 +89,8 @@ void operator_run(void *unused)
             break;
         }
     }
+    for (remedies_apply(); world.healed_at == OS_NEVER; remedies_apply())
+        os_sleep(REMEDY_US);
     thread_ends();
 }
 

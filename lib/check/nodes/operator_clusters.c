@@ -188,6 +188,7 @@ static bool restore(struct prng *p)
         node_new(c, text("--join=%s", first->url), NULL, NULL);
     for (uint64_t began = os_now(); truth_sharded();
          operator_waits(began, "a restored shard cannot be adopted")) {
+        remedies_apply();
         int status = ctl(adoption_urls(first), "shard adopt");
         if (status == EXIT_DONE || (c->has_served && !c->adopting))
             break;

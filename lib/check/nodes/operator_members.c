@@ -51,13 +51,15 @@ static bool remove_member(struct prng *p)
 {
     struct cluster *c = cluster_among(p, false);
     struct node *n = c ? node_among(p, c) : NULL;
-    if (!n || member_count(c) < 2 || !n->member)
+    if (!n || member_count(c) < 2 || !n->member || cluster_is_damaged(c))
         return false;
+    damage_expect_departures(c, 1);
     if (ctl(cluster_urls(c), "member remove %s --wait 5s", n->host->name) != EXIT_DONE)
         return true;
     if (one_in(p, 3))
         node_retire(n);
     await_departure(n);
+    damage_expect_departures(c, -1);
     return true;
 }
 
@@ -74,7 +76,7 @@ static bool replace(struct prng *p)
 {
     struct cluster *c = cluster_among(p, false);
     struct node *old = c ? node_among(p, c) : NULL;
-    if (!old || !old->member || !room_for(0, 1) || awaits_first_contact(c))
+    if (!old || !old->member || !room_for(0, 1) || awaits_first_contact(c) || cluster_is_damaged(c))
         return false;
     const char *urls = cluster_urls(c);
     const struct node *n = node_new(c, "--standby", NULL, NULL);

@@ -69,7 +69,7 @@ static bool inject(struct prng *p)
     os_sleep(between(p, 1, ONE_OF(p, 300, 3000)) * OS_MS);
     if (added && one_in(p, 2) && ctl(n->url, "fault clear %lu", id) == EXIT_DONE)
         return true;
-    for (uint64_t began = os_now(); node_runs(n);
+    for (uint64_t began = os_now(); node_runs(n) && !damage_of(n)->found;
          operator_waits(began, "a fault cannot be cleared"))
         if (ctl(n->url, "fault clear") == EXIT_DONE && ctl(n->url, "fault list") == EXIT_DONE &&
             !strstr(ctl_output(), text("%.4s", fault)))

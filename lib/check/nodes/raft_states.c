@@ -23,15 +23,36 @@ static struct {
     struct raft_message vote; /* the last one that it has granted */
 } cores[NODES_MAX];
 
+static void add(const struct node *n, struct moment now)
+{
+    __typeof__(*cores) *core = &cores[n - world.nodes];
+    os_unbilled_begin();
+    if (!core->moments || (core->count & (core->count + 1)) == 0)
+        core->moments = mem_realloc(core->moments, (2 * core->count + 1) * sizeof(now));
+    os_unbilled_end();
+    core->moments[core->count++] = now;
+}
+
+uint64_t raft_states_id(const struct node *n)
+{
+    return cores[n - world.nodes].id;
+}
+
+void raft_states_forget(const struct node *n)
+{
+    cores[n - world.nodes].id = 0;
+    add(n, (struct moment){.at = os_now(), .start = n->starts + 1});
+}
+
 static void note(const struct raft *r)
 {
-    const struct node *n = node_current();
+    struct node *n = node_current();
     if (!n)
         return;
     __typeof__(*cores) *core = &cores[n - world.nodes];
     const struct moment *last = core->count > 0 ? &core->moments[core->count - 1] : NULL;
     if (core->applied < raft_snapshot_index(r))
-        core->applied = raft_snapshot_index(r);
+        core->applied = n->applied = raft_snapshot_index(r);
     const struct moment now = {os_now(),
                                n->starts,
                                {[CORE_TERM] = raft_term_current(r),
@@ -43,14 +64,9 @@ static void note(const struct raft *r)
                                 [CORE_DURABLE] = raft_durable_index(r),
                                 [CORE_LAST] = raft_last_index(r),
                                 [CORE_CONFIGURATION] = raft_configuration_latest(r)->index}};
-    if (last && last->start == now.start &&
-        memcmp(last->fields, now.fields, sizeof(now.fields)) == 0)
-        return;
-    os_unbilled_begin();
-    if (!core->moments || (core->count & (core->count + 1)) == 0)
-        core->moments = mem_realloc(core->moments, (2 * core->count + 1) * sizeof(now));
-    os_unbilled_end();
-    core->moments[core->count++] = now;
+    if (!last || last->start != now.start ||
+        memcmp(last->fields, now.fields, sizeof(now.fields)) != 0)
+        add(n, now);
 }
 
 /* The installation of a snapshot may drop entries before the core learns of it. */

@@ -46,6 +46,15 @@ static const struct node *node_named(const struct call *call, const char *name)
     return NULL;
 }
 
+/* A node gets another id with each empty directory. */
+static void claim_id(const struct call *call, const struct node *n)
+{
+    if (damage_of(n)->wipes == 0)
+        claim(call, text("the id of %s", n->host->name), string_of(call->reply, "id"));
+    claim(call, text("the name of %s", string_of(call->reply, "id")),
+          has(call->reply, "id") ? n->host->name : "");
+}
+
 static void claim_leader(const struct call *call, const char *leader, uint64_t term)
 {
     require(call, !*leader || node_named(call, leader), "the leader is no node of the cluster");
@@ -106,6 +115,12 @@ static void check_core_of_any(const struct call *call, const char *const names[C
     require(call, had, "the Raft core of no member was in that state");
 }
 
+/* A replacement lists the old and the new member under one name for a while. */
+static bool is_former_self(const struct node *n, const json_t *member)
+{
+    return damage_of(n)->wipes > 0 && !says(member, "id", text("%016" PRIx64, raft_states_id(n)));
+}
+
 static void check_members(const struct call *call)
 {
     const json_t *q = call->reply;
@@ -118,7 +133,8 @@ static void check_members(const struct call *call)
         require(call, !has(m, "zone") || says(m, "zone", text("z%u", n->host->number % 3)),
                 "a member is in another zone");
         require(call,
-                !has(q, "term") || says(m, "state", "leader") == says(q, "leader", n->host->name),
+                !has(q, "term") || says(m, "state", "leader") == says(q, "leader", n->host->name) ||
+                    (is_former_self(n, m) && !says(m, "state", "leader")),
                 "the states of the members disagree with the leader");
         require(call, number_of(m, "match") <= raft_states_durable(n, call),
                 "a member is said to have entries that were never on its disk");
@@ -176,7 +192,7 @@ static void check_leader(const struct call *call)
     const struct node *n = node_named(call, string_of(call->reply, "leader"));
     require(call, n && says(call->reply, "url", n->url), "the leader has another URL");
     claim_leader(call, n->host->name, number_of(call->reply, "term"));
-    claim(call, text("the id of %s", n->host->name), string_of(call->reply, "id"));
+    claim_id(call, n);
 }
 
 /* ---- one node ---- */
@@ -242,7 +258,7 @@ static void check_node(const struct call *call)
     check_log(call);
     require(call, number_of(q, "uptime_ms") * OS_MS <= longest_duration(call),
             "it is older than the run");
-    claim(call, text("the id of %s", name), string_of(q, "id"));
+    claim_id(call, call->node);
     if (has(digest, "index"))
         claim(call, text("the digest at entry %" PRIu64, number_of(digest, "index")),
               text("%s+%s", string_of(digest, "value"), string_of(digest, "sessions")));

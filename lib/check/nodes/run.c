@@ -64,6 +64,7 @@ static void start_items(void)
     os_thread(faults_run, NULL);
     os_thread(operator_run, NULL);
     floods_start();
+    scripted_clients_start();
     for (unsigned i = 0; i < plan->clients; i++) {
         struct client *c = mem_alloc(sizeof(*c));
         client_init(c, text("client%u", i + 1));
@@ -192,6 +193,7 @@ static void prove_progress(void)
     await_that(PROMISE_PROGRESS, watcher_behind);
     await_that(PROMISE_PROGRESS, member_behind);
     await_that(PROMISE_PROGRESS, standby_behind);
+    read_back();
     recall_writes();
     if (world.plan.auth) {
         rights_try_administration();
@@ -263,6 +265,7 @@ void run_seed(void)
     while (world.busy > 0)
         os_await(&world.busy, OS_NEVER);
     tell("run", "the faults, the operator and the clients have ended");
+    remedies_finish();
     prove_progress();
     world.ending = true;
     operator_inspect();

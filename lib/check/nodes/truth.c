@@ -7,8 +7,10 @@
 #include "lib/check/nodes/conversion_internal.h"
 #include "lib/check/nodes/etcd_internal.h"
 #include "lib/check/os/interpose.h"
+#include "lib/kv/index/index.h"
 #include "lib/kv/mirror/mirror.h"
 #include "lib/kv/shard/shard_page.h"
+#include "lib/member/member.h"
 
 enum { LEASES_MAX = 4096 };
 
@@ -165,6 +167,43 @@ static void read_members(const struct cluster *c, const struct membership *m)
         if (n->cluster == c)
             n->member = a != NULL;
     }
+}
+
+static int ignore_row(void *unused UNUSED, const struct row *row UNUSED)
+{
+    return 0;
+}
+
+static void ignore_lease(void *unused UNUSED, const struct lease *lease UNUSED)
+{
+}
+
+static void ignore_index(void *unused UNUSED, const struct index *index UNUSED)
+{
+}
+
+/* A commit cannot be recorded by halves. A damaged node therefore reads all that first, and ends as it would if a
+ * client had asked for it. Another member then shows the commit. */
+static void read_or_exit(struct state *s)
+{
+    const struct state_scan all = {.limit = UINT32_MAX, .bytes_max = UINT64_MAX};
+    struct lock_queue queue;
+    struct row row;
+    struct err err = {0};
+    bool more;
+    int code = state_scan(s, &all, ignore_row, NULL, &more, &err);
+    EACH_KEY(k, ALL_KEYS) {
+        code = code ? code : state_get(s, slice_str(key_name(k)), &row, &err);
+        code = code == ERR_NOT_FOUND ? 0 : code;
+        if (code == 0 && state_header(s)->waiters > 0)
+            code = state_lock_queue(s, slice_str(key_name(k)), &queue, &err);
+    }
+    if (code == 0 && state_header(s)->leases > 0)
+        code = state_leases(s, 0, LEASES_MAX, ignore_lease, NULL, &more, &err);
+    if (code == 0 && state_header(s)->indexes > 0)
+        code = state_indexes(s, (struct identity){.user = AUTH_MEMBER}, ignore_index, NULL, &err);
+    if (code != 0 || (state_header(s)->shard_revision > 0 && !state_shards(s, &err)))
+        member_fatal(NULL, &err);
 }
 
 /* ---- keys that change hands ---- */
@@ -375,6 +414,8 @@ WRAP(int, state_apply, struct state *s, struct entry *e, struct apply_result *re
     uint64_t first = c->commit_count > 0 ? c->commits[0]->index : e->index;
     os_unbilled_begin();
     if (e->index == first + c->commit_count) {
+        if (damage_of(n)->present)
+            read_or_exit(s);
         record(n, s, e, outcome);
         sessions_follow(cluster_latest(c), s, e, result);
         if (cluster_latest(c)->changed)

@@ -1,0 +1,281 @@
+/*
+ * Damages the files of a member. A cluster has at most one damaged member, and only if it has a majority without it.
+ * remedies.c has what the operator does about it.
+ */
+#include <dirent.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "lib/base/check.h"
+#include "lib/base/mem.h"
+#include "lib/base/program.h"
+#include "lib/check/nodes/conversion_internal.h"
+
+enum { SECTOR_BYTES = 512, PAGE_SECTORS = 8, VOTERS_MIN = 3, TRIES = 20, SETTLE_US = 50000 };
+
+static struct damage damages[NODES_MAX];
+static unsigned departures[CLUSTERS_MAX];
+
+struct damage *damage_of(const struct node *n)
+{
+    return &damages[n - world.nodes];
+}
+
+/* ---- which member ---- */
+
+bool cluster_is_damaged(const struct cluster *c)
+{
+    EACH_NODE(n)
+        if (n->cluster == c && damage_of(n)->present)
+            return true;
+    return false;
+}
+
+void damage_expect_departures(const struct cluster *c, int more)
+{
+    departures[c->number] += (unsigned)more;
+}
+
+static unsigned lasting_voters(const struct node *victim)
+{
+    const struct commit *x = cluster_latest(victim->cluster);
+    const struct membership *m = x ? x->after->members : NULL;
+    unsigned voters = 0;
+    if (!plan_has_model())
+        return world.plan.layout == LAYOUT_CONVERSION ? world.plan.members : 0;
+    if (!m || m->configuration.joint || !membership_by_id(m, raft_states_id(victim)))
+        return 0;
+    for (uint32_t i = 0; i < m->configuration.count; i++)
+        voters += (m->configuration.members[i].flags & RAFT_VOTER) != 0;
+    return voters;
+}
+
+static bool may_be_damaged(const struct node *n)
+{
+    return !n->retired && raft_states_id(n) != 0 && !cluster_is_damaged(n->cluster) &&
+           lasting_voters(n) >= VOTERS_MIN + departures[n->cluster->number];
+}
+
+/* ---- which file ---- */
+
+struct file {
+    const char *path;
+    uint8_t *data;
+    size_t len;
+};
+
+static unsigned weight_of_file(const char *name)
+{
+    if (strstr(name, "ballast") || strstr(name, "-shm"))
+        return 0;
+    return strncmp(name, "kv.", 3) == 0 || strcmp(name, "raft.db-wal") == 0 ? 8
+           : strcmp(name, "raft.db") == 0                                   ? 5
+           : strstr(name, ".db") && !strstr(name, "-end")                   ? 2
+                                                                            : 1;
+}
+
+static void draw_from(struct prng *p, const char *directory, const char **chosen, unsigned *sum)
+{
+    struct dirent **entries;
+    int count = scandir(directory, &entries, NULL, alphasort);
+    for (int i = 0; i < count; i++) {
+        const char *path = text("%s/%s", directory, entries[i]->d_name);
+        unsigned weight = weight_of_file(entries[i]->d_name);
+        struct stat st;
+        if (weight > 0 && stat(path, &st) == 0 && S_ISREG(st.st_mode) && st.st_size > 0 &&
+            prng_below(p, *sum += weight) < weight)
+            *chosen = path;
+        free(entries[i]);
+    }
+    if (count >= 0)
+        free(entries);
+}
+
+/* A file that is missing has no bytes. */
+static struct file read_file(const char *path)
+{
+    struct file f = {.path = path};
+    struct stat st;
+    int fd = path ? open(path, O_RDONLY) : -1;
+    if (fd < 0)
+        return f;
+    ASSERT(fstat(fd, &st) == 0);
+    f.len = (size_t)st.st_size;
+    f.data = mem_zalloc(f.len + SECTOR_BYTES);
+    ASSERT(pread(fd, f.data, f.len, 0) == st.st_size);
+    close(fd);
+    return f;
+}
+
+static struct file draw_file(struct prng *p, const struct node *n)
+{
+    const char *path = NULL;
+    unsigned sum = 0;
+    draw_from(p, node_directory(n), &path, &sum);
+    if (world.plan.etcd)
+        draw_from(p, text("%s/proxy", n->host->directory), &path, &sum);
+    return read_file(path);
+}
+
+/* ---- which bytes ---- */
+
+/* Most bytes of a small database are unused zeros. */
+static size_t draw_offset(struct prng *p, const struct file *f)
+{
+    size_t at = prng_below(p, f->len);
+    for (int i = 0; i < TRIES && f->data[at] == 0; i++)
+        at = prng_below(p, f->len);
+    return at;
+}
+
+static size_t draw_sector(struct prng *p, const struct file *f)
+{
+    return draw_offset(p, f) / SECTOR_BYTES * SECTOR_BYTES;
+}
+
+static const char *overwrite(const struct file *f, size_t at, const uint8_t *data, size_t len)
+{
+    int fd = open(f->path, O_WRONLY);
+    len = len < f->len - at ? len : f->len - at;
+    ASSERT(fd >= 0 && pwrite(fd, data, len, (off_t)at) == (ssize_t)len);
+    close(fd);
+    return text("%zu bytes at %zu", len, at);
+}
+
+static bool differs(const struct file *now, const struct file *before, size_t at)
+{
+    static const uint8_t zeros[SECTOR_BYTES];
+    return at < now->len &&
+           memcmp(now->data + at, at < before->len ? before->data + at : zeros, SECTOR_BYTES) != 0;
+}
+
+/* A page of kv.db that is wholly an earlier version of itself has a valid checksum; see raftkv-limits(7). */
+static const char *lose_write(struct prng *p, const struct file *now, const struct file *before)
+{
+    size_t chosen = 0;
+    unsigned count = 0;
+    for (size_t at = 0; at < now->len && at < before->len; at += SECTOR_BYTES) {
+        size_t page = at / SECTOR_BYTES / PAGE_SECTORS * PAGE_SECTORS;
+        unsigned changed = 0;
+        for (size_t i = 0; differs(now, before, at) && i < PAGE_SECTORS; i++)
+            changed += differs(now, before, (page + i) * SECTOR_BYTES);
+        if (changed > 1 && one_in(p, ++count))
+            chosen = at;
+    }
+    return count > 0 ? overwrite(now, chosen, before->data + chosen, SECTOR_BYTES) : NULL;
+}
+
+/* Returns a description. A lost write that finds no changed sector leaves zeros instead. */
+static const char *spoil(struct prng *p, enum damage_kind kind, const struct file *f,
+                         const struct file *before)
+{
+    static const uint8_t zeros[PAGE_SECTORS * SECTOR_BYTES];
+    size_t at = kind == DAMAGE_BIT || one_in(p, 4) ? draw_offset(p, f) : draw_sector(p, f);
+    const char *lost = kind == DAMAGE_LOST ? lose_write(p, f, before) : NULL;
+    if (lost)
+        return lost;
+    if (kind == DAMAGE_BIT) {
+        uint8_t byte = f->data[at] ^ (uint8_t)(1U << prng_below(p, 8));
+        return overwrite(f, at, &byte, 1);
+    }
+    if (kind == DAMAGE_CUT) {
+        at = one_in(p, 6) ? 0 : at;
+        ASSERT(truncate(f->path, (off_t)at) == 0);
+        return text("%zu of %zu bytes remain", at, f->len);
+    }
+    if (kind == DAMAGE_DELETED) {
+        os_disk_erase(f->path);
+        return "deleted";
+    }
+    size_t len = ONE_OF(p, SECTOR_BYTES, sizeof(zeros)), from = draw_offset(p, f) / len * len;
+    if (kind != DAMAGE_MISDIRECTED)
+        return overwrite(f, at / len * len, zeros, len);
+    return overwrite(f, at / len * len, f->data + from, len < f->len - from ? len : f->len - from);
+}
+
+/* ---- the fault ---- */
+
+void damage_erase(struct node *n)
+{
+    os_disk_write_back(n->host);
+    os_disk_erase(n->host->directory);
+    raft_states_forget(n);
+    damage_of(n)->wipes++;
+    n->applied = 0;
+}
+
+/* A node that has founded its cluster alone would found another one. */
+static void wipe(struct node *n, uint64_t until)
+{
+    node_kill(n, until);
+    damage_erase(n);
+    damage_of(n)->found = true;
+    if (!n->start[0])
+        n->start[0] = "--standby";
+}
+
+/* Returns whether the node can still be damaged. */
+static bool bring_down(struct prng *p, struct node *n, uint64_t until)
+{
+    if (one_in(p, 3)) {
+        node_stop(n, until);
+        os_wait(n->process, until);
+    } else {
+        node_kill(n, until);
+    }
+    return may_be_damaged(n);
+}
+
+bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64_t until)
+{
+    struct file before = {0};
+    if (!may_be_damaged(n) || (kind == DAMAGE_WIPE && world.plan.etcd))
+        return false;
+    if (kind == DAMAGE_LOST) {
+        before = draw_file(p, n);
+        os_sleep(SETTLE_US + prng_below(p, until - os_now()));
+    }
+    if (!may_be_damaged(n) || (node_runs(n) && one_in(p, 2) && !bring_down(p, n, until)))
+        return false;
+    struct file f = kind == DAMAGE_LOST ? read_file(before.path) : draw_file(p, n);
+    if (f.len > 0) {
+        struct damage *d = damage_of(n);
+        *d = (struct damage){.present = true, .id = raft_states_id(n), .wipes = d->wipes};
+        os_disk_write_back(n->host);
+        reach(node_runs(n) ? "damage: the node runs" : "damage: the node is down");
+        if (kind == DAMAGE_WIPE)
+            wipe(n, until);
+        else
+            tell("fault", "%s: %s", f.path, spoil(p, kind, &f, &before));
+    }
+    mem_free(f.data);
+    mem_free(before.data);
+    return f.len > 0;
+}
+
+/* ---- its consequences ---- */
+
+void damage_register(void)
+{
+    coverage_add("damage: the node runs", true);
+    coverage_add("damage: the node is down", true);
+    coverage_add("damage: the node exits and names the file", true);
+}
+
+/* A wiped node may have been replaced meanwhile, and is then refused by the nodes of its --cluster list. */
+bool damage_explains_exit(const struct node *n, int status, const char *last_line)
+{
+    struct damage *d = damage_of(n);
+    if (d->present && d->found && d->wipes > 0 && status == err_exit_status(ERR_LOCKED))
+        return true;
+    if (!d->present || status != EXIT_INTERNAL ||
+        !(strstr(last_line, "raft.db") || strstr(last_line, "kv.") ||
+          strstr(last_line, text("%s/", n->host->directory))))
+        return false;
+    reach("damage: the node exits and names the file");
+    d->found |= ++d->exits > 1;
+    return true;
+}
