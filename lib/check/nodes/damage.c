@@ -217,6 +217,19 @@ static void wipe(struct node *n, uint64_t until)
         n->start[0] = "--standby";
 }
 
+/* Only raft.db-end shows that the log has lost its end. A power loss may set that file back, and an orderly stop
+ * deletes it; see raftkv-limits(7). */
+static bool is_noticeable(const struct node *n, enum damage_kind kind, const char *path)
+{
+    const char *name = strrchr(path, '/') + 1;
+    bool is_wal = strcmp(name, "raft.db-wal") == 0, lost_power = damage_of(n)->lost_power;
+    if (kind == DAMAGE_LOST && (is_wal || strcmp(name, "raft.db") == 0))
+        return !lost_power && !node_runs(n) && !os_returned(n->process);
+    if (kind == DAMAGE_BIT && is_wal) /* its repair needs an absolute path from realpath */
+        return false;
+    return !is_wal || !lost_power || kind == DAMAGE_BIT || kind == DAMAGE_WIPE;
+}
+
 /* Returns whether the node can still be damaged. */
 static bool bring_down(struct prng *p, struct node *n, uint64_t until)
 {
@@ -241,9 +254,12 @@ bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64
     if (!may_be_damaged(n) || (node_runs(n) && one_in(p, 2) && !bring_down(p, n, until)))
         return false;
     struct file f = kind == DAMAGE_LOST ? read_file(before.path) : draw_file(p, n);
-    if (f.len > 0) {
+    bool strikes = f.len > 0 && is_noticeable(n, kind, f.path);
+    if (strikes) {
         struct damage *d = damage_of(n);
-        *d = (struct damage){.present = true, .id = raft_states_id(n), .wipes = d->wipes};
+        d->present = true;
+        d->exits = 0;
+        d->id = raft_states_id(n);
         os_disk_write_back(n->host);
         reach(node_runs(n) ? "damage: the node runs" : "damage: the node is down");
         if (kind == DAMAGE_WIPE)
@@ -253,7 +269,7 @@ bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64
     }
     mem_free(f.data);
     mem_free(before.data);
-    return f.len > 0;
+    return strikes;
 }
 
 /* ---- its consequences ---- */

@@ -45,6 +45,7 @@ static void lose_power(struct fault *f)
     node_disturb(f->node, f->until);
     if (damage_of(f->node)->present) /* it would take raft.db-end too; see raftkv-limits(7) */
         os_disk_write_back(f->node->host);
+    damage_of(f->node)->lost_power = true;
     os_power_loss(f->node->process, f->until);
 }
 

@@ -55,11 +55,12 @@ enum damage_kind {
 };
 
 struct damage {
-    bool present;   /* the node's files may be damaged */
-    bool found;     /* the operator knows that the node cannot go on */
-    unsigned exits; /* because of this damage */
-    unsigned wipes; /* of its directory in the whole run; each gives it another id */
-    uint64_t id;    /* the one that it had when it was damaged */
+    bool present;    /* the node's files may be damaged */
+    bool found;      /* the operator knows that the node cannot go on */
+    bool lost_power; /* at any time in the run */
+    unsigned exits;  /* because of this damage */
+    unsigned wipes;  /* of its directory in the whole run; each gives it another id */
+    uint64_t id;     /* the one that it had when it was damaged */
 };
 
 void damage_register(void);
