@@ -122,8 +122,18 @@ static int hash_begin(struct hash *h, struct kv_read *r, const struct state *sta
     return h->at && h->at < compacted ? ERR_COMPACTED : 0;
 }
 
-/* A shard also holds keys that it does not own, and keys that have come without their history. The hash therefore
- * covers one range of the map at a time. Returns ERR_WRONG_SHARD if that is another shard's. */
+/* Keys come to a shard without their history. Each slice checks all ranges, because a read that fails in a later
+ * slice begins again, and must then fail in its first. */
+static bool precedes_arrival(const struct shard_map *map, kv_version at)
+{
+    for (const struct shard_row *row = map->rows; row < map->rows + map->row_count; row++)
+        if (at < row->epoch && shard_owns_row(map, row))
+            return true;
+    return false;
+}
+
+/* A shard also holds keys that it does not own. The hash therefore covers one range of the map at a time. Returns
+ * ERR_WRONG_SHARD if that is another shard's. */
 static int clip_to_range(struct hash *h, struct state *state, struct state_scan *scan,
                          struct err *err)
 {
@@ -135,7 +145,9 @@ static int clip_to_range(struct hash *h, struct state *state, struct state_scan 
     const struct shard_row *row = shard_row_of(map, shard_key(&h->from));
     scan->start = shard_key(&h->from);
     scan->end = shard_row_range(map, row).high;
-    return !shard_owns_row(map, row) ? ERR_WRONG_SHARD : scan->at < row->epoch ? ERR_COMPACTED : 0;
+    if (precedes_arrival(map, scan->at))
+        return ERR_COMPACTED;
+    return shard_owns_row(map, row) ? 0 : ERR_WRONG_SHARD;
 }
 
 static int hash_evaluate(struct kv_read *r, struct state *state, struct err *err)

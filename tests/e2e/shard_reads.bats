@@ -65,3 +65,16 @@ load mirror
     assert_output --partial compacted
     curl -sf "127.0.0.1:$port/v3/maintenance/hashkv" -d '{}' | jq -e .hash
 }
+
+@test "HashKV of a shard refuses a revision from before its last range came, although it had the first one then" {
+    local port
+    free_port port
+    start_site a 1
+    start_site b 1 --etcd-port "$port"
+    wait_ready a1 b1
+    at a shard move --to "$(site_urls b)" --start d --end f --wait "${E2E_WAIT_SECONDS}s"
+    before=$(at b put date 1)
+    at a shard move --to "$(site_urls b)" --start m --wait "${E2E_WAIT_SECONDS}s"
+    run -0 curl -s -m 10 "127.0.0.1:$port/v3/maintenance/hashkv" -d "{\"revision\":$before}"
+    assert_output --partial compacted
+}
