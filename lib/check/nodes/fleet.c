@@ -148,6 +148,7 @@ struct node *node_prepare(struct cluster *c)
     n->host->wall_shift_ms = (int64_t)between(&p, 0, WALL_SHIFT_MS);
     snprintf(n->url, sizeof(n->url), "http%s://10.0.0.%u:%d", world.plan.tls ? "s" : "",
              n->host->number, PORT_HTTP);
+    memcpy(n->peer_url, n->url, sizeof(n->url));
     return n;
 }
 
@@ -226,17 +227,23 @@ struct cluster *cluster_new(void)
     return c;
 }
 
+const char *cluster_option(const struct cluster *c)
+{
+    const char *list = "";
+    EACH_NODE(n)
+        if (n->cluster == c && !n->retired)
+            list = text("%s,%s=%s", list, n->host->name, n->peer_url);
+    return text("--%scluster=%s", world.plan.etcd ? "initial-" : "", list + 1);
+}
+
 struct cluster *cluster_found(unsigned members)
 {
     struct cluster *c = cluster_new();
     struct node *first = &world.nodes[world.node_count];
-    const char *list = world.plan.etcd ? "--initial-cluster" : "--cluster";
-    for (unsigned i = 0; i < members; i++) {
-        const struct node *n = node_prepare(c);
-        list = text("%s%c%s=%s", list, i == 0 ? '=' : ',', n->host->name, n->url);
-    }
+    for (unsigned i = 0; i < members; i++)
+        node_prepare(c);
     for (struct node *n = first; n < first + members; n++) {
-        n->start[0] = list;
+        n->start[0] = cluster_option(c);
         node_start(n);
     }
     return c;

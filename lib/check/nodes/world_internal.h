@@ -105,11 +105,11 @@ struct node {
     struct cluster *cluster;
     struct os_host *host;
     struct os_process *process; /* its latest one */
-    char url[32];
-    const char *start[4]; /* the options that say how it finds its cluster */
-    bool retired;         /* it is not started again */
-    bool member;          /* according to the latest entry that any member has applied */
-    bool stopping;        /* it has got SIGTERM */
+    char url[32], peer_url[32]; /* they differ only under raftkv-etcd */
+    const char *start[4];       /* the options that say how it finds its cluster */
+    bool retired;               /* it is not started again */
+    bool member;                /* according to the latest entry that any member has applied */
+    bool stopping;              /* it has got SIGTERM */
     bool abandons; /* it has given up waiting for its audit log, and leaves that to the exit */
     uint64_t led_from,
         led_until; /* its latest time as a leader; the end is OS_NEVER while it lasts */
@@ -238,7 +238,8 @@ void cluster_stop(struct cluster *c);
 struct node *node_current(void); /* the one whose code is running, or NULL */
 /* Returns any node of the cluster, or of all in the store if that is NULL. It may be down, or no member. */
 struct node *node_among(struct prng *p, const struct cluster *c);
-const char *cluster_urls(const struct cluster *c); /* of the same nodes, separated by commas */
+const char *cluster_urls(const struct cluster *c);   /* of the same nodes, separated by commas */
+const char *cluster_option(const struct cluster *c); /* that lists its nodes, except retired ones */
 
 /* ---- faults.c ---- */
 void faults_register(void);
