@@ -11,6 +11,7 @@
 #include "lib/api_etcd/gateway_internal.h"
 #include "lib/api_etcd/transcode.h"
 #include "lib/base/budget.h"
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/net/grpc/etcd_proto.h"
@@ -56,6 +57,7 @@ static void exchange_free(struct gateway_exchange *g)
 {
     if (g->timer)
         loop_timer_free(g->timer);
+    ASSERT(g->x.api->translating_bytes >= g->large.len);
     g->x.api->translating_bytes -= g->large.len;
     buf_release(&g->large);
     buf_release(&g->json);

@@ -10,6 +10,7 @@
 #include "lib/api_etcd/handlers_internal.h"
 #include "lib/api_etcd/task_internal.h"
 #include "lib/base/budget.h"
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/net/loop.h"
@@ -52,6 +53,7 @@ static void drop_first(struct keeper *k)
     struct renewal *r = STAILQ_FIRST(&k->renewals);
     STAILQ_REMOVE_HEAD(&k->renewals, link);
     k->count--;
+    ASSERT(r->state != RENEWAL_IN_FLIGHT && STAILQ_EMPTY(&k->renewals) == (k->count == 0));
     mem_free(r);
 }
 
@@ -119,6 +121,7 @@ static bool renewed(struct api_call *call, const struct api_response *response)
         api_error_set(&lost, ERR_UNKNOWN, OUTCOME_UNKNOWN, "the TTL of the lease is not known");
         e = &lost;
     }
+    ASSERT(r->state == RENEWAL_IN_FLIGHT && k->in_flight > 0 && k->in_flight <= k->count);
     k->in_flight--;
     r->state = RENEWAL_DUE;
     if (!e || e->code == ERR_LEASE_UNKNOWN) {

@@ -1,5 +1,6 @@
 #include "lib/api_etcd/task_internal.h"
 
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/net/loop.h"
@@ -47,6 +48,7 @@ void *etcd_task_new(struct etcd_exchange *x, size_t bytes)
 static bool done(struct api_call *call, const struct api_response *response)
 {
     struct etcd_task *t = (struct etcd_task *)call;
+    ASSERT(t->calling);
     t->calling = false;
     if (!response->error)
         t->failing_us = 0;
@@ -78,6 +80,7 @@ struct api_request *etcd_task_prepare_txn(struct etcd_task *t)
 
 void etcd_task_submit(struct etcd_task *t, etcd_task_answer *answered)
 {
+    ASSERT(!t->calling);
     t->answered = answered;
     t->calling = true;
     server_submit(t->x->api->server, &t->call);
@@ -137,6 +140,7 @@ bool etcd_task_retry(struct etcd_task *t, const struct api_error *e, etcd_task_s
 
 static void task_free(struct etcd_task *t)
 {
+    ASSERT(!t->calling);
     if (t->release)
         t->release(t);
     if (t->next)

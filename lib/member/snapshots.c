@@ -132,6 +132,7 @@ static void send_end(struct snapshot_send *send, bool ok, const char *why)
     struct snapshots *s = send->snapshots;
     struct member *me = s->member;
     raft_id peer = send->peer;
+    ASSERT(send->stage != SEND_FREE);
     log_info(ok ? "snapshot sent" : "snapshot not sent", "to=%s index=%llu what=\"%s\"",
              member_name_of(me, peer), (unsigned long long)s->info.index, why);
     mem_free(send->chunk);
@@ -476,6 +477,7 @@ void snapshots_send(void *member, raft_id peer, raft_index index)
         send->wanted = index;
         return;
     }
+    ASSERT(!send->chunk);
     if (send->peer == peer)
         before = *send;
     *send = (struct snapshot_send){

@@ -169,6 +169,7 @@ static struct job *job_take(struct passwords *p)
         if (w) {
             STAILQ_REMOVE_HEAD(&p->lanes[lane], link);
             p->queued[lane]--;
+            ASSERT(STAILQ_EMPTY(&p->lanes[lane]) == (p->queued[lane] == 0));
             return (struct job *)w;
         }
     }

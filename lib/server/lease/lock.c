@@ -18,6 +18,7 @@
 #include <stdlib.h>
 
 #include "lib/base/budget.h"
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
@@ -103,6 +104,8 @@ static void waiter_free(struct locks *l, struct waiter *w)
     l->count--;
     l->extras -= w->extra;
     l->bytes -= w->txn.steps.len;
+    ASSERT(TAILQ_EMPTY(&l->all) == (l->count == 0) && l->extras <= l->count);
+    ASSERT(l->count > 0 || l->bytes == 0);
     buf_release(&w->txn.steps);
     buf_release(&w->results);
     buf_release(&w->fenced_steps);
@@ -410,6 +413,7 @@ static void attempt_ended(void *server, struct api_call *inner, struct api_respo
 {
     struct locks *l = ((struct server *)server)->locks;
     struct waiter *w = (struct waiter *)inner;
+    ASSERT(w->in_flight);
     w->in_flight = false;
     inner->request.redirect = false;
     if (!w->txn.inner.outer)

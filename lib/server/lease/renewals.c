@@ -4,6 +4,7 @@
  * progress. Further ones wait here, in the order of their arrival.
  */
 #include "lib/base/budget.h"
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/server/lease/renewals_internal.h"
@@ -144,6 +145,8 @@ static void give_back(struct renewals *r, enum level level, struct quota *q)
         r->quota_count[level]--;
         mem_free(q);
     }
+    ASSERT(RB_EMPTY(&r->quotas[level]) == (r->quota_count[level] == 0));
+    ASSERT(r->quota_count[level] > 0 || r->taken[level] == 0);
 }
 
 void renewals_end(struct renewals *r, struct renewal_ticket *t)

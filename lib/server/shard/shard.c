@@ -396,6 +396,7 @@ void shards_stop(struct shards *h)
 
 void shards_free(struct shards *h)
 {
+    ASSERT(h->trip_count > 0 || h->questions == 0);
     loop_timer_free(h->timer);
     loop_timer_free(h->trip_timer);
     mem_free(h->map);

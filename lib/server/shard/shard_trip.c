@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/server/shard/shard_internal.h"
@@ -79,6 +80,7 @@ static void conclude(struct trip *t, const struct api_response *response)
     }
     TAILQ_REMOVE(&t->shards->trips, t, link);
     t->shards->trip_count--;
+    ASSERT(TAILQ_EMPTY(&t->shards->trips) == (t->shards->trip_count == 0));
     t->ended(t->argument, &stated, t->target);
     mem_free(t);
 }

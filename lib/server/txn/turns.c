@@ -1,4 +1,5 @@
 /* The queues of writes that wait for a turn; see turns_internal.h. */
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/txn/trial.h"
@@ -81,6 +82,9 @@ static struct waiter take(struct turns *t, enum turn_kind kind, struct waiter *w
     TAILQ_REMOVE(&t->queues[kind], w, link);
     t->waiting--;
     t->forwarded -= is_large_forward(w->call, kind);
+    ASSERT((t->waiting == 0) ==
+           (TAILQ_EMPTY(&t->queues[TURN_SCAN]) && TAILQ_EMPTY(&t->queues[TURN_LARGE])));
+    ASSERT(t->forwarded <= t->waiting);
     mem_free(w);
     return taken;
 }
@@ -159,6 +163,7 @@ static void retry_for_space(void *turns)
         const struct waiter w = *first;
         TAILQ_REMOVE(&t->for_space, first, link);
         t->awaiting_space--;
+        ASSERT(TAILQ_EMPTY(&t->for_space) == (t->awaiting_space == 0));
         mem_free(first);
         if (t->stopped || !member_replica(t->server->member))
             kv_write_refuse(t->server, w.call, ERR_SHUTTING_DOWN, "this node is shutting down");

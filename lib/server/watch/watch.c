@@ -1,6 +1,7 @@
 /* The beginning and the end of watches; see watch_feed_internal.h. */
 #include <inttypes.h>
 
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/server/watch/watch_feed_internal.h"
@@ -23,6 +24,7 @@ void watcher_end(struct watcher *w, const struct api_error *e)
     TAILQ_REMOVE(&ws->all, w, all_link);
     ws->open--;
     ws->etcd_open -= call->request.watch->etcd;
+    ASSERT(TAILQ_EMPTY(&ws->all) == (ws->open == 0) && ws->etcd_open <= ws->open);
     buf_release(&w->at.key);
     mem_free(w);
     call->request.watch->watcher = NULL;
@@ -301,6 +303,7 @@ void watches_stop(struct watches *ws)
 
 void watches_free(struct watches *ws)
 {
+    ASSERT(ws->open > 0 || (ws->sharing == 0 && ws->held_bytes == 0 && ws->private_bytes == 0));
     watch_feeds_prune(ws);
     loop_timer_free(ws->sweep);
     loop_timer_free(ws->gathered);
