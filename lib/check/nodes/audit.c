@@ -2,11 +2,13 @@
  * Compares the audit logs with the calls; see AUDIT LOG in raftkv-security(7). A crash may lose lines, so only the
  * calls that a node's last process has answered must be there. No line of any process may hold a secret.
  */
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
+#include "lib/check/nodes/inspection_internal.h"
 #include "lib/check/nodes/rights_internal.h"
 
 enum { ROUNDING_MS = 2, DRIFT_PERCENT = 1 };
@@ -15,6 +17,8 @@ void audit_register(void)
 {
     coverage_add("audit: a change is recorded", true);
     coverage_add("audit: a refusal is recorded", true);
+    coverage_add("audit: a failure is recorded", true);
+    coverage_add("audit: the file is rotated", true);
 }
 
 static bool is(const json_t *line, const char *name, const char *word)
@@ -42,33 +46,86 @@ static uint64_t time_of(const json_t *line)
     return fraction ? (uint64_t)timegm(&utc) * 1000 + strtoull(fraction, NULL, 10) : 0;
 }
 
-/* Returns the lines since the last start, each with its time in `ms`, or NULL if the file says that some are missing. */
-static json_t *read_lines(const struct node *n)
+/* The signal also makes a node reload its certificates, and one that has neither must ignore it. */
+void audit_rotate(const struct node *n)
 {
-    FILE *file = fopen(text("%s.audit", n->host->name), "re");
-    json_t *lines = json_array();
-    bool whole = false, gap = false;
+    if (world.plan.audit &&
+        rename(text("%s.audit", n->host->name), text("%s.audit.1", n->host->name)) == 0)
+        reach("audit: the file is rotated");
+    os_signal(n->process, SIGHUP);
+}
+
+/* Returns what is wrong with a line by itself, or NULL. */
+static const char *flaw_of(const json_t *line)
+{
+    bool failed = !is(line, "outcome", "ok");
+    if (time_of(line) == 0 || !has(line, "node"))
+        return "lacks its time or its node";
+    if (is(line, "event", "start") || is(line, "event", "stop"))
+        return NULL;
+    if (is(line, "event", "gap"))
+        return disk_was_full() || number_of(line, "refusals") > 0 ? NULL : "has no cause";
+    if (failed != has(line, "error") ||
+        (failed && !is(line, "outcome", "not_applied") && !is(line, "outcome", "unknown")))
+        return "has the wrong outcome";
+    if (strncmp(string_of(line, "address"), "10.", strlen("10.")) != 0)
+        return "has the wrong address";
+    if (is(line, "event", "refusal"))
+        return is(line, "outcome", "not_applied") && has(line, "reason") ? NULL : "is no refusal";
+    if (is(line, "event", "backup") != is_one_of(string_of(line, "op"), " backup_read export "))
+        return "has the wrong event";
+    if (is_one_of(string_of(line, "op"),
+                  " get scan count range watch lookup lease_renew lease_list "
+                  "status metrics command bundle backup_end "))
+        return "records what is no change of a client";
+    return has(line, "reason") ? "may quote a request" : NULL;
+}
+
+struct log {
+    json_t *lines;   /* since the last start, each with its time in `ms` */
+    bool whole, gap; /* the last file ends with a stop; lines are missing since the last start */
+    unsigned starts;
+};
+
+static void read_file(const struct node *n, const char *suffix, struct log *log)
+{
+    FILE *file = fopen(text("%s.audit%s", n->host->name, suffix), "re");
     char *content = NULL;
+    log->whole = false;
     for (size_t size = 0; file && getline(&content, &size, file) > 0;) {
         json_t *line = json_loads(content, JSON_REJECT_DUPLICATES | JSON_ALLOW_NUL, NULL);
+        const char *flaw = line ? flaw_of(line) : disk_was_full() ? NULL : "is malformed";
         check_secrets(n, content);
-        if (!line && !disk_was_full())
-            violated(PROMISE_PROTOCOL, ALL_KEYS, "the audit log of %s has the line %.500s",
-                     n->host->name, content);
-        if (is(line, "event", "start"))
-            json_array_clear(lines);
-        gap = is(line, "event", "gap") || (gap && !is(line, "event", "start"));
-        whole = is(line, "event", "stop");
+        if (is(line, "event", "start")) {
+            json_array_clear(log->lines);
+            log->gap = false;
+            flaw = ++log->starts > n->starts ? "has no start of a process" : flaw;
+        }
+        if (flaw)
+            violated(PROMISE_PROTOCOL, ALL_KEYS, "a line of the audit log of %s %s: %.500s",
+                     n->host->name, flaw, content);
+        log->gap |= is(line, "event", "gap");
+        log->whole = is(line, "event", "stop");
         set_number(line, "ms", time_of(line));
-        json_array_append_new(lines, line);
+        json_array_append_new(log->lines, line);
     }
     if (file)
         fclose(file);
-    if (!whole && !n->abandons && n->process && os_returned(n->process) &&
-        os_wait(n->process, 0) == 0 && json_array_size(lines) > 0)
-        violated(PROMISE_RIGHTS, ALL_KEYS, "the audit log of %s does not end with its stop",
+}
+
+/* Returns the lines since the last start, or NULL if the file says that some are missing. */
+static json_t *read_lines(const struct node *n)
+{
+    struct log log = {.lines = json_array()};
+    bool returned = n->process && os_returned(n->process);
+    read_file(n, ".1", &log);
+    read_file(n, "", &log);
+    if (!n->abandons && returned && os_wait(n->process, 0) == 0 &&
+        (!log.whole || (log.starts == 0 && !disk_was_full())) &&
+        (json_array_size(log.lines) > 0 || !disk_was_full()))
+        violated(PROMISE_RIGHTS, ALL_KEYS, "the audit log of %s lacks its start or its stop",
                  n->host->name);
-    return whole && !gap && n->process && os_returned(n->process) ? lines : NULL;
+    return log.whole && !log.gap && returned ? log.lines : NULL;
 }
 
 /* ---- the line of a call ---- */
@@ -110,6 +167,12 @@ static bool describes_change(const json_t *line, const struct call *call)
            (strstr(call->kind->name, "revocation") || !(changed & ~keys_listed(line)));
 }
 
+static bool describes_failure(const json_t *line, const struct call *call)
+{
+    return is(line, "event", "change") && is(line, "outcome", "not_applied") &&
+           is(line, "error", string_of(call->reply, "error"));
+}
+
 /* A request may be refused before it is decoded. */
 static bool describes_refusal(const json_t *line, const struct call *call)
 {
@@ -123,7 +186,8 @@ static bool describes_refusal(const json_t *line, const struct call *call)
             (keys_listed(line) & KEY(key)));
 }
 
-static void require_line(const json_t *lines, const struct call *call, bool refused)
+static void require_line(const json_t *lines, const struct call *call, const char *what,
+                         bool (*describes)(const json_t *line, const struct call *call))
 {
     static const char *const protocols[API_PROTOCOLS] = {[API_BY_HTTP] = "http",
                                                          [API_BY_GRPC] = "grpc",
@@ -139,10 +203,9 @@ static void require_line(const json_t *lines, const struct call *call, bool refu
         uint64_t ms = number_of(line, "ms");
         if (ms >= call->wall_sent_ms && ms <= call->wall_ended_ms &&
             is(line, "protocol", protocols[call->protocol]) &&
-            is(line, "node", call->node->host->name) &&
-            (refused ? describes_refusal : describes_change)(line, call) &&
-            names_caller(line, call, refused)) {
-            reach(refused ? "audit: a refusal is recorded" : "audit: a change is recorded");
+            is(line, "node", call->node->host->name) && describes(line, call) &&
+            names_caller(line, call, describes == describes_refusal)) {
+            reach(text("audit: a %s is recorded", what));
             return;
         }
     }
@@ -159,10 +222,14 @@ void audit_judge(void)
             if (call->node != n || call->sent_at <= n->started_at)
                 continue;
             if (call->writes && call_succeeded(call) && !strstr(call->kind->name, "renewal"))
-                require_line(lines, call, false);
+                require_line(lines, call, "change", describes_change);
+            else if (call->writes && call->ending == CALL_ANSWERED &&
+                     (call->kind->protocols & BY_NATIVE) &&
+                     is(call->reply, "error", "precondition_failed"))
+                require_line(lines, call, "failure", describes_failure);
             else if (call->ending == CALL_REFUSED && (is(call->reply, "error", "forbidden") ||
                                                       is(call->reply, "error", "unauthenticated")))
-                require_line(lines, call, true);
+                require_line(lines, call, "refusal", describes_refusal);
         }
         json_decref(lines);
     }

@@ -5,6 +5,7 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/check/nodes/etcd_internal.h"
+#include "lib/check/nodes/inspection_internal.h"
 #include "lib/check/nodes/rights_internal.h"
 
 enum { ATTEMPTS_MAX = 6, LATE_US = 3000000, PROBES = 6, KINDS_MAX = 256 };
@@ -46,6 +47,7 @@ void clients_register(void)
     etcd_register();
     schema_register();
     rights_register();
+    inspection_register();
     coverage_add("a read at a time is served", true);
     EACH_KIND(k)
         for (unsigned p = 0; p < API_PROTOCOLS; p++)

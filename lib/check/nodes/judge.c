@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
-#include "lib/check/nodes/client_internal.h"
+#include "lib/check/nodes/inspection_internal.h"
 
 enum { DRIFT_PERCENT = 1, STALE_SLACK_MS = 5 };
 
@@ -482,7 +482,7 @@ static void judge_commits(void)
         struct commit *x = all[i];
         bool hands_over =
             x->op == COMMAND_SHARD || x->op == COMMAND_MIRROR || x->before->owned == 0;
-        if (x->cause ||
+        if (x->cause || inspection_explains(x) ||
             (x->changed == 0 && !x->changes_indexes && (!x->changes_leases || hands_over)))
             continue;
         if (x->op == COMMAND_TICK

@@ -222,6 +222,8 @@ static const struct attempt {
     {"administration", "POST /moves",
      "{'body':{'role':'source','partner':'" STRANGER "','urls':" URLS ",'start':'m'}}", true},
     {"administration", "POST /shards/retire", EMPTY, false},
+    {"administration", "GET /debug/shards/" STRANGER "/shards", "{}", true},
+    {"administration", "GET /debug/shards/" STRANGER "/debug/cluster", "{}", true},
     {"administration", "GET /backup", "{'index':1}", true},
     {"administration", "DELETE /backup", "{'index':1}", true},
     {"administration", "GET /members/p1/backup", "{'index':1}", true},

@@ -11,7 +11,7 @@
 #include "lib/base/check.h"
 #include "lib/check/nodes/stream_internal.h"
 
-enum { READ_BYTES = 64 << 10, SLOW_READ_BYTES = 2048, IDLE_US = 20000000, HOLDERS_MAX = 8 };
+enum { READ_BYTES = 64 << 10, SLOW_READ_BYTES = 2048, IDLE_US = 20000000, HOLDERS_MAX = 9 };
 
 void stream_close(struct stream *s)
 {
@@ -46,7 +46,7 @@ static SSL_CTX *context_of(const char *holder)
         return known[i].context;
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
     const char *stem = text("tls/%s", holder ? holder : "node");
-    if (world.plan.certificates)
+    if (world.plan.certificates && (!holder || *holder))
         ASSERT(SSL_CTX_use_certificate_file(context, text("%s.crt", stem), SSL_FILETYPE_PEM) == 1 &&
                SSL_CTX_use_PrivateKey_file(context, text("%s.key", stem), SSL_FILETYPE_PEM) == 1);
     known[i].holder = holder;
@@ -77,7 +77,7 @@ static void dial(struct stream *s, const struct stream_request *r)
     s->connected = connect(s->fd, (const struct sockaddr *)&address, sizeof(address)) == 0;
     buf_clear(&s->input);
     buf_clear(&s->output);
-    if (world.plan.tls)
+    if (world.plan.tls && !s->plain)
         start_tls(s);
 }
 

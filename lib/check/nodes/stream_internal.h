@@ -29,7 +29,8 @@ struct stream {
     int fd; /* 0: there is no connection */
     bool connected, grpc;
     uint64_t used_at;
-    const char *holder; /* of the certificate; NULL: a member, if the nodes ask for one */
+    const char *holder; /* of the certificate; NULL: a member, if the nodes ask for one; "": none */
+    bool plain;         /* it does not use TLS, although the nodes do */
     struct ssl_st *ssl;
     struct buf input, output;
     /* HTTP/1.1 */
