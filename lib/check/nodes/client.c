@@ -143,7 +143,8 @@ static void enlist(struct call *call)
     if ((call_count & (call_count + 1)) == 0)
         calls = mem_realloc(calls, (2 * call_count + 1) * sizeof(struct call *));
     calls[call_count++] = call;
-    call->number = (unsigned)++world.result->calls;
+    call->number = (unsigned)call_count;
+    world.result->calls++;
 }
 
 void call_record(struct client *c, struct call *call)
@@ -199,11 +200,14 @@ struct call *call_new(struct client *c, const struct kind *kind)
 {
     struct call *call = mem_zalloc(sizeof(*call));
     unsigned restless = world.plan.tls ? 24 : 8; /* handshakes are slow */
+    unsigned offered = kind->protocols;
+    if (world.plan.etcd && offered != 1 << API_BY_GRPC) /* raftkv-etcd has only etcd's gRPC */
+        offered &= ~(1U << API_BY_GRPC);
     c->authorization = admin_authorization;
     if (!c->node || c->node->retired || one_in(&c->prng, restless))
         c->node = node_among(&c->prng, NULL);
-    if (!(kind->protocols & 1U << c->protocol) || one_in(&c->prng, restless))
-        c->protocol = (enum api_protocol)key_among(&c->prng, kind->protocols);
+    if (!(offered & 1U << c->protocol) || one_in(&c->prng, restless))
+        c->protocol = (enum api_protocol)key_among(&c->prng, offered);
     *call =
         (struct call){.kind = kind,
                       .request = json_object(),

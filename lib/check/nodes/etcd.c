@@ -129,7 +129,7 @@ bool etcd_is_member_id(const struct node *n, uint64_t id)
         const struct member_address *a =
             membership_by_id(n->cluster->commits[i]->after->members, id);
         if (a)
-            return strcmp(a->name, n->host->name) == 0;
+            return strcmp(a->url, n->peer_url) == 0;
     }
     return false;
 }

@@ -32,7 +32,8 @@ uint64_t gateway_integer(const json_t *object, const char *name)
 
 json_t *gateway_post(struct stream *s, const struct node *n, const char *path, const char *body)
 {
-    json_t *headers = json_pack("{s:s*}", "authorization", admin_authorization);
+    json_t *headers = json_pack("{s:s*,s:s}", "authorization", admin_authorization, "Content-Type",
+                                "application/json");
     stream_begin(
         s, &(struct stream_request){n, PORT_ETCD, "POST", path, headers, .body = slice_str(body)});
     while (stream_advance(s, os_now() + CALL_S * OS_S))

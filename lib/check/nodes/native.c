@@ -111,6 +111,8 @@ static void begin_http(struct stream *s, const struct kind *kind, json_t *fields
     json_object_foreach(fields, name, value) place_field(name, value, &path, r);
     r->path = (const char *)path.data;
     r->port = PORT_HTTP;
+    if (world.plan.etcd) /* other clients get etcd's answers to the health checks */
+        set_string(r->headers, "User-Agent", "raftkv/simulated");
     stream_begin(s, r);
     buf_release(&path);
 }
@@ -291,7 +293,8 @@ static void end_http(const struct stream *s, struct call *call)
         (has(s->headers, "etag") && !code &&
          native_header(s, "etag") != number_of(body, "version")) ||
         (has(body, "index") && number_of(body, "index") != call->version) ||
-        strcmp(string_of(s->headers, "raftkv-node"), s->node->host->name) != 0)
+        (strcmp(string_of(s->headers, "raftkv-node"), s->node->host->name) != 0 &&
+         !(world.plan.etcd && strcmp(call->kind->name, "metrics") == 0)))
         violated(PROMISE_PROTOCOL, call->keys,
                  "%s: the status %d, the headers %s and the body %.300s disagree", call_shown(call),
                  s->status, json_shown(s->headers), s->body.data);

@@ -38,12 +38,35 @@ static void claim(const struct call *call, const char *subject, const char *answ
         set_string(*all, subject, answer);
 }
 
+/* A member of raftkv-etcd is named after its id until it is claimed. */
 static const struct node *node_named(const struct call *call, const char *name)
 {
+    const char *unclaimed = world.plan.etcd ? strstr(name, MEMBER_UNSTARTED "-") : NULL;
+    uint64_t id = unclaimed ? strtoull(strchr(unclaimed, '-') + 1, NULL, 16) : 0;
     EACH_NODE(n)
-        if (n->cluster == call->node->cluster && strcmp(n->host->name, name) == 0)
+        if (n->cluster == call->node->cluster &&
+            (id ? raft_states_id(n) == id : strcmp(n->host->name, name) == 0))
             return n;
     return NULL;
+}
+
+/* raftkv-etcd reports the client URL of a member if it knows that, whereas its log has the peer URL. */
+static const char *logged_url(const json_t *member)
+{
+    const char *url = string_of(member, "url");
+    EACH_NODE(n)
+        if (world.plan.etcd && strstr(url, text("//10.0.0.%u:%d", n->host->number, PORT_ETCD)))
+            return n->peer_url;
+    return url;
+}
+
+static const struct node *node_listed(const struct call *call, const json_t *member)
+{
+    EACH_NODE(n)
+        if (says(member, "name", text(MEMBER_UNSTARTED "-%s", string_of(member, "id"))) &&
+            strcmp(logged_url(member), n->peer_url) == 0)
+            return n;
+    return node_named(call, string_of(member, "name"));
 }
 
 /* A node gets another id with each empty directory. */
@@ -58,7 +81,8 @@ static void claim_id(const struct call *call, const struct node *n)
 static void claim_leader(const struct call *call, const char *leader, uint64_t term)
 {
     require(call, !*leader || node_named(call, leader), "the leader is no node of the cluster");
-    claim(call, text("the leader of term %" PRIu64, term), leader);
+    claim(call, text("the leader of term %" PRIu64, term),
+          *leader ? node_named(call, leader)->host->name : "");
 }
 
 void reports_hear(const struct call *call, const json_t *headers)
@@ -128,12 +152,13 @@ static void check_members(const struct call *call)
     uint64_t voters = 0;
     bool joint = false;
     EACH_IN(m, q, "members") {
-        const struct node *n = node_named(call, string_of(m, "name"));
+        const struct node *n = node_listed(call, m);
         require(call, n != NULL, "a member is no node of the cluster");
         require(call, !has(m, "zone") || says(m, "zone", text("z%u", n->host->number % 3)),
                 "a member is in another zone");
         require(call,
-                !has(q, "term") || says(m, "state", "leader") == says(q, "leader", n->host->name) ||
+                !has(q, "term") ||
+                    says(m, "state", "leader") == says(q, "leader", string_of(m, "name")) ||
                     (is_former_self(n, m) && !says(m, "state", "leader")),
                 "the states of the members disagree with the leader");
         require(call, number_of(m, "match") <= raft_states_durable(n, call),
@@ -144,8 +169,8 @@ static void check_members(const struct call *call)
                 "the last contact is older than the run");
         joint |= says(m, "role", "incoming") || says(m, "role", "outgoing");
         voters += !says(m, "role", "learner");
-        json_array_append_new(members, json_pack("{s:s,s:s,s:s,s:s}", "name", n->host->name, "id",
-                                                 string_of(m, "id"), "url", string_of(m, "url"),
+        json_array_append_new(members, json_pack("{s:s,s:s,s:s,s:s}", "name", string_of(m, "name"),
+                                                 "id", string_of(m, "id"), "url", logged_url(m),
                                                  "role", string_of(m, "role")));
     }
     require(call, 2 * number_of(q, "fault_tolerance") < voters || !has(q, "fault_tolerance"),
@@ -190,7 +215,8 @@ static void check_status(const struct call *call)
 static void check_leader(const struct call *call)
 {
     const struct node *n = node_named(call, string_of(call->reply, "leader"));
-    require(call, n && says(call->reply, "url", n->url), "the leader has another URL");
+    require(call, n && strcmp(logged_url(call->reply), n->peer_url) == 0,
+            "the leader has another URL");
     claim_leader(call, n->host->name, number_of(call->reply, "term"));
     claim_id(call, n);
 }

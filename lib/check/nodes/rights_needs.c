@@ -111,6 +111,9 @@ const struct need needs[] = {
 const struct need *need_of(const char *kind)
 {
     const struct need *need = needs;
+    if (world.plan.etcd && is_one_of(kind, " metrics etcd status etcd alarm etcd AuthStatus ") &&
+        strcmp(kind, "status") != 0)
+        kind = "etcd health check"; /* raftkv-etcd answers these without credentials too */
     while (need->kind && strcmp(need->kind, kind) != 0)
         need++;
     return need->kind ? need : NULL;

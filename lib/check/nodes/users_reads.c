@@ -62,8 +62,13 @@ static void compare_role(const struct reading *r, int role)
     const char *name = role_name(role);
     const json_t *found = named(r, "roles", name);
     size_t count = 0;
-    expect(r, asks_for(r, name) && !(r->snapshot && role == MONITOR) ? r->facts.role[role] : NO,
-           found, "the role", name);
+    unsigned listed = asks_for(r, name) ? r->facts.role[role] : NO;
+    if (role == MONITOR && (r->snapshot || (world.plan.etcd && r->etcd && !*r->name))) {
+        listed = NO; /* raftkv-etcd lists it while a user has it */
+        for (int user = 0; user < USERS && !r->snapshot; user++)
+            listed = either(listed, r->facts.member[user][role]);
+    }
+    expect(r, listed, found, "the role", name);
     if (!found || (r->etcd && !*r->name && !r->snapshot))
         return;
     expect(r, role == MONITOR && !r->etcd ? YES : NO, flag_of(found, "built_in"),
@@ -181,7 +186,7 @@ bool users_read(struct prng *p)
     const struct subject *s = &subjects[prng_below(p, COUNT(subjects))];
     int count = s->of_roles ? ROLES : USERS, number = (int)prng_below(p, (uint64_t)count);
     struct reading r = {.name = one_in(p, 2) ? "" : (s->of_roles ? role_name : user_name)(number)};
-    r.etcd = s->list && one_in(p, 2);
+    r.etcd = s->list && (one_in(p, 2) || world.plan.etcd);
     int reader = s->of_roles || one_in(p, 3) ? (int)prng_below(p, USERS) : number;
     r.pass = *r.name && one_in(p, 2) ? users_pass(p, reader) : NULL;
     if (r.etcd) {
