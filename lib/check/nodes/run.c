@@ -4,6 +4,7 @@
 
 #include "lib/base/mem.h"
 #include "lib/check/nodes/etcd_internal.h"
+#include "lib/check/nodes/inspection_internal.h"
 #include "lib/kv/mirror/mirror.h"
 
 enum { PATIENCE_S = 90, POLL_US = 200000, QUIET_MS = 3000, STOP_S = 6, RECALLS_MAX = 30 };
@@ -270,6 +271,7 @@ void run_seed(void)
     world.ending = true;
     operator_inspect();
     await_that(PROMISE_MEMORY, call_outlasts_client);
+    inspection_run();
     nodes_stop();
     judge_calls();
     etcd_judge_orders();
