@@ -7,6 +7,7 @@
 #include "lib/base/mem.h"
 #include "lib/base/sha256.h"
 #include "lib/check/nodes/etcd_internal.h"
+#include "lib/check/nodes/operator_internal.h"
 #include "lib/check/nodes/rights_internal.h"
 #include "lib/etcd_files/bolt_read.h"
 #include "lib/net/grpc/protobuf.h"
@@ -26,10 +27,17 @@ static bool draw_local(struct client *c, struct call *call)
     return call->stale = true;
 }
 
+/* The copy reads all pages, so it may be the first to find damage. */
+bool etcd_defragment_meets_damage(const struct call *call)
+{
+    return call->kind == kind_named("etcd defragment") && damage_of(call->node)->id != 0 &&
+           call->message && strstr(call->message, "kv.") && strstr(call->message, "damaged");
+}
+
 static void check_defragment(struct client *c, const struct call *call)
 {
     (void)c;
-    if (json_object_size(call->reply) > 0)
+    if (json_object_size(call->reply) > 0 && !etcd_defragment_meets_damage(call))
         violated(PROMISE_PROTOCOL, ALL_KEYS, "%s; but its files can shrink", call_shown(call));
 }
 

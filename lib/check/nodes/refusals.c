@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "lib/check/nodes/client_internal.h"
+#include "lib/check/nodes/operator_internal.h"
 #include "lib/kv/mirror/mirror.h"
 
 enum { REPEATS_MAX = 12, REPEAT_US = 200000 };
@@ -91,7 +92,8 @@ static bool bounds_staleness(const struct call *call)
 /* A lease belongs to one shard. A range without an end, and etcd's locks, have keys that the model does not know. */
 static bool may_span_shards(const struct call *call)
 {
-    if (call->kind == kind_named("etcd leader move")) /* its refusals have the same status */
+    /* These refusals have the same status. */
+    if (call->kind == kind_named("etcd leader move") || etcd_defragment_meets_damage(call))
         return true;
     bool pages = call->kind == kind_named("scan") && !call->past;
     return truth_sharded() && !pages &&
