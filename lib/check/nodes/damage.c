@@ -225,8 +225,6 @@ static bool is_noticeable(const struct node *n, enum damage_kind kind, const cha
     bool is_wal = strcmp(name, "raft.db-wal") == 0, lost_power = damage_of(n)->lost_power;
     if (kind == DAMAGE_LOST && (is_wal || strcmp(name, "raft.db") == 0))
         return !lost_power && !node_runs(n) && !os_returned(n->process);
-    if (kind == DAMAGE_BIT && is_wal) /* its repair needs an absolute path from realpath */
-        return false;
     return !is_wal || !lost_power || kind == DAMAGE_BIT || kind == DAMAGE_WIPE;
 }
 

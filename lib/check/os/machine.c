@@ -13,10 +13,12 @@
 
 #include "lib/check/os/os_internal.h"
 
+static const char cwd[] = "/proc/self/cwd";
+
 static bool hidden(const char *path)
 {
     if (!os.current || (strncmp(path, "/proc/", 6) != 0 && strncmp(path, "/sys/", 5) != 0) ||
-        strncmp(path, "/proc/self/fd/", 14) == 0)
+        strncmp(path, "/proc/self/fd/", 14) == 0 || strncmp(path, cwd, strlen(cwd)) == 0)
         return false;
     errno = ENOENT;
     return true;
@@ -36,14 +38,15 @@ WRAP(int, open, const char *path, int flags, ...)
     return hidden(path) ? -1 : real_open(path, flags, mode);
 }
 
-/* A path can become part of a message, whose length must not depend on the directory of the run. */
+/* A path can become part of a message, whose length must not depend on the directory of the run. It must
+ * be absolute all the same, because programs pass it to openat. */
 WRAP(char *, realpath, const char *path, char *out)
 {
     char here[PATH_MAX], *real = real_realpath(path, out);
     size_t len = real && os.current && getcwd(here, sizeof(here)) ? strlen(here) : 0;
-    if (len > 1 && strncmp(real, here, len) == 0 && real[len] == '/') {
-        memmove(real + 1, real + len, strlen(real + len) + 1);
-        real[0] = '.';
+    if (len >= strlen(cwd) && strncmp(real, here, len) == 0 && real[len] == '/') {
+        memmove(real + strlen(cwd), real + len, strlen(real + len) + 1);
+        memcpy(real, cwd, sizeof(cwd) - 1);
     }
     return real;
 }
