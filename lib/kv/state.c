@@ -259,6 +259,8 @@ void state_flushed(struct state *s, const struct memtable *m)
     s->frozen_bulk -= memtable_bulk_size(oldest);
     s->frozen_data -= oldest->data_bytes;
     s->frozen_rows -= oldest->row_count;
+    ASSERT(s->frozen > 0 || (s->frozen_bytes | s->frozen_overflow | s->frozen_bulk |
+                             s->frozen_data | s->frozen_rows) == 0);
     s->frozen_rows_most = 0;
     const struct memtable *t = state_active(s);
     while ((t = TAILQ_NEXT(t, tables)))

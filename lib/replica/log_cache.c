@@ -47,6 +47,7 @@ static void drop(struct log_cache *c, raft_index index)
 {
     struct entry *e = c->ring[index & c->mask];
     c->bytes -= e->size;
+    ASSERT(c->first < c->next || c->bytes == 0);
     c->ring[index & c->mask] = NULL;
     entry_unref(e);
 }

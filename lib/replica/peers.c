@@ -441,6 +441,8 @@ static void release_held(struct replica *replica, struct replica_peer *p, bool a
         p->held_used[lowest - p->held] = false;
         p->held_count--;
         replica->held_count--;
+        ASSERT(p->held_count <= replica->held_count &&
+               replica->held_count <= replica->peer_count * REPLICA_HELD);
         if (m.seq >= p->in_next)
             p->in_next = m.seq + 1;
         deliver(replica, &m, lowest->context, now_us);

@@ -302,6 +302,7 @@ void replica_applied(struct replica *replica, const struct replica_applied_entry
         ASSERT(results[i].result.index == replica->applied + 1);
         replica->applied++;
         replica->applying_bytes -= results[i].bytes;
+        ASSERT(replica->applied < replica->applying || replica->applying_bytes == 0);
         note_cluster_time(replica, results[i].cluster_time_ms, now_us);
         replica_reservations_release(replica);
         if (replica->applied == replica->large_index)

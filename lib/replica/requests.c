@@ -51,12 +51,15 @@ void replica_request_finish(struct replica *replica, struct replica_request *r,
         replica->pending_writes--;
         replica->pending_bytes -= r->entry->size;
         replica->pending_footprint -= footprint;
+        ASSERT((replica->pending_writes == 0) == (replica->pending_footprint == 0));
+        ASSERT((replica->pending_writes == 0) == (replica->pending_bytes == 0));
         if (r->state == REPLICA_APPLYING && r->index > replica->applied &&
             r->term == raft_term_current(replica->raft))
             replica->answered_footprint += footprint;
         entry_unref(r->entry);
         r->entry = NULL;
     } else {
+        ASSERT(replica->pending_reads > 0);
         replica->pending_reads--;
     }
     r->state = REPLICA_IDLE;

@@ -330,6 +330,7 @@ static uint64_t propose(struct replica *replica, uint64_t footprint_max, uint64_
     }
     replica->write_batch_count -= n;
     replica->urgent_count -= n < replica->urgent_count ? n : replica->urgent_count;
+    ASSERT((replica->write_batch_count == 0) == TAILQ_EMPTY(&replica->write_batch));
     if (replica->rules_batched)
         replica->may_change_rules = raft_last_index(replica->raft) + n;
     replica->rules_batched &= replica->write_batch_count > 0;
