@@ -25,6 +25,7 @@ struct tuning {
     uint32_t log_checkpoint_frames;
     uint32_t log_compact_rows_min; /* compaction may delete at least so many rows with each write */
     uint32_t log_compact_rows_max; /* the rows that an idle disk thread deletes at a time */
+    uint32_t log_kept_pages;       /* free pages of raft.db that are not returned to the disk */
 
     /* lib/store/state */
     uint32_t block_bytes;      /* of a block of rows or events; at most KV_BLOCK_BYTES */
@@ -34,6 +35,8 @@ struct tuning {
     uint32_t tombstones;       /* more are merged; from 4 to TOMBSTONES_MAX */
     uint32_t copy_gain_bytes;  /* a copy of kv.db must return at least this much */
     uint32_t converted_pages;  /* a larger file gets the blocks of format 5 from a copy */
+    uint32_t count_step_rows;  /* the rows or events in one step of the count of the data size */
+    uint32_t checkpoint_pages; /* the least that one step of a long checkpoint copies */
 
     /* lib/member */
     uint32_t snapshot_chunk_bytes, backup_piece_bytes; /* multiples of the size of a page */

@@ -1,7 +1,7 @@
 /* Verifies the members' data directories as raftkv-check data does. That finds errors in files that no client has read. */
 #include <sys/stat.h>
 
-#include "lib/check/nodes/faults_internal.h"
+#include "lib/check/nodes/offline_internal.h"
 #include "lib/check/verify/verify.h"
 
 static const char *const verified = "the data directories are verified";
@@ -9,6 +9,7 @@ static const char *const verified = "the data directories are verified";
 void directories_register(void)
 {
     coverage_add(verified, true);
+    offline_register();
 }
 
 static void on_finding(void *unused, enum finding kind, const char *line)
@@ -22,8 +23,8 @@ static void on_finding(void *unused, enum finding kind, const char *line)
 
 static int verify(const char *const *paths, size_t count, struct finding_sink sink, struct err *err)
 {
-    mkdir("scratch", 0700);
-    return verify_data(paths, count, "scratch", &sink, err);
+    mkdir(SCRATCH, 0700);
+    return verify_data(paths, count, SCRATCH, &sink, err);
 }
 
 static void on_damage(void *passes, enum finding kind, const char *line)
@@ -41,14 +42,19 @@ bool directories_pass(const struct node *n)
     return verify(&path, 1, (struct finding_sink){on_damage, &passes}, NULL) == 0 && passes;
 }
 
+static bool must_be_intact(const struct node *n)
+{
+    return !damage_of(n)->present && raft_states_id(n) != 0 &&
+           (plan_has_model() ? n->member : n->stopping);
+}
+
 static void verify_cluster(const struct cluster *c)
 {
     const char *paths[NODES_MAX];
     size_t count = 0;
     struct err err;
     EACH_NODE(n)
-        if (n->cluster == c && !damage_of(n)->present && raft_states_id(n) != 0 &&
-            (plan_has_model() ? n->member : n->stopping))
+        if (n->cluster == c && must_be_intact(n))
             paths[count++] = node_directory(n);
     if (count == 0)
         return;
@@ -59,6 +65,13 @@ static void verify_cluster(const struct cluster *c)
 
 void directories_verify(void)
 {
+    struct prng p = random_stream("examined", 0);
+    const struct node *chosen = NULL;
+    unsigned count = 0;
     EACH_CLUSTER(c)
         verify_cluster(c);
+    EACH_NODE(n)
+        if (world.plan.layout != LAYOUT_SPACE && must_be_intact(n) && one_in(&p, ++count))
+            chosen = n;
+    offline_run(chosen);
 }

@@ -64,6 +64,7 @@ static const struct limit {
     {TUNING(log_checkpoint_frames), 2, {8, 40}, ""},
     {TUNING(log_compact_rows_min), 1, {1, 4}, ""},
     {TUNING(log_compact_rows_max), 1, {3, 16}, ""},
+    {TUNING(log_kept_pages), 1, {0, 0}, ""},
     {OPTION("trailing-entries"), 1, {0, 10}, ""},
     {REPLICA(trailing_bytes), 3, {1024, 8192}, ""},
     {TUNING(compaction_entries), 1, {1, 8}, ""},
@@ -99,6 +100,8 @@ static const struct limit {
     {TUNING(copy_gain_bytes), 1, {4096, 16 << 10}, ""},
     {VARIABLE(kv_repack_step_bytes), 1, {512, 2048}, ""},
     {TUNING(converted_pages), 1, {0, 0}, ""},
+    {TUNING(count_step_rows), 1, {3, 40}, ""},
+    {TUNING(checkpoint_pages), 1, {1, 8}, ""},
     /* the history */
     {OPTION("history-time"), 2, {1, 5}, "s"},
     {OPTION("history-size"), 2, {0, 4096}, ""},

@@ -20,11 +20,11 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/base/tuning.h"
 #include "lib/store/log/log_store_internal.h"
 
 enum {
-    SPACE_KEPT = 8192,  /* free pages (32 MiB) left for reuse as the log grows and is compacted */
-    SPACE_WORTH = 2048, /* the minimum number of pages that is worth a slice */
+    SPACE_WORTH_SHARE = 4, /* fewer pages than this part of the kept ones are not worth a slice */
     /* The time limit of a slice, during which writes wait. One hole takes microseconds, or tens
      * of milliseconds on a busy disk. */
     SPACE_SLICE_US = 10000,
@@ -49,7 +49,7 @@ static int compare_pages(const void *a, const void *b)
 void log_space_poll(struct log_store *s)
 {
     struct log_space *r = &s->space;
-    if (r->pages < SPACE_KEPT || sq_row(s->free_pages, NULL))
+    if (r->pages < tuning_default.log_kept_pages || sq_row(s->free_pages, NULL))
         return;
     r->free = (uint32_t)sq_column_u64(s->free_pages, 0);
     sqlite3_reset(s->free_pages);
@@ -64,7 +64,8 @@ void log_space_poll(struct log_store *s)
 bool log_store_has_space(const struct log_store *s)
 {
     const struct log_space *r = &s->space;
-    return !s->failed && r->free > SPACE_KEPT + SPACE_WORTH + r->given &&
+    const uint32_t kept = tuning_default.log_kept_pages;
+    return !s->failed && r->free > kept + kept / SPACE_WORTH_SHARE + r->given &&
            (r->failed_us == 0 || clock_now_us() > r->failed_us + SPACE_AGAIN_US);
 }
 
@@ -98,7 +99,7 @@ static bool give(struct log_space *r)
     if (pread(r->fd, page, sizeof(page), 0) != sizeof(page))
         return false;
     uint32_t trunk = get_be32(page + AT_FIRST_TRUNK), left = get_be32(page + AT_FIRST_TRUNK + 4);
-    uint32_t kept = left > SPACE_KEPT ? left - SPACE_KEPT : 0;
+    uint32_t kept = left > tuning_default.log_kept_pages ? left - tuning_default.log_kept_pages : 0;
     if (r->resume == 0 || r->resume > kept) {
         r->resume = r->top = kept;
         r->leaf = 0;

@@ -5,9 +5,10 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
+#include "lib/base/tuning.h"
 #include "lib/store/state/kv_writer_internal.h"
 
-enum { STEP_ROWS = 16384, RETRY_US = 60000000 };
+enum { RETRY_US = 60000000 };
 
 /* One step. Its reader is closed afterwards, so that the count never holds up a checkpoint. */
 struct step {
@@ -144,7 +145,9 @@ static bool is_due(const struct data_size *d)
 void data_size_count(struct kv_writer *w)
 {
     struct data_size *d = &w->tables.data_size;
-    struct step s = {.writer = w, .size = d, .budget = d->step_rows ? d->step_rows : STEP_ROWS};
+    struct step s = {.writer = w,
+                     .size = d,
+                     .budget = d->step_rows ? d->step_rows : tuning_default.count_step_rows};
     bool due = is_due(d);
     atomic_store(&d->asked, false);
     if (!due)

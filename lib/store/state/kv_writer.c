@@ -16,8 +16,7 @@
 enum {
     PACE_RESTS = 2,       /* a pause lasts this many times as long as the work before it */
     PACE_SLICE_US = 1000, /* the pause after each slice that is written to disk */
-    /* A step of a long checkpoint copies this many pages, and GAIN for each page just flushed. */
-    LONG_STEP_PAGES = 2048,
+    /* A step of a long checkpoint copies this many further pages for each one just flushed. */
     LONG_STEP_GAIN = 3,
 };
 
@@ -447,7 +446,8 @@ static int checkpoint_at_once(struct kv_writer *w, raft_index *checkpointed, str
 static int64_t step_pages(const struct kv_writer *w)
 {
     int64_t flushed = w->wal_frames > w->seen_frames ? w->wal_frames - w->seen_frames : 0;
-    return atomic_load(&w->scarce) ? INT64_MAX : LONG_STEP_PAGES + LONG_STEP_GAIN * flushed;
+    return atomic_load(&w->scarce) ? INT64_MAX
+                                   : tuning_default.checkpoint_pages + LONG_STEP_GAIN * flushed;
 }
 
 int kv_writer_checkpoint(struct kv_writer *w, raft_index *checkpointed, struct err *err)
