@@ -458,6 +458,21 @@ static void fill_all_tables(uint64_t format)
     buf_release(&steps);
 }
 
+/* An orderly stop interrupts the writer's connection, which may be in the middle of a query. */
+static void test_rollback_after_interrupt(void)
+{
+    sqlite3 *db = NULL;
+    sqlite3_stmt *st = NULL;
+    bool begun = sqlite3_open(":memory:", &db) == SQLITE_OK &&
+                 sq_exec(db, "BEGIN; CREATE TABLE t(a); INSERT INTO t VALUES(1), (2)", NULL) == 0 &&
+                 sq_prepare(db, "SELECT a FROM t", &st, NULL) == 0 && sq_row(st, NULL) == 0;
+    sqlite3_interrupt(db);
+    sq_rollback(db);
+    ok(begun && sqlite3_get_autocommit(db), "a transaction is rolled back despite an interrupt");
+    sqlite3_finalize(st);
+    sqlite3_close(db);
+}
+
 int main(void)
 {
     test_switch();
@@ -476,5 +491,6 @@ int main(void)
     test_damage(STATE_FORMAT_5, block_damages, sizeof(block_damages) / sizeof(block_damages[0]));
     test_restore(STATE_FORMAT_5);
     end();
+    test_rollback_after_interrupt();
     return done();
 }

@@ -242,9 +242,12 @@ int sq_text(sqlite3 *db, const char *sql, char *out, size_t out_bytes, struct er
 
 void sq_rollback(sqlite3 *db)
 {
-    if (!sqlite3_get_autocommit(db))
-        sqlite3_exec(db, "ROLLBACK", NULL, NULL, NULL);
-    /* A ROLLBACK fails only when there is nothing to roll back. */
+    /* An interrupt also stops a ROLLBACK, and stays in effect while any statement is running. */
+    while (!sqlite3_get_autocommit(db) &&
+           sqlite3_exec(db, "ROLLBACK", NULL, NULL, NULL) == SQLITE_INTERRUPT)
+        for (sqlite3_stmt *st = NULL; (st = sqlite3_next_stmt(db, st)) != NULL;)
+            sqlite3_reset(st);
+    /* Otherwise a ROLLBACK fails only when there is nothing to roll back. */
     ASSERT(sqlite3_get_autocommit(db));
 }
 
