@@ -325,6 +325,34 @@ static const struct exchange etcd_users[] = {
     {0},
 };
 
+/* ---- raftkv-etcd ---- */
+
+#define HANDLED(method, service, code)                                                             \
+    .counter = "grpc_server_handled_total{grpc_code='" code "',grpc_method='" method               \
+               "',grpc_service='etcdserverpb." service "',grpc_type='unary'}"
+
+static const struct exchange replacement_requests[] = {
+    {"POST /v3/cluster/member/add {}", 400, .parts = ETCD_ERROR("given member URLs are invalid")},
+    {"POST /v3/cluster/member/add {'peerURLs':['none']}", 400, .parts = ETCD_ERROR("given member URLs are invalid")},
+    {"POST /v3/cluster/member/add {'peerURLs':['$P0']}", 412, .parts = ETCD_ERROR("Peer URLs already exists")},
+    {"POST /v3/cluster/member/remove {'ID':1}", 404, ETCD_ERROR("member not found"), HANDLED("MemberRemove", "Cluster", "NotFound")},
+    {"POST /v3/cluster/member/update {'ID':1,'peerURLs':['$P9']}", 404, .parts = ETCD_ERROR("member not found")},
+    {"POST /v3/cluster/member/promote {'ID':1}", 404, .parts = ETCD_ERROR("member not found")},
+    {"POST /v3/kv/put {'key':'<x/$S>'}", 200, .counter = "etcd_mvcc_put_total"},
+    {"POST /v3/kv/deleterange {'key':'<x/$S>'}", 200, .counter = "etcd_mvcc_delete_total"},
+    {"POST /v3/kv/range {'key':'<x/$S>'}", 200, .counter = "etcd_mvcc_range_total"},
+    {"POST /v3/kv/txn {'success':[" RANGE_OP "]}", 200, .counter = "etcd_mvcc_txn_total"},
+    {"POST /v3/kv/txn {'success':[" RANGE_OP "]}", 200, .counter = "etcd_mvcc_range_total"},
+    {"POST /v3/lease/grant {'TTL':600}", 200, .counter = "etcd_debugging_lease_granted_total"},
+    {"GET etcd:/health", 200, .counter = "etcd_server_health_success"},
+    {"GET etcd:/metrics", 200, "\netcd_server_proposals_pending 0\n", .waits = true},
+    {"GET etcd:/readyz/none", .status = 404},
+    {"GET etcd:/health", 200, "'fault_tolerance'", .header = "User-Agent: raftkv/simulated"},
+    {"GET etcd:/health", 200, "'fault_tolerance'", .header = "RaftKV-Page: 1"},
+    {"POST /members {'name':'other','url':'$P9'}", 400, .parts = "etcdctl member"},
+    {0},
+};
+
 /* clang-format on */
 
 static bool always(void)
@@ -335,6 +363,11 @@ static bool always(void)
 static bool has_own_api(void)
 {
     return !world.plan.etcd;
+}
+
+static bool replaces_etcd(void)
+{
+    return world.plan.etcd;
 }
 
 /* A watch does not leave its shard. */
@@ -393,5 +426,6 @@ const struct dialogue dialogues[] = {
     {"watches of etcd", etcd_watches, is_one_shard, false},
     {"a large range of etcd", etcd_large_range, has_ample_memory, false},
     {"users of etcd", etcd_users, has_no_users, false},
+    {"single requests of raftkv-etcd", replacement_requests, replaces_etcd, true},
     {.name = NULL},
 };

@@ -33,6 +33,8 @@ static const char *variable(const struct node *n, char letter)
     case 'N': return n->host->name;
     case 'U': return n->url;
     case 'C': return cluster_id_of(n);
+    case 'I': return text("%" PRIu64, raft_states_id(n));
+    case 'P': return text("%.*s", (int)strlen(n->peer_url) - 1, n->peer_url);
     case 'S': return text("%u", attempts);
     default: return kept;
     }

@@ -5,9 +5,11 @@
 #include <string.h>
 
 #include "lib/check/nodes/inspection_internal.h"
+#include "lib/check/nodes/operator_internal.h"
 #include "lib/kv/mirror/mirror.h"
 
 enum { POLL_US = 200000, DIALOGUE_ODDS = 4, REQUEST_ODDS = 4, OUTAGE_ODDS = 3 };
+enum { NEWCOMER_ODDS = 4, MEMBERS_MAX = 4 };
 
 #define REPORT(request, status, ...)                                                               \
     {                                                                                              \
@@ -22,6 +24,7 @@ void inspection_register(void)
         coverage_add(text("dialogue: %s", d->name), true);
     coverage_add("inspection: a healthy cluster", true);
     coverage_add("inspection: a mirror", true);
+    coverage_add("inspection: a node is added and removed", true);
     coverage_add("inspection: a voter is down", true);
     coverage_add("inspection: a majority is down", true);
 }
@@ -40,7 +43,7 @@ bool inspection_explains(const struct commit *x)
 static bool votes(const struct node *n)
 {
     const struct membership *m = cluster_latest(n->cluster)->after->members;
-    const struct member_address *a = membership_by_name(m, n->host->name);
+    const struct member_address *a = membership_by_id(m, raft_states_id(n));
     return a && (m->configuration.members[a - m->addresses].flags & RAFT_VOTER);
 }
 
@@ -244,6 +247,29 @@ static const char *outage_wrong(const struct node *n)
     return why || truth_sharded() ? why : first_wrong(n, of_keys, COUNT(of_keys));
 }
 
+/* raftkv-etcd has etcd's checks instead. */
+static const char *probes_wrong(const struct node *n)
+{
+    bool led = census_of(n->cluster).tolerance >= 0, ready = led && votes(n);
+    const struct exchange list[] = {
+        REPORT("GET etcd:/health", led ? 200 : 503, "%s",
+               led ? "'true','reason':''" : "'false','reason':'RAFT NO LEADER'"),
+        REPORT("GET etcd:/health?exclude=NOSPACE&serializable=true", 200, "'true'"),
+        REPORT("GET etcd:/health?serializable=truer", led ? 200 : 503, "'health'"),
+        REPORT(
+            "GET etcd:/readyz?verbose", ready ? 200 : 503,
+            "[+]data_corruption ok|[+]serializable_read ok|[%c]linearizable_read|[%c]non_learner",
+            led ? '+' : '-', votes(n) ? '+' : '-'),
+        REPORT("GET etcd:/readyz?exclude=linearizable_read&exclude=non_learner&verbose=1", 200,
+               "[+]serializable_read ok\nok\n|!linearizable|!learner"),
+        REPORT("GET etcd:/readyz/linearizable_read", led ? 200 : 503, "%s|!serializable",
+               led ? "ok\n|![+]" : "failed: no leader is known"),
+        REPORT("GET etcd:/livez?verbose", 200, "[+]serializable_read ok\nok\n|!linearizable"),
+        REPORT("GET etcd:/metrics", 200, "\netcd_server_has_leader %d\n", led),
+    };
+    return first_wrong(n, list, COUNT(list));
+}
+
 /* ---- the steps ---- */
 
 static void await_reports(const struct node *n, const char *(*wrong)(const struct node *n))
@@ -278,9 +304,11 @@ static void stop_voters(struct prng *p, const struct node *n)
         const struct census s = census_of(c);
         if (s.tolerance >= 0 && s.voters - s.voters_up > 1)
             continue;
-        await_reports(n, s.tolerance >= 0 ? reports_wrong : outage_wrong);
+        await_reports(n, world.plan.etcd    ? probes_wrong
+                         : s.tolerance >= 0 ? reports_wrong
+                                            : outage_wrong);
         reach(s.tolerance >= 0 ? "inspection: a voter is down" : "inspection: a majority is down");
-        if (s.voters == 3 && s.voters_up == 2)
+        if (!world.plan.etcd && s.voters == 3 && s.voters_up == 2)
             exchanges_require(n,
                               &(struct exchange)REPORT("DELETE /members/$N", 409,
                                                        "2 of the 2|%s |'retryable':false",
@@ -296,17 +324,19 @@ void inspection_run(void)
     if (!n || world.plan.layout == LAYOUT_QUIET)
         return;
     began_at = os_now();
-    if (!world.plan.etcd) {
-        await_reports(any, reports_wrong);
-        reach(any->cluster->role == MIRROR_NONE ? "inspection: a healthy cluster"
-                                                : "inspection: a mirror");
-    }
+    await_reports(any, world.plan.etcd ? probes_wrong : reports_wrong);
+    reach(any->cluster->role == MIRROR_NONE ? "inspection: a healthy cluster"
+                                            : "inspection: a mirror");
     if (!world.plan.etcd && one_in(p, 2))
         audit_rotate(n);
     for (const struct dialogue *d = dialogues; d->name; d++)
         if ((d->independent || one_in(p, DIALOGUE_ODDS)) && d->applies())
             converse(p, n, d);
-    if (!world.plan.etcd && votes(n) && one_in(p, OUTAGE_ODDS))
+    if (!world.plan.etcd && room_for(0, 1) && census_of(n->cluster).members <= MEMBERS_MAX &&
+        one_in(p, NEWCOMER_ODDS)) {
+        newcomer_passes(p, n);
+        reach("inspection: a node is added and removed");
+    } else if (votes(n) && one_in(p, OUTAGE_ODDS))
         stop_voters(p, n);
     exchanges_close();
 }

@@ -14,6 +14,7 @@
  *   <TEXT>    TEXT in base64
  *   ~N~TEXT~  TEXT, N times
  *   $N $U $C  the name and the URL of the node, and the id of its cluster
+ *   $I $P     its member id, and its peer URL without the last digit
  *   $S        a number that is new for each attempt at a dialogue
  *   $K        the field that an earlier exchange has kept
  */
@@ -51,6 +52,9 @@ void exchanges_close(void);
 
 /* ---- dialogues.c ---- */
 extern const struct dialogue dialogues[]; /* the last has no name */
+
+/* ---- newcomers.c ---- */
+void newcomer_passes(struct prng *p, const struct node *n); /* through the cluster of that member */
 
 /* ---- audit.c ---- */
 void audit_rotate(const struct node *n); /* as logrotate does; the node must run */
