@@ -65,6 +65,7 @@ static void check_counters(const struct call *call)
     json_object_foreach(earlier->reply, sample, value)
     {
         if ((ends_with(sample, "_total") || strstr(sample, "_total{")) &&
+            (has(call->reply, sample) || !strstr(sample, "{To=")) && /* that member may have left */
             !strstr(sample, "etcd_debugging_mvcc_") && /* etcd's gauges have that suffix too */
             number_of(call->reply, sample) < (uint64_t)json_integer_value(value))
             require(call, false, text("the counter %s has fallen", sample));
