@@ -23,7 +23,8 @@ static bool is_login(const struct call *call)
 static bool is_open_to_all(const struct call *call)
 {
     const struct need *need = need_of(call->kind->name);
-    return need && need->rule == NEEDS_NOTHING && !has(call->request, "linearizable");
+    return need && need->rule == NEEDS_NOTHING &&
+           (world.plan.etcd || !has(call->request, "linearizable"));
 }
 
 static unsigned allows(const struct users *f, const struct call *call, const struct commit *applied)
