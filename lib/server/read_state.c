@@ -290,7 +290,7 @@ void read_evaluate(struct replica_request *request, struct state *state)
     r->code = evaluate(r, state, &err);
     /* The history has been trimmed between two slices. A read of the present can choose a later version. */
     if (r->code == ERR_COMPACTED && r->continued) {
-        r->continued = false;
+        __atomic_store_n(&r->continued, false, __ATOMIC_RELAXED); /* the watchdog reads it */
         r->code = evaluate(r, state, &err);
     }
     err.code = r->code;

@@ -24,12 +24,13 @@ static void poll_reads(void *server)
         if (call && guard_unwanted(call)) {
             kv_read_abandon(r, ERR_TIMEOUT, "the client has disconnected");
         } else if (call && r->request.replica.deadline_us <= now_us) {
+            const bool continued = __atomic_load_n(&r->continued, __ATOMIC_RELAXED);
             s->timeouts++;
             kv_read_abandon(
                 r, ERR_TIMEOUT,
                 watchdog_reads_hang(s) ? "the read timed out: this node's disk does not answer"
-                : r->continued         ? READ_TOO_LONG
-                               : "the read timed out: too many reads are queued on this node");
+                : continued            ? READ_TOO_LONG
+                            : "the read timed out: too many reads are queued on this node");
         }
     }
     s->watchdog_set = false;
