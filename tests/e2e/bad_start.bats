@@ -470,8 +470,6 @@ cut_wal_is_refused() { # BYTES
     wait_ready node1
     http GET node1 '/kv?prefix=k/'
     holds '.items | length == 200'
-    stop_node node1
-    [ ! -e "$dir/raft.db-end" ]
 }
 
 @test "a state that is ahead of the only voter's cut WAL can be restored, as the refusal says" {

@@ -526,6 +526,38 @@ static void test_lost_vote(void)
     data_dir_close(dir);
 }
 
+/* raftkv-etcd gives a new log the id that the member had before. */
+static void test_mark_after_stop(void)
+{
+    const char *path = store_fresh_path("stopped"), *older = store_fresh_path("older");
+    struct data_dir *dir;
+    struct log_store *s;
+    struct log_store_state state;
+    const struct log_write named = {.member_id = 7}, vote = {.hard_state = true,
+                                                             .hard = {.term = 9, .vote = 5},
+                                                             .marks_end = true};
+    must(data_dir_open(path, &dir, NULL) == 0 && log_store_open(dir, "n", &s, &state, NULL) == 0);
+    must(log_store_write(s, &named, 1, NULL) == 0 && log_store_close(s, NULL) == 0);
+    store_copy_dir(path, older);
+    must(log_store_open(dir, "n", &s, &state, NULL) == 0);
+    must(log_store_write(s, &vote, 1, NULL) == 0 && log_store_close(s, NULL) == 0);
+
+    char from[4096], file[4096];
+    snprintf(from, sizeof(from), "%s/raft.db", older);
+    snprintf(file, sizeof(file), "%s/raft.db", path);
+    must(rename(from, file) == 0);
+    is_i64(log_store_open(dir, "n", &s, &state, NULL), ERR_CORRUPT,
+           "writes that raft.db has lost are noticed after a clean stop too");
+
+    must(unlink(file) == 0);
+    must(log_store_open(dir, "n", &s, &state, NULL) == 0);
+    must(log_store_write(s, &named, 1, NULL) == 0 && log_store_close(s, NULL) == 0);
+    s = NULL;
+    is_i64(log_store_open(dir, "n", &s, &state, NULL), 0, "a new log does not inherit the mark");
+    log_store_close(s, NULL);
+    data_dir_close(dir);
+}
+
 int main(void)
 {
     test_directories();
@@ -535,6 +567,7 @@ int main(void)
     test_rot_behind_start();
     test_lost();
     test_lost_vote();
+    test_mark_after_stop();
     test_sessions();
     test_foreign();
     test_every_region();

@@ -1,9 +1,9 @@
 /*
  * The end mark, raft.db-end: the last entry and the last vote that raft.db has synced.
  *
- * A WAL that has lost its end looks like one whose last commits were never synced. A member that went on with it could
- * vote twice, or help to elect a leader that lacks acknowledged entries. It therefore notes both after each sync, and
- * refuses to start with a log that ends before a note.
+ * A WAL that has lost its end looks like one whose last commits were never synced, and a lost write to raft.db may leave
+ * a valid earlier log. A member that went on with either could vote twice, or help to elect a leader that lacks
+ * acknowledged entries. It therefore notes both after each sync, and refuses to start with a log that ends before a note.
  *
  * The mark itself is never synced, so it costs one write to the page cache. It may be old, damaged
  * or missing, which only hides a loss, but it is never ahead of the log. It names only entries of
@@ -35,7 +35,7 @@ raft_term log_end_lost_vote(const struct data_dir *dir, raft_id member,
                             struct raft_hard_state found);
 /* Returns the index in the mark if the log has lost that entry, and otherwise 0. */
 raft_index log_end_lost(const struct data_dir *dir, struct log_end found);
-/* Call it when raft.db has no WAL any more. */
+/* Call it before a log is created, which may later get the id of the member that left the mark. */
 void log_end_delete(struct data_dir *dir);
 
 #endif

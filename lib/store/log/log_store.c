@@ -91,8 +91,6 @@ int log_store_close(struct log_store *s, struct err *err)
     log_store_close_file(s);
     if (s->end_fd >= 0)
         close(s->end_fd);
-    if (!s->failed && code == 0)
-        log_end_delete(s->dir);
     log_segments_release(&s->segments);
     log_dir_close(&s->home);
     mem_free(s);

@@ -96,6 +96,7 @@ static int refuse_missing(struct log_store *s, struct err *err)
 
 static int create(struct log_store *s, const char *name, struct err *err)
 {
+    log_end_delete(s->dir);
     int code = sq_exec(s->db, "BEGIN IMMEDIATE", err);
     if (code == 0)
         code = sq_format_create(s->db, &log_format, err);
@@ -432,9 +433,9 @@ static int end_check(struct log_store *s, const struct log_store_state *state, s
         snprintf(what, sizeof(what), "lacks the vote of term %" PRIu64, vote);
     return err_set(
         err, ERR_CORRUPT,
-        "%s-wal is missing, cut short or damaged: the log %s. Restore that file, or replace this "
-        "member. "
-        "If it is the only one, and is to go on without what is lost, delete %s/%s and start again",
+        "%s-wal is missing, cut short or damaged, or raft.db is an older copy: the log %s. "
+        "Restore both files, or replace this member. If it is the only one, and is to go on "
+        "without what is lost, delete %s/%s and start again",
         sqlite3_db_filename(s->db, "main"), what, s->dir->path, LOG_END_NAME);
 }
 
