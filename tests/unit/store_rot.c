@@ -189,12 +189,16 @@ static void test_flip_in_open_wal(void)
     raft_index checkpointed;
     const char *what = "", *copy = store_fresh_path("after");
     flush_twice(&f, &r);
-    store_flip_bit(f.path, "kv.1.db-wal", (newest_frame_end(&f) - 100) * 8);
+    const uint64_t bit = (newest_frame_end(&f) - 100) * 8;
+    store_flip_bit(f.path, "kv.1.db-wal", bit);
     is_i64(kv_writer_checkpoint(f.writer, &checkpointed, &err), ERR_CORRUPT,
            "a checkpoint does not give a damaged frame a valid checksum");
     has_str(err.text, "kv.1.db-wal: a frame is damaged", "the WAL is named");
     store_copy_dir(f.path, copy);
     is_i64(judge(copy, &r, &what), REFUSED, "the next start refuses the half-written file");
+    store_copy_dir(f.path, copy);
+    store_flip_bit(copy, "kv.1.db-wal", bit);
+    is_i64(judge(copy, &r, &what), AS_WRITTEN, "but loses nothing if only that read was wrong");
     store_file_close(&f);
     kv_rig_release(&r.early);
     kv_rig_release(&r.late);
@@ -215,6 +219,68 @@ static void test_cut_after_checkpoint(void)
            "a WAL that lacks %" PRIu64 " bytes is not mixed with the newer file", lost);
         store_remove_dir(copy);
     }
+    store_file_close(&f);
+    kv_rig_release(&r.early);
+    kv_rig_release(&r.late);
+}
+
+static void flush_into_empty_wal(struct store_file *f, struct right *r)
+{
+    struct prng p;
+    prng_seed(&p, test_seed() + 2);
+    flush_twice(f, r);
+    store_file_reopen(f);
+    store_apply_random(&r->late, &p, MORE);
+    flush_to(f->writer, &r->late);
+}
+
+static int open_writer(const char *path)
+{
+    struct data_dir *dir;
+    struct kv_writer *w = NULL;
+    must(data_dir_open(path, &dir, NULL) == 0);
+    int code = kv_writer_open(dir, 1, NULL, &w, NULL);
+    kv_writer_close(w);
+    data_dir_close(dir);
+    return code;
+}
+
+/* Only a verification reads the damaged table. A frame has a wrong checksum while a flush writes it again. */
+static void test_kill_in_flush(void)
+{
+    static struct right r;
+    struct store_file f = {0};
+    const char *copy = store_fresh_path("killed");
+    flush_into_empty_wal(&f, &r);
+    uint64_t end = newest_frame_end(&f);
+    int64_t page =
+        store_file_number(&f, "SELECT rootpage FROM sqlite_schema WHERE name='sessions'");
+    for (int complete = 0; complete <= 1; complete++) {
+        store_copy_dir(f.path, copy);
+        store_flip_bit(copy, "kv.1.db", ((uint64_t)page * PAGE_BYTES - 100) * 8);
+        store_flip_bit(copy, "kv.1.db-wal", (end - FRAME_BYTES - 100) * 8);
+        store_cut_file(copy, "kv.1.db-wal", complete ? end : end - FRAME_BYTES);
+        is_i64(open_writer(copy), complete ? ERR_CORRUPT : 0, "%s",
+               complete ? "the loss of a complete flush makes a start verify the file"
+                        : "a kill in a flush does not");
+    }
+    store_file_close(&f);
+    kv_rig_release(&r.early);
+    kv_rig_release(&r.late);
+}
+
+static void test_cut_in_checkpoint(void)
+{
+    static struct right r;
+    struct store_file f = {0};
+    raft_index checkpointed;
+    const char *copy = store_fresh_path("half");
+    flush_into_empty_wal(&f, &r);
+    store_cut_file(f.path, "kv.1.db-wal", newest_frame_end(&f) - FRAME_BYTES);
+    is_i64(kv_writer_checkpoint(f.writer, &checkpointed, NULL), ERR_CORRUPT,
+           "a checkpoint misses the last frame");
+    store_copy_dir(f.path, copy);
+    is_i64(open_writer(copy), ERR_CORRUPT, "the next start does not take that for a kill");
     store_file_close(&f);
     kv_rig_release(&r.early);
     kv_rig_release(&r.late);
@@ -245,5 +311,7 @@ int main(void)
     kv_rig_release(&r.late);
     test_flip_in_open_wal();
     test_cut_after_checkpoint();
+    test_kill_in_flush();
+    test_cut_in_checkpoint();
     return done();
 }

@@ -49,10 +49,7 @@ int sq_fail(sqlite3 *db, int rc, struct err *err)
         return err_set(err, ERR_CORRUPT, "%s: page %" PRIu64 " is damaged: " PAGE_SUM_WRONG,
                        path ? path : "database", page_sum_wrong_page());
     if (rc == WAL_SUMS_WRONG)
-        return err_set(err, ERR_CORRUPT,
-                       "%s-wal: a frame is damaged. The file has been deleted, and the next start "
-                       "takes its contents from the log",
-                       path ? path : "database");
+        return err_set(err, ERR_CORRUPT, "%s-wal: a frame is damaged", path ? path : "database");
     const char *text = db && sqlite3_errcode(db) != SQLITE_OK ? sqlite3_errmsg(db) : NULL;
     int errnum = db ? sqlite3_system_errno(db) : 0;
     if ((rc & 0xff) == SQLITE_IOERR && errnum)

@@ -47,8 +47,9 @@ struct scan {
     uint8_t salts[8];
     uint32_t sum[2];
     uint8_t *frame;
-    size_t read;      /* bytes read of the frame; short only at the end of the file */
-    bool ours_behind; /* the first bad frame or a later one has the salts of this generation */
+    size_t read;        /* bytes read of the frame; short only at the end of the file */
+    bool ours_behind;   /* the first bad frame or a later one has the salts of this generation */
+    bool commit_behind; /* such a frame ends a transaction */
 };
 
 static void sum_add(struct scan *s, const uint8_t *p, size_t len)
@@ -278,6 +279,7 @@ static bool commit_synced_behind(struct scan *s, uint64_t frame, const uint32_t 
                         (header_whole(frame, s->frame_bytes) || frame_good(s, before) ||
                          (frame == first + 1 && frame_good(s, computed)));
         commit = commit || (ours && believed);
+        s->commit_behind = commit;
         salts_only = believed && !ours;
         before[0] = be32(s->frame + FRAME_AT_SUM);
         before[1] = be32(s->frame + FRAME_AT_SUM + 4);
@@ -342,6 +344,7 @@ int wal_scan(const char *path, uint32_t page_bytes, struct wal_scan *out, struct
                                "acknowledged log entries are lost",
                                path, out->frames + 1);
             out->torn |= s.ours_behind;
+            out->torn_commit = s.commit_behind;
             break;
         }
         out->frames++;

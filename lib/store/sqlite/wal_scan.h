@@ -30,6 +30,7 @@ struct wal_scan {
     uint64_t frames;     /* consecutive valid frames from the beginning */
     uint64_t committed;  /* of these, the frames up to the last commit frame, which SQLite uses */
     bool torn;           /* frames of this generation follow the valid ones, but are unusable */
+    bool torn_commit;    /* one of those ends a transaction */
     uint64_t rotten_bit; /* offset of a bit to repair before scanning again; 0 if none */
 };
 

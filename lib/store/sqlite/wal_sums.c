@@ -22,7 +22,6 @@ struct sums {
 struct summed_file {
     struct wrapped_file file;
     sqlite3_io_methods methods;
-    sqlite3_vfs *under;
     struct sums *sums;
 };
 
@@ -121,10 +120,7 @@ static int summed_read(sqlite3_file *file, void *out, int len, sqlite3_int64 off
     uint32_t found = sum_of((uint8_t *)out + len - PAGE_BYTES), due = sums_get(f->sums, frame);
     if (due == UNKNOWN && len == FRAME_BYTES && code == SQLITE_OK)
         sums_set(f->sums, frame, found);
-    if (due == UNKNOWN || (due == found && code == SQLITE_OK))
-        return code;
-    f->under->xDelete(f->under, f->sums->path, true);
-    return WAL_SUMS_WRONG;
+    return due == UNKNOWN || (due == found && code == SQLITE_OK) ? code : WAL_SUMS_WRONG;
 }
 
 /* A page is written in two parts if SQLite syncs between them. */
@@ -149,8 +145,8 @@ int wal_sums_open(sqlite3_vfs *under, const char *path, sqlite3_file *file, int 
                   int *out_flags)
 {
     struct summed_file *f = of(file);
-    *f = (struct summed_file){
-        .file.real = (sqlite3_file *)(void *)(f + 1), .methods = wrapped_methods, .under = under};
+    *f = (struct summed_file){.file.real = (sqlite3_file *)(void *)(f + 1),
+                              .methods = wrapped_methods};
     f->methods.xRead = summed_read;
     f->methods.xWrite = summed_write;
     f->methods.xClose = summed_close;

@@ -6,9 +6,8 @@
  * summed the frame before it is written. The checksums are therefore kept in memory, four bytes for each frame, and are
  * shared by the connections of the process.
  *
- * A read of a wrong page fails with WAL_SUMS_WRONG, and deletes the WAL. A checkpoint may have been cut short by that
- * read, and a missing WAL makes the next start verify the whole file (kv_checksum_repair.c). The log has all that the
- * WAL had.
+ * A read of a wrong page fails with WAL_SUMS_WRONG. The WAL stays as it is: the next read may be right, and only the
+ * WAL can complete a checkpoint that has been cut short. If the damage lasts, the next start finds it (kv_wal_check.c).
  */
 #ifndef RAFTKV_STORE_WAL_SUMS_H
 #define RAFTKV_STORE_WAL_SUMS_H
@@ -16,7 +15,8 @@
 #include <sqlite3.h>
 #include <stddef.h>
 
-enum { WAL_SUMS_WRONG = SQLITE_IOERR_CORRUPTFS };
+/* An extended code that SQLite neither returns nor translates. */
+enum { WAL_SUMS_WRONG = SQLITE_IOERR | 255 << 8 };
 
 size_t wal_sums_file_bytes(void); /* the size of the wrapper of a file */
 /* Opens a WAL, as xOpen does. No other process may write to it. */

@@ -83,7 +83,7 @@ bool kv_file_is_left_over(const char *name);
 /* ---- kv_wal_check.c ---- */
 
 /* Returns ERR_CORRUPT if the WAL does not fit the file any more. Call it before the first checkpoint. */
-int kv_file_check_wal(struct data_dir *dir, sqlite3 *db, struct err *err);
+int kv_file_check_wal(struct data_dir *dir, sqlite3 *db, raft_index applied, struct err *err);
 
 /* ---- kv_shrink.c ---- */
 

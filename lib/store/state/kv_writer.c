@@ -178,7 +178,7 @@ static int writer_open(struct kv_writer *w, const struct digest *cluster_id, str
     if (code == 0)
         code = cluster_check(w, cluster_id, err);
     if (code == 0)
-        code = kv_file_check_wal(w->dir, w->db, err);
+        code = kv_file_check_wal(w->dir, w->db, w->head.applied, err);
     if (code == 0)
         code = take_wal_in(w, err);
     if (code == 0)
