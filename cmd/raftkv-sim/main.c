@@ -67,6 +67,7 @@ static int explain(struct err *err)
                                                  " --layout mirror",
                                                  " --layout shards",
                                                  " --layout quiet",
+                                                 " --layout etcd",
                                                  " --layout conversion",
                                                  " --layout space"};
     static struct nodes_result told;

@@ -11,7 +11,7 @@ static struct acknowledgement {
     const struct node *node;
     uint64_t at, commit;
     enum api_op op;
-    const char *member; /* its name or id */
+    const char *member; /* its name, id or URL */
 } * all;
 static size_t count;
 
@@ -30,7 +30,9 @@ void changes_hear(const struct api_call *call, const struct api_response *respon
         return;
     if (response->status->commit == 0) /* a follower relays what the leader has acknowledged */
         return;
-    const struct slice member = adds ? slice_str(change->node->name) : change->member;
+    const struct slice member =
+        !adds ? change->member
+              : slice_str(world.plan.etcd ? change->node->url : change->node->name);
     os_unbilled_begin();
     all = mem_realloc(all, (count + 1) * sizeof(*all));
     all[count++] =
@@ -45,7 +47,9 @@ static bool is_in_effect(const struct acknowledgement *a, const json_t *members)
     const json_t *found = NULL;
     for (size_t i = 0; i < json_array_size(members); i++) {
         const json_t *m = json_array_get(members, i);
-        found = says(m, "name", a->member) || says(m, "id", a->member) ? m : found;
+        found = says(m, "name", a->member) || says(m, "id", a->member) || says(m, "url", a->member)
+                    ? m
+                    : found;
     }
     return a->op == API_MEMBER_REMOVE    ? !found
            : a->op == API_MEMBER_PROMOTE ? says(found, "role", "voter")

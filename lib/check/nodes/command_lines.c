@@ -9,17 +9,43 @@ void arguments_add(struct arguments *a, const char *argument)
         a->list[a->count++] = argument;
 }
 
+/* Logins outlast the run. All members have the same kind of token. */
+static void add_etcd_security(struct arguments *a)
+{
+    static const char *const tls[] = {
+        "--cert-file=tls/node.crt",          "--key-file=tls/node.key",
+        "--peer-cert-file=tls/node.crt",     "--peer-key-file=tls/node.key",
+        "--peer-trusted-ca-file=tls/ca.crt", "--peer-client-cert-auth"};
+    struct prng p = random_stream("tokens", 0);
+    for (size_t i = 0; world.plan.tls && i < COUNT(tls); i++)
+        arguments_add(a, tls[i]);
+    if (!world.plan.auth)
+        return;
+    arguments_add(a, "--bcrypt-cost=4");
+    arguments_add(a, one_in(&p, 2) ? "--auth-token-ttl=3600"
+                                   : "--auth-token=jwt,priv-key=jwt.key,sign-method=HS256,ttl=1h");
+}
+
+/* Each client URL serves RaftKV's HTTP API too, so the second one takes the place of a node's main port. */
 static struct arguments etcd_arguments(const struct node *n)
 {
-    const char *name = n->host->name,
-               *client = text("http://10.0.0.%u:%d", n->host->number, PORT_ETCD);
+    const char *name = n->host->name, *peers = node_peer_urls(n, "", ""),
+               *client = text("http%s://10.0.0.%u:%d", world.plan.tls ? "s" : "", n->host->number,
+                              PORT_ETCD);
+    struct prng p = random_stream(name, n->starts);
     struct arguments a = {{"raftkv-etcd", "--log-format=console"}, 2};
     arguments_add(&a, text("--name=%s", name));
     arguments_add(&a, text("--data-dir=%s.etcd", name));
-    arguments_add(&a, text("--listen-peer-urls=%s", n->url));
-    arguments_add(&a, text("--initial-advertise-peer-urls=%s", n->url));
-    arguments_add(&a, text("--listen-client-urls=%s", client));
+    arguments_add(&a, text("--listen-peer-urls=%s", peers));
+    arguments_add(&a, text("--initial-advertise-peer-urls=%s", peers));
+    arguments_add(&a, text("--listen-client-urls=%s,%s", client, n->url));
     arguments_add(&a, text("--advertise-client-urls=%s", client));
+    arguments_add(&a, one_in(&p, 2) ? "--watch-progress-notify-interval=1s" : NULL);
+    arguments_add(&a, one_in(&p, 4) ? "--metrics=extensive" : NULL);
+    if (world.plan.retention_ms > 0)
+        arguments_add(&a,
+                      text("--auto-compaction-retention=%" PRIu64 "ms", world.plan.retention_ms));
+    add_etcd_security(&a);
     arguments_add(&a, text("--election-timeout=%" PRIu64, world.plan.election_ms));
     arguments_add(&a, text("--heartbeat-interval=%" PRIu64, world.plan.election_ms / 5));
     if (world.plan.quota_bytes > 0)

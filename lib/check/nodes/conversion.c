@@ -1,24 +1,24 @@
 /*
- * Runs raftkv-etcd on the directories that an etcd has left, while faults strike. Every answer, from the first one on,
- * must show the data of one and the same log, and that log must have every write that etcd may have acknowledged.
+ * Starts raftkv-etcd on the directories that an etcd has left, while faults strike. The cluster must open with the
+ * state of one log that has every write which etcd may have acknowledged. That state is the first commit, from which
+ * the run continues like any other.
  */
-#include <stdlib.h>
 #include <string.h>
 
-#include "lib/base/check.h"
-#include "lib/base/mem.h"
 #include "lib/check/nodes/conversion_internal.h"
+#include "lib/check/nodes/etcd_internal.h"
 #include "lib/check/nodes/operator_internal.h"
+#include "lib/check/os/interpose.h"
+#include "lib/kv/mirror/mirror.h"
+#include "lib/kv/mirror/mirror_page.h"
+#include "lib/member/member.h"
 
-enum { PAUSE_MS = 400, WRITES_MAX = CLIENTS_MAX * REQUESTS_MAX };
+enum { PAUSE_MS = 600, HISTORY_READS = 12, DRIFT_PERCENT = 1 };
 
-static uint32_t candidates; /* the members whose logs agree with all answers so far */
-static struct {
-    bool acknowledged;
-    uint64_t revision;
-} writes[WRITES_MAX];
-static unsigned write_count;
 static const struct node *copier; /* the leader that has taken the last step of the copy */
+static uint64_t copied_at;        /* the time of that step */
+static struct digest chosen;      /* the last term and index of the log that is being copied */
+static struct etcd_state converted;
 
 static const struct {
     const char *event, *situation;
@@ -35,6 +35,7 @@ void conversion_register(void)
     coverage_add_to(LAYOUT_CONVERSION, "conversion: another leader continues the copy");
     coverage_add_to(LAYOUT_CONVERSION, "conversion: a log lacks acknowledged writes");
     coverage_add_to(LAYOUT_CONVERSION, "conversion: a member is lost");
+    coverage_add_to(LAYOUT_CONVERSION, "conversion: a lease of etcd expires with its keys");
 }
 
 /* ---- the steps, at which faults strike ---- */
@@ -49,6 +50,20 @@ void conversion_logged(struct node *n, const char *line)
     }
 }
 
+/* The entry that opens the cluster ends the mirror, so its partner is read before. */
+void conversion_applies(struct state *s)
+{
+    struct mirror mirror;
+    struct err err;
+    if (world.clusters[0].commit_count > 0 || state_header(s)->mirror_role != MIRROR_STANDBY)
+        return;
+    os_unbilled_begin();
+    if (state_mirror(s, &mirror, &err) != 0)
+        member_fatal(NULL, &err);
+    os_unbilled_end();
+    chosen = mirror.side.partner;
+}
+
 void conversion_applied(struct node *n, const struct state_header *after)
 {
     static uint64_t revision;
@@ -58,191 +73,172 @@ void conversion_applied(struct node *n, const struct state_header *after)
         reach("conversion: another leader continues the copy");
     revision = after->mirror_revision;
     copier = revision > 1 ? n : NULL; /* the first step only chooses the log */
+    copied_at = after->stage == STAGE_OPEN ? copied_at : os_now();
     truth_step(n, AIM_CONVERSION);
 }
 
-static void lose_member(void *unused)
+/* ---- the converted state ---- */
+
+void conversion_opens(const struct commit *x, const struct change *rows[KEYS])
 {
-    struct prng p = random_stream("loss", 0);
-    struct node *n;
-    bool while_copying = !one_in(&p, 4);
-    (void)unused;
-    while ((n = truth_await_step(world.began + world.plan.duration)) != NULL &&
-           ((while_copying && n != copier) || one_in(&p, 2)))
-        continue;
-    if (n) {
-        tell("fault", "%s is lost for good", n->host->name);
-        reach("conversion: a member is lost");
-        node_retire(n);
+    const struct etcd_log *log = NULL;
+    for (unsigned i = 0; i < world.plan.members; i++) {
+        const struct etcd_log *l = etcd_log_of(i);
+        if (etcd_log_last_term(l) == chosen.hi && ETCD_SNAPSHOT_INDEX + l->count == chosen.lo)
+            log = l;
     }
-    thread_ends();
+    if (!log || !etcd_log_is_complete(log))
+        violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
+                 "the cluster opens with etcd's log up to entry %" PRIu64 " of term %" PRIu64
+                 ", which %s",
+                 chosen.lo, chosen.hi, log ? "lacks acknowledged writes" : "no member has");
+    converted = etcd_log_replay(log, log->count, x);
+    users_inherit(&converted.users);
+    EACH_KEY(k, ALL_KEYS) {
+        rows[k] = converted.rows[k];
+        hear_version(k, rows[k] ? rows[k]->version : 0);
+    }
+}
+
+static void check_opening(const struct commit *x)
+{
+    size_t leases = 0;
+    if (x->version <= converted.revision || x->after->compaction != converted.compacted)
+        violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
+                 "the cluster opens at revision %" PRIu64 ", compacted at %" PRIu64
+                 ", but etcd had %" PRIu64 " and %" PRIu64,
+                 x->version, x->after->compaction, converted.revision, converted.compacted);
+    for (uint64_t i = 0; i < ETCD_LEASES; i++) {
+        const struct lease *l = snapshot_lease(x->after, ETCD_FIRST_LEASE + i);
+        if ((l ? l->ttl_ms : 0) != converted.ttl_s[i] * 1000)
+            violated(PROMISE_FENCES, ALL_KEYS,
+                     "the cluster opens with a TTL of %" PRIu64 " ms for lease %" PRIu64
+                     ", but etcd had %" PRIu64 " s",
+                     l ? l->ttl_ms : 0, ETCD_FIRST_LEASE + i, converted.ttl_s[i]);
+        hear_lease(l ? l->id : 0);
+        leases += l != NULL;
+    }
+    if (x->after->lease_count != leases)
+        violated(PROMISE_FENCES, ALL_KEYS, "the cluster opens with a lease that etcd never had");
+}
+
+/* Each lease begins its TTL again with the entry that opens the cluster, which is made after the last page. */
+void conversion_follow(const struct commit *x)
+{
+    if (x == x->cluster->commits[0])
+        check_opening(x);
+    for (uint64_t id = ETCD_FIRST_LEASE; id < ETCD_FIRST_LEASE + ETCD_LEASES; id++) {
+        const struct lease *l = snapshot_lease(x->before, id);
+        if (!l || x->op != COMMAND_TICK || snapshot_lease(x->after, id))
+            continue;
+        if (x->applied_at < copied_at + l->ttl_ms * OS_MS * (100 - DRIFT_PERCENT) / 100)
+            violated(PROMISE_FENCES, x->changed ? x->changed : ALL_KEYS,
+                     "etcd's lease %" PRIu64 " of %" PRIu64 " ms has ended %" PRIu64
+                     " ms after the conversion",
+                     id, l->ttl_ms, (x->applied_at - copied_at) / OS_MS);
+        if (x->changed)
+            reach("conversion: a lease of etcd expires with its keys");
+    }
 }
 
 /* ---- calls ---- */
 
-static void judge_keys(const struct node *n, uint64_t at, const char *keys)
+static void read_revision(struct client *c, struct node *n, uint64_t revision)
 {
-    const char *wanted = "";
-    for (unsigned i = 0; i < world.plan.members; i++) {
-        const struct etcd_outcome o = etcd_logs_outcome(i, at);
-        if (!(candidates >> i & 1))
-            continue;
-        if (strcmp(o.keys, keys) != 0)
-            candidates &= ~(UINT32_C(1) << i);
-        wanted = text("%s; member %u has %s", wanted, i + 1, o.keys);
+    struct call *call = call_new(c, kind_named("etcd range"));
+    call->request = json_pack("{s:s,s:s}", "key", key_name(0), "range_end", "e");
+    if (revision > 0)
+        set_number(call->request, "revision", revision);
+    call->stale = one_in(&c->prng, 2);
+    set_flag(call->request, "serializable", call->stale);
+    call->keys = ALL_KEYS;
+    call->node = n;
+    call_attempt(c, call);
+}
+
+void conversion_read_history(struct client *c)
+{
+    uint64_t first = converted.compacted > 1 ? converted.compacted - 1 : 1;
+    for (int i = 0; i < HISTORY_READS; i++)
+        read_revision(c, node_among(&c->prng, NULL), between(&c->prng, first, converted.revision));
+}
+
+/* The other clients keep to members that have served. No member may answer before the cluster has opened. */
+static void ask_early(void *unused)
+{
+    static struct client c;
+    (void)unused;
+    client_init(&c, "early");
+    for (uint64_t until = os_now() + world.plan.duration; os_now() < until;) {
+        struct node *n = &world.nodes[prng_below(&c.prng, world.plan.members)];
+        if (!node_has_served(n))
+            read_revision(&c, n, 0);
+        os_sleep(prng_below(&c.prng, PAUSE_MS * OS_MS));
     }
-    if (candidates == 0)
-        violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
-                 "%s shows %sat revision %" PRIu64
-                 ", which is not what an earlier answer or a log with all "
-                 "acknowledged writes has%s",
-                 n->host->name, keys, at, wanted);
-}
-
-/* Returns whether the node has answered. */
-static bool read_keys(struct stream *s, const struct node *n, uint64_t at, bool serializable)
-{
-    const char *keys = "";
-    json_t *reply = gateway_post(
-        s, n, "/v3/kv/range",
-        text("{\"key\":\"%s\",\"range_end\":\"%s\",\"revision\":%" PRIu64 ",\"serializable\":%s}",
-             gateway_encoded("a"), gateway_encoded("b"), at, serializable ? "true" : "false"));
-    if (reply && strstr(string_of(reply, "message"), "has been compacted"))
-        keys = "compacted";
-    else if (!reply || s->status != 200)
-        return false;
-    EACH_IN(kv, reply, "kvs")
-        keys = text("%s" CONVERSION_KEY_FORMAT, keys, gateway_decoded(kv, "key"),
-                    (uint64_t)strtoull(gateway_decoded(kv, "value"), NULL, 10),
-                    gateway_integer(kv, "create_revision"), gateway_integer(kv, "mod_revision"),
-                    gateway_integer(kv, "version"));
-    if (strcmp(keys, "compacted") != 0 || at == 0 ||
-        !majority_lacked_space()) /* the history yields to that */
-        judge_keys(n, at, keys);
-    return true;
-}
-
-static bool write_key(struct stream *s, const struct node *n)
-{
-    unsigned number = write_count++;
-    ASSERT(number < WRITES_MAX);
-    json_t *reply = gateway_post(s, n, "/v3/kv/put",
-                                 text("{\"key\":\"%s\"}", gateway_encoded(text("new/%u", number))));
-    if (!reply || s->status != 200)
-        return false;
-    writes[number].acknowledged = true;
-    writes[number].revision = gateway_integer(json_object_get(reply, "header"), "revision");
-    return true;
-}
-
-static uint64_t lowest_revision(void)
-{
-    uint64_t lowest = UINT64_MAX;
-    for (unsigned i = 0; i < world.plan.members; i++)
-        if (candidates >> i & 1 && etcd_logs_outcome(i, 0).revision < lowest)
-            lowest = etcd_logs_outcome(i, 0).revision;
-    return lowest;
-}
-
-static void client_thread(void *item)
-{
-    struct prng chance = random_stream("client", *(const unsigned *)item), *p = &chance;
-    struct stream *s = mem_zalloc(sizeof(*s));
-    for (unsigned i = 0; i < world.plan.requests && os_now() < world.began + world.plan.duration;
-         i++) {
-        const struct node *n = node_among(p, NULL);
-        if (one_in(p, 3))
-            write_key(s, n);
-        else
-            read_keys(s, n, one_in(p, 2) ? 0 : between(p, 1, lowest_revision()), one_in(p, 2));
-        os_sleep(prng_below(p, PAUSE_MS * OS_MS));
-    }
-    stream_close(s);
+    stream_close(&c.stream);
     thread_ends();
 }
 
-/* ---- the run ---- */
+/* ---- the start ---- */
 
-static void prepare_directory(struct node *n, unsigned member)
+/* The operator removes it later. */
+static void lose_member(void *cluster)
 {
-    etcd_logs_write(member, n->host->directory);
-    if (!etcd_logs_outcome(member, 0).allowed) {
-        reach("conversion: a log lacks acknowledged writes");
-        candidates &= ~(UINT32_C(1) << member);
+    const struct cluster *c = cluster;
+    struct prng p = random_stream("loss", 0);
+    struct node *n;
+    bool while_copying = !one_in(&p, 4);
+    uint64_t until = os_now() + world.plan.duration;
+    while ((n = truth_await_step(until)) != NULL && c->commit_count == 0 &&
+           ((while_copying && n != copier) || one_in(&p, 2)))
+        continue;
+    if (n && c->commit_count == 0) {
+        tell("fault", "%s is lost for good", n->host->name);
+        reach("conversion: a member is lost");
+        node_retire(n);
+    } else {
+        damage_expect_departures(c, -1);
     }
+    thread_ends();
 }
 
 static void start_late(void *node)
 {
     struct node *n = node;
     struct prng p = random_stream("start", n->host->number);
-    os_sleep(prng_below(&p, ONE_OF(&p, OS_MS, OS_S, world.plan.duration)));
+    os_sleep(prng_below(&p, ONE_OF(&p, OS_MS, OS_MS, OS_S, world.plan.duration / 2)));
     node_start(n);
     thread_ends();
 }
 
-static void check_member(struct stream *s, const struct node *n)
+void conversion_start(void)
 {
-    const char *new_keys = text("{\"key\":\"%s\",\"range_end\":\"%s\"}", gateway_encoded("new/"),
-                                gateway_encoded("new0"));
-    uint64_t began = os_now(), found[WRITES_MAX] = {0};
-    json_t *reply = NULL;
-    while (!read_keys(s, n, 0, false) || !write_key(s, n) ||
-           !(reply = gateway_post(s, n, "/v3/kv/range", new_keys)) || s->status != 200) {
-        if (os_now() > patience_from(began))
-            violated(PROMISE_PROGRESS, ALL_KEYS, "%s does not serve after the last fault: %.300s",
-                     n->host->name, s->body.len > 0 ? (const char *)s->body.data : "");
-        os_sleep(PAUSE_MS * OS_MS);
-    }
-    EACH_IN(kv, reply, "kvs")
-        found[strtoul(gateway_decoded(kv, "key") + strlen("new/"), NULL, 10)] =
-            gateway_integer(kv, "mod_revision");
-    for (unsigned i = 0; i < write_count; i++)
-        if (writes[i].acknowledged &&
-            (found[i] != writes[i].revision || found[i] <= lowest_revision()))
-            violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
-                     "%s has new/%u at revision %" PRIu64 ", which was acknowledged at %" PRIu64
-                     "; etcd has ended at %" PRIu64,
-                     n->host->name, i, found[i], writes[i].revision, lowest_revision());
-    for (uint64_t at = 1 + (uint64_t)(n - world.nodes); at <= lowest_revision();
-         at += world.plan.members)
-        read_keys(s, n, at, true);
-}
-
-void conversion_run(void)
-{
-    static unsigned items[CLIENTS_MAX];
-    static struct stream stream;
     const struct plan *plan = &world.plan;
     struct prng p = random_stream("conversion", 0);
     struct cluster *c = cluster_new();
-    limits_choose();
+    users_start();
+    if (plan->auth)
+        admin_authorization = text("Basic %s", gateway_encoded("root:" ETCD_ROOT_PASSWORD));
     etcd_logs_draw(plan->members);
-    candidates = (UINT32_C(1) << plan->members) - 1;
     for (unsigned i = 0; i < plan->members; i++)
         node_prepare(c);
-    for (unsigned i = 0; i < plan->members; i++)
-        prepare_directory(&world.nodes[i], i);
-    bool loses_member = one_in(&p, 3) && plan->members > 2 && item_runs(ITEM_ACTS);
+    for (unsigned i = 0; i < plan->members; i++) {
+        world.nodes[i].start[0] = cluster_option(c);
+        etcd_directory_write(i, world.nodes[i].host->directory);
+        if (!etcd_log_is_complete(etcd_log_of(i)))
+            reach("conversion: a log lacks acknowledged writes");
+    }
+    if (one_in(&p, 4) &&
+        run_program(&world.programs->etcd,
+                    text("raftkv-etcd check --temp-dir . %s", world.nodes[0].host->directory)) != 0)
+        violated(PROMISE_PROGRESS, ALL_KEYS, "raftkv-etcd check refuses etcd's files: %s",
+                 ctl_error());
+    bool loses_member = one_in(&p, 3) && plan->members > 2 && item_runs(ITEM_ACTS + ACTS_MAX);
     damage_expect_departures(c, loses_member);
-    world.began = os_now();
-    world.healed_at = OS_NEVER;
-    world.busy = 1 + plan->members + plan->clients + loses_member;
-    os_thread(faults_run, NULL);
+    world.busy += 1 + plan->members + loses_member;
     if (loses_member)
-        os_thread(lose_member, NULL);
+        os_thread(lose_member, c);
     EACH_NODE(n)
         os_thread(start_late, n);
-    for (unsigned i = 0; i < plan->clients; i++) {
-        items[i] = i;
-        os_thread(client_thread, &items[i]);
-    }
-    while (world.busy > 0)
-        os_await(&world.busy, OS_NEVER);
-    remedies_finish();
-    EACH_NODE(n)
-        if (!n->retired)
-            check_member(&stream, n);
-    stream_close(&stream);
-    nodes_stop();
+    os_thread(ask_early, NULL);
 }

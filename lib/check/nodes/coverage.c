@@ -31,7 +31,7 @@ void coverage_add(const char *name, bool required)
 
 void coverage_add_to(enum layout layout, const char *name)
 {
-    coverage_add(name, layout < LAYOUT_CONVERSION); /* no seed chooses the others by itself */
+    coverage_add(name, layout < LAYOUT_CONVERSION); /* too few seeds have the others */
     situations[number_of(numbers, name)].layout = layout;
 }
 
@@ -47,6 +47,8 @@ void coverage_init(void)
     clients_register();
     watchers_register();
     conversion_register();
+    retention_register();
+    etcd_seals_register();
     space_register();
     changes_register();
     first_operation = json_object_size(numbers);

@@ -1,41 +1,87 @@
-/* The logs that the members of an etcd have left behind, and what their data must be after a conversion. */
-#include <stdio.h>
-
+/* The logs that the members of an etcd have left behind, and the state that each of them gives. */
 #include "lib/base/check.h"
+#include "lib/base/mem.h"
 #include "lib/check/nodes/conversion_internal.h"
-#include "lib/etcd_files/wal_write.h"
 
-enum { LOG_ENTRIES = 200, ETCD_KEYS = 6, CLUSTER_ID = 0xc1, FIRST_ID = 0x100, SNAPSHOT_INDEX = 3 };
+static struct etcd_log logs[CONVERSION_MEMBERS_MAX];
+static size_t set_up;
+static size_t committed;           /* the entries that a leader may have acknowledged */
+static struct etcd_log latest_log; /* of the last leader that has committed */
 
-struct operation {
-    uint64_t term;
-    enum { NOTHING, PUT, DELETE_FROM, COMPACT } kind;
-    int key;
-    uint64_t number; /* the value of a put, or how many revisions a compaction keeps */
-};
+/* ---- entries ---- */
 
-static struct log {
-    struct operation entries[LOG_ENTRIES];
-    size_t count, commit;
-    uint64_t term;
-} logs[CONVERSION_MEMBERS_MAX];
-static size_t committed;      /* the entries that a leader may have acknowledged */
-static struct log latest_log; /* of the last leader that has committed */
+static struct etcd_entry edit_users(struct prng *p, enum action action, int user, int role)
+{
+    struct edit e = {action, user, role, .credential = -1, .replaces = true};
+    e.scope = (int)prng_below(p, one_in(p, 2) ? USERS : SCOPES);
+    e.access = action == ROLE_REVOKE ? READWRITE : (unsigned)between(p, READ, READWRITE);
+    if (action == USER_ADD || action == USER_PASSWORD) {
+        ASSERT(credential_count < CREDENTIALS_MAX);
+        e.credential = credential_count++;
+        credentials[e.credential] =
+            (struct credential){user, PASSWORD, .secret = text("secret-%d", e.credential)};
+    }
+    return (struct etcd_entry){.term = 1, ETCD_EDITS_USERS, .user = ETCD_ROOT, .edit = e};
+}
+
+static void set_up_users(struct prng *p, struct etcd_log *l)
+{
+    static const enum action steps[] = {USER_ADD, ROLE_ADD, ROLE_GRANT, ROLE_GRANT, USER_GRANT};
+    l->entries[l->count++] = (struct etcd_entry){.term = 1, ETCD_ADDS_ROOT, .user = ETCD_ROOT};
+    l->entries[l->count++] = (struct etcd_entry){.term = 1, ETCD_EMPOWERS_ROOT, .user = ETCD_ROOT};
+    l->entries[l->count++] = (struct etcd_entry){.term = 1, ETCD_ENABLES_USERS, .user = ETCD_ROOT};
+    for (int user = 0; user < USERS; user++)
+        for (size_t i = 0; i < COUNT(steps); i++)
+            l->entries[l->count++] = edit_users(p, steps[i], user, user);
+}
+
+static struct etcd_entry draw_entry(struct prng *p)
+{
+    struct etcd_entry e = {.user = ETCD_ROOT};
+    if (world.plan.auth && one_in(p, 4)) {
+        uint64_t action = one_in(p, 2) ? ONE_OF(p, ROLE_GRANT, ROLE_REVOKE, USER_GRANT)
+                                       : prng_below(p, TOKEN_CREATE);
+        int user = (int)prng_below(p, USERS);
+        return edit_users(p, (enum action)action, user, (int)prng_below(p, MONITOR));
+    }
+    e.kind = one_in(p, 2) ? ETCD_PUTS
+                          : (unsigned)ONE_OF(p, ETCD_DELETES, ETCD_DELETES, ETCD_BRANCHES,
+                                             ETCD_BRANCHES, ETCD_COMPACTS, ETCD_GRANTS, ETCD_GRANTS,
+                                             ETCD_GRANTS, ETCD_REVOKES);
+    e.key = key_among(p, world.plan.keys & (world.plan.keys - 1));
+    e.other = key_among(p, world.plan.keys & (KEY(e.key) - 1));
+    if (e.kind != ETCD_PUTS ||
+        one_in(p, 2)) { /* the keys of a revision are written in their order */
+        int higher = e.key;
+        e.key = e.other;
+        e.other = higher;
+    }
+    e.value = draw_value(p, e.key);
+    e.number = e.kind == ETCD_GRANTS ? between(p, 2, 6) : between(p, 0, 8);
+    if (e.kind != ETCD_PUTS || one_in(p, 2))
+        e.lease = ETCD_FIRST_LEASE + prng_below(p, one_in(p, 2) ? 1 : ETCD_LEASES);
+    if (world.plan.auth && e.kind <= ETCD_DELETES) {
+        e.user = one_in(p, 2) ? ETCD_ROOT : (int)prng_below(p, USERS);
+        e.stale = one_in(p, 10);
+    }
+    return e;
+}
 
 /* ---- a history of Raft ---- */
 
-static uint64_t last_term(const struct log *l)
+uint64_t etcd_log_last_term(const struct etcd_log *l)
 {
     return l->count > 0 ? l->entries[l->count - 1].term : 1;
 }
 
-static bool grants(const struct log *voter, const struct log *candidate)
+static bool grants(const struct etcd_log *voter, const struct etcd_log *candidate)
 {
-    return last_term(candidate) != last_term(voter) ? last_term(candidate) > last_term(voter)
-                                                    : candidate->count >= voter->count;
+    return etcd_log_last_term(candidate) != etcd_log_last_term(voter)
+               ? etcd_log_last_term(candidate) > etcd_log_last_term(voter)
+               : candidate->count >= voter->count;
 }
 
-static size_t common_entries(const struct log *a, const struct log *b)
+static size_t common_entries(const struct etcd_log *a, const struct etcd_log *b)
 {
     size_t count = 0;
     while (count < a->count && count < b->count && a->entries[count].term == b->entries[count].term)
@@ -43,7 +89,7 @@ static size_t common_entries(const struct log *a, const struct log *b)
     return count;
 }
 
-static void replicate(struct prng *p, const struct log *leader, struct log *follower)
+static void replicate(struct prng *p, const struct etcd_log *leader, struct etcd_log *follower)
 {
     size_t end = one_in(p, 2) ? leader->count : between(p, 0, leader->count);
     follower->term = leader->term;
@@ -54,7 +100,7 @@ static void replicate(struct prng *p, const struct log *leader, struct log *foll
         follower->commit = leader->commit;
 }
 
-static void commit(struct log *leader, unsigned members)
+static void commit(struct etcd_log *leader, unsigned members)
 {
     for (size_t end = leader->count; end > 0 && leader->entries[end - 1].term == leader->term;
          end--) {
@@ -69,18 +115,13 @@ static void commit(struct log *leader, unsigned members)
     }
 }
 
-static void lead(struct prng *p, struct log *leader, unsigned members)
+static void lead(struct prng *p, struct etcd_log *leader, unsigned members)
 {
-    static uint64_t values;
-    leader->entries[leader->count++] = (struct operation){.term = leader->term};
+    leader->entries[leader->count++] = (struct etcd_entry){.term = leader->term};
     for (uint64_t rounds = between(p, 1, 4); rounds > 0; rounds--) {
-        for (uint64_t n = between(p, 0, 5); n > 0; n--) {
-            struct operation *o = &leader->entries[leader->count++];
-            *o = (struct operation){leader->term, PUT, (int)prng_below(p, ETCD_KEYS), ++values};
-            if (one_in(p, 5))
-                o->kind = DELETE_FROM;
-            else if (one_in(p, 10))
-                *o = (struct operation){leader->term, COMPACT, .number = between(p, 0, 4)};
+        for (uint64_t n = between(p, 0, 7); n > 0; n--) {
+            leader->entries[leader->count] = draw_entry(p);
+            leader->entries[leader->count++].term = leader->term;
         }
         for (unsigned i = 0; i < members; i++)
             if (&logs[i] != leader && !one_in(p, 3))
@@ -94,8 +135,13 @@ static void lead(struct prng *p, struct log *leader, unsigned members)
 void etcd_logs_draw(unsigned members)
 {
     struct prng chance = random_stream("etcd", 0), *p = &chance;
+    if (world.plan.auth)
+        set_up_users(p, &latest_log);
+    set_up = committed = latest_log.commit = latest_log.count;
+    for (unsigned i = 0; i < members; i++)
+        logs[i] = latest_log;
     for (uint64_t term = 2, last = between(p, 2, 8); term <= last; term++) {
-        struct log *candidate = &logs[prng_below(p, members)];
+        struct etcd_log *candidate = &logs[prng_below(p, members)];
         unsigned votes = 0;
         for (unsigned i = 0; i < members; i++)
             votes += grants(&logs[i], candidate);
@@ -107,113 +153,113 @@ void etcd_logs_draw(unsigned members)
     for (unsigned i = 0; i < members; i++)
         tell("etcd",
              "member %u has %zu entries up to term %" PRIu64 ", of which %zu are acknowledged",
-             i + 1, logs[i].count, last_term(&logs[i]),
+             i + 1, logs[i].count, etcd_log_last_term(&logs[i]),
              common_entries(&logs[i], &latest_log) < committed
                  ? common_entries(&logs[i], &latest_log)
                  : committed);
 }
 
-/* ---- the model ---- */
-
-struct model {
-    struct {
-        uint64_t value, created, modified, writes;
-    } keys[ETCD_KEYS];
-    uint64_t revision, compacted;
-};
-
-static uint64_t compaction_of(const struct model *m, const struct operation *o)
+const struct etcd_log *etcd_log_of(unsigned member)
 {
-    return m->revision > o->number ? m->revision - o->number : 1;
+    return &logs[member];
 }
 
-static void apply(struct model *m, const struct operation *o)
+size_t etcd_logs_set_up(void)
 {
-    bool changes = o->kind == PUT;
-    if (o->kind == COMPACT && compaction_of(m, o) > m->compacted)
-        m->compacted = compaction_of(m, o);
-    for (int k = o->key; o->kind == DELETE_FROM && k < ETCD_KEYS; k++) {
-        changes |= m->keys[k].writes > 0;
-        m->keys[k].writes = 0;
-    }
-    m->revision += changes;
-    if (o->kind == PUT) {
-        m->keys[o->key].value = o->number;
-        m->keys[o->key].modified = m->revision;
-        m->keys[o->key].created =
-            m->keys[o->key].writes++ > 0 ? m->keys[o->key].created : m->revision;
+    return set_up;
+}
+
+bool etcd_log_is_complete(const struct etcd_log *l)
+{
+    return common_entries(l, &latest_log) >= committed;
+}
+
+/* ---- the model of etcd ---- */
+
+static uint32_t keys_of_lease(const struct etcd_state *s, uint64_t lease)
+{
+    uint32_t keys = 0;
+    EACH_KEY(k, lease ? ALL_KEYS : 0)
+        keys |= present(s->rows[k]) && s->rows[k]->lease == lease ? KEY(k) : 0;
+    return keys;
+}
+
+/* A put needs the right to write its key and those of its lease. */
+static bool is_permitted(const struct etcd_state *s, const struct etcd_entry *e)
+{
+    if (e->stale || e->user == ETCD_ROOT || e->kind == ETCD_DOES_NOTHING)
+        return !e->stale;
+    if (e->kind == ETCD_DELETES)
+        return users_allow(&s->users, e->user, WRITE, key_name(e->key), key_name(e->other)) == YES;
+    EACH_KEY(k, KEY(e->key) | keys_of_lease(s, e->lease))
+        if (users_allow(&s->users, e->user, WRITE, key_name(k), text("%s\1", key_name(k))) != YES)
+            return false;
+    return true;
+}
+
+/* Writes the keys in one revision. It deletes them if `value` is NULL. */
+static void write_keys(struct etcd_state *s, uint32_t keys, const char *value, uint64_t lease,
+                       const struct commit *x)
+{
+    uint64_t revision = s->revision + 1;
+    EACH_KEY(k, keys) {
+        const struct change *was = present(s->rows[k]);
+        struct change c = {s->rows[k], x, k, value, .version = revision};
+        if (value) {
+            c.created = was ? was->created : revision;
+            c.writes = was ? was->writes + 1 : 1;
+            c.lease = lease;
+        }
+        if (value || was) {
+            s->rows[k] = mem_dup(&c, sizeof(c));
+            s->revision = revision;
+        }
     }
 }
 
-/* A few values are large, so that the conversion takes several pages. */
-static const char *value_of(uint64_t number)
+uint64_t etcd_compaction_of(const struct etcd_state *s, const struct etcd_entry *e)
 {
-    return text("%-*" PRIu64, number % 8 == 0 ? (int)world.plan.value_bytes : 1, number);
+    return s->revision > e->number ? s->revision - e->number : 1;
 }
 
-struct etcd_outcome etcd_logs_outcome(unsigned member, uint64_t at)
+void etcd_apply(struct etcd_state *s, const struct etcd_entry *e, const struct commit *x)
 {
-    const struct log *l = &logs[member];
-    struct model m = {.revision = 1}, shown = m;
-    struct etcd_outcome out = {.keys = "", .allowed = common_entries(l, &latest_log) >= committed};
-    for (size_t i = 0; i < l->count; i++) {
-        apply(&m, &l->entries[i]);
-        shown = at == 0 || m.revision <= at ? m : shown;
+    size_t lease = e->lease ? e->lease - ETCD_FIRST_LEASE : 0;
+    if (!is_permitted(s, e))
+        return;
+    switch (e->kind) {
+    case ETCD_PUTS:
+        if (!e->lease || s->ttl_s[lease] > 0)
+            write_keys(s, KEY(e->key), e->value, e->lease, x);
+        break;
+    case ETCD_DELETES: write_keys(s, KEY(e->other) - KEY(e->key), NULL, 0, x); break;
+    case ETCD_BRANCHES:
+        if (present(s->rows[e->key]))
+            write_keys(s, KEY(e->key) | KEY(e->other), e->value, 0, x);
+        else
+            write_keys(s, KEY(e->other), NULL, 0, x);
+        break;
+    case ETCD_COMPACTS:
+        if (etcd_compaction_of(s, e) > s->compacted)
+            s->compacted = etcd_compaction_of(s, e);
+        break;
+    case ETCD_GRANTS: s->ttl_s[lease] = s->ttl_s[lease] > 0 ? s->ttl_s[lease] : e->number; break;
+    case ETCD_REVOKES:
+        write_keys(s, keys_of_lease(s, e->lease), NULL, 0, x);
+        s->ttl_s[lease] = 0;
+        break;
+    case ETCD_EDITS_USERS:
+        if (edit_applies(&e->edit, &s->users) == YES)
+            s->users = users_edited(&e->edit, s->users);
+        break;
+    default: break;
     }
-    for (int k = 0; k < ETCD_KEYS; k++)
-        if (shown.keys[k].writes > 0)
-            out.keys = text("%s" CONVERSION_KEY_FORMAT, out.keys, key_name(k), shown.keys[k].value,
-                            shown.keys[k].created, shown.keys[k].modified, shown.keys[k].writes);
-    out.revision = m.revision;
-    out.keys = at > 0 && at < m.compacted ? "compacted" : out.keys;
-    return out;
 }
 
-/* ---- the files ---- */
-
-static struct slice encode(const struct model *m, const struct operation *o)
+struct etcd_state etcd_log_replay(const struct etcd_log *l, size_t count, const struct commit *x)
 {
-    const struct slice key = slice_str(key_name(o->key));
-    struct buf b;
-    buf_init(&b, BUFFER_BYTES);
-    if (o->kind == PUT)
-        wal_write_request(
-            &b, NULL, DISK_PUT, &etcd_put_request_message,
-            &(struct etcd_put_request){.key = key, .value = slice_str(value_of(o->number))});
-    else if (o->kind == DELETE_FROM)
-        wal_write_request(
-            &b, NULL, DISK_DELETE_RANGE, &etcd_delete_range_request_message,
-            &(struct etcd_delete_range_request){.key = key, .range_end = slice_str("b")});
-    else if (o->kind == COMPACT)
-        wal_write_request(
-            &b, NULL, DISK_COMPACTION, &etcd_compaction_request_message,
-            &(struct etcd_compaction_request){.revision = (int64_t)compaction_of(m, o)});
-    return slice_of(b.data, b.len);
-}
-
-void etcd_logs_write(unsigned member, const char *data_dir)
-{
-    static struct etcd_dir_member members[CONVERSION_MEMBERS_MAX];
-    static struct wal_write_entry entries[LOG_ENTRIES];
-    const struct log *l = &logs[member];
-    struct model m = {.revision = 1};
-    for (unsigned i = 0; i < world.plan.members; i++) {
-        members[i].id = FIRST_ID + i;
-        snprintf(members[i].url, sizeof(members[i].url), "%s", world.nodes[i].url);
-    }
-    for (size_t i = 0; i < l->count; i++) {
-        entries[i] = (struct wal_write_entry){l->entries[i].term, SNAPSHOT_INDEX + 1 + i,
-                                              .data = encode(&m, &l->entries[i])};
-        apply(&m, &l->entries[i]);
-    }
-    const struct wal_write_dir dir = {
-        .cluster_id = CLUSTER_ID,
-        .member_id = members[member].id,
-        .members = members,
-        .member_count = world.plan.members,
-        .snapshot = {SNAPSHOT_INDEX, 1},
-        .entries = entries,
-        .entry_count = l->count,
-        .hard_state = {.term = l->term, .commit = SNAPSHOT_INDEX + l->commit}};
-    ASSERT(wal_write(data_dir, NULL, &dir, NULL) == 0);
+    struct etcd_state s = {.revision = 1, .users = users_during(0, 0)};
+    for (size_t i = 0; i < count; i++)
+        etcd_apply(&s, &l->entries[i], x);
+    return s;
 }

@@ -10,6 +10,12 @@ static bool is_learner(const struct raft_member *m)
     return !(m->flags & (RAFT_VOTER | RAFT_VOTER_OLD));
 }
 
+/* raftkv-etcd lists a member that was added as a voter as one. */
+static bool is_listed_as_learner(const struct raft_member *m)
+{
+    return is_learner(m) && !(world.plan.etcd && m->flags & RAFT_AUTO_PROMOTE);
+}
+
 /* Returns the node that has had this id, or NULL. */
 static const struct node *node_with(const struct cluster *c, uint64_t id)
 {
@@ -38,22 +44,29 @@ static bool draw_member_list(struct client *c, struct call *call)
     return true;
 }
 
-/* The client URL of another member is known only once that member has told it. */
+static json_t *with_port(const char *url, int port)
+{
+    return json_string(text("%.*s:%d", (int)(strrchr(url, ':') - url), url, port));
+}
+
+/* The client URL and the second peer URL of another member are known only once that member has told them. */
 static json_t *list_of(const struct sketch *d, const struct membership *m)
 {
     json_t *list = json_array();
     for (uint32_t i = 0; i < m->configuration.count; i++) {
         const struct member_address *a = &m->addresses[i];
-        bool told = strcmp(a->url, d->call->node->url) == 0;
+        const json_t *told = NULL;
+        bool unclaimed = membership_unclaimed(a),
+             own = strcmp(a->url, d->call->node->peer_url) == 0;
         EACH_IN(member, d->reply, "members")
-            told |= number_of(member, "ID") == a->id && has(member, "clientURLs");
-        json_t *member =
-            json_pack("{s:I,s:s,s:[s],s:b}", "ID", (json_int_t)a->id, "name", a->name, "peerURLs",
-                      a->url, "isLearner", is_learner(&m->configuration.members[i]));
-        if (told)
-            append_to(member, "clientURLs",
-                      json_string(text("%.*s:%d", (int)(strrchr(a->url, ':') - a->url), a->url,
-                                       PORT_ETCD)));
+            told = number_of(member, "ID") == a->id ? member : told;
+        json_t *member = json_pack("{s:I,s:s,s:[s],s:b}", "ID", (json_int_t)a->id, "name",
+                                   unclaimed ? "" : a->name, "peerURLs", a->url, "isLearner",
+                                   is_listed_as_learner(&m->configuration.members[i]));
+        if (!unclaimed && (own || has(told, "clientURLs")))
+            append_to(member, "clientURLs", with_port(a->url, PORT_ETCD));
+        if (world.plan.two_peer_urls && json_array_size(json_object_get(told, "peerURLs")) > 1)
+            append_to(member, "peerURLs", with_port(a->url, PORT_ETCD_PEERS + 1));
         json_array_append_new(list, without_defaults(member));
     }
     return list;
@@ -120,7 +133,7 @@ static json_t *model_status(struct sketch *d)
     for (size_t i = 0; i < n->cluster->commit_count; i++) {
         const struct membership *m = n->cluster->commits[i]->after->members;
         for (uint32_t j = 0; j < m->configuration.count; j++)
-            learns |= strcmp(m->addresses[j].name, n->host->name) == 0 &&
+            learns |= strcmp(m->addresses[j].url, n->peer_url) == 0 &&
                       is_learner(&m->configuration.members[j]);
     }
     set_number(reply, "dbSize", joins ? number_of(told, "dbSize") : size);
@@ -148,7 +161,7 @@ static bool draw_alarm(struct client *c, struct call *call)
 {
     static const char *const types[] = {"NONE", "NOSPACE", "CORRUPT"};
     set_string(call->request, "alarm", types[prng_below(&c->prng, COUNT(types))]);
-    if (one_in(&c->prng, 5)) {
+    if (one_in(&c->prng, 5) && !world.plan.etcd) { /* its operator disarms the alarm */
         set_string(call->request, "action", one_in(&c->prng, 2) ? "ACTIVATE" : "DEACTIVATE");
         set_number(call->request, "memberID", 1);
     }

@@ -8,7 +8,7 @@
 #include "lib/check/nodes/conversion_internal.h"
 #include "lib/check/nodes/faults_internal.h"
 
-enum { RESTART_US = 500000, DRIFT_PPM = 4000 };
+enum { RESTART_US = 500000, STARTING_US = 500000, DRIFT_PPM = 4000 };
 
 /* ---- one process ---- */
 
@@ -21,6 +21,12 @@ struct node *node_current(void)
 bool node_runs(const struct node *n)
 {
     return n->process && os_wait(n->process, 0) == OS_RUNNING;
+}
+
+bool node_has_served(const struct node *n)
+{
+    return !world.plan.etcd || !plan_has_model() ||
+           (n->served_start > 0 && n->served_wipes == damage_of(n)->wipes);
 }
 
 static const char *last_lines[NODES_MAX];
@@ -50,6 +56,10 @@ static void on_output(void *node, int fd, const char *line)
                  n->host->name, after_time);
     if (strstr(line, " state state="))
         note_leadership(n, strstr(line, " state=leader ") != NULL);
+    if (strstr(line, " serving what=")) {
+        n->served_start = n->starts;
+        n->served_wipes = damage_of(n)->wipes;
+    }
     if (world.plan.layout == LAYOUT_CONVERSION)
         conversion_logged(n, line);
     n->abandons |= strstr(line, " audit incomplete ") != NULL;
@@ -74,7 +84,11 @@ static void on_end(void *node, int status)
         return;
     tell(h->name, "exits with status %d", status);
     bool has_cause = damage_explains_exit(n, status, last_lines[n - world.nodes]) || disk_failed;
-    if (status == EXIT_DONE ? !n->stopping : !has_cause || status == OS_ABORTED)
+    bool is_refused = n->leaving && status == err_exit_status(ERR_LOCKED);
+    n->retired |= is_refused && !n->returns;
+    held[n - world.nodes] |= is_refused && n->returns;
+    if (status == EXIT_DONE ? !n->stopping && !n->leaving
+                            : !(has_cause || is_refused) || status == OS_ABORTED)
         violated(PROMISE_CRASH, ALL_KEYS, "%s has ended with status %d: %s", h->name, status,
                  last_lines[n - world.nodes]);
     if (!os_returned(n->process) || n->abandons)
@@ -109,6 +123,11 @@ static void keep_running(void *node)
     struct node *n = node;
     while (!n->retired) {
         spawn(n);
+        /* raftkv-etcd keeps its clients waiting until it serves. */
+        while (world.plan.etcd && n->served_start != n->starts && node_runs(n)) {
+            node_disturb(n, os_now() + STARTING_US);
+            os_wait(n->process, os_now() + STARTING_US);
+        }
         os_wait(n->process, OS_NEVER);
         os_sleep_until(n->restart_at > 0 ? n->restart_at : os_now() + RESTART_US);
         if (damage_of(n)->found && damage_of(n)->exits > 1)
@@ -148,8 +167,18 @@ struct node *node_prepare(struct cluster *c)
     n->host->wall_shift_ms = (int64_t)between(&p, 0, WALL_SHIFT_MS);
     snprintf(n->url, sizeof(n->url), "http%s://10.0.0.%u:%d", world.plan.tls ? "s" : "",
              n->host->number, PORT_HTTP);
-    memcpy(n->peer_url, n->url, sizeof(n->url));
+    snprintf(n->peer_url, sizeof(n->peer_url), "http%s://10.0.0.%u:%d", world.plan.tls ? "s" : "",
+             n->host->number, world.plan.etcd ? PORT_ETCD_PEERS : PORT_HTTP);
     return n;
+}
+
+const char *node_peer_urls(const struct node *n, const char *before, const char *after)
+{
+    const char *first = text("%s%s%s", before, n->peer_url, after);
+    int host_len = (int)(strrchr(n->peer_url, ':') - n->peer_url);
+    return world.plan.two_peer_urls ? text("%s,%s%.*s:%d%s", first, before, host_len, n->peer_url,
+                                           PORT_ETCD_PEERS + 1, after)
+                                    : first;
 }
 
 const char *node_directory(const struct node *n)
@@ -202,7 +231,7 @@ void node_retire(struct node *n)
 
 static bool is_among(const struct node *n, const struct cluster *c)
 {
-    return !n->retired && (c ? n->cluster == c : n->cluster->in_store);
+    return !n->retired && node_has_served(n) && (c ? n->cluster == c : n->cluster->in_store);
 }
 
 struct node *node_among(struct prng *p, const struct cluster *c)
@@ -232,7 +261,7 @@ const char *cluster_option(const struct cluster *c)
     const char *list = "";
     EACH_NODE(n)
         if (n->cluster == c && !n->retired)
-            list = text("%s,%s=%s", list, n->host->name, n->peer_url);
+            list = text("%s,%s", list, node_peer_urls(n, text("%s=", n->host->name), ""));
     return text("--%scluster=%s", world.plan.etcd ? "initial-" : "", list + 1);
 }
 

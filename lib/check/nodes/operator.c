@@ -3,21 +3,23 @@
 
 enum { DRAWS_MAX = 8, REMEDY_US = 300000 };
 
-static const struct act *const act_lists[] = {
-    member_acts,
-    cluster_acts,
-    report_acts,
-    rights_acts,
+static const struct {
+    const struct act *acts;
+    bool of_node, of_etcd; /* the programs to which they apply */
+} act_lists[] = {
+    {member_acts, true, false}, {cluster_acts, true, false}, {report_acts, true, true},
+    {rights_acts, true, true},  {etcd_acts, false, true},
 };
 
-#define EACH_ACT(a)                                                                                \
-    for (size_t list_ = 0; list_ < COUNT(act_lists); list_++)                                      \
-        for (const struct act *a = act_lists[list_]; a->name; a++)
+#define EACH_ACT(a, list)                                                                          \
+    for (size_t list = 0; list < COUNT(act_lists); list++)                                         \
+        for (const struct act *a = act_lists[list].acts; a->name; a++)
 
 void operator_register(void)
 {
-    EACH_ACT(a)
+    EACH_ACT(a, list)
         coverage_add_to(a->layout, text("act: %s", a->name));
+    etcd_members_register();
 }
 
 struct cluster *cluster_among(struct prng *p, bool in_store)
@@ -44,6 +46,8 @@ void operator_prepare(void)
 {
     if (world.plan.tls)
         rights_prepare();
+    if (world.plan.etcd && world.plan.auth)
+        write_secret("jwt.key", "the key of all members");
 }
 
 void operator_set_up(void)
@@ -56,12 +60,14 @@ static const struct act *draw_act(struct prng *p)
 {
     const struct act *chosen = NULL;
     unsigned sum = 0;
-    EACH_ACT(a) {
+    enum layout layout = world.plan.etcd ? LAYOUT_ETCD : world.plan.layout;
+    EACH_ACT(a, list) {
+        if (!(world.plan.etcd ? act_lists[list].of_etcd : act_lists[list].of_node))
+            continue;
         /* The acts of the seed's own layout are never left out altogether. */
         unsigned weight = a->layout == LAYOUT_ANY ? weight_of(a->name, a->weight)
-                          : a->layout == world.plan.layout
-                              ? a->weight + weight_of(a->name, a->weight)
-                              : 0;
+                          : a->layout == layout   ? a->weight + weight_of(a->name, a->weight)
+                                                  : 0;
         if (weight > 0 && prng_below(p, sum += weight) < weight)
             chosen = a;
     }
@@ -99,7 +105,7 @@ void operator_prove_progress(void)
     struct prng p = random_stream("proof", 0);
     if (world.plan.layout == LAYOUT_QUIET)
         return;
-    members_prove_progress(&p);
+    (world.plan.etcd ? etcd_members_prove_progress : members_prove_progress)(&p);
     clusters_prove_progress();
 }
 
@@ -119,4 +125,6 @@ void operator_inspect(void)
                 ctl_insist(0, urls, "upgrade");
         }
     }
+    if (world.plan.etcd)
+        etcd_members_force();
 }

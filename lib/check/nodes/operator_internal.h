@@ -15,11 +15,18 @@ struct act {
 /* Each list ends with a row without a name. */
 extern const struct act member_acts[], cluster_acts[], *const restore_act;
 
-extern const struct act report_acts[];
+extern const struct act report_acts[], etcd_acts[];
 
 /* An act may fail at any time, so these require at the end that a member can be added, and that a store which is still one cluster can get its standby or shard. */
 void members_prove_progress(struct prng *p);
 void clusters_prove_progress(void);
+
+/* ---- operator_etcd.c ---- */
+void etcd_members_register(void);
+void etcd_members_prove_progress(struct prng *p); /* it also promotes all learners */
+void etcd_members_force(void); /* a new cluster, in some runs that have settled */
+/* Repeats a POST at the members of raftkv-etcd until it succeeds, and returns the response. */
+const json_t *operator_posts(struct prng *p, const char *path, const char *body);
 
 /* scripted_clients.c. The first starts a client that waits for a lock among these keys. */
 void scripted_client_waits(struct prng *p, uint32_t keys);

@@ -87,6 +87,8 @@ static bool only_advises(void)
     bool advises = false;
     for (size_t i = 0; i < COUNT(advice); i++)
         advises |= strstr(ctl_output(), advice[i]) != NULL;
+    if (world.plan.auth && !world.plan.tls)
+        advises |= strstr(ctl_output(), "has no TLS at") != NULL;
     return advises;
 }
 

@@ -5,11 +5,13 @@
 
 #include "lib/base/check.h"
 #include "lib/base/program.h"
+#include "lib/check/nodes/conversion_internal.h"
 #include "lib/check/nodes/operator_internal.h"
 #include "lib/check/nodes/rights_internal.h"
 
 enum {
     DRAWS_MAX = 40,
+    CONVERTED_READS = 12,
     RETRY_US = 200000,
     LATE_US = 200000,
     TOKEN_TTL_MS = 3600000,
@@ -116,7 +118,7 @@ static struct answer by_grpc(struct prng *p, const struct edit *e)
 /* Users may revoke their own tokens. The edit is uncertain while it is under way, so a refusal is judged here. */
 static struct answer by_owner(struct prng *p, const struct edit *e, const struct pass *pass)
 {
-    bool http = one_in(p, 2);
+    bool http = one_in(p, 2) || world.plan.etcd;
     json_t *q = json_pack("{s:I,s:s*}", "token_id", (json_int_t)credentials[e->credential].id,
                           "action", http ? NULL : forms[e->action].name);
     const struct call *call = users_call_as(p, pass, http ? "own account" : "auth change", q, true);
@@ -170,7 +172,7 @@ static void perform(struct prng *p, struct edit e)
     unsigned losses = world.losses;
     const struct users before = users_during(began, began);
     e.credential = credential_for(p, &e);
-    bool etcd = one_in(p, 3) && forms[e.action].etcd_method &&
+    bool etcd = one_in(p, 3) != world.plan.etcd && forms[e.action].etcd_method &&
                 (e.action != USER_PASSWORD || e.credential >= 0);
     e.replaces = etcd && e.action == ROLE_GRANT;
     e.access = etcd && e.action == ROLE_REVOKE ? READWRITE : e.access;
@@ -178,7 +180,7 @@ static void perform(struct prng *p, struct edit e)
                                    ? users_pass(p, credentials[e.credential].user)
                                    : NULL;
     edit_begins(&e);
-    bool command = one_in(p, world.busy > 0 ? 3 : 20) && *store_urls();
+    bool command = (one_in(p, world.busy > 0 ? 3 : 20) || world.plan.etcd) && *store_urls();
     struct answer a = owner     ? by_owner(p, &e, owner)
                       : etcd    ? by_etcd(p, &e)
                       : command ? by_ctl(&e)
@@ -367,7 +369,8 @@ void rights_prepare(void)
 static const json_t *insist(struct prng *p, const char *kind, json_t *request)
 {
     for (uint64_t began = os_now();; os_sleep(RETRY_US)) {
-        const struct call *call = users_call(p, kind, request, has(request, "action"));
+        const struct call *call =
+            users_call(p, kind, request, has(request, "action") || strstr(kind, "etcd User"));
         if (call->ending == CALL_ANSWERED)
             return call->reply;
         if (os_now() > patience_from(began))
@@ -377,13 +380,13 @@ static const json_t *insist(struct prng *p, const char *kind, json_t *request)
 
 static void switch_authentication(struct prng *p, bool on)
 {
-    const char *status = one_in(p, 2) ? "auth read" : "etcd AuthStatus";
+    const char *status = one_in(p, 2) && !world.plan.etcd ? "auth read" : "etcd AuthStatus";
     for (uint64_t began = os_now(); flag_of(insist(p, status, json_object()), "enabled") != on;) {
         if (os_now() > patience_from(began))
             violated(PROMISE_RIGHTS, ALL_KEYS, "authentication cannot be switched");
         if (one_in(p, 3))
             ctl(store_urls(), "auth %s", on ? "enable" : "disable");
-        else if (one_in(p, 2))
+        else if (one_in(p, 2) || world.plan.etcd)
             users_call(p, on ? "etcd AuthEnable" : "etcd AuthDisable", json_object(), true);
         else
             users_call(p, "auth change", json_pack("{s:s}", "action", on ? "ENABLE" : "DISABLE"),
@@ -413,25 +416,60 @@ static void create_index(struct prng *p)
                true);
 }
 
+/* These two return a token of the administrator. */
+static const char *add_root(struct prng *p)
+{
+    insist(p, "auth change", json_pack("{s:s,s:s}", "action", "USER_ADD", "user", "root"));
+    insist(p, "auth change",
+           json_pack("{s:s,s:s,s:s}", "action", "USER_GRANT", "user", "root", "role", "admin"));
+    return string_of(
+        insist(p, "auth change", json_pack("{s:s,s:s}", "action", "TOKEN_CREATE", "user", "root")),
+        "token");
+}
+
+static const char *add_root_to_etcd(struct prng *p)
+{
+    if (world.plan.layout != LAYOUT_CONVERSION) {
+        insist(p, "etcd UserAdd",
+               json_pack("{s:s,s:s}", "name", "root", "password", ETCD_ROOT_PASSWORD));
+        insist(p, "etcd UserGrantRole", json_pack("{s:s,s:s}", "user", "root", "role", "root"));
+    }
+    return string_of(operator_posts(p, "/tokens", "{\"user\":\"root\"}"), "token");
+}
+
+/* The model has etcd's users, so the ordinary checks of reads and logins apply to them. */
+static void examine_converted_users(struct prng *p)
+{
+    if (!flag_of(insist(p, "etcd AuthStatus", json_object()), "enabled"))
+        violated(PROMISE_RIGHTS, ALL_KEYS, "the conversion has disabled authentication");
+    for (int i = 0; i < CONVERTED_READS; i++)
+        users_read(p);
+    for (int i = 0; i < credential_count; i++)
+        if (credentials[i].form == PASSWORD)
+            users_call_as(p, pass_of(i), "etcd UserGet",
+                          json_pack("{s:s}", "name", user_name(credentials[i].user)), false);
+}
+
 /* The administrator is created first, so a response that is lost does not lock the operator out. */
 void rights_set_up(void)
 {
     struct prng chance = random_stream("users", 0), *p = &chance;
-    users_start();
-    insist(p, "auth change", json_pack("{s:s,s:s}", "action", "USER_ADD", "user", "root"));
-    insist(p, "auth change",
-           json_pack("{s:s,s:s,s:s}", "action", "USER_GRANT", "user", "root", "role", "admin"));
-    const char *token = string_of(
-        insist(p, "auth change", json_pack("{s:s,s:s}", "action", "TOKEN_CREATE", "user", "root")),
-        "token");
+    bool converted = world.plan.layout == LAYOUT_CONVERSION;
+    if (!converted)
+        users_start();
+    const char *token = world.plan.etcd ? add_root_to_etcd(p) : add_root(p);
     write_secret("admin.token", token);
     ctl_add_options("--token-file admin.token");
     admin_authorization = text("Bearer %s", token);
     admin_token_id = strtoull(token + strlen("rkv_"), NULL, 10);
     add_fixed_credentials(token);
-    switch_authentication(p, true);
+    if (converted)
+        examine_converted_users(p);
+    else
+        switch_authentication(p, true);
     for (int user = 0; user < USERS; user++)
-        equip(p, user);
+        if (!converted || one_in(p, 3))
+            equip(p, user);
     users_settle();
     if (plan_has_model() && !one_in(p, 3))
         create_index(p);
@@ -446,14 +484,14 @@ void rights_inspect(void)
         switch_authentication(p, false);
 }
 
-/* Handshakes are slow, so such a run is small. */
+/* Handshakes are slow, so such a run is small. Only raftkv-etcd has users without TLS. */
 bool rights_plan(struct prng *p, struct plan *plan)
 {
-    if (!one_in(p, 5))
+    if (!one_in(p, plan->etcd ? 2 : 5))
         return false;
-    plan->tls = true;
+    plan->tls = !plan->etcd || one_in(p, 4);
     plan->auth = !one_in(p, 10);
-    plan->certificates = one_in(p, 4);
+    plan->certificates = one_in(p, 4) && !plan->etcd;
     plan->audit |= one_in(p, 3);
     plan->members = plan->members < 3 ? plan->members : plan->clusters > 2 ? 2 : 3;
     plan->clients = plan->clients < 4 ? plan->clients : 4;

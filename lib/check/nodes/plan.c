@@ -4,7 +4,7 @@
 #include "lib/check/nodes/world_internal.h"
 #include "lib/kv/state.h"
 
-enum { MEMORY_LIMIT_BYTES = 16 << 20 };
+enum { MEMORY_LIMIT_BYTES = 16 << 20, AMPLE_QUOTA_BYTES = 1 << 30 };
 
 struct world world;
 
@@ -56,18 +56,21 @@ static void make_quiet(struct plan *plan)
                           .election_ms = 500};
 }
 
-/* The faults are dense, because the conversion takes only a few seconds. */
-static void make_conversion(struct prng *p, struct plan *plan)
+/* raftkv-etcd lacks the flags for some features. A conversion takes only a few seconds, so it gets more faults. */
+static void make_etcd(struct prng *p, struct plan *plan)
 {
-    plan->members = (unsigned)ONE_OF(p, 3, 3, 3, 5);
     plan->format = STATE_FORMAT_LATEST;
-    plan->duration = ONE_OF(p, 3, 6, 12) * OS_S;
-    plan->value_bytes = (uint32_t)ONE_OF(p, 1, 1, 1000, 600000);
-    plan->etcd = true;
-    plan->acts = 1; /* so that faults wait for steps */
-    plan->watchers = 0;
     plan->memory_limit = 0;
-    plan->tls = plan->auth = false;
+    plan->injects = plan->audit = plan->reads_stale = false;
+    plan->retention_ms = ONE_OF(p, 0, 0, 1000, 3000);
+    plan->quota_bytes = one_in(p, 3) ? AMPLE_QUOTA_BYTES : 0;
+    plan->two_peer_urls = one_in(p, 3);
+    plan->acts += plan->auth ? 0 : 2;
+    if (plan->layout == LAYOUT_CONVERSION) {
+        plan->members = (unsigned)ONE_OF(p, 1, 3, 3, 3, 3, 3, 3, plan->tls ? 3 : 5);
+        plan->faults += 2;
+        plan->requests = plan->requests / 2;
+    }
 }
 
 /* The limits are the real ones, and the memory is ample, so that only space is short. */
@@ -101,6 +104,31 @@ static unsigned draw_format(struct prng *p, const struct plan *plan)
     return one_in(&chance, 4) ? STATE_FORMAT_4 : STATE_FORMAT_LATEST;
 }
 
+/* These layouts follow from the number of the seed, so that each short series has all of them. */
+static enum layout draw_layout(struct prng *p)
+{
+    static const enum layout by_number[20] = {[3] = LAYOUT_ETCD,
+                                              [7] = LAYOUT_CONVERSION,
+                                              [10] = LAYOUT_SPACE,
+                                              [13] = LAYOUT_ETCD,
+                                              [17] = LAYOUT_CONVERSION};
+    enum layout drawn = (enum layout)ONE_OF(p, LAYOUT_CLUSTER, LAYOUT_CLUSTER, LAYOUT_MIRROR,
+                                            LAYOUT_SHARDS, LAYOUT_SHARDS);
+    enum layout fixed = world.setup->layout != LAYOUT_ANY
+                            ? world.setup->layout
+                            : by_number[world.setup->seed % COUNT(by_number)];
+    return fixed != LAYOUT_ANY ? fixed : drawn;
+}
+
+/* A run of raftkv-etcd can have each theme that suits one cluster. */
+static void draw_theme(struct plan *plan)
+{
+    struct plan single = {.layout = LAYOUT_CLUSTER};
+    theme_draw(plan->etcd ? &single : plan);
+    if (plan->etcd && single.layout == LAYOUT_CLUSTER)
+        plan->theme = single.theme;
+}
+
 void plan_register(void)
 {
     themes_register();
@@ -110,15 +138,14 @@ void plan_register(void)
 
 void plan_draw(void)
 {
-    static const char *const layouts[LAYOUTS] = {"",          "one cluster",  "a mirror",  "shards",
-                                                 "no faults", "a conversion", "full disks"};
+    static const char *const layouts[LAYOUTS] = {
+        "",          "one cluster", "a mirror",     "shards",
+        "no faults", "raftkv-etcd", "a conversion", "full disks"};
     struct plan *plan = &world.plan;
     struct prng chance = random_stream("plan", 0), *p = &chance;
-    plan->layout = (enum layout)ONE_OF(p, LAYOUT_CLUSTER, LAYOUT_CLUSTER, LAYOUT_MIRROR,
-                                       LAYOUT_SHARDS, LAYOUT_SHARDS);
-    if (world.setup->layout != LAYOUT_ANY)
-        plan->layout = world.setup->layout;
-    theme_draw(plan);
+    plan->layout = draw_layout(p);
+    plan->etcd = plan->layout == LAYOUT_ETCD || plan->layout == LAYOUT_CONVERSION;
+    draw_theme(plan);
     draw_system(p, &plan->os);
     plan->clusters = plan->layout == LAYOUT_SHARDS   ? (unsigned)between(p, 2, 3)
                      : plan->layout == LAYOUT_MIRROR ? 2
@@ -149,8 +176,8 @@ void plan_draw(void)
     plan->reads_stale = plan->clusters == 1 && one_in(&read_mode, 6);
     if (plan->layout == LAYOUT_QUIET)
         make_quiet(plan);
-    if (plan->layout == LAYOUT_CONVERSION)
-        make_conversion(p, plan);
+    if (plan->etcd)
+        make_etcd(p, plan);
     if (plan->layout == LAYOUT_SPACE)
         make_space(p, plan);
     limits_draw(plan);
@@ -167,7 +194,7 @@ void plan_draw(void)
 
 bool plan_has_model(void)
 {
-    return world.plan.layout != LAYOUT_CONVERSION && world.plan.layout != LAYOUT_SPACE;
+    return world.plan.layout != LAYOUT_SPACE;
 }
 
 bool item_runs(unsigned number)

@@ -42,7 +42,7 @@ static bool lacks_majority(const struct cluster *c, const struct membership *m)
 {
     unsigned voters = 0, full = 0, lost = 0;
     EACH_NODE(n) {
-        const struct member_address *a = m ? membership_by_name(m, n->host->name) : NULL;
+        const struct member_address *a = m ? truth_place_of(n, m) : NULL;
         if (n->cluster != c ||
             (m && (!a || !(m->configuration.members[a - m->addresses].flags & RAFT_VOTER))))
             continue;

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
+#include "lib/check/nodes/conversion_internal.h"
 #include "lib/check/nodes/etcd_internal.h"
 #include "lib/check/nodes/inspection_internal.h"
 #include "lib/kv/mirror/mirror.h"
@@ -52,7 +53,37 @@ static const char *without_leader(void)
     EACH_CLUSTER(c)
         if (c->commit_count < 2)
             return text("cluster %c has not begun", c->name);
+    EACH_NODE(n)
+        if (!node_has_served(n))
+            return text("%s does not serve", n->host->name);
     return NULL;
+}
+
+static const char *unconverted(void)
+{
+    return *cluster_urls(NULL) ? NULL : "no member has converted etcd's data";
+}
+
+static void start_faults(void)
+{
+    world.began = os_now();
+    world.healed_at = OS_NEVER;
+    world.busy++;
+    os_thread(faults_run, NULL);
+}
+
+/* The faults of a conversion begin before it, and the clients as soon as one member serves. */
+static void start_clusters(void)
+{
+    if (world.plan.layout == LAYOUT_CONVERSION) {
+        conversion_start();
+        start_faults();
+        await_that(PROMISE_PROGRESS, unconverted);
+        return;
+    }
+    for (unsigned i = 0; i < world.plan.clusters; i++)
+        cluster_found(world.plan.members);
+    await_that(PROMISE_PROGRESS, without_leader);
 }
 
 static void start_items(void)
@@ -60,9 +91,9 @@ static void start_items(void)
     static unsigned items[WATCHERS_MAX];
     const struct plan *plan = &world.plan;
     world.began = os_now();
-    world.healed_at = OS_NEVER;
-    world.busy = plan->clients + 2;
-    os_thread(faults_run, NULL);
+    if (plan->layout != LAYOUT_CONVERSION)
+        start_faults();
+    world.busy += plan->clients + 1;
     os_thread(operator_run, NULL);
     floods_start();
     scripted_clients_start();
@@ -101,6 +132,8 @@ static const char *member_behind(void)
         const struct cluster *c = n->cluster;
         if (wanted[c->number] == 0 && c->commit_count > 0)
             wanted[c->number] = cluster_latest(c)->index;
+        if (n->member && !n->retired && world.plan.etcd && n->served_start != n->starts)
+            return text("%s does not serve", n->host->name);
         if (n->member && !n->retired && n->applied < wanted[c->number])
             return text("%s has applied only entry %" PRIu64 " of %" PRIu64, n->host->name,
                         n->applied, wanted[c->number]);
@@ -195,6 +228,8 @@ static void prove_progress(void)
     await_that(PROMISE_PROGRESS, member_behind);
     await_that(PROMISE_PROGRESS, standby_behind);
     read_back();
+    if (world.plan.layout == LAYOUT_CONVERSION)
+        conversion_read_history(&prober);
     recall_writes();
     if (world.plan.auth) {
         rights_try_administration();
@@ -254,10 +289,8 @@ void run_seed(void)
     client_init(&prober, "prober");
     prober.patient = true;
     operator_prepare();
-    for (unsigned i = 0; i < world.plan.clusters; i++)
-        cluster_found(world.plan.members);
     os_thread(budget_watch, NULL);
-    await_that(PROMISE_PROGRESS, without_leader);
+    start_clusters();
     versions_advance(&prober);
     operator_set_up();
     if (world.plan.layout != LAYOUT_QUIET && one_in(&prober.prng, 3))
@@ -278,4 +311,6 @@ void run_seed(void)
     reports_judge();
     changes_judge();
     rights_judge_commits();
+    if (world.plan.etcd)
+        etcd_seals_try();
 }

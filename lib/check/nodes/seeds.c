@@ -15,7 +15,6 @@
 #include <unistd.h>
 
 #include "lib/base/clock.h"
-#include "lib/check/nodes/conversion_internal.h"
 #include "lib/check/nodes/space_internal.h"
 #include "lib/check/sim/subprocess.h"
 
@@ -122,9 +121,7 @@ _Noreturn static void run_child(struct job *j, const struct nodes_setup *setup)
     timeline_start();
     plan_draw();
     os_run(&world.plan.os, &world.programs->libraries,
-           world.plan.layout == LAYOUT_CONVERSION ? conversion_run
-           : world.plan.layout == LAYOUT_SPACE    ? space_run
-                                                  : run_seed);
+           world.plan.layout == LAYOUT_SPACE ? space_run : run_seed);
     j->result.trace = os_trace();
     j->result.virtual_us = os_now();
     coverage_finish();

@@ -7,6 +7,7 @@
 #include "lib/check/nodes/conversion_internal.h"
 #include "lib/check/nodes/etcd_internal.h"
 #include "lib/check/os/interpose.h"
+#include "lib/kv/auth/auth.h"
 #include "lib/kv/index/index.h"
 #include "lib/kv/mirror/mirror.h"
 #include "lib/kv/shard/shard_page.h"
@@ -78,6 +79,14 @@ bool truth_expired(const struct change *c)
     while (x > first && !snapshot_lease((*x)->before, c->former->lease))
         x--;
     return (*x)->op != COMMAND_TXN; /* ticks also delete what a revocation has left */
+}
+
+const struct member_address *truth_place_of(const struct node *n, const struct membership *m)
+{
+    for (uint32_t i = 0; world.plan.etcd && i < m->configuration.count; i++)
+        if (strcmp(m->addresses[i].url, n->peer_url) == 0)
+            return &m->addresses[i];
+    return membership_by_name(m, n->host->name);
 }
 
 bool truth_sharded(void)
@@ -161,12 +170,9 @@ static uint32_t read_owned(struct cluster *c, struct state *s)
 
 static void read_members(const struct cluster *c, const struct membership *m)
 {
-    EACH_NODE(n) {
-        const struct member_address *a =
-            n->cluster == c ? membership_by_name(m, n->host->name) : NULL;
+    EACH_NODE(n)
         if (n->cluster == c)
-            n->member = a != NULL;
-    }
+            n->member = truth_place_of(n, m) != NULL;
 }
 
 static int ignore_row(void *unused UNUSED, const struct row *row UNUSED)
@@ -337,7 +343,7 @@ static void record(struct node *n, struct state *s, const struct entry *e, uint6
                          .version = state_version(s),
                          .timestamp = command.wall_ms,
                          .floor = state_header(s)->floor,
-                         .compacted = state_compacted(state_header(s)),
+                         .compacted = state_readable(state_header(s)),
                          .applied_at = os_now(),
                          .known_at = os_now(),
                          .outcome = outcome,
@@ -346,6 +352,8 @@ static void record(struct node *n, struct state *s, const struct entry *e, uint6
                          .before = c->commit_count > 0 ? cluster_latest(c)->after : &nothing};
     struct snapshot *now = mem_dup(x->before, sizeof(*now));
     now->owned = read_owned(c, s);
+    if (world.plan.layout == LAYOUT_CONVERSION && c->commit_count == 0)
+        conversion_opens(x, heads);
     read_keys(x, s, now);
     read_leases(x, s, now);
     read_members(c, state_membership(s));
@@ -364,6 +372,10 @@ static void record(struct node *n, struct state *s, const struct entry *e, uint6
     if ((c->commit_count & (c->commit_count + 1)) == 0)
         c->commits = mem_realloc(c->commits, (2 * c->commit_count + 1) * sizeof(struct commit *));
     c->commits[c->commit_count++] = x;
+    if (world.plan.etcd)
+        retention_follow(x, command.who.user == AUTH_MEMBER);
+    if (world.plan.layout == LAYOUT_CONVERSION)
+        conversion_follow(x);
     if (x->changed ? tells_detail(x->changed) : world.setup->telling == TELL_ALL)
         tell(n->host->name, "applies entry %" PRIu64 " as version %" PRIu64 "%s", x->index,
              x->version, effect_shown(x));
@@ -378,8 +390,8 @@ WRAP(struct state *, state_new, const struct state_options *options, const struc
 {
     struct state *s = real_state_new(options, base, image);
     struct node *n = node_current();
-    if (n && plan_has_model() && n->cluster->commit_count == 0 &&
-        (!n->cluster->restored || image->origin.begins > 0)) {
+    if (n && plan_has_model() && world.plan.layout != LAYOUT_CONVERSION &&
+        n->cluster->commit_count == 0 && (!n->cluster->restored || image->origin.begins > 0)) {
         n->cluster->restored_after = image->origin.after;
         if (n->cluster->restored && image->origin.after < n->cluster->source->backup_version)
             violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
@@ -397,13 +409,16 @@ WRAP(int, state_apply, struct state *s, struct entry *e, struct apply_result *re
      struct err *err)
 {
     struct node *n = node_current();
+    bool converts = n && world.plan.layout == LAYOUT_CONVERSION;
+    if (converts)
+        conversion_applies(s);
     int code = real_state_apply(s, e, result, err);
     if (code != 0 || !n)
         return code;
-    if (!plan_has_model()) {
+    if (converts)
+        conversion_applied(n, state_header(s));
+    if (!plan_has_model() || (converts && state_header(s)->stage != STAGE_OPEN)) {
         world.result->commits++;
-        if (world.plan.layout == LAYOUT_CONVERSION)
-            conversion_applied(n, state_header(s));
         return 0;
     }
     const struct cluster *c = n->cluster;

@@ -58,7 +58,7 @@ struct commit {
     struct cluster *cluster;
     uint64_t number; /* among those of all clusters */
     uint64_t index, version, timestamp;
-    uint64_t floor, compacted; /* as in struct state_header, and state_compacted */
+    uint64_t floor, compacted; /* as in struct state_header, and state_readable */
     uint64_t applied_at;
     uint64_t
         known_at; /* the earliest time at which this or a later entry was applied or acknowledged */
@@ -88,6 +88,8 @@ uint64_t truth_gained(const struct commit *c,
                       int key);             /* the version at which its cluster got the key */
 bool truth_expired(const struct change *c); /* it is a delete because a lease has run out */
 bool truth_sharded(void);
+/* Returns the member that a node is, or NULL. Under raftkv-etcd that may not have its name yet. */
+const struct member_address *truth_place_of(const struct node *n, const struct membership *m);
 /* Waits until a node is the first to apply a step of a mirror, a shard or a membership change, and returns it. */
 struct node *truth_await_step(uint64_t until);
 void truth_step(struct node *n, enum aim aim); /* ends those waits, and those of faults */
@@ -98,6 +100,10 @@ bool metadata_logged(const struct cluster *c,
                      const json_t *members);      /* a node had them in its log */
 bool metadata_always_voted(const struct node *n); /* in all of those */
 const char *digest_shown(struct digest d);
+
+/* retention.c checks each new commit of raftkv-etcd. */
+void retention_register(void);
+void retention_follow(const struct commit *x, bool by_leader);
 
 /* sessions.c checks each entry at its first application, for which `x` was recorded. */
 void sessions_follow(const struct commit *x, const struct state *s, const struct entry *e,

@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
-#include "lib/check/nodes/users_internal.h"
+#include "lib/check/nodes/conversion_internal.h"
 
 /* Some of them touch or overlap, so that a range may need several. */
 const struct scope scopes[SCOPES] = {
@@ -68,6 +68,11 @@ void users_start(void)
     memset(&none, NO, sizeof(none));
     none.role[MONITOR] = YES;
     add_step(0, none);
+}
+
+void users_inherit(const struct users *f)
+{
+    steps[0].facts = *f;
 }
 
 void users_settle(void)
@@ -146,7 +151,7 @@ unsigned edit_applies(const struct edit *e, const struct users *f)
     }
 }
 
-static struct users edited(const struct edit *e, struct users f)
+struct users users_edited(const struct edit *e, struct users f)
 {
     bool new_user = e->action == USER_ADD || e->action == USER_REMOVE;
     if (new_user) {
@@ -178,7 +183,7 @@ static struct users edited(const struct edit *e, struct users f)
 
 static void allow_for(const struct edit *e, struct users *f)
 {
-    const struct users after = edited(e, *f);
+    const struct users after = users_edited(e, *f);
     merge(f, &after);
 }
 
@@ -203,7 +208,7 @@ void edit_ends(const struct edit *e, unsigned applied)
     }
     if (applied == PERHAPS || divided)
         return;
-    struct users f = applied == YES ? edited(e, before_edit) : before_edit;
+    struct users f = applied == YES ? users_edited(e, before_edit) : before_edit;
     for (size_t i = 0; i < floating_count; i++)
         allow_for(&floating[i], &f);
     add_step(os_now(), f);

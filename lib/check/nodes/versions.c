@@ -48,7 +48,7 @@ static bool draw_advance(struct client *c, struct call *call)
 void versions_advance(struct client *c)
 {
     struct prng p = random_stream("advance", 0);
-    if (one_in(&p, 4))
+    if (one_in(&p, 4) && !world.plan.etcd)
         call_simply(
             c, "advance",
             json_pack("{s:I}", "version", (json_int_t)ONE_OF(&p, 1, 1000, UINT64_C(1) << 33)),

@@ -47,7 +47,7 @@ enum {
 _Static_assert(ITEM_REQUESTS + CLIENTS_MAX * REQUESTS_MAX <= NODES_ITEMS, "each item has a number");
 
 enum { WALL_SHIFT_MS = 3000 }; /* the most by which the wall clocks of hosts differ */
-enum { PORT_HTTP = 5001, PORT_GRPC = 5002, PORT_ETCD = 2379 };
+enum { PORT_HTTP = 5001, PORT_GRPC = 5002, PORT_ETCD = 2379, PORT_ETCD_PEERS = 2380 };
 
 struct plan {
     enum layout layout;
@@ -64,6 +64,8 @@ struct plan {
     uint64_t election_ms;
     uint64_t memory_limit; /* 0: the node's default */
     uint64_t quota_bytes;  /* of raftkv-etcd; 0: none */
+    uint64_t retention_ms; /* of its automatic compaction; 0: none */
+    bool two_peer_urls;    /* each of its nodes also has the port after PORT_ETCD_PEERS */
     bool etcd;             /* the nodes are raftkv-etcd */
     bool mirrors;          /* the second cluster is a standby, not a shard */
     bool tls, auth, audit;
@@ -110,6 +112,10 @@ struct node {
     bool retired;               /* it is not started again */
     bool member;                /* according to the latest entry that any member has applied */
     bool stopping;              /* it has got SIGTERM */
+    bool leaving; /* raftkv-etcd may exit, because the operator takes it out of its cluster */
+    bool returns; /* it is then not retired, because it will be added again */
+    unsigned served_start; /* the last one in which raftkv-etcd has begun to serve; 0: none */
+    unsigned served_wipes; /* those of its directory until then */
     bool abandons; /* it has given up waiting for its audit log, and leaves that to the exit */
     uint64_t led_from,
         led_until; /* its latest time as a leader; the end is OS_NEVER while it lasts */
@@ -230,13 +236,17 @@ struct node *node_prepare(struct cluster *c); /* the same without starting it */
 void node_start(struct node *n);
 struct cluster *cluster_found(unsigned members);
 bool node_runs(const struct node *n);
+bool node_has_served(
+    const struct node *n); /* with its present directory; true of any raftkv-node */
+/* Returns its peer URLs, each between those two texts, and separated by commas. */
+const char *node_peer_urls(const struct node *n, const char *before, const char *after);
 void node_kill(struct node *n, uint64_t restart_at);
 void node_stop(struct node *n, uint64_t restart_at); /* with SIGTERM */
 void node_retire(struct node *n);
 void node_disturb(struct node *n, uint64_t until);
 void cluster_stop(struct cluster *c);
 struct node *node_current(void); /* the one whose code is running, or NULL */
-/* Returns any node of the cluster, or of all in the store if that is NULL. It may be down, or no member. */
+/* Returns any node of the cluster, or of all in the store if that is NULL. It may be down, or no member, but it has served. */
 struct node *node_among(struct prng *p, const struct cluster *c);
 const char *cluster_urls(const struct cluster *c);   /* of the same nodes, separated by commas */
 const char *cluster_option(const struct cluster *c); /* that lists its nodes, except retired ones */
