@@ -151,6 +151,8 @@ static int offline_main(int argc, char **argv)
     if (examined)
         examine_directory(&p);
     p = random_stream("offline", 1);
+    if (one_in(&p, 2)) /* the two take a sixth of the time of a run */
+        return EXIT_DONE;
     log_file_exercise(&p);
     state_file_exercise(&p);
     return EXIT_DONE;

@@ -20,7 +20,8 @@
 enum { PAGE = 4096, SUM = 8, DROPS_MAX = 4096, TRIES = 200, STEPS_MAX = 20000 };
 enum { INNER_PAGE = 5 }; /* the first byte of an interior page of a table with row ids */
 
-#define DAMAGED SCRATCH "/damaged.db"
+#define DAMAGED     SCRATCH "/damaged.db"
+#define MEMBER_FILE SCRATCH "/member/kv.1.db"
 
 static const char *const dropped_keys = "offline: a salvage drops some keys and saves others";
 static const char *const whole_directory =
@@ -51,13 +52,16 @@ static size_t flip_bit(struct prng *p, struct buf *file)
     return at;
 }
 
-/* The first page and the interior ones are few, but much depends on them. */
+/* The first page, that of table meta and the interior ones are few, but much depends on them. */
 static size_t draw_page(struct prng *p, const struct buf *file)
 {
     size_t at = draw_offset(p, file) / PAGE * PAGE;
     uint64_t choice = prng_below(p, 8);
     for (int i = 0; choice < 2 && i < TRIES && file->data[at] != (choice ? INNER_PAGE : 2); i++)
         at = prng_below(p, file->len / PAGE) * PAGE;
+    const uint8_t *meta = memmem(file->data, file->len, "applied_index", strlen("applied_index"));
+    if (choice == 3 && meta)
+        at = (size_t)(meta - file->data) / PAGE * PAGE;
     return choice == 2 ? 0 : at;
 }
 
@@ -142,11 +146,11 @@ static void read_damaged(struct data_dir *dir, const struct contents *c)
 /* A read must be right or fail. A copy of the file must leave the damage behind, or fail. */
 static void outlive_damage(struct prng *p, struct buf *file, const struct contents *c)
 {
-    struct data_dir *dir = offline_directory("work");
+    struct data_dir *dir = offline_directory("member");
     struct kv_writer *w;
     raft_index index;
     flip_bit(p, file);
-    offline_write(SCRATCH "/work/kv.1.db", file);
+    offline_write(MEMBER_FILE, file);
     int code = kv_writer_open(dir, 1, NULL, &w, &offline_err);
     if (code == 0) {
         read_damaged(dir, c);
@@ -166,14 +170,14 @@ static void outlive_damage(struct prng *p, struct buf *file, const struct conten
     if (code == ERR_CORRUPT)
         return;
     REQUIRE(code == 0, "the copy of a damaged file neither ends nor fails: %s", offline_err.text);
-    contents_require_equal(c, contents_read(SCRATCH "/work/kv.1.db"), "the copy of a damaged file");
+    contents_require_equal(c, contents_read(MEMBER_FILE), "the copy of a damaged file");
 }
 
 /* Another program does not maintain the checksums, and leaves that of the first page wrong too. */
 static void repair_checksums(struct prng *p, struct buf *file, const struct contents *c)
 {
     const struct buf before = offline_read(DAMAGED);
-    struct data_dir *dir = offline_directory("work");
+    struct data_dir *dir = offline_directory("member");
     bool alters = one_in(p, 2);
     uint64_t wrong = 0, repaired = 0;
     if (alters)
@@ -184,17 +188,17 @@ static void repair_checksums(struct prng *p, struct buf *file, const struct cont
         file->data[at + PAGE - 1] ^= 1;
         wrong++;
     }
-    offline_write(SCRATCH "/work/kv.1.db", file);
+    offline_write(MEMBER_FILE, file);
     int code = kv_store_repair_checksums(dir, 1, &repaired, &offline_err);
     data_dir_close(dir);
     if (alters && code == ERR_CORRUPT)
         return;
     offline_require_success(code, "kv_store_repair_checksums");
-    const struct buf after = offline_read(SCRATCH "/work/kv.1.db");
+    const struct buf after = offline_read(MEMBER_FILE);
     REQUIRE(alters || (repaired == wrong && after.len == before.len &&
                        memcmp(after.data, before.data, after.len) == 0),
             "the repair of checksums does not give back the file");
-    const struct contents *now = alters ? contents_inspect(SCRATCH "/work/kv.1.db") : NULL;
+    const struct contents *now = alters ? contents_inspect(MEMBER_FILE) : NULL;
     if (now && !now->flaw)
         contents_require_equal(c, now, "a file that has got new checksums");
 }
@@ -361,23 +365,36 @@ static void check_saved_rest(const struct contents *c, const struct contents *no
                     side ? "drops or changes" : "adds", kind_of_row(r));
         }
     }
-    REQUIRE(digest_equal(c->sessions, now->sessions) && now->facts.applied == c->facts.applied &&
-                now->facts.applied_term == c->facts.applied_term &&
-                now->facts.cluster_time_ms >= c->facts.cluster_time_ms &&
-                now->facts.membership.configuration.count ==
-                    c->facts.membership.configuration.count &&
-                digest_equal(now->facts.cluster_id, c->facts.cluster_id) &&
-                a->format == b->format && a->shift == b->shift &&
+    REQUIRE(digest_equal(c->sessions, now->sessions) && a->format == b->format &&
                 a->frozen_version == b->frozen_version && a->mirror_role == b->mirror_role &&
                 a->shard_revision == b->shard_revision && a->detached == b->detached,
-            "a salvage changes the metadata or the sessions without saying so");
+            "a salvage changes the header or the sessions without saying so");
+}
+
+/* A recovery founds a new cluster, so a salvage need not report the loss of these. */
+static void check_saved_position(const struct kv_facts *a, const struct kv_facts *b)
+{
+    REQUIRE(a->applied == b->applied && a->applied_term == b->applied_term &&
+                a->header.shift == b->header.shift && a->cluster_time_ms <= b->cluster_time_ms &&
+                a->membership.configuration.count == b->membership.configuration.count &&
+                digest_equal(a->cluster_id, b->cluster_id),
+            "a salvage changes metadata that the damage has not hit");
+}
+
+/* Whatever is lost, no store may be left open. */
+static void check_saved_auth(const struct contents *c, const struct contents *now)
+{
+    static const uint8_t name[] = {'a', [1 + 8] = 'S'}; /* see kv/auth/auth_internal.h */
+    const struct slice setting = slice_of(name, sizeof(name));
+    REQUIRE(!rows_find(&c->system, setting) || rows_find(&now->system, setting),
+            "a salvage disables authentication");
 }
 
 static void salvage(struct prng *p, struct buf *file, const struct contents *c)
 {
     struct drops *drops = mem_zalloc(sizeof(*drops));
     const struct salvage_sink sink = {
-        note_drop, drops, {offline_directory("work"), "work", {tell_finding, NULL}}};
+        note_drop, drops, {offline_directory("member"), "member", {tell_finding, NULL}}};
     const struct salvaged_log log = {0};
     struct salvage_rebuild plan = {.from = 1, .to = 2, .log = &log};
     unsigned pages = (unsigned)ONE_OF(p, 0, 1, 1, 1, 1, 3);
@@ -390,19 +407,22 @@ static void salvage(struct prng *p, struct buf *file, const struct contents *c)
     }
     if (pages == 0)
         flip_bit(p, file);
-    offline_write(SCRATCH "/work/kv.1.db", file);
+    offline_write(MEMBER_FILE, file);
     MUST(salvage_state_correct(&sink, 1, &applied, &offline_err));
     int code = salvage_state_rebuild(&sink, &plan, &offline_err);
     data_dir_close(sink.in.copy);
     if (code == ERR_CORRUPT && hits_rows && (pages > 1 || c->keys.count == 0))
         return; /* both the metadata and all rows are lost */
     offline_require_success(code, "salvage_state_rebuild");
-    const struct contents *now = contents_read(SCRATCH "/work/kv.2.db");
+    const struct contents *now = contents_read(SCRATCH "/member/kv.2.db");
     size_t lost = check_saved_keys(c, now, drops);
     REQUIRE(hits_rows || (lost == 0 && applied == c->facts.applied),
             "a salvage drops what the damage has not hit");
     REQUIRE(pages > 0 || !plan.lacks_rows, "a salvage does not correct a flipped bit");
     REQUIRE(lost == 0 || plan.lacks_rows, "a salvage that drops keys counts as complete");
+    check_saved_auth(c, now);
+    if (!hits_rows)
+        check_saved_position(&c->facts, &now->facts);
     if (!plan.lacks_rows)
         check_saved_rest(c, now);
 }

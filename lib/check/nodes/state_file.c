@@ -295,7 +295,8 @@ static const struct step {
     {"cleanup", 8, clean_up},         {"copy", 2, ask_for_copy},
     {"count", 4, ask_for_count},      {"space", 2, change_space},
     {"damage", 1, report_damage},     {"backup", 2, toggle_backup},
-    {"restart", 2, restart},          {"revocation", 2, model_revoke},
+    {"restart", 2, restart},          {"delete", 3, model_delete},
+    {"revocation", 2, model_revoke},
 };
 
 static void take_steps(struct state_file *f)

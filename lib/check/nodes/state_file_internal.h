@@ -48,6 +48,7 @@ void model_write_batch(struct state_file *f);
 void model_write_one_key(struct state_file *f);
 void model_write_leased(struct state_file *f);
 void model_clear_range(struct state_file *f);
+void model_delete(struct state_file *f);
 void model_revoke(struct state_file *f);
 void model_tick(struct state_file *f);
 void model_upgrade(struct state_file *f);

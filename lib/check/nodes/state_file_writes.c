@@ -255,7 +255,7 @@ void model_write_leased(struct state_file *f)
 
 /* The delete limit is the one that a leader derives from its measurement, so it must suffice. The measurement also
  * counts the rows of leases and indexes. */
-static void run_delete(struct state_file *f, struct command c, bool is_revocation)
+static void run_delete(struct state_file *f, struct command c, bool is_divisible)
 {
     const struct state_header before = *header_of(f);
     struct delete_cost cost;
@@ -264,7 +264,7 @@ static void run_delete(struct state_file *f, struct command c, bool is_revocatio
     run_command(f, &c);
     const uint64_t added = header_of(f)->history_bytes - before.history_bytes;
     const bool is_exact = !f->has_index && before.leases == 0;
-    REQUIRE(cost.divisible == is_revocation && cost.size >= added &&
+    REQUIRE(cost.divisible == is_divisible && cost.size >= added &&
                 cost.size <= (is_exact ? added : 100 * added) && cost.bytes > cost.size &&
                 cost.bytes < (1 << 17) + 1000 * added,
             "a delete of the size %" PRIu64 " was measured as %" PRIu64 ", and %" PRIu64 " on disk",
@@ -285,6 +285,17 @@ void model_clear_range(struct state_file *f)
                false);
     for (size_t i = first; i < end; i++)
         note_change(f, &f->keys[i], NULL, 0);
+}
+
+void model_delete(struct state_file *f)
+{
+    struct model_key *key = &f->keys[prng_below(f->p, f->key_count)];
+    if (header_of(f)->format < STATE_FORMAT_4 || !row_at(key, UINT64_MAX))
+        return;
+    run_delete(
+        f, transaction(&(struct txn_step){.part = TXN_THEN, .kind = TXN_DELETE, .key = key->name}),
+        true);
+    note_change(f, key, NULL, 0);
 }
 
 void model_revoke(struct state_file *f)
