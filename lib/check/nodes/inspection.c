@@ -8,7 +8,7 @@
 #include "lib/check/nodes/operator_internal.h"
 #include "lib/kv/mirror/mirror.h"
 
-enum { POLL_US = 200000, DIALOGUE_ODDS = 4, REQUEST_ODDS = 4, OUTAGE_ODDS = 3 };
+enum { POLL_US = 200000, DIALOGUE_ODDS = 4, REQUEST_ODDS = 4, OUTAGE_ODDS = 2 };
 enum { NEWCOMER_ODDS = 4, MEMBERS_MAX = 4 };
 
 #define REPORT(request, status, ...)                                                               \
