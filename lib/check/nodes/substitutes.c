@@ -6,11 +6,22 @@
 #include "lib/base/usage.h"
 #include "lib/check/nodes/world_internal.h"
 #include "lib/check/os/interpose.h"
+#include "lib/node/memory.h"
 #include "lib/node/node.h"
 #include "lib/store/fault/fault_vfs.h"
 #include "lib/store/log/log_store.h"
 
 /* ---- memory ---- */
+
+enum { USUAL_MEMORY_BYTES = 1280 << 20 };
+
+/* raftkv-etcd has no flag for the limit, and would take it from the real machine. */
+WRAP(int, memory_choose, struct memory_options *o, uint64_t value_bytes_max, struct err *err)
+{
+    if (o->limit == MEMORY_UNSET)
+        o->limit = USUAL_MEMORY_BYTES;
+    return real_memory_choose(o, value_bytes_max, err);
+}
 
 WRAP(int, node_run, const struct node_options *options, struct err *err)
 {
