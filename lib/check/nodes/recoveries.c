@@ -397,7 +397,7 @@ static void salvage(struct prng *p, struct buf *file, const struct contents *c)
         note_drop, drops, {offline_directory("member"), "member", {tell_finding, NULL}}};
     const struct salvaged_log log = {0};
     struct salvage_rebuild plan = {.from = 1, .to = 2, .log = &log};
-    unsigned pages = (unsigned)ONE_OF(p, 0, 1, 1, 1, 1, 3);
+    unsigned pages = (unsigned)ONE_OF(p, 0, 1, 1, 1, 4, 12);
     bool hits_rows = false;
     raft_index applied;
     for (unsigned i = 0; i < pages; i++) {
