@@ -126,6 +126,9 @@ json_t *model_written(const struct sketch *d, json_t *reply)
 {
     if (!has(d->reply, "results_gone") || has(reply, "error") ||
         !(has(d->request, "client") || world.plan.memory_limit > 0 ||
+          /* The results are read within the timeout of the call. */
+          (d->call->timeout_ms > 0 &&
+           d->call->ended_at >= d->call->sent_at + d->call->timeout_ms * OS_MS) ||
           /* A leader that the change removes can no longer read the results. */
           d->commit->after->members->configuration.joint))
         return reply;
