@@ -13,7 +13,7 @@
 #include "lib/kv/mirror/mirror_page.h"
 #include "lib/member/member.h"
 
-enum { PAUSE_MS = 600, HISTORY_READS = 12, DRIFT_PERCENT = 1 };
+enum { PAUSE_MS = 600, LOSS_S = 20, HISTORY_READS = 12, DRIFT_PERCENT = 1 };
 
 static const struct node *copier; /* the leader that has taken the last step of the copy */
 static uint64_t copied_at;        /* the time of that step */
@@ -188,7 +188,7 @@ static void lose_member(void *cluster)
     struct prng p = random_stream("loss", 0);
     struct node *n;
     bool while_copying = !one_in(&p, 4);
-    uint64_t until = os_now() + world.plan.duration;
+    uint64_t until = os_now() + LOSS_S * OS_S;
     while ((n = truth_await_step(until)) != NULL && c->commit_count == 0 &&
            ((while_copying && n != copier) || one_in(&p, 2)))
         continue;
@@ -233,7 +233,7 @@ void conversion_start(void)
                     text("raftkv-etcd check --temp-dir . %s", world.nodes[0].host->directory)) != 0)
         violated(PROMISE_PROGRESS, ALL_KEYS, "raftkv-etcd check refuses etcd's files: %s",
                  ctl_error());
-    bool loses_member = one_in(&p, 3) && plan->members > 2 && item_runs(ITEM_ACTS + ACTS_MAX);
+    bool loses_member = one_in(&p, 2) && plan->members > 2 && item_runs(ITEM_ACTS + ACTS_MAX);
     damage_expect_departures(c, loses_member);
     world.busy += 1 + plan->members + loses_member;
     if (loses_member)
