@@ -1,5 +1,6 @@
 /* The operator of raftkv-etcd, who uses etcd's API as etcdctl would; see raftkv-dropin(7). */
 #include <string.h>
+#include <unistd.h>
 
 #include "lib/check/nodes/client_internal.h"
 #include "lib/check/nodes/operator_internal.h"
@@ -152,7 +153,8 @@ static bool remove_member(struct prng *p)
     return true;
 }
 
-/* The operator deletes only the folder member, as with etcd. The node moves its former data aside. */
+/* The operator deletes only the folder member, as with etcd. The node moves its former data aside.
+ * Without a seal it would not notice, and would ask for an empty directory. */
 static bool empty_member(struct prng *p)
 {
     struct node *n = draw_leaver(p);
@@ -169,7 +171,8 @@ static bool empty_member(struct prng *p)
     }
     node_kill(n, 0);
     os_disk_write_back(n->host);
-    os_disk_erase(text("%s/member", n->host->directory));
+    bool sealed = access(text("%s/proxy/raftkv-seal", n->host->directory), F_OK) == 0;
+    os_disk_erase(sealed ? text("%s/member", n->host->directory) : n->host->directory);
     raft_states_forget(n);
     damage_of(n)->wipes++;
     n->applied = 0;

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "lib/base/version.h"
+#include "lib/check/nodes/etcd_internal.h"
 #include "lib/check/nodes/reports_internal.h"
 #include "lib/kv/mirror/mirror.h"
 
@@ -45,7 +46,8 @@ static const struct node *node_named(const struct call *call, const char *name)
     uint64_t id = unclaimed ? strtoull(strchr(unclaimed, '-') + 1, NULL, 16) : 0;
     EACH_NODE(n)
         if (n->cluster == call->node->cluster &&
-            (id ? raft_states_id(n) == id : strcmp(n->host->name, name) == 0))
+            (id ? raft_states_id(n) == id || etcd_is_member_id(n, id)
+                : strcmp(n->host->name, name) == 0))
             return n;
     return NULL;
 }
