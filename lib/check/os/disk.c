@@ -22,6 +22,7 @@ struct undo {
     SLIST_ENTRY(undo) link;
     off_t offset;
     size_t len;
+    bool truncates;
     uint8_t old[];
 };
 
@@ -110,6 +111,7 @@ static void record(int fd, const struct stat *st, off_t offset, off_t end)
     struct undo *u = os_alloc(sizeof(*u) + len);
     u->offset = offset;
     u->len = len;
+    u->truncates = end < 0;
     ASSERT(offset >= st->st_size || pread(d->fd, u->old, len, offset) >= 0);
     SLIST_INSERT_HEAD(&d->undos, u, link);
 }
@@ -262,19 +264,21 @@ WRAP(int, sync_file_range, int fd UNUSED, off64_t offset UNUSED, off64_t len UNU
 
 /* ---- the end of a process ---- */
 
-/* Each sector keeps what it had at the last sync, or at any later time. */
+/* Each sector keeps what it had at the last sync, or at any later time. A file system frees blocks only together
+ * with the change of the size, so a truncation is undone as a whole or not at all. */
 static void undo_writes(const struct dirty *d, bool all)
 {
     const int fd = d->fd;
     const struct undo *u;
-    off_t size = all || os_draw(1) ? d->synced_size : status_of(fd).st_size;
+    const bool resizes = all || os_draw(1);
+    off_t size = resizes ? d->synced_size : status_of(fd).st_size;
     SLIST_FOREACH(u, &d->undos, link)
     {
         for (size_t at = 0, part; at < u->len; at += part) {
             off_t offset = u->offset + (off_t)at;
             part = all ? u->len
                        : os_earlier(u->len - at, SECTOR_BYTES - (size_t)offset % SECTOR_BYTES);
-            if (all || os_draw(1))
+            if (u->truncates ? resizes : all || os_draw(1))
                 ASSERT(syscall(SYS_pwrite64, fd, u->old + at, part, offset) == (long)part);
         }
     }

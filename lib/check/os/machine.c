@@ -42,13 +42,13 @@ WRAP(int, open, const char *path, int flags, ...)
  * be absolute all the same, because programs pass it to openat. */
 WRAP(char *, realpath, const char *path, char *out)
 {
-    char here[PATH_MAX], *real = real_realpath(path, out);
+    char here[PATH_MAX], own[PATH_MAX], *real = real_realpath(path, out ? out : own);
     size_t len = real && os.current && getcwd(here, sizeof(here)) ? strlen(here) : 0;
     if (len >= strlen(cwd) && strncmp(real, here, len) == 0 && real[len] == '/') {
         memmove(real + strlen(cwd), real + len, strlen(real + len) + 1);
         memcpy(real, cwd, sizeof(cwd) - 1);
     }
-    return real;
+    return real == own ? strdup(own) : real;
 }
 
 /* Hosts have no names. */
