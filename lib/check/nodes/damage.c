@@ -44,8 +44,8 @@ static unsigned lasting_voters(const struct node *victim)
     const struct commit *x = cluster_latest(victim->cluster);
     const struct membership *m = x ? x->after->members : NULL;
     unsigned voters = 0;
-    if (!plan_has_model())
-        return world.plan.layout == LAYOUT_CONVERSION ? world.plan.members : 0;
+    if (!x && world.plan.layout == LAYOUT_CONVERSION)
+        return world.plan.members;
     if (!m || m->configuration.joint || !membership_by_id(m, raft_states_id(victim)))
         return 0;
     for (uint32_t i = 0; i < m->configuration.count; i++)
@@ -217,14 +217,31 @@ static void wipe(struct node *n, uint64_t until)
         n->start[0] = "--standby";
 }
 
-/* Only raft.db-end shows that the log has lost its end. A power loss may set that file back, and an orderly stop
- * deletes it; see raftkv-limits(7). */
+/* raftkv-etcd refuses a wiped member only if the others know that it has run; see lib/member/etcd/README.md. */
+static bool wipe_is_noticed(const struct node *victim)
+{
+    const struct cluster *c = victim->cluster;
+    const struct commit *claim = NULL;
+    for (size_t i = c->commit_count; i-- > 0;) {
+        const struct member_address *a =
+            membership_by_id(c->commits[i]->after->members, raft_states_id(victim));
+        if (!a || membership_unclaimed(a))
+            break;
+        claim = c->commits[i];
+    }
+    EACH_NODE(n)
+        if (!claim || (!n->retired && n->applied < claim->index))
+            return false;
+    return true;
+}
+
+/* Only raft.db-end shows that the log has lost its end, and a power loss may set that file back; see raftkv-limits(7). */
 static bool is_noticeable(const struct node *n, enum damage_kind kind, const char *path)
 {
     const char *name = strrchr(path, '/') + 1;
     bool is_wal = strcmp(name, "raft.db-wal") == 0, lost_power = damage_of(n)->lost_power;
     if (kind == DAMAGE_LOST && (is_wal || strcmp(name, "raft.db") == 0))
-        return !lost_power && !node_runs(n) && !os_returned(n->process);
+        return !lost_power && !node_runs(n);
     return !is_wal || !lost_power || kind == DAMAGE_BIT || kind == DAMAGE_WIPE;
 }
 
@@ -243,7 +260,7 @@ static bool bring_down(struct prng *p, struct node *n, uint64_t until)
 bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64_t until)
 {
     struct file before = {0};
-    if (!may_be_damaged(n) || (kind == DAMAGE_WIPE && world.plan.etcd))
+    if (!may_be_damaged(n) || (kind == DAMAGE_WIPE && world.plan.etcd && !wipe_is_noticed(n)))
         return false;
     if (kind == DAMAGE_LOST) {
         before = draw_file(p, n);

@@ -253,8 +253,6 @@ struct cluster *cluster_new(void)
     c->number = world.cluster_count++;
     c->name = (char)('p' + c->number);
     c->in_store = c->number == 0;
-    if (world.plan.etcd) /* the remedy for damage does not know peer URLs, so no member is spare */
-        damage_expect_departures(c, NODES_MAX);
     return c;
 }
 

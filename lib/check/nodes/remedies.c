@@ -62,15 +62,13 @@ static void insist(const struct node *n, const char *path, const char *body, con
 
 static void remove_and_add_member(struct node *n)
 {
-    const char *list = "--initial-cluster";
     tell("operator", "removes %s, and adds it again", n->host->name);
     insist(n, "/v3/cluster/member/remove", text("{\"ID\":\"%" PRIu64 "\"}", damage_of(n)->id),
            "member not found");
-    insist(n, "/v3/cluster/member/add", text("{\"peerURLs\":[\"%s\"]}", n->url), "already exists");
-    EACH_NODE(m)
-        list = text("%s%c%s=%s", list, m == world.nodes ? '=' : ',', m->host->name, m->url);
+    insist(n, "/v3/cluster/member/add", text("{\"peerURLs\":[\"%s\"]}", n->peer_url),
+           "already exists");
     damage_erase(n);
-    n->start[0] = list;
+    n->start[0] = cluster_option(n->cluster);
     n->start[1] = "--initial-cluster-state=existing";
     node_release(n);
     reach("remedy: a damaged member is removed and added");
