@@ -88,13 +88,26 @@ void replica_members_written(struct replica *replica, const struct raft_update *
             know_made(replica, u->internal_entries[i].configuration);
 }
 
-/* A removed member is still found for as long as an older configuration is remembered. */
+/* The slots are in no order, and one may still hold an entry that was truncated. */
+static bool supersedes(const struct replica *replica, raft_index index, raft_index other)
+{
+    bool kept = core_has(replica, index);
+    return kept == core_has(replica, other) ? index > other : kept;
+}
+
+/* A removed member is still found for as long as an older configuration is remembered, under the
+ * last name and address that it had. */
 const struct member_address *replica_address(const struct replica *replica, raft_id id)
 {
     const struct member_address *a = membership_by_id(&replica->membership, id);
-    for (uint32_t i = 0; !a && i < replica->known_count; i++)
-        a = membership_by_id(&replica->known[i], id);
-    return a;
+    const struct membership *last = NULL;
+    for (uint32_t i = 0; !a && i < replica->known_count; i++) {
+        const struct membership *m = &replica->known[i];
+        if (membership_by_id(m, id) &&
+            (!last || supersedes(replica, m->configuration.index, last->configuration.index)))
+            last = m;
+    }
+    return last ? membership_by_id(last, id) : a;
 }
 
 void replica_membership_of(struct replica *replica, const struct raft_configuration *configuration,

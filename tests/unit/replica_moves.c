@@ -108,10 +108,28 @@ static void exchanged(void)
     rig_free(r);
 }
 
+static void removed_after_moving(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+    struct raft_change remove = {.kind = RAFT_REMOVE, .id = 3};
+
+    rig_elect(r, 1);
+    CHECK_EQ(move(r, 1, 3, "http://elsewhere"), 0);
+    rig_run(r, 2 * RIG_HEARTBEAT);
+    CHECK_EQ(replica_change(rig_replica(r, 1), &remove, NULL, r->now_us, NULL), 0);
+    rig_run(r, 2 * RIG_HEARTBEAT);
+    for (raft_id id = 1; id <= 2; id++) {
+        CHECK(!membership_by_id(replica_membership(rig_replica(r, id)), 3));
+        CHECK_EQ(strcmp(replica_address(rig_replica(r, id), 3)->url, "http://elsewhere"), 0);
+    }
+    rig_free(r);
+}
+
 static const struct test_case cases[] = {
     {"a member that moved is known there everywhere", known_everywhere},
     {"an address that was not committed is taken back", taken_back},
     {"refused: no leader, no member", refused},
     {"two exchange their addresses", exchanged},
+    {"a removed member is remembered at its last address", removed_after_moving},
 };
 CASES_MAIN(cases)
