@@ -221,9 +221,10 @@ void audit_judge(void)
             const struct call *call = calls[i];
             if (call->node != n || call->sent_at <= n->started_at)
                 continue;
-            if (call->writes && call_succeeded(call) && !strstr(call->kind->name, "renewal"))
+            bool changes = call->writes && !strstr(call->kind->name, "renewal");
+            if (changes && call_succeeded(call))
                 require_line(lines, call, "change", describes_change);
-            else if (call->writes && call->ending == CALL_ANSWERED &&
+            else if (changes && call->ending == CALL_ANSWERED &&
                      (call->kind->protocols & BY_NATIVE) &&
                      is(call->reply, "error", "precondition_failed"))
                 require_line(lines, call, "failure", describes_failure);
