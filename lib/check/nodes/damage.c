@@ -273,6 +273,7 @@ bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64
     if (strikes) {
         struct damage *d = damage_of(n);
         d->present = true;
+        d->of_record = strstr(f.path, "/proxy/") != NULL;
         d->exits = 0;
         d->id = raft_states_id(n);
         os_disk_write_back(n->host);
@@ -296,15 +297,22 @@ void damage_register(void)
     coverage_add("damage: the node exits and names the file", true);
 }
 
+/* A record that is missing or has another number looks like an operator's change of the folder member. */
+static bool reports_damage(const struct node *n, int status, const char *line)
+{
+    if (damage_of(n)->of_record && status == err_exit_status(ERR_USAGE))
+        return strstr(line, "move member/ and proxy/ away") != NULL;
+    return status == EXIT_INTERNAL && (strstr(line, "raft.db") || strstr(line, "kv.") ||
+                                       strstr(line, text("%s/", n->host->directory)));
+}
+
 /* A wiped node may have been replaced meanwhile, and is then refused by the nodes of its --cluster list. */
 bool damage_explains_exit(const struct node *n, int status, const char *last_line)
 {
     struct damage *d = damage_of(n);
     if (d->present && d->found && d->wipes > 0 && status == err_exit_status(ERR_LOCKED))
         return true;
-    if (!d->present || status != EXIT_INTERNAL ||
-        !(strstr(last_line, "raft.db") || strstr(last_line, "kv.") ||
-          strstr(last_line, text("%s/", n->host->directory))))
+    if (!d->present || !reports_damage(n, status, last_line))
         return false;
     reach("damage: the node exits and names the file");
     d->found |= ++d->exits > 1;

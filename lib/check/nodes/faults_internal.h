@@ -57,6 +57,7 @@ enum damage_kind {
 struct damage {
     bool present;    /* the node's files may be damaged */
     bool found;      /* the operator knows that the node cannot go on */
+    bool of_record;  /* the file is one of those in the folder proxy of raftkv-etcd */
     bool lost_power; /* at any time in the run */
     unsigned exits;  /* because of this damage */
     unsigned wipes;  /* of its directory in the whole run; each gives it another id */

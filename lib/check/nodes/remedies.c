@@ -95,18 +95,29 @@ void remedies_apply(void)
             replace(n);
 }
 
+/* raftkv-check data reads only the folder raftkv. */
+static bool records_pass(const struct node *n)
+{
+    return !damage_of(n)->of_record ||
+           run_program(&world.programs->etcd,
+                       text("raftkv-etcd check --temp-dir . %s", n->host->directory)) == EXIT_DONE;
+}
+
 /* A directory that passes must not make its node exit later. */
 static void examine(struct node *n)
 {
     const struct damage *d = damage_of(n);
     while (!node_runs(n) && !d->found)
         os_sleep(START_US);
+    /* Until its conversion has ended, a directory without a record passes for one of etcd. */
+    for (uint64_t began = os_now(); d->of_record && !d->found && !node_has_served(n);)
+        operator_waits(began, "a member with a damaged record neither serves nor exits");
     node_hold(n);
     node_stop(n, 0);
     if (os_wait(n->process, os_now() + STOP_S * OS_S) == OS_RUNNING)
         violated(PROMISE_PROGRESS, ALL_KEYS, "%s does not stop", n->host->name);
     bool has_failed = d->found || os_wait(n->process, 0) != EXIT_DONE;
-    if (has_failed || !directories_pass(n)) {
+    if (has_failed || !directories_pass(n) || !records_pass(n)) {
         if (!has_failed)
             reach("remedy: raftkv-check data finds damage that the node has not met");
         replace(n);
