@@ -239,13 +239,11 @@ static void refuse_stream(struct prng *p, struct buf *file, const char *to)
     struct buf stream = gzipped(file);
     if (one_in(p, 2))
         stream.len = between(p, 1, stream.len - 1);
-    else
+    else /* it is none of the bits that only fill the header of a block */
         stream.data[between(p, PAGE / 2, stream.len - 1)] ^= 2;
     offline_write(DAMAGED, &stream);
     int code = restore_state(DAMAGED, to, &r, &offline_err);
-    REQUIRE(code == ERR_CORRUPT || code == 0, "a damaged stream gives: %s", offline_err.text);
-    if (code == 0) /* the bit was one of those that fill the header of a block */
-        offline_path("restored");
+    REQUIRE(code == ERR_CORRUPT, "a damaged stream gives: %s", code ? offline_err.text : "success");
 }
 
 /* A restore that has failed can be repeated, and one that has succeeded cannot. */
