@@ -4,6 +4,7 @@
 #include <limits.h>
 #include <netdb.h>
 #include <signal.h>
+#include <sqlite3.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -40,15 +41,43 @@ WRAP(int, open, const char *path, int flags, ...)
 
 /* A path can become part of a message, whose length must not depend on the directory of the run. It must
  * be absolute all the same, because programs pass it to openat. */
+static void hide_directory(char *path)
+{
+    char here[PATH_MAX];
+    size_t len = os.current && getcwd(here, sizeof(here)) ? strlen(here) : 0;
+    if (len >= strlen(cwd) && strncmp(path, here, len) == 0 && path[len] == '/') {
+        memmove(path + strlen(cwd), path + len, strlen(path + len) + 1);
+        memcpy(path, cwd, sizeof(cwd) - 1);
+    }
+}
+
 WRAP(char *, realpath, const char *path, char *out)
 {
-    char here[PATH_MAX], own[PATH_MAX], *real = real_realpath(path, out ? out : own);
-    size_t len = real && os.current && getcwd(here, sizeof(here)) ? strlen(here) : 0;
-    if (len >= strlen(cwd) && strncmp(real, here, len) == 0 && real[len] == '/') {
-        memmove(real + strlen(cwd), real + len, strlen(real + len) + 1);
-        memcpy(real, cwd, sizeof(cwd) - 1);
-    }
+    char own[PATH_MAX], *real = real_realpath(path, out ? out : own);
+    if (real)
+        hide_directory(real);
     return real == own ? strdup(own) : real;
+}
+
+static int (*system_full_path)(sqlite3_vfs *vfs, const char *path, int size, char *out);
+
+static int full_path(sqlite3_vfs *vfs, const char *path, int size, char *out)
+{
+    int code = system_full_path(vfs, path, size, out);
+    if ((code & 0xff) == SQLITE_OK)
+        hide_directory(out);
+    return code;
+}
+
+/* SQLite resolves paths by itself. A program looks up the system's VFS before it derives others from it. */
+WRAP(sqlite3_vfs *, sqlite3_vfs_find, const char *name)
+{
+    sqlite3_vfs *vfs = real_sqlite3_vfs_find(name);
+    if (vfs && !system_full_path) {
+        system_full_path = vfs->xFullPathname;
+        vfs->xFullPathname = full_path;
+    }
+    return vfs;
 }
 
 /* Hosts have no names. */
