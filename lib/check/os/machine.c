@@ -69,11 +69,11 @@ static int full_path(sqlite3_vfs *vfs, const char *path, int size, char *out)
     return code;
 }
 
-/* SQLite resolves paths by itself. A program looks up the system's VFS before it derives others from it. */
+/* SQLite resolves paths by itself. Its own VFSs share that method, and the others are copies of them. */
 WRAP(sqlite3_vfs *, sqlite3_vfs_find, const char *name)
 {
     sqlite3_vfs *vfs = real_sqlite3_vfs_find(name);
-    if (vfs && !system_full_path) {
+    if (vfs && vfs->xFullPathname != full_path) {
         system_full_path = vfs->xFullPathname;
         vfs->xFullPathname = full_path;
     }
