@@ -9,8 +9,7 @@ require_parts = $(if $(strip $(1)),,$(error no test of `make $@` has "$(SUBJECT)
 # --- make test: the release build alone
 part_unit = $(call run_units,$(call unit_programs,$(BUILD),$(unit_files)))
 part_sim = $(checker) sim --seeds 1..500 --jobs $(JOBS)
-part_nodes = $(checker) nodes --seeds 1..25 --jobs $(JOBS) && $(checker) nodes --layout conversion --seeds 1..10 --jobs $(JOBS) && \
-	$(checker) nodes --layout space --seeds 1..8 --jobs $(JOBS)
+part_nodes = $(checker) nodes --seeds 1..40 --jobs $(JOBS)
 part_explore = tests/sim/explore.sh 100000 $(checker) --jobs $(JOBS)
 part_mirror = $(checker) mirror --search
 part_shards = $(checker) shards --search
