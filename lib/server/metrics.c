@@ -60,7 +60,7 @@ void metrics_add_doubling(struct samples *out, const struct metric *m, const str
     struct api_sample *sample = add_histogram(out, m->name, m->help, h);
     sample->first_edge_us = first_edge_us;
     sample->edges = edges;
-    if (name)
+    if (value)
         label(sample, name, value);
 }
 
