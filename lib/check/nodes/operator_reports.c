@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/base/mem.h"
 #include "lib/base/program.h"
 #include "lib/check/nodes/operator_internal.h"
 #include "lib/kv/mirror/mirror.h"
@@ -80,15 +81,28 @@ static bool inject(struct prng *p)
 /* ---- the end ---- */
 
 /* The doctor also objects to these choices of the operator, although nothing is broken. */
-static bool only_advises(void)
+static bool is_advice(const char *problem)
 {
     static const char *const advice[] = {"only two members vote", "losing that zone",
                                          "has no voter"};
-    bool advises = false;
     for (size_t i = 0; i < COUNT(advice); i++)
-        advises |= strstr(ctl_output(), advice[i]) != NULL;
-    if (world.plan.auth && !world.plan.tls)
-        advises |= strstr(ctl_output(), "has no TLS at") != NULL;
+        if (strstr(problem, advice[i]))
+            return true;
+    return world.plan.auth && !world.plan.tls && strstr(problem, "has no TLS at");
+}
+
+/* The remedy for a problem follows on an indented line. */
+static bool only_advises(void)
+{
+    bool advises = false;
+    char *rest = mem_strdup(ctl_output());
+    for (const char *line; (line = strtok_r(NULL, "\n", &rest)) != NULL;) {
+        if (line[0] == ' ' || strncmp(line, "note: ", strlen("note: ")) == 0)
+            continue;
+        if (!is_advice(line))
+            return false;
+        advises = true;
+    }
     return advises;
 }
 
