@@ -45,7 +45,7 @@ static void hide_directory(char *path)
 {
     char here[PATH_MAX];
     size_t len = os.current && getcwd(here, sizeof(here)) ? strlen(here) : 0;
-    if (real && len >= strlen(cwd) && strncmp(path, here, len) == 0 && path[len] == '/') {
+    if (len >= strlen(cwd) && strncmp(path, here, len) == 0 && path[len] == '/') {
         memmove(path + strlen(cwd), path + len, strlen(path + len) + 1);
         memcpy(path, cwd, sizeof(cwd) - 1);
     }
