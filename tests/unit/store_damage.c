@@ -558,6 +558,30 @@ static void test_mark_after_stop(void)
     data_dir_close(dir);
 }
 
+/* The mark is valid only for the id that raftkv-etcd has set, so that must not be lost with the WAL. */
+static void test_lost_wal_after_new_id(void)
+{
+    const char *path = store_fresh_path("named"), *copy = store_fresh_path("without-wal");
+    struct data_dir *dir;
+    struct log_store *s;
+    struct log_store_state state;
+    const struct log_write named = {.member_id = 7}, vote = {.hard_state = true,
+                                                             .hard = {.term = 9, .vote = 5},
+                                                             .marks_end = true};
+    must(data_dir_open(path, &dir, NULL) == 0 && log_store_open(dir, "n", &s, &state, NULL) == 0);
+    must(log_store_write(s, &named, 1, NULL) == 0 && log_store_write(s, &vote, 1, NULL) == 0);
+    store_copy_dir(path, copy);
+    log_store_close(s, NULL);
+    data_dir_close(dir);
+    store_cut_file(copy, "raft.db-wal", 0);
+    s = NULL;
+    must(data_dir_open(copy, &dir, NULL) == 0);
+    is_i64(log_store_open(dir, "n", &s, &state, NULL), ERR_CORRUPT,
+           "the loss of the first WAL is noticed after the id was replaced");
+    log_store_close(s, NULL);
+    data_dir_close(dir);
+}
+
 int main(void)
 {
     test_directories();
@@ -568,6 +592,7 @@ int main(void)
     test_lost();
     test_lost_vote();
     test_mark_after_stop();
+    test_lost_wal_after_new_id();
     test_sessions();
     test_foreign();
     test_every_region();

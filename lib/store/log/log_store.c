@@ -386,6 +386,7 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
 {
     struct change c;
     uint64_t entries = 0, bytes = 0;
+    const raft_id former_id = s->member_id;
     int code = begin(s, &c, err);
     for (size_t i = 0; i < count && code == 0; i++) {
         const struct log_write *w = &writes[i];
@@ -424,6 +425,8 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
     if (code == 0)
         code = slice_delete(s, &c, rows_beside(entries, bytes), bytes, err);
     code = end(s, &c, code, err);
+    /* The end mark is valid only for the new id, so the next write first moves that out of the WAL. */
+    s->unclean |= s->member_id != former_id;
     if (code)
         return code;
     s->wal_entry_bytes += bytes;

@@ -53,7 +53,7 @@ struct log_store {
 
     bool failed; /* a write has failed, so nothing more is written or synced */
     /* The WAL must be checkpointed before the next write, because a commit or the checkpoint at
-     * startup failed for lack of space. */
+     * startup failed for lack of space, or because only the WAL has the member's id. */
     bool unclean;
     int wal_frames;           /* frames in the WAL after the last commit */
     uint64_t wal_entry_bytes; /* the size of the entries in those frames */
