@@ -22,19 +22,19 @@ static const struct {
     const char *renamed; /* a part of the name of the file that it renames */
     enum layout layout;
 } aims[AIMS] = {
-    [AIM_ROLL] = {"a roll of the log", 3, 3, "raft.db"},
-    [AIM_COPY] = {"a copy of kv.db", 1, 4, "-repack"},
-    [AIM_INSTALL] = {"the installation of a snapshot", 1, 4, "incoming."},
-    [AIM_SEND] = {"the sending of a snapshot", 1, 4, "snapshot.tmp"},
+    [AIM_ROLL] = {"a roll of the log", 3, 3, "raft.db", LAYOUT_ANY},
+    [AIM_COPY] = {"a copy of kv.db", 1, 4, "-repack", LAYOUT_ANY},
+    [AIM_INSTALL] = {"the installation of a snapshot", 1, 4, "incoming.", LAYOUT_ANY},
+    [AIM_SEND] = {"the sending of a snapshot", 1, 4, "snapshot.tmp", LAYOUT_ANY},
     [AIM_CONVERSION] = {"a conversion", 1, 5, NULL, LAYOUT_CONVERSION},
-    [AIM_START] = {"a start", 4, 2, "kv.new"},
-    [AIM_RECEIVE] = {"the receipt of a snapshot", 1, 3},
-    [AIM_FLUSH] = {"a flush", 6, 4},
-    [AIM_VOTE] = {"a vote", 4, 2},
-    [AIM_TRANSFER] = {"a transfer of leadership", 1, 3},
-    [AIM_KEYS] = {"a hand-over of keys", 1, 5},
-    [AIM_MEMBERS] = {"a change of members", 1, 5},
-    [AIM_MARK] = {"a rare marked situation", 4, 4},
+    [AIM_START] = {"a start", 4, 2, "kv.new", LAYOUT_ANY},
+    [AIM_RECEIVE] = {"the receipt of a snapshot", 1, 3, NULL, LAYOUT_ANY},
+    [AIM_FLUSH] = {"a flush", 6, 4, NULL, LAYOUT_ANY},
+    [AIM_VOTE] = {"a vote", 4, 2, NULL, LAYOUT_ANY},
+    [AIM_TRANSFER] = {"a transfer of leadership", 1, 3, NULL, LAYOUT_ANY},
+    [AIM_KEYS] = {"a hand-over of keys", 1, 5, NULL, LAYOUT_ANY},
+    [AIM_MEMBERS] = {"a change of members", 1, 5, NULL, LAYOUT_ANY},
+    [AIM_MARK] = {"a rare marked situation", 4, 4, NULL, LAYOUT_ANY},
 };
 
 struct waiter {

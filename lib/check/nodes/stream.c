@@ -39,9 +39,9 @@ static SSL_CTX *context_of(const char *holder)
         SSL_CTX *context;
     } known[HOLDERS_MAX];
     size_t i = 0;
-    while (i < HOLDERS_MAX && known[i].context && known[i].holder != holder)
+    while (i < HOLDERS_MAX - 1 && known[i].context && known[i].holder != holder)
         i++;
-    ASSERT(i < HOLDERS_MAX);
+    ASSERT(!known[i].context || known[i].holder == holder);
     if (known[i].context)
         return known[i].context;
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
