@@ -309,6 +309,36 @@ static void test_merging(void)
     file_remove();
 }
 
+static uint64_t first_bit_of(const char *table)
+{
+    char sql[96];
+    snprintf(sql, sizeof(sql), "SELECT rootpage FROM sqlite_schema WHERE name='%s'", table);
+    return (uint64_t)(number(sql) - 1) * PAGE_BYTES * 8;
+}
+
+/* The table kv is intact, but unused. */
+static void test_both_layouts_damaged(void)
+{
+    static const size_t shape[] = {40, 0, 60};
+    char path[4096];
+    struct kv_stored found;
+    file_create(STATE_FORMAT_5);
+    numbered_write(10, 1, 0, shape, false);
+    const uint64_t used = first_bit_of("block_starts"), unused = first_bit_of("system");
+    number("PRAGMA wal_checkpoint(TRUNCATE)");
+    sq_close(db);
+    store_flip_bit(dir, "kv.1.db", used);
+    store_flip_bit(dir, "kv.1.db", unused);
+    snprintf(path, sizeof(path), "%s/kv.1.db", dir);
+    must(sq_open(path, SQ_WRITE | SQ_SUMS, &db, NULL) == 0);
+    struct kv_rows *c = kv_rows_new(db, KV_TABLE_KEYS);
+    const struct kv_stored written = numbered(0, shape[0], shape[1], shape[2]);
+    is_i64(kv_rows_get(c, written.row.key, KV_PARTS_VALUE, &found, NULL), ERR_CORRUPT,
+           "damage to both layouts does not make a row absent");
+    kv_rows_free(c);
+    file_remove();
+}
+
 int main(void)
 {
     const char *seeds = getenv("RAFTKV_SEEDS");
@@ -321,5 +351,6 @@ int main(void)
             test_model(seed, table);
     test_density();
     test_merging();
+    test_both_layouts_damaged();
     return done();
 }

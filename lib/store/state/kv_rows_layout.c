@@ -1,5 +1,6 @@
 /* The layouts of rows: which one a file has, and how each represents a row. */
 #include <bsd/sys/endian.h>
+#include <stdio.h>
 
 #include "lib/base/check.h"
 #include "lib/store/state/kv_coding_internal.h"
@@ -25,14 +26,27 @@ static int probe(sqlite3 *db, const char *sql, struct err *err)
     return code;
 }
 
+/* Returns 0 if any of the tables has a readable row, even if another is damaged. */
 static int tables_probe(sqlite3 *db, struct err *err)
 {
-    return probe(
-        db, "SELECT 1 FROM kv UNION ALL SELECT 1 FROM system UNION ALL SELECT 1 FROM landmarks",
-        err);
+    int result = ERR_NOT_FOUND;
+    for (enum kv_table table = 0; table < KV_TABLES; table++) {
+        char sql[32];
+        snprintf(sql, sizeof(sql), "SELECT 1 FROM %s", kv_table_names[table]);
+        int code = probe(db, sql, err);
+        if (code == ERR_CORRUPT)
+            result = code;
+        else if (code != ERR_NOT_FOUND)
+            return code;
+    }
+    return result;
 }
 
-/* A damaged table counts as one that has rows, unless the other layout has readable ones. */
+/*
+ * A damaged table counts as one that has rows, unless the other layout has readable ones. If both layouts are damaged,
+ * the blocks count: every use of them then meets the damage or is right, whereas an intact but unused table would
+ * report its rows as absent.
+ */
 int kv_layout_find(sqlite3 *db, enum kv_layout *layout, struct err *err)
 {
     struct err why = {0};
@@ -46,7 +60,9 @@ int kv_layout_find(sqlite3 *db, enum kv_layout *layout, struct err *err)
     code = blocks == ERR_NOT_FOUND || blocks == ERR_CORRUPT ? tables_probe(db, &why) : blocks;
     if (code != 0 && code != ERR_NOT_FOUND && code != ERR_CORRUPT)
         return err_set(err, code, "%s", why.text);
-    *layout = blocks == 0 || code == ERR_NOT_FOUND ? KV_LAYOUT_BLOCKS : KV_LAYOUT_TABLES;
+    const bool in_tables =
+        blocks == ERR_NOT_FOUND ? code != ERR_NOT_FOUND : blocks == ERR_CORRUPT && code == 0;
+    *layout = in_tables ? KV_LAYOUT_TABLES : KV_LAYOUT_BLOCKS;
     return 0;
 }
 
