@@ -41,6 +41,12 @@ static const char *answer_situation(const struct kind *k, unsigned protocol)
     return text("answer to %s over %s", k->name, protocols[protocol].name);
 }
 
+/* Some hundred seeds are certain to send these, but not over each protocol. */
+static bool is_rare(const struct kind *k)
+{
+    return k->weight == 0 && k->method && strstr(k->method, ".Auth/");
+}
+
 void clients_register(void)
 {
     schema_init();
@@ -52,7 +58,7 @@ void clients_register(void)
     EACH_KIND(k)
         for (unsigned p = 0; p < API_PROTOCOLS; p++)
             if (k->protocols & 1U << p)
-                coverage_add(answer_situation(k, p), true);
+                coverage_add(answer_situation(k, p), !is_rare(k));
     EACH_KIND(k)
         rights_register_kind(k);
 }

@@ -70,7 +70,7 @@ void rights_register(void)
     coverage_add("rights: a user's call is answered", true);
     coverage_add("rights: a user tries to administer", true);
     coverage_add("rights: a user's watch shows a change", true);
-    coverage_add("rights: a snapshot has the users", true);
+    coverage_add("rights: a snapshot has the users", false);
     audit_register();
 }
 

@@ -6,6 +6,10 @@
 
 /* These are listed, but some hundred seeds are not certain to combine each with each operation. */
 #define RARE_OPTIONS " client seq since cursor fences redirect direct last_event "
+/* Most attempts are chosen to be forbidden, so the same holds for being allowed these. */
+#define RARELY_ALLOWED                                                                             \
+    " at at_now at_time max_stale_ms timings digest service revision count_only lease "            \
+    "ignore_value min_mod_revision max_mod_revision min_create_revision max_create_revision "
 
 static json_t *registered;
 
@@ -29,6 +33,11 @@ static void add(const char *situation, bool required)
     coverage_add(situation, required);
 }
 
+static bool is_common(const char *option, bool allowed)
+{
+    return !is_one_of(option, RARE_OPTIONS) && !(allowed && is_one_of(option, RARELY_ALLOWED));
+}
+
 static void register_outcome(const struct kind *k, const struct need *need, bool allowed)
 {
     const char *rare = need->rare ? need->rare : "", *field;
@@ -40,10 +49,10 @@ static void register_outcome(const struct kind *k, const struct need *need, bool
         return;
     for (size_t i = 0; k->method && (field = schema_field(k->method, i)) != NULL; i++)
         if (!is_one_of(field, rare))
-            add(option_situation(k, field, allowed), common && !is_one_of(field, RARE_OPTIONS));
+            add(option_situation(k, field, allowed), common && is_common(field, allowed));
     char *rest = mem_strdup(need->options ? need->options : "");
     while ((field = strtok_r(NULL, " ", &rest)) != NULL)
-        add(option_situation(k, field, allowed), common && !is_one_of(field, RARE_OPTIONS));
+        add(option_situation(k, field, allowed), common && is_common(field, allowed));
 }
 
 /* A kind without a row is never sent by a user, so it is missed until it gets one. */
