@@ -230,7 +230,8 @@ static void put_keys(struct buf *line, const struct api_call *call,
     case KEYS_TXN: list_txn(&k, q, response->error ? NULL : response->written); break;
     case KEYS_WATCH: list_watch(&k, call); break;
     }
-    for (size_t i = 0; refusal && i < q->fence_count; i++)
+    /* A refusal precedes the check of their number, and a front end only counts those beyond the limit. */
+    for (size_t i = 0; refusal && i < q->fence_count && i < TXN_FENCES_MAX; i++)
         list_key(&k, "test", q->fences[i].key);
     end_keys(&k);
 }
