@@ -126,6 +126,13 @@ long_batch() {
     assert_recorded '.action == "user_remove"' '[.user, .target_user, .outcome]' '["bob","bob","ok"]'
 }
 
+@test "a refusal of a write with too many fences lists only those within the limit" {
+    local fences
+    fences=$(printf 'f=1,%.0s' {1..40})
+    as unknown:secret-guess PUT "$FOLLOWER" /kv/fenced -d x -H "RaftKV-If: ${fences%,}"
+    assert_recorded '.keys[0].key == "fenced"' '[.error, (.keys | length) + (.keys_omitted // 0)]' '["unauthenticated",17]'
+}
+
 @test "every kind of refusal is recorded and counted" {
     local i
     as - GET "$FOLLOWER" /kv/anonymous
