@@ -35,7 +35,8 @@ enum export_stage {
 struct export_call {
     struct work work; /* must be the first field */
     struct snapshots *snapshots;
-    struct api_call *call; /* NULL once it has ended */
+    struct api_call *call;        /* NULL once it has ended */
+    export_authorizer *authorize; /* NULL once it has agreed */
     enum export_stage stage;
     raft_index index;
     uint64_t generation;
@@ -194,6 +195,23 @@ static bool offer(struct export_call *x)
     return true;
 }
 
+/* A member that is joining or behind has admitted the call by users that are older than the state which it has now
+ * opened. Returns whether the export goes on. */
+static bool authorize_again(struct export_call *x)
+{
+    struct err err;
+    if (replica_applied_index(x->snapshots->member->replica) < state_applied(x->view->state)) {
+        loop_timer_at(x->timer, clock_now_us() + EXPORT_APPLY_POLL_US);
+        return false;
+    }
+    if (x->authorize(x->call, &err) != 0) {
+        end(x, &err);
+        return false;
+    }
+    x->authorize = NULL;
+    return true;
+}
+
 static void advance(void *export_call)
 {
     struct export_call *x = export_call;
@@ -211,6 +229,8 @@ static void advance(void *export_call)
         x->stage = EXPORT_FLUSHING;
         machine_flush_soon(me->machine, x->applied);
     }
+    if (x->stage == EXPORT_OFFERING && x->authorize && !authorize_again(x))
+        return;
     if (x->stage == EXPORT_WORKING ||
         !(x->stage == EXPORT_FLUSHING ? flushed(me) >= x->index : offer(x)))
         return;
@@ -271,7 +291,8 @@ void member_note_commit(struct member *me, raft_index index, raft_term term)
     }
 }
 
-void member_export(struct member *me, struct api_call *call, kv_version needed)
+void member_export(struct member *me, struct api_call *call, kv_version needed,
+                   export_authorizer *authorize)
 {
     struct snapshots *s = me->snapshots;
     size_t slot = 0;
@@ -299,6 +320,7 @@ void member_export(struct member *me, struct api_call *call, kv_version needed)
     struct export_call *x = s->exports[slot] = mem_zalloc(sizeof(*x));
     x->snapshots = s;
     x->call = call;
+    x->authorize = authorize;
     x->index = commit;
     x->generation = me->kv_generation;
     x->moved_us = clock_now_us();

@@ -24,13 +24,18 @@ static void catch_up(struct server *s, struct api_call *call, uint64_t timeout_m
     kv_read_barrier(s, &inner->call);
 }
 
+static int authorize_export(const struct api_call *call, struct err *err)
+{
+    return guard_check_again(call->server, call, err);
+}
+
 static void export_caught_up(void *server, struct api_call *inner, struct api_response *response)
 {
     struct api_call *call = ((struct inner_call *)inner)->outer;
     if (response->error)
         api_refuse(call, response->error->code, "%s", response->error->message);
     else
-        member_export(((struct server *)server)->member, call, 0);
+        member_export(((struct server *)server)->member, call, 0, authorize_export);
     mem_free(inner);
 }
 
@@ -49,7 +54,7 @@ static kv_version acknowledged(const struct server *s)
 void export_serve(struct server *s, struct api_call *call)
 {
     if (call->request.read.consistency == API_STALE)
-        member_export(s->member, call, acknowledged(s));
+        member_export(s->member, call, acknowledged(s), authorize_export);
     else
         catch_up(s, call, call->request.timeout_ms, export_caught_up);
 }

@@ -274,7 +274,7 @@ const struct operation operations[API_OPS] = {
 
     /* ---- maintenance of one node ---- */
 
-    /* It counts as a write so that the audit log records it, and so that it is authorized only once. */
+    /* It counts as a write so that the audit log records it, and so that it outlasts its credentials once it has begun. */
     [API_EXPORT] = {"export", API_WRITES, RULE_ADMIN,
         NO_LIMITS, UNMEASURED, ROUTE_HERE, .serve = export_serve,
         .shard = {LOCAL},
