@@ -49,3 +49,27 @@ has_flushed() { # NODE INDEX
     as "$token" GET "$FOLLOWER" '/kv/a/1?consistency=stale'
     refused 403 forbidden
 }
+
+@test "a joining node that has no users yet sends no snapshot to a stranger" {
+    local i reply=$BATS_TEST_TMPDIR/reply
+    start_secure_cluster 1
+    find_secure_roles
+    # The joining node needs some time for these entries, which precede its users.
+    head -c 500000 /dev/zero | tr '\0' x >"$BATS_TEST_TMPDIR/value"
+    for ((i = 0; i < 40; i++)); do
+        as @node PUT node1 "/kv/large/$i" --data-binary "@$BATS_TEST_TMPDIR/value"
+        [ "$http_status" -lt 300 ]
+    done
+    enable_auth
+    start_secure_node node2 --join "$(secure_url_of node1)"
+    # Until it has entered the cluster, it may fail, or send a snapshot of its empty store.
+    refused_or_sent_keys() {
+        curl -s --cacert "$CERTS/ca.crt" -d '{}' -o "$reply" \
+            "https://127.0.0.1:$(node_file node2 etcd_port)/v3/maintenance/snapshot" &&
+            { grep -q 'user name is empty' "$reply" || (($(wc -c <"$reply") > 500000)); }
+    }
+    wait_until "$E2E_WAIT_SECONDS" refused_or_sent_keys
+    head -c 300 "$reply"
+    [ "$(grep -c blob "$reply")" = 0 ]
+    grep -q 'user name is empty' "$reply"
+}
