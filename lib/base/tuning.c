@@ -4,6 +4,7 @@
 
 const struct tuning tuning_default = {
     .packed_block_keys = 32,
+    /* With the work for the key that exceeds them, these take a few milliseconds. */
     .scan_steps_back = 128,
     .pass_after_steps = 8,
     .pass_cost_min = 512,
@@ -11,6 +12,7 @@ const struct tuning tuning_default = {
     .tally_events = 1024,
     .compaction_entries = 64,
     .log_run_bytes = 128 << 10,
+    /* Each checkpoint pauses the log, and frequent short pauses are better than rare long ones. */
     .log_checkpoint_frames = 250,
     .log_compact_rows_min = LIMIT_COMPACT_ROWS_MIN,
     .log_compact_rows_max = LIMIT_COMPACT_ROWS_MAX,

@@ -14,8 +14,6 @@
 #include "lib/kv/state_internal.h"
 #include "lib/kv/watch/history.h"
 
-/* With the work for the key that exceeds them, these take a few milliseconds. */
-
 #define AGE_LANDMARKS (UINT32_MAX - 1)
 #define AGE_BASE      UINT32_MAX /* its row is in merge.base_row */
 

@@ -9,7 +9,6 @@
 #include "lib/base/tuning.h"
 #include "lib/store/log/log_store_internal.h"
 
-/* Each checkpoint pauses the log, and frequent short pauses are better than rare long ones. */
 enum { ROLL_INODES = 2 };
 
 const uint32_t log_segment_bytes_default = 8 << 20;

@@ -13,7 +13,7 @@
 enum {
     WAL_KEPT_BYTES = 64 << 20,
     WAL_STEP_BYTES = 8 << 20,
-    /* The budgets of kv_cleanup.c: for one step, and in addition for each row of a flush. */
+    /* The further budget of a step of kv_cleanup.c for each row of a flush. */
     TIDY_SCARCE_BYTES = 1 << 20,
     TRIM_ROW_BYTES = 2 * PAGE_BYTES,
     TRIM_SCARCE_ROW_BYTES = 256,
