@@ -20,6 +20,7 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/store/fault/fault_vfs.h"
+#include "lib/store/sqlite/sum_list.h"
 #include "lib/store/sqlite/write_pace.h"
 #include "lib/store/store_internal.h"
 
@@ -399,7 +400,8 @@ uint64_t data_dir_file_bytes(const struct data_dir *d, const char *name)
  * they may be a user's copies, which must be left alone. */
 bool kv_file_parse(const char *name, uint64_t *generation, const char **suffix)
 {
-    static const char *const suffixes[] = {"", "-wal", "-shm", "-journal", KV_REPACK_SUFFIX};
+    static const char *const suffixes[] = {"",         "-wal",          "-shm",
+                                           "-journal", SUM_LIST_SUFFIX, KV_REPACK_SUFFIX};
     if (strncmp(name, "kv.", 3) != 0 || name[3] < '1' || name[3] > '9')
         return false;
     char *end;

@@ -17,6 +17,7 @@
 #include "lib/store/inspect_internal.h"
 #include "lib/store/log/log_dir.h"
 #include "lib/store/log/log_end.h"
+#include "lib/store/sqlite/sum_list.h"
 
 enum { COPY_SPARE_BYTES = 16 << 20 };
 
@@ -176,31 +177,36 @@ static int count_bytes(void *argument, const char *name)
     return 0;
 }
 
-/* If a database is a symbolic link, its WAL is beside the link's target. */
-static int copy_linked_wal(struct copying *c, const char *name)
+/* An empty WAL is copied too, because it means something different from a missing one. */
+static int copy_beside_target(struct copying *c, const char *name, const char *suffix)
 {
     struct stat st;
-    char copy[NAME_MAX + 1];
+    char copy[NAME_MAX + 1], *path;
     struct plain_file in = {.fd = -1};
+    int code = data_dir_resolve(c->from, name, suffix, &path, c->err);
+    snprintf(copy, sizeof(copy), "%s%s", name, suffix);
+    if (code == 0)
+        code = file_stat(c->from->fd, path, 0, &st, c->err);
+    if (code == 0 && S_ISREG(st.st_mode))
+        code = plain_open(&in, c->from, path, false, c->err);
+    if (in.fd >= 0)
+        code = plain_copy(&in, c->to, copy, c->err);
+    mem_free(path);
+    return code;
+}
+
+/* If a database is a symbolic link, its WAL and its sum list are beside the link's target. */
+static int copy_linked_files(struct copying *c, const char *name)
+{
+    struct stat st;
     if (!is_database(name))
         return 0;
     int code = file_stat(c->from->fd, name, AT_SYMLINK_NOFOLLOW, &st, c->err);
     if (!S_ISLNK(st.st_mode))
         return code;
     code = data_dir_check_link(c->from, name, c->err);
-    char *wal = NULL;
-    if (code == 0)
-        code = data_dir_resolve(c->from, name, "-wal", &wal, c->err);
-    snprintf(copy, sizeof(copy), "%s-wal", name);
-    if (code == 0)
-        code = file_stat(c->from->fd, wal, 0, &st, c->err);
-    /* An empty WAL is copied too, because it means something different from a missing one. */
-    if (code == 0 && S_ISREG(st.st_mode))
-        code = plain_open(&in, c->from, wal, false, c->err);
-    if (in.fd >= 0)
-        code = plain_copy(&in, c->to, copy, c->err);
-    mem_free(wal);
-    return code;
+    code = code ? code : copy_beside_target(c, name, "-wal");
+    return code ? code : copy_beside_target(c, name, SUM_LIST_SUFFIX);
 }
 
 static int copy_file(void *argument, const char *name)
@@ -210,7 +216,7 @@ static int copy_file(void *argument, const char *name)
     int code = is_copied(c, name) ? plain_open(&in, c->from, name, false, c->err) : 0;
     if (in.fd >= 0)
         code = plain_copy(&in, c->to, name, c->err);
-    return code ? code : copy_linked_wal(c, name);
+    return code ? code : copy_linked_files(c, name);
 }
 
 int state_file_copy(const char *from, struct data_dir *to, uint64_t generation, struct err *err)

@@ -13,8 +13,9 @@
 #include "lib/base/mem.h"
 #include "lib/base/program.h"
 #include "lib/check/nodes/conversion_internal.h"
+#include "lib/store/sqlite/page_sum.h"
 
-enum { SECTOR_BYTES = 512, PAGE_SECTORS = 8, VOTERS_MIN = 3, TRIES = 20, SETTLE_US = 50000 };
+enum { SECTOR_BYTES = 512, VOTERS_MIN = 3, TRIES = 20, SETTLE_US = 50000 };
 
 static struct damage damages[NODES_MAX];
 static unsigned departures[CLUSTERS_MAX];
@@ -71,6 +72,8 @@ static unsigned weight_of_file(const char *name)
 {
     if (strstr(name, "ballast") || strstr(name, "-shm"))
         return 0;
+    if (strstr(name, SUM_LIST_SUFFIX))
+        return 2;
     return strncmp(name, "kv.", 3) == 0 || strcmp(name, "raft.db-wal") == 0 ? 8
            : strcmp(name, "raft.db") == 0                                   ? 5
            : strstr(name, ".db") && !strstr(name, "-end")                   ? 2
@@ -104,7 +107,7 @@ static struct file read_file(const char *path)
         return f;
     ASSERT(fstat(fd, &st) == 0);
     f.len = (size_t)st.st_size;
-    f.data = mem_zalloc(f.len + SECTOR_BYTES);
+    f.data = mem_zalloc(f.len + PAGE_BYTES);
     ASSERT(pread(fd, f.data, f.len, 0) == st.st_size);
     close(fd);
     return f;
@@ -145,34 +148,57 @@ static const char *overwrite(const struct file *f, size_t at, const uint8_t *dat
     return text("%zu bytes at %zu", len, at);
 }
 
-static bool differs(const struct file *now, const struct file *before, size_t at)
+static bool differs(const struct file *now, const struct file *before, size_t at, size_t len)
 {
-    static const uint8_t zeros[SECTOR_BYTES];
-    return at < now->len &&
-           memcmp(now->data + at, at < before->len ? before->data + at : zeros, SECTOR_BYTES) != 0;
+    return memcmp(now->data + at, before->data + at, len) != 0;
 }
 
-/* A page of kv.db that is wholly an earlier version of itself has a valid checksum; see raftkv-limits(7). */
+static bool is_state_file(const char *path)
+{
+    const char *name = strrchr(path, '/') + 1;
+    return strncmp(name, "kv.", 3) == 0 && !strstr(name, "-wal") && !strstr(name, SUM_LIST_SUFFIX);
+}
+
+static bool is_listed(const struct file *list, size_t page)
+{
+    enum { SECTOR_SUMS = 126 };
+    static const uint8_t unknown[4];
+    size_t at = page / SECTOR_SUMS * SECTOR_BYTES + page % SECTOR_SUMS * sizeof(unknown);
+    return at < list->len && memcmp(list->data + at, unknown, sizeof(unknown)) != 0;
+}
+
+static bool loses_page(const struct file *now, const struct file *before, size_t at, size_t len)
+{
+    size_t page = at / PAGE_BYTES * PAGE_BYTES;
+    return !differs(now, before, page, at - page) &&
+           !differs(now, before, at + len, page + PAGE_BYTES - at - len);
+}
+
+/* A sector has either size. A page of kv.db that is wholly an earlier version of itself has a valid checksum, and only
+ * format 5 has the sum list that reveals it; see raftkv-limits(7). */
 static const char *lose_write(struct prng *p, const struct file *now, const struct file *before)
 {
-    size_t chosen = 0;
+    struct file list = read_file(text("%s" SUM_LIST_SUFFIX, now->path));
+    bool needs_list = is_state_file(now->path);
+    size_t chosen = 0, len = one_in(p, 3) || (needs_list && !list.len) ? SECTOR_BYTES : PAGE_BYTES;
     unsigned count = 0;
-    for (size_t at = 0; at < now->len && at < before->len; at += SECTOR_BYTES) {
-        size_t page = at / SECTOR_BYTES / PAGE_SECTORS * PAGE_SECTORS;
-        unsigned changed = 0;
-        for (size_t i = 0; differs(now, before, at) && i < PAGE_SECTORS; i++)
-            changed += differs(now, before, (page + i) * SECTOR_BYTES);
-        if (changed > 1 && one_in(p, ++count))
+    for (size_t at = 0; at < now->len && at < before->len; at += len)
+        if (differs(now, before, at, len) &&
+            (!needs_list || is_listed(&list, at / PAGE_BYTES) ||
+             !loses_page(now, before, at, len)) &&
+            one_in(p, ++count))
             chosen = at;
-    }
-    return count > 0 ? overwrite(now, chosen, before->data + chosen, SECTOR_BYTES) : NULL;
+    mem_free(list.data);
+    if (count > 0 && needs_list && len == PAGE_BYTES)
+        reach("damage: a page of kv.db is an earlier version");
+    return count > 0 ? overwrite(now, chosen, before->data + chosen, len) : NULL;
 }
 
 /* Returns a description. A lost write that finds no changed sector leaves zeros instead. */
 static const char *spoil(struct prng *p, enum damage_kind kind, const struct file *f,
                          const struct file *before)
 {
-    static const uint8_t zeros[PAGE_SECTORS * SECTOR_BYTES];
+    static const uint8_t zeros[PAGE_BYTES];
     size_t at = kind == DAMAGE_BIT || one_in(p, 4) ? draw_offset(p, f) : draw_sector(p, f);
     const char *lost = kind == DAMAGE_LOST ? lose_write(p, f, before) : NULL;
     if (lost)
@@ -294,6 +320,7 @@ void damage_register(void)
 {
     coverage_add("damage: the node runs", true);
     coverage_add("damage: the node is down", true);
+    coverage_add("damage: a page of kv.db is an earlier version", true);
     coverage_add("damage: the node exits and names the file", true);
 }
 

@@ -1,6 +1,7 @@
 /* The VFS that writes and verifies page checksums. */
 #include "lib/store/sqlite/page_sum.h"
 
+#include <bsd/sys/endian.h>
 #include <string.h>
 
 #include "lib/base/check.h"
@@ -13,6 +14,8 @@ enum {
     SUMMED_BYTES = PAGE_BYTES - PAGE_SUM_BYTES,
     HEADER_BYTES = 100,
     AT_RESERVED = 20,
+    AT_PAGE_COUNT = 28,
+    AT_VALID_FOR = 92,
     /* SQLITE_IOCAP_SUBPAGE_READ of SQLite 3.48, which allows SQLite to read partial pages. */
     PARTS_READ = 0x8000,
     TRUNCATE_STEP_BYTES = 32 << 20,
@@ -63,9 +66,35 @@ void page_sum_creating_tables(bool on)
 
 /* ---- files ---- */
 
+struct summed_file {
+    struct wrapped_file file;
+    struct sum_list *list;
+};
+
+static struct summed_file *of(sqlite3_file *file)
+{
+    return (struct summed_file *)(void *)file;
+}
+
 static sqlite3_file *real(sqlite3_file *file)
 {
-    return ((struct wrapped_file *)(void *)file)->real;
+    return of(file)->file.real;
+}
+
+/* The entry for page 1 leaves out the fields that a change of the journal mode writes, because no WAL covers that. */
+static uint32_t list_entry(const uint8_t *page, uint64_t number)
+{
+    if (number > 1)
+        return sum_list_entry(le64dec(page + SUMMED_BYTES));
+    uint64_t header = hash64(page + AT_PAGE_COUNT, AT_VALID_FOR - AT_PAGE_COUNT, 0);
+    return sum_list_entry(hash64(page + HEADER_BYTES, SUMMED_BYTES - HEADER_BYTES, header));
+}
+
+static bool is_current(sqlite3_file *file, const uint8_t *page, uint64_t number)
+{
+    uint32_t listed = sum_list_get(of(file)->list, number - 1);
+    return page_sum_is_right(page, number) &&
+           (listed == SUM_UNKNOWN || listed == list_entry(page, number));
 }
 
 static bool is_page(int len, sqlite3_int64 offset)
@@ -83,7 +112,7 @@ static uint64_t number_at(sqlite3_int64 offset)
 static int read_page(sqlite3_file *file, uint8_t *out, sqlite3_int64 offset)
 {
     int code = real(file)->pMethods->xRead(real(file), out, PAGE_BYTES, offset);
-    if (code == SQLITE_OK ? page_sum_is_right(out, number_at(offset))
+    if (code == SQLITE_OK ? is_current(file, out, number_at(offset))
                           : code != SQLITE_IOERR_SHORT_READ || creating_tables)
         return code;
     wrong_page = number_at(offset);
@@ -118,7 +147,22 @@ static int sum_write(sqlite3_file *file, const void *data, int len, sqlite3_int6
     /* The page must have reserved space, or the checksum would overwrite data. */
     ASSERT(offset > 0 || page[AT_RESERVED] == PAGE_SUM_BYTES);
     page_sum_set(page, number_at(offset));
-    return real(file)->pMethods->xWrite(real(file), page, len, offset);
+    int code = real(file)->pMethods->xWrite(real(file), page, len, offset);
+    if (code == SQLITE_OK)
+        sum_list_set(of(file)->list, number_at(offset) - 1, list_entry(page, number_at(offset)));
+    return code;
+}
+
+static int sum_sync(sqlite3_file *file, int flags)
+{
+    int code = wrapped_methods.xSync(file, flags);
+    return code == SQLITE_OK ? sum_list_save(of(file)->list) : code;
+}
+
+static int sum_close(sqlite3_file *file)
+{
+    sum_list_release(of(file)->list);
+    return wrapped_methods.xClose(file);
 }
 
 /* Truncates in steps, as delete.c does, so that syncs of raft.db can run in between. */
@@ -147,16 +191,19 @@ static int sum_open(sqlite3_vfs *vfs, const char *path, sqlite3_file *file, int 
                     int *out_flags)
 {
     sqlite3_vfs *under = vfs->pAppData;
-    struct wrapped_file *f = (struct wrapped_file *)(void *)file;
+    struct summed_file *f = of(file);
+    sqlite3_int64 bytes = 0;
     if (flags & SQLITE_OPEN_WAL && vfs == &wrappers[SHARED])
         return wal_sums_open(under, path, file, flags, out_flags);
     if (!(flags & SQLITE_OPEN_MAIN_DB))
         return under->xOpen(under, path, file, flags, out_flags);
-    f->base.pMethods = NULL;
-    f->real = (sqlite3_file *)(void *)(f + 1);
-    int code = under->xOpen(under, path, f->real, flags, out_flags);
-    if (code == SQLITE_OK)
-        f->base.pMethods = &methods;
+    *f = (struct summed_file){.file.real = (sqlite3_file *)(void *)(f + 1)};
+    int code = under->xOpen(under, path, real(file), flags, out_flags);
+    if (code != SQLITE_OK)
+        return code;
+    code = wrapped_methods.xFileSize(file, &bytes);
+    f->list = sum_list_acquire(path, (size_t)(bytes / PAGE_BYTES));
+    file->pMethods = &methods; /* SQLite now closes the file, also after an error */
     return code;
 }
 
@@ -167,6 +214,8 @@ void page_sum_register(const char *shared)
     methods.xRead = sum_read;
     methods.xWrite = sum_write;
     methods.xTruncate = sum_truncate;
+    methods.xSync = sum_sync;
+    methods.xClose = sum_close;
     methods.xDeviceCharacteristics = sum_device;
     for (int i = ALONE; i <= SHARED; i++) {
         bool there = vfs_wrap(&wrappers[i], names[i], i == SHARED ? shared : NULL, file_bytes);
@@ -185,12 +234,13 @@ const char *page_sum_vfs(bool shared)
 /* ---- checking all pages ---- */
 
 /* Checks the block that was read at offset `at`. The file, of size `bytes`, may end within it. */
-static void look_at_block(const uint8_t *block, sqlite3_int64 at, sqlite3_int64 bytes,
-                          void (*wrong)(void *self, uint64_t number), void *self)
+static void look_at_block(sqlite3_file *file, const uint8_t *block, sqlite3_int64 at,
+                          sqlite3_int64 bytes, void (*wrong)(void *self, uint64_t number),
+                          void *self)
 {
     for (sqlite3_int64 i = 0; i < SCAN_BYTES && at + i < bytes; i += PAGE_BYTES)
         if (number_at(at + i) != PAGE_NEVER_WRITTEN &&
-            (at + i + PAGE_BYTES > bytes || !page_sum_is_right(block + i, number_at(at + i))))
+            (at + i + PAGE_BYTES > bytes || !is_current(file, block + i, number_at(at + i))))
             wrong(self, number_at(at + i));
 }
 
@@ -199,7 +249,17 @@ static sqlite3_file *file_of(sqlite3 *db)
     sqlite3_file *file = NULL;
     int code = sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, &file);
     ASSERT(code == SQLITE_OK && file && file->pMethods == &methods);
-    return real(file);
+    return file;
+}
+
+bool page_sum_is_current(sqlite3 *db, const uint8_t page[PAGE_BYTES], uint64_t number)
+{
+    return is_current(file_of(db), page, number);
+}
+
+struct sum_list *page_sum_list(sqlite3 *db)
+{
+    return of(file_of(db))->list;
 }
 
 static int result_of(sqlite3 *db, int code, struct err *err)
@@ -212,7 +272,7 @@ static int result_of(sqlite3 *db, int code, struct err *err)
 
 int page_sum_read_raw(sqlite3 *db, uint64_t offset, void *out, size_t len, struct err *err)
 {
-    sqlite3_file *file = file_of(db);
+    sqlite3_file *file = real(file_of(db));
     return result_of(db, file->pMethods->xRead(file, out, (int)len, (sqlite3_int64)offset), err);
 }
 
@@ -227,7 +287,7 @@ static int scan(sqlite3 *db, void (*wrong)(void *self, uint64_t number), void *s
     for (sqlite3_int64 at = 0; code == 0 && at < bytes && *found == 0; at += SCAN_BYTES) {
         code = page_sum_read_raw(db, (uint64_t)at, block, SCAN_BYTES, err);
         if (code == 0)
-            look_at_block(block, at, bytes, wrong, self);
+            look_at_block(file, block, at, bytes, wrong, self);
     }
     mem_free(block);
     return code;

@@ -2,7 +2,8 @@
  * Page checksums for state files. The last eight bytes of each page hold a checksum; SQLite
  * leaves them alone as "reserved space"
  * (https://www.sqlite.org/fileformat2.html#database_header). The checksum covers the page number
- * as well as the contents, so a page at the wrong position is detected too.
+ * as well as the contents, so a page at the wrong position is detected too. It must also match the
+ * file's sum list (sum_list.h), which reveals an earlier version of the page.
  *
  * A VFS sets the checksum whenever a page is written to the database file, and verifies it
  * whenever one is read. WAL frames are covered by wal_sums.h, and get these checksums when they are
@@ -20,6 +21,7 @@
 #include <stdint.h>
 
 #include "lib/base/err.h"
+#include "lib/store/sqlite/sum_list.h"
 
 enum { PAGE_BYTES = 4096, PAGE_SUM_BYTES = 8 };
 
@@ -36,6 +38,10 @@ bool page_sum_is_right(const uint8_t page[PAGE_BYTES], uint64_t number);
  * are registered. */
 void page_sum_register(const char *shared);
 const char *page_sum_vfs(bool shared);
+
+/* For a page that was read raw from `db`, checks both its checksum and the sum list. */
+bool page_sum_is_current(sqlite3 *db, const uint8_t page[PAGE_BYTES], uint64_t number);
+struct sum_list *page_sum_list(sqlite3 *db); /* valid until `db` is closed */
 
 /* Calls `wrong` for each page of the database file that has a wrong checksum; the WAL is not
  * checked. `db` must use one of the two VFSes. Returns ERR_IO if the file cannot be read. */

@@ -3,8 +3,8 @@
  *
  * SQLite verifies a WAL only when it recovers it. A page that the disk damages later would be read as it is, and a
  * checkpoint would give it a valid checksum (page_sum.h). The page cannot hold its checksum yet, because SQLite has
- * summed the frame before it is written. The checksums are therefore kept in memory, four bytes for each frame, and are
- * shared by the connections of the process.
+ * summed the frame before it is written. The checksums are therefore kept in a sum list (sum_list.h), which is never
+ * stored.
  *
  * A read of a wrong page fails with WAL_SUMS_WRONG. The WAL stays as it is: the next read may be right, and only the
  * WAL can complete a checkpoint that has been cut short. If the damage lasts, the next start finds it (kv_wal_check.c).

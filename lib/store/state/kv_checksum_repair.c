@@ -12,6 +12,9 @@
  * - The WAL is empty, and table meta, which every commit changes, has a wrong checksum. Another
  *   program has merged the WAL, and it or a later reader has left an empty one.
  *
+ * A stored sum list (sum_list.h) is deleted once the contents have been verified. That is also done
+ * if table meta differs only from the list, as it does when a copy of the file has been put back.
+ *
  * The repair invalidates the checksum of page 1 first and restores it last, so that the next
  * startup sees a sign again if the process crashes in between.
  */
@@ -36,6 +39,7 @@ struct reseal {
     struct plain_file file;
     bool has_space; /* pages have reserved space for a checksum */
     bool lacks_wal;
+    bool has_list;
     uint64_t wrong, first_wrong; /* number of bad pages, and the page number of the first */
 };
 
@@ -85,16 +89,18 @@ static int look_for_signs(struct reseal *r, const char *path, bool *found, struc
 {
     uint8_t page[PAGE_BYTES];
     size_t len = sizeof(page);
-    int64_t wal_bytes;
+    int64_t wal_bytes, list_bytes = -1;
     int code = bytes_beside(path, "-wal", &wal_bytes, err);
+    code = code ? code : bytes_beside(path, SUM_LIST_SUFFIX, &list_bytes, err);
     if (code)
         return code;
+    r->has_list = list_bytes > 0;
     code = plain_read(&r->file, 0, page, &len, err);
     r->has_space = len == sizeof(page) && page[AT_RESERVED] == PAGE_SUM_BYTES;
     r->lacks_wal = page[AT_WRITING] == HAS_WAL && wal_bytes < 0;
     *found = code == 0 && len == sizeof(page) &&
              (r->lacks_wal || (wal_bytes <= 0 && !page_sum_is_right(page, 1)));
-    if (code == 0 && !*found && r->has_space && wal_bytes == 0)
+    if (code == 0 && !*found && r->has_space && (wal_bytes == 0 || (wal_bytes < 0 && r->has_list)))
         code = look_at_meta(path, found, err);
     return code;
 }
@@ -164,6 +170,11 @@ static int prove(const char *path, struct err *err)
 
 static int not_whole(const struct reseal *r, const struct err *why, struct err *err)
 {
+    if (r->wrong == 0 && !r->lacks_wal)
+        return err_set(err, ERR_CORRUPT,
+                       "%s: the disk has lost a write, and the database is inconsistent without it "
+                       "(%s). Put back a copy of the whole data directory, or replace this member",
+                       r->file.path, why->text);
     if (r->wrong == 0)
         return err_set(err, ERR_CORRUPT,
                        "%s: its -wal file is missing, and the database is inconsistent without it "
@@ -174,6 +185,16 @@ static int not_whole(const struct reseal *r, const struct err *why, struct err *
                    ". Another program has written to this file, or the disk has corrupted it (%s). "
                    "Put back a copy of the whole data directory, or replace this member",
                    r->file.path, r->first_wrong, why->text);
+}
+
+static int delete_list(struct data_dir *dir, const char *name, struct err *err)
+{
+    char *path;
+    int code = data_dir_resolve(dir, name, SUM_LIST_SUFFIX, &path, err);
+    code = code ? code : data_dir_unlink(dir, path, err);
+    code = code ? code : data_dir_sync_beside(path, err);
+    mem_free(path);
+    return code;
 }
 
 int kv_store_repair_checksums(struct data_dir *dir, uint64_t generation, uint64_t *pages,
@@ -200,7 +221,7 @@ int kv_store_repair_checksums(struct data_dir *dir, uint64_t generation, uint64_
         code = look_for_signs(&r, path, &suspicious, err);
     if (code == 0 && suspicious)
         code = each_wrong(&r, count, err);
-    if (code || !suspicious || (r.wrong == 0 && !r.lacks_wal))
+    if (code || !suspicious || (r.wrong == 0 && !r.lacks_wal && !r.has_list))
         goto out;
     if (r.has_space)
         code = prove(path, &why);
@@ -210,7 +231,8 @@ int kv_store_repair_checksums(struct data_dir *dir, uint64_t generation, uint64_
         code = code == ERR_CORRUPT ? not_whole(&r, &why, err) : err_set(err, code, "%s", why.text);
         goto out;
     }
-    if (r.wrong == 0)
+    code = r.has_list ? delete_list(dir, name, err) : 0;
+    if (code || r.wrong == 0)
         goto out;
     code = unseal_first(&r, err);
     if (code == 0)

@@ -446,6 +446,11 @@ void kv_repack_free(struct kv_repack *c)
     mem_free(c);
 }
 
+const char *kv_repack_filename(const struct kv_repack *c)
+{
+    return sqlite3_db_filename(c->db, "main");
+}
+
 int kv_repack_failure(const struct kv_repack *c, struct err *err)
 {
     return c->failure.code ? err_set(err, c->failure.code, "%s", c->failure.text) : 0;

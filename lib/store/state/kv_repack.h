@@ -30,6 +30,8 @@ int kv_repack_step(struct kv_repack *c, uint64_t bytes, struct err *err);
 int kv_repack_failure(const struct kv_repack *c, struct err *err); /* of a repeated change, or 0 */
 bool kv_repack_in_history(const struct kv_repack *c);              /* it is copying the events */
 bool kv_repack_complete(const struct kv_repack *c);
+const char *kv_repack_filename(
+    const struct kv_repack *c); /* as SQLite spells it; not after finishing */
 /* Returns the bytes that the writer has added to the parts that remain to be copied, since the last call. */
 uint64_t kv_repack_take_added(struct kv_repack *c);
 /* Checks a complete copy against `head`, which describes the state file, and closes and syncs it.

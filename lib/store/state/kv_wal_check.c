@@ -30,7 +30,7 @@ static bool file_is_ahead(const char *path, raft_index applied)
     sqlite3 *alone = NULL;
     struct sq_meta meta = {0};
     uint64_t in_file = 0;
-    bool ahead = sq_open_immutable(path, &alone, NULL) == 0 &&
+    bool ahead = sq_open_unsummed(path, &alone, NULL) == 0 &&
                  sq_meta_open(&meta, alone, NULL) == 0 &&
                  sq_meta_u64(&meta, "applied_index", &in_file, NULL) == 0 && in_file > applied;
     sq_meta_close(&meta);

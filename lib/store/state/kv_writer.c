@@ -129,6 +129,13 @@ void writer_show(struct kv_writer *w)
         writer_shrink_measure(w, (uint64_t)pages * PAGE_BYTES);
 }
 
+/* Earlier releases open the earlier formats, and would write pages without updating the list. */
+void writer_keep_sums(struct kv_writer *w)
+{
+    if (state_format(&w->head.header) >= STATE_FORMAT_5)
+        sum_list_keep(page_sum_list(w->db));
+}
+
 /* Checkpoints the WAL at startup. A checkpoint that lacks disk space is postponed, so that the
  * node can start on a full disk. */
 static int take_wal_in(struct kv_writer *w, struct err *err)
@@ -136,6 +143,7 @@ static int take_wal_in(struct kv_writer *w, struct err *err)
     int kept = data_dir_keep_wal(w->dir, w->name, err);
     if (kept && kept != ERR_DISK_FULL)
         return kept;
+    writer_keep_sums(w);
     int code = sq_take_wal_in(w->db, err);
     if (code != ERR_DISK_FULL)
         return code;

@@ -96,6 +96,7 @@ int writer_end_flush(struct kv_writer *w, struct kv_head *head, int code, struct
     if (code == 0) {
         w->head = *head;
         w->settled = false;
+        writer_keep_sums(w);
     }
     data_size_end_transaction(&w->tables.data_size, code == 0);
     writer_show(w); /* also after a failure, since a full disk leaves a large WAL */

@@ -396,6 +396,14 @@ static void copy(struct kv_writer *w)
         atomic_store(&s->stage, SHRINK_COPIED);
 }
 
+static int sums_result(const struct kv_writer *w, int result, struct err *err)
+{
+    return result == SQLITE_OK
+               ? 0
+               : err_set(err, ERR_IO, "%s" SUM_LIST_SUFFIX ": %s (%d)",
+                         sqlite3_db_filename(w->db, "main"), sqlite3_errstr(result), result);
+}
+
 /* The descriptor keeps the old file, so that it can be cut in steps. After a failure it stays open,
  * because closing it would release the locks of SQLite. */
 static int put_in_place(struct kv_writer *w, struct err *err)
@@ -406,7 +414,18 @@ static int put_in_place(struct kv_writer *w, struct err *err)
     write_pace_end();
     if (code == 0 && s->old.fd < 0)
         code = plain_open(&s->old, w->dir, s->path, true, err);
+    if (code == 0)
+        code = sums_result(w, sum_list_delete(page_sum_list(w->db)), err);
     return code ? code : data_dir_rename(w->dir, s->copy_path, s->path, err);
+}
+
+static int open_replacement(struct kv_writer *w, struct sum_list *sums, struct err *err)
+{
+    const struct kv_shrink *s = &w->shrink;
+    sum_list_replace(page_sum_list(w->db), sums);
+    int code = s->linked ? data_dir_sync_beside(s->path, err) : data_dir_sync(w->dir, err);
+    code = code ? code : writer_reopen(w, err);
+    return code ? code : sums_result(w, sum_list_save(sums), err);
 }
 
 /*
@@ -420,7 +439,9 @@ static int replace(struct kv_writer *w, struct err *err)
     int code = sq_take_wal_in(w->db, err);
     if (code)
         return code == ERR_LOCKED ? 0 : code;
+    struct sum_list *sums = sum_list_acquire(kv_repack_filename(s->copy), 0);
     if (put_in_place(w, &why) != 0) {
+        sum_list_release(sums);
         abandon(w, &why);
         return 0;
     }
@@ -429,8 +450,8 @@ static int replace(struct kv_writer *w, struct err *err)
     atomic_store(&s->retry_bytes, 0);
     atomic_store(&s->stage, SHRINK_DELETING);
     s->sampled = false;
-    code = s->linked ? data_dir_sync_beside(s->path, err) : data_dir_sync(w->dir, err);
-    code = code ? code : writer_reopen(w, err);
+    code = open_replacement(w, sums, err);
+    sum_list_release(sums);
     if (code)
         return code == ERR_DISK_FULL ? ERR_IO : code; /* the writer cannot try again */
     if (atomic_load(&w->dir->kv_damage) >= KV_DAMAGED)
