@@ -24,7 +24,7 @@ SECTIONS
         *.a:curl_setup.o(.bss*)
         *.a:opt.o(.bss*)
         *.a:program.o(.bss*)
-        *.a:wal_sums.o(.bss*)
+        *.a:sum_list.o(.bss*)
         *.a:url.o(.data.rel.local*)
         . = ALIGN(64);
         library_data_end = .;
