@@ -250,10 +250,10 @@ static int check_keys(struct etcd_image *i, struct err *err)
     s.code = s.code ? s.code : leave_version(&s, NULL);
     buf_release(&s.key);
     image_size_add_records(&s.size, i->facts.leases + i->facts.users + i->facts.roles);
-    i->facts.scratch_bytes = scratch_bytes(i->scratch);
+    i->facts.scratch_bytes = scratch_disk_bytes(i->scratch);
     i->facts.data_bytes = s.size.data_bytes;
     i->facts.bytes_in_use = s.size.page_bytes;
-    i->facts.bytes_needed = image_size_needed(&s.size) + i->facts.scratch_bytes;
+    i->facts.bytes_needed = image_size_needed(&s.size) + scratch_bytes(i->scratch);
     return s.code;
 }
 

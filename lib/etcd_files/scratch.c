@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "lib/base/check.h"
@@ -140,6 +141,12 @@ uint64_t scratch_bytes(struct scratch *s)
     if (s->err.code == 0 && sq_integer(s->db, "PRAGMA page_count", &pages, &s->err) == 0)
         sq_integer(s->db, "PRAGMA page_size", &size, &s->err);
     return (uint64_t)(pages * size);
+}
+
+uint64_t scratch_disk_bytes(const struct scratch *s)
+{
+    struct stat st;
+    return stat(s->path, &st) == 0 ? (uint64_t)st.st_blocks * S_BLKSIZE : 0;
 }
 
 static void run(struct scratch *s, sqlite3_stmt *st)

@@ -39,6 +39,8 @@ int scratch_open(const char *directory, uint64_t compacted, struct scratch **out
 void scratch_close(struct scratch *s); /* deletes the file; `s` may be NULL */
 int scratch_status(const struct scratch *s, struct err *err);
 uint64_t scratch_bytes(struct scratch *s);
+uint64_t scratch_disk_bytes(
+    const struct scratch *s); /* without the pages that are only in the cache */
 
 /* ---- keys ---- */
 

@@ -100,7 +100,7 @@ refuses_to_convert() { # STATUS TEXT [FLAG…]
     small_disk 1024
     rm -rf "$data"
     ln -s "$small" "$data"
-    fill 2000 620 390
+    fill 4000 620 390 # the index of these keys takes some megabytes, but stays in the cache
     leave_free() { rm -f "$data/filler" && fallocate -l "$(($(free_mib) - $1))M" "$data/filler"; }
     needed=$(check "$data" | awk '$1 == "space" { print $3 }')
     leave_free $((needed - 4))

@@ -43,7 +43,6 @@ unseal() {
     for file in "$data"/member/*/*.converted; do mv "$file" "${file%.converted}"; done
 }
 
-# bats test_tags=quick
 @test "etcd's files lose their names, also in --wal-dir, and may then be deleted" {
     convert --wal-dir="$BATS_TEST_TMPDIR/wal"
     assert_equal "$(live_files "$data/member" "$BATS_TEST_TMPDIR/wal")" ''
