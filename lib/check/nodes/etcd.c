@@ -243,7 +243,7 @@ static json_t *gateway_error(const struct stream *s, struct call *call, const st
         [GRPC_PERMISSION_DENIED] = 403, [GRPC_RESOURCE_EXHAUSTED] = 429,
         [GRPC_OUT_OF_RANGE] = 400,      [GRPC_FAILED_PRECONDITION] = 412,
         [GRPC_UNIMPLEMENTED] = 501,     [GRPC_UNAVAILABLE] = 503,
-        [GRPC_UNAUTHENTICATED] = 401};
+        [GRPC_INTERNAL] = 500,          [GRPC_UNAUTHENTICATED] = 401};
     json_t *body = json_loadb((const char *)line->data, line->len, 0, NULL);
     const json_t *inner = json_object_get(body, "error"), *e = has(inner, "code") ? inner : body;
     uint64_t code = number_of(e, "code");

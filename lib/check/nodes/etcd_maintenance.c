@@ -27,17 +27,18 @@ static bool draw_local(struct client *c, struct call *call)
     return call->stale = true;
 }
 
-/* The copy reads all pages, so it may be the first to find damage. */
-bool etcd_defragment_meets_damage(const struct call *call)
+/* Defragment and Snapshot open the file again and read all of it, so they may be the first to find damage. */
+bool etcd_maintenance_meets_damage(const struct call *call)
 {
-    return call->kind == kind_named("etcd defragment") && damage_of(call->node)->id != 0 &&
-           call->message && strstr(call->message, "kv.") && strstr(call->message, "damaged");
+    return (call->kind == kind_named("etcd defragment") ||
+            call->kind == kind_named("etcd snapshot")) &&
+           damage_of(call->node)->id != 0 && call->message && strstr(call->message, "kv.");
 }
 
 static void check_defragment(struct client *c, const struct call *call)
 {
     (void)c;
-    if (json_object_size(call->reply) > 0 && !etcd_defragment_meets_damage(call))
+    if (json_object_size(call->reply) > 0 && !etcd_maintenance_meets_damage(call))
         violated(PROMISE_PROTOCOL, ALL_KEYS, "%s; but its files can shrink", call_shown(call));
 }
 
@@ -278,7 +279,7 @@ static bool draw_snapshot(struct client *c, struct call *call)
         check_contents(call, revision, &file);
     }
     /* A shard or a standby refuses with the status of cross_shard. */
-    if (part &&
+    if (part && !etcd_maintenance_meets_damage(part) &&
         (world.plan.clusters == 1 || strcmp(string_of(part->reply, "error"), "cross_shard") != 0))
         call_record(c, part);
     stream_cancel(&c->stream);

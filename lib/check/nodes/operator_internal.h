@@ -41,7 +41,7 @@ void consult_doctor(const char *urls); /* operator_reports.c; it must find no fa
 bool blames_full_disk(void);   /* the doctor's output rightly says that a mirror is broken */
 void versions_read_lost(void); /* versions.c; of a cluster that has been deposed */
 
-bool etcd_defragment_meets_damage(const struct call *call); /* etcd_maintenance.c */
+bool etcd_maintenance_meets_damage(const struct call *call); /* etcd_maintenance.c */
 
 /* ---- ctl.c ---- */
 

@@ -93,7 +93,7 @@ static bool bounds_staleness(const struct call *call)
 static bool may_span_shards(const struct call *call)
 {
     /* These refusals have the same status. */
-    if (call->kind == kind_named("etcd leader move") || etcd_defragment_meets_damage(call))
+    if (call->kind == kind_named("etcd leader move") || etcd_maintenance_meets_damage(call))
         return true;
     bool pages = call->kind == kind_named("scan") && !call->past;
     return truth_sharded() && !pages &&
