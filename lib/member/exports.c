@@ -195,7 +195,7 @@ static bool offer(struct export_call *x)
     return true;
 }
 
-/* A member that is joining or behind has admitted the call by users that are older than the state which it has now
+/* A member that is behind has admitted the call by users that are older than the state which it has now
  * opened. Returns whether the export goes on. */
 static bool authorize_again(struct export_call *x)
 {

@@ -4,6 +4,7 @@
 #include <strings.h>
 
 #include "lib/base/clock.h"
+#include "lib/member/joining.h"
 #include "lib/member/member_internal.h"
 
 /* ---- admission ---- */
@@ -58,6 +59,16 @@ bool member_explain(const struct member *me, const struct api_error *e, struct a
 }
 
 /* ---- readiness ---- */
+
+/* Returns why this node serves no clients yet, or NULL. A node without a cluster has its own checks. */
+static const char *not_open(const struct member *me)
+{
+    if (dropin_closed(me))
+        return dropin_describe(me);
+    return me->replica && joining_lacks_users(me)
+               ? "this node is joining, and has not applied its own addition yet"
+               : NULL;
+}
 
 /* `failure` is NULL if the check has passed. */
 static void check_line(struct buf *out, const char *check, const char *failure)
@@ -129,7 +140,7 @@ static void describe_checks(struct member *me, const struct health_verdict *v, s
         buf_release(&forming);
         return;
     }
-    check_line(out, "cluster", dropin_closed(me) ? dropin_describe(me) : NULL);
+    check_line(out, "cluster", not_open(me));
     check_line(out, "running", first_failure(v, HEALTH_PAUSED, HEALTH_STOPPING));
     check_line(out, "member", first_failure(v, HEALTH_REMOVED, HEALTH_REMOVED));
     check_line(out, "leader", leader_missing(me, v, why, sizeof(why)));
@@ -149,7 +160,7 @@ bool member_ready(struct member *me, struct buf *out)
     struct health_verdict v = availability_judge(me, false);
     if (out)
         describe_checks(me, &v, out);
-    return v.ready && !upgrade_awaited(me) && !dropin_closed(me);
+    return v.ready && !upgrade_awaited(me) && !not_open(me);
 }
 
 /* ---- health ---- */
@@ -167,14 +178,14 @@ void member_health(struct member *me, struct api_health *out, struct buf *proble
     availability_poll(me, clock_now_us());
     struct health_verdict v =
         availability_judge(me, peer_errors_describe(me, add_problem, problems));
-    if (dropin_closed(me)) {
+    if (not_open(me)) {
         v.status = HEALTH_UNAVAILABLE;
-        add_problem(problems, dropin_describe(me));
+        add_problem(problems, not_open(me));
     }
-    v.writable &= !dropin_closed(me) && !(me->replica && replica_header(me->replica)->over_quota);
+    v.writable &= !not_open(me) && !(me->replica && replica_header(me->replica)->over_quota);
     *out = (struct api_health){.status = statuses[v.status],
                                .serves = v.status != HEALTH_UNAVAILABLE,
-                               .ready = v.ready && !upgrade_awaited(me) && !dropin_closed(me),
+                               .ready = v.ready && !upgrade_awaited(me) && !not_open(me),
                                .writable = v.writable,
                                .fault_tolerance = v.fault_tolerance};
     if (me->replica) {

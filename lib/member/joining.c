@@ -9,6 +9,8 @@
  * succeeded yet. Otherwise it may have been removed before it learned that it was a member, and
  * only an operator knows whether it is still wanted.
  */
+#include "lib/member/joining.h"
+
 #include <stdio.h>
 #include <string.h>
 
@@ -141,4 +143,39 @@ void joining_poll(struct member *me, uint64_t now_us)
     }
     if (asks)
         joining_ask(me);
+}
+
+/* ---- the entry that has made this node a member ---- */
+
+/* raftkv-etcd may list a member long before a node claims it. The founders of a cluster have missed nothing. */
+void joining_note_membership(struct member *me, const struct membership *m)
+{
+    struct joining *j = &me->joining;
+    const struct member_address *self = membership_by_id(m, me->id);
+    raft_index index = m->configuration.index > 1 ? m->configuration.index : 0;
+    if (self && !(me->dropin && membership_unclaimed(self)))
+        j->listed = index < j->listed ? index : j->listed;
+    else if (m->configuration.index < j->listed) /* that entry has been truncated */
+        j->listed = UINT64_MAX;
+}
+
+void joining_start(struct member *me, const struct replica_start *start)
+{
+    me->joining.listed = UINT64_MAX;
+    joining_note_membership(me, &start->snapshot.membership);
+    for (uint32_t i = 0; i < start->membership_count; i++)
+        joining_note_membership(me, &start->memberships[i]);
+}
+
+/* A cluster of raftkv-node that has authentication adds no node without TLS. The log of a removed member may no longer
+ * have the entries that list it. */
+bool joining_lacks_users(const struct member *me)
+{
+    if (!me->options.tls && !me->options.etcd)
+        return false;
+    if (!me->replica)
+        return me->forming != NULL;
+    raft_index applied = replica_applied_index(me->replica),
+               removed = raft_removed_index(replica_raft(me->replica));
+    return applied < me->joining.listed && (removed == 0 || applied < removed);
 }

@@ -6,7 +6,7 @@
  *   member_io.c      the replica's I/O, and the replies of peers
  *   peers.c          /raft/message and /raft/hello
  *   forming.c        bootstrapping a cluster, and waiting to be added
- *   joining.c        asking to be added to a running cluster
+ *   joining.c        asking to be added to a running cluster, and knowing when that has been applied
  *   restored.c       the first start of a restored directory
  *   addresses.c      the current addresses of members
  *   etcd_urls.c      the URLs of the members' etcd ports
@@ -63,7 +63,8 @@ struct joining {
     bool added;    /* the addition is committed, so the leader will contact this node */
     bool told;     /* the "not added" warning was logged */
     uint64_t alone_us;
-    char why[256]; /* the result of the last request, as text */
+    raft_index listed; /* from this entry on it is a member; UINT64_MAX if it knows of none */
+    char why[256];     /* the result of the last request, as text */
 };
 
 /* A refused Raft message; see peer_errors.c. */
@@ -349,6 +350,9 @@ bool dropin_answered(struct member *me, struct replica_request *r, const struct 
 /* ---- joining.c ---- */
 /* Asks the next node of --join to add this one, unless a request is in flight or has succeeded. */
 void joining_ask(struct member *me);
+/* These two find the entry that has made this node a member. */
+void joining_start(struct member *me, const struct replica_start *start);
+void joining_note_membership(struct member *me, const struct membership *m);
 /* Notices that this node's addition was never committed, logs that, and may ask again. */
 void joining_poll(struct member *me, uint64_t now_us);
 

@@ -163,6 +163,7 @@ void member_io_membership(void *self, const struct membership *latest)
 {
     struct member *me = self;
     note_leader(me);
+    joining_note_membership(me, latest);
     addresses_membership(me, latest);
     etcd_urls_poll(me, clock_now_us());
     say_configuration(me, latest);

@@ -114,6 +114,7 @@ static int start_replica(struct member *me, const struct replica_start *start, s
     int code = replica_new(&options, &io, start, &me->replica, err);
     if (code != 0)
         return code;
+    joining_start(me, start);
     addresses_start(me);
     availability_start(me);
     /* The stop signal arrived while the cluster was being written. */

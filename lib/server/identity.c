@@ -1,5 +1,6 @@
 /* The facts about a node that front ends show: its identity and its condition. */
 #include "lib/base/hash.h"
+#include "lib/member/joining.h"
 #include "lib/member/peer_urls.h"
 #include "lib/server/server_internal.h"
 
@@ -20,7 +21,7 @@ bool server_serves(struct server *s)
     const struct replica *replica = member_replica(s->member);
     return member_ready(s->member, NULL) ||
            (replica && replica_space(replica) != PEER_SPACE && member_leader(s->member) &&
-            !member_stopping(s->member) && !dropin_closed(s->member));
+            !member_stopping(s->member) && !server_users_unknown(s));
 }
 
 bool server_reads_hang(const struct server *s)
@@ -50,5 +51,5 @@ void server_set_peer_urls(struct server *s, const char *urls, uint64_t version)
 
 bool server_users_unknown(const struct server *s)
 {
-    return dropin_closed(s->member);
+    return dropin_closed(s->member) || joining_lacks_users(s->member);
 }

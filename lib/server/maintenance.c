@@ -62,12 +62,19 @@ void export_serve(struct server *s, struct api_call *call)
 static void defragment_caught_up(void *server, struct api_call *inner,
                                  struct api_response *response)
 {
+    struct server *s = server;
+    struct api_call *call = ((struct inner_call *)inner)->outer;
+    struct err err;
     (void)response;
-    member_defragment(((struct server *)server)->member, ((struct inner_call *)inner)->outer);
+    if (guard_check_again(s, call, &err) != 0)
+        api_refuse_err(call, &err);
+    else
+        member_defragment(s->member, call);
     mem_free(inner);
 }
 
-/* The node should know of the deletes and the compaction before the call, but needs no leader. */
+/* The node should know of the deletes and the compaction before the call, but needs no leader. Catching up
+ * may also show it that authentication has been enabled. */
 void defragment_serve(struct server *s, struct api_call *call)
 {
     catch_up(s, call, DEFRAGMENT_CATCH_UP_MS, defragment_caught_up);

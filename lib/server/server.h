@@ -106,7 +106,7 @@ void server_identity(struct server *s, struct server_identity *out); /* cheap */
 struct api_site *server_site(struct server *s);
 uint64_t server_value_bytes_max(const struct server *s);
 bool server_auth_enabled(const struct server *s); /* as far as this node knows */
-/* Returns whether raftkv-etcd cannot tell yet if authentication is enabled. */
+/* Returns whether this node cannot tell yet if authentication is enabled. */
 bool server_users_unknown(const struct server *s);
 /* Returns whether a stream that has renewals in progress should submit another; see api_caller.connection. */
 bool server_takes_renewal(const struct server *s, uint64_t connection);

@@ -73,3 +73,53 @@ has_flushed() { # NODE INDEX
     [ "$(grep -c blob "$reply")" = 0 ]
     grep -q 'user name is empty' "$reply"
 }
+
+@test "a joining node shows its status, but admits nothing else before it has the users" {
+    local i path etcd checks calls=()
+    start_secure_cluster 1 --enable-faults
+    find_secure_roles
+    # The joining node applies the key long before the entry that enables authentication.
+    as @node PUT node1 /kv/payroll -d 5200
+    head -c 500000 /dev/zero | tr '\0' x >"$BATS_TEST_TMPDIR/value"
+    for ((i = 0; i < 20; i++)); do
+        as @node PUT node1 "/kv/large/$i" --data-binary "@$BATS_TEST_TMPDIR/value"
+        [ "$http_status" -lt 300 ]
+    done
+    enable_auth
+    start_secure_node node2 --standby --enable-faults
+    etcd=https://127.0.0.1:$(node_file node2 etcd_port)
+    shows_state() { as - GET node2 /node 2>/dev/null && [ "$http_status" = 200 ]; }
+    wait_until "$E2E_WAIT_SECONDS" shows_state
+    as - POST node2 /faults '{"kind":"fsync-delay","delay_ms":500}'
+    refused 503 no_leader not_applied
+    as @node POST node2 /faults '{"kind":"fsync-delay","delay_ms":500}'
+    [ "$http_status" -lt 300 ]
+    manage POST /members "{\"name\":\"node2\",\"url\":\"$(secure_url_of node2)\",\"auto_promote\":false}"
+
+    # A slow test may find that the node has the users already. It must refuse in either case.
+    has_applied() { as @node GET node2 /node && (($(the .index.applied) > 2)); }
+    wait_until "$E2E_WAIT_SECONDS" has_applied
+    as - GET node2 '/readyz?verbose'
+    checks=$http_body
+    as - GET node2 /metrics
+    [[ $http_status == 401 || ($http_status == 200 && $checks == *'[-]cluster this node is joining'*) ]]
+    for path in '/kv/payroll?consistency=stale' '/kv?consistency=stale' '/watch?key=payroll&from=1' \
+        /debug/log '/backup?index=100' /faults; do
+        curl -s --cacert "$CERTS/ca.crt" -o "$BATS_TEST_TMPDIR/reply${#calls[@]}" "$(secure_url_of node2)$path" &
+        calls+=($!)
+    done
+    for path in defragment hash; do
+        curl -s --cacert "$CERTS/ca.crt" -o "$BATS_TEST_TMPDIR/reply${#calls[@]}" -d '{}' "$etcd/v3/maintenance/$path" &
+        calls+=($!)
+    done
+    wait "${calls[@]}"
+    tail "$BATS_TEST_TMPDIR"/reply*
+    [ "$(grep -lE 'no.leader|unauthenticated|user name is empty' "$BATS_TEST_TMPDIR"/reply* | wc -l)" = 8 ]
+
+    as @node DELETE node2 /faults
+    secure_ready node2
+    as - GET node2 '/kv/payroll?consistency=stale'
+    refused 401 unauthenticated
+    as "$ADMIN_TOKEN" GET node2 '/kv/payroll?consistency=stale'
+    [ "$(the .value)" = 5200 ]
+}

@@ -176,6 +176,24 @@ static unsigned admitted(const struct authority *a, enum api_op op)
     return set;
 }
 
+static void check_joining(const struct auth *none)
+{
+    static const bool answered[API_OPS] = {
+        [API_STATUS] = true, [API_MEMBERS] = true, [API_NODE] = true,
+        [API_LEADER] = true, [API_HEALTH] = true,  [API_METRICS] = true};
+    const struct authority joining = {none, .joining = true};
+    for (enum api_op op = 0; op < API_OPS; op++) {
+        struct api_request q = request_for(op);
+        q.needs = AUTH_ADMIN;
+        bool open = answered[op] || operations[op].rule == RULE_OPEN;
+        int stranger = authorize(&joining, &q, NULL);
+        q.caller.credentials.proof = API_MEMBER_CERTIFICATE;
+        ok(stranger == (open ? 0 : ERR_NO_LEADER) && authorize(&joining, &q, NULL) == 0,
+           "a joining node admits %s %s", operations[op].name,
+           open ? "for anybody" : "only with a member's certificate");
+    }
+}
+
 int main(void)
 {
     struct auth *auth = users_make(), *disabled = auth_new();
@@ -193,6 +211,7 @@ int main(void)
                admitted(&open, op) == (ALL | 1 << ADMIN),
            "%s heeds --open-health, and admits all while authentication is disabled", name);
     }
+    check_joining(disabled);
     ok(operations[API_CLOCK].access & operations[API_BUNDLE].access & API_MEMBERS_ONLY,
        "only members can ask for the clock, or send a bundle");
     ok(operations[API_SHARD_EXCHANGE].access & operations[API_SHARD_CALL].access & API_MEMBERS_ONLY,

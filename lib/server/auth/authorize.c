@@ -144,19 +144,45 @@ static bool is_etcd_status(const struct api_request *q)
            (q->caller.protocol == API_BY_ETCD_GRPC || q->caller.protocol == API_BY_ETCD_JSON);
 }
 
-int authorize(const struct authority *a, const struct api_request *q, struct err *err)
+static bool is_open(const struct authority *a, const struct api_request *q)
 {
-    enum rule rule = rule_of(q);
-    if (rule == 0)
-        return err_set(err, ERR_FORBIDDEN, "this operation has no rule that allows it");
-    if (rule == RULE_OPEN || (rule == RULE_METRICS && a->open_health) ||
-        (a->replaces_etcd && is_etcd_status(q)))
+    return rule_of(q) == RULE_OPEN || (rule_of(q) == RULE_METRICS && a->open_health) ||
+           (a->replaces_etcd && is_etcd_status(q));
+}
+
+/* These show no key and no user, and an operator needs them to see why a node does not join. */
+static bool reports_on_node(const struct api_request *q)
+{
+    if (rule_of(q) == RULE_STATED)
+        return q->needs == AUTH_MONITOR;
+    return (operations[q->op].access & API_BEFORE_CLUSTER) && rule_of(q) != RULE_ADMIN;
+}
+
+int authorize_needs_users(const struct authority *a, const struct api_request *q, struct err *err)
+{
+    if (!(a->closed || a->joining) || is_open(a, q) || q->caller.member)
         return 0;
-    if (a->users_unknown && !q->caller.member)
+    if (a->closed)
         return err_set(err, ERR_NO_LEADER,
                        "not serving yet: this member does not know its users before the cluster "
                        "has opened; /readyz?verbose shows the progress");
-    int code = auth_check(a->auth, q->caller.who, AUTH_ADMIN);
+    if (reports_on_node(q) || q->caller.credentials.proof == API_MEMBER_CERTIFICATE)
+        return 0;
+    return err_set(err, ERR_NO_LEADER,
+                   "not serving yet: this node does not know the cluster's users before it has "
+                   "joined; /readyz?verbose shows the progress");
+}
+
+int authorize(const struct authority *a, const struct api_request *q, struct err *err)
+{
+    if (rule_of(q) == 0)
+        return err_set(err, ERR_FORBIDDEN, "this operation has no rule that allows it");
+    if (is_open(a, q))
+        return 0;
+    int code = authorize_needs_users(a, q, err);
+    if (code != 0)
+        return code;
+    code = auth_check(a->auth, q->caller.who, AUTH_ADMIN);
     if (code == ERR_FORBIDDEN)
         code = check_user(a, q);
     if (code == ERR_UNAUTHENTICATED)

@@ -8,9 +8,12 @@ struct authority {
     const struct auth *auth;
     bool open_health, replaces_etcd;
     raft_index restored; /* for the cursors of scans */
-    bool users_unknown;  /* raftkv-etcd has not opened, so `auth` may still lack etcd's users */
+    bool closed;         /* raftkv-etcd has not opened, so `auth` may still lack etcd's users */
+    bool joining;        /* `auth` is from before this node became a member */
 };
 
+/* Returns ERR_NO_LEADER if the node cannot judge the request before it knows the users, and otherwise 0. */
+int authorize_needs_users(const struct authority *a, const struct api_request *q, struct err *err);
 /* Returns 0 if q->caller.who may make the request, and otherwise ERR_UNAUTHENTICATED or ERR_FORBIDDEN,
  * or ERR_NO_LEADER while the users are unknown.
  * A request that its handler will refuse as malformed needs only an identity. */

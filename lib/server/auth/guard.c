@@ -19,6 +19,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/secret.h"
+#include "lib/member/joining.h"
 #include "lib/server/auth/authorize_internal.h"
 #include "lib/server/auth/passwords_internal.h"
 #include "lib/server/server_internal.h"
@@ -32,9 +33,9 @@ static void attempt(struct server *s, struct api_call *call);
 
 static struct authority authority_of(const struct server *s)
 {
-    return (struct authority){member_auth(s->member), s->options.open_health,
-                              server_replaces_etcd(s), server_cursor_salt(s),
-                              server_users_unknown(s)};
+    return (struct authority){member_auth(s->member),   s->options.open_health,
+                              server_replaces_etcd(s),  server_cursor_salt(s),
+                              dropin_closed(s->member), joining_lacks_users(s->member)};
 }
 
 bool guard_is_refusal(int code)
@@ -420,6 +421,11 @@ static void attempt(struct server *s, struct api_call *call)
     const struct authority a = authority_of(s);
     const struct api_request *q = &call->request;
     struct err proof, err;
+    if (authorize_needs_users(&a, q, &err) != 0) {
+        if (a.closed || !catch_up(s, call))
+            refuse(s, call, &err);
+        return;
+    }
     bool enabled = auth_enabled(a.auth), in_use = auth_version(a.auth) > 0 || is_login(q);
     int unproven = in_use && operations[q->op].rule != RULE_OPEN ? identify(s, call, &proof) : 0;
     if (unproven == ERR_AGAIN)
@@ -443,7 +449,7 @@ void guard_begin(struct server *s, struct api_call *call)
     attempt(s, call);
 }
 
-/* A node without users, such as one that is joining, admits a call without examining its credentials. It may not
+/* A node without users, such as one that has been cut off, admits a call without examining its credentials. It may not
  * have all users yet when it finds authentication enabled, so only a new call can tell whether they are valid. */
 static bool was_admitted_early(const struct api_caller *caller)
 {
