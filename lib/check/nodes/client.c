@@ -10,6 +10,8 @@
 
 enum { ATTEMPTS_MAX = 6, LATE_US = 3000000, PROBES = 6, KINDS_MAX = 256 };
 
+#define SHARED_SESSION "rights: two users write in sessions of the same name"
+
 static const struct kind *const kind_lists[] = {
     read_kinds,       etcd_kv_kinds,          write_kinds,
     lease_kinds,      lease_read_kinds,       index_kinds,
@@ -55,6 +57,7 @@ void clients_register(void)
     rights_register();
     inspection_register();
     coverage_add("a read at a time is served", true);
+    coverage_add(SHARED_SESSION, true);
     EACH_KIND(k)
         for (unsigned p = 0; p < API_PROTOCOLS; p++)
             if (k->protocols & 1U << p)
@@ -316,6 +319,37 @@ struct call *call_in_session(struct client *c, struct call *call)
     return call;
 }
 
+/* Another user begins a session of the same name, with the same request but for its value. Each user has sessions of
+ * their own, so the judge treats both as if the names differed. The other's stored result would show as a
+ * write without a commit. The first user may then ask for theirs again. */
+static void share_session(struct client *c, const struct call *write)
+{
+    if (!world.plan.auth || !call_succeeded(write) || number_of(write->request, "seq") != 1 ||
+        !is_one_of(write->kind->name, " put add delete "))
+        return;
+    const struct client own = *c;
+    int user = (int)prng_below(&c->prng, USERS);
+    bool by_admin =
+        write->pass && (credentials[write->pass->credential].user == user || one_in(&c->prng, 3));
+    c->pass = by_admin ? NULL : users_pass(&c->prng, user);
+    if ((by_admin || c->pass) && rights_keep_session(c)) {
+        struct call *call = call_new(c, write->kind);
+        call->request = json_deep_copy(write->request);
+        call->protocol = write->protocol;
+        call->keys = write->keys;
+        call->writes = true;
+        if (has(call->request, "value"))
+            set_string(call->request, "value", draw_value(&c->prng, __builtin_ctz(call->keys)));
+        if (call_succeeded(send_in_session(c, call)))
+            reach(SHARED_SESSION);
+    }
+    c->pass = own.pass;
+    c->session = own.session;
+    c->denied = own.denied;
+    if (one_in(&c->prng, 2) && !call_succeeded(retry(c, write)))
+        c->session = NULL;
+}
+
 /* ---- the thread ---- */
 
 static const struct kind *draw_kind(struct prng *p)
@@ -332,6 +366,7 @@ static const struct kind *draw_kind(struct prng *p)
 
 static void follow(struct client *c, const struct call *call)
 {
+    share_session(c, call);
     if (call->ending == CALL_ANSWERED && call->kind->follow)
         call->kind->follow(c, call);
     else if (call->ending != CALL_ANSWERED &&

@@ -1,5 +1,6 @@
 /* The command lines of raftkv-node and raftkv-etcd. */
 #include "lib/base/check.h"
+#include "lib/check/nodes/rights_internal.h"
 #include "lib/check/nodes/space_internal.h"
 
 void arguments_add(struct arguments *a, const char *argument)
@@ -9,7 +10,7 @@ void arguments_add(struct arguments *a, const char *argument)
         a->list[a->count++] = argument;
 }
 
-/* Logins outlast the run. All members have the same kind of token. */
+/* The operator of the layout `space` keeps one login. All members have the same kind of token. */
 static void add_etcd_security(struct arguments *a)
 {
     static const char *const tls[] = {
@@ -19,11 +20,18 @@ static void add_etcd_security(struct arguments *a)
     struct prng p = random_stream("tokens", 0);
     for (size_t i = 0; world.plan.tls && i < COUNT(tls); i++)
         arguments_add(a, tls[i]);
+    if (world.plan.certificates) {
+        arguments_add(a, "--trusted-ca-file=tls/ca.crt");
+        arguments_add(a, "--client-cert-auth");
+    }
     if (!world.plan.auth)
         return;
     arguments_add(a, "--bcrypt-cost=4");
-    arguments_add(a, one_in(&p, 2) ? "--auth-token-ttl=3600"
-                                   : "--auth-token=jwt,priv-key=jwt.key,sign-method=HS256,ttl=1h");
+    int ttl_s = plan_has_model() ? ETCD_LOGIN_TTL_S : 3600;
+    arguments_add(a,
+                  one_in(&p, 2)
+                      ? text("--auth-token-ttl=%d", ttl_s)
+                      : text("--auth-token=jwt,priv-key=jwt.key,sign-method=HS256,ttl=%ds", ttl_s));
 }
 
 /* Each client URL serves RaftKV's HTTP API too, so the second one takes the place of a node's main port. */

@@ -11,7 +11,6 @@
 
 enum {
     DRAWS_MAX = 40,
-    CONVERTED_READS = 12,
     RETRY_US = 200000,
     LATE_US = 200000,
     TOKEN_TTL_MS = 3600000,
@@ -442,8 +441,7 @@ static void examine_converted_users(struct prng *p)
 {
     if (!flag_of(insist(p, "etcd AuthStatus", json_object()), "enabled"))
         violated(PROMISE_RIGHTS, ALL_KEYS, "the conversion has disabled authentication");
-    for (int i = 0; i < CONVERTED_READS; i++)
-        users_read(p);
+    users_read_all(p);
     for (int i = 0; i < credential_count; i++)
         if (credentials[i].form == PASSWORD)
             users_call_as(p, pass_of(i), "etcd UserGet",
@@ -480,6 +478,8 @@ void rights_inspect(void)
     struct prng chance = random_stream("users", 1), *p = &chance;
     for (int i = 0; i < 3; i++)
         users_read(p);
+    if (world.plan.etcd && plan_has_model() && one_in(p, 2))
+        rights_outlast_login(p);
     if (one_in(p, 3))
         switch_authentication(p, false);
 }
@@ -491,7 +491,7 @@ bool rights_plan(struct prng *p, struct plan *plan)
         return false;
     plan->tls = !plan->etcd || one_in(p, 4);
     plan->auth = !one_in(p, 10);
-    plan->certificates = one_in(p, 4) && !plan->etcd;
+    plan->certificates = one_in(p, plan->etcd ? 2 : 4) && plan->tls;
     plan->audit |= one_in(p, 3);
     plan->members = plan->members < 3 ? plan->members : plan->clusters > 2 ? 2 : 3;
     plan->clients = plan->clients < 4 ? plan->clients : 4;

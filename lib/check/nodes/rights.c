@@ -50,7 +50,7 @@ static const char *pass_shown(const struct pass *pass)
     switch (c->form) {
     case TOKEN: return text("%s's token %" PRIu64, user_name(c->user), c->id);
     case CERTIFICATE: return text("%s's certificate", user_name(c->user));
-    case FORGED: return *c->secret ? "a forged token" : "no credentials";
+    case FORGED: return pass->authorization ? "a forged token" : "no credentials";
     case PASSWORD: break;
     }
     return text("%s%s's password %s", pass->login ? "a login with " : "", user_name(c->user),
@@ -71,6 +71,7 @@ void rights_register(void)
     coverage_add("rights: a user tries to administer", true);
     coverage_add("rights: a user's watch shows a change", true);
     coverage_add("rights: a snapshot has the users", false);
+    coverage_add("rights: a login of raftkv-etcd expires", false);
     audit_register();
 }
 
@@ -115,8 +116,47 @@ static void log_in(struct client *c)
         violated(PROMISE_RIGHTS, ALL_KEYS, "%s, although that password has ended",
                  call_shown(call));
     const struct pass login = {pass->credential, text("Bearer %s", string_of(call->reply, "token")),
-                               true};
+                               true, call->sent_at};
     c->pass = mem_dup(&login, sizeof(login));
+}
+
+/* A simple token lasts longer at a member that it is used at, and a JWT does not. */
+static bool login_may_have_expired(const struct pass *pass)
+{
+    return world.plan.etcd &&
+           os_now() + clock_error_us(os_now()) >= pass->asked_at + ETCD_LOGIN_TTL_S * OS_S;
+}
+
+static const struct call *ask_for_self(struct client *c)
+{
+    const char *name = user_name(credentials[c->pass->credential].user);
+    return call_simply(c, "etcd UserGet", json_pack("{s:s}", "name", name), false);
+}
+
+/* The first call counts as a use at one member, and the later ones go to any. */
+void rights_outlast_login(struct prng *p)
+{
+    static struct client c;
+    const struct users f = users_during(os_now(), os_now());
+    client_init(&c, "sleeper");
+    c.patient = true;
+    for (int i = 0, count = 0; i < credential_count; i++)
+        if (credentials[i].form == PASSWORD && pass_is_valid(&f, i) && one_in(p, (unsigned)++count))
+            c.pass = pass_of(i);
+    if (c.pass)
+        log_in(&c);
+    if (c.pass && c.pass->login && call_succeeded(ask_for_self(&c))) {
+        stream_close(&c.stream);
+        os_sleep(ETCD_LOGIN_TTL_S * OS_S + clock_error_us(os_now()) + OS_S);
+        for (int i = 0; i < 2; i++, c.node = NULL) {
+            const struct call *call = ask_for_self(&c);
+            if (call->ending == CALL_ANSWERED)
+                violated(PROMISE_RIGHTS, ALL_KEYS, "%s, although %s has expired", call_shown(call),
+                         pass_shown(c.pass));
+        }
+        reach("rights: a login of raftkv-etcd expires");
+    }
+    stream_close(&c.stream);
 }
 
 /* A client mostly keeps its pass, also after a revocation. A session belongs to one user, so it ends with the pass. */
@@ -205,6 +245,14 @@ static json_t *model_filtered_indexes(struct sketch *d)
     return reply;
 }
 
+static const struct pass *no_credentials(void)
+{
+    static struct pass none;
+    while (credentials[none.credential].form != FORGED)
+        none.credential++;
+    return &none;
+}
+
 /* Now and then a call of a user, which may follow from earlier ones, is sent by another who lacks one right. */
 void rights_identify(struct client *c, struct call *call)
 {
@@ -224,8 +272,11 @@ void rights_identify(struct client *c, struct call *call)
         call->kind = &filtered;
     }
     const struct credential *with = call->pass ? &credentials[call->pass->credential] : NULL;
-    if (with && with->form == CERTIFICATE)
+    if (with && with->form == CERTIFICATE) {
         stream_present(&c->stream, user_name(with->user));
+        if (world.plan.etcd && call->protocol == API_BY_ETCD_JSON)
+            call->pass = no_credentials(); /* as in etcd, the gateway ignores the common name */
+    }
     c->authorization = is_login(call) ? NULL
                        : with         ? call->pass->authorization
                                       : admin_authorization;
@@ -287,7 +338,7 @@ void rights_judge_denial(const struct call *call, const char *error)
     /* Even a node that lags can tell that a token is newer than its state. */
     if (c && c->form == TOKEN && !forbidden && known > since && !truth_sharded())
         valid = users_during(c->received_at + 1, os_now()).credential[pass->credential];
-    if (pass && pass->login && world.losses > 0) /* a login can be lost */
+    if (pass && pass->login && (world.losses > 0 || login_may_have_expired(pass)))
         valid |= NO;
     if (rights_hide_unknown_user(call) && valid != YES) /* it may stand for either refusal */
         forbidden = false;
@@ -369,6 +420,15 @@ static void require_right(const struct call *call, uint64_t since)
         reach("rights: a certificate identifies a user");
 }
 
+/* A node that enters a cluster with users serves nothing but its monitoring before it has them. */
+static bool awaits_users(const struct call *call)
+{
+    const struct node *n = call->node;
+    const struct need *need = need_of(call->kind->name);
+    return n->cluster->number == 0 && n->starts == 1 && n->started_at > users_settled_at &&
+           (need->rule == NEEDS_ADMIN || need->rule == NEEDS_RIGHTS);
+}
+
 /* A node makes its reports by the rights that it knows, and one without users makes them for anybody. */
 void rights_judge_call(struct call *call)
 {
@@ -386,7 +446,7 @@ void rights_judge_call(struct call *call)
     bool reports =
         call->kind->judge || call->kind->local || need_of(call->kind->name)->rule == NEEDS_MONITOR;
     bool guarded = call->guarded && call->node->started_at < call->sent_at;
-    if (guarded || !(reports || shows_former_store(call)))
+    if (guarded || awaits_users(call) || !(reports || shows_former_store(call)))
         require_right(call, reports ? 0 : shown_since(call));
 }
 

@@ -197,7 +197,11 @@ struct call *rights_draw_probe(struct client *c, bool of_leases)
 #define STRANGER "0123456789abcdef0123456789abcdef"
 #define URLS     "['https://10.0.0.99:5001']"
 #define PARTNER  "{'body':{'cluster':'" STRANGER "','urls':" URLS "}}"
-#define RIGHT    "{'body':{'access':'readwrite','prefix':''}}"
+#define MAP                                                                                        \
+    "{'body':{'store':'" STRANGER "','cluster':'" STRANGER                                         \
+    "','ranges':[{'start':'','owner':'" STRANGER "','epoch':1}],'clusters':[{'id':'" STRANGER      \
+    "','urls':" URLS "}]}}"
+#define RIGHT "{'body':{'access':'readwrite','prefix':''}}"
 
 /* Each request is valid, so only the lack of a right explains its refusal. `$` stands for the user who sends it, and
  * single quotes for double ones. The rows of a protocol are adjacent, so that they share a connection. */
@@ -222,6 +226,7 @@ static const struct attempt {
     {"administration", "POST /moves",
      "{'body':{'role':'source','partner':'" STRANGER "','urls':" URLS ",'start':'m'}}", true},
     {"administration", "POST /shards/retire", EMPTY, false},
+    {"administration", "POST /shards/adopt", MAP, false},
     {"administration", "GET /debug/shards/" STRANGER "/shards", "{}", true},
     {"administration", "GET /debug/shards/" STRANGER "/debug/cluster", "{}", true},
     {"administration", "GET /backup", "{'index':1}", true},
@@ -229,6 +234,8 @@ static const struct attempt {
     {"administration", "GET /members/p1/backup", "{'index':1}", true},
     {"administration", "DELETE /members/p1/backup", "{'index':1}", true},
     {"administration", "GET /debug/members/p1/kv", "{}", true},
+    {"administration", "PUT /debug/members/p1/debug/kv", "{'key':'a/0','value':'refused'}", true},
+    {"administration", "DELETE /debug/members/p1/debug/kv", "{'key':'a/0'}", true},
     {"administration", "POST /debug/members/p1/batch", EMPTY, true},
     {"administration", "GET /faults", "{}", true},
     {"administration", "POST /faults", "{'body':{'kind':'drop','peer':'*'}}", true},

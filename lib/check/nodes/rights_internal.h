@@ -9,7 +9,10 @@ struct pass {
     int credential;
     const char *authorization; /* NULL for a certificate */
     bool login;
+    uint64_t asked_at; /* of a login */
 };
+
+enum { ETCD_LOGIN_TTL_S = 10 };
 
 /* ---- rights_needs.c ---- */
 
@@ -62,6 +65,7 @@ const struct pass *pass_of(int credential);
 bool pass_is_valid(const struct users *f, int credential); /* certainly, and now */
 /* Like etcd, its port says "permission denied" to a certificate that names no user. */
 bool rights_hide_unknown_user(const struct call *call);
+void rights_outlast_login(struct prng *p); /* under raftkv-etcd, when the faults have ended */
 bool node_knows_users(const struct node *n);
 /* Returns what may have been true of the users in the state that an answer shows. */
 const struct users *rights_during(const struct call *call);

@@ -20,6 +20,8 @@ const struct need needs[] = {
     {"watch", .access = READ, .options = " stream last_event "},
     {"put", .access = WRITE, .lease = WRITE, .options = " timings redirect direct cluster "},
     {"delete", .access = WRITE},
+    {"console put", .access = WRITE, .lease = WRITE},
+    {"console delete", .access = WRITE},
     {"range delete", .access = WRITE},
     {"add", .access = READWRITE, .lease = WRITE},
     {"lock", .access = READWRITE, .lease = WRITE},

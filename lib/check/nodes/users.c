@@ -99,7 +99,7 @@ static void count_losses(void)
 }
 
 /* The clock of the leader that has created a token differs from that of the node that judges it. */
-static uint64_t clock_error_us(uint64_t at)
+uint64_t clock_error_us(uint64_t at)
 {
     return WALL_SHIFT_MS * OS_MS + at / 100;
 }

@@ -74,6 +74,7 @@ const char *role_name(int role);
 void users_start(void);
 void users_settle(void); /* the changes so far are in every backup and standby */
 extern uint64_t users_settled_at;
+uint64_t clock_error_us(uint64_t at); /* the most by which two wall clocks differ then */
 bool credential_has_expired(int credential,
                             uint64_t at); /* certainly, by the clock of every node */
 /* Returns what may have been true at some time from `from` to `until`. */
@@ -103,7 +104,8 @@ json_t *right_of(int scope, unsigned access);            /* in the form of AuthS
 json_t *permission_of(int scope, unsigned access);       /* in that of etcd */
 
 /* ---- users_reads.c ---- */
-bool users_read(struct prng *p); /* an act */
+bool users_read(struct prng *p);     /* an act */
+void users_read_all(struct prng *p); /* each user and each role, through etcd's API */
 /* The reply has the users and roles of a snapshot, in the form of AuthService but with etcd's names and permissions. */
 void users_judge_snapshot(const struct call *call);
 

@@ -3,6 +3,8 @@
 
 #include "lib/check/nodes/rights_internal.h"
 
+enum { RETRY_US = 200000 };
+
 struct reading {
     const struct call *call;
     const json_t *reply; /* in the form of AuthService */
@@ -179,13 +181,58 @@ static void read_by_etcd(struct prng *p, const struct subject *s, struct reading
             append_to(reply, s->list, json_pack("{s:O}", "name", name));
 }
 
+static int count_of(const struct subject *s)
+{
+    return s->of_roles ? ROLES : USERS;
+}
+
+static const char *name_of(const struct subject *s, int number)
+{
+    return (s->of_roles ? role_name : user_name)(number);
+}
+
+/* `number` is that of the name that was asked for, if any. */
+static void judge_reading(const struct subject *s, struct reading *r, int number)
+{
+    r->facts = users_during(rights_known_since(r->call), os_now());
+    if (!call_succeeded(r->call)) {
+        bool missing = *r->name && strstr(string_of(r->call->reply, "error"), "found");
+        expect(r, missing ? (s->of_roles ? r->facts.role : r->facts.user)[number] : YES, false,
+               "the subject", s->name);
+        return;
+    }
+    for (int i = 0; i < count_of(s); i++)
+        s->compare(r, i);
+    if (s->list && !*r->name)
+        compare_names(r, s->of_roles);
+}
+
+/* After the last name comes the list of all names. */
+void users_read_all(struct prng *p)
+{
+    for (const struct subject *s = subjects; s->list; s++) {
+        for (int number = 0; number <= count_of(s); number++) {
+            struct reading r = {.etcd = true,
+                                .name = number < count_of(s) ? name_of(s, number) : ""};
+            for (uint64_t began = os_now();; os_sleep(RETRY_US)) {
+                read_by_etcd(p, s, &r);
+                if (r.call->ending == CALL_ANSWERED)
+                    break;
+                if (os_now() > patience_from(began))
+                    violated(PROMISE_PROGRESS, ALL_KEYS, "%s", call_shown(r.call));
+            }
+            judge_reading(s, &r, number);
+        }
+    }
+}
+
 bool users_read(struct prng *p)
 {
     if (!world.plan.auth)
         return false;
     const struct subject *s = &subjects[prng_below(p, COUNT(subjects))];
-    int count = s->of_roles ? ROLES : USERS, number = (int)prng_below(p, (uint64_t)count);
-    struct reading r = {.name = one_in(p, 2) ? "" : (s->of_roles ? role_name : user_name)(number)};
+    int number = (int)prng_below(p, (uint64_t)count_of(s));
+    struct reading r = {.name = one_in(p, 2) ? "" : name_of(s, number)};
     r.etcd = s->list && (one_in(p, 2) || world.plan.etcd);
     int reader = s->of_roles || one_in(p, 3) ? (int)prng_below(p, USERS) : number;
     r.pass = *r.name && one_in(p, 2) ? users_pass(p, reader) : NULL;
@@ -198,18 +245,7 @@ bool users_read(struct prng *p)
         r.call = users_call_as(p, r.pass, "auth read", without_defaults(q), false);
         r.reply = r.call->reply;
     }
-    if (r.call->ending != CALL_ANSWERED)
-        return true;
-    r.facts = users_during(rights_known_since(r.call), os_now());
-    if (!call_succeeded(r.call)) {
-        bool missing = *r.name && strstr(string_of(r.call->reply, "error"), "found");
-        expect(&r, missing ? (s->of_roles ? r.facts.role : r.facts.user)[number] : YES, false,
-               "the subject", s->name);
-        return true;
-    }
-    for (int i = 0; i < count; i++)
-        s->compare(&r, i);
-    if (s->list && !*r.name)
-        compare_names(&r, s->of_roles);
+    if (r.call->ending == CALL_ANSWERED)
+        judge_reading(s, &r, number);
     return true;
 }

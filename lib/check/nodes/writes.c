@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/api/types.h"
 #include "lib/check/nodes/client_internal.h"
 
 enum { OPERATIONS_MAX = 4, COUNTER_BYTES_MAX = 48 /* with the spaces around it */ };
@@ -190,6 +191,31 @@ static bool draw_put(struct client *c, struct call *call)
 static bool draw_delete(struct client *c, struct call *call)
 {
     return draw_single(c, call, "DELETE");
+}
+
+/* The console's route takes only the key in its query, so there is no lease, and the timeout is the default. */
+static bool draw_for_console(struct client *c, struct call *call, const char *op)
+{
+    draw_single(c, call, op);
+    json_object_del(call->request, "lease");
+    json_object_del(call->request, "ttl_ms");
+    call->timeout_ms = API_TIMEOUT_DEFAULT_MS;
+    return true;
+}
+
+static bool draw_console_put(struct client *c, struct call *call)
+{
+    return draw_for_console(c, call, "PUT");
+}
+
+static bool draw_console_delete(struct client *c, struct call *call)
+{
+    return draw_for_console(c, call, "DELETE");
+}
+
+static void without_timeout(json_t *fields)
+{
+    json_object_del(fields, "timeout");
 }
 
 static bool draw_add(struct client *c, struct call *call)
@@ -435,6 +461,10 @@ const struct kind write_kinds[] = {
      follow_write, .sessions = true},
     {"add", 4, BY_NATIVE, NATIVE("Add"), "POST /kv/{key}", draw_add, model_single, follow_write,
      .sessions = true},
+    {"console put", 1, BY_HTTP, NULL, "PUT /debug/kv", draw_console_put, model_single, follow_write,
+     .for_http = without_timeout},
+    {"console delete", 1, BY_HTTP, NULL, "DELETE /debug/kv", draw_console_delete, model_single,
+     follow_write, .for_http = without_timeout},
     {"txn", 6, BY_NATIVE, NATIVE("Txn"), "POST /txn", draw_txn, model_txn, follow_write,
      .sessions = true, .has_mode = true, .for_http = txn_for_http},
     {"batch", 3, BY_HTTP, NULL, "POST /batch", draw_batch, model_batch, .sessions = true,
