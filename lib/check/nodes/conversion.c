@@ -15,6 +15,8 @@
 
 enum { PAUSE_MS = 600, LOSS_S = 20, HISTORY_READS = 12, DRIFT_PERCENT = 1 };
 
+#define CHANGED_MEMBERS "conversion: etcd's log changes the members"
+
 static const struct node *copier; /* the leader that has taken the last step of the copy */
 static uint64_t copied_at;        /* the time of that step */
 static struct digest chosen;      /* the last term and index of the log that is being copied */
@@ -35,6 +37,7 @@ void conversion_register(void)
     coverage_add_to(LAYOUT_CONVERSION, "conversion: another leader continues the copy");
     coverage_add_to(LAYOUT_CONVERSION, "conversion: a log lacks acknowledged writes");
     coverage_add_to(LAYOUT_CONVERSION, "conversion: a member is lost");
+    coverage_add_to(LAYOUT_CONVERSION, CHANGED_MEMBERS);
     coverage_add_to(LAYOUT_CONVERSION, "conversion: a lease of etcd expires with its keys");
 }
 
@@ -101,9 +104,24 @@ void conversion_opens(const struct commit *x, const struct change *rows[KEYS])
     }
 }
 
+static void check_members(const struct membership *m)
+{
+    bool same = m->configuration.count == world.plan.members;
+    for (unsigned i = 0; same && i < world.plan.members; i++) {
+        const struct member_address *a = truth_place_of(&world.nodes[i], m);
+        same = a && raft_configuration_is_voter(&m->configuration, a->id);
+    }
+    if (!same)
+        violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
+                 "the cluster opens with other voters than etcd had");
+    if (etcd_logs_change_members())
+        reach(CHANGED_MEMBERS);
+}
+
 static void check_opening(const struct commit *x)
 {
     size_t leases = 0;
+    check_members(x->after->members);
     if (x->version <= converted.revision || x->after->compaction != converted.compacted)
         violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
                  "the cluster opens at revision %" PRIu64 ", compacted at %" PRIu64

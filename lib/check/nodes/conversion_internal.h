@@ -24,6 +24,11 @@ struct etcd_entry {
         ETCD_ADDS_ROOT,
         ETCD_EMPOWERS_ROOT,
         ETCD_ENABLES_USERS,
+        /* By these four the last member takes the place of a former one, and the first gets its present URL. */
+        ETCD_ADDS_LEARNER,
+        ETCD_PROMOTES,
+        ETCD_REMOVES_MEMBER,
+        ETCD_MOVES_MEMBER,
     } kind;
     int key, other;
     const char *value;
@@ -50,7 +55,8 @@ struct etcd_state {
 /* ---- etcd_logs.c ---- */
 void etcd_logs_draw(unsigned members);
 const struct etcd_log *etcd_log_of(unsigned member);
-size_t etcd_logs_set_up(void); /* the number of first entries, which enable authentication */
+size_t etcd_logs_set_up(void); /* the number of first entries, which set up members and users */
+bool etcd_logs_change_members(void);
 bool etcd_log_is_complete(const struct etcd_log *l); /* it has every acknowledged write */
 uint64_t etcd_log_last_term(const struct etcd_log *l);
 /* Returns the state after that many entries. Its changes belong to the commit `x`, which may be NULL. */

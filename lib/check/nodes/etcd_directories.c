@@ -2,13 +2,15 @@
 #include <bsd/sys/endian.h>
 #include <crypt.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "lib/base/check.h"
 #include "lib/check/nodes/conversion_internal.h"
 #include "lib/etcd_files/bolt_write.h"
 #include "lib/etcd_files/wal_write.h"
 
-enum { CLUSTER_ID = 0xc1, FIRST_ID = 0x100, REVISION_BYTES = 17 };
+enum { CLUSTER_ID = 0xc1, FORMER_ID = 0xf0, FIRST_ID = 0x100, REVISION_BYTES = 17 };
+enum { FORMER_PORT = 12380 };
 enum { FRESH_LOGIN = 1 << 20 }; /* above any revision of the users */
 
 static struct slice contents(const struct buf *b)
@@ -80,6 +82,47 @@ static enum disk_request_field request_for(const struct edit *e, struct disk_aut
     return fields[e->action];
 }
 
+/* ---- members ---- */
+
+static bool changes_members(const struct etcd_entry *e)
+{
+    return e->kind >= ETCD_ADDS_LEARNER;
+}
+
+/* No host listens at this port. */
+static const char *former_url(unsigned member, int offset)
+{
+    const char *url = world.nodes[member].peer_url;
+    return text("%.*s:%d", (int)(strrchr(url, ':') - url), url, FORMER_PORT + offset);
+}
+
+static struct slice change_of(const struct etcd_entry *e)
+{
+    unsigned last = world.plan.members - 1;
+    const char *url = last > 0 ? world.nodes[last].peer_url : former_url(0, 0);
+    const struct disk_change changes[] = {
+        {DISK_ADD_LEARNER, FIRST_ID + last,
+         slice_str(text("{\"peerURLs\":[\"%s\"],\"isLearner\":true}", url))},
+        {DISK_ADD, FIRST_ID + last, slice_str("{\"peerURLs\":null,\"isPromote\":true}")},
+        {DISK_REMOVE, FORMER_ID, slice_str("")},
+        {DISK_UPDATE, FIRST_ID,
+         slice_str(text("{\"peerURLs\":[\"%s\"]}", world.nodes[0].peer_url))}};
+    return nested(&disk_change_message, &changes[e->kind - ETCD_ADDS_LEARNER]);
+}
+
+/* Lists those of the snapshot, which precedes the changes. */
+static void list_members(struct etcd_dir_member *members)
+{
+    bool changed = etcd_logs_change_members();
+    for (unsigned i = 0; i < world.plan.members; i++) {
+        bool replaced = changed && i + 1 == world.plan.members;
+        members[i].id = replaced ? FORMER_ID : FIRST_ID + i;
+        snprintf(members[i].url, sizeof(members[i].url), "%s",
+                 replaced || (changed && i == 0) ? former_url(i, replaced)
+                                                 : world.nodes[i].peer_url);
+    }
+}
+
 /* ---- the WAL ---- */
 
 static struct slice branches_of(const struct etcd_entry *e)
@@ -105,7 +148,11 @@ static void append_request(const struct etcd_state *s, const struct etcd_entry *
     const int64_t lease = (int64_t)e->lease;
     struct disk_auth_request q = {.name = root};
     switch (e->kind) {
-    case ETCD_DOES_NOTHING: break;
+    case ETCD_DOES_NOTHING:
+    case ETCD_ADDS_LEARNER:
+    case ETCD_PROMOTES:
+    case ETCD_REMOVES_MEMBER:
+    case ETCD_MOVES_MEMBER: break;
     case ETCD_PUTS:
         protobuf_put(DISK_PUT, &etcd_put_request_message,
                      &(struct etcd_put_request){key, slice_str(e->value), .lease = lease}, out);
@@ -151,6 +198,8 @@ static struct slice data_of(const struct etcd_state *s, const struct etcd_entry 
         1, slice_str(e->user == ETCD_ROOT ? "root" : user_name(e->user)),
         e->stale ? 1 : FRESH_LOGIN};
     struct buf data = {.max = BUFFER_BYTES};
+    if (changes_members(e))
+        return change_of(e);
     append_request(s, e, &data);
     if (data.len > 0)
         protobuf_put(DISK_HEADER, &disk_header_message, &header, &data);
@@ -184,7 +233,8 @@ static void put_user(struct bolt_writer *w, const struct users *f, int user)
     bool root = user == ETCD_ROOT;
     const char *password = ETCD_ROOT_PASSWORD;
     for (int i = 0; i < credential_count; i++)
-        if (credentials[i].user == user && f->credential[i] == YES)
+        if (credentials[i].user == user && credentials[i].form == PASSWORD &&
+            f->credential[i] == YES)
             password = credentials[i].secret;
     const struct disk_user stored = {slice_str(root ? "root" : user_name(user)),
                                      .password = slice_str(hash_of(password))};
@@ -293,18 +343,16 @@ void etcd_directory_write(unsigned member, const char *data_dir)
     struct prng p = random_stream("etcd's files", member);
     const struct etcd_log *l = etcd_log_of(member);
     struct etcd_state s = etcd_log_replay(l, 0, NULL);
-    for (unsigned i = 0; i < world.plan.members; i++) {
-        members[i].id = FIRST_ID + i;
-        snprintf(members[i].url, sizeof(members[i].url), "%s", world.nodes[i].peer_url);
-    }
+    list_members(members);
     for (size_t i = 0; i < l->count; i++) {
-        entries[i] = (struct wal_write_entry){l->entries[i].term, ETCD_SNAPSHOT_INDEX + 1 + i,
-                                              .data = data_of(&s, &l->entries[i])};
+        entries[i] =
+            (struct wal_write_entry){l->entries[i].term, ETCD_SNAPSHOT_INDEX + 1 + i,
+                                     data_of(&s, &l->entries[i]), changes_members(&l->entries[i])};
         etcd_apply(&s, &l->entries[i], NULL);
     }
     const struct wal_write_dir dir = {
         .cluster_id = CLUSTER_ID,
-        .member_id = members[member].id,
+        .member_id = FIRST_ID + member,
         .members = members,
         .member_count = world.plan.members,
         .snapshot = {ETCD_SNAPSHOT_INDEX, 1},

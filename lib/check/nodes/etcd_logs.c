@@ -35,6 +35,18 @@ static void set_up_users(struct prng *p, struct etcd_log *l)
             l->entries[l->count++] = edit_users(p, steps[i], user, user);
 }
 
+bool etcd_logs_change_members(void)
+{
+    struct prng p = random_stream("etcd's members", 0);
+    return one_in(&p, 2);
+}
+
+static void set_up_members(struct etcd_log *l)
+{
+    for (unsigned kind = ETCD_ADDS_LEARNER; kind <= ETCD_MOVES_MEMBER; kind++)
+        l->entries[l->count++] = (struct etcd_entry){.term = 1, kind, .user = ETCD_ROOT};
+}
+
 static struct etcd_entry draw_entry(struct prng *p)
 {
     struct etcd_entry e = {.user = ETCD_ROOT};
@@ -135,6 +147,8 @@ static void lead(struct prng *p, struct etcd_log *leader, unsigned members)
 void etcd_logs_draw(unsigned members)
 {
     struct prng chance = random_stream("etcd", 0), *p = &chance;
+    if (etcd_logs_change_members())
+        set_up_members(&latest_log);
     if (world.plan.auth)
         set_up_users(p, &latest_log);
     set_up = committed = latest_log.commit = latest_log.count;

@@ -394,7 +394,7 @@ static void switch_authentication(struct prng *p, bool on)
 }
 
 /* With --tls-client-ca, a client without a header is identified by its certificate. */
-static void add_fixed_credentials(const char *token)
+static void add_forged_credentials(const char *token)
 {
     const char *forged =
         text("%.*s%c%s", (int)strlen(token) - 2, token, token[strlen(token) - 2] == '0' ? '1' : '0',
@@ -402,8 +402,6 @@ static void add_fixed_credentials(const char *token)
     credentials[credential_count++] = (struct credential){.form = FORGED, .secret = forged};
     if (!world.plan.certificates)
         credentials[credential_count++] = (struct credential){.form = FORGED, .secret = ""};
-    for (int user = 0; world.plan.certificates && user < USERS; user++)
-        credentials[credential_count++] = (struct credential){user, CERTIFICATE, .secret = ""};
 }
 
 /* Users may not create indexes, and few of the others' would have a prefix that some user may read. */
@@ -460,7 +458,7 @@ void rights_set_up(void)
     ctl_add_options("--token-file admin.token");
     admin_authorization = text("Bearer %s", token);
     admin_token_id = strtoull(token + strlen("rkv_"), NULL, 10);
-    add_fixed_credentials(token);
+    add_forged_credentials(token);
     if (converted)
         examine_converted_users(p);
     else

@@ -68,6 +68,8 @@ void users_start(void)
     memset(&none, NO, sizeof(none));
     none.role[MONITOR] = YES;
     add_step(0, none);
+    for (int user = 0; world.plan.certificates && user < USERS; user++)
+        credentials[credential_count++] = (struct credential){user, CERTIFICATE, .secret = ""};
 }
 
 void users_inherit(const struct users *f)
