@@ -140,6 +140,15 @@ static bool is_held_up(const struct call *call)
     return is_one_of(string_of(call->reply, "error"), " timeout no_leader moving overloaded ");
 }
 
+static bool targets_lost_member(const struct call *call)
+{
+    EACH_NODE(n)
+        if (n->retired && has(call->request, "targetID") &&
+            raft_states_id(n) == number_of(call->request, "targetID"))
+            return true;
+    return false;
+}
+
 /* The others wait for something that need not happen, depend on an earlier call, or change users. */
 static bool can_be_repeated(const struct call *call)
 {
@@ -147,7 +156,7 @@ static bool can_be_repeated(const struct call *call)
     return n->member && !n->retired && n->cluster->in_store && !n->cluster->superseded &&
            mirror_owns(n->cluster->role) && call->kind->weight > 0 && !call->streamed &&
            !call->previous && !call->kind->endless && call->wait_ms == 0 &&
-           (call->own_write || !has(call->request, "min_index")) &&
+           !targets_lost_member(call) && (call->own_write || !has(call->request, "min_index")) &&
            !has(call->request, "max_stale_ms") && !has(call->request, "client");
 }
 
