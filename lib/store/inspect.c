@@ -132,11 +132,25 @@ struct copying {
     struct err *err;
 };
 
+/* The list of a symbolic link is beside its target, so one beside the link was left behind. */
+static bool is_left_behind(const struct copying *c, const char *name)
+{
+    char database[NAME_MAX + 1];
+    uint64_t generation;
+    const char *suffix;
+    struct stat st;
+    if (!kv_file_parse(name, &generation, &suffix) || strcmp(suffix, SUM_LIST_SUFFIX) != 0)
+        return false;
+    snprintf(database, sizeof(database), "%.*s", (int)(suffix - name), name);
+    return fstatat(c->from->fd, database, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISLNK(st.st_mode);
+}
+
 /* During a roll, a link to raft.db may have no target. */
 static bool is_copied(const struct copying *c, const char *name)
 {
-    return is_ours(name) && !(c->rolls && strcmp(name, "raft.db") == 0 &&
-                              faccessat(c->from->fd, name, F_OK, 0) != 0 && errno == ENOENT);
+    return is_ours(name) && !is_left_behind(c, name) &&
+           !(c->rolls && strcmp(name, "raft.db") == 0 &&
+             faccessat(c->from->fd, name, F_OK, 0) != 0 && errno == ENOENT);
 }
 
 static int count_segment(void *argument, const char *name)

@@ -45,7 +45,7 @@ start_fails() { # REMEDY FLAG…
     start_cluster 1
     stop_node node1
     cp -a "$(data_dir_of node1)" data
-    for file in data data/lock data/raft.db data/kv.1.db; do
+    for file in data data/lock data/raft.db data/kv.1.db data/kv.1.db-sums; do
         chown -R 65534 data
         chown 0 "$file"
         start_fails 'chown -R [^ ]+ data' --data-dir data

@@ -5,6 +5,7 @@
 
 #include "lib/base/mem.h"
 #include "lib/store/fault/test_vfs.h"
+#include "lib/store/inspect.h"
 #include "lib/store/state/kv_writer_internal.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
@@ -155,6 +156,75 @@ static void test_start(void)
     mem_free(before.data);
 }
 
+static void copy_file(const struct store_file *f, const char *from, const char *to)
+{
+    struct plain_file in;
+    must(data_dir_unlink(f->dir, to, NULL) == 0 && plain_open(&in, f->dir, from, false, NULL) == 0);
+    must(plain_copy(&in, f->dir, to, NULL) == 0);
+}
+
+/* Leaves the files as a kill would, after a last checkpoint that has changed only table meta. */
+static void kill_after_small_change(struct store_file *f)
+{
+    copy_file(f, LIST, "list before checkpoint");
+    must(sq_take_wal_in(f->writer->db, NULL) == 0);
+    must(sq_meta_set_u64(&f->writer->meta, "cluster_time_ms", 1, NULL) == 0);
+    store_file_checkpoint(f);
+    kv_writer_give_up(f->writer);
+    store_file_stop(f);
+    must(store_file_bytes(f->path, STATE "-wal") > 0);
+}
+
+static bool start_keeps_list(const struct store_file *f)
+{
+    uint64_t repaired;
+    must(kv_store_repair_checksums(f->dir, 1, &repaired, NULL) == 0);
+    return access(path_of(f, LIST), F_OK) == 0;
+}
+
+static void test_start_with_wal(void)
+{
+    struct store_file f;
+    store_file_open(&f);
+    write_keys(&f, STATE_FORMAT_5, 'a');
+    struct contents before = contents_of(&f);
+    copy_file(&f, LIST, "earlier list");
+    write_keys(&f, 0, 'b');
+    kill_after_small_change(&f);
+    struct contents now = contents_of(&f);
+    ok(start_keeps_list(&f), "a start after a kill keeps the list");
+    put_page(&f, &before, 0);
+    ok(start_keeps_list(&f) && first_wrong(&f) == 1, "also if it reveals a lost write");
+    put_page(&f, &now, 0);
+    copy_file(&f, "list before checkpoint", LIST);
+    ok(first_wrong(&f) != 0 && start_keeps_list(&f), "also if the kill was in a checkpoint");
+    copy_file(&f, "earlier list", LIST);
+    ok(!start_keeps_list(&f), "it deletes the list of another copy of the file");
+    store_file_close(&f);
+    mem_free(before.data);
+    mem_free(now.data);
+}
+
+static void test_link(void)
+{
+    struct store_file f;
+    struct data_dir *copy = NULL;
+    char *to = NULL;
+    mem_free(prepare(&f, STATE_FORMAT_5).data);
+    store_file_stop(&f);
+    must(data_dir_rename(f.dir, STATE, "moved", NULL) == 0);
+    must(symlink("moved", path_of(&f, STATE)) == 0);
+    must(unlink(path_of(&f, "lock")) == 0); /* so that the directory counts as unused */
+    to = mem_strdup(path_of(&f, "copy"));
+    must(data_dir_copy(f.path, to, &copy, NULL) == 0);
+    ok(data_dir_file_bytes(copy, STATE) > 0 && data_dir_file_bytes(copy, LIST) == 0,
+       "a check ignores a list that was left beside a symbolic link");
+    ok(!start_keeps_list(&f), "a start deletes it");
+    data_dir_close(copy);
+    store_file_close(&f);
+    mem_free(to);
+}
+
 static void test_damaged_list(void)
 {
     struct store_file f;
@@ -194,6 +264,8 @@ int main(void)
     test_lost_pages();
     test_earlier_format();
     test_start();
+    test_start_with_wal();
+    test_link();
     test_damaged_list();
     test_full_disk();
     return done();

@@ -214,11 +214,11 @@ static int verify(struct snapshot_receiver *r, struct snapshot_cancel *cancel, s
 
 static int put_in_place(struct snapshot_receiver *r, uint64_t generation, struct err *err)
 {
-    static const char *const leftovers[] = {"-wal", "-shm", "-journal"};
+    static const char *const leftovers[] = {"-wal", "-shm", "-journal", SUM_LIST_SUFFIX};
     char name[KV_NAME_BYTES], beside[KV_NAME_BYTES + 16];
     kv_file_name(generation, name);
     int code = plain_sync(&r->file, err);
-    for (size_t i = 0; i < 3 && code == 0; i++) {
+    for (size_t i = 0; i < sizeof(leftovers) / sizeof(leftovers[0]) && code == 0; i++) {
         snprintf(beside, sizeof(beside), "%s%s", name, leftovers[i]);
         code = data_dir_unlink(r->dir, beside, err);
     }

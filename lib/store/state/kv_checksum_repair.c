@@ -14,10 +14,12 @@
  *
  * A stored sum list (sum_list.h) is deleted once the contents have been verified. That is also done
  * if table meta differs only from the list, as it does when a copy of the file has been put back.
+ * If the copy came with a WAL, the sign is a page that differs from the list and is not in that WAL.
  *
  * The repair invalidates the checksum of page 1 first and restores it last, so that the next
  * startup sees a sign again if the process crashes in between.
  */
+#include <bsd/sys/endian.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -25,6 +27,7 @@
 #include <sys/stat.h>
 
 #include "lib/base/mem.h"
+#include "lib/store/sqlite/wal_seal.h"
 #include "lib/store/state/kv_file_internal.h"
 
 enum {
@@ -33,12 +36,14 @@ enum {
     AT_SUM = PAGE_BYTES - PAGE_SUM_BYTES,
     AT_WRITING = 18, /* https://www.sqlite.org/fileformat2.html#file_format_version_numbers */
     HAS_WAL = 2,
+    ROOT_PAGES = 64,        /* these include table meta, which every commit changes */
+    COMPARED_PAGES = 16384, /* this bounds the start after a kill in a checkpoint */
 };
 
 struct reseal {
     struct plain_file file;
     bool has_space; /* pages have reserved space for a checksum */
-    bool lacks_wal;
+    bool lacks_wal, has_frames;
     bool has_list;
     uint64_t wrong, first_wrong; /* number of bad pages, and the page number of the first */
 };
@@ -95,6 +100,7 @@ static int look_for_signs(struct reseal *r, const char *path, bool *found, struc
     if (code)
         return code;
     r->has_list = list_bytes > 0;
+    r->has_frames = wal_bytes > 0;
     code = plain_read(&r->file, 0, page, &len, err);
     r->has_space = len == sizeof(page) && page[AT_RESERVED] == PAGE_SUM_BYTES;
     r->lacks_wal = page[AT_WRITING] == HAS_WAL && wal_bytes < 0;
@@ -197,6 +203,90 @@ static int delete_list(struct data_dir *dir, const char *name, struct err *err)
     return code;
 }
 
+/* ---- a list that belongs to another copy of the file ---- */
+
+/* A list beside a symbolic link was left behind, and would be stale if the file came back. The list that is in use
+ * is opened only so that a failure names it, which a checkpoint cannot do. */
+static int prepare_list(struct data_dir *dir, const char *name, bool exists, struct err *err)
+{
+    char beside[KV_NAME_BYTES + sizeof(SUM_LIST_SUFFIX)], *path = NULL;
+    struct plain_file f = {.fd = -1};
+    struct stat st;
+    snprintf(beside, sizeof(beside), "%s" SUM_LIST_SUFFIX, name);
+    int code = file_stat(dir->fd, name, AT_SYMLINK_NOFOLLOW, &st, err);
+    if (S_ISLNK(st.st_mode))
+        code = data_dir_unlink(dir, beside, err);
+    if (code == 0 && exists)
+        code = data_dir_resolve(dir, name, SUM_LIST_SUFFIX, &path, err);
+    if (path)
+        code = plain_open(&f, dir, path, true, err);
+    plain_close(&f);
+    mem_free(path);
+    return code;
+}
+
+/* Clears `differs` for the pages that the WAL's present generation has, since a checkpoint may have been writing them. */
+static int excuse_wal_pages(struct data_dir *dir, const char *name, bool *differs)
+{
+    enum { AT_SALTS = 16, AT_FRAME_SALTS = 8, SALTS_BYTES = 8 };
+    uint8_t header[WAL_HEADER_BYTES] = {0}, frame[WAL_FRAME_HEADER_BYTES];
+    struct plain_file f = {.fd = -1};
+    size_t len = sizeof(header);
+    char *path;
+    int code = data_dir_resolve(dir, name, "-wal", &path, NULL);
+    code = code ? code : plain_open(&f, dir, path, false, NULL);
+    code = code ? code : plain_read(&f, 0, header, &len, NULL);
+    for (uint64_t at = sizeof(header); code == 0; at += sizeof(frame) + PAGE_BYTES) {
+        len = sizeof(frame);
+        code = plain_read(&f, at, frame, &len, NULL);
+        if (code || len < sizeof(frame) ||
+            memcmp(frame + AT_FRAME_SALTS, header + AT_SALTS, SALTS_BYTES) != 0)
+            break;
+        if (be32dec(frame) <= COMPARED_PAGES)
+            differs[be32dec(frame)] = false;
+    }
+    plain_close(&f);
+    mem_free(path);
+    return code;
+}
+
+/* A page that cannot be read is no sign. It is reported by the code that needs it. */
+static bool list_looks_stale(struct data_dir *dir, const char *name, const char *path)
+{
+    uint8_t page[PAGE_BYTES];
+    sqlite3 *db = NULL;
+    bool *differs = mem_zalloc((COMPARED_PAGES + 1) * sizeof(*differs)), any = false;
+    uint64_t pages = data_dir_file_bytes(dir, name) / PAGE_BYTES;
+    int code = sq_open_immutable(path, &db, NULL);
+    for (uint64_t n = 1; code == 0 && n <= pages && n <= (any ? COMPARED_PAGES : ROOT_PAGES); n++) {
+        code = page_sum_read_raw(db, (n - 1) * PAGE_BYTES, page, sizeof(page), NULL);
+        differs[n] = code == 0 && !page_sum_is_current(db, page, n) && page_sum_is_right(page, n);
+        any |= differs[n];
+    }
+    sq_close(db);
+    any = any && excuse_wal_pages(dir, name, differs) == 0 &&
+          memchr(differs, true, COMPARED_PAGES + 1);
+    mem_free(differs);
+    return any;
+}
+
+/* Verifies the file together with its WAL. The connection shares an empty list, and so does not read the stored one. */
+static bool is_whole_without_list(const char *path)
+{
+    sqlite3 *db = NULL;
+    struct kv_head *head = mem_zalloc(sizeof(*head));
+    struct sum_list *empty = sum_list_acquire(path, 0);
+    struct err why;
+    bool whole = sq_open(path, SQ_WRITE | SQ_SHARED | SQ_SUMS, &db, &why) == 0 &&
+                 kv_file_verify(db, head, &why) == 0;
+    sq_close(db);
+    sum_list_release(empty);
+    mem_free(head);
+    return whole;
+}
+
+/* ---- the whole repair ---- */
+
 int kv_store_repair_checksums(struct data_dir *dir, uint64_t generation, uint64_t *pages,
                               struct err *err)
 {
@@ -219,6 +309,11 @@ int kv_store_repair_checksums(struct data_dir *dir, uint64_t generation, uint64_
         code = plain_open(&r.file, dir, name, true, err);
     if (code == 0)
         code = look_for_signs(&r, path, &suspicious, err);
+    if (code == 0)
+        code = prepare_list(dir, name, r.has_list, err);
+    if (code == 0 && r.has_list && r.has_frames && list_looks_stale(dir, name, path) &&
+        is_whole_without_list(path))
+        code = delete_list(dir, name, err);
     if (code == 0 && suspicious)
         code = each_wrong(&r, count, err);
     if (code || !suspicious || (r.wrong == 0 && !r.lacks_wal && !r.has_list))
