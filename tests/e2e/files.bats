@@ -42,8 +42,8 @@ look() { # a SELECT that goes through all, on each database
     local dir before
     node_with_rows
     stop_node node1
-    run compgen -G "$dir/*-*"
-    assert_output "$dir/raft.db-end"
+    run printf '%s\n' "$dir"/*-*
+    assert_output "$dir/kv.1.db-sums"$'\n'"$dir/raft.db-end"
     before=$(cd "$dir" && sha256sum ./*)
     run look
     assert_success
@@ -220,7 +220,7 @@ refuses_to_start() { # TEXT
     wait_ready
     stop_node node1
     run ls "$dir"
-    assert_output "$(printf '%s\n' kv.1.db kv.2.db lock raft.db raft.db-end raftkv.ballast \
+    assert_output "$(printf '%s\n' kv.1.db kv.1.db-sums kv.2.db lock raft.db raft.db-end raftkv.ballast \
         snapshot.7.db "${mine[@]}" | sort)"
 }
 
