@@ -66,6 +66,8 @@ static bool inject(struct prng *p)
     const char *fault = draw_fault(p, n);
     node_disturb(n, os_now() + 10 * OS_S);
     bool added = ctl(n->url, "fault add %s", fault) == EXIT_DONE;
+    if (strstr(ctl_error(), "not serving yet")) /* it may never learn that it was a member */
+        return true;
     unsigned long id = strtoul(ctl_output() + strcspn(ctl_output(), "0123456789"), NULL, 10);
     os_sleep(between(p, 1, ONE_OF(p, 300, 3000)) * OS_MS);
     if (added && one_in(p, 2) && ctl(n->url, "fault clear %lu", id) == EXIT_DONE)

@@ -226,7 +226,7 @@ static const struct attempt {
     {"administration", "POST /moves",
      "{'body':{'role':'source','partner':'" STRANGER "','urls':" URLS ",'start':'m'}}", true},
     {"administration", "POST /shards/retire", EMPTY, false},
-    {"administration", "POST /shards/adopt", MAP, false},
+    {"administration", "POST /shards/adopt", MAP, true},
     {"administration", "GET /debug/shards/" STRANGER "/shards", "{}", true},
     {"administration", "GET /debug/shards/" STRANGER "/debug/cluster", "{}", true},
     {"administration", "GET /backup", "{'index':1}", true},
