@@ -20,6 +20,7 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/store/fault/fault_vfs.h"
+#include "lib/store/inspect.h"
 #include "lib/store/sqlite/sum_list.h"
 #include "lib/store/sqlite/write_pace.h"
 #include "lib/store/store_internal.h"

@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/store/inspect.h"
 #include "lib/store/log/log_dir.h"
 #include "lib/store/log/log_end.h"
 #include "lib/store/state/kv_file_internal.h"

@@ -46,6 +46,8 @@ struct inspection {
 /* Returns 0 if the directory contains a raft.db or a kv.<generation>.db, ERR_NOT_FOUND if it
  * does not exist or contains neither, and ERR_IO if it cannot be read. */
 int data_dir_recognise(const char *path, struct err *err);
+/* Returns `code` if the lock, ballast or journal file in `dir` was not created by a node. */
+int data_dir_refuse_foreign(const char *dir, int code, struct err *err);
 /*
  * Copies raft.db, its segments and the state files, with their -wal and -journal files, and the finished
  * snapshot files into the new directory `to`, and opens that directory. The caller releases it

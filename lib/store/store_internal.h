@@ -78,8 +78,6 @@ bool data_dir_name_is(const char *name, const char *pattern);
 #define BALLAST_NAME     "raftkv.ballast"
 /* Whether a node uses this name in its data directory. */
 bool data_dir_name_is_reserved(const char *name);
-/* Returns `code` if the lock, ballast or journal file in `dir` was not created by a node. */
-int data_dir_refuse_foreign(const char *dir, int code, struct err *err);
 /* Returns ERR_USAGE if `dir` has no log yet, and holds the data of another kind of store. */
 int data_dir_refuse_other_store(const char *dir, struct err *err);
 /* Returns `code`, with the message for a user's file that has a reserved name. */

@@ -199,6 +199,14 @@ one_stopped() {
     nothing_left
 }
 
+@test "data: a damaged lock file, with which the node would not start, is named" {
+    local dir
+    one_stopped
+    echo 1x3 >"$dir/lock"
+    run -9 check data "$dir"
+    assert_line --regexp '^WRONG: .*/lock: a node uses this name'
+}
+
 @test "data: a damaged or misplaced block is named" {
     local dir
     one_stopped

@@ -427,8 +427,12 @@ int verify_data(const char *const *paths, size_t count, const char *scratch,
             return code;
     }
     struct data_directory *all = mem_calloc(count, sizeof(*all));
-    for (size_t i = 0; i < count; i++)
+    for (size_t i = 0; i < count; i++) {
+        struct err refusal;
         data_directory_look(&all[i], paths[i], scratch, sink);
+        if (!all[i].unread && data_dir_refuse_foreign(paths[i], ERR_CORRUPT, &refusal) != 0)
+            sink->tell(sink->self, FINDING_WRONG, refusal.text);
+    }
     data_compare(all, count, scratch, sink);
     tell_loss(all, count, sink);
     for (size_t i = 0; i < count; i++)
