@@ -151,3 +151,15 @@ each_page() { # FORMAT CASES
     check recover --salvage "$(data_dir_of node1)"
     assert_success
 }
+
+@test "salvage: a state that has lost its applied index follows its last change of members" {
+    start_cluster 3
+    ctl put k v
+    ctl member remove "$(followers | head -n 1)"
+    ctl backup backup.db
+    "$RAFTKV_TEST_TOOLS/kv-sql" --blocks backup.db "DELETE FROM meta WHERE name = 'applied_index'"
+    check recover --salvage --write new backup.db
+    assert_line --partial 'with 1 keys'
+    check data new
+    assert_success
+}

@@ -126,6 +126,8 @@ static void position_guess(struct rebuild *b, bool has_header)
     h->applied_term = log->last_term > h->applied_term ? log->last_term : h->applied_term;
     if (h->applied == 0 || (!state_upgraded(&h->header) && h->applied < b->found.highest))
         h->applied = b->found.highest + 1;
+    if (h->applied < h->membership.configuration.index) /* that entry has changed no key */
+        h->applied = h->membership.configuration.index;
     if (state_upgraded(&h->header) && h->header.frozen_version == 0 &&
         h->applied + h->header.shift < b->found.highest)
         h->header.shift = b->found.highest - h->applied;
