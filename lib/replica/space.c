@@ -85,6 +85,14 @@ static bool is_silent(const struct replica *replica, const struct raft_progress_
                view->awaited_us + timeouts * replica->options.raft.election_timeout_us;
 }
 
+/* No lasting decision may rest on a guess about a member that has been down since before this leader started. */
+static bool is_unheard(const struct replica *replica, const struct raft_progress_view *view)
+{
+    const struct replica_peer *p = peer_of(replica, view->id);
+    return view->id != raft_self(replica->raft) && view->last_contact_us == 0 &&
+           (!p || (!p->free.known && p->space == PEER_SPACE));
+}
+
 /* Returns the most that a majority of the voters with the flag `voter` has, leaving out those that
  * have been silent for `timeouts`. If no majority is left, it is the least that any of the rest has. */
 static uint64_t quorum_space(const struct replica *replica, uint32_t voter, bool deletes,
@@ -97,7 +105,9 @@ static uint64_t quorum_space(const struct replica *replica, uint32_t voter, bool
         voters += (views[i].flags & voter) != 0;
         if (!(views[i].flags & voter) || is_silent(replica, &views[i], timeouts))
             continue;
-        uint64_t bytes = bytes_of(replica, views[i].id, deletes);
+        uint64_t bytes = timeouts > 1 && is_unheard(replica, &views[i])
+                             ? UINT64_MAX
+                             : bytes_of(replica, views[i].id, deletes);
         uint32_t at = count++;
         for (; at > 0 && sorted[at - 1] < bytes; at--)
             sorted[at] = sorted[at - 1];

@@ -99,6 +99,22 @@ static void silent_reports_expire(void)
     rig_free(r);
 }
 
+static void absent_member_keeps_history(void)
+{
+    struct rig *r = started(3, false);
+    put_values(r, 2);
+    uint64_t before = history_bytes(r);
+    rig_stop(r, 3);
+    rig_stop(r, 1);
+    rig_start(r, 1);
+    rig_elect(r, 1);
+    set_space(r, 2, PLENTY, PLENTY);
+    set_space(r, 1, 10000, PLENTY);
+    rig_run(r, 3 * SECOND);
+    CHECK(history_bytes(r) >= before);
+    rig_free(r);
+}
+
 static void restart_keeps_history(void)
 {
     struct rig *r = started(3, false);
@@ -232,6 +248,8 @@ static const struct test_case cases[] = {
     {"one full member, leader or follower, costs no history", minority_keeps_history},
     {"a full follower is offered a megabyte a second, until it has space",
      full_follower_costs_little},
+    {"nor does a nearly full leader that has not heard from another member yet",
+     absent_member_keeps_history},
     {"the report of a silent member expires", silent_reports_expire},
     {"a full member costs history only once another has been gone for long", restart_keeps_history},
     {"the history takes a share of the majority's space, half if it is compacted",
