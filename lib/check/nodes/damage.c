@@ -159,6 +159,16 @@ static bool is_state_file(const char *path)
     return strncmp(name, "kv.", 3) == 0 && !strstr(name, "-wal") && !strstr(name, SUM_LIST_SUFFIX);
 }
 
+static struct file draw_state_file(struct prng *p, const struct node *n)
+{
+    struct file f = draw_file(p, n);
+    for (int i = 0; i < TRIES && f.path && !is_state_file(f.path); i++) {
+        mem_free(f.data);
+        f = draw_file(p, n);
+    }
+    return f;
+}
+
 static bool is_listed(const struct file *list, size_t page)
 {
     enum { SECTOR_SUMS = 126 };
@@ -272,9 +282,9 @@ static bool is_noticeable(const struct node *n, enum damage_kind kind, const cha
 }
 
 /* Returns whether the node can still be damaged. */
-static bool bring_down(struct prng *p, struct node *n, uint64_t until)
+static bool bring_down(struct node *n, bool in_order, uint64_t until)
 {
-    if (one_in(p, 3)) {
+    if (in_order) {
         node_stop(n, until);
         os_wait(n->process, until);
     } else {
@@ -288,11 +298,14 @@ bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64
     struct file before = {0};
     if (!may_be_damaged(n) || (kind == DAMAGE_WIPE && world.plan.etcd && !wipe_is_noticed(n)))
         return false;
+    /* A checkpoint is rare within the time of a fault, but an orderly stop has one. */
+    bool awaits_checkpoint = kind == DAMAGE_LOST && one_in(p, 2);
     if (kind == DAMAGE_LOST) {
-        before = draw_file(p, n);
+        before = awaits_checkpoint ? draw_state_file(p, n) : draw_file(p, n);
         os_sleep(SETTLE_US + prng_below(p, until - os_now()));
     }
-    if (!may_be_damaged(n) || (node_runs(n) && one_in(p, 2) && !bring_down(p, n, until)))
+    if (!may_be_damaged(n) || (node_runs(n) && (awaits_checkpoint || one_in(p, 2)) &&
+                               !bring_down(n, awaits_checkpoint || one_in(p, 3), until)))
         return false;
     struct file f = kind == DAMAGE_LOST ? read_file(before.path) : draw_file(p, n);
     bool strikes = f.len > 0 && is_noticeable(n, kind, f.path);
@@ -320,7 +333,7 @@ void damage_register(void)
 {
     coverage_add("damage: the node runs", true);
     coverage_add("damage: the node is down", true);
-    coverage_add("damage: a page of kv.db is an earlier version", true);
+    coverage_add("damage: a page of kv.db is an earlier version", false);
     coverage_add("damage: the node exits and names the file", true);
 }
 

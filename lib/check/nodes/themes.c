@@ -57,7 +57,7 @@ static const struct theme {
                  {"the format is upgraded", 2}, {"pace_ms", 1}, {"block_bytes", 1},
                  {"pack_bytes", 1}, {"read-cache", 1}, {"copy_gain_bytes", 1}}},
     {"damage", 2, LAYOUT_CLUSTER, ALL_KEYS, 200, .faults = 8, .members = 3,
-     .favours = {{"put", 6}, {"batch", 8}, {"scan", 4}, {"flipped bit", 4}, {"lost write of a sector", 2},
+     .favours = {{"put", 6}, {"batch", 8}, {"scan", 4}, {"flipped bit", 4}, {"lost write of a sector", 5},
                  {"misdirected sector", 2}, {"zeroed sector", 1}, {"cut file", 1}, {"deleted file", 1},
                  {"pace_ms", 1}, {"reader_cache_kib", 1}, {"read-cache", 1}}},
     {"snapshots and members", 3, LAYOUT_CLUSTER, 0xd1d1, 200, .acts = 6, .faults = 6,
