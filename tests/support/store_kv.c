@@ -9,12 +9,20 @@
 
 enum { KEYS = 100 };
 
+/* One of the names has the greatest length. */
+static void draw_client(struct prng *p, char out[COMMAND_CLIENT_BYTES + 1])
+{
+    unsigned number = (unsigned)prng_below(p, 20);
+    snprintf(out, COMMAND_CLIENT_BYTES + 1, "client%0*u",
+             number == 0 ? COMMAND_CLIENT_BYTES - 6 : 1, number);
+}
+
 static struct entry *random_expiry(struct prng *p, raft_index index, raft_term term)
 {
-    char names[4][16];
+    char names[4][COMMAND_CLIENT_BYTES + 1];
     const char *list[4];
     for (unsigned i = 0; i < 4; i++) {
-        snprintf(names[i], sizeof(names[i]), "client%u", (unsigned)prng_below(p, 20));
+        draw_client(p, names[i]);
         list[i] = names[i];
     }
     struct command c = make_expire(list, 4, index * 10);
@@ -24,7 +32,7 @@ static struct entry *random_expiry(struct prng *p, raft_index index, raft_term t
 struct entry *store_random_entry(struct prng *p, raft_index index, raft_term term)
 {
     static char value[100000];
-    char key[32], client[32];
+    char key[32], client[COMMAND_CLIENT_BYTES + 1];
     if (prng_chance(p, 1, 100)) {
         struct membership m = make_membership(1 + (uint32_t)prng_below(p, 5), 1 + prng_below(p, 9));
         return make_configuration(&m, index, term);
@@ -42,7 +50,7 @@ struct entry *store_random_entry(struct prng *p, raft_index index, raft_term ter
         c.value = slice_of(value, len);
     c.key.len = 7; /* the byte behind "key" may be a NUL */
     if (prng_chance(p, 1, 4)) {
-        snprintf(client, sizeof(client), "client%u", (unsigned)prng_below(p, 20));
+        draw_client(p, client);
         c = with_client(c, client, prng_chance(p, 1, 3) ? 1 : index);
     }
     c = with_time(c, 1700000000000 + index, index * 10);

@@ -228,6 +228,23 @@ static void no_transfer_to_unreported_disks(void)
     rig_free(r);
 }
 
+static void probe_is_given_time(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+    rig_elect(r, 1);
+    r->nodes[1].hold.disk = true;
+    rig_run(r, RIG_PROBE_IDLE);
+    replica_probe_disk(rig_replica(r, 1), r->now_us);
+    for (int round = 1; round <= 2; round++) {
+        rig_run(r, 3 * RIG_ELECTION);
+        replica_disk_space(rig_replica(r, 1), PLENTY, PLENTY, r->now_us);
+        CHECK_EQ(raft_handing_over(rig_core(r, 1)), round == 2);
+    }
+    r->nodes[1].hold.disk = false;
+    rig_settle(r);
+    rig_free(r);
+}
+
 static void all_probes_hang(void)
 {
     struct rig *r = rig_new((struct rig_plan){0});
@@ -596,6 +613,7 @@ static const struct test_case cases[] = {
      hung_flush_hands_over},
     {"… and goes on serving reads if there is none", all_flushes_hang},
     {"an idle leader notices that its disk is dead", idle_dead_disk_is_noticed},
+    {"… but only after four election timeouts", probe_is_given_time},
     {"… and goes on serving reads if all disks are", all_probes_hang},
     {"… and hands over to an earlier release only for lack of space",
      no_transfer_to_unreported_disks},
