@@ -240,10 +240,13 @@ static void hello_answered(struct discovery *d, const struct discovery_question 
         struct whereabouts *w = whereabouts(d, h->id);
         /* The member's https address may have been found while this hello was in flight. */
         bool outdated = adds_tls(discovery_address(d, h->id)->url, q->url);
+        /* A list may give a former id for the answering member itself, and would then cause the same hello again. */
+        bool follows_list = q->to != 0 || w->silent;
         if (w->silent || (h->id == q->to && !outdated))
             found(d, h->id, q->url, strcmp(h->url, q->url) == 0);
         note_reached(d, w, h->reach, now_us);
-        try_list(d, h);
+        if (follows_list)
+            try_list(d, h);
     }
 }
 
