@@ -94,4 +94,4 @@ for original in "stopped", "killed", "saved":
     outcomes.update((original, name, outcome(original, name, how))
                     for name in names for how in ("truncate", "extend", "overwrite") * rounds)
 print(outcomes)
-assert len({name for _, name, _ in outcomes}) == 6 and any(result == "refused" for _, _, result in outcomes)
+assert len({name for _, name, _ in outcomes}) == 7 and any(result == "refused" for _, _, result in outcomes)

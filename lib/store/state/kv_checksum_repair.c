@@ -264,8 +264,8 @@ static bool list_looks_stale(struct data_dir *dir, const char *name, const char 
         any |= differs[n];
     }
     sq_close(db);
-    any = any && excuse_wal_pages(dir, name, differs) == 0 &&
-          memchr(differs, true, COMPARED_PAGES + 1);
+    any =
+        any && excuse_wal_pages(dir, name, differs) == 0 && memchr(differs, 1, COMPARED_PAGES + 1);
     mem_free(differs);
     return any;
 }
