@@ -181,7 +181,8 @@ static void check_joining(const struct auth *none)
     static const bool answered[API_OPS] = {
         [API_STATUS] = true, [API_MEMBERS] = true, [API_NODE] = true,
         [API_LEADER] = true, [API_HEALTH] = true,  [API_METRICS] = true};
-    const struct authority joining = {none, .joining = true};
+    const struct authority joining = {none, .joining = true, .has_log = true},
+                           standby = {none, .joining = true};
     for (enum api_op op = 0; op < API_OPS; op++) {
         struct api_request q = request_for(op);
         q.needs = AUTH_ADMIN;
@@ -191,6 +192,9 @@ static void check_joining(const struct auth *none)
         ok(stranger == (open ? 0 : ERR_NO_LEADER) && authorize(&joining, &q, NULL) == 0,
            "a joining node admits %s %s", operations[op].name,
            open ? "for anybody" : "only with a member's certificate");
+        ok((authorize(&standby, &(struct api_request){.op = op, .needs = AUTH_ADMIN}, NULL) == 0) ==
+               (open || op == API_ADMIT),
+           "and so does one without a log, which also shows its empty pages");
     }
 }
 

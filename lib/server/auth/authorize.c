@@ -150,11 +150,12 @@ static bool is_open(const struct authority *a, const struct api_request *q)
            (a->replaces_etcd && is_etcd_status(q));
 }
 
-/* These show no key and no user, and an operator needs them to see why a node does not join. */
-static bool reports_on_node(const struct api_request *q)
+/* These show no key and no user, and an operator needs them to see why a node does not join. The
+ * administrator's pages under /debug are among them only while the node has no log that they could show. */
+static bool reports_on_node(const struct authority *a, const struct api_request *q)
 {
     if (rule_of(q) == RULE_STATED)
-        return q->needs == AUTH_MONITOR;
+        return q->needs == AUTH_MONITOR || (q->needs == AUTH_ADMIN && !a->has_log);
     return (operations[q->op].access & API_BEFORE_CLUSTER) && rule_of(q) != RULE_ADMIN;
 }
 
@@ -166,7 +167,7 @@ int authorize_needs_users(const struct authority *a, const struct api_request *q
         return err_set(err, ERR_NO_LEADER,
                        "not serving yet: this member does not know its users before the cluster "
                        "has opened; /readyz?verbose shows the progress");
-    if (reports_on_node(q) || q->caller.credentials.proof == API_MEMBER_CERTIFICATE)
+    if (reports_on_node(a, q) || q->caller.credentials.proof == API_MEMBER_CERTIFICATE)
         return 0;
     return err_set(err, ERR_NO_LEADER,
                    "not serving yet: this node does not know the cluster's users before it has "

@@ -10,6 +10,7 @@ struct authority {
     raft_index restored; /* for the cursors of scans */
     bool closed;         /* raftkv-etcd has not opened, so `auth` may still lack etcd's users */
     bool joining;        /* `auth` is from before this node became a member */
+    bool has_log;
 };
 
 /* Returns ERR_NO_LEADER if the node cannot judge the request before it knows the users, and otherwise 0. */

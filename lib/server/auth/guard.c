@@ -33,9 +33,10 @@ static void attempt(struct server *s, struct api_call *call);
 
 static struct authority authority_of(const struct server *s)
 {
-    return (struct authority){member_auth(s->member),   s->options.open_health,
-                              server_replaces_etcd(s),  server_cursor_salt(s),
-                              dropin_closed(s->member), joining_lacks_users(s->member)};
+    return (struct authority){member_auth(s->member),           s->options.open_health,
+                              server_replaces_etcd(s),          server_cursor_salt(s),
+                              dropin_closed(s->member),         joining_lacks_users(s->member),
+                              member_replica(s->member) != NULL};
 }
 
 bool guard_is_refusal(int code)
