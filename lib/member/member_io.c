@@ -7,6 +7,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/member/joining.h"
 #include "lib/member/member_internal.h"
 
 /* ---- requests from the replica ---- */
@@ -48,10 +49,13 @@ static void applied(struct work *w)
         machine_flush_soon(me->machine, a->results[a->count - 1].result.index);
     if (me->replica) {
         uint64_t now_us = clock_now_us();
+        bool was_joining = joining_lacks_users(me);
         replica_write_buffer_size(me->replica, a->write_buffer_bytes, now_us);
         replica_header_changed(me->replica, &a->header);
         space_applied(me, a, now_us);
         replica_applied(me->replica, a->results, a->count, now_us);
+        if (was_joining && !joining_lacks_users(me)) /* or a crash would make it joining again */
+            machine_flush_soon(me->machine, replica_applied_index(me->replica));
         me->clients.applied(me->clients.self, a->results, a->count);
     }
 }
