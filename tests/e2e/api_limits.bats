@@ -136,7 +136,7 @@ stallable_leader() { # FLAG…
     kill_node "$LEADER"
     printf 'HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s' \
         ${#item} "$item" >"$BATS_TEST_TMPDIR/reply"
-    "$RAFTKV_TEST_TOOLS/constant" "$(port_of "$LEADER")" "$BATS_TEST_TMPDIR/reply" 3>&- 4>&- &
+    "$RAFTKV_TEST_TOOLS/limit" "$(port_of "$LEADER")" "$BATS_TEST_TMPDIR/reply" 3>&- 4>&- &
     clients+=($!)
     wait_until "$E2E_WAIT_SECONDS" curl -sf --max-time 2 -o /dev/null "$(url_of "$LEADER")/"
     http PUT "$FOLLOWER" /kv/a --data-binary x

@@ -41,7 +41,7 @@ def figures_follow_from_the_rounds_that_count() -> None:
     terminal, page = make(
         0, measured(1, "put 1x64", "raftkv", 40000, 50), measured(1, "put 1x64", "redis", 40000, 50),
         measured(2, "put 1x64", "raftkv", 60000, 100), measured(2, "put 1x64", "redis", 40000),
-        measured(2, "put 1x64", "raftkv I/O thread", 50000), measured(2, "get 1x64", "constant", 90000),
+        measured(2, "put 1x64", "raftkv I/O thread", 50000), measured(2, "put 3x64", "limit", 64000) | {"p99_ms": 4},
         measured(2, "put 3x64", "raftkv", 32000), measured(2, "put 3x64", "etcd", 8000),
         measured(3, "put 1x64", "raftkv", 1000, 51), measured(3, "put 1x64", "redis", 40000, 51), END)
     verdict = ("2 of 3. The hypervisor stole 3.0% of the CPU time in all, and other programs and kernel threads used "
@@ -50,12 +50,12 @@ def figures_follow_from_the_rounds_that_count() -> None:
     require_rows(page,
                  "3|does not count|5.1%|5.1%|2.0%|2.0%",
                  "2|PUT, one node|RaftKV|60,000|10.0%|2.0%",
-                 "PUT, one node|RaftKV|50,000|1.50|6.40|20.8|10.4|50",
-                 "PUT, one node, times Redis|met|1.25 (1.00 to 1.50)|at least 1.1",
-                 "PUT, three nodes, times etcd|missed|4.00 (4.00 to 4.00)|at least 4.5",
-                 "PUT, three nodes, requests/s|met|32,000 (32,000 to 32,000)|over 30,000",
-                 "PUT, three nodes, P99 in ms|met|6.40 (6.40 to 6.40)|at most 10",
-                 "PUT, three nodes|32,000|42,667|64,000|90,000",
+                 "PUT, one node|RaftKV|50,000||1.50|6.40|20.8|10.4|50",
+                 "PUT, one node, times Redis|met|1.25 (1.00 to 1.50)|at least 1",
+                 "PUT, three nodes, times etcd|missed|4.00 (4.00 to 4.00)|at least 5",
+                 "PUT, three nodes, times the limit|met|0.50 (0.50 to 0.50)|at least 0.5",
+                 "PUT, three nodes, P99, times the limit|missed|1.60 (1.60 to 1.60)|at most 1.4",
+                 "PUT, three nodes|etcd|8,000|0.12|1.50|6.40|125.0|62.5|50",
                  "PUT, one node|267,000 (cores)|400,000 (event loop)|2.5|8.0|1.0|30.0")
     assert '<rect width="83.3%" height="14"/><line x1="66.7%" x2="100.0%"' in page
 
@@ -64,7 +64,7 @@ def one_disturbed_measurement_spoils_its_round() -> None:
     terminal, page = make(3, measured(1, "put 1x64", "raftkv", 80000), measured(1, "put 1x64", "redis", 40000, 101),
                           measured(1, "put 1x64", "etcd", 10000), END)
     assert "This run does not count" in terminal and "This run does not count" in page
-    require_rows(page, "PUT, one node, times Redis|not judged|2.00 (2.00 to 2.00)|at least 1.1")
+    require_rows(page, "PUT, one node, times Redis|not judged|2.00 (2.00 to 2.00)|at least 1")
 
 
 def other_programs_spoil_a_round_too() -> None:
@@ -73,7 +73,7 @@ def other_programs_spoil_a_round_too() -> None:
                    measured(2, "put 1x64", "raftkv", 30000),
                    measured(2, "put 1x64", "redis", 10000) | {"other_ticks": 151}, END)
     require_rows(page, "2|does not count|0.0%|0.0%|8.6%|15.1%",
-                 "PUT, one node, times Redis|missed|0.75 (0.75 to 0.75)|at least 1.1")
+                 "PUT, one node, times Redis|missed|0.75 (0.75 to 0.75)|at least 1")
 
 
 def the_load_of_kubernetes_is_judged_by_its_ratios() -> None:
@@ -82,7 +82,7 @@ def the_load_of_kubernetes_is_judged_by_its_ratios() -> None:
     terminal, page = make(0, measured(1, "put 1x64", "raftkv", 1000), *records, END)
     assert "1,500 pods" in terminal
     require_rows(page, "pod_update.cpu_us|400|1,000|0.40|at most 0.4|met",
-                 "paced.file_bytes|30,000|10,000|3.00|at most 2|missed", "restart.seconds|0.250|0.000|||")
+                 "paced.file_bytes|30,000|10,000|3.00|at most 0.9|missed", "restart.seconds|0.250|0.000|||")
 
 
 def text_stays_text_and_the_page_needs_no_other_file() -> None:

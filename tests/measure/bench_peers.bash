@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154 # nodes.bash and bench_peers.sh set the variables
-# The instruments of bench_peers.sh: three load generators, and what is recorded about them and about the machine.
+# The instruments of bench_peers.sh: two load generators, and what is recorded about them and about the machine.
 # Each generator prints its figures as one JSON object, and ends the run if a request has failed.
 
 fail() { # TEXT [FILE]
@@ -23,20 +23,8 @@ timed() { # COMMAND...: its output goes to $dir/output, and its CPU time, as a s
 
 # ---- load generators
 
-wrk_load() { # SECONDS CONNECTIONS METHOD [QUERY]
-    timed wrk -t1 -d"$1s" -c"$2" -s "$here/bench_peers.lua" "$url" -- "${@:3}" || fail 'wrk failed:' "$dir/output"
-    tail -n1 "$dir/output" | jq -ce 'select(.failed == 0 and .requests > 0) | del(.failed)' ||
-        fail 'requests of wrk failed:' "$dir/output"
-}
-
-redis_load() { # REQUESTS CONNECTIONS TEST
-    timed redis-benchmark -h 127.0.0.1 -p "$redis_port" -r "$keys" -d 100 -n "$1" -c "$2" -t "$3" --csv ||
-        fail 'redis-benchmark failed:' "$dir/output"
-    redis info stats >"$dir/answer"
-    [ "$(grep -cE '^(keyspace_misses|total_error_replies):0\s*$' "$dir/answer")" = 2 ] ||
-        fail 'Redis has refused requests or missed keys:' "$dir/answer"
-    tail -n1 "$dir/output" | jq -Rc "\"[\(.)]\" | fromjson | .[1:] | map(tonumber) |
-        {requests: $1, seconds: ($1 / .[0]), p50_ms: .[3], p99_ms: .[5], load_cpu_s: ($(<"$dir/cpu"))}"
+bench_load() { # STORE OPERATION CONNECTIONS SECONDS
+    "$tools/bench-load" "${url##*:}" "$@" 2>"$dir/output" || fail "the load '$*' failed:" "$dir/output"
 }
 
 h2load_answers() {
@@ -48,18 +36,11 @@ h2load_bytes() { # of all answers
 }
 
 h2load_load() { # ARGUMENT...
-    local log=() latencies=''
-    [ "$work" = grpc ] || log=(--log-file="$dir/latencies")
-    if ! timed h2load -t1 -m"$streams" -D "$seconds" "${log[@]}" "$@" ||
+    if ! timed h2load -t1 -m"$streams" -D "$seconds" "$@" ||
         ! grep -q ' 0 failed, 0 errored, 0 timeout' "$dir/output" || [ "$(h2load_answers)" -eq 0 ]; then
         fail 'requests of h2load failed:' "$dir/output"
     fi
-    if [ "$work" != grpc ]; then
-        latencies=$(cut -f3 "$dir/latencies" | sort -n | awk '{ ms[NR] = $1 / 1000 }
-            END { printf "p50_ms: %f, p99_ms: %f,", ms[int(NR * 0.5) + 1], ms[int(NR * 0.99) + 1] }')
-        rm "$dir/latencies"
-    fi
-    jq -nc "{requests: $(h2load_answers), seconds: $seconds, $latencies load_cpu_s: ($(<"$dir/cpu"))}"
+    jq -nc "{requests: $(h2load_answers), seconds: $seconds, load_cpu_s: ($(<"$dir/cpu"))}"
 }
 
 # A failed call has HTTP status 200 too, but no message. No answer is shorter than the first, since the numbers in them
@@ -133,10 +114,10 @@ record_machine() {
     {
         "$bin/raftkv-node" --version | sed -n 1p
         etcd --version | sed -n '1s/ Version://p'
-        h2load --version
-        if [ "$work" != grpc ]; then
+        if [ "$work" = grpc ]; then
+            h2load --version
+        else
             redis-server --version | sed 's/ server v=\([^ ]*\).*/ \1/'
-            { wrk --version || true; } | sed -n '1s/ \[.*//p'
         fi
     } | jq -Rnc --arg date "$(date -u '+%F %R UTC')" --arg cpu "$(lscpu | sed -n 's/^Model name: *//p' | head -n1)" \
         --arg kernel "$(uname -srm)" --arg file_system "$(df --output=fstype "$dir" | tail -n1)" --arg mode "$work" \

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Runs the same work on RaftKV, on etcd and on Redis (appendfsync always), in turn and for several rounds. The results are
-# JSON lines, from which bench_peers_page.py prints a summary and writes a page. The page describes the method.
+# Runs the same work on RaftKV, on etcd, on Redis (appendfsync always) and on the limit (tests/tools/limit.c), in turn and for
+# several rounds. The results are JSON lines, from which bench_peers_page.py prints a summary and writes a page. The page
+# describes the method.
 # After the rounds, three members of RaftKV and of etcd take the load of Kubernetes once (kubeload/main.go).
-# Usage: tests/measure/bench_peers.sh [SECONDS [DIRECTORY]]: the length of a measurement (5, so that it includes a flush),
-# and where the stores keep data.
+# Usage: tests/measure/bench_peers.sh [SECONDS [DIRECTORY]]: the length of a measurement of writes (20, so that it includes
+# the flushes), and where the stores keep data. Reads are measured for a quarter of that time.
 #   ROUNDS      the number of rounds (3)
 #   PODS        the pods in the load of Kubernetes (150000, for which it needs 10 GB of memory and 8 GB of disk); 0 omits it
 #   RESULTS     the file for the results (build/bench/peers.jsonl). The page has the same name with .html.
@@ -15,7 +16,7 @@
 set -euo pipefail
 export LC_ALL=C
 
-seconds=${1:-5} rounds=${ROUNDS:-3} work=${WORK:-all} streams=1 keys=100000 pods=${PODS:-150000}
+seconds=${1:-20} rounds=${ROUNDS:-3} work=${WORK:-all} streams=1 keys=100000 pods=${PODS:-150000}
 results=${RESULTS:-build/bench/peers.jsonl}
 [ "$work" != grpc ] || streams=${STREAMS:-1} pods=0
 here=$(dirname "$0")
@@ -23,17 +24,17 @@ here=$(dirname "$0")
 . "$here/nodes.bash"
 # shellcheck source=tests/measure/bench_peers.bash
 . "$here/bench_peers.bash"
-redis_port=$((base + 25)) constant_port=$((base + 26))
+redis_port=$((base + 25)) limit_port=$((base + 26)) tools=$bin/../tests/tools
 value=$(printf 'x%.0s' {1..100})
 
 check_setup() {
-    local number program programs=(etcd h2load python3) missing=''
+    local number program programs=(etcd python3) missing=''
     for number in "$seconds" "$rounds" "$streams"; do
         [[ $number =~ ^[1-9][0-9]*$ ]] || fail "SECONDS, ROUNDS and STREAMS must be positive integers, not '$number'"
     done
     [[ $work =~ ^(all|grpc)$ ]] || fail "WORK must be all or grpc, not '$work'"
     [[ $pods =~ ^(0|[1-9][0-9]*)$ ]] || fail "PODS must be a number, not '$pods'"
-    [ "$work" = grpc ] || programs+=(wrk redis-server redis-benchmark redis-cli)
+    if [ "$work" = grpc ]; then programs+=(h2load); else programs+=(redis-server); fi
     ((pods == 0)) || programs+=(go ss)
     for program in "${programs[@]}"; do
         command -v "$program" >/dev/null || missing+=" $program"
@@ -42,23 +43,15 @@ check_setup() {
         echo "bench-peers: skipped, not installed:$missing (see make deps bench-peers)"
         exit 0
     fi
-    [ "$work" = grpc ] || [ -x "$bin/../tests/tools/constant" ] || fail 'tests/tools/constant is not built: make tools'
+    [ "$work" = grpc ] || [[ -x $tools/limit && -x $tools/bench-load ]] || fail 'tests/tools is not built: make tools'
     ((pods == 0)) || "$here/kubeload/go.sh" build -o "$dir/kubeload" || fail 'kubeload cannot be built'
 }
 
-# Writes the bodies for h2load, and the requests that fill RaftKV and Redis with the keys that redis-benchmark draws.
-# RaftKV's PutRequest and GetRequest are the same bytes as etcd's PutRequest and RangeRequest.
+# Writes the bodies for h2load. RaftKV's PutRequest and GetRequest are the same bytes as etcd's PutRequest and RangeRequest.
 write_inputs() {
     printf %s "$value" >"$dir/value"
     printf '\0\0\0\0\x78\x0a\x10%s\x12\x64%s' key:000000000100 "$value" >"$dir/put"
     printf '\0\0\0\0\x12\x0a\x10%s' key:000000000100 >"$dir/range"
-    awk -v dir="$dir" -v keys="$keys" -v value="$value" 'BEGIN {
-        for (i = 0; i < keys; i++) {
-            printf "SET key:%012d %s\r\n", i, value >(dir "/fill-redis")
-            printf "%s{\"op\":\"put\",\"key\":\"key:%012d\",\"value\":\"%s\"}%s", i % 1000 ? "," : "{\"ops\":[",
-                i, value, i % 1000 == 999 ? "]}" : "" >(dir "/fill-raftkv-" int(i / 1000))
-        }
-    }'
 }
 
 discard_servers() { # with their data, so that each round starts from the same state
@@ -69,56 +62,49 @@ discard_servers() { # with their data, so that each round starts from the same s
 
 # ---- RaftKV
 
-fill_raftkv() {
-    local file calls=()
-    for file in "$dir"/fill-raftkv-*; do
-        calls+=(--next -sS --fail-with-body -H 'Content-Type: application/json' --data-binary "@$file" "$url/batch")
-    done
-    curl --fail-early "${calls[@]:1}" >"$dir/answer" || fail "RaftKV did not take the keys: $(tail -c 300 "$dir/answer")"
-}
-
 keys_flushed() {
     [ "$(curl -sf "$url/node" | jq .storage.keys)" = "$keys" ]
 }
 
-# wrk takes a redirection for a success, so the node must have led throughout.
-measure_raftkv() { # WORK SYSTEM ARGUMENT...: those of wrk_load
+# A node that has lost the leadership would forward the load.
+measure_raftkv() { # WORK SYSTEM OPERATION CONNECTIONS SECONDS
     local before
     before=$(curl -sf "$url/status" | jq -ce '{leader, term}')
-    measure "$1" "$2" wrk_load "${@:3}"
+    measure "$1" "$2" bench_load raftkv "${@:3}"
     [ "$(curl -sf "$url/status" | jq -c '{leader, term}')" = "$before" ] || fail "$1: RaftKV held an election"
 }
 
 start_filled() { # NODES
     start_nodes "$1"
-    fill_raftkv
+    bench_load raftkv batch 4 0 >"$dir/answer"
     stop_nodes # which flushes the keys
     start_nodes "$1"
     await keys_flushed
-    wrk_load 2 64 GET >"$dir/answer" # fills the read cache
+    bench_load raftkv get 64 0 >"$dir/answer" # fills the read cache
 }
 
 run_raftkv() { # NODES
     start_filled "$1"
-    curl -sfi "$url/kv/key:000000000100" >"$dir/reply"
-    measure_raftkv "get $1x64" raftkv "$seconds" 64 GET
-    [ "$1" -eq 1 ] || measure_raftkv "lease get $1x64" raftkv "$seconds" 64 GET '?consistency=lease'
-    measure_raftkv "put $1x1" raftkv "$seconds" 1 PUT
-    measure_raftkv "put $1x64" raftkv "$seconds" 64 PUT
+    curl -sfi "$url/kv/key:000000000100" >"$dir/get-reply"
+    curl -sfi -X PUT -d "$value" "$url/kv/key:000000000100" >"$dir/put-reply"
+    measure_raftkv "get $1x64" raftkv get 64 "$read_seconds"
+    [ "$1" -eq 1 ] || measure_raftkv "lease get $1x64" raftkv lease-get 64 "$read_seconds"
+    measure_raftkv "put $1x1" raftkv put 1 "$seconds"
+    measure_raftkv "put $1x64" raftkv put 64 "$seconds"
     if [ "$1" -eq 1 ]; then
-        measure_raftkv "batches of 100 $1x64" raftkv "$seconds" 64 POST
+        measure_raftkv "batches of 100 $1x64" raftkv batch 64 "$seconds"
     else
-        measure_raftkv "put $1x256" raftkv "$seconds" 256 PUT
+        measure_raftkv "put $1x256" raftkv put 256 "$seconds"
     fi
     discard_servers
 }
 
 # Only the CPU times of these runs are used, for the calculation for more cores.
 run_raftkv_threads() { # NODES
-    local node_options=(--io-threads 1) half=$(((seconds + 1) / 2))
+    local node_options=(--io-threads 1)
     start_filled "$1"
-    measure_raftkv "get $1x64" 'raftkv I/O thread' "$half" 64 GET
-    measure_raftkv "put $1x64" 'raftkv I/O thread' "$half" 64 PUT
+    measure_raftkv "get $1x64" 'raftkv I/O thread' get 64 "$read_seconds"
+    measure_raftkv "put $1x64" 'raftkv I/O thread' put 64 $((2 * read_seconds))
     discard_servers
 }
 
@@ -137,13 +123,23 @@ run_raftkv_grpc() { # NODES
     discard_servers
 }
 
-run_constant() { # answers with the reply that run_raftkv saved
-    url=http://127.0.0.1:$constant_port
-    require_port $((constant_port - base))
-    "$bin/../tests/tools/constant" "$constant_port" "$dir/reply" &
+# ---- the limit, which answers with the replies that run_raftkv has saved
+
+start_limit() { # ARGUMENT...
+    url=http://127.0.0.1:$limit_port
+    require_port $((limit_port - base))
+    "$tools/limit" "$limit_port" "$@" &
     pids=($!)
     await curl -sf "$url"
-    measure 'get 1x64' constant wrk_load "$seconds" 64 GET
+}
+
+run_limit() { # MEMBERS
+    start_limit "$dir/get-reply"
+    measure "get $1x64" limit bench_load raftkv get 64 "$read_seconds"
+    discard_servers
+    start_limit "$dir/put-reply" "$1" "$dir"
+    measure "put $1x1" limit bench_load raftkv put 1 "$read_seconds" # it defers no work
+    measure "put $1x64" limit bench_load raftkv put 64 "$seconds"
     discard_servers
 }
 
@@ -159,7 +155,7 @@ find_etcd_leader() { # MEMBERS: sets url
 }
 
 # h2load abandons the calls that are in flight when its time is up. etcd may count those as failed, but no others.
-measure_etcd() { # WORK CONNECTIONS METHOD FILE
+measure_etcd_grpc() { # WORK CONNECTIONS METHOD FILE
     local failed
     measure "$1" etcd grpc_load "$2" "$url/etcdserverpb.KV/$3" "$4"
     abandoned=$((abandoned + $(awk '$1 == "requests:" { print $4 - $6 }' "$dir/output")))
@@ -167,42 +163,44 @@ measure_etcd() { # WORK CONNECTIONS METHOD FILE
     ((failed <= abandoned)) || fail "$1: $failed calls of etcd failed, and h2load abandoned only $abandoned"
 }
 
-# etcd is not filled, since large transactions leave its reads slower than they otherwise are.
-run_etcd() { # MEMBERS
+run_etcd_grpc() { # MEMBERS
     local abandoned=0
     start_etcd "$1"
     await find_etcd_leader "$1"
     curl -sf -d "{\"key\":\"$(printf key:000000000100 | base64)\",\"value\":\"$(base64 -w0 "$dir/value")\"}" \
         "$url/v3/kv/put" >"$dir/answer"
-    measure_etcd "get $1x64" 64 Range "$dir/range"
-    [ "$work" = grpc ] || measure_etcd "put $1x1" 1 Put "$dir/put"
-    measure_etcd "put $1x64" 64 Put "$dir/put"
+    measure_etcd_grpc "get $1x64" 64 Range "$dir/range"
+    measure_etcd_grpc "put $1x64" 64 Put "$dir/put"
     discard_servers
+}
+
+# Single puts fill the store, because large transactions leave etcd's reads slower than they otherwise are.
+measure_store() { # STORE MEMBERS
+    bench_load "$1" put 256 0 >"$dir/answer"
+    bench_load "$1" get 64 2 >"$dir/answer"
+    measure "get $2x64" "$1" bench_load "$1" get 64 "$read_seconds"
+    measure "put $2x1" "$1" bench_load "$1" put 1 "$seconds"
+    measure "put $2x64" "$1" bench_load "$1" put 64 "$seconds"
+    discard_servers
+}
+
+run_etcd() { # MEMBERS
+    start_etcd "$1"
+    await find_etcd_leader "$1"
+    measure_store etcd "$1"
 }
 
 # ---- Redis
 
-redis() {
-    redis-cli -h 127.0.0.1 -p "$redis_port" "$@"
-}
-
-# redis-benchmark takes no duration, so a short trial finds the number of requests that lasts as long.
-measure_redis() { # WORK CONNECTIONS TEST
-    redis_load $((500 + 200 * $2)) "$2" "$3" >"$dir/trial"
-    measure "$1" redis redis_load "$(jq ".requests / .seconds * $seconds | ceil" "$dir/trial")" "$2" "$3"
-}
-
 run_redis() {
+    url=redis://127.0.0.1:$redis_port
     require_port $((redis_port - base))
     redis-server --port "$redis_port" --bind 127.0.0.1 --dir "$dir" --appendonly yes --appendfsync always \
         --save '' --daemonize no >"$dir/redis.log" 2>&1 &
     pids=($!)
-    await redis ping
-    redis --pipe <"$dir/fill-redis" >"$dir/answer" || fail 'Redis did not take the keys:' "$dir/answer"
-    measure_redis 'get 1x64' 64 get
-    measure_redis 'put 1x1' 1 set
-    measure_redis 'put 1x64' 64 set
-    discard_servers
+    await grep -q 'Ready to accept connections' "$dir/redis.log"
+    measure_store redis 1
+    rm "$dir/redis.log"
 }
 
 # ---- the load of Kubernetes
@@ -214,6 +212,7 @@ run_kubernetes() {
 }
 
 check_setup
+read_seconds=$(((seconds + 3) / 4))
 page=${results%.jsonl}.html
 mkdir -p "$(dirname "$results")"
 rm -f "$page" # a failed run must not leave the page of an earlier one
@@ -223,15 +222,16 @@ for ((round = 1; round <= rounds; round++)); do
     echo "round $round of $rounds"
     if [ "$work" = grpc ]; then
         run_raftkv_grpc 1
-        run_etcd 1
+        run_etcd_grpc 1
         run_raftkv_grpc 3
-        run_etcd 3
+        run_etcd_grpc 3
     else
         run_raftkv 1
+        run_limit 1
         run_redis
-        run_constant
         run_etcd 1
         run_raftkv 3
+        run_limit 3
         run_etcd 3
         run_raftkv_threads 1
         run_raftkv_threads 3

@@ -40,10 +40,6 @@ KUBERNETES = ("Three members of each store take the same calls of etcd's API onc
               "the members for one operation, and sizes are those of the largest member. Lower is better, except for "
               "per_s. Rates and times need an idle machine, which is not checked here. tests/measure/kubeload "
               "defines the phases.")
-LIMITS = ("RaftKV's requests a second, beside two upper bounds. The limit of the cores is their number divided by "
-          "the CPU time that the servers and the load generator spend on a request. The load generator has one thread, "
-          "so its own time is a second limit. The constant reply is the measured rate of a server that reads a request "
-          "and sends fixed bytes (tests/tools/constant.c). It varies like any measurement, so RaftKV can exceed it.")
 CALCULATED = ("These requests a second are calculated upper bounds, and were not measured. They follow from the CPU "
               "time of each thread for one request, measured here with --io-threads 1. No thread can use more than "
               f"one core, the {IO_THREADS} I/O threads that a node starts on such a machine share their work evenly, "
@@ -59,25 +55,22 @@ METHOD = [
     "of all members during a measurement, which includes what they keep from the workloads before it.",
 ]
 METHOD_OF_MODE = {
-    "all": "RaftKV and Redis are first filled with the same 100,000 keys of 16 bytes, with values of 100 bytes. Reads "
-           "are measured before writes. RaftKV has flushed the keys and has been read for two seconds by then. The "
-           "load comes from wrk for RaftKV, from redis-benchmark for Redis, and from h2load for etcd.",
+    "all": "One load generator (tests/tools/bench-load.c) gives all stores the same 100,000 keys of 16 bytes in the "
+           "same shuffled order, with values of 100 bytes. It fills and reads a store before it measures, and measures "
+           "reads before writes. A latency counts once, however long it is. The limit (tests/tools/limit.c) is a "
+           "server that parses nothing and has one reply. For a PUT, it first syncs a batch on a majority of its "
+           "members. It varies like any measurement, so a store can exceed it.",
     "grpc": "All load comes from h2load, with one key of 16 bytes and a value of 100 bytes. RaftKV and etcd are "
             "called over gRPC, and RaftKV also over HTTP/1.1. Latencies are not recorded.",
 }
 UNEQUAL = [
-    "The protocols and the load generators differ, and the CPU time of a generator is lost to the servers. The chart "
-    "of CPU time shows it apart. wrk builds its requests before the clock starts, but calls Lua to fetch each one.",
-    "etcd holds only one key, because h2load sends one body. That spares it cache misses and memory, but the key's "
-    "history grows, since nothing compacts it. RaftKV gets all keys in a shuffled order, and Redis gets them at "
-    "random.",
-    "h2load writes a line for each request to record its latency, which adds to the cost of etcd's load.",
-    "wrk corrects its percentiles for requests that a stall kept it from sending, and the other generators do not. "
-    "That raises RaftKV's latencies, above all P99.",
+    "The protocols differ, and the CPU time of the load generator is lost to the servers. etcd's gRPC costs it the "
+    "most. The chart of CPU time shows it apart.",
+    "RaftKV and etcd keep a history, and Redis does not. Nothing compacts etcd's.",
     "Redis holds all data in memory and is not replicated here. The memory of a child that rewrites its log is not "
     "counted. etcd's memory includes its mapped database file, while RaftKV's leaves out the kernel's page cache.",
-    "A short measurement can miss work that a store defers: RaftKV flushes its state every four seconds, and Redis "
-    "rewrites its log when that has doubled. Measurements of ten seconds or more include the flushes.",
+    "A short measurement can miss work that a store defers: RaftKV flushes its state after 65,536 writes, and Redis "
+    "rewrites its log when that has doubled.",
     "All members share one disk, and there is no network delay between them.",
 ]
 
@@ -151,7 +144,8 @@ def machine_table(results: Results) -> Table:
     return Table(["property", "value"], [
         ["CPU", run.cpu], ["cores", str(run.cores)], ["kernel", run.kernel], ["file system", run.file_system],
         ["appending and syncing 4 KiB", f"{run.sync_ms:.2f} ms"], ["versions", ", ".join(run.versions)],
-        ["length of a measurement", f"{run.seconds} s"], ["concurrent requests on a connection", str(run.streams)]])
+        ["length of a measurement of writes", f"{run.seconds} s"],
+        ["concurrent requests on a connection", str(run.streams)]])
 
 
 def page(results: Results) -> str:
@@ -170,7 +164,6 @@ def page(results: Results) -> str:
         chart_sections(results),
         section("Ratios", RATIOS, table_html(results.ratios_table()) + folded("All figures", results.figures_table())),
         section("The load of Kubernetes", KUBERNETES, table_html(results.kubernetes_table())),
-        section("The limit of this machine", LIMITS, table_html(results.limits_table())),
         section("Calculated for 8 and 16 cores", CALCULATED, table_html(results.calculated_table())),
         section("Stolen CPU time", STEAL_RULE,
                 table_html(results.rounds_table()) + folded("Each measurement", results.steal_table())),
@@ -199,7 +192,7 @@ def main(arguments: list[str]) -> int:
         print(f"bench-peers: {error}", file=sys.stderr)
         return 1
     print()
-    for table in (results.figures_table(), results.ratios_table(), results.limits_table(), results.calculated_table(),
+    for table in (results.figures_table(), results.ratios_table(), results.calculated_table(),
                   results.kubernetes_table(), results.targets_table(), results.rounds_table()):
         print_table(table)
     print(STEAL_RULE, results.verdict(), f"The page is {arguments[1]}.", sep="\n")

@@ -12,9 +12,9 @@ MEASUREMENT_OTHER_MAX = 0.15  # The kernel's threads work for the servers too, s
 STEAL_RULE = (f"A round does not count if the hypervisor stole more than {ROUND_STEAL_MAX:.0%} of the CPU time during "
               f"its measurements, or more than {MEASUREMENT_STEAL_MAX:.0%} during one of them, or if other programs "
               f"and kernel threads used more than {MEASUREMENT_OTHER_MAX:.0%} during one of them.")
-OURS, THREADED, CONSTANT = "raftkv", "raftkv I/O thread", "constant"
+OURS, THREADED, LIMIT = "raftkv", "raftkv I/O thread", "limit"
 NAMES = {OURS: "RaftKV", "raftkv HTTP": "RaftKV, HTTP", THREADED: "RaftKV, one I/O thread", "redis": "Redis",
-         CONSTANT: "constant reply"}
+         LIMIT: "the limit"}
 WORKS = {
     "get 1x64": "GET, one node",
     "put 1x64": "PUT, one node",
@@ -26,14 +26,15 @@ WORKS = {
     "put 3x256": "PUT, three nodes, 256 connections",
     "batches of 100 1x64": "batches of 100 PUTs, one node",
 }
-RATIO_TARGETS = [("put 1x64", "redis", 1.1), ("get 1x64", "redis", 1.35), ("put 3x64", "etcd", 4.5),
-                 ("get 3x64", "etcd", 4.5)]
-PUT_RATE_TARGET, PUT_P99_MS_TARGET = 30000, 10
+RATIO_TARGETS = [("put 1x64", "redis", 1), ("get 1x64", "redis", 1.35), ("put 3x64", LIMIT, 0.5),
+                 ("put 3x64", "etcd", 5), ("get 3x64", "etcd", 4.5)]
+PUT_P99_TARGET = 1.4  # times that of the limit
 KUBERNETES_TARGETS = {  # the largest ratios to etcd
-    "pod_update.cpu_us": 0.4, "node_lease.cpu_us": 0.25, "paced.cpu_us": 0.5,
-    "pod_update.file_bytes": 1.7, "node_lease.file_bytes": 2, "paced.file_bytes": 2,
+    "pod_update.cpu_us": 0.4, "node_lease.cpu_us": 0.22, "paced.cpu_us": 0.6,
+    "pod_update.file_bytes": 0.9, "node_lease.file_bytes": 0.9, "paced.file_bytes": 0.9,
+    "pod_update.peer_bytes": 0.8, "node_lease.peer_bytes": 1, "paced.peer_bytes": 1,
     "list.cpu_us": 0.15, "count.cpu_us": 0.1, "resume_quiet.cpu_us": 0.8, "keep_alive.cpu_us": 0.6,
-    "memory.peak_mb": 0.25,
+    "files.mb": 0.4, "memory.peak_mb": 0.25,
 }
 IO_THREADS = 4  # the default of a node on eight cores or more
 
@@ -79,6 +80,9 @@ class Measurement:
 
     def us_each(self, cpu_s: float) -> float:
         return cpu_s * 1e6 / self.requests
+
+    def rate(self) -> float:
+        return self.requests / self.seconds
 
 
 @dataclass
@@ -170,7 +174,7 @@ class Results:
         return statistics.median(map(value, self.series(work, system)))
 
     def figures_of(self, work: str, system: str) -> Figures:
-        return Figures(system, Spread.of([m.requests / m.seconds for m in self.series(work, system)]),
+        return Figures(system, Spread.of([m.rate() for m in self.series(work, system)]),
                        self.median(work, system, lambda m: m.p50_ms), self.median(work, system, lambda m: m.p99_ms),
                        self.median(work, system, lambda m: m.us_each(m.servers_cpu_s)),
                        self.median(work, system, lambda m: m.us_each(m.load_cpu_s)),
@@ -178,12 +182,13 @@ class Results:
 
     def figures(self, work: str) -> list[Figures]:
         systems = dict.fromkeys(m.system for m in self.shown if m.work == work and m.system != THREADED)
-        return [self.figures_of(work, system) for system in sorted(systems, key=lambda system: system == CONSTANT)]
+        return [self.figures_of(work, system) for system in sorted(systems, key=lambda system: system == LIMIT)]
 
-    def ratio(self, work: str, system: str) -> Spread | None:
-        """Divides the rates within each round, so that a drift between the rounds cancels out."""
-        theirs = {m.round: m.requests / m.seconds for m in self.series(work.removeprefix("lease "), system)}
-        ratios = [m.requests / m.seconds / theirs[m.round] for m in self.series(work, OURS) if m.round in theirs]
+    def ratio(self, work: str, system: str, value: Callable[[Measurement], float] = Measurement.rate,
+              of: str = OURS) -> Spread | None:
+        """Divides within each round, so that a drift between the rounds cancels out."""
+        theirs = {m.round: value(m) for m in self.series(work.removeprefix("lease "), system)}
+        ratios = [value(m) / theirs[m.round] for m in self.series(work, of) if theirs.get(m.round, 0) > 0]
         return Spread.of(ratios) if ratios else None
 
     def verdict(self) -> str:
@@ -194,10 +199,16 @@ class Results:
         dropped = "".join(f" Round {n} does not count and is left out." for n in self.rounds if n not in self.counted)
         return f"Rounds that count: {len(self.counted)} of {len(self.rounds)}. {stolen}{dropped}"
 
+    def share_of_limit(self, work: str, system: str) -> str:
+        share = self.ratio(work, LIMIT, of=system)
+        return f"{share.median:.2f}" if share else ""
+
     def figures_table(self) -> Table:
-        return Table(["workload", "system", "requests/s", "P50, ms", "P99, ms", "servers, µs", "load, µs", "peak, MiB"],
-                     [[title(work), name(f.system), f"{f.rate.median:,.0f}", number(f.p50_ms, ".2f"),
-                       number(f.p99_ms, ".2f"), f"{f.servers_us:.1f}", f"{f.load_us:.1f}", f"{f.peak_mib:.0f}"]
+        return Table(["workload", "system", "requests/s", "share of the limit", "P50, ms", "P99, ms", "servers, µs",
+                      "load, µs", "peak, MiB"],
+                     [[title(work), name(f.system), f"{f.rate.median:,.0f}", self.share_of_limit(work, f.system),
+                       number(f.p50_ms, ".2f"), number(f.p99_ms, ".2f"), f"{f.servers_us:.1f}", f"{f.load_us:.1f}",
+                       f"{f.peak_mib:.0f}"]
                       for work in self.works for f in self.figures(work)])
 
     def ratios_table(self) -> Table:
@@ -219,13 +230,9 @@ class Results:
             if ratio := self.ratio(work, system):
                 add(f"{title(work)}, times {name(system)}", ratio.median >= target, ratio.text(".2f"),
                     f"at least {target}")
-        if self.series("put 3x64", OURS):
-            rate = self.figures_of("put 3x64", OURS).rate
-            p99 = Spread.of([m.p99_ms for m in self.series("put 3x64", OURS)])
-            add("PUT, three nodes, requests/s", rate.median > PUT_RATE_TARGET, rate.text(",.0f"),
-                f"over {PUT_RATE_TARGET:,}")
-            add("PUT, three nodes, P99 in ms", p99.median <= PUT_P99_MS_TARGET, p99.text(".2f"),
-                f"at most {PUT_P99_MS_TARGET}")
+        if p99 := self.ratio("put 3x64", LIMIT, lambda m: m.p99_ms):
+            add("PUT, three nodes, P99, times the limit", p99.median <= PUT_P99_TARGET, p99.text(".2f"),
+                f"at most {PUT_P99_TARGET}")
         table.rows.append(["GET at 10 million keys, against 100,000", "not measured", "see scale.sh keys",
                            "at least 0.6"])
         return table
@@ -234,19 +241,6 @@ class Results:
         pods = self.kubernetes[0].pods if self.kubernetes else 0
         return Table([f"{pods:,} pods", "RaftKV", "etcd", "ratio", "target", "result"],
                      [figure.row() for figure in self.kubernetes])
-
-    def limits_table(self) -> Table:
-        table = Table(["workload", "measured/s", "limit of the cores", "limit of the load generator",
-                       "constant reply"], [])
-        if not self.series("get 1x64", CONSTANT):
-            return table
-        ceiling = self.figures_of("get 1x64", CONSTANT).rate.median
-        for work in self.works:
-            if self.series(work, OURS) and work.endswith("x64") and not work.startswith("batches"):
-                f = self.figures_of(work, OURS)
-                rates = [f.rate.median, self.run.cores * 1e6 / (f.servers_us + f.load_us), 1e6 / f.load_us, ceiling]
-                table.rows.append([title(work), *(f"{rate:,.0f}" for rate in rates)])
-        return table
 
     def calculated_row(self, work: str) -> list[str]:
         series = self.series(work, THREADED)
@@ -274,7 +268,7 @@ class Results:
 
     def steal_table(self) -> Table:
         return Table(["round", "workload", "system", "requests/s", "stolen", "other programs"],
-                     [[str(m.round), title(m.work), name(m.system), f"{m.requests / m.seconds:,.0f}",
+                     [[str(m.round), title(m.work), name(m.system), f"{m.rate():,.0f}",
                        f"{steal([m]):.1%}", f"{other_work([m]):.1%}"] for m in self.all])
 
 

@@ -16,7 +16,7 @@ count=${1:-3} size=${SIZE:-3000000000} rate=${RATE:-3000}
 # shellcheck source=tests/measure/nodes.bash
 . "$(dirname "$0")/nodes.bash" 0 "${2:-}"
 tools=$bin/../tests/tools
-[[ -x $tools/load && -x $tools/constant ]] || {
+[[ -x $tools/load && -x $tools/limit ]] || {
     echo "join: tests/tools is not built: make tools" >&2
     exit 1
 }
@@ -83,7 +83,7 @@ pids[0]=$!
 sleep 2
 leader=$((${url##*:} - base)) led=$(leaderships "$count")
 curl -sfi "$url/livez" >"$dir/reply"
-"$tools/constant" $((base + control)) "$dir/reply" &
+"$tools/limit" $((base + control)) "$dir/reply" &
 pids[control]=$!
 probe $control
 probe $leader
