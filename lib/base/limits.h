@@ -44,7 +44,7 @@ enum {
     LIMIT_LOG_CACHE_KIB = 4096,     /* page cache of raft.db */
     /* granularity of the map from log indexes to bytes that is built at startup */
     LIMIT_LOG_MARK_BYTES = 4 << 20,
-    LIMIT_WRITER_CACHE_KIB = 16384, /* page cache of the connection that writes kv.db */
+    LIMIT_WRITER_CACHE_KIB = 65536, /* page cache of the connection that writes kv.db */
     LIMIT_READER_CACHE_KIB = 65536, /* page cache of the connection that reads kv.db */
     LIMIT_HELPER_CACHE_KIB = 2048,  /* page cache for making or verifying a snapshot */
     LIMIT_MEMBERSHIP_BYTES = 65536, /* an encoded membership */

@@ -10,7 +10,9 @@
 #include "lib/store/backup/restore.h"
 
 enum {
-    MEMBER_PACE_MS = 4000,         /* longest time between flushes while anything is unflushed */
+    MEMBER_PACE_MS = 4000, /* see machine_options */
+    MEMBER_STEADY_ENTRIES = 100,
+    MEMBER_STEADY_PERIODS = 15,
     MEMBER_APPEND_BYTES = 1 << 20, /* payload of one append on the wire */
     MEMBER_TRANSPORT_TIMEOUT_MS = 2000,
     MEMBER_VOTE_TIMEOUTS = 5, /* election timeouts that a candidate may wait for a vote */
@@ -248,6 +250,8 @@ static int start_stores(struct member *me, struct log_store_state *s, struct err
     struct machine_options machine = {
         .loop = me->loop,
         .pace_ms = MEMBER_PACE_MS,
+        .steady_entries = MEMBER_STEADY_ENTRIES,
+        .steady_periods = MEMBER_STEADY_PERIODS,
         .fatal = member_fatal,
         .flushed = state_was_flushed,
         .dropped = write_buffer_shrank,

@@ -108,7 +108,9 @@ struct machine_options {
     uint64_t generation;
     const struct digest *cluster_id; /* NULL if not known yet */
     struct state_options state;
-    uint32_t pace_ms; /* the longest interval between flushes while anything is unflushed */
+    /* What is unflushed is flushed this often. While at least `steady_entries` are applied in each such period,
+     * only every `steady_periods`-th has a flush. */
+    uint32_t pace_ms, steady_entries, steady_periods;
     struct done_queue *done;
     struct loop *loop;
     void (*fatal)(void *, const struct err *);                       /* must not return */

@@ -265,9 +265,16 @@ static void flush_tidied(struct machine *m)
         flush_failed(m);
 }
 
+static bool needs_checkpoint(const struct machine *m)
+{
+    return m->failures > 0 || m->checkpointed < m->stats.flushed || gives_wal(m) ||
+           kv_writer_needs_cleanup(m->writer);
+}
+
 static void flush_frozen(struct machine *m)
 {
     m->cleanup_until_us = 0;
+    m->skipped_periods = 0;
     if (m->memtable) {
         m->memtable_last = memtable_last_index(m->memtable);
         m->data_before = kv_writer_data_size(m->writer);
@@ -275,8 +282,7 @@ static void flush_frozen(struct machine *m)
                                       m->memtable_last != m->awaited &&
                                       memtable_bulk_size(m->memtable) == 0);
         flush_send(m, m->flusher, FLUSHER_FLUSH, FLUSH_WRITING);
-    } else if (m->failures > 0 || m->checkpointed < m->stats.flushed || gives_wal(m) ||
-               kv_writer_needs_cleanup(m->writer)) {
+    } else if (needs_checkpoint(m)) {
         /* Checkpoint without a flush: an earlier checkpoint failed or was blocked by a reader, the
          * WAL's space should be returned, or cleanup is to follow. */
         flush_send(m, m->flusher, FLUSHER_CHECKPOINT, FLUSH_CHECKPOINTING);
@@ -337,7 +343,20 @@ const struct hist *machine_commit_times(const struct machine *m)
     return &m->commit_times;
 }
 
+/* A flush rewrites each page that has a changed row, so under a steady load a rarer one writes far less for each row. A
+ * member that is short of disk space needs the flushes to free its log, and an oversized WAL needs them to shrink. */
 void machine_flush_due(void *argument)
 {
-    machine_flush_start(argument);
+    struct machine *m = argument;
+    struct machine_stats stats;
+    machine_stats(m, &stats);
+    bool steady = stats.applied >= m->paced_index + m->options.steady_entries;
+    m->paced_index = stats.applied;
+    if (m->stage == FLUSH_IDLE && m->open && steady && m->stats.flushed >= m->urgent &&
+        stats.frozen == 0 && m->rows_max == m->options.state.memtable_rows_max &&
+        !needs_checkpoint(m) && !kv_writer_wal_oversized(m->writer) &&
+        ++m->skipped_periods < m->options.steady_periods)
+        flush_end(m, (uint64_t)m->options.pace_ms * 1000);
+    else
+        machine_flush_start(m);
 }

@@ -110,6 +110,8 @@ struct machine {
     bool closing, open, stopped;
     uint64_t stopped_us;
     struct loop_timer *pace;
+    raft_index paced_index;   /* the last entry that was applied when that timer last fired */
+    uint32_t skipped_periods; /* since the last flush */
     struct work switching;
     struct work cluster, last;
     void (*switched)(void *);

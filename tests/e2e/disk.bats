@@ -566,9 +566,9 @@ disturb_ballast() { # NODE HOW: as strace injects it
 @test "kv.db cannot be written: the node ends, and the next start has all from the log" {
     local what
     one_disk
-    begin_load -c 4
+    begin_load -c 4 -r 15 # a higher rate would put the flush off for a minute
     for what in write sync; do
-        await_acks 50
+        await_acks 15
         disk node1 "kv $what error count=1"
         run wait_exit node1
         [ "$status" -eq 70 ]
@@ -576,7 +576,7 @@ disturb_ballast() { # NODE HOW: as strace injects it
         on_disk restart_node node1
         wait_ready
     done
-    await_acks 50
+    await_acks 15
     end_load
     verify_load
     same_everywhere

@@ -472,9 +472,9 @@ END
 @test "an error of kv.db's disk, told once or always: the node ends, and has everything again" {
     local kind
     one_node
-    begin_load -c 4
+    begin_load -c 4 -r 15 # a higher rate would put the flush off for a minute
     for kind in fsync-error disk-error; do
-        await_acks 50
+        await_acks 15
         fault node1 "{\"kind\":\"$kind\",\"file\":\"kv.db\"}"
         run wait_exit node1
         [ "$status" -eq 70 ]
@@ -482,7 +482,7 @@ END
         restart_node node1
         wait_ready
     done
-    await_acks 50
+    await_acks 15
     end_load
     verify_load
     same_everywhere

@@ -55,7 +55,7 @@ end
 LUA
     while [ "$keys" -lt "$1" ]; do # what was under way at the end of a run is written again
         KEYS=$1 FROM=$((keys > 20000 ? keys - 20000 : 0)) wrk -t1 -c8 -d5s -s "$dir/fill.lua" "$url" >"$dir/answer"
-        sleep 5 # the state is flushed, and counted then
+        sleep 9 # the state is flushed, and counted then
         keys=$(curl -sf "$url/node" | jq .storage.keys)
     done
 }

@@ -885,6 +885,7 @@ static void test_wal_shrinks_in_steps(void)
             is_u64(store_file_bytes(path, "kv.1.db-wal") >> 20, left_mib[i - 1],
                    "a large WAL shrinks by a step");
         must(kv_writer_checkpoint(k.writer, &checkpointed, NULL) == 0);
+        ok(kv_writer_wal_oversized(k.writer) == (i < 2), "and is oversized until its last steps");
     }
     kv_close(&k);
     kv_rig_release(&rig);

@@ -191,6 +191,29 @@ static void apply_distinct(raft_index rows)
     loop_run(f.loop);
 }
 
+/* Applies entries, lets a period end, and returns whether that begins a flush. */
+static bool period_flushes(size_t entries)
+{
+    apply(f.applied + 1, entries);
+    f.awaited = f.applied + entries;
+    machine_hand_over(f.machine);
+    loop_run(f.loop);
+    machine_flush_due(f.machine);
+    return f.machine->stage != FLUSH_IDLE;
+}
+
+static void steady_writes_postpone_the_flush(void)
+{
+    for (size_t last = 1; last <= 2; last++) {
+        begin(NEVER_MS);
+        f.machine->options.steady_entries = 2;
+        f.machine->options.steady_periods = last == 1 ? 100 : 3;
+        CHECK(!period_flushes(2) && !period_flushes(2));
+        CHECK(period_flushes(last)); /* the writes pause, or the periods are used up */
+        end(1, f.applied);
+    }
+}
+
 static void large_one_at_the_end(void)
 {
     const uint32_t many = MACHINE_LAST_PAGES + 1;
@@ -627,6 +650,7 @@ static void stopped_without_room(void)
 
 static const struct test_case cases[] = {
     {"a memtable of many pages at the end is left to the log", large_one_at_the_end},
+    {"steady writes postpone the flush, but not for ever", steady_writes_postpone_the_flush},
     {"no room for another generation", no_space_for_the_other_file},
     {"stopped while that waits for room", stopped_without_room},
     {"checkpoints that fail", checkpoints_that_fail},

@@ -91,6 +91,7 @@ static const struct limit {
     {STATE(index_stride), 1, {16, 64}, ""},
     {MEMBER(write_buffer_bytes), 3, {64 << 10, 256 << 10}, ""},
     {MACHINE(pace_ms), 1, {200, 1000}, ""},
+    {MACHINE(steady_entries), 2, {1, 5}, ""},
     {STATE(pack_bytes), 1, {0, 100}, ""},
     {TUNING(packed_block_keys), 1, {1, 3}, ""},
     {TUNING(block_bytes), 1, {100, 400}, ""},

@@ -237,6 +237,8 @@ uint64_t kv_writer_wal_bytes(const struct kv_writer *w);
 uint64_t kv_writer_free_bytes(const struct kv_writer *w); /* in free pages of the file */
 uint64_t kv_writer_wal_space(const struct kv_writer *w);  /* size of the WAL file */
 uint64_t kv_writer_owed_bytes(const struct kv_writer *w); /* growth at the next checkpoint */
+/* Returns true while each flush shrinks the WAL by a step. The writer must be idle. */
+bool kv_writer_wal_oversized(const struct kv_writer *w);
 
 /* From now on, a damaged page that the writer meets is no error at first. Cleanup copies the live data into a new
  * file, and a flush may return ERR_AGAIN until then, or ERR_DISK_FULL if the copy does not fit (kv_damage.c). */

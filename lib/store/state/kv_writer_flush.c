@@ -69,6 +69,16 @@ static int head_flush(struct kv_writer *w, const struct kv_head *head, struct er
     return code ? code : kv_head_write_format(&w->meta, head, err);
 }
 
+static uint64_t wal_kept_bytes(const struct kv_writer *w)
+{
+    return 2 * w->wal_needed > WAL_KEPT_BYTES ? 2 * w->wal_needed : WAL_KEPT_BYTES;
+}
+
+bool kv_writer_wal_oversized(const struct kv_writer *w)
+{
+    return atomic_load(&w->wal_space) > wal_kept_bytes(w) + WAL_STEP_BYTES;
+}
+
 /* The WAL may grow to gigabytes while a snapshot or backup is read. Truncating it delays the
  * syncs of raft.db, so each flush shrinks it by only one step, and keeps the space that the next
  * flush is likely to need. */
@@ -76,10 +86,9 @@ int writer_begin_flush(struct kv_writer *w, struct err *err)
 {
     char sql[80];
     writer_give_wal(w);
-    uint64_t bytes = atomic_load(&w->wal_space);
-    uint64_t kept = 2 * w->wal_needed > WAL_KEPT_BYTES ? 2 * w->wal_needed : WAL_KEPT_BYTES;
     snprintf(sql, sizeof(sql), "PRAGMA journal_size_limit=%" PRIu64 "; BEGIN IMMEDIATE",
-             bytes > kept + WAL_STEP_BYTES ? bytes - WAL_STEP_BYTES : kept);
+             kv_writer_wal_oversized(w) ? atomic_load(&w->wal_space) - WAL_STEP_BYTES
+                                        : wal_kept_bytes(w));
     write_pace_begin(writer_slice_pause_us(w));
     w->rested_ns = clock_now_ns();
     return sq_exec(w->db, sql, err);

@@ -26,7 +26,7 @@ const (
 	keepAlives   = 30000
 	pageKeys     = 500
 	quietWatches = 100
-	flushTime    = 5 * time.Second // RaftKV flushes after at most four seconds
+	flushTime    = 9 * time.Second // RaftKV flushes at most eight seconds after the last write
 	patience     = 5 * time.Minute
 )
 
