@@ -20,8 +20,9 @@ static struct explore_options settings = {
 };
 
 static const char *const disk_words[] = {"quick", "slow", NULL};
+static const char *const followers_words[] = {"eager", "lazy", NULL};
 static const char *const switch_words[] = {"on", "off", NULL};
-static int disk_word, symmetry_word;
+static int disk_word, symmetry_word, followers_word;
 
 #define BUDGET(name, which, text, shown)                                                           \
     {                                                                                              \
@@ -50,6 +51,9 @@ static const struct opt options[] = {
     BUDGET("reads", EXPLORE_READS, "maximum read requests", "0"),
     {"disk", 0, OPT_WORD, &disk_word, "quick|slow",
      "quick: writes are durable at once; slow: a crash can lose them", 0, 0, disk_words, "quick"},
+    {"followers", 0, OPT_WORD, &followers_word, "eager|lazy",
+     "lazy: a follower that a commit did not need gets its entries later", 0, 0, followers_words,
+     "eager"},
     {"symmetry", 0, OPT_WORD, &symmetry_word, "on|off",
      "merge states that differ only in node names", 0, 0, switch_words, "on"},
     {"depth", 0, OPT_UINT, &settings.depth, "N",
@@ -179,6 +183,7 @@ static int run(int operand_count, const char *const *operands)
     (void)operand_count;
     (void)operands;
     settings.slow_disk = disk_word == 1;
+    settings.lazy = followers_word == 1;
     settings.symmetry = symmetry_word == 0;
     if (settings.jobs == 0) {
         long processors = sysconf(_SC_NPROCESSORS_ONLN);

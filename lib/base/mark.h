@@ -46,6 +46,7 @@
     X(BACKLOG_FULL, "a write is refused because of entries that no client waits for")              \
     X(TAIL_TAKEN, "a follower takes an uncommitted tail for which only its log has space")         \
     X(STATE_SYNC_FAILS, "a sync of kv.db fails, and the unsynced data is lost")                    \
+    X(COMMIT_OVERDUE, "the lazy followers become eager, because a commit is overdue")              \
     X(LOST_ENTRIES, "a follower has lost entries that it had acknowledged")                        \
     X(TAIL_KEPT, "a snapshot is installed, and the log after it is kept")                          \
     X(INSTALL_OVERTAKEN, "the log overtakes a snapshot that is to be installed")                   \

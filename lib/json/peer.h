@@ -44,6 +44,9 @@ enum peer_space peer_space_of(const char *name); /* PEER_SPACE for NULL or an un
 const char *peer_condition_name(enum peer_condition condition);
 enum peer_condition peer_condition_of(const char *name);
 
+/* The reply header whose presence means raft_message.may_lag. Members of 0.3.0 never send it. */
+#define PEER_IDLE_HEADER "RaftKV-Idle"
+
 /* The header of a heartbeat that carries struct peer_troubles. */
 #define PEER_TROUBLES_HEADER "RaftKV-Troubles"
 enum { PEER_TROUBLES_BYTES = RAFT_MEMBERS_MAX * (HEX64_BYTES + sizeof("=stalled")) };

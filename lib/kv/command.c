@@ -495,6 +495,11 @@ int command_decode(struct slice in, struct command *c, struct err *err)
     return 0;
 }
 
+bool command_is_put(const struct entry *e)
+{
+    return e->kind == RAFT_NORMAL && e->size >= COMMON_BYTES && e->data[1] == COMMAND_PUT;
+}
+
 bool command_has_delete_limit(const struct entry *e)
 {
     return e->kind == RAFT_NORMAL && e->size > COMMON_BYTES &&

@@ -134,6 +134,7 @@ uint32_t command_weight(const struct entry *e);
 enum { COMMAND_NO_ROOM = 1 }; /* a delete limit that allows nothing */
 /* Returns whether the command may read or delete any number of keys that it does not name. */
 bool command_passes_keys(const struct command *c);
+bool command_is_put(const struct entry *e);
 bool command_has_delete_limit(const struct entry *e);
 /* The writes of a batch are encoded consecutively, in strictly ascending order of keys. Each key
  * therefore appears once, and equal batches have equal bytes. */

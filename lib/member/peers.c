@@ -19,7 +19,7 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
     struct member *me = member;
     struct peer_message m = {.cluster = me->cluster_id, .message = *reply};
     struct buf body;
-    struct http_header headers[6];
+    struct http_header headers[7];
     char bulk_limit[24], writes[24], deletes[24];
     struct http_reply out = {.status = 200, .content_type = "application/json", .headers = headers};
     const char *space = peer_space_name(replica_space(me->replica));
@@ -39,6 +39,8 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
         headers[out.header_count++] = (struct http_header){PEER_FREE_HEADER, writes};
         headers[out.header_count++] = (struct http_header){PEER_FREE_DELETES_HEADER, deletes};
     }
+    if (reply->may_lag)
+        headers[out.header_count++] = (struct http_header){PEER_IDLE_HEADER, "1"};
     if (me->options.zone)
         headers[out.header_count++] = (struct http_header){PEER_ZONE_HEADER, me->options.zone};
     if (reply->type == RAFT_HEARTBEAT_REPLY)

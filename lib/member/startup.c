@@ -26,6 +26,9 @@ enum {
     /* Time that backpressure bridges; longer than a flush on a busy disk. */
     MEMBER_BRAKE_US = 4000000,
     MEMBER_GATHER_US = 3000,
+    MEMBER_LAZY_US = 20000, /* how long, and by how many entries, an idle member may lag */
+    MEMBER_LAZY_ENTRIES = 512,
+    MEMBER_IDLE_US = 1000000,
     MEMBER_FLUSH_TIMEOUT_US = 2 * MEMBER_BRAKE_US,
     MEMBER_INDEX_PAUSE_US = 80000, /* about ten times as long as a step and its flush take */
     MEMBER_PROBE_IDLE_US = 5000000,
@@ -69,16 +72,19 @@ static void flush_failing(void *self, bool failing)
 
 static void replica_limits(const struct member *me, struct replica_options *o)
 {
+    const uint64_t heartbeat_us = me->options.heartbeat_interval_ms * 1000;
     *o = (struct replica_options){
         .raft =
             {
                 .id = me->id,
                 .election_timeout_us = me->options.election_timeout_ms * 1000,
-                .heartbeat_interval_us = me->options.heartbeat_interval_ms * 1000,
+                .heartbeat_interval_us = heartbeat_us,
                 .inflight_max = MEMBER_WIRE_INFLIGHT,
                 .append_entries_max = MEMBER_APPEND_ENTRIES,
                 .uncommitted_max = MEMBER_UNCOMMITTED_MAX,
                 .clock_drift_ppm = MEMBER_DRIFT_PPM,
+                .lazy_us = heartbeat_us < MEMBER_LAZY_US ? heartbeat_us : MEMBER_LAZY_US,
+                .lazy_entries = MEMBER_LAZY_ENTRIES,
                 .seed = random_id(),
             },
         .append_bytes_max = MEMBER_APPEND_BYTES,
@@ -92,6 +98,7 @@ static void replica_limits(const struct member *me, struct replica_options *o)
         .write_buffer_bytes_max = me->options.write_buffer_bytes,
         .backpressure_us = MEMBER_BRAKE_US,
         .batch_delay_us = MEMBER_GATHER_US,
+        .idle_after_us = MEMBER_IDLE_US,
         .flush_timeout_us = MEMBER_FLUSH_TIMEOUT_US,
         .probe_idle_us = MEMBER_PROBE_IDLE_US,
         .trailing_entries = me->options.trailing_entries,

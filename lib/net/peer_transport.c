@@ -127,6 +127,7 @@ static void on_reply(struct sending *s, const struct http_result *result)
     const char *deletes = http_result_header(result, PEER_FREE_DELETES_HEADER);
     m.free.known = writes && deletes && opt_parse_uint(writes, &m.free.writes) == 0 &&
                    opt_parse_uint(deletes, &m.free.deletes) == 0;
+    m.message.may_lag = http_result_header(result, PEER_IDLE_HEADER) != NULL;
     m.zone = http_result_header(result, PEER_ZONE_HEADER);
     if (!digest_equal(m.cluster, s->cluster))
         report(t, &s->asked, ERR_WRONG_CLUSTER, NULL);

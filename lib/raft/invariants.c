@@ -183,6 +183,14 @@ static bool majorities_answer(const struct raft *r)
            majority_answers(r, RAFT_VOTER_OLD, round, until_us);
 }
 
+static bool has_lazy_follower(const struct raft *r)
+{
+    bool any = false;
+    for (uint32_t i = 0; i < r->follower_count; i++)
+        any |= r->followers[i].lazy;
+    return any;
+}
+
 static const char *check_leader(const struct raft *r)
 {
     REQUIRE(r->leader == r->options.id, "a leader records itself as the leader");
@@ -202,6 +210,8 @@ static const char *check_leader(const struct raft *r)
             "the commit index is advanced as far as possible");
     REQUIRE(!raft_leader_ready(r) || !raft_latest(r)->joint || raft_latest(r)->index > r->commit,
             "a committed joint configuration is followed by C_new");
+    REQUIRE(r->commit == r->terms.last || r->commit_due_us != 0 || !has_lazy_follower(r),
+            "no commit waits for a lazy follower without a limit");
     REQUIRE(r->step_down_due_us == 0 || r->stalled || r->diverged,
             "only a stalled or diverged leader is due to step down");
     REQUIRE(r->transfer_to == 0 || raft_configuration_is_voter(raft_latest(r), r->transfer_to),

@@ -64,6 +64,7 @@ void raft_leader_stop(struct raft *r)
     r->noop = 0;
     r->round = 0;
     r->heartbeat_due_us = r->quorum_due_us = r->step_down_due_us = 0;
+    r->batch_due_us = r->commit_due_us = r->round_trip_us = 0;
     r->read_lease_void = false;
     r->leader = 0;
     r->leaderless_timeouts = 0;
@@ -150,12 +151,11 @@ uint64_t raft_leader_wake_us(const struct raft *r)
     uint64_t wake = r->heartbeat_due_us;
     if (r->quorum_due_us < wake)
         wake = r->quorum_due_us;
-    if (r->read_due_us != 0 && r->read_due_us < wake)
-        wake = r->read_due_us;
-    if (r->transfer_to != 0 && r->transfer_due_us < wake)
-        wake = r->transfer_due_us;
-    if (r->step_down_due_us != 0 && r->step_down_due_us < wake)
-        wake = r->step_down_due_us;
+    const uint64_t timers[] = {r->read_due_us, r->transfer_to != 0 ? r->transfer_due_us : 0,
+                               r->step_down_due_us, r->batch_due_us, r->commit_due_us};
+    for (size_t i = 0; i < sizeof(timers) / sizeof(timers[0]); i++)
+        if (timers[i] != 0 && timers[i] < wake)
+            wake = timers[i];
     return wake;
 }
 

@@ -128,7 +128,10 @@ enum {
     TOLD = 4,
     ANSWERED = 8,
     HAS_LOST_ENTRIES = 16,
-    PROGRESS_SHIFT = 5
+    PROGRESS_SHIFT = 5,
+    PROGRESS_MASK = 3,
+    MAY_LAG = 128,
+    LAZY = 256,
 };
 
 /* ---- packing ---- */
@@ -177,7 +180,8 @@ static void put_follower(struct pack *p, const struct raft_follower *f)
     put_id(p, f->id);
     put(p, (f->paused ? PAUSED : 0u) | (f->caught_up ? CAUGHT_UP : 0u) |
                (f->removal_sent ? TOLD : 0u) | (f->answered ? ANSWERED : 0u) |
-               (f->lost_up_to != 0 ? HAS_LOST_ENTRIES : 0u) | f->state << PROGRESS_SHIFT);
+               (f->lost_up_to != 0 ? HAS_LOST_ENTRIES : 0u) | (f->may_lag ? MAY_LAG : 0u) |
+               (f->lazy ? LAZY : 0u) | f->state << PROGRESS_SHIFT);
     if (f->lost_up_to != 0)
         put(p, f->lost_up_to);
     put(p, f->match);
@@ -317,7 +321,9 @@ static void get_follower(struct unpack *u, const struct raft *r, struct raft_fol
     f->caught_up = flags & CAUGHT_UP;
     f->removal_sent = flags & TOLD;
     f->answered = flags & ANSWERED;
-    f->state = (uint32_t)(flags >> PROGRESS_SHIFT);
+    f->may_lag = flags & MAY_LAG;
+    f->lazy = flags & LAZY;
+    f->state = (uint32_t)(flags >> PROGRESS_SHIFT) & PROGRESS_MASK;
     if (flags & HAS_LOST_ENTRIES)
         f->lost_up_to = get(u);
     f->match = get(u);
@@ -404,6 +410,7 @@ static void begin_leader_clock(struct raft *r)
         return;
     r->heartbeat_due_us = r->now_us + r->options.heartbeat_interval_us;
     raft_leader_await_quorum(r);
+    raft_lazy_holds(r); /* starts its timers */
     if (r->transfer_to != 0)
         r->transfer_due_us = r->now_us + 2 * r->options.heartbeat_interval_us;
 }

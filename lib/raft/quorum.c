@@ -99,6 +99,7 @@ bool raft_quorum_advance(struct raft *r)
         return false;
     bool ready = r->commit >= r->noop;
     raft_commit_to(r, index);
+    raft_lazy_committed(r);
     if (!ready)
         raft_trace_add(r, TRACE_READY, 0, r->noop, index, 0, 0);
     return true;

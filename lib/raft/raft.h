@@ -182,6 +182,9 @@ struct raft_message {
     /* HEARTBEAT_REPLY, set by the replica that receives it: an append to this peer has neither
      * been answered nor failed, so the core must not treat it as lost. */
     bool append_in_flight;
+    /* APPEND_REPLY, HEARTBEAT_REPLY, set by the replica that sends it: no client waits for new
+     * entries there, so the sender may become a lazy follower. */
+    bool may_lag;
     /* HEARTBEAT: the receiver acknowledged entries up to this index to this leader, but its disk
      * no longer has them all. 0 if nothing is missing. */
     raft_index lost_up_to;
@@ -394,6 +397,10 @@ struct raft_options {
     /* How much longer than its election timeout a member waits for the result of an election in
      * which it has voted, so that the voters' disks have time to sync. */
     uint64_t vote_wait_us;
+    /* A lazy follower (lazy.c) gets its entries after this time, or once there are this many. With
+     * 0, no follower is lazy. The time must not exceed the heartbeat interval. */
+    uint64_t lazy_us;
+    uint32_t lazy_entries;
     uint64_t seed;
 };
 

@@ -92,15 +92,16 @@ struct raft_follower {
     /* Learner: its last completed catch-up round took no longer than catch_up_us (§4.2.1). */
     bool caught_up;
     bool removal_sent; /* Removed member: it was sent a commit index that covers its removal. */
-    bool pad;
-    raft_index match; /* its log is known to match ours, durably, up to here */
-    raft_index next;  /* where the next append begins; optimistic in PIPELINE */
+    bool lazy;         /* it gets its entries in batches */
+    raft_index match;  /* its log is known to match ours, durably, up to here */
+    raft_index next;   /* where the next append begins; optimistic in PIPELINE */
     /* When replication to it last restarted. Refusals of appends sent earlier are stale. */
     uint64_t since_us;
     raft_index probe_last; /* PROBE: the last entry that was sent; 0 if none is in flight */
     /* When its last reply arrived or, before the first reply, when the leader began to wait. */
     uint64_t contact_us;
     bool answered; /* it has replied in this term */
+    bool may_lag;  /* as in its last reply, unless it has asked for a read index since */
     /* It will not vote for another node before this time, after allowing for clock drift
      * (§6.4.1). */
     uint64_t promise_until_us;
@@ -214,7 +215,10 @@ struct raft {
     uint64_t round;         /* the last ReadIndex round sent */
     raft_id transfer_to;    /* 0 if no transfer is in progress */
     uint64_t transfer_due_us;
-    bool timeout_now_sent; /* TIMEOUT_NOW has been sent */
+    /* When the lazy followers get their entries, and when they become eager for want of a commit; 0: never. */
+    uint64_t batch_due_us, commit_due_us;
+    uint64_t round_trip_us; /* a moving average, of the appends that commits have waited for */
+    bool timeout_now_sent;  /* TIMEOUT_NOW has been sent */
     /* We stepped down during a transfer, and report its result once a leader is known. */
     bool transfer_result_pending;
     /* A stalled or diverged leader steps down at this time, or earlier if it can transfer
@@ -369,8 +373,13 @@ bool raft_progress_recently_active(const struct raft *r, const struct raft_follo
 /* Stops tracking a member that was removed from the configuration. */
 void raft_progress_remove(struct raft *r, struct raft_follower *f);
 
+/* lazy.c */
+void raft_lazy_reply(struct raft *r, struct raft_follower *f, const struct raft_message *m);
+void raft_lazy_committed(struct raft *r); /* the commit index has advanced */
+/* Called once in each step of a leader. Returns true if the lazy followers get no entries now. */
+bool raft_lazy_holds(struct raft *r);
+
 /* replication.c, append.c */
-void raft_replication_send(struct raft *r, struct raft_follower *f);
 void raft_replication_send_all(struct raft *r);
 void raft_replication_reply(struct raft *r, const struct raft_message *m);
 void raft_replication_heartbeat_reply(struct raft *r, const struct raft_message *m);

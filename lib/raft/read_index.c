@@ -142,6 +142,9 @@ void raft_read_index_receive(struct raft *r, const struct raft_message *m)
         return;
     }
     struct raft_read read = {.id = m->read_id, .from = m->from, .context = m->context};
+    struct raft_follower *f = raft_progress_find(r, m->from);
+    if (f)
+        f->lazy = f->may_lag = false;
     r->read_remote_count++;
     if (asker_confirms(r, m->from)) {
         MARK(ASKER_CONFIRMS);

@@ -35,7 +35,7 @@ static void send_append(struct raft *r, struct raft_follower *f)
     raft_progress_sent(r, f, m->entry_count);
 }
 
-void raft_replication_send(struct raft *r, struct raft_follower *f)
+static void send_entries(struct raft *r, struct raft_follower *f)
 {
     while (raft_progress_may_append(r, f) && !raft_progress_addition_pending(r, f)) {
         if (f->next - 1 < r->terms.snapshot_index) {
@@ -52,9 +52,10 @@ void raft_replication_send(struct raft *r, struct raft_follower *f)
 
 void raft_replication_send_all(struct raft *r)
 {
-    for (uint32_t i = 0; i < r->follower_count; i++)
-        if (!raft_id_is_self(r, r->followers[i].id))
-            raft_replication_send(r, &r->followers[i]);
+    bool holds = raft_lazy_holds(r);
+    for (struct raft_follower *f = r->followers; f < r->followers + r->follower_count; f++)
+        if (!raft_id_is_self(r, f->id) && !(holds && f->lazy && f->state == RAFT_PIPELINE))
+            send_entries(r, f);
 }
 
 /* ---- replies ---- */
@@ -65,6 +66,7 @@ void raft_replication_send_all(struct raft *r)
  * shortened to allow for clock drift. */
 static void note_answer(struct raft *r, struct raft_follower *f, const struct raft_message *m)
 {
+    raft_lazy_reply(r, f, m);
     f->answered = true;
     f->contact_us = r->now_us;
     if (m->round > f->round && m->round <= r->round)

@@ -108,6 +108,8 @@ int raft_init(struct raft *r, const struct raft_options *options, const struct r
     own->clock_drift_ppm = options->clock_drift_ppm;
     own->catch_up_us = options->catch_up_us ? options->catch_up_us : options->election_timeout_us;
     own->vote_wait_us = options->vote_wait_us;
+    own->lazy_us = options->lazy_us;
+    own->lazy_entries = options->lazy_entries;
     own->seed = options->seed;
     prng_seed(&r->prng, options->seed);
     r->now_us = start->now_us;

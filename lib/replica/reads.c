@@ -133,6 +133,7 @@ void replica_read_request(struct replica *replica, struct replica_request *r, ui
 {
     const char *why;
     ASSERT(r->state == REPLICA_IDLE && !r->write);
+    replica_note_demand(replica, now_us);
     r->number = ++replica->requests;
     r->entry = NULL;
     r->term = 0;

@@ -89,11 +89,13 @@ static void take_write(struct replica *replica, const struct raft_update *u,
     replica->io.persist(replica->io.self, w);
 }
 
-static void hand_out_message(struct replica *replica, const struct raft_message *m)
+static void hand_out_message(struct replica *replica, const struct raft_message *m, uint64_t now_us)
 {
     struct peer_message out;
     if (!raft_message_is_request(m->type) && m->type != RAFT_SEND_SNAPSHOT) {
-        replica->io.reply(replica->io.self, m->context, m);
+        struct raft_message reply = *m;
+        reply.may_lag = replica_is_idle(replica, now_us);
+        replica->io.reply(replica->io.self, m->context, &reply);
     } else if (m->type == RAFT_APPEND) {
         replica_outbox_add(replica, m);
     } else if (m->type == RAFT_SEND_SNAPSHOT) {
@@ -169,7 +171,7 @@ int replica_step(struct replica *replica, struct raft_event *event, struct entry
         replica->io.membership(replica->io.self, &replica->membership);
     }
     for (uint32_t i = 0; i < u.message_count; i++)
-        hand_out_message(replica, &u.messages[i]);
+        hand_out_message(replica, &u.messages[i], event->now_us);
     for (uint32_t i = 0; i < u.read_count; i++)
         replica_read_result(replica, &u.reads[i], event->now_us);
     if (u.state_changed)
@@ -236,6 +238,8 @@ void replica_apply_committed(struct replica *replica, uint64_t now_us)
     struct entry *batch[REPLICA_APPLY_BATCH];
     if (limit > replica->applied + REPLICA_AHEAD_ENTRIES)
         limit = replica->applied + REPLICA_AHEAD_ENTRIES;
+    if (replica_apply_waits(replica, limit, keeps_up(replica), now_us))
+        limit = replica->applying;
     while (replica->applying < limit && replica->install == INSTALL_NONE &&
            !replica_write_buffer_full(replica) && !replica_apply_queue_full(replica)) {
         bool idle = replica->applying == replica->applied;
@@ -408,6 +412,8 @@ uint64_t replica_wake_us(const struct replica *replica)
     wake = min_u64(wake, replica_peers_wake_us(replica));
     wake = min_u64(wake, replica_ticks_wake_us(replica));
     wake = min_u64(wake, replica_index_wake_us(replica));
+    if (replica->apply_due_us != 0 && replica->install != INSTALL_SWITCHING)
+        wake = min_u64(wake, replica->apply_due_us);
     if (!replica->stalled && writes_hang(replica))
         wake = min_u64(wake, replica->persist_since_us + replica_write_limit_us(replica) + 1);
     if (!replica->stalled)
@@ -436,6 +442,8 @@ void replica_turn(struct replica *replica, uint64_t now_us, uint64_t wall_ms)
     replica->now_us = now_us;
     replica->wall_ms = wall_ms;
     replica->wall_read_us = now_us;
+    if (replica->apply_due_us != 0 && !replica_is_idle(replica, now_us))
+        replica_apply_committed(replica, now_us);
     replica_join_turn(replica, now_us);
     replica_requests_turn(replica, now_us);
     replica_ticks_turn(replica, now_us); /* after the renewals that have arrived */

@@ -206,6 +206,8 @@ struct replica_options {
     /* While two proposals and eight entries are uncommitted, the next proposal waits until this
      * long after the latest, so that it collects more writes. 0 disables the delay. */
     uint64_t batch_delay_us;
+    uint64_t
+        idle_after_us; /* the time after a client's demand until this member is idle; see demand.c */
     /* A flush counts as hung if that quarter has been in use this long and no flush has ended. */
     uint64_t flush_timeout_us;
     uint64_t probe_idle_us; /* replica_probe_disk writes after the log is idle this long */
@@ -256,6 +258,10 @@ void replica_free(struct replica *replica);
 
 /* ---- time ---- */
 
+/* Returns true if no client has needed this member's state lately, so that it may lag by options.raft.lazy_us. */
+bool replica_is_idle(const struct replica *replica, uint64_t now_us);
+/* Ends that, for a client that waits for entries without a request to the replica. */
+void replica_note_demand(struct replica *replica, uint64_t now_us);
 /* Returns the time by which replica_tick must be called. */
 uint64_t replica_wake_us(const struct replica *replica);
 void replica_tick(struct replica *replica, uint64_t now_us, uint64_t wall_ms);

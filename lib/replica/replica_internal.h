@@ -5,6 +5,7 @@
  * - members.c: members, their addresses, and membership changes
  * - writes.c, reads.c: client requests and their answers
  * - requests.c: batching and deadlines, which writes and reads share
+ * - demand.c: whether any client needs this member's state at once
  * - join_pace.c: the rate of writes at which a joining member catches up
  * - ticks.c: the entries that a leader proposes because time has passed
  * - peers.c: splitting and numbering outgoing appends, and reordering incoming ones
@@ -214,6 +215,10 @@ struct replica {
     /* The state machine. */
     raft_index applying, applied; /* the last entry handed to it, and the last one applied */
     raft_index answered_index;    /* plain puts up to this index have been answered */
+    /* For demand.c: no entry up to `awaited` may wait, and those after `applying` up to `puts_to` are puts. */
+    raft_index awaited, puts_to;
+    uint64_t busy_until_us;
+    uint64_t apply_due_us; /* when the entries that wait are handed over; 0 if none does */
     uint64_t applying_bytes;
     uint64_t apply_since_us; /* like persist_since_us, for applies */
     uint64_t apply_busy_us;  /* the last call of replica_apply_busy */
@@ -524,6 +529,10 @@ bool replica_may_propose(const struct replica *replica); /* an entry of its own 
  * a trial (kv/txn/trial.h) keeps that mark if it may visit many keys, and a measured one its limit. */
 uint64_t replica_delete_limit(const struct replica *replica, const struct command *command);
 void replica_large_applied(struct replica *replica, uint64_t now_us);
+
+/* demand.c */
+/* Returns true if the committed entries up to `last` are not to be handed to the state machine yet. */
+bool replica_apply_waits(struct replica *replica, raft_index last, bool keeps_up, uint64_t now_us);
 
 /* apply_pace.c */
 /* Returns the time from which the outstanding apply counts as a stall, or UINT64_MAX if there is none. */

@@ -70,6 +70,7 @@ enum replica_route replica_route_write(struct replica *replica, size_t bytes,
             return refuse(replica, a, ERR_NO_LEADER, "no leader is known");
         if (forwarded)
             return refuse(replica, a, ERR_NO_LEADER, "this node is no longer the leader");
+        replica->busy_until_us = replica->now_us + replica->options.idle_after_us;
         return REPLICA_FORWARD;
     }
     if (raft_handing_over(replica->raft))
@@ -352,6 +353,8 @@ static uint64_t propose(struct replica *replica, uint64_t footprint_max, uint64_
         r->term = r->entry->term;
         if (command_has_delete_limit(r->entry))
             replica->large_index = r->index;
+        if (!r->plain)
+            replica->awaited = r->index;
         r->state = REPLICA_APPLYING;
         RB_INSERT(replica_index_tree, &replica->writes, r);
         replica_deadline_set(replica, r);

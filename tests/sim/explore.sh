@@ -7,7 +7,7 @@ set -u
 states=$1 program=$2
 shift 2
 
-# Each line has the name of a space and its bounds. `make test-all` searches nine of the sixteen spaces up to ten
+# Each line has the name of a space and its bounds. `make test-all` searches eleven of the eighteen spaces up to ten
 # million states each, and these seven completely:
 #
 #   space          events combined                                 nodes     states  depth
@@ -27,6 +27,8 @@ snapshot-disk  --timeouts 1 --proposals 0 --messages 2 --compactions 1 --heartbe
 everything     --timeouts 1 --proposals 1 --messages 1 --changes 1 --nodes 2 --transfers 1 --reads 1 --compactions 1 --crashes 1
 elections      --timeouts 3 --proposals 0 --messages 3
 logs           --timeouts 4 --proposals 2 --messages 3
+lazy           --timeouts 2 --proposals 2 --messages 2 --followers lazy --heartbeats 1 --losses 1
+lazy-changes   --timeouts 1 --proposals 1 --messages 2 --followers lazy --heartbeats 1 --transfers 1 --changes 1 --reads 1
 network        --timeouts 3 --proposals 1 --messages 3 --losses 1 --duplicates 1 --heartbeats 1
 disks          --timeouts 3 --proposals 1 --messages 2 --crashes 2 --disk slow
 reads          --timeouts 3 --proposals 0 --messages 3 --reads 2 --crashes 1

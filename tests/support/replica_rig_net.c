@@ -77,6 +77,7 @@ void rig_net_reply(struct rig_node *n, uint64_t context, const struct raft_messa
     end_waiting(n, w);
     through_json(&out, &p.m);
     p.m.condition = replica_condition(n->replica, n->rig->now_us); /* in a header */
+    p.m.message.may_lag = m->may_lag;                              /* likewise */
     push(n->rig, &p);
 }
 

@@ -47,6 +47,8 @@ struct scratch *scratch_new(const struct explore_options *options, struct store 
         .heartbeat_interval_us = HEARTBEAT_US,
         .inflight_max = 2,
         .append_entries_max = (uint32_t)options->batch,
+        .lazy_us = options->lazy ? HEARTBEAT_US : 0,
+        .lazy_entries = 2,
     };
     s->slow_disk = options->slow_disk;
     s->with_reads = options->budgets[EXPLORE_READS] > 0;
@@ -420,6 +422,7 @@ static int deliver(struct scratch *s, struct message *m)
             runs[raft->run_count++] = (struct raft_run){.first = i, .term = m->entries.terms[i]};
     for (uint32_t i = 0; i < m->entries.configuration_count; i++)
         configuration_of(&configurations[i], m->entries.configurations[i]);
+    raft->may_lag = s->options.lazy_us > 0;
     raft->runs = runs;
     raft->configurations = configurations;
     raft->configuration_count = m->entries.configuration_count;

@@ -73,6 +73,8 @@ static const struct limit {
     {REPLICA(raft.append_entries_max), 1, {2, 16}, ""},
     {REPLICA(raft.inflight_max), 2, {1, 2}, ""},
     {REPLICA(raft.uncommitted_max), 4, {8, 16}, ""},
+    {REPLICA(idle_after_us), 1, {OS_MS, 30 * OS_MS}, ""},
+    {REPLICA(raft.lazy_entries), 2, {2, 8}, ""},
     {REPLICA(append_bytes_max), 2, {200, 2000}, ""},
     {REPLICA(append_runs_max), 2, {1, 2}, ""},
     {REPLICA(message_inflight_max), 2, {1, 2}, ""},

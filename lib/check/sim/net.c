@@ -282,6 +282,7 @@ void sim_net_reply(void *self, uint64_t context, const struct raft_message *m)
             struct peer_message in = {.cluster = s->cluster_id, .message = *m}, out = {0};
             through_codec(s, &in, &out);
             x->reply = out.message;
+            x->reply.may_lag = m->may_lag; /* travels in a header */
         } else {
             x->reply = *m;
         }

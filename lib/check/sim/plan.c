@@ -410,6 +410,8 @@ void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
     draw_later_trait(p, &g, &later, SIM_WITH_ZONES, 1);
     draw_mirror(p, &g, &later);
     draw_later_trait(p, &g, &later, SIM_WITH_SHARDS, p->border > 0 ? 4 : 0);
+    if (prng_chance(&g, 1, 2) && !(setup->without >> SIM_WITH_LAZINESS & 1))
+        p->traits |= (uint64_t)1 << SIM_WITH_LAZINESS;
 }
 
 /* ---- descriptions ---- */

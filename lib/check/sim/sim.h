@@ -130,7 +130,8 @@ enum sim_fault_kind {
     X(INDEXES, "indexes", "clients create, drop and use indexes")                                  \
     X(ZONES, "zones", "members have zones, and clients change the preferred one")                  \
     X(MIRROR, "mirror", "the cluster is sealed, and gives its keys to a partner for a while")      \
-    X(SHARDS, "shards", "a range of keys moves to another shard and back")
+    X(SHARDS, "shards", "a range of keys moves to another shard and back")                         \
+    X(LAZINESS, "laziness", "idle members get and apply their entries in batches")
 
 enum sim_trait {
 #define SIM_TRAIT_ENUM_(id, word, sentence) SIM_WITH_##id,

@@ -197,6 +197,7 @@ void watches_turn(struct watches *ws, uint64_t now_us)
     if (ws->open == 0 && ws->probe == PROBE_IDLE && !ws->probe_wanted && !ws->tree &&
         locks_waiting(ws->server->locks) == 0)
         return;
+    replica_note_demand(replica, now_us);
     watch_probe_turn(ws, replica, now_us);
     for (int n = 0; (w = TAILQ_FIRST(&ws->ready)) != NULL; n++) {
         if (n == TURN_DELIVERIES || (n > 0 && clock_now_us() > now_us + TURN_US)) {

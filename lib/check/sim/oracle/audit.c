@@ -390,6 +390,15 @@ static void check_requests(const struct sim_node *n, uint64_t wake_us)
     }
 }
 
+/* An idle member may let a few puts wait, for a short time. */
+static bool may_wait_to_apply(const struct sim_node *n, const struct raft *r)
+{
+    const struct raft_options *o = &n->options.raft;
+    raft_index last = sim_min(raft_commit_index(r), raft_durable_index(r));
+    return o->lazy_us > 0 && n->ledger.reads == 0 && last - n->handed < o->lazy_entries &&
+           replica_wake_us(n->replica) <= sim_clock(n) + o->lazy_us;
+}
+
 static void check_memory(const struct sim_node *n, const struct raft *r)
 {
     const struct ledger *l = &n->ledger;
@@ -420,7 +429,7 @@ static void check_memory(const struct sim_node *n, const struct raft *r)
                  ((replica_header(n->replica)->indexes > 0 || l->large_applying > l->applied) &&
                   n->handed > l->applied && replica_apply_queue_full(n->replica)) ||
                  n->handed - l->applied == REPLICA_AHEAD_ENTRIES || n->disk.read_count > 0 ||
-                 replica_installing(n->replica),
+                 replica_installing(n->replica) || may_wait_to_apply(n, r),
              "does not apply entries that are committed and on its disk");
 }
 

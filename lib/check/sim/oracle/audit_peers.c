@@ -142,6 +142,16 @@ static bool may_wait(const struct sim_node *n, const struct ledger_peer *p)
             replica_wake_us(n->replica) == 0);
 }
 
+static bool may_be_lazy(const struct sim_node *n, const struct raft_progress_view *v)
+{
+    const struct raft *r = replica_raft(n->replica);
+    const struct raft_options *o = &n->options.raft;
+    return o->lazy_us > 0 && v->flags == RAFT_VOTER && !raft_handing_over(r) &&
+           raft_configuration_latest(r)->index <= raft_commit_index(r) &&
+           raft_last_index(r) + 1 - v->next < o->lazy_entries &&
+           n->witness.wake_us <= sim_clock(n) + o->lazy_us;
+}
+
 /* Checks that the leader has sent everything that it is allowed to send. */
 void audit_wire(const struct sim_node *n)
 {
@@ -156,7 +166,7 @@ void audit_wire(const struct sim_node *n)
                  "holds entries back although the transport has capacity for them");
         SIM_MUST(n,
                  v->next > raft_last_index(r) || v->inflight == n->options.raft.inflight_max ||
-                     n->witness.wake_us <= sim_clock(n) + 1,
+                     n->witness.wake_us <= sim_clock(n) + 1 || may_be_lazy(n, v),
                  "holds entries back although the core's window has capacity for them");
     }
 }

@@ -66,6 +66,8 @@ static void check_voter(const struct witness_step *x)
         if (witness_is_behind(theirs, w->lost_up_to) && theirs.index >= w->lost_up_to.index &&
             !may_be_bound)
             MARK(VOTE_LOST_TERM);
+        if (!real && behind && !bound && x->n->options.raft.lazy_us > 0) /* it may have been lazy */
+            w->not_before_us = sim_min(w->not_before_us, x->now_us);
         bool stands_back = w->sets.members & witness_bit(x->n->id) &&
                            (!has_vote(&w->sets, x->n->id) || w->diverged);
         w->may_count |= stands_back && behind && !bound && raft_leader(x->after) == 0;
