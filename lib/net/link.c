@@ -17,7 +17,9 @@ _Static_assert(LINK_GET == (int)HTTP_GET && LINK_HEAD == (int)HTTP_HEAD &&
 int link_open(struct link *link, struct loop *loop, unsigned connections,
               unsigned connect_timeout_ms, enum tls_lane lane, struct err *err)
 {
-    const struct http_client_options options = {connections, connect_timeout_ms, lane};
+    const struct http_client_options options = {.connections_per_host = connections,
+                                                .connect_timeout_ms = connect_timeout_ms,
+                                                .lane = lane};
     return link->client ? 0 : http_client_new(loop, &options, &link->client, err);
 }
 

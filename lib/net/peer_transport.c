@@ -319,11 +319,13 @@ int peer_transport_new(struct loop *l, const struct peer_transport_events *event
     t->timeout_ms = timeout_ms;
     struct http_client_options options = {.connections_per_host = LIMIT_PEER_INFLIGHT,
                                           .connect_timeout_ms = timeout_ms,
-                                          .lane = TLS_LANE_CONSENSUS};
+                                          .lane = TLS_LANE_CONSENSUS,
+                                          .direct = true};
     loop_hook_add(l, LOOP_FIRST, report_refused, t);
     int code = http_client_new(l, &options, &t->messages, err);
     options.connections_per_host = LIMIT_PEER_CONNECTIONS;
     options.lane = TLS_LANE_MEMBER;
+    options.direct = false;
     if (code == 0)
         code = http_client_new(l, &options, &t->client, err);
     if (code < 0) {

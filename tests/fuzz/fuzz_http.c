@@ -2,7 +2,7 @@
  * change the result. */
 #include "lib/base/limits.h"
 #include "lib/base/mem.h"
-#include "lib/net/http/http_parse.h"
+#include "lib/net/http/reply_reader.h"
 #include "tests/fuzz/fuzz.h"
 
 static size_t smaller(size_t a, size_t b)
@@ -73,6 +73,24 @@ static bool read_request(struct slice *input, size_t step, struct buf *result)
     return !head.chunked || read_chunks(input, step, result);
 }
 
+static void read_reply(struct slice input, size_t step, struct buf *result)
+{
+    struct reply_reader reader = {0};
+    const char *malformed = NULL;
+    reply_reader_begin(&reader, HTTP_GET);
+    while (input.len > 0 && !malformed && !reader.complete) {
+        struct slice piece = slice_of(input.data, smaller(step, input.len)), body;
+        malformed = reply_reader_take(&reader, &piece, &body);
+        buf_append(result, body.data, body.len);
+        input = after(input, (size_t)(piece.data - input.data));
+    }
+    if (!malformed)
+        reply_reader_end(&reader);
+    buf_printf(result, "|%d|%d|%zu", reader.status, reader.complete,
+               reader.complete ? input.len : 0);
+    reply_reader_release(&reader);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     const size_t steps[] = {SIZE_MAX, fuzz_choose(&data, &size)};
@@ -81,9 +99,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return -1;
     for (int i = 0; i < 2; i++) {
         struct slice input = slice_of(data, size);
-        buf_init(&results[i], 4 * size + 100);
+        buf_init(&results[i], 5 * size + 200);
         while (read_request(&input, steps[i], &results[i]))
             continue;
+        read_reply(slice_of(data, size), steps[i], &results[i]);
     }
     fuzz_check_same(&results[0], &results[1]);
     buf_release(&results[0]);

@@ -263,6 +263,8 @@ static void http_seeds(void)
               "PUT /a HTTP/1.0\nHost:a\nContent-Length: 2\nConnection: keep-alive\n\nabGET / HT");
     seed_text(3, "POST / HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nTransfer-Encoding: chunked"
                  "\r\n\r\n3;x=1\r\nabc\r\n0\r\nT: 1\r\n\r\n");
+    seed_text(5, "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nab");
+    seed_text(2, "HTTP/1.1 503\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n");
 }
 
 static void command_seed(const struct command *c)

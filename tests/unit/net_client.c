@@ -45,6 +45,7 @@ struct fixture {
 };
 
 static struct fixture f;
+static bool direct;
 static struct result outcomes[MANY];
 
 /* Before libc's: there are no names here, and no resolver is asked. */
@@ -105,7 +106,8 @@ static struct result *call(struct http_call c)
 
 static void begin(void)
 {
-    struct http_client_options options = {.connections_per_host = 8, .connect_timeout_ms = 2000};
+    struct http_client_options options = {
+        .connections_per_host = 8, .connect_timeout_ms = 2000, .direct = direct};
     f = (struct fixture){.listening = -1};
     must(loop_new(&f.loop, NULL) == 0);
     must(http_client_new(f.loop, &options, &f.client, NULL) == 0);
@@ -811,7 +813,7 @@ static void test_fates(void)
     end();
 }
 
-int main(void)
+static void test_either_kind(void)
 {
     test_closed_after_request(false);
     test_closed_after_request(true);
@@ -821,13 +823,20 @@ int main(void)
     test_unreachable();
     test_given_up_while_connecting();
     test_wire();
-    test_odd_urls();
     test_used_again();
     test_server();
-    test_many();
     test_chain();
     test_until();
     test_free_pending();
     test_fates();
+}
+
+int main(void)
+{
+    test_odd_urls();
+    test_many();
+    test_either_kind();
+    direct = true;
+    test_either_kind();
     return done();
 }

@@ -61,12 +61,12 @@ static void *serve(void *unused)
     return unused;
 }
 
-static void begin(bool trusting)
+static void begin(bool trusting, bool direct)
 {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
     socklen_t len = sizeof(address);
-    const struct http_client_options options = {.connections_per_host = 1,
-                                                .connect_timeout_ms = 30000};
+    const struct http_client_options options = {
+        .connections_per_host = 1, .connect_timeout_ms = 30000, .direct = direct};
     signal(SIGPIPE, SIG_IGN);
     make_tls();
     curl_setup_tls(trusting ? f.tls : NULL);
@@ -113,17 +113,19 @@ static void post(void)
 
 static void wrong_authority(void)
 {
-    begin(false);
-    post();
-    stop_server();
-    CHECK(f.result.code == ERR_UNREACHABLE && !f.result.sent && f.result.trouble == HTTP_TLS);
-    CHECK(strstr(f.detail, "not from a trusted authority") != NULL);
-    end();
+    for (int direct = 0; direct < 2; direct++) {
+        begin(false, direct);
+        post();
+        stop_server();
+        CHECK(f.result.code == ERR_UNREACHABLE && !f.result.sent && f.result.trouble == HTTP_TLS);
+        CHECK(strstr(f.detail, "not from a trusted authority") != NULL);
+        end();
+    }
 }
 
 static void closed_while_idle(void)
 {
-    begin(true);
+    begin(true, false);
     post();
     CHECK(f.result.code == 0 && f.result.status == 200);
     stop_server();
@@ -132,7 +134,20 @@ static void closed_while_idle(void)
     end();
 }
 
+/* A direct client does not look at its connection just before it sends. */
+static void closed_unnoticed(void)
+{
+    begin(true, true);
+    post();
+    CHECK(f.result.code == 0 && f.result.status == 200);
+    stop_server();
+    post();
+    CHECK(f.result.code == ERR_UNKNOWN && f.result.sent && !f.result.resent);
+    end();
+}
+
 static const struct test_case cases[] = {
+    {"closed_unnoticed", closed_unnoticed},
     {"wrong_authority", wrong_authority},
     {"closed_while_idle", closed_while_idle},
 };

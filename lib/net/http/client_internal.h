@@ -1,7 +1,8 @@
-/* The private state of the HTTP client, shared by http_client.c and client_waiting.c. */
+/* The private state of the HTTP client, shared by http_client.c and client_*.c. */
 #ifndef RAFTKV_NET_CLIENT_INTERNAL_H
 #define RAFTKV_NET_CLIENT_INTERNAL_H
 
+#include <bsd/sys/queue.h>
 #include <curl/curl.h>
 
 #include "lib/net/http/curl_request.h"
@@ -13,6 +14,9 @@ struct http_pending {
     struct http_pending *prev, *next; /* links in the list of running or of unused calls */
     struct http_client *client;
     struct curl_request request;
+    struct direct *direct; /* NULL unless the client is direct */
+    STAILQ_ENTRY(http_pending) ended_link;
+    CURLcode outcome; /* of a call in the list `ended` */
     void *body;
     http_done *done;
     void *argument;
@@ -40,6 +44,7 @@ struct http_client {
     struct curl_sockets *sockets;
     struct names *names;
     struct http_pending *running, *unused;
+    STAILQ_HEAD(, http_pending) ended; /* direct calls whose results are to be delivered */
     struct http_traffic traffic;
     unsigned pending, held, nameless, unused_count;
     http_fate_of *fate_of; /* NULL: no faults are injected */
@@ -53,8 +58,20 @@ struct http_client {
 };
 
 /* ---- http_client.c ---- */
-void call_send(struct http_pending *call); /* gives the call to libcurl */
+void call_send(struct http_pending *call);
+void call_add_handle(struct http_pending *call);                    /* lets libcurl begin */
+bool call_take_body(struct http_pending *call, struct slice piece); /* false if there is no room */
+void call_ended(struct http_pending *call, CURLcode code); /* the first stage then finishes it */
 void call_finish(struct http_pending *call, CURLcode code);
+
+/* ---- client_direct.c ---- */
+void direct_prepare(struct http_pending *call, const struct http_call *wanted);
+void direct_send(struct http_pending *call);
+CURLcode direct_connected(struct http_pending *call); /* libcurl has connected; sends the request */
+int direct_status(const struct http_pending *call);
+const char *direct_header(const struct http_pending *call, const char *name);
+void direct_finish(struct http_pending *call); /* after the callback */
+void direct_release(struct http_pending *call);
 
 /* ---- client_waiting.c ---- */
 void waiting_init(struct http_client *c);

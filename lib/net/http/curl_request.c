@@ -67,7 +67,7 @@ static bool is_plain(const char *path)
     return *path == '/' && *at == '\0';
 }
 
-static void set_url(struct curl_request *r, const char *url)
+void curl_request_set_url(struct curl_request *r, const char *url)
 {
     if (!curl_request_is_to(r, url))
         set_node(r, url);
@@ -180,7 +180,7 @@ void curl_request_set(struct curl_request *r, const struct http_call *wanted, co
     bool sends_body = wanted->method == HTTP_PUT || wanted->method == HTTP_POST ||
                       (wanted->method == HTTP_DELETE && wanted->body_len > 0);
     bool same = r->method == wanted->method && r->sends_body == sends_body;
-    set_url(r, wanted->url);
+    curl_request_set_url(r, wanted->url);
     if (!same)
         set_method(r, wanted->method, sends_body);
     if (!same || !has_headers(r, wanted, user_agent))

@@ -31,6 +31,7 @@ void curl_request_init(struct curl_request *r, const struct curl_setup_receiver 
 void curl_request_release(struct curl_request *r);
 /* Returns whether the previous request went to the same node as this URL. */
 bool curl_request_is_to(const struct curl_request *r, const char *url);
+void curl_request_set_url(struct curl_request *r, const char *url);
 /* Sets the URL, method, headers and body length from `wanted`. `body` is borrowed until the
  * request ends. If `user_agent` is NULL, no User-Agent header is sent. */
 void curl_request_set(struct curl_request *r, const struct http_call *wanted, const void *body,

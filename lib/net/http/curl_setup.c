@@ -206,6 +206,12 @@ void curl_setup_renew(CURL *easy)
                                                            : 1L);
 }
 
+bool curl_setup_is_current(uint64_t connected_us)
+{
+    return !process_tls || (connected_us > tls_reloaded_us(process_tls) &&
+                            clock_now_us() - connected_us < TLS_CONNECTION_S * UINT64_C(1000000));
+}
+
 void curl_setup_http2(CURL *easy, const char *url)
 {
     if (url_is_tls(url)) {

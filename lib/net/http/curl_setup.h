@@ -66,6 +66,8 @@ void curl_setup_reset(CURL *easy, const struct curl_setup_receiver *receiver);
  * reloaded, or over ten minutes ago, so that both ends verify current certificates.
  * Requests in flight are not affected. */
 void curl_setup_renew(CURL *easy);
+/* Returns whether the same rule allows a further request on a connection that was made at this time. */
+bool curl_setup_is_current(uint64_t connected_us);
 
 /* Chooses the lane in which a node performs the handshakes of the handle's new connections. */
 void curl_setup_lane(CURL *easy, enum tls_lane lane);

@@ -170,6 +170,11 @@ void curl_sockets_use(struct curl_sockets *s, CURL *easy)
     curl_easy_setopt(easy, CURLOPT_CLOSESOCKETDATA, s);
 }
 
+void curl_sockets_give_up(struct curl_sockets *s, int fd)
+{
+    unwatch(s, fd);
+}
+
 void curl_sockets_free(struct curl_sockets *s)
 {
     for (size_t i = 0; i < s->watch_count; i++)

@@ -24,5 +24,7 @@ struct curl_sockets *curl_sockets_new(struct loop *l, CURLM *multi,
                                       const struct curl_sockets_events *events);
 void curl_sockets_free(struct curl_sockets *s);            /* call after curl_multi_cleanup */
 void curl_sockets_use(struct curl_sockets *s, CURL *easy); /* call once for each handle */
+void curl_sockets_give_up(struct curl_sockets *s,
+                          int fd); /* the caller watches this socket from now on */
 
 #endif

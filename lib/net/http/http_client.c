@@ -49,16 +49,16 @@ static void on_timer(void *client)
 
 /* ---- one call ---- */
 
-static size_t on_reply_body(char *data, size_t size, size_t count, void *argument)
+bool call_take_body(struct http_pending *call, struct slice piece)
 {
-    struct http_pending *call = argument;
     call->no_memory = call->budgeted && !budget_allows_message(call->reply.len, call->reply.len);
-    if (call->no_memory)
-        return 0;
-    if (buf_append(&call->reply, data, size * count) == 0)
-        return size * count;
-    call->too_large = true;
-    return 0;
+    call->too_large = !call->no_memory && buf_append(&call->reply, piece.data, piece.len) != 0;
+    return !call->no_memory && !call->too_large;
+}
+
+static size_t on_reply_body(char *data, size_t size, size_t count, void *call)
+{
+    return call_take_body(call, slice_of(data, size * count)) ? size * count : 0;
 }
 
 static size_t on_reply_head(char *line, size_t size, size_t count, void *argument)
@@ -140,6 +140,8 @@ static struct http_pending *call_new(struct http_client *c, const char *url)
 
 static void call_destroy(struct http_pending *call)
 {
+    if (call->direct)
+        direct_release(call);
     curl_request_release(&call->request);
     mem_free(call);
 }
@@ -164,14 +166,23 @@ static void call_recycle(struct http_pending *call)
     c->unused_count++;
 }
 
-void call_send(struct http_pending *call)
+void call_add_handle(struct http_pending *call)
 {
     struct http_client *c = call->client;
-    curl_setup_renew(call->request.easy);
     CURLMcode code = curl_multi_add_handle(c->multi, call->request.easy);
     ASSERT(code == CURLM_OK);
     c->kick = true;
     loop_reach(c->loop, LOOP_LAST);
+}
+
+void call_send(struct http_pending *call)
+{
+    if (call->direct) {
+        direct_send(call);
+        return;
+    }
+    curl_setup_renew(call->request.easy);
+    call_add_handle(call);
 }
 
 /* ---- starting a call ---- */
@@ -196,7 +207,10 @@ struct http_pending *http_client_call(struct http_client *c, const struct http_c
     else if (wanted->body_len)
         call->body = mem_dup(wanted->body, wanted->body_len);
     buf_init(&call->reply, wanted->reply_max);
-    curl_request_set(&call->request, wanted, call->body, c->user_agent);
+    if (c->options.direct)
+        direct_prepare(call, wanted);
+    else
+        curl_request_set(&call->request, wanted, call->body, c->user_agent);
     call->until_us = loop_now_us(c->loop) + (uint64_t)wanted->timeout_ms * 1000;
     waiting_begin(call, wanted->url);
     return call;
@@ -256,11 +270,11 @@ void call_finish(struct http_pending *call, CURLcode code)
         .resent = call->sendings > 1,
         .body = slice_of(call->reply.data, call->reply.len),
         .detail = detail,
-        .opaque = call->request.easy,
+        .opaque = call,
     };
     if (result.code == 0) {
         curl_easy_getinfo(call->request.easy, CURLINFO_RESPONSE_CODE, &status);
-        result.status = (int)status;
+        result.status = call->direct ? direct_status(call) : (int)status;
         result.detail = "";
     } else {
         result.trouble = tls == CURL_TLS_NONE ? trouble_of(call, code) : HTTP_TLS;
@@ -275,14 +289,27 @@ void call_finish(struct http_pending *call, CURLcode code)
     call->done(call->argument, &result); /* the handle is still attached to its connection */
     if (call->failed && !c->finishing)
         waiting_look_up(call);
-    curl_multi_remove_handle(c->multi, call->request.easy);
+    if (call->direct)
+        direct_finish(call);
+    else
+        curl_multi_remove_handle(c->multi, call->request.easy);
     call_recycle(call);
+}
+
+void call_ended(struct http_pending *call, CURLcode code)
+{
+    call->outcome = code;
+    STAILQ_INSERT_TAIL(&call->client->ended, call, ended_link);
+    call->client->handing = true;
 }
 
 const char *http_result_header(const struct http_result *r, const char *name)
 {
+    const struct http_pending *call = r->opaque;
     struct curl_header *header;
-    if (curl_easy_header(r->opaque, name, 0, CURLH_HEADER, -1, &header) != CURLHE_OK)
+    if (call->direct)
+        return direct_header(call, name);
+    if (curl_easy_header(call->request.easy, name, 0, CURLH_HEADER, -1, &header) != CURLHE_OK)
         return NULL;
     return header->value;
 }
@@ -290,16 +317,15 @@ const char *http_result_header(const struct http_result *r, const char *name)
 void http_result_misdirected(const struct http_result *r)
 {
     curl_socket_t fd = CURL_SOCKET_BAD;
-    char *call;
+    struct http_pending *call = r->opaque;
     if (r->code != 0)
         return;
     /* libcurl checks that a connection is alive before reusing it, so shutting it down is
      * enough. */
-    if (curl_easy_getinfo(r->opaque, CURLINFO_ACTIVESOCKET, &fd) == CURLE_OK &&
+    if (curl_easy_getinfo(call->request.easy, CURLINFO_ACTIVESOCKET, &fd) == CURLE_OK &&
         fd != CURL_SOCKET_BAD)
         shutdown(fd, SHUT_RDWR);
-    curl_easy_getinfo(r->opaque, CURLINFO_PRIVATE, &call);
-    ((struct http_pending *)(void *)call)->failed = true;
+    call->failed = true;
 }
 
 /* Delivers results, in the first stage of a loop iteration. */
@@ -315,9 +341,16 @@ static void hand_out(void *client)
     while ((m = curl_multi_info_read(c->multi, &left))) {
         if (m->msg != CURLMSG_DONE)
             continue;
-        char *call;
-        curl_easy_getinfo(m->easy_handle, CURLINFO_PRIVATE, &call);
-        call_finish((struct http_pending *)(void *)call, m->data.result);
+        char *own;
+        curl_easy_getinfo(m->easy_handle, CURLINFO_PRIVATE, &own);
+        struct http_pending *call = (struct http_pending *)(void *)own;
+        CURLcode code = m->data.result;
+        if (!call->direct || code != CURLE_OK || (code = direct_connected(call)) != CURLE_OK)
+            call_finish(call, code);
+    }
+    for (struct http_pending *call; (call = STAILQ_FIRST(&c->ended)) != NULL;) {
+        STAILQ_REMOVE_HEAD(&c->ended, ended_link);
+        call_finish(call, call->outcome);
     }
     waiting_overdue(c);
 }
@@ -332,7 +365,8 @@ static void start_added(void *client)
     c->kick = false;
     curl_multi_socket_action(c->multi, CURL_SOCKET_TIMEOUT, 0, &running);
     c->handing = true;
-    if ((unsigned)running + c->held + c->nameless < c->pending) /* some calls ended at once */
+    /* Some calls may have ended, or have connected, at once. */
+    if ((unsigned)running + c->held + c->nameless < c->pending)
         loop_again(c->loop);
 }
 
@@ -358,7 +392,8 @@ int http_client_new(struct loop *l, const struct http_client_options *options,
                     struct http_client **out, struct err *err)
 {
     ASSERT(options->connections_per_host > 0 && options->connect_timeout_ms > 0);
-    const struct curl_setup_pool pool = {.per_host_max = options->connections_per_host,
+    const struct curl_setup_pool pool = {.per_host_max =
+                                             options->direct ? 0 : options->connections_per_host,
                                          .kept_max = LIMIT_HTTP_CLIENT_KEPT};
     CURLM *multi;
     int code = curl_setup_multi(&pool, &multi, err);
@@ -368,6 +403,7 @@ int http_client_new(struct loop *l, const struct http_client_options *options,
     c->loop = l;
     c->options = *options;
     c->multi = multi;
+    STAILQ_INIT(&c->ended);
     c->timer = loop_timer_new(l, on_timer, c);
     waiting_init(c);
     c->sockets = curl_sockets_new(

@@ -33,6 +33,9 @@ struct http_client_options {
     unsigned connections_per_host; /* the most that are open or kept for reuse */
     unsigned connect_timeout_ms;
     enum tls_lane lane;
+    /* Requests bypass libcurl's transfers, and may be written within http_client_call. Each URL must have a path that needs
+     * no encoding, and the caller must limit its calls, because connections_per_host does not apply. */
+    bool direct;
 };
 
 struct http_call {

@@ -1,4 +1,4 @@
-/* The parser of HTTP/1.1 requests; see http_parse.h. Sections (§) are those of RFC 9112. */
+/* The parser of HTTP/1.1 messages; see http_parse.h. Sections (§) are those of RFC 9112. */
 #include "lib/net/http/http_parse.h"
 
 #include <string.h>
@@ -219,13 +219,13 @@ static bool is_named(const struct http_header *h, const char *lower_name)
     return (h->name[0] | 0x20) == lower_name[0] && strcasecmp(h->name, lower_name) == 0;
 }
 
-/* Reads the headers that decide where the request and the connection end (§6.3, §9.3). */
-static struct http_refusal take_framing(struct http_head *out)
+/* Reads the headers that decide where the message and the connection end (§6.3, §9.3). */
+static struct http_refusal take_framing(struct http_head *out, bool is_reply)
 {
     unsigned hosts = 0, lengths = 0, encodings = 0;
     bool length_valid = true, keep_alive = false;
     for (struct http_header *h = out->headers; h < out->headers + out->header_count; h++) {
-        if (is_named(h, "host")) {
+        if (!is_reply && is_named(h, "host")) {
             hosts++;
             if (!is_authority(h->value))
                 return bad("the Host header must have the form HOST or HOST:PORT");
@@ -247,7 +247,9 @@ static struct http_refusal take_framing(struct http_head *out)
     /* The health checks of load balancers use HTTP/1.0 without a Host header. Allowing that is safe
      * against DNS rebinding, because browsers always send the header. */
     bool only_reads = out->old && (out->method == HTTP_GET || out->method == HTTP_HEAD);
-    if (hosts > 1 || (hosts == 0 && !only_reads))
+    if (is_reply && lengths + encodings == 0)
+        out->length = HTTP_LENGTH_UNTIL_CLOSE;
+    if (hosts > 1 || (hosts == 0 && !only_reads && !is_reply))
         return bad(hosts ? "more than one Host header" : "no Host header");
     if (lengths > 1)
         return bad("more than one Content-Length header");
@@ -262,6 +264,38 @@ static struct http_refusal take_framing(struct http_head *out)
     return accepted;
 }
 
+static struct http_refusal take_headers(char *text, const char *end, struct http_head *out)
+{
+    struct http_refusal refusal = accepted;
+    while (refusal.status == 0) {
+        size_t len;
+        char *line = take_line(&text, end, &len);
+        if (len == 0)
+            break;
+        refusal = take_header(line, len, out);
+    }
+    return refusal;
+}
+
+/* §4. The reason phrase may be missing. */
+struct http_refusal http_parse_reply_head(char *text, size_t len, struct http_head *out,
+                                          int *status)
+{
+    static const char form[] = "HTTP/1.# ###";
+    const char *end = text + len;
+    size_t line_len, at = 0;
+    *out = (struct http_head){.headers = out->headers};
+    const char *line = take_line(&text, end, &line_len);
+    while (form[at] && (form[at] == '#' ? is_digit(line[at]) : line[at] == form[at]))
+        at++;
+    if (form[at] || (line_len > at && line[at] != ' ') || line[9] == '0')
+        return bad("the status line of the reply is malformed");
+    out->old = line[7] == '0';
+    *status = (line[9] - '0') * 100 + (line[10] - '0') * 10 + (line[11] - '0');
+    struct http_refusal refusal = take_headers(text, end, out);
+    return refusal.status == 0 ? take_framing(out, true) : refusal;
+}
+
 struct http_refusal http_parse_head(char *text, size_t len, struct http_head *out)
 {
     const char *end = text + len;
@@ -271,16 +305,12 @@ struct http_refusal http_parse_head(char *text, size_t len, struct http_head *ou
                               .headers = out->headers};
     char *line = take_line(&text, end, &line_len);
     struct http_refusal refusal = take_request_line(line, line_len, out);
-    while (refusal.status == 0) {
-        line = take_line(&text, end, &line_len);
-        if (line_len == 0)
-            break;
-        refusal = take_header(line, line_len, out);
-    }
+    if (refusal.status == 0)
+        refusal = take_headers(text, end, out);
     if (refusal.status == 0 && (out->path.len == 0 || out->path.data[0] != '/'))
         refusal = bad("the request path must begin with a slash");
     if (refusal.status == 0)
-        refusal = take_framing(out);
+        refusal = take_framing(out, false);
     if (refusal.status == 0 && out->method == HTTP_OTHER)
         refusal = (struct http_refusal){405, "unknown method"};
     return refusal;

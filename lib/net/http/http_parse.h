@@ -1,5 +1,5 @@
 /*
- * The parser of HTTP/1.1 requests (RFC 9112). It performs no I/O and allocates nothing.
+ * The parser of HTTP/1.1 requests and replies (RFC 9112). It performs no I/O and allocates nothing.
  *
  * It is strict wherever two programs could disagree about where a request ends, because a proxy in
  * front of the node could otherwise be used to smuggle requests. It tolerates what ordinary clients
@@ -53,6 +53,11 @@ struct http_head {
  * space for one element for each line, or for LIMIT_HTTP_HEADERS. After a refusal, `out` holds what
  * had been parsed until then. */
 struct http_refusal http_parse_head(char *text, size_t len, struct http_head *out);
+
+#define HTTP_LENGTH_UNTIL_CLOSE UINT64_MAX /* the length of a reply that ends with its connection */
+/* The same for the head of a reply, which has a status in place of the method and the target. */
+struct http_refusal http_parse_reply_head(char *text, size_t len, struct http_head *out,
+                                          int *status);
 
 /* ---- a chunked body ---- */
 
