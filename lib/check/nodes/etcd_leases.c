@@ -24,7 +24,7 @@ static bool draw_grant(struct client *c, struct call *call)
 static json_t *model_grant(struct sketch *d)
 {
     uint64_t id = number_of(d->request, "ID"), ttl = number_of(d->request, "TTL");
-    if (id && model_lease(d, id))
+    if (id && snapshot_lease(d->state, id)) /* another shard may have the same id */
         return sketch_refuse(d, "lease_exists");
     ttl = ttl < TTL_MIN_S ? TTL_MIN_S : ttl;
     d->unfit |= d->state->owned == 0;

@@ -233,13 +233,17 @@ static unsigned keys_of(const struct commit *x)
     return count;
 }
 
-/* The truth has neither the keys that a cluster holds without owning them, nor those of etcd's locks. */
+/* The truth has neither the keys that a cluster holds without owning them, nor those of etcd's locks. It begins at
+ * the end of an import, during which the keys only become more. */
 bool had_keys(const struct call *call, uint64_t count, uint64_t index)
 {
+    const struct commit *first = NULL;
     bool had = (count == 0 && index == 0) || world.plan.clusters > 1 || !world.plan.unbounded;
-    EACH_EARLIER(x, call)
+    EACH_EARLIER(x, call) {
         had = had || (keys_of(x) == count && (index == 0 || index == x->index));
-    return had;
+        first = x;
+    }
+    return had || (first && index > 0 && index < first->index && count <= keys_of(first));
 }
 
 /* gRPC has only some of the fields. */

@@ -287,7 +287,15 @@ void rights_identify(struct client *c, struct call *call)
 
 /* ---- checks ---- */
 
-static uint64_t leaderless_at[NODES_MAX];
+static uint64_t leaderless_at[NODES_MAX], clusterless_at[NODES_MAX];
+
+WRAP(struct replica *, member_replica, const struct member *me)
+{
+    struct replica *replica = real_member_replica(me);
+    if (!replica)
+        clusterless_at[node_current() - world.nodes] = os_now();
+    return replica;
+}
 
 WRAP(const struct member_address *, member_leader, const struct member *me)
 {
@@ -420,11 +428,14 @@ static void require_right(const struct call *call, uint64_t since)
         reach("rights: a certificate identifies a user");
 }
 
-/* A node that enters a cluster with users serves nothing but its monitoring before it has them. */
+/* A node that enters a cluster with users serves nothing but its monitoring before it has them, and
+ * its pages under /debug while they are empty. */
 static bool awaits_users(const struct call *call)
 {
     const struct node *n = call->node;
     const struct need *need = need_of(call->kind->name);
+    if (strcmp(call->kind->name, "debug") == 0 && clusterless_at[n - world.nodes] >= call->sent_at)
+        return false;
     return n->cluster->number == 0 && n->starts == 1 && n->started_at > users_settled_at &&
            (need->rule == NEEDS_ADMIN || need->rule == NEEDS_RIGHTS);
 }
