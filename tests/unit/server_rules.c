@@ -192,9 +192,11 @@ static void check_joining(const struct auth *none)
         ok(stranger == (open ? 0 : ERR_NO_LEADER) && authorize(&joining, &q, NULL) == 0,
            "a joining node admits %s %s", operations[op].name,
            open ? "for anybody" : "only with a member's certificate");
-        ok((authorize(&standby, &(struct api_request){.op = op, .needs = AUTH_ADMIN}, NULL) == 0) ==
-               (open || op == API_ADMIT),
-           "and so does one without a log, which also shows its empty pages");
+        q = (struct api_request){.op = op, .needs = AUTH_ADMIN, .key = slice_str("/members")};
+        ok((authorize(&standby, &q, NULL) == 0) == open, "and so does one without a log");
+        q.key = slice_str("/debug/log");
+        ok((authorize(&standby, &q, NULL) == 0) == (open || op == API_ADMIT),
+           "which also shows its empty pages");
     }
 }
 

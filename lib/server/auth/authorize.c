@@ -154,8 +154,10 @@ static bool is_open(const struct authority *a, const struct api_request *q)
  * administrator's pages under /debug are among them only while the node has no log that they could show. */
 static bool reports_on_node(const struct authority *a, const struct api_request *q)
 {
+    static const char pages[] = "/debug/";
+    bool is_page = q->key.len >= strlen(pages) && memcmp(q->key.data, pages, strlen(pages)) == 0;
     if (rule_of(q) == RULE_STATED)
-        return q->needs == AUTH_MONITOR || (q->needs == AUTH_ADMIN && !a->has_log);
+        return q->needs == AUTH_MONITOR || (q->needs == AUTH_ADMIN && is_page && !a->has_log);
     return (operations[q->op].access & API_BEFORE_CLUSTER) && rule_of(q) != RULE_ADMIN;
 }
 
