@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "lib/base/hash.h"
+#include "lib/base/log.h"
 #include "lib/base/mem.h"
 
 enum {
@@ -29,7 +30,7 @@ struct sum_list {
     LIST_ENTRY(sum_list) link;
     char *name; /* of the list's file; empty if the list has been replaced */
     unsigned users;
-    bool is_kept, has_file;
+    bool is_kept, has_file, has_warned;
     struct block **blocks;
     size_t count;
 };
@@ -175,6 +176,12 @@ int sum_list_save(struct sum_list *l)
         return SQLITE_OK;
     int code = file_open(l, SQLITE_OPEN_READWRITE, &file);
     l->has_file |= code == SQLITE_OK;
+    if (!l->has_file && !l->has_warned)
+        log_warn("sums not saved",
+                 "what=\"the file kv.N.db%s cannot be created; until a later checkpoint creates it, a "
+                 "restart forgets which pages were written last\"",
+                 SUM_LIST_SUFFIX);
+    l->has_warned = !l->has_file;
     if (code == SQLITE_OK)
         code = write_changes(l, file, &end);
     if (code == SQLITE_OK)
