@@ -244,6 +244,7 @@ static int apply_command(struct state *s, struct entry *e, struct apply_result *
     if (code != 0)
         return code;
     struct draft *d = draft_begin(s, state_version_at(&s->header, e->index), err);
+    d->entry = e;
     if (d->now_ms < c.cluster_time_ms)
         d->now_ms = c.cluster_time_ms;
     d->wall_ms = c.wall_ms;

@@ -67,7 +67,7 @@ static void write_row(struct draft *d, const struct place *place)
                          .newest = place->newest,
                          .row = {.key = place->write.key, .value = place->write.value},
                          .deleted = place->write.op == COMMAND_DELETE};
-    w.entry = row_copy(&w.row);
+    w.entry = draft_row_copy(d, &w.row);
     draft_write_through(d, &w);
     entry_unref(w.entry);
 }

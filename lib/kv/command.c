@@ -513,11 +513,11 @@ uint32_t command_weight(const struct entry *e)
     struct reader r = reader_of(slice_of(e->data, e->size));
     struct command c;
     if (e->kind != RAFT_NORMAL || e->size < COMMON_BYTES || e->data[1] < COMMAND_BATCH)
-        return e->size;
+        return (uint32_t)entry_held_bytes(e);
     decode_fields(&r, &c);
     uint32_t rows = c.write_count + txn_rows(c.steps) + mirror_step_rows(c.mirror) +
                     shard_step_rows(c.shard) + (c.queue != QUEUE_NONE ? WAITER_ROWS : 0) +
                     (c.op == COMMAND_TICK ? COMMAND_TICK_ROWS : 0) +
                     (c.op == COMMAND_INDEX_STEP ? 2 * COMMAND_TICK_ROWS : 0);
-    return e->size + rows * COMMAND_ROW_BYTES;
+    return (uint32_t)entry_held_bytes(e) + rows * COMMAND_ROW_BYTES;
 }

@@ -125,7 +125,9 @@ size_t command_encoded_bytes(const struct command *c);
 /* Writes exactly command_encoded_bytes(c) bytes. */
 void command_encode(const struct command *c, uint8_t *out);
 int command_decode(struct slice in, struct command *c, struct err *err);
-/* The weight of an entry is its size plus, for each row that it may write besides a lone key,
+/* Format 5: calls entry_compress for the span from the first of the command's large values to the last. */
+struct entry *command_compress(struct entry *e);
+/* The weight of an entry is entry_held_bytes plus, for each row that it may write besides a lone key,
  * the size of that row in memory. A row can be twenty times as large as its encoded write. */
 enum { COMMAND_ROW_BYTES = 192, COMMAND_TICK_ROWS = 1024 };
 /* A range delete, a revocation or a tick also stops at this many bytes of keys. */

@@ -52,6 +52,7 @@ struct draft *draft_begin(struct state *s, kv_version version, struct err *err)
 {
     struct draft *d = &s->draft;
     draft_discard(d);
+    d->entry = NULL;
     d->version = version;
     d->now_ms = s->cluster_time_ms;
     d->wall_ms = d->delete_limit = 0;
@@ -106,15 +107,27 @@ struct row draft_get(struct draft *d, enum table table, struct slice key, unsign
         d, &(struct lookup){table, key, state_newest(d->state, table, key), 0, parts, NULL});
 }
 
-struct entry *row_copy(struct row *row)
+static struct entry *row_copy_framed(struct row *row, struct slice frame)
 {
-    struct entry *own = entry_alloc(RAFT_NORMAL, row->key.len + row->value.len);
+    struct entry *own = entry_alloc_framed(RAFT_NORMAL, row->key.len + row->value.len, row->key.len,
+                                           row->value.len, frame);
     memcpy(own->data, row->key.data, row->key.len);
     if (row->value.len > 0)
         memcpy(own->data + row->key.len, row->value.data, row->value.len);
     row->key.data = own->data;
     row->value.data = own->data + row->key.len;
     return own;
+}
+
+struct entry *row_copy(struct row *row)
+{
+    return row_copy_framed(row, (struct slice){0});
+}
+
+struct entry *draft_row_copy(const struct draft *d, struct row *row)
+{
+    return row_copy_framed(row,
+                           d->entry ? entry_frame_of(d->entry, row->value) : (struct slice){0});
 }
 
 int row_list_add(void *argument, const struct row *row)
@@ -178,7 +191,8 @@ void draft_stage(struct draft *d, struct memwrite w)
     d->step_changes |= w.table == TABLE_KEYS;
     d->deletes += w.deleted;
     d->loose_size += w.deleted ? trim_event_bytes(&w.row) : 0;
-    w.entry = row_copy(&w.row); /* first, because the row may point into the one that it replaces */
+    /* This comes first, because the row may point into the one that it replaces. */
+    w.entry = draft_row_copy(d, &w.row);
     if (r) {
         ASSERT(w.table == TABLE_SYSTEM); /* a version has one event for each key */
         entry_unref(r->write.entry);

@@ -47,7 +47,8 @@ struct lookup;
 
 struct draft {
     struct state *state;
-    kv_version version; /* that of the entry */
+    const struct entry *entry; /* the one that is being applied, or NULL */
+    kv_version version;        /* that of the entry */
     uint64_t now_ms, wall_ms;
     struct identity who; /* the sender of the write */
     struct state_header header;
@@ -103,6 +104,8 @@ int row_list_add(void *list, const struct row *row); /* returns 0 */
 void row_list_release(struct row_list *list);
 /* Copies a row's key and value into a new entry, and makes the row point there. */
 struct entry *row_copy(struct row *row);
+/* The same, but the copy also gets the frame that the draft's entry has for the value. */
+struct entry *draft_row_copy(const struct draft *d, struct row *row);
 
 /* Calls `emit` for the keys of a span that the draft has put, and returns its first result that is not 0. */
 int draft_visit_puts(const struct draft *d, struct span span, range_emitter *emit, void *argument);

@@ -152,7 +152,7 @@ _Static_assert(sizeof(struct memrow) + sizeof(struct entry) <= COMMAND_ROW_BYTES
 /* A row keeps the whole entry in memory. */
 static uint64_t memrow_bytes(const struct entry *e)
 {
-    return sizeof(struct memrow) + entry_footprint(e->size);
+    return sizeof(struct memrow) + entry_footprint(entry_held_bytes(e));
 }
 
 void memtable_write(struct memtable *m, struct hash_index row_hashes[TABLES],
@@ -449,8 +449,8 @@ static struct memtable_change *changes_of(const struct memrows *rows, struct pau
                                  .created = at->event ? 0 : at->row.created,
                                  .writes = at->event ? 0 : at->row.writes,
                                  .lease = at->row.lease};
-        changes[i] = (struct memtable_change){&copies[i], at->deleted,  at->expired,
-                                              at->step,   at->position, at->event};
+        changes[i] = (struct memtable_change){&copies[i],   at->deleted, at->expired, at->step,
+                                              at->position, at->event,   at->entry};
     }
     mem_free(places);
     return changes;

@@ -450,6 +450,7 @@ struct memtable_change {
     /* If false, it is the key's only change, and its row is stored with the fields that it has. That is the case in
      * format 2, for system rows, and for rows that are copied from another cluster. */
     bool event;
+    const struct entry *entry; /* it may have a frame for the value; NULL in a bulk delete */
 };
 /* Returns the state's header as of the memtable's last index. */
 const struct state_header *memtable_header(const struct memtable *m);

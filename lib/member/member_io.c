@@ -32,7 +32,7 @@ static void io_persist(void *self, struct replica_write *w)
     dw->owner = me;
     dw->write = w;
     dw->persist = w->persist;
-    dw->segmented = me->replica && replica_header(me->replica)->format >= STATE_FORMAT_4;
+    dw->format = me->replica ? replica_header(me->replica)->format : 0;
     worker_post(disk_worker(me->disk), &dw->work);
 }
 

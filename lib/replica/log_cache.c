@@ -39,14 +39,14 @@ void log_cache_append(struct log_cache *c, struct entry *e)
     if (c->next - c->first > c->mask)
         grow(c);
     c->ring[e->index & c->mask] = entry_ref(e);
-    c->bytes += e->size;
+    c->bytes += entry_held_bytes(e);
     c->next++;
 }
 
 static void drop(struct log_cache *c, raft_index index)
 {
     struct entry *e = c->ring[index & c->mask];
-    c->bytes -= e->size;
+    c->bytes -= entry_held_bytes(e);
     ASSERT(c->first < c->next || c->bytes == 0);
     c->ring[index & c->mask] = NULL;
     entry_unref(e);

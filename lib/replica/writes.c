@@ -236,7 +236,7 @@ static struct entry *command_entry(const struct replica *replica, struct command
     entry_seal(e);
     command->steps = plain;
     buf_release(&packed);
-    return e;
+    return replica->header.format >= STATE_FORMAT_5 ? command_compress(e) : e;
 }
 
 static bool changes_rules(const struct command *command)

@@ -191,7 +191,7 @@ static void row_check(struct look *l, const struct row *row, const struct buf *b
 
 /* Checks a row, and returns it with its value, which `large` may hold. */
 static struct row row_read(struct look *l, const struct kv_stored *s, const char *flaw,
-                           sqlite3_stmt *large, const struct buf *before)
+                           struct kv_large_reader *large, const struct buf *before)
 {
     struct err err = {0};
     struct row row = s->row;
@@ -204,7 +204,7 @@ static struct row row_read(struct look *l, const struct kv_stored *s, const char
     else if (code)
         read_failed(l, &err);
     row_check(l, &row, before);
-    if (large)
+    if (large->select)
         row_complete(&row);
     return row;
 }
@@ -213,15 +213,15 @@ static void rows_read(struct look *l)
 {
     struct kv_facts *f = l->facts;
     struct kv_rows *c = kv_rows_new(l->db, KV_TABLE_KEYS);
-    sqlite3_stmt *large = NULL;
+    struct kv_large_reader large = {0};
     struct kv_stored s;
     struct err err = {0};
     struct buf before;
     buf_init(&before, LIMIT_KEY_BYTES * 2);
-    int code = f->format >= STATE_FORMAT_3 ? sq_prepare(l->db, KV_LARGE_SELECT, &large, &err) : 0;
+    int code = f->format >= STATE_FORMAT_3 ? kv_large_open(&large, l->db, &err) : 0;
     kv_rows_seek(c, (struct slice){0}, false, KV_PARTS_ALL);
     while (code == 0 && ((code = kv_rows_next(c, &s, &err)) == 0 || kv_rows_flaw(c))) {
-        struct row row = row_read(l, &s, kv_rows_flaw(c), large, &before);
+        struct row row = row_read(l, &s, kv_rows_flaw(c), &large, &before);
         code = 0;
         f->rows++;
         buf_clear(&before);
@@ -230,7 +230,7 @@ static void rows_read(struct look *l)
         l->eyes->row(l->eyes->self, &row);
     }
     kv_rows_free(c);
-    sqlite3_finalize(large);
+    kv_large_close(&large);
     buf_release(&before);
     f->whole = code == ERR_NOT_FOUND;
     if (!f->whole)

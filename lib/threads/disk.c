@@ -198,7 +198,7 @@ static void run_writes(struct disk *d, struct work_list *list)
             .entries = c->entries,
             .entry_count = c->entry_count,
             .marks_end = true,
-            .segmented = ((struct disk_write *)w)->segmented,
+            .format = ((struct disk_write *)w)->format,
         };
         entries += c->entry_count;
         for (size_t i = 0; i < c->entry_count; i++)

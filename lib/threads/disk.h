@@ -23,7 +23,7 @@ struct disk_write { /* DISK_WRITE */
     struct work work;
     void *owner;
     struct replica_write *write; /* released before the work's `done` callback runs */
-    bool segmented;              /* see struct log_write */
+    uint64_t format;             /* see struct log_write */
     uint64_t persist;
     uint64_t batch_us; /* how long its batch took */
 };

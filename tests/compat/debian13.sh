@@ -8,7 +8,7 @@ top=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 build=$(cd "${1:-$top/build}" && pwd)
 room=$build/debian13 root=$build/debian13/root
 libraries=(libsqlite3-0 libssl3t64 libcurl4t64 libuv1t64 libjansson4 libbsd0 libxxhash0 libnettle8t64 libisal2
-    libjemalloc2 libsystemd0 libargon2-1 libnghttp2-14)
+    libjemalloc2 libsystemd0 libargon2-1 libnghttp2-14 libzstd1)
 
 "$top/tests/compat/debian13_unpack.sh" "$room" "${libraries[@]}"
 loader=$(find "$root" -name 'ld-linux-*.so.*' | head -n 1)

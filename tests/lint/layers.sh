@@ -16,7 +16,7 @@ declare -A owner=(
     [jansson]="json check/os check/nodes" [sqlite3]="store etcd_files check/os" [uv]="net check/os"
     [openssl/]="net check/os check/nodes" [nghttp2/]="net check/nodes" [curl/]="net client bench"
     [isa-l]="base" [xxhash]="base" [nettle/]="base" [systemd/]="node" [zlib]="base store net" [bsd/]="any"
-    [argon2]="server check/nodes" [crypt]="server etcd_files check/nodes" [yaml]="base"
+    [argon2]="server check/nodes" [crypt]="server etcd_files check/nodes" [yaml]="base" [zstd]="base"
 )
 system='^(assert|ctype|dirent|dlfcn|endian|errno|fcntl|float|ftw|getopt|glob|inttypes|libgen|limits|link|locale|math|netdb|poll|pthread|regex|resolv|sched|semaphore|setjmp|signal|spawn|stdalign|stdarg|stdatomic|stdbool|stddef|stdint|stdio|stdlib|string|strings|termios|time|ucontext|unistd|wchar|arpa/inet|execinfo|net/if|netinet/(in|tcp|ip)|sys/(epoll|eventfd|file|inotify|ioctl|mman|param|prctl|queue|quota|random|resource|select|signalfd|socket|stat|statfs|statvfs|syscall|sysinfo|time|timerfd|types|uio|un|utsname|vfs|wait)|linux/[a-z_/]+)\.h$'
 

@@ -61,7 +61,7 @@ static void append(struct log *l, uint32_t entry_bytes)
                                 .hard.term = 1,
                                 .entries = entries,
                                 .entry_count = APPEND,
-                                .segmented = true};
+                                .format = STATE_FORMAT_LATEST};
     must(log_store_write(l->store, &w, 1, NULL) == 0);
     must(log_store_tidy(l->store, log_segment_bytes_default, false, NULL) == 0);
     for (size_t i = 0; i < APPEND; i++)

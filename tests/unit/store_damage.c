@@ -190,7 +190,7 @@ static void test_rows(void)
         {"DROP TABLE log", "schema does not match format 1"},
         {"ALTER TABLE log ADD COLUMN more", "schema does not match format 1"},
         {"PRAGMA user_version=2", "row 'segments' of table meta is missing"},
-        {"PRAGMA user_version=3", "format 3 is newer than this program's format 2"},
+        {"PRAGMA user_version=4", "format 4 is newer than this program's format 3"},
         {"PRAGMA user_version=0", "format 0 is not a valid version"},
         {"PRAGMA application_id=1234", "database of another program"},
     };

@@ -185,7 +185,9 @@ static void stop(struct world *w)
 static void plan_write(struct world *w, struct log_write *out, struct entry **entries)
 {
     struct model *m = &w->then;
-    *out = (struct log_write){.segmented = m->last >= w->segmented_from};
+    *out = (struct log_write){.format = m->last >= w->segmented_from + 100 ? STATE_FORMAT_5
+                                        : m->last >= w->segmented_from     ? STATE_FORMAT_4
+                                                                           : 0};
     if (pick(w, 3) == 0) {
         out->hard_state = true;
         if (pick(w, 2) || m->hard.vote == 0) {

@@ -61,7 +61,7 @@ static void append(struct rig *r, uint32_t entry_bytes)
                                 .hard.term = 1,
                                 .entries = entries,
                                 .entry_count = APPEND,
-                                .segmented = true};
+                                .format = STATE_FORMAT_4};
     must(log_store_write(r->store, &w, 1, NULL) == 0);
     for (size_t i = 0; i < APPEND; i++)
         entry_unref(entries[i]);

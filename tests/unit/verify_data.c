@@ -153,7 +153,7 @@ static void test_sql(void)
         {"raft.db", "DELETE FROM meta WHERE name='kv_generation'", "row 'kv_generation' of"},
         {"raft.db", "INSERT INTO meta VALUES('more', 1, 1)",
          "row 'more' of table meta is not part"},
-        {"raft.db", "PRAGMA user_version=3", "format 3 is newer"},
+        {"raft.db", "PRAGMA user_version=4", "format 4 is newer"},
         {"raft.db", "PRAGMA application_id=7", "a database of another program"},
         {"raft.db", "DROP TABLE log", "its schema does not match format"},
         {"kv.1.db", "UPDATE kv SET value=x'00' WHERE version=(SELECT max(version) FROM kv)",

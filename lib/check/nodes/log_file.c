@@ -18,7 +18,7 @@ struct log_file {
     raft_index base, last;
     raft_term base_term;
     uint64_t generation, entry_bytes, segment_bytes;
-    bool segmented;
+    uint64_t format;
 };
 
 /* ---- writing ---- */
@@ -60,7 +60,10 @@ static void draw_hard_state(struct log_file *f, struct log_write *w)
 
 static void append(struct log_file *f)
 {
-    struct log_write w = {.segmented = f->segmented |= one_in(f->p, 12)};
+    if (f->format < STATE_FORMAT_5 && one_in(f->p, 8))
+        f->format =
+            f->format == STATE_FORMAT_4 || one_in(f->p, 2) ? STATE_FORMAT_5 : STATE_FORMAT_4;
+    struct log_write w = {.format = f->format};
     struct log_store_stats stats;
     const bool scarce = one_in(f->p, 3);
     if (f->hard.term == 0 || one_in(f->p, 4))
@@ -75,10 +78,10 @@ static void append(struct log_file *f)
     MUST(log_store_tidy(f->store, f->segment_bytes, scarce, &offline_err));
     log_store_stats(f->store, &stats);
     REQUIRE(stats.first == f->base + 1 && stats.last == f->last, "raft.db shows wrong indexes");
-    REQUIRE(
-        stats.wal_pages * PAGE <= f->segment_bytes &&
-            (stats.wal_pages <= tuning_default.log_checkpoint_frames || (f->segmented && !scarce)),
-        "the WAL of raft.db keeps %" PRIu64 " pages", stats.wal_pages);
+    REQUIRE(stats.wal_pages * PAGE <= f->segment_bytes &&
+                (stats.wal_pages <= tuning_default.log_checkpoint_frames ||
+                 (f->format >= STATE_FORMAT_4 && !scarce)),
+            "the WAL of raft.db keeps %" PRIu64 " pages", stats.wal_pages);
 }
 
 static void compact(struct log_file *f)
@@ -208,7 +211,8 @@ static void inspect(struct log_file *f)
                 facts->hard.lost_index == f->hard.lost_index && !facts->lacks_wal &&
                 facts->rows >= f->last - f->base,
             "the inspection of raft.db describes it wrongly");
-    REQUIRE(f->segmented || facts->rows == f->last - f->base, "raft.db keeps compacted rows");
+    REQUIRE(f->format >= STATE_FORMAT_4 || facts->rows == f->last - f->base,
+            "raft.db keeps compacted rows");
 }
 
 void log_file_exercise(struct prng *p)

@@ -13,6 +13,11 @@ enum { ROLL_INODES = 2 };
 
 const uint32_t log_segment_bytes_default = 8 << 20;
 
+static bool is_format_5(const struct log_store *s)
+{
+    return s->segments.version >= log_format_compressed.version;
+}
+
 /* ---- the next file ---- */
 
 static int file_create(struct log_store *s, const char *name, struct err *err)
@@ -65,7 +70,8 @@ static int next_fill(struct log_store *s, const char *name, struct err *err)
                     "BEGIN IMMEDIATE",
                     err);
     if (code == 0)
-        code = sq_format_create(db, &log_format_segmented, err);
+        code = sq_format_create(db, is_format_5(s) ? &log_format_compressed : &log_format_segmented,
+                                err);
     if (code == 0)
         code = sq_meta_open(&meta, db, err);
     if (code == 0)

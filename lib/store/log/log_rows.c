@@ -111,7 +111,7 @@ static int run_insert(sqlite3_stmt *insert, struct entry *const *entries, size_t
                       struct err *err)
 {
     struct buf run;
-    buf_init(&run, tuning_default.log_run_bytes);
+    buf_init(&run, tuning_default.log_run_bytes + entry_encoded_bytes(entries[0]));
     int code = entries_encode(&run, entries, count);
     ASSERT(code == 0);
     code = row_insert(insert, entries[count - 1], KIND_RUN, 0, slice_of(run.data, run.len), err);
@@ -119,11 +119,16 @@ static int run_insert(sqlite3_stmt *insert, struct entry *const *entries, size_t
     return code;
 }
 
+/* The limit of a run holds for what is stored, and for what a reader must decompress. */
+static size_t run_share(const struct entry *e)
+{
+    return entry_encoded_bytes(e) > e->size ? entry_encoded_bytes(e) : e->size;
+}
+
 static size_t run_length(struct entry *const *entries, size_t count)
 {
-    size_t length = 1, bytes = entry_encoded_bytes(entries[0]);
-    while (length < count &&
-           (bytes += entry_encoded_bytes(entries[length])) <= tuning_default.log_run_bytes)
+    size_t length = 1, bytes = run_share(entries[0]);
+    while (length < count && (bytes += run_share(entries[length])) <= tuning_default.log_run_bytes)
         length++;
     return length;
 }
@@ -135,7 +140,7 @@ int log_rows_insert(sqlite3_stmt *insert, struct entry *const *entries, size_t c
     for (size_t at = 0, length; code == 0 && at < count; at += length) {
         const struct entry *e = entries[at];
         length = runs ? run_length(entries + at, count - at) : 1;
-        code = length > 1
+        code = length > 1 || (runs && e->frame_bytes > 0)
                    ? run_insert(insert, entries + at, length, err)
                    : row_insert(insert, e, (int)e->kind, e->crc, slice_of(e->data, e->size), err);
     }

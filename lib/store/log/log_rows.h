@@ -2,6 +2,7 @@
  * The rows of table log. A row holds one entry, or, from version 2 of the file on, a run: consecutive entries of one
  * append. A run has the index and the term of its last entry, the kind -1, the CRC 0, and as its data the output of
  * entries_encode, which includes each entry's CRC. The first row with an index of at least N therefore holds entry N.
+ * An entry with a frame is always stored in a run.
  */
 #ifndef RAFTKV_STORE_LOG_ROWS_H
 #define RAFTKV_STORE_LOG_ROWS_H

@@ -13,6 +13,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/tuning.h"
+#include "lib/kv/state.h"
 #include "lib/store/log/log_store_internal.h"
 
 static int count_frames(void *argument, sqlite3 *db, const char *name, int frames)
@@ -137,6 +138,7 @@ struct change {
     uint64_t kv_generation;
     raft_index first; /* the first entry that raft.db supplies */
     bool segmented;
+    uint32_t version;
 };
 
 /* ERR_DISK_FULL may be retried. Any other error is fatal, because only a restart can tell
@@ -202,7 +204,8 @@ static int begin(struct log_store *s, struct change *c, struct err *err)
                          s->garbage,
                          s->kv_generation,
                          log_segments_newest(&s->segments)->first,
-                         s->segments.enabled};
+                         s->segments.enabled,
+                         s->segments.version};
     if (code == 0 && s->unclean)
         code = clean_up(s, err);
     if (code == 0)
@@ -221,6 +224,7 @@ static int end(struct log_store *s, const struct change *c, int code, struct err
     if (code)
         return failed(s, code);
     s->segments.enabled = c->segmented;
+    s->segments.version = c->version;
     if (c->first != before.first || c->base != s->base)
         log_segments_change(&s->segments, newest, c->base);
     s->hard = c->hard;
@@ -315,11 +319,23 @@ static int entries_delete_from(struct log_store *s, struct change *c, raft_index
     return code;
 }
 
+/* A follower may receive an entry with a frame before it has applied the upgrade. */
+static uint32_t version_needed(const struct log_write *w)
+{
+    bool has_frame = false;
+    for (size_t i = 0; i < w->entry_count; i++)
+        has_frame |= w->entries[i]->frame_bytes > 0;
+    if (has_frame || w->format >= STATE_FORMAT_5)
+        return log_format_compressed.version;
+    return w->format >= STATE_FORMAT_4 ? log_format_segmented.version : log_format.version;
+}
+
 /* Earlier releases refuse the file from then on. */
-static int segments_enable(struct log_store *s, struct change *c, struct err *err)
+static int version_raise(struct log_store *s, struct change *c, uint32_t version, struct err *err)
 {
     char sql[64];
-    snprintf(sql, sizeof(sql), "PRAGMA user_version=%" PRIu32, log_format_segmented.version);
+    snprintf(sql, sizeof(sql), "PRAGMA user_version=%" PRIu32, version);
+    c->version = version;
     c->segmented = true;
     return sq_exec(s->db, sql, err);
 }
@@ -399,8 +415,8 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
             ASSERT(w->hard.removed >= c.hard.removed); /* the removal index never decreases */
             c.hard = w->hard;
         }
-        if (code == 0 && w->segmented && !c.segmented)
-            code = segments_enable(s, &c, err);
+        if (code == 0 && version_needed(w) > c.version)
+            code = version_raise(s, &c, version_needed(w), err);
         if (code == 0 && w->truncate_from) {
             ASSERT(w->truncate_from > c.base);
             code = entries_delete_from(s, &c, w->truncate_from, err);
@@ -418,7 +434,7 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
         }
         entries += w->entry_count;
         for (size_t k = 0; k < w->entry_count; k++)
-            bytes += w->entries[k]->size;
+            bytes += entry_encoded_bytes(w->entries[k]);
     }
     if (code == 0)
         code = hard_state_store(s, &c, err);

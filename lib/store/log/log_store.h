@@ -27,6 +27,8 @@
  * Version 2 belongs to data format 4, and has the same tables. A row may then hold a whole append
  * (log_rows.h), and older entries lie in former files, called segments (log_dir.h), which the row
  * `segments` lists (log_segments.h).
+ *
+ * Version 3 belongs to data format 5. Its entries may have frames (entry.h), and its files may have pages of 1 KiB.
  */
 #ifndef RAFTKV_STORE_LOG_STORE_H
 #define RAFTKV_STORE_LOG_STORE_H
@@ -126,8 +128,8 @@ struct log_write {
     raft_index truncate_from; /* first index to delete; 0 for no truncation */
     struct entry *const *entries;
     size_t entry_count;
-    bool marks_end; /* others will rely on it, so its loss must be noticed (log_end.h) */
-    bool segmented; /* the cluster has data format 4, so the file may get version 2 */
+    bool marks_end;  /* others will rely on it, so its loss must be noticed (log_end.h) */
+    uint64_t format; /* the data format of the cluster, which decides the version of the file */
     /* Set only in the first write that a member makes in a cluster, and zero otherwise. */
     bool set_cluster;
     struct digest cluster_id;

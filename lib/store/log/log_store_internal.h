@@ -15,7 +15,7 @@
 
 enum { LOG_PAGE_BYTES = 4096 };
 
-extern const struct sq_format log_format, log_format_segmented;
+extern const struct sq_format log_format, log_format_segmented, log_format_compressed;
 
 struct log_space {
     int fd;               /* a descriptor separate from SQLite's; -1 until opened */

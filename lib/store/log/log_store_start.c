@@ -27,7 +27,8 @@ static const char schema[] =
     "kind INTEGER NOT NULL, crc INTEGER NOT NULL, data BLOB NOT NULL);\n" SQ_META_SCHEMA ";\n";
 
 const struct sq_format log_format = {APPLICATION_ID, 1, schema, &log_format_segmented};
-const struct sq_format log_format_segmented = {APPLICATION_ID, 2, schema, NULL};
+const struct sq_format log_format_segmented = {APPLICATION_ID, 2, schema, &log_format_compressed};
+const struct sq_format log_format_compressed = {APPLICATION_ID, 3, schema, NULL};
 
 /* ---- creating ---- */
 

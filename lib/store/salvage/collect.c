@@ -14,7 +14,7 @@ static const struct tree trees[] = {
     [TREE_SYSTEM] = {"system", {"bib"}, .order = 7},
     [TREE_META] = STAGE_META_TREE,
     [TREE_SESSIONS] = {"sessions", {"tiiiibiiiii"}, .order = 2, .checked = true},
-    [TREE_LARGE] = {"large", {"rb"}, .order = 6, .checked = true, .hashed = true},
+    [TREE_LARGE] = {"large", {"rb", "rbr", "rib"}, .order = 6, .checked = true, .hashed = true},
     [TREE_STARTS] = {"block_starts", {"ibi"}, .order = 8, .by_map = true},
     [TREE_BLOCKS] = {"blocks", {"rb"}, .order = 9, .by_map = true},
     {0},
@@ -282,6 +282,7 @@ int collection_open(struct collection *c, struct data_dir *dir, const char *name
 
 void collection_close(struct collection *c)
 {
+    mem_free(c->expanded);
     trees_free(c->trees);
     stage_free(c->stage);
     pages_close(&c->pages);
@@ -289,17 +290,27 @@ void collection_close(struct collection *c)
 
 /* ---- reading the stage ---- */
 
+static bool value_of_record(struct collection *c, const struct record *r, struct slice *value)
+{
+    const struct kv_large stored =
+        r->shape[1] == 'i' ? (struct kv_large){r->columns[2].bytes, r->columns[1].number}
+                           : (struct kv_large){r->columns[1].bytes, 0};
+    mem_free(c->expanded);
+    return kv_large_expand(stored, value, &c->expanded);
+}
+
 /* Several records may have the value's id, if subtrees of other tables could not be told apart. */
 static bool value_fetch(struct collection *c, uint64_t id, struct digest hash, struct slice *value)
 {
     sqlite3_stmt *st = stage_statement(c->stage, "SELECT place FROM large WHERE id=?1");
     struct record r;
+    struct slice found;
     if (st)
         sq_bind_u64(st, 1, id);
     while (stage_step(c->stage, st)) {
-        if (trees_record_at(c->trees, sq_column_u64(st, 0), &r) &&
-            digest_equal(kv_value_hash(r.columns[1].bytes), hash)) {
-            *value = r.columns[1].bytes;
+        if (trees_record_at(c->trees, sq_column_u64(st, 0), &r) && value_of_record(c, &r, &found) &&
+            digest_equal(kv_value_hash(found), hash)) {
+            *value = found;
             return true;
         }
     }

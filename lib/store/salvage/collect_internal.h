@@ -15,6 +15,7 @@ struct collection {
     bool holed[COLLECTED_TABLES];
     bool upgraded;      /* something was found that format 2 does not have */
     kv_version highest; /* of all rows */
+    uint8_t *expanded;  /* the last value that was decompressed, or NULL */
 };
 
 /* The caller calls collection_close even after an error. */

@@ -282,11 +282,10 @@ static int key_put(struct rebuild *b, struct kv_stored s)
     if (b->repair)
         row_complete(&s.row);
     if (b->repair && s.row.value.len > KV_INLINE_BYTES) {
-        sq_bind_bytes(b->large_put, 1, s.row.value);
-        int code = sq_done(b->large_put, b->err);
+        int code =
+            kv_large_insert(b->large_put, s.row.value, (struct slice){0}, &s.value_id, b->err);
         if (code)
             return code;
-        s.value_id = (uint64_t)sqlite3_last_insert_rowid(b->db);
         s.hash = kv_value_hash(s.row.value);
         s.row.value = (struct slice){0};
     }
@@ -390,7 +389,8 @@ static int file_create(struct rebuild *b)
     if (code == 0 && format > STATE_FORMAT_2)
         code = kv_file_switch(b->db, STATE_FORMAT_2, format, b->err);
     if (code == 0 && format > STATE_FORMAT_2)
-        code = sq_prepare(b->db, "INSERT INTO large(value) VALUES(?)", &b->large_put, b->err);
+        code = sq_prepare(b->db, format >= STATE_FORMAT_5 ? KV_LARGE_INSERT_FRAME : KV_LARGE_INSERT,
+                          &b->large_put, b->err);
     if (code == 0)
         b->rows = kv_rows_writer_new(b->db);
     return code;

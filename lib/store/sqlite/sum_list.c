@@ -177,10 +177,11 @@ int sum_list_save(struct sum_list *l)
     int code = file_open(l, SQLITE_OPEN_READWRITE, &file);
     l->has_file |= code == SQLITE_OK;
     if (!l->has_file && !l->has_warned)
-        log_warn("sums not saved",
-                 "what=\"the file kv.N.db%s cannot be created; until a later checkpoint creates it, a "
-                 "restart forgets which pages were written last\"",
-                 SUM_LIST_SUFFIX);
+        log_warn(
+            "sums not saved",
+            "what=\"the file kv.N.db%s cannot be created; until a later checkpoint creates it, a "
+            "restart forgets which pages were written last\"",
+            SUM_LIST_SUFFIX);
     l->has_warned = !l->has_file;
     if (code == SQLITE_OK)
         code = write_changes(l, file, &end);

@@ -17,17 +17,17 @@ void kv_audit_row(struct kv_audit *a, const struct kv_stored *s)
     add_owner(a, s);
 }
 
-int kv_audit_value(sqlite3_stmt *st, const struct kv_stored *s, struct slice *value,
+int kv_audit_value(struct kv_large_reader *large, const struct kv_stored *s, struct slice *value,
                    struct err *err)
 {
     struct err what;
     if (s->value_id == 0)
         return 0;
-    int code = kv_value_read(st, s->value_id, value, err);
+    int code = kv_large_read(large, s->value_id, value, err);
     if (code || digest_equal(kv_value_hash(*value), s->hash))
         return code;
     err_set(&what, ERR_CORRUPT, "value %" PRIu64 " does not match its hash", s->value_id);
-    return kv_damaged(sqlite3_db_handle(st), "large", what.text, err);
+    return kv_damaged(sqlite3_db_handle(large->select), "large", what.text, err);
 }
 
 struct digest kv_audit_digest(const struct kv_audit *a)
@@ -108,7 +108,8 @@ static int system_audit(struct kv_audit *a, struct err *err)
 #define STARTS_SELECT "SELECT key, version, block FROM history_starts ORDER BY version, key"
 
 struct history_audit {
-    sqlite3_stmt *blocks, *value, *former;
+    sqlite3_stmt *blocks;
+    struct kv_large_reader value, former;
     sqlite3_stmt *starts; /* only from format 5 on */
     struct order last;
     struct digest sum;
@@ -129,10 +130,10 @@ static int event_audit(struct kv_audit *a, struct history_audit *h, const struct
     add_owner(a, &e->former);
     a->events += row->version > header->floor;
     /* The event does not own its new value, so the sums do not cover that reference. */
-    int code = kv_audit_value(h->value, &e->now, &event.row.value, err);
+    int code = kv_audit_value(&h->value, &e->now, &event.row.value, err);
     if (code || !a->eyes || !a->eyes->event || row->version <= header->floor)
         return code;
-    code = kv_audit_value(h->former, &e->former, &event.former.value, err);
+    code = kv_audit_value(&h->former, &e->former, &event.former.value, err);
     if (code == 0)
         a->eyes->event(a->eyes->self, &event);
     return code;
@@ -174,16 +175,16 @@ static int history_audit(struct kv_audit *a, struct err *err)
     struct history_audit h = {.sum = a->head->events_trimmed};
     int code = sq_prepare(a->db, "SELECT id, events FROM history ORDER BY id", &h.blocks, err);
     if (code == 0)
-        code = sq_prepare(a->db, KV_LARGE_SELECT, &h.value, err);
+        code = kv_large_open(&h.value, a->db, err);
     if (code == 0)
-        code = sq_prepare(a->db, KV_LARGE_SELECT, &h.former, err);
+        code = kv_large_open(&h.former, a->db, err);
     if (code == 0 && a->head->header.format >= STATE_FORMAT_5)
         code = sq_prepare(a->db, STARTS_SELECT, &h.starts, err);
     while (code == 0 && (code = next_row(h.blocks, "history", "ib", err)) == 0)
         code = block_audit(a, &h, err);
     sqlite3_finalize(h.blocks);
-    sqlite3_finalize(h.value);
-    sqlite3_finalize(h.former);
+    kv_large_close(&h.value);
+    kv_large_close(&h.former);
     sqlite3_finalize(h.starts);
     if (code == ERR_NOT_FOUND && !digest_equal(h.sum, a->head->events_ever))
         code = kv_damaged(a->db, "history", "its events do not match the sums in table meta", err);
@@ -236,10 +237,14 @@ static int landmarks_audit(struct kv_audit *a, struct err *err)
 static int large_count(struct kv_audit *a, struct err *err)
 {
     sqlite3_stmt *st = NULL;
-    int code = sq_prepare(a->db, "SELECT id, value FROM large", &st, err);
-    while (code == 0 && (code = next_row(st, "large", "ib", err)) == 0) {
-        struct digest hash = kv_value_hash(sq_column_bytes(st, 1));
-        a->values = digest_sub(a->values, kv_large_digest(sq_column_u64(st, 0), hash));
+    int code = sq_prepare(a->db, "SELECT * FROM large", &st, err);
+    while (code == 0 && (code = sq_row(st, err)) == 0) {
+        struct kv_large stored;
+        struct digest hash;
+        if (!kv_large_of_row(st, &stored) || !kv_large_hash(stored, &hash))
+            code = kv_damaged(a->db, "large", "a value cannot be decoded", err);
+        else
+            a->values = digest_sub(a->values, kv_large_digest(sq_column_u64(st, 0), hash));
     }
     sqlite3_finalize(st);
     return code == ERR_NOT_FOUND ? 0 : code;

@@ -25,9 +25,9 @@ struct kv_audit {
 };
 
 void kv_audit_row(struct kv_audit *a, const struct kv_stored *s);
-/* Reads the value of a row from table large, if it is there, with a KV_LARGE_SELECT statement.
+/* Reads the value of a row from table large, if it is there.
  * Returns ERR_CORRUPT if the value is missing or does not have the row's hash. */
-int kv_audit_value(sqlite3_stmt *st, const struct kv_stored *s, struct slice *value,
+int kv_audit_value(struct kv_large_reader *large, const struct kv_stored *s, struct slice *value,
                    struct err *err);
 
 /* Each checks one table, and returns ERR_CORRUPT for the first fault that it finds there. */

@@ -5,6 +5,7 @@
 #include "lib/store/sqlite/page_sum.h"
 #include "lib/store/sqlite/sqlite_util.h"
 #include "lib/store/state/kv_digest.h"
+#include "lib/store/state/kv_large.h"
 #include "lib/store/state/kv_rows.h"
 #include "lib/store/state/kv_store.h"
 #include "lib/store/state/tombstones.h"
@@ -117,9 +118,6 @@ int kv_value_missing(sqlite3 *db, uint64_t id, struct err *err);
  * if the reference to that value is malformed. */
 bool kv_stored_hash(struct kv_stored *s, struct slice hash);
 
-#define KV_LARGE_SELECT "SELECT value FROM large WHERE id=?1"
-/* Runs that statement. The value is valid until it is run again or reset. */
-int kv_value_read(sqlite3_stmt *st, uint64_t id, struct slice *value, struct err *err);
 /* Like kv_unpacker_next, with a message for ERR_CORRUPT. */
 int kv_block_next(sqlite3 *db, struct kv_unpacker *u, struct kv_event *e, struct err *err);
 

@@ -33,7 +33,9 @@ enum { APPLICATION_ID = 0x524b564b }; /* "RKVK" */
 #define LANDMARKS_TABLE                                                                            \
     "CREATE TABLE landmarks(key BLOB NOT NULL, version INTEGER NOT NULL, "                         \
     "PRIMARY KEY(key, version)) WITHOUT ROWID;\n"
-#define LARGE_TABLE "CREATE TABLE large(id INTEGER PRIMARY KEY, value BLOB NOT NULL);\n"
+#define LARGE_TABLE(more)                                                                          \
+    "CREATE TABLE large(id INTEGER PRIMARY KEY, value BLOB NOT NULL" more ");\n"
+#define FRAME_COLUMN "frame BLOB"
 #define SYSTEM_TABLE                                                                               \
     "CREATE TABLE system(key BLOB PRIMARY KEY NOT NULL, version INTEGER NOT NULL, "                \
     "value BLOB NOT NULL) WITHOUT ROWID;\n"
@@ -43,16 +45,16 @@ enum { APPLICATION_ID = 0x524b564b }; /* "RKVK" */
     "block INTEGER NOT NULL, PRIMARY KEY(tab, key)) WITHOUT ROWID;\n"                              \
     "CREATE TABLE blocks(id INTEGER PRIMARY KEY, rows BLOB NOT NULL);\n"
 
-#define UPGRADED_TABLES                                                                            \
-    HISTORY_TABLES KV_SQL_TABLE(ADDED_COLUMNS(AS_LISTED))                                          \
-        LANDMARKS_TABLE LARGE_TABLE SQ_META_SCHEMA ";\n" SESSIONS_TABLE SYSTEM_TABLE
+#define UPGRADED_TABLES(more_in_large)                                                             \
+    HISTORY_TABLES KV_SQL_TABLE(ADDED_COLUMNS(AS_LISTED)) LANDMARKS_TABLE LARGE_TABLE(             \
+        more_in_large) SQ_META_SCHEMA ";\n" SESSIONS_TABLE SYSTEM_TABLE
 
-static const char upgraded_schema[] = UPGRADED_TABLES;
+static const char upgraded_schema[] = UPGRADED_TABLES("");
 
 static const struct sq_format kv_format_5 = {
     .application_id = APPLICATION_ID,
     .version = STATE_FORMAT_5,
-    .schema = BLOCK_TABLES UPGRADED_TABLES,
+    .schema = BLOCK_TABLES UPGRADED_TABLES(AS_LISTED(FRAME_COLUMN)),
 };
 
 static const struct sq_format kv_format_4 = {
@@ -87,7 +89,7 @@ int kv_file_format(sqlite3 *db, uint64_t *format, struct err *err)
 int kv_file_switch(sqlite3 *db, uint64_t from, uint64_t to, struct err *err)
 {
     static const char additions[] =
-        ADDED_COLUMNS(AS_ADDED) HISTORY_TABLES LANDMARKS_TABLE LARGE_TABLE SYSTEM_TABLE;
+        ADDED_COLUMNS(AS_ADDED) HISTORY_TABLES LANDMARKS_TABLE LARGE_TABLE("") SYSTEM_TABLE;
     char version[48];
     snprintf(version, sizeof(version), "PRAGMA user_version=%" PRIu64, to);
     const bool adds_blocks = from < STATE_FORMAT_5 && to >= STATE_FORMAT_5;
@@ -95,7 +97,7 @@ int kv_file_switch(sqlite3 *db, uint64_t from, uint64_t to, struct err *err)
     page_sum_creating_tables(true);
     int code = from == STATE_FORMAT_2 ? sq_exec(db, additions, err) : 0;
     if (code == 0 && adds_blocks)
-        code = sq_exec(db, BLOCK_TABLES, err);
+        code = sq_exec(db, BLOCK_TABLES "ALTER TABLE large ADD COLUMN " FRAME_COLUMN, err);
     page_sum_creating_tables(false);
     code = code ? code : sq_exec(db, version, err);
     code = code ? code : kv_file_check(db, err);
@@ -119,16 +121,6 @@ int kv_value_missing(sqlite3 *db, uint64_t id, struct err *err)
     struct err what;
     err_set(&what, ERR_CORRUPT, "value %" PRIu64 " is missing", id);
     return kv_damaged(db, "large", what.text, err);
-}
-
-int kv_value_read(sqlite3_stmt *st, uint64_t id, struct slice *value, struct err *err)
-{
-    sqlite3_reset(st);
-    sq_bind_u64(st, 1, id);
-    int code = sq_row(st, err);
-    if (code == 0)
-        *value = sq_column_bytes(st, 0);
-    return code == ERR_NOT_FOUND ? kv_value_missing(sqlite3_db_handle(st), id, err) : code;
 }
 
 int kv_block_next(sqlite3 *db, struct kv_unpacker *u, struct kv_event *e, struct err *err)

@@ -25,9 +25,9 @@
 /* A statement stays open while the row that it returned is in use. */
 struct lookup {
     struct kv_rows *rows;
-    sqlite3_stmt *large; /* for the value of its row */
+    struct kv_large_reader large; /* for the value of its row */
     bool with_value;
-    bool has_large; /* that statement is open */
+    bool has_large; /* that reader has a value */
 };
 
 /* The keys or the system rows. */
@@ -43,7 +43,7 @@ struct table {
 struct events {
     sqlite3_stmt *blocks;
     struct kv_rows *landmarks;
-    sqlite3_stmt *large, *large_former;
+    struct kv_large_reader large, large_former;
     bool open;    /* `unpacker` has a block of the query `blocks` */
     bool waiting; /* `event` was found by a seek, and has not been returned */
     struct kv_event event;
@@ -82,13 +82,12 @@ static int prepare_format_3(struct kv_reader *r, struct err *err)
     static const char blocks[] =
         "SELECT events FROM history WHERE id>=coalesce((SELECT block FROM history_starts "
         "WHERE (version, key)<=(?2, ?1) ORDER BY version DESC, key DESC LIMIT 1), 0) ORDER BY id";
-    sqlite3_stmt **large[] = {&r->rows.point.large, &r->rows.cursor.large, &r->events.large,
-                              &r->events.large_former};
+    struct kv_large_reader *large[] = {&r->rows.point.large, &r->rows.cursor.large,
+                                       &r->events.large, &r->events.large_former};
     int code = sq_prepare(r->db, blocks, &r->events.blocks, err);
     for (size_t i = 0; i < sizeof(large) / sizeof(large[0]) && code == 0; i++)
-        code = sq_prepare(r->db, KV_LARGE_SELECT, large[i], err);
-    return code ? code
-                : sq_prepare(r->db, "SELECT length(value) FROM large WHERE id=?1", &r->length, err);
+        code = kv_large_open(large[i], r->db, err);
+    return code ? code : sq_prepare(r->db, KV_LARGE_LENGTH, &r->length, err);
 }
 
 static void finalize(sqlite3_stmt **st)
@@ -100,10 +99,10 @@ static void finalize(sqlite3_stmt **st)
 static void finalize_all(struct kv_reader *r)
 {
     finalize(&r->events.blocks);
-    finalize(&r->rows.point.large);
-    finalize(&r->rows.cursor.large);
-    finalize(&r->events.large);
-    finalize(&r->events.large_former);
+    kv_large_close(&r->rows.point.large);
+    kv_large_close(&r->rows.cursor.large);
+    kv_large_close(&r->events.large);
+    kv_large_close(&r->events.large_former);
     finalize(&r->length);
     r->format = 0;
 }
@@ -137,7 +136,7 @@ static void each_cursor(struct kv_reader *r, void (*call)(struct kv_rows *c))
 static void lookup_close(struct lookup *l)
 {
     if (l->has_large)
-        sqlite3_reset(l->large);
+        kv_large_reset(&l->large);
     l->has_large = false;
 }
 
@@ -146,8 +145,8 @@ static void events_close(struct events *e)
     if (!e->open)
         return;
     sqlite3_reset(e->blocks);
-    sqlite3_reset(e->large);
-    sqlite3_reset(e->large_former);
+    kv_large_reset(&e->large);
+    kv_large_reset(&e->large_former);
     e->open = e->waiting = false;
 }
 
@@ -316,11 +315,11 @@ void kv_reader_measure(struct kv_reader *r, bool on)
     r->measures = on;
 }
 
-static int large_read(struct kv_reader *r, sqlite3_stmt *st, uint64_t id, struct slice *value,
-                      struct err *err)
+static int large_read(struct kv_reader *r, struct kv_large_reader *large, uint64_t id,
+                      struct slice *value, struct err *err)
 {
     if (!r->measures)
-        return kv_value_read(st, id, value, err);
+        return kv_large_read(large, id, value, err);
     sq_bind_u64(r->length, 1, id);
     int code = sq_row(r->length, err);
     if (code)
@@ -343,7 +342,7 @@ static int row_give(struct table *t, struct lookup *l, int code, const struct kv
         (l == &t->cursor && is_hidden(t, row->key, row->version)))
         return 0;
     l->has_large = true;
-    return outcome(t->reader, large_read(t->reader, l->large, s->value_id, &row->value, err));
+    return outcome(t->reader, large_read(t->reader, &l->large, s->value_id, &row->value, err));
 }
 
 static int reader_get(void *self, struct slice key, bool with_value, struct row *row,
@@ -466,9 +465,9 @@ static int history_values(void *self, unsigned parts, struct event *event, struc
     int code = 0;
     ASSERT(e->open && !e->waiting);
     if ((parts & EVENT_VALUE) && e->event.now.value_id)
-        code = large_read(r, e->large, e->event.now.value_id, &event->row.value, err);
+        code = large_read(r, &e->large, e->event.now.value_id, &event->row.value, err);
     if (code == 0 && (parts & EVENT_FORMER) && e->event.former.value_id)
-        code = large_read(r, e->large_former, e->event.former.value_id, &event->former.value, err);
+        code = large_read(r, &e->large_former, e->event.former.value_id, &event->former.value, err);
     return outcome(r, code);
 }
 

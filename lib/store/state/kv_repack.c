@@ -225,15 +225,18 @@ static void columns_changed(sqlite3_context *call, int count, sqlite3_value **va
     struct kv_repack *c = *(struct kv_repack **)sqlite3_user_data(call);
     size_t which = (size_t)sqlite3_value_int(values[0]);
     bool deleted = count - 1 == verbatim[which].key_columns;
+    sqlite3_value *columns[COLUMNS_MAX] = {0};
     if (!c || c->failure.code != 0)
         return;
-    if (!has_columns(c, which, values + 1)) {
-        c->added_bytes += deleted ? 0 : columns_bytes(values + 1, count - 1);
+    ASSERT(count - 1 <= COLUMNS_MAX);
+    memcpy(columns, values + 1, (size_t)(count - 1) * sizeof(sqlite3_value *));
+    if (!has_columns(c, which, columns)) {
+        c->added_bytes += deleted ? 0 : columns_bytes(columns, count - 1);
         return;
     }
-    c->failure.code = columns_remove(c, which, values + 1, &c->failure);
+    c->failure.code = columns_remove(c, which, columns, &c->failure);
     if (c->failure.code == 0 && !deleted)
-        c->failure.code = columns_insert(c, which, values + 1, &c->failure);
+        c->failure.code = columns_insert(c, which, columns, &c->failure);
 }
 
 static void clear_last_columns(struct kv_repack *c)

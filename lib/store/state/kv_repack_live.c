@@ -8,16 +8,15 @@
 #include "lib/store/state/kv_repack.h"
 
 enum { FIRST_BLOCK, FIRST_NEW_BLOCK, BLOCKS, VALUE, SOURCE_STATEMENTS };
-enum { HAS_VALUE = SOURCE_STATEMENTS, VALUE_PUT, BLOCK_PUT, START_PUT, STATEMENTS };
+enum { HAS_VALUE = SOURCE_STATEMENTS, BLOCK_PUT, START_PUT, VALUE_PUT, STATEMENTS };
 static const char *const statements[STATEMENTS] = {
     [FIRST_BLOCK] =
         ("SELECT coalesce((SELECT block FROM history_starts WHERE (version, key)<=(?1+1, "
          "x'') ORDER BY version DESC, key DESC LIMIT 1), 1)"),
     [FIRST_NEW_BLOCK] = "SELECT block FROM history_starts WHERE version>?1 ORDER BY version, key",
     [BLOCKS] = "SELECT id, events FROM history WHERE id>=?1 ORDER BY id",
-    [VALUE] = "SELECT id, value FROM large WHERE id=?1",
+    [VALUE] = "SELECT * FROM large WHERE id=?1",
     [HAS_VALUE] = "SELECT 1 FROM large WHERE id=?1",
-    [VALUE_PUT] = "INSERT INTO large VALUES(?1, ?2)",
     [BLOCK_PUT] = "INSERT INTO history VALUES(?1, ?2) RETURNING id, events",
     [START_PUT] = "INSERT INTO history_starts VALUES(?1, ?2, ?3) RETURNING version, key, block",
 };
@@ -41,10 +40,12 @@ int kv_live_new(const struct kv_live_copy *copy, struct kv_live **out, struct er
     l->floor = h->floor;
     l->history_bytes = h->history_bytes;
     l->had_events = h->history_bytes > h->floor_bytes;
-    for (size_t i = 0; i < STATEMENTS && code == 0; i++)
+    for (size_t i = 0; i < VALUE_PUT && code == 0; i++)
         code = sq_prepare(i < SOURCE_STATEMENTS ? copy->source->db : copy->db, statements[i],
                           &l->st[i], err);
-    return code;
+    const char *value_put = h->format >= STATE_FORMAT_5 ? "INSERT INTO large VALUES(?1, ?2, ?3)"
+                                                        : "INSERT INTO large VALUES(?1, ?2)";
+    return code ? code : sq_prepare(copy->db, value_put, &l->st[VALUE_PUT], err);
 }
 
 void kv_live_free(struct kv_live *l)
@@ -92,13 +93,16 @@ int kv_live_value(struct kv_live *l, uint64_t id, uint64_t *budget, struct err *
     code = sq_row(from, err);
     if (code)
         return code == ERR_NOT_FOUND ? kv_value_missing(l->copy.source->db, id, err) : code;
-    const struct slice value = sq_column_bytes(from, 1);
+    struct kv_large stored = {0};
+    kv_large_of_row(from, &stored); /* a value that cannot be decoded is missing from the sums */
     count(l, from, kv_repack_count_large);
-    sq_bind_u64(to, 1, id);
-    sq_bind_bytes(to, 2, value);
+    for (int i = 0; i < sqlite3_bind_parameter_count(to); i++) {
+        int rc = sqlite3_bind_value(to, i + 1, sqlite3_column_value(from, i));
+        ASSERT(rc == SQLITE_OK);
+    }
     code = sq_done(to, err);
     sqlite3_reset(from);
-    return code ? code : spend(l, budget, value.len, err);
+    return code ? code : spend(l, budget, stored.bytes.len, err);
 }
 
 static int event_copy(struct kv_live *l, uint64_t block, const struct kv_event *e, uint64_t *budget,

@@ -42,7 +42,10 @@ void kv_repack_count_row(struct kv_repack_sums *s, enum kv_table table, const st
 
 bool kv_repack_count_large(struct kv_repack_sums *s, sqlite3_value **columns, bool gone)
 {
-    struct digest hash = kv_value_hash(sq_value_bytes(columns[1]));
+    struct kv_large stored;
+    struct digest hash;
+    if (!kv_large_of_columns(columns, &stored) || !kv_large_hash(stored, &hash))
+        return false;
     count(&s->values, kv_large_digest((uint64_t)sqlite3_value_int64(columns[0]), hash), !gone);
     return true;
 }

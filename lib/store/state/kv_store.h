@@ -38,7 +38,7 @@
  * Format 5 adds the tables blocks and block_starts (kv_sorted.h). They hold the rows of kv, system and
  * landmarks, unless the file still has those in the SQL tables; see kv_rows.h. A block of events may
  * span several pages, and history_starts has the version of its first event with any key that
- * separates it from the block before.
+ * separates it from the block before. Table large gains a column for compressed values (kv_large.h).
  *
  * The digest of a file is the sum of the digests of its rows and, in format 3, of its system rows,
  * its header and events_ever. Value ids, the layout, the borders of blocks, and the progress of trimming

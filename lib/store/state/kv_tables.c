@@ -24,8 +24,8 @@ enum {
 };
 
 static const char *const statements[SQL_STATEMENTS] = {
-    [SQL_LARGE_PUT] = "INSERT INTO large(value) VALUES(?1)",
-    [SQL_LARGE_LENGTH] = "SELECT length(value) FROM large WHERE id=?1",
+    [SQL_LARGE_PUT] = KV_LARGE_INSERT,
+    [SQL_LARGE_LENGTH] = KV_LARGE_LENGTH,
     [SQL_LARGE_DELETE] = "DELETE FROM large WHERE id=?1",
     [SQL_BLOCK_PUT] = "INSERT OR REPLACE INTO history(id, events) VALUES(nullif(?1, 0), ?2)",
     [SQL_BLOCK_FIRST] = "SELECT id, events FROM history ORDER BY id LIMIT 1",
@@ -46,6 +46,7 @@ struct kv_flush {
     struct kv_tables *tables;
     struct kv_head *head;
     bool upgraded;
+    sqlite3_stmt *large_put;                    /* for new values */
     bool keeps_history;                         /* the changes of the present key are events */
     const struct memtable_change *first, *last; /* the changes of the current key */
     struct kv_stored newest;                    /* the row that the last of them leaves */
@@ -118,9 +119,11 @@ void kv_tables_open(struct kv_tables *t, sqlite3 *db, struct sq_meta *meta, stru
     t->rows = kv_rows_writer_new(db);
 }
 
-int kv_tables_upgraded(struct kv_tables *t, struct err *err)
+int kv_tables_upgraded(struct kv_tables *t, uint64_t format, struct err *err)
 {
     int code = 0;
+    if (format >= STATE_FORMAT_5 && !t->frame_put)
+        code = sq_prepare(t->db, KV_LARGE_INSERT_FRAME, &t->frame_put, err);
     for (size_t i = 0; i < SQL_STATEMENTS && code == 0; i++)
         if (!t->st[i])
             code = sq_prepare(t->db, statements[i], &t->st[i], err);
@@ -130,8 +133,11 @@ int kv_tables_upgraded(struct kv_tables *t, struct err *err)
 void kv_tables_close(struct kv_tables *t)
 {
     kv_rows_writer_free(t->rows);
+    sqlite3_finalize(t->frame_put);
     for (size_t i = 0; i < SQL_STATEMENTS; i++)
         sqlite3_finalize(t->st[i]);
+    memset(t->st, 0, sizeof(t->st));
+    t->frame_put = NULL;
 }
 
 int kv_tables_pace(struct kv_tables *t, size_t bytes, struct err *err)
@@ -152,16 +158,22 @@ int kv_tables_run(struct kv_tables *t, enum kv_statement which, const struct row
     return sq_done(t->st[which], err);
 }
 
-int kv_tables_store_value(struct kv_tables *t, struct kv_stored *s, struct err *err)
+/* `source` is NULL, or the entry in which the value lies. */
+static int value_store(sqlite3_stmt *put, struct kv_stored *s, const struct entry *source,
+                       struct err *err)
 {
     if (s->value_id != 0 || s->row.value.len <= KV_INLINE_BYTES)
         return 0;
-    sq_bind_bytes(t->st[SQL_LARGE_PUT], 1, s->row.value);
-    int code = sq_done(t->st[SQL_LARGE_PUT], err);
-    s->value_id = (uint64_t)sqlite3_last_insert_rowid(t->db);
+    const struct slice frame = source ? entry_frame_of(source, s->row.value) : (struct slice){0};
+    int code = kv_large_insert(put, s->row.value, frame, &s->value_id, err);
     s->hash = kv_value_hash(s->row.value);
     s->row.value = (struct slice){0};
     return code;
+}
+
+int kv_tables_store_value(struct kv_tables *t, struct kv_stored *s, struct err *err)
+{
+    return value_store(t->st[SQL_LARGE_PUT], s, NULL, err);
 }
 
 int kv_tables_delete_value(struct kv_tables *t, uint64_t id, struct err *err)
@@ -193,7 +205,7 @@ int kv_tables_store_block(struct kv_tables *t, uint64_t id, struct err *err)
 
 static int row_put(struct kv_flush *f, struct err *err)
 {
-    int code = f->upgraded ? kv_tables_store_value(f->tables, &f->newest, err) : 0;
+    int code = f->upgraded ? value_store(f->large_put, &f->newest, f->last->entry, err) : 0;
     if (code)
         return code;
     follow_all(f); /* as if the key were new; note_old corrects that */
@@ -267,7 +279,7 @@ static int change_flush(struct kv_flush *f, const struct memtable_change *c, str
     } else if (c != f->last) {
         now = (struct kv_stored){.row = *c->row};
         row_follow(&now.row, f->former.row.version ? &f->former.row : NULL);
-        code = kv_tables_store_value(f->tables, &now, err);
+        code = value_store(f->large_put, &now, c->entry, err);
     }
     struct digest digest = kv_stored_digest(&now);
     if (c == f->last && !c->deleted) {
@@ -400,6 +412,7 @@ int kv_tables_flush(struct kv_tables *t, struct kv_head *head, const struct memt
                     uint64_t trim_budget, struct err *err)
 {
     struct kv_flush f = {.tables = t, .head = head, .upgraded = state_upgraded(&head->header)};
+    f.large_put = head->header.format >= STATE_FORMAT_5 ? t->frame_put : t->st[SQL_LARGE_PUT];
     f.events = memtable_event_count(m);
     size_t places = (size_t)f.events + 1; /* the events of a bulk delete take turns in the last */
     f.pending = mem_calloc(places, sizeof(*f.pending));

@@ -36,6 +36,7 @@ struct kv_tables {
     struct kv_pace pace;
     size_t worked; /* since the last rest; see kv_tables_pace */
     sqlite3_stmt *st[SQL_STATEMENTS];
+    sqlite3_stmt *frame_put; /* needs format 5 */
     struct kv_rows_writer *rows;
     struct kv_repack *repack; /* the copy that follows the changes, for its SQL function */
     struct kv_packer packer;
@@ -45,8 +46,8 @@ struct kv_tables {
 
 void kv_tables_open(struct kv_tables *t, sqlite3 *db, struct sq_meta *meta, struct kv_pace pace);
 void kv_tables_close(struct kv_tables *t);
-/* Prepares the statements of format 3, which the file must have, unless that was done before. */
-int kv_tables_upgraded(struct kv_tables *t, struct err *err);
+/* Prepares the statements for the file's format, which must be 3 or later, unless that was done before. */
+int kv_tables_upgraded(struct kv_tables *t, uint64_t format, struct err *err);
 /* Writes the rows, system rows and events of a memtable. The file and `head` must already have
  * the memtable's format. In format 3 it also calls kv_tables_trim with `trim_budget`. */
 int kv_tables_flush(struct kv_tables *t, struct kv_head *head, const struct memtable *m,

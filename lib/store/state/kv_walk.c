@@ -22,6 +22,7 @@ enum {
     AT_VACUUM = 52,
     AT_VACUUM_STEPS = 64,
     LOCK_PAGE = 0x40000000 / PAGE_BYTES + 1,
+    BLOB_TYPE = 12, /* that of an empty blob; lower types are NULL and numbers */
     DEPTH_MAX = 20,
     AHEAD = 32, /* pages to read ahead during sequential access */
     RECORD_MAX = 32 << 20,
@@ -104,7 +105,7 @@ static void take_rowid(struct walker *w, struct slice *from, bool inner)
 static struct slice take_blob(struct walker *w, struct slice *types, struct slice *from)
 {
     uint64_t type = take_varint(w, types);
-    return take(w, from, need(w, type >= 12 && type % 2 == 0) ? (type - 12) / 2 : 0);
+    return take(w, from, need(w, type >= BLOB_TYPE && type % 2 == 0) ? (type - BLOB_TYPE) / 2 : 0);
 }
 
 static uint64_t take_integer(struct walker *w, struct slice *types, struct slice *from)
@@ -157,10 +158,16 @@ static void add_value(struct walker *w, struct slice record)
 {
     struct slice types = take_types(w, &record);
     need(w, take_varint(w, &types) == 0); /* the column of the rowid holds NULL */
-    struct slice value = take_blob(w, &types, &record);
-    if (need(w, types.len == 0 && record.len == 0))
-        w->file->values =
-            digest_sub(w->file->values, kv_large_digest(w->last_rowid, kv_value_hash(value)));
+    struct kv_large stored = {0};
+    struct digest hash;
+    const bool compressed = types.len > 0 && types.data[0] < BLOB_TYPE;
+    if (compressed)
+        need(w, (stored.plain_len = take_integer(w, &types, &record)) > 0);
+    stored.bytes = take_blob(w, &types, &record);
+    if (!compressed && types.len > 0)
+        need(w, take_varint(w, &types) == 0); /* the column of the frame */
+    if (need(w, types.len == 0 && record.len == 0) && need(w, kv_large_hash(stored, &hash)))
+        w->file->values = digest_sub(w->file->values, kv_large_digest(w->last_rowid, hash));
 }
 
 /* ---- pages ---- */

@@ -182,7 +182,7 @@ static int writer_open(struct kv_writer *w, const struct digest *cluster_id, str
     if (code == 0)
         code = kv_head_read(&w->meta, &w->head, err);
     if (code == 0 && state_upgraded(&w->head.header))
-        code = kv_tables_upgraded(&w->tables, err);
+        code = kv_tables_upgraded(&w->tables, w->head.header.format, err);
     if (code == 0)
         code = cluster_check(w, cluster_id, err);
     if (code == 0)
@@ -209,7 +209,6 @@ static void finalize_all(struct kv_writer *w)
     sqlite3_finalize(w->session_put);
     sqlite3_finalize(w->session_delete);
     w->meta = (struct sq_meta){0};
-    memset(w->tables.st, 0, sizeof(w->tables.st));
     w->tables.rows = NULL;
     w->session_put = w->session_delete = NULL;
 }

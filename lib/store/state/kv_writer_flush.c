@@ -135,7 +135,7 @@ static int header_flush(struct kv_writer *w, struct kv_head *head, const struct 
         head->unmoved[0] = 0; /* the lowest key */
         head->unmoved_len = head->keys > 0;
     }
-    return code ? code : kv_tables_upgraded(&w->tables, err);
+    return code ? code : kv_tables_upgraded(&w->tables, head->header.format, err);
 }
 
 /* The budget grows with the memtable, so that trimming keeps up. */
