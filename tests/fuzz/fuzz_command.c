@@ -200,8 +200,8 @@ static void check_run(struct slice in, raft_index first)
     buf_release(&again);
 }
 
-/* A run with checksums that fit: for each entry a byte of length, its payload; then pairs of a
- * place and a byte that is changed there. */
+/* A run with checksums that fit: for each entry a byte of length, its payload, which the third repeats until it is
+ * compressed; then pairs of a place and a byte that is changed there. */
 static void fuzz_run(const uint8_t *data, size_t size)
 {
     struct entry *entries[4];
@@ -211,7 +211,12 @@ static void fuzz_run(const uint8_t *data, size_t size)
     while (count < 4 && size > 1) {
         size_t len = fuzz_choose(&data, &size) & 31;
         len = len < size ? len : size;
-        entries[count] = entry_new(count % 2 ? RAFT_NOOP : RAFT_NORMAL, data, len);
+        const size_t times = count == 2 ? 100 : 1;
+        struct entry *e = entry_alloc(count % 2 ? RAFT_NOOP : RAFT_NORMAL, len * times);
+        for (size_t i = 0; i < times; i++)
+            memcpy(e->data + i * len, data, len);
+        entry_seal(e);
+        entries[count] = entry_compress(e, slice_of(e->data + e->size / 4, e->size / 2));
         entry_place(entries[count], 5 + count, 3 + count / 2);
         count++;
         data += len;

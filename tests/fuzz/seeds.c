@@ -387,6 +387,7 @@ static void command_seeds(struct buf *b)
     entry_unref(entries[0]);
     entry_unref(entries[1]);
     seed('E', "\3abc\0\5defgh\21\7", 13);
+    seed('E', "\1a\0\12defghijklm\1n\130\7", 18);
 }
 
 static void index_seeds(void)

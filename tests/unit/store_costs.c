@@ -1,5 +1,5 @@
 /*
- * Upper bounds on the rows and bytes that a fixed series of writes causes in format 4. They do not depend on timing, and
+ * Upper bounds on the rows and bytes that a fixed series of writes causes. They do not depend on timing, and
  * lie about a tenth above the present figures.
  */
 #include <inttypes.h>
@@ -108,6 +108,37 @@ static void test_log_bytes(uint32_t entry_bytes, uint64_t most)
     store_remove_dir(l.path);
 }
 
+/* Each entry is a commit of its own. A third of a compressed one is random. */
+static void test_lone_writes(uint32_t entry_bytes, bool compressed, uint64_t most)
+{
+    enum { WARM = 500, WRITES = 3000 };
+    struct log l = log_open();
+    struct prng p;
+    uint64_t before = 0;
+    prng_seed(&p, 1);
+    while (l.last < WARM + WRITES) {
+        struct entry *e = entry_alloc(RAFT_NORMAL, entry_bytes);
+        memset(e->data, ' ', entry_bytes);
+        prng_fill(&p, e->data, entry_bytes / 3);
+        entry_seal(e);
+        e = compressed ? entry_compress(e, slice_of(e->data, e->size)) : e;
+        entry_place(e, ++l.last, 1);
+        const struct log_write w = {.hard_state = l.last == 1,
+                                    .hard.term = 1,
+                                    .entries = &e,
+                                    .entry_count = 1,
+                                    .format = STATE_FORMAT_5};
+        must(log_store_write(l.store, &w, 1, NULL) == 0);
+        must(log_store_tidy(l.store, log_segment_bytes_default, false, NULL) == 0);
+        entry_unref(e);
+        before = l.last == WARM ? bytes_written() : before;
+    }
+    const uint64_t each = (bytes_written() - before) / WRITES;
+    ok(each <= most, "the log writes %" PRIu64 " bytes for a lone entry of %u", each, entry_bytes);
+    log_close(&l);
+    store_remove_dir(l.path);
+}
+
 /* ---- the state ---- */
 
 static void apply(struct state *s, struct command c)
@@ -127,7 +158,7 @@ static void flush(struct store_file *file, struct state *s)
 }
 
 /* Creates the keys, and then measures a flush that changes some bytes of each value. */
-static void test_state_bytes(size_t value_bytes, size_t changed, uint64_t most)
+static void test_state_bytes(uint8_t format, size_t value_bytes, size_t changed, uint64_t most)
 {
     enum { KEYS = 2000 };
     const struct state_options options = state_options_default;
@@ -135,13 +166,15 @@ static void test_state_bytes(size_t value_bytes, size_t changed, uint64_t most)
     struct kv_image image;
     uint8_t *value = mem_zalloc(value_bytes);
     uint64_t before = 0;
+    struct prng p;
+    prng_seed(&p, 1);
     store_file_open(&file);
     must(kv_writer_image(file.writer, &image, NULL) == 0);
     struct state *s = state_new(&options, &file.base, &image.image);
-    apply(s, (struct command){.op = COMMAND_UPGRADE, .format = STATE_FORMAT_4});
+    apply(s, (struct command){.op = COMMAND_UPGRADE, .format = format});
     for (int round = 0; round < 2; round++) {
         before = bytes_written();
-        memset(value + (value_bytes - changed) / 2, 'a' + round, changed);
+        prng_fill(&p, value + (value_bytes - changed) / 2, changed);
         for (unsigned i = 0; i < KEYS; i++) {
             char key[16];
             snprintf(key, sizeof(key), "key%04u", i);
@@ -168,9 +201,13 @@ int main(void)
         return done();
     }
     test_log_bytes(4000, 5100);
-    test_log_bytes(600, 1280);
-    test_state_bytes(4000, 4000, 9300);
-    test_state_bytes(100, 100, 860);
-    test_state_bytes(100, 10, 660);
+    test_log_bytes(600, 880);
+    test_lone_writes(150, false, 1770);
+    test_lone_writes(4000, true, 4150);
+    test_state_bytes(STATE_FORMAT_4, 4000, 4000, 9300);
+    test_state_bytes(STATE_FORMAT_4, 100, 100, 860);
+    test_state_bytes(STATE_FORMAT_4, 100, 10, 660);
+    test_state_bytes(STATE_FORMAT_5, 4000, 1200, 3300);
+    test_state_bytes(STATE_FORMAT_5, 100, 100, 900);
     return done();
 }

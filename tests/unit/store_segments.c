@@ -6,6 +6,8 @@
 
 #include "lib/store/fault/test_vfs.h"
 #include "lib/store/inspect.h"
+#include "lib/store/log/log_dir.h"
+#include "lib/store/salvage/salvage.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 
@@ -16,6 +18,7 @@ struct rig {
     struct data_dir *dir;
     struct log_store *store;
     raft_index last;
+    uint64_t format; /* 4 if it is 0 */
     struct err err;
 };
 
@@ -61,7 +64,7 @@ static void append(struct rig *r, uint32_t entry_bytes)
                                 .hard.term = 1,
                                 .entries = entries,
                                 .entry_count = APPEND,
-                                .format = STATE_FORMAT_4};
+                                .format = r->format ? r->format : STATE_FORMAT_4};
     must(log_store_write(r->store, &w, 1, NULL) == 0);
     for (size_t i = 0; i < APPEND; i++)
         entry_unref(entries[i]);
@@ -216,8 +219,162 @@ static void test_reordered_renames(void)
     stop(&r);
 }
 
+/* ---- format 5 ---- */
+
+static uint32_t page_bytes_of(const struct rig *r, const char *name)
+{
+    return log_file_page_bytes(r->dir, name);
+}
+
+static void fill_with_small_appends(struct rig *r)
+{
+    for (int i = 0; i < 13; i++)
+        append(r, 1000);
+}
+
+static void tidy(struct rig *r, bool scarce)
+{
+    must(log_store_tidy(r->store, SMALL_SEGMENT, scarce, NULL) == 0);
+}
+
+static void compact(struct rig *r)
+{
+    const struct membership members = store_membership(1, 3);
+    must(log_store_compact(r->store, r->last, 1, &members, NULL) == 0);
+    while (log_store_compacting(r->store))
+        must(log_store_compact_slice(r->store, NULL) == 0);
+}
+
+static struct rig with_spares(const char *name, int segments)
+{
+    struct rig r = {.path = store_fresh_path(name), .format = STATE_FORMAT_5};
+    must(start(&r) == 0);
+    for (int i = 0; i < segments; i++) {
+        fill_with_small_appends(&r);
+        tidy(&r, false);
+    }
+    compact(&r);
+    return r;
+}
+
+static ino_t inode_of(const struct rig *r, const char *name)
+{
+    struct stat st;
+    must(stat(in(r->path, name), &st) == 0);
+    return st.st_ino;
+}
+
+static void test_spares(void)
+{
+    struct rig r = with_spares("spares", 10);
+    is_u64(store_count_files(r.path, "raft.db-segment-"), 16, "eight obsolete segments are kept");
+    const ino_t spare = inode_of(&r, "raft.db-segment-8-wal");
+    fill_segment(&r);
+    ok(inode_of(&r, "raft.db-wal") == spare && !has(r.path, "raft.db-segment-8"),
+       "a roll takes the WAL of one");
+    store_write_file(r.path, "raft.db-segment-7-shm", "", 0);
+    fill_segment(&r);
+    is_u64(store_file_bytes(r.path, "raft.db-wal"), 0, "unless another program has it open");
+    for (int i = 0; i < 8; i++)
+        tidy(&r, true);
+    ok(!has(r.path, "raft.db-segment-1-wal") && has(r.path, "raft.db-segment-11-wal"),
+       "scarce space ends them");
+    stop(&r);
+}
+
+/* The fault strikes in the roll or in the first commit after it. */
+static bool interrupt_reuse(const char *action, unsigned after, bool *good)
+{
+    struct rig r = with_spares("reused", 2);
+    char rule[64];
+    fill_with_small_appends(&r);
+    const raft_index acknowledged = r.last;
+    struct entry *e = store_entry(acknowledged + 1, 1, 3000);
+    snprintf(rule, sizeof(rule), "* any %s after=%u", action, after);
+    must(test_vfs_rules(rule, NULL) == 0);
+    int code = log_store_tidy(r.store, SMALL_SEGMENT, false, NULL);
+    if (code == 0)
+        code =
+            log_store_write(r.store, &(struct log_write){.entries = &e, .entry_count = 1}, 1, NULL);
+    entry_unref(e);
+    must(test_vfs_rules("* any crash", NULL) == 0);
+    stop(&r);
+    test_vfs_restart();
+    must(test_vfs_rules("", NULL) == 0);
+    if (start(&r) != 0 || r.last < acknowledged + (code == 0) || r.last > acknowledged + 1) {
+        diag("%s: %s", rule, r.err.text);
+        *good = false;
+        return false;
+    }
+    fill_segment(&r);
+    stop(&r);
+    store_remove_dir(r.path);
+    return code != 0;
+}
+
+static void test_interrupted_reuse(void)
+{
+    static const char *const actions[] = {"crash", "powerloss", "powerloss seed=7",
+                                          "error count=1"};
+    for (size_t i = 0; i < sizeof(actions) / sizeof(actions[0]); i++) {
+        bool good = true;
+        unsigned after = 0;
+        while (interrupt_reuse(actions[i], after, &good))
+            after++;
+        ok(good && after > 15, "%s at each of the %u calls of a roll with a spare", actions[i],
+           after);
+    }
+    bool good = true;
+    for (unsigned after = 0; after < 30; after++)
+        interrupt_reuse("full", after, &good);
+    ok(good, "or a full disk");
+}
+
+static raft_index salvaged_entries(const struct rig *r)
+{
+    const char *scratch = store_fresh_path("copy");
+    unsigned wrong = 0;
+    struct salvage_sink sink = {.in = {.shown = r->path, .sink = {count_wrong, &wrong}}};
+    struct salvaged_log log;
+    must(data_dir_copy(r->path, scratch, &sink.in.copy, NULL) == 0);
+    must(salvage_log_read(&sink, &log, NULL) == 0);
+    const raft_index count = log.complete ? log.last : 0;
+    salvage_log_release(&log);
+    data_dir_close(sink.in.copy);
+    return count;
+}
+
+static void test_page_sizes(void)
+{
+    struct rig r = {.path = store_fresh_path("pages"), .format = STATE_FORMAT_5};
+    must(start(&r) == 0);
+    while (!has(r.path, "raft.db-segment-1")) {
+        append(&r, 10);
+        must(log_store_tidy(r.store, log_segment_bytes_default, false, NULL) == 0);
+    }
+    ok(r.last < 250 * (raft_index)APPEND, "small commits end the first file early");
+    fill_segment(&r);
+    fill_with_small_appends(&r);
+    tidy(&r, false);
+    append(&r, 10);
+    ok(page_bytes_of(&r, "raft.db-segment-2") == LOG_PAGE_SMALL &&
+           page_bytes_of(&r, "raft.db-segment-3") == LOG_PAGE_LARGE,
+       "a file has the pages that suit the commits of the one before");
+    stop(&r);
+    const raft_index last = r.last;
+    ok(start(&r) == 0 && r.last == last, "a log has files of both kinds");
+    stop(&r);
+    for (unsigned bit = 0; bit < 8; bit++)
+        store_flip_bit(r.path, "raft.db", 16 * 8 + bit);
+    ok(start(&r) == ERR_CORRUPT && salvaged_entries(&r) == last,
+       "salvage finds the page size without the header");
+}
+
 int main(void)
 {
+    test_spares();
+    test_interrupted_reuse();
+    test_page_sizes();
     test_damage();
     test_interruptions();
     test_reordered_renames();

@@ -10,8 +10,11 @@
 #include "lib/check/os/interpose.h"
 #include "lib/store/backup/backup.h"
 #include "lib/store/log/log_store.h"
+#include "lib/store/sqlite/wal_scan.h"
 #include "lib/store/state/kv_repack.h"
 #include "lib/store/state/kv_store.h"
+
+#define TAKES_SPARE "log: a roll takes the WAL of a spare"
 
 enum { RARE_MARKS = 3 }; /* a mark that a run has reached more often is no longer aimed at */
 
@@ -100,6 +103,13 @@ WRAP(int, log_store_open, struct data_dir *dir, const char *name, struct log_sto
     return real_log_store_open(dir, name, out, state, err);
 }
 
+WRAP(void, wal_header_make, uint8_t *out, uint32_t page_bytes, uint64_t salts)
+{
+    reach(TAKES_SPARE);
+    aims_pass(AIM_ROLL);
+    real_wal_header_make(out, page_bytes, salts);
+}
+
 WRAP(int, kv_writer_flush, struct kv_writer *w, const struct memtable *m, struct digest *digest,
      uint64_t *keys, struct err *err)
 {
@@ -145,6 +155,7 @@ void aims_register(void)
 {
     for (enum aim aim = 0; aim < AIMS; aim++)
         coverage_add_to(aims[aim].layout, situation_of(aim));
+    coverage_add(TAKES_SPARE, true);
     os_disk_renaming = on_sync;
 }
 

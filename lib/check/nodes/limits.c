@@ -59,7 +59,7 @@ static const struct limit {
     const char *unit;    /* of an option */
 } limits[] = {
     /* the log */
-    {VARIABLE(log_segment_bytes), 1, {128 << 10, 512 << 10}, ""},
+    {VARIABLE(log_segment_bytes), 1, {24 << 10, 128 << 10}, ""},
     {TUNING(log_run_bytes), 1, {100, 400}, ""},
     {TUNING(log_checkpoint_frames), 2, {8, 40}, ""},
     {TUNING(log_compact_rows_min), 1, {1, 4}, ""},

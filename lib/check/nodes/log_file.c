@@ -2,11 +2,13 @@
  * Does to one raft.db what the disk thread does, in any order, and compares it with a model. No client could notice that
  * compacted rows or segments stay, that a WAL keeps growing, or that the sizes which a node starts with are wrong.
  */
+#include <string.h>
+
 #include "lib/base/mem.h"
 #include "lib/base/tuning.h"
 #include "lib/check/nodes/offline_internal.h"
 
-enum { STEPS = 40, APPEND_MAX = 12, SLICES_MAX = 1000, PAGE = 4096 };
+enum { STEPS = 40, APPEND_MAX = 12, SLICES_MAX = 1000, PAGE = 4096, SMALL_PAGE = 1024 };
 
 struct log_file {
     struct prng *p;
@@ -38,10 +40,12 @@ static struct entry *draw_entry(struct log_file *f)
                                 .key = slice_str("key"),
                                 .value = slice_of(value, prng_below(f->p, f->entry_bytes))};
     prng_fill(f->p, value, put.value.len);
+    if (one_in(f->p, 3))
+        memset(value, ' ', put.value.len / 2);
     e = entry_alloc(RAFT_NORMAL, command_encoded_bytes(&put));
     command_encode(&put, e->data);
     entry_seal(e);
-    return e;
+    return f->format >= STATE_FORMAT_5 ? command_compress(e) : e;
 }
 
 static void draw_hard_state(struct log_file *f, struct log_write *w)
@@ -78,8 +82,10 @@ static void append(struct log_file *f)
     MUST(log_store_tidy(f->store, f->segment_bytes, scarce, &offline_err));
     log_store_stats(f->store, &stats);
     REQUIRE(stats.first == f->base + 1 && stats.last == f->last, "raft.db shows wrong indexes");
-    REQUIRE(stats.wal_pages * PAGE <= f->segment_bytes &&
-                (stats.wal_pages <= tuning_default.log_checkpoint_frames ||
+    const uint64_t least_bytes =
+        stats.wal_pages * (f->format >= STATE_FORMAT_5 ? SMALL_PAGE : PAGE);
+    REQUIRE(least_bytes <= f->segment_bytes &&
+                (least_bytes <= (uint64_t)tuning_default.log_checkpoint_frames * PAGE ||
                  (f->format >= STATE_FORMAT_4 && !scarce)),
             "the WAL of raft.db keeps %" PRIu64 " pages", stats.wal_pages);
 }

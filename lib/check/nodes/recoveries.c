@@ -58,7 +58,7 @@ static size_t draw_page(struct prng *p, const struct buf *file)
     size_t at = draw_offset(p, file) / PAGE * PAGE;
     uint64_t choice = prng_below(p, 8);
     for (int i = 0; choice < 2 && i < TRIES && file->data[at] != (choice ? INNER_PAGE : 2); i++)
-        at = prng_below(p, file->len / PAGE) * PAGE;
+        at = prng_below(p, file->len) / PAGE * PAGE;
     const uint8_t *meta = memmem(file->data, file->len, "applied_index", strlen("applied_index"));
     if (choice == 3 && meta)
         at = (size_t)(meta - file->data) / PAGE * PAGE;
@@ -67,9 +67,11 @@ static size_t draw_page(struct prng *p, const struct buf *file)
 
 static void spoil_page(struct prng *p, struct buf *file, size_t at)
 {
-    size_t len = ONE_OF(p, PAGE, PAGE, 512, 16), from = prng_below(p, PAGE / len) * len;
+    const size_t most =
+        file->len - at < PAGE ? file->len - at : PAGE; /* the log may have smaller pages */
+    size_t len = ONE_OF(p, most, most, 512, 16), from = prng_below(p, most / len) * len;
     tell("check", "spoils %zu bytes at %zu", len, at + from);
-    if (len == PAGE && one_in(p, 2))
+    if (len == most && one_in(p, 2))
         memset(file->data + at, 0, len);
     else
         prng_fill(p, file->data + at + from, len);

@@ -1,5 +1,6 @@
 #include "lib/store/log/log_dir.h"
 
+#include <bsd/sys/endian.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -56,6 +57,36 @@ uint64_t log_segment_parse(const char *base, const char *name, const char **suff
         (**suffix && strcmp(*suffix, "-wal") != 0 && strcmp(*suffix, "-next") != 0))
         return 0;
     return *suffix > digits ? strtoull(digits, NULL, 10) : 0;
+}
+
+/* ---- page sizes ---- */
+
+/* Returns 0 if the bytes cannot be read. */
+static uint32_t number_at(const struct data_dir *d, const char *name, off_t offset)
+{
+    uint8_t bytes[2] = {0};
+    int fd = openat(d->fd, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    if (fd < 0)
+        return 0;
+    const bool whole = pread(fd, bytes, sizeof(bytes), offset) == sizeof(bytes);
+    close(fd);
+    return whole ? be16dec(bytes) : 0;
+}
+
+/* The offsets are those of https://www.sqlite.org/fileformat2.html. A large first page is empty in its middle, where a
+ * file with small pages has the root of table meta. */
+uint32_t log_file_page_bytes(struct data_dir *d, const char *name)
+{
+    enum { IN_DATABASE = 16, IN_WAL = 10, INDEX_INNER = 2, INDEX_LEAF = 10 };
+    char wal[LOG_NAME_BYTES + sizeof("-wal")];
+    snprintf(wal, sizeof(wal), "%s-wal", name);
+    uint32_t bytes = number_at(d, name, IN_DATABASE);
+    if (bytes != LOG_PAGE_SMALL && bytes != LOG_PAGE_LARGE)
+        bytes = number_at(d, wal, IN_WAL);
+    if (bytes == LOG_PAGE_SMALL || bytes == LOG_PAGE_LARGE)
+        return bytes;
+    const uint32_t type = number_at(d, name, (off_t)2 * LOG_PAGE_SMALL) >> 8;
+    return type == INDEX_INNER || type == INDEX_LEAF ? LOG_PAGE_SMALL : LOG_PAGE_LARGE;
 }
 
 /* ---- rolls ---- */

@@ -16,6 +16,7 @@
 #include "lib/store/store_internal.h"
 
 enum { LOG_NAME_BYTES = NAME_MAX + 64 };
+enum { LOG_PAGE_SMALL = 1024, LOG_PAGE_LARGE = 4096 };
 
 struct log_dir {
     struct data_dir dir; /* it has no lock */
@@ -31,6 +32,9 @@ const char *log_segment_name(const struct log_dir *h, uint64_t id, const char *s
                              char out[LOG_NAME_BYTES]);
 /* Returns the N of a file that belongs to a segment of the log `base`, or 0. `*suffix` points into `name`. */
 uint64_t log_segment_parse(const char *base, const char *name, const char **suffix);
+
+/* Returns the page size of a file of the log, even if its header is damaged. SQLite must not have it open. */
+uint32_t log_file_page_bytes(struct data_dir *d, const char *name);
 
 /* Performs the renames of a roll that are not done yet. The next file must be on the disk, and none may be open. */
 int log_dir_roll(struct log_dir *h, uint64_t id, struct err *err);

@@ -1,4 +1,5 @@
 /* The work between two writes: checkpoints, rolls (log_dir.h), and the deletion of segments. */
+#include <inttypes.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -9,7 +10,14 @@
 #include "lib/base/tuning.h"
 #include "lib/store/log/log_store_internal.h"
 
-enum { ROLL_INODES = 2 };
+enum {
+    ROLL_INODES = 2,
+    /* Each commit writes about two pages besides its entries. Beyond this size, that costs less than four times as many
+     * pages for the entries. */
+    SMALL_COMMIT_BYTES = 32 << 10,
+    /* The WAL is checkpointed if its entries make up less than this part of it. Before format 5, that part is a half. */
+    ENTRIES_SHARE = 5,
+};
 
 const uint32_t log_segment_bytes_default = 8 << 20;
 
@@ -18,7 +26,18 @@ static bool is_format_5(const struct log_store *s)
     return s->segments.version >= log_format_compressed.version;
 }
 
+static uint64_t wal_bytes(const struct log_store *s)
+{
+    return (uint64_t)s->wal_frames * s->page_bytes;
+}
+
 /* ---- the next file ---- */
+
+static uint32_t next_page_bytes(const struct log_store *s)
+{
+    const bool small = s->file_entry_bytes <= s->file_writes * SMALL_COMMIT_BYTES;
+    return is_format_5(s) && small ? LOG_PAGE_SMALL : LOG_PAGE_LARGE;
+}
 
 static int file_create(struct log_store *s, const char *name, struct err *err)
 {
@@ -62,13 +81,14 @@ static int next_fill(struct log_store *s, const char *name, struct err *err)
     char *path = data_dir_join(&s->home.dir, name);
     struct sq_meta meta = {0};
     sqlite3 *db = NULL;
+    char sql[128];
+    snprintf(sql, sizeof(sql),
+             "PRAGMA page_size=%" PRIu32
+             "; PRAGMA journal_mode=MEMORY; PRAGMA synchronous=FULL; BEGIN IMMEDIATE",
+             next_page_bytes(s));
     int code = sq_open(path, SQ_WRITE, &db, err);
     if (code == 0)
-        code =
-            sq_exec(db,
-                    "PRAGMA page_size=4096; PRAGMA journal_mode=MEMORY; PRAGMA synchronous=FULL; "
-                    "BEGIN IMMEDIATE",
-                    err);
+        code = sq_exec(db, sql, err);
     if (code == 0)
         code = sq_format_create(db, is_format_5(s) ? &log_format_compressed : &log_format_segmented,
                                 err);
@@ -100,6 +120,8 @@ int log_store_finish_roll(struct log_store *s, struct err *err)
     if (s->db)
         return 0;
     int code = log_dir_roll(&s->home, log_segments_newest(&s->segments)->id, err);
+    if (code == 0)
+        code = log_spares_take(s, log_file_page_bytes(&s->home.dir, s->home.name), err);
     if (code == 0) /* SQLite would report a lack of space for it as an I/O error */
         code = log_store_create_wal(s, err);
     if (code == 0)
@@ -120,7 +142,7 @@ static bool lacks_inodes(const struct log_store *s)
     return fstatvfs(s->home.dir.fd, &v) == 0 && v.f_files > 0 && v.f_favail < ROLL_INODES;
 }
 
-static int roll(struct log_store *s, struct err *err)
+static int roll(struct log_store *s, uint64_t segment_bytes, bool scarce, struct err *err)
 {
     char next[LOG_NAME_BYTES];
     if (lacks_inodes(s))
@@ -135,37 +157,45 @@ static int roll(struct log_store *s, struct err *err)
         code = data_dir_sync(&s->home.dir, err);
     if (code)
         return code;
+    log_spares_rolled(s, is_format_5(s) && 2 * wal_bytes(s) > segment_bytes && !scarce);
     log_store_close_file(s);
     return log_store_finish_roll(s, err);
 }
 
 /* ---- what is due ---- */
 
+static bool wal_is_long(const struct log_store *s)
+{
+    return wal_bytes(s) > (uint64_t)tuning_default.log_checkpoint_frames * LOG_PAGE_LARGE;
+}
+
 /* Small commits write the same few pages again and again, and a checkpoint lets them reuse the WAL for little work.
  * After large ones it would only write each entry a second time. */
 static bool checkpoint_pays(const struct log_store *s, uint64_t segment_bytes, bool scarce)
 {
-    bool outgrows =
-        !s->segments.enabled && (uint64_t)s->wal_frames * LOG_PAGE_BYTES > segment_bytes;
-    return ((uint32_t)s->wal_frames > tuning_default.log_checkpoint_frames || outgrows) &&
-           (scarce || !s->segments.enabled ||
-            2 * s->wal_entry_bytes < (uint64_t)s->wal_frames * LOG_PAGE_BYTES);
+    const bool outgrows = !s->segments.enabled && wal_bytes(s) > segment_bytes;
+    const uint64_t share = is_format_5(s) ? ENTRIES_SHARE : 2;
+    return (wal_is_long(s) || outgrows) &&
+           (scarce || !s->segments.enabled || share * s->wal_entry_bytes < wal_bytes(s));
 }
 
-static bool is_full(const struct log_store *s, uint64_t segment_bytes)
+/* A file whose pages are too large for its commits is not filled. A new member's first file is such a one. */
+static bool roll_is_due(const struct log_store *s, uint64_t segment_bytes)
 {
-    uint64_t pages = s->space.pages + (uint64_t)s->wal_frames;
-    return s->segments.enabled && !s->unclean && pages * LOG_PAGE_BYTES >= segment_bytes;
+    const bool full = (uint64_t)s->space.pages * s->page_bytes + wal_bytes(s) >= segment_bytes;
+    return s->segments.enabled && !s->unclean &&
+           (full || (wal_is_long(s) && s->page_bytes > next_page_bytes(s)));
 }
 
 int log_store_tidy(struct log_store *s, uint64_t segment_bytes, bool scarce, struct err *err)
 {
     bool done;
     int code = log_store_usable(s, err);
-    if (code == 0 && s->segments.obsolete_count > 0)
+    log_spares_poll(s, segment_bytes, scarce);
+    if (code == 0 && log_spares_exceeded(s))
         code = log_store_delete_segment(s, err);
-    if (code == 0 && is_full(s, segment_bytes)) {
-        code = roll(s, err);
+    if (code == 0 && roll_is_due(s, segment_bytes)) {
+        code = roll(s, segment_bytes, scarce, err);
         scarce = code == ERR_DISK_FULL && s->db; /* the present file can still be written */
         code = scarce ? 0 : code;
     }

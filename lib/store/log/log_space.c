@@ -31,7 +31,7 @@ enum {
     /* The delay before a retry. Failure can be temporary, because a hole may need a new block
      * for the file's extents. */
     SPACE_AGAIN_US = 1000000,
-    TRUNK_LEAVES = LOG_PAGE_BYTES / 4 - 2,
+    TRUNK_LEAVES_MAX = LOG_PAGE_LARGE / 4 - 2,
     AT_FIRST_TRUNK = 32, /* offset in the file header; the number of free pages follows */
 };
 
@@ -57,8 +57,7 @@ void log_space_poll(struct log_store *s)
     r->given = r->given < r->free ? r->given : r->free;
     r->top = r->top < r->free ? r->top : r->free;
     r->resume = r->resume < r->free ? r->resume : r->free;
-    atomic_store(&s->free_bytes,
-                 r->failed_us ? (uint64_t)(r->free - r->given) * LOG_PAGE_BYTES : 0);
+    atomic_store(&s->free_bytes, r->failed_us ? (uint64_t)(r->free - r->given) * s->page_bytes : 0);
 }
 
 bool log_store_has_space(const struct log_store *s)
@@ -71,7 +70,8 @@ bool log_store_has_space(const struct log_store *s)
 
 /* Punches the leaves of one trunk, starting at `r->leaf`, with one hole for each run of adjacent
  * pages. It makes one hole, and more while time remains. */
-static bool punch(struct log_space *r, uint32_t *pages, uint32_t count, uint64_t until_us)
+static bool punch(struct log_space *r, uint32_t page_bytes, uint32_t *pages, uint32_t count,
+                  uint64_t until_us)
 {
     qsort(pages, count, sizeof(pages[0]), compare_pages);
     while (r->leaf < count) {
@@ -79,7 +79,7 @@ static bool punch(struct log_space *r, uint32_t *pages, uint32_t count, uint64_t
         while (r->leaf + n < count && pages[r->leaf + n] == first + n)
             n++;
         if (fallocate(r->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
-                      (off_t)(first - 1) * LOG_PAGE_BYTES, (off_t)n * LOG_PAGE_BYTES) != 0)
+                      (off_t)(first - 1) * page_bytes, (off_t)n * page_bytes) != 0)
             return false;
         r->leaf += n;
         if (clock_now_us() >= until_us)
@@ -91,12 +91,12 @@ static bool punch(struct log_space *r, uint32_t *pages, uint32_t count, uint64_t
 /* Punches one slice, moving towards the tail of the chain. It resumes where the last slice
  * ended, or else starts after the pages that are kept. `left` is the number of pages from the
  * current trunk to the tail. */
-static bool give(struct log_space *r)
+static bool give(struct log_space *r, uint32_t page_bytes)
 {
-    uint8_t page[LOG_PAGE_BYTES];
-    uint32_t leaves[TRUNK_LEAVES];
+    uint8_t page[LOG_PAGE_LARGE];
+    uint32_t leaves[TRUNK_LEAVES_MAX];
     errno = EBADMSG; /* reported unless a failing call sets errno */
-    if (pread(r->fd, page, sizeof(page), 0) != sizeof(page))
+    if (pread(r->fd, page, page_bytes, 0) != (ssize_t)page_bytes)
         return false;
     uint32_t trunk = get_be32(page + AT_FIRST_TRUNK), left = get_be32(page + AT_FIRST_TRUNK + 4);
     uint32_t kept = left > tuning_default.log_kept_pages ? left - tuning_default.log_kept_pages : 0;
@@ -106,10 +106,10 @@ static bool give(struct log_space *r)
     }
     uint64_t until_us = clock_now_us() + SPACE_SLICE_US;
     for (bool late = false; trunk && left > r->given && !late;) {
-        if (pread(r->fd, page, sizeof(page), (off_t)(trunk - 1) * LOG_PAGE_BYTES) != sizeof(page))
+        if (pread(r->fd, page, page_bytes, (off_t)(trunk - 1) * page_bytes) != (ssize_t)page_bytes)
             return false;
         uint32_t count = get_be32(page + 4);
-        if (count > TRUNK_LEAVES || count >= left)
+        if (count > page_bytes / 4 - 2 || count >= left)
             return false; /* corruption, which the next startup reports */
         if (left <= r->resume) {
             if (r->resume == r->top)
@@ -117,7 +117,7 @@ static bool give(struct log_space *r)
             for (uint32_t i = 0; i < count; i++)
                 leaves[i] = get_be32(page + 8 + (size_t)4 * i);
             r->resume = left;
-            if (!punch(r, leaves, count, until_us))
+            if (!punch(r, page_bytes, leaves, count, until_us))
                 return false;
             if (r->leaf < count)
                 return true;
@@ -146,7 +146,7 @@ int log_store_give_space(struct log_store *s, struct err *err)
      * releases all of the process's POSIX locks on the file. */
     if (r->fd < 0)
         r->fd = open(sqlite3_db_filename(s->db, "main"), O_RDWR | O_CLOEXEC);
-    bool given = r->fd >= 0 && give(r);
+    bool given = r->fd >= 0 && give(r, s->page_bytes);
     if (!given && r->failed_us == 0)
         log_warn("no holes",
                  "file=raft.db what=\"free pages cannot be returned to the file system, but will "

@@ -76,7 +76,7 @@ void log_store_close_file(struct log_store *s)
     log_space_close(s);
     s->db = NULL;
     s->wal_frames = 0;
-    s->wal_entry_bytes = 0;
+    s->wal_entry_bytes = s->file_writes = s->file_entry_bytes = 0;
     s->garbage = 0;
 }
 
@@ -101,10 +101,10 @@ int log_store_close(struct log_store *s, struct err *err)
 void log_store_show(struct log_store *s)
 {
     char wal[LOG_NAME_BYTES];
-    uint64_t holes = (uint64_t)s->space.given * LOG_PAGE_BYTES;
+    uint64_t holes = (uint64_t)s->space.given * s->page_bytes;
     uint64_t bytes = data_dir_file_bytes(&s->home.dir, s->home.name);
     snprintf(wal, sizeof(wal), "%s-wal", s->home.name);
-    s->space.pages = (uint32_t)(bytes / LOG_PAGE_BYTES);
+    s->space.pages = (uint32_t)(bytes / s->page_bytes);
     atomic_store(&s->file_bytes, s->segments.bytes + (bytes > holes ? bytes - holes : 0));
     atomic_store(&s->wal_bytes, data_dir_file_bytes(&s->home.dir, wal));
     atomic_store(&s->wal_pages, (uint64_t)s->wal_frames);
@@ -246,7 +246,7 @@ static int slice_end(struct log_store *s, raft_index first, uint64_t bytes_max, 
 {
     enum { UNEVEN = 4 }; /* safety factor for rows that are larger than the average */
     uint32_t pages = s->space.pages > s->space.free ? s->space.pages - s->space.free : 0;
-    uint64_t bytes = 0, used = (uint64_t)pages * LOG_PAGE_BYTES;
+    uint64_t bytes = 0, used = (uint64_t)pages * s->page_bytes;
     raft_index last = *until;
     if (used / (s->last - first + 1) * (last - first + 1) * UNEVEN <= bytes_max)
         return 0;
@@ -446,6 +446,8 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
     if (code)
         return code;
     s->wal_entry_bytes += bytes;
+    s->file_writes++;
+    s->file_entry_bytes += bytes;
     note_end(s, writes, count);
     return 0;
 }
@@ -489,12 +491,12 @@ int log_store_compact(struct log_store *s, raft_index index, raft_term term,
 
 bool log_store_compacting(const struct log_store *s)
 {
-    return s->garbage > 0 || s->segments.obsolete_count > 0;
+    return s->garbage > 0 || log_spares_exceeded(s);
 }
 
 int log_store_compact_slice(struct log_store *s, struct err *err)
 {
-    if (s->segments.obsolete_count > 0 && !s->failed)
+    if (log_spares_exceeded(s) && !s->failed)
         return log_store_delete_segment(s, err) == 0 ? 0 : log_store_failed(s, ERR_IO);
     if (!s->garbage)
         return 0;

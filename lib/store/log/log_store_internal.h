@@ -1,6 +1,6 @@
 /*
  * The state of the log store, shared by log_store.c (normal operation), log_store_start.c
- * (startup), log_roll.c (the work between writes) and log_space.c (returning free space).
+ * (startup), log_roll.c (the work between writes), log_spares.c and log_space.c (returning free space).
  */
 #ifndef RAFTKV_STORE_LOG_STORE_INTERNAL_H
 #define RAFTKV_STORE_LOG_STORE_INTERNAL_H
@@ -12,8 +12,6 @@
 #include "lib/store/sqlite/sqlite_util.h"
 #include "lib/store/sqlite/wal_scan.h"
 #include "lib/store/store_internal.h"
-
-enum { LOG_PAGE_BYTES = 4096 };
 
 extern const struct sq_format log_format, log_format_segmented, log_format_compressed;
 
@@ -28,11 +26,17 @@ struct log_space {
     uint32_t leaf; /* leaves already punched in the trunk at `resume` */
 };
 
+struct log_spares {
+    uint64_t until_us; /* obsolete segments are kept until then; 0 if they are not */
+    uint64_t segment_bytes;
+};
+
 struct log_store {
     struct data_dir *dir;
     struct log_dir home;
     struct log_segments segments;
     sqlite3 *db; /* NULL during a roll, which a full disk may interrupt */
+    uint32_t page_bytes;
     struct sq_meta meta;
     sqlite3_stmt *begin, *commit;
     sqlite3_stmt *insert;   /* inserts a row of the log */
@@ -55,10 +59,12 @@ struct log_store {
     /* The WAL must be checkpointed before the next write, because a commit or the checkpoint at
      * startup failed for lack of space, or because only the WAL has the member's id. */
     bool unclean;
-    int wal_frames;           /* frames in the WAL after the last commit */
-    uint64_t wal_entry_bytes; /* the size of the entries in those frames */
+    int wal_frames;                         /* frames in the WAL after the last commit */
+    uint64_t wal_entry_bytes;               /* the size of the entries in those frames */
+    uint64_t file_writes, file_entry_bytes; /* since the file was opened */
 
     struct log_space space;
+    struct log_spares spares;
 
     /* The arrays that log_store_open lent to its caller. */
     struct raft_run *runs;
@@ -89,6 +95,13 @@ int log_store_delete_segment(struct log_store *s, struct err *err);
 int log_store_usable(struct log_store *s, struct err *err);
 int log_store_failed(struct log_store *s, int code);
 void log_store_show(struct log_store *s); /* refreshes the statistics */
+
+void log_spares_rolled(struct log_store *s, bool written_once);
+void log_spares_poll(struct log_store *s, uint64_t segment_bytes, bool scarce);
+bool log_spares_exceeded(
+    const struct log_store *s); /* whether an obsolete segment must be deleted */
+/* Gives raft.db the WAL of a spare, if it has none yet and there is one. */
+int log_spares_take(struct log_store *s, uint32_t page_bytes, struct err *err);
 
 void log_space_poll(struct log_store *s); /* recounts free pages after a transaction */
 void log_space_close(struct log_store *s);

@@ -154,9 +154,10 @@ int log_wal_restore(struct data_dir *dir, struct wal_scan *scan, unsigned *resto
     *restored = 0;
     if (code)
         return code;
+    const uint32_t page_bytes = log_file_page_bytes(dir, "raft.db");
     /* There may be two bits to repair: one in the last commit, and one in a torn write after it.
      * Each repair makes one commit valid. */
-    while ((code = wal_scan(wal, LOG_PAGE_BYTES, scan, err)) == 0 && scan->rotten_bit) {
+    while ((code = wal_scan(wal, page_bytes, scan, err)) == 0 && scan->rotten_bit) {
         code = turn_bit(dir, wal, scan->rotten_bit, err);
         if (code)
             break;
@@ -185,6 +186,17 @@ static int configure(struct log_store *s, struct err *err)
     return code;
 }
 
+static int page_size_read(struct log_store *s, struct err *err)
+{
+    int64_t bytes = 0;
+    int code = sq_integer(s->db, "PRAGMA page_size", &bytes, err);
+    s->page_bytes = (uint32_t)bytes;
+    if (code == 0 && bytes != LOG_PAGE_SMALL && bytes != LOG_PAGE_LARGE)
+        return err_set(err, ERR_CORRUPT, "%s: it has pages of %" PRId64 " bytes",
+                       sqlite3_db_filename(s->db, "main"), bytes);
+    return code;
+}
+
 static int structure_check(struct log_store *s, struct err *err)
 {
     char result[256];
@@ -210,7 +222,9 @@ static int prepare_statements(struct log_store *s, struct err *err)
         {&s->free_pages, "PRAGMA freelist_count"},
         {&s->sizes, "SELECT idx, length(data) FROM log WHERE idx BETWEEN ?1 AND ?2 ORDER BY idx"},
     };
-    int code = sq_meta_open(&s->meta, s->db, err);
+    int code = page_size_read(s, err);
+    if (code == 0)
+        code = sq_meta_open(&s->meta, s->db, err);
     for (size_t i = 0; i < sizeof(all) / sizeof(all[0]) && code == 0; i++)
         code = sq_prepare(s->db, all[i].sql, all[i].st, err);
     return code;

@@ -10,7 +10,6 @@
 #include "lib/store/sqlite/wal_seal.h"
 
 enum {
-    FRAME_BYTES = WAL_FRAME_HEADER_BYTES + PAGE_BYTES,
     AT_COMMIT = 4, /* in a frame's header: the number of pages after a commit, or 0 */
     AT_SALTS = 8,
     SALTS_BYTES = 8,
@@ -31,9 +30,14 @@ static bool read_at(struct pages *p, struct plain_file *f, uint64_t offset, uint
     return p->code == 0 && got == len;
 }
 
-static uint64_t frame_offset(uint64_t frame)
+static uint64_t frame_bytes(const struct pages *p)
 {
-    return WAL_HEADER_BYTES + frame * FRAME_BYTES;
+    return WAL_FRAME_HEADER_BYTES + (uint64_t)p->page_bytes;
+}
+
+static uint64_t frame_offset(const struct pages *p, uint64_t frame)
+{
+    return WAL_HEADER_BYTES + frame * frame_bytes(p);
 }
 
 /* Returns the size of the file, which is 0 if it is missing. */
@@ -56,7 +60,7 @@ static void salts_find(struct pages *p, uint64_t frames, uint8_t salts[SALTS_BYT
     uint8_t next[SALTS_BYTES];
     read_at(p, &p->wal, AT_HEADER_SALTS, salts, SALTS_BYTES);
     for (uint64_t i = 0; i < frames; i++) {
-        read_at(p, &p->wal, frame_offset(i) + AT_SALTS, next, sizeof(next));
+        read_at(p, &p->wal, frame_offset(p, i) + AT_SALTS, next, sizeof(next));
         if (be64dec(next) != 0 && memcmp(next, salts, sizeof(next)) == 0)
             return;
         memcpy(salts, next, sizeof(next));
@@ -69,7 +73,7 @@ static void wal_index(struct pages *p, uint64_t valid, uint64_t frames)
     uint8_t head[WAL_FRAME_HEADER_BYTES], salts[SALTS_BYTES];
     salts_find(p, frames, salts);
     for (; frames > 0; frames--) {
-        read_at(p, &p->wal, frame_offset(frames - 1), head, sizeof(head));
+        read_at(p, &p->wal, frame_offset(p, frames - 1), head, sizeof(head));
         if (be32dec(head + AT_COMMIT) != 0 && memcmp(head + AT_SALTS, salts, sizeof(salts)) == 0)
             break;
     }
@@ -77,9 +81,9 @@ static void wal_index(struct pages *p, uint64_t valid, uint64_t frames)
         p->count = frames == valid ? be32dec(head + AT_COMMIT) : p->count + (uint32_t)frames;
     p->in_wal = mem_calloc((size_t)p->count + 1, sizeof(*p->in_wal));
     for (uint64_t i = 0; i < frames; i++) {
-        read_at(p, &p->wal, frame_offset(i), head, sizeof(head));
+        read_at(p, &p->wal, frame_offset(p, i), head, sizeof(head));
         if (be32dec(head) <= p->count && memcmp(head + AT_SALTS, salts, sizeof(salts)) == 0)
-            p->in_wal[be32dec(head)] = frame_offset(i) + WAL_FRAME_HEADER_BYTES;
+            p->in_wal[be32dec(head)] = frame_offset(p, i) + WAL_FRAME_HEADER_BYTES;
     }
 }
 
@@ -92,18 +96,20 @@ int pages_open(struct pages *p, struct data_dir *dir, const char *name, bool sum
     struct err why;
     *p = (struct pages){.file.fd = -1, .wal.fd = -1, .summed = summed, .err = err};
     snprintf(wal, sizeof(wal), "%s-wal", name);
-    p->count = (uint32_t)((open_if_present(p, &p->file, dir, name) + PAGE_BYTES - 1) / PAGE_BYTES);
+    p->page_bytes = summed ? PAGE_BYTES : log_file_page_bytes(dir, name);
+    p->count =
+        (uint32_t)((open_if_present(p, &p->file, dir, name) + p->page_bytes - 1) / p->page_bytes);
     /* The pages that a cut file has lost still count, because others may name them as their parents. */
     if (summed && read_at(p, &p->file, 0, first, PAGE_BYTES) && page_sum_is_right(first, 1) &&
         be32dec(first + AT_PAGE_COUNT) > p->count && be32dec(first + AT_PAGE_COUNT) < PAGES_MAX)
         p->count = be32dec(first + AT_PAGE_COUNT);
     uint64_t bytes = use == WAL_IGNORED ? 0 : open_if_present(p, &p->wal, dir, wal);
-    int code = p->wal.fd >= 0 ? wal_scan(p->wal.path, PAGE_BYTES, &scan, &why) : 0;
+    int code = p->wal.fd >= 0 ? wal_scan(p->wal.path, p->page_bytes, &scan, &why) : 0;
     p->wal_damaged = code == ERR_CORRUPT;
     if (code != 0 && !p->wal_damaged)
         p->code = err_set(err, code, "%s", why.text);
     wal_index(p, scan.committed,
-              p->wal_damaged && use == WAL_ALL ? bytes / FRAME_BYTES : scan.committed);
+              p->wal_damaged && use == WAL_ALL ? bytes / frame_bytes(p) : scan.committed);
     return p->code;
 }
 
@@ -117,13 +123,12 @@ void pages_close(struct pages *p)
 
 bool pages_read(struct pages *p, uint64_t number, uint8_t out[PAGE_BYTES])
 {
-    if (number == 0 || number > p->count) {
-        memset(out, 0, PAGE_BYTES);
+    memset(out, 0, PAGE_BYTES);
+    if (number == 0 || number > p->count)
         return false;
-    }
     if (p->in_wal[number] != 0)
-        return read_at(p, &p->wal, p->in_wal[number], out, PAGE_BYTES);
-    return read_at(p, &p->file, (number - 1) * PAGE_BYTES, out, PAGE_BYTES) &&
+        return read_at(p, &p->wal, p->in_wal[number], out, p->page_bytes);
+    return read_at(p, &p->file, (number - 1) * p->page_bytes, out, p->page_bytes) &&
            (!p->summed || page_sum_is_right(out, number));
 }
 

@@ -18,7 +18,7 @@ struct pages {
     struct plain_file file, wal;
     bool summed;      /* it is a state file */
     bool wal_damaged; /* commits follow a damaged frame */
-    uint32_t count;
+    uint32_t page_bytes, count;
     uint64_t *in_wal; /* for each page, the offset of its newest copy in the WAL, or 0 */
     int code;
     struct err *err;

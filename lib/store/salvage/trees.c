@@ -465,7 +465,7 @@ struct trees *trees_new(struct pages *p, const struct tree *list)
     struct trees *t = mem_alloc(sizeof(*t));
     *t = (struct trees){.pages = p,
                         .list = list,
-                        .usable = PAGE_BYTES - (p->summed ? PAGE_SUM_BYTES : 0),
+                        .usable = p->page_bytes - (p->summed ? PAGE_SUM_BYTES : 0),
                         .roots_known = true,
                         .marks = mem_zalloc((size_t)p->count + 1),
                         .seen = mem_zalloc((size_t)p->count + 1)};

@@ -1,6 +1,7 @@
 /* Classifies a bad frame in a WAL file as a torn tail, a single flipped bit, or corruption. */
 #include "lib/store/sqlite/wal_scan.h"
 
+#include <bsd/sys/endian.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -66,6 +67,19 @@ static void sum_add(struct scan *s, const uint8_t *p, size_t len)
 static bool sum_is(const struct scan *s, const uint8_t *stored)
 {
     return s->sum[0] == be32(stored) && s->sum[1] == be32(stored + 4);
+}
+
+void wal_header_make(uint8_t *out, uint32_t page_bytes, uint64_t salts)
+{
+    struct scan s = {0};
+    memset(out, 0, HEADER_BYTES);
+    be32enc(out + AT_MAGIC, MAGIC);
+    be32enc(out + AT_VERSION, VERSION);
+    be32enc(out + AT_PAGE_BYTES, page_bytes);
+    be64enc(out + AT_SALTS, salts);
+    sum_add(&s, out, AT_SUM);
+    be32enc(out + AT_SUM, s.sum[0]);
+    be32enc(out + AT_SUM + 4, s.sum[1]);
 }
 
 /* Reads the next frame. Returns false for a partial frame at the end, which is necessarily torn. */

@@ -38,4 +38,7 @@ struct wal_scan {
  * as having no frames. */
 int wal_scan(const char *path, uint32_t page_bytes, struct wal_scan *out, struct err *err);
 
+/* Writes the 32 bytes with which a WAL begins. */
+void wal_header_make(uint8_t *out, uint32_t page_bytes, uint64_t salts);
+
 #endif

@@ -12,7 +12,6 @@
 #include "lib/base/buf.h"
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
-#include "lib/store/log/log_store_internal.h"
 #include "lib/store/sqlite/vfs_wrap.h"
 
 enum { PENDING_BYTES_MAX = 64 << 10 }; /* SQLite's unixWrite accepts less than 128 KiB */
@@ -85,7 +84,7 @@ static int seal_write(sqlite3_file *file, const void *data, int len, sqlite3_int
     if (offset == WAL_HEADER_BYTES || offset != f->end)
         f->hashes = 0;
     f->hashes += hash64(data, (size_t)len, (uint64_t)offset);
-    bool last = f->ends && offset == f->end && len == LOG_PAGE_BYTES;
+    bool last = f->ends && offset == f->end && len > WAL_HEADER_BYTES;
     f->ends = len == WAL_FRAME_HEADER_BYTES && ends_commit(data);
     f->end = offset + len;
     if (f->pending.len == 0)

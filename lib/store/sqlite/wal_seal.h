@@ -31,8 +31,7 @@ enum { WAL_SEAL_AT = 8, WAL_SEAL_BYTES = 16 };
 /* Returns a frame's contribution to the seal: the hashes of its header and of its page. */
 uint64_t wal_frame_hash(const uint8_t *frame, size_t frame_bytes, uint64_t offset);
 
-/* Registers the VFS over the default one. Call it once, after that one is registered. It
- * supports only pages of 4096 bytes. */
+/* Registers the VFS over the default one. Call it once, after that one is registered. */
 void wal_seal_register(void);
 const char *wal_seal_vfs(void);
 
