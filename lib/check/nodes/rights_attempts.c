@@ -348,7 +348,8 @@ static void attempt(struct client *c, const struct attempt *a, const struct cast
         return;
     }
     unsigned allowed = needs_judge(&cast->facts, user, call, NULL).allowed;
-    if ((allowed != NO && strcmp(a->kind, "monitoring") == 0) ||
+    /* A removed node makes its reports by the rights that it last knew. */
+    if (((allowed != NO || !call->node->member) && strcmp(a->kind, "monitoring") == 0) ||
         (a->route && strstr(a->route, "/faults") && !world.plan.injects))
         return;
     call_attempt(c, call);
