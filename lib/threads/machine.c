@@ -24,7 +24,7 @@ static void apply_done(struct work *w)
     struct machine *m = a->machine;
     if (a->apply.frozen > 0)
         machine_flush_start(m);
-    if (a->apply.frozen > 1)
+    if (machine_flush_lags(m, a->apply.frozen, a->apply.write_buffer_bytes))
         machine_flush_hurry(m);
     a->done(w);
     mem_free(a->apply.results);

@@ -163,6 +163,17 @@ void machine_room(struct machine *m, int64_t bytes)
     }
 }
 
+/* The slowest requests are those that share the cores and the disk with a flush at full speed. A memtable that fills up
+ * just before a common index leaves a small one behind it, which is no reason for that. */
+bool machine_flush_lags(const struct machine *m, uint32_t frozen, uint64_t write_buffer_bytes)
+{
+    const struct state_options *o = &m->options.state;
+    const bool wanted = m->awaited > m->stats.flushed || m->urgent > m->stats.flushed ||
+                        m->rows_max < o->memtable_rows_max;
+    return frozen > 2 ||
+           (frozen == 2 && (wanted || write_buffer_bytes >= 2 * o->memtable_bytes_max));
+}
+
 /* Runs the current flush at full speed, because the next memtable, a new generation or the
  * shutdown is waiting for it. */
 void machine_flush_hurry(struct machine *m)
@@ -278,8 +289,10 @@ static void flush_frozen(struct machine *m)
     if (m->memtable) {
         m->memtable_last = memtable_last_index(m->memtable);
         m->data_before = kv_writer_data_size(m->writer);
-        kv_writer_calm(m->writer, !m->more_frozen && !m->closing &&
-                                      m->memtable_last != m->awaited &&
+        struct machine_stats stats;
+        machine_stats(m, &stats);
+        kv_writer_calm(m->writer, !machine_flush_lags(m, stats.frozen, stats.write_buffer_bytes) &&
+                                      !m->closing && m->memtable_last != m->awaited &&
                                       memtable_bulk_size(m->memtable) == 0);
         flush_send(m, m->flusher, FLUSHER_FLUSH, FLUSH_WRITING);
     } else if (needs_checkpoint(m)) {

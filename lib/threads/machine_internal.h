@@ -137,6 +137,8 @@ bool machine_flusher_batch(void *self, struct work_list *list);
 
 /* machine_flush.c */
 void machine_flush_start(struct machine *m);
+/* Returns whether so much waits behind the oldest frozen memtable that its flush must not be throttled. */
+bool machine_flush_lags(const struct machine *m, uint32_t frozen, uint64_t write_buffer_bytes);
 void machine_flush_hurry(struct machine *m);
 void machine_flush_due(void *machine); /* the callback of the timer machine.pace */
 
