@@ -282,17 +282,22 @@ static void test_spares(void)
     stop(&r);
 }
 
-/* The fault strikes in the roll or in the first commit after it. */
-static bool interrupt_reuse(const char *action, unsigned after, bool *good)
+/* The fault strikes in the roll or in the first commit after it. The roll takes a spare, or else copies the entries. */
+static bool interrupt_reuse(bool copies, const char *action, unsigned after, bool *good)
 {
-    struct rig r = with_spares("reused", 2);
+    struct rig r = with_spares("reused", copies ? 0 : 2);
+    const struct membership members = store_membership(1, 3);
     char rule[64];
-    fill_with_small_appends(&r);
+    for (int i = 0; i < (copies ? 4 : 1); i++)
+        fill_with_small_appends(&r);
+    if (copies) /* few entries remain, because each page is a call */
+        must(log_store_compact(r.store, r.last - 5, 1, &members, NULL) == 0);
     const raft_index acknowledged = r.last;
     struct entry *e = store_entry(acknowledged + 1, 1, 3000);
     snprintf(rule, sizeof(rule), "* any %s after=%u", action, after);
     must(test_vfs_rules(rule, NULL) == 0);
-    int code = log_store_tidy(r.store, SMALL_SEGMENT, false, NULL);
+    int code =
+        log_store_tidy(r.store, copies ? log_segment_bytes_default : SMALL_SEGMENT, false, NULL);
     if (code == 0)
         code =
             log_store_write(r.store, &(struct log_write){.entries = &e, .entry_count = 1}, 1, NULL);
@@ -312,21 +317,21 @@ static bool interrupt_reuse(const char *action, unsigned after, bool *good)
     return code != 0;
 }
 
-static void test_interrupted_reuse(void)
+static void test_interrupted_reuse(bool copies)
 {
     static const char *const actions[] = {"crash", "powerloss", "powerloss seed=7",
                                           "error count=1"};
     for (size_t i = 0; i < sizeof(actions) / sizeof(actions[0]); i++) {
         bool good = true;
         unsigned after = 0;
-        while (interrupt_reuse(actions[i], after, &good))
+        while (interrupt_reuse(copies, actions[i], after, &good))
             after++;
-        ok(good && after > 15, "%s at each of the %u calls of a roll with a spare", actions[i],
-           after);
+        ok(good && after > 15, "%s at each of the %u calls of a roll that %s", actions[i], after,
+           copies ? "copies" : "takes a spare");
     }
     bool good = true;
     for (unsigned after = 0; after < 30; after++)
-        interrupt_reuse("full", after, &good);
+        interrupt_reuse(copies, "full", after, &good);
     ok(good, "or a full disk");
 }
 
@@ -352,7 +357,9 @@ static void test_page_sizes(void)
         append(&r, 10);
         must(log_store_tidy(r.store, log_segment_bytes_default, false, NULL) == 0);
     }
-    ok(r.last < 250 * (raft_index)APPEND, "small commits end the first file early");
+    tidy(&r, true);
+    ok(r.last < 250 * (raft_index)APPEND && store_count_files(r.path, "raft.db-segment-") == 0,
+       "small commits replace the first file early, and leave no segment");
     fill_segment(&r);
     fill_with_small_appends(&r);
     tidy(&r, false);
@@ -373,7 +380,8 @@ static void test_page_sizes(void)
 int main(void)
 {
     test_spares();
-    test_interrupted_reuse();
+    test_interrupted_reuse(false);
+    test_interrupted_reuse(true);
     test_page_sizes();
     test_damage();
     test_interruptions();

@@ -12,8 +12,9 @@
 
 enum {
     ROLL_INODES = 2,
-    /* Each commit writes about two pages besides its entries. Beyond this size, that costs less than four times as many
-     * pages for the entries. */
+    COPIED_BYTES_MAX = 2 << 20,
+    /* A commit writes about two pages besides its entries. Small pages save bytes up to this size, and only cost CPU time
+     * beyond it. */
     SMALL_COMMIT_BYTES = 32 << 10,
     /* The WAL is checkpointed if its entries make up less than this part of it. Before format 5, that part is a half. */
     ENTRIES_SHARE = 5,
@@ -29,6 +30,11 @@ static bool is_format_5(const struct log_store *s)
 static uint64_t wal_bytes(const struct log_store *s)
 {
     return (uint64_t)s->wal_frames * s->page_bytes;
+}
+
+static uint64_t file_bytes(const struct log_store *s)
+{
+    return (uint64_t)s->space.pages * s->page_bytes + wal_bytes(s);
 }
 
 /* ---- the next file ---- */
@@ -55,24 +61,31 @@ static int file_create(struct log_store *s, const char *name, struct err *err)
 }
 
 /* The rows keep their CRCs, so no damage is hidden. */
-static int meta_copy(sqlite3 *from, struct sq_meta *to, struct err *err)
+static int rows_copy(sqlite3 *from, const char *select, sqlite3_stmt *insert, struct err *err)
 {
     sqlite3_stmt *rows = NULL;
-    int code = sq_prepare(from, "SELECT name, value, crc FROM meta", &rows, err);
+    int code = sq_prepare(from, select, &rows, err);
     while (code == 0 && (code = sq_row(rows, err)) == 0) {
-        for (int i = 0; i < 3; i++) {
-            int rc = sqlite3_bind_value(to->set, i + 1, sqlite3_column_value(rows, i));
+        for (int i = 0; i < sqlite3_column_count(rows); i++) {
+            int rc = sqlite3_bind_value(insert, i + 1, sqlite3_column_value(rows, i));
             ASSERT(rc == SQLITE_OK);
         }
-        code = sq_done(to->set, err);
+        code = sq_done(insert, err);
     }
     sqlite3_finalize(rows);
     return code == ERR_NOT_FOUND ? 0 : code;
 }
 
-static struct log_segment successor(const struct log_store *s)
+static int entries_copy(struct log_store *s, sqlite3 *to, struct err *err)
 {
-    return (struct log_segment){.id = log_segments_newest(&s->segments)->id + 1, s->last + 1};
+    char select[64];
+    sqlite3_stmt *insert = NULL;
+    snprintf(select, sizeof(select), "SELECT * FROM log WHERE idx>%" PRIu64, s->base);
+    int code = sq_prepare(to, LOG_ROW_INSERT, &insert, err);
+    if (code == 0)
+        code = rows_copy(s->db, select, insert, err);
+    sqlite3_finalize(insert);
+    return code;
 }
 
 /* It needs no journal, because it means nothing before it is complete. */
@@ -95,9 +108,11 @@ static int next_fill(struct log_store *s, const char *name, struct err *err)
     if (code == 0)
         code = sq_meta_open(&meta, db, err);
     if (code == 0)
-        code = meta_copy(s->db, &meta, err);
+        code = rows_copy(s->db, "SELECT name, value, crc FROM meta", meta.set, err);
+    if (code == 0 && s->successor.first <= s->last)
+        code = entries_copy(s, db, err);
     if (code == 0)
-        code = log_segments_store(&s->segments, successor(s), &meta, err);
+        code = log_segments_store(&s->segments, s->successor, &meta, err);
     if (code == 0)
         code = sq_exec(db, "COMMIT", err);
     sq_meta_close(&meta);
@@ -130,7 +145,7 @@ int log_store_finish_roll(struct log_store *s, struct err *err)
         log_store_close_file(s);
         return code;
     }
-    log_segments_change(&s->segments, successor(s), s->base);
+    log_segments_change(&s->segments, s->successor, s->base);
     log_store_show(s);
     return 0;
 }
@@ -142,12 +157,21 @@ static bool lacks_inodes(const struct log_store *s)
     return fstatvfs(s->home.dir.fd, &v) == 0 && v.f_files > 0 && v.f_favail < ROLL_INODES;
 }
 
+/* A small file that only gets another page size takes its entries along, so that a short log stays one file. */
+static struct log_segment successor_of(const struct log_store *s, uint64_t segment_bytes)
+{
+    const struct log_segment *newest = log_segments_newest(&s->segments);
+    const bool copies = file_bytes(s) < segment_bytes && file_bytes(s) <= COPIED_BYTES_MAX;
+    return (struct log_segment){.id = newest->id + 1, copies ? newest->first : s->last + 1};
+}
+
 static int roll(struct log_store *s, uint64_t segment_bytes, bool scarce, struct err *err)
 {
     char next[LOG_NAME_BYTES];
     if (lacks_inodes(s))
         return ERR_DISK_FULL;
     log_segment_name(&s->home, log_segments_newest(&s->segments)->id, "-next", next);
+    s->successor = successor_of(s, segment_bytes);
     int code = file_create(s, next, err);
     if (code == 0)
         code = next_fill(s, next, err);
@@ -182,9 +206,9 @@ static bool checkpoint_pays(const struct log_store *s, uint64_t segment_bytes, b
 /* A file whose pages are too large for its commits is not filled. A new member's first file is such a one. */
 static bool roll_is_due(const struct log_store *s, uint64_t segment_bytes)
 {
-    const bool full = (uint64_t)s->space.pages * s->page_bytes + wal_bytes(s) >= segment_bytes;
     return s->segments.enabled && !s->unclean &&
-           (full || (wal_is_long(s) && s->page_bytes > next_page_bytes(s)));
+           (file_bytes(s) >= segment_bytes ||
+            (wal_is_long(s) && s->page_bytes > next_page_bytes(s)));
 }
 
 int log_store_tidy(struct log_store *s, uint64_t segment_bytes, bool scarce, struct err *err)

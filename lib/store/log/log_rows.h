@@ -10,7 +10,8 @@
 #include "lib/kv/entry.h"
 #include "lib/store/sqlite/sqlite_util.h"
 
-#define LOG_ROWS_FROM "SELECT idx, term, kind, crc, data FROM log WHERE idx>=?1 ORDER BY idx"
+#define LOG_ROW_INSERT "INSERT INTO log(idx, term, kind, crc, data) VALUES(?1, ?2, ?3, ?4, ?5)"
+#define LOG_ROWS_FROM  "SELECT idx, term, kind, crc, data FROM log WHERE idx>=?1 ORDER BY idx"
 
 struct log_row {
     struct entry **entries;
@@ -21,7 +22,7 @@ struct log_row {
 int log_row_decode(sqlite3_stmt *st, struct log_row *row, struct err *err);
 void log_row_release(struct log_row *row);
 
-/* Runs the statement that inserts a row, with its five columns as parameters, until the entries are stored. */
+/* Runs LOG_ROW_INSERT until the entries are stored. */
 int log_rows_insert(sqlite3_stmt *insert, struct entry *const *entries, size_t count, bool runs,
                     struct err *err);
 

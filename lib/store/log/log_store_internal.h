@@ -35,7 +35,8 @@ struct log_store {
     struct data_dir *dir;
     struct log_dir home;
     struct log_segments segments;
-    sqlite3 *db; /* NULL during a roll, which a full disk may interrupt */
+    sqlite3 *db;                  /* NULL during a roll, which a full disk may interrupt */
+    struct log_segment successor; /* of the last roll */
     uint32_t page_bytes;
     struct sq_meta meta;
     sqlite3_stmt *begin, *commit;

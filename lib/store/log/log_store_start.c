@@ -214,7 +214,7 @@ static int prepare_statements(struct log_store *s, struct err *err)
     } all[] = {
         {&s->begin, "BEGIN IMMEDIATE"},
         {&s->commit, "COMMIT"},
-        {&s->insert, "INSERT INTO log(idx, term, kind, crc, data) VALUES(?1, ?2, ?3, ?4, ?5)"},
+        {&s->insert, LOG_ROW_INSERT},
         {&s->truncate, "DELETE FROM log WHERE idx>=?1"},
         {&s->cut, "DELETE FROM log WHERE idx<=?1"},
         {&s->first, "SELECT min(idx) FROM log"},
