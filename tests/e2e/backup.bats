@@ -340,7 +340,7 @@ CASES
 @test "backup: a large one is synced on its way, and such a sync's error is heard" {
     one_node
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(endpoints)" -w put --key-order sequential --value-size 1000000 \
-        --keys 20 -n 20 -c 1 --timeout 30s >/dev/null
+        --keys 34 -n 34 -c 1 --timeout 30s >/dev/null # 20 MB when compressed
     ASAN_OPTIONS=${ASAN_OPTIONS:-}:detect_leaks=0 run strace -f -o ../calls -e trace=pwrite64,fsync -e inject=fsync:error=EIO:when=1 \
         "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" backup b.db
     assert_output --partial 'b.db.raftkv-part: cannot write'

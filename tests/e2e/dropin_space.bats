@@ -11,7 +11,7 @@ in_use() { member_metric m1 etcd_mvcc_db_total_size_in_use_in_bytes; }
 # Prints the last revision.
 overwrite() { # MEGABYTES
     local i
-    head -c 750000 /dev/urandom | base64 -w0 >"$BATS_TEST_TMPDIR/megabyte"
+    head -c 1000000 /dev/urandom >"$BATS_TEST_TMPDIR/megabyte"
     for ((i = 0; i < $1; i++)); do one put key <"$BATS_TEST_TMPDIR/megabyte" >/dev/null; done
     field Revision one put key last
 }

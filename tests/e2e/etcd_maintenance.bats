@@ -21,7 +21,7 @@ disk_below() { (($(du -sk --exclude raftkv.ballast --exclude '.lost-*' "$(data_d
 
 megabytes() { # COUNT
     local i
-    head -c 750000 /dev/urandom | base64 -w0 >"$BATS_TEST_TMPDIR/megabyte"
+    head -c 1000000 /dev/urandom >"$BATS_TEST_TMPDIR/megabyte"
     for ((i = 0; i < $1; i++)); do one put "bulk/$i" <"$BATS_TEST_TMPDIR/megabyte" >/dev/null; done
 }
 

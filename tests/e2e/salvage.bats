@@ -34,7 +34,7 @@ each_page() { # FORMAT CASES
     start_node node1
     wait_ready
     put_many node1 k 1 20
-    ctl put $'odd\'"\\\n\xff' "$(printf 'LOST%.0s' {1..1000})"
+    for _ in {1..8}; do printf LOSTLOST && head -c 492 /dev/urandom; done | ctl put $'odd\'"\\\n\xff' -
     ctl backup backup.db
     stop_node node1
     zero_pages backup.db LOSTLOST

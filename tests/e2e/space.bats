@@ -149,7 +149,7 @@ never_fills() { # MIB WRITES ERRORS_ALLOWED [FLAG…]
     wait_until "$E2E_WAIT_SECONDS" is_held
     fill_until_given_up() {
         index=$((index + 1))
-        head -c 1000000 /dev/zero | curl -s -X PUT --data-binary @- "$(url_of node1)/kv/$index-[1-8]" >/dev/null
+        head -c 1000000 /dev/urandom | curl -s -X PUT --data-binary @- "$(url_of node1)/kv/$index-[1-8]" >/dev/null
         grep -q 'backup given up' "$(log_of node1)"
     }
     wait_until 50 fill_until_given_up
