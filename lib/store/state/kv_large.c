@@ -10,6 +10,12 @@ enum { AT_ID, AT_VALUE, AT_FRAME, COLUMNS };
 
 /* ---- decoding ---- */
 
+size_t kv_large_work_bytes(struct kv_large stored)
+{
+    return compress_lengths_valid(stored.plain_len, stored.bytes.len) ? (size_t)stored.plain_len
+                                                                      : stored.bytes.len;
+}
+
 bool kv_large_expand(struct kv_large stored, struct slice *value, uint8_t **memory)
 {
     *memory = NULL;

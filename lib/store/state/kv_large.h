@@ -13,6 +13,8 @@ struct kv_large {
     uint64_t plain_len; /* 0 unless `bytes` is a frame */
 };
 
+/* Returns the bytes that kv_large_hash handles. */
+size_t kv_large_work_bytes(struct kv_large stored);
 /* Sets `*value`, which is valid until `*memory` is freed with mem_free. That is NULL unless the value was compressed.
  * Returns false if the frame is damaged. */
 bool kv_large_expand(struct kv_large stored, struct slice *value, uint8_t **memory);

@@ -144,9 +144,13 @@ static int rows_copy(struct kv_repack *c, uint64_t *budget, struct err *err)
 
 /* ---- the other tables ---- */
 
-static uint64_t columns_bytes(sqlite3_value **columns, int count)
+/* A compressed value is decompressed for the sums, so it counts with its plain size. */
+static uint64_t columns_bytes(size_t which, sqlite3_value **columns, int count)
 {
     uint64_t bytes = ROW_BYTES;
+    struct kv_large stored;
+    if (which == LARGE && kv_large_of_columns(columns, &stored))
+        return bytes + kv_large_work_bytes(stored);
     for (int i = 0; i < count; i++)
         if (sqlite3_value_type(columns[i]) == SQLITE_BLOB)
             bytes += sq_value_bytes(columns[i]).len;
@@ -231,7 +235,7 @@ static void columns_changed(sqlite3_context *call, int count, sqlite3_value **va
     ASSERT(count - 1 <= COLUMNS_MAX);
     memcpy(columns, values + 1, (size_t)(count - 1) * sizeof(sqlite3_value *));
     if (!has_columns(c, which, columns)) {
-        c->added_bytes += deleted ? 0 : columns_bytes(columns, count - 1);
+        c->added_bytes += deleted ? 0 : columns_bytes(which, columns, count - 1);
         return;
     }
     c->failure.code = columns_remove(c, which, columns, &c->failure);
@@ -290,7 +294,7 @@ static int verbatim_copy(struct kv_repack *c, uint64_t *budget, struct err *err)
     if (code == 0)
         bind_columns(st, c->last_columns);
     while (code == 0 && *budget > 0 && (code = sq_row(st, err)) == 0) {
-        uint64_t bytes = columns_bytes(columns, columns_of(st, columns));
+        uint64_t bytes = columns_bytes(which, columns, columns_of(st, columns));
         *budget -= bytes < *budget ? bytes : *budget;
         if (*budget == 0)
             set_last_columns(c, columns, t->key_columns);

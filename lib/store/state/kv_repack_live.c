@@ -102,7 +102,7 @@ int kv_live_value(struct kv_live *l, uint64_t id, uint64_t *budget, struct err *
     }
     code = sq_done(to, err);
     sqlite3_reset(from);
-    return code ? code : spend(l, budget, stored.bytes.len, err);
+    return code ? code : spend(l, budget, kv_large_work_bytes(stored), err);
 }
 
 static int event_copy(struct kv_live *l, uint64_t block, const struct kv_event *e, uint64_t *budget,
