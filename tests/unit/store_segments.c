@@ -335,7 +335,8 @@ static void test_interrupted_reuse(bool copies)
     ok(good, "or a full disk");
 }
 
-static raft_index salvaged_entries(const struct rig *r)
+/* Returns 0 unless every entry from the base to the last is saved. */
+static raft_index salvaged_last(const struct rig *r)
 {
     const char *scratch = store_fresh_path("copy");
     unsigned wrong = 0;
@@ -343,10 +344,33 @@ static raft_index salvaged_entries(const struct rig *r)
     struct salvaged_log log;
     must(data_dir_copy(r->path, scratch, &sink.in.copy, NULL) == 0);
     must(salvage_log_read(&sink, &log, NULL) == 0);
-    const raft_index count = log.complete ? log.last : 0;
+    raft_index last = log.last;
+    for (raft_index i = log.base + 1; i <= last; i++) {
+        struct entry *e = NULL;
+        last = salvage_log_entry(&log, i, &e, NULL) == 0 && e->index == i ? last : 0;
+        entry_unref(e);
+    }
     salvage_log_release(&log);
     data_dir_close(sink.in.copy);
-    return count;
+    return last;
+}
+
+static void test_salvage_of_reused_wal(void)
+{
+    struct rig r = with_spares("stale", 3);
+    fill_with_small_appends(&r);
+    compact(&r); /* so the next spare has a frame of table meta */
+    tidy(&r, false);
+    fill_with_small_appends(&r);
+    tidy(&r, false);
+    must(test_vfs_rules("* any crash", NULL) == 0);
+    stop(&r);
+    test_vfs_restart();
+    must(test_vfs_rules("", NULL) == 0);
+    must(store_file_bytes(r.path, "raft.db-wal") > SMALL_SEGMENT / 2);
+    store_flip_bit(r.path, "raft.db-wal", 3);
+    ok(start(&r) == ERR_CORRUPT && salvaged_last(&r) == r.last,
+       "salvage does not take the former frames of a WAL that has lost its header");
 }
 
 static void test_page_sizes(void)
@@ -373,7 +397,7 @@ static void test_page_sizes(void)
     stop(&r);
     for (unsigned bit = 0; bit < 8; bit++)
         store_flip_bit(r.path, "raft.db", 16 * 8 + bit);
-    ok(start(&r) == ERR_CORRUPT && salvaged_entries(&r) == last,
+    ok(start(&r) == ERR_CORRUPT && salvaged_last(&r) == last,
        "salvage finds the page size without the header");
 }
 
@@ -382,6 +406,7 @@ int main(void)
     test_spares();
     test_interrupted_reuse(false);
     test_interrupted_reuse(true);
+    test_salvage_of_reused_wal();
     test_page_sizes();
     test_damage();
     test_interruptions();

@@ -88,6 +88,16 @@ static int entries_copy(struct log_store *s, sqlite3 *to, struct err *err)
     return code;
 }
 
+/* Salvage tells by the schema cookie whether the frames in a reused WAL belong to a former file. */
+static int cookie_set(sqlite3 *db, uint64_t id, struct err *err)
+{
+    enum { UNSET_COOKIE = 2 }; /* one for each table */
+    char sql[64];
+    snprintf(sql, sizeof(sql), "PRAGMA schema_version=%" PRIu64, (UNSET_COOKIE + id) & INT32_MAX);
+    sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL); /* that mode ignores the pragma */
+    return sq_exec(db, sql, err);
+}
+
 /* It needs no journal, because it means nothing before it is complete. */
 static int next_fill(struct log_store *s, const char *name, struct err *err)
 {
@@ -105,6 +115,8 @@ static int next_fill(struct log_store *s, const char *name, struct err *err)
     if (code == 0)
         code = sq_format_create(db, is_format_5(s) ? &log_format_compressed : &log_format_segmented,
                                 err);
+    if (code == 0 && is_format_5(s))
+        code = cookie_set(db, s->successor.id, err);
     if (code == 0)
         code = sq_meta_open(&meta, db, err);
     if (code == 0)

@@ -29,6 +29,7 @@
  * `segments` lists (log_segments.h).
  *
  * Version 3 belongs to data format 5. Its entries may have frames (entry.h), and its files may have pages of 1 KiB.
+ * The schema cookie of a file that a roll has made is its id plus 2.
  */
 #ifndef RAFTKV_STORE_LOG_STORE_H
 #define RAFTKV_STORE_LOG_STORE_H

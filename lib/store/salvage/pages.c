@@ -14,6 +14,7 @@ enum {
     AT_SALTS = 8,
     SALTS_BYTES = 8,
     AT_PAGE_COUNT = 28, /* in page 1 */
+    AT_COOKIE = 40,
     PAGES_MAX = 1 << 28,
     /* A search for a flipped bit takes milliseconds, so it is given up after this many failures. */
     FAILED_SEARCHES_MAX = 256,
@@ -67,11 +68,34 @@ static void salts_find(struct pages *p, uint64_t frames, uint8_t salts[SALTS_BYT
     }
 }
 
+/* A reused WAL that has lost its header may have only the frames of a former file of the log, whose schema cookie is lower. */
+static bool is_of_former_file(struct pages *p, uint64_t frames, const uint8_t salts[SALTS_BYTES])
+{
+    uint8_t own[sizeof(uint32_t)], frame[WAL_FRAME_HEADER_BYTES + AT_COOKIE + sizeof(own)];
+    static const char magic[] = "SQLite format 3";
+    bool found = false;
+    if (p->summed || !p->wal_damaged || !read_at(p, &p->file, 0, frame, sizeof(magic)) ||
+        memcmp(frame, magic, sizeof(magic)) != 0 ||
+        !read_at(p, &p->file, AT_COOKIE, own, sizeof(own)))
+        return false;
+    for (uint64_t i = 0; i < frames; i++) {
+        read_at(p, &p->wal, frame_offset(p, i), frame, sizeof(frame));
+        if (be32dec(frame) != 1 || memcmp(frame + AT_SALTS, salts, SALTS_BYTES) != 0)
+            continue;
+        if (be32dec(frame + WAL_FRAME_HEADER_BYTES + AT_COOKIE) >= be32dec(own))
+            return false;
+        found = true;
+    }
+    return found;
+}
+
 /* Takes the first `valid` frames, and of the others up to `frames` those that seem to belong to a commit. */
 static void wal_index(struct pages *p, uint64_t valid, uint64_t frames)
 {
     uint8_t head[WAL_FRAME_HEADER_BYTES], salts[SALTS_BYTES];
     salts_find(p, frames, salts);
+    if (is_of_former_file(p, frames, salts))
+        frames = 0;
     for (; frames > 0; frames--) {
         read_at(p, &p->wal, frame_offset(p, frames - 1), head, sizeof(head));
         if (be32dec(head + AT_COMMIT) != 0 && memcmp(head + AT_SALTS, salts, sizeof(salts)) == 0)
