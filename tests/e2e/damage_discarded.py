@@ -18,9 +18,7 @@ def root(table):
 
 
 def value():
-    with sqlite3.connect(f"file:{path}?immutable=1", uri=True) as db:
-        frame = db.execute("SELECT frame FROM large ORDER BY id").fetchone()[0]
-    return data.index(frame[-2000:-1980]) // PAGE + 1
+    return data.index(b"OBSOLETE" * 20) // PAGE + 1
 
 
 def events():

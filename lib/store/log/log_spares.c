@@ -13,7 +13,7 @@
 
 enum {
     SPARES_MAX = 8, /* a compaction after one full memtable frees up to this many segments */
-    SPARES_KEPT_US = 60000000, /* after the last roll that could have used one */
+    SPARES_KEPT_US = 10000000, /* after the last roll that could have used one */
     SPARE_SEGMENTS_MAX = 2,    /* a larger WAL would waste space for as long as it is reused */
 };
 
