@@ -8,8 +8,11 @@ setup() { cd "$BATS_TEST_TMPDIR" || return; }
 etcdctl_m1() { etcd_ctl_at m1 "$@"; }
 put_revision() { etcdctl_m1 put "$@" -w json | jq .header.revision; }
 damage() { python3 "$BATS_TEST_DIRNAME/damage_discarded.py" "$(data_dir_of m1)/raftkv/kv.1.db" "$1"; }
-# It takes several pages even when compressed.
-text() { head -c 20000 /dev/zero | openssl enc -aes-128-ctr -pbkdf2 -nosalt -k "$1" | base64 -w0; }
+# Prints a value that begins with the word, has 3,000 times its length, and does not compress.
+text() {
+    printf "$1%.0s" {1..20}
+    head -c $((${#1} * 2980)) /dev/zero | openssl enc -aes-128-ctr -pbkdf2 -nosalt -k "$1" | LC_ALL=C tr '\0\n' ab
+}
 is_repaired() { grep -q 'kv.db is repaired' "$(log_of m1)"; }
 
 # Leaves a stopped member, and sets $revision to that of its last write.

@@ -28,6 +28,7 @@ for first in list(range(0, count, 100)) * writes:
                              "value": base64.b64encode(b"v" * value_bytes).decode()}}
             for i in range(first, min(first + 100, count))]
     urllib.request.urlopen(sys.argv[1] + "/v3/kv/txn", json.dumps({"success": puts}).encode())
+urllib.request.urlopen(sys.argv[1] + "/v3/maintenance/hash", b"{}")  # etcd commits its file before it hashes it
 END
     kill_node m1
 }

@@ -48,9 +48,12 @@ is_full() { # NAME MIB
     leave_free "$@" && grep -q 'disk nearly full' "$(log_of "$1")"
 }
 
-load_keys() { # PREFIX COUNT VALUE_BYTES
-    seq -f "{\"key\":\"$1%06g\",\"value\":\"$(printf "%0$3d" 0)\"}" "$2" | ctl load - >/dev/null
+# The values are random, so that they take their size on disk.
+rows() { # PREFIX COUNT VALUE_BYTES
+    seq -f "$1%06g" "$2" | jq -Rc --rawfile value <(head -c "$3" /dev/urandom | base64 -w0) '{key: ., value_base64: $value}'
 }
+
+load_keys() { rows "$@" | ctl load - >/dev/null; }
 
 as_root() { etcd_ctl --user root:secret "$@"; }
 
@@ -197,7 +200,7 @@ site_on_own_disk() { # SITE
 }
 
 load_at() { # SITE PREFIX COUNT VALUE_BYTES
-    seq -f "{\"key\":\"$2%06g\",\"value\":\"$(printf "%0$4d" 0)\"}" "$3" | at "$1" load - >/dev/null
+    rows "${@:2}" | at "$1" load - >/dev/null
 }
 
 fill_node() { # NAME MIB
