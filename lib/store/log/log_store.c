@@ -98,6 +98,11 @@ int log_store_close(struct log_store *s, struct err *err)
     return code;
 }
 
+static void show_oldest_end(struct log_store *s)
+{
+    atomic_store(&s->oldest_end, s->segments.count > 0 ? s->segments.list[1].first - 1 : 0);
+}
+
 void log_store_show(struct log_store *s)
 {
     char wal[LOG_NAME_BYTES];
@@ -110,7 +115,7 @@ void log_store_show(struct log_store *s)
     atomic_store(&s->wal_pages, (uint64_t)s->wal_frames);
     atomic_store(&s->shown_first, s->base + 1);
     atomic_store(&s->shown_last, s->last);
-    atomic_store(&s->oldest_end, s->segments.count > 0 ? s->segments.list[1].first - 1 : 0);
+    show_oldest_end(s);
 }
 
 struct data_dir *log_store_dir(const struct log_store *s)
@@ -227,6 +232,7 @@ static int end(struct log_store *s, const struct change *c, int code, struct err
     s->segments.version = c->version;
     if (c->first != before.first || c->base != s->base)
         log_segments_change(&s->segments, newest, c->base);
+    show_oldest_end(s);
     s->hard = c->hard;
     s->base = c->base;
     s->last = c->last;
