@@ -127,6 +127,7 @@ WRAP(int, snapshot_read, struct data_dir *dir, raft_index index, uint64_t offset
      size_t *len, struct err *err)
 {
     aims_pass(AIM_SEND);
+    budget_allow_chunk();
     return real_snapshot_read(dir, index, offset, out, len, err);
 }
 
@@ -134,6 +135,7 @@ WRAP(int, snapshot_receive_chunk, struct snapshot_receiver *r, uint64_t offset, 
      size_t len, struct err *err)
 {
     aims_pass(AIM_RECEIVE);
+    budget_allow_chunk();
     return real_snapshot_receive_chunk(r, offset, data, len, err);
 }
 

@@ -5,6 +5,7 @@
 enum {
     IDLE_TURNS = 3000,
     TURNS_PER_CAUSE = 150,
+    TURNS_PER_CHUNK = 6,
     IDLE_ENTRIES = 60,
     ENTRIES_PER_CALL = 6,
     MEMORY_PERCENT = 115
@@ -12,11 +13,20 @@ enum {
 enum { WAITER_ENTRIES = 36 };
 enum { CATCH_UP_S = 10 }; /* a node may be this far behind with the work that calls have caused */
 
+static uint64_t chunks[NODES_MAX]; /* since the last check */
+
+void budget_allow_chunk(void)
+{
+    if (node_current())
+        chunks[node_current() - world.nodes]++;
+}
+
 static void check_node(struct node *n, uint64_t causes)
 {
     const struct os_usage *now = os_usage(n->process);
     uint64_t turns = now->turns - n->usage.turns, sends = now->sends - n->usage.sends;
-    if (turns + sends > IDLE_TURNS + causes * TURNS_PER_CAUSE)
+    if (turns + sends >
+        IDLE_TURNS + causes * TURNS_PER_CAUSE + chunks[n - world.nodes] * TURNS_PER_CHUNK)
         violated(PROMISE_BUSY, ALL_KEYS,
                  "%s has made %" PRIu64 " loop iterations and %" PRIu64
                  " writes to sockets in one second",
@@ -27,6 +37,7 @@ static void check_node(struct node *n, uint64_t causes)
                  "%s has used %" PRIu64 " KiB, although its limit is %" PRIu64 " KiB",
                  n->host->name, now->peak_bytes >> 10, world.plan.memory_limit >> 10);
     n->usage = *now;
+    chunks[n - world.nodes] = 0;
 }
 
 /* Counts the calls that were open at some time since then. */

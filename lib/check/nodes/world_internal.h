@@ -281,6 +281,7 @@ void read_back(void); /* when all members have caught up */
 
 /* ---- budget.c ---- */
 void budget_watch(void *unused);
+void budget_allow_chunk(void); /* the calling node handles a chunk of a snapshot */
 
 /* ---- run.c ---- */
 void run_seed(void);   /* the first thread */
