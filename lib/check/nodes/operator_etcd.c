@@ -220,11 +220,26 @@ void etcd_members_register(void)
     coverage_add_to(LAYOUT_ETCD, forced);
 }
 
+/* As with etcd, a node cannot join once all other members of its --initial-cluster have been removed. */
+static void renew_initial_cluster(struct node *n)
+{
+    const char *option = cluster_option(n->cluster);
+    if (!n->member || votes(n) || n->applied > 0 || !n->start[0] ||
+        strcmp(option, n->start[0]) == 0)
+        return;
+    node_hold(n);
+    node_kill(n, 0);
+    n->start[0] = option;
+    node_release(n);
+}
+
 void etcd_members_prove_progress(struct prng *p)
 {
     remove_lost_members(p);
     if (one_in(p, 6))
         add_node(p, false);
+    EACH_NODE(n)
+        renew_initial_cluster(n);
     EACH_NODE(n)
         for (uint64_t began = os_now(); n->member && !votes(n); pause_since(began))
             post(p, "/v3/cluster/member/promote", naming(n));
