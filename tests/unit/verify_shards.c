@@ -121,6 +121,7 @@ static void copy_and_drop(void)
     work(&east, 100);
     offer(&east, &west);
     send_catalog(&east, &west);
+    mark(&west, "catalog taken");
     command(&west, (struct command){.op = COMMAND_INDEX_STEP});
     while (feed(&east, &west).copied < BATCH)
         work(&east, 3);

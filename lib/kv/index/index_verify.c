@@ -23,6 +23,7 @@ struct check {
     void *argument;
     int code; /* the first error of the base, after which nothing is read or reported */
     struct err *err;
+    bool is_shard;
     struct index_parser parser;
     struct row_list definitions;
     struct checked all[INDEXES_MAX]; /* one for each definition */
@@ -85,7 +86,7 @@ static void take_definition(struct check *c, const struct row *row)
 {
     const uint32_t count = c->definitions.count;
     struct index index;
-    if (!index_decode(row, &index) || (index.state == INDEX_READY) != (index.position.len == 0)) {
+    if (!index_decode(row, &index) || (index.state == INDEX_READY && index.position.len > 0)) {
         tell(c, NULL, row->key, "the definition of an index is malformed");
     } else if (count == INDEXES_MAX) {
         tell(c, NULL, row->key, "there are too many indexes");
@@ -115,15 +116,27 @@ static void check_definitions(struct check *c, const struct state_header *header
 
 /* ---- from keys to rows ---- */
 
+/* A shard takes an index from the catalog at some time after its creation, so only the rows tell. */
+static bool is_written_since(struct check *c, const struct row *key)
+{
+    const uint64_t id = c->current->index.id;
+    struct system_bytes name;
+    struct row list;
+    return c->is_shard
+               ? get(c, c->base->system, index_row_name(&name, id, INDEX_LISTS, key->key), &list)
+               : key->version > id;
+}
+
 /* While an index is being built, it has the keys that building has passed, and those that were written
  * after its creation. */
 static struct slice wanted_list(struct check *c, const struct row *key)
 {
     const struct index *index = &c->current->index;
-    bool reached = index->state == INDEX_READY || key->version > index->id ||
-                   slice_compare(key->key, index->position) <= 0;
-    return reached && index_covers(index, key->key) && key->key.len <= LIMIT_KEY_BYTES &&
-                   key->value.len <= LIMIT_VALUE_BYTES_CEILING
+    if (!index_covers(index, key->key) || key->key.len > LIMIT_KEY_BYTES ||
+        key->value.len > LIMIT_VALUE_BYTES_CEILING)
+        return nothing;
+    return index->state == INDEX_READY || slice_compare(key->key, index->position) <= 0 ||
+                   is_written_since(c, key)
                ? index_list_of(&c->parser, &index->definition, key->value)
                : nothing;
 }
@@ -234,6 +247,7 @@ int index_verify(const struct state_base *base, const struct state_header *heade
     static const uint8_t definitions = SYSTEM_INDEX, rows = SYSTEM_INDEXED;
     struct check c = {.base = base, .visit = visit, .argument = argument, .err = err};
     raft_index applied;
+    c.is_shard = header->shard_revision > 0;
     c.code = base->view(base->self, &applied, err);
     index_parser_init(&c.parser);
     each_row(&c, base->system, slice_of(&definitions, 1), take_definition);
