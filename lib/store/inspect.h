@@ -104,7 +104,8 @@ struct log_facts {
  * entry after the base; the entry is borrowed. */
 void log_inspect(const struct inspection *in, void (*entry)(void *self, const struct entry *e),
                  void *self, struct log_facts *out);
-/* Sets only `lacks_wal` and `empty_wal`. Call it before raft.db is opened, which creates a WAL. */
+/* Completes or undoes an interrupted roll, and sets only `lacks_wal` and `empty_wal`. Call it before raft.db is
+ * opened, which creates a WAL. */
 int log_inspect_wal_presence(struct data_dir *dir, struct log_facts *facts, struct err *err);
 
 /* ---- kv.<generation>.db and snapshot files ---- */

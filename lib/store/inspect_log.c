@@ -348,7 +348,7 @@ static void wal_look(const struct inspection *in)
  * WAL. So if a file in WAL mode has no WAL, it was copied without the WAL, or sqlite3 has since
  * merged it. A WAL without a header is ambiguous: a node that is killed between startup or a roll and its
  * next write leaves one, but so does sqlite3 when it reads a copy that has none. */
-int log_inspect_wal_presence(struct data_dir *dir, struct log_facts *facts, struct err *err)
+static int wal_presence(struct data_dir *dir, struct log_facts *facts, struct err *err)
 {
     enum {
         AT_WRITING = 18,
@@ -372,6 +372,16 @@ int log_inspect_wal_presence(struct data_dir *dir, struct log_facts *facts, stru
     return code;
 }
 
+int log_inspect_wal_presence(struct data_dir *dir, struct log_facts *facts, struct err *err)
+{
+    struct log_dir home;
+    int code = log_dir_open(dir, &home, err);
+    if (code == 0)
+        code = log_dir_settle(&home, err);
+    log_dir_close(&home);
+    return code ? code : wal_presence(dir, facts, err);
+}
+
 /* Returns false, after reporting the reason, if the file cannot be inspected. */
 static bool file_open(const struct inspection *in, struct log_dir *home, sqlite3 **db,
                       struct log_facts *facts)
@@ -388,7 +398,7 @@ static bool file_open(const struct inspection *in, struct log_dir *home, sqlite3
     if (code == 0 && empty)
         code = err_set(&err, ERR_CORRUPT, "%s: missing or empty", path);
     if (code == 0)
-        code = log_inspect_wal_presence(in->copy, facts, &err);
+        code = wal_presence(in->copy, facts, &err);
     if (code == 0)
         wal_look(in);
     if (code == 0)

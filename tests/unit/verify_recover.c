@@ -93,6 +93,34 @@ static void test_written(void)
     }
 }
 
+/* The power has failed between the renames of a roll. */
+static void test_interrupted_roll(void)
+{
+    const struct dir_plan plan = {.seed = SEED, .last = 120, .applied = 70};
+    const char *path = make_dir("rolling", &plan, 0), *to = store_fresh_path("new");
+    struct log_store_state state;
+    struct log_store *log;
+    struct data_dir *dir;
+    struct found f;
+    char current[600], next[600];
+    must(data_dir_open(path, &dir, NULL) == 0);
+    must(log_store_open(dir, NULL, &log, &state, NULL) == 0);
+    log_store_forget_start(log);
+    const struct log_write w = {
+        .hard_state = true, .hard = state.hard, .format = STATE_FORMAT_LATEST};
+    must(log_store_write(log, &w, 1, NULL) == 0);
+    must(log_store_tidy(log, 1, true, NULL) == 0);
+    must(log_store_close(log, NULL) == 0);
+    data_dir_close(dir);
+    snprintf(current, sizeof(current), "%s/raft.db", path);
+    snprintf(next, sizeof(next), "%s/raft.db-segment-1-next", path);
+    must(rename(current, next) == 0);
+    find_recover(&path, 1, to, &f);
+    found_sound(&f, "a directory in the middle of a roll");
+    ok(access(to, F_OK) == 0, "is recovered");
+    found_release(&f);
+}
+
 static void test_damaged(void)
 {
     const struct dir_plan plan = {.seed = SEED, .last = 90, .applied = 60};
@@ -181,6 +209,7 @@ int main(void)
 {
     test_newest();
     test_written();
+    test_interrupted_roll();
     test_damaged();
     test_owed();
     test_without_wal();

@@ -452,7 +452,9 @@ static void note_state_file(void *path, const char *name, uint64_t generation)
 static const char *draw_file(struct prng *p, struct data_dir *copy)
 {
     const char *path = SCRATCH "/damaged/raft.db", *wal = text("%s-wal", path);
+    struct log_facts unused;
     struct stat st;
+    MUST(log_inspect_wal_presence(copy, &unused, &offline_err)); /* it settles a roll */
     if (one_in(p, 3))
         MUST(inspect_files(&(struct inspection){.copy = copy}, note_state_file, &path,
                            &offline_err));
