@@ -51,3 +51,11 @@ load shard
         curl -sS --fail-with-body "$url"
     done
 }
+
+@test "a shard records its new member although no other shard answers" {
+    two_clusters
+    move b --start m
+    kill_node b1
+    start_node a2 --join "$(url_of a1)"
+    await eval 'curl -sf "$(url_of a1)/shards" | grep -qF "$(url_of a2)"'
+}

@@ -316,7 +316,21 @@ static void purge(struct shards *h)
 
 /* ---- each loop iteration ---- */
 
-/* The steps that need no word from another cluster. */
+/* The map must have this cluster's addresses even while no other shard answers, because an adoption copies them. */
+static void record_addresses(struct shards *h, uint64_t now_us)
+{
+    char space[MIRROR_URLS_BYTES];
+    const struct slice urls = shards_own_urls(h, space);
+    if (h->steps > 0 ||
+        slice_compare(urls, slice_str(shard_cluster_of(h->map, h->map->self)->urls)) == 0)
+        return;
+    if (now_us < h->step_us)
+        shards_wake(h, h->step_us);
+    else
+        shards_step(h, &(struct shard_step){SHARD_ADDRESS, .own_urls = urls}, NULL, NULL);
+}
+
+/* The steps of a move that need no word from another cluster. */
 static void take_own_step(struct shards *h, uint64_t now_us)
 {
     const struct shard_move *move = &h->map->move;
@@ -354,6 +368,8 @@ void shards_turn(struct server *s, uint64_t now_us)
             p->claims = (struct shard_claims){0};
         h->due = true;
     }
+    h->due |= h->configuration != raft_configuration_latest(raft)->index;
+    h->configuration = raft_configuration_latest(raft)->index;
     if (h->map->revision < header->shard_revision) {
         load(h, now_us);
     } else if (term > 0 && !h->map->detached &&
@@ -362,6 +378,7 @@ void shards_turn(struct server *s, uint64_t now_us)
             tell_everybody(h);
         h->announced = header->catalog_version;
         h->due = false;
+        record_addresses(h, now_us);
         take_own_step(h, now_us);
         shards_ask(h, now_us);
     }

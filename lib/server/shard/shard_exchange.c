@@ -102,12 +102,8 @@ static bool follow_partner(struct shards *h, struct exchange *x)
 /* A step carries only the hints that it needs to, so the merge is tried on the copy first. */
 static void learn(struct shards *h, struct exchange *x)
 {
-    char space[MIRROR_URLS_BYTES];
-    const struct slice urls = shards_own_urls(h, space);
     struct buf encoded;
-    if (slice_compare(urls, slice_str(shard_cluster_of(h->map, h->map->self)->urls)) != 0) {
-        shards_step(h, &(struct shard_step){SHARD_ADDRESS, .own_urls = urls}, NULL, NULL);
-    } else if (shard_map_learn(x->mine.map, x->their_map)) {
+    if (shard_map_learn(x->mine.map, x->their_map)) {
         buf_init(&encoded, SHARD_MAP_BYTES_MAX);
         shard_map_append(&encoded, x->their_map);
         shards_step(h,

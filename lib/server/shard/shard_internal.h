@@ -76,9 +76,10 @@ struct shards {
 
     raft_term term; /* in which this node leads, or 0 */
     struct shard_watch watch;
-    uint32_t steps;       /* those in flight */
-    uint64_t step_us;     /* after a failure, the leader's own steps pause until this time */
-    kv_version announced; /* the catalog of which it has told the others */
+    uint32_t steps;           /* those in flight */
+    uint64_t step_us;         /* after a failure, the leader's own steps pause until this time */
+    kv_version announced;     /* the catalog of which it has told the others */
+    raft_index configuration; /* the index of the one that it has last seen */
     bool wants_whole_catalog;
     struct api_shards described; /* for the response that is being sent */
 
