@@ -40,6 +40,14 @@ gives_up() { # NAME TEXT
     [[ $stderr == *'etcdctl member'* ]]
 }
 
+@test "a member joins although its --initial-cluster lacks the leader" {
+    start_members 2
+    eventually at m1 --endpoints="$(client_url_of m2)" move-leader "$(id_of m1 m2)"
+    add m3
+    join m3 m1
+    wait_healthy m3
+}
+
 # bats test_tags=quick
 @test "a learner is promoted only when it runs, and exits when it is removed" {
     local id

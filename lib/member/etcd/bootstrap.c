@@ -322,6 +322,30 @@ static void found_if_agreed(struct dropin *d)
     buf_release(&missing);
 }
 
+static bool has_contact(const struct membership *m, const struct member_address *a)
+{
+    for (uint32_t i = 0; i < m->configuration.count; i++)
+        if (m->addresses[i].id == a->id || strcmp(m->addresses[i].url, a->url) == 0)
+            return true;
+    return false;
+}
+
+/* The leader may have joined after this node's --initial-cluster was written, so the next round also asks the members
+ * that the answers list. */
+static void note_listed_members(struct dropin *d)
+{
+    struct membership *m = &d->contacts;
+    *m = d->founders;
+    for (const struct surveyed *s = d->surveyed; s < d->surveyed + d->surveyed_count; s++) {
+        for (uint32_t i = 0; has_our_cluster(d, s) && i < s->hello.count; i++) {
+            const struct member_address *a = &s->hello.list[i];
+            if (a->id != 0 && a != place_in(d, &s->hello) && !has_contact(m, a) &&
+                m->configuration.count < RAFT_MEMBERS_MAX)
+                add_founder(m, a->id, a->url, false);
+        }
+    }
+}
+
 /* Only a leader is sure to know every claim. Without one, a majority of the founders has to suffice, because
  * the cluster may need this node for its first election. */
 void bootstrap_surveyed(struct dropin *d)
@@ -334,6 +358,7 @@ void bootstrap_surveyed(struct dropin *d)
         }
     }
     if (d->options->existing && !has_files(d)) {
+        note_listed_members(d);
         dropin_doing(d, "waiting for a leader among the members of --initial-cluster%s%s",
                      d->former_id != 0 ? "; " : "", d->emptied.text);
         return;
@@ -357,5 +382,5 @@ void bootstrap_turn(struct dropin *d)
         dropin_doing(d, "reading etcd's files: %u%%",
                      __atomic_load_n(&d->reading.share, __ATOMIC_RELAXED) / 10);
     else if (!d->entering)
-        survey_begin(d, &d->founders, NULL);
+        survey_begin(d, d->contacts.configuration.count > 0 ? &d->contacts : &d->founders, NULL);
 }
