@@ -92,6 +92,15 @@ static void tick_due(void *argument)
     }
 }
 
+static void note_commit(struct member *me)
+{
+    const struct raft *raft = replica_raft(me->replica);
+    const raft_index commit = raft_commit_index(raft);
+    if (commit > me->commit_noted)
+        disk_commit(me->disk, (struct log_commit){commit, raft_term_at(raft, commit)});
+    me->commit_noted = commit;
+}
+
 bool member_turn(struct member *me, uint64_t now_us)
 {
     if (!me->replica || member_paused(me))
@@ -101,6 +110,7 @@ bool member_turn(struct member *me, uint64_t now_us)
     upgrade_turn(me, now_us);
     change_guard_turn(me, now_us);
     replica_turn(me->replica, now_us, clock_wall_ms());
+    note_commit(me);
     changes_turn(me, now_us);
     peer_errors_turn(me);
     availability_turn(me, now_us);

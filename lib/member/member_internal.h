@@ -156,6 +156,7 @@ struct member {
     uint64_t disk_free, least_free;
     uint64_t bulk_limit;     /* see replica_bulk_limit */
     uint64_t flusher_cpu_us; /* at the last space_poll() */
+    raft_index commit_noted; /* as last given to the disk thread */
     uint64_t space_polled;   /* replica_written() at the last space_poll() */
     uint64_t space_added;    /* about how much the entries applied since then add to kv.db */
     /* One past the index of the last flush that space.c requested. */

@@ -233,6 +233,8 @@ static int start_member(struct member *me, const struct log_store_state *s, stru
         code = restored_check_options(&me->options, s, &me->restored, err);
     if (code == 0)
         code = start_replica(me, &start, err);
+    if (code == 0 && s->commit.index > 0)
+        replica_commit_reported(me->replica, s->commit.index, s->commit.term, clock_now_us());
     if (code == 0 && !me->dropin && !replica_not_yet_member(me->replica) &&
         (me->options.cluster_count > 0 || me->options.join_count > 0 || me->options.standby)) {
         log_info("cluster known",

@@ -40,13 +40,16 @@ struct disk {
     struct worker *worker;
     atomic_bool stopping, scarce;
     atomic_uint segment_bytes; /* 0: the default */
-    pthread_mutex_t mutex;     /* protects `stats` and `uncut` */
+    pthread_mutex_t mutex;     /* protects `stats`, `uncut` and `commit` */
     struct disk_stats stats;
     struct disk_compact uncut; /* a compaction that is requested but not done; index 0: none */
-    uint64_t quota_us;         /* when the quota was last checked */
-    uint64_t rested_us;        /* if `written`, no space is returned before this time */
-    bool written;              /* writes have arrived since space was last returned */
-    uint64_t bytes_written;    /* the total size of all entries written */
+    struct log_commit commit;
+    raft_index commit_noted;
+    uint64_t commit_noted_us;
+    uint64_t quota_us;      /* when the quota was last checked */
+    uint64_t rested_us;     /* if `written`, no space is returned before this time */
+    bool written;           /* writes have arrived since space was last returned */
+    uint64_t bytes_written; /* the total size of all entries written */
     struct log_reader readers[DISK_READERS];
     unsigned readers_seen;
 };
@@ -337,6 +340,22 @@ static int give_space(struct disk *d, struct err *err)
     return code;
 }
 
+/* A note costs a system call, so a busy thread makes it as seldom as an idle one. */
+static void note_commit(struct disk *d)
+{
+    uint64_t now_us = clock_now_us();
+    if (now_us < d->commit_noted_us + DISK_IDLE_US)
+        return;
+    pthread_mutex_lock(&d->mutex);
+    const struct log_commit commit = d->commit;
+    pthread_mutex_unlock(&d->mutex);
+    if (commit.index == d->commit_noted)
+        return;
+    log_store_note_commit(d->store, commit);
+    d->commit_noted = commit.index;
+    d->commit_noted_us = now_us;
+}
+
 static bool disk_batch(void *self, struct work_list *list)
 {
     struct disk *d = self;
@@ -362,6 +381,7 @@ static bool disk_batch(void *self, struct work_list *list)
     else if (idle && gives_space(d))
         code = give_space(d, &err);
     ask_quota(d);
+    note_commit(d);
     uint32_t segment_bytes = atomic_load(&d->segment_bytes);
     if (code == 0)
         code =
@@ -416,6 +436,13 @@ void disk_scarce(struct disk *d, bool scarce)
 void disk_segment_bytes(struct disk *d, uint32_t bytes)
 {
     atomic_store(&d->segment_bytes, bytes);
+}
+
+void disk_commit(struct disk *d, struct log_commit commit)
+{
+    pthread_mutex_lock(&d->mutex);
+    d->commit = commit;
+    pthread_mutex_unlock(&d->mutex);
 }
 
 void disk_stats(struct disk *d, struct disk_stats *out)

@@ -80,6 +80,8 @@ void disk_want_cut(struct disk *d, const struct disk_compact *c);
 /* While disk space is scarce, the log's free space is returned to the file system without the
  * usual pauses that make way for writes. */
 void disk_scarce(struct disk *d, bool scarce);
+/* The thread notes this entry for the next start within half a second. */
+void disk_commit(struct disk *d, struct log_commit commit);
 /* Sets the size at which a segment of the log ends. Only whole segments can be deleted. */
 void disk_segment_bytes(struct disk *d, uint32_t bytes);
 void disk_stats(struct disk *d, struct disk_stats *out);

@@ -229,6 +229,19 @@ readyz_says() { # NODE TEXT
     [ "$(term_of "$lead")" = "$term" ]
 }
 
+@test "a member that restarts without a majority serves stale reads of what it knew to be committed" {
+    local name version
+    start_cluster 3
+    version=$(ctl -o json put color blue | jq .version)
+    # The third record of raft.db-end has the index of the committed entry.
+    has_noted() { (($(od -An -tu8 -j56 -N8 "$(data_dir_of node1)/raft.db-end") + 0 >= version)); }
+    wait_until "$E2E_WAIT_SECONDS" has_noted
+    for name in node1 node2 node3; do kill_node "$name"; done
+    start_node node1
+    has_color() { [ "$(ask node1 '/kv/color?consistency=stale&raw')" = blue ]; }
+    wait_until "$E2E_WAIT_SECONDS" has_color
+}
+
 @test "SIGSTOP of the leader: no stale read from it afterwards, no split" {
     local old new
     start_cluster 3

@@ -9,7 +9,7 @@
 
 enum { OPEN_FLAGS = O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK };
 
-enum record { RECORD_ENTRY, RECORD_VOTE };
+enum record { RECORD_ENTRY, RECORD_VOTE, RECORD_COMMIT };
 
 struct stored {
     uint64_t term, value, sum;
@@ -57,6 +57,17 @@ void log_end_note(struct data_dir *dir, int *fd, struct log_end synced)
 void log_end_note_vote(struct data_dir *dir, int *fd, raft_id member, struct raft_hard_state synced)
 {
     store(dir, fd, RECORD_VOTE, member, synced.term, synced.vote);
+}
+
+void log_end_note_commit(struct data_dir *dir, int *fd, raft_id member, struct log_commit commit)
+{
+    store(dir, fd, RECORD_COMMIT, member, commit.term, commit.index);
+}
+
+struct log_commit log_end_commit(const struct data_dir *dir, raft_id member)
+{
+    const struct stored mark = load(dir, RECORD_COMMIT, member);
+    return (struct log_commit){.index = mark.value, .term = mark.term};
 }
 
 raft_index log_end_lost(const struct data_dir *dir, struct log_end found)

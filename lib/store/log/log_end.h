@@ -12,6 +12,10 @@
  *
  *     term | index | XXH3 of both, seeded with the member's id       (8 bytes each, little-endian)
  *     term | vote  | the same                                       (not in release 0.3.0)
+ *     term | index | the same                                       (not in release 0.3.0)
+ *
+ * The third record names a committed entry, which may be ahead of the log. kv.db can be a minute old, so without that
+ * record a member that restarts and finds no leader would serve stale reads from a state that old.
  */
 #ifndef RAFTKV_STORE_LOG_END_H
 #define RAFTKV_STORE_LOG_END_H
@@ -30,6 +34,8 @@ struct log_end {
 void log_end_note(struct data_dir *dir, int *fd, struct log_end synced);
 void log_end_note_vote(struct data_dir *dir, int *fd, raft_id member,
                        struct raft_hard_state synced);
+void log_end_note_commit(struct data_dir *dir, int *fd, raft_id member, struct log_commit commit);
+struct log_commit log_end_commit(const struct data_dir *dir, raft_id member);
 /* Returns the term of the vote in the mark if the log has lost that vote, and otherwise 0. */
 raft_term log_end_lost_vote(const struct data_dir *dir, raft_id member,
                             struct raft_hard_state found);

@@ -113,6 +113,7 @@ void log_store_show(struct log_store *s)
     atomic_store(&s->file_bytes, s->segments.bytes + (bytes > holes ? bytes - holes : 0));
     atomic_store(&s->wal_bytes, data_dir_file_bytes(&s->home.dir, wal));
     atomic_store(&s->wal_pages, (uint64_t)s->wal_frames);
+    atomic_store(&s->shown_page_bytes, s->page_bytes);
     atomic_store(&s->shown_first, s->base + 1);
     atomic_store(&s->shown_last, s->last);
     show_oldest_end(s);
@@ -129,6 +130,7 @@ void log_store_stats(struct log_store *s, struct log_store_stats *out)
     out->free_bytes = atomic_load(&s->free_bytes);
     out->wal_bytes = atomic_load(&s->wal_bytes);
     out->wal_pages = atomic_load(&s->wal_pages);
+    out->page_bytes = (uint32_t)atomic_load(&s->shown_page_bytes);
     out->first = atomic_load(&s->shown_first);
     out->last = atomic_load(&s->shown_last);
     out->oldest_end = atomic_load(&s->oldest_end);
@@ -401,6 +403,11 @@ static void note_end(struct log_store *s, const struct log_write *writes, size_t
     const struct entry *e = writes[count - 1].entries[writes[count - 1].entry_count - 1];
     if (e->term == s->hard.term && e->index == s->last)
         log_end_note(s->dir, &s->end_fd, (struct log_end){s->member_id, e->term, e->index});
+}
+
+void log_store_note_commit(struct log_store *s, struct log_commit commit)
+{
+    log_end_note_commit(s->dir, &s->end_fd, s->member_id, commit);
 }
 
 int log_store_write(struct log_store *s, const struct log_write *writes, size_t count,

@@ -80,6 +80,12 @@ struct log_store;
 /* The placeholder node name in a restored directory. The first startup replaces it (restore.h). */
 #define LOG_STORE_UNNAMED "-"
 
+/* An entry that is committed. Its index is 0 if none is known. */
+struct log_commit {
+    raft_index index;
+    raft_term term;
+};
+
 /* What log_store_open found in the file. */
 struct log_store_state {
     raft_id member_id;          /* random, chosen when the file is created */
@@ -93,6 +99,7 @@ struct log_store_state {
     raft_term snapshot_term;
     struct membership snapshot_membership; /* at snapshot_index; empty when that is 0 */
     raft_index last_index;
+    struct log_commit commit; /* as last noted; the log need not have that entry */
     uint64_t kv_generation;
     /* The remaining fields describe the log's entries. The store owns the arrays, and frees them
      * in log_store_forget_start. */
@@ -208,6 +215,9 @@ int log_store_name(struct log_store *s, const char *name, const struct membershi
 int log_store_tidy(struct log_store *s, uint64_t segment_bytes, bool scarce, struct err *err);
 extern const uint32_t log_segment_bytes_default;
 
+/* Notes the entry for the next start, without a sync (log_end.h). */
+void log_store_note_commit(struct log_store *s, struct log_commit commit);
+
 /* Copies WAL frames into the database file. `*done` is set if all frames were copied, in which case the next write restarts the
  * WAL from its beginning. ERR_DISK_FULL may be retried. */
 int log_store_checkpoint(struct log_store *s, bool *done, struct err *err);
@@ -216,6 +226,7 @@ struct log_store_stats {
     uint64_t file_bytes, wal_bytes; /* as of the last checkpoint; with segments, without holes */
     uint64_t free_bytes;            /* free pages that cannot be returned to the file system */
     uint64_t wal_pages;             /* not checkpointed yet */
+    uint32_t page_bytes;
     raft_index first, last;
     raft_index oldest_end; /* the last entry of the oldest segment, or 0 if there is none */
 };

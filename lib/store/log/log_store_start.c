@@ -471,6 +471,7 @@ int log_store_start(struct log_store *s, const char *name, struct log_store_stat
         code = end_check(s, state, err);
     if (code)
         return code;
+    state->commit = log_end_commit(s->dir, state->member_id);
     s->member_id = state->member_id;
     s->hard = state->hard;
     s->base = state->snapshot_index;
