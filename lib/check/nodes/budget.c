@@ -6,6 +6,7 @@ enum {
     IDLE_TURNS = 3000,
     TURNS_PER_CAUSE = 150,
     TURNS_PER_CHUNK = 6,
+    CHUNKS_MAX = 4000, /* a node that handles more repeats them */
     IDLE_ENTRIES = 60,
     ENTRIES_PER_CALL = 6,
     MEMORY_PERCENT = 115
@@ -17,7 +18,7 @@ static uint64_t chunks[NODES_MAX]; /* since the last check */
 
 void budget_allow_chunk(void)
 {
-    if (node_current())
+    if (node_current() && chunks[node_current() - world.nodes] < CHUNKS_MAX)
         chunks[node_current() - world.nodes]++;
 }
 

@@ -57,7 +57,7 @@ int run_program(struct os_program *program, const char *command_line)
         os_signal(p, SIGKILL);
     int status = os_wait(p, 0);
     tell("operator", "exit status %d%s%s", status, status ? ": " : "", status ? last_error : "");
-    if (status == OS_ABORTED || status == EXIT_INTERNAL)
+    if (status == OS_ABORTED || (status == EXIT_INTERNAL && !damage_is_named(last_error)))
         violated(PROMISE_CRASH, ALL_KEYS, "'%s' has ended with status %d: %s", command_line, status,
                  last_error);
     return status;

@@ -346,6 +346,15 @@ static bool reports_damage(const struct node *n, int status, const char *line)
                                        strstr(line, text("%s/", n->host->directory)));
 }
 
+bool damage_is_named(const char *line)
+{
+    EACH_NODE(n)
+        if (damage_of(n)->present && damage_of(n)->of_record &&
+            strstr(line, text("%s/proxy/", n->host->directory)))
+            return true;
+    return false;
+}
+
 /* A wiped node may have been replaced meanwhile, and is then refused by the nodes of its --cluster list. */
 bool damage_explains_exit(const struct node *n, int status, const char *last_line)
 {

@@ -72,6 +72,8 @@ void damage_expect_departures(const struct cluster *c, int more);
 /* Returns false if the cluster cannot spare the node. If that is stopped first, it starts again at `until`. */
 bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64_t until);
 void damage_erase(struct node *n); /* deletes its directory; it must not run */
+bool damage_is_named(
+    const char *line); /* whether it names a record of raftkv-etcd that is damaged */
 bool damage_explains_exit(const struct node *n, int status, const char *last_line);
 
 /* ---- remedies.c; only the operator's thread may call these while it runs ---- */

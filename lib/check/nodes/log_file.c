@@ -8,7 +8,7 @@
 #include "lib/base/tuning.h"
 #include "lib/check/nodes/offline_internal.h"
 
-enum { STEPS = 40, APPEND_MAX = 12, SLICES_MAX = 1000, PAGE = 4096, SMALL_PAGE = 1024 };
+enum { STEPS = 40, APPEND_MAX = 12, SLICES_MAX = 1000, PAGE = 4096 };
 
 struct log_file {
     struct prng *p;
@@ -82,10 +82,9 @@ static void append(struct log_file *f)
     MUST(log_store_tidy(f->store, f->segment_bytes, scarce, &offline_err));
     log_store_stats(f->store, &stats);
     REQUIRE(stats.first == f->base + 1 && stats.last == f->last, "raft.db shows wrong indexes");
-    const uint64_t least_bytes =
-        stats.wal_pages * (f->format >= STATE_FORMAT_5 ? SMALL_PAGE : PAGE);
-    REQUIRE(least_bytes <= f->segment_bytes &&
-                (least_bytes <= (uint64_t)tuning_default.log_checkpoint_frames * PAGE ||
+    const uint64_t wal_bytes = stats.wal_pages * stats.page_bytes;
+    REQUIRE(wal_bytes <= f->segment_bytes &&
+                (wal_bytes <= (uint64_t)tuning_default.log_checkpoint_frames * PAGE ||
                  (f->format >= STATE_FORMAT_4 && !scarce)),
             "the WAL of raft.db keeps %" PRIu64 " pages", stats.wal_pages);
 }

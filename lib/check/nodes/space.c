@@ -211,7 +211,8 @@ static void recover(struct prng *p)
         reclaim();
     }
     if (shortage.cause != QUOTA) {
-        space_delete_all(shortage.takes_ballast);
+        /* A primary deletes no more at once than the history that it can keep for its standby. */
+        space_delete_all(shortage.takes_ballast || world.plan.mirrors);
         reclaim();
     }
     if (shortage.cause == LARGE_FILE) {
