@@ -222,9 +222,14 @@ static struct entry *restore_framed(enum raft_entry_kind kind, raft_index index,
     return NULL;
 }
 
+size_t entry_stored_bytes(const struct entry *e)
+{
+    return entry_held_bytes(e) - span_of(e).len;
+}
+
 size_t entry_encoded_bytes(const struct entry *e)
 {
-    return ENTRY_HEAD_BYTES + entry_held_bytes(e) - span_of(e).len;
+    return ENTRY_HEAD_BYTES + entry_stored_bytes(e);
 }
 
 static int put_data(struct buf *out, const struct entry *e)

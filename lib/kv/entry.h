@@ -52,6 +52,8 @@ struct entry *entry_alloc_framed(enum raft_entry_kind kind, size_t size, size_t 
 struct entry *entry_compress(struct entry *e, struct slice span);
 /* Returns the entry's frame if it is that of exactly these bytes of its data, and otherwise an empty slice. */
 struct slice entry_frame_of(const struct entry *e, struct slice span);
+size_t entry_stored_bytes(
+    const struct entry *e); /* its payload, with the frame in place of its span */
 size_t entry_held_bytes(const struct entry *e);                      /* its payload and its frame */
 void entry_place(struct entry *e, raft_index index, raft_term term); /* call only once */
 struct entry *entry_ref(struct entry *e);

@@ -555,6 +555,7 @@ struct replica_stats {
     uint64_t pending_bytes, cache_bytes, cache_entries;
     uint64_t elections, leader_changes, proposals, reads_by_index, reads_by_read_lease, reads_stale;
     uint64_t timeouts, refused, appends_sent, appends_held;
+    uint64_t proposed_bytes, proposed_stored_bytes; /* before and after compression */
     uint64_t snapshots_installed, snapshots_sent;
     uint64_t zone_transfers; /* transfers of leadership begun because of the preferred zone */
     uint64_t history_cuts;   /* ticks that have trimmed the history early, for lack of disk space */

@@ -222,7 +222,7 @@ enum outcome replica_refusal_outcome(int status)
                                                                   : OUTCOME_NOT_APPLIED;
 }
 
-static struct entry *command_entry(const struct replica *replica, struct command *command)
+static struct entry *command_entry(struct replica *replica, struct command *command)
 {
     const struct slice plain = command->steps;
     struct buf packed = {0};
@@ -236,7 +236,11 @@ static struct entry *command_entry(const struct replica *replica, struct command
     entry_seal(e);
     command->steps = plain;
     buf_release(&packed);
-    return replica->header.format >= STATE_FORMAT_5 ? command_compress(e) : e;
+    if (replica->header.format >= STATE_FORMAT_5)
+        e = command_compress(e);
+    replica->stats.proposed_bytes += e->size;
+    replica->stats.proposed_stored_bytes += entry_stored_bytes(e);
+    return e;
 }
 
 static bool changes_rules(const struct command *command)

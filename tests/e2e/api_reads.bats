@@ -113,6 +113,14 @@ cached() { # how many GETs `alone` answered without its state machine
     refused 504 timeout
 }
 
+@test "the metrics show what compression saves" {
+    counter() { ask "$LEADER" /metrics | awk -v name="raftkv_proposed_$1_total" '$1 == name { print $2 }'; }
+    local plain stored
+    plain=$(counter bytes) stored=$(counter stored_bytes)
+    put "$LEADER" padded "$(printf '%50000s' x)"
+    (($(counter bytes) - plain > 50000 && $(counter stored_bytes) - stored < 5000))
+}
+
 @test "max_stale_ms bounds a stale read" {
     local alone=node1 name
     put "$LEADER" old value
