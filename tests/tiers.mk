@@ -84,7 +84,9 @@ part_owners = $(checker) run --moves 300 --switches 100
 part_etcd = $(usual_programs) tests/etcd/all.sh
 # The arguments are a suite of Debian, and the name of the folder for its etcd.
 compare_with_etcd = DEBIAN_SUITE=$(1) tests/compat/debian13_unpack.sh $(BUILD)/${2} etcd-server $(foreach count,1 3,&& \
-	$(usual_programs) tests/etcd/run.sh --members $(count) differential.py --reference $(BUILD)/${2}/root/usr/bin/etcd)
+	$(usual_programs) tests/etcd/run.sh --members $(count) differential.py --reference $(BUILD)/${2}/root/usr/bin/etcd && \
+	$(usual_programs) tests/etcd/run.sh --members $(count) --dropin differential.py --exact \
+	--reference $(BUILD)/${2}/root/usr/bin/etcd)
 part_etcd35 = $(call compare_with_etcd,trixie,etcd-3.5)
 part_etcd-testing = $(call compare_with_etcd,forky,etcd-testing)
 part_dropin = tests/compat/debian13_unpack.sh $(BUILD)/etcd-3.5 etcd-server etcd-client && \

@@ -314,8 +314,9 @@ struct api_response {
          * only the request's subject, and never a hash. */
         const struct auth *auth;
         struct {
-            kv_version version; /* the id of what it has created */
-            const char *token;  /* NULL unless it has created one */
+            kv_version version;
+            uint64_t token_id;
+            const char *token; /* NULL unless it has created one */
         } auth_change;
         /* If the request names an index, the list has exactly that one. */
         struct {

@@ -38,14 +38,13 @@ static const char *flaw_of(const struct builder *b, const struct txn_step *step)
     bool has_key = step->kind != TXN_NOTHING && step->kind < TXN_NESTED;
     if (has_key && step->key.len == 0)
         return "the key is empty";
-    if (step->kind == TXN_GRANT && step->lease > API_LEASE_MAX)
-        return "the id of a lease must be positive";
     if (b->etcd_limits) /* there, an id that no lease can have is merely not found */
         return NULL;
+    if (step->kind == TXN_GRANT && step->lease > INT64_MAX)
+        return "the id of a lease must be positive";
     if (step->lease != 0 && step->ttl_ms != 0)
         return "'ttl' and 'lease' cannot be combined";
-    if (step->lease > API_LEASE_MAX ||
-        (step->lease == 0 && (step->kind == TXN_RENEW || step->kind == TXN_REVOKE)))
+    if (step->lease == 0 && (step->kind == TXN_RENEW || step->kind == TXN_REVOKE))
         return "'lease' must be the id of a lease";
     if ((step->ttl_ms != 0 || step->kind == TXN_GRANT) &&
         (step->ttl_ms < LEASE_TTL_MIN_MS || step->ttl_ms > LEASE_TTL_MAX_MS))

@@ -27,7 +27,6 @@ enum {
 
 /* In a request to another cluster, the data format that the sender's cluster has reached. */
 #define API_DATA_FORMAT_HEADER "RaftKV-Data-Format"
-#define API_LEASE_MAX          ((uint64_t)INT64_MAX) /* the largest id of a lease */
 
 /* ---- errors ---- */
 

@@ -314,7 +314,12 @@ static void enter(struct contender *c)
     struct etcd_task *t = &c->task;
     buf_clear(&c->key);
     buf_append(&c->key, c->queue.keys.key.data, c->queue.keys.key.len);
-    buf_printf(&c->key, "%" PRIx64, c->lease);
+    const bool negative = c->lease > INT64_MAX; /* Go prints its sign */
+    if (buf_printf(&c->key, "%s%" PRIx64, negative ? "-" : "", negative ? -c->lease : c->lease) !=
+        0) {
+        etcd_task_fail(t, GRPC_INVALID_ARGUMENT, "the name is too long for a negative lease ID");
+        return;
+    }
     struct txn_step put = {.part = TXN_THEN,
                            .kind = TXN_PUT,
                            .key = bytes_of(&c->key),
@@ -371,8 +376,8 @@ static void contend(struct etcd_exchange *x, const struct etcd_campaign_request 
     char id[HEX64_BYTES];
     if (!etcd_queue_name_fits(x, r->name))
         return;
-    if (r->lease < 0 || r->value.len > x->api->settings.request_bytes) {
-        etcd_refuse(x, r->lease < 0 ? ETCD_LEASE_NOT_FOUND : ETCD_REQUEST_TOO_LARGE);
+    if (r->value.len > x->api->settings.request_bytes) {
+        etcd_refuse(x, ETCD_REQUEST_TOO_LARGE);
         return;
     }
     struct contender *c = etcd_task_new(x, sizeof(*c));

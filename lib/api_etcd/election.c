@@ -49,8 +49,8 @@ void etcd_proclaim(struct etcd_exchange *x, struct slice request)
     if (!etcd_decoded(x, request, &etcd_proclaim_request_message, &r) ||
         !leader_decoded(x, r.leader, &leader))
         return;
-    if (leader.lease < 0 || r.value.len > x->api->settings.request_bytes) {
-        etcd_refuse(x, leader.lease < 0 ? ETCD_LEASE_NOT_FOUND : ETCD_REQUEST_TOO_LARGE);
+    if (r.value.len > x->api->settings.request_bytes) {
+        etcd_refuse(x, ETCD_REQUEST_TOO_LARGE);
         return;
     }
     const struct txn_step put = {.part = TXN_THEN,

@@ -6,7 +6,7 @@
 
 typedef void etcd_handler(struct etcd_exchange *x, struct slice request);
 
-etcd_handler etcd_range, etcd_put, etcd_delete_range, etcd_txn, etcd_compact;
+etcd_handler etcd_range, etcd_range_stream, etcd_put, etcd_delete_range, etcd_txn, etcd_compact;
 etcd_handler etcd_watch;
 etcd_handler etcd_lease_grant, etcd_lease_revoke, etcd_lease_keep_alive, etcd_lease_time_to_live,
     etcd_lease_leases;

@@ -187,7 +187,7 @@ static void requested(struct etcd_exchange *x, struct slice request)
     r->response.id = q.id;
     STAILQ_INSERT_TAIL(&k->renewals, r, link);
     k->count++;
-    if (q.id > 0) {
+    if (q.id != 0) {
         submit(r);
     } else { /* no lease has such an id */
         r->state = RENEWAL_ANSWERED;

@@ -58,6 +58,19 @@ struct writer {
     struct buf *out;
 };
 
+static bool is_change(const struct txn_result *result)
+{
+    return result->kind == TXN_PUT || (result->kind == TXN_CLEAR && result->number > 0);
+}
+
+static bool changes_keys(struct slice results)
+{
+    for (struct txn_result result; txn_result_next(&results, &result);)
+        if (is_change(&result))
+            return true;
+    return false;
+}
+
 static int put_branch(struct writer *w, struct slice steps, bool held);
 
 /* As in etcd, the header of a nested transaction is empty. */
@@ -69,7 +82,7 @@ static int put_op(struct writer *w, const struct txn_step *step, const struct tx
                                                 [TXN_NESTED] = ETCD_OP_TXN};
     bool nested = step->kind == TXN_NESTED;
     size_t op, response;
-    if (step->kind == TXN_PUT || (step->kind == TXN_CLEAR && result->number > 0))
+    if (is_change(result))
         w->shown = w->applied;
     const struct etcd_response_header header = {.revision = nested ? 0 : (int64_t)w->shown};
     if (protobuf_open(ETCD_TXN_RESPONSES, &op, w->out) != 0 ||
@@ -98,9 +111,8 @@ static int put_branch(struct writer *w, struct slice steps, bool held)
 int etcd_txn_response(struct slice steps, const struct apply_result *applied, struct slice results,
                       struct buf *out)
 {
-    /* A transaction that only reads has no entry, and its version is that of the state. */
     struct writer w = {.results = results,
-                       .shown = applied->version - !txn_only_reads(steps),
+                       .shown = applied->version - changes_keys(results),
                        .applied = applied->version,
                        .out = out};
     return put_branch(&w, steps, applied->existed);

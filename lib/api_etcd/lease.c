@@ -47,8 +47,9 @@ void etcd_lease_grant(struct etcd_exchange *x, struct slice request)
         etcd_refuse(x, ETCD_TTL_TOO_LARGE);
         return;
     }
-    if (r.id < 0) {
-        etcd_fail(x, GRPC_INVALID_ARGUMENT, "the ID of a lease must not be negative");
+    if (r.id < 0 && server_format(x->api->server) < STATE_FORMAT_5) {
+        etcd_fail(x, GRPC_INVALID_ARGUMENT,
+                  "a negative ID of a lease needs data format 5; run 'raftkv-ctl upgrade'");
         return;
     }
     struct etcd_task *t = etcd_task_new(x, sizeof(*t));
@@ -64,7 +65,7 @@ void etcd_lease_revoke(struct etcd_exchange *x, struct slice request)
     struct etcd_lease_revoke_request r = {0};
     if (!etcd_decoded(x, request, &etcd_lease_revoke_request_message, &r))
         return;
-    if (r.id <= 0) {
+    if (r.id == 0) {
         etcd_refuse(x, ETCD_LEASE_NOT_FOUND);
         return;
     }
@@ -166,7 +167,7 @@ void etcd_lease_time_to_live(struct etcd_exchange *x, struct slice request)
     struct listing *l = listing_new(x);
     const struct api_site *site = server_site(x->api->server);
     l->of = r;
-    if (r.id > 0)
+    if (r.id != 0)
         read_page(&l->task);
     else
         reply_lease(l, NULL, site->applied(site));

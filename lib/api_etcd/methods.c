@@ -34,6 +34,9 @@ const struct etcd_method etcd_methods[] = {
     {KV "Put", {"kv/put"}, SERVED(put, UNARY, put, WRITES)},
     {KV "DeleteRange", {"kv/deleterange"}, SERVED(delete_range, UNARY, delete_range, WRITES)},
     {KV "Compact", {"kv/compaction"}, SERVED(compaction, UNARY, compact, WRITES)},
+    {KV "RangeStream", .request = &etcd_range_request_message,
+     .response = &etcd_range_stream_response_message, .shape = ETCD_STREAMS,
+     .serve = etcd_range_stream, .access = API_READS},
     {"/etcdserverpb.Watch/Watch", {"watch"}, SERVED(watch, DUPLEX, watch, READS)},
     {LEASE "LeaseGrant", {"lease/grant"}, SERVED(lease_grant, UNARY, lease_grant, WRITES)},
     {LEASE "LeaseRevoke",
@@ -105,7 +108,6 @@ const struct etcd_method etcd_methods[] = {
     {HEALTH "Check", .serve = etcd_health_check, .access = API_OPEN_HEALTH},
     {HEALTH "Watch", .shape = ETCD_STREAMS, .serve = etcd_health_watch, .access = API_OPEN_HEALTH},
 
-    {KV "RangeStream", .instead = "use Range with a limit, or raftkv-ctl scan"},
     {MAINTENANCE "Downgrade",
      {"maintenance/downgrade"},
      .instead = "the data format cannot be lowered; use raftkv-ctl dump and raftkv-ctl load"},

@@ -88,7 +88,8 @@ static void serve_version(struct etcd_api *api, struct http_request *r)
     (void)api;
     reply_with(r, true, NULL,
                slice_str("{\"etcdserver\":\"" ETCD_SERVER_VERSION
-                         "\",\"etcdcluster\":\"" ETCD_CLUSTER_VERSION "\"}"));
+                         "\",\"etcdcluster\":\"" ETCD_CLUSTER_VERSION
+                         "\",\"storage\":\"" ETCD_CLUSTER_VERSION "\"}"));
 }
 
 /* ---- raftkv-etcd ---- */

@@ -148,7 +148,7 @@ int grpc_encode_auth_change(const struct grpc_exchange *x, const struct api_resp
     (void)x;
     if (response->auth_change.token) {
         m.token = slice_str(response->auth_change.token);
-        m.token_id = m.version;
+        m.token_id = response->auth_change.token_id;
     }
     return protobuf_encode(&change_response, &m, out);
 }

@@ -30,5 +30,6 @@ const struct tuning tuning_default = {
     .backup_piece_bytes = 1 << 20,
     .read_slice_rows = 2048,
     .hash_slice_rows = 512,
+    .range_chunk_bytes = 512 << 10,
     .page_slices = 128,
 };

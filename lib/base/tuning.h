@@ -44,6 +44,8 @@ struct tuning {
     /* lib/server */
     uint32_t read_slice_rows; /* a long read lets writes be applied after this many */
     uint32_t hash_slice_rows;
+    uint32_t
+        range_chunk_bytes; /* a message of RangeStream ends with the key that reaches this size */
     /* A page of the past ends after this many slices, because it may pass millions of keys that did not exist then. */
     uint32_t page_slices;
 };

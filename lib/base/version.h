@@ -5,7 +5,7 @@
 #define RAFTKV_VERSION "0.4.0"
 
 /* The release of etcd whose behaviour clients may expect. */
-#define ETCD_SERVER_VERSION  "3.5.24"
-#define ETCD_CLUSTER_VERSION "3.5.0"
+#define ETCD_SERVER_VERSION  "3.7.1"
+#define ETCD_CLUSTER_VERSION "3.7.0"
 
 #endif

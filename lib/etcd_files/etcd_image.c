@@ -181,11 +181,6 @@ static int check_row(const struct survey *s, const struct scratch_row *row)
                        ", but RaftKV allows %d and %d; " COMPACT_ADVICE,
                        path, row->revision, dir_file_quote(row->key).text, row->key.len,
                        row->value.len, LIMIT_KEY_BYTES, LIMIT_VALUE_BYTES_CEILING);
-    if (row->lease < 0)
-        return err_set(s->err, ERR_TOO_LARGE,
-                       "%s: at revision %" PRIu64 ", the key %s has the lease %" PRId64
-                       ", but RaftKV allows no negative id; " COMPACT_ADVICE,
-                       path, row->revision, dir_file_quote(row->key).text, row->lease);
     return 0;
 }
 
@@ -263,11 +258,6 @@ static int check_leases(struct etcd_image *i, struct err *err)
     int code = 0;
     for (int64_t id = INT64_MIN, ttl; code == 0 && scratch_next_lease(i->scratch, &id, &ttl);
          id++) {
-        if (id < 0)
-            return err_set(err, ERR_TOO_LARGE,
-                           "%s: there is a lease %" PRId64
-                           ", but RaftKV allows no negative id; revoke it in etcd first",
-                           path, id);
         if (++i->facts.leases > state_options_default.leases_max)
             return err_set(err, ERR_TOO_LARGE, "%s: there are more than %" PRIu32 " leases", path,
                            state_options_default.leases_max);

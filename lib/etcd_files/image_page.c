@@ -44,13 +44,18 @@ static bool read_row(struct paging *p, const struct scratch_row *stored, struct 
 
 /* ---- the copy ---- */
 
-/* Finds the first lease above p->lease. */
+/* Finds the first lease after p->lease. The state takes ids for unsigned numbers, so the negative ones come last. */
 static bool next_lease(struct paging *p, int64_t *ttl)
 {
-    if (p->lease == INT64_MAX)
-        return false;
-    p->lease++;
-    return scratch_next_lease(p->image->scratch, &p->lease, ttl);
+    if (p->lease >= 0 && p->lease < INT64_MAX) {
+        int64_t id = p->lease + 1;
+        if (scratch_next_lease(p->image->scratch, &id, ttl)) {
+            p->lease = id;
+            return true;
+        }
+    }
+    p->lease = p->lease >= 0 ? INT64_MIN : p->lease + 1;
+    return p->lease < 0 && scratch_next_lease(p->image->scratch, &p->lease, ttl) && p->lease < 0;
 }
 
 static bool add_lease_key(void *paging, const struct scratch_row *row)
@@ -63,7 +68,7 @@ static void add_lease_keys(struct paging *p)
 {
     int64_t ttl;
     p->lease = (int64_t)p->place.lease;
-    if (p->lease > 0)
+    if (p->lease != 0)
         scratch_lease_keys(p->image->scratch, p->lease, p->place.key, add_lease_key, p);
     while (goes_on(p) && next_lease(p, &ttl))
         scratch_lease_keys(p->image->scratch, p->lease, slice_of(NULL, 0), add_lease_key, p);

@@ -184,7 +184,7 @@ int api_auth_change_encode(const struct auth_change *change, const struct api_re
         return code ? code : buf_append_byte(out, '}');
     }
     code = json_put_text_after(out, "{\"token\":", token);
-    code = code ? code : put_id(out, ",\"id\":", version);
+    code = code ? code : put_id(out, ",\"id\":", response->auth_change.token_id);
     code = code ? code : buf_append_byte(out, ',');
     if (code == 0 && change->action == AUTH_LOGIN)
         code = json_put_u64_after(out, "\"ttl_ms\":", API_LOGIN_TTL_MS);

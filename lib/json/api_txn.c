@@ -38,7 +38,7 @@ const char *api_ttl_parse(struct slice text, uint64_t *ttl_ms)
 const char *api_lease_parse(struct slice text, uint64_t *id)
 {
     char word[WORD_BYTES];
-    if (opt_parse_uint(word_of(text, word), id) != 0 || *id == 0 || *id > API_LEASE_MAX)
+    if (opt_parse_uint(word_of(text, word), id) != 0 || *id == 0)
         return "must be the id of a lease";
     return NULL;
 }

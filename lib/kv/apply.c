@@ -148,6 +148,7 @@ static void apply_write(struct draft *d, struct entry *e, const struct command *
     else
         apply_lone(d, e, c, result);
     d->header.cross_border_writes += d->crosses;
+    dense_settle_result(d, c, session.len > 0 && !known, result);
     if (d->code == 0 && session.len > 0)
         remember(d, c, session, known, fingerprint, result);
 }
@@ -196,8 +197,11 @@ static void run(struct draft *d, struct entry *e, const struct command *c,
     case COMMAND_EXPIRE_SESSIONS:
         /* Expiry is checked again at the entry's own time, so a session that was used after the
          * leader selected it survives. */
-        for (uint32_t i = 0; i < c->expire_count && d->header.frozen_version == 0; i++)
-            sessions_expire(&s->sessions, state_active(s), c->expire[i], c->cluster_time_ms);
+        for (uint32_t i = 0; i < c->expire_count; i++) {
+            const struct live_session *live = sessions_find(&s->sessions, c->expire[i]);
+            if (live && session_may_expire(s, &live->session))
+                sessions_expire(&s->sessions, state_active(s), c->expire[i], c->cluster_time_ms);
+        }
         break;
     case COMMAND_STAGE: result->status = mirror_end_stage(d, c, e->index); break;
     case COMMAND_PREFER: zone_prefer(&d->header, c->zone); break;
@@ -227,13 +231,33 @@ static void run(struct draft *d, struct entry *e, const struct command *c,
     }
 }
 
-static void note_forgotten(struct state_header *h, raft_index used_index)
+static void note_forgotten(struct draft *d, const struct session_table *t)
 {
-    kv_version used = used_index + h->shift > h->imported_sessions_version
-                          ? used_index + h->shift
-                          : h->imported_sessions_version;
+    struct state_header *h = &d->header;
+    kv_version used = t->forgotten + h->shift;
+    if (state_is_dense(h)) {
+        used = t->forgotten_version < used ? t->forgotten_version : used;
+        used = d->version < used ? d->version : used;
+    }
+    if (used < h->imported_sessions_version)
+        used = h->imported_sessions_version;
     if (h->session_floor < used)
         h->session_floor = used;
+}
+
+/* Mirrors and moves take a version for a position in the log, so their steps return to the serial numbers. One that is
+ * refused changes nothing. */
+static void run_between_clusters(struct draft *d, struct entry *e, const struct command *c,
+                                 struct apply_result *result)
+{
+    const uint64_t unversioned = d->header.unversioned;
+    d->version += unversioned;
+    d->header.unversioned = 0;
+    run(d, e, c, result);
+    if (result->status == 0 || !state_is_dense(&d->header))
+        return;
+    result->version = d->version -= unversioned;
+    d->header.unversioned = unversioned;
 }
 
 static int apply_command(struct state *s, struct entry *e, struct apply_result *result,
@@ -250,14 +274,17 @@ static int apply_command(struct state *s, struct entry *e, struct apply_result *
     d->wall_ms = c.wall_ms;
     d->delete_limit =
         d->header.format >= STATE_FORMAT_4 && c.delete_limit != COMMAND_TRIAL ? c.delete_limit : 0;
-    s->sessions.forgotten = 0;
-    run(d, e, &c, result);
+    s->sessions.forgotten = s->sessions.forgotten_version = 0;
+    const bool between_clusters = c.op == COMMAND_MIRROR || c.op == COMMAND_SHARD;
+    (between_clusters ? run_between_clusters : run)(d, e, &c, result);
     if (d->code != 0) {
         draft_discard(d);
         return d->code;
     }
     if (s->sessions.forgotten > 0 && state_upgraded(&d->header))
-        note_forgotten(&d->header, s->sessions.forgotten);
+        note_forgotten(d, &s->sessions);
+    if (!between_clusters || result->status != 0)
+        dense_settle(d, result);
     timeline_note_command(&d->header, d->version, c.wall_ms);
     result->turn = d->turn;
     draft_commit(d);
@@ -274,6 +301,15 @@ static int apply_configuration(struct state *s, const struct entry *e, struct er
         return err_set(err, ERR_CORRUPT, "the membership has no members");
     shared_membership_unref(s->membership);
     s->membership = shared_membership_new(&m);
+    s->header.unversioned += state_is_dense(&s->header);
+    return 0;
+}
+
+static int apply_noop(struct state *s, const struct entry *e, struct err *err)
+{
+    if (e->size > 0)
+        return err_set(err, ERR_CORRUPT, "a no-op entry has a payload");
+    s->header.unversioned += state_is_dense(&s->header);
     return 0;
 }
 
@@ -284,8 +320,7 @@ int apply_entry(struct state *s, struct entry *e, struct apply_result *result, s
     switch (e->kind) {
     case RAFT_NORMAL: return apply_command(s, e, result, err);
     case RAFT_CONFIGURATION: return apply_configuration(s, e, err);
-    case RAFT_NOOP:
-        return e->size == 0 ? 0 : err_set(err, ERR_CORRUPT, "a no-op entry has a payload");
+    case RAFT_NOOP: return apply_noop(s, e, err);
     }
     return err_set(err, ERR_CORRUPT, "unknown entry kind %d", (int)e->kind);
 }

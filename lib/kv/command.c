@@ -216,7 +216,8 @@ size_t command_encoded_bytes(const struct command *c)
     if (c->op == COMMAND_UPGRADE)
         return bytes + (c->format > 0 ? 1 + sizeof(c->blank_index) : 0);
     if (c->op == COMMAND_STAGE)
-        return bytes + 1 + sizeof(c->mirror_revision);
+        return bytes + 1 + sizeof(c->mirror_revision) +
+               (c->opening_version > 0 ? sizeof(c->opening_version) : 0);
     if (c->op == COMMAND_TICK)
         return bytes + TICK_BYTES + (c->floor > 0 ? sizeof(c->floor) : 0);
     if (c->op == COMMAND_PREFER)
@@ -328,6 +329,8 @@ void command_encode(const struct command *c, uint8_t *out)
         break;
     case COMMAND_STAGE:
         out = put_u64(put_bytes(out, slice_of(&c->stage, 1)), c->mirror_revision);
+        if (c->opening_version > 0)
+            out = put_u64(out, c->opening_version);
         break;
     case COMMAND_SHARD: out = put_bytes(out, c->shard); break;
     case COMMAND_MIRROR: out = put_bytes(out, c->mirror); break;
@@ -425,6 +428,12 @@ static void decode_txn(struct reader *r, struct command *c)
     c->steps = reader_bytes(r, r->left);
 }
 
+/* Reads a last field that is left out if it is 0. */
+static uint64_t optional_u64(struct reader *r)
+{
+    return r->left >= sizeof(uint64_t) && le64dec(r->at) > 0 ? reader_u64(r) : 0;
+}
+
 /* Decodes the fields without judging them. */
 static void decode_fields(struct reader *r, struct command *c)
 {
@@ -457,11 +466,12 @@ static void decode_fields(struct reader *r, struct command *c)
         c->keep_bytes = reader_u64(r);
         c->standby_version = reader_u64(r);
         c->standby_bytes = reader_u64(r);
-        c->floor = r->left >= sizeof(c->floor) && le64dec(r->at) > 0 ? reader_u64(r) : 0;
+        c->floor = optional_u64(r);
         break;
     case COMMAND_STAGE:
         c->stage = reader_u8(r);
         c->mirror_revision = reader_u64(r);
+        c->opening_version = optional_u64(r);
         break;
     case COMMAND_SHARD: c->shard = reader_bytes(r, r->left); break;
     case COMMAND_MIRROR: c->mirror = reader_bytes(r, r->left); break;

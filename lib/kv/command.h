@@ -111,6 +111,8 @@ struct command {
     /* COMMAND_STAGE: the next stage. It has no effect unless the mirror still has this revision. */
     uint8_t stage;
     uint64_t mirror_revision;
+    /* COMMAND_STAGE, format 5: the version at which a converted state opens, if that is below its own; otherwise 0. */
+    kv_version opening_version;
     /* Format 4, if command_passes_keys: the entry may delete more than the bounds of state_options
      * allow, while state_header.history_bytes plus the size of its deletes stays below this. Entries
      * that are pending together thus share the room. The leader sets it; 0 means none. */

@@ -182,11 +182,19 @@ void draft_next_step(struct draft *d)
     d->step_changes = false;
 }
 
+/* The keys that are written through count as events at once. */
+bool draft_changes_keys(const struct draft *d)
+{
+    return d->step > 0 || d->step_changes || d->event_bytes > 0 ||
+           (d->bulk && d->bulk->sizes[TABLE_KEYS] > 0);
+}
+
 void draft_stage(struct draft *d, struct memwrite w)
 {
     uint64_t hash = hash_index_hash(&d->index, w.row.key);
     struct draft_row *r = find(d, w.table, w.row.key, hash);
-    w.row.version = w.row.version > 0 ? w.row.version : d->version;
+    if (w.row.version == 0)
+        w.row.version = w.table == TABLE_KEYS ? d->version : draft_serial(d);
     w.step = d->step;
     d->step_changes |= w.table == TABLE_KEYS;
     d->deletes += w.deleted;

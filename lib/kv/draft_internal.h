@@ -74,6 +74,12 @@ struct draft {
     struct draft_row *puts[LIMIT_BATCH_WRITES]; /* those rows that put a key */
 };
 
+/* Returns the entry's serial number; see state_serial_at. */
+static inline uint64_t draft_serial(const struct draft *d)
+{
+    return d->version + d->header.unversioned;
+}
+
 /* ---- draft.c ---- */
 
 void draft_init(struct draft *d, struct state *s);
@@ -84,6 +90,7 @@ struct draft *draft_begin(struct state *s, kv_version version, struct err *err);
 struct draft *draft_for_reading(struct state *s, struct err *err);
 void draft_discard(struct draft *d); /* forgets the changes; the draft may be used further */
 void draft_commit(struct draft *d);
+bool draft_changes_keys(const struct draft *d);
 
 /* Each returns a row that is valid until the next read, or a row of zeros. The first ignores the
  * draft's own writes. */

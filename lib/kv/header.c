@@ -66,6 +66,7 @@ static const struct {
     FIELD(timeline_start_ms),
     FIELD(timeline_start_version),
     FIELD(timeline_last_ms),
+    FIELD(unversioned),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 
@@ -74,6 +75,12 @@ _Static_assert(FIELDS * sizeof(uint64_t) == STATE_HEADER_BYTES, "the table has e
 bool state_feeds(const struct state_header *h)
 {
     return mirror_is_source(h->mirror_role) || h->is_move_source;
+}
+
+bool state_is_dense(const struct state_header *h)
+{
+    return h->format >= STATE_FORMAT_5 && h->stage == STAGE_OPEN && h->mirror_role == MIRROR_NONE &&
+           h->shard_revision == 0;
 }
 
 const char *state_header_name(size_t position)
@@ -134,6 +141,8 @@ int state_header_decode(struct slice in, struct state_header *h, struct err *err
         return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about its shard");
     if (h->stage >= STAGES || h->over_quota > 1)
         return err_set(err, ERR_CORRUPT, "the state's header has an unknown stage or alarm");
+    if (h->unversioned > 0 && !state_is_dense(h))
+        return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about versions");
     if (zone_preferred(h, zone)[0] && !zone_valid(slice_str(zone)))
         return err_set(err, ERR_CORRUPT, "the state's header prefers a zone with an invalid name");
     return 0;
@@ -146,7 +155,7 @@ void state_header_restore(struct state_header *h, raft_index begins, uint64_t no
     if (h->frozen_version >= begins + h->shift)
         h->shift = h->frozen_version + 1 - begins;
     h->mirror_role = MIRROR_NONE; /* the partner is bound to the former cluster's id */
-    h->frozen_version = 0;
+    h->frozen_version = h->unversioned = 0;
     h->detached = h->shard_revision > 0; /* other clusters may have taken over its ranges */
     h->is_move_source = h->over_quota = 0;
     h->floor = h->session_floor = begins + h->shift;

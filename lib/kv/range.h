@@ -44,6 +44,9 @@ struct range_query {
     int64_t min_version, max_version, min_created, max_created;
     enum row_field order; /* rows that are equal in this field stay in ascending order of keys */
     bool descending, keys_only, count_only;
+    /* If it is not 0, a read in key order may end after this many bytes, and need not count. It does not travel in an
+     * entry or to another shard. */
+    uint32_t chunk_bytes;
 };
 
 /* A list of rows is a sequence of these encodings. row_append returns ERR_TOO_LARGE at the buffer's

@@ -50,7 +50,7 @@ struct repair *repair_new(const struct repair_plan *plan)
 {
     struct repair *r = mem_zalloc(sizeof(*r));
     r->plan = *plan;
-    r->version = state_version_at(plan->header, plan->applied);
+    r->version = state_serial_at(plan->header, plan->applied);
     r->auth = auth_new();
     index_parser_init(&r->parser);
     plan->header->leases = plan->header->waiters = 0;
@@ -271,7 +271,7 @@ static void finish_mirror(struct repair *r)
 {
     struct state_header *h = r->plan.header;
     h->journal_rows = 0;
-    h->journal_floor = r->version;
+    h->journal_floor = state_version_at(h, r->plan.applied);
     if (keeps_mirror(r))
         return;
     if (h->mirror_role != MIRROR_NONE)

@@ -23,7 +23,7 @@ void sessions_init(struct session_table *t, size_t max, uint64_t ttl_ms)
     t->count = 0;
     t->max = max;
     t->ttl_ms = ttl_ms;
-    t->forgotten = 0;
+    t->forgotten = t->forgotten_version = 0;
     t->digest = (struct digest){0};
     t->digest_index = 0;
 }
@@ -95,6 +95,9 @@ static void remove_session(struct session_table *t, struct memtable *m, struct l
     t->count--;
     if (t->forgotten < live->session.used_index)
         t->forgotten = live->session.used_index;
+    const kv_version base = session_base(&live->session), above = base > 0 ? base + 1 : UINT64_MAX;
+    if (t->forgotten_version < above)
+        t->forgotten_version = above;
     note(m, live);
 }
 

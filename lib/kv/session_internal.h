@@ -36,6 +36,7 @@ struct session_table {
     size_t max;
     uint64_t ttl_ms;
     raft_index forgotten; /* the highest used_index of the sessions that this entry has removed */
+    kv_version forgotten_version; /* a version above the bases of all of those */
     /* The digest of all sessions as of the last freeze of a memtable, or as loaded. */
     struct digest digest;
     uint64_t digest_index; /* the highest used_index that `digest` covers */
@@ -64,5 +65,8 @@ void sessions_clear(struct session_table *t, struct memtable *m); /* removes all
 bool session_expired(const struct session_table *t, const struct session *session, uint64_t now_ms);
 /* Called when the active memtable is frozen. Updates the digest and frees the removed sessions. */
 void sessions_frozen(struct session_table *t);
+
+/* Returns the version of the session's last write, or 0 if it is not known; see shard/shard_session.c. */
+kv_version session_base(const struct session *s);
 
 #endif

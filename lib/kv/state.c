@@ -289,8 +289,8 @@ int state_apply(struct state *s, struct entry *e, struct apply_result *result, s
         err_prefix(err, "entry %" PRIu64, e->index);
         return code;
     }
-    result->shift = state_header(s)->shift;
     s->applied = e->index;
+    result->present = state_version(s);
     s->applied_term = e->term;
     active->last = e->index;
     active->last_term = e->term;
@@ -350,7 +350,7 @@ size_t state_sessions_expired(const struct state *s, uint64_t cluster_time_ms,
     const struct live_session *live;
     TAILQ_FOREACH(live, &s->sessions.used, uses)
     {
-        if (count == COMMAND_EXPIRE_MAX || s->header.frozen_version > 0 ||
+        if (count == COMMAND_EXPIRE_MAX || !session_may_expire(s, &live->session) ||
             !session_expired(&s->sessions, &live->session, cluster_time_ms))
             break;
         memcpy(ids[count++], live->session.client, sizeof(live->session.client));

@@ -66,7 +66,7 @@ enum { STATE_ZONE_WORDS = LIMIT_ZONE_BYTES / 8 };
 /* The replicated numbers of a state. In format 2 they are all 0. header.c has their stored order. */
 struct state_header {
     uint64_t format;  /* see state_format */
-    uint64_t shift;   /* the difference between versions and log indexes */
+    uint64_t shift;   /* the difference between serial numbers and log indexes */
     kv_version floor; /* the oldest version that can be read; all later events are kept */
     /* Every session that has been removed was last used at or before this version. An unknown session
      * that began at or after it is therefore new, and not the retry of a removed one. */
@@ -145,6 +145,9 @@ struct state_header {
     uint64_t timeline_start_ms;
     kv_version timeline_start_version;
     uint64_t timeline_last_ms; /* the latest of those timestamps */
+
+    /* Format 5: the number of entries that have taken no version. It is 0 unless versions are dense. */
+    uint64_t unversioned;
 };
 
 enum { STATE_FIRST_VERSION = 1 };
@@ -160,10 +163,20 @@ static inline void state_history_begins(struct state_header *h)
     h->timeline_start_ms = h->timeline_last_ms = 0;
 }
 
-/* Returns the version of the state that has this header at log index `index`. */
-static inline kv_version state_version_at(const struct state_header *h, raft_index index)
+/* Returns whether only the entries that change keys take a version, as in etcd; see README.md. */
+bool state_is_dense(const struct state_header *h);
+
+/* Returns the serial number of the entry at `index`. It numbers system rows, users, roles, tokens and indexes. */
+static inline uint64_t state_serial_at(const struct state_header *h, raft_index index)
 {
     return h->frozen_version > 0 ? h->frozen_version : index + h->shift;
+}
+
+/* Returns the version of the state that has this header at log index `index`. For a later index, the result is the
+ * version that the state has there if each entry in between takes one. */
+static inline kv_version state_version_at(const struct state_header *h, raft_index index)
+{
+    return state_serial_at(h, index) - h->unversioned;
 }
 
 /* Returns whether the cluster keeps its history and a journal for a standby, or for the target of a move. */
@@ -196,6 +209,8 @@ static inline kv_version state_compacted(const struct state_header *h)
  * at the floor is known although its events are gone. */
 static inline kv_version state_readable(const struct state_header *h)
 {
+    if (state_is_dense(h)) /* the floor may be the present version */
+        return h->compacted > h->floor ? h->compacted : h->floor;
     return h->stage == STAGE_OPEN && h->compacted == h->floor ? h->floor : state_compacted(h);
 }
 /* Returns the cluster time from which a tick that keeps this much history would trim some, or
@@ -320,7 +335,7 @@ extern const struct state_options state_options_default;
 
 struct apply_result {
     raft_index index;
-    uint64_t shift; /* of the header after this entry; only state_apply sets it */
+    kv_version present; /* the version of the state after this entry; only state_apply sets it */
     /* 0, ERR_PRECONDITION_FAILED, ERR_SEQ_OLD, ERR_SEQ_REUSED, ERR_SESSION_UNKNOWN, a status
      * of a transaction (txn.h), ERR_AGAIN (QUEUE_WAIT), ERR_UPGRADE_PENDING,
      * ERR_UNAUTHENTICATED, ERR_FORBIDDEN, ERR_STANDBY, ERR_MOVING, or an error from the base. A step of a
@@ -331,8 +346,8 @@ struct apply_result {
     int status;
     bool replayed; /* this is the stored answer to an earlier attempt */
     bool existed;  /* delete: the key existed; transaction: the conditions held */
-    /* The version of this write, even if it deletes a missing key. For the failed condition of a
-     * put or delete, the key's current version, or 0 if it does not exist. */
+    /* The version of this write, even if it deletes a missing key; if it takes none, the one before it. For the
+     * failed condition of a put or delete, the key's current version, or 0 if it does not exist. */
     kv_version version;
     uint64_t timestamp_ms;
     /* The waiter that may take its lock after this entry; 0: none; APPLY_TURN_MANY: several. */

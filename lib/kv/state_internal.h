@@ -167,10 +167,22 @@ int state_stored_events(struct state *s, struct event_position *at,
 uint64_t trim_event_bytes(const struct row *row);
 /* Adds the events of the draft's entry, which take `bytes`, to the open group. It cannot fail. */
 void trim_note(struct draft *d, uint64_t bytes);
+/* Lets the last group end at `to` if it ends at `from`. No event may lie between the two. */
+void trim_lower_last_group(struct draft *d, kv_version from, kv_version to);
 /* These keep the header's numbers for reads at a time, for each command and for each event's timestamp. */
 void timeline_note_command(struct state_header *h, kv_version version, uint64_t wall_ms);
 void timeline_note_event(struct state_header *h, kv_version version, uint64_t wall_ms);
 /* Raises the floor past the groups that are too old, or too many. */
 void trim_history(struct draft *d, const struct command *tick);
+
+/* ---- dense.c; the functions that take a draft do nothing unless versions are dense ---- */
+
+/* Returns false while the version stands still, or if forgetting the session would cost a version. */
+bool session_may_expire(const struct state *s, const struct session *session);
+/* Gives the result of a write that changes no key the version before its entry. */
+void dense_settle_result(const struct draft *d, const struct command *c, bool opens_session,
+                         struct apply_result *result);
+/* Takes the entry's version back unless it is needed. This is the last step before the commit. */
+void dense_settle(struct draft *d, struct apply_result *result);
 
 #endif

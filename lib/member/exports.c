@@ -35,7 +35,8 @@ enum export_stage {
 struct export_call {
     struct work work; /* must be the first field */
     struct snapshots *snapshots;
-    struct api_call *call;        /* NULL once it has ended */
+    struct api_call *call; /* NULL once it has ended */
+    kv_version needed;
     export_authorizer *authorize; /* NULL once it has agreed */
     enum export_stage stage;
     raft_index index;
@@ -195,8 +196,17 @@ static bool offer(struct export_call *x)
     return true;
 }
 
+static int describe_lack(kv_version needed, struct err *err)
+{
+    return err_set(err, ERR_CONFLICT,
+                   "this member reaches no majority, and cannot confirm that it has all writes up "
+                   "to revision %" PRIu64 ". Save the snapshot at another member, or stop this one "
+                   "and run raftkv-etcd export, which includes its whole log",
+                   needed);
+}
+
 /* A member that is behind has admitted the call by users that are older than the state which it has now
- * opened. Returns whether the export goes on. */
+ * opened, and only that state shows a dense version. Returns whether the export goes on. */
 static bool authorize_again(struct export_call *x)
 {
     struct err err;
@@ -204,7 +214,8 @@ static bool authorize_again(struct export_call *x)
         loop_timer_at(x->timer, clock_now_us() + EXPORT_APPLY_POLL_US);
         return false;
     }
-    if (x->authorize(x->call, &err) != 0) {
+    if (x->authorize(x->call, &err) != 0 ||
+        (version_of(x) < x->needed && describe_lack(x->needed, &err) != 0)) {
         end(x, &err);
         return false;
     }
@@ -292,7 +303,7 @@ void member_note_commit(struct member *me, raft_index index, raft_term term)
 }
 
 void member_export(struct member *me, struct api_call *call, kv_version needed,
-                   export_authorizer *authorize)
+                   raft_index needed_index, export_authorizer *authorize)
 {
     struct snapshots *s = me->snapshots;
     size_t slot = 0;
@@ -309,12 +320,10 @@ void member_export(struct member *me, struct api_call *call, kv_version needed,
     /* A follower answers a write before it hears of the commit, and the leader may have failed in between. */
     replica_commit_reported(me->replica, s->noted_commit, s->noted_term, clock_now_us());
     raft_index commit = raft_commit_index(replica_raft(me->replica));
-    if (state_version_at(replica_header(me->replica), commit) < needed) {
-        api_refuse(call, ERR_CONFLICT,
-                   "this member reaches no majority, and cannot confirm that it has all writes up "
-                   "to revision %" PRIu64 ". Save the snapshot at another member, or stop this one "
-                   "and run raftkv-etcd export, which includes its whole log",
-                   needed);
+    if (commit < needed_index || state_version_at(replica_header(me->replica), commit) < needed) {
+        struct err err;
+        describe_lack(needed, &err);
+        api_refuse_err(call, &err);
         return;
     }
     struct export_call *x = s->exports[slot] = mem_zalloc(sizeof(*x));
@@ -322,6 +331,7 @@ void member_export(struct member *me, struct api_call *call, kv_version needed,
     x->call = call;
     x->authorize = authorize;
     x->index = commit;
+    x->needed = needed;
     x->generation = me->kv_generation;
     x->moved_us = clock_now_us();
     x->timer = loop_timer_new(me->loop, advance, x);

@@ -171,9 +171,10 @@ static kv_version site_applied(const struct api_site *site)
     const struct member *me =
         (const struct member *)((const char *)site - offsetof(struct member, site));
     const struct state_header *h = me->replica ? replica_header(me->replica) : NULL;
-    /* The version of an incomplete copy may be its own, which says nothing about the source. */
-    return h && h->mirror_role != MIRROR_COPYING
-               ? state_version_at(h, replica_applied_index(me->replica))
+    /* The version of an incomplete copy may be its own, which says nothing about the source. That of a cluster
+     * which is not open yet may fall. */
+    return h && h->mirror_role != MIRROR_COPYING && !dropin_closed(me)
+               ? replica_applied_version(me->replica)
                : 0;
 }
 

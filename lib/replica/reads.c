@@ -12,6 +12,10 @@
 
 enum { SLOW_READ_INDEX_US = 500000 };
 
+/* The index of a dense version is not known before it has been applied. A read that waits for one has this bit and
+ * the version as its index, so those reads come last, in the order of their versions. */
+#define AWAITS_VERSION (UINT64_C(1) << 63)
+
 /* Records a read index that was requested at `asked_us`. Once this node has handed that index to
  * the state machine, it has everything that was committed at that time. Only a read index proves
  * freshness: a former leader keeps sending until it notices, and its messages may have been
@@ -72,8 +76,10 @@ static void batch_read(struct replica *replica, struct replica_request *r,
 static raft_index index_awaited(const struct replica *replica, const struct replica_request *r)
 {
     const struct state_header *h = &replica->header;
+    if (state_is_dense(h) && r->min_version > replica->version)
+        return AWAITS_VERSION | r->min_version;
     raft_index least = r->min_version == 0 ? r->min_index
-                       : h->frozen_version == 0 && r->min_version > h->shift
+                       : h->frozen_version == 0 && !state_is_dense(h) && r->min_version > h->shift
                            ? r->min_version - h->shift
                            : 0;
     return r->read_index > least ? r->read_index : least;
@@ -104,12 +110,25 @@ static void dispatch_read(struct replica *replica, struct replica_request *r, ui
     replica->io.read(replica->io.self, r);
 }
 
+static void note_versions(struct replica *replica)
+{
+    struct replica_request first = {.index = AWAITS_VERSION}, *r;
+    while ((r = RB_NFIND(replica_index_tree, &replica->reads, &first)) != NULL &&
+           r->min_version <= replica->version) {
+        RB_REMOVE(replica_index_tree, &replica->reads, r);
+        r->index = index_awaited(replica, r);
+        RB_INSERT(replica_index_tree, &replica->reads, r);
+    }
+}
+
 void replica_reads_ready(struct replica *replica, uint64_t now_us)
 {
     struct replica_request *r;
     if (replica->install == INSTALL_SWITCHING)
         return;
     note_handed(replica);
+    if (!RB_EMPTY(&replica->reads))
+        note_versions(replica);
     while ((r = RB_MIN(replica_index_tree, &replica->reads)) != NULL &&
            r->index <= replica->applying) {
         RB_REMOVE(replica_index_tree, &replica->reads, r);

@@ -305,6 +305,7 @@ void replica_applied(struct replica *replica, const struct replica_applied_entry
     for (size_t i = 0; i < count; i++) {
         ASSERT(results[i].result.index == replica->applied + 1);
         replica->applied++;
+        replica->version = results[i].result.present;
         replica->applying_bytes -= results[i].bytes;
         ASSERT(replica->applied < replica->applying || replica->applying_bytes == 0);
         note_cluster_time(replica, results[i].cluster_time_ms, now_us);
@@ -527,6 +528,7 @@ int replica_new(const struct replica_options *options, const struct replica_io *
     replica->margins.puts = replica->margins.awaited_puts = REPLICA_DELETE_RESERVE_BYTES;
     replica->applying = replica->applied = replica->checkpointed = start->applied;
     replica->cluster_time_ms = replica->cluster_base_ms = start->cluster_time_ms;
+    replica->version = state_version_at(&start->header, start->applied);
     replica_header_changed(replica, &start->header);
     replica->auth = start->auth;
     replica->cluster_base_us = start->now_us;

@@ -530,6 +530,7 @@ bool replica_stalled(const struct replica *replica);
 const struct membership *replica_membership(const struct replica *replica);
 const struct member_address *replica_address(const struct replica *replica, raft_id id);
 raft_index replica_applied_index(const struct replica *replica);
+kv_version replica_applied_version(const struct replica *replica); /* of the state at that index */
 /* Returns whether the state machine has as many unapplied entries as it may. That is
  * options.apply_ahead_bytes, or much less while indexes exist. */
 bool replica_apply_queue_full(const struct replica *replica);

@@ -213,8 +213,10 @@ struct replica {
     uint64_t persist_probe; /* the number of the last write of replica_probe_disk */
 
     /* The state machine. */
-    raft_index applying, applied; /* the last entry handed to it, and the last one applied */
-    raft_index answered_index;    /* plain puts up to this index have been answered */
+    raft_index applying, applied;   /* the last entry handed to it, and the last one applied */
+    kv_version version;             /* of the state at `applied` */
+    raft_index first_put, last_put; /* the last run of plain puts that this leader has proposed */
+    raft_index answered_index;      /* plain puts up to this index have been answered */
     /* For demand.c: no entry up to `awaited` may wait, and those after `applying` up to `puts_to` are puts. */
     raft_index awaited, puts_to;
     uint64_t busy_until_us;

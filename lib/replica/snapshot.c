@@ -237,6 +237,7 @@ void replica_installed(struct replica *replica, bool kept_tail, uint64_t now_us)
         replica_members_reset(replica, &replica->install_cut.membership);
     }
     replica->applying = replica->applied = replica->checkpointed = snapshot.index;
+    replica->version = state_version_at(&replica->header, snapshot.index);
     replica->write_buffer_bytes = 0; /* the write buffer was discarded with the old state */
     replica->apply_read = 0;
     replica->install = INSTALL_NONE;

@@ -63,7 +63,8 @@ void replica_header_changed(struct replica *replica, const struct state_header *
     if (!state_feeds(header))
         replica->standby_version = 0;
     bool shifts = header->shift != replica->header.shift ||
-                  header->frozen_version != replica->header.frozen_version;
+                  header->frozen_version != replica->header.frozen_version ||
+                  state_is_dense(header) != state_is_dense(&replica->header);
     replica->header = *header;
     if (shifts)
         replica_reads_follow_shift(replica);
@@ -73,6 +74,11 @@ void replica_header_changed(struct replica *replica, const struct state_header *
 const struct state_header *replica_header(const struct replica *replica)
 {
     return &replica->header;
+}
+
+kv_version replica_applied_version(const struct replica *replica)
+{
+    return replica->version;
 }
 
 void replica_standby_has(struct replica *replica, kv_version version)
@@ -85,6 +91,7 @@ void replica_ticks_begin(struct replica *replica)
     replica->standby_version = 0;
     replica->tick_index = replica->ticked_ms = replica->index_step = replica->allowed_floor = 0;
     replica->tick_refused = false;
+    replica->last_put = 0;
     replica->wanted_floor_bytes = 0;
     replica->elected_ms = replica->cluster_time_ms;
     replica->may_change_rules = raft_last_index(replica->raft) - 1; /* the last one is its no-op */

@@ -253,7 +253,8 @@ static bool changes_rules(const struct command *command)
     struct shard_step shard;
     if (command->op == COMMAND_SHARD && shard_step_decode(command->shard, &shard))
         return shard.kind != SHARD_PURGE;
-    return command->op == COMMAND_UPGRADE || command->op == COMMAND_MIRROR;
+    return command->op == COMMAND_UPGRADE || command->op == COMMAND_MIRROR ||
+           command->op == COMMAND_STAGE;
 }
 
 /* The wall clock was last read before the loop slept. A write must not seem older than the moment at which it was
@@ -316,6 +317,15 @@ void replica_writes_refuse(struct replica *replica, struct replica_list *batch, 
     }
 }
 
+/* A dense version can be foreseen only if each entry before it that is not applied yet takes one, as a plain put does. */
+static bool knows_version(struct replica *replica, raft_index put)
+{
+    if (put != replica->last_put + 1)
+        replica->first_put = put;
+    replica->last_put = put;
+    return !state_is_dense(&replica->header) || replica->applied + 1 >= replica->first_put;
+}
+
 /* Proposes writes from the head of the batch until they take more than `footprint_max` of the
  * write buffer, and at least the urgent ones. Returns the amount that they take. */
 static uint64_t propose(struct replica *replica, uint64_t footprint_max, uint64_t now_us)
@@ -357,6 +367,7 @@ static uint64_t propose(struct replica *replica, uint64_t footprint_max, uint64_
         r->term = r->entry->term;
         if (command_has_delete_limit(r->entry))
             replica->large_index = r->index;
+        r->plain = r->plain && knows_version(replica, r->index);
         if (!r->plain)
             replica->awaited = r->index;
         r->state = REPLICA_APPLYING;
@@ -490,9 +501,10 @@ void replica_writes_committed(struct replica *replica, raft_index up_to)
         }
     }
     while ((r = TAILQ_FIRST(&settled)) != NULL) {
-        struct replica_answer a = {.result = {.index = r->index,
-                                              .version = r->index + replica->header.shift,
-                                              .timestamp_ms = r->wall_ms}};
+        struct replica_answer a = {
+            .result = {.index = r->index,
+                       .version = replica->version + (r->index - replica->applied),
+                       .timestamp_ms = r->wall_ms}};
         TAILQ_REMOVE(&settled, r, link);
         replica_request_finish(replica, r, &a);
     }

@@ -58,6 +58,11 @@ static bool cache_get(struct server *s, struct kv_read *r)
 {
     if (!cacheable(s, r) || s->cache_hit_bytes >= budget_scaled(READ_CACHE_TURN_BYTES))
         return false;
+    /* A dense version is known only up to the applied index. The answer holds from there on. */
+    const struct replica *replica = member_replica(s->member);
+    bool dense = server_is_dense(s);
+    if (dense && r->request.replica.index > replica_applied_index(replica))
+        return false;
     struct read_answer a = {.raw = !r->encoder->item};
     buf_clear(&r->body);
     if (!read_cache_find(s->cache, key_of(r), &a, &r->body))
@@ -68,7 +73,7 @@ static bool cache_get(struct server *s, struct kv_read *r)
                           .timestamp_ms = a.timestamp_ms,
                           .created = a.created,
                           .writes = a.writes};
-    r->seen = a.index + header_of(s)->shift;
+    r->seen = dense ? replica_applied_version(replica) : a.index + header_of(s)->shift;
     return true;
 }
 
@@ -253,6 +258,25 @@ bool server_upgraded(const struct server *s)
     return replica && state_upgraded(replica_header(replica));
 }
 
+uint64_t server_format(const struct server *s)
+{
+    return state_format(header_of(s));
+}
+
+bool server_is_dense(const struct server *s)
+{
+    return state_is_dense(header_of(s));
+}
+
+/* Leases and indexes change without a dense version, so the state at `min_index` may lack the client's write. */
+static bool version_may_mislead(const struct server *s, const struct api_request *q)
+{
+    enum api_op op = operation_of(q);
+    bool reads_keys = op == API_GET || op == API_SCAN || op == API_COUNT || op == API_TXN;
+    return q->read.min_index > 0 && !reads_keys && server_is_dense(s) &&
+           q->read.min_index >= s->site->applied(s->site);
+}
+
 static bool scans(const struct api_request *q)
 {
     return q->op == API_SCAN || q->op == API_COUNT;
@@ -336,7 +360,8 @@ void kv_read_submit(struct server *s, struct api_call *call, const struct read_k
     r->of_whole_store = shards_would_walk(call);
     request->mode = kv_read_mode(s, q);
     r->stale = request->mode == REPLICA_STALE && q->read.max_stale_ms == 0;
-    if (r->stale && q->read.monotonic && monotonic_reads_need_index(s))
+    if ((r->stale && q->read.monotonic && monotonic_reads_need_index(s)) ||
+        (request->mode == REPLICA_STALE && version_may_mislead(s, q)))
         request->mode =
             s->options.read_mode == API_READ_LEASE ? REPLICA_READ_LEASE : REPLICA_LINEARIZABLE;
     r->min_version = request->min_version = q->read.min_index;

@@ -283,7 +283,7 @@ static void finish_committed(struct server *s, struct api_call *call,
     const struct state_header *h = replica_header(member_replica(s->member));
     bool own =
         (result->status == 0 || q->op == API_TXN) && !result->replayed && result->version > 0;
-    kv_version version = own ? result->version : result->index + result->shift;
+    kv_version version = own ? result->version : result->present;
     struct api_response response = {
         .index = h->frozen_version > 0 && h->frozen_version < version ? h->frozen_version : version,
         .replayed = result->replayed,

@@ -35,26 +35,24 @@ static void export_caught_up(void *server, struct api_call *inner, struct api_re
     if (response->error)
         api_refuse(call, response->error->code, "%s", response->error->message);
     else
-        member_export(((struct server *)server)->member, call, 0, authorize_export);
+        member_export(((struct server *)server)->member, call, 0, 0, authorize_export);
     mem_free(inner);
 }
 
-/* Returns the last version that this node may have told a client. Of the time before its start, only its log tells. */
-static kv_version acknowledged(const struct server *s)
+/* Returns the last entry that this node may have told a client of. Of the time before its start, only its log tells. */
+static raft_index acknowledged_index(const struct server *s)
 {
     const struct replica *replica = member_replica(s->member);
     bool unknown =
         s->shown.recent == SERVER_SHOWN_UNKNOWN || s->shown.probed == SERVER_SHOWN_UNKNOWN;
-    kv_version shown = server_present(s), logged = 0;
-    if (replica && unknown)
-        logged = state_version_at(replica_header(replica), raft_last_index(replica_raft(replica)));
-    return shown > logged ? shown : logged;
+    raft_index logged = replica && unknown ? raft_last_index(replica_raft(replica)) : 0;
+    return s->shown.index > logged ? s->shown.index : logged;
 }
 
 void export_serve(struct server *s, struct api_call *call)
 {
     if (call->request.read.consistency == API_STALE)
-        member_export(s->member, call, acknowledged(s), authorize_export);
+        member_export(s->member, call, server_present(s), acknowledged_index(s), authorize_export);
     else
         catch_up(s, call, call->request.timeout_ms, export_caught_up);
 }

@@ -23,9 +23,18 @@ void server_shows(struct server *s, kv_version version)
         s->shown.highest = later(s->shown.highest, version);
 }
 
+/* A compaction or a change of rights takes no dense version, but later reads must obey it. */
+void monotonic_reads_note(struct server *s, const struct apply_result *written)
+{
+    if (server_is_dense(s))
+        s->shown.index = later(s->shown.index, written->index);
+}
+
 static bool is_ahead(const struct server *s)
 {
-    return later(s->shown.recent, s->shown.probed) > s->site->applied(s->site);
+    const struct replica *replica = member_replica(s->member);
+    return later(s->shown.recent, s->shown.probed) > s->site->applied(s->site) ||
+           (replica && s->shown.index > replica_applied_index(replica));
 }
 
 /* It has found no leader since its start. Its data must be readable, as in etcd, when the majority is lost. */

@@ -94,8 +94,21 @@ static int emit(void *range, const struct row *row)
     return full ? PAUSE : 0;
 }
 
+static bool counts(const struct range *g)
+{
+    return !is_one_key(g) && g->query.chunk_bytes == 0;
+}
+
+static bool is_cut(const struct range *g)
+{
+    return range_more(&g->selection) || (g->query.chunk_bytes > 0 && !is_one_key(g) &&
+                                         g->read->body.len >= g->query.chunk_bytes);
+}
+
 static bool needs_rows(const struct range *g)
 {
+    if (g->query.chunk_bytes > 0)
+        return !is_cut(g);
     return !g->counter.known ||
            (!g->query.count_only && (is_sorted(g) || !range_more(&g->selection)));
 }
@@ -103,10 +116,12 @@ static bool needs_rows(const struct range *g)
 static int take(void *range, const struct row *row)
 {
     struct range *g = range;
-    counter_reach(&g->counter, row->key);
+    if (counts(g))
+        counter_reach(&g->counter, row->key);
     if (!needs_rows(g) || g->with_values != range_needs_values(&g->selection))
         return PAUSE;
-    counter_pass(&g->counter, row->key);
+    if (counts(g))
+        counter_pass(&g->counter, row->key);
     return range_add(&g->selection, row);
 }
 
@@ -128,7 +143,7 @@ static int scan_slice(struct range *g, struct state *state, struct err *err)
     int code = state_scan(state, &scan, take, g, &more, err);
     buf_release(&g->visited);
     g->visited = visited;
-    if (code == 0 && !more)
+    if (code == 0 && !more && counts(g))
         counter_end(&g->counter);
     g->scanned = !more || !needs_rows(g);
     return code;
@@ -163,7 +178,7 @@ static int begin(struct range *g, struct kv_read *r, const struct state *state, 
     range_release(&g->selection);
     range_begin(&g->selection, &selected, range_bytes_max(), emit, g);
     const struct state_scan keys = span_scan(g->query.span);
-    if (!is_one_key(g))
+    if (counts(g))
         counter_begin(&g->counter, g->all->tallies, state, keys.start, keys.end, r->seen,
                       !g->reverse);
     g->read = r;
@@ -251,8 +266,8 @@ static void respond(struct kv_read *r, struct api_response *response)
     const struct range *g = r->query;
     response->index = g->present;
     response->range.rows = &r->body;
-    response->range.count = is_one_key(g) ? g->selection.count : g->counter.count;
-    response->range.more = range_more(&g->selection);
+    response->range.count = counts(g) ? g->counter.count : g->selection.count;
+    response->range.more = is_cut(g);
 }
 
 static void release(void *range)

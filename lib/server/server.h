@@ -116,6 +116,8 @@ const char *server_peer_urls(const struct server *s, const char *logged);
 void server_set_peer_urls(struct server *s, const char *urls, uint64_t version);
 bool server_stopping(const struct server *s);
 bool server_upgraded(const struct server *s); /* this node's state is in format 3 */
+uint64_t server_format(
+    const struct server *s); /* the data format, as far as this node has applied */
 /* Returns whether the cluster owns its keys, as far as this node knows. Otherwise it appends a line about that
  * to `checks`, as in struct api_readiness, unless that is NULL. */
 bool server_primary(const struct server *s, struct buf *checks);

@@ -171,8 +171,12 @@ struct shown {
     kv_version highest; /* since the start of the node; it is never forgotten */
     kv_version probed;  /* the highest version from before the read index `round` */
     kv_version recent;  /* the highest one since then */
+    raft_index index;   /* of the last write with an answer, if its version may not tell */
     uint64_t round, probe_us;
 };
+/* Notes the result of a transaction that this node is about to report. */
+void monotonic_reads_note(struct server *s, const struct apply_result *written);
+bool server_is_dense(const struct server *s); /* see state_is_dense */
 
 struct server {
     struct server_options options;

@@ -12,8 +12,8 @@ passes() { # COUNT_OF_MEMBERS TEST [ARGUMENT…]
     passes 1 differential.py --seed 1 --seeds "$(by_tier 1 2)"
 }
 
-@test "three members answer as etcd does" {
-    passes 3 differential.py --seed 3 --seeds "$(by_tier 1 2)"
+@test "three members of raftkv-etcd answer as etcd does, with the same revisions" {
+    passes 3 --dropin differential.py --exact --seed 3 --seeds "$(by_tier 1 2)"
 }
 
 @test "etcdctl works with one member" {

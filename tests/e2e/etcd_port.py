@@ -127,7 +127,7 @@ def identity(node_url):
 
 
 def unserved():
-    for method, advice in [("Cluster/MemberAdd", "raftkv-ctl member add"), ("KV/RangeStream", "raftkv-ctl scan"),
+    for method, advice in [("Cluster/MemberAdd", "raftkv-ctl member add"),
                            ("Maintenance/Downgrade", "raftkv-ctl dump"), ("KV/Nothing", "raftkv-etcd-api(7)"),
                            ("/raftkv.v1.RaftKVService/Get", "raftkv-etcd-api(7)")]:
         code, text = refusal(call, method)

@@ -117,7 +117,12 @@ def many_leases(_leader, follower, _other, count):
 
 def odd_leases(leader, *_):
     assert [call(leader, "lease/grant", TTL=ttl)["TTL"] for ttl in (-5, 0, 1, 3)] == ["2", "2", "2", "3"]
-    refused(Call(leader, "lease/grant", ID=-1, TTL=5).next(), 3, "negative")
+    assert call(leader, "lease/grant", ID=-2, TTL=50)["ID"] == "-2"
+    attach(leader, -2, ["negative"])
+    assert [text_of(k) for k in call(leader, "lease/timetolive", ID=-2, keys=True)["keys"]] == ["negative"]
+    assert {"ID": "-2"} in call(leader, "lease/leases")["leases"]
+    call(leader, "lease/revoke", ID=-2)
+    assert "kvs" not in call(leader, "kv/range", key="bmVnYXRpdmU=")
     for lease in 0, -1:
         refused(Call(leader, "lease/revoke", ID=lease).next(), 5, "lease not found")
         assert call(leader, "lease/timetolive", ID=lease)["TTL"] == "-1"

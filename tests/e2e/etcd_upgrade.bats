@@ -12,7 +12,7 @@ upgrade() { "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of m1)" upgrade --yes; }
 start_old() { MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_member "$@"; }
 
 @test "a cluster with a founder of 0.3.0 keeps format 4 until that is replaced, and then keeps its history" {
-    local cluster revision
+    local cluster revision latest
     build_release "$LAST_RELEASE"
     cluster=--initial-cluster=$(initial_cluster m1 m2)
     start_old m2 "$cluster" --election-timeout=5000 # so that ours chooses the format
@@ -28,8 +28,11 @@ start_old() { MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_member "$@"; }
     start_member m2 "$cluster"
     wait_healthy m1 m2
     eventually upgrade
-    at m2 put key third
     eventually has_format m2 5
+    latest=$(at m2 get -w json key | jq .header.revision)
+    assert [ "$latest" -gt "$revision" ]
+    at m1 lease grant 60
+    assert_equal "$(at m2 put -w json key third | jq .header.revision)" $((latest + 1))
     assert_equal "$(value m2 key --rev "$revision")" first
     assert_equal "$(value m1 key)" third
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/python3 -B
 """Sends the same calls to a real etcd, which it starts, and to an empty store; replies and errors must be equal.
 
-The store's revisions may have gaps, and may grow while no key changes; see revisions.py.
+Without --exact, the store's revisions may have gaps, and may grow while no key changes; see revisions.py.
 Each call goes to a random member of --grpc. If there are several, each must also serve JSON at its address.
 To repeat one random walk, use --seed 7 --seeds 1 --only 'grpc: seed' --verbose.
 """
@@ -46,6 +46,7 @@ def main() -> int:
     parser.add_argument("--grpc", required=True, metavar="HOST:PORT[,...]")
     parser.add_argument("--http", required=True, metavar="URL")
     parser.add_argument("--reference", default="etcd", metavar="PROGRAM", help="the etcd to compare with")
+    parser.add_argument("--exact", action="store_true", help="demand etcd's revisions, of a store that is new")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--seeds", type=int, default=20)
     parser.add_argument("--steps", type=int, default=300)
@@ -66,7 +67,7 @@ def main() -> int:
         for name, seed, run in chosen:
             pair = None
             try:
-                pair = Pair(etcd, store, seed, args.verbose)
+                pair = Pair(etcd, store, seed, args.verbose, args.exact)
                 run(pair)
                 pair.finish()
                 passed += 1

@@ -47,6 +47,11 @@ EDGES: dict[str, Calls] = {  # each over gRPC and through the gateway
         ("lease/grant", {"ID": "7", "TTL": 600}), ("lease/grant", {"ID": 7, "TTL": "600"}),
         ("kv/put", {"key": B, "lease": "7"}), ("kv/put", {"key": A, "lease": 7}), ("lease/keepalive", {"ID": "7"}),
         ("lease/timetolive", {"ID": "7", "keys": True}), ("lease/revoke", {"ID": "7"})],
+    "a negative lease": [
+        ("lease/grant", {"ID": "-7", "TTL": 600}), ("kv/put", {"key": A, "lease": "-7"}), ("kv/range", {"key": A}),
+        ("lease/timetolive", {"ID": "-7", "keys": True}), ("lease/keepalive", {"ID": "-7"}), ("lease/leases", {}),
+        ("kv/txn", {"compare": [{"key": A, "target": "LEASE", "result": "LESS", "lease": "0"}]}),
+        ("lease/revoke", {"ID": "-7"})],
     "a dead lease": [
         *((f"lease/{verb}", {"ID": "7"}) for verb in ("keepalive", "timetolive", "revoke")),
         ("kv/put", {"key": A, "lease": "7"})],

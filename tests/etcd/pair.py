@@ -7,7 +7,7 @@ import random
 from typing import Any, Callable, NamedTuple
 
 from messages import A, ALL, Json, difference, require, revision_of
-from revisions import Rev, Revisions
+from revisions import Rev, Revisions, SameRevisions
 from side import Side
 from stream import Stream
 
@@ -48,7 +48,7 @@ class Watch(NamedTuple):
 class Pair:
     """Both stores from an empty start. A first watch on everything tells which events the others are owed."""
 
-    def __init__(self, etcd: Side, store: Side, seed: int, verbose: bool) -> None:
+    def __init__(self, etcd: Side, store: Side, seed: int, verbose: bool, exact: bool) -> None:
         self.etcd, self.store, self.verbose = etcd, store, verbose
         self.last = "the start"
         self.route = random.Random(f"route {seed}")
@@ -60,7 +60,7 @@ class Pair:
             reply = side.call("kv/deleterange", {"key": A})
             require(revision_of(reply), f"a first DeleteRange gave {reply}")
             starts.append(revision_of(reply))
-        self.revs = Revisions(random.Random(seed), *starts)
+        self.revs = (SameRevisions if exact else Revisions)(random.Random(seed), *starts)
         self.streams = Stream(etcd), Stream(store)
         self.watches: list[Watch] = []
         self.watch(ALL)

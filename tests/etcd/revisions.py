@@ -1,4 +1,4 @@
-"""Translates between the revisions of etcd, which count changes, and those of a store that leaves gaps."""
+"""Relates the revisions of etcd, which count changes, to those of a store that leaves gaps, or of one that does not."""
 from __future__ import annotations
 
 import bisect
@@ -84,3 +84,18 @@ class Revisions:
         elif "grantedTTL" in node:
             out["TTL"] = 0 <= int(node["grantedTTL"]) - int(node.get("TTL", 0)) < 300
         return out
+
+
+class SameRevisions(Revisions):
+    """For a store whose revisions must be etcd's own. Nothing is translated."""
+
+    def __init__(self, rng: random.Random, etcd: int, store: int) -> None:
+        require(etcd == store, f"etcd is at revision {etcd}, and the store at {store}")
+        super().__init__(rng, etcd, store)
+
+    def translate(self, rev: Rev) -> int:
+        return rev.number
+
+    def outward(self, text: Any, exact: bool) -> str:
+        require(isinstance(text, str), f"the revision {text} is not a string in JSON")
+        return str(text)

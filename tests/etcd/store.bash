@@ -77,11 +77,12 @@ await_member() {
 
 # The member runs below a shell that records its exit status. ETCD_PROGRAM names a program to run in place of etcd.
 launch() { # MEMBER
-    local dir=$STORE/$1 client peer member cluster='' command
+    local dir=$STORE/$1 client peer member cluster='' command program=${ETCD_PROGRAM:-etcd}
     client=$(client_url "$1") peer=$(peer_url "$1")
     for member in $(members); do cluster+=${cluster:+,}n$member=$(peer_url "$member"); done
-    if is_etcd; then
-        command=("${ETCD_PROGRAM:-etcd}" --name "n$1" --data-dir "$dir/data" --initial-cluster "$cluster"
+    is_etcd || program=$bin/raftkv-etcd
+    if [ "$(<"$STORE/kind")" != raftkv ]; then
+        command=("$program" --name "n$1" --data-dir "$dir/data" --initial-cluster "$cluster"
             --{listen,advertise}-client-urls="$client" --{listen,initial-advertise}-peer-urls="$peer")
     else
         command=("$bin/raftkv-node" --node-id "n$1" --data-dir "$dir/data" --cluster "$cluster"
@@ -115,7 +116,7 @@ end_member() {
     return 1
 }
 
-# start_store raftkv|etcd COUNT [tls]: sets and exports STORE.
+# start_store raftkv|etcd|dropin COUNT [tls]: sets and exports STORE.
 start_store() {
     local member scheme=http
     if [ "$1" = etcd ]; then need etcd; else need "$bin/raftkv-node"; fi

@@ -96,7 +96,7 @@ static const struct api_response sample_item = {.item = {74, 75, 76, 77, 78, &sa
                                  sample_ranged = {.range = {&sample_rows, 80, true}},
                                  sample_leases = {.leases = &sample_lease_page},
                                  sample_indexes = {.indexes = {sample_index_list, 1}},
-                                 sample_token = {.auth_change = {81, "token"}},
+                                 sample_token = {.auth_change = {81, 81, "token"}},
                                  sample_shards = {.shards = &sample_side}, sample_empty = {0};
 
 /* ---- calls ---- */

@@ -27,7 +27,7 @@ static const char *misfit(const struct etcd_key_value *kv)
         return "has more than 4096 bytes";
     if (kv->key.len + kv->value.len > IMPORT_ITEM_BYTES)
         return "and its value have more than 1572608 bytes";
-    return kv->lease < 0 ? "has a lease with a negative id" : NULL;
+    return NULL;
 }
 
 int import_keys_check(struct import *im)

@@ -113,10 +113,6 @@ int import_leases_read(struct import *im)
         .method = ETCD_RPC_TIME_TO_LIVE, .ask = ask_ttl, .told = told_ttl};
     size_t count;
     int code = import_leases_list(im, &im->source, &im->leases, &count);
-    if (code == 0 && count > 0 && im->leases[0].id <= 0)
-        return err_set(&im->err, ERR_TOO_LARGE,
-                       "the source has the lease %" PRId64 ", but RaftKV needs positive ids",
-                       im->leases[0].id);
     code = code ? code : call_each(im, "reading leases", ttls, im->leases, count, NULL);
     for (size_t i = 0; i < count && code == 0; i++)
         if (im->leases[i].ttl_s > 0)

@@ -122,7 +122,9 @@ static void check_opening(const struct commit *x)
 {
     size_t leases = 0;
     check_members(x->after->members);
-    if (x->version <= converted.revision || x->after->compaction != converted.compacted)
+    if ((revisions_are_dense(x) ? x->version != converted.revision
+                                : x->version <= converted.revision) ||
+        x->after->compaction != converted.compacted)
         violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
                  "the cluster opens at revision %" PRIu64 ", compacted at %" PRIu64
                  ", but etcd had %" PRIu64 " and %" PRIu64,

@@ -319,9 +319,35 @@ json_t *etcd_next(struct client *c, struct call *call)
     return message;
 }
 
+/* Merges the chunks of a RangeStream. One whose revision leaves the history meanwhile has shown nothing. */
+static json_t *merge_chunks(struct client *c, struct call *call)
+{
+    json_t *keys = json_array(), *message;
+    while ((message = next_of_grpc(&c->stream, call)) != NULL && !has(message, "error")) {
+        json_t *chunk = json_incref(json_object_get(message, "range_response"));
+        json_decref(message);
+        json_array_extend(keys, json_object_get(chunk, "kvs"));
+        if (has(chunk, "header")) {
+            take_header(call, chunk);
+            json_object_set_new(chunk, "kvs", keys);
+            return without_defaults(chunk);
+        }
+        if (json_object_size(chunk) != 1 || !has(chunk, "kvs"))
+            violated(PROMISE_PROTOCOL, call->keys, "%s: a chunk is %s", call_shown(call),
+                     json_shown(chunk));
+        json_decref(chunk);
+    }
+    if (strcmp(string_of(message, "error"), "compacted") == 0 &&
+        (json_array_size(keys) > 0 || has(call->request, "limit")) &&
+        !has(call->request, "revision"))
+        set_string(message, "error", "timeout");
+    json_decref(keys);
+    return message;
+}
+
 void etcd_end(struct client *c, struct call *call)
 {
-    call->reply = etcd_next(c, call);
+    call->reply = (strstr(call->kind->method, "/RangeStream") ? merge_chunks : etcd_next)(c, call);
     if (!call->reply || etcd_next(c, call))
         violated(PROMISE_PROTOCOL, call->keys, "%s: the response is not one message",
                  call_shown(call));

@@ -183,6 +183,24 @@ static bool draw_etcd_range(struct client *c, struct call *call)
     return true;
 }
 
+static bool is_streamable(const json_t *q)
+{
+    bool filtered = false;
+    for (size_t i = 0; i < COUNT(filters); i++)
+        filtered |= has(q, filters[i].name);
+    return !filtered && strcmp(string_of(q, "sort_order"), "DESCEND") != 0 &&
+           (!has(q, "sort_target") || strcmp(string_of(q, "sort_target"), "KEY") == 0);
+}
+
+static bool draw_range_stream(struct client *c, struct call *call)
+{
+    do {
+        json_object_clear(call->request);
+        draw_etcd_range(c, call);
+    } while (!is_streamable(call->request) && !one_in(&c->prng, 6));
+    return true;
+}
+
 static bool draw_put(struct client *c, struct call *call)
 {
     call->keys = fill_put(&c->prng, world.plan.keys, call->request);
@@ -418,9 +436,9 @@ static json_t *run_txn(struct run *r, const json_t *q)
         while (!has(op, ops[i].request))
             i++;
         json_t *response = ops[i].run(r, json_object_get(op, ops[i].request));
-        uint64_t revision = ops[i].run == run_txn ? 0
-                            : r->d->changed       ? r->d->commit->version
-                                                  : r->now;
+        uint64_t revision = ops[i].run == run_txn                     ? 0
+                            : r->d->changed || !r->d->commit->changed ? r->d->commit->version
+                                                                      : r->now;
         json_object_set_new(response, "header",
                             json_pack("{s:I}", "revision", (json_int_t)revision));
         append_to(reply, "responses", json_pack("{s:o}", ops[i].response, response));
@@ -509,7 +527,8 @@ static unsigned keys_passed(const struct sketch *d)
  * read asks the leader before it calls a revision a future one. */
 static json_t *model_of(struct sketch *d, operation *run)
 {
-    struct run r = {d, .now = d->commit->version - (d->state == d->commit->before)};
+    struct run r = {d, .now = d->commit->version -
+                              (d->state == d->commit->before && !d->commit->unversioned)};
     json_t *reply = run(&r, d->request);
     bool limited =
         world.plan.format < STATE_FORMAT_4 ? run != run_range : d->call->writes && disk_was_full();
@@ -536,6 +555,11 @@ static json_t *model_range(struct sketch *d)
     return model_of(d, run_range);
 }
 
+static json_t *model_range_stream(struct sketch *d)
+{
+    return is_streamable(d->request) ? model_range(d) : sketch_refuse(d, "unimplemented");
+}
+
 static json_t *model_put(struct sketch *d)
 {
     return model_of(d, run_put);
@@ -559,6 +583,8 @@ static json_t *model_compact(struct sketch *d)
 const struct kind etcd_kv_kinds[] = {
     {"etcd range", 8, BY_ETCD, ETCD("KV/Range"), NULL, draw_etcd_range, model_range,
      .follow = NULL},
+    {"etcd range stream", 3, 1 << API_BY_ETCD_GRPC, ETCD("KV/RangeStream"), NULL, draw_range_stream,
+     model_range_stream, .endless = true},
     {"etcd put", 6, BY_ETCD, ETCD("KV/Put"), NULL, draw_put, model_put,
      .follow = follow_etcd_write},
     {"etcd delete", 2, BY_ETCD, ETCD("KV/DeleteRange"), NULL, draw_delete, model_delete,

@@ -211,21 +211,31 @@ static void read_file(const struct call *call, const struct buf *file, json_t *k
     fclose(stream);
 }
 
+/* Returns a lease of the state that the file lacks, or 0. */
+static uint64_t lacked_lease(const struct snapshot *s, const json_t *ttls)
+{
+    for (const struct lease *l = s->leases; l && l < s->leases + s->lease_count; l++)
+        if (number_of(ttls, text("%" PRIu64, l->id)) != (l->ttl_ms + 999) / 1000)
+            return l->id;
+    return 0;
+}
+
+/* Several commits can have the revision. A member with a leader sends none that was outdated when it was asked. */
 static void check_leases(const struct call *call, uint64_t revision, const json_t *ttls)
 {
     const struct cluster *c = call->node->cluster;
-    size_t i = c->commit_count;
-    while (i > 0 && c->commits[i - 1]->version != revision)
-        i--;
-    const struct snapshot *s = i > 0 ? c->commits[i - 1]->after : NULL;
-    for (size_t j = 0; s && j < s->lease_count; j++) {
-        const struct lease *l = &s->leases[j];
-        if (number_of(ttls, text("%" PRIu64, l->id)) != (l->ttl_ms + 999) / 1000)
-            violated(PROMISE_FENCES, ALL_KEYS,
-                     "a snapshot of %s at revision %" PRIu64 " lacks lease %" PRIu64
-                     " or its TTL: %s",
-                     call->node->host->name, revision, l->id, json_shown(ttls));
+    const struct commit *known = rights_may_lag(call) ? NULL : cluster_at(c, call->sent_at);
+    uint64_t lacked = 0;
+    for (size_t i = 0; i < c->commit_count; i++) {
+        const struct commit *x = c->commits[i];
+        if (x->version == revision && (!known || x->index >= known->index) &&
+            (lacked = lacked_lease(x->after, ttls)) == 0)
+            return;
     }
+    if (lacked != 0)
+        violated(PROMISE_FENCES, ALL_KEYS,
+                 "a snapshot of %s at revision %" PRIu64 " lacks lease %" PRIu64 " or its TTL: %s",
+                 call->node->host->name, revision, lacked, json_shown(ttls));
 }
 
 static void check_contents(const struct call *call, uint64_t revision, const struct buf *file)

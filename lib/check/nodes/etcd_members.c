@@ -128,8 +128,8 @@ static json_t *model_status(struct sketch *d)
              size = within(number_of(told, "dbSize"), 1, INT64_MAX);
     uint64_t applied = within(number_of(told, "raftAppliedIndex"), 0, d->commit->index);
     bool joins = d->call->version == 0, learns = false;
-    json_t *reply = json_pack("{s:s,s:s,s:{}}", "version", "3.5.24", "storageVersion", "3.5.0",
-                              "downgradeInfo");
+    json_t *reply =
+        json_pack("{s:s,s:s,s:{}}", "version", "3.7.1", "storageVersion", "3.7.0", "downgradeInfo");
     for (size_t i = 0; i < n->cluster->commit_count; i++) {
         const struct membership *m = n->cluster->commits[i]->after->members;
         for (uint32_t j = 0; j < m->configuration.count; j++)

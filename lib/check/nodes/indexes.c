@@ -87,7 +87,7 @@ static json_t *model_change(struct sketch *d)
     const char *name = string_of(d->request, "name");
     const json_t *known = definition_in(d->state, name);
     bool creates = has(d->request, "path");
-    uint64_t id = known ? number_of(known, "id") : d->commit->version;
+    uint64_t id = known ? number_of(known, "id") : d->commit->serial;
     json_t *wanted = without_defaults(
         json_pack("{s:s,s:s,s:s,s:s,s:I}", "name", name, "prefix", string_of(d->request, "prefix"),
                   "path", string_of(d->request, "path"), "type", string_of(d->request, "type"),
@@ -405,13 +405,13 @@ static bool page_fits(const struct sketch *d, struct survey *v, uint32_t keys)
 static json_t *model_lookup(struct sketch *d)
 {
     const struct call *first = first_page(d->call);
+    const bool bounds_id = first->version && !revisions_are_dense(d->commit);
     struct survey v = {.lookup = first->request,
                        .items = json_object_get(d->reply, "items"),
-                       .newest_id =
-                           d->call->previous && first->version ? first->version : UINT64_MAX};
+                       .newest_id = d->call->previous && bounds_id ? first->version : UINT64_MAX};
     const json_t *index = index_for(&v, d->state);
     bool standby = sketch_on_standby(d), ordered = true;
-    bool replaced = d->call->previous && !first->version && index &&
+    bool replaced = d->call->previous && !bounds_id && index &&
                     strcmp(string_of(d->reply, "error"), "not_found") == 0 &&
                     d->commit->applied_at >= first->sent_at;
     if (!index || replaced || (!is_ready(index) && (!d->call->stale || has(d->reply, "error")))) {

@@ -116,6 +116,7 @@ static const struct limit {
     {OPTION("read-cache"), 1, {0, 4096}, ""},
     {TUNING(read_slice_rows), 1, {1, 3}, ""},
     {TUNING(hash_slice_rows), 1, {1, 3}, ""},
+    {TUNING(range_chunk_bytes), 1, {1, 200}, ""},
     {TUNING(page_slices), 2, {2, 4}, ""},
     {TUNING(scan_steps_back), 2, {1, 8}, ""},
     {TUNING(pass_after_steps), 1, {0, 2}, ""},

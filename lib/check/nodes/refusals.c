@@ -81,7 +81,7 @@ static bool is_native(const struct call *call)
 static bool lacks_space(const struct call *call)
 {
     return disk_was_full() &&
-           (call->writes || (!is_native(call) && call->kind != kind_named("etcd range")));
+           (call->writes || (!is_native(call) && !strstr(call->kind->name, "etcd range")));
 }
 
 static bool bounds_staleness(const struct call *call)
@@ -89,23 +89,24 @@ static bool bounds_staleness(const struct call *call)
     return has(call->request, "max_stale_ms");
 }
 
+static bool was_disturbed(const struct call *call)
+{
+    (void)call;
+    return world.result->faults > 0 || world.plan.acts > 0;
+}
+
 /* A lease belongs to one shard. A range without an end, and etcd's locks, have keys that the model does not know. */
 static bool may_span_shards(const struct call *call)
 {
     /* These refusals have the same status. */
-    if (call->kind == kind_named("etcd leader move") || etcd_maintenance_meets_damage(call))
+    if (call->kind == kind_named("etcd leader move") || etcd_maintenance_meets_damage(call) ||
+        (strstr(call->message, "no leader to trim the history") && was_disturbed(call)))
         return true;
     bool pages = call->kind == kind_named("scan") && !call->past;
     return truth_sharded() && !pages &&
            (call->keys == 0 || crosses_border(call->keys) || !is_native(call) ||
             !has(call->request, "key") || has(call->request, "lease") ||
             has(call->request, "wait_ms"));
-}
-
-static bool was_disturbed(const struct call *call)
-{
-    (void)call;
-    return world.result->faults > 0 || world.plan.acts > 0;
 }
 
 static bool may_be_overloaded(const struct call *call)

@@ -60,6 +60,7 @@ const struct need needs[] = {
     {"own account", .rule = NEEDS_SELF},
 
     {"etcd range", .access = READ},
+    {"etcd range stream", .access = READ},
     {"etcd watch", .access = READ,
      .options = " range_end start_revision prev_kv progress_notify fragment filters watch_id ",
      .rare = " create_request cancel_request progress_request "},

@@ -49,7 +49,8 @@ static void follow_base(struct last_write *last, const struct commit *x, const s
 {
     char space[COMMAND_CLIENT_BYTES + 1];
     uint64_t base = state_session_base(s, command_session(c, space));
-    if (state_format(state_header(s)) < STATE_FORMAT_4 || (c->seq == 1 && !c->has_since))
+    if (state_format(state_header(s)) < STATE_FORMAT_4 || (c->seq == 1 && !c->has_since) ||
+        revisions_are_dense(x))
         return;
     if (c->seq > last->base_seq && x->version <= last->base && last->base_losses == world.losses)
         violated(PROMISE_LINEARIZABILITY, ALL_KEYS,

@@ -341,6 +341,7 @@ static void record(struct node *n, struct state *s, const struct entry *e, uint6
     *x = (struct commit){.cluster = c,
                          .index = state_applied(s),
                          .version = state_version(s),
+                         .serial = state_serial_at(state_header(s), state_applied(s)),
                          .timestamp = command.wall_ms,
                          .floor = state_header(s)->floor,
                          .compacted = state_readable(state_header(s)),
@@ -364,6 +365,8 @@ static void record(struct node *n, struct state *s, const struct entry *e, uint6
     metadata_read(x, s, now);
     x->term = e ? e->term : 0;
     x->after = now;
+    if (world.plan.etcd)
+        revisions_follow(x, cluster_latest(c), s, now);
     x->moving = c->moving;
     x->apart = !c->in_store;
     x->number = world.result->commits++;

@@ -48,6 +48,7 @@ struct snapshot {
     size_t lease_count;
     struct lease *leases; /* in the order of their ids */
     const struct membership *members;
+    uint64_t all_keys;   /* under raftkv-etcd, a hash of all keys and their versions */
     uint64_t compaction; /* the revision of the last Compact */
     json_t *contenders;  /* the keys of etcd's locks and elections, each with its KeyValue */
 };
@@ -57,7 +58,8 @@ const struct lease *snapshot_lease(const struct snapshot *s, uint64_t id); /* or
 struct commit {
     struct cluster *cluster;
     uint64_t number; /* among those of all clusters */
-    uint64_t index, version, timestamp;
+    uint64_t index, version, serial, timestamp;
+    bool unversioned;          /* it has changed no key, and so has the version before it */
     uint64_t floor, compacted; /* as in struct state_header, and state_readable */
     uint64_t applied_at;
     uint64_t
@@ -100,6 +102,11 @@ bool metadata_logged(const struct cluster *c,
                      const json_t *members);      /* a node had them in its log */
 bool metadata_always_voted(const struct node *n); /* in all of those */
 const char *digest_shown(struct digest d);
+
+/* revisions.c predicts the version of each new commit of raftkv-etcd. `before` is NULL for the first. */
+void revisions_follow(struct commit *x, const struct commit *before, struct state *s,
+                      struct snapshot *now);
+bool revisions_are_dense(const struct commit *x);
 
 /* retention.c checks each new commit of raftkv-etcd. */
 void retention_register(void);

@@ -104,6 +104,7 @@ struct rows_look {
     struct data_state *state;
     const char *file;
     unsigned told;
+    struct data_items puts; /* see is_put_nowhere */
 };
 
 static void session_seen(void *self, const struct session *s)
@@ -131,8 +132,18 @@ static kv_version own_after(const struct rows_look *l)
     return shifted > known ? shifted : known;
 }
 
+/* A dense version does not name its entry, but that is not before version - shift. */
+static bool is_put_nowhere(struct rows_look *l, const struct row *row)
+{
+    const struct data_directory *d = l->d;
+    if (!d->log.whole || row->version <= d->log.base + l->state->facts.header.shift ||
+        l->state->facts.applied > d->log.last)
+        return false;
+    return !data_log_writes(d, &l->puts, row);
+}
+
 /* Returns whether the log contradicts the row, and then says how. */
-static bool is_contradicted(const struct rows_look *l, const struct row *row, struct err *how)
+static bool is_contradicted(struct rows_look *l, const struct row *row, struct err *how)
 {
     const struct state_header *h = &l->state->facts.header;
     if (row->version <= own_after(l)) {
@@ -142,6 +153,9 @@ static bool is_contradicted(const struct rows_look *l, const struct row *row, st
                                     " imports that version with a different value or timestamp",
                                     index);
     }
+    if (h->format >= STATE_FORMAT_5 && h->stage == STAGE_OPEN)
+        return is_put_nowhere(l, row) &&
+               err_set(how, ERR_CORRUPT, "no log entry puts that key, value and timestamp");
     const struct data_line *line = data_line_at(l->d, row->version - h->shift);
     return line && !data_line_writes(l->d, line, row) &&
            err_set(how, ERR_CORRUPT, "that log entry %s",
@@ -249,6 +263,7 @@ static void state_look(struct data_directory *d, const char *file, bool in_force
         .row = row_seen, .session = session_seen, .self = &look, .system = system_row_seen};
     snprintf(s->file, sizeof(s->file), "%s", file);
     kv_inspect(&d->in, file, &eyes, &s->facts);
+    mem_free(look.puts.list);
     data_items_sort(&s->rows);
     data_items_sort(&s->sessions);
     state_judge(d, s, in_force);

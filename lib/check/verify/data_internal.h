@@ -92,6 +92,9 @@ void data_line_add(struct data_directory *d, const struct entry *e);
 /* Returns whether the entry may have written this row. */
 bool data_line_writes(const struct data_directory *d, const struct data_line *line,
                       const struct row *row);
+/* The same for any entry of the log. The first call fills `puts`, whose list the caller frees. */
+bool data_log_writes(const struct data_directory *d, struct data_items *puts,
+                     const struct row *row);
 /* Returns the index of an entry whose page has this key and version with another value or
  * timestamp, or 0. `d->imports` must be sorted. */
 raft_index data_import_contradicts(const struct data_directory *d, const struct row *row);

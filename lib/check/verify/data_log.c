@@ -86,6 +86,23 @@ bool data_line_writes(const struct data_directory *d, const struct data_line *li
     return false;
 }
 
+static bool has_name(const struct data_items *items, uint64_t name)
+{
+    const struct data_item wanted = {.name = name};
+    return items->count > 0 && bsearch(&wanted, items->list, items->count, sizeof(wanted), by_name);
+}
+
+bool data_log_writes(const struct data_directory *d, struct data_items *puts, const struct row *row)
+{
+    if (puts->count < d->row_count) {
+        for (size_t i = 0; i < d->row_count; i++)
+            data_items_add(puts, (struct data_item){.name = d->rows[i]});
+        data_items_sort(puts);
+    }
+    return has_name(puts, put_hash(row->key, row->value, row->timestamp_ms)) ||
+           has_name(puts, add_hash(row->key, row->timestamp_ms));
+}
+
 /* The version cannot serve as the seed, because short keys that are alike collide under seeds that are alike. */
 static struct data_item import_of(const struct row *row)
 {

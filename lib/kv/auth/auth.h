@@ -6,7 +6,7 @@
  * that is applied, so a right ends at the same log index on all members. Another thread can keep a
  * copy of its own up to date with state_auth_changes and auth_update.
  *
- * Users, roles and tokens are numbered by the version that created them, so no number is used twice.
+ * Users, roles and tokens are numbered by the serial number of the entry that created them, so no number is used twice.
  */
 #ifndef RAFTKV_KV_AUTH_H
 #define RAFTKV_KV_AUTH_H
@@ -26,7 +26,7 @@ enum {
     AUTH_USER_LOGINS = 4096,    /* a further login of the user replaces the oldest one */
 };
 
-/* Numbers that no version gives out. A member's certificate is the user AUTH_MEMBER, an administrator. */
+/* Numbers that no entry gives out. A member's certificate is the user AUTH_MEMBER, an administrator. */
 enum { AUTH_MEMBER = 1, AUTH_ROLE_ADMIN = 1, AUTH_ROLE_MONITOR = 2 };
 #define AUTH_ADMIN_NAME   "admin" /* of that role, and of the user that AUTH_ENABLE creates */
 #define AUTH_MONITOR_NAME "monitor"
@@ -192,5 +192,7 @@ enum auth_refusal {
 };
 /* Returns 0 if the number is unknown, as it may be in a result from another member. */
 enum auth_refusal auth_refusal_of(const struct apply_result *result);
+/* Returns the id of the user, role or token that a successful change has created. */
+uint64_t auth_id_of(const struct apply_result *result);
 
 #endif

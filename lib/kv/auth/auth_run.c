@@ -95,7 +95,7 @@ static void user_put(struct run *r, const struct auth_user *u)
 static void token_put(struct run *r, uint64_t user, uint64_t slot)
 {
     uint64_t now_ms = r->draft->wall_ms, ttl_ms = r->change->number;
-    const uint64_t numbers[] = {r->draft->version, now_ms, ttl_ms > 0 ? now_ms + ttl_ms : 0};
+    const uint64_t numbers[] = {draft_serial(r->draft), now_ms, ttl_ms > 0 ? now_ms + ttl_ms : 0};
     uint8_t rest[2];
     be16enc(rest, (uint16_t)slot);
     row_put(r, user, ROW_TOKEN, slice_of(rest, sizeof(rest)), numbers, 3, r->change->secret);
@@ -158,7 +158,7 @@ static enum auth_refusal login(struct run *r)
 
 static struct auth_user new_user(const struct run *r, struct slice name)
 {
-    struct auth_user u = {.id = r->draft->version};
+    struct auth_user u = {.id = draft_serial(r->draft)};
     memcpy(u.name, name.data, name.len);
     return u;
 }
@@ -169,7 +169,7 @@ static void set_password(struct run *r, struct auth_user u)
     memset(u.password, 0, sizeof(u.password));
     if (hash.len > 0)
         memcpy(u.password, hash.data, hash.len);
-    u.password_version = hash.len > 0 ? r->draft->version : 0;
+    u.password_version = hash.len > 0 ? draft_serial(r->draft) : 0;
     user_put(r, &u);
 }
 
@@ -239,7 +239,7 @@ static enum auth_refusal role_add(struct run *r)
 {
     if (r->role || r->auth->roles.count >= AUTH_ROLES_MAX)
         return r->role ? AUTH_ROLE_EXISTS : AUTH_TOO_MANY;
-    row_put(r, r->draft->version, ROW_ROLE, nothing, NULL, 0, r->change->role);
+    row_put(r, draft_serial(r->draft), ROW_ROLE, nothing, NULL, 0, r->change->role);
     return 0;
 }
 
@@ -296,7 +296,7 @@ static enum auth_refusal enable(struct run *r)
     r->user = auth_user_named(r->auth, name);
     if (r->user)
         return token_add(r) != 0 ? AUTH_TOO_MANY : add_role(r, *r->user, AUTH_ROLE_ADMIN);
-    token_put(r, r->draft->version, AUTH_USER_LOGINS);
+    token_put(r, draft_serial(r->draft), AUTH_USER_LOGINS);
     return add_role(r, new_user(r, name), AUTH_ROLE_ADMIN);
 }
 

@@ -53,7 +53,7 @@ struct index_definition {
 };
 
 struct index {
-    uint64_t id; /* the version that created it */
+    uint64_t id; /* the serial number of the entry that created it */
     struct index_definition definition;
     enum index_state state;
     /* The keys that building has passed, or while it is dropped, the entries that have been removed. */

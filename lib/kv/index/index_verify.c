@@ -23,7 +23,7 @@ struct check {
     void *argument;
     int code; /* the first error of the base, after which nothing is read or reported */
     struct err *err;
-    bool is_shard;
+    bool ids_are_versions; /* from which on each write has updated the index */
     struct index_parser parser;
     struct row_list definitions;
     struct checked all[INDEXES_MAX]; /* one for each definition */
@@ -116,15 +116,16 @@ static void check_definitions(struct check *c, const struct state_header *header
 
 /* ---- from keys to rows ---- */
 
-/* A shard takes an index from the catalog at some time after its creation, so only the rows tell. */
+/* A shard takes an index from the catalog at some time after its creation, and dense versions lag behind ids. Only
+ * the rows tell then. */
 static bool is_written_since(struct check *c, const struct row *key)
 {
     const uint64_t id = c->current->index.id;
     struct system_bytes name;
     struct row list;
-    return c->is_shard
-               ? get(c, c->base->system, index_row_name(&name, id, INDEX_LISTS, key->key), &list)
-               : key->version > id;
+    return c->ids_are_versions
+               ? key->version > id
+               : get(c, c->base->system, index_row_name(&name, id, INDEX_LISTS, key->key), &list);
 }
 
 /* While an index is being built, it has the keys that building has passed, and those that were written
@@ -247,7 +248,7 @@ int index_verify(const struct state_base *base, const struct state_header *heade
     static const uint8_t definitions = SYSTEM_INDEX, rows = SYSTEM_INDEXED;
     struct check c = {.base = base, .visit = visit, .argument = argument, .err = err};
     raft_index applied;
-    c.is_shard = header->shard_revision > 0;
+    c.ids_are_versions = header->shard_revision == 0 && header->stage != STAGE_OPEN;
     c.code = base->view(base->self, &applied, err);
     index_parser_init(&c.parser);
     each_row(&c, base->system, slice_of(&definitions, 1), take_definition);

@@ -193,7 +193,7 @@ static void drop(struct draft *d, const struct index *index)
 
 int index_run(struct draft *d, const struct txn_step *step, uint64_t *id, bool *changed)
 {
-    struct index made = {.id = d->version, .state = INDEX_BUILDING};
+    struct index made = {.id = draft_serial(d), .state = INDEX_BUILDING};
     index_step_decode(step, &made.definition);
     const struct index *known = draft_index_named(d, made.definition.name);
     bool drops = step->value.len == 0;

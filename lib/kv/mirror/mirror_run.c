@@ -242,12 +242,40 @@ int mirror_run(struct draft *d, struct slice encoded, raft_index index)
     return status;
 }
 
+/* No client has seen a version of a cluster that is not open yet, so the next one may be lower than its own. */
+static void continue_densely(struct draft *d, kv_version last)
+{
+    d->header.unversioned = d->version - (last + 1);
+    d->version = last + 1;
+}
+
+static void open_densely(struct draft *d, kv_version converted, kv_version opening)
+{
+    const bool is_lowered = opening > 0 && opening >= d->header.floor && opening < converted;
+    if (is_lowered)
+        trim_lower_last_group(d, converted, opening);
+    continue_densely(d, is_lowered ? opening : converted);
+}
+
+/* A restored state has leases_renewed_ms, and must keep its jump. */
+static void begin_densely(struct draft *d)
+{
+    struct state_header *h = &d->header;
+    if (h->mirror_revision > 0 || h->leases_renewed_ms > 0 || !mirror_is_unused(d))
+        return;
+    continue_densely(d, STATE_FIRST_VERSION);
+    h->floor = STATE_FIRST_VERSION;
+    h->session_floor = 0;
+    state_history_begins(h);
+}
+
 /* A cluster converts etcd's data as the standby of a log that can no longer grow. It therefore opens
  * without a jump. Every lease begins again, as it does when etcd starts. */
 int mirror_end_stage(struct draft *d, const struct command *c, raft_index index)
 {
     struct state_header *h = &d->header;
     bool opens = c->stage == STAGE_OPEN;
+    const kv_version converted = h->frozen_version;
     if (h->format < STATE_FORMAT_4 || h->stage != STAGE_NEW ||
         h->mirror_revision != c->mirror_revision ||
         (opens && h->mirror_role != MIRROR_NONE && h->mirror_role != MIRROR_STANDBY))
@@ -259,6 +287,10 @@ int mirror_end_stage(struct draft *d, const struct command *c, raft_index index)
         h->leases_renewed_ms = d->now_ms > 0 ? d->now_ms : 1;
     }
     h->stage = c->stage;
+    if (state_is_dense(h) && converted > 0)
+        open_densely(d, converted, c->opening_version);
+    else if (state_is_dense(h))
+        begin_densely(d);
     d->ends_memtable = true;
     return 0;
 }

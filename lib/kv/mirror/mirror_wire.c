@@ -114,8 +114,7 @@ static bool item_valid(const struct item *item)
     if ((flags & ITEM_COUNTS) &&
         (row->created == 0 || row->created > row->version || row->writes == 0))
         return false;
-    return row->key.len <= LIMIT_KEY_BYTES && row->value.len <= LIMIT_VALUE_BYTES_CEILING &&
-           row->lease <= INT64_MAX;
+    return row->key.len <= LIMIT_KEY_BYTES && row->value.len <= LIMIT_VALUE_BYTES_CEILING;
 }
 
 bool item_next(struct slice *rest, struct item *item)

@@ -21,20 +21,21 @@
 
 #include "lib/kv/shard/shard_internal.h"
 #include "lib/kv/state_internal.h"
+#include "lib/kv/txn/txn_internal.h"
 
 enum { TAG_AT = BATCH_EXISTED_BYTES - 1, BASE_AT = TAG_AT - sizeof(kv_version) };
-/* The first byte of a transaction's numbers. Its readers take anything but 0 to mean that they are incomplete. */
-enum { NUMBERS_OVERFLOW = 1, NUMBERS_CUT_BY_BASE = 2 };
 
 static unsigned tag_of(const struct session *s)
 {
     bool may_be_batch = !s->existed && s->status == 0;
     unsigned tag = s->batch_existed[TAG_AT];
-    return !may_be_batch && s->batch_existed[0] != NUMBERS_OVERFLOW && tag >= SESSION_BASED ? tag
-                                                                                            : 0;
+    return !may_be_batch && (s->batch_existed[0] & ~NUMBERS_UNVERSIONED) != NUMBERS_OVERFLOW &&
+                   tag >= SESSION_BASED
+               ? tag
+               : 0;
 }
 
-static kv_version base_of(const struct session *s)
+kv_version session_base(const struct session *s)
 {
     return tag_of(s) != 0 ? le64dec(s->batch_existed + BASE_AT) : s->version;
 }
@@ -42,7 +43,7 @@ static kv_version base_of(const struct session *s)
 kv_version state_session_base(const struct state *s, struct slice name)
 {
     const struct live_session *known = sessions_find(&s->sessions, name);
-    return known ? base_of(&known->session) : 0;
+    return known ? session_base(&known->session) : 0;
 }
 
 static void set_base(struct session *s, enum session_tag tag, kv_version base)
@@ -81,7 +82,7 @@ bool shard_session_continues(struct draft *d, const struct command *c, const str
         return true;
     if (!has_bases(d))
         return s->version >= d->header.session_floor;
-    return base_of(s) >= d->header.session_floor || still_waits(d, c, s);
+    return session_base(s) >= d->header.session_floor || still_waits(d, c, s);
 }
 
 /* A call on a lease names no key, and another shard may have a lease with the same id. */
@@ -103,7 +104,7 @@ void shard_session_follow(struct draft *d, const struct command *c, const struct
     if (c->op != COMMAND_TXN && next->status == ERR_PRECONDITION_FAILED)
         set_base(next, SESSION_BASED, d->version);
     else if ((!before || is_shared(d, before)) && (waited || !has_one_owner(d, c)))
-        set_base(next, SESSION_FORKED, before ? base_of(before) : c->since);
+        set_base(next, SESSION_FORKED, before ? session_base(before) : c->since);
 }
 
 void shard_session_result(const struct session *s, uint8_t out[BATCH_EXISTED_BYTES])

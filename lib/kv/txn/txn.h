@@ -178,7 +178,7 @@ struct txn_step txn_step_at(struct slice steps, uint32_t position, char name[TXN
  *                            such rows, or exceed the number of leases or waiters. A range delete or a
  *                            revocation is not refused: it stops at index_rows_step, and sets `flag`.
  *
- * In each case `version` is the version of the entry.
+ * In each case `version` is the version of the state after the entry.
  */
 struct txn_result {
     enum txn_part part;

@@ -130,6 +130,13 @@ struct txn_numbers {
 };
 struct txn_numbers txn_numbers_begin(struct apply_result *result);
 void txn_numbers_add(struct txn_numbers *n, uint64_t number);
+/* The flags in the byte before the numbers. With either of the first two, the numbers are incomplete. */
+enum {
+    NUMBERS_OVERFLOW = 1 << 0,
+    NUMBERS_CUT_BY_BASE = 1 << 1, /* see shard/shard_session.c */
+    NUMBERS_UNVERSIONED =
+        1 << 2, /* the entry has taken no version, so that of its result is the one before it */
+};
 void txn_numbers_give_up(struct txn_numbers *n); /* the results will come from the history */
 
 static inline bool txn_put_learns_lease(const struct txn_step *put)

@@ -27,7 +27,12 @@ struct txn_numbers txn_numbers_begin(struct apply_result *result)
 
 void txn_numbers_give_up(struct txn_numbers *n)
 {
-    n->bytes[0] = 1;
+    n->bytes[0] = NUMBERS_OVERFLOW;
+}
+
+static kv_version version_before(const struct apply_result *result)
+{
+    return result->version - !(result->batch_existed[0] & NUMBERS_UNVERSIONED);
 }
 
 void txn_numbers_add(struct txn_numbers *n, uint64_t number)
@@ -62,6 +67,15 @@ uint32_t txn_refused_step(const struct apply_result *result)
 {
     struct reader numbers = numbers_of(result);
     return (uint32_t)next_number(&numbers);
+}
+
+/* It is recorded only if it can differ from the version. */
+uint64_t auth_id_of(const struct apply_result *result)
+{
+    struct reader numbers = numbers_of(result);
+    next_number(&numbers);
+    uint64_t id = next_number(&numbers);
+    return id > 0 ? id : result->version;
 }
 
 /* ---- the encoding ---- */
@@ -128,7 +142,7 @@ bool txn_results_fit(struct slice steps, const struct apply_result *result, stru
 
 static bool numbers_complete(const struct apply_result *result)
 {
-    return result->batch_existed[0] == 0;
+    return (result->batch_existed[0] & ~NUMBERS_UNVERSIONED) == 0;
 }
 
 static bool returns_rows(const struct txn_step *s)
@@ -350,12 +364,12 @@ int txn_results(struct state *s, struct slice steps, const struct apply_result *
     struct draft *d = NULL;
     if (txn_results_need_state(steps, result)) {
         ASSERT(s && result->version <= state_version(s));
-        int code = state_check_past(s, result->version - 1, err);
+        int code = state_check_past(s, version_before(result), err);
         if (code != 0)
             return code;
         d = draft_for_reading(s, err);
         if (result->replayed && !shard_has_history(d, steps, result->version))
             return err_set(err, ERR_COMPACTED, "the keys have moved to another shard since");
     }
-    return txn_results_at(d, steps, result, result->version - 1, out, err);
+    return txn_results_at(d, steps, result, version_before(result), out, err);
 }

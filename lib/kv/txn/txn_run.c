@@ -322,6 +322,8 @@ static int run_auth(struct run *r, const struct txn_step *s)
     auth_change_decode(s->value, &change);
     enum auth_refusal refusal = auth_run(r->draft, &change);
     txn_numbers_add(&r->numbers, refusal);
+    if (state_is_dense(&r->draft->header))
+        txn_numbers_add(&r->numbers, draft_serial(r->draft)); /* for auth_id_of */
     return refusal != 0 ? ERR_PRECONDITION_FAILED : 0;
 }
 

@@ -58,6 +58,19 @@ void trim_note(struct draft *d, uint64_t bytes)
         close_group(d);
 }
 
+void trim_lower_last_group(struct draft *d, kv_version from, kv_version to)
+{
+    const struct slice nothing = {NULL, 0};
+    uint64_t group[GROUP_NUMBERS];
+    struct system_bytes name;
+    if (d->header.open_group_version == from)
+        d->header.open_group_version = to;
+    if (!system_get(d, system_name(&name, SYSTEM_GROUP, from, nothing), group, GROUP_NUMBERS, NULL))
+        return;
+    draft_delete(d, TABLE_SYSTEM, system_name(&name, SYSTEM_GROUP, from, nothing), false);
+    system_put(d, system_name(&name, SYSTEM_GROUP, to, nothing), group, GROUP_NUMBERS, nothing);
+}
+
 uint64_t state_trim_due_ms(const struct state_header *h, uint64_t keep_ms, uint64_t keep_bytes,
                            uint64_t min_ms)
 {

@@ -74,11 +74,20 @@ static bool propose(struct dropin *d, struct command *command)
     return false;
 }
 
-static void end_stage(struct dropin *d, enum state_stage next)
+static void end_stage(struct dropin *d, enum state_stage next, kv_version opening_version)
 {
     propose(d, &(struct command){.op = COMMAND_STAGE,
                                  .stage = (uint8_t)next,
-                                 .mirror_revision = header_of(d)->mirror_revision});
+                                 .mirror_revision = header_of(d)->mirror_revision,
+                                 .opening_version = opening_version});
+}
+
+/* The copy may have been taken a little beyond etcd's revision, by versions without events. */
+static void open_converted(struct dropin *d)
+{
+    const struct etcd_image_facts *f = etcd_image_facts(d->reading.image);
+    const bool returns = header_of(d)->format >= STATE_FORMAT_5 && f->etcd_revision < f->revision;
+    end_stage(d, STAGE_OPEN, returns ? f->etcd_revision : 0);
 }
 
 static bool take_step(struct dropin *d, const struct mirror_step *step)
@@ -135,7 +144,7 @@ static void find_holder(struct dropin *d)
     }
     dropin_doing(d, "waiting for a member that has the log of etcd that is being converted");
     if (now_us - d->held_us > CONVERSION_PATIENCE * me->options.election_timeout_ms * 1000)
-        end_stage(d, STAGE_ABANDONED);
+        end_stage(d, STAGE_ABANDONED, 0);
 }
 
 /* ---- copying ---- */
@@ -149,7 +158,7 @@ static void page_made(struct dropin *d)
                                        .revision = d->record.side.revision,
                                        .page = slice_of(r->page.data, r->page.len)};
     if (r->done)
-        end_stage(d, STAGE_OPEN);
+        open_converted(d);
     else if (take_step(d, &import))
         dropin_doing(d, "converting etcd's data: %u%%", r->copied / 10);
 }
@@ -200,7 +209,7 @@ static void lead(struct dropin *d)
         d->held_us = clock_now_us();
     }
     if (cluster_attempt(d->member->cluster_id) == 0)
-        end_stage(d, STAGE_OPEN);
+        end_stage(d, STAGE_OPEN, 0);
     else if (!is_current(d))
         read_record(d);
     else if (header_of(d)->mirror_role != MIRROR_NONE && tip_contains(d->origin.tip, chosen(d)))

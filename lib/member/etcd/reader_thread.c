@@ -35,7 +35,7 @@ static int build_image(struct dropin *d, struct reading *r)
     log_info("etcd's files verified",
              "term=%llu index=%llu revision=%llu keys=%llu leases=%llu users=%llu",
              (unsigned long long)etcd_dir_facts(r->dir)->last_term, (unsigned long long)r->index,
-             (unsigned long long)f->revision, (unsigned long long)f->keys,
+             (unsigned long long)f->etcd_revision, (unsigned long long)f->keys,
              (unsigned long long)f->leases, (unsigned long long)f->users);
     if (f->history_cut)
         log_warn("history shortened",

@@ -92,12 +92,11 @@ static bool take_sample(struct dropin *d, uint64_t interval_us, uint64_t now_us)
     size_t i = r->count++ % RETENTION_SAMPLES;
     r->samples[i].at_us = now_us;
     r->samples[i].history_bytes = replica_header(replica)->history_bytes;
-    r->samples[i].version =
-        state_version_at(replica_header(replica), replica_applied_index(replica));
+    r->samples[i].version = replica_applied_version(replica);
     return true;
 }
 
-/* A compaction takes a version itself, so it is left out unless a key has changed since the last one. */
+/* Before format 5, a compaction takes a version itself. It is therefore left out unless a key has changed since. */
 static void compact(struct dropin *d, kv_version version, uint64_t history_bytes)
 {
     if (history_bytes != d->retention.compacted_bytes && dropin_may_decide(d) &&

@@ -39,6 +39,8 @@ MESSAGE(range_request, PLAIN(1, BYTES, range_request, key),
         PLAIN(13, INT, range_request, max_create_revision));
 MESSAGE(range_response, HEADER(range_response), INNER(2, REPEATED, range_response, kvs, key_value),
         PLAIN(3, BOOL, range_response, more), PLAIN(4, INT, range_response, count));
+MESSAGE(range_stream_response,
+        INNER(1, NESTED, range_stream_response, range_response, range_response));
 MESSAGE(put_request, PLAIN(1, BYTES, put_request, key), PLAIN(2, BYTES, put_request, value),
         PLAIN(3, INT, put_request, lease), PLAIN(4, BOOL, put_request, prev_kv),
         PLAIN(5, BOOL, put_request, ignore_value), PLAIN(6, BOOL, put_request, ignore_lease));

@@ -36,6 +36,7 @@ enum etcd_compare_target {
 enum {
     ETCD_HEADER = 1, /* in every response */
     ETCD_RANGE_KVS = 2,
+    ETCD_STREAM_RANGE = 1,
     ETCD_PUT_PREV_KV = 2,
     ETCD_DELETE_PREV_KVS = 3,
     ETCD_TXN_COMPARE = 1,
@@ -74,6 +75,9 @@ struct etcd_range_response {
     uint64_t kvs; /* repeated key_value */
     int64_t count;
     bool more;
+};
+struct etcd_range_stream_response {
+    struct slice range_response;
 };
 struct etcd_put_request {
     struct slice key, value;
@@ -129,8 +133,8 @@ struct etcd_compaction_response {
 };
 
 extern const struct protobuf_message etcd_response_header_message, etcd_key_value_message,
-    etcd_range_request_message, etcd_range_response_message, etcd_put_request_message,
-    etcd_put_response_message, etcd_delete_range_request_message,
+    etcd_range_request_message, etcd_range_response_message, etcd_range_stream_response_message,
+    etcd_put_request_message, etcd_put_response_message, etcd_delete_range_request_message,
     etcd_delete_range_response_message, etcd_request_op_message, etcd_response_op_message,
     etcd_compare_message, etcd_txn_request_message, etcd_txn_response_message,
     etcd_compaction_request_message, etcd_compaction_response_message;

@@ -269,7 +269,7 @@ static void put_auth_change(struct buf *line, const struct auth_change *c,
     if (c->action == AUTH_TOKEN_REVOKE)
         audit_id(line, "target_token", c->number);
     else if (!response->error && response->auth_change.token)
-        audit_id(line, "target_token", response->auth_change.version);
+        audit_id(line, "target_token", response->auth_change.token_id);
     if (!response->error)
         audit_number(line, "version", response->auth_change.version);
 }

@@ -191,11 +191,11 @@ static void applied(void *server, struct api_call *inner, struct api_response *o
     const struct apply_result *result = outcome->written;
     char token[SECRET_TOKEN_BYTES];
     struct api_error e;
-    (void)server;
     if (response.error || response.redirect) {
         change_end(c, &response);
         return;
     }
+    monotonic_reads_note(server, result);
     if (result->status == ERR_PRECONDITION_FAILED)
         describe(c->inner.outer, &c->change, auth_refusal_of(result), &e);
     else if (result->status != 0)
@@ -203,7 +203,8 @@ static void applied(void *server, struct api_call *inner, struct api_response *o
     response.error = result->status != 0 ? &e : NULL;
     response.auth_change.version = result->version;
     if (result->status == 0 && c->makes_token) {
-        secret_token_format(&c->token, result->version, token);
+        response.auth_change.token_id = auth_id_of(result);
+        secret_token_format(&c->token, response.auth_change.token_id, token);
         response.auth_change.token = token;
     }
     change_end(c, &response);

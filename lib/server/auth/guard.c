@@ -372,6 +372,12 @@ bool server_still_admits(const struct server *s, const struct api_caller *caller
 
 /* ---- the decision ---- */
 
+static uint64_t applied_serial(const struct server *s)
+{
+    const struct replica *replica = member_replica(s->member);
+    return s->site->applied(s->site) + (replica ? replica_header(replica)->unversioned : 0);
+}
+
 static void refuse(struct server *s, struct api_call *call, const struct err *err)
 {
     const struct api_credentials *c = &call->request.caller.credentials;
@@ -393,7 +399,7 @@ static void refuse(struct server *s, struct api_call *call, const struct err *er
                       "able to fetch the latest users; try again");
         e.retryable = true;
     } else if (err->code == ERR_UNAUTHENTICATED && !call->guard.current && c->proof == API_TOKEN &&
-               call->guard.verdict != ERR_NOT_FOUND && c->token > s->site->applied(s->site)) {
+               call->guard.verdict != ERR_NOT_FOUND && c->token > applied_serial(s)) {
         api_error_set(&e, ERR_NO_LEADER, call->refused_outcome,
                       "the token is newer than what this node knows, and no leader answers");
     }

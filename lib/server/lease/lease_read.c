@@ -165,7 +165,7 @@ static int take_arguments(struct lease_query *query, const struct api_request *q
     char digits[DECIMAL_BYTES] = "";
     query->id = q->op == API_LEASE_SHOW ? q->lease : 0;
     query->limit = q->scan.limit ? (uint32_t)q->scan.limit : LEASES_DEFAULT_ROWS;
-    if (q->op == API_LEASE_SHOW && (q->lease == 0 || q->lease > API_LEASE_MAX))
+    if (q->op == API_LEASE_SHOW && q->lease == 0)
         return err_set(err, ERR_BAD_REQUEST, "'lease' must be the id of a lease");
     if (q->scan.limit > LIMIT_PAGE_ITEMS)
         return err_set(err, ERR_BAD_REQUEST, "'limit' must be at most %d", LIMIT_PAGE_ITEMS);
@@ -175,8 +175,7 @@ static int take_arguments(struct lease_query *query, const struct api_request *q
         return scan_cursor_decode(cursor, query->restored, &query->after_key, err);
     if (cursor.len < sizeof(digits))
         memcpy(digits, cursor.data, cursor.len);
-    if (strlen(digits) != cursor.len || opt_parse_uint(digits, &query->after_id) != 0 ||
-        query->after_id > API_LEASE_MAX)
+    if (strlen(digits) != cursor.len || opt_parse_uint(digits, &query->after_id) != 0)
         return err_set(err, ERR_BAD_REQUEST, "parameter 'cursor' is not valid");
     return 0;
 }

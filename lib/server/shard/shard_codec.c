@@ -472,6 +472,7 @@ static void result(struct codec *c, enum result_shape shape, struct api_response
     case RESULT_SHARDS: shards(c, r); break;
     case RESULT_AUTH_CHANGE:
         NUMBER(c, r->auth_change.version);
+        r->auth_change.token_id = r->auth_change.version; /* no shard has dense versions */
         optional_text(c, &r->auth_change.token);
         break;
     }

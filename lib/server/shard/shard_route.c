@@ -125,8 +125,7 @@ static enum way route_of(const struct server *s, const struct api_request *q, st
     case BY_PAGE: return route_page(s, q, r);
     case BY_RANGE: return route_range(s, q, r);
     case BY_SEGMENT: return q->segment.given ? WAY_KEY : WAY_WALK;
-    case BY_LEASE:
-        return q->caller.shard || q->lease == 0 || q->lease > API_LEASE_MAX ? WAY_HERE : WAY_WALK;
+    case BY_LEASE: return q->caller.shard || q->lease == 0 ? WAY_HERE : WAY_WALK;
     case BY_NEW_LEASE: return q->lease == 0 || q->caller.shard ? WAY_KEY : WAY_WALK;
     case BY_CATALOG: r->plan.key = slice_of(NULL, 0); return q->caller.shard ? WAY_KEY : WAY_WALK;
     }

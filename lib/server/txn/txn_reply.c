@@ -200,6 +200,7 @@ void txn_reply(struct api_call *call, struct slice steps, const struct api_respo
         api_finish(call, &response);
         return;
     }
+    monotonic_reads_note(call->server, applied->written);
     if (applied->written->status != 0) {
         refuse(call, steps, applied);
         return;

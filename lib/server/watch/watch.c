@@ -58,8 +58,12 @@ void watcher_end_trimmed(struct watcher *w)
 {
     const struct watch_pass *p = &w->watches->pass;
     const struct kv_restored *restored = member_restored(w->watches->server->member);
+    /* etcd names the revision of the compaction, which can be read, even if the history lacks its events. */
+    const bool below_request = w->at.version < p->floor && p->compacted_by_request == p->floor;
     watcher_end_compacted(w, w->at.version,
-                          w->call->request.watch->etcd ? p->compacted : p->floor + 1,
+                          !w->call->request.watch->etcd ? p->floor + 1
+                          : below_request               ? p->floor
+                                                        : p->compacted,
                           w->at.version <= restored->begins
                               ? "this cluster has since been restored from a backup, and "
                               : "");

@@ -399,8 +399,9 @@ static int plan(const struct proved *file, struct restored *out, struct err *err
                              .header = file->facts.header};
     uint64_t now_ms = clock_wall_ms();
     kv_version above = mirror_promotion_bound(&out->header, now_ms);
+    const uint64_t serial = state_serial_at(&out->header, index);
     struct err why;
-    int code = version_jump_choose(now_ms, version > index ? version : index,
+    int code = version_jump_choose(now_ms, serial > index ? serial : index,
                                    above > file->above ? above : file->above, &out->begins, &why);
     if (code == 0)
         return 0;

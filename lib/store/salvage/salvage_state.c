@@ -122,6 +122,7 @@ static void position_guess(struct rebuild *b, bool has_header)
                 b->found.highest, log->last);
         drop_other(b, text.text);
     }
+    h->header.unversioned = 0; /* it held for another index, and no row may lie in the future */
     h->applied = log->last > h->applied ? log->last : h->applied;
     h->applied_term = log->last_term > h->applied_term ? log->last_term : h->applied_term;
     if (h->applied == 0 || (!state_upgraded(&h->header) && h->applied < b->found.highest))

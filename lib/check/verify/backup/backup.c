@@ -20,6 +20,8 @@ enum {
     TRIES = 5,
 };
 
+enum { PROBES = 3 }; /* reads, until the member that has served one also reports its commit index */
+
 struct fetch {
     const struct backup_options *options;
     struct replicas_options how;
@@ -33,8 +35,9 @@ struct fetch {
     char state[16];   /* the status of that copy, as its member reports it */
     struct digest agreed;
     size_t same;
-    kv_version acknowledged;  /* the version that a leader has confirmed; 0 if none */
-    struct shard_map *map;    /* the cluster's; of zeros unless it is a shard */
+    kv_version acknowledged; /* the version that a leader has confirmed; 0 if none */
+    raft_index committed;  /* a commit index from then on, which covers writes without a version */
+    struct shard_map *map; /* the cluster's; of zeros unless it is a shard */
     struct client_scan probe; /* a read that the cluster serves itself; its limit is 0 if none */
 };
 
@@ -62,7 +65,21 @@ static raft_index index_of(const struct replicas *r, kv_version version)
 /* Whether the backup lacks writes that a leader has confirmed as acknowledged. */
 static bool is_behind(const struct fetch *f, const struct backup_facts *facts)
 {
-    return state_version_at(&facts->header, facts->index) < f->acknowledged;
+    return state_version_at(&facts->header, facts->index) < f->acknowledged ||
+           (state_is_dense(&facts->header) && facts->index < f->committed);
+}
+
+/* The member that has just served a linearizable read has committed its read index. If it cannot be asked, no index
+ * is known to suffice. */
+static void ask_committed(struct fetch *f)
+{
+    struct replicas *r = &f->members.replicas;
+    char server[LIMIT_NAME_BYTES + 1];
+    memcpy(server, r->reply.node, sizeof(server));
+    f->committed = UINT64_MAX;
+    for (struct replica *x = r->all; x < r->all + r->count; x++)
+        if (strcmp(x->node.name, server) == 0 && replicas_ask(r, x, 0) == 0)
+            f->committed = x->node.commit;
 }
 
 /* Finds the lowest acceptable index with a linearizable read. The members' applied indexes may
@@ -70,14 +87,19 @@ static bool is_behind(const struct fetch *f, const struct backup_facts *facts)
 static int ask_acknowledged(struct fetch *f, struct err *err)
 {
     struct replicas *r = &f->members.replicas;
-    int code = client_scan(r->client, &f->probe, &r->reply, NULL, err);
-    if (code)
-        return err_prefix(err, "no majority confirms which writes were acknowledged (use "
-                               "--without-majority to back up anyway)");
-    f->acknowledged = r->reply.index;
+    f->committed = UINT64_MAX;
+    for (int i = 0; i < PROBES && f->committed == UINT64_MAX; i++) {
+        if (client_scan(r->client, &f->probe, &r->reply, NULL, err) != 0)
+            return err_prefix(err, "no majority confirms which writes were acknowledged (use "
+                                   "--without-majority to back up anyway)");
+        f->acknowledged = r->reply.index;
+        ask_committed(f);
+    }
     for (size_t i = 0; f->map->revision > 0 && i < r->count; i++)
         (void)replicas_ask(r, &r->all[i], 0); /* a move may have raised the shift meanwhile */
     r->least = index_of(r, f->acknowledged);
+    if (f->committed < UINT64_MAX && r->least < f->committed)
+        r->least = f->committed;
     return 0;
 }
 
@@ -86,9 +108,11 @@ static void try_acknowledged(struct fetch *f)
 {
     struct client_reply *reply = &f->members.replicas.reply;
     struct err ignored;
-    if (f->members.status.leader[0] &&
-        client_scan(f->members.impatient, &f->probe, reply, NULL, &ignored) == 0)
-        f->acknowledged = reply->index;
+    if (!f->members.status.leader[0] ||
+        client_scan(f->members.impatient, &f->probe, reply, NULL, &ignored) != 0)
+        return;
+    f->acknowledged = reply->index;
+    ask_committed(f);
 }
 
 /* A cluster that does not own its keys serves no linearizable read, and the client would take that
