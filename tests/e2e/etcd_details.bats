@@ -26,7 +26,7 @@ has_risen() { (($(member_metric "$1" "etcd_$2") > ${3:-0})); }
     metric_is debugging_mvcc_compact_revision "$revision"
     has_risen m1 debugging_mvcc_current_revision "$revision"
     has_risen m1 server_health_success
-    member_metric m1 etcd_cluster_version 'cluster_version="3.5"'
+    member_metric m1 etcd_cluster_version 'cluster_version="3.7"'
     wait_until "$E2E_WAIT_SECONDS" metric_is debugging_server_lease_expired_total 1
 }
 

@@ -176,7 +176,7 @@ has_keys() { # KEY RANGE_END COUNT
 
 @test "the probes answer, and a stopping node tells its streams and waiters why they end" {
     http GET "$url" /version -H 'Content-Type: application/json' -d '{}' # as Patroni does
-    expect 200 '^[{]"etcdserver":"3[.]5[.][0-9]+","etcdcluster":"3[.]5[.]0"[}]$'
+    expect 200 '^[{]"etcdserver":"3[.]7[.][0-9]+","etcdcluster":"3[.]7[.]0","storage":"3[.]7[.]0"[}]$'
     http GET "$url" /health
     expect 200 '^[{]"health":"true","reason":""[}]$'
     http GET "$url" /readyz

@@ -43,7 +43,7 @@ key=(-d '{"key":"YQ=="}')
 @test "--version names both programs, and the manual names every flag" {
     local flag
     run -0 "$MEMBER_PROGRAM" --version
-    assert_line --index 0 --regexp '^etcd Version: 3\.5\.[0-9]+$'
+    assert_line --index 0 --regexp '^etcd Version: 3\.7\.[0-9]+$'
     assert_line --index 1 --partial RaftKV
     while read -r flag; do
         grep -qE -- "\`--${flag}[\` ]" "$REPO/man/raftkv-etcd.1.md" || fail "raftkv-etcd(1) lacks --$flag"

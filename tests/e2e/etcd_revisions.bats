@@ -35,6 +35,15 @@ is_gone() { [ -z "$(at "$1" get "$2")" ]; }
     assert_equal "$(put_revision m1 a 2 "${root[@]}")" 3
 }
 
+restore() { # SNAPSHOT PROGRAM: starts a member with the name of that program
+    prepare_member "$2"
+    rm -rf "$(data_dir_of "$2")"
+    ETCDCTL_API=3 etcdctl snapshot restore "$1" --name "$2" --data-dir "$(data_dir_of "$2")" \
+        --initial-cluster "$(initial_cluster "$2")" --initial-advertise-peer-urls "$(peer_url_of "$2")"
+    MEMBER_PROGRAM=$(PATH=$RAFTKV_BIN:$PATH command -v "$2") start_member "$2"
+    wait_healthy "$2"
+}
+
 # Prints one transaction for each revision of the events that a watch has printed.
 transactions() {
     jq -cs '[.[].result.events[]?] | group_by(.kv.mod_revision | tonumber)[] | {success: map(
@@ -65,12 +74,7 @@ transactions() {
     eventually grep -q "\"mod_revision\":\"$last\"" events
 
     for name in etcd raftkv-etcd; do
-        prepare_member "$name"
-        rm -rf "$(data_dir_of "$name")"
-        ETCDCTL_API=3 etcdctl snapshot restore full.db --name "$name" --data-dir "$(data_dir_of "$name")" \
-            --initial-cluster "$(initial_cluster "$name")" --initial-advertise-peer-urls "$(peer_url_of "$name")"
-        MEMBER_PROGRAM=$(PATH=$RAFTKV_BIN:$PATH command -v "$name") start_member "$name"
-        wait_healthy "$name"
+        restore full.db "$name"
         assert_equal "$(revision_at "$name")" "$from"
         while read -r txn; do
             member_get "$name" /v3/kv/txn -d "$txn"
@@ -79,4 +83,28 @@ transactions() {
     done
     kill_node etcd
     stop_node m1
+}
+
+@test "a compaction can be watched from, and a restored snapshot repeats no id of a lease" {
+    local ids
+    start_members 1
+    ids=$(lease_of m1 600)
+    at m1 lease revoke "$ids"
+    at m1 put a 1
+    at m1 del a
+    at m1 compact 3 --physical
+    member_get m1 /v3/watch -N -d '{"create_request":{"key":"YQ==","start_revision":3}}' >events 3>&- 4>&- &
+    eventually grep -q '"type":"DELETE"' events
+    at m1 snapshot save full.db
+    restore full.db raftkv-etcd
+    ids+=$'\n'$(lease_of raftkv-etcd 600)
+    sort -cu <<<"$ids"
+}
+
+@test "a secondary index is awaited at a follower that reads its own state" {
+    local name
+    start_members 2
+    for name in m1 m2; do
+        "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of "$name")" --consistency stale index create "by-$name" --all --path /a
+    done
 }

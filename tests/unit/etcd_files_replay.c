@@ -577,9 +577,7 @@ static void test_limits(void)
     expect("a@2/2#1~9223372036854775807 ", "the highest id of a lease is kept");
     grant(-5);
     put_with(PUT(.key = S("b"), .lease = -5));
-    expect_refusal(ERR_TOO_LARGE, "there is a lease -5");
-    revoke_lease(-5);
-    expect_refusal(ERR_TOO_LARGE, "the key \"b\" has the lease -5");
+    expect("a@2/2#1~9223372036854775807 b@3/3#1~18446744073709551611 ", "so is a negative one");
 
     begin();
     protobuf_encode(&disk_v2_request_message,

@@ -137,6 +137,27 @@ static bool is_wanted(const struct reply_index *index, const struct index_defini
            slice_compare(d.prefix, wanted->prefix) == 0 && slice_compare(d.path, wanted->path) == 0;
 }
 
+/* A node that lags may not know the index yet, so only a linearizable read shows that it has been dropped. */
+static int confirm_dropped(struct ctl *c, const char *name, const struct index_definition *wanted,
+                           struct err *err)
+{
+    const struct client_options how = {.endpoints = c->endpoints,
+                                       .timeout_ms = (uint32_t)c->timeout_ms,
+                                       .consistency = "linearizable"};
+    struct reply_indexes found = {0};
+    struct client *client = NULL;
+    int code = client_new(&how, &client, err);
+    code = code ? code : client_indexes(client, name, &c->reply, &found, err);
+    if (code == 0 && is_wanted(found.list, wanted))
+        code = err_set(err, ERR_AGAIN, "the node lags behind");
+    else if (code == 0 || code == ERR_NOT_FOUND)
+        code = err_set(err, ERR_NOT_FOUND, "the index was dropped before it was ready");
+    c->reply.endpoint = NULL;
+    reply_indexes_release(&found);
+    client_free(client);
+    return code;
+}
+
 /* Reads the index that existed at `version`. Returns ERR_AGAIN if the node has not come that far,
  * which a stale read allows. */
 static int poll_index(struct ctl *c, const char *name, const struct index_definition *wanted,
@@ -150,7 +171,7 @@ static int poll_index(struct ctl *c, const char *name, const struct index_defini
         return 0;
     reply_indexes_release(found);
     return lags ? err_set(err, ERR_AGAIN, "%s lags behind", c->reply.endpoint)
-                : err_set(err, ERR_NOT_FOUND, "the index was dropped before it was ready");
+                : confirm_dropped(c, name, wanted, err);
 }
 
 /* The cluster builds the index by itself, so the wait outlasts elections and outages. After a success

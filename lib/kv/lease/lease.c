@@ -142,7 +142,10 @@ static uint64_t next_id(struct draft *d)
     const struct shard_map *map = draft_shards(d);
     struct state_header *h = &d->header;
     uint8_t count[sizeof(h->last_lease_id)];
-    h->last_lease_id = h->last_lease_id < d->version ? d->version : h->last_lease_id + 1;
+    /* Dense versions stand still during grants, and etcd's snapshots do not record the last id. */
+    const uint64_t clock = state_is_dense(h) ? d->wall_ms * 1000 % spread : 0,
+                   least = clock > d->version ? clock : d->version;
+    h->last_lease_id = h->last_lease_id < least ? least : h->last_lease_id + 1;
     le64enc(count, h->last_lease_id);
     return map->revision == 0 ? h->last_lease_id
                               : spread + hash64(count, sizeof(count), map->self.hi) % spread;
