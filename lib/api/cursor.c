@@ -67,12 +67,6 @@ static size_t get16(const uint8_t *at)
     return (size_t)at[0] | (size_t)at[1] << 8;
 }
 
-static bool starts_with(struct slice text, struct slice prefix)
-{
-    return text.len >= prefix.len &&
-           (prefix.len == 0 || memcmp(text.data, prefix.data, prefix.len) == 0);
-}
-
 /* ---- the text ---- */
 
 static uint32_t cursor_crc(uint64_t restored, const uint8_t *raw, size_t len)
@@ -142,7 +136,7 @@ int scan_cursor_encode_at(const struct state_scan *scan, uint64_t restored,
     const struct slice last_key = place->key;
     unsigned flags = (place->inclusive ? CURSOR_INCLUSIVE : 0) | (place->time ? CURSOR_TIME : 0);
     ASSERT(last_key.len > 0 && last_key.len <= LIMIT_KEY_BYTES);
-    ASSERT(starts_with(last_key, scan->prefix));
+    ASSERT(slice_has_prefix(last_key, scan->prefix));
     if (scan->start.len > LIMIT_KEY_BYTES || scan->end.len > LIMIT_KEY_BYTES)
         return ERR_TOO_LARGE;
     uint8_t raw[CURSOR_RAW_MAX];

@@ -163,3 +163,8 @@ int slice_compare(struct slice a, struct slice b)
         return order < 0 ? -1 : 1;
     return (a.len > b.len) - (a.len < b.len);
 }
+
+bool slice_has_prefix(struct slice s, struct slice prefix)
+{
+    return s.len >= prefix.len && slice_compare(slice_of(s.data, prefix.len), prefix) == 0;
+}

@@ -6,6 +6,7 @@
 #ifndef RAFTKV_BASE_BUF_H
 #define RAFTKV_BASE_BUF_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -38,5 +39,6 @@ int buf_try_reserve(struct buf *b, size_t more);
 struct slice slice_of(const void *data, size_t len);
 struct slice slice_str(const char *s);
 int slice_compare(struct slice a, struct slice b); /* memcmp order; a prefix sorts first */
+bool slice_has_prefix(struct slice s, struct slice prefix);
 
 #endif

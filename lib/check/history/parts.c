@@ -20,11 +20,6 @@ static int key_order(const void *a, const void *b, void *argument)
                          intern_get(keys, *(const uint32_t *)b));
 }
 
-static bool begins_with(struct slice s, struct slice prefix)
-{
-    return s.len >= prefix.len && (prefix.len == 0 || memcmp(s.data, prefix.data, prefix.len) == 0);
-}
-
 void keys_with_prefix(const struct history *h, const uint32_t *keys, uint32_t count,
                       uint32_t prefix, uint32_t *from, uint32_t *to)
 {
@@ -40,7 +35,7 @@ void keys_with_prefix(const struct history *h, const uint32_t *keys, uint32_t co
     *from = *to = low;
     for (high = count; *to < high;) {
         uint32_t middle = *to + (high - *to) / 2;
-        if (begins_with(intern_get(&h->keys, keys[middle]), wanted))
+        if (slice_has_prefix(intern_get(&h->keys, keys[middle]), wanted))
             *to = middle + 1;
         else
             high = middle;

@@ -62,11 +62,6 @@ static bool get(struct check *c, const struct state_base *table, struct slice ke
     return c->code == 0 && is_found(c, table->get(table->self, key, true, row, &detail), &detail);
 }
 
-static bool has_prefix(struct slice key, struct slice prefix)
-{
-    return key.len >= prefix.len && slice_compare(slice_of(key.data, prefix.len), prefix) == 0;
-}
-
 static void each_row(struct check *c, const struct state_base *table, struct slice prefix,
                      void (*take)(struct check *, const struct row *))
 {
@@ -76,7 +71,7 @@ static void each_row(struct check *c, const struct state_base *table, struct sli
         !is_found(c, table->seek(table->self, prefix, false, true, &detail), &detail))
         return;
     while (c->code == 0 && is_found(c, table->next(table->self, &row, &detail), &detail) &&
-           has_prefix(row.key, prefix))
+           slice_has_prefix(row.key, prefix))
         take(c, &row);
 }
 

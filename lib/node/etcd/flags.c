@@ -10,6 +10,7 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
+#include "lib/base/printable.h"
 #include "lib/base/text_file.h"
 #include "lib/base/yaml_file.h"
 
@@ -148,14 +149,17 @@ static int assign(struct flags *f, const struct flag *flag, const char *spelling
 {
     size_t row = (size_t)(flag - flag_table);
     int64_t value = 0;
+    char shown[sizeof(f->shown_name)];
     mem_free(f->text[row]);
-    text = f->text[row] = mem_strdup(text);
+    f->text[row] = mem_strdup(text);
+    if (row == FLAG_NAME)
+        printable_quote(slice_str(text), f->shown_name, sizeof(f->shown_name));
     for (char *c = f->text[row]; (c = strpbrk(c, "\r\n")) != NULL;)
         *c = ' '; /* a list in YAML may span lines */
-    if (!parse(flag, text, yaml, &value)) {
-        return err_set(err, ERR_USAGE, "invalid value '%.100s' for %s: it must be %s%s", text,
-                       spelling, expected(flag), flag->words ? flag->words : "");
-    }
+    if (!parse(flag, f->text[row], yaml, &value))
+        return err_set(err, ERR_USAGE, "invalid value %s for %s: it must be %s%s",
+                       printable_quote(slice_str(text), shown, sizeof(shown)), spelling,
+                       expected(flag), flag->words ? flag->words : "");
     f->number[row] = value;
     return 0;
 }

@@ -113,8 +113,9 @@ struct flags {
     char *text[FLAGS_MAX];
     int64_t number[FLAGS_MAX];
     bool help;
-    struct buf notes;    /* warnings for the log, one on each line */
-    struct buf narrowed; /* the same for settings that do less than in etcd; see flags_narrow */
+    char shown_name[112]; /* --name as it was given, in quotes and with escapes; "" if it was not */
+    struct buf notes;     /* warnings for the log, one on each line */
+    struct buf narrowed;  /* the same for settings that do less than in etcd; see flags_narrow */
 };
 
 void flags_init(struct flags *f);

@@ -213,7 +213,7 @@ static int add_founder(struct member_options *m, struct url_group *groups, struc
     return 0;
 }
 
-static int check_founders(const struct member_options *m, struct err *err)
+static int check_founders(const struct member_options *m, const char *shown_name, struct err *err)
 {
     const struct member_address *self = NULL;
     for (const struct member_address *a = m->cluster; a < m->cluster + m->cluster_count; a++) {
@@ -228,7 +228,7 @@ static int check_founders(const struct member_options *m, struct err *err)
         return err_set(err, ERR_USAGE,
                        "--initial-cluster does not name this member, %s; add it to the list, or "
                        "correct --name",
-                       m->name);
+                       shown_name);
     /* Different hosts may have one address, but names are resolved only if the list is needed. */
     if (strcmp(self->url, m->advertise) != 0 && !url_etcd_same_service(self->url, m->advertise))
         return err_set(err, ERR_USAGE,
@@ -265,7 +265,7 @@ static int read_founders(const struct flags *f, struct etcd_settings *s, struct 
         if (strchr(groups[i].urls, ','))
             url_groups_put(&s->peer_urls, &groups[i]);
     qsort(m->cluster, m->cluster_count, sizeof(m->cluster[0]), compare_founders);
-    return check_founders(m, err);
+    return check_founders(m, f->shown_name[0] ? f->shown_name : m->name, err);
 }
 
 void settings_cluster(struct flags *f, struct etcd_settings *s)
