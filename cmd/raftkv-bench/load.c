@@ -15,6 +15,7 @@
 #include "lib/base/prng.h"
 #include "lib/bench/report.h"
 #include "lib/client/auth_options.h"
+#include "lib/client/context.h"
 #include "lib/client/tls_options.h"
 #include "lib/net/url.h"
 
@@ -50,8 +51,10 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &endpoints_text,
         .argument = "URL,…",
-        .help = "the cluster to test (default: RAFTKV_ENDPOINTS, or " URL_LOCAL ")",
+        .help = "the cluster to test (default: RAFTKV_ENDPOINTS, the current context, or " URL_LOCAL
+                ")",
     },
+    CONTEXT_OPTION,
     {
         .name = "local",
         .type = OPT_UINT,
@@ -138,7 +141,7 @@ static const struct opt options[] = {
         .value = &prefix_text,
         .argument = "TEXT",
         .help = "prefix of all keys",
-        .fallback = "bench-, plus a random part with --history",
+        .fallback = "bench/, plus a random part with --history",
     },
     {
         .name = "key-file",
@@ -423,7 +426,7 @@ static int parse_protocol(struct bench_options *o)
         return 0;
     if (unfit)
         return command_usage(&load_command, "--protocol etcd cannot be used with %s", unfit);
-    if (!local && !endpoints_text)
+    if (!local && !program_option_given("endpoints") && !context_option)
         return command_usage(&load_command, "--protocol etcd needs --endpoints or --local");
     if (!o->consistency)
         o->consistency = "linearizable";
@@ -455,11 +458,11 @@ static int parse_keys(struct bench_options *o)
                              KEYS_PREFIX_BYTES - 1);
     if (!prefix_text &&
         bench_workload_coordinates(&o->workload)) /* a put must not overwrite a counter or a lock */
-        snprintf(prefix, sizeof(prefix), "bench-%s-", o->workload.name);
+        snprintf(prefix, sizeof(prefix), "bench/%s-", o->workload.name);
     else if (prefix_text || !history_path)
-        snprintf(prefix, sizeof(prefix), "%s", prefix_text ? prefix_text : "bench-");
+        snprintf(prefix, sizeof(prefix), "%s", prefix_text ? prefix_text : "bench/");
     else /* a history assumes that its keys are absent at the start */
-        snprintf(prefix, sizeof(prefix), "bench-%08x-", (unsigned)random_id());
+        snprintf(prefix, sizeof(prefix), "bench/%08x-", (unsigned)random_id());
     o->keys.prefix = prefix;
     return 0;
 }
@@ -487,19 +490,20 @@ static int parse_load(struct bench_options *o)
 
 static int parse_cluster(struct bench_options *o)
 {
-    const char *variable = getenv("RAFTKV_ENDPOINTS");
+    struct err err;
     o->leader_only = target_word == 1;
     o->consistency = consistency_word >= 0 ? consistency_words[consistency_word] : NULL;
-    if (local && endpoints_text)
-        return command_usage(&load_command, "use either --endpoints or --local, not both");
+    if (local && (endpoints_text || context_option))
+        return command_usage(&load_command, "use either --%s or --local, not both",
+                             endpoints_text ? "endpoints" : "context");
     if (program_text && !local)
         return command_usage(&load_command, "--node-program applies only with --local");
     o->local = (uint32_t)local;
     o->node_program = program_path;
     if (!local) {
-        o->endpoints = endpoints_text          ? endpoints_text
-                       : variable && *variable ? variable
-                                               : URL_LOCAL;
+        if (context_apply(&endpoints_text, NULL, &err) != 0)
+            return command_usage(&load_command, "%s", err.text);
+        o->endpoints = endpoints_text ? endpoints_text : URL_LOCAL;
         return 0;
     }
     if (program_text)

@@ -9,6 +9,7 @@
 #include "cmd/raftkv-check/findings.h"
 #include "lib/check/verify/replicas.h"
 #include "lib/client/auth_options.h"
+#include "lib/client/context.h"
 #include "lib/client/tls_options.h"
 
 static const char *endpoints;
@@ -21,8 +22,9 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &endpoints,
         .argument = "URL,URL,…",
-        .help = "the nodes to compare (default: RAFTKV_ENDPOINTS)",
+        .help = "the nodes to compare (default: RAFTKV_ENDPOINTS, or the current context)",
     },
+    CONTEXT_OPTION,
     {
         .name = "timeout",
         .type = OPT_DURATION,
@@ -49,8 +51,8 @@ static int run(int operand_count, const char *const *operands)
     struct err err = {0};
     (void)operand_count;
     (void)operands;
-    if (!endpoints)
-        endpoints = getenv("RAFTKV_ENDPOINTS");
+    if (context_apply(&endpoints, NULL, &err) != 0)
+        return command_usage(&replicas_command, "%s", err.text);
     if (!endpoints || !*endpoints)
         return command_usage(&replicas_command,
                              "--endpoints URL,URL,… is missing; give it or set RAFTKV_ENDPOINTS");

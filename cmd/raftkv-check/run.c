@@ -11,6 +11,7 @@
 #include "lib/base/prng.h"
 #include "lib/check/run/run.h"
 #include "lib/client/auth_options.h"
+#include "lib/client/context.h"
 #include "lib/client/tls_options.h"
 #include "lib/kv/state.h"
 
@@ -58,6 +59,7 @@ static const struct opt options[] = {
         .argument = "URL,…",
         .help = "test this running cluster instead of starting nodes",
     },
+    CONTEXT_OPTION,
     {
         .name = "workload",
         .type = OPT_WORD,
@@ -480,8 +482,12 @@ static unsigned divide(const struct run_options *o, struct run_options runs[RUN_
 static int run_run(int operand_count, const char *const *operands)
 {
     struct run_options o, runs[RUN_SERIES_MAX];
+    struct err err;
     (void)operand_count;
     (void)operands;
+    /* This command writes, and injects faults, so only the command line can aim it at a cluster. */
+    if (context_option && context_apply(&endpoints_text, NULL, &err) != 0)
+        return command_usage(&run_command, "%s", err.text);
     int status = moves || switches ? check_hand_overs() : 0;
     if (status != 0)
         return status;

@@ -97,8 +97,6 @@ static void print_status(struct ctl *c, struct api_status *s)
         putchar('\n');
         print_members(s);
     }
-    if (s->format >= 3)
-        print_shards(c);
 }
 
 static int run_status(struct ctl *c, int argc, const char *const *argv)
@@ -109,11 +107,12 @@ static int run_status(struct ctl *c, int argc, const char *const *argv)
     int status = read_status(c, "/status", &s);
     if (status != EXIT_DONE)
         return status;
-    if (c->output == OUTPUT_JSON)
+    if (c->output == OUTPUT_JSON) {
         ctl_print_body(c);
-    else
-        print_status(c, &s);
-    return EXIT_DONE;
+        return EXIT_DONE;
+    }
+    print_status(c, &s);
+    return s.format >= 3 ? print_shards(c) : EXIT_DONE;
 }
 
 const struct ctl_command status_command = {

@@ -12,6 +12,7 @@
 
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
+#include "lib/base/moment.h"
 #include "lib/base/printable.h"
 #include "lib/base/program.h"
 #include "lib/client/client.h"
@@ -45,9 +46,9 @@ extern const struct ctl_command put_command, get_command, delete_command, batch_
     lease_command, lock_command, watch_command, dump_command, load_command, upgrade_command,
     import_etcd_command, auth_command, user_command, role_command, token_command, index_command,
     find_command, mirror_command, shard_command, ls_command, du_command, history_command,
-    diff_command, revert_command, context_command;
+    diff_command, revert_command, undo_command, context_command;
 
-#define WHEN_HELP "WHEN is " HISTORY_POINT_FORMS ".\n"
+#define WHEN_HELP "WHEN is " MOMENT_FORMS ".\n"
 
 static inline struct slice ctl_body(const struct ctl *c)
 {

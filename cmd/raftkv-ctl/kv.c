@@ -7,6 +7,7 @@
 
 #include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/ctl.h"
+#include "cmd/raftkv-ctl/undo/when.h"
 #include "lib/base/check.h"
 #include "lib/base/limits.h"
 #include "lib/client/coordinate.h"
@@ -198,7 +199,9 @@ static int run_get(struct ctl *c, int argc, const char *const *argv)
     struct err err;
     char shown[SHOWN_KEY_BYTES];
     bool raw = c->output == OUTPUT_TEXT;
-    int code = client_get_at(c->client, slice_str(argv[0]), get_at, raw, &c->reply, &err);
+    const struct selection key = {.name = slice_str(argv[0]), .is_key = true};
+    int code = when_resolve(c, &key, WHEN_TO_READ, &get_at, &err);
+    code = code ? code : client_get_at(c->client, key.name, get_at, raw, &c->reply, &err);
     if (code == ERR_NOT_FOUND && get_default)
         use_default(&c->reply.body, argv[0], raw);
     else if (code != 0)

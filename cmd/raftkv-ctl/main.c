@@ -7,31 +7,26 @@
 #include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/context.h"
 #include "lib/client/auth_options.h"
+#include "lib/client/context.h"
 #include "lib/client/tls_options.h"
 #include "lib/net/url.h"
 
 enum { TIMEOUT_DEFAULT_MS = 5000, TIMEOUT_COMPLETE_MS = 500, TIMEOUT_MAX_MS = 60000 };
 
 static const struct program_command *const commands[] = {
-    &put_command.command,    &get_command.command,
-    &delete_command.command, &batch_command.command,
-    &scan_command.command,   &ls_command.command,
-    &du_command.command,     &history_command.command,
-    &diff_command.command,   &revert_command.command,
-    &find_command.command,   &index_command.command,
-    &txn_command.command,    &add_command.command,
-    &watch_command.command,  &lock_command.command,
-    &lease_command.command,  &dump_command.command,
-    &load_command.command,   &import_etcd_command.command,
-    &member_command.command, &leader_command.command,
-    &status_command.command, &node_command.command,
-    &health_command.command, &doctor_command.command,
-    &backup_command.command, &mirror_command.command,
-    &shard_command.command,  &upgrade_command.command,
-    &certs_command.command,  &auth_command.command,
-    &user_command.command,   &role_command.command,
-    &token_command.command,  &context_command.command,
-    &fault_command.command,  NULL,
+    &put_command.command,     &get_command.command,     &delete_command.command,
+    &batch_command.command,   &scan_command.command,    &ls_command.command,
+    &du_command.command,      &history_command.command, &diff_command.command,
+    &revert_command.command,  &undo_command.command,    &find_command.command,
+    &index_command.command,   &txn_command.command,     &add_command.command,
+    &watch_command.command,   &lock_command.command,    &lease_command.command,
+    &dump_command.command,    &load_command.command,    &import_etcd_command.command,
+    &member_command.command,  &leader_command.command,  &status_command.command,
+    &node_command.command,    &health_command.command,  &doctor_command.command,
+    &backup_command.command,  &mirror_command.command,  &shard_command.command,
+    &upgrade_command.command, &certs_command.command,   &auth_command.command,
+    &user_command.command,    &role_command.command,    &token_command.command,
+    &context_command.command, &fault_command.command,   NULL,
 };
 
 static const char *const outputs[] = {"text", "json", NULL};
@@ -52,13 +47,7 @@ static const struct opt globals[] = {
         .help = "nodes to contact, tried in this order",
         .fallback = URL_LOCAL,
     },
-    {
-        .name = "context",
-        .type = OPT_STRING,
-        .value = &context_option,
-        .argument = "CONTEXT",
-        .help = "take endpoints and credentials from this context",
-    },
+    CONTEXT_OPTION,
     {
         .name = "output",
         .letter = 'o',
@@ -109,19 +98,33 @@ static const char footer[] =
     "applied, 5 outcome unknown, 6 not authorised, 7 limit exceeded, 8 too stale,\n"
     "9 older than the history, 70 internal error.\n";
 
+/* clang-format off */
 static const char *const meant[] = {
-    "set",     "put",        "del",    "delete",      "rm",      "delete",
-    "remove",  "delete",     "undo",   "revert",      "log",     "history",
-    "list",    "scan",       "keys",   "scan",        "members", "member list",
-    "incr",    "add",        "elect",  "lock",        "export",  "dump",
-    "import",  "load",       "users",  "user list",   "roles",   "role list",
-    "tokens",  "token list", "whoami", "auth status", "passwd",  "user password",
-    "indexes", "index list", "shards", "shard list",  "split",   "shard move",
-    "query",   "find",       NULL};
+    "set", "put",                   "del", "delete",                "rm", "delete",
+    "remove", "delete",             "log", "history",               "list", "scan",
+    "keys", "scan",                 "members", "member list",       "incr", "add",
+    "elect", "lock",                "export", "dump",               "import", "load",
+    "users", "user list",           "roles", "role list",           "tokens", "token list",
+    "whoami", "auth status",        "passwd", "user password",      "indexes", "index list",
+    "shards", "shard list",         "split", "shard move",          "query", "find",
+    "snapshot", "backup FILE",      "endpoint", "status",           "alarm", "doctor",
+    "move-leader", "leader transfer", "make-mirror", "mirror start", "rollback", "revert",
+    "--prefix", "scan, ls, du, dump and watch take a prefix as their argument",
+    "--from-key", "use scan --start KEY",
+    "--count-only", "use scan --count",
+    "--print-value-only", "get prints only the value",
+    "--rev", "use --at, or --from with watch",
+    "-w", "use -o json",
+    "--write-out", "use -o json",
+    "--cacert", "use --tls-ca",
+    "--cert", "use --tls-cert and --tls-key",
+    "--command-timeout", "use --timeout",
+    NULL};
+/* clang-format on */
 
 static int choose_cluster(struct err *err)
 {
-    int code = context_apply(&confirm_context, err);
+    int code = context_apply(&endpoints_option, &confirm_context, err);
     confirm_endpoints = endpoints = endpoints_option ? endpoints_option : URL_LOCAL;
     return code;
 }

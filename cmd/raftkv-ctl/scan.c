@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "cmd/raftkv-ctl/undo/when.h"
 #include "lib/base/mem.h"
 #include "lib/json/api.h"
 
@@ -145,10 +146,14 @@ static struct slice if_given(const char *text)
 
 static int run_scan(struct ctl *c, int argc, const char *const *argv)
 {
-    return print_keys(c, (struct client_scan){.prefix = slice_str(argc > 0 ? argv[0] : ""),
-                                              .start = if_given(scan_start),
-                                              .end = if_given(scan_end),
-                                              .at = scan_at});
+    const struct selection keys = {.name = slice_str(argc > 0 ? argv[0] : ""),
+                                   .start = if_given(scan_start),
+                                   .end = if_given(scan_end)};
+    struct err err;
+    int code = when_resolve(c, &keys, WHEN_TO_READ, &scan_at, &err);
+    if (code != 0)
+        return ctl_failed(c, code, &err, NULL);
+    return print_keys(c, (struct client_scan){keys.name, keys.start, keys.end, .at = scan_at});
 }
 
 static int run_find(struct ctl *c, int argc, const char *const *argv)

@@ -255,6 +255,8 @@ static int zone_and_role(const struct settings *set, struct node_options *o, str
 int settings_convert(struct settings *set, struct node_options *o, struct err *err)
 {
     url_default_tls(tls_only(set));
+    if (set->value_bytes_max == 0) /* what one API accepts must be writable through the others */
+        set->value_bytes_max = set->etcd_port ? API_ETCD_BYTES : LIMIT_VALUE_BYTES_DEFAULT;
     int code = name_and_place(set, o, err);
     code = code ? code : memory_choose(&set->memory, set->value_bytes_max, err);
     o->tls = set->tls;

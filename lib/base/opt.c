@@ -8,9 +8,10 @@
 
 #include "lib/base/buf.h"
 #include "lib/base/check.h"
-#include "lib/base/history_point.h"
+#include "lib/base/clock.h"
 #include "lib/base/limits.h"
 #include "lib/base/mem.h"
+#include "lib/base/moment.h"
 
 enum { SHOWN_BYTES = 64 };
 
@@ -233,7 +234,7 @@ static int bad_value(const struct opt *o, const char *where, const char *text, s
         buf_append_str(&allowed, "not a size (such as 64, 10KiB, 1MiB, 2GiB)");
         put_range(&allowed, o);
         break;
-    case OPT_HISTORY_POINT: buf_append_str(&allowed, "not " HISTORY_POINT_FORMS); break;
+    case OPT_HISTORY_POINT: buf_append_str(&allowed, "not " MOMENT_FORMS); break;
     case OPT_WORD:
         buf_append_str(&allowed, "not one of ");
         for (size_t i = 0; o->words[i]; i++)
@@ -273,7 +274,7 @@ static int parse_number(const struct opt *o, const char *text, uint64_t *value)
 
 static int parse_past(const char *text, uint64_t *value)
 {
-    return history_point_parse(slice_str(text), value) && *value > 0 ? 0 : ERR_BAD_REQUEST;
+    return moment_parse(text, clock_wall_ms(), value) && *value > 0 ? 0 : ERR_BAD_REQUEST;
 }
 
 static int parse_word(const struct opt *o, const char *text, int *value)
@@ -316,11 +317,25 @@ static int assign(const struct opt *o, const char *text, bool lasts, const char 
     return code < 0 ? bad_value(o, where, text, err) : 0;
 }
 
+/* A later value may override a setting, but must not silently change what a command works on. */
+static bool drops_subject(const struct opt *o, const char *text)
+{
+    static const char *const subjects[] = {"KEY", "PREFIX", "BACKUP_FILE", "PLAN_FILE"};
+    for (size_t i = 0;
+         o->type == OPT_STRING && o->argument && i < sizeof(subjects) / sizeof(subjects[0]); i++)
+        if (strcmp(o->argument, subjects[i]) == 0)
+            return strcmp(*(const char **)o->value, text) != 0;
+    return o->type == OPT_HISTORY_POINT;
+}
+
 int opt_give(const struct opt *o, const char *text, bool repeated, const char *where,
              struct err *err)
 {
     if (repeated && is_list(o) && **(const char **)o->value != '\0')
         return extend_list(o, text, err);
+    if (repeated && drops_subject(o, text))
+        return err_set(err, ERR_USAGE, "%s can be given only once; run the command for each %s",
+                       where, o->argument);
     return assign(o, text, true, where, err);
 }
 

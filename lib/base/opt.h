@@ -4,8 +4,8 @@
  * overrides the environment, which overrides the file.
  *
  * If a list option is repeated on the command line, its items are combined; for any other
- * repeated option but OPT_EACH, the last value is used. Lists from different sources are not combined: the
- * source with the higher precedence replaces the list.
+ * repeated option but OPT_EACH, the last value is used, unless it names a key, a moment, a backup or a plan. Lists
+ * from different sources are not combined: the source with the higher precedence replaces the list.
  */
 #ifndef RAFTKV_BASE_OPT_H
 #define RAFTKV_BASE_OPT_H
@@ -28,7 +28,7 @@ enum opt_type {
     OPT_UINT,          /* uint64_t, within min … max */
     OPT_DURATION,      /* uint64_t milliseconds: "500ms", "5s", "2m", "1h"; within min … max */
     OPT_BYTES,         /* uint64_t: "64", "10KiB", "1MiB", "2GiB"; within min … max */
-    OPT_HISTORY_POINT, /* uint64_t: a version above 0 or a time, as in history_point.h */
+    OPT_HISTORY_POINT, /* uint64_t: a version above 0 or a time, as in moment.h */
     OPT_WORD,          /* int: index into `words` */
     OPT_EACH,          /* struct opt_each: the value of each repetition, which may contain commas */
 };

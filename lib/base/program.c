@@ -20,6 +20,9 @@ static char **arguments; /* NULL-terminated */
 static bool show_version;
 static bool given_before[OPT_OPTIONS_MAX]; /* the global options that precede the command */
 
+static const char *given[2 * OPT_OPTIONS_MAX]; /* the names of all options on the command line */
+static size_t given_count;
+
 static const struct opt version_option = {"version",          0, OPT_ASK, &show_version, NULL,
                                           "show the version", 0, 0,       NULL,          NULL};
 
@@ -40,6 +43,21 @@ bool program_beside(const char *name, char *out, size_t bytes)
 char *const *program_arguments(void)
 {
     return arguments;
+}
+
+static void note_given(const struct opt_set *set, const bool *seen)
+{
+    for (size_t i = 0; i < set->option_count; i++)
+        if (seen[i] && !program_option_given(set->options[i].name))
+            given[given_count++] = set->options[i].name;
+}
+
+bool program_option_given(const char *name)
+{
+    for (size_t i = 0; i < given_count; i++)
+        if (strcmp(given[i], name) == 0)
+            return true;
+    return false;
 }
 
 bool operand_is_literal(const char *operand)
@@ -83,9 +101,23 @@ int command_failed(const struct program_command *command, const struct err *err)
     return err_exit_status(err->code);
 }
 
+/* Returns the program's suggestion for this name, or NULL. */
+static const char *meant_by(const char *name, size_t len)
+{
+    for (const char *const *m = running->meant; m && *m; m += 2)
+        if (strlen(m[0]) == len && memcmp(m[0], name, len) == 0)
+            return m[1];
+    return NULL;
+}
+
 static int complain(const struct err *err)
 {
-    fprintf(stderr, "%s: %s\n", running->name, err->text);
+    static const char unknown[] = "unknown option '";
+    const char *option = err->text + strlen(unknown), *advice = NULL;
+    if (strncmp(err->text, unknown, strlen(unknown)) == 0)
+        advice = meant_by(option, strcspn(option, "='"));
+    fprintf(stderr, "%s: %s%s%s\n", running->name, err->text, advice ? "; " : "",
+            advice ? advice : "");
     return err_exit_status(err->code);
 }
 
@@ -183,7 +215,9 @@ static int parse_and_run(const struct program_command *command, int argc, char *
                                     running->options, running->option_count);
     memcpy(seen + command->option_count, given_before, running->option_count * sizeof(*seen));
     const char **operands = mem_calloc((size_t)argc + 1, sizeof(*operands));
-    if (opt_parse(&set, argc, argv, false, operands, &count, &help, seen, &err) != 0)
+    const int code = opt_parse(&set, argc, argv, false, operands, &count, &help, seen, &err);
+    note_given(&set, seen);
+    if (code != 0)
         status = complain(&err);
     else if (help)
         status = print_help(&set);
@@ -195,14 +229,13 @@ static int parse_and_run(const struct program_command *command, int argc, char *
 
 static int unknown_command(const char *name)
 {
-    for (const char *const *m = running->meant; m && *m; m += 2)
-        if (strcmp(m[0], name) == 0) {
-            fprintf(stderr, "%s: there is no command '%s': did you mean '%s %s'?\n", running->name,
-                    name, running->name, m[1]);
-            return EXIT_USAGE;
-        }
-    fprintf(stderr, "%s: unknown command '%.64s' (see %s --help)\n", running->name, name,
-            running->name);
+    const char *meant = name[0] == '-' ? NULL : meant_by(name, strlen(name));
+    if (meant)
+        fprintf(stderr, "%s: there is no command '%s': did you mean '%s %s'?\n", running->name,
+                name, running->name, meant);
+    else
+        fprintf(stderr, "%s: unknown command '%.64s' (see %s --help)\n", running->name, name,
+                running->name);
     return EXIT_USAGE;
 }
 
@@ -215,6 +248,7 @@ static int parse_globals(const struct opt_set *set, int argc, char **argv, int *
     int code = opt_parse(set, argc, argv, true, operands, rest, help, seen, err);
     mem_free(operands);
     memcpy(given_before, seen, sizeof(seen));
+    note_given(set, seen);
     if (code == 0 && !*help && !show_version && running->env_prefix) {
         struct opt_set variables = *set;
         variables.option_count = running->option_count;
@@ -236,6 +270,7 @@ int program_main(const struct program *program, int argc, char **argv)
     struct err err;
     running = program;
     arguments = argv;
+    given_count = 0;
     if (complete_main(program, argc, argv))
         return finish(EXIT_DONE);
     set.option_count =

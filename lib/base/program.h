@@ -56,7 +56,7 @@ struct program {
     const struct program_command *otherwise;
     const char *footer; /* the end of --help, after the list of commands */
     /* Suggestions for unknown commands: pairs of a name that users know from other programs and
-     * our equivalent. The list ends with NULL. The pointer may be NULL. */
+     * our equivalent. A name with a dash is an option, and is paired with advice. The list ends with NULL. The pointer may be NULL. */
     const char *const *meant;
     /* Runs a command after its number of operands was checked. If NULL, the command's `run` is
      * used. */
@@ -74,6 +74,9 @@ bool program_beside(const char *name, char *out, size_t bytes);
 
 /* Returns the NULL-terminated command line, or NULL if program_main has not been called. */
 char *const *program_arguments(void);
+
+/* Returns whether the command line has this option, as opposed to the environment. */
+bool program_option_given(const char *name);
 
 /* Returns whether the operand came after "--", where no word has a special meaning. */
 bool operand_is_literal(const char *operand);

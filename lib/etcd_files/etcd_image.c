@@ -6,11 +6,11 @@
 #include "lib/base/mem.h"
 #include "lib/etcd_files/etcd_image_internal.h"
 #include "lib/etcd_files/image_size.h"
+#include "lib/etcd_files/key_row.h"
 #include "lib/kv/lease/lease.h"
 #include "lib/kv/version_jump.h"
 
 enum {
-    REVISION_BYTES = 17, /* main, '_', sub; a delete has a further 't' */
     TICK_STRIDE = 256,
     SHARES = 1000000, /* of the whole build */
 };
@@ -95,41 +95,16 @@ static int load_lease(void *image, const struct bolt_row *row, struct err *err)
     return image_tick(i, IMAGE_LOADING, 0, 1, err);
 }
 
-static bool is_plausible(const struct etcd_key_value *kv, int64_t revision, bool deleted)
-{
-    if (deleted)
-        return kv->key.len > 0 && kv->version == 0 && kv->value.len == 0 && kv->lease == 0;
-    return kv->key.len > 0 && kv->mod_revision == revision && kv->create_revision > 0 &&
-           kv->create_revision <= revision && kv->version > 0;
-}
-
-/* A row without a value only raises the revision; a restore with --bump-revision writes one. */
 static int load_key(void *image, const struct bolt_row *row, struct err *err)
 {
     struct etcd_image *i = image;
-    const struct dir_file *f = i->dir->database;
-    bool deleted = row->key.len == REVISION_BYTES + 1 && row->key.data[REVISION_BYTES] == 't';
-    if ((row->key.len != REVISION_BYTES && !deleted) || row->key.data[8] != '_' ||
-        be64dec(row->key.data) > INT64_MAX / 2 || be64dec(row->key.data) == 0)
-        return dir_file_damaged(f, err, "the row at offset %" PRIu64 " has no valid revision",
-                                row->offset);
-    i->revision = (int64_t)be64dec(row->key.data);
-    if (row->value.len == 0)
-        return 0;
-    struct etcd_key_value kv = {0};
-    if (!disk_decode(row->value, &etcd_key_value_message, &kv) ||
-        !is_plausible(&kv, i->revision, deleted))
-        return dir_file_damaged(f, err, "the row of revision %" PRId64 " is malformed",
-                                i->revision);
-    struct scratch_row stored = {.key = kv.key,
-                                 .revision = (uint64_t)i->revision,
-                                 .created = deleted ? 0 : (uint64_t)kv.create_revision,
-                                 .writes = (uint64_t)kv.version,
-                                 .lease = kv.lease,
-                                 .value.len = (uint32_t)kv.value.len};
-    if (kv.value.len > 0)
-        stored.value.offset = row->offset + (uint64_t)(kv.value.data - row->value.data);
-    scratch_add(i->scratch, &stored);
+    struct scratch_row stored;
+    int code = key_row_decode(i->dir->database, row, &stored, err);
+    if (code != 0)
+        return code;
+    i->revision = (int64_t)stored.revision;
+    if (stored.key.len > 0)
+        scratch_add(i->scratch, &stored);
     return image_tick(i, IMAGE_LOADING, bolt_read_passed(i->dir->bolt),
                       bolt_read_size(i->dir->bolt), err);
 }

@@ -14,7 +14,7 @@ bench() {
 }
 
 twenty_are_there() {
-    [ "$(ctl scan --keys-only --limit 20 bench- | wc -l)" -ge 20 ]
+    [ "$(ctl scan --keys-only --limit 20 bench/ | wc -l)" -ge 20 ]
 }
 
 one_node() {
@@ -52,22 +52,22 @@ one_node() {
     jq -e '.operations.txn | .answered == 200 and .unmet == 0' <<<"$output"
     run bench -w txn --keys 5 -n 100 -c 4 -o json # each client first learns the version of its key
     jq -e '.operations.txn | .answered == 100 and .unmet == 4' <<<"$output"
-    assert_equal "$(sum_of 'bench-txn-client-' .writes) $(sum_of 'bench-txn-0' .writes)" '296 296'
+    assert_equal "$(sum_of 'bench/txn-client-' .writes) $(sum_of 'bench/txn-0' .writes)" '296 296'
 
     run bench -w counter --keys 3 -n 200 -c 4 -t 2 -o json
     jq -e '.operations.add.answered == 200' <<<"$output"
-    assert_equal "$(sum_of bench-counter- '.value | tonumber')" 200
+    assert_equal "$(sum_of bench/counter- '.value | tonumber')" 200
 
     run bench -w watch --watchers 5 --keys 3 -n 100 -c 4 -t 2 --value-size 24..40000 -o json
     jq -e '.operations | .put.answered == 100 and .watch.answered == 500 and .all.errors == 0' <<<"$output"
-    assert_equal "$(sum_of bench-watch- .writes)" 100
+    assert_equal "$(sum_of bench/watch- .writes)" 100
     curl -sf "$RAFTKV_ENDPOINTS/metrics" | grep -x 'raftkv_watch_events_total 500'
 
     from=$(curl -sf "$RAFTKV_ENDPOINTS/kv?count" | jq .index+1)
     run bench -w lock -n 60 -c 4 -t 2 -o json
     jq -e '.operations | .lock.answered == 60 and .lock.unmet == 0 and .handover.answered > 30
         and .handover.answered < 60' <<<"$output"
-    curl -sf -H 'Accept: application/x-ndjson' "$RAFTKV_ENDPOINTS/watch?prefix=bench-lock-&from=$from&wait=0s" |
+    curl -sf -H 'Accept: application/x-ndjson' "$RAFTKV_ENDPOINTS/watch?prefix=bench/lock-&from=$from&wait=0s" |
         jq -se '[.[].events[]?.op] == [range(60) | "put", "delete"]'
 }
 

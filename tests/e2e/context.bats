@@ -14,7 +14,7 @@ setup() {
     unset RAFTKV_CONTEXT
 }
 
-@test "a context supplies endpoints and credentials, and options and variables win" {
+@test "a context supplies endpoints and credentials, and the command line wins over the environment" {
     start_secure_cluster 1
     enable_auth node1
     secure_ctl "$ADMIN_TOKEN" put site a
@@ -37,8 +37,16 @@ setup() {
     run -6 raftkv-ctl --endpoints "$prod" --tls-ca "$CERTS/ca.crt" get site
     run -0 raftkv-ctl --endpoints "$prod" --context prod get site
     assert_equal "$(raftkv-ctl lock l -- raftkv-ctl get site)" a
-    RAFTKV_ENDPOINTS=$(site_urls b) run raftkv-ctl --context prod get site
-    assert_output --partial 'RAFTKV_ENDPOINTS is set, so the context prod is not used'
+    assert_equal "$(RAFTKV_ENDPOINTS=$(site_urls b) raftkv-ctl get site --context prod)" a
+    assert_equal "$(RAFTKV_TOKEN=$stranger RAFTKV_TLS_CA=/missing raftkv-ctl --context prod get site)" a
+    assert_equal "$(RAFTKV_ENDPOINTS=$prod RAFTKV_TOKEN_FILE=/missing raftkv-ctl --context test get site)" b
+    RAFTKV_ENDPOINTS=$(site_urls b) RAFTKV_CONTEXT=prod run -2 raftkv-ctl delete site
+    assert_output --partial 'unset one of them'
+    run -2 raftkv-check replicas
+    assert_output --partial "only one endpoint was given, $prod"
+    raftkv-bench -w put -n 1 -c 1 --keys 1
+    RAFTKV_ENDPOINTS=$prod raftkv-bench --context test -w put -n 1 -c 1 --keys 1 --key-prefix own/
+    assert_equal "$(raftkv-ctl ls | xargs), $(raftkv-ctl --context test ls | xargs)" 'bench/ site, own/ site'
     RAFTKV_CONTEXT=prod run -6 raftkv-ctl --endpoints "$prod,$prod" --tls-ca "$CERTS/ca.crt" get site
     run -2 raftkv-ctl lock l -- raftkv-ctl --context test delete site
     assert_equal "$(raftkv-ctl get site)" a

@@ -60,12 +60,12 @@ bench_agrees_with_store() { # ADDRESSES
     bench "${target[@]}" -w get | jq -e '.operations.get | .answered == 50 and .absent == 0'
     bench "${target[@]}" -w scan | jq -e '.operations.scan.answered == 50'
     bench "${target[@]}" -w conditional >conditional.json
-    assert_equal "$(writes_under "$1" bench-)" "$(jq '.operations.conditional | 50 + .answered - .unmet' conditional.json)"
+    assert_equal "$(writes_under "$1" bench/)" "$(jq '.operations.conditional | 50 + .answered - .unmet' conditional.json)"
     bench "${target[@]}" -w delete | jq -e '.operations.delete.answered == 50'
-    assert_equal "$(writes_under "$1" bench-)" 0
+    assert_equal "$(writes_under "$1" bench/)" 0
     bench "${target[@]}" -w txn | jq -e '.operations.txn | .answered == 50 and .unmet == 0'
     bench "${target[@]}" -w txn | jq -e '.operations.txn | .answered == 50 and .unmet == 4'
-    assert_equal "$(writes_under "$1" bench-txn-)" $((2 * (50 + 46)))
+    assert_equal "$(writes_under "$1" bench/txn-)" $((2 * (50 + 46)))
     bench "${target[@]}" -w watch --watchers 3 | jq -e '.operations | .put.answered == 50 and .watch.answered == 150'
     bench "${target[@]}" -w lock --keys 1 | jq -e '.operations | .lock.answered == 50 and .handover.answered > 25'
     bench "${target[@]}" -n 300 --ratio put=1,get=1,delete=1,conditional=1 --history bench.jsonl |

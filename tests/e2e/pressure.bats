@@ -54,7 +54,7 @@ flood() { # NODE
     replied 200
     http DELETE node1 "/leases/$ending"
     holds '.deleted == 1'
-    http DELETE node1 '/kv?prefix=bench-'
+    http DELETE node1 '/kv?prefix=bench/'
     holds '.deleted == 400'
     writable() { http PUT node1 /kv/probe -d 1 && [ "$http_status" = 200 ]; }
     wait_until "$E2E_WAIT_SECONDS" writable

@@ -87,8 +87,8 @@ load shard
         between "$fault" a1
         # shellcheck disable=SC2154 # set by between
         export RAFTKV_ENDPOINTS=$via
-        run -0 raftkv-ctl --timeout 2s status
-        assert_output --partial 'warning: cannot tell whether the store is sharded'
+        run ! raftkv-ctl --timeout 2s status
+        assert_output --partial 'cannot tell whether the store is sharded'
         run -4 raftkv-ctl --timeout 2s doctor
         assert_output --partial 'cannot tell whether the store is sharded'
         run ! raftkv-ctl --timeout 2s backup all/

@@ -70,7 +70,8 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     assert_equal "$(raftkv-ctl history -o json cfg/db/host | jq -r .op)" $'put\ndelete'
     run -1 raftkv-ctl history never
     for past in "$first" "$when"; do
-        run -1 raftkv-ctl diff --prefix cfg/ --from "$past"
+        run -1 --separate-stderr raftkv-ctl diff --prefix cfg/ --from "$past"
+        [[ $stderr == *"version $first"* || $stderr == *"the moment is $when, which is version"* ]]
         assert_output $'-cfg/a\tone\n+cfg/a\tthree\n-cfg/db/host\tone\n-cfg/db/port\tone\n+cfg/new\t1'
         assert_equal "$(raftkv-ctl get --at "$past" cfg/a)" one
         assert_equal "$(raftkv-ctl ls --at "$past" cfg/d)" $'cfg/db/\ncfg/db0'
@@ -78,7 +79,12 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     done
     run -0 raftkv-ctl diff --prefix cfg/ --from "$first" --to "$when"
     run -0 raftkv-ctl diff cfg/db0 --from "$first"
-    run -9 raftkv-ctl diff cfg/a --from 1h
+    run -1 --separate-stderr raftkv-ctl diff cfg/a --from '1 hour ago'
+    assert_output $'+cfg/a\tthree'
+    run -9 raftkv-ctl revert cfg/a --to 1h
+    run -2 raftkv-ctl diff cfg/ --from "$first"
+    assert_output --partial 'give --prefix'
+    assert_equal "$(TZ=ABC-3 raftkv-ctl get cfg/a --at "$(TZ=ABC-3 date -d "$when" +%T.%N)")" one
 }
 
 @test "revert writes the former state as new versions, and spares leases and later changes" {
@@ -108,7 +114,7 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     raftkv-ctl put larger 1
     run -0 raftkv-ctl revert large --to "$past"
     assert_equal "$(raftkv-ctl get large | wc -c) $(raftkv-ctl get larger)" '1000000 1'
-    run -0 raftkv-ctl revert large --to "$past"
+    run -0 --separate-stderr raftkv-ctl revert large --to "$past"
     assert_output 'no key was reverted'
     no_plans
 }
@@ -166,14 +172,16 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     early=$(instant)
     raftkv-ctl fault add clock-offset offset_ms=3600000
     await stamps_ahead
+    raftkv-ctl put ahead 1
     raftkv-ctl fault clear
     run -9 raftkv-ctl get mark --at 0s
     await eval 'version >/dev/null && raftkv-ctl get mark --at 0s'
     for i in {1..11}; do raftkv-ctl put "cfg/$i" good; done
     when=$(instant)
     raftkv-ctl put cfg/1 oops
-    run -9 raftkv-ctl diff --prefix cfg/ --from "$early"
-    run -0 raftkv-ctl revert --prefix cfg/ --to "$when"
+    run -9 raftkv-ctl diff --all --from "$early"
+    run -9 raftkv-ctl diff ahead --from "$early"
+    run -0 --separate-stderr raftkv-ctl revert --prefix cfg/ --to "$when"
     assert_output '1 put and 0 deleted, in one atomic write'
 }
 
@@ -258,7 +266,19 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     raftkv-ctl revert --all --from-backup shards/shard1.db
     assert_equal "$(raftkv-ctl ls | xargs) $(raftkv-ctl scan --count big/)" 'apple big/ 1500'
     run -2 raftkv-ctl revert pear --from-backup shards/shard1.db
-    run -2 raftkv-ctl revert pear --from-backup shards
+    raftkv-ctl delete big/00001 big/01400
+    run -1 raftkv-ctl diff --all --from-backup shards --keys-only
+    assert_output $'-big/00001\n-big/01400\n-mark\n-pear'
+    run -0 raftkv-ctl revert --all --from-backup shards/
+    assert_output --partial '4 put and 0 deleted'
+    run -2 raftkv-ctl revert pear --from-backup plans
+    run -2 raftkv-ctl revert --prefix big/ --to 5
+    assert_output --partial 'several shards'
+    run -2 raftkv-ctl undo 5
+    run -0 raftkv-ctl history --prefix big/
+    assert_line --partial 'belong to another shard'
+    run -0 raftkv-ctl history pear
+    assert_line --partial 'can go back only to version'
     run -2 raftkv-ctl revert --prefix mark/ --from-backup whole.db.gz
     assert_output --partial 'has none of these keys'
     run -2 raftkv-ctl revert pear --from-backup missing.db
@@ -326,5 +346,11 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     raftkv-ctl revert --prefix mine/ --to "$past"
     raftkv-ctl revert only --to "$past"
     assert_equal "$(raftkv-ctl ls mine/) $(raftkv-ctl history only | wc -l)" 'mine/a 3'
+    RAFTKV_TOKEN=$ADMIN_TOKEN raftkv-ctl role grant app read --all
+    raftkv-ctl delete mine/a
+    run -0 --separate-stderr raftkv-ctl revert --all --to "$past" --dry-run
+    assert_equal "$(xargs <<<"$output")" 'deny mark create mine/a deny read/a deny secret/a'
+    run -6 raftkv-ctl revert --all --to "$past"
+    assert_output --regexp '"secret/a" is left alone.*1 put'
     no_plans
 }

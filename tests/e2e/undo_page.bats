@@ -17,16 +17,15 @@ expected_status() { # FILE with the command
 }
 
 @test "the commands of raftkv-undo(7) undo a delete from the history, and a put from a backup" {
-    local written deleted
+    local deleted
     start_cluster 1
-    written=$(ctl put cfg/host db1)
+    ctl put cfg/host db1
     ctl put cfg/port 5432
     ctl put app/mode right
     ctl backup "$BATS_TEST_TMPDIR/backup.db"
     ctl put app/mode wrong
     ctl delete --prefix cfg/ --yes
     deleted=$(ctl history cfg/host | tail -n 1 | cut -f 1)
-    RAFTKV_ENDPOINTS=$(endpoints) run_page raftkv-undo.7 6 \
-        -e "s/^57 /$deleted /; t; s/^41 /$written /; s/ 56\b/ $((deleted - 1))/"
+    RAFTKV_ENDPOINTS=$(endpoints) run_page raftkv-undo.7 5 -e "s/\b57\b/$deleted/"
     assert_equal "$(ctl get app/mode)" right
 }

@@ -3,6 +3,7 @@
 #include "lib/base/complete.h"
 #include "lib/base/history_point.h"
 #include "lib/base/mem.h"
+#include "lib/base/moment.h"
 #include "lib/base/opt.h"
 #include "lib/json/api.h"
 #include "tests/fuzz/fuzz.h"
@@ -107,6 +108,13 @@ static void fuzz_past(struct slice text)
     if (history_point_parse(text, &past))
         FUZZ_CHECK(history_point_parse(slice_str(history_point_text(past, shown)), &again) &&
                    again == past);
+    char *typed = mem_zalloc(text.len + 1);
+    if (text.len > 0)
+        memcpy(typed, text.data, text.len);
+    if (moment_parse(typed, UINT64_C(1700000000000), &past))
+        FUZZ_CHECK(history_point_parse(slice_str(history_point_text(past, shown)), &again) &&
+                   again == past);
+    mem_free(typed);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

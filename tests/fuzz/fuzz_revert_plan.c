@@ -59,7 +59,7 @@ static void read_plan(const uint8_t *file, size_t len)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    uint8_t file[STEPS_AT + UINT8_MAX] = "RKVplan1";
+    uint8_t file[STEPS_AT + UINT8_MAX] = "RKVplan2";
     size_t steps_len = fuzz_choose(&data, &size);
     steps_len = steps_len < size ? steps_len : size;
     const size_t len = STEPS_AT + steps_len;

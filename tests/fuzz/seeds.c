@@ -649,6 +649,13 @@ static void plan_seeds(struct buf *b)
     seed_buf((char)b->len, b);
 }
 
+static void item_seeds(void)
+{
+    seeds_begin("fuzz_item_stream");
+    seed_text(0, "{\"key\":\"a\\\"\",\"value\":\"1\",\"items\":[1]}\n[{\"key\":\"b\"}, {}]");
+    seed_text(6, "{\"header\":{},\"kvs\":[{\"key\":\"YQ==\"}],\"count\":1}{\"items\": []}");
+}
+
 int main(int argc, char **argv)
 {
     if (argc != 2) {
@@ -676,6 +683,7 @@ int main(int argc, char **argv)
     file_seeds();
     grpc_seeds();
     plan_seeds(&b);
+    item_seeds();
     etcd_seeds(&b);
     buf_release(&b);
     return seeds_failed;

@@ -64,7 +64,8 @@ void put_ranges(const struct shard_map *map, struct digest owner, struct buf *ou
 /* Returns the value of raftkv_NAME in the text of GET /metrics, or 0. */
 double shard_metric(const struct buf *text, const char *name);
 void shard_print_json(const struct shard *s);
-void print_shards(struct ctl *c); /* prints nothing unless the store is sharded */
+/* Prints nothing unless the store is sharded. Returns an exit status. */
+int print_shards(struct ctl *c);
 
 /* ---- backup.c and backup_shards.c ---- */
 

@@ -246,15 +246,14 @@ int shard_list(struct survey *v, struct err *err)
     return 0;
 }
 
-void print_shards(struct ctl *c)
+int print_shards(struct ctl *c)
 {
     struct err err = {0};
     struct survey *v = survey_if_sharded(c, c->client, &err);
-    if (err.code != 0)
-        ctl_note("%s: warning: %s", c->command->name, err.text);
     if (!v)
-        return;
+        return err.code == 0 ? EXIT_DONE : ctl_failed(c, err.code, &err, NULL);
     putchar('\n');
     print_survey(v, false);
     survey_free(v);
+    return EXIT_DONE;
 }

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cmd/raftkv-ctl/undo/rows.h"
+#include "cmd/raftkv-ctl/undo/when.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/kv/range.h"
@@ -64,7 +64,8 @@ static int run_ls(struct ctl *c, int argc, const char *const *argv)
         return EXIT_USAGE;
     if (ls_null && c->output == OUTPUT_JSON)
         return command_usage(c->command, "-0 and -o json cannot be combined");
-    while ((code = client_scan(c->client, &scan, &c->reply, &page, &err)) == 0) {
+    code = when_resolve(c, &(struct selection){.name = scan.prefix}, WHEN_TO_READ, &scan.at, &err);
+    while (code == 0 && (code = client_scan(c->client, &scan, &c->reply, &page, &err)) == 0) {
         if (c->output == OUTPUT_JSON)
             ctl_print_body(c);
         else
@@ -125,7 +126,8 @@ static int run_du(struct ctl *c, int argc, const char *const *argv)
     if (check_delimiter(c) != EXIT_DONE)
         return EXIT_USAGE;
     buf_init(&folder, LIMIT_KEY_BYTES);
-    while ((code = rows_next(&rows, &row, &err)) == 0 && !ferror(stdout)) {
+    code = when_resolve(c, &rows.keys, WHEN_TO_READ, &rows.at, &err);
+    while (code == 0 && (code = rows_next(&rows, &row, &err)) == 0 && !ferror(stdout)) {
         const struct slice name =
                                row ? key_folder(row->key, rows.keys.name.len, (uint8_t)delimiter[0])
                                    : slice_of(NULL, 0),

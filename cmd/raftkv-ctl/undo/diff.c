@@ -1,14 +1,15 @@
 /* The diff command, which compares keys at two points of their history. */
 #include <stdio.h>
 
-#include "cmd/raftkv-ctl/undo/rows.h"
+#include "cmd/raftkv-ctl/undo/backup_rows.h"
+#include "cmd/raftkv-ctl/undo/when.h"
 #include "lib/base/check.h"
 
 enum { EXIT_DIFFERENT = 1 };
 
-static const char *diff_prefix;
+static const char *diff_prefix, *diff_backup;
 static uint64_t diff_from, diff_to = CLIENT_NOW;
-static bool diff_keys_only;
+static bool diff_all, diff_keys_only;
 
 static const struct opt options[] = {
     {.name = "prefix",
@@ -16,11 +17,17 @@ static const struct opt options[] = {
      .value = &diff_prefix,
      .argument = "PREFIX",
      .help = "compare all keys that begin with PREFIX"},
+    {.name = "all", .type = OPT_FLAG, .value = &diff_all, .help = "compare every key"},
     {.name = "from",
      .type = OPT_HISTORY_POINT,
      .value = &diff_from,
      .argument = "WHEN",
      .help = "the earlier version or time"},
+    {.name = "from-backup",
+     .type = OPT_STRING,
+     .value = &diff_backup,
+     .argument = "BACKUP_FILE",
+     .help = "take the earlier state from this backup"},
     {.name = "to",
      .type = OPT_HISTORY_POINT,
      .value = &diff_to,
@@ -78,17 +85,28 @@ static int compare(void *diff, const struct row *from, const struct row *to, str
     return ferror(stdout) ? err_set(err, ERR_IO, "cannot write the output") : 0;
 }
 
+static int open_sides(struct rows *from, struct rows *to, struct err *err)
+{
+    int code = diff_backup ? backup_rows_open(from->c, diff_backup, &from->keys, &from->backup, err)
+                           : when_resolve(from->c, &from->keys, WHEN_TO_COMPARE, &from->at, err);
+    return code ? code : when_resolve(to->c, &to->keys, WHEN_TO_COMPARE, &to->at, err);
+}
+
 static int run_diff(struct ctl *c, int argc, const char *const *argv)
 {
     struct rows from = {.c = c, .at = diff_from}, to = {.c = c, .at = diff_to};
     struct diff d = {.c = c};
     struct err err;
-    if (selection_from(c, argc > 0 ? argv[0] : NULL, diff_prefix, &from.keys) != EXIT_DONE)
+    if (selection_from(c, argc > 0 ? argv[0] : NULL, diff_prefix, diff_all, &from.keys) !=
+        EXIT_DONE)
         return EXIT_USAGE;
-    if (diff_from == 0)
-        return command_usage(c->command, "--from is required");
+    if (!diff_from == !diff_backup)
+        return command_usage(c->command, "give either --from or --from-backup");
     to.keys = from.keys;
-    int code = rows_merge(&from, &to, compare, &d, &err);
+    int code = open_sides(&from, &to, &err);
+    code = code ? code : rows_merge(&from, &to, compare, &d, &err);
+    if (code == 0 && from.count + to.count == 0 && from.keys.name.len > 0)
+        code = selection_is_empty(c, &from.keys, from.at, &err);
     rows_release(&from);
     rows_release(&to);
     if (code == 0)
@@ -99,8 +117,8 @@ static int run_diff(struct ctl *c, int argc, const char *const *argv)
 
 const struct ctl_command diff_command = {
     .command = {.name = "diff",
-                .usage = "[options] --from WHEN KEY | --from WHEN --prefix PREFIX",
-                .summary = "print how keys differ between two versions or times",
+                .usage = "[options] KEY | --prefix PREFIX | --all",
+                .summary = "print how keys differ between two moments, or from a backup",
                 .footer = WHEN_HELP
                 "A line with - has a key and its earlier value, and one with + its later value.\n"
                 "The exit status is 0 if nothing differs, 1 if something does, and higher after an "

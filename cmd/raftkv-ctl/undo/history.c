@@ -1,14 +1,58 @@
-/* The history command, which lists the retained changes of a key. It reads them with a watch. */
+/* The history command, which lists the retained changes of a key, or the writes below a prefix. */
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "cmd/raftkv-ctl/undo/rows.h"
-#include "lib/client/watch.h"
+#include "cmd/raftkv-ctl/undo/changes.h"
+#include "lib/base/check.h"
+
+enum {
+    /* A range delete is cut into several writes only after this many keys, and its next write soon follows. */
+    CUT_KEYS_MIN = 256,
+    CUT_PAUSE_MS = 10000,
+};
+
+static const char *history_prefix;
+static bool history_all;
+
+static const struct opt options[] = {
+    {.name = "prefix",
+     .type = OPT_STRING,
+     .value = &history_prefix,
+     .argument = "PREFIX",
+     .help = "print the writes that have changed keys that begin with PREFIX"},
+    {.name = "all",
+     .type = OPT_FLAG,
+     .value = &history_all,
+     .help = "print the writes of all keys"},
+};
+
+/* One line for a prefix: a write, or the writes of one large delete. */
+struct summary {
+    uint64_t version, last_version, time_ms, last_ms, keys, last_keys;
+    const char *op;
+    struct buf first_key, last_key;
+};
 
 struct history {
     struct ctl *c;
     uint64_t printed; /* the version of the last line */
+    uint64_t oldest;  /* that of the first change */
+    struct summary line;
 };
+
+static const char *op_of(const struct reply_event *e)
+{
+    static const char expire[] = "expire"; /* the results are compared by address */
+    return e->expired ? expire : reply_op_names[e->deleted ? REPLY_DELETE : REPLY_PUT];
+}
+
+/* Rows that were converted from etcd have no time. */
+static const char *time_text(uint64_t ms, char out[HISTORY_POINT_TEXT_BYTES])
+{
+    return ms > 0 ? history_point_text(HISTORY_POINT_TIME | ms, out) : "-";
+}
+
+/* ---- a key ---- */
 
 static void print_change(struct history *h, const struct reply_event *e)
 {
@@ -21,11 +65,7 @@ static void print_change(struct history *h, const struct reply_event *e)
         print_event(h->c, e, false);
         return;
     }
-    /* Rows that were converted from etcd have no time. */
-    printf("%" PRIu64 "\t%s\t%s", item->version,
-           item->timestamp_ms ? history_point_text(HISTORY_POINT_TIME | item->timestamp_ms, time)
-                              : "-",
-           e->expired ? "expire" : reply_op_names[e->deleted ? REPLY_DELETE : REPLY_PUT]);
+    printf("%" PRIu64 "\t%s\t%s", item->version, time_text(item->timestamp_ms, time), op_of(e));
     if (!e->deleted) {
         putchar('\t');
         print_escaped(slice_of(item->value.data, item->value.len));
@@ -50,68 +90,199 @@ static void print_row(struct history *h, const struct row *row)
 }
 
 /* The row that the first event has replaced is older than the history, but is known too. */
-static int follow(struct history *h, struct client_watch *watch, uint64_t until, struct err *err)
+static bool take_change(void *history, const struct reply_events *version)
 {
-    for (uint64_t next = 0; next <= until && !ferror(stdout);) {
-        struct reply_events line;
-        int code = client_watch_next(watch, &h->c->reply, &line, err);
-        if (code != 0)
-            return code;
-        for (const struct reply_event *e = line.events; e < line.events + line.count; e++) {
-            if (e->has_before)
-                print_change(h, &(struct reply_event){.item = e->before});
-            print_change(h, e);
-        }
-        next = line.next;
-        reply_events_release(&line);
-    }
-    return 0;
+    struct history *h = history;
+    const struct reply_event *e = version->events;
+    h->oldest = h->oldest ? h->oldest : e->item.version;
+    if (e->has_before)
+        print_change(h, &(struct reply_event){.item = e->before});
+    print_change(h, e);
+    return !ferror(stdout);
 }
 
-/* A refusal says where the history begins, and that may move on while it is read. */
-static int print_events(struct history *h, struct slice key, uint64_t until, struct err *err)
+/* ---- a prefix ---- */
+
+static void print_summary_json(const struct summary *s)
 {
-    struct client_watch_options options = {
-        .key = key, .from = 1, .before = true, .catches_up = true};
-    for (;;) {
-        struct client_watch *watch = client_watch_new(h->c->client, &options);
-        int code = follow(h, watch, until, err);
-        client_watch_free(watch);
-        if (code != ERR_COMPACTED || h->c->reply.oldest <= options.from)
-            return code;
-        options.from = h->c->reply.oldest;
+    struct buf keys;
+    buf_init(&keys, ITEM_JSON_BYTES);
+    ASSERT(json_bytes_member("first_key", slice_of(s->first_key.data, s->first_key.len), &keys) ==
+               0 &&
+           buf_append_byte(&keys, ',') == 0 &&
+           json_bytes_member("last_key", slice_of(s->last_key.data, s->last_key.len), &keys) == 0);
+    printf("{\"version\":%" PRIu64 ",\"last_version\":%" PRIu64 ",\"timestamp\":%" PRIu64
+           ",\"op\":\"%s\",\"keys\":%" PRIu64 ",%s}\n",
+           s->version, s->last_version, s->time_ms, s->op, s->keys, (const char *)keys.data);
+    buf_release(&keys);
+}
+
+static void print_summary_text(const struct summary *s)
+{
+    char time[HISTORY_POINT_TEXT_BYTES];
+    printf("%" PRIu64, s->version);
+    if (s->last_version > s->version)
+        printf("..%" PRIu64, s->last_version);
+    printf("\t%s\t%s\t%" PRIu64 " key%s\t", time_text(s->time_ms, time), s->op, s->keys,
+           s->keys == 1 ? "" : "s");
+    print_escaped(slice_of(s->first_key.data, s->first_key.len));
+    if (s->keys > 1) {
+        putchar('\t');
+        print_escaped(slice_of(s->last_key.data, s->last_key.len));
     }
+    putchar('\n');
+}
+
+static void end_summary(struct history *h)
+{
+    if (h->line.keys == 0)
+        return;
+    (h->c->output == OUTPUT_JSON ? print_summary_json : print_summary_text)(&h->line);
+    h->printed = h->line.last_version;
+    h->line.keys = 0;
+}
+
+static void copy_key(struct buf *to, const struct buf *from)
+{
+    buf_clear(to);
+    buf_append(to, from->data, from->len);
+}
+
+static bool continues_delete(const struct summary *s, const char *op,
+                             const struct reply_event *first)
+{
+    const struct reply_item *item = &first->item;
+    return s->keys > 0 && s->last_keys >= CUT_KEYS_MIN && op == s->op && op == op_of(first) &&
+           first->deleted && item->timestamp_ms - s->last_ms < CUT_PAUSE_MS &&
+           slice_compare(slice_of(item->key.data, item->key.len),
+                         slice_of(s->last_key.data, s->last_key.len)) > 0;
+}
+
+static bool take_write(void *history, const struct reply_events *version)
+{
+    struct history *h = history;
+    struct summary *s = &h->line;
+    const struct reply_event *first = version->events, *last = first + version->count - 1;
+    const char *op = op_of(first);
+    for (const struct reply_event *e = first; e <= last; e++)
+        op = op_of(e) == op ? op : "write";
+    h->oldest = h->oldest ? h->oldest : first->item.version;
+    if (!continues_delete(s, op, first)) {
+        end_summary(h);
+        s->version = first->item.version;
+        s->time_ms = first->item.timestamp_ms;
+        s->op = op;
+        copy_key(&s->first_key, &first->item.key);
+    }
+    s->last_version = first->item.version;
+    s->last_ms = first->item.timestamp_ms;
+    s->keys += s->last_keys = version->count;
+    copy_key(&s->last_key, &last->item.key);
+    return !ferror(stdout);
+}
+
+/* ---- both ---- */
+
+/* A watch also gets the changes from before the last move of its keys, which a read cannot go back to. */
+static void note_move(struct history *h, const struct selection *keys)
+{
+    struct err err;
+    if (h->oldest > 1 &&
+        selection_probe(h->c, keys, h->oldest - 1, &(uint64_t){0}, NULL, &err) == ERR_COMPACTED) {
+        fflush(stdout);
+        ctl_note("history: revert and undo can go back only to version %" PRIu64,
+                 h->c->reply.oldest);
+    }
+}
+
+/* The keys must belong to one shard. A refusal says where the history begins, and that may move
+ * on while it is read. */
+static int print_shard(struct history *h, struct changes *changes, struct err *err)
+{
+    int code = selection_probe(h->c, &changes->keys, CLIENT_NOW, &changes->last, NULL, err);
+    h->oldest = 0;
+    for (changes->first = 1; code == 0; changes->first = h->c->reply.oldest) {
+        code = changes_read(h->c, changes, err);
+        if (code != ERR_COMPACTED || h->c->reply.oldest <= changes->first)
+            break;
+        code = 0;
+    }
+    end_summary(h);
+    if (code == 0)
+        note_move(h, &changes->keys);
+    return code;
+}
+
+static int print_writes(struct history *h, struct selection keys, struct err *err)
+{
+    struct changes changes = {keys, .visit = take_write, .argument = h};
+    int code = print_shard(h, &changes, err);
+    const struct slice border = slice_of(changes.border, changes.border_len);
+    if (code != ERR_CROSS_SHARD || slice_compare(border, keys.start) <= 0 ||
+        (keys.end.data && slice_compare(border, keys.end) >= 0))
+        return code;
+    char shown[SHOWN_KEY_BYTES];
+    code = print_writes(h, (struct selection){keys.name, .start = keys.start, .end = border}, err);
+    if (code != 0)
+        return code;
+    fflush(stdout);
+    ctl_note("history: the keys from %s on belong to another shard, which has its own versions",
+             shown_bytes(border, shown));
+    return print_writes(h, (struct selection){keys.name, .start = border, .end = keys.end}, err);
+}
+
+static int print_key(struct history *h, struct selection key, struct err *err)
+{
+    struct changes changes = {key, .with_values = true, .visit = take_change, .argument = h};
+    struct rows present = {.c = h->c, .keys = key, .at = CLIENT_NOW};
+    const struct row *row = NULL;
+    int code = rows_next(&present, &row, err);
+    code = code ? code : print_shard(h, &changes, err);
+    if (code == 0 && row)
+        print_row(h, row);
+    rows_release(&present);
+    return code;
 }
 
 static int run_history(struct ctl *c, int argc, const char *const *argv)
 {
     struct history h = {.c = c};
-    struct rows present = {.c = c, .at = CLIENT_NOW};
+    struct selection keys;
     char shown[SHOWN_KEY_BYTES];
-    const struct row *row = NULL;
     struct err err;
-    (void)argc;
-    if (selection_from(c, argv[0], NULL, &present.keys) != EXIT_DONE)
+    if (selection_from(c, argc > 0 ? argv[0] : NULL, history_prefix, history_all, &keys) !=
+        EXIT_DONE)
         return EXIT_USAGE;
-    int code = rows_next(&present, &row, &err);
-    code = code ? code : print_events(&h, present.keys.name, present.version, &err);
-    if (code == 0 && row)
-        print_row(&h, row);
-    rows_release(&present);
+    buf_init(&h.line.first_key, LIMIT_KEY_BYTES);
+    buf_init(&h.line.last_key, LIMIT_KEY_BYTES);
+    int code = (keys.is_key ? print_key : print_writes)(&h, keys, &err);
+    buf_release(&h.line.first_key);
+    buf_release(&h.line.last_key);
     if (code == 0 && h.printed == 0)
-        code = err_set(&err, ERR_NOT_FOUND, "no such key, and the history has no change of it");
-    return code == 0 ? EXIT_DONE : ctl_failed(c, code, &err, shown_key(argv[0], shown));
+        code = err_set(
+            &err, ERR_NOT_FOUND, "%s",
+            keys.is_key
+                ? "no such key, and the history has no change of it; for a folder, give --prefix"
+                : "the history has no change of these keys");
+    return code == 0
+               ? EXIT_DONE
+               : ctl_failed(c, code, &err, keys.is_key ? shown_bytes(keys.name, shown) : NULL);
 }
 
 const struct ctl_command history_command = {
-    .command = {.name = "history",
-                .usage = "[options] KEY",
-                .summary = "print the history of a key",
-                .footer = "Each line has the version, the time, put, delete or expire, and the "
-                          "value. The oldest is first.\n\n"
-                          "  raftkv-ctl history cfg/limit\n",
-                .operands_min = 1,
-                .operands_max = 1},
+    .command =
+        {.name = "history",
+         .usage = "[options] KEY | --prefix PREFIX | --all",
+         .summary = "print the history of a key, or the writes below a prefix",
+         .footer =
+             "Each line has the version, the time and the operation. The value of KEY follows, or "
+             "else\n"
+             "the number of keys, and the first and the last of them. The oldest line is first.\n\n"
+             "  raftkv-ctl history cfg/limit\n"
+             "  raftkv-ctl history --prefix cfg/\n",
+         .options = options,
+         .option_count = sizeof(options) / sizeof(options[0]),
+         .operands_max = 1},
     .run = run_history,
     .reads_latest = true,
 };

@@ -1,5 +1,5 @@
 /*
- * The plan of a revert: all its writes, in a file. The writes of a revert push the state that it restores out of the
+ * The plan of a revert or an undo: all its writes, in a file. The writes of a revert push the state that it restores out of the
  * history, so the plan is complete before the first of them, and outlasts an interruption.
  *
  *     file  = head, chunk ...
@@ -22,12 +22,22 @@ static inline bool step_deletes(const struct row *step)
     return step->writes == 0;
 }
 
+/* Returns whether the step's lease has ended. One whose TTL is the step's timestamp then replaces it. */
+static inline bool step_needs_lease(const struct row *step)
+{
+    return step->lease != 0 && step->created == 0;
+}
+
 struct plan_progress {
     uint64_t next, end; /* the offsets of the first chunk that is not done, and after the last */
     uint64_t steps;
     uint64_t put, deleted, changed, refused; /* the steps that are done, by their result */
     uint64_t leased;                         /* the keys that have no step because of a lease */
     uint64_t writes, version; /* the number of writes so far, and the version of the last */
+    /* A file of 0.3.0 lacks the following. */
+    uint64_t spared,
+        denied; /* the keys that have no step because of a later write, or of the rights */
+    uint64_t needs_leased; /* 1 if `leased` makes the command fail */
 };
 
 static inline uint64_t plan_steps_done(const struct plan_progress *at)
@@ -38,6 +48,7 @@ static inline uint64_t plan_steps_done(const struct plan_progress *at)
 struct plan {
     char path[PATH_MAX];
     int fd;
+    bool is_short; /* it is a file of 0.3.0 */
     char cluster[HEX128_BYTES];
     struct plan_progress at;
     struct buf chunk;

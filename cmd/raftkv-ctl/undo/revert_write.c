@@ -33,7 +33,7 @@ static int judge_changed(struct writer *w, const struct row *step, struct err *e
     }
     w->at->changed++;
     progress_end(w->progress);
-    ctl_note("revert: %s has changed since the plan was made, and is left alone",
+    ctl_note("%s: %s has changed since the plan was made, and is left alone", w->c->command->name,
              shown_bytes(step->key, shown));
     return 0;
 }
@@ -105,7 +105,8 @@ static int pass_over(struct writer *w, const struct row *step, const struct err 
     char shown[SHOWN_KEY_BYTES];
     w->at->refused++;
     progress_end(w->progress);
-    ctl_note("revert: %s is left alone: %s", shown_bytes(step->key, shown), why->text);
+    ctl_note("%s: %s is left alone: %s", w->c->command->name, shown_bytes(step->key, shown),
+             why->text);
     return 0;
 }
 
@@ -161,15 +162,32 @@ static int write_steps(struct writer *w, struct row *steps, size_t count, struct
     return code ? code : write_steps(w, steps + count / 2, count - count / 2, err);
 }
 
+/* Keys that have shared a lease also share its replacement. */
+static int replace_lease(struct ctl *c, struct row *step, struct number_map *leases,
+                         struct err *err)
+{
+    if (number_map_get(leases, step->lease) == 0) {
+        int code = client_lease_grant_for(c->client, step->key, step->timestamp_ms, &c->reply, err);
+        if (code != 0)
+            return code;
+        number_map_put(leases, step->lease, c->reply.lease);
+    }
+    step->lease = number_map_get(leases, step->lease);
+    return 0;
+}
+
 int revert_write_chunk(struct ctl *c, struct plan *p, struct key_progress *progress,
-                       struct err *err)
+                       struct number_map *leases, struct err *err)
 {
     struct writer w = {c, &p->at, progress};
     struct row *steps = mem_calloc(p->chunk_steps, sizeof(*steps));
     struct slice rest = slice_of(p->chunk.data, p->chunk.len);
-    for (uint32_t i = 0; i < p->chunk_steps; i++)
+    int code = 0;
+    for (uint32_t i = 0; code == 0 && i < p->chunk_steps; i++) {
         row_next(&rest, &steps[i]);
-    int code = write_steps(&w, steps, p->chunk_steps, err);
+        code = step_needs_lease(&steps[i]) ? replace_lease(c, &steps[i], leases, err) : 0;
+    }
+    code = code ? code : write_steps(&w, steps, p->chunk_steps, err);
     mem_free(steps);
     return code;
 }

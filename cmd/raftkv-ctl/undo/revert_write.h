@@ -3,11 +3,12 @@
 #define RAFTKV_CMD_CTL_REVERT_WRITE_H
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "cmd/raftkv-ctl/undo/number_map.h"
 #include "cmd/raftkv-ctl/undo/plan.h"
 
 /* Writes p->chunk, in one transaction if it can, and counts the results in p->at. Each key that has changed
- * is named on standard error. */
+ * is named on standard error. `leases` maps those that have ended to their replacements, across chunks. */
 int revert_write_chunk(struct ctl *c, struct plan *p, struct key_progress *progress,
-                       struct err *err);
+                       struct number_map *leases, struct err *err);
 
 #endif

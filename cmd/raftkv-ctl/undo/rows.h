@@ -5,37 +5,40 @@
 #include "cmd/raftkv-ctl/ctl.h"
 #include "lib/kv/state.h"
 
-struct kv_view;
-struct shard_map;
+struct backup_rows;
 
 /* The keys that a command concerns: one key, or all with a prefix. */
 struct selection {
     struct slice name;
     bool is_key;
+    struct slice start, end; /* they narrow a prefix, unless their data is NULL */
 };
-/* Takes the operand KEY or the option --prefix. Returns an exit status, which is EXIT_DONE if exactly one is given. */
-int selection_from(const struct ctl *c, const char *key, const char *prefix, struct selection *out);
+/* Takes the operand KEY, or the option --prefix or --all. Returns an exit status, which is EXIT_DONE if exactly one is
+ * given. */
+int selection_from(const struct ctl *c, const char *key, const char *prefix, bool all,
+                   struct selection *out);
+struct client_range selection_range(const struct selection *keys, uint8_t space[LIMIT_KEY_BYTES]);
+/* Finds the version that a read of the keys at `at` shows. `any` may be NULL. */
+int selection_probe(struct ctl *c, const struct selection *keys, uint64_t at, uint64_t *version,
+                    bool *any, struct err *err);
+/* Returns ERR_NOT_FOUND for a selection that has no key, neither now nor at `at`, and suggests a prefix that has. */
+int selection_is_empty(struct ctl *c, const struct selection *keys, uint64_t at, struct err *err);
 
 /* Set the first fields, and leave the others 0. */
 struct rows {
     struct ctl *c;
     struct selection keys;
-    uint64_t at;          /* as in struct client_scan */
-    struct kv_view *view; /* if not NULL, the rows come from this backup; see rows_open_backup */
+    uint64_t at;                /* as in struct client_scan */
+    struct backup_rows *backup; /* if not NULL, the rows come from it, and rows_release closes it */
 
-    const struct shard_map *map; /* of a shard's backup, which knows only the keys that it owns */
-    uint64_t version;            /* of the last page */
-    struct digest cluster;       /* of a backup */
+    uint64_t version; /* of the last page */
+    uint64_t count;   /* of the rows so far */
     bool begun, more;
     char *cursor;
-    uint8_t end[LIMIT_KEY_BYTES]; /* of a single key */
-    struct buf page, after;
+    struct buf page;
     struct slice rest; /* of the page */
     struct row row;
 };
-int rows_open_backup(struct rows *r, const char *path, struct err *err);
-/* Call it after reading all rows. Says so if the backup is another store's, and fails if it had no row. */
-int rows_judge_backup(const struct rows *r, bool *foreign, struct err *err);
 void rows_release(struct rows *r);
 /* Sets `*row` to the next row, which is valid until the next call, or to NULL at the end. */
 int rows_next(struct rows *r, const struct row **row, struct err *err);

@@ -13,8 +13,10 @@
 #include <unistd.h>
 
 #include "cmd/raftkv-ctl/child.h"
+#include "cmd/raftkv-ctl/undo/when.h"
 #include "cmd/raftkv-ctl/watch/cursor.h"
 #include "lib/base/check.h"
+#include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/shard/shard.h"
 #include "lib/net/http/http_server.h"
@@ -117,6 +119,8 @@ static int position_at_time(const struct follower *f, struct slice start, uint64
     code = code ? code : client_scan(client, &scan, &f->c->reply, &page, err);
     f->c->reply.endpoint = NULL;
     *position = page.index + 1;
+    if (code == 0)
+        when_note(f->c, f->time, page.index);
     api_page_release(&page);
     client_free(client);
     return code;
@@ -454,9 +458,8 @@ static int run_watch(struct ctl *c, int argc, const char *const *argv)
     if (own > 0 && watch_key)
         return command_usage(c->command, "PREFIX and --key cannot be combined");
     if (watch_from && strcmp(watch_from, "now") != 0 &&
-        !history_point_parse(slice_str(watch_from), &options.from))
-        return command_usage(c->command, "--from: '%.64s' is not now, " HISTORY_POINT_FORMS,
-                             watch_from);
+        !moment_parse(watch_from, clock_wall_ms(), &options.from))
+        return command_usage(c->command, "--from: '%.64s' is not " MOMENT_FORMS, watch_from);
     f.time =
         options.from == CLIENT_NOW || history_point_is_version(options.from) ? 0 : options.from;
     f.first.f = &f;

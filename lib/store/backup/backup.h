@@ -63,6 +63,10 @@ const char *backup_input_name(const char *path);
 int backup_prove_stream(const char *path, const char *scratch, struct backup_facts *out,
                         struct err *err);
 
+enum { BACKUP_ETCD_MAGIC_END = 20 };
+bool backup_is_of_etcd(
+    struct slice beginning); /* whether a file that begins so is etcd's snapshot */
+
 struct kv_view;
 /* Verifies a backup, and opens it for reading. A stream is unpacked in `temp_dir`. Close `*view` also after an error. */
 int backup_view(const char *path, const char *temp_dir, struct backup_facts *facts,

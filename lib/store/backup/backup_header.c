@@ -77,10 +77,25 @@ int backup_page_damaged(const char *name, uint64_t number, struct err *err)
                    number);
 }
 
+bool backup_is_of_etcd(struct slice beginning)
+{
+    static const uint8_t magic[] = {0xed, 0xda, 0x0c,
+                                    0xed}; /* after the head of bbolt's first page */
+    return beginning.len >= BACKUP_ETCD_MAGIC_END &&
+           memcmp(beginning.data + BACKUP_ETCD_MAGIC_END - sizeof(magic), magic, sizeof(magic)) ==
+               0;
+}
+
 int backup_header_read(const char *name, const uint8_t page[PAGE_BYTES], size_t len,
                        struct backup_header *out, struct err *err)
 {
     static const char magic[] = "SQLite format 3";
+    if (backup_is_of_etcd(slice_of(page, len)))
+        return err_set(
+            err, ERR_CORRUPT,
+            "%s: this is a snapshot of etcd; etcdutl restores it, and raftkv-ctl reads it "
+            "from a file that is not compressed",
+            name);
     if (len < sizeof(magic) || memcmp(page, magic, sizeof(magic)) != 0)
         return err_set(err, ERR_CORRUPT, "%s: not a database", name);
     if (len < PAGE_BYTES)

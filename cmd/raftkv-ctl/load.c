@@ -1,0 +1,188 @@
+/* The load command, which writes the keys of a dump, or of an export of etcd or Consul. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "cmd/raftkv-ctl/ctl.h"
+#include "lib/base/check.h"
+#include "lib/base/text_file.h"
+#include "lib/json/item_stream.h"
+
+enum { BATCH_BYTES = 1 << 20 }; /* a larger value is written alone, by a put */
+
+struct load {
+    struct ctl *c;
+    struct key_progress progress;
+    struct item_stream stream;
+    enum item_origin origin; /* of the last item */
+    uint64_t line;           /* the number of lines that were taken */
+    uint64_t written;        /* the last line up to which everything is written */
+    uint64_t leased;         /* the number of keys that were left out */
+    struct buf writes;       /* the next batch */
+    uint32_t count;
+    uint64_t hashes[LIMIT_BATCH_WRITES]; /* of its keys */
+};
+
+/* A batch whose keys have too many indexed fields or span shards is refused, and is then sent in
+ * two halves. */
+static int send_writes(struct ctl *c, struct slice writes, uint32_t count, struct err *err)
+{
+    struct slice rest = writes;
+    struct command_write w;
+    struct buf body;
+    if (count == 1 && command_write_next(&rest, &w))
+        return client_put(c->client, w.key, w.value, CONDITION_NONE, 0, &c->reply, err);
+    buf_init(&body, 2 * BATCH_BYTES + LIMIT_BATCH_WRITES * API_BATCH_OP_BYTES);
+    ASSERT(api_batch_encode(writes, &body) == 0);
+    int code = client_batch(c->client, slice_of(body.data, body.len), &c->reply, err);
+    buf_release(&body);
+    if (code != ERR_TOO_LARGE && code != ERR_CROSS_SHARD)
+        return code;
+    for (uint32_t i = 0; i < count / 2; i++)
+        command_write_next(&rest, &w);
+    code = send_writes(c, slice_of(writes.data, writes.len - rest.len), count / 2, err);
+    return code != 0 ? code : send_writes(c, rest, count - count / 2, err);
+}
+
+static int flush(struct load *l, struct err *err)
+{
+    const struct slice writes = slice_of(l->writes.data, l->writes.len);
+    int code = l->count > 0 ? send_writes(l->c, writes, l->count, err) : 0;
+    if (code == 0) {
+        progress_add(&l->progress, l->count);
+        l->written = l->line;
+    } else if (!l->stream.is_nested) {
+        err_prefix(err, "lines %" PRIu64 " to %" PRIu64, l->written + 1, l->line);
+    }
+    l->count = 0;
+    buf_clear(&l->writes);
+    return code;
+}
+
+/* A batch may name a key only once, so a repeated key begins the next one. */
+static int add_write(struct load *l, const struct reply_item *item, struct err *err)
+{
+    struct command_write w = {COMMAND_PUT, slice_of(item->key.data, item->key.len),
+                              slice_of(item->value.data, item->value.len)};
+    uint64_t hash = hash64(w.key.data, w.key.len, 0);
+    bool full =
+        l->count == LIMIT_BATCH_WRITES || l->writes.len + command_write_bytes(&w) > BATCH_BYTES;
+    for (uint32_t i = 0; i < l->count && !full; i++)
+        full = l->hashes[i] == hash;
+    int code = full ? flush(l, err) : 0;
+    if (code == 0) {
+        ASSERT(command_write_append(&l->writes, &w) == 0);
+        l->hashes[l->count++] = hash;
+    }
+    return code;
+}
+
+static int take_item(struct load *l, struct slice text, struct err *err)
+{
+    struct reply_item item;
+    enum item_origin origin;
+    l->line = l->stream.item_line - 1;
+    int code = item_stream_decode(text, &item, &origin, err);
+    if (code != 0)
+        return err_prefix(err, "line %" PRIu64, l->stream.item_line);
+    if (origin == ITEM_OF_CONSUL && l->origin != origin)
+        ctl_note("load: this is an export of Consul, so values are decoded from base64, and flags "
+                 "are not kept");
+    l->origin = origin;
+    l->leased += item.lease > 0;
+    code = item.lease > 0 || origin == ITEM_OF_NOTHING ? 0 : add_write(l, &item, err);
+    reply_item_release(&item);
+    l->line = code == 0 ? l->stream.line : l->line;
+    return code;
+}
+
+static int take_piece(struct load *l, struct slice rest, bool is_last, struct err *err)
+{
+    struct slice item;
+    int code;
+    while ((code = item_stream_next(&l->stream, &rest, &item, err)) == 0 && item.len > 0)
+        if (take_item(l, item, err) != 0)
+            return err->code;
+    code = code || !is_last ? code : item_stream_end(&l->stream, err);
+    return code == 0 ? 0 : err_prefix(err, "line %" PRIu64, l->stream.item_line);
+}
+
+static int take_file(struct load *l, struct text_file *file, struct err *err)
+{
+    struct buf text;
+    int code = 0;
+    buf_init(&text, 2 * (size_t)TEXT_PIECE_BYTES);
+    item_stream_init(&l->stream, ITEM_JSON_BYTES);
+    while (code == 0 && !file->ended) {
+        buf_clear(&text);
+        code = text_file_read(file, TEXT_PIECE_BYTES, &text, err);
+        code = code ? code : take_piece(l, slice_of(text.data, text.len), file->ended, err);
+    }
+    item_stream_release(&l->stream);
+    buf_release(&text);
+    return code;
+}
+
+static int report(struct load *l, const char *name, int code, const struct err *err)
+{
+    int status = EXIT_DONE;
+    progress_end(&l->progress);
+    if (code != 0) {
+        status = ctl_failed(l->c, code, err, name);
+        if (l->stream.is_nested && l->progress.keys > 0)
+            ctl_note("load: the first %" PRIu64 " keys were written", l->progress.keys);
+        else if (l->written > 0 && !l->stream.is_nested)
+            ctl_note("load: the first %" PRIu64 " lines, with %" PRIu64 " keys, were written",
+                     l->written, l->progress.keys);
+    } else if (l->c->output == OUTPUT_JSON) {
+        printf("{\"keys\":%" PRIu64 ",\"skipped\":%" PRIu64 "}\n", l->progress.keys, l->leased);
+    } else {
+        printf("%" PRIu64 "\n", l->progress.keys);
+    }
+    if (l->leased > 0)
+        ctl_note("load: %" PRIu64 " keys with a lease were skipped, because they would never "
+                 "expire; to load them, remove their \"lease\" field",
+                 l->leased);
+    return status;
+}
+
+static int run_load(struct ctl *c, int argc, const char *const *argv)
+{
+    (void)argc;
+    struct load l = {.c = c, .progress.on = isatty(STDERR_FILENO)};
+    struct text_file file;
+    struct err err, last;
+    int code = text_file_open(&file, argv[0], &err);
+    if (code != 0)
+        return ctl_failed(c, code, &err, NULL);
+    buf_init(&l.writes, LIMIT_ENTRY_BYTES);
+    code = take_file(&l, &file, &err);
+    /* The lines before an invalid one are written too, so that the user can continue from it. */
+    if ((code == 0 || l.count > 0) && flush(&l, &last) != 0) {
+        err = last;
+        code = err.code;
+    }
+    int status = report(&l, file.name, code, &err);
+    text_file_close(&file);
+    buf_release(&l.writes);
+    return status;
+}
+
+const struct ctl_command load_command = {
+    .command =
+        {
+            .name = "load",
+            .usage = "[options] FILE",
+            .summary = "write the keys of a dump, and print their number",
+            .footer = "Each line of FILE (- for standard input) is a JSON object:\n"
+                      "  {\"key\":\"a\",\"value\":\"1\"}\n"
+                      "FILE may also be an array of those, or the output of -o json scan, of\n"
+                      "'etcdctl get -w json' or of 'consul kv export'.\n"
+                      "The keys are written in batches, so a load is not atomic. After a failure, "
+                      "it says how\n"
+                      "many lines were written. Keys with a lease are skipped.\n",
+            .operands_min = 1,
+            .operands_max = 1,
+        },
+    .run = run_load,
+};

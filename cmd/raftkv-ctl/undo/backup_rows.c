@@ -1,0 +1,222 @@
+#include "cmd/raftkv-ctl/undo/backup_rows.h"
+
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "cmd/raftkv-ctl/shard/shard.h"
+#include "lib/base/mem.h"
+#include "lib/base/text_file.h"
+#include "lib/etcd_files/snapshot_keys.h"
+#include "lib/json/manifest.h"
+#include "lib/kv/range.h"
+#include "lib/kv/shard/shard_page.h"
+#include "lib/store/backup/backup.h"
+#include "lib/store/backup/view.h"
+
+enum { PAGE_ITEMS = 1000, PAGE_BYTES_WANTED = 1 << 20 };
+
+struct backup_rows {
+    struct ctl *c;
+    struct selection keys;
+    struct snapshot_keys *snapshot; /* if it is NULL, there are `count` files */
+    size_t count;
+    struct kv_view *views[SHARD_CLUSTERS_MAX];
+    const struct shard_map *maps[SHARD_CLUSTERS_MAX]; /* NULL if the store was not sharded */
+    struct slice start, end;                          /* of the keys that have not been read */
+    uint8_t start_space[LIMIT_KEY_BYTES + 1], end_space[LIMIT_KEY_BYTES];
+};
+
+/* ---- opening ---- */
+
+static int add_file(struct backup_rows *b, const char *path, struct backup_facts *facts,
+                    struct err *err)
+{
+    const size_t i = b->count++;
+    int code = backup_view(path, ctl_temp_dir(), facts, &b->views[i], err);
+    if (code != 0 || state_header(b->views[i]->state)->shard_revision == 0)
+        return code;
+    b->maps[i] = state_shards(b->views[i]->state, err);
+    return b->maps[i] ? 0 : err->code;
+}
+
+static int open_file(struct backup_rows *b, const char *path, struct err *err)
+{
+    struct backup_facts facts = {0};
+    int code = add_file(b, path, &facts, err);
+    if (code != 0 || !b->maps[0])
+        return code;
+    struct shard_reach reach = {.map = b->maps[0]};
+    shard_reach_range(&reach, (struct key_range){b->start, b->end});
+    if (!reach.own)
+        return err_set(err, ERR_USAGE, "this is the backup of a shard that had none of these keys");
+    if (reach.foreign)
+        ctl_note("%s: this is the backup of one shard, so the keys of other shards are left alone",
+                 b->c->command->name);
+    return 0;
+}
+
+/* The manifest is written only if its files have each key exactly once. */
+static int open_directory(struct backup_rows *b, const char *directory, struct err *err)
+{
+    char path[PATH_MAX + 64];
+    struct manifest m = {0};
+    struct buf text;
+    snprintf(path, sizeof(path), "%s/" MANIFEST, directory);
+    if (!text_file_filled(path))
+        return err_set(err, ERR_USAGE,
+                       "%s has no " MANIFEST ", so it is not the complete backup of a sharded "
+                       "store; name one backup in it",
+                       directory);
+    int code = text_file_whole(path, MANIFEST_BYTES, &text, err);
+    if (code == 0 && (code = manifest_decode(slice_of(text.data, text.len), &m, err)) != 0)
+        err_prefix(err, "%s", path);
+    buf_release(&text);
+    for (size_t i = 0; code == 0 && i < m.count; i++) {
+        struct backup_facts facts = {0};
+        snprintf(path, sizeof(path), "%s/%.*s", directory, (int)sizeof(m.files[i].name),
+                 m.files[i].name);
+        code = add_file(b, path, &facts, err);
+        if (code == 0 && (!b->maps[i] || !digest_equal(facts.digest, m.files[i].digest)))
+            code = err_set(err, ERR_CORRUPT, "%s is not the backup that the manifest lists", path);
+    }
+    return code || b->count > 0 ? code : err_set(err, ERR_USAGE, "%s lists no backup", path);
+}
+
+static bool is_snapshot(const char *path)
+{
+    uint8_t beginning[BACKUP_ETCD_MAGIC_END];
+    int fd = text_file_filled(path) ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+    if (fd < 0)
+        return false;
+    const ssize_t len = read(fd, beginning, sizeof(beginning));
+    close(fd);
+    return len > 0 && backup_is_of_etcd(slice_of(beginning, (size_t)len));
+}
+
+int backup_rows_open(struct ctl *c, const char *path, const struct selection *keys,
+                     struct backup_rows **out, struct err *err)
+{
+    struct backup_rows *b = *out = mem_zalloc(sizeof(*b));
+    struct stat st;
+    b->c = c;
+    b->keys = *keys;
+    b->start = keys->name;
+    b->end = selection_range(keys, b->end_space).end;
+    b->end = b->end.data ? b->end : prefix_end(keys->name, b->end_space);
+    int code = is_snapshot(path)
+                   ? snapshot_keys_open(path, keys->name, ctl_temp_dir(), &b->snapshot, err)
+               : strcmp(path, "-") != 0 && stat(path, &st) == 0 && S_ISDIR(st.st_mode)
+                   ? open_directory(b, path, err)
+                   : open_file(b, path, err);
+    /* That exit status would mean that a key is missing. */
+    return code == ERR_NOT_FOUND ? (err->code = ERR_USAGE) : code;
+}
+
+void backup_rows_close(struct backup_rows *b)
+{
+    if (!b)
+        return;
+    for (size_t i = 0; i < b->count; i++)
+        kv_view_close(b->views[i]);
+    snapshot_keys_close(b->snapshot);
+    mem_free(b);
+}
+
+/* ---- reading ---- */
+
+static const struct kv_view *owner_of(const struct backup_rows *b, struct slice key)
+{
+    for (size_t i = 0; i < b->count; i++)
+        if (!b->maps[i] || shard_owns(b->maps[i], key))
+            return b->views[i];
+    return NULL;
+}
+
+bool backup_rows_covers(const struct backup_rows *b, struct slice key)
+{
+    return b->snapshot || owner_of(b, key);
+}
+
+static int keep_row(void *page, const struct row *row)
+{
+    return row_append(page, row);
+}
+
+static void continue_after(struct backup_rows *b, const struct buf *page)
+{
+    struct slice rest = slice_of(page->data, page->len);
+    struct row last;
+    while (row_next(&rest, &last)) {
+        if (rest.len > 0)
+            continue;
+        memcpy(b->start_space, last.key.data, last.key.len);
+        b->start_space[last.key.len] = 0;
+        b->start = slice_of(b->start_space, last.key.len + 1);
+    }
+}
+
+int backup_rows_read(struct backup_rows *b, struct buf *page, bool *more, struct err *err)
+{
+    const struct slice border =
+        b->maps[0] ? next_border(b->maps, b->count, b->start) : slice_of(NULL, 0);
+    const bool ends_at_border =
+        border.len > 0 && (b->end.len == 0 || slice_compare(border, b->end) < 0);
+    const struct kv_view *view = owner_of(b, b->start);
+    const struct state_scan scan = {.start = b->start,
+                                    .end = ends_at_border ? border : b->end,
+                                    .limit = PAGE_ITEMS,
+                                    .bytes_max = PAGE_BYTES_WANTED};
+    *more = false;
+    buf_clear(page);
+    int code = b->snapshot ? snapshot_keys_scan(b->snapshot, &scan, keep_row, page, more, err)
+               : view      ? state_scan(view->state, &scan, keep_row, page, more, err)
+                           : 0;
+    if (*more)
+        continue_after(b, page);
+    else
+        b->start = border;
+    *more |= ends_at_border;
+    return code;
+}
+
+/* ---- whose it is ---- */
+
+/* A store keeps the id of its first cluster, which may have been backed up before it became a shard. */
+static int compare_stores(const struct backup_rows *b, bool *same, struct err *err)
+{
+    struct survey *v = survey_new(b->c);
+    struct shard *s;
+    struct err why;
+    int code = survey_add_first(v, b->c->client, &s, &why);
+    *same = code == 0 && s->map->revision > 0 &&
+            digest_equal(s->map->store, b->maps[0] ? b->maps[0]->store : b->views[0]->cluster_id);
+    survey_free(v);
+    if (code == 0 || code == ERR_UPGRADE_PENDING) /* an earlier release has no shards */
+        return 0;
+    return err_set(err, code, "cannot tell whether the backup is of this store: %s", why.text);
+}
+
+int backup_rows_origin(const struct backup_rows *b, enum backup_origin *origin, struct err *err)
+{
+    struct ctl *c = b->c;
+    char id[HEX128_BYTES];
+    uint64_t version;
+    *origin = BACKUP_OF_UNKNOWN_STORE;
+    if (b->snapshot) {
+        ctl_note("%s: a snapshot of etcd does not say which cluster it is of", c->command->name);
+        return 0;
+    }
+    int code = selection_probe(c, &b->keys, CLIENT_NOW, &version, NULL, err);
+    hex128(b->views[0]->cluster_id, id);
+    bool same = strcmp(id, client_cluster(c->client)) == 0 || strcmp(id, c->reply.partner) == 0;
+    code = code || same ? code : compare_stores(b, &same, err);
+    if (code == 0 && !same)
+        ctl_note("%s: the backup is of cluster %s, and the endpoints lead to %s", c->command->name,
+                 id, client_cluster(c->client));
+    *origin = same ? BACKUP_OF_THIS_STORE : BACKUP_OF_OTHER_STORE;
+    return code;
+}

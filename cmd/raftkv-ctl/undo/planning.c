@@ -1,0 +1,151 @@
+#include "cmd/raftkv-ctl/undo/planning.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "lib/base/check.h"
+#include "lib/client/auth.h"
+#include "lib/client/coordinate.h"
+
+static const char *const action_names[ACTIONS] = {"create", "overwrite", "delete",
+                                                  "skip",   "spare",     "deny"};
+
+int planning_begin(struct planning *p, struct err *err)
+{
+    p->progress = (struct key_progress){
+        .on = isatty(STDERR_FILENO) && (p->plan || !isatty(STDOUT_FILENO)), .doing = "comparing: "};
+    int code = client_auth_read(p->c->client, REPLY_CALLER, NULL, &p->c->reply, &p->caller, err);
+    return code == ERR_UPGRADE_PENDING ? 0 : code;
+}
+
+void planning_end(struct planning *p)
+{
+    progress_end(&p->progress);
+    reply_auth_release(&p->caller);
+    number_map_release(&p->leases);
+}
+
+/* ---- rights ---- */
+
+static bool right_covers(const struct reply_right *r, struct slice key)
+{
+    const struct slice first = slice_of(r->first.data, r->first.len);
+    switch (r->keys) {
+    case REPLY_PREFIX: return slice_has_prefix(key, first);
+    case REPLY_KEY: return slice_compare(key, first) == 0;
+    case REPLY_RANGE: break;
+    }
+    return slice_compare(key, first) >= 0 &&
+           (r->end.len == 0 || slice_compare(key, slice_of(r->end.data, r->end.len)) < 0);
+}
+
+static bool may_write(const struct planning *p, struct slice key)
+{
+    const struct reply_subject *who = p->caller.subjects;
+    bool allowed = !who || !who->enabled || who->member;
+    for (size_t i = 0; !allowed && i < who->role_count; i++)
+        allowed = strcmp(who->roles[i], AUTH_ADMIN_NAME) == 0;
+    for (size_t i = 0; !allowed && i < who->right_count; i++)
+        allowed = strstr(who->rights[i].access, "write") && right_covers(&who->rights[i], key);
+    return allowed;
+}
+
+/* ---- leases ---- */
+
+enum { LEASE_ALIVE = 1, LEASE_UNUSABLE };
+
+/* The same id in another store is another lease. */
+static int check_lease(struct planning *p, uint64_t lease, bool *alive, struct err *err)
+{
+    struct reply_leases page;
+    if (p->origin != BACKUP_OF_OTHER_STORE && number_map_get(&p->leases, lease) == 0) {
+        int code = client_leases(p->c->client, lease, NULL, &p->c->reply, &page, err);
+        if (code == 0)
+            reply_leases_release(&page);
+        else if (code != ERR_LEASE_UNKNOWN && code != ERR_FORBIDDEN)
+            return code;
+        number_map_put(&p->leases, lease, code == 0 ? LEASE_ALIVE : LEASE_UNUSABLE);
+    }
+    *alive = number_map_get(&p->leases, lease) == LEASE_ALIVE;
+    return 0;
+}
+
+/* A key with a lease may be a lock, which nothing tells from other such keys. By default it is therefore never created
+ * or deleted, and neither gains nor loses its lease. */
+static bool changes_life(const struct row *old, const struct row *now)
+{
+    return ((old && old->lease) || (now && now->lease)) &&
+           !(old && now && old->created == now->created && old->lease == now->lease);
+}
+
+/* ---- actions ---- */
+
+static int print_action(const struct ctl *c, enum action action, struct slice key, struct err *err)
+{
+    struct buf member;
+    if (c->output == OUTPUT_JSON) {
+        buf_init(&member, ITEM_JSON_BYTES);
+        ASSERT(json_bytes_member("key", key, &member) == 0);
+        printf("{\"action\":\"%s\",%s}\n", action_names[action], (const char *)member.data);
+        buf_release(&member);
+    } else {
+        printf("%s\t", action_names[action]);
+        print_escaped(key);
+        putchar('\n');
+    }
+    return ferror(stdout) ? err_set(err, ERR_IO, "cannot write the output") : 0;
+}
+
+static int leave_alone(struct planning *p, enum action action, struct slice key, const char *why,
+                       struct err *err)
+{
+    char shown[SHOWN_KEY_BYTES];
+    p->counts[action]++;
+    if (!p->plan)
+        return print_action(p->c, action, key, err);
+    progress_end(&p->progress);
+    ctl_note("%s: %s is left alone, because %s", p->c->command->name, shown_bytes(key, shown), why);
+    return 0;
+}
+
+int planning_spare(struct planning *p, struct slice key, struct err *err)
+{
+    return leave_alone(p, ACTION_SPARE, key, "it has changed since", err);
+}
+
+bool planning_is_same(const struct row *old, const struct row *now)
+{
+    return old && now ? old->lease == now->lease && slice_compare(old->value, now->value) == 0
+                      : old == now;
+}
+
+int planning_restore(void *planning, const struct row *old, const struct row *now, struct err *err)
+{
+    struct planning *p = planning;
+    const struct row *either = old ? old : now;
+    ASSERT(either);
+    struct row step = old ? *old : (struct row){.key = either->key};
+    bool alive = true;
+    progress_add(&p->progress, 1);
+    if (planning_is_same(old, now))
+        return 0;
+    if (!may_write(p, step.key))
+        return leave_alone(p, ACTION_DENY, step.key, "the user may not write it", err);
+    if (changes_life(old, now) && !p->with_leases)
+        return leave_alone(p, ACTION_SKIP, step.key, "it has or had a lease", err);
+    if (changes_life(old, now) && step.lease && check_lease(p, step.lease, &alive, err) != 0)
+        return err->code;
+    /* An earlier run may have given it a new lease already. */
+    if (!alive && now && now->lease && slice_compare(step.value, now->value) == 0)
+        return 0;
+    if (!alive && p->ttl_ms == 0)
+        return leave_alone(p, ACTION_SKIP, step.key, "its lease has ended", err);
+    const enum action action = !old ? ACTION_DELETE : now ? ACTION_OVERWRITE : ACTION_CREATE;
+    p->counts[action]++;
+    step.version = now ? now->version : 0;
+    step.writes = old != NULL;
+    step.created = alive;
+    step.timestamp_ms = alive ? 0 : p->ttl_ms;
+    return p->plan ? plan_add(p->plan, &step, err) : print_action(p->c, action, step.key, err);
+}

@@ -1,0 +1,242 @@
+/*
+ * The undo command, which reverses the changes of some writes. It compares the keys before and after those, and
+ * restores each that differs, unless it has changed again. The events only say which keys need to be compared.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cmd/raftkv-ctl/undo/changes.h"
+#include "cmd/raftkv-ctl/undo/reversal.h"
+#include "lib/base/check.h"
+#include "lib/base/mem.h"
+
+enum { LISTED_MAX = 256 }; /* more changed keys are read as one range, instead of one by one */
+
+static const struct opt options[] = {REVERSAL_OPTIONS};
+static uint64_t first_version, last_version;
+
+struct undoing {
+    struct planning *planning;
+    uint64_t present;
+    /* The keys that the writes have changed. The list ends when it is full. */
+    uint64_t count, writes, time_ms;
+    struct slice listed[LISTED_MAX];
+    struct buf lowest, highest;
+    struct number_map
+        deleted; /* the hashes of the keys in that range that later writes have deleted */
+    struct rows now;
+    const struct row *row; /* the next one of `now` */
+};
+
+static struct slice bytes_of(const struct buf *b)
+{
+    return slice_of(b->data, b->len);
+}
+
+static uint64_t hash_of(struct slice key)
+{
+    return hash64(key.data, key.len, 0) | 1;
+}
+
+/* ---- the events ---- */
+
+static void widen(struct buf *bound, struct slice key, int direction)
+{
+    if (bound->len > 0 && slice_compare(key, bytes_of(bound)) * direction <= 0)
+        return;
+    buf_clear(bound);
+    buf_append(bound, key.data, key.len);
+}
+
+static bool take_undone(void *undoing, const struct reply_events *version)
+{
+    struct undoing *u = undoing;
+    for (const struct reply_event *e = version->events; e < version->events + version->count; e++) {
+        const struct slice key = bytes_of(&e->item.key);
+        if (u->count < LISTED_MAX)
+            u->listed[u->count] = slice_of(mem_dup(key.data, key.len), key.len);
+        u->count++;
+        widen(&u->lowest, key, -1);
+        widen(&u->highest, key, 1);
+    }
+    if (u->writes++ == 0)
+        u->time_ms = version->events->item.timestamp_ms;
+    return true;
+}
+
+static bool take_later(void *undoing, const struct reply_events *version)
+{
+    struct undoing *u = undoing;
+    for (const struct reply_event *e = version->events; e < version->events + version->count; e++)
+        if (e->deleted)
+            number_map_put(&u->deleted, hash_of(bytes_of(&e->item.key)), 1);
+    return true;
+}
+
+/* Narrows the selection to the changed keys. A write that is too large for a watch leaves it as it is. */
+static int find_keys(struct undoing *u, struct selection *keys, struct err *err)
+{
+    struct ctl *c = u->planning->c;
+    char time[HISTORY_POINT_TEXT_BYTES];
+    struct changes changes = {*keys, first_version, last_version, .visit = take_undone,
+                              .argument = u};
+    int code = changes_read(c, &changes, err);
+    if (code == ERR_TOO_LARGE)
+        u->count += LISTED_MAX + 1;
+    if (code != 0)
+        return code == ERR_TOO_LARGE ? 0 : code;
+    if (u->count == 0)
+        return err_set(err, ERR_NOT_FOUND,
+                       "no key%s was changed then; history --prefix lists the writes",
+                       keys->name.len > 0 ? " with this prefix" : "");
+    ctl_note("undo: %" PRIu64 " change%s in %" PRIu64 " write%s%s%s", u->count,
+             u->count == 1 ? "" : "s", u->writes, u->writes == 1 ? "" : "s",
+             u->time_ms == 0  ? ""
+             : u->writes == 1 ? " at "
+                              : " from ",
+             u->time_ms ? history_point_text(HISTORY_POINT_TIME | u->time_ms, time) : "");
+    keys->start = bytes_of(&u->lowest);
+    if (buf_append_byte(&u->highest, 0) == 0)
+        keys->end = bytes_of(&u->highest);
+    return 0;
+}
+
+/* ---- the states ---- */
+
+static int undo_key(void *undoing, const struct row *before, const struct row *after,
+                    struct err *err)
+{
+    struct undoing *u = undoing;
+    const struct row *either = before ? before : after;
+    ASSERT(either);
+    int code = 0;
+    if (before && after && before->version == after->version) {
+        progress_add(&u->planning->progress, 1);
+        return 0;
+    }
+    while (code == 0 && u->row && slice_compare(u->row->key, either->key) < 0)
+        code = rows_next(&u->now, &u->row, err);
+    const struct row *now = u->row && slice_compare(u->row->key, either->key) == 0 ? u->row : NULL;
+    if (code != 0 || planning_is_same(before, now) || planning_is_same(before, after))
+        return code;
+    const bool untouched = after ? now && now->version == after->version
+                                 : !now && !number_map_get(&u->deleted, hash_of(either->key));
+    return untouched ? planning_restore(u->planning, before, now, err)
+                     : planning_spare(u->planning, either->key, err);
+}
+
+static int undo_keys(struct undoing *u, struct selection keys, struct err *err)
+{
+    struct ctl *c = u->planning->c;
+    struct rows before = {.c = c, .keys = keys, .at = first_version - 1},
+                after = {.c = c, .keys = keys, .at = last_version};
+    u->now = (struct rows){.c = c, .keys = keys, .at = u->present};
+    int code = rows_next(&u->now, &u->row, err);
+    code = code ? code : rows_merge(&before, &after, undo_key, u, err);
+    rows_release(&before);
+    rows_release(&after);
+    rows_release(&u->now);
+    return code;
+}
+
+static int by_key(const void *a, const void *b)
+{
+    return slice_compare(*(const struct slice *)a, *(const struct slice *)b);
+}
+
+static int undo_listed(struct undoing *u, struct err *err)
+{
+    int code = 0;
+    qsort(u->listed, u->count, sizeof(u->listed[0]), by_key);
+    for (size_t i = 0; code == 0 && i < u->count; i++)
+        if (i == 0 || by_key(&u->listed[i - 1], &u->listed[i]) != 0)
+            code = undo_keys(u, (struct selection){.name = u->listed[i], .is_key = true}, err);
+    return code;
+}
+
+static int examine(struct undoing *u, struct selection keys, struct err *err)
+{
+    struct ctl *c = u->planning->c;
+    int code = selection_probe(c, &keys, CLIENT_NOW, &u->present, NULL, err);
+    code = code ? code : selection_probe(c, &keys, u->present, &u->present, NULL, err);
+    if (code == ERR_CROSS_SHARD)
+        return err_set(err, ERR_USAGE,
+                       "these keys belong to several shards, each with its own versions; give a "
+                       "--prefix within one shard");
+    if (code == 0 && last_version > u->present)
+        return err_set(err, ERR_NOT_FOUND, "the latest version is %" PRIu64, u->present);
+    code = code ? code : find_keys(u, &keys, err);
+    struct changes later = {keys, last_version + 1, u->present, .visit = take_later, .argument = u};
+    code = code ? code : changes_read(c, &later, err);
+    if (code != 0)
+        return code;
+    return u->count <= LISTED_MAX ? undo_listed(u, err) : undo_keys(u, keys, err);
+}
+
+static int compare(const struct reversal *r, struct planning *p, struct err *err)
+{
+    struct undoing u = {.planning = p};
+    buf_init(&u.lowest, LIMIT_KEY_BYTES);
+    buf_init(&u.highest, LIMIT_KEY_BYTES);
+    int code = examine(&u, r->keys, err);
+    if (code == ERR_COMPACTED)
+        err_prefix(err, "nothing was changed; use revert --from-backup");
+    for (size_t i = 0; i < LISTED_MAX; i++)
+        mem_free((void *)(uintptr_t)u.listed[i].data);
+    buf_release(&u.lowest);
+    buf_release(&u.highest);
+    number_map_release(&u.deleted);
+    return code;
+}
+
+/* ---- the command ---- */
+
+static bool parse_versions(const char *text)
+{
+    char *first = mem_strdup(text), *dots = strstr(first, "..");
+    if (dots)
+        *dots = '\0';
+    const bool valid = opt_parse_uint(first, &first_version) == 0 &&
+                       opt_parse_uint(dots ? dots + 2 : first, &last_version) == 0;
+    mem_free(first);
+    return valid && first_version > 0 && first_version <= last_version &&
+           history_point_is_version(last_version);
+}
+
+static int run_undo(struct ctl *c, int argc, const char *const *argv)
+{
+    struct reversal r = {.needs_leased = true, .compare = compare};
+    char shown[SHOWN_KEY_BYTES];
+    const char *prefix = reversal_options.prefix;
+    if (reversal_options.resume)
+        return reversal_resume(c, argc > 0);
+    if (argc == 0)
+        return command_usage(c->command, "give the version of a write, which history prints");
+    if (!parse_versions(argv[0]))
+        return command_usage(c->command,
+                             "%s is not a version such as 57, or a range such as 57..60; for a key "
+                             "or a time, use revert",
+                             shown_key(argv[0], shown));
+    if (selection_from(c, NULL, prefix, !prefix, &r.keys) != EXIT_DONE)
+        return EXIT_USAGE;
+    return reversal_run(c, &r);
+}
+
+const struct ctl_command undo_command = {
+    .command =
+        {.name = "undo",
+         .usage = "[options] VERSION | VERSION..VERSION | --resume PLAN_FILE",
+         .summary = "reverse the changes of one write, or of several",
+         .footer =
+             "Keys that have changed since are left alone, and so are keys with a lease. They are\n"
+             "named, and the exit status is then 3. On a terminal you are asked first, unless you\n"
+             "give --yes.\n\n"
+             "  raftkv-ctl history --prefix cfg/\n"
+             "  raftkv-ctl undo 57 --dry-run\n",
+         .options = options,
+         .option_count = sizeof(options) / sizeof(options[0]),
+         .operands_max = 1},
+    .run = run_undo,
+    .reads_latest = true,
+};

@@ -1,0 +1,229 @@
+#include "lib/client/context.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "lib/base/check.h"
+#include "lib/base/printable.h"
+#include "lib/base/program.h"
+#include "lib/base/text_file.h"
+#include "lib/client/auth_options.h"
+#include "lib/client/tls_options.h"
+#include "lib/json/api.h"
+
+#define SUFFIX ".json"
+
+enum { NAME_BYTES = 64 };
+
+const char *context_option;
+
+/* Settings of one group replace each other, so each group comes from a single source. */
+enum group { AUTHORITY = 1 << 0, CERTIFICATE = 1 << 1, IDENTITY = 1 << 2, PASSWORD = 1 << 3 };
+
+const struct context_field context_fields[CONTEXT_FIELDS] = {
+    {"endpoints", "RAFTKV_ENDPOINTS", NULL, 0, 0, false},
+    {"tls-ca", "RAFTKV_TLS_CA", &tls_options_files.ca, AUTHORITY, AUTHORITY, true},
+    {"tls-cert", "RAFTKV_TLS_CERT", &tls_options_files.cert, CERTIFICATE, CERTIFICATE, true},
+    {"tls-key", "RAFTKV_TLS_KEY", &tls_options_files.key, CERTIFICATE, CERTIFICATE, true},
+    {"token-file", "RAFTKV_TOKEN_FILE", &auth_options.token_file, IDENTITY, IDENTITY, true},
+    {"user", "RAFTKV_USER", &auth_options.user, IDENTITY, IDENTITY, false},
+    {"password-file", "RAFTKV_PASSWORD_FILE", &auth_options.password_file, PASSWORD,
+     IDENTITY | PASSWORD, true},
+};
+
+/* ---- the files ---- */
+
+bool context_variable_is_set(const char *variable)
+{
+    const char *text = getenv(variable);
+    return text && *text;
+}
+
+/* The XDG Base Directory Specification says to ignore a relative path. */
+int context_path(const char *name, const char *suffix, char out[PATH_MAX], struct err *err)
+{
+    const char *config = getenv("XDG_CONFIG_HOME"), *home = getenv("HOME");
+    bool own = config && config[0] == '/';
+    if (!own && !(home && home[0] == '/'))
+        return err_set(err, ERR_USAGE, "contexts need XDG_CONFIG_HOME or HOME");
+    int len = snprintf(out, PATH_MAX, "%s%s/raftkv/contexts/%s%s", own ? config : home,
+                       own ? "" : "/.config", name, suffix);
+    return len < PATH_MAX ? 0 : err_set(err, ERR_USAGE, "the path of the contexts is too long");
+}
+
+int context_file(const char *name, char out[PATH_MAX], struct err *err)
+{
+    static const char allowed[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
+    char shown[2 * NAME_BYTES];
+    size_t len = strlen(name);
+    if (len == 0 || len > NAME_BYTES || name[0] == '.' || strspn(name, allowed) < len ||
+        strcmp(name, CONTEXT_NONE) == 0)
+        return err_set(err, ERR_USAGE,
+                       "%s cannot name a context: use up to %d letters, digits, dots, underscores "
+                       "and hyphens, other than " CONTEXT_NONE,
+                       printable_quote(slice_str(name), shown, sizeof(shown)), NAME_BYTES);
+    return context_path(name, SUFFIX, out, err);
+}
+
+int context_existing_file(const char *name, char out[PATH_MAX], struct err *err)
+{
+    int code = context_file(name, out, err);
+    if (code == 0 && access(out, F_OK) != 0 && errno == ENOENT)
+        return err_set(err, ERR_USAGE, "there is no context '%s'; see raftkv-ctl context list",
+                       name);
+    return code;
+}
+
+bool context_cut_suffix(char *name)
+{
+    size_t len = strlen(name);
+    bool has = len > strlen(SUFFIX) && strcmp(name + len - strlen(SUFFIX), SUFFIX) == 0;
+    name[has ? len - strlen(SUFFIX) : len] = '\0';
+    return has;
+}
+
+const char *context_current(void)
+{
+    static char name[PATH_MAX];
+    char path[PATH_MAX];
+    ssize_t len = context_path(CONTEXT_CURRENT, "", path, NULL) == 0
+                      ? readlink(path, name, sizeof(name) - 1)
+                      : -1;
+    if (len <= 0)
+        return CONTEXT_NONE;
+    name[len] = '\0';
+    context_cut_suffix(name);
+    return name;
+}
+
+int context_set(void *context, const char *name, const char *text, struct err *err)
+{
+    struct context *x = context;
+    for (size_t i = 0; i < CONTEXT_FIELDS; i++)
+        if (strcmp(name, context_fields[i].name) == 0)
+            return snprintf(x->values[i], CONTEXT_VALUE_BYTES, "%s", text) < CONTEXT_VALUE_BYTES
+                       ? 0
+                       : err_set(err, ERR_USAGE, "%s is too long", name);
+    return err_set(err, ERR_USAGE, "a context has no setting '%.64s'", name);
+}
+
+int context_load(const char *name, struct context *x, struct err *err)
+{
+    char path[PATH_MAX];
+    struct buf text = {0};
+    memset(x, 0, sizeof(*x));
+    int code = context_existing_file(name, path, err);
+    code = code ? code : text_file_whole(path, CONTEXT_FILE_BYTES, &text, err);
+    if (code == 0 && json_flat_object(slice_of(text.data, text.len), context_set, x, err) != 0)
+        code = err_prefix(err, "%s", path);
+    if (code == 0 && !x->values[0][0])
+        code = err_set(err, ERR_USAGE, "%s has no endpoints", path);
+    buf_release(&text);
+    return code == 0 ? 0 : (err->code = ERR_USAGE);
+}
+
+/* ---- the choice ---- */
+
+static const struct {
+    const char *variable;
+    enum group group;
+} secrets[] = {{"RAFTKV_TOKEN", IDENTITY}, {"RAFTKV_PASSWORD", PASSWORD}};
+
+/* A file from Windows leaves a CR after each value. */
+static const char *variable_value(const char *name, char out[CONTEXT_VALUE_BYTES])
+{
+    const char *text = getenv(name);
+    snprintf(out, CONTEXT_VALUE_BYTES, "%.*s", text ? (int)strcspn(text, "\r") : 0,
+             text ? text : "");
+    return *out ? out : NULL;
+}
+
+static unsigned groups_given(bool with_environment)
+{
+    unsigned given = 0;
+    for (const struct context_field *f = context_fields + 1; f < context_fields + CONTEXT_FIELDS;
+         f++)
+        if (program_option_given(f->name) ||
+            (with_environment && context_variable_is_set(f->variable)))
+            given |= f->gives;
+    for (size_t i = 0; with_environment && i < sizeof(secrets) / sizeof(secrets[0]); i++)
+        given |= context_variable_is_set(secrets[i].variable) ? secrets[i].group : 0;
+    return given;
+}
+
+static void drop_environment(unsigned groups)
+{
+    for (const struct context_field *f = context_fields + 1; f < context_fields + CONTEXT_FIELDS;
+         f++) {
+        if (!(groups & f->gives))
+            continue;
+        unsetenv(f->variable);
+        *f->option = program_option_given(f->name) ? *f->option : NULL;
+    }
+    for (size_t i = 0; i < sizeof(secrets) / sizeof(secrets[0]); i++)
+        if (groups & secrets[i].group)
+            unsetenv(secrets[i].variable);
+}
+
+static void supply(const struct context *x, bool overrides_environment)
+{
+    const unsigned given = groups_given(!overrides_environment);
+    unsigned supplied = 0;
+    for (size_t i = 1; i < CONTEXT_FIELDS; i++)
+        if (x->values[i][0] && !(given & context_fields[i].yields_to))
+            supplied |= context_fields[i].gives;
+    drop_environment(supplied);
+    for (size_t i = 1; i < CONTEXT_FIELDS; i++)
+        if (x->values[i][0] && (supplied & context_fields[i].gives))
+            ASSERT(setenv(context_fields[i].variable, x->values[i], 1) == 0);
+}
+
+/* The context has other endpoints than RAFTKV_ENDPOINTS. The other variables then belong to that other cluster. */
+static int leave_other_cluster(const char *chosen, bool was_typed, struct err *err)
+{
+    if (context_variable_is_set("RAFTKV_LOCK_LEASE") || context_variable_is_set("RAFTKV_EVENT_OP"))
+        return err_set(
+            err, ERR_USAGE,
+            "the context %s has other endpoints than the lock or watch that runs this command; "
+            "clear the RAFTKV_ variables, for example with env -i",
+            chosen);
+    if (!was_typed)
+        return err_set(err, ERR_USAGE,
+                       "RAFTKV_CONTEXT names %s, but RAFTKV_ENDPOINTS has other endpoints; unset "
+                       "one of them, or give --context",
+                       chosen);
+    drop_environment(AUTHORITY | CERTIFICATE | IDENTITY | PASSWORD);
+    return 0;
+}
+
+/* A context's credentials go to other endpoints only if one command line names both. */
+int context_apply(const char **endpoints, const char **name, struct err *err)
+{
+    static struct context x;
+    static char of_endpoints[CONTEXT_VALUE_BYTES], of_context[CONTEXT_VALUE_BYTES];
+    const bool was_typed = program_option_given("context"),
+               has_endpoints = program_option_given("endpoints");
+    *endpoints = *endpoints ? *endpoints : variable_value("RAFTKV_ENDPOINTS", of_endpoints);
+    const char *chosen =
+        context_option ? context_option : variable_value("RAFTKV_CONTEXT", of_context);
+    chosen = chosen ? chosen : *endpoints ? CONTEXT_NONE : context_current();
+    if (name)
+        *name = NULL;
+    if (strcmp(chosen, CONTEXT_NONE) == 0)
+        return 0;
+    int code = context_load(chosen, &x, err);
+    const bool differs = code == 0 && *endpoints && strcmp(*endpoints, x.values[0]) != 0;
+    if (differs && !has_endpoints)
+        code = leave_other_cluster(chosen, was_typed, err);
+    if (code != 0 || (differs && has_endpoints && !was_typed))
+        return code;
+    *endpoints = has_endpoints ? *endpoints : x.values[0];
+    if (name && !(differs && has_endpoints))
+        *name = chosen;
+    supply(&x, was_typed);
+    return 0;
+}

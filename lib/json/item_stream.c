@@ -1,0 +1,266 @@
+/* The splitter only counts brackets. The decoder validates each item, and the frame that is left around the items. */
+#include "lib/json/item_stream.h"
+
+#include <ctype.h>
+#include <string.h>
+
+#include "lib/base/hash.h"
+#include "lib/base/json_text.h"
+
+/* ---- splitting ---- */
+
+void item_stream_init(struct item_stream *s, size_t item_bytes_max)
+{
+    *s = (struct item_stream){.line = 1, .item_line = 1};
+    buf_init(&s->text, item_bytes_max);
+    buf_init(&s->frame, item_bytes_max);
+}
+
+void item_stream_release(struct item_stream *s)
+{
+    buf_release(&s->text);
+    buf_release(&s->frame);
+}
+
+static bool is_blank(uint8_t c)
+{
+    return c == ' ' || c == '\t' || c == '\r' || c == '\n';
+}
+
+/* Returns whether the text ends with this name of a field, which may be followed by a colon. */
+static bool ends_with_name(const struct buf *text, const char *quoted)
+{
+    const size_t len = strlen(quoted);
+    size_t end = text->len;
+    while (end > 0 && (is_blank(text->data[end - 1]) || text->data[end - 1] == ':'))
+        end--;
+    return end > len && text->data[end - len - 1] != '\\' &&
+           memcmp(text->data + end - len, quoted, len) == 0;
+}
+
+static bool opens_items(const struct item_stream *s)
+{
+    return s->place == STREAM_OUTSIDE &&
+           (s->text.len == 0 ||
+            (s->depth == 1 && !s->is_item &&
+             (ends_with_name(&s->text, "\"items\"") || ends_with_name(&s->text, "\"kvs\""))));
+}
+
+static void swap_buffers(struct item_stream *s)
+{
+    const struct buf text = s->text;
+    s->text = s->frame;
+    s->frame = text;
+}
+
+static int check_json(const struct buf *text, struct err *err)
+{
+    struct json_text t;
+    struct buf scratch;
+    buf_init(&scratch, text->len);
+    json_text_init(&t, slice_of(text->data, text->len), &scratch);
+    const bool valid = json_text_skip(&t) && json_text_end(&t);
+    buf_release(&scratch);
+    return valid ? 0 : err_set(err, ERR_BAD_REQUEST, "bad JSON around the items: %s", t.why);
+}
+
+static int add(struct item_stream *s, uint8_t c, struct err *err)
+{
+    return buf_append_byte(&s->text, c) == 0
+               ? 0
+               : err_set(err, ERR_TOO_LARGE, "it is longer than any key and value");
+}
+
+/* Takes a byte that lies in no item, and in no object around items. */
+static int take_between(struct item_stream *s, uint8_t c, struct err *err)
+{
+    if (is_blank(c))
+        return 0;
+    s->item_line = s->line;
+    if (c == '{' && s->place != STREAM_AFTER_ITEM) {
+        s->depth = 1;
+        s->is_item = false;
+        return add(s, c, err);
+    }
+    if (c == ',' && s->place == STREAM_AFTER_ITEM) {
+        s->place = STREAM_IN_ARRAY;
+        return 0;
+    }
+    if (c != ']' || s->place == STREAM_OUTSIDE)
+        return err_set(err, ERR_BAD_REQUEST, "bad JSON: expected %s",
+                       s->place == STREAM_AFTER_ITEM ? "',' or ']'" : "an object");
+    swap_buffers(s);
+    s->depth = s->text.len > 0;
+    s->place = s->depth > 0 ? STREAM_AFTER_ARRAY : STREAM_OUTSIDE;
+    return s->depth > 0 ? add(s, '0', err) : 0; /* in place of the array */
+}
+
+static int take_byte(struct item_stream *s, uint8_t c, struct err *err)
+{
+    if (s->in_string) {
+        s->in_string = s->escaped || c != '"';
+        s->escaped = !s->escaped && c == '\\';
+        return c == '\n' ? err_set(err, ERR_BAD_REQUEST, "bad JSON: a string does not end")
+                         : add(s, c, err);
+    }
+    if (c == '[' && opens_items(s)) {
+        swap_buffers(s);
+        s->depth = 0;
+        s->place = STREAM_IN_ARRAY;
+        s->is_nested = true;
+        return 0;
+    }
+    if (s->depth == 0)
+        return take_between(s, c, err);
+    if (c == ':' && s->depth == 1)
+        s->is_item |=
+            ends_with_name(&s->text, "\"key\"") || ends_with_name(&s->text, "\"key_base64\"");
+    s->in_string = c == '"';
+    s->depth += c == '{' || c == '[';
+    s->depth -= c == '}' || c == ']';
+    return add(s, c, err);
+}
+
+/* Most of a large input is within strings. */
+static void take_plain(struct item_stream *s, struct slice *rest)
+{
+    size_t len = 0;
+    while (len < rest->len && rest->data[len] != '"' && rest->data[len] != '\\' &&
+           rest->data[len] != '\n')
+        len++;
+    if (len > 1 && buf_append(&s->text, rest->data, len - 1) == 0)
+        *rest = slice_of(rest->data + len - 1, rest->len - len + 1);
+}
+
+int item_stream_next(struct item_stream *s, struct slice *rest, struct slice *item, struct err *err)
+{
+    *item = slice_of(NULL, 0);
+    while (rest->len > 0) {
+        if (s->in_string && !s->escaped)
+            take_plain(s, rest);
+        if (s->depth == 0)
+            buf_clear(&s->text);
+        const uint8_t c = rest->data[0];
+        int code = take_byte(s, c, err);
+        *rest = slice_of(rest->data + 1, rest->len - 1);
+        s->line += c == '\n';
+        if (code != 0)
+            return code;
+        if (s->depth > 0 || s->text.len == 0)
+            continue;
+        if (s->place != STREAM_AFTER_ARRAY) {
+            s->place = s->place == STREAM_IN_ARRAY ? STREAM_AFTER_ITEM : STREAM_OUTSIDE;
+            *item = slice_of(s->text.data, s->text.len);
+            return 0;
+        }
+        s->place = STREAM_OUTSIDE;
+        if (check_json(&s->text, err) != 0)
+            return ERR_BAD_REQUEST;
+    }
+    return 0;
+}
+
+int item_stream_end(struct item_stream *s, struct err *err)
+{
+    if (s->depth == 0 && s->place == STREAM_OUTSIDE)
+        return 0;
+    return err_set(err, ERR_BAD_REQUEST, "bad JSON: the input ends within %s",
+                   s->depth > 0 ? "the object that begins here" : "an array");
+}
+
+/* ---- decoding; etcd's numbers are too large for the reader of replies ---- */
+
+enum field { KEY, VALUE, FLAGS, NAMESPACE, PARTITION, LEASE, CREATED, MODIFIED, HEADER, OTHER };
+enum { OF_CONSUL = (1 << (PARTITION + 1)) - 1, OF_ETCD = 1 << CREATED | 1 << MODIFIED };
+
+struct fields {
+    unsigned present;
+    struct slice text[OTHER + 1]; /* of each value */
+};
+
+static bool note_field(void *fields, struct json_text *t, struct slice name)
+{
+    static const char *const names[OTHER] = {
+        "key",   "value",           "flags",        "namespace", "partition",
+        "lease", "create_revision", "mod_revision", "header"};
+    struct fields *f = fields;
+    size_t i = 0;
+    while (i < OTHER && slice_compare(name, slice_str(names[i])) != 0)
+        i++;
+    while (t->at < t->end && is_blank(*t->at))
+        t->at++;
+    const uint8_t *from = t->at;
+    const bool valid = json_text_skip(t);
+    f->present |= 1U << i;
+    f->text[i] = slice_of(from, (size_t)(t->at - from));
+    return valid;
+}
+
+/* A dump may have further fields, so Consul's export is recognized by having only its own. */
+static enum item_origin origin_of(const struct fields *f)
+{
+    if ((f->present & ~(unsigned)OF_CONSUL) == 0 && f->text[FLAGS].len > 0 &&
+        isdigit(f->text[FLAGS].data[0]))
+        return ITEM_OF_CONSUL;
+    if ((f->present & OF_ETCD) == OF_ETCD)
+        return ITEM_OF_ETCD;
+    return f->present == 1 << HEADER ? ITEM_OF_NOTHING : ITEM_OF_DUMP;
+}
+
+/* A field that is missing or null is empty. */
+static int take_bytes(struct json_text *t, struct slice text, const char *name, bool encoded,
+                      size_t max, struct buf *out, struct err *err)
+{
+    struct slice string = {0};
+    json_text_init(t, text, t->scratch);
+    if (text.len > 0 && !json_text_null(t) && !json_text_string(t, &string))
+        return err_set(err, ERR_BAD_REQUEST, "field '%s' must be a string", name);
+    buf_init(out, string.len + 1);
+    buf_reserve(out, string.len + 1);
+    if (!encoded)
+        buf_append(out, string.data, string.len);
+    else if (string.len > 0 &&
+             base64_decode(out->data, &out->len, (const char *)string.data, string.len) != 0)
+        return err_set(err, ERR_BAD_REQUEST, "field '%s' must be base64", name);
+    return out->len <= max
+               ? 0
+               : err_set(err, ERR_TOO_LARGE, "field '%s' has more than %zu bytes", name, max);
+}
+
+static int decode_foreign(struct json_text *t, const struct fields *f, enum item_origin origin,
+                          struct reply_item *item, struct err *err)
+{
+    const struct slice lease = f->text[LEASE];
+    int code = take_bytes(t, f->text[KEY], "key", origin == ITEM_OF_ETCD, LIMIT_KEY_BYTES,
+                          &item->key, err);
+    code = code ? code
+                : take_bytes(t, f->text[VALUE], "value", true, LIMIT_VALUE_BYTES_CEILING,
+                             &item->value, err);
+    if (code == 0 && item->key.len == 0)
+        code = err_set(err, ERR_BAD_REQUEST, "field 'key' must not be empty");
+    item->has_value = true;
+    for (size_t i = 0; i < lease.len; i++) /* a number, or a string with one */
+        item->lease |= lease.data[i] >= '1' && lease.data[i] <= '9';
+    if (code == 0)
+        return 0;
+    reply_item_release(item);
+    return err_prefix(err, "it has the fields of an export of %s",
+                      origin == ITEM_OF_ETCD ? "etcd" : "Consul");
+}
+
+int item_stream_decode(struct slice text, struct reply_item *item, enum item_origin *origin,
+                       struct err *err)
+{
+    struct fields f = {0};
+    struct json_text t;
+    struct buf scratch;
+    buf_init(&scratch, text.len);
+    json_text_init(&t, text, &scratch);
+    *item = (struct reply_item){0};
+    *origin = json_text_object(&t, note_field, &f) ? origin_of(&f) : ITEM_OF_DUMP;
+    int code = *origin == ITEM_OF_DUMP      ? dump_line_decode(text, item, err)
+               : *origin == ITEM_OF_NOTHING ? 0
+                                            : decode_foreign(&t, &f, *origin, item, err);
+    buf_release(&scratch);
+    return code;
+}

@@ -1,0 +1,36 @@
+/*
+ * The input of raftkv-ctl load, which has any size and arrives in pieces. It is a sequence of JSON values, each an item,
+ * an array of items, or an object with such an array in its field "items" or "kvs". An item is a line of a dump, or an
+ * element of an export of etcd or Consul.
+ */
+#ifndef RAFTKV_JSON_ITEM_STREAM_H
+#define RAFTKV_JSON_ITEM_STREAM_H
+
+#include "lib/json/client_replies.h"
+
+/* Initialize it with item_stream_init. Only `line`, `item_line` and `is_nested` are for the caller. */
+struct item_stream {
+    uint64_t line, item_line; /* of the next byte, and of the first of the last item; from 1 */
+    bool is_nested;           /* an item has been part of an array */
+    struct buf text;          /* the item so far */
+    struct buf frame;         /* the value around the items so far, without them */
+    unsigned depth;           /* within `text` */
+    enum { STREAM_OUTSIDE, STREAM_IN_ARRAY, STREAM_AFTER_ITEM, STREAM_AFTER_ARRAY } place;
+    bool in_string, escaped, is_item;
+};
+
+void item_stream_init(struct item_stream *s, size_t item_bytes_max);
+void item_stream_release(struct item_stream *s);
+/* Takes bytes from `rest` up to the end of the next item, and sets `item` to its text, which is valid until the next
+ * call. That is empty if `rest` ends first. Returns ERR_BAD_REQUEST or ERR_TOO_LARGE, which concern `item_line`. */
+int item_stream_next(struct item_stream *s, struct slice *rest, struct slice *item,
+                     struct err *err);
+/* Fails if the input has ended within a value. */
+int item_stream_end(struct item_stream *s, struct err *err);
+
+enum item_origin { ITEM_OF_DUMP, ITEM_OF_ETCD, ITEM_OF_CONSUL, ITEM_OF_NOTHING };
+/* After a success, the caller releases `item`. ITEM_OF_NOTHING is etcd's export of no keys, and sets no field. */
+int item_stream_decode(struct slice text, struct reply_item *item, enum item_origin *origin,
+                       struct err *err);
+
+#endif
