@@ -164,6 +164,10 @@ $(OUT)/obj/tests/%.o: tests/%.c $(OUT)/flags
 # Files that are a part of an object (lib/base/embed.h).
 embedded := $(shell grep -H '^EMBED' $(lib_sources) | sed 's/\.c:.*"\(.*\)".*/.o:\1/')
 $(foreach rule,$(embedded),$(eval $(OUT)/obj/$(rule)))
+# The console embeds CodeMirror 5 from the folder "codemirror" of this directory, where the assembler looks for it too.
+JAVASCRIPT_DIR ?= /usr/share/javascript
+vpath codemirror/% $(JAVASCRIPT_DIR)
+$(OUT)/obj/lib/page/page.o: private ALL_CFLAGS += -I$(JAVASCRIPT_DIR)
 
 # The list of members is a prerequisite: a source that goes away must leave the archive.
 $(OUT)/lib/%.members: FORCE
@@ -281,6 +285,6 @@ help:
 	@echo 'make install      PREFIX=$(PREFIX) LIBDIR=$(LIBDIR) DESTDIR=$(DESTDIR); make uninstall takes it back'
 	@echo 'make format       clang-format -i on every source'
 	@echo 'make clean        remove $(BUILD)'
-	@echo 'Variables: BUILD CC CPPFLAGS CFLAGS LDFLAGS JOBS V=1 WERROR=1 SANITIZE=address,undefined|thread|…'
+	@echo 'Variables: BUILD CC CPPFLAGS CFLAGS LDFLAGS JAVASCRIPT_DIR JOBS V=1 WERROR=1 SANITIZE=address,undefined|thread|…'
 
 endif

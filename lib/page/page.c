@@ -9,6 +9,13 @@
 #include "lib/base/prng.h"
 #include "lib/page/page_internal.h"
 
+/* These paths are relative to the Makefile's JAVASCRIPT_DIR. */
+EMBED(codemirror_css, "codemirror/lib/codemirror.css");
+EMBED(codemirror_js, "codemirror/lib/codemirror.js");
+EMBED(codemirror_json, "codemirror/mode/javascript/javascript.js");
+EMBED(codemirror_yaml, "codemirror/mode/yaml/yaml.js");
+EMBED(codemirror_brackets, "codemirror/addon/edit/matchbrackets.js");
+
 EMBED(common_css, "lib/base/page.css");
 EMBED(live_css, "lib/page/live.css");
 EMBED(live_html, "lib/page/live.html");
@@ -44,7 +51,10 @@ static const char *const scripts[] = {dom_js,    bytes_js,     api_js,     sessi
                                       follow_js, diff_js,      history_js, undo_js,    lookup_js,
                                       leases_js, users_js,     mirror_js,  shards_js,  main_js};
 
-/* The Content-Security-Policy. Whatever a key contains, the browser runs only our script, never
+static const char *const libraries[] = {codemirror_js, codemirror_json, codemirror_yaml,
+                                        codemirror_brackets};
+
+/* The Content-Security-Policy. Whatever a key contains, the browser runs only our scripts, never
  * parses a string as markup, and connects only to this node. Other pages may not frame this one,
  * which would let them trick a user into pressing its buttons. */
 #define POLICY                                                                                     \
@@ -76,8 +86,11 @@ static void serve_page(void *self, struct http_request *r, struct slice none)
     buf_init(&body, API_REPORT_BYTES);
     buf_printf(&body,
                "<!DOCTYPE html>\n<html lang=\"en\" data-auth=\"%s\">\n<meta charset=\"utf-8\">\n"
-               "<style nonce=\"%s\">\n%s%s</style>\n%s<script nonce=\"%s\">\n'use strict';\n",
-               auth_state(page, r), nonce, common_css, live_css, live_html, nonce);
+               "<style nonce=\"%s\">\n%s%s%s</style>\n%s",
+               auth_state(page, r), nonce, codemirror_css, common_css, live_css, live_html);
+    for (size_t i = 0; i < sizeof(libraries) / sizeof(libraries[0]); i++)
+        buf_printf(&body, "<script nonce=\"%s\">\n%s</script>\n", nonce, libraries[i]);
+    buf_printf(&body, "<script nonce=\"%s\">\n'use strict';\n", nonce);
     for (size_t i = 0; i < sizeof(scripts) / sizeof(scripts[0]); i++)
         buf_append_str(&body, scripts[i]);
     buf_append_str(&body, "</script>\n</html>\n");
