@@ -3,6 +3,7 @@
 const ROWS_A_PAGE = 50;
 const VALUES_LISTED_BYTES = 256 << 10; // After this much, the rest of a page is listed without values.
 const SEARCHED_KEYS = 2000000; // A search then pauses, and offers to go on.
+const FORMER_ROWS_MS = 200; // The rows of the former listing stay this long, so that a quick answer does not flicker.
 
 /**
  * @typedef {{key: string, item: Item}} Row
@@ -18,6 +19,7 @@ const browser = {
     failure: '',
     requests: 0, // Only the answer to the latest request is shown.
     pending: 0, // The number of requests that have not been answered.
+    formerRows: 0, // The timer that removes the rows of the former listing.
 };
 
 /** @param {Item} item @returns {Row} */
@@ -79,6 +81,7 @@ async function listKeys() {
     });
     browser.pending--;
     if (wanted()) {
+        clearTimeout(browser.formerRows);
         Object.assign(browser, listed, {failure});
         showKeys();
     }
@@ -146,8 +149,8 @@ function showFolder() {
     show('crumbs', crumbs(prefix));
     show('covered', limited && (JSON.stringify(may.read) === JSON.stringify(may.write) ? covered('read and write', may.read)
         : [...covered('read', may.read), ...covered('write', may.write)]));
-    show('folder-actions', may.write.length > 0 && link('New key', 'keys', {...here.query, key: '', new: '1'}, AS_BUTTON),
-        views.undo.allowed() && link('Compare and undo', 'undo', {prefix}, AS_BUTTON),
+    show('folder-actions', coversSome(may.write, prefix) && link('New key', 'keys', {...here.query, key: '', new: '1'}, AS_BUTTON),
+        upgraded() && coversSome(may.read, prefix) && link(undoTitle(prefix), 'undo', {prefix}, AS_BUTTON),
         lookup.indexes.length > 0 && link('Secondary indexes', 'lookup', {}, AS_BUTTON),
         upgraded() && prefix.endsWith('/') && !contains && mayDeleteAll(prefix) &&
             button('Delete folder', 'deleteFolder', '', 'danger'));
@@ -169,6 +172,8 @@ async function deleteFolder(prefix) {
         total += count;
         versions.push(index);
     }
+    if (total === 0)
+        return [el('span', {class: 'bad'}, 'Nothing was deleted: there are no keys below ', literal(prefix), '.')];
     if (!stillHere() || !confirm(`Delete ${counted(total, 'key')} below ${escaped(prefix, KEY_SHOWN)} ${inCluster()}?`))
         return '';
     const began = Date.now();
@@ -191,6 +196,17 @@ async function deleteFolder(prefix) {
 
 actions.deleteFolder = () => report('swept', () => deleteFolder(browser.listing.prefix));
 
+/** @param {boolean} atOnce */
+function dropFormerRows(atOnce) {
+    const dropped = {rows: [], note: browser.listing.contains ? 'Searching …' : 'Reading the keys …'};
+    clearTimeout(browser.formerRows);
+    Object.assign(browser, {next: '', note: '', failure: ''}, atOnce && dropped);
+    browser.formerRows = atOnce ? 0 : setTimeout(() => {
+        Object.assign(browser, dropped);
+        showKeys();
+    }, FORMER_ROWS_MS);
+}
+
 /** @param {boolean} returned */
 function enterKeys(returned) {
     const {prefix = '', start = '', flat, contains = '', values, key} = here.query;
@@ -204,12 +220,14 @@ function enterKeys(returned) {
         $('folders').checked = !flat;
         $('in-values').checked = Boolean(values);
         scrollTo(0, 0);
-        listKeys().then(() => picking && browser.listing === listing && $('keys').contains(document.activeElement) &&
-            focusRow(-ROWS_A_PAGE));
+        listKeys().then(() => picking && browser.listing === listing &&
+            (document.activeElement === document.body || $('keys').contains(document.activeElement)) && focusRow(-ROWS_A_PAGE));
     }
-    if (moved) // Within the view, the old rows stay until the answer, so that the list does not flicker.
-        Object.assign(browser,
-            {rows: returned || contains ? [] : browser.rows, next: '', note: contains ? 'Searching …' : '', failure: ''});
+    if (moved) {
+        dropFormerRows(returned || Boolean(contains));
+        followKeys(); // The live changes are those of the former folder too.
+        showChanges();
+    }
     if (!moved || browser.rows.length === 0)
         showKeys();
     if (!moved && !returned && editor.key && !key && !here.query.new) // A key was closed.
@@ -233,6 +251,18 @@ $('folders').onchange = $('in-values').onchange = () => {
     $('in-values').checked = values;
 };
 
+/** @type {Shortcut[]} */
+const BROWSING_SHORTCUTS = [...ROW_SHORTCUTS,
+    ['u', 'up', () => go('keys', here.query.key || here.query.new ? {...here.query, key: '', new: ''}
+        : {prefix: parentOf(browser.listing.prefix)})],
+    ['/', 'search', () => $('contains').focus()],
+    ['h', 'history', () => hasHistory(editor.key) && go('history', {key: editor.key})]];
+
+/** @type {Shortcut[]} */
+const EDITING_SHORTCUTS = [
+    ['n', 'new key', () => go('keys', {...here.query, key: '', new: '1'})],
+    ['e', 'edit', () => valueField.view.focus()]];
+
 views.keys = {
     tab: 'keys',
     title: () => 'Keys',
@@ -250,11 +280,7 @@ views.keys = {
         browser.requests++;
         closeWatch();
     },
-    shortcuts: [...ROW_SHORTCUTS,
-        ['u', 'up', () => go('keys', here.query.key || here.query.new ? {...here.query, key: '', new: ''}
-            : {prefix: parentOf(browser.listing.prefix)})],
-        ['/', 'search', () => $('contains').focus()],
-        ['n', 'new key', () => go('keys', {...here.query, key: '', new: '1'})],
-        ['e', 'edit', () => $('value').focus()],
-        ['h', 'history', () => editor.key && go('history', {key: editor.key})]],
+    get shortcuts() {
+        return [...BROWSING_SHORTCUTS, ...may.write.length > 0 ? EDITING_SHORTCUTS : []];
+    },
 };

@@ -11,7 +11,10 @@ const NEEDS_ESCAPE = new RegExp(`\\\\(?=x)|${INVISIBLE.source}`, 'gu');
 const isAscii = text => !/[\u0080-\uffff]/.test(text);
 
 /** @param {string} text @returns {string} bytes */
-const utf8 = text => isAscii(text) ? text : Array.from(new TextEncoder().encode(text), byte => String.fromCharCode(byte)).join('');
+const utf8 = text => isAscii(text) ? text : fromArray(new TextEncoder().encode(text));
+
+/** @param {Uint8Array} array @returns {string} bytes */
+const fromArray = array => Array.from(array, byte => String.fromCharCode(byte)).join('');
 
 /** @param {string} bytes */
 const asArray = bytes => new Uint8Array(bytes.length).map((_, i) => bytes.charCodeAt(i));
@@ -58,6 +61,10 @@ function escaped(bytes, bytesMax = Infinity) {
         : text.replace(NEEDS_ESCAPE, c => hex(utf8(c), '\\x'));
     return cut ? `${shown}…` : shown;
 }
+
+/** The same for a line of a text, whose tabs stay.
+ * @param {string} bytes */
+const escapedLine = bytes => escaped(bytes).replace(/\\x09/g, '\t');
 
 /** The x must be in lower case, because `escaped` leaves a backslash before an X alone.
  * @param {string} text */

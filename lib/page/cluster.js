@@ -157,7 +157,7 @@ views.cluster = {
     title: () => 'Cluster',
     allowed: () => may.monitor,
     enter: () => may.admin && render(true),
-    tick: pollDoctor,
+    tick: tickOverview,
     leave: () => goTo(LIVE),
     get shortcuts() {
         return may.admin ? REPLAY_SHORTCUTS : [];

@@ -1,13 +1,20 @@
-/* Shows the difference between two values, line by line. */
+/* Finds and shows the differences between two values, by lines and then by words. Only what is equal is ever shortened. */
 
-const DIFF_CELLS = 1000000; // If the changed lines would need a larger table, all of them count as replaced.
-const DIFF_CONTEXT = 2, DIFF_LINES = 300;
-const DIFF_MARGIN = 80, DIFF_CHANGE = 1000; // The characters that are shown around and of the change in a line.
+const DIFF_STEPS = 4000000; // After this much work, everything between the first and the last difference counts as replaced.
+const DIFF_CONTEXT = 2, DIFF_MARGIN = 60; // The equal lines, and the equal bytes of a line, that are shown beside a change.
+const DIFF_PREVIEW_BYTES = 100000;
 
-/** @typedef {{sign: string, bytes: string}} DiffLine `sign` is -, + or a space */
+/**
+ * @typedef {{from: number, to: number, start: number, end: number}} Hunk
+ *     The elements from `from` up to `to` of one sequence were replaced by those from `start` up to `end` of the other.
+ */
+
+/** Splits bytes into words and single characters, but never within a character of UTF-8.
+ * @param {string} bytes @returns {string[]} */
+const wordsOf = bytes => bytes.match(/[\w\x80-\xff]+|[^]/g) || [];
 
 /** Returns how many elements both have in common at their beginning, and how many others at their end.
- * @param {ArrayLike<string>} a @param {ArrayLike<string>} b */
+ * @param {string[]} a @param {string[]} b */
 function commonEnds(a, b) {
     const shorter = Math.min(a.length, b.length);
     let head = 0, tail = 0;
@@ -18,83 +25,118 @@ function commonEnds(a, b) {
     return [head, tail];
 }
 
-/** @param {string} sign @param {string[]} lines @returns {DiffLine[]} */
-const signed = (sign, lines) => lines.map(bytes => ({sign, bytes}));
+/** Returns whether the furthest path with `i` insertions, and one edit more than those of `round`, ends in an insertion.
+ * @param {Int32Array} round @param {number} i */
+const inserts = (round, i) => i === round.length || (i > 0 && round[i - 1] > round[i]);
 
-/** Keeps a longest common subsequence of the lines.
- * @param {string[]} a @param {string[]} b */
-function alignLines(a, b) {
-    if (a.length * b.length > DIFF_CELLS || a.length === 0 || b.length === 0)
-        return signed('-', a).concat(signed('+', b));
-    const width = b.length + 1, common = new Uint16Array((a.length + 1) * width), lines = [];
-    for (let i = a.length - 1; i >= 0; i--)
-        for (let k = b.length - 1; k >= 0; k--)
-            common[i * width + k] = a[i] === b[k] ? common[(i + 1) * width + k + 1] + 1
-                : Math.max(common[(i + 1) * width + k], common[i * width + k + 1]);
-    for (let i = 0, k = 0; i < a.length || k < b.length;) {
-        const sign = a[i] === b[k] ? ' '
-            : k === b.length || (i < a.length && common[(i + 1) * width + k] >= common[i * width + k + 1]) ? '-' : '+';
-        lines.push({sign, bytes: sign === '+' ? b[k] : a[i]});
-        i += Number(sign !== '+');
-        k += Number(sign !== '-');
+/** Follows a path back through the rounds of `hunksOf`.
+ * @param {Int32Array[]} rounds @param {number} i its insertions */
+function hunksAlong(rounds, i) {
+    const hunks = /** @type {Hunk[]} */ ([]);
+    for (let d = rounds.length - 1; d >= 0; d--) {
+        const inserted = Number(inserts(rounds[d], i)), later = lastOf(hunks);
+        i -= inserted;
+        const from = rounds[d][i], start = from - d + 2 * i, to = from + 1 - inserted, end = start + inserted;
+        if (later && later.from === to && later.start === end)
+            Object.assign(later, {from, start});
+        else
+            hunks.push({from, to, start, end});
     }
-    return lines;
+    return hunks.reverse();
 }
 
-/** Marks the part of a line that differs from its counterpart, and leaves out what is far from that part.
- * @param {string} bytes @param {string | undefined} counterpart @returns {Child[]} */
-function drawLine(bytes, counterpart) {
-    /** @param {string} part @param {number} [most] */
-    const shown = (part, most) => escaped(part, most).replace(/\\x09/g, '\t');
-    /** @param {number} at @param {number} step */
-    const boundary = (at, step) => { // A cut inside a character of UTF-8 would make both sides look binary.
-        for (let moved = 0; moved < 3 && at > 0 && /[\x80-\xbf]/.test(bytes.charAt(at)); moved++)
-            at += step;
+/** Returns the fewest edits that turn `a` into `b` (Myers, "An O(ND) Difference Algorithm and Its Variations", 1986).
+ * @param {string[]} a @param {string[]} b @returns {Hunk[]} */
+function hunksOf(a, b) {
+    const [head, tail] = commonEnds(a, b), to = a.length - tail, end = b.length - tail;
+    const rounds = /** @type {Int32Array[]} */ ([]); // rounds[d][i] is how far in `a` d edits with i insertions can get.
+    for (let d = 0, steps = 0; steps < DIFF_STEPS && head < to && head < end; d++) {
+        const before = lastOf(rounds), round = new Int32Array(d + 1);
+        for (let i = 0; i <= d; i++, steps++) {
+            let x = d === 0 ? head : inserts(before, i) ? before[i - 1] : before[i] + 1, y = x - d + 2 * i;
+            for (; x < to && y < end && a[x] === b[y]; x++, y++)
+                steps++;
+            if (x >= to && y >= end)
+                return hunksAlong(rounds, i);
+            round[i] = x;
+        }
+        rounds.push(round);
+    }
+    return head < to || head < end ? [{from: head, to, start: head, end}] : [];
+}
+
+/* ---- drawing ---- */
+
+/** Shows equal bytes, and leaves out the middle of many.
+ * @param {string} bytes */
+function shortened(bytes) {
+    /** @param {number} at */
+    const boundary = at => { // A cut inside a character of UTF-8 would make both sides look binary.
+        for (let moved = 0; moved < 3 && /[\x80-\xbf]/.test(bytes[at]); moved++)
+            at--;
         return at;
     };
-    if (counterpart === undefined)
-        return [shown(bytes, DIFF_CHANGE)];
-    const [head, tail] = commonEnds(bytes, counterpart), from = boundary(head, -1), to = boundary(bytes.length - tail, 1);
-    const first = boundary(Math.max(from - DIFF_MARGIN, 0), -1);
-    return [first > 0 && '…', shown(bytes.slice(first, from)), el('mark', {}, shown(bytes.slice(from, to), DIFF_CHANGE)),
-        shown(bytes.slice(to), DIFF_MARGIN)];
+    return bytes.length <= 3 * DIFF_MARGIN ? escapedLine(bytes)
+        : `${escapedLine(bytes.slice(0, boundary(DIFF_MARGIN)))} … ${escapedLine(bytes.slice(boundary(bytes.length - DIFF_MARGIN)))}`;
 }
 
-/** Returns the line that has replaced line `i`, or that it has replaced, if as many were added there as removed.
- * @param {DiffLine[]} lines @param {number} i */
-function counterpartOf(lines, i) {
-    /** @param {number} at @param {number} step @param {string} sign */
-    const run = (at, step, sign) => {
-        let length = 0;
-        while (length < DIFF_LINES && (lines[at + step * length] || {}).sign === sign)
-            length++;
-        return length;
-    };
-    const removed = lines[i].sign === '-', firstAdded = removed ? i + run(i, 1, '-') : i + 1 - run(i, -1, '+');
-    const count = run(firstAdded, 1, '+'), other = lines[removed ? i + count : i - count];
-    return lines[i].sign !== ' ' && count === run(firstAdded - 1, -1, '-') && count < DIFF_LINES ? other.bytes : undefined;
+/** Draws the lines of one side of a change.
+ * @param {'del' | 'ins'} tag @param {string[]} words @param {number[]} borders at which marks begin and end, in turn */
+function drawSide(tag, words, borders) {
+    const newRow = () => el(tag, {}, tag === 'del' ? '- ' : '+ '), rows = [newRow()];
+    [0, ...borders].forEach((from, i) => words.slice(from, borders[i]).join('').split('\n').forEach((part, k) => {
+        if (k > 0)
+            rows.push(newRow());
+        if (part)
+            lastOf(rows).append(i % 2 ? el('mark', {}, escapedLine(part)) : shortened(part));
+    }));
+    return rows;
 }
 
-/** An undefined value stands for a key that does not exist.
+/** @param {string[]} removed @param {string[]} added lines */
+function drawChangedLines(removed, added) {
+    if (removed.length === 0 || added.length === 0)
+        return removed.map(line => el('del', {}, `- ${escapedLine(line)}`))
+            .concat(added.map(line => el('ins', {}, `+ ${escapedLine(line)}`)));
+    const [a, b] = [removed, added].map(lines => wordsOf(lines.join('\n'))), hunks = hunksOf(a, b);
+    return drawSide('del', a, hunks.flatMap(h => [h.from, h.to])).concat(drawSide('ins', b, hunks.flatMap(h => [h.start, h.end])));
+}
+
+/** Draws the equal lines that are near a change.
+ * @param {string[]} lines @param {boolean} first @param {boolean} last true if no change precedes or follows them */
+function drawEqualLines(lines, first, last) {
+    const head = first ? 0 : DIFF_CONTEXT, tail = last ? 0 : DIFF_CONTEXT;
+    /** @param {string[]} some */
+    const rows = some => some.map(line => el('div', {}, `  ${shortened(line)}`));
+    return lines.length <= head + tail ? rows(lines)
+        : [...rows(lines.slice(0, head)), el('div', {class: 'dim'}, '  ⋮'), ...rows(lines.slice(lines.length - tail))];
+}
+
+/** Draws every difference. An undefined value stands for a key that does not exist.
  * @param {string | undefined} before @param {string | undefined} after */
 function drawDiff(before, after) {
     if (before === after)
         return el('p', {class: 'dim'}, 'The value is the same.');
-    const [a, b] = [before, after].map(value => value === undefined ? [] : value.split('\n')), [head, tail] = commonEnds(a, b);
-    const lines = signed(' ', a.slice(0, head)).concat(alignLines(a.slice(head, a.length - tail), b.slice(head, b.length - tail)),
-        signed(' ', a.slice(a.length - tail)));
-    /** @param {number} i */
-    const near = i => lines.slice(Math.max(i - DIFF_CONTEXT, 0), i + DIFF_CONTEXT + 1).some(line => line.sign !== ' ');
-    const rows = [];
-    let i = 0;
-    for (; i < lines.length && rows.length < DIFF_LINES; i++) {
-        const {sign, bytes} = lines[i];
-        if (near(i))
-            rows.push(el(sign === '-' ? 'del' : sign === '+' ? 'ins' : 'div', {}, `${sign} `,
-                drawLine(bytes, counterpartOf(lines, i))));
-        else if (i === 0 || near(i - 1))
-            rows.push(el('div', {class: 'dim'}, '  ⋮'));
-    }
-    return el('div', {class: 'diff'}, rows,
-        i < lines.length && el('div', {class: 'dim'}, `and ${counted(lines.length - i, 'more line')}`));
+    const lineEnd = lineEndOf(`${before || ''}${after || ''}`);
+    const [a, b] = [before, after].map(value => value === undefined ? [] : value.split(lineEnd)), hunks = hunksOf(a, b);
+    return el('div', {class: 'diff'}, hunks.flatMap(({from, to, start, end}, i) =>
+        drawEqualLines(a.slice(i === 0 ? 0 : hunks[i - 1].to, from), i === 0, false)
+            .concat(drawChangedLines(a.slice(from, to), b.slice(start, end)))),
+    drawEqualLines(a.slice(lastOf(hunks).to), false, true));
+}
+
+/** Draws every difference too, unless they are so large that drawing takes seconds. A part of them would mislead, so it then
+ * shows only a button that asks for all.
+ * @param {string | undefined} before @param {string | undefined} after @returns {Element} */
+function previewDiff(before, after) {
+    const [a, b] = [before, after].map(value => value || '');
+    const [x, y] = a.length + b.length > DIFF_PREVIEW_BYTES ? [a, b].map(wordsOf) : [[], []];
+    const size = hunksOf(x, y).reduce((sum, {from, to, start, end}) =>
+        sum + x.slice(from, to).join('').length + y.slice(start, end).join('').length, 0);
+    if (size <= DIFF_PREVIEW_BYTES)
+        return drawDiff(before, after);
+    const reveal = el('button', {type: 'button'}, 'Show the differences');
+    const note = el('p', {class: 'warn'}, `The values differ in up to ${counted(size, 'byte')}. `, reveal);
+    reveal.addEventListener('click', () => note.replaceWith(drawDiff(before, after)));
+    return note;
 }

@@ -28,6 +28,13 @@ const newChronicle = key => ({
 
 let chronicle = newChronicle('');
 
+const pastField = new ValueField('past-value', 'The value of this version');
+pastField.view.setOption('readOnly', true);
+
+/** What the details of a version were made from. They stay until that changes, because large values take long to draw.
+ * @type {unknown[]} */
+let versionShown = [];
+
 /** @param {string} cluster */
 const routeToShard = cluster => shards.map && cluster === shards.map.cluster ? '' : `debug/shards/${cluster}/`;
 
@@ -92,20 +99,33 @@ async function readValues(c) {
     }
 }
 
-/** @param {KeyState | undefined} state @param {KeyState | undefined} earlier @param {boolean} latest @returns {Child[]} */
-function drawVersion(state, earlier, latest) {
-    if (!state)
-        return [el('p', {class: 'dim'}, 'There is no version to show.')];
+/** @param {KeyState | undefined} state @param {KeyState | undefined} earlier @param {boolean} latest */
+function showVersion(state, earlier, latest) {
     const {key, items} = chronicle, [now, then] = [state, earlier].map(s => s && s.exists ? items.get(s.version) : {});
-    /** @param {PastItem} past */
-    const valueOf = ({item}) => item && bytesOf(item, 'value');
+    const inputs = [location.hash, state && state.version, state && state.at,
+        ...[now, then].map(past => past && (past.item || past.failure || 'no key'))];
+    if (inputs.every((input, i) => input === versionShown[i]))
+        return;
+    versionShown = inputs;
+    const [value, former] = [now, then].map(past => past && past.item && bytesOf(past.item, 'value'));
+    const whole = Boolean(here.query.whole) && value !== undefined;
+    $('past-value').hidden = !whole;
+    pastField.fill(whole && value || '', languageOf(key, value || ''));
+    $('version-change').replaceChildren(!state || whole ? '' : !now || !then ? '…'
+        : now.failure ? el('p', {class: 'warn'}, now.failure) : previewDiff(former, value));
+    if (!state) {
+        show('version-head', el('p', {class: 'dim'}, 'There is no version to show.'));
+        return;
+    }
     const back = latest ? earlier : state, restores = covers(may.write, key) && (back || state.verb === 'created');
     const query = latest ? undoOf(key, state.version, state.exists) : {key, to: state.at};
-    return [el('div', {class: 'title'}, el('h2', {}, `Version ${state.version}`),
-        restores && link(latest ? 'Undo this change' : 'Return to this version', 'undo', query, AS_BUTTON)),
-    el('p', {class: 'dim'}, `${state.verb}, ${new Date(state.timestamp).toString().slice(0, 33)}`),
-    !now || !then ? '…' : now.failure ? el('p', {class: 'warn'}, now.failure) : drawDiff(valueOf(then), valueOf(now)),
-    then && then.failure && el('p', {class: 'dim'}, 'The value before it is not known.')];
+    actions.downloadPast = () => download(key, value || '');
+    show('version-head', el('div', {class: 'title'}, el('h2', {}, `Version ${state.version}`), el('div', {class: 'row'},
+        value !== undefined && [link(whole ? 'Changes' : 'Whole value', 'history',
+            {...here.query, version: String(state.version), whole: whole ? '' : '1'}, AS_BUTTON), button('Download', 'downloadPast', '')],
+        restores && link(latest ? 'Undo this change' : 'Return to this version', 'undo', query, AS_BUTTON))),
+    el('p', {class: 'dim'}, `${state.verb}, ${exactTime(state.timestamp)}`, value !== undefined && `, ${counted(value.length, 'byte')}`,
+        !whole && then && then.failure && '. The value before it is not known.'));
 }
 
 function showHistory() {
@@ -128,7 +148,7 @@ function showHistory() {
             el('td', {class: 'bytes'}, item ? preview(item) : el('span', {class: 'dim'}, state.exists ? '…' : 'no key')));
     }));
     show('version-pages', pageLinks('from', page.length > VERSIONS_A_PAGE ? String(lastOf(page).version) : ''));
-    show('version', drawVersion(states[chosen], states[chosen + 1], chosen === 0));
+    showVersion(states[chosen], states[chosen + 1], chosen === 0);
 }
 
 const pollHistory = poller(HISTORY_POLL_MS, async () => {

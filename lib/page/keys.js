@@ -4,13 +4,22 @@
  */
 
 const BOUND_BYTES_MAX = 1024; // No right and no shard has a longer bound.
+const VALUE_BYTES_MAX = 16 << 20; // No cluster takes more.
 
-const editor = {
-    key: '', // The key that was last read or written. It is empty while a new one is entered.
-    version: /** @type {number | undefined} */ (undefined), // The key's version then, or 0 if it did not exist.
-    value: '',
-    item: /** @type {Item | undefined} */ (undefined),
-};
+/**
+ * @typedef {{version: number | undefined, value: string, item: Item | undefined}} Reading what is known of a key; its
+ *     version is 0 if it did not exist, and undefined if it has not been read
+ */
+
+/** @type {Reading} */
+const UNREAD = {version: undefined, value: '', item: undefined};
+
+/* `key` is the key that was last read or written. It is empty while a new one is entered. */
+const editor = {key: '', ...UNREAD};
+
+const valueField = new ValueField('value-box', 'Value');
+valueField.view.getInputField().id = 'value';
+let languageChosen = false; // The user has overruled the guess.
 
 let edits = 0; // This counts every action in the editor, so that a late answer does not undo a newer one.
 
@@ -39,10 +48,9 @@ async function fetchKey(key, options = '', route = keyRoute()) {
     return item && bytesOf(item, 'key') === key ? item : undefined;
 }
 
-/** @param {string} id */
-const typed = id => $('escapes').checked ? unescaped($(id).value) : utf8($(id).value);
+const typedKey = (escapes = $('escapes').checked) => (escapes ? unescaped : utf8)($('key').value);
 
-const unsaved = () => typed('value') !== editor.value;
+const unsaved = () => valueField.bytes !== editor.value;
 
 /** Returns whether loading the page again would lose text, or interrupt an undo. */
 const unfinished = () => unsaved() || drafts.size > 0 || undoing;
@@ -50,30 +58,55 @@ const unfinished = () => unsaved() || drafts.size > 0 || undoing;
 /** @param {string} key the name to show with the text */
 function keepDraft(key) {
     if (unsaved())
-        drafts.set(editor.key, {known: {...editor}, key, value: typed('value')});
+        drafts.set(editor.key, {known: {...editor}, key, value: valueField.bytes});
 }
 
-/** Puts a key and its value into the editor. It uses hex escapes if asked to, or if a text field would hide or change
- * any byte.
+/** Puts a key and its value into the editor. It uses hex escapes if asked to, or if plain text would hide or change any byte.
  * @param {string} key @param {string} value */
 function fillEditor(key, value, escapes = false) {
-    const keyText = textOf(key), text = textOf(value);
-    const plain = !escapes && keyText !== undefined && text !== undefined && !INVISIBLE.test(keyText + text.replace(/[\n\t]/g, ''));
-    $('escapes').checked = !plain;
-    $('key').value = plain ? keyText : escaped(key);
-    $('value').value = plain ? text : escaped(value);
+    const keyText = textOf(key);
+    languageChosen = false;
+    $('language').value = languageOf(key, value);
+    valueField.fill(value, $('language').value, escapes || keyText === undefined || INVISIBLE.test(keyText));
+    $('escapes').checked = valueField.escapes;
+    $('key').value = valueField.escapes ? escaped(key) : keyText || '';
+    $('crlf').hidden = valueField.lineEnd === '\n';
+    $('keep-lease').checked = true;
+    showEditorActions();
 }
+
+/* The actions follow the key that is typed, so a value that may only be read can still be copied to another key. */
+function showEditorActions() {
+    const key = typedKey(), [reads, writes] = [may.read, may.write].map(ranges => key ? covers(ranges, key) : ranges.length > 0);
+    const fixed = !writes && (may.write.length === 0 || key === editor.key);
+    $('read').hidden = !reads;
+    $('write').hidden = $('delete').hidden = !writes;
+    $('format').hidden = $('upload').hidden = fixed;
+    $('leased').hidden = !(writes && key === editor.key && editor.item && editor.item.lease);
+    valueField.view.setOption('readOnly', fixed);
+    valueField.view.getInputField().setAttribute('aria-readonly', String(fixed));
+    show('denied', key && !writes && `Your roles do not allow ${reads ? '' : 'reading or '}changing this key.`);
+}
+
+/** @param {string} key */
+const hasHistory = key => Boolean(key) && upgraded() && covers(may.read, key);
 
 function showEditor() {
     const {key, value, item} = editor;
     show('editing', key ? el('bdi', {}, escaped(key.slice(folderOf(key).length) || key, 40))
         : may.write.length > 0 ? 'New key' : 'Read a key');
-    show('key-actions', key && views.history.allowed() && link('History', 'history', {key}, AS_BUTTON),
+    show('key-actions', hasHistory(key) && link('History', 'history', {key}, AS_BUTTON),
         (key || here.query.new) && link('Close', 'keys', {...here.query, key: '', new: ''}, AS_BUTTON));
     show('facts', item && [`${counted(value.length, 'byte')}, version ${item.version}, changed `, wallTime(item.timestamp), '.'],
-        item && item.lease && [' The key ends with ', link(`lease ${item.lease}`, 'leases', {lease: item.lease}),
-            '; if you write it here, it no longer does.']);
-    $('write').hidden = $('delete').hidden = $('value').readOnly = may.write.length === 0;
+        item && item.lease && [' The key ends with ', link(`lease ${item.lease}`, 'leases', {lease: item.lease}), '.']);
+    showEditorActions();
+}
+
+/** @param {string} key the one in the editor */
+function showInUrl(key) {
+    if (here.view === 'keys' && here.query.key !== key)
+        go('keys', key.startsWith(browser.listing.prefix) ? {...here.query, key, new: ''} : {prefix: folderOf(key), key});
+    showEditor();
 }
 
 /** Notes what the key is now, and makes the URL name it.
@@ -81,9 +114,7 @@ function showEditor() {
 function takeKey(key, item, value) {
     Object.assign(editor, {key, item, value, version: item ? item.version : 0});
     show('elsewhere');
-    if (here.view === 'keys' && here.query.key !== key)
-        go('keys', key.startsWith(browser.listing.prefix) ? {...here.query, key, new: ''} : {prefix: folderOf(key), key});
-    showEditor();
+    showInUrl(key);
 }
 
 /** @param {string} key @param {Item} item */
@@ -94,17 +125,43 @@ function openItem(key, item) {
 }
 
 /** @param {string} key */
+const discardsDraft = key => confirm(`Discard what you have typed for ${escaped(key, KEY_SHOWN) || 'the new key'}?`);
+
+/** Puts what was typed for a key back into the editor, and returns whether there is any.
+ * @param {string} key */
+function resumeDraft(key) {
+    const draft = drafts.get(key);
+    if (!draft)
+        return false;
+    drafts.delete(key);
+    Object.assign(editor, draft.known);
+    fillEditor(draft.key, draft.value);
+    show('elsewhere', 'This is what you had typed. It has not been written.');
+    return true;
+}
+
+/** Typed text is kept as a draft if it belongs to another key, and is otherwise replaced only after a question.
+ * @param {string} key */
 async function readKey(key) {
+    if (key !== editor.key && drafts.has(key)) {
+        keepDraft(editor.key || key);
+        resumeDraft(key);
+        showInUrl(key);
+        return '';
+    }
     const edit = ++edits, item = await fetchKey(key);
     if (edit !== edits)
         return 'The answer is not shown, because you have typed since. Press Read to ask again.';
-    if (item && key !== editor.key)
-        keepDraft(editor.key || key);
-    if (item)
-        openItem(key, item);
-    else
-        takeKey(key, undefined, unsaved() ? '' : typed('value'));
-    return item ? '' : 'There is no such key.';
+    if (!item) {
+        takeKey(key, undefined, unsaved() ? '' : valueField.bytes);
+        return 'There is no such key.';
+    }
+    if (editor.key && key !== editor.key)
+        keepDraft(editor.key);
+    else if (unsaved() && !discardsDraft(key))
+        return 'Your text was kept. It has not been written.';
+    openItem(key, item);
+    return '';
 }
 
 /** Shows a change that somebody else has made to the open key, but never replaces what the user has typed. Returns
@@ -118,7 +175,7 @@ async function checkOpenKey() {
         const item = head && head.version !== version ? await fetchKey(key) : head;
         if (!unchanged() || (item ? item.version : 0) === version)
             return true;
-        if (item && !unsaved() && typed('key') === key) {
+        if (item && !unsaved() && typedKey() === key) {
             openItem(key, item);
             retract('outcome');
             show('elsewhere', 'The key has changed, and this is its new value.');
@@ -138,54 +195,45 @@ const unchangedSince = version => version ? {'If-Match': `"${version}"`} : {'If-
 /** @param {string} verb @param {number} version */
 const committed = (verb, version) => `${verb}: a majority has version ${version} on disk.`;
 
-/** Writes the key, or deletes it if there is no value. The key must still have version `expected`, so that
- * the user never replaces a value unseen. On a conflict, the user may repeat the change against the new version.
- * @param {string} key @param {string | undefined} value @param {number | undefined} expected
- * @returns {Promise<Child | Child[]>} */
-async function changeKey(key, value, expected) {
+/** Writes a key that keeps its lease, which /debug/kv cannot name.
+ * @param {string} key @param {string} value @param {Item} item that it replaces @returns {Promise<Item>} */
+async function putLeased(key, value, item) {
+    const {version} = await call('POST', 'txn', {if: [conditionOf({key, now: item})],
+        then: [{op: 'put', ...asField('key', key), ...asField('value', value), lease: item.lease}]});
+    return {version, lease: item.lease, timestamp: Date.now()};
+}
+
+/** Writes the key, or deletes it if there is no value. The key must still be what `base` says, so that the user never
+ * replaces a value unseen.
+ * @param {string} key @param {string | undefined} value @param {Reading} base @returns {Promise<Child | Child[]>} */
+async function changeKey(key, value, base) {
     const blind = !covers(may.read, key), puts = value !== undefined; // A condition needs the right to read.
-    const open = editor.key, edit = edits;
+    const open = editor.key, edit = edits, {item} = base;
     if (!covers(may.write, key))
         throw new Error('Your roles do not allow changing this key.');
-    if (blind && puts && !confirm('You may not read this key. Replace whatever value it has?'))
+    if (blind && puts && !confirm('You may not read this key. Replace whatever value and lease it has?'))
         return 'Not written.';
-    if (!puts && !expected && !blind) // A delete cannot require that the key is absent, so an unseen key is read first.
-        return await fetchKey(key, '&keys_only') ? conflict(key, value, expected, edit) : 'There is no such key.';
-    const condition = blind ? {} : unchangedSince(expected);
+    if (!puts && !base.version && !blind) // A delete cannot require that the key is absent, so an unseen key is read first.
+        return await fetchKey(key, '&keys_only') ? conflict(key, value, base, edit) : 'There is no such key.';
     try {
-        const answer = await call(puts ? 'PUT' : 'DELETE', `${keyRoute()}debug/kv?key=${inQuery(key)}`,
-            puts ? asArray(value) : undefined, condition);
+        const answer = puts && item && item.lease && $('keep-lease').checked ? await putLeased(key, value, item)
+            : await call(puts ? 'PUT' : 'DELETE', `${keyRoute()}debug/kv?key=${inQuery(key)}`, puts ? asArray(value) : undefined,
+                blind ? {} : unchangedSince(base.version));
+        if (answer.deleted === false)
+            return 'There is no such key.';
         if (!puts || (drafts.get(open) || {}).value === value) // The user may have typed on.
             drafts.delete(open);
         if (editor.key === open)
-            takeKey(key, puts ? answer : undefined, puts ? value : typed('value'));
+            takeKey(key, puts ? answer : undefined, puts ? value : valueField.bytes);
         if (here.view === 'keys' && !browser.listing.contains)
             listKeys();
         return [committed(puts ? 'Written' : 'Deleted', answer.version), ' ',
             upgraded() && !blind && link('Undo', 'undo', undoOf(key, answer.version, puts))];
     } catch (error) {
-        if (!(error instanceof Failure) || error.code !== 'precondition_failed')
+        if (!(error instanceof Failure) || !['precondition_failed', 'lease_unknown'].includes(error.code || ''))
             throw error;
-        return conflict(key, value, expected, edit);
+        return conflict(key, value, base, edit);
     }
-}
-
-/** Shows what the key is now, and offers to repeat the change against that unless the editor has moved on.
- * @param {string} key @param {string | undefined} value @param {number | undefined} expected @param {number} edit
- * @returns {Promise<Child[]>} */
-async function conflict(key, value, expected, edit) {
-    const puts = value !== undefined, refused = `Conflict, not ${puts ? 'written' : 'deleted'}`;
-    const now = await fetchKey(key).catch(error => Promise.reject(new Error(`${refused}. ${error.message}`)));
-    const why = !now ? 'the key was deleted after you read it'
-        : expected ? `the key has changed since you read it (version ${now.version}, expected ${expected})`
-            : `the key already exists (version ${now.version})`;
-    const refusal = el('span', {class: 'bad'}, `${refused}: ${why}.`);
-    if (edit !== edits)
-        return [refusal];
-    actions.force = () => report('outcome', () => changeKey(key, value, now ? now.version : 0));
-    return [refusal, now ? ' Your change would do this to its present value:' : ' ',
-        now && drawDiff(bytesOf(now, 'value'), value),
-        (Boolean(now) || puts) && button(puts ? 'Write anyway' : 'Delete anyway', 'force', '', 'danger')];
 }
 
 function showKeyRoutes() {
@@ -199,47 +247,97 @@ function showKeyRoutes() {
 function enterEditor(returned) {
     const key = here.query.key || '';
     if (key !== editor.key || !unsaved() && (returned || !key)) {
-        keepDraft(typed('key'));
-        const draft = drafts.get(key);
-        drafts.delete(key);
+        keepDraft(typedKey());
         edits++;
-        Object.assign(editor, draft ? draft.known : {key, version: undefined, value: '', item: undefined});
-        fillEditor(draft ? draft.key : key || folderOf(browser.listing.prefix), draft ? draft.value : '');
-        show('elsewhere', draft && 'This is what you had typed. It has not been written.');
         retract('outcome');
-        if (key && !draft)
-            report('outcome', () => readKey(key));
+        if (!resumeDraft(key)) {
+            Object.assign(editor, {key, ...UNREAD});
+            fillEditor(key || folderOf(browser.listing.prefix), '');
+            show('elsewhere');
+            if (key && covers(may.read, key))
+                report('outcome', () => readKey(key));
+        }
     }
     showEditor();
     if (here.query.new && !returned)
         $('key').focus();
 }
 
-$('editor').oninput = ({target}) => {
-    const force = $('outcome').querySelector('button'); // It would write what was in the editor before.
+/* The buttons of a conflict would act on what was in the editor before. */
+function noteEdit() {
     edits++;
-    if (force && target !== $('via'))
-        force.remove();
+    $('outcome').querySelectorAll('[data-do=force], [data-do=merge]').forEach(stale => stale.remove());
+}
+
+$('key').oninput = () => {
+    noteEdit();
+    showEditorActions();
 };
+
+valueField.view.on('change', view => {
+    noteEdit();
+    if (!languageChosen)
+        valueField.highlight($('language').value = languageOf(typedKey(), view.getRange({line: 0, ch: 0}, {line: 20, ch: 0})));
+});
 
 $('editor').onkeydown = event => event.key === 'Enter' && (event.ctrlKey || event.metaKey) ? ($('write').click(), false) : true;
 
 /* The fields keep their bytes when the notation changes. Escapes stay on if the text could not show them. */
-$('escapes').onchange = () => {
-    const read = $('escapes').checked ? utf8 : unescaped;
-    fillEditor(read($('key').value), read($('value').value), $('escapes').checked);
+$('escapes').onchange = () => fillEditor(typedKey(valueField.escapes), valueField.bytes, $('escapes').checked);
+
+$('language').onchange = () => {
+    languageChosen = true;
+    valueField.highlight($('language').value);
 };
+
+/** Throws an error if the value is not JSON, and moves the cursor to the place that the browser names. */
+function requireJson() {
+    const flaw = jsonFlaw(valueField.bytes), [, line, column] = /line (\d+) column (\d+)/.exec(flaw) || [];
+    if (line) {
+        valueField.view.focus();
+        valueField.view.setCursor(Number(line) - 1, Number(column) - 1);
+    }
+    if (flaw)
+        throw new Error(`The value is not valid JSON: ${flaw}.`);
+}
+
+actions.validate = () => report('outcome', async () => {
+    requireJson();
+    return 'The value is valid JSON.';
+});
+
+actions.format = () => report('outcome', async () => {
+    requireJson();
+    valueField.replace(formattedJson(valueField.bytes, valueField.lineEnd));
+    return unsaved() ? 'The value is formatted, but has not been written.' : 'The value was formatted already.';
+});
+
+actions.download = () => download(typedKey(), valueField.bytes);
+actions.upload = () => $('file').click();
+
+$('file').onchange = () => report('outcome', async () => {
+    const [file] = Array.from($('file').files || []), edit = edits;
+    $('file').value = ''; // The same file can then be chosen again.
+    if (file.size > VALUE_BYTES_MAX)
+        throw new Error(`The file has ${counted(file.size, 'byte')}, which is more than a value can have.`);
+    const bytes = fromArray(new Uint8Array(await file.arrayBuffer()));
+    if (edit !== edits || (unsaved() && !discardsDraft(editor.key)))
+        return 'The file was not loaded, so that your text stays.';
+    noteEdit();
+    fillEditor(typedKey(), bytes);
+    return `The editor has the file's ${counted(bytes.length, 'byte')}. They have not been written.`;
+});
 
 onSubmit('editor', ({submitter}) => {
     const op = submitter ? submitter.getAttribute('value') : 'get';
-    const key = typed('key'), expected = key === editor.key ? editor.version : undefined;
+    const key = typedKey(), base = key === editor.key ? {...editor} : UNREAD;
     edits++;
     if (op === 'get')
         report('outcome', () => readKey(key));
     else if (op === 'put')
-        report('outcome', () => changeKey(key, typed('value'), expected));
+        report('outcome', () => changeKey(key, valueField.bytes, base));
     else if (confirm(`Delete the key ${escaped(key, KEY_SHOWN)} ${inCluster()}?`))
-        report('outcome', () => changeKey(key, undefined, expected));
+        report('outcome', () => changeKey(key, undefined, base));
 });
 
 onbeforeunload = event => {

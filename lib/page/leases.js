@@ -99,12 +99,18 @@ function leasesNote(shown) {
         : `${counted(storeTotal('leases'), 'lease')}, and ${counted(storeTotal('waiters'), 'client')} waiting for a lock.`;
 }
 
+/** Revoking a lease needs the right to write all of its keys. Those on other pages are known only to be readable.
+ * @param {Lease} lease */
+const mayRevoke = ({keys, next}) => may.write.length > 0 && (next || here.query.cursor
+    ? may.read.every(({low, high}) => may.write.some(range => range.low <= low && high <= range.high))
+    : keys.every(item => covers(may.write, bytesOf(item, 'key'))));
+
 function showLeases() {
     const {lease} = here.query, {shown = [], failure} = leases;
     show('leases-title', lease ? [link('Leases and locks', 'leases'), el('span', {class: 'dim'}, ' › '), escaped(lease, 20)]
         : 'Leases and locks');
     show('lease-actions',
-        lease && shown.length > 0 && may.write.length > 0 && button('Revoke lease', 'revokeLease', shown[0].lease, 'danger'));
+        lease && shown.length > 0 && mayRevoke(shown[0]) && button('Revoke lease', 'revokeLease', shown[0].lease, 'danger'));
     show('leases', tableNote(leases.shown ? leasesNote(shown) : '…', failure && `${failure} The table may be out of date.`),
         shown.length > 0 && headings('Key', 'Holder or value', 'Waiting', 'Time left', 'Lease'), shown.flatMap(drawLease));
     show('lease-pages', pageLinks('cursor', leases.next));

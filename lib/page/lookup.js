@@ -60,7 +60,7 @@ views.lookup = {
         $('from').value = textOf(from) || '';
         $('to').value = textOf(to) || '';
         showIndexes();
-        show('found');
+        show('found', index && tableNote('Looking for the keys …'));
         show('found-pages');
         if (index)
             listFound();

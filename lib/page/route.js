@@ -158,7 +158,8 @@ document.onkeydown = event => {
     const {target} = event, key = (event.key || '').toLowerCase();
     if (!(target instanceof HTMLElement) || session.state !== 'running' || event.ctrlKey || event.altKey || event.metaKey)
         return;
-    if (target.matches(`textarea, select, input:not([type=checkbox]${key.startsWith('arrow') ? '' : ', [type=range]'})`)) {
+    if (target.isContentEditable ||
+        target.matches(`select, input:not([type=checkbox]${key.startsWith('arrow') ? '' : ', [type=range]'})`)) {
         if (key === 'escape')
             target.blur();
         return;

@@ -89,6 +89,9 @@ function overlap(a, b) {
     return low < high ? [{low, high}] : [];
 }
 
+/** @param {KeyRange[]} ranges @param {string} prefix */
+const coversSome = (ranges, prefix) => ranges.some(range => overlap(range, prefixRange(prefix)).length > 0);
+
 /** Returns a query for each readable range among the keys that begin with `prefix` and do not precede `start`.
  * @param {string} prefix @param {string} start */
 function readableQueries(prefix, start = '', ranges = may.read) {
@@ -243,6 +246,8 @@ onSubmit('login', async () => {
 
 /* A token that the user has entered may be in use elsewhere, so it is only forgotten. */
 $('logout').onclick = async () => {
+    if (unfinished() && !confirm(undoing ? 'Log out, and interrupt the undo?' : 'Log out, and discard the text that you have not written?'))
+        return;
     session.state = 'ending';
     showParts();
     closeWatch();

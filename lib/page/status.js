@@ -5,27 +5,43 @@ const DOCTOR_POLL_MS = 20000, DOCTOR_REST_MS = 5000, DOCTOR_TIMEOUT_MS = 60000; 
 
 /**
  * @typedef {{leader: string | null, term: number, fault_tolerance: number, preferred_zone?: string,
- *     members: {name: string, url: string, role: string, zone?: string, state?: string, match?: number}[]}} Status
+ *     members: {id: string, name: string, url: string, role: string, zone?: string, state?: string, match?: number}[]}} Status
  */
 
+let lastStatus = /** @type {Status | undefined} */ (undefined);
+
+/** Returns the members as this user can know them. An administrator has them from the recording, which needs no leader.
+ * @returns {(Status['members'][0] & {error?: string})[]} */
+const knownMembers = () => !may.admin ? lastStatus ? lastStatus.members : []
+    : recording.frames.length === 0 ? [] : membersNow().map(m => ({...m, state: stateOf(m), match: m.view.durable}));
+
 /** @param {Status} status */
-function showStatus({leader, term, fault_tolerance: spare, preferred_zone: preferred, members}) {
-    const zones = members.some(m => m.zone);
+function showStatus({leader, term, fault_tolerance: spare}) {
     show('headline', el('span', {class: leader ? 'good' : 'bad'},
         leader ? `${leader} leads term ${term}, and ${counted(spare, 'voter')} may fail.` : 'There is no leader.'));
     showTitle(!leader);
-    show('status', el('tr', {}, ['Member', 'Role', 'State', 'Log up to', 'Address'].map(name => el('th', {}, name)),
-        zones && el('th', {}, 'Zone')),
-    members.map(m => el('tr', {}, [m.name, m.role, m.state, m.match, m.url].map(v => el('td', {}, String(v || ''))),
-        zones && el('td', {}, preferred && m.zone === preferred ? `${m.zone} (preferred)` : m.zone))));
+}
+
+function showNodes() {
+    const members = knownMembers(), zones = members.some(m => m.zone);
+    const preferred = may.admin ? members.length > 0 && selfNow().view.preferred_zone : lastStatus && lastStatus.preferred_zone;
+    show('status', el('tr', {}, ['Member', 'Role', 'State', 'Log up to', 'Release', 'Keys', 'Size on disk', 'Free disk', 'Address']
+        .map(name => el('th', {}, name)), zones && el('th', {}, 'Zone')),
+    members.map(m => {
+        const node = overview.nodes.get(m.id), figures = !node ? Array(4).fill('–')
+            : [node.version, node.storage.keys.toLocaleString('en'), sizeWords(sizeOnDisk(node)), sizeWords(node.storage.disk_free)];
+        return el('tr', {}, [m.name, m.role, m.state, m.match, ...figures, m.url].map(v => el('td', {}, String(v || ''))),
+            zones && el('td', {}, preferred && m.zone === preferred ? `${m.zone} (preferred)` : m.zone));
+    }));
 }
 
 const pollStatus = poller(STATUS_POLL_MS, async () => {
     try {
-        showStatus(await call('GET', 'status'));
+        showStatus(lastStatus = await call('GET', 'status'));
     } catch (error) {
         show('headline', el('span', {class: 'bad'}, /** @type {Error} */ (error).message));
-        show('status');
+        lastStatus = undefined;
+        overview.nodes.clear();
         if (/** @type {Failure} */ (error).code === 'forbidden')
             loseRights({monitor: false});
     }
@@ -40,11 +56,20 @@ const doctor = {
     restedAt: 0,
 };
 
+/** @param {Diagnosis['findings'][0]} finding */
+const findingWords = ({about, what}) => what.startsWith(`${about} `) ? what : `${about}: ${what}`;
+
+/** @param {string} style @param {string} verdict @param {string} remark */
+const showVerdict = (style, verdict, remark) => show('verdict', el('div', {}, el('dt', {}, 'Doctor'),
+    el('dd', {class: 'amount'}, button(verdict, 'findings', '', style)), el('dd', {title: remark}, remark)));
+
 /** @param {Diagnosis} diagnosis */
 function showDiagnosis({findings, notes = []}) {
-    show('verdict', findings.length > 0 && button(`Doctor has ${counted(findings.length, 'finding')}`, 'findings', '', 'danger'));
+    const [first] = findings;
+    showVerdict(first ? 'bad' : 'good', first ? counted(findings.length, 'finding') : 'Nothing is wrong',
+        first ? findingWords(first) : notes.length > 0 ? counted(notes.length, 'note') : '');
     show('findings', findings.length === 0 && el('li', {class: 'good'}, 'Nothing is wrong.'),
-        findings.map(finding => el('li', {class: 'finding'}, el('b', {}, finding.what),
+        findings.map(finding => el('li', {class: 'finding'}, el('b', {}, findingWords(finding)),
             el('p', {class: 'dim'}, finding.do))),
         notes.map(note => el('li', {class: 'dim'}, `Note: ${note}`)));
 }
@@ -55,7 +80,7 @@ const examine = poller(DOCTOR_POLL_MS, async () => {
     try {
         showDiagnosis(await call('GET', 'debug/doctor', undefined, undefined, DOCTOR_TIMEOUT_MS));
     } catch (error) {
-        show('verdict');
+        showVerdict('warn', 'No report', /** @type {Error} */ (error).message);
         show('findings', el('li', {class: 'warn'}, /** @type {Error} */ (error).message));
     }
     show('examined', 'as of ', wallTime(Date.now()));

@@ -5,19 +5,25 @@
  * The link that undoes one particular change has further parameters. `left` is the version at which that change left
  * its keys, or "absent", and protects what others have written since. `parts` has a version for each shard's part of the
  * prefix. It takes the place of `to`, because no two clocks agree well enough to name the moment before a write.
+ * With `ttl`, keys with leases are restored too, and those whose lease has ended get a new one of that duration.
  */
 
 const PLAN_STEPS = 5000, PLAN_KEYS = 200000, PLAN_CHARACTERS = 64 << 20; // The page gives up above any of these.
 const STEPS_SHOWN = 100, STEPS_OPEN = 10;
+const TTL_MS_MIN = 1000, TTL_MS_MAX = 720 * 3600000;
+const MOMENT_TIMEOUT_MS = 3000;
 const TXN_OPERATIONS = 1024, TXN_CHARACTERS = 3 << 19; // A transaction may have 2 MiB.
 
 /**
- * @typedef {{key: string, then?: Item, now?: Item, obstacle: string}} Step a key that differs
- * @typedef {{steps: Step[], compared: number, complete: boolean, index: number}} Plan `index` is the version of the past
+ * @typedef {{key: string, then?: Item, now?: Item, obstacle: string, ttl?: string}} Step a key that differs; it has `ttl`
+ *     if it needs a new lease
+ * @typedef {{steps: Step[], compared: number, complete: boolean, versions: number[]}} Plan `versions` are those of the past,
+ *     one for each shard
  * @typedef {{written: number, transactions: number, skipped: string[]}} Undone
  */
 
 let plan = /** @type {Plan | undefined} */ (undefined);
+let planMoment = {words: '', to: ''}; // The moment of the plan as a phrase, and in a form that does not drift.
 let undoing = false; // The writes go on in any view.
 let undoneUnseen = false; // They have ended in another view, and their result waits for the user.
 
@@ -38,16 +44,21 @@ const undoOf = (key, version, exists) => ({key, to: String(version - 1), left: e
 
 /* ---- planning ---- */
 
-/** Returns why a key must be left alone, if it must. A lock or a key whose lease has ended is never revived, and a
- * key that a client holds now is never taken from it.
- * @param {string} key @param {Item | undefined} then @param {Item | undefined} now @param {string} [left] */
-function obstacleOf(key, then, now, left) {
-    const leased = (then && then.lease) || (now && now.lease);
-    if (leased && !(then && now && then.created === now.created && then.lease === now.lease))
-        return now && now.lease ? 'it has a lease' : 'it had a lease';
+/** @param {Pick<Step, 'then' | 'now'>} step */
+const changesLease = ({then, now}) => Boolean((then && then.lease) || (now && now.lease)) &&
+    !(then && now && then.created === now.created && then.lease === now.lease);
+
+const LEASE_OBSTACLES = ['it had a lease', 'it has a lease'];
+
+/** Returns why a key must be left alone, if it must. Unless the user asks for it, a lock or a key whose lease has ended is
+ * not revived, and a key that a client holds now is not taken from it.
+ * @param {string} key @param {Item | undefined} then @param {Item | undefined} now @param {Query} query */
+function obstacleOf(key, then, now, {left, ttl}) {
+    if (!covers(may.write, key))
+        return 'you may not write it';
     if (left && left !== (now ? String(now.version) : 'absent'))
         return 'it has a later change';
-    return covers(may.write, key) ? '' : 'you may not write it';
+    return !ttl && changesLease({then, now}) ? LEASE_OBSTACLES[now && now.lease ? 1 : 0] : '';
 }
 
 /** @param {Item} a @param {Item} b */
@@ -73,13 +84,14 @@ function scanReader(queries, only) {
     const pages = scanPages(queries, `limit=${only ? 1 : 10000}&consistency=linearizable`);
     const reader = {
         rows: /** @type {Row[]} */ ([]), // The next one is the last.
-        index: 0,
+        versions: /** @type {Set<number>} */ (new Set()),
         async head() {
             while (reader.rows.length === 0) {
                 const {done, value: page} = await pages.next();
                 if (done)
                     return undefined;
-                Object.assign(reader, {index: reader.index || page.index, rows: page.items.map(rowOf).reverse()});
+                reader.versions.add(page.index);
+                Object.assign(reader, {rows: page.items.map(rowOf).reverse()});
             }
             return only && lastOf(reader.rows).key !== only ? undefined : lastOf(reader.rows);
         },
@@ -87,10 +99,13 @@ function scanReader(queries, only) {
     return reader;
 }
 
-/** @param {Query} query @param {() => boolean} wanted @returns {Promise<Plan>} */
-async function makePlan({key: only, prefix = '', to = '', left, parts}, wanted) {
-    const queries = only ? [keyQuery(only)] : readableQueries(prefix);
-    const past = scanReader(parts ? partsAsOf(prefix, parts.split(',')) : asOf(queries, to), only);
+/** @param {Query} query */
+const selectionOf = ({key, prefix = ''}) => key ? covers(may.read, key) ? [keyQuery(key)] : [] : readableQueries(prefix);
+
+/** @param {Query} query @param {string} at @param {() => boolean} wanted @returns {Promise<Plan>} */
+async function makePlan(query, at, wanted) {
+    const {key: only, prefix = '', parts} = query, queries = selectionOf(query);
+    const past = scanReader(parts ? partsAsOf(prefix, parts.split(',')) : asOf(queries, at), only);
     const present = scanReader(asOf(queries, 'now'), only), steps = [];
     let compared = 0, characters = 0;
     if (queries.length === 0)
@@ -99,24 +114,74 @@ async function makePlan({key: only, prefix = '', to = '', left, parts}, wanted) 
         const heads = [await past.head(), await present.head()];
         const [key] = heads.flatMap(row => row ? row.key : []).sort();
         if (key === undefined)
-            return {steps, compared, complete: true, index: past.index};
+            return {steps, compared, complete: true, versions: [...past.versions]};
         const [then, now] = [past, present].map(({rows}, i) => (heads[i] || {}).key === key ? (rows.pop() || {}).item : undefined);
         for (const item of [then, now])
             characters += item ? key.length + (item.value || item.value_base64 || '').length : 0;
         if (!then || !now || !sameContents(then, now))
-            steps.push({key, then, now, obstacle: obstacleOf(key, then, now, left)});
+            steps.push({key, then, now, obstacle: obstacleOf(key, then, now, query)});
     }
-    return {steps, compared, complete: false, index: past.index};
+    return {steps, compared, complete: false, versions: [...past.versions]};
+}
+
+/** @param {string} typed */
+const ttlFlaw = typed => durationOf(typed) >= TTL_MS_MIN && durationOf(typed) <= TTL_MS_MAX ? ''
+    : 'Give a time to live from 1s to 30d, such as 90m.';
+
+/** Gives the TTL to the steps whose former lease has ended.
+ * @param {Step[]} steps @param {string} typed @param {() => boolean} wanted */
+async function planLeases(steps, typed, wanted) {
+    const codes = new Map();
+    if (ttlFlaw(typed))
+        throw new Error(ttlFlaw(typed));
+    for (const step of steps) {
+        const lease = !step.obstacle && changesLease(step) && step.then && step.then.lease;
+        if (lease && !codes.has(lease) && wanted())
+            codes.set(lease, await readPage(`leases/${lease}?limit=1`).then(() => '', error =>
+                ['lease_unknown', 'forbidden'].includes(error.code) ? error.code : Promise.reject(error)));
+        if (codes.get(lease) === 'lease_unknown')
+            step.ttl = `${durationOf(typed)}ms`;
+        if (codes.get(lease) === 'forbidden')
+            step.obstacle = 'you may not use its lease';
+    }
+}
+
+/** Returns the time of the first change of these keys after a version, or Infinity if it cannot be found. Only a watch
+ * tells the time of a version, and only in its own shard.
+ * @param {string} query @param {number} version @returns {Promise<number>} */
+async function firstChangeAfter(query, version, route = '') {
+    const source = new AbortController(), timer = setTimeout(() => source.abort(), MOMENT_TIMEOUT_MS);
+    let first = Infinity;
+    const {owner} = await readWatch(`${route}watch?${query}&from=${version + 1}&values=0&wait=0s`, source.signal, line => {
+        first = line.timestamp || first;
+        if (line.timestamp)
+            source.abort();
+    });
+    clearTimeout(timer);
+    return owner && !route && routeToShard(owner.cluster) ? firstChangeAfter(query, version, routeToShard(owner.cluster)) : first;
+}
+
+/** Describes the moment of a plan as versions and as a time.
+ * @param {Query} query @param {Plan} made @param {number | undefined} ms unless the user has given a version */
+async function describeMoment(query, {versions}, ms) {
+    const words = versions.length > 1 ? `versions ${versions.join(', ')} of the shards` : `version ${versions[0]}`;
+    if (ms !== undefined)
+        return {words: `${words}, at ${exactTime(ms)}`,
+            to: query.key ? String(versions[0]) : momentOf(query.prefix || '', String(versions[0]), ms)};
+    let first = Infinity;
+    for (const selected of selectionOf(query))
+        first = Math.min(first, await firstChangeAfter(selected, versions[0]));
+    return {words: first < Infinity ? `${words}, before the change at ${exactTime(first)}` : words, to: String(versions[0])};
 }
 
 /* ---- writing ---- */
 
-/** @param {Step} step */
+/** @param {Pick<Step, 'key' | 'now'>} step */
 const conditionOf = ({key, now}) => ({...asField('key', key), ...now ? {version: String(now.version)} : {absent: true}});
 
 /** @param {Step} step */
-const operationOf = ({key, then}) => then
-    ? {op: 'put', ...asField('key', key), ...asField('value', bytesOf(then, 'value')), lease: then.lease}
+const operationOf = ({key, then, ttl}) => then
+    ? {op: 'put', ...asField('key', key), ...asField('value', bytesOf(then, 'value')), ...ttl ? {ttl} : {lease: then.lease}}
     : {op: 'delete', ...asField('key', key)};
 
 /** Returns the steps in groups that fit into a transaction each.
@@ -171,8 +236,21 @@ async function writeSteps(steps, undone) {
     }
 }
 
-/** @param {Step[]} steps @returns {Promise<Child[]>} */
-async function carryOut(steps) {
+/** @param {string[]} keys @returns {Child[]} */
+const namedKeys = keys => [...keys.slice(0, STEPS_SHOWN).flatMap((key, i) => [i > 0 && ', ', link(literal(key), 'history', {key})]),
+    keys.length > STEPS_SHOWN && ' and more'];
+
+/** Names the keys that a plan passes over, in a paragraph for each reason.
+ * @param {Step[]} steps */
+const drawLeftAlone = steps => [...new Set(steps.map(step => step.obstacle))].filter(Boolean).map(reason => {
+    const keys = steps.filter(({obstacle}) => obstacle === reason).map(({key}) => key);
+    return el('p', {}, el('span', {class: 'warn'},
+        `${counted(keys.length, 'key')} left alone, ${keys.length > 1 ? 'each ' : ''}because ${reason}: `), namedKeys(keys));
+});
+
+/** @param {Step[]} all @returns {Promise<Child[]>} */
+async function carryOut(all) {
+    const steps = all.filter(({obstacle}) => !obstacle);
     const undone = {written: 0, transactions: 0, skipped: /** @type {string[]} */ ([])};
     let failure = '';
     try {
@@ -184,18 +262,18 @@ async function carryOut(steps) {
         failure = `${/** @type {Error} */ (error).message} Compare again to see what remains.`;
     }
     const {written, transactions, skipped} = undone;
-    return [el('p', {class: failure ? '' : skipped.length > 0 ? 'warn' : 'good'}, `Reverted ${counted(written, 'key')}`,
+    return [el('p', {class: failure ? '' : written < all.length ? 'warn' : 'good'}, `Reverted ${counted(written, 'key')}`,
         transactions > 1 ? ` in ${transactions} transactions, so not atomically.`
             : written > 0 && !failure ? ' in one atomic write.' : '.'),
     failure && el('p', {class: 'bad'}, failure),
     skipped.length > 0 && el('p', {}, `Skipped ${counted(skipped.length, 'key')} that changed after the comparison: `,
-        skipped.slice(0, STEPS_SHOWN).flatMap((key, i) => [i > 0 && ', ', link(literal(key), 'history', {key})]),
-        skipped.length > STEPS_SHOWN && ' and more')];
+        namedKeys(skipped)), ...drawLeftAlone(all)];
 }
 
 actions.undo = () => {
-    const steps = plan ? plan.steps.filter(({obstacle}) => !obstacle) : [];
-    if (undoing || steps.length === 0 || !confirm(`Revert ${counted(steps.length, 'key')} ${inCluster()}?`))
+    const steps = plan ? plan.steps : [], free = steps.filter(({obstacle}) => !obstacle), leased = free.filter(changesLease).length;
+    if (undoing || free.length === 0 || !confirm(`Revert ${counted(free.length, 'key')} ${inCluster()} to ${planMoment.words}?${
+        leased > 0 ? ` This includes ${counted(leased, 'key')} with a lease, so it may revive a lock, or take one from its holder.` : ''}`))
         return;
     plan = undefined;
     undoing = true;
@@ -218,49 +296,73 @@ function shellWord(bytes) {
     return /^[\w./:-]+$/.test(text) ? text : `'${text.replace(/'/g, '\'\\\'\'')}'`;
 }
 
-/** @param {string} prefix @param {string} to @param {number} index @param {number} askedAt @returns {Child[]} */
-function revertCommand(prefix, to, index, askedAt) {
-    const [, amount, unit = ''] = /^(\d+)(s|m|h)$/.exec(to) || [], unitMs = {s: 1000, m: 60000, h: 3600000}[unit];
-    const moment = momentOf(prefix, String(index), unitMs ? askedAt - Number(amount) * unitMs : askedAt);
-    if (prefix.includes('\0'))
+/** @param {string} prefix @returns {Child[]} */
+function revertCommand(prefix) {
+    if (prefix.includes('\0') || !coversSome(may.write, prefix))
         return [' Choose a longer prefix.'];
     return [' Choose a longer prefix, or run this command, which has no such limit:', el('pre', {class: 'command'},
-        'raftkv-ctl revert ', prefix ? `--prefix ${shellWord(prefix)}` : '--all',
-        ` --to ${shellWord(unitMs || !spansShards(prefix) ? moment : to)}`)];
+        'raftkv-ctl revert ', prefix ? `--prefix ${shellWord(prefix)}` : '--all', ` --to ${planMoment.to}`)];
 }
 
 /** @param {Step} step */
 const stepVerb = ({then, now}) => !now ? 'deleted' : !then ? 'created' : 'changed';
 
-/** @param {Step} step @param {boolean} open */
-const drawStep = (step, open) => el('details', open ? {open: ''} : {},
-    el('summary', {class: 'pick'}, el('span', {class: `tag ${stepVerb(step)}`}, stepVerb(step)),
-        el('bdi', {class: 'bytes'}, escaped(step.key, KEY_SHOWN)),
-        step.obstacle && el('span', {class: 'warn'}, ` left alone: ${step.obstacle}`)),
-    drawDiff(step.then && bytesOf(step.then, 'value'), step.now && bytesOf(step.now, 'value')),
-    link('History', 'history', {key: step.key}));
+/** A difference is computed when it is first opened.
+ * @param {Step} step @param {boolean} open */
+function drawStep(step, open) {
+    const {key, then, now, obstacle, ttl} = step;
+    const details = el('details', open ? {open: ''} : {},
+        el('summary', {class: 'pick'}, el('span', {class: `tag ${stepVerb(step)}`}, stepVerb(step)),
+            el('bdi', {class: 'bytes'}, escaped(key, KEY_SHOWN)),
+            obstacle && el('span', {class: 'warn'}, ` left alone: ${obstacle}`),
+            !obstacle && then && then.lease && changesLease(step) &&
+                el('span', {class: 'dim'}, ttl ? ' gets a new lease' : ' gets its lease back')));
+    details.addEventListener('toggle', () => details.append(previewDiff(then && bytesOf(then, 'value'), now && bytesOf(now, 'value')),
+        link('History', 'history', {key})), {once: true});
+    return details;
+}
+
+/** A name that matches nothing is a slip, and no proof that nothing has changed.
+ * @param {Query} query @param {string} at @returns {Promise<Child[]>} */
+async function nothingSelected(query, at) {
+    const {key = '', prefix = ''} = query;
+    /** @param {string} moment */
+    const begins = moment => scanReader(asOf(readableQueries(key).map(scan => `${scan}&keys_only`), moment)).head().catch(() => undefined);
+    return [el('span', {class: 'bad'}, ...key ? ['There is no key ', literal(key)] : prefix ? ['No key begins with ', literal(prefix)]
+        : ['There are no keys'], ', neither now nor at that moment. '),
+    key && (await begins(at) || await begins('now')) &&
+        link('Compare the keys that begin with it', 'undo', {prefix: key, to: query.to})];
+}
 
 /** @returns {Promise<Child | Child[]>} */
 async function compare() {
-    const {query} = here, {prefix = '', to = ''} = query, stillHere = whileHere(), askedAt = Date.now();
+    const {query} = here, {prefix = '', to = '', ttl} = query, stillHere = whileHere(), {at, ms} = parseMoment(to, Date.now());
     /** @type {Plan} */
     let made;
     try {
-        made = await makePlan(query, stillHere);
+        made = await makePlan(query, at, stillHere);
     } catch (error) {
         const oldest = error instanceof Failure && error.details.oldest;
         if (!oldest)
             throw error;
-        return [el('span', {class: 'bad'}, 'The history does not reach back that far. '),
+        return [el('span', {class: 'bad'}, `The history does not reach back ${ms ? `to ${exactTime(ms)}` : 'that far'}. `),
             spansShards(query.key || prefix) ? 'Choose a later moment.'
                 : link(`Compare with version ${oldest}, the oldest`, 'undo', {...query, to: String(oldest)})];
     }
-    if (!stillHere())
+    const moment = stillHere() && await describeMoment(query, made, ms);
+    if (ttl && made.complete)
+        await planLeases(made.steps, ttl, stillHere);
+    if (!moment || !stillHere())
         return '';
-    const {steps, compared, complete, index} = made, free = steps.filter(({obstacle}) => !obstacle).length;
+    planMoment = moment;
+    show('moment', `The moment is ${moment.words}.`);
+    if (made.compared === 0)
+        return nothingSelected(query, at);
+    const {steps, compared, complete} = made, free = steps.filter(({obstacle}) => !obstacle).length;
     const counts = ['deleted', 'changed', 'created']
         .map(verb => `${steps.filter(step => stepVerb(step) === verb).length.toLocaleString('en')} ${verb}`);
     plan = complete ? made : undefined;
+    $('with-leases').hidden = !complete || !steps.some(({obstacle}) => LEASE_OBSTACLES.includes(obstacle));
     // If not all steps fit, those that replace a present value come first.
     const shown = steps.length > STEPS_SHOWN ? [...steps].sort((a, b) => Number(!a.now) - Number(!b.now)) : steps;
     show('plan', shown.slice(0, STEPS_SHOWN).map(step => drawStep(step, steps.length <= STEPS_OPEN)),
@@ -268,32 +370,40 @@ async function compare() {
     if (!complete)
         return [el('span', {class: 'warn'},
             `This is too much for the console, which stopped after ${counted(compared, 'key')}: ${counts.join(', ')}.`),
-            ...revertCommand(prefix, to, index, askedAt),
+            ...revertCommand(prefix),
             query.left && 'The command also reverts later changes, so try it with --dry-run first.'];
     if (steps.length === 0)
-        return `Nothing differs among ${counted(compared, 'key')}.`;
-    return el('div', {class: 'title'}, el('span', {}, el('b', {}, `Since then: ${counts.join(', ')}.`),
-        ' Undoing writes the old values (-) again in place of the present ones (+).',
-        free < steps.length && ` It leaves ${counted(steps.length - free, 'key')} alone.`,
-        free < steps.length && query.left && ' To undo later changes as well, press Compare.'),
-    free > 0 && button(`Undo ${counted(free, 'change')}`, 'undo', '', 'primary'));
+        return [`Nothing differs among ${counted(compared, 'key')}.`, ms === undefined && ' To undo a write, give the version before it.'];
+    const writes = steps.some(({key}) => covers(may.write, key));
+    return [el('div', {class: 'title'}, el('span', {}, el('b', {}, `Since then: ${counts.join(', ')}.`),
+        writes ? ' Undoing writes the old values (-) again in place of the present ones (+).'
+            : ' The old values have a minus sign, and the present ones a plus sign.',
+        query.left && steps.some(({obstacle}) => obstacle === 'it has a later change') && ' To undo later changes as well, press Compare.'),
+    free > 0 && button(`Undo ${counted(free, 'change')}`, 'undo', '', 'primary')), ...writes ? drawLeftAlone(steps) : []];
 }
+
+/** @param {string} prefix */
+const undoTitle = prefix => coversSome(may.write, prefix) ? 'Compare and undo' : 'Compare';
+
+onSubmit('with-leases', () => go('undo', {...here.query, to: planMoment.to, ttl: utf8($('undo-ttl').value)}));
+$('undo-ttl').oninput = () => $('undo-ttl').setCustomValidity(ttlFlaw($('undo-ttl').value));
 
 onSubmit('compare',
     () => go('undo', {[$('undo-scope').value]: unescaped($('undo-keys').value), to: utf8($('undo-to').value.trim())}));
 
 views.undo = {
     tab: 'keys',
-    title: () => 'Compare and undo',
+    title: () => undoTitle(here.query.key || here.query.prefix || ''),
     allowed: () => upgraded() && may.read.length > 0,
     enter() {
         const {key, prefix = '', to} = here.query;
         plan = undefined;
-        show('undo-title', crumbs(key || prefix), el('span', {class: 'dim'}, ' › '), 'Compare and undo');
+        show('undo-title', crumbs(key || prefix), el('span', {class: 'dim'}, ' › '), undoTitle(key || prefix));
         $('undo-scope').value = key ? 'key' : 'prefix';
         $('undo-keys').value = escaped(key || prefix);
         $('undo-to').value = escaped(to || '10m');
-        ['planned', 'plan', ...undoing || undoneUnseen ? [] : ['undone']].forEach(retract);
+        $('with-leases').hidden = true;
+        ['planned', 'plan', ...undoing || undoneUnseen ? [] : ['undone'], 'moment'].forEach(retract);
         undoneUnseen = false;
         if (to)
             report('planned', compare);

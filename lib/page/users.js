@@ -14,7 +14,7 @@ const BUILT_IN_ROLES = {admin: 'may do everything', monitor: 'may see the state 
 const accounts = {
     users: /** @type {User[]} */ ([]),
     roles: /** @type {Role[]} */ ([]),
-    tokens: /** @type {Token[]} */ ([]), // Those of the user who is shown.
+    tokens: /** @type {Token[] | undefined} */ (undefined), // Those of the user who is shown, once they have arrived.
     loaded: false,
     failure: '',
 };
@@ -95,7 +95,7 @@ const itemRow = (what, action) => el('tr', {}, el('td', {}, what), el('td', {}, 
 /** @param {User} user */
 function showUser({name: userName, roles, password}) {
     const grantable = accounts.roles.filter(({name}) => !roles.includes(name)), chosen = $('granted-role').value;
-    const rights = may.admin || !session.caller ? [] : session.caller.rights;
+    const {tokens} = accounts, rights = may.admin || !session.caller ? [] : session.caller.rights;
     show('user-roles', tableNote(roles.length === 0 ? 'This user has no roles, and so no rights.' : ''),
         roles.map(name => itemRow([nameLink('role', name), ' ', el('span', {class: 'dim'}, roleWords(name))],
             may.admin && button('Revoke', 'revokeRole', name))),
@@ -103,8 +103,8 @@ function showUser({name: userName, roles, password}) {
     show('granted-role', el('option', {value: ''}, 'choose'),
         grantable.map(({name}) => el('option', {value: name}, shownName(name))));
     $('granted-role').value = grantable.some(({name}) => name === chosen) ? chosen : '';
-    show('tokens', tableNote(accounts.tokens.length === 0 ? 'There are no tokens.' : '', may.admin ? '' : accounts.failure),
-        accounts.tokens.map(({id, created, expires, login}) => itemRow([`${login ? 'Login' : 'Token'} ${id} `,
+    show('tokens', tableNote(!tokens ? '…' : tokens.length === 0 ? 'There are no tokens.' : '', may.admin ? '' : accounts.failure),
+        (tokens || []).map(({id, created, expires, login}) => itemRow([`${login ? 'Login' : 'Token'} ${id} `,
             id === session.token.split('_')[1] && el('span', {class: 'tag'}, 'this tab'),
             el('span', {class: 'dim'}, 'created ', wallTime(created),
                 expires ? [', expires ', wallTime(expires)] : ', never expires')],
@@ -194,7 +194,8 @@ actions.revokeRole = name => manage(`Revoke the role ${shownName(name)} from ${s
 });
 
 onSubmit('add-token', () => manage('', async () => {
-    const {token} = await call('POST', 'tokens', {user: chosenUser(), ttl: $('token-ttl').value.trim() || undefined});
+    const typed = $('token-ttl').value.trim(), ms = durationOf(typed);
+    const {token} = await call('POST', 'tokens', {user: chosenUser(), ttl: ms > 0 ? `${ms}ms` : typed || undefined});
     return ['Copy this token now, because it is not shown again:', el('pre', {class: 'command'}, token)];
 }));
 
@@ -239,7 +240,7 @@ views.users = {
     title: () => may.admin ? 'Users and roles' : 'Account',
     allowed: () => upgraded() && (may.admin || Boolean(ownName())),
     enter() {
-        accounts.tokens = [];
+        accounts.tokens = undefined;
         $('password').value = '';
         ['managed', 'added'].forEach(retract);
         showAccounts();

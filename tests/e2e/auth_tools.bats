@@ -36,6 +36,8 @@ check() { "$RAFTKV_BIN/raftkv-check" "$@"; }
 @test "the page asks for a login, and shows each user what they may see" {
     local admin
     admin=$(make_user boss admin)
+    secure_ctl "$ADMIN_TOKEN" put --ttl 1h app/leased value
+    secure_ctl "$ADMIN_TOKEN" put --ttl 1h shared/a value
     HOME=$BATS_TEST_TMPDIR /usr/bin/python3 -B "$REPO/tests/e2e/live_page.py" logins "$(secure_url_of "$FOLLOWER")" \
         "$MONITOR" "$admin"
     manage GET '/tokens?user=ann'

@@ -110,6 +110,7 @@ def late_writes():
         press(key, "#keys")
         sees("#editing", f"^{key}$")
         press("Read")
+        agree("Discard")
         until(lambda: not js("unsaved()"))
 
 
@@ -144,7 +145,8 @@ def conflicts():
     back()
     sees("#value", "^mine$", "value")
     press("Write")
-    sees("#outcome", f"Conflict, not written: .*version {other}, expected {read}.*- other\\+ mine")
+    sees("#outcome", f"Conflict, not written: .*version {other}, expected {read}"
+                     ".*Their change- second\\+ otherYour change- second\\+ mine")
     pictures("conflict")
     press("Delete")
     agree()
@@ -297,7 +299,8 @@ def undoing():
     put("app/raced", b"later")
     press("Undo 5 changes")
     agree()
-    sees("#undone", "^Reverted 4 keys in one atomic write.Skipped 1 key that changed after the comparison: app/raced$")
+    sees("#undone", "^Reverted 4 keys in one atomic write.Skipped 1 key that changed after the comparison: app/raced"
+                    "1 key left alone, because it had a lease: app/ended.*it has a lease: app/taken$")
     assert stored("app/") == {"app/changed": "old", "app/deleted": "old", "app/kept": "old", "app/raced": "later",
                               "app/same": "old", "app/taken": "holder"}
     assert json.loads(kv("GET", "app/kept"))["lease"] == kept
@@ -316,7 +319,7 @@ def undoing():
     pictures("undo-folder")
     press("Undo 1,099 changes")
     agree()
-    sees("#undone", "^Reverted 1,099 keys in 2 transactions, so not atomically.$")
+    sees("#undone", "^Reverted 1,099 keys in 2 transactions, so not atomically.2 keys left.*many/999, many/new$")
     assert stored("many/") == many | later
 
     prefix = "it's $(a) é/"

@@ -4,8 +4,8 @@ import sys
 
 from selenium.webdriver.common.keys import Keys
 
-from visitor import (agree, complaints, enter, find, js, late, open_view, pictures, press, reload, script, sees, texts,
-                     until)
+from visitor import (agree, back, complaints, enter, find, js, late, open_view, pictures, press, refuse, reload, script,
+                     sees, shown, texts, until)
 
 ROWS = "#keys .pick"
 
@@ -31,17 +31,33 @@ def ann():
     press("app/", "#keys")
     sees("#changes caption", "Waiting")
     until(lambda: js("follower.next"))
-    for key, verb, outcome in (("app/new", "Write", "Written"), ("other", "Read", "do not allow"),
-                               ("shared/a", "Write", "do not allow")):
+    for key, offered in ("other", []), ("shared/a", ["read"]), ("app/new", ["read", "write", "delete"]):
         enter("#key", key)
-        press(verb)
-        sees("#outcome", outcome)
+        assert [action for action in ("read", "write", "delete") if shown(f"#{action}")] == offered
+    press("Write")
+    sees("#outcome", "Written")
     sees("#changes td", "^app/new\nwritten")
     reload()
     sees("#facts", "^0 bytes")
     enter("#value", "typed")  # A further role does not take it away.
     assert js("(takeCaller({...session.caller, roles: [...session.caller.roles, 'more']}), session.state)") == "running"
-    find("#value").clear()
+    press("Log out")
+    refuse("discard the text")
+    enter("#value", "")
+    open_view("keys", prefix="shared/", key="shared/a")
+    sees("#value", "^value$", "value")
+    find("#value").send_keys("x")
+    assert not any(shown(action) for action in ("#write", "#delete", "#format", "#upload")) and not js("unsaved()")
+    assert texts("#folder-actions > *") == ["Compare"]
+    pictures("read-only")
+    press("Leases and locks")
+    for key, offered in ("app/leased", ["Revoke lease"]), ("shared/a", []):
+        press(until(lambda: js("""(leases.shown || []).filter(({keys}) => keys.some(({key}) => key === arguments[0]))
+            .map(({lease}) => lease)""", key))[0])
+        sees("#leases-title", "›")
+        sees("#leases .pick", f"^{key}$")
+        assert texts("#lease-actions button") == offered
+        back()
     assert js("document.cookie") == "" and js("localStorage.length") == 0
     open_view("cluster")
     sees("#no-view", "do not allow this view")
@@ -111,12 +127,12 @@ def reader(token):
     sees("#covered", "^You may read the keys that begin with app/")
     press("a")
     sees("#value", "^value$", "value")
-    assert not find("#write").is_displayed() and texts("#folder-actions > *") == ["Compare and undo"]
+    assert not find("#write").is_displayed() and texts("#folder-actions > *") == ["Compare"]
     pictures("reader")
     press("History")
     sees("#version ins", "value")
     press("Leases and locks")
-    sees("#leases .pick", "^app/lock$")
+    sees("#leases .pick", "^app/leased\napp/lock$")
     press("Account")
     sees("#tokens", "this tab")
     pictures("account")
@@ -135,6 +151,7 @@ def logins():
     log_in(token=monitor)
     sees("#status td", "node1\nvoter")
     sees("#examined", "as of")
+    sees("#figures", r"on 3 of 3 members.*Free disk\d.*Reads at node\d[\d.]+/s.*Writes at node\d[\d.]+/s")
     assert texts("#tabs a") == ["Cluster", "Account", "Shards and standby"]
     assert not find("#ring").is_displayed() and not find("#timeline").is_displayed()
     pictures("monitor")

@@ -31,6 +31,12 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     visit coordination node1
 }
 
+@test "the editor keeps bytes, typed text and leases, merges conflicts, and an undo says what it selects" {
+    start_node node1
+    wait_ready
+    visit editing node1
+}
+
 @test "the console does not plan an undo from a node that may be behind" {
     start_cluster 2 --read-mode stale
     put node1 a old

@@ -9,6 +9,7 @@ import sys
 from selenium.webdriver.common.keys import Keys
 
 import console_keys
+from console_editor import editing
 from console_keys import ROWS
 from console_users import logins
 from visitor import (agree, api, back, emulate, enter, find, js, kv, open_view, picture, pictures, press, put, run,
@@ -40,6 +41,7 @@ def learner():
     press("Write a key")
     sees("#lesson", "Written")
     sees("#findings .finding", old)
+    sees("#verdict", rf"^Doctor\d findings?.*{old}")
     picture("doctor", height=1200)
 
     def step_to(button, words):
@@ -82,10 +84,10 @@ def learner():
     assert leader(2) != old
     lost = sees("#logs .entry", r"entry (\d+), term \d+, on disk, put raft-demo", "title")[1]
     sees("#logs .entry", rf"entry {lost}, term \d+, applied, no-op", "title")
-    picture("cut-off", 1366, height=768)
+    picture("cut-off", 1366, height=820)  # This is the picture of the README.
     emulate(1366, 768)
     script("render(true); scrollTo(0, 0)")
-    assert all(in_view(part) for part in ("#lesson", "#result", "#ring", "#members", "#logs"))
+    assert all(in_view(part) for part in ("#overview", "#lesson", "#result", "#ring", "#members", "#logs"))
     picture("phone", 360, "dark", 2600)
     script("render(true); $('story').style.height = '8rem'")  # still follows when it shrinks
     until(lambda: script("const s = $('story'); return s.scrollHeight - s.scrollTop - s.clientHeight < 2"))
@@ -151,11 +153,19 @@ def operator():
     late_traces()
     assert not texts("#members button, #experiments button")
     sees("#findings", "Nothing is wrong")
+    release = api("GET", "/node")["version"]
+    sees("#figures dd", rf"^{release}\non 3 of 3 members\n0\n.*\n[\d.]+ [KM]iB\nmost on node\d\n[\d.]+ .iB\nleast on")
+    sees("#status tr", rf"node3voter\w+?\d+{release}0[\d.]+ [KM]iB")
+    picture("overview", 1366, height=768)
     console_keys.odd_keys()
     console_keys.conflicts()
     console_keys.folders()
     press("Cluster")
     until(lambda: put("k") and re.search(r"entries committed [1-9].*Write latency.*?median \d", texts("#curves")[0]))
+    until(lambda: put("k") and re.search(r"Writes(?!0/)[\d.]+/s99% within \d", texts("#figures")[0]))
+    before = js("readMeters()")  # A monitor has only these.
+    put("k")
+    until(lambda: js("readMeters().then(now => answers(waitsSince(arguments[0], now.writes)))", before["writes"]) == 1)
 
     os.kill(int(sys.argv[3]), signal.SIGSTOP)
     sees("#headline", r"has not answered since .* Watch from node\d node\d")
@@ -306,4 +316,4 @@ def behind():
 
 
 run({visit.__name__: visit for visit in (learner, operator, coordination, upgrade, zones, proxied, logins, standby,
-                                         shards, behind)}[sys.argv[1]])
+                                         shards, behind, editing)}[sys.argv[1]])

@@ -83,10 +83,19 @@ def agree(question=""):
     alert.accept()
 
 
+def refuse(question):
+    alert = until(lambda: browser.switch_to.alert)
+    assert question in alert.text, alert.text
+    alert.dismiss()
+
+
+def shown(selector):
+    return js("document.querySelector(arguments[0]).checkVisibility()", selector)
+
+
 def enter(selector, text):
-    until(find(selector).is_displayed)
-    find(selector).clear()
-    find(selector).send_keys(text)
+    until(lambda: shown(selector))
+    find(selector).send_keys(Keys.CONTROL, "a", Keys.NULL, Keys.BACKSPACE, text)
 
 
 def shortcut(keys):
@@ -126,6 +135,10 @@ def back():
 
 def reload():
     browser.refresh()
+
+
+def devtools(command, **parameters):
+    browser.execute_cdp_cmd(command, parameters)
 
 
 def emulate(*screen):

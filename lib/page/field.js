@@ -1,0 +1,142 @@
+/*
+ * A field that shows a value in CodeMirror. It holds text, and its notation turns that back into exactly the bytes that it
+ * was given: the lines end in LF or in CRLF, and hex escapes stand for whatever plain text would hide or change.
+ */
+/// <reference path="/usr/share/nodejs/@types/codemirror/index.d.ts" />
+/* global CodeMirror */
+
+const ESCAPED_BYTES_SHOWN = 64 << 10; // A larger value that needs escapes takes seconds to draw, and is shown only on request.
+const SNIFFED_BYTES = 2000;
+
+/** @type {Record<string, string>} */
+const LANGUAGES = {text: 'text/plain', json: 'application/json', yaml: 'text/x-yaml'};
+
+/** Returns CRLF if all lines end in it, and otherwise LF.
+ * @param {string} bytes */
+const lineEndOf = bytes => bytes.includes('\r\n') && !/(^|[^\r])\n/.test(bytes) ? '\r\n' : '\n';
+
+/** @param {string} bytes */
+function isPlainText(bytes) {
+    const text = textOf(bytes);
+    return text !== undefined && !INVISIBLE.test(text.replace(lineEndOf(bytes) === '\n' ? /\n|\t/g : /\r\n|\t/g, ''));
+}
+
+/** Guesses the language of a value from the key's extension, or from the value's beginning.
+ * @param {string} key @param {string} bytes */
+function languageOf(key, bytes) {
+    const head = bytes.slice(0, SNIFFED_BYTES);
+    if (/\.ya?ml$/i.test(key))
+        return 'yaml';
+    if (/\.json$/i.test(key) || /^\s*(\{|\[\s*([[\]{"\d-]|true|false|null))/.test(head))
+        return 'json';
+    return /^(#.*\r?\n|\r?\n)*(---\s|- |[\w."'/-]+:\s)/.test(head) ? 'yaml' : 'text';
+}
+
+class ValueField {
+    /** @param {string} id of the element that the field fills, which has a paragraph for a value that is withheld
+     * @param {string} label */
+    constructor(id, label) {
+        this.host = $(id);
+        this.escapes = false;
+        this.lineEnd = '\n';
+        /** @type {string | undefined} the bytes, unless the text has changed since they were computed */
+        this.known = '';
+        this.view = CodeMirror(this.host, {
+            inputStyle: 'contenteditable', // Phones and screen readers need this style, so all browsers get it.
+            screenReaderLabel: label, theme: 'raftkv', lineNumbers: true, lineWrapping: true,
+            smartIndent: false, electricChars: false, // These would indent lines that the user has not edited.
+            allowDropFileTypes: [], // A dropped file would be read as text, and so could lose bytes.
+            extraKeys: {Tab: false, 'Shift-Tab': false}, // They move the focus, as everywhere.
+            // The library takes a no-break space for a space when it reads the page, unless it has drawn a mark for it.
+            specialChars: /[^\t -~\u00a1-\u00ac\u00ae-\u200a\u2010-\u2027\u202f-\u205f\u2070-\ufefe\uff00-\uffff]/,
+            ...{matchBrackets: true},
+        });
+        this.view.on('change', () => { this.known = undefined; });
+        const input = this.view.getInputField();
+        Object.assign(input, {role: 'textbox', ariaMultiLine: 'true'});
+        // Like the other fields of a form, it has its text in the property `value`.
+        Object.defineProperty(input, 'value', {get: () => this.view.getValue(), set: text => this.view.setValue(text)});
+        new ResizeObserver(() => this.view.refresh()).observe(this.host);
+        this.host.querySelectorAll('button').forEach(reveal => { reveal.onclick = () => this.draw(this.bytes, false); });
+    }
+
+    get bytes() {
+        if (this.known === undefined)
+            this.known = (this.escapes ? unescaped : utf8)(this.view.getValue(this.lineEnd));
+        return this.known;
+    }
+
+    /** @param {string} bytes */
+    textFor(bytes) {
+        return this.escapes ? bytes.split(this.lineEnd).map(escapedLine).join('\n') : textOf(bytes) || '';
+    }
+
+    /** @param {string} bytes @param {boolean} withheld */
+    draw(bytes, withheld) {
+        this.host.classList.toggle('withheld', withheld);
+        this.view.swapDoc(new CodeMirror.Doc(withheld ? '' : this.textFor(bytes), this.view.getOption('mode')));
+        this.view.setOption('indentWithTabs', bytes.includes('\n\t'));
+        this.known = bytes;
+    }
+
+    /** Shows another value, with hex escapes if it needs them or if they are asked for.
+     * @param {string} bytes @param {string} language */
+    fill(bytes, language, escapes = false) {
+        const plain = isPlainText(bytes);
+        this.escapes = escapes || !plain;
+        this.lineEnd = lineEndOf(bytes);
+        this.draw(bytes, !plain && bytes.length > ESCAPED_BYTES_SHOWN);
+        this.highlight(language);
+    }
+
+    /** This is an edit like any other, so Ctrl+Z takes it back.
+     * @param {string} bytes that the present notation can show */
+    replace(bytes) {
+        if (this.host.classList.contains('withheld'))
+            this.draw(this.bytes, false);
+        this.view.setValue(this.textFor(bytes));
+    }
+
+    /** @param {string} language */
+    highlight(language) {
+        if (this.view.getOption('mode') !== LANGUAGES[language])
+            this.view.setOption('mode', LANGUAGES[language]);
+    }
+}
+
+/* ---- JSON ---- */
+
+/** Returns why the bytes are not JSON, or an empty string if they are.
+ * @param {string} bytes */
+function jsonFlaw(bytes) {
+    const text = textOf(bytes);
+    try {
+        JSON.parse(text || '');
+        return '';
+    } catch (error) {
+        return text === undefined ? 'it is not UTF-8' : /** @type {Error} */ (error).message;
+    }
+}
+
+/** Indents valid JSON. It changes only white space, whereas JSON.stringify would round numbers and reorder fields.
+ * @param {string} bytes @param {string} lineEnd */
+function formattedJson(bytes, lineEnd) {
+    const tokens = bytes.match(/"[^"\\]*(?:\\.[^"\\]*)*"|[[{]\s*[\]}]|[\w.+-]+|\S/g) || [];
+    let depth = 0;
+    /** @param {number} step */
+    const newLine = step => lineEnd + '  '.repeat(depth += step);
+    return tokens.map(token => token === '{' || token === '[' ? token + newLine(1)
+        : token === '}' || token === ']' ? newLine(-1) + token
+            : token === ',' ? token + newLine(0) : token === ':' ? ': '
+                : token.startsWith('"') ? token : token.replace(/\s/g, '')).join('') + (bytes.endsWith('\n') ? lineEnd : '');
+}
+
+/* ---- files ---- */
+
+/** Saves a value under the last part of its key.
+ * @param {string} key @param {string} bytes */
+function download(key, bytes) {
+    const href = URL.createObjectURL(new Blob([asArray(bytes)], {type: 'application/octet-stream'}));
+    /** @type {HTMLElement} */ (el('a', {href, download: escaped(key.slice(folderOf(key).length), 100) || 'value'})).click();
+    URL.revokeObjectURL(href);
+}

@@ -1,0 +1,264 @@
+"""The visit of live_page.py that concerns the editor, differences, and what an undo selects."""
+
+import json
+import os
+import random
+import tempfile
+from pathlib import Path
+
+from selenium.webdriver.common.keys import Keys
+
+from visitor import (agree, api, back, devtools, emulate, enter, find, js, kv, late, open_view, picture, pictures,
+                     press, put, put_all, refuse, script, sees, shortcut, shown, stored, texts, until)
+
+END = Keys.CONTROL + Keys.END + Keys.NULL
+START = END + Keys.CONTROL + Keys.HOME + Keys.NULL  # The cursor must move, or the driver's own placing of it may win.
+
+
+def open_key(key, value, query=""):
+    version = put(key, value, query)
+    open_view("keys", prefix="e/", key=key)
+    sees("#facts", f"version {version},")
+    return version
+
+
+def paste(text):
+    script("$('value').value = arguments[0]", text)
+
+
+def write(key):
+    press("Write")
+    sees("#outcome", "^Written")
+    return kv("GET", key, query="?raw")
+
+
+def notations():
+    """Lines stay lines, and an edit changes no other byte."""
+    for i, (value, text) in enumerate((
+            (b"[db]\r\nhost=a\r\n\tport=1", "[db]\nhost=a\n\tport=1"),
+            (b"\xef\xbb\xbfa\r\nb\r\n", "\\xEF\\xBB\\xBFa\nb\n"),
+            (b"a\r\nb\n\x1b[0m\tc \xc2\xa0 \\x41\r", "a\\x0D\nb\n\\x1B[0m\tc \xa0 \\x5Cx41\\x0D"),
+            (b"gr\xf6\xdfe\nb", "gr\\xF6\\xDFe\nb"))):
+        open_key(f"e/{i}", value)
+        assert texts("#value", "value") == [text] and shown("#crlf") == (i < 2)
+        find("#value").send_keys(START, "new", Keys.ENTER)
+        assert write(f"e/{i}") == (b"new\r\n" if i < 2 else b"new\n") + value
+
+    value = "a\xa0b  c\td\r\ne"
+    open_key("e/composed", value.encode())
+    find("#value").send_keys(START, "x")
+    devtools("Input.insertText", text="é")  # As from a phone's keyboard, this makes the library read the line back.
+    sees("#value", "^xé", "value")
+    assert write("e/composed").decode() == "xé" + value
+
+
+def typed_text():
+    """Nothing replaces it without a question."""
+    put("e/other", b"other")
+    open_key("e/a", b"old")
+    find("#value").send_keys(END, " and 1 edit")  # Neither the digit nor the letters are shortcuts here.
+    find("#key").send_keys(Keys.ENTER)
+    refuse("Discard what you have typed for e/a")
+    sees("#outcome", "Your text was kept")
+    enter("#key", "e/other" + Keys.ENTER)
+    sees("#value", "^other$", "value")
+    enter("#key", "e/a" + Keys.ENTER)
+    sees("#value", "^old and 1 edit$", "value")
+    find("#value").send_keys(Keys.TAB)
+    assert texts(":focus") == ["Read"]
+    shortcut(Keys.ENTER)
+    agree("Discard")
+    sees("#value", "^old$", "value")
+
+
+def languages():
+    open_key("e/service", b"# The proxy\nlisten:\n  - port: 8080\n    tls: true\n")
+    sees("#value .cm-atom", "listen")
+    assert texts("#language", "value") == ["yaml"]
+    press("Validate JSON")
+    sees("#outcome .bad", "not valid JSON")
+
+    value = b'{"b":[1.0,{}],"2":12345678901234567890,"b":"\\u00e9 {\\",:"}'
+    open_key("e/json", value)
+    sees("#value .cm-property", '"b"')
+    press("Format JSON")
+    formatted = '{\n  "b": [\n    1.0,\n    {}\n  ],\n  "2": 12345678901234567890,\n  "b": "\\u00e9 {\\",:"\n}'
+    until(lambda: texts("#value", "value") == [formatted])
+    pictures("editor")
+    emulate(1366, 800)
+    assert js("$('value-box').offsetHeight > 400 && $('write').getBoundingClientRect().bottom < innerHeight")
+    emulate()
+    find("#value").send_keys(Keys.CONTROL, "z")
+    until(lambda: not js("unsaved()"))
+
+
+def conflicts():
+    base = json.dumps({"db": "db1", "flags": {f"flag_{i}": True for i in range(400)}, "cache": "on"})
+    mine, theirs = base.replace("db1", "db2"), base.replace('"on"', '"off"').replace("flag_200", "renamed")
+    open_key("e/conflict", base.encode())
+    paste(mine)
+    put("e/conflict", theirs.encode())
+    press("Write")
+    sees("#outcome mark", "^flag_200\non\nrenamed\noff\ndb1\ndb2$")
+    assert len(texts("#outcome")[0]) < 2000
+    pictures("merge")
+    press("Merge")
+    sees("#outcome mark", "^db1\ndb2$")
+    assert write("e/conflict").decode() == theirs.replace("db1", "db2")
+
+    open_key("e/lines", b"\n".join(b"a%d" % i for i in range(400)))
+    paste("mine")
+    put("e/lines", b"\n".join(b"b%d" % i for i in range(400)))
+    press("Write")
+    sees("#outcome", r"cannot be merged.*\+ b399.*\+ mine")
+    assert "Merge" not in texts("#outcome button")
+    press("Read their value")
+    sees("#past-value [role=textbox]", "^b0\n(.*\n){398}b399$", "value")
+    pictures("whole-version")
+    back()
+    press("Write anyway")
+    sees("#outcome", "^Written")
+
+
+def merges():
+    cases = (("a=1\nb=2\n", "a=3\nb=2\n", "a=1\nb=4\nc=5\n", "a=3\nb=4\nc=5\n"),
+             ("a=1\nb=2\n", "a=3\nb=2\n", "a=1\nb=4\n", "a=3\nb=4\n"),
+             ("a\r\nb\r\nc\r\n", "x\r\na\r\nb\r\nc\r\n", "a\r\nb\r\n", "x\r\na\r\nb\r\n"),
+             ("a b c", "x b c", "x b y", "x b y"),
+             ("a\n", "a\nb\n", "a\nc\n", None),
+             ("x.a: 1\nx.b: 1\n", "x.b: 1\n", "y.a: 1\nx.b: 1\n", None),
+             ("port=10", "port=20", "port=11", None),
+             ("\xff a b c", "\xff x b c", "\xff a b y", None))
+    got = js("arguments[0].map(texts => merged(...texts))", [case[:3] for case in cases])
+    assert got == [case[3] for case in cases], got
+
+    draw = random.Random(1)  # A change that meets no other is reproduced, and a difference shows both values.
+    pairs = [["".join(draw.choices("ab \n", k=draw.randrange(30))) for _ in "ab"] for _ in range(300)]
+    assert js("arguments[0].map(([a, b]) => merged(a, b, a))", pairs) == [b for _, b in pairs]
+    assert js("""arguments[0].every(([a, b]) => a === b || [['del', a, b], ['ins', b, a]].every(([tag, own, other]) =>
+        own.split('\\n').every(line => other.split('\\n').includes(line) ||
+            [...drawDiff(a, b).querySelectorAll(tag)].some(row => row.textContent.slice(2) === line))))""", pairs)
+
+
+def files(folder):
+    devtools("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(folder))
+    old, new = (random.Random(seed).randbytes(70000) for seed in (1, 2))
+    version = open_key("e/blob", old)
+    assert not shown("#value")
+    (folder / "new").write_bytes(new)
+    find("#file").send_keys(str(folder / "new"))
+    sees("#outcome", "the file's 70,000 bytes")
+    assert write("e/blob") == new
+    press("Download")
+    until(lambda: (folder / "blob").exists() and (folder / "blob").read_bytes() == new)
+    os.remove(folder / "blob")
+    press("History")
+    sees("#version-change", "differ in up to .*Show the differences$")
+    open_view("history", key="e/blob", version=version, whole=1)
+    sees("#version-head", f"Version {version}.*70,000 bytes")
+    press("Download")
+    until(lambda: (folder / "blob").exists() and (folder / "blob").read_bytes() == old)
+
+
+def leases():
+    """A write keeps the lease, also one that a conflicting write has brought."""
+    def lease():
+        return json.loads(kv("GET", "e/leased")).get("lease")
+
+    open_key("e/leased", b"1", "?ttl=1h")
+    first = lease()
+    paste("2")
+    assert write("e/leased") == b"2" and lease() == first
+    paste("3")
+    put("e/leased", b"theirs", "?ttl=1h")
+    second = lease()
+    press("Write")
+    press("Write anyway")
+    sees("#outcome", "^Written")
+    assert lease() == second != first
+    find("#keep-lease").click()
+    press("Write")
+    until(lambda: lease() is None)
+
+
+def slow_folders():
+    put_all({"scratch/junk": "", "production/database": ""})
+    open_view("keys", prefix="scratch/")
+    sees("#keys .pick", "^junk$")
+    until(lambda: js("follower.subject.endsWith(' scratch/') && follower.next"))
+    put("scratch/junk")
+    sees("#changes", "junk")
+    with late("^GET.*prefix=production/"):
+        open_view("keys", prefix="production/")
+        assert "junk" not in texts("#changes")[0]
+        sees("#keys", "^Reading the keys …$")
+    sees("#keys .pick", "^database$")
+
+
+def moments():
+    devtools("Emulation.setTimezoneOverride", timezoneId="Asia/Kolkata")
+    now = "Date.parse('2027-01-02T10:00:00Z')"  # It is 15:30 there.
+    forms = {"56": "56", "now": "0ms", "1h30m": "5400000ms", "1d": "86400000ms", "10min": "600000ms",
+             "1.5 hours ago": "5400000ms", "15:00": "2027-01-02T09:30:00.000Z", "16:14:10": "2027-01-01T10:44:10.000Z",
+             "9:05Z": "2027-01-02T09:05:00.000Z", "2027-01-02": "2027-01-01T18:30:00.000Z",
+             "2027-01-02 15:00": "2027-01-02T09:30:00.000Z", "Dec 31 12:00": "2026-12-31T06:30:00.000Z",
+             "2027-01-02T09:00:01,234567890-01:00": "2027-01-02T10:00:01.234Z",
+             "2027-01-02T09:00:00+0100": "2027-01-02T08:00:00.000Z",
+             "Sat Jan  2 09:00:00 UTC 2027": "2027-01-02T09:00:00.000Z",
+             **dict.fromkeys(("", "1x", "1h30", "-5m", "24:00", "12:60", "2027-02-30", "15:00 CET", "Jan"), "refused")}
+    got = js(f"""arguments[0].map(text => {{
+        try {{ return parseMoment(text, {now}).at; }} catch {{ return 'refused'; }} }})""", list(forms))
+    assert dict(zip(forms, got)) == forms, got
+    assert script("""const now = Date.now(), minute = now - now % 60000, day = new Date(2025, 2, 5).getTime();
+        return [minute, day].every(ms => [exactTime(ms), wallTime(ms).title].every(text => timeOf(text, now) === ms)) &&
+            timeOf(wallTime(day).textContent, now) === day && timeOf(wallTime(minute).textContent, now) === minute;""")
+
+
+def selections():
+    """An empty selection is no success, the moment is named, and keys with leases come back on request."""
+    alive, ended = (api("POST", "/leases", {"ttl": "1h"})["lease"] for _ in range(2))
+    put("cfg/alive", b"1", f"?lease={alive}")
+    put("cfg/ended", b"2", f"?lease={ended}")
+    put("cfg/own", b"3", "?ttl=1h")
+    before = put("cfg/plain", b"4")
+    deleted_at = api("POST", "/batch", {"ops": [{"op": "delete", "key": key} for key in stored("cfg/")]})["timestamp"]
+    api("DELETE", f"/leases/{ended}")
+    open_view("keys", prefix="cfg/")
+    press("Delete folder")
+    sees("#swept .bad", "^Nothing was deleted")
+    open_view("undo", prefix="cgf/", to="now")
+    sees("#planned .bad", "^No key begins with cgf/")
+    sees("#moment", r"^The moment is version \d+, at [\d-]+ [\d:.]+ \+05:30.$")
+    open_view("undo", key="cfg/", to=before)
+    sees("#planned .bad", "^There is no key cfg/")
+    press("Compare the keys that begin with it")
+    time = sees("#moment", f"version {before}, before the change at (.*).$")[1]
+    assert js("timeOf(arguments[0], 0)", time) == deleted_at
+    names = "3 keys left alone, each because it had a lease: cfg/alive, cfg/ended, cfg/own$"
+    sees("#planned", names)
+    picture("leases-left-alone")
+    press("Undo 1 change")
+    agree(f"to version {before}")
+    sees("#undone", "^Reverted 1 key.*" + names)
+    enter("#undo-ttl", "2 days" + Keys.ENTER)
+    sees("#plan summary", "alive gets its lease back\n.*ended gets a new lease\n.*own gets a new lease$")
+    press("Undo 3 changes")
+    agree("may revive a lock")
+    sees("#undone", "^Reverted 3 keys in one atomic write.$")
+    assert stored("cfg/") == {"cfg/alive": "1", "cfg/ended": "2", "cfg/own": "3", "cfg/plain": "4"}
+    held = [json.loads(kv("GET", f"cfg/{name}"))["lease"] for name in ("alive", "ended", "own")]
+    assert held[0] == alive and [api("GET", f"/leases/{lease}")["ttl_ms"] for lease in held[1:]] == [172800000] * 2
+
+
+def editing():
+    notations()
+    typed_text()
+    languages()
+    conflicts()
+    merges()
+    with tempfile.TemporaryDirectory() as folder:
+        files(Path(folder))
+    leases()
+    slow_folders()
+    moments()
+    selections()
