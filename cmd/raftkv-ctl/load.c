@@ -10,11 +10,23 @@
 
 enum { BATCH_BYTES = 1 << 20 }; /* a larger value is written alone, by a put */
 
+static const char *const formats[] = {
+    [ITEM_OF_DUMP] = "dump", [ITEM_OF_ETCD] = "etcd", [ITEM_OF_CONSUL] = "consul", NULL};
+static int format = -1;
+
+static const struct opt options[] = {
+    {.name = "format",
+     .type = OPT_WORD,
+     .value = &format,
+     .help = "the origin of FILE (default: by its fields)",
+     .words = formats},
+};
+
 struct load {
     struct ctl *c;
     struct key_progress progress;
     struct item_stream stream;
-    enum item_origin origin; /* of the last item */
+    enum item_origin origin; /* of the items so far; ITEM_OF_NOTHING before the first */
     uint64_t line;           /* the number of lines that were taken */
     uint64_t written;        /* the last line up to which everything is written */
     uint64_t leased;         /* the number of keys that were left out */
@@ -77,20 +89,58 @@ static int add_write(struct load *l, const struct reply_item *item, struct err *
     return code;
 }
 
+/* A line with the fields of an export may have been decoded already, for example by jq. */
+static int decode_line(struct slice text, enum item_origin *origin, struct reply_item *item,
+                       struct err *err)
+{
+    if (item_stream_decode(text, *origin, item, err) != 0)
+        return item_stream_decode(text, *origin = ITEM_OF_DUMP, item, err);
+    const struct buf *decoded = *origin == ITEM_OF_ETCD ? &item->key : &item->value;
+    if (utf8_valid(decoded->data, decoded->len))
+        return 0;
+    reply_item_release(item);
+    return err_set(err, ERR_USAGE,
+                   "it may or may not be in base64; give --format %s or --format dump",
+                   formats[*origin]);
+}
+
+static int decode_item(struct load *l, struct slice text, enum item_origin origin,
+                       struct reply_item *item, struct err *err)
+{
+    if (format >= 0)
+        return item_stream_decode(text, (enum item_origin)format, item, err);
+    int code = origin == ITEM_OF_DUMP || origin == l->origin || l->stream.is_nested
+                   ? item_stream_decode(text, origin, item, err)
+               : l->origin == ITEM_OF_DUMP
+                   ? item_stream_decode(text, origin = ITEM_OF_DUMP, item, err)
+                   : decode_line(text, &origin, item, err);
+    if (code != 0 || origin == l->origin)
+        return code;
+    if (l->origin != ITEM_OF_NOTHING) {
+        reply_item_release(item);
+        return err_set(err, ERR_USAGE,
+                       "it has the format %s, and the items before it %s; give --format",
+                       formats[origin], formats[l->origin]);
+    }
+    if (origin != ITEM_OF_DUMP)
+        ctl_note("load: this is an export of %s, so its base64 is decoded",
+                 origin == ITEM_OF_ETCD ? "etcd" : "Consul");
+    l->origin = origin;
+    return 0;
+}
+
 static int take_item(struct load *l, struct slice text, struct err *err)
 {
+    const enum item_origin origin = item_stream_origin(text);
     struct reply_item item;
-    enum item_origin origin;
     l->line = l->stream.item_line - 1;
-    int code = item_stream_decode(text, &item, &origin, err);
-    if (code != 0)
+    l->stream.is_partial = false;
+    if (origin == ITEM_OF_NOTHING)
+        return 0;
+    if (decode_item(l, text, origin, &item, err) != 0)
         return err_prefix(err, "line %" PRIu64, l->stream.item_line);
-    if (origin == ITEM_OF_CONSUL && l->origin != origin)
-        ctl_note("load: this is an export of Consul, so values are decoded from base64, and flags "
-                 "are not kept");
-    l->origin = origin;
     l->leased += item.lease > 0;
-    code = item.lease > 0 || origin == ITEM_OF_NOTHING ? 0 : add_write(l, &item, err);
+    int code = item.lease > 0 ? 0 : add_write(l, &item, err);
     reply_item_release(&item);
     l->line = code == 0 ? l->stream.line : l->line;
     return code;
@@ -139,6 +189,8 @@ static int report(struct load *l, const char *name, int code, const struct err *
     } else {
         printf("%" PRIu64 "\n", l->progress.keys);
     }
+    if (code == 0 && l->stream.is_partial)
+        ctl_note("load: the file says that a limit has cut it, so its source has more keys");
     if (l->leased > 0)
         ctl_note("load: %" PRIu64 " keys with a lease were skipped, because they would never "
                  "expire; to load them, remove their \"lease\" field",
@@ -149,7 +201,7 @@ static int report(struct load *l, const char *name, int code, const struct err *
 static int run_load(struct ctl *c, int argc, const char *const *argv)
 {
     (void)argc;
-    struct load l = {.c = c, .progress.on = isatty(STDERR_FILENO)};
+    struct load l = {.c = c, .origin = ITEM_OF_NOTHING, .progress.on = isatty(STDERR_FILENO)};
     struct text_file file;
     struct err err, last;
     int code = text_file_open(&file, argv[0], &err);
@@ -181,6 +233,8 @@ const struct ctl_command load_command = {
                       "The keys are written in batches, so a load is not atomic. After a failure, "
                       "it says how\n"
                       "many lines were written. Keys with a lease are skipped.\n",
+            .options = options,
+            .option_count = sizeof(options) / sizeof(options[0]),
             .operands_min = 1,
             .operands_max = 1,
         },

@@ -159,11 +159,13 @@ static bool parse_time(const char *text, uint64_t now_ms, uint64_t *past)
 /* As date(1) reads it. */
 static bool parse_epoch(const char *text, uint64_t *past)
 {
-    uint64_t seconds;
-    if (*text != '@' || !history_point_parse(slice_str(text + 1), &seconds) ||
-        seconds > HISTORY_POINT_NUMBER_MAX / 1000)
+    char *end;
+    if (*text != '@' || !isdigit((unsigned char)text[1]) || text[1 + strspn(text + 1, DIGITS ".")])
         return false;
-    *past = HISTORY_POINT_TIME | seconds * 1000;
+    const double ms = strtod(text + 1, &end) * 1000 + 0.5;
+    if (*end || ms > (double)HISTORY_POINT_NUMBER_MAX)
+        return false;
+    *past = HISTORY_POINT_TIME | (uint64_t)ms;
     return true;
 }
 

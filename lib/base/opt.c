@@ -320,12 +320,14 @@ static int assign(const struct opt *o, const char *text, bool lasts, const char 
 /* A later value may override a setting, but must not silently change what a command works on. */
 static bool drops_subject(const struct opt *o, const char *text)
 {
-    static const char *const subjects[] = {"KEY", "PREFIX", "BACKUP_FILE", "PLAN_FILE"};
+    static const char *const subjects[] = {"KEY", "PREFIX", "BACKUP_FILE", "PLAN_FILE", "CONTEXT"};
+    uint64_t past;
     for (size_t i = 0;
          o->type == OPT_STRING && o->argument && i < sizeof(subjects) / sizeof(subjects[0]); i++)
         if (strcmp(o->argument, subjects[i]) == 0)
             return strcmp(*(const char **)o->value, text) != 0;
-    return o->type == OPT_HISTORY_POINT;
+    return o->type == OPT_HISTORY_POINT && parse_past(text, &past) == 0 &&
+           past != *(const uint64_t *)o->value;
 }
 
 int opt_give(const struct opt *o, const char *text, bool repeated, const char *where,

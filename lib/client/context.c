@@ -22,6 +22,7 @@ const char *context_option;
 
 /* Settings of one group replace each other, so each group comes from a single source. */
 enum group { AUTHORITY = 1 << 0, CERTIFICATE = 1 << 1, IDENTITY = 1 << 2, PASSWORD = 1 << 3 };
+enum { ALL_GROUPS = AUTHORITY | CERTIFICATE | IDENTITY | PASSWORD };
 
 const struct context_field context_fields[CONTEXT_FIELDS] = {
     {"endpoints", "RAFTKV_ENDPOINTS", NULL, 0, 0, false},
@@ -176,7 +177,10 @@ static void supply(const struct context *x, bool overrides_environment)
     for (size_t i = 1; i < CONTEXT_FIELDS; i++)
         if (x->values[i][0] && !(given & context_fields[i].yields_to))
             supplied |= context_fields[i].gives;
-    drop_environment(supplied);
+    /* The password of the environment is that of its user. */
+    drop_environment(
+        supplied |
+        ((supplied & IDENTITY) && context_variable_is_set("RAFTKV_USER") ? PASSWORD : 0));
     for (size_t i = 1; i < CONTEXT_FIELDS; i++)
         if (x->values[i][0] && (supplied & context_fields[i].gives))
             ASSERT(setenv(context_fields[i].variable, x->values[i], 1) == 0);
@@ -196,7 +200,7 @@ static int leave_other_cluster(const char *chosen, bool was_typed, struct err *e
                        "RAFTKV_CONTEXT names %s, but RAFTKV_ENDPOINTS has other endpoints; unset "
                        "one of them, or give --context",
                        chosen);
-    drop_environment(AUTHORITY | CERTIFICATE | IDENTITY | PASSWORD);
+    drop_environment(ALL_GROUPS);
     return 0;
 }
 
@@ -219,6 +223,9 @@ int context_apply(const char **endpoints, const char **name, struct err *err)
     const bool differs = code == 0 && *endpoints && strcmp(*endpoints, x.values[0]) != 0;
     if (differs && !has_endpoints)
         code = leave_other_cluster(chosen, was_typed, err);
+    if (was_typed && variable_value("RAFTKV_CONTEXT", of_context) &&
+        strcmp(of_context, chosen) != 0 && strcmp(of_context, CONTEXT_NONE) != 0)
+        drop_environment(ALL_GROUPS);
     if (code != 0 || (differs && has_endpoints && !was_typed))
         return code;
     *endpoints = has_endpoints ? *endpoints : x.values[0];

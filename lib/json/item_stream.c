@@ -1,11 +1,75 @@
 /* The splitter only counts brackets. The decoder validates each item, and the frame that is left around the items. */
 #include "lib/json/item_stream.h"
 
-#include <ctype.h>
 #include <string.h>
 
 #include "lib/base/hash.h"
 #include "lib/base/json_text.h"
+
+static bool is_blank(uint8_t c)
+{
+    return c == ' ' || c == '\t' || c == '\r' || c == '\n';
+}
+
+/* ---- the fields of an object ---- */
+
+enum field {
+    KEY,
+    VALUE,
+    FLAGS,
+    NAMESPACE,
+    PARTITION,
+    KEY_BASE64,
+    LEASE,
+    CREATED,
+    MODIFIED,
+    HEADER,
+    ITEMS,
+    MORE,
+    NEXT,
+    OTHER
+};
+enum {
+    OF_ITEM = 1 << KEY | 1 << KEY_BASE64,
+    OF_CONSUL = (1 << (PARTITION + 1)) - 1,
+    OF_ETCD = 1 << CREATED | 1 << MODIFIED
+};
+
+struct fields {
+    unsigned present;
+    struct slice text[OTHER + 1]; /* of each value */
+};
+
+static bool note_field(void *fields, struct json_text *t, struct slice name)
+{
+    static const char *const names[OTHER] = {
+        "key",   "value",           "flags",        "namespace", "partition", "key_base64",
+        "lease", "create_revision", "mod_revision", "header",    "items",     "more",
+        "next"};
+    struct fields *f = fields;
+    size_t i = 0;
+    while (i < OTHER && slice_compare(name, slice_str(names[i])) != 0)
+        i++;
+    while (t->at < t->end && is_blank(*t->at))
+        t->at++;
+    const uint8_t *from = t->at;
+    const bool valid = json_text_skip(t);
+    f->present |= 1U << i;
+    f->text[i] = slice_of(from, (size_t)(t->at - from));
+    return valid;
+}
+
+static int read_fields(struct slice text, struct fields *f, struct err *err)
+{
+    struct json_text t;
+    struct buf scratch;
+    *f = (struct fields){0};
+    buf_init(&scratch, text.len);
+    json_text_init(&t, text, &scratch);
+    const bool valid = json_text_object(&t, note_field, f) && json_text_end(&t);
+    buf_release(&scratch);
+    return valid ? 0 : err_set(err, ERR_BAD_REQUEST, "bad JSON: %s", t.why);
+}
 
 /* ---- splitting ---- */
 
@@ -22,28 +86,28 @@ void item_stream_release(struct item_stream *s)
     buf_release(&s->frame);
 }
 
-static bool is_blank(uint8_t c)
+/* Returns the length of the text without the blanks at its end, and without `last`, or 0 if it does not end with that. */
+static size_t length_before(const struct buf *text, size_t end, const char *last)
 {
-    return c == ' ' || c == '\t' || c == '\r' || c == '\n';
-}
-
-/* Returns whether the text ends with this name of a field, which may be followed by a colon. */
-static bool ends_with_name(const struct buf *text, const char *quoted)
-{
-    const size_t len = strlen(quoted);
-    size_t end = text->len;
-    while (end > 0 && (is_blank(text->data[end - 1]) || text->data[end - 1] == ':'))
+    const size_t len = strlen(last);
+    while (end > 0 && is_blank(text->data[end - 1]))
         end--;
     return end > len && text->data[end - len - 1] != '\\' &&
-           memcmp(text->data + end - len, quoted, len) == 0;
+                   memcmp(text->data + end - len, last, len) == 0
+               ? end - len
+               : 0;
 }
 
-static bool opens_items(const struct item_stream *s)
+/* Returns where the array begins, if the text ends with the beginning of an array of items, and otherwise 0. */
+static size_t array_of_items(const struct item_stream *s)
 {
-    return s->place == STREAM_OUTSIDE &&
-           (s->text.len == 0 ||
-            (s->depth == 1 && !s->is_item &&
-             (ends_with_name(&s->text, "\"items\"") || ends_with_name(&s->text, "\"kvs\""))));
+    const size_t array = length_before(&s->text, s->text.len, "["),
+                 colon = length_before(&s->text, array, ":");
+    return s->place == STREAM_OUTSIDE && s->depth == 2 && !s->is_item &&
+                   (length_before(&s->text, colon, "\"items\"") ||
+                    length_before(&s->text, colon, "\"kvs\""))
+               ? array
+               : 0;
 }
 
 static void swap_buffers(struct item_stream *s)
@@ -53,15 +117,24 @@ static void swap_buffers(struct item_stream *s)
     s->frame = text;
 }
 
-static int check_json(const struct buf *text, struct err *err)
+static void begin_array(struct item_stream *s, size_t frame_len)
 {
-    struct json_text t;
-    struct buf scratch;
-    buf_init(&scratch, text->len);
-    json_text_init(&t, slice_of(text->data, text->len), &scratch);
-    const bool valid = json_text_skip(&t) && json_text_end(&t);
-    buf_release(&scratch);
-    return valid ? 0 : err_set(err, ERR_BAD_REQUEST, "bad JSON around the items: %s", t.why);
+    s->text.len = frame_len;
+    swap_buffers(s);
+    s->depth = 0;
+    s->place = STREAM_IN_ARRAY;
+    s->is_nested = true;
+}
+
+static int check_frame(struct item_stream *s, struct err *err)
+{
+    struct fields f;
+    int code = read_fields(slice_of(s->text.data, s->text.len), &f, err);
+    s->is_partial = slice_has_prefix(f.text[MORE], slice_str("true")) ||
+                    slice_has_prefix(f.text[NEXT], slice_str("\""));
+    if (code == 0 && (f.present & OF_ITEM))
+        return err_set(err, ERR_BAD_REQUEST, "the object has both a key and a list of items");
+    return code;
 }
 
 static int add(struct item_stream *s, uint8_t c, struct err *err)
@@ -103,18 +176,17 @@ static int take_byte(struct item_stream *s, uint8_t c, struct err *err)
         return c == '\n' ? err_set(err, ERR_BAD_REQUEST, "bad JSON: a string does not end")
                          : add(s, c, err);
     }
-    if (c == '[' && opens_items(s)) {
-        swap_buffers(s);
-        s->depth = 0;
-        s->place = STREAM_IN_ARRAY;
-        s->is_nested = true;
+    if (c == '[' && s->depth == 0 && s->place == STREAM_OUTSIDE) {
+        begin_array(s, 0);
         return 0;
     }
+    if (c == '{' && array_of_items(s) > 0)
+        begin_array(s, array_of_items(s));
     if (s->depth == 0)
         return take_between(s, c, err);
     if (c == ':' && s->depth == 1)
-        s->is_item |=
-            ends_with_name(&s->text, "\"key\"") || ends_with_name(&s->text, "\"key_base64\"");
+        s->is_item |= length_before(&s->text, s->text.len, "\"key\"") ||
+                      length_before(&s->text, s->text.len, "\"key_base64\"");
     s->in_string = c == '"';
     s->depth += c == '{' || c == '[';
     s->depth -= c == '}' || c == ']';
@@ -154,7 +226,7 @@ int item_stream_next(struct item_stream *s, struct slice *rest, struct slice *it
             return 0;
         }
         s->place = STREAM_OUTSIDE;
-        if (check_json(&s->text, err) != 0)
+        if (check_frame(s, err) != 0)
             return ERR_BAD_REQUEST;
     }
     return 0;
@@ -170,41 +242,19 @@ int item_stream_end(struct item_stream *s, struct err *err)
 
 /* ---- decoding; etcd's numbers are too large for the reader of replies ---- */
 
-enum field { KEY, VALUE, FLAGS, NAMESPACE, PARTITION, LEASE, CREATED, MODIFIED, HEADER, OTHER };
-enum { OF_CONSUL = (1 << (PARTITION + 1)) - 1, OF_ETCD = 1 << CREATED | 1 << MODIFIED };
-
-struct fields {
-    unsigned present;
-    struct slice text[OTHER + 1]; /* of each value */
-};
-
-static bool note_field(void *fields, struct json_text *t, struct slice name)
-{
-    static const char *const names[OTHER] = {
-        "key",   "value",           "flags",        "namespace", "partition",
-        "lease", "create_revision", "mod_revision", "header"};
-    struct fields *f = fields;
-    size_t i = 0;
-    while (i < OTHER && slice_compare(name, slice_str(names[i])) != 0)
-        i++;
-    while (t->at < t->end && is_blank(*t->at))
-        t->at++;
-    const uint8_t *from = t->at;
-    const bool valid = json_text_skip(t);
-    f->present |= 1U << i;
-    f->text[i] = slice_of(from, (size_t)(t->at - from));
-    return valid;
-}
-
 /* A dump may have further fields, so Consul's export is recognized by having only its own. */
-static enum item_origin origin_of(const struct fields *f)
+enum item_origin item_stream_origin(struct slice text)
 {
-    if ((f->present & ~(unsigned)OF_CONSUL) == 0 && f->text[FLAGS].len > 0 &&
-        isdigit(f->text[FLAGS].data[0]))
+    struct fields f;
+    if (read_fields(text, &f, NULL) != 0)
+        return ITEM_OF_DUMP;
+    if ((f.present & ~(unsigned)OF_CONSUL) == 0 && f.text[FLAGS].len > 0)
         return ITEM_OF_CONSUL;
-    if ((f->present & OF_ETCD) == OF_ETCD)
+    if ((f.present & OF_ETCD) == OF_ETCD)
         return ITEM_OF_ETCD;
-    return f->present == 1 << HEADER ? ITEM_OF_NOTHING : ITEM_OF_DUMP;
+    const bool is_frame =
+        f.present == 1 << HEADER || slice_compare(f.text[ITEMS], slice_str("[]")) == 0;
+    return is_frame && !(f.present & OF_ITEM) ? ITEM_OF_NOTHING : ITEM_OF_DUMP;
 }
 
 /* A field that is missing or null is empty. */
@@ -248,19 +298,18 @@ static int decode_foreign(struct json_text *t, const struct fields *f, enum item
                       origin == ITEM_OF_ETCD ? "etcd" : "Consul");
 }
 
-int item_stream_decode(struct slice text, struct reply_item *item, enum item_origin *origin,
+int item_stream_decode(struct slice text, enum item_origin origin, struct reply_item *item,
                        struct err *err)
 {
-    struct fields f = {0};
-    struct json_text t;
+    struct fields f;
     struct buf scratch;
-    buf_init(&scratch, text.len);
-    json_text_init(&t, text, &scratch);
+    if (origin == ITEM_OF_DUMP)
+        return dump_line_decode(text, item, err);
     *item = (struct reply_item){0};
-    *origin = json_text_object(&t, note_field, &f) ? origin_of(&f) : ITEM_OF_DUMP;
-    int code = *origin == ITEM_OF_DUMP      ? dump_line_decode(text, item, err)
-               : *origin == ITEM_OF_NOTHING ? 0
-                                            : decode_foreign(&t, &f, *origin, item, err);
+    buf_init(&scratch, text.len);
+    int code = read_fields(text, &f, err);
+    code = code ? code
+                : decode_foreign(&(struct json_text){.scratch = &scratch}, &f, origin, item, err);
     buf_release(&scratch);
     return code;
 }

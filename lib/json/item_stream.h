@@ -8,10 +8,11 @@
 
 #include "lib/json/client_replies.h"
 
-/* Initialize it with item_stream_init. Only `line`, `item_line` and `is_nested` are for the caller. */
+/* Initialize it with item_stream_init. Only the first four fields are for the caller. */
 struct item_stream {
     uint64_t line, item_line; /* of the next byte, and of the first of the last item; from 1 */
     bool is_nested;           /* an item has been part of an array */
+    bool is_partial;          /* the last object around items says that more were left out */
     struct buf text;          /* the item so far */
     struct buf frame;         /* the value around the items so far, without them */
     unsigned depth;           /* within `text` */
@@ -29,8 +30,10 @@ int item_stream_next(struct item_stream *s, struct slice *rest, struct slice *it
 int item_stream_end(struct item_stream *s, struct err *err);
 
 enum item_origin { ITEM_OF_DUMP, ITEM_OF_ETCD, ITEM_OF_CONSUL, ITEM_OF_NOTHING };
-/* After a success, the caller releases `item`. ITEM_OF_NOTHING is etcd's export of no keys, and sets no field. */
-int item_stream_decode(struct slice text, struct reply_item *item, enum item_origin *origin,
+/* Returns the origin that the item's fields suggest. ITEM_OF_NOTHING is a page or an export without keys. */
+enum item_origin item_stream_origin(struct slice text);
+/* After a success, the caller releases `item`. */
+int item_stream_decode(struct slice text, enum item_origin origin, struct reply_item *item,
                        struct err *err);
 
 #endif

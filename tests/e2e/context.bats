@@ -40,6 +40,9 @@ setup() {
     assert_equal "$(RAFTKV_ENDPOINTS=$(site_urls b) raftkv-ctl get site --context prod)" a
     assert_equal "$(RAFTKV_TOKEN=$stranger RAFTKV_TLS_CA=/missing raftkv-ctl --context prod get site)" a
     assert_equal "$(RAFTKV_ENDPOINTS=$prod RAFTKV_TOKEN_FILE=/missing raftkv-ctl --context test get site)" b
+    assert_equal "$(RAFTKV_CONTEXT=prod RAFTKV_TOKEN_FILE=/missing raftkv-ctl --context test get site)" b
+    raftkv-ctl context add bob --endpoints "$(site_urls b)" --user bob
+    RAFTKV_USER=alice RAFTKV_PASSWORD=hers run -2 raftkv-ctl --context bob get site </dev/null
     RAFTKV_ENDPOINTS=$(site_urls b) RAFTKV_CONTEXT=prod run -2 raftkv-ctl delete site
     assert_output --partial 'unset one of them'
     run -2 raftkv-check replicas

@@ -36,10 +36,13 @@ lease_of() { raftkv-ctl get -o json "$1" | jq -r .lease; }
     last=$(raftkv-ctl put other 3)
     raftkv-ctl undo "$first..$last" --prefix o
     assert_equal "$(all)" 'n/kept old n/made 1 n/x new n/y new other old'
-    raftkv-ctl undo "$first..$last"
+    run -2 raftkv-ctl undo "$first..$last"
+    raftkv-ctl undo "$first..$last" --all
     assert_equal "$(all)" 'n/kept old n/x new n/y new other old'
     run -1 raftkv-ctl undo "$last" --prefix n/
     run -1 raftkv-ctl undo 1000
+    run -0 raftkv-ctl undo "1..$last" --prefix n/
+    assert_equal "$(all n/)" ''
     for argument in 0 9..8 10m n/x; do run -2 raftkv-ctl undo "$argument"; done
     assert_equal "$(ls plans)" ''
 }
@@ -51,7 +54,7 @@ lease_of() { raftkv-ctl get -o json "$1" | jq -r .lease; }
     assert_line --index -1 --regexp $'^[0-9]+\\.\\.[0-9]+\t.*\tdelete\t10500 keys\tbig/00001\tbig/10500$'
     versions=$(last_write big/)
     raftkv-ctl put big/05000 new
-    run -3 raftkv-ctl --if big/00001=0 undo "$versions"
+    run -3 raftkv-ctl --if big/00001=0 undo "$versions" --prefix big/
     run -3 raftkv-ctl -o json undo --resume plans/*
     jq -e '.put == 10499 and .changed == 1' <<<"$output"
     assert_equal "$(raftkv-ctl scan --count big/) $(raftkv-ctl get big/05000)" '10500 new'
@@ -76,6 +79,10 @@ lease_of() { raftkv-ctl get -o json "$1" | jq -r .lease; }
     assert_equal "$(lease_of s/ended1)" "$(lease_of s/ended2)"
     raftkv-ctl lease revoke "$(lease_of s/ended1)"
     assert_equal "$(all)" 's/alive 1'
+
+    raftkv-ctl put --ttl 720h certificate same
+    raftkv-ctl undo "$(raftkv-ctl put --ttl 1m certificate same)" --with-leases --ttl 720h
+    raftkv-ctl -o json lease show "$(lease_of certificate)" | grep 2592000000
 }
 
 @test "revert refuses what selects nothing or is repeated, and a dry run ends with the exact command" {
@@ -86,16 +93,18 @@ lease_of() { raftkv-ctl get -o json "$1" | jq -r .lease; }
     mistake=$(raftkv-ctl put "${key}x" bad)
     run -0 raftkv-ctl revert --prefix "$key" --to "$mistake"
     assert_output --regexp 'use undo.*no key was reverted'
-    run -1 raftkv-ctl revert "$key" --to "$past"
+    run -2 raftkv-ctl revert --all --to 20270102
+    run -2 raftkv-ctl revert "$key" --to "$past"
     assert_output --partial 'give --prefix'
     run -1 raftkv-ctl revert --prefix misspelt/ --to "$past"
-    for arguments in "revert --prefix a --prefix i --to $past" "revert --all --to 1m --to $past" 'delete --prefix a --prefix i'; do
+    for arguments in "revert --prefix a --prefix i --to $past" "revert --all --to 1m --to $past" 'delete --prefix a --prefix i' \
+        '--context a get x --context b'; do
         # shellcheck disable=SC2086
         run -2 raftkv-ctl $arguments
         assert_output --partial 'can be given only once'
     done
     [[ $command == *" --to $past" ]]
-    eval "$command"
+    RAFTKV_ENDPOINTS=$(etcd_url_of node1) eval "$command"
     assert_equal "$(raftkv-ctl get "${key}x")" good
 }
 
@@ -142,10 +151,16 @@ lease_of() { raftkv-ctl get -o json "$1" | jq -r .lease; }
     run -2 raftkv-ctl load - < <(head -c -20 etcd)
 
     raftkv-ctl load - <<<$'[\n\t{\n\t\t"key": "c/",\n\t\t"flags": 0,\n\t\t"value": ""\n\t},\n\t{"key":"c/host","flags":0,"value":"ZGIx"}\n]'
-    raftkv-ctl load - <<<'{"key":"c/own","value":"ZGIx","flags":0,"items":[1],"comment":"harmless"}'
-    assert_equal "$(all c/)" 'c/ c/host db1 c/own ZGIx'
-    run -2 raftkv-ctl load - <<<'{"key":"c/bad","flags":0,"value":"not base64"}'
+    raftkv-ctl load - <<<'{"items":[],"key":"c/own","value":"ZGIx","flags":0,"comment":"harmless"}'
+    raftkv-ctl load - <<<'{"key":"c/jq","create_revision":2,"mod_revision":2,"value":"no base64"}'
+    run -2 raftkv-ctl load - <<<'{"key":"c/port","flags":0,"value":"5432"}'
+    raftkv-ctl load --format dump - <<<'{"key":"c/port","flags":0,"value":"5432"}'
+    assert_equal "$(all c/)" 'c/ c/host db1 c/jq no base64 c/own ZGIx c/port 5432'
+    run -2 raftkv-ctl load - <<<'[{"key":"c/bad","flags":0,"value":"not base64"}]'
     assert_output --regexp 'line 1: .*Consul.*base64'
+    run -2 raftkv-ctl load - <<<'[{"key":"c/a","flags":0,"value":""},{"key":"c/b","value":""}]'
+    run -0 raftkv-ctl load - < <(etcd_ctl get --prefix c/ --limit 2 -w json)
+    assert_output --partial 'a limit has cut it'
 }
 
 @test "the commands and options of etcdctl get a hint" {

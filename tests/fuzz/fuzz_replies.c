@@ -23,8 +23,7 @@ static void check_round_trip(struct reply_item *item)
     buf_init(&text, 8 << 20);
     FUZZ_CHECK(buf_append_byte(&text, '{') == 0 && reply_item_encode(item, &text) == 0 &&
                buf_append_byte(&text, '}') == 0);
-    FUZZ_CHECK(item_stream_decode(slice_of(text.data, text.len), &again, &(enum item_origin){0},
-                                  &(struct err){0}) == 0);
+    FUZZ_CHECK(dump_line_decode(slice_of(text.data, text.len), &again, NULL) == 0);
     fuzz_check_same(&item->key, &again.key);
     fuzz_check_same(&item->value, &again.value);
     FUZZ_CHECK(item->version == again.version && item->lease == again.lease);
@@ -47,8 +46,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     bool created;
     char *cursor, token[REPLY_TOKEN_BYTES];
     int64_t number;
-    enum item_origin origin;
-    if (item_stream_decode(text, &item, &origin, &err) == 0 && origin != ITEM_OF_NOTHING)
+    if (item_stream_decode(text, item_stream_origin(text), &item, &err) == 0)
         check_round_trip(&item);
     if (accepted(reply_txn_decode(text, &txn, &err)))
         reply_txn_release(&txn);

@@ -107,6 +107,10 @@ static int run_diff(struct ctl *c, int argc, const char *const *argv)
     code = code ? code : rows_merge(&from, &to, compare, &d, &err);
     if (code == 0 && from.count + to.count == 0 && from.keys.name.len > 0)
         code = selection_is_empty(c, &from.keys, from.at, &err);
+    if (code == ERR_NOT_FOUND) { /* two empty states are equal */
+        ctl_note("diff: %s", err.text);
+        code = 0;
+    }
     rows_release(&from);
     rows_release(&to);
     if (code == 0)

@@ -5,11 +5,7 @@
 #include "cmd/raftkv-ctl/undo/changes.h"
 #include "lib/base/check.h"
 
-enum {
-    /* A range delete is cut into several writes only after this many keys, and its next write soon follows. */
-    CUT_KEYS_MIN = 256,
-    CUT_PAUSE_MS = 10000,
-};
+enum { CUT_PAUSE_MS = 10000 }; /* the next write of a range delete follows within this time */
 
 static const char *history_prefix;
 static bool history_all;
@@ -28,7 +24,8 @@ static const struct opt options[] = {
 
 /* One line for a prefix: a write, or the writes of one large delete. */
 struct summary {
-    uint64_t version, last_version, time_ms, last_ms, keys, last_keys;
+    uint64_t version, last_version, time_ms, last_ms, keys;
+    bool is_cut; /* the last write has as many keys as one range delete takes */
     const char *op;
     struct buf first_key, last_key;
 };
@@ -152,8 +149,8 @@ static bool continues_delete(const struct summary *s, const char *op,
                              const struct reply_event *first)
 {
     const struct reply_item *item = &first->item;
-    return s->keys > 0 && s->last_keys >= CUT_KEYS_MIN && op == s->op && op == op_of(first) &&
-           first->deleted && item->timestamp_ms - s->last_ms < CUT_PAUSE_MS &&
+    return s->keys > 0 && s->is_cut && op == s->op && op == op_of(first) && first->deleted &&
+           item->timestamp_ms - s->last_ms < CUT_PAUSE_MS &&
            slice_compare(slice_of(item->key.data, item->key.len),
                          slice_of(s->last_key.data, s->last_key.len)) > 0;
 }
@@ -164,8 +161,11 @@ static bool take_write(void *history, const struct reply_events *version)
     struct summary *s = &h->line;
     const struct reply_event *first = version->events, *last = first + version->count - 1;
     const char *op = op_of(first);
-    for (const struct reply_event *e = first; e <= last; e++)
+    size_t bytes = 0;
+    for (const struct reply_event *e = first; e <= last; e++) {
         op = op_of(e) == op ? op : "write";
+        bytes += e->item.key.len;
+    }
     h->oldest = h->oldest ? h->oldest : first->item.version;
     if (!continues_delete(s, op, first)) {
         end_summary(h);
@@ -176,7 +176,10 @@ static bool take_write(void *history, const struct reply_events *version)
     }
     s->last_version = first->item.version;
     s->last_ms = first->item.timestamp_ms;
-    s->keys += s->last_keys = version->count;
+    s->keys += version->count;
+    s->is_cut = version->count == state_options_default.txn_rows_max ||
+                (bytes + LIMIT_KEY_BYTES > COMMAND_DELETED_BYTES &&
+                 bytes < COMMAND_DELETED_BYTES + LIMIT_KEY_BYTES);
     copy_key(&s->last_key, &last->item.key);
     return !ferror(stdout);
 }

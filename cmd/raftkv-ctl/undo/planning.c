@@ -53,22 +53,37 @@ static bool may_write(const struct planning *p, struct slice key)
 
 /* ---- leases ---- */
 
-enum { LEASE_ALIVE = 1, LEASE_UNUSABLE };
+#define LEASE_UNUSABLE UINT64_MAX
 
-/* The same id in another store is another lease. */
-static int check_lease(struct planning *p, uint64_t lease, bool *alive, struct err *err)
+/* Finds the TTL of a lease. It is 0 if the lease has ended, or the user may not use it. */
+static int find_ttl(struct planning *p, uint64_t lease, uint64_t *ttl_ms, struct err *err)
 {
     struct reply_leases page;
-    if (p->origin != BACKUP_OF_OTHER_STORE && number_map_get(&p->leases, lease) == 0) {
+    *ttl_ms = number_map_get(&p->leases, lease);
+    if (*ttl_ms == 0) {
         int code = client_leases(p->c->client, lease, NULL, &p->c->reply, &page, err);
+        if (code != 0 && code != ERR_LEASE_UNKNOWN && code != ERR_FORBIDDEN)
+            return code;
+        *ttl_ms = code == 0 && page.count > 0 ? page.leases->ttl_ms : LEASE_UNUSABLE;
         if (code == 0)
             reply_leases_release(&page);
-        else if (code != ERR_LEASE_UNKNOWN && code != ERR_FORBIDDEN)
-            return code;
-        number_map_put(&p->leases, lease, code == 0 ? LEASE_ALIVE : LEASE_UNUSABLE);
+        number_map_put(&p->leases, lease, *ttl_ms);
     }
-    *alive = number_map_get(&p->leases, lease) == LEASE_ALIVE;
+    *ttl_ms = *ttl_ms == LEASE_UNUSABLE ? 0 : *ttl_ms;
     return 0;
+}
+
+/* The same id in another store is another lease. An earlier run may have replaced the lease already. */
+static int judge_lease(struct planning *p, const struct row *old, const struct row *now,
+                       bool *alive, bool *replaced, struct err *err)
+{
+    uint64_t old_ms = 0, now_ms = 0;
+    int code = p->origin == BACKUP_OF_THIS_STORE ? find_ttl(p, old->lease, &old_ms, err) : 0;
+    if (code == 0 && old_ms == 0 && now && now->lease && slice_compare(old->value, now->value) == 0)
+        code = find_ttl(p, now->lease, &now_ms, err);
+    *alive = old_ms > 0;
+    *replaced = now_ms > 0 && now_ms == p->ttl_ms;
+    return code;
 }
 
 /* A key with a lease may be a lock, which nothing tells from other such keys. By default it is therefore never created
@@ -126,7 +141,7 @@ int planning_restore(void *planning, const struct row *old, const struct row *no
     const struct row *either = old ? old : now;
     ASSERT(either);
     struct row step = old ? *old : (struct row){.key = either->key};
-    bool alive = true;
+    bool alive = true, replaced = false;
     progress_add(&p->progress, 1);
     if (planning_is_same(old, now))
         return 0;
@@ -134,10 +149,10 @@ int planning_restore(void *planning, const struct row *old, const struct row *no
         return leave_alone(p, ACTION_DENY, step.key, "the user may not write it", err);
     if (changes_life(old, now) && !p->with_leases)
         return leave_alone(p, ACTION_SKIP, step.key, "it has or had a lease", err);
-    if (changes_life(old, now) && step.lease && check_lease(p, step.lease, &alive, err) != 0)
+    if (changes_life(old, now) && old && old->lease &&
+        judge_lease(p, old, now, &alive, &replaced, err) != 0)
         return err->code;
-    /* An earlier run may have given it a new lease already. */
-    if (!alive && now && now->lease && slice_compare(step.value, now->value) == 0)
+    if (replaced)
         return 0;
     if (!alive && p->ttl_ms == 0)
         return leave_alone(p, ACTION_SKIP, step.key, "its lease has ended", err);

@@ -31,7 +31,7 @@ struct planning {
     struct key_progress progress;
     uint64_t counts[ACTIONS];
     struct reply_auth caller;
-    struct number_map leases; /* whether each is alive */
+    struct number_map leases; /* their TTLs */
 };
 
 int planning_begin(struct planning *p, struct err *err);

@@ -64,12 +64,16 @@ static void print_shell_word(const char *word)
     fputc('\'', stderr);
 }
 
-/* Prints this command without --dry-run, and with the moment that --to has meant. */
+/* Prints this command without --dry-run, and with the cluster and the moment that it has meant. */
 static void print_command(uint64_t moment)
 {
     char text[HISTORY_POINT_TEXT_BYTES];
     char *const *word = program_arguments();
     print_shell_word(*word);
+    if (!program_option_given("context") && !program_option_given("endpoints")) {
+        fputs(confirm_context ? " --context " : " --endpoints ", stderr);
+        print_shell_word(confirm_context ? confirm_context : confirm_endpoints);
+    }
     while (*++word) {
         const bool is_option = !operand_is_literal(*word) && *word != o->prefix;
         if (is_option && strcmp(*word, "--dry-run") == 0)

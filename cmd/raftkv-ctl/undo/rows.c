@@ -57,7 +57,7 @@ int selection_is_empty(struct ctl *c, const struct selection *keys, uint64_t at,
     bool then = false, now = false;
     if (keys->is_key && selection_probe(c, &folder, at, &version, &then, err) == 0)
         selection_probe(c, &folder, 0, &version, &now, err);
-    return err_set(err, ERR_NOT_FOUND, "%s %s, in either state%s",
+    return err_set(err, then || now ? ERR_USAGE : ERR_NOT_FOUND, "%s %s, in either state%s",
                    keys->is_key ? "there is no key" : "no key begins with",
                    shown_bytes(keys->name, shown),
                    then || now ? "; for the keys that begin with it, give --prefix" : "");

@@ -21,7 +21,8 @@ struct client_range selection_range(const struct selection *keys, uint8_t space[
 /* Finds the version that a read of the keys at `at` shows. `any` may be NULL. */
 int selection_probe(struct ctl *c, const struct selection *keys, uint64_t at, uint64_t *version,
                     bool *any, struct err *err);
-/* Returns ERR_NOT_FOUND for a selection that has no key, neither now nor at `at`, and suggests a prefix that has. */
+/* Describes a selection that has no key, neither now nor at `at`. Returns ERR_USAGE if it names a key where a prefix was
+ * probably meant, and otherwise ERR_NOT_FOUND. */
 int selection_is_empty(struct ctl *c, const struct selection *keys, uint64_t at, struct err *err);
 
 /* Set the first fields, and leave the others 0. */

@@ -13,8 +13,16 @@
 
 enum { LISTED_MAX = 256 }; /* more changed keys are read as one range, instead of one by one */
 
-static const struct opt options[] = {REVERSAL_OPTIONS};
 static uint64_t first_version, last_version;
+static bool undo_all;
+
+static const struct opt options[] = {
+    {.name = "all",
+     .type = OPT_FLAG,
+     .value = &undo_all,
+     .help = "reverse the changes of all keys in a range of versions"},
+    REVERSAL_OPTIONS,
+};
 
 struct undoing {
     struct planning *planning;
@@ -129,7 +137,9 @@ static int undo_key(void *undoing, const struct row *before, const struct row *a
 static int undo_keys(struct undoing *u, struct selection keys, struct err *err)
 {
     struct ctl *c = u->planning->c;
-    struct rows before = {.c = c, .keys = keys, .at = first_version - 1},
+    struct rows before = {.c = c,
+                          .keys = keys,
+                          .at = first_version - (first_version > STATE_FIRST_VERSION)},
                 after = {.c = c, .keys = keys, .at = last_version};
     u->now = (struct rows){.c = c, .keys = keys, .at = u->present};
     int code = rows_next(&u->now, &u->row, err);
@@ -181,7 +191,10 @@ static int compare(const struct reversal *r, struct planning *p, struct err *err
     buf_init(&u.highest, LIMIT_KEY_BYTES);
     int code = examine(&u, r->keys, err);
     if (code == ERR_COMPACTED)
-        err_prefix(err, "nothing was changed; use revert --from-backup");
+        err_set(err, code,
+                "nothing was changed, because the history of these keys does not reach back before "
+                "version %" PRIu64 "; use revert --from-backup",
+                first_version);
     for (size_t i = 0; i < LISTED_MAX; i++)
         mem_free((void *)(uintptr_t)u.listed[i].data);
     buf_release(&u.lowest);
@@ -210,7 +223,7 @@ static int run_undo(struct ctl *c, int argc, const char *const *argv)
     char shown[SHOWN_KEY_BYTES];
     const char *prefix = reversal_options.prefix;
     if (reversal_options.resume)
-        return reversal_resume(c, argc > 0);
+        return reversal_resume(c, argc > 0 || undo_all);
     if (argc == 0)
         return command_usage(c->command, "give the version of a write, which history prints");
     if (!parse_versions(argv[0]))
@@ -218,6 +231,10 @@ static int run_undo(struct ctl *c, int argc, const char *const *argv)
                              "%s is not a version such as 57, or a range such as 57..60; for a key "
                              "or a time, use revert",
                              shown_key(argv[0], shown));
+    if (prefix ? undo_all : first_version < last_version && !undo_all)
+        return command_usage(c->command,
+                             "a range of versions can have other people's writes, so give either "
+                             "--prefix or --all");
     if (selection_from(c, NULL, prefix, !prefix, &r.keys) != EXIT_DONE)
         return EXIT_USAGE;
     return reversal_run(c, &r);

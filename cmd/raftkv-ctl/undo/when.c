@@ -28,7 +28,15 @@ static int resolve_version(struct ctl *c, const struct selection *keys, enum whe
 {
     char time[HISTORY_POINT_TEXT_BYTES];
     struct row change;
-    int code = selection_probe(c, keys, at, &(uint64_t){0}, NULL, err);
+    uint64_t present = 0;
+    int code = selection_probe(c, keys, CLIENT_NOW, &present, NULL, err);
+    code = code ? code
+                : selection_probe(c, keys, at < present ? at : present, &(uint64_t){0}, NULL, err);
+    if (code == 0 && at > present)
+        return err_set(err, ERR_USAGE,
+                       "the latest version is %" PRIu64 "; write a date as 2026-05-01, and seconds "
+                       "since 1970 after an @",
+                       present);
     if (code == ERR_CROSS_SHARD)
         return err_set(err, ERR_USAGE,
                        "these keys belong to several shards, each with its own versions; give a "
