@@ -109,12 +109,12 @@ static int decode_item(struct load *l, struct slice text, enum item_origin origi
 {
     if (format >= 0)
         return item_stream_decode(text, (enum item_origin)format, item, err);
-    int code = origin == ITEM_OF_DUMP || origin == l->origin || l->stream.is_nested
-                   ? item_stream_decode(text, origin, item, err)
-               : l->origin == ITEM_OF_DUMP
-                   ? item_stream_decode(text, origin = ITEM_OF_DUMP, item, err)
-                   : decode_line(text, &origin, item, err);
-    if (code != 0 || origin == l->origin)
+    const bool is_certain = origin == ITEM_OF_DUMP || origin == l->origin || l->stream.is_nested;
+    int code = is_certain ? item_stream_decode(text, origin, item, err)
+                          : decode_line(text, &origin, item, err);
+    /* An empty value, as that of a folder, is the same with and without base64. */
+    if (code != 0 || origin == l->origin ||
+        (!is_certain && origin == ITEM_OF_CONSUL && item->value.len == 0))
         return code;
     if (l->origin != ITEM_OF_NOTHING) {
         reply_item_release(item);

@@ -22,8 +22,38 @@ function editsOf(before, after) {
     });
 }
 
-/** Returns a text with the changes of both, or nothing if they overlap. Changes count as apart if a word or the end of a
- * line lies between them. Binary values are never merged, nor is JSON that would become invalid.
+/** Returns the stretch of `base` in which an edit may have been made. A deletion or insertion beside equal text, such as
+ * one of several similar records, has the same result at several places.
+ * @param {string} base @param {Edit} edit */
+function reachOf(base, {from, to, bytes}) {
+    const old = base.slice(from, to), moved = old && bytes ? '' : old || bytes, size = moved.length;
+    let left = 0, right = 0;
+    while (size > 0 && base[from - 1 - left] === moved[size - 1 - left % size])
+        left++;
+    while (size > 0 && base[to + right] === moved[right % size])
+        right++;
+    return {from: from - left, to: to + right};
+}
+
+/** Returns whether another author's edit lies within the reach of edit `i`.
+ * @param {string} base @param {(Edit & {author: number})[]} edits in the order of their places @param {number} i */
+function meetsOther(base, edits, i) {
+    const own = edits[i], {from, to} = reachOf(base, own);
+    let first = i, last = i;
+    while (first > 0 && edits[first - 1].to > from)
+        first--;
+    while (last + 1 < edits.length && edits[last + 1].from < to)
+        last++;
+    return edits.slice(first, last + 1).some(edit =>
+        edit.author !== own.author && (edit.from !== own.from || edit.to !== own.to || edit.bytes !== own.bytes));
+}
+
+/** Returns whether the text between two edits shows that they concern different fields.
+ * @param {string} text */
+const separates = text => /[\w\x80-\xff\n]/.test(text) && /[\s,]/.test(text);
+
+/** Returns a text with the changes of both, or nothing if they overlap. Binary values are never merged, nor is JSON that
+ * would become invalid.
  * @param {string} base @param {string} mine @param {string} theirs */
 function merged(base, mine, theirs) {
     if ([base, mine, theirs].some(bytes => textOf(bytes) === undefined))
@@ -35,7 +65,7 @@ function merged(base, mine, theirs) {
         const last = edits[i - 1], between = base.slice(last ? last.to : 0, from);
         if (last && last.from === from && last.to === to && last.bytes === bytes)
             continue;
-        if (last && (from < last.to || (last.author !== author && !/[\w\x80-\xff\n]/.test(between))))
+        if ((last && (from < last.to || (last.author !== author && !separates(between)))) || meetsOther(base, edits, i))
             return undefined;
         result += between + bytes;
     }
@@ -52,10 +82,12 @@ async function conflict(key, value, base, edit) {
     const why = !now ? 'the key was deleted after you read it'
         : base.version ? `the key has changed since you read it (version ${now.version}, expected ${base.version})`
             : `the key already exists (version ${now.version})`;
-    const refusal = el('span', {class: 'bad'}, `${refused}: ${why}. `);
+    const losesLease = puts && base.item && base.item.lease && !(now && now.lease);
+    const refusal = el('span', {class: 'bad'}, `${refused}: ${why}. `, losesLease && 'Its lease is gone, so it would never expire. ');
     if (edit !== edits)
         return [refusal];
-    const force = button(puts ? 'Write anyway' : 'Delete anyway', 'force', '', 'danger'), theirs = now ? bytesOf(now, 'value') : '';
+    const force = button(losesLease ? 'Write without a lease' : puts ? 'Write anyway' : 'Delete anyway', 'force', '', 'danger');
+    const theirs = now ? bytesOf(now, 'value') : '';
     actions.force = () => report('outcome', () => changeKey(key, value, {version: now ? now.version : 0, value: theirs, item: now}));
     if (!now)
         return [refusal, puts && force];
@@ -68,12 +100,12 @@ async function conflict(key, value, base, edit) {
         $('write').focus();
     };
     /** @param {string} title @param {string} before @param {string | undefined} after */
-    const change = (title, before, after) => el('div', {}, el('h3', {}, title), drawDiff(before, after));
+    const change = (title, before, after) => el('div', {}, el('h3', {}, title), (textOf(before) === undefined ? previewDiff : drawDiff)(before, after));
     return [refusal,
         base.item && puts && (both === undefined ? 'The changes cannot be merged.' : 'The changes do not overlap.'),
-        el('div', {class: 'changes'}, base.item && change('Their change', base.value, theirs),
-            base.item && puts ? change('Your change', base.value, value) : change('Your change of the present value', theirs, value)),
         el('div', {class: 'row'}, both !== undefined && button('Merge', 'merge', '', 'primary'), force,
             button('Download their value', 'downloadTheirs', ''),
-            upgraded() && link('Read their value', 'history', {key, version: String(now.version), whole: '1'}, AS_BUTTON))];
+            upgraded() && link('Read their value', 'history', {key, version: String(now.version), whole: '1'}, AS_BUTTON)),
+        el('div', {class: 'changes'}, base.item && change('Their change', base.value, theirs),
+            base.item && puts ? change('Your change', base.value, value) : change('Your change of the present value', theirs, value))];
 }

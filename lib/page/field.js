@@ -32,6 +32,14 @@ function languageOf(key, bytes) {
     return /^(#.*\r?\n|\r?\n)*(---\s|- |[\w."'/-]+:\s)/.test(head) ? 'yaml' : 'text';
 }
 
+/** Repeats the indentation before the cursor. The library would also indent anew what follows it.
+ * @param {CodeMirror.Editor} view */
+function breakLine(view) {
+    const {line, ch} = view.getCursor('from');
+    if (!view.isReadOnly())
+        view.replaceSelection('\n' + view.getLine(line).slice(0, ch).replace(/[^ \t][^]*/, ''), 'end');
+}
+
 class ValueField {
     /** @param {string} id of the element that the field fills, which has a paragraph for a value that is withheld
      * @param {string} label */
@@ -46,7 +54,7 @@ class ValueField {
             screenReaderLabel: label, theme: 'raftkv', lineNumbers: true, lineWrapping: true,
             smartIndent: false, electricChars: false, // These would indent lines that the user has not edited.
             allowDropFileTypes: [], // A dropped file would be read as text, and so could lose bytes.
-            extraKeys: {Tab: false, 'Shift-Tab': false}, // They move the focus, as everywhere.
+            extraKeys: {Tab: false, 'Shift-Tab': false, Enter: breakLine}, // The first two move the focus, as everywhere.
             // The library takes a no-break space for a space when it reads the page, unless it has drawn a mark for it.
             specialChars: /[^\t -~\u00a1-\u00ac\u00ae-\u200a\u2010-\u2027\u202f-\u205f\u2070-\ufefe\uff00-\uffff]/,
             ...{matchBrackets: true},
@@ -64,6 +72,11 @@ class ValueField {
         if (this.known === undefined)
             this.known = (this.escapes ? unescaped : utf8)(this.view.getValue(this.lineEnd));
         return this.known;
+    }
+
+    /** Returns the first escape for a printable character. The field shows none, so it was typed, perhaps in a path. */
+    get needlessEscape() {
+        return this.escapes && /\\x(?!5c|7f)[2-7][\da-f]/i.exec(this.view.getValue());
     }
 
     /** @param {string} bytes */

@@ -71,7 +71,7 @@ function fillEditor(key, value, escapes = false) {
     $('escapes').checked = valueField.escapes;
     $('key').value = valueField.escapes ? escaped(key) : keyText || '';
     $('crlf').hidden = valueField.lineEnd === '\n';
-    $('keep-lease').checked = true;
+    $('keep-lease').checked ||= key !== editor.key;
     showEditorActions();
 }
 
@@ -212,6 +212,9 @@ async function changeKey(key, value, base) {
     if (!covers(may.write, key))
         throw new Error('Your roles do not allow changing this key.');
     if (blind && puts && !confirm('You may not read this key. Replace whatever value and lease it has?'))
+        return 'Not written.';
+    const typed = puts && valueField.needlessEscape;
+    if (typed && !confirm(`Hex escapes are on, so ${typed[0]} is one character. A backslash is written \\x5C. Write it so?`))
         return 'Not written.';
     if (!puts && !base.version && !blind) // A delete cannot require that the key is absent, so an unseen key is read first.
         return await fetchKey(key, '&keys_only') ? conflict(key, value, base, edit) : 'There is no such key.';

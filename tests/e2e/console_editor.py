@@ -53,6 +53,10 @@ def notations():
 
 
 def typed_text():
+    open_key("e/indented", b"db:\n  port: 1\n")
+    find("#value").send_keys(START, Keys.DOWN, Keys.ENTER)
+    assert write("e/indented") == b"db:\n\n  port: 1\n"
+
     """Nothing replaces it without a question."""
     put("e/other", b"other")
     open_key("e/a", b"old")
@@ -127,6 +131,8 @@ def merges():
              ("a b c", "x b c", "x b y", "x b y"),
              ("a\n", "a\nb\n", "a\nc\n", None),
              ("x.a: 1\nx.b: 1\n", "x.b: 1\n", "y.a: 1\nx.b: 1\n", None),
+             ("1.0.0", "2.0.0", "1.0.1", None),
+             ("[{on: 0, id: a}, {on: 0, id: b}]", "[{on: 0, id: b}]", "[{on: 1, id: a}, {on: 0, id: b}]", None),
              ("port=10", "port=20", "port=11", None),
              ("\xff a b c", "\xff x b c", "\xff a b y", None))
     got = js("arguments[0].map(texts => merged(...texts))", [case[:3] for case in cases])

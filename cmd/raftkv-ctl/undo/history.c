@@ -5,7 +5,11 @@
 #include "cmd/raftkv-ctl/undo/changes.h"
 #include "lib/base/check.h"
 
-enum { CUT_PAUSE_MS = 10000 }; /* the next write of a range delete follows within this time */
+enum {
+    CUT_PAUSE_MS = 10000, /* the next write of a range delete follows within this time */
+    DOUBTFUL_KEYS_MIN =
+        256, /* a write that was cut looks this small under indexes, or below a longer prefix */
+};
 
 static const char *history_prefix;
 static bool history_all;
@@ -145,11 +149,11 @@ static void copy_key(struct buf *to, const struct buf *from)
     buf_append(to, from->data, from->len);
 }
 
-static bool continues_delete(const struct summary *s, const char *op,
-                             const struct reply_event *first)
+static bool may_continue_delete(const struct summary *s, const char *op,
+                                const struct reply_event *first)
 {
     const struct reply_item *item = &first->item;
-    return s->keys > 0 && s->is_cut && op == s->op && op == op_of(first) && first->deleted &&
+    return s->keys > 0 && op == s->op && op == op_of(first) && first->deleted &&
            item->timestamp_ms - s->last_ms < CUT_PAUSE_MS &&
            slice_compare(slice_of(item->key.data, item->key.len),
                          slice_of(s->last_key.data, s->last_key.len)) > 0;
@@ -167,8 +171,13 @@ static bool take_write(void *history, const struct reply_events *version)
         bytes += e->item.key.len;
     }
     h->oldest = h->oldest ? h->oldest : first->item.version;
-    if (!continues_delete(s, op, first)) {
+    const bool may_continue = may_continue_delete(s, op, first);
+    if (!may_continue || !s->is_cut) {
+        const bool is_doubtful = may_continue && s->keys >= DOUBTFUL_KEYS_MIN;
         end_summary(h);
+        if (is_doubtful && fflush(stdout) == 0)
+            ctl_note("history: %" PRIu64 "..%" PRIu64 " may be one delete", s->version,
+                     first->item.version);
         s->version = first->item.version;
         s->time_ms = first->item.timestamp_ms;
         s->op = op;

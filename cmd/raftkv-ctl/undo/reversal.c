@@ -69,10 +69,14 @@ static void print_command(uint64_t moment)
 {
     char text[HISTORY_POINT_TEXT_BYTES];
     char *const *word = program_arguments();
+    const bool names_cluster = program_option_given("context") || program_option_given("endpoints");
+    if (!names_cluster &&
+        confirm_context) /* the option would also override the credentials of the environment */
+        fprintf(stderr, "RAFTKV_CONTEXT=%s ", confirm_context);
     print_shell_word(*word);
-    if (!program_option_given("context") && !program_option_given("endpoints")) {
-        fputs(confirm_context ? " --context " : " --endpoints ", stderr);
-        print_shell_word(confirm_context ? confirm_context : confirm_endpoints);
+    if (!names_cluster && !confirm_context) {
+        fputs(" --endpoints ", stderr);
+        print_shell_word(confirm_endpoints);
     }
     while (*++word) {
         const bool is_option = !operand_is_literal(*word) && *word != o->prefix;
