@@ -219,7 +219,10 @@ int reversal_run(struct ctl *c, const struct reversal *r)
         return command_usage(c->command, "the prefix must not be empty");
     if (o->ttl_ms > 0 && !o->with_leases)
         return command_usage(c->command, "--ttl needs --with-leases");
-    return o->dry_run ? dry_run(c, r) : finish(c, &plan, prepare(c, r, &plan, &err), &err);
+    if (o->dry_run)
+        return dry_run(c, r);
+    const int code = prepare(c, r, &plan, &err);
+    return finish(c, &plan, code, &err);
 }
 
 int reversal_resume(struct ctl *c, bool has_more)
@@ -230,5 +233,6 @@ int reversal_resume(struct ctl *c, bool has_more)
         return command_usage(c->command,
                              "--resume cannot be combined with other options of this command, or "
                              "with an argument");
-    return finish(c, &plan, reopen(c, &plan, &err), &err);
+    const int code = reopen(c, &plan, &err);
+    return finish(c, &plan, code, &err);
 }
