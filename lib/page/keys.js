@@ -71,7 +71,8 @@ function fillEditor(key, value, escapes = false) {
     $('escapes').checked = valueField.escapes;
     $('key').value = valueField.escapes ? escaped(key) : keyText || '';
     $('crlf').hidden = valueField.lineEnd === '\n';
-    $('keep-lease').checked ||= key !== editor.key;
+    if (key !== editor.key)
+        $('keep-lease').checked = true;
     showEditorActions();
 }
 

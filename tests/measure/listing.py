@@ -84,8 +84,9 @@ def main(programs: str, keys: str, value_size: str, rounds: str = "3") -> None:
         with Member(programs, directory, client, peer) as member:
             member.await_service()
             member.measure("fill", lambda: subprocess.run(
-                [programs + "/raftkv-bench", "--protocol", "etcd", "--endpoints", client, "--preload", keys, "--value-size",
-                 value_size, "-w", "get", "-n", "10000", "--timeout", "60s"], check=True, stdout=subprocess.DEVNULL))
+                [programs + "/raftkv-bench", "--protocol", "etcd", "--endpoints", client, "--preload", keys,
+                 "--value-size", value_size, "-w", "get", "-n", "10000", "--timeout", "60s"],
+                check=True, stdout=subprocess.DEVNULL))
         with Member(programs, directory, client, peer) as member:
             member.measure("restart", member.await_service)
             for _ in range(int(rounds)):
