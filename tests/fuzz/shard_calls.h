@@ -24,7 +24,7 @@ static const struct api_request sample_scan = {
              .bounds = {BYTES("eq"), BYTES("gt"), BYTES("gte"), BYTES("lt"), BYTES("lte")}}};
 static const struct api_request sample_range = {
     .range = {
-        {BYTES("from"), BYTES("to")}, 24, 25, -26, 27, 28, 29, FIELD_LEASE, true, true, true}};
+        {BYTES("from"), BYTES("to")}, 24, 25, -26, 27, 28, 29, FIELD_LEASE, true, true, true, 0}};
 static const struct api_request sample_index = {
     .index = {BYTES("name"), BYTES("doc/"), BYTES("/path"), INDEX_NUMBER}};
 static const struct api_request sample_auth = {
