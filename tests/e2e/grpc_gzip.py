@@ -105,7 +105,7 @@ def streams():
 def refusals():
     """Each message is small while it is compressed."""
     own, foreign, requests = connect(own_address), connect(etcd_address), queue.Queue()
-    for size in MIB + 1, 3 * MIB:  # beyond the limits on a value, and on a message
+    for size in 3 * MIB // 2 + 1, 3 * MIB:  # beyond the limits on a value, and on a message
         told = fails(Code.RESOURCE_EXHAUSTED, unary, own, OWN + "Put", pb.PutRequest(key=b"no", value=bytes(size)))
         assert told == {"raftkv-error": "too_large", "raftkv-outcome": "not_applied"}, told
     request = etcd.PutRequest(key=b"no", value=bytes(2 * MIB))

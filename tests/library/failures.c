@@ -79,7 +79,7 @@ enum { USES = sizeof(uses) / sizeof(uses[0]) };
 
 static void test_arguments(raftkv *kv)
 {
-    static char large[(1 << 20) + 1];
+    static char large[(3 << 19) + 1];
     raftkv_watch *watch;
     raftkv_lock *lock;
     raftkv_item *item;
