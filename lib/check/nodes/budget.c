@@ -59,6 +59,10 @@ static void check_log(const struct cluster *c, uint64_t since)
         const struct commit *x = c->commits[i - 1];
         if (x->changed || x->waiter) /* see check_waiters */
             continue;
+        /* Tiny pages take many entries for the rows of an index, but each of those moves the standby on. */
+        if (x->op == COMMAND_MIRROR && i > 1 && x->version > c->commits[i - 2]->version &&
+            x->after->facts->header.frozen_version > 0)
+            continue;
         if (x->moving && x->op == COMMAND_TXN && repeats > 0)
             repeats--;
         else

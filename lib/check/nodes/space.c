@@ -210,7 +210,8 @@ static void recover(struct prng *p)
         space_delete_some();
         reclaim();
     }
-    if (shortage.cause != QUOTA) {
+    /* A burst of writes can pass the quota by far before the alarm is raised. */
+    if (shortage.cause != QUOTA || space_keys_fill_quota()) {
         /* A primary deletes no more at once than the history that it can keep for its standby. */
         space_delete_all(shortage.takes_ballast || world.plan.mirrors);
         reclaim();

@@ -323,6 +323,11 @@ void space_delete_some(void)
     }
 }
 
+bool space_keys_fill_quota(void)
+{
+    return (uint64_t)keys_most * world.plan.value_bytes > world.plan.quota_bytes / 10 * 9;
+}
+
 static void delete_in_parts(void)
 {
     reach("space: a delete that does not fit succeeds in parts");

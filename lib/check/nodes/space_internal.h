@@ -21,8 +21,9 @@ void space_log_in(void);
 void space_read(void);         /* the store must have exactly the data that was acknowledged */
 bool space_read_history(void); /* returns false if all writes are too old for that */
 void space_back_up(void);
-void space_delete_nothing(void); /* a key that does not exist */
-void space_delete_some(void);    /* two of every five keys */
+void space_delete_nothing(void);  /* a key that does not exist */
+void space_delete_some(void);     /* two of every five keys */
+bool space_keys_fill_quota(void); /* the keys that remain, apart from any history */
 void space_delete_all(
     bool may_not_fit); /* then one DeleteRange may be refused, but not its parts */
 void space_compact(void);
