@@ -4,9 +4,6 @@
  */
 #include "lib/kv/state_internal.h"
 #include "lib/kv/txn/txn_internal.h"
-#include "lib/kv/watch/history.h"
-
-enum { KEPT_BYTES_MAX = 256 << 10, KEPT_EVENTS_MAX = 1024 };
 
 bool session_may_expire(const struct state *s, const struct session *session)
 {
@@ -45,43 +42,4 @@ void dense_settle(struct draft *d, struct apply_result *result)
     result->version -= result->version == d->version;
     d->version--;
     d->header.unversioned++;
-}
-
-struct kept {
-    kv_version version;
-    uint64_t events, bytes;
-};
-
-static bool is_small(const struct kept *k)
-{
-    return k->events <= KEPT_EVENTS_MAX && k->bytes <= KEPT_BYTES_MAX;
-}
-
-static unsigned wants_former(void *kept, struct slice key)
-{
-    (void)kept, (void)key;
-    return EVENT_FORMER;
-}
-
-static bool count_event(void *kept, const struct event *e)
-{
-    struct kept *k = kept;
-    if (e->row.version != k->version)
-        return false;
-    k->events++;
-    k->bytes += e->row.key.len + e->former.value.len;
-    return is_small(k);
-}
-
-void dense_note_compaction(struct draft *d)
-{
-    struct state_header *h = &d->header;
-    struct kept k = {.version = h->compacted};
-    const struct event_reader reader = {&k, wants_former, count_event, KEPT_EVENTS_MAX + 1};
-    struct event_position at = {.version = h->compacted};
-    if (!state_is_dense(h) || h->over_quota || h->compacted <= h->floor || d->code != 0)
-        return;
-    d->code = state_stored_events(d->state, &at, &reader, d->err);
-    if (is_small(&k))
-        h->kept_compaction = h->compacted;
 }

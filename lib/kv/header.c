@@ -67,7 +67,6 @@ static const struct {
     FIELD(timeline_start_version),
     FIELD(timeline_last_ms),
     FIELD(unversioned),
-    FIELD(kept_compaction),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 

@@ -148,8 +148,6 @@ struct state_header {
 
     /* Format 5: the number of entries that have taken no version. It is 0 unless versions are dense. */
     uint64_t unversioned;
-    kv_version
-        kept_compaction; /* if it equals `compacted`, the history keeps the events of that version */
 };
 
 enum { STATE_FIRST_VERSION = 1 };
@@ -214,11 +212,6 @@ static inline kv_version state_readable(const struct state_header *h)
     if (state_is_dense(h)) /* the floor may be the present version */
         return h->compacted > h->floor ? h->compacted : h->floor;
     return h->stage == STAGE_OPEN && h->compacted == h->floor ? h->floor : state_compacted(h);
-}
-/* Returns the floor that the last compaction allows. */
-static inline kv_version state_compaction_floor(const struct state_header *h)
-{
-    return h->compacted - (h->compacted > 0 && h->compacted == h->kept_compaction);
 }
 /* Returns the cluster time from which a tick that keeps this much history would trim some, or
  * UINT64_MAX. `min_ms` is state_options.history_min_ms. */

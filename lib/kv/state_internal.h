@@ -182,8 +182,6 @@ bool session_may_expire(const struct state *s, const struct session *session);
 /* Gives the result of a write that changes no key the version before its entry. */
 void dense_settle_result(const struct draft *d, const struct command *c, bool opens_session,
                          struct apply_result *result);
-/* Lets the history keep the events of the version that has just been compacted, unless they take much space. */
-void dense_note_compaction(struct draft *d);
 /* Takes the entry's version back unless it is needed. This is the last step before the commit. */
 void dense_settle(struct draft *d, struct apply_result *result);
 

@@ -189,10 +189,10 @@ static void note_compaction(struct replica *replica, uint64_t now_us)
 {
     const struct state_header *h = &replica->header;
     if (!replica->options.follows_compaction || h->format < STATE_FORMAT_4 ||
-        replica->allowed_floor > h->floor || state_compaction_floor(h) <= h->floor ||
+        replica->allowed_floor > h->floor || h->compacted <= h->floor ||
         !replica_may_propose(replica))
         return;
-    replica->allowed_floor = state_compaction_floor(h);
+    replica->allowed_floor = h->compacted;
     replica->allowed_ms =
         replica_cluster_time_ms(replica, now_us) + replica->options.history_min_ms;
 }

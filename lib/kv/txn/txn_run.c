@@ -285,7 +285,6 @@ static int run_compact(struct draft *d, kv_version version)
     if (version >= d->version)
         return ERR_FUTURE_VERSION;
     d->header.compacted = version;
-    dense_note_compaction(d);
     return 0;
 }
 
