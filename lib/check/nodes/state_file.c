@@ -229,12 +229,19 @@ static void restart(struct state_file *f)
     open_file(f);
 }
 
+/* A shrink replaces the room by an estimate, until a node measures it again. */
+static bool has_work(struct state_file *f, bool has_room)
+{
+    if (has_room)
+        kv_writer_room(f->writer, AMPLE_BYTES);
+    return checkpoint_at(f) != state_applied(f->state) || kv_writer_needs_cleanup(f->writer);
+}
+
 /* All work that is due must end, and leave the sizes that the writer shows right. */
-static void settle(struct state_file *f)
+static void settle(struct state_file *f, bool has_room)
 {
     struct kv_writer *w = f->writer;
-    for (int i = 0; checkpoint_at(f) != state_applied(f->state) || kv_writer_needs_cleanup(w);
-         i++) {
+    for (int i = 0; has_work(f, has_room); i++) {
         if (i == CLEANUPS_MAX)
             violated(PROMISE_PROGRESS, ALL_KEYS, "the cleanup of a state file does not end");
         MUST(kv_writer_cleanup(w, &offline_err));
@@ -244,7 +251,9 @@ static void settle(struct state_file *f)
             "the writer of a state file shows wrong sizes");
     REQUIRE(kv_writer_wal_bytes(w) + kv_writer_owed_bytes(w) + kv_writer_untrimmed(w) == 0 &&
                 !kv_writer_catching_up(w),
-            "the writer of a state file is idle, but shows a backlog");
+            "the writer of a state file is idle, but shows a backlog: %" PRIu64
+            " bytes in the WAL, %" PRIu64 " owed, history from version %" PRIu64,
+            kv_writer_wal_bytes(w), kv_writer_owed_bytes(w), kv_writer_untrimmed(w));
     REQUIRE(!kv_writer_crowded(w) && !kv_writer_damage(w).present &&
                 bytes_of(text("%s-repack", f->path)) == 0,
             "the writer of a state file is idle, but has not ended a copy");
@@ -253,9 +262,9 @@ static void settle(struct state_file *f)
 /* A copy of the live data forgets the size, so the count follows any that is due. */
 static void check_data_size(struct state_file *f)
 {
-    settle(f);
+    settle(f, true);
     kv_writer_count_data(f->writer);
-    settle(f);
+    settle(f, true);
     const struct kv_data_size size = kv_writer_data_size(f->writer);
     REQUIRE(size.known && size.bytes == model_data_bytes(f) &&
                 size.trimmed == state_header(f->state)->floor,
@@ -271,7 +280,7 @@ static void shrink(struct state_file *f)
     kv_writer_room(f->writer, has_room ? AMPLE_BYTES : 0);
     const uint64_t request = kv_writer_shrink(f->writer);
     REQUIRE(kv_writer_shrunk(f->writer, request, NULL) == ERR_AGAIN, "kv.db has shrunk at once");
-    settle(f);
+    settle(f, has_room);
     int code = kv_writer_shrunk(f->writer, request, &offline_err);
     offline_require_success(code == ERR_DISK_FULL && !has_room ? 0 : code, "kv_writer_shrunk");
     kv_writer_shrink_stats(f->writer, &stats);
