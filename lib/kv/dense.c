@@ -4,6 +4,9 @@
  */
 #include "lib/kv/state_internal.h"
 #include "lib/kv/txn/txn_internal.h"
+#include "lib/kv/watch/history.h"
+
+enum { KEPT_BYTES_MAX = 256 << 10, KEPT_EVENTS_MAX = 1024 };
 
 bool session_may_expire(const struct state *s, const struct session *session)
 {
@@ -42,4 +45,47 @@ void dense_settle(struct draft *d, struct apply_result *result)
     result->version -= result->version == d->version;
     d->version--;
     d->header.unversioned++;
+}
+
+struct version_size {
+    kv_version version;
+    uint64_t events, bytes;
+};
+
+static bool is_small(const struct version_size *size)
+{
+    return size->events <= KEPT_EVENTS_MAX && size->bytes <= KEPT_BYTES_MAX;
+}
+
+static unsigned wants_former(void *size, struct slice key)
+{
+    (void)size, (void)key;
+    return EVENT_FORMER;
+}
+
+static bool count_event(void *argument, const struct event *e)
+{
+    struct version_size *size = argument;
+    if (e->row.version != size->version)
+        return false;
+    size->events++;
+    size->bytes += e->row.key.len + e->former.value.len;
+    return is_small(size);
+}
+
+kv_version state_large_compaction(struct state *s)
+{
+    const struct state_header *h = &s->header;
+    if (!state_is_dense(h) || h->compacted <= h->floor)
+        return 0;
+    if (s->measured_compaction != h->compacted) {
+        struct version_size size = {.version = h->compacted};
+        const struct event_reader reader = {&size, wants_former, count_event, KEPT_EVENTS_MAX + 1};
+        struct event_position at = {.version = h->compacted};
+        struct err unreadable;
+        s->measured_compaction = h->compacted;
+        s->compaction_is_large =
+            state_events(s, &at, &reader, &unreadable) != 0 || !is_small(&size);
+    }
+    return s->compaction_is_large ? h->compacted : 0;
 }

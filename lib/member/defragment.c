@@ -90,7 +90,8 @@ static bool is_trimmed(struct member *me, struct defragment_call *c, uint64_t no
     if (c->compaction == 0 && floor_follows_compaction(me))
         c->compaction = h->compacted;
     return h->floor >= c->compaction ||
-           (h->compacted >= c->compaction && h->history_bytes == h->floor_bytes);
+           (h->compacted >= c->compaction && (h->floor >= replica_compaction_floor(me->replica) ||
+                                              h->history_bytes == h->floor_bytes));
 }
 
 /* Returns 0 if the call's work is done, ERR_AGAIN if it goes on, or the error of the copy. */

@@ -71,6 +71,18 @@ void replica_header_changed(struct replica *replica, const struct state_header *
     replica_zones_header(replica);
 }
 
+void replica_large_compaction(struct replica *replica, kv_version version)
+{
+    replica->large_compaction = version;
+}
+
+kv_version replica_compaction_floor(const struct replica *replica)
+{
+    const struct state_header *h = &replica->header;
+    return h->compacted - (state_is_dense(h) && h->compacted > h->floor && !h->over_quota &&
+                           h->compacted != replica->large_compaction);
+}
+
 const struct state_header *replica_header(const struct replica *replica)
 {
     return &replica->header;
@@ -189,10 +201,10 @@ static void note_compaction(struct replica *replica, uint64_t now_us)
 {
     const struct state_header *h = &replica->header;
     if (!replica->options.follows_compaction || h->format < STATE_FORMAT_4 ||
-        replica->allowed_floor > h->floor || h->compacted <= h->floor ||
+        replica->allowed_floor > h->floor || replica_compaction_floor(replica) <= h->floor ||
         !replica_may_propose(replica))
         return;
-    replica->allowed_floor = h->compacted;
+    replica->allowed_floor = replica_compaction_floor(replica);
     replica->allowed_ms =
         replica_cluster_time_ms(replica, now_us) + replica->options.history_min_ms;
 }

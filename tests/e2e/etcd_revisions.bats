@@ -85,11 +85,16 @@ transactions() {
     stop_node m1
 }
 
-@test "a restored snapshot repeats no id of a lease" {
+@test "a compaction can be watched from, and a restored snapshot repeats no id of a lease" {
     local ids
     start_members 1
     ids=$(lease_of m1 600)
     at m1 lease revoke "$ids"
+    at m1 put a 1
+    at m1 del a
+    at m1 compact 3 --physical
+    member_get m1 /v3/watch -N -d '{"create_request":{"key":"YQ==","start_revision":3}}' >events 3>&- 4>&- &
+    eventually grep -q '"type":"DELETE"' events
     at m1 snapshot save full.db
     restore full.db raftkv-etcd
     ids+=$'\n'$(lease_of raftkv-etcd 600)

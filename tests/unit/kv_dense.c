@@ -1,4 +1,6 @@
 /* Dense versions: which entries take one, and what else depends on that. */
+#include <string.h>
+
 #include "tests/support/cases.h"
 #include "tests/support/command_text.h"
 #include "tests/support/kv_pair.h"
@@ -111,6 +113,28 @@ static void displacing_a_session_takes_a_version(void)
     kv_rig_release(&rig);
 }
 
+/* Only a floor below the present version lets a watch begin at that version. */
+static void a_compaction_is_measured(void)
+{
+    static char large[300 << 10];
+    for (int mode = 0; mode < KV_MODES; mode++) {
+        struct kv_rig rig;
+        begin(&rig, STATE_FORMAT_5, 10);
+        memset(large, 'x', sizeof(large) - 1);
+        kv_rig_apply(&rig, make_put("large", large));
+        kv_pair_write(&rig, "set small 1");
+        kv_pair_write(&rig, "unset small");
+        kv_pair_write(&rig, "unset large");
+        kv_rig_settle(&rig, mode);
+        kv_pair_write(&rig, "compact 4");
+        CHECK_EQ(state_large_compaction(rig.state), 0);
+        CHECK_EQ(state_readable(state_header(rig.state)), 4);
+        kv_pair_write(&rig, "compact 5");
+        CHECK_EQ(state_large_compaction(rig.state), 5);
+        kv_rig_release(&rig);
+    }
+}
+
 static void a_mirror_returns_to_serial_numbers(void)
 {
     struct kv_pair p;
@@ -136,6 +160,7 @@ static const struct test_case cases[] = {
     {"a cluster of raftkv-node keeps its gaps", other_clusters_have_gaps},
     {"a session stays until the version has moved on", a_session_outlasts_its_version},
     {"displacing such a session takes a version", displacing_a_session_takes_a_version},
+    {"a compaction is large if its own version has replaced much", a_compaction_is_measured},
     {"a mirror returns to the serial numbers", a_mirror_returns_to_serial_numbers},
 };
 

@@ -53,7 +53,7 @@ static bool awaits_compaction(struct dropin *d, struct kv_data_size size, uint64
 {
     struct retention *r = &d->retention;
     if (r->awaited_until_us == 0) {
-        r->awaited = replica_header(d->member->replica)->compacted;
+        r->awaited = replica_compaction_floor(d->member->replica);
         r->awaited_until_us = now_us + QUOTA_TRIM_US;
     }
     return size.trimmed < r->awaited && now_us < r->awaited_until_us;
