@@ -55,8 +55,10 @@ static int print_help(void)
 static void log_notes(struct buf *notes)
 {
     char quoted[2 * ERR_TEXT_BYTES], *rest = notes->len > 0 ? (char *)notes->data : NULL;
-    while (rest && *rest)
-        log_warn("setting", "what=%s", log_quote(strsep(&rest, "\n"), quoted, sizeof(quoted)));
+    while (rest && *rest) {
+        const char *note = strsep(&rest, "\n");
+        log_warn("setting", "what=%s", log_quote(note, quoted, sizeof(quoted)));
+    }
 }
 
 static int serve(struct flags *flags, struct etcd_settings *s, struct err *err)

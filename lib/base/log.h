@@ -46,6 +46,7 @@ void log_write(enum log_level level, const char *event, const char *fields, ...)
  * NUL-terminated, and is truncated with an ellipsis if it does not fit. */
 const char *log_quote(const char *text, char *out, uint32_t out_bytes);
 
+/* These do not evaluate their arguments if the level is not logged. */
 #define log_debug(...) (log_enabled(LOG_DEBUG) ? log_write(LOG_DEBUG, __VA_ARGS__) : (void)0)
 #define log_info(...)  (log_enabled(LOG_INFO) ? log_write(LOG_INFO, __VA_ARGS__) : (void)0)
 #define log_warn(...)  (log_enabled(LOG_WARN) ? log_write(LOG_WARN, __VA_ARGS__) : (void)0)

@@ -40,6 +40,11 @@ status_is() { # STATUS WHO URL [CURL_ARGUMENT…]
 
 key=(-d '{"key":"YQ=="}')
 
+@test "a member starts at --log-level error, which hides its warnings about ignored flags" {
+    start_members 1 --log-level=error --snapshot-count=10000 --backend-batch-limit=1 --max-wals=3 --enable-pprof
+    run -1 grep setting "$(log_of m1)"
+}
+
 @test "--version names both programs, and the manual names every flag" {
     local flag
     run -0 "$MEMBER_PROGRAM" --version
