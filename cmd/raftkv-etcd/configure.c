@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <unistd.h>
 
 #include "lib/base/budget.h"
@@ -32,11 +33,39 @@ static int choose_memory(struct node_options *node, struct memory_options *memor
     return 0;
 }
 
+static const char *variable(const char *name, const char *fallback)
+{
+    const char *value = getenv(name);
+    return value && *value ? value : fallback;
+}
+
+/* etcd's tools own the membership, so a member is never replaced. */
+static int choose_healing(struct member_options *member, struct err *err)
+{
+    const char *heal = variable("RAFTKV_HEAL", "state");
+    const char *limit = variable("RAFTKV_HEAL_LIMIT", NULL);
+    const char *interval = variable("RAFTKV_SCRUB_INTERVAL", NULL);
+    member->heal = strcasecmp(heal, "off") == 0 ? MEMBER_HEAL_OFF : MEMBER_HEAL_STATE;
+    member->heal_limit = MEMBER_HEAL_LIMIT;
+    member->scrub_interval_ms = MEMBER_SCRUB_INTERVAL_MS;
+    if (member->heal == MEMBER_HEAL_STATE && strcasecmp(heal, "state") != 0)
+        return err_set(err, ERR_USAGE, "RAFTKV_HEAL: '%s' is neither state nor off", heal);
+    if (limit && (opt_parse_uint(limit, &member->heal_limit) != 0 || member->heal_limit == 0))
+        return err_set(err, ERR_USAGE, "RAFTKV_HEAL_LIMIT: '%s' is not a positive number", limit);
+    if (interval && (opt_parse_duration(interval, &member->scrub_interval_ms) != 0 ||
+                     member->scrub_interval_ms > MEMBER_SCRUB_INTERVAL_MS_MAX))
+        return err_set(err, ERR_USAGE,
+                       "RAFTKV_SCRUB_INTERVAL: '%s' is not a duration such as 24h, up to a year",
+                       interval);
+    return 0;
+}
+
 int configure(struct flags *flags, struct etcd_settings *s, struct memory_options *memory,
               struct err *err)
 {
     int code = etcd_settings_convert(flags, s, err);
     code = code ? code : etcd_settings_read_key(s, err);
+    code = code ? code : choose_healing(&s->node.member, err);
     return code ? code : choose_memory(&s->node, memory, err);
 }
 

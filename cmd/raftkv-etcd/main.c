@@ -7,6 +7,7 @@
 #include "cmd/raftkv-etcd/check.h"
 #include "cmd/raftkv-etcd/configure.h"
 #include "cmd/raftkv-etcd/export.h"
+#include "lib/base/restart.h"
 #include "lib/base/stdfd.h"
 #include "lib/base/version.h"
 
@@ -75,9 +76,7 @@ static int serve(struct flags *flags, struct etcd_settings *s, struct err *err)
     log_notes(&flags->notes);
     log_notes(&flags->narrowed);
     memory_warn(&memory);
-    do
-        code = node_run(&s->node, err);
-    while (code == ERR_AGAIN);
+    code = node_run(&s->node, err);
     if (code != 0 && s->log.fd != STDERR_FILENO)
         log_error("failed", "what=%s", log_quote(err->text, quoted, sizeof(quoted)));
     log_stop();
@@ -102,5 +101,6 @@ int main(int argc, char **argv)
         return print_help();
     if (flags.number[FLAG_VERSION])
         return print("etcd Version: " ETCD_SERVER_VERSION "\nRaftKV Version: " RAFTKV_VERSION "\n");
+    restart_allow(argv);
     return serve(&flags, &settings, &err) == 0 ? 0 : failed(&err);
 }

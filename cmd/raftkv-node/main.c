@@ -9,6 +9,7 @@
 #include "lib/base/complete.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/base/restart.h"
 #include "lib/base/stdfd.h"
 #include "lib/base/version.h"
 
@@ -80,6 +81,7 @@ int main(int argc, char **argv)
                                                   .node = set->node_id};
     log_start(&log);
     memory_warn(&set->memory);
+    restart_allow(argv);
     code = node_run(&node, &err);
     log_stop();
     return code == 0 ? 0 : failed(code, &err, node.member.data_dir);

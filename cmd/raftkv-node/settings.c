@@ -19,6 +19,20 @@ static int compare_names(const void *a, const void *b)
                   ((const struct member_address *)b)->name);
 }
 
+/* A node that the list does not name never bootstraps. */
+static int join_founders(struct member_options *m, struct err *err)
+{
+    _Static_assert((int)MEMBER_JOIN_MAX >= (int)RAFT_MEMBERS_MAX, "all founders fit");
+    if (m->cluster_count > 0 && m->heal != MEMBER_HEAL_ALL)
+        return err_set(err, ERR_USAGE,
+                       "--cluster does not name this node, %s; add it to the list, or correct "
+                       "--node-id; with --heal all, it would join these members",
+                       m->name);
+    for (; m->join_count < m->cluster_count; m->join_count++)
+        m->join[m->join_count] = m->cluster[m->join_count].url;
+    return 0;
+}
+
 static int parse_cluster(const struct settings *set, struct node_options *o, struct err *err)
 {
     char *list = set->cluster ? mem_strdup(set->cluster) : NULL;
@@ -56,13 +70,8 @@ static int parse_cluster(const struct settings *set, struct node_options *o, str
         }
     }
     mem_free(list);
-    if (code == 0 && o->member.cluster_count > 0 && !self)
-        return err_set(
-            err, ERR_USAGE,
-            "--cluster does not name this node, %s; add it to the list, or correct --node-id",
-            o->member.name);
     qsort(o->member.cluster, o->member.cluster_count, sizeof(o->member.cluster[0]), compare_names);
-    return code;
+    return code || self ? code : join_founders(&o->member, err);
 }
 
 /* Splits `text` at commas into `out`. The strings are never freed. */
@@ -247,8 +256,11 @@ static int zone_and_role(const struct settings *set, struct node_options *o, str
         return err_set(err, ERR_USAGE,
                        "--learner requires --join; a node with --standby becomes a learner through "
                        "raftkv-ctl member add --learner");
+    if (set->spare_ms > 0 && !set->join)
+        return err_set(err, ERR_USAGE, "--spare requires --join");
     o->member.zone = set->zone;
-    o->member.learner = set->learner;
+    o->member.learner = set->learner || set->spare_ms > 0;
+    o->member.spare_ms = set->spare_ms;
     return 0;
 }
 
@@ -267,6 +279,9 @@ int settings_convert(struct settings *set, struct node_options *o, struct err *e
     o->server.open_health = set->open_health;
     o->audit_log = set->audit_log;
     o->member.standby = set->standby;
+    o->member.heal = (enum member_heal)set->heal;
+    o->member.heal_limit = set->heal_limit;
+    o->member.scrub_interval_ms = set->scrub_interval_ms;
     o->member.election_timeout_ms = set->election_timeout_ms;
     o->member.heartbeat_interval_ms = set->heartbeat_interval_ms;
     o->stop_timeout_ms = set->stop_timeout_ms;

@@ -16,12 +16,12 @@ struct settings {
     const char *etcd_advertise, *audit_log, *zone;
     uint64_t port, grpc_port, etcd_port, election_timeout_ms, heartbeat_interval_ms,
         stop_timeout_ms, value_bytes_max, trailing_entries, connections_max, io_threads, history_ms,
-        history_bytes, standby_bytes, data_format;
+        history_bytes, standby_bytes, data_format, spare_ms, heal_limit, scrub_interval_ms;
     struct memory_options memory;
     struct tls_files tls;
     const char *tls_member_names;
     bool standby, learner, enable_faults, version, tls_transition, open_health;
-    int read_mode, log_level, log_format;
+    int read_mode, heal, log_level, log_format;
 };
 
 /* Checks the settings, completes those whose defaults depend on others, and fills `o`, which then

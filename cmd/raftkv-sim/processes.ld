@@ -24,6 +24,7 @@ SECTIONS
         *.a:curl_setup.o(.bss*)
         *.a:opt.o(.bss*)
         *.a:program.o(.bss*)
+        *.a:restart.o(.bss*)
         *.a:sum_list.o(.bss*)
         *.a:url.o(.data.rel.local*)
         . = ALIGN(64);

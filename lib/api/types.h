@@ -164,6 +164,7 @@ struct api_node {
     char leader[LIMIT_NAME_BYTES + 1];
     uint64_t term;
     bool ready;
+    bool damaged, diverged; /* what it knows to be wrong with its state */
     uint64_t uptime_ms;
     uint64_t election_timeout_ms; /* 0: a node of an earlier release */
     uint64_t last, commit, applied, snapshot, first;
@@ -192,6 +193,7 @@ struct api_member_request { /* a node that is added, or replaces a member */
     char name[LIMIT_NAME_BYTES + 1];
     char url[LIMIT_URL_BYTES + 1];
     bool auto_promote; /* default true */
+    bool if_silent;    /* the replacement is refused while the member answers the leader */
 };
 struct api_leader_request {
     char to[LIMIT_NAME_BYTES + 1]; /* name or id; "": the best follower */

@@ -30,6 +30,7 @@ static const struct {
     {"the disk of ", " does not answer", TOPIC_DISK},
     {"", " cannot bring its kv.db", TOPIC_DISK},
     {"the state of ", " differs", TOPIC_DIGEST},
+    {"the files of ", " are damaged", TOPIC_DAMAGE},
 };
 
 /* ---- findings ---- */

@@ -41,6 +41,7 @@ enum topic {
     TOPIC_SNAPSHOT = 8,
     TOPIC_DISK = 16,
     TOPIC_DIGEST = 32,
+    TOPIC_DAMAGE = 64,
 };
 
 /* The leader's answer to GET /health. */

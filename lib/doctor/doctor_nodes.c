@@ -26,12 +26,29 @@ static const struct check_advice {
 } advices[] = {
     {"cluster", "raftkv-ctl ", "run that command if this node should replace the member",
      TOPIC_ABSENT},
+    {"cluster", "asking to replace it",
+     "wait; if this persists, its log says why the leader refuses", TOPIC_ABSENT},
     {"cluster", "",
      "if it was just added, wait; if it has lost its data directory, run: "
      "raftkv-ctl member replace @ @ URL",
      TOPIC_ABSENT},
     {"running", "", "the node is shutting down; start it again after it has stopped",
      TOPIC_UNHEARD},
+    {"repair", "",
+     "wait, and do not stop any other member until it has finished; if it finds no source, start "
+     "the other members, or see \"Repairs\" in raftkv-operations(7)",
+     TOPIC_ABSENT},
+    {"damage", "repairs have stopped", "move the member to another disk", TOPIC_DAMAGE},
+    {"damage", "cannot be fetched",
+     "take a backup from another member if there is one; see \"Repairs\" in raftkv-operations(7)",
+     TOPIC_DAMAGE},
+    {"damage", "",
+     "it repairs itself, unless it runs with --heal off; start the members that are down, and "
+     "look for disk errors in the system log",
+     TOPIC_DAMAGE},
+    {"member", "awaits its promotion",
+     "it is catching up; wait, and do not stop any other member until it has finished",
+     TOPIC_SNAPSHOT},
     {"member", "",
      "stop the node; to add it back, start it with a new --data-dir and --standby, then run: "
      "raftkv-ctl member add @ URL",
@@ -51,7 +68,8 @@ static const struct check_advice {
      "it is catching up; wait, and do not stop any other member until it has finished",
      TOPIC_SNAPSHOT},
     {"digest", "",
-     "its data differs from the majority's. While the other members have a leader, stop it, move "
+     "its data differs from the majority's, and it fetches theirs as soon as the cluster can spare "
+     "it. With --heal off: while the other members have a leader, stop it, move "
      "its data directory away and keep it, start it with --standby, then run: raftkv-ctl member "
      "replace @ @ URL",
      TOPIC_DIGEST},
@@ -389,6 +407,23 @@ static void report_tls(struct doctor *d, const char *name, const char *checks)
             doctor_find(d, name, detail_of(line.text), advice_for(line.text)->advice);
 }
 
+/* Nor do these. A repair that has succeeded is a finding for a day, because it casts doubt on the disk. */
+static void report_damage(struct doctor *d, uint32_t member, const char *checks)
+{
+    const char *name = d->status.members[member].name, *rest = checks;
+    struct err line;
+    while (next_line(&rest, "[!]damage its ", &line)) {
+        d->told[member] |= TOPIC_DAMAGE;
+        doctor_find(d, name, detail_of(line.text), advice_for(line.text)->advice);
+    }
+    if (next_line(&checks, "[!]repair it has been ", &line))
+        doctor_find(d, name, detail_of(line.text),
+                    strstr(line.text, "repairs have stopped")
+                        ? "move the member to another disk"
+                        : "nothing is lost, and this finding clears after a day; look for disk "
+                          "errors in the system log");
+}
+
 /* ---- members ---- */
 
 /* A node that has failed the TLS handshake or denied access is running, and `why` names the cure. */
@@ -470,8 +505,10 @@ static void examine_member(struct doctor *d, uint32_t member)
         return;
     }
     const char *checks = s->relayed ? "" : s->answers ? ask_checks(d, s, &err) : NULL;
-    if (checks)
+    if (checks) {
         report_tls(d, m->name, checks);
+        report_damage(d, member, checks);
+    }
     d->by_host[member] = checks && strstr(checks, "[!]tls members are recognized by host name");
     if (!checks) {
         report_silent(d, member, err.text);

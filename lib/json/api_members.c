@@ -172,6 +172,10 @@ int api_node_encode(const struct api_node *n, struct buf *out)
         code = json_put_u64_after(out, ",\"term\":", n->term);
     if (code == 0)
         code = json_put_bool_after(out, ",\"ready\":", n->ready);
+    if (code == 0 && n->damaged)
+        code = buf_append_str(out, ",\"damaged\":true");
+    if (code == 0 && n->diverged)
+        code = buf_append_str(out, ",\"diverged\":true");
     if (code == 0)
         code = json_put_u64_after(out, ",\"uptime_ms\":", n->uptime_ms);
     if (code == 0 && n->election_timeout_ms > 0)
@@ -324,6 +328,8 @@ int api_node_decode(struct slice body, struct api_node *n, struct err *err)
         json_read_name(&r, "leader", false, found.leader);
     json_read_u64(&r, "term", true, &found.term);
     json_read_bool(&r, "ready", true, &found.ready);
+    json_read_bool(&r, "damaged", false, &found.damaged);
+    json_read_bool(&r, "diverged", false, &found.diverged);
     json_read_u64(&r, "uptime_ms", true, &found.uptime_ms);
     json_read_u64(&r, "election_timeout_ms", false, &found.election_timeout_ms);
     read_node_parts(&r, &found);

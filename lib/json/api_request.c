@@ -10,6 +10,8 @@ int api_member_request_encode(const struct api_member_request *r, bool with_auto
         code = json_put_text_after(out, ",\"url\":", r->url);
     if (code == 0 && with_auto_promote)
         code = json_put_bool_after(out, ",\"auto_promote\":", r->auto_promote);
+    if (code == 0 && r->if_silent)
+        code = buf_append_str(out, ",\"if_silent\":true");
     return code < 0 ? code : buf_append_byte(out, '}');
 }
 
@@ -27,6 +29,8 @@ int api_member_request_decode(struct slice body, bool with_auto_promote,
     json_read_url(&r, "url", true, found.url);
     if (!with_auto_promote || !json_read_bool(&r, "auto_promote", false, &found.auto_promote))
         found.auto_promote = true;
+    if (!with_auto_promote)
+        json_read_bool(&r, "if_silent", false, &found.if_silent);
     code = json_reader_end(&r, MEMBERS_EXACT);
     if (code == 0)
         *request = found;

@@ -103,6 +103,7 @@ static const char *const condition_names[PEER_CONDITIONS] = {
     [PEER_STATE_HANGS] = "state-hangs",
     [PEER_LOG_SLOW] = "log-slow",
     [PEER_LOG_HANGS] = "log-hangs",
+    [PEER_DAMAGED] = "damaged",
 };
 
 const char *peer_condition_name(enum peer_condition condition)
@@ -121,7 +122,7 @@ enum peer_condition peer_condition_of(const char *name)
 static const char *const trouble_names[PEER_TROUBLE_KINDS] = {
     [PEER_SILENT] = "silent",   [PEER_FULL] = "full", [PEER_BEHIND] = "behind",
     [PEER_STALLED] = "stalled", [PEER_SLOW] = "slow", [PEER_DIFFERS] = "differs",
-    [PEER_BLOCKED] = "blocked", [PEER_LAGS] = "lags",
+    [PEER_BLOCKED] = "blocked", [PEER_LAGS] = "lags", [PEER_FLAWED] = "damaged",
 };
 
 void peer_troubles_write(const struct peer_troubles *t, char out[PEER_TROUBLES_BYTES])

@@ -134,6 +134,8 @@ static void describe_one(const struct member *me, raft_id id, enum peer_trouble 
                  "the disk of %s is slow: its writes take longer than an election timeout", name);
     else if (what == PEER_DIFFERS)
         snprintf(out, bytes, "the state of %s differs from that of a majority", name);
+    else if (what == PEER_FLAWED)
+        snprintf(out, bytes, "the files of %s are damaged", name);
     else if (what == PEER_BLOCKED)
         snprintf(out, bytes, "the leader %s cannot commit writes: %s", name,
                  obstacle_words[leads ? me->availability.health.obstacle : REPLICA_NO_OBSTACLE]);
@@ -221,6 +223,7 @@ static void say_change(struct member *me, raft_id id, enum peer_trouble before,
         [PEER_SLOW] = {"member flush hangs", "member flushes"},
         [PEER_LAGS] = {"member disk slow", "member disk keeps up"},
         [PEER_DIFFERS] = {"member differs", "member agrees"},
+        [PEER_FLAWED] = {"member damaged", "member sound"},
         [PEER_BLOCKED] = {"writes blocked", "writes resume"},
     };
     char text[AVAILABILITY_TEXT_BYTES], quoted[2 * sizeof(text)];

@@ -8,6 +8,8 @@
 #include "lib/base/prng.h"
 #include "lib/member/change_guard_internal.h"
 
+enum { CHANGES_SILENT_TIMEOUTS = 4 }; /* see api_member_request.if_silent */
+
 /* ---- waiting requests ---- */
 
 enum waiter_kind { WAIT_ADDED, WAIT_MOVED, WAIT_VOTER, WAIT_GONE, WAIT_LEADER };
@@ -296,6 +298,29 @@ static raft_id member_to_replace(const struct asking *a, raft_id newcomer)
     return a->replaced;
 }
 
+/* The member may have moved, or this node may only just have begun to lead. */
+static bool is_silent(const struct member *me, raft_id id)
+{
+    struct raft_progress_view views[RAFT_MEMBERS_MAX];
+    const uint32_t count = raft_progress(replica_raft(me->replica), views);
+    const uint64_t limit_us = CHANGES_SILENT_TIMEOUTS * me->options.election_timeout_ms * 1000;
+    for (uint32_t i = 0; i < count; i++)
+        if (views[i].id == id)
+            return id != me->id && clock_now_us() > views[i].awaited_us + limit_us;
+    return false;
+}
+
+static int check_silence(const struct asking *a, raft_id newcomer, struct err *err)
+{
+    const struct member *me = a->member;
+    const raft_id replaced = member_to_replace(a, newcomer);
+    if (!a->node.if_silent || (is_silent(me, a->replaced) && is_silent(me, replaced)))
+        return 0;
+    return err_set(err, ERR_CONFLICT,
+                   "the leader has not missed %s for %d election timeouts, so it is not replaced",
+                   member_name_of(me, a->replaced), CHANGES_SILENT_TIMEOUTS);
+}
+
 static struct change_order order_for(const struct asking *a, raft_id newcomer)
 {
     struct change_order o = {
@@ -342,6 +367,7 @@ static void newcomer_answered(void *argument, const struct http_result *result)
             code = judge_newcomer(me, a, &h, &err);
             code = code ? code : upgrade_judge_newcomer(me, result, a->node.url, &err);
             code = code ? code : tls_required_judge_newcomer(me, result, a->node.url, &err);
+            code = code ? code : check_silence(a, h.id, &err);
             for_good = code == ERR_CONFLICT;
         }
         moved = code == 0 && addresses_moved(me, &h, a->node.url) && a->replaced == 0;

@@ -215,6 +215,24 @@ static const struct member_address *our_place(const struct member *me, const str
     return place;
 }
 
+/* Each request to join is refused for the name, and so leads here again until the replacement is accepted. */
+static void replace_former_self(struct forming *f, const char *url,
+                                const struct member_address *place)
+{
+    struct member *me = f->member;
+    const bool first = !f->lost[0];
+    heal_join_through_founders(me);
+    loop_timer_at(f->timer, clock_now_us() + FORMING_JOIN_US);
+    snprintf(f->lost, sizeof(f->lost),
+             "the cluster has a member %s at %s with another data directory. This node is asking "
+             "to replace it",
+             place->name, place->url);
+    if (first)
+        log_warn("replacing", "what=\"%s\"", f->lost);
+    if (place->id != me->id)
+        heal_ask_replacement(me, url, place);
+}
+
 bool forming_stand_by(struct member *me, const char *url, const struct hello *h)
 {
     struct forming *f = me->forming;
@@ -223,6 +241,11 @@ bool forming_stand_by(struct member *me, const char *url, const struct hello *h)
     if (!f || f->writing || !h->has_cluster || !place)
         return false;
     f->mode = FORMING_STANDBY;
+    if (me->options.heal == MEMBER_HEAL_ALL && strcmp(place->name, me->options.name) == 0 &&
+        strcmp(place->url, me->options.advertise) == 0) {
+        replace_former_self(f, url, place);
+        return true;
+    }
     loop_timer_at(f->timer,
                   me->options.join_count > 0 ? clock_now_us() + FORMING_STANDBY_US : UINT64_MAX);
     snprintf(before, sizeof(before), "%s", f->lost);
@@ -263,7 +286,12 @@ static void peer_has_cluster(struct forming *f, struct forming_peer *p, const st
             return;
         }
     }
-    if (!forming_stand_by(me, p->address.url, h)) {
+    if (forming_stand_by(me, p->address.url, h))
+        return;
+    if (me->options.heal == MEMBER_HEAL_ALL) {
+        heal_join_through_founders(me);
+        f->mode = FORMING_JOIN;
+    } else {
         err_set(&err, ERR_LOCKED,
                 "%s at %s belongs to a cluster that %s is not part of; to enter that cluster, use "
                 "--join instead of --cluster",
@@ -355,8 +383,8 @@ static void forming_due(void *argument)
         loop_timer_at(f->timer, clock_now_us() + FORMING_ASK_US);
     } else if (f->member->options.join_count > 0) {
         joining_ask(f->member);
-        loop_timer_at(f->timer, clock_now_us() + (f->mode == FORMING_JOIN ? FORMING_JOIN_US
-                                                                          : FORMING_STANDBY_US));
+        const bool eager = f->mode == FORMING_JOIN || f->member->options.heal == MEMBER_HEAL_ALL;
+        loop_timer_at(f->timer, clock_now_us() + (eager ? FORMING_JOIN_US : FORMING_STANDBY_US));
     }
 }
 
@@ -369,6 +397,10 @@ void forming_describe(struct member *me, struct buf *out)
 {
     const struct forming *f = me->forming;
     bool any = false;
+    if (heal_holds(me)) {
+        heal_describe_task(me, out);
+        return;
+    }
     if (!f) {
         buf_append_str(out, me->dropin ? dropin_describe(me) : "starting");
         return;

@@ -14,7 +14,8 @@ static int refuse_while_forming(struct member *me, struct err *err)
     struct buf why;
     buf_init(&why, 4096);
     forming_describe(me, &why);
-    err_set(err, ERR_NO_LEADER, "no cluster yet: %s", why.len > 0 ? (char *)why.data : "");
+    err_set(err, ERR_NO_LEADER, "%s%s",
+            heal_holds(me) ? "" : "no cluster yet: ", why.len > 0 ? (char *)why.data : "");
     buf_release(&why);
     return ERR_NO_LEADER;
 }
@@ -63,11 +64,28 @@ bool member_explain(const struct member *me, const struct api_error *e, struct a
 /* Returns why this node serves no clients yet, or NULL. A node without a cluster has its own checks. */
 static const char *not_open(const struct member *me)
 {
+    if (heal_holds(me))
+        return "this node is repairing its files";
     if (dropin_closed(me))
         return dropin_describe(me);
     return me->replica && joining_lacks_users(me)
                ? "this node is joining, and has not applied its own addition yet"
                : NULL;
+}
+
+/* A rollout that took such a learner for ready could stop a voter too early. etcd's tools have their own checks. */
+static bool awaits_promotion(const struct member *me)
+{
+    const struct raft_member *self =
+        me->replica && !me->dropin
+            ? raft_configuration_find(raft_configuration_latest(replica_raft(me->replica)), me->id)
+            : NULL;
+    return self && (self->flags & (RAFT_VOTER | RAFT_AUTO_PROMOTE)) == RAFT_AUTO_PROMOTE;
+}
+
+static bool is_ready(const struct member *me, const struct health_verdict *v)
+{
+    return v->ready && !upgrade_awaited(me) && !not_open(me) && !awaits_promotion(me);
 }
 
 /* `failure` is NULL if the check has passed. */
@@ -136,13 +154,17 @@ static void describe_checks(struct member *me, const struct health_verdict *v, s
     if (!me->replica) {
         buf_init(&forming, API_REPORT_BYTES);
         forming_describe(me, &forming);
-        check_line(out, "cluster", forming.data ? (const char *)forming.data : "");
+        check_line(out, heal_holds(me) ? "repair" : "cluster",
+                   forming.data ? (const char *)forming.data : "");
         buf_release(&forming);
         return;
     }
     check_line(out, "cluster", not_open(me));
     check_line(out, "running", first_failure(v, HEALTH_PAUSED, HEALTH_STOPPING));
-    check_line(out, "member", first_failure(v, HEALTH_REMOVED, HEALTH_REMOVED));
+    check_line(out, "member",
+               awaits_promotion(me) && !v->fails[HEALTH_REMOVED]
+                   ? "this node is a learner that awaits its promotion"
+                   : first_failure(v, HEALTH_REMOVED, HEALTH_REMOVED));
     check_line(out, "leader", leader_missing(me, v, why, sizeof(why)));
     check_line(out, "state",
                !v->fails[HEALTH_NOTHING_APPLIED] && upgrade_awaited(me)
@@ -153,6 +175,7 @@ static void describe_checks(struct member *me, const struct health_verdict *v, s
     check_line(out, "disk", first_failure(v, HEALTH_WRITE_HANGS, HEALTH_READ_HANGS));
     check_line(out, "space", v->full ? "the disk is nearly full" : NULL);
     availability_describe(me, note_line, out);
+    heal_describe(me, note_line, out);
 }
 
 bool member_ready(struct member *me, struct buf *out)
@@ -160,7 +183,7 @@ bool member_ready(struct member *me, struct buf *out)
     struct health_verdict v = availability_judge(me, false);
     if (out)
         describe_checks(me, &v, out);
-    return v.ready && !upgrade_awaited(me) && !not_open(me);
+    return is_ready(me, &v);
 }
 
 /* ---- health ---- */
@@ -185,7 +208,7 @@ void member_health(struct member *me, struct api_health *out, struct buf *proble
     v.writable &= !not_open(me) && !(me->replica && replica_header(me->replica)->over_quota);
     *out = (struct api_health){.status = statuses[v.status],
                                .serves = v.status != HEALTH_UNAVAILABLE,
-                               .ready = v.ready && !upgrade_awaited(me) && !not_open(me),
+                               .ready = is_ready(me, &v),
                                .writable = v.writable,
                                .fault_tolerance = v.fault_tolerance};
     if (me->replica) {

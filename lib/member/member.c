@@ -27,10 +27,12 @@ const char *member_damage_advice(const struct err *err)
     return NULL;
 }
 
-void member_fatal(void *member, const struct err *err)
+static void end_process(struct member *me, const struct err *err,
+                        void (*heal)(struct member *me, const struct err *err))
 {
     const char *advice = member_damage_advice(err);
-    (void)member;
+    if (me)
+        heal(me, err);
     if (advice)
         log_error("fatal", "code=%s what=\"%s\" advice=\"%s\"", err_name(err->code), err->text,
                   advice);
@@ -38,6 +40,16 @@ void member_fatal(void *member, const struct err *err)
         log_error("fatal", "code=%s what=\"%s\"", err_name(err->code), err->text);
     log_stop();
     _exit(err_exit_status(err->code));
+}
+
+void member_fatal(void *member, const struct err *err)
+{
+    end_process(member, err, heal_state_failed);
+}
+
+void member_log_fatal(void *member, const struct err *err)
+{
+    end_process(member, err, heal_log_failed);
 }
 
 void member_give_up(struct member *me, const struct err *err)
@@ -144,6 +156,7 @@ static void second_passed(void *argument)
     loop_timer_at(me->second, now_us + MEMBER_SECOND_US);
     if (member_paused(me))
         return;
+    heal_poll(me, now_us);
     space_poll(me, now_us);
     if (me->replica && raft_leader_ready(replica_raft(me->replica)) && !me->expired_asked &&
         !replica_installing(me->replica)) {
@@ -155,7 +168,8 @@ static void second_passed(void *argument)
     }
     if (me->replica)
         replica_probe_disk(me->replica, now_us);
-    snapshots_poll(me, now_us);
+    if (me->snapshots)
+        snapshots_poll(me, now_us);
     joining_poll(me, now_us);
     availability_poll(me, now_us);
     addresses_poll(me, now_us);
@@ -190,6 +204,7 @@ struct member *member_new(struct loop *loop, const struct member_options *option
     me->tick = loop_timer_new(loop, tick_due, me);
     me->second = loop_timer_new(loop, second_passed, me);
     me->etcd_urls = etcd_urls_new(me);
+    me->healing = heal_new(me);
     me->dropin = options->etcd ? dropin_new(me) : NULL;
     if (options->faults) {
         me->faults = faults_new(member_peer_at, me);
@@ -232,6 +247,7 @@ void member_leave(struct member *me)
     if (me->faults)
         faults_clear(me->faults); /* a stalled disk would otherwise block the stop forever */
     forming_stop(me);
+    heal_leave(me->healing);
     dropin_leave(me->dropin);
     etcd_urls_stop(me);
     replica_free(me->replica);
@@ -248,6 +264,7 @@ void member_leave(struct member *me)
 void member_close(struct member *me)
 {
     struct err err = {0};
+    heal_close(me->healing);
     peer_urls_close(me);
     dropin_close(me->dropin);
     etcd_urls_close(me);
@@ -271,6 +288,7 @@ void member_free(struct member *me)
         data_dir_close(me->dir);
     loop_timer_free(me->tick);
     loop_timer_free(me->second);
+    heal_free(me->healing);
     etcd_urls_free(me->etcd_urls);
     peer_urls_free(me);
     dropin_free(me->dropin);
@@ -285,6 +303,11 @@ void member_free(struct member *me)
 const struct err *member_failure(const struct member *me)
 {
     return me->failed ? &me->fatal : NULL;
+}
+
+bool member_restarts(const struct member *me)
+{
+    return me->restarts;
 }
 
 bool member_tls_only(const struct member *me)

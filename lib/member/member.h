@@ -43,6 +43,11 @@ struct member_etcd {
 };
 #define MEMBER_ETCD_FOLDER "raftkv"
 
+enum member_heal { MEMBER_HEAL_OFF, MEMBER_HEAL_STATE, MEMBER_HEAL_ALL }; /* see heal/README.md */
+#define MEMBER_HEAL_LIMIT            3
+#define MEMBER_SCRUB_INTERVAL_MS     (UINT64_C(24) * 3600 * 1000)
+#define MEMBER_SCRUB_INTERVAL_MS_MAX (365 * MEMBER_SCRUB_INTERVAL_MS)
+
 struct member_options {
     const struct member_etcd *etcd; /* NULL in raftkv-node */
     const char *name;
@@ -59,6 +64,11 @@ struct member_options {
     uint32_t join_count;
     bool standby;
     bool learner; /* with `join`: it asks to remain a learner */
+
+    enum member_heal heal;
+    uint64_t heal_limit;        /* repairs within a day */
+    uint64_t scrub_interval_ms; /* 0: no scrubs */
+    uint64_t spare_ms; /* if not 0, a learner replaces a voter that is silent for this long */
 
     uint64_t election_timeout_ms, heartbeat_interval_ms;
     uint64_t trailing_entries;
@@ -135,7 +145,10 @@ void member_free(struct member *me);
 const char *member_damage_advice(const struct err *err);
 /* Returns the error that made the member stop the event loop, or NULL. */
 const struct err *member_failure(const struct member *me);
-/* Logs the error and ends the process with its exit status. Any thread may call it. */
+/* Returns whether the owner is to stop the member in order, and then to run a new one. */
+bool member_restarts(const struct member *me);
+/* Logs an error of the state, and ends the process with its exit status or restarts it for a repair. Any thread may call
+ * it, and `member` may be NULL. */
 void member_fatal(void *member, const struct err *err);
 
 /* ---- accessors ---- */
@@ -146,6 +159,7 @@ struct api_site *member_site(struct member *me);
 struct replica *member_replica(const struct member *me); /* NULL while there is no cluster */
 /* The users and roles as of the applied index. They remain while the node stops. */
 const struct auth *member_auth(const struct member *me);
+/* These two are NULL while the member repairs its files. */
 struct machine *member_machine(const struct member *me);
 struct disk *member_disk(const struct member *me);
 /* NULL unless faults are enabled */
@@ -205,6 +219,8 @@ struct member_stats {
     /* The following fields are updated by each call of member_stats(). */
     uint64_t peer_bytes_sent, snapshot_bytes, disk_free, faults_active;
     uint32_t voters, voters_up;
+    uint64_t scrubbed_bytes, repairs, repairs_today;
+    bool state_damaged, log_damaged, repairing, repairs_stopped;
 };
 const struct member_stats *member_stats(struct member *me);
 

@@ -25,6 +25,7 @@
  *   space.c          disk space accounting
  *   ballast.c        the ballast file, which reserves disk space for emergencies
  *   fault_control.c  injected faults
+ *   heal/            finding damage, and repairing it
  *   etcd/            what only raftkv-etcd does
  *
  * A "hello" is a GET /raft/hello, which a node answers with its name, member id, cluster id and
@@ -39,6 +40,7 @@
 
 #include "lib/json/api.h"
 #include "lib/json/peer.h"
+#include "lib/member/heal/heal.h"
 #include "lib/member/member.h"
 #include "lib/net/http/http_client.h"
 #include "lib/net/http/http_route.h"
@@ -118,6 +120,7 @@ struct member {
     struct forming *forming;
     struct peer_urls *peer_urls; /* NULL in raftkv-node, and until the member starts */
     struct dropin *dropin;       /* NULL in raftkv-node */
+    struct healing *healing;
     struct joining joining;
     struct refusal refusals[RAFT_MEMBERS_MAX];     /* members' refusals of this leader's appends */
     struct refusal tls_failures[RAFT_MEMBERS_MAX]; /* why TLS with each member fails */
@@ -173,6 +176,7 @@ struct member {
     bool space_gone; /* a write ran out of space, and free space has not been confirmed since */
     bool failed;     /* the node stops with the error in `fatal` */
     struct err fatal;
+    bool restarts; /* see member_restarts */
 
     struct waiter *waiters;           /* see changes.c */
     struct held_change *held_changes; /* see change_guard.c */
@@ -195,6 +199,7 @@ struct member {
 /* ---- member.c ---- */
 /* Stops the event loop, after which member_failure() returns the error. */
 void member_give_up(struct member *me, const struct err *err);
+void member_log_fatal(void *member, const struct err *err); /* member_fatal, for the log */
 /* Returns whether this node has TLS, and neither accepts nor makes connections without it. */
 bool member_tls_only(const struct member *me);
 void member_wake(struct member *me); /* sets the timer to the replica's next wake time */
@@ -317,8 +322,8 @@ bool forming_adopt(struct member *me, struct digest cluster_id);
 bool forming_waits(const struct member *me); /* the node has no cluster and is not entering one */
 /* Makes this node a waiting node, and returns true, if the cluster that answered with `h` at `url`
  * already has a member with this node's name or address. That member's data directory was
- * probably lost. The node waits for an operator to run `member replace` instead of exiting, so
- * that a supervisor can keep starting it with the same command. */
+ * probably lost. The node waits for `member replace` instead of exiting, so that a supervisor
+ * can keep starting it with the same command. With --heal all it asks for that itself. */
 bool forming_stand_by(struct member *me, const char *url, const struct hello *h);
 
 /* ---- etcd/ ---- */
@@ -334,6 +339,7 @@ void dropin_close(struct dropin *d);
 void dropin_free(struct dropin *d);
 void dropin_members_changed(struct member *me);       /* also called when the leader has */
 const char *dropin_describe(const struct member *me); /* why `dropin_closed` holds */
+bool dropin_has_opened(const struct member *me);      /* its own files have served clients */
 int dropin_force(struct member *me, struct err *err); /* before the disk thread has the log */
 /* A sender of the cluster that this one has left by --force-new-cluster is not heard. */
 enum dropin_sender { SENDER_HEARD, SENDER_REFUSED, SENDER_FORCED_OUT };

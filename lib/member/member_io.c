@@ -228,10 +228,10 @@ void member_io_state_changed(void *self)
              (unsigned long long)raft_term_current(raft));
     if (replica_diverged(me->replica) && !me->diverged_said) {
         me->diverged_said = true;
-        log_error(
-            "state diverged",
-            "what=\"the digest of kv.db differs from that of a majority, so this node is "
-            "quarantined: it serves no reads and does not stay leader. Replace this member\"");
+        log_error("state diverged",
+                  "what=\"the digest of kv.db differs from that of a majority, so this node is "
+                  "quarantined: it serves no reads and does not stay leader until its state is "
+                  "replaced\"");
     }
     if (replica_removed(me->replica) && !me->removed_said) {
         me->removed_said = true;

@@ -98,6 +98,14 @@ static void refuse_stranger(struct member *me, struct http_request *r, const str
            me->site.cluster, me->options.name, cluster);
 }
 
+/* A member that repairs its files is not heard from, as if it were down. Returns true if it has refused the request. */
+static bool is_absent(struct member *me, struct http_request *r)
+{
+    if (heal_holds(me))
+        refuse(me, r, ERR_NO_LEADER, 0, "this node is repairing its files");
+    return heal_holds(me);
+}
+
 /* Returns true if the message is addressed to this node and comes from its cluster; otherwise
  * refuses it. A node that is waiting for a cluster enters the one that knows its member id. */
 static bool verify(struct member *me, struct http_request *r, const struct peer_message *m)
@@ -164,7 +172,8 @@ static void serve_message(void *member, struct http_request *r, struct slice non
         refuse(me, r, ERR_BAD_REQUEST, 0, "%s", err.text);
         return;
     }
-    if (!verify(me, r, &m) || !read_index(me, r, PEER_LOST_HEADER, &m.message.lost_up_to) ||
+    if (is_absent(me, r) || !verify(me, r, &m) ||
+        !read_index(me, r, PEER_LOST_HEADER, &m.message.lost_up_to) ||
         !read_index(me, r, PEER_KEPT_HEADER, &kept)) {
         peer_message_release(&m);
         return;
@@ -260,14 +269,15 @@ void reply_hello(struct member *me, struct http_request *r, const struct http_he
 static void serve_hello(void *member, struct http_request *r, struct slice none)
 {
     (void)none;
-    if (!addresses_told(member, r))
+    if (!is_absent(member, r) && !addresses_told(member, r))
         reply_hello(member, r, NULL);
 }
 
 static void serve_snapshot(void *member, struct http_request *r, struct slice none)
 {
     (void)none;
-    snapshots_receive_chunk(member, r);
+    if (!is_absent(member, r))
+        snapshots_receive_chunk(member, r);
 }
 
 static void message_arriving(void *member)

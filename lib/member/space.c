@@ -309,7 +309,7 @@ void space_poll(struct member *me, uint64_t now_us)
     disk_scarce(me->disk, space < SPACE_SCARCE);
     /* The log retained for a snapshot's receiver may take half of the space that was free. */
     replica_log_space(me->replica, above(me->least_free, MEMBER_DISK_RESERVE));
-    bound_log(me, &d.log, reserve, defragment_shed(me, &m), now_us);
+    bound_log(me, &d.log, reserve, max_u64(defragment_shed(me, &m), heal_log_shed(me)), now_us);
     me->space_soon = above(me->least_free + me->log_excess, reserve);
     bool tight = history && space < SPACE_TIGHT && needed > space;
     if ((tight || replica_space(me->replica) != PEER_SPACE) && m.write_buffer_rows > 0)

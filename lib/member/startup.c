@@ -8,6 +8,7 @@
 #include "lib/member/peer_urls.h"
 #include "lib/member/restored_internal.h"
 #include "lib/store/backup/restore.h"
+#include "lib/store/repair/damaged_files.h"
 
 enum {
     MEMBER_PACE_MS = 4000, /* see machine_options */
@@ -137,6 +138,7 @@ static int start_replica(struct member *me, const struct replica_start *start, s
     peer_transport_identity(me->transport, me->cluster_id, me->id);
     member_io_membership(me, replica_membership(me->replica));
     member_io_state_changed(me);
+    heal_replica_started(me);
     member_wake(me);
     return 0;
 }
@@ -179,10 +181,12 @@ static bool was_only_voter(const struct log_store_state *s)
 
 /* Checks that raft.db and kv.db belong together. The state must not be ahead of the log, nor so
  * far behind that the log cannot bring it up to date. */
-static int check_stores(const struct member *me, const struct log_store_state *s, struct err *err)
+static int check_stores(const struct member *me, const struct log_store_state *s,
+                        bool *log_is_older, struct err *err)
 {
     raft_index at = machine_start_applied(me->machine);
-    bool ahead = at > s->last_index && at > s->snapshot_index;
+    const bool ahead = at > s->last_index && at > s->snapshot_index;
+    *log_is_older = ahead;
     if (!ahead && at >= s->snapshot_index)
         return 0;
     if (ahead && was_only_voter(s))
@@ -228,9 +232,7 @@ static int start_member(struct member *me, const struct log_store_state *s, stru
         .header = *machine_start_header(me->machine),
         .auth = me->auth,
     };
-    int code = check_stores(me, s, err);
-    if (code == 0)
-        code = restored_check_options(&me->options, s, &me->restored, err);
+    int code = restored_check_options(&me->options, s, &me->restored, err);
     if (code == 0)
         code = start_replica(me, &start, err);
     if (code == 0 && s->commit.index > 0)
@@ -245,44 +247,21 @@ static int start_member(struct member *me, const struct log_store_state *s, stru
     return code;
 }
 
-/* The stores are checked first, because the forced entry would hide that the log has lost its end. */
-static int force_if_asked(struct member *me, const struct log_store_state *s, struct err *err)
+static int open_directory(struct member *me, struct err *err)
 {
-    if (!me->dropin || !me->options.etcd->force_new || !s->has_cluster || s->unnamed)
-        return 0;
-    int code = check_stores(me, s, err);
-    return code ? code : dropin_force(me, err);
-}
-
-static int start_stores(struct member *me, struct log_store_state *s, struct err *err)
-{
-    struct machine_options machine = {
-        .loop = me->loop,
-        .pace_ms = MEMBER_PACE_MS,
-        .steady_entries = MEMBER_STEADY_ENTRIES,
-        .steady_periods = MEMBER_STEADY_PERIODS,
-        .fatal = member_fatal,
-        .flushed = state_was_flushed,
-        .dropped = write_buffer_shrank,
-        .checkpointed = log_may_be_cut,
-        .flush_failing = flush_failing,
-        .argument = me,
-        .state = state_options_default,
-        .faults = me->faults,
-    };
-    uint64_t repaired = 0;
-    uint64_t memtable_bytes = me->options.write_buffer_bytes / MEMBER_MEMTABLES;
     int code = me->dropin ? dropin_prepare(me, err) : 0;
     code = code ? code : data_dir_open(me->options.data_dir, &me->dir, err);
-    if (memtable_bytes < machine.state.memtable_bytes_max)
-        machine.state.memtable_bytes_max = memtable_bytes;
-    if (code == 0) {
-        data_dir_log_deletions(me->dir);
-        space_start(me);
-        code = ballast_start(me, err);
-    }
-    if (code == 0)
-        code = me->dropin ? dropin_open_log(me, err)
+    if (code != 0)
+        return code;
+    data_dir_log_deletions(me->dir);
+    space_start(me);
+    code = ballast_start(me, err);
+    return code ? code : heal_prepare(me, err);
+}
+
+static int open_log(struct member *me, struct log_store_state *s, struct err *err)
+{
+    int code = me->dropin ? dropin_open_log(me, err)
                           : log_store_open(me->dir, me->options.name, &me->log_store, s, err);
     if (code == 0 && s->unnamed)
         code = restore_check_start(me->dir, s, err);
@@ -296,33 +275,98 @@ static int start_stores(struct member *me, struct log_store_state *s, struct err
                  s->wal_bits_restored);
     me->id = s->member_id;
     me->kv_generation = s->kv_generation;
+    return 0;
+}
+
+static int start_machine(struct member *me, const struct log_store_state *s, struct err *err)
+{
+    struct machine_options machine = {
+        .dir = me->dir,
+        .generation = s->kv_generation,
+        .cluster_id = s->has_cluster ? &s->cluster_id : NULL,
+        .done = me->done,
+        .loop = me->loop,
+        .pace_ms = MEMBER_PACE_MS,
+        .steady_entries = MEMBER_STEADY_ENTRIES,
+        .steady_periods = MEMBER_STEADY_PERIODS,
+        .fatal = member_fatal,
+        .flushed = state_was_flushed,
+        .dropped = write_buffer_shrank,
+        .checkpointed = log_may_be_cut,
+        .flush_failing = flush_failing,
+        .argument = me,
+        .state = state_options_default,
+        .faults = me->faults,
+    };
+    const uint64_t memtable_bytes = me->options.write_buffer_bytes / MEMBER_MEMTABLES;
+    if (memtable_bytes < machine.state.memtable_bytes_max)
+        machine.state.memtable_bytes_max = memtable_bytes;
+    return machine_start(&machine, &me->machine, err);
+}
+
+/* After an error, `log_is_older` says whether the log is to blame for it. */
+static int open_state(struct member *me, struct log_store_state *s, bool *log_is_older,
+                      struct err *err)
+{
+    uint64_t repaired = 0;
     /* A missing kv.db may be created only while the log has never been compacted. */
-    code = kv_store_ready(me->dir, s->kv_generation, s->snapshot_index == 0, err);
-    if (code == 0)
-        code = kv_store_repair_checksums(me->dir, s->kv_generation, &repaired, err);
+    int code = kv_store_ready(me->dir, s->kv_generation, s->snapshot_index == 0, err);
+    /* A repair that has deleted the state may have fetched the next one already. */
+    *log_is_older = code != 0 && !heal_state_is_damaged(me) &&
+                    damaged_state_superseded(me->dir, s->kv_generation);
+    code = code ? code : kv_store_repair_checksums(me->dir, s->kv_generation, &repaired, err);
     if (code == 0 && s->unnamed)
         code = restore_settle(me->log_store, s, me->dropin ? DROPIN_LOG_NAME : me->options.name,
                               me->options.advertise, err);
-    if (code != 0)
-        return code;
-    if (repaired > 0) {
+    if (code == 0 && repaired > 0) {
         log_warn(
             "kv.db was written by another program",
             "pages=%llu what=\"its contents are intact, and its page checksums were rewritten\"",
             (unsigned long long)repaired);
     }
-    machine.dir = me->dir;
-    machine.generation = s->kv_generation;
-    machine.cluster_id = s->has_cluster ? &s->cluster_id : NULL;
-    machine.done = me->done;
-    code = machine_start(&machine, &me->machine, err);
-    code = code ? code : force_if_asked(me, s, err);
-    if (code == 0) {
-        me->restored = machine_restored(me->machine);
-        space_memtables(me);
-        code = disk_start(me->log_store, me->done, member_fatal, me, me->faults, &me->disk, err);
-    }
-    return code;
+    code = code ? code : start_machine(me, s, err);
+    return code || !s->has_cluster ? code : check_stores(me, s, log_is_older, err);
+}
+
+static int take_log_error(struct member *me, struct err *err)
+{
+    log_store_close(me->log_store, NULL);
+    me->log_store = NULL;
+    me->stored = (struct log_store_state){0};
+    me->id = 0;
+    return heal_take_log_error(me, err);
+}
+
+/* If this succeeds without a state machine, the run only repairs (heal_holds). */
+static int open_stores(struct member *me, struct log_store_state *s, struct err *err)
+{
+    bool log_is_older = false;
+    int code = open_directory(me, err);
+    if (code != 0)
+        return code;
+    if ((err->code = open_log(me, s, err)) != 0)
+        return take_log_error(me, err);
+    if ((code = heal_resume(me, err)) != 0 || heal_holds(me))
+        return code;
+    if ((err->code = open_state(me, s, &log_is_older, err)) == 0)
+        return 0;
+    machine_stop(me->machine);
+    me->machine = NULL;
+    return log_is_older ? take_log_error(me, err) : heal_take_state_error(me, err);
+}
+
+/* The stores have been checked, which matters because a forced entry would hide that the log has lost its end. */
+static int start_threads(struct member *me, const struct log_store_state *s, struct err *err)
+{
+    const bool forced = me->dropin && me->options.etcd->force_new && s->has_cluster && !s->unnamed;
+    int code = forced ? dropin_force(me, err) : 0;
+    if (code != 0)
+        return code;
+    me->restored = machine_restored(me->machine);
+    space_memtables(me);
+    machine_start_auth(me->machine, me->auth);
+    code = disk_start(me->log_store, me->done, member_log_fatal, me, me->faults, &me->disk, err);
+    return code ? code : snapshots_start(me, err);
 }
 
 static int start_transport(struct member *me, struct err *err)
@@ -345,17 +389,19 @@ static int start_transport(struct member *me, struct err *err)
 int member_open(struct member *me, struct err *err)
 {
     int code = done_queue_new(me->loop, &me->done, err);
-    code = code ? code : start_stores(me, &me->stored, err);
-    if (code == 0)
-        machine_start_auth(me->machine, me->auth);
+    code = code ? code : open_stores(me, &me->stored, err);
     code = code ? code : start_transport(me, err);
-    return code ? code : snapshots_start(me, err);
+    return code || heal_holds(me) ? code : start_threads(me, &me->stored, err);
 }
 
 int member_start(struct member *me, struct err *err)
 {
     peer_urls_start(me);
     tls_names_update(me, NULL);
+    if (heal_holds(me)) {
+        heal_start(me);
+        return 0;
+    }
     if (me->stored.has_cluster)
         etcd_urls_recall(me);
     int code = me->stored.has_cluster ? start_member(me, &me->stored, err)

@@ -248,8 +248,10 @@ void member_describe(struct member *me, raft_index digest_at, struct api_node *d
         out.first = raft_first_index(raft);
         out.log_entries = out.last + 1 - out.first;
         out.leader_id = raft_leader(raft);
+        out.diverged = replica_diverged(me->replica);
         describe_members(me, &out);
     }
+    out.damaged = heal_state_is_damaged(me);
     out.digest_index = machine.flushed;
     out.digest = machine.digest.rows;
     out.has_sessions_digest = true;
@@ -274,6 +276,7 @@ const struct member_stats *member_stats(struct member *me)
     s->snapshot_bytes = snapshots_bytes(me);
     s->faults_active = faults_count(me->faults);
     s->disk_free = me->least_free;
+    heal_stats(me, s);
     s->voters = s->voters_up = 0;
     for (uint32_t i = 0; c && i < c->count; i++) {
         if (c->members[i].flags & RAFT_VOTER) {

@@ -11,6 +11,7 @@
 #include "lib/base/budget.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
+#include "lib/base/restart.h"
 #include "lib/base/version.h"
 #include "lib/net/http/curl_setup.h"
 #include "lib/net/io_threads.h"
@@ -90,6 +91,7 @@ static void stop_asked(void *argument, int signum)
 {
     struct node *n = argument;
     n->asked_to_stop = true;
+    restart_forbid();
     if (member_stopping(n->member)) {
         loop_stop(n->loop);
         return;
@@ -131,6 +133,12 @@ static uint64_t stop_left_us(const struct node *n)
     return end_us > now_us ? clock_real_us(end_us - now_us) : 0;
 }
 
+/* Returns whether the process ends in order, and has a time limit for that. */
+static bool ends_in_order(const struct node *n)
+{
+    return member_stopping(n->member) && (n->asked_to_stop || !member_restarts(n->member));
+}
+
 /* Starts a thread that ends the process at the stop timeout. That is safe once all clients are
  * answered, because the remaining work only saves time at the next start. Returns NULL if no
  * limit applies. */
@@ -140,8 +148,7 @@ static struct worker *limit_stop(const struct node *n)
     struct err err;
     struct worker_options options = {
         .name = "raftkv-stop", .batch = cut_short, .idle_us = stop_left_us(n) + 1};
-    if (member_stopping(n->member) && !member_failure(n->member) &&
-        worker_start(&options, &limit, &err) != 0)
+    if (ends_in_order(n) && !member_failure(n->member) && worker_start(&options, &limit, &err) != 0)
         log_warn("stop without a limit", "what=\"%s\"", err.text);
     return limit;
 }
@@ -149,7 +156,7 @@ static struct worker *limit_stop(const struct node *n)
 /* All clients are answered before anything waits for the disk, which may hang. */
 static void node_stop(struct node *n)
 {
-    bool orderly = member_stopping(n->member);
+    bool orderly = ends_in_order(n);
     http_api_quiesce(n->http);
     quiesce_streams(n);
     page_stop(n->page);
@@ -221,6 +228,8 @@ static void turn_ends(void *argument)
     uint64_t now_us = clock_now_us();
     if (member_turn(n->member, now_us))
         server_turn(n->server, now_us);
+    if (member_restarts(n->member) && !member_stopping(n->member))
+        stop_begin(n);
     if (n->options.etcd)
         follow_etcd(n);
     if (n->etcd)
@@ -400,7 +409,8 @@ static void mask_signals(int how)
     pthread_sigmask(how, &set, NULL);
 }
 
-int node_run(const struct node_options *options, struct err *err)
+/* Returns ERR_AGAIN if the node is to run again. */
+static int run_once(const struct node_options *options, struct err *err)
 {
     struct node n = {.options = *options};
     char hex[HEX64_BYTES];
@@ -436,8 +446,9 @@ int node_run(const struct node_options *options, struct err *err)
     const struct err *failure = member_failure(n.member);
     if (failure) {
         code = failure->code;
-        if (err)
-            *err = *failure;
+        *err = *failure;
+    } else if (member_restarts(n.member)) {
+        code = ERR_AGAIN;
     } else if (n.refused) {
         code = err_set(err, ERR_REMOVED,
                        "the member has been permanently removed from the cluster. To add it again, "
@@ -448,4 +459,13 @@ int node_run(const struct node_options *options, struct err *err)
     mask_signals(SIG_BLOCK);
     node_stop(&n);
     return code == ERR_AGAIN && n.asked_to_stop ? 0 : code;
+}
+
+int node_run(const struct node_options *options, struct err *err)
+{
+    int code;
+    do
+        code = run_once(options, err);
+    while (code == ERR_AGAIN);
+    return code;
 }

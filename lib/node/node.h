@@ -54,8 +54,8 @@ struct node_options {
 };
 
 /* Runs the node until SIGTERM or SIGINT stops it. Returns 0, or the error that kept it from
- * starting or continuing. After ERR_AGAIN the caller is to run it again. A node that replaces etcd also
- * stops when it has been removed. */
+ * starting or continuing. A node that replaces etcd also stops when it has been removed. `err` must not be
+ * NULL. */
 int node_run(const struct node_options *options, struct err *err);
 
 #endif

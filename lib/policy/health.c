@@ -20,10 +20,8 @@ static bool leads(const struct health_view *h)
 /* ---- determining troubles on the leader ---- */
 
 static const enum peer_trouble condition_troubles[PEER_CONDITIONS] = {
-    [PEER_DIVERGED] = PEER_DIFFERS,
-    [PEER_STATE_HANGS] = PEER_SLOW,
-    [PEER_LOG_HANGS] = PEER_STALLED,
-    [PEER_LOG_SLOW] = PEER_LAGS,
+    [PEER_DIVERGED] = PEER_DIFFERS, [PEER_STATE_HANGS] = PEER_SLOW, [PEER_LOG_HANGS] = PEER_STALLED,
+    [PEER_LOG_SLOW] = PEER_LAGS,    [PEER_DAMAGED] = PEER_FLAWED,
 };
 
 static bool needs_snapshot(const struct health_view *h, const struct raft_progress_view *v)
@@ -155,8 +153,8 @@ static bool can_commit(const struct health_view *h)
     uint32_t voters = 0, able = 0;
     for (uint32_t i = 0; i < c->count; i++) {
         enum peer_trouble what = peer_trouble_of(&h->troubles, c->members[i].id);
-        bool confirms =
-            what == PEER_WELL || what == PEER_SLOW || what == PEER_LAGS || what == PEER_DIFFERS;
+        bool confirms = what == PEER_FLAWED || what == PEER_WELL || what == PEER_SLOW ||
+                        what == PEER_LAGS || what == PEER_DIFFERS;
         if (!confirms && c->members[i].id == leader)
             return false;
         if (c->members[i].flags & RAFT_VOTER) {

@@ -94,7 +94,14 @@ enum peer_condition replica_condition(const struct replica *replica, uint64_t no
         return PEER_STATE_HANGS;
     if (replica->diverged)
         return PEER_DIVERGED;
-    return replica->slow_writes >= REPLICA_SLOW_REPORTED ? PEER_LOG_SLOW : PEER_SOUND;
+    if (replica->slow_writes >= REPLICA_SLOW_REPORTED)
+        return PEER_LOG_SLOW;
+    return replica->damaged ? PEER_DAMAGED : PEER_SOUND;
+}
+
+void replica_set_damaged(struct replica *replica, bool damaged)
+{
+    replica->damaged = damaged;
 }
 
 /* A disk that is nearly full is not probed, because the probe could fail for lack of space. */

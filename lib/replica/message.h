@@ -38,6 +38,7 @@ enum peer_condition {
     PEER_STATE_HANGS, /* it stores entries, but cannot apply or flush them */
     PEER_LOG_HANGS,   /* it stores no entries */
     PEER_LOG_SLOW,   /* it stores entries, but each write takes about an election timeout or more */
+    PEER_DAMAGED,    /* it works, but has found damage in its files */
     PEER_UNREPORTED, /* the reply had no such header, as those of earlier releases */
     PEER_CONDITIONS
 };
@@ -55,6 +56,7 @@ enum peer_trouble {
     PEER_DIFFERS, /* PEER_DIVERGED */
     PEER_BLOCKED, /* the leader itself has an obstacle: see replica_obstacle */
     PEER_LAGS,    /* PEER_LOG_SLOW */
+    PEER_FLAWED,  /* PEER_DAMAGED */
     PEER_TROUBLE_KINDS
 };
 

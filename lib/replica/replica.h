@@ -517,6 +517,9 @@ struct peer_digest replica_digest_last(const struct replica *replica);
  * it serves only diagnostic reads, and leads only to replicate its log. It still votes and
  * accepts appends. */
 bool replica_diverged(const struct replica *replica);
+void replica_mark_diverged(struct replica *replica, uint64_t now_us); /* begins that quarantine */
+/* Says whether the member has found damage in its files. That only changes the condition that it reports. */
+void replica_set_damaged(struct replica *replica, bool damaged);
 /* Returns the highest index for which all voters have reported digests and no majority agrees,
  * or 0 if there is none. */
 raft_index replica_digest_disputed(const struct replica *replica);

@@ -338,6 +338,7 @@ struct replica {
     bool differs; /* one of our digests differs from the majority's */
     /* See replica_diverged, and raft_update.commit_conflict. */
     bool diverged, commit_conflict;
+    bool damaged; /* see replica_set_damaged */
 
     enum replica_install install;
     uint64_t install_generation;
@@ -513,7 +514,6 @@ void replica_zones_turn(struct replica *replica, uint64_t now_us);
 /* digest.c */
 void replica_digests_forget(struct replica *replica, uint64_t now_us);
 /* Quarantines this node, whose state differs from the cluster's and must no longer be read. */
-void replica_mark_diverged(struct replica *replica, uint64_t now_us);
 
 /* ticks.c */
 uint64_t replica_standby_bytes(const struct replica *replica); /* as in struct command */

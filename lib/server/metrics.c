@@ -458,6 +458,27 @@ static void health(struct server *s, const struct member_stats *member, struct s
     metrics_add(out, table, sizeof(table) / sizeof(table[0]));
 }
 
+static void healing(const struct member_stats *member, struct samples *out)
+{
+    const struct metric table[] = {
+        {"raftkv_scrubbed_bytes_total", "counter",
+         "bytes of the state and the log that scrubs read", (double)member->scrubbed_bytes},
+        {"raftkv_state_damaged", "gauge", "1 while this node's state needs a repair for damage",
+         member->state_damaged},
+        {"raftkv_log_damaged", "gauge", "1 while this node's log is known to be damaged",
+         member->log_damaged},
+        {"raftkv_repairing", "gauge",
+         "1 while this node fetches a state, or has its member replaced", member->repairing},
+        {"raftkv_repairs_total", "counter", "repairs of this data directory, across restarts",
+         (double)member->repairs},
+        {"raftkv_repairs_last_day", "gauge", "repairs that count against --heal-limit",
+         (double)member->repairs_today},
+        {"raftkv_repairs_stopped", "gauge", "1 while those repairs have reached --heal-limit",
+         member->repairs_stopped},
+    };
+    metrics_add(out, table, sizeof(table) / sizeof(table[0]));
+}
+
 /* These metrics have the names that the Prometheus client libraries use. */
 static void process(struct samples *out)
 {
@@ -500,6 +521,7 @@ void server_metrics(struct server *s,
     certificates(s, out);
     metrics_security(s, out);
     health(s, member, out);
+    healing(member, out);
     process(out);
     if (server_replaces_etcd(s))
         metrics_etcd(s, member, out);

@@ -14,6 +14,7 @@
 #include "lib/store/inspect.h"
 #include "lib/store/log/log_dir.h"
 #include "lib/store/log/log_end.h"
+#include "lib/store/repair/repair_record.h"
 #include "lib/store/state/kv_file_internal.h"
 #include "lib/store/store_internal.h"
 
@@ -56,6 +57,8 @@ static const struct fixed_name {
     {"raft.members.new", NULL},
     {"raft.peers", NULL},
     {"raft.peers.new", NULL},
+    {REPAIR_RECORD_NAME, NULL},
+    {REPAIR_RECORD_NAME ".new", NULL},
     {"raft.db-journal", is_journal},
     {BALLAST_NAME, is_zeros},
     {"lock", is_process_id},

@@ -281,6 +281,11 @@ static void run_other(struct disk *d, struct work *w)
     }
     case DISK_INSTALL: commit_install(d, (struct disk_install *)w); break;
     case DISK_CLUSTER: run_cluster(d, (struct disk_cluster *)w); break;
+    case DISK_SCRUB: {
+        struct scrub_work *s = (struct scrub_work *)w;
+        s->code = log_store_scrub(d->store, &s->step, &s->err);
+        break;
+    }
     case DISK_WRITE: break;
     }
     if (code != 0)
@@ -447,6 +452,10 @@ void disk_commit(struct disk *d, struct log_commit commit)
 
 void disk_stats(struct disk *d, struct disk_stats *out)
 {
+    if (!d) {
+        *out = (struct disk_stats){0};
+        return;
+    }
     pthread_mutex_lock(&d->mutex);
     *out = d->stats;
     pthread_mutex_unlock(&d->mutex);

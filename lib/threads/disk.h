@@ -13,11 +13,12 @@
 
 #include "lib/replica/replica.h"
 #include "lib/store/log/log_store.h"
-#include "lib/threads/work.h"
+#include "lib/threads/scrub_work.h"
 
 struct faults;
 
-enum disk_kind { DISK_WRITE, DISK_READ, DISK_COMPACT, DISK_INSTALL, DISK_CLUSTER };
+/* DISK_SCRUB is a struct scrub_work. */
+enum disk_kind { DISK_WRITE, DISK_READ, DISK_COMPACT, DISK_INSTALL, DISK_CLUSTER, DISK_SCRUB };
 
 struct disk_write { /* DISK_WRITE */
     struct work work;
@@ -84,7 +85,7 @@ void disk_scarce(struct disk *d, bool scarce);
 void disk_commit(struct disk *d, struct log_commit commit);
 /* Sets the size at which a segment of the log ends. Only whole segments can be deleted. */
 void disk_segment_bytes(struct disk *d, uint32_t bytes);
-void disk_stats(struct disk *d, struct disk_stats *out);
-void disk_stop(struct disk *d); /* finishes the queued work first */
+void disk_stats(struct disk *d, struct disk_stats *out); /* all zeros if `d` is NULL */
+void disk_stop(struct disk *d);                          /* finishes the queued work first */
 
 #endif

@@ -58,15 +58,25 @@ void machine_post_expired(struct machine *m, struct machine_expired *e)
     worker_post(m->machine, &e->work);
 }
 
-bool machine_post_source(struct machine *m, struct machine_source *s)
+static bool post_to_writer(struct machine *m, struct work *w, enum flusher_kind kind)
 {
     if (!m->open || m->closing || m->stopped)
         return false;
-    s->work.kind = FLUSHER_SOURCE;
-    s->generation = m->generation;
-    worker_post(m->flusher, &s->work);
+    w->kind = (int)kind;
+    worker_post(m->flusher, w);
     worker_flush(m->flusher);
     return true;
+}
+
+bool machine_post_source(struct machine *m, struct machine_source *s)
+{
+    s->generation = m->generation;
+    return post_to_writer(m, &s->work, FLUSHER_SOURCE);
+}
+
+bool machine_post_scrub(struct machine *m, struct scrub_work *s)
+{
+    return post_to_writer(m, &s->work, FLUSHER_SCRUB);
 }
 
 static void end_at_done(struct work *w)
@@ -244,7 +254,9 @@ struct kv_restored machine_restored(const struct machine *m)
 
 void machine_stats(struct machine *m, struct machine_stats *out)
 {
-    *out = m->stats;
+    *out = m ? m->stats : (struct machine_stats){0};
+    if (!m)
+        return;
     pthread_mutex_lock(&m->mutex);
     out->applied = m->limits.applied;
     out->write_buffer_bytes = m->limits.write_buffer_bytes;

@@ -30,7 +30,7 @@
 #include "lib/kv/state.h"
 #include "lib/replica/replica.h"
 #include "lib/store/state/kv_store.h"
-#include "lib/threads/work.h"
+#include "lib/threads/scrub_work.h"
 
 struct faults;
 
@@ -156,6 +156,7 @@ void machine_post_expired(struct machine *m, struct machine_expired *e);
 /* When called from the `flushed` callback, the source holds exactly the state that was flushed.
  * Returns false, and does not call `done`, if no file is open. */
 bool machine_post_source(struct machine *m, struct machine_source *s);
+bool machine_post_scrub(struct machine *m, struct scrub_work *s); /* likewise */
 /* Returns true if the state machine thread has been computing, rather than only waiting, since it was
  * last examined. Calls that follow each other closely return false. Event loop only. */
 bool machine_computes(struct machine *m, uint64_t now_us);
@@ -183,6 +184,7 @@ void machine_hand_over(struct machine *m);
 void machine_close(struct machine *m, void (*closed)(void *), void *argument);
 void machine_open(struct machine *m, uint64_t generation, void (*opened)(void *), void *argument);
 
+/* These three report zeros if `m` is NULL. */
 const struct hist *machine_commit_times(const struct machine *m); /* one for each flush */
 uint64_t machine_leases_expired(const struct machine *m);         /* since the start */
 void machine_stats(struct machine *m, struct machine_stats *out); /* event loop only */

@@ -353,7 +353,8 @@ static void flush_next(struct work *w)
 
 const struct hist *machine_commit_times(const struct machine *m)
 {
-    return &m->commit_times;
+    static const struct hist none;
+    return m ? &m->commit_times : &none;
 }
 
 /* A flush rewrites each page that has a changed row, so under a steady load a rarer one writes far less for each row. A

@@ -141,7 +141,7 @@ static void run_apply(struct machine *m, struct machine_apply *a)
 
 uint64_t machine_leases_expired(const struct machine *m)
 {
-    return m->leases_expired;
+    return m ? m->leases_expired : 0;
 }
 
 static void run_machine_work(struct machine *m, struct work *w)
@@ -334,6 +334,11 @@ bool machine_flusher_batch(void *self, struct work_list *list)
             struct machine_source *s = (struct machine_source *)w;
             s->code = backup_source_open(m->options.dir, s->generation, m->writer, &s->source,
                                          &s->index, &s->err);
+            break;
+        }
+        case FLUSHER_SCRUB: {
+            struct scrub_work *s = (struct scrub_work *)w;
+            s->code = kv_writer_scrub(m->writer, &s->step, &s->err);
             break;
         }
         case FLUSHER_CLUSTER: with_space(m, set_cluster); break;

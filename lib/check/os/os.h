@@ -76,7 +76,8 @@ struct os_usage {
     unsigned sockets;
 };
 
-enum { OS_RUNNING = -1, OS_KILLED = 128 + 9, OS_ABORTED = 128 + 6 }; /* besides exit statuses */
+/* The statuses besides those of an exit. A process that calls execv ends with OS_EXECUTED, and its owner starts it anew. */
+enum { OS_RUNNING = -1, OS_KILLED = 128 + 9, OS_ABORTED = 128 + 6, OS_EXECUTED = 256 };
 
 struct os_process;
 

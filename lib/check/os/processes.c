@@ -174,6 +174,13 @@ WRAP(void, _exit, int status)
     real__exit(status);
 }
 
+WRAP(int, execv, const char *path, char *const argv[])
+{
+    if (os.current && os_process()->command.program)
+        end_self(OS_EXECUTED);
+    return real_execv(path, argv);
+}
+
 WRAP(void, abort, void)
 {
     if (os.current && os_process()->command.program)

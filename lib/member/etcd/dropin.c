@@ -27,6 +27,11 @@ bool dropin_closed(const struct member *me)
     return me->dropin && stage_of(me) != STAGE_OPEN;
 }
 
+bool dropin_has_opened(const struct member *me)
+{
+    return me->dropin->origin.opened != 0;
+}
+
 const char *dropin_describe(const struct member *me)
 {
     return me->dropin->doing[0] ? me->dropin->doing : "the cluster is starting";

@@ -102,12 +102,15 @@ static int head_read(sqlite3 *db, struct kv_head *head, struct err *err)
     return code;
 }
 
-/* Checks every page's checksum, including those of free pages, which SQLite never reads. */
-static int pages_prove(sqlite3 *db, const char *path, struct err *err)
+/* It checks every page's checksum, including those of free pages, which SQLite never reads. */
+int backup_prove_open(sqlite3 *db, const char *path, struct kv_head *head, struct err *err)
 {
     uint64_t wrong = 0;
     int code = page_sum_first_wrong(db, &wrong, err);
-    return code == 0 && wrong > 0 ? backup_page_damaged(path, wrong, err) : code;
+    if (code == 0 && wrong > 0)
+        code = backup_page_damaged(path, wrong, err);
+    code = code ? code : head_read(db, head, err);
+    return code == 0 && !kv_file_is_whole(db, head) ? kv_file_verify(db, head, err) : code;
 }
 
 static int look(const char *path, bool all, struct backup_facts *out, struct err *err)
@@ -115,12 +118,10 @@ static int look(const char *path, bool all, struct backup_facts *out, struct err
     struct kv_head *head = mem_zalloc(sizeof(*head));
     sqlite3 *db = NULL;
     int code = file_open(path, out, &db, err);
-    if (code == 0 && all && !out->sqlite_copy)
-        code = pages_prove(db, path, err);
     if (code == 0)
-        code = head_read(db, head, err);
-    if (code == 0 && all && (out->sqlite_copy || !kv_file_is_whole(db, head)))
-        code = kv_file_verify(db, head, err);
+        code = !all               ? head_read(db, head, err)
+               : out->sqlite_copy ? kv_file_verify(db, head, err)
+                                  : backup_prove_open(db, path, head, err);
     if (code == 0)
         code = facts_take(path, head, out, err);
     sq_close(db);

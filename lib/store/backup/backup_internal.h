@@ -30,4 +30,9 @@ int backup_stream_unpack(struct backup_stream *s, struct data_dir *dir, const ch
                          struct backup_facts *out, struct err *err);
 void backup_stream_close(struct backup_stream *s); /* accepts NULL */
 
+struct kv_head;
+struct sqlite3;
+/* Verifies every byte of a backup with page checksums, which is open as `db`, and fills in `head`. */
+int backup_prove_open(struct sqlite3 *db, const char *path, struct kv_head *head, struct err *err);
+
 #endif

@@ -8,6 +8,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/store/backup/backup_internal.h"
 #include "lib/store/backup/snapshot_internal.h"
 #include "lib/store/sqlite/write_pace.h"
 #include "lib/store/state/kv_file_internal.h"
@@ -153,6 +154,11 @@ static bool same_membership(const struct membership *a, const struct membership 
     return same;
 }
 
+static bool is_backup(const struct snapshot_receiver *r)
+{
+    return r->expected.term == 0;
+}
+
 static int verify_head(struct snapshot_receiver *r, const struct kv_head *head, struct err *err)
 {
     const struct snapshot_info *e = &r->expected;
@@ -163,7 +169,7 @@ static int verify_head(struct snapshot_receiver *r, const struct kv_head *head, 
                        "%s: received snapshot: it belongs to cluster %s, expected %s", r->file.path,
                        hex128(head->cluster_id, theirs), hex128(e->cluster_id, ours));
     }
-    if (head->applied != e->index || head->applied_term != e->term)
+    if (head->applied != e->index || (head->applied_term != e->term && !is_backup(r)))
         return bad(r, err, "its index or term differs from the announced one");
     if (e->membership.configuration.count && !same_membership(&head->membership, &e->membership))
         return bad(r, err, "its membership differs from the announced one");
@@ -184,7 +190,8 @@ static int verify_database(struct snapshot_receiver *r, struct snapshot_cancel *
         code = sq_open_immutable(r->file.path, &db, err);
     can_be_cancelled(cancel, db);
     if (code == 0)
-        code = kv_file_verify(db, head, err);
+        code = is_backup(r) ? backup_prove_open(db, r->file.path, head, err)
+                            : kv_file_verify(db, head, err);
     if (code == 0)
         code = verify_head(r, head, err);
     can_be_cancelled(cancel, NULL);
@@ -196,9 +203,9 @@ static int verify(struct snapshot_receiver *r, struct snapshot_cancel *cancel, s
                   struct err *err)
 {
     const volatile bool *cancelled = cancel ? &cancel->set : NULL;
-    uint64_t bytes;
-    uint32_t crc;
-    int code = snapshot_checksum(&r->file, cancelled, &bytes, &crc, err);
+    uint64_t bytes = r->expected.bytes;
+    uint32_t crc = r->expected.crc;
+    int code = is_backup(r) ? 0 : snapshot_checksum(&r->file, cancelled, &bytes, &crc, err);
     if (code == 0 && (bytes != r->expected.bytes || crc != r->expected.crc))
         code = bad(r, err, "wrong CRC");
     if (code == 0)
@@ -252,6 +259,7 @@ int snapshot_receive_finish(struct snapshot_receiver *r, uint64_t generation,
     }
     if (code == 0) {
         *info = r->expected;
+        info->term = head->applied_term;
         info->membership = head->membership;
         info->state_digest = head->digest;
     }

@@ -219,7 +219,7 @@ static bool checkpoint_pays(const struct log_store *s, uint64_t segment_bytes, b
 static bool roll_is_due(const struct log_store *s, uint64_t segment_bytes)
 {
     return s->segments.enabled && !s->unclean &&
-           (file_bytes(s) >= segment_bytes ||
+           (s->roll_wanted || file_bytes(s) >= segment_bytes ||
             (wal_is_long(s) && s->page_bytes > next_page_bytes(s)));
 }
 
@@ -231,6 +231,7 @@ int log_store_tidy(struct log_store *s, uint64_t segment_bytes, bool scarce, str
     if (code == 0 && log_spares_exceeded(s))
         code = log_store_delete_segment(s, err);
     if (code == 0 && roll_is_due(s, segment_bytes)) {
+        s->roll_wanted = false;
         code = roll(s, segment_bytes, scarce, err);
         scarce = code == ERR_DISK_FULL && s->db; /* the present file can still be written */
         code = scarce ? 0 : code;

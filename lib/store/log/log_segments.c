@@ -89,11 +89,16 @@ static void reader_close(struct log_segment_reader *r)
     *r = (struct log_segment_reader){0};
 }
 
-static void retire(struct log_segments *g, struct log_segment segment)
+void log_segments_close(struct log_segments *g, uint64_t id)
 {
     for (size_t i = 0; i < LOG_SEGMENT_READERS; i++)
-        if (g->readers[i].id == segment.id)
+        if (g->readers[i].id == id)
             reader_close(&g->readers[i]);
+}
+
+static void retire(struct log_segments *g, struct log_segment segment)
+{
+    log_segments_close(g, segment.id);
     append(&g->obsolete, g->obsolete_count++, segment);
 }
 

@@ -63,6 +63,7 @@ int log_segments_delete_one(struct log_segments *g, struct err *err); /* if any 
 
 /* Opens segment number `i` of the list. The statement is LOG_ROWS_FROM, and is valid until the next call. */
 int log_segments_open(struct log_segments *g, size_t i, sqlite3_stmt **rows, struct err *err);
+void log_segments_close(struct log_segments *g, uint64_t id); /* if that segment is open */
 /* Like log_rows_walk, through the segments and then through raft.db, whose statement is `rows`. */
 int log_segments_walk(struct log_segments *g, sqlite3_stmt *rows, struct log_walk *walk,
                       raft_index last, struct err *err);

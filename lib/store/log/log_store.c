@@ -540,13 +540,13 @@ static int term_find(struct log_store *s, raft_index index, raft_term *term, str
 int log_store_install(struct log_store *s, uint64_t kv_generation, raft_index index, raft_term term,
                       const struct membership *membership, bool *kept_tail, struct err *err)
 {
-    ASSERT(index > s->base && kv_generation > s->kv_generation);
+    ASSERT(index >= s->base && kv_generation > s->kv_generation);
     struct change c = {0};
     raft_term ours = 0;
     int code = begin(s, &c, err);
     if (code == 0)
         code = term_find(s, index, &ours, err);
-    bool keep = ours == term;
+    bool keep = ours == term || index == s->base; /* the base is committed */
     if (code == 0)
         code = log_store_set_base(s, index, term, membership, err);
     if (code == 0)

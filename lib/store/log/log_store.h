@@ -194,9 +194,20 @@ static inline struct log_read log_range(raft_index first, raft_index last, uint6
 int log_store_read(struct log_store *s, struct log_read read, struct entry ***entries,
                    size_t *count, struct err *err);
 
+/* The position of a scrub, which verifies a store a step at a time. A step returns 0, ERR_AGAIN if it cannot run now,
+ * or ERR_CORRUPT for damage, which it then passes over. The pass is complete when `next` has reached `end`. */
+struct scrub_step {
+    uint64_t first, next, end; /* pages of the state, or entries of the log */
+    uint64_t bytes;            /* that the last step has read */
+};
+enum { SCRUB_STEP_BYTES = 256 << 10 };
+
+/* Begins a pass if `step` is all zeros. After ERR_CORRUPT, the damaged file supplies no entry from `next` on. */
+int log_store_scrub(struct log_store *s, struct scrub_step *step, struct err *err);
+
 /* The commit point of a snapshot installation. One transaction stores the state file's
  * generation and the snapshot's index, term and membership. The entries after `index` are kept
- * if the entry at `index` has `term`, and are deleted otherwise. */
+ * if the entry at `index` has `term`, and are deleted otherwise. `index` must not be below the log's base. */
 int log_store_install(struct log_store *s, uint64_t kv_generation, raft_index index, raft_term term,
                       const struct membership *membership, bool *kept_tail, struct err *err);
 

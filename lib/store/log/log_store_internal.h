@@ -1,6 +1,7 @@
 /*
  * The state of the log store, shared by log_store.c (normal operation), log_store_start.c
- * (startup), log_roll.c (the work between writes), log_spares.c and log_space.c (returning free space).
+ * (startup), log_roll.c (the work between writes), log_scrub.c, log_spares.c and log_space.c (returning
+ * free space).
  */
 #ifndef RAFTKV_STORE_LOG_STORE_INTERNAL_H
 #define RAFTKV_STORE_LOG_STORE_INTERNAL_H
@@ -60,6 +61,7 @@ struct log_store {
     /* The WAL must be checkpointed before the next write, because a commit or the checkpoint at
      * startup failed for lack of space, or because only the WAL has the member's id. */
     bool unclean;
+    bool roll_wanted;                       /* by a scrub */
     int wal_frames;                         /* frames in the WAL after the last commit */
     uint64_t wal_entry_bytes;               /* the size of the entries in those frames */
     uint64_t file_writes, file_entry_bytes; /* since the file was opened */

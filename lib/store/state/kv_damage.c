@@ -88,8 +88,8 @@ int writer_may_flush(struct kv_writer *w, struct err *err)
 void writer_damage_lasts(struct kv_writer *w, bool in_history, const struct err *why)
 {
     log_error("kv.db is damaged",
-              "what=\"%s; its live data cannot be copied. Replace this member, or if it is the "
-              "only one, use raftkv-check recover --salvage\"",
+              "what=\"%s; its live data cannot be copied. If no other member has the state, use "
+              "raftkv-check recover --salvage\"",
               why->text);
     w->damage.retry_floor = in_history ? w->head.header.floor : 0;
     w->damage.retry_us = clock_now_us() + RETRY_US;

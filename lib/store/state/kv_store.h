@@ -246,6 +246,8 @@ void kv_writer_watch_damage(struct kv_writer *w);
 /* Starts that copy for the error of a snapshot or a backup. Returns false if the copy cannot remedy the error. Any
  * thread may call these two. */
 bool kv_store_outlives(struct data_dir *dir, const struct err *err);
+/* Verifies the next pages of the file on the disk, and passes a damaged one to kv_store_outlives. */
+int kv_writer_scrub(struct kv_writer *w, struct scrub_step *step, struct err *err);
 struct kv_damage_stats {
     uint64_t found;
     bool present;
@@ -329,7 +331,8 @@ int snapshot_receive_chunk(struct snapshot_receiver *r, uint64_t offset, const u
  * directory. The file becomes the current state only with log_store_install.
  *
  * The checks cover the CRC, format, integrity, cluster id, digest, number of rows, index,
- * term, and the membership if one was announced.
+ * term, and the membership if one was announced. A backup, which is announced with term 0, has no
+ * CRC; all its pages are checked instead.
  *
  * Errors: ERR_BAD_REQUEST if bytes are missing; ERR_WRONG_CLUSTER or ERR_CORRUPT, which discard
  * the data and reset the offset to 0; ERR_AGAIN if cancelled through `cancel` (may be NULL).

@@ -109,6 +109,7 @@ void writer_show(struct kv_writer *w)
     int64_t pages = 0, free_pages = 0;
     if (sq_integer(w->db, "PRAGMA page_count", &pages, NULL) == 0) {
         uint64_t whole = (uint64_t)pages * PAGE_BYTES;
+        w->pages = (uint64_t)pages;
         atomic_store(&w->owed_bytes, whole > file_bytes ? whole - file_bytes : 0);
     }
     char wal[KV_NAME_BYTES + sizeof("-wal")];
@@ -221,6 +222,7 @@ int writer_reopen(struct kv_writer *w, struct err *err)
     if (code == 0) {
         finalize_all(w);
         sq_close(w->db);
+        writer_scrub_close(w);
         w->db = NULL;
         w->settled = false;
         code = writer_open(w, NULL, err);
@@ -234,6 +236,7 @@ int kv_writer_open(struct data_dir *dir, uint64_t generation, const struct diges
 {
     struct kv_writer *w = mem_zalloc(sizeof(*w));
     w->dir = dir;
+    w->scrub_fd = -1;
     kv_file_name(generation, w->name);
     struct err why = {0};
     writer_shrink_init(w);
@@ -297,6 +300,7 @@ void kv_writer_close(struct kv_writer *w)
     if (w->db && !w->failed && !atomic_load(&w->given_up) && sq_drop_wal(w->db, &err) == ERR_IO)
         closing_failed(w, &err);
     sq_close(w->db);
+    writer_scrub_close(w);
     mem_free(w);
 }
 

@@ -6,6 +6,7 @@
  *   kv_writer_cleanup.c  cleanup between flushes
  *   kv_writer_shrink.c   returning space to the file system, as a part of that
  *   kv_damage.c          going on despite a damaged page
+ *   kv_scrub.c           looking for such pages
  */
 #ifndef RAFTKV_STORE_KV_WRITER_INTERNAL_H
 #define RAFTKV_STORE_KV_WRITER_INTERNAL_H
@@ -76,7 +77,9 @@ struct kv_writer {
     atomic_bool reopening;          /* `db` is being replaced */
     struct kv_damage damage;
     atomic_bool catching_up;
-    bool settled; /* the WAL is empty */
+    bool settled;   /* the WAL is empty */
+    uint64_t pages; /* of the database, as of the last writer_show */
+    int scrub_fd;   /* -1 until a scrub opens it */
 };
 
 /* ---- kv_writer.c ---- */
@@ -114,6 +117,10 @@ void writer_shrink_flushed(struct kv_writer *w);
 void writer_shrink_give_way(struct kv_writer *w);
 /* Deletes the copy, because a transaction has failed with `code` or, if that is 0, changes the format. */
 void writer_shrink_interrupt(struct kv_writer *w, int code);
+
+/* ---- kv_scrub.c ---- */
+
+void writer_scrub_close(struct kv_writer *w); /* call it when the connection has been closed */
 
 /* ---- kv_damage.c ---- */
 

@@ -1,0 +1,277 @@
+/*
+ * Replaces the state with that of another member, and keeps the log.
+ *
+ *     seek a source --> make room --> request a piece <--> write it --> verify --> commit --> start again
+ *          ^------------------------------ any failure ------------------'
+ *
+ * The thread does all work on files. The commit point is that of a snapshot, log_store_install.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/prng.h"
+#include "lib/member/heal/heal_internal.h"
+#include "lib/member/snapshots_internal.h"
+
+enum {
+    FETCH_POLL_US = 25000,
+    FETCH_IDLE_US = 100000,
+    FETCH_GRACE_US =
+        5000000, /* for finding a source once no majority is needed, or after a failure */
+    FETCH_GRACES = 4,
+    FETCH_AGAIN_US = 1500000, /* in place of HEAL_PATIENCE_US, once that has been waited */
+    FETCH_PIECE_TIMEOUT_MS = 30000,
+    FETCH_PIECE_BYTES_MAX = 16 << 20,
+    FETCH_AVOID_US = 1000000,
+    FETCH_AVOID_DAMAGED_US = 60000000,
+    FETCH_NO_SPACE_US = 5000000,
+};
+
+void fetch_begin(struct healing *h, bool state_unusable)
+{
+    struct member *me = h->member;
+    struct fetch *f = &h->fetch;
+    h->task = TASK_FETCH;
+    h->began_us = clock_now_us();
+    me->has_cluster = true;
+    me->cluster_id = me->stored.cluster_id;
+    f->state_unusable = state_unusable;
+    f->lenient_us = h->began_us + (h->record.deferrals > 0 ? FETCH_AGAIN_US : HEAL_PATIENCE_US);
+    f->defer_us = f->lenient_us + FETCH_GRACE_US;
+    heal_log(LOG_WARN, "repairing",
+             "this node fetches the state of another member, and keeps its id and its log",
+             h->record.cause);
+    heal_say(h, true, "it is asking the other members");
+}
+
+/* ---- on the thread ---- */
+
+static bool fits(struct healing *h, uint64_t freed_bytes)
+{
+    uint64_t free_bytes = 0;
+    data_dir_ask_quota(h->member->dir);
+    data_dir_free_bytes(h->member->dir, &free_bytes, NULL);
+    return free_bytes + freed_bytes >= h->fetch.info.bytes + SNAPSHOT_RESERVE;
+}
+
+/* The damaged state may be the last one that a salvage could use, so it goes only for one that a majority has. */
+static int make_room(struct healing *h, struct err *err)
+{
+    struct member *me = h->member;
+    int code = kv_store_clean(me->dir, me->kv_generation, &h->cancel.set, err);
+    if (code == 0 && !fits(h, 0) && h->record.kept)
+        code = damaged_discard(me->dir, &h->cancel.set, err);
+    if (code == 0 && !fits(h, 0) && h->source.confirmed &&
+        fits(h, damaged_state_bytes(me->dir, me->kv_generation))) {
+        heal_log(LOG_WARN, "damaged files deleted", "the disk has no space for two states", NULL);
+        code = damaged_delete_state(me->dir, me->kv_generation, err);
+    }
+    if (code == 0 && !fits(h, 0))
+        return err_set(err, ERR_DISK_FULL, "the disk lacks the space for %" PRIu64 " bytes",
+                       h->fetch.info.bytes);
+    return code ? code
+                : snapshot_receive_open(me->dir, &h->fetch.info, &h->cancel.set, &h->fetch.receiver,
+                                        err);
+}
+
+static int write_piece(struct healing *h, struct err *err)
+{
+    struct fetch *f = &h->fetch;
+    return snapshot_receive_chunk(f->receiver, f->offset, f->piece.data, f->piece.len, err);
+}
+
+static int verify(struct healing *h, struct err *err)
+{
+    struct fetch *f = &h->fetch;
+    return snapshot_receive_finish(f->receiver, h->member->kv_generation + 1, &h->cancel, &f->info,
+                                   err);
+}
+
+/* The state may come from a later term than the log knows. That term is stored first, as it would be for a snapshot
+ * from a leader, because the entries that the state contradicts are then no longer those of the current term. */
+static int commit(struct healing *h, struct err *err)
+{
+    struct member *me = h->member;
+    const struct snapshot_info *info = &h->fetch.info;
+    struct log_write later = {.hard_state = true, .hard = me->stored.hard};
+    bool kept_tail;
+    later.hard.term = h->fetch.term;
+    later.hard.vote = 0;
+    int code = h->record.kept ? damaged_discard(me->dir, NULL, err) : 0;
+    if (code == 0 && later.hard.term > me->stored.hard.term &&
+        (code = log_store_write(me->log_store, &later, 1, err)) == 0)
+        me->stored.hard = later.hard;
+    return code ? code
+                : log_store_install(me->log_store, me->kv_generation + 1, info->index, info->term,
+                                    &info->membership, &kept_tail, err);
+}
+
+static int abandon(struct healing *h, struct err *err)
+{
+    (void)err;
+    snapshot_receive_close(h->fetch.receiver, false);
+    h->fetch.receiver = NULL;
+    return 0;
+}
+
+void fetch_close(struct healing *h)
+{
+    snapshot_receive_close(h->fetch.receiver, true); /* the next start deletes it */
+    h->fetch.receiver = NULL;
+    buf_release(&h->fetch.piece);
+}
+
+/* ---- on the loop ---- */
+
+static void abandoned(struct healing *h)
+{
+    loop_timer_at(h->timer, 0);
+}
+
+static void fail(struct healing *h, struct contact *source, const struct err *why)
+{
+    struct fetch *f = &h->fetch;
+    const uint64_t now_us = clock_now_us();
+    heal_say(h, false, "the state of %s could not be fetched: %s", source->node.name, why->text);
+    if (h->source.contact)
+        source_drop(h, 0);
+    source->avoided_until_us =
+        now_us + (why->code == ERR_CORRUPT ? FETCH_AVOID_DAMAGED_US : FETCH_AVOID_US);
+    h->source.choose_us = why->code == ERR_DISK_FULL ? now_us + FETCH_NO_SPACE_US : 0;
+    if (++f->failures <= FETCH_GRACES && f->defer_us < now_us + FETCH_GRACE_US)
+        f->defer_us = now_us + FETCH_GRACE_US;
+    heal_post(h, abandon, abandoned);
+}
+
+/* Returns true if the job has succeeded. An error of this node's own disk is fatal. */
+static bool succeeded(struct healing *h)
+{
+    struct err why = h->job.err;
+    why.code = h->job.code;
+    if (why.code == ERR_IO)
+        member_give_up(h->member, &why);
+    else if (why.code != 0)
+        fail(h, h->fetch.from, &why);
+    return why.code == 0;
+}
+
+static void committed(struct healing *h)
+{
+    if (h->job.code == ERR_CORRUPT) {
+        member_give_up(h->member, &h->job.err);
+    } else if (succeeded(h)) {
+        log_info("state fetched", "from=%s index=%" PRIu64 " bytes=%" PRIu64 " confirmed=%s",
+                 h->fetch.from->node.name, h->fetch.info.index, h->fetch.info.bytes,
+                 h->source.confirmed ? "yes" : "no");
+        heal_restart_with(h, NULL);
+    }
+}
+
+static void verified(struct healing *h)
+{
+    if (succeeded(h))
+        heal_post(h, commit, committed);
+}
+
+static void piece_written(struct healing *h);
+
+static void piece_came(void *healing, const struct link_reply *reply)
+{
+    struct healing *h = healing;
+    struct fetch *f = &h->fetch;
+    struct api_error e;
+    struct err why;
+    if (h->stopped)
+        return;
+    if (!link_served(reply, &e)) {
+        err_set(&why, ERR_UNREACHABLE, "%s", e.message);
+    } else if (reply->body.len == 0) {
+        err_set(&why, ERR_UNREACHABLE, "it has sent an empty piece");
+    } else {
+        buf_append(&f->piece, reply->body.data, reply->body.len);
+        heal_post(h, write_piece, piece_written);
+        return;
+    }
+    fail(h, f->from, &why);
+}
+
+static void piece_written(struct healing *h)
+{
+    struct fetch *f = &h->fetch;
+    char path[96];
+    f->offset += f->piece.len;
+    buf_clear(&f->piece);
+    if (!succeeded(h))
+        return;
+    heal_say(h, true, "it has fetched %" PRIu64 " of the %" PRIu64 " bytes of the state of %s",
+             f->offset, f->info.bytes, f->from->node.name);
+    if (f->offset == f->info.bytes) {
+        source_drop(h, 0);
+        heal_post(h, verify, verified);
+        return;
+    }
+    snprintf(path, sizeof(path), "/backup?index=%" PRIu64 "&offset=%" PRIu64, f->info.index,
+             f->offset);
+    const struct link_request request = {
+        .path = path, .timeout_ms = FETCH_PIECE_TIMEOUT_MS, .reply_max = FETCH_PIECE_BYTES_MAX};
+    contact_send(f->from, &h->source.call, request, piece_came, h);
+}
+
+/* The CRC only names the file here, so that the pieces of two sources are never mixed. */
+static void copy_begin(struct healing *h)
+{
+    const struct source *s = &h->source;
+    struct fetch *f = &h->fetch;
+    f->from = s->contact;
+    f->term = s->contact->node.term;
+    f->info = (struct snapshot_info){.index = s->index,
+                                     .cluster_id = h->member->cluster_id,
+                                     .state_digest = s->contact->digest.rows,
+                                     .bytes = s->bytes,
+                                     .crc = (uint32_t)random_id()};
+    f->offset = 0;
+    buf_release(&f->piece);
+    buf_init(&f->piece, FETCH_PIECE_BYTES_MAX);
+    heal_post(h, make_room, piece_written);
+}
+
+static void defer(struct healing *h, const char *why)
+{
+    struct repair_record r = h->record;
+    char what[sizeof(h->doing) + 128];
+    snprintf(what, sizeof(what), "%s; this node starts with its own state", why);
+    heal_log(LOG_WARN, "repair deferred", what, NULL);
+    r.due = false;
+    r.deferrals++;
+    heal_restart_with(h, &r);
+}
+
+static void stay_out(struct healing *h)
+{
+    struct err err;
+    if (!h->fetch.state_unusable) {
+        defer(h, "this node has been removed from the cluster");
+        return;
+    }
+    err_set(&err, ERR_CORRUPT,
+            "this node has been removed from the cluster, and is not repaired: %s",
+            h->record.cause);
+    member_give_up(h->member, &err);
+}
+
+void fetch_due(struct healing *h, uint64_t now_us)
+{
+    const struct fetch *f = &h->fetch;
+    if (source_says_removed(h))
+        stay_out(h);
+    else if (source_poll(h, now_us))
+        copy_begin(h);
+    else if (!f->state_unusable &&
+             now_us >= f->defer_us + (h->source.contact ? HEAL_PATIENCE_US : 0))
+        defer(h, h->doing);
+    else
+        loop_timer_at(h->timer, now_us + (h->source.contact || now_us < h->began_us + FETCH_AVOID_US
+                                              ? FETCH_POLL_US
+                                              : FETCH_IDLE_US));
+}

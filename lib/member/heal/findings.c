@@ -1,0 +1,207 @@
+/* What a running member knows to be wrong with its files, and when it restarts to repair them. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/restart.h"
+#include "lib/member/heal/heal_internal.h"
+
+enum {
+    /* The others learn of a finding within this time. A small file has also been copied by then (kv_damage.c). */
+    RESTART_DELAY_US = 2000000,
+    /* Each damaged member with a lower id gets this long, and two election timeouts, to leave and be missed. */
+    RESTART_TURN_US = 3000000,
+    /* The wait after a repair has found no source. It doubles up to RETRY_DOUBLINGS times. */
+    RETRY_US = 30000000,
+    RETRY_DOUBLINGS = 6,
+};
+
+/* ---- findings ---- */
+
+static void note(struct healing *h, enum repair_need need, const char *cause)
+{
+    pthread_mutex_lock(&h->mutex);
+    h->record.need = need;
+    h->record.member_id = h->member->id;
+    h->record.generation = h->member->kv_generation;
+    snprintf(h->record.cause, sizeof(h->record.cause), "%s", cause);
+    pthread_mutex_unlock(&h->mutex);
+}
+
+void findings_state_damaged(struct healing *h, const char *cause)
+{
+    if (h->record.need != REPAIR_NOTHING)
+        return;
+    note(h, REPAIR_DAMAGED, cause);
+    machine_flush_soon(h->member->machine, 0); /* starts the copy of the live data */
+}
+
+void findings_log_damaged(struct healing *h, raft_index last, const char *cause)
+{
+    if (last <= h->log_damaged_to)
+        return;
+    h->log_damaged_to = last;
+    snprintf(h->log_cause, sizeof(h->log_cause), "%s", cause);
+    heal_log(LOG_ERROR, "log damaged",
+             h->member->options.heal == MEMBER_HEAL_OFF
+                 ? "this node cannot start again until that part of its log has been compacted"
+                 : "that part of the log is dropped as soon as kv.db has its entries",
+             cause);
+}
+
+raft_index heal_log_shed(const struct member *me)
+{
+    return me->options.heal == MEMBER_HEAL_OFF ? 0 : me->healing->log_damaged_to;
+}
+
+static void forget(struct healing *h)
+{
+    struct repair_record r = h->record;
+    r.need = REPAIR_NOTHING;
+    r.due = false;
+    r.deferrals = 0;
+    if (h->recorded && heal_record(h, &r, NULL) == 0)
+        return;
+    pthread_mutex_lock(&h->mutex);
+    h->record = r;
+    pthread_mutex_unlock(&h->mutex);
+}
+
+/* A snapshot replaces the state, and so does a copy of its live data. */
+static void follow_state(struct healing *h)
+{
+    struct member *me = h->member;
+    struct machine_stats m;
+    machine_stats(me->machine, &m);
+    const bool copied = !m.damage.present && m.damage.found > h->damages_ended;
+    h->damages_ended = copied ? m.damage.found : h->damages_ended;
+    if (h->record.need == REPAIR_REPLACING || (copied && h->record.need == REPAIR_DAMAGED) ||
+        (h->record.need != REPAIR_NOTHING && h->record.generation != me->kv_generation))
+        forget(h);
+    if (replica_installing(me->replica))
+        return;
+    if (m.damage.present)
+        findings_state_damaged(h, "a page of kv.db has a wrong checksum");
+    if (replica_diverged(me->replica) && h->record.need != REPAIR_DIVERGED) {
+        note(h, REPAIR_DIVERGED, "the digest of kv.db differs from that of a majority");
+        h->recorded = false;
+    }
+    if (h->record.need == REPAIR_DIVERGED && !h->recorded && h->possible)
+        heal_record(h, &h->record, NULL);
+}
+
+static void follow_log(struct healing *h)
+{
+    struct member *me = h->member;
+    if (h->log_damaged_to == 0)
+        return;
+    if (raft_snapshot_index(replica_raft(me->replica)) >= h->log_damaged_to) {
+        h->log_damaged_to = 0;
+        heal_log(LOG_WARN, "log repaired", "the damaged part is no longer needed", h->log_cause);
+    } else if (heal_log_shed(me) > 0) {
+        machine_flush_soon(me->machine, replica_applied_index(me->replica));
+    }
+}
+
+/* ---- the restart ---- */
+
+/* Returns how long the member waits before it leaves, or UINT64_MAX while that would cost the cluster its majority,
+ * or no other member seems to have a state. */
+static uint64_t restart_delay_us(const struct healing *h)
+{
+    const struct member *me = h->member;
+    const struct raft *raft = replica_raft(me->replica);
+    const struct raft_configuration *c = raft_configuration_latest(raft);
+    const uint64_t doublings =
+        h->record.deferrals < RETRY_DOUBLINGS ? h->record.deferrals : RETRY_DOUBLINGS;
+    uint64_t delay_us = RESTART_DELAY_US + (doublings ? (uint64_t)RETRY_US << (doublings - 1) : 0);
+    uint32_t voters = 0, others = 0, sources = 0;
+    bool votes = false;
+    for (uint32_t i = 0; i < c->count; i++) {
+        const raft_id id = c->members[i].id;
+        const enum peer_trouble what = peer_trouble_of(&me->availability.health.troubles, id);
+        const bool flawed = what == PEER_FLAWED || what == PEER_DIFFERS;
+        const bool is_voter = c->members[i].flags & RAFT_VOTER;
+        voters += is_voter;
+        if (id == me->id) {
+            votes = is_voter;
+        } else if (availability_counts(me, id)) {
+            others += is_voter && what != PEER_FULL;
+            sources += !flawed;
+            if (flawed && id < me->id)
+                delay_us += RESTART_TURN_US + 2 * me->options.election_timeout_ms * 1000;
+        }
+    }
+    const bool spared = raft_leader(raft) != 0 && !c->joint && (!votes || others > voters / 2);
+    return spared && sources > 0 ? delay_us : UINT64_MAX;
+}
+
+static void restart_if_spared(struct healing *h, uint64_t now_us)
+{
+    struct member *me = h->member;
+    const bool wanted = heal_needs_state(&h->record) && h->possible &&
+                        !replica_installing(me->replica) && heal_within_limit(h);
+    const uint64_t delay_us = wanted ? restart_delay_us(h) : UINT64_MAX;
+    if (delay_us == UINT64_MAX || h->spared_since_us == 0)
+        h->spared_since_us = delay_us == UINT64_MAX ? 0 : now_us;
+    if (delay_us == UINT64_MAX || now_us - h->spared_since_us < delay_us)
+        return;
+    struct repair_record r = h->record;
+    r.due = true;
+    if (heal_record(h, &r, NULL) != 0)
+        return;
+    heal_log(LOG_WARN, "restarting", "the cluster can spare this member while it fetches a state",
+             r.cause);
+    me->restarts = true;
+}
+
+void findings_poll(struct healing *h, uint64_t now_us)
+{
+    struct member *me = h->member;
+    h->possible = heal_may_fetch(me, replica_membership(me->replica), replica_removed(me->replica));
+    follow_state(h);
+    follow_log(h);
+    replica_set_damaged(me->replica, h->record.need == REPAIR_DAMAGED || h->log_damaged_to > 0);
+    restart_if_spared(h, now_us);
+}
+
+/* ---- fatal errors ---- */
+
+static void restart(const char *what, const struct err *err)
+{
+    heal_log(LOG_WARN, "restarting", what, err->text);
+    log_stop();
+    restart_process();
+}
+
+/* The mutex is never released, so that no other thread changes the record or restarts the process too. */
+void heal_state_failed(struct member *me, const struct err *err)
+{
+    struct healing *h = me->healing;
+    struct repair_record *r = &h->record;
+    if (!h->possible || !damage_is_meant(err))
+        return;
+    pthread_mutex_lock(&h->mutex);
+    if (!heal_within_limit(h))
+        return;
+    if (r->need != REPAIR_DIVERGED || r->generation != me->kv_generation) {
+        r->need = REPAIR_DAMAGED;
+        snprintf(r->cause, sizeof(r->cause), "%s", err->text);
+    }
+    r->member_id = me->id;
+    r->generation = me->kv_generation;
+    r->due = true;
+    if (repair_record_write(me->dir, r, NULL) == 0)
+        restart("this node fetches the state of another member", err);
+}
+
+/* The next start verifies the whole log, and so meets the damage again. */
+void heal_log_failed(struct member *me, const struct err *err)
+{
+    struct healing *h = me->healing;
+    if (me->options.heal != MEMBER_HEAL_ALL || !h->possible || !damage_is_meant(err))
+        return;
+    pthread_mutex_lock(&h->mutex);
+    if (heal_within_limit(h))
+        restart("this node has its member replaced if its log is damaged", err);
+}

@@ -1,0 +1,314 @@
+/* The life cycle of self-healing, and what a start does about the repair record. */
+#include <inttypes.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
+#include "lib/member/heal/heal_internal.h"
+
+enum {
+    HEAL_STOP_US = 10000,
+    /* The damaged files are deleted when less than this is free, which is before writes are refused. */
+    HEAL_KEEP_FREE_BYTES = 2 * MEMBER_DISK_RESERVE,
+};
+
+/* ---- the record ---- */
+
+bool heal_needs_state(const struct repair_record *r)
+{
+    return r->need == REPAIR_DAMAGED || r->need == REPAIR_DIVERGED;
+}
+
+int heal_record(struct healing *h, const struct repair_record *r, struct err *err)
+{
+    pthread_mutex_lock(&h->mutex);
+    int code = repair_record_write(h->member->dir, r, err);
+    if (code == 0) {
+        h->record = *r;
+        h->recorded = r->need != REPAIR_NOTHING;
+    }
+    pthread_mutex_unlock(&h->mutex);
+    return code;
+}
+
+bool heal_within_limit(struct healing *h)
+{
+    const struct member *me = h->member;
+    const uint64_t today = repair_record_today(&h->record, clock_wall_ms());
+    char what[2 * ERR_TEXT_BYTES], device[DAMAGED_DEVICE_BYTES];
+    const bool within = today < me->options.heal_limit;
+    if (!within && !h->limit_said) {
+        snprintf(what, sizeof(what),
+                 "this node has been repaired %" PRIu64
+                 " times within a day, and makes no further repair; replace the disk of %s (%s)",
+                 today, data_dir_path(me->dir), damaged_device(me->dir, device));
+        heal_log(LOG_ERROR, "repairs stopped", what, NULL);
+    }
+    h->limit_said = !within;
+    return within;
+}
+
+void heal_restart_with(struct healing *h, const struct repair_record *r)
+{
+    struct err err;
+    if (!r || heal_record(h, r, &err) == 0)
+        err_set(&err, ERR_AGAIN, "the node starts again");
+    h->stopped = true;
+    member_give_up(h->member, &err);
+}
+
+/* ---- the thread ---- */
+
+static bool jobs_run(void *healing, struct work_list *list)
+{
+    struct healing *h = healing;
+    if (!STAILQ_EMPTY(list)) {
+        h->job.code = h->job.run(h, &h->job.err);
+        done_post(h->member->done, list);
+    }
+    return false;
+}
+
+static void job_done(struct work *w)
+{
+    struct healing *h = (struct healing *)((char *)w - offsetof(struct healing, job.work));
+    h->job.busy = false;
+    if (!h->stopped)
+        h->job.ended(h);
+}
+
+void heal_post(struct healing *h, int (*run)(struct healing *h, struct err *err),
+               void (*ended)(struct healing *h))
+{
+    const struct worker_options options = {.name = "raftkv-heal", .batch = jobs_run, .self = h};
+    h->job = (struct heal_job){.work.done = job_done, .run = run, .ended = ended};
+    if (!h->worker && (h->job.code = worker_start(&options, &h->worker, &h->job.err)) != 0) {
+        member_give_up(h->member, &h->job.err);
+        return;
+    }
+    h->job.busy = true;
+    worker_post(h->worker, &h->job.work);
+    worker_flush(h->worker);
+}
+
+/* ---- the start ---- */
+
+static void timer_due(void *healing)
+{
+    struct healing *h = healing;
+    if (!h->stopped && !member_stopping(h->member))
+        (h->task == TASK_FETCH ? fetch_due : lost_log_due)(h, clock_now_us());
+}
+
+struct healing *heal_new(struct member *me)
+{
+    struct healing *h = mem_zalloc(sizeof(*h));
+    h->member = me;
+    h->timer = loop_timer_new(me->loop, timer_due, h);
+    h->state_scrub.healing = h->log_scrub.healing = h;
+    pthread_mutex_init(&h->mutex, NULL);
+    snapshot_cancel_init(&h->cancel);
+    return h;
+}
+
+int heal_prepare(struct member *me, struct err *err)
+{
+    struct healing *h = me->healing;
+    int code = repair_record_read(me->dir, &h->record, err);
+    h->recorded = h->record.need != REPAIR_NOTHING;
+    code = code ? code : lost_log_resume(h, err);
+    h->files_kept = h->record.kept;
+    return code;
+}
+
+static bool has_others(const struct member *me, const struct membership *m)
+{
+    if (me->options.etcd && me->options.etcd->force_new)
+        return false;
+    if (m->configuration.count == 0) /* it has just joined */
+        return me->options.join_count + me->options.cluster_count > 0;
+    return m->configuration.count > 1;
+}
+
+bool heal_may_fetch(const struct member *me, const struct membership *m, bool removed)
+{
+    return me->options.heal != MEMBER_HEAL_OFF && !removed && has_others(me, m) &&
+           (!me->dropin || dropin_has_opened(me));
+}
+
+/* The state that the record is about has been replaced, by a repair if the record is due. */
+static int finish_repair(struct healing *h, struct repair_record *r, struct err *err)
+{
+    struct member *me = h->member;
+    uint64_t free_bytes = 0;
+    if (!r->due)
+        return 0;
+    data_dir_free_bytes(me->dir, &free_bytes, NULL);
+    const bool keeps = free_bytes >= HEAL_KEEP_FREE_BYTES;
+    int code = keeps ? damaged_keep_state(me->dir, r->generation, err) : 0;
+    if (code != 0)
+        return code;
+    h->files_kept = r->kept |= keeps;
+    repair_record_count(r, clock_wall_ms());
+    heal_log(LOG_WARN, "state repaired",
+             keeps ? "the former files, if there were any, are in the folder " DAMAGED_FOLDER
+                   : "the disk has no space to keep the former files",
+             r->cause);
+    return 0;
+}
+
+/* Returns whether what the record needs no longer applies to the files. */
+static bool is_obsolete(const struct healing *h)
+{
+    const struct repair_record *r = &h->record;
+    const struct log_store_state *s = &h->member->stored;
+    if (r->need == REPAIR_REPLACING)
+        return s->has_cluster;
+    return r->member_id != s->member_id || r->generation != s->kv_generation ||
+           !has_others(h->member, &h->members) || (r->need == REPAIR_DAMAGED && !h->possible);
+}
+
+int heal_resume(struct member *me, struct err *err)
+{
+    struct healing *h = me->healing;
+    const struct log_store_state *s = &me->stored;
+    struct repair_record r = h->record;
+    h->members =
+        s->membership_count > 0 ? s->memberships[s->membership_count - 1] : s->snapshot_membership;
+    h->possible =
+        s->has_cluster && !s->unnamed && heal_may_fetch(me, &h->members, s->hard.removed > 0);
+    if (r.need == REPAIR_NOTHING)
+        return 0;
+    if (!is_obsolete(h)) {
+        if (r.due && h->possible && heal_within_limit(h))
+            fetch_begin(h, false);
+        return 0;
+    }
+    const bool replaced = r.member_id == s->member_id && r.generation < s->kv_generation;
+    int code = replaced && heal_needs_state(&r) ? finish_repair(h, &r, err) : 0;
+    r.need = REPAIR_NOTHING;
+    r.due = false;
+    r.deferrals = 0;
+    code = code ? code : heal_record(h, &r, err);
+    if (code != ERR_DISK_FULL) /* a node must start on a full disk */
+        return code;
+    h->record = r;
+    return 0;
+}
+
+int heal_take_log_error(struct member *me, struct err *err)
+{
+    struct healing *h = me->healing;
+    if (me->options.heal != MEMBER_HEAL_ALL || !damage_is_meant(err) ||
+        damaged_log_is_linked(me->dir) || !heal_within_limit(h) || !lost_log_begin(h, err))
+        return err->code;
+    return 0;
+}
+
+int heal_take_state_error(struct member *me, struct err *err)
+{
+    struct healing *h = me->healing;
+    struct repair_record r = h->record;
+    const bool damaged = damage_is_meant(err) || (err->code == ERR_CORRUPT &&
+                                                  damaged_state_header(me->dir, me->kv_generation));
+    if (!damaged || !h->possible || !heal_within_limit(h))
+        return err->code;
+    r.need = r.need == REPAIR_DIVERGED ? r.need : REPAIR_DAMAGED;
+    r.member_id = me->id;
+    r.generation = me->kv_generation;
+    r.due = true;
+    snprintf(r.cause, sizeof(r.cause), "%s", err->text);
+    if (heal_record(h, &r, NULL) != 0)
+        return err->code;
+    fetch_begin(h, true);
+    return 0;
+}
+
+bool heal_holds(const struct member *me)
+{
+    return me->healing->task != TASK_NONE;
+}
+
+void heal_start(struct member *me)
+{
+    struct healing *h = me->healing;
+    me->phase = MEMBER_FORMING;
+    if (me->has_cluster)
+        hex128(me->cluster_id, me->site.cluster);
+    contacts_begin(h, &h->members);
+    loop_timer_at(h->timer, 0);
+}
+
+void heal_replica_started(struct member *me)
+{
+    if (me->healing->record.need == REPAIR_DIVERGED)
+        replica_mark_diverged(me->replica, clock_now_us());
+}
+
+void heal_join_through_founders(struct member *me)
+{
+    struct member_options *o = &me->options;
+    if (o->join_count > 0)
+        return;
+    for (uint32_t i = 0; i < o->cluster_count; i++)
+        if (strcmp(o->cluster[i].name, o->name) != 0)
+            o->join[o->join_count++] = o->cluster[i].url;
+}
+
+/* ---- while the member runs ---- */
+
+static int discard(struct healing *h, struct err *err)
+{
+    return damaged_discard(h->member->dir, &h->cancel.set, err);
+}
+
+static void discarded(struct healing *h)
+{
+    heal_log(LOG_WARN, "damaged files deleted",
+             h->job.code ? h->job.err.text
+                         : "the disk needs the space of those that the last repair has kept",
+             NULL);
+}
+
+void heal_poll(struct member *me, uint64_t now_us)
+{
+    struct healing *h = me->healing;
+    if (!me->replica || member_stopping(me) || me->restarts)
+        return;
+    if (h->files_kept && !h->job.busy &&
+        (me->disk_free < HEAL_KEEP_FREE_BYTES || snapshots_space_lacking(me))) {
+        h->files_kept = false;
+        heal_post(h, discard, discarded);
+    }
+    findings_poll(h, now_us);
+    scrub_poll(h, now_us);
+    spare_poll(h, now_us);
+}
+
+/* ---- the stop ---- */
+
+void heal_leave(struct healing *h)
+{
+    h->stopped = true;
+    snapshot_cancel(&h->cancel);
+}
+
+void heal_close(struct healing *h)
+{
+    while (h->worker && !worker_finish(h->worker, HEAL_STOP_US))
+        snapshot_cancel(&h->cancel);
+    worker_stop(h->worker);
+    h->worker = NULL;
+    fetch_close(h);
+}
+
+void heal_free(struct healing *h)
+{
+    snapshot_cancel_release(&h->cancel);
+    pthread_mutex_destroy(&h->mutex);
+    loop_timer_free(h->timer);
+    mem_free(h->contacts);
+    mem_free(h);
+}

@@ -1,0 +1,55 @@
+/*
+ * What the rest of a member calls of self-healing; see README.md. Only heal_state_failed and heal_log_failed may be
+ * called on other threads than the event loop's.
+ */
+#ifndef RAFTKV_MEMBER_HEAL_H
+#define RAFTKV_MEMBER_HEAL_H
+
+#include "lib/member/member.h"
+
+struct healing;
+
+/* ---- the start, in the order of the calls ---- */
+
+struct healing *heal_new(struct member *me);
+int heal_prepare(struct member *me, struct err *err); /* before the log is opened */
+/* The log has been opened. Afterwards `heal_holds` says whether the state is to stay closed. */
+int heal_resume(struct member *me, struct err *err);
+/* These take the error of a store that cannot be used, and that has been closed. They return 0 if the member is to
+ * repair it, and otherwise the error's code. */
+int heal_take_log_error(struct member *me, struct err *err);
+int heal_take_state_error(struct member *me, struct err *err);
+/* Returns whether this run only repairs. It then has no replica, and ends with a restart or an error. */
+bool heal_holds(const struct member *me);
+void heal_start(struct member *me); /* in place of the replica, if heal_holds */
+void heal_replica_started(struct member *me);
+
+/* ---- while the member runs ---- */
+
+void heal_poll(struct member *me, uint64_t now_us);
+/* These are for a fatal error. They restart the process if that leads to a repair, and otherwise return. */
+void heal_state_failed(struct member *me, const struct err *err);
+void heal_log_failed(struct member *me, const struct err *err);
+raft_index heal_log_shed(
+    const struct member *me); /* the log is to give up its tail to here, or 0 */
+/* Asks the cluster at `url` to let this node replace `silent`, unless such a request is in flight. */
+void heal_ask_replacement(struct member *me, const char *url, const struct member_address *silent);
+/* Makes the nodes of --cluster those through which this node joins. */
+void heal_join_through_founders(struct member *me);
+
+/* ---- reports ---- */
+
+void heal_describe_task(const struct member *me, struct buf *out); /* if heal_holds */
+bool heal_state_is_damaged(const struct member *me);
+/* Calls `line` with a note of /readyz for each finding, and for the repairs of the last day. */
+void heal_describe(const struct member *me, void (*line)(void *argument, const char *text),
+                   void *argument);
+void heal_stats(const struct member *me, struct member_stats *out);
+
+/* ---- the stop, in the order of the calls ---- */
+
+void heal_leave(struct healing *h);
+void heal_close(struct healing *h);
+void heal_free(struct healing *h);
+
+#endif

@@ -1,0 +1,204 @@
+/*
+ * The state of self-healing. README.md has the procedures and their reasons.
+ *
+ *   heal.c         the life cycle, and what a start does about the repair record
+ *   findings.c     what a running member knows to be wrong, and when it restarts for a repair
+ *   scrub.c        the pace of the scrubs
+ *   contacts.c     the nodes that a member asks while it has no replica
+ *   source.c       choosing the member, and the index, of the state to fetch
+ *   fetch.c        copying and installing that state
+ *   lost_log.c     giving up a damaged log
+ *   replacement.c  asking to replace a member, for a node that has lost its log or is a spare
+ *   reports.c      the texts and figures for operators
+ */
+#ifndef RAFTKV_MEMBER_HEAL_INTERNAL_H
+#define RAFTKV_MEMBER_HEAL_INTERNAL_H
+
+#include <stdatomic.h>
+
+#include "lib/base/log.h"
+#include "lib/member/heal/heal.h"
+#include "lib/member/member_internal.h"
+#include "lib/store/repair/damaged_files.h"
+#include "lib/store/repair/repair_record.h"
+
+enum {
+    HEAL_PATIENCE_US = 60000000, /* for members that do not answer */
+    HEAL_ASK_TIMEOUT_MS = 2000,
+    HEAL_REPLY_BYTES = 64 << 10,
+    HEAL_CONTACTS_MAX = 2 * RAFT_MEMBERS_MAX + MEMBER_JOIN_MAX,
+};
+
+enum heal_task { TASK_NONE, TASK_FETCH, TASK_LOST_LOG };
+
+/* What a node knows of its digest at the chosen index. */
+enum testimony { TESTIMONY_UNASKED, TESTIMONY_AWAITED, TESTIMONY_GIVEN, TESTIMONY_MISSED };
+
+struct contact {
+    struct healing *healing;
+    char url[LIMIT_URL_BYTES + 1];
+    bool asked;                       /* a request is in flight */
+    uint64_t ask_us, hello_us;        /* when the next request, and the next hello, is due */
+    raft_id listed[RAFT_MEMBERS_MAX]; /* the members that its last hello has named */
+    uint32_t listed_count;
+
+    /* The rest is for source.c. */
+    struct link_call call;
+    uint64_t choice; /* the one that the request in flight belongs to */
+    bool tried, answers;
+    struct api_node node; /* valid if it `answers` */
+    enum testimony testimony;
+    struct machine_digest digest;
+    uint64_t avoided_until_us; /* as a source */
+};
+
+struct source {
+    struct contact *contact; /* NULL while none is chosen */
+    raft_index index, lead;  /* `lead` is added to the applied index of a cluster that writes */
+    uint64_t choices;
+    uint64_t chosen_us, given_us; /* the second is when its digest became known */
+    raft_index applied;           /* as last reported, */
+    uint64_t applied_us;          /* and since when */
+    uint64_t choose_us;           /* no choice is made before this time */
+    struct link_call call;
+    bool ready; /* it holds the state for this node, */
+    uint64_t bytes;
+    bool confirmed; /* and a majority has the same digest */
+};
+
+struct fetch {
+    struct contact *from; /* the source of the last copy */
+    bool state_unusable;  /* the member cannot run with its own state */
+    uint64_t lenient_us;  /* from then on, a state needs no majority */
+    uint64_t defer_us;    /* when it gives up, unless `state_unusable` */
+    unsigned failures;
+    struct snapshot_info info;
+    raft_term term; /* the source's current one */
+    struct snapshot_receiver *receiver;
+    uint64_t offset;
+    struct buf piece;
+};
+
+struct scrub {
+    struct scrub_work work;
+    struct healing *healing;
+    bool busy, begun;
+    int64_t began_us, due_us; /* of the pass, and of its next step */
+    uint64_t generation;      /* of the state when the step was posted */
+};
+
+struct replacement {
+    bool asked;
+    char subject[LIMIT_NAME_BYTES + 64]; /* what it asks for, as text */
+    char refusal[ERR_TEXT_BYTES];        /* as last logged */
+    uint64_t polled_us;
+    struct {
+        raft_id id;
+        uint64_t silent_us;
+    } voters[RAFT_MEMBERS_MAX]; /* of a spare, in the order of the configuration */
+    raft_id declined;           /* the voter for which that was last logged */
+};
+
+/* Work for the thread, which has at most one piece at a time. */
+struct heal_job {
+    struct work work;
+    bool busy;
+    int (*run)(struct healing *h, struct err *err);
+    void (*ended)(struct healing *h); /* not called once the member stops */
+    int code;
+    struct err err;
+};
+
+struct healing {
+    struct member *member;
+    enum heal_task task;
+    bool stopped;
+    struct loop_timer *timer; /* of the task */
+    uint64_t began_us;
+    char doing[2 * ERR_TEXT_BYTES], said[2 * ERR_TEXT_BYTES];
+    struct worker *worker; /* NULL until there is work */
+    struct heal_job job;
+    struct snapshot_cancel cancel;
+
+    /* The loop changes the record only under the mutex, because a thread that fails writes it too. */
+    pthread_mutex_t mutex;
+    struct repair_record record;
+    bool recorded;        /* its `need` is on the disk */
+    atomic_bool possible; /* other members could supply a state, and this one may fetch it */
+    bool limit_said;
+    bool files_kept;          /* damaged/ may have files */
+    uint64_t damages_ended;   /* of kv_damage_stats.found */
+    uint64_t spared_since_us; /* since when the cluster could do without this member; or 0 */
+    raft_index log_damaged_to;
+    char log_cause[ERR_TEXT_BYTES];
+
+    struct contact *contacts; /* HEAL_CONTACTS_MAX of them, while there is a task */
+    uint32_t contact_count;
+    struct membership members; /* the latest in the log */
+    struct source source;
+    struct fetch fetch;
+    struct err log_error; /* of TASK_LOST_LOG */
+
+    struct scrub state_scrub, log_scrub;
+    uint64_t scrubbed_bytes;
+    struct replacement replacement;
+    char join_urls[REPAIR_URLS_BYTES]; /* what the member's `join` refers to after a lost log */
+};
+
+/* ---- heal.c ---- */
+/* Takes `r` for the record, and stores it. */
+int heal_record(struct healing *h, const struct repair_record *r, struct err *err);
+/* Returns false, and logs why, if the repairs of the last day have reached --heal-limit. */
+bool heal_within_limit(struct healing *h);
+/* Ends the task. The node starts again unless `r` (may be NULL) cannot be stored. */
+void heal_restart_with(struct healing *h, const struct repair_record *r);
+void heal_post(struct healing *h, int (*run)(struct healing *h, struct err *err),
+               void (*ended)(struct healing *h));
+bool heal_may_fetch(const struct member *me, const struct membership *m, bool removed);
+bool heal_needs_state(const struct repair_record *r);
+
+/* ---- findings.c ---- */
+void findings_poll(struct healing *h, uint64_t now_us);
+void findings_state_damaged(struct healing *h, const char *cause);
+void findings_log_damaged(struct healing *h, raft_index last, const char *cause);
+
+/* ---- scrub.c ---- */
+void scrub_poll(struct healing *h, uint64_t now_us);
+
+/* ---- contacts.c ---- */
+/* Lists the nodes of `m`, of --cluster and of --join. */
+void contacts_begin(struct healing *h, const struct membership *m);
+/* Sends the hellos that are due, and calls `ask` for the other contacts that are. Its request ends with
+ * contact_answered. */
+void contacts_poll(struct healing *h, uint64_t now_us, void (*ask)(struct contact *c));
+void contact_answered(struct contact *c, bool usefully);
+bool contact_lists(const struct contact *c, raft_id id);
+/* Sends a request with the rights of a member. `call` must not be in flight. */
+void contact_send(struct contact *c, struct link_call *call, struct link_request request,
+                  link_ended *ended, void *argument);
+
+/* ---- source.c ---- */
+/* Returns true once the chosen source holds a state that may be fetched. */
+bool source_poll(struct healing *h, uint64_t now_us);
+/* Releases the source's state, and does not choose that member again for so long. */
+void source_drop(struct healing *h, uint64_t avoid_us);
+bool source_says_removed(const struct healing *h);
+
+/* ---- fetch.c and lost_log.c: the callbacks of the timer ---- */
+void fetch_begin(struct healing *h, bool state_unusable);
+void fetch_due(struct healing *h, uint64_t now_us);
+void fetch_close(struct healing *h);
+bool lost_log_begin(struct healing *h, const struct err *err); /* false: it has nobody to ask */
+void lost_log_due(struct healing *h, uint64_t now_us);
+int lost_log_resume(struct healing *h, struct err *err); /* before the log is opened */
+
+/* ---- replacement.c ---- */
+void spare_poll(struct healing *h, uint64_t now_us);
+
+/* ---- reports.c ---- */
+/* Sets `doing`. Unless it only tells of `progress`, it is logged if it has changed. */
+void heal_say(struct healing *h, bool progress, const char *fmt, ...)
+    __attribute__((format(printf, 3, 4)));
+void heal_log(enum log_level level, const char *event, const char *what, const char *cause);
+
+#endif

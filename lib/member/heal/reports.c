@@ -1,0 +1,95 @@
+/* The texts and figures of self-healing. raftkv-ctl doctor matches parts of these texts. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/clock.h"
+#include "lib/member/heal/heal_internal.h"
+
+enum { LINE_BYTES = 4 * ERR_TEXT_BYTES };
+
+void heal_log(enum log_level level, const char *event, const char *what, const char *cause)
+{
+    char quoted[LINE_BYTES], quoted_cause[2 * ERR_TEXT_BYTES];
+    log_write(level, event, "what=%s%s%s", log_quote(what, quoted, sizeof(quoted)),
+              cause ? " cause=" : "",
+              cause ? log_quote(cause, quoted_cause, sizeof(quoted_cause)) : "");
+}
+
+void heal_say(struct healing *h, bool progress, const char *fmt, ...)
+{
+    va_list ap;
+    va_start(ap, fmt);
+    vsnprintf(h->doing, sizeof(h->doing), fmt, ap);
+    va_end(ap);
+    if (!progress && strcmp(h->doing, h->said) != 0) {
+        memcpy(h->said, h->doing, sizeof(h->said));
+        heal_log(LOG_WARN, "repair waits", h->doing, NULL);
+    }
+}
+
+void heal_describe_task(const struct member *me, struct buf *out)
+{
+    const struct healing *h = me->healing;
+    buf_printf(out, "this node is repairing its %s: %s", h->task == TASK_FETCH ? "state" : "log",
+               h->doing);
+}
+
+bool heal_state_is_damaged(const struct member *me)
+{
+    return me->healing->record.need == REPAIR_DAMAGED;
+}
+
+static bool is_at_limit(const struct member *me)
+{
+    return me->options.heal != MEMBER_HEAL_OFF &&
+           repair_record_today(&me->healing->record, clock_wall_ms()) >= me->options.heal_limit;
+}
+
+static const char *prospect_of(const struct member *me)
+{
+    if (is_at_limit(me))
+        return "it is not repaired, because the repairs have stopped";
+    if (!me->healing->possible)
+        return "it cannot be fetched from another member";
+    return "it is repaired as soon as the cluster can spare this member, and another has a sound "
+           "one";
+}
+
+void heal_describe(const struct member *me, void (*line)(void *argument, const char *text),
+                   void *argument)
+{
+    const struct healing *h = me->healing;
+    const uint64_t today = repair_record_today(&h->record, clock_wall_ms());
+    char text[LINE_BYTES], device[DAMAGED_DEVICE_BYTES];
+    if (me->replica && heal_state_is_damaged(me)) {
+        snprintf(text, sizeof(text), "damage its state is damaged (%s); %s", h->record.cause,
+                 prospect_of(me));
+        line(argument, text);
+    }
+    if (h->log_damaged_to > 0) {
+        snprintf(text, sizeof(text), "damage its log is damaged (%s)", h->log_cause);
+        line(argument, text);
+    }
+    if (today > 0) {
+        snprintf(text, sizeof(text),
+                 "repair it has been repaired %" PRIu64 " time%s within a day%s; "
+                 "its disk is %s, and the last cause was: %s",
+                 today, today == 1 ? "" : "s",
+                 is_at_limit(me) ? ", so the repairs have stopped" : "",
+                 damaged_device(me->dir, device), h->record.cause);
+        line(argument, text);
+    }
+}
+
+void heal_stats(const struct member *me, struct member_stats *out)
+{
+    const struct healing *h = me->healing;
+    out->scrubbed_bytes = h->scrubbed_bytes;
+    out->repairs = h->record.repairs;
+    out->repairs_today = repair_record_today(&h->record, clock_wall_ms());
+    out->state_damaged = heal_state_is_damaged(me);
+    out->log_damaged = h->log_damaged_to > 0 || h->task == TASK_LOST_LOG;
+    out->repairing = heal_holds(me) || h->record.need == REPAIR_REPLACING;
+    out->repairs_stopped = is_at_limit(me);
+}

@@ -1,0 +1,324 @@
+/*
+ * Chooses the member whose state is fetched, and the log index of that state.
+ *
+ * The source is asked to hold its state at the index, as for a backup, and all members are asked for their digests
+ * there. A member can give one only if it has not passed the index yet, so in a cluster that writes the index lies
+ * somewhat ahead. A choice that fails is simply followed by another.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
+#include "lib/base/opt.h"
+#include "lib/member/heal/heal_internal.h"
+
+enum {
+    SOURCE_SURVEY_US = 500000, /* the first choice waits this long for the members' answers */
+    SOURCE_STALL_US = 200000,  /* an index is given up if the source gets no closer for so long */
+    SOURCE_WITNESS_US =
+        2000000, /* the others may take this much longer than it for their digests */
+    SOURCE_READY_US = 60000000,
+    SOURCE_AVOID_US = 1000000,
+};
+
+enum verdict {
+    VERDICT_AWAITED,
+    VERDICT_CONFIRMED,    /* a majority of the voters has the source's digest */
+    VERDICT_UNOPPOSED,    /* nobody has another, and no majority is to be expected */
+    VERDICT_UNCONFIRMED,  /* nobody has another, but that does not suffice */
+    VERDICT_CONTRADICTED, /* a member that is not known to have diverged has another */
+    VERDICT_MISSED,       /* a member had passed the index */
+};
+
+/* ---- the members' answers ---- */
+
+static void take_testimony(struct contact *c, raft_index index)
+{
+    const struct api_node *n = &c->node;
+    if (c->testimony >= TESTIMONY_GIVEN)
+        return;
+    const bool passed = (c->testimony == TESTIMONY_UNASKED ? n->applied : n->digest_index) > index;
+    c->testimony = n->digest_index == index ? TESTIMONY_GIVEN
+                   : passed                 ? TESTIMONY_MISSED
+                                            : TESTIMONY_AWAITED;
+    c->digest = (struct machine_digest){n->digest, n->sessions_digest};
+}
+
+static void node_came(void *contact, const struct link_reply *reply)
+{
+    struct contact *c = contact;
+    const struct source *s = &c->healing->source;
+    c->tried = true;
+    c->answers = reply->verdict == LINK_ANSWERED && reply->status == 200 &&
+                 api_node_decode(reply->body, &c->node, NULL) == 0;
+    if (c->answers && s->contact && c->choice == s->choices)
+        take_testimony(c, s->index);
+    contact_answered(c, c->answers && s->contact);
+}
+
+static void ask_node(struct contact *c)
+{
+    const struct source *s = &c->healing->source;
+    char path[64] = "/node";
+    if (s->contact)
+        snprintf(path, sizeof(path), "/node?digest_at=%" PRIu64, s->index);
+    c->choice = s->choices;
+    contact_send(c, &c->call, (struct link_request){.path = path}, node_came, c);
+}
+
+static bool has_state(const struct contact *c)
+{
+    return c->answers && c->node.applied > 0 && !c->node.diverged &&
+           strcmp(c->node.state, "removed") != 0;
+}
+
+static const struct contact *contact_of(const struct healing *h, raft_id id)
+{
+    for (const struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++)
+        if (c->answers && c->node.id == id)
+            return c;
+    return NULL;
+}
+
+/* A leader lists a new member only for a moment before it contacts it, so the member's own log decides who is later. */
+bool source_says_removed(const struct healing *h)
+{
+    const raft_id self = h->member->id;
+    for (const struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++)
+        if (has_state(c) && strcmp(c->node.state, "leader") == 0 && c->listed_count > 0 &&
+            !contact_lists(c, self) && membership_by_id(&h->members, self) &&
+            c->node.applied > h->members.configuration.index)
+            return true;
+    return false;
+}
+
+/* ---- the verdict ---- */
+
+struct tally {
+    uint32_t voters, agreeing, unheard;
+    bool awaited, contradicted, missed;
+};
+
+static bool is_same(const struct contact *a, const struct contact *b)
+{
+    return digest_equal(a->digest.rows, b->digest.rows) &&
+           (digest_equal(a->digest.sessions, b->digest.sessions) || !a->node.has_sessions_digest ||
+            !b->node.has_sessions_digest);
+}
+
+/* A hello has no roles, so a member that has joined since this one's log ends counts as a voter. */
+static void count_member(const struct healing *h, raft_id id, struct tally *t)
+{
+    const struct raft_member *known = raft_configuration_find(&h->members.configuration, id);
+    const bool votes = !known || (known->flags & RAFT_VOTER);
+    const struct contact *c = contact_of(h, id);
+    t->voters += votes;
+    if (id == h->member->id || (c && !has_state(c)))
+        return;
+    if (c && c->testimony == TESTIMONY_GIVEN) {
+        t->agreeing += votes && is_same(c, h->source.contact);
+        t->contradicted |= !is_same(c, h->source.contact);
+        return;
+    }
+    t->unheard += votes;
+    t->missed |= c && c->testimony == TESTIMONY_MISSED;
+    t->awaited |= c && c->testimony != TESTIMONY_MISSED;
+}
+
+static enum verdict judge(struct healing *h, uint64_t now_us)
+{
+    struct source *s = &h->source;
+    const struct contact *c = s->contact;
+    const bool lenient = now_us >= h->fetch.lenient_us;
+    struct tally t = {0};
+    if (c->testimony != TESTIMONY_GIVEN)
+        return c->testimony == TESTIMONY_MISSED ? VERDICT_MISSED : VERDICT_AWAITED;
+    s->given_us = s->given_us ? s->given_us : now_us;
+    for (uint32_t i = 0; i < c->listed_count; i++)
+        count_member(h, c->listed[i], &t);
+    if (t.agreeing > t.voters / 2)
+        return VERDICT_CONFIRMED;
+    if (t.awaited && now_us - s->given_us < s->given_us - s->chosen_us + SOURCE_WITNESS_US)
+        return VERDICT_AWAITED;
+    if (t.contradicted)
+        return VERDICT_CONTRADICTED;
+    if (t.missed && c->node.leader[0] && !lenient)
+        return VERDICT_MISSED;
+    const bool hopeless = t.agreeing + t.unheard <= t.voters / 2;
+    return (hopeless || lenient) && h->record.need != REPAIR_DIVERGED ? VERDICT_UNOPPOSED
+                                                                      : VERDICT_UNCONFIRMED;
+}
+
+/* ---- the source's copy ---- */
+
+static void released(void *call, const struct link_reply *reply)
+{
+    (void)reply;
+    mem_free(call);
+}
+
+void source_drop(struct healing *h, uint64_t avoid_us)
+{
+    struct source *s = &h->source;
+    struct link_call *call = mem_alloc(sizeof(*call));
+    char path[64];
+    snprintf(path, sizeof(path), "/backup?index=%" PRIu64, s->index);
+    contact_send(s->contact, call, (struct link_request){.method = LINK_DELETE, .path = path},
+                 released, call);
+    s->contact->avoided_until_us = clock_now_us() + avoid_us;
+    s->contact = NULL;
+    s->choices++;
+}
+
+static int take_field(void *source, const char *name, const char *text, struct err *err)
+{
+    struct source *s = source;
+    (void)err;
+    if (strcmp(name, "state") == 0)
+        s->ready = strcmp(text, "ready") == 0;
+    return strcmp(name, "bytes") == 0 ? opt_parse_uint(text, &s->bytes) : 0;
+}
+
+static raft_index highest_applied(const struct healing *h)
+{
+    raft_index applied = 0;
+    for (const struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++)
+        if (has_state(c) && c->node.applied > applied)
+            applied = c->node.applied;
+    return applied;
+}
+
+static void drop_as_missed(struct healing *h)
+{
+    struct source *s = &h->source;
+    const raft_index applied = highest_applied(h);
+    s->lead += 1 + 2 * (applied > s->index ? applied - s->index : 0);
+    source_drop(h, 0);
+}
+
+static void stage_came(void *healing, const struct link_reply *reply)
+{
+    struct healing *h = healing;
+    struct source *s = &h->source;
+    struct api_error e = {0};
+    if (h->stopped ||
+        (link_served(reply, &e) && json_flat_object(reply->body, take_field, s, NULL) == 0))
+        return;
+    if (e.code == ERR_CONFLICT) {
+        drop_as_missed(h);
+        return;
+    }
+    heal_say(h, false, "%s cannot supply its state now: %s", s->contact->node.name, e.message);
+    source_drop(h, e.code == ERR_OVERLOADED ? SOURCE_STALL_US : SOURCE_AVOID_US);
+}
+
+static void ask_stage(struct healing *h)
+{
+    struct source *s = &h->source;
+    char path[64];
+    snprintf(path, sizeof(path), "/backup?index=%" PRIu64, s->index);
+    contact_send(s->contact, &s->call, (struct link_request){.path = path}, stage_came, h);
+}
+
+/* ---- the choice ---- */
+
+/* The log must continue the state, or lie wholly before it. */
+static bool is_eligible(const struct healing *h, const struct contact *c)
+{
+    return has_state(c) && contact_lists(c, h->member->id) &&
+           c->node.applied >= h->member->stored.snapshot_index;
+}
+
+/* A leader has other work, and a member that knows of damage will probably send it. */
+static int rank_of(const struct contact *c)
+{
+    return c->node.damaged ? 0 : c->node.ready && strcmp(c->node.state, "leader") != 0 ? 2 : 1;
+}
+
+static bool is_better(const struct contact *a, const struct contact *b)
+{
+    return rank_of(a) != rank_of(b) ? rank_of(a) > rank_of(b) : a->node.applied > b->node.applied;
+}
+
+static void choose(struct healing *h, uint64_t now_us)
+{
+    struct source *s = &h->source;
+    struct contact *best = NULL;
+    bool any = false;
+    for (struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++) {
+        if (!c->tried && now_us < h->began_us + SOURCE_SURVEY_US)
+            return;
+        c->testimony = TESTIMONY_UNASKED;
+        any |= is_eligible(h, c);
+        if (is_eligible(h, c) && now_us >= c->avoided_until_us && (!best || is_better(c, best)))
+            best = c;
+    }
+    if (!any)
+        heal_say(h, false, "no other member offers a state from which this node's log continues");
+    if (!best || now_us < s->choose_us)
+        return;
+    *s = (struct source){.contact = best,
+                         .index = best->node.leader[0] ? highest_applied(h) + s->lead
+                                                       : best->node.applied,
+                         .lead = s->lead,
+                         .choices = s->choices + 1,
+                         .chosen_us = now_us,
+                         .applied_us = now_us};
+    for (struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++)
+        c->ask_us = c->answers ? 0 : c->ask_us;
+}
+
+static bool is_stalled(struct source *s, uint64_t now_us)
+{
+    if (s->contact->node.applied != s->applied)
+        s->applied_us = now_us;
+    s->applied = s->contact->node.applied;
+    return s->applied < s->index && now_us >= s->applied_us + SOURCE_STALL_US;
+}
+
+/* Returns true if the state may be fetched. */
+static bool follow_choice(struct healing *h, uint64_t now_us)
+{
+    struct source *s = &h->source;
+    const char *name = s->contact->node.name;
+    if (!is_eligible(h, s->contact) || now_us >= s->chosen_us + SOURCE_READY_US) {
+        source_drop(h, SOURCE_AVOID_US);
+        return false;
+    }
+    if (is_stalled(s, now_us)) {
+        const bool lags = s->lead == 0;
+        s->lead = 0;
+        source_drop(h, lags ? SOURCE_AVOID_US : 0);
+        return false;
+    }
+    const enum verdict verdict = judge(h, now_us);
+    s->confirmed = verdict == VERDICT_CONFIRMED;
+    if (verdict == VERDICT_MISSED) {
+        drop_as_missed(h);
+    } else if (verdict == VERDICT_CONTRADICTED || verdict == VERDICT_UNCONFIRMED) {
+        heal_say(h, true, "%s the state of %s",
+                 verdict == VERDICT_UNCONFIRMED ? "no majority has confirmed"
+                                                : "another member contradicts",
+                 name);
+        s->choose_us = now_us + SOURCE_AVOID_US;
+        source_drop(h, verdict == VERDICT_CONTRADICTED ? 2 * SOURCE_AVOID_US : 0);
+    }
+    return s->contact && s->ready && verdict != VERDICT_AWAITED;
+}
+
+bool source_poll(struct healing *h, uint64_t now_us)
+{
+    struct source *s = &h->source;
+    if (!s->call.pending) { /* the choice changes only between the requests to the source */
+        if (s->contact && follow_choice(h, now_us))
+            return true;
+        if (!s->contact)
+            choose(h, now_us);
+        if (s->contact)
+            ask_stage(h);
+    }
+    contacts_poll(h, now_us, ask_node);
+    return false;
+}

@@ -1,0 +1,187 @@
+#include "lib/store/repair/damaged_files.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/sysmacros.h>
+#include <unistd.h>
+
+#include "lib/base/mem.h"
+#include "lib/store/backup/snapshot_internal.h"
+#include "lib/store/log/log_dir.h"
+#include "lib/store/state/kv_file_internal.h"
+
+/* ---- what the files show ---- */
+
+bool damage_is_meant(const struct err *err)
+{
+    static const char *const other_causes[] = {"use a newer release",
+                                               "is no longer supported",
+                                               "a database of another program",
+                                               "this is the data directory of node",
+                                               "is a symbolic link, but",
+                                               "a node uses this name",
+                                               "was not finished",
+                                               "belongs to cluster",
+                                               "belongs to another member",
+                                               "unknown format",
+                                               "unknown entry kind"};
+    for (size_t i = 0; i < sizeof(other_causes) / sizeof(other_causes[0]); i++)
+        if (strstr(err->text, other_causes[i]))
+            return false;
+    return err->code == ERR_CORRUPT;
+}
+
+bool damaged_state_header(struct data_dir *dir, uint64_t generation)
+{
+    char name[KV_NAME_BYTES];
+    uint8_t page[PAGE_BYTES];
+    size_t len = sizeof(page);
+    struct plain_file f;
+    kv_file_name(generation, name);
+    int code = plain_open(&f, dir, name, false, NULL);
+    code = code ? code : plain_read(&f, 0, page, &len, NULL);
+    plain_close(&f);
+    return code == 0 && (len < sizeof(page) || !page_sum_is_right(page, 1));
+}
+
+static int note_latest(void *latest, const char *name)
+{
+    uint64_t generation;
+    const char *suffix;
+    if (kv_file_parse(name, &generation, &suffix) && !*suffix && generation > *(uint64_t *)latest)
+        *(uint64_t *)latest = generation;
+    return 0;
+}
+
+static uint64_t latest_generation(struct data_dir *dir)
+{
+    uint64_t latest = 0;
+    data_dir_each(dir, note_latest, &latest, NULL);
+    return latest;
+}
+
+uint64_t damaged_state_bytes(struct data_dir *dir, uint64_t generation)
+{
+    char name[KV_NAME_BYTES];
+    kv_file_name(generation, name);
+    return data_dir_file_bytes(dir, name);
+}
+
+bool damaged_state_superseded(struct data_dir *dir, uint64_t generation)
+{
+    return damaged_state_bytes(dir, generation) == 0 && latest_generation(dir) > generation;
+}
+
+bool damaged_read_members(struct data_dir *dir, struct snapshot_info *out)
+{
+    char name[KV_NAME_BYTES];
+    sqlite3 *db = NULL;
+    struct err ignored;
+    kv_file_name(latest_generation(dir), name);
+    char *path = data_dir_join(dir, name);
+    bool read =
+        sq_open_immutable(path, &db, &ignored) == 0 && snapshot_info_read(db, out, &ignored) == 0;
+    sq_close(db);
+    mem_free(path);
+    return read;
+}
+
+bool damaged_log_is_linked(struct data_dir *dir)
+{
+    struct stat st;
+    return file_stat(dir->fd, "raft.db", AT_SYMLINK_NOFOLLOW, &st, NULL) != 0 ||
+           S_ISLNK(st.st_mode);
+}
+
+const char *damaged_device(const struct data_dir *dir, char out[DAMAGED_DEVICE_BYTES])
+{
+    struct stat st = {0};
+    (void)fstat(dir->fd, &st);
+    snprintf(out, DAMAGED_DEVICE_BYTES, "device %u:%u", major(st.st_dev), minor(st.st_dev));
+    return out;
+}
+
+/* ---- the folder ---- */
+
+struct selection {
+    struct data_dir *dir;
+    uint64_t generation; /* of the state to select; 0 selects all states, and the log */
+    const volatile bool *cancelled;
+    struct err *err;
+};
+
+static bool is_selected(const struct selection *s, const char *name)
+{
+    uint64_t generation;
+    const char *suffix;
+    if (kv_file_parse(name, &generation, &suffix))
+        return s->generation == 0 || generation == s->generation;
+    return s->generation == 0 && strncmp(name, "raft.", 5) == 0 && data_dir_name_is_reserved(name);
+}
+
+static int move_one(void *selection, const char *name)
+{
+    const struct selection *s = selection;
+    char moved[sizeof(DAMAGED_FOLDER "/") + NAME_MAX];
+    snprintf(moved, sizeof(moved), DAMAGED_FOLDER "/%s", name);
+    return is_selected(s, name) ? data_dir_rename(s->dir, name, moved, s->err) : 0;
+}
+
+static int keep(struct data_dir *dir, uint64_t generation, struct err *err)
+{
+    char *folder = data_dir_join(dir, DAMAGED_FOLDER);
+    char *inside = data_dir_join(dir, DAMAGED_FOLDER "/.");
+    int code = mkdir(folder, 0700) == 0 || errno == EEXIST
+                   ? data_dir_sync(dir, err)
+                   : err_errno(err, errno == ENOSPC ? ERR_DISK_FULL : ERR_IO, errno,
+                               "%s: cannot create the directory", folder);
+    code = code
+               ? code
+               : data_dir_each(dir, move_one, &(struct selection){dir, generation, NULL, err}, err);
+    code = code ? code : data_dir_sync_beside(inside, err);
+    mem_free(inside);
+    mem_free(folder);
+    return code ? code : data_dir_sync(dir, err);
+}
+
+int damaged_keep_state(struct data_dir *dir, uint64_t generation, struct err *err)
+{
+    return keep(dir, generation, err);
+}
+
+int damaged_keep_all(struct data_dir *dir, struct err *err)
+{
+    return keep(dir, 0, err);
+}
+
+static int delete_one(void *selection, const char *name)
+{
+    const struct selection *s = selection;
+    bool remainder = s->generation == 0 && strcmp(name, SNAPSHOT_TEMPORARY) == 0;
+    return remainder || is_selected(s, name) ? store_delete(s->dir, name, s->cancelled, s->err) : 0;
+}
+
+/* The file itself goes first, because without its WAL it could pass for an intact state. */
+int damaged_delete_state(struct data_dir *dir, uint64_t generation, struct err *err)
+{
+    int code = kv_store_delete(dir, generation, NULL, err);
+    code = code ? code : data_dir_sync(dir, err);
+    return code ? code
+                : data_dir_each(dir, delete_one, &(struct selection){dir, generation, NULL, err},
+                                err);
+}
+
+int damaged_discard(struct data_dir *dir, const volatile bool *cancelled, struct err *err)
+{
+    struct data_dir folder = {.path = data_dir_join(dir, DAMAGED_FOLDER)};
+    folder.fd = open(folder.path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    int code = folder.fd < 0 ? 0
+                             : data_dir_each(&folder, delete_one,
+                                             &(struct selection){&folder, 0, cancelled, err}, err);
+    if (folder.fd >= 0)
+        close(folder.fd);
+    mem_free(folder.path);
+    return code;
+}

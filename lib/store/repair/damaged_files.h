@@ -1,0 +1,33 @@
+/*
+ * The files that a repair replaces: what can still be learned from them, and the folder damaged/ of the data directory,
+ * which keeps the last of them. None of these files may be open. Each function that changes them may be interrupted,
+ * and is then called again.
+ */
+#ifndef RAFTKV_STORE_DAMAGED_FILES_H
+#define RAFTKV_STORE_DAMAGED_FILES_H
+
+#include "lib/store/state/kv_store.h"
+
+#define DAMAGED_FOLDER "damaged"
+
+/* ERR_CORRUPT also stands for files that are intact, but belong elsewhere or to another release. */
+bool damage_is_meant(const struct err *err);
+/* Returns true if the first page of the state has a wrong checksum, so that its header proves nothing. */
+bool damaged_state_header(struct data_dir *dir, uint64_t generation);
+/* Returns true if the state is missing and a later one exists, which means that the log is an older copy. */
+bool damaged_state_superseded(struct data_dir *dir, uint64_t generation);
+uint64_t damaged_state_bytes(struct data_dir *dir, uint64_t generation);
+/* Reads the cluster and its members from the latest state, without its WAL. Returns false if it cannot. */
+bool damaged_read_members(struct data_dir *dir, struct snapshot_info *out);
+bool damaged_log_is_linked(struct data_dir *dir);
+/* Names the disk as "device MAJOR:MINOR", and returns `out`. */
+enum { DAMAGED_DEVICE_BYTES = 32 };
+const char *damaged_device(const struct data_dir *dir, char out[DAMAGED_DEVICE_BYTES]);
+
+int damaged_keep_state(struct data_dir *dir, uint64_t generation, struct err *err);
+int damaged_keep_all(struct data_dir *dir, struct err *err); /* the log too */
+int damaged_delete_state(struct data_dir *dir, uint64_t generation, struct err *err);
+/* Deletes what the two functions above have kept. Other files in the folder stay. */
+int damaged_discard(struct data_dir *dir, const volatile bool *cancelled, struct err *err);
+
+#endif

@@ -1,0 +1,49 @@
+/*
+ * The repair record, raftkv.repairs: what a node has found wrong with its files, and how often it has repaired them.
+ * It exists only on a node that has needed a repair, and is replaced atomically.
+ *
+ *     need | member id | generation | due | deferrals | kept | repairs | day began | day's repairs   (8 bytes each)
+ *     cause (512 bytes) | URLs (4,096 bytes) | XXH3 of all that (8 bytes)                    (little-endian)
+ *
+ * Texts are padded with zeros. A file of another size, or with a wrong checksum, counts as absent.
+ */
+#ifndef RAFTKV_STORE_REPAIR_RECORD_H
+#define RAFTKV_STORE_REPAIR_RECORD_H
+
+#include "lib/store/log/log_store.h"
+
+#define REPAIR_RECORD_NAME "raftkv.repairs"
+
+enum { REPAIR_URLS_BYTES = 4096 };
+
+enum repair_need {
+    REPAIR_NOTHING,
+    REPAIR_DAMAGED,   /* the state is damaged or missing */
+    REPAIR_DIVERGED,  /* the state differs from that of a majority */
+    REPAIR_MOVING,    /* the log is damaged, and all files are being moved aside */
+    REPAIR_REPLACING, /* they have been moved, and the node is to replace its former member */
+    REPAIR_NEEDS
+};
+
+struct repair_record {
+    enum repair_need need;
+    raft_id member_id; /* these two identify the state that `need` is about */
+    uint64_t generation;
+    bool due;           /* the next start fetches a state instead of opening this one */
+    uint64_t deferrals; /* how often such a start has found no usable state */
+    bool kept;          /* the files in damaged/ are a node's, and not a user's */
+    uint64_t repairs;   /* completed ones, since the directory was created */
+    uint64_t day_began_ms, day_repairs; /* those within 24 hours of this time */
+    char cause[ERR_TEXT_BYTES];         /* of `need`, or else of the last repair */
+    char urls[REPAIR_URLS_BYTES];       /* of the other members, separated by commas */
+};
+
+/* `out` is all zeros if there is no record. Returns 0 or ERR_IO. */
+int repair_record_read(struct data_dir *dir, struct repair_record *out, struct err *err);
+/* The record is durable on return. The ballast file is deleted if its space is needed. */
+int repair_record_write(struct data_dir *dir, const struct repair_record *r, struct err *err);
+
+uint64_t repair_record_today(const struct repair_record *r, uint64_t wall_ms);
+void repair_record_count(struct repair_record *r, uint64_t wall_ms); /* adds a repair */
+
+#endif

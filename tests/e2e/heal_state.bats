@@ -1,0 +1,211 @@
+# A member whose state is damaged, missing or diverged fetches another's, and keeps its id and its log.
+# shellcheck disable=SC2030,SC2031,SC2154
+load helper
+load api
+load cluster
+load heal
+
+three_filled() { # [FLAG…]
+    start_cluster 3 "$@"
+    fill node1
+    flush node1 node2 node3
+}
+
+# bats test_tags=quick
+@test "the scrub finds a flipped bit in a cold page, and the member repairs itself under load" {
+    three_filled --scrub-interval 2s
+    local bad id pid
+    bad=$(leader) id=$(id_of "$bad") pid=$(pid_of "$bad")
+    begin_load
+    damage_cold "$bad"
+    repaired "$bad"
+    await_acks 20
+    end_load
+    verify_load "$bad"
+    logged "$bad" 'scrub found damage .*page [0-9]+ is damaged'
+    logged "$bad" 'state fetched .*confirmed=yes'
+    logged "$bad" 'state repaired .*cause=.*wrong checksum'
+    assert_equal "$(id_of "$bad") $(pid_of "$bad")" "$id $pid"
+    has_cold "$bad"
+    same_everywhere
+    grep -q XOLD-VALUE "$(data_dir_of "$bad")/damaged/kv.1.db"
+    run -9 ctl doctor
+    assert_output --partial "$bad: it has been repaired 1 time within a day"
+}
+
+@test "a read that meets the damage restarts the process, which needs no supervisor" {
+    three_filled --scrub-interval 0
+    stop_node node2
+    damage_cold node2
+    restart_node node2
+    wait_ready
+    local pid
+    pid=$(pid_of node2)
+    run ! has_cold node2
+    repaired node2
+    assert_equal "$(pid_of node2) $(<"/proc/$pid/comm")" "$pid raftkv-node"
+    has_cold node2
+    stop_node node2
+}
+
+@test "a state that is missing, cut short, overwritten or older than the log is fetched at the start" {
+    three_filled --trailing-entries 0 --heal-limit 4
+    local dir id harm count=0
+    dir=$(data_dir_of node3) id=$(id_of node3)
+    for harm in older 'rm' 'truncate -s 5000' 'shred -n1'; do
+        stop_node node3
+        if [ "$harm" = older ]; then
+            cp "$dir/kv.1.db" "$BATS_TEST_TMPDIR/older"
+            restart_node node3
+            wait_ready
+            put_many node1 later 1 2000
+            flush node3
+            wait_until "$E2E_WAIT_SECONDS" eval '(($(metric_of node3 raftkv_raft_snapshot_index) > 300))'
+            stop_node node3
+            rm "$dir"/kv.1.db*
+            cp "$BATS_TEST_TMPDIR/older" "$dir/kv.1.db"
+        else
+            $harm "$dir"/kv.*.db
+        fi
+        restart_node node3
+        repaired node3 $((++count))
+        has_cold node3
+    done
+    assert_equal "$(id_of node3)" "$id"
+    same_everywhere
+}
+
+@test "two of three states are lost, and both are fetched from the third without a leader" {
+    three_filled
+    local name
+    for name in node1 node2; do kill_node "$name"; done
+    for name in node1 node2; do shred -n1 "$(data_dir_of "$name")/kv.1.db"; done
+    for name in node1 node2; do restart_node "$name"; done
+    repaired node1
+    repaired node2
+    grep -q 'state fetched .*from=node3 .*confirmed=no' "$(log_of node1)" "$(log_of node2)"
+    has_cold node1
+    assert_equal "$(ctl get k000200)" value-200
+    same_everywhere
+}
+
+@test "a damaged member keeps serving while the cluster cannot spare it, and says so" {
+    three_filled --scrub-interval 2s
+    stop_node node3
+    wait_ready node1 node2
+    damage_cold node2
+    wait_until "$E2E_WAIT_SECONDS" eval 'ask node1 /health | grep -q "the files of node2 are damaged"'
+    metric_is node2 raftkv_state_damaged 1
+    run -9 ctl doctor
+    assert_output --regexp 'node2: its state is damaged \(.*wrong checksum\); it is repaired as soon as'
+    # Two more passes of the scrub take longer than the wait before a restart.
+    wait_until "$E2E_WAIT_SECONDS" eval '(($(grep -c "scrub found damage" "$(log_of node2)") >= 3))'
+    ctl put still served
+    run ! logged node2 restarting
+    restart_node node3
+    repaired node2
+    has_cold node2
+}
+
+@test "a repair waits for a source, answers /livez meanwhile, and may be killed" {
+    three_filled
+    local name
+    for name in node1 node2 node3; do stop_node "$name"; done
+    shred -n1 "$(data_dir_of node1)/kv.1.db"
+    restart_node node1
+    awaited node1 'repair waits .*no other member offers a state'
+    http GET node1 /livez
+    replied 200
+    http GET node1 '/readyz?verbose'
+    replied 503
+    [[ $http_body == *'[-]repair this node is repairing its state'* ]]
+    http GET node1 /kv/cold
+    refused 503 no_leader
+    metric_is node1 raftkv_repairing 1
+    http GET node1 /health
+    holds '.status == "unavailable"'
+    stop_node node1
+    restart_node node1
+    kill_node node1
+    for name in node1 node2 node3; do restart_node "$name"; done
+    repaired node1
+    has_cold node1
+}
+
+@test "repairs stop at the limit and name the disk, and --heal off makes none" {
+    three_filled --heal-limit 1
+    local dir
+    dir=$(data_dir_of node3)
+    stop_node node3
+    shred -n1 "$dir"/kv.*.db
+    restart_node node3 --heal off
+    run -70 wait_exit node3
+    run ! logged node3 repairing
+    restart_node node3 --heal state
+    repaired node3
+    metric_is node3 raftkv_repairs_stopped 1
+    stop_node node3
+    shred -n1 "$dir"/kv.*.db
+    restart_node node3
+    run -70 wait_exit node3
+    logged node3 "repairs stopped .*replace the disk of $dir \\(device [0-9]+:[0-9]+\\)"
+}
+
+@test "a removed member with a damaged state stays out" {
+    three_filled
+    stop_node node3
+    ctl member remove node3
+    shred -n1 "$(data_dir_of node3)/kv.1.db"
+    restart_node node3 --heal all
+    run -70 wait_exit node3
+    logged node3 'has been removed from the cluster, and is not repaired'
+    roster_is node1 'node1:voter node2:voter'
+}
+
+@test "a quarantine survives a restart, and ends with the state of the majority" {
+    three_filled
+    stop_node node3
+    "$RAFTKV_TEST_TOOLS/kv-sql" --tables "$(data_dir_of node3)/kv.1.db" "UPDATE kv SET value=x'58' WHERE key=CAST('k000009' AS BLOB)"
+    restart_node node3 --heal-limit 1
+    wait_ready
+    # Members compare their states where the log's index is a multiple of 65,536.
+    "$RAFTKV_BIN/raftkv-bench" --endpoints "$(endpoints)" -w get --preload 66000 --time 1s >/dev/null &
+    awaited node3 'state diverged' 60
+    wait_until "$E2E_WAIT_SECONDS" test -e "$(data_dir_of node3)/raftkv.repairs"
+    kill_node node3
+    wait $!
+    restart_node node3 --heal off
+    wait_until "$E2E_WAIT_SECONDS" metric_is node3 raftkv_state_diverged 1
+    stop_node node3
+    restart_node node3 --heal state
+    repaired node3
+    logged node3 'state fetched .*confirmed=yes'
+    assert_equal "$(ask node3 '/kv/k000009?consistency=stale' | jq -r .value)" value-9
+    same_everywhere
+}
+
+@test "the scrub finds damage in the log, and the member drops that part" {
+    three_filled --scrub-interval 2s
+    damage_log node2
+    awaited node2 'log damaged'
+    awaited node2 'log repaired'
+    stop_node node2
+    restart_node node2
+    wait_ready
+    has_cold node2
+    metric_is node2 raftkv_repairs_total 0
+}
+
+@test "a state is fetched from members of the last release" {
+    build_release "$LAST_RELEASE"
+    NODE_PROGRAM=$old_node start_cluster 3
+    fill node1
+    upgrade_node node3
+    flush node3
+    stop_node node3
+    shred -n1 "$(data_dir_of node3)/kv.1.db"
+    restart_node node3
+    repaired node3
+    has_cold node3
+    same_everywhere
+}
