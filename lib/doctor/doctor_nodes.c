@@ -36,11 +36,11 @@ static const struct check_advice {
      TOPIC_UNHEARD},
     {"repair", "",
      "wait, and do not stop any other member until it has finished; if it finds no source, start "
-     "the other members, or see \"Repairs\" in raftkv-operations(7)",
+     "the other members, or see REPAIRS in raftkv-operations(7)",
      TOPIC_ABSENT},
     {"damage", "repairs have stopped", "move the member to another disk", TOPIC_DAMAGE},
     {"damage", "cannot be fetched",
-     "take a backup from another member if there is one; see \"Repairs\" in raftkv-operations(7)",
+     "take a backup from another member if there is one; see REPAIRS in raftkv-operations(7)",
      TOPIC_DAMAGE},
     {"damage", "",
      "it repairs itself, unless it runs with --heal off; start the members that are down, and "

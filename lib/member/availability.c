@@ -18,9 +18,12 @@ enum {
     AVAILABILITY_TEXT_BYTES = LIMIT_NAME_BYTES + 128,
 };
 
+enum { REPAIRING = HTTP_TROUBLES, ABSENCES }; /* why a member is missed; see enum http_trouble */
+
 static const struct {
     const char *one, *several;
-} words[HTTP_TROUBLES] = {
+} words[ABSENCES] = {
+    [REPAIRING] = {"is repairing its files", "are repairing their files"},
     [HTTP_NO_TROUBLE] = {"does not answer", "do not answer"},
     [HTTP_SILENT] = {"does not answer", "do not answer"},
     [HTTP_CLOSED] = {"refuses connections", "refuse connections"},
@@ -100,6 +103,21 @@ struct health_verdict availability_judge(const struct member *me, bool refusals)
 
 /* ---- descriptions ---- */
 
+void availability_note_repair(struct member *me, raft_id id, bool repairing)
+{
+    const struct raft_member *m = raft_configuration_find(members(me), id);
+    if (m)
+        me->availability.repairing[m - members(me)->members] = repairing ? id : 0;
+}
+
+static int absence_of(const struct member *me, raft_id id)
+{
+    const enum http_trouble trouble = peer_transport_trouble(me->transport, id);
+    const struct raft_member *m = raft_configuration_find(members(me), id);
+    const bool repairs = m && me->availability.repairing[m - members(me)->members] == id;
+    return trouble == HTTP_NO_TROUBLE && repairs ? REPAIRING : (int)trouble;
+}
+
 static const char *const obstacle_words[REPLICA_OBSTACLES] = {
     /* A follower does not know the reason. */
     [REPLICA_NO_OBSTACLE] = "its /health gives the reason",
@@ -140,7 +158,7 @@ static void describe_one(const struct member *me, raft_id id, enum peer_trouble 
         snprintf(out, bytes, "the leader %s cannot commit writes: %s", name,
                  obstacle_words[leads ? me->availability.health.obstacle : REPLICA_NO_OBSTACLE]);
     else if (leads)
-        snprintf(out, bytes, "%s %s", name, words[peer_transport_trouble(me->transport, id)].one);
+        snprintf(out, bytes, "%s %s", name, words[absence_of(me, id)].one);
     else
         snprintf(out, bytes, "%s does not answer the leader", name);
 }
@@ -163,12 +181,11 @@ static void describe_missing(const struct member *me, char *out, size_t bytes)
 {
     const struct raft_configuration *c = members(me);
     size_t len = 0;
-    for (int what = HTTP_SILENT; what < HTTP_TROUBLES; what++) {
+    for (int what = HTTP_SILENT; what < ABSENCES; what++) {
         uint32_t count = 0;
         for (uint32_t i = 0; i < c->count && len < bytes; i++) {
             raft_id id = c->members[i].id;
-            if (c->members[i].flags & RAFT_VOTER && id != me->id &&
-                (int)peer_transport_trouble(me->transport, id) == what) {
+            if (c->members[i].flags & RAFT_VOTER && id != me->id && absence_of(me, id) == what) {
                 len += (size_t)snprintf(out + len, bytes - len, "%s%s",
                                         count++ > 0 ? ", "
                                         : len > 0   ? "; "
@@ -196,7 +213,7 @@ bool availability_majority_missing(const struct member *me, char *out, size_t by
         if (c->members[i].flags & RAFT_VOTER) {
             raft_id id = c->members[i].id;
             voters++;
-            up += id == me->id || peer_transport_trouble(me->transport, id) == HTTP_NO_TROUBLE;
+            up += id == me->id || absence_of(me, id) == HTTP_NO_TROUBLE;
         }
     }
     needed = voters / 2 + 1;

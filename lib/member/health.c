@@ -65,7 +65,7 @@ bool member_explain(const struct member *me, const struct api_error *e, struct a
 static const char *not_open(const struct member *me)
 {
     if (heal_holds(me))
-        return "this node is repairing its files";
+        return MEMBER_REPAIRING;
     if (dropin_closed(me))
         return dropin_describe(me);
     return me->replica && joining_lacks_users(me)

@@ -85,7 +85,8 @@ struct availability {
     struct peer_troubles said; /* the members' troubles as last logged */
     uint64_t alone_us;         /* since when no leader has been known */
     uint64_t why_us;
-    char why[512]; /* the last logged reason why there is no leader */
+    char why[512];                       /* the last logged reason why there is no leader */
+    raft_id repairing[RAFT_MEMBERS_MAX]; /* by position in the configuration; 0 for the others */
 };
 
 enum member_phase { MEMBER_STARTING, MEMBER_FORMING, MEMBER_SERVING, MEMBER_STOPPING };
@@ -286,6 +287,9 @@ void availability_start(struct member *me); /* called as soon as there is a repl
 void availability_poll(struct member *me,
                        uint64_t now_us); /* also called before each health report */
 void availability_turn(struct member *me, uint64_t now_us);
+/* Reports whether a member's latest answer was a refusal with MEMBER_REPAIRING. */
+#define MEMBER_REPAIRING "this node is repairing its files"
+void availability_note_repair(struct member *me, raft_id id, bool repairing);
 /* Reports a heartbeat from the leader. `troubles` is its PEER_TROUBLES_HEADER, or NULL. */
 void availability_told(struct member *me, const char *troubles);
 /* These return what the leader knows of a member: whether it answers, whether it also has disk

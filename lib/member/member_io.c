@@ -3,6 +3,7 @@
  * transport, and passes their results back to the replica.
  */
 #include <stdio.h>
+#include <string.h>
 
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
@@ -297,6 +298,7 @@ void member_peer_replied(void *self, const struct peer_request_info *asked,
         replica_peer_reply(me->replica, asked, &reply->message, now_us);
         replica_digest_heard(me->replica, reply, now_us);
         peer_errors_answered(me, &reply->message);
+        availability_note_repair(me, asked->to, false);
     }
 }
 
@@ -322,6 +324,8 @@ void member_peer_failed(void *self, const struct peer_request_info *asked, int c
                  member_name_of(me, asked->to), refusal->message);
         peer_errors_stranger(me, asked->to, what);
     }
+    availability_note_repair(me, asked->to,
+                             refusal && strcmp(refusal->message, MEMBER_REPAIRING) == 0);
     if (asked->type == RAFT_APPEND || asked->type == RAFT_HEARTBEAT)
         peer_errors_heard(me, asked->to, code, refusal);
     replica_peer_failed(me->replica, asked, clock_now_us());

@@ -102,7 +102,7 @@ static void refuse_stranger(struct member *me, struct http_request *r, const str
 static bool is_absent(struct member *me, struct http_request *r)
 {
     if (heal_holds(me))
-        refuse(me, r, ERR_NO_LEADER, 0, "this node is repairing its files");
+        refuse(me, r, ERR_NO_LEADER, 0, MEMBER_REPAIRING);
     return heal_holds(me);
 }
 

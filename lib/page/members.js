@@ -13,6 +13,10 @@ const troublesOf = m => m.view.checks.split('\n')
     .filter(line => /^\[-\](?!leader no leader|running .* by a fault)/.test(line))
     .map(line => line.slice(3).replace(' ', ': '));
 
+/** Returns what a member that still serves has found damaged, without the details.
+ * @param {Member} m */
+const damageOf = m => m.view.checks.match(/(?<=^\[!\]damage )its \w+ is damaged/gm) || [];
+
 /** Returns whether the leader has recently heard from this member.
  * @param {Member} leader @param {Member} m */
 function heardBy(leader, m) {
@@ -163,7 +167,7 @@ function showMembers(members, at) {
     const leader = leaderOf(members);
     show('members', members.map(m => {
         const {term, vote, faults, commit, now_us} = m.view, left = timeLeft(m, at);
-        const notes = m.error ? [m.error] : [...troublesOf(m), ...(faults || []).filter(f => f.kind !== 'pause')
+        const notes = m.error ? [m.error] : [...troublesOf(m), ...damageOf(m), ...(faults || []).filter(f => f.kind !== 'pause')
             .map(f => f.kind in FAULTS ? FAULTS[f.kind].state : `fault: ${f.kind}`)];
         const facts = [zoneOf(m, (leader || m).view.preferred_zone), term > 0 && `commit ${commit}`, lagOf(m, leader),
             left >= 0 && `election in ${(left / 1000).toFixed(1)} s`,

@@ -67,7 +67,7 @@ replaced() {
     damage_log node2
     restart_node node2
     wait_until "$E2E_WAIT_SECONDS" metric_is node2 raftkv_log_damaged 1
-    wait_until "$E2E_WAIT_SECONDS" logged node1 'no leader'
+    awaited node1 'no leader .*node2 is repairing its files'
     [ ! -e "$(data_dir_of node2)/damaged" ]
     restart_node node3
     replaced node2 "$id"
@@ -117,7 +117,7 @@ replaced() {
     start_node spare --join "$(url_of node1)" --spare 2s --zone zone-node1
     wait_ready
     kill_node node3
-    awaited spare 'replacement declined member=node3'
+    awaited spare 'replacement declined .*member=node3'
     roster_is node1 "$THREE spare:learner"
     restart_node node3
     wait_ready

@@ -11,13 +11,15 @@ load heal
     enable_auth
     make_cold
     as "$ADMIN_TOKEN" PUT node1 /kv/cold --data-binary @"$COLD"
-    local name
+    local name path
     for name in node3 node2 node1; do stop_node "$name"; done
     shred -n1 "$(data_dir_of node3)/kv.1.db"
     restart_node node3
     awaited node3 'repair waits'
-    as - GET node3 /metrics
-    [ "$http_status" != 200 ]
+    for path in '/kv/cold?consistency=stale' '/backup?index=1' /auth/users /raft/hello; do
+        as - GET node3 "$path"
+        [[ $http_status == @(401|403|503) ]] || fail_with "$path: $http_status"
+    done
     restart_node node1
     restart_node node2
     awaited node3 'state repaired'
@@ -43,7 +45,9 @@ load heal
     local dir
     dir=$(data_dir_of m2)/raftkv
     wait_until "$E2E_WAIT_SECONDS" grep -q COLD-VALUE "$dir/kv.1.db"
+    stop_node m2
     damage_cold m2 "$dir"
+    restart_node m2
     awaited m2 'state repaired'
     wait_healthy m2
     etcd_ctl_at m2 --user root:secret get cold --consistency s --print-value-only | head -c -1 | cmp - "$COLD"

@@ -11,11 +11,21 @@ three_filled() { # [FLAG…]
     flush node1 node2 node3
 }
 
+# A node mends a page that it still has in memory without the others.
+cooled() { # NODE
+    stop_node "$1"
+    restart_node "$1"
+    wait_ready
+}
+
 # bats test_tags=quick
 @test "the scrub finds a flipped bit in a cold page, and the member repairs itself under load" {
     three_filled --scrub-interval 2s
     local bad id pid
-    bad=$(leader) id=$(id_of "$bad") pid=$(pid_of "$bad")
+    bad=$(followers | head -n 1)
+    cooled "$bad"
+    wait_until "$E2E_WAIT_SECONDS" handed_over "$bad" "{\"to\":\"$bad\"}"
+    id=$(id_of "$bad") pid=$(pid_of "$bad")
     begin_load
     damage_cold "$bad"
     repaired "$bad"
@@ -91,6 +101,7 @@ three_filled() { # [FLAG…]
 
 @test "a damaged member keeps serving while the cluster cannot spare it, and says so" {
     three_filled --scrub-interval 2s
+    cooled node2
     stop_node node3
     wait_ready node1 node2
     damage_cold node2

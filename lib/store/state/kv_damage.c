@@ -99,7 +99,8 @@ void writer_damage_lasts(struct kv_writer *w, bool in_history, const struct err 
 
 void writer_damage_ends(struct kv_writer *w)
 {
-    log_info("kv.db is repaired", "what=\"the damage was in data that is no longer needed\"");
+    log_info("kv.db is repaired",
+             "what=\"the damaged page was not needed, or was still in memory\"");
     data_size_forget(&w->tables.data_size);
     atomic_store(&w->damage.stops_tidying, false);
     atomic_store(&w->damage.stops_flushes, false);

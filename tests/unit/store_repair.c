@@ -1,0 +1,199 @@
+/* The parts of a repair that concern files: the record, the folder of damaged files, and the scrubs. */
+#include <stdio.h>
+#include <string.h>
+
+#include "lib/base/mem.h"
+#include "lib/store/repair/damaged_files.h"
+#include "lib/store/repair/repair_record.h"
+#include "lib/store/sqlite/page_sum.h"
+#include "lib/store/store_internal.h"
+#include "tests/unit/store.h"
+#include "tests/unit/tap.h"
+
+enum { HOUR_MS = 3600 * 1000, RECORD_BYTES = 4688, ENTRIES = 300 };
+
+static uint64_t hash_of_file(struct data_dir *dir, const char *name)
+{
+    uint8_t bytes[2 * RECORD_BYTES];
+    size_t len = sizeof(bytes);
+    struct plain_file f;
+    must(plain_open(&f, dir, name, false, NULL) == 0 && plain_read(&f, 0, bytes, &len, NULL) == 0);
+    plain_close(&f);
+    return hash64(bytes, len, 0);
+}
+
+static void test_record(void)
+{
+    const char *path = store_fresh_path("record");
+    const struct repair_record written = {
+        REPAIR_DIVERGED, 11, 12, true, 13, true, 14, 15, 16, "a cause", "http://a:1,http://b:2"};
+    struct repair_record read;
+    struct data_dir *dir;
+    unsigned believed = 0;
+    must(data_dir_open(path, &dir, NULL) == 0);
+    ok(repair_record_read(dir, &read, NULL) == 0 && read.need == REPAIR_NOTHING, "there is none");
+    must(repair_record_write(dir, &written, NULL) == 0 &&
+         repair_record_read(dir, &read, NULL) == 0);
+    ok(read.need == REPAIR_DIVERGED && read.member_id == 11 && read.generation == 12 && read.due &&
+           read.deferrals == 13 && read.kept && read.repairs == 14 && read.day_began_ms == 15 &&
+           read.day_repairs == 16,
+       "its numbers are read back");
+    ok(strcmp(read.cause, written.cause) == 0 && strcmp(read.urls, written.urls) == 0,
+       "and so are its texts");
+    is_u64(hash_of_file(dir, REPAIR_RECORD_NAME), UINT64_C(14935849229967356528),
+           "its bytes are those of 0.4.0");
+    for (uint64_t bit = 0; bit < RECORD_BYTES * 8; bit += 101) {
+        store_flip_bit(path, REPAIR_RECORD_NAME, bit);
+        believed += repair_record_read(dir, &read, NULL) != 0 || read.member_id != 0;
+        store_flip_bit(path, REPAIR_RECORD_NAME, bit);
+    }
+    is_u64(believed, 0, "a damaged record counts as absent");
+    store_cut_file(path, REPAIR_RECORD_NAME, 100);
+    ok(repair_record_read(dir, &read, NULL) == 0 && read.member_id == 0, "so does a short one");
+    data_dir_close(dir);
+}
+
+static void test_day(void)
+{
+    const uint64_t first_ms = UINT64_C(1000) * HOUR_MS;
+    struct repair_record r = {0};
+    repair_record_count(&r, first_ms);
+    repair_record_count(&r, first_ms + 23 * HOUR_MS);
+    is_u64(repair_record_today(&r, first_ms + 23 * HOUR_MS), 2, "two repairs within a day");
+    is_u64(repair_record_today(&r, first_ms + 24 * HOUR_MS), 0, "the day ends");
+    repair_record_count(&r, first_ms + 30 * HOUR_MS);
+    ok(r.repairs == 3 && repair_record_today(&r, first_ms + 53 * HOUR_MS) == 1, "the next begins");
+}
+
+static void test_folder(void)
+{
+    static const char *const names[] = {"kv.1.db",           "kv.1.db-wal", "kv.1.db-sums",
+                                        "kv.2.db",           "raft.db",     "raft.db-end",
+                                        "raft.db-segment-3", "raft.notes"};
+    const char *path = store_fresh_path("folder");
+    struct data_dir *dir;
+    must(data_dir_open(path, &dir, NULL) == 0);
+    char *folder = data_dir_join(dir, DAMAGED_FOLDER);
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+        store_write_file(path, names[i], "x", 1);
+    ok(!damaged_state_superseded(dir, 1), "a state that exists is not superseded");
+    must(damaged_keep_state(dir, 1, NULL) == 0 && damaged_keep_state(dir, 1, NULL) == 0);
+    ok(store_count_files(folder, "kv.1.") == 3 && store_count_files(path, "kv.") == 1,
+       "one state is moved, with its other files");
+    ok(damaged_state_superseded(dir, 1) && !damaged_state_superseded(dir, 3),
+       "a missing state is superseded only by a later one");
+    must(damaged_keep_all(dir, NULL) == 0);
+    ok(store_count_files(folder, "raft.") == 3 && store_count_files(path, "kv.") == 0 &&
+           store_count_files(path, "raft.") == 1,
+       "all files are moved but the user's");
+    store_write_file(folder, "kv.1.db.mine", "x", 1);
+    must(damaged_discard(dir, NULL, NULL) == 0);
+    ok(store_count_files(folder, "kv.") == 1 && store_count_files(folder, "raft.") == 0,
+       "all are deleted but the user's");
+    store_remove_dir(folder);
+    is_i64(damaged_discard(dir, NULL, NULL), 0, "the folder may be gone");
+    mem_free(folder);
+    data_dir_close(dir);
+}
+
+static int scrub_state(struct kv_writer *w, uint64_t *bytes, struct err *err)
+{
+    struct scrub_step step = {0};
+    int code;
+    *bytes = 0;
+    do {
+        code = kv_writer_scrub(w, &step, err);
+        *bytes += step.bytes;
+    } while (code == 0 && step.next < step.end);
+    return code;
+}
+
+static void test_state_scrub(void)
+{
+    struct store_file f = {0};
+    struct err err = {0};
+    uint64_t bytes;
+    char page[32];
+    store_file_open(&f);
+    store_file_checkpoint(&f);
+    const uint64_t size = store_file_bytes(f.path, "kv.1.db");
+    ok(scrub_state(f.writer, &bytes, &err) == 0 && bytes == size, "a pass reads the whole state");
+    for (uint64_t at = 0; at < size; at += PAGE_BYTES) {
+        store_flip_bit(f.path, "kv.1.db", (at + 2000) * 8);
+        snprintf(page, sizeof(page), "page %u is damaged", (unsigned)(at / PAGE_BYTES + 1));
+        ok(scrub_state(f.writer, &bytes, &err) == ERR_CORRUPT && strstr(err.text, page), "%s",
+           page);
+        store_flip_bit(f.path, "kv.1.db", (at + 2000) * 8);
+    }
+    must(data_dir_rename(f.dir, "kv.1.db", "away", NULL) == 0);
+    is_i64(scrub_state(f.writer, &bytes, &err), ERR_CORRUPT, "a deleted state is noticed");
+    must(data_dir_rename(f.dir, "away", "kv.1.db", NULL) == 0);
+    store_file_close(&f);
+}
+
+static void log_fill(struct log_store *s)
+{
+    for (raft_index index = 1; index <= ENTRIES; index++) {
+        struct entry *e = store_entry(index, 1, 4000);
+        const struct log_write w = {.hard_state = index == 1,
+                                    .hard = {.term = 1, .vote = 7},
+                                    .entries = &e,
+                                    .entry_count = 1,
+                                    .format = STATE_FORMAT_5};
+        must(log_store_write(s, &w, 1, NULL) == 0 &&
+             log_store_tidy(s, 400 << 10, false, NULL) == 0);
+        entry_unref(e);
+    }
+}
+
+/* Returns the last entry of the last damaged file, or 0. */
+static raft_index scrub_log(struct log_store *s, uint64_t *bytes)
+{
+    struct scrub_step step = {0};
+    raft_index damaged = 0;
+    *bytes = 0;
+    do {
+        int code = log_store_scrub(s, &step, &(struct err){0});
+        must((code == 0 || code == ERR_CORRUPT) && log_store_tidy(s, 400 << 10, false, NULL) == 0);
+        damaged = code ? step.next - 1 : damaged;
+        *bytes += step.bytes;
+    } while (step.next < step.end);
+    return damaged;
+}
+
+static void test_log_scrub(void)
+{
+    const char *path = store_fresh_path("log");
+    const struct membership m = {0};
+    struct log_store_state state;
+    struct log_store_stats stats;
+    struct data_dir *dir;
+    struct log_store *s;
+    uint64_t bytes;
+    bool kept = false;
+    must(data_dir_open(path, &dir, NULL) == 0 && log_store_open(dir, "n", &s, &state, NULL) == 0);
+    log_fill(s);
+    ok(scrub_log(s, &bytes) == 0 && bytes == ENTRIES * 4000, "a pass reads the whole log");
+    store_flip_bit(path, "raft.db-segment-1-wal", 100000 * 8);
+    const raft_index damaged = scrub_log(s, &bytes);
+    log_store_stats(s, &stats);
+    is_u64(damaged, stats.oldest_end, "damage in a segment that was open is found");
+    must(log_store_compact(s, damaged, 1, &m, NULL) == 0);
+    is_u64(scrub_log(s, &bytes), 0, "a compaction ends it");
+    must(log_store_install(s, 2, damaged, 1, &m, &kept, NULL) == 0);
+    must(log_store_close(s, NULL) == 0 && log_store_open(dir, "n", &s, &state, NULL) == 0);
+    ok(kept && state.last_index == ENTRIES && state.hard.vote == 7 && state.kv_generation == 2,
+       "a state at the log's base leaves the entries and the vote");
+    must(log_store_close(s, NULL) == 0);
+    data_dir_close(dir);
+}
+
+int main(void)
+{
+    test_record();
+    test_day();
+    test_folder();
+    test_state_scrub();
+    test_log_scrub();
+    return done();
+}
