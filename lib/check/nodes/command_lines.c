@@ -1,4 +1,6 @@
 /* The command lines of raftkv-node and raftkv-etcd. */
+#include <stdlib.h>
+
 #include "lib/base/check.h"
 #include "lib/check/nodes/rights_internal.h"
 #include "lib/check/nodes/space_internal.h"
@@ -54,6 +56,7 @@ static struct arguments etcd_arguments(const struct node *n)
         arguments_add(&a,
                       text("--auto-compaction-retention=%" PRIu64 "ms", world.plan.retention_ms));
     add_etcd_security(&a);
+    setenv("RAFTKV_HEAL", "off", true);
     arguments_add(&a, text("--election-timeout=%" PRIu64, world.plan.election_ms));
     arguments_add(&a, text("--heartbeat-interval=%" PRIu64, world.plan.election_ms / 5));
     if (world.plan.quota_bytes > 0)
@@ -81,6 +84,7 @@ static struct arguments node_arguments(const struct node *n)
     arguments_add(&a, text("--io-threads=%" PRIu64, ONE_OF(p, 0, 0, 0, 1, 2)));
     const char *mode = one_in(p, 4) ? "--read-mode=lease" : NULL;
     arguments_add(&a, plan->reads_stale ? "--read-mode=stale" : mode);
+    arguments_add(&a, "--heal=off");
     arguments_add(&a, plan->injects ? "--enable-faults" : NULL);
     arguments_add(&a, plan->audit ? text("--audit-log=%s.audit", name) : NULL);
     if (plan->tls) {

@@ -124,8 +124,9 @@ static json_t *model_status(struct sketch *d)
 {
     const struct node *n = asked(d);
     const json_t *told = d->reply;
+    bool has_file = damage_of(n)->id == 0; /* a fault may have emptied or deleted it */
     uint64_t leader = number_of(told, "leader"),
-             size = within(number_of(told, "dbSize"), 1, INT64_MAX);
+             size = within(number_of(told, "dbSize"), has_file, INT64_MAX);
     uint64_t applied = within(number_of(told, "raftAppliedIndex"), 0, d->commit->index);
     bool joins = d->call->version == 0, learns = false;
     json_t *reply =
@@ -137,7 +138,8 @@ static json_t *model_status(struct sketch *d)
                       is_learner(&m->configuration.members[j]);
     }
     set_number(reply, "dbSize", joins ? number_of(told, "dbSize") : size);
-    set_number(reply, "dbSizeInUse", within(number_of(told, "dbSizeInUse"), !joins, size));
+    set_number(reply, "dbSizeInUse",
+               within(number_of(told, "dbSizeInUse"), has_file && !joins, size));
     set_number(reply, "dbSizeQuota",
                within(number_of(told, "dbSizeQuota"), joins ? 0 : size, INT64_MAX));
     set_number(reply, "leader", node_with(n->cluster, leader) ? leader : 0);
