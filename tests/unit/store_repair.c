@@ -67,9 +67,9 @@ static void test_day(void)
 
 static void test_folder(void)
 {
-    static const char *const names[] = {"kv.1.db",           "kv.1.db-wal", "kv.1.db-sums",
-                                        "kv.2.db",           "raft.db",     "raft.db-end",
-                                        "raft.db-segment-3", "raft.notes"};
+    static const char *const names[] = {
+        "kv.1.db",     "kv.1.db-wal",       "kv.1.db-sums", "kv.2.db",       "raft.db",
+        "raft.db-end", "raft.db-segment-3", "raft.notes",   "snapshot.7.db", "snapshot.tmp"};
     const char *path = store_fresh_path("folder");
     struct data_dir *dir;
     must(data_dir_open(path, &dir, NULL) == 0);
@@ -86,9 +86,12 @@ static void test_folder(void)
     ok(store_count_files(folder, "raft.") == 3 && store_count_files(path, "kv.") == 0 &&
            store_count_files(path, "raft.") == 1,
        "all files are moved but the user's");
+    ok(store_count_files(folder, "snapshot.") == 2 && store_count_files(path, "snapshot.") == 0,
+       "so are snapshots, beside which an empty node would refuse to start");
     store_write_file(folder, "kv.1.db.mine", "x", 1);
     must(damaged_discard(dir, NULL, NULL) == 0);
-    ok(store_count_files(folder, "kv.") == 1 && store_count_files(folder, "raft.") == 0,
+    ok(store_count_files(folder, "kv.") == 1 && store_count_files(folder, "raft.") == 0 &&
+           store_count_files(folder, "snapshot.") == 0,
        "all are deleted but the user's");
     store_remove_dir(folder);
     is_i64(damaged_discard(dir, NULL, NULL), 0, "the folder may be gone");

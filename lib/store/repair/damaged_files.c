@@ -107,7 +107,8 @@ const char *damaged_device(const struct data_dir *dir, char out[DAMAGED_DEVICE_B
 
 struct selection {
     struct data_dir *dir;
-    uint64_t generation; /* of the state to select; 0 selects all states, and the log */
+    uint64_t
+        generation; /* of the state to select; 0 selects all states and snapshots, and the log */
     const volatile bool *cancelled;
     struct err *err;
 };
@@ -118,7 +119,8 @@ static bool is_selected(const struct selection *s, const char *name)
     const char *suffix;
     if (kv_file_parse(name, &generation, &suffix))
         return s->generation == 0 || generation == s->generation;
-    return s->generation == 0 && strncmp(name, "raft.", 5) == 0 && data_dir_name_is_reserved(name);
+    const bool of_log = strncmp(name, "raft.", 5) == 0 && data_dir_name_is_reserved(name);
+    return s->generation == 0 && (of_log || kv_file_is_left_over(name));
 }
 
 static int move_one(void *selection, const char *name)
@@ -159,8 +161,7 @@ int damaged_keep_all(struct data_dir *dir, struct err *err)
 static int delete_one(void *selection, const char *name)
 {
     const struct selection *s = selection;
-    bool remainder = s->generation == 0 && strcmp(name, SNAPSHOT_TEMPORARY) == 0;
-    return remainder || is_selected(s, name) ? store_delete(s->dir, name, s->cancelled, s->err) : 0;
+    return is_selected(s, name) ? store_delete(s->dir, name, s->cancelled, s->err) : 0;
 }
 
 /* The file itself goes first, because without its WAL it could pass for an intact state. */

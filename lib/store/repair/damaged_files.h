@@ -25,7 +25,7 @@ enum { DAMAGED_DEVICE_BYTES = 32 };
 const char *damaged_device(const struct data_dir *dir, char out[DAMAGED_DEVICE_BYTES]);
 
 int damaged_keep_state(struct data_dir *dir, uint64_t generation, struct err *err);
-int damaged_keep_all(struct data_dir *dir, struct err *err); /* the log too */
+int damaged_keep_all(struct data_dir *dir, struct err *err); /* the log and snapshots too */
 int damaged_delete_state(struct data_dir *dir, uint64_t generation, struct err *err);
 /* Deletes what the two functions above have kept. Other files in the folder stay. */
 int damaged_discard(struct data_dir *dir, const volatile bool *cancelled, struct err *err);
