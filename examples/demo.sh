@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # A tour of RaftKV: starts three nodes in a temporary directory, stores a few thousand keys, kills the
-# leader, and verifies that the data, a watch and a lock have all survived.
+# leader, and verifies that the data, a watch and a lock have all survived. It then damages a file of one
+# node, and watches that node repair itself.
 #
 # usage: demo.sh
 #
@@ -123,15 +124,21 @@ write_config() {
         }' "$work/files" "$work/lines"
 }
 
-check_everything() {
-    ctl scan line/ >"$work/scanned"
+check_everything() { # [OPTION]... of raftkv-ctl
+    ctl "$@" scan line/ >"$work/scanned"
     cmp -s "$work/lines" "$work/scanned" || die "lines differ from the source tree"
-    ctl scan --keys-only file/ | sed 's/^file.//' >"$work/scanned"
+    ctl "$@" scan --keys-only file/ | sed 's/^file.//' >"$work/scanned"
     cmp -s "$work/files" "$work/scanned" || die "file names differ from the source tree"
     local file
     while read -r file; do
-        ctl get "file/$file" | cmp -s - "$work/tree/$file" || die "$file differs"
+        ctl "$@" get "file/$file" | cmp -s - "$work/tree/$file" || die "$file differs"
     done < <(shuf -n 20 --random-source=<(yes) "$work/files")
+}
+
+flip_bit() { # FILE OFFSET
+    local byte
+    byte=$(od -An -tu1 -j "$2" -N 1 "$1")
+    printf '%b' "\\0$(printf %o $((byte ^ 1)))" | dd of="$1" bs=1 seek="$2" conv=notrunc status=none
 }
 
 say "starting three nodes in $cluster"
@@ -216,7 +223,7 @@ wait $watcher || die "the watch failed"
 say "the watch has moved to another node, and reported each change exactly once:"
 show <"$work/events"
 
-nodes restart "$leader"
+RAFTKV_SCRUB_INTERVAL=1s nodes restart "$leader"
 caught_up() {
     ctl -o json status | jq -e '.index.commit as $c | .members | all(.reachable and .match >= $c)' \
         >/dev/null
@@ -224,6 +231,31 @@ caught_up() {
 await "$leader did not catch up" caught_up
 say "$leader is back and has caught up:"
 ctl status | show
+
+# The latest writes are only in the node's log and memory, until a request for their digest moves them to its state file.
+url=$(ctl -o json status | jq -r --arg name "$leader" '.members[] | select(.name == $name).url')
+index=$(ctl -o json status | jq .index.commit)
+ask() { curl --noproxy '*' -fs --max-time 2 "$url$1"; }
+metric() { ask /metrics | awk -v name="$1" '$1 == name { value = $2 } END { printf "%d", value }'; }
+stored() { ask "/node?digest_at=$index" >/dev/null && [ "$(metric raftkv_checkpointed_index)" -ge "$index" ]; }
+await "$leader did not write its state file" stored
+state=$(echo "$cluster/$leader.raftkv"/kv.*.db)
+logged=$(wc -l <"$cluster/$leader.log")
+flipped=$EPOCHREALTIME
+flip_bit "$state" $(($(stat -c %s "$state") / 2))
+say "flipped one bit in ${state#"$cluster/"}; the node verifies its files every second here, and daily by default"
+repair_log() {
+    tail -n "+$((logged + 1))" "$cluster/$leader.log" |
+        grep -E ' (scrub found damage|state fetched|state repaired|kv.db is repaired) ' |
+        sed "s/^[^ ]* [a-z]* //; s/ node=[^ ]*//; s/^\\(state repaired\\).*/\\1/; s|$cluster/||" | uniq
+}
+healed() { repair_log | grep -q repaired && ask /readyz >/dev/null; }
+await "$leader did not repair itself" healed
+say "$leader has repaired itself after $(since "$flipped" 1) s, without a command; its log says:"
+repair_log | show
+await "$leader did not catch up" caught_up
+check_everything --endpoints "$url" --consistency stale
+say "its own copy of all $count keys matches the source tree again"
 
 ctl delete greeting after-the-kill >/dev/null
 nodes stop

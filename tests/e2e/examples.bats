@@ -166,6 +166,8 @@ has_line() { # FILE TEXT
     assert_line --partial 'kill -9 of the leader'
     assert_line --partial 'the lock has survived'
     assert_line --partial 'reported each change exactly once'
+    assert_line --regexp '\| scrub found damage .*wrong checksum'
+    assert_line --partial 'has repaired itself'
     assert_line --partial 'done, and cleaned up'
     timed $((SECONDS * 1000)) 60000
     assert_equal "$(ls -A tmp)" ''
