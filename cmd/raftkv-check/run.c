@@ -233,6 +233,22 @@ static int find_program(void)
     return command_usage(&run_command, "--node-program: %s: %s", program_path, strerror(errno));
 }
 
+static int check_healing(const char *name)
+{
+    if (mirror || shards)
+        return command_usage(&run_command, "--faults: %s cannot be used with %s", name,
+                             mirror ? "--mirror" : "--shards");
+    if (nodes < FAULT_DAMAGE_VOTERS_MIN)
+        return command_usage(
+            &run_command, "--faults: %s needs at least %d nodes, so that a majority stays intact",
+            name, FAULT_DAMAGE_VOTERS_MIN);
+    if (!program_has_option(program_path, "--heal"))
+        return command_usage(&run_command,
+                             "--faults: %s needs nodes that support --heal, and %s does not", name,
+                             program_path);
+    return 0;
+}
+
 /* Rejects faults that cannot be injected into the chosen nodes. */
 static int check_faults(void)
 {
@@ -262,6 +278,9 @@ static int check_faults(void)
                 &run_command,
                 "--faults: %s needs nodes that support --enable-faults, and %s does not",
                 sets[i].name, program_path);
+        int status = needs & FAULT_OF_HEALING ? check_healing(sets[i].name) : 0;
+        if (status != 0)
+            return status;
     }
     return 0;
 }
@@ -501,7 +520,8 @@ static const char footer[] =
     "partition-one-way, partition-ring, partition-flapping), slow, lossy, disk-stall,\n"
     "disk-error, disk-full, clock-jump, clock-drift, crash, membership, transfer,\n"
     "rolling-restart, connections, names; with --mirror, partition-sites and crash-mirror;\n"
-    "with --shards, partition-sites and crash-shard.\n"
+    "with --shards, partition-sites and crash-shard. The cluster must heal these by itself:\n"
+    "bit-flip, lost-sector, truncated-file, deleted-file, wipe, divergence, lost-machine.\n"
     "Exit codes: 0 no violation, 2 usage, 9 a guarantee was violated, 10 inconclusive (the\n"
     "run was interrupted, no request was answered, or the client history could not be checked\n"
     "completely).\n";

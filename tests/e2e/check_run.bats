@@ -393,6 +393,11 @@ run_went_wrong() { # WHAT: fails with the run's output, and with the logs that i
 --mirror --upgrade|--mirror needs data format 3
 --mirror --protocol etcd|cannot be used with --protocol etcd
 --mirror --node-program /bin/true|/bin/true does not
+--faults wipe+kill|cannot be combined
+--faults wipe --nodes 2|wipe needs at least 3 nodes
+--faults wipe --mirror|wipe cannot be used with --mirror
+--faults bit-flip --endpoints http://a|bit-flip needs nodes that this command starts
+--faults wipe --node-program /bin/true|/bin/true does not
 --shards 1|shards
 --shards 2 --mirror|either --mirror or --shards
 --shards 4 --nodes 5|at most 16 nodes

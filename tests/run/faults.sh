@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Every fault, and pairs of them, on three and on five nodes, with the workloads in turn; every fault with each of the
 # workloads txn, watch and lock; a few runs in data format 2 and across the upgrade; and every fault on a mirror
-# and on three shards:
+# and on three shards; the faults that the cluster must heal, alone and among others:
 # faults.sh CHECK TIME FIRST_SEED [RESULTS [OPTION]...], CHECK being raftkv-check, TIME as in --time, further options of
 # raftkv-check run. A line each, and in RESULTS (a file) a JSON object each. What is violated is kept; exit status 9,
 # or 10 if something else than that went wrong. SHARE=2/3 makes only the second of every three runs.
@@ -71,5 +71,13 @@ done
 for workload in "${workloads[@]}"; do
     one $((number++ % 3 ? 3 : 1)) crash-shard "$workload" --shards 3
 done
+damages=(bit-flip lost-sector truncated-file deleted-file wipe divergence lost-machine)
+for nodes in 3 5; do
+    for fault in "${damages[@]}"; do
+        one "$nodes" "$fault" "${workloads[number++ % ${#workloads[@]}]}"
+    done
+done
+# Each fault lasts until the cluster has healed, so only a longer run has them all.
+time=90s one 3 "$(IFS=, && echo "${damages[*]}"),kill,pause,partition,membership" append
 [ $violated -eq 0 ] || exit 9
 [ $inconclusive -eq 0 ] || exit 10

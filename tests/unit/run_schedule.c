@@ -104,6 +104,8 @@ static void other_words_are_refused_by_name(void)
         {"kill,,pause", "empty"},
         {"frob", "'frob' is not a fault; the faults are kill, "},
         {"frob", ", rolling-restart"},
+        {"frob", ", lost-machine"},
+        {"kill+wipe", "cannot be combined"},
         {"kill+", "ends in"},
         {"+kill", "''"},
         {"kill+kill", "twice"},
@@ -129,7 +131,7 @@ static void every_fault_is_found_by_its_name(void)
         CHECK(fault_find(fault->name) == fault);
         CHECK(fault->begin && fault->summary[0]);
     }
-    CHECK_EQ(count, 25);
+    CHECK_EQ(count, 32);
 }
 
 static const struct test_case cases[] = {

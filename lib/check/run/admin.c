@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "lib/base/check.h"
@@ -171,6 +172,49 @@ int admin_fault(const struct fleet_member *m, const char *json, struct err *err)
                             json ? slice_str(json) : slice_of(NULL, 0), &reply, err);
     client_reply_release(&reply);
     client_free(client);
+    return code;
+}
+
+/* ---- one node's reports ---- */
+
+static int read_from(const struct fleet_member *m, const char *path, bool json,
+                     struct client_reply *reply, struct err *err)
+{
+    struct client_options options = {.endpoints = m->url, .timeout_ms = FAULT_MS};
+    struct client *client;
+    int code = client_new(&options, &client, err);
+    if (code != 0)
+        return code;
+    code = (json ? client_fetch_from : client_text_from)(client, 0, path, reply, err);
+    client_free(client);
+    return code;
+}
+
+int admin_node(const struct fleet_member *m, struct api_node *node, struct err *err)
+{
+    struct client_reply reply;
+    client_reply_init(&reply);
+    int code = read_from(m, "/node", true, &reply, err);
+    if (code == 0)
+        code = api_node_decode(slice_of(reply.body.data, reply.body.len), node, err);
+    client_reply_release(&reply);
+    return code;
+}
+
+int admin_metric(const struct fleet_member *m, const char *name, uint64_t *value, struct err *err)
+{
+    char line[PATH_BYTES];
+    struct client_reply reply;
+    snprintf(line, sizeof(line), "\n%s ", name);
+    client_reply_init(&reply);
+    int code = read_from(m, "/metrics", false, &reply, err);
+    const char *found =
+        code == 0 && reply.body.len > 0 ? strstr((const char *)reply.body.data, line) : NULL;
+    if (found)
+        *value = strtoull(found + strlen(line), NULL, 10);
+    else if (code == 0)
+        code = err_set(err, ERR_NOT_FOUND, "%s does not report the metric %s", m->name, name);
+    client_reply_release(&reply);
     return code;
 }
 

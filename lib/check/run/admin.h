@@ -23,6 +23,10 @@ int admin_replace(struct fleet *c, const char *old, const struct fleet_member *w
 /* Posts `json` to the node's /faults endpoint. If `json` is NULL, clears all faults of that
  * node. */
 int admin_fault(const struct fleet_member *m, const char *json, struct err *err);
+/* Reads the node's own status. */
+int admin_node(const struct fleet_member *m, struct api_node *node, struct err *err);
+/* Reads a metric of the node that has no labels. */
+int admin_metric(const struct fleet_member *m, const char *name, uint64_t *value, struct err *err);
 /* Reads a key through etcd's API, and returns the cluster's id there. */
 int admin_etcd_cluster(struct fleet *c, uint64_t *cluster, struct err *err);
 

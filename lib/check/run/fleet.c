@@ -29,6 +29,12 @@ enum {
     LOOK_MS = 100, /* interval for checking for a signal, which another thread may have consumed */
 };
 
+const char *const fleet_remedy_texts[REMEDIES] = {
+    [REMEDY_FETCHED] = "state fetched",    [REMEDY_COPIED] = "live data copied",
+    [REMEDY_REPLACED] = "member replaced", [REMEDY_SPARE] = "spare promoted",
+    [REMEDY_NONE] = "no repair needed",
+};
+
 /* ---- life cycle ---- */
 
 static int add_endpoints(struct fleet *c, const char *list, struct err *err)
@@ -140,9 +146,30 @@ static void first_members(const struct fleet *c, unsigned site, struct buf *out)
         ASSERT(buf_printf(out, "%s%s=%s", i ? "," : "", first[i].name, first[i].peer_url) == 0);
 }
 
+static void other_members(const struct fleet *c, const struct fleet_member *m, struct buf *out)
+{
+    buf_init(out, ARGUMENT_BYTES);
+    for (uint32_t left = fleet_site_members(c, m->site) & ~(1U << m->place); left; left &= left - 1)
+        ASSERT(buf_printf(out, "%s%s", out->len ? "," : "",
+                          c->members[__builtin_ctz(left)].peer_url) == 0);
+}
+
+void fleet_member_update_seeds(struct fleet *c, struct fleet_member *m)
+{
+    if (c->count > c->sites * c->first_count)
+        m->start = START_JOINING;
+}
+
+void fleet_data_dir(const struct fleet *c, const struct fleet_member *m, char out[FLEET_PATH_BYTES])
+{
+    ASSERT(snprintf(out, FLEET_PATH_BYTES, "%s/%s.raftkv", c->dir, m->name) < FLEET_PATH_BYTES);
+}
+
 static void make_arguments(const struct fleet *c, const struct fleet_member *m, struct arguments *a)
 {
     struct buf list;
+    char dir[FLEET_PATH_BYTES];
+    fleet_data_dir(c, m, dir);
     a->count = 0;
     add_argument(a, "%s", c->program);
     add_argument(a, "--node-id");
@@ -152,7 +179,7 @@ static void make_arguments(const struct fleet *c, const struct fleet_member *m, 
     add_argument(a, "--advertise");
     add_argument(a, "%s", m->peer_url);
     add_argument(a, "--data-dir");
-    add_argument(a, "%s/%s.raftkv", c->dir, m->name);
+    add_argument(a, "%s", dir);
     if (c->trailing_entries) {
         add_argument(a, "--trailing-entries");
         add_argument(a, "%" PRIu32, c->trailing_entries);
@@ -169,14 +196,24 @@ static void make_arguments(const struct fleet *c, const struct fleet_member *m, 
         add_argument(a, "--election-timeout=%" PRIu32 "ms", c->election_timeout_ms);
     if (c->faults)
         add_argument(a, "--enable-faults");
-    if (m->joins) {
+    if (c->heals) {
+        add_argument(a, "--heal=all");
+        add_argument(a, "--heal-limit=1000000");
+        add_argument(a, "--scrub-interval=2s");
+    }
+    if (m->start == START_WAITING) {
         add_argument(a, "--standby");
         return;
     }
-    if (c->data_format)
+    if (m->start == START_SPARE)
+        add_argument(a, "--spare=2s");
+    if (m->start == START_FOUNDER && c->data_format)
         add_argument(a, "--data-format=%" PRIu32, c->data_format);
-    first_members(c, m->site, &list);
-    add_argument(a, "--cluster");
+    if (m->start == START_FOUNDER)
+        first_members(c, m->site, &list);
+    else
+        other_members(c, m, &list);
+    add_argument(a, m->start == START_FOUNDER ? "--cluster" : "--join");
     add_argument(a, "%s", (const char *)list.data);
     buf_release(&list);
 }
@@ -261,11 +298,14 @@ int fleet_member_start(struct fleet *c, struct fleet_member *m, struct err *err)
     return code;
 }
 
-static int make_member(struct fleet *c, unsigned site, bool joins, struct err *err)
+static int make_member(struct fleet *c, unsigned site, enum member_start start, struct err *err)
 {
     struct fleet_member *m = &c->members[c->count];
-    *m = (struct fleet_member){
-        .site = site, .joins = joins, .votes = !joins, .pidfd = -1, .state = MEMBER_DOWN};
+    *m = (struct fleet_member){.site = site,
+                               .start = start,
+                               .votes = start == START_FOUNDER,
+                               .pidfd = -1,
+                               .state = MEMBER_DOWN};
     m->port = free_port();
     m->grpc_port = c->protocol != CLIENT_HTTP ? free_port() : 0;
     if (m->port == 0 || (c->protocol != CLIENT_HTTP && m->grpc_port == 0))
@@ -291,21 +331,22 @@ int fleet_start(struct fleet *c, unsigned count, struct err *err)
 {
     int code = 0;
     for (unsigned i = 0; i < c->sites * count && code == 0; i++)
-        code = make_member(c, i / count, false, err);
+        code = make_member(c, i / count, START_FOUNDER, err);
     c->first_count = count;
     for (unsigned i = 0; i < c->count && code == 0; i++)
         code = fleet_member_start(c, &c->members[i], err);
     return code;
 }
 
-struct fleet_member *fleet_add(struct fleet *c, unsigned site, struct err *err)
+struct fleet_member *fleet_add(struct fleet *c, unsigned site, enum member_start start,
+                               struct err *err)
 {
     if (c->count == FLEET_NODES_MAX) {
         err_set(err, ERR_OVERLOADED, "cannot add a node: a run can start at most %d",
                 FLEET_NODES_MAX);
         return NULL;
     }
-    if (make_member(c, site, true, err) != 0)
+    if (make_member(c, site, start, err) != 0)
         return NULL;
     struct fleet_member *m = &c->members[c->count - 1];
     return fleet_member_start(c, m, err) == 0 ? m : NULL;

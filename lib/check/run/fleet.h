@@ -28,6 +28,7 @@
 enum {
     FLEET_NODES_MAX = PROXY_NODES_MAX, /* including removed nodes */
     FLEET_TEXT_BYTES = 256,
+    FLEET_PATH_BYTES = 512,
     FLEET_SITES_MAX = 4,
     FLEET_MIRROR_SITES = 2,
     FLEET_SITES_APART_MS = 40, /* the delay between the sites of a mirror, in each direction */
@@ -40,6 +41,31 @@ enum member_state {
     MEMBER_GONE,    /* removed from the cluster */
 };
 
+/* How a node that has no data finds its cluster. */
+enum member_start {
+    START_FOUNDER, /* --cluster */
+    START_WAITING, /* --standby */
+    START_JOINING, /* --join, with the other nodes of its site */
+    START_SPARE,   /* the same, and --spare */
+};
+
+/* How the cluster has healed after a member was damaged. */
+enum fleet_remedy {
+    REMEDY_FETCHED,
+    REMEDY_COPIED,
+    REMEDY_REPLACED,
+    REMEDY_SPARE,
+    REMEDY_NONE,
+    REMEDIES
+};
+extern const char *const fleet_remedy_texts[REMEDIES];
+
+struct fleet_repairs {
+    uint32_t faults; /* that have damaged a member */
+    uint32_t healed[REMEDIES];
+    uint64_t longest_us; /* from the damage until the cluster had healed */
+};
+
 struct fleet_member {
     char name[LIMIT_NAME_BYTES + 1];
     char url[LIMIT_URL_BYTES + 1];      /* for clients */
@@ -48,7 +74,7 @@ struct fleet_member {
     unsigned place;           /* index in the proxy and in `members` */
     unsigned site;
     enum member_state state;
-    bool joins;   /* started with --standby */
+    enum member_start start;
     bool votes;   /* a voter, according to the last known configuration */
     bool may_end; /* an injected fault may make the process exit */
     bool crashed; /* it has exited by itself, and has not been started again */
@@ -61,6 +87,7 @@ struct fleet {
     const char *program;           /* path of raftkv-node; NULL for an external cluster */
     const char *dir;               /* directory for data and logs */
     bool faults;                   /* start nodes with --enable-faults */
+    bool heals;                    /* start nodes with --heal all, and let them scrub often */
     struct proxy *proxy;           /* NULL: nodes connect to each other directly */
     uint32_t trailing_entries;     /* --trailing-entries; 0: the node's default */
     uint32_t connections;          /* --max-connections; 0: the node's default */
@@ -79,9 +106,11 @@ struct fleet {
     struct fleet_member members[FLEET_NODES_MAX];
     unsigned count, first_count; /* of all nodes, and of those with which each site began */
     unsigned crashed_steps;      /* a bit for each kind of step at which a node was crashed */
-    int signals;                 /* signalfd; -1: none */
-    atomic_bool interrupted;     /* SIGINT or SIGTERM was received */
-    bool failed;                 /* a failure ended the run; see fleet_fail */
+    struct fleet_repairs repairs;
+    atomic_uint damage_turns; /* incremented before and after each fault that damages a member */
+    int signals;              /* signalfd; -1: none */
+    atomic_bool interrupted;  /* SIGINT or SIGTERM was received */
+    bool failed;              /* a failure ended the run; see fleet_fail */
     char why[FLEET_TEXT_BYTES];
 };
 
@@ -99,9 +128,13 @@ bool program_has_format(const char *program, uint32_t data_format);
 
 /* Creates `count` nodes for each site, and starts them as one cluster. */
 int fleet_start(struct fleet *c, unsigned count, struct err *err);
-/* Starts one more node as a waiting node. Returns NULL if the fleet is full or the node cannot be
- * started. */
-struct fleet_member *fleet_add(struct fleet *c, unsigned site, struct err *err);
+/* Starts one more node. Returns NULL if the fleet is full or the node cannot be started. */
+struct fleet_member *fleet_add(struct fleet *c, unsigned site, enum member_start start,
+                               struct err *err);
+/* Lets a member that may lose its data start with --join from now on, unless --cluster still names the members. */
+void fleet_member_update_seeds(struct fleet *c, struct fleet_member *m);
+void fleet_data_dir(const struct fleet *c, const struct fleet_member *m,
+                    char out[FLEET_PATH_BYTES]);
 int fleet_member_start(struct fleet *c, struct fleet_member *m, struct err *err);
 /* Sends the signal and waits for the process to exit. Sends SIGKILL after `wait_ms`, or earlier
  * if the run is interrupted. Returns the status from waitpid, or -1 if the process was not

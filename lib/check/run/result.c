@@ -93,11 +93,37 @@ static void print_hand_overs(FILE *out, const struct run_options *o,
     fputc('\n', out);
 }
 
+static uint32_t count_healed(const struct fleet_repairs *r)
+{
+    uint32_t healed = 0;
+    for (enum fleet_remedy i = 0; i < REMEDIES; i++)
+        healed += r->healed[i];
+    return healed;
+}
+
+static void print_repairs(FILE *out, const struct fleet_repairs *r)
+{
+    const char *before = ": ";
+    fprintf(out, "repairs        healed after %" PRIu32 " of %" PRIu32 " faults", count_healed(r),
+            r->faults);
+    if (count_healed(r) > 0)
+        fprintf(out, ", within %.1f s", (double)r->longest_us / 1e6);
+    for (enum fleet_remedy i = 0; i < REMEDIES; i++) {
+        if (r->healed[i] == 0)
+            continue;
+        fprintf(out, "%s%s %" PRIu32, before, fleet_remedy_texts[i], r->healed[i]);
+        before = ", ";
+    }
+    fputc('\n', out);
+}
+
 static void print_found(FILE *out, const struct run_options *o, const struct run_report *r)
 {
     if (r->upgraded_us > 0)
         fprintf(out, "upgrade        the cluster was in data format 3 from %.1f s\n",
                 (double)r->upgraded_us / 1e6);
+    if (r->repairs.faults > 0)
+        print_repairs(out, &r->repairs);
     if (r->history[0])
         fprintf(out, "history        %s\n", r->history);
     if (r->workload[0])
@@ -220,6 +246,21 @@ static void put_hand_overs(FILE *out, const struct run_options *o,
     fputs("},", out);
 }
 
+static void put_repairs(FILE *out, const struct fleet_repairs *r)
+{
+    static const char *const names[REMEDIES] = {[REMEDY_FETCHED] = "fetched",
+                                                [REMEDY_COPIED] = "copied",
+                                                [REMEDY_REPLACED] = "replaced",
+                                                [REMEDY_SPARE] = "spare",
+                                                [REMEDY_NONE] = "unneeded"};
+    fprintf(out,
+            "\"repairs\":{\"faults\":%" PRIu32 ",\"healed\":%" PRIu32 ",\"longest_ms\":%" PRIu64,
+            r->faults, count_healed(r), r->longest_us / 1000);
+    for (enum fleet_remedy i = 0; i < REMEDIES; i++)
+        fprintf(out, ",\"%s\":%" PRIu32, names[i], r->healed[i]);
+    fputs("},", out);
+}
+
 void run_print_json(FILE *out, const struct run_options *o, const struct run_report *r)
 {
     const uint64_t *totals = r->stats.totals;
@@ -241,6 +282,8 @@ void run_print_json(FILE *out, const struct run_options *o, const struct run_rep
             stats_longest_gap_us(&r->stats, 0, UINT64_MAX) / 1000, r->recovery_us / 1000);
     if (r->upgraded_us > 0)
         fprintf(out, "\"upgraded_ms\":%" PRIu64 ",", r->upgraded_us / 1000);
+    if (r->repairs.faults > 0)
+        put_repairs(out, &r->repairs);
     put_text(out, "history", r->history);
     fputc(',', out);
     put_text(out, "end_check", r->workload);

@@ -73,6 +73,7 @@ static int start_nodes(struct run *r, struct err *err)
         needs |= fault_set_needs(&r->options->sets[i]);
     c->faults = needs & FAULT_OF_NODE || r->options->hand_overs > 0;
     c->election_timeout_ms = r->options->hand_overs > 0 ? STRIKE_ELECTION_TIMEOUT_MS : 0;
+    c->heals = needs & FAULT_OF_HEALING;
     c->names = needs & FAULT_OF_NAMES;
     c->sharded = r->options->shards > 0;
     c->sites = c->sharded ? r->options->shards : r->options->mirror ? FLEET_MIRROR_SITES : 1;
@@ -366,6 +367,7 @@ int run_execute(const struct run_options *options, struct run_report *report, st
         if (mirrored && options->promote)
             run_promote(r);
         report->crashed_steps = r->fleet.crashed_steps;
+        report->repairs = r->fleet.repairs;
         report->proxied = r->fleet.proxy != NULL;
         if (r->fleet.proxy)
             proxy_stats(r->fleet.proxy, &report->proxy);

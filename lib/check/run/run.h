@@ -118,6 +118,7 @@ struct run_report {
     char promotion[RUN_TEXT_BYTES]; /* where the writes around the promotion ended up */
     struct run_move_counts moves;
     struct run_hand_over_counts hand_overs;
+    struct fleet_repairs repairs;
     unsigned crashed_steps; /* as in struct fleet */
     uint64_t recovery_us;   /* time from removing all faults to the next answer */
     uint64_t upgraded_us;   /* when the upgrade was acknowledged; 0 if there was none */

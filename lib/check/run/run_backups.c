@@ -35,7 +35,8 @@ struct run_backups {
     atomic_bool stop;
     struct taken taken[BACKUPS_MAX];
     unsigned count, tries;
-    struct err wrong; /* the first backup that was corrupt or differed from the majority */
+    unsigned damage_turns; /* the fleet's, when the attempt began */
+    struct err wrong;      /* the first backup that was corrupt or differed from the majority */
 };
 
 /* ---- taking backups ---- */
@@ -46,10 +47,12 @@ static bool stopped(void *backups)
     return atomic_load(&b->stop);
 }
 
+/* A member that a fault has damaged may offer a state that fails the verification. */
 static void note(void *backups, const struct err *what)
 {
     struct run_backups *b = backups;
-    if (what->code == ERR_CORRUPT && b->wrong.code == 0)
+    const bool damaged = b->damage_turns % 2 == 1 || b->damage_turns != b->run->fleet.damage_turns;
+    if (what->code == ERR_CORRUPT && !damaged && b->wrong.code == 0)
         b->wrong = *what;
 }
 
@@ -62,6 +65,7 @@ static void take(struct run_backups *b)
     buf_init(&urls, (size_t)FLEET_NODES_MAX * (LIMIT_URL_BYTES + 1));
     fleet_urls(&b->run->fleet, b->tries++, false, &urls);
     snprintf(t->path, sizeof(t->path), "%s/backup%u.db", b->run->dir, b->count + 1);
+    b->damage_turns = b->run->fleet.damage_turns;
     t->asked_us = recorder_now_us(&b->run->recorder);
     const struct backup_options how = {.endpoints = (const char *)urls.data,
                                        .cluster = b->run->fleet.clusters[0],

@@ -94,6 +94,17 @@ static void describe(struct run_event *e, const struct fault_run *faults, unsign
                                 faults[i].text);
 }
 
+/* A fault that damages a member lasts until the cluster has healed, even beyond the end of the run's time. */
+static bool await_healing(struct run *r, struct fault_run *f)
+{
+    while (f->heals) {
+        if (!run_wait(r, clock_now_us() + FAULT_TICK_MS * 1000, NULL, 0))
+            return false;
+        fault_tick(f);
+    }
+    return true;
+}
+
 static bool run_entry(struct run *r, const struct schedule_entry *entry, uint64_t end_us)
 {
     const struct fault_set *set = &r->options->sets[entry->set];
@@ -109,6 +120,8 @@ static bool run_entry(struct run *r, const struct schedule_entry *entry, uint64_
     snprintf(e->name, sizeof(e->name), "%s", set->name);
     r->fault = set->name;
     load_set_calm(&r->load, false);
+    const bool damages = fault_set_needs(set) & FAULT_OF_HEALING;
+    r->fleet.damage_turns += damages;
     uint64_t until = clock_now_us() + (uint64_t)entry->for_ms * 1000;
     until = until < end_us ? until : end_us;
     for (unsigned i = 0; i < set->count; i++) {
@@ -120,7 +133,8 @@ static bool run_entry(struct run *r, const struct schedule_entry *entry, uint64_
             e->hit_leader = true;
     }
     describe(e, faults, set->count);
-    bool goes_on = run_wait(r, until, faults, set->count);
+    bool goes_on = damages ? await_healing(r, &faults[0]) : run_wait(r, until, faults, set->count);
+    r->fleet.damage_turns += damages;
     for (unsigned i = 0; i < set->count && !r->fleet.interrupted; i++)
         fault_end(&faults[entry->seed & 1 ? i : set->count - 1 - i]);
     describe(e, faults, set->count);

@@ -9,7 +9,7 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 
-enum { READY_MS = 5000, FAULT_LIST_BYTES = 400 };
+enum { READY_MS = 5000, STOP_MS = 10000, FAULT_LIST_BYTES = 512 };
 
 /* ---- choosing and describing targets ---- */
 
@@ -96,6 +96,16 @@ void fault_restart(struct fault_run *f, uint32_t which)
             fleet_await_ready(f->fleet, &f->fleet->members[i], READY_MS);
 }
 
+void fault_stop(struct fault_run *f, struct fleet_member *m)
+{
+    char text[64];
+    int status = fleet_member_end(f->fleet, m, SIGTERM, STOP_MS);
+    if (status == 0 || m->may_end || f->fleet->interrupted)
+        return;
+    describe_status(status, text, sizeof(text));
+    fleet_fail(f->fleet, "%s was asked to stop and exited with %s", m->name, text);
+}
+
 /* ---- kill, kill-all, pause ---- */
 
 static void kill_targets(struct fault_run *f)
@@ -157,19 +167,17 @@ static const struct fault fault_pause = {"pause",
 /* ---- the table ---- */
 
 static const struct fault *const faults[] = {
-    &fault_kill,        &fault_kill_all,
-    &fault_pause,       &fault_partition,
-    &fault_halves,      &fault_alone,
-    &fault_one_way,     &fault_ring,
-    &fault_flapping,    &fault_slow,
-    &fault_lossy,       &fault_disk_stall,
-    &fault_disk_error,  &fault_disk_full,
-    &fault_clock_jump,  &fault_clock_drift,
-    &fault_crash,       &fault_membership,
-    &fault_transfer,    &fault_rolling,
-    &fault_connections, &fault_names,
-    &fault_sites,       &fault_crash_mirror,
-    &fault_crash_shard, NULL,
+    &fault_kill,           &fault_kill_all,     &fault_pause,
+    &fault_partition,      &fault_halves,       &fault_alone,
+    &fault_one_way,        &fault_ring,         &fault_flapping,
+    &fault_slow,           &fault_lossy,        &fault_disk_stall,
+    &fault_disk_error,     &fault_disk_full,    &fault_clock_jump,
+    &fault_clock_drift,    &fault_crash,        &fault_membership,
+    &fault_transfer,       &fault_rolling,      &fault_connections,
+    &fault_names,          &fault_sites,        &fault_crash_mirror,
+    &fault_crash_shard,    &fault_bit_flip,     &fault_lost_sector,
+    &fault_truncated_file, &fault_deleted_file, &fault_wipe,
+    &fault_divergence,     &fault_lost_machine, NULL,
 };
 
 const struct fault *fault_at(unsigned i)
@@ -220,6 +228,11 @@ static int parse_set(const char *word, struct fault_set *set, struct err *err)
         if (*from == '+' && *++from == '\0')
             return err_set(err, ERR_USAGE, "'%s' ends in +", word);
     }
+    if (set->count > 1 && fault_set_needs(set) & FAULT_OF_HEALING)
+        return err_set(err, ERR_USAGE,
+                       "'%s': a fault that damages a member cannot be combined with another; "
+                       "separate them by a comma",
+                       word);
     return set->count > 0 ? 0 : err_set(err, ERR_USAGE, "the list has an empty item");
 }
 

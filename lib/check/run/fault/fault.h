@@ -16,6 +16,7 @@
 
 #include "lib/base/err.h"
 #include "lib/base/prng.h"
+#include "lib/check/run/fault/damage.h"
 #include "lib/check/run/fleet.h"
 #include "lib/check/run/observer.h"
 #include "lib/kv/mirror/mirror.h"
@@ -26,6 +27,7 @@ enum {
     FAULT_PARTS_MAX = 3, /* faults in one set, as in "kill+partition+slow" */
     FAULT_NAME_BYTES = 64,
     FAULT_TICK_MS = 100,
+    FAULT_DAMAGE_VOTERS_MIN = 3, /* the fewest that have a majority without the damaged one */
 };
 
 enum fault_needs {
@@ -37,9 +39,29 @@ enum fault_needs {
     FAULT_OF_SITES = 32,  /* several sites */
     FAULT_OF_MIRROR = 64,
     FAULT_OF_SHARDS = 128,
+    FAULT_OF_HEALING =
+        256, /* nodes that run with --heal all, and no other fault at the same time */
 };
 
 struct fault;
+
+/* What a repair changes in a node's reports. */
+struct fault_marks {
+    raft_id id;
+    uint64_t repairs, copies;
+};
+
+/* The state of a fault of fault_damage.c. */
+struct fault_damage {
+    struct fleet_member *heir;  /* the node that is to be a sound voter: the victim, or the spare */
+    char dir[FLEET_PATH_BYTES]; /* its data directory */
+    uint32_t voters;            /* of the healed cluster */
+    struct fault_marks before;  /* of the victim */
+    uint64_t began_us, due_us;  /* of the healing */
+    char diverged[DAMAGE_NAME_BYTES]; /* the state file that has diverged, or "" */
+    raft_index compared;              /* the index at which the members will notice that */
+    raft_index committed;             /* as last seen */
+};
 
 /* One injection of a fault, active or finished. */
 struct fault_run {
@@ -51,6 +73,8 @@ struct fault_run {
     uint32_t targets; /* one bit for each index in the fleet's member table */
     uint32_t ticks;
     bool on;
+    bool heals; /* the cluster is healing, and the fault lasts until a tick finds that done */
+    struct fault_damage damage;
     unsigned step; /* the kind of step at which crash-mirror or crash-shard strikes */
     int *sockets;  /* idle connections that fault_clients.c holds */
     unsigned socket_count;
@@ -101,6 +125,8 @@ void fault_say(struct fault_run *f, const char *fmt, ...) __attribute__((format(
 void fault_say_members(struct fault_run *f, uint32_t which);
 /* Starts those of the given nodes that are down, and waits until they are ready. */
 void fault_restart(struct fault_run *f, uint32_t which);
+/* Stops a node with SIGTERM. The run fails unless it exits with status 0. */
+void fault_stop(struct fault_run *f, struct fleet_member *m);
 /* Chooses a crash point before or after a persist or an apply. */
 const char *fault_draw_point(struct prng *p);
 /* Writes the request to /faults for a crash at a step of the fleet's mirror or shards. */
@@ -116,5 +142,7 @@ extern const struct fault fault_disk_stall, fault_disk_error, fault_disk_full, f
     fault_clock_drift, fault_crash, fault_crash_mirror, fault_crash_shard,
     fault_names;                                                           /* fault_node.c */
 extern const struct fault fault_membership, fault_transfer, fault_rolling; /* fault_members.c */
+extern const struct fault fault_bit_flip, fault_lost_sector, fault_truncated_file,
+    fault_deleted_file, fault_wipe, fault_divergence, fault_lost_machine; /* fault_damage.c */
 
 #endif

@@ -2,7 +2,6 @@
  * Administrative actions under load: membership changes, leadership transfers and rolling
  * restarts; see fault.h.
  */
-#include <signal.h>
 #include <string.h>
 
 #include "lib/base/clock.h"
@@ -13,7 +12,6 @@ enum {
     CHANGE_MS = 6000, /* wait for a change; one that takes longer may still complete later */
     ASK_AGAIN_MS = 50,
     TRANSFER_TICKS = 4,
-    STOP_MS = 10000,
     READY_MS = 10000,
 };
 
@@ -102,7 +100,7 @@ static void begin_membership(struct fault_run *f)
     unsigned have = voters(f), wanted = f->fleet->first_count;
     bool add = have <= wanted, both = have == wanted && prng_chance(&f->prng, 1, 2);
     if (add) {
-        in = fleet_add(f->fleet, f->site, &err);
+        in = fleet_add(f->fleet, f->site, START_WAITING, &err);
         if (!in) {
             fault_say(f, "%s", err.text);
             return;
@@ -150,16 +148,11 @@ static void tick_transfer(struct fault_run *f)
 static void begin_rolling(struct fault_run *f)
 {
     struct err err;
-    char text[64];
     for (unsigned i = 0; i < f->fleet->count; i++) {
         struct fleet_member *m = &f->fleet->members[i];
         if (!fleet_member_answers(m) || m->site != f->site)
             continue;
-        int status = fleet_member_end(f->fleet, m, SIGTERM, STOP_MS);
-        if (status != 0 && !m->may_end) {
-            describe_status(status, text, sizeof(text));
-            fleet_fail(f->fleet, "%s was asked to stop and exited with %s", m->name, text);
-        }
+        fault_stop(f, m);
         if (fleet_member_start(f->fleet, m, &err) != 0 ||
             !fleet_await_ready(f->fleet, m, READY_MS)) {
             fault_say(f, " (%s is not ready)", m->name);
