@@ -97,7 +97,7 @@ join_damaged() { # KIND
     prepare_node node1
     "$RAFTKV_BIN/raftkv-node" restore --data-dir "$(data_dir_of node1)" "$(data_dir_of first)/kv.1.db"
     python3 "$BATS_TEST_DIRNAME/damage_discarded.py" "$(data_dir_of node1)/kv.2.db" "$1"
-    start_node node1 --data-format 2
+    start_node node1 --data-format 2 "${@:2}"
     wait_ready node1
     start_node node2 --data-format 2 --join "$(url_of node1)"
 }
@@ -108,8 +108,8 @@ join_damaged() { # KIND
     assert grep -q 'kv.db is repaired' "$(log_of node1)"
 }
 
-@test "damage: a page of live data still ends the member that is to send it" {
-    join_damaged value
+@test "damage: a page of live data ends the member that is to send it, if it may not repair itself" {
+    join_damaged value --heal off
     run wait_exit node1 "$E2E_WAIT_SECONDS"
     assert_failure 70
     assert grep -q 'live data cannot be copied' "$(log_of node1)"

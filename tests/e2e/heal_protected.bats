@@ -16,7 +16,7 @@ load heal
     shred -n1 "$(data_dir_of node3)/kv.1.db"
     restart_node node3
     awaited node3 'repair waits'
-    for path in '/kv/cold?consistency=stale' '/backup?index=1' /auth/users /raft/hello; do
+    for path in '/kv/cold?consistency=stale' '/backup?index=1' /users /raft/hello; do
         as - GET node3 "$path"
         [[ $http_status == @(401|403|503) ]] || fail_with "$path: $http_status"
     done

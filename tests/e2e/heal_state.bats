@@ -39,7 +39,7 @@ cooled() { # NODE
     has_cold "$bad"
     same_everywhere
     grep -q XOLD-VALUE "$(data_dir_of "$bad")/damaged/kv.1.db"
-    run -9 ctl doctor
+    run -4 ctl doctor
     assert_output --partial "$bad: it has been repaired 1 time within a day"
 }
 
@@ -107,7 +107,7 @@ cooled() { # NODE
     damage_cold node2
     wait_until "$E2E_WAIT_SECONDS" eval 'ask node1 /health | grep -q "the files of node2 are damaged"'
     metric_is node2 raftkv_state_damaged 1
-    run -9 ctl doctor
+    run -4 ctl doctor
     assert_output --regexp 'node2: its state is damaged \(.*wrong checksum\); it is repaired as soon as'
     # Two more passes of the scrub take longer than the wait before a restart.
     wait_until "$E2E_WAIT_SECONDS" eval '(($(grep -c "scrub found damage" "$(log_of node2)") >= 3))'
@@ -143,6 +143,42 @@ cooled() { # NODE
     has_cold node1
 }
 
+@test "a damaged state of another member is refused" {
+    three_filled --scrub-interval 0
+    local name
+    for name in node1 node2 node3; do stop_node "$name"; done
+    for name in node1 node2 node3; do
+        damage_cold "$name"
+        restart_node "$name"
+    done
+    wait_ready
+    run ! has_cold node1
+    awaited node1 'the state of node[23] could not be fetched: .*page [0-9]+ is damaged'
+    ctl put still served
+    metric_is node1 raftkv_repairs_total 0
+}
+
+@test "a member that is the only one with a state does not wait for a source" {
+    start_node node1 --scrub-interval 0
+    wait_ready
+    fill node1
+    start_node node2 --join "$(url_of node1)" --learner
+    wait_ready
+    flush node1 node2
+    stop_node node1
+    stop_node node2
+    damage_cold node1
+    shred -n1 "$(data_dir_of node2)/kv.1.db"
+    restart_node node1
+    restart_node node2
+    awaited node2 'the state of node1 could not be fetched'
+    run ! has_cold node1
+    awaited node1 'repair deferred'
+    wait_ready node1
+    ctl --endpoints "$(url_of node1)" put still served
+    metric_is node1 raftkv_state_damaged 1
+}
+
 @test "repairs stop at the limit and name the disk, and --heal off makes none" {
     three_filled --heal-limit 1
     local dir
@@ -176,9 +212,10 @@ cooled() { # NODE
 @test "a quarantine survives a restart, and ends with the state of the majority" {
     three_filled
     stop_node node3
-    "$RAFTKV_TEST_TOOLS/kv-sql" --tables "$(data_dir_of node3)/kv.1.db" "UPDATE kv SET value=x'58' WHERE key=CAST('k000009' AS BLOB)"
-    restart_node node3 --heal-limit 1
+    "$RAFTKV_TEST_TOOLS/kv-sql" "$(data_dir_of node3)/kv.1.db" "UPDATE kv SET value=x'58' WHERE key>x'6b' AND key<CAST('k000010' AS BLOB)"
+    restart_node node3
     wait_ready
+    ctl put k000001 'the replaced value leaves another digest'
     # Members compare their states where the log's index is a multiple of 65,536.
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(endpoints)" -w get --preload 66000 --time 1s >/dev/null &
     awaited node3 'state diverged' 60
@@ -197,6 +234,11 @@ cooled() { # NODE
 
 @test "the scrub finds damage in the log, and the member drops that part" {
     three_filled --scrub-interval 2s
+    head -c 1000000 /dev/urandom >"$BATS_TEST_TMPDIR/large"
+    local key
+    for key in 1 2 3; do curl -fsS -o /dev/null -T "$BATS_TEST_TMPDIR/large" "$(url_of node1)/kv/$key"; done
+    # A log that is too large to be copied becomes a segment when a pass begins.
+    wait_until "$E2E_WAIT_SECONDS" grep -qs COLD-VALUE "$(data_dir_of node2)"/raft.db-segment-{1..30}{,-wal}
     damage_log node2
     awaited node2 'log damaged'
     awaited node2 'log repaired'

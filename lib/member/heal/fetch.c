@@ -260,18 +260,22 @@ static void stay_out(struct healing *h)
     member_give_up(h->member, &err);
 }
 
+static bool has_waited(const struct healing *h, uint64_t now_us)
+{
+    if (h->source.contact)
+        return now_us >= h->fetch.defer_us + HEAL_PATIENCE_US;
+    return now_us >= (source_is_hopeless(h) ? h->began_us + FETCH_AGAIN_US : h->fetch.defer_us);
+}
+
 void fetch_due(struct healing *h, uint64_t now_us)
 {
-    const struct fetch *f = &h->fetch;
+    const bool eager = h->source.contact || now_us < h->began_us + FETCH_AGAIN_US;
     if (source_says_removed(h))
         stay_out(h);
     else if (source_poll(h, now_us))
         copy_begin(h);
-    else if (!f->state_unusable &&
-             now_us >= f->defer_us + (h->source.contact ? HEAL_PATIENCE_US : 0))
+    else if (!h->fetch.state_unusable && has_waited(h, now_us))
         defer(h, h->doing);
     else
-        loop_timer_at(h->timer, now_us + (h->source.contact || now_us < h->began_us + FETCH_AVOID_US
-                                              ? FETCH_POLL_US
-                                              : FETCH_IDLE_US));
+        loop_timer_at(h->timer, now_us + (eager ? FETCH_POLL_US : FETCH_IDLE_US));
 }

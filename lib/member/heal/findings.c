@@ -81,7 +81,7 @@ static void follow_state(struct healing *h)
     if (replica_installing(me->replica))
         return;
     if (m.damage.present)
-        findings_state_damaged(h, "a page of kv.db has a wrong checksum");
+        findings_state_damaged(h, "kv.db has failed a check of its pages or its rows");
     if (replica_diverged(me->replica) && h->record.need != REPAIR_DIVERGED) {
         note(h, REPAIR_DIVERGED, "the digest of kv.db differs from that of a majority");
         h->recorded = false;

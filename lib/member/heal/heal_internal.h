@@ -183,6 +183,7 @@ bool source_poll(struct healing *h, uint64_t now_us);
 /* Releases the source's state, and does not choose that member again for so long. */
 void source_drop(struct healing *h, uint64_t avoid_us);
 bool source_says_removed(const struct healing *h);
+bool source_is_hopeless(const struct healing *h); /* all members answer, and none has a state */
 
 /* ---- fetch.c and lost_log.c: the callbacks of the timer ---- */
 void fetch_begin(struct healing *h, bool state_unusable);

@@ -94,6 +94,14 @@ bool source_says_removed(const struct healing *h)
     return false;
 }
 
+bool source_is_hopeless(const struct healing *h)
+{
+    for (const struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++)
+        if (!c->answers || has_state(c))
+            return false;
+    return true;
+}
+
 /* ---- the verdict ---- */
 
 struct tally {

@@ -7,7 +7,8 @@
  *         ^------------------ the copy replaces the file ---------------'    ^-- the floor rises, if it was in the history --'
  *
  * Trimming is suspended from the first failure. A flush that fails even without it waits for the copy. In the last
- * stage such a flush is fatal, and so is a snapshot. A restart forgets all this, until the page is met again.
+ * stage such a flush is fatal, and so is a snapshot. An ordinary copy leads there too if the rows
+ * do not match the digest. A restart forgets all this, until the page is met again.
  */
 #include <string.h>
 
@@ -94,7 +95,9 @@ void writer_damage_lasts(struct kv_writer *w, bool in_history, const struct err 
     w->damage.retry_floor = in_history ? w->head.header.floor : 0;
     w->damage.retry_us = clock_now_us() + RETRY_US;
     atomic_store(&w->damage.stops_flushes, false);
-    atomic_store(&w->dir->kv_damage, KV_LASTING);
+    if (atomic_load(&w->dir->kv_damage) != KV_UNWATCHED &&
+        atomic_exchange(&w->dir->kv_damage, KV_LASTING) == KV_SOUND)
+        atomic_fetch_add(&w->dir->kv_damages, 1);
 }
 
 void writer_damage_ends(struct kv_writer *w)

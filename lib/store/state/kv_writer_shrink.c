@@ -301,11 +301,8 @@ static void abandon(struct kv_writer *w, struct err *why)
     }
     if (full)
         say_missing(s, why);
-    if (s->is_live && !full && why->code != ERR_AGAIN)
-        writer_damage_lasts(w, s->copy && kv_repack_in_history(s->copy), why);
-    else if (why->code == ERR_CORRUPT)
-        log_error("kv.db is damaged", "what=\"%s; it cannot shrink, so replace this member\"",
-                  why->text);
+    if ((s->is_live && !full && why->code != ERR_AGAIN) || why->code == ERR_CORRUPT)
+        writer_damage_lasts(w, s->is_live && s->copy && kv_repack_in_history(s->copy), why);
     else if (!atomic_load(&w->given_up))
         log_warn("kv.db not shrunk", "what=\"%s\"", why->text);
     uint64_t spare = left_by_copy(s, atomic_load(&s->room_bytes));
