@@ -66,7 +66,8 @@ static void only_the_latest_state_and_the_files_of_the_log_are_chosen(void)
     CHECK(!damage_state_file(dir, name) && !damage_log_file(dir, &p, name));
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         write_pages(names[i], 1);
-    write_pages("raft.db-end", 0);
+    write_pages("raft.db-end", 1);
+    write_pages("raft.db-segment-1", 0);
     CHECK(symlink("kv.9.db", path_of("kv.12.db")) == 0);
     CHECK(damage_state_file(dir, name) && strcmp(name, "kv.10.db") == 0);
     for (int i = 0; i < SEEDS && damage_log_file(dir, &p, name); i++) {

@@ -64,9 +64,12 @@ static uint64_t rank_state(const char *name, struct prng *p)
     return strcmp(rest, ".db") == 0 ? generation : 0;
 }
 
+/* Only the files with entries count, because a node does without the others. */
 static uint64_t rank_log(const char *name, struct prng *p)
 {
-    return strncmp(name, "raft.db", 7) == 0 && !strstr(name, "-shm") ? prng_next(p) | 1 : 0;
+    const bool has_entries =
+        strncmp(name, "raft.db", 7) == 0 && !strstr(name, "-shm") && !strstr(name, "-end");
+    return has_entries ? prng_next(p) | 1 : 0;
 }
 
 bool damage_state_file(const char *dir, char name[DAMAGE_NAME_BYTES])
