@@ -69,7 +69,8 @@ static int explain(struct err *err)
                                                  " --layout quiet",
                                                  " --layout etcd",
                                                  " --layout conversion",
-                                                 " --layout space"};
+                                                 " --layout space",
+                                                 " --layout healing"};
     static struct nodes_result told;
     if (nodes_options.reduce_ms > 0)
         printf("seed %" PRIu64 " breaks the promise of %s; looking for a smaller run\n", setup.seed,

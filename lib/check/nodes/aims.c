@@ -10,6 +10,7 @@
 #include "lib/check/os/interpose.h"
 #include "lib/store/backup/backup.h"
 #include "lib/store/log/log_store.h"
+#include "lib/store/repair/repair_record.h"
 #include "lib/store/sqlite/wal_scan.h"
 #include "lib/store/state/kv_repack.h"
 #include "lib/store/state/kv_store.h"
@@ -31,6 +32,7 @@ static const struct {
     [AIM_SEND] = {"the sending of a snapshot", 1, 4, "snapshot.tmp", LAYOUT_ANY},
     [AIM_CONVERSION] = {"a conversion", 1, 5, NULL, LAYOUT_CONVERSION},
     [AIM_START] = {"a start", 4, 2, "kv.new", LAYOUT_ANY},
+    [AIM_REPAIR] = {"a repair", 1, 2, REPAIR_RECORD_NAME, LAYOUT_HEALING},
     [AIM_RECEIVE] = {"the receipt of a snapshot", 1, 3, NULL, LAYOUT_ANY},
     [AIM_FLUSH] = {"a flush", 6, 4, NULL, LAYOUT_ANY},
     [AIM_VOTE] = {"a vote", 4, 2, NULL, LAYOUT_ANY},
@@ -127,6 +129,8 @@ WRAP(int, snapshot_read, struct data_dir *dir, raft_index index, uint64_t offset
      size_t *len, struct err *err)
 {
     aims_pass(AIM_SEND);
+    if (node_current())
+        repairs_state_sent(node_current());
     budget_allow_chunk();
     return real_snapshot_read(dir, index, offset, out, len, err);
 }
@@ -143,7 +147,10 @@ WRAP(int, log_store_install, struct log_store *s, uint64_t kv_generation, raft_i
      raft_term term, const struct membership *membership, bool *kept_tail, struct err *err)
 {
     aims_pass(AIM_INSTALL);
-    return real_log_store_install(s, kv_generation, index, term, membership, kept_tail, err);
+    int code = real_log_store_install(s, kv_generation, index, term, membership, kept_tail, err);
+    if (code == 0 && node_current())
+        repairs_state_replaced(node_current(), kv_generation);
+    return code;
 }
 
 /* ---- waiting ---- */
@@ -182,6 +189,8 @@ struct node *aims_await_any(struct prng *p, uint64_t until)
     struct waiter w = {.prng = p};
     for (enum aim aim = 0; aim < AIMS; aim++)
         w.wanted |= (uint32_t)one_in(p, aims[aim].share) << aim;
+    if (world.plan.unattended && one_in(p, 2))
+        w.wanted = 1U << AIM_REPAIR | 1U << AIM_RECEIVE | 1U << AIM_INSTALL;
     struct node *victim = await(&w, until);
     EACH_CLUSTER(c)
         if (w.node && w.aim == AIM_KEYS && c != w.node->cluster && !c->stopped &&

@@ -5,6 +5,8 @@
 #include "lib/check/nodes/rights_internal.h"
 #include "lib/check/nodes/space_internal.h"
 
+enum { HEAL_LIMIT = 1000 }; /* no run reaches it */
+
 void arguments_add(struct arguments *a, const char *argument)
 {
     ASSERT(a->count + 1 < ARGUMENTS_MAX);
@@ -56,7 +58,11 @@ static struct arguments etcd_arguments(const struct node *n)
         arguments_add(&a,
                       text("--auto-compaction-retention=%" PRIu64 "ms", world.plan.retention_ms));
     add_etcd_security(&a);
-    setenv("RAFTKV_HEAL", "off", true);
+    /* All processes share these variables. An empty one counts as absent. */
+    setenv("RAFTKV_HEAL", world.plan.heal, true);
+    setenv("RAFTKV_HEAL_LIMIT", text("%d", HEAL_LIMIT), true);
+    setenv("RAFTKV_SCRUB_INTERVAL",
+           world.plan.scrub_ms ? text("%" PRIu64 "ms", world.plan.scrub_ms) : "", true);
     arguments_add(&a, text("--election-timeout=%" PRIu64, world.plan.election_ms));
     arguments_add(&a, text("--heartbeat-interval=%" PRIu64, world.plan.election_ms / 5));
     if (world.plan.quota_bytes > 0)
@@ -77,14 +83,17 @@ static struct arguments node_arguments(const struct node *n)
     arguments_add(&a, text("--host=10.0.0.%u", n->host->number));
     arguments_add(&a, text("--grpc-port=%d", PORT_GRPC));
     arguments_add(&a, text("--etcd-port=%d", PORT_ETCD));
-    arguments_add(&a, text("--zone=z%u", n->host->number % 3));
+    arguments_add(&a, text("--zone=%s", node_zone(n)));
     arguments_add(&a, text("--data-format=%u", plan->format));
     arguments_add(&a, text("--election-timeout=%" PRIu64 "ms", plan->election_ms));
     arguments_add(&a, text("--heartbeat-interval=%" PRIu64 "ms", plan->election_ms / 5));
     arguments_add(&a, text("--io-threads=%" PRIu64, ONE_OF(p, 0, 0, 0, 1, 2)));
     const char *mode = one_in(p, 4) ? "--read-mode=lease" : NULL;
     arguments_add(&a, plan->reads_stale ? "--read-mode=stale" : mode);
-    arguments_add(&a, "--heal=off");
+    arguments_add(&a, text("--heal=%s", plan->heal));
+    arguments_add(&a, text("--heal-limit=%d", HEAL_LIMIT));
+    if (plan->scrub_ms > 0)
+        arguments_add(&a, text("--scrub-interval=%" PRIu64 "ms", plan->scrub_ms));
     arguments_add(&a, plan->injects ? "--enable-faults" : NULL);
     arguments_add(&a, plan->audit ? text("--audit-log=%s.audit", name) : NULL);
     if (plan->tls) {

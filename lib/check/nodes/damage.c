@@ -1,6 +1,6 @@
 /*
- * Damages the files of a member. A cluster has at most one damaged member, and only if it has a majority without it.
- * remedies.c has what the operator does about it.
+ * Damages the files of a member. If the operator has to repair that (remedies.c), a cluster has at most one damaged
+ * member, and only if it has a majority without it. healing.c decides in the other runs.
  */
 #include <dirent.h>
 #include <fcntl.h>
@@ -13,7 +13,9 @@
 #include "lib/base/mem.h"
 #include "lib/base/program.h"
 #include "lib/check/nodes/conversion_internal.h"
+#include "lib/store/repair/repair_record.h"
 #include "lib/store/sqlite/page_sum.h"
+#include "lib/store/store_internal.h"
 
 enum { SECTOR_BYTES = 512, VOTERS_MIN = 3, TRIES = 20, SETTLE_US = 50000 };
 
@@ -56,7 +58,8 @@ static unsigned lasting_voters(const struct node *victim)
 
 static bool may_be_damaged(const struct node *n)
 {
-    return !n->retired && raft_states_id(n) != 0 && !cluster_is_damaged(n->cluster) &&
+    return !n->retired && raft_states_id(n) != 0 &&
+           (world.plan.unattended ? healing_allows(n, false) : !cluster_is_damaged(n->cluster)) &&
            lasting_voters(n) >= VOTERS_MIN + departures[n->cluster->number];
 }
 
@@ -118,7 +121,7 @@ static struct file draw_file(struct prng *p, const struct node *n)
     const char *path = NULL;
     unsigned sum = 0;
     draw_from(p, node_directory(n), &path, &sum);
-    if (world.plan.etcd)
+    if (world.plan.etcd && !world.plan.unattended) /* only an operator can mend these */
         draw_from(p, text("%s/proxy", n->host->directory), &path, &sum);
     return read_file(path);
 }
@@ -234,13 +237,22 @@ static const char *spoil(struct prng *p, enum damage_kind kind, const struct fil
 
 /* ---- the fault ---- */
 
+void damage_forget_member(struct node *n)
+{
+    struct damage *d = damage_of(n);
+    raft_states_forget(n);
+    d->wipes++;
+    d->replaced = world.plan.unattended;
+    d->diverges = d->disputed || d->flushes_wrongly;
+    d->quarantined = d->generation = 0;
+    n->applied = 0;
+}
+
 void damage_erase(struct node *n)
 {
     os_disk_write_back(n->host);
     os_disk_erase(n->host->directory);
-    raft_states_forget(n);
-    damage_of(n)->wipes++;
-    n->applied = 0;
+    damage_forget_member(n);
 }
 
 /* A node that has founded its cluster alone would found another one. */
@@ -248,7 +260,7 @@ static void wipe(struct node *n, uint64_t until)
 {
     node_kill(n, until);
     damage_erase(n);
-    damage_of(n)->found = true;
+    damage_of(n)->found = !world.plan.unattended;
     if (!n->start[0])
         n->start[0] = "--standby";
 }
@@ -293,9 +305,39 @@ static bool bring_down(struct node *n, bool in_order, uint64_t until)
     return may_be_damaged(n);
 }
 
-bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64_t until)
+static bool hits_log(enum damage_kind kind, const char *path)
+{
+    return kind == DAMAGE_WIPE || strstr(path, "/raft.");
+}
+
+/* Without its repair record, a node forgets its quarantine. */
+static bool can_heal(const struct node *n, enum damage_kind kind, const char *path)
+{
+    return hits_log(kind, path) ? strcmp(world.plan.heal, "all") == 0 && healing_allows(n, true)
+                                : !damage_of(n)->diverges || !strstr(path, REPAIR_RECORD_NAME);
+}
+
+/* A file without a generation, such as a state that is being received, may become any later one. */
+static void note_damage(const struct node *n, enum damage_kind kind, const char *path)
+{
+    struct damage *d = damage_of(n);
+    uint64_t generation;
+    const char *suffix;
+    if (!kv_file_parse(strrchr(path, '/') + 1, &generation, &suffix))
+        generation = UINT64_MAX;
+    d->generation = d->present && d->generation > generation ? d->generation : generation;
+    d->present = true;
+    d->of_log |= world.plan.unattended && hits_log(kind, path);
+    d->of_record = strstr(path, "/proxy/") != NULL;
+    d->exits = 0;
+    d->id = d->replaced ? d->id : raft_states_id(n);
+}
+
+static bool strike(struct prng *p, struct node *n, enum damage_kind kind, bool of_state,
+                   uint64_t until)
 {
     struct file before = {0};
+    of_state |= world.plan.unattended && strcmp(world.plan.heal, "all") != 0 && one_in(p, 2);
     if (!may_be_damaged(n) || (kind == DAMAGE_WIPE && world.plan.etcd && !wipe_is_noticed(n)))
         return false;
     /* A checkpoint is rare within the time of a fault, but an orderly stop has one. */
@@ -307,14 +349,13 @@ bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64
     if (!may_be_damaged(n) || (node_runs(n) && (awaits_checkpoint || one_in(p, 2)) &&
                                !bring_down(n, awaits_checkpoint || one_in(p, 3), until)))
         return false;
-    struct file f = kind == DAMAGE_LOST ? read_file(before.path) : draw_file(p, n);
-    bool strikes = f.len > 0 && is_noticeable(n, kind, f.path);
+    struct file f = kind == DAMAGE_LOST ? read_file(before.path)
+                    : of_state          ? draw_state_file(p, n)
+                                        : draw_file(p, n);
+    bool strikes = f.len > 0 && is_noticeable(n, kind, f.path) &&
+                   (!world.plan.unattended || can_heal(n, kind, f.path));
     if (strikes) {
-        struct damage *d = damage_of(n);
-        d->present = true;
-        d->of_record = strstr(f.path, "/proxy/") != NULL;
-        d->exits = 0;
-        d->id = raft_states_id(n);
+        note_damage(n, kind, f.path);
         os_disk_write_back(n->host);
         reach(node_runs(n) ? "damage: the node runs" : "damage: the node is down");
         if (kind == DAMAGE_WIPE)
@@ -325,6 +366,29 @@ bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64
     mem_free(f.data);
     mem_free(before.data);
     return strikes;
+}
+
+bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64_t until)
+{
+    return strike(p, n, kind, false, until);
+}
+
+/* Members that are stopped first have no leader when they return. */
+bool damage_strike_states(struct prng *p, const struct cluster *c, uint64_t until)
+{
+    const struct node *kept = node_among(p, c);
+    const bool stops = one_in(p, 2);
+    unsigned struck = 0;
+    EACH_NODE(n) {
+        if (n->cluster != c || n == kept || !may_be_damaged(n))
+            continue;
+        if (stops && node_runs(n))
+            node_kill(n, until);
+        struck += strike(
+            p, n, (enum damage_kind)ONE_OF(p, DAMAGE_BIT, DAMAGE_ZEROS, DAMAGE_CUT, DAMAGE_DELETED),
+            true, until);
+    }
+    return struck > 1;
 }
 
 /* ---- its consequences ---- */

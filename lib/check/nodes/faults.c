@@ -160,7 +160,12 @@ static void shift_clock(struct fault *f)
 /* A cluster that cannot spare the node gets a crash instead. */
 static void damage(struct fault *f)
 {
-    if (!damage_strike(&f->prng, f->node, f->damage, f->until)) {
+    const bool struck =
+        f->damage == DAMAGE_STATES ? damage_strike_states(&f->prng, f->node->cluster, f->until)
+        : f->damage == DAMAGE_DIVERGENCE ? healing_diverge(f->node)
+        : f->damage == DAMAGE_MACHINE    ? healing_lose_machine(f->node)
+                                         : damage_strike(&f->prng, f->node, f->damage, f->until);
+    if (!struck) {
         f->damage = DAMAGE_NONE;
         if (node_runs(f->node))
             crash(f);
@@ -199,12 +204,17 @@ static const struct fault_kind {
     {"cut file", 2, damage, false, DAMAGE_CUT},
     {"deleted file", 2, damage, false, DAMAGE_DELETED},
     {"wipe", 1, damage, false, DAMAGE_WIPE},
+    {"damage to most states", 1, damage, false, DAMAGE_STATES},
+    {"divergence", 1, damage, false, DAMAGE_DIVERGENCE},
+    {"lost machine", 1, damage, false, DAMAGE_MACHINE},
 };
 
 void faults_register(void)
 {
     for (size_t i = 0; i < COUNT(kinds); i++)
-        coverage_add(text("fault: %s", kinds[i].name), true);
+        coverage_add_to(kinds[i].damage > DAMAGE_WIPE ? LAYOUT_HEALING : LAYOUT_ANY,
+                        text("fault: %s", kinds[i].name));
+    healing_register();
     damage_register();
     remedies_register();
 }
@@ -217,7 +227,9 @@ static const struct fault_kind *draw_kind(struct prng *p)
         bool impossible =
             (k->needs_power_loss && !world.plan.os.power_fails) ||
             (k->begin == silence_leader && !plan_has_model()) ||
-            (k->damage && (world.plan.members < 3 || world.plan.layout == LAYOUT_SPACE)) ||
+            (k->damage && !plan_has_damage(&world.plan)) ||
+            (k->damage > DAMAGE_WIPE && (!world.plan.unattended || world.plan.clusters > 1)) ||
+            (k->damage == DAMAGE_MACHINE && world.plan.spares == 0) ||
             (k->begin == fill_disk && world.plan.layout == LAYOUT_SPACE);
         unsigned weight = impossible ? 0 : weight_of(k->name, k->weight);
         if (weight > 0 && prng_below(p, sum += weight) < weight)
@@ -243,8 +255,9 @@ static void note_outage(uint64_t until)
 bool faults_have_lasted(void)
 {
     EACH_NODE(n)
-        if (damage_of(n)->exits > 0 || damage_of(n)->wipes > 0)
-            return true; /* it stays away until the operator has time for it */
+        if (damage_of(n)->exits > 0 || (world.plan.unattended && damage_of(n)->id != 0) ||
+            damage_of(n)->wipes > 0)
+            return true; /* it stays away until it is repaired */
     return longest_outage >= LASTING_TIMEOUTS * world.plan.election_ms * OS_MS;
 }
 

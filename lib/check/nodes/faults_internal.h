@@ -23,6 +23,7 @@ enum aim {
     AIM_SEND,
     AIM_CONVERSION,
     AIM_START,
+    AIM_REPAIR,
     AIM_RECEIVE,
     AIM_FLUSH,
     AIM_VOTE,
@@ -51,7 +52,11 @@ enum damage_kind {
     DAMAGE_MISDIRECTED,
     DAMAGE_CUT,
     DAMAGE_DELETED,
-    DAMAGE_WIPE
+    DAMAGE_WIPE,
+    /* Only unattended runs have the rest. */
+    DAMAGE_STATES,
+    DAMAGE_DIVERGENCE,
+    DAMAGE_MACHINE
 };
 
 struct damage {
@@ -62,6 +67,17 @@ struct damage {
     unsigned exits;  /* because of this damage */
     unsigned wipes;  /* of its directory in the whole run; each gives it another id */
     uint64_t id;     /* the one that it had when it was damaged */
+
+    /* The rest is for unattended runs. */
+    bool of_log;          /* what is `present` may include the log */
+    bool replaced;        /* that log is gone, and the node is to become a new member */
+    bool gone;            /* its machine is lost */
+    uint64_t generation;  /* the latest of the state that may be damaged */
+    bool flushes_wrongly; /* its next flush makes its state diverge */
+    bool diverges;        /* its state may differ from the majority's, */
+    bool diverged;        /* or may have at any time in the run */
+    bool disputed;        /* a new state need not end that */
+    uint64_t quarantined; /* since when its repair record says that it differs; or 0 */
 };
 
 void damage_register(void);
@@ -71,7 +87,10 @@ bool cluster_is_damaged(const struct cluster *c);
 void damage_expect_departures(const struct cluster *c, int more);
 /* Returns false if the cluster cannot spare the node. If that is stopped first, it starts again at `until`. */
 bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64_t until);
-void damage_erase(struct node *n); /* deletes its directory; it must not run */
+/* Damages the states of all members but one, as far as the cluster can spare them. */
+bool damage_strike_states(struct prng *p, const struct cluster *c, uint64_t until);
+void damage_forget_member(struct node *n); /* it has lost its log, and with that its id */
+void damage_erase(struct node *n);         /* deletes its directory; it must not run */
 bool damage_is_named(
     const char *line); /* whether it names a record of raftkv-etcd that is damaged */
 bool damage_explains_exit(const struct node *n, int status, const char *last_line);
@@ -80,6 +99,29 @@ bool damage_explains_exit(const struct node *n, int status, const char *last_lin
 void remedies_register(void);
 void remedies_apply(void);  /* to the damage that is known */
 void remedies_finish(void); /* after the faults; it also looks for damage that no node has met */
+
+/* ---- healing.c; all but the first are for unattended runs ---- */
+struct client;
+struct commit;
+void healing_register(void);
+void healing_start(void); /* when the clusters have begun */
+void healing_follow(const struct commit *x);
+bool healing_allows(const struct node *victim, bool of_log); /* more damage, or only to its state */
+/* These two return false if the cluster cannot spare the node. */
+bool healing_lose_machine(struct node *victim);
+bool healing_diverge(const struct node *victim);
+/* Waits after the faults until all clusters have healed. Returns false if the damage was too great for that; the
+ * cluster has then been stopped. */
+bool healing_finish(struct client *prober);
+
+/* ---- repairs.c ---- */
+struct raft_message;
+void repairs_register(void);
+void repairs_logged(const struct node *n, const char *line);
+void repairs_hear(const struct node *n, const struct raft_message *m); /* that its core receives */
+void repairs_state_sent(const struct node *sender);
+void repairs_state_replaced(const struct node *n, uint64_t generation);
+bool repairs_explain_exit(const struct node *n, int status, const char *last_line);
 
 /* ---- directories.c ---- */
 void directories_register(void);

@@ -7,8 +7,10 @@
 #include "lib/base/program.h"
 #include "lib/check/nodes/conversion_internal.h"
 #include "lib/check/nodes/faults_internal.h"
+#include "lib/check/os/interpose.h"
+#include "lib/member/member.h"
 
-enum { RESTART_US = 500000, STARTING_US = 500000, DRIFT_PPM = 4000 };
+enum { RESTART_US = 500000, STARTING_US = 500000, DRIFT_PPM = 4000, ZONES = 3 };
 
 /* ---- one process ---- */
 
@@ -21,6 +23,12 @@ struct node *node_current(void)
 bool node_runs(const struct node *n)
 {
     return n->process && os_wait(n->process, 0) == OS_RUNNING;
+}
+
+/* A spare would decline to replace a voter if that put two voters into one zone. */
+const char *node_zone(const struct node *n)
+{
+    return text("z%u", world.plan.spares > 0 ? n->host->number : n->host->number % ZONES);
 }
 
 bool node_has_served(const struct node *n)
@@ -47,7 +55,7 @@ static void on_output(void *node, int fd, const char *line)
     (void)fd;
     if (strncmp(line, "assertion failed", strlen("assertion failed")) == 0)
         violated(PROMISE_CRASH, ALL_KEYS, "%s: %s", n->host->name, line);
-    if (strstr(line, " diverged "))
+    if (strstr(line, " diverged ") && !damage_of(n)->diverges)
         violated(PROMISE_LINEARIZABILITY, ALL_KEYS, "%s: %s", n->host->name, after_time);
     if (strstr(
             line,
@@ -62,6 +70,7 @@ static void on_output(void *node, int fd, const char *line)
     }
     if (world.plan.layout == LAYOUT_CONVERSION)
         conversion_logged(n, line);
+    repairs_logged(n, line);
     n->abandons |= strstr(line, " audit incomplete ") != NULL;
     last_lines[n - world.nodes] = text("%s", after_time);
     bool notable = strncmp(after_time, "info", 4) == 0
@@ -82,8 +91,13 @@ static void on_end(void *node, int status)
     note_leadership(n, false);
     if (status == OS_KILLED)
         return;
-    tell(h->name, "exits with status %d", status);
-    bool has_cause = damage_explains_exit(n, status, last_lines[n - world.nodes]) || disk_failed;
+    if (status == OS_EXECUTED && !n->stopping)
+        n->restart_at = os_now();
+    else
+        tell(h->name, "exits with status %d", status);
+    bool has_cause = (world.plan.unattended ? repairs_explain_exit : damage_explains_exit)(
+                         n, status, last_lines[n - world.nodes]) ||
+                     (disk_failed && status != OS_EXECUTED);
     bool is_refused = n->leaving && status == err_exit_status(ERR_LOCKED);
     n->retired |= is_refused && !n->returns;
     held[n - world.nodes] |= is_refused && n->returns;
@@ -99,15 +113,32 @@ static void on_end(void *node, int status)
                  h->name, os_usage(n->process)->sockets, os_leak(n->process));
 }
 
+static void note_start(struct node *n)
+{
+    n->starts++;
+    n->started_at = os_now();
+    node_disturb(n, os_now());
+    note_leadership(n, false);
+}
+
+/* A repair ends one member, and runs another in the same process. */
+WRAP(int, member_open, struct member *me, struct err *err)
+{
+    struct node *n = node_current();
+    if (n->running && world.plan.unattended)
+        note_start(n);
+    n->running = me;
+    return real_member_open(me, err);
+}
+
 static void spawn(struct node *n)
 {
     const struct arguments a = node_command_line(n);
-    n->starts++;
+    note_start(n);
+    n->running = NULL;
     n->stopping = n->abandons = n->host->sync_fails = n->host->sync_failed = false;
     n->restart_at = 0;
-    n->started_at = os_now();
     n->usage = (struct os_usage){0};
-    node_disturb(n, os_now());
     tell(n->host->name, "starts");
     n->process = os_spawn(&(struct os_command){.host = n->host,
                                                .program = world.plan.etcd ? &world.programs->etcd

@@ -71,11 +71,6 @@ static struct census census_of(const struct cluster *c)
     return s;
 }
 
-static const char *zone_of(const struct node *n)
-{
-    return text("z%u", n->host->number % 3);
-}
-
 static bool has_sound_mirror(const struct cluster *c)
 {
     const struct cluster *other = c->source;
@@ -119,7 +114,7 @@ static bool describes(const json_t *m, const struct node *n, const struct census
     return strcmp(string_of(m, "state"), state) == 0 && flag_of(m, "reachable") != n->retired &&
            strcmp(string_of(m, "role"), votes(n) ? "voter" : "learner") == 0 &&
            (number_of(m, "last_contact_ms") < world.plan.election_ms) != n->retired &&
-           (n->retired || (strcmp(string_of(m, "zone"), zone_of(n)) == 0 &&
+           (n->retired || (strcmp(string_of(m, "zone"), node_zone(n)) == 0 &&
                            number_of(m, "match") >= cluster_at(n->cluster, began_at)->index));
 }
 
@@ -137,8 +132,8 @@ static const char *status_wrong(const struct node *n, const struct census *s)
         EACH_IN(m, status, "members")
             described += strcmp(string_of(m, "name"), other->host->name) == 0 &&
                          (other->retired ? !flag_of(m, "reachable") : describes(m, other, s));
-        misplaced |= votes(other) && !other->retired && strcmp(zone, zone_of(other)) == 0 &&
-                     strcmp(zone, zone_of(s->leader)) != 0;
+        misplaced |= votes(other) && !other->retired && strcmp(zone, node_zone(other)) == 0 &&
+                     strcmp(zone, node_zone(s->leader)) != 0;
     }
     if (!why &&
         (described != s->members || misplaced || !json_is_null(json_object_get(status, "change")) ||
@@ -185,6 +180,7 @@ static const char *reports_wrong(const struct node *n)
     if (!s.leader)
         return text("cluster %c has no leader", c->name);
     bool owns = mirror_owns(c->role), at_risk = s.down || (s.tolerance == 0 && s.members > 1);
+    const char *quiet = damage_of(n)->id || damage_of(n)->diverged ? "" : "![!]"; /* of repairs */
     const char *problem = s.down ? text("%s ", s.down->host->name) : NULL;
     const struct exchange list[] = {
         REPORT("GET /health", 200,
@@ -197,8 +193,8 @@ static const char *reports_wrong(const struct node *n)
                problem           ? problem
                : s.has_strangers ? ""
                                  : "!'problems':['"),
-        REPORT("GET /readyz?verbose", 200, "[+]cluster ok|[+]leader ok|[+]space ok|![-]|%s[!]%s",
-               problem ? "" : "!", problem ? problem : ""),
+        REPORT("GET /readyz?verbose", 200, "[+]cluster ok|[+]leader ok|[+]space ok|![-]|%s",
+               problem ? text("[!]%s", problem) : quiet),
         REPORT("GET /readyz?primary", owns ? 200 : 421, "%s", owns ? "'ready'" : "'standby'"),
         REPORT("GET etcd:/health", owns ? 200 : 503, "'health':'%s'", owns ? "true" : "false"),
         REPORT("GET /node", 200, "'state':'%s'|'leader':'%s'",
@@ -227,7 +223,7 @@ static const char *outage_wrong(const struct node *n)
         REPORT("GET /readyz", 503, "'no_leader'|%s", count),
         REPORT("GET /leader", 503, "'no_leader'|%s", count),
         REPORT("GET /status", 200, "'leader':null|'url':'%s','zone':'%s'", s.down->url,
-               zone_of(s.down)),
+               node_zone(s.down)),
         REPORT("GET /metrics", 200,
                "\nraftkv_raft_has_leader 0\n|\nraftkv_ready 0\n|\nraftkv_voters_up 0\n"),
         REPORT("POST /leader {}", 503, "'no_leader'|'not_applied'"),

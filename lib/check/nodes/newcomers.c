@@ -30,7 +30,7 @@ static const char *addition(const struct node *newcomer, bool votes)
 
 static const char *up_to_role(const struct node *n)
 {
-    return text("'url':'%s','zone':'z%u','role':", n->url, n->host->number % 3);
+    return text("'url':'%s','zone':'%s','role':", n->url, node_zone(n));
 }
 
 static void await_role(const struct node *n, const struct node *newcomer, const char *role)

@@ -16,6 +16,7 @@
     X(OWN_WRITES, "own writes")                                                                    \
     X(MEMORY, "memory bounds")                                                                     \
     X(PROGRESS, "progress")                                                                        \
+    X(HEALING, "self-healing")                                                                     \
     X(BUSY, "busy loops")                                                                          \
     X(PROTOCOL, "well-formed responses")                                                           \
     X(CRASH, "no crash")
@@ -38,6 +39,7 @@ enum layout {
     LAYOUT_ETCD,
     LAYOUT_CONVERSION,
     LAYOUT_SPACE,
+    LAYOUT_HEALING, /* a plan has one of the others instead, and is `unattended` */
     LAYOUTS
 };
 

@@ -62,7 +62,8 @@ static const struct act *draw_act(struct prng *p)
     unsigned sum = 0;
     enum layout layout = world.plan.etcd ? LAYOUT_ETCD : world.plan.layout;
     EACH_ACT(a, list) {
-        if (!(world.plan.etcd ? act_lists[list].of_etcd : act_lists[list].of_node))
+        if (!(world.plan.etcd ? act_lists[list].of_etcd : act_lists[list].of_node) ||
+            (world.plan.unattended && theme_weight(a->name) == 0))
             continue;
         /* The acts of the seed's own layout are never left out altogether. */
         unsigned weight = a->layout == LAYOUT_ANY ? weight_of(a->name, a->weight)

@@ -82,7 +82,7 @@ static bool inject(struct prng *p)
 
 /* ---- the end ---- */
 
-/* The doctor also objects to these choices of the operator, although nothing is broken. */
+/* The doctor also objects to these choices of the operator, and to a disk that has needed a repair, although nothing is broken. */
 static bool is_advice(const char *problem)
 {
     static const char *const advice[] = {"only two members vote", "losing that zone",
@@ -90,6 +90,8 @@ static bool is_advice(const char *problem)
     for (size_t i = 0; i < COUNT(advice); i++)
         if (strstr(problem, advice[i]))
             return true;
+    if (world.plan.unattended && strstr(problem, "it has been repaired"))
+        return true;
     return world.plan.auth && !world.plan.tls && strstr(problem, "has no TLS at");
 }
 

@@ -95,6 +95,23 @@ static void make_space(struct prng *p, struct plan *plan)
     plan->value_bytes = (uint32_t)ONE_OF(p, 380, 1000, 30000, 30000, 200000);
 }
 
+/* Nodes heal unless that would anticipate the operator's remedies. Scrubs cost time, so most are left to unattended runs. */
+static void draw_healing(struct plan *plan)
+{
+    struct prng chance = random_stream("healing", 0), *p = &chance;
+    const bool attended = !plan->unattended && plan_has_damage(plan);
+    const bool all = !plan->etcd && !one_in(p, 5);
+    plan->heal = attended ? "off" : all ? "all" : "state";
+    if (plan->unattended || (!attended && plan->layout != LAYOUT_QUIET && one_in(p, 3)))
+        plan->scrub_ms = plan->unattended ? ONE_OF(p, 1000, 2000, 4000) : 10000;
+    if (!plan->unattended)
+        return;
+    plan->restore_at = UINT_MAX;
+    plan->strands = all && plan->clusters == 1 && one_in(p, 4);
+    plan->spares = plan->spares > 0 ? (unsigned)between(p, 1, plan->spares) : 0;
+    plan->spare_ms = ONE_OF(p, 3000, 6000);
+}
+
 /* The model does not know the faults that format 3 has when keys change their cluster. */
 static unsigned draw_format(struct prng *p, const struct plan *plan)
 {
@@ -107,11 +124,9 @@ static unsigned draw_format(struct prng *p, const struct plan *plan)
 /* These layouts follow from the number of the seed, so that each short series has all of them. */
 static enum layout draw_layout(struct prng *p)
 {
-    static const enum layout by_number[20] = {[3] = LAYOUT_ETCD,
-                                              [7] = LAYOUT_CONVERSION,
-                                              [10] = LAYOUT_SPACE,
-                                              [13] = LAYOUT_ETCD,
-                                              [17] = LAYOUT_CONVERSION};
+    static const enum layout by_number[20] = {
+        [3] = LAYOUT_ETCD,  [5] = LAYOUT_HEALING,  [7] = LAYOUT_CONVERSION, [10] = LAYOUT_SPACE,
+        [13] = LAYOUT_ETCD, [15] = LAYOUT_HEALING, [17] = LAYOUT_CONVERSION};
     enum layout drawn = (enum layout)ONE_OF(p, LAYOUT_CLUSTER, LAYOUT_CLUSTER, LAYOUT_MIRROR,
                                             LAYOUT_SHARDS, LAYOUT_SHARDS);
     enum layout fixed = world.setup->layout != LAYOUT_ANY
@@ -120,12 +135,18 @@ static enum layout draw_layout(struct prng *p)
     return fixed != LAYOUT_ANY ? fixed : drawn;
 }
 
+static bool is_etcd(enum layout layout)
+{
+    return layout == LAYOUT_ETCD || layout == LAYOUT_CONVERSION;
+}
+
 /* A run of raftkv-etcd can have each theme that suits one cluster. */
 static void draw_theme(struct plan *plan)
 {
     struct plan single = {.layout = LAYOUT_CLUSTER};
-    theme_draw(plan->etcd ? &single : plan);
-    if (plan->etcd && single.layout == LAYOUT_CLUSTER)
+    const bool etcd = is_etcd(plan->layout);
+    theme_draw(etcd ? &single : plan);
+    if (etcd && single.layout == LAYOUT_CLUSTER)
         plan->theme = single.theme;
 }
 
@@ -144,8 +165,9 @@ void plan_draw(void)
     struct plan *plan = &world.plan;
     struct prng chance = random_stream("plan", 0), *p = &chance;
     plan->layout = draw_layout(p);
-    plan->etcd = plan->layout == LAYOUT_ETCD || plan->layout == LAYOUT_CONVERSION;
+    plan->unattended = plan->layout == LAYOUT_HEALING;
     draw_theme(plan);
+    plan->etcd = is_etcd(plan->layout);
     draw_system(p, &plan->os);
     plan->clusters = plan->layout == LAYOUT_SHARDS   ? (unsigned)between(p, 2, 3)
                      : plan->layout == LAYOUT_MIRROR ? 2
@@ -180,6 +202,7 @@ void plan_draw(void)
         make_etcd(p, plan);
     if (plan->layout == LAYOUT_SPACE)
         make_space(p, plan);
+    draw_healing(plan);
     limits_draw(plan);
     tell("plan", "%s: %u x %u nodes, format %u%s%s%s, %u clients, %u watchers, %" PRIu64 " s",
          layouts[plan->layout], plan->clusters, plan->members, plan->format,
@@ -189,12 +212,20 @@ void plan_draw(void)
          plan->memory_limit > 0 ? ", little memory" : "",
          plan->reads_stale ? ", stale reads by default" : "", plan->clients, plan->watchers,
          plan->duration / OS_S);
+    if (plan->unattended)
+        tell("plan", "unattended: --heal %s, scrubs every %" PRIu64 " ms, %u spares%s", plan->heal,
+             plan->scrub_ms, plan->spares, plan->strands ? ", any damage" : "");
     theme_tell();
 }
 
 bool plan_has_model(void)
 {
     return world.plan.layout != LAYOUT_SPACE;
+}
+
+bool plan_has_damage(const struct plan *plan)
+{
+    return plan->members >= 3 && plan->faults > 0 && plan->layout != LAYOUT_SPACE;
 }
 
 bool item_runs(unsigned number)

@@ -19,7 +19,8 @@ static struct {
     struct moment *moments;
     size_t count;
     uint64_t applied;
-    raft_id id;
+    raft_id id, lost_id;
+    raft_term durable_term;   /* of the last entry that is durable */
     struct raft_message vote; /* the last one that it has granted */
 } cores[NODES_MAX];
 
@@ -40,8 +41,16 @@ uint64_t raft_states_id(const struct node *n)
 
 void raft_states_forget(const struct node *n)
 {
+    if (cores[n - world.nodes].id != 0)
+        cores[n - world.nodes].lost_id = cores[n - world.nodes].id;
     cores[n - world.nodes].id = 0;
     add(n, (struct moment){.at = os_now(), .start = n->starts + 1});
+}
+
+uint64_t raft_states_last(const struct node *n, int field)
+{
+    const __typeof__(*cores) *core = &cores[n - world.nodes];
+    return core->count > 0 ? core->moments[core->count - 1].fields[field] : 0;
 }
 
 static void note(const struct raft *r)
@@ -53,6 +62,7 @@ static void note(const struct raft *r)
     const struct moment *last = core->count > 0 ? &core->moments[core->count - 1] : NULL;
     if (core->applied < raft_snapshot_index(r))
         core->applied = n->applied = raft_snapshot_index(r);
+    core->durable_term = raft_term_at(r, raft_durable_index(r));
     const struct moment now = {os_now(),
                                n->starts,
                                {[CORE_TERM] = raft_term_current(r),
@@ -69,12 +79,14 @@ static void note(const struct raft *r)
         add(n, now);
 }
 
-/* The installation of a snapshot may drop entries before the core learns of it. */
+/* The installation of a snapshot may drop entries before the core learns of it. Entries of the snapshot's own term
+ * continue it, and so must stay. */
 static void check_start(const struct node *n, const struct raft_start *start)
 {
     const __typeof__(*cores) *core = &cores[n - world.nodes];
     const uint64_t *last = core->moments[core->count - 1].fields;
-    if (start->last_index < last[CORE_DURABLE] && start->snapshot.index <= last[CORE_SNAPSHOT])
+    if (start->last_index < last[CORE_DURABLE] && (start->snapshot.index <= last[CORE_SNAPSHOT] ||
+                                                   start->snapshot.term == core->durable_term))
         violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
                  "%s starts with a log that ends at entry %" PRIu64 ", although entry %" PRIu64
                  " was durable",
@@ -94,6 +106,10 @@ WRAP(int, raft_init, struct raft *r, const struct raft_options *options,
     if (code != 0 || !n)
         return code;
     __typeof__(*cores) *core = &cores[n - world.nodes];
+    if (options->id == core->lost_id && !world.plan.etcd)
+        violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
+                 "%s has lost its log and its vote, but may vote again under the same id",
+                 n->host->name);
     if (core->id == options->id && !(start->fresh && world.plan.layout == LAYOUT_CONVERSION))
         check_start(n, start);
     else
@@ -127,6 +143,8 @@ WRAP(int, raft_step, struct raft *r, const struct raft_event *event, struct raft
     int code = real_raft_step(r, event, update);
     const struct node *n = node_current();
     note(r);
+    if (n && world.plan.spares > 0 && event->type == RAFT_MESSAGE)
+        repairs_hear(n, event->message);
     for (uint32_t i = 0; code == 0 && n && i < update->message_count; i++) {
         const struct raft_message *m = &update->messages[i];
         if (m->type == RAFT_VOTE_REPLY && m->granted)
@@ -143,13 +161,15 @@ WRAP(int, raft_step, struct raft *r, const struct raft_event *event, struct raft
         for (const struct moment *(m) = &cores[(n)-world.nodes].moments[i_];                       \
              (m) && (m)->at <= (call)->ended_at; (m) = NULL)
 
-/* A node that has no cluster yet has no core, and reports zeros. */
+/* A node that has no cluster yet, or repairs its files, has no core, and reports zeros. */
 bool raft_states_had(const struct node *n, const struct call *call,
                      const char *const names[CORE_FIELDS])
 {
     bool empty = true;
     for (int f = 0; f < CORE_FIELDS; f++)
         empty &= !names[f] || number_of(call->reply, names[f]) == 0;
+    if (empty && world.plan.unattended && (damage_of(n)->id != 0 || damage_of(n)->diverged))
+        return true;
     EACH_MOMENT(m, n, call) {
         bool equal = true;
         for (int f = 0; f < CORE_FIELDS; f++)

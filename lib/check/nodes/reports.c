@@ -156,7 +156,7 @@ static void check_members(const struct call *call)
     EACH_IN(m, q, "members") {
         const struct node *n = node_listed(call, m);
         require(call, n != NULL, "a member is no node of the cluster");
-        require(call, !has(m, "zone") || says(m, "zone", text("z%u", n->host->number % 3)),
+        require(call, !has(m, "zone") || says(m, "zone", node_zone(n)),
                 "a member is in another zone");
         require(call,
                 !has(q, "term") ||
@@ -291,7 +291,7 @@ static void check_node(const struct call *call)
     require(call, number_of(q, "uptime_ms") * OS_MS <= longest_duration(call),
             "it is older than the run");
     claim_id(call, call->node);
-    if (has(digest, "index"))
+    if (has(digest, "index") && !damage_of(call->node)->diverged)
         claim(call, text("the digest at entry %" PRIu64, number_of(digest, "index")),
               text("%s+%s", string_of(digest, "value"), string_of(digest, "sessions")));
     require(call, had_keys(call, number_of(q, "keys"), number_of(digest, "index")),

@@ -35,6 +35,7 @@ enum core_field {
 bool raft_states_had(const struct node *n, const struct call *call,
                      const char *const names[CORE_FIELDS]);
 /* Returns the highest index that the node had on its disk by the end of the call. */
+uint64_t raft_states_last(const struct node *n, int field); /* 0 if it has had no core */
 uint64_t raft_states_durable(const struct node *n, const struct call *call);
 /* Returns whether one process of the node has run from the start of `earlier` to the end of `later`. */
 bool raft_states_lasted(const struct call *earlier, const struct call *later);

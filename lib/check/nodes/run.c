@@ -295,22 +295,29 @@ void run_seed(void)
     operator_set_up();
     if (world.plan.layout != LAYOUT_QUIET && one_in(&prober.prng, 3))
         indexes_create_all(&prober);
+    if (world.plan.unattended)
+        healing_start();
     start_items();
     while (world.busy > 0)
         os_await(&world.busy, OS_NEVER);
     tell("run", "the faults, the operator and the clients have ended");
-    remedies_finish();
-    prove_progress();
+    if (!world.plan.unattended)
+        remedies_finish();
+    const bool serves = !world.plan.unattended || healing_finish(&prober);
+    if (serves)
+        prove_progress();
     world.ending = true;
-    operator_inspect();
-    await_that(PROMISE_MEMORY, call_outlasts_client);
-    inspection_run();
-    nodes_stop();
+    if (serves) {
+        operator_inspect();
+        await_that(PROMISE_MEMORY, call_outlasts_client);
+        inspection_run();
+        nodes_stop();
+    }
     judge_calls();
     etcd_judge_orders();
     reports_judge();
     changes_judge();
     rights_judge_commits();
-    if (world.plan.etcd)
+    if (world.plan.etcd && serves)
         etcd_seals_try();
 }

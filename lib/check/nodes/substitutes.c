@@ -1,5 +1,6 @@
 /* Changes what no setting of a node can: it lowers the limit on memory, makes passwords cheap, and hides the real machine. */
 #include <argon2.h>
+#include <stdio.h>
 
 #include "lib/base/budget.h"
 #include "lib/base/log.h"
@@ -10,6 +11,7 @@
 #include "lib/node/node.h"
 #include "lib/store/fault/fault_vfs.h"
 #include "lib/store/log/log_store.h"
+#include "lib/store/repair/damaged_files.h"
 
 /* ---- memory ---- */
 
@@ -88,6 +90,14 @@ WRAP(void, log_stop_within, unsigned ms UNUSED)
 WRAP(struct usage, usage_now, void)
 {
     return (struct usage){0};
+}
+
+/* The real device depends on TMPDIR. */
+WRAP(const char *, damaged_device, const struct data_dir *dir UNUSED,
+     char out[DAMAGED_DEVICE_BYTES])
+{
+    snprintf(out, DAMAGED_DEVICE_BYTES, "device 8:0");
+    return out;
 }
 
 WRAP(void, data_dir_ask_quota, struct data_dir *d UNUSED)

@@ -7,7 +7,7 @@
 #include "lib/base/check.h"
 #include "lib/check/nodes/world_internal.h"
 
-enum { FAVOURS_MAX = 16, THEME_PERCENT = 50 };
+enum { FAVOURS_MAX = 24, THEME_PERCENT = 50, UNATTENDED_S = 14 };
 enum { WEIGHT_FACTOR = 20 }; /* the weights of all other calls add up to about 12 times this */
 
 static const struct theme {
@@ -18,6 +18,8 @@ static const struct theme {
     unsigned requests;          /* of all clients together */
     unsigned acts, faults;      /* at least */
     unsigned watchers, members; /* at least */
+    unsigned spares;            /* at most */
+    bool unattended;            /* the operator then performs only the favoured acts */
     struct favour {
         const char *name; /* of a call, an act or a fault; or of a limit, which is then small */
         unsigned weight;
@@ -73,6 +75,25 @@ static const struct theme {
     {"switches", 1, LAYOUT_MIRROR, 0xd1d1, 200, .acts = 8,
      .favours = {{"put", 6}, {"batch", 4}, {"txn", 4}, {"lock", 2}, {"grant", 1},
                  {"a mirror is started", 4}, {"a mirror is switched", 6}, {"mirror_page.items", 1}}},
+#define DAMAGE {"flipped bit", 2}, {"lost write of a sector", 1}, {"zeroed sector", 1}, \
+               {"cut file", 1}, {"deleted file", 1}, {"crash", 1}, {"power loss", 2}, \
+               {"put", 10}, {"pace_ms", 1}, {"index_stride", 1}
+#define REPAIRS DAMAGE, {"damage to most states", 3}, {"divergence", 3}, {"batch", 4}, \
+                {"compaction_entries", 1}, {"a backup is made", 1}
+    {"repairs", 5, LAYOUT_CLUSTER, 0xd1d1, 150, .faults = 10, .members = 3, .unattended = true,
+     .favours = {REPAIRS, {"wipe", 1}, {"leadership is transferred", 2}, {"trailing-entries", 1}}},
+    {"repairs of raftkv-etcd", 2, LAYOUT_ETCD, 0xd1d1, 150, .faults = 10, .members = 3,
+     .unattended = true, .favours = {REPAIRS}},
+    {"spares", 3, LAYOUT_CLUSTER, 0xd1, 100, .faults = 8, .members = 3, .spares = 2,
+     .unattended = true,
+     .favours = {{"lost machine", 5}, {"pause", 2}, {"isolation", 3}, {"full disk", 1}, {"wipe", 1},
+                 {"put", 10}, {"index_stride", 1}, {"leadership is transferred", 2}}},
+    {"repairs during moves", 1, LAYOUT_SHARDS, 0xd1d1d1d1, 120, .acts = 6, .faults = 8,
+     .members = 3, .unattended = true,
+     .favours = {DAMAGE, {"wipe", 1}, {"a range is moved", 10}, {"move_page.items", 1}}},
+    {"repairs during switches", 1, LAYOUT_MIRROR, 0xd1d1, 120, .acts = 6, .faults = 8,
+     .members = 3, .unattended = true,
+     .favours = {DAMAGE, {"wipe", 1}, {"a mirror is started", 4}, {"a mirror is switched", 6}}},
     /* clang-format on */
 };
 
@@ -83,18 +104,19 @@ static const struct theme {
 void themes_register(void)
 {
     EACH_THEME(t)
-        coverage_add(text("theme: %s", t->name), true);
+        coverage_add_to(t->unattended ? LAYOUT_HEALING : LAYOUT_ANY, text("theme: %s", t->name));
 }
 
 void theme_draw(struct plan *plan)
 {
     struct prng p = random_stream("theme", 0);
     unsigned sum = 0;
-    if (plan->layout > LAYOUT_SHARDS || prng_below(&p, 100) >= THEME_PERCENT)
+    if (!plan->unattended && (plan->layout > LAYOUT_SHARDS || prng_below(&p, 100) >= THEME_PERCENT))
         return;
     EACH_THEME(t) {
         bool possible = t->layout == LAYOUT_ANY || world.setup->layout == LAYOUT_ANY ||
                         t->layout == world.setup->layout;
+        possible = plan->unattended ? t->unattended : possible && !t->unattended;
         if (possible && prng_below(&p, sum += t->weight) < t->weight)
             plan->theme = t;
     }
@@ -114,7 +136,8 @@ void theme_apply(struct plan *plan)
     if (!t)
         return;
     plan->keys = t->keys;
-    plan->duration = (t->acts > 2 ? 8 : ONE_OF(&p, 3, 6)) * OS_S;
+    plan->duration = (t->unattended ? UNATTENDED_S : t->acts > 2 ? 8 : ONE_OF(&p, 3, 6)) * OS_S;
+    plan->spares = t->spares;
     plan->clients = at_least(plan->clients, 4);
     plan->requests = t->requests / plan->clients;
     plan->members = at_least(plan->members, t->members);

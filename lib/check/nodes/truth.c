@@ -209,7 +209,7 @@ static void read_or_exit(struct state *s)
     if (code == 0 && state_header(s)->indexes > 0)
         code = state_indexes(s, (struct identity){.user = AUTH_MEMBER}, ignore_index, NULL, &err);
     if (code != 0 || (state_header(s)->shard_revision > 0 && !state_shards(s, &err)))
-        member_fatal(NULL, &err);
+        member_fatal(node_current()->running, &err);
 }
 
 /* ---- keys that change hands ---- */
@@ -375,6 +375,7 @@ static void record(struct node *n, struct state *s, const struct entry *e, uint6
     if ((c->commit_count & (c->commit_count + 1)) == 0)
         c->commits = mem_realloc(c->commits, (2 * c->commit_count + 1) * sizeof(struct commit *));
     c->commits[c->commit_count++] = x;
+    healing_follow(x);
     if (world.plan.etcd)
         retention_follow(x, command.who.user == AUTH_MEMBER);
     if (world.plan.layout == LAYOUT_CONVERSION)

@@ -75,6 +75,13 @@ struct plan {
     bool reads_stale;  /* the nodes have --read-mode=stale, so each read names its consistency */
     bool slow_watches; /* the nodes read only a few events at a time */
     bool small;        /* an entry may pass or delete only a few rows */
+
+    const char *heal;  /* the nodes' --heal */
+    uint64_t scrub_ms; /* their --scrub-interval; 0: the default */
+    bool unattended;   /* the operator repairs nothing, and changes no members */
+    bool strands;      /* a majority may lose its logs */
+    unsigned spares;
+    uint64_t spare_ms;
 };
 
 /* ---- clusters and nodes ---- */
@@ -112,14 +119,16 @@ struct node {
     bool retired;               /* it is not started again */
     bool member;                /* according to the latest entry that any member has applied */
     bool stopping;              /* it has got SIGTERM */
+    bool spare;                 /* it has --spare */
+    struct member *running;     /* the member in its process; NULL before the first */
     bool leaving; /* raftkv-etcd may exit, because the operator takes it out of its cluster */
     bool returns; /* it is then not retired, because it will be added again */
     unsigned served_start; /* the last one in which raftkv-etcd has begun to serve; 0: none */
     unsigned served_wipes; /* those of its directory until then */
     bool abandons; /* it has given up waiting for its audit log, and leaves that to the exit */
     uint64_t led_from,
-        led_until; /* its latest time as a leader; the end is OS_NEVER while it lasts */
-    unsigned starts;
+        led_until;   /* its latest time as a leader; the end is OS_NEVER while it lasts */
+    unsigned starts; /* also those within a process, for a repair */
     uint64_t started_at, restart_at;
     uint64_t disturbed_until;     /* it may not have answered until then */
     uint64_t loses_replies_until; /* its connections may be reset when it applies a write */
@@ -168,7 +177,8 @@ unsigned weight_of(const char *choice, unsigned usual);
 void plan_register(void);
 void plan_draw(void);
 bool plan_has_model(void); /* otherwise no commits are recorded, and the layout has its own judge */
-bool item_runs(unsigned number); /* also records that the run has this item */
+bool plan_has_damage(const struct plan *plan); /* its faults may damage files */
+bool item_runs(unsigned number);               /* also records that the run has this item */
 
 /* ---- themes.c ---- */
 void themes_register(void);
@@ -236,6 +246,7 @@ struct node *node_prepare(struct cluster *c); /* the same without starting it */
 void node_start(struct node *n);
 struct cluster *cluster_found(unsigned members);
 bool node_runs(const struct node *n);
+const char *node_zone(const struct node *n);
 bool node_has_served(
     const struct node *n); /* with its present directory; true of any raftkv-node */
 /* Returns its peer URLs, each between those two texts, and separated by commas. */
