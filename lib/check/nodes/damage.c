@@ -310,9 +310,12 @@ static bool hits_log(enum damage_kind kind, const char *path)
     return kind == DAMAGE_WIPE || strstr(path, "/raft.");
 }
 
-/* Without its repair record, a node forgets its quarantine. */
+/* A node takes a damaged lock file for a user's, and leaves it to the operator. Without its repair record, it forgets
+ * its quarantine. */
 static bool can_heal(const struct node *n, enum damage_kind kind, const char *path)
 {
+    if (kind != DAMAGE_WIPE && strstr(path, "/lock"))
+        return false;
     return hits_log(kind, path) ? strcmp(world.plan.heal, "all") == 0 && healing_allows(n, true)
                                 : !damage_of(n)->diverges || !strstr(path, REPAIR_RECORD_NAME);
 }

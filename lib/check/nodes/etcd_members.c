@@ -119,6 +119,14 @@ static bool may_lack_space(const struct node *n)
     return n && n->host->full_until > 0;
 }
 
+static bool may_have_alarm(const struct cluster *c, uint64_t id, const char *alarm)
+{
+    const struct node *n = node_with(c, id);
+    if (strcmp(alarm, "CORRUPT") == 0)
+        return n && damage_of(n)->diverged;
+    return strcmp(alarm, "NOSPACE") == 0 && may_lack_space(n);
+}
+
 /* The header may have the revision of a put that the member has acknowledged but not yet applied. */
 static json_t *model_status(struct sketch *d)
 {
@@ -152,9 +160,10 @@ static json_t *model_status(struct sketch *d)
     EACH_IN(error, told, "errors") {
         const char *line = json_string_value(error), *colon = strchr(line, ':');
         uint64_t id = colon ? strtoull(colon + 1, NULL, 10) : 0;
-        if (may_lack_space(node_with(n->cluster, id)))
+        const char *alarm = strstr(line, "CORRUPT") ? "CORRUPT" : "NOSPACE";
+        if (may_have_alarm(n->cluster, id, alarm))
             append_to(reply, "errors",
-                      json_string(text("memberID:%" PRIu64 " alarm:NOSPACE ", id)));
+                      json_string(text("memberID:%" PRIu64 " alarm:%s ", id, alarm)));
     }
     return reply;
 }
@@ -175,11 +184,15 @@ static json_t *model_alarm(struct sketch *d)
     if (has(d->request, "action"))
         return sketch_refuse(d, "unimplemented");
     json_t *reply = json_object();
-    EACH_IN(alarm, d->reply, strcmp(string_of(d->request, "alarm"), "CORRUPT") != 0 ? "alarms" : "")
-        if (may_lack_space(node_with(d->call->node->cluster, number_of(alarm, "memberID"))))
+    const char *wanted = string_of(d->request, "alarm");
+    EACH_IN(alarm, d->reply, "alarms") {
+        const char *type = string_of(alarm, "alarm");
+        if ((!is_one_of(wanted, " NOSPACE CORRUPT ") || strcmp(wanted, type) == 0) &&
+            may_have_alarm(d->call->node->cluster, number_of(alarm, "memberID"), type))
             append_to(reply, "alarms",
                       json_pack("{s:O,s:s}", "memberID", json_object_get(alarm, "memberID"),
-                                "alarm", "NOSPACE"));
+                                "alarm", type));
+    }
     return reply;
 }
 

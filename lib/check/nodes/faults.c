@@ -157,15 +157,33 @@ static void shift_clock(struct fault *f)
     f->node->host->wall_shift_ms = (int64_t)between(&f->prng, 0, WALL_SHIFT_MS);
 }
 
+/* Another node's isolation may leave the spares without a leader, and that time must not count. */
+static bool lose_machine(struct fault *f)
+{
+    if (!healing_lose_machine(f->node))
+        return false;
+    if (one_in(&f->prng, 2)) {
+        f->node = node_among(&f->prng, f->node->cluster);
+        f->until += world.plan.spare_ms * OS_MS;
+        isolate(f);
+    }
+    return true;
+}
+
+static bool try_damage(struct fault *f)
+{
+    switch (f->damage) {
+    case DAMAGE_STATES: return damage_strike_states(&f->prng, f->node->cluster, f->until);
+    case DAMAGE_DIVERGENCE: return healing_diverge(f->node);
+    case DAMAGE_MACHINE: return lose_machine(f);
+    default: return damage_strike(&f->prng, f->node, f->damage, f->until);
+    }
+}
+
 /* A cluster that cannot spare the node gets a crash instead. */
 static void damage(struct fault *f)
 {
-    const bool struck =
-        f->damage == DAMAGE_STATES ? damage_strike_states(&f->prng, f->node->cluster, f->until)
-        : f->damage == DAMAGE_DIVERGENCE ? healing_diverge(f->node)
-        : f->damage == DAMAGE_MACHINE    ? healing_lose_machine(f->node)
-                                         : damage_strike(&f->prng, f->node, f->damage, f->until);
-    if (!struck) {
+    if (!try_damage(f)) {
         f->damage = DAMAGE_NONE;
         if (node_runs(f->node))
             crash(f);

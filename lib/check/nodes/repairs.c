@@ -136,16 +136,16 @@ WRAP(int, damaged_keep_all, struct data_dir *dir, struct err *err)
     return real_damaged_keep_all(dir, err);
 }
 
-/* A repair needs no supervisor. A node exits only if the cluster cannot confirm that it may give up its log, or has
- * removed it. */
+/* A repair needs no supervisor. A node exits only if it has been asked to stop, if the cluster cannot confirm that it may
+ * give up its log, or if it has been removed. */
 bool repairs_explain_exit(const struct node *n, int status, const char *last_line)
 {
     const bool unreplaced = facts[n - world.nodes].said_unreplaced;
     facts[n - world.nodes].said_unreplaced = false;
     return damage_of(n)->present &&
            (status == OS_EXECUTED ||
-            (status == EXIT_INTERNAL &&
-             (unreplaced || strstr(last_line, "has been removed from the cluster"))));
+            (status == EXIT_INTERNAL && (n->stopping || unreplaced ||
+                                         strstr(last_line, "has been removed from the cluster"))));
 }
 
 /* ---- spares ---- */
