@@ -11,7 +11,7 @@ tests:
         eval_time: 32m
         exp_alerts:
           - exp_labels: {job: raftkv, instance: a, severity: warning}
-            exp_annotations: {summary: "a cannot be scraped. If the node is running, check its --allowed-hosts."}
+            exp_annotations: {summary: "a cannot be scraped. If the node is running, check /readyz?verbose for a repair, and its --allowed-hosts."}
   - interval: 1m
     input_series:
       - {series: 'up{job="raftkv",instance="a"}', values: 1x90}
@@ -35,7 +35,7 @@ tests:
         eval_time: 35m
         exp_alerts:
           - exp_labels: {job: raftkv, severity: warning}
-            exp_annotations: {summary: "raftkv is missing a voter. Do not stop any other member; run raftkv-ctl doctor."}
+            exp_annotations: {summary: "raftkv is missing a voter that no repair or spare has brought back. Do not stop any other member; run raftkv-ctl doctor."}
   - interval: 1m
     input_series:
       - {series: 'raftkv_ready{job="raftkv",instance="a"}', values: 1x29 0+0x60}
@@ -66,7 +66,7 @@ tests:
         eval_time: 30m
         exp_alerts:
           - exp_labels: {job: raftkv, instance: a, severity: critical}
-            exp_annotations: {summary: "a reports that members have different data. Run raftkv-check replicas."}
+            exp_annotations: {summary: "a reports that members have different data. One that differs from a majority repairs itself; if this lasts, run raftkv-check replicas."}
   - interval: 1m
     input_series:
       - {series: 'raftkv_disk_full{job="raftkv",instance="a"}', values: 0+0x90}
@@ -279,3 +279,52 @@ tests:
           - exp_labels: {job: raftkv, severity: critical}
             exp_annotations:
               summary: "raftkv was adopted, but serves no keys until it has the latest users. Run raftkv-ctl doctor."
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_state_damaged{job="raftkv",instance="a"}', values: 0+0x29 1x60}
+      - {series: 'raftkv_log_damaged{job="raftkv",instance="a"}', values: 0+0x90}
+      - {series: 'raftkv_repairing{job="raftkv",instance="a"}', values: 0+0x90}
+      - {series: 'raftkv_state_damaged{job="raftkv",instance="b"}', values: 0+0x90}
+      - {series: 'raftkv_log_damaged{job="raftkv",instance="b"}', values: 0+0x29 1x60}
+      - {series: 'raftkv_repairing{job="raftkv",instance="b"}', values: 0+0x90}
+      - {series: 'raftkv_state_damaged{job="raftkv",instance="c"}', values: 0+0x29 1x60}
+      - {series: 'raftkv_log_damaged{job="raftkv",instance="c"}', values: 0+0x90}
+      - {series: 'raftkv_repairing{job="raftkv",instance="c"}', values: 0+0x29 1x60}
+    alert_rule_test:
+      - {alertname: RaftKVDamaged, eval_time: 44m}
+      - alertname: RaftKVDamaged
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a has damaged files, and has not begun to repair them. raftkv-ctl doctor says why."
+          - exp_labels: {job: raftkv, instance: b, severity: warning}
+            exp_annotations:
+              summary: "b has damaged files, and has not begun to repair them. raftkv-ctl doctor says why."
+      - {alertname: RaftKVRepairLasts, eval_time: 59m}
+      - alertname: RaftKVRepairLasts
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: c, severity: warning}
+            exp_annotations:
+              summary: "c has been repairing its files for half an hour; /readyz?verbose shows the progress. See REPAIRS in raftkv-operations(7)."
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_repairs_last_day{job="raftkv",instance="a"}', values: 0+0x29 1x29 3x30}
+      - {series: 'raftkv_repairs_stopped{job="raftkv",instance="a"}', values: 0+0x59 1x30}
+    alert_rule_test:
+      - {alertname: RaftKVRepaired, eval_time: 29m}
+      - alertname: RaftKVRepaired
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, severity: info}
+            exp_annotations:
+              summary: "a has repaired its files within the last day. Have its disk examined; raftkv-ctl doctor gives the cause."
+      - {alertname: RaftKVRepairsStopped, eval_time: 59m}
+      - alertname: RaftKVRepairsStopped
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, severity: critical}
+            exp_annotations:
+              summary: "a has reached --heal-limit, and repairs no further damage. Replace the disk that raftkv-ctl doctor names."
+      - {alertname: RaftKVRepaired, eval_time: 60m}

@@ -7,7 +7,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot be scraped. If the node is running, check its --allowed-hosts."
+          summary: "{{ $labels.instance }} cannot be scraped. If the node is running, check /readyz?verbose for a repair, and its --allowed-hosts."
       - alert: RaftKVNoLeader
         expr: count by (job) (up{job=~"raftkv.*"}) unless on (job) raftkv_raft_has_leader == 1
         for: 1m
@@ -19,7 +19,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} is missing a voter. Do not stop any other member; run raftkv-ctl doctor."
+          summary: "{{ $labels.job }} is missing a voter that no repair or spare has brought back. Do not stop any other member; run raftkv-ctl doctor."
       - alert: RaftKVNotReady
         expr: raftkv_ready == 0
         for: 5m
@@ -36,7 +36,29 @@ groups:
         expr: raftkv_state_diverged + raftkv_state_disputed_index > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} reports that members have different data. Run raftkv-check replicas."
+          summary: "{{ $labels.instance }} reports that members have different data. One that differs from a majority repairs itself; if this lasts, run raftkv-check replicas."
+      - alert: RaftKVDamaged
+        expr: raftkv_state_damaged + raftkv_log_damaged > 0 unless raftkv_repairing == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has damaged files, and has not begun to repair them. raftkv-ctl doctor says why."
+      - alert: RaftKVRepairLasts
+        expr: raftkv_repairing == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has been repairing its files for half an hour; /readyz?verbose shows the progress. See REPAIRS in raftkv-operations(7)."
+      - alert: RaftKVRepaired
+        expr: raftkv_repairs_last_day > 0 unless raftkv_repairs_stopped == 1
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} has repaired its files within the last day. Have its disk examined; raftkv-ctl doctor gives the cause."
+      - alert: RaftKVRepairsStopped
+        expr: raftkv_repairs_stopped == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has reached --heal-limit, and repairs no further damage. Replace the disk that raftkv-ctl doctor names."
       - alert: RaftKVClustersDiffer
         expr: count by (job) (count by (job, cluster) (raftkv_info{cluster!=""})) > 1
         for: 1m
