@@ -1,6 +1,8 @@
 # What `make install` puts where, and what shells, systemd and Prometheus make of it. The package: tests/deploy.
 # shellcheck disable=SC2030,SC2031,SC2154,SC2016
 load helper
+load cluster
+load heal
 
 # An installation of the programs under test.
 setup_file() {
@@ -220,7 +222,7 @@ system_calls() { # NAME or @GROUP…
     done
 }
 
-@test "units: a node that joins by name and snapshot, leads and is backed up makes no forbidden call" {
+@test "units: a node that joins by name and snapshot, leads, is backed up and repairs itself makes no forbidden call" {
     [ "$RAFTKV_BIN" = "$REPO/build/bin" ] || skip "sanitizers make calls of their own"
     local unit=$INSTALLED/lib/systemd/system/raftkv.service
     cd "$BATS_TEST_TMPDIR"
@@ -232,16 +234,26 @@ system_calls() { # NAME or @GROUP…
     prepare_node node1
     "$NODE_PROGRAM" restore --data-dir "$(data_dir_of node1)" first # whoever joins it needs a snapshot
     start_node node1
-    printf '#!/bin/sh\nexec strace -D -f -o trace "$RAFTKV_BIN/raftkv-node" "$@"\n' >traced
+    printf '#!/bin/sh\nexec strace -D -f -A -o trace "$RAFTKV_BIN/raftkv-node" "$@"\n' >traced
     chmod +x traced
-    NOTIFY_SOCKET=$PWD/none NODE_PROGRAM=./traced start_node node2 --join "localhost:$(port_of node1)"
+    NOTIFY_SOCKET=$PWD/none NODE_PROGRAM=./traced start_node node2 --join "localhost:$(port_of node1)" --scrub-interval 2s
     wait_ready node1 node2
     wait_until "$E2E_WAIT_SECONDS" ctl leader transfer node2
     ctl put k w
     ctl --endpoints "$(url_of node2)" backup second
     ask node2 /metrics | grep -x 'raftkv_snapshots_installed_total [1-9]'
+    start_node node3 --join "$(url_of node1)"
+    wait_ready node3
+    fill node2
     stop_node node2
-    wait_until "$E2E_WAIT_SECONDS" grep -q exit_group trace
+    damage_cold node2
+    NOTIFY_SOCKET=$PWD/none restart_node node2 --scrub-interval 0
+    wait_ready node2
+    run ! has_cold node2 # a read that meets the damage makes the process execute itself
+    repaired node2
+    stop_node node2
+    wait_until "$E2E_WAIT_SECONDS" eval '[ "$(grep -c " exit_group(" trace)" = 2 ]'
+    assert_equal "$(grep -c ' execve(' trace)" 3 # two starts, and the restart for the repair
     system_calls "$(sed -n 's/^SystemCallFilter=~//p' "$unit")" >denied
     system_calls "$(sed -n 's/^SystemCallFilter=@/@/p' "$unit")" | grep -vxFf denied >allowed
     grep -oP '^SystemCallFilter=\K\w+' "$unit" >>allowed
