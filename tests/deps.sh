@@ -24,7 +24,7 @@ for_go=(golang-go golang-etcd-server-dev)
 for_lint=("${for_unit[@]}" clang-format clang-tidy cppcheck shellcheck flake8 eslint node-typescript git patch man-db "${for_go[@]}")
 for_fuzz=(clang libclang-rt-dev)
 for_bench=("${for_demo[@]}" wrk nghttp2-client python3 procps time)
-for_package=(dpkg-dev lintian mmdebstrap buildah systemd-container python3-kubernetes python3-yaml)
+for_package=(dpkg-dev lintian mmdebstrap buildah systemd-container python3-yaml)
 # Unlike other servers, PostgreSQL is installed, because Patroni's tests need its system user.
 for_etcd_clients=(python3-etcd3gw "${for_go[@]}" patroni postgresql python3-etcd python3-dnspython)
 
@@ -89,12 +89,12 @@ fetch_grpcurl() {
         from_conda "$to" grpcurl=1.9.3
 }
 
-# Nor does it have these users of etcd's API.
+# Nor does it have Helm, or these users of etcd's API.
 fetch_etcd_clients() {
     local to
     to=$(cd "$(dirname "$0")/.." && pwd)/build/etcd-clients
-    [ -e "$to/bin/traefik" ] || hash kubeadm kube-apiserver kube-controller-manager kubectl coredns traefik 2>/dev/null ||
-        from_conda "$to" kubernetes-{server,client}=1.34.3 coredns=1.8.4 traefik=3.7.1
+    [ -e "$to/bin/helm" ] || hash kubeadm kube-apiserver kube-controller-manager kubectl helm coredns traefik 2>/dev/null ||
+        from_conda "$to" kubernetes-{server,client}=1.34.3 kubernetes-helm=4.2.0 coredns=1.8.4 traefik=3.7.1
 }
 
 fetch_servers() {
@@ -102,7 +102,7 @@ fetch_servers() {
         echo "deps: no Redis: bench-peers is skipped" >&2
     [ -n "$servers" ] || return 0
     [ -z "$etcd_clients" ] || fetch_etcd_clients ||
-        echo "deps: no Kubernetes, CoreDNS and Traefik (they need micromamba): the parts etcd and dropin will fail" >&2
+        echo "deps: no Kubernetes, Helm, CoreDNS and Traefik (they need micromamba): the parts etcd, dropin and chart will fail" >&2
     fetch_openapi_validator || echo "deps: no OpenAPI validator (it needs Debian 13 or micromamba): its test is skipped" >&2
     fetch_grpcurl || echo "deps: no grpcurl (it needs micromamba): its test is skipped" >&2
     unpack proxies usr/sbin/varnishd haproxy nginx-light varnish || echo "deps: no proxies: tests with them are skipped" >&2

@@ -93,6 +93,7 @@ part_etcd-testing = $(call compare_with_etcd,forky,etcd-testing)
 part_dropin = tests/compat/debian13_unpack.sh $(BUILD)/etcd-3.5 etcd-server etcd-client && \
 	export PATH="$(abspath $(BUILD))/etcd-3.5/root/usr/bin:$$PATH:$(CURDIR)/build/etcd-clients/bin" && \
 	tests/etcd/dropin.sh $(BUILD)/bin/raftkv-etcd && $(usual_programs) tests/etcd/run.sh --etcd --members 3 swap.sh
+part_chart = $(usual_programs) tests/etcd/run.sh --dropin --members 3 chart.sh
 part_debian13 = tests/compat/debian13.sh $(BUILD)
 part_package = tests/deploy/package.sh $(BUILD)
 # Together these run every test with each number of I/O threads, and under each sanitizer.
@@ -109,7 +110,7 @@ $(foreach n,$(museum_shares),$(eval part_museum-$(n) = \
 
 all_parts := manual clang flags lint unit-san fuzz points sim-long nodes-long conversions nodes-space nodes-healing \
 	nodes-san explore-long mirror-long hand-over shards-long moves histories odd e2e-release long kills memory join join-busy run-1 run-2 owners \
-	etcd etcd35 etcd-testing dropin $(museum_shares:%=museum-%) debian13 package e2e-san-1 e2e-san-2 unit-tsan \
+	etcd etcd35 etcd-testing dropin chart $(museum_shares:%=museum-%) debian13 package e2e-san-1 e2e-san-2 unit-tsan \
 	e2e-tsan-1 e2e-tsan-2 e2e-tsan-3 soak
 test-all: export RAFTKV_FULL = 1
 test-all: export TMPDIR ?= /tmp

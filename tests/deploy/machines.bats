@@ -156,10 +156,3 @@ has_color() {
 @test "the image: alone, and as the three pods of the StatefulSet" {
     /usr/bin/python3 -B "$REPO/tests/deploy/pods.py" "$REPO/examples/deploy/container/kubernetes.yaml" "$ROOM/image" 3>&-
 }
-
-@test "the image: the pods with TLS and authentication" {
-    cp "$REPO/examples/deploy/container/kubernetes.yaml" .
-    ln -s "$ROOM/image/usr/bin/raftkv-ctl" .
-    PATH=$PWD:$PATH bash -ec "$(manual 'Kubernetes with authentication')"
-    /usr/bin/python3 -B "$REPO/tests/deploy/pods.py" secure.yaml "$ROOM/image" tls 3>&-
-}

@@ -14,6 +14,15 @@ options=(-sS --fail-with-body --max-time 120 --cacert "$room/apiserver.crt" -H "
 api() { curl "${options[@]}" "$server$1" "${@:2}"; }
 field() { api "$2" "${@:3}" | jq -r "$1"; }
 
+write_kubeconfig() { # NAMESPACE
+    export KUBECONFIG=$room/kubeconfig KUBECACHEDIR=$room/cache KUBERC=off
+    cat >"$KUBECONFIG" <<END
+{apiVersion: v1, kind: Config, current-context: c, contexts: [{name: c, context: {cluster: c, user: u, namespace: $1}}],
+ clusters: [{name: c, cluster: {server: "$server", certificate-authority: "$room/apiserver.crt"}}],
+ users: [{name: u, user: {token: "$token"}}]}
+END
+}
+
 # serve [OPTION...]: starts or restarts it. It advertises loopback, which works only without the reconciler of endpoints.
 serve() {
     local scheme=${http%%:*} tls=()

@@ -6,12 +6,7 @@
 # shellcheck source=tests/etcd/kubernetes.bash
 . "$(dirname "$0")/kubernetes.bash"
 need kube-controller-manager kubectl
-export KUBECONFIG=$room/kubeconfig KUBECACHEDIR=$room/cache KUBERC=off
-cat >"$KUBECONFIG" <<END
-{apiVersion: v1, kind: Config, current-context: c, contexts: [{name: c, context: {cluster: c, user: u, namespace: many}}],
- clusters: [{name: c, cluster: {server: "$server", certificate-authority: "$room/apiserver.crt"}}],
- users: [{name: u, user: {token: "$token"}}]}
-END
+write_kubeconfig many
 
 k() { kubectl --request-timeout=60s "$@"; }
 count() { k get "$1" -o name | wc -l; }

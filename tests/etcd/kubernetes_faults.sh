@@ -8,41 +8,18 @@
 . "$(dirname "$0")/kubernetes.bash"
 # shellcheck source=tests/etcd/faults.bash
 . "$(dirname "$0")/faults.bash"
+# shellcheck source=tests/etcd/ledger.bash
+. "$(dirname "$0")/ledger.bash"
 
 victim() { within 30 leading_member >&2 && leading_member; }
-
-seen() { grep -c "^$1 " "$room/$round.log"; }
-has_seen() { [ "$(seen "$1")" -ge "$2" ]; }
-carries_on() {
-    within 90 has_seen acknowledged $(($(seen acknowledged) + 60)) && within 90 has_seen event $(($(seen event) + 60)) &&
-        return
-    grep -vE '^(acknowledged|event) ' "$room/$round.log" | tail -n 8
-    return 1
-}
 
 # Events must flow during the partition, so a watch on the member that is cut off has to move to another.
 endures() { within 90 has_seen acknowledged $(($(seen acknowledged) + 100)) && carries_on; }
 
-begin() { # [OPTION_OF_LEDGER]
-    api /api/v1/namespaces -d '{"metadata":{"name":"'"$round"'"}}' || return
-    start "$round" "$python" -B "$(dirname "$0")/ledger.py" --server "$server" --ca "$room/apiserver.crt" \
-        --token "$token" --namespace "$round" --store "$http" "$@"
-    ledger=$pid
-    carries_on
-}
-
-verdict() {
-    kill -TERM "$ledger" && within 90 has_seen verdict 1 && stop "$ledger" && grep '^verdict ok' "$room/$round.log" && return
-    grep -E '^(wrong|verdict) ' "$room/$round.log" | head -n 10
-    return 1
-}
-
 check_round() { # NAME [OPTION_OF_LEDGER]
-    round=$1
-    check 'clients write and watch' begin "${@:2}" || exit
+    check 'clients write and watch' begin_ledger "$@" || exit
     check_faults
-    check 'no object and no event is lost or repeated' verdict
-    sed -n 's/^verdict [a-z]* \(.*\)/                 (\1)/p' "$room/$round.log"
+    check_verdict
 }
 
 check 'the API server gets ready' serve --etcd-compaction-interval=0 || exit

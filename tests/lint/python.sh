@@ -6,7 +6,6 @@ cd "$(dirname "$0")/../.."
 
 unchecked=(
     tests/compat/{check_data,make_data,nodes,surface}.py
-    tests/deploy/pods.py
     tests/e2e/{between,chromium,flipped,grpc_calls,shells}.py
     tests/e2e/{history,report,run,scenario}_page.py
 )

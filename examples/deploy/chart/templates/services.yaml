@@ -1,0 +1,18 @@
+{{- $name := include "raftkv.name" . -}}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+spec:
+  selector: {app: {{ $name }}}
+  ports: [{name: http, port: 5001}]
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-members
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true # members must reach each other before they are ready, and while they leave
+  selector: {app: {{ $name }}}
+  ports: [{name: http, port: 5001}]

@@ -1,0 +1,42 @@
+# raftkv-service(7) explains how to install and run this chart.
+
+# An image that was built from examples/deploy/container/Containerfile. The default is raftkv, with the release as its tag.
+image: ""
+
+# The number of voters, from 3 to 15. An even number survives no more failures than the odd number below it.
+replicas: 3
+
+# Whether three empty pods may bootstrap a new cluster. Set it to false after the first start.
+bootstrap: true
+
+# The name of a Secret with tls.crt, tls.key and ca.crt. It turns on TLS, and must be set from the first start.
+tlsSecret: ""
+
+# Further options of raftkv-node, such as --read-cache=128MiB.
+extraArgs: []
+
+storage:
+  size: 10Gi
+  className: ""
+
+resources:
+  requests: {cpu: 250m, memory: 512Mi}
+  limits: {memory: 1Gi}
+
+# The label of nodes over whose values the pods are spread.
+topologyKey: kubernetes.io/hostname
+
+# An admission policy refuses to scale the StatefulSet below three replicas, which would delete the founders' volumes.
+# It covers the StatefulSet of this name in the release's "namespace" or in the whole "cluster". Creating it requires
+# rights in the whole cluster; "none" leaves it out.
+scaleGuard: namespace
+
+# Objects for the Prometheus Operator.
+monitoring:
+  podMonitor: false
+  # The alerts cover all RaftKV clusters that a Prometheus scrapes, so enable them in one release only.
+  alerts: false
+  # The labels by which your Prometheus selects these objects.
+  labels: {}
+  # With authentication, the name of a Secret whose key "token" belongs to a user with the role monitor.
+  tokenSecret: ""
