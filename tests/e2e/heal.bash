@@ -35,10 +35,10 @@ flush() {
 overwrite() { # TEXT FILE…: the first byte of each occurrence
     local file at found=
     for file in "${@:2}"; do
-        for at in $(grep -obUaF "$1" "$file" | cut -d: -f1); do
+        while IFS=: read -r at _; do
             printf X | dd of="$file" bs=1 seek="$at" conv=notrunc status=none
             found=1
-        done
+        done < <(grep -obUaF "$1" "$file")
     done
     [ -n "$found" ] || fail_with "no $1 in ${*:2}"
 }

@@ -1,5 +1,5 @@
 # Members that are replaced without an operator: after a lost log (--heal all), and by a spare.
-# shellcheck disable=SC2030,SC2031,SC2154
+# shellcheck disable=SC2016,SC2030,SC2031,SC2154
 load helper
 load api
 load cluster

@@ -1,5 +1,5 @@
 # A member whose state is damaged, missing or diverged fetches another's, and keeps its id and its log.
-# shellcheck disable=SC2030,SC2031,SC2154
+# shellcheck disable=SC2016,SC2030,SC2031,SC2154
 load helper
 load api
 load cluster

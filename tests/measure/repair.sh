@@ -55,7 +55,7 @@ sync -f "$dir"
 restart "$bad" --scrub-interval 4s
 state=$dir/3-n$bad/kv.1.db
 for part in 1 2 3; do
-    dd if=/dev/urandom of="$state" bs=4096 seek=$(($(stat -c %s "$state") / 4096 * part / 4)) count=1 conv=notrunc status=none
+    dd if=/dev/urandom of="$state" bs=4096 seek=$(($(stat -c %s "$state") * part / 4 / 4096)) count=1 conv=notrunc status=none
 done
 until grep -q 'scrub found damage' "$dir/3-n$bad.log"; do sleep 0.02; done
 began=$(now)
