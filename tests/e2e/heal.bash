@@ -26,7 +26,7 @@ is_flushed() { # NODE INDEX
 
 flush() {
     local name index
-    index=$(ask "$1" /status | jq .commit)
+    index=$(ask "$1" /status | jq .index.commit)
     for name; do
         wait_until "$E2E_WAIT_SECONDS" is_flushed "$name" "$index"
     done
