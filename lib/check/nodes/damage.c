@@ -17,7 +17,7 @@
 #include "lib/store/sqlite/page_sum.h"
 #include "lib/store/store_internal.h"
 
-enum { SECTOR_BYTES = 512, VOTERS_MIN = 3, TRIES = 20, SETTLE_US = 50000 };
+enum { SECTOR_BYTES = 512, VOTERS_MIN = 3, TRIES = 20, SETTLE_US = 50000, AT_LOG_VERSION = 60 };
 
 static struct damage damages[NODES_MAX];
 static unsigned departures[CLUSTERS_MAX];
@@ -33,6 +33,14 @@ bool cluster_is_damaged(const struct cluster *c)
 {
     EACH_NODE(n)
         if (n->cluster == c && damage_of(n)->present)
+            return true;
+    return false;
+}
+
+bool cluster_has_diverged(const struct cluster *c)
+{
+    EACH_NODE(n)
+        if (n->cluster == c && damage_of(n)->diverged)
             return true;
     return false;
 }
@@ -162,10 +170,17 @@ static bool is_state_file(const char *path)
     return strncmp(name, "kv.", 3) == 0 && !strstr(name, "-wal") && !strstr(name, SUM_LIST_SUFFIX);
 }
 
-static struct file draw_state_file(struct prng *p, const struct node *n)
+static bool is_log_file(const char *path)
+{
+    return strstr(path, "/raft.") != NULL;
+}
+
+/* With `wanted` NULL, any file will do. */
+static struct file prefer_file(struct prng *p, const struct node *n,
+                               bool (*wanted)(const char *path))
 {
     struct file f = draw_file(p, n);
-    for (int i = 0; i < TRIES && f.path && !is_state_file(f.path); i++) {
+    for (int i = 0; i < TRIES && f.path && wanted && !wanted(f.path); i++) {
         mem_free(f.data);
         f = draw_file(p, n);
     }
@@ -217,6 +232,9 @@ static const char *spoil(struct prng *p, enum damage_kind kind, const struct fil
     if (lost)
         return lost;
     if (kind == DAMAGE_BIT) {
+        /* A log with a higher version passes for that of a later release, which no node gives up. */
+        if (world.plan.unattended && is_log_file(f->path) && at / 4 == AT_LOG_VERSION / 4)
+            at = 0;
         uint8_t byte = f->data[at] ^ (uint8_t)(1U << prng_below(p, 8));
         return overwrite(f, at, &byte, 1);
     }
@@ -307,7 +325,7 @@ static bool bring_down(struct node *n, bool in_order, uint64_t until)
 
 static bool hits_log(enum damage_kind kind, const char *path)
 {
-    return kind == DAMAGE_WIPE || strstr(path, "/raft.");
+    return kind == DAMAGE_WIPE || is_log_file(path);
 }
 
 /* A node takes a damaged lock file for a user's, and leaves it to the operator. Without its repair record, it forgets
@@ -336,25 +354,22 @@ static void note_damage(const struct node *n, enum damage_kind kind, const char 
     d->id = d->replaced ? d->id : raft_states_id(n);
 }
 
-static bool strike(struct prng *p, struct node *n, enum damage_kind kind, bool of_state,
-                   uint64_t until)
+static bool strike(struct prng *p, struct node *n, enum damage_kind kind,
+                   bool (*wanted)(const char *path), uint64_t until)
 {
     struct file before = {0};
-    of_state |= world.plan.unattended && strcmp(world.plan.heal, "all") != 0 && one_in(p, 2);
     if (!may_be_damaged(n) || (kind == DAMAGE_WIPE && world.plan.etcd && !wipe_is_noticed(n)))
         return false;
     /* A checkpoint is rare within the time of a fault, but an orderly stop has one. */
     bool awaits_checkpoint = kind == DAMAGE_LOST && one_in(p, 2);
     if (kind == DAMAGE_LOST) {
-        before = awaits_checkpoint ? draw_state_file(p, n) : draw_file(p, n);
+        before = prefer_file(p, n, awaits_checkpoint ? is_state_file : wanted);
         os_sleep(SETTLE_US + prng_below(p, until - os_now()));
     }
     if (!may_be_damaged(n) || (node_runs(n) && (awaits_checkpoint || one_in(p, 2)) &&
                                !bring_down(n, awaits_checkpoint || one_in(p, 3), until)))
         return false;
-    struct file f = kind == DAMAGE_LOST ? read_file(before.path)
-                    : of_state          ? draw_state_file(p, n)
-                                        : draw_file(p, n);
+    struct file f = kind == DAMAGE_LOST ? read_file(before.path) : prefer_file(p, n, wanted);
     bool strikes = f.len > 0 && is_noticeable(n, kind, f.path) &&
                    (!world.plan.unattended || can_heal(n, kind, f.path));
     if (strikes) {
@@ -373,7 +388,10 @@ static bool strike(struct prng *p, struct node *n, enum damage_kind kind, bool o
 
 bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64_t until)
 {
-    return strike(p, n, kind, false, until);
+    if (!world.plan.unattended || one_in(p, 2))
+        return strike(p, n, kind, NULL, until);
+    return strike(p, n, kind, strcmp(world.plan.heal, "all") == 0 ? is_log_file : is_state_file,
+                  until);
 }
 
 /* Members that are stopped first have no leader when they return. */
@@ -389,7 +407,7 @@ bool damage_strike_states(struct prng *p, const struct cluster *c, uint64_t unti
             node_kill(n, until);
         struck += strike(
             p, n, (enum damage_kind)ONE_OF(p, DAMAGE_BIT, DAMAGE_ZEROS, DAMAGE_CUT, DAMAGE_DELETED),
-            true, until);
+            is_state_file, until);
     }
     return struck > 1;
 }

@@ -83,6 +83,7 @@ struct damage {
 void damage_register(void);
 struct damage *damage_of(const struct node *n);
 bool cluster_is_damaged(const struct cluster *c);
+bool cluster_has_diverged(const struct cluster *c); /* a member may have, at any time */
 /* Counts the voters that may still leave the cluster, and on which its majority must therefore not depend. */
 void damage_expect_departures(const struct cluster *c, int more);
 /* Returns false if the cluster cannot spare the node. If that is stopped first, it starts again at `until`. */

@@ -130,8 +130,9 @@ json_t *model_written(const struct sketch *d, json_t *reply)
           /* The results are read within the timeout of the call. */
           (d->call->timeout_ms > 0 &&
            d->call->ended_at >= d->call->sent_at + d->call->timeout_ms * OS_MS) ||
-          /* A leader that the change removes can no longer read the results. */
-          d->commit->after->members->configuration.joint))
+          /* A leader that the change removes can no longer read the results, nor can a quarantined one. */
+          d->commit->after->members->configuration.joint ||
+          cluster_has_diverged(d->commit->cluster)))
         return reply;
     json_t *rest = json_pack("{s:b}", "results_gone", true);
     set_number(rest, "version", d->commit->version);
