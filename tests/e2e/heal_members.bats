@@ -56,6 +56,18 @@ replaced() {
     same_everywhere
 }
 
+@test "a log whose header names another program counts as damaged" {
+    start_cluster 3 --heal all
+    fill node1
+    local id
+    id=$(id_of node2)
+    stop_node node2
+    printf X | dd of="$(data_dir_of node2)/raft.db" bs=1 seek=68 conv=notrunc status=none
+    restart_node node2
+    replaced node2 "$id"
+    logged node2 'log given up .*cause=.*another program'
+}
+
 @test "a damaged log stays in place until a leader confirms a majority without it" {
     start_cluster 3 --heal all
     fill node1

@@ -201,8 +201,9 @@ int heal_resume(struct member *me, struct err *err)
 int heal_take_log_error(struct member *me, struct err *err)
 {
     struct healing *h = me->healing;
-    if (me->options.heal != MEMBER_HEAL_ALL || !damage_is_meant(err) ||
-        damaged_log_is_linked(me->dir) || !heal_within_limit(h) || !lost_log_begin(h, err))
+    const bool damaged = damage_is_meant(err) || damaged_log_header(me->dir, err);
+    if (me->options.heal != MEMBER_HEAL_ALL || !damaged || damaged_log_is_linked(me->dir) ||
+        !heal_within_limit(h) || !lost_log_begin(h, err))
         return err->code;
     return 0;
 }

@@ -10,7 +10,10 @@
 #include "lib/base/mem.h"
 #include "lib/store/backup/snapshot_internal.h"
 #include "lib/store/log/log_dir.h"
+#include "lib/store/log/log_end.h"
 #include "lib/store/state/kv_file_internal.h"
+
+#define FOREIGN_DATABASE "a database of another program"
 
 /* ---- what the files show ---- */
 
@@ -18,7 +21,7 @@ bool damage_is_meant(const struct err *err)
 {
     static const char *const other_causes[] = {"use a newer release",
                                                "is no longer supported",
-                                               "a database of another program",
+                                               FOREIGN_DATABASE,
                                                "this is the data directory of node",
                                                "is a symbolic link, but",
                                                "a node uses this name",
@@ -31,6 +34,12 @@ bool damage_is_meant(const struct err *err)
         if (strstr(err->text, other_causes[i]))
             return false;
     return err->code == ERR_CORRUPT;
+}
+
+bool damaged_log_header(struct data_dir *dir, const struct err *err)
+{
+    return err->code == ERR_CORRUPT && strstr(err->text, FOREIGN_DATABASE) &&
+           data_dir_file_bytes(dir, LOG_END_NAME) > 0;
 }
 
 bool damaged_state_header(struct data_dir *dir, uint64_t generation)

@@ -12,6 +12,9 @@
 
 /* ERR_CORRUPT also stands for files that are intact, but belong elsewhere or to another release. */
 bool damage_is_meant(const struct err *err);
+/* Returns true if `err` calls a file of the log another program's, although the end mark shows that a node has written
+ * the log. Its header has no checksum. */
+bool damaged_log_header(struct data_dir *dir, const struct err *err);
 /* Returns true if the first page of the state has a wrong checksum, so that its header proves nothing. */
 bool damaged_state_header(struct data_dir *dir, uint64_t generation);
 /* Returns true if the state is missing and a later one exists, which means that the log is an older copy. */
