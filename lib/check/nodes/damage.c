@@ -395,13 +395,12 @@ bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64
 }
 
 /* Members that are stopped first have no leader when they return. */
-bool damage_strike_states(struct prng *p, const struct cluster *c, uint64_t until)
+bool damage_strike_states(struct prng *p, const struct node *kept, uint64_t until)
 {
-    const struct node *kept = node_among(p, c);
     const bool stops = one_in(p, 2);
     unsigned struck = 0;
     EACH_NODE(n) {
-        if (n->cluster != c || n == kept || !may_be_damaged(n))
+        if (n->cluster != kept->cluster || n == kept || !may_be_damaged(n))
             continue;
         if (stops && node_runs(n))
             node_kill(n, until);

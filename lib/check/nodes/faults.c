@@ -1,7 +1,7 @@
 /* The faults of machines and networks. Each ends by itself, so that progress can be required afterwards. */
 #include "lib/check/nodes/operator_internal.h"
 
-enum { SILENT_TIMEOUTS = 4 };
+enum { SILENT_TIMEOUTS = 4, QUARANTINE_POLL_US = 100000 };
 /* The last items are power losses that wait for the renames of one situation each. */
 enum { ITEM_RENAMES = ITEM_FAULTS + FAULTS_MAX - AIMS_WITH_RENAME, RENAME_LOSSES = 3 };
 /* A leader counts on the space of a member until that has been silent for 20 election timeouts. */
@@ -170,11 +170,27 @@ static bool lose_machine(struct fault *f)
     return true;
 }
 
+/* A quarantine ends within seconds, so chance alone would rarely let another member need a state meanwhile. */
+static bool diverge(struct fault *f)
+{
+    const struct damage *d = damage_of(f->node);
+    const uint64_t duration = f->until - os_now();
+    if (!healing_diverge(f->node))
+        return false;
+    if (one_in(&f->prng, 2))
+        return true;
+    while (!d->quarantined && os_now() < world.began + world.plan.duration)
+        os_sleep(QUARANTINE_POLL_US);
+    f->until = os_now() + duration;
+    damage_strike_states(&f->prng, f->node, f->until);
+    return true;
+}
+
 static bool try_damage(struct fault *f)
 {
     switch (f->damage) {
-    case DAMAGE_STATES: return damage_strike_states(&f->prng, f->node->cluster, f->until);
-    case DAMAGE_DIVERGENCE: return healing_diverge(f->node);
+    case DAMAGE_STATES: return damage_strike_states(&f->prng, f->node, f->until);
+    case DAMAGE_DIVERGENCE: return diverge(f);
     case DAMAGE_MACHINE: return lose_machine(f);
     default: return damage_strike(&f->prng, f->node, f->damage, f->until);
     }

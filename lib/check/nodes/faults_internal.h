@@ -88,8 +88,8 @@ bool cluster_has_diverged(const struct cluster *c); /* a member may have, at any
 void damage_expect_departures(const struct cluster *c, int more);
 /* Returns false if the cluster cannot spare the node. If that is stopped first, it starts again at `until`. */
 bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64_t until);
-/* Damages the states of all members but one, as far as the cluster can spare them. */
-bool damage_strike_states(struct prng *p, const struct cluster *c, uint64_t until);
+/* Damages the states of the other members, as far as the cluster can spare them. */
+bool damage_strike_states(struct prng *p, const struct node *kept, uint64_t until);
 void damage_forget_member(struct node *n); /* it has lost its log, and with that its id */
 void damage_erase(struct node *n);         /* deletes its directory; it must not run */
 bool damage_is_named(
