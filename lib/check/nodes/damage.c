@@ -394,19 +394,20 @@ bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64
                   until);
 }
 
-/* Members that are stopped first have no leader when they return. */
+/* Members that are stopped first have no leader when they return. A quarantine is short, so the damage must
+ * then show at once. */
 bool damage_strike_states(struct prng *p, const struct node *kept, uint64_t until)
 {
-    const bool stops = one_in(p, 2);
+    const bool urgent = damage_of(kept)->quarantined, stops = urgent || one_in(p, 2);
     unsigned struck = 0;
     EACH_NODE(n) {
         if (n->cluster != kept->cluster || n == kept || !may_be_damaged(n))
             continue;
         if (stops && node_runs(n))
             node_kill(n, until);
-        struck += strike(
-            p, n, (enum damage_kind)ONE_OF(p, DAMAGE_BIT, DAMAGE_ZEROS, DAMAGE_CUT, DAMAGE_DELETED),
-            is_state_file, until);
+        uint64_t kind =
+            urgent ? DAMAGE_CUT : ONE_OF(p, DAMAGE_BIT, DAMAGE_ZEROS, DAMAGE_CUT, DAMAGE_DELETED);
+        struck += strike(p, n, (enum damage_kind)kind, is_state_file, until);
     }
     return struck > 1;
 }

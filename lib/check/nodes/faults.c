@@ -177,7 +177,7 @@ static bool diverge(struct fault *f)
     const uint64_t duration = f->until - os_now();
     if (!healing_diverge(f->node))
         return false;
-    if (one_in(&f->prng, 2))
+    if (one_in(&f->prng, 4))
         return true;
     while (!d->quarantined && os_now() < world.began + world.plan.duration)
         os_sleep(QUARANTINE_POLL_US);

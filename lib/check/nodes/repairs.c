@@ -25,10 +25,11 @@ static const struct {
     {" replacing what=", "repair: an empty node asks to replace its former member"},
 };
 
-#define CONFIRMED   "repair: a state is fetched that a majority has confirmed"
-#define UNCONFIRMED "repair: a state is fetched without a majority"
-#define GIVEN_UP    "repair: a damaged log is given up"
-#define SPARE_ASKS  "repair: a spare asks to replace a voter"
+#define CONFIRMED         "repair: a state is fetched that a majority has confirmed"
+#define UNCONFIRMED       "repair: a state is fetched without a majority"
+#define BESIDE_QUARANTINE "repair: a member seeks a state while another is quarantined"
+#define GIVEN_UP          "repair: a damaged log is given up"
+#define SPARE_ASKS        "repair: a spare asks to replace a voter"
 
 /* A time in which messages have come without a long pause. */
 struct contact {
@@ -43,7 +44,8 @@ static struct {
 
 void repairs_register(void)
 {
-    static const char *const others[] = {CONFIRMED, UNCONFIRMED, GIVEN_UP, SPARE_ASKS};
+    static const char *const others[] = {CONFIRMED, UNCONFIRMED, BESIDE_QUARANTINE, GIVEN_UP,
+                                         SPARE_ASKS};
     for (size_t i = 0; i < COUNT(findings); i++)
         coverage_add_to(LAYOUT_HEALING, findings[i].situation);
     for (size_t i = 0; i < COUNT(others); i++)
@@ -65,6 +67,9 @@ static void check_source(const struct node *n, const char *line)
 void repairs_logged(const struct node *n, const char *line)
 {
     const struct damage *d = damage_of(n);
+    EACH_NODE(other)
+        if (other != n && damage_of(other)->quarantined && strstr(line, " repairing what="))
+            reach(BESIDE_QUARANTINE);
     if (strstr(line, " state fetched "))
         check_source(n, line);
     facts[n - world.nodes].said_unreplaced |= strstr(line, " not replaced ") != NULL;

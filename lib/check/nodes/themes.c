@@ -96,6 +96,9 @@ static const struct theme {
     {"repairs during switches", 1, LAYOUT_MIRROR, 0xd1d1, 120, .acts = 6, .faults = 8,
      .members = 3, .unattended = true,
      .favours = {DAMAGE, {"wipe", 1}, {"a mirror is started", 4}, {"a mirror is switched", 6}}},
+    {"quarantines", 2, LAYOUT_CLUSTER, 0xd1, 200, .faults = 4, .members = 3, .unattended = true,
+     .favours = {{"divergence", 15}, {"put", 10}, {"pace_ms", 1}, {"index_stride", 1},
+                 {"compaction_entries", 1}, {"trailing-entries", 1}}},
     /* clang-format on */
 };
 
