@@ -85,6 +85,57 @@ static bool is_in(const char *path, const char *directory)
     return path && strncmp(path, directory, len) == 0 && strrchr(path, '/') == path + len;
 }
 
+/* ---- listings; the real order depends on the file system ---- */
+
+struct listing {
+    LIST_ENTRY(listing) link;
+    DIR *dir;
+    struct dirent **entries;
+    int count, next;
+};
+
+static LIST_HEAD(, listing) listings;
+
+static struct listing *listing_of(const DIR *dir)
+{
+    struct listing *l = LIST_FIRST(&listings);
+    while (l && l->dir != dir)
+        l = LIST_NEXT(l, link);
+    return l;
+}
+
+WRAP(DIR *, opendir, const char *path)
+{
+    DIR *dir = real_opendir(path);
+    if (!dir || !os.current)
+        return dir;
+    struct listing *l = os_alloc(sizeof(*l));
+    l->dir = dir;
+    l->count = scandir(path, &l->entries, NULL, alphasort);
+    ASSERT(l->count >= 0);
+    LIST_INSERT_HEAD(&listings, l, link);
+    return dir;
+}
+
+WRAP(struct dirent *, readdir, DIR *dir)
+{
+    struct listing *l = listing_of(dir);
+    return !l ? real_readdir(dir) : l->next < l->count ? l->entries[l->next++] : NULL;
+}
+
+WRAP(int, closedir, DIR *dir)
+{
+    struct listing *l = listing_of(dir);
+    if (l) {
+        while (l->count > 0)
+            free(l->entries[--l->count]);
+        LIST_REMOVE(l, link);
+        free(l->entries);
+        free(l);
+    }
+    return real_closedir(dir);
+}
+
 /* ---- changes ---- */
 
 static void record(int from_dir, const char *from, int to_dir, const char *to, int removed)
