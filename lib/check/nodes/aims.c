@@ -112,13 +112,6 @@ WRAP(void, wal_header_make, uint8_t *out, uint32_t page_bytes, uint64_t salts)
     real_wal_header_make(out, page_bytes, salts);
 }
 
-WRAP(int, kv_writer_flush, struct kv_writer *w, const struct memtable *m, struct digest *digest,
-     uint64_t *keys, struct err *err)
-{
-    aims_pass(AIM_FLUSH);
-    return real_kv_writer_flush(w, m, digest, keys, err);
-}
-
 WRAP(int, kv_repack_step, struct kv_repack *c, uint64_t bytes, struct err *err)
 {
     aims_pass(AIM_COPY);

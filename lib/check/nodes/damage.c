@@ -15,7 +15,6 @@
 #include "lib/check/nodes/conversion_internal.h"
 #include "lib/store/repair/repair_record.h"
 #include "lib/store/sqlite/page_sum.h"
-#include "lib/store/store_internal.h"
 
 enum { SECTOR_BYTES = 512, VOTERS_MIN = 3, TRIES = 20, SETTLE_US = 50000, AT_LOG_VERSION = 60 };
 
@@ -342,10 +341,9 @@ static bool can_heal(const struct node *n, enum damage_kind kind, const char *pa
 static void note_damage(const struct node *n, enum damage_kind kind, const char *path)
 {
     struct damage *d = damage_of(n);
-    uint64_t generation;
-    const char *suffix;
-    if (!kv_file_parse(strrchr(path, '/') + 1, &generation, &suffix))
-        generation = UINT64_MAX;
+    const char *name = strrchr(path, '/') + 1;
+    uint64_t generation = strncmp(name, "kv.", 3) == 0 ? strtoull(name + 3, NULL, 10) : 0;
+    generation = generation > 0 ? generation : UINT64_MAX;
     d->generation = d->present && d->generation > generation ? d->generation : generation;
     d->present = true;
     d->of_log |= world.plan.unattended && hits_log(kind, path);
@@ -433,6 +431,9 @@ static bool reports_damage(const struct node *n, int status, const char *line)
 
 bool damage_is_named(const char *line)
 {
+    EACH_NODE(n)
+        if (damage_of(n)->diverged && strstr(line, text("the state of %s (", n->host->name)))
+            return true;
     EACH_NODE(n)
         if (damage_of(n)->present && damage_of(n)->of_record &&
             strstr(line, text("%s/proxy/", n->host->directory)))

@@ -92,8 +92,8 @@ bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64
 bool damage_strike_states(struct prng *p, const struct node *kept, uint64_t until);
 void damage_forget_member(struct node *n); /* it has lost its log, and with that its id */
 void damage_erase(struct node *n);         /* deletes its directory; it must not run */
-bool damage_is_named(
-    const char *line); /* whether it names a record of raftkv-etcd that is damaged */
+/* Returns whether a command's error names a diverged state, or a record of raftkv-etcd that is damaged. */
+bool damage_is_named(const char *line);
 bool damage_explains_exit(const struct node *n, int status, const char *last_line);
 
 /* ---- remedies.c; only the operator's thread may call these while it runs ---- */

@@ -5,13 +5,14 @@
  */
 #include <glob.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "lib/check/nodes/inspection_internal.h"
 #include "lib/check/nodes/reports_internal.h"
 #include "lib/check/os/interpose.h"
 #include "lib/replica/replica.h"
 #include "lib/store/repair/damaged_files.h"
-#include "lib/store/state/kv_tables_internal.h"
+#include "lib/store/sqlite/sqlite_util.h"
 
 enum { WATCH_US = 200000, POLL_US = 500000, SCRUB_PASSES = 3, SCRUB_SLACK_S = 3 };
 enum { WAITING_S = 70 }; /* a node waits a minute for members that do not answer */
@@ -30,7 +31,9 @@ static struct {
     uint64_t removed_id;
     uint64_t index; /* of the last digest that it has compared with the others' */
     struct digest digest;
-    bool had_log, had_state; /* when the faults ended */
+    struct digest extra_event; /* that its flush adds, */
+    unsigned extra_start;      /* in this start; 0: none */
+    bool had_log, had_state;   /* when the faults ended */
 } facts[NODES_MAX];
 static bool finished;
 
@@ -146,21 +149,34 @@ bool healing_diverge(const struct node *victim)
 
 /* The state gets an event that the other members never had, and that has been trimmed since. The file thus stays
  * consistent, and no client can read anything wrong. */
-WRAP(int, kv_tables_flush, struct kv_tables *t, struct kv_head *head, const struct memtable *m,
-     uint64_t trim_budget, struct err *err)
+WRAP(int, sq_meta_set_digest, struct sq_meta *m, const char *name, struct digest d, struct err *err)
 {
     const struct node *n = node_current();
-    int code = real_kv_tables_flush(t, head, m, trim_budget, err);
-    if (code != 0 || !n || !damage_of(n)->flushes_wrongly || !state_upgraded(&head->header))
+    if (n && facts[n - world.nodes].extra_start == n->starts &&
+        (strcmp(name, "digest") == 0 || strcmp(name, "events_ever") == 0 ||
+         strcmp(name, "events_trimmed") == 0))
+        d = digest_add(d, facts[n - world.nodes].extra_event);
+    return real_sq_meta_set_digest(m, name, d, err);
+}
+
+/* The node then crashes, because its memory still has the right digest. */
+WRAP(int, kv_writer_flush, struct kv_writer *w, const struct memtable *m, struct digest *digest,
+     uint64_t *keys, struct err *err)
+{
+    struct node *n = node_current();
+    aims_pass(AIM_FLUSH);
+    if (!n || !damage_of(n)->flushes_wrongly || !state_upgraded(memtable_header(m)))
+        return real_kv_writer_flush(w, m, digest, keys, err);
+    facts[n - world.nodes].extra_event = (struct digest){os_now(), n->host->number};
+    facts[n - world.nodes].extra_start = n->starts;
+    int code = real_kv_writer_flush(w, m, digest, keys, err);
+    facts[n - world.nodes].extra_start = 0;
+    if (code != 0)
         return code;
-    const struct digest event = {os_now(), n->host->number};
-    head->digest = digest_add(head->digest, event);
-    head->events_ever = digest_add(head->events_ever, event);
-    head->events_trimmed = digest_add(head->events_trimmed, event);
     damage_of(n)->flushes_wrongly = false;
     tell("fault", "the state of %s diverges", n->host->name);
     reach(DIVERGED);
-    return 0;
+    _exit(OS_KILLED);
 }
 
 /* ---- while the faults strike ---- */
