@@ -155,8 +155,10 @@ static enum verdict judge(struct healing *h, uint64_t now_us)
     if (t.missed && c->node.leader[0] && !lenient)
         return VERDICT_MISSED;
     const bool hopeless = t.agreeing + t.unheard <= t.voters / 2;
-    return (hopeless || lenient) && h->record.need != REPAIR_DIVERGED ? VERDICT_UNOPPOSED
-                                                                      : VERDICT_UNCONFIRMED;
+    /* A diverged member that cannot start has no state to prefer, and the majority may need its vote. */
+    const bool suffices = h->record.need == REPAIR_DIVERGED ? lenient && h->fetch.state_unusable
+                                                            : hopeless || lenient;
+    return suffices ? VERDICT_UNOPPOSED : VERDICT_UNCONFIRMED;
 }
 
 /* ---- the source's copy ---- */
