@@ -403,8 +403,8 @@ bool damage_strike_states(struct prng *p, const struct node *kept, uint64_t unti
             continue;
         if (stops && node_runs(n))
             node_kill(n, until);
-        uint64_t kind =
-            urgent ? DAMAGE_CUT : ONE_OF(p, DAMAGE_BIT, DAMAGE_ZEROS, DAMAGE_CUT, DAMAGE_DELETED);
+        uint64_t kind = urgent ? DAMAGE_DELETED
+                               : ONE_OF(p, DAMAGE_BIT, DAMAGE_ZEROS, DAMAGE_CUT, DAMAGE_DELETED);
         struck += strike(p, n, (enum damage_kind)kind, is_state_file, until);
     }
     return struck > 1;
