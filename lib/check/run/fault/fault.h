@@ -61,6 +61,7 @@ struct fault_damage {
     char diverged[DAMAGE_NAME_BYTES]; /* the state file that has diverged, or "" */
     raft_index compared;              /* the index at which the members will notice that */
     raft_index committed;             /* as last seen */
+    unsigned comparisons;
 };
 
 /* One injection of a fault, active or finished. */

@@ -15,7 +15,13 @@
 #include "lib/check/run/fault/filler.h"
 #include "lib/kv/state.h"
 
-enum { WHOLE_MS = 10000, HEAL_MS = 30000, FILL_ENTRIES = 8192 /* in one tick */ };
+enum {
+    WHOLE_MS = 10000,
+    HEAL_MS = 30000,
+    FILL_ENTRIES = 8192, /* in one tick */
+    VERDICT_MS = 5000,   /* the time that a comparison of digests gets */
+    COMPARISONS_MAX = 3,
+};
 
 /* ---- the cluster's condition ---- */
 
@@ -227,6 +233,17 @@ static void begin_lost_machine(struct fault_run *f)
 
 /* ---- the healing ---- */
 
+/* A member that gets a snapshot instead of the entry at that index has no digest there, so a comparison may find no
+ * majority. */
+static bool needs_another_comparison(const struct fault_damage *d)
+{
+    const uint64_t reached_us = d->due_us - (uint64_t)HEAL_MS * 1000;
+    struct api_node node;
+    return d->comparisons < COMPARISONS_MAX &&
+           clock_now_us() >= reached_us + (uint64_t)VERDICT_MS * 1000 &&
+           admin_node(d->heir, &node, NULL) == 0 && node.ready && !node.diverged;
+}
+
 /* Members compare their digests only at the multiples of a stride, which a light load takes hours to reach. The time for
  * healing therefore starts anew for as long as the log is growing towards the next one. */
 static void hasten_comparison(struct fault_run *f)
@@ -237,8 +254,10 @@ static void hasten_comparison(struct fault_run *f)
     struct api_node leader;
     if (place < 0 || admin_node(&f->fleet->members[place], &leader, NULL) != 0)
         return;
-    if (d->compared == 0)
+    if (d->compared == 0 || (leader.commit >= d->compared && needs_another_comparison(d))) {
         d->compared = (leader.commit / stride + 1) * stride;
+        d->comparisons++;
+    }
     if (leader.commit >= d->compared)
         return;
     if (leader.commit > d->committed)
