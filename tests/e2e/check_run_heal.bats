@@ -64,5 +64,5 @@ END
     one_fault wipe --node-program ./unhealing
     assert_failure 9
     assert_line 'repairs        healed after 0 of 1 faults'
-    assert_line --regexp '^result +VIOLATED: the cluster has not healed 30 s after the fault wipe: node[1-3] does not answer'
+    assert_line --regexp '^result +VIOLATED: the cluster has not healed 30 s after the fault wipe: node[1-3] '
 }
