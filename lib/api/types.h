@@ -178,6 +178,7 @@ struct api_node {
     uint64_t db_bytes, db_bytes_in_use, db_quota_bytes;
     raft_id leader_id; /* 0: none is known */
     bool learner;
+    bool repairing; /* it has no state until it has repaired its files */
     bool
         lacks_space; /* this member does, a majority of the voters does, or the quota is exceeded */
     uint32_t alarm_count;

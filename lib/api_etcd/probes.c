@@ -124,6 +124,14 @@ static struct slice check_serializable(struct server *s, const struct api_node *
     return slice_str(server_reads_hang(s) ? "a read from the disk hangs" : "");
 }
 
+/* A member that repairs its files is alive, and must not be restarted for that. */
+static struct slice check_readable(struct server *s, const struct api_node *node,
+                                   struct buf *scratch)
+{
+    return node->repairing ? slice_str("this member is repairing its files")
+                           : check_serializable(s, node, scratch);
+}
+
 /* It answers at once from what the member knows, where etcd would wait for a read to time out. */
 static struct slice check_linearizable(struct server *s, const struct api_node *node,
                                        struct buf *scratch)
@@ -159,7 +167,7 @@ static const struct check {
 } checks_of_etcd[] = {
     {"/livez/serializable_read", check_serializable},
     {"/readyz/data_corruption", check_corruption},
-    {"/readyz/serializable_read", check_serializable},
+    {"/readyz/serializable_read", check_readable},
     {"/readyz/linearizable_read", check_linearizable},
     {"/readyz/non_learner", check_voter},
 };

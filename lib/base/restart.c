@@ -26,7 +26,7 @@ void restart_forbid(void)
     arguments = NULL;
 }
 
-void restart_process(void)
+bool restart_process(void)
 {
     const uint64_t ran_us = clock_now_us() - started_us;
     sigset_t blocked;
@@ -35,7 +35,7 @@ void restart_process(void)
                   NULL);
     char **argv = arguments;
     if (!argv)
-        return;
+        return false;
     sigemptyset(&blocked);
     sigaddset(&blocked, SIGTERM);
     sigaddset(&blocked, SIGINT);
@@ -45,4 +45,5 @@ void restart_process(void)
      * has been deleted. */
     execv((const char *)getauxval(AT_EXECFN), argv);
     execv("/proc/self/exe", argv);
+    return true;
 }

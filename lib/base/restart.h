@@ -2,11 +2,13 @@
 #ifndef RAFTKV_BASE_RESTART_H
 #define RAFTKV_BASE_RESTART_H
 
+#include <stdbool.h>
+
 /* `argv` is that of main. */
 void restart_allow(char **argv);
 void restart_forbid(void); /* the process has been asked to stop */
-/* Returns only if a restart is not allowed, or if it fails. The new program starts with SIGTERM, SIGINT and SIGHUP
+/* Returns false if a restart is not allowed, and true if it has been tried in vain. The new program starts with SIGTERM, SIGINT and SIGHUP
  * blocked, so that none of them is lost or kills it before it has its handlers. */
-void restart_process(void);
+bool restart_process(void);
 
 #endif

@@ -36,7 +36,7 @@ static const struct check_advice {
      TOPIC_UNHEARD},
     {"repair", "",
      "wait, and do not stop any other member until it has finished; if it finds no source, start "
-     "the other members, or see REPAIRS in raftkv-operations(7)",
+     "the other members, or name them in its --join; see REPAIRS in raftkv-operations(7)",
      TOPIC_ABSENT},
     {"damage", "repairs have stopped", "move the member to another disk", TOPIC_DAMAGE},
     {"damage", "cannot be fetched",
@@ -601,6 +601,11 @@ static bool membership_is_unknown(const struct doctor *d, const struct sighting 
 static void report_without_status(struct doctor *d, const struct sighting *s)
 {
     struct err what;
+    const char *checks = ask_checks(d, s, &what);
+    if (checks && next_line(&checks, "[-]repair ", &what)) {
+        doctor_find(d, s->node.name, detail_of(what.text), advice_for(what.text)->advice);
+        return;
+    }
     err_set(&what, 0, "%s answers, but the list of members could not be read: %s", s->node.name,
             s->trouble.text[0] ? s->trouble.text : "it does not know any members yet");
     doctor_find(d, url_of(s), what.text,

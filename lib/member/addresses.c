@@ -99,6 +99,8 @@ bool addresses_told(struct member *me, struct http_request *r)
     const char *by = http_request_header(r, by_header, NULL);
     const char *url = http_request_header(r, at_header, NULL);
     raft_id id;
+    if (heal_holds(me) && url && http_request_header(r, "RaftKV-Cluster", NULL))
+        heal_called_from(me, url);
     return is_active(me) && by && url && http_request_header(r, "RaftKV-Cluster", NULL) &&
            hex64_parse(by, strlen(by), &id) == 0 && url_valid(url, NULL) &&
            discovery_claimed(&me->discovery, id, url, r);

@@ -86,6 +86,10 @@ static void log_was_read(struct work *w)
 {
     struct disk_read *r = (struct disk_read *)w;
     struct member *me = r->owner;
+    if (me->replica && r->code == ERR_CORRUPT) { /* the follower will get a snapshot instead */
+        heal_log_damaged(me, r->damage, r->err.text);
+        r->code = ERR_AGAIN;
+    }
     if (me->replica) {
         replica_log_read(me->replica, r->id, r->code, r->entries, r->count, clock_now_us());
     } else {
@@ -108,6 +112,8 @@ static void io_log_read(void *self, uint64_t id, raft_index first, raft_index la
     r->first = first;
     r->last = last;
     r->bytes_max = bytes_max;
+    if (me->replica && me->options.heal != MEMBER_HEAL_OFF)
+        r->applied = replica_applied_index(me->replica);
     worker_post(disk_worker(me->disk), &r->work);
 }
 

@@ -269,7 +269,7 @@ void reply_hello(struct member *me, struct http_request *r, const struct http_he
 static void serve_hello(void *member, struct http_request *r, struct slice none)
 {
     (void)none;
-    if (!is_absent(member, r) && !addresses_told(member, r))
+    if (!addresses_told(member, r) && !is_absent(member, r))
         reply_hello(member, r, NULL);
 }
 

@@ -253,6 +253,11 @@ static int run_read(struct disk *d, struct disk_read *r, struct err *err)
     read.until_us = clock_now_us() + DISK_READ_US;
     read.bytes_min = 2 * (d->bytes_written - reader->made_up);
     r->code = log_store_read(d->store, read, &r->entries, &r->count, err);
+    if (r->code == ERR_CORRUPT) {
+        r->damage = log_store_isolate(d->store);
+        r->err = *err;
+        return r->damage.separable && r->damage.entry <= r->applied ? 0 : r->code;
+    }
     /* The entries were compacted or truncated in the meantime. The replica requests again what
      * it still needs. */
     if (r->code != 0)
@@ -284,6 +289,8 @@ static void run_other(struct disk *d, struct work *w)
     case DISK_SCRUB: {
         struct scrub_work *s = (struct scrub_work *)w;
         s->code = log_store_scrub(d->store, &s->step, &s->err);
+        if (s->code == ERR_CORRUPT)
+            s->damage = log_store_isolate(d->store);
         break;
     }
     case DISK_WRITE: break;

@@ -35,9 +35,12 @@ struct disk_read { /* DISK_READ */
     uint64_t id;
     raft_index first, last;
     uint64_t bytes_max;
-    int code; /* result */
+    raft_index applied; /* damage up to this entry is a result if it is separable, and not fatal */
+    int code;           /* result */
     struct entry **entries;
     size_t count;
+    struct log_damage damage; /* these two describe ERR_CORRUPT */
+    struct err err;
 };
 
 struct disk_compact { /* DISK_COMPACT */

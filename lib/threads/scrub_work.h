@@ -10,6 +10,7 @@ struct scrub_work {
     struct scrub_step step;
     int code; /* see struct scrub_step */
     struct err err;
+    struct log_damage damage; /* after ERR_CORRUPT in the log */
 };
 
 #endif

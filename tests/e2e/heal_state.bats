@@ -118,6 +118,53 @@ cooled() { # NODE
     has_cold node2
 }
 
+@test "a member that the majority needs does not wait for a silent one" {
+    three_filled --scrub-interval 0
+    cooled node2
+    stop_node node3
+    damage_cold node2
+    run ! has_cold node2
+    awaited node2 'repair deferred .*no majority has confirmed'
+    wait_ready node1 node2
+    ctl put still served
+    metric_is node2 raftkv_state_damaged 1
+}
+
+@test "a member learns of a cluster whose other members have all been replaced" {
+    three_filled
+    stop_node node3
+    local name
+    for name in new1 new2; do
+        start_node "$name" --join "$(url_of node1)"
+        wait_ready "$name"
+    done
+    for name in node1 node2; do
+        ctl member remove "$name"
+        kill_node "$name"
+    done
+    shred -n1 "$(data_dir_of node3)/kv.1.db"
+    restart_node node3
+    repaired node3
+}
+
+@test "a leader that cannot read an old entry for a follower drops that part of its log" {
+    start_cluster 3 --scrub-interval 0
+    local lead late key
+    lead=$(leader) late=$(followers | head -n 1)
+    stop_node "$late"
+    fill "$lead"
+    head -c 1000000 /dev/urandom >"$BATS_TEST_TMPDIR/large"
+    for key in {1..40}; do curl -fsS -o /dev/null -T "$BATS_TEST_TMPDIR/large" "$(url_of "$lead")/kv/large"; done
+    damage_log "$lead"
+    restart_node "$late"
+    awaited "$lead" 'log repaired'
+    wait_ready "$late"
+    wait_until "$E2E_WAIT_SECONDS" has_cold "$late"
+    stop_node "$lead"
+    restart_node "$lead"
+    wait_ready
+}
+
 @test "a repair waits for a source, answers /livez meanwhile, and may be killed" {
     three_filled
     local name

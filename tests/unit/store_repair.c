@@ -3,14 +3,14 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
+#include "lib/store/log/log_store_internal.h"
 #include "lib/store/repair/damaged_files.h"
 #include "lib/store/repair/repair_record.h"
 #include "lib/store/sqlite/page_sum.h"
-#include "lib/store/store_internal.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 
-enum { HOUR_MS = 3600 * 1000, RECORD_BYTES = 4688, ENTRIES = 300 };
+enum { HOUR_MS = 3600 * 1000, RECORD_BYTES = 4688, ENTRIES = 300, SEGMENT_BYTES = 400 << 10 };
 
 static uint64_t hash_of_file(struct data_dir *dir, const char *name)
 {
@@ -26,7 +26,7 @@ static void test_record(void)
 {
     const char *path = store_fresh_path("record");
     const struct repair_record written = {
-        REPAIR_DIVERGED, 11, 12, true, 13, true, 14, 15, 16, "a cause", "http://a:1,http://b:2"};
+        REPAIR_DIVERGED, 11, 12, true, 13, 17, 14, 15, 16, "a cause", "http://a:1,http://b:2"};
     struct repair_record read;
     struct data_dir *dir;
     unsigned believed = 0;
@@ -35,12 +35,12 @@ static void test_record(void)
     must(repair_record_write(dir, &written, NULL) == 0 &&
          repair_record_read(dir, &read, NULL) == 0);
     ok(read.need == REPAIR_DIVERGED && read.member_id == 11 && read.generation == 12 && read.due &&
-           read.deferrals == 13 && read.kept && read.repairs == 14 && read.day_began_ms == 15 &&
-           read.day_repairs == 16,
+           read.deferrals == 13 && read.deferred_ms == 17 && read.repairs == 14 &&
+           read.day_began_ms == 15 && read.day_repairs == 16,
        "its numbers are read back");
     ok(strcmp(read.cause, written.cause) == 0 && strcmp(read.urls, written.urls) == 0,
        "and so are its texts");
-    is_u64(hash_of_file(dir, REPAIR_RECORD_NAME), UINT64_C(14935849229967356528),
+    is_u64(hash_of_file(dir, REPAIR_RECORD_NAME), UINT64_C(2039821767912613528),
            "its bytes are those of 0.4.0");
     for (uint64_t bit = 0; bit < RECORD_BYTES * 8; bit += 101) {
         store_flip_bit(path, REPAIR_RECORD_NAME, bit);
@@ -93,6 +93,11 @@ static void test_folder(void)
     ok(store_count_files(folder, "kv.") == 1 && store_count_files(folder, "raft.") == 0 &&
            store_count_files(folder, "snapshot.") == 0,
        "all are deleted but the user's");
+    must(data_dir_unlink(dir, DAMAGED_FOLDER "/" DAMAGED_MARK, NULL) == 0);
+    store_write_file(folder, "kv.1.db", "x", 1);
+    ok(damaged_keep_all(dir, NULL) == ERR_USAGE && damaged_discard(dir, NULL, NULL) == 0 &&
+           store_count_files(folder, "kv.") == 2 && !damaged_has_files(dir),
+       "a user's folder is left alone");
     store_remove_dir(folder);
     is_i64(damaged_discard(dir, NULL, NULL), 0, "the folder may be gone");
     mem_free(folder);
@@ -134,7 +139,7 @@ static void test_state_scrub(void)
     store_file_close(&f);
 }
 
-static void log_fill(struct log_store *s)
+static void log_fill(struct log_store *s, uint64_t segment_bytes)
 {
     for (raft_index index = 1; index <= ENTRIES; index++) {
         struct entry *e = store_entry(index, 1, 4000);
@@ -144,20 +149,21 @@ static void log_fill(struct log_store *s)
                                     .entry_count = 1,
                                     .format = STATE_FORMAT_5};
         must(log_store_write(s, &w, 1, NULL) == 0 &&
-             log_store_tidy(s, 400 << 10, false, NULL) == 0);
+             log_store_tidy(s, segment_bytes, false, NULL) == 0);
         entry_unref(e);
     }
 }
 
 /* Returns the last entry of the last damaged file, or 0. */
-static raft_index scrub_log(struct log_store *s, uint64_t *bytes)
+static raft_index scrub_log(struct log_store *s, uint64_t *bytes, uint64_t segment_bytes)
 {
     struct scrub_step step = {0};
     raft_index damaged = 0;
     *bytes = 0;
     do {
         int code = log_store_scrub(s, &step, &(struct err){0});
-        must((code == 0 || code == ERR_CORRUPT) && log_store_tidy(s, 400 << 10, false, NULL) == 0);
+        must((code == 0 || code == ERR_CORRUPT) &&
+             log_store_tidy(s, segment_bytes, false, NULL) == 0);
         damaged = code ? step.next - 1 : damaged;
         *bytes += step.bytes;
     } while (step.next < step.end);
@@ -175,18 +181,45 @@ static void test_log_scrub(void)
     uint64_t bytes;
     bool kept = false;
     must(data_dir_open(path, &dir, NULL) == 0 && log_store_open(dir, "n", &s, &state, NULL) == 0);
-    log_fill(s);
-    ok(scrub_log(s, &bytes) == 0 && bytes == ENTRIES * 4000, "a pass reads the whole log");
+    log_fill(s, SEGMENT_BYTES);
+    ok(scrub_log(s, &bytes, SEGMENT_BYTES) == 0 && bytes == ENTRIES * 4000,
+       "a pass reads the whole log");
     store_flip_bit(path, "raft.db-segment-1-wal", 100000 * 8);
-    const raft_index damaged = scrub_log(s, &bytes);
+    const raft_index damaged = scrub_log(s, &bytes, SEGMENT_BYTES);
     log_store_stats(s, &stats);
     is_u64(damaged, stats.oldest_end, "damage in a segment that was open is found");
     must(log_store_compact(s, damaged, 1, &m, NULL) == 0);
-    is_u64(scrub_log(s, &bytes), 0, "a compaction ends it");
+    is_u64(scrub_log(s, &bytes, SEGMENT_BYTES), 0, "a compaction ends it");
     must(log_store_install(s, 2, damaged, 1, &m, &kept, NULL) == 0);
     must(log_store_close(s, NULL) == 0 && log_store_open(dir, "n", &s, &state, NULL) == 0);
     ok(kept && state.last_index == ENTRIES && state.hard.vote == 7 && state.kv_generation == 2,
        "a state at the log's base leaves the entries and the vote");
+    must(log_store_close(s, NULL) == 0);
+    data_dir_close(dir);
+}
+
+static void test_damaged_roll(void)
+{
+    const char *path = store_fresh_path("roll");
+    const struct membership m = {0};
+    struct log_store_state state;
+    struct data_dir *dir;
+    struct log_store *s;
+    struct plain_file f;
+    uint64_t bytes;
+    must(data_dir_open(path, &dir, NULL) == 0 && log_store_open(dir, "n", &s, &state, NULL) == 0);
+    log_fill(s, 8 << 20);
+    must(log_store_close(s, NULL) == 0 && log_store_open(dir, "n", &s, &state, NULL) == 0);
+    sqlite3_db_release_memory(s->db);
+    must(plain_open(&f, dir, "raft.db", true, NULL) == 0);
+    must(plain_write(&f, 300 << 10, (uint8_t[16 << 10]){0}, 16 << 10, NULL) == 0);
+    is_u64(scrub_log(s, &bytes, 8 << 20), ENTRIES, "a roll leaves damaged pages in a segment");
+    must(log_store_compact(s, ENTRIES, 1, &m, NULL) == 0);
+    while (log_store_compacting(s))
+        must(log_store_compact_slice(s, NULL) == 0);
+    must(log_store_close(s, NULL) == 0);
+    plain_close(&f);
+    is_i64(log_store_open(dir, "n", &s, &state, NULL), 0, "and the log opens without it");
     must(log_store_close(s, NULL) == 0);
     data_dir_close(dir);
 }
@@ -198,5 +231,6 @@ int main(void)
     test_folder();
     test_state_scrub();
     test_log_scrub();
+    test_damaged_roll();
     return done();
 }

@@ -108,7 +108,7 @@ static bool await_healing(struct run *r, struct fault_run *f)
 static bool run_entry(struct run *r, const struct schedule_entry *entry, uint64_t end_us)
 {
     const struct fault_set *set = &r->options->sets[entry->set];
-    struct fault_run faults[FAULT_PARTS_MAX];
+    struct fault_run faults[FAULT_PARTS_MAX] = {0};
     struct observer_view view;
     struct run_event *e = &r->report->events[r->report->event_count++];
     r->site = (unsigned)(entry->seed >> 1) % r->fleet.sites;

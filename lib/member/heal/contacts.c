@@ -58,6 +58,12 @@ void contacts_begin(struct healing *h, const struct membership *m)
         add_url(h, o->join[i]);
 }
 
+void heal_called_from(struct member *me, const char *url)
+{
+    if (me->healing->contacts && me->has_cluster && strlen(url) <= LIMIT_URL_BYTES)
+        add_url(me->healing, url);
+}
+
 void contact_answered(struct contact *c, bool usefully)
 {
     c->asked = false;

@@ -8,6 +8,7 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "lib/base/clock.h"
 #include "lib/base/prng.h"
@@ -20,7 +21,7 @@ enum {
     FETCH_GRACE_US =
         5000000, /* for finding a source once no majority is needed, or after a failure */
     FETCH_GRACES = 4,
-    FETCH_AGAIN_US = 1500000, /* in place of HEAL_PATIENCE_US, once that has been waited */
+    FETCH_AGAIN_US = 1500000, /* for the members' first answers */
     FETCH_PIECE_TIMEOUT_MS = 30000,
     FETCH_PIECE_BYTES_MAX = 16 << 20,
     FETCH_AVOID_US = 1000000,
@@ -37,7 +38,11 @@ void fetch_begin(struct healing *h, bool state_unusable)
     me->has_cluster = true;
     me->cluster_id = me->stored.cluster_id;
     f->state_unusable = state_unusable;
-    f->lenient_us = h->began_us + (h->record.deferrals > 0 ? FETCH_AGAIN_US : HEAL_PATIENCE_US);
+    f->began_ms = clock_wall_ms();
+    const uint64_t waited_ms = h->record.deferrals > 0 ? f->began_ms - h->record.deferred_ms : 0;
+    f->lenient_us = h->began_us + (waited_ms < (HEAL_PATIENCE_US - FETCH_AGAIN_US) / 1000
+                                       ? HEAL_PATIENCE_US - waited_ms * 1000
+                                       : FETCH_AGAIN_US);
     f->defer_us = f->lenient_us + FETCH_GRACE_US;
     heal_log(LOG_WARN, "repairing",
              "this node fetches the state of another member, and keeps its id and its log",
@@ -55,29 +60,51 @@ static bool fits(struct healing *h, uint64_t freed_bytes)
     return free_bytes + freed_bytes >= h->fetch.info.bytes + SNAPSHOT_RESERVE;
 }
 
-/* The damaged state may be the last one that a salvage could use, so it goes only for one that a majority has. */
+/* The damaged state may be the best one that is left. It goes only for one that a majority has, and whose pages have all
+ * been read once without being stored, because equal digests say nothing about the source's disk. */
 static int make_room(struct healing *h, struct err *err)
 {
     struct member *me = h->member;
+    struct fetch *f = &h->fetch;
+    const bool previewed = f->previews;
     int code = kv_store_clean(me->dir, me->kv_generation, &h->cancel.set, err);
-    if (code == 0 && !fits(h, 0) && h->record.kept)
+    if (code == 0 && !fits(h, 0))
         code = damaged_discard(me->dir, &h->cancel.set, err);
-    if (code == 0 && !fits(h, 0) && h->source.confirmed &&
-        fits(h, damaged_state_bytes(me->dir, me->kv_generation))) {
+    const bool needs_all = code == 0 && !fits(h, 0) && h->source.confirmed &&
+                           fits(h, damaged_state_bytes(me->dir, me->kv_generation));
+    f->previews = needs_all && !previewed;
+    if (f->previews)
+        return 0;
+    if (needs_all) {
         heal_log(LOG_WARN, "damaged files deleted", "the disk has no space for two states", NULL);
         code = damaged_delete_state(me->dir, me->kv_generation, err);
     }
     if (code == 0 && !fits(h, 0))
         return err_set(err, ERR_DISK_FULL, "the disk lacks the space for %" PRIu64 " bytes",
-                       h->fetch.info.bytes);
+                       f->info.bytes);
     return code ? code
-                : snapshot_receive_open(me->dir, &h->fetch.info, &h->cancel.set, &h->fetch.receiver,
-                                        err);
+                : snapshot_receive_open(me->dir, &f->info, &h->cancel.set, &f->receiver, err);
+}
+
+static int preview_piece(struct fetch *f, struct err *err)
+{
+    for (size_t at = 0, len; at < f->piece.len; at += len) {
+        const size_t filled = (f->offset + at) % PAGE_BYTES;
+        const uint64_t number = (f->offset + at) / PAGE_BYTES + 1;
+        len = PAGE_BYTES - filled < f->piece.len - at ? PAGE_BYTES - filled : f->piece.len - at;
+        memcpy(f->page + filled, f->piece.data + at, len);
+        if (filled + len == PAGE_BYTES && number != PAGE_NEVER_WRITTEN &&
+            !page_sum_is_right(f->page, number))
+            return err_set(err, ERR_CORRUPT, "page %" PRIu64 " is damaged", number);
+    }
+    return 0;
 }
 
 static int write_piece(struct healing *h, struct err *err)
 {
     struct fetch *f = &h->fetch;
+    if (f->previews)
+        return preview_piece(f, err);
     return snapshot_receive_chunk(f->receiver, f->offset, f->piece.data, f->piece.len, err);
 }
 
@@ -98,7 +125,7 @@ static int commit(struct healing *h, struct err *err)
     bool kept_tail;
     later.hard.term = h->fetch.term;
     later.hard.vote = 0;
-    int code = h->record.kept ? damaged_discard(me->dir, NULL, err) : 0;
+    int code = damaged_discard(me->dir, NULL, err);
     if (code == 0 && later.hard.term > me->stored.hard.term &&
         (code = log_store_write(me->log_store, &later, 1, err)) == 0)
         me->stored.hard = later.hard;
@@ -186,8 +213,8 @@ static void piece_came(void *healing, const struct link_reply *reply)
         return;
     if (!link_served(reply, &e)) {
         err_set(&why, ERR_UNREACHABLE, "%s", e.message);
-    } else if (reply->body.len == 0) {
-        err_set(&why, ERR_UNREACHABLE, "it has sent an empty piece");
+    } else if (reply->body.len == 0 || reply->body.len > f->info.bytes - f->offset) {
+        err_set(&why, ERR_UNREACHABLE, "it has sent a piece of %zu bytes", reply->body.len);
     } else {
         buf_append(&f->piece, reply->body.data, reply->body.len);
         heal_post(h, write_piece, piece_written);
@@ -204,8 +231,13 @@ static void piece_written(struct healing *h)
     buf_clear(&f->piece);
     if (!succeeded(h))
         return;
-    heal_say(h, true, "it has fetched %" PRIu64 " of the %" PRIu64 " bytes of the state of %s",
-             f->offset, f->info.bytes, f->from->node.name);
+    heal_say(h, true, "it has %s %" PRIu64 " of the %" PRIu64 " bytes of the state of %s",
+             f->previews ? "checked" : "fetched", f->offset, f->info.bytes, f->from->node.name);
+    if (f->offset == f->info.bytes && f->previews) {
+        f->offset = 0;
+        heal_post(h, make_room, piece_written);
+        return;
+    }
     if (f->offset == f->info.bytes) {
         source_drop(h, 0);
         heal_post(h, verify, verified);
@@ -231,6 +263,7 @@ static void copy_begin(struct healing *h)
                                      .bytes = s->bytes,
                                      .crc = (uint32_t)random_id()};
     f->offset = 0;
+    f->previews = false;
     buf_release(&f->piece);
     buf_init(&f->piece, FETCH_PIECE_BYTES_MAX);
     heal_post(h, make_room, piece_written);
@@ -243,7 +276,8 @@ static void defer(struct healing *h, const char *why)
     snprintf(what, sizeof(what), "%s; this node starts with its own state", why);
     heal_log(LOG_WARN, "repair deferred", what, NULL);
     r.due = false;
-    r.deferrals++;
+    if (r.deferrals++ == 0)
+        r.deferred_ms = h->fetch.began_ms;
     heal_restart_with(h, &r);
 }
 
@@ -260,11 +294,19 @@ static void stay_out(struct healing *h)
     member_give_up(h->member, &err);
 }
 
+/* A cluster without a leader may need this member's vote, so that does not wait for silent members. An attempt after
+ * HEAL_PATIENCE_US no longer needs them. */
 static bool has_waited(const struct healing *h, uint64_t now_us)
 {
+    const uint64_t election_us = 2 * h->member->options.election_timeout_ms * 1000;
+    const enum source_outlook outlook = source_outlook(h);
     if (h->source.contact)
         return now_us >= h->fetch.defer_us + HEAL_PATIENCE_US;
-    return now_us >= (source_is_hopeless(h) ? h->began_us + FETCH_AGAIN_US : h->fetch.defer_us);
+    if (outlook == OUTLOOK_NO_STATE)
+        return now_us >= h->began_us + FETCH_AGAIN_US;
+    if (outlook == OUTLOOK_NO_LEADER && now_us < h->fetch.lenient_us)
+        return now_us >= h->began_us + FETCH_AGAIN_US + election_us;
+    return now_us >= h->fetch.defer_us;
 }
 
 void fetch_due(struct healing *h, uint64_t now_us)

@@ -1,6 +1,7 @@
 /* What a running member knows to be wrong with its files, and when it restarts to repair them. */
 #include <inttypes.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #include "lib/base/clock.h"
 #include "lib/base/restart.h"
@@ -36,22 +37,23 @@ void findings_state_damaged(struct healing *h, const char *cause)
     machine_flush_soon(h->member->machine, 0); /* starts the copy of the live data */
 }
 
-void findings_log_damaged(struct healing *h, raft_index last, const char *cause)
+void heal_log_damaged(struct member *me, struct log_damage damage, const char *cause)
 {
-    if (last <= h->log_damaged_to)
-        return;
-    h->log_damaged_to = last;
+    struct healing *h = me->healing;
+    const bool sheds = damage.separable && me->options.heal != MEMBER_HEAL_OFF;
+    if (h->log_damaged_to == 0 || sheds != h->log_sheds)
+        heal_log(LOG_ERROR, "log damaged",
+                 sheds ? "that part of the log is dropped as soon as kv.db has its entries"
+                       : "this node cannot start again while its log has that part",
+                 cause);
+    h->log_damaged_to = damage.last > h->log_damaged_to ? damage.last : h->log_damaged_to;
+    h->log_sheds = sheds;
     snprintf(h->log_cause, sizeof(h->log_cause), "%s", cause);
-    heal_log(LOG_ERROR, "log damaged",
-             h->member->options.heal == MEMBER_HEAL_OFF
-                 ? "this node cannot start again until that part of its log has been compacted"
-                 : "that part of the log is dropped as soon as kv.db has its entries",
-             cause);
 }
 
 raft_index heal_log_shed(const struct member *me)
 {
-    return me->options.heal == MEMBER_HEAL_OFF ? 0 : me->healing->log_damaged_to;
+    return me->healing->log_sheds ? me->healing->log_damaged_to : 0;
 }
 
 static void forget(struct healing *h)
@@ -171,7 +173,8 @@ static void restart(const char *what, const struct err *err)
 {
     heal_log(LOG_WARN, "restarting", what, err->text);
     log_stop();
-    restart_process();
+    if (!restart_process()) /* the process is to stop, and its next start does the rest */
+        _exit(0);
 }
 
 /* The mutex is never released, so that no other thread changes the record or restarts the process too. */

@@ -119,7 +119,7 @@ int heal_prepare(struct member *me, struct err *err)
     int code = repair_record_read(me->dir, &h->record, err);
     h->recorded = h->record.need != REPAIR_NOTHING;
     code = code ? code : lost_log_resume(h, err);
-    h->files_kept = h->record.kept;
+    h->files_kept = damaged_has_files(me->dir);
     return code;
 }
 
@@ -138,25 +138,24 @@ bool heal_may_fetch(const struct member *me, const struct membership *m, bool re
            (!me->dropin || dropin_has_opened(me));
 }
 
-/* The state that the record is about has been replaced, by a repair if the record is due. */
-static int finish_repair(struct healing *h, struct repair_record *r, struct err *err)
+/* The state that the record is about has been replaced by a repair. Files that are not kept are deleted as any former
+ * state is. */
+static void finish_repair(struct healing *h, struct repair_record *r)
 {
     struct member *me = h->member;
     uint64_t free_bytes = 0;
-    if (!r->due)
-        return 0;
+    struct err why = {0};
+    char what[2 * ERR_TEXT_BYTES];
     data_dir_free_bytes(me->dir, &free_bytes, NULL);
-    const bool keeps = free_bytes >= HEAL_KEEP_FREE_BYTES;
-    int code = keeps ? damaged_keep_state(me->dir, r->generation, err) : 0;
-    if (code != 0)
-        return code;
-    h->files_kept = r->kept |= keeps;
+    const int code = free_bytes >= HEAL_KEEP_FREE_BYTES
+                         ? damaged_keep_state(me->dir, r->generation, &why)
+                         : err_set(&why, ERR_DISK_FULL, "the disk lacks the space");
+    h->files_kept |= code == 0;
     repair_record_count(r, clock_wall_ms());
-    heal_log(LOG_WARN, "state repaired",
-             keeps ? "the former files, if there were any, are in the folder " DAMAGED_FOLDER
-                   : "the disk has no space to keep the former files",
-             r->cause);
-    return 0;
+    snprintf(what, sizeof(what), "the former files %s%s",
+             code ? "are not kept: " : "are in the folder " DAMAGED_FOLDER ", if there were any",
+             why.text);
+    heal_log(LOG_WARN, "state repaired", what, r->cause);
 }
 
 /* Returns whether what the record needs no longer applies to the files. */
@@ -187,11 +186,12 @@ int heal_resume(struct member *me, struct err *err)
         return 0;
     }
     const bool replaced = r.member_id == s->member_id && r.generation < s->kv_generation;
-    int code = replaced && heal_needs_state(&r) ? finish_repair(h, &r, err) : 0;
+    if (replaced && heal_needs_state(&r) && r.due)
+        finish_repair(h, &r);
     r.need = REPAIR_NOTHING;
     r.due = false;
     r.deferrals = 0;
-    code = code ? code : heal_record(h, &r, err);
+    int code = heal_record(h, &r, err);
     if (code != ERR_DISK_FULL) /* a node must start on a full disk */
         return code;
     h->record = r;
@@ -203,7 +203,7 @@ int heal_take_log_error(struct member *me, struct err *err)
     struct healing *h = me->healing;
     const bool damaged = damage_is_meant(err) || damaged_log_header(me->dir, err);
     if (me->options.heal != MEMBER_HEAL_ALL || !damaged || damaged_log_is_linked(me->dir) ||
-        !heal_within_limit(h) || !lost_log_begin(h, err))
+        !damaged_may_keep(me->dir) || !heal_within_limit(h) || !lost_log_begin(h, err))
         return err->code;
     return 0;
 }
@@ -273,6 +273,20 @@ static void discarded(struct healing *h)
              NULL);
 }
 
+/* An empty node knows its cluster only by its options. */
+static void warn_of_bootstrap(struct healing *h)
+{
+    const struct member_options *o = &h->member->options;
+    if (h->bootstrap_said || o->heal != MEMBER_HEAL_ALL || o->cluster_count > 1 ||
+        o->join_count > 0 || o->standby || !h->possible)
+        return;
+    h->bootstrap_said = true;
+    heal_log(LOG_WARN, "no members in the options",
+             "if its data directory were emptied, this node would bootstrap a second cluster; give "
+             "it --join with the URLs of the other members",
+             NULL);
+}
+
 void heal_poll(struct member *me, uint64_t now_us)
 {
     struct healing *h = me->healing;
@@ -283,6 +297,7 @@ void heal_poll(struct member *me, uint64_t now_us)
         h->files_kept = false;
         heal_post(h, discard, discarded);
     }
+    warn_of_bootstrap(h);
     findings_poll(h, now_us);
     scrub_poll(h, now_us);
     spare_poll(h, now_us);

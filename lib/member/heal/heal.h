@@ -6,6 +6,7 @@
 #define RAFTKV_MEMBER_HEAL_H
 
 #include "lib/member/member.h"
+#include "lib/store/log/log_store.h"
 
 struct healing;
 
@@ -22,6 +23,7 @@ int heal_take_state_error(struct member *me, struct err *err);
 /* Returns whether this run only repairs. It then has no replica, and ends with a restart or an error. */
 bool heal_holds(const struct member *me);
 void heal_start(struct member *me); /* in place of the replica, if heal_holds */
+void heal_called_from(struct member *me, const char *url); /* a member of its cluster is there */
 void heal_replica_started(struct member *me);
 
 /* ---- while the member runs ---- */
@@ -30,6 +32,7 @@ void heal_poll(struct member *me, uint64_t now_us);
 /* These are for a fatal error. They restart the process if that leads to a repair, and otherwise return. */
 void heal_state_failed(struct member *me, const struct err *err);
 void heal_log_failed(struct member *me, const struct err *err);
+void heal_log_damaged(struct member *me, struct log_damage damage, const char *cause);
 raft_index heal_log_shed(
     const struct member *me); /* the log is to give up its tail to here, or 0 */
 /* Asks the cluster at `url` to let this node replace `silent`, unless such a request is in flight. */

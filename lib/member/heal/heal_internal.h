@@ -21,6 +21,7 @@
 #include "lib/member/member_internal.h"
 #include "lib/store/repair/damaged_files.h"
 #include "lib/store/repair/repair_record.h"
+#include "lib/store/sqlite/page_sum.h"
 
 enum {
     HEAL_PATIENCE_US = 60000000, /* for members that do not answer */
@@ -71,12 +72,15 @@ struct fetch {
     bool state_unusable;  /* the member cannot run with its own state */
     uint64_t lenient_us;  /* from then on, a state needs no majority */
     uint64_t defer_us;    /* when it gives up, unless `state_unusable` */
+    uint64_t began_ms;
     unsigned failures;
     struct snapshot_info info;
     raft_term term; /* the source's current one */
     struct snapshot_receiver *receiver;
     uint64_t offset;
     struct buf piece;
+    bool previews; /* the pieces are only checked, page by page */
+    uint8_t page[PAGE_BYTES];
 };
 
 struct scrub {
@@ -125,11 +129,12 @@ struct healing {
     struct repair_record record;
     bool recorded;        /* its `need` is on the disk */
     atomic_bool possible; /* other members could supply a state, and this one may fetch it */
-    bool limit_said;
+    bool limit_said, bootstrap_said;
     bool files_kept;          /* damaged/ may have files */
     uint64_t damages_ended;   /* of kv_damage_stats.found */
     uint64_t spared_since_us; /* since when the cluster could do without this member; or 0 */
     raft_index log_damaged_to;
+    bool log_sheds; /* the log gives up its entries up to there */
     char log_cause[ERR_TEXT_BYTES];
 
     struct contact *contacts; /* HEAL_CONTACTS_MAX of them, while there is a task */
@@ -160,7 +165,6 @@ bool heal_needs_state(const struct repair_record *r);
 /* ---- findings.c ---- */
 void findings_poll(struct healing *h, uint64_t now_us);
 void findings_state_damaged(struct healing *h, const char *cause);
-void findings_log_damaged(struct healing *h, raft_index last, const char *cause);
 
 /* ---- scrub.c ---- */
 void scrub_poll(struct healing *h, uint64_t now_us);
@@ -183,7 +187,12 @@ bool source_poll(struct healing *h, uint64_t now_us);
 /* Releases the source's state, and does not choose that member again for so long. */
 void source_drop(struct healing *h, uint64_t avoid_us);
 bool source_says_removed(const struct healing *h);
-bool source_is_hopeless(const struct healing *h); /* all members answer, and none has a state */
+enum source_outlook {
+    OUTLOOK_OPEN,
+    OUTLOOK_NO_STATE,  /* all members answer, and none has a state */
+    OUTLOOK_NO_LEADER, /* some have one, but none of them knows a leader */
+};
+enum source_outlook source_outlook(const struct healing *h);
 
 /* ---- fetch.c and lost_log.c: the callbacks of the timer ---- */
 void fetch_begin(struct healing *h, bool state_unusable);

@@ -83,7 +83,7 @@ static void give_up_log(struct healing *h, const struct api_status *s)
         if (!is_self(h->member, m) && len + strlen(m->url) + 2 <= sizeof(r.urls))
             len += (size_t)snprintf(r.urls + len, sizeof(r.urls) - len, "%s%s", len ? "," : "",
                                     m->url);
-    if (r.kept && damaged_discard(h->member->dir, NULL, &err) != 0)
+    if (damaged_discard(h->member->dir, NULL, &err) != 0)
         member_give_up(h->member, &err);
     else
         heal_restart_with(h, &r);
@@ -137,7 +137,6 @@ static int move_files(struct healing *h, struct err *err)
 {
     struct repair_record r = h->record;
     r.need = REPAIR_REPLACING;
-    r.kept = true;
     repair_record_count(&r, clock_wall_ms());
     int code = damaged_keep_all(h->member->dir, err);
     code = code ? code : heal_record(h, &r, err);

@@ -7,7 +7,6 @@
  */
 #include "lib/base/clock.h"
 #include "lib/member/heal/heal_internal.h"
-#include "lib/store/sqlite/page_sum.h"
 
 enum { SCRUB_QUIET_US = 600000000 }; /* after the start, while the caches fill */
 
@@ -43,7 +42,7 @@ static void stepped(struct work *w)
         return;
     h->scrubbed_bytes += s->work.step.bytes;
     if (s->work.code != 0 && of_log) {
-        findings_log_damaged(h, s->work.step.next - 1, s->work.err.text);
+        heal_log_damaged(h->member, s->work.damage, s->work.err.text);
     } else if (s->work.code != 0 && s->generation == h->member->kv_generation) {
         heal_log(LOG_ERROR, "scrub found damage", s->work.err.text, NULL);
         findings_state_damaged(h, s->work.err.text);

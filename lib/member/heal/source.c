@@ -94,12 +94,17 @@ bool source_says_removed(const struct healing *h)
     return false;
 }
 
-bool source_is_hopeless(const struct healing *h)
+enum source_outlook source_outlook(const struct healing *h)
 {
-    for (const struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++)
-        if (!c->answers || has_state(c))
-            return false;
-    return true;
+    bool silent = false, any = false, led = false;
+    for (const struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++) {
+        silent |= !c->answers;
+        any |= has_state(c);
+        led |= has_state(c) && c->node.leader[0];
+    }
+    if (any)
+        return led ? OUTLOOK_OPEN : OUTLOOK_NO_LEADER;
+    return silent ? OUTLOOK_OPEN : OUTLOOK_NO_STATE;
 }
 
 /* ---- the verdict ---- */

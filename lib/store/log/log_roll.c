@@ -52,7 +52,7 @@ static int file_create(struct log_store *s, const char *name, struct err *err)
     int code = file_stat(s->home.dir.fd, s->home.name, 0, &now, err);
     if (code == 0)
         code = plain_open(&f, &s->home.dir, name, true, err);
-    if (code == 0) { /* as in data_dir_share_new, a failure is ignored */
+    if (code == 0 && now.st_mode != 0) { /* as in data_dir_share_new, a failure is ignored */
         (void)!fchown(f.fd, now.st_uid, now.st_gid);
         (void)fchmod(f.fd, now.st_mode & ACCESSPERMS);
     }
@@ -173,7 +173,8 @@ static bool lacks_inodes(const struct log_store *s)
 static struct log_segment successor_of(const struct log_store *s, uint64_t segment_bytes)
 {
     const struct log_segment *newest = log_segments_newest(&s->segments);
-    const bool copies = file_bytes(s) < segment_bytes && file_bytes(s) <= COPIED_BYTES_MAX;
+    const bool copies =
+        !s->file_damaged && file_bytes(s) < segment_bytes && file_bytes(s) <= COPIED_BYTES_MAX;
     return (struct log_segment){.id = newest->id + 1, copies ? newest->first : s->last + 1};
 }
 
@@ -187,13 +188,19 @@ static int roll(struct log_store *s, uint64_t segment_bytes, bool scarce, struct
     int code = file_create(s, next, err);
     if (code == 0)
         code = next_fill(s, next, err);
-    if (code == ERR_DISK_FULL && data_dir_unlink(&s->home.dir, next, err) != 0)
+    /* The damage may lie in entries that nobody will read. If they stay behind in a segment, a scrub reports it. */
+    const bool again = code == ERR_CORRUPT && s->successor.first <= s->last;
+    if ((code == ERR_DISK_FULL || again) && data_dir_unlink(&s->home.dir, next, err) != 0)
         return ERR_IO;
+    s->file_damaged |= again;
+    if (again)
+        return roll(s, segment_bytes, scarce, err);
     if (code == 0)
         code = data_dir_sync(&s->home.dir, err);
     if (code)
         return code;
     log_spares_rolled(s, is_format_5(s) && 2 * wal_bytes(s) > segment_bytes && !scarce);
+    s->file_damaged = false;
     log_store_close_file(s);
     return log_store_finish_roll(s, err);
 }
@@ -219,7 +226,7 @@ static bool checkpoint_pays(const struct log_store *s, uint64_t segment_bytes, b
 static bool roll_is_due(const struct log_store *s, uint64_t segment_bytes)
 {
     return s->segments.enabled && !s->unclean &&
-           (s->roll_wanted || file_bytes(s) >= segment_bytes ||
+           (s->roll_wanted || s->file_damaged || file_bytes(s) >= segment_bytes ||
             (wal_is_long(s) && s->page_bytes > next_page_bytes(s)));
 }
 

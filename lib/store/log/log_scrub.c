@@ -1,5 +1,5 @@
 /*
- * A step of the scrub of the log.
+ * A step of the scrub of the log, and the isolation of damage in it.
  *
  * SQLite reads the headers and the obsolete frames of a WAL only when it opens the file, so damage in them would
  * show at the next start. A pass therefore begins with a roll, which replaces raft.db with a new file, and opens each
@@ -26,19 +26,26 @@ static void evict(struct log_segments *g, uint64_t id)
     }
 }
 
-/* Returns the last entry of the file that supplies the entry `next`, which is evicted from the caches if that is its
- * first entry. */
-static raft_index file_enter(struct log_store *s, raft_index next)
+/* Returns the position of the file that supplies the entry. */
+static size_t file_of(const struct log_segments *g, raft_index index)
 {
-    struct log_segments *g = &s->segments;
-    for (size_t i = 0; i < g->count; i++) {
-        if (next >= g->list[i + 1].first)
-            continue;
-        if (next == g->list[i].first || next == s->base + 1)
-            evict(g, g->list[i].id);
-        return g->list[i + 1].first - 1;
-    }
-    return s->last;
+    size_t i = 0;
+    while (i < g->count && index >= g->list[i + 1].first)
+        i++;
+    return i;
+}
+
+static raft_index file_end(const struct log_store *s, size_t i)
+{
+    return i < s->segments.count ? s->segments.list[i + 1].first - 1 : s->last;
+}
+
+struct log_damage log_store_isolate(struct log_store *s)
+{
+    const size_t i = file_of(&s->segments, s->unreadable);
+    if (i == s->segments.count)
+        s->file_damaged = true;
+    return (struct log_damage){s->unreadable, file_end(s, i), s->segments.enabled};
 }
 
 int log_store_scrub(struct log_store *s, struct scrub_step *step, struct err *err)
@@ -55,7 +62,11 @@ int log_store_scrub(struct log_store *s, struct scrub_step *step, struct err *er
     step->end = step->end <= s->last ? step->end : s->last + 1;
     if (step->next >= step->end)
         return 0;
-    const raft_index last = file_enter(s, step->next);
+    struct log_segments *g = &s->segments;
+    const size_t file = file_of(g, step->next);
+    const raft_index last = file_end(s, file);
+    if (file < g->count && (step->next == g->list[file].first || step->next == s->base + 1))
+        evict(g, g->list[file].id);
     int code =
         log_store_read(s, log_range(step->next, last, SCRUB_STEP_BYTES), &entries, &count, err);
     for (size_t i = 0; i < count; i++)

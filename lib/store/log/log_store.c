@@ -659,6 +659,7 @@ int log_store_read(struct log_store *s, struct log_read read, struct entry ***en
         return 0;
     }
     log_row_release(&(struct log_row){r.found, r.count});
+    s->unreadable = walk.next;
     /* A roll waits for disk space, or an operator has opened the segment. */
     return code == ERR_LOCKED
                ? err_set(err, ERR_AGAIN, "entry %" PRIu64 " cannot be read now", walk.next)

@@ -202,8 +202,17 @@ struct scrub_step {
 };
 enum { SCRUB_STEP_BYTES = 256 << 10 };
 
-/* Begins a pass if `step` is all zeros. After ERR_CORRUPT, the damaged file supplies no entry from `next` on. */
+/* Begins a pass if `step` is all zeros. */
 int log_store_scrub(struct log_store *s, struct scrub_step *step, struct err *err);
+
+struct log_damage {
+    raft_index entry; /* the one that could not be read */
+    raft_index last;  /* of its file */
+    /* A compaction up to `last` deletes the file without reading it. That needs a log with segments. */
+    bool separable;
+};
+/* Describes the ERR_CORRUPT of the last read or scrub. A damaged raft.db becomes a segment at the next log_store_tidy. */
+struct log_damage log_store_isolate(struct log_store *s);
 
 /* The commit point of a snapshot installation. One transaction stores the state file's
  * generation and the snapshot's index, term and membership. The entries after `index` are kept

@@ -62,6 +62,8 @@ struct log_store {
      * startup failed for lack of space, or because only the WAL has the member's id. */
     bool unclean;
     bool roll_wanted;                       /* by a scrub */
+    bool file_damaged;                      /* the next roll must not copy raft.db */
+    raft_index unreadable;                  /* the entry at which the last read has failed */
     int wal_frames;                         /* frames in the WAL after the last commit */
     uint64_t wal_entry_bytes;               /* the size of the entries in those frames */
     uint64_t file_writes, file_entry_bytes; /* since the file was opened */

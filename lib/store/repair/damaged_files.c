@@ -140,20 +140,82 @@ static int move_one(void *selection, const char *name)
     return is_selected(s, name) ? data_dir_rename(s->dir, name, moved, s->err) : 0;
 }
 
+/* `fd` is -1 if it is missing, or is no directory. */
+static struct data_dir folder_open(struct data_dir *dir)
+{
+    struct data_dir folder = {.path = data_dir_join(dir, DAMAGED_FOLDER)};
+    folder.fd = open(folder.path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    return folder;
+}
+
+static void folder_close(struct data_dir *folder)
+{
+    if (folder->fd >= 0)
+        close(folder->fd);
+    mem_free(folder->path);
+}
+
+static bool is_marked(const struct data_dir *folder)
+{
+    return folder->fd >= 0 && faccessat(folder->fd, DAMAGED_MARK, F_OK, 0) == 0;
+}
+
+static int stop_at_file(void *none, const char *name)
+{
+    (void)none;
+    return strcmp(name, ".") != 0 && strcmp(name, "..") != 0;
+}
+
+static int stop_at_selected(void *selection, const char *name)
+{
+    return is_selected(selection, name);
+}
+
+bool damaged_may_keep(struct data_dir *dir)
+{
+    struct data_dir folder = folder_open(dir);
+    struct stat st;
+    const bool ours =
+        folder.fd < 0
+            ? file_stat(dir->fd, DAMAGED_FOLDER, AT_SYMLINK_NOFOLLOW, &st, NULL) == 0 && !st.st_mode
+            : is_marked(&folder) || data_dir_each(&folder, stop_at_file, NULL, NULL) == 0;
+    folder_close(&folder);
+    return ours;
+}
+
+bool damaged_has_files(struct data_dir *dir)
+{
+    struct data_dir folder = folder_open(dir);
+    const bool has = is_marked(&folder) &&
+                     data_dir_each(&folder, stop_at_selected, &(struct selection){0}, NULL) > 0;
+    folder_close(&folder);
+    return has;
+}
+
+static int folder_make(struct data_dir *dir, struct err *err)
+{
+    char *path = data_dir_join(dir, DAMAGED_FOLDER);
+    int code = 0;
+    if (!damaged_may_keep(dir))
+        code = data_dir_name_taken(dir->path, DAMAGED_FOLDER, ERR_USAGE, err);
+    else if (mkdir(path, 0700) != 0 && errno != EEXIST)
+        code = err_errno(err, errno == ENOSPC ? ERR_DISK_FULL : ERR_IO, errno,
+                         "%s: cannot create the directory", path);
+    mem_free(path);
+    return code ? code : data_dir_sync(dir, err);
+}
+
 static int keep(struct data_dir *dir, uint64_t generation, struct err *err)
 {
-    char *folder = data_dir_join(dir, DAMAGED_FOLDER);
-    char *inside = data_dir_join(dir, DAMAGED_FOLDER "/.");
-    int code = mkdir(folder, 0700) == 0 || errno == EEXIST
-                   ? data_dir_sync(dir, err)
-                   : err_errno(err, errno == ENOSPC ? ERR_DISK_FULL : ERR_IO, errno,
-                               "%s: cannot create the directory", folder);
+    int code = folder_make(dir, err);
+    struct data_dir folder = folder_open(dir);
+    code = code ? code : plain_create(&folder, DAMAGED_MARK, err);
+    code = code ? code : data_dir_sync(&folder, err);
     code = code
                ? code
                : data_dir_each(dir, move_one, &(struct selection){dir, generation, NULL, err}, err);
-    code = code ? code : data_dir_sync_beside(inside, err);
-    mem_free(inside);
-    mem_free(folder);
+    code = code ? code : data_dir_sync(&folder, err);
+    folder_close(&folder);
     return code ? code : data_dir_sync(dir, err);
 }
 
@@ -185,13 +247,9 @@ int damaged_delete_state(struct data_dir *dir, uint64_t generation, struct err *
 
 int damaged_discard(struct data_dir *dir, const volatile bool *cancelled, struct err *err)
 {
-    struct data_dir folder = {.path = data_dir_join(dir, DAMAGED_FOLDER)};
-    folder.fd = open(folder.path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    int code = folder.fd < 0 ? 0
-                             : data_dir_each(&folder, delete_one,
-                                             &(struct selection){&folder, 0, cancelled, err}, err);
-    if (folder.fd >= 0)
-        close(folder.fd);
-    mem_free(folder.path);
+    struct data_dir folder = folder_open(dir);
+    struct selection all = {&folder, 0, cancelled, err};
+    int code = is_marked(&folder) ? data_dir_each(&folder, delete_one, &all, err) : 0;
+    folder_close(&folder);
     return code;
 }

@@ -27,6 +27,11 @@ bool damaged_log_is_linked(struct data_dir *dir);
 enum { DAMAGED_DEVICE_BYTES = 32 };
 const char *damaged_device(const struct data_dir *dir, char out[DAMAGED_DEVICE_BYTES]);
 
+/* The folder is the node's if it is missing or empty, or has this file. A user's is left alone: nothing is kept in it,
+ * which is ERR_USAGE, and nothing is discarded. */
+#define DAMAGED_MARK "raftkv.kept"
+bool damaged_may_keep(struct data_dir *dir);
+bool damaged_has_files(struct data_dir *dir);
 int damaged_keep_state(struct data_dir *dir, uint64_t generation, struct err *err);
 int damaged_keep_all(struct data_dir *dir, struct err *err); /* the log and snapshots too */
 int damaged_delete_state(struct data_dir *dir, uint64_t generation, struct err *err);

@@ -7,7 +7,18 @@
 
 #define NEXT_NAME REPAIR_RECORD_NAME ".new"
 
-enum { NEED, MEMBER, GENERATION, DUE, DEFERRALS, KEPT, REPAIRS, DAY_BEGAN, DAY_REPAIRS, NUMBERS };
+enum {
+    NEED,
+    MEMBER,
+    GENERATION,
+    DUE,
+    DEFERRALS,
+    DEFERRED,
+    REPAIRS,
+    DAY_BEGAN,
+    DAY_REPAIRS,
+    NUMBERS
+};
 enum {
     AT_CAUSE = NUMBERS * 8,
     AT_URLS = AT_CAUSE + ERR_TEXT_BYTES,
@@ -28,7 +39,7 @@ static void decode(const uint8_t *bytes, struct repair_record *out)
                                   .generation = n[GENERATION],
                                   .due = n[DUE] != 0,
                                   .deferrals = n[DEFERRALS],
-                                  .kept = n[KEPT] != 0,
+                                  .deferred_ms = n[DEFERRED],
                                   .repairs = n[REPAIRS],
                                   .day_began_ms = n[DAY_BEGAN],
                                   .day_repairs = n[DAY_REPAIRS]};
@@ -40,7 +51,7 @@ static void encode(const struct repair_record *r, uint8_t out[RECORD_BYTES])
 {
     const uint64_t n[NUMBERS] = {
         [NEED] = r->need,       [MEMBER] = r->member_id,       [GENERATION] = r->generation,
-        [DUE] = r->due,         [DEFERRALS] = r->deferrals,    [KEPT] = r->kept,
+        [DUE] = r->due,         [DEFERRALS] = r->deferrals,    [DEFERRED] = r->deferred_ms,
         [REPAIRS] = r->repairs, [DAY_BEGAN] = r->day_began_ms, [DAY_REPAIRS] = r->day_repairs};
     memset(out, 0, RECORD_BYTES);
     for (size_t i = 0; i < NUMBERS; i++)
