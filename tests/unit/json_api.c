@@ -578,7 +578,7 @@ static void test_node(void)
 
 static void test_requests(void)
 {
-    struct api_member_request r = {"n2", "http://h:1", true}, back;
+    struct api_member_request r = {"n2", "http://h:1", true, false}, back;
     struct err err = {0};
     must(api_member_request_encode(&r, true, fresh()) == 0);
     is_text("{\"name\":\"n2\",\"url\":\"http://h:1\",\"auto_promote\":true}", "add");

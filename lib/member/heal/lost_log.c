@@ -73,7 +73,7 @@ static const char *obstacle_in(const struct member *me, const struct api_status 
 static void give_up_log(struct healing *h, const struct api_status *s)
 {
     struct repair_record r = h->record;
-    struct err err;
+    struct err err = {0};
     size_t len = 0;
     r.need = REPAIR_MOVING;
     r.due = false;
