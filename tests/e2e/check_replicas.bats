@@ -24,7 +24,7 @@ fenced() { # NODE
 altered() { # NODE SQL
     stop_node "$1"
     "$RAFTKV_TEST_TOOLS/kv-sql" "$(data_dir_of "$1")/kv.1.db" "$2"
-    restart_node "$1"
+    restart_node "$1" --heal off
     wait_ready "$1"
 }
 

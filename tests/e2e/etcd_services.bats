@@ -183,7 +183,7 @@ no_transferee() { # NODE ID
     wait_until "$E2E_WAIT_SECONDS" applied_on "$first" "$version"
     stop_node "$first"
     "$RAFTKV_TEST_TOOLS/kv-sql" "$(data_dir_of "$first")/kv.1.db" "UPDATE kv SET value=x'58'"
-    restart_node "$first"
+    restart_node "$first" --heal off
     wait_ready
     put "$(leader)" k 2
     # Nodes compare themselves where the log's index is a multiple of 65,536.

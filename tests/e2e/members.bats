@@ -369,7 +369,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     same_everywhere
 }
 
-@test "a member whose kv.db is cut short does not start, and its replacement gets all data" {
+@test "with --heal off, a member whose kv.db is cut short does not start, and its replacement gets all data" {
     local old
     start_cluster 3
     put_many node1 k/ 1 50
@@ -377,7 +377,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     stop_node "$old"
     truncate -s -100 "$(data_dir_of "$old")"/kv.*.db
     rm -f "$(data_dir_of "$old")"/kv.*.db-wal
-    restart_node "$old"
+    restart_node "$old" --heal off
     run -70 wait_exit "$old"
     start_standby node4
     json_post "$(wait_leader)" "/members/$old/replace?timeout=20s" "$(member_json node4)"

@@ -334,7 +334,7 @@ stalled_readers() { # MIB: the size of the large values
     wait_until "$E2E_WAIT_SECONDS" applied_on "$name" "$version"
     stop_node "$name"
     "$RAFTKV_TEST_TOOLS/kv-sql" "$(data_dir_of "$name")/kv.1.db" "UPDATE kv SET value=x'58'"
-    restart_node "$name"
+    restart_node "$name" --heal off
     wait_ready
     put "$(leader)" k 2
     stream open "$name" key=k
