@@ -10,6 +10,9 @@ revision() { at "$1" -w json "${@:2}" | jq .header.revision; }
 floor_reaches() { (($(member_metric m1 raftkv_history_oldest_version) >= $1)); }
 lists() { at "$1" member list | grep -F ", started, $2, $(peer_url_of "$2"), $(client_url_of "$2"),"; }
 
+# A compaction removes the events of its own revision only if they have replaced this much.
+put_large() { head -c 300000 /dev/urandom | at m1 put "$1"; }
+
 # Prints the revision of the watch's first event, or "cancelled".
 first_news() { # FIELDS
     jq -rn 'first(inputs.result | select(.canceled or .events) | .events[0].kv.mod_revision // "cancelled")' \
@@ -19,7 +22,7 @@ first_news() { # FIELDS
 @test "a watch from the first compaction gets the put of that revision" {
     local compacted
     start_members 1
-    at m1 put k seen
+    put_large k
     compacted=$(revision m1 put k missed)
     at m1 put other x
     at m1 compact "$compacted"
@@ -29,10 +32,10 @@ first_news() { # FIELDS
     assert_equal "$(at m1 get k --rev "$compacted" --print-value-only)" missed
 }
 
-@test "a delete at the first compaction cancels a watch from there, and a snapshot does not claim to have it" {
+@test "a large delete at the first compaction cancels a watch from there, and a snapshot does not claim to have it" {
     local compacted
     start_members 1
-    at m1 put k seen
+    put_large k
     compacted=$(revision m1 del k)
     at m1 put other x
     at m1 compact "$compacted"
