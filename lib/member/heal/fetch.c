@@ -276,8 +276,11 @@ static void defer(struct healing *h, const char *why)
     snprintf(what, sizeof(what), "%s; this node starts with its own state", why);
     heal_log(LOG_WARN, "repair deferred", what, NULL);
     r.due = false;
-    if (r.deferrals++ == 0)
+    if (r.deferrals == 0)
         r.deferred_ms = h->fetch.began_ms;
+    /* Attempts without a leader can follow each other within seconds. They must not delay the next one, which waits
+     * for a leader. */
+    r.deferrals += r.deferrals == 0 || source_outlook(h) != OUTLOOK_NO_LEADER;
     heal_restart_with(h, &r);
 }
 
