@@ -265,6 +265,20 @@ WRAP(void, replica_flushed, struct replica *replica, raft_index index, struct di
     real_replica_flushed(replica, index, value, now_us);
 }
 
+/* Without trailing entries, a follower can get a snapshot instead of making each flush. It then has its leader's state. */
+WRAP(void, replica_installed, struct replica *replica, bool kept_tail, uint64_t now_us)
+{
+    const struct node *self = node_current();
+    real_replica_installed(replica, kept_tail, now_us);
+    EACH(n, self->cluster) {
+        if (raft_states_id(n) == raft_leader(replica_raft(replica)) &&
+            facts[n - world.nodes].index == replica_applied_index(replica)) {
+            facts[self - world.nodes].index = facts[n - world.nodes].index;
+            facts[self - world.nodes].digest = facts[n - world.nodes].digest;
+        }
+    }
+}
+
 /* Members compare their digests only at some entries, so this writes until they have. */
 static const char *digests_differ(struct client *prober, const struct cluster *c, uint64_t after)
 {
