@@ -18,6 +18,8 @@ cooled() { # NODE
     wait_ready
 }
 
+leads() { [ "$(ask "$1" /node | jq -r .leader)" = "$1" ]; }
+
 # bats test_tags=quick
 @test "the scrub finds a flipped bit in a cold page, and the member repairs itself under load" {
     three_filled --scrub-interval 2s
@@ -41,6 +43,21 @@ cooled() { # NODE
     grep -q XOLD-VALUE "$(data_dir_of "$bad")/damaged/kv.1.db"
     run -4 ctl doctor
     assert_output --partial "$bad: it has been repaired 1 time within a day"
+}
+
+@test "a damaged leader that cannot be spared transfers its leadership" {
+    three_filled --scrub-interval 2s
+    cooled node1
+    wait_until "$E2E_WAIT_SECONDS" handed_over node1 '{"to":"node1"}'
+    stop_node node3
+    awaited node1 'member silent .*who=node3'
+    damage_cold node1
+    wait_until "$E2E_WAIT_SECONDS" leads node2
+    run ! logged node1 restarting
+    restart_node node3
+    repaired node1
+    has_cold node1
+    same_everywhere
 }
 
 @test "a read that meets the damage restarts the process, which needs no supervisor" {
