@@ -513,7 +513,6 @@ void replica_zones_turn(struct replica *replica, uint64_t now_us);
 
 /* digest.c */
 void replica_digests_forget(struct replica *replica, uint64_t now_us);
-/* Quarantines this node, whose state differs from the cluster's and must no longer be read. */
 
 /* ticks.c */
 uint64_t replica_standby_bytes(const struct replica *replica); /* as in struct command */

@@ -76,7 +76,7 @@ struct os_usage {
     unsigned sockets;
 };
 
-/* The statuses besides those of an exit. A process that calls execv ends with OS_EXECUTED, and its owner starts it anew. */
+/* The statuses besides those of an exit. A process that calls execv ends with OS_EXECUTED, and its owner starts it again. */
 enum { OS_RUNNING = -1, OS_KILLED = 128 + 9, OS_ABORTED = 128 + 6, OS_EXECUTED = 256 };
 
 struct os_process;

@@ -3,7 +3,7 @@
  *
  * SQLite reads the headers and the obsolete frames of a WAL only when it opens the file, so damage in them would
  * show at the next start. A pass therefore begins with a roll, which replaces raft.db with a new file, and opens each
- * segment anew. A log that has no segments, as before data format 4, is read as it is.
+ * segment again. A log that has no segments, as before data format 4, is read as it is.
  */
 #include <fcntl.h>
 #include <unistd.h>

@@ -115,7 +115,7 @@ static void take_down(struct fault_run *f, struct fleet_member *m, bool in_order
     else
         fleet_member_end(f->fleet, m, SIGKILL, 0);
     fault_say(f, ", %s", in_order ? "stopped" : "killed");
-    f->damage.before.copies = 0; /* the next process counts anew */
+    f->damage.before.copies = 0; /* the next process counts from 0 */
     fleet_member_update_seeds(f->fleet, m);
 }
 
@@ -245,7 +245,7 @@ static bool needs_another_comparison(const struct fault_damage *d)
 }
 
 /* Members compare their digests only at the multiples of a stride, which a light load takes hours to reach. The time for
- * healing therefore starts anew for as long as the log is growing towards the next one. */
+ * healing therefore starts again for as long as the log is growing towards the next one. */
 static void hasten_comparison(struct fault_run *f)
 {
     struct fault_damage *d = &f->damage;
