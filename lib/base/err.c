@@ -44,6 +44,7 @@ int err_vset(struct err *e, int code, const char *fmt, va_list ap)
         vsnprintf(text, sizeof(text), fmt, ap);
         one_line(text);
         e->code = code;
+        e->misfit = MISFIT_NONE;
         memcpy(e->text, text, sizeof(text));
     }
     return code;
@@ -74,18 +75,36 @@ int(err_errno)(struct err *e, int code, int errnum, const char *fmt, ...)
     return code;
 }
 
+int(err_misfit)(struct err *e, enum err_misfit misfit, const char *fmt, ...)
+{
+    va_list ap;
+    va_start(ap, fmt);
+    err_vset(e, ERR_CORRUPT, fmt, ap);
+    va_end(ap);
+    if (e)
+        e->misfit = misfit;
+    return ERR_CORRUPT;
+}
+
+int(err_copy)(struct err *e, int code, const struct err *from)
+{
+    if (code == ERR_CORRUPT)
+        return err_misfit(e, from->misfit, "%s", from->text);
+    return err_set(e, code, "%s", from->text);
+}
+
 int err_prefix(struct err *e, const char *fmt, ...)
 {
     if (!e)
         return ERR_INTERNAL;
-    char old[ERR_TEXT_BYTES];
-    memcpy(old, e->text, sizeof(old));
+    const struct err old = *e;
     va_list ap;
     va_start(ap, fmt);
     err_vset(e, e->code, fmt, ap);
     va_end(ap);
     size_t len = strlen(e->text);
-    snprintf(e->text + len, sizeof(e->text) - len, ": %s", old);
+    snprintf(e->text + len, sizeof(e->text) - len, ": %s", old.text);
+    e->misfit = old.misfit;
     return e->code;
 }
 

@@ -154,7 +154,8 @@ static void copy_step(struct run *r)
     kv_writer_shrink_stats(r->file.writer, &before);
     /* After a report of damage, the copy takes only the live data. */
     if (!before.asked && prng_chance(&r->prng, 1, 2))
-        must(kv_store_outlives(r->file.dir, &(struct err){ERR_CORRUPT, PAGE_SUM_WRONG}));
+        must(kv_store_outlives(r->file.dir,
+                               &(struct err){.code = ERR_CORRUPT, .text = PAGE_SUM_WRONG}));
     if (!before.asked)
         kv_writer_shrink(r->file.writer);
     r->file.writer->shrink.step_bytes = 1 + prng_below(&r->prng, 6000);
