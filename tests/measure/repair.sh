@@ -2,6 +2,7 @@
 # The repair of a follower's state against a backup of it, and what clients notice of a scrub and of the repair.
 # Usage: tests/measure/repair.sh [SECONDS [DIRECTORY]]; BYTES (1000000000) of values of VALUE (4000) bytes;
 # RATE (2000): requests a second, half of them writes; SCRUB (60s): the interval of the measured scrub;
+# ROUNDS (5): the number of repairs, each of which follows an undisturbed window;
 # RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh. DIRECTORY needs room for six times the state.
 set -eu -o pipefail
 
@@ -13,10 +14,25 @@ now() { date +%s.%3N; }
 since() { awk -v from="$1" -v to="$(now)" 'BEGIN { printf "%.1f", to - from }'; }
 is_ready() { curl -sf -o /dev/null "http://127.0.0.1:$((base + $1))/readyz"; }
 
-p99() { # LABEL
+# The load runs for exactly as long as the command.
+p99() { # LABEL COMMAND…
+    local began load took
+    began=$(now)
     "$bin/raftkv-bench" --endpoints "$url" --target leader --rate "${RATE:-2000}" --key-prefix load/ \
-        --time "${seconds}s" -o json | jq -r --arg what "$1" '.operations |
-            "\($what): P99 of puts \(.put.p99_us) us, of gets \(.get.p99_us) us; \(.put.errors + .get.errors) errors"'
+        --warmup 0s --time 1h -o json >"$dir/load.json" 2>/dev/null &
+    load=$! pids[4]=$!
+    "${@:2}"
+    took=$(since "$began")
+    kill -TERM $load
+    wait $load || true
+    unset 'pids[4]'
+    jq -r --arg what "$1, $took s" '.operations |
+        "\($what): P99 of puts \(.put.p99_us) us, of gets \(.get.p99_us) us; \(.put.errors + .get.errors) errors"' \
+        "$dir/load.json"
+}
+
+await_repair() {
+    until grep -q 'state repaired' "$log" && is_ready "$bad"; do sleep 0.2; done
 }
 
 restart() { # I FLAG…
@@ -33,34 +49,34 @@ VALUE=${VALUE:-4000} fill_bytes "${BYTES:-1000000000}"
 for i in 1 2 3; do restart "$i" --scrub-interval 0; done
 await_leader $((base + 1))
 sync -f "$dir"
-p99 "without a scrub"
+p99 undisturbed sleep "$seconds"
 
 # The scrub begins after half of its interval.
 for i in 1 2 3; do restart "$i" --scrub-interval "${SCRUB:-60s}"; done
 await_leader $((base + 1))
 until (($(metric_of 3 scrubbed_bytes_total) > 0)); do sleep 0.2; done
-p99 "with a scrub of each node every ${SCRUB:-60s}"
+p99 "with a scrub of each node every ${SCRUB:-60s}" sleep "$seconds"
 
 for i in 1 2 3; do restart "$i" --scrub-interval 0; done
 await_leader $((base + 1))
 bad=$((${url##*:} - base == 1 ? 2 : 1))
-p99 "during a backup" &
-began=$(now)
-"$bin/raftkv-ctl" --endpoints "http://127.0.0.1:$((base + bad))" backup "$dir/backup.db" >/dev/null
-echo "backup of $(stat -c %s "$dir/backup.db") bytes: $(since "$began") s"
-wait $!
+log=$dir/3-n$bad.log
+p99 "during a backup" "$bin/raftkv-ctl" --endpoints "http://127.0.0.1:$((base + bad))" backup "$dir/backup.db"
+echo "the backup has $(stat -c %s "$dir/backup.db") bytes"
 rm "$dir/backup.db"
-sync -f "$dir"
 
-restart "$bad" --scrub-interval 4s
-state=$dir/3-n$bad/kv.1.db
-for part in 1 2 3; do
-    dd if=/dev/urandom of="$state" bs=4096 seek=$(($(stat -c %s "$state") * part / 4 / 4096)) count=1 conv=notrunc status=none
+for ((round = 0; round < ${ROUNDS:-5}; round++)); do
+    restart "$bad" --scrub-interval 0
+    rm -rf "$dir/3-n$bad/damaged"
+    sync -f "$dir"
+    p99 undisturbed sleep "$seconds"
+    : >"$log"
+    restart "$bad" --scrub-interval 4s --heal-limit $((round + 1))
+    state=$(echo "$dir/3-n$bad"/kv.*.db)
+    for part in 1 2 3; do
+        dd if=/dev/urandom of="$state" bs=4096 seek=$(($(stat -c %s "$state") * part / 4 / 4096)) count=1 conv=notrunc status=none
+    done
+    until grep -q 'scrub found damage' "$log"; do sleep 0.02; done
+    p99 "from the finding until the member is ready" await_repair
+    grep -E 'scrub found|restarting|repairing|state fetched|state repaired' "$log" | cut -c 12-60
 done
-until grep -q 'scrub found damage' "$dir/3-n$bad.log"; do sleep 0.02; done
-began=$(now)
-p99 "during a repair" &
-until grep -q 'state repaired' "$dir/3-n$bad.log" && is_ready "$bad"; do sleep 0.05; done
-echo "repair, from the finding until the member is ready: $(since "$began") s"
-wait $!
-grep -E 'scrub found|restarting|repairing|state fetched|state repaired' "$dir/3-n$bad.log" | cut -c 12-60
