@@ -3,7 +3,7 @@
 # Usage: tests/measure/repair.sh [SECONDS [DIRECTORY]]; BYTES (1000000000) of values of VALUE (4000) bytes;
 # RATE (2000): requests a second, half of them writes; SCRUB (60s): the interval of the measured scrub;
 # ROUNDS (5): the number of repairs, each of which follows an undisturbed window;
-# RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh. DIRECTORY needs room for six times the state.
+# RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh. DIRECTORY needs room for ROUNDS + 5 times the state.
 set -eu -o pipefail
 
 seconds=${1:-15}
@@ -14,7 +14,7 @@ now() { date +%s.%3N; }
 since() { awk -v from="$1" -v to="$(now)" 'BEGIN { printf "%.1f", to - from }'; }
 is_ready() { curl -sf -o /dev/null "http://127.0.0.1:$((base + $1))/readyz"; }
 
-# The load runs for exactly as long as the command.
+# The load runs for exactly as long as the command. The few requests that are then in flight count as errors.
 p99() { # LABEL COMMAND…
     local began load took
     began=$(now)
@@ -49,25 +49,11 @@ VALUE=${VALUE:-4000} fill_bytes "${BYTES:-1000000000}"
 for i in 1 2 3; do restart "$i" --scrub-interval 0; done
 await_leader $((base + 1))
 sync -f "$dir"
-p99 undisturbed sleep "$seconds"
-
-# The scrub begins after half of its interval.
-for i in 1 2 3; do restart "$i" --scrub-interval "${SCRUB:-60s}"; done
-await_leader $((base + 1))
-until (($(metric_of 3 scrubbed_bytes_total) > 0)); do sleep 0.2; done
-p99 "with a scrub of each node every ${SCRUB:-60s}" sleep "$seconds"
-
-for i in 1 2 3; do restart "$i" --scrub-interval 0; done
-await_leader $((base + 1))
 bad=$((${url##*:} - base == 1 ? 2 : 1))
 log=$dir/3-n$bad.log
-p99 "during a backup" "$bin/raftkv-ctl" --endpoints "http://127.0.0.1:$((base + bad))" backup "$dir/backup.db"
-echo "the backup has $(stat -c %s "$dir/backup.db") bytes"
-rm "$dir/backup.db"
 
+# Nothing is deleted before the end, because a disk can be slow for many seconds afterwards.
 for ((round = 0; round < ${ROUNDS:-5}; round++)); do
-    restart "$bad" --scrub-interval 0
-    rm -rf "$dir/3-n$bad/damaged"
     sync -f "$dir"
     p99 undisturbed sleep "$seconds"
     : >"$log"
@@ -79,4 +65,15 @@ for ((round = 0; round < ${ROUNDS:-5}; round++)); do
     until grep -q 'scrub found damage' "$log"; do sleep 0.02; done
     p99 "from the finding until the member is ready" await_repair
     grep -E 'scrub found|restarting|repairing|state fetched|state repaired' "$log" | cut -c 12-60
+    restart "$bad" --scrub-interval 0
+    mv "$dir/3-n$bad/damaged" "$dir/damaged-$round"
 done
+
+p99 "during a backup" "$bin/raftkv-ctl" --endpoints "http://127.0.0.1:$((base + bad))" backup "$dir/backup.db"
+echo "the backup has $(stat -c %s "$dir/backup.db") bytes"
+
+# The scrub begins after half of its interval.
+for i in 1 2 3; do restart "$i" --scrub-interval "${SCRUB:-60s}"; done
+await_leader $((base + 1))
+until (($(metric_of 3 scrubbed_bytes_total) > 0)); do sleep 0.2; done
+p99 "with a scrub of each node every ${SCRUB:-60s}" sleep "$seconds"
