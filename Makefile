@@ -57,7 +57,7 @@ sanitizer := $(sanitize_$(VARIANT))
 OUT := $(if $(filter release,$(VARIANT)),$(BUILD),$(BUILD)/$(VARIANT))
 
 # --- flags
-modules := libcurl jansson libnghttp2 libuv sqlite3 libbsd libxxhash nettle libsystemd zlib libzstd openssl libargon2 libcrypt yaml-0.1
+modules := libcurl jansson libnghttp2 libuv sqlite3 libbsd libxxhash nettle libsystemd zlib libzstd openssl libargon2 libcrypt yaml-0.1 expat
 # A later compiler's new warning must not stop a user's build, so only WERROR=1 makes warnings errors.
 WARNINGS := -Wall -Wextra $(if $(WERROR),-Werror) -Wconversion -Wshadow -Wstrict-prototypes -Wmissing-prototypes \
 	-Wvla -Wformat=2 -Wno-format-zero-length -Wcast-qual

@@ -6,7 +6,7 @@ set -u
 cd "$(dirname "$0")/../.." || exit 70
 
 layers=(base raft kv api replica policy json store net etcd_files client public doctor threads member server api_http api_grpc api_etcd page node
-    check/{history,sim,scenario,explore,mirror_search,shard_search,verify,run,os,nodes} bench)
+    check/{history,sim,scenario,explore,mirror_search,shard_search,verify} archive check/{run,os,nodes} bench)
 declare -A rank
 for i in "${!layers[@]}"; do rank[${layers[i]}]=$i; done
 
@@ -14,9 +14,9 @@ for i in "${!layers[@]}"; do rank[${layers[i]}]=$i; done
 # library, listed in `system` below.
 declare -A owner=(
     [jansson]="json check/os check/nodes" [sqlite3]="store etcd_files check/os" [uv]="net check/os"
-    [openssl/]="net check/os check/nodes" [nghttp2/]="net check/nodes" [curl/]="net client bench"
+    [openssl/]="net archive check/os check/nodes" [nghttp2/]="net check/nodes" [curl/]="net client archive bench"
     [isa-l]="base" [xxhash]="base" [nettle/]="base" [systemd/]="node" [zlib]="base store net" [bsd/]="any"
-    [argon2]="server check/nodes" [crypt]="server etcd_files check/nodes" [yaml]="base" [zstd]="base"
+    [argon2]="server check/nodes" [crypt]="server etcd_files check/nodes" [yaml]="base" [zstd]="base archive" [expat]="archive"
 )
 system='^(assert|ctype|dirent|dlfcn|endian|errno|fcntl|float|ftw|getopt|glob|inttypes|libgen|limits|link|locale|math|netdb|poll|pthread|regex|resolv|sched|semaphore|setjmp|signal|spawn|stdalign|stdarg|stdatomic|stdbool|stddef|stdint|stdio|stdlib|string|strings|termios|time|ucontext|unistd|wchar|arpa/inet|execinfo|net/if|netinet/(in|tcp|ip)|sys/(auxv|epoll|eventfd|file|inotify|ioctl|mman|param|prctl|queue|quota|random|resource|select|signalfd|socket|stat|statfs|statvfs|syscall|sysinfo|sysmacros|time|timerfd|types|uio|un|utsname|vfs|wait)|linux/[a-z_/]+)\.h$'
 
