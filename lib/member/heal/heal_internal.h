@@ -87,6 +87,7 @@ struct scrub {
     struct scrub_work work;
     struct healing *healing;
     bool busy, begun;
+    bool failing;             /* its next step cannot be read, which has been logged */
     int64_t began_us, due_us; /* of the pass, and of its next step */
     uint64_t generation;      /* of the state when the step was posted */
 };

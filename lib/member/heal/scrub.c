@@ -31,6 +31,17 @@ static void advance(struct scrub *s, uint64_t now_us)
     s->due_us = s->began_us + (int64_t)(share * (double)whole_us);
 }
 
+/* A step that fails is repeated at every poll, so only a change is logged. */
+static void note_failure(struct scrub *s, const char *store)
+{
+    const bool failing = s->work.code == ERR_IO;
+    if (failing && !s->failing)
+        heal_log(LOG_WARN, "scrub cannot read", store, s->work.err.text);
+    else if (!failing && s->failing)
+        heal_log(LOG_INFO, "scrub resumed", store, NULL);
+    s->failing = failing;
+}
+
 static void stepped(struct work *w)
 {
     struct scrub *s = (struct scrub *)w;
@@ -39,6 +50,9 @@ static void stepped(struct work *w)
     const bool of_log = s == &h->log_scrub;
     s->busy = false;
     if (h->stopped || s->work.code == ERR_AGAIN)
+        return;
+    note_failure(s, of_log ? "the log" : "the state");
+    if (s->failing)
         return;
     h->scrubbed_bytes += s->work.step.bytes;
     if (s->work.code != 0 && of_log) {

@@ -73,5 +73,5 @@ int log_store_scrub(struct log_store *s, struct scrub_step *step, struct err *er
         step->bytes += entries[i]->size;
     log_row_release(&(struct log_row){entries, count});
     step->next = code == ERR_CORRUPT ? last + 1 : step->next + count;
-    return code == 0 || code == ERR_CORRUPT ? code : ERR_AGAIN;
+    return code == 0 || code == ERR_CORRUPT || code == ERR_AGAIN ? code : ERR_IO;
 }

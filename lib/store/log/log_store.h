@@ -195,7 +195,7 @@ int log_store_read(struct log_store *s, struct log_read read, struct entry ***en
                    size_t *count, struct err *err);
 
 /* The position of a scrub, which verifies a store a step at a time. A step returns 0, ERR_AGAIN if it cannot run now,
- * or ERR_CORRUPT for damage, which it then passes over. The pass is complete when `next` has reached `end`. */
+ * ERR_IO if it cannot read, or ERR_CORRUPT for damage, which it then passes over. The pass ends when `next` is `end`. */
 struct scrub_step {
     uint64_t first, next, end; /* pages of the state, or entries of the log */
     uint64_t bytes;            /* that the last step has read */

@@ -29,7 +29,7 @@ static int file_open(struct kv_writer *w, const char *path, struct err *err)
     if (w->scrub_fd < 0)
         w->scrub_fd = openat(w->dir->fd, w->name, O_RDONLY | O_CLOEXEC);
     if (w->scrub_fd < 0) /* descriptors are short, or the file's mode has been changed */
-        return err_errno(err, ERR_AGAIN, errno, "%s: cannot open", path);
+        return err_errno(err, ERR_IO, errno, "%s: cannot open", path);
     (void)fcntl(w->scrub_fd, F_SETFL, O_DIRECT);
     return 0;
 }
@@ -65,7 +65,7 @@ static int pages_check(struct kv_writer *w, const char *path, uint64_t first, ui
     uint8_t *pages = space + (PAGE_BYTES - (uintptr_t)space % PAGE_BYTES);
     int errnum = pages_read(w->scrub_fd, first, count, pages);
     int code = errnum == 0 ? 0
-                           : err_errno(err, errnum == EIO ? ERR_CORRUPT : ERR_AGAIN, errnum,
+                           : err_errno(err, errnum == EIO ? ERR_CORRUPT : ERR_IO, errnum,
                                        "%s: cannot read the pages from %" PRIu64, path, first + 1);
     for (uint64_t i = 0; code == 0 && i < count; i++)
         if (!page_is_sound(w, pages + i * PAGE_BYTES, first + i + 1))
@@ -87,7 +87,7 @@ int kv_writer_scrub(struct kv_writer *w, struct scrub_step *step, struct err *er
     const uint64_t count = left < STEP_PAGES ? left : STEP_PAGES;
     int code = file_open(w, path, err);
     code = code ? code : pages_check(w, path, step->next, count, err);
-    if (code == ERR_AGAIN)
+    if (code == ERR_IO)
         return code;
     step->next += count;
     step->bytes = count * PAGE_BYTES;
