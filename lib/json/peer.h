@@ -47,6 +47,9 @@ enum peer_condition peer_condition_of(const char *name);
 /* The reply header whose presence means raft_message.may_lag. Members of 0.3.0 never send it. */
 #define PEER_IDLE_HEADER "RaftKV-Idle"
 
+/* The header of a refusal whose presence means peer_refusal.repairing. */
+#define PEER_REPAIRING_HEADER "RaftKV-Repairing"
+
 /* The header of a heartbeat that carries struct peer_troubles. */
 #define PEER_TROUBLES_HEADER "RaftKV-Troubles"
 enum { PEER_TROUBLES_BYTES = RAFT_MEMBERS_MAX * (HEX64_BYTES + sizeof("=stalled")) };
@@ -102,6 +105,7 @@ struct peer_refusal {
     /* If the sender is not a member: the index of the committed configuration that excludes it. */
     raft_index configuration_index;
     char message[256];
+    bool repairing; /* the peer is repairing its files; this is not part of the body */
 };
 int peer_refusal_decode(struct slice body, struct peer_refusal *r, struct err *err);
 int peer_refusal_encode(const struct peer_refusal *r, struct buf *out);

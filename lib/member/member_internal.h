@@ -287,8 +287,8 @@ void availability_start(struct member *me); /* called as soon as there is a repl
 void availability_poll(struct member *me,
                        uint64_t now_us); /* also called before each health report */
 void availability_turn(struct member *me, uint64_t now_us);
-/* Reports whether a member's latest answer was a refusal with MEMBER_REPAIRING. */
 #define MEMBER_REPAIRING "this node is repairing its files"
+/* Reports whether a member's latest answer was a refusal because of a repair. */
 void availability_note_repair(struct member *me, raft_id id, bool repairing);
 /* Reports a heartbeat from the leader. `troubles` is its PEER_TROUBLES_HEADER, or NULL. */
 void availability_told(struct member *me, const char *troubles);

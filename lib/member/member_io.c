@@ -330,8 +330,7 @@ void member_peer_failed(void *self, const struct peer_request_info *asked, int c
                  member_name_of(me, asked->to), refusal->message);
         peer_errors_stranger(me, asked->to, what);
     }
-    availability_note_repair(me, asked->to,
-                             refusal && strcmp(refusal->message, MEMBER_REPAIRING) == 0);
+    availability_note_repair(me, asked->to, refusal && refusal->repairing);
     if (asked->type == RAFT_APPEND || asked->type == RAFT_HEARTBEAT)
         peer_errors_heard(me, asked->to, code, refusal);
     replica_peer_failed(me->replica, asked, clock_now_us());

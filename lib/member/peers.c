@@ -60,6 +60,7 @@ static void refuse(struct member *me, struct http_request *r, int code,
                    raft_index configuration_index, const char *fmt, ...)
 {
     struct api_error e = {.code = code, .retryable = code == ERR_AGAIN};
+    struct reply reply = {0};
     va_list ap;
 
     va_start(ap, fmt);
@@ -71,7 +72,9 @@ static void refuse(struct member *me, struct http_request *r, int code,
     }
     me->stats.peer_refused++;
     log_debug("peer refused", "code=%s what=\"%s\"", err_name(code), e.message);
-    reply_error(&me->site, r, &e);
+    if (heal_holds(me))
+        reply_header(&reply, PEER_REPAIRING_HEADER, "1");
+    reply_send_error(&me->site, r, &reply, &e);
 }
 
 /* Refuses a message from another cluster. This typically happens when former members return

@@ -158,6 +158,7 @@ static void on_done(void *argument, const struct http_result *result)
         if (refusal.code == ERR_WRONG_CLUSTER ||
             (refusal.code == ERR_FORBIDDEN && refusal.configuration_index == 0))
             http_result_misdirected(result);
+        refusal.repairing = http_result_header(result, PEER_REPAIRING_HEADER) != NULL;
         report(t, &s->asked, refusal.code, &refusal);
     } else if (known)
         report(t, &s->asked, ERR_BAD_REQUEST, NULL);

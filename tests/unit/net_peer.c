@@ -25,6 +25,7 @@ enum manner {
     WRONG_TYPE,
     NOT_JSON,
     REFUSES,
+    REPAIRS,
     PLAIN_503,
     HOLDS
 };
@@ -35,6 +36,7 @@ struct failure {
     int code;
     bool refusal;
     raft_index configuration_index;
+    bool repairing;
 };
 
 struct fixture {
@@ -102,6 +104,11 @@ static void answer(struct http_request *r, enum manner manner)
             .code = ERR_FORBIDDEN, .configuration_index = 42, .message = "not a member"};
         must(peer_refusal_encode(&refusal, &body) == 0);
         reply.status = 403;
+    } else if (manner == REPAIRS) {
+        static const struct http_header repairing = {PEER_REPAIRING_HEADER, "1"};
+        const struct peer_refusal refusal = {.code = ERR_NO_LEADER, .message = "any words"};
+        must(peer_refusal_encode(&refusal, &body) == 0);
+        reply = (struct http_reply){.status = 503, .headers = &repairing, .header_count = 1};
     } else if (manner == PLAIN_503) {
         reply.status = 503;
     } else {
@@ -163,8 +170,12 @@ static void on_failed(void *self, const struct peer_request_info *asked, int cod
     (void)self;
     f.failures++;
     f.failed_appends += asked->type == RAFT_APPEND;
-    f.failure = (struct failure){asked->to, asked->type, code, refusal != NULL,
-                                 refusal ? refusal->configuration_index : 0};
+    f.failure = (struct failure){asked->to,
+                                 asked->type,
+                                 code,
+                                 refusal != NULL,
+                                 refusal ? refusal->configuration_index : 0,
+                                 refusal && refusal->repairing};
     count();
 }
 
@@ -277,12 +288,14 @@ static void fails(enum manner manner, int code, bool refusal, const char *what)
     is_i64(f.failure.code, code, "%s: code", what);
     ok(f.failure.peer == PEER && f.failure.type == RAFT_HEARTBEAT, "%s: peer and type", what);
     ok(f.failure.refusal == refusal, "%s: refusal", what);
+    ok(f.failure.repairing == (manner == REPAIRS), "%s: repair", what);
 }
 
 static void test_bad_replies(void)
 {
     begin(5000);
     fails(WRONG_CLUSTER, ERR_WRONG_CLUSTER, false, "reply of another cluster");
+    fails(REPAIRS, ERR_NO_LEADER, true, "refusal during a repair");
     fails(WRONG_FROM, ERR_BAD_REQUEST, false, "reply by somebody else");
     fails(WRONG_TO, ERR_BAD_REQUEST, false, "reply to somebody else");
     fails(WRONG_TYPE, ERR_BAD_REQUEST, false, "reply to something else");

@@ -27,7 +27,8 @@ static void answered(void *healing, const struct http_result *result)
     }
     if (result->code != 0 || api_error_decode(result->body, &e, NULL) != 0)
         snprintf(e.message, sizeof(e.message), "the request got no answer from a member");
-    const char *why = strstr(e.message, "if_silent")
+    /* 0.3.0 names an unknown field only in its message. This affects nothing but the log. */
+    const char *why = e.code == ERR_BAD_REQUEST && strstr(e.message, "if_silent")
                           ? "a member of an earlier release cannot check that the other is silent"
                           : e.message;
     if (strncmp(why, r->refusal, sizeof(r->refusal) - 1) != 0)
