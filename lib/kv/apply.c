@@ -322,5 +322,5 @@ int apply_entry(struct state *s, struct entry *e, struct apply_result *result, s
     case RAFT_CONFIGURATION: return apply_configuration(s, e, err);
     case RAFT_NOOP: return apply_noop(s, e, err);
     }
-    return err_set(err, ERR_CORRUPT, "unknown entry kind %d", (int)e->kind);
+    return err_misfit(err, MISFIT_RELEASE, "unknown entry kind %d", (int)e->kind);
 }

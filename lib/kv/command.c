@@ -491,7 +491,7 @@ int command_decode(struct slice in, struct command *c, struct err *err)
     decode_fields(&r, c);
     if (format < COMMAND_FORMAT ||
         format > COMMAND_FORMAT + WITH_SINCE + WITH_IDENTITY + WITH_DELETE_LIMIT)
-        return err_set(err, ERR_CORRUPT, "command: unknown format %u", format);
+        return err_misfit(err, MISFIT_RELEASE, "command: unknown format %u", format);
     if (r.failed)
         return err_set(err, ERR_CORRUPT, "command: truncated at %zu bytes", in.len);
     if (((format - COMMAND_FORMAT) & WITH_DELETE_LIMIT) && c->delete_limit == 0)

@@ -141,7 +141,7 @@ int membership_decode(struct slice in, raft_index index, struct membership *m, s
     struct reader r = reader_of(in);
     uint8_t format = reader_u8(&r);
     if (r.failed || format != MEMBERSHIP_FORMAT)
-        return err_set(err, ERR_CORRUPT, "membership: unknown format %u", format);
+        return err_misfit(err, MISFIT_RELEASE, "membership: unknown format %u", format);
     uint8_t joint = reader_u8(&r);
     c->index = index;
     c->joint = joint == 1;

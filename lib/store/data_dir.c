@@ -303,10 +303,10 @@ int data_dir_check_link(const struct data_dir *d, const char *name, struct err *
         code = file_stat(d->fd, wal, 0, &there, err);
     if (code == 0 && here.st_size > 0 &&
         (there.st_ino != here.st_ino || there.st_dev != here.st_dev))
-        code = err_set(err, ERR_CORRUPT,
-                       "%s/%s is a symbolic link, but its WAL, which has the newest writes, was "
-                       "left behind: move %s/%s to %s",
-                       d->path, name, d->path, beside, wal);
+        code = err_misfit(err, MISFIT_SETUP,
+                          "%s/%s is a symbolic link, but its WAL, which has the newest writes, was "
+                          "left behind: move %s/%s to %s",
+                          d->path, name, d->path, beside, wal);
     mem_free(wal);
     return code;
 }

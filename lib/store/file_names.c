@@ -96,10 +96,12 @@ static bool is_foreign(const char *path, const struct fixed_name *fixed)
 
 int data_dir_name_taken(const char *dir, const char *name, int code, struct err *err)
 {
-    return err_set(err, code,
-                   "%s/%s: a node uses this name for its own files, and would delete or overwrite "
-                   "this one; move it away, or use an empty directory",
-                   dir, name);
+    struct err why;
+    err_misfit(&why, MISFIT_SETUP,
+               "%s/%s: a node uses this name for its own files, and would delete or overwrite "
+               "this one; move it away, or use an empty directory",
+               dir, name);
+    return err_copy(err, code, &why);
 }
 
 int data_dir_refuse_foreign(const char *dir, int code, struct err *err)

@@ -67,9 +67,24 @@ static void test_text(void)
     is_i64(err_prefix(NULL, "x"), ERR_INTERNAL, "prefix without an error");
 }
 
+static void test_misfit(void)
+{
+    struct err e, copy;
+    is_i64(err_misfit(&e, MISFIT_RELEASE, "format %d", 9), ERR_CORRUPT, "a misfit is ERR_CORRUPT");
+    err_prefix(&e, "file");
+    err_copy(&copy, e.code, &e);
+    ok(copy.code == ERR_CORRUPT && copy.misfit == MISFIT_RELEASE, "a prefix and a copy keep it");
+    is_str(copy.text, "file: format 9", "with its text");
+    err_copy(&copy, ERR_USAGE, &e);
+    ok(copy.code == ERR_USAGE && copy.misfit == MISFIT_NONE, "another code has none");
+    err_set(&e, ERR_CORRUPT, "damaged");
+    is_i64(e.misfit, MISFIT_NONE, "the next error does not inherit it");
+}
+
 int main(void)
 {
     test_table();
     test_text();
+    test_misfit();
     return done();
 }

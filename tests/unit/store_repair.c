@@ -1,6 +1,7 @@
 /* The parts of a repair that concern files: the record, the folder of damaged files, and the scrubs. */
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "lib/base/mem.h"
 #include "lib/store/log/log_store_internal.h"
@@ -104,6 +105,44 @@ static void test_folder(void)
     data_dir_close(dir);
 }
 
+static struct err log_refusal(struct data_dir *dir, const char *name)
+{
+    struct log_store_state state;
+    struct log_store *s;
+    struct err err;
+    must(log_store_open(dir, name, &s, &state, &err) == ERR_CORRUPT);
+    return err;
+}
+
+static void test_misfits(void)
+{
+    static const struct {
+        uint64_t byte; /* of SQLite's header */
+        enum err_misfit misfit;
+        const char *what;
+    } cases[] = {{0, MISFIT_NONE, "damage is damage, whatever words the path has"},
+                 {62, MISFIT_RELEASE, "a newer format is none"},
+                 {68, MISFIT_PROGRAM, "nor is another program's database"}};
+    const char *path = store_fresh_path("unknown format");
+    struct log_store_state state;
+    struct data_dir *dir;
+    struct log_store *s;
+    must(data_dir_open(path, &dir, NULL) == 0);
+    store_write_file(path, "snapshot.7.db", "x", 1);
+    is_i64(log_refusal(dir, "n").misfit, MISFIT_SETUP, "a user's file is no damage");
+    must(data_dir_unlink(dir, "snapshot.7.db", NULL) == 0);
+    must(log_store_open(dir, "n", &s, &state, NULL) == 0 && log_store_close(s, NULL) == 0);
+    is_i64(log_refusal(dir, "other").misfit, MISFIT_SETUP, "nor is another node's directory");
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        store_flip_bit(path, "raft.db", cases[i].byte * 8);
+        const struct err err = log_refusal(dir, "n");
+        ok(err.misfit == cases[i].misfit && damage_is_meant(&err) == (err.misfit == MISFIT_NONE),
+           "%s", cases[i].what);
+        store_flip_bit(path, "raft.db", cases[i].byte * 8);
+    }
+    data_dir_close(dir);
+}
+
 static int scrub_state(struct kv_writer *w, uint64_t *bytes, struct err *err)
 {
     struct scrub_step step = {0};
@@ -135,6 +174,20 @@ static void test_state_scrub(void)
     }
     must(data_dir_rename(f.dir, "kv.1.db", "away", NULL) == 0);
     is_i64(scrub_state(f.writer, &bytes, &err), ERR_CORRUPT, "a deleted state is noticed");
+    must(data_dir_rename(f.dir, "away", "kv.1.db", NULL) == 0);
+    store_file_close(&f);
+}
+
+static void test_unreadable_state(void)
+{
+    struct store_file f = {0};
+    struct scrub_step step = {0};
+    store_file_open(&f);
+    store_file_checkpoint(&f);
+    must(data_dir_rename(f.dir, "kv.1.db", "away", NULL) == 0 &&
+         symlinkat(".", f.dir->fd, "kv.1.db") == 0);
+    ok(kv_writer_scrub(f.writer, &step, NULL) == ERR_IO && step.next == 0,
+       "a failed read is reported, and its step remains to be done");
     must(data_dir_rename(f.dir, "away", "kv.1.db", NULL) == 0);
     store_file_close(&f);
 }
@@ -229,7 +282,9 @@ int main(void)
     test_record();
     test_day();
     test_folder();
+    test_misfits();
     test_state_scrub();
+    test_unreadable_state();
     test_log_scrub();
     test_damaged_roll();
     return done();

@@ -181,7 +181,7 @@ int restore_refuse_data(const char *dir, struct err *err)
     if (code == ERR_NOT_FOUND)
         return refuse_files(dir, false, err);
     if (code)
-        return err_set(err, code, "%s", why.text);
+        return err_copy(err, code, &why);
     if (owner_read(dir, name, &unfinished, NULL) != 0)
         return has_data(dir, "a node", err);
     if (strcmp(name, LOG_STORE_UNNAMED) == 0)
@@ -504,10 +504,11 @@ int restore_check_start(const struct data_dir *dir, const struct log_store_state
                         struct err *err)
 {
     if (!state->has_cluster)
-        return err_set(err, ERR_CORRUPT,
-                       "%s: a restore into this directory was not finished; repeat the restore, or "
-                       "start with an empty directory",
-                       data_dir_path(dir));
+        return err_misfit(
+            err, MISFIT_SETUP,
+            "%s: a restore into this directory was not finished; repeat the restore, or "
+            "start with an empty directory",
+            data_dir_path(dir));
     return refuse_files(data_dir_path(dir), true, err);
 }
 

@@ -190,8 +190,8 @@ static int owner_check(sqlite3 *db, raft_id member_id, struct err *err)
         code = sq_meta_u64(&meta, "member_id", &owner, err);
     sq_meta_close(&meta);
     if (code == 0 && owner != member_id)
-        return err_set(err, ERR_CORRUPT, "%s: the file belongs to another member",
-                       sqlite3_db_filename(db, "main"));
+        return err_misfit(err, MISFIT_SETUP, "%s: the file belongs to another member",
+                          sqlite3_db_filename(db, "main"));
     return code;
 }
 

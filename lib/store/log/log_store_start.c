@@ -343,7 +343,8 @@ static int meta_read(struct log_store *s, const char *name, struct log_store_sta
         code = sq_meta_bytes(&s->meta, "name", &bytes, err);
     state->unnamed = code == 0 && slice_compare(bytes, slice_str(LOG_STORE_UNNAMED)) == 0;
     if (code == 0 && name && !state->unnamed && slice_compare(bytes, slice_str(name)) != 0)
-        code = err_set(err, ERR_CORRUPT, "%s: this is the data directory of node '%.*s', not '%s'",
+        code =
+            err_misfit(err, MISFIT_SETUP, "%s: this is the data directory of node '%.*s', not '%s'",
                        s->dir->path, (int)bytes.len, (const char *)bytes.data, name);
     sqlite3_reset(s->meta.get);
     state->has_cluster = !digest_equal(state->cluster_id, (struct digest){0});

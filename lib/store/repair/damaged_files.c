@@ -13,32 +13,16 @@
 #include "lib/store/log/log_end.h"
 #include "lib/store/state/kv_file_internal.h"
 
-#define FOREIGN_DATABASE "a database of another program"
-
 /* ---- what the files show ---- */
 
 bool damage_is_meant(const struct err *err)
 {
-    static const char *const other_causes[] = {"use a newer release",
-                                               "is no longer supported",
-                                               FOREIGN_DATABASE,
-                                               "this is the data directory of node",
-                                               "is a symbolic link, but",
-                                               "a node uses this name",
-                                               "was not finished",
-                                               "belongs to cluster",
-                                               "belongs to another member",
-                                               "unknown format",
-                                               "unknown entry kind"};
-    for (size_t i = 0; i < sizeof(other_causes) / sizeof(other_causes[0]); i++)
-        if (strstr(err->text, other_causes[i]))
-            return false;
-    return err->code == ERR_CORRUPT;
+    return err->code == ERR_CORRUPT && err->misfit == MISFIT_NONE;
 }
 
 bool damaged_log_header(struct data_dir *dir, const struct err *err)
 {
-    return err->code == ERR_CORRUPT && strstr(err->text, FOREIGN_DATABASE) &&
+    return err->code == ERR_CORRUPT && err->misfit == MISFIT_PROGRAM &&
            data_dir_file_bytes(dir, LOG_END_NAME) > 0;
 }
 

@@ -142,8 +142,9 @@ static int head_read(struct rebuild *b)
     struct kv_head *h = &b->head;
     const uint64_t version = trees_version(b->found.trees);
     if (version > STATE_FORMAT_LATEST)
-        return err_set(b->err, ERR_CORRUPT, "%s/%s has format %" PRIu64 "; use a newer release",
-                       b->sink->in.shown, b->name, version);
+        return err_misfit(b->err, MISFIT_RELEASE,
+                          "%s/%s has format %" PRIu64 "; use a newer release", b->sink->in.shown,
+                          b->name, version);
     h->applied = stage_number(s, "applied_index");
     if (h->applied == 0 && b->found.highest == 0)
         return err_set(b->err, ERR_CORRUPT,

@@ -87,7 +87,7 @@ static int look_at_meta(const char *path, bool *damaged, struct err *err)
         code = sq_integer(db, "SELECT count(value) FROM meta", &rows, &why);
     sq_close(db);
     *damaged = code == ERR_CORRUPT;
-    return code == 0 || *damaged ? 0 : err_set(err, code, "%s", why.text);
+    return code == 0 || *damaged ? 0 : err_copy(err, code, &why);
 }
 
 static int look_for_signs(struct reseal *r, const char *path, bool *found, struct err *err)
@@ -177,20 +177,23 @@ static int prove(const char *path, struct err *err)
 static int not_whole(const struct reseal *r, const struct err *why, struct err *err)
 {
     if (r->wrong == 0 && !r->lacks_wal)
-        return err_set(err, ERR_CORRUPT,
-                       "%s: the disk has lost a write, and the database is inconsistent without it "
-                       "(%s). Put back a copy of the whole data directory, or replace this member",
-                       r->file.path, why->text);
+        return err_misfit(
+            err, why->misfit,
+            "%s: the disk has lost a write, and the database is inconsistent without it "
+            "(%s). Put back a copy of the whole data directory, or replace this member",
+            r->file.path, why->text);
     if (r->wrong == 0)
-        return err_set(err, ERR_CORRUPT,
-                       "%s: its -wal file is missing, and the database is inconsistent without it "
-                       "(%s). Put both files back as they were, or replace this member",
-                       r->file.path, why->text);
-    return err_set(err, ERR_CORRUPT,
-                   "%s: page %" PRIu64 " is damaged: " PAGE_SUM_WRONG
-                   ". Another program has written to this file, or the disk has corrupted it (%s). "
-                   "Put back a copy of the whole data directory, or replace this member",
-                   r->file.path, r->first_wrong, why->text);
+        return err_misfit(
+            err, why->misfit,
+            "%s: its -wal file is missing, and the database is inconsistent without it "
+            "(%s). Put both files back as they were, or replace this member",
+            r->file.path, why->text);
+    return err_misfit(
+        err, why->misfit,
+        "%s: page %" PRIu64 " is damaged: " PAGE_SUM_WRONG
+        ". Another program has written to this file, or the disk has corrupted it (%s). "
+        "Put back a copy of the whole data directory, or replace this member",
+        r->file.path, r->first_wrong, why->text);
 }
 
 static int delete_list(struct data_dir *dir, const char *name, struct err *err)
@@ -323,7 +326,7 @@ int kv_store_repair_checksums(struct data_dir *dir, uint64_t generation, uint64_
     else
         code = err_set(&why, ERR_CORRUPT, "its pages have no space reserved for checksums");
     if (code) {
-        code = code == ERR_CORRUPT ? not_whole(&r, &why, err) : err_set(err, code, "%s", why.text);
+        code = code == ERR_CORRUPT ? not_whole(&r, &why, err) : err_copy(err, code, &why);
         goto out;
     }
     code = r.has_list ? delete_list(dir, name, err) : 0;

@@ -460,7 +460,7 @@ const char *kv_repack_filename(const struct kv_repack *c)
 
 int kv_repack_failure(const struct kv_repack *c, struct err *err)
 {
-    return c->failure.code ? err_set(err, c->failure.code, "%s", c->failure.text) : 0;
+    return c->failure.code ? err_copy(err, c->failure.code, &c->failure) : 0;
 }
 
 bool kv_repack_in_history(const struct kv_repack *c)

@@ -59,7 +59,7 @@ int kv_layout_find(sqlite3 *db, enum kv_layout *layout, struct err *err)
     const int blocks = probe(db, "SELECT 1 FROM block_starts", &why);
     code = blocks == ERR_NOT_FOUND || blocks == ERR_CORRUPT ? tables_probe(db, &why) : blocks;
     if (code != 0 && code != ERR_NOT_FOUND && code != ERR_CORRUPT)
-        return err_set(err, code, "%s", why.text);
+        return err_copy(err, code, &why);
     const bool in_tables =
         blocks == ERR_NOT_FOUND ? code != ERR_NOT_FOUND : blocks == ERR_CORRUPT && code == 0;
     *layout = in_tables ? KV_LAYOUT_TABLES : KV_LAYOUT_BLOCKS;

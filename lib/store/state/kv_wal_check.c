@@ -78,7 +78,7 @@ static int look_for_signs(struct data_dir *dir, sqlite3 *db, raft_index applied,
         return 0;
     int code = wal_scan(wal, PAGE_BYTES, &scan, &why);
     if (code != 0 && code != ERR_CORRUPT)
-        return err_set(err, code, "%s", why.text);
+        return err_copy(err, code, &why);
     *found = code == ERR_CORRUPT || scan.torn_commit || ends_within_frame(&scan, bytes) ||
              file_is_ahead(path, applied);
     return *found ? 0 : tail_is_in_file(dir, db, wal, &scan, found, err);

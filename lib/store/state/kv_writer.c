@@ -95,9 +95,9 @@ static int cluster_check(struct kv_writer *w, const struct digest *cluster_id, s
         digest_equal(w->head.cluster_id, *cluster_id))
         return 0;
     char ours[HEX128_BYTES], theirs[HEX128_BYTES];
-    return err_set(err, ERR_CORRUPT, "%s: the file belongs to cluster %s, expected %s",
-                   sqlite3_db_filename(w->db, "main"), hex128(w->head.cluster_id, theirs),
-                   hex128(*cluster_id, ours));
+    return err_misfit(err, MISFIT_SETUP, "%s: the file belongs to cluster %s, expected %s",
+                      sqlite3_db_filename(w->db, "main"), hex128(w->head.cluster_id, theirs),
+                      hex128(*cluster_id, ours));
 }
 
 void writer_show(struct kv_writer *w)

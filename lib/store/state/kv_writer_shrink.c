@@ -162,7 +162,7 @@ int kv_writer_shrunk(struct kv_writer *w, uint64_t request, struct err *err)
     if (atomic_load(&s->answered) < request)
         return ERR_AGAIN;
     pthread_mutex_lock(&s->mutex);
-    int code = s->answer.code ? err_set(err, s->answer.code, "%s", s->answer.text) : 0;
+    int code = s->answer.code ? err_copy(err, s->answer.code, &s->answer) : 0;
     pthread_mutex_unlock(&s->mutex);
     return code;
 }
