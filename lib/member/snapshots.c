@@ -154,6 +154,7 @@ static void copy_spoilt(struct snapshot_send *send, const char *why)
     send->snapshots->spoilt = true;
     send->failed += send->failed < SNAPSHOT_FAILED_MAX;
     send_end(send, false, why);
+    snapshots_source_failed(send->snapshots, ERR_IO);
 }
 
 /* Ends a transfer that the receiver has no space for. It is retried later, because the size of

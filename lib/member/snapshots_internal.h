@@ -240,6 +240,8 @@ void snapshots_source_take(struct snapshots *s);
 void snapshots_source_reuse(struct snapshots *s);    /* uses the existing source again */
 void snapshots_source_used(struct snapshots *s);     /* a transfer has stopped reading the source */
 void snapshots_source_replaced(struct snapshots *s); /* another state is being installed */
+/* The source could not be prepared or sent. Transfers leadership if this node's state is damaged or missing. */
+void snapshots_source_failed(struct snapshots *s, int code);
 void snapshots_source_poll(struct snapshots *s, uint64_t now_us); /* once a second */
 /* Estimated size of a copy made now. */
 uint64_t snapshots_expected(const struct snapshots *s);

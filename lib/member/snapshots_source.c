@@ -15,7 +15,9 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/member/heal/heal.h"
 #include "lib/member/snapshots_internal.h"
+#include "lib/store/repair/damaged_files.h"
 
 enum {
     SOURCE_PAGE_BYTES = 4096,
@@ -143,14 +145,24 @@ void snapshots_run_take(struct snapshots *s)
                                        &s->stop.set, &s->taken, &s->take_err);
 }
 
+/* A repair may be turned off, or may wait for disk space or for the very member that needs the snapshot. */
+void snapshots_source_failed(struct snapshots *s, int code)
+{
+    struct member *me = s->member;
+    if (!me->replica || me->failed)
+        return;
+    if (code == ERR_CORRUPT || heal_state_is_damaged(me) ||
+        (code == ERR_IO && damaged_state_bytes(me->dir, me->kv_generation) == 0))
+        replica_yield(me->replica, clock_now_us());
+}
+
 static void taken(struct work *w)
 {
     struct snapshots *s = (struct snapshots *)((char *)w - offsetof(struct snapshots, take));
     s->taking = false;
-    /* This node's own kv.db is corrupt. Its repair may wait for disk space, so another member should send. */
     if (s->take_code == ERR_CORRUPT && !kv_store_outlives(s->member->dir, &s->take_err))
         member_fatal(s->member, &s->take_err);
-    const bool damaged = s->take_code == ERR_CORRUPT;
+    const int code = s->take_code;
     s->copy_too_large |= s->take_code == ERR_DISK_FULL && !s->opened.source;
     s->opened.source = NULL;
     if (s->discard) {
@@ -165,8 +177,8 @@ static void taken(struct work *w)
     }
     snapshots_source_ready(s, s->take_code != 0 ? &s->take_err : NULL);
     snapshots_source_used(s);
-    if (damaged && s->member->replica && !s->member->failed)
-        replica_yield(s->member->replica, clock_now_us());
+    if (code != 0)
+        snapshots_source_failed(s, code);
 }
 
 void snapshots_source_reuse(struct snapshots *s)
@@ -196,6 +208,8 @@ static void opened(struct work *w)
     s->opened.source = NULL;
     s->taking = s->discard = false;
     snapshots_source_ready(s, code == 0 || code == ERR_AGAIN ? NULL : &s->opened.err);
+    if (code != 0)
+        snapshots_source_failed(s, code);
 }
 
 void snapshots_source_take(struct snapshots *s)

@@ -18,7 +18,19 @@ cooled() { # NODE
     wait_ready
 }
 
-leads() { [ "$(ask "$1" /node | jq -r .leader)" = "$1" ]; }
+is_compacted() { (($(ask "$1" /node | jq .index.first) > 100)); }
+
+# node1 leads, and node3 is stopped and lacks entries that no log has.
+snapshot_needed() { # [FLAG…]
+    start_cluster 3 --trailing-entries 10 "$@"
+    wait_until "$E2E_WAIT_SECONDS" handed_over node1 '{"to":"node1"}'
+    stop_node node3
+    awaited node1 'member silent .*who=node3'
+    fill node1
+    flush node1 node2
+    wait_until "$E2E_WAIT_SECONDS" is_compacted node1
+    wait_until "$E2E_WAIT_SECONDS" is_compacted node2
+}
 
 # bats test_tags=quick
 @test "the scrub finds a flipped bit in a cold page, and the member repairs itself under load" {
@@ -45,19 +57,24 @@ leads() { [ "$(ask "$1" /node | jq -r .leader)" = "$1" ]; }
     assert_output --partial "$bad: it has been repaired 1 time within a day"
 }
 
-@test "a damaged leader that cannot be spared transfers its leadership" {
-    three_filled --scrub-interval 2s
-    cooled node1
-    wait_until "$E2E_WAIT_SECONDS" handed_over node1 '{"to":"node1"}'
-    stop_node node3
-    awaited node1 'member silent .*who=node3'
-    damage_cold node1
-    wait_until "$E2E_WAIT_SECONDS" leads node2
+@test "a damaged leader that cannot be spared lets another member send a snapshot, and is then repaired" {
+    snapshot_needed --scrub-interval 2s
+    rm "$(data_dir_of node1)/kv.1.db"
+    awaited node1 'scrub found damage'
     run ! logged node1 restarting
     restart_node node3
+    awaited node2 'snapshot sent .*to=node3'
     repaired node1
     has_cold node1
     same_everywhere
+}
+
+@test "a leader whose state is deleted lets another member send a snapshot, without a scrub or a repair" {
+    snapshot_needed --heal off --scrub-interval 0
+    rm "$(data_dir_of node1)/kv.1.db"
+    restart_node node3
+    awaited node2 'snapshot sent .*to=node3'
+    wait_until "$E2E_WAIT_SECONDS" has_cold node3
 }
 
 @test "a read that meets the damage restarts the process, which needs no supervisor" {
@@ -260,6 +277,35 @@ leads() { [ "$(ask "$1" /node | jq -r .leader)" = "$1" ]; }
     restart_node node3
     run -70 wait_exit node3
     logged node3 "repairs stopped .*replace the disk of $dir \\(device [0-9]+:[0-9]+\\)"
+}
+
+@test "the state of another cluster is not taken for damage" {
+    three_filled
+    start_node other
+    wait_ready other
+    stop_node other
+    stop_node node3
+    rm "$(data_dir_of node3)"/kv.*
+    cp "$(data_dir_of other)"/kv.* "$(data_dir_of node3)"
+    restart_node node3
+    run -70 wait_exit node3
+    logged node3 'belongs to cluster'
+    run ! logged node3 repairing
+}
+
+@test "a scrub that cannot open the state says so once, and resumes" {
+    start_node node1 --scrub-interval 10s # the scrub opens the file after half of that
+    wait_ready
+    local dir
+    dir=$(data_dir_of node1)
+    mv "$dir/kv.1.db" "$dir/away"
+    ln -s kv.1.db "$dir/kv.1.db" # a loop, which not even root can open
+    awaited node1 'scrub cannot read .*kv.1.db: cannot open'
+    sleep 2.5 # the further attempts leave no trace that could be awaited
+    mv -T "$dir/away" "$dir/kv.1.db"
+    awaited node1 'scrub resumed'
+    assert_equal "$(grep -c 'scrub cannot read' "$(log_of node1)")" 1
+    run ! logged node1 damage
 }
 
 @test "a removed member with a damaged state stays out" {

@@ -15,8 +15,6 @@ enum {
     /* The wait after a repair has found no source. It doubles up to RETRY_DOUBLINGS times. */
     RETRY_US = 30000000,
     RETRY_DOUBLINGS = 6,
-    /* Writes wait during a transfer, so a failed one is repeated only after this many election timeouts. */
-    TRANSFER_TIMEOUTS = 20,
 };
 
 /* ---- findings ---- */
@@ -140,33 +138,12 @@ static uint64_t restart_delay_us(const struct healing *h)
     return spared && sources > 0 ? delay_us : UINT64_MAX;
 }
 
-/* A damaged leader cannot send the snapshot that another member may need before the cluster can spare the leader. */
-static void transfer_leadership(struct healing *h, uint64_t now_us)
-{
-    struct member *me = h->member;
-    const struct raft *raft = replica_raft(me->replica);
-    const struct raft_configuration *c = raft_configuration_latest(raft);
-    if (raft_state(raft) != RAFT_LEADER || c->joint || now_us < h->transfer_us)
-        return;
-    for (uint32_t i = 0; i < c->count; i++) {
-        const raft_id id = c->members[i].id;
-        if (id == me->id || !(c->members[i].flags & RAFT_VOTER) || !availability_counts(me, id) ||
-            peer_trouble_of(&me->availability.health.troubles, id) != PEER_WELL)
-            continue;
-        h->transfer_us = now_us + TRANSFER_TIMEOUTS * me->options.election_timeout_ms * 1000;
-        replica_transfer(me->replica, id, now_us, NULL);
-        return;
-    }
-}
-
 static void restart_if_spared(struct healing *h, uint64_t now_us)
 {
     struct member *me = h->member;
     const bool wanted = heal_needs_state(&h->record) && h->possible &&
                         !replica_installing(me->replica) && heal_within_limit(h);
     const uint64_t delay_us = wanted ? restart_delay_us(h) : UINT64_MAX;
-    if (wanted && delay_us == UINT64_MAX)
-        transfer_leadership(h, now_us);
     if (delay_us == UINT64_MAX || h->spared_since_us == 0)
         h->spared_since_us = delay_us == UINT64_MAX ? 0 : now_us;
     if (delay_us == UINT64_MAX || now_us - h->spared_since_us < delay_us)

@@ -134,7 +134,6 @@ struct healing {
     bool files_kept;          /* damaged/ may have files */
     uint64_t damages_ended;   /* of kv_damage_stats.found */
     uint64_t spared_since_us; /* since when the cluster could do without this member; or 0 */
-    uint64_t transfer_us;     /* the earliest time for a transfer of its leadership */
     raft_index log_damaged_to;
     bool log_sheds; /* the log gives up its entries up to there */
     char log_cause[ERR_TEXT_BYTES];
