@@ -9,6 +9,7 @@
 #define RAFTKV_API_API_H
 
 #include "lib/api/caller.h"
+#include "lib/api/log_page.h"
 #include "lib/api/types.h"
 #include "lib/base/history_point.h"
 #include "lib/kv/index/index.h"
@@ -88,6 +89,7 @@ enum api_op {
     API_EXPORT = 61,     /* flow, read.consistency; a stream of the state as a snapshot of etcd */
     API_HASH = 62,       /* version, or 0 for the present one */
     API_DEFRAGMENT = 63, /* it ends when this node's files have shrunk */
+    API_LOG_READ = 64,   /* log; the response's `page` is for log_page_decode */
     API_OPS
 };
 
@@ -269,6 +271,7 @@ struct api_request {
             bool piece;
             uint64_t offset;
         } backup;
+        struct log_query log;
         const struct api_fault *fault; /* for API_FAULT_ADD */
         uint64_t fault_id;             /* for API_FAULT_REMOVE */
     };

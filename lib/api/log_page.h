@@ -14,7 +14,8 @@ struct log_query {
     raft_index after; /* 0 asks only for the end of the log */
     /* Identifies the archive for which the log is held. If it is 0, the following fields are ignored. */
     uint64_t archive;
-    raft_index archived;  /* the archive has the log up to here; 0: it begins at the page's `after` */
+    raft_index
+        archived; /* the archive has the log up to here; 0: it begins at the page's `after` */
     uint64_t archived_ms; /* a `complete_ms` up to which it can be restored; 0: none yet */
     enum archive_trouble trouble;
 };
@@ -35,5 +36,16 @@ struct log_page {
     bool serves;             /* the cluster is neither a standby nor a detached shard */
     struct slice entries;    /* for entries_decode; may be empty */
 };
+
+#define LOG_EARLIER_RELEASE "runs a release before 0.4.0, which does not serve its log"
+
+/* Appends the query of the request's URL, from the question mark on. */
+void log_query_encode(const struct log_query *query, struct buf *url);
+
+/* The body of the response is this head, followed by the entries. */
+enum { LOG_PAGE_HEAD_BYTES = 56 };
+void log_page_encode_head(const struct log_page *page, uint8_t out[LOG_PAGE_HEAD_BYTES]);
+/* The page borrows from `in`. Its entries are not examined. Fails with ERR_CORRUPT. */
+int log_page_decode(struct slice in, struct log_page *page, struct err *err);
 
 #endif

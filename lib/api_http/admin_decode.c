@@ -138,6 +138,31 @@ int decode_backup(struct http_exchange *x, struct slice argument, struct err *er
     return code;
 }
 
+int decode_log(struct http_exchange *x, struct slice argument, struct err *err)
+{
+    enum { AFTER, ARCHIVE, ARCHIVED, ARCHIVED_MS, TROUBLE, TIMEOUT, PARAMETERS };
+    struct query_parameter p[PARAMETERS] = {{.name = "after"},    {.name = "archive"},
+                                            {.name = "archived"}, {.name = "archived_ms"},
+                                            {.name = "trouble"},  {.name = "timeout"}};
+    struct log_query *q = &x->call.request.log;
+    const struct buf *id = &p[ARCHIVE].value;
+    uint64_t trouble = ARCHIVE_WELL;
+    (void)argument;
+    *q = (struct log_query){0};
+    int code = query_parse(x->http->query, p, PARAMETERS, err);
+    code = code ? code : query_number(&p[AFTER], API_NUMBER_MAX, &q->after, err);
+    code = code ? code : query_number(&p[ARCHIVED], API_NUMBER_MAX, &q->archived, err);
+    code = code ? code : query_number(&p[ARCHIVED_MS], API_NUMBER_MAX, &q->archived_ms, err);
+    code = code ? code : query_number(&p[TROUBLE], ARCHIVE_BASE_FAILS, &trouble, err);
+    code = code ? code : query_timeout(&p[TIMEOUT], &x->call.request.timeout_ms, err);
+    q->trouble = (enum archive_trouble)trouble;
+    if (code == 0 && p[ARCHIVE].seen &&
+        hex64_parse((const char *)id->data, id->len, &q->archive) != 0)
+        code = err_set(err, ERR_BAD_REQUEST, "parameter 'archive' must have 16 hexadecimal digits");
+    query_release(p, PARAMETERS);
+    return code;
+}
+
 int decode_fault(struct http_exchange *x, struct slice argument, struct err *err)
 {
     struct api_fault *fault = mem_zalloc(sizeof(*fault));

@@ -106,6 +106,15 @@ void encode_backup(const struct http_exchange *x, const struct api_response *res
                response->backup.bytes);
 }
 
+void encode_log(const struct http_exchange *x, const struct api_response *response,
+                struct reply *reply)
+{
+    (void)x;
+    reply->content_type = "application/octet-stream";
+    reply->no_store = true;
+    reply->body = response->page;
+}
+
 void encode_faults(const struct http_exchange *x, const struct api_response *response,
                    struct reply *reply)
 {

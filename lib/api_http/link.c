@@ -28,6 +28,7 @@ static bool is_for_mirror(const struct api_request *q)
 struct decoded {
     struct api_response response;
     struct api_timings timings;
+    struct buf page;
     union {
         struct api_error error;
         struct apply_result written;
@@ -74,6 +75,9 @@ static void explain_missing_route(const struct server_attempt *attempt, struct a
     if (attempt->request->op == API_COMMAND || attempt->request->op == API_LEADER_PREFER ||
         is_for_mirror(attempt->request))
         api_error_set(e, ERR_UPGRADE_PENDING, OUTCOME_NOT_APPLIED, STATE_UPGRADE_ADVICE);
+    if (attempt->request->op == API_LOG_READ)
+        api_error_set(e, ERR_UPGRADE_PENDING, OUTCOME_NONE, "the leader %s " LOG_EARLIER_RELEASE,
+                      attempt->call.member);
     if (attempt->request->op == API_UPGRADE) {
         api_error_set(e, ERR_CONFLICT, OUTCOME_NOT_APPLIED,
                       "not upgraded: %s runs an earlier release; install version " RAFTKV_VERSION
@@ -104,6 +108,10 @@ static int decode_response(const struct server_attempt *attempt, const struct li
                           (d->error.code == ERR_BAD_REQUEST && q->op == API_UPGRADE)))
             explain_missing_route(attempt, &d->error);
         return code;
+    }
+    if (q->op == API_LOG_READ) {
+        d->response.page = &d->page;
+        return buf_append(&d->page, reply->body.data, reply->body.len);
     }
     if (is_for_mirror(q)) {
         d->response.mirror = &d->mirror;
@@ -139,8 +147,10 @@ static void call_ended(void *argument, const struct link_reply *reply)
 {
     struct server_attempt *attempt = argument;
     struct decoded decoded;
+    buf_init(&decoded.page, LINK_BYTES_MAX);
     attempt->ended(attempt, reply,
                    reply->verdict == LINK_ANSWERED ? response_of(attempt, reply, &decoded) : NULL);
+    buf_release(&decoded.page);
 }
 
 /* ---- the request ---- */
@@ -160,6 +170,10 @@ static void put_target(const struct server_attempt *attempt, const struct operat
             q->change.member.len < LIMIT_KEY_BYTES ? q->change.member.len : LIMIT_KEY_BYTES;
         target_encode(slice_of(q->change.member.data, len), false, url);
         buf_append_str(url, strchr(route->path, '}') + 1);
+    }
+    if (q->op == API_LOG_READ) {
+        log_query_encode(&q->log, url);
+        buf_printf(url, "&timeout=%ums", attempt->leader_timeout_ms);
     }
     if (route->method == HTTP_GET)
         return;

@@ -58,6 +58,7 @@ const struct operation_route operation_routes[] = {
     {API_METRICS, HTTP_GET, "/metrics", BODY_NONE, decode_nothing, encode_metrics},
     {API_BACKUP_READ, HTTP_GET, "/backup", BODY_NONE, decode_backup, encode_backup},
     {API_BACKUP_END, HTTP_DELETE, "/backup", BODY_NONE, decode_backup, encode_nothing},
+    {API_LOG_READ, HTTP_GET, "/log", BODY_NONE, decode_log, encode_log},
     {API_FAULT_LIST, HTTP_GET, "/faults", BODY_NONE, decode_nothing, encode_faults},
     {API_FAULT_ADD, HTTP_POST, "/faults", BODY_SMALL, decode_fault, encode_fault},
     {API_FAULT_CLEAR, HTTP_DELETE, "/faults", BODY_NONE, decode_nothing, encode_faults},

@@ -8,6 +8,7 @@
 #include "lib/base/mem.h"
 #include "lib/member/change_guard_internal.h"
 #include "lib/member/etcd_urls.h"
+#include "lib/member/log_reads.h"
 #include "lib/member/peer_urls.h"
 
 enum { MEMBER_SECOND_US = 1000000 };
@@ -124,6 +125,7 @@ bool member_turn(struct member *me, uint64_t now_us)
     replica_turn(me->replica, now_us, clock_wall_ms());
     note_commit(me);
     changes_turn(me, now_us);
+    log_reads_turn(me, now_us);
     peer_errors_turn(me);
     availability_turn(me, now_us);
     addresses_turn(me, now_us);
@@ -252,6 +254,7 @@ void member_leave(struct member *me)
     etcd_urls_stop(me);
     replica_free(me->replica);
     me->replica = NULL;
+    log_reads_stop(me);
     snapshots_leave(me);
     if (me->done)
         done_run(me->done);

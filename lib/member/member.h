@@ -70,6 +70,8 @@ struct member_options {
     uint64_t scrub_interval_ms; /* 0: no scrubs */
     uint64_t spare_ms; /* if not 0, a learner replaces a voter that is silent for this long */
 
+    uint64_t expect_archive_ms; /* if not 0, the lack of an archive this recent is a problem */
+
     uint64_t election_timeout_ms, heartbeat_interval_ms;
     uint64_t trailing_entries;
     uint64_t write_buffer_bytes;        /* limit on changes that are applied but not yet in kv.db */

@@ -22,6 +22,8 @@
  *   tls_required.c   the TLS that authentication requires of members
  *   snapshots*.c     taking, sending, receiving and installing snapshots
  *   backup.c         holding the state for a backup
+ *   log_reads.c      pages of the committed log, for archivers
+ *   archives.c       what archivers have reported, and the log that is held for them
  *   space.c          disk space accounting
  *   ballast.c        the ballast file, which reserves disk space for emergencies
  *   fault_control.c  injected faults
@@ -122,6 +124,8 @@ struct member {
     struct peer_urls *peer_urls; /* NULL in raftkv-node, and until the member starts */
     struct dropin *dropin;       /* NULL in raftkv-node */
     struct healing *healing;
+    struct archives *archives;
+    struct page_read *page_reads; /* see log_reads.c */
     struct joining joining;
     struct refusal refusals[RAFT_MEMBERS_MAX];     /* members' refusals of this leader's appends */
     struct refusal tls_failures[RAFT_MEMBERS_MAX]; /* why TLS with each member fails */

@@ -9,6 +9,7 @@
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/member/joining.h"
+#include "lib/member/log_reads.h"
 #include "lib/member/member_internal.h"
 
 /* ---- requests from the replica ---- */
@@ -71,14 +72,16 @@ static void io_apply(void *self, struct entry **entries, size_t count)
 
 static void io_read(void *self, struct replica_request *r)
 {
-    const struct member *me = self;
-    me->clients.read(me->clients.self, r);
+    struct member *me = self;
+    if (!log_reads_answered(me, r, NULL))
+        me->clients.read(me->clients.self, r);
 }
 
 static void io_answer(void *self, struct replica_request *r, const struct replica_answer *a)
 {
     struct member *me = self;
-    if (!upgrade_answered(me, r, a) && !zones_answered(me, r, a) && !dropin_answered(me, r, a))
+    if (!upgrade_answered(me, r, a) && !zones_answered(me, r, a) && !dropin_answered(me, r, a) &&
+        !log_reads_answered(me, r, a))
         me->clients.answer(me->clients.self, r, a);
 }
 

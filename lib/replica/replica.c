@@ -594,7 +594,7 @@ raft_index replica_applied_index(const struct replica *replica)
     return replica->applied;
 }
 
-const struct entry *replica_log_entry(const struct replica *replica, raft_index index)
+struct entry *replica_log_entry(const struct replica *replica, raft_index index)
 {
     return log_cache_get(&replica->cache, index);
 }

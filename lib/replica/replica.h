@@ -375,6 +375,8 @@ void replica_checkpointed(struct replica *replica, raft_index index, uint64_t no
 /* Lets the next compaction delete the entries up to `index`, even those that would be retained for
  * slow followers. `index` may be 0. */
 void replica_drop_trailing(struct replica *replica, raft_index index);
+/* Keeps the entries from `first` on for an archive, unless the log has too many terms. 0 keeps none. */
+void replica_hold_log(struct replica *replica, raft_index first);
 /* Replaces options.trailing_bytes, and compacts the log immediately if it is now too long. */
 void replica_set_trailing_bytes(struct replica *replica, uint64_t bytes, uint64_t now_us);
 /* Reports the size of the write buffer. While it exceeds options.write_buffer_bytes_max, no entries
@@ -549,12 +551,17 @@ const struct state_header *replica_header(const struct replica *replica);
 bool replica_format_settled(const struct replica *replica);
 bool replica_single_voter(const struct replica *replica); /* this node is the only voter */
 /* Returns a borrowed entry from the log cache, or NULL if it is not cached. */
-const struct entry *replica_log_entry(const struct replica *replica, raft_index index);
+struct entry *replica_log_entry(const struct replica *replica, raft_index index);
 
 /* Returns the total size of the entries submitted to the disk, which never decreases. */
 uint64_t replica_written(const struct replica *replica);
 /* Returns the approximate size of the log after the index that kv.db durably holds. */
 uint64_t replica_log_ahead(const struct replica *replica);
+/* Returns the approximate size of the log after `index`. */
+uint64_t replica_log_after(const struct replica *replica, raft_index index);
+/* Returns a time such that no entry which this leader has yet to append has an earlier one. It is before `wall_ms`
+ * while writes wait to be proposed. */
+uint64_t replica_logged_until_ms(const struct replica *replica, uint64_t now_us, uint64_t wall_ms);
 
 enum { REPLICA_COPIES = 3 }; /* an entry is written to the log, to the WAL of kv.db and to kv.db */
 

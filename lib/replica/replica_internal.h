@@ -193,6 +193,7 @@ struct replica {
     uint32_t known_count, peer_count;
     raft_index checkpointed;     /* kv.db durably holds everything up to here */
     raft_index trailing_dropped; /* see replica_drop_trailing */
+    raft_index hold_first;       /* see replica_hold_log */
     raft_index retained_index;   /* see replica_retain_log */
     uint32_t held_count;         /* out-of-order appends held, for all peers together */
     bool sends_left;             /* sending was interrupted by options.burst_bytes_max */

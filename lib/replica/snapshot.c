@@ -58,6 +58,8 @@ static raft_index where_to_cut(const struct replica *replica)
     raft_index by_bytes = log_marks_find(&replica->marks, end, replica->options.trailing_bytes);
     if (replica->trailing_dropped > by_bytes && replica->trailing_dropped <= end)
         by_bytes = replica->trailing_dropped;
+    if (replica->hold_first > 0 && replica->hold_first <= floor && !has_many_terms(replica))
+        floor = replica->hold_first - 1;
     by_count = by_count < floor ? by_count : floor;
     by_bytes = by_bytes < floor ? by_bytes : floor;
     if (by_bytes > by_count && by_bytes > began)
@@ -97,6 +99,17 @@ void replica_checkpointed(struct replica *replica, raft_index index, uint64_t no
 void replica_drop_trailing(struct replica *replica, raft_index index)
 {
     replica->trailing_dropped = index;
+}
+
+void replica_hold_log(struct replica *replica, raft_index first)
+{
+    replica->hold_first = first;
+}
+
+uint64_t replica_log_after(const struct replica *replica, raft_index index)
+{
+    return replica->marks.bytes -
+           log_marks_until(&replica->marks, index, raft_last_index(replica->raft));
 }
 
 void replica_set_trailing_bytes(struct replica *replica, uint64_t bytes, uint64_t now_us)

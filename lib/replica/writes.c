@@ -561,6 +561,17 @@ static uint64_t wall_ms_ahead_of_batch(const struct replica *replica, uint64_t n
     return r && r->wall_ms < wall_ms ? r->wall_ms : wall_ms;
 }
 
+uint64_t replica_logged_until_ms(const struct replica *replica, uint64_t now_us, uint64_t wall_ms)
+{
+    const struct replica_request *r;
+    uint64_t until_ms = wall_ms_at(replica, now_us);
+    TAILQ_FOREACH(r, &replica->write_batch, link)
+    {
+        until_ms = r->wall_ms < until_ms ? r->wall_ms : until_ms;
+    }
+    return wall_ms < until_ms ? wall_ms : until_ms;
+}
+
 raft_index replica_propose_own(struct replica *replica, struct command *command, uint64_t now_us)
 {
     struct raft_event event = {.type = RAFT_PROPOSE, .now_us = now_us, .propose.count = 1};

@@ -1,4 +1,5 @@
 /* The table of operations. operations_internal.h explains its columns, and DESIGN.md how to add a row. */
+#include "lib/member/log_reads.h"
 #include "lib/server/server_internal.h"
 
 enum {
@@ -298,6 +299,10 @@ const struct operation operations[API_OPS] = {
         NO_LIMITS, UNMEASURED, ROUTE_HERE, .serve_member = member_backup_end,
         .shard = {LOCAL},
         .audit = {KEYS_NONE, FIELDS_NONE}},
+    [API_LOG_READ] = {"log_read", API_READS, RULE_ADMIN,
+        NO_LIMITS, UNMEASURED, ROUTE_LEADER, .serve_member = member_log_read,
+        .shard = {LOCAL},
+        .audit = {KEYS_NONE, FIELDS_LOG}},
     [API_FAULT_LIST] = {"fault_list", FAULTS, RULE_ADMIN,
         NO_LIMITS, UNMEASURED, ROUTE_HERE, .serve_member = member_fault_list,
         .shard = {LOCAL},

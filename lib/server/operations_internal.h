@@ -140,6 +140,7 @@ enum audited_fields {
     FIELDS_SHARD_CHANGE,
     FIELDS_MIRROR_CHANGE,
     FIELDS_BACKUP,
+    FIELDS_LOG,
     FIELDS_FAULT,
     FIELDS_FAULT_ID,
 };

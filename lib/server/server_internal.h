@@ -167,6 +167,15 @@ struct txn_call {
 
 enum refusal { REFUSAL_UNAUTHENTICATED, REFUSAL_FORBIDDEN, REFUSAL_LIMITED, REFUSALS };
 
+/* A caller of API_LOG_READ that the audit log has named lately. */
+struct audited_reader {
+    uint64_t user, token, archive;
+    uint8_t address[16];
+    raft_index after; /* of the request that was recorded */
+    uint64_t until_us;
+};
+enum { AUDITED_READERS = 16 };
+
 struct shown {
     kv_version highest; /* since the start of the node; it is never forgotten */
     kv_version probed;  /* the highest version from before the read index `round` */
@@ -210,6 +219,7 @@ struct server {
     struct shards *shards;
     uint64_t rights_changes;
     uint64_t refusals[REFUSALS];
+    struct audited_reader audited_readers[AUDITED_READERS];
 
     struct forwarder *forwarder;
     struct bundles *bundles;

@@ -53,7 +53,7 @@ void coverage_init(void)
     changes_register();
     first_operation = json_object_size(numbers);
     for (enum api_op op = 0; op < API_OPS; op++)
-        coverage_add(text("operation %s", server_operation_name(op)), true);
+        coverage_add(text("operation %s", server_operation_name(op)), op != API_LOG_READ);
     first_mark = json_object_size(numbers);
     for (enum mark m = 0; m < MARKS; m++) /* many of them lie in the other simulator */
         coverage_add(mark_sentence(m), false);

@@ -8,8 +8,11 @@
 #include <arpa/inet.h>
 #include <string.h>
 
+#include "lib/base/clock.h"
 #include "lib/server/audit/audit_internal.h"
 #include "lib/server/server_internal.h"
+
+enum { READER_QUIET_US = 600000000 };
 
 /* ---- the caller ---- */
 
@@ -91,11 +94,39 @@ static enum refusal refusal_of(const struct api_call *call, int code)
     return code == ERR_FORBIDDEN ? REFUSAL_FORBIDDEN : REFUSALS;
 }
 
-static bool is_recorded(const struct api_call *call, const struct api_response *response)
+/* An archiver polls, so a line stands for all that its caller reads from that entry on, for a while. Returns false if
+ * such a line covers this request. */
+static bool note_log_reader(struct server *s, const struct api_request *q)
+{
+    const uint64_t now_us = clock_now_us();
+    const struct api_credentials *c = &q->caller.credentials;
+    struct audited_reader *oldest = s->audited_readers;
+    struct audited_reader reader = {.user = q->caller.who.user,
+                                    .token = c->proof == API_TOKEN ? c->token : 0,
+                                    .archive = q->log.archive,
+                                    .after = q->log.after > 0 ? q->log.after : UINT64_MAX,
+                                    .until_us = now_us + READER_QUIET_US};
+    memcpy(reader.address, q->caller.address, sizeof(reader.address));
+    for (size_t i = 0; i < AUDITED_READERS; i++) {
+        struct audited_reader *r = &s->audited_readers[i];
+        if (now_us < r->until_us && r->user == reader.user && r->token == reader.token &&
+            r->archive == reader.archive && r->after <= reader.after &&
+            memcmp(r->address, reader.address, sizeof(r->address)) == 0)
+            return false;
+        oldest = r->until_us < oldest->until_us ? r : oldest;
+    }
+    *oldest = reader;
+    return true;
+}
+
+static bool is_recorded(struct server *s, const struct api_call *call,
+                        const struct api_response *response)
 {
     const struct api_request *q = &call->request;
     if (q->op == API_BACKUP_READ)
         return q->backup.piece && !response->error;
+    if (q->op == API_LOG_READ)
+        return !q->caller.member && !response->error && note_log_reader(s, q);
     return !call->guard.reads && !q->caller.member && !response->redirect &&
            q->op != API_LEASE_RENEW && q->op != API_BACKUP_END;
 }
@@ -111,12 +142,12 @@ void audit_call(struct server *s, const struct api_call *call, const struct api_
     enum audit_class class = refused ? AUDIT_REFUSAL : AUDIT_CHANGE;
     if (refusal != REFUSALS)
         s->refusals[refusal]++;
-    if (!s->options.audit || !(refusal != REFUSALS || (served && is_recorded(call, response))))
+    if (!s->options.audit || !(refusal != REFUSALS || (served && is_recorded(s, call, response))))
         return;
     struct buf *line = audit_file_begin(s->options.audit, class);
     if (!line)
         return;
-    bool copies = q->op == API_BACKUP_READ || q->op == API_EXPORT;
+    bool copies = q->op == API_BACKUP_READ || q->op == API_EXPORT || q->op == API_LOG_READ;
     audit_word(line, "event", refused ? "refusal" : copies ? "backup" : "change");
     put_caller(s, line, &q->caller, served);
     audit_word(line, "op", operations[operation_of(q)].name);

@@ -387,6 +387,11 @@ void audit_subject(struct buf *line, const struct api_call *call,
         audit_number(line, "index", q->backup.index);
         audit_number(line, "offset", q->backup.offset);
         break;
+    case FIELDS_LOG:
+        audit_number(line, "after", q->log.after);
+        if (q->log.archive != 0)
+            audit_id(line, "archive", q->log.archive);
+        break;
     case FIELDS_FAULT: put_fault(line, q->fault); break;
     case FIELDS_FAULT_ID: audit_id(line, "fault_id", q->fault_id); break;
     }

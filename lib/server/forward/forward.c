@@ -120,7 +120,8 @@ static void send_attempt(void *server, struct forward_item *item,
     const struct server *s = server;
     struct forward *f = (struct forward *)item;
     const struct member_address *leader = member_address_of(s->member, attempt->leader);
-    bool reads = f->call->request.op == API_COMMAND && item->kind != FORWARD_RENEWAL;
+    const enum api_op op = f->call->request.op;
+    bool reads = op == API_LOG_READ || (op == API_COMMAND && item->kind != FORWARD_RENEWAL);
     f->attempt = (struct server_attempt){.request = &f->call->request,
                                          .sender = member_id(s->member),
                                          .timeout_ms = attempt->timeout_ms,
@@ -155,6 +156,9 @@ static void shorten(void *server, struct forward_item *item, uint64_t until_us)
 static struct forward_request describe(const struct server *s, const struct api_request *q)
 {
     uint64_t election_ms = member_options(s->member)->election_timeout_ms;
+    if (q->op == API_LOG_READ) /* this node cannot answer in the leader's place */
+        return (struct forward_request){.kind = FORWARD_QUERY,
+                                        .timeout_ms = (uint32_t)q->timeout_ms};
     if (!(operations[q->op].access & API_WRITES)) {
         uint32_t ms = election_ms < FORWARD_QUERY_MS ? (uint32_t)election_ms : FORWARD_QUERY_MS;
         return (struct forward_request){.kind = FORWARD_QUERY, .timeout_ms = ms};
