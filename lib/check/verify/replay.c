@@ -14,8 +14,6 @@
 #include "lib/check/verify/replay_internal.h"
 #include "lib/check/verify/scratch_internal.h"
 
-enum { READ_BYTES = 8 << 20, WAL_BYTES_MAX = 64 << 20 };
-
 struct replay {
     const struct replay_inputs *inputs;
     struct inspection in;
@@ -25,37 +23,6 @@ struct replay {
     char file[64]; /* the name of the state file that is checked */
     struct replay_side found, built;
 };
-
-/* ---- the two files ---- */
-
-int replay_side_read(struct replay_side *s, struct err *err)
-{
-    mem_free(s->image.sessions);
-    s->image = (struct kv_image){0};
-    return kv_writer_image(s->writer, &s->image, err);
-}
-
-int replay_side_open(struct replay_side *s, struct data_dir *dir, uint64_t generation,
-                     const struct digest *cluster_id, struct err *err)
-{
-    *s = (struct replay_side){.dir = dir, .generation = generation};
-    int code = kv_writer_open(dir, generation, cluster_id, &s->writer, err);
-    if (code == 0)
-        code = replay_side_read(s, err);
-    if (code == 0)
-        code = kv_reader_open(dir, generation, &s->reader, err);
-    if (code == 0)
-        kv_reader_base(s->reader, &s->base);
-    return code;
-}
-
-void replay_side_close(struct replay_side *s)
-{
-    kv_reader_close(s->reader);
-    kv_writer_close(s->writer);
-    mem_free(s->image.sessions);
-    *s = (struct replay_side){0};
-}
 
 /* ---- the starting state ---- */
 
@@ -144,105 +111,7 @@ static int begin(struct replay *p, const char *from, struct err *err)
     return code;
 }
 
-/* ---- applying ---- */
-
-struct advance {
-    struct replay_side *side;
-    const char *name;
-    struct state *state;
-};
-
-static int flush(struct advance *a, const struct memtable *m, struct err *err)
-{
-    struct digest digest;
-    uint64_t keys;
-    raft_index checkpointed;
-    int code = kv_writer_flush(a->side->writer, m, &digest, &keys, err);
-    if (code)
-        return code;
-    kv_reader_refresh(a->side->reader);
-    state_flushed(a->state, m);
-    if (kv_writer_wal_bytes(a->side->writer) > WAL_BYTES_MAX)
-        code = kv_writer_checkpoint(a->side->writer, &checkpointed, err);
-    return code;
-}
-
-static int apply(struct advance *a, struct entry *e, struct err *err)
-{
-    struct apply_result result;
-    raft_term before = state_applied_term(a->state);
-    int code = e->term >= before ? state_apply(a->state, e, &result, err)
-                                 : err_set(err, ERR_CORRUPT,
-                                           "entry %" PRIu64 " has term %" PRIu64
-                                           ", but the state before it has term %" PRIu64
-                                           ": they do not belong together",
-                                           e->index, e->term, before);
-    if (code) {
-        err_prefix(err, "%s/raft.db", a->name);
-        return code;
-    }
-    const struct memtable *m;
-    while (code == 0 && (m = state_oldest_frozen(a->state)))
-        code = flush(a, m, err);
-    return code;
-}
-
-int replay_side_apply(struct replay_side *s, const struct replay_source *source, raft_index to,
-                      struct err *err)
-{
-    struct advance a = {.side = s, .name = source->name};
-    const struct memtable *m;
-    int code = 0;
-    a.state = state_new(&state_options_default, &s->base, &s->image.image);
-    while (code == 0 && state_applied(a.state) < to) {
-        struct entry *e = NULL;
-        code = source->next(source->self, state_applied(a.state) + 1, &e, err);
-        if (code == 0)
-            code = apply(&a, e, err);
-        entry_unref(e);
-    }
-    while (code == 0 && ((m = state_oldest_frozen(a.state)) || (m = state_freeze(a.state))))
-        code = flush(&a, m, err);
-    state_free(a.state);
-    return code ? code : replay_side_read(s, err);
-}
-
-/* The entries that have been read from the log, and how many of them have been passed on. */
-struct log_source {
-    struct log_store *log;
-    raft_index to;
-    struct entry **entries;
-    size_t count, taken;
-};
-
-static int log_next(void *self, raft_index index, struct entry **out, struct err *err)
-{
-    struct log_source *l = self;
-    if (l->taken == l->count) {
-        struct entry **entries;
-        size_t count;
-        int code =
-            log_store_read(l->log, log_range(index, l->to, READ_BYTES), &entries, &count, err);
-        if (code)
-            return code;
-        mem_free(l->entries);
-        *l = (struct log_source){l->log, l->to, entries, count, 0};
-    }
-    *out = l->entries[l->taken++];
-    return 0;
-}
-
-int replay_side_advance(struct replay_side *s, struct log_store *log, raft_index to,
-                        struct err *err)
-{
-    struct log_source l = {.log = log, .to = to};
-    const struct replay_source source = {data_dir_path(log_store_dir(log)), log_next, &l};
-    int code = replay_side_apply(s, &source, to, err);
-    while (l.taken < l.count)
-        entry_unref(l.entries[l.taken++]);
-    mem_free(l.entries);
-    return code;
-}
+/* ---- the whole replay ---- */
 
 static int rebuild(struct replay *p, struct err *err)
 {
@@ -253,8 +122,6 @@ static int rebuild(struct replay *p, struct err *err)
                        data_dir_path(p->in.copy), p->file, to, p->start.last_index);
     return replay_side_advance(&p->built, p->log, to, err);
 }
-
-/* ---- the whole replay ---- */
 
 static void tell_extent(const struct replay *p, raft_index from)
 {
