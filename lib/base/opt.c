@@ -87,6 +87,13 @@ int opt_parse_duration(const char *text, uint64_t *value_ms)
     return parse_with_unit(text, durations, DURATION_UNITS, value_ms);
 }
 
+/* Options also take days, which the API does not. */
+static int parse_option_duration(const char *text, uint64_t *value_ms)
+{
+    static const struct unit days = {"d", 86400000};
+    return parse_with_unit(text, &days, 1, value_ms) == 0 ? 0 : opt_parse_duration(text, value_ms);
+}
+
 int opt_parse_bytes(const char *text, uint64_t *value)
 {
     return parse_with_unit(text, sizes, SIZE_UNITS, value);
@@ -264,7 +271,7 @@ static int parse_number(const struct opt *o, const char *text, uint64_t *value)
 {
     uint64_t v = 0;
     int code = o->type == OPT_UINT       ? opt_parse_uint(text, &v)
-               : o->type == OPT_DURATION ? opt_parse_duration(text, &v)
+               : o->type == OPT_DURATION ? parse_option_duration(text, &v)
                                          : opt_parse_bytes(text, &v);
     if (code < 0 || v < o->min || (o->max && v > o->max))
         return ERR_BAD_REQUEST;
