@@ -1,10 +1,10 @@
 /* The backup command: options, progress display and summary. lib/check/verify/backup/backup.h does the work. */
 #include <inttypes.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "cmd/raftkv-ctl/interruption.h"
 #include "cmd/raftkv-ctl/shard/shard.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
@@ -16,7 +16,6 @@ enum { SHOW_US = 200000, MIB = 1 << 20 };
 static uint64_t keep;
 static bool without_majority, one_shard;
 static const char *temp_dir;
-static volatile sig_atomic_t ending; /* the signal that was received, or 0 */
 
 static const struct opt options[] = {
     {
@@ -85,32 +84,6 @@ static void note(void *self, const struct err *what)
     clear(s);
     if (!s->quiet)
         ctl_note("%s", what->text);
-}
-
-static void end_soon(int signal)
-{
-    ending = signal;
-}
-
-static bool is_ending(void *self)
-{
-    (void)self;
-    return ending != 0;
-}
-
-/* Catches signals so that the temporary file of a streamed backup is deleted, because no later
- * backup would remove it. A second signal ends the program at once, and a signal that was
- * ignored (nohup) stays ignored. */
-static void catch_signals(void)
-{
-    static const int signals[] = {SIGINT, SIGTERM, SIGHUP};
-    const struct sigaction action = {.sa_handler = end_soon, .sa_flags = (int)SA_RESETHAND};
-    signal(SIGPIPE, SIG_IGN);
-    for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]); i++) {
-        struct sigaction before;
-        if (sigaction(signals[i], NULL, &before) == 0 && before.sa_handler != SIG_IGN)
-            sigaction(signals[i], &action, NULL);
-    }
 }
 
 static void print_result(FILE *out, const struct ctl *c, const struct backup_result *r)
@@ -198,19 +171,19 @@ static int run_backup(struct ctl *c, int argc, const char *const *argv)
                                  .whole_store = !one_shard,
                                  .progress = isatty(STDERR_FILENO) ? show : NULL,
                                  .note = note,
-                                 .stop = is_ending,
+                                 .stop = interruption_pending,
                                  .self = &shown};
     int status;
     if (run_for_shards(c, &how, &status))
         return status;
     bool to_stdout = backup_goes_to_stdout(how.path);
     shown.quiet = to_stdout && backup_goes_to_stdout("/dev/stderr");
-    if (backup_goes_to_stream(how.path))
-        catch_signals();
+    if (backup_goes_to_stream(how.path)) /* no later backup would delete its temporary file */
+        interruption_defer();
     int code = backup_fetch(&how, &result, &err);
     clear(&shown);
-    if (ending)
-        raise(ending);
+    if (interruption_pending(NULL))
+        interruption_resume();
     if (code == 0 && !shown.quiet)
         print_result(to_stdout ? stderr : stdout, c, &result);
     if (code == 0 && keep > 0)

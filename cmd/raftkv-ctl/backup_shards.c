@@ -145,6 +145,31 @@ static int write_manifest(const struct set *set, const struct buf *text, struct 
     return code;
 }
 
+int backup_shards_finish(const char *directory, const struct backup_result *files,
+                         struct shard_map *const *maps, size_t count, struct err *err)
+{
+    const struct backup_options how = {.path = directory};
+    const int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
+        return fail(directory, "open the directory", err);
+    struct set *set = mem_zalloc(sizeof(*set));
+    struct buf manifest;
+    set->how = &how;
+    set->directory = fd;
+    for (; set->count < count; set->count++) {
+        set->files[set->count] = files[set->count];
+        set->maps[set->count] = maps[set->count];
+    }
+    buf_init(&manifest, MANIFEST_BYTES);
+    put_manifest(set, &manifest);
+    int code = check_cover(set, err);
+    code = code ? code : write_manifest(set, &manifest, err);
+    buf_release(&manifest);
+    mem_free(set);
+    close(fd);
+    return code;
+}
+
 static int fill(struct set *set, struct survey *v, struct err *err)
 {
     struct buf manifest;

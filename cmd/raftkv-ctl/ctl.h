@@ -38,6 +38,8 @@ struct ctl_command {
     bool offline;                             /* it contacts no node, and gets no client */
     bool reads_latest;   /* its reads are linearizable whatever the options and the node say */
     bool stores_options; /* it is offline, but takes the options for TLS and credentials */
+    /* If it is set, the other subcommands get no client, and so work when the cluster's credentials are lost. */
+    const char *online_subcommand;
 };
 
 extern const struct ctl_command put_command, get_command, delete_command, batch_command,
@@ -46,7 +48,7 @@ extern const struct ctl_command put_command, get_command, delete_command, batch_
     lease_command, lock_command, watch_command, dump_command, load_command, upgrade_command,
     import_etcd_command, auth_command, user_command, role_command, token_command, index_command,
     find_command, mirror_command, shard_command, ls_command, du_command, history_command,
-    diff_command, revert_command, undo_command, context_command;
+    diff_command, revert_command, undo_command, context_command, archive_command;
 
 #define WHEN_HELP "WHEN is " MOMENT_FORMS ".\n"
 

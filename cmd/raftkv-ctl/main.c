@@ -3,6 +3,7 @@
  * commands; each group of commands has its own file.
  */
 #include <stdio.h>
+#include <string.h>
 
 #include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/context.h"
@@ -14,19 +15,26 @@
 enum { TIMEOUT_DEFAULT_MS = 5000, TIMEOUT_COMPLETE_MS = 500, TIMEOUT_MAX_MS = 60000 };
 
 static const struct program_command *const commands[] = {
-    &put_command.command,     &get_command.command,     &delete_command.command,
-    &batch_command.command,   &scan_command.command,    &ls_command.command,
-    &du_command.command,      &history_command.command, &diff_command.command,
-    &revert_command.command,  &undo_command.command,    &find_command.command,
-    &index_command.command,   &txn_command.command,     &add_command.command,
-    &watch_command.command,   &lock_command.command,    &lease_command.command,
-    &dump_command.command,    &load_command.command,    &import_etcd_command.command,
-    &member_command.command,  &leader_command.command,  &status_command.command,
-    &node_command.command,    &health_command.command,  &doctor_command.command,
-    &backup_command.command,  &mirror_command.command,  &shard_command.command,
-    &upgrade_command.command, &certs_command.command,   &auth_command.command,
-    &user_command.command,    &role_command.command,    &token_command.command,
-    &context_command.command, &fault_command.command,   NULL,
+    &put_command.command,         &get_command.command,
+    &delete_command.command,      &batch_command.command,
+    &scan_command.command,        &ls_command.command,
+    &du_command.command,          &history_command.command,
+    &diff_command.command,        &revert_command.command,
+    &undo_command.command,        &find_command.command,
+    &index_command.command,       &txn_command.command,
+    &add_command.command,         &watch_command.command,
+    &lock_command.command,        &lease_command.command,
+    &dump_command.command,        &load_command.command,
+    &import_etcd_command.command, &member_command.command,
+    &leader_command.command,      &status_command.command,
+    &node_command.command,        &health_command.command,
+    &doctor_command.command,      &backup_command.command,
+    &archive_command.command,     &mirror_command.command,
+    &shard_command.command,       &upgrade_command.command,
+    &certs_command.command,       &auth_command.command,
+    &user_command.command,        &role_command.command,
+    &token_command.command,       &context_command.command,
+    &fault_command.command,       NULL,
 };
 
 static const char *const outputs[] = {"text", "json", NULL};
@@ -144,7 +152,9 @@ static int run(const struct program_command *command, int argc, const char *cons
     struct err err;
     if (of_ctl->prepare)
         of_ctl->prepare(argv);
-    int code = of_ctl->offline ? 0 : choose_cluster(&err);
+    const bool online = of_ctl->online_subcommand ? strcmp(argv[0], of_ctl->online_subcommand) == 0
+                                                  : !of_ctl->offline;
+    int code = !online ? 0 : choose_cluster(&err);
     struct ctl c = {.output = (enum ctl_output)output,
                     .endpoints = endpoints,
                     .timeout_ms = timeout_ms,
@@ -154,12 +164,12 @@ static int run(const struct program_command *command, int argc, const char *cons
                                      .consistency = of_ctl->reads_latest ? modes[0]
                                                     : consistency < 0    ? NULL
                                                                          : modes[consistency]};
-    if (code == 0 && !of_ctl->stores_options)
+    if (code == 0 && !of_ctl->stores_options && (online || of_ctl->offline))
         code = start_options(of_ctl->offline, &err);
-    if (code == 0 && !of_ctl->offline)
+    if (code == 0 && online)
         code = client_new(&options, &c.client, &err);
     buf_init(&c.fences, LIMIT_HTTP_HEAD_BYTES);
-    if (code == 0 && !of_ctl->offline)
+    if (code == 0 && online)
         code = ctl_fences_start(&c, &fences, &err);
     if (code != 0)
         ctl_note("%s", err.text);

@@ -684,6 +684,7 @@ int main(int argc, char **argv)
     grpc_seeds();
     plan_seeds(&b);
     item_seeds();
+    archive_seeds(&b);
     etcd_seeds(&b);
     buf_release(&b);
     return seeds_failed;

@@ -14,6 +14,7 @@ void seed(char choice, const void *bytes, size_t len);
 void seed_text(char choice, const char *text);
 void seed_buf(char choice, struct buf *b);
 
+void archive_seeds(struct buf *b);
 void etcd_seeds(struct buf *b);
 
 #endif

@@ -77,5 +77,8 @@ void backup_report(const struct ctl *c, const struct backup_options *how,
  * a new directory in that one, and deletes all but that many of those. */
 int backup_shards(struct survey *v, const struct backup_options *how, uint64_t keep,
                   struct err *err);
+/* Writes the manifest of a directory that has these files, as shard1.db and so on, unless a key lacks its one owner. */
+int backup_shards_finish(const char *directory, const struct backup_result *files,
+                         struct shard_map *const *maps, size_t count, struct err *err);
 
 #endif

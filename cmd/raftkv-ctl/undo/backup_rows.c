@@ -1,13 +1,16 @@
 #include "cmd/raftkv-ctl/undo/backup_rows.h"
 
 #include <fcntl.h>
+#include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cmd/raftkv-ctl/archive/access.h"
 #include "cmd/raftkv-ctl/shard/shard.h"
+#include "lib/archive/extract.h"
 #include "lib/base/mem.h"
 #include "lib/base/text_file.h"
 #include "lib/etcd_files/snapshot_keys.h"
@@ -97,16 +100,22 @@ static bool is_snapshot(const char *path)
     return len > 0 && backup_is_of_etcd(slice_of(beginning, (size_t)len));
 }
 
-int backup_rows_open(struct ctl *c, const char *path, const struct selection *keys,
-                     struct backup_rows **out, struct err *err)
+static struct backup_rows *rows_new(struct ctl *c, const struct selection *keys)
 {
-    struct backup_rows *b = *out = mem_zalloc(sizeof(*b));
-    struct stat st;
+    struct backup_rows *b = mem_zalloc(sizeof(*b));
     b->c = c;
     b->keys = *keys;
     b->start = keys->name;
     b->end = selection_range(keys, b->end_space).end;
     b->end = b->end.data ? b->end : prefix_end(keys->name, b->end_space);
+    return b;
+}
+
+int backup_rows_open(struct ctl *c, const char *path, const struct selection *keys,
+                     struct backup_rows **out, struct err *err)
+{
+    struct backup_rows *b = *out = rows_new(c, keys);
+    struct stat st;
     int code = is_snapshot(path)
                    ? snapshot_keys_open(path, keys->name, ctl_temp_dir(), &b->snapshot, err)
                : strcmp(path, "-") != 0 && stat(path, &st) == 0 && S_ISDIR(st.st_mode)
@@ -114,6 +123,43 @@ int backup_rows_open(struct ctl *c, const char *path, const struct selection *ke
                    : open_file(b, path, err);
     /* That exit status would mean that a key is missing. */
     return code == ERR_NOT_FOUND ? (err->code = ERR_USAGE) : code;
+}
+
+static int open_extracted(struct backup_rows *b, const struct extraction *x, struct err *err)
+{
+    char time[HISTORY_POINT_TEXT_BYTES];
+    struct backup_facts facts;
+    int code = 0;
+    for (const struct extracted *s = x->states; code == 0 && s < x->states + x->count; s++) {
+        archive_note(x->archive, "the earlier state is version %" PRIu64 " of line %s, as of %s",
+                     s->version, s->line->name,
+                     history_point_text(HISTORY_POINT_TIME | s->time_ms, time));
+        code = x->count == 1 ? open_file(b, s->workspace.state, err)
+                             : add_file(b, s->workspace.state, &facts, err);
+    }
+    return code;
+}
+
+/* The views keep the files open, so those are deleted at once, and a later signal leaves nothing behind. */
+int backup_rows_open_archive(struct ctl *c, uint64_t at, const struct selection *keys,
+                             struct backup_rows **out, struct err *err)
+{
+    const char *lines = access_options.lines;
+    const struct extract_request request = {.at = at,
+                                            .lines = lines,
+                                            .shards = !history_point_is_version(at) &&
+                                                      (!lines || strchr(lines, ','))};
+    struct archive_access access;
+    struct extraction x = {0};
+    *out = rows_new(c, keys);
+    int code = access_begin(&access, c, err);
+    code = code ? code : archive_open(&access.archive, &access.options, err);
+    code = code ? code : archive_extract(&access.archive, &request, &x, err);
+    code = code ? code : open_extracted(*out, &x, err);
+    extraction_release(&x);
+    access_end(&access, true);
+    /* The callers would take these for a missing key, and for a refusal by the cluster. */
+    return code == ERR_NOT_FOUND || client_denied(code) ? (err->code = ERR_USAGE) : code;
 }
 
 void backup_rows_close(struct backup_rows *b)

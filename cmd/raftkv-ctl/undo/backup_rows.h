@@ -7,6 +7,9 @@
 /* Verifies the backup. Close `*out` also after an error. */
 int backup_rows_open(struct ctl *c, const char *path, const struct selection *keys,
                      struct backup_rows **out, struct err *err);
+/* The same for the state at a version or a time in the archive that ARCHIVE_OPTIONS name. */
+int backup_rows_open_archive(struct ctl *c, uint64_t at, const struct selection *keys,
+                             struct backup_rows **out, struct err *err);
 void backup_rows_close(struct backup_rows *b); /* `b` may be NULL */
 
 /* Replaces `page` by the next rows, as row_append writes them. It may be empty although more follow. */

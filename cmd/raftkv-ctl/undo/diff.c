@@ -1,6 +1,7 @@
 /* The diff command, which compares keys at two points of their history. */
 #include <stdio.h>
 
+#include "cmd/raftkv-ctl/archive/access.h"
 #include "cmd/raftkv-ctl/undo/backup_rows.h"
 #include "cmd/raftkv-ctl/undo/when.h"
 #include "lib/base/check.h"
@@ -8,7 +9,7 @@
 enum { EXIT_DIFFERENT = 1 };
 
 static const char *diff_prefix, *diff_backup;
-static uint64_t diff_from, diff_to = CLIENT_NOW;
+static uint64_t diff_from, diff_archived, diff_to = CLIENT_NOW;
 static bool diff_all, diff_keys_only;
 
 static const struct opt options[] = {
@@ -28,6 +29,12 @@ static const struct opt options[] = {
      .value = &diff_backup,
      .argument = "BACKUP_FILE",
      .help = "take the earlier state from this backup"},
+    {.name = "from-archive",
+     .type = OPT_HISTORY_POINT,
+     .value = &diff_archived,
+     .argument = "WHEN",
+     .help = "take the earlier state from the archive, at this version or time"},
+    ARCHIVE_OPTIONS,
     {.name = "to",
      .type = OPT_HISTORY_POINT,
      .value = &diff_to,
@@ -87,8 +94,11 @@ static int compare(void *diff, const struct row *from, const struct row *to, str
 
 static int open_sides(struct rows *from, struct rows *to, struct err *err)
 {
-    int code = diff_backup ? backup_rows_open(from->c, diff_backup, &from->keys, &from->backup, err)
-                           : when_resolve(from->c, &from->keys, WHEN_TO_COMPARE, &from->at, err);
+    int code =
+        diff_backup ? backup_rows_open(from->c, diff_backup, &from->keys, &from->backup, err)
+        : diff_archived
+            ? backup_rows_open_archive(from->c, diff_archived, &from->keys, &from->backup, err)
+            : when_resolve(from->c, &from->keys, WHEN_TO_COMPARE, &from->at, err);
     return code ? code : when_resolve(to->c, &to->keys, WHEN_TO_COMPARE, &to->at, err);
 }
 
@@ -100,8 +110,10 @@ static int run_diff(struct ctl *c, int argc, const char *const *argv)
     if (selection_from(c, argc > 0 ? argv[0] : NULL, diff_prefix, diff_all, &from.keys) !=
         EXIT_DONE)
         return EXIT_USAGE;
-    if (!diff_from == !diff_backup)
-        return command_usage(c->command, "give either --from or --from-backup");
+    if (!!diff_from + !!diff_backup + !!diff_archived != 1)
+        return command_usage(c->command, "give one of --from, --from-backup and --from-archive");
+    if (access_options_given() && !diff_archived)
+        return command_usage(c->command, ARCHIVE_OPTIONS_UNUSED);
     to.keys = from.keys;
     int code = open_sides(&from, &to, &err);
     code = code ? code : rows_merge(&from, &to, compare, &d, &err);

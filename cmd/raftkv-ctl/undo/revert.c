@@ -2,12 +2,13 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cmd/raftkv-ctl/archive/access.h"
 #include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/undo/reversal.h"
 #include "cmd/raftkv-ctl/undo/when.h"
 
 static const char *revert_backup;
-static uint64_t revert_to;
+static uint64_t revert_to, revert_archived;
 static bool revert_all;
 
 static const struct opt options[] = {
@@ -22,13 +23,22 @@ static const struct opt options[] = {
      .value = &revert_backup,
      .argument = "BACKUP_FILE",
      .help = "make them what they are in this backup"},
+    {.name = "from-archive",
+     .type = OPT_HISTORY_POINT,
+     .value = &revert_archived,
+     .argument = "WHEN",
+     .help = "make them what the archive has for this version or time"},
+    ARCHIVE_OPTIONS,
     REVERSAL_OPTIONS,
 };
 
 static int open_former(struct rows *old, struct planning *p, struct err *err)
 {
-    if (revert_backup) {
-        int code = backup_rows_open(p->c, revert_backup, &old->keys, &old->backup, err);
+    if (!revert_to) {
+        int code =
+            revert_backup
+                ? backup_rows_open(p->c, revert_backup, &old->keys, &old->backup, err)
+                : backup_rows_open_archive(p->c, revert_archived, &old->keys, &old->backup, err);
         return code ? code : backup_rows_origin(old->backup, &p->origin, err);
     }
     int code = when_resolve(p->c, &old->keys, WHEN_TO_REVERT, &old->at, err);
@@ -42,14 +52,16 @@ static int compare(const struct reversal *r, struct planning *p, struct err *err
                 now = {.c = p->c, .keys = r->keys, .at = CLIENT_NOW};
     int code = open_former(&old, p, err);
     code = code ? code : rows_merge(&old, &now, planning_restore, p, err);
-    if (code == 0 && revert_backup && old.count == 0)
+    if (code == 0 && !revert_to && old.count == 0)
         code = err_set(
             err, ERR_USAGE, "nothing was changed, because the backup has none of these keys; %s",
             r->keys.is_key ? "for a folder, give --prefix" : "to remove them, use delete");
     if (code == 0 && old.count + now.count == 0 && !revert_all)
         code = selection_is_empty(p->c, &r->keys, old.at, err);
-    if (code == ERR_COMPACTED)
-        err_prefix(err, "nothing was changed; choose a later state, or use --from-backup");
+    if (code == ERR_COMPACTED && !revert_archived)
+        err_prefix(
+            err,
+            "nothing was changed; choose a later state, or use --from-backup or --from-archive");
     rows_release(&old);
     rows_release(&now);
     return code;
@@ -58,8 +70,11 @@ static int compare(const struct reversal *r, struct planning *p, struct err *err
 static int run_revert(struct ctl *c, int argc, const char *const *argv)
 {
     struct reversal r = {.needs_leased = argc > 0, .compare = compare};
-    if (!!revert_to + !!revert_backup + !!reversal_options.resume != 1)
-        return command_usage(c->command, "give one of --to, --from-backup and --resume");
+    if (!!revert_to + !!revert_backup + !!revert_archived + !!reversal_options.resume != 1)
+        return command_usage(c->command,
+                             "give one of --to, --from-backup, --from-archive and --resume");
+    if (access_options_given() && !revert_archived)
+        return command_usage(c->command, ARCHIVE_OPTIONS_UNUSED);
     if (reversal_options.resume)
         return reversal_resume(c, argc > 0 || revert_all);
     if (selection_from(c, argc > 0 ? argv[0] : NULL, reversal_options.prefix, revert_all,

@@ -1,0 +1,159 @@
+/* archive get. The states are built beside their destination, and renamed to it once they are verified. */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <libgen.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "cmd/raftkv-ctl/archive/subcommands.h"
+#include "cmd/raftkv-ctl/shard/shard.h"
+#include "lib/archive/extract.h"
+#include "lib/base/mem.h"
+#include "lib/base/path.h"
+#include "lib/check/verify/backup/backup.h"
+#include "lib/json/manifest.h"
+
+struct destination {
+    bool is_directory, made;
+    char file[PATH_MAX];      /* unless it is a directory: the path without links */
+    char directory[PATH_MAX]; /* that gets the files */
+};
+
+static int prepare_directory(struct destination *d, const char *path, struct err *err)
+{
+    if (snprintf(d->file, sizeof(d->file), "%s" MANIFEST, path) >= PATH_MAX)
+        return err_set(err, ERR_USAGE, "the name of the directory is too long");
+    snprintf(d->directory, sizeof(d->directory), "%s", path);
+    if (reading_options.at > 0 && history_point_is_version(reading_options.at))
+        return err_set(err, ERR_USAGE,
+                       "each shard has its own versions; give a time, or --line and a file");
+    if (access(d->file, F_OK) == 0)
+        return err_set(err, ERR_USAGE, "%s has a backup already; give a new directory", path);
+    d->made = mkdir(path, 0700) == 0;
+    if (!d->made && errno != EEXIST)
+        return err_errno(err, ERR_USAGE, errno, "%s: cannot create the directory", path);
+    return 0;
+}
+
+static int prepare_file(struct destination *d, const char *path, struct err *err)
+{
+    char copy[PATH_MAX];
+    struct stat st;
+    if (backup_goes_to_stream(path) || (stat(path, &st) == 0 && !S_ISREG(st.st_mode)))
+        return err_set(err, ERR_USAGE,
+                       "%s is not a regular file; name one, or for a sharded store a directory "
+                       "with a slash at its end",
+                       path);
+    if (!path_final(path, d->file))
+        return err_errno(err, ERR_USAGE, errno, "%s", path);
+    memcpy(copy, d->file, sizeof(copy));
+    snprintf(d->directory, sizeof(d->directory), "%s", dirname(copy));
+    return backup_refuse_name(d->file, err);
+}
+
+static bool sync_path(const char *path)
+{
+    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    const bool synced = fd >= 0 && (fsync(fd) == 0 || errno == EINVAL);
+    if (fd >= 0)
+        close(fd);
+    return synced;
+}
+
+static int deliver(const struct destination *d, const struct extracted *s, const char *path,
+                   struct err *err)
+{
+    if (sync_path(s->workspace.state) && rename(s->workspace.state, path) == 0 &&
+        sync_path(d->directory))
+        return 0;
+    return err_errno(err, ERR_IO, errno, "%s: cannot write", path);
+}
+
+static void print_state(const struct ctl *c, const struct extracted *s, const char *path)
+{
+    char time[HISTORY_POINT_TEXT_BYTES], digest[HEX128_BYTES];
+    struct buf file;
+    if (c->output == OUTPUT_TEXT) {
+        printf("%s: %" PRIu64 " keys at version %" PRIu64 ", as of %s, from line %s\n", path,
+               s->facts.keys, s->version, shown_time(s->time_ms, time), s->line->name);
+        return;
+    }
+    buf_init(&file, ITEM_JSON_BYTES);
+    json_bytes_member("file", slice_str(path), &file);
+    printf("{%s,\"bytes\":%" PRIu64 ",\"line\":\"%s\",\"version\":%" PRIu64 ",\"time_ms\":%" PRIu64
+           ",\"index\":%" PRIu64 ",\"keys\":%" PRIu64 ",\"digest\":\"%s\"}\n",
+           (const char *)file.data, s->facts.bytes, s->line->name, s->version, s->time_ms,
+           s->facts.index, s->facts.keys, hex128(s->facts.digest, digest));
+    buf_release(&file);
+}
+
+static int deliver_file(const struct ctl *c, const struct destination *d, const struct extracted *s,
+                        struct err *err)
+{
+    for (uint32_t i = 0; !access_options.lines && i < s->map->row_count; i++)
+        if (!shard_owns_row(s->map, &s->map->rows[i]))
+            return err_set(
+                err, ERR_USAGE,
+                "the store was sharded, so one file cannot hold it; give a new directory "
+                "with a slash at its end, or --line for only one shard");
+    int code = deliver(d, s, d->file, err);
+    if (code == 0)
+        print_state(c, s, reading_options.path);
+    return code;
+}
+
+static int deliver_shards(const struct ctl *c, const struct destination *d,
+                          const struct extraction *x, struct err *err)
+{
+    if (x->states->map->revision == 0)
+        return err_set(err, ERR_USAGE,
+                       "the store was not sharded at that moment; name a file, and give --line %s",
+                       x->states->line->name);
+    struct backup_result *files = mem_calloc(x->count, sizeof(*files));
+    struct shard_map *maps[SURVEY_MAX];
+    char path[PATH_MAX + 32];
+    int code = 0;
+    for (size_t i = 0; code == 0 && i < x->count; i++) {
+        snprintf(path, sizeof(path), "%sshard%zu.db", d->directory, i + 1);
+        files[i] = (struct backup_result){.path = mem_strdup(path), .facts = x->states[i].facts};
+        maps[i] = x->states[i].map;
+        code = deliver(d, &x->states[i], path, err);
+    }
+    code = code ? code : backup_shards_finish(d->directory, files, maps, x->count, err);
+    for (size_t i = 0; i < x->count && files[i].path; i++) {
+        if (code == 0)
+            print_state(c, &x->states[i], files[i].path);
+        else
+            unlink(files[i].path);
+        mem_free(files[i].path);
+    }
+    mem_free(files);
+    return code;
+}
+
+int archive_get(struct archive_access *a, struct err *err)
+{
+    const char *path = reading_options.path;
+    struct destination d = {.is_directory = path[strlen(path) - 1] == '/'};
+    const struct extract_request request = {.at = reading_options.at,
+                                            .lines = access_options.lines,
+                                            .or_earlier = reading_options.or_earlier,
+                                            .shards = d.is_directory};
+    struct archive_options options = a->options;
+    struct extraction x = {0};
+    options.temp_dir = d.directory;
+    int code = (d.is_directory ? prepare_directory : prepare_file)(&d, path, err);
+    code = code ? code : archive_open(&a->archive, &options, err);
+    code = code ? code : archive_extract(&a->archive, &request, &x, err);
+    access_clear(a);
+    if (code == 0)
+        code = d.is_directory ? deliver_shards(a->ctl, &d, &x, err)
+                              : deliver_file(a->ctl, &d, x.states, err);
+    extraction_release(&x);
+    if (code != 0 && d.made)
+        rmdir(path);
+    return code;
+}

@@ -1,0 +1,28 @@
+/* The subcommands of archive that read one. archive.c has their options. */
+#ifndef RAFTKV_CMD_CTL_ARCHIVE_SUBCOMMANDS_H
+#define RAFTKV_CMD_CTL_ARCHIVE_SUBCOMMANDS_H
+
+#include "cmd/raftkv-ctl/archive/access.h"
+#include "lib/archive/inventory.h"
+
+struct reading_options {
+    const char *path; /* the operand of get */
+    const char *prefix;
+    uint64_t at, from, to;
+    bool or_earlier;
+};
+extern struct reading_options reading_options;
+
+int archive_get(struct archive_access *a, struct err *err);
+
+/* These get the lines that --line selects. */
+int archive_status(struct archive_access *a, struct inventory *v, struct err *err);
+int archive_log(struct archive_access *a, struct inventory *v, struct err *err);
+int archive_verify(struct archive_access *a, struct inventory *v, struct err *err);
+
+static inline const char *shown_time(uint64_t time_ms, char out[HISTORY_POINT_TEXT_BYTES])
+{
+    return history_point_text(HISTORY_POINT_TIME | time_ms, out);
+}
+
+#endif

@@ -1,0 +1,36 @@
+/* archive verify. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "cmd/raftkv-ctl/archive/subcommands.h"
+#include "lib/archive/verification.h"
+
+static void print_result(const struct ctl *c, const struct line *l, const struct verification *r)
+{
+    if (c->output == OUTPUT_JSON)
+        printf("{\"line\":\"%s\",\"faults\":%" PRIu64 ",\"bases\":%" PRIu64 ",\"compared\":%" PRIu64
+               ",\"entries\":%" PRIu64 "}\n",
+               l->name, r->faults, r->bases, r->compared, r->entries);
+    else
+        printf("line %s: %s; bases read: %" PRIu64 ", reproduced by replay: %" PRIu64
+               ", entries replayed: %" PRIu64 "\n",
+               l->name, r->faults > 0 ? "DAMAGED" : "intact", r->bases, r->compared, r->entries);
+}
+
+int archive_verify(struct archive_access *a, struct inventory *v, struct err *err)
+{
+    uint64_t faults = 0, bases = 0;
+    for (struct line *l = v->lines; l < v->lines + v->line_count; l++) {
+        struct verification result;
+        int code = archive_verify_line(&a->archive, l, &result, err);
+        if (code != 0)
+            return code;
+        access_clear(a);
+        print_result(a->ctl, l, &result);
+        faults += result.faults;
+        bases += result.bases;
+    }
+    if (faults > 0)
+        return err_set(err, ERR_CORRUPT, "the archive is damaged");
+    return bases > 0 ? 0 : err_set(err, ERR_NOT_FOUND, "the archive has no base yet");
+}

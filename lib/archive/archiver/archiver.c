@@ -1,0 +1,318 @@
+#include <inttypes.h>
+#include <signal.h>
+#include <string.h>
+#include <sys/param.h>
+#include <time.h>
+
+#include "lib/archive/archiver/archiver_internal.h"
+#include "lib/archive/workspace.h"
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/base/mem.h"
+#include "lib/client/log_read.h"
+
+enum { STOP_POLL_US = 200000, LOG_AGAIN_US = 60000000 };
+
+/* ---- for all threads ---- */
+
+void archiver_lock(struct archiver *a)
+{
+    pthread_mutex_lock(&a->mutex);
+}
+
+void archiver_unlock(struct archiver *a)
+{
+    pthread_mutex_unlock(&a->mutex);
+}
+
+void archiver_wait(struct archiver *a, uint64_t until_us)
+{
+    const uint64_t now_us = clock_now_us();
+    struct timespec until;
+    clock_gettime(CLOCK_MONOTONIC, &until);
+    const uint64_t ns = (uint64_t)until.tv_nsec + (MAX(until_us, now_us) - now_us) * 1000;
+    until.tv_sec += (time_t)(ns / 1000000000);
+    until.tv_nsec = (long)(ns % 1000000000);
+    pthread_cond_timedwait(&a->changed, &a->mutex, &until);
+}
+
+bool archiver_stopping(void *archiver)
+{
+    return ((struct archiver *)archiver)->stop_us != 0;
+}
+
+static void stop(struct archiver *a)
+{
+    if (!archiver_stopping(a))
+        a->stop_us = clock_now_us();
+    pthread_cond_broadcast(&a->changed);
+}
+
+int archiver_open(struct archiver *a, bool (*stops)(void *archiver), struct archive *out,
+                  struct err *err)
+{
+    const struct archive_options *given = &a->options->archive;
+    const struct archive_options options = {
+        .bucket = {.location = given->bucket.location, .stop = stops, .self = a},
+        .keys = given->keys,
+        .temp_dir = given->temp_dir};
+    int code = out->bucket ? 0 : archive_open(out, &options, err);
+    if (code != 0)
+        archive_close(out);
+    return code;
+}
+
+void archiver_failed(struct archiver *a, struct failure *f, const char *event, const char *cluster,
+                     const struct err *err)
+{
+    const uint64_t now_us = clock_now_us();
+    char what[2 * ERR_TEXT_BYTES];
+    if (!a->has_succeeded && (client_denied(err->code) || err->code == ERR_USAGE)) {
+        a->fatal = *err;
+        stop(a);
+    } else if (f->count == 0 || f->code != err->code || now_us >= f->logged_us + LOG_AGAIN_US) {
+        log_warn(event, "%s%s%swhat=%s", cluster ? "cluster=" : "", cluster ? cluster : "",
+                 cluster ? " " : "", log_quote(err->text, what, sizeof(what)));
+        f->logged_us = now_us;
+    }
+    f->count++;
+    f->code = err->code;
+}
+
+/* ---- the feeds; these need the mutex ---- */
+
+static int start_thread(pthread_t *thread, void *(*run)(void *), void *argument, struct err *err)
+{
+    sigset_t all, before;
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    const int errnum = pthread_create(thread, NULL, run, argument);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    return errnum ? err_errno(err, ERR_INTERNAL, errnum, "cannot start a thread") : 0;
+}
+
+static void feed_free(struct feed *f)
+{
+    mem_free(f->endpoints);
+    mem_free(f);
+}
+
+static int require_feed(struct archiver *a, struct digest cluster, const char *endpoints,
+                        struct err *err)
+{
+    for (size_t i = 0; i < a->feed_count; i++) {
+        struct feed *known = a->feeds[i];
+        if (known->ended || !digest_equal(known->cluster, cluster))
+            continue;
+        mem_free(known->endpoints);
+        known->endpoints = mem_strdup(endpoints);
+        known->retired = false;
+        return 0;
+    }
+    if (a->feed_count == SURVEY_MAX)
+        return err_set(err, ERR_TOO_LARGE, "there are more than %d clusters", SURVEY_MAX);
+    struct feed *f = mem_zalloc(sizeof(*f));
+    *f = (struct feed){.archiver = a, .cluster = cluster, .endpoints = mem_strdup(endpoints)};
+    hex128(cluster, f->name);
+    int code = start_thread(&f->thread, feed_main, f, err);
+    if (code == 0)
+        a->feeds[a->feed_count++] = f;
+    else
+        feed_free(f);
+    return code;
+}
+
+static void reap_feeds(struct archiver *a)
+{
+    for (size_t i = a->feed_count; i-- > 0;) {
+        struct feed *f = a->feeds[i];
+        if (!f->ended || f->taking_base)
+            continue;
+        pthread_join(f->thread, NULL);
+        feed_free(f);
+        a->feeds[i] = a->feeds[--a->feed_count];
+    }
+}
+
+/* A shard that does not answer may know of others, so no feed ends until all have answered. */
+static int assign_feeds(struct archiver *a, struct digest first, const struct survey *store,
+                        struct err *err)
+{
+    bool complete = true;
+    for (size_t i = 0; store && i < store->count; i++)
+        complete &= store->list[i]->answers;
+    for (size_t i = 0; i < a->feed_count; i++)
+        a->feeds[i]->retired |= complete;
+    int code = require_feed(a, first, a->options->endpoints, err);
+    for (size_t i = 1; code == 0 && store && i < store->count; i++) {
+        const struct shard *s = store->list[i];
+        if (s->endpoints.len > 0)
+            code = require_feed(a, s->id, (const char *)s->endpoints.data, err);
+    }
+    a->discovery_due |= !complete;
+    return code;
+}
+
+/* ---- finding the clusters ---- */
+
+struct discovery {
+    struct client_options how;
+    struct client *endpoints;
+    struct client_reply reply;
+    char clusters[LIMIT_ENDPOINTS][HEX128_BYTES];
+    size_t count;
+    char chosen[HEX128_BYTES];
+};
+
+static int list_clusters(struct discovery *d, struct err *err)
+{
+    bool shut_out = true;
+    d->count = 0;
+    err_set(err, ERR_NO_LEADER, "no node at the endpoints belongs to a cluster yet");
+    for (size_t i = 0; i < client_endpoint_count(d->endpoints) && d->count < LIMIT_ENDPOINTS; i++) {
+        bool is_new =
+            client_read_from(d->endpoints, i, "/node", &d->reply, err) == 0 && d->reply.cluster[0];
+        shut_out &= d->reply.shut_out;
+        for (size_t k = 0; k < d->count; k++)
+            is_new &= strcmp(d->clusters[k], d->reply.cluster) != 0;
+        if (is_new)
+            memcpy(d->clusters[d->count++], d->reply.cluster, HEX128_BYTES);
+    }
+    if (shut_out && !client_denied(err->code))
+        err->code = ERR_USAGE;
+    return d->count > 0 ? 0 : err->code;
+}
+
+static int connect_to(const struct discovery *d, const char *cluster, struct client **out,
+                      struct err *err)
+{
+    struct client_options how = d->how;
+    how.cluster = cluster;
+    return client_new(&how, out, err);
+}
+
+/* A primary ranks above a standby. A cluster that was promoted or restored has jumped above the versions of the one
+ * that it replaces, which may still run. */
+static uint64_t rank_of(struct discovery *d, const char *cluster)
+{
+    struct client *client = NULL;
+    struct log_page page;
+    struct err err;
+    int code = connect_to(d, cluster, &client, &err);
+    code = code ? code : client_log_read(client, &(struct log_query){0}, &d->reply, &page, &err);
+    client_free(client);
+    return code ? 0 : (uint64_t)page.serves << 63 | page.version;
+}
+
+/* The choice changes only to a cluster that serves, so an outage of a primary does not begin a line of its standby. */
+static void choose_cluster(struct discovery *d)
+{
+    uint64_t best = d->chosen[0] ? UINT64_C(1) << 63 : 0;
+    if (!d->chosen[0])
+        memcpy(d->chosen, d->clusters[0], HEX128_BYTES);
+    if (d->count == 1 && strcmp(d->chosen, d->clusters[0]) == 0)
+        return;
+    for (size_t i = 0; i < d->count; i++) {
+        const uint64_t rank = rank_of(d, d->clusters[i]);
+        if (rank > best)
+            memcpy(d->chosen, d->clusters[i], HEX128_BYTES);
+        best = MAX(best, rank);
+    }
+}
+
+static int discover(struct archiver *a, struct discovery *d, struct err *err)
+{
+    struct client *client = NULL;
+    struct digest first;
+    int code = list_clusters(d, err);
+    if (code != 0)
+        return code;
+    choose_cluster(d);
+    if (hex128_parse(d->chosen, strlen(d->chosen), &first) != 0)
+        return err_set(err, ERR_INTERNAL, "a node has sent an invalid cluster id");
+    err->code = connect_to(d, d->chosen, &client, err);
+    struct survey *store = err->code ? NULL : survey_of_store(&d->how, client, err);
+    archiver_lock(a);
+    code = err->code ? err->code : assign_feeds(a, first, store, err);
+    archiver_unlock(a);
+    survey_free(store);
+    client_free(client);
+    return code;
+}
+
+/* ---- the calling thread ---- */
+
+static void supervise(struct archiver *a, struct discovery *d)
+{
+    const uint64_t interval_us = a->options->interval_ms * 1000;
+    uint64_t earliest_us = 0, latest_us = 0;
+    struct failure failure = {0};
+    struct err err;
+    while (!archiver_stopping(a) && !d->how.stop(d->how.argument)) {
+        const uint64_t now_us = clock_now_us();
+        const uint64_t due_us = a->discovery_due || failure.count > 0 ? earliest_us : latest_us;
+        reap_feeds(a);
+        if (now_us < due_us) {
+            archiver_wait(a, MIN(due_us, now_us + STOP_POLL_US));
+            continue;
+        }
+        a->discovery_due = false;
+        archiver_unlock(a);
+        err.code = discover(a, d, &err);
+        archiver_lock(a);
+        if (err.code == 0)
+            failure.count = 0;
+        else if (!d->how.stop(d->how.argument))
+            archiver_failed(a, &failure, "cluster not found", NULL, &err);
+        earliest_us = clock_now_us() + MIN(interval_us, RETRY_US);
+        latest_us = earliest_us + IDLE_INTERVALS * interval_us;
+    }
+    stop(a);
+    for (reap_feeds(a); a->feed_count > 0; reap_feeds(a))
+        pthread_cond_wait(&a->changed, &a->mutex);
+}
+
+static int check_settings(const struct archiver_options *options, struct err *err)
+{
+    struct archive_options creating = options->archive;
+    struct archive archive;
+    struct workspace w = {0};
+    creating.bucket.creates = true;
+    int code = archive_open(&archive, &creating, err);
+    code = code ? code : workspace_open(&w, creating.temp_dir, err);
+    workspace_close(&w);
+    archive_close(&archive);
+    return code;
+}
+
+int archiver_run(const struct archiver_options *options, struct err *err)
+{
+    struct archiver a = {.options = options};
+    struct discovery d = {.how = {.endpoints = options->endpoints,
+                                  .timeout_ms = options->timeout_ms,
+                                  .stop = options->archive.bucket.stop,
+                                  .argument = options->archive.bucket.self}};
+    pthread_condattr_t monotonic;
+    pthread_t base_taker;
+    pthread_mutex_init(&a.mutex, NULL);
+    pthread_condattr_init(&monotonic);
+    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
+    pthread_cond_init(&a.changed, &monotonic);
+    pthread_condattr_destroy(&monotonic);
+    client_reply_init(&d.reply);
+    int code = check_settings(options, err);
+    code = code ? code : client_new(&d.how, &d.endpoints, err);
+    code = code ? code : start_thread(&base_taker, base_taker_main, &a, err);
+    if (code == 0) {
+        archiver_lock(&a);
+        supervise(&a, &d);
+        archiver_unlock(&a);
+        pthread_join(base_taker, NULL);
+        code = a.fatal.code ? err_set(err, a.fatal.code, "%s", a.fatal.text) : 0;
+    }
+    client_free(d.endpoints);
+    client_reply_release(&d.reply);
+    pthread_cond_destroy(&a.changed);
+    pthread_mutex_destroy(&a.mutex);
+    return code;
+}

@@ -1,0 +1,305 @@
+/*
+ * Copies the log of one cluster into its last line.
+ *
+ *     list the archive --> read the end of the last line --> copy the log <--.
+ *        ^      '--> there is none, or the cluster's log does    |   '-------'
+ *        |           not continue it: begin another line ------->|
+ *        '---- the log does not continue, or a base was taken ---'
+ */
+#include <inttypes.h>
+#include <string.h>
+#include <sys/param.h>
+
+#include "lib/archive/archiver/archiver_internal.h"
+#include "lib/archive/log_object.h"
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/client/log_read.h"
+
+enum {
+    LAST_ROUND_US = 10000000,  /* how long a stop waits for the last entries */
+    BASE_FAILURES_ALERT = 3,   /* the failures in a row that raise the alert */
+    LINE_ENDS = ERR_COMPACTED, /* the result for every reason that a line cannot be continued */
+};
+
+struct copier {
+    struct feed *feed;
+    struct archiver *archiver;
+    struct archive archive;
+    struct client *client;
+    struct client_reply reply;
+    struct failure failure;
+    uint64_t line;
+    struct log_position archived; /* its index is 0 until the archive has been listed */
+    uint64_t idle_until_us;       /* no empty object is needed before this time */
+    uint64_t shard_revision;
+};
+
+static bool is_overdue(void *archiver)
+{
+    const uint64_t stop_us = ((struct archiver *)archiver)->stop_us;
+    return stop_us != 0 && clock_now_us() > stop_us + LAST_ROUND_US;
+}
+
+/* ---- the cluster ---- */
+
+static int prepare_query(struct copier *c, struct log_query *query, struct err *err)
+{
+    const struct archiver_options *options = c->archiver->options;
+    const struct slice location = slice_str(options->archive.bucket.location);
+    const struct feed *f = c->feed;
+    archiver_lock(c->archiver);
+    const struct client_options how = {.endpoints = f->endpoints,
+                                       .timeout_ms = options->timeout_ms,
+                                       .cluster = f->name,
+                                       .stop = is_overdue,
+                                       .argument = c->archiver};
+    int code = c->client ? 0 : client_new(&how, &c->client, err);
+    query->archive = hash64(location.data, location.len, 0) % HISTORY_POINT_NUMBER_MAX + 1;
+    query->archived = query->after > 0 ? c->archived.index : 0;
+    query->archived_ms = f->line.base_ms > 0 ? f->complete_ms : 0;
+    if (f->line.unverified || f->found_damage)
+        query->trouble = ARCHIVE_UNVERIFIED;
+    else if (f->base_failure.count >= BASE_FAILURES_ALERT)
+        query->trouble = ARCHIVE_BASE_FAILS;
+    archiver_unlock(c->archiver);
+    return code;
+}
+
+/* Reads the entries after a position, or only finds the end of the log if that is of zeros. */
+static int read_page(struct copier *c, struct log_position after, struct log_page *page,
+                     struct err *err)
+{
+    struct log_query query = {.after = after.index};
+    int code = prepare_query(c, &query, err);
+    code = code ? code : client_log_read(c->client, &query, &c->reply, page, err);
+    if (code != 0 || !page->serves || page->shard_revision != c->shard_revision) {
+        archiver_lock(c->archiver);
+        c->archiver->discovery_due = true;
+        archiver_unlock(c->archiver);
+    }
+    if (code == ERR_COMPACTED)
+        return err_set(err, LINE_ENDS, "the cluster no longer has entry %" PRIu64, after.index + 1);
+    if (code == ERR_FUTURE_VERSION ||
+        (code == 0 && after.index > 0 && !log_positions_agree(page->after, after)))
+        return err_set(err, LINE_ENDS, "the cluster's log differs at entry %" PRIu64, after.index);
+    if (code == 0) {
+        c->shard_revision = page->shard_revision;
+    } else { /* the endpoints may have changed */
+        client_free(c->client);
+        c->client = NULL;
+    }
+    return code;
+}
+
+/* ---- copying ---- */
+
+static int store_object(struct copier *c, struct log_writer *w, uint64_t requested_us,
+                        struct err *err)
+{
+    struct archiver *a = c->archiver;
+    struct feed *f = c->feed;
+    const bool needed = w->end.index > c->archived.index || requested_us >= c->idle_until_us;
+    const struct slice contents = slice_of(w->contents.data, w->contents.len);
+    int code = needed ? archive_write(&c->archive, &w->object, contents, err) : 0;
+    if (code != 0)
+        return code;
+    c->archived = w->end;
+    archiver_lock(a);
+    a->has_succeeded |= needed;
+    f->line.log_bytes += w->object.bytes;
+    f->complete_ms = w->complete_ms > 0 ? w->complete_ms : MAX(f->complete_ms, w->object.latest_ms);
+    if (needed && w->complete_ms > 0) {
+        c->idle_until_us = requested_us + IDLE_INTERVALS * a->options->interval_ms * 1000;
+        f->written_ms = w->complete_ms;
+        f->requested_us = requested_us;
+    }
+    if (f->taking_base || f->line.base_ms == 0)
+        pthread_cond_broadcast(&a->changed);
+    archiver_unlock(a);
+    return 0;
+}
+
+/* The entries that were read before the cluster failed are stored all the same, since they may be its last. */
+static int copy_object(struct copier *c, bool *complete, struct err *err)
+{
+    struct log_writer w;
+    struct log_page page;
+    uint64_t requested_us;
+    int code;
+    log_writer_init(&w, c->feed->cluster, c->line, c->archived);
+    do {
+        requested_us = clock_now_us();
+        code = read_page(c, w.end, &page, err);
+        code = code ? code : log_writer_add(&w, &page, err);
+    } while (code == 0 && w.complete_ms == 0 && w.contents.len < LOG_OBJECT_BYTES);
+    *complete = w.complete_ms > 0;
+    const bool has_news = code == 0 || w.end.index > c->archived.index;
+    const int stored = has_news ? store_object(c, &w, requested_us, err) : 0;
+    buf_release(&w.contents);
+    return stored ? stored : code;
+}
+
+static int copy_log(struct copier *c, struct err *err)
+{
+    int code = 0;
+    for (bool complete = false; code == 0 && !complete;)
+        code = is_overdue(c->archiver) ? err_set(err, ERR_TIMEOUT, "the archiver is stopping")
+                                       : copy_object(c, &complete, err);
+    return code;
+}
+
+/* ---- lines ---- */
+
+static void enter_line(struct copier *c, struct line_summary line, struct log_position end)
+{
+    struct feed *f = c->feed;
+    archiver_lock(c->archiver);
+    if (line.number != c->line)
+        c->idle_until_us = f->complete_ms = f->requested_us = 0;
+    f->line = line;
+    archiver_unlock(c->archiver);
+    c->line = line.number;
+    c->archived = end;
+}
+
+static int read_end(struct copier *c, const struct line *l, struct log_position *end,
+                    struct err *err)
+{
+    struct log_reader reader = {0};
+    struct object *last = NULL;
+    for (struct object *o = l->logs.at; o < l->logs.at + l->logs.count; o++)
+        last = o->last == l->last ? o : last;
+    if (!last)
+        return err_set(err, ERR_CORRUPT, "the log after its last base is missing");
+    int code = log_reader_open(&reader, &c->archive, last, err);
+    code = code ? code : log_reader_skip(&reader, last->last, err);
+    *end = reader.position;
+    log_reader_release(&reader);
+    return code;
+}
+
+static int continue_line(struct copier *c, const struct inventory *v, struct err *err)
+{
+    const struct line_summary line = line_summarize(v);
+    struct log_position end = {0};
+    struct log_page page;
+    if (line.number == 0)
+        return err_set(err, LINE_ENDS, "%s",
+                       v->line_count > 0 ? "the last line has failed its verification"
+                                         : "the archive has no line of this cluster");
+    const struct line *l = &v->lines[v->line_count - 1];
+    int code = l->damage.code ? err_set(err, ERR_CORRUPT, "%s", l->damage.text)
+                              : read_end(c, l, &end, err);
+    if (code == ERR_CORRUPT) {
+        archiver_lock(c->archiver);
+        c->feed->found_damage = true;
+        archiver_unlock(c->archiver);
+        err->code = LINE_ENDS;
+        return err_prefix(err, "the last line is damaged");
+    }
+    c->archived = end;
+    code = code ? code : read_page(c, end, &page, err);
+    c->archived.index = 0;
+    if (code != 0)
+        return code;
+    if (line.number != c->line)
+        log_info("line continued", "line=%s index=%" PRIu64, l->name, end.index);
+    enter_line(c, line, end);
+    return 0;
+}
+
+static struct object last_object(const struct inventory *v)
+{
+    return v->objects.count > 0 ? v->objects.at[v->objects.count - 1] : (struct object){0};
+}
+
+/* Two archivers that begin at once choose the same number. One that comes later finds the other's line in the second
+ * listing, or finds that the other has kept the former line going. `err` holds the reason for the new line. */
+static int begin_line(struct copier *c, struct inventory *v, struct err *err)
+{
+    const struct object before = last_object(v);
+    char why[2 * ERR_TEXT_BYTES];
+    struct log_page page;
+    log_quote(err->text, why, sizeof(why));
+    int code = read_page(c, (struct log_position){0}, &page, err);
+    code = code ? code : inventory_read(v, &c->archive, &c->feed->cluster, err);
+    if (code != 0)
+        return code;
+    const struct object now = last_object(v);
+    if (object_compare(&before, &now) != 0 && (code = continue_line(c, v, err)) != LINE_ENDS)
+        return code;
+    log_write(now.line > 0 ? LOG_WARN : LOG_INFO, "line begun",
+              "line=%s/%" PRIu64 " index=%" PRIu64 " why=%s", c->feed->name, now.line + 1,
+              page.after.index, why);
+    c->line = 0;
+    enter_line(c, (struct line_summary){now.line + 1, .unverified = line_summarize(v).unverified},
+               page.after);
+    return 0;
+}
+
+static int find_line(struct copier *c, struct err *err)
+{
+    struct inventory v = {0};
+    c->archived.index = 0;
+    int code = archiver_open(c->archiver, is_overdue, &c->archive, err);
+    code = code ? code : inventory_read(&v, &c->archive, &c->feed->cluster, err);
+    code = code ? code : continue_line(c, &v, err);
+    if (code == LINE_ENDS)
+        code = begin_line(c, &v, err);
+    inventory_release(&v);
+    return code;
+}
+
+/* ---- the thread ---- */
+
+static int run_round(struct copier *c, bool outdated, struct err *err)
+{
+    int code = outdated || c->archived.index == 0 ? LINE_ENDS : copy_log(c, err);
+    if (code == LINE_ENDS && (code = find_line(c, err)) == 0)
+        code = copy_log(c, err);
+    return code;
+}
+
+void *feed_main(void *feed)
+{
+    struct feed *f = feed;
+    struct archiver *a = f->archiver;
+    struct copier c = {.feed = f, .archiver = a};
+    const uint64_t interval_us = a->options->interval_ms * 1000;
+    struct err err;
+    client_reply_init(&c.reply);
+    archiver_lock(a);
+    while (a->fatal.code == 0) {
+        const bool stopping = archiver_stopping(a), retired = f->retired, outdated = f->outdated;
+        uint64_t due_us = clock_now_us() + interval_us;
+        if (f->urgent || stopping || retired)
+            c.idle_until_us = 0;
+        f->urgent = f->outdated = false;
+        archiver_unlock(a);
+        err.code = run_round(&c, outdated, &err);
+        archiver_lock(a);
+        if (err.code != 0) {
+            archiver_failed(a, &c.failure, "archiving failed", f->name, &err);
+            due_us = clock_now_us() + MIN(interval_us, RETRY_US);
+        } else if (c.failure.count > 0) {
+            log_info("archiving resumed", "cluster=%s", f->name);
+            c.failure.count = 0;
+        }
+        /* A retired cluster that still answers may have entries for which the bucket has failed. */
+        if ((stopping || (retired && f->retired && (err.code == 0 || !c.client))) ||
+            (archiver_stopping(a) && err.code != 0))
+            break;
+        while (clock_now_us() < due_us && !f->urgent && !f->outdated && !archiver_stopping(a))
+            archiver_wait(a, due_us);
+    }
+    if (a->fatal.code == 0)
+        log_info("archiving ended", "cluster=%s index=%" PRIu64, f->name, c.archived.index);
+    f->ended = true;
+    pthread_cond_broadcast(&a->changed);
+    archiver_unlock(a);
+    client_free(c.client);
+    client_reply_release(&c.reply);
+    archive_close(&c.archive);
+    return NULL;
+}

@@ -1,0 +1,148 @@
+#include <inttypes.h>
+#include <string.h>
+
+#include "lib/archive/extract_internal.h"
+#include "lib/archive/rebuild.h"
+#include "lib/base/clock.h"
+#include "lib/base/history_point.h"
+#include "lib/base/mem.h"
+#include "lib/kv/shard/shard_page.h"
+
+/* What is observed while a state is rebuilt. */
+struct observer {
+    struct extracted *state;
+    uint64_t command_ms;
+    uint64_t shard_revision, epochs;
+};
+
+/* An epoch rises whenever a range changes its owner. */
+static uint64_t hash_epochs(const struct shard_map *map)
+{
+    uint64_t hash = 0;
+    for (uint32_t i = 0; i < map->row_count; i++)
+        hash = hash64(&map->rows[i].epoch, sizeof(kv_version), hash);
+    return hash;
+}
+
+static int observe(void *observer, struct state *state, const struct entry *e,
+                   const struct apply_result *result, bool *enough, struct err *err)
+{
+    struct observer *o = observer;
+    const uint64_t time_ms = o->state->time_ms == 0 ? log_entry_time_ms(e) : 0;
+    o->command_ms = time_ms > 0 ? time_ms : o->command_ms;
+    *enough = o->state->wanted > 0 && result->present >= o->state->wanted;
+    if (state_header(state)->shard_revision == o->shard_revision)
+        return 0;
+    const struct shard_map *map = state_shards(state, err);
+    if (!map)
+        return err->code;
+    if (hash_epochs(map) != o->epochs)
+        o->state->owners_index = e->index;
+    o->shard_revision = state_header(state)->shard_revision;
+    o->epochs = hash_epochs(map);
+    return 0;
+}
+
+/* Closing a state file reports no error, so this also finds one that lacks its last changes. */
+static int prove(struct archive *a, struct extracted *s, struct err *err)
+{
+    int code = archive_progress(a, "verifying", 0, 0, err);
+    code = code ? code : backup_prove(s->workspace.state, &s->facts, err);
+    if (code == 0 && s->facts.index != s->index)
+        code = err_set(err, ERR_IO, "%s was not written completely", s->workspace.state);
+    mem_free(s->map);
+    s->map = shard_map_new();
+    if (code == 0 && s->facts.header.shard_revision > 0)
+        code = backup_read_shards(s->workspace.state, s->map, err);
+    return code;
+}
+
+int extract_build(struct archive *a, struct extracted *s, struct err *err)
+{
+    struct object *base = extract_base(s);
+    struct observer o = {.state = s, .command_ms = base->latest_ms};
+    struct rebuild r = {.archive = a, .line = s->line, .applied = observe, .self = &o};
+    workspace_close(&s->workspace);
+    s->owners_index = base->index;
+    int code = rebuild_open(&r, base, err);
+    if (code == 0 && r.version != s->wanted)
+        code = rebuild_advance(&r, s->index, err);
+    if (code == 0 && s->wanted > 0 && r.version != s->wanted)
+        code = err_set(err, ERR_COMPACTED, "line %s has no version %" PRIu64 "; %s %" PRIu64,
+                       s->line->name, s->wanted,
+                       r.version > s->wanted ? "the next one is" : "it ends with", r.version);
+    code = code ? code : rebuild_take(&r, &s->workspace, err);
+    rebuild_close(&r);
+    s->index = r.position.index;
+    s->version = r.version;
+    s->time_ms = s->time_ms ? s->time_ms : o.command_ms;
+    return code ? code : prove(a, s, err);
+}
+
+void extract_remove(struct extraction *x, size_t i)
+{
+    workspace_close(&x->states[i].workspace);
+    mem_free(x->states[i].map);
+    x->count--;
+    memmove(&x->states[i], &x->states[i + 1], (x->count - i) * sizeof(*x->states));
+}
+
+static int try_extraction(struct extraction *x, const struct extract_request *request,
+                          struct err *err)
+{
+    while (x->count > 0)
+        extract_remove(x, x->count - 1);
+    int code = extract_choose(x, request, err);
+    for (size_t i = 0; code == 0 && i < x->count; i++)
+        code = extract_build(x->archive, &x->states[i], err);
+    return code || !request->shards ? code : extract_reconcile_shards(x, err);
+}
+
+/* Another base, or the log of a second archiver, may lead to the same state. */
+static bool drop_unusable(struct extraction *x, const struct err *why)
+{
+    bool dropped = false;
+    for (size_t i = 0; i < x->inventory.line_count; i++)
+        dropped |= line_drop_unusable(&x->inventory.lines[i], why);
+    return dropped;
+}
+
+static void note_doubts(const struct extraction *x, const struct extracted *s)
+{
+    const struct object *last = line_last_base(s->line);
+    if (s->line->damage.code != 0)
+        archive_note(x->archive, "the archive is damaged: %s", s->line->damage.text);
+    if (last->verdict == BASE_FAILED && s->index < last->index)
+        archive_note(
+            x->archive,
+            "line %s has failed its last verification; 'raftkv-ctl archive verify' says why",
+            s->line->name);
+}
+
+int archive_extract(struct archive *a, const struct extract_request *request,
+                    struct extraction *out, struct err *err)
+{
+    struct extract_request anchored = *request;
+    anchored.at = history_point_anchor(request->at, clock_wall_ms());
+    *out = (struct extraction){.archive = a};
+    int code = inventory_read(&out->inventory, a, NULL, err);
+    code = code ? code : inventory_select(&out->inventory, request->lines, err);
+    if (code != 0)
+        return code;
+    out->states = mem_calloc(2 * out->inventory.line_count, sizeof(*out->states));
+    do
+        code = try_extraction(out, &anchored, err);
+    while (archive_is_at_fault(code) && drop_unusable(out, err));
+    for (size_t i = 0; code == 0 && i < out->count; i++)
+        note_doubts(out, &out->states[i]);
+    return code;
+}
+
+void extraction_release(struct extraction *x)
+{
+    while (x->count > 0)
+        extract_remove(x, x->count - 1);
+    mem_free(x->states);
+    inventory_release(&x->inventory);
+    *x = (struct extraction){0};
+}

@@ -1,0 +1,236 @@
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "lib/archive/base.h"
+#include "lib/archive/extract_internal.h"
+#include "lib/archive/rebuild.h"
+#include "lib/archive/time_search.h"
+#include "lib/base/history_point.h"
+
+enum { POINT_BYTES = 2 * HISTORY_POINT_TEXT_BYTES };
+
+static const char *describe_point(kv_version version, uint64_t time_ms, char out[POINT_BYTES])
+{
+    char time[HISTORY_POINT_TEXT_BYTES];
+    snprintf(out, POINT_BYTES, "version %" PRIu64 " at %s", version,
+             history_point_text(HISTORY_POINT_TIME | time_ms, time));
+    return out;
+}
+
+struct object *extract_base(const struct extracted *s)
+{
+    for (size_t i = 0; i < s->line->window_count; i++)
+        if (s->index <= s->line->windows[i].last)
+            return window_base(&s->line->windows[i], s->index, s->wanted ? s->wanted : UINT64_MAX);
+    return NULL;
+}
+
+/* ---- one line ---- */
+
+static bool begins_after(const struct window *w, uint64_t at)
+{
+    const struct object *base = w->bases.at;
+    return at > 0 && (history_point_is_time(at) ? base->latest_ms > history_point_ms(at)
+                                                : base->version > at);
+}
+
+/* Returns the last window that does not begin after the point, or NULL. */
+static const struct window *window_before(const struct line *l, uint64_t at)
+{
+    for (size_t i = l->window_count; i-- > 0;)
+        if (!begins_after(&l->windows[i], at))
+            return &l->windows[i];
+    return NULL;
+}
+
+static struct extracted end_of(struct line *l, const struct window *w)
+{
+    return (struct extracted){.line = l, .index = w->last, .time_ms = w->until_ms};
+}
+
+/* A line that follows a gap begins beyond the end of the one before. That of a wiped cluster does not. */
+static bool is_continued(const struct inventory *v, const struct line *l)
+{
+    for (const struct line *later = l + 1;
+         later < v->lines + v->line_count && digest_equal(later->cluster, l->cluster); later++)
+        if (later->bases.count > 0 && later->bases.at->index >= l->last)
+            return true;
+    return false;
+}
+
+static int refuse_cuts(struct archive *a, struct line *l, const struct time_cuts *cuts,
+                       struct err *err)
+{
+    char versions[TIME_CUTS_MAX * (DECIMAL_BYTES + 2)];
+    size_t len = 0;
+    for (size_t i = 0; i < cuts->count; i++) {
+        const struct extracted s = {.line = l, .index = cuts->indexes[i]};
+        struct rebuild r = {.archive = a, .line = l};
+        int code = rebuild_open(&r, extract_base(&s), err);
+        code = code ? code : rebuild_advance(&r, s.index, err);
+        rebuild_close(&r);
+        if (code != 0)
+            return code;
+        len += (size_t)snprintf(versions + len, sizeof(versions) - len, "%s%" PRIu64,
+                                i > 0 ? ", " : "", r.version);
+    }
+    return err_set(err, ERR_USAGE,
+                   "a leader's clock went back across that time in line %s; give one of these "
+                   "versions: %s",
+                   l->name, versions);
+}
+
+/* Adds the line's state at the point, if it has one. */
+static int choose_in(struct extraction *x, struct line *l, uint64_t at, struct err *err)
+{
+    const struct window *w = window_before(l, at);
+    struct time_cuts cuts;
+    if (at == 0) {
+        if (w && w->last == l->last && !is_continued(&x->inventory, l))
+            x->states[x->count++] = end_of(l, w);
+        return 0;
+    }
+    if (history_point_is_version(at)) {
+        if (w && at <= w->last_version + (w->last - w->versioned))
+            x->states[x->count++] = (struct extracted){.line = l, .index = w->last, .wanted = at};
+        return 0;
+    }
+    int code = time_search(x->archive, l, history_point_ms(at), &cuts, err);
+    if (code != 0 || cuts.count == 0)
+        return code;
+    x->states[x->count++] =
+        (struct extracted){.line = l, .index = cuts.indexes[0], .time_ms = history_point_ms(at)};
+    return cuts.count > 1 ? refuse_cuts(x->archive, l, &cuts, err) : 0;
+}
+
+/* Returns whether the line would have the point if it were not damaged. */
+static bool has_lost(const struct inventory *v, const struct line *l, uint64_t at)
+{
+    bool reaches = false;
+    if (l->damage.code == 0 || l->bases.count == 0 ||
+        begins_after(&(struct window){.bases = l->bases}, at))
+        return false;
+    if (at == 0)
+        return !is_continued(v, l);
+    if (history_point_is_time(at))
+        return history_point_ms(at) < l->latest_ms;
+    for (size_t i = 0; i < l->logs.count; i++)
+        reaches |= l->logs.at[i].version >= at;
+    return reaches || line_last_base(l)->version >= at;
+}
+
+static int refuse_lost(const struct line *l, uint64_t at, struct err *err)
+{
+    const struct window *w = window_before(l, at);
+    char point[POINT_BYTES];
+    if (!w)
+        return err_set(err, l->damage.code, "%s", l->damage.text);
+    return err_set(err, l->damage.code,
+                   "%s; the last state that can be reached is %s, which --or-earlier takes",
+                   l->damage.text, describe_point(w->last_version, w->until_ms, point));
+}
+
+/* ---- all lines ---- */
+
+static int refuse_absent(const struct inventory *v, uint64_t at, struct err *err)
+{
+    const struct window *before = NULL, *after = NULL;
+    char asked[HISTORY_POINT_TEXT_BYTES], end[POINT_BYTES], start[POINT_BYTES];
+    const char *noun = history_point_is_version(at) ? "version " : "";
+    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
+        for (const struct window *w = l->windows; w < l->windows + l->window_count; w++) {
+            if (!begins_after(w, at))
+                before = !before || w->until_ms > before->until_ms ? w : before;
+            else if (!after || w->bases.at->latest_ms < after->bases.at->latest_ms)
+                after = w;
+        }
+    }
+    if (!before && !after)
+        return err_set(err, ERR_COMPACTED, "the archive has no base yet");
+    history_point_text(at, asked);
+    if (after)
+        describe_point(after->bases.at->version, after->bases.at->latest_ms, start);
+    if (!before)
+        return err_set(err, ERR_COMPACTED, "%s%s is older than the archive, which begins with %s",
+                       noun, asked, start);
+    describe_point(before->last_version, before->until_ms, end);
+    if (!after)
+        return err_set(
+            err, ERR_COMPACTED,
+            "%s%s is later than the archive, which ends with %s; --or-earlier takes that", noun,
+            asked, end);
+    return err_set(err, ERR_COMPACTED,
+                   "%s%s lies in a gap of the archive, between %s and %s; --or-earlier takes the "
+                   "former",
+                   noun, asked, end, start);
+}
+
+int extract_refuse_several(struct extraction *x, struct err *err)
+{
+    char start[POINT_BYTES], end[POINT_BYTES];
+    for (const struct extracted *s = x->states; s < x->states + x->count; s++) {
+        const struct object *first = s->line->windows->bases.at;
+        const struct window *last = &s->line->windows[s->line->window_count - 1];
+        struct object *base = extract_base(s);
+        struct base_manifest manifest;
+        int code = base_read_manifest(x->archive, base, &manifest, err);
+        if (code != 0)
+            return code;
+        archive_note(x->archive,
+                     "line %s reaches from %s to %s, and has %" PRIu64 " keys at version %" PRIu64,
+                     s->line->name, describe_point(first->version, first->latest_ms, start),
+                     describe_point(last->last_version, last->until_ms, end), manifest.keys,
+                     base->version);
+    }
+    return err_set(err, ERR_USAGE, "%zu lines match; choose with --line%s", x->count,
+                   x->states->map || digest_equal(x->states->line->cluster,
+                                                  x->states[x->count - 1].line->cluster)
+                       ? ""
+                       : ", or get the shards of a store with a time and a directory");
+}
+
+static const struct extracted *state_of(const struct extraction *x, struct digest cluster)
+{
+    for (size_t i = 0; i < x->count; i++)
+        if (digest_equal(x->states[i].line->cluster, cluster))
+            return &x->states[i];
+    return NULL;
+}
+
+/* Adds each line's last state before the point, unless its cluster has a state that is further along the log. */
+static void choose_earlier(struct extraction *x, uint64_t at)
+{
+    for (size_t i = x->inventory.line_count; i-- > 0;) {
+        struct line *l = &x->inventory.lines[i];
+        const struct window *w = window_before(l, at);
+        const struct extracted *later = state_of(x, l->cluster);
+        if (w && (!later || (later->line != l && later->index < w->last)))
+            x->states[x->count++] = end_of(l, w);
+    }
+}
+
+int extract_choose(struct extraction *x, const struct extract_request *request, struct err *err)
+{
+    const struct inventory *v = &x->inventory;
+    bool lost = false;
+    for (struct line *l = v->lines; l < v->lines + v->line_count; l++) {
+        const size_t before = x->count;
+        int code = choose_in(x, l, request->at, err);
+        if (code != 0)
+            return code;
+        lost |= x->count == before && has_lost(v, l, request->at);
+        if (lost && !request->or_earlier)
+            return refuse_lost(l, request->at, err);
+    }
+    if (request->or_earlier && (x->count == 0 || lost || request->shards))
+        choose_earlier(x, request->at);
+    for (size_t i = 0; x->count == 0 && i < v->line_count; i++)
+        if (has_lost(v, &v->lines[i], request->at))
+            return refuse_lost(&v->lines[i], request->at, err);
+    if (x->count == 0)
+        return refuse_absent(v, request->at, err);
+    for (const struct extracted *s = x->states + 1; s < x->states + x->count; s++)
+        if (!request->shards || state_of(x, s->line->cluster) != s)
+            return extract_refuse_several(x, err);
+    return 0;
+}

@@ -1,0 +1,279 @@
+#include "lib/archive/inventory.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <sys/param.h>
+
+#include "lib/base/mem.h"
+#include "lib/base/printable.h"
+
+/* ---- windows ---- */
+
+/* Adds the log objects from `*next` on that continue the window. */
+static void add_logs(const struct line *l, struct window *w, size_t *next)
+{
+    w->versioned = w->last;
+    w->logs.at = l->logs.at + *next;
+    for (; *next < l->logs.count && l->logs.at[*next].index <= w->last; ++*next, w->logs.count++) {
+        const struct object *o = &l->logs.at[*next];
+        if (o->unusable || o->last < w->bases.at->index)
+            continue;
+        if (o->version > 0 && o->last >= w->versioned) {
+            w->versioned = o->last;
+            w->last_version = o->version;
+        }
+        /* Only a later time shows that a millisecond is complete. */
+        if (o->latest_ms > w->until_ms)
+            w->until_ms = o->latest_ms - 1;
+        w->last = MAX(w->last, o->last);
+    }
+}
+
+static void find_windows(struct line *l)
+{
+    struct window *w = NULL;
+    size_t next_log = 0;
+    l->window_count = 0;
+    for (struct object *base = l->bases.at; base < l->bases.at + l->bases.count; base++) {
+        if (w && base->index <= w->last) {
+            w->bases.count++;
+        } else if (!base->unusable) {
+            w = &l->windows[l->window_count++];
+            *w = (struct window){.bases = {base, 1},
+                                 .last = base->index,
+                                 .last_version = base->version,
+                                 .until_ms = base->latest_ms};
+            add_logs(l, w, &next_log);
+        }
+    }
+}
+
+struct object *window_base(const struct window *w, raft_index index, kv_version version)
+{
+    for (size_t i = w->bases.count; i-- > 0;) {
+        struct object *base = &w->bases.at[i];
+        if (!base->unusable && base->index <= index && base->version <= version)
+            return base;
+    }
+    return NULL;
+}
+
+/* ---- lines ---- */
+
+struct object *line_last_base(const struct line *l)
+{
+    return l->bases.count > 0 ? &l->bases.at[l->bases.count - 1] : NULL;
+}
+
+struct object *line_find_part(const struct line *l, const struct object *base, uint64_t number)
+{
+    const struct object part = object_part(base, number);
+    return bsearch(&part, l->parts.at, l->parts.count, sizeof(part), object_compare);
+}
+
+static size_t count_unusable(struct object_list list)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < list.count; i++)
+        count += list.at[i].unusable;
+    return count;
+}
+
+bool line_drop_unusable(struct line *l, const struct err *why)
+{
+    const size_t before = l->unusable;
+    l->unusable = count_unusable(l->bases) + count_unusable(l->logs);
+    if (l->unusable == before)
+        return false;
+    if (l->damage.code == 0)
+        l->damage = *why;
+    find_windows(l);
+    return true;
+}
+
+static void check_parts(struct line *l, struct object *base)
+{
+    char name[BUCKET_NAME_BYTES];
+    uint64_t number = 1;
+    while (number <= base->parts && line_find_part(l, base, number))
+        number++;
+    if (number > base->parts)
+        return;
+    const struct object part = object_part(base, number);
+    base->unusable = true;
+    l->unusable++;
+    err_set(&l->damage, ERR_CORRUPT, "object %s is missing", object_name(&part, name));
+}
+
+/* Retention deletes the log from its beginning, and never beyond the last base. Any other break after the first base
+ * is damage. */
+static void check_log(struct line *l)
+{
+    if (l->bases.count == 0 || l->logs.count == 0)
+        return;
+    raft_index reach = MAX(l->bases.at->index, MIN(l->logs.at->index, line_last_base(l)->index));
+    for (const struct object *o = l->logs.at; o < l->logs.at + l->logs.count; o++) {
+        if (o->index > reach) {
+            err_set(&l->damage, ERR_CORRUPT,
+                    "object %s/log-%016" PRIu64 "-* is missing, so the log lacks entries %" PRIu64
+                    " to %" PRIu64,
+                    l->name, reach, reach + 1, o->index);
+            return;
+        }
+        reach = MAX(reach, o->last);
+    }
+}
+
+static bool in_one_line(const struct object *a, const struct object *b)
+{
+    return a->line == b->line && digest_equal(a->cluster, b->cluster);
+}
+
+/* Returns the first object of the next line. */
+static struct object *line_init(struct line *l, struct object *first, const struct object *end)
+{
+    struct object_list *lists[OBJECT_KINDS] = {&l->bases, &l->parts, &l->logs};
+    struct object *o = first;
+    char cluster[HEX128_BYTES];
+    *l = (struct line){.cluster = o->cluster, .number = o->line};
+    snprintf(l->name, sizeof(l->name), "%s/%" PRIu64, hex128(l->cluster, cluster), l->number);
+    for (enum object_kind kind = OBJECT_BASE; kind < OBJECT_KINDS; kind++) {
+        for (lists[kind]->at = o; o < end && in_one_line(o, first) && o->kind == kind; o++) {
+            lists[kind]->count++;
+            l->last = MAX(l->last, kind == OBJECT_BASE ? o->index : o->last);
+            l->latest_ms = MAX(l->latest_ms, o->latest_ms);
+        }
+    }
+    for (size_t i = 0; i < l->bases.count; i++)
+        check_parts(l, &l->bases.at[i]);
+    check_log(l);
+    l->windows = mem_calloc(l->bases.count + 1, sizeof(*l->windows));
+    find_windows(l);
+    return o;
+}
+
+/* ---- the listing ---- */
+
+int inventory_add(void *inventory, const char *name, uint64_t bytes, struct err *err)
+{
+    struct inventory *v = inventory;
+    struct object o;
+    if (!object_parse(name, &o))
+        return 0;
+    if (v->objects.count == INVENTORY_OBJECTS_MAX)
+        return err_set(err, ERR_TOO_LARGE, "the archive has more than %d objects",
+                       INVENTORY_OBJECTS_MAX);
+    if (v->objects.count == v->capacity) {
+        v->capacity += v->capacity / 2 + 64;
+        v->objects.at = mem_realloc(v->objects.at, v->capacity * sizeof(o));
+    }
+    o.bytes = bytes;
+    v->objects.at[v->objects.count++] = o;
+    return 0;
+}
+
+void inventory_finish(struct inventory *v)
+{
+    struct object *all = v->objects.at;
+    size_t count = 1, lines = 1;
+    if (v->objects.count == 0)
+        return;
+    qsort(all, v->objects.count, sizeof(*all), object_compare);
+    for (size_t i = 1; i < v->objects.count; i++) {
+        lines += !in_one_line(&all[count - 1], &all[i]);
+        if (object_compare(&all[count - 1], &all[i]) != 0)
+            all[count++] = all[i];
+    }
+    v->objects.count = count;
+    v->lines = mem_calloc(lines, sizeof(*v->lines));
+    for (struct object *o = all; o < all + count;)
+        o = line_init(&v->lines[v->line_count++], o, all + count);
+}
+
+static uint64_t hash_damage(const struct inventory *v)
+{
+    uint64_t hash = 0;
+    for (size_t i = 0; i < v->line_count; i++)
+        if (v->lines[i].damage.code != 0)
+            hash = hash64(v->lines[i].damage.text, strlen(v->lines[i].damage.text), hash);
+    return hash;
+}
+
+/* A listing is not atomic, and may miss what an archiver writes or deletes meanwhile. Damage therefore counts only if
+ * the next listing shows the same. */
+int inventory_read(struct inventory *v, struct archive *a, const struct digest *cluster,
+                   struct err *err)
+{
+    enum { LISTINGS_MAX = 4 };
+    char id[HEX128_BYTES], folder[HEX128_BYTES + 1] = "";
+    uint64_t damage = 0;
+    if (cluster)
+        snprintf(folder, sizeof(folder), "%s/", hex128(*cluster, id));
+    for (unsigned listings = 1;; listings++) {
+        const uint64_t before = damage;
+        inventory_release(v);
+        int code = bucket_list(a->bucket, folder, inventory_add, v, err);
+        if (code != 0)
+            return code;
+        inventory_finish(v);
+        damage = hash_damage(v);
+        if (damage == 0 || damage == before || listings == LISTINGS_MAX)
+            return 0;
+    }
+}
+
+void inventory_release(struct inventory *v)
+{
+    for (size_t i = 0; i < v->line_count; i++)
+        mem_free(v->lines[i].windows);
+    mem_free(v->lines);
+    mem_free(v->objects.at);
+    *v = (struct inventory){0};
+}
+
+/* ---- selecting lines ---- */
+
+static bool item_names(const char *item, const struct line *l)
+{
+    const size_t id_len = strcspn(item, "/,"), len = strcspn(item, ",");
+    const struct slice number = slice_of(item + id_len, len - id_len);
+    return id_len > 0 && strncasecmp(item, l->name, id_len) == 0 &&
+           (number.len == 0 || slice_compare(number, slice_str(l->name + HEX128_BYTES - 1)) == 0);
+}
+
+static const char *next_item(const char *item)
+{
+    const char *comma = strchr(item, ',');
+    return comma ? comma + 1 : NULL;
+}
+
+int inventory_select(struct inventory *v, const char *names, struct err *err)
+{
+    char shown[2 * LINE_NAME_BYTES];
+    size_t kept = 0;
+    if (v->line_count == 0)
+        return err_set(err, ERR_NOT_FOUND, "there is no archive at this location");
+    for (const char *item = names; item; item = next_item(item)) {
+        bool found = false;
+        for (size_t i = 0; i < v->line_count; i++)
+            found |= item_names(item, &v->lines[i]);
+        if (!found)
+            return err_set(
+                err, ERR_NOT_FOUND, "the archive has no line %s; see 'raftkv-ctl archive status'",
+                printable_quote(slice_of(item, strcspn(item, ",")), shown, sizeof(shown)));
+    }
+    for (size_t i = 0; i < v->line_count; i++) {
+        bool named = !names;
+        for (const char *item = names; item; item = next_item(item))
+            named |= item_names(item, &v->lines[i]);
+        if (named)
+            v->lines[kept++] = v->lines[i];
+        else
+            mem_free(v->lines[i].windows);
+    }
+    v->line_count = kept;
+    return 0;
+}

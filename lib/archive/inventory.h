@@ -1,0 +1,65 @@
+/* What an archive holds according to its listing: its lines, and the windows that can be restored from each. */
+#ifndef RAFTKV_ARCHIVE_INVENTORY_H
+#define RAFTKV_ARCHIVE_INVENTORY_H
+
+#include "lib/archive/archive.h"
+
+enum { INVENTORY_OBJECTS_MAX = 10000000, LINE_NAME_BYTES = HEX128_BYTES + DECIMAL_BYTES };
+
+/* Consecutive objects of the inventory, in the order of object_compare. */
+struct object_list {
+    struct object *at;
+    size_t count;
+};
+
+/* A base, and the log that follows it without a break. */
+struct window {
+    struct object_list bases; /* the first one is usable, and begins the window */
+    struct object_list logs;
+    raft_index last;
+    kv_version last_version; /* the last one that the names show */
+    raft_index versioned;    /* the index of that version */
+    uint64_t until_ms;       /* the last time that can be restored */
+};
+
+struct line {
+    struct digest cluster;
+    uint64_t number;
+    char name[LINE_NAME_BYTES]; /* CLUSTER/NUMBER */
+    struct object_list bases, parts, logs;
+    struct window *windows; /* along the log */
+    size_t window_count;
+    raft_index last;    /* of all its bases and log objects, usable or not */
+    uint64_t latest_ms; /* likewise */
+    size_t unusable;    /* the number of such objects when the windows were found */
+    struct err damage;  /* the first that is known; its code is 0 if there is none */
+};
+
+struct inventory {
+    struct object_list objects;
+    size_t capacity;
+    struct line *lines; /* by cluster and number */
+    size_t line_count;
+};
+
+/* Lists the whole archive, or only `cluster` unless that is NULL. `v` must be of zeros, or hold an earlier listing,
+ * which this releases. Call inventory_release also after an error. */
+int inventory_read(struct inventory *v, struct archive *a, const struct digest *cluster,
+                   struct err *err);
+void inventory_release(struct inventory *v);
+/* The two steps of inventory_read. */
+int inventory_add(void *inventory, const char *name, uint64_t bytes, struct err *err);
+void inventory_finish(struct inventory *v);
+
+/* Keeps only the lines that a list of CLUSTER[/NUMBER] names, in which a cluster's id may be abbreviated. NULL keeps
+ * all. Returns ERR_NOT_FOUND if the archive is empty, or an item names no line. */
+int inventory_select(struct inventory *v, const char *names, struct err *err);
+
+/* If further objects have become unusable, records `why`, finds the windows again, and returns true. */
+bool line_drop_unusable(struct line *l, const struct err *why);
+struct object *line_last_base(const struct line *l); /* usable or not; NULL if it has none */
+struct object *line_find_part(const struct line *l, const struct object *base, uint64_t number);
+/* Returns the window's last usable base that exceeds neither limit, or NULL. */
+struct object *window_base(const struct window *w, raft_index index, kv_version version);
+
+#endif

@@ -1,0 +1,52 @@
+/*
+ * The names of an archive's objects. They say what each object holds, so that a listing shows what can be restored.
+ *
+ *   CLUSTER/LINE/base-INDEX-ID-PARTS-VERSION-LATEST-VERDICT.KEY   the manifest of a base (base.h)
+ *   CLUSTER/LINE/part-INDEX-ID-PARTS.KEY                          one of its parts
+ *   CLUSTER/LINE/log-INDEX-LAST-VERSION-EARLIEST-LATEST.KEY       log entries (log_object.h)
+ *
+ * CLUSTER has 32 hexadecimal digits, and KEY has 8. The other fields are decimal, and INDEX is padded to 16 digits.
+ * Readers ignore all other names, so a later format must use new ones.
+ */
+#ifndef RAFTKV_ARCHIVE_OBJECT_H
+#define RAFTKV_ARCHIVE_OBJECT_H
+
+#include "lib/archive/bucket/bucket.h"
+#include "lib/base/hash.h"
+#include "lib/kv/command.h"
+
+enum object_kind { OBJECT_BASE, OBJECT_PART, OBJECT_LOG, OBJECT_KINDS };
+
+/* What the replay from the previous base has shown. The numbers are stored. */
+enum base_verdict { BASE_FIRST = 0, BASE_VERIFIED = 1, BASE_FAILED = 2 };
+
+/* The id of a base is the time at which it was taken, in milliseconds, times this, plus a random number below it. */
+enum { BASE_IDS_PER_MS = 1000000 };
+
+/* The fields that a kind's name lacks are 0. */
+struct object {
+    struct digest cluster;
+    uint64_t line; /* from 1 */
+    enum object_kind kind;
+    uint32_t key;
+    raft_index index;   /* that of the base, or of the entry before a log object's first one */
+    raft_index last;    /* equals `index` if the log object has no entry */
+    kv_version version; /* of the base, or at `last`; 0 if that is not known */
+    /* The range of the times in a log object, or 0 if it has none. No entry in a base is later than `latest_ms`. */
+    uint64_t earliest_ms, latest_ms;
+    uint64_t id;
+    uint64_t parts;   /* how many the base has, or the part's number, from 1 */
+    uint64_t verdict; /* enum base_verdict */
+
+    uint64_t bytes; /* as stored; this and the next field are not in the name */
+    bool unusable;  /* it is known to be damaged or incomplete, or its key is missing */
+};
+
+const char *object_name(const struct object *o, char out[BUCKET_NAME_BYTES]);
+/* Accepts only what object_name writes. */
+bool object_parse(const char *name, struct object *out);
+/* For qsort: orders by cluster, line and kind, and then along the log. Equal objects have the same name. */
+int object_compare(const void *one, const void *other);
+struct object object_part(const struct object *base, uint64_t number);
+
+#endif

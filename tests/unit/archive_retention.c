@@ -1,0 +1,160 @@
+/* The retention over months, on the names of a made-up archive. */
+#include <string.h>
+
+#include "lib/archive/retention.h"
+#include "lib/base/prng.h"
+#include "tests/unit/tap.h"
+
+#define HOUR_MS UINT64_C(3600000)
+#define DAY_MS  (24 * HOUR_MS)
+
+enum { OBJECTS_MAX = 4096 };
+
+static struct {
+    struct object objects[OBJECTS_MAX];
+    size_t count;
+    uint64_t line, now_ms;
+    raft_index index;
+    uint64_t deletions_left; /* the archiver is killed after that many */
+} world;
+static struct inventory inventory;
+
+static void add(struct object o)
+{
+    must(world.count < OBJECTS_MAX);
+    o.line = world.line;
+    world.objects[world.count++] = o;
+}
+
+static void add_log(uint64_t duration_ms, uint64_t entries)
+{
+    add((struct object){.kind = OBJECT_LOG,
+                        .index = world.index,
+                        .last = world.index + entries,
+                        .version = world.index + entries,
+                        .earliest_ms = world.now_ms,
+                        .latest_ms = world.now_ms + duration_ms});
+    world.index += entries;
+    world.now_ms += duration_ms;
+}
+
+static void add_base(bool finished)
+{
+    const struct object base = {.index = world.index,
+                                .version = world.index,
+                                .latest_ms = world.now_ms,
+                                .id = world.now_ms * BASE_IDS_PER_MS,
+                                .parts = 2};
+    add_log(1, 0);
+    add(object_part(&base, 1));
+    add(object_part(&base, 2));
+    if (finished)
+        add(base);
+}
+
+static void begin(void)
+{
+    memset(&world, 0, sizeof(world));
+    world.line = world.index = 1;
+    world.now_ms = 20000 * DAY_MS;
+    add_base(true);
+}
+
+static void list(void)
+{
+    char name[BUCKET_NAME_BYTES];
+    inventory_release(&inventory);
+    for (size_t i = 0; i < world.count; i++)
+        must(inventory_add(&inventory, object_name(&world.objects[i], name), 1, NULL) == 0);
+    inventory_finish(&inventory);
+    must(inventory.objects.count == world.count);
+}
+
+static int delete_object(void *self, const struct object *o, struct err *err)
+{
+    (void)self, (void)err;
+    if (world.deletions_left-- == 0)
+        return ERR_SHUTTING_DOWN;
+    for (size_t i = 0; i < world.count; i++)
+        if (object_compare(&world.objects[i], o) == 0)
+            world.objects[i] = world.objects[--world.count];
+    return 0;
+}
+
+static void expire(struct retention policy, uint64_t deletions)
+{
+    world.deletions_left = deletions;
+    list();
+    retention_visit(&inventory, &policy, world.now_ms - 1, delete_object, NULL, NULL);
+    list();
+}
+
+static void run_days(unsigned days)
+{
+    for (unsigned i = 0; i < 2 * days; i++) {
+        add_log(12 * HOUR_MS, 10);
+        add_base(true);
+        expire((struct retention){DAY_MS, 30}, UINT64_MAX);
+    }
+}
+
+static void test_defaults(void)
+{
+    begin();
+    run_days(50);
+    is_u64(inventory.lines->bases.count, 31,
+           "30 daily bases stay, and the one within the last day");
+    is_u64(inventory.lines->bases.at->latest_ms / HOUR_MS, UINT64_C(20021) * 24,
+           "a daily base is the first of its day");
+    add_base(false);
+    expire((struct retention){DAY_MS, 30}, UINT64_MAX);
+    is_u64(inventory.lines->parts.count, 64, "the parts of an unfinished base stay at first");
+    run_days(2);
+    is_u64(inventory.lines->parts.count, 62, "and go after a day");
+
+    add_log(HOUR_MS, 5);
+    const raft_index end = world.index;
+    world.line++;
+    world.index = 1;
+    add_base(true);
+    run_days(29);
+    is_u64(inventory.lines->windows[inventory.lines->window_count - 1].last, end,
+           "the end of a line can be restored for 30 days");
+    run_days(2);
+    is_u64(inventory.lines->number, 2, "and then the line is gone");
+}
+
+static bool random_run_keeps_period(struct prng *random)
+{
+    const struct retention policy = {prng_below(random, 4) * 20 * HOUR_MS, prng_below(random, 4)};
+    begin();
+    const uint64_t began_ms = world.now_ms;
+    for (unsigned step = 0; step < 30; step++) {
+        for (uint64_t logs = prng_below(random, 4); logs > 0; logs--)
+            add_log(prng_below(random, 12 * HOUR_MS) + 1, prng_below(random, 3));
+        add_base(true);
+        expire(policy, prng_below(random, 20));
+        const struct line *l = inventory.lines;
+        if (l->damage.code != 0 || l->window_count == 0)
+            return false;
+        const struct window *w = &l->windows[l->window_count - 1];
+        const uint64_t from_ms = w->bases.at->latest_ms;
+        if (w->last != world.index || w->logs.count == 0 ||
+            (from_ms > began_ms && from_ms + policy.keep_ms > world.now_ms))
+            return false;
+    }
+    return true;
+}
+
+int main(void)
+{
+    struct prng random;
+    unsigned failed = 0;
+    prng_seed(&random, test_seed());
+    test_defaults();
+    for (unsigned run = 0; run < 50; run++)
+        failed += !random_run_keeps_period(&random);
+    is_u64(failed, 0, "wherever a deletion ends, the period is kept and nothing looks damaged");
+    inventory_release(&inventory);
+    return done();
+}
