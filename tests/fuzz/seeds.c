@@ -641,6 +641,18 @@ static void mirror_seeds(struct buf *b)
     }
 }
 
+static void bucket_seeds(void)
+{
+    seeds_begin("fuzz_bucket");
+    seed_text(0, "<ListBucketResult><IsTruncated>true</IsTruncated><Contents><Key>a%2Fb</Key>"
+                 "<Size>1</Size></Contents><NextContinuationToken>&amp;</NextContinuationToken>"
+                 "</ListBucketResult>");
+    seed_text(0, "<Error><Code>C</Code><Message>M</Message><s:Region>r</s:Region></Error>");
+    seed_text(0, "<!DOCTYPE a [<!ENTITY e \"x\">]><a>&e;</a>");
+    seed_text(1, "[default]\naws_access_key_id=a ; b\naws_secret_access_key = c\n"
+                 "aws_session_token=d\n[profile default]\ns3 =\n endpoint_url = e\n");
+}
+
 static void plan_seeds(struct buf *b)
 {
     seeds_begin("fuzz_revert_plan");
@@ -678,6 +690,7 @@ int main(int argc, char **argv)
     shards_seeds(&b);
     shard_call_seeds(&b);
     bundle_seeds(&b);
+    bucket_seeds();
     block_seeds();
     wal_seeds();
     file_seeds();

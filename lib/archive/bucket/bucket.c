@@ -7,8 +7,6 @@
 #include "lib/archive/bucket/bucket_internal.h"
 #include "lib/base/check.h"
 
-#define LETTERS_AND_DIGITS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
-
 /* No component begins with a dot, which excludes ".." and the hidden snapshots of file servers. */
 bool bucket_name_is_valid(const char *name)
 {
@@ -29,6 +27,8 @@ int bucket_open(const struct bucket_options *options, struct bucket **out, struc
     *out = NULL;
     if (location[0] == '\0')
         return err_set(err, ERR_USAGE, "the archive's location is empty");
+    if (bucket_is_remote(location))
+        return bucket_s3_open(options, out, err);
     /* The message omits the rest of the URL, which may contain a password. */
     if (strncmp(location + scheme_len, ":/", 2) == 0 || strncasecmp(location, "s3:", 3) == 0)
         return err_set(err, ERR_USAGE,

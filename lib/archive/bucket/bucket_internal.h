@@ -4,6 +4,8 @@
 
 #include "lib/archive/bucket/bucket.h"
 
+#define LETTERS_AND_DIGITS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
+
 /* The first member of a backend's own struct. */
 struct bucket {
     int (*put)(struct bucket *b, const char *name, struct slice data, struct err *err);
@@ -19,5 +21,6 @@ bool bucket_name_is_valid(const char *name);
 
 int bucket_directory_open(const struct bucket_options *options, struct bucket **out,
                           struct err *err);
+int bucket_s3_open(const struct bucket_options *options, struct bucket **out, struct err *err);
 
 #endif

@@ -109,7 +109,6 @@ static void configure_tls(CURL *easy, struct tls *tls)
     bool verifies = tls_verifies_servers(curl_setup_tls_of(tls));
     SET(CURLOPT_SSL_VERIFYPEER, verifies ? 1L : 0L);
     SET(CURLOPT_SSL_VERIFYHOST, verifies ? 2L : 0L);
-    SET(CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
     SET(CURLOPT_SSL_SESSIONID_CACHE, 0L); /* a resumed session checks no certificate */
     SET(CURLOPT_SSL_CTX_FUNCTION, curl_tls_prepare);
     SET(CURLOPT_SSL_CTX_DATA, curl_setup_tls_of(tls));
@@ -124,8 +123,6 @@ static void configure_tls(CURL *easy, struct tls *tls)
 static void configure(CURL *easy, const struct curl_setup_receiver *receiver)
 {
     SET(CURLOPT_PATH_AS_IS, 1L);
-    SET(CURLOPT_PROXY, "");
-    SET(CURLOPT_NOPROXY, "*");
     SET(CURLOPT_NOSIGNAL, 1L);
     SET(CURLOPT_QUICK_EXIT, 1L);
     SET(CURLOPT_FOLLOWLOCATION, 0L);
@@ -135,9 +132,14 @@ static void configure(CURL *easy, const struct curl_setup_receiver *receiver)
     /* A new connection may be needed because a name has got another address. */
     SET(CURLOPT_DNS_CACHE_TIMEOUT, 0L);
     SET(CURLOPT_TCP_NODELAY, 1L);
-    if (source[0])
-        SET(CURLOPT_INTERFACE, source);
-    configure_tls(easy, receiver->tls);
+    SET(CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
+    if (!receiver->external) {
+        SET(CURLOPT_PROXY, "");
+        SET(CURLOPT_NOPROXY, "*");
+        if (source[0])
+            SET(CURLOPT_INTERFACE, source);
+        configure_tls(easy, receiver->tls);
+    }
 
     /* If a request fails before it has a connection, as when its time is already up, libcurl keeps
      * the buffer and refuses this option. The next request then uses the smaller default size. */

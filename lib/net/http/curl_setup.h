@@ -53,6 +53,9 @@ struct curl_setup_receiver {
     char *detail;       /* receives CURL_ERROR_SIZE bytes of error text; may be NULL */
     bool large_replies; /* trades an expensive buffer for fewer reads */
     struct tls *tls;    /* replaces that of curl_setup_tls, unless it is NULL */
+    /* The server is no node. The handle presents no certificate, trusts the system's authorities, and uses the proxy
+     * that the environment names. */
+    bool external;
 };
 
 /* Asserts that curl_easy_setopt has succeeded. */

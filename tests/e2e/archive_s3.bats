@@ -1,0 +1,131 @@
+#!/usr/bin/env bats
+# The S3 backend against s3_mock.py. tests/etcd/buckets.sh runs it against real servers.
+# shellcheck disable=SC2030,SC2031 # each test has its own environment
+load helper
+
+setup() {
+    cd "$BATS_TEST_TMPDIR" || return
+    unset "${!AWS_@}" no_proxy NO_PROXY
+    export AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=w7Jq/K+x:9Zt4RfB AWS_CONFIG_FILE=/dev/null
+    echo "$AWS_ACCESS_KEY_ID $AWS_SECRET_ACCESS_KEY" >account
+    port='' location=s3://b/p
+    start_mock http
+}
+
+start_mock() { # SCHEME [CERTIFICATE KEY CA]
+    free_port port
+    export AWS_ENDPOINT_URL=$1://127.0.0.1:$port
+    rm -f requests
+    python3 -B "$REPO/tests/e2e/s3_mock.py" "$port" "${@:2}" >>mock.log 2>&1 3>&- 4>&- &
+    echo $! >>scripted.pids
+    wait_until "$E2E_WAIT_SECONDS" test -e requests
+}
+
+BUCKET_CALL=${BUCKET_CALL:-$RAFTKV_TEST_CLIENTS/bucket-call}
+bucket() { "$BUCKET_CALL" "$location" "$@"; }
+faults() { printf '%s\n' "$@" >faults && : >requests; }
+assert_requests() { assert_equal "$(wc -l <requests)" "$1"; }
+
+fails() { # PATTERN CALL…
+    run -1 bucket "${@:2}" </dev/null
+    assert_output --regexp "^$1"
+}
+
+@test "signed requests put, get, list and delete objects, in both styles of addressing" {
+    head -c 3000000 /dev/urandom >large
+    bucket put a/large <large
+    bucket put a/b/empty </dev/null
+    bucket put c <<<text
+    bucket get a/large | cmp - large
+    run -0 bucket get a/b/empty
+    assert_output ''
+    run -0 bucket list ''
+    assert_output $'c 5\na/large 3000000\na/b/empty 0'
+
+    printf '[default]\ns3 =\n  addressing_style = virtual\n' >config
+    export AWS_CONFIG_FILE=config AWS_ENDPOINT_URL=http://localhost:$port
+    bucket delete a/large
+    grep -qx "DELETE b.localhost:$port /p/a/large" requests
+    run -0 bucket list a/
+    assert_output 'a/b/empty 0'
+}
+
+@test "only NoSuchKey means that an object is missing, and a web server's 200 is no success" {
+    fails not_found get a
+    location=s3://other fails 'usage: .*NoSuchBucket' get a
+    faults 'web 404' 'web 404' 'web 200' '404 NoSuchKey' '404 NoSuchKey'
+    fails 'unreachable: .*404, but not as S3 does' get a
+    fails unreachable delete a
+    fails 'unreachable: .*200, but not as S3 does' put a
+    fails unreachable list ''
+    bucket delete a
+    assert_requests 5
+}
+
+@test "a request is repeated after passing failures, but not for ever" {
+    faults '503 SlowDown' '429 TooManyRequests' '400 RequestTimeout'
+    bucket put a <<<whole
+    assert_requests 4
+    faults cut unframed 'flood 500'
+    run -0 bucket get a
+    assert_output whole
+    faults 'web 200'
+    run -0 bucket list ''
+    assert_output 'a 6'
+    faults '500 InternalError'{,,,,,,}
+    fails 'unreachable: .*500 InternalError' get a
+    assert_requests 6
+}
+
+@test "a wrong region, clock or secret is named at once, and a redirect is not followed" {
+    faults region skew redirect '507 Full'
+    fails 'usage: .*set AWS_REGION=eu-west-3' list ''
+    fails 'forbidden: .*clock is 60 minutes behind' put a
+    fails 'unreachable: .*redirects are not followed' get a
+    fails disk_full put a
+    AWS_SECRET_ACCESS_KEY=wrong fails 'forbidden: .*SignatureDoesNotMatch' get a
+    assert_requests 5
+}
+
+@test "an expired session token is replaced from the file, and is never printed" {
+    local token
+    token=$(head -c 1500 /dev/urandom | base64 -w0)
+    unset AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY
+    export AWS_SHARED_CREDENTIALS_FILE=credentials
+    echo "id2 secret2 $token" >account
+    printf '[default]\naws_access_key_id=id2\naws_secret_access_key=secret2\naws_session_token=%s\n' "$token" >credentials.new
+    sed 's/token=/&old/' credentials.new >credentials
+    faults rotate
+    bucket put a <<<text
+    assert_requests 2
+    faults echo
+    fails 'forbidden: .*400 InvalidToken$' get a
+}
+
+@test "endless replies and listings are cut off, and a stalled request can be interrupted" {
+    faults 'flood 200' 'flood 200'
+    fails too_large get a
+    fails 'unreachable: .*more than 8388608 bytes' list ''
+    faults 'token '{a,b,c,b,c,b}
+    fails 'unreachable: .*does not end after 4 pages' list ''
+    printf 'token\n%.0s' {1..1000} >faults
+    fails 'unreachable: .*does not end after 1000 pages' list ''
+
+    faults stall
+    "$BUCKET_CALL" "$location" get a 2>errors 3>&- &
+    wait_until "$E2E_WAIT_SECONDS" test -s requests
+    kill $!
+    wait_until "$E2E_WAIT_SECONDS" grep -q '^unreachable: .*interrupted' errors
+}
+
+@test "https needs a trusted authority, and goes through the proxy that the environment names" {
+    local proxy=$AWS_ENDPOINT_URL
+    "$RAFTKV_BIN/raftkv-ctl" certs --dir tls --node s3 >/dev/null
+    start_mock https tls/s3.crt tls/s3.key tls/ca.crt
+    fails 'unreachable: .*certificate.*AWS_CA_BUNDLE' put a
+    export AWS_CA_BUNDLE=tls/ca.crt
+    https_proxy=$proxy no_proxy=127.0.0.1 bucket put a <<<text
+    faults 'web 502'{,,,,,}
+    https_proxy=$proxy fails 'unreachable: .*502' get a
+    grep -q "^CONNECT 127.0.0.1:$port" requests
+}
