@@ -119,6 +119,15 @@ static void note_doubts(const struct extraction *x, const struct extracted *s)
             s->line->name);
 }
 
+static void note_later_lines(const struct extraction *x)
+{
+    const struct inventory *v = &x->inventory;
+    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++)
+        if (l->bases.count == 0 && l->latest_ms > x->states->time_ms)
+            archive_note(x->archive, "line %s is later, but has no base and cannot be restored",
+                         l->name);
+}
+
 int archive_extract(struct archive *a, const struct extract_request *request,
                     struct extraction *out, struct err *err)
 {
@@ -135,6 +144,8 @@ int archive_extract(struct archive *a, const struct extract_request *request,
     while (archive_is_at_fault(code) && drop_unusable(out, err));
     for (size_t i = 0; code == 0 && i < out->count; i++)
         note_doubts(out, &out->states[i]);
+    if (code == 0 && request->at == 0)
+        note_later_lines(out);
     return code;
 }
 

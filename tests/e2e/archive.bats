@@ -175,6 +175,15 @@ load archive
     ls "${parts[@]}"
 }
 
+@test "a running archiver replaces a base that somebody has deleted" {
+    start_cluster 1
+    use_archive
+    start_archiver --interval 10ms
+    await_version "$(ctl put a 1)"
+    rm archive/*/1/base-*
+    await_version "$(ctl put a 2)"
+}
+
 @test "after a rotation both keys are needed, and a wrong key stops the archiver" {
     local id
     start_cluster 1

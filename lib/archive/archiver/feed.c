@@ -4,7 +4,7 @@
  *     list the archive --> read the end of the last line --> copy the log <--.
  *        ^      '--> there is none, or the cluster's log does    |   '-------'
  *        |           not continue it: begin another line ------->|
- *        '---- the log does not continue, or a base was taken ---'
+ *        '-- the log does not continue, or the listing is old ---'
  */
 #include <inttypes.h>
 #include <string.h>
@@ -18,6 +18,7 @@
 
 enum {
     LAST_ROUND_US = 10000000,  /* how long a stop waits for the last entries */
+    LISTING_INTERVALS = 120,   /* how soon objects that somebody has deleted are missed */
     BASE_FAILURES_ALERT = 3,   /* the failures in a row that raise the alert */
     LINE_ENDS = ERR_COMPACTED, /* the result for every reason that a line cannot be continued */
 };
@@ -32,6 +33,7 @@ struct copier {
     uint64_t line;
     struct log_position archived; /* its index is 0 until the archive has been listed */
     uint64_t idle_until_us;       /* no empty object is needed before this time */
+    uint64_t listing_due_us;
     uint64_t shard_revision;
 };
 
@@ -248,6 +250,8 @@ static int find_line(struct copier *c, struct err *err)
     if (code == LINE_ENDS)
         code = begin_line(c, &v, err);
     inventory_release(&v);
+    c->listing_due_us =
+        clock_now_us() + LISTING_INTERVALS * c->archiver->options->interval_ms * 1000;
     return code;
 }
 
@@ -256,7 +260,8 @@ static int find_line(struct copier *c, struct err *err)
 static int run_round(struct copier *c, bool outdated, struct err *err)
 {
     int code = outdated || c->archived.index == 0 ? LINE_ENDS : copy_log(c, err);
-    if (code == LINE_ENDS && (code = find_line(c, err)) == 0)
+    if ((code == LINE_ENDS || (code == 0 && clock_now_us() >= c->listing_due_us)) &&
+        (code = find_line(c, err)) == 0)
         code = copy_log(c, err);
     return code;
 }
