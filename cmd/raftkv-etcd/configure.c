@@ -13,6 +13,7 @@
 #include "lib/base/budget.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
+#include "lib/policy/archive_table.h"
 
 #define MEMORY_VARIABLE "RAFTKV_MEMORY_LIMIT"
 
@@ -60,12 +61,24 @@ static int choose_healing(struct member_options *member, struct err *err)
     return 0;
 }
 
+static int choose_archive_age(struct member_options *member, struct err *err)
+{
+    const char *age = variable("RAFTKV_EXPECT_ARCHIVE", "0");
+    if (opt_parse_duration(age, &member->expect_archive_ms) != 0 ||
+        member->expect_archive_ms > ARCHIVE_FORGET_MS)
+        return err_set(err, ERR_USAGE,
+                       "RAFTKV_EXPECT_ARCHIVE: '%s' is not a duration such as 10m, up to a day",
+                       age);
+    return 0;
+}
+
 int configure(struct flags *flags, struct etcd_settings *s, struct memory_options *memory,
               struct err *err)
 {
     int code = etcd_settings_convert(flags, s, err);
     code = code ? code : etcd_settings_read_key(s, err);
     code = code ? code : choose_healing(&s->node.member, err);
+    code = code ? code : choose_archive_age(&s->node.member, err);
     return code ? code : choose_memory(&s->node, memory, err);
 }
 

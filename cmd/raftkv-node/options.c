@@ -13,6 +13,7 @@
 #include "lib/json/config.h"
 #include "lib/net/io_threads.h"
 #include "lib/net/url.h"
+#include "lib/policy/archive_table.h"
 
 enum { CONFIG_BYTES_MAX = 1 << 20 };
 
@@ -150,6 +151,12 @@ static const struct opt options[] = {
      .help = "time within which the node verifies all its files on the disk; 0 turns that off",
      .max = MEMBER_SCRUB_INTERVAL_MS_MAX,
      .fallback = "24h"},
+    {.name = "expect-archive",
+     .type = OPT_DURATION,
+     .value = &set.expect_archive_ms,
+     .argument = "DUR",
+     .help = "report a problem while no archive of the cluster is this recent",
+     .max = ARCHIVE_FORGET_MS},
     {.name = "election-timeout",
      .type = OPT_DURATION,
      .value = &set.election_timeout_ms,

@@ -282,6 +282,7 @@ int settings_convert(struct settings *set, struct node_options *o, struct err *e
     o->member.heal = (enum member_heal)set->heal;
     o->member.heal_limit = set->heal_limit;
     o->member.scrub_interval_ms = set->scrub_interval_ms;
+    o->member.expect_archive_ms = set->expect_archive_ms;
     o->member.election_timeout_ms = set->election_timeout_ms;
     o->member.heartbeat_interval_ms = set->heartbeat_interval_ms;
     o->stop_timeout_ms = set->stop_timeout_ms;

@@ -16,7 +16,8 @@ struct settings {
     const char *etcd_advertise, *audit_log, *zone;
     uint64_t port, grpc_port, etcd_port, election_timeout_ms, heartbeat_interval_ms,
         stop_timeout_ms, value_bytes_max, trailing_entries, connections_max, io_threads, history_ms,
-        history_bytes, standby_bytes, data_format, spare_ms, heal_limit, scrub_interval_ms;
+        history_bytes, standby_bytes, data_format, spare_ms, heal_limit, scrub_interval_ms,
+        expect_archive_ms;
     struct memory_options memory;
     struct tls_files tls;
     const char *tls_member_names;

@@ -247,7 +247,7 @@ struct api_health {
     int fault_tolerance;
     uint32_t member_count;
     struct slice problems; /* sentences, each terminated by a NUL */
-    const char *warning;   /* a risk that does not affect the status; may be NULL */
+    const char *warning;   /* lines with risks that do not affect the status, or NULL */
 };
 
 /* One series of a metric. The series of a metric follow each other. */

@@ -85,9 +85,9 @@ void encode_health(const struct http_exchange *x, const struct api_response *res
         json_quote(problem, out);
         at += problem.len + 1;
     }
-    if (h->warning) {
-        buf_append_str(out, "],\"warnings\":[");
-        json_quote(slice_str(h->warning), out);
+    for (const char *at = h->warning, *end; at && (end = strchr(at, '\n')) != NULL; at = end + 1) {
+        buf_append_str(out, at == h->warning ? "],\"warnings\":[" : ",");
+        json_quote(slice_of(at, (size_t)(end - at)), out);
     }
     buf_append_str(out, "]}");
 }

@@ -65,6 +65,18 @@ void doctor_find(struct doctor *d, const char *about, const char *what, const ch
 
 /* ---- problems that the leader reports ---- */
 
+bool doctor_take_archive(struct leader_health *h, struct slice text, const char *shard_url)
+{
+    const struct slice lead = slice_str("the archive ");
+    if (text.len <= lead.len || memcmp(text.data, lead.data, lead.len) != 0)
+        return false;
+    if (h->archive_count < DOCTOR_ARCHIVE_LINES)
+        err_set(&h->archives[h->archive_count++], 0, "%.*s%s%s", (int)text.len,
+                (const char *)text.data, shard_url ? "; this concerns the shard at " : "",
+                shard_url ? shard_url : "");
+    return true;
+}
+
 static int take_health(void *health, const char *path, struct slice text)
 {
     struct leader_health *h = health;
@@ -72,6 +84,8 @@ static int take_health(void *health, const char *path, struct slice text)
         h->ok = slice_compare(text, slice_str("ok")) == 0;
     } else if (strcmp(path, "writable") == 0) {
         h->unwritable = slice_compare(text, slice_str("true")) != 0;
+    } else if (doctor_take_archive(h, text, NULL)) {
+        h->lacks_archive |= strncmp(path, "problems[", 9) == 0;
     } else if (strcmp(path, "warnings[0]") == 0) {
         err_set(&h->warning, ERR_CONFLICT, "%.*s", (int)text.len, (const char *)text.data);
     } else if (strncmp(path, "problems[", 9) == 0 && h->problem_count < DOCTOR_PROBLEMS_MAX) {
@@ -348,7 +362,7 @@ static void examine_setup(struct doctor *d)
                     "field of its /health");
         return;
     }
-    if (!d->health.ok && (voters > 2 || d->status.member_count == 1)) {
+    if (!d->health.ok && !d->health.lacks_archive && (voters > 2 || d->status.member_count == 1)) {
         doctor_find(d, "cluster", "the status in the leader's /health is not ok",
                     "see the leader's log for details");
         return;
@@ -359,6 +373,17 @@ static void examine_setup(struct doctor *d)
                     "start a third node with --standby, then run: raftkv-ctl member add NAME URL");
     examine_timeouts(d);
     doctor_examine_zones(d);
+}
+
+static void report_archives(struct doctor *d)
+{
+    for (size_t i = 0; i < d->health.archive_count; i++) {
+        struct err what = d->health.archives[i];
+        char *advice = strstr(what.text, "; ");
+        if (advice)
+            *advice = '\0';
+        doctor_find(d, "cluster", what.text, advice ? advice + 2 : "");
+    }
 }
 
 /* ---- the report ---- */
@@ -436,6 +461,10 @@ static void examine(struct doctor *d)
     doctor_examine_mirror(d);
     doctor_examine_shards(d);
     bool note_identity = examine_identity(d, &identity);
+    /* A rolling restart goes on when it sees one of these findings, so beside any other they are notes. */
+    const bool note_archives = d->count > 0;
+    if (!note_archives)
+        report_archives(d);
     if (d->options.json)
         buf_append_byte(d->report, ']');
     else if (d->count == 0)
@@ -447,6 +476,8 @@ static void examine(struct doctor *d)
         doctor_note(d, &notes, upgrade_notes[d->status.format]);
     if (note_identity)
         doctor_note(d, &notes, identity.text);
+    for (size_t i = 0; note_archives && i < d->health.archive_count; i++)
+        doctor_note(d, &notes, d->health.archives[i].text);
     if (d->health.warning.code != 0)
         doctor_note(d, &notes, d->health.warning.text);
     if (d->health.version >= JUMP_LONG_VERSION)

@@ -16,7 +16,7 @@
 #include "lib/doctor/reports.h"
 #include "lib/doctor/survey.h"
 
-enum { DOCTOR_PROBLEMS_MAX = 4 * RAFT_MEMBERS_MAX };
+enum { DOCTOR_PROBLEMS_MAX = 4 * RAFT_MEMBERS_MAX, DOCTOR_ARCHIVE_LINES = 16 };
 
 /* The result of querying one URL. */
 struct sighting {
@@ -53,6 +53,10 @@ struct leader_health {
     uint64_t version; /* the one that the leader has applied */
     size_t problem_count;
     char *problems[DOCTOR_PROBLEMS_MAX];
+    /* The problems and warnings about archives are kept apart. */
+    struct err archives[DOCTOR_ARCHIVE_LINES];
+    size_t archive_count;
+    bool lacks_archive; /* one of them is a problem, which explains why the status is not ok */
 };
 
 struct doctor {
@@ -88,6 +92,8 @@ void doctor_find(struct doctor *d, const char *about, const char *what, const ch
 void doctor_note(const struct doctor *d, unsigned *count, const char *text);
 /* Whether a problem in the leader's /health already includes a command that fixes it. */
 bool doctor_has_command(const char *problem);
+/* Keeps a sentence of /health, and returns true, if it is about an archive. `shard_url` is NULL for the examined cluster. */
+bool doctor_take_archive(struct leader_health *h, struct slice text, const char *shard_url);
 
 /* ---- doctor_mirror.c ---- */
 

@@ -57,23 +57,31 @@ bool doctor_choose_key(const struct doctor *d, struct slice *key)
     return true;
 }
 
-static int take_problem(void *problem, const char *path, struct slice text)
+struct shard_health {
+    struct doctor *doctor;
+    const char *url;
+    struct err problem;
+};
+
+static int take_problem(void *health, const char *path, struct slice text)
 {
-    if (strcmp(path, "problems[0]") == 0)
-        err_set(problem, ERR_CONFLICT, "%.*s", (int)text.len, (const char *)text.data);
+    struct shard_health *h = health;
+    if (!doctor_take_archive(&h->doctor->health, text, h->url) && strcmp(path, "problems[0]") == 0)
+        err_set(&h->problem, ERR_CONFLICT, "%.*s", (int)text.len, (const char *)text.data);
     return 0;
 }
 
 static void examine_health(struct doctor *d, struct shard *s)
 {
-    struct err problem = {0}, ignored;
+    struct shard_health h = {.doctor = d, .url = shard_url(s)};
+    struct err ignored;
     if (client_read_from(s->client, s->at, "/health", &s->reply, &ignored) != 0 ||
-        json_walk(slice_of(s->reply.body.data, s->reply.body.len), take_problem, &problem,
-                  &ignored) != 0 ||
-        problem.code == 0)
+        json_walk(slice_of(s->reply.body.data, s->reply.body.len), take_problem, &h, &ignored) !=
+            0 ||
+        h.problem.code == 0)
         return;
-    err_prefix(&problem, "the shard at %s reports", shard_url(s));
-    doctor_find(d, "shards", problem.text, "run doctor with the endpoints of that shard");
+    err_prefix(&h.problem, "the shard at %s reports", h.url);
+    doctor_find(d, "shards", h.problem.text, "run doctor with the endpoints of that shard");
 }
 
 #define CHECK_LINK                                                                                 \

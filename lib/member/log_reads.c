@@ -14,7 +14,7 @@
 #include "lib/base/budget.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/kv/mirror/mirror.h"
+#include "lib/member/archives.h"
 #include "lib/member/member_internal.h"
 
 enum { LOG_READS_MAX = 16, DISK_SLICE_BYTES = 256 << 10 };
@@ -124,12 +124,13 @@ static int begin_page(struct page_read *r, struct err *err)
         return err_set(err, ERR_COMPACTED,
                        "the log begins after entry %" PRIu64 ", so it lacks entry %" PRIu64,
                        compacted, after + 1);
+    archives_report(r->member->archives, q, after);
     if (after < r->end && !budget_allows(BUDGET_ORDINARY, 2 * LOG_PAGE_BYTES))
         return err_set(err, ERR_OVERLOADED, "the leader lacks the memory for a page of its log");
     r->page.after = (struct log_position){after, raft_term_at(replica_raft(replica), after), 0};
     r->page.version = replica_applied_version(replica);
     r->page.shard_revision = h->shard_revision;
-    r->page.serves = mirror_owns(h->mirror_role) && !h->detached;
+    r->page.serves = archives_concern(h);
     r->wanted = after > compacted || replica_log_entry(replica, after) ? after : after + 1;
     return buf_append(&r->body, head, sizeof(head));
 }

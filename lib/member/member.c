@@ -6,6 +6,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/member/archives.h"
 #include "lib/member/change_guard_internal.h"
 #include "lib/member/etcd_urls.h"
 #include "lib/member/log_reads.h"
@@ -159,6 +160,7 @@ static void second_passed(void *argument)
     if (member_paused(me))
         return;
     heal_poll(me, now_us);
+    archives_poll(me->archives, now_us);
     space_poll(me, now_us);
     if (me->replica && raft_leader_ready(replica_raft(me->replica)) && !me->expired_asked &&
         !replica_installing(me->replica)) {
@@ -207,6 +209,7 @@ struct member *member_new(struct loop *loop, const struct member_options *option
     me->second = loop_timer_new(loop, second_passed, me);
     me->etcd_urls = etcd_urls_new(me);
     me->healing = heal_new(me);
+    me->archives = archives_new(me);
     me->dropin = options->etcd ? dropin_new(me) : NULL;
     if (options->faults) {
         me->faults = faults_new(member_peer_at, me);
@@ -271,6 +274,7 @@ void member_close(struct member *me)
     peer_urls_close(me);
     dropin_close(me->dropin);
     etcd_urls_close(me);
+    archives_close(me->archives);
     snapshots_stop(me);
     machine_stop(me->machine);
     me->machine = NULL;
@@ -292,6 +296,7 @@ void member_free(struct member *me)
     loop_timer_free(me->tick);
     loop_timer_free(me->second);
     heal_free(me->healing);
+    archives_free(me->archives);
     etcd_urls_free(me->etcd_urls);
     peer_urls_free(me);
     dropin_free(me->dropin);

@@ -32,6 +32,12 @@ static const char *path_of(const struct members_file *f, const char *suffix, cha
     return out;
 }
 
+bool members_file_exists(const struct members_file *f)
+{
+    char path[PATH_MAX];
+    return access(path_of(f, "", path), F_OK) == 0;
+}
+
 const char *members_file_read(struct members_file *f)
 {
     char path[PATH_MAX];

@@ -1,6 +1,6 @@
 /*
- * A file in which a node keeps what etcd_urls.c or peer_urls.c knows of the other members. It is one line of text, and is replaced
- * atomically. It only describes the members, so a node runs without it, and a failure to write it is only logged.
+ * A file in which a node keeps what etcd_urls.c, peer_urls.c or archives.c has learned from others. It is one line of text, and
+ * is replaced atomically. The node can learn that again, so it runs without the file, and a failure to write it is only logged.
  */
 #ifndef RAFTKV_MEMBER_MEMBERS_FILE_H
 #define RAFTKV_MEMBER_MEMBERS_FILE_H
@@ -14,6 +14,7 @@ typedef void members_file_written(struct member *me, bool succeeded); /* runs on
 /* `name` is the file's name in the data directory, and is borrowed. */
 struct members_file *members_file_new(struct member *me, const char *name,
                                       members_file_written *written);
+bool members_file_exists(const struct members_file *f); /* blocks */
 /* Blocks. The result is "" if the file cannot be read, and is valid until the next call for `f`. */
 const char *members_file_read(struct members_file *f);
 /* Begins to write the text, unless the file has it already or is being written. The caller repeats this. */

@@ -9,6 +9,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/member/archives.h"
 #include "lib/member/member_internal.h"
 #include "lib/member/peer_urls.h"
 
@@ -164,6 +165,7 @@ static void serve_message(void *member, struct http_request *r, struct slice non
     struct peer_message m = {0};
     struct err err = {0};
     char from[HEX64_BYTES], troubles[PEER_TROUBLES_BYTES], zones[PEER_ZONES_BYTES];
+    char archives[PEER_ARCHIVES_BYTES];
     const char *header = http_request_header(r, PEER_TROUBLES_HEADER, &(unsigned){0});
     raft_id leader = 0;
     bool tells = false;
@@ -187,6 +189,8 @@ static void serve_message(void *member, struct http_request *r, struct slice non
         tells = header != NULL;
         header = http_request_header(r, PEER_ZONES_HEADER, NULL);
         snprintf(zones, sizeof(zones), "%s", header ? header : "");
+        header = http_request_header(r, PEER_ARCHIVES_HEADER, NULL);
+        snprintf(archives, sizeof(archives), "%s", header ? header : "");
     }
     code = replica_peer_request(me->replica, &m, (uint64_t)(uintptr_t)r, clock_now_us(),
                                 &configuration_index);
@@ -194,6 +198,7 @@ static void serve_message(void *member, struct http_request *r, struct slice non
         if (leader != 0 && leader == raft_leader(replica_raft(me->replica))) {
             availability_told(me, tells ? troubles : NULL);
             zones_told(me, zones);
+            archives_told(me->archives, archives);
             replica_retain_log(me->replica, kept);
         }
         return;

@@ -11,6 +11,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
+#include "lib/member/archives.h"
 #include "lib/member/snapshots_internal.h"
 
 enum {
@@ -171,6 +172,17 @@ static void bound_log(struct member *me, const struct log_store_stats *log, uint
         ask_flush(me);
 }
 
+/* Returns what the log may take for archives, given the space for writes. It is never the reason why a copy of the state,
+ * with which kv.db shrinks, does not fit. */
+static uint64_t hold_space(uint64_t space, const struct machine_stats *m,
+                           const struct log_store_stats *log)
+{
+    const uint64_t whole = space + log->file_bytes, share = whole / SPACE_LOG_SHARE;
+    if (space < SPACE_TIGHT)
+        return 0;
+    return whole > state_bytes(m) ? min_u64(share, whole - state_bytes(m)) : share;
+}
+
 static void say_changes(struct member *me, enum peer_space before)
 {
     enum peer_space now = replica_space(me->replica);
@@ -309,6 +321,7 @@ void space_poll(struct member *me, uint64_t now_us)
     disk_scarce(me->disk, space < SPACE_SCARCE);
     /* The log retained for a snapshot's receiver may take half of the space that was free. */
     replica_log_space(me->replica, above(me->least_free, MEMBER_DISK_RESERVE));
+    archives_set_space(me->archives, hold_space(space, &m, &d.log));
     bound_log(me, &d.log, reserve, max_u64(defragment_shed(me, &m), heal_log_shed(me)), now_us);
     me->space_soon = above(me->least_free + me->log_excess, reserve);
     bool tight = history && space < SPACE_TIGHT && needed > space;

@@ -3,6 +3,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/prng.h"
+#include "lib/member/archives.h"
 #include "lib/member/etcd_urls.h"
 #include "lib/member/member_internal.h"
 #include "lib/member/peer_urls.h"
@@ -136,6 +137,7 @@ static int start_replica(struct member *me, const struct replica_start *start, s
     me->cluster_id = start->cluster_id;
     hex128(me->cluster_id, me->site.cluster);
     peer_transport_identity(me->transport, me->cluster_id, me->id);
+    archives_start(me->archives);
     member_io_membership(me, replica_membership(me->replica));
     member_io_state_changed(me);
     heal_replica_started(me);

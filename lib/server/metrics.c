@@ -11,6 +11,7 @@
 #include "lib/base/usage.h"
 #include "lib/base/version.h"
 #include "lib/net/tls/tls.h"
+#include "lib/server/archive_reports_internal.h"
 #include "lib/server/metrics_internal.h"
 #include "lib/threads/disk.h"
 
@@ -515,6 +516,7 @@ void server_metrics(struct server *s,
     if (replica)
         metrics_mirror(s, replica, out);
     metrics_shards(s, out);
+    archive_reports_metrics(s, out);
     storage(s, member, out);
     network(s, member, out);
     etcd_calls(s, out);

@@ -2,7 +2,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/version_jump.h"
-#include "lib/server/server_internal.h"
+#include "lib/server/archive_reports_internal.h"
 
 enum {
     CLOCK_SKEW_MS = 60000, /* a jump may have used the clock of another machine */
@@ -77,7 +77,8 @@ static void finish_health(struct server *s, struct api_call *call, const struct 
 {
     const char *problem = shard_problem(s);
     struct api_health health;
-    struct buf problems;
+    struct buf problems, warnings;
+    buf_init(&warnings, API_REPORT_BYTES);
     buf_init(&problems, API_REPORT_BYTES);
     member_health(s->member, &health, &problems);
     health.writable &= mirror_takes_writes(role_of(s)) && !problem;
@@ -102,11 +103,16 @@ static void finish_health(struct server *s, struct api_call *call, const struct 
         health.status = health.serves ? "degraded" : health.status;
     }
     if (server_versions_ahead_ms(s) > CLOCK_SKEW_MS)
-        health.warning = "the versions are ahead of this node's version clock, so a recovery needs "
-                         "--above-version; see VERSIONS AFTER A RECOVERY in raftkv-operations(7)";
+        buf_append_str(&warnings,
+                       "the versions are ahead of this node's version clock, so a recovery needs "
+                       "--above-version; see VERSIONS AFTER A RECOVERY in raftkv-operations(7)\n");
+    if (archive_reports_health(s, &problems, &warnings))
+        health.status = health.serves ? "degraded" : health.status;
+    health.warning = (const char *)warnings.data;
     health.problems = slice_of(problems.data, problems.len);
     api_finish(call, &(struct api_response){.health = &health});
     buf_release(&problems);
+    buf_release(&warnings);
 }
 
 static void mirror_known(void *server, struct api_call *call, struct api_response *response)

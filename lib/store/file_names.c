@@ -57,6 +57,8 @@ static const struct fixed_name {
     {"raft.members.new", NULL},
     {"raft.peers", NULL},
     {"raft.peers.new", NULL},
+    {"raftkv.archives", NULL},
+    {"raftkv.archives.new", NULL},
     {REPAIR_RECORD_NAME, NULL},
     {REPAIR_RECORD_NAME ".new", NULL},
     {"raft.db-journal", is_journal},

@@ -328,3 +328,39 @@ tests:
             exp_annotations:
               summary: "a has reached --heal-limit, and repairs no further damage. Replace the disk that raftkv-ctl doctor names."
       - {alertname: RaftKVRepaired, eval_time: 60m}
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_archive_overdue{job="raftkv",instance="a"}', values: 0+0x29 1x10}
+      - {series: 'raftkv_archives_stale{job="raftkv",instance="a"}', values: 0+0x9 1x30}
+      - {series: 'raftkv_archives_unverified{job="raftkv",instance="a"}', values: 0+0x9 1x30}
+      - {series: 'raftkv_archives_base_failing{job="raftkv",instance="a"}', values: 0+0x9 1x30}
+    alert_rule_test:
+      - {alertname: RaftKVArchiveOverdue, eval_time: 34m}
+      - alertname: RaftKVArchiveOverdue
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {job: raftkv, severity: critical}
+            exp_annotations:
+              summary: "raftkv has no archive as recent as --expect-archive asks. Run raftkv-ctl doctor."
+      - {alertname: RaftKVArchiveStale, eval_time: 14m}
+      - alertname: RaftKVArchiveStale
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {job: raftkv, severity: warning}
+            exp_annotations:
+              summary: "raftkv has an archive that has fallen behind. raftkv-ctl doctor names it."
+      - {alertname: RaftKVArchiveUnverified, eval_time: 14m}
+      - alertname: RaftKVArchiveUnverified
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {job: raftkv, severity: critical}
+            exp_annotations:
+              summary: "raftkv has an archive that has failed a verification. Run raftkv-ctl archive verify."
+      - {alertname: RaftKVArchiveBaseFails, eval_time: 14m}
+      - alertname: RaftKVArchiveBaseFails
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {job: raftkv, severity: warning}
+            exp_annotations:
+              summary: "raftkv has an archive for which no base can be taken. See the archiver's log."
+      - {alertname: RaftKVArchiveStale, eval_time: 35m}

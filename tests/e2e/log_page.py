@@ -1,4 +1,4 @@
-"""Prints the page of GET /log in the named file as JSON, from the layout that raftkv-http(7) describes."""
+"""Prints the page of GET /log in the named file as JSON, from the layout that lib/api/log_page.c describes."""
 
 import json
 import struct

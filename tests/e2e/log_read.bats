@@ -2,12 +2,14 @@
 # shellcheck disable=SC2030,SC2031,SC2154,SC2317
 load helper
 load cluster
-load disk
 load etcd
 load auth
 load dropin
 load ctl_jobs
 load mirror
+load shard
+load heal
+load disk # last, because its teardown unmounts the small disk
 
 ID=00000000000000a1
 
@@ -83,6 +85,7 @@ put_random() { # NODE KEY BYTES
         http GET "$lead" "/log?$query&timeout=100ms"
         assert_regex "$http_body" '"(timeout|no_leader)".*"retryable":true'
     done
+    for name in node1 node2 node3; do resume_node "$name"; done
 }
 
 @test "log: raftkv-etcd serves it at its client URLs, with dense versions" {
@@ -126,4 +129,178 @@ backup admin 1 $ID
 refusal watcher 0 null
 refusal watcher 0 null
 refusal null 0 null"
+}
+
+# ---- the hold ----
+
+# Reports that the archive has the whole log, and sets $position to its last entry.
+archive_all() { # NODE [AGE_MS] [TROUBLE]
+    await read_log "$1" "archive=$ID&archived_ms=$(($(now_ms) - ${2:-0}))&trouble=${3:-0}"
+    position=$(jq .after <<<"$page")
+}
+
+has_stored() { grep -qs ',a1:' "$(data_dir_of "$1")/raftkv.archives"; }
+log_begins_at() { [ "$(ask "$1" /node | jq .index.first)" = "$2" ]; }
+
+# Writes enough for a compaction, and lets every node compact as far as it may.
+churn() {
+    local name lead
+    lead=$(leader)
+    put_many "$lead" key 1 200
+    for name in $(running_nodes); do
+        await applied_on "$name" "$(last_index "$lead")"
+        checkpoint "$name"
+    done
+}
+
+@test "hold: all members keep an archive's log through restarts and elections, until it advances" {
+    local name first
+    start_cluster 3 --trailing-entries 10
+    put_many node1 early 1 100
+    archive_all node1
+    first=$position
+    for name in node1 node2 node3; do await has_stored "$name"; done
+    churn
+    for name in node1 node2 node3; do kill_node "$name"; done
+    for name in node1 node2 node3; do restart_node "$name"; done
+    wait_ready
+    churn
+    for name in node1 node2 node3; do
+        ctl leader transfer "$name"
+        await read_log node1 "after=$first"
+        page_is '.crc != 0 and .end[0] > .after + 400'
+    done
+    archive_all node1
+    churn
+    for name in node1 node2 node3; do await log_begins_at "$name" "$position"; done
+    log_refuses node1 "after=$((position - 2))" compacted
+    stop_node node3
+    restart_node node3
+    wait_ready
+    ctl leader transfer node3
+    await read_log node3 "after=$((position - 1))"
+    page_is '.crc == 0 and .term > 0 and .bytes > 0'
+}
+
+@test "hold: on a small disk it ends before a write is refused, and a full disk still serves the log" {
+    local i
+    small_disk 160
+    prepare_node node1
+    mkdir "$small/data"
+    ln -s "$small/data" "$(data_dir_of node1)"
+    start_node node1 --trailing-entries 10 --data-format 2
+    wait_ready
+    archive_all node1
+    churn
+    assert [ "$(metric_of node1 raftkv_archive_held_bytes)" -gt 0 ]
+    for ((i = 0; i < 120; i++)); do put_random node1 key 1000000; done
+    log_refuses node1 "after=$position" compacted
+    awaited node1 "archive hold ended.*archive=$ID"
+    metric_is node1 raftkv_archive_held_bytes 0
+    fill_until_refused node1 8
+    archive_all node1
+}
+
+@test "hold: a damaged segment is dropped although an archive lacks it" {
+    local i
+    start_node node1 --scrub-interval 0
+    wait_ready
+    archive_all node1
+    ctl put cold COLD-VALUE
+    for ((i = 0; i < 20; i++)); do put_random node1 key 1000000; done
+    await has_stored node1
+    stop_node node1
+    restart_node node1
+    wait_ready
+    overwrite COLD-VALUE "$(data_dir_of node1)"/raft.*db*
+    await log_refuses node1 "after=$position" compacted
+    logged node1 'log damaged'
+    ctl put key after
+}
+
+@test "hold: a member of the last release follows and leads beside it" {
+    build_release "$LAST_RELEASE"
+    NODE_PROGRAM=$old_node start_cluster 2 --trailing-entries 10
+    upgrade_node node1
+    wait_ready
+    ctl leader transfer node1
+    archive_all node1
+    churn
+    ctl leader transfer node2
+    await log_refuses node1 after=0 upgrade_pending
+    churn
+    ctl leader transfer node1
+    await read_log node1 "after=$position"
+}
+
+# ---- reports ----
+
+health_is() { ask "$1" /health | jq -e "$2" >/dev/null; }
+
+@test "expect-archive: an old archive is a problem on all members, also after an election and a restart" {
+    local name
+    start_cluster 3 --expect-archive 10m
+    archive_all node1
+    for name in node1 node2 node3; do
+        await metric_is "$name" raftkv_archives 1
+        ctl leader transfer "$name"
+        health_is "$name" 'tostring | contains("archive") | not'
+    done
+    archive_all node1 3600000
+    for name in node1 node2 node3; do await problem_named "$name" "$ID is behind by 60 min"; done
+    stop_node node3
+    await other_leads node3
+    run -4 ctl doctor
+    assert_line --partial "note: the archive $ID is behind"
+    restart_node node3
+    wait_ready
+    await metric_is node3 raftkv_archive_overdue 1
+    says_ok node3 /health
+    archive_all node1
+    await ctl doctor
+}
+
+@test "expect-archive: the lack of any archiver is a problem, but fails no probe" {
+    RAFTKV_EXPECT_ARCHIVE=100ms start_members 1
+    await metric_is m1 raftkv_archive_overdue 1
+    run -4 ctl doctor
+    assert_line --index 0 'cluster: the archive that this node expects is missing'
+    refute_output --partial 'is not ok'
+    member_get m1 /health
+    member_get m1 /readyz
+    member_get m1 /livez
+}
+
+@test "doctor: a stale archive and its troubles are findings without the option, also after a crash" {
+    start_cluster 1
+    archive_all node1 3600000 1
+    await has_stored node1
+    kill_node node1
+    restart_node node1
+    wait_ready
+    await health_is node1 '.status == "ok" and (.warnings | length) == 2'
+    run -4 ctl doctor
+    assert_line --partial "cluster: the archive $ID is behind by 60 min"
+    assert_line --partial 'run: raftkv-ctl archive verify'
+    metric_is node1 raftkv_archives_stale 1
+    metric_is node1 raftkv_archives_unverified 1
+    archive_all node1 0 2
+    run -4 ctl doctor
+    assert_line --partial "$ID gets no new base"
+    metric_is node1 raftkv_archives_base_failing 1
+    archive_all node1
+    ctl doctor
+}
+
+@test "shards: each serves its own log, also without keys, and doctor names another shard's archive" {
+    two_clusters
+    move b --start m
+    archive_all b1 0 1
+    page_is '.shard_revision > 0 and .flags == 1'
+    metric_is a1 raftkv_archives 0
+    run -4 at a doctor
+    assert_output --partial "archive verify; this concerns the shard at $(url_of b1)"
+    move a --start m
+    read_log b1 "after=$position"
+    page_is '.bytes > 0'
 }

@@ -172,6 +172,8 @@ def backups(call):
         call(f"DELETE {backup}")
         call(f"GET {backup}&offset=0", expect="not_found")
         call(f"GET {prefix}/backup?index=1", expect="conflict")
+    call("GET /log?after=0&archive=00000000000000a1&archived=0&archived_ms=0&trouble=0&timeout=5s")
+    call("GET /log?after=1000000000", expect="future_version")
 
 
 def faults(call):

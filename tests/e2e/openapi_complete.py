@@ -30,7 +30,7 @@ NOT_PUBLIC = {
     "GET /debug/shards/{}/watch",
     "GET /debug/shards/{}/debug/cluster",
 }
-ONLY_IN_OTHER_APIS = {"lease_exists", "future_version"}  # no HTTP request chooses a lease's id, or compacts
+ONLY_IN_OTHER_APIS = {"lease_exists"}  # no HTTP request chooses a lease's id
 KNOWN_BUT_REFUSED = {"endBackup": {"offset"}, "endMemberBackup": {"offset"}}  # they share a decoder with GET
 
 

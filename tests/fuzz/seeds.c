@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 
 #include "lib/api/command_reply.h"
+#include "lib/api/log_page.h"
 #include "lib/base/buf.h"
 #include "lib/base/mem.h"
 #include "lib/json/api.h"
@@ -668,6 +669,17 @@ static void item_seeds(void)
     seed_text(6, "{\"header\":{},\"kvs\":[{\"key\":\"YQ==\"}],\"count\":1}{\"items\": []}");
 }
 
+static void log_page_seeds(void)
+{
+    const struct log_page page = {
+        .after = {7, 2, 1}, .complete_ms = 9, .version = 5, .entries.len = 3};
+    uint8_t bytes[LOG_PAGE_HEAD_BYTES + 3] = {0};
+    seeds_begin("fuzz_log_page");
+    log_page_encode_head(&page, bytes);
+    seed(0, bytes, sizeof(bytes));
+    seed_text(1, "a1:2:1:10:5:4:6:0:,b2:2:7:11:0:4:6:1:,");
+}
+
 int main(int argc, char **argv)
 {
     if (argc != 2) {
@@ -698,6 +710,7 @@ int main(int argc, char **argv)
     plan_seeds(&b);
     item_seeds();
     archive_seeds(&b);
+    log_page_seeds();
     etcd_seeds(&b);
     buf_release(&b);
     return seeds_failed;

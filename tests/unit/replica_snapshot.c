@@ -1012,6 +1012,20 @@ static void less_space(void)
     rig_free(r);
 }
 
+static void complete_before_waiting_write(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+    rig_elect(r, 1);
+    const struct replica *leader = r->nodes[1].replica;
+    r->nodes[1].hold.turn = true;
+    const uint64_t stamp_ms = rig_put(r, 1, "k", "v")->replica.wall_ms;
+    CHECK_EQ(replica_logged_until_ms(leader, r->now_us + 9000, UINT64_MAX), stamp_ms);
+    r->nodes[1].hold.turn = false;
+    rig_settle(r);
+    CHECK_EQ(replica_logged_until_ms(leader, r->now_us + 9000, stamp_ms + 5), stamp_ms + 5);
+    rig_free(r);
+}
+
 static const struct test_case cases[] = {
     {"apply: the leader not before its own disk", leader_behind_its_own_disk},
     {"apply: a follower not before its own disk", follower_behind_its_own_disk},
@@ -1049,5 +1063,6 @@ static const struct test_case cases[] = {
     {"the log is cut by bytes", cut_by_bytes},
     {"one that was larger before is cut at the first checkpoint", larger_from_before},
     {"with less room it is cut at once", less_space},
+    {"the log is not complete beyond a write that waits", complete_before_waiting_write},
 };
 CASES_MAIN(cases)

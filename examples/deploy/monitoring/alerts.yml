@@ -59,6 +59,30 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has reached --heal-limit, and repairs no further damage. Replace the disk that raftkv-ctl doctor names."
+      - alert: RaftKVArchiveOverdue
+        expr: max by (job) (raftkv_archive_overdue) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has no archive as recent as --expect-archive asks. Run raftkv-ctl doctor."
+      - alert: RaftKVArchiveStale
+        expr: max by (job) (raftkv_archives_stale) > 0 unless max by (job) (raftkv_archive_overdue) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has an archive that has fallen behind. raftkv-ctl doctor names it."
+      - alert: RaftKVArchiveUnverified
+        expr: max by (job) (raftkv_archives_unverified) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has an archive that has failed a verification. Run raftkv-ctl archive verify."
+      - alert: RaftKVArchiveBaseFails
+        expr: max by (job) (raftkv_archives_base_failing) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has an archive for which no base can be taken. See the archiver's log."
       - alert: RaftKVClustersDiffer
         expr: count by (job) (count by (job, cluster) (raftkv_info{cluster!=""})) > 1
         for: 1m

@@ -390,7 +390,7 @@ void audit_subject(struct buf *line, const struct api_call *call,
     case FIELDS_LOG:
         audit_number(line, "after", q->log.after);
         if (q->log.archive != 0)
-            audit_id(line, "archive", q->log.archive);
+            audit_word(line, "archive", hex64(q->log.archive, (char[HEX64_BYTES]){0}));
         break;
     case FIELDS_FAULT: put_fault(line, q->fault); break;
     case FIELDS_FAULT_ID: audit_id(line, "fault_id", q->fault_id); break;

@@ -1,0 +1,59 @@
+/*
+ * What archivers have reported, which log is held for them, and whether their archives are recent. The leader records
+ * the reports, and every member keeps a copy of the table. All times are those of wall clocks.
+ */
+#ifndef RAFTKV_POLICY_ARCHIVE_TABLE_H
+#define RAFTKV_POLICY_ARCHIVE_TABLE_H
+
+#include "lib/api/log_page.h"
+
+enum {
+    ARCHIVES_MAX = 8, /* a further one displaces the one that is silent longest */
+    ARCHIVE_FORGET_MS = 24 * 3600 * 1000, /* after the last request */
+    ARCHIVE_STALE_MS = 15 * 60 * 1000, /* the age that is too high unless an option names another */
+    ARCHIVE_GRACE_MS = 5 * 60 * 1000,  /* the longest that a node waits for the first report */
+    ARCHIVE_SAVE_MS = 60 * 1000,       /* the most by which a member's stored table lags */
+    ARCHIVE_TABLE_BYTES = 1024,
+};
+
+struct archive_record {
+    uint64_t id;
+    /* The term of the last report and the number of reports, which order two copies without a clock. */
+    raft_term term;
+    uint64_t reports;
+    raft_index position;         /* the first entry that is held */
+    uint64_t archived_ms;        /* 0: nothing can be restored yet */
+    uint64_t first_ms, heard_ms; /* of the first and the last report */
+    uint64_t trouble;            /* enum archive_trouble, or a value of a later release */
+};
+
+struct archive_table {
+    struct archive_record list[ARCHIVES_MAX];
+    size_t count;
+    bool has_news; /* it has changed by more than an archive's progress; its owner clears this */
+};
+
+/* Records a request that names an archive, and whose page begins after the entry `after`. */
+void archive_table_report(struct archive_table *t, const struct log_query *q, raft_index after,
+                          raft_term term, uint64_t now_ms);
+void archive_table_expire(struct archive_table *t, uint64_t now_ms);
+
+/* The text has the fields of each record in their order, in hexadecimal. Each field ends with a colon, and each record
+ * with a comma. A reader skips further fields and malformed records. */
+void archive_table_encode(const struct archive_table *t, char out[ARCHIVE_TABLE_BYTES]);
+/* Takes the records that are not older than its own. */
+void archive_table_merge(struct archive_table *t, const char *text, uint64_t now_ms);
+
+struct archive_expectation {
+    uint64_t now_ms;
+    uint64_t expected_ms; /* --expect-archive, or 0 */
+    uint64_t serving_ms;  /* for how long this node has served keys */
+};
+
+/* The age of an archive without contents is the time since its first report. */
+uint64_t archive_age_ms(const struct archive_record *r, uint64_t now_ms);
+bool archive_is_stale(const struct archive_record *r, struct archive_expectation e);
+/* Returns whether an archive is expected, and none is recent. */
+bool archive_table_overdue(const struct archive_table *t, struct archive_expectation e);
+
+#endif

@@ -1,0 +1,96 @@
+/* The table of archives: reports, copies, and the judgement of ages. */
+#include "lib/policy/archive_table.h"
+#include "tests/unit/tap.h"
+
+#define NOW    UINT64_C(0x10000000000)
+#define MINUTE UINT64_C(60000)
+
+static void report(struct archive_table *t, uint64_t id, raft_index archived, raft_term term,
+                   uint64_t now_ms)
+{
+    const struct log_query q = {
+        .archive = id, .archived = archived, .archived_ms = archived > 0 ? now_ms : 0};
+    archive_table_report(t, &q, 100, term, now_ms);
+}
+
+static void tell(struct archive_table *to, const struct archive_table *from, uint64_t now_ms)
+{
+    char text[ARCHIVE_TABLE_BYTES];
+    archive_table_encode(from, text);
+    archive_table_merge(to, text, now_ms);
+}
+
+static void reports(void)
+{
+    struct archive_table t = {0};
+    char text[ARCHIVE_TABLE_BYTES];
+    report(&t, 0xa1, 16, 2, NOW);
+    archive_table_encode(&t, text);
+    is_str(text, "a1:2:1:10:10000000000:10000000000:10000000000:0:,", "the stored text");
+    t.has_news = false;
+    report(&t, 0xa1, 0, 2, NOW + 1);
+    ok(t.list[0].position == 100 && t.list[0].archived_ms == NOW,
+       "a new line begins at the page, and the archive keeps its age");
+    ok(!t.has_news, "progress need not be stored at once");
+    for (uint64_t id = 1; id <= ARCHIVES_MAX; id++)
+        report(&t, id, 500, 2, NOW + 1 + id);
+    ok(t.count == ARCHIVES_MAX && t.list[0].id == ARCHIVES_MAX,
+       "the longest silent archive is displaced");
+    is_u64(t.list[0].position, 100, "a position never lies after the page's beginning");
+    archive_table_expire(&t, NOW + 1 + ARCHIVES_MAX + ARCHIVE_FORGET_MS);
+    is_u64(t.count, 1, "an archive is forgotten after a day of silence");
+}
+
+static void copies(void)
+{
+    struct archive_table former = {0}, next = {0}, other = {0};
+    report(&former, 1, 10, 2, NOW);
+    tell(&next, &former, NOW);
+    report(&former, 1, 20, 2, NOW);
+    report(&former, 1, 30, 2, NOW);
+    tell(&former, &next, NOW);
+    is_u64(former.list[0].position, 30, "a new leader's older copy is ignored");
+    report(&next, 1, 40, 3, NOW - MINUTE);
+    tell(&former, &next, NOW);
+    is_u64(former.list[0].position, 40,
+           "a report to that leader counts, although its clock is behind");
+    tell(&other, &next, NOW + ARCHIVE_FORGET_MS);
+    is_u64(other.count, 0, "a copy does not bring a forgotten archive back");
+    archive_table_merge(&other, "1:x,2:1:1:7:0:0:0:9:later:,0:1:1:1:0:0:0:0:,3:1:1", 0);
+    ok(other.count == 1 && other.list[0].position == 7,
+       "further fields and malformed records are skipped");
+}
+
+static struct archive_expectation at(uint64_t minutes, uint64_t expected, uint64_t serving)
+{
+    return (struct archive_expectation){NOW + minutes * MINUTE, expected * MINUTE,
+                                        serving * MINUTE};
+}
+
+static void ages(void)
+{
+    struct archive_table t = {0};
+    ok(!archive_table_overdue(&t, at(0, 0, 99)), "no archive is expected by default");
+    ok(!archive_table_overdue(&t, at(0, 10, 5)), "a node waits for the first report");
+    ok(archive_table_overdue(&t, at(0, 10, 6)), "it waits for at most five minutes");
+    report(&t, 1, 0, 2, NOW);
+    ok(archive_table_overdue(&t, at(0, 10, 6)), "an archive without contents does not count");
+    report(&t, 1, 10, 2, NOW);
+    ok(!archive_table_overdue(&t, at(10, 10, 99)), "a recent archive counts");
+    ok(archive_table_overdue(&t, at(11, 10, 99)), "an older one does not");
+    ok(!archive_table_overdue(&t, at(11, 10, 0)), "a restart allows for the lag of the file");
+    ok(archive_table_overdue(&t, at(12, 10, 0)), "a restart hides no more than that");
+    ok(!archive_is_stale(t.list, at(15, 0, 99)) && archive_is_stale(t.list, at(16, 0, 99)),
+       "without the option, an archive is stale after 15 minutes");
+    report(&t, 2, 10, 2, NOW + 20 * MINUTE);
+    ok(!archive_table_overdue(&t, at(19, 10, 99)),
+       "one recent archive is enough, even by a clock that is ahead");
+}
+
+int main(void)
+{
+    reports();
+    copies();
+    ages();
+    return done();
+}
