@@ -34,6 +34,10 @@ static const struct check_advice {
      TOPIC_ABSENT},
     {"running", "", "the node is shutting down; start it again after it has stopped",
      TOPIC_UNHEARD},
+    {"repair", "no majority says which is right",
+     "start the members that are down, and compare them with raftkv-check replicas; then stop the "
+     "one that is wrong, move its files kv.* away, and start it again",
+     TOPIC_ABSENT},
     {"repair", "",
      "wait, and do not stop any other member until it has finished; if it finds no source, start "
      "the other members, or name them in its --join; see REPAIRS in raftkv-operations(7)",
@@ -69,7 +73,7 @@ static const struct check_advice {
      TOPIC_SNAPSHOT},
     {"digest", "",
      "its data differs from the majority's, and it fetches theirs as soon as the cluster can spare "
-     "it. With --heal off: while the other members have a leader, stop it, move "
+     "it. With --heal off or release 0.3.0: while the other members have a leader, stop it, move "
      "its data directory away and keep it, start it with --standby, then run: raftkv-ctl member "
      "replace @ @ URL",
      TOPIC_DIGEST},

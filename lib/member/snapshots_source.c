@@ -151,8 +151,9 @@ void snapshots_source_failed(struct snapshots *s, int code)
     struct member *me = s->member;
     if (!me->replica || me->failed)
         return;
-    if (code == ERR_CORRUPT || heal_state_is_damaged(me) ||
-        (code == ERR_IO && damaged_state_bytes(me->dir, me->kv_generation) == 0))
+    if (code == ERR_IO && damaged_state_bytes(me->dir, me->kv_generation) == 0)
+        heal_state_damaged(me, "kv.db is missing");
+    if (code == ERR_CORRUPT || heal_state_is_damaged(me))
         replica_yield(me->replica, clock_now_us());
 }
 
@@ -160,7 +161,9 @@ static void taken(struct work *w)
 {
     struct snapshots *s = (struct snapshots *)((char *)w - offsetof(struct snapshots, take));
     s->taking = false;
-    if (s->take_code == ERR_CORRUPT && !kv_store_outlives(s->member->dir, &s->take_err))
+    /* A member that serves with known damage goes on, because the cluster may need its vote during the transfer. */
+    if (s->take_code == ERR_CORRUPT && !kv_store_outlives(s->member->dir, &s->take_err) &&
+        !heal_state_is_damaged(s->member))
         member_fatal(s->member, &s->take_err);
     const int code = s->take_code;
     s->copy_too_large |= s->take_code == ERR_DISK_FULL && !s->opened.source;

@@ -75,6 +75,56 @@ snapshot_needed() { # [FLAG…]
     restart_node node3
     awaited node2 'snapshot sent .*to=node3'
     wait_until "$E2E_WAIT_SECONDS" has_cold node3
+    ask node1 '/readyz?verbose' | grep 'kv.db is missing'
+}
+
+@test "a leader that knows of a flipped bit keeps serving when a member needs a snapshot" {
+    snapshot_needed --heal off --scrub-interval 2s
+    cooled node1
+    wait_until "$E2E_WAIT_SECONDS" handed_over node1 '{"to":"node1"}'
+    damage_cold node1
+    awaited node1 'cannot be copied'
+    restart_node node3
+    awaited node2 'snapshot sent .*to=node3'
+    node_runs node1
+}
+
+@test "a contradiction outlasts the silence of the sound member, until the other gives up its state" {
+    local name
+    start_cluster 4 # with two states lost, a repair does not wait for a silent member
+    fill node1
+    flush node1 node2 node3 node4
+    stop_node node3
+    "$RAFTKV_TEST_TOOLS/kv-sql" "$(data_dir_of node3)/kv.1.db" "UPDATE kv SET value = x'58' WHERE key = CAST('k000001' AS BLOB)"
+    restart_node node3
+    wait_ready
+    wait_until "$E2E_WAIT_SECONDS" handed_over node2 '{"to":"node2"}'
+    ctl put k000001 other
+    flush node2 node3
+    for name in node1 node4; do
+        stop_node $name
+        shred -n 1 "$(data_dir_of $name)/kv.1.db"
+    done
+    for name in node1 node4; do
+        restart_node $name
+        awaited $name 'the states of node[23] and node[23] differ'
+    done
+    run ctl doctor
+    assert_output --partial 'raftkv-check replicas'
+    kill_node node1
+    stop_node node2
+    restart_node node1
+    awaited node1 'one of them is silent'
+    run ! logged node1 'state fetched|could not be fetched'
+
+    stop_node node3
+    rm "$(data_dir_of node3)"/kv.*
+    restart_node node3
+    restart_node node2
+    repaired node1
+    repaired node4
+    wait_ready
+    same_everywhere
 }
 
 @test "a read that meets the damage restarts the process, which needs no supervisor" {

@@ -11,7 +11,7 @@
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 
-enum { HOUR_MS = 3600 * 1000, RECORD_BYTES = 4688, ENTRIES = 300, SEGMENT_BYTES = 400 << 10 };
+enum { HOUR_MS = 3600 * 1000, RECORD_BYTES = 4704, ENTRIES = 300, SEGMENT_BYTES = 400 << 10 };
 
 static uint64_t hash_of_file(struct data_dir *dir, const char *name)
 {
@@ -27,7 +27,8 @@ static void test_record(void)
 {
     const char *path = store_fresh_path("record");
     const struct repair_record written = {
-        REPAIR_DIVERGED, 11, 12, true, 13, 17, 14, 15, 16, "a cause", "http://a:1,http://b:2"};
+        REPAIR_DIVERGED,         11,      12, true, 13, 17, 14, 15, 16, "a cause",
+        "http://a:1,http://b:2", {18, 19}};
     struct repair_record read;
     struct data_dir *dir;
     unsigned believed = 0;
@@ -37,11 +38,12 @@ static void test_record(void)
          repair_record_read(dir, &read, NULL) == 0);
     ok(read.need == REPAIR_DIVERGED && read.member_id == 11 && read.generation == 12 && read.due &&
            read.deferrals == 13 && read.deferred_ms == 17 && read.repairs == 14 &&
-           read.day_began_ms == 15 && read.day_repairs == 16,
+           read.day_began_ms == 15 && read.day_repairs == 16 && read.disputants[0] == 18 &&
+           read.disputants[1] == 19,
        "its numbers are read back");
     ok(strcmp(read.cause, written.cause) == 0 && strcmp(read.urls, written.urls) == 0,
        "and so are its texts");
-    is_u64(hash_of_file(dir, REPAIR_RECORD_NAME), UINT64_C(2039821767912613528),
+    is_u64(hash_of_file(dir, REPAIR_RECORD_NAME), UINT64_C(6759341563002683807),
            "its bytes are those of 0.4.0");
     for (uint64_t bit = 0; bit < RECORD_BYTES * 8; bit += 101) {
         store_flip_bit(path, REPAIR_RECORD_NAME, bit);

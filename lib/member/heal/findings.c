@@ -29,12 +29,13 @@ static void note(struct healing *h, enum repair_need need, const char *cause)
     pthread_mutex_unlock(&h->mutex);
 }
 
-void findings_state_damaged(struct healing *h, const char *cause)
+void heal_state_damaged(struct member *me, const char *cause)
 {
+    struct healing *h = me->healing;
     if (h->record.need != REPAIR_NOTHING)
         return;
     note(h, REPAIR_DAMAGED, cause);
-    machine_flush_soon(h->member->machine, 0); /* starts the copy of the live data */
+    machine_flush_soon(me->machine, 0); /* starts the copy of the live data */
 }
 
 void heal_log_damaged(struct member *me, struct log_damage damage, const char *cause)
@@ -61,7 +62,7 @@ static void forget(struct healing *h)
     struct repair_record r = h->record;
     r.need = REPAIR_NOTHING;
     r.due = false;
-    r.deferrals = 0;
+    r.deferrals = r.disputants[0] = r.disputants[1] = 0;
     if (h->recorded && heal_record(h, &r, NULL) == 0)
         return;
     pthread_mutex_lock(&h->mutex);
@@ -83,7 +84,7 @@ static void follow_state(struct healing *h)
     if (replica_installing(me->replica))
         return;
     if (m.damage.present)
-        findings_state_damaged(h, "kv.db has failed a check of its pages or its rows");
+        heal_state_damaged(me, "kv.db has failed a check of its pages or its rows");
     if (replica_diverged(me->replica) && h->record.need != REPAIR_DIVERGED) {
         note(h, REPAIR_DIVERGED, "the digest of kv.db differs from that of a majority");
         h->recorded = false;

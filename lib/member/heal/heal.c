@@ -190,7 +190,7 @@ int heal_resume(struct member *me, struct err *err)
         finish_repair(h, &r);
     r.need = REPAIR_NOTHING;
     r.due = false;
-    r.deferrals = 0;
+    r.deferrals = r.disputants[0] = r.disputants[1] = 0;
     int code = heal_record(h, &r, err);
     if (code != ERR_DISK_FULL) /* a node must start on a full disk */
         return code;

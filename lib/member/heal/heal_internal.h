@@ -47,6 +47,7 @@ struct contact {
     struct link_call call;
     uint64_t choice; /* the one that the request in flight belongs to */
     bool tried, answers;
+    bool quarantined; /* it has refused its state for that reason, and has not been silent since */
     struct api_node node; /* valid if it `answers` */
     enum testimony testimony;
     struct machine_digest digest;
@@ -165,7 +166,6 @@ bool heal_needs_state(const struct repair_record *r);
 
 /* ---- findings.c ---- */
 void findings_poll(struct healing *h, uint64_t now_us);
-void findings_state_damaged(struct healing *h, const char *cause);
 
 /* ---- scrub.c ---- */
 void scrub_poll(struct healing *h, uint64_t now_us);

@@ -59,7 +59,7 @@ static void stepped(struct work *w)
         heal_log_damaged(h->member, s->work.damage, s->work.err.text);
     } else if (s->work.code != 0 && s->generation == h->member->kv_generation) {
         heal_log(LOG_ERROR, "scrub found damage", s->work.err.text, NULL);
-        findings_state_damaged(h, s->work.err.text);
+        heal_state_damaged(h->member, s->work.err.text);
     }
     advance(s, now_us);
     if (s->work.step.bytes > 0 && s->work.step.end > 0)

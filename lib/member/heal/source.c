@@ -28,7 +28,7 @@ enum verdict {
     VERDICT_CONFIRMED,    /* a majority of the voters has the source's digest */
     VERDICT_UNOPPOSED,    /* nobody has another, and no majority is to be expected */
     VERDICT_UNCONFIRMED,  /* nobody has another, but that does not suffice */
-    VERDICT_CONTRADICTED, /* a member that is not known to have diverged has another */
+    VERDICT_CONTRADICTED, /* a member that is not known to have diverged has or had another */
     VERDICT_MISSED,       /* a member had passed the index */
 };
 
@@ -53,6 +53,8 @@ static void node_came(void *contact, const struct link_reply *reply)
     c->tried = true;
     c->answers = reply->verdict == LINK_ANSWERED && reply->status == 200 &&
                  api_node_decode(reply->body, &c->node, NULL) == 0;
+    c->quarantined &= c->answers && !c->node.ready;
+    c->node.diverged |= c->quarantined;
     if (c->answers && s->contact && c->choice == s->choices)
         take_testimony(c, s->index);
     contact_answered(c, c->answers && s->contact);
@@ -111,7 +113,9 @@ enum source_outlook source_outlook(const struct healing *h)
 
 struct tally {
     uint32_t voters, agreeing, unheard;
-    bool awaited, contradicted, missed;
+    bool awaited, missed;
+    raft_id opponent; /* a member that has another digest, or 0 */
+    bool disputed;    /* a disputant of the record has another, or has given none */
 };
 
 static bool is_same(const struct contact *a, const struct contact *b)
@@ -127,17 +131,47 @@ static void count_member(const struct healing *h, raft_id id, struct tally *t)
     const struct raft_member *known = raft_configuration_find(&h->members.configuration, id);
     const bool votes = !known || (known->flags & RAFT_VOTER);
     const struct contact *c = contact_of(h, id);
+    const bool disputant = id == h->record.disputants[0] || id == h->record.disputants[1];
     t->voters += votes;
     if (id == h->member->id || (c && !has_state(c)))
         return;
     if (c && c->testimony == TESTIMONY_GIVEN) {
-        t->agreeing += votes && is_same(c, h->source.contact);
-        t->contradicted |= !is_same(c, h->source.contact);
+        const bool same = is_same(c, h->source.contact);
+        t->agreeing += votes && same;
+        t->disputed |= disputant && !same;
+        t->opponent = same ? t->opponent : id;
         return;
     }
+    t->disputed |= disputant;
     t->unheard += votes;
     t->missed |= c && c->testimony == TESTIMONY_MISSED;
     t->awaited |= c && c->testimony != TESTIMONY_MISSED;
+}
+
+/* A contradiction must outlast the silence of the member that is right, and a restart of this one. */
+static void record_dispute(struct healing *h, raft_id opponent)
+{
+    const raft_id source = h->source.contact->node.id;
+    pthread_mutex_lock(&h->mutex);
+    h->record.disputants[0] = source;
+    h->record.disputants[1] = opponent;
+    pthread_mutex_unlock(&h->mutex);
+    heal_record(h, &h->record, NULL);
+}
+
+static void report_dispute(struct healing *h)
+{
+    char ids[2][HEX64_BYTES];
+    const char *names[2];
+    bool silent = false;
+    for (size_t i = 0; i < 2; i++) {
+        const raft_id id = h->record.disputants[i];
+        const struct member_address *known = membership_by_id(&h->members, id);
+        names[i] = known ? known->name : hex64(id, ids[i]);
+        silent |= !contact_of(h, id);
+    }
+    heal_say(h, false, "the states of %s and %s differ, and no majority says which is right%s",
+             names[0], names[1], silent ? "; one of them is silent" : "");
 }
 
 static enum verdict judge(struct healing *h, uint64_t now_us)
@@ -153,12 +187,16 @@ static enum verdict judge(struct healing *h, uint64_t now_us)
         count_member(h, c->listed[i], &t);
     if (t.agreeing > t.voters / 2)
         return VERDICT_CONFIRMED;
+    if (t.opponent != 0 && !t.disputed)
+        record_dispute(h, t.opponent);
     if (t.awaited && now_us - s->given_us < s->given_us - s->chosen_us + SOURCE_WITNESS_US)
         return VERDICT_AWAITED;
-    if (t.contradicted)
+    if (t.opponent != 0)
         return VERDICT_CONTRADICTED;
-    if (t.missed && c->node.leader[0] && !lenient)
+    if (t.missed && c->node.leader[0] && (!lenient || t.disputed))
         return VERDICT_MISSED;
+    if (t.disputed)
+        return VERDICT_CONTRADICTED;
     const bool hopeless = t.agreeing + t.unheard <= t.voters / 2;
     /* A diverged member that cannot start has no state to prefer, and the majority may need its vote. */
     const bool suffices = h->record.need == REPAIR_DIVERGED ? lenient && h->fetch.state_unusable
@@ -225,6 +263,8 @@ static void stage_came(void *healing, const struct link_reply *reply)
         drop_as_missed(h);
         return;
     }
+    /* Release 0.3.0 reports its quarantine only with this text. */
+    s->contact->quarantined = e.code == ERR_NO_LEADER && strstr(e.message, "state differs");
     heal_say(h, false, "%s cannot supply its state now: %s", s->contact->node.name, e.message);
     source_drop(h, e.code == ERR_OVERLOADED ? SOURCE_STALL_US : SOURCE_AVOID_US);
 }
@@ -313,10 +353,10 @@ static bool follow_choice(struct healing *h, uint64_t now_us)
     if (verdict == VERDICT_MISSED) {
         drop_as_missed(h);
     } else if (verdict == VERDICT_CONTRADICTED || verdict == VERDICT_UNCONFIRMED) {
-        heal_say(h, true, "%s the state of %s",
-                 verdict == VERDICT_UNCONFIRMED ? "no majority has confirmed"
-                                                : "another member contradicts",
-                 name);
+        if (verdict == VERDICT_CONTRADICTED)
+            report_dispute(h);
+        else
+            heal_say(h, true, "no majority has confirmed the state of %s", name);
         s->choose_us = now_us + SOURCE_AVOID_US;
         source_drop(h, verdict == VERDICT_CONTRADICTED ? 2 * SOURCE_AVOID_US : 0);
     }

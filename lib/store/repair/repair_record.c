@@ -17,6 +17,8 @@ enum {
     REPAIRS,
     DAY_BEGAN,
     DAY_REPAIRS,
+    DISPUTANT,
+    OTHER_DISPUTANT,
     NUMBERS
 };
 enum {
@@ -42,17 +44,25 @@ static void decode(const uint8_t *bytes, struct repair_record *out)
                                   .deferred_ms = n[DEFERRED],
                                   .repairs = n[REPAIRS],
                                   .day_began_ms = n[DAY_BEGAN],
-                                  .day_repairs = n[DAY_REPAIRS]};
+                                  .day_repairs = n[DAY_REPAIRS],
+                                  .disputants = {n[DISPUTANT], n[OTHER_DISPUTANT]}};
     memcpy(out->cause, bytes + AT_CAUSE, sizeof(out->cause) - 1);
     memcpy(out->urls, bytes + AT_URLS, sizeof(out->urls) - 1);
 }
 
 static void encode(const struct repair_record *r, uint8_t out[RECORD_BYTES])
 {
-    const uint64_t n[NUMBERS] = {
-        [NEED] = r->need,       [MEMBER] = r->member_id,       [GENERATION] = r->generation,
-        [DUE] = r->due,         [DEFERRALS] = r->deferrals,    [DEFERRED] = r->deferred_ms,
-        [REPAIRS] = r->repairs, [DAY_BEGAN] = r->day_began_ms, [DAY_REPAIRS] = r->day_repairs};
+    const uint64_t n[NUMBERS] = {[NEED] = r->need,
+                                 [MEMBER] = r->member_id,
+                                 [GENERATION] = r->generation,
+                                 [DUE] = r->due,
+                                 [DEFERRALS] = r->deferrals,
+                                 [DEFERRED] = r->deferred_ms,
+                                 [REPAIRS] = r->repairs,
+                                 [DAY_BEGAN] = r->day_began_ms,
+                                 [DAY_REPAIRS] = r->day_repairs,
+                                 [DISPUTANT] = r->disputants[0],
+                                 [OTHER_DISPUTANT] = r->disputants[1]};
     memset(out, 0, RECORD_BYTES);
     for (size_t i = 0; i < NUMBERS; i++)
         le64enc(out + i * 8, n[i]);
