@@ -8,8 +8,9 @@
 
 struct nodes_options nodes_options = {.reduce_ms = 60000};
 
-static const char *const layouts[] = {"any",  "cluster",    "mirror", "shards",  "quiet",
-                                      "etcd", "conversion", "space",  "healing", NULL};
+static const char *const layouts[] = {"any",     "cluster", "mirror",     "shards",
+                                      "quiet",   "etcd",    "conversion", "space",
+                                      "healing", "archive", NULL};
 
 static const struct opt options[] = {
     {.name = "seed",
@@ -44,8 +45,8 @@ static const struct opt options[] = {
      .type = OPT_WORD,
      .value = &nodes_options.layout,
      .argument = "WORD",
-     .help = "what to simulate: any, cluster, mirror, shards, quiet, etcd, conversion, space or "
-             "healing",
+     .help = "what to simulate: any, cluster, mirror, shards, quiet, etcd, conversion, space, "
+             "healing or archive",
      .words = layouts,
      .fallback = "any"},
     {.name = "only",

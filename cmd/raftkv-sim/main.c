@@ -70,7 +70,8 @@ static int explain(struct err *err)
                                                  " --layout etcd",
                                                  " --layout conversion",
                                                  " --layout space",
-                                                 " --layout healing"};
+                                                 " --layout healing",
+                                                 " --layout archive"};
     static struct nodes_result told;
     if (nodes_options.reduce_ms > 0)
         printf("seed %" PRIu64 " breaks the promise of %s; looking for a smaller run\n", setup.seed,

@@ -13,6 +13,8 @@
 
 enum { FLAG_SERVES = 1 };
 
+const uint32_t log_page_bytes_default = LOG_PAGE_BYTES;
+
 void log_query_encode(const struct log_query *query, struct buf *url)
 {
     buf_printf(url, "?after=%" PRIu64, query->after);

@@ -6,6 +6,7 @@
 
 /* The entries of a page have at most this size, encoded or not, unless it has only one. */
 enum { LOG_PAGE_BYTES = 1 << 20 };
+extern const uint32_t log_page_bytes_default; /* the same; the simulator lowers it */
 
 /* Why an archive needs attention although its log may be recent. The numbers are sent. */
 enum archive_trouble { ARCHIVE_WELL = 0, ARCHIVE_UNVERIFIED = 1, ARCHIVE_BASE_FAILS = 2 };

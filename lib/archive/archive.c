@@ -2,7 +2,11 @@
 
 #include <inttypes.h>
 
+#include "lib/archive/base.h"
 #include "lib/archive/envelope.h"
+
+/* The linker can replace a variable only outside the file that defines it. */
+const uint32_t base_part_bytes_default = BASE_PART_BYTES;
 
 int archive_open(struct archive *a, const struct archive_options *options, struct err *err)
 {

@@ -23,7 +23,8 @@ struct object base_new(const struct archive *a, uint64_t line, const struct back
                            .index = facts->index,
                            .version = state_version_at(&facts->header, facts->index),
                            .id = clock_wall_ms() * BASE_IDS_PER_MS + random_id() % BASE_IDS_PER_MS,
-                           .parts = (facts->bytes + BASE_PART_BYTES - 1) / BASE_PART_BYTES};
+                           .parts = (facts->bytes + base_part_bytes_default - 1) /
+                                    base_part_bytes_default};
 }
 
 struct base_manifest base_manifest_of(const struct backup_facts *facts)
@@ -45,11 +46,11 @@ int base_write_parts(struct archive *a, const struct object *base, const char *p
     FILE *file = fopen(path, "re");
     if (!file)
         return file_failed(path, "open", errno, err);
-    uint8_t *data = mem_alloc(BASE_PART_BYTES);
+    uint8_t *data = mem_alloc(base_part_bytes_default);
     int code = 0;
     for (uint64_t number = 1; code == 0 && number <= base->parts; number++) {
         struct object part = object_part(base, number);
-        const size_t len = fread(data, 1, BASE_PART_BYTES, file);
+        const size_t len = fread(data, 1, base_part_bytes_default, file);
         code = ferror(file) ? file_failed(path, "read", errno, err)
                             : archive_write(a, &part, slice_of(data, len), err);
         code = code ? code : archive_progress(a, "uploading a base", number, base->parts, err);

@@ -9,6 +9,7 @@
 #include "lib/store/backup/backup.h"
 
 enum { BASE_PART_BYTES = 8 << 20 };
+extern const uint32_t base_part_bytes_default; /* the same; the simulator lowers it */
 
 struct base_manifest {
     uint64_t bytes, keys;

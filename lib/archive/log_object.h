@@ -14,6 +14,7 @@
 
 /* An object takes no further page once it has this size. */
 enum { LOG_OBJECT_BYTES = 4 << 20 };
+extern const uint32_t log_object_bytes_default; /* the same; the simulator lowers it */
 
 /* Returns whether both name the same entry, as far as their CRCs are known. */
 bool log_positions_agree(struct log_position a, struct log_position b);

@@ -50,7 +50,7 @@ static void add_entry(struct page_read *r, struct entry *e)
     r->wanted++;
     if (e->index == r->page.after.index) {
         r->page.after.crc = e->crc;
-    } else if (r->bytes > 0 && r->bytes + bytes > LOG_PAGE_BYTES) {
+    } else if (r->bytes > 0 && r->bytes + bytes > log_page_bytes_default) {
         r->end = e->index - 1;
         r->page.complete_ms = r->page.version = 0;
     } else if ((encoded > LOG_PAGE_BYTES && !budget_allows(BUDGET_LARGE, encoded)) ||

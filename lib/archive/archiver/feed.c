@@ -134,7 +134,7 @@ static int copy_object(struct copier *c, bool *complete, struct err *err)
         requested_us = clock_now_us();
         code = read_page(c, w.end, &page, err);
         code = code ? code : log_writer_add(&w, &page, err);
-    } while (code == 0 && w.complete_ms == 0 && w.contents.len < LOG_OBJECT_BYTES);
+    } while (code == 0 && w.complete_ms == 0 && w.contents.len < log_object_bytes_default);
     *complete = w.complete_ms > 0;
     const bool has_news = code == 0 || w.end.index > c->archived.index;
     const int stored = has_news ? store_object(c, &w, requested_us, err) : 0;

@@ -72,7 +72,8 @@ static const char *flaw_of(const json_t *line)
         return "has the wrong address";
     if (is(line, "event", "refusal"))
         return is(line, "outcome", "not_applied") && has(line, "reason") ? NULL : "is no refusal";
-    if (is(line, "event", "backup") != is_one_of(string_of(line, "op"), " backup_read export "))
+    if (is(line, "event", "backup") !=
+        is_one_of(string_of(line, "op"), " backup_read export log_read "))
         return "has the wrong event";
     if (is_one_of(string_of(line, "op"),
                   " get scan count range watch lookup lease_renew lease_list "

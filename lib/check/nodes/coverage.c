@@ -4,6 +4,7 @@
  */
 #include "lib/base/check.h"
 #include "lib/base/mark.h"
+#include "lib/check/nodes/archive_internal.h"
 #include "lib/check/nodes/conversion_internal.h"
 #include "lib/check/nodes/faults_internal.h"
 #include "lib/check/nodes/space_internal.h"
@@ -51,9 +52,11 @@ void coverage_init(void)
     etcd_seals_register();
     space_register();
     changes_register();
+    archivers_register();
     first_operation = json_object_size(numbers);
     for (enum api_op op = 0; op < API_OPS; op++)
-        coverage_add(text("operation %s", server_operation_name(op)), op != API_LOG_READ);
+        coverage_add_to(op == API_LOG_READ ? LAYOUT_ARCHIVE : LAYOUT_ANY,
+                        text("operation %s", server_operation_name(op)));
     first_mark = json_object_size(numbers);
     for (enum mark m = 0; m < MARKS; m++) /* many of them lie in the other simulator */
         coverage_add(mark_sentence(m), false);

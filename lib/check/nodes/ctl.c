@@ -19,6 +19,11 @@ void ctl_add_options(const char *more)
     options = text("%s %s", options, more);
 }
 
+const char *ctl_options(void)
+{
+    return options;
+}
+
 const char *ctl_output(void)
 {
     return output.len > 0 ? (const char *)output.data : "";
@@ -40,19 +45,25 @@ static void on_output(void *owner, int fd, const char *line)
         tell("operator", "| %s", line);
 }
 
-int run_program(struct os_program *program, const char *command_line)
+struct os_process *start_program(struct os_command command, const char *command_line)
 {
-    static struct os_host *host;
     const char *words[WORDS_MAX] = {NULL};
     char *rest = mem_strdup(command_line);
     for (size_t i = 0; (words[i] = strtok_r(NULL, " ", &rest)) != NULL; i++)
         ASSERT(i + 1 < WORDS_MAX);
+    command.arguments = words;
+    return os_spawn(&command);
+}
+
+int run_program(struct os_program *program, const char *command_line)
+{
+    static struct os_host *host;
     host = host ? host : os_host_new("operator");
     buf_clear(&output);
     last_error = "";
     tell("operator", "$ %s", command_line);
-    struct os_process *p = os_spawn(&(struct os_command){
-        .host = host, .program = program, .arguments = words, .output = on_output});
+    struct os_process *p = start_program(
+        (struct os_command){.host = host, .program = program, .output = on_output}, command_line);
     if (os_wait(p, os_now() + COMMAND_S * OS_S) == OS_RUNNING)
         os_signal(p, SIGKILL);
     int status = os_wait(p, 0);

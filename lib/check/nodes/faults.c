@@ -155,6 +155,7 @@ static void fail_sync(struct fault *f)
 static void shift_clock(struct fault *f)
 {
     f->node->host->wall_shift_ms = (int64_t)between(&f->prng, 0, WALL_SHIFT_MS);
+    world.clock_jumped = true;
 }
 
 /* Another node's isolation may leave the spares without a leader, and that time must not count. */

@@ -10,8 +10,9 @@ void node_hold(const struct node *n);             /* it is not started again unt
 void node_release(const struct node *n);
 
 /* ---- raft_states.c ---- */
-uint64_t raft_states_id(const struct node *n); /* 0 until it has entered a cluster */
-void raft_states_forget(const struct node *n); /* its directory is gone */
+uint64_t raft_states_id(const struct node *n);    /* 0 until it has entered a cluster */
+void raft_states_forget(const struct node *n);    /* its directory is gone */
+void raft_states_roll_back(const struct node *n); /* its directory is an earlier copy */
 
 /* ---- aims.c ---- */
 

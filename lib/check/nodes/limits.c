@@ -28,6 +28,9 @@ WRAP_VARIABLE(struct mirror_page_limits, mirror_page_limits_default);
 WRAP_VARIABLE(uint32_t, event_visits_default);
 WRAP_VARIABLE(uint32_t, log_segment_bytes_default);
 WRAP_VARIABLE(uint32_t, kv_repack_step_bytes_default);
+WRAP_VARIABLE(uint32_t, log_page_bytes_default);
+WRAP_VARIABLE(uint32_t, log_object_bytes_default);
+WRAP_VARIABLE(uint32_t, base_part_bytes_default);
 
 #define TRIM_BETWEEN_SLICES "the history is trimmed between two slices of a read"
 
@@ -140,6 +143,10 @@ static const struct limit {
     {MIRROR(bytes), 2, {200, 1000}, ""},
     {MIRROR(items), 1, {2, 6}, ""},
     {MIRROR(sessions), 1, {1, 3}, ""},
+    /* archives */
+    {VARIABLE(log_page_bytes), 1, {1000, 4000}, ""},
+    {VARIABLE(log_object_bytes), 1, {500, 4000}, ""},
+    {VARIABLE(base_part_bytes), 1, {30000, 64 << 10}, ""},
 };
 
 #define EACH_LIMIT(l) for (const struct limit *l = limits; l < limits + COUNT(limits); l++)
@@ -234,6 +241,9 @@ void limits_choose(void)
     wrap_event_visits_default = real_event_visits_default;
     wrap_log_segment_bytes_default = real_log_segment_bytes_default;
     wrap_kv_repack_step_bytes_default = real_kv_repack_step_bytes_default;
+    wrap_log_page_bytes_default = real_log_page_bytes_default;
+    wrap_log_object_bytes_default = real_log_object_bytes_default;
+    wrap_base_part_bytes_default = real_base_part_bytes_default;
     set_fields(BY_DEFAULT, NULL, NULL);
     os_disk_crowded = enlarge_segments;
     EACH_LIMIT(l) {
@@ -309,7 +319,7 @@ static void end_slice(unsigned odds, kv_version version)
 {
     static uint64_t slices;
     struct prng p = random_stream("slice", slices++);
-    if (world.busy == 0 || !plan_has_model() || !one_in(&p, odds))
+    if (world.busy == 0 || !node_current() || !plan_has_model() || !one_in(&p, odds))
         return;
     const struct node *n = node_current();
     bool awaits = limit_is_small("history-size") && limit_is_small("history_min_ms") &&

@@ -17,6 +17,7 @@
     X(MEMORY, "memory bounds")                                                                     \
     X(PROGRESS, "progress")                                                                        \
     X(HEALING, "self-healing")                                                                     \
+    X(ARCHIVE, "continuous backup")                                                                \
     X(BUSY, "busy loops")                                                                          \
     X(PROTOCOL, "well-formed responses")                                                           \
     X(CRASH, "no crash")
@@ -40,6 +41,7 @@ enum layout {
     LAYOUT_CONVERSION,
     LAYOUT_SPACE,
     LAYOUT_HEALING, /* a plan has one of the others instead, and is `unattended` */
+    LAYOUT_ARCHIVE, /* likewise, and has `archives` */
     LAYOUTS
 };
 

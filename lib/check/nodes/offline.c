@@ -97,24 +97,32 @@ static const struct commit *commit_of(const struct cluster *c, const struct kv_f
     return NULL;
 }
 
-static void compare_with_truth(const struct contents *c, const struct commit *x)
+const char *offline_difference(const struct contents *c, const struct commit *x)
 {
     const struct facts *facts = x->after->facts;
-    REQUIRE(memcmp(&c->facts.header, &facts->header, sizeof(facts->header)) == 0 &&
-                c->facts.cluster_time_ms == facts->cluster_ms &&
-                c->facts.membership.configuration.index == facts->configuration,
-            "the files of %s give another header for entry %" PRIu64, examined->host->name,
-            x->index);
+    if (memcmp(&c->facts.header, &facts->header, sizeof(facts->header)) != 0 ||
+        c->facts.cluster_time_ms != facts->cluster_ms ||
+        c->facts.membership.configuration.index != facts->configuration)
+        return "another header";
     EACH_KEY(k, x->after->owned) {
         const struct row *row = rows_find(&c->keys, slice_str(key_name(k)));
         const struct change *due = present(x->after->rows[k]);
-        REQUIRE(!row ? !due
-                     : due && row_same(row, &(struct row){row->key, slice_str(due->value),
-                                                          due->version, due->timestamp,
-                                                          due->created, due->writes, due->lease}),
-                "the files of %s give another row of %s for entry %" PRIu64, examined->host->name,
-                key_name(k), x->index);
+        const bool same =
+            !row ? !due
+                 : due && row_same(row, &(struct row){row->key, slice_str(due->value), due->version,
+                                                      due->timestamp, due->created, due->writes,
+                                                      due->lease});
+        if (!same)
+            return text("another row of %s", key_name(k));
     }
+    return NULL;
+}
+
+static void compare_with_truth(const struct contents *c, const struct commit *x)
+{
+    const char *difference = offline_difference(c, x);
+    REQUIRE(!difference, "the files of %s give %s for entry %" PRIu64, examined->host->name,
+            difference, x->index);
     reach(compared);
 }
 

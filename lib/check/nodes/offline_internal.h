@@ -29,6 +29,8 @@ struct data_dir *offline_directory(const char *name); /* the same, created and o
 struct membership offline_membership(void);           /* of one voter */
 struct buf offline_read(const char *path);
 void offline_write(const char *path, const struct buf *bytes);
+struct contents;
+const char *offline_difference(const struct contents *c, const struct commit *x); /* or NULL */
 
 /* ---- contents.c ---- */
 

@@ -48,12 +48,14 @@ bool etcd_maintenance_meets_damage(const struct call *call); /* etcd_maintenance
 /* The text is split at spaces. These return the exit status, or OS_KILLED if the command has taken too long. */
 int ctl(const char *endpoints, const char *format, ...) __attribute__((format(printf, 2, 3)));
 int run_program(struct os_program *program, const char *command_line);
+struct os_process *start_program(struct os_command command, const char *command_line);
 /* Repeats a command until it succeeds, or ends with the status `also`. */
 void ctl_insist(int also, const char *endpoints, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* Pauses before another attempt, unless the attempts since `began` have taken too long. */
 void operator_waits(uint64_t began, const char *obstacle);
 void ctl_add_options(const char *more); /* for all later commands */
+const char *ctl_options(void);          /* those, each after a space */
 const char *ctl_output(void);           /* the standard output of the last command */
 const char *ctl_error(void);            /* its last line of standard error */
 

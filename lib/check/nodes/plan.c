@@ -166,6 +166,7 @@ void plan_draw(void)
     struct prng chance = random_stream("plan", 0), *p = &chance;
     plan->layout = draw_layout(p);
     plan->unattended = plan->layout == LAYOUT_HEALING;
+    plan->archives = plan->layout == LAYOUT_ARCHIVE;
     draw_theme(plan);
     plan->etcd = is_etcd(plan->layout);
     draw_system(p, &plan->os);

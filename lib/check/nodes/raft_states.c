@@ -47,6 +47,11 @@ void raft_states_forget(const struct node *n)
     add(n, (struct moment){.at = os_now(), .start = n->starts + 1});
 }
 
+void raft_states_roll_back(const struct node *n)
+{
+    cores[n - world.nodes].id = 0;
+}
+
 uint64_t raft_states_last(const struct node *n, int field)
 {
     const __typeof__(*cores) *core = &cores[n - world.nodes];

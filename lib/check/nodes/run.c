@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
+#include "lib/check/nodes/archive_internal.h"
 #include "lib/check/nodes/conversion_internal.h"
 #include "lib/check/nodes/etcd_internal.h"
 #include "lib/check/nodes/inspection_internal.h"
@@ -297,17 +298,21 @@ void run_seed(void)
         indexes_create_all(&prober);
     if (world.plan.unattended)
         healing_start();
+    if (world.plan.archives)
+        archivers_start();
     start_items();
     while (world.busy > 0)
         os_await(&world.busy, OS_NEVER);
     tell("run", "the faults, the operator and the clients have ended");
     if (!world.plan.unattended)
         remedies_finish();
-    const bool serves = !world.plan.unattended || healing_finish(&prober);
-    if (serves)
+    if (world.plan.archives)
+        archive_catch_up();
+    const bool inspects = world.plan.unattended ? healing_finish(&prober) : !world.plan.archives;
+    if (inspects)
         prove_progress();
     world.ending = true;
-    if (serves) {
+    if (inspects) {
         operator_inspect();
         await_that(PROMISE_MEMORY, call_outlasts_client);
         inspection_run();
@@ -318,6 +323,8 @@ void run_seed(void)
     reports_judge();
     changes_judge();
     rights_judge_commits();
-    if (world.plan.etcd && serves)
+    if (world.plan.etcd && inspects)
         etcd_seals_try();
+    if (world.plan.archives)
+        archive_finish();
 }

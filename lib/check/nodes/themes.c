@@ -20,6 +20,7 @@ static const struct theme {
     unsigned watchers, members; /* at least */
     unsigned spares;            /* at most */
     bool unattended;            /* the operator then performs only the favoured acts */
+    bool archives;
     struct favour {
         const char *name; /* of a call, an act or a fault; or of a limit, which is then small */
         unsigned weight;
@@ -99,6 +100,17 @@ static const struct theme {
     {"quarantines", 2, LAYOUT_CLUSTER, 0xd1, 200, .faults = 4, .members = 3, .unattended = true,
      .favours = {{"divergence", 15}, {"put", 10}, {"pace_ms", 1}, {"index_stride", 1},
                  {"compaction_entries", 1}, {"trailing-entries", 1}}},
+#define ARCHIVED {"put", 10}, {"pace_ms", 1}
+    {"an archive", 3, LAYOUT_CLUSTER, 0xd1d1, 120, .acts = 3, .faults = 4, .archives = true,
+     .favours = {ARCHIVED, {"the format is upgraded", 1}, {"isolation", 1}}},
+    {"an archive of a short log", 2, LAYOUT_CLUSTER, 0xd1, 120, .acts = 3, .archives = true,
+     .favours = {ARCHIVED, {"trailing-entries", 1}, {"compaction_entries", 1}}},
+    {"an archive of raftkv-etcd", 2, LAYOUT_ETCD, 0xd1d1, 120, .acts = 3, .archives = true,
+     .favours = {ARCHIVED}},
+    {"an archive of shards", 2, LAYOUT_SHARDS, 0xd1d1d1d1, 100, .acts = 6, .archives = true,
+     .favours = {ARCHIVED, {"a range is moved", 10}}},
+    {"an archive of a mirror", 1, LAYOUT_MIRROR, 0xd1d1, 100, .acts = 6, .archives = true,
+     .favours = {ARCHIVED, {"a mirror is started", 4}, {"a mirror is switched", 3}}},
     /* clang-format on */
 };
 
@@ -109,19 +121,24 @@ static const struct theme {
 void themes_register(void)
 {
     EACH_THEME(t)
-        coverage_add_to(t->unattended ? LAYOUT_HEALING : LAYOUT_ANY, text("theme: %s", t->name));
+        coverage_add_to(t->unattended ? LAYOUT_HEALING
+                        : t->archives ? LAYOUT_ARCHIVE
+                                      : LAYOUT_ANY,
+                        text("theme: %s", t->name));
 }
 
 void theme_draw(struct plan *plan)
 {
     struct prng p = random_stream("theme", 0);
     unsigned sum = 0;
-    if (!plan->unattended && (plan->layout > LAYOUT_SHARDS || prng_below(&p, 100) >= THEME_PERCENT))
+    const bool needed = plan->unattended || plan->archives;
+    if (!needed && (plan->layout > LAYOUT_SHARDS || prng_below(&p, 100) >= THEME_PERCENT))
         return;
     EACH_THEME(t) {
         bool possible = t->layout == LAYOUT_ANY || world.setup->layout == LAYOUT_ANY ||
                         t->layout == world.setup->layout;
-        possible = plan->unattended ? t->unattended : possible && !t->unattended;
+        possible = (possible || needed) && t->unattended == plan->unattended &&
+                   t->archives == plan->archives;
         if (possible && prng_below(&p, sum += t->weight) < t->weight)
             plan->theme = t;
     }

@@ -40,6 +40,9 @@ enum {
     ITEM_FAULTS = 0,
     ITEM_ACTS = 100,
     ITEM_WATCHERS = 200,
+    ITEM_ARCHIVE_FAULTS = 220,
+    ITEM_ARCHIVE_READS = 250,
+    ITEM_FORK = 290,
     ITEM_FLOODS = 300,
     ITEM_SCRIPTS = 350,
     ITEM_REQUESTS = 400,
@@ -82,6 +85,8 @@ struct plan {
     bool strands;      /* a majority may lose its logs */
     unsigned spares;
     uint64_t spare_ms;
+
+    bool archives; /* archivers run */
 };
 
 /* ---- clusters and nodes ---- */
@@ -152,8 +157,9 @@ extern struct world {
     uint64_t
         caught_up;   /* the entries that nodes have applied over a second after the first one did */
     unsigned losses; /* the restores and promotions so far */
-    uint64_t lost_at; /* the time of the last one */
-    bool ending;      /* the watchers stop */
+    uint64_t lost_at;  /* the time of the last one */
+    bool clock_jumped; /* the wall clock of some node has */
+    bool ending;       /* the watchers stop */
 } world;
 
 #define EACH_NODE(n) for (struct node *n = world.nodes; n < world.nodes + world.node_count; n++)

@@ -5,6 +5,7 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -36,6 +37,7 @@ struct dirty {
 };
 
 static LIST_HEAD(, dirty) dirty_files[OS_HOSTS_MAX];
+static const struct os_process *lockers[OS_FIRST_FD]; /* the last one of each descriptor */
 
 void (*os_disk_crowded)(void);
 void (*os_disk_renaming)(const char *name);
@@ -52,10 +54,14 @@ static struct stat status_of(int fd)
     return st;
 }
 
-/* A dead process keeps its real descriptors, and so would keep its locks. */
-WRAP(int, flock, int fd UNUSED, int operation UNUSED)
+/* A dead process keeps its real descriptors, and so would keep its locks. Only a shared host needs any, and disk_end releases them. */
+WRAP(int, flock, int fd, int operation)
 {
-    return 0;
+    if (!os.current || !os_host()->shared)
+        return 0;
+    ASSERT(operation & (LOCK_NB | LOCK_UN));
+    lockers[fd] = os_process();
+    return real_flock(fd, operation);
 }
 
 /* ---- changes ---- */
@@ -99,6 +105,8 @@ static int reopen(int fd)
 static void record(int fd, const struct stat *st, off_t offset, off_t end)
 {
     struct dirty *d = dirty_of(os_host(), st->st_ino);
+    if (!d && disk_is_temporary(fd))
+        return;
     if (!d) {
         d = os_alloc(sizeof(*d));
         *d = (struct dirty){.inode = st->st_ino, .fd = reopen(fd), .synced_size = st->st_size};
@@ -235,7 +243,8 @@ REPLACE(int, fsync, int fd)
     }
     unsigned files = 0;
     disk_names_sync(h, fd);
-    disk_walk(h->directory, count_file, &files);
+    if (!h->shared)
+        disk_walk(h->directory, count_file, &files);
     if (files >= CROWDED_FILES && os_disk_crowded)
         os_disk_crowded();
     return 0;
@@ -325,10 +334,41 @@ static void replace_by_copy(void *host, const char *path, const struct stat *st)
     close(from);
 }
 
+struct tree_copy {
+    const char *from, *to;
+};
+
+static void copy_entry(void *copy, const char *path, const struct stat *st)
+{
+    const struct tree_copy *c = copy;
+    char target[PATH_MAX];
+    snprintf(target, sizeof(target), "%s%s%s", c->to, path + strlen(c->from),
+             S_ISDIR(st->st_mode) ? "/" : "");
+    for (char *slash = target + strlen(c->to); (slash = strchr(slash + 1, '/')); *slash = '/') {
+        *slash = '\0';
+        mkdir(target, 0700);
+    }
+    if (!S_ISREG(st->st_mode))
+        return;
+    int from = disk_open(AT_FDCWD, path, O_RDONLY, 0);
+    close(disk_copy(from, target));
+    close(from);
+}
+
+void os_disk_copy(const char *from, const char *to)
+{
+    os_disk_erase(to);
+    mkdir(to, 0700);
+    disk_walk(from, copy_entry, &(struct tree_copy){from, to});
+}
+
 /* The dead process keeps its files open, and SQLite remembers their locks by inode. The next process therefore gets
  * copies. What was not synced stays at risk. */
 void disk_end(const struct os_process *p)
 {
-    if (!p->returned)
+    for (int fd = 0; fd < OS_FIRST_FD; fd++)
+        if (lockers[fd] == p)
+            real_flock(fd, LOCK_UN);
+    if (!p->returned && !p->command.host->shared)
         disk_walk(p->command.host->directory, replace_by_copy, p->command.host);
 }

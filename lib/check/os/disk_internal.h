@@ -13,6 +13,7 @@ int disk_copy(int from, const char *path); /* creates that file, and returns its
 
 /* ---- disk_names.c ---- */
 int disk_open(int dir, const char *path, int flags, unsigned mode); /* the real openat */
+bool disk_is_temporary(int fd); /* the file is outside the directory of a shared host */
 /* Visits all that is below a directory, in the order of the names, and each directory after its contents. */
 typedef void disk_visit(void *argument, const char *path, const struct stat *st);
 void disk_walk(const char *directory, disk_visit *visit, void *argument);

@@ -85,6 +85,26 @@ static bool is_in(const char *path, const char *directory)
     return path && strncmp(path, directory, len) == 0 && strrchr(path, '/') == path + len;
 }
 
+static bool is_temporary(const char *path)
+{
+    if (!os_host()->shared)
+        return false;
+    char *directory = absolute(AT_FDCWD, os_host()->directory);
+    const size_t len = strlen(directory);
+    const bool below = strncmp(path, directory, len) == 0 && path[len] == '/';
+    free(directory);
+    return !below;
+}
+
+bool disk_is_temporary(int fd)
+{
+    char path[PATH_MAX];
+    if (!os_host()->shared)
+        return false;
+    path_of(fd, path);
+    return is_temporary(path);
+}
+
 /* ---- listings; the real order depends on the file system ---- */
 
 struct listing {
@@ -138,17 +158,6 @@ WRAP(int, closedir, DIR *dir)
 
 /* ---- changes ---- */
 
-static void record(int from_dir, const char *from, int to_dir, const char *to, int removed)
-{
-    if (!disk_is_recorded())
-        return;
-    struct name_change *c = os_alloc(sizeof(*c));
-    c->from = from ? absolute(from_dir, from) : NULL;
-    c->to = to ? absolute(to_dir, to) : NULL;
-    c->removed = removed;
-    LIST_INSERT_HEAD(&changes[os_host()->number], c, link);
-}
-
 static void forget(const struct os_host *h, struct name_change *c)
 {
     if (c->removed >= 0) {
@@ -159,6 +168,19 @@ static void forget(const struct os_host *h, struct name_change *c)
     free(c->from);
     free(c->to);
     free(c);
+}
+
+static void record(int from_dir, const char *from, int to_dir, const char *to, int removed)
+{
+    if (!disk_is_recorded())
+        return;
+    struct name_change *c = os_alloc(sizeof(*c));
+    c->from = from ? absolute(from_dir, from) : NULL;
+    c->to = to ? absolute(to_dir, to) : NULL;
+    c->removed = removed;
+    LIST_INSERT_HEAD(&changes[os_host()->number], c, link);
+    if (is_temporary(to ? c->to : c->from))
+        forget(os_host(), c);
 }
 
 static int open_file(int dir, const char *path, int flags, va_list more)

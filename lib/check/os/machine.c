@@ -111,11 +111,6 @@ WRAP(int, setpriority, __priority_which_t which UNUSED, id_t who UNUSED, int pri
     return 0;
 }
 
-WRAP(int, sigaction, int signum, const struct sigaction *action, struct sigaction *former)
-{
-    return real_sigaction(signum, os.current ? NULL : action, former);
-}
-
 WRAP(int, pthread_sigmask, int how, const sigset_t *set, sigset_t *former)
 {
     return real_pthread_sigmask(how, os.current ? NULL : set, former);

@@ -48,6 +48,8 @@ struct os_host {
     uint64_t disk_bytes;
     bool sync_fails; /* syncs fail */
     bool sync_failed;
+    /* Several processes run on it at once. Their databases are temporary, and lie outside its directory. */
+    bool shared;
 };
 
 /* Each process of a program has its own copy of the variables from `data` to `data_end`. */
@@ -131,7 +133,8 @@ extern void (*os_disk_renaming)(const char *name);
 /* Kills the process if it runs, undoes some or all of what its host has not synced, and keeps the host silent until
  * then. Only the changes of processes that have an owner can be undone. */
 void os_power_loss(struct os_process *p, uint64_t until);
-void os_disk_write_back(const struct os_host *h); /* makes all its changes durable at once */
+void os_disk_write_back(const struct os_host *h);    /* makes all its changes durable at once */
+void os_disk_copy(const char *from, const char *to); /* replaces a directory, in no virtual time */
 
 /* ---- disk_names.c ---- */
 

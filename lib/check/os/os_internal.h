@@ -33,7 +33,8 @@ struct os_process {
     struct os_command command;
     LIST_HEAD(, os_thread) threads;
     int status, signal;
-    bool returned; /* from its main function, and so has closed its databases */
+    void (*on_sigterm)(int signum); /* the handler that sigaction has installed */
+    bool returned;                  /* from its main function, and so has closed its databases */
     uint64_t paused_until;
     char *data, *library_data; /* its variables while those of another process are in place */
     char line[2][OS_LINE_BYTES];

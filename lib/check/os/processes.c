@@ -188,12 +188,33 @@ WRAP(void, abort, void)
     real_abort();
 }
 
+/* An event loop takes its signals by itself. The handler of any other process must not block. */
+static void run_handler(struct os_process *p)
+{
+    if (p->signal != SIGTERM || p->on_sigterm == SIG_DFL || p->on_sigterm == SIG_IGN)
+        return;
+    p->signal = 0;
+    process_enter(p);
+    p->on_sigterm(SIGTERM);
+    process_enter(os_process());
+}
+
+WRAP(int, sigaction, int signum, const struct sigaction *action, struct sigaction *former)
+{
+    if (os.current && action && signum == SIGTERM) {
+        os_process()->on_sigterm = action->sa_handler;
+        run_handler(os_process());
+    }
+    return real_sigaction(signum, os.current ? NULL : action, former);
+}
+
 void os_signal(struct os_process *p, int signum)
 {
     struct os_thread *t;
     if (signum == SIGKILL)
         end(p, OS_KILLED);
     p->signal = signum;
+    run_handler(p);
     LIST_FOREACH(t, &p->threads, link)
     thread_wake(t, os.now);
 }
