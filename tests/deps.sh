@@ -27,6 +27,7 @@ for_bench=("${for_demo[@]}" wrk nghttp2-client python3 procps time)
 for_package=(dpkg-dev lintian mmdebstrap buildah systemd-container python3-yaml)
 # Unlike other servers, PostgreSQL is installed, because Patroni's tests need its system user.
 for_etcd_clients=(python3-etcd3gw "${for_go[@]}" patroni postgresql python3-etcd python3-dnspython)
+for_buckets=(python3-cryptography zstd)
 
 servers='' etcd_clients='' redis=''
 for goal in "$@"; do
@@ -40,7 +41,7 @@ for goal in "$@"; do
     fuzz) packages+=("${for_fuzz[@]}") ;;
     bench) packages+=("${for_bench[@]}") ;;
     bench-peers) packages+=("${for_bench[@]}" "${for_go[@]}" iproute2 redis-tools) redis=yes ;;
-    test-all) packages+=("${for_lint[@]}" "${for_fuzz[@]}" "${for_package[@]}" "${for_etcd_clients[@]}" "${for_bench[@]}") etcd_clients=yes ;&
+    test-all) packages+=("${for_lint[@]}" "${for_fuzz[@]}" "${for_package[@]}" "${for_etcd_clients[@]}" "${for_buckets[@]}" "${for_bench[@]}") etcd_clients=yes ;&
     *) packages+=("${for_tests[@]}") servers=yes ;;
     esac
 done
@@ -97,12 +98,21 @@ fetch_etcd_clients() {
         from_conda "$to" kubernetes-{server,client}=1.34.3 kubernetes-helm=4.2.0 coredns=1.8.4 traefik=3.7.1
 }
 
+# It has no SeaweedFS either, and its rclone is too old to serve S3.
+fetch_buckets() {
+    local to
+    to=$(cd "$(dirname "$0")/.." && pwd)/build/buckets
+    [ -e "$to/bin/weed" ] || from_conda "$to" seaweedfs=4.18 rclone=1.73.3
+}
+
 fetch_servers() {
     [ -z "$redis" ] || command -v redis-server >/dev/null || unpack redis usr/bin/redis-server redis-server redis-tools ||
         echo "deps: no Redis: bench-peers is skipped" >&2
     [ -n "$servers" ] || return 0
     [ -z "$etcd_clients" ] || fetch_etcd_clients ||
-        echo "deps: no Kubernetes, Helm, CoreDNS and Traefik (they need micromamba): the parts etcd, dropin and chart will fail" >&2
+        echo "deps: no Kubernetes, Helm, CoreDNS and Traefik (they need micromamba): the parts etcd, dropin, drill and chart will fail" >&2
+    [ -z "$etcd_clients" ] || fetch_buckets ||
+        echo "deps: no SeaweedFS and rclone (they need micromamba): the parts buckets and drill will fail" >&2
     fetch_openapi_validator || echo "deps: no OpenAPI validator (it needs Debian 13 or micromamba): its test is skipped" >&2
     fetch_grpcurl || echo "deps: no grpcurl (it needs micromamba): its test is skipped" >&2
     unpack proxies usr/sbin/varnishd haproxy nginx-light varnish || echo "deps: no proxies: tests with them are skipped" >&2

@@ -90,9 +90,13 @@ compare_with_etcd = DEBIAN_SUITE=$(1) tests/compat/debian13_unpack.sh $(BUILD)/$
 	--reference $(BUILD)/${2}/root/usr/bin/etcd)
 part_etcd35 = $(call compare_with_etcd,trixie,etcd-3.5)
 part_etcd-testing = $(call compare_with_etcd,forky,etcd-testing)
-part_dropin = tests/compat/debian13_unpack.sh $(BUILD)/etcd-3.5 etcd-server etcd-client && \
-	export PATH="$(abspath $(BUILD))/etcd-3.5/root/usr/bin:$$PATH:$(CURDIR)/build/etcd-clients/bin" && \
+use_etcd35 = tests/compat/debian13_unpack.sh $(BUILD)/etcd-3.5 etcd-server etcd-client && \
+	export PATH="$(abspath $(BUILD))/etcd-3.5/root/usr/bin:$$PATH:$(CURDIR)/build/etcd-clients/bin"
+part_dropin = $(use_etcd35) && \
 	tests/etcd/dropin.sh $(BUILD)/bin/raftkv-etcd && $(usual_programs) tests/etcd/run.sh --etcd --members 3 swap.sh
+part_drill = $(use_etcd35) && $(usual_programs) tests/etcd/run.sh --dropin --members 3 drill.sh
+part_buckets = S3_SERVER=seaweedfs $(usual_programs) tests/etcd/run.sh buckets.sh && \
+	S3_SERVER=rclone $(usual_programs) tests/etcd/run.sh buckets.sh
 part_chart = $(usual_programs) tests/etcd/run.sh --dropin --members 3 chart.sh
 part_debian13 = tests/compat/debian13.sh $(BUILD)
 part_package = tests/deploy/package.sh $(BUILD)
@@ -110,7 +114,7 @@ $(foreach n,$(museum_shares),$(eval part_museum-$(n) = \
 
 all_parts := manual clang flags lint unit-san fuzz points sim-long nodes-long conversions nodes-space nodes-healing \
 	nodes-san explore-long mirror-long hand-over shards-long moves histories odd e2e-release long kills memory join join-busy run-1 run-2 owners \
-	etcd etcd35 etcd-testing dropin chart $(museum_shares:%=museum-%) debian13 package e2e-san-1 e2e-san-2 unit-tsan \
+	etcd etcd35 etcd-testing dropin buckets drill chart $(museum_shares:%=museum-%) debian13 package e2e-san-1 e2e-san-2 unit-tsan \
 	e2e-tsan-1 e2e-tsan-2 e2e-tsan-3 soak
 test-all: export RAFTKV_FULL = 1
 test-all: export TMPDIR ?= /tmp
