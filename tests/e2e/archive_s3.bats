@@ -129,3 +129,22 @@ fails() { # PATTERN CALL…
     https_proxy=$proxy fails 'unreachable: .*502' get a
     grep -q "^CONNECT 127.0.0.1:$port" requests
 }
+
+@test "the archiver uses the cluster's certificate and authority only for the cluster" {
+    "$RAFTKV_BIN/raftkv-ctl" certs --dir tls --node s3 --node node1 --client admin >/dev/null
+    start_mock https tls/s3.crt tls/s3.key tls/ca.crt
+    start_node node1 --tls-cert tls/node1.crt --tls-key tls/node1.key --tls-ca tls/ca.crt --tls-client-ca tls/ca.crt
+    local archiver=("$RAFTKV_BIN/raftkv-ctl" --endpoints "https://127.0.0.1:$(port_of node1)" --tls-ca tls/ca.crt
+        --tls-cert tls/admin.crt --tls-key tls/admin.key archive run --archive "$location" --no-encryption --temp-dir .)
+    "${archiver[@]}" >untrusted.log 2>&1 3>&- 4>&- &
+    echo $! >>scripted.pids
+    wait_until "$E2E_WAIT_SECONDS" grep -q AWS_CA_BUNDLE untrusted.log
+    assert_requests 0
+
+    # The mock refuses a client that presents a certificate.
+    AWS_CA_BUNDLE=tls/ca.crt "${archiver[@]}" >trusted.log 2>&1 3>&- 4>&- &
+    echo $! >>scripted.pids
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'base archived' trusted.log
+    kill $!
+    wait $!
+}

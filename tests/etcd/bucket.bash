@@ -27,12 +27,19 @@ s3() {
         -H "x-amz-content-sha256: $(sha256sum </dev/null | cut -c1-64)" "http://127.0.0.1:$s3_port/backups$1" "${@:2}"
 }
 
+# SeaweedFS leaves a socket for each gRPC port in /tmp, whatever its options say.
+weed_ports=()
+before_leaving() {
+    local option
+    for option in "${weed_ports[@]}"; do rm -f /tmp/seaweedfs-*-grpc-"${option#*=}".sock; done
+}
+
 start_seaweedfs() {
-    local name ports=()
-    for name in {master,volume,filer}.port{,.grpc} s3.port.grpc; do ports+=("-$name=$(free_port)"); done
+    local name
+    for name in {master,volume,filer}.port{,.grpc} s3.port.grpc; do weed_ports+=("-$name=$(free_port)"); done
     jq -n --arg s "$secret" '{identities: [{name: "archiver", actions: ["Admin"], credentials: [
         {accessKey: "first", secretKey: "\($s)1"}, {accessKey: "second", secretKey: "\($s)2"}]}]}' >"$room/s3.json"
-    start s3 env -C "$room" HOME="$room" weed -logtostderr server -dir="$room/s3" -ip{,.bind}=127.0.0.1 "${ports[@]}" \
+    start s3 env -C "$room" HOME="$room" weed -logtostderr server -dir="$room/s3" -ip{,.bind}=127.0.0.1 "${weed_ports[@]}" \
         -master.telemetry=false -master.volumeSizeLimitMB=256 -volume.max=32 -volume.preStopSeconds=0 \
         -filer.localSocket="$room/filer.sock" -s3 -s3.port="$s3_port" -s3.port.iceberg=0 \
         -s3.config="$room/s3.json" -s3.localSocket="$room/s3.sock"
