@@ -310,19 +310,44 @@ static bool is_silent(const struct member *me, raft_id id)
     return false;
 }
 
+/* Returns the voter that the member is due to replace, or else the member itself. */
+static raft_id seat_of(const struct member *me, raft_id id)
+{
+    const struct raft_member *m =
+        raft_configuration_find(raft_configuration_latest(replica_raft(me->replica)), id);
+    return m && m->replaces ? m->replaces : id;
+}
+
 static int check_silence(const struct asking *a, raft_id newcomer, struct err *err)
 {
     const struct member *me = a->member;
     const raft_id replaced = member_to_replace(a, newcomer);
     if (!a->node.if_silent || (is_silent(me, a->replaced) && is_silent(me, replaced)))
         return 0;
+    const raft_id voter = seat_of(me, a->replaced);
+    if (voter != a->replaced && is_silent(me, voter) && heal_is_stalled(me, a->replaced))
+        return 0;
     return err_set(err, ERR_CONFLICT,
                    "the leader has not missed %s for %d election timeouts, so it is not replaced",
                    member_name_of(me, a->replaced), CHANGES_SILENT_TIMEOUTS);
 }
 
+/* The spare has checked the zones, but may not have known of another spare's request. */
+static void apply_for_spare(struct member *me, const struct change_order *o)
+{
+    const char *why = heal_zone_objection(me, seat_of(me, o->change.id), o->change.new_id);
+    if (!why || under_way(me, &o->change)) {
+        apply_change(me, o);
+        return;
+    }
+    struct api_error refusal = {.code = ERR_CONFLICT, .outcome = OUTCOME_NOT_APPLIED};
+    snprintf(refusal.message, sizeof(refusal.message), "%s", why);
+    api_finish_error(o->call, &refusal);
+}
+
 static struct change_order order_for(const struct asking *a, raft_id newcomer)
 {
+    const bool is_spare = a->node.if_silent && stays_learner(a->member, newcomer);
     struct change_order o = {
         .call = a->call,
         .change = {.kind = a->replaced ? RAFT_REPLACE : RAFT_ADD_LEARNER,
@@ -332,7 +357,7 @@ static struct change_order order_for(const struct asking *a, raft_id newcomer)
         .address.id = newcomer,
         .deadline_us = a->deadline_us,
         .force = a->force,
-        .apply = apply_change,
+        .apply = is_spare ? apply_for_spare : apply_change,
     };
     snprintf(o.address.name, sizeof(o.address.name), "%s", a->node.name);
     snprintf(o.address.url, sizeof(o.address.url), "%s", a->node.url);

@@ -37,6 +37,10 @@ raft_index heal_log_shed(
     const struct member *me); /* the log is to give up its tail to here, or 0 */
 /* Asks the cluster at `url` to let this node replace `silent`, unless such a request is in flight. */
 void heal_ask_replacement(struct member *me, const char *url, const struct member_address *silent);
+/* Returns whether the leader finds that the member cannot catch up: it is silent, or its disk is full or hangs. */
+bool heal_is_stalled(const struct member *me, raft_id id);
+/* Returns why the zones forbid that the spare replaces the voter, as a constant text, or NULL. */
+const char *heal_zone_objection(const struct member *me, raft_id voter, raft_id spare);
 /* Makes the nodes of --cluster those through which this node joins. */
 void heal_join_through_founders(struct member *me);
 

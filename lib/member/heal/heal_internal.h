@@ -93,16 +93,21 @@ struct scrub {
     uint64_t generation;      /* of the state when the step was posted */
 };
 
+/* A voter that a spare misses. */
+struct silent_voter {
+    raft_id id;
+    raft_id successor; /* the learner that is due to replace it, or 0 */
+    uint64_t waited_us;
+    const char *declined; /* the reason as last logged, or NULL */
+};
+
 struct replacement {
     bool asked;
+    raft_id replaced, accepted; /* the member in the last request, and in the last accepted one */
     char subject[LIMIT_NAME_BYTES + 64]; /* what it asks for, as text */
     char refusal[ERR_TEXT_BYTES];        /* as last logged */
     uint64_t polled_us;
-    struct {
-        raft_id id;
-        uint64_t silent_us;
-    } voters[RAFT_MEMBERS_MAX]; /* of a spare, in the order of the configuration */
-    raft_id declined;           /* the voter for which that was last logged */
+    struct silent_voter voters[RAFT_MEMBERS_MAX];
 };
 
 /* Work for the thread, which has at most one piece at a time. */

@@ -22,7 +22,9 @@ static void answered(void *healing, const struct http_result *result)
         return;
     if (result->code == 0 && result->status == 200) {
         h->member->joining.added = true;
-        heal_log(LOG_WARN, "replacement accepted", r->subject, NULL);
+        if (r->accepted != r->replaced)
+            heal_log(LOG_WARN, "replacement accepted", r->subject, NULL);
+        r->accepted = r->replaced;
         return;
     }
     if (result->code != 0 || api_error_decode(result->body, &e, NULL) != 0)
@@ -46,6 +48,7 @@ void heal_ask_replacement(struct member *me, const char *url, const struct membe
     if (r->asked)
         return;
     r->asked = true;
+    r->replaced = silent->id;
     snprintf(r->subject, sizeof(r->subject), "this node takes the place of %s (member %s)",
              silent->name, hex64(silent->id, id));
     snprintf(q.name, sizeof(q.name), "%s", me->options.name);
@@ -66,10 +69,34 @@ void heal_ask_replacement(struct member *me, const char *url, const struct membe
     buf_release(&body);
 }
 
-/* ---- a spare ---- */
+/* ---- the rules, which both a spare and the leader apply ---- */
 
-/* Returns how many zones may fail together if `in` is a voter in place of `out`. A member without a zone is alone in
- * its own. */
+bool heal_is_stalled(const struct member *me, raft_id id)
+{
+    const enum peer_trouble what = peer_trouble_of(&me->availability.health.troubles, id);
+    return what == PEER_SILENT || what == PEER_FULL || what == PEER_STALLED;
+}
+
+/* Returns the learner that is due to replace the voter, or 0. */
+static raft_id successor_of(const struct member *me, raft_id voter)
+{
+    const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
+    for (uint32_t i = 0; i < c->count; i++)
+        if (c->members[i].replaces == voter)
+            return c->members[i].id;
+    return 0;
+}
+
+/* A successor that has not reported a zone yet is taken to be in the voter's. */
+static const char *future_zone(const struct member *me, raft_id voter)
+{
+    const raft_id successor = successor_of(me, voter);
+    const char *zone = successor ? replica_zone_of(me->replica, successor) : "";
+    return zone[0] ? zone : replica_zone_of(me->replica, voter);
+}
+
+/* Returns how many zones may fail together if `in` is a voter in place of `out`, and all other replacements have
+ * finished. A member without a zone is alone in its own. */
 static uint32_t zones_survived(const struct member *me, raft_id out, raft_id in)
 {
     const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
@@ -79,8 +106,8 @@ static uint32_t zones_survived(const struct member *me, raft_id out, raft_id in)
         if (!(c->members[i].flags & RAFT_VOTER))
             continue;
         uint32_t first = 0;
-        zones[voters] =
-            replica_zone_of(me->replica, c->members[i].id == out ? in : c->members[i].id);
+        zones[voters] = c->members[i].id == out ? replica_zone_of(me->replica, in)
+                                                : future_zone(me, c->members[i].id);
         while (first < voters && (!zones[voters][0] || strcmp(zones[first], zones[voters]) != 0))
             first++;
         sizes[first]++;
@@ -97,6 +124,18 @@ static uint32_t zones_survived(const struct member *me, raft_id out, raft_id in)
     }
 }
 
+const char *heal_zone_objection(const struct member *me, raft_id voter, raft_id spare)
+{
+    if (zones_survived(me, voter, spare) >= zones_survived(me, voter, voter))
+        return NULL;
+    if (replica_zone_of(me->replica, voter)[0])
+        return "with this spare in its place, the cluster would survive the loss of fewer zones";
+    return "the zone of that member is unknown, so with this spare in its place the cluster might "
+           "survive the loss of fewer zones; if that is not so, run raftkv-ctl member replace";
+}
+
+/* ---- a spare ---- */
+
 /* Only a learner that hears from a leader, and has not been given a task, watches the voters. */
 static bool watches(const struct member *me, uint64_t now_us)
 {
@@ -107,27 +146,40 @@ static bool watches(const struct member *me, uint64_t now_us)
            now_us < raft_leader_contact_us(raft) + me->options.election_timeout_ms * 1000;
 }
 
-static bool is_being_replaced(const struct raft_configuration *c, raft_id id)
+/* Returns why this spare should not replace the voter, or NULL. */
+static const char *objection(const struct member *me, raft_id voter, uint64_t now_us)
 {
-    for (uint32_t i = 0; i < c->count; i++)
-        if (c->members[i].replaces == id)
-            return true;
-    return false;
+    if (!availability_judge(me, false).ready || heal_is_stalled(me, me->id) ||
+        replica_condition(me->replica, now_us) == PEER_DAMAGED)
+        return "this spare is not fit to vote; its /health gives the reason";
+    return heal_zone_objection(me, voter, me->id);
 }
 
-static void step_in(struct healing *h, raft_id silent)
+/* A node that replaces a learner inherits its task. */
+static void step_in(struct member *me, struct silent_voter *v, uint64_t now_us)
 {
-    struct member *me = h->member;
-    if (zones_survived(me, silent, me->id) >= zones_survived(me, silent, silent)) {
-        heal_ask_replacement(me, member_leader(me)->url, member_address_of(me, silent));
-    } else if (h->replacement.declined != silent) {
-        h->replacement.declined = silent;
-        log_warn(
-            "replacement declined",
-            "member=%s what=\"with this spare in its place, the cluster would survive the loss "
-            "of fewer zones\"",
-            member_name_of(me, silent));
+    const char *why = objection(me, v->id, now_us);
+    if (!why)
+        heal_ask_replacement(me, member_leader(me)->url,
+                             member_address_of(me, v->successor ? v->successor : v->id));
+    else if (why != v->declined)
+        log_warn("replacement declined", "member=%s what=\"%s\"", member_name_of(me, v->id), why);
+    v->declined = why;
+}
+
+/* The time starts again with each successor, and runs only while that one is stalled. */
+static struct silent_voter observe(const struct healing *h, raft_id id, uint64_t passed_us)
+{
+    const raft_id successor = successor_of(h->member, id);
+    const bool waits = !successor || heal_is_stalled(h->member, successor);
+    for (uint32_t i = 0; waits && i < RAFT_MEMBERS_MAX; i++) {
+        struct silent_voter v = h->replacement.voters[i];
+        if (v.id == id && v.successor == successor) {
+            v.waited_us += passed_us;
+            return v;
+        }
     }
+    return (struct silent_voter){.id = id, .successor = successor};
 }
 
 void spare_poll(struct healing *h, uint64_t now_us)
@@ -139,15 +191,15 @@ void spare_poll(struct healing *h, uint64_t now_us)
     r->polled_us = now_us;
     if (me->options.spare_ms == 0)
         return;
+    struct silent_voter voters[RAFT_MEMBERS_MAX] = {0};
     const bool watching = watches(me, now_us) && passed_us <= SPARE_POLL_MAX_US;
-    for (uint32_t i = 0; i < c->count; i++) {
+    for (uint32_t i = 0; watching && i < c->count; i++) {
         const raft_id id = c->members[i].id;
-        const bool silent =
-            watching && (c->members[i].flags & RAFT_VOTER) && !availability_answers(me, id);
-        r->voters[i].silent_us =
-            silent && r->voters[i].id == id ? r->voters[i].silent_us + passed_us : 0;
-        r->voters[i].id = silent ? id : 0;
-        if (r->voters[i].silent_us >= me->options.spare_ms * 1000 && !is_being_replaced(c, id))
-            step_in(h, id);
+        if (!(c->members[i].flags & RAFT_VOTER) || availability_answers(me, id))
+            continue;
+        voters[i] = observe(h, id, passed_us);
+        if (voters[i].waited_us >= me->options.spare_ms * 1000)
+            step_in(me, &voters[i], now_us);
     }
+    memcpy(r->voters, voters, sizeof(voters));
 }
