@@ -275,6 +275,8 @@ static void peer_has_cluster(struct forming *f, struct forming_peer *p, const st
         p->view = f->view;
         return;
     }
+    if (url_is_tls(p->address.url))
+        tls_names_heard(me, h);
     if (h->count == 0) { /* the peer does not know its cluster's members yet */
         snprintf(p->why, sizeof(p->why), "is entering a cluster");
         return;

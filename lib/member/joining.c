@@ -27,6 +27,24 @@ static const char *asked_last(const struct member *me)
     return me->options.join[(me->joining.next - 1) % me->options.join_count];
 }
 
+/* Returns whether a hello has come that still matters. Only TLS shows that it is from the member in --join. */
+static bool take_hello(struct member *me, const struct http_result *result, struct hello *h)
+{
+    me->joining.asked = false;
+    if (me->replica || me->phase == MEMBER_STOPPING || !forming_waits(me) || result->code != 0 ||
+        result->status != 200 || hello_decode(result->body, h, NULL) != 0)
+        return false;
+    if (h->has_cluster && url_is_tls(asked_last(me)))
+        tls_names_heard(me, h);
+    return true;
+}
+
+static void hosts_came(void *member, const struct http_result *result)
+{
+    struct hello h;
+    take_hello(member, result, &h);
+}
+
 /* Handles the hello that follows a permanent refusal. If the cluster has a member with this
  * node's name or address, the node becomes a waiting node. Otherwise it exits. */
 static void judged(void *member, const struct http_result *result)
@@ -34,19 +52,29 @@ static void judged(void *member, const struct http_result *result)
     struct member *me = member;
     struct hello h;
     struct err err = {0};
-    me->joining.asked = false;
-    if (me->replica || me->phase == MEMBER_STOPPING || !forming_waits(me) || result->code != 0 ||
-        result->status != 200 || hello_decode(result->body, &h, NULL) != 0 ||
-        forming_stand_by(me, asked_last(me), &h))
+    if (!take_hello(me, result, &h) || forming_stand_by(me, asked_last(me), &h))
         return;
     err_set(&err, ERR_LOCKED, "this node was %s", me->joining.why);
     member_give_up(me, &err);
 }
 
-static void ask_why(struct member *me)
+static void ask_hello(struct member *me, http_done *done)
 {
     me->joining.asked = true;
-    peers_send_hello(me, asked_last(me), NULL, JOINING_TIMEOUT_MS, judged, me);
+    peers_send_hello(me, asked_last(me), NULL, JOINING_TIMEOUT_MS, done, me);
+}
+
+/* A node cannot follow the advice for clients, which is to give a token. */
+static const char *reason_of(const struct member *me, const struct api_error *e)
+{
+    if (e->code != ERR_UNAUTHENTICATED || !strstr(e->message, "token"))
+        return e->message;
+    if (me->options.tls_members && url_is_tls(asked_last(me)))
+        return "authentication is enabled, and this node's certificate is not recognised as a "
+               "member's; if its host is new, list all members' names in --tls-member-names on "
+               "every node";
+    return "authentication is enabled, so this node and the members need members' certificates "
+           "(--tls-cert, --tls-key, --tls-ca) and https:// addresses";
 }
 
 static void answered(void *member, const struct http_result *result)
@@ -67,15 +95,11 @@ static void answered(void *member, const struct http_result *result)
         j->added = true;
         snprintf(why, sizeof(why), "added; waiting for the leader's first message");
     } else if (api_error_decode(result->body, &e, NULL) == 0) {
-        /* A node cannot follow the advice for clients, which is to give a token. */
-        bool anonymous = e.code == ERR_UNAUTHENTICATED && strstr(e.message, "token");
-        snprintf(why, sizeof(why), "refused: %.200s",
-                 anonymous ? "authentication is enabled, so this node and the members need "
-                             "members' certificates (--tls-cert, --tls-key, --tls-ca) and "
-                             "https:// addresses"
-                           : e.message);
+        snprintf(why, sizeof(why), "refused: %.200s", reason_of(me, &e));
         if (e.code == ERR_BAD_REQUEST && !me->replica)
-            ask_why(me);
+            ask_hello(me, judged);
+        else if (e.code == ERR_CONFLICT && !me->replica && me->options.tls_members)
+            ask_hello(me, hosts_came); /* this node may have refused the leader's certificate */
     } else {
         snprintf(why, sizeof(why), "the server at the --join URL is not a raftkv-node (status %d)",
                  result->status);

@@ -98,13 +98,15 @@ void member_shards(struct member *me, const struct shard_map *map)
 }
 
 /* A member that was away would otherwise refuse a leader that has joined in the meantime, and so
- * never receive the entry that names it. */
+ * never receive the entry that names it. So would a node that has lost its data. */
 void tls_names_heard(struct member *me, const struct hello *h)
 {
-    const struct membership *m = replica_membership(me->replica);
+    const struct membership *m = me->replica ? replica_membership(me->replica) : NULL;
+    if (m && leader_is_listed(me))
+        return;
     uint32_t before = me->hearsay_count;
-    for (uint32_t i = 0; !leader_is_listed(me) && i < h->count; i++) {
-        bool known = membership_by_id(m, h->list[i].id) != NULL;
+    for (uint32_t i = 0; i < h->count; i++) {
+        bool known = m && membership_by_id(m, h->list[i].id) != NULL;
         for (uint32_t k = 0; k < me->hearsay_count; k++)
             known |= me->hearsay[k].id == h->list[i].id;
         if (!known && me->hearsay_count < RAFT_MEMBERS_MAX)
