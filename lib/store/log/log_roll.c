@@ -120,7 +120,7 @@ static int next_fill(struct log_store *s, const char *name, struct err *err)
     if (code == 0)
         code = sq_meta_open(&meta, db, err);
     if (code == 0)
-        code = rows_copy(s->db, "SELECT name, value, crc FROM meta", meta.set, err);
+        code = log_meta_store(s, &meta, err);
     if (code == 0 && s->successor.first <= s->last)
         code = entries_copy(s, db, err);
     if (code == 0)
@@ -153,6 +153,8 @@ int log_store_finish_roll(struct log_store *s, struct err *err)
         code = log_store_create_wal(s, err);
     if (code == 0)
         code = log_store_reopen(s, err);
+    if (code == 0)
+        code = log_meta_refresh(s, err);
     if (code) {
         log_store_close_file(s);
         return code;

@@ -67,6 +67,7 @@ static void finalize_statements(struct log_store *s)
         *all[i] = NULL;
     }
     sq_meta_close(&s->meta);
+    log_meta_release(s);
 }
 
 void log_store_close_file(struct log_store *s)
@@ -244,6 +245,7 @@ static int end(struct log_store *s, const struct change *c, int code, struct err
     atomic_store(&s->shown_first, s->base + 1);
     atomic_store(&s->shown_last, s->last);
     log_space_poll(s);
+    (void)log_meta_refresh(s, NULL);
     return 0;
 }
 

@@ -1,6 +1,6 @@
 /*
  * The state of the log store, shared by log_store.c (normal operation), log_store_start.c
- * (startup), log_roll.c (the work between writes), log_scrub.c, log_spares.c and log_space.c (returning
+ * (startup), log_roll.c (the work between writes), log_meta.c, log_scrub.c, log_spares.c and log_space.c (returning
  * free space).
  */
 #ifndef RAFTKV_STORE_LOG_STORE_INTERNAL_H
@@ -32,6 +32,12 @@ struct log_spares {
     uint64_t segment_bytes;
 };
 
+enum { LOG_META_COLUMNS = 3 };
+
+struct log_meta_row {
+    sqlite3_value *values[LOG_META_COLUMNS];
+};
+
 struct log_store {
     struct data_dir *dir;
     struct log_dir home;
@@ -40,6 +46,8 @@ struct log_store {
     struct log_segment successor; /* of the last roll */
     uint32_t page_bytes;
     struct sq_meta meta;
+    struct log_meta_row *meta_rows; /* see log_meta.c */
+    size_t meta_count;
     sqlite3_stmt *begin, *commit;
     sqlite3_stmt *insert;   /* inserts a row of the log */
     sqlite3_stmt *truncate; /* deletes the rows from an index on */
@@ -100,6 +108,11 @@ int log_store_delete_segment(struct log_store *s, struct err *err);
 int log_store_usable(struct log_store *s, struct err *err);
 int log_store_failed(struct log_store *s, int code);
 void log_store_show(struct log_store *s); /* refreshes the statistics */
+
+/* Brings the copy of table meta up to date, outside a transaction. After a failure, the next call tries again. */
+int log_meta_refresh(struct log_store *s, struct err *err);
+int log_meta_store(struct log_store *s, struct sq_meta *to, struct err *err);
+void log_meta_release(struct log_store *s);
 
 void log_spares_rolled(struct log_store *s, bool written_once);
 void log_spares_poll(struct log_store *s, uint64_t segment_bytes, bool scarce);

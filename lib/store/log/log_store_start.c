@@ -482,6 +482,8 @@ int log_store_start(struct log_store *s, const char *name, struct log_store_stat
     state->memberships = s->memberships;
     state->marks = s->marks;
     code = garbage_look(s, err);
+    if (code == 0)
+        code = log_meta_refresh(s, err);
     /* SQLite creates the WAL only when it is used, and a crash before that would look like its loss. A
      * disk that is too full for it must not prevent the start. */
     if (code == 0)
