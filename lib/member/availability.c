@@ -174,6 +174,10 @@ void availability_describe(const struct member *me, void (*line)(void *argument,
             line(argument, text);
         }
     }
+    if (me->replica && health_omits_damage(&me->availability.health, clock_now_us())) {
+        describe_one(me, me->id, PEER_FLAWED, text, sizeof(text));
+        line(argument, text);
+    }
 }
 
 /* Lists the unreachable voters, as in "n2, n3 refuse connections; n4 does not answer". */

@@ -139,6 +139,12 @@ bool health_counts(const struct health_view *h, raft_id id)
     return what != PEER_SILENT && what != PEER_BEHIND && what != PEER_STALLED;
 }
 
+bool health_omits_damage(const struct health_view *h, uint64_t now_us)
+{
+    return replica_condition_of(h->replica, h->id, now_us) == PEER_DAMAGED &&
+           peer_trouble_of(&h->troubles, h->id) == PEER_WELL;
+}
+
 static bool lacks_state(const struct health_view *h)
 {
     raft_id leader = raft_leader(replica_raft(h->replica));
@@ -243,7 +249,8 @@ struct health_verdict health_judge(const struct health_view *h, const struct hea
     v.ready = !v.full;
     v.writable = can_commit(h);
     bool at_risk = v.fault_tolerance == 0 && members(h)->count > 1;
-    bool trouble = facts->refusals || member_in_trouble(h) || at_risk;
+    bool trouble =
+        facts->refusals || member_in_trouble(h) || health_omits_damage(h, now_us) || at_risk;
     v.status = trouble || !v.writable ? HEALTH_DEGRADED : HEALTH_OK;
     return v;
 }

@@ -43,6 +43,8 @@ void health_told(struct health_view *h, const struct peer_troubles *troubles);
 bool health_answers(const struct health_view *h, raft_id id);
 bool health_takes(const struct health_view *h, raft_id id);
 bool health_counts(const struct health_view *h, raft_id id);
+/* Returns whether this node has found damage that the troubles omit, as those from a leader of 0.3.0 do. */
+bool health_omits_damage(const struct health_view *h, uint64_t now_us);
 
 /* ---- the verdict ---- */
 

@@ -422,3 +422,49 @@ snapshot_needed() { # [FLAG…]
     has_cold node3
     same_everywhere
 }
+
+@test "a roll leaves a log with a damaged header behind" {
+    three_filled --scrub-interval 2s
+    local file id
+    file=$(data_dir_of node2)/raft.db id=$(id_of node2)
+    rolled() { [ -e "$file" ] && [ ! "$file" -ef "$BATS_TEST_TMPDIR/former" ]; }
+    await_roll() {
+        wait_until "$E2E_WAIT_SECONDS" ln -f "$file" "$BATS_TEST_TMPDIR/former"
+        wait_until "$E2E_WAIT_SECONDS" rolled
+    }
+    await_roll
+    wait_until "$E2E_WAIT_SECONDS" test -e "$file-wal"
+    wait_ready node2
+    printf X | dd of="$file" conv=notrunc status=none
+    await_roll
+    await_roll
+    wait_until "$E2E_WAIT_SECONDS" metric_is node2 raftkv_log_damaged 0
+    kill_node node2
+    restart_node node2
+    wait_ready
+    assert_equal "$(id_of node2)" "$id"
+    has_cold node2
+}
+
+@test "under a leader of the last release, damaged members report that themselves, and take turns" {
+    build_release "$LAST_RELEASE"
+    NODE_PROGRAM=$old_node start_cluster 3
+    fill node1
+    local name at=()
+    for name in node2 node3; do
+        upgrade_node "$name"
+        flush "$name"
+        stop_node "$name"
+        restart_node "$name" --scrub-interval 1s
+        wait_ready
+    done
+    wait_until "$E2E_WAIT_SECONDS" handed_over node1 '{"to":"node1"}'
+    damage_cold node2
+    damage_cold node3
+    wait_until "$E2E_WAIT_SECONDS" eval 'ask node2 /health | grep -q "degraded.*files of node2 are damaged"'
+    for name in node2 node3; do
+        repaired "$name"
+        at+=("$(date +%s%3N -d "$(awk '/ restarting / { print $1; exit }' "$(log_of "$name")")")")
+    done
+    ((at[0] - at[1] > 1500 || at[1] - at[0] > 1500))
+}

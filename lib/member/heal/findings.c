@@ -110,7 +110,7 @@ static void follow_log(struct healing *h)
 
 /* Returns how long the member waits before it leaves, or UINT64_MAX while that would cost the cluster its majority,
  * or no other member seems to have a state. */
-static uint64_t restart_delay_us(const struct healing *h)
+static uint64_t restart_delay_us(const struct healing *h, uint64_t now_us)
 {
     const struct member *me = h->member;
     const struct raft *raft = replica_raft(me->replica);
@@ -120,6 +120,8 @@ static uint64_t restart_delay_us(const struct healing *h)
     uint64_t delay_us = RESTART_DELAY_US + (doublings ? (uint64_t)RETRY_US << (doublings - 1) : 0);
     uint32_t voters = 0, others = 0, sources = 0;
     bool votes = false;
+    /* A leader that omits this member's damage would omit that of any other. */
+    const bool unreported = health_omits_damage(&me->availability.health, now_us);
     for (uint32_t i = 0; i < c->count; i++) {
         const raft_id id = c->members[i].id;
         const enum peer_trouble what = peer_trouble_of(&me->availability.health.troubles, id);
@@ -131,7 +133,7 @@ static uint64_t restart_delay_us(const struct healing *h)
         } else if (availability_counts(me, id)) {
             others += is_voter && what != PEER_FULL;
             sources += !flawed;
-            if (flawed && id < me->id)
+            if ((flawed || unreported) && id < me->id)
                 delay_us += RESTART_TURN_US + 2 * me->options.election_timeout_ms * 1000;
         }
     }
@@ -144,7 +146,7 @@ static void restart_if_spared(struct healing *h, uint64_t now_us)
     struct member *me = h->member;
     const bool wanted = heal_needs_state(&h->record) && h->possible &&
                         !replica_installing(me->replica) && heal_within_limit(h);
-    const uint64_t delay_us = wanted ? restart_delay_us(h) : UINT64_MAX;
+    const uint64_t delay_us = wanted ? restart_delay_us(h, now_us) : UINT64_MAX;
     if (delay_us == UINT64_MAX || h->spared_since_us == 0)
         h->spared_since_us = delay_us == UINT64_MAX ? 0 : now_us;
     if (delay_us == UINT64_MAX || now_us - h->spared_since_us < delay_us)
