@@ -170,8 +170,8 @@ churn() {
         await read_log node1 "after=$first"
         page_is '.crc != 0 and .end[0] > .after + 400'
     done
-    archive_all node1
-    churn
+    position=$((first + 300)) # before the trailing entries, so that only the hold bounds the compaction
+    await read_log node1 "archive=$ID&archived=$position"
     for name in node1 node2 node3; do await log_begins_at "$name" "$position"; done
     log_refuses node1 "after=$((position - 2))" compacted
     stop_node node3
