@@ -59,6 +59,8 @@ has_run_directory() {
         TMPDIR=$other nodes --seed "$seed" --trace | diff "trace.$seed" -
     done
     run -1 cmp -s trace.1 trace.2
+    nodes --layout archive --seed 1 --trace >trace.archive
+    TMPDIR=$other nodes --layout archive --seed 1 --trace | diff trace.archive -
 }
 
 @test "nodes: a run does not depend on addresses, which differ under a sanitizer" {

@@ -135,16 +135,22 @@ static void fork_cluster(struct prng *p, struct cluster *c)
 
 /* ---- the stop ---- */
 
+/* An archiver that has yet to find its cluster stops at once. */
 static void stop_after_write(struct prng *p, const struct cluster *c)
 {
-    const struct line_model *l = line_of_cluster(c);
-    write_key(p, c);
+    const struct line_model *l;
+    for (uint64_t began = os_now();; pause_since(began, "another object")) {
+        write_key(p, c);
+        l = line_of_cluster(c);
+        if (archivers_run_since(l->written_at))
+            break;
+    }
     const uint64_t index = cluster_latest(c)->index;
     archivers_stop();
     if (l->damaged || l->overtaken)
         return;
-    ARCHIVE_REQUIRE(is_archived(c, index), "the archivers have stopped without entry %" PRIu64,
-                    index);
+    ARCHIVE_REQUIRE(l->has_base ? is_archived(c, index) : l->last >= index,
+                    "the archivers have stopped without entry %" PRIu64, index);
     reach(has_last_write);
 }
 

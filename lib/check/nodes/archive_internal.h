@@ -17,6 +17,7 @@ extern struct archive_site {
     struct os_host *host; /* of all archivers, and of the archive */
     uint64_t interval_ms, base_interval_ms, keep_ms, keep_daily;
     const char *key_option; /* or "" */
+    bool short_hold;        /* the members keep only a few entries for the archive */
     uint64_t removals;      /* the deletions and power losses so far */
 } archive_site;
 
@@ -24,6 +25,7 @@ void archivers_register(void);
 void archivers_start(void); /* with their faults and the readers, just before the other items */
 void archivers_stop(void);  /* in order */
 void archivers_resume(void);
+bool archivers_run_since(uint64_t at); /* all of them, and none is stopping */
 
 /* ---- archive_lines.c ---- */
 
@@ -36,8 +38,9 @@ struct line_model {
     const char *name;
     /* These count only the objects whose writes have succeeded. */
     bool has_base;
-    uint64_t last, last_version, latest_ms;
+    uint64_t last, last_version, latest_ms, written_at;
 
+    uint64_t first;    /* the index at which its log begins */
     uint64_t first_ms; /* of the base that begins it; of the later one, if two archivers took one */
     bool damaged, overtaken, forked; /* the causes for which it may end; see README.md */
     bool ended;

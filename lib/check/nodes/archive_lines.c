@@ -12,8 +12,10 @@
 #include "lib/check/nodes/reports_internal.h"
 #include "lib/check/os/interpose.h"
 #include "lib/client/log_read.h"
+#include "lib/member/archives.h"
 #include "lib/member/log_reads.h"
 
+enum { SHORT_HOLD_BYTES = 1000 };
 enum { WRITE_SYNCS = 5 }; /* storing an object takes about so many */
 
 enum situation {
@@ -102,13 +104,29 @@ static struct line_model *line_of_object(const struct object *o)
                                     .cluster = cluster_with(id),
                                     .id = o->cluster,
                                     .number = o->line,
+                                    .first = o->index,
                                     .name = text("%s/%" PRIu64, id, o->line)};
     if (line_of_cluster(line.cluster))
         end_line(line_of_cluster(line.cluster));
     return newest_line = mem_dup(&line, sizeof(line));
 }
 
-/* ---- what the archivers do ---- */
+/* ---- gaps ---- */
+
+WRAP(void, archives_set_space, struct archives *a, uint64_t bytes)
+{
+    real_archives_set_space(a, archive_site.short_hold ? MIN(bytes, SHORT_HOLD_BYTES) : bytes);
+}
+
+/* A later leader may have begun with a snapshot, or may not have heard of the archive in time. */
+static bool hold_may_end(const struct line_model *l)
+{
+    const struct cluster *c = l->cluster;
+    const struct commit *first = c->commits[l->first - c->commits[0]->index];
+    const bool has_newcomers = cluster_latest(c)->after->members != c->commits[1]->after->members;
+    return archive_site.short_hold || disk_was_full() || cluster_is_damaged(c) ||
+           (cluster_latest(c)->term != first->term && (world.result->faults > 0 || has_newcomers));
+}
 
 static bool has_dropped(const struct cluster *c, uint64_t index)
 {
@@ -126,10 +144,12 @@ WRAP(int, client_log_read, struct client *client, const struct log_query *query,
         return code;
     const struct cluster *c = cluster_with(client_cluster(client));
     struct line_model *l = line_of_cluster(c);
-    if (l && query->after >= l->last && has_dropped(c, query->after + 1))
+    if (l && query->after >= l->last && has_dropped(c, query->after + 1) && hold_may_end(l))
         l->overtaken = true;
     return code;
 }
+
+/* ---- writes and deletions ---- */
 
 static void note_written(struct line_model *l, const struct object *o)
 {
@@ -146,6 +166,7 @@ static void note_written(struct line_model *l, const struct object *o)
             reach(situations[OVERLAP]);
         if (o->version == 0)
             reach(situations[UNFINISHED]);
+        l->written_at = os_now();
         l->last = MAX(l->last, o->last);
         l->last_version = MAX(l->last_version, o->version);
         l->latest_ms = MAX(l->latest_ms, o->latest_ms);

@@ -18,7 +18,7 @@ static struct archiver {
     const char *name;
     struct os_process *process;
     const char *endpoints, *last_line;
-    uint64_t restart_at;
+    uint64_t started_at, restart_at;
     uint64_t stopped_at; /* when it got SIGTERM, or 0 */
 } archivers[ARCHIVERS_MAX];
 static unsigned archiver_count;
@@ -69,13 +69,15 @@ static const char *present_endpoints(void)
 static void spawn(struct archiver *a, const char *endpoints)
 {
     const struct archive_site *s = &archive_site;
-    const char *line = text("raftkv-ctl%s --endpoints %s archive run --archive " ARCHIVE_PATH
-                            " %s --temp-dir temporary --interval %" PRIu64 "ms --base-interval %" PRIu64
-                            "ms --keep %" PRIu64 "ms --keep-daily %" PRIu64,
-                            ctl_options(), endpoints, s->key_option, s->interval_ms,
-                            s->base_interval_ms, s->keep_ms, s->keep_daily);
+    const char *line =
+        text("raftkv-ctl%s --endpoints %s archive run --archive " ARCHIVE_PATH
+             " %s --temp-dir temporary --interval %" PRIu64 "ms --base-interval %" PRIu64
+             "ms --keep %" PRIu64 "ms --keep-daily %" PRIu64,
+             ctl_options(), endpoints, s->key_option, s->interval_ms, s->base_interval_ms,
+             s->keep_ms, s->keep_daily);
     tell(a->name, "$ %s", line);
-    *a = (struct archiver){.name = a->name, .endpoints = endpoints, .last_line = ""};
+    *a = (struct archiver){
+        .name = a->name, .endpoints = endpoints, .last_line = "", .started_at = os_now()};
     a->process = start_program((struct os_command){.host = s->host,
                                                    .program = &world.programs->ctl,
                                                    .owner = a,
@@ -104,6 +106,14 @@ static void keep_running(void *archiver)
         if (*endpoints && !runs(a) && os_now() >= a->restart_at)
             spawn(a, endpoints);
     }
+}
+
+bool archivers_run_since(uint64_t at)
+{
+    EACH_ARCHIVER(a)
+    if (!runs(a) || a->stopped_at > 0 || a->started_at > at)
+        return false;
+    return true;
 }
 
 void archivers_stop(void)
@@ -238,6 +248,7 @@ static void prepare_site(struct prng *p)
     s->keep_ms = ONE_OF(p, 0, 2000, 4000, 60000);
     s->keep_daily = ONE_OF(p, 0, 0, 1);
     s->key_option = one_in(p, 4) ? "" : "--archive-key archive.key";
+    s->short_hold = one_in(p, 3);
     mkdir(ARCHIVE_HOST, 0700);
     mkdir("temporary", 0700);
     archive_key_generate(key);
