@@ -6,7 +6,11 @@
 #include "lib/base/clock.h"
 #include "lib/base/history_point.h"
 #include "lib/base/mem.h"
+#include "lib/kv/mirror/mirror.h"
 #include "lib/kv/shard/shard_page.h"
+
+/* The archives of idle shards differ by up to a minute. */
+enum { SHARD_LAG_MS = 120000 };
 
 /* What is observed while a state is rebuilt. */
 struct observer {
@@ -65,8 +69,14 @@ int extract_build(struct archive *a, struct extracted *s, struct err *err)
     workspace_close(&s->workspace);
     s->owners_index = base->index;
     int code = rebuild_open(&r, base, err);
+    const struct state_header *header = &r.side.image.image.header;
+    if (header->timeline_last_ms > 0)
+        o.command_ms = header->timeline_last_ms;
     if (code == 0 && r.version != s->wanted)
         code = rebuild_advance(&r, s->index, err);
+    if (code == 0 && header->mirror_role == MIRROR_COPYING)
+        code = err_set(err, ERR_COMPACTED, "line %s was then a standby whose copy was incomplete",
+                       s->line->name);
     if (code == 0 && s->wanted > 0 && r.version != s->wanted)
         code = err_set(err, ERR_COMPACTED, "line %s has no version %" PRIu64 "; %s %" PRIu64,
                        s->line->name, s->wanted,
@@ -95,7 +105,11 @@ static int try_extraction(struct extraction *x, const struct extract_request *re
     int code = extract_choose(x, request, err);
     for (size_t i = 0; code == 0 && i < x->count; i++)
         code = extract_build(x->archive, &x->states[i], err);
-    return code || !request->shards ? code : extract_reconcile_shards(x, err);
+    if (code == 0 && request->shards)
+        code = extract_reconcile_shards(x, err);
+    if (code == 0 && history_point_is_time(request->at) && x->states->map->revision == 0)
+        code = extract_refuse_regression(x, request->at, err);
+    return code;
 }
 
 /* Another base, or the log of a second archiver, may lead to the same state. */
@@ -110,6 +124,12 @@ static bool drop_unusable(struct extraction *x, const struct err *why)
 static void note_doubts(const struct extraction *x, const struct extracted *s)
 {
     const struct object *last = line_last_base(s->line);
+    uint64_t newest_ms = 0;
+    for (size_t i = 0; i < x->count; i++)
+        newest_ms = x->states[i].time_ms > newest_ms ? x->states[i].time_ms : newest_ms;
+    if (s->line->latest_ms + SHARD_LAG_MS < newest_ms)
+        archive_note(x->archive, "line %s ends %" PRIu64 " s before the state of another shard",
+                     s->line->name, (newest_ms - s->line->latest_ms) / 1000);
     if (s->line->damage.code != 0)
         archive_note(x->archive, "the archive is damaged: %s", s->line->damage.text);
     if (last->verdict == BASE_FAILED && s->index < last->index)
@@ -117,15 +137,6 @@ static void note_doubts(const struct extraction *x, const struct extracted *s)
             x->archive,
             "line %s has failed its last verification; 'raftkv-ctl archive verify' says why",
             s->line->name);
-}
-
-static void note_later_lines(const struct extraction *x)
-{
-    const struct inventory *v = &x->inventory;
-    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++)
-        if (l->bases.count == 0 && l->latest_ms > x->states->time_ms)
-            archive_note(x->archive, "line %s is later, but has no base and cannot be restored",
-                         l->name);
 }
 
 int archive_extract(struct archive *a, const struct extract_request *request,
@@ -138,14 +149,12 @@ int archive_extract(struct archive *a, const struct extract_request *request,
     code = code ? code : inventory_select(&out->inventory, request->lines, err);
     if (code != 0)
         return code;
-    out->states = mem_calloc(2 * out->inventory.line_count, sizeof(*out->states));
+    out->states = mem_calloc(out->inventory.line_count, sizeof(*out->states));
     do
         code = try_extraction(out, &anchored, err);
     while (archive_is_at_fault(code) && drop_unusable(out, err));
     for (size_t i = 0; code == 0 && i < out->count; i++)
         note_doubts(out, &out->states[i]);
-    if (code == 0 && request->at == 0)
-        note_later_lines(out);
     return code;
 }
 

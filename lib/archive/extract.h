@@ -19,7 +19,8 @@ struct extracted {
     struct workspace workspace; /* its state file is a verified backup */
     struct backup_facts facts;
     kv_version version;
-    uint64_t time_ms;      /* at which the cluster had this state; for a lone base, shortly after */
+    uint64_t
+        time_ms; /* at which the cluster had this state; for a base without a timeline, shortly after */
     struct shard_map *map; /* of zeros unless the cluster was a shard */
 
     /* The replay ends at this index, or at `wanted` unless that is 0. */

@@ -1,11 +1,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "lib/archive/base.h"
 #include "lib/archive/extract_internal.h"
 #include "lib/archive/rebuild.h"
 #include "lib/archive/time_search.h"
 #include "lib/base/history_point.h"
+#include "lib/kv/mirror/mirror.h"
 
 enum { POINT_BYTES = 2 * HISTORY_POINT_TEXT_BYTES };
 
@@ -45,15 +45,15 @@ static const struct window *window_before(const struct line *l, uint64_t at)
 
 static struct extracted end_of(struct line *l, const struct window *w)
 {
-    return (struct extracted){.line = l, .index = w->last, .time_ms = w->until_ms};
+    const bool timed = w->until_ms > w->bases.at->latest_ms; /* a base's own time is only a bound */
+    return (struct extracted){.line = l, .index = w->last, .time_ms = timed ? w->until_ms : 0};
 }
 
-/* A line that follows a gap begins beyond the end of the one before. That of a wiped cluster does not. */
 static bool is_continued(const struct inventory *v, const struct line *l)
 {
     for (const struct line *later = l + 1;
-         later < v->lines + v->line_count && digest_equal(later->cluster, l->cluster); later++)
-        if (later->bases.count > 0 && later->bases.at->index >= l->last)
+         later < v->lines + v->line_count && lines_share_branch(later, l); later++)
+        if (later->bases.count > 0 && later->last >= l->last)
             return true;
     return false;
 }
@@ -75,8 +75,8 @@ static int refuse_cuts(struct archive *a, struct line *l, const struct time_cuts
                                 i > 0 ? ", " : "", r.version);
     }
     return err_set(err, ERR_USAGE,
-                   "a leader's clock went back across that time in line %s; give one of these "
-                   "versions: %s",
+                   "a leader's clock went back across that time in line %s; for that line alone, "
+                   "give one of these versions: %s",
                    l->name, versions);
 }
 
@@ -165,28 +165,53 @@ static int refuse_absent(const struct inventory *v, uint64_t at, struct err *err
                    noun, asked, end, start);
 }
 
+/* The number of keys tells a lost cluster from an empty one, and only a replay finds it. */
+static int describe_state(struct archive *a, struct extracted *s, struct err *err)
+{
+    char point[POINT_BYTES];
+    int code = s->map ? 0 : extract_build(a, s, err);
+    workspace_close(&s->workspace);
+    if (code == ERR_COMPACTED)
+        archive_note(a, "%s", err->text);
+    if (code != 0)
+        return code == ERR_COMPACTED ? 0 : code;
+    const struct state_header *h = &s->facts.header;
+    archive_note(a, "line %s%s has %" PRIu64 " keys in %s", s->line->name,
+                 !mirror_owns(h->mirror_role) ? " (a standby)"
+                 : h->shard_revision > 0      ? " (a shard)"
+                                              : "",
+                 s->facts.keys, describe_point(s->version, s->time_ms, point));
+    return 0;
+}
+
 int extract_refuse_several(struct extraction *x, struct err *err)
 {
-    char start[POINT_BYTES], end[POINT_BYTES];
-    for (const struct extracted *s = x->states; s < x->states + x->count; s++) {
-        const struct object *first = s->line->windows->bases.at;
-        const struct window *last = &s->line->windows[s->line->window_count - 1];
-        struct object *base = extract_base(s);
-        struct base_manifest manifest;
-        int code = base_read_manifest(x->archive, base, &manifest, err);
+    bool sharded = false;
+    for (struct extracted *s = x->states; s < x->states + x->count; s++) {
+        int code = describe_state(x->archive, s, err);
         if (code != 0)
             return code;
-        archive_note(x->archive,
-                     "line %s reaches from %s to %s, and has %" PRIu64 " keys at version %" PRIu64,
-                     s->line->name, describe_point(first->version, first->latest_ms, start),
-                     describe_point(last->last_version, last->until_ms, end), manifest.keys,
-                     base->version);
+        sharded |= s->facts.header.shard_revision > 0;
     }
     return err_set(err, ERR_USAGE, "%zu lines match; choose with --line%s", x->count,
-                   x->states->map || digest_equal(x->states->line->cluster,
-                                                  x->states[x->count - 1].line->cluster)
-                       ? ""
-                       : ", or get the shards of a store with a time and a directory");
+                   sharded ? "; all shards of a store need a time, and with get a directory" : "");
+}
+
+int extract_refuse_regression(struct extraction *x, uint64_t at, struct err *err)
+{
+    const struct extracted *s = x->states;
+    char point[POINT_BYTES];
+    for (size_t i = 0; i < x->inventory.line_count; i++) {
+        const struct line *l = &x->inventory.lines[i];
+        const struct window *w = window_before(l, at);
+        if (w && !lines_share_branch(l, s->line) && w->last_version > s->version)
+            return err_set(err, ERR_USAGE,
+                           "line %s has %" PRIu64 " keys in version %" PRIu64
+                           " at that time, but line %s had already reached %s; choose with --line",
+                           s->line->name, s->facts.keys, s->version, l->name,
+                           describe_point(w->last_version, w->until_ms, point));
+    }
+    return 0;
 }
 
 static const struct extracted *state_of(const struct extraction *x, struct digest cluster)
@@ -197,14 +222,15 @@ static const struct extracted *state_of(const struct extraction *x, struct diges
     return NULL;
 }
 
-/* Adds each line's last state before the point, unless its cluster has a state that is further along the log. */
+/* Adds each line's last state before the point, unless its branch has a later one. */
 static void choose_earlier(struct extraction *x, uint64_t at)
 {
     for (size_t i = x->inventory.line_count; i-- > 0;) {
         struct line *l = &x->inventory.lines[i];
         const struct window *w = window_before(l, at);
-        const struct extracted *later = state_of(x, l->cluster);
-        if (w && (!later || (later->line != l && later->index < w->last)))
+        for (size_t k = 0; k < x->count; k++)
+            w = lines_share_branch(x->states[k].line, l) ? NULL : w;
+        if (w)
             x->states[x->count++] = end_of(l, w);
     }
 }
@@ -212,7 +238,13 @@ static void choose_earlier(struct extraction *x, uint64_t at)
 int extract_choose(struct extraction *x, const struct extract_request *request, struct err *err)
 {
     const struct inventory *v = &x->inventory;
+    const struct line *unrestorable = inventory_unrestorable_end(v);
     bool lost = false;
+    if (request->at == 0 && !request->or_earlier && unrestorable && v->line_count > 1)
+        return err_set(
+            err, ERR_COMPACTED,
+            "the latest line, %s, has no base; --or-earlier takes the last state before it",
+            unrestorable->name);
     for (struct line *l = v->lines; l < v->lines + v->line_count; l++) {
         const size_t before = x->count;
         int code = choose_in(x, l, request->at, err);

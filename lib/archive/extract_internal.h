@@ -12,6 +12,9 @@
 int extract_choose(struct extraction *x, const struct extract_request *request, struct err *err);
 /* Lists the chosen lines in notes, and returns ERR_USAGE. */
 int extract_refuse_several(struct extraction *x, struct err *err);
+/* Returns ERR_USAGE if the one state that was built for a time has a lower version than another branch had before. It is
+ * then that of an emptied or deposed cluster. */
+int extract_refuse_regression(struct extraction *x, uint64_t at, struct err *err);
 /* Returns the base from which the state is to be built, or NULL if no window has it. */
 struct object *extract_base(const struct extracted *s);
 

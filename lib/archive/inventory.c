@@ -9,6 +9,7 @@
 
 #include "lib/base/mem.h"
 #include "lib/base/printable.h"
+#include "lib/kv/watch/history.h"
 
 /* ---- windows ---- */
 
@@ -25,8 +26,10 @@ static void add_logs(const struct line *l, struct window *w, size_t *next)
             w->versioned = o->last;
             w->last_version = o->version;
         }
-        /* Only a later time shows that a millisecond is complete. */
-        if (o->latest_ms > w->until_ms)
+        /* Only a later time shows that a millisecond is complete. A clock that was ahead may have come back. */
+        if (o->latest_ms > w->until_ms ||
+            (o->last > w->last && o->latest_ms > w->bases.at->latest_ms &&
+             o->latest_ms + TIMELINE_SLACK_MS < w->until_ms))
             w->until_ms = o->latest_ms - 1;
         w->last = MAX(w->last, o->last);
     }
@@ -62,6 +65,12 @@ struct object *window_base(const struct window *w, raft_index index, kv_version 
 }
 
 /* ---- lines ---- */
+
+bool lines_share_branch(const struct line *a, const struct line *b)
+{
+    return digest_equal(a->cluster, b->cluster) &&
+           a->number / LINES_PER_BRANCH == b->number / LINES_PER_BRANCH;
+}
 
 struct object *line_last_base(const struct line *l)
 {
@@ -191,6 +200,9 @@ void inventory_finish(struct inventory *v)
     v->lines = mem_calloc(lines, sizeof(*v->lines));
     for (struct object *o = all; o < all + count;)
         o = line_init(&v->lines[v->line_count++], o, all + count);
+    for (struct line *l = &v->lines[lines - 1]; l > v->lines; l--)
+        l[-1].forked =
+            lines_share_branch(l - 1, l) ? l->forked : digest_equal(l[-1].cluster, l->cluster);
 }
 
 static uint64_t hash_damage(const struct inventory *v)
@@ -235,6 +247,14 @@ void inventory_release(struct inventory *v)
 }
 
 /* ---- selecting lines ---- */
+
+const struct line *inventory_unrestorable_end(const struct inventory *v)
+{
+    const struct line *last = v->lines;
+    for (size_t i = 1; i < v->line_count; i++)
+        last = v->lines[i].latest_ms > last->latest_ms ? &v->lines[i] : last;
+    return last && last->bases.count == 0 ? last : NULL;
+}
 
 static bool item_names(const char *item, const struct line *l)
 {

@@ -27,6 +27,7 @@ struct line {
     uint64_t number;
     char name[LINE_NAME_BYTES]; /* CLUSTER/NUMBER */
     struct object_list bases, parts, logs;
+    bool forked;            /* its cluster has a later branch */
     struct window *windows; /* along the log */
     size_t window_count;
     raft_index last;    /* of all its bases and log objects, usable or not */
@@ -55,8 +56,12 @@ void inventory_finish(struct inventory *v);
  * all. Returns ERR_NOT_FOUND if the archive is empty, or an item names no line. */
 int inventory_select(struct inventory *v, const char *names, struct err *err);
 
+/* Returns the last line in time if it has no base, and otherwise NULL. */
+const struct line *inventory_unrestorable_end(const struct inventory *v);
+
 /* If further objects have become unusable, records `why`, finds the windows again, and returns true. */
 bool line_drop_unusable(struct line *l, const struct err *why);
+bool lines_share_branch(const struct line *a, const struct line *b);
 struct object *line_last_base(const struct line *l); /* usable or not; NULL if it has none */
 struct object *line_find_part(const struct line *l, const struct object *base, uint64_t number);
 /* Returns the window's last usable base that exceeds neither limit, or NULL. */

@@ -23,6 +23,10 @@ enum base_verdict { BASE_FIRST = 0, BASE_VERIFIED = 1, BASE_FAILED = 2 };
 /* The id of a base is the time at which it was taken, in milliseconds, times this, plus a random number below it. */
 enum { BASE_IDS_PER_MS = 1000000 };
 
+/* A line that begins at a fork gets the next number that is 1 above a multiple of this. The lines in between form a
+ * branch, in which each continues the history of the one before. */
+enum { LINES_PER_BRANCH = 1000 };
+
 /* The fields that a kind's name lacks are 0. */
 struct object {
     struct digest cluster;

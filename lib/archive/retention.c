@@ -33,7 +33,7 @@ static void keep_daily(struct plan *p)
     uint64_t days = 0;
     for (size_t i = p->inventory->line_count; i-- > 0;) {
         const struct line *l = &p->inventory->lines[i];
-        for (size_t k = l->bases.count; k-- > 0;) {
+        for (size_t k = l->bases.count; !l->forked && k-- > 0;) {
             const struct object *base = &l->bases.at[k];
             if (base->unusable)
                 continue;
@@ -78,6 +78,13 @@ static void keep_unfinished(struct plan *p, const struct line *l)
     }
 }
 
+/* A former branch may be the only copy of a lost cluster, whose successor has the same id. */
+static void keep_forked(struct plan *p, const struct line *l)
+{
+    for (const struct object *o = l->bases.at; l->forked && o < l->logs.at + l->logs.count; o++)
+        keep(p, o);
+}
+
 /* The order of the inventory has a manifest before its parts, and the log from its beginning. */
 int retention_visit(const struct inventory *v, const struct retention *policy, uint64_t now_ms,
                     retention_visitor *visit, void *self, struct err *err)
@@ -90,6 +97,7 @@ int retention_visit(const struct inventory *v, const struct retention *policy, u
         if (i + 1 == v->line_count || v->lines[i].latest_ms + ended_ms > now_ms)
             keep_period(&p, &v->lines[i]);
         keep_unfinished(&p, &v->lines[i]);
+        keep_forked(&p, &v->lines[i]);
     }
     for (size_t i = 0; code == 0 && i < v->objects.count; i++)
         code = p.kept[i] ? 0 : visit(self, &v->objects.at[i], err);

@@ -11,7 +11,7 @@ struct retention {
 
 typedef int retention_visitor(void *self, const struct object *o, struct err *err);
 
-/* Visits the expired objects of an inventory of one cluster, whose last line has just been verified. They come in an
+/* Visits the expired objects of an inventory of one cluster, whose last base was verified no earlier than `now_ms`. They come in an
  * order in which their deletion may end anywhere. A visitor's error ends the visit. */
 int retention_visit(const struct inventory *v, const struct retention *policy, uint64_t now_ms,
                     retention_visitor *visit, void *self, struct err *err);

@@ -84,6 +84,7 @@ load archive
     assert_output --partial '2 put and 0 deleted'
     run -0 ctl diff --all --from-archive "$time"
     run -9 ctl revert --all --from-archive 1h
+    run -1 ctl diff --all --from-archive now --or-earlier
 }
 
 @test "archivers that are killed, and run two at a time, keep one line that verifies" {
@@ -124,6 +125,17 @@ load archive
     assert_output --partial "at version $first,"
 }
 
+@test "a shorter retention takes effect without a new base" {
+    start_cluster 1
+    use_archive
+    start_archiver --base-interval 200ms
+    await_verified
+    stop_archiver
+    start_archiver --keep 0 --keep-daily 0
+    await_archive '[.lines[].windows[].bases] == [1]'
+    run -1 grep 'base archived' "$archiver_log"
+}
+
 @test "an altered, renamed or missing object is named with the last version before it" {
     local good bad object damage
     start_cluster 1
@@ -155,7 +167,7 @@ load archive
 }
 
 @test "a failed verification deletes nothing and begins a line, and get passes a damaged base" {
-    local parts
+    local bases part
     start_cluster 1
     use_archive
     start_archiver --base-interval 200ms
@@ -164,15 +176,16 @@ load archive
     await_verified
     stop_archiver
     ctl backup expected.db
-    parts=(archive/*/1/part-*)
-    truncate -s -1 "${parts[-1]}"
+    bases=(archive/*/1/base-*)
+    part=$(echo archive/*/1/part-"$(cut -d- -f2,3 <<<"${bases[-1]}")"-*)
+    truncate -s -1 "$part"
     run -0 same_as_archived expected.db
-    assert_output --partial "the archive is damaged: object ${parts[-1]#archive/}"
+    assert_output --partial "the archive is damaged: object ${part#archive/}"
 
     start_archiver --base-interval 200ms
     await_event 'verification failed.*part-.*altered'
     await_archive '.lines[0].failed_ms and .lines[1].verified_ms'
-    ls "${parts[@]}"
+    ls "${bases[@]}"
 }
 
 @test "a running archiver replaces a base that somebody has deleted" {
@@ -236,6 +249,8 @@ load archive
     run -2 ctl archive run --archive missing/archive
     run -2 ctl archive status
     run -2 ctl archive get -
+    run -2 ctl archive get archive.key
+    assert_output --partial 'is the key file'
     run -2 ctl diff --all --from 1m --archive archive
     mkdir archive
     run -1 ctl archive verify

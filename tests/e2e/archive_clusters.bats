@@ -29,12 +29,13 @@ await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $
     archive_is '.lines | length == 1'
 }
 
-@test "a wiped cluster with the same id is not taken for the lost one, and its restore is archived" {
+@test "a wiped cluster is not taken for the lost one, and its restore is archived" {
     local line time
     start_cluster 1
     use_archive
-    put_many node1 key 1 20
     start_archiver
+    put_many node1 key 1 19
+    await_version "$(ctl put last 1)"
     line=$(raftkv-ctl -o json archive status | jq -r '.lines[0].line')
     kill_node node1
     time=$(moment)
@@ -42,10 +43,14 @@ await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $
     restart_node node1
     await_bases 2
     run -2 raftkv-ctl archive get state.db
-    assert_line --regexp "line $line .* has 20 keys"
+    assert_line --regexp "line $line has 20 keys"
     assert_line --regexp 'has 0 keys'
     run -9 raftkv-ctl archive get --at "$time" state.db
     assert_output --partial 'lies in a gap'
+    time=$(moment)
+    await_archive "any(.lines[].windows[]; .until_ms > $(date +%s%3N))"
+    run -2 raftkv-ctl archive get --at "$time" state.db
+    assert_output --partial "line $line had already reached"
 
     raftkv-ctl archive get --line "${line:0:6}/1" state.db
     stop_node node1
@@ -80,21 +85,51 @@ await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $
     same_as_archived expected.db --at "$after"
 }
 
+@test "an outage of the archived cluster does not lead to one with lower versions" {
+    two_clusters
+    use_archive
+    start_archiver --timeout 1s
+    stop_node a1
+    await_event 'cluster not found'
+    kill "$archiver"
+    ends_with 4 "$archiver"
+    grep 'the archive may lack the last writes' "$archiver_log"
+    archive_is '.lines | length == 1'
+    run -6 env -u RAFTKV_ARCHIVE_KEY raftkv-ctl --endpoints "$(site_urls b)" archive run
+    assert_output --partial 'the archive is encrypted'
+}
+
+@test "a new shard is found while the one at the endpoints is down" {
+    two_clusters
+    start_site c 1
+    wait_ready c1
+    use_archive
+    archived_endpoints=$(site_urls a)
+    move b --start m
+    start_archiver --timeout 1s
+    await_bases 2
+    await shard_is a '.move.state == "idle"'
+    stop_node a1
+    at b shard move --start x --to "$(site_urls c)" --wait "${E2E_WAIT_SECONDS}s"
+    await_bases 3
+}
+
 @test "the shards of a store are archived, and a range without an owner is cut before its move" {
-    local moved torn
+    local version moved torn
     two_clusters
     use_archive
     archived_endpoints=$(site_urls a)
     start_archiver
     move b --start x
     await_bases 2
-    at a put yam 3
+    version=$(at a put yam 3)
     moved=$(moment)
     at a delete yam
     await_archive "all(.lines[]; .windows[0].until_ms > $(date +%s%3N))"
     run -2 raftkv-ctl archive get --at "$moved" state.db
     raftkv-ctl archive get --at "$moved" moved/
     assert_equal "$(jq -c '[.shards[].keys] | sort' moved/manifest.json)" '[1,2]'
+    run -2 at a revert --all --from-archive "$version"
     at a revert --all --from-archive "$moved"
     assert_equal "$(at a get yam)" 3
     at a diff --all --from-backup moved/
@@ -143,9 +178,13 @@ await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $
     restart_node m1 --force-new-cluster
     wait_healthy m1
     for key in b c d e f g; do etcd_ctl put $key 1; done
-    start_archiver
-    await_event "line begun.*log differs"
-    await_bases 2
+    start_archiver --base-interval 200ms --keep 0 --keep-daily 0
+    await_event "line begun.*/1001 .*log differs"
+    await_event 'expired objects deleted'
+    stop_archiver
+    run -2 raftkv-ctl archive get state.db
+    run -2 ctl revert --all --yes --from-archive "$revision"
+    assert_output --partial 'which the cluster has not continued'
     run -0 raftkv-ctl archive get --at "$revision" state.db
     assert_output --partial "1 keys at version $revision,"
     run -0 raftkv-ctl archive status

@@ -15,7 +15,8 @@ struct access_options access_options;
 
 bool access_options_given(void)
 {
-    return access_options.location || access_options.key_file || access_options.lines;
+    return access_options.location || access_options.key_file || access_options.lines ||
+           access_options.or_earlier;
 }
 
 void access_clear(struct archive_access *a)
@@ -62,7 +63,7 @@ int access_begin(struct archive_access *a, const struct ctl *c, struct err *err)
 {
     const char *location = or_variable(access_options.location, "RAFTKV_ARCHIVE");
     const char *key_file = or_variable(access_options.key_file, "RAFTKV_ARCHIVE_KEY");
-    *a = (struct archive_access){.ctl = c, .shown_us = clock_now_us()};
+    *a = (struct archive_access){.ctl = c, .key_file = key_file, .shown_us = clock_now_us()};
     a->options = (struct archive_options){
         .bucket = {.location = location, .stop = interruption_pending, .self = a},
         .keys = &a->keys,

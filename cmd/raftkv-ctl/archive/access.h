@@ -7,6 +7,7 @@
 
 struct access_options {
     const char *location, *key_file, *lines, *temp_dir;
+    bool or_earlier;
 };
 extern struct access_options access_options;
 
@@ -18,12 +19,16 @@ extern struct access_options access_options;
      .argument = "FILE", .help = "the file with the archive's keys",                               \
      .fallback = "RAFTKV_ARCHIVE_KEY"},                                                            \
     {.name = "line", .type = OPT_STRING, .value = &access_options.lines, .argument = "LINE,…",     \
-     .help = "use only these clusters or lines of the archive"}
+     .help = "use only these clusters or lines of the archive"},                                   \
+    {.name = "or-earlier", .type = OPT_FLAG, .value = &access_options.or_earlier,                  \
+     .help = "if the archive lacks the state, take the last one before it"}
 /* clang-format on */
-#define ARCHIVE_OPTIONS_UNUSED "--archive, --archive-key and --line need --from-archive"
+#define ARCHIVE_OPTIONS_UNUSED                                                                     \
+    "--archive, --archive-key, --line and --or-earlier need --from-archive"
 
 struct archive_access {
     const struct ctl *ctl;
+    const char *key_file; /* NULL if there is none */
     struct archive_keys keys;
     struct archive_options options;
     struct archive archive;

@@ -13,6 +13,7 @@
 #include "lib/archive/extract.h"
 #include "lib/base/mem.h"
 #include "lib/base/path.h"
+#include "lib/base/text_file.h"
 #include "lib/check/verify/backup/backup.h"
 #include "lib/json/manifest.h"
 
@@ -140,10 +141,12 @@ int archive_get(struct archive_access *a, struct err *err)
     struct destination d = {.is_directory = path[strlen(path) - 1] == '/'};
     const struct extract_request request = {.at = reading_options.at,
                                             .lines = access_options.lines,
-                                            .or_earlier = reading_options.or_earlier,
+                                            .or_earlier = access_options.or_earlier,
                                             .shards = d.is_directory};
     struct archive_options options = a->options;
     struct extraction x = {0};
+    if (a->key_file && text_file_same(a->key_file, path))
+        return err_set(err, ERR_USAGE, "%s is the key file; name the backup to write", path);
     options.temp_dir = d.directory;
     int code = (d.is_directory ? prepare_directory : prepare_file)(&d, path, err);
     code = code ? code : archive_open(&a->archive, &options, err);

@@ -9,7 +9,6 @@ struct reading_options {
     const char *path; /* the operand of get */
     const char *prefix;
     uint64_t at, from, to;
-    bool or_earlier;
 };
 extern struct reading_options reading_options;
 

@@ -14,12 +14,17 @@ static void print_result(const struct ctl *c, const struct line *l, const struct
     else
         printf("line %s: %s; bases read: %" PRIu64 ", reproduced by replay: %" PRIu64
                ", entries replayed: %" PRIu64 "\n",
-               l->name, r->faults > 0 ? "DAMAGED" : "intact", r->bases, r->compared, r->entries);
+               l->name,
+               r->faults > 0  ? "DAMAGED"
+               : r->bases > 0 ? "intact"
+                              : "it has no base",
+               r->bases, r->compared, r->entries);
 }
 
 int archive_verify(struct archive_access *a, struct inventory *v, struct err *err)
 {
-    uint64_t faults = 0, bases = 0;
+    uint64_t faults = 0;
+    const struct line *unrestorable = inventory_unrestorable_end(v);
     for (struct line *l = v->lines; l < v->lines + v->line_count; l++) {
         struct verification result;
         int code = archive_verify_line(&a->archive, l, &result, err);
@@ -28,9 +33,11 @@ int archive_verify(struct archive_access *a, struct inventory *v, struct err *er
         access_clear(a);
         print_result(a->ctl, l, &result);
         faults += result.faults;
-        bases += result.bases;
     }
     if (faults > 0)
-        return err_set(err, ERR_CORRUPT, "the archive is damaged");
-    return bases > 0 ? 0 : err_set(err, ERR_NOT_FOUND, "the archive has no base yet");
+        return err_set(err, ERR_CORRUPT,
+                       "the archive is damaged; see FAILURES in raftkv-archive(7)");
+    if (unrestorable)
+        return err_set(err, ERR_NOT_FOUND, "the latest line, %s, has no base", unrestorable->name);
+    return 0;
 }

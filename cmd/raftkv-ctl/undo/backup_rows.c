@@ -27,6 +27,8 @@ struct backup_rows {
     struct selection keys;
     struct snapshot_keys *snapshot; /* if it is NULL, there are `count` files */
     size_t count;
+    bool
+        forked; /* it is from an archive, in which a cluster with the same id has another history since */
     struct kv_view *views[SHARD_CLUSTERS_MAX];
     const struct shard_map *maps[SHARD_CLUSTERS_MAX]; /* NULL if the store was not sharded */
     struct slice start, end;                          /* of the keys that have not been read */
@@ -125,6 +127,20 @@ int backup_rows_open(struct ctl *c, const char *path, const struct selection *ke
     return code == ERR_NOT_FOUND ? (err->code = ERR_USAGE) : code;
 }
 
+/* A version is only a number, which another shard or a former cluster may happen to have. */
+static int check_version(const struct backup_rows *b, const struct extracted *s, struct err *err)
+{
+    struct shard_reach reach = {.map = s->map};
+    if (s->map->revision > 0)
+        shard_reach_range(&reach, (struct key_range){b->start, b->end});
+    if (!reach.foreign && !s->line->forked)
+        return 0;
+    return err_set(err, ERR_USAGE, "that version is in line %s, %s; give a time, or --line",
+                   s->line->name,
+                   reach.foreign ? "a shard that lacks some of these keys"
+                                 : "which the cluster has not continued");
+}
+
 static int open_extracted(struct backup_rows *b, const struct extraction *x, struct err *err)
 {
     char time[HISTORY_POINT_TEXT_BYTES];
@@ -134,6 +150,7 @@ static int open_extracted(struct backup_rows *b, const struct extraction *x, str
         archive_note(x->archive, "the earlier state is version %" PRIu64 " of line %s, as of %s",
                      s->version, s->line->name,
                      history_point_text(HISTORY_POINT_TIME | s->time_ms, time));
+        b->forked |= s->line->forked;
         code = x->count == 1 ? open_file(b, s->workspace.state, err)
                              : add_file(b, s->workspace.state, &facts, err);
     }
@@ -147,6 +164,7 @@ int backup_rows_open_archive(struct ctl *c, uint64_t at, const struct selection 
     const char *lines = access_options.lines;
     const struct extract_request request = {.at = at,
                                             .lines = lines,
+                                            .or_earlier = access_options.or_earlier,
                                             .shards = !history_point_is_version(at) &&
                                                       (!lines || strchr(lines, ','))};
     struct archive_access access;
@@ -155,6 +173,8 @@ int backup_rows_open_archive(struct ctl *c, uint64_t at, const struct selection 
     int code = access_begin(&access, c, err);
     code = code ? code : archive_open(&access.archive, &access.options, err);
     code = code ? code : archive_extract(&access.archive, &request, &x, err);
+    if (code == 0 && !lines && history_point_is_version(at))
+        code = check_version(*out, x.states, err);
     code = code ? code : open_extracted(*out, &x, err);
     extraction_release(&x);
     access_end(&access, true);
@@ -263,6 +283,8 @@ int backup_rows_origin(const struct backup_rows *b, enum backup_origin *origin, 
     if (code == 0 && !same)
         ctl_note("%s: the backup is of cluster %s, and the endpoints lead to %s", c->command->name,
                  id, client_cluster(c->client));
-    *origin = same ? BACKUP_OF_THIS_STORE : BACKUP_OF_OTHER_STORE;
+    if (code == 0 && same && b->forked)
+        ctl_note("%s: the cluster has been emptied or forced since that state", c->command->name);
+    *origin = same && !b->forked ? BACKUP_OF_THIS_STORE : BACKUP_OF_OTHER_STORE;
     return code;
 }

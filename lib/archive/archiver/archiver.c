@@ -1,5 +1,6 @@
 #include <inttypes.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 #include <time.h>
@@ -9,7 +10,6 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
-#include "lib/client/log_read.h"
 
 enum { STOP_POLL_US = 200000, LOG_AGAIN_US = 60000000 };
 
@@ -135,108 +135,21 @@ static void reap_feeds(struct archiver *a)
 }
 
 /* A shard that does not answer may know of others, so no feed ends until all have answered. */
-static int assign_feeds(struct archiver *a, struct digest first, const struct survey *store,
-                        struct err *err)
+int archiver_assign_feeds(struct archiver *a, struct digest first, const char *endpoints,
+                          const struct survey *store, struct err *err)
 {
     bool complete = true;
     for (size_t i = 0; store && i < store->count; i++)
         complete &= store->list[i]->answers;
     for (size_t i = 0; i < a->feed_count; i++)
         a->feeds[i]->retired |= complete;
-    int code = require_feed(a, first, a->options->endpoints, err);
+    int code = require_feed(a, first, endpoints, err);
     for (size_t i = 1; code == 0 && store && i < store->count; i++) {
         const struct shard *s = store->list[i];
         if (s->endpoints.len > 0)
             code = require_feed(a, s->id, (const char *)s->endpoints.data, err);
     }
     a->discovery_due |= !complete;
-    return code;
-}
-
-/* ---- finding the clusters ---- */
-
-struct discovery {
-    struct client_options how;
-    struct client *endpoints;
-    struct client_reply reply;
-    char clusters[LIMIT_ENDPOINTS][HEX128_BYTES];
-    size_t count;
-    char chosen[HEX128_BYTES];
-};
-
-static int list_clusters(struct discovery *d, struct err *err)
-{
-    bool shut_out = true;
-    d->count = 0;
-    err_set(err, ERR_NO_LEADER, "no node at the endpoints belongs to a cluster yet");
-    for (size_t i = 0; i < client_endpoint_count(d->endpoints) && d->count < LIMIT_ENDPOINTS; i++) {
-        bool is_new =
-            client_read_from(d->endpoints, i, "/node", &d->reply, err) == 0 && d->reply.cluster[0];
-        shut_out &= d->reply.shut_out;
-        for (size_t k = 0; k < d->count; k++)
-            is_new &= strcmp(d->clusters[k], d->reply.cluster) != 0;
-        if (is_new)
-            memcpy(d->clusters[d->count++], d->reply.cluster, HEX128_BYTES);
-    }
-    if (shut_out && !client_denied(err->code))
-        err->code = ERR_USAGE;
-    return d->count > 0 ? 0 : err->code;
-}
-
-static int connect_to(const struct discovery *d, const char *cluster, struct client **out,
-                      struct err *err)
-{
-    struct client_options how = d->how;
-    how.cluster = cluster;
-    return client_new(&how, out, err);
-}
-
-/* A primary ranks above a standby. A cluster that was promoted or restored has jumped above the versions of the one
- * that it replaces, which may still run. */
-static uint64_t rank_of(struct discovery *d, const char *cluster)
-{
-    struct client *client = NULL;
-    struct log_page page;
-    struct err err;
-    int code = connect_to(d, cluster, &client, &err);
-    code = code ? code : client_log_read(client, &(struct log_query){0}, &d->reply, &page, &err);
-    client_free(client);
-    return code ? 0 : (uint64_t)page.serves << 63 | page.version;
-}
-
-/* The choice changes only to a cluster that serves, so an outage of a primary does not begin a line of its standby. */
-static void choose_cluster(struct discovery *d)
-{
-    uint64_t best = d->chosen[0] ? UINT64_C(1) << 63 : 0;
-    if (!d->chosen[0])
-        memcpy(d->chosen, d->clusters[0], HEX128_BYTES);
-    if (d->count == 1 && strcmp(d->chosen, d->clusters[0]) == 0)
-        return;
-    for (size_t i = 0; i < d->count; i++) {
-        const uint64_t rank = rank_of(d, d->clusters[i]);
-        if (rank > best)
-            memcpy(d->chosen, d->clusters[i], HEX128_BYTES);
-        best = MAX(best, rank);
-    }
-}
-
-static int discover(struct archiver *a, struct discovery *d, struct err *err)
-{
-    struct client *client = NULL;
-    struct digest first;
-    int code = list_clusters(d, err);
-    if (code != 0)
-        return code;
-    choose_cluster(d);
-    if (hex128_parse(d->chosen, strlen(d->chosen), &first) != 0)
-        return err_set(err, ERR_INTERNAL, "a node has sent an invalid cluster id");
-    err->code = connect_to(d, d->chosen, &client, err);
-    struct survey *store = err->code ? NULL : survey_of_store(&d->how, client, err);
-    archiver_lock(a);
-    code = err->code ? err->code : assign_feeds(a, first, store, err);
-    archiver_unlock(a);
-    survey_free(store);
-    client_free(client);
     return code;
 }
 
@@ -258,7 +171,7 @@ static void supervise(struct archiver *a, struct discovery *d)
         }
         a->discovery_due = false;
         archiver_unlock(a);
-        err.code = discover(a, d, &err);
+        err.code = discovery_run(a, d, &err);
         archiver_lock(a);
         if (err.code == 0)
             failure.count = 0;
@@ -268,6 +181,9 @@ static void supervise(struct archiver *a, struct discovery *d)
         latest_us = earliest_us + IDLE_INTERVALS * interval_us;
     }
     stop(a);
+    if (a->feed_count == 0)
+        err_set(&a->incomplete, ERR_UNREACHABLE,
+                "nothing was archived, because no cluster was found");
     for (reap_feeds(a); a->feed_count > 0; reap_feeds(a))
         pthread_cond_wait(&a->changed, &a->mutex);
 }
@@ -283,6 +199,18 @@ static int check_settings(const struct archiver_options *options, struct err *er
     workspace_close(&w);
     archive_close(&archive);
     return code;
+}
+
+/* Another spelling of the location must not leave a stale archive behind at the nodes. */
+static uint64_t id_of(const char *location)
+{
+    char *path = bucket_is_remote(location) ? NULL : realpath(location, NULL);
+    struct slice name = slice_str(path ? path : location);
+    while (name.len > 0 && name.data[name.len - 1] == '/')
+        name.len--;
+    const uint64_t id = hash64(name.data, name.len, 0) % HISTORY_POINT_NUMBER_MAX + 1;
+    free(path);
+    return id;
 }
 
 int archiver_run(const struct archiver_options *options, struct err *err)
@@ -301,6 +229,7 @@ int archiver_run(const struct archiver_options *options, struct err *err)
     pthread_condattr_destroy(&monotonic);
     client_reply_init(&d.reply);
     int code = check_settings(options, err);
+    a.id = id_of(options->archive.bucket.location);
     code = code ? code : client_new(&d.how, &d.endpoints, err);
     code = code ? code : start_thread(&base_taker, base_taker_main, &a, err);
     if (code == 0) {
@@ -308,7 +237,8 @@ int archiver_run(const struct archiver_options *options, struct err *err)
         supervise(&a, &d);
         archiver_unlock(&a);
         pthread_join(base_taker, NULL);
-        code = a.fatal.code ? err_set(err, a.fatal.code, "%s", a.fatal.text) : 0;
+        const struct err *failure = a.fatal.code ? &a.fatal : &a.incomplete;
+        code = failure->code ? err_set(err, failure->code, "%s", failure->text) : 0;
     }
     client_free(d.endpoints);
     client_reply_release(&d.reply);

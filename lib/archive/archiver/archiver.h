@@ -13,7 +13,7 @@ struct archiver_options {
 };
 
 /* Runs until `stop` says so, and then archives the last entries. It logs its failures and tries again. Only a refusal or
- * a wrong setting that precedes its first success ends it with an error. */
+ * a wrong setting that precedes its first success ends it early. Returns ERR_UNREACHABLE if the archive is incomplete. */
 int archiver_run(const struct archiver_options *options, struct err *err);
 
 #endif

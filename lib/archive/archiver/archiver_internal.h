@@ -1,5 +1,6 @@
 /*
- *   archiver.c     the calling thread, which finds the clusters and starts a feed for each
+ *   archiver.c     the calling thread, which starts a feed for each cluster
+ *   discovery.c    finds those clusters
  *   feed.c         a thread for each cluster, which copies its log
  *   base_taker.c   one thread for all clusters, which takes and verifies bases, and applies the retention
  */
@@ -9,6 +10,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "lib/api/log_page.h"
 #include "lib/archive/archiver/archiver.h"
 #include "lib/doctor/survey.h"
 
@@ -42,6 +44,9 @@ struct feed {
     bool urgent;         /* it is to write an object now */
     bool outdated;       /* it is to list the archive again */
     bool found_damage;   /* since the last verification */
+    uint64_t rank;       /* page_rank of its last complete page */
+    bool sharded;
+    bool retention_applied; /* since the start, whose options may differ from the earlier ones */
     struct line_summary line;
     uint64_t complete_ms; /* the archive has the log up to this time of the cluster */
     /* The last object that reached the end of the log: its time, and when its last page was requested. */
@@ -53,6 +58,7 @@ struct feed {
 
 struct archiver {
     const struct archiver_options *options;
+    uint64_t id;              /* by which the nodes know the archive */
     _Atomic uint64_t stop_us; /* when it was told to stop; 0 until then */
 
     pthread_mutex_t mutex;
@@ -62,6 +68,7 @@ struct archiver {
     bool discovery_due;
     bool has_succeeded;
     struct err fatal;
+    struct err incomplete; /* why a feed could not archive everything at the stop */
 };
 
 /* ---- archiver.c ---- */
@@ -77,6 +84,28 @@ int archiver_open(struct archiver *a, bool (*stops)(void *archiver), struct arch
 /* With the mutex: counts and logs a failure, or stops the archiver for it. `cluster` may be NULL. */
 void archiver_failed(struct archiver *a, struct failure *f, const char *event, const char *cluster,
                      const struct err *err);
+
+/* With the mutex: gives a feed to the cluster at `endpoints`, and to the other shards of `store` unless that is NULL. */
+int archiver_assign_feeds(struct archiver *a, struct digest first, const char *endpoints,
+                          const struct survey *store, struct err *err);
+
+/* ---- discovery.c ---- */
+
+struct discovery {
+    struct client_options how;
+    struct client *endpoints;
+    struct client_reply reply;
+    char at[LIMIT_ENDPOINTS]
+           [HEX128_BYTES];                 /* the cluster that has last answered at each endpoint */
+    const char *clusters[LIMIT_ENDPOINTS]; /* those that answer now, each once */
+    size_t count;
+    char chosen[HEX128_BYTES];
+    bool displaced; /* another cluster answers where the chosen one did */
+};
+
+/* Of several clusters at the endpoints, the one with the highest rank is archived. */
+uint64_t page_rank(const struct log_page *page);
+int discovery_run(struct archiver *a, struct discovery *d, struct err *err);
 
 /* ---- feed.c ---- */
 

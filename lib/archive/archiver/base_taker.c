@@ -43,9 +43,12 @@ struct attempt {
 struct line_summary line_summarize(const struct inventory *of_cluster)
 {
     struct line_summary s = {0};
-    for (size_t i = 0; i < of_cluster->objects.count; i++)
-        if (of_cluster->objects.at[i].verdict != BASE_FIRST)
-            s.unverified = of_cluster->objects.at[i].verdict == BASE_FAILED;
+    for (size_t i = 0; i < of_cluster->line_count; i++) {
+        const struct object *last = line_last_base(&of_cluster->lines[i]);
+        if (last && last->verdict != BASE_FIRST)
+            s.unverified = last->verdict == BASE_FAILED;
+        s.unverified |= of_cluster->lines[i].damage.code != 0;
+    }
     if (of_cluster->line_count == 0)
         return s;
     const struct line *l = &of_cluster->lines[of_cluster->line_count - 1];
@@ -227,11 +230,12 @@ static void delete_expired(struct attempt *t)
 {
     struct deletion d = {t->archive, 0};
     struct err err;
-    t->line.base_ms = t->base.latest_ms;
-    int code = list_again(t, &err);
-    if (code == 0)
+    int code = archiver_open(t->archiver, archiver_stopping, t->archive, &err);
+    code = code ? code : list_again(t, &err);
+    const struct line *l = code ? NULL : &t->inventory.lines[t->inventory.line_count - 1];
+    if (l && l->damage.code == 0 && line_last_base(l)->verdict == BASE_VERIFIED)
         code = retention_visit(&t->inventory, &t->archiver->options->retention,
-                               MIN(t->base.latest_ms, clock_wall_ms()), delete_object, &d, &err);
+                               MIN(t->line.base_ms, clock_wall_ms()), delete_object, &d, &err);
     if (code < 0 && !is_stopping(t))
         log_problem(LOG_WARN, "retention failed", t->feed, &err);
     else if (code == 0 && d.objects > 0)
@@ -256,6 +260,26 @@ static void record_result(const struct attempt *t, const struct err *result)
     pthread_cond_broadcast(&t->archiver->changed);
 }
 
+/* A full archive has no space for the next base, so a shorter retention must take effect without one. */
+static bool apply_new_retention(struct archiver *a, struct archive *archive)
+{
+    for (size_t i = 0; i < a->feed_count; i++) {
+        struct feed *f = a->feeds[i];
+        if (f->retention_applied || f->line.base_ms == 0)
+            continue;
+        struct attempt t = {f, a, archive, .line = f->line};
+        f->retention_applied = f->taking_base = true;
+        archiver_unlock(a);
+        delete_expired(&t);
+        inventory_release(&t.inventory);
+        archiver_lock(a);
+        f->taking_base = false;
+        pthread_cond_broadcast(&a->changed);
+        return true;
+    }
+    return false;
+}
+
 void *base_taker_main(void *archiver)
 {
     struct archiver *a = archiver;
@@ -263,6 +287,8 @@ void *base_taker_main(void *archiver)
     struct err err;
     archiver_lock(a);
     while (!archiver_stopping(a)) {
+        if (apply_new_retention(a, &archive))
+            continue;
         struct feed *f = next_due(a);
         if (!f) {
             archiver_wait(a, clock_now_us() + MIN(a->options->interval_ms * 1000, RETRY_US));
@@ -272,6 +298,7 @@ void *base_taker_main(void *archiver)
         f->taking_base = true;
         archiver_unlock(a);
         err.code = take_base(&t, &err);
+        t.line.base_ms = t.base.latest_ms;
         if (err.code == 0 && t.base.verdict == BASE_VERIFIED)
             delete_expired(&t);
         inventory_release(&t.inventory);

@@ -35,6 +35,7 @@ struct copier {
     uint64_t idle_until_us;       /* no empty object is needed before this time */
     uint64_t listing_due_us;
     uint64_t shard_revision;
+    bool log_differs; /* that is why the last line cannot be continued */
 };
 
 static bool is_overdue(void *archiver)
@@ -48,7 +49,6 @@ static bool is_overdue(void *archiver)
 static int prepare_query(struct copier *c, struct log_query *query, struct err *err)
 {
     const struct archiver_options *options = c->archiver->options;
-    const struct slice location = slice_str(options->archive.bucket.location);
     const struct feed *f = c->feed;
     archiver_lock(c->archiver);
     const struct client_options how = {.endpoints = f->endpoints,
@@ -57,7 +57,7 @@ static int prepare_query(struct copier *c, struct log_query *query, struct err *
                                        .stop = is_overdue,
                                        .argument = c->archiver};
     int code = c->client ? 0 : client_new(&how, &c->client, err);
-    query->archive = hash64(location.data, location.len, 0) % HISTORY_POINT_NUMBER_MAX + 1;
+    query->archive = c->archiver->id;
     query->archived = query->after > 0 ? c->archived.index : 0;
     query->archived_ms = f->line.base_ms > 0 ? f->complete_ms : 0;
     if (f->line.unverified || f->found_damage)
@@ -75,16 +75,21 @@ static int read_page(struct copier *c, struct log_position after, struct log_pag
     struct log_query query = {.after = after.index};
     int code = prepare_query(c, &query, err);
     code = code ? code : client_log_read(c->client, &query, &c->reply, page, err);
-    if (code != 0 || !page->serves || page->shard_revision != c->shard_revision) {
-        archiver_lock(c->archiver);
-        c->archiver->discovery_due = true;
-        archiver_unlock(c->archiver);
+    archiver_lock(c->archiver);
+    c->archiver->discovery_due |=
+        code != 0 || !page->serves || page->shard_revision != c->shard_revision;
+    if (code == 0 && page->version > 0) {
+        c->feed->rank = page_rank(page);
+        c->feed->sharded = page->shard_revision > 0;
     }
+    archiver_unlock(c->archiver);
     if (code == ERR_COMPACTED)
         return err_set(err, LINE_ENDS, "the cluster no longer has entry %" PRIu64, after.index + 1);
     if (code == ERR_FUTURE_VERSION ||
-        (code == 0 && after.index > 0 && !log_positions_agree(page->after, after)))
+        (code == 0 && after.index > 0 && !log_positions_agree(page->after, after))) {
+        c->log_differs = true;
         return err_set(err, LINE_ENDS, "the cluster's log differs at entry %" PRIu64, after.index);
+    }
     if (code == 0) {
         c->shard_revision = page->shard_revision;
     } else { /* the endpoints may have changed */
@@ -186,6 +191,7 @@ static int continue_line(struct copier *c, const struct inventory *v, struct err
     const struct line_summary line = line_summarize(v);
     struct log_position end = {0};
     struct log_page page;
+    c->log_differs = false;
     if (line.number == 0)
         return err_set(err, LINE_ENDS, "%s",
                        v->line_count > 0 ? "the last line has failed its verification"
@@ -231,13 +237,26 @@ static int begin_line(struct copier *c, struct inventory *v, struct err *err)
     const struct object now = last_object(v);
     if (object_compare(&before, &now) != 0 && (code = continue_line(c, v, err)) != LINE_ENDS)
         return code;
+    const bool forks =
+        c->log_differs || (now.line == before.line && page.after.index < before.last);
+    const uint64_t number =
+        (forks ? (now.line / LINES_PER_BRANCH + 1) * LINES_PER_BRANCH : now.line) + 1;
     log_write(now.line > 0 ? LOG_WARN : LOG_INFO, "line begun",
-              "line=%s/%" PRIu64 " index=%" PRIu64 " why=%s", c->feed->name, now.line + 1,
+              "line=%s/%" PRIu64 " index=%" PRIu64 " why=%s", c->feed->name, number,
               page.after.index, why);
     c->line = 0;
-    enter_line(c, (struct line_summary){now.line + 1, .unverified = line_summarize(v).unverified},
+    enter_line(c, (struct line_summary){number, .unverified = line_summarize(v).unverified},
                page.after);
     return 0;
+}
+
+static int refuse_encrypted(void *unused, const char *name, uint64_t bytes, struct err *err)
+{
+    struct object o;
+    (void)unused, (void)bytes;
+    if (!object_parse(name, &o) || o.key == 0)
+        return 0;
+    return err_set(err, ERR_UNAUTHENTICATED, "the archive is encrypted; give --archive-key");
 }
 
 static int find_line(struct copier *c, struct err *err)
@@ -246,6 +265,9 @@ static int find_line(struct copier *c, struct err *err)
     c->archived.index = 0;
     int code = archiver_open(c->archiver, is_overdue, &c->archive, err);
     code = code ? code : inventory_read(&v, &c->archive, &c->feed->cluster, err);
+    /* A new cluster has no object of its own that would reveal a forgotten key. */
+    if (code == 0 && c->line == 0 && c->archive.options.keys->list[0].id == 0)
+        code = bucket_list(c->archive.bucket, "", refuse_encrypted, NULL, err);
     code = code ? code : continue_line(c, &v, err);
     if (code == LINE_ENDS)
         code = begin_line(c, &v, err);
@@ -266,17 +288,29 @@ static int run_round(struct copier *c, bool outdated, struct err *err)
     return code;
 }
 
+static void report_end(const struct copier *c, const struct err *last_round)
+{
+    const struct feed *f = c->feed;
+    if (f->retired || (last_round->code == 0 && f->line.base_ms > 0))
+        log_info("archiving ended", "cluster=%s index=%" PRIu64, f->name, c->archived.index);
+    else
+        err_set(&c->archiver->incomplete, ERR_UNREACHABLE,
+                "the archive may lack the last writes of cluster %s: %s", f->name,
+                last_round->code ? last_round->text : "its line has no base yet");
+}
+
 void *feed_main(void *feed)
 {
     struct feed *f = feed;
     struct archiver *a = f->archiver;
     struct copier c = {.feed = f, .archiver = a};
     const uint64_t interval_us = a->options->interval_ms * 1000;
-    struct err err;
+    struct err err = {0};
     client_reply_init(&c.reply);
     archiver_lock(a);
     while (a->fatal.code == 0) {
-        const bool stopping = archiver_stopping(a), retired = f->retired, outdated = f->outdated;
+        const bool stopping = archiver_stopping(a), retired = f->retired;
+        const bool outdated = f->outdated || (stopping && f->line.base_ms == 0);
         uint64_t due_us = clock_now_us() + interval_us;
         if (f->urgent || stopping || retired)
             c.idle_until_us = 0;
@@ -292,14 +326,13 @@ void *feed_main(void *feed)
             c.failure.count = 0;
         }
         /* A retired cluster that still answers may have entries for which the bucket has failed. */
-        if ((stopping || (retired && f->retired && (err.code == 0 || !c.client))) ||
-            (archiver_stopping(a) && err.code != 0))
+        if (stopping || (retired && f->retired && (err.code == 0 || !c.client)))
             break;
         while (clock_now_us() < due_us && !f->urgent && !f->outdated && !archiver_stopping(a))
             archiver_wait(a, due_us);
     }
     if (a->fatal.code == 0)
-        log_info("archiving ended", "cluster=%s index=%" PRIu64, f->name, c.archived.index);
+        report_end(&c, &err);
     f->ended = true;
     pthread_cond_broadcast(&a->changed);
     archiver_unlock(a);

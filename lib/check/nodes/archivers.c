@@ -52,7 +52,9 @@ static void on_end(void *archiver, int status)
     if (status == OS_KILLED)
         return;
     tell(a->name, "exits with status %d", status);
-    if (status == EXIT_DONE ? a->stopped_at == 0 : status == OS_ABORTED || !disk_failed)
+    const bool has_stopped =
+        status == EXIT_DONE || status == EXIT_UNAVAILABLE; /* the latter: incompletely */
+    if (has_stopped ? a->stopped_at == 0 : status == OS_ABORTED || !disk_failed)
         violated(PROMISE_CRASH, ALL_KEYS, "%s has ended with status %d: %s", a->name, status,
                  a->last_line);
 }

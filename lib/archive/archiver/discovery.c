@@ -1,0 +1,139 @@
+/* Finds the cluster that the endpoints stand for at present, and the other shards of its store. */
+#include <string.h>
+#include <sys/param.h>
+
+#include "lib/archive/archiver/archiver_internal.h"
+#include "lib/base/mem.h"
+#include "lib/client/log_read.h"
+
+#define RANK_SERVING (UINT64_C(1) << 63)
+
+/* A primary ranks above a standby. A cluster that was promoted or restored has jumped above the versions of the one
+ * that it replaces, which may still run. */
+uint64_t page_rank(const struct log_page *page)
+{
+    return (page->serves ? RANK_SERVING : 0) | page->version;
+}
+
+static void add_cluster(struct discovery *d, size_t endpoint, const char *cluster)
+{
+    char *at = d->at[endpoint];
+    d->displaced |= at[0] && strcmp(at, d->chosen) == 0 && strcmp(at, cluster) != 0;
+    memcpy(at, cluster, HEX128_BYTES);
+    for (size_t i = 0; i < d->count; i++)
+        if (strcmp(d->clusters[i], at) == 0)
+            return;
+    d->clusters[d->count++] = at;
+}
+
+static int list_clusters(struct discovery *d, struct err *err)
+{
+    bool shut_out = true;
+    d->count = 0;
+    err_set(err, ERR_NO_LEADER, "no node at the endpoints belongs to a cluster yet");
+    for (size_t i = 0; i < MIN(client_endpoint_count(d->endpoints), LIMIT_ENDPOINTS); i++) {
+        if (client_read_from(d->endpoints, i, "/node", &d->reply, err) == 0 && d->reply.cluster[0])
+            add_cluster(d, i, d->reply.cluster);
+        shut_out &= d->reply.shut_out;
+    }
+    if (shut_out && !client_denied(err->code))
+        err->code = ERR_USAGE;
+    return d->count > 0 ? 0 : err->code;
+}
+
+static int connect_to(const struct discovery *d, const char *cluster, const char *endpoints,
+                      struct client **out, struct err *err)
+{
+    struct client_options how = d->how;
+    how.cluster = cluster;
+    how.endpoints = endpoints;
+    return client_new(&how, out, err);
+}
+
+static uint64_t ask_rank(struct discovery *d, const char *cluster)
+{
+    struct client *client = NULL;
+    struct log_page page;
+    struct err err;
+    int code = connect_to(d, cluster, d->how.endpoints, &client, &err);
+    code = code ? code : client_log_read(client, &(struct log_query){0}, &d->reply, &page, &err);
+    client_free(client);
+    return code ? 0 : page_rank(&page);
+}
+
+/* A cluster that is merely silent keeps its rank, so its outage does not lead to a standby or a deposed primary. */
+static uint64_t rank_to_exceed(struct archiver *a, const struct discovery *d)
+{
+    uint64_t rank = RANK_SERVING;
+    if (!d->chosen[0] || d->displaced)
+        return 0;
+    archiver_lock(a);
+    for (size_t i = 0; i < a->feed_count; i++)
+        if (strcmp(a->feeds[i]->name, d->chosen) == 0)
+            rank = MAX(rank, a->feeds[i]->rank);
+    archiver_unlock(a);
+    return rank;
+}
+
+static void choose_cluster(struct archiver *a, struct discovery *d)
+{
+    uint64_t best = rank_to_exceed(a, d);
+    if (!d->chosen[0])
+        memcpy(d->chosen, d->clusters[0], HEX128_BYTES);
+    if (d->count == 1 && strcmp(d->chosen, d->clusters[0]) == 0)
+        return;
+    for (size_t i = 0; i < d->count; i++) {
+        const uint64_t rank = ask_rank(d, d->clusters[i]);
+        if (rank <= best)
+            continue;
+        memcpy(d->chosen, d->clusters[i], HEX128_BYTES);
+        d->displaced = false;
+        best = rank;
+    }
+}
+
+static int survey_from(struct archiver *a, const struct discovery *d, const char *cluster,
+                       const char *endpoints, struct err *err)
+{
+    struct client *client = NULL;
+    struct digest first;
+    if (hex128_parse(cluster, strlen(cluster), &first) != 0)
+        return err_set(err, ERR_INTERNAL, "a node has sent an invalid cluster id");
+    err->code = connect_to(d, cluster, endpoints, &client, err);
+    struct survey *store = err->code ? NULL : survey_of_store(&d->how, client, err);
+    archiver_lock(a);
+    int code = err->code ? err->code : archiver_assign_feeds(a, first, endpoints, store, err);
+    archiver_unlock(a);
+    survey_free(store);
+    client_free(client);
+    return code;
+}
+
+/* The shard at the endpoints may have been retired, while the map goes on changing. Only this thread adds and removes
+ * feeds. */
+static void survey_from_feeds(struct archiver *a, const struct discovery *d)
+{
+    struct err ignored;
+    bool done = false;
+    for (size_t i = 0; !done && i < a->feed_count; i++) {
+        const struct feed *f = a->feeds[i];
+        archiver_lock(a);
+        const bool suits = f->sharded && f->rank > RANK_SERVING && strcmp(f->name, d->chosen) != 0;
+        char *endpoints = mem_strdup(f->endpoints);
+        archiver_unlock(a);
+        done = suits && survey_from(a, d, f->name, endpoints, &ignored) == 0;
+        mem_free(endpoints);
+    }
+}
+
+int discovery_run(struct archiver *a, struct discovery *d, struct err *err)
+{
+    int code = list_clusters(d, err);
+    if (code == 0) {
+        choose_cluster(a, d);
+        code = survey_from(a, d, d->chosen, d->how.endpoints, err);
+    }
+    if (code != 0)
+        survey_from_feeds(a, d);
+    return code;
+}
