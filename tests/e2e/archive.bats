@@ -256,3 +256,9 @@ load archive
     run -1 ctl archive verify
     run -1 ctl archive get state.db
 }
+
+# bats test_tags=quick
+@test "the archives of earlier releases give their recorded results" {
+    run -0 /usr/bin/python3 "$REPO/tests/compat/archive.py" "$RAFTKV_BIN"
+    assert_line 'ok archive-1: archive verify'
+}

@@ -1,0 +1,157 @@
+"""Checks that the programs in BIN get the recorded results from the archives of earlier releases.
+
+usage: archive.py BIN [--make FOLDER]
+
+Each folder archive-N beside this script has an archive in objects.tar.gz, its keys in test.keys, and in results.jsonl
+each command with a line of its output. Later releases may add fields. With --make, BIN writes a new folder instead.
+"""
+
+import argparse
+import itertools
+import json
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import datetime, timezone
+from pathlib import Path
+from typing import Any
+
+sys.dont_write_bytecode = True  # no __pycache__ is left here
+from make_data import ETCD_PORTS, fill, fill_format_3, put  # noqa: E402
+from nodes import PATIENCE_S, Node, ending, environment, prepare, wait_for  # noqa: E402
+
+HERE = Path(__file__).resolve().parent
+Results = dict[str, list[Any]]
+
+
+class Ctl:
+    """Runs raftkv-ctl in a directory whose folder "objects" is the archive."""
+
+    def __init__(self, programs: Path, scratch: Path, keys: Path, *options: str) -> None:
+        self.words = [str(programs / "raftkv-ctl"), "-o", "json", *options]
+        self.how: dict[str, Any] = {"cwd": scratch, "env": environment(
+            RAFTKV_ARCHIVE="objects", RAFTKV_ARCHIVE_KEY=str(keys), RAFTKV_CONTEXT="none", TMPDIR=str(scratch))}
+
+    def __call__(self, command: str, check: bool = True) -> list[Any]:
+        done = subprocess.run(self.words + command.split(), capture_output=True, check=False, **self.how)
+        assert done.returncode == 0 or not check, (command, done.returncode, done.stderr)
+        return [json.loads(line) for line in done.stdout.splitlines()]
+
+    def bases(self) -> int:
+        return sum(window["bases"] for status in self("archive status", check=False)
+                   for line in status["lines"] for window in line["windows"])
+
+    @contextmanager
+    def archiving(self, base_interval: str) -> Iterator[None]:
+        options = ["archive", "run", "--interval", "200ms", "--base-interval", base_interval]
+        with subprocess.Popen(self.words + options, **self.how) as archiver:
+            try:
+                yield
+            finally:
+                archiver.terminate()
+            assert archiver.wait(PATIENCE_S) == 0
+
+    def take_base(self) -> None:
+        before = self.bases()
+        with self.archiving("3s"):
+            wait_for("a base", lambda: self.bases() > before)
+
+
+def moment(ctl: Ctl, node: Node) -> Results:
+    """What get must yield for the present version and time. That comes from a backup, not from the archive."""
+    version = node.ask("PUT", "/kv/moment", "now").json()["version"]
+    [backup] = ctl("backup backup.db")
+    assert backup["index"] == version, "the leader has added an entry of its own; try again"
+    now = datetime.now(timezone.utc).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    time.sleep(0.002)  # the next write must fall into a later millisecond
+    put(node, "moment", "past")
+    state = {"version": version, "keys": backup["keys"], "digest": backup["digest"]}
+    return {f"archive get --at {when} state.db": [state] for when in (version, now)}
+
+
+def make(programs: Path, scratch: Path, folder: Path) -> None:
+    """The bases have the formats 3, 4 and 5, the log has both switches, and the key changes after the second base."""
+    node = Node(programs, "n1", 21000, scratch / "n1")
+    keys = folder / "test.keys"
+    ctl = Ctl(programs, scratch, keys, "--endpoints", node.url)
+    first, second = (ctl("archive key")[0]["key"] for _ in range(2))
+    with ending([node]):
+        node.start("--data-format", "3", "--etcd-port", str(node.port + ETCD_PORTS))
+        assert node.ask("PUT", "/kv/early?ttl=720h", "a lease in every base").status == 200
+        keys.write_text(f"{first}\n")
+        ctl.take_base()
+        with ctl.archiving("366d"):
+            fill(node)
+            results = moment(ctl, node)
+            ctl("upgrade --yes --data-format 4")
+        ctl.take_base()
+        keys.write_text(f"# These keys protect nothing but the archive beside them.\n{second}\n{first}\n")
+        with ctl.archiving("366d"):
+            ctl("upgrade --yes --data-format 5")
+            put(node, "compressed", "The leader compresses this value. " * 3000)
+            fill_format_3(node)
+            results |= moment(ctl, node)
+        ctl.take_base()
+        with ctl.archiving("366d"):
+            ctl("delete --prefix batch/ --yes")
+            results |= moment(ctl, node)
+            end_ms = time.time() * 1000 + 1000
+            wait_for("an object without entries",
+                     lambda: ctl("archive status")[0]["lines"][0]["windows"][0]["until_ms"] > end_ms)
+    results |= {command: ctl(command) for command in ("archive status", "archive verify", "archive log")}
+    [line] = results["archive status"][0]["lines"]
+    assert len(line["keys"]) == 2 and results["archive verify"][0]["compared"] >= 2, line
+    subprocess.run(["tar", "-czf", folder / "objects.tar.gz", "--owner=0", "--group=0", "--mtime=@0", "--sort=name",
+                    "-C", scratch, "objects"], check=True)
+    (folder / "results.jsonl").write_text("".join(
+        json.dumps([command, item]) + "\n" for command, items in results.items() for item in items))
+
+
+def includes(found: Any, recorded: Any) -> bool:
+    if isinstance(found, dict) and isinstance(recorded, dict):
+        return all(name in found and includes(found[name], value) for name, value in recorded.items())
+    if isinstance(found, list) and isinstance(recorded, list):
+        return len(found) == len(recorded) and all(map(includes, found, recorded))
+    return bool(found == recorded)
+
+
+def check(programs: Path, folder: Path) -> None:
+    results: Results = {}
+    for command, item in map(json.loads, (folder / "results.jsonl").read_text().splitlines()):
+        results.setdefault(command, []).append(item)
+    with tempfile.TemporaryDirectory(prefix="compat-") as scratch:
+        subprocess.run(["tar", "-xzf", folder / "objects.tar.gz", "-C", scratch], check=True)
+        ctl = Ctl(programs, Path(scratch), folder / "test.keys")
+        for command, items in results.items():
+            for found, recorded in itertools.zip_longest(ctl(command), items):
+                assert includes(found, recorded), f"{folder.name}: {command}: expected {recorded}, got {found}"
+            print(f"ok {folder.name}: {command}")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("programs", metavar="BIN", type=Path, help="folder of the programs")
+    parser.add_argument("--make", metavar="FOLDER", help="name of the new folder")
+    options = parser.parse_args()
+    programs = options.programs.resolve()
+    if not options.make:
+        for folder in sorted(HERE.glob("archive-*")):
+            check(programs, folder)
+        return
+    if (HERE / options.make).exists():
+        sys.exit(f"{options.make} exists; name another folder, because a released archive must stay")
+    prepare()
+    with tempfile.TemporaryDirectory(prefix="compat-") as scratch:
+        made = Path(scratch) / "made"
+        made.mkdir()
+        make(programs, Path(scratch), made)
+        check(programs, made)
+        shutil.copytree(made, HERE / options.make)
+
+
+if __name__ == "__main__":
+    main()
