@@ -37,9 +37,10 @@ $(Q)rm -f '$(2)'
 
 endef
 
-# Name, description, options.
-place_unit = $(Q)umask 022 && sed 's|@BINDIR@|$(PREFIX)/bin|; s|@DESCRIPTION@|$(2)|; s|@OPTIONS@|$(3)|' \
-	cmd/raftkv-node/systemd/raftkv.service.in >'$(DESTDIR)$(UNITDIR)/$(1).service'
+node_unit := cmd/raftkv-node/systemd/raftkv.service.in
+# Name, template, description, options.
+place_unit = $(Q)umask 022 && sed 's|@BINDIR@|$(PREFIX)/bin|; s|@DESCRIPTION@|$(3)|; s|@OPTIONS@|$(4)|' \
+	$(2) >'$(DESTDIR)$(UNITDIR)/$(1).service'
 
 .PHONY: install-files install-library
 install: all install-files install-library
@@ -64,12 +65,13 @@ install-files: $(man_pages)
 	$(Q)install -m 644 -t '$(doc)/examples' examples/*.c
 	$(Q)install -D -m 644 -t '$(doc)/scenarios' tests/scenarios/*.txt tests/scenarios/README.md
 	$(Q)install -d '$(DESTDIR)$(UNITDIR)'
-	$(call place_unit,raftkv,RaftKV member,--config /etc/raftkv/node.json)
-	$(call place_unit,raftkv@,RaftKV member %i,--node-id %i --config /etc/raftkv/%i.json)
+	$(call place_unit,raftkv,$(node_unit),RaftKV member,--config /etc/raftkv/node.json)
+	$(call place_unit,raftkv@,$(node_unit),RaftKV member %i,--node-id %i --config /etc/raftkv/%i.json)
+	$(call place_unit,raftkv-archive,cmd/raftkv-ctl/archive/raftkv-archive.service.in)
 
 uninstall:
 	$(call placed_files,unplace)
 	$(Q)rm -f $(foreach alias,$(man_aliases),'$(call alias_place,$(alias))')
-	$(Q)rm -f $(programs:%='$(to)/bin/%') $(patsubst %,'$(DESTDIR)$(UNITDIR)/%.service',raftkv raftkv@)
+	$(Q)rm -f $(programs:%='$(to)/bin/%') $(patsubst %,'$(DESTDIR)$(UNITDIR)/%.service',raftkv raftkv@ raftkv-archive)
 	$(Q)rm -f $(patsubst %,'$(libdir)/%',$(soname) libraftkv.so pkgconfig/raftkv.pc)
 	$(Q)rm -rf '$(doc)' '$(to)/share/raftkv'

@@ -153,6 +153,46 @@ has_color() {
     assert_equal "$(on 1 'find /etc /usr -path "*raftkv*"')" ''
 }
 
+archive_on() { on "$1" "set -a; . /etc/raftkv/archive.env; raftkv-ctl archive $2"; }
+
+@test "the archiver: confined, restarted by an upgrade, and stopped before the node; a purge keeps its archive" {
+    local pid unit=raftkv-archive
+    install_on 1
+    assert_equal "$(property 1 ActiveState $unit) $(property 1 UnitFileState $unit)" 'inactive disabled'
+    on 1 "systemctl start $unit || true"
+    wait_until 30 on 1 "systemctl is-failed $unit && journalctl -t $unit | grep RAFTKV_ARCHIVE"
+
+    # With this interval, only a stop archives a write.
+    on 1 'echo {} >/etc/raftkv/n1.json; systemctl start raftkv@n1; raftkv-ctl put color red; touch credentials'
+    on 1 "$(manual 'Starting the archiver' |
+        sed 's|=10.0.0.*|=127.0.0.1|; s|s3://backups|/var/lib/raftkv-archive|; s|--keep|--interval 1h &|')"
+    wait_until 60 on 1 "$(manual 'Starting the archiver' 2)"
+    pid=$(property 1 MainPID $unit)
+    run -0 on 1 "cat /proc/$pid/{status,mountinfo}; xargs -0 </proc/$pid/cmdline"
+    assert_line $'CapBnd:\t0000000000000000'
+    assert_line --regexp ' /var/tmp/systemd-private-[^ ]* /var/tmp rw'
+    assert_line '/usr/bin/raftkv-ctl archive run --interval 1h --keep 7d'
+    assert_equal "$(on 1 'stat -c %U /var/lib/raftkv-archive/prod')" $unit
+    on 1 "runuser -u raftkv -- test ! -r /etc/raftkv/archive.key; runuser -u $unit -- test ! -x /var/lib/raftkv"
+
+    on 1 'dpkg -i raftkv_*.deb'
+    wait_until 60 on 1 "journalctl -t $unit | grep 'line continued'"
+    assert_regex "$(property 1 After $unit)" raftkv@n1.service
+    on 1 'raftkv-ctl put color blue'
+    halt 1
+    boot 1
+    assert_equal "$(property 1 ActiveState $unit) $(property 1 ActiveState raftkv@n1)" 'active inactive'
+    archive_on 1 'get FILE'
+    on 1 "rm -r /var/lib/raftkv; $(manual 'From a backup')"
+    has_color 1
+
+    run -0 on 1 'apt-get purge -y raftkv'
+    assert_output --partial 'the data in /var/lib/raftkv-archive is kept'
+    run -1 on 1 'grep -sx raftkv-ctl /proc/[0-9]*/comm | grep .'
+    assert_equal "$(on 1 'find /etc /usr /var/tmp -path "*raftkv*" | sort | xargs')" \
+        "$(echo /etc/raftkv{,/archive.env,/archive.key,/credentials,/n1.json})"
+}
+
 @test "the image: alone, and as the three pods of the StatefulSet" {
     /usr/bin/python3 -B "$REPO/tests/deploy/pods.py" "$REPO/examples/deploy/container/kubernetes.yaml" "$ROOM/image" 3>&-
 }

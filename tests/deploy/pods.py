@@ -86,6 +86,7 @@ Path("hosts").touch()
 assert image["User"] == f"{IMAGE_USER}:{IMAGE_USER}"
 for program in IMAGE_PROGRAMS:
     assert start(1, "alone", ["sh", "-c", f"command -v {program}"]).wait() == 0, f"the image lacks {program}"
+assert start(1, "alone", ["grep", "-q", "CERTIFICATE", "/etc/ssl/certs/ca-certificates.crt"]).wait() == 0
 alone = start(1, "alone", image["Entrypoint"])
 ask(1, "/kv/color", "-XPUT", "-dred")
 stop(alone)

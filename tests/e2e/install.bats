@@ -146,7 +146,7 @@ offers() { # EXPECTED PROGRAM WORD…
 
 @test "units: systemd finds no fault in them, and little that is exposed" {
     local unit
-    for unit in "$INSTALLED"/lib/systemd/system/raftkv{,@}.service; do
+    for unit in "$INSTALLED"/lib/systemd/system/raftkv{,@,-archive}.service; do
         run systemd-analyze verify --man=no --recursive-errors=no "$unit"
         assert_success
         refute_output --partial raftkv
@@ -222,9 +222,19 @@ system_calls() { # NAME or @GROUP…
     done
 }
 
+unit_allows_trace() { # NAME; it reads the file "trace", and lists its calls in "called"
+    local unit=$INSTALLED/lib/systemd/system/$1.service
+    system_calls "$(sed -n 's/^SystemCallFilter=~//p' "$unit")" >denied
+    system_calls "$(sed -n 's/^SystemCallFilter=@/@/p' "$unit")" | grep -vxFf denied >allowed
+    sed -n 's/^SystemCallFilter=\b//p' "$unit" >>allowed
+    [ "$(id -u)" -ne 0 ] || echo fchown >>allowed # SQLite, but only as root
+    sed -nE 's/^[0-9]+ +([a-z0-9_]+)\(.*/\1/p' trace | sort -u >called
+    assert_equal "$(grep -vxFf allowed called)" ''
+    assert_equal "$(grep -oP 'socket\(\KAF_\w+' trace | grep -vxFf <(grep ^RestrictAddr "$unit" | tr '= ' '\n'))" ''
+}
+
 @test "units: a node that joins by name and snapshot, leads, is backed up and repairs itself makes no forbidden call" {
     [ "$RAFTKV_BIN" = "$REPO/build/bin" ] || skip "sanitizers make calls of their own"
-    local unit=$INSTALLED/lib/systemd/system/raftkv.service
     cd "$BATS_TEST_TMPDIR"
     start_node old
     wait_ready old
@@ -254,14 +264,28 @@ system_calls() { # NAME or @GROUP…
     stop_node node2
     wait_until "$E2E_WAIT_SECONDS" eval '[ "$(grep -c " exit_group(" trace)" = 2 ]'
     assert_equal "$(grep -c ' execve(' trace)" 3 # two starts, and the restart for the repair
-    system_calls "$(sed -n 's/^SystemCallFilter=~//p' "$unit")" >denied
-    system_calls "$(sed -n 's/^SystemCallFilter=@/@/p' "$unit")" | grep -vxFf denied >allowed
-    grep -oP '^SystemCallFilter=\K\w+' "$unit" >>allowed
-    [ "$(id -u)" -ne 0 ] || echo fchown >>allowed # SQLite, but only as root
-    sed -nE 's/^[0-9]+ +([a-z0-9_]+)\(.*/\1/p' trace | sort -u >called
+    unit_allows_trace raftkv
     grep -x accept4 called
-    assert_equal "$(grep -vxFf allowed called)" ''
-    assert_equal "$(grep -oP 'socket\(\KAF_\w+' trace | grep -vxFf <(grep ^RestrictAddr "$unit" | tr '= ' '\n'))" ''
+}
+
+@test "units: the archiver's command takes and verifies bases, stops cleanly and makes no forbidden call" {
+    [ "$RAFTKV_BIN" = "$REPO/build/bin" ] || skip "sanitizers make calls of their own"
+    cd "$BATS_TEST_TMPDIR"
+    start_node node1
+    wait_ready node1
+    ctl put k v
+    ctl archive key >archive.key
+    export RAFTKV_ARCHIVE=archive RAFTKV_ARCHIVE_KEY=archive.key
+    RAFTKV_ENDPOINTS=localhost:$(port_of node1) TMPDIR=$PWD OPTIONS='--interval 50ms --base-interval 1s --keep 1s' \
+        sh -c "exec strace -D -f -o trace $(sed -n 's/^ExecStart=//p' "$INSTALLED/lib/systemd/system/raftkv-archive.service")" 3>&- &
+    helper_pid=$!
+    wait_until "$E2E_WAIT_SECONDS" eval 'ctl -o json archive status | jq -es ".[0].lines[0].verified_ms > 0"'
+    kill "$helper_pid"
+    wait "$helper_pid"
+    helper_pid=''
+    wait_until "$E2E_WAIT_SECONDS" grep -q ' exit_group(' trace
+    unit_allows_trace raftkv-archive
+    grep -x connect called
 }
 
 # ---- Prometheus

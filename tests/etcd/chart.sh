@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the Helm chart with the commands of raftkv-service(7), and lets Kubernetes' API server and controller manager
-# run it, with kubelet.py in place of a node. Under load it scales the cluster, deletes volumes and rolls the pods. Then
-# it damages the members of raftkv-etcd beneath that API server.
+# run it, with kubelet.py in place of a node. Under load it scales the cluster, deletes volumes, rolls the pods and
+# archives the writes. Then it damages the members of raftkv-etcd beneath that API server.
 #
 #     run.sh --dropin --members 3 chart.sh
 # shellcheck disable=SC2317 # functions are called through `check`
@@ -12,8 +12,9 @@
 # shellcheck source=tests/etcd/damage.bash
 . "$(dirname "$0")/damage.bash"
 bin=$(realpath "$bin")
-PATH=$bin:$PATH
-need kube-controller-manager kubectl helm unshare nsenter setpriv pgrep
+PATH=$bin:$top/build/etcd-clients/bin:$top/build/buckets/bin:$PATH # the machine may have an older kubectl
+unset "${!RCLONE_@}"
+need kube-controller-manager kubectl helm rclone unshare nsenter setpriv pgrep
 need_modules yaml:python3-yaml
 export HELM_{CACHE,CONFIG,DATA}_HOME="$room/helm"
 namespace=default chart=examples/deploy/chart manifest=examples/deploy/container/kubernetes.yaml
@@ -23,7 +24,9 @@ cd "$room" || exit
 
 helm() { command helm --kubeconfig "$KUBECONFIG" "$@"; }
 kubectl() {
-    if [ "$1" = exec ]; then
+    if [[ $1 = exec && $2 = deployment/* ]]; then
+        kubectl exec "$(kubectl get pods -l "app=${2#*/}" -o 'jsonpath={.items[0].metadata.name}')" "${@:3}"
+    elif [ "$1" = exec ]; then
         "$room/node/$namespace/$2.exec" "${@:4}"
     else
         command kubectl --kubeconfig "$KUBECONFIG" --namespace "$namespace" "$@"
@@ -41,7 +44,7 @@ manual() { # HEADING [NUMBER]: runs that example
 # ---- what the cluster looks like
 
 in_pod() { kubectl exec "raftkv-$1" -- raftkv-ctl "${@:2}"; }
-objects() { field "[.items[] | $2] | sort | join(\" \")" "/api/v1/namespaces/$namespace/$1"; }
+objects() { field "[.items[] | $2] | sort | join(\" \")" "/api/v1/namespaces/$namespace/$1?labelSelector=app=raftkv"; }
 roster() { in_pod 0 member list -o json | jq -r '[.members[] | .name + ":" + .role] | sort | join(" ")'; }
 id_of() { in_pod 0 member list -o json | jq -er --arg name "raftkv-$1" '.members[] | select(.name == $name) | .id'; }
 ids() { in_pod 0 member list -o json | jq -er '[.members[].id] | sort | join(" ")'; }
@@ -84,7 +87,7 @@ begin_kubernetes() {
     local kind
     serve --etcd-compaction-interval=0 || return
     start controllers kube-controller-manager --kubeconfig="$KUBECONFIG" --secure-port=0 --bind-address=127.0.0.1 \
-        --leader-elect=false --controllers=statefulset,garbagecollector,pvc-protection,disruption,serviceaccount
+        --leader-elect=false --controllers=statefulset,deployment,replicaset,garbagecollector,pvc-protection,disruption,serviceaccount
     start kubelet "$python" -B "$top/tests/etcd/kubelet.py" --server "$server" --ca "$room/apiserver.crt" \
         --token "$token" --room "$room/node"
     touch "$room/load.log"
@@ -169,9 +172,60 @@ regrow() {
         within 120 is_replaced 4 "$id" && settles 5 && is "$volume" field .metadata.uid $claim
 }
 
+in_archiver() { kubectl exec deployment/raftkv-archiver -- "$@"; }
+
+refuses_wrong_archives() {
+    local render=(helm template raftkv "$chart" --set)
+    refused 'either' "${render[@]}" archive.bucket=s3://backups,archive.claim=archive &&
+        refused 'must have the form' "${render[@]}" archive.bucket=backups &&
+        refused 'needs archive.keySecret' "${render[@]}" archive.claim=archive &&
+        refused 'needs archive.bucketSecret' "${render[@]}" archive.bucket=s3://backups,archive.keySecret=key
+}
+
+# The nodes begin to roll for --expect-archive, and the next step waits for them.
+archive_to_bucket() {
+    local address secret=$SRANDOM$SRANDOM
+    address=127.0.0.1:$(free_port)
+    mkdir -p s3/backups && raftkv-ctl archive key >archive.key &&
+        printf '[default]\naws_access_key_id = archiver\naws_secret_access_key = %s\n' "$secret" >credentials || return
+    start s3 rclone serve s3 --config /dev/null --cache-dir rclone --addr "$address" --auth-key "archiver,$secret" s3
+    upgrade --set "replicas=5,archive.env.AWS_ENDPOINT_URL=http://$address,archive.extraArgs={--interval=1s}" &&
+        manual 'Archiving in Kubernetes' && within 60 manual 'Archiving in Kubernetes' 2
+}
+
+# DIRECTORY is where this machine sees the archive. Its one line must yield what the cluster had at a new write.
+is_archived() { # DIRECTORY
+    local version archive=(--archive "$1" --archive-key archive.key)
+    within 60 raftkv-ctl archive status "${archive[@]}" && version=$(in_pod 0 put archived "$1") &&
+        within 60 raftkv-ctl archive get "${archive[@]}" --at "$version" archived.db &&
+        is 1 jq '.lines | length' <(raftkv-ctl -o json archive status "${archive[@]}") &&
+        in_archiver raftkv-ctl diff --prefix load/ --from-archive "$version" --to "$version" && ! wrong
+}
+
+selects_only_nodes() { # OBJECT
+    local labels
+    labels=$(kubectl get "$1" -o json | jq -r '.spec.selector | .matchLabels // . | to_entries | map("\(.key)=\(.value)") | join(",")') &&
+        is "$(numbered raftkv-%g 5)" kubectl get pods -l "$labels" -o 'jsonpath={.items[*].metadata.name}'
+}
+
+archiver_is_apart() {
+    local object
+    for object in service/raftkv{,-members} {poddisruptionbudget,podmonitor}/raftkv; do selects_only_nodes "$object" || return; done
+    is '/run/raftkv-tls/ca.crt' in_archiver sh -c 'test ! -e /run/secrets && echo /run/raftkv-tls/*' &&
+        is '10m 10m 10m 10m 10m' objects pods '.spec.containers[0].args[] | capture("^--expect-archive=(?<age>.*)").age' &&
+        via_service raftkv /metrics --oauth2-bearer "$(<admin.token)" | grep -x 'raftkv_archives 1'
+}
+
+archive_to_volume() {
+    local volume
+    volume=$(kubectl create -o 'jsonpath={.metadata.uid}' -f - <<<'{apiVersion: v1, kind: PersistentVolumeClaim,
+        metadata: {name: archive}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}') &&
+        upgrade --set archive.bucket=,archive.claim=archive && is_archived "node/default/$volume/raftkv"
+}
+
 roll() {
     local before
-    before=$(ids) && upgrade --set replicas=5 && manual 'After the first start in Kubernetes' && settles 5 &&
+    before=$(ids) && manual 'After the first start in Kubernetes' && settles 5 &&
         is "$before" ids && is '--join --join --join --join --join' \
         objects pods '.spec.containers[0].args[] | match("^--(join|cluster)").string'
 }
@@ -216,6 +270,7 @@ plain_manifest() {
 
 check 'the API server, the controllers and the kubelet start' begin_kubernetes || exit
 check 'kubernetes.yaml is what manifest.sh prints' is_current
+check 'incomplete settings of an archive are refused' refuses_wrong_archives
 check 'helm installs three voters with TLS and users' install || exit
 check 'clients need a token, and the pods may only read their number' is_confined
 check 'fewer than three replicas are refused' refuses_to_shrink || exit
@@ -224,10 +279,14 @@ check '7 to 3 replicas: the pods stay until their members are removed' shrink_by
 check '3 to 5 replicas' resize 5 || exit
 check "a founder's volume is deleted" lose_volume 1 || exit
 check 'a removed pod returns with its volume' regrow || exit
+check 'the archiver starts, with a bucket' archive_to_bucket || exit
 check 'all pods roll from --cluster to --join, and keep their ids' roll || exit
 check "another founder's volume is deleted" lose_volume 2 || exit
 check 'one pod may be evicted at a time' drain || exit
 check 'the monitor can scrape, and the rule has the alerts' monitor
+check 'the bucket has all writes since, without a gap' is_archived s3/backups/prod
+check "the nodes expect the archiver, which has neither their labels nor their key" archiver_is_apart
+check 'the archiver changes to a volume' archive_to_volume
 check 'clients write and watch through the API server' begin_ledger damage --may-expire || exit
 check_damage
 check_verdict

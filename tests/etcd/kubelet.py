@@ -52,6 +52,11 @@ def give_to_group(path: Path, group: int, mode: int) -> None:
     path.chmod(mode)
 
 
+def program_of(container: subprocess.Popen[bytes]) -> int:
+    """Returns the id of the container's first process, or 0 while its mounts are being prepared."""
+    return int(subprocess.run(["pgrep", "-P", str(container.pid), "^raftkv-"], stdout=subprocess.PIPE).stdout or 0)
+
+
 class Api:
     """One connection to the API server."""
 
@@ -90,7 +95,8 @@ class Pod(threading.Thread):
         [self.container] = self.spec["containers"]
         self.name, self.namespace = self.metadata["name"], self.metadata["namespace"]
         self.scope = f"namespaces/{self.namespace}"
-        self.host = f"{self.spec['hostname']}.{self.spec['subdomain']}.{self.namespace}.svc"
+        self.is_node = "subdomain" in self.spec  # the archiver has no name in the DNS, no probes and no hook
+        self.host = f"{self.name}.{self.spec.get('subdomain')}.{self.namespace}.svc"
         self.folder: Path = args.room / self.namespace
         self.folder.mkdir(exist_ok=True)
         self.log = open(self.folder / f"{self.name}.log", "ab")
@@ -102,7 +108,8 @@ class Pod(threading.Thread):
     def files_of(self, source: Json) -> dict[str, bytes]:
         if "secret" in source:
             secret = self.api.await_object(f"{self.scope}/secrets/{source['secret']['secretName']}")
-            return {name: base64.b64decode(data) for name, data in secret["data"].items()}
+            items = source["secret"].get("items") or [{"key": key, "path": key} for key in secret["data"]]
+            return {item["path"]: base64.b64decode(secret["data"][item["key"]]) for item in items}
         if "configMap" in source:
             data = self.api.await_object(f"{self.scope}/configmaps/{source['configMap']['name']}")["data"]
             return {item["path"]: data[item["key"]].encode() for item in source["configMap"]["items"]}
@@ -123,6 +130,9 @@ class Pod(threading.Thread):
             return path
         path = self.folder / f"{self.metadata['uid']}-{volume['name']}"
         path.mkdir()
+        if "emptyDir" in volume:
+            give_to_group(path, group, 0o2777)
+            return path
         give_to_group(path, group, 0o755)
         settings = volume.get("projected") or volume["secret"]
         for source in settings.get("sources", [volume]):
@@ -182,11 +192,13 @@ class Pod(threading.Thread):
                       {"status": {"phase": "Running", "podIP": self.address, "conditions": [condition]}})
 
     def watch_over(self, process: subprocess.Popen[bytes]) -> None:
-        """Runs the probes until the pod is deleted. No test gives a node a reason to exit or to hang."""
-        failures = {"livenessProbe": 0, "readinessProbe": 0}
+        """Runs the probes until the pod is deleted. No test gives a container a reason to exit or to hang."""
+        failures = {"livenessProbe": 0, "readinessProbe": 0} if self.is_node else {}
+        if not failures:
+            self.report(True)
         due = dict.fromkeys(failures, 0.0)
         while not self.deleted.wait(PERIOD_SECONDS):
-            assert process.poll() is None, f"the node has exited with status {process.returncode}"
+            assert process.poll() is None, f"the container has exited with status {process.returncode}"
             for name in (name for name in due if due[name] <= time.monotonic()):
                 due[name] = time.monotonic() + self.container[name]["periodSeconds"]
                 failures[name] = 0 if self.probe(name) else failures[name] + 1
@@ -200,27 +212,27 @@ class Pod(threading.Thread):
         self.volumes = {volume["name"]: self.prepare(volume) for volume in self.spec["volumes"]}
         self.api.call("POST", f"{self.scope}/pods/{self.name}/binding",
                       {"metadata": {"name": self.name}, "target": {"name": "machine"}})
-        for container in self.spec["initContainers"]:
+        for container in self.spec.get("initContainers", []):
             assert self.launch(container).wait() == 0, f"{container['name']} has failed"
         process = self.launch(self.container)
         self.running = True
         self.report(False)
-        while not self.probe("startupProbe"):
-            assert process.poll() is None, f"the node has exited with status {process.returncode}"
+        while not (first := program_of(process)) or (self.is_node and not self.probe("startupProbe")):
+            assert process.poll() is None, f"the container has exited with status {process.returncode}"
             time.sleep(PERIOD_SECONDS)
-        node = int(subprocess.check_output(["pgrep", "-P", str(process.pid)]))
-        enter = ["nsenter", f"--target={node}", "--mount", "--pid", *self.command(self.container, [])]
+        enter = ["nsenter", f"--target={first}", "--mount", "--pid", *self.command(self.container, [])]
         script = self.folder / f"{self.name}.exec"
         script.write_text(f'#!/bin/sh\nexec {shlex.join(enter)} "$@"\n')
         script.chmod(0o755)
         self.watch_over(process)
         self.report(False)
-        hook = subprocess.run(enter + self.container["lifecycle"]["preStop"]["exec"]["command"], stdout=self.log,
-                              stderr=self.log, timeout=self.spec["terminationGracePeriodSeconds"])
-        if hook.returncode != 0:
-            say(f"wrong {self.namespace}/{self.name}: the preStop hook has exited with status {hook.returncode}")
-        os.kill(node, signal.SIGTERM)
-        assert process.wait(30) == 0, f"the node has stopped with status {process.returncode}"
+        if self.is_node:
+            hook = subprocess.run(enter + self.container["lifecycle"]["preStop"]["exec"]["command"], stdout=self.log,
+                                  stderr=self.log, timeout=self.spec["terminationGracePeriodSeconds"])
+            if hook.returncode != 0:
+                say(f"wrong {self.namespace}/{self.name}: the preStop hook has exited with status {hook.returncode}")
+        os.kill(first, signal.SIGTERM)
+        assert process.wait(30) == 0, f"the container has stopped with status {process.returncode}"
 
     def run(self) -> None:
         say(f"starting {self.namespace}/{self.name} at {self.address}")
@@ -266,9 +278,10 @@ def main() -> None:
         for uid, pod in pods.items():
             if uid not in listed or "deletionTimestamp" in listed[uid]["metadata"]:
                 pod.deleted.set()
-        publish(args.room / "hosts", [f"{pod.address} {pod.host}" for pod in pods.values() if pod.running])
+        nodes = [pod for pod in pods.values() if pod.is_node]
+        publish(args.room / "hosts", [f"{pod.address} {pod.host}" for pod in nodes if pod.running])
         for folder in {pod.folder for pod in pods.values()}:
-            publish(folder / "ready", [pod.address for pod in pods.values() if pod.ready and pod.folder == folder])
+            publish(folder / "ready", [pod.address for pod in nodes if pod.ready and pod.folder == folder])
         time.sleep(PERIOD_SECONDS)
 
 

@@ -31,6 +31,30 @@ topologyKey: kubernetes.io/hostname
 # rights in the whole cluster; "none" leaves it out.
 scaleGuard: namespace
 
+# A continuous backup; see raftkv-archive(7). Setting either "bucket" or "claim" starts the archiver.
+archive:
+  # A location of the form s3://BUCKET/PREFIX.
+  bucket: ""
+  # The name of a Secret whose key "credentials" has the form of ~/.aws/credentials. It is mounted at /run/raftkv-bucket, so
+  # it can also hold a file for AWS_CA_BUNDLE.
+  bucketSecret: ""
+  # The name of an existing PersistentVolumeClaim, on storage that does not fail together with the members' volumes.
+  claim: ""
+  # The name of a Secret whose key "archive.key" is the archive's key file.
+  keySecret: ""
+  # With authentication, the name of a Secret whose key "token" belongs to a user with the role admin.
+  tokenSecret: ""
+  # Further variables, such as AWS_REGION and AWS_ENDPOINT_URL.
+  env: {}
+  # Further options of raftkv-ctl archive run, such as --keep=7d.
+  extraArgs: []
+  # The nodes report a problem while no archive is this recent.
+  expect: 10m
+  # The ephemeral storage must hold one copy of the state.
+  resources:
+    requests: {cpu: 100m, memory: 128Mi, ephemeral-storage: 5Gi}
+    limits: {memory: 512Mi}
+
 # Objects for the Prometheus Operator.
 monitoring:
   podMonitor: false

@@ -64,8 +64,8 @@ spec:
       labels: {app: raftkv}
     spec:
       serviceAccountName: raftkv
-      enableServiceLinks: false
       terminationGracePeriodSeconds: 3600 # only a pod whose member cannot be removed takes this long
+      enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         fsGroup: 5001

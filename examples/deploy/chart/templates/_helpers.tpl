@@ -12,11 +12,26 @@
 {{ (first .).Values.tlsSecret | empty | ternary "http" "https" }}://{{ last . }}.{{ include "raftkv.domain" (first .) }}:5001
 {{- end }}
 
-{{/* What the two containers of a pod have in common. */}}
+{{/* The URLs of the founders. */}}
+{{- define "raftkv.endpoints" -}}
+{{ range until 3 }}{{ if . }},{{ end }}{{ include "raftkv.url" (list $ (printf "%s-%d" (include "raftkv.name" $) .)) }}{{ end }}
+{{- end }}
+
+{{/* What all pods have in common. */}}
+{{- define "raftkv.pod" -}}
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  fsGroup: 5001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+{{- end }}
+
+{{/* What all containers have in common. The arguments are the chart's context and the resources. */}}
 {{- define "raftkv.container" -}}
-image: {{ .Values.image | default (print "raftkv:" .Chart.AppVersion) | quote }}
+image: {{ (first .).Values.image | default (print "raftkv:" (first .).Chart.AppVersion) | quote }}
 workingDir: /var/lib/raftkv
-resources: {{- toYaml .Values.resources | nindent 2 }}
+resources: {{- toYaml (last .) | nindent 2 }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true

@@ -5,11 +5,9 @@
 {{- end }}
 {{- $scheme := .Values.tlsSecret | empty | ternary "HTTP" "HTTPS" }}
 {{- $founders := list }}
-{{- $urls := list }}
 {{- range until 3 }}
 {{- $pod := printf "%s-%d" $name . }}
-{{- $urls = append $urls (include "raftkv.url" (list $ $pod)) }}
-{{- $founders = append $founders (print $pod "=" (last $urls)) }}
+{{- $founders = append $founders (print $pod "=" (include "raftkv.url" (list $ $pod))) }}
 {{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -28,13 +26,8 @@ spec:
       labels: {app: {{ $name }}}
     spec:
       serviceAccountName: {{ $name }}
-      enableServiceLinks: false
       terminationGracePeriodSeconds: 3600 # only a pod whose member cannot be removed takes this long
-      securityContext:
-        runAsNonRoot: true
-        fsGroup: 5001
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+      {{- include "raftkv.pod" . | nindent 6 }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: {{ .Values.topologyKey }}
@@ -44,13 +37,13 @@ spec:
       initContainers:
         # The volume of a removed member survives if the StatefulSet grows again at once. That member cannot return.
         - name: discard-removed
-          {{- include "raftkv.container" . | nindent 10 }}
+          {{- include "raftkv.container" (list . .Values.resources) | nindent 10 }}
           command: [sh, -ec, "if [ -e removed ]; then rm -rf ./*.raftkv; rm removed; fi"]
           volumeMounts:
             - {name: data, mountPath: /var/lib/raftkv}
       containers:
         - name: raftkv
-          {{- include "raftkv.container" . | nindent 10 }}
+          {{- include "raftkv.container" (list . .Values.resources) | nindent 10 }}
           env:
             - name: POD
               valueFrom:
@@ -59,7 +52,7 @@ spec:
               valueFrom:
                 fieldRef: {fieldPath: metadata.namespace}
             - name: RAFTKV_ENDPOINTS # for raftkv-ctl
-              value: {{ join "," $urls }}
+              value: {{ include "raftkv.endpoints" . }}
             {{- if .Values.tlsSecret }}
             - {name: RAFTKV_TLS_CERT, value: /run/raftkv-tls/tls.crt}
             - {name: RAFTKV_TLS_KEY, value: /run/raftkv-tls/tls.key}
@@ -79,6 +72,9 @@ spec:
             {{- if .Values.tlsSecret }}
             - --tls-member-subjects=OU=raftkv-member
             - --tls-member-names=*.{{ include "raftkv.domain" . }}
+            {{- end }}
+            {{- if or .Values.archive.bucket .Values.archive.claim }}
+            - --expect-archive={{ required "archive.expect must be a duration" .Values.archive.expect }}
             {{- end }}
             {{- range .Values.extraArgs }}
             - {{ quote . }}
