@@ -112,7 +112,7 @@ fetch_servers() {
     [ -z "$etcd_clients" ] || fetch_etcd_clients ||
         echo "deps: no Kubernetes, Helm, CoreDNS and Traefik (they need micromamba): the parts etcd, dropin, drill and chart will fail" >&2
     [ -z "$etcd_clients" ] || fetch_buckets ||
-        echo "deps: no SeaweedFS and rclone (they need micromamba): the parts buckets and drill will fail" >&2
+        echo "deps: no SeaweedFS and rclone (they need micromamba): the parts buckets, drill and chart will fail" >&2
     fetch_openapi_validator || echo "deps: no OpenAPI validator (it needs Debian 13 or micromamba): its test is skipped" >&2
     fetch_grpcurl || echo "deps: no grpcurl (it needs micromamba): its test is skipped" >&2
     unpack proxies usr/sbin/varnishd haproxy nginx-light varnish || echo "deps: no proxies: tests with them are skipped" >&2
