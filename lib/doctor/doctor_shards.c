@@ -250,6 +250,45 @@ static void examine_shard(struct doctor *d, struct shard *s, uint64_t deadline_u
         examine_catalog(d, s, first, deadline_us);
 }
 
+/* ---- archives ---- */
+
+/* Returns false if the shard's metrics do not say whether it has an archive. */
+static bool ask_archived(struct shard *s, bool *archived)
+{
+    static const char name[] = "\nraftkv_archives ";
+    struct err ignored;
+    if (client_text_from(s->client, s->at, "/metrics", &s->reply, &ignored) != 0 ||
+        s->reply.body.len == 0)
+        return false;
+    const char *line = strstr((const char *)s->reply.body.data, name);
+    *archived = line && line[sizeof(name) - 1] != '0';
+    return line != NULL;
+}
+
+static void examine_archives(struct doctor *d)
+{
+    const struct survey *v = d->shards;
+    bool any = false, lacks[SURVEY_MAX] = {false};
+    struct err what;
+    for (size_t i = 0; i < v->count; i++) {
+        struct shard *s = v->list[i];
+        bool archived = false;
+        if (shard_is_serving(s) && s->has_leader && survey_has_store_of(v, s) &&
+            ask_archived(s, &archived))
+            lacks[i] = !archived && shard_is_owner(v->view, s->id);
+        any |= archived;
+    }
+    for (size_t i = 0; any && i < v->count; i++) {
+        if (!lacks[i])
+            continue;
+        err_set(&what, 0,
+                "the archive lacks the shard at %s, which owns keys; check that the endpoints of "
+                "raftkv-ctl archive run lead to a shard that serves, and read its log",
+                shard_url(v->list[i]));
+        doctor_take_archive(&d->health, slice_str(what.text), NULL);
+    }
+}
+
 void doctor_examine_shards(struct doctor *d)
 {
     struct survey *v = d->shards;
@@ -264,4 +303,5 @@ void doctor_examine_shards(struct doctor *d)
     const uint64_t deadline_us = clock_now_us() + CATALOG_US;
     for (size_t i = 0; i < v->count; i++)
         examine_shard(d, v->list[i], deadline_us);
+    examine_archives(d);
 }
