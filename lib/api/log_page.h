@@ -9,7 +9,12 @@ enum { LOG_PAGE_BYTES = 1 << 20 };
 extern const uint32_t log_page_bytes_default; /* the same; the simulator lowers it */
 
 /* Why an archive needs attention although its log may be recent. The numbers are sent. */
-enum archive_trouble { ARCHIVE_WELL = 0, ARCHIVE_UNVERIFIED = 1, ARCHIVE_BASE_FAILS = 2 };
+enum archive_trouble {
+    ARCHIVE_WELL = 0,
+    ARCHIVE_UNVERIFIED = 1,
+    ARCHIVE_BASE_FAILS = 2,
+    ARCHIVE_WITHDRAWN = 3, /* until its next report, it holds no log and is not judged */
+};
 
 struct log_query {
     raft_index after; /* 0 asks only for the end of the log */

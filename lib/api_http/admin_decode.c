@@ -153,7 +153,7 @@ int decode_log(struct http_exchange *x, struct slice argument, struct err *err)
     code = code ? code : query_number(&p[AFTER], API_NUMBER_MAX, &q->after, err);
     code = code ? code : query_number(&p[ARCHIVED], API_NUMBER_MAX, &q->archived, err);
     code = code ? code : query_number(&p[ARCHIVED_MS], API_NUMBER_MAX, &q->archived_ms, err);
-    code = code ? code : query_number(&p[TROUBLE], ARCHIVE_BASE_FAILS, &trouble, err);
+    code = code ? code : query_number(&p[TROUBLE], ARCHIVE_WITHDRAWN, &trouble, err);
     code = code ? code : query_timeout(&p[TIMEOUT], &x->call.request.timeout_ms, err);
     q->trouble = (enum archive_trouble)trouble;
     if (code == 0 && p[ARCHIVE].seen &&

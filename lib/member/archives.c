@@ -26,7 +26,8 @@ struct archives {
     raft_index first_held;   /* 0: none */
     raft_index first_wanted; /* the same, if there were no limits */
     bool informed;           /* it has led, or has had a heartbeat, since it read the file */
-    uint64_t serving_us;     /* since when archives can be judged here */
+    bool served;             /* archives_concern() at the last poll */
+    uint64_t serving_us;     /* since when archives can be judged here, in that role */
     uint64_t save_us, quiet_us;
 };
 
@@ -55,6 +56,8 @@ static void hold(struct archives *a)
     a->first_held = a->first_wanted = 0;
     for (size_t i = 0; i < a->table.count; i++) {
         const raft_index position = a->table.list[i].position;
+        if (a->table.list[i].trouble == ARCHIVE_WITHDRAWN)
+            continue;
         if (position < compacted) {
             if (position == wanted_before)
                 say_ended(a, &a->table.list[i]);
@@ -109,23 +112,25 @@ bool archives_concern(const struct state_header *h)
     return mirror_owns(h->mirror_role) && !h->detached;
 }
 
+/* A standby judges the archives that it knows, but expects none. */
 static bool can_judge(const struct archives *a)
 {
     const struct member *me = a->member;
-    return me->replica && a->informed && !dropin_closed(me) &&
-           archives_concern(replica_header(me->replica));
+    if (!me->replica || !a->informed || dropin_closed(me))
+        return false;
+    const struct state_header *h = replica_header(me->replica);
+    return archives_concern(h) || (!h->detached && archive_table_active(&a->table).count > 0);
 }
 
 struct archives_view archives_view(const struct member *me)
 {
-    static const struct archive_table none;
     const struct archives *a = me->archives;
-    struct archives_view view = {.table = &none};
+    struct archives_view view = {0};
     if (me->replica && a->first_held > 0)
         view.held_bytes = replica_log_after(me->replica, a->first_held);
     if (!can_judge(a) || (a->table.count == 0 && me->options.expect_archive_ms == 0))
         return view;
-    view.table = &a->table;
+    view.table = archive_table_active(&a->table);
     view.expectation =
         (struct archive_expectation){.now_ms = clock_wall_ms(),
                                      .expected_ms = me->options.expect_archive_ms,
@@ -172,8 +177,10 @@ void archives_start(struct archives *a)
 void archives_poll(struct archives *a, uint64_t now_us)
 {
     const struct replica *replica = a->member->replica;
-    if (!can_judge(a))
+    const bool serves = replica && archives_concern(replica_header(replica));
+    if (!can_judge(a) || serves != a->served)
         a->serving_us = now_us;
+    a->served = serves;
     if (!replica)
         return;
     a->informed |= raft_state(replica_raft(replica)) == RAFT_LEADER;

@@ -10,7 +10,7 @@ struct archives;
 /* ---- for the server ---- */
 
 struct archives_view {
-    const struct archive_table *table; /* empty while no archive can be judged here */
+    struct archive_table table; /* the archives that are judged here */
     struct archive_expectation expectation;
     uint64_t held_bytes; /* the approximate size of the log from the first held entry on */
 };

@@ -47,6 +47,12 @@ void archive_table_report(struct archive_table *t, const struct log_query *q, ra
     struct archive_record r = {.id = q->archive, .first_ms = now_ms};
     if (slot->id == r.id)
         r = *slot;
+    else if (slot->id != 0 && q->trouble == ARCHIVE_WITHDRAWN)
+        return;
+    if (r.trouble == ARCHIVE_WITHDRAWN) {
+        r.first_ms = now_ms;
+        r.archived_ms = 0;
+    }
     r.term = term;
     r.reports++;
     r.position = q->archived > 0 && q->archived < after ? q->archived : after;
@@ -70,6 +76,15 @@ void archive_table_expire(struct archive_table *t, uint64_t now_ms)
             t->list[left++] = t->list[i];
     t->has_news |= left < t->count;
     t->count = left;
+}
+
+struct archive_table archive_table_active(const struct archive_table *t)
+{
+    struct archive_table active = {0};
+    for (size_t i = 0; i < t->count; i++)
+        if (t->list[i].trouble != ARCHIVE_WITHDRAWN)
+            active.list[active.count++] = t->list[i];
+    return active;
 }
 
 /* ---- the text ---- */

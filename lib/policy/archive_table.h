@@ -37,6 +37,8 @@ struct archive_table {
 void archive_table_report(struct archive_table *t, const struct log_query *q, raft_index after,
                           raft_term term, uint64_t now_ms);
 void archive_table_expire(struct archive_table *t, uint64_t now_ms);
+/* Returns the table without the withdrawn archives, whose records remain only to supersede other members' copies. */
+struct archive_table archive_table_active(const struct archive_table *t);
 
 /* The text has the fields of each record in their order, in hexadecimal. Each field ends with a colon, and each record
  * with a comma. A reader skips further fields and malformed records. */
@@ -47,7 +49,7 @@ void archive_table_merge(struct archive_table *t, const char *text, uint64_t now
 struct archive_expectation {
     uint64_t now_ms;
     uint64_t expected_ms; /* --expect-archive, or 0 */
-    uint64_t serving_ms;  /* for how long this node has served keys */
+    uint64_t serving_ms;  /* for how long this node has judged archives in its present role */
 };
 
 /* The age of an archive without contents is the time since its first report. */

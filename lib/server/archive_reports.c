@@ -24,8 +24,10 @@ static void describe_age(const struct archive_record *r, uint64_t now_ms, struct
     put_time(out, archive_age_ms(r, now_ms));
     buf_append_str(out, ", and its archiver was last heard ");
     put_time(out, now_ms > r->heard_ms ? now_ms - r->heard_ms : 0);
-    buf_append_str(out, " ago; see whether raftkv-ctl archive run is running, and read its log (an "
-                        "archive is forgotten after a day of silence)");
+    buf_printf(out,
+               " ago; see whether raftkv-ctl archive run is running, and read its log, or withdraw "
+               "an abandoned archive with the request GET /log?archive=%016" PRIx64 "&trouble=%d",
+               r->id, ARCHIVE_WITHDRAWN);
 }
 
 static const char *trouble_text(uint64_t trouble)
@@ -43,9 +45,9 @@ bool archive_reports_health(const struct server *s, struct buf *problems, struct
     static const char missing[] = "the archive that this node expects is missing; start raftkv-ctl "
                                   "archive run, or read its log";
     const struct archives_view v = archives_view(s->member);
-    const bool overdue = archive_table_overdue(v.table, v.expectation);
-    for (size_t i = 0; i < v.table->count; i++) {
-        const struct archive_record *r = &v.table->list[i];
+    const bool overdue = archive_table_overdue(&v.table, v.expectation);
+    for (size_t i = 0; i < v.table.count; i++) {
+        const struct archive_record *r = &v.table.list[i];
         if (overdue || archive_is_stale(r, v.expectation)) {
             struct buf *out = overdue ? problems : warnings;
             describe_age(r, v.expectation.now_ms, out);
@@ -54,7 +56,7 @@ bool archive_reports_health(const struct server *s, struct buf *problems, struct
         if (r->trouble != ARCHIVE_WELL)
             buf_printf(warnings, THE_ARCHIVE "%s\n", r->id, trouble_text(r->trouble));
     }
-    if (overdue && v.table->count == 0)
+    if (overdue && v.table.count == 0)
         buf_append(problems, missing, sizeof(missing));
     return overdue;
 }
@@ -64,8 +66,8 @@ void archive_reports_metrics(const struct server *s, struct samples *out)
     const struct archives_view v = archives_view(s->member);
     uint64_t oldest_ms = 0;
     unsigned stale = 0, unverified = 0, failing = 0;
-    for (size_t i = 0; i < v.table->count; i++) {
-        const struct archive_record *r = &v.table->list[i];
+    for (size_t i = 0; i < v.table.count; i++) {
+        const struct archive_record *r = &v.table.list[i];
         const uint64_t age_ms = archive_age_ms(r, v.expectation.now_ms);
         oldest_ms = age_ms > oldest_ms ? age_ms : oldest_ms;
         stale += archive_is_stale(r, v.expectation);
@@ -73,8 +75,8 @@ void archive_reports_metrics(const struct server *s, struct samples *out)
         failing += r->trouble == ARCHIVE_BASE_FAILS;
     }
     const struct metric table[] = {
-        {"raftkv_archives", "gauge", "archives whose archivers were heard within a day",
-         (double)v.table->count},
+        {"raftkv_archives", "gauge", "archives that were reported within a day, and not withdrawn",
+         (double)v.table.count},
         {"raftkv_archives_stale", "gauge",
          "archives that are older than --expect-archive, or than 15 minutes without it", stale},
         {"raftkv_archives_unverified", "gauge", "archives that have failed a verification",
@@ -85,7 +87,7 @@ void archive_reports_metrics(const struct server *s, struct samples *out)
          (double)oldest_ms / 1000},
         {"raftkv_archive_overdue", "gauge",
          "1 while no archive is as recent as --expect-archive asks",
-         archive_table_overdue(v.table, v.expectation)},
+         archive_table_overdue(&v.table, v.expectation)},
         {"raftkv_archive_held_bytes", "gauge",
          "approximate size of the log that is held for archives", (double)v.held_bytes},
     };

@@ -29,6 +29,18 @@ await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $
     archive_is '.lines | length == 1'
 }
 
+@test "a follower of the last release may be the first endpoint" {
+    build_release "$LAST_RELEASE"
+    NODE_PROGRAM=$old_node start_cluster 2
+    upgrade_node node2
+    wait_ready
+    ctl leader transfer node2
+    use_archive
+    archived_endpoints=$(url_of node1),$(url_of node2)
+    start_archiver
+    await_version "$(ctl put key 1)"
+}
+
 @test "a wiped cluster is not taken for the lost one, and its restore is archived" {
     local line time
     start_cluster 1
@@ -76,6 +88,7 @@ await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $
     at ab mirror switch --yes
     await_bases 2
     await_event 'archiving ended'
+    ask a1 /metrics | grep -x 'raftkv_archives 0'
     at b put second 2
     after=$(moment)
     stop_archiver

@@ -47,7 +47,7 @@ put_random() { # NODE KEY BYTES
         grep -aq the-value "$BATS_TEST_TMPDIR/page"
         log_refuses "$name" "after=$((last + 1))" future_version
         log_refuses "$name" archive=1 bad_request
-        log_refuses "$name" "archive=$ID&trouble=3" bad_request
+        log_refuses "$name" "archive=$ID&trouble=4" bad_request
     done
 }
 
@@ -271,6 +271,19 @@ health_is() { ask "$1" /health | jq -e "$2" >/dev/null; }
     member_get m1 /livez
 }
 
+@test "expect-archive: a standby judges an archive only while it knows it, and doctor says how to withdraw it" {
+    start_mirror --expect-archive 100ms
+    await metric_is a1 raftkv_archive_overdue 1
+    metric_is b1 raftkv_archive_overdue 0
+    archive_all b1 3600000
+    metric_is b1 raftkv_archive_overdue 1
+    run -4 at b doctor
+    assert_output --partial "the archive $ID is behind by 60 min"
+    read_log b1 "$(grep -o 'archive=.*trouble=[0-9]*' <<<"$output")"
+    metric_is b1 raftkv_archives 0
+    health_is b1 'tostring | contains("archive") | not'
+}
+
 @test "doctor: a stale archive and its troubles are findings without the option, also after a crash" {
     start_cluster 1
     archive_all node1 3600000 1
@@ -300,7 +313,15 @@ health_is() { ask "$1" /health | jq -e "$2" >/dev/null; }
     metric_is a1 raftkv_archives 0
     run -4 at a doctor
     assert_output --partial "archive verify; this concerns the shard at $(url_of b1)"
+    assert_output --partial "the archive lacks the shard at $(url_of a1)"
+    archive_all a1
+    archive_all b1
+    await at a doctor
+    archive_all b1 0 3
+    run -4 at a doctor
+    assert_output --partial "the archive lacks the shard at $(url_of b1)"
     move a --start m
+    await at a doctor
     read_log b1 "after=$position"
     page_is '.bytes > 0'
 }

@@ -61,6 +61,32 @@ static void copies(void)
        "further fields and malformed records are skipped");
 }
 
+static void withdraw(struct archive_table *t, uint64_t id)
+{
+    const struct log_query q = {.archive = id, .trouble = ARCHIVE_WITHDRAWN};
+    archive_table_report(t, &q, 100, 2, NOW);
+}
+
+static void withdrawals(void)
+{
+    struct archive_table leader = {0}, follower = {0};
+    report(&leader, 1, 10, 2, NOW);
+    tell(&follower, &leader, NOW);
+    withdraw(&leader, 1);
+    tell(&leader, &follower, NOW);
+    is_u64(archive_table_active(&leader).count, 0, "an older copy does not undo a withdrawal");
+    follower.has_news = false;
+    tell(&follower, &leader, NOW);
+    ok(archive_table_active(&follower).count == 0 && follower.has_news,
+       "another member takes it over, and stores it at once");
+    for (uint64_t id = 1; id <= ARCHIVES_MAX; id++)
+        report(&leader, id, 0, 2, NOW + 60 * MINUTE);
+    is_u64(archive_age_ms(leader.list, NOW + 61 * MINUTE), MINUTE,
+           "an archive that returns is judged like a new one");
+    withdraw(&leader, 99);
+    is_u64(archive_table_active(&leader).count, ARCHIVES_MAX, "a withdrawal displaces no archive");
+}
+
 static struct archive_expectation at(uint64_t minutes, uint64_t expected, uint64_t serving)
 {
     return (struct archive_expectation){NOW + minutes * MINUTE, expected * MINUTE,
@@ -91,6 +117,7 @@ int main(void)
 {
     reports();
     copies();
+    withdrawals();
     ages();
     return done();
 }
