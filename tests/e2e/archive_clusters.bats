@@ -11,6 +11,7 @@ load mirror
 load shard
 load archive
 
+knows_no_archive() { ask "$1" /metrics | grep -x 'raftkv_archives 0'; }
 await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $1"; }
 
 @test "a line continues through an upgrade from format 2" {
@@ -88,7 +89,7 @@ await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $
     at ab mirror switch --yes
     await_bases 2
     await_event 'archiving ended'
-    ask a1 /metrics | grep -x 'raftkv_archives 0'
+    await knows_no_archive a1
     at b put second 2
     after=$(moment)
     stop_archiver

@@ -299,6 +299,22 @@ static void report_end(const struct copier *c, const struct err *last_round)
                 last_round->code ? last_round->text : "its line has no base yet");
 }
 
+/* With the mutex: tells a retired cluster not to wait for this archive. */
+static void withdraw(struct copier *c)
+{
+    struct log_query query = {0};
+    struct log_page page;
+    struct err err;
+    archiver_unlock(c->archiver);
+    int code = prepare_query(c, &query, &err);
+    query.trouble = ARCHIVE_WITHDRAWN;
+    code = code ? code : client_log_read(c->client, &query, &c->reply, &page, &err);
+    archiver_lock(c->archiver);
+    if (code != 0)
+        archiver_failed(c->archiver, &c->failure, "withdrawal failed", c->feed->name, &err);
+    c->archiver->discovery_due |= !c->feed->retired; /* it may have been required again meanwhile */
+}
+
 void *feed_main(void *feed)
 {
     struct feed *f = feed;
@@ -333,6 +349,8 @@ void *feed_main(void *feed)
     }
     if (a->fatal.code == 0)
         report_end(&c, &err);
+    if (f->retired && c.client && c.failure.count == 0)
+        withdraw(&c);
     f->ended = true;
     pthread_cond_broadcast(&a->changed);
     archiver_unlock(a);
