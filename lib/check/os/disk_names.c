@@ -87,7 +87,7 @@ static bool is_in(const char *path, const char *directory)
 
 static bool is_temporary(const char *path)
 {
-    if (!os_host()->shared)
+    if (!path || !os_host()->shared)
         return false;
     char *directory = absolute(AT_FDCWD, os_host()->directory);
     const size_t len = strlen(directory);
