@@ -131,7 +131,7 @@ static int store_object(struct copier *c, struct log_writer *w, uint64_t request
 static int copy_object(struct copier *c, bool *complete, struct err *err)
 {
     struct log_writer w;
-    struct log_page page;
+    struct log_page page = {0};
     uint64_t requested_us;
     int code;
     log_writer_init(&w, c->feed->cluster, c->line, c->archived);
@@ -190,7 +190,7 @@ static int continue_line(struct copier *c, const struct inventory *v, struct err
 {
     const struct line_summary line = line_summarize(v);
     struct log_position end = {0};
-    struct log_page page;
+    struct log_page page = {0};
     c->log_differs = false;
     if (line.number == 0)
         return err_set(err, LINE_ENDS, "%s",
@@ -228,7 +228,7 @@ static int begin_line(struct copier *c, struct inventory *v, struct err *err)
 {
     const struct object before = last_object(v);
     char why[2 * ERR_TEXT_BYTES];
-    struct log_page page;
+    struct log_page page = {0};
     log_quote(err->text, why, sizeof(why));
     int code = read_page(c, (struct log_position){0}, &page, err);
     code = code ? code : inventory_read(v, &c->archive, &c->feed->cluster, err);
@@ -303,7 +303,7 @@ static void report_end(const struct copier *c, const struct err *last_round)
 static void withdraw(struct copier *c)
 {
     struct log_query query = {0};
-    struct log_page page;
+    struct log_page page = {0};
     struct err err;
     archiver_unlock(c->archiver);
     int code = prepare_query(c, &query, &err);
