@@ -35,8 +35,9 @@ static const struct check_advice {
     {"running", "", "the node is shutting down; start it again after it has stopped",
      TOPIC_UNHEARD},
     {"repair", "no majority says which is right",
-     "start the members that are down, and compare them with raftkv-check replicas; then stop the "
-     "one that is wrong, move its files kv.* away, and start it again",
+     "start the members that are down. If that does not decide it, list the differing keys with "
+     "raftkv-check replicas at only those two; it cannot tell which is right. Then see REPAIRS in "
+     "raftkv-operations(7)",
      TOPIC_ABSENT},
     {"repair", "",
      "wait, and do not stop any other member until it has finished; if it finds no source, start "

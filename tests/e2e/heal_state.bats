@@ -111,6 +111,8 @@ snapshot_needed() { # [FLAG…]
     done
     run ctl doctor
     assert_output --partial 'raftkv-check replicas'
+    run -9 "$RAFTKV_BIN/raftkv-check" replicas --endpoints "$(url_of node3),$(url_of node2)"
+    assert_output --partial 'any of them may be the wrong one'
     kill_node node1
     stop_node node2
     restart_node node1

@@ -319,6 +319,11 @@ static void compare(struct replicas *r)
     if (r->options->agreement)
         *r->options->agreement =
             (struct replicas_agreement){.index = index, .digest = agreed->digest};
+    if (same_count <= r->count / 2)
+        replicas_tell(r, FINDING_NOTE,
+                      "no majority of these nodes agrees, so any of them may be the wrong one; the "
+                      "others are compared with %s only because it comes first",
+                      agreed->node.name);
     for (size_t i = 0; i < r->count; i++)
         digest_tell(r, &r->all[i], agreed, index);
     for (size_t i = 0; i < r->count; i++) {
