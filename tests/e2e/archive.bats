@@ -125,12 +125,19 @@ load archive
     assert_output --partial "at version $first,"
 }
 
-@test "a shorter retention takes effect without a new base" {
+@test "a shorter retention takes effect without a new base, if the last one is intact" {
     start_cluster 1
     use_archive
     start_archiver --base-interval 200ms
     await_verified
     stop_archiver
+    cp -r archive intact
+    truncate -s -1 archive/*/1/part-*
+    start_archiver --keep 0 --keep-daily 0
+    await_event 'retention failed.*altered'
+    stop_archiver
+    diff <(cd intact && ls -- */1/base-*) <(cd archive && ls -- */1/base-*)
+    rm -r archive && mv intact archive
     start_archiver --keep 0 --keep-daily 0
     await_archive '[.lines[].windows[].bases] == [1]'
     run -1 grep 'base archived' "$archiver_log"

@@ -104,7 +104,7 @@ await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $
     use_archive
     start_archiver --timeout 1s
     stop_node a1
-    await_event 'cluster not found'
+    await_event 'cluster not found.*restart the archiver'
     kill "$archiver"
     ends_with 4 "$archiver"
     grep 'the archive may lack the last writes' "$archiver_log"
@@ -113,7 +113,7 @@ await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $
     assert_output --partial 'the archive is encrypted'
 }
 
-@test "a new shard is found while the one at the endpoints is down" {
+@test "a new shard is found while the one at the endpoints is down, and stays when that is wiped" {
     two_clusters
     start_site c 1
     wait_ready c1
@@ -126,6 +126,11 @@ await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $
     stop_node a1
     at b shard move --start x --to "$(site_urls c)" --wait "${E2E_WAIT_SECONDS}s"
     await_bases 3
+    rm -r "$(data_dir_of a1)"
+    restart_node a1
+    await_bases 4
+    await_archive "[.lines[].windows[] | select(.until_ms > $(date +%s%3N))] | length == 3"
+    run -1 grep 'archiving ended' "$archiver_log"
 }
 
 @test "the shards of a store are archived, and a range without an owner is cut before its move" {
@@ -192,6 +197,8 @@ await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $
     restart_node m1 --force-new-cluster
     wait_healthy m1
     for key in b c d e f g; do etcd_ctl put $key 1; done
+    run -2 ctl revert --all --yes --from-archive "$revision"
+    assert_output --partial 'which the cluster has not continued'
     start_archiver --base-interval 200ms --keep 0 --keep-daily 0
     await_event "line begun.*/1001 .*log differs"
     await_event 'expired objects deleted'

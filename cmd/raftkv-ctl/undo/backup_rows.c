@@ -11,8 +11,10 @@
 #include "cmd/raftkv-ctl/archive/access.h"
 #include "cmd/raftkv-ctl/shard/shard.h"
 #include "lib/archive/extract.h"
+#include "lib/archive/log_object.h"
 #include "lib/base/mem.h"
 #include "lib/base/text_file.h"
+#include "lib/client/log_read.h"
 #include "lib/etcd_files/snapshot_keys.h"
 #include "lib/json/manifest.h"
 #include "lib/kv/range.h"
@@ -127,13 +129,36 @@ int backup_rows_open(struct ctl *c, const char *path, const struct selection *ke
     return code == ERR_NOT_FOUND ? (err->code = ERR_USAGE) : code;
 }
 
+/* Only raftkv-etcd keeps its id through a fork, of which no archiver may know yet. The answer is false if the log cannot
+ * be read. */
+static bool live_log_differs(struct ctl *c, const struct extracted *s)
+{
+    char id[HEX128_BYTES];
+    const struct client_options how = {.endpoints = c->endpoints,
+                                       .timeout_ms = (uint32_t)c->timeout_ms,
+                                       .cluster = hex128(s->facts.cluster_id, id)};
+    const struct log_position archived = {s->facts.index, s->facts.term, s->crc};
+    struct client *client;
+    struct client_reply reply;
+    struct log_page page = {0};
+    struct err err;
+    if (s->facts.header.stage != STAGE_OPEN || client_new(&how, &client, &err) != 0)
+        return false;
+    client_reply_init(&reply);
+    int code =
+        client_log_read(client, &(struct log_query){.after = archived.index}, &reply, &page, &err);
+    client_reply_release(&reply);
+    client_free(client);
+    return code == ERR_FUTURE_VERSION || (code == 0 && !log_positions_agree(page.after, archived));
+}
+
 /* A version is only a number, which another shard or a former cluster may happen to have. */
 static int check_version(const struct backup_rows *b, const struct extracted *s, struct err *err)
 {
     struct shard_reach reach = {.map = s->map};
     if (s->map->revision > 0)
         shard_reach_range(&reach, (struct key_range){b->start, b->end});
-    if (!reach.foreign && !s->line->forked)
+    if (!reach.foreign && !b->forked)
         return 0;
     return err_set(err, ERR_USAGE, "that version is in line %s, %s; give a time, or --line",
                    s->line->name,
@@ -150,7 +175,6 @@ static int open_extracted(struct backup_rows *b, const struct extraction *x, str
         archive_note(x->archive, "the earlier state is version %" PRIu64 " of line %s, as of %s",
                      s->version, s->line->name,
                      history_point_text(HISTORY_POINT_TIME | s->time_ms, time));
-        b->forked |= s->line->forked;
         code = x->count == 1 ? open_file(b, s->workspace.state, err)
                              : add_file(b, s->workspace.state, &facts, err);
     }
@@ -173,6 +197,7 @@ int backup_rows_open_archive(struct ctl *c, uint64_t at, const struct selection 
     int code = access_begin(&access, c, err);
     code = code ? code : archive_open(&access.archive, &access.options, err);
     code = code ? code : archive_extract(&access.archive, &request, &x, err);
+    (*out)->forked = code == 0 && (x.states->line->forked || live_log_differs(c, x.states));
     if (code == 0 && !lines && history_point_is_version(at))
         code = check_version(*out, x.states, err);
     code = code ? code : open_extracted(*out, &x, err);

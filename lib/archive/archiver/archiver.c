@@ -134,22 +134,31 @@ static void reap_feeds(struct archiver *a)
     }
 }
 
-/* A shard that does not answer may know of others, so no feed ends until all have answered. */
-int archiver_assign_feeds(struct archiver *a, struct digest first, const char *endpoints,
-                          const struct survey *store, struct err *err)
+static bool is_complete(const struct survey *store)
 {
     bool complete = true;
     for (size_t i = 0; store && i < store->count; i++)
         complete &= store->list[i]->answers;
-    for (size_t i = 0; i < a->feed_count; i++)
-        a->feeds[i]->retired |= complete;
+    return complete;
+}
+
+/* A shard that does not answer may know of others, and a cluster without a map says nothing about any shard. */
+void archiver_retire_feeds(struct archiver *a, const struct survey *store)
+{
+    for (size_t i = 0; is_complete(store) && i < a->feed_count; i++)
+        a->feeds[i]->retired |= store || !a->feeds[i]->serving_shard;
+}
+
+int archiver_assign_feeds(struct archiver *a, struct digest first, const char *endpoints,
+                          const struct survey *store, struct err *err)
+{
     int code = require_feed(a, first, endpoints, err);
     for (size_t i = 1; code == 0 && store && i < store->count; i++) {
         const struct shard *s = store->list[i];
         if (s->endpoints.len > 0)
             code = require_feed(a, s->id, (const char *)s->endpoints.data, err);
     }
-    a->discovery_due |= !complete;
+    a->discovery_due |= !is_complete(store);
     return code;
 }
 

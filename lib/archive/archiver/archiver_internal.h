@@ -45,7 +45,7 @@ struct feed {
     bool outdated;       /* it is to list the archive again */
     bool found_damage;   /* since the last verification */
     uint64_t rank;       /* page_rank of its last complete page */
-    bool sharded;
+    bool serving_shard;
     bool retention_applied; /* since the start, whose options may differ from the earlier ones */
     struct line_summary line;
     uint64_t complete_ms; /* the archive has the log up to this time of the cluster */
@@ -85,6 +85,8 @@ int archiver_open(struct archiver *a, bool (*stops)(void *archiver), struct arch
 void archiver_failed(struct archiver *a, struct failure *f, const char *event, const char *cluster,
                      const struct err *err);
 
+/* With the mutex: retires the feeds that this survey, or NULL, supersedes, unless they are assigned again. */
+void archiver_retire_feeds(struct archiver *a, const struct survey *store);
 /* With the mutex: gives a feed to the cluster at `endpoints`, and to the other shards of `store` unless that is NULL. */
 int archiver_assign_feeds(struct archiver *a, struct digest first, const char *endpoints,
                           const struct survey *store, struct err *err);
@@ -100,7 +102,9 @@ struct discovery {
     const char *clusters[LIMIT_ENDPOINTS]; /* those that answer now, each once */
     size_t count;
     char chosen[HEX128_BYTES];
-    bool displaced; /* another cluster answers where the chosen one did */
+    bool sharded;      /* the last survey has found a store of shards */
+    bool rival_serves; /* another cluster serves, but has a lower rank */
+    bool displaced;    /* another cluster answers where the chosen one did */
 };
 
 /* Of several clusters at the endpoints, the one with the highest rank is archived. */

@@ -215,6 +215,7 @@ static int take_base(struct attempt *t, struct err *err)
 
 struct deletion {
     struct archive *archive;
+    struct object *unproven; /* the last base, unless it has just been read back */
     uint64_t objects;
 };
 
@@ -222,17 +223,24 @@ static int delete_object(void *deletion, const struct object *o, struct err *err
 {
     struct deletion *d = deletion;
     int code = archive_progress(d->archive, "deleting", d->objects++, 0, err);
+    if (code == 0 && d->unproven) {
+        struct base_manifest manifest;
+        code = base_read_manifest(d->archive, d->unproven, &manifest, err);
+        code = code ? code : base_prove(d->archive, d->unproven, &manifest, err);
+        d->unproven = NULL;
+    }
     return code ? code : archive_delete(d->archive, o, err);
 }
 
 /* The earlier of two clocks counts, so that one that runs ahead cannot make everything expire. */
 static void delete_expired(struct attempt *t)
 {
-    struct deletion d = {t->archive, 0};
+    struct deletion d = {.archive = t->archive};
     struct err err;
     int code = archiver_open(t->archiver, archiver_stopping, t->archive, &err);
     code = code ? code : list_again(t, &err);
     const struct line *l = code ? NULL : &t->inventory.lines[t->inventory.line_count - 1];
+    d.unproven = l && !t->has_parts ? line_last_base(l) : NULL;
     if (l && l->damage.code == 0 && line_last_base(l)->verdict == BASE_VERIFIED)
         code = retention_visit(&t->inventory, &t->archiver->options->retention,
                                MIN(t->line.base_ms, clock_wall_ms()), delete_object, &d, &err);

@@ -78,12 +78,15 @@ static uint64_t rank_to_exceed(struct archiver *a, const struct discovery *d)
 static void choose_cluster(struct archiver *a, struct discovery *d)
 {
     uint64_t best = rank_to_exceed(a, d);
+    d->rival_serves = false;
     if (!d->chosen[0])
         memcpy(d->chosen, d->clusters[0], HEX128_BYTES);
     if (d->count == 1 && strcmp(d->chosen, d->clusters[0]) == 0)
         return;
     for (size_t i = 0; i < d->count; i++) {
         const uint64_t rank = ask_rank(d, d->clusters[i]);
+        d->rival_serves |=
+            rank > RANK_SERVING && rank <= best && strcmp(d->clusters[i], d->chosen) != 0;
         if (rank <= best)
             continue;
         memcpy(d->chosen, d->clusters[i], HEX128_BYTES);
@@ -92,8 +95,8 @@ static void choose_cluster(struct archiver *a, struct discovery *d)
     }
 }
 
-static int survey_from(struct archiver *a, const struct discovery *d, const char *cluster,
-                       const char *endpoints, struct err *err)
+static int survey_from(struct archiver *a, struct discovery *d, const char *cluster,
+                       const char *endpoints, bool retires, struct err *err)
 {
     struct client *client = NULL;
     struct digest first;
@@ -101,7 +104,10 @@ static int survey_from(struct archiver *a, const struct discovery *d, const char
         return err_set(err, ERR_INTERNAL, "a node has sent an invalid cluster id");
     err->code = connect_to(d, cluster, endpoints, &client, err);
     struct survey *store = err->code ? NULL : survey_of_store(&d->how, client, err);
+    d->sharded = store != NULL;
     archiver_lock(a);
+    if (err->code == 0 && retires)
+        archiver_retire_feeds(a, store);
     int code = err->code ? err->code : archiver_assign_feeds(a, first, endpoints, store, err);
     archiver_unlock(a);
     survey_free(store);
@@ -109,19 +115,19 @@ static int survey_from(struct archiver *a, const struct discovery *d, const char
     return code;
 }
 
-/* The shard at the endpoints may have been retired, while the map goes on changing. Only this thread adds and removes
+/* The shard at the endpoints may be retired or emptied, while the map goes on changing. Only this thread adds and removes
  * feeds. */
-static void survey_from_feeds(struct archiver *a, const struct discovery *d)
+static void survey_from_feeds(struct archiver *a, struct discovery *d, bool retires)
 {
     struct err ignored;
     bool done = false;
     for (size_t i = 0; !done && i < a->feed_count; i++) {
         const struct feed *f = a->feeds[i];
         archiver_lock(a);
-        const bool suits = f->sharded && f->rank > RANK_SERVING && strcmp(f->name, d->chosen) != 0;
+        const bool suits = f->serving_shard && strcmp(f->name, d->chosen) != 0;
         char *endpoints = mem_strdup(f->endpoints);
         archiver_unlock(a);
-        done = suits && survey_from(a, d, f->name, endpoints, &ignored) == 0;
+        done = suits && survey_from(a, d, f->name, endpoints, retires, &ignored) == 0;
         mem_free(endpoints);
     }
 }
@@ -131,9 +137,14 @@ int discovery_run(struct archiver *a, struct discovery *d, struct err *err)
     int code = list_clusters(d, err);
     if (code == 0) {
         choose_cluster(a, d);
-        code = survey_from(a, d, d->chosen, d->how.endpoints, err);
+        code = survey_from(a, d, d->chosen, d->how.endpoints, true, err);
+        if (code != 0 && d->rival_serves)
+            code = err_set(err, ERR_UNREACHABLE,
+                           "cluster %s does not answer, and another at the endpoints has lower "
+                           "versions; restart the archiver if that one replaces it",
+                           d->chosen);
     }
-    if (code != 0)
-        survey_from_feeds(a, d);
+    if (code != 0 || !d->sharded)
+        survey_from_feeds(a, d, code != 0);
     return code;
 }

@@ -80,7 +80,7 @@ static int read_page(struct copier *c, struct log_position after, struct log_pag
         code != 0 || !page->serves || page->shard_revision != c->shard_revision;
     if (code == 0 && page->version > 0) {
         c->feed->rank = page_rank(page);
-        c->feed->sharded = page->shard_revision > 0;
+        c->feed->serving_shard = page->serves && page->shard_revision > 0;
     }
     archiver_unlock(c->archiver);
     if (code == ERR_COMPACTED)
