@@ -119,7 +119,7 @@ has_color() {
     install_on 1
     on 1 "$(manual 'Three members on one machine')"
     on 1 "test \$(raftkv-ctl --version | cut -d' ' -f2) = $(dpkg-deb -f "$ROOM"/raftkv_*.deb Version)"
-    on 1 'raftkv-check scenario /usr/share/doc/raftkv/scenarios/*; raftkv-ctl lock job -- true'
+    on 1 'raftkv-check scenario /usr/share/doc/raftkv/scenarios/*.txt; raftkv-ctl lock job -- true'
     on 1 'raftkv-check nodes --seeds 1..3'
     run -0 on 1 "cat /proc/$(property 1 MainPID raftkv@n1)/{status,mounts}"
     assert_line $'CapBnd:\t0000000000000000'
