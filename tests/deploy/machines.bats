@@ -165,13 +165,13 @@ archive_on() { on "$1" "set -a; . /etc/raftkv/archive.env; raftkv-ctl archive $2
     # With this interval, only a stop archives a write.
     on 1 'echo {} >/etc/raftkv/n1.json; systemctl start raftkv@n1; raftkv-ctl put color red; touch credentials'
     on 1 "$(manual 'Starting the archiver' |
-        sed 's|=10.0.0.*|=127.0.0.1|; s|s3://backups|/var/lib/raftkv-archive|; s|--keep|--interval 1h &|')"
+        sed 's|=10.0.0.*|=127.0.0.1|; s|s3://backups|/var/lib/raftkv-archive|; s|--keep|--interval 5m &|')"
     wait_until 60 on 1 "$(manual 'Starting the archiver' 2)"
     pid=$(property 1 MainPID $unit)
     run -0 on 1 "cat /proc/$pid/{status,mountinfo}; xargs -0 </proc/$pid/cmdline"
     assert_line $'CapBnd:\t0000000000000000'
     assert_line --regexp ' /var/tmp/systemd-private-[^ ]* /var/tmp rw'
-    assert_line '/usr/bin/raftkv-ctl archive run --interval 1h --keep 7d'
+    assert_line '/usr/bin/raftkv-ctl archive run --interval 5m --keep 7d'
     assert_equal "$(on 1 'stat -c %U /var/lib/raftkv-archive/prod')" $unit
     on 1 "runuser -u raftkv -- test ! -r /etc/raftkv/archive.key; runuser -u $unit -- test ! -x /var/lib/raftkv"
 
