@@ -50,7 +50,7 @@ archive:
   extraArgs: []
   # The nodes report a problem while no archive is this recent.
   expect: 10m
-  # The ephemeral storage must hold one copy of the state.
+  # The ephemeral storage must hold one copy of the state, and 128 MiB more.
   resources:
     requests: {cpu: 100m, memory: 128Mi, ephemeral-storage: 5Gi}
     limits: {memory: 512Mi}
