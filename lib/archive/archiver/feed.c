@@ -235,10 +235,10 @@ static int begin_line(struct copier *c, struct inventory *v, struct err *err)
     if (code != 0)
         return code;
     const struct object now = last_object(v);
-    if (object_compare(&before, &now) != 0 && (code = continue_line(c, v, err)) != LINE_ENDS)
-        return code;
-    const bool forks =
-        c->log_differs || (now.line == before.line && page.after.index < before.last);
+    /* If this fails, the other may only have got ahead again, so the next round decides. */
+    if (object_compare(&before, &now) != 0)
+        return continue_line(c, v, err);
+    const bool forks = c->log_differs || page.after.index < before.last;
     const uint64_t number =
         (forks ? (now.line / LINES_PER_BRANCH + 1) * LINES_PER_BRANCH : now.line) + 1;
     log_write(now.line > 0 ? LOG_WARN : LOG_INFO, "line begun",
