@@ -49,7 +49,7 @@ WRAP(int, mallctl, const char *name UNUSED, void *old UNUSED, size_t *old_len UN
 
 WRAP(size_t, __sanitizer_get_current_allocated_bytes, void) // NOLINT: the same
 {
-    return os_usage(node_current()->process)->bytes;
+    return node_current() ? os_usage(node_current()->process)->bytes : 0;
 }
 
 /* ---- passwords ---- */
