@@ -222,11 +222,18 @@ static struct object last_object(const struct inventory *v)
     return v->objects.count > 0 ? v->objects.at[v->objects.count - 1] : (struct object){0};
 }
 
+/* An object of another archiver may begin before the last one, and yet reach further. */
+static raft_index last_index(const struct inventory *v)
+{
+    return v->line_count > 0 ? v->lines[v->line_count - 1].last : 0;
+}
+
 /* Two archivers that begin at once choose the same number. One that comes later finds the other's line in the second
  * listing, or finds that the other has kept the former line going. `err` holds the reason for the new line. */
 static int begin_line(struct copier *c, struct inventory *v, struct err *err)
 {
     const struct object before = last_object(v);
+    const raft_index end = last_index(v);
     char why[2 * ERR_TEXT_BYTES];
     struct log_page page = {0};
     log_quote(err->text, why, sizeof(why));
@@ -236,7 +243,7 @@ static int begin_line(struct copier *c, struct inventory *v, struct err *err)
         return code;
     const struct object now = last_object(v);
     /* If this fails, the other may only have got ahead again, so the next round decides. */
-    if (object_compare(&before, &now) != 0)
+    if (object_compare(&before, &now) != 0 || last_index(v) != end)
         return continue_line(c, v, err);
     const bool forks = c->log_differs || page.after.index < before.last;
     const uint64_t number =
