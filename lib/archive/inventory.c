@@ -26,8 +26,10 @@ static void add_logs(const struct line *l, struct window *w, size_t *next)
             w->versioned = o->last;
             w->last_version = o->version;
         }
+        /* The latest time of any other object may be that of an entry within the base. */
+        const bool follows_base = o->index >= w->bases.at->index;
         /* Only a later time shows that a millisecond is complete. A clock that was ahead may have come back. */
-        if (o->latest_ms > w->until_ms ||
+        if ((o->latest_ms > w->until_ms && follows_base) ||
             (o->last > w->last && o->latest_ms > w->bases.at->latest_ms &&
              o->latest_ms + TIMELINE_SLACK_MS < w->until_ms))
             w->until_ms = o->latest_ms - 1;
