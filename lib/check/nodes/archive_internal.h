@@ -43,6 +43,7 @@ struct line_model {
     uint64_t first;    /* the index at which its log begins */
     uint64_t first_ms; /* of the base that begins it; of the later one, if two archivers took one */
     bool damaged, overtaken, forked; /* the causes for which it may end; see README.md */
+    bool withdrawn; /* an archiver has released the hold, because the cluster had no keys */
     bool ended;
 };
 

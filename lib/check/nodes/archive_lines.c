@@ -124,7 +124,7 @@ static bool hold_may_end(const struct line_model *l)
     const struct cluster *c = l->cluster;
     const struct commit *first = c->commits[l->first - c->commits[0]->index];
     const bool has_newcomers = cluster_latest(c)->after->members != c->commits[1]->after->members;
-    return archive_site.short_hold || disk_was_full() || cluster_is_damaged(c) ||
+    return archive_site.short_hold || l->withdrawn || disk_was_full() || cluster_is_damaged(c) ||
            (cluster_latest(c)->term != first->term && (world.result->faults > 0 || has_newcomers));
 }
 
@@ -136,9 +136,19 @@ static bool has_dropped(const struct cluster *c, uint64_t index)
     return cluster_is_damaged(c); /* the member that has answered may have been wiped since */
 }
 
+static void note_withdrawal(const struct cluster *c)
+{
+    struct line_model *l = line_of_cluster(c);
+    for (size_t i = 0; l && i < c->commit_count; i++)
+        l->withdrawn |=
+            c->superseded || (c->commits[i]->index >= l->first && !c->commits[i]->after->owned);
+}
+
 WRAP(int, client_log_read, struct client *client, const struct log_query *query,
      struct client_reply *reply, struct log_page *page, struct err *err)
 {
+    if (query->trouble == ARCHIVE_WITHDRAWN)
+        note_withdrawal(cluster_with(client_cluster(client)));
     const int code = real_client_log_read(client, query, reply, page, err);
     if (code != ERR_COMPACTED)
         return code;
