@@ -228,24 +228,36 @@ static raft_index last_index(const struct inventory *v)
     return v->line_count > 0 ? v->lines[v->line_count - 1].last : 0;
 }
 
-/* Two archivers that begin at once choose the same number. One that comes later finds the other's line in the second
- * listing, or finds that the other has kept the former line going. `err` holds the reason for the new line. */
-static int begin_line(struct copier *c, struct inventory *v, struct err *err)
+static int list_again(struct copier *c, struct inventory *v, bool *changed, struct err *err)
 {
     const struct object before = last_object(v);
     const raft_index end = last_index(v);
+    const int code = inventory_read(v, &c->archive, &c->feed->cluster, err);
+    const struct object now = last_object(v);
+    *changed = object_compare(&before, &now) != 0 || last_index(v) != end;
+    return code;
+}
+
+/* Another archiver may have kept the former line going. That must be known before the request for the end of the log,
+ * which moves the hold there. Two archivers that begin at once choose the same number, and one that comes later finds
+ * the other's line in the listing after that request. `err` holds the reason for the new line. */
+static int begin_line(struct copier *c, struct inventory *v, struct err *err)
+{
     char why[2 * ERR_TEXT_BYTES];
     struct log_page page = {0};
+    bool changed;
     log_quote(err->text, why, sizeof(why));
-    int code = read_page(c, (struct log_position){0}, &page, err);
-    code = code ? code : inventory_read(v, &c->archive, &c->feed->cluster, err);
+    int code = list_again(c, v, &changed, err);
+    if (code == 0 && !changed) {
+        code = read_page(c, (struct log_position){0}, &page, err);
+        code = code ? code : list_again(c, v, &changed, err);
+    }
     if (code != 0)
         return code;
-    const struct object now = last_object(v);
-    /* If this fails, the other may only have got ahead again, so the next round decides. */
-    if (object_compare(&before, &now) != 0 || last_index(v) != end)
+    if (changed) /* if the other gets ahead again, this fails, and the next round decides */
         return continue_line(c, v, err);
-    const bool forks = c->log_differs || page.after.index < before.last;
+    const struct object now = last_object(v);
+    const bool forks = c->log_differs || page.after.index < now.last;
     const uint64_t number =
         (forks ? (now.line / LINES_PER_BRANCH + 1) * LINES_PER_BRANCH : now.line) + 1;
     log_write(now.line > 0 ? LOG_WARN : LOG_INFO, "line begun",
