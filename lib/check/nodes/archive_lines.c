@@ -150,6 +150,9 @@ WRAP(int, client_log_read, struct client *client, const struct log_query *query,
     if (query->trouble == ARCHIVE_WITHDRAWN)
         note_withdrawal(cluster_with(client_cluster(client)));
     const int code = real_client_log_read(client, query, reply, page, err);
+    if (world.setup->telling == TELL_ALL)
+        tell(ARCHIVE_HOST, "has read the log after %" PRIu64 ", with %" PRIu64 " archived: %s",
+             query->after, query->archived, code ? err->text : "ok");
     if (code != ERR_COMPACTED)
         return code;
     const struct cluster *c = cluster_with(client_cluster(client));
