@@ -93,8 +93,13 @@ void archives_report(struct archives *a, const struct log_query *q, raft_index a
     if (q->archive == 0)
         return;
     a->informed = true;
-    archive_table_report(&a->table, q, after, raft_term_current(replica_raft(a->member->replica)),
-                         clock_wall_ms());
+    /* An archiver may lag behind another of the same archive, which must not end their hold. */
+    const raft_index compacted = raft_snapshot_index(replica_raft(a->member->replica));
+    struct log_query held = *q;
+    if (held.archived > 0 && held.archived < compacted)
+        held.archived = compacted;
+    archive_table_report(&a->table, &held, after,
+                         raft_term_current(replica_raft(a->member->replica)), clock_wall_ms());
     table_changed(a);
 }
 
