@@ -385,11 +385,13 @@ static bool precedes_users(const struct commit *x)
     return x->apart || (x->cluster->number > 0 && !x->after->owned && awaits);
 }
 
-/* A member that lags may still show its cluster as the empty store without users that it was at first, or before it joined. */
+/* A member that lags may still show its cluster as the empty store without users that it was at first, or before it joined.
+ * A list of members concerns only the own cluster, so even a linearizable one shows a move's target before it has users. */
 static bool shows_former_store(const struct call *call)
 {
     const struct cluster *c = call->node->cluster;
-    for (size_t i = 0; call->stale && i < c->commit_count && precedes_users(c->commits[i]); i++)
+    const bool own = call->stale || strcmp(call->kind->name, "etcd member list") == 0;
+    for (size_t i = 0; own && i < c->commit_count && precedes_users(c->commits[i]); i++)
         if (c->commits[i]->version == call->version)
             return true;
     return call->stale && call->version == 0 && !call->kind->merges && !has(call->reply, "value") &&
