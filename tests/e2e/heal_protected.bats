@@ -84,7 +84,7 @@ start_on_host() { # NODE [OPTION…]
     for name in n1 n2; do start_on_host "$name" --cluster "$founders"; done
     start_on_host n3 --standby --tls-member-names 127.0.0.11,127.0.0.12,127.0.0.13
     wait_until "$E2E_WAIT_SECONDS" on_host n1 /members --json "{\"name\":\"n3\",\"url\":\"$(host_url n3)\"}"
-    on_host n1 /auth/enable --json '{}'
+    wait_until "$E2E_WAIT_SECONDS" on_host n1 /auth/enable --json '{}'
     for option in "--cluster=$founders" "--join=$(host_url n2)"; do
         wait_until "$E2E_WAIT_SECONDS" on_host n2 /leader --json '{"to":"n3"}'
         kill_node n1
