@@ -12,7 +12,8 @@ replicas() {
     check replicas --endpoints "$(endpoints)" "$@"
 }
 
-flushed() { # NODE: all that it has applied is in its file
+flushed() { # NODE: all acknowledged writes are in its file
+    http GET "$1" /kv/absent && replied 404 || return # a linearizable read makes it apply them
     http GET "$1" /node && holds '.digest.index == .index.applied'
 }
 
@@ -163,6 +164,7 @@ scans_of() { # NODE: those that it was asked for
     name=$(followers)
     altered "$name" "UPDATE kv SET value=x'58' WHERE key IN (x'$(hex k000020)', x'$(hex k000030)')"
     put "$(leader)" k000020 new # what it takes out of its digest now is another row than was put in
+    ctl get k000020 # a put is answered before it is applied
     run replicas
     assert_failure 9
     assert_line --regexp "^WRONG: http://[^ ]+, node2: digest at [0-9]+ is [0-9a-f]{32}, but that of http://[^ ]+ \(node1\) is [0-9a-f]{32}$"
@@ -186,6 +188,7 @@ scans_of() { # NODE: those that it was asked for
     name=$(followers | head -n 1)
     altered "$name" "UPDATE kv SET value=x'58' WHERE key IN (x'$(hex k000020)', x'$(hex k000030)')"
     put "$(leader)" k000020 new
+    ctl get k000020 # a put is answered before it is applied
     # Nodes compare themselves where the log's index is a multiple of 65,536.
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(endpoints)" -w get --preload 66000 --time 1s >"$BATS_TEST_TMPDIR/bench"
     wait_until "$E2E_WAIT_SECONDS" fenced "$name"
@@ -210,6 +213,7 @@ scans_of() { # NODE: those that it was asked for
     done
     altered "$(followers)" "UPDATE kv SET value=x'58' WHERE key=x'$(hex k000005)'"
     put "$(leader)" k000005 new
+    ctl get k000005 # a put is answered before it is applied
     run replicas
     assert_failure 9
     assert_output --partial 'only its stored digest differs'

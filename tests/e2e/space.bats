@@ -96,6 +96,8 @@ put_done() { # NODE
     lead=$(leader)
     put "$lead" a 1
     for node in $(followers); do # first: else one of them may be handed leadership as it fills up
+        http GET "$node" /kv/a # the put has needed only one of them
+        replied 200
         full_disk "$node"
     done
     wait_until "$E2E_WAIT_SECONDS" refused_for_room "$lead"
