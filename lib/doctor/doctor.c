@@ -386,6 +386,26 @@ static void report_archives(struct doctor *d)
     }
 }
 
+/* A repair that has succeeded is reported for a day, because it casts doubt on the disk. */
+static void report_repairs(struct doctor *d)
+{
+    for (uint32_t i = 0; i < d->status.member_count; i++)
+        if (d->repairs[i].text[0])
+            doctor_find(d, d->status.members[i].name, d->repairs[i].text,
+                        "nothing is lost, and this finding clears after a day; look for disk "
+                        "errors in the system log");
+}
+
+static void note_repairs(const struct doctor *d, unsigned *count)
+{
+    struct err text;
+    for (uint32_t i = 0; i < d->status.member_count; i++) {
+        err_set(&text, 0, "%s: %s", d->status.members[i].name, d->repairs[i].text);
+        if (d->repairs[i].text[0])
+            doctor_note(d, count, text.text);
+    }
+}
+
 /* ---- the report ---- */
 
 /* A pending upgrade is not a finding, because a cluster may stay in its format on purpose. */
@@ -462,9 +482,11 @@ static void examine(struct doctor *d)
     doctor_examine_shards(d);
     bool note_identity = examine_identity(d, &identity);
     /* A rolling restart goes on when it sees one of these findings, so beside any other they are notes. */
-    const bool note_archives = d->count > 0;
-    if (!note_archives)
+    const bool as_notes = d->count > 0;
+    if (!as_notes) {
         report_archives(d);
+        report_repairs(d);
+    }
     if (d->options.json)
         buf_append_byte(d->report, ']');
     else if (d->count == 0)
@@ -476,8 +498,10 @@ static void examine(struct doctor *d)
         doctor_note(d, &notes, upgrade_notes[d->status.format]);
     if (note_identity)
         doctor_note(d, &notes, identity.text);
-    for (size_t i = 0; note_archives && i < d->health.archive_count; i++)
+    for (size_t i = 0; as_notes && i < d->health.archive_count; i++)
         doctor_note(d, &notes, d->health.archives[i].text);
+    if (as_notes)
+        note_repairs(d, &notes);
     if (d->health.warning.code != 0)
         doctor_note(d, &notes, d->health.warning.text);
     if (d->health.version >= JUMP_LONG_VERSION)

@@ -77,10 +77,11 @@ struct doctor {
     struct err no_map;              /* set if it is not known whether the store is sharded */
 
     struct buf *report;
-    unsigned count;                  /* of findings */
-    unsigned told[RAFT_MEMBERS_MAX]; /* for each member, the reported topics as a bit set */
-    bool write_denied;               /* the user may not make the trial write */
-    bool by_host[RAFT_MEMBERS_MAX];  /* it recognizes members by host name alone */
+    unsigned count;                       /* of findings */
+    unsigned told[RAFT_MEMBERS_MAX];      /* for each member, the reported topics as a bit set */
+    bool write_denied;                    /* the user may not make the trial write */
+    bool by_host[RAFT_MEMBERS_MAX];       /* it recognizes members by host name alone */
+    struct err repairs[RAFT_MEMBERS_MAX]; /* what it says of its successful repairs, or empty */
     bool leaderless_told, other_cluster_told;
 };
 

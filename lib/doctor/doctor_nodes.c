@@ -412,7 +412,7 @@ static void report_tls(struct doctor *d, const char *name, const char *checks)
             doctor_find(d, name, detail_of(line.text), advice_for(line.text)->advice);
 }
 
-/* Nor do these. A repair that has succeeded is a finding for a day, because it casts doubt on the disk. */
+/* Nor do these. */
 static void report_damage(struct doctor *d, uint32_t member, const char *checks)
 {
     const char *name = d->status.members[member].name, *rest = checks;
@@ -421,12 +421,12 @@ static void report_damage(struct doctor *d, uint32_t member, const char *checks)
         d->told[member] |= TOPIC_DAMAGE;
         doctor_find(d, name, detail_of(line.text), advice_for(line.text)->advice);
     }
-    if (next_line(&checks, "[!]repair it has been ", &line))
-        doctor_find(d, name, detail_of(line.text),
-                    strstr(line.text, "repairs have stopped")
-                        ? "move the member to another disk"
-                        : "nothing is lost, and this finding clears after a day; look for disk "
-                          "errors in the system log");
+    if (!next_line(&checks, "[!]repair it has been ", &line))
+        return;
+    if (strstr(line.text, "repairs have stopped"))
+        doctor_find(d, name, detail_of(line.text), "move the member to another disk");
+    else
+        err_set(&d->repairs[member], 0, "%s", detail_of(line.text));
 }
 
 /* ---- members ---- */

@@ -33,6 +33,11 @@ snapshot_needed() { # [FLAG…]
 }
 
 # bats test_tags=quick
+# Whether the manual's loop for a rolling restart accepts this report of doctor.
+restart_continues() {
+    grep -Eq "$(sed -n 's/^ *raftkv-ctl doctor | grep -Eq "\(.*\)" && break$/\1/p' "$REPO/man/raftkv-service.7.md")" <<<"$1"
+}
+
 @test "the scrub finds a flipped bit in a cold page, and the member repairs itself under load" {
     three_filled --scrub-interval 2s
     local bad id pid
@@ -54,7 +59,12 @@ snapshot_needed() { # [FLAG…]
     same_everywhere
     grep -q XOLD-VALUE "$(data_dir_of "$bad")/damaged/kv.1.db"
     run -4 ctl doctor
-    assert_output --partial "$bad: it has been repaired 1 time within a day"
+    assert_line --regexp "^$bad: it has been repaired 1 time within a day"
+    restart_continues "$output"
+    kill_node "$(followers | grep -vx "$bad" | head -n 1)"
+    run -4 ctl doctor
+    assert_line --regexp "^note: $bad: it has been repaired 1 time within a day"
+    run ! restart_continues "$output"
 }
 
 @test "a damaged leader that cannot be spared lets another member send a snapshot, and is then repaired" {
