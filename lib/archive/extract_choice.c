@@ -61,9 +61,9 @@ static bool is_continued(const struct inventory *v, const struct line *l)
 static int refuse_cuts(struct archive *a, struct line *l, const struct time_cuts *cuts,
                        struct err *err)
 {
-    char versions[TIME_CUTS_MAX * (DECIMAL_BYTES + 2)];
+    char versions[(TIME_CUTS_MAX + 2) * (DECIMAL_BYTES + 2)];
     size_t len = 0;
-    for (size_t i = 0; i < cuts->count; i++) {
+    for (size_t i = 0; i < cuts->count && i < TIME_CUTS_MAX; i++) {
         const struct extracted s = {.line = l, .index = cuts->indexes[i]};
         struct rebuild r = {.archive = a, .line = l};
         int code = rebuild_open(&r, extract_base(&s), err);
@@ -74,6 +74,9 @@ static int refuse_cuts(struct archive *a, struct line *l, const struct time_cuts
         len += (size_t)snprintf(versions + len, sizeof(versions) - len, "%s%" PRIu64,
                                 i > 0 ? ", " : "", r.version);
     }
+    if (cuts->count > TIME_CUTS_MAX)
+        snprintf(versions + len, sizeof(versions) - len, ", or %zu more",
+                 cuts->count - TIME_CUTS_MAX);
     return err_set(err, ERR_USAGE,
                    "a leader's clock went back across that time in line %s; for that line alone, "
                    "give one of these versions: %s",

@@ -17,7 +17,8 @@ struct search {
 static void add_cut(struct search *s)
 {
     if (s->cuts->count < TIME_CUTS_MAX)
-        s->cuts->indexes[s->cuts->count++] = s->index;
+        s->cuts->indexes[s->cuts->count] = s->index;
+    s->cuts->count++;
     s->before = s->changed = false;
 }
 

@@ -9,7 +9,7 @@ enum { TIME_CUTS_MAX = 8 };
 /* There are several if a leader's clock went back across the time, and none if no window has the time. */
 struct time_cuts {
     size_t count;
-    raft_index indexes[TIME_CUTS_MAX];
+    raft_index indexes[TIME_CUTS_MAX]; /* of the first ones */
 };
 
 /* Reads only the objects whose names leave the answer open. Errors are as in archive_read. */

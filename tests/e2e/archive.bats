@@ -240,6 +240,18 @@ load archive
     stop_archiver
     run -2 raftkv-ctl archive get --at "$time" state.db
     assert_output --partial "give one of these versions: $before, $after"
+
+    start_archiver
+    for _ in {1..8}; do
+        ctl fault add clock-offset offset_ms=7200000
+        ctl put a ahead
+        ctl fault clear
+        ctl put a back
+    done
+    time=$(date -u -d '90 minutes' +%FT%TZ)
+    stop_archiver
+    run -2 raftkv-ctl archive get --at "$time" state.db
+    assert_output --regexp 'versions: ([0-9]+, ){8}or 1 more$'
 }
 
 @test "wrong options are refused before anything is written" {
