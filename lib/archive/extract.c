@@ -84,7 +84,6 @@ int extract_build(struct archive *a, struct extracted *s, struct err *err)
     code = code ? code : rebuild_take(&r, &s->workspace, err);
     rebuild_close(&r);
     s->index = r.position.index;
-    s->crc = r.position.crc;
     s->version = r.version;
     s->time_ms = s->time_ms ? s->time_ms : o.command_ms;
     return code ? code : prove(a, s, err);

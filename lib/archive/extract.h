@@ -18,7 +18,6 @@ struct extracted {
     struct line *line;
     struct workspace workspace; /* its state file is a verified backup */
     struct backup_facts facts;
-    uint32_t crc; /* of its last entry, as in struct log_position */
     kv_version version;
     uint64_t
         time_ms; /* at which the cluster had this state; for a base without a timeline, shortly after */

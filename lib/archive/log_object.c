@@ -121,6 +121,21 @@ void log_reader_release(struct log_reader *r)
 
 /* ---- writing ---- */
 
+int log_read_end(struct archive *a, const struct line *l, struct log_position *end, struct err *err)
+{
+    struct log_reader reader = {0};
+    struct object *last = NULL;
+    for (struct object *o = l->logs.at; o < l->logs.at + l->logs.count; o++)
+        last = o->last == l->last ? o : last;
+    if (!last)
+        return err_set(err, ERR_CORRUPT, "the log after its last base is missing");
+    int code = log_reader_open(&reader, a, last, err);
+    code = code ? code : log_reader_skip(&reader, last->last, err);
+    *end = reader.position;
+    log_reader_release(&reader);
+    return code;
+}
+
 void log_writer_init(struct log_writer *w, struct digest cluster, uint64_t line,
                      struct log_position after)
 {

@@ -10,7 +10,7 @@
 #define RAFTKV_ARCHIVE_LOG_OBJECT_H
 
 #include "lib/api/log_page.h"
-#include "lib/archive/archive.h"
+#include "lib/archive/inventory.h"
 
 /* An object takes no further page once it has this size. */
 enum { LOG_OBJECT_BYTES = 4 << 20 };
@@ -40,6 +40,10 @@ int log_reader_next(struct log_reader *r, struct entry **out, struct err *err);
 /* Reads on until the position is `index`, which the object must have. */
 int log_reader_skip(struct log_reader *r, raft_index index, struct err *err);
 void log_reader_release(struct log_reader *r);
+
+/* Finds the last entry of a line. Errors are as in archive_read. */
+int log_read_end(struct archive *a, const struct line *l, struct log_position *end,
+                 struct err *err);
 
 struct log_writer {
     struct object object;

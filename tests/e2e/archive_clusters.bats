@@ -211,3 +211,26 @@ await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $
     run -0 raftkv-ctl archive status
     assert_line --regexp '^  gap +from '
 }
+
+@test "under raftkv-etcd a script's revert needs --yes if the log cannot be compared with the archive" {
+    local revision
+    start_members 1
+    use_archive
+    start_archiver
+    revision=$(etcd_ctl put a 1 -w json | jq .header.revision)
+    etcd_ctl put a 2
+    stop_archiver
+    etcd_ctl user add root:secret
+    etcd_ctl user grant-role root root
+    etcd_ctl role add writer
+    etcd_ctl role grant-permission writer readwrite a
+    etcd_ctl user add ann:secret
+    etcd_ctl user grant-role ann writer
+    etcd_ctl auth enable
+    echo secret >password
+    RAFTKV_USER=ann RAFTKV_PASSWORD_FILE=password run -2 ctl revert a --from-archive "$revision"
+    assert_output --regexp 'cannot tell whether the cluster has been emptied.*--yes'
+    RAFTKV_USER=root RAFTKV_PASSWORD_FILE=password run -0 ctl revert a --from-archive "$revision"
+    refute_output --partial 'cannot tell'
+    assert_equal "$(etcd_ctl --user ann:secret get a --print-value-only)" 1
+}

@@ -29,8 +29,9 @@ struct backup_rows {
     struct selection keys;
     struct snapshot_keys *snapshot; /* if it is NULL, there are `count` files */
     size_t count;
-    bool
-        forked; /* it is from an archive, in which a cluster with the same id has another history since */
+    /* For a state from an archive: whether the cluster with its id has another history, or why that is not known. */
+    bool forked;
+    struct err uncompared;
     struct kv_view *views[SHARD_CLUSTERS_MAX];
     const struct shard_map *maps[SHARD_CLUSTERS_MAX]; /* NULL if the store was not sharded */
     struct slice start, end;                          /* of the keys that have not been read */
@@ -129,27 +130,31 @@ int backup_rows_open(struct ctl *c, const char *path, const struct selection *ke
     return code == ERR_NOT_FOUND ? (err->code = ERR_USAGE) : code;
 }
 
-/* Only raftkv-etcd keeps its id through a fork, of which no archiver may know yet. The answer is false if the log cannot
- * be read. */
-static bool live_log_differs(struct ctl *c, const struct extracted *s)
+/* Only raftkv-etcd keeps its id through a fork, of which no archiver may know yet. The logs are compared at the end of the
+ * archive, because the members keep their log from there. */
+static int compare_logs(struct ctl *c, const struct extraction *x, bool *differ, struct err *err)
 {
+    const struct line *l = x->states->line;
     char id[HEX128_BYTES];
     const struct client_options how = {.endpoints = c->endpoints,
                                        .timeout_ms = (uint32_t)c->timeout_ms,
-                                       .cluster = hex128(s->facts.cluster_id, id)};
-    const struct log_position archived = {s->facts.index, s->facts.term, s->crc};
+                                       .cluster = hex128(l->cluster, id)};
+    struct log_position end;
     struct client *client;
     struct client_reply reply;
     struct log_page page = {0};
-    struct err err;
-    if (s->facts.header.stage != STAGE_OPEN || client_new(&how, &client, &err) != 0)
-        return false;
+    while (l + 1 < x->inventory.lines + x->inventory.line_count && lines_share_branch(l + 1, l))
+        l++;
+    int code = log_read_end(x->archive, l, &end, err);
+    code = code ? code : client_new(&how, &client, err);
+    if (code != 0)
+        return code;
     client_reply_init(&reply);
-    int code =
-        client_log_read(client, &(struct log_query){.after = archived.index}, &reply, &page, &err);
+    code = client_log_read(client, &(struct log_query){.after = end.index}, &reply, &page, err);
     client_reply_release(&reply);
     client_free(client);
-    return code == ERR_FUTURE_VERSION || (code == 0 && !log_positions_agree(page.after, archived));
+    *differ = code == ERR_FUTURE_VERSION || (code == 0 && !log_positions_agree(page.after, end));
+    return *differ ? 0 : code;
 }
 
 /* A version is only a number, which another shard or a former cluster may happen to have. */
@@ -197,7 +202,9 @@ int backup_rows_open_archive(struct ctl *c, uint64_t at, const struct selection 
     int code = access_begin(&access, c, err);
     code = code ? code : archive_open(&access.archive, &access.options, err);
     code = code ? code : archive_extract(&access.archive, &request, &x, err);
-    (*out)->forked = code == 0 && (x.states->line->forked || live_log_differs(c, x.states));
+    (*out)->forked = code == 0 && x.states->line->forked;
+    if (code == 0 && !(*out)->forked && x.states->facts.header.stage == STAGE_OPEN)
+        (*out)->uncompared.code = compare_logs(c, &x, &(*out)->forked, &(*out)->uncompared);
     if (code == 0 && !lines && history_point_is_version(at))
         code = check_version(*out, x.states, err);
     code = code ? code : open_extracted(*out, &x, err);
@@ -310,6 +317,13 @@ int backup_rows_origin(const struct backup_rows *b, enum backup_origin *origin, 
                  id, client_cluster(c->client));
     if (code == 0 && same && b->forked)
         ctl_note("%s: the cluster has been emptied or forced since that state", c->command->name);
-    *origin = same && !b->forked ? BACKUP_OF_THIS_STORE : BACKUP_OF_OTHER_STORE;
+    if (!same || b->forked)
+        *origin = BACKUP_OF_OTHER_STORE;
+    else if (b->uncompared.code == 0)
+        *origin = BACKUP_OF_THIS_STORE;
+    else if (code == 0)
+        ctl_note(
+            "%s: cannot tell whether the cluster has been emptied or forced since that state: %s",
+            c->command->name, b->uncompared.text);
     return code;
 }

@@ -170,22 +170,6 @@ static void enter_line(struct copier *c, struct line_summary line, struct log_po
     c->archived = end;
 }
 
-static int read_end(struct copier *c, const struct line *l, struct log_position *end,
-                    struct err *err)
-{
-    struct log_reader reader = {0};
-    struct object *last = NULL;
-    for (struct object *o = l->logs.at; o < l->logs.at + l->logs.count; o++)
-        last = o->last == l->last ? o : last;
-    if (!last)
-        return err_set(err, ERR_CORRUPT, "the log after its last base is missing");
-    int code = log_reader_open(&reader, &c->archive, last, err);
-    code = code ? code : log_reader_skip(&reader, last->last, err);
-    *end = reader.position;
-    log_reader_release(&reader);
-    return code;
-}
-
 static int continue_line(struct copier *c, const struct inventory *v, struct err *err)
 {
     const struct line_summary line = line_summarize(v);
@@ -198,7 +182,7 @@ static int continue_line(struct copier *c, const struct inventory *v, struct err
                                          : "the archive has no line of this cluster");
     const struct line *l = &v->lines[v->line_count - 1];
     int code = l->damage.code ? err_set(err, ERR_CORRUPT, "%s", l->damage.text)
-                              : read_end(c, l, &end, err);
+                              : log_read_end(&c->archive, l, &end, err);
     if (code == ERR_CORRUPT) {
         archiver_lock(c->archiver);
         c->feed->found_damage = true;
