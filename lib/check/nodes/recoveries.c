@@ -19,6 +19,8 @@
 
 enum { PAGE = 4096, SUM = 8, DROPS_MAX = 4096, TRIES = 200, STEPS_MAX = 20000 };
 enum { INNER_PAGE = 5 }; /* the first byte of an interior page of a table with row ids */
+/* SQLite's header names the first trunk page of the free list, which has a count and the numbers of leaf pages. */
+enum { FIRST_TRUNK_AT = 32, LEAF_COUNT_AT = 4, FIRST_LEAF_AT = 8 };
 
 #define DAMAGED     SCRATCH "/damaged.db"
 #define MEMBER_FILE SCRATCH "/member/kv.1.db"
@@ -26,9 +28,11 @@ enum { INNER_PAGE = 5 }; /* the first byte of an interior page of a table with r
 static const char *const dropped_keys = "offline: a salvage drops some keys and saves others";
 static const char *const whole_directory =
     "offline: a damaged directory is salvaged without a loss";
+static const char *const free_page = "offline: a free page of a backup is damaged";
 
 void recoveries_register(void)
 {
+    coverage_add(free_page, true);
     coverage_add(dropped_keys, true);
     coverage_add(whole_directory, true);
 }
@@ -123,6 +127,22 @@ static void refuse_damage(struct prng *p, struct buf *file, const struct content
     REQUIRE(backup_prove(DAMAGED, &f, NULL) == ERR_CORRUPT || f.sqlite_copy,
             "a damaged backup is accepted");
     REQUIRE(at == 0 || contents_inspect(DAMAGED)->flaw, "raftkv-check data accepts a damaged page");
+}
+
+/* SQLite never reads a leaf of the free list, and random damage seldom hits one. */
+static void refuse_damaged_free_page(struct buf *file)
+{
+    const size_t trunk = be32dec(file->data + FIRST_TRUNK_AT);
+    if (trunk == 0 || be32dec(file->data + (trunk - 1) * PAGE + LEAF_COUNT_AT) == 0)
+        return;
+    const size_t leaf = be32dec(file->data + (trunk - 1) * PAGE + FIRST_LEAF_AT);
+    uint8_t *byte = file->data + (leaf - 1) * PAGE;
+    *byte ^= 1;
+    offline_write(DAMAGED, file);
+    *byte ^= 1;
+    REQUIRE(backup_prove(DAMAGED, &(struct backup_facts){0}, NULL) == ERR_CORRUPT,
+            "a backup with a damaged free page is accepted");
+    reach(free_page);
 }
 
 /* ---- a member with a damaged page ---- */
@@ -433,6 +453,7 @@ void recoveries_try_file(struct prng *p, const char *file, const struct contents
         refuse_damage, outlive_damage, outlive_damage, repair_checksums, restore, restore};
     struct buf bytes = offline_read(file);
     prove_intact(file, c, bytes.len);
+    refuse_damaged_free_page(&bytes);
     offline_write(DAMAGED, &bytes);
     others[prng_below(p, COUNT(others))](p, &bytes, c);
     buf_release(&bytes);
