@@ -79,6 +79,25 @@ compact_beyond() { # INDEX
     same_as_archived expected.db --at "$before"
 }
 
+# bats test_tags=long
+@test "a member holds up to 1 GiB of log for a stopped archiver" {
+    local held
+    start_cluster 1 --trailing-entries 10
+    use_archive
+    start_archiver
+    stop_archiver
+    held=$(last_index node1)
+    write_mib node1 950
+    checkpoint node1
+    run ! log_begins_behind node1 $((held + 1))
+    write_mib node1 150
+    checkpoint node1
+    await log_begins_behind node1 $((held + 1000))
+    await grep -q 'archive hold ended' "$(log_of node1)"
+    start_archiver
+    await_event 'line begun.*no longer has entry'
+}
+
 @test "under --expect-archive doctor names a stopped archiver until it runs again" {
     start_cluster 1 --expect-archive 1s
     use_archive

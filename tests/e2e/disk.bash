@@ -57,6 +57,13 @@ last_index() { # NODE
     ask "$1" /node 2 | jq .index.last
 }
 
+# Overwrites one key with values of 1 MiB that do not compress. Writes are refused while the flushes are behind.
+write_mib() { # NODE COUNT
+    head -c 1048576 /dev/urandom >"$BATS_TEST_TMPDIR/mib"
+    curl -sSf --retry 30 --retry-delay 1 --fail-early -X PUT --data-binary "@$BATS_TEST_TMPDIR/mib" \
+        "$(url_of "$1")/kv/mib#[1-$2]" >/dev/null
+}
+
 ends_within_ms() { # NODE MS: of the signal, by the times of the files that tell of both; sets $stop_ms
     local asked ended
     asked=$(date -r "$(node_dir "$1" signalled)" +%s%3N)

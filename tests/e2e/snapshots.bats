@@ -212,11 +212,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     first=$(($(last_index node1) + 10))
     add_node node2 'incoming read stall'
     wait_until "$E2E_WAIT_SECONDS" has_whole_copy node2
-    has_a_gib() { # writes are refused while the flushes are behind
-        "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 --value-size 1048576 -c 1 -n 100 >/dev/null
-        [ "$(last_index node1)" -gt $((first + 1180)) ]
-    }
-    wait_until 300 has_a_gib
+    write_mib node1 1200
     checkpoint node1
     run ! wait_until 65 tried node1 '' 1
     run ! log_begins_behind node1 "$first"
