@@ -667,6 +667,12 @@ crashes() { # NODE
     same_everywhere
 }
 
+# A compaction follows a flush, which a steady load may put off for a minute. A request for a digest causes one.
+flushes_and_ends() { # NODE
+    ask "$1" "/node?digest_at=$(ask "$1" /node | jq .index.last)" >/dev/null || true
+    [ -e "$(node_dir "$1")/status" ]
+}
+
 @test "crash before and after compaction" {
     local point
     one_node --trailing-entries 10
@@ -674,6 +680,7 @@ crashes() { # NODE
     for point in before-compaction after-compaction; do
         await_acks 50
         crash_at node1 "$point"
+        wait_until "$E2E_WAIT_SECONDS" flushes_and_ends node1
         crashes node1
     done
     await_acks 50
