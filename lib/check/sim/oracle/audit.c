@@ -138,7 +138,8 @@ void audit_command(struct sim_node *n, struct sim_op *op, const struct command *
     SIM_MUST(n,
              packs ? op->bytes < command_encoded_bytes(c) : op->bytes == command_encoded_bytes(c),
              "packs the steps of the wrong transactions");
-    op->weight = op->bytes + (c->op == COMMAND_BATCH ? c->write_count * COMMAND_ROW_BYTES : 0);
+    op->weight = entry_held_bytes(op->replica.entry) +
+                 (c->op == COMMAND_BATCH ? c->write_count * COMMAND_ROW_BYTES : 0);
     if (c->op >= COMMAND_TXN)
         op->weight = command_weight(op->replica.entry);
     l->writes++;
