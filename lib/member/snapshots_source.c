@@ -157,24 +157,12 @@ void snapshots_source_failed(struct snapshots *s, int code)
         replica_yield(me->replica, clock_now_us());
 }
 
-/* The cluster may need this member's vote while another voter sends the snapshot. */
-static bool serves_despite_damage(const struct member *me)
-{
-    if (!me->replica || !heal_state_is_damaged(me))
-        return false;
-    const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
-    for (uint32_t i = 0; i < c->count; i++)
-        if (c->members[i].id != me->id && (c->members[i].flags & RAFT_VOTER))
-            return true;
-    return false;
-}
-
 static void taken(struct work *w)
 {
     struct snapshots *s = (struct snapshots *)((char *)w - offsetof(struct snapshots, take));
     s->taking = false;
     if (s->take_code == ERR_CORRUPT && !kv_store_outlives(s->member->dir, &s->take_err) &&
-        !serves_despite_damage(s->member))
+        !heal_serves_despite_damage(s->member))
         member_fatal(s->member, &s->take_err);
     const int code = s->take_code;
     s->copy_too_large |= s->take_code == ERR_DISK_FULL && !s->opened.source;

@@ -322,6 +322,24 @@ restart_continues() {
     metric_is node1 raftkv_state_damaged 1
 }
 
+@test "the only voter keeps serving if its damage prevents a new member's snapshot" {
+    has_tried() { (($(grep -c 'snapshot not sent' "$(log_of node1)") >= $1)); }
+    start_node node1 --trailing-entries 10 --scrub-interval 2s
+    wait_ready
+    fill node1
+    flush node1
+    wait_until "$E2E_WAIT_SECONDS" is_compacted node1
+    cooled node1
+    damage_cold node1
+    awaited node1 'scrub found damage'
+    start_node node2 --join "$(url_of node1)"
+    wait_until "$E2E_WAIT_SECONDS" has_tried 2
+    ctl --endpoints "$(url_of node1)" put still served
+    run ! logged node1 restarting
+    run -4 ctl doctor
+    assert_output --regexp 'node1: its state is damaged .*the only voter.*see REPAIRS'
+}
+
 @test "repairs stop at the limit and name the disk, and --heal off makes none" {
     three_filled --heal-limit 1
     local dir

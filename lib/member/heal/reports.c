@@ -40,6 +40,23 @@ bool heal_state_is_damaged(const struct member *me)
     return me->healing->record.need == REPAIR_DAMAGED;
 }
 
+static bool has_other_voter(const struct member *me)
+{
+    const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
+    for (uint32_t i = 0; i < c->count; i++)
+        if (c->members[i].id != me->id && (c->members[i].flags & RAFT_VOTER))
+            return true;
+    return false;
+}
+
+/* Another voter can send the snapshot, and may need this member's vote meanwhile. The only voter ends under --heal off.
+ * Otherwise it would restart, find no source, and begin again, and each restart would interrupt the whole cluster. */
+bool heal_serves_despite_damage(const struct member *me)
+{
+    return me->replica && heal_state_is_damaged(me) &&
+           (has_other_voter(me) || me->options.heal != MEMBER_HEAL_OFF);
+}
+
 static bool is_at_limit(const struct member *me)
 {
     return me->options.heal != MEMBER_HEAL_OFF &&
@@ -52,6 +69,8 @@ static const char *prospect_of(const struct member *me)
         return "it is not repaired, because the repairs have stopped";
     if (!me->healing->possible)
         return "it cannot be fetched from another member";
+    if (!has_other_voter(me))
+        return "it cannot be fetched while this is the only voter, and no new member can get it";
     return "it is repaired as soon as the cluster can spare this member, and another has a sound "
            "one";
 }
