@@ -160,7 +160,7 @@ archive_on() { on "$1" "set -a; . /etc/raftkv/archive.env; raftkv-ctl archive $2
     install_on 1
     assert_equal "$(property 1 ActiveState $unit) $(property 1 UnitFileState $unit)" 'inactive disabled'
     on 1 "systemctl start $unit || true"
-    wait_until 30 on 1 "systemctl is-failed $unit && journalctl -t $unit | grep RAFTKV_ARCHIVE"
+    wait_until 30 on 1 "[ \$(journalctl -t $unit | grep -c RAFTKV_ARCHIVE) -ge 2 ]" # it is restarted
 
     # With this interval, only a stop archives a write.
     on 1 'echo {} >/etc/raftkv/n1.json; systemctl start raftkv@n1; raftkv-ctl put color red; touch credentials'
