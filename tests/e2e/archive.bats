@@ -202,6 +202,21 @@ load archive
     await_version "$(ctl put a 1)"
     rm archive/*/1/base-*
     await_version "$(ctl put a 2)"
+    await_event 'bases missing'
+    await eval 'ask node1 /metrics | grep -x "raftkv_archives_unverified 1"'
+}
+
+@test "an archiver whose objects were deleted since its last listing does not exit with 0" {
+    start_cluster 1
+    use_archive
+    start_archiver
+    stop_archiver
+    start_archiver --interval 5m
+    rm -r archive/*/1
+    ctl put a 1
+    kill "$archiver"
+    ends_with 4 "$archiver"
+    await_event 'bases missing'
 }
 
 @test "after a rotation both keys are needed, and a wrong key stops the archiver" {

@@ -57,7 +57,7 @@ fails() { # PATTERN CALL…
     fails 'unreachable: .*404, but not as S3 does' get a
     fails unreachable delete a
     fails 'unreachable: .*200, but not as S3 does' put a
-    fails unreachable list ''
+    fails 'usage: .*must not name the bucket' list ''
     bucket delete a
     assert_requests 5
 }
@@ -147,4 +147,12 @@ fails() { # PATTERN CALL…
     wait_until "$E2E_WAIT_SECONDS" grep -q 'base archived' trusted.log
     kill $!
     wait $!
+}
+
+@test "an archiver that may not write leaves no archive behind at the nodes" {
+    start_cluster 1
+    touch read-only
+    run -6 ctl archive run --archive "$location" --no-encryption --temp-dir .
+    assert_output --partial AccessDenied
+    curl -fsS "$(url_of node1)/metrics" | grep -x 'raftkv_archives 0'
 }

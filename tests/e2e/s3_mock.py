@@ -5,6 +5,7 @@ files of the current directory:
 
     account    "KEY_ID SECRET [TOKEN]"
     faults     each request consumes a line: "STATUS CODE", or the name of a method fault_NAME
+    read-only  forbids uploads if it exists
     requests   gets a line for each request, and exists once the port is open
 """
 import base64
@@ -81,6 +82,8 @@ class Handler(BaseHTTPRequestHandler):
             self.refuse(404, "NoSuchBucket")
         elif not key:
             self.list_objects(query)
+        elif self.command == "PUT" and Path("read-only").exists():
+            self.refuse(403, "AccessDenied")
         elif self.command == "PUT":
             md5 = hashlib.md5(self.body)
             assert base64.b64decode(self.headers["Content-MD5"]) == md5.digest()

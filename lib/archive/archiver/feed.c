@@ -35,7 +35,8 @@ struct copier {
     uint64_t idle_until_us;       /* no empty object is needed before this time */
     uint64_t listing_due_us;
     uint64_t shard_revision;
-    bool log_differs; /* that is why the last line cannot be continued */
+    bool log_differs;   /* that is why the last line cannot be continued */
+    bool is_first_line; /* the archive had no object of the cluster when this line was begun */
 };
 
 static bool is_overdue(void *archiver)
@@ -248,6 +249,7 @@ static int begin_line(struct copier *c, struct inventory *v, struct err *err)
               "line=%s/%" PRIu64 " index=%" PRIu64 " why=%s", c->feed->name, number,
               page.after.index, why);
     c->line = 0;
+    c->is_first_line = now.line == 0;
     enter_line(c, (struct line_summary){number, .unverified = line_summarize(v).unverified},
                page.after);
     return 0;
@@ -262,12 +264,32 @@ static int refuse_encrypted(void *unused, const char *name, uint64_t bytes, stru
     return err_set(err, ERR_UNAUTHENTICATED, "the archive is encrypted; give --archive-key");
 }
 
+/* The retention deletes a base only after a later one has been added. */
+static void notice_lost_bases(struct copier *c, const struct inventory *v)
+{
+    struct feed *f = c->feed;
+    for (size_t i = 0; i < v->line_count; i++)
+        if (v->lines[i].number >= c->line && v->lines[i].bases.count > 0)
+            return;
+    archiver_lock(c->archiver);
+    if (f->line.base_ms > 0) {
+        log_error("bases missing",
+                  "line=%s/%" PRIu64 " what=\"they were deleted from the archive\"", f->name,
+                  c->line);
+        f->found_damage = true;
+        f->line.base_ms = 0;
+    }
+    archiver_unlock(c->archiver);
+}
+
 static int find_line(struct copier *c, struct err *err)
 {
     struct inventory v = {0};
     c->archived.index = 0;
     int code = archiver_open(c->archiver, is_overdue, &c->archive, err);
     code = code ? code : inventory_read(&v, &c->archive, &c->feed->cluster, err);
+    if (code == 0)
+        notice_lost_bases(c, &v);
     /* A new cluster has no object of its own that would reveal a forgotten key. */
     if (code == 0 && c->line == 0 && c->archive.options.keys->list[0].id == 0)
         code = bucket_list(c->archive.bucket, "", refuse_encrypted, NULL, err);
@@ -291,6 +313,18 @@ static int run_round(struct copier *c, bool outdated, struct err *err)
     return code;
 }
 
+/* Somebody may have deleted objects since the last listing. That of a large archive may outlast the stop, which casts no
+ * doubt on the writes that have been stored. */
+static int confirm_line(struct copier *c, struct err *err)
+{
+    const struct log_position archived = c->archived;
+    const int code = find_line(c, err);
+    if (code == 0 || !is_overdue(c->archiver))
+        return code;
+    c->archived = archived;
+    return 0;
+}
+
 static void report_end(const struct copier *c, const struct err *last_round)
 {
     const struct feed *f = c->feed;
@@ -302,7 +336,7 @@ static void report_end(const struct copier *c, const struct err *last_round)
                 last_round->code ? last_round->text : "its line has no base yet");
 }
 
-/* With the mutex: tells a retired cluster not to wait for this archive. */
+/* With the mutex: tells the cluster not to wait for this archive, which is retired or could not be begun. */
 static void withdraw(struct copier *c)
 {
     struct log_query query = {0};
@@ -329,17 +363,21 @@ void *feed_main(void *feed)
     archiver_lock(a);
     while (a->fatal.code == 0) {
         const bool stopping = archiver_stopping(a), retired = f->retired;
-        const bool outdated = f->outdated || (stopping && f->line.base_ms == 0);
+        const bool outdated = f->outdated;
         uint64_t due_us = clock_now_us() + interval_us;
         if (f->urgent || stopping || retired)
             c.idle_until_us = 0;
         f->urgent = f->outdated = false;
         archiver_unlock(a);
         err.code = run_round(&c, outdated, &err);
+        if (err.code == 0 && stopping && !retired)
+            err.code = confirm_line(&c, &err);
         archiver_lock(a);
         if (err.code != 0) {
             archiver_failed(a, &c.failure, "archiving failed", f->name, &err);
             due_us = clock_now_us() + MIN(interval_us, RETRY_US);
+            if (c.client) /* the bucket has failed, and may return without its objects */
+                c.listing_due_us = 0;
         } else if (c.failure.count > 0) {
             log_info("archiving resumed", "cluster=%s", f->name);
             c.failure.count = 0;
@@ -352,7 +390,7 @@ void *feed_main(void *feed)
     }
     if (a->fatal.code == 0)
         report_end(&c, &err);
-    if (f->retired && c.client && c.failure.count == 0)
+    if (c.client && (a->fatal.code ? c.is_first_line : f->retired && c.failure.count == 0))
         withdraw(&c);
     f->ended = true;
     pthread_cond_broadcast(&a->changed);
