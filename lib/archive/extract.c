@@ -146,7 +146,7 @@ int archive_extract(struct archive *a, const struct extract_request *request,
     anchored.at = history_point_anchor(request->at, clock_wall_ms());
     *out = (struct extraction){.archive = a};
     int code = inventory_read(&out->inventory, a, NULL, err);
-    code = code ? code : inventory_select(&out->inventory, request->lines, err);
+    code = code ? code : inventory_select(&out->inventory, a, request->lines, err);
     if (code != 0)
         return code;
     out->states = mem_calloc(out->inventory.line_count, sizeof(*out->states));

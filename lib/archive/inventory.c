@@ -272,12 +272,15 @@ static const char *next_item(const char *item)
     return comma ? comma + 1 : NULL;
 }
 
-int inventory_select(struct inventory *v, const char *names, struct err *err)
+int inventory_select(struct inventory *v, const struct archive *a, const char *names,
+                     struct err *err)
 {
-    char shown[2 * LINE_NAME_BYTES];
+    char shown[4 * LINE_NAME_BYTES];
     size_t kept = 0;
     if (v->line_count == 0)
-        return err_set(err, ERR_NOT_FOUND, "there is no archive at this location");
+        return err_set(
+            err, ERR_NOT_FOUND, "there is no archive at %s",
+            printable_quote(slice_str(a->options.bucket.location), shown, sizeof(shown)));
     for (const char *item = names; item; item = next_item(item)) {
         bool found = false;
         for (size_t i = 0; i < v->line_count; i++)

@@ -54,7 +54,8 @@ void inventory_finish(struct inventory *v);
 
 /* Keeps only the lines that a list of CLUSTER[/NUMBER] names, in which a cluster's id may be abbreviated. NULL keeps
  * all. Returns ERR_NOT_FOUND if the archive is empty, or an item names no line. */
-int inventory_select(struct inventory *v, const char *names, struct err *err);
+int inventory_select(struct inventory *v, const struct archive *a, const char *names,
+                     struct err *err);
 
 /* Returns the last line in time if it has no base, and otherwise NULL. */
 const struct line *inventory_unrestorable_end(const struct inventory *v);

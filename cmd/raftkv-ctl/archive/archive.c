@@ -133,7 +133,7 @@ static int read_archive(struct archive_access *a, const struct subcommand *s, st
     struct inventory v = {0};
     int code = archive_open(&a->archive, &a->options, err);
     code = code ? code : inventory_read(&v, &a->archive, NULL, err);
-    code = code ? code : inventory_select(&v, access_options.lines, err);
+    code = code ? code : inventory_select(&v, &a->archive, access_options.lines, err);
     code = code ? code : s->read(a, &v, err);
     inventory_release(&v);
     return code;

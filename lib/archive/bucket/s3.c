@@ -109,7 +109,11 @@ static int fetch_page(struct listing *l, struct err *err)
     struct s3_request request = {
         .method = S3_GET, .url = url, .reply = &l->reply, .accept = accept_page, .self = l};
     int code = s3_request_send(l->s3->client, &request, err);
-    return code == ERR_NOT_FOUND || code == ERR_TOO_LARGE ? ERR_UNREACHABLE : code;
+    if (code == ERR_NOT_FOUND) /* the service has taken the bucket's name for that of an object */
+        return err_set(
+            err, ERR_USAGE,
+            "the service answered 404 NoSuchKey; AWS_ENDPOINT_URL must not name the bucket");
+    return code == ERR_TOO_LARGE ? ERR_UNREACHABLE : code;
 }
 
 /* A cycle of tokens is found by comparing each with that of the last page whose number is a power of two. */
