@@ -322,22 +322,35 @@ restart_continues() {
     metric_is node1 raftkv_state_damaged 1
 }
 
-@test "the only voter keeps serving if its damage prevents a new member's snapshot" {
-    has_tried() { (($(grep -c 'snapshot not sent' "$(log_of node1)") >= $1)); }
+# node1 is the only voter and knows of its damage, and then the member "new" needs a snapshot.
+only_voter_damaged() { # [LEARNER]
     start_node node1 --trailing-entries 10 --scrub-interval 2s
     wait_ready
+    [ $# = 0 ] || start_node "$1" --join "$(url_of node1)" --learner
+    wait_ready
     fill node1
-    flush node1
+    flush node1 "$@"
     wait_until "$E2E_WAIT_SECONDS" is_compacted node1
     cooled node1
     damage_cold node1
     awaited node1 'scrub found damage'
-    start_node node2 --join "$(url_of node1)"
+    start_node new --join "$(url_of node1)"
+}
+
+@test "the only voter keeps serving if its damage prevents a new member's snapshot" {
+    has_tried() { (($(grep -c 'snapshot not sent' "$(log_of node1)") >= $1)); }
+    only_voter_damaged
     wait_until "$E2E_WAIT_SECONDS" has_tried 2
     ctl --endpoints "$(url_of node1)" put still served
     run ! logged node1 restarting
     run -4 ctl doctor
-    assert_output --regexp 'node1: its state is damaged .*the only voter.*see REPAIRS'
+    assert_line --regexp '^node1: its state is damaged .*cannot be fetched'
+}
+
+@test "the only voter takes a learner's state if its damage prevents a new member's snapshot" {
+    only_voter_damaged node2
+    repaired node1
+    wait_until "$E2E_WAIT_SECONDS" has_cold new
 }
 
 @test "repairs stop at the limit and name the disk, and --heal off makes none" {

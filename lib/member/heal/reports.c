@@ -49,12 +49,28 @@ static bool has_other_voter(const struct member *me)
     return false;
 }
 
-/* Another voter can send the snapshot, and may need this member's vote meanwhile. The only voter ends under --heal off.
- * Otherwise it would restart, find no source, and begin again, and each restart would interrupt the whole cluster. */
+/* Returns whether this leader knows of a member that answers, needs no snapshot, and has reported no flaw. */
+static bool has_source(const struct member *me)
+{
+    const struct raft *raft = replica_raft(me->replica);
+    const struct raft_configuration *c = raft_configuration_latest(raft);
+    for (uint32_t i = 0; i < c->count; i++) {
+        const raft_id id = c->members[i].id;
+        if (id != me->id && raft_match_index(raft, id) > raft_snapshot_index(raft) &&
+            peer_trouble_of(&me->availability.health.troubles, id) == PEER_WELL)
+            return true;
+    }
+    return false;
+}
+
+/* Another voter can send the snapshot, and may need this member's vote meanwhile. A restart of the only voter interrupts
+ * the whole cluster, so it makes one attempt, and only if a learner seems to have a state. */
 bool heal_serves_despite_damage(const struct member *me)
 {
-    return me->replica && heal_state_is_damaged(me) &&
-           (has_other_voter(me) || me->options.heal != MEMBER_HEAL_OFF);
+    if (!me->replica || !heal_state_is_damaged(me))
+        return false;
+    return has_other_voter(me) || (me->options.heal != MEMBER_HEAL_OFF &&
+                                   (me->healing->record.deferrals > 0 || !has_source(me)));
 }
 
 static bool is_at_limit(const struct member *me)
@@ -67,10 +83,8 @@ static const char *prospect_of(const struct member *me)
 {
     if (is_at_limit(me))
         return "it is not repaired, because the repairs have stopped";
-    if (!me->healing->possible)
+    if (!me->healing->possible || (!has_other_voter(me) && !has_source(me)))
         return "it cannot be fetched from another member";
-    if (!has_other_voter(me))
-        return "it cannot be fetched while this is the only voter, and no new member can get it";
     return "it is repaired as soon as the cluster can spare this member, and another has a sound "
            "one";
 }
