@@ -216,7 +216,7 @@ load archive
     ctl put a 1
     kill "$archiver"
     ends_with 4 "$archiver"
-    await_event 'bases missing'
+    await_event 'may lack the last writes.*is missing'
 }
 
 @test "after a rotation both keys are needed, and a wrong key stops the archiver" {

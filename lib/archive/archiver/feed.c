@@ -313,16 +313,25 @@ static int run_round(struct copier *c, bool outdated, struct err *err)
     return code;
 }
 
-/* Somebody may have deleted objects since the last listing. That of a large archive may outlast the stop, which casts no
- * doubt on the writes that have been stored. */
-static int confirm_line(struct copier *c, struct err *err)
+/* Somebody may have deleted objects since the last listing. A listing that fails, or outlasts the stop, casts no doubt on
+ * the writes that have been stored. */
+static int confirm_end(struct copier *c, struct err *err)
 {
-    const struct log_position archived = c->archived;
-    const int code = find_line(c, err);
-    if (code == 0 || !is_overdue(c->archiver))
-        return code;
-    c->archived = archived;
-    return 0;
+    char what[2 * ERR_TEXT_BYTES];
+    struct inventory v = {0};
+    struct err why;
+    bool reached = inventory_read(&v, &c->archive, &c->feed->cluster, &why) != 0;
+    if (reached)
+        log_warn("objects not checked", "cluster=%s what=%s", c->feed->name,
+                 log_quote(why.text, what, sizeof(what)));
+    for (size_t i = 0; !reached && i < v.line_count; i++) {
+        const struct line *l = &v.lines[i];
+        reached = l->number >= c->line && l->window_count > 0 &&
+                  l->windows[l->window_count - 1].last >= c->archived.index;
+    }
+    inventory_release(&v);
+    return reached ? 0
+                   : err_set(err, ERR_CORRUPT, "the base or the log that leads to them is missing");
 }
 
 static void report_end(const struct copier *c, const struct err *last_round)
@@ -363,7 +372,7 @@ void *feed_main(void *feed)
     archiver_lock(a);
     while (a->fatal.code == 0) {
         const bool stopping = archiver_stopping(a), retired = f->retired;
-        const bool outdated = f->outdated;
+        const bool outdated = f->outdated || (stopping && f->line.base_ms == 0);
         uint64_t due_us = clock_now_us() + interval_us;
         if (f->urgent || stopping || retired)
             c.idle_until_us = 0;
@@ -371,7 +380,7 @@ void *feed_main(void *feed)
         archiver_unlock(a);
         err.code = run_round(&c, outdated, &err);
         if (err.code == 0 && stopping && !retired)
-            err.code = confirm_line(&c, &err);
+            err.code = confirm_end(&c, &err);
         archiver_lock(a);
         if (err.code != 0) {
             archiver_failed(a, &c.failure, "archiving failed", f->name, &err);
