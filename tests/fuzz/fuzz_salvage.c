@@ -1,4 +1,5 @@
-/* The reader of damaged databases. Three bytes of input are the place and the value of one byte of a small file. */
+/* The reader of damaged databases. Three bytes of input are the place and the value of one byte of a small file. Bytes that
+ * are left over choose smaller pages. */
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -35,7 +36,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         {"rows", {"bb"}, .order = 0}, {"large", {"rb"}, .order = 1, .checked = true, true}, {0}};
     static uint8_t bytes[sizeof(whole)];
     uint64_t in_wal[PAGES + 1] = {0};
-    struct pages pages = {.file.fd = memfd_create("db", MFD_CLOEXEC), .count = PAGES, in_wal};
+    struct pages pages = {.file.fd = memfd_create("db", MFD_CLOEXEC),
+                          .page_bytes = size > 3 ? PAGE_BYTES >> size % 3 : PAGE_BYTES,
+                          .count = PAGES,
+                          .in_wal = in_wal};
     char path[] = "db";
     pages.file.path = path;
     memcpy(bytes, whole, sizeof(whole));
