@@ -11,7 +11,8 @@ setup() {
     cd "$BATS_TEST_TMPDIR" || return
 }
 
-teardown() {
+# end_test calls it, because a file that is loaded later may replace the teardown.
+stop_jobs() {
     local name pid
     for pid in "${started[@]}"; do
         kill -KILL "$pid" 2>/dev/null || true
@@ -19,7 +20,6 @@ teardown() {
     for name in $(running_nodes); do
         resume_node "$name"
     done
-    end_test
 }
 
 await() { wait_until "$E2E_WAIT_SECONDS" "$@"; }

@@ -643,6 +643,7 @@ be_nobody() { # NAME
 }
 
 end_test() {
+    ! declare -F stop_jobs >/dev/null || stop_jobs
     local bad
     if [ -n "${open_dir:-}" ]; then
         chmod -R u+w "$open_dir"
