@@ -131,6 +131,8 @@ static void test_restored(void)
        "the same backup makes another cluster, at a later index");
     char file[600];
     snprintf(file, sizeof(file), "%s/kv.2.db", second);
+    while (version_jump_clock(clock_wall_ms(), 0) <= again.begins)
+        continue; /* a restore in the same millisecond would find the file ahead of the clock */
     is_i64(restore_state(file, store_fresh_path("third"), &again, &err), 0,
            "what a stopped node has can be restored as well");
     is_i64(restore_state("/nowhere", store_fresh_path("none"), &r, &err), ERR_NOT_FOUND, "%s",
