@@ -13,10 +13,14 @@
 #include "lib/kv/mirror/mirror_page.h"
 #include "lib/member/member.h"
 
-enum { PAUSE_MS = 600, LOSS_S = 20, HISTORY_READS = 12, DRIFT_PERCENT = 1 };
+enum { PAUSE_MS = 600, RETURN_MS = 50, LOSS_S = 20, HISTORY_READS = 12, DRIFT_PERCENT = 1 };
 
 #define CHANGED_MEMBERS "conversion: etcd's log changes the members"
+#define LONE_CHOOSER                                                                               \
+    "conversion: a leader whose log lacks writes loses the others before it chooses"
 
+static const struct node
+    *chooser; /* a leader that has yet to choose a log, and must not take its own */
 static const struct node *copier; /* the leader that has taken the last step of the copy */
 static uint64_t copied_at;        /* the time of that step */
 static struct digest chosen;      /* the last term and index of the log that is being copied */
@@ -38,6 +42,7 @@ void conversion_register(void)
     coverage_add_to(LAYOUT_CONVERSION, "conversion: a log lacks acknowledged writes");
     coverage_add_to(LAYOUT_CONVERSION, "conversion: a member is lost");
     coverage_add_to(LAYOUT_CONVERSION, CHANGED_MEMBERS);
+    coverage_add_to(LAYOUT_CONVERSION, LONE_CHOOSER);
     coverage_add_to(LAYOUT_CONVERSION, "conversion: a lease of etcd expires with its keys");
 }
 
@@ -70,6 +75,11 @@ void conversion_applies(struct state *s)
 void conversion_applied(struct node *n, const struct state_header *after)
 {
     static uint64_t revision;
+    if (revision == 0 && after->mirror_revision == 0 && n->led_until == OS_NEVER &&
+        !etcd_log_is_complete(etcd_log_of((unsigned)(n - world.nodes)))) {
+        chooser = n;
+        os_notify_supervisor(&chooser);
+    }
     if (after->mirror_revision <= revision || n->led_until != OS_NEVER)
         return;
     if (after->mirror_revision > 2 && copier != n)
@@ -223,6 +233,20 @@ static void lose_member(void *cluster)
     thread_ends();
 }
 
+/* The others return so soon that the leader keeps its office, and can commit what it has proposed without them. */
+static void kill_others(void *unused)
+{
+    (void)unused;
+    if (os_await(&chooser, os_now() + world.plan.duration)) {
+        tell("fault", "all but %s are killed", chooser->host->name);
+        reach(LONE_CHOOSER);
+        EACH_NODE(n)
+            if (n != chooser && node_runs(n))
+                node_kill(n, os_now() + RETURN_MS * OS_MS);
+    }
+    thread_ends();
+}
+
 static void start_late(void *node)
 {
     struct node *n = node;
@@ -259,6 +283,10 @@ void conversion_start(void)
     world.busy += 1 + plan->members + loses_member;
     if (loses_member)
         os_thread(lose_member, c);
+    if (one_in(&p, 2) && item_runs(ITEM_ACTS + ACTS_MAX)) {
+        world.busy++;
+        os_thread(kill_others, NULL);
+    }
     EACH_NODE(n)
         os_thread(start_late, n);
     os_thread(ask_early, NULL);
