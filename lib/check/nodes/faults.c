@@ -73,6 +73,8 @@ static void shut_down(struct fault *f)
 static void pause_node(struct fault *f)
 {
     node_disturb(f->node, f->until);
+    if (os_now() < f->node->host->full_until)
+        f->node->paused_full_until = f->until;
     os_pause(f->node->process, f->until);
 }
 

@@ -2,6 +2,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "lib/base/check.h"
 #include "lib/base/program.h"
@@ -86,7 +87,8 @@ static void on_end(void *node, int status)
     const struct os_host *h = n->host;
     /* A disk that stays full always has some space left, so it is no reason to exit. */
     bool disk_failed =
-        h->sync_failed || (world.plan.layout != LAYOUT_SPACE && os_now() < h->full_until + OS_S);
+        h->sync_failed || (world.plan.layout != LAYOUT_SPACE &&
+                           os_now() < MAX(h->full_until, n->paused_full_until) + OS_S);
     node_disturb(n, os_now());
     note_leadership(n, false);
     if (status == OS_KILLED)

@@ -137,6 +137,7 @@ struct node {
     uint64_t started_at, restart_at;
     uint64_t disturbed_until;     /* it may not have answered until then */
     uint64_t loses_replies_until; /* its connections may be reset when it applies a write */
+    uint64_t paused_full_until;   /* the end of a pause that began while its disk was full */
     uint64_t applied;
     struct os_usage usage; /* at the last check of its budget */
 };
