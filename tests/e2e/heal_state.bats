@@ -32,12 +32,12 @@ snapshot_needed() { # [FLAG…]
     wait_until "$E2E_WAIT_SECONDS" is_compacted node2
 }
 
-# bats test_tags=quick
 # Whether the manual's loop for a rolling restart accepts this report of doctor.
 restart_continues() {
     grep -Eq "$(sed -n 's/^ *raftkv-ctl doctor | grep -Eq "\(.*\)" && break$/\1/p' "$REPO/man/raftkv-service.7.md")" <<<"$1"
 }
 
+# bats test_tags=quick
 @test "the scrub finds a flipped bit in a cold page, and the member repairs itself under load" {
     three_filled --scrub-interval 2s
     local bad id pid
