@@ -334,7 +334,7 @@ static bool judge(struct raft *r, const struct raft_message *m, bool is_free)
         count_on(r, m->from);
         /* A lazy follower cannot win, so its timeout takes the place of ours. */
         if (r->options.lazy_us > 0 && m->type == RAFT_PRE_VOTE && r->state == RAFT_FOLLOWER &&
-            r->leader != 0 && r->leader != m->from)
+            r->leader != 0 && r->leader != m->from && r->election_due_us > r->now_us)
             r->election_due_us = r->now_us + 1;
     } else {
         return true;
