@@ -190,6 +190,8 @@ static void report_write_buffer(struct sim_node *n)
     uint32_t entry_rows = state_upgraded(state_header(n->state)) ? SIM_ENTRY_ROWS : SIM_SPAN_MAX;
     if (n->sim->model.catalogs.count > 0)
         entry_rows += n->sim->model.catalogs.rows_max + INDEXES_MAX;
+    if (sim_has(n->sim, SIM_WITH_MIRROR)) /* the same entry may trim the journal */
+        entry_rows += n->sim->plan.bounds.tick_rows_max;
     SIM_MUST(n,
              limits.memtable_rows < n->sim->plan.memtable_rows + entry_rows &&
                  (limits.frozen > 0 ||
