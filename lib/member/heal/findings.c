@@ -184,20 +184,20 @@ static void restart(const char *what, const struct err *err)
 void heal_state_failed(struct member *me, const struct err *err)
 {
     struct healing *h = me->healing;
-    struct repair_record *r = &h->record;
     if (!h->possible || !damage_is_meant(err))
         return;
     pthread_mutex_lock(&h->mutex);
     if (!heal_within_limit(h))
         return;
-    if (r->need != REPAIR_DIVERGED || r->generation != me->kv_generation) {
-        r->need = REPAIR_DAMAGED;
-        snprintf(r->cause, sizeof(r->cause), "%s", err->text);
+    struct repair_record r = h->record; /* the loop reads the original without the mutex */
+    if (r.need != REPAIR_DIVERGED || r.generation != me->kv_generation) {
+        r.need = REPAIR_DAMAGED;
+        snprintf(r.cause, sizeof(r.cause), "%s", err->text);
     }
-    r->member_id = me->id;
-    r->generation = me->kv_generation;
-    r->due = true;
-    if (repair_record_write(me->dir, r, NULL) == 0)
+    r.member_id = me->id;
+    r.generation = me->kv_generation;
+    r.due = true;
+    if (repair_record_write(me->dir, &r, NULL) == 0)
         restart("this node fetches the state of another member", err);
 }
 

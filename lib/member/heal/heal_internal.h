@@ -131,12 +131,13 @@ struct healing {
     struct heal_job job;
     struct snapshot_cancel cancel;
 
-    /* The loop changes the record only under the mutex, because a thread that fails writes it too. */
+    /* The loop changes the record only under the mutex, because a thread that fails copies it. */
     pthread_mutex_t mutex;
     struct repair_record record;
     bool recorded;        /* its `need` is on the disk */
     atomic_bool possible; /* other members could supply a state, and this one may fetch it */
-    bool limit_said, bootstrap_said;
+    atomic_bool limit_said;
+    bool bootstrap_said;
     bool files_kept;          /* damaged/ may have files */
     uint64_t damages_ended;   /* of kv_damage_stats.found */
     uint64_t spared_since_us; /* since when the cluster could do without this member; or 0 */
