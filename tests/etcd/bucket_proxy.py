@@ -1,7 +1,8 @@
 """An unreliable proxy between two loopback ports:  bucket_proxy.py PORT SERVER_PORT MODE_FILE
 
-It disturbs every fourth request: in turn it answers 503, loses the server's reply, or sends half of it. While MODE_FILE
-says "stall", it answers no request, and while it says "locked", it refuses deletions. It prints what it does.
+It disturbs every fourth request of each method: in turn it answers 503, loses the server's reply, or sends half of it.
+While MODE_FILE says "stall", it answers no request, and while it says "locked", it refuses deletions. It prints what it
+does.
 """
 import itertools
 import os
@@ -12,7 +13,8 @@ from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-turns = itertools.cycle([action for fault in ("throttle", "lose", "cut") for action in ("pass", "pass", "pass", fault)])
+ACTIONS = [action for fault in ("throttle", "lose", "cut") for action in ("pass", "pass", "pass", fault)]
+turns = {method: itertools.cycle(ACTIONS) for method in ("GET", "PUT", "DELETE")}
 faults_in_a_row = Counter()
 
 
@@ -21,7 +23,7 @@ def choose(method, path):
     if mode == "stall" or (mode, method) == ("locked", "DELETE"):
         return mode
     # Clients share the turns, so without this bound one request could meet a fault in each of its attempts.
-    action = next(turns) if faults_in_a_row[path] < 2 else "pass"
+    action = next(turns[method]) if faults_in_a_row[path] < 2 else "pass"
     faults_in_a_row[path] = 0 if action == "pass" else faults_in_a_row[path] + 1
     return action
 
