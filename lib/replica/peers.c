@@ -479,6 +479,16 @@ static void hold(struct replica *replica, struct replica_peer *p, const struct p
     ASSERT(p->held_count == REPLICA_HELD); /* the caller has checked for a free slot */
 }
 
+/* A node that has restarted joins its leader's stream in the middle. The earlier appends will never
+ * arrive, and need not if the log already holds the entry that precedes this one. */
+static bool must_wait(const struct replica *replica, const struct replica_peer *p,
+                      const struct peer_message *m)
+{
+    const struct raft_message *a = &m->message;
+    bool resumes = p->in_next == 1 && raft_term_at(replica->raft, a->prev_index) == a->prev_term;
+    return m->seq > p->in_next && !resumes;
+}
+
 static void append_in(struct replica *replica, struct peer_message *m, uint64_t context,
                       uint64_t now_us)
 {
@@ -494,7 +504,7 @@ static void append_in(struct replica *replica, struct peer_message *m, uint64_t 
         p->in_stream = m->stream;
         p->in_next = 1;
     }
-    if (term == p->in_term && m->stream == p->in_stream && m->seq > p->in_next) {
+    if (term == p->in_term && m->stream == p->in_stream && must_wait(replica, p, m)) {
         if (p->held_count == REPLICA_HELD) {
             deliver_held(replica, p, now_us);
         } else {

@@ -793,6 +793,25 @@ static void gap_is_waited_for(void)
     rig_free(r);
 }
 
+/* The leader's stream outlives a restart of the follower. Its next appends may arrive in any order. */
+static void stream_is_resumed(void)
+{
+    struct rig *r = rig_new((struct rig_plan){.alone = true});
+
+    rig_feed(r, append_in(1, 1), 1, 1, 10);
+    rig_settle(r);
+    rig_stop(r, 1);
+    rig_start(r, 1);
+    rig_forget_all(r);
+    rig_feed(r, append_in(3, 1), 1, 3, 10);
+    CHECK_EQ(raft_last_index(rig_core(r, 1)), 2);
+    rig_feed(r, append_in(2, 1), 1, 2, 10);
+    CHECK_EQ(raft_last_index(rig_core(r, 1)), 4);
+    rig_settle(r);
+    CHECK_EQ(replies(r, true), 2);
+    rig_free(r);
+}
+
 static void gap_times_out(void)
 {
     struct rig *r = rig_new((struct rig_plan){.alone = true});
@@ -1232,6 +1251,7 @@ static const struct test_case cases[] = {
     {"out: members come and go", members_come_and_go},
     {"in: any order within the window", any_order},
     {"in: what is on its way is waited for", gap_is_waited_for},
+    {"in: a restarted follower resumes the stream at once", stream_is_resumed},
     {"in: a gap times out", gap_times_out},
     {"in: the window is full", window_is_full},
     {"in: a new stream replaces the old one", new_stream_replaces_the_old},
