@@ -119,8 +119,7 @@ static int absence_of(const struct member *me, raft_id id)
 }
 
 static const char *const obstacle_words[REPLICA_OBSTACLES] = {
-    /* A follower does not know the reason. */
-    [REPLICA_NO_OBSTACLE] = "its /health gives the reason",
+    [REPLICA_NO_OBSTACLE] = "too few voters can confirm them",
     [REPLICA_HANDS_OVER] = "it is transferring leadership",
     [REPLICA_STOPPING] = "it is shutting down",
     [REPLICA_STALLED] = "a write to its disk hangs",
@@ -156,7 +155,8 @@ static void describe_one(const struct member *me, raft_id id, enum peer_trouble 
         snprintf(out, bytes, "the files of %s are damaged", name);
     else if (what == PEER_BLOCKED)
         snprintf(out, bytes, "the leader %s cannot commit writes: %s", name,
-                 obstacle_words[leads ? me->availability.health.obstacle : REPLICA_NO_OBSTACLE]);
+                 leads ? obstacle_words[me->availability.health.obstacle]
+                       : "its /health gives the reason");
     else if (leads)
         snprintf(out, bytes, "%s %s", name, words[absence_of(me, id)].one);
     else

@@ -17,6 +17,28 @@ static bool leads(const struct health_view *h)
     return raft_state(replica_raft(h->replica)) == RAFT_LEADER;
 }
 
+static bool confirms(const struct health_view *h, raft_id id)
+{
+    enum peer_trouble what = peer_trouble_of(&h->troubles, id);
+    return what == PEER_FLAWED || what == PEER_WELL || what == PEER_SLOW || what == PEER_LAGS ||
+           what == PEER_DIFFERS;
+}
+
+/* Returns whether the leader and a majority of the voters can confirm writes. */
+static bool can_commit(const struct health_view *h)
+{
+    const struct raft_configuration *c = members(h);
+    raft_id leader = raft_leader(replica_raft(h->replica));
+    uint32_t voters = 0, able = 0;
+    for (uint32_t i = 0; i < c->count; i++) {
+        if (c->members[i].flags & RAFT_VOTER) {
+            voters++;
+            able += confirms(h, c->members[i].id);
+        }
+    }
+    return leader != 0 && confirms(h, leader) && able > voters / 2;
+}
+
 /* ---- determining troubles on the leader ---- */
 
 static const enum peer_trouble condition_troubles[PEER_CONDITIONS] = {
@@ -78,6 +100,33 @@ static void forget_former_leader(struct health_view *h)
     t->count = kept;
 }
 
+/* Returns whether a member that hears the troubles lacks the latest configuration, and so counts
+ * them against other voters. Before a member has acknowledged anything, `next` is all that is known. */
+static bool member_lacks_configuration(const struct health_view *h,
+                                       const struct raft_progress_view *views, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        const struct raft_progress_view *v = &views[i];
+        if (v->id != h->id && health_answers(h, v->id) &&
+            (v->match > 0 ? v->match + 1 : v->next) <= members(h)->index)
+            return true;
+    }
+    return false;
+}
+
+static void report_blocked(struct health_view *h)
+{
+    struct peer_troubles *t = &h->troubles;
+    uint32_t at = 0;
+    while (at < t->count && t->of[at].id != h->id)
+        at++;
+    if (at == RAFT_MEMBERS_MAX)
+        return;
+    t->count += at == t->count;
+    t->of[at].id = h->id;
+    t->of[at].what = PEER_BLOCKED;
+}
+
 bool health_poll(struct health_view *h, uint64_t now_us)
 {
     if (!leads(h)) {
@@ -95,13 +144,12 @@ bool health_poll(struct health_view *h, uint64_t now_us)
             found.of[found.count++].what = what;
         }
     }
-    /* A leader that is removing itself is not among the members. */
-    if (h->obstacle != REPLICA_NO_OBSTACLE && !raft_configuration_find(members(h), h->id) &&
-        found.count < RAFT_MEMBERS_MAX) {
-        found.of[found.count].id = h->id;
-        found.of[found.count++].what = PEER_BLOCKED;
-    }
     h->troubles = found;
+    /* A leader that is removing itself is not among the members. */
+    if (h->obstacle != REPLICA_NO_OBSTACLE && !raft_configuration_find(members(h), h->id))
+        report_blocked(h);
+    if (confirms(h, h->id) && !can_commit(h) && member_lacks_configuration(h, views, count))
+        report_blocked(h);
     return true;
 }
 
@@ -149,27 +197,6 @@ static bool lacks_state(const struct health_view *h)
 {
     raft_id leader = raft_leader(replica_raft(h->replica));
     return leader != 0 && leader != h->id && peer_trouble_of(&h->troubles, h->id) == PEER_BEHIND;
-}
-
-/* Returns whether the leader and a majority of the voters can confirm writes. */
-static bool can_commit(const struct health_view *h)
-{
-    const struct raft_configuration *c = members(h);
-    raft_id leader = raft_leader(replica_raft(h->replica));
-    uint32_t voters = 0, able = 0;
-    for (uint32_t i = 0; i < c->count; i++) {
-        enum peer_trouble what = peer_trouble_of(&h->troubles, c->members[i].id);
-        bool confirms = what == PEER_FLAWED || what == PEER_WELL || what == PEER_SLOW ||
-                        what == PEER_LAGS || what == PEER_DIFFERS;
-        if (!confirms && c->members[i].id == leader)
-            return false;
-        if (c->members[i].flags & RAFT_VOTER) {
-            voters++;
-            able += confirms;
-        }
-    }
-    return leader != 0 && peer_trouble_of(&h->troubles, leader) != PEER_BLOCKED &&
-           able > voters / 2;
 }
 
 /* ---- fault tolerance ---- */

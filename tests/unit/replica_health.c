@@ -554,6 +554,41 @@ static void stalled_only_voter_is_blocked(void)
     rig_free(r);
 }
 
+/* The learner misses the removal of node 3, so it takes nodes 1 and 3 for a majority. */
+static void outdated_member_is_not_writable(void)
+{
+    struct raft_change addition = {.kind = RAFT_ADD_LEARNER, .id = 4};
+    struct raft_change removal = {.kind = RAFT_REMOVE, .id = 3};
+    struct member_address address = {.id = 4, .name = "n4", .url = "http://n4"};
+    struct rig *r = rig_new((struct rig_plan){.spares = 1});
+    struct health_view leader, learner;
+    rig_elect(r, 1);
+    rig_start(r, 4);
+    REQUIRE(replica_change(rig_replica(r, 1), &addition, &address, r->now_us, NULL) == 0);
+    rig_run(r, 2 * RIG_ELECTION);
+    health_init(&leader, rig_replica(r, 1), 1, RIG_ELECTION);
+    health_init(&learner, rig_replica(r, 4), 4, RIG_ELECTION);
+    r->held[1][4] = true;
+    REQUIRE(replica_change(rig_replica(r, 1), &removal, NULL, r->now_us, NULL) == 0);
+    rig_run(r, RIG_HEARTBEAT);
+    replica_peer_space(rig_replica(r, 1), 2, PEER_SPACE_NONE);
+    CHECK_EQ(hasty_put(r), ERR_DISK_FULL);
+    health_poll(&leader, r->now_us);
+    health_told(&learner, &leader.troubles);
+    struct health_verdict v = health_judge(&learner, &(struct health_facts){0}, r->now_us);
+    CHECK(v.ready && !v.writable);
+
+    /* Once it has the configuration, the full disk is explanation enough. */
+    r->held[1][4] = false;
+    rig_run(r, RIG_ELECTION);
+    replica_peer_space(rig_replica(r, 1), 2, PEER_SPACE_NONE);
+    health_poll(&leader, r->now_us);
+    CHECK_EQ(peer_trouble_of(&leader.troubles, 1), PEER_WELL);
+    health_told(&learner, &leader.troubles);
+    CHECK(!health_judge(&learner, &(struct health_facts){0}, r->now_us).writable);
+    rig_free(r);
+}
+
 static void former_leader_is_not_blocked(void)
 {
     struct rig *r = rig_new((struct rig_plan){0});
@@ -628,6 +663,7 @@ static const struct test_case cases[] = {
     {"a leader names what keeps writes from committing", obstacles_are_named},
     {"… which is forgotten when another member leads", former_leader_is_not_blocked},
     {"no follower is writable while its leader shuts down", stopping_leader_is_blocked},
+    {"no member is writable by an outdated configuration", outdated_member_is_not_writable},
     {"no learner is writable while the only voter is stalled", stalled_only_voter_is_blocked},
     {"a follower that lacks its leader's address is not ready", unknown_leader_is_no_leader},
 };
