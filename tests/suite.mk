@@ -73,9 +73,10 @@ asan ubsan tsan cov:
 		e2e '$(call e2e_of_variant,$@)'
 	@test $@ != cov || tests/cov.sh $(BUILD)/cov | tee -a $(BUILD)/reports/cov.txt
 
-# The tests that draw random numbers, N times, each time with another RAFTKV_SEED.
+# The tests that draw random numbers, N times, each time with another RAFTKV_SEED. In the third tier `sample` gives all
+# cases whatever the seed, so a file that uses only `sample` would repeat what the part e2e-release has run.
 soak: unit_files := $(call containing,test_seed|RAFTKV_SEED,$(unit_files))
-soak: e2e_files := $(call containing,RAFTKV_SEED|sample,$(e2e_files))
+soak: e2e_files := $(call containing,RAFTKV_SEED$(if $(RAFTKV_FULL),,|sample),$(e2e_files))
 soak: export SOAK_ROUND = $(if $(unit_files),$(sanitized_units),true) $(if $(e2e_files),&& $(all_e2e))
 soak_seeds = $(shell seq $(or $(SEED),$$(date +%s)) inf | head -n $(N))
 soak:
