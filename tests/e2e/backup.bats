@@ -368,7 +368,9 @@ CASES
     ctl backup b.db
     ctl fault add disk-full
     ctl backup full.db
-    cmp b.db full.db
+    # The files may differ in their free pages, because the node removes the trimmed history in the background.
+    check backup full.db
+    assert_equal "$(rows full.db)" "$(rows b.db)"
 }
 
 @test "backup --keep: the newest whole ones stay, and what is not ours" {
