@@ -47,6 +47,10 @@ static const struct check_advice {
     {"damage", "cannot be fetched",
      "take a backup from another member if there is one; see REPAIRS in raftkv-operations(7)",
      TOPIC_DAMAGE},
+    {"damage", "no majority without",
+     "join another node as a voter; or stop this node, which pauses the cluster, move its files "
+     "kv.* away and keep them, and start it again",
+     TOPIC_DAMAGE},
     {"damage", "",
      "it repairs itself, unless it runs with --heal off; start the members that are down, and "
      "look for disk errors in the system log",

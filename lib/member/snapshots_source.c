@@ -153,6 +153,8 @@ void snapshots_source_failed(struct snapshots *s, int code)
         return;
     if (code == ERR_IO && damaged_state_bytes(me->dir, me->kv_generation) == 0)
         heal_state_damaged(me, "kv.db is missing");
+    if (code == ERR_CORRUPT || code == ERR_IO)
+        heal_snapshot_failed(me);
     if (code == ERR_CORRUPT || heal_state_is_damaged(me))
         replica_yield(me->replica, clock_now_us());
 }

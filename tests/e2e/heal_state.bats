@@ -322,7 +322,7 @@ restart_continues() {
     metric_is node1 raftkv_state_damaged 1
 }
 
-# node1 is the only voter and knows of its damage, and then the member "new" needs a snapshot.
+# node1 is the only voter and knows of its damage.
 only_voter_damaged() { # [LEARNER]
     start_node node1 --trailing-entries 10 --scrub-interval 2s
     wait_ready
@@ -334,12 +334,12 @@ only_voter_damaged() { # [LEARNER]
     cooled node1
     damage_cold node1
     awaited node1 'scrub found damage'
-    start_node new --join "$(url_of node1)"
 }
 
 @test "the only voter keeps serving if its damage prevents a new member's snapshot" {
     has_tried() { (($(grep -c 'snapshot not sent' "$(log_of node1)") >= $1)); }
     only_voter_damaged
+    start_node new --join "$(url_of node1)"
     wait_until "$E2E_WAIT_SECONDS" has_tried 2
     ctl --endpoints "$(url_of node1)" put still served
     run ! logged node1 restarting
@@ -349,8 +349,24 @@ only_voter_damaged() { # [LEARNER]
 
 @test "the only voter takes a learner's state if its damage prevents a new member's snapshot" {
     only_voter_damaged node2
+    stop_node node2
+    start_node new --join "$(url_of node1)"
+    awaited node1 'snapshot not sent'
+    restart_node node2
     repaired node1
     wait_until "$E2E_WAIT_SECONDS" has_cold new
+}
+
+@test "the only voter is repaired from a learner by following doctor's advice" {
+    only_voter_damaged node2
+    run -4 ctl doctor
+    assert_output --regexp 'no majority without this member.*move its files kv'
+    stop_node node1
+    mkdir kept
+    mv "$(data_dir_of node1)"/kv.* kept
+    restart_node node1
+    repaired node1
+    wait_until "$E2E_WAIT_SECONDS" has_cold node1
 }
 
 @test "repairs stop at the limit and name the disk, and --heal off makes none" {

@@ -38,6 +38,11 @@ void heal_state_damaged(struct member *me, const char *cause)
     machine_flush_soon(me->machine, 0); /* starts the copy of the live data */
 }
 
+void heal_snapshot_failed(struct member *me)
+{
+    me->healing->snapshot_failed = heal_state_is_damaged(me);
+}
+
 void heal_log_damaged(struct member *me, struct log_damage damage, const char *cause)
 {
     struct healing *h = me->healing;
@@ -63,6 +68,7 @@ static void forget(struct healing *h)
     r.need = REPAIR_NOTHING;
     r.due = false;
     r.deferrals = r.disputants[0] = r.disputants[1] = 0;
+    h->snapshot_failed = false;
     if (h->recorded && heal_record(h, &r, NULL) == 0)
         return;
     pthread_mutex_lock(&h->mutex);
@@ -109,7 +115,8 @@ static void follow_log(struct healing *h)
 /* ---- the restart ---- */
 
 /* Returns how long the member waits before it leaves, or UINT64_MAX while that would cost the cluster its majority,
- * or no other member seems to have a state. */
+ * or no other member seems to have a state. The only voter does leave if a member waits for a snapshot that it cannot
+ * send, because no other leader will. */
 static uint64_t restart_delay_us(const struct healing *h, uint64_t now_us)
 {
     const struct member *me = h->member;
@@ -119,7 +126,7 @@ static uint64_t restart_delay_us(const struct healing *h, uint64_t now_us)
         h->record.deferrals < RETRY_DOUBLINGS ? h->record.deferrals : RETRY_DOUBLINGS;
     uint64_t delay_us = RESTART_DELAY_US + (doublings ? (uint64_t)RETRY_US << (doublings - 1) : 0);
     uint32_t voters = 0, others = 0, sources = 0;
-    bool votes = false;
+    bool votes = false, awaited = false;
     /* A leader that omits this member's damage would omit that of any other. */
     const bool unreported = health_omits_damage(&me->availability.health, now_us);
     for (uint32_t i = 0; i < c->count; i++) {
@@ -128,6 +135,7 @@ static uint64_t restart_delay_us(const struct healing *h, uint64_t now_us)
         const bool flawed = what == PEER_FLAWED || what == PEER_DIFFERS;
         const bool is_voter = c->members[i].flags & RAFT_VOTER;
         voters += is_voter;
+        awaited |= what == PEER_BEHIND && h->snapshot_failed;
         if (id == me->id) {
             votes = is_voter;
         } else if (availability_counts(me, id)) {
@@ -137,8 +145,9 @@ static uint64_t restart_delay_us(const struct healing *h, uint64_t now_us)
                 delay_us += RESTART_TURN_US + 2 * me->options.election_timeout_ms * 1000;
         }
     }
-    const bool spared = raft_leader(raft) != 0 && !c->joint && (!votes || others > voters / 2);
-    return spared && sources > 0 ? delay_us : UINT64_MAX;
+    const bool spared = !votes || others > voters / 2;
+    const bool leaves = raft_leader(raft) != 0 && !c->joint && (spared || (voters == 1 && awaited));
+    return leaves && sources > 0 ? delay_us : UINT64_MAX;
 }
 
 static void restart_if_spared(struct healing *h, uint64_t now_us)
@@ -155,7 +164,10 @@ static void restart_if_spared(struct healing *h, uint64_t now_us)
     r.due = true;
     if (heal_record(h, &r, NULL) != 0)
         return;
-    heal_log(LOG_WARN, "restarting", "the cluster can spare this member while it fetches a state",
+    heal_log(LOG_WARN, "restarting",
+             heal_other_voters(me) > 0
+                 ? "the cluster can spare this member while it fetches a state"
+                 : "the only voter fetches a learner's state, because a member needs a snapshot",
              r.cause);
     me->restarts = true;
 }

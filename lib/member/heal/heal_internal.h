@@ -138,6 +138,7 @@ struct healing {
     atomic_bool possible; /* other members could supply a state, and this one may fetch it */
     atomic_bool limit_said;
     bool bootstrap_said;
+    bool snapshot_failed;     /* the damage has kept this member from sending one */
     bool files_kept;          /* damaged/ may have files */
     uint64_t damages_ended;   /* of kv_damage_stats.found */
     uint64_t spared_since_us; /* since when the cluster could do without this member; or 0 */
@@ -172,6 +173,9 @@ bool heal_needs_state(const struct repair_record *r);
 
 /* ---- findings.c ---- */
 void findings_poll(struct healing *h, uint64_t now_us);
+
+/* ---- reports.c ---- */
+uint32_t heal_other_voters(const struct member *me);
 
 /* ---- scrub.c ---- */
 void scrub_poll(struct healing *h, uint64_t now_us);

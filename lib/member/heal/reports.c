@@ -40,37 +40,33 @@ bool heal_state_is_damaged(const struct member *me)
     return me->healing->record.need == REPAIR_DAMAGED;
 }
 
-static bool has_other_voter(const struct member *me)
+uint32_t heal_other_voters(const struct member *me)
 {
     const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
+    uint32_t voters = 0;
     for (uint32_t i = 0; i < c->count; i++)
-        if (c->members[i].id != me->id && (c->members[i].flags & RAFT_VOTER))
-            return true;
-    return false;
+        voters += c->members[i].id != me->id && (c->members[i].flags & RAFT_VOTER);
+    return voters;
 }
 
-/* Returns whether this leader knows of a member that answers, needs no snapshot, and has reported no flaw. */
+/* Returns whether another member answers, needs no snapshot, and has reported no flaw. */
 static bool has_source(const struct member *me)
 {
-    const struct raft *raft = replica_raft(me->replica);
-    const struct raft_configuration *c = raft_configuration_latest(raft);
+    const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
     for (uint32_t i = 0; i < c->count; i++) {
         const raft_id id = c->members[i].id;
-        if (id != me->id && raft_match_index(raft, id) > raft_snapshot_index(raft) &&
-            peer_trouble_of(&me->availability.health.troubles, id) == PEER_WELL)
+        if (id != me->id && peer_trouble_of(&me->availability.health.troubles, id) == PEER_WELL)
             return true;
     }
     return false;
 }
 
 /* Another voter can send the snapshot, and may need this member's vote meanwhile. A restart of the only voter interrupts
- * the whole cluster, so it makes one attempt, and only if a learner seems to have a state. */
+ * the whole cluster, so findings.c decides on it. */
 bool heal_serves_despite_damage(const struct member *me)
 {
-    if (!me->replica || !heal_state_is_damaged(me))
-        return false;
-    return has_other_voter(me) || (me->options.heal != MEMBER_HEAL_OFF &&
-                                   (me->healing->record.deferrals > 0 || !has_source(me)));
+    return me->replica && heal_state_is_damaged(me) &&
+           (heal_other_voters(me) > 0 || me->options.heal != MEMBER_HEAL_OFF);
 }
 
 static bool is_at_limit(const struct member *me)
@@ -81,10 +77,15 @@ static bool is_at_limit(const struct member *me)
 
 static const char *prospect_of(const struct member *me)
 {
+    const struct raft_member *m =
+        raft_configuration_find(raft_configuration_latest(replica_raft(me->replica)), me->id);
+    const uint32_t others = heal_other_voters(me);
     if (is_at_limit(me))
         return "it is not repaired, because the repairs have stopped";
-    if (!me->healing->possible || (!has_other_voter(me) && !has_source(me)))
+    if (!me->healing->possible || (others == 0 && !has_source(me)))
         return "it cannot be fetched from another member";
+    if (m && (m->flags & RAFT_VOTER) && others < 2 && has_source(me))
+        return "it is not repaired yet, because the cluster has no majority without this member";
     return "it is repaired as soon as the cluster can spare this member, and another has a sound "
            "one";
 }
