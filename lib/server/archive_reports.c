@@ -33,7 +33,9 @@ static void describe_age(const struct archive_record *r, uint64_t now_ms, struct
 static const char *trouble_text(uint64_t trouble)
 {
     switch (trouble) {
-    case ARCHIVE_UNVERIFIED: return "has failed a verification; run: raftkv-ctl archive verify";
+    case ARCHIVE_UNVERIFIED:
+        return "has failed a verification; read the archiver's log, and run: raftkv-ctl archive "
+               "verify";
     case ARCHIVE_BASE_FAILS:
         return "gets no new base, because none can be taken; see the archiver's log";
     default: return "needs attention; see the archiver's log";

@@ -217,6 +217,7 @@ load archive
     kill "$archiver"
     ends_with 4 "$archiver"
     await_event 'may lack the last writes.*is missing'
+    await eval 'ask node1 /metrics | grep -x "raftkv_archives_unverified 1"'
 }
 
 @test "after a rotation both keys are needed, and a wrong key stops the archiver" {

@@ -156,3 +156,26 @@ fails() { # PATTERN CALL…
     assert_output --partial AccessDenied
     curl -fsS "$(url_of node1)/metrics" | grep -x 'raftkv_archives 0'
 }
+
+@test "a listing that fails holds up neither the uploads nor the stop" {
+    local archiver version
+    start_cluster 1
+    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" archive run --archive "$location" --no-encryption \
+        --temp-dir . --interval 100ms >archiver.log 2>&1 3>&- 4>&- &
+    archiver=$!
+    echo "$archiver" >>scripted.pids
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'base archived' archiver.log
+    # The base is followed by a listing, which is done when the next write has been stored.
+    version=$(ctl put a 1)
+    is_stored() { ctl archive get --archive "$location" --at "$version" "$version.db"; }
+    wait_until "$E2E_WAIT_SECONDS" is_stored
+    touch unlisted
+    faults '403 AccessDenied'
+    ctl put a 2
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'objects not checked' archiver.log
+    version=$(ctl put a 3)
+    kill "$archiver"
+    wait "$archiver"
+    rm unlisted
+    is_stored
+}

@@ -76,7 +76,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} has an archive that has failed a verification. Run raftkv-ctl archive verify."
+          summary: "{{ $labels.job }} has an archive that has failed a verification. Read the archiver's log, and run raftkv-ctl archive verify."
       - alert: RaftKVArchiveBaseFails
         expr: max by (job) (raftkv_archives_base_failing) > 0
         for: 5m

@@ -19,6 +19,7 @@
 enum {
     LAST_ROUND_US = 10000000,  /* how long a stop waits for the last entries */
     LISTING_INTERVALS = 120,   /* how soon objects that somebody has deleted are missed */
+    RELISTING_INTERVALS = 12,  /* the same after a listing has failed */
     BASE_FAILURES_ALERT = 3,   /* the failures in a row that raise the alert */
     LINE_ENDS = ERR_COMPACTED, /* the result for every reason that a line cannot be continued */
 };
@@ -282,56 +283,77 @@ static void notice_lost_bases(struct copier *c, const struct inventory *v)
     archiver_unlock(c->archiver);
 }
 
-static int find_line(struct copier *c, struct err *err)
+static int read_inventory(struct copier *c, struct inventory *v, struct err *err)
 {
-    struct inventory v = {0};
-    c->archived.index = 0;
     int code = archiver_open(c->archiver, is_overdue, &c->archive, err);
-    code = code ? code : inventory_read(&v, &c->archive, &c->feed->cluster, err);
-    if (code == 0)
-        notice_lost_bases(c, &v);
-    /* A new cluster has no object of its own that would reveal a forgotten key. */
-    if (code == 0 && c->line == 0 && c->archive.options.keys->list[0].id == 0)
-        code = bucket_list(c->archive.bucket, "", refuse_encrypted, NULL, err);
-    code = code ? code : continue_line(c, &v, err);
-    if (code == LINE_ENDS)
-        code = begin_line(c, &v, err);
-    inventory_release(&v);
-    c->listing_due_us =
-        clock_now_us() + LISTING_INTERVALS * c->archiver->options->interval_ms * 1000;
+    code = code ? code : inventory_read(v, &c->archive, &c->feed->cluster, err);
+    c->listing_due_us = clock_now_us() + (code ? RELISTING_INTERVALS : LISTING_INTERVALS) *
+                                             c->archiver->options->interval_ms * 1000;
     return code;
+}
+
+/* Somebody may have deleted objects since the last listing. A listing that fails casts no doubt on the stored writes, and
+ * must not hold up the next ones. */
+static bool check_inventory(struct copier *c, struct inventory *v)
+{
+    char what[2 * ERR_TEXT_BYTES];
+    struct err why;
+    if (read_inventory(c, v, &why) == 0)
+        return true;
+    log_warn("objects not checked", "cluster=%s what=%s", c->feed->name,
+             log_quote(why.text, what, sizeof(what)));
+    return false;
+}
+
+static int find_line(struct copier *c, struct inventory *v, struct err *err)
+{
+    int code = 0;
+    c->archived.index = 0;
+    notice_lost_bases(c, v);
+    /* A new cluster has no object of its own that would reveal a forgotten key. */
+    if (c->line == 0 && c->archive.options.keys->list[0].id == 0)
+        code = bucket_list(c->archive.bucket, "", refuse_encrypted, NULL, err);
+    code = code ? code : continue_line(c, v, err);
+    return code == LINE_ENDS ? begin_line(c, v, err) : code;
 }
 
 /* ---- the thread ---- */
 
 static int run_round(struct copier *c, bool outdated, struct err *err)
 {
+    struct inventory v = {0};
+    bool listed = false;
     int code = outdated || c->archived.index == 0 ? LINE_ENDS : copy_log(c, err);
-    if ((code == LINE_ENDS || (code == 0 && clock_now_us() >= c->listing_due_us)) &&
-        (code = find_line(c, err)) == 0)
-        code = copy_log(c, err);
-    return code;
+    if (code == LINE_ENDS) {
+        c->archived.index = 0;
+        code = read_inventory(c, &v, err);
+        listed = code == 0;
+    } else if (code == 0 && clock_now_us() >= c->listing_due_us) {
+        listed = check_inventory(c, &v);
+    }
+    code = listed ? find_line(c, &v, err) : code;
+    inventory_release(&v);
+    return listed && code == 0 ? copy_log(c, err) : code;
 }
 
-/* Somebody may have deleted objects since the last listing. A listing that fails, or outlasts the stop, casts no doubt on
- * the writes that have been stored. */
+/* A last request raises the alert, which then outlasts this process. */
 static int confirm_end(struct copier *c, struct err *err)
 {
-    char what[2 * ERR_TEXT_BYTES];
     struct inventory v = {0};
-    struct err why;
-    bool reached = inventory_read(&v, &c->archive, &c->feed->cluster, &why) != 0;
-    if (reached)
-        log_warn("objects not checked", "cluster=%s what=%s", c->feed->name,
-                 log_quote(why.text, what, sizeof(what)));
+    bool reached = !check_inventory(c, &v);
     for (size_t i = 0; !reached && i < v.line_count; i++) {
         const struct line *l = &v.lines[i];
         reached = l->number >= c->line && l->window_count > 0 &&
                   l->windows[l->window_count - 1].last >= c->archived.index;
     }
     inventory_release(&v);
-    return reached ? 0
-                   : err_set(err, ERR_CORRUPT, "the base or the log that leads to them is missing");
+    if (reached)
+        return 0;
+    archiver_lock(c->archiver);
+    c->feed->found_damage |= c->feed->line.base_ms > 0;
+    archiver_unlock(c->archiver);
+    read_page(c, c->archived, &(struct log_page){0}, err);
+    return err_set(err, ERR_CORRUPT, "the base or the log that leads to them is missing");
 }
 
 static void report_end(const struct copier *c, const struct err *last_round)
