@@ -268,7 +268,7 @@ def mirrors(call):
     call("DELETE /faults", node="node5")
     wait_role("node5", "deposed")
     call("GET /mirror/lost?limit=1", node="node5")
-    call("DELETE /mirror")
+    wait_role(None, "none")  # the promoted cluster ends the mirror once it hears of that
 
 
 def shards(call):
