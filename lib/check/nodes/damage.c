@@ -429,10 +429,12 @@ static bool reports_damage(const struct node *n, int status, const char *line)
                                        strstr(line, text("%s/", n->host->directory)));
 }
 
+/* A backup cannot tell which of two members has diverged if it has not reached the third. */
 bool damage_is_named(const char *line)
 {
     EACH_NODE(n)
-        if (damage_of(n)->diverged && strstr(line, text("the state of %s (", n->host->name)))
+        if (damage_of(n)->diverged && (strstr(line, text("the state of %s (", n->host->name)) ||
+                                       strstr(line, "no majority agrees on the state")))
             return true;
     EACH_NODE(n)
         if (damage_of(n)->present && damage_of(n)->of_record &&
