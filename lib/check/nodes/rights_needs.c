@@ -60,7 +60,9 @@ const struct need needs[] = {
     {"own account", .rule = NEEDS_SELF},
 
     {"etcd range", .access = READ},
-    {"etcd range stream", .access = READ},
+    /* It refuses the filters as unsupported, whatever the user's rights. */
+    {"etcd range stream", .access = READ,
+     .rare = " min_mod_revision max_mod_revision min_create_revision max_create_revision "},
     {"etcd watch", .access = READ,
      .options = " range_end start_revision prev_kv progress_notify fragment filters watch_id ",
      .rare = " create_request cancel_request progress_request "},
