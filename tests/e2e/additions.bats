@@ -5,8 +5,9 @@ load helper
 load api
 load cluster
 
-cut_off_leader() { # sets $lead and $others
-    start_cluster 3 --enable-faults --election-timeout 1s
+# The leader steps down after the election timeout, so a test that starts a node meanwhile needs a longer one.
+cut_off_leader() { # [TIMEOUT]: sets $lead and $others
+    start_cluster 3 --enable-faults --election-timeout "${1:-1s}"
     lead=$(leader)
     others=$(followers)
     for name in $others; do
@@ -41,7 +42,7 @@ force_addition() { # NAME
 
 @test "an addition that came to nothing is unknown, and may be asked for again with the same directory" {
     local node4
-    cut_off_leader
+    cut_off_leader 4s
     start_standby node4
     node4="{\"name\":\"node4\",\"url\":\"$(url_of node4)\"}"
     json_post "$lead" '/members?force&timeout=20s' "$node4"
@@ -56,7 +57,7 @@ force_addition() { # NAME
 }
 
 @test "a node with --join goes on asking until a committed configuration has it" {
-    cut_off_leader
+    cut_off_leader 4s
     start_node node4 --join "$(url_of "$lead")"
     force_addition node4
     heal_behind_another_leader
@@ -66,7 +67,7 @@ force_addition() { # NAME
 }
 
 @test "… also behind a restart" {
-    cut_off_leader
+    cut_off_leader 4s
     start_node node4 --join "$(url_of "$lead")"
     force_addition node4
     kill_node node4
