@@ -362,8 +362,7 @@ only_voter_damaged() { # [LEARNER]
     run -4 ctl doctor
     assert_output --regexp 'no majority without this member.*move its files kv'
     stop_node node1
-    mkdir kept
-    mv "$(data_dir_of node1)"/kv.* kept
+    mv "$(data_dir_of node1)"/kv.* "$(mktemp -d -p "$BATS_TEST_TMPDIR")"
     restart_node node1
     repaired node1
     wait_until "$E2E_WAIT_SECONDS" has_cold node1
