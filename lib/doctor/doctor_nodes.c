@@ -48,8 +48,9 @@ static const struct check_advice {
      "take a backup from another member if there is one; see REPAIRS in raftkv-operations(7)",
      TOPIC_DAMAGE},
     {"damage", "no majority without",
-     "join another node as a voter; or stop this node, which pauses the cluster, move its files "
-     "kv.* away and keep them, and start it again",
+     "add voters until there are three; or stop this node, which pauses the cluster, move its "
+     "files kv.* away and keep them, and start it again; if it finds no state to fetch, stop it "
+     "and move the files back",
      TOPIC_DAMAGE},
     {"damage", "",
      "it repairs itself, unless it runs with --heal off; start the members that are down, and "

@@ -322,11 +322,13 @@ restart_continues() {
     metric_is node1 raftkv_state_damaged 1
 }
 
+has_tried() { (($(grep -c 'snapshot not sent' "$(log_of node1)") >= $1)); }
+
 # node1 is the only voter and knows of its damage.
 only_voter_damaged() { # [LEARNER]
     start_node node1 --trailing-entries 10 --scrub-interval 2s
     wait_ready
-    [ $# = 0 ] || start_node "$1" --join "$(url_of node1)" --learner
+    [ $# = 0 ] || start_node "$1" --join "$(url_of node1)" --learner --enable-faults
     wait_ready
     fill node1
     flush node1 "$@"
@@ -337,7 +339,6 @@ only_voter_damaged() { # [LEARNER]
 }
 
 @test "the only voter keeps serving if its damage prevents a new member's snapshot" {
-    has_tried() { (($(grep -c 'snapshot not sent' "$(log_of node1)") >= $1)); }
     only_voter_damaged
     start_node new --join "$(url_of node1)"
     wait_until "$E2E_WAIT_SECONDS" has_tried 2
@@ -355,6 +356,38 @@ only_voter_damaged() { # [LEARNER]
     restart_node node2
     repaired node1
     wait_until "$E2E_WAIT_SECONDS" has_cold new
+}
+
+# bats test_tags=full
+@test "the only voter does not interrupt the cluster for a learner whose disk is full" {
+    only_voter_damaged node2
+    ctl --endpoints "$(url_of node2)" fault add disk-full
+    ctl put a 1
+    start_node new --join "$(url_of node1)"
+    wait_until "$E2E_WAIT_SECONDS" has_tried 7
+    run ! logged node1 restarting
+}
+
+# The fifth number of the record counts the deferrals, each of which doubles the wait for the next attempt.
+@test "each failed attempt of the only voter postpones the next, although it finds no leader" {
+    has_deferred() { (($(od -An -j32 -N8 -tu8 "$(data_dir_of node1)/raftkv.repairs") == $1)); }
+    start_node node1 --trailing-entries 10 --scrub-interval 0
+    wait_ready
+    start_node node2 --join "$(url_of node1)" --learner
+    wait_ready
+    stop_node node2
+    fill node1
+    flush node1
+    wait_until "$E2E_WAIT_SECONDS" is_compacted node1
+    cooled node1
+    damage_cold node1
+    restart_node node2
+    awaited node1 'snapshot not sent'
+    for attempts in 1 2; do
+        run ! has_cold node1
+        wait_until "$E2E_WAIT_SECONDS" has_deferred "$attempts"
+        wait_ready node1
+    done
 }
 
 @test "the only voter is repaired from a learner by following doctor's advice" {

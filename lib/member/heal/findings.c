@@ -146,7 +146,8 @@ static uint64_t restart_delay_us(const struct healing *h, uint64_t now_us)
         }
     }
     const bool spared = !votes || others > voters / 2;
-    const bool leaves = raft_leader(raft) != 0 && !c->joint && (spared || (voters == 1 && awaited));
+    const bool must = voters == 1 && awaited && heal_has_source(me);
+    const bool leaves = raft_leader(raft) != 0 && !c->joint && (spared || must);
     return leaves && sources > 0 ? delay_us : UINT64_MAX;
 }
 

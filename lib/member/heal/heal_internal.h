@@ -176,6 +176,8 @@ void findings_poll(struct healing *h, uint64_t now_us);
 
 /* ---- reports.c ---- */
 uint32_t heal_other_voters(const struct member *me);
+/* Returns whether another member answers, needs no snapshot, and has reported no trouble. */
+bool heal_has_source(const struct member *me);
 
 /* ---- scrub.c ---- */
 void scrub_poll(struct healing *h, uint64_t now_us);

@@ -49,8 +49,7 @@ uint32_t heal_other_voters(const struct member *me)
     return voters;
 }
 
-/* Returns whether another member answers, needs no snapshot, and has reported no flaw. */
-static bool has_source(const struct member *me)
+bool heal_has_source(const struct member *me)
 {
     const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
     for (uint32_t i = 0; i < c->count; i++) {
@@ -82,9 +81,9 @@ static const char *prospect_of(const struct member *me)
     const uint32_t others = heal_other_voters(me);
     if (is_at_limit(me))
         return "it is not repaired, because the repairs have stopped";
-    if (!me->healing->possible || (others == 0 && !has_source(me)))
+    if (!me->healing->possible || (others == 0 && !heal_has_source(me)))
         return "it cannot be fetched from another member";
-    if (m && (m->flags & RAFT_VOTER) && others < 2 && has_source(me))
+    if (m && (m->flags & RAFT_VOTER) && others < 2 && heal_has_source(me))
         return "it is not repaired yet, because the cluster has no majority without this member";
     return "it is repaired as soon as the cluster can spare this member, and another has a sound "
            "one";
