@@ -157,25 +157,49 @@ fails() { # PATTERN CALL…
     curl -fsS "$(url_of node1)/metrics" | grep -x 'raftkv_archives 0'
 }
 
-@test "a listing that fails holds up neither the uploads nor the stop" {
-    local archiver version
+is_stored() { ctl archive get --archive "$location" --at "$1" "$1.db"; }
+
+start_archiving() {
     start_cluster 1
     "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" archive run --archive "$location" --no-encryption \
         --temp-dir . --interval 100ms >archiver.log 2>&1 3>&- 4>&- &
     archiver=$!
     echo "$archiver" >>scripted.pids
     wait_until "$E2E_WAIT_SECONDS" grep -q 'base archived' archiver.log
-    # The base is followed by a listing, which is done when the next write has been stored.
-    version=$(ctl put a 1)
-    is_stored() { ctl archive get --archive "$location" --at "$version" "$version.db"; }
-    wait_until "$E2E_WAIT_SECONDS" is_stored
-    touch unlisted
+    # The base is followed by a listing, which is done when two further writes have been stored in turn.
+    wait_until "$E2E_WAIT_SECONDS" is_stored "$(ctl put a 0)"
+    wait_until "$E2E_WAIT_SECONDS" is_stored "$(ctl put a 1)"
+}
+
+# The archiver lists its objects after an upload has failed.
+break_listings() { # [stall]
+    echo "$@" >unlisted
     faults '403 AccessDenied'
     ctl put a 2
-    wait_until "$E2E_WAIT_SECONDS" grep -q 'objects not checked' archiver.log
+}
+
+last_write_survives_stop() {
+    local version
     version=$(ctl put a 3)
     kill "$archiver"
     wait "$archiver"
     rm unlisted
-    is_stored
+    is_stored "$version"
+}
+
+@test "a listing that fails holds up neither the uploads nor the stop" {
+    start_archiving
+    break_listings
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'objects not checked' archiver.log
+    last_write_survives_stop
+}
+
+# bats test_tags=full
+@test "a listing that hangs is given up, and does not cost a stop its last writes" {
+    start_archiving
+    break_listings stall
+    wait_until $((E2E_WAIT_SECONDS + 10)) grep -q 'objects not checked' archiver.log
+    rm stalled
+    wait_until "$E2E_WAIT_SECONDS" test -e stalled
+    last_write_survives_stop
 }

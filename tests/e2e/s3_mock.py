@@ -6,7 +6,7 @@ files of the current directory:
     account    "KEY_ID SECRET [TOKEN]"
     faults     each request consumes a line: "STATUS CODE", or the name of a method fault_NAME
     read-only  forbids uploads if it exists
-    unlisted   forbids listings if it exists
+    unlisted   forbids listings if it exists, or leaves them unanswered if it contains "stall"
     requests   gets a line for each request, and exists once the port is open
 """
 import base64
@@ -81,6 +81,9 @@ class Handler(BaseHTTPRequestHandler):
             self.refuse(403, "SignatureDoesNotMatch")
         elif bucket != "b":
             self.refuse(404, "NoSuchBucket")
+        elif not key and Path("unlisted").exists() and "stall" in Path("unlisted").read_text():
+            Path("stalled").touch()
+            self.fault_stall()
         elif not key and Path("unlisted").exists():
             self.refuse(403, "AccessDenied")
         elif not key:

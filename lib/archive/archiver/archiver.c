@@ -48,12 +48,12 @@ static void stop(struct archiver *a)
     pthread_cond_broadcast(&a->changed);
 }
 
-int archiver_open(struct archiver *a, bool (*stops)(void *archiver), struct archive *out,
+int archiver_open(struct archiver *a, bool (*stops)(void *self), void *self, struct archive *out,
                   struct err *err)
 {
     const struct archive_options *given = &a->options->archive;
     const struct archive_options options = {
-        .bucket = {.location = given->bucket.location, .stop = stops, .self = a},
+        .bucket = {.location = given->bucket.location, .stop = stops, .self = self},
         .keys = given->keys,
         .temp_dir = given->temp_dir};
     int code = out->bucket ? 0 : archive_open(out, &options, err);

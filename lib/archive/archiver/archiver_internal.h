@@ -78,8 +78,8 @@ void archiver_unlock(struct archiver *a);
 /* With the mutex: waits for a change, at most until that time of clock_now_us. */
 void archiver_wait(struct archiver *a, uint64_t until_us);
 bool archiver_stopping(void *archiver);
-/* Opens the archive for a thread, unless it is open. `stops` gets the archiver. */
-int archiver_open(struct archiver *a, bool (*stops)(void *archiver), struct archive *out,
+/* Opens the archive for a thread, unless it is open. */
+int archiver_open(struct archiver *a, bool (*stops)(void *self), void *self, struct archive *out,
                   struct err *err);
 /* With the mutex: counts and logs a failure, or stops the archiver for it. `cluster` may be NULL. */
 void archiver_failed(struct archiver *a, struct failure *f, const char *event, const char *cluster,

@@ -195,7 +195,7 @@ static int verify(struct attempt *t, struct err *err)
 
 static int take_base(struct attempt *t, struct err *err)
 {
-    int code = archiver_open(t->archiver, archiver_stopping, t->archive, err);
+    int code = archiver_open(t->archiver, archiver_stopping, t->archiver, t->archive, err);
     code = code ? code : list_again(t, err);
     code = code ? code : upload(t, err);
     code = code ? code : verify(t, err);
@@ -237,7 +237,7 @@ static void delete_expired(struct attempt *t)
 {
     struct deletion d = {.archive = t->archive};
     struct err err;
-    int code = archiver_open(t->archiver, archiver_stopping, t->archive, &err);
+    int code = archiver_open(t->archiver, archiver_stopping, t->archiver, t->archive, &err);
     code = code ? code : list_again(t, &err);
     const struct line *l = code ? NULL : &t->inventory.lines[t->inventory.line_count - 1];
     d.unproven = l && !t->has_parts ? line_last_base(l) : NULL;

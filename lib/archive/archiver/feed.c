@@ -17,11 +17,19 @@
 #include "lib/client/log_read.h"
 
 enum {
-    LAST_ROUND_US = 10000000,  /* how long a stop waits for the last entries */
-    LISTING_INTERVALS = 120,   /* how soon objects that somebody has deleted are missed */
-    RELISTING_INTERVALS = 12,  /* the same after a listing has failed */
-    BASE_FAILURES_ALERT = 3,   /* the failures in a row that raise the alert */
-    LINE_ENDS = ERR_COMPACTED, /* the result for every reason that a line cannot be continued */
+    LAST_ROUND_US = 10000000,    /* how long a stop waits for the last entries */
+    CHECK_SILENCE_US = 10000000, /* how long uploads wait for the next page of a listing */
+    LISTING_INTERVALS = 120,     /* how soon objects that somebody has deleted are missed */
+    RELISTING_INTERVALS = 12,    /* the same after a listing has failed */
+    BASE_FAILURES_ALERT = 3,     /* the failures in a row that raise the alert */
+    LINE_ENDS = ERR_COMPACTED,   /* the result for every reason that a line cannot be continued */
+};
+
+/* A listing that only checks the stored objects, and that the uploads can do without. */
+struct check {
+    const struct inventory *inventory; /* NULL between checks */
+    size_t objects;                    /* as many as it had at `progress_us` */
+    uint64_t progress_us;
 };
 
 struct copier {
@@ -35,7 +43,10 @@ struct copier {
     struct log_position archived; /* its index is 0 until the archive has been listed */
     uint64_t idle_until_us;       /* no empty object is needed before this time */
     uint64_t listing_due_us;
+    struct check check;
     uint64_t shard_revision;
+    bool is_last_round;
+    bool base_unlisted; /* the archive may have a base that no listing has shown yet */
     bool log_differs;   /* that is why the last line cannot be continued */
     bool is_first_line; /* the archive had no object of the cluster when this line was begun */
 };
@@ -44,6 +55,17 @@ static bool is_overdue(void *archiver)
 {
     const uint64_t stop_us = ((struct archiver *)archiver)->stop_us;
     return stop_us != 0 && clock_now_us() > stop_us + LAST_ROUND_US;
+}
+
+static bool interrupts_bucket(void *copier)
+{
+    struct copier *c = copier;
+    struct check *k = &c->check;
+    if (!k->inventory || c->is_last_round)
+        return is_overdue(c->archiver);
+    if (k->objects != k->inventory->objects.count)
+        *k = (struct check){k->inventory, k->inventory->objects.count, clock_now_us()};
+    return archiver_stopping(c->archiver) || clock_now_us() > k->progress_us + CHECK_SILENCE_US;
 }
 
 /* ---- the cluster ---- */
@@ -285,8 +307,9 @@ static void notice_lost_bases(struct copier *c, const struct inventory *v)
 
 static int read_inventory(struct copier *c, struct inventory *v, struct err *err)
 {
-    int code = archiver_open(c->archiver, is_overdue, &c->archive, err);
+    int code = archiver_open(c->archiver, interrupts_bucket, c, &c->archive, err);
     code = code ? code : inventory_read(v, &c->archive, &c->feed->cluster, err);
+    c->base_unlisted &= code != 0;
     c->listing_due_us = clock_now_us() + (code ? RELISTING_INTERVALS : LISTING_INTERVALS) *
                                              c->archiver->options->interval_ms * 1000;
     return code;
@@ -298,11 +321,14 @@ static bool check_inventory(struct copier *c, struct inventory *v)
 {
     char what[2 * ERR_TEXT_BYTES];
     struct err why;
-    if (read_inventory(c, v, &why) == 0)
-        return true;
-    log_warn("objects not checked", "cluster=%s what=%s", c->feed->name,
-             log_quote(why.text, what, sizeof(what)));
-    return false;
+    c->check = (struct check){v, .progress_us = clock_now_us()};
+    const int code = read_inventory(c, v, &why);
+    c->check.inventory = NULL;
+    /* The last round repeats a check that the stop has interrupted. */
+    if (code != 0 && (c->is_last_round || !archiver_stopping(c->archiver)))
+        log_warn("objects not checked", "cluster=%s what=%s", c->feed->name,
+                 log_quote(why.text, what, sizeof(what)));
+    return code == 0;
 }
 
 static int find_line(struct copier *c, struct inventory *v, struct err *err)
@@ -319,11 +345,11 @@ static int find_line(struct copier *c, struct inventory *v, struct err *err)
 
 /* ---- the thread ---- */
 
-static int run_round(struct copier *c, bool outdated, struct err *err)
+static int run_round(struct copier *c, struct err *err)
 {
     struct inventory v = {0};
     bool listed = false;
-    int code = outdated || c->archived.index == 0 ? LINE_ENDS : copy_log(c, err);
+    int code = c->archived.index == 0 ? LINE_ENDS : copy_log(c, err);
     if (code == LINE_ENDS) {
         c->archived.index = 0;
         code = read_inventory(c, &v, err);
@@ -347,11 +373,12 @@ static int confirm_end(struct copier *c, struct err *err)
                   l->windows[l->window_count - 1].last >= c->archived.index;
     }
     inventory_release(&v);
-    if (reached)
-        return 0;
     archiver_lock(c->archiver);
-    c->feed->found_damage |= c->feed->line.base_ms > 0;
+    const bool lost = !reached && (c->feed->line.base_ms > 0 || c->feed->found_damage);
+    c->feed->found_damage |= lost;
     archiver_unlock(c->archiver);
+    if (!lost) /* report_end names a line that has no base yet */
+        return 0;
     read_page(c, c->archived, &(struct log_page){0}, err);
     return err_set(err, ERR_CORRUPT, "the base or the log that leads to them is missing");
 }
@@ -394,13 +421,17 @@ void *feed_main(void *feed)
     archiver_lock(a);
     while (a->fatal.code == 0) {
         const bool stopping = archiver_stopping(a), retired = f->retired;
-        const bool outdated = f->outdated || (stopping && f->line.base_ms == 0);
         uint64_t due_us = clock_now_us() + interval_us;
         if (f->urgent || stopping || retired)
             c.idle_until_us = 0;
+        /* A check that is merely due is left to confirm_end, which follows the last upload. */
+        c.base_unlisted |= f->outdated || (stopping && f->line.base_ms == 0);
+        if (f->outdated || stopping)
+            c.listing_due_us = c.base_unlisted ? 0 : UINT64_MAX;
+        c.is_last_round = stopping;
         f->urgent = f->outdated = false;
         archiver_unlock(a);
-        err.code = run_round(&c, outdated, &err);
+        err.code = run_round(&c, &err);
         if (err.code == 0 && stopping && !retired)
             err.code = confirm_end(&c, &err);
         archiver_lock(a);
