@@ -288,8 +288,7 @@ struct replica {
     /* The floor that a compaction allows from this cluster time on, which spares the results of
      * transactions that are still being read. */
     kv_version allowed_floor, large_compaction;
-    kv_version
-        alarm_compaction; /* the last compaction as of the last moment of the alarm NOSPACE */
+    kv_version complete_compaction; /* see replica_complete_compaction */
     uint64_t allowed_ms;
     kv_version standby_version; /* see replica_standby_has; 0: not known */
     raft_index

@@ -65,8 +65,6 @@ void replica_header_changed(struct replica *replica, const struct state_header *
     bool shifts = header->shift != replica->header.shift ||
                   header->frozen_version != replica->header.frozen_version ||
                   state_is_dense(header) != state_is_dense(&replica->header);
-    if (replica->header.over_quota)
-        replica->alarm_compaction = replica->header.compacted;
     replica->header = *header;
     if (shifts)
         replica_reads_follow_shift(replica);
@@ -78,11 +76,16 @@ void replica_large_compaction(struct replica *replica, kv_version version)
     replica->large_compaction = version;
 }
 
+void replica_complete_compaction(struct replica *replica)
+{
+    replica->complete_compaction = replica->header.compacted;
+}
+
 kv_version replica_compaction_floor(const struct replica *replica)
 {
     const struct state_header *h = &replica->header;
     return h->compacted - (state_is_dense(h) && h->compacted > h->floor && !h->over_quota &&
-                           h->compacted != replica->alarm_compaction &&
+                           h->compacted != replica->complete_compaction &&
                            h->compacted != replica->large_compaction);
 }
 

@@ -42,6 +42,20 @@ compact() { at "$1" compact "$(at "$1" get x -w json | jq .header.revision)"; }
     assert_equal "$(status_of m1 dbSizeInUse)" 360034
 }
 
+@test "a disarmed alarm does not return if the member restarts before the compaction has ended" {
+    start_members 1 --quota-backend-bytes=399999
+    change_keys m1 put 1
+    eventually has_alarm m1
+    change_keys m1 delete_range 10
+    compact m1
+    at m1 alarm disarm
+    stop_node m1
+    restart_node m1
+    eventually counts m1 360000
+    eventually at m1 put a b
+    run -1 has_alarm m1
+}
+
 @test "a member that has restarted counts its data, and enforces the quota as the leader" {
     local lead other
     start_members 3 --quota-backend-bytes=799999

@@ -2,7 +2,6 @@
 #include <stdio.h>
 
 #include "lib/kv/mirror/mirror.h"
-#include "lib/kv/txn/txn.h"
 #include "tests/support/command_text.h"
 #include "tests/support/replica_rig.h"
 
@@ -183,21 +182,8 @@ static void old_history_goes_without_pauses(void)
     rig_free(r);
 }
 
-static void set_alarm(struct rig *r, bool raised)
-{
-    struct buf steps;
-    buf_init(&steps, LIMIT_ENTRY_BYTES);
-    txn_step_append(&steps,
-                    &(struct txn_step){.part = TXN_THEN, .kind = TXN_ALARM, .number = raised});
-    const struct command command = {.op = COMMAND_TXN, .steps = slice_of(steps.data, steps.len)};
-    rig_write(r, 1, (struct rig_write){.command = &command});
-    rig_settle(r);
-    buf_release(&steps);
-    REQUIRE(header_of(r, 1)->over_quota == raised);
-}
-
-/* The quota waits for this floor before it raises the alarm again. */
-static void disarmed_alarm_keeps_its_floor(void)
+/* The quota waits for this floor before it raises the alarm. */
+static void complete_compaction_frees_its_version(void)
 {
     struct replica_options options = rig_options();
     options.follows_compaction = true;
@@ -210,13 +196,13 @@ static void disarmed_alarm_keeps_its_floor(void)
     rig_settle(r);
     rig_write(r, 1, (struct rig_write){.command = &opening});
     rig_settle(r);
-    for (int alarmed = 1; alarmed >= 0; alarmed--) {
+    for (int complete = 1; complete >= 0; complete--) {
         run(r, 1, "set a 1");
-        const kv_version last = run(r, 1, "set a 2").version, floor = last - !alarmed;
-        set_alarm(r, alarmed);
+        const kv_version last = run(r, 1, "set a 2").version, floor = last - !complete;
         snprintf(compact, sizeof(compact), "compact %llu", (unsigned long long)last);
         CHECK_EQ(run(r, 1, compact).status, 0);
-        set_alarm(r, false);
+        if (complete)
+            replica_complete_compaction(rig_replica(r, 1));
         CHECK_EQ(replica_compaction_floor(rig_replica(r, 1)), floor);
         rig_run(r, 2 * SECOND);
         CHECK_EQ(header_of(r, 1)->floor, floor);
@@ -337,8 +323,8 @@ static const struct test_case cases[] = {
     {"an election neither resets nor ends a lease", election_keeps_the_time},
     {"a lease ends even if no term lasts a tenth of its TTL", short_terms_add_up},
     {"a history of many seconds is trimmed without long pauses", old_history_goes_without_pauses},
-    {"a compaction during the alarm frees its own version, also after a disarm",
-     disarmed_alarm_keeps_its_floor},
+    {"a compaction frees its own version only if it is to be complete",
+     complete_compaction_frees_its_version},
     {"the history is trimmed by age, and when a majority lacks space", history_is_trimmed},
     {"what a standby lacks is kept until a majority is short of space", standby_keeps_its_history},
     {"the history gives way to work that does not fit, and is kept again afterwards",

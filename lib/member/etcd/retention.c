@@ -53,6 +53,7 @@ static bool awaits_compaction(struct dropin *d, struct kv_data_size size, uint64
 {
     struct retention *r = &d->retention;
     if (r->awaited_until_us == 0) {
+        replica_complete_compaction(d->member->replica);
         r->awaited = replica_compaction_floor(d->member->replica);
         r->awaited_until_us = now_us + QUOTA_TRIM_US;
     }
