@@ -740,11 +740,11 @@ static void client_slow(void)
     asked("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 9999\r\n\r\nab", 408, "timed out",
           "a body that stands still");
     fd = http_dial(f.port);
+    uint64_t from_us = clock_now_us(); /* the idle time begins before the reply is read */
     http_say(fd, "GET / HTTP/1.1\r\nHost: a\r\n\r\n");
     struct http_heard h = http_hear(fd, false);
     is_i64(h.status, 200, "a quick one is served");
     http_forget(&h);
-    uint64_t from_us = clock_now_us();
     ok(http_closed(fd), "idle, it is closed");
     took_ms = (clock_now_us() - from_us) / 1000;
     ok(took_ms >= 190 && took_ms < 5000, "after the idle time (%d ms)", (int)took_ms);
