@@ -163,8 +163,8 @@ start_archiving() {
     start_cluster 1
     "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" archive run --archive "$location" --no-encryption \
         --temp-dir . --interval 100ms >archiver.log 2>&1 3>&- 4>&- &
-    archiver=$!
-    echo "$archiver" >>scripted.pids
+    archiver_pid=$!
+    echo "$archiver_pid" >>scripted.pids
     wait_until "$E2E_WAIT_SECONDS" grep -q 'base archived' archiver.log
     # The base is followed by a listing, which is done when two further writes have been stored in turn.
     wait_until "$E2E_WAIT_SECONDS" is_stored "$(ctl put a 0)"
@@ -181,8 +181,8 @@ break_listings() { # [stall]
 last_write_survives_stop() {
     local version
     version=$(ctl put a 3)
-    kill "$archiver"
-    wait "$archiver"
+    kill "$archiver_pid"
+    wait "$archiver_pid"
     rm unlisted
     is_stored "$version"
 }
