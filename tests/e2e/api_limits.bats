@@ -61,7 +61,7 @@ stallable_leader() { # FLAG…
 @test "more than may be pending: 429 with Retry-After, from leader and follower" {
     local value=$BATS_TEST_TMPDIR/value began i node third
     # Long enough that the leader does not step down meanwhile.
-    stallable_leader --election-timeout 60s --max-value-size 16MiB
+    stallable_leader --election-timeout 60s --max-value-size 16MiB --enable-faults
     third=$(printf '%s\n' node1 node2 node3 | grep -vx -e "$LEADER" -e "$FOLLOWER")
     stall "$LEADER"
     # The rest of the time is passed on: it is the leader that says so.
@@ -70,16 +70,17 @@ stallable_leader() { # FLAG…
     refused 504 timeout unknown
     timed $(($(now_ms) - began)) 2500
     [[ $(the .error.message) != *'did not answer'* ]]
-    # 128 MiB may wait; the others need not write them meanwhile.
+    # 128 MiB may wait. They are not sent meanwhile, because that could keep the leader busy until it steps down.
     pause_node "$third"
-    pause_node "$FOLLOWER"
+    for node in "$third" "$FOLLOWER"; do
+        ctl --endpoints "$(url_of "$LEADER")" fault add drop "peer=$node"
+    done
     head -c $((15 << 20)) /dev/zero >"$value"
     for i in {1..8}; do
         hold -X PUT --data-binary "@$value" "$(url_of "$LEADER")/kv/big$i?timeout=60s"
     done
     wait_until "$E2E_WAIT_SECONDS" metric_is "$LEADER" raftkv_pending_writes 8
     for node in "$LEADER" "$FOLLOWER"; do
-        [ "$node" = "$LEADER" ] || resume_node "$node"
         http PUT "$node" '/kv/more?timeout=60s' --data-binary "@$value"
         refused 429 overloaded not_applied
         holds '.error.retryable and .error.retry_after_ms == 1000'
@@ -87,6 +88,7 @@ stallable_leader() { # FLAG…
         [ "$(http_header RaftKV-Node)" = "$node" ]
     done
     go_on "$LEADER"
+    ctl --endpoints "$(url_of "$LEADER")" fault clear
     # All of them are committed; whether within their minute depends on the machine.
     for i in "${!clients[@]}"; do
         wait "${clients[i]}"

@@ -469,9 +469,8 @@ only_voter_damaged() { # [LEARNER]
     ctl put k000001 'the replaced value leaves another digest'
     # Members compare their states where the log's index is a multiple of 65,536.
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(endpoints)" -w get --preload 66000 --time 1s >/dev/null &
-    has_applied() { (($(ask node3 /status | jq .index.applied) >= $1)); }
     for index in {10000..60000..10000}; do
-        wait_until "$E2E_WAIT_SECONDS" has_applied "$index"
+        wait_until "$E2E_WAIT_SECONDS" applied_on node3 "$index"
     done
     awaited node3 'state diverged'
     wait_until "$E2E_WAIT_SECONDS" test -e "$(data_dir_of node3)/raftkv.repairs"

@@ -504,10 +504,12 @@ overwrite() { # FLAG…: of raftkv-bench
     start_node node1 --data-dir "$small/data"
     wait_ready
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 10000000 --value-size 3000 -c 256 \
-        -d 60s >/dev/null 2>&1 3>&- 4>&- &
+        -d 5m >/dev/null 2>&1 3>&- 4>&- &
     load=$!
     echo "$load" >>"$BATS_TEST_TMPDIR/scripted.pids"
-    wait_until "$E2E_WAIT_SECONDS" applied_on node1 30000
+    for index in 10000 20000 30000; do
+        wait_until "$E2E_WAIT_SECONDS" applied_on node1 "$index"
+    done
     signal_node node1 TERM
     ends_within_ms node1 5000
 }
