@@ -762,7 +762,7 @@ static struct http_fate tell_fate(void *argument, const char *url)
 
 static uint64_t took_ms(struct http_call c)
 {
-    uint64_t from_us = clock_now_us();
+    uint64_t from_us = loop_now_us(f.loop); /* delays count from this cached time */
     call(c);
     return (clock_now_us() - from_us) / 1000;
 }
