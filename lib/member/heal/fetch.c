@@ -269,15 +269,6 @@ static void copy_begin(struct healing *h)
     heal_post(h, make_room, piece_written);
 }
 
-static bool is_only_voter(const struct healing *h)
-{
-    const struct raft_configuration *c = &h->members.configuration;
-    for (uint32_t i = 0; i < c->count; i++)
-        if (c->members[i].id != h->member->id && (c->members[i].flags & RAFT_VOTER))
-            return false;
-    return true;
-}
-
 static void defer(struct healing *h, const char *why)
 {
     struct repair_record r = h->record;
@@ -289,7 +280,8 @@ static void defer(struct healing *h, const char *why)
         r.deferred_ms = h->fetch.began_ms;
     /* Attempts without a leader can follow each other within seconds. They must not delay the next one, which waits
      * for a leader. The only voter never finds one, and each of its attempts interrupts the cluster. */
-    r.deferrals += r.deferrals == 0 || source_outlook(h) != OUTLOOK_NO_LEADER || is_only_voter(h);
+    r.deferrals += r.deferrals == 0 || source_outlook(h) != OUTLOOK_NO_LEADER ||
+                   heal_other_voters(h->member, &h->members.configuration) == 0;
     heal_restart_with(h, &r);
 }
 

@@ -166,7 +166,7 @@ static void restart_if_spared(struct healing *h, uint64_t now_us)
     if (heal_record(h, &r, NULL) != 0)
         return;
     heal_log(LOG_WARN, "restarting",
-             heal_other_voters(me) > 0
+             heal_other_voters(me, raft_configuration_latest(replica_raft(me->replica))) > 0
                  ? "the cluster can spare this member while it fetches a state"
                  : "the only voter fetches a learner's state, because a member needs a snapshot",
              r.cause);

@@ -175,7 +175,7 @@ bool heal_needs_state(const struct repair_record *r);
 void findings_poll(struct healing *h, uint64_t now_us);
 
 /* ---- reports.c ---- */
-uint32_t heal_other_voters(const struct member *me);
+uint32_t heal_other_voters(const struct member *me, const struct raft_configuration *c);
 /* Returns whether another member answers, needs no snapshot, and has reported no trouble. */
 bool heal_has_source(const struct member *me);
 

@@ -40,9 +40,8 @@ bool heal_state_is_damaged(const struct member *me)
     return me->healing->record.need == REPAIR_DAMAGED;
 }
 
-uint32_t heal_other_voters(const struct member *me)
+uint32_t heal_other_voters(const struct member *me, const struct raft_configuration *c)
 {
-    const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
     uint32_t voters = 0;
     for (uint32_t i = 0; i < c->count; i++)
         voters += c->members[i].id != me->id && (c->members[i].flags & RAFT_VOTER);
@@ -65,7 +64,8 @@ bool heal_has_source(const struct member *me)
 bool heal_serves_despite_damage(const struct member *me)
 {
     return me->replica && heal_state_is_damaged(me) &&
-           (heal_other_voters(me) > 0 || me->options.heal != MEMBER_HEAL_OFF);
+           (heal_other_voters(me, raft_configuration_latest(replica_raft(me->replica))) > 0 ||
+            me->options.heal != MEMBER_HEAL_OFF);
 }
 
 static bool is_at_limit(const struct member *me)
@@ -76,9 +76,9 @@ static bool is_at_limit(const struct member *me)
 
 static const char *prospect_of(const struct member *me)
 {
-    const struct raft_member *m =
-        raft_configuration_find(raft_configuration_latest(replica_raft(me->replica)), me->id);
-    const uint32_t others = heal_other_voters(me);
+    const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
+    const struct raft_member *m = raft_configuration_find(c, me->id);
+    const uint32_t others = heal_other_voters(me, c);
     if (is_at_limit(me))
         return "it is not repaired, because the repairs have stopped";
     if (!me->healing->possible || (others == 0 && !heal_has_source(me)))
