@@ -1,8 +1,10 @@
 /*
- *   archiver.c     the calling thread, which starts a feed for each cluster
- *   discovery.c    finds those clusters
- *   feed.c         a thread for each cluster, which copies its log
- *   base_taker.c   one thread for all clusters, which takes and verifies bases, and applies the retention
+ *   archiver.c       the calling thread, which starts a feed for each cluster
+ *   discovery.c      finds those clusters
+ *   feed.c           a thread for each cluster, which copies its log
+ *   feed_line.c      chooses the line for that log
+ *   feed_listing.c   lists the archive for that thread
+ *   base_taker.c     one thread for all clusters, which takes and verifies bases, and applies the retention
  */
 #ifndef RAFTKV_ARCHIVE_ARCHIVER_INTERNAL_H
 #define RAFTKV_ARCHIVE_ARCHIVER_INTERNAL_H

@@ -10,62 +10,20 @@
 #include <string.h>
 #include <sys/param.h>
 
-#include "lib/archive/archiver/archiver_internal.h"
-#include "lib/archive/log_object.h"
+#include "lib/archive/archiver/feed_internal.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/client/log_read.h"
 
 enum {
-    LAST_ROUND_US = 10000000,    /* how long a stop waits for the last entries */
-    CHECK_SILENCE_US = 10000000, /* how long uploads wait for the next page of a listing */
-    LISTING_INTERVALS = 120,     /* how soon objects that somebody has deleted are missed */
-    RELISTING_INTERVALS = 12,    /* the same after a listing has failed */
-    BASE_FAILURES_ALERT = 3,     /* the failures in a row that raise the alert */
-    LINE_ENDS = ERR_COMPACTED,   /* the result for every reason that a line cannot be continued */
+    LAST_ROUND_US = 10000000, /* how long a stop waits for the last entries */
+    BASE_FAILURES_ALERT = 3,  /* the failures in a row that raise the alert */
 };
 
-/* A listing that only checks the stored objects, and that the uploads can do without. */
-struct check {
-    const struct inventory *inventory; /* NULL between checks */
-    size_t objects;                    /* as many as it had at `progress_us` */
-    uint64_t progress_us;
-};
-
-struct copier {
-    struct feed *feed;
-    struct archiver *archiver;
-    struct archive archive;
-    struct client *client;
-    struct client_reply reply;
-    struct failure failure;
-    uint64_t line;
-    struct log_position archived; /* its index is 0 until the archive has been listed */
-    uint64_t idle_until_us;       /* no empty object is needed before this time */
-    uint64_t listing_due_us;
-    struct check check;
-    uint64_t shard_revision;
-    bool is_last_round;
-    bool base_unlisted; /* the archive may have a base that no listing has shown yet */
-    bool log_differs;   /* that is why the last line cannot be continued */
-    bool is_first_line; /* the archive had no object of the cluster when this line was begun */
-};
-
-static bool is_overdue(void *archiver)
+bool feed_is_overdue(void *archiver)
 {
     const uint64_t stop_us = ((struct archiver *)archiver)->stop_us;
     return stop_us != 0 && clock_now_us() > stop_us + LAST_ROUND_US;
-}
-
-static bool interrupts_bucket(void *copier)
-{
-    struct copier *c = copier;
-    struct check *k = &c->check;
-    if (!k->inventory || c->is_last_round)
-        return is_overdue(c->archiver);
-    if (k->objects != k->inventory->objects.count)
-        *k = (struct check){k->inventory, k->inventory->objects.count, clock_now_us()};
-    return archiver_stopping(c->archiver) || clock_now_us() > k->progress_us + CHECK_SILENCE_US;
 }
 
 /* ---- the cluster ---- */
@@ -78,7 +36,7 @@ static int prepare_query(struct copier *c, struct log_query *query, struct err *
     const struct client_options how = {.endpoints = f->endpoints,
                                        .timeout_ms = options->timeout_ms,
                                        .cluster = f->name,
-                                       .stop = is_overdue,
+                                       .stop = feed_is_overdue,
                                        .argument = c->archiver};
     int code = c->client ? 0 : client_new(&how, &c->client, err);
     query->archive = c->archiver->id;
@@ -92,9 +50,8 @@ static int prepare_query(struct copier *c, struct log_query *query, struct err *
     return code;
 }
 
-/* Reads the entries after a position, or only finds the end of the log if that is of zeros. */
-static int read_page(struct copier *c, struct log_position after, struct log_page *page,
-                     struct err *err)
+int feed_read_page(struct copier *c, struct log_position after, struct log_page *page,
+                   struct err *err)
 {
     struct log_query query = {.after = after.index};
     int code = prepare_query(c, &query, err);
@@ -161,7 +118,7 @@ static int copy_object(struct copier *c, bool *complete, struct err *err)
     log_writer_init(&w, c->feed->cluster, c->line, c->archived);
     do {
         requested_us = clock_now_us();
-        code = read_page(c, w.end, &page, err);
+        code = feed_read_page(c, w.end, &page, err);
         code = code ? code : log_writer_add(&w, &page, err);
     } while (code == 0 && w.complete_ms == 0 && w.contents.len < log_object_bytes_default);
     *complete = w.complete_ms > 0;
@@ -175,172 +132,9 @@ static int copy_log(struct copier *c, struct err *err)
 {
     int code = 0;
     for (bool complete = false; code == 0 && !complete;)
-        code = is_overdue(c->archiver) ? err_set(err, ERR_TIMEOUT, "the archiver is stopping")
-                                       : copy_object(c, &complete, err);
+        code = feed_is_overdue(c->archiver) ? err_set(err, ERR_TIMEOUT, "the archiver is stopping")
+                                            : copy_object(c, &complete, err);
     return code;
-}
-
-/* ---- lines ---- */
-
-static void enter_line(struct copier *c, struct line_summary line, struct log_position end)
-{
-    struct feed *f = c->feed;
-    archiver_lock(c->archiver);
-    if (line.number != c->line)
-        c->idle_until_us = f->complete_ms = f->requested_us = 0;
-    f->line = line;
-    archiver_unlock(c->archiver);
-    c->line = line.number;
-    c->archived = end;
-}
-
-static int continue_line(struct copier *c, const struct inventory *v, struct err *err)
-{
-    const struct line_summary line = line_summarize(v);
-    struct log_position end = {0};
-    struct log_page page = {0};
-    c->log_differs = false;
-    if (line.number == 0)
-        return err_set(err, LINE_ENDS, "%s",
-                       v->line_count > 0 ? "the last line has failed its verification"
-                                         : "the archive has no line of this cluster");
-    const struct line *l = &v->lines[v->line_count - 1];
-    int code = l->damage.code ? err_set(err, ERR_CORRUPT, "%s", l->damage.text)
-                              : log_read_end(&c->archive, l, &end, err);
-    if (code == ERR_CORRUPT) {
-        archiver_lock(c->archiver);
-        c->feed->found_damage = true;
-        archiver_unlock(c->archiver);
-        err->code = LINE_ENDS;
-        return err_prefix(err, "the last line is damaged");
-    }
-    c->archived = end;
-    code = code ? code : read_page(c, end, &page, err);
-    c->archived.index = 0;
-    if (code != 0)
-        return code;
-    if (line.number != c->line)
-        log_info("line continued", "line=%s index=%" PRIu64, l->name, end.index);
-    enter_line(c, line, end);
-    return 0;
-}
-
-static struct object last_object(const struct inventory *v)
-{
-    return v->objects.count > 0 ? v->objects.at[v->objects.count - 1] : (struct object){0};
-}
-
-/* An object of another archiver may begin before the last one, and yet reach further. */
-static raft_index last_index(const struct inventory *v)
-{
-    return v->line_count > 0 ? v->lines[v->line_count - 1].last : 0;
-}
-
-static int list_again(struct copier *c, struct inventory *v, bool *changed, struct err *err)
-{
-    const struct object before = last_object(v);
-    const raft_index end = last_index(v);
-    const int code = inventory_read(v, &c->archive, &c->feed->cluster, err);
-    const struct object now = last_object(v);
-    *changed = object_compare(&before, &now) != 0 || last_index(v) != end;
-    return code;
-}
-
-/* Another archiver may have kept the former line going. That must be known before the request for the end of the log,
- * which moves the hold there. Two archivers that begin at once choose the same number, and one that comes later finds
- * the other's line in the listing after that request. `err` holds the reason for the new line. */
-static int begin_line(struct copier *c, struct inventory *v, struct err *err)
-{
-    char why[2 * ERR_TEXT_BYTES];
-    struct log_page page = {0};
-    bool changed;
-    log_quote(err->text, why, sizeof(why));
-    int code = list_again(c, v, &changed, err);
-    if (code == 0 && !changed) {
-        code = read_page(c, (struct log_position){0}, &page, err);
-        code = code ? code : list_again(c, v, &changed, err);
-    }
-    if (code != 0)
-        return code;
-    if (changed) /* if the other gets ahead again, this fails, and the next round decides */
-        return continue_line(c, v, err);
-    const struct object now = last_object(v);
-    const bool forks = c->log_differs || page.after.index < now.last;
-    const uint64_t number =
-        (forks ? (now.line / LINES_PER_BRANCH + 1) * LINES_PER_BRANCH : now.line) + 1;
-    log_write(now.line > 0 ? LOG_WARN : LOG_INFO, "line begun",
-              "line=%s/%" PRIu64 " index=%" PRIu64 " why=%s", c->feed->name, number,
-              page.after.index, why);
-    c->line = 0;
-    c->is_first_line = now.line == 0;
-    enter_line(c, (struct line_summary){number, .unverified = line_summarize(v).unverified},
-               page.after);
-    return 0;
-}
-
-static int refuse_encrypted(void *unused, const char *name, uint64_t bytes, struct err *err)
-{
-    struct object o;
-    (void)unused, (void)bytes;
-    if (!object_parse(name, &o) || o.key == 0)
-        return 0;
-    return err_set(err, ERR_UNAUTHENTICATED, "the archive is encrypted; give --archive-key");
-}
-
-/* The retention deletes a base only after a later one has been added. */
-static void notice_lost_bases(struct copier *c, const struct inventory *v)
-{
-    struct feed *f = c->feed;
-    for (size_t i = 0; i < v->line_count; i++)
-        if (v->lines[i].number >= c->line && v->lines[i].bases.count > 0)
-            return;
-    archiver_lock(c->archiver);
-    if (f->line.base_ms > 0) {
-        log_error("bases missing",
-                  "line=%s/%" PRIu64 " what=\"they were deleted from the archive\"", f->name,
-                  c->line);
-        f->found_damage = true;
-        f->line.base_ms = 0;
-    }
-    archiver_unlock(c->archiver);
-}
-
-static int read_inventory(struct copier *c, struct inventory *v, struct err *err)
-{
-    int code = archiver_open(c->archiver, interrupts_bucket, c, &c->archive, err);
-    code = code ? code : inventory_read(v, &c->archive, &c->feed->cluster, err);
-    c->base_unlisted &= code != 0;
-    c->listing_due_us = clock_now_us() + (code ? RELISTING_INTERVALS : LISTING_INTERVALS) *
-                                             c->archiver->options->interval_ms * 1000;
-    return code;
-}
-
-/* Somebody may have deleted objects since the last listing. A listing that fails casts no doubt on the stored writes, and
- * must not hold up the next ones. */
-static bool check_inventory(struct copier *c, struct inventory *v)
-{
-    char what[2 * ERR_TEXT_BYTES];
-    struct err why;
-    c->check = (struct check){v, .progress_us = clock_now_us()};
-    const int code = read_inventory(c, v, &why);
-    c->check.inventory = NULL;
-    /* The last round repeats a check that the stop has interrupted. */
-    if (code != 0 && (c->is_last_round || !archiver_stopping(c->archiver)))
-        log_warn("objects not checked", "cluster=%s what=%s", c->feed->name,
-                 log_quote(why.text, what, sizeof(what)));
-    return code == 0;
-}
-
-static int find_line(struct copier *c, struct inventory *v, struct err *err)
-{
-    int code = 0;
-    c->archived.index = 0;
-    notice_lost_bases(c, v);
-    /* A new cluster has no object of its own that would reveal a forgotten key. */
-    if (c->line == 0 && c->archive.options.keys->list[0].id == 0)
-        code = bucket_list(c->archive.bucket, "", refuse_encrypted, NULL, err);
-    code = code ? code : continue_line(c, v, err);
-    return code == LINE_ENDS ? begin_line(c, v, err) : code;
 }
 
 /* ---- the thread ---- */
@@ -352,35 +146,14 @@ static int run_round(struct copier *c, struct err *err)
     int code = c->archived.index == 0 ? LINE_ENDS : copy_log(c, err);
     if (code == LINE_ENDS) {
         c->archived.index = 0;
-        code = read_inventory(c, &v, err);
+        code = feed_read_inventory(c, &v, err);
         listed = code == 0;
     } else if (code == 0 && clock_now_us() >= c->listing_due_us) {
-        listed = check_inventory(c, &v);
+        listed = feed_check_inventory(c, &v);
     }
-    code = listed ? find_line(c, &v, err) : code;
+    code = listed ? feed_find_line(c, &v, err) : code;
     inventory_release(&v);
     return listed && code == 0 ? copy_log(c, err) : code;
-}
-
-/* A last request raises the alert, which then outlasts this process. */
-static int confirm_end(struct copier *c, struct err *err)
-{
-    struct inventory v = {0};
-    bool reached = !check_inventory(c, &v);
-    for (size_t i = 0; !reached && i < v.line_count; i++) {
-        const struct line *l = &v.lines[i];
-        reached = l->number >= c->line && l->window_count > 0 &&
-                  l->windows[l->window_count - 1].last >= c->archived.index;
-    }
-    inventory_release(&v);
-    archiver_lock(c->archiver);
-    const bool lost = !reached && (c->feed->line.base_ms > 0 || c->feed->found_damage);
-    c->feed->found_damage |= lost;
-    archiver_unlock(c->archiver);
-    if (!lost) /* report_end names a line that has no base yet */
-        return 0;
-    read_page(c, c->archived, &(struct log_page){0}, err);
-    return err_set(err, ERR_CORRUPT, "the base or the log that leads to them is missing");
 }
 
 static void report_end(const struct copier *c, const struct err *last_round)
@@ -424,7 +197,7 @@ void *feed_main(void *feed)
         uint64_t due_us = clock_now_us() + interval_us;
         if (f->urgent || stopping || retired)
             c.idle_until_us = 0;
-        /* A check that is merely due is left to confirm_end, which follows the last upload. */
+        /* A check that is merely due is left to feed_confirm_end, which follows the last upload. */
         c.base_unlisted |= f->outdated || (stopping && f->line.base_ms == 0);
         if (f->outdated || stopping)
             c.listing_due_us = c.base_unlisted ? 0 : UINT64_MAX;
@@ -433,7 +206,7 @@ void *feed_main(void *feed)
         archiver_unlock(a);
         err.code = run_round(&c, &err);
         if (err.code == 0 && stopping && !retired)
-            err.code = confirm_end(&c, &err);
+            err.code = feed_confirm_end(&c, &err);
         archiver_lock(a);
         if (err.code != 0) {
             archiver_failed(a, &c.failure, "archiving failed", f->name, &err);
