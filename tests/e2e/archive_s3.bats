@@ -159,12 +159,16 @@ fails() { # PATTERN CALL…
 
 is_stored() { ctl archive get --archive "$location" --at "$1" "$1.db"; }
 
-start_archiving() {
-    start_cluster 1
+launch_archiver() { # [OPTION…]
     "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" archive run --archive "$location" --no-encryption \
-        --temp-dir . --interval 100ms >archiver.log 2>&1 3>&- 4>&- &
+        --temp-dir . --interval 100ms "$@" >archiver.log 2>&1 3>&- 4>&- &
     archiver_pid=$!
     echo "$archiver_pid" >>scripted.pids
+}
+
+start_archiving() {
+    start_cluster 1
+    launch_archiver
     wait_until "$E2E_WAIT_SECONDS" grep -q 'base archived' archiver.log
     # The base is followed by a listing, which is done when two further writes have been stored in turn.
     wait_until "$E2E_WAIT_SECONDS" is_stored "$(ctl put a 0)"
@@ -198,8 +202,22 @@ last_write_survives_stop() {
 @test "a listing that hangs is given up, and does not cost a stop its last writes" {
     start_archiving
     break_listings stall
-    wait_until $((E2E_WAIT_SECONDS + 10)) grep -q 'objects not checked' archiver.log
+    wait_until $((E2E_WAIT_SECONDS + 10)) grep -q 'objects not checked.*not answered' archiver.log
     rm stalled
     wait_until "$E2E_WAIT_SECONDS" test -e stalled
+    last_write_survives_stop
+}
+
+is_unverified() { curl -fsS "$(url_of node1)/metrics" | grep -x 'raftkv_archives_unverified 1'; }
+
+@test "a failed verification raises the alert although no listing follows, and later writes can be restored" {
+    start_archiving
+    kill "$archiver_pid"
+    wait "$archiver_pid"
+    bucket put "$(bucket list '' | grep -o '[^ ]*/part-[^ ]*')" <<<altered
+    touch after-base
+    launch_archiver --base-interval 200ms
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'verification failed' archiver.log
+    wait_until "$E2E_WAIT_SECONDS" is_unverified
     last_write_survives_stop
 }

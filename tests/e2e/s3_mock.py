@@ -7,6 +7,7 @@ files of the current directory:
     faults     each request consumes a line: "STATUS CODE", or the name of a method fault_NAME
     read-only  forbids uploads if it exists
     unlisted   forbids listings if it exists, or leaves them unanswered if it contains "stall"
+    after-base becomes the file "unlisted" when the manifest of a base is stored
     requests   gets a line for each request, and exists once the port is open
 """
 import base64
@@ -94,6 +95,8 @@ class Handler(BaseHTTPRequestHandler):
             md5 = hashlib.md5(self.body)
             assert base64.b64decode(self.headers["Content-MD5"]) == md5.digest()
             objects[key] = self.body
+            if "/base-" in key and Path("after-base").exists():
+                Path("after-base").rename("unlisted")
             self.reply(200, headers={"ETag": f'"{md5.hexdigest()}"'})
         elif self.command == "DELETE":
             objects.pop(key, None)
