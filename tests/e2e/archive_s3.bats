@@ -221,3 +221,26 @@ is_unverified() { curl -fsS "$(url_of node1)/metrics" | grep -x 'raftkv_archives
     wait_until "$E2E_WAIT_SECONDS" is_unverified
     last_write_survives_stop
 }
+
+@test "a first base counts although no listing follows" {
+    start_cluster 1
+    touch after-base
+    launch_archiver
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'objects not checked' archiver.log
+    last_write_survives_stop
+}
+
+@test "a check that finds all objects downloads none, and so cannot stop the uploads" {
+    local version
+    start_archiving
+    touch write-only
+    faults '403 AccessDenied'
+    ctl put a 2
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'archiving resumed' archiver.log
+    grep -q list-type requests
+    version=$(ctl put a 3)
+    kill "$archiver_pid"
+    wait "$archiver_pid"
+    rm write-only
+    is_stored "$version"
+}

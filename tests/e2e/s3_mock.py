@@ -6,6 +6,7 @@ files of the current directory:
     account    "KEY_ID SECRET [TOKEN]"
     faults     each request consumes a line: "STATUS CODE", or the name of a method fault_NAME
     read-only  forbids uploads if it exists
+    write-only forbids downloads if it exists
     unlisted   forbids listings if it exists, or leaves them unanswered if it contains "stall"
     after-base becomes the file "unlisted" when the manifest of a base is stored
     requests   gets a line for each request, and exists once the port is open
@@ -101,6 +102,8 @@ class Handler(BaseHTTPRequestHandler):
         elif self.command == "DELETE":
             objects.pop(key, None)
             self.reply(204)
+        elif Path("write-only").exists():
+            self.refuse(403, "AccessDenied")
         elif key in objects:
             self.reply(200, objects[key])
         else:

@@ -263,8 +263,12 @@ static void record_result(const struct attempt *t, const struct err *result)
         archiver_failed(t->archiver, &f->base_failure, "base failed", f->name, result);
     f->base_retry_us = clock_now_us() + (pause_us << MIN(f->base_failure.count, RETRY_DOUBLINGS));
     f->found_damage &= result->code != 0 || t->base.verdict != BASE_VERIFIED;
-    /* The alert must not wait for a listing, which may fail. */
-    f->line.unverified |= result->code == 0 && t->base.verdict == BASE_FAILED;
+    /* The alerts and the exit status must not wait for a listing, which may fail. */
+    if (result->code == 0 && f->line.number == t->line.number) {
+        f->line.base_ms = t->base.latest_ms;
+        f->line.log_bytes = 0;
+        f->line.unverified |= t->base.verdict == BASE_FAILED;
+    }
     f->outdated |= result->code >= 0;
     f->taking_base = false;
     pthread_cond_broadcast(&t->archiver->changed);

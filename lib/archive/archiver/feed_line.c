@@ -10,7 +10,8 @@ static void enter_line(struct copier *c, struct line_summary line, struct log_po
     archiver_lock(c->archiver);
     if (line.number != c->line)
         c->idle_until_us = f->complete_ms = f->requested_us = 0;
-    f->line = line;
+    if (line.number != f->line.number || !f->outdated)
+        f->line = line;
     archiver_unlock(c->archiver);
     c->line = line.number;
     c->archived = end;
@@ -117,7 +118,7 @@ static void notice_lost_bases(struct copier *c, const struct inventory *v)
         if (v->lines[i].number >= c->line && v->lines[i].bases.count > 0)
             return;
     archiver_lock(c->archiver);
-    if (f->line.base_ms > 0) {
+    if (f->line.base_ms > 0 && !f->outdated) {
         log_error("bases missing",
                   "line=%s/%" PRIu64 " what=\"they were deleted from the archive\"", f->name,
                   c->line);
@@ -127,11 +128,22 @@ static void notice_lost_bases(struct copier *c, const struct inventory *v)
     archiver_unlock(c->archiver);
 }
 
+/* Returns whether the feed is copying into the last line, which still has all that it has stored. */
+static bool is_confirmed(const struct copier *c, const struct inventory *v)
+{
+    return c->archived.index > 0 && line_summarize(v).number == c->line &&
+           v->lines[v->line_count - 1].damage.code == 0 && last_index(v) >= c->archived.index;
+}
+
 int feed_find_line(struct copier *c, struct inventory *v, struct err *err)
 {
     int code = 0;
-    c->archived.index = 0;
     notice_lost_bases(c, v);
+    if (is_confirmed(c, v)) { /* a download or a request that failed here would stop the uploads */
+        enter_line(c, line_summarize(v), c->archived);
+        return 0;
+    }
+    c->archived.index = 0;
     /* A new cluster has no object of its own that would reveal a forgotten key. */
     if (c->line == 0 && c->archive.options.keys->list[0].id == 0)
         code = bucket_list(c->archive.bucket, "", refuse_encrypted, NULL, err);

@@ -58,7 +58,8 @@ int feed_confirm_end(struct copier *c, struct err *err)
     }
     inventory_release(&v);
     archiver_lock(c->archiver);
-    const bool lost = !reached && (c->feed->line.base_ms > 0 || c->feed->found_damage);
+    const struct feed *f = c->feed;
+    const bool lost = !reached && ((f->line.base_ms > 0 && !f->outdated) || f->found_damage);
     c->feed->found_damage |= lost;
     archiver_unlock(c->archiver);
     if (!lost) /* report_end names a line that has no base yet */
