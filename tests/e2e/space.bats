@@ -469,7 +469,8 @@ overwrite() { # FLAG…: of raftkv-bench
     local calls=$BATS_TEST_TMPDIR/calls
     needs_speed 'a load under which a write always waits'
     small_disk 2000
-    start_node node1 --data-dir "$small/data" --data-format 3 # format 4 deletes whole segments instead
+    # Format 4 deletes whole segments instead.
+    start_node node1 --data-dir "$small/data" --data-format 3 --trailing-entries 1000
     wait_ready
     overwrite --value-size 1048576 -c 1 -n 100
     strace -ttt -o "$calls" -e trace=fallocate -e inject=fallocate:delay_exit=30000 \
