@@ -49,6 +49,12 @@ void member_fatal(void *member, const struct err *err)
     end_process(member, err, heal_state_failed);
 }
 
+void member_read_damaged(struct member *me, const struct err *err)
+{
+    if (!me || !heal_outlives_read(me))
+        member_fatal(me, err);
+}
+
 void member_log_fatal(void *member, const struct err *err)
 {
     end_process(member, err, heal_log_failed);

@@ -152,6 +152,9 @@ bool member_restarts(const struct member *me);
 /* Logs an error of the state, and ends the process with its exit status or restarts it for a repair. Any thread may call
  * it, and `member` may be NULL. */
 void member_fatal(void *member, const struct err *err);
+/* Like member_fatal, for an error in reading the state for a client. It returns if a restart would interrupt the whole
+ * cluster, and the request then fails. */
+void member_read_damaged(struct member *me, const struct err *err);
 
 /* ---- accessors ---- */
 

@@ -278,8 +278,7 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
                    r->seen, r->oldest);
 }
 
-/* Few reads fail, so the message is allocated only when needed. A corrupt file ends the process;
- * the other members can still serve the data. */
+/* Few reads fail, so the message is allocated only when needed. */
 void read_evaluate(struct replica_request *request, struct state *state)
 {
     struct kv_read *r = (struct kv_read *)request;
@@ -295,7 +294,7 @@ void read_evaluate(struct replica_request *request, struct state *state)
     }
     err.code = r->code;
     if (r->code == ERR_CORRUPT)
-        member_fatal(r->request.server->member, &err);
+        member_read_damaged(r->request.server->member, &err);
     mem_free(r->err);
     bool missing_key = r->code == ERR_NOT_FOUND && r->key_len > 0;
     r->err = r->code != 0 && !missing_key ? mem_dup(&err, sizeof(err)) : NULL;

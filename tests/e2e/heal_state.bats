@@ -370,7 +370,7 @@ only_voter_damaged() { # [LEARNER]
 
 # The fifth number of the record counts the deferrals, each of which doubles the wait for the next attempt.
 @test "each failed attempt of the only voter postpones the next, although it finds no leader" {
-    has_deferred() { (($(od -An -j32 -N8 -tu8 "$(data_dir_of node1)/raftkv.repairs") == $1)); }
+    has_deferred() { (($(od -An -j32 -N8 -tu8 "$(data_dir_of node1)/raftkv.repairs") >= $1)); }
     start_node node1 --trailing-entries 10 --scrub-interval 0
     wait_ready
     start_node node2 --join "$(url_of node1)" --learner
@@ -383,11 +383,25 @@ only_voter_damaged() { # [LEARNER]
     damage_cold node1
     restart_node node2
     awaited node1 'snapshot not sent'
-    for attempts in 1 2; do
-        run ! has_cold node1
-        wait_until "$E2E_WAIT_SECONDS" has_deferred "$attempts"
-        wait_ready node1
-    done
+    # The voter cannot apply this write, and so makes one attempt after another.
+    run ! ctl --timeout 1s txn - <<<'{"then":[{"op":"put","key":"a","value":"1"},{"op":"get","key":"cold"}]}'
+    wait_until "$E2E_WAIT_SECONDS" has_deferred 2
+}
+
+@test "the only voter fails the reads of its damaged data, and restarts for them only if a learner has a state" {
+    only_voter_damaged node2
+    stop_node node2
+    awaited node1 'member silent'
+    http GET node1 /kv/cold
+    assert_equal "$http_status" 500
+    run ! ctl backup damaged.db
+    run ! ctl watch cold --from 0 --limit 1
+    assert_output --partial damaged
+    ctl put still served
+    run ! logged node1 restarting
+    restart_node node2
+    repaired node1
+    wait_until "$E2E_WAIT_SECONDS" has_cold node1
 }
 
 @test "the only voter is repaired from a learner by following doctor's advice" {

@@ -43,6 +43,15 @@ void heal_snapshot_failed(struct member *me)
     me->healing->snapshot_failed = heal_state_is_damaged(me);
 }
 
+bool heal_outlives_read(struct member *me)
+{
+    struct healing *h = me->healing;
+    const bool outlives = h->outlives_reads;
+    if (outlives)
+        h->read_failed = true;
+    return outlives;
+}
+
 void heal_log_damaged(struct member *me, struct log_damage damage, const char *cause)
 {
     struct healing *h = me->healing;
@@ -69,6 +78,7 @@ static void forget(struct healing *h)
     r.due = false;
     r.deferrals = r.disputants[0] = r.disputants[1] = 0;
     h->snapshot_failed = false;
+    h->read_failed = false;
     if (h->recorded && heal_record(h, &r, NULL) == 0)
         return;
     pthread_mutex_lock(&h->mutex);
@@ -114,9 +124,15 @@ static void follow_log(struct healing *h)
 
 /* ---- the restart ---- */
 
+static bool is_only_voter(const struct member *me)
+{
+    const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
+    return heal_other_voters(me, c) == 0;
+}
+
 /* Returns how long the member waits before it leaves, or UINT64_MAX while that would cost the cluster its majority,
  * or no other member seems to have a state. The only voter does leave if a member waits for a snapshot that it cannot
- * send, because no other leader will. */
+ * send, or a client for the damaged data, because no other leader will supply them. */
 static uint64_t restart_delay_us(const struct healing *h, uint64_t now_us)
 {
     const struct member *me = h->member;
@@ -126,7 +142,7 @@ static uint64_t restart_delay_us(const struct healing *h, uint64_t now_us)
         h->record.deferrals < RETRY_DOUBLINGS ? h->record.deferrals : RETRY_DOUBLINGS;
     uint64_t delay_us = RESTART_DELAY_US + (doublings ? (uint64_t)RETRY_US << (doublings - 1) : 0);
     uint32_t voters = 0, others = 0, sources = 0;
-    bool votes = false, awaited = false;
+    bool votes = false, awaited = h->read_failed;
     /* A leader that omits this member's damage would omit that of any other. */
     const bool unreported = health_omits_damage(&me->availability.health, now_us);
     for (uint32_t i = 0; i < c->count; i++) {
@@ -166,11 +182,16 @@ static void restart_if_spared(struct healing *h, uint64_t now_us)
     if (heal_record(h, &r, NULL) != 0)
         return;
     heal_log(LOG_WARN, "restarting",
-             heal_other_voters(me, raft_configuration_latest(replica_raft(me->replica))) > 0
-                 ? "the cluster can spare this member while it fetches a state"
-                 : "the only voter fetches a learner's state, because a member needs a snapshot",
+             is_only_voter(me)
+                 ? "the only voter fetches a learner's state, because the damaged data is needed"
+                 : "the cluster can spare this member while it fetches a state",
              r.cause);
     me->restarts = true;
+}
+
+void findings_judge_reads(struct healing *h)
+{
+    h->outlives_reads = h->possible && heal_state_is_damaged(h->member) && is_only_voter(h->member);
 }
 
 void findings_poll(struct healing *h, uint64_t now_us)
@@ -179,6 +200,7 @@ void findings_poll(struct healing *h, uint64_t now_us)
     h->possible = heal_may_fetch(me, replica_membership(me->replica), replica_removed(me->replica));
     follow_state(h);
     follow_log(h);
+    findings_judge_reads(h);
     replica_set_damaged(me->replica, h->record.need == REPAIR_DAMAGED || h->log_damaged_to > 0);
     restart_if_spared(h, now_us);
 }

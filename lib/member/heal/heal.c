@@ -246,6 +246,7 @@ void heal_replica_started(struct member *me)
 {
     if (me->healing->record.need == REPAIR_DIVERGED)
         replica_mark_diverged(me->replica, clock_now_us());
+    findings_judge_reads(me->healing);
 }
 
 void heal_join_through_founders(struct member *me)

@@ -1,6 +1,6 @@
 /*
- * What the rest of a member calls of self-healing; see README.md. Only heal_state_failed and heal_log_failed may be
- * called on other threads than the event loop's.
+ * What the rest of a member calls of self-healing; see README.md. Only heal_state_failed, heal_log_failed and
+ * heal_outlives_read may be called on other threads than the event loop's.
  */
 #ifndef RAFTKV_MEMBER_HEAL_H
 #define RAFTKV_MEMBER_HEAL_H
@@ -32,6 +32,8 @@ void heal_poll(struct member *me, uint64_t now_us);
 /* These are for a fatal error. They restart the process if that leads to a repair, and otherwise return. */
 void heal_state_failed(struct member *me, const struct err *err);
 void heal_log_failed(struct member *me, const struct err *err);
+/* Records that a read has met known damage. Returns false if that error is fatal. */
+bool heal_outlives_read(struct member *me);
 void heal_log_damaged(struct member *me, struct log_damage damage, const char *cause);
 raft_index heal_log_shed(
     const struct member *me); /* the log is to give up its tail to here, or 0 */

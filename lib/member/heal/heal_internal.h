@@ -134,8 +134,10 @@ struct healing {
     /* The loop changes the record only under the mutex, because a thread that fails copies it. */
     pthread_mutex_t mutex;
     struct repair_record record;
-    bool recorded;        /* its `need` is on the disk */
-    atomic_bool possible; /* other members could supply a state, and this one may fetch it */
+    bool recorded;              /* its `need` is on the disk */
+    atomic_bool possible;       /* other members could supply a state, and this one may fetch it */
+    atomic_bool outlives_reads; /* this is the only voter, and it knows that its state is damaged */
+    atomic_bool read_failed;    /* a client has needed the damaged data */
     atomic_bool limit_said;
     bool bootstrap_said;
     bool snapshot_failed;     /* the damage has kept this member from sending one */
@@ -172,6 +174,7 @@ bool heal_may_fetch(const struct member *me, const struct membership *m, bool re
 bool heal_needs_state(const struct repair_record *r);
 
 /* ---- findings.c ---- */
+void findings_judge_reads(struct healing *h); /* sets `outlives_reads` */
 void findings_poll(struct healing *h, uint64_t now_us);
 
 /* ---- reports.c ---- */

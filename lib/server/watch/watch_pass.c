@@ -157,7 +157,7 @@ static int read_live(struct watch_pass *p, struct state *state, kv_version seen)
 void pass_check_fatal(struct watch_pass *p, int code)
 {
     if (code == ERR_CORRUPT)
-        member_fatal(p->member, &p->err);
+        member_read_damaged(p->member, &p->err);
 }
 
 void pass_slice_begin(const struct watch_pass *p, struct watch_feed *f)
