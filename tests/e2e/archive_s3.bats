@@ -166,9 +166,9 @@ launch_archiver() { # [OPTION…]
     echo "$archiver_pid" >>scripted.pids
 }
 
-start_archiving() {
+start_archiving() { # [OPTION…]
     start_cluster 1
-    launch_archiver
+    launch_archiver "$@"
     wait_until "$E2E_WAIT_SECONDS" grep -q 'base archived' archiver.log
     # The base is followed by a listing, which is done when two further writes have been stored in turn.
     wait_until "$E2E_WAIT_SECONDS" is_stored "$(ctl put a 0)"
@@ -243,4 +243,28 @@ is_unverified() { curl -fsS "$(url_of node1)/metrics" | grep -x 'raftkv_archives
     wait "$archiver_pid"
     rm write-only
     is_stored "$version"
+}
+
+@test "a base whose upload seemed to fail is followed by others, although each upload outlasts the interval" {
+    start_cluster 1
+    "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 --rate 50 -d 10m >/dev/null 2>&1 3>&- 4>&- &
+    echo $! >>scripted.pids
+    touch slow lost-base
+    launch_archiver --base-interval 1s
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'replayed=yes' archiver.log
+    grep -q 'base failed' archiver.log
+}
+
+@test "a stop that interrupts the retention does not hide the loss of objects" {
+    local name status=0
+    start_archiving --base-interval 1s
+    echo stall >after-base
+    wait_until "$E2E_WAIT_SECONDS" test -e stalled
+    rm unlisted
+    for name in $(bucket list '' | cut -d' ' -f1); do bucket delete "$name"; done
+    touch slow
+    ctl put a 2
+    kill "$archiver_pid"
+    wait "$archiver_pid" || status=$?
+    assert_equal "$status" 4
 }

@@ -9,6 +9,8 @@ files of the current directory:
     write-only forbids downloads if it exists
     unlisted   forbids listings if it exists, or leaves them unanswered if it contains "stall"
     after-base becomes the file "unlisted" when the manifest of a base is stored
+    lost-base  is consumed by the next manifest, which is stored although the reply is a refusal
+    slow       delays each upload of a log object if it exists
     requests   gets a line for each request, and exists once the port is open
 """
 import base64
@@ -95,10 +97,16 @@ class Handler(BaseHTTPRequestHandler):
         elif self.command == "PUT":
             md5 = hashlib.md5(self.body)
             assert base64.b64decode(self.headers["Content-MD5"]) == md5.digest()
+            if "/log-" in key and Path("slow").exists():
+                time.sleep(0.4)
             objects[key] = self.body
             if "/base-" in key and Path("after-base").exists():
                 Path("after-base").rename("unlisted")
-            self.reply(200, headers={"ETag": f'"{md5.hexdigest()}"'})
+            if "/base-" in key and Path("lost-base").exists():
+                Path("lost-base").unlink()
+                self.refuse(403, "AccessDenied")
+            else:
+                self.reply(200, headers={"ETag": f'"{md5.hexdigest()}"'})
         elif self.command == "DELETE":
             objects.pop(key, None)
             self.reply(204)

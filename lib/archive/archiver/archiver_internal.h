@@ -55,6 +55,7 @@ struct feed {
     /* The last object that reached the end of the log: its time, and when its last page was requested. */
     uint64_t written_ms, requested_us;
     bool taking_base;
+    uint64_t bases_stored; /* by this process */
     struct failure base_failure;
     uint64_t base_retry_us;
 };

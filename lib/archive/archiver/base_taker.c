@@ -265,6 +265,7 @@ static void record_result(const struct attempt *t, const struct err *result)
     f->found_damage &= result->code != 0 || t->base.verdict != BASE_VERIFIED;
     /* The alerts and the exit status must not wait for a listing, which may fail. */
     if (result->code == 0 && f->line.number == t->line.number) {
+        f->bases_stored++;
         f->line.base_ms = t->base.latest_ms;
         f->line.log_bytes = 0;
         f->line.unverified |= t->base.verdict == BASE_FAILED;

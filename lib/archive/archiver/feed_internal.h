@@ -26,6 +26,7 @@ struct copier {
     struct log_position archived; /* its index is 0 until the archive has been listed */
     uint64_t idle_until_us;       /* no empty object is needed before this time */
     uint64_t listing_due_us;
+    uint64_t bases_stored; /* the feed's count when the last listing began */
     struct check check;
     uint64_t shard_revision;
     bool is_last_round;
@@ -54,6 +55,8 @@ int feed_read_inventory(struct copier *c, struct inventory *v, struct err *err);
 /* The same, to find objects that somebody has deleted. A listing that fails casts no doubt on the stored writes, and must
  * not hold up the next ones, so this only logs the failure and returns false. */
 bool feed_check_inventory(struct copier *c, struct inventory *v);
+/* With the mutex: returns whether this process has stored a base that the last listing may lack. */
+bool feed_listing_is_stale(const struct copier *c);
 /* At a stop: fails if a listing shows that the last stored write cannot be restored. */
 int feed_confirm_end(struct copier *c, struct err *err);
 

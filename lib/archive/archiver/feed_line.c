@@ -10,7 +10,7 @@ static void enter_line(struct copier *c, struct line_summary line, struct log_po
     archiver_lock(c->archiver);
     if (line.number != c->line)
         c->idle_until_us = f->complete_ms = f->requested_us = 0;
-    if (line.number != f->line.number || !f->outdated)
+    if (line.number != f->line.number || !feed_listing_is_stale(c))
         f->line = line;
     archiver_unlock(c->archiver);
     c->line = line.number;
@@ -118,7 +118,7 @@ static void notice_lost_bases(struct copier *c, const struct inventory *v)
         if (v->lines[i].number >= c->line && v->lines[i].bases.count > 0)
             return;
     archiver_lock(c->archiver);
-    if (f->line.base_ms > 0 && !f->outdated) {
+    if (f->line.base_ms > 0 && !feed_listing_is_stale(c)) {
         log_error("bases missing",
                   "line=%s/%" PRIu64 " what=\"they were deleted from the archive\"", f->name,
                   c->line);

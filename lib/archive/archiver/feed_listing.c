@@ -22,6 +22,9 @@ static bool interrupts_bucket(void *copier)
 
 int feed_read_inventory(struct copier *c, struct inventory *v, struct err *err)
 {
+    archiver_lock(c->archiver);
+    c->bases_stored = c->feed->bases_stored;
+    archiver_unlock(c->archiver);
     int code = archiver_open(c->archiver, interrupts_bucket, c, &c->archive, err);
     code = code ? code : inventory_read(v, &c->archive, &c->feed->cluster, err);
     c->base_unlisted &= code != 0;
@@ -46,8 +49,13 @@ bool feed_check_inventory(struct copier *c, struct inventory *v)
     return code == 0;
 }
 
-/* A last request raises the alert, which then outlasts this process. */
-int feed_confirm_end(struct copier *c, struct err *err)
+bool feed_listing_is_stale(const struct copier *c)
+{
+    return c->bases_stored != c->feed->bases_stored;
+}
+
+/* A listing that fails counts as one that reaches the last stored write. */
+static bool listing_reaches_end(struct copier *c)
 {
     struct inventory v = {0};
     bool reached = !feed_check_inventory(c, &v);
@@ -57,13 +65,25 @@ int feed_confirm_end(struct copier *c, struct err *err)
                   l->windows[l->window_count - 1].last >= c->archived.index;
     }
     inventory_release(&v);
-    archiver_lock(c->archiver);
-    const struct feed *f = c->feed;
-    const bool lost = !reached && ((f->line.base_ms > 0 && !f->outdated) || f->found_damage);
-    c->feed->found_damage |= lost;
-    archiver_unlock(c->archiver);
-    if (!lost) /* report_end names a line that has no base yet */
-        return 0;
+    return reached;
+}
+
+int feed_confirm_end(struct copier *c, struct err *err)
+{
+    struct feed *f = c->feed;
+    bool lost = false;
+    for (bool stale = true; stale;) {
+        if (listing_reaches_end(c))
+            return 0;
+        archiver_lock(c->archiver);
+        stale = feed_listing_is_stale(c);
+        lost = !stale && (f->line.base_ms > 0 || f->found_damage);
+        f->found_damage |= lost;
+        archiver_unlock(c->archiver);
+    }
+    if (!lost)
+        return err_set(err, ERR_UNREACHABLE, "its line has no base yet");
+    /* A last request raises the alert, which then outlasts this process. */
     feed_read_page(c, c->archived, &(struct log_page){0}, err);
     return err_set(err, ERR_CORRUPT, "the base or the log that leads to them is missing");
 }
