@@ -51,7 +51,7 @@ void member_fatal(void *member, const struct err *err)
 
 void member_read_damaged(struct member *me, const struct err *err)
 {
-    if (!me || !heal_outlives_read(me))
+    if (!me || !heal_outlives_read(me, err))
         member_fatal(me, err);
 }
 

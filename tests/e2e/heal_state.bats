@@ -389,7 +389,14 @@ only_voter_damaged() { # [LEARNER]
 }
 
 @test "the only voter fails the reads of its damaged data, and restarts for them only if a learner has a state" {
-    only_voter_damaged node2
+    start_node node1 --trailing-entries 10 --scrub-interval 0
+    wait_ready
+    start_node node2 --join "$(url_of node1)" --learner
+    wait_ready
+    fill node1
+    flush node1 node2
+    cooled node1
+    damage_cold node1
     stop_node node2
     awaited node1 'member silent'
     http GET node1 /kv/cold

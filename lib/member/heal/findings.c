@@ -43,13 +43,19 @@ void heal_snapshot_failed(struct member *me)
     me->healing->snapshot_failed = heal_state_is_damaged(me);
 }
 
-bool heal_outlives_read(struct member *me)
+bool heal_outlives_read(struct member *me, const struct err *err)
 {
     struct healing *h = me->healing;
-    const bool outlives = h->outlives_reads;
-    if (outlives)
+    if (!h->outlives_reads || !damage_is_meant(err))
+        return false;
+    pthread_mutex_lock(&h->mutex);
+    if (!h->read_failed) {
+        heal_log(LOG_ERROR, "read found damage", err->text, NULL);
+        snprintf(h->read_cause, sizeof(h->read_cause), "%s", err->text);
         h->read_failed = true;
-    return outlives;
+    }
+    pthread_mutex_unlock(&h->mutex);
+    return true;
 }
 
 void heal_log_damaged(struct member *me, struct log_damage damage, const char *cause)
@@ -99,6 +105,8 @@ static void follow_state(struct healing *h)
         forget(h);
     if (replica_installing(me->replica))
         return;
+    if (h->read_failed)
+        heal_state_damaged(me, h->read_cause);
     if (m.damage.present)
         heal_state_damaged(me, "kv.db has failed a check of its pages or its rows");
     if (replica_diverged(me->replica) && h->record.need != REPAIR_DIVERGED) {
@@ -191,7 +199,7 @@ static void restart_if_spared(struct healing *h, uint64_t now_us)
 
 void findings_judge_reads(struct healing *h)
 {
-    h->outlives_reads = h->possible && heal_state_is_damaged(h->member) && is_only_voter(h->member);
+    h->outlives_reads = h->possible && is_only_voter(h->member);
 }
 
 void findings_poll(struct healing *h, uint64_t now_us)

@@ -32,8 +32,8 @@ void heal_poll(struct member *me, uint64_t now_us);
 /* These are for a fatal error. They restart the process if that leads to a repair, and otherwise return. */
 void heal_state_failed(struct member *me, const struct err *err);
 void heal_log_failed(struct member *me, const struct err *err);
-/* Records that a read has met known damage. Returns false if that error is fatal. */
-bool heal_outlives_read(struct member *me);
+/* Records that a read has met damage. Returns false if that error is fatal. */
+bool heal_outlives_read(struct member *me, const struct err *err);
 void heal_log_damaged(struct member *me, struct log_damage damage, const char *cause);
 raft_index heal_log_shed(
     const struct member *me); /* the log is to give up its tail to here, or 0 */

@@ -136,8 +136,9 @@ struct healing {
     struct repair_record record;
     bool recorded;              /* its `need` is on the disk */
     atomic_bool possible;       /* other members could supply a state, and this one may fetch it */
-    atomic_bool outlives_reads; /* this is the only voter, and it knows that its state is damaged */
+    atomic_bool outlives_reads; /* this is the only voter, and a learner might supply a state */
     atomic_bool read_failed;    /* a client has needed the damaged data */
+    char read_cause[ERR_TEXT_BYTES]; /* written under the mutex, before `read_failed` is set */
     atomic_bool limit_said;
     bool bootstrap_said;
     bool snapshot_failed;     /* the damage has kept this member from sending one */
