@@ -301,6 +301,11 @@ restart_continues() {
     metric_is node1 raftkv_repairs_total 0
 }
 
+# A damaged only voter cannot apply this write, and so makes one attempt at a repair after another.
+write_needing_cold() {
+    run ! ctl --endpoints "$(url_of node1)" --timeout 2s txn - <<<'{"then":[{"op":"put","key":"a","value":"1"},{"op":"get","key":"cold"}]}'
+}
+
 @test "a member that is the only one with a state does not wait for a source" {
     start_node node1 --scrub-interval 0
     wait_ready
@@ -316,10 +321,10 @@ restart_continues() {
     restart_node node2
     awaited node2 'the state of node1 could not be fetched'
     run ! has_cold node1
-    awaited node1 'repair deferred'
-    wait_ready node1
     ctl --endpoints "$(url_of node1)" put still served
-    metric_is node1 raftkv_state_damaged 1
+    wait_until "$E2E_WAIT_SECONDS" metric_is node1 raftkv_state_damaged 1
+    write_needing_cold
+    awaited node1 'repair deferred'
 }
 
 has_tried() { (($(grep -c 'snapshot not sent' "$(log_of node1)") >= $1)); }
@@ -383,8 +388,7 @@ only_voter_damaged() { # [LEARNER]
     damage_cold node1
     restart_node node2
     awaited node1 'snapshot not sent'
-    # The voter cannot apply this write, and so makes one attempt after another.
-    run ! ctl --timeout 1s txn - <<<'{"then":[{"op":"put","key":"a","value":"1"},{"op":"get","key":"cold"}]}'
+    write_needing_cold
     wait_until "$E2E_WAIT_SECONDS" has_deferred 2
 }
 
