@@ -482,6 +482,8 @@ cut_wal_is_refused() { # BYTES
     cp -r "$dir" "$dir.killed"
     restart_node node1
     wait_ready node1
+    http GET node1 '/kv/last?raw' # a stop does not flush a write that is not applied yet
+    [ "$http_body" = one ]
     stop_node node1 # which flushes the last write
     cp "$dir.killed"/raft.db* "$dir"
     cut_wal_is_refused 20
