@@ -44,10 +44,9 @@ struct feed {
     char *endpoints;
     bool retired, ended; /* it is to end after one more round, and it has */
     bool urgent;         /* it is to write an object now */
-    bool
-        outdated; /* it is to list the archive again, since a listing in progress may lack a base */
-    bool found_damage; /* since the last verification */
-    uint64_t rank;     /* page_rank of its last complete page */
+    bool outdated;       /* it is to list the archive again */
+    bool found_damage;   /* since the last verification */
+    uint64_t rank;       /* page_rank of its last complete page */
     bool serving_shard;
     bool retention_applied; /* since the start, whose options may differ from the earlier ones */
     struct line_summary line;
