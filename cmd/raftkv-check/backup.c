@@ -9,9 +9,9 @@
 #include "cmd/raftkv-check/findings.h"
 #include "cmd/raftkv-check/scratch_process.h"
 #include "lib/base/text_file.h"
-#include "lib/check/verify/verify.h"
 #include "lib/json/manifest.h"
 #include "lib/store/backup/backup.h"
+#include "lib/verify/verify.h"
 
 static const char *temp_dir;
 

@@ -1,6 +1,6 @@
-/* raftkv-check data: verifies the data directories of stopped nodes (see lib/check/verify/verify.h). */
+/* raftkv-check data: verifies the data directories of stopped nodes (see lib/verify/verify.h). */
 #include "cmd/raftkv-check/scratch_process.h"
-#include "lib/check/verify/verify.h"
+#include "lib/verify/verify.h"
 
 static const char *temp_dir;
 

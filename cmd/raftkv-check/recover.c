@@ -1,8 +1,8 @@
 /*
  * raftkv-check recover: recovers the data of a cluster that has lost its majority (see
- * lib/check/verify/recover.h).
+ * lib/verify/recover.h).
  */
-#include "lib/check/verify/recover.h"
+#include "lib/verify/recover.h"
 
 #include "cmd/raftkv-check/scratch_process.h"
 #include "lib/kv/version_jump.h"

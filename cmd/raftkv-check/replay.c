@@ -1,9 +1,9 @@
 /*
  * raftkv-check replay: rebuilds a node's state from its log and compares it with the stored
- * state (see lib/check/verify/verify.h).
+ * state (see lib/verify/verify.h).
  */
 #include "cmd/raftkv-check/scratch_process.h"
-#include "lib/check/verify/verify.h"
+#include "lib/verify/verify.h"
 
 static const char *temp_dir, *from;
 

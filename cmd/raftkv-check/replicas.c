@@ -1,16 +1,16 @@
 /*
  * raftkv-check replicas: checks that the nodes of a running cluster have the same state (see
- * lib/check/verify/replicas.h).
+ * lib/verify/replicas.h).
  */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "cmd/raftkv-check/check.h"
 #include "cmd/raftkv-check/findings.h"
-#include "lib/check/verify/replicas.h"
 #include "lib/client/auth_options.h"
 #include "lib/client/context.h"
 #include "lib/client/tls_options.h"
+#include "lib/verify/replicas.h"
 
 static const char *endpoints;
 static uint64_t timeout_ms = 30000;

@@ -16,7 +16,7 @@
 
 #include "cmd/raftkv-check/findings.h"
 #include "lib/base/mem.h"
-#include "lib/check/verify/verify.h"
+#include "lib/verify/verify.h"
 
 struct job {
     const struct program_command *command;

@@ -1,4 +1,4 @@
-/* The backup command: options, progress display and summary. lib/check/verify/backup/backup.h does the work. */
+/* The backup command: options, progress display and summary. lib/verify/backup/backup.h does the work. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -8,8 +8,8 @@
 #include "cmd/raftkv-ctl/shard/shard.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/check/verify/backup/backup.h"
 #include "lib/json/api.h"
+#include "lib/verify/backup/backup.h"
 
 enum { SHOW_US = 200000, MIB = 1 << 20 };
 

@@ -16,8 +16,8 @@
 #include "cmd/raftkv-ctl/shard/shard.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/check/verify/backup/backup.h"
 #include "lib/json/manifest.h"
+#include "lib/verify/backup/backup.h"
 
 enum { TRIES = 5 };
 

@@ -2,8 +2,8 @@
 #ifndef RAFTKV_ETCD_STATE_COPY_H
 #define RAFTKV_ETCD_STATE_COPY_H
 
-#include "lib/check/verify/recover.h"
 #include "lib/store/backup/view.h"
+#include "lib/verify/recover.h"
 
 /* Applies the log of `path` to a copy below `temp_dir`, whose files lose their names as soon as the state is open. A signal
  * takes effect only after that. `latest->file` is NULL afterwards. The errors are those of verify_latest_state. */

@@ -5,7 +5,7 @@
 #include "lib/archive/inventory.h"
 #include "lib/archive/log_object.h"
 #include "lib/archive/workspace.h"
-#include "lib/check/verify/replay_side.h"
+#include "lib/verify/replay_side.h"
 
 struct rebuild {
     /* The caller sets these, and leaves the rest zero. */

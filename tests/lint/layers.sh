@@ -6,7 +6,7 @@ set -u
 cd "$(dirname "$0")/../.." || exit 70
 
 layers=(base raft kv api replica policy json store net etcd_files client public doctor threads member server api_http api_grpc api_etcd page node
-    check/{history,sim,scenario,explore,mirror_search,shard_search,verify} archive check/{run,os,nodes} bench)
+    verify archive check/{history,sim,scenario,explore,mirror_search,shard_search,run,os,nodes} bench)
 declare -A rank
 for i in "${!layers[@]}"; do rank[${layers[i]}]=$i; done
 
@@ -65,6 +65,9 @@ check_own() { # file, layer, header
         [[ $1 == "$home"/* || $1 == tests/unit/* ]] || complain "$1 includes \"$3\", private to $home/"
         ;;
     esac
+    if [[ $1 =~ ^cmd/raftkv-(node|ctl|etcd)/ && $3 =~ ^lib/(check|bench)/ ]]; then
+        complain "$1 includes \"$3\": a program of the product includes no checking tool"
+    fi
     [ -n "$2" ] || return
     case $3 in
     lib/*)

@@ -1,4 +1,4 @@
-/* Data directories for the tests of lib/check/verify; see tests/unit/verify.h. */
+/* Data directories for the tests of lib/verify; see tests/unit/verify.h. */
 #include <dirent.h>
 #include <inttypes.h>
 #include <sqlite3.h>

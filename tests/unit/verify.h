@@ -1,9 +1,9 @@
-/* What the tests of lib/check/verify share: data directories made by the stores, and what is found. */
+/* What the tests of lib/verify share: data directories made by the stores, and what is found. */
 #ifndef RAFTKV_TESTS_UNIT_VERIFY_H
 #define RAFTKV_TESTS_UNIT_VERIFY_H
 
 #include "lib/base/buf.h"
-#include "lib/check/verify/recover.h"
+#include "lib/verify/recover.h"
 #include "tests/unit/store.h"
 
 /* A node's life: the log of `seed` to `last`, the state flushed at several places up to

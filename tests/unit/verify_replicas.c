@@ -6,7 +6,7 @@
 
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
-#include "lib/check/verify/replicas_internal.h"
+#include "lib/verify/replicas_internal.h"
 #include "tests/support/fake_node.h"
 #include "tests/unit/tap.h"
 

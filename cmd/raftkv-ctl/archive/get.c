@@ -14,8 +14,8 @@
 #include "lib/base/mem.h"
 #include "lib/base/path.h"
 #include "lib/base/text_file.h"
-#include "lib/check/verify/backup/backup.h"
 #include "lib/json/manifest.h"
+#include "lib/verify/backup/backup.h"
 
 struct destination {
     bool is_directory, made;

@@ -13,7 +13,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
-#include "lib/check/verify/backup/backup.h"
+#include "lib/verify/backup/backup.h"
 
 enum {
     /* A base is due early once the log since the last one exceeds both. */

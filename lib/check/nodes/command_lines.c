@@ -2,8 +2,8 @@
 #include <stdlib.h>
 
 #include "lib/base/check.h"
-#include "lib/check/nodes/rights_internal.h"
-#include "lib/check/nodes/space_internal.h"
+#include "lib/check/nodes/auth/rights_internal.h"
+#include "lib/check/nodes/fault/space_internal.h"
 
 enum { HEAL_LIMIT = 1000 }; /* no run reaches it */
 

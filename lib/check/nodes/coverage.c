@@ -4,10 +4,10 @@
  */
 #include "lib/base/check.h"
 #include "lib/base/mark.h"
-#include "lib/check/nodes/archive_internal.h"
-#include "lib/check/nodes/conversion_internal.h"
-#include "lib/check/nodes/faults_internal.h"
-#include "lib/check/nodes/space_internal.h"
+#include "lib/check/nodes/archive/archive_internal.h"
+#include "lib/check/nodes/etcd/conversion_internal.h"
+#include "lib/check/nodes/fault/faults_internal.h"
+#include "lib/check/nodes/fault/space_internal.h"
 #include "lib/check/os/interpose.h"
 #include "lib/server/server.h"
 

@@ -6,8 +6,8 @@
 
 #include "lib/base/check.h"
 #include "lib/base/program.h"
-#include "lib/check/nodes/conversion_internal.h"
-#include "lib/check/nodes/faults_internal.h"
+#include "lib/check/nodes/etcd/conversion_internal.h"
+#include "lib/check/nodes/fault/faults_internal.h"
 #include "lib/check/os/interpose.h"
 #include "lib/member/member.h"
 

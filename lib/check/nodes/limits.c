@@ -9,7 +9,7 @@
 #include "lib/base/budget.h"
 #include "lib/base/check.h"
 #include "lib/base/tuning.h"
-#include "lib/check/nodes/truth_internal.h"
+#include "lib/check/nodes/judge/truth_internal.h"
 #include "lib/check/os/interpose.h"
 #include "lib/kv/index/index.h"
 #include "lib/kv/mirror/mirror_page.h"

@@ -3,10 +3,10 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
-#include "lib/check/nodes/archive_internal.h"
-#include "lib/check/nodes/conversion_internal.h"
-#include "lib/check/nodes/etcd_internal.h"
-#include "lib/check/nodes/inspection_internal.h"
+#include "lib/check/nodes/archive/archive_internal.h"
+#include "lib/check/nodes/etcd/conversion_internal.h"
+#include "lib/check/nodes/etcd/etcd_internal.h"
+#include "lib/check/nodes/inspection/inspection_internal.h"
 #include "lib/kv/mirror/mirror.h"
 
 enum { PATIENCE_S = 90, POLL_US = 200000, QUIET_MS = 3000, STOP_S = 6, RECALLS_MAX = 30 };

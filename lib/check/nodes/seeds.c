@@ -15,7 +15,7 @@
 #include <unistd.h>
 
 #include "lib/base/clock.h"
-#include "lib/check/nodes/space_internal.h"
+#include "lib/check/nodes/fault/space_internal.h"
 #include "lib/check/sim/subprocess.h"
 
 enum { JOBS_MAX = 256, DESCRIPTORS = 1000, SET_UP_FAILED = 70, FTW_DESCRIPTORS = 8 };

@@ -12,8 +12,8 @@
 #include "lib/check/run/committed.h"
 #include "lib/check/run/directory.h"
 #include "lib/check/run/run_internal.h"
-#include "lib/check/verify/backup/backup.h"
 #include "lib/store/backup/restore.h"
+#include "lib/verify/backup/backup.h"
 
 enum {
     BACKUPS_MAX = 16, /* spread over the run, at least APART_MS apart */

@@ -1,6 +1,6 @@
 /*
  * Checks that all members have the same state after the writes have stopped, by comparing their
- * digests at one index and their rows. See lib/check/verify/replicas.h.
+ * digests at one index and their rows. See lib/verify/replicas.h.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -9,7 +9,7 @@
 #include "lib/base/buf.h"
 #include "lib/base/check.h"
 #include "lib/check/run/run_internal.h"
-#include "lib/check/verify/replicas.h"
+#include "lib/verify/replicas.h"
 
 enum { AGREE_MS = 25000, ENDPOINTS_BYTES = 1 << 16 };
 

@@ -1,0 +1,169 @@
+/* The end of a run with archivers: the archive must catch up, follow a fork, and get the last write at a stop. */
+#include <sys/param.h>
+
+#include "lib/base/mem.h"
+#include "lib/check/nodes/archive/archive_internal.h"
+
+enum { POLL_US = 300000 };
+
+static const char *const overtakes = "archive: a forked log grows beyond the archive unseen";
+static const char *const has_last_write = "archive: a stopping archiver stores the last write";
+
+void archive_end_register(void)
+{
+    coverage_add_to(LAYOUT_ARCHIVE, overtakes);
+    coverage_add_to(LAYOUT_ARCHIVE, has_last_write);
+}
+
+static bool serves(const struct cluster *c)
+{
+    return !c->stopped && c->commit_count > 0 && cluster_latest(c)->after->owned;
+}
+
+/* ---- progress ---- */
+
+static void pause_since(uint64_t began, const char *missing)
+{
+    if (os_now() > patience_from(began))
+        violated(PROMISE_PROGRESS, ALL_KEYS, "the archive does not get %s:%s", missing,
+                 archive_read_error());
+    os_sleep(POLL_US);
+}
+
+static bool is_archived(const struct cluster *c, uint64_t index)
+{
+    const struct line_model *l = line_of_cluster(c);
+    if (!l || l->forked || !l->has_base || l->last < index)
+        return false;
+    const struct commit *x = archive_get_latest(l);
+    return x && x->index >= index;
+}
+
+/* Returns the latest time that the lines of all shards have passed. */
+static uint64_t common_time_ms(void)
+{
+    uint64_t time_ms = os_wall_ms(archive_site.host, os_now());
+    EACH_CLUSTER(c)
+        if (serves(c) && line_of_cluster(c) && line_of_cluster(c)->has_base)
+            time_ms = MIN(time_ms, line_of_cluster(c)->latest_ms - 1);
+    return time_ms;
+}
+
+static bool store_serves(void)
+{
+    uint32_t owned = 0;
+    EACH_CLUSTER(c)
+        owned |= serves(c) && !c->moving ? cluster_latest(c)->after->owned : 0;
+    return owned == ALL_KEYS;
+}
+
+void archive_catch_up(void)
+{
+    const uint64_t began = os_now();
+    while (!store_serves())
+        operator_waits(began, "some keys have no settled owner");
+    EACH_CLUSTER(c) {
+        const uint64_t index = serves(c) ? cluster_latest(c)->index : 0;
+        while (serves(c) && !is_archived(c, index))
+            pause_since(began, text("entry %" PRIu64 " of cluster %c", index, c->name));
+    }
+    /* With a period that is shorter than the skew of the clocks, the shards may have no moment in common. */
+    while (truth_sharded() && archive_site.keep_ms > WALL_SHIFT_MS &&
+           !archive_get_shards(common_time_ms()))
+        pause_since(began, "a moment of all shards");
+}
+
+/* ---- a fork: all machines return to earlier copies of their disks ---- */
+
+static void write_key(struct prng *p, const struct cluster *c)
+{
+    const int key = key_among(p, cluster_latest(c)->after->owned);
+    ctl_insist(0, cluster_urls(c), "put %s %" PRIu64, key_name(key), os_now());
+}
+
+static void copy_disks(const struct cluster *c, bool back)
+{
+    EACH_NODE(n) {
+        if (n->cluster != c || n->retired)
+            continue;
+        const char *disk = n->host->directory, *copy = text("%s.copy", disk);
+        node_kill(n, os_now() + OS_S); /* by then no message is on its way */
+        os_disk_write_back(n->host);
+        os_disk_copy(back ? copy : disk, back ? disk : copy);
+        if (back)
+            raft_states_roll_back(n);
+    }
+}
+
+/* The lines so far keep the commits that the cluster loses. */
+static void roll_back(struct cluster *c, size_t commit_count)
+{
+    struct cluster *abandoned = mem_dup(c, sizeof(*c));
+    abandoned->commits = mem_dup(c->commits, c->commit_count * sizeof(struct commit *));
+    EACH_LINE(l)
+    {
+        l->forked |= l->cluster == c;
+        l->cluster = l->cluster == c ? abandoned : l->cluster;
+    }
+    c->commit_count = commit_count;
+    c->superseded = true; /* it will give its versions again */
+    tell("fault", "cluster %c returns to entry %" PRIu64 " (item %d)", c->name,
+         cluster_latest(c)->index, ITEM_FORK);
+    copy_disks(c, true);
+}
+
+/* Both branches usually have the same term, so that only the CRCs of their entries differ. */
+static void fork_cluster(struct prng *p, struct cluster *c)
+{
+    const size_t common = c->commit_count;
+    copy_disks(c, false);
+    for (uint64_t writes = between(p, 1, 3); writes > 0; writes--)
+        write_key(p, c);
+    archive_catch_up();
+    archivers_stop();
+    const uint64_t end = cluster_latest(c)->index;
+    roll_back(c, common);
+    if (!one_in(p, 3)) {
+        while (cluster_latest(c)->index <= end)
+            write_key(p, c);
+        reach(overtakes);
+    }
+    archivers_resume();
+    write_key(p, c);
+    archive_catch_up();
+}
+
+/* ---- the stop ---- */
+
+/* An archiver that has yet to find its cluster stops at once. */
+static void stop_after_write(struct prng *p, const struct cluster *c)
+{
+    const struct line_model *l;
+    for (uint64_t began = os_now();; pause_since(began, "another object")) {
+        write_key(p, c);
+        l = line_of_cluster(c);
+        if (archivers_run_since(l->written_at))
+            break;
+    }
+    const uint64_t index = cluster_latest(c)->index;
+    archivers_stop();
+    if (l->damaged || l->overtaken)
+        return;
+    ARCHIVE_REQUIRE(l->has_base ? is_archived(c, index) : l->last >= index,
+                    "the archivers have stopped without entry %" PRIu64, index);
+    reach(has_last_write);
+}
+
+void archive_finish(void)
+{
+    struct prng chance = random_stream("fork", 0), *p = &chance;
+    struct cluster *c = world.clusters;
+    while (!serves(c))
+        c++;
+    archive_judge_times();
+    if (world.plan.clusters == 1 && one_in(p, 3) && item_runs(ITEM_FORK))
+        fork_cluster(p, c);
+    stop_after_write(p, c);
+    archive_read_all(p);
+    archive_judge_times();
+}
