@@ -15,6 +15,7 @@
 #include "lib/base/hash.h"
 #include "lib/json/api.h"
 #include "lib/json/walk.h"
+#include "lib/kv/formats.h"
 #include "lib/kv/zone.h"
 
 int read_status(struct ctl *c, const char *path, struct api_status *s)
@@ -112,7 +113,7 @@ static int run_status(struct ctl *c, int argc, const char *const *argv)
         return EXIT_DONE;
     }
     print_status(c, &s);
-    return s.format >= 3 ? print_shards(c) : EXIT_DONE;
+    return format_has(s.format, FEATURE_SYSTEM_TABLE) ? print_shards(c) : EXIT_DONE;
 }
 
 const struct ctl_command status_command = {

@@ -7,6 +7,7 @@
 #include "lib/client/retry_internal.h"
 #include "lib/json/client_auth.h"
 #include "lib/json/client_replies.h"
+#include "lib/kv/formats.h"
 #include "lib/net/url.h"
 
 static int earlier_release(const char *url, struct err *err)
@@ -68,7 +69,7 @@ static int explain_release(struct client *c, const char *url, int code, struct e
     /* The refusal has left the client at that endpoint. */
     if (ask_format(c, true, clock_now_us(), &format, &reply, NULL) == 0 && format == 0)
         code = earlier_release(url, err);
-    c->format3 = format >= 3;
+    c->format3 = format_has(format, FEATURE_SYSTEM_TABLE);
     client_reply_release(&reply);
     return code;
 }
@@ -83,7 +84,7 @@ static int require_format3(struct client *c, uint64_t start_us, struct client_re
         int code = ask_format(c, false, start_us, &format, reply, err);
         if (code != 0)
             return code;
-        c->format3 = format >= 3;
+        c->format3 = format_has(format, FEATURE_SYSTEM_TABLE);
         if (c->format3)
             return 0;
         if (format == 0)

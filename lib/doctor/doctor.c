@@ -1,5 +1,6 @@
 /* The report of doctor, and the checks of the cluster as a whole. */
 #include "lib/doctor/doctor_internal.h"
+#include "lib/kv/formats.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -287,7 +288,7 @@ static bool examine_identity(struct doctor *d, struct err *note)
             "names a member's host can have a member's powers",
             (const char *)names.data);
     buf_release(&names);
-    if (d->status.format >= STATE_FORMAT_4 && authenticates(d)) {
+    if (format_has(d->status.format, FEATURE_MEMBER_IDENTITY) && authenticates(d)) {
         doctor_find(d, "cluster", what.text, identity_advice);
         return false;
     }
@@ -511,7 +512,7 @@ static void examine(struct doctor *d)
         doctor_note(d, &notes, write_note);
     if (doctor_describe_mirror(d, &role))
         doctor_note(d, &notes, role.text);
-    if (commits && d->status.format >= 3 && !d->options.inside)
+    if (commits && format_has(d->status.format, FEATURE_SYSTEM_TABLE) && !d->options.inside)
         note_indexes(d, &notes);
     if (d->options.json)
         buf_printf(d->report, "%s}", notes > 0 ? "]" : "");

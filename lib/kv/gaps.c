@@ -151,7 +151,7 @@ void gaps_merge(struct buf *list, struct slice from, struct key_range keys)
 static void load(struct draft *d, struct buf *list)
 {
     struct slice value = {0};
-    if (state_format(&d->header) >= STATE_FORMAT_4)
+    if (state_has(&d->header, FEATURE_GAPS))
         value = draft_get(d, TABLE_SYSTEM, slice_str(GAPS_ROW), ROW_VALUE).value;
     buf_init(list, GAPS_BYTES_MAX);
     if (gaps_valid(value))
@@ -164,7 +164,7 @@ static void load(struct draft *d, struct buf *list)
 static void store(struct draft *d, struct slice list)
 {
     const struct slice name = slice_str(GAPS_ROW);
-    if (state_format(&d->header) >= STATE_FORMAT_4 &&
+    if (state_has(&d->header, FEATURE_GAPS) &&
         slice_compare(list, draft_get(d, TABLE_SYSTEM, name, ROW_VALUE).value) != 0)
         draft_put(d, TABLE_SYSTEM, name, list, 0);
 }

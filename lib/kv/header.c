@@ -79,8 +79,8 @@ bool state_feeds(const struct state_header *h)
 
 bool state_is_dense(const struct state_header *h)
 {
-    return h->format >= STATE_FORMAT_5 && h->stage == STAGE_OPEN && h->mirror_role == MIRROR_NONE &&
-           h->shard_revision == 0;
+    return state_has(h, FEATURE_DENSE_VERSIONS) && h->stage == STAGE_OPEN &&
+           h->mirror_role == MIRROR_NONE && h->shard_revision == 0;
 }
 
 const char *state_header_name(size_t position)
@@ -98,7 +98,7 @@ uint64_t state_header_number(const struct state_header *h, size_t position)
 static size_t stored_bytes(const struct state_header *h)
 {
     size_t count = FIELDS;
-    if (h->format < STATE_FORMAT_4)
+    if (!state_has(h, FEATURE_TRIMMED_HEADER))
         return h->shard_revision == 0
                    ? OFFSET(shard_revision)
                    : OFFSET(lacks_users) + (h->lacks_users ? sizeof(uint64_t) : 0);

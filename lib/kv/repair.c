@@ -318,7 +318,7 @@ void repair_finish(struct repair *r)
 {
     if (!keeps_queues(r))
         lost(r, "any requests that were waiting for locks");
-    if (r->holed[(uint8_t)GAPS_ROW[0]] && r->plan.header->format >= STATE_FORMAT_4)
+    if (r->holed[(uint8_t)GAPS_ROW[0]] && state_has(r->plan.header, FEATURE_GAPS))
         lost(r, "any list of the versions that earlier recoveries have lost");
     finish_auth(r);
     finish_indexes(r);

@@ -26,6 +26,7 @@
 #include "lib/base/hash.h"
 #include "lib/kv/command.h"
 #include "lib/kv/entry.h"
+#include "lib/kv/formats.h"
 
 /* A row of the store. Its slices are borrowed; the function that returns a row says for how
  * long. */
@@ -50,13 +51,6 @@ static inline uint64_t row_data_bytes(size_t key_len, size_t value_len)
 /* The longest key in the system table, which holds rows that clients cannot see; see draft_internal.h. */
 enum { SYSTEM_KEY_BYTES = LIMIT_KEY_BYTES + 288 };
 
-enum {
-    STATE_FORMAT_2 = 2,
-    STATE_FORMAT_3 = 3,
-    STATE_FORMAT_4 = 4,
-    STATE_FORMAT_5 = 5,
-    STATE_FORMAT_LATEST = STATE_FORMAT_5,
-};
 /* The message of ERR_UPGRADE_PENDING. */
 #define STATE_UPGRADE_ADVICE                                                                       \
     "this needs data format 3, but the cluster still uses format 2; run 'raftkv-ctl upgrade'"
@@ -152,6 +146,11 @@ struct state_header {
 
 enum { STATE_FIRST_VERSION = 1 };
 
+static inline bool state_has(const struct state_header *h, enum format_feature feature)
+{
+    return format_has(h->format, feature);
+}
+
 /* A cluster of raftkv-etcd serves no client until it is open, because it may first have to convert
  * etcd's data. Other clusters stay in the first stage. The numbers are stored. */
 enum state_stage { STAGE_NEW = 0, STAGE_OPEN = 1, STAGE_ABANDONED = 2, STAGES };
@@ -159,7 +158,7 @@ enum state_stage { STAGE_NEW = 0, STAGE_OPEN = 1, STAGE_ABANDONED = 2, STAGES };
 /* Must follow each change of the floor other than by trimming. */
 static inline void state_history_begins(struct state_header *h)
 {
-    h->history_start = h->format >= STATE_FORMAT_4 ? h->floor : 0;
+    h->history_start = state_has(h, FEATURE_HISTORY_START) ? h->floor : 0;
     h->timeline_start_ms = h->timeline_last_ms = 0;
 }
 
@@ -195,7 +194,7 @@ static inline uint64_t state_format(const struct state_header *h)
 }
 static inline bool state_upgraded(const struct state_header *h)
 {
-    return h->format >= STATE_FORMAT_3;
+    return state_has(h, FEATURE_SYSTEM_TABLE);
 }
 /* Returns the revision of compaction that clients of etcd see: the lowest version that they may read.
  * Transactions depend on it, so it is part of the format. It does not tell whether that version's events

@@ -75,7 +75,7 @@ raft_index defragment_shed(struct member *me, const struct machine_stats *m)
 /* Otherwise a compaction only hides the history, and has nothing to free. */
 static bool floor_follows_compaction(const struct member *me)
 {
-    return me->options.etcd && member_data_format(me) >= STATE_FORMAT_4;
+    return me->options.etcd && format_has(member_data_format(me), FEATURE_COMPACTION_FLOOR);
 }
 
 /* Defragment concerns the last compaction that was committed when the call began. */

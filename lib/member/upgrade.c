@@ -189,7 +189,8 @@ static void member_answered(void *argument, const struct http_result *result)
     struct hello h;
     if (!u->call) {
         uint64_t known = upgrade_known_format(result);
-        if (known >= STATE_FORMAT_4 && known < u->format) /* no release of raftkv-etcd has less */
+        if (format_has(known, FEATURE_STAGES) &&
+            known < u->format) /* no release of raftkv-etcd has less */
             u->format = known;
     } else if (result->code != 0 || result->status != 200 ||
                hello_decode(result->body, &h, NULL) != 0 || h.id != q->member.id) {
@@ -276,7 +277,8 @@ void upgrade_turn(struct member *me, uint64_t now_us)
     }
     if (!me->upgrade && raft_state(raft) == RAFT_LEADER && upgrade_awaited(me))
         propose(begin(me, NULL, me->founding_format, API_TIMEOUT_MAX_MS));
-    if (!me->upgrade && raft_leader_ready(raft) && me->dropin && me->format_said < STATE_FORMAT_4)
+    if (!me->upgrade && raft_leader_ready(raft) && me->dropin &&
+        !format_has(me->format_said, FEATURE_STAGES))
         ask_members(begin(me, NULL, me->options.data_format, API_TIMEOUT_MAX_MS),
                     (uint32_t)me->options.election_timeout_ms);
 }

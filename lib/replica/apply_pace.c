@@ -107,8 +107,9 @@ uint64_t replica_apply_overdue_us(const struct replica *replica)
     const uint64_t timeout_us = replica->options.raft.election_timeout_us;
     const uint64_t since_us = replica->apply_since_us;
     const uint64_t idle_us = later(replica->apply_busy_us, since_us);
-    const uint64_t timeouts =
-        replica->header.format >= STATE_FORMAT_4 ? LARGE_TIMEOUTS : REPLICA_COMPUTE_TIMEOUTS;
+    const uint64_t timeouts = state_has(&replica->header, FEATURE_BULK_DELETE)
+                                  ? LARGE_TIMEOUTS
+                                  : REPLICA_COMPUTE_TIMEOUTS;
     const uint64_t last_us = since_us + (timeouts - 1) * timeout_us;
     if (replica->applied >= replica->applying)
         return UINT64_MAX;

@@ -43,7 +43,7 @@ static uint64_t within_standby(const struct replica *replica, uint64_t bytes)
 uint64_t replica_delete_limit(const struct replica *replica, const struct command *command)
 {
     const struct state_header *h = &replica->header;
-    if (h->format < STATE_FORMAT_4)
+    if (!state_has(h, FEATURE_BULK_DELETE))
         return 0;
     if (command->delete_limit > 0 && command->delete_limit != COMMAND_TRIAL)
         return command->delete_limit;
@@ -107,7 +107,7 @@ bool replica_admits_cost(struct replica *replica, struct command *command,
     struct replica_charge charge = replica_charge_of(replica, command);
     const struct replica_charge measured = {
         .overflow = charge.overflow, .swept = bytes / REPLICA_COPIES, .measured = true};
-    bool is_bulk = cost->large && replica->header.format >= STATE_FORMAT_4;
+    bool is_bulk = cost->large && state_has(&replica->header, FEATURE_BULK_DELETE);
     uint64_t mirrored = is_bulk ? within_standby(replica, UINT64_MAX) : UINT64_MAX;
     bool fits = replica_charge_fits(replica, command, measured) &&
                 (!is_bulk || fits_earlier_releases(replica, bytes));

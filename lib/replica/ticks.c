@@ -177,7 +177,7 @@ static uint64_t work_due_ms(const struct replica *replica)
 void replica_ticks_note(struct replica *replica, const struct command *proposed)
 {
     struct shard_step step;
-    if (proposed->op == COMMAND_SHARD && replica->header.format < STATE_FORMAT_4 &&
+    if (proposed->op == COMMAND_SHARD && !state_has(&replica->header, FEATURE_MOVED_LEASES) &&
         shard_step_decode(proposed->shard, &step) && step.kind == SHARD_ADOPT && step.forced)
         replica->ticks_resume_ms = proposed->cluster_time_ms + TAKE_OVER_PAUSE_MS;
 }
@@ -206,7 +206,7 @@ static bool would_trim(const struct replica *replica, uint64_t keep_bytes)
 static void note_compaction(struct replica *replica, uint64_t now_us)
 {
     const struct state_header *h = &replica->header;
-    if (!replica->options.follows_compaction || h->format < STATE_FORMAT_4 ||
+    if (!replica->options.follows_compaction || !state_has(h, FEATURE_COMPACTION_FLOOR) ||
         replica->allowed_floor > h->floor || replica_compaction_floor(replica) <= h->floor ||
         !replica_may_propose(replica))
         return;

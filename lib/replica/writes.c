@@ -177,7 +177,8 @@ bool replica_admits_charge(struct replica *replica, struct command *command,
         refuse_for_space(replica, a);
         return false;
     }
-    if (replica->header.format < STATE_FORMAT_4 && txn_renews_several(command->steps)) {
+    if (!state_has(&replica->header, FEATURE_RENEWAL_GROUPS) &&
+        txn_renews_several(command->steps)) {
         refuse(replica, a, ERR_UPGRADE_PENDING, "only data format 4 renews several leases at once");
         a->retryable = false;
         return false;
@@ -227,7 +228,7 @@ static struct entry *command_entry(struct replica *replica, struct command *comm
     const struct slice plain = command->steps;
     struct buf packed = {0};
     if (command->op == COMMAND_TXN && command->seq == 0 &&
-        replica->header.format >= STATE_FORMAT_4) {
+        state_has(&replica->header, FEATURE_PACKED_STEPS)) {
         txn_pack(plain, &packed);
         command->steps = slice_of(packed.data, packed.len);
     }
@@ -236,7 +237,7 @@ static struct entry *command_entry(struct replica *replica, struct command *comm
     entry_seal(e);
     command->steps = plain;
     buf_release(&packed);
-    if (replica->header.format >= STATE_FORMAT_5)
+    if (state_has(&replica->header, FEATURE_COMPRESSED_VALUES))
         e = command_compress(e);
     replica->stats.proposed_bytes += e->size;
     replica->stats.proposed_stored_bytes += entry_stored_bytes(e);

@@ -124,9 +124,9 @@ static void meta_read(struct look *l)
     sq_meta_close(&meta);
     if (readable)
         inspect_meta_names(l->in, l->db, l->file,
-                           meta_names + (f->format >= STATE_FORMAT_4   ? 0
-                                         : f->format == STATE_FORMAT_3 ? META_NAMES_3
-                                                                       : META_NAMES_2));
+                           meta_names + (format_has(f->format, FEATURE_TOMBSTONES) ? 0
+                                         : f->format == STATE_FORMAT_3             ? META_NAMES_3
+                                                                                   : META_NAMES_2));
 }
 
 static void meta_judge(const struct look *l)
@@ -218,7 +218,7 @@ static void rows_read(struct look *l)
     struct err err = {0};
     struct buf before;
     buf_init(&before, LIMIT_KEY_BYTES * 2);
-    int code = f->format >= STATE_FORMAT_3 ? kv_large_open(&large, l->db, &err) : 0;
+    int code = format_has(f->format, FEATURE_SYSTEM_TABLE) ? kv_large_open(&large, l->db, &err) : 0;
     kv_rows_seek(c, (struct slice){0}, false, KV_PARTS_ALL);
     while (code == 0 && ((code = kv_rows_next(c, &s, &err)) == 0 || kv_rows_flaw(c))) {
         struct row row = row_read(l, &s, kv_rows_flaw(c), &large, &before);
@@ -264,7 +264,8 @@ static void digest_check(const struct look *l)
     if (f->whole && (f->has & KV_HAS_DIGEST) && !digest_equal(f->digest, digest))
         inspect_tell(l->in, FINDING_WRONG, l->file,
                      "the digest of the rows of %s is %s, but row 'digest' of table meta says %s",
-                     f->format >= STATE_FORMAT_3 ? "tables kv and system" : "table kv",
+                     format_has(f->format, FEATURE_SYSTEM_TABLE) ? "tables kv and system"
+                                                                 : "table kv",
                      hex128(digest, found), hex128(f->digest, stored));
 }
 
@@ -284,7 +285,7 @@ static bool status_is_possible(int status, uint64_t format)
     case ERR_LEASE_EXISTS:
     case ERR_FUTURE_VERSION:
     case ERR_INDEX_EXISTS:
-    case ERR_TOO_LARGE: return format >= STATE_FORMAT_3;
+    case ERR_TOO_LARGE: return format_has(format, FEATURE_SYSTEM_TABLE);
     default: return false;
     }
 }
@@ -460,11 +461,11 @@ void kv_inspect(const struct inspection *in, const char *name, const struct kv_e
         meta_judge(&l);
         l.audit = (struct kv_audit){.db = l.db, .head = &l.head, .eyes = eyes};
         rows_read(&l);
-        if (out->format >= STATE_FORMAT_3)
+        if (format_has(out->format, FEATURE_SYSTEM_TABLE))
             other_tables_read(&l);
         digest_check(&l);
         sessions_read(&l);
-        if (out->format >= STATE_FORMAT_3 && out->whole)
+        if (format_has(out->format, FEATURE_SYSTEM_TABLE) && out->whole)
             system_check(&l);
     }
     sq_close(l.db);

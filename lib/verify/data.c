@@ -153,7 +153,7 @@ static bool is_contradicted(struct rows_look *l, const struct row *row, struct e
                                     " imports that version with a different value or timestamp",
                                     index);
     }
-    if (h->format >= STATE_FORMAT_5 && h->stage == STAGE_OPEN)
+    if (state_has(h, FEATURE_DENSE_VERSIONS) && h->stage == STAGE_OPEN)
         return is_put_nowhere(l, row) &&
                err_set(how, ERR_CORRUPT, "no log entry puts that key, value and timestamp");
     const struct data_line *line = data_line_at(l->d, row->version - h->shift);

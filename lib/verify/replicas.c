@@ -336,7 +336,7 @@ static void compare(struct replicas *r)
                           "%s, %s: its rows equal those of %s (%s), so %sonly its stored digest "
                           "differs (see raftkv-check data)",
                           x->url, x->node.name, agreed->url, agreed->node.name,
-                          x->status.format >= STATE_FORMAT_3
+                          format_has(x->status.format, FEATURE_SYSTEM_TABLE)
                               ? "either its leases, lock queues or history differ, or "
                               : "");
     }

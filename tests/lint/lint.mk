@@ -26,7 +26,7 @@ lint-tiers:
 	@tests/lint/tiers.py
 lint-layers:
 	@tests/lint/layers.sh
-	@tests/lint/curl.sh
+	@tests/lint/reserved.sh
 lint-words:
 	@tests/lint/words.sh
 lint-links:

@@ -12,6 +12,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/secret.h"
 #include "lib/client/credentials.h"
+#include "lib/kv/formats.h"
 #include "lib/net/url.h"
 
 enum { SETTLE_US = 3000000 }; /* the target has heard of the offer after this time */
@@ -185,7 +186,8 @@ static int introduce(struct ctl *c, struct client *cluster, const char *option, 
         return code;
     if (!status.leader[0])
         return err_set(err, ERR_NO_LEADER, "no leader is known (%s)", c->reply.endpoint);
-    if (reply_format_decode(ctl_body(c), &format, NULL) != 0 || format < 3)
+    if (reply_format_decode(ctl_body(c), &format, NULL) != 0 ||
+        !format_has(format, FEATURE_SYSTEM_TABLE))
         return err_set(err, ERR_UPGRADE_PENDING,
                        "a mirror needs data format 3; run raftkv-ctl upgrade (%s)",
                        c->reply.endpoint);

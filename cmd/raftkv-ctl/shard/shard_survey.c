@@ -62,7 +62,7 @@ int shard_members(struct shard *s, struct buf *urls, struct err *err)
         return code;
     if (!status.leader[0])
         return err_set(err, ERR_NO_LEADER, "no leader is known (%s)", s->reply.endpoint);
-    if (status.format < 3)
+    if (!format_has(status.format, FEATURE_SYSTEM_TABLE))
         return err_set(err, ERR_UPGRADE_PENDING,
                        "a shard needs data format 3; run raftkv-ctl upgrade (%s)",
                        s->reply.endpoint);

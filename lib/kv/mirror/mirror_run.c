@@ -136,7 +136,7 @@ static kv_version timed_jump(kv_version last, uint64_t wall_ms)
 int mirror_plan_promotion(struct mirror_step *step, uint64_t format, kv_version known,
                           uint64_t *wall_ms, struct err *err)
 {
-    bool timed = format < STATE_FORMAT_4;
+    bool timed = !format_has(format, FEATURE_GAPS);
     kv_version begins;
     int code = version_jump_choose(*wall_ms, known, timed && step->above == 0 ? known : step->above,
                                    &begins, err);
@@ -209,7 +209,7 @@ static int run_step(struct draft *d, struct mirror *m, const struct mirror_step 
     if (d->header.shard_revision > 0 || !mirror_take(&m->side, step))
         return ERR_CONFLICT;
     /* A page may have been imported since the leader chose the version. */
-    if (step->above > 0 && (step->above < d->version || state_format(&d->header) < STATE_FORMAT_4))
+    if (step->above > 0 && (step->above < d->version || !state_has(&d->header, FEATURE_GAPS)))
         return ERR_CONFLICT;
     if (step->kind == MIRROR_FOLLOW && before == MIRROR_NONE && !mirror_is_unused(d))
         return ERR_COMPACTED;
@@ -276,7 +276,7 @@ int mirror_end_stage(struct draft *d, const struct command *c, raft_index index)
     struct state_header *h = &d->header;
     bool opens = c->stage == STAGE_OPEN;
     const kv_version converted = h->frozen_version;
-    if (h->format < STATE_FORMAT_4 || h->stage != STAGE_NEW ||
+    if (!state_has(h, FEATURE_STAGES) || h->stage != STAGE_NEW ||
         h->mirror_revision != c->mirror_revision ||
         (opens && h->mirror_role != MIRROR_NONE && h->mirror_role != MIRROR_STANDBY))
         return ERR_CONFLICT;

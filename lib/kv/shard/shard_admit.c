@@ -123,7 +123,7 @@ static bool reads_before(struct slice steps, kv_version epoch)
 /* In format 4, the keys of a lease decide whether it can move, and its home does not hold a move up. */
 static bool crosses_border(const struct draft *d, const struct command *c, struct shard_reach r)
 {
-    if (r.moves && r.stays && d->header.format >= STATE_FORMAT_4) {
+    if (r.moves && r.stays && state_has(&d->header, FEATURE_MOVED_LEASES)) {
         r = (struct shard_reach){.map = r.map};
         shard_reach_command(&r, c);
     }

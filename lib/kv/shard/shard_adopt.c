@@ -7,7 +7,7 @@ const char *const shard_adoption_names[] = {"", "none", "begun", "lacks_users"};
 
 enum shard_adoption shard_adoption_of(const struct state_header *h)
 {
-    if (state_format(h) < STATE_FORMAT_4)
+    if (!state_has(h, FEATURE_RECORDED_ADOPTION))
         return ADOPTION_UNRECORDED;
     if (h->detached)
         return ADOPTION_NONE;
@@ -33,7 +33,7 @@ enum shard_refusal shard_take_staged(struct state_header *h, struct shard_map *m
                                      const struct shard_step *step, kv_version sealed,
                                      kv_version *version)
 {
-    if (state_format(h) < STATE_FORMAT_4)
+    if (!state_has(h, FEATURE_RECORDED_ADOPTION))
         return shard_take(map, step, sealed, version);
     if (step->revision > 0 && step->revision != map->revision)
         return SHARD_OUTDATED;

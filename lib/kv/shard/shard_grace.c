@@ -67,7 +67,7 @@ void shard_grace_begin(struct draft *d, struct key_range range)
     struct system_bytes name;
     struct buf value;
     d->header.move_grace_ms = d->now_ms + SHARD_GRACE_MS;
-    if (d->header.format < STATE_FORMAT_4)
+    if (!state_has(&d->header, FEATURE_MOVED_LEASES))
         return;
     size_t count = load(d, all), first = count == GRACES_MAX;
     if (first > 0)

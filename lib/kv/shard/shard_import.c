@@ -94,7 +94,7 @@ enum shard_refusal shard_import(struct draft *d, struct shard_position *at, stru
 {
     struct shard_page p;
     if (!shard_page_decode(page, &p) || !are_sessions_valid(&p) ||
-        (p.gaps.len > 0 && state_format(&d->header) < STATE_FORMAT_4))
+        (p.gaps.len > 0 && !state_has(&d->header, FEATURE_GAPS)))
         return SHARD_BAD_DATA;
     if (p.next.pages != at->pages + 1)
         return SHARD_LATE;

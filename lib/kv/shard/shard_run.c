@@ -237,7 +237,7 @@ static void follow_move(struct draft *d, const struct shard_move *before,
 /* The former owner may have renewed any lease that an adoption brings, as after a promotion. */
 static void renew_adopted_leases(struct draft *d, const struct shard_move *before, bool forced)
 {
-    if (d->header.format < STATE_FORMAT_4 || (forced && before->state == MOVE_IDLE))
+    if (!state_has(&d->header, FEATURE_MOVED_LEASES) || (forced && before->state == MOVE_IDLE))
         return;
     d->header.leases_renewed_ms = d->now_ms > 0 ? d->now_ms : 1;
     shard_grace_begin(d, forced ? shard_move_range(before) : (struct key_range){nothing, nothing});
@@ -249,7 +249,8 @@ static enum shard_refusal check_again(const struct state_header *h, const struct
 {
     bool is_for_another = !digest_equal(step->partner, (struct digest){0}) &&
                           !digest_equal(step->partner, move->partner);
-    switch (h->format >= STATE_FORMAT_4 && !h->detached ? step->kind : SHARD_NO_STEP) {
+    switch (state_has(h, FEATURE_GUARDED_SHARD_STEPS) && !h->detached ? step->kind
+                                                                      : SHARD_NO_STEP) {
     case SHARD_OFFER: return h->lacks_users ? SHARD_BUSY : SHARD_TAKEN;
     case SHARD_SEAL: return h->cross_border_writes > 0 && !move->forced ? SHARD_LATE : SHARD_TAKEN;
     case SHARD_CANCEL:
@@ -262,7 +263,7 @@ static enum shard_refusal check_again(const struct state_header *h, const struct
 static bool spares_move(struct draft *d, const struct shard_move *move,
                         const struct shard_step *step)
 {
-    return d->header.format >= STATE_FORMAT_4 && d->header.is_move_source &&
+    return state_has(&d->header, FEATURE_MOVED_LEASES) && d->header.is_move_source &&
            step->kind == SHARD_CANCEL && step->outcome == MOVE_LEASE_SPANS && step->data.len > 0 &&
            leases_rehome(d, step->data, shard_move_range(move));
 }

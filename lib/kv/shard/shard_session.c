@@ -57,7 +57,7 @@ static void set_base(struct session *s, enum session_tag tag, kv_version base)
 
 static bool has_bases(const struct draft *d)
 {
-    return d->header.format >= STATE_FORMAT_4;
+    return state_has(&d->header, FEATURE_SESSION_BASES);
 }
 
 /* Returns whether another shard may accept the session's next number. */

@@ -104,7 +104,7 @@ static bool exceeds_step(const struct measure *m)
 static bool goes_on(const struct measure *m, bool unbounded)
 {
     return m->draft->code == 0 && m->rows <= LIMIT_BULK_ROWS &&
-           (!exceeds_step(m) || (unbounded && m->draft->header.format >= STATE_FORMAT_4));
+           (!exceeds_step(m) || (unbounded && state_has(&m->draft->header, FEATURE_BULK_DELETE)));
 }
 
 static void add_range(struct measure *m, struct state_scan scan, bool unbounded)

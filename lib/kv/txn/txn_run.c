@@ -290,7 +290,7 @@ static int run_compact(struct draft *d, kv_version version)
 
 static int run_alarm(struct draft *d, uint64_t raised)
 {
-    if (d->header.format < STATE_FORMAT_4)
+    if (!state_has(&d->header, FEATURE_QUOTA_ALARM))
         return ERR_UPGRADE_PENDING;
     d->header.over_quota = raised != 0;
     return 0;
@@ -475,7 +475,7 @@ void txn_apply(struct draft *d, const struct command *c, struct apply_result *re
                     .draft = d,
                     .numbers = txn_numbers_begin(result),
                     .read = {.options = &d->state->options,
-                             .wide = d->header.format >= STATE_FORMAT_4 && !is_trial}};
+                             .wide = state_has(&d->header, FEATURE_WIDE_READS) && !is_trial}};
     result->status = run_steps(&r, c, result);
     result->version = d->version; /* which TXN_ADVANCE changes */
     result->timestamp_ms = d->wall_ms;

@@ -14,7 +14,7 @@ static void begin_at(struct state_header *h, kv_version version, uint64_t wall_m
 
 void timeline_note_command(struct state_header *h, kv_version version, uint64_t wall_ms)
 {
-    if (h->format >= STATE_FORMAT_4 &&
+    if (state_has(h, FEATURE_TIMELINE) &&
         (h->timeline_start_ms == 0 || h->timeline_start_ms > wall_ms + TIMELINE_SLACK_MS))
         begin_at(h, version, wall_ms);
 }
@@ -23,7 +23,7 @@ void timeline_note_command(struct state_header *h, kv_version version, uint64_t 
 void timeline_note_event(struct state_header *h, kv_version version, uint64_t wall_ms)
 {
     bool goes_back = h->timeline_last_ms > wall_ms + TIMELINE_SLACK_MS;
-    if (h->format < STATE_FORMAT_4 || wall_ms == 0)
+    if (!state_has(h, FEATURE_TIMELINE) || wall_ms == 0)
         return;
     if (goes_back)
         begin_at(h, version, wall_ms);
@@ -48,7 +48,7 @@ int state_version_at_time(struct state *s, uint64_t wall_ms, kv_version *version
 {
     const struct state_header *h = &s->header;
     char asked[HISTORY_POINT_TEXT_BYTES], oldest[HISTORY_POINT_TEXT_BYTES];
-    if (h->format < STATE_FORMAT_4)
+    if (!state_has(h, FEATURE_TIMELINE))
         return err_set(
             err, ERR_UPGRADE_PENDING,
             "a time in place of a version needs data format 4; run 'raftkv-ctl upgrade'");

@@ -86,7 +86,8 @@ static void end_stage(struct dropin *d, enum state_stage next, kv_version openin
 static void open_converted(struct dropin *d)
 {
     const struct etcd_image_facts *f = etcd_image_facts(d->reading.image);
-    const bool returns = header_of(d)->format >= STATE_FORMAT_5 && f->etcd_revision < f->revision;
+    const bool returns =
+        state_has(header_of(d), FEATURE_DENSE_VERSIONS) && f->etcd_revision < f->revision;
     end_stage(d, STAGE_OPEN, returns ? f->etcd_revision : 0);
 }
 

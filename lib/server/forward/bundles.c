@@ -107,7 +107,7 @@ static bool may_share(const struct server *s, const struct forward_item *item,
             q->op == API_COMMAND) &&
            !item->scans && !q->timings &&
            item->bytes + q->key.len + FRAMING_BYTES <= BUNDLE_WRITE_BYTES &&
-           replica_header(member_replica(s->member))->format >= STATE_FORMAT_4;
+           state_has(replica_header(member_replica(s->member)), FEATURE_BUNDLES);
 }
 
 static bool takes(const struct bundle *b, const struct forward_item *item, uint32_t timeout_ms)

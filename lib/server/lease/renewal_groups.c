@@ -125,7 +125,7 @@ static bool may_share(const struct server *s, const struct api_request *q)
     struct slice rest = q->command.command->steps;
     return txn_step_next(&rest, &step) && step.kind == TXN_RENEW && rest.len == 0 &&
            raft_state(replica_raft(replica)) == RAFT_LEADER &&
-           replica_header(replica)->format >= STATE_FORMAT_4;
+           state_has(replica_header(replica), FEATURE_RENEWAL_GROUPS);
 }
 
 static bool takes(const struct group *g, const struct api_request *q, uint64_t deadline_us)

@@ -153,7 +153,7 @@ void mirror_exchange_serve(struct server *s, struct api_call *call)
     }
     x->request.urls.data = memcpy(x->their_urls, x->request.urls.data, x->request.urls.len);
     x->limits = mirror_page_limits_default;
-    x->limits.with_gaps = call->request.partner_format >= STATE_FORMAT_4;
+    x->limits.with_gaps = format_has(call->request.partner_format, FEATURE_GAPS);
     introduce(s->mover, &x->reply, x->urls);
     if (x->reply.leads) {
         call->request.read.consistency = API_LINEARIZABLE;

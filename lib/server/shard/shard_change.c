@@ -160,7 +160,7 @@ static void propose(struct shards *h, const struct shard_step *step, struct api_
  * that it has applied, and removes both. Returns false if the map has changed. */
 static bool fit_to_format(const struct state_header *header, struct shard_step *step)
 {
-    if (state_format(header) >= STATE_FORMAT_4)
+    if (state_has(header, FEATURE_GUARDED_SHARD_STEPS))
         return true;
     const bool current = step->revision == 0 || step->revision >= header->shard_revision;
     step->revision = 0;

@@ -186,7 +186,7 @@ void shard_exchange_serve(struct server *s, struct api_call *call)
     struct exchange *x = exchange_new();
     struct buf body;
     x->limits = shard_page_limits_default;
-    x->limits.with_gaps = call->request.partner_format >= STATE_FORMAT_4;
+    x->limits.with_gaps = format_has(call->request.partner_format, FEATURE_GAPS);
     x->reply = (struct shard_message){.cluster = member_cluster(s->member),
                                       .leads = leader && leader->id == member_id(s->member)};
     if (!shard_message_decode(call->request.value, &x->theirs, x->their_map) ||

@@ -56,7 +56,7 @@ static int evaluate_txn(struct kv_read *r, struct state *state, struct err *err)
     const struct slice steps = slice_of(query->steps.data, query->steps.len);
     int code = txn_read_trial(state, steps, &query->result, results_of(r), err);
     if (code != 0 || query->result.status != ERR_TOO_LARGE ||
-        state_header(state)->format < STATE_FORMAT_4)
+        !state_has(state_header(state), FEATURE_WIDE_READS))
         return code;
     uint64_t began_us = clock_now_us();
     if (began_us < rest_until_us &&

@@ -272,7 +272,7 @@ static int header_store(struct sq_meta *meta, struct restored *r, struct err *er
 {
     struct kv_head *head = mem_zalloc(sizeof(*head));
     int code = kv_head_read(meta, head, err);
-    if (code == 0 && state_format(&head->header) >= STATE_FORMAT_4)
+    if (code == 0 && state_has(&head->header, FEATURE_GAPS))
         code = gaps_store(meta->db, head, r, err);
     if (code == 0) {
         r->header.shift = 0;
@@ -492,7 +492,7 @@ const char *restore_mirror_advice(const struct restored *r)
 
 const char *restore_version_advice(const struct restored *r, kv_version above)
 {
-    if (above > 0 || state_format(&r->header) >= STATE_FORMAT_4 || r->begins >= JUMP_LONG_VERSION)
+    if (above > 0 || state_has(&r->header, FEATURE_GAPS) || r->begins >= JUMP_LONG_VERSION)
         return NULL;
     return "If the store has been recovered since this backup, by version 0.2.0 or earlier or by a "
            "promotion in data format 3, fencing tokens can go back. In that case do not start this "

@@ -335,9 +335,10 @@ static uint32_t version_needed(const struct log_write *w)
     bool has_frame = false;
     for (size_t i = 0; i < w->entry_count; i++)
         has_frame |= w->entries[i]->frame_bytes > 0;
-    if (has_frame || w->format >= STATE_FORMAT_5)
+    if (has_frame || format_has(w->format, FEATURE_REUSED_WALS))
         return log_format_compressed.version;
-    return w->format >= STATE_FORMAT_4 ? log_format_segmented.version : log_format.version;
+    return format_has(w->format, FEATURE_LOG_SEGMENTS) ? log_format_segmented.version
+                                                       : log_format.version;
 }
 
 /* Earlier releases refuse the file from then on. */

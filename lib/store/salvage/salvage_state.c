@@ -201,7 +201,7 @@ static int head_write(struct rebuild *b)
         code = sq_meta_set_digest(&meta, "digest", h->digest, b->err);
     if (code == 0)
         code = sq_meta_set_bytes(&meta, "membership", slice_of(members.data, members.len), b->err);
-    if (code == 0 && h->header.format >= STATE_FORMAT_4)
+    if (code == 0 && state_has(&h->header, FEATURE_TOMBSTONES))
         code = sq_meta_set_bytes(&meta, "tombstones", slice_str(""), b->err);
     if (code == 0)
         code = kv_head_write_format(&meta, h, b->err);
@@ -391,7 +391,9 @@ static int file_create(struct rebuild *b)
     if (code == 0 && format > STATE_FORMAT_2)
         code = kv_file_switch(b->db, STATE_FORMAT_2, format, b->err);
     if (code == 0 && format > STATE_FORMAT_2)
-        code = sq_prepare(b->db, format >= STATE_FORMAT_5 ? KV_LARGE_INSERT_FRAME : KV_LARGE_INSERT,
+        code = sq_prepare(b->db,
+                          format_has(format, FEATURE_COMPRESSED_VALUES) ? KV_LARGE_INSERT_FRAME
+                                                                        : KV_LARGE_INSERT,
                           &b->large_put, b->err);
     if (code == 0)
         b->rows = kv_rows_writer_new(b->db);

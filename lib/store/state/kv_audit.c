@@ -83,7 +83,7 @@ static struct digest place_digest(struct slice key, kv_version version, uint64_t
 
 static int blocks_audit(struct kv_audit *a, struct err *err)
 {
-    return a->head->header.format >= STATE_FORMAT_5 ? kv_rows_audit(a->db, err) : 0;
+    return state_has(&a->head->header, FEATURE_ROW_BLOCKS) ? kv_rows_audit(a->db, err) : 0;
 }
 
 static int system_audit(struct kv_audit *a, struct err *err)
@@ -159,8 +159,8 @@ static int block_audit(struct kv_audit *a, struct history_audit *h, struct err *
     struct kv_event e;
     kv_unpacker_init(&unpacker, block);
     int code = kv_block_next(a->db, &unpacker, &e, err);
-    if (code == 0 && a->head->header.format < STATE_FORMAT_5 && block.len > KV_BLOCK_BYTES &&
-        unpacker.rest.len > 0)
+    if (code == 0 && !state_has(&a->head->header, FEATURE_LONG_HISTORY_BLOCKS) &&
+        block.len > KV_BLOCK_BYTES && unpacker.rest.len > 0)
         code = kv_damaged(a->db, "history", "a block is too long for the file's format", err);
     if (code == 0)
         a->starts = digest_add(a->starts, place_digest(start_key(h, &e.now.row), e.now.row.version,
@@ -178,7 +178,7 @@ static int history_audit(struct kv_audit *a, struct err *err)
         code = kv_large_open(&h.value, a->db, err);
     if (code == 0)
         code = kv_large_open(&h.former, a->db, err);
-    if (code == 0 && a->head->header.format >= STATE_FORMAT_5)
+    if (code == 0 && state_has(&a->head->header, FEATURE_LONG_HISTORY_BLOCKS))
         code = sq_prepare(a->db, STARTS_SELECT, &h.starts, err);
     while (code == 0 && (code = next_row(h.blocks, "history", "ib", err)) == 0)
         code = block_audit(a, &h, err);

@@ -63,7 +63,7 @@ static int event_remove(struct kv_tables *t, struct kv_head *head, const struct 
         spend(budget, PAGE_BYTES);
         code = kv_rows_delete(t->rows, KV_TABLE_LANDMARKS, &plain.row, NULL, NULL, err);
     }
-    if (code == 0 && plain.deleted && head->header.format >= STATE_FORMAT_4)
+    if (code == 0 && plain.deleted && state_has(&head->header, FEATURE_TOMBSTONES))
         code = tombstone_add(t, &plain.row, budget, err);
     if (code == 0 && e->former.value_id)
         code = value_delete(t, e, budget, err);
@@ -116,7 +116,7 @@ static int block_trim(struct kv_tables *t, struct kv_head *head, uint64_t *budge
         return sq_done(t->st[SQL_BLOCK_DELETE], err);
     }
     kv_packer_clear(&t->packer);
-    t->start_len = head->header.format >= STATE_FORMAT_5 ? 0 : SIZE_MAX;
+    t->start_len = state_has(&head->header, FEATURE_LONG_HISTORY_BLOCKS) ? 0 : SIZE_MAX;
     for (; code == 0; code = kv_block_next(t->db, &u, &e, err)) {
         bool fits = kv_packer_fill(&t->packer, &e.now.row, u.body, KV_FILL_ALL);
         ASSERT(fits);

@@ -142,7 +142,7 @@ int kv_head_read_format(struct sq_meta *meta, struct kv_head *out, struct err *e
         code = kv_damaged(meta->db, "meta", "row 'unmoved' is longer than a key", err);
     if (code == 0 && bytes.len > 0)
         memcpy(out->unmoved, bytes.data, out->unmoved_len = bytes.len);
-    if (code == 0 && format >= STATE_FORMAT_4)
+    if (code == 0 && format_has(format, FEATURE_TOMBSTONES))
         code = kv_tombstones_read(meta, &bytes, err);
     sqlite3_reset(meta->get);
     return code;

@@ -92,7 +92,8 @@ int kv_file_switch(sqlite3 *db, uint64_t from, uint64_t to, struct err *err)
         ADDED_COLUMNS(AS_ADDED) HISTORY_TABLES LANDMARKS_TABLE LARGE_TABLE("") SYSTEM_TABLE;
     char version[48];
     snprintf(version, sizeof(version), "PRAGMA user_version=%" PRIu64, to);
-    const bool adds_blocks = from < STATE_FORMAT_5 && to >= STATE_FORMAT_5;
+    const bool adds_blocks =
+        !format_has(from, FEATURE_ROW_BLOCKS) && format_has(to, FEATURE_ROW_BLOCKS);
     int64_t pages = 0, free_pages = 0;
     page_sum_creating_tables(true);
     int code = from == STATE_FORMAT_2 ? sq_exec(db, additions, err) : 0;

@@ -115,7 +115,7 @@ static int follow_format(struct kv_reader *r, struct err *err)
         return code;
     finalize_all(r);
     code = kv_file_check(r->db, err);
-    if (code == 0 && format >= STATE_FORMAT_3)
+    if (code == 0 && format_has(format, FEATURE_SYSTEM_TABLE))
         code = prepare_format_3(r, err);
     if (code == 0)
         r->format = format;
@@ -258,7 +258,7 @@ static int ensure_transaction(struct kv_reader *r, struct err *err)
     r->in_transaction = code == 0;
     if (code == 0) /* this first read fixes what the transaction sees */
         code = sq_meta_u64(&r->meta, "applied_index", &r->applied, err);
-    if (code == 0 && r->format < STATE_FORMAT_3)
+    if (code == 0 && !format_has(r->format, FEATURE_SYSTEM_TABLE))
         code = follow_format(r, err);
     return outcome(r, code);
 }
@@ -432,7 +432,7 @@ static int history_seek(void *self, kv_version version, struct slice key, struct
     key.data = key.len ? memcpy(copy, key.data, key.len) : NULL;
     events_close(e);
     int code = ensure_transaction(r, err);
-    if (code || r->format < STATE_FORMAT_3)
+    if (code || !format_has(r->format, FEATURE_SYSTEM_TABLE))
         return code;
     bind_copy(e->blocks, key);
     bind_version(e->blocks, version);
@@ -476,7 +476,7 @@ static int history_landmark(void *self, struct slice key, kv_version after, kv_v
 {
     struct kv_reader *r = self;
     int code = ensure_transaction(r, err);
-    if (code || r->format < STATE_FORMAT_3)
+    if (code || !format_has(r->format, FEATURE_SYSTEM_TABLE))
         return code ? code : ERR_NOT_FOUND;
     if (after >= INT64_MAX)
         return ERR_NOT_FOUND;
@@ -495,7 +495,7 @@ static int history_landmark_key(void *self, struct slice from, bool reverse, str
 {
     struct kv_reader *r = self;
     int code = ensure_transaction(r, err);
-    if (code || r->format < STATE_FORMAT_3)
+    if (code || !format_has(r->format, FEATURE_SYSTEM_TABLE))
         return code ? code : ERR_NOT_FOUND;
     struct kv_stored s;
     kv_rows_seek(r->events.landmarks, from, reverse, KV_PARTS_BARE);
@@ -520,7 +520,7 @@ static int history_last_delete(void *self, struct slice low, struct slice high, 
         return code;
     uint64_t format = 0; /* r->format does not follow a switch that keeps the tables */
     code = kv_file_format(r->db, &format, err);
-    if (code == 0 && format >= STATE_FORMAT_4)
+    if (code == 0 && format_has(format, FEATURE_TOMBSTONES))
         code = kv_tombstones_read(&r->meta, &encoded, err);
     if (code == 0)
         *version = tombstones_last(encoded, low, high);

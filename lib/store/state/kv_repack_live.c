@@ -43,8 +43,9 @@ int kv_live_new(const struct kv_live_copy *copy, struct kv_live **out, struct er
     for (size_t i = 0; i < VALUE_PUT && code == 0; i++)
         code = sq_prepare(i < SOURCE_STATEMENTS ? copy->source->db : copy->db, statements[i],
                           &l->st[i], err);
-    const char *value_put = h->format >= STATE_FORMAT_5 ? "INSERT INTO large VALUES(?1, ?2, ?3)"
-                                                        : "INSERT INTO large VALUES(?1, ?2)";
+    const char *value_put = state_has(h, FEATURE_COMPRESSED_VALUES)
+                                ? "INSERT INTO large VALUES(?1, ?2, ?3)"
+                                : "INSERT INTO large VALUES(?1, ?2)";
     return code ? code : sq_prepare(copy->db, value_put, &l->st[VALUE_PUT], err);
 }
 
@@ -190,7 +191,7 @@ int kv_live_finish(struct kv_live *l, struct err *err)
     if (code == 0)
         code = sq_meta_set_digest(&meta, "events_trimmed",
                                   digest_sub(head->events_ever, l->copy.sums->events), err);
-    if (code == 0 && head->header.format >= STATE_FORMAT_4)
+    if (code == 0 && state_has(&head->header, FEATURE_TOMBSTONES))
         code = sq_meta_set_bytes(&meta, "tombstones", tombstones_all(l->floor, everything), err);
     sq_meta_close(&meta);
     return code;

@@ -52,9 +52,9 @@ int kv_layout_find(sqlite3 *db, enum kv_layout *layout, struct err *err)
     struct err why = {0};
     uint64_t format = 0;
     int code = kv_file_format(db, &format, err);
-    if (code == 0 && format < STATE_FORMAT_5)
+    if (code == 0 && !format_has(format, FEATURE_ROW_BLOCKS))
         *layout = format == STATE_FORMAT_2 ? KV_LAYOUT_2 : KV_LAYOUT_TABLES;
-    if (code || format < STATE_FORMAT_5)
+    if (code || !format_has(format, FEATURE_ROW_BLOCKS))
         return code;
     const int blocks = probe(db, "SELECT 1 FROM block_starts", &why);
     code = blocks == ERR_NOT_FOUND || blocks == ERR_CORRUPT ? tables_probe(db, &why) : blocks;
@@ -70,7 +70,7 @@ bool kv_rows_want_blocks(sqlite3 *db)
 {
     enum kv_layout layout = KV_LAYOUT_UNKNOWN;
     uint64_t format = 0;
-    return kv_file_format(db, &format, NULL) == 0 && format >= STATE_FORMAT_5 &&
+    return kv_file_format(db, &format, NULL) == 0 && format_has(format, FEATURE_ROW_BLOCKS) &&
            kv_layout_find(db, &layout, NULL) == 0 && layout == KV_LAYOUT_TABLES;
 }
 

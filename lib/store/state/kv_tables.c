@@ -122,7 +122,7 @@ void kv_tables_open(struct kv_tables *t, sqlite3 *db, struct sq_meta *meta, stru
 int kv_tables_upgraded(struct kv_tables *t, uint64_t format, struct err *err)
 {
     int code = 0;
-    if (format >= STATE_FORMAT_5 && !t->frame_put)
+    if (format_has(format, FEATURE_COMPRESSED_VALUES) && !t->frame_put)
         code = sq_prepare(t->db, KV_LARGE_INSERT_FRAME, &t->frame_put, err);
     for (size_t i = 0; i < SQL_STATEMENTS && code == 0; i++)
         if (!t->st[i])
@@ -246,7 +246,7 @@ static int event_note(struct kv_flush *f, const struct memtable_change *c,
                                .former = f->former,
                                .deleted = c->deleted,
                                .expired = c->expired,
-                               .abridge = f->head->header.format >= STATE_FORMAT_4,
+                               .abridge = state_has(&f->head->header, FEATURE_ABRIDGED_EVENTS),
                                .step = c->step};
     size_t len = kv_body_encode(&e, f->bodies + f->bodies_len);
     f->pending[c->position] =
@@ -322,16 +322,16 @@ static int event_pack(struct kv_flush *f, const struct pending *p, struct err *e
 {
     struct kv_tables *t = f->tables;
     const struct row row = {.key = p->key, .version = p->version, .timestamp_ms = p->timestamp_ms};
-    const bool format_5 = f->head->header.format >= STATE_FORMAT_5;
+    const bool long_blocks = state_has(&f->head->header, FEATURE_LONG_HISTORY_BLOCKS);
     int code = 0;
     if (t->packer.len == 0) /* the first event of the flush */
         t->start_len =
-            format_5 && t->newest_packed > 0 && t->newest_packed < row.version ? 0 : SIZE_MAX;
+            long_blocks && t->newest_packed > 0 && t->newest_packed < row.version ? 0 : SIZE_MAX;
     if (t->newest_packed < row.version)
         t->newest_packed = row.version;
     while (code == 0 && !kv_packer_fill(&t->packer, &row, slice_of(f->bodies + p->at, p->len),
-                                        format_5 ? KV_FILL_PAGES : KV_FILL_PAGE)) {
-        const size_t start_len = format_5 ? kv_packer_separator(&t->packer, &row) : SIZE_MAX;
+                                        long_blocks ? KV_FILL_PAGES : KV_FILL_PAGE)) {
+        const size_t start_len = long_blocks ? kv_packer_separator(&t->packer, &row) : SIZE_MAX;
         code = kv_tables_store_block(t, 0, err);
         t->start_len = start_len;
         if (code == 0)
@@ -412,7 +412,8 @@ int kv_tables_flush(struct kv_tables *t, struct kv_head *head, const struct memt
                     uint64_t trim_budget, struct err *err)
 {
     struct kv_flush f = {.tables = t, .head = head, .upgraded = state_upgraded(&head->header)};
-    f.large_put = head->header.format >= STATE_FORMAT_5 ? t->frame_put : t->st[SQL_LARGE_PUT];
+    f.large_put =
+        state_has(&head->header, FEATURE_COMPRESSED_VALUES) ? t->frame_put : t->st[SQL_LARGE_PUT];
     f.events = memtable_event_count(m);
     size_t places = (size_t)f.events + 1; /* the events of a bulk delete take turns in the last */
     f.pending = mem_calloc(places, sizeof(*f.pending));

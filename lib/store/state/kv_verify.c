@@ -125,7 +125,7 @@ bool kv_file_is_whole(sqlite3 *db, const struct kv_head *head)
                            .self = db,
                            .pages = number_or_0(db, "PRAGMA page_count"),
                            .upgraded = state_upgraded(&head->header),
-                           .has_blocks = head->header.format >= STATE_FORMAT_5};
+                           .has_blocks = state_has(&head->header, FEATURE_ROW_BLOCKS)};
     for (size_t i = 0; i < KV_WALK_TREES; i++) {
         char sql[96];
         snprintf(sql, sizeof(sql), "SELECT rootpage FROM sqlite_schema WHERE name='%s'", tables[i]);

@@ -133,7 +133,7 @@ void writer_show(struct kv_writer *w)
 /* Earlier releases open the earlier formats, and would write pages without updating the list. */
 void writer_keep_sums(struct kv_writer *w)
 {
-    if (state_format(&w->head.header) >= STATE_FORMAT_5)
+    if (state_has(&w->head.header, FEATURE_SUM_LIST))
         sum_list_keep(page_sum_list(w->db));
 }
 

@@ -128,8 +128,8 @@ static int header_flush(struct kv_writer *w, struct kv_head *head, const struct 
         return 0;
     if (head->header.format != w->head.header.format)
         code = kv_file_switch(w->db, state_format(&w->head.header), head->header.format, err);
-    if (code == 0 && head->header.format >= STATE_FORMAT_4 &&
-        w->head.header.format < STATE_FORMAT_4)
+    if (code == 0 && state_has(&head->header, FEATURE_TOMBSTONES) &&
+        !state_has(&w->head.header, FEATURE_TOMBSTONES))
         code = sq_meta_set_bytes(&w->meta, "tombstones", slice_str(""), err);
     if (!state_upgraded(&w->head.header)) {
         head->unmoved[0] = 0; /* the lowest key */

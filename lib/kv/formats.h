@@ -1,0 +1,98 @@
+/*
+ * The data formats, and the table of what each has. Code asks for the feature that it depends on, and never compares
+ * the number of a format. The rows of released formats are frozen, because old logs must replay exactly.
+ *
+ * The simulators' models do not use this table, so that they notice a wrong row.
+ */
+#ifndef RAFTKV_KV_FORMATS_H
+#define RAFTKV_KV_FORMATS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+enum {
+    STATE_FORMAT_2 = 2,
+    STATE_FORMAT_3 = 3,
+    STATE_FORMAT_4 = 4,
+    STATE_FORMAT_5 = 5,
+    STATE_FORMAT_LATEST = STATE_FORMAT_5,
+};
+
+/* Each row names a feature, and the first format that has it. */
+#define FORMAT_FEATURE_TABLE(X)                                                                    \
+    /* The state has a header, a system table and a history, on which everything but keys, \
+     * batches and sessions rests. */       \
+    X(SYSTEM_TABLE, 3)                                                                             \
+    /* One entry deletes as many keys as its delete limit allows. */                               \
+    X(BULK_DELETE, 4)                                                                              \
+    /* A transaction that has exceeded its trial reads with larger bounds. */                      \
+    X(WIDE_READS, 4)                                                                               \
+    /* The steps of a transaction without a session are packed in its entry. */                    \
+    X(PACKED_STEPS, 4)                                                                             \
+    /* One entry renews several leases. */                                                         \
+    X(RENEWAL_GROUPS, 4)                                                                           \
+    /* Followers forward small writes in one request. */                                           \
+    X(BUNDLES, 4)                                                                                  \
+    /* The header is stored up to its last number that is not 0. */                                \
+    X(TRIMMED_HEADER, 4)                                                                           \
+    /* The header says since when every change has been an event. */                               \
+    X(HISTORY_START, 4)                                                                            \
+    /* The history can be searched by time. */                                                     \
+    X(TIMELINE, 4)                                                                                 \
+    /* A stored event leaves out what its value shares with the former one. */                     \
+    X(ABRIDGED_EVENTS, 4)                                                                          \
+    /* kv.db remembers deletes that have left the history. */                                      \
+    X(TOMBSTONES, 4)                                                                               \
+    /* The state lists the versions that recoveries have skipped. */                               \
+    X(GAPS, 4)                                                                                     \
+    /* A session records its base for other shards; see shard/shard_session.c. */                  \
+    X(SESSION_BASES, 4)                                                                            \
+    /* Leases follow their keys to another shard, and are renewed there. */                        \
+    X(MOVED_LEASES, 4)                                                                             \
+    /* The header says whether an adoption is unfinished. */                                       \
+    X(RECORDED_ADOPTION, 4)                                                                        \
+    /* A step of a move is checked against the map and the move at its index. */                   \
+    X(GUARDED_SHARD_STEPS, 4)                                                                      \
+    /* No member is too old for --tls-member-subjects. */                                          \
+    X(MEMBER_IDENTITY, 4)                                                                          \
+    /* A cluster of raftkv-etcd converts and opens in stages. */                                   \
+    X(STAGES, 4)                                                                                   \
+    /* An alarm refuses writes that add data. */                                                   \
+    X(QUOTA_ALARM, 4)                                                                              \
+    /* The floor of the history follows a compaction. */                                           \
+    X(COMPACTION_FLOOR, 4)                                                                         \
+    /* raft.db has one row for each append, and is rolled into segments. */                        \
+    X(LOG_SEGMENTS, 4)                                                                             \
+    /* Under raftkv-etcd, only the entries that change keys take a version. */                     \
+    X(DENSE_VERSIONS, 5)                                                                           \
+    /* A client may choose a negative id for a lease. */                                           \
+    X(NEGATIVE_LEASE_IDS, 5)                                                                       \
+    /* The leader compresses large values, and they are stored so. */                              \
+    X(COMPRESSED_VALUES, 5)                                                                        \
+    /* kv.db may keep its rows in blocks. */                                                       \
+    X(ROW_BLOCKS, 5)                                                                               \
+    /* A block of the history spans several pages, and has a stored start. */                      \
+    X(LONG_HISTORY_BLOCKS, 5)                                                                      \
+    /* kv.db has a list of its pages' checksums. */                                                \
+    X(SUM_LIST, 5)                                                                                 \
+    /* raft.db has small pages, and its WALs are reused. */                                        \
+    X(REUSED_WALS, 5)
+
+enum format_feature {
+#define FEATURE_ENUM_(id, format) FEATURE_##id,
+    FORMAT_FEATURE_TABLE(FEATURE_ENUM_)
+#undef FEATURE_ENUM_
+};
+
+/* `format` may be 0, which is how a header stores format 2. */
+static inline bool format_has(uint64_t format, enum format_feature feature)
+{
+    static const uint8_t first_formats[] = {
+#define FEATURE_FIRST_(id, format) STATE_FORMAT_##format,
+        FORMAT_FEATURE_TABLE(FEATURE_FIRST_)
+#undef FEATURE_FIRST_
+    };
+    return format >= first_formats[feature];
+}
+
+#endif
