@@ -44,7 +44,8 @@ int err_vset(struct err *e, int code, const char *fmt, va_list ap)
         vsnprintf(text, sizeof(text), fmt, ap);
         one_line(text);
         e->code = code;
-        e->misfit = MISFIT_NONE;
+        e->cause = e->errnum = 0;
+        e->page = 0;
         memcpy(e->text, text, sizeof(text));
     }
     return code;
@@ -71,41 +72,52 @@ int(err_errno)(struct err *e, int code, int errnum, const char *fmt, ...)
         size_t len = strlen(e->text);
         snprintf(e->text + len, sizeof(e->text) - len, ": %s",
                  strerror_r(errnum, reason, sizeof(reason)));
+        e->errnum = errnum;
     }
     return code;
 }
 
-int(err_misfit)(struct err *e, enum err_misfit misfit, const char *fmt, ...)
+int(err_caused)(struct err *e, int code, int cause, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
-    err_vset(e, ERR_CORRUPT, fmt, ap);
+    err_vset(e, code, fmt, ap);
     va_end(ap);
     if (e)
-        e->misfit = misfit;
-    return ERR_CORRUPT;
+        e->cause = cause;
+    return code;
+}
+
+int(err_reword)(struct err *e, int code, const struct err *from, const char *fmt, ...)
+{
+    struct err reworded;
+    va_list ap;
+    va_start(ap, fmt);
+    err_vset(&reworded, code, fmt, ap);
+    va_end(ap);
+    reworded.cause = from->cause;
+    reworded.errnum = from->errnum;
+    reworded.page = from->page;
+    if (e)
+        *e = reworded;
+    return code;
 }
 
 int(err_copy)(struct err *e, int code, const struct err *from)
 {
-    if (code == ERR_CORRUPT)
-        return err_misfit(e, from->misfit, "%s", from->text);
-    return err_set(e, code, "%s", from->text);
+    return err_reword(e, code, from, "%s", from->text);
 }
 
 int err_prefix(struct err *e, const char *fmt, ...)
 {
     if (!e)
         return ERR_INTERNAL;
-    const struct err old = *e;
+    char prefix[ERR_TEXT_BYTES];
     va_list ap;
     va_start(ap, fmt);
-    err_vset(e, e->code, fmt, ap);
+    vsnprintf(prefix, sizeof(prefix), fmt, ap);
     va_end(ap);
-    size_t len = strlen(e->text);
-    snprintf(e->text + len, sizeof(e->text) - len, ": %s", old.text);
-    e->misfit = old.misfit;
-    return e->code;
+    return err_reword(e, e->code, e, "%s: %s", prefix, e->text);
 }
 
 const char *err_name(int code)

@@ -12,6 +12,7 @@
 #define RAFTKV_BASE_ERR_H
 
 #include <stdarg.h>
+#include <stdint.h>
 
 /*      identifier           wire name              HTTP exit number  what it means */
 #define ERR_TABLE(X)                                                                               \
@@ -70,18 +71,16 @@ enum outcome { OUTCOME_NONE = 0, OUTCOME_NOT_APPLIED = 1, OUTCOME_UNKNOWN = 2 };
 
 enum { ERR_TEXT_BYTES = 512 };
 
-/* Why data that may well be intact is refused with ERR_CORRUPT. A repair must not replace such data. */
-enum err_misfit {
-    MISFIT_NONE = 0, /* the data is damaged, or the error has another code */
-    MISFIT_PROGRAM,  /* another program has written it */
-    MISFIT_RELEASE,  /* this release does not read its format */
-    MISFIT_SETUP,    /* it belongs elsewhere, or an operator has not finished putting it in place */
-};
-
+/*
+ * The text is for people. Code decides by the other fields, and never by the text. err_prefix and err_copy keep them,
+ * and err_set clears them.
+ */
 struct err {
     int code;                  /* enum err_code */
     char text[ERR_TEXT_BYTES]; /* one line, no newline */
-    enum err_misfit misfit;    /* err_prefix and err_copy keep it, and err_set clears it */
+    int cause;                 /* enum err_cause of cause.h, which tells errors of one code apart */
+    int errnum;                /* the errno of the system call that has failed, or 0 */
+    uint32_t page;             /* the page of a database that is damaged, or 0 */
 };
 
 /* Sets code and text (truncated to fit) and returns `code`; `e` may be NULL. */
@@ -91,9 +90,12 @@ int err_vset(struct err *e, int code, const char *fmt, va_list ap)
 /* Like err_set, but appends ": " and strerror(errnum) to the text. */
 int err_errno(struct err *e, int code, int errnum, const char *fmt, ...)
     __attribute__((format(printf, 4, 5)));
-/* Like err_set with ERR_CORRUPT, for data that is not damaged. */
-int err_misfit(struct err *e, enum err_misfit misfit, const char *fmt, ...)
-    __attribute__((format(printf, 3, 4)));
+/* Like err_set, but also sets the cause. */
+int err_caused(struct err *e, int code, int cause, const char *fmt, ...)
+    __attribute__((format(printf, 4, 5)));
+/* Like err_set, but takes the cause, errno and page from `from`, which may be `e` itself. */
+int err_reword(struct err *e, int code, const struct err *from, const char *fmt, ...)
+    __attribute__((format(printf, 4, 5)));
 /* Passes `from` on under `code`, and returns `code`; `e` may be NULL. */
 int err_copy(struct err *e, int code, const struct err *from);
 /* Inserts a prefix and ": " before the existing text, and returns e->code. */
@@ -103,8 +105,10 @@ int err_prefix(struct err *e, const char *fmt, ...) __attribute__((format(printf
 #define err_set(e, code, ...) ((void)err_set((e), (code), __VA_ARGS__), (code))
 #define err_errno(e, code, errnum, ...)                                                            \
     ((void)err_errno((e), (code), (errnum), __VA_ARGS__), (code))
-#define err_misfit(e, misfit, ...) ((void)err_misfit((e), (misfit), __VA_ARGS__), ERR_CORRUPT)
-#define err_copy(e, code, from)    ((void)err_copy((e), (code), (from)), (code))
+#define err_caused(e, code, cause, ...)                                                            \
+    ((void)err_caused((e), (code), (cause), __VA_ARGS__), (code))
+#define err_reword(e, code, from, ...) ((void)err_reword((e), (code), (from), __VA_ARGS__), (code))
+#define err_copy(e, code, from)        ((void)err_copy((e), (code), (from)), (code))
 #endif
 
 const char *err_name(int code);    /* "no_leader"; "ok" for 0; "internal" for an unknown code */

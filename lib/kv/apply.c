@@ -7,6 +7,7 @@
  */
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/mark.h"
 #include "lib/kv/mirror/mirror_internal.h"
 #include "lib/kv/shard/shard_internal.h"
@@ -323,5 +324,5 @@ int apply_entry(struct state *s, struct entry *e, struct apply_result *result, s
     case RAFT_CONFIGURATION: return apply_configuration(s, e, err);
     case RAFT_NOOP: return apply_noop(s, e, err);
     }
-    return err_misfit(err, MISFIT_RELEASE, "unknown entry kind %d", (int)e->kind);
+    return err_caused(err, ERR_CORRUPT, CAUSE_OTHER_RELEASE, "unknown entry kind %d", (int)e->kind);
 }

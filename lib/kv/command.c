@@ -29,6 +29,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/kv/shard/shard_internal.h"
 #include "lib/kv/txn/trial.h"
@@ -491,7 +492,8 @@ int command_decode(struct slice in, struct command *c, struct err *err)
     decode_fields(&r, c);
     if (format < COMMAND_FORMAT ||
         format > COMMAND_FORMAT + WITH_SINCE + WITH_IDENTITY + WITH_DELETE_LIMIT)
-        return err_misfit(err, MISFIT_RELEASE, "command: unknown format %u", format);
+        return err_caused(err, ERR_CORRUPT, CAUSE_OTHER_RELEASE, "command: unknown format %u",
+                          format);
     if (r.failed)
         return err_set(err, ERR_CORRUPT, "command: truncated at %zu bytes", in.len);
     if (((format - COMMAND_FORMAT) & WITH_DELETE_LIMIT) && c->delete_limit == 0)

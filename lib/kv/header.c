@@ -2,6 +2,7 @@
 #include <stddef.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/kv/mirror/mirror.h"
 #include "lib/kv/state.h"
 #include "lib/kv/wire_internal.h"
@@ -125,7 +126,8 @@ int state_header_decode(struct slice in, struct state_header *h, struct err *err
     if (r.failed || in.len != stored_bytes(h))
         return err_set(err, ERR_CORRUPT, "the state's header has %zu bytes", in.len);
     if (h->format < STATE_FORMAT_3 || h->format > STATE_FORMAT_LATEST)
-        return err_misfit(err, MISFIT_RELEASE, "the state's header names an unknown format");
+        return err_caused(err, ERR_CORRUPT, CAUSE_OTHER_RELEASE,
+                          "the state's header names an unknown format");
     if (h->floor == 0 || h->history_start > h->floor ||
         h->floor_bytes > h->open_group_start_bytes ||
         h->open_group_start_bytes > h->history_bytes ||

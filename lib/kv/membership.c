@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
 #include "lib/kv/command.h"
@@ -141,7 +142,8 @@ int membership_decode(struct slice in, raft_index index, struct membership *m, s
     struct reader r = reader_of(in);
     uint8_t format = reader_u8(&r);
     if (r.failed || format != MEMBERSHIP_FORMAT)
-        return err_misfit(err, MISFIT_RELEASE, "membership: unknown format %u", format);
+        return err_caused(err, ERR_CORRUPT, CAUSE_OTHER_RELEASE, "membership: unknown format %u",
+                          format);
     uint8_t joint = reader_u8(&r);
     c->index = index;
     c->joint = joint == 1;

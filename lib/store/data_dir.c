@@ -17,6 +17,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/store/fault/fault_vfs.h"
@@ -303,7 +304,7 @@ int data_dir_check_link(const struct data_dir *d, const char *name, struct err *
         code = file_stat(d->fd, wal, 0, &there, err);
     if (code == 0 && here.st_size > 0 &&
         (there.st_ino != here.st_ino || there.st_dev != here.st_dev))
-        code = err_misfit(err, MISFIT_SETUP,
+        code = err_caused(err, ERR_CORRUPT, CAUSE_MISPLACED,
                           "%s/%s is a symbolic link, but its WAL, which has the newest writes, was "
                           "left behind: move %s/%s to %s",
                           d->path, name, d->path, beside, wal);

@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/cause.h"
 #include "lib/store/inspect.h"
 #include "lib/store/log/log_dir.h"
 #include "lib/store/log/log_end.h"
@@ -99,7 +100,7 @@ static bool is_foreign(const char *path, const struct fixed_name *fixed)
 int data_dir_name_taken(const char *dir, const char *name, int code, struct err *err)
 {
     struct err why;
-    err_misfit(&why, MISFIT_SETUP,
+    err_caused(&why, ERR_CORRUPT, CAUSE_MISPLACED,
                "%s/%s: a node uses this name for its own files, and would delete or overwrite "
                "this one; move it away, or use an empty directory",
                dir, name);

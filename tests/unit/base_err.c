@@ -1,6 +1,8 @@
 /* The error table: names, HTTP and exit statuses are what raftkv-http(7) promises. */
 #include "lib/base/err.h"
 
+#include "lib/base/cause.h"
+
 #include <errno.h>
 #include <string.h>
 
@@ -67,24 +69,30 @@ static void test_text(void)
     is_i64(err_prefix(NULL, "x"), ERR_INTERNAL, "prefix without an error");
 }
 
-static void test_misfit(void)
+static void test_cause(void)
 {
     struct err e, copy;
-    is_i64(err_misfit(&e, MISFIT_RELEASE, "format %d", 9), ERR_CORRUPT, "a misfit is ERR_CORRUPT");
+    is_i64(err_caused(&e, ERR_CORRUPT, CAUSE_OTHER_RELEASE, "format %d", 9), ERR_CORRUPT,
+           "an error has a cause");
     err_prefix(&e, "file");
     err_copy(&copy, e.code, &e);
-    ok(copy.code == ERR_CORRUPT && copy.misfit == MISFIT_RELEASE, "a prefix and a copy keep it");
+    ok(copy.code == ERR_CORRUPT && copy.cause == CAUSE_OTHER_RELEASE,
+       "a prefix and a copy keep it");
     is_str(copy.text, "file: format 9", "with its text");
-    err_copy(&copy, ERR_USAGE, &e);
-    ok(copy.code == ERR_USAGE && copy.misfit == MISFIT_NONE, "another code has none");
+    err_errno(&e, ERR_IO, EACCES, "open");
+    e.page = 7;
+    err_reword(&e, ERR_USAGE, &e, "(%s)", e.text);
+    ok(e.code == ERR_USAGE && e.errnum == EACCES && e.page == 7, "new words keep errno and page");
+    is_str(e.text, "(open: Permission denied)", "and may quote the former ones");
+    e.cause = CAUSE_MISPLACED;
     err_set(&e, ERR_CORRUPT, "damaged");
-    is_i64(e.misfit, MISFIT_NONE, "the next error does not inherit it");
+    ok(e.cause == CAUSE_NONE && e.errnum == 0 && e.page == 0, "the next error inherits nothing");
 }
 
 int main(void)
 {
     test_table();
     test_text();
-    test_misfit();
+    test_cause();
     return done();
 }

@@ -3,6 +3,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/mem.h"
 #include "lib/store/log/log_store_internal.h"
 #include "lib/store/repair/damaged_files.h"
@@ -120,26 +121,26 @@ static void test_misfits(void)
 {
     static const struct {
         uint64_t byte; /* of SQLite's header */
-        enum err_misfit misfit;
+        int cause;
         const char *what;
-    } cases[] = {{0, MISFIT_NONE, "damage is damage, whatever words the path has"},
-                 {62, MISFIT_RELEASE, "a newer format is none"},
-                 {68, MISFIT_PROGRAM, "nor is another program's database"}};
+    } cases[] = {{0, CAUSE_NONE, "damage is damage, whatever words the path has"},
+                 {62, CAUSE_OTHER_RELEASE, "a newer format is none"},
+                 {68, CAUSE_OTHER_PROGRAM, "nor is another program's database"}};
     const char *path = store_fresh_path("unknown format");
     struct log_store_state state;
     struct data_dir *dir;
     struct log_store *s;
     must(data_dir_open(path, &dir, NULL) == 0);
     store_write_file(path, "snapshot.7.db", "x", 1);
-    is_i64(log_refusal(dir, "n").misfit, MISFIT_SETUP, "a user's file is no damage");
+    is_i64(log_refusal(dir, "n").cause, CAUSE_MISPLACED, "a user's file is no damage");
     must(data_dir_unlink(dir, "snapshot.7.db", NULL) == 0);
     must(log_store_open(dir, "n", &s, &state, NULL) == 0 && log_store_close(s, NULL) == 0);
-    is_i64(log_refusal(dir, "other").misfit, MISFIT_SETUP, "nor is another node's directory");
+    is_i64(log_refusal(dir, "other").cause, CAUSE_MISPLACED, "nor is another node's directory");
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         store_flip_bit(path, "raft.db", cases[i].byte * 8);
         const struct err err = log_refusal(dir, "n");
-        ok(err.misfit == cases[i].misfit && damage_is_meant(&err) == (err.misfit == MISFIT_NONE),
-           "%s", cases[i].what);
+        ok(err.cause == cases[i].cause && damage_is_meant(&err) == (err.cause == CAUSE_NONE), "%s",
+           cases[i].what);
         store_flip_bit(path, "raft.db", cases[i].byte * 8);
     }
     data_dir_close(dir);

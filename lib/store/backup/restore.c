@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
@@ -504,8 +505,8 @@ int restore_check_start(const struct data_dir *dir, const struct log_store_state
                         struct err *err)
 {
     if (!state->has_cluster)
-        return err_misfit(
-            err, MISFIT_SETUP,
+        return err_caused(
+            err, ERR_CORRUPT, CAUSE_MISPLACED,
             "%s: a restore into this directory was not finished; repeat the restore, or "
             "start with an empty directory",
             data_dir_path(dir));

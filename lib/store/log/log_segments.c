@@ -3,6 +3,7 @@
 #include <bsd/sys/endian.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/mem.h"
 #include "lib/store/log/log_store_internal.h"
 
@@ -190,7 +191,8 @@ static int owner_check(sqlite3 *db, raft_id member_id, struct err *err)
         code = sq_meta_u64(&meta, "member_id", &owner, err);
     sq_meta_close(&meta);
     if (code == 0 && owner != member_id)
-        return err_misfit(err, MISFIT_SETUP, "%s: the file belongs to another member",
+        return err_caused(err, ERR_CORRUPT, CAUSE_MISPLACED,
+                          "%s: the file belongs to another member",
                           sqlite3_db_filename(db, "main"));
     return code;
 }

@@ -14,6 +14,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
@@ -343,9 +344,9 @@ static int meta_read(struct log_store *s, const char *name, struct log_store_sta
         code = sq_meta_bytes(&s->meta, "name", &bytes, err);
     state->unnamed = code == 0 && slice_compare(bytes, slice_str(LOG_STORE_UNNAMED)) == 0;
     if (code == 0 && name && !state->unnamed && slice_compare(bytes, slice_str(name)) != 0)
-        code =
-            err_misfit(err, MISFIT_SETUP, "%s: this is the data directory of node '%.*s', not '%s'",
-                       s->dir->path, (int)bytes.len, (const char *)bytes.data, name);
+        code = err_caused(err, ERR_CORRUPT, CAUSE_MISPLACED,
+                          "%s: this is the data directory of node '%.*s', not '%s'", s->dir->path,
+                          (int)bytes.len, (const char *)bytes.data, name);
     sqlite3_reset(s->meta.get);
     state->has_cluster = !digest_equal(state->cluster_id, (struct digest){0});
     return code;

@@ -7,6 +7,7 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/mem.h"
 #include "lib/store/backup/snapshot_internal.h"
 #include "lib/store/log/log_dir.h"
@@ -17,12 +18,12 @@
 
 bool damage_is_meant(const struct err *err)
 {
-    return err->code == ERR_CORRUPT && err->misfit == MISFIT_NONE;
+    return err->code == ERR_CORRUPT && !cause_is_misfit(err->cause);
 }
 
 bool damaged_log_header(struct data_dir *dir, const struct err *err)
 {
-    return err->code == ERR_CORRUPT && err->misfit == MISFIT_PROGRAM &&
+    return err->code == ERR_CORRUPT && err->cause == CAUSE_OTHER_PROGRAM &&
            data_dir_file_bytes(dir, LOG_END_NAME) > 0;
 }
 

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
 #include "lib/kv/mirror/mirror.h"
@@ -142,7 +143,7 @@ static int head_read(struct rebuild *b)
     struct kv_head *h = &b->head;
     const uint64_t version = trees_version(b->found.trees);
     if (version > STATE_FORMAT_LATEST)
-        return err_misfit(b->err, MISFIT_RELEASE,
+        return err_caused(b->err, ERR_CORRUPT, CAUSE_OTHER_RELEASE,
                           "%s/%s has format %" PRIu64 "; use a newer release", b->sink->in.shown,
                           b->name, version);
     h->applied = stage_number(s, "applied_index");

@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/store/sqlite/sqlite_util.h"
@@ -32,12 +33,12 @@ static int identity_check(const char *path, const struct sq_format *format, uint
                           uint32_t version, struct err *err)
 {
     if (application_id != format->application_id)
-        return err_misfit(err, MISFIT_PROGRAM,
+        return err_caused(err, ERR_CORRUPT, CAUSE_OTHER_PROGRAM,
                           "%s: a database of another program (application id %08" PRIx32
                           ", expected %08" PRIx32 ")",
                           path, application_id, format->application_id);
     if (version > format->version)
-        return err_misfit(err, MISFIT_RELEASE,
+        return err_caused(err, ERR_CORRUPT, CAUSE_OTHER_RELEASE,
                           "%s: its format %" PRIu32 " is newer than this program's format %" PRIu32
                           "; use a newer release",
                           path, version, format->version);
@@ -45,7 +46,7 @@ static int identity_check(const char *path, const struct sq_format *format, uint
         return err_set(err, ERR_CORRUPT, "%s: its format %" PRIu32 " is not a valid version", path,
                        version);
     if (version < format->version)
-        return err_misfit(err, MISFIT_RELEASE,
+        return err_caused(err, ERR_CORRUPT, CAUSE_OTHER_RELEASE,
                           "%s: its format %" PRIu32 " is older than this program's format %" PRIu32
                           ", and is no longer supported",
                           path, version, format->version);

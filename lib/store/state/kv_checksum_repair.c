@@ -177,19 +177,19 @@ static int prove(const char *path, struct err *err)
 static int not_whole(const struct reseal *r, const struct err *why, struct err *err)
 {
     if (r->wrong == 0 && !r->lacks_wal)
-        return err_misfit(
-            err, why->misfit,
+        return err_reword(
+            err, ERR_CORRUPT, why,
             "%s: the disk has lost a write, and the database is inconsistent without it "
             "(%s). Put back a copy of the whole data directory, or replace this member",
             r->file.path, why->text);
     if (r->wrong == 0)
-        return err_misfit(
-            err, why->misfit,
+        return err_reword(
+            err, ERR_CORRUPT, why,
             "%s: its -wal file is missing, and the database is inconsistent without it "
             "(%s). Put both files back as they were, or replace this member",
             r->file.path, why->text);
-    return err_misfit(
-        err, why->misfit,
+    return err_reword(
+        err, ERR_CORRUPT, why,
         "%s: page %" PRIu64 " is damaged: " PAGE_SUM_WRONG
         ". Another program has written to this file, or the disk has corrupted it (%s). "
         "Put back a copy of the whole data directory, or replace this member",

@@ -1,4 +1,5 @@
 /* Opens and closes the writer of kv.db, measures its files, and runs checkpoints. */
+#include "lib/base/cause.h"
 #include "lib/base/tuning.h"
 #include "lib/store/state/kv_writer_internal.h"
 
@@ -95,7 +96,8 @@ static int cluster_check(struct kv_writer *w, const struct digest *cluster_id, s
         digest_equal(w->head.cluster_id, *cluster_id))
         return 0;
     char ours[HEX128_BYTES], theirs[HEX128_BYTES];
-    return err_misfit(err, MISFIT_SETUP, "%s: the file belongs to cluster %s, expected %s",
+    return err_caused(err, ERR_CORRUPT, CAUSE_MISPLACED,
+                      "%s: the file belongs to cluster %s, expected %s",
                       sqlite3_db_filename(w->db, "main"), hex128(w->head.cluster_id, theirs),
                       hex128(*cluster_id, ours));
 }
