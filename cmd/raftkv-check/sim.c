@@ -205,12 +205,12 @@ static void print_stats(const struct sim_totals *t, double seconds)
 static int print_coverage(const struct sim_totals *t)
 {
     uint32_t missing = 0;
-    for (int i = 0; i < MARKS; i++) {
+    for (int i = 0; i < SIM_MARKS; i++) {
         missing += t->marks[i] == 0;
         printf("%9" PRIu64 "  %s\n", t->marks[i], mark_sentence((enum mark)i));
     }
     if (missing > 0)
-        printf("%u of %d situations were never reached\n", missing, MARKS);
+        printf("%u of %d situations were never reached\n", missing, SIM_MARKS);
     return missing > 0 ? EXIT_INCONCLUSIVE : EXIT_DONE;
 }
 

@@ -1,7 +1,8 @@
 /*
- * Coverage marks: one counter for each rare situation. Only the simulator reads them. It reports
- * the situations that were never reached (raftkv-check sim --coverage), because a check that
- * never meets its situation passes without testing anything.
+ * Coverage marks: one counter for each rare situation. Only the simulators read them. They report
+ * the situations that were never reached, because a check that never meets its situation passes
+ * without testing anything. `raftkv-check sim --coverage` requires the marks of the first table,
+ * and `raftkv-check nodes --coverage` those of the second.
  *
  * Put MARK(id) where the situation occurs. Threads that share a mark, as those of a search do,
  * may lose counts.
@@ -11,7 +12,7 @@
 
 #include <stdint.h>
 
-#define MARK_TABLE(X)                                                                              \
+#define SIM_MARK_TABLE(X)                                                                          \
     /* elections */                                                                                \
     X(COUNTED_ON, "a learner must campaign, because a candidate needs its vote")                   \
     X(STANDS_DROPPED, "a node campaigns although its latest configuration omits it")               \
@@ -110,11 +111,30 @@
     X(HEALED, "a snapshot repairs a node that had diverged")                                       \
     X(PAGE_FULL, "a scan fills its page before the end of its range")
 
+/* Only whole nodes reach these. */
+#define NODES_MARK_TABLE(X)                                                                        \
+    X(LEADER_LACKS_COMMITTED, "a member keeps committed entries that its leader lacks")            \
+    X(SNAPSHOT_LACKS_COMMITTED, "such a member refuses a snapshot")                                \
+    X(WAL_REUSED, "a roll of the log takes the WAL of a spare")                                    \
+    X(RESULT_SETTLED, "a result names a version that its entry then gives back")                   \
+    X(TALLY_TRIMMED, "the history no longer has the events that would correct a tally")            \
+    X(SHARD_REPLY_LOST, "a write gets no reply from another shard")
+
+#define MARK_TABLE(X) SIM_MARK_TABLE(X) NODES_MARK_TABLE(X)
+
 enum mark {
 #define MARK_ENUM_(id, sentence) MARK_##id,
     MARK_TABLE(MARK_ENUM_)
 #undef MARK_ENUM_
         MARKS
+};
+
+/* The marks of the first table are those below this number. */
+enum {
+#define MARK_PLACE_(id, sentence) SIM_MARK_PLACE_##id,
+    SIM_MARK_TABLE(MARK_PLACE_)
+#undef MARK_PLACE_
+        SIM_MARKS
 };
 
 extern uint64_t mark_counts[MARKS];

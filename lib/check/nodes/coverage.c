@@ -58,8 +58,8 @@ void coverage_init(void)
         coverage_add_to(op == API_LOG_READ ? LAYOUT_ARCHIVE : LAYOUT_ANY,
                         text("operation %s", server_operation_name(op)));
     first_mark = json_object_size(numbers);
-    for (enum mark m = 0; m < MARKS; m++) /* many of them lie in the other simulator */
-        coverage_add(mark_sentence(m), false);
+    for (int m = 0; m < MARKS; m++)
+        coverage_add(mark_sentence((enum mark)m), m >= SIM_MARKS);
 }
 
 const char *nodes_situation(size_t number, enum layout layout, bool *required)

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/mark.h"
 #include "lib/base/prng.h"
 #include "lib/store/log/log_store_internal.h"
 #include "lib/store/sqlite/wal_seal.h"
@@ -72,6 +73,7 @@ int log_spares_take(struct log_store *s, uint32_t page_bytes, struct err *err)
     /* A file with the suffix -shm shows that another program may have the segment open. */
     if (!has_file(s, wal) && has_file(s, log_segment_name(&s->home, id, "-wal", spare)) &&
         !has_file(s, log_segment_name(&s->home, id, "-shm", shared))) {
+        MARK(WAL_REUSED);
         int code = header_replace(s, spare, page_bytes, err);
         if (code == 0)
             code = data_dir_rename(&s->home.dir, spare, wal, err);

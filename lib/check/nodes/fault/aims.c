@@ -15,8 +15,6 @@
 #include "lib/store/state/kv_repack.h"
 #include "lib/store/state/kv_store.h"
 
-#define TAKES_SPARE "log: a roll takes the WAL of a spare"
-
 enum { RARE_MARKS = 3 }; /* a mark that a run has reached more often is no longer aimed at */
 
 static const struct {
@@ -107,7 +105,6 @@ WRAP(int, log_store_open, struct data_dir *dir, const char *name, struct log_sto
 
 WRAP(void, wal_header_make, uint8_t *out, uint32_t page_bytes, uint64_t salts)
 {
-    reach(TAKES_SPARE);
     aims_pass(AIM_ROLL);
     real_wal_header_make(out, page_bytes, salts);
 }
@@ -157,7 +154,6 @@ void aims_register(void)
 {
     for (enum aim aim = 0; aim < AIMS; aim++)
         coverage_add_to(aims[aim].layout, situation_of(aim));
-    coverage_add(TAKES_SPARE, true);
     os_disk_renaming = on_sync;
 }
 
