@@ -110,8 +110,6 @@ headers := $(call files_below,lib cmd tests,*.h)
 sources := $(lib_sources) $(cmd_sources) $(support_sources) $(unit_sources) $(tool_sources) \
 	$(fuzz_sources) $(public_sources) $(sim_sources) $(library_test_sources)
 programs := $(notdir $(sort $(wildcard cmd/raftkv-*)))
-shell_files := $(sort $(wildcard cmd/*.sh tests/*.sh tests/*/*.sh tests/*/*/*.sh tests/*/*.bash \
-	tests/*/*.bats man/*.sh cmd/*/*.bash debian/*rm debian/*inst examples/*.sh examples/*/*.sh .ci/run))
 man_pages := $(patsubst %.md,$(BUILD)/%,$(wildcard man/*.[137].md))
 version = $(shell sed -n 's/.*RAFTKV_VERSION "\(.*\)"/\1/p' lib/base/version.h)
 
@@ -256,7 +254,7 @@ include lib/api_grpc/descriptors.mk
 
 # --- the rest
 format:
-	clang-format -i $(sources) $(headers)
+	clang-format -i $(sources) $(headers) $(wildcard examples/*.c)
 
 clean:
 	rm -rf $(BUILD)
@@ -279,8 +277,8 @@ help:
 	@echo 'make museum       known bugs put back one by one, and caught; BUGS="18 54" for some'
 	@echo 'make mutants      the share of MUTANTS=60 random bugs, drawn from SEED=1, that simulation finds in SECONDS=60 each; TESTS=1'
 	@echo 'make nodes-coverage  the share of the lines of the deciding layers that simulated nodes execute in TIME=10m'
-	@echo 'make lint         layers, tiers and tables, and the linters on changed files; needs Debian 12'
-	@echo 'make lint-all     the same on every file'
+	@echo 'make lint         layers, tiers and tables, and the linters on changed files; writes tests/lint/passed; needs Debian 12'
+	@echo 'make lint-all     the same on every file, whatever that record says'
 	@echo 'make asan|ubsan|tsan|cov   all tests with that instrumentation; totals in $(BUILD)/reports'
 	@echo 'make install      PREFIX=$(PREFIX) LIBDIR=$(LIBDIR) DESTDIR=$(DESTDIR); make uninstall takes it back'
 	@echo 'make format       clang-format -i on every source'

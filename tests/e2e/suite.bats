@@ -8,7 +8,7 @@ setup() {
     mkdir -p "$BATS_TEST_TMPDIR"/tree/{build,man,tests/{e2e,lint,unit},lib/{base,raft,net}}
     cd "$BATS_TEST_TMPDIR/tree" || return
     cp -r "$REPO"/tests/{files.sh,runner} tests
-    cp "$REPO"/tests/lint/{words.sh,changed.py,tiers.py} tests/lint
+    cp "$REPO"/tests/lint/{words.sh,tiers.py} tests/lint
     printf 'one\tlib/raft\nthree\tman/*.md\n' >tests/runner/inputs.tsv
     printf 'lib/raft\traft_\n*.md\n' >tests/runner/subjects.tsv
     touch lib/base/buf.h lib/net/loop.c man/page.md tests/unit/raft_vote.c
@@ -132,34 +132,6 @@ END
     run -0 tests/runner/subjects.py
     assert_output ALL
     run -2 tests/runner/subjects.py no-such-commit
-}
-
-@test "a file has changed for the linters if its header has, and all have without the commit" {
-    echo '. "$here/common.bash"' >tests/a.sh
-    touch tests/common.bash
-    commit_all
-    echo 'int a;' >>lib/base/buf.h
-    echo 'a=1' >>tests/common.bash
-    run -0 tests/lint/changed.py HEAD
-    assert_equal "${lines[*]}" 'lib/base/buf.h lib/raft/raft.h lib/raft/step.c tests/a.sh tests/common.bash'
-    echo '#include <stdio.h>' >>lib/raft/step.c
-    run -0 tests/lint/changed.py --edited HEAD
-    assert_equal "${lines[*]}" 'lib/base/buf.h tests/common.bash'
-    run -0 tests/lint/changed.py 0123abcd
-    assert_line lib/net/loop.c
-    touch .clang-tidy
-    run -0 tests/lint/changed.py --edited HEAD
-    assert_line lib/net/loop.c
-}
-
-@test "a move spares a file the path analysis, and a change of its code does not" {
-    seq 20 | tee -a lib/raft/step.c >lib/net/loop.c
-    commit_all
-    git mv lib/raft/step.c lib/raft/moved.c
-    sed -i 's|raft/raft.h|base/buf.h|' lib/raft/moved.c
-    sed -i 's/4/8/' lib/net/loop.c
-    run -0 tests/lint/changed.py --edited HEAD
-    assert_output lib/net/loop.c
 }
 
 @test "lint names a test, a script and a part that belong to no tier" {

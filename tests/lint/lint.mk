@@ -1,26 +1,23 @@
-# The gates. The linters of single files read only those that have changed since the commit in tests/lint/passed-commit,
-# at which all files passed; `make lint-all` reads every file. After `make lint` has passed on a later commit, write
-# that one there.
-lint_out := $(BUILD)/lint
-lint_cflags = -std=c11 $(DEFINES) -DRAFTKV_TEST_VFS $(WARNINGS) -Werror $(PKG_CFLAGS)
+# The gates. The linters of single files are the rows of linters.py, and read only the files that lack their verdict
+# (verdicts.py). The other gates read the whole tree each time.
 
-LINT_SINCE ?= $(file <tests/lint/passed-commit)
-ifneq ($(filter lint-%,$(MAKECMDGOALS)),)
-# Files whose own code has changed, and those for which a linter can give another verdict.
-edited := $(shell tests/lint/changed.py --edited $(LINT_SINCE))
-changed := $(shell tests/lint/changed.py $(LINT_SINCE))
-$(if $(filter-out 0,$(.SHELLSTATUS)),$(error tests/lint/changed.py has failed))
-endif
-changed_of = $(filter $(changed),$(1))
-# Runs the command with the files, if there are any.
-with_files = $(if $(2),$(1) $(2))
+# The number of files that are analysed whatever the record says.
+LINT_SAMPLE ?= 20
+# With "keep", a pass does not write the record.
+LINT_RECORD ?= write
+lint_cflags = -std=c11 $(DEFINES) -DRAFTKV_TEST_VFS $(filter-out -Werror,$(WARNINGS)) -Werror $(PKG_CFLAGS) -idirafter lib/public
+verdicts = LINT_CFLAGS='$(lint_cflags)' LINT_OUT=$(BUILD)/lint LINT_SAMPLE=$(LINT_SAMPLE) JOBS=$(JOBS) tests/lint/verdicts.py
 
-linters := $(addprefix lint-,shell scripts python go cppcheck layers pure words links format conformance man museum tiers tidy)
-.PHONY: lint lint-all $(linters)
+linters := $(addprefix lint-,layers pure words links conformance man museum tiers)
+file_linters := $(addprefix lint-,format shell python scripts go vet cppcheck tidy)
+.PHONY: lint lint-all $(linters) $(file_linters)
 lint:
-	+@$(submake) -k $(linters)
+	+@$(submake) -k $(linters); status=$$?; $(verdicts) && exit $$status
+	@$(if $(filter write,$(LINT_RECORD)),$(verdicts) --record)
 lint-all:
-	+@$(submake) -k $(linters) LINT_SINCE=
+	+@$(submake) -k $(linters); status=$$?; $(verdicts) --all && exit $$status
+$(file_linters): lint-%:
+	@$(verdicts) $*
 
 lint-tiers:
 	@tests/lint/tiers.py
@@ -35,21 +32,6 @@ lint-pure: $(call objects,$(filter lib/raft/% lib/replica/% lib/policy/%,$(lib_s
 	@tests/lint/pure.sh raft $(filter $(OUT)/obj/lib/raft/%,$^)
 	@tests/lint/pure.sh replica $(filter $(OUT)/obj/lib/replica/%,$^)
 	@tests/lint/pure.sh policy $(filter $(OUT)/obj/lib/policy/%,$^)
-lint-format:
-	@mkdir -p $(BUILD)
-	@$(or $(call with_files,clang-format --dry-run -Werror,$(call changed_of,$(sources) $(headers))),true) 2>$(lint_out).format || { \
-		sed -n 's/^\([^ :]*\):[0-9]*:.*/format: \1 (see clang-format -i)/p' $(lint_out).format | uniq >&2; false; }
-lint-shell:
-	@$(call with_files,shellcheck -x,$(call changed_of,$(shell_files)))
-lint-scripts:
-	@$(call with_files,tests/lint/scripts.sh,$(sort $(dir $(filter lib/%.js,$(changed)))))
-lint-python:
-	@$(call with_files,tests/lint/python.sh,$(filter %.py,$(changed)))
-lint-go:
-ifneq ($(filter tests/measure/kubeload/%,$(changed)),)
-	@! gofmt -d tests/measure/kubeload | grep .
-	@tests/measure/kubeload/go.sh vet
-endif
 # `make test` leaves the output of each unit test beside it, so that none runs twice.
 conformance_outputs := $(patsubst %.c,$(OUT)/%.tap,$(filter $(unit_sources),$(shell grep -o 'tests/unit/[a-z0-9_]*\.c' tests/conformance.tsv | sort -u)))
 $(conformance_outputs): %.tap: %
@@ -61,35 +43,3 @@ lint-museum:
 		{ echo "$$bug does not apply" >&2; exit 1; }; done
 lint-man: $(binaries) $(man_pages)
 	@tests/lint/man.sh $(BUILD)/man $(binaries)
-
-# It reads no system headers, but must know the macros that write declarations.
-bsd_macros := $(wildcard /usr/include/bsd/sys/queue.h /usr/include/bsd/sys/tree.h)
-lint-cppcheck:
-ifneq ($(call changed_of,$(sources)),)
-	@mkdir -p $(lint_out)/cppcheck
-	@cppcheck -q -j$(JOBS) --std=c11 --enable=warning,performance,portability --inline-suppr \
-		--error-exitcode=1 --cppcheck-build-dir=$(lint_out)/cppcheck -D_GNU_SOURCE \
-		'-Djson_object_foreach(object,key,value)=while(json_next(object,&key,&value))' \
-		'-Djson_object_foreach_safe(object,next,key,value)=while(json_next(object,&key,&value,&next))' \
-		-DRAFTKV_TEST_VFS -I. $(addprefix --include=,$(bsd_macros)) --suppressions-list=tests/lint/cppcheck.txt \
-		$(call changed_of,$(sources))
-endif
-
-# It tells clang's own warnings too. Huge pages save it a fifth of its time.
-define tidy
-@mkdir -p $(@D)
-$(if $(V),,@echo "  TIDY  $<")
-$(Q)GLIBC_TUNABLES=glibc.malloc.hugetlb=1 clang-tidy --quiet $(1) $< -- $(lint_cflags) \
-	-Wp,-dependency-file,$@.d,-MT,$@,-MP 2>$@.err || { cat $@.err; false; }
-@touch $@
-endef
-$(lint_out)/tidy/%.ok: %.c .clang-tidy $(OUT)/flags
-	$(call tidy)
-
-# The path analysis of all files takes half an hour on two cores, so a file of which only a header has changed gets
-# just the other checks.
-lint-tidy: $(patsubst %.c,$(lint_out)/tidy/%.ok,$(filter $(edited),$(sources))) \
-	$(patsubst %.c,$(lint_out)/tidy-quick/%.ok,$(filter-out $(edited),$(call changed_of,$(sources))))
-$(lint_out)/tidy-quick/%.ok: %.c .clang-tidy $(OUT)/flags
-	$(call tidy,'--checks=-clang-analyzer-*')
--include $(sources:%.c=$(lint_out)/tidy/%.ok.d) $(sources:%.c=$(lint_out)/tidy-quick/%.ok.d)

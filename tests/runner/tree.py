@@ -29,10 +29,9 @@ def included_by(name: str) -> set[str]:
     return {path if (TOP / path).exists() else os.path.normpath(os.path.join(name, "..", path)) for path in paths}
 
 
-def changed_since(commit: str, ignored_lines: str = "") -> set[str]:
+def changed_since(commit: str) -> set[str]:
     """Returns the files that differ from the commit, whether or not the change is committed.
 
-    With a regular expression for ignored lines, a file that has only moved or changed in such lines does not count.
     Raises LookupError if this is no clone with that commit.
     """
     if not (TOP / ".git").exists():
@@ -41,16 +40,8 @@ def changed_since(commit: str, ignored_lines: str = "") -> set[str]:
         output_of("git", "rev-parse", "--verify", f"{commit}^{{commit}}")
     except subprocess.CalledProcessError:
         raise LookupError(f"this clone has no commit {commit}") from None
-    options = ["--find-renames", f"-I{ignored_lines}"] if ignored_lines else ["--no-renames"]
-    fields = iter(output_of("git", "diff", "-z", "--numstat", *options, commit, "--").split("\0")[:-1])
-    changed = set(output_of("git", "ls-files", "-z", "--others", "--exclude-standard").split("\0")[:-1])
-    for field in fields:
-        added, deleted, name = field.split("\t", 2)
-        if not name:  # the former and the present name follow
-            _, name = next(fields), next(fields)
-        if not ignored_lines or (added, deleted) != ("0", "0"):
-            changed.add(name)
-    return changed
+    changed = output_of("git", "diff", "-z", "--name-only", "--no-renames", commit, "--")
+    return set((changed + output_of("git", "ls-files", "-z", "--others", "--exclude-standard")).split("\0")[:-1])
 
 
 def matches(name: str, pattern: str) -> bool:
