@@ -15,8 +15,9 @@ enum {
     REMOVED_BYTES_MAX = 8 << 20,
 };
 
-void dir_members_init(struct dir_members *m)
+void dir_members_init(struct dir_members *m, struct dir_attributes *attributes)
 {
+    m->attributes = attributes;
     m->count = 0;
     buf_init(&m->removed, REMOVED_BYTES_MAX);
 }
@@ -94,10 +95,11 @@ static bool add_take(struct dir_members *m, struct dir_member *member)
 
 /* ---- the v2 store, in which each node has "Children" or a "Value" ---- */
 
-enum place { STORE, ROOT, CLUSTER, KEYS, MEMBERS, REMOVED, MEMBER, ATTRIBUTES };
+enum place { STORE, ROOT, CLUSTER, KEYS, MEMBERS, REMOVED, MEMBER, RAFT_ATTRIBUTES, ATTRIBUTES };
 
 struct store {
     struct dir_members *members;
+    uint64_t index; /* of the snapshot */
     enum place place;
     uint64_t id;
     bool has_key;
@@ -115,17 +117,6 @@ static bool enter(struct store *s, struct json_text *t, enum place place)
     return valid;
 }
 
-/* etcd writes ids without leading zeros. */
-static bool parse_id(struct slice name, uint64_t *id)
-{
-    char digits[16];
-    if (name.len == 0 || name.len > sizeof(digits))
-        return false;
-    memset(digits, '0', sizeof(digits));
-    memcpy(digits + sizeof(digits) - name.len, name.data, name.len);
-    return hex64_parse(digits, sizeof(digits), id) == 0;
-}
-
 static bool take_child(void *store, struct json_text *t, struct slice name)
 {
     static const struct {
@@ -135,7 +126,8 @@ static bool take_child(void *store, struct json_text *t, struct slice name)
                  {ROOT, KEYS, "1"},
                  {CLUSTER, MEMBERS, "members"},
                  {CLUSTER, REMOVED, "removed_members"},
-                 {MEMBER, ATTRIBUTES, "raftAttributes"}};
+                 {MEMBER, RAFT_ATTRIBUTES, "raftAttributes"},
+                 {MEMBER, ATTRIBUTES, "attributes"}};
     struct store *s = store;
     for (size_t i = 0; i < sizeof(paths) / sizeof(paths[0]); i++)
         if (paths[i].parent == s->place && disk_is(name, paths[i].name))
@@ -146,9 +138,9 @@ static bool take_child(void *store, struct json_text *t, struct slice name)
         return false;
     }
     if (s->place == MEMBERS)
-        return parse_id(name, &s->id) && enter(s, t, MEMBER);
-    if (s->place == REMOVED &&
-        (!parse_id(name, &s->id) || buf_append(&s->members->removed, &s->id, sizeof(s->id)) != 0))
+        return disk_parse_id(name, &s->id) && enter(s, t, MEMBER);
+    if (s->place == REMOVED && (!disk_parse_id(name, &s->id) ||
+                                buf_append(&s->members->removed, &s->id, sizeof(s->id)) != 0))
         return false;
     return json_text_skip(t);
 }
@@ -161,10 +153,14 @@ static bool take_field(void *store, struct json_text *t, struct slice name)
         return disk_is(name, "Root") ? enter(s, t, ROOT) : json_text_skip(t);
     if (disk_is(name, "Children"))
         return json_text_null(t) || json_text_object(t, take_child, s);
-    if (s->place != ATTRIBUTES || !disk_is(name, "Value"))
+    if ((s->place != RAFT_ATTRIBUTES && s->place != ATTRIBUTES) || !disk_is(name, "Value"))
         return json_text_skip(t);
     if (!json_text_string(t, &value))
         return false;
+    if (s->place == ATTRIBUTES) {
+        dir_attributes_note_json(s->members->attributes, s->index, s->id, value);
+        return true;
+    }
     struct description d;
     bool valid =
         describe(s->id, value, &d) && !find(s->members, s->id) && add_take(s->members, &d.member);
@@ -172,10 +168,10 @@ static bool take_field(void *store, struct json_text *t, struct slice name)
     return valid;
 }
 
-static int take_store(struct dir_members *m, const struct dir_file *snap, struct slice json,
-                      struct err *err)
+static int take_store(struct dir_members *m, const struct dir_file *snap, uint64_t index,
+                      struct slice json, struct err *err)
 {
-    struct store s = {.members = m};
+    struct store s = {.members = m, .index = index};
     struct json_text t;
     struct buf scratch;
     buf_init(&scratch, json.len);
@@ -221,7 +217,7 @@ static int take_snap(struct dir_members *m, const struct dir_file *snap, struct 
         return dir_file_damaged(snap, err, "it has no snapshot of etcd 3.4 to 3.7");
     if (head.index != expected.index || head.term != expected.term)
         return dir_file_damaged(snap, err, "it has another snapshot than its name says");
-    int code = take_store(m, snap, snapshot.store, err);
+    int code = take_store(m, snap, head.index, snapshot.store, err);
     if (code == 0 && !take_roles(m, head.configuration))
         return dir_file_damaged(snap, err, "its configuration is malformed");
     return code;
@@ -253,8 +249,8 @@ static int take_member(void *buckets, const struct bolt_row *row, struct err *er
     struct buckets *b = buckets;
     struct description d = {0};
     uint64_t id;
-    bool valid = parse_id(row->key, &id) && describe(id, row->value, &d) && !find(b->members, id) &&
-                 add_take(b->members, &d.member);
+    bool valid = disk_parse_id(row->key, &id) && describe(id, row->value, &d) &&
+                 !find(b->members, id) && add_take(b->members, &d.member);
     buf_release(&d.member.urls);
     return valid ? 0
                  : dir_file_damaged(b->database, err, "the member %s is malformed",
@@ -265,7 +261,7 @@ static int take_removed(void *buckets, const struct bolt_row *row, struct err *e
 {
     struct buckets *b = buckets;
     uint64_t id;
-    if (parse_id(row->key, &id) && buf_append(&b->members->removed, &id, sizeof(id)) == 0)
+    if (disk_parse_id(row->key, &id) && buf_append(&b->members->removed, &id, sizeof(id)) == 0)
         return 0;
     return dir_file_damaged(b->database, err, "the removed member %s is malformed",
                             dir_file_quote(row->key).text);

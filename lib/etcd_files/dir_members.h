@@ -6,6 +6,7 @@
 #define RAFTKV_ETCD_FILES_DIR_MEMBERS_H
 
 #include "lib/etcd_files/bolt_read.h"
+#include "lib/etcd_files/dir_attributes.h"
 #include "lib/etcd_files/dir_file.h"
 #include "lib/etcd_files/disk_proto.h"
 #include "lib/etcd_files/etcd_dir.h"
@@ -25,10 +26,11 @@ struct dir_member {
 struct dir_members {
     size_t count;
     struct dir_member list[DIR_MEMBERS_MAX];
-    struct buf removed; /* ids */
+    struct buf removed;                /* ids */
+    struct dir_attributes *attributes; /* borrowed; it receives those of a .snap file */
 };
 
-void dir_members_init(struct dir_members *m);
+void dir_members_init(struct dir_members *m, struct dir_attributes *attributes);
 void dir_members_release(struct dir_members *m);
 
 /* Reads the .snap file of this snapshot into an empty list. Returns ERR_TOO_LARGE if it has keys of the v2 API. */
@@ -46,8 +48,5 @@ bool dir_members_change(struct dir_members *m, struct slice change, dir_members_
 
 /* Fills in the members. Returns ERR_TOO_LARGE if they do not fit. */
 int dir_members_report(const struct dir_members *m, struct etcd_dir_facts *facts, struct err *err);
-
-/* Adds the names and client URLs to the members of `facts` (dir_attributes.c). */
-void dir_attributes_read(struct bolt_reader *database, struct etcd_dir_facts *facts);
 
 #endif

@@ -1,6 +1,10 @@
 /* The tables of the messages in etcd's files. */
 #include "lib/etcd_files/disk_proto.h"
 
+#include <string.h>
+
+#include "lib/base/hash.h"
+
 #define MESSAGE(name, ...)                                                                         \
     static const struct protobuf_field name##_fields[] = {__VA_ARGS__};                            \
     const struct protobuf_message disk_##name##_message = PROTOBUF_MESSAGE(name##_fields)
@@ -29,6 +33,8 @@ MESSAGE(v2_request, PROTOBUF_FIELD(2, BYTES, disk_v2_request, method),
         PROTOBUF_FIELD(3, BYTES, disk_v2_request, path),
         PROTOBUF_FIELD(4, BYTES, disk_v2_request, value));
 MESSAGE(cluster_version, PROTOBUF_FIELD(1, BYTES, disk_cluster_version, version));
+MESSAGE(publication, PROTOBUF_FIELD(1, UINT, disk_publication, member),
+        PROTOBUF_FIELD(2, BYTES, disk_publication, attributes));
 MESSAGE(header, PROTOBUF_FIELD(1, UINT, disk_header, id),
         PROTOBUF_FIELD(2, BYTES, disk_header, user),
         PROTOBUF_FIELD(3, UINT, disk_header, auth_revision));
@@ -41,6 +47,16 @@ MESSAGE(user, PROTOBUF_FIELD(1, BYTES, disk_user, name),
         PROTOBUF_FIELD(2, BYTES, disk_user, password),
         PROTOBUF_FIELD(4, BYTES, disk_user, options));
 MESSAGE(role, PROTOBUF_FIELD(1, BYTES, disk_role, name));
+
+bool disk_parse_id(struct slice name, uint64_t *id)
+{
+    char digits[16];
+    if (name.len == 0 || name.len > sizeof(digits))
+        return false;
+    memset(digits, '0', sizeof(digits));
+    memcpy(digits + sizeof(digits) - name.len, name.data, name.len);
+    return hex64_parse(digits, sizeof(digits), id) == 0;
+}
 
 static bool is_v2_method(struct slice text)
 {

@@ -60,6 +60,8 @@ struct disk_change {
 struct disk_v2_request {
     struct slice method, path, value;
 };
+/* Parses a member's id in a key or a path, where it is hexadecimal without leading zeros. */
+bool disk_parse_id(struct slice name, uint64_t *id);
 
 /* ---- InternalRaftRequest, which has a header and one of these fields ---- */
 
@@ -115,6 +117,13 @@ struct disk_cluster_version {
     struct slice version;
 };
 
+/* The body of DISK_MEMBER_ATTRIBUTES. */
+enum { DISK_ATTRIBUTES_NAME = 1, DISK_ATTRIBUTES_CLIENT_URLS = 2 };
+struct disk_publication {
+    uint64_t member;
+    struct slice attributes;
+};
+
 /* The requests that change users and roles have only fields of this wire type. */
 struct disk_auth_request {
     struct slice name, second, third, fourth;
@@ -136,7 +145,7 @@ struct disk_role {
 extern const struct protobuf_message disk_record_message, disk_ids_message, disk_entry_message,
     disk_hard_state_message, disk_marker_message, disk_snap_file_message, disk_snapshot_message,
     disk_snapshot_head_message, disk_change_message, disk_v2_request_message, disk_header_message,
-    disk_cluster_version_message, disk_auth_request_message, disk_lease_message, disk_user_message,
-    disk_role_message;
+    disk_cluster_version_message, disk_publication_message, disk_auth_request_message,
+    disk_lease_message, disk_user_message, disk_role_message;
 
 #endif

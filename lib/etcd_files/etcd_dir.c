@@ -234,6 +234,14 @@ static int find_members(struct etcd_dir *d, struct dir_members *members, struct 
     return code;
 }
 
+/* The rows of the database can be out of date in etcd 3.5, so they count only for what the other places lack. */
+static void find_attributes(struct etcd_dir *d)
+{
+    uint64_t index = d->lacks_snap_file ? d->applied.index : 0;
+    dir_attributes_note_database(&d->log.attributes, index, d->bolt);
+    dir_attributes_report(&d->log.attributes, &d->facts);
+}
+
 /* A follower applies committed entries while it writes them, so its database can be ahead of its WAL. */
 static int find_end(struct etcd_dir *d, struct err *err)
 {
@@ -259,7 +267,7 @@ static int read_dir(struct etcd_dir *d, struct err *err)
 {
     struct dir_members *members = mem_alloc(sizeof(*members));
     struct err skipped = {0};
-    dir_members_init(members);
+    dir_members_init(members, &d->log.attributes);
     d->facts.cluster_id = d->log.ids.cluster;
     d->facts.member_id = d->log.ids.member;
     int code = d->db.path ? use_known_database(d, &d->db, err) : 0;
@@ -277,7 +285,7 @@ static int read_dir(struct etcd_dir *d, struct err *err)
                        d->wal_dir, d->log.v2_index, d->log.v2_key.text);
     code = code ? code : find_members(d, members, err);
     if (code == 0)
-        dir_attributes_read(d->bolt, &d->facts);
+        find_attributes(d);
     dir_members_release(members);
     mem_free(members);
     return code;

@@ -58,15 +58,13 @@ static int too_many(const struct wal_log *l, const char *what, struct err *err)
 }
 
 /* The keys of the v2 API lie below /1, and etcd's own records below /0. */
-static void note_v2_write(struct wal_log *l, const struct disk_entry *e)
+static void note_v2_write(struct wal_log *l, uint64_t index, const struct disk_request *request)
 {
-    struct disk_request request;
     struct disk_v2_request v2 = {0};
-    if (disk_request_decode(e->data, &request) && request.field == DISK_V2 &&
-        disk_decode(request.body, &disk_v2_request_message, &v2) &&
+    if (request->field == DISK_V2 && disk_decode(request->body, &disk_v2_request_message, &v2) &&
         (disk_is(v2.method, "PUT") || disk_is(v2.method, "POST")) && v2.path.len >= 2 &&
         memcmp(v2.path.data, "/1", 2) == 0) {
-        l->v2_index = e->index;
+        l->v2_index = index;
         l->v2_key = dir_file_quote(slice_of(v2.path.data + 2, v2.path.len - 2));
     }
 }
@@ -101,7 +99,11 @@ static int take_entry(struct pass *p, struct err *err)
     p->continues = true;
     if (e.type == DISK_ENTRY_CHANGE)
         return note_change(l, &e, err);
-    note_v2_write(l, &e);
+    struct disk_request request;
+    if (disk_request_decode(e.data, &request)) {
+        note_v2_write(l, e.index, &request);
+        dir_attributes_note_request(&l->attributes, e.index, &request);
+    }
     return 0;
 }
 
@@ -187,6 +189,7 @@ int wal_log_open(struct wal_log *l, const char *directory, bool lock, struct err
     buf_init(&l->runs, LIST_BYTES_MAX);
     buf_init(&l->markers, LIST_BYTES_MAX);
     buf_init(&l->changes, LIST_BYTES_MAX);
+    dir_attributes_init(&l->attributes);
     int code = dir_file_list(directory, ".wal", &names, &count, err);
     if (code == 0 && count == 0)
         code = err_set(err, ERR_NOT_FOUND, "%s has no WAL of etcd", directory);
@@ -212,6 +215,7 @@ void wal_log_release(struct wal_log *l)
     buf_release(&l->runs);
     buf_release(&l->markers);
     buf_release(&l->changes);
+    dir_attributes_release(&l->attributes);
 }
 
 /* ---- reading ---- */

@@ -5,6 +5,7 @@
 #ifndef RAFTKV_ETCD_FILES_WAL_LOG_H
 #define RAFTKV_ETCD_FILES_WAL_LOG_H
 
+#include "lib/etcd_files/dir_attributes.h"
 #include "lib/etcd_files/wal_read.h"
 
 /* Entries of one term that follow each other in the WAL. */
@@ -29,6 +30,7 @@ struct wal_log {
     size_t change_bytes;
     uint64_t v2_index; /* the last entry that writes a key of the v2 API, or 0 */
     struct dir_quoted v2_key;
+    struct dir_attributes attributes;
 };
 
 /* Returns ERR_NOT_FOUND if there are no segments. With `lock`, it returns ERR_LOCKED if etcd uses them. The log

@@ -127,9 +127,15 @@ static void write_snap(struct writer *w, const char *directory)
         buf_printf(&store,
                    "%s\"%" PRIx64 "\":{\"Path\":\"/0/members/%" PRIx64 "\",\"Children\":{"
                    "\"raftAttributes\":{\"Path\":\"/0/members/%" PRIx64 "/raftAttributes\","
-                   "\"Value\":\"{\\\"peerURLs\\\":[\\\"%s\\\"],\\\"isLearner\\\":%s}\"}}}",
+                   "\"Value\":\"{\\\"peerURLs\\\":[\\\"%s\\\"],\\\"isLearner\\\":%s}\"}",
                    m > d->members ? "," : "", m->id, m->id, m->id, m->url,
                    m->learner ? "true" : "false");
+        if (m->client_urls[0])
+            buf_printf(&store,
+                       ",\"attributes\":{\"Value\":\"{\\\"name\\\":\\\"%s\\\","
+                       "\\\"clientURLs\\\":[\\\"%s\\\"]}\"}",
+                       m->name, m->client_urls);
+        buf_append_str(&store, "}}");
         protobuf_put_number(m->learner ? DISK_CONFIGURATION_LEARNERS : DISK_CONFIGURATION_VOTERS,
                             m->id, &voters);
     }

@@ -78,6 +78,18 @@ static void add_etcd_users(struct etcd_maker *m)
                       &(struct etcd_alarm_request){ETCD_ALARM_ACTIVATE, 1, ETCD_ALARM_NOSPACE});
 }
 
+static void add_etcd_attributes(struct etcd_maker *m)
+{
+    protobuf_encode(
+        &disk_v2_request_message,
+        &(struct disk_v2_request){slice_str("PUT"), slice_str("/0/members/ab1/attributes"),
+                                  slice_str("{\"name\":\"a\",\"clientURLs\":[\"http://a\"]}")},
+        etcd_maker_entry(m));
+    wal_write_request(
+        etcd_maker_entry(m), NULL, DISK_MEMBER_ATTRIBUTES, &disk_publication_message,
+        &(struct disk_publication){MAKER_MEMBER, slice_str("\n\001b\022\010http://b")});
+}
+
 static void add_etcd_comparison(struct etcd_maker *m, enum etcd_compare_target field)
 {
     const struct etcd_compare compare = {
@@ -105,6 +117,8 @@ static void etcd_replay_seeds(struct buf *b)
         add_etcd_comparison(m, (enum etcd_compare_target)(i / 2));
         if (i % 2 == 1)
             add_etcd_users(m);
+        else
+            add_etcd_attributes(m);
         for (size_t n = 0; n < m->count; n++)
             add_piece(b, &m->data[n]);
         seed_buf('e', b);

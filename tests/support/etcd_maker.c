@@ -277,8 +277,11 @@ void etcd_maker_remove(const char *path)
 
 void etcd_maker_write(struct etcd_maker *m, const char *path, size_t flushed, bool tidy)
 {
-    static const struct etcd_dir_member member = {
-        .id = MAKER_MEMBER, .learner = false, .url = "http://one:2380"};
+    static const struct etcd_dir_member member = {.id = MAKER_MEMBER,
+                                                  .learner = false,
+                                                  .url = "http://one:2380",
+                                                  .name = "one",
+                                                  .client_urls = "http://client:2379"};
     struct database d = {.maker = m, .flushed = flushed, .tidy = tidy};
     struct buf file;
     for (size_t i = 0; i < m->count; i++)

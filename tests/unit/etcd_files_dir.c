@@ -129,6 +129,62 @@ static void test_members(void)
     buf_release(&text);
 }
 
+static void put_v2(struct buf *b, const char *key, const char *json)
+{
+    protobuf_encode(&disk_v2_request_message,
+                    &(struct disk_v2_request){slice_str("PUT"), slice_str(key), slice_str(json)},
+                    b);
+}
+
+static void publish(struct buf *b, uint64_t id, const char *attributes)
+{
+    wal_write_request(b, NULL, DISK_MEMBER_ATTRIBUTES, &disk_publication_message,
+                      &(struct disk_publication){id, slice_str(attributes)});
+}
+
+static void test_attributes(void)
+{
+    enum { COUNT = 10, SNAPSHOT = 10 };
+    static const struct etcd_dir_member members[] = {
+        {1, false, "http://a", "one", "http://snapshot"},
+        {2, false, "http://b", "two", "http://snapshot"},
+        {3, false, "http://c", "three", "http://snapshot"},
+        {.id = 4, .url = "http://d"},
+        {.id = 0xf00, .url = "http://f"}};
+    struct wal_write_entry entries[COUNT];
+    struct buf data[COUNT], text;
+    struct etcd_dir_facts facts;
+    for (size_t i = 0; i < COUNT; i++)
+        buf_init(&data[i], 1024);
+    put_v2(&data[0], "/0/members/1/attributes", "{\"clientURLs\":[\"http://before\"]}");
+    put_v2(&data[2], "/0/members/2/attributes", "{\"clientURLs\":[\"http://former\"]}");
+    put_v2(&data[3], "/0/members/2/attributes",
+           "{\"name\":\"t o\",\"clientURLs\":[\"http://v\",\"http://w\"]}");
+    put_v2(&data[4], "/0/members/3/attributes", "{\"name\":\"bare\"}");
+    put_v2(&data[5], "/0/members/3/attributes", "{\"clientURLs\":[\"http://cut\",");
+    put_v2(&data[6], "/0/members/attributes", "{\"clientURLs\":[\"http://nobody\"]}");
+    put_v2(&data[7], "/0/members/4/raftAttributes", "{\"clientURLs\":[\"http://other\"]}");
+    publish(&data[8], 0xf00, "\n\004last\022\010http://x\022\010http://y");
+    publish(&data[9], 0xf00, "\022\010http://z\022\010cut");
+    for (size_t i = 0; i < COUNT; i++)
+        entries[i] = (struct wal_write_entry){1, SNAPSHOT - 1 + i,
+                                              slice_of(data[i].data, data[i].len), false};
+    const struct wal_write_dir what = {
+        0xc1, 1, members, 5, {SNAPSHOT, 1}, entries, .entry_count = COUNT};
+    etcd_maker_remove(path);
+    must(wal_write(path, NULL, &what, &err) == 0 && read_facts(&facts) == 0);
+    buf_init(&text, 1024);
+    for (uint32_t i = 0; i < facts.member_count; i++)
+        buf_printf(&text, "%s=%s ", facts.members[i].name, facts.members[i].client_urls);
+    is_str(
+        (const char *)text.data,
+        "one=http://snapshot t_o=http://v,http://w three=http://snapshot = last=http://x,http://y ",
+        "a member has its latest valid name and client URLs from the snapshot or the WAL");
+    for (size_t i = 0; i < COUNT; i++)
+        buf_release(&data[i]);
+    buf_release(&text);
+}
+
 static void test_databases(void)
 {
     struct etcd_image_facts facts;
@@ -350,6 +406,7 @@ int main(void)
         etcd_maker_random(maker, &prng);
     prng_seed(&prng, test_seed());
     test_members();
+    test_attributes();
     test_databases();
     test_torn_ends();
     test_damaged_wal();
