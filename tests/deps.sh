@@ -121,8 +121,9 @@ fetch_servers() {
     fetch_grpcurl || echo "deps: no grpcurl (it needs micromamba): its test is skipped" >&2
     unpack proxies usr/sbin/varnishd haproxy nginx-light varnish || echo "deps: no proxies: tests with them are skipped" >&2
     unpack prometheus usr/bin/prometheus prometheus || echo "deps: no Prometheus: tests with it are skipped" >&2
-    command -v etcd >/dev/null || unpack etcd usr/bin/etcd etcd-server ||
-        echo "deps: no etcd: the differential test will fail" >&2
+    "$(dirname "$0")/compat/etcd_release.sh" 3.5 || echo "deps: no etcd 3.5 from Debian 13: etcd_accept.bats will fail" >&2
+    [ -z "$etcd_clients" ] || command -v etcd >/dev/null || unpack etcd usr/bin/etcd etcd-server ||
+        echo "deps: no etcd: the part etcd will fail" >&2
 }
 
 missing=()

@@ -89,6 +89,8 @@ compare_with_etcd = DEBIAN_SUITE=$(1) tests/compat/debian13_unpack.sh $(BUILD)/$
 	$(usual_programs) tests/etcd/run.sh --members $(count) differential.py --reference $(BUILD)/${2}/root/usr/bin/etcd && \
 	$(usual_programs) tests/etcd/run.sh --members $(count) --dropin differential.py --exact \
 	--reference $(BUILD)/${2}/root/usr/bin/etcd)
+part_etcd34 = tests/compat/etcd_release.sh 3.4 && $(call run_e2e,E2E_ETCD=3.4 $(usual_programs),!long,$(E2E_JOBS),\
+	$(sort tests/e2e/etcd_accept.bats $(call containing,command -v etcd,$(e2e_files))))
 part_etcd35 = $(call compare_with_etcd,trixie,etcd-3.5)
 part_etcd-testing = $(call compare_with_etcd,forky,etcd-testing)
 use_etcd35 = tests/compat/debian13_unpack.sh $(BUILD)/etcd-3.5 etcd-server etcd-client && \
@@ -115,7 +117,7 @@ $(foreach n,$(museum_shares),$(eval part_museum-$(n) = \
 
 all_parts := manual clang flags lint unit-san fuzz points sim-long nodes-long conversions nodes-space nodes-healing nodes-archive \
 	nodes-san explore-long mirror-long hand-over shards-long moves histories odd e2e-release long kills memory join join-busy run-1 run-2 owners \
-	etcd etcd35 etcd-testing dropin buckets drill chart $(museum_shares:%=museum-%) debian13 package e2e-san-1 e2e-san-2 unit-tsan \
+	etcd etcd34 etcd35 etcd-testing dropin buckets drill chart $(museum_shares:%=museum-%) debian13 package e2e-san-1 e2e-san-2 unit-tsan \
 	e2e-tsan-1 e2e-tsan-2 e2e-tsan-3 soak
 test-all: export RAFTKV_FULL = 1
 test-all: export TMPDIR ?= /tmp

@@ -7,7 +7,9 @@
 # DEBIAN_SUITE names another suite, such as forky.
 set -eu
 room=$(realpath -m "${1:?a directory is required}")
-[ ! -e "$room/done" ] || exit 0
+shift
+marks=("${@/#/$room/done-}")
+! ls "${marks[@]}" &>/dev/null || exit 0
 
 mkdir -p "$room"/{lists,cache/archives}/partial
 # shellcheck disable=SC2016 # apt-get fills it in
@@ -23,8 +25,8 @@ Debug::NoLocking "true";
 APT::Sandbox::User "$(id -un)";
 CONF
 APT_CONFIG=$room/apt.conf apt-get -qq update
-APT_CONFIG=$room/apt.conf apt-get -qq install --download-only -y --no-install-recommends "${@:2}" >/dev/null
+APT_CONFIG=$room/apt.conf apt-get -qq install --download-only -y --no-install-recommends "$@" >/dev/null
 for package in "$room"/cache/archives/*.deb; do
     dpkg-deb -x "$package" "$room/root"
 done
-touch "$room/done"
+touch "${marks[@]}"

@@ -8,6 +8,12 @@ passes() { # COUNT_OF_MEMBERS TEST [ARGUMENT…]
     assert_line --regexp '^[1-9][0-9]* of [1-9][0-9]*$'
 }
 
+# Other tests are skipped without etcd, and would pass with whatever release the machine has.
+@test "the real etcd is of the release that the tests are meant for" {
+    [[ $(etcd --version) == "etcd Version: $E2E_ETCD."* ]] ||
+        fail "etcd $E2E_ETCD is missing; tests/compat/etcd_release.sh $E2E_ETCD fetches it from Debian"
+}
+
 @test "one member answers as etcd does" {
     passes 1 differential.py --seed 1 --seeds "$(by_tier 1 2)"
 }

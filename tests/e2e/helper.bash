@@ -75,7 +75,9 @@ declare -ft jq # or its failure would name the wrong line
 
 REPO=$(cd "${BASH_SOURCE[0]%/*}/../.." && pwd)
 export REPO LC_ALL=C.UTF-8
-PATH=$PATH:$REPO/build/etcd/usr/bin # where tests/deps.sh unpacks etcd
+# The release of the real etcd, which tests/compat/etcd_release.sh fetches.
+export E2E_ETCD=${E2E_ETCD:-3.5}
+PATH=$REPO/build/etcd-$E2E_ETCD/bin:$PATH
 export RAFTKV_BIN=${RAFTKV_BIN:-$REPO/build/bin}
 export RAFTKV_TEST_BIN=${RAFTKV_TEST_BIN:-$REPO/build/san/bin}
 export RAFTKV_TEST_TOOLS=${RAFTKV_TEST_TOOLS:-$REPO/build/tests/tools}
