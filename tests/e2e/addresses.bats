@@ -127,7 +127,7 @@ move_all() {
 }
 
 leads_alone() { # NODE: it says so, whoever reaches it
-    [ "$(ask "$1" /node 2 | jq -r .state)" = leader ]
+    [ "$(ask "$1" /node 2 | field .state)" = leader ]
 }
 
 @test "a leader that the others do not reach hands over, and says why" {

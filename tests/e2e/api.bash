@@ -5,7 +5,7 @@
 #   replied STATUS                the last reply had this status
 #   refused STATUS CODE [OUTCOME] … and was this error, with all that an error has
 #   holds FILTER [JQ_ARGUMENT…]   jq: true of the last body
-#   the FILTER                    jq -r of the last body
+#   the FILTER                    `field` of the last body
 #   body_file                     its bytes
 #   put NODE KEY VALUE [CURL…]    sets $version; KEY as it stands in the path
 #   json_post NODE PATH JSON      POST of JSON
@@ -52,7 +52,7 @@ holds() {
 }
 
 the() {
-    jq -r "$1" <<<"$http_body"
+    field "$1" <<<"$http_body"
 }
 
 # shellcheck disable=SC2016 # jq's variables

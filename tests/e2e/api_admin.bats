@@ -289,15 +289,10 @@ digest_at() { # NODE INDEX: its digest there is known
 @test "digests of the nodes agree at the same index" {
     local node
     put "$LEADER" digest "$RANDOM"
-    all_flushed() {
-        for node in node1 node2 node3; do
-            http GET "$node" /node
-            the '[.digest.index, .digest.value, .storage.keys] | @text' \
-                >"$BATS_TEST_TMPDIR/digest.$node"
-            [ "$(the .digest.index)" -ge "$version" ] || return
-        done
-    }
-    wait_until "$E2E_WAIT_SECONDS" all_flushed
+    flushed node1 node2 node3
+    for node in node1 node2 node3; do
+        ask "$node" /node | field '.digest.index, .digest.value, .storage.keys' >"$BATS_TEST_TMPDIR/digest.$node"
+    done
     cmp "$BATS_TEST_TMPDIR/digest.node1" "$BATS_TEST_TMPDIR/digest.node2"
     cmp "$BATS_TEST_TMPDIR/digest.node1" "$BATS_TEST_TMPDIR/digest.node3"
 }
@@ -327,7 +322,7 @@ digest_at() { # NODE INDEX: its digest there is known
         http GET "$node" '/readyz?verbose'
         replied 200
         [ "$(grep -c '^\[+\][a-z]* ok$' <<<"$http_body")" -ge 5 ]
-        ! grep -v '^\[+\]' <<<"$http_body"
+        run -1 grep -v '^\[+\]' <<<"$http_body"
         [[ $(http_header Content-Type) == text/plain* ]]
         http GET "$node" /health
         replied 200

@@ -286,7 +286,7 @@ END
     while read -r path json; do
         printf 'GET\t/kv/%s?raw\n' "$path"
     done <"$BATS_TEST_TMPDIR/keys" | requests "$FOLLOWER"
-    diff <(jq -r .body "$answers") <(sed 's/ .*//; s/^/value of /' "$BATS_TEST_TMPDIR/keys")
+    diff <(field .body "$answers") <(sed 's/ .*//; s/^/value of /' "$BATS_TEST_TMPDIR/keys")
 
     # Ways to write the same key, and keys that are others.
     put "$LEADER" a%2Fb slash

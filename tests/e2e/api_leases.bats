@@ -29,7 +29,7 @@ take() { # NODE KEY: sets $version and $lease
 }
 
 queue_is() { # LENGTH: of the lock that has $lease
-    [ "$(ask "$LEADER" "/leases/$lease" | jq '.keys[0].waiters')" = "$1" ]
+    [ "$(ask "$LEADER" "/leases/$lease" | field '.keys[0].waiters')" = "$1" ]
 }
 
 waiter() { # NAME NODE KEY PLACE [CURL_ARGUMENT…]: in the background; returns when it has that place
@@ -124,11 +124,11 @@ renew_at_once() { # LEASE…
 @test "concurrent renewals share entries, and each has its own TTL and outcome" {
     local leases=() minutes before
     for minutes in {100..199}; do
-        leases+=("$(curl -sf --json "{\"ttl\":\"${minutes}m\"}" "$(url_of "$LEADER")/leases" | jq -r .lease)")
+        leases+=("$(curl -sf --json "{\"ttl\":\"${minutes}m\"}" "$(url_of "$LEADER")/leases" | field .lease)")
     done
-    before=$(ask "$LEADER" /status | jq .commit_index)
+    before=$(ask "$LEADER" /status | field .index.commit)
     assert_equal "$(renew_at_once "${leases[@]}")" "$(seq 6000000 60000 11940000)"
-    (($(ask "$LEADER" /status | jq .commit_index) - before < 100))
+    (($(ask "$LEADER" /status | field .index.commit) - before < 100))
 
     http DELETE "$LEADER" "/leases/${leases[49]}"
     replied 200

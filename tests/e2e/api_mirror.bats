@@ -29,7 +29,7 @@ await_mirror() { wait_until "$E2E_WAIT_SECONDS" mirror_is "$@"; }
 # A follower reads its record of the mirror at intervals, so its metric may lag behind its responses.
 role_metric_is() { [ "$(metric_of "$1" "raftkv_mirror_role{role=\"$2\"}")" = 1 ]; }
 
-cluster_of() { ask "$1" /status | jq -r .cluster; }
+cluster_of() { ask "$1" /status | field .cluster; }
 
 history_begins_after() { # NODE VERSION
     put "$1" a 1 && [ "$(metric_of "$1" raftkv_history_oldest_version)" -ge "$2" ]
@@ -114,7 +114,7 @@ start_mirror() {
     kill_node near
     wait_until "$E2E_WAIT_SECONDS" problem_named "$FOLLOWER" 'the mirror does not advance'
     holds '.status == "degraded"'
-    jq -es --arg id "$(ask "$LEADER" /mirror | jq -r .partner)" \
+    jq -es --arg id "$(ask "$LEADER" /mirror | field .partner)" \
         'map(select(.op == "mirror_change") | [.action, .partner, .outcome]) == [["follow", $id, "ok"], ["switch", $id, "ok"]]' \
         "$(node_dir "$FOLLOWER" audit)"
 }
@@ -142,11 +142,11 @@ start_mirror() {
 
     http GET near /mirror/lost
     holds '.parted == $parted and .complete and (.events | length) == 4 and .next != null' --argjson parted "$parted"
-    until [ "$cursor" = null ]; do
+    until [ "$cursor" = end ]; do
         http GET near "/mirror/lost?limit=1${cursor:+&cursor=$cursor}"
         holds '.events | length == 1'
         the '.events[0] | [.op, .key // .key_base64, (.value // .value_base64 | length)] | join(" ")' >>"$pages"
-        cursor=$(the .next)
+        cursor=$(the '.next // "end"')
     done
     assert_equal "$(paste -sd, "$pages")" 'delete a 0,put c 1,put /w== 4,put large1 700000,put large2 700000'
     http GET near '/mirror/lost?cursor=AAAAAAAAAAAAAAAAAAAAAAAA'
@@ -186,7 +186,7 @@ start_mirror() {
     local standby lease request i seen=$BATS_TEST_TMPDIR/seen
     start_mirror
     standby=$(etcd_url_of "$FOLLOWER")
-    lease=$(etcd_ctl lease grant 600 -w json | jq .ID)
+    lease=$(etcd_ctl lease grant 600 -w json | field .ID)
     for request in 'kv/put {"key":"YQ=="}' 'kv/range {"key":"YQ=="}' "lease/timetolive {\"ID\":\"$lease\"}" \
         "lease/keepalive {\"ID\":\"$lease\"}" 'lease/keepalive {"ID":"999999"}' \
         'watch {"create_request":{"key":"YQ==","start_revision":1}}' 'lock/lock {"name":"YQ=="}'; do

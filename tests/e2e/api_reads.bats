@@ -255,7 +255,7 @@ write() {
         replied 200
         [ "$http_body" = "$first" ]
         [ "$(http_header RaftKV-Replayed)" = 1 ]
-        [ "$(http_header ETag)" = "\"$(jq .version <<<"$first")\"" ]
+        [ "$(http_header ETag)" = "\"$(field .version <<<"$first")\"" ]
     done
     http GET "$FOLLOWER" '/kv/same?raw'
     [ "$http_body" = overwritten ]

@@ -145,7 +145,7 @@ pages() { # QUERY
         http GET "${nodes[i++ % 3]}" "/kv?$1$cursor"
         replied 200
         the '.items[] | .key // .key_base64' >>"$BATS_TEST_TMPDIR/keys"
-        [ "$(the .next)" != null ] || break
+        [ "$(the '.next == null')" = false ] || break
         cursor="&cursor=$(jq -r '.next | @uri' <<<"$http_body")"
         [ "$i" -lt 200 ]
     done

@@ -30,12 +30,12 @@ start_two() { # [FLAG…]
 @test "a node fetches the map and the views of another shard for its page" {
     local grpc=() other
     start_two
-    other=$(curl -sf "$(url_of b1)/shards" | jq -r .cluster)
+    other=$(curl -sf "$(url_of b1)/shards" | field .cluster)
     http GET a1 "/debug/shards/$other/shards"
     assert_equal "$http_status" 404
     at a shard move --start m --to "$(site_urls b)"
     http GET a1 "/debug/shards/$other/shards?position=5"
-    assert_equal "$(jq -r .cluster <<<"$http_body")" "$other"
+    assert_equal "$(field .cluster <<<"$http_body")" "$other"
     http GET a1 "/debug/shards/$other/debug/cluster"
     jq -e '.members[0] | .name == "b1" and .view.shard_revision > 0 and .view.proposals > 0' <<<"$http_body"
     http GET a1 "/debug/shards/$other/shards?position=first"

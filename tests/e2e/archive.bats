@@ -17,14 +17,14 @@ load archive
     head -c 300000 /dev/zero | ctl put large -
     put_many node1 many/ 1 200
     ctl -o json backup before.db >before.json
-    version=$(jq .index before.json) digest=$(jq -r .digest before.json) time=$(moment)
+    version=$(field .index before.json) digest=$(field .digest before.json) time=$(moment)
     kill_node "$(leader)"
     await ctl delete --all --yes
     await_version "$(ctl put last 1)"
     stop_nodes
 
     run -0 raftkv-ctl -o json archive get --at "$version" version.db
-    assert_equal "$(jq -r .digest <<<"$output")" "$digest"
+    assert_equal "$(field .digest <<<"$output")" "$digest"
     run -0 raftkv-ctl archive get --at "$time" time.db
     assert_output --partial 'time.db: 202 keys at version'
     run -0 raftkv-ctl archive get latest.db
@@ -37,7 +37,7 @@ load archive
     raftkv-node restore --data-dir "$(data_dir_of new)" time.db
     start_node new
     wait_ready new
-    assert_equal "$(raftkv-ctl --endpoints "$(url_of new)" -o json get leased | jq -r .lease)" "$lease"
+    assert_equal "$(raftkv-ctl --endpoints "$(url_of new)" -o json get leased | field .lease)" "$lease"
 }
 
 @test "a moment outside the archive is refused, and leaves the destination alone" {
@@ -75,8 +75,8 @@ load archive
     run -0 --separate-stderr raftkv-ctl archive log --prefix cfg/
     assert_equal "$(cut -f 4,5 <<<"$output" | paste -s | tr '\t' ' ')" \
         'put cfg/a put cfg/new\nline delete cfg/a delete cfg/new\nline'
-    assert_equal "$(raftkv-ctl -o json archive log --from "$first" --to "$first" | jq -r .key)" cfg/a
-    assert_equal "$(raftkv-ctl -o json archive log --from "$time" | jq -r .op | xargs)" 'delete delete'
+    assert_equal "$(raftkv-ctl -o json archive log --from "$first" --to "$first" | field .key)" cfg/a
+    assert_equal "$(raftkv-ctl -o json archive log --from "$time" | field .op | xargs)" 'delete delete'
 
     run -1 --separate-stderr ctl diff cfg/a --from-archive "$time"
     assert_output $'-cfg/a\t1'
@@ -137,7 +137,8 @@ load archive
     await_event 'retention failed.*altered'
     stop_archiver
     diff <(cd intact && ls -- */1/base-*) <(cd archive && ls -- */1/base-*)
-    rm -r archive && mv intact archive
+    rm -r archive
+    mv intact archive
     start_archiver --keep 0 --keep-daily 0
     await_archive '[.lines[].windows[].bases] == [1]'
     run -1 grep 'base archived' "$archiver_log"
@@ -156,7 +157,8 @@ load archive
     stop_archiver
     mv archive intact
     for damage in altered huge renamed missing; do
-        rm -rf archive && cp -r intact archive
+        rm -rf archive
+        cp -r intact archive
         object=$(echo archive/*/1/log-*"$good-$bad"-*)
         case $damage in
         altered) printf XXXX | dd of="$object" bs=1 seek=50 conv=notrunc status=none ;;

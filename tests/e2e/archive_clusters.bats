@@ -49,7 +49,7 @@ await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $
     start_archiver
     put_many node1 key 1 19
     await_version "$(ctl put last 1)"
-    line=$(raftkv-ctl -o json archive status | jq -r '.lines[0].line')
+    line=$(raftkv-ctl -o json archive status | field '.lines[0].line')
     kill_node node1
     time=$(moment)
     rm -r "$(data_dir_of node1)"
@@ -188,12 +188,13 @@ await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $
     use_archive
     start_archiver
     etcd_ctl lease grant 3600
-    revision=$(etcd_ctl put a 1 -w json | jq .header.revision)
+    revision=$(etcd_ctl put a 1 -w json | field .header.revision)
     etcd_ctl del a
     stop_archiver
 
     stop_node m1
-    rm -r "$(data_dir_of m1)" && mv lagging "$(data_dir_of m1)"
+    rm -r "$(data_dir_of m1)"
+    mv lagging "$(data_dir_of m1)"
     restart_node m1 --force-new-cluster
     wait_healthy m1
     for key in b c d e f g; do etcd_ctl put $key 1; done
@@ -217,7 +218,7 @@ await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $
     start_members 1
     use_archive
     start_archiver
-    revision=$(etcd_ctl put a 1 -w json | jq .header.revision)
+    revision=$(etcd_ctl put a 1 -w json | field .header.revision)
     etcd_ctl put a 2
     stop_archiver
     etcd_ctl user add root:secret

@@ -15,14 +15,9 @@ all_know() { # NUMBER_OF_ARCHIVES
 
 # Writes far more than the trailing entries, and waits until every member has compacted its log beyond the index.
 compact_beyond() { # INDEX
-    local name lead
-    lead=$(leader)
-    put_many "$lead" key 1 200
-    for name in $(running_nodes); do
-        await applied_on "$name" "$(last_index "$lead")"
-        checkpoint "$name"
-        await log_begins_behind "$name" "$1"
-    done
+    local name
+    put_many "$(leader)" key 1 200
+    for name in $(running_nodes); do log_compacted "$name" "$1"; done
 }
 
 @test "a stopped archiver continues its line after a compaction and the loss of the leader" {
@@ -88,11 +83,10 @@ compact_beyond() { # INDEX
     stop_archiver
     held=$(last_index node1)
     write_mib node1 950
-    checkpoint node1
+    flushed node1
     run ! log_begins_behind node1 $((held + 1))
     write_mib node1 150
-    checkpoint node1
-    await log_begins_behind node1 $((held + 1000))
+    log_compacted node1 $((held + 1000))
     await grep -q 'archive hold ended' "$(log_of node1)"
     start_archiver
     await_event 'line begun.*no longer has entry'

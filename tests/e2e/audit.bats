@@ -66,7 +66,7 @@ long_batch() {
 @test "a forwarded write is recorded once, by the node that has the client" {
     as "$ANN" PUT "$FOLLOWER" /kv/ann/one --data-binary secret-value
     local version id=${ANN#rkv_}
-    version=$(jq .version <<<"$http_body")
+    version=$(field .version <<<"$http_body")
     as "$ANN" PUT "$LEADER" /kv/ann/after --data-binary secret-value
     assert_recorded '.keys[0].key == "ann/after"' .node "\"$LEADER\""
     assert_recorded '.keys[0].key == "ann/one"' '[.node, .event, .user, .auth, .token, .address, .protocol, .op, .version, .outcome]' \
@@ -83,7 +83,7 @@ long_batch() {
     as "$ANN" GET "$FOLLOWER" /kv/ann/read
     as "$ANN" POST "$FOLLOWER" /leases '{"ttl":"60s"}'
     local lease
-    lease=$(jq -r .lease <<<"$http_body")
+    lease=$(field .lease <<<"$http_body")
     as "$ANN" POST "$FOLLOWER" "/leases/$lease/renew" '{}'
     assert_equal "$http_status" 200
     as "$ANN" PUT "$FOLLOWER" "/kv/ann/r/1?lease=$lease" --data-binary secret-value
@@ -284,7 +284,7 @@ copy_has() { # CHANGES DROPPED
     [ "$dropped" -gt 0 ]
     stdbuf -oL cut -c -150 <fifo >copy 3>&- {pipe}<&- &
     reader=$!
-    wait_until "$E2E_WAIT_SECONDS" copy_has $((360 - dropped)) "$dropped" || { kill "$reader" && false; }
+    wait_until "$E2E_WAIT_SECONDS" copy_has $((360 - dropped)) "$dropped" || { kill "$reader"; false; }
     kill "$reader"
     wait "$reader" || true
 

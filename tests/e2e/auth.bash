@@ -119,7 +119,7 @@ find_secure_roles() {
 # shellcheck disable=SC2120 # the argument is optional
 enable_auth() {
     LEADER=${1:-${LEADER:-}} manage POST /auth/enable '{}' || return
-    ADMIN_TOKEN=$(jq -r .token <<<"$http_body")
+    ADMIN_TOKEN=$(field .token <<<"$http_body")
     export ADMIN_TOKEN
 }
 
@@ -135,7 +135,7 @@ make_user() {
         *) manage PUT "/users/$name/roles/$grant" ;;
         esac || return
     done
-    manage POST /tokens "{\"user\":\"$name\"}" && jq -r .token <<<"$http_body"
+    manage POST /tokens "{\"user\":\"$name\"}" && field .token <<<"$http_body"
 }
 
 secure_ctl() {

@@ -37,7 +37,7 @@ fails() { # STATUS TEXT COMMAND…
         fail "${*:3}: status $status: $output$stderr"
 }
 
-who() { "$@" -o json auth status | jq -r .user; }
+who() { "$@" -o json auth status | field .user; }
 
 @test "a secret comes from a file as editors save it, or from a variable" {
     [[ $ADMIN_TOKEN =~ ^rkv_[0-9]+_[-_A-Za-z0-9]{43}$ ]]

@@ -25,7 +25,7 @@ load auth
     refused 504 timeout unknown
 }
 
-has_flushed() { # NODE INDEX
+flushes_by_itself() { # NODE INDEX
     as @node GET "$1" /metrics && [ "$(awk '$1 == "raftkv_flushed_index" { print $2 }' <<<"$http_body")" -ge "$2" ]
 }
 
@@ -38,9 +38,9 @@ has_flushed() { # NODE INDEX
     manage PUT /kv/a/1 -d classified
     token=$(make_user alice read:a/)
     enable_auth
-    wait_until 2 has_flushed "$FOLLOWER" "$(the .version)"
+    wait_until 2 flushes_by_itself "$FOLLOWER" "$(the .version)"
     manage DELETE /users/alice/roles/alice
-    wait_until 2 has_flushed "$FOLLOWER" "$(the .version)"
+    wait_until 2 flushes_by_itself "$FOLLOWER" "$(the .version)"
     for name in node1 node2 node3; do kill_node "$name"; done
     restart_node "$FOLLOWER"
     wait_until "$E2E_WAIT_SECONDS" as - GET "$FOLLOWER" /livez 2>/dev/null
@@ -97,8 +97,7 @@ has_flushed() { # NODE INDEX
     manage POST /members "{\"name\":\"node2\",\"url\":\"$(secure_url_of node2)\",\"auto_promote\":false}"
 
     # A slow test may find that the node has the users already. It must refuse in either case.
-    has_applied() { as @node GET node2 /node && (($(the .index.applied) > 2)); }
-    wait_until "$E2E_WAIT_SECONDS" has_applied
+    wait_until "$E2E_WAIT_SECONDS" applied_on node2 3
     as - GET node2 '/readyz?verbose'
     checks=$http_body
     as - GET node2 /metrics

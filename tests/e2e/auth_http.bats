@@ -293,7 +293,7 @@ END
 200|GET|/debug/log
 200|POST|/users/alice/password|{"password":null}
 END
-    jq .body "$answers" >"$BATS_TEST_TMPDIR/seen"
+    field .body "$answers" >"$BATS_TEST_TMPDIR/seen"
     for name in $(all_nodes); do
         run -1 grep -F -e hunter -e argon2 -e alice-password -e "${ALICE: -43}" "$BATS_TEST_TMPDIR/seen" "$(log_of "$name")"
     done

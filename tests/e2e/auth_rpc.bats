@@ -113,7 +113,7 @@ refused() { # TEXT COMMAND…
     assert_output held
     refused 'permission denied' eve lock other echo held
     refused 'permission denied' eve watch --prefix ev
-    revision=$(eve -w json put eve/a 1 | jq .header.revision)
+    revision=$(eve -w json put eve/a 1 | field .header.revision)
     ETCDCTL_API=3 etcdctl --endpoints "$(etcd_address_of "$FOLLOWER")" --cacert "$CERTS/ca.crt" \
         --user eve:eve-password watch --prefix eve/ --rev "$revision" >"$events" 3>&- 4>&- &
     client=$!

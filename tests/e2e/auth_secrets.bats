@@ -65,7 +65,7 @@ blocks_the_right_password() { # HOST USER
     run ! grep -E "guess-|-password|outdated|$token" "$(log_of node1)"
 }
 
-term_of() { as @node GET "$1" /node && jq .term <<<"$http_body"; }
+term_of() { as @node GET "$1" /node && field .term <<<"$http_body"; }
 
 # bats test_tags=long
 @test "a flood of logins causes no election, delays no token, and does not hold up a stop" {

@@ -31,10 +31,6 @@ go_on() { # sets status and output
     output=$(<../said)
 }
 
-flushed() { # NODE INDEX
-    http GET "$1" "/node?digest_at=$2" && holds ".digest.index == $2"
-}
-
 @test "backup: from any member under load, with all that was acknowledged, as an SQLite database" {
     local name
     start_cluster 3
@@ -56,7 +52,7 @@ flushed() { # NODE INDEX
     local old
     one_node
     old=$(ctl put last old)
-    wait_until "$E2E_WAIT_SECONDS" flushed node1 "$old"
+    flushed node1
     between "replace:(\"applied\".)[0-9]+:\\g<1>$old" node1
     ctl put last new
     backup_from "$via" b.db
@@ -141,7 +137,8 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
 
 @test "backup: without a leader, the first endpoint says who the members are" {
     node4_for_node1
-    wait_until "$E2E_WAIT_SECONDS" flushed node4 "$(ctl put k w)"
+    ctl put k w
+    flushed node4
     kill_node node2
     kill_node node3
     restart_node node1
@@ -168,7 +165,8 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
 @test "backup: of the last member, beside one that has begun a cluster of its own and some that hang" {
     local hanging
     start_cluster 3
-    wait_until "$E2E_WAIT_SECONDS" flushed node1 "$(ctl put k v)"
+    ctl put k v
+    flushed node1
     pause_node node2
     pause_node node3
     start_node stray
@@ -225,7 +223,8 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
     run -4 ctl backup b.db
     assert_output --partial 'another backup is being written there'
     for key in a b c; do
-        wait_until "$E2E_WAIT_SECONDS" flushed node1 "$(head -c 800000 /dev/urandom | ctl put "large-$key" -)"
+        head -c 800000 /dev/urandom | ctl put "large-$key" -
+        flushed --to-wal node1
     done
     [ ! -e b.db ]
     go_on
@@ -242,7 +241,8 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
     for signal in TERM KILL; do
         rm -f ../go
         held_backup offset=1048576 node1
-        wait_until "$E2E_WAIT_SECONDS" flushed node1 "$(ctl put last "$signal")"
+        ctl put last "$signal"
+        flushed --to-wal node1
         kill_node node1 "$signal"
         [ "$signal" = KILL ] || check backup "$(data_dir_of node1)/kv.1.db"
         restart_node node1
@@ -264,7 +264,7 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
     go_on
     assert_success
     assert_output --partial 'the same on 2 of 3 members'
-    assert_equal "$(ctl -o json backup --without-majority b.db | jq .confirmed)" true
+    assert_equal "$(ctl -o json backup --without-majority b.db | field .confirmed)" true
     kill_node "$third"
     run -4 ctl backup none.db
     assert_output --partial '1 of 3 voting members answers'
@@ -272,13 +272,14 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
     run -0 ctl backup --without-majority alone.db
     assert_output --partial 'the same on 1 of 3 members'
     assert_regex "${lines[-1]}" '^acknowledged writes may be missing'
-    assert_equal "$(ctl -o json backup --without-majority alone.db | jq .confirmed)" false
+    assert_equal "$(ctl -o json backup --without-majority alone.db | field .confirmed)" false
     assert_equal "$(rows alone.db)" "$(rows b.db)"
 }
 
 @test "backup: a member whose rows were altered, or that has diverged, is named and passed over" {
     start_cluster 3
-    wait_until "$E2E_WAIT_SECONDS" flushed node1 "$(ctl put k right)"
+    ctl put k right
+    flushed node1
     stop_node node1
     "$RAFTKV_TEST_TOOLS/kv-sql" "$(data_dir_of node1)/kv.1.db" "UPDATE kv SET value=x'58'"
     restart_node node1
@@ -358,7 +359,7 @@ CASES
     # The fault also fails the writes that the ballast would admit, so no tick may be due to trim the history.
     has_no_history() { [ "$(metric_of node1 raftkv_history_bytes)" = 0 ]; }
     wait_until "$E2E_WAIT_SECONDS" has_no_history
-    wait_until "$E2E_WAIT_SECONDS" flushed node1 "$(ask node1 /node | jq .index.applied)"
+    flushed node1
     ctl fault add disk-full
     wait_until "$E2E_WAIT_SECONDS" grep -q 'backup given up' "$(log_of node1)"
     go_on
@@ -377,34 +378,35 @@ CASES
     local made=() i foreign
     start_node other
     wait_ready
-    foreign=$(ctl -o json backup --keep 1 . | jq -r .file)
+    foreign=$(ctl -o json backup --keep 1 . | field .file)
     stop_node other
     one_node
     touch notes.db
     for i in 0 1 2 3; do
         ctl put k "$i"
         [ "$i" -ne 3 ] || printf x | dd of="${made[2]}" bs=1 seek=5000 conv=notrunc status=none
-        made+=("$(ctl -o json backup --keep 2 . 2>../said | jq -r .file)")
+        made+=("$(ctl -o json backup --keep 2 . 2>../said | field .file)")
     done
     grep -F "neither counted nor deleted: ${made[2]}" ../said
     assert_equal "$(ls ./*)" "$(printf '%s\n' ./notes.db "$foreign" "${made[@]:1}" | sort)"
     # The clock was wrong once: the one that was just made stays all the same.
     mv "${made[3]}" "${made[3]/raftkv-2/raftkv-3}"
-    check backup "$(ctl -o json backup --keep 1 . | jq -r .file)"
+    check backup "$(ctl -o json backup --keep 1 . | field .file)"
 }
 
 @test "backup --keep: one from a member that is behind does not push out a newer state" {
     local newer older
     start_cluster 3
-    wait_until "$E2E_WAIT_SECONDS" flushed node3 "$(ctl put k old)"
+    ctl put k old
+    flushed node3
     stop_node node3
     ctl --timeout 60s put k new
-    newer=$(ctl -o json backup --keep 1 . | jq -r .file)
+    newer=$(ctl -o json backup --keep 1 . | field .file)
     kill_node node1
     kill_node node2
     restart_node node3
     wait_until "$E2E_WAIT_SECONDS" ctl backup --without-majority --keep 1 .
-    older=$(ctl -o json backup --without-majority --keep 1 . | jq -r .file)
+    older=$(ctl -o json backup --without-majority --keep 1 . | field .file)
     assert_equal "$(ls ./*)" "$(printf '%s\n' "$newer" "$older" | sort)"
 }
 

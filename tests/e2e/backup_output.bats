@@ -64,7 +64,7 @@ load backup
 @test "backup --keep: neither replaces a file that has the new name, nor deletes a link" {
     local index second link taken=()
     one_node
-    index=$(ctl -o json backup b.db | jq .index)
+    index=$(ctl -o json backup b.db | field .index)
     link=raftkv-20000101T000000Z-$index.db
     ln -s b.db "$link"
     for second in {0..20}; do

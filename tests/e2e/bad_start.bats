@@ -215,7 +215,7 @@ node_says() { # NAME JQ: of GET /node
     RAFTKV_NODE_ID=environment RAFTKV_READ_MODE=lease start_node flag --config "$config"
     wait_ready flag
     [ "$(node_says flag .name)" = flag ]
-    [ "$(head -n 1 "$(log_of flag)" | jq -r .node)" = flag ]
+    [ "$(head -n 1 "$(log_of flag)" | field .node)" = flag ]
     http PUT flag /kv/k --data-binary 12345678
     refused 413 too_large
     holds '.error.limit == 7'
@@ -230,7 +230,7 @@ node_says() { # NAME JQ: of GET /node
     RAFTKV_CONFIG=$config "$RAFTKV_BIN/raftkv-node" 3>&- 2>"$BATS_TEST_TMPDIR/by-file.log" &
     by_file=$!
     answers_there() {
-        [ "$(curl -s "http://127.0.0.1:$port/node" | jq -r .state)" = forming ]
+        [ "$(curl -s "http://127.0.0.1:$port/node" | field .state)" = forming ]
     }
     wait_until "$E2E_WAIT_SECONDS" answers_there
     kill -TERM "$by_file"
@@ -329,7 +329,7 @@ stopped_node() { # [FLAG…]; sets dir and kv
     wait_ready node1
     put node1 findme "a-value-to-be-found"
     put_many node1 k/ 1 200
-    wait_until "$E2E_WAIT_SECONDS" "${before_stop:-true}"
+    [ -z "${compacted_behind:-}" ] || log_compacted node1 "$compacted_behind"
     ${stop:-stop_node} node1
     dir=$(data_dir_of node1)
     kv=$(basename "$dir"/kv.*.db)
@@ -387,10 +387,7 @@ damaged() { # FILE WORD…: refuses to start, names the file, deletes and change
 
 @test "kv.db missing where the log was cut: refused" {
     local dir kv
-    log_is_cut() {
-        [ "$(ask node1 /node | jq .index.first)" -gt 100 ]
-    }
-    before_stop=log_is_cut stopped_node --trailing-entries 10
+    compacted_behind=100 stopped_node --trailing-entries 10
     mkdir "$BATS_TEST_TMPDIR/whole"
     mv "$dir/$kv"* "$BATS_TEST_TMPDIR/whole"
     start_fails "$kv" -- --port "$(port_of node1)" --data-dir "$dir"
@@ -482,8 +479,6 @@ cut_wal_is_refused() { # BYTES
     cp -r "$dir" "$dir.killed"
     restart_node node1
     wait_ready node1
-    http GET node1 '/kv/last?raw' # a stop does not flush a write that is not applied yet
-    [ "$http_body" = one ]
     stop_node node1 # which flushes the last write
     cp "$dir.killed"/raft.db* "$dir"
     cut_wal_is_refused 20

@@ -101,7 +101,8 @@ sum_of() { # PREFIX FILTER
     [ "$(ctl scan --keys-only 'a/b ' | wc -l)" -eq 20 ]
     local len
     len=$(ctl get 'a/b 000000000007' | wc -c)
-    [ "$len" -ge 30 ] && [ "$len" -le 40 ]
+    [ "$len" -ge 30 ]
+    [ "$len" -le 40 ]
     printf 'one\ntwo/%%\n' >keys
     bench -w put --key-file keys -n 20 -c 2 --key-order sequential >/dev/null
     ctl get 'two/%' >/dev/null
@@ -139,11 +140,14 @@ sum_of() { # PREFIX FILTER
     assert_line --regexp '^measured +2\.0 s, after 1\.0 s of ramp and warm-up, whose [0-9]+ answers do not count$'
     assert_line --regexp '^schedule +[0-9]+ requests due, [0-9]+ begun in time'
     [ "$(head -1 f.csv)" = from_s,length_s,phase,answered,rate,errors,unknown,p50_us,p95_us,p99_us,p999_us,max_us ]
-    grep -q ',warm-up,' f.csv && grep -q ',measured,' f.csv
+    grep -q ',warm-up,' f.csv
+    grep -q ',measured,' f.csv
     [ "$(wc -l <f.csv)" -ge 4 ]
     grep -qE '^ +[0-9.]+ 0\.5[0-9]* +[0-9]+ +[0-9.]+$' f.hdr
     grep -q '^#\[Max     = ' f.hdr
-    [ -s f.hdr.put ] && [ -s f.hdr.get ] && [ ! -e f.hdr.scan ]
+    [ -s f.hdr.put ]
+    [ -s f.hdr.get ]
+    [ ! -e f.hdr.scan ]
     grep -q '</html>' f.html
     HOME=$BATS_TEST_TMPDIR run /usr/bin/python3 -B "$REPO/tests/e2e/report_page.py" "$PWD/f.html"
     assert_success

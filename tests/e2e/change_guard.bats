@@ -98,8 +98,7 @@ unchanged() { # NUMBER_OF_VOTERS
     run -4 ctl --timeout 1s doctor
     assert_output --partial "cluster: a membership change (remove $first) is stuck"
     restart_node "$second"
-    removed() { ask "$second" /members | jq -e '.change == null and (.members | length) == 2' >/dev/null; }
-    wait_until "$E2E_WAIT_SECONDS" removed
+    members_settled "$lead" "$second"
 }
 
 @test "the leader is removed only if the remaining voters reach each other" {

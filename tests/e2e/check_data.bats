@@ -30,17 +30,6 @@ nothing_left() {
     [ -z "$(find "$TMPDIR" -maxdepth 1 -name 'raftkv-check-*')" ] || fail_with "left: $(ls "$TMPDIR")"
 }
 
-flushed() { # NODE KEYS: so many are in its file
-    http GET "$1" /node && [ "$(the '.storage.keys')" -eq "$2" ] && holds '.digest.index == .index.applied'
-}
-
-all_flushed() {
-    local name
-    for name in $(running_nodes); do
-        wait_until "$E2E_WAIT_SECONDS" flushed "$name" "$1"
-    done
-}
-
 setup() {
     export TMPDIR=$BATS_TEST_TMPDIR
 }
@@ -50,7 +39,7 @@ one_stopped() {
     start_node node1
     wait_ready
     put_many node1 k 1 40
-    all_flushed 40
+    flushed
     stop_node node1
     dir=$(data_dir_of node1)
 }
@@ -96,12 +85,12 @@ one_stopped() {
     lag=$(followers | head -n 1)
     kill_node "$lag"
     put_many "$(leader)" a 1 600
-    all_flushed 600
+    flushed
     put_many "$(leader)" b 1 100
-    all_flushed 700
+    flushed
     restart_node "$lag"
     wait_ready
-    all_flushed 700
+    flushed
     kill_all
     # shellcheck disable=SC2046
     run check data $(data_dirs)
@@ -120,11 +109,11 @@ one_stopped() {
     local ahead behind table
     start_cluster 3
     put_many node1 k 1 5
-    all_flushed 5
+    flushed
     ahead=$(leader) behind=$(followers | head -n 1)
     kill_node "$behind"
     ctl put lost x
-    all_flushed 6
+    flushed
     stop_node "$ahead"
     kill_all
     ahead=$(data_dir_of "$ahead") behind=$(data_dir_of "$behind")
@@ -149,8 +138,7 @@ one_stopped() {
     restart_node "$cut" --trailing-entries 5
     ctl put lost x
     put_many "$whole" k 1 300
-    has_cut() { http GET "$cut" /node && holds '.index.first > 200'; }
-    wait_until "$E2E_WAIT_SECONDS" has_cut
+    log_compacted "$cut" 200
     stop_node "$cut"
     kill_all
     cut=$(data_dir_of "$cut") whole=$(data_dir_of "$whole")
@@ -166,7 +154,7 @@ one_stopped() {
     start_node node1
     wait_ready
     put_many node1 k 1 40
-    all_flushed 40
+    flushed
     kill_all
     dir=$(data_dir_of node1)
     [ "$(sqlite3 "$dir/kv.1.db" "SELECT value FROM meta WHERE name = 'keys'")" -eq 40 ]
@@ -181,14 +169,14 @@ one_stopped() {
     start_node node1 --trailing-entries 60
     wait_ready
     put_many node1 a 1 150
-    all_flushed 150
+    flushed
     stop_node node1
     dir=$(data_dir_of node1)
     cp "$dir"/kv.1.db* "$BATS_TEST_TMPDIR"
     restart_node node1
     wait_ready
     put_many node1 b 1 30
-    all_flushed 180
+    flushed
     stop_node node1
     run check replay --from "$BATS_TEST_TMPDIR/kv.1.db" "$dir"
     assert_success

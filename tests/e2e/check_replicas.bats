@@ -12,11 +12,6 @@ replicas() {
     check replicas --endpoints "$(endpoints)" "$@"
 }
 
-flushed() { # NODE: all acknowledged writes are in its file
-    http GET "$1" /kv/absent && replied 404 || return # a linearizable read makes it apply them
-    http GET "$1" /node && holds '.digest.index == .index.applied'
-}
-
 fenced() { # NODE
     curl -fsS "$(url_of "$1")/metrics" | grep -q '^raftkv_state_diverged 1$'
 }
@@ -78,9 +73,7 @@ hex() {
     local name
     start_cluster 3
     put_many "$(leader)" k 1 1200
-    for name in node1 node2 node3; do
-        wait_until "$E2E_WAIT_SECONDS" flushed "$name"
-    done
+    flushed
     name=$(followers | head -n 1)
     altered "$name" "UPDATE kv SET value=x'58' WHERE key=x'$(hex k001100)'"
     # What was applied is the same, so the digests are.
@@ -118,9 +111,7 @@ scans_of() { # NODE: those that it was asked for
     local name before
     start_cluster 3
     put_batches k 30000
-    for name in node1 node2 node3; do
-        wait_until "$E2E_WAIT_SECONDS" flushed "$name"
-    done
+    flushed
     name=$(followers | tail -n 1) # not node1, which is compared with each of the others
     before=$(scans_of "$name")
     run replicas --rows
@@ -144,9 +135,7 @@ scans_of() { # NODE: those that it was asked for
     for name in $(seq 100 299); do
         printf 'PUT\t/kv/%s%s\tvalue\n' "$long" "$name"
     done | requests "$(leader)"
-    for name in node1 node2 node3; do
-        wait_until "$E2E_WAIT_SECONDS" flushed "$name"
-    done
+    flushed
     name=$(followers | head -n 1)
     altered "$name" "UPDATE kv SET value=x'58' WHERE key=x'$(hex "${long}290")'"
     run replicas --rows
@@ -158,13 +147,11 @@ scans_of() { # NODE: those that it was asked for
     local name
     start_cluster 2
     put_many "$(leader)" k 1 50
-    for name in node1 node2; do
-        wait_until "$E2E_WAIT_SECONDS" flushed "$name"
-    done
+    flushed
     name=$(followers)
     altered "$name" "UPDATE kv SET value=x'58' WHERE key IN (x'$(hex k000020)', x'$(hex k000030)')"
     put "$(leader)" k000020 new # what it takes out of its digest now is another row than was put in
-    ctl get k000020 # a put is answered before it is applied
+    applied
     run replicas
     assert_failure 9
     assert_line --regexp "^WRONG: http://[^ ]+, node2: digest at [0-9]+ is [0-9a-f]{32}, but that of http://[^ ]+ \(node1\) is [0-9a-f]{32}$"
@@ -182,13 +169,11 @@ scans_of() { # NODE: those that it was asked for
     local name
     start_cluster 3
     put_many "$(leader)" k 1 50
-    for name in node1 node2 node3; do
-        wait_until "$E2E_WAIT_SECONDS" flushed "$name"
-    done
+    flushed
     name=$(followers | head -n 1)
     altered "$name" "UPDATE kv SET value=x'58' WHERE key IN (x'$(hex k000020)', x'$(hex k000030)')"
     put "$(leader)" k000020 new
-    ctl get k000020 # a put is answered before it is applied
+    applied
     # Nodes compare themselves where the log's index is a multiple of 65,536.
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(endpoints)" -w get --preload 66000 --time 1s >"$BATS_TEST_TMPDIR/bench"
     wait_until "$E2E_WAIT_SECONDS" fenced "$name"
@@ -208,12 +193,10 @@ scans_of() { # NODE: those that it was asked for
     local name
     start_cluster 2
     put_many "$(leader)" k 1 10
-    for name in node1 node2; do
-        wait_until "$E2E_WAIT_SECONDS" flushed "$name"
-    done
+    flushed
     altered "$(followers)" "UPDATE kv SET value=x'58' WHERE key=x'$(hex k000005)'"
     put "$(leader)" k000005 new
-    ctl get k000005 # a put is answered before it is applied
+    applied
     run replicas
     assert_failure 9
     assert_output --partial 'only its stored digest differs'

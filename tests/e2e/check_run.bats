@@ -52,7 +52,9 @@ nothing_left() {
     jq -es 'length > 0 and (map(.time) | . == sort) and all(.type | IN("invoke", "ok", "fail", "info"))' \
         report/history.jsonl >/dev/null
     check history report/history.jsonl
-    [ -s report/node1.log ] && [ -s report/node3.log ] && [ -d report/node2.raftkv ]
+    [ -s report/node1.log ]
+    [ -s report/node3.log ]
+    [ -d report/node2.raftkv ]
     grep -q '</html>' report/report.html
     grep -q 'The client history is linearizable' report/report.html
     run ! grep -qE 'src=|href=|<script|https?:' report/report.html
@@ -352,7 +354,8 @@ run_went_wrong() { # WHAT: fails with the run's output, and with the logs that i
 
 @test "run: what is wrong is refused by name" {
     local args want
-    mkdir full && touch full/something
+    mkdir full
+    touch full/something
     while IFS='|' read -r args want; do
         # shellcheck disable=SC2086
         run check run $args

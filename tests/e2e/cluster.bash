@@ -111,7 +111,7 @@ metric_of() { # NODE NAME
 }
 
 term_of() {
-    ask "$1" /node 2 | jq .term
+    ask "$1" /node 2 | field .term
 }
 
 now_ms() {
@@ -126,10 +126,6 @@ other_leads() { # NAME: it is not that one
     local found
     # shellcheck disable=SC2046
     found=$(find_leader $(running_nodes | grep -vx "$1")) && [ "$found" != "$1" ]
-}
-
-applied_on() { # NODE INDEX
-    [ "$(ask "$1" /node 2 | jq .index.applied)" -ge "$2" ]
 }
 
 role_is() { # NAME ROLE

@@ -69,7 +69,7 @@ readyz_says() { # NODE TEXT
     kill_node node3
     restart_node node3 --cluster "$list"
     wait_ready node1 node2 node3
-    [ "$(ask node3 /status | jq .fault_tolerance)" = 1 ]
+    [ "$(ask node3 /status | field .fault_tolerance)" = 1 ]
 }
 
 @test "once there is a cluster, --cluster, --join and --standby make no other, with a notice" {
@@ -232,7 +232,7 @@ readyz_says() { # NODE TEXT
 @test "a member that restarts without a majority serves stale reads of what it knew to be committed" {
     local name version
     start_cluster 3
-    version=$(ctl -o json put color blue | jq .version)
+    version=$(ctl -o json put color blue | field .version)
     # The third record of raft.db-end has the index of the committed entry.
     has_noted() { (($(od -An -tu8 -j56 -N8 "$(data_dir_of node1)/raft.db-end") + 0 >= version)); }
     wait_until "$E2E_WAIT_SECONDS" has_noted
@@ -487,10 +487,7 @@ readyz_says() { # NODE TEXT
     [ "$(term_of "$lead")" -eq "$term" ]
     put "$lead" still served
     # What the newcomer needs first is no longer in the log.
-    compacted() {
-        [ "$(ask "$lead" /node | jq .index.first)" -gt 300 ]
-    }
-    wait_until "$E2E_WAIT_SECONDS" compacted
+    log_compacted "$lead" 300
 
     begin_load -c 4
     await_acks 50
@@ -498,11 +495,7 @@ readyz_says() { # NODE TEXT
         "{\"name\":\"$victim\",\"url\":\"$(url_of "$victim")\"}"
     replied 200
     wait_ready "$victim"
-    replaced() {
-        http GET "$lead" /members
-        holds '.change == null and (.members | length == 3 and all(.role == "voter"))'
-    }
-    wait_until "$E2E_WAIT_SECONDS" replaced
+    members_settled node1 node2 node3
     await_acks 50
     end_load
     verify_load "$victim"

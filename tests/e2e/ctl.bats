@@ -344,24 +344,24 @@ usage_error() { # what the line must name, arguments…
     assert_line --regexp '^fault tolerance +0$'
     assert_line --regexp "^node1 +[0-9a-f]{16} +voter +leader +[0-9]+ +yes +0 ms +$(url_of node1)\$"
     run ctl -o json status
-    assert_equal "$(jq -r .leader <<<"$output")" node1
+    assert_equal "$(field .leader <<<"$output")" node1
     run ctl node
     assert_success
     assert_line --regexp "^endpoint +$(url_of node1)\$"
     assert_line --regexp '^name +node1$'
     assert_line --regexp '^index.applied +[0-9]+$'
     run ctl node -o json
-    assert_equal "$(jq -r .state <<<"$output")" leader
+    assert_equal "$(field .state <<<"$output")" leader
     run ctl health
     assert_success
     assert_line --regexp "^$(url_of node1) +ok +node1 +0\$"
     run ctl -o json health
-    assert_equal "$(jq -r .ready <<<"$output")" true
+    assert_equal "$(field .ready <<<"$output")" true
     run ctl member list
     assert_success
     assert_line --regexp '^node1 +[0-9a-f]{16} +voter'
     run ctl -o json member list
-    assert_equal "$(jq -r '.members[0].name' <<<"$output")" node1
+    assert_equal "$(field '.members[0].name' <<<"$output")" node1
 }
 
 @test "members that are not there are exit status 1" {
@@ -454,7 +454,7 @@ NO_LEADER='{"error":{"code":"no_leader","message":"m","outcome":"not_applied","r
     scripted_server reply 200 ok reset 0 ''
     run ctl --endpoints "$scripted_url,$(url_of node1)" put twice v
     assert_success
-    assert_equal "$(ask node1 '/kv?prefix=twice' | jq '.items[0].version')" "$output"
+    assert_equal "$(ask node1 '/kv?prefix=twice' | field '.items[0].version')" "$output"
     run -1 ctl get twice --at $((output - 1))
 }
 

@@ -129,7 +129,7 @@ setup_file() {
     in_background events raftkv-ctl watch w/ --from 0 --limit 4
     await test -s events
     raftkv-ctl put other x
-    b=$(raftkv-ctl -o json delete w/a | jq .version)
+    b=$(raftkv-ctl -o json delete w/a | field .version)
     c=$(raftkv-ctl put --ttl 1s w/b ü)
     ends_with 0
     run cat events
@@ -205,7 +205,7 @@ setup_file() {
     lease=$(raftkv-ctl lease grant 1h)
     raftkv-ctl put --lease "$lease" crossed holder
     in_background out raftkv-ctl lock crossed --ttl 1h -- touch ran
-    has_waiter() { [ "$(ask node1 "/leases/$lease" | jq '.keys[0].waiters')" = 1 ]; }
+    has_waiter() { [ "$(ask node1 "/leases/$lease" | field '.keys[0].waiters')" = 1 ]; }
     await has_waiter
     kill -STOP "$job"
     raftkv-ctl delete crossed

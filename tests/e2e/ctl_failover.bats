@@ -10,7 +10,7 @@ first() { # NODE: endpoints that begin with this node
 }
 
 waiters_are() { # LOCK COUNT
-    [ "$(ctl -o json lease show "$(ctl -o json get "$1" | jq -r .lease)" | jq '.keys[0].waiters')" = "$2" ]
+    [ "$(ctl -o json lease show "$(ctl -o json get "$1" | field .lease)" | field '.keys[0].waiters')" = "$2" ]
 }
 
 has_events() { # COUNT

@@ -86,7 +86,7 @@ start_waiter() {
     lease=$(at a lease grant 1h)
     at a put --lease "$lease" job held
     in_background out raftkv-ctl --endpoints "$(site_urls a)" lock job -- echo ran
-    has_waiter() { [ "$(ask a1 "/leases/$lease" | jq '.keys[0].waiters')" = 1 ]; }
+    has_waiter() { [ "$(ask a1 "/leases/$lease" | field '.keys[0].waiters')" = 1 ]; }
     await has_waiter
 }
 

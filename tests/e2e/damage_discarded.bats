@@ -6,7 +6,7 @@ load dropin
 
 setup() { cd "$BATS_TEST_TMPDIR" || return; }
 etcdctl_m1() { etcd_ctl_at m1 "$@"; }
-put_revision() { etcdctl_m1 put "$@" -w json | jq .header.revision; }
+put_revision() { etcdctl_m1 put "$@" -w json | field .header.revision; }
 damage() { python3 "$BATS_TEST_DIRNAME/damage_discarded.py" "$(data_dir_of m1)/raftkv/kv.1.db" "$1"; }
 # Prints a value that begins with the word, has 3,000 times its length, and does not compress.
 text() {
@@ -90,7 +90,9 @@ free_pages() {
 join_damaged() { # KIND
     start_node first --data-format 2
     wait_ready
-    ctl put kept "$(text OBSOLETE)" && ctl put large "$(text LARGELARGELARGE)" && ctl put freed "$(text GONE)"
+    ctl put kept "$(text OBSOLETE)"
+    ctl put large "$(text LARGELARGELARGE)"
+    ctl put freed "$(text GONE)"
     ctl backup flushed.db
     ctl delete freed
     stop_node first

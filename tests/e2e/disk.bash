@@ -37,26 +37,6 @@ one_disk() {
     wait_ready
 }
 
-has_checkpoint() { # NODE INDEX
-    [ "$(metric_of "$1" raftkv_checkpointed_index)" -ge "$2" ]
-}
-
-# Now, not in four seconds: the log is cut as far as it may be.
-checkpoint() { # NODE
-    local index
-    index=$(last_index "$1")
-    curl -sf -o /dev/null "$(url_of "$1")/node?digest_at=$index"
-    wait_until "$E2E_WAIT_SECONDS" has_checkpoint "$1" "$index"
-}
-
-log_begins_behind() { # NODE INDEX
-    [ "$(ask "$1" /node 2 | jq .index.first)" -gt "$2" ]
-}
-
-last_index() { # NODE
-    ask "$1" /node 2 | jq .index.last
-}
-
 # Overwrites one key with values of 1 MiB that do not compress. Writes are refused while the flushes are behind.
 write_mib() { # NODE COUNT
     head -c 1048576 /dev/urandom >"$BATS_TEST_TMPDIR/mib"

@@ -124,7 +124,7 @@ setup() {
     wait_until "$E2E_WAIT_SECONDS" is_pending
     signal_node node1 TERM
     wait "$client"
-    [ "$(jq -r .error.code "$BATS_TEST_TMPDIR/answer")" = shutting_down ]
+    [ "$(field .error.code "$BATS_TEST_TMPDIR/answer")" = shutting_down ]
     disk node1
     wait_exit node1 "$E2E_WAIT_SECONDS"
 }
@@ -136,8 +136,7 @@ setup() {
     kill_node "$victim"
     put_many "$(leader)" k/ 1 400
     lead=$(leader)
-    cut_log() { [ "$(ask "$lead" /node | jq .index.first)" -gt 300 ]; }
-    wait_until "$E2E_WAIT_SECONDS" cut_log
+    log_compacted "$lead" 300
     disk "$lead" 'snapshot write stall'
     on_disk restart_node "$victim" --trailing-entries 100
     copies() { [ -e "$(data_dir_of "$lead")/snapshot.tmp" ]; }
@@ -152,7 +151,7 @@ setup() {
     wait_until "$E2E_WAIT_SECONDS" is_pending
     signal_node "$lead" TERM
     wait "$client"
-    [ "$(jq -r .error.code "$BATS_TEST_TMPDIR/answer")" = shutting_down ]
+    [ "$(field .error.code "$BATS_TEST_TMPDIR/answer")" = shutting_down ]
     disk "$lead"
     wait_exit "$lead" "$E2E_WAIT_SECONDS"
 }
@@ -488,7 +487,7 @@ disturb_ballast() { # NODE HOW: as strace injects it
     disk "$victim" 'none write full' # no file is asked to grow, and none could
     wait_until "$E2E_WAIT_SECONDS" grep -q "member full.*who=$victim" "$(log_of "$old")"
     put_many "$old" a/ 1 300
-    wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$old" 100 # kept for nobody else
+    log_compacted "$old" 100 # kept for nobody else
     [ "$(last_index "$victim")" -lt 100 ]
     kill_node "$old"
     wait_until "$E2E_WAIT_SECONDS" other_leads "$old"
@@ -550,10 +549,10 @@ disturb_ballast() { # NODE HOW: as strace injects it
     [ "$(grep -c 'flush failed' "$(log_of node1)")" -eq 1 ]
     await_acks 100
     disk node1
-    flushed() {
+    recovers() {
         [ "$(metric_of node1 raftkv_flush_failing)" = 0 ]
     }
-    wait_until "$E2E_WAIT_SECONDS" flushed
+    wait_until "$E2E_WAIT_SECONDS" recovers
     end_load
     verify_load
     kill_node node1

@@ -40,11 +40,11 @@ load auth
     local name lost left before
     start_cluster 3
     wait_until "$E2E_WAIT_SECONDS" ctl doctor
-    before=$(ask "$(leader)" /status | jq .commit)
+    before=$(ask "$(leader)" /status | field .index.commit)
     for name in $(all_nodes); do
         assert_equal "$(ask "$name" /debug/doctor)" '{"findings":[]}'
     done
-    assert_equal "$(ask "$(leader)" /status | jq .commit)" "$before"
+    assert_equal "$(ask "$(leader)" /status | field .index.commit)" "$before"
 
     lost=$(followers | head -n 1) left=$(followers | tail -n 1)
     kill_node "$lost"
@@ -59,7 +59,7 @@ load auth
     wait_until "$E2E_WAIT_SECONDS" examines
     stop_node "$lost"
     wait $!
-    assert_equal "$(jq -r .error.code "$BATS_TEST_TMPDIR/answer")" shutting_down
+    assert_equal "$(field .error.code "$BATS_TEST_TMPDIR/answer")" shutting_down
 }
 
 @test "a node with users examines itself even without TLS, but not with TLS and no authority" {

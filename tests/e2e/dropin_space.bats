@@ -5,7 +5,6 @@ load etcd
 load dropin
 
 one() { etcd_ctl_at m1 --command-timeout=60s "$@"; }
-field() { "${@:2}" -w fields | sed -n "s/^\"$1\" : //p"; }
 in_use() { member_metric m1 etcd_mvcc_db_total_size_in_use_in_bytes; }
 
 # Prints the last revision.
@@ -13,7 +12,7 @@ overwrite() { # MEGABYTES
     local i
     head -c 1000000 /dev/urandom >"$BATS_TEST_TMPDIR/megabyte"
     for ((i = 0; i < $1; i++)); do one put key <"$BATS_TEST_TMPDIR/megabyte" >/dev/null; done
-    field Revision one put key last
+    etcd_field Revision one put key last
 }
 
 @test "a physical compaction returns when the history has left the file" {
@@ -33,7 +32,7 @@ overwrite() { # MEGABYTES
     one compact "$last"
     kill_node m2
     run one defrag
-    ((status == 0)) && (($(field DBSize one endpoint status) < 500000)) && return # the trim came first
+    ((status == 0)) && (($(etcd_field DBSize one endpoint status) < 500000)) && return # the trim came first
     assert_output --partial 'the cluster has no leader to trim the history'
 }
 
@@ -51,17 +50,17 @@ many_keys() { # OPERATION STRIDE
     local before
     start_members 1
     many_keys request_put 1
-    one compact "$(field Revision one put key value)"
+    one compact "$(etcd_field Revision one put key value)"
     one defrag
-    before=$(field DBSize one endpoint status)
+    before=$(etcd_field DBSize one endpoint status)
     many_keys request_delete_range 2
-    one compact "$(field Revision one put key value)"
+    one compact "$(etcd_field Revision one put key value)"
     one defrag
-    (($(field DBSize one endpoint status) < before * 6 / 10))
+    (($(etcd_field DBSize one endpoint status) < before * 6 / 10))
     (($(member_metric m1 raftkv_shrinks_total) >= 2 && $(member_metric m1 raftkv_shrinks_abandoned_total) == 0))
     one put key later
     kill_node m1
     restart_node m1
     wait_healthy m1
-    assert_equal "$(field Count one get --prefix k1 --limit 1) $(one get key --print-value-only)" '1500 later'
+    assert_equal "$(etcd_field Count one get --prefix k1 --limit 1) $(one get key --print-value-only)" '1500 later'
 }

@@ -8,6 +8,7 @@
 #   etcd_endpoints                    ADDRESS,ADDRESS,… of all nodes that have the port
 #   etcd_ctl ARGUMENT…                etcdctl with these endpoints
 #   etcd_ctl_at NAME ARGUMENT…        etcdctl with that node alone
+#   etcd_field NAME COMMAND…          that field of what a command of etcdctl prints; fails if it has none
 #
 # restart_node keeps the port.
 
@@ -57,3 +58,5 @@ etcd_ctl_with() { # ENDPOINTS ARGUMENT…
 
 etcd_ctl() { etcd_ctl_with "$(etcd_endpoints)" "$@"; }
 etcd_ctl_at() { etcd_ctl_with "$(etcd_address_of "$1")" "${@:2}"; }
+
+etcd_field() { "${@:2}" -w fields | sed -n "s/^\"$1\" : //p" | grep .; }

@@ -13,7 +13,7 @@ has_risen() { (($(member_metric "$1" "etcd_$2") > ${3:-0})); }
     local revision
     start_members 1
     one lease grant 1
-    revision=$(one put a 1 -w json | jq .header.revision)
+    revision=$(one put a 1 -w json | field .header.revision)
     printf 'value("a") = "1"\n\nput b 1\nget a\n\nput c 1\nput d 1\n\n' | one txn
     one del b
     one get a

@@ -14,7 +14,7 @@ setup() {
 # Sets `old`, its address, and `old_pid`. Started again, it has the same cluster id and no data.
 start_source() { # [FLAG…]
     command -v etcd >/dev/null || skip "etcd is not installed"
-    [ -n "${old_port:-}" ] || { free_port old_port && free_port old_peer; }
+    [ -n "${old_port:-}" ] || { free_port old_port; free_port old_peer; }
     old=127.0.0.1:$old_port
     rm -rf old old.log
     etcd --name old --data-dir old --initial-cluster "old=http://127.0.0.1:$old_peer" "$@" \
@@ -79,7 +79,7 @@ same_contents() {
     at_source put empty ''
     at_source put lock/z holder --lease "$second"
     at_source put lock/a waiter --lease "$first"
-    revision=$(at_source put lock/z still --lease "$second" -w json | jq .header.revision)
+    revision=$(at_source put lock/z still --lease "$second" -w json | field .header.revision)
 
     run -0 import "$old"
     assert_line --partial "verified 323 keys and 3 leases of revision $revision; wrote 323 keys and deleted 0"
@@ -409,7 +409,7 @@ END
     assert_output 103000
 }
 
-serves_value() { [ "$(ask "$1" "/kv/$2?consistency=stale&min_index=$3" | jq -r .version)" = "$3" ]; }
+serves_value() { [ "$(ask "$1" "/kv/$2?consistency=stale&min_index=$3" | field .version)" = "$3" ]; }
 
 # bats test_tags=long
 @test "advance: a cluster whose versions are not log indexes works" {
@@ -458,8 +458,7 @@ serves_value() { [ "$(ask "$1" "/kv/$2?consistency=stale&min_index=$3" | jq -r .
 
     put_many "$LEADER" many 1 200
     put "$LEADER" k third
-    for node in node1 node2 node3; do checkpoint "$node"; done
-    for node in node1 node2 node3; do wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$node" 50; done
+    for node in node1 node2 node3; do log_compacted "$node" 50; done
     start_standby node4
     ctl member add node4 "$(url_of node4)"
     wait_until "$E2E_WAIT_SECONDS" serves_value node4 k "$version"

@@ -5,7 +5,7 @@ load etcd
 load dropin
 
 new_key() { openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out "$1"; }
-login() { member_get "$1" /v3/auth/authenticate -d '{"name": "root", "password": "secret"}' | jq -r .token; }
+login() { member_get "$1" /v3/auth/authenticate -d '{"name": "root", "password": "secret"}' | field .token; }
 accepts() { member_get "$1" /v3/kv/range -d '{"key": "YQ=="}' -H "Authorization: $2"; }
 rejects() { run ! accepts "$@" && assert_output --partial 'invalid auth token'; }
 restart() { stop_node "$1" && start_member "$1" --auth-token="$2" && wait_healthy m1 m2; }

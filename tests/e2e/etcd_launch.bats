@@ -156,7 +156,7 @@ refused() { # MESSAGE FLAG…
     status_is 401 apiserver "$(client_url_of m1)/kv/a"
 }
 
-login() { member_get "$1" /v3/auth/authenticate -d "{\"name\": \"$2\", \"password\": \"$3\"}" | jq -r .token; }
+login() { member_get "$1" /v3/auth/authenticate -d "{\"name\": \"$2\", \"password\": \"$3\"}" | field .token; }
 
 @test "with --auth-token=jwt a login is valid on all members, and use does not extend it" {
     local token
@@ -221,7 +221,7 @@ END
     etcd_ctl_at m1 put a b 3>&- &
     writer=$!
     status_is 503 - "$(url_of m1)/health"
-    assert_equal "$(jq -r .reason body)" 'RAFT NO LEADER'
+    assert_equal "$(field .reason body)" 'RAFT NO LEADER'
     status_is 200 - "$(url_of m1)/health?serializable=true"
     status_is 503 - "$(url_of m1)/readyz/linearizable_read"
     status_is 200 - "$(url_of m1)/readyz?exclude=non_learner&exclude=linearizable_read&verbose"
@@ -242,7 +242,7 @@ is_unhealthy() { ! is_healthy "$1"; }
     member_get m1 /v3/kv/put -d '{"key": "YQ=="}'
     wait_until "$E2E_WAIT_SECONDS" is_unhealthy m1
     status_is 503 - "$(url_of m1)/health"
-    assert_equal "$(jq -r .reason body)" 'ALARM NOSPACE'
+    assert_equal "$(field .reason body)" 'ALARM NOSPACE'
     status_is 200 - "$(url_of m1)/health?exclude=NOSPACE"
     status_is 200 - "$(url_of m1)/readyz"
     assert_equal "$(member_metric m1 etcd_server_quota_backend_bytes)" 1

@@ -11,10 +11,9 @@ teardown() {
 
 real() { etcd_ctl_with "127.0.0.1:$real_port" "$@"; }
 one() { etcd_ctl_at node1 "$@"; }
-field() { "${@:2}" -w fields | sed -n "s/^\"$1\" : //p"; }
 keys() { "$@" get '' --from-key -w fields | grep -aE '^"(Key|Value|CreateRevision|ModRevision|Version|Lease)"' | cksum; }
 has_logged() { grep -qF -- "$2" "$(log_of "$1")"; }
-kv_bytes() { field DBSize one endpoint status; }
+kv_bytes() { etcd_field DBSize one endpoint status; }
 kv_above() { (($(kv_bytes) > $1)); }
 # A test build keeps deleted files as .lost-* until the directory is synced.
 disk_below() { (($(du -sk --exclude raftkv.ballast --exclude '.lost-*' "$(data_dir_of node1)" | cut -f1) < $1 * 1024)); }
@@ -48,14 +47,14 @@ serve_by_etcd() { # FILE
     { echo && seq -f 'put many/%g x' 120 && printf '\n\n'; } | one txn
     one put h/a 1
     one put h/gone 1
-    floor=$(field Revision one put h/new 1)
+    floor=$(etcd_field Revision one put h/new 1)
     one compact "$floor"
-    past=$(field Revision one put h/a 2)
+    past=$(etcd_field Revision one put h/a 2)
     printf '\nput h/z 1\ndel h/gone\nput h/b 1\n\n\n' | one txn
     one del --prefix many/1
     lease=$(one lease grant 3000 | cut -d' ' -f2)
     one put h/last end --lease "$lease"
-    last=$(field Revision one lease grant 4000)
+    last=$(etcd_field Revision one lease grant 4000)
     etcd_ctl_at "$follower" snapshot save "$file"
     serve_by_etcd "$file"
     assert_equal "$(keys real)" "$(keys one)"
@@ -69,17 +68,17 @@ serve_by_etcd() { # FILE
     grep -qx end "$file.$real_port"
     diff "$file.$real_port" "$file.$(etcd_port_of node1)"
     assert_equal "$(real lease list | sort)" "$(one lease list | sort)"
-    (($(field Revision real put a b) > last))
+    (($(etcd_field Revision real put a b) > last))
     real lease revoke "$lease"
     assert_equal "$(real get h/last)" ''
     real del '' --from-key
-    real compact --physical "$(field Revision real put a b)"
+    real compact --physical "$(etcd_field Revision real put a b)"
 }
 
 @test "the gateway streams the same file" {
     start_etcd_cluster 1
     megabytes 3
-    curl -sSf -d '{}' "$(etcd_url_of node1)/v3/maintenance/snapshot" | jq -r .result.blob | base64 -d >"$BATS_TEST_TMPDIR/json.db"
+    curl -sSf -d '{}' "$(etcd_url_of node1)/v3/maintenance/snapshot" | field .result.blob | base64 -d >"$BATS_TEST_TMPDIR/json.db"
     serve_by_etcd "$BATS_TEST_TMPDIR/json.db"
     assert_equal "$(keys real)" "$(keys one)"
 }
@@ -194,16 +193,16 @@ hash_at() { etcd_ctl_at "$1" endpoint hashkv --rev "$2" -w json | jq -e '.[0].Ha
     local first second hash
     start_etcd_cluster 3
     megabytes 2
-    first=$(field Revision one put a 1)
+    first=$(etcd_field Revision one put a 1)
     hash=$(hash_at node1 "$first")
-    second=$(field Revision one put a 2)
+    second=$(etcd_field Revision one put a 2)
     assert_equal "$(hash_at node2 "$first") $(hash_at node3 "$first")" "$hash $hash"
     assert_equal "$(hash_at node3 "$second")" "$(hash_at node1 0)"
     refute [ "$(hash_at node2 "$second")" = "$hash" ]
     post "$(etcd_url_of node1)" /v3/maintenance/hashkv "{\"revision\":$first}"
     assert_equal "$(jq -c '[.hash, .compact_revision, .hash_revision]' <<<"$http_body")" "[$hash,\"-1\",\"$first\"]"
     post "$(etcd_url_of node1)" /v3/maintenance/hash '{}'
-    assert_equal "$(jq .hash <<<"$http_body")" "$(hash_at node1 0)"
+    assert_equal "$(field .hash <<<"$http_body")" "$(hash_at node1 0)"
     one compact "$second"
     run ! one endpoint hashkv --rev "$first"
     assert_output --partial 'has been compacted'
@@ -237,7 +236,7 @@ is_compacted() { ! one get kept --rev "$1"; }
     one put kept yes
     one defrag
     kv_above 4000000
-    deleted=$(field Revision one del --prefix bulk/)
+    deleted=$(etcd_field Revision one del --prefix bulk/)
     wait_until "$E2E_WAIT_SECONDS" is_compacted "$deleted"
     one defrag
     refute kv_above 200000
@@ -266,7 +265,7 @@ has_shrunk() { curl -sf "$(url_of node1)/metrics" | grep -x "raftkv_shrinks_tota
     start_etcd_cluster 1 --history-time 1s --data-format 3
     megabytes 4
     one put kept yes
-    deleted=$(field Revision one del --prefix bulk/)
+    deleted=$(etcd_field Revision one del --prefix bulk/)
     wait_until "$E2E_WAIT_SECONDS" is_compacted "$deleted"
     one defrag
     NODE_PROGRAM=$old_node start_standby late

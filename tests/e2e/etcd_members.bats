@@ -6,7 +6,7 @@ load dropin
 
 at() { etcd_ctl_at "$@"; }
 value() { at "$1" get --print-value-only "${@:2}"; }
-revision_of_put() { at "$1" put -w json "${@:2}" | jq .header.revision; }
+revision_of_put() { at "$1" put -w json "${@:2}" | field .header.revision; }
 id_of() { at "$1" member list | grep -F "$(peer_url_of "$2")" | cut -d, -f1; }
 lists() { at "$1" member list | grep -qE "$2"; }
 votes() { member_get "$1" /status | jq -e --arg name "$1" '.members[] | select(.name == $name).role == "voter"'; }
@@ -204,7 +204,7 @@ gives_up() { # NAME TEXT
     refuses() { at "$other" put small 1 2>&1 | grep -q 'database space exceeded'; }
     eventually refuses
     at "$other" alarm list | grep NOSPACE
-    at "$other" compact "$(at "$other" del --prefix large/ -w json | jq .header.revision)"
+    at "$other" compact "$(at "$other" del --prefix large/ -w json | field .header.revision)"
     eventually at "$other" put small 1
     assert_equal "$(at "$other" alarm list)" ''
     at "$other" put small 2
@@ -229,7 +229,7 @@ gives_up() { # NAME TEXT
     compacted() { value m1 a --rev="$first" 2>&1 | grep -q 'has been compacted'; }
     eventually compacted
     assert_equal "$(value m1 a)" 2
-    [ "$(at m1 get a -w json | jq .header.revision)" -le $((revision + 4)) ]
+    [ "$(at m1 get a -w json | field .header.revision)" -le $((revision + 4)) ]
 }
 
 # ---- taking over from etcd

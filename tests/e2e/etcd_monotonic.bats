@@ -11,11 +11,11 @@ NEAR=YQ== FAR=eg==
 v3() { http POST "$(etcd_url_of "$1")" "/v3/$2" -d "$3" "${@:4}" && [ "$http_status" = 200 ]; }
 write() { await v3 "$1" kv/put "{\"key\":\"$2\",\"value\":\"$3\"}"; }
 read_key() { v3 "$1" kv/range "{\"key\":\"$2\",\"serializable\":true}" "${@:3}"; }
-revision() { jq -r .header.revision <<<"$http_body"; }
+revision() { field .header.revision <<<"$http_body"; }
 
 shows() { # NODE KEY VALUE
     await read_key "$1" "$2"
-    assert_equal "$(jq -r '.kvs[0].value' <<<"$http_body")" "$3"
+    assert_equal "$(field '.kvs[0].value' <<<"$http_body")" "$3"
 }
 
 withholds() { # NODE KEY

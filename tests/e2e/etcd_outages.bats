@@ -6,7 +6,7 @@ load dropin
 
 at() { etcd_ctl_at "$@"; }
 eventually() { wait_until "$E2E_WAIT_SECONDS" "$@"; }
-revision() { at "$1" -w json "${@:2}" | jq .header.revision; }
+revision() { at "$1" -w json "${@:2}" | field .header.revision; }
 floor_reaches() { (($(member_metric m1 raftkv_history_oldest_version) >= $1)); }
 lists() { at "$1" member list | grep -F ", started, $2, $(peer_url_of "$2"), $(client_url_of "$2"),"; }
 
@@ -77,7 +77,7 @@ print(int.from_bytes(open(sys.argv[1], "rb").read().split(b"finishedCompactRev")
     eventually member_get m1 /version
     run member_get m1 /v3/maintenance/snapshot -d '{}'
     if [[ $output == *'"blob"'* ]]; then # a flush has preceded the kill
-        jq -r .result.blob <<<"$output" | base64 -d | grep -qa last-write
+        field .result.blob <<<"$output" | base64 -d | grep -qa last-write
     else
         assert_output --partial 'run raftkv-etcd export'
     fi

@@ -23,7 +23,7 @@ for first in range(0, len(steps), 100):
 END
 }
 
-compact() { at "$1" compact "$(at "$1" get x -w json | jq .header.revision)"; }
+compact() { at "$1" compact "$(at "$1" get x -w json | field .header.revision)"; }
 
 @test "the alarm can be disarmed right after scattered deletes and a compaction" {
     start_members 1 --quota-backend-bytes=399999

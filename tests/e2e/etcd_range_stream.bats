@@ -48,7 +48,7 @@ check() { /usr/bin/python3 -B "$BATS_TEST_DIRNAME/etcd_range_stream.py" "$1" "$(
     etcd_ctl role grant-permission reader read --prefix k/
     etcd_ctl user grant-role ann reader
     etcd_ctl auth enable
-    token=$(member_get m1 /v3/auth/authenticate -d '{"name":"ann","password":"secret"}' | jq -r .token)
+    token=$(member_get m1 /v3/auth/authenticate -d '{"name":"ann","password":"secret"}' | field .token)
     coproc check rights "$token"
     local client=$COPROC_PID
     read -r line <&"${COPROC[0]}"

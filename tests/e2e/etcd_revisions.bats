@@ -8,8 +8,8 @@ load dropin
 setup() { cd "$BATS_TEST_TMPDIR" || return; }
 
 at() { etcd_ctl_at "$@"; }
-revision_at() { at "$1" get any -w json "${@:2}" | jq .header.revision; }
-put_revision() { at "$1" put -w json "${@:2}" | jq .header.revision; }
+revision_at() { at "$1" get any -w json "${@:2}" | field .header.revision; }
+put_revision() { at "$1" put -w json "${@:2}" | field .header.revision; }
 eventually() { wait_until "$E2E_WAIT_SECONDS" "$@"; }
 all_keys() { at "$1" get --prefix '' -w json | jq -c '[.header.revision, .kvs]'; }
 lease_of() { at "$1" lease grant "$2" | cut -d' ' -f2; }

@@ -34,7 +34,7 @@ says() { # NODE PATH CONDITION
 }
 
 etcd_id_of() { # NODE
-    printf %u "0x$(ask "$1" /node | jq -r .id)"
+    printf %u "0x$(ask "$1" /node | field .id)"
 }
 
 lists() { # NODE NAME URL: the only client URL of that member, or "" for none

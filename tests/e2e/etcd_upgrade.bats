@@ -18,7 +18,7 @@ start_old() { MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_member "$@"; }
     start_old m2 "$cluster" --election-timeout=5000 # so that ours chooses the format
     start_member m1 "$cluster"
     wait_healthy m1 m2
-    revision=$(at m1 put -w json key first | jq .header.revision)
+    revision=$(at m1 put -w json key first | field .header.revision)
     at m2 put key second
     has_format m1 4
     run -4 upgrade
@@ -29,10 +29,10 @@ start_old() { MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_member "$@"; }
     wait_healthy m1 m2
     eventually upgrade
     eventually has_format m2 5
-    latest=$(at m2 get -w json key | jq .header.revision)
+    latest=$(at m2 get -w json key | field .header.revision)
     assert [ "$latest" -gt "$revision" ]
     at m1 lease grant 60
-    assert_equal "$(at m2 put -w json key third | jq .header.revision)" $((latest + 1))
+    assert_equal "$(at m2 put -w json key third | field .header.revision)" $((latest + 1))
     assert_equal "$(value m2 key --rev "$revision")" first
     assert_equal "$(value m1 key)" third
 }

@@ -87,7 +87,8 @@ has_line() { # FILE TEXT
     ctl delete conf
     third=$(ctl put conf '')
     wait_until "$E2E_WAIT_SECONDS" has_line out "reload $third"
-    [ -e app.conf ] && [ ! -s app.conf ]
+    [ -e app.conf ]
+    [ ! -s app.conf ]
     assert_equal "$(wc -l <out)" 3
 }
 

@@ -160,7 +160,8 @@ END
     refused 405 method_not_allowed
     http GET node1 /faults -H 'Host: evil.example'
     refused 403 forbidden
-    post node1 /faults '{"kind":"disk-full"}' && replied 200
+    post node1 /faults '{"kind":"disk-full"}'
+    replied 200
     clear_faults node1
     # It may have looked in between, and looks again within a second.
     wait_until "$E2E_WAIT_SECONDS" put_answers node1 200
@@ -379,10 +380,7 @@ END
     victim=$(followers | head -n 1)
     fault "$lead" "{\"kind\":\"drop\",\"peer\":\"$victim\"}"
     put_many "$lead" a/ 1 300
-    begins_behind() {
-        [ "$(ask "$lead" /node 2 | jq .index.first)" -gt 100 ]
-    }
-    wait_until "$E2E_WAIT_SECONDS" begins_behind
+    log_compacted "$lead" 100
     clear_faults "$lead"
     # Not one that loses: a call is lost for its whole time, a minute for a piece of a snapshot.
     fault "$lead" "{\"kind\":\"delay\",\"peer\":\"$victim\",\"delay_ms\":200}"
@@ -529,7 +527,7 @@ END
     await_acks 50
     fault "$old" '{"kind":"disk-stall"}'
     await_acks 50
-    stop_node "$old"
+    stop_node --now "$old"
     await_acks 50
     restart_node "$old"
     wait_ready "$old"
@@ -552,7 +550,8 @@ END
     http GET "$lead" /kv/tomorrow
     stamp=$(the .timestamp)
     now=$(now_ms)
-    [ $((stamp - now)) -gt 86300000 ] && [ $((stamp - now)) -lt 86500000 ]
+    [ $((stamp - now)) -gt 86300000 ]
+    [ $((stamp - now)) -lt 86500000 ]
     clear_faults "$lead"
     fault "$lead" '{"kind":"clock-offset","offset_ms":-86400000}'
     put "$lead" yesterday x
@@ -580,7 +579,7 @@ END
 }
 
 uptime_of() {
-    ask "$1" /node | jq .uptime_ms
+    ask "$1" /node | field .uptime_ms
 }
 
 # The node's own clock goes at so many per cent of the right one. When it was read is known within
@@ -667,9 +666,9 @@ crashes() { # NODE
     same_everywhere
 }
 
-# A compaction follows a flush, which a steady load may put off for a minute. A request for a digest causes one.
+# A compaction follows a flush, which a steady load may put off for a minute.
 flushes_and_ends() { # NODE
-    ask "$1" "/node?digest_at=$(ask "$1" /node | jq .index.last)" >/dev/null || true
+    request_flush "$1" || true
     [ -e "$(node_dir "$1")/status" ]
 }
 
@@ -698,13 +697,10 @@ flushes_and_ends() { # NODE
         lead=$(leader)
         fault "$victim" "{\"kind\":\"crash\",\"point\":\"$point\"}"
         fault "$lead" "{\"kind\":\"drop\",\"peer\":\"$victim\"}"
-        first=$(ask "$victim" /node | jq .index.last)
+        first=$(ask "$victim" /node | field .index.last)
         put_many "$lead" "$point/" 1 300
-        begins_behind() {
-            [ "$(ask "$lead" /node 2 | jq .index.first)" -gt $((first + 1)) ]
-        }
         # For who has just got a snapshot the log is kept for half a minute.
-        wait_until $((30 + E2E_WAIT_SECONDS)) begins_behind
+        E2E_WAIT_SECONDS=$((30 + E2E_WAIT_SECONDS)) log_compacted "$lead" $((first + 1))
         clear_faults "$lead"
         crashes "$victim"
         http GET "$victim" "/kv?prefix=$point/"

@@ -10,10 +10,7 @@ node_with_rows() {
     start_node node1
     wait_ready
     put_many node1 k 1 3000
-    flushed() {
-        [ "$(metric_of node1 raftkv_flushed_index)" -ge 3000 ]
-    }
-    wait_until "$E2E_WAIT_SECONDS" flushed
+    flushed --to-wal node1
     put_many node1 k 2001 3500
 }
 
@@ -73,10 +70,7 @@ look() { # a SELECT that goes through all, on each database
     start_node node1
     wait_ready
     put node1 k v # the file does not grow, so its first page stays as it is
-    flushed() {
-        [ "$(metric_of node1 raftkv_flushed_index)" -ge 2 ]
-    }
-    wait_until "$E2E_WAIT_SECONDS" flushed
+    flushed --to-wal node1
     run sqlite3 "$dir/kv.1.db" 'SELECT count(*) FROM kv'
     assert_output --partial 'locked'
     kill_node node1

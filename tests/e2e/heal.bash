@@ -1,7 +1,6 @@
 # What the tests of self-healing share, on top of helper.bash and cluster.bash.
 #
 #   fill NODE                     200 small keys, and the key "cold", whose value is in $COLD
-#   flush NODE…                   until kv.db has all that the node has applied
 #   damage_cold NODE [DIRECTORY]  overwrites a byte of that value in the node's state, which may be open
 #   damage_log NODE               the same in its log
 #   logged NODE PATTERN           the node's log has such a line; `awaited` waits for it
@@ -20,18 +19,6 @@ fill() {
     put_many "$1" k 1 200
 }
 
-is_flushed() { # NODE INDEX
-    ask "$1" "/node?digest_at=$2" >/dev/null && (($(metric_of "$1" raftkv_checkpointed_index) >= $2))
-}
-
-flush() {
-    local name index
-    index=$(ask "$1" /status | jq .index.commit)
-    for name; do
-        wait_until "$E2E_WAIT_SECONDS" is_flushed "$name" "$index"
-    done
-}
-
 overwrite() { # TEXT FILE…: the first byte of each occurrence
     local file at found=
     for file in "${@:2}"; do
@@ -43,12 +30,12 @@ overwrite() { # TEXT FILE…: the first byte of each occurrence
     [ -n "$found" ] || fail_with "no $1 in ${*:2}"
 }
 
-damage_cold() { overwrite COLD-VALUE "${2:-$(data_dir_of "$1")}"/kv.*.db; }
-damage_log() { overwrite COLD-VALUE "$(data_dir_of "$1")"/raft.db*; }
+damage_cold() { applied_if_able "$1" && overwrite COLD-VALUE "${2:-$(data_dir_of "$1")}"/kv.*.db; }
+damage_log() { applied_if_able "$1" && overwrite COLD-VALUE "$(data_dir_of "$1")"/raft.db*; }
 
 logged() { grep -Eq -- "$2" "$(log_of "$1")"; }
 awaited() { wait_until "${3:-$E2E_WAIT_SECONDS}" logged "$1" "$2"; }
-id_of() { ask "$1" /node | jq -r .id; }
+id_of() { ask "$1" /node | field .id; }
 roster() { ask "$1" /members | jq -r '[.members[] | .name + ":" + .role] | sort | join(" ")'; }
 roster_is() { [ "$(roster "$1")" = "$2" ]; }
 metric_is() { [ "$(metric_of "$1" "$2")" = "$3" ]; }

@@ -43,7 +43,7 @@ replaced() {
     wait_ready
     roster_is node1 "$THREE"
     fill node1
-    flush node1
+    flushed node1
     local id dir
     id=$(id_of node1) dir=$(data_dir_of node1)
     stop_node node1
@@ -52,7 +52,8 @@ replaced() {
     replaced node1 "$id"
     logged node1 'log given up .*cause=.*checksum'
     metric_is node1 raftkv_repairs_total 1
-    [ -e "$dir/damaged/raft.db" ] && [ -e "$dir/damaged/kv.1.db" ]
+    [ -e "$dir/damaged/raft.db" ]
+    [ -e "$dir/damaged/kv.1.db" ]
     same_everywhere
 }
 

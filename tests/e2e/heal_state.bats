@@ -8,7 +8,7 @@ load heal
 three_filled() { # [FLAG…]
     start_cluster 3 "$@"
     fill node1
-    flush node1 node2 node3
+    flushed node1 node2 node3
 }
 
 # A node mends a page that it still has in memory without the others.
@@ -18,8 +18,6 @@ cooled() { # NODE
     wait_ready
 }
 
-is_compacted() { (($(ask "$1" /node | jq .index.first) > 100)); }
-
 # node1 leads, and node3 is stopped and lacks entries that no log has.
 snapshot_needed() { # [FLAG…]
     start_cluster 3 --trailing-entries 10 "$@"
@@ -27,9 +25,9 @@ snapshot_needed() { # [FLAG…]
     stop_node node3
     awaited node1 'member silent .*who=node3'
     fill node1
-    flush node1 node2
-    wait_until "$E2E_WAIT_SECONDS" is_compacted node1
-    wait_until "$E2E_WAIT_SECONDS" is_compacted node2
+    flushed node1 node2
+    log_compacted node1 100
+    log_compacted node2 100
 }
 
 # Whether the manual's loop for a rolling restart accepts this report of doctor.
@@ -103,14 +101,14 @@ restart_continues() {
     local name
     start_cluster 4 # with two states lost, a repair does not wait for a silent member
     fill node1
-    flush node1 node2 node3 node4
+    flushed node1 node2 node3 node4
     stop_node node3
     "$RAFTKV_TEST_TOOLS/kv-sql" "$(data_dir_of node3)/kv.1.db" "UPDATE kv SET value = x'58' WHERE key = CAST('k000001' AS BLOB)"
     restart_node node3
     wait_ready
     wait_until "$E2E_WAIT_SECONDS" handed_over node2 '{"to":"node2"}'
     ctl put k000001 other
-    flush node2 node3
+    flushed node2 node3
     for name in node1 node4; do
         stop_node $name
         shred -n 1 "$(data_dir_of $name)/kv.1.db"
@@ -165,7 +163,7 @@ restart_continues() {
             restart_node node3
             wait_ready
             put_many node1 later 1 2000
-            flush node3
+            flushed node3
             wait_until "$E2E_WAIT_SECONDS" eval '(($(metric_of node3 raftkv_raft_snapshot_index) > 300))'
             stop_node node3
             rm "$dir"/kv.1.db*
@@ -312,7 +310,7 @@ write_needing_cold() {
     fill node1
     start_node node2 --join "$(url_of node1)" --learner
     wait_ready
-    flush node1 node2
+    flushed node1 node2
     stop_node node1
     stop_node node2
     damage_cold node1
@@ -336,8 +334,8 @@ only_voter_damaged() { # [LEARNER]
     [ $# = 0 ] || start_node "$1" --join "$(url_of node1)" --learner --enable-faults
     wait_ready
     fill node1
-    flush node1 "$@"
-    wait_until "$E2E_WAIT_SECONDS" is_compacted node1
+    flushed node1 "$@"
+    log_compacted node1 100
     cooled node1
     damage_cold node1
     awaited node1 'scrub found damage'
@@ -382,8 +380,8 @@ only_voter_damaged() { # [LEARNER]
     wait_ready
     stop_node node2
     fill node1
-    flush node1
-    wait_until "$E2E_WAIT_SECONDS" is_compacted node1
+    flushed node1
+    log_compacted node1 100
     cooled node1
     damage_cold node1
     restart_node node2
@@ -398,7 +396,7 @@ only_voter_damaged() { # [LEARNER]
     start_node node2 --join "$(url_of node1)" --learner
     wait_ready
     fill node1
-    flush node1 node2
+    flushed node1 node2
     cooled node1
     damage_cold node1
     stop_node node2
@@ -507,7 +505,7 @@ only_voter_damaged() { # [LEARNER]
     restart_node node3 --heal state
     repaired node3
     logged node3 'state fetched .*confirmed=yes'
-    assert_equal "$(ask node3 '/kv/k000009?consistency=stale' | jq -r .value)" value-9
+    assert_equal "$(ask node3 '/kv/k000009?consistency=stale' | field .value)" value-9
     same_everywhere
 }
 
@@ -533,7 +531,7 @@ only_voter_damaged() { # [LEARNER]
     NODE_PROGRAM=$old_node start_cluster 3
     fill node1
     upgrade_node node3
-    flush node3
+    flushed node3
     stop_node node3
     shred -n1 "$(data_dir_of node3)/kv.1.db"
     restart_node node3
@@ -572,7 +570,7 @@ only_voter_damaged() { # [LEARNER]
     local name at=()
     for name in node2 node3; do
         upgrade_node "$name"
-        flush "$name"
+        flushed "$name"
         stop_node "$name"
         restart_node "$name" --scrub-interval 1s
         wait_ready

@@ -21,12 +21,15 @@
 #   start_cluster N [FLAG…]       node1 … nodeN with --cluster; waits until all are ready
 #   restart_node NAME [FLAG…]     again, with the flags it was started with (and more)
 #   kill_node NAME [SIGNAL]       SIGKILL (or another), and waits for its end
-#   stop_node NAME                SIGTERM, waits; returns its exit status
+#   stop_node [--now] NAME        SIGTERM, waits; returns its exit status. Without --now, a node that is able to first
+#                                 applies all that was acknowledged, so that the stop flushes it.
 #   pause_node NAME, resume_node NAME     SIGSTOP (awaited), SIGCONT
 #   wait_exit NAME [SECONDS]      for a node that ends by itself; returns its exit status
 #   wait_ready [NAME…]            until /readyz says 200 on each (default: all that run)
 #   wait_leader [NAME…]           until one of them leads and serves; prints its name
 #   wait_until SECONDS COMMAND…   until the command holds; fails, and says so, at the end
+#   applied, flushed, log_compacted, members_settled      see barriers.bash
+#   field FILTER [FILE]           jq -r, which fails if there is no input or the result is null
 #   sample COUNT CASE…            the cases of a costly loop; all of them only in `make test-all`
 #   by_tier SIZE FULL_SIZE        the same for a number of seeds or a stride
 #   timed MS BOUND_MS             a duration for `make bench-bounds`; give the test the tag "timed"
@@ -72,6 +75,16 @@ fi
 # a + of a blank: `command jq` where that matters.
 jq() { gojq "$@"; }
 declare -ft jq # or its failure would name the wrong line
+
+# Bash would take the null of a missing field for 0, and so an empty result, whose status $((…)) ignores.
+field() { # FILTER [FILE]
+    gojq -nr "input, inputs | ($1) | if . == null then error(\"a field is missing\") else . end" "${@:2}" && return
+    echo "(no $1)"
+    return 1
+}
+
+# shellcheck source=tests/e2e/barriers.bash
+source "${BASH_SOURCE[0]%/*}/barriers.bash"
 
 REPO=$(cd "${BASH_SOURCE[0]%/*}/../.." && pwd)
 export REPO LC_ALL=C.UTF-8
@@ -378,6 +391,7 @@ kill_node() {
 }
 
 stop_node() {
+    if [ "$1" = --now ]; then shift; else applied_if_able "$1"; fi
     signal_node "$1" TERM
     wait_exit "$1"
 }
@@ -533,9 +547,10 @@ http() {
     "$RAFTKV_TEST_TOOLS/http-send" "$http_headers" "$files.body" "$method" "$url" "$@" >"$printed" || result=$?
     if [ $result = 2 ]; then
         curl -sS --globoff --path-as-is --max-time 60 -H Expect: "${how[@]}" -D "$http_headers" -o "$files.body" \
-            -w '%{http_code} %{time_total}\n' "$@" "$url" >"$printed" && result=0
+            -w '%{http_code} %{time_total}\n' "$@" "$url" >"$printed" || return 1
+    elif [ $result != 0 ]; then
+        return 1
     fi
-    [ $result = 0 ] || return 1
     read -r http_status seconds <"$printed"
     http_ms=$((10#${seconds/./} / 1000)) # of the request alone: a busy machine starts curl in half a second
     { http_body=$(<"$files.body"); } 2>/dev/null # without NUL bytes, of which bash warns

@@ -73,7 +73,7 @@ expected_status() { echo 0; }
     cmp <(raftkv-ctl find page -0 --reverse --limit 1500) <(raftkv-ctl scan -0 --limit 1500 page/)
     assert_equal "$(raftkv-ctl -o json find page --gt 400 | jq '.items | length' | paste -sd' ')" '1000 1000 100'
     assert_equal "$(raftkv-ctl find page --count --gte 2 --lt 2500)" 2498
-    assert_equal "$(raftkv-ctl -o json find page 7 --count | jq .count)" 1
+    assert_equal "$(raftkv-ctl -o json find page 7 --count | field .count)" 1
 }
 
 @test "find takes negative numbers and the empty string, and passes pages that are empty" {

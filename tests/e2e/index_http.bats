@@ -100,7 +100,7 @@ end_churn() {
     refused 404 not_found not_applied
     says 'no such index'
     printf '%s\n' /indexes/life '/kv?index=life' '/kv?index=life&count' | all_refused 404 not_found "$FOLLOWER" GET
-    assert_equal "$(jq -r .body.error.message "$answers" | uniq)" 'no such index'
+    assert_equal "$(field .body.error.message "$answers" | uniq)" 'no such index'
 }
 
 @test "a session makes creating and dropping happen once" {
@@ -129,7 +129,7 @@ end_churn() {
     for ((i = 0; i < 33; i++)); do
         printf 'PUT\t/indexes/many%s\t{"prefix":"many/","path":"/a"}\t%s\n' $i "$JSON"
     done | requests "$FOLLOWER"
-    http_body=$(tail -n 1 "$answers" | jq .body)
+    http_body=$(tail -n 1 "$answers" | field .body)
     holds '.error | .code == "too_large" and .outcome == "not_applied" and (.message | contains("32 secondary indexes"))'
     http GET "$FOLLOWER" /indexes
     holds '.indexes | length == 32'

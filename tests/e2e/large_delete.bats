@@ -39,10 +39,8 @@ went_at_once() { # NODE
         jq -es "[.[0].events[].version] | length == $KEYS and min == max" >/dev/null
 }
 
-has_flushed() { ask "$1" /metrics | grep -x 'raftkv_overlay_bytes 0'; }
-
 has_sound_data() { # NODE
-    await has_flushed "$1"
+    flushed "$1"
     stop_node "$1"
     "$RAFTKV_BIN/raftkv-check" data "$(data_dir_of "$1")"
 }

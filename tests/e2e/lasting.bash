@@ -79,8 +79,8 @@ rotate_certificates() {
     publish_to_nodes issued/ca.crt
 }
 
-lease_of() { admin -o json lease show "$(admin -o json get "$1" | jq -r .lease)"; }
-has_waiter() { [ "$(lease_of "$1" | jq '.keys[0].waiters')" = 1 ]; }
+lease_of() { admin -o json lease show "$(admin -o json get "$1" | field .lease)"; }
+has_waiter() { [ "$(lease_of "$1" | field '.keys[0].waiters')" = 1 ]; }
 
 start_programs() {
     local from token=(raftkv-ctl --token-file live/token)

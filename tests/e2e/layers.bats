@@ -14,7 +14,8 @@ setup() {
 source_file() { # PATH [HEADER…]: it includes those, and they exist
     local file
     for file in "$@"; do
-        mkdir -p "${file%/*}" && touch "$file"
+        mkdir -p "${file%/*}"
+        touch "$file"
     done
     for file in "${@:2}"; do
         echo "#include \"$file\""

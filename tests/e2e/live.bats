@@ -96,7 +96,7 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     local began rounds
     start_cluster 3
     began=$(now_ms)
-    rounds=$(curl -sf "$(url_of node1)/debug/cluster#[1-200]" | jq .now_us | sort -u | wc -l)
+    rounds=$(curl -sf "$(url_of node1)/debug/cluster#[1-200]" | field .now_us | sort -u | wc -l)
     [ "$rounds" -ge 1 ]
     [ "$rounds" -le $((($(now_ms) - began) / 200 + 1)) ]
 }

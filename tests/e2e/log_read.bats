@@ -41,7 +41,7 @@ put_random() { # NODE KEY BYTES
     last=$(last_index "$(leader)")
     for name in node1 node2 node3 node4; do
         before=$(now_ms)
-        read_log "$name" "after=$(jq '.[0]' <<<"$start")"
+        read_log "$name" "after=$(field '.[0]' <<<"$start")"
         page_is "[.after, .term, .crc] == $start and .end[0] == $last and .version == $version"
         page_is ".complete_ms >= $before - 2 and .complete_ms <= $(now_ms)"
         grep -aq the-value "$BATS_TEST_TMPDIR/page"
@@ -64,10 +64,10 @@ put_random() { # NODE KEY BYTES
         restart_node "$name"
         wait_ready "$name"
         read_log "$name" after=1
-        for ((pages = 1; $(jq .complete_ms <<<"$page") == 0; pages++)); do
+        for ((pages = 1; $(field .complete_ms <<<"$page") == 0; pages++)); do
             page_is '.version == 0 and (.bytes <= 1048576 or .end[0] == .after + 1)'
             end=$(jq -c .end <<<"$page")
-            read_log "$name" "after=$(jq '.[0]' <<<"$end")"
+            read_log "$name" "after=$(field '.[0]' <<<"$end")"
             page_is "[.after, .term, .crc] == $end"
         done
         assert_equal "$pages" 4
@@ -136,21 +136,16 @@ refusal null 0 null"
 # Reports that the archive has the whole log, and sets $position to its last entry.
 archive_all() { # NODE [AGE_MS] [TROUBLE]
     await read_log "$1" "archive=$ID&archived_ms=$(($(now_ms) - ${2:-0}))&trouble=${3:-0}"
-    position=$(jq .after <<<"$page")
+    position=$(field .after <<<"$page")
 }
 
 has_stored() { grep -qs ',a1:' "$(data_dir_of "$1")/raftkv.archives"; }
-log_begins_at() { [ "$(ask "$1" /node | jq .index.first)" = "$2" ]; }
+log_begins_at() { [ "$(ask "$1" /node | field .index.first)" = "$2" ]; }
 
 # Writes enough for a compaction, and lets every node compact as far as it may.
 churn() {
-    local name lead
-    lead=$(leader)
-    put_many "$lead" key 1 200
-    for name in $(running_nodes); do
-        await applied_on "$name" "$(last_index "$lead")"
-        checkpoint "$name"
-    done
+    put_many "$(leader)" key 1 200
+    flushed
 }
 
 @test "hold: all members keep an archive's log through restarts and elections, until it advances" {

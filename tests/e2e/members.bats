@@ -6,24 +6,12 @@ load cluster
 
 # ---- what the tests ask
 
-voters_are() { # NAMES, sorted: of the leader's view, no change under way
-    local now
-    now=$(ask "$(leader)" /members 2 | jq -r 'if .change then "changing" else
-        [.members[] | "\(.name)=\(.role)"] | sort | join(" ") end')
-    [ "$now" = "${*/%/=voter}" ]
-}
-
-await_voters() {
-    wait_until "$E2E_WAIT_SECONDS" voters_are "$@" ||
-        fail_with "members: $(curl -s "$(leader_url)/members")"
-}
-
 says_removed() {
     http GET "$1" /kv/x && [ "$http_status" = 503 ] && [ "$(the .error.code)" = removed ]
 }
 
 state_of() {
-    ask "$1" /node 2 | jq -r .state
+    ask "$1" /node 2 | field .state
 }
 
 member_json() { # NAME [NAME TO GIVE]
@@ -39,7 +27,7 @@ member_json() { # NAME [NAME TO GIVE]
     await_acks 100
     prepare_node node4
     start_node node4 --join "$(url_of node4),$(url_of "$(followers | head -n 1)")"
-    await_voters node1 node2 node3 node4
+    members_settled node1 node2 node3 node4
     wait_ready node4
     await_acks 100
     end_load
@@ -53,11 +41,11 @@ member_json() { # NAME [NAME TO GIVE]
     wait_ready
     put_many node1 k/ 1 50
     start_node node2 --join "$(url_of node1)"
-    await_voters node1 node2
+    members_settled node1 node2
     start_node node3 --join "$(url_of node2)"
-    await_voters node1 node2 node3
+    members_settled node1 node2 node3
     wait_ready
-    [ "$(ask node2 /status | jq .fault_tolerance)" = 1 ]
+    [ "$(ask node2 /status | field .fault_tolerance)" = 1 ]
     kill_node node1
     wait_leader
     http GET node3 '/kv?prefix=k/&timeout=10s'
@@ -81,7 +69,7 @@ member_json() { # NAME [NAME TO GIVE]
     json_post "$follower" /members "$(member_json node4)"
     replied 200
     holds '.members | length == 4'
-    await_voters node1 node2 node3 node4
+    members_settled node1 node2 node3 node4
     json_post "$follower" /members "$(member_json node4)"
     replied 200
     holds '.change == null and (.members | length == 4)'
@@ -181,7 +169,7 @@ member_json() { # NAME [NAME TO GIVE]
     kill_node stranger
     json_post node1 /members "$(member_json node2)"
     replied 200
-    await_voters node1 node2
+    members_settled node1 node2
 }
 
 # ---- remove
@@ -192,7 +180,7 @@ member_json() { # NAME [NAME TO GIVE]
     begin_load -c 8
     await_acks 50
     gone=$(followers | head -n 1)
-    id=$(ask "$gone" /node | jq -r .id)
+    id=$(ask "$gone" /node | field .id)
     http DELETE "$(followers | tail -n 1)" "/members/$id"
     replied 200
     holds '.members | length == 2'
@@ -270,7 +258,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     json_post "$(leader)" "/members/$gone/replace?timeout=20s" "$(member_json node4)"
     replied 200
     # shellcheck disable=SC2046
-    await_voters $(running_nodes)
+    members_settled $(running_nodes)
     # The leader is one that it never heard of. One that takes over before it knows that the removal is committed
     # would notify the removed member unasked.
     put "$(leader)" after x
@@ -301,7 +289,6 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     end_load
     timed "$gap_ms" 5000
     kill_node "$gone"
-    voters_are node1 node2 node3 || true
     [ "$(ask "$(leader)" /members | jq '.members | length')" -eq 2 ]
     verify_load
     same_everywhere
@@ -322,7 +309,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     rm -r "$(data_dir_of "$gone")"
     # shellcheck disable=SC2046
     start_node "$gone" --join "$(url_of $(running_nodes | head -n 1))"
-    await_voters node1 node2 node3
+    members_settled node1 node2 node3
     wait_ready
     http GET "$gone" '/kv?prefix=k/&consistency=stale'
     holds '.items | length == 50'
@@ -349,7 +336,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     json_post "$(leader)" "/members/$old/replace?timeout=20s" "$(member_json node4)"
     replied 200
     # shellcheck disable=SC2046
-    await_voters $(printf '%s\n' node1 node2 node3 node4 | grep -vx "$old")
+    members_settled $(printf '%s\n' node1 node2 node3 node4 | grep -vx "$old")
     wait_until "$E2E_WAIT_SECONDS" says_removed "$old"
     kill_node "$old"
     await_acks 100
@@ -361,7 +348,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     kill_node "$old"
     wait_ready
     # shellcheck disable=SC2046
-    await_voters $(running_nodes)
+    members_settled $(running_nodes)
     end_load
     timed "$gap_ms" 5000
     new=node5
@@ -396,7 +383,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     json_post "$(leader)" "/members/$old/replace?timeout=20s" "$(member_json node4)"
     replied 200
     # shellcheck disable=SC2046
-    await_voters $(running_nodes)
+    members_settled $(running_nodes)
     wait_ready
     same_everywhere
     restart_node "$old"
@@ -476,11 +463,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     for name in $paused; do
         resume_node "$name"
     done
-    settled() {
-        http GET "$(leader)" /members
-        holds '.change == null' 2>/dev/null
-    }
-    wait_until "$E2E_WAIT_SECONDS" settled
+    members_settled
     wait_leader
 }
 
@@ -561,7 +544,7 @@ knows_it_is_removed() { # NAME: of itself, and asks nobody for a vote in five el
     [ "$(leader)" != "$new" ]
     await_acks 50
     # By member id; to itself: it leads already.
-    wait_until "$E2E_WAIT_SECONDS" handed_over "$(leader)" "{\"to\":\"$(ask "$old" /node | jq -r .id)\"}"
+    wait_until "$E2E_WAIT_SECONDS" handed_over "$(leader)" "{\"to\":\"$(ask "$old" /node | field .id)\"}"
     [ "$(leader)" = "$old" ]
     term=$(term_of "$old")
     json_post "$old" /leader "{\"to\":\"$old\"}"
@@ -650,10 +633,7 @@ leads() { # NAME
     kill_node "$behind"
     begin_load -r 0 -c 8 -v 2000
     await_acks 1000
-    compacted() {
-        [ "$(ask "$(leader)" /node | jq .index.first)" -gt 300 ]
-    }
-    wait_until "$E2E_WAIT_SECONDS" compacted
+    log_compacted "$(leader)" 300
     restart_node "$behind"
     wait_ready "$behind"
     caught_up() {
@@ -683,12 +663,9 @@ leads() { # NAME
         replied 200
     done
     put_many node1 small/ 1 100
-    compacted() {
-        [ "$(ask node1 /node | jq .index.first)" -gt 30 ]
-    }
-    wait_until "$E2E_WAIT_SECONDS" compacted
+    log_compacted node1 30
     start_node node2 --join "$(url_of node1)"
-    await_voters node1 node2
+    members_settled node1 node2
     wait_ready node2
     [ "$(metric_of node2 raftkv_snapshots_installed_total)" -ge 1 ]
     same_everywhere

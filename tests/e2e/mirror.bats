@@ -6,7 +6,7 @@ load helper
 load ctl_jobs
 load mirror
 
-id_of() { at "$1" -o json mirror status | jq -r .cluster; }
+id_of() { at "$1" -o json mirror status | field .cluster; }
 
 in_terminal() { # INPUT ARGUMENT…
     script -qec "raftkv-ctl --endpoints $(endpoints) ${*:2}" /dev/null <<<"$1"
@@ -21,7 +21,7 @@ in_terminal() { # INPUT ARGUMENT…
     run -0 in_terminal '' mirror start --to "$(site_urls b)"
     assert_output --partial "cluster $(id_of b) is the standby of cluster $(id_of a), at version"
     run -0 at a -o json mirror start --to "$(site_urls b)"
-    assert_equal "$(jq -r .role <<<"$output")" standby
+    assert_equal "$(field .role <<<"$output")" standby
     at ba put new 1
     at ba delete old/000007
     same_keys a b
@@ -120,7 +120,7 @@ in_terminal() { # INPUT ARGUMENT…
     kill -STOP "${pids[@]}"
     at a put unseen 1
     await_mirror b '.lag_ms > 500'
-    lag=$(at b -o json mirror status | jq .lag_ms)
+    lag=$(at b -o json mirror status | field .lag_ms)
     run -4 at ab mirror switch
     await_mirror b ".lag_ms > $lag + 500 and .silent_ms > 1000"
     run -1 at b --consistency stale get unseen
@@ -146,11 +146,11 @@ in_terminal() { # INPUT ARGUMENT…
     watcher=$job
     hold lock --ttl 3s
     holder=$job
-    fence=$(raftkv-ctl -o json get lock | jq .version)
+    fence=$(raftkv-ctl -o json get lock | field .version)
     lease=$(raftkv-ctl lease grant 1h)
     in_background waiter.out raftkv-ctl lock lock -- echo granted
     waiter=$job
-    has_waiter() { raftkv-ctl -o json lease show "$(raftkv-ctl -o json get lock | jq -r .lease)" | grep -q '"waiters":1'; }
+    has_waiter() { raftkv-ctl -o json lease show "$(raftkv-ctl -o json get lock | field .lease)" | grep -q '"waiters":1'; }
     await has_waiter
     add_once() { http POST "$1" '/kv/count?add=1' -H 'Content-Type: application/json' -H 'RaftKV-Client: retrying' -H 'RaftKV-Seq: 1' -H "RaftKV-Since: $first"; }
     add_once a1
@@ -170,7 +170,7 @@ in_terminal() { # INPUT ARGUMENT…
         run -0 at $site find by-n x --keys-only
         assert_line "doc/$site"
         # Only a renewal at this site can raise the time that is left.
-        left() { at "$site" -o json lease show "$(at "$site" -o json get lock | jq -r .lease)" | jq .remaining_ms; }
+        left() { at "$site" -o json lease show "$(at "$site" -o json get lock | field .lease)" | field .remaining_ms; }
         renewed() {
             local earlier=$last
             last=$(left) && [ "$last" -gt "$earlier" ]
@@ -227,7 +227,7 @@ in_terminal() { # INPUT ARGUMENT…
     kill_node a1
     restart_node b1
     wait_ready b1
-    parted=$(at b -o json mirror status | jq .version)
+    parted=$(at b -o json mirror status | field .version)
 
     run -2 at ab mirror promote </dev/null
     assert_output --partial "all writes up to version $parted."
@@ -290,7 +290,7 @@ in_terminal() { # INPUT ARGUMENT…
     head -c 500000 /dev/urandom >large
     trimmed() { at a put large --file large >/dev/null && ! at a get kept --at "$first" >/dev/null 2>&1; }
     await trimmed
-    lag=$(at a -o json mirror status | jq .lag_ms)
+    lag=$(at a -o json mirror status | field .lag_ms)
     restart_node b1
     await_mirror b '.broken and .role == "standby"'
     mirror_is a ".lag_known and .lag_ms >= $lag" # although the standby's new leader knows none

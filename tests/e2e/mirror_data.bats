@@ -5,7 +5,7 @@ load api
 load cluster
 load backup
 
-cluster_of() { ask "$1" /status | jq -r .cluster; } # NODE
+cluster_of() { ask "$1" /status | field .cluster; } # NODE
 
 name_partner() { # NODE follow|offer PARTNER
     json_post "$1" "/mirror/$2" "{\"cluster\":\"$(cluster_of "$3")\",\"urls\":[\"$(url_of "$3")\"]}"
@@ -13,13 +13,13 @@ name_partner() { # NODE follow|offer PARTNER
 }
 
 has_role() { # NODE ROLE
-    [ "$(ask "$1" /mirror | jq -r .role)" = "$2" ]
+    [ "$(ask "$1" /mirror | field .role)" = "$2" ]
 }
 
 await_role() { wait_until "$E2E_WAIT_SECONDS" has_role "$@"; }
 
 has_value() { # NODE KEY VALUE
-    [ "$(ask "$1" "/kv/$2?consistency=stale" | jq -r .value)" = "$3" ]
+    [ "$(ask "$1" "/kv/$2?consistency=stale" | field .value)" = "$3" ]
 }
 
 arrives() { # FROM TO VALUE
@@ -74,7 +74,7 @@ restores_as() { # NAME FILE VALUE_OF_LAST
     has_role "$1" none
     has_value "$1" last "$3"
     has_value "$1" leased held
-    old=$(ask "$1" /kv/last | jq .version)
+    old=$(ask "$1" /kv/last | field .version)
     put "$1" last restored
     [ "$version" -gt "$old" ]
     http GET "$1" "/kv/last?consistency=stale&min_index=$old"
@@ -119,13 +119,10 @@ restores_as() { # NAME FILE VALUE_OF_LAST
     [ ! -e restored ]
 }
 
-log_is_compacted() { # NODE PARTNER
-    put "$2" filler 1 && [ "$(ask "$1" /node | jq .index.first)" -gt 10 ]
-}
-
 @test "mirror data: a standby's new member gets a snapshot, and keeps up through a switch" {
     mirrored --trailing-entries 5
-    wait_until "$E2E_WAIT_SECONDS" log_is_compacted west east
+    fills_log() { put east filler 1 && compacts_behind west 10; } # a standby takes many writes in one entry
+    wait_until "$E2E_WAIT_SECONDS" fills_log
     add_learner west2 west
     arrives east west2 second
     [ -e "$(data_dir_of west2)/kv.2.db" ]

@@ -28,7 +28,7 @@ one_is() { # METRIC, of node1
     local port
     run_node --host ::1 2>"$BATS_TEST_TMPDIR/log"
     wait_until "$E2E_WAIT_SECONDS" answers_at "http://[::1]:$port" || {
-        grep -q 'ddress' "$BATS_TEST_TMPDIR/log" && skip "no IPv6 here"
+        ! grep -q 'ddress' "$BATS_TEST_TMPDIR/log" || skip "no IPv6 here"
         return 1
     }
     http PUT "http://[::1]:$port" /kv/a --data-binary x

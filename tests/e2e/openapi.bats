@@ -15,7 +15,7 @@ check() { # CHECK [ARGUMENT…]
     http GET node1 /openapi.json
     assert_equal "$http_status $(http_header Content-Type)" '200 application/json'
     cmp "$DOCUMENT" "${http_headers%.headers}.body"
-    assert_equal "$(jq -r .info.version "$DOCUMENT")" "$(ask node1 /node | jq -r .version)"
+    assert_equal "$(field .info.version "$DOCUMENT")" "$(ask node1 /node | field .version)"
 }
 
 @test "openapi-spec-validator accepts the document as OpenAPI 3.1, and refuses a damaged one" {

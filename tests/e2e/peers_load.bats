@@ -18,8 +18,8 @@ teardown() {
     jq -e '.requests <= 20 and .requests > 0 and .p99_ms >= .p50_ms and .p50_ms > 0' <<<"$output"
     bench_load "$(port_of node1)" raftkv get 1 1 1
     run -0 bench_load "$(port_of node1)" raftkv batch 2 0
-    assert_equal "$(jq .requests <<<"$output")" 1000
-    assert_equal "$(curl -sf "$(url_of node1)/kv?count" | jq .count)" 100000
+    assert_equal "$(field .requests <<<"$output")" 1000
+    assert_equal "$(curl -sf "$(url_of node1)/kv?count" | field .count)" 100000
 }
 
 @test "the limit answers after it has synced a batch on two members" {
@@ -31,5 +31,5 @@ teardown() {
     limit_pid=$!
     wait_until "$E2E_WAIT_SECONDS" curl -sf --max-time 5 "http://127.0.0.1:$port/"
     run -0 bench_load "$port" raftkv put 1 1 20
-    (($(grep -c 'fdatasync(' calls) >= 2 * $(jq .requests <<<"$output")))
+    (($(grep -c 'fdatasync(' calls) >= 2 * $(field .requests <<<"$output")))
 }

@@ -99,7 +99,7 @@ resident_mib() { # NODE
     lead=$(leader) victim=$(followers | head -n 1)
     kill_node "$victim"
     put_many "$lead" a/ 1 300
-    wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$lead" 100
+    log_compacted "$lead" 100
     disk "$victim" 'incoming write full'
     on_disk restart_node "$victim"
     wait_until "$E2E_WAIT_SECONDS" problem_named "$lead" "$victim needs a snapshot and lacks the disk space"

@@ -95,7 +95,7 @@ END
     replied 412
     http GET "$url" '/kv/odd%2Fkey%20%C3%BC' --compressed
     replied 200
-    [ "$(jq -r .value <<<"$http_body")" = one ]
+    [ "$(field .value <<<"$http_body")" = one ]
     tag=$(http_header ETag)
     [[ $tag == W/* ]]
     http GET "$url" '/kv/odd%2Fkey%20%C3%BC' -H "If-None-Match: $tag"
@@ -110,11 +110,11 @@ END
         http PUT "$url" /kv/cached --data-binary "$value"
         replied 200
         http GET "$url" /kv/cached
-        [ "$(jq -r .value <<<"$http_body")" = "$value" ]
+        [ "$(field .value <<<"$http_body")" = "$value" ]
         http GET "$url" /kv/cached -H 'Accept: application/octet-stream'
         [ "$http_body" = "$value" ]
         http GET "$url" '/kv?prefix=cached'
-        [ "$(jq -r '.items[0].value' <<<"$http_body")" = "$value" ]
+        [ "$(field '.items[0].value' <<<"$http_body")" = "$value" ]
     done
     http DELETE "$url" /kv/cached
     http GET "$url" /kv/cached

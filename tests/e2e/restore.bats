@@ -40,7 +40,7 @@ write_in_session() { # NODE SEQ
     index=$(http_header RaftKV-Index)
     cluster=$(http_header RaftKV-Cluster)
     http GET node1 '/kv?limit=5'
-    cursor=$(jq -r .next <<<"$http_body")
+    cursor=$(field .next <<<"$http_body")
     stop_node node1
 
     run restore_into node2
@@ -68,14 +68,14 @@ write_in_session() { # NODE SEQ
     # What is as it was, and what the new cluster says, is good.
     http PUT node2 /kv/key000007 -d 1 -H "If-Match: $kept"
     replied 200
-    began=$(jq .version <<<"$http_body")
+    began=$(field .version <<<"$http_body")
     [ "$began" -gt 1000000000000 ]
     http GET node2 "/kv/key000007?min_index=$began"
     replied 200
     http GET node2 "/kv/key000007?min_index=${kept//\"/}"
     replied 200
     http GET node2 '/kv?limit=5'
-    http GET node2 "/kv?limit=5&cursor=$(jq -r .next <<<"$http_body")"
+    http GET node2 "/kv?limit=5&cursor=$(field .next <<<"$http_body")"
     replied 200
 }
 
@@ -98,7 +98,7 @@ write_in_session() { # NODE SEQ
     http GET node3 "/kv/key000001?min_index=$index"
     refused 412 wrong_cluster
     http GET node2 '/kv?limit=5'
-    next=$(jq -r .next <<<"$http_body")
+    next=$(field .next <<<"$http_body")
     http GET node3 "/kv?limit=5&cursor=$next"
     replied 200
     holds '.items[0].key == "key000006"'

@@ -71,7 +71,7 @@ sys.stdout.buffer.write(page)' "$@"
     ctl backup b.db
     mkdir temp
     gzip -k b.db
-    { head -c 5000 b.db | gzip && tail -c +5001 b.db | gzip; } >two-members
+    { head -c 5000 b.db | gzip; tail -c +5001 b.db | gzip; } >two-members
     cp b.db :memory:
     run -0 check backup --temp-dir temp b.db.gz two-members :memory: <(gzip -dc b.db.gz) - <b.db
     assert_equal "$(grep -c ' 23 keys' <<<"$output") $(ls -A temp)" '5 '
@@ -90,12 +90,12 @@ sys.stdout.buffer.write(page)' "$@"
     local file checked restored said
     with_backup
     gzip -c b.db | head -c -4 >cut.gz
-    { gzip -c b.db | head -c -8 && printf 12345678; } >wrong-crc.gz
+    { gzip -c b.db | head -c -8; printf 12345678; } >wrong-crc.gz
     head -c 20000000 /dev/zero | gzip >zeros.gz
-    { gzip -c b.db && cat zeros.gz; } >padded.gz
+    { gzip -c b.db; cat zeros.gz; } >padded.gz
     { head -c 4096 b.db && head -c 8192 /dev/zero; } | gzip >zeroed.gz
-    { header_claiming 5000 b.db | gzip && cat zeros.gz; } >bomb.gz
-    { header_claiming 4000000000 b.db | gzip && cat zeros.gz; } >huge.gz
+    { header_claiming 5000 b.db | gzip; cat zeros.gz; } >bomb.gz
+    { header_claiming 4000000000 b.db | gzip; cat zeros.gz; } >huge.gz
     cp b.db padded
     truncate -s 1T padded
     printf '\x28\xb5\x2f\xfd frames' >b.zst

@@ -56,7 +56,7 @@ each_page() { # FORMAT CASES
     check recover --salvage --json list.json --write new backup.db
     assert_failure 3
     assert_line --partial 'with 20 keys'
-    assert_equal "$(jq -r '.dropped[0].key' list.json)" 'odd\x27\x22\x5c\x0a\xff'
+    assert_equal "$(field '.dropped[0].key' list.json)" 'odd\x27\x22\x5c\x0a\xff'
     check data new
     assert_success
 

@@ -41,7 +41,7 @@ answers() { # STATUS WHO METHOD NODE PATH [ARGUMENT…]
     at b user grant shop shop
     shop=$(at b token create shop)
     answers 201 @a POST b1 /leases '{"ttl":"10m","key":"tax"}'
-    lease=$(jq -r .lease <<<"$http_body")
+    lease=$(field .lease <<<"$http_body")
     answers 200 @a PUT b1 "/kv/tax?lease=$lease" -d 1
 
     answers 200 "$shop" PUT a1 /kv/shop/z -d 1
@@ -55,7 +55,7 @@ answers() { # STATUS WHO METHOD NODE PATH [ARGUMENT…]
     answers 403 "$shop" POST b1 /shards/retire '{}'
     answers 401 - GET a1 /kv/shop/z
     as "$shop" GET b1 /shards
-    route="/debug/shards/$(jq -r .cluster <<<"$http_body")/watch?from=0&wait=0s"
+    route="/debug/shards/$(field .cluster <<<"$http_body")/watch?from=0&wait=0s"
     answers 200 "$shop" GET a1 "$route&key=shop/z"
     jq -e '[.events[].key] == ["shop/z"]' <<<"$http_body"
     answers 403 "$shop" GET a1 "$route&key=tax"
@@ -76,7 +76,7 @@ answers() { # STATUS WHO METHOD NODE PATH [ARGUMENT…]
     # The users follow the first range, and a revocation is in force everywhere when it is acknowledged.
     move b --start '' --end shop/a
     answers 200 shop:secret POST a1 '/auth/login?timeout=50s' '{}' # a password is verified at a low priority
-    token=$(jq -r .token <<<"$http_body")
+    token=$(field .token <<<"$http_body")
     answers 200 "$token" GET b1 /kv/shop/a
     at a role revoke shop readwrite shop/
     answers 403 "$token" GET a1 '/kv/shop/a?consistency=stale'

@@ -44,7 +44,7 @@ load shard
     at d shard adopt --start m --force
     at d index create newest --all --path /m
     [ "$(at b -o json index list | jq -r '.indexes[].name' | sort | xargs)" = "newer newest" ]
-    [ "$(at b dump | jq -r .key | xargs)" = "apple pear" ]
+    [ "$(at b dump | field .key | xargs)" = "apple pear" ]
 }
 
 @test "a target keeps its copy if the source is lost after a third shard has heard of the move" {

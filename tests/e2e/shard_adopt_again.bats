@@ -7,7 +7,7 @@ load ctl_jobs
 load mirror
 load shard
 
-version_of_put() { curl -sf -X PUT -d 1 "$(url_of "${1}1")/kv/$2" | jq .version; }
+version_of_put() { curl -sf -X PUT -d 1 "$(url_of "${1}1")/kv/$2" | field .version; }
 
 # Makes b the owner of the keys from "m" on, and b.db its backup.
 backed_up() {
@@ -151,7 +151,7 @@ outdated_steps() {
     move a --start m
     for node in b1 b2; do
         await sh -c "curl -sf $(url_of $node)/shards | jq -e '.move | .role == \"source\" and .state == \"idle\"'"
-        revision=$(ask $node /shards | jq .revision)
+        revision=$(ask $node /shards | field .revision)
         post $node "/shards/retire?if_revision=$((revision - 1))" '{}'
         [[ $http_status == 409 && $http_body == *"the map has changed"* ]]
     done

@@ -16,7 +16,7 @@ offer() { # SITE PARTNER JQ_FIELDS
 
 split_at() { # KEY: b gets the keys from there on
     local id
-    id=$(offer a b "role: \"source\", start: \"$1\"" | jq .move.id)
+    id=$(offer a b "role: \"source\", start: \"$1\"" | field .move.id)
     offer b a "role: \"target\", start: \"$1\", store, id: $id" >/dev/null
     await has_moved b
     await has_moved a
@@ -62,7 +62,7 @@ expires_later_than() { # LEASE MS
     split_at key000000000050
     run -0 --separate-stderr raftkv-bench --endpoints "$(site_urls a)" -w put --key-prefix key --keys 100 \
         --key-order sequential -n 100 --warmup 0s -c 4 -o json
-    assert_equal "$(jq .operations.all.answered <<<"$output")" 100
+    assert_equal "$(field .operations.all.answered <<<"$output")" 100
     assert_equal "$(keys_at a | wc -l)" 100
     assert_equal "$(keys_at b --start key000000000050 | wc -l)" 50
 }

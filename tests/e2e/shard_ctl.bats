@@ -19,7 +19,7 @@ load shard
     at a status | grep -F "$(site_urls b)"
     at a doctor
     printf '{"key":"%s","value":"3"}\n' fig quince | at a load -
-    [ "$(at b dump | jq -r .key | xargs)" = "apple fig pear quince" ]
+    [ "$(at b dump | field .key | xargs)" = "apple fig pear quince" ]
     run -1 at a shard cancel
     run -4 at b shard retire
     move a --start m
@@ -59,7 +59,7 @@ load shard
     [[ $output == *"another store"* ]]
     at c put pear 3
     [ "$(at d get apple)$(at d get pear)$(at a get pear)" = 132 ]
-    cursor=$(curl -sf "$(site_urls c)/kv" | jq -r .next)
+    cursor=$(curl -sf "$(site_urls c)/kv" | field .next)
     curl -s "$(site_urls c)/kv?cursor=$cursor" | jq -e '[.items[].key] == ["pear"]'
 }
 

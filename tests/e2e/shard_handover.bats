@@ -9,7 +9,7 @@ load shard
 
 health_is() { [ "$(curl -s -o health.json -w '%{http_code}' "$(url_of "$1")/health")" = "$2" ]; }
 has_metric() { curl -sf "$(url_of "$1")/metrics" | grep -x "$2" >/dev/null; }
-commit_index() { curl -sf "$(url_of "$1")/node" | jq .index.commit; }
+commit_index() { curl -sf "$(url_of "$1")/node" | field .index.commit; }
 add_fault() { curl -sf "$(url_of "$1")/faults" --json "$2" >/dev/null; }
 
 # Leaves a1 stopped, with the entry in its log that gives the keys from "m" on to b.
@@ -21,7 +21,7 @@ crash_after_give() {
     kill "$job" 2>/dev/null || true
 }
 
-drop_copy() { curl -sf -X DELETE "$(url_of b1)/moves/$(curl -sf "$(url_of b1)/shards" | jq .move.id)?force"; }
+drop_copy() { curl -sf -X DELETE "$(url_of b1)/moves/$(curl -sf "$(url_of b1)/shards" | field .move.id)?force"; }
 
 # wait_for_lock KEY QUERY: the reply goes to waiter.out
 wait_for_lock() {
@@ -142,7 +142,7 @@ wait_for_lock() {
     await eval '! at a get clock'
     began=$(date +%s%3N)
     at ac shard adopt
-    left=$(at c -o json lease show "$lease" | jq .remaining_ms)
+    left=$(at c -o json lease show "$lease" | field .remaining_ms)
     ((left + $(date +%s%3N) - began >= 600000))
 }
 

@@ -18,13 +18,13 @@ two_shards() { # [FLAG_OF_A1…]
 }
 
 v3() { post "$(etcd_url_of "$1")" "/v3/$2" "$3"; }
-revision_of() { etcd_ctl_at "$1" get "$2" -w json | jq .header.revision; }
+revision_of() { etcd_ctl_at "$1" get "$2" -w json | field .header.revision; }
 
 @test "etcd's API serves the keys of any one shard, and refuses what needs several" {
     local version
     two_shards
-    version=$(etcd_ctl_at a1 put pear 1 -w json | jq .header.revision)
-    assert_equal "$(at b -o json get pear | jq .version)" "$version"
+    version=$(etcd_ctl_at a1 put pear 1 -w json | field .header.revision)
+    assert_equal "$(at b -o json get pear | field .version)" "$version"
     etcd_ctl_at a1 put pear 2
     assert_equal "$(etcd_ctl_at a1 get --prefix p --rev "$version" | xargs)" 'pear 1'
     run -1 etcd_ctl_at a1 get a z
@@ -36,7 +36,7 @@ revision_of() { etcd_ctl_at "$1" get "$2" -w json | jq .header.revision; }
     http POST "$(etcd_url_of a1)" /v3/election/observe -d '{"name":"cA=="}' --max-time 20
     [[ $http_body == *'another shard has the events'* ]]
 
-    version=$(etcd_ctl_at b1 put apple 1 -w json | jq .header.revision)
+    version=$(etcd_ctl_at b1 put apple 1 -w json | field .header.revision)
     etcd_ctl_at b1 compact "$(revision_of b1 pear)"
     run -1 etcd_ctl_at a1 get pear --rev $(($(revision_of b1 pear) - 2))
     assert_output --partial compacted

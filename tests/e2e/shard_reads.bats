@@ -14,7 +14,7 @@ load mirror
     start_site b 1
     wait_ready
     at a put pear 1
-    leader=$(at a -o json status | jq -r .leader)
+    leader=$(at a -o json status | field .leader)
     late=$(site_nodes a | grep -vx "$leader" | head -n 1)
     raftkv-ctl --endpoints "$(url_of "$leader")" shard move --to "$(site_urls b)" --start t --wait "${E2E_WAIT_SECONDS}s"
     await eval "curl -sf $(url_of "$late")/shards | jq -e '.ranges | length == 2' >/dev/null"
@@ -36,7 +36,7 @@ load mirror
     start_site b 1
     wait_ready
     http PUT a1 '/kv/pear?ttl=1h' -d 1
-    lease=$(jq -r .lease <<<"$http_body")
+    lease=$(field .lease <<<"$http_body")
     query="consistency=stale&min_index=$(jq '.version + 100' <<<"$http_body")&timeout=60s"
     exec 6<>"/dev/tcp/127.0.0.1/$(port_of a1)" 7<>"/dev/tcp/127.0.0.1/$(port_of a1)"
     printf 'GET /leases/%s?%s HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n' "$lease" "$query" >&6

@@ -42,7 +42,7 @@ start_two() {
     first=$(at a put pear 1)
     move_from_m a b
     at b put pear 2
-    epoch=$(shards_of a | jq '.ranges[1].epoch')
+    epoch=$(shards_of a | field '.ranges[1].epoch')
 
     run -0 stream a "prefix=p&from=$first"
     assert_equal "$(jq -sc '[.[].events[]? | [.op, .value]]' <<<"$output")" '[["put","1"]]'
@@ -51,7 +51,7 @@ start_two() {
     assert_equal "$(jq -c '[.events[].value]' <<<"$output")" '["2"]'
     run -0 curl -sL "$(site_urls b)/watch?prefix=p&from=$first"
     assert_equal "$(jq -c '[.events[].value]' <<<"$output")" '["1"]'
-    assert_equal "$(jq .index <<<"$output")" "$epoch"
+    assert_equal "$(field .index <<<"$output")" "$epoch"
     assert_equal "$(status_of_watch a prefix=p)" 307
     assert_equal "$(status_of_watch a prefix=p -H 'RaftKV-Direct: 1')" 421
     run -0 stream b ''

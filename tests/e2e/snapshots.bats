@@ -16,8 +16,7 @@ fill() { # NODE MEGABYTES
     curl -sSf --retry 5 --fail-early -X PUT --data-binary "@$BATS_TEST_TMPDIR/large" \
         "$(url_of "$1")/kv/large/[1-$2]" >/dev/null
     put_many "$1" a/ 1 100
-    checkpoint "$1"
-    wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$1" 50
+    log_compacted "$1" 50
 }
 
 add_node() { # NODE [RULE…] of its disk
@@ -61,8 +60,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     victim=$(followers | head -n 1)
     kill_node "$victim"
     put_many "$lead" a/ 1 300
-    checkpoint "$lead"
-    wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$lead" 100
+    log_compacted "$lead" 100
     disk "$lead" 'snapshot write error'
     on_disk restart_node "$victim"
     wait_until "$E2E_WAIT_SECONDS" tried "$lead" 'I/O error' 4
@@ -87,7 +85,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     lacks_file node1 'snapshot.*'
     disk node1
     wait_until "$E2E_WAIT_SECONDS" put_answers node1 200
-    checkpoint node1 # while the receiver still verifies
+    flushed node1 # while the receiver still verifies
     disk node2
     wait_ready node2
     same_everywhere
@@ -103,7 +101,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     wait_until "$E2E_WAIT_SECONDS" put_answers node1 200
     curl -sf -X PUT --data-binary "@$BATS_TEST_TMPDIR/large" "$(url_of node1)/kv/more/[1-10]" >/dev/null
     disk node1 'snapshot write full'
-    checkpoint node1
+    flushed node1
     disk node2 'incoming write delay ms=1000'
     wait_until "$E2E_WAIT_SECONDS" problem_named node1 'lacks the disk space for the writes'
     run -4 ctl doctor
@@ -189,17 +187,17 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     add_node node2 'incoming read stall'
     wait_until "$E2E_WAIT_SECONDS" has_whole_copy node2
     put_many node1 b/ 1 100
-    checkpoint node1
+    flushed node1
     run ! log_begins_behind node1 "$first"
     disk node2 'kv.2.db open stall'
     wait_until "$E2E_WAIT_SECONDS" lacks_file node2 kv.1.db # past the commit point
     disk node2 'raft.db sync stall'
     wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot sent' "$(log_of node1)"
     put_many node1 c/ 1 100
-    checkpoint node1
+    flushed node1
     run ! log_begins_behind node1 "$first"
     disk node2
-    wait_until "$E2E_WAIT_SECONDS" log_begins_behind node1 "$first"
+    log_compacted node1 "$first"
     same_everywhere
     [ "$(metric_of node2 raftkv_snapshots_installed_total)" -eq 1 ]
 }
@@ -213,7 +211,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     add_node node2 'incoming read stall'
     wait_until "$E2E_WAIT_SECONDS" has_whole_copy node2
     write_mib node1 1200
-    checkpoint node1
+    flushed node1
     run ! wait_until 65 tried node1 '' 1
     run ! log_begins_behind node1 "$first"
     disk node2
@@ -229,7 +227,7 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     add_node node2 'incoming read stall'
     wait_until "$E2E_WAIT_SECONDS" has_file node2 'incoming.*'
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 --value-size 1048576 -c 1 -n 250 >/dev/null
-    wait_until "$E2E_WAIT_SECONDS" log_begins_behind node1 120
+    log_compacted node1 120
     wait_until "$E2E_WAIT_SECONDS" put_answers node1 200
     run ! grep -E 'error disk full|flush failed' "$(log_of node1)"
 }
@@ -254,8 +252,7 @@ send_to_victim() { # MEGABYTES RULE: of its disk
     kill_node "$victim"
     wait_until "$E2E_WAIT_SECONDS" ctl leader transfer "$lead"
     fill "$lead" "$1"
-    checkpoint "$other"
-    wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$other" 50
+    log_compacted "$other" 50
     # With two members left, a pause of either disk can have caused an election.
     wait_until "$E2E_WAIT_SECONDS" ctl leader transfer "$lead"
     first=$(($(last_index "$lead") + 10))
@@ -277,7 +274,7 @@ is_told_of() { # NODE MEMBER WORD: what it has heard of that one last
     send_to_victim 20 'incoming write stall after=16'
     wait_until "$E2E_WAIT_SECONDS" has_received "$victim" $((16 << 20))
     put_many "$lead" b/ 1 100
-    checkpoint "$other"
+    flushed "$other"
     run ! log_begins_behind "$other" "$first"
     wait_until "$E2E_WAIT_SECONDS" ctl leader transfer "$other"
     wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot deferred' "$(log_of "$other")"
@@ -285,22 +282,22 @@ is_told_of() { # NODE MEMBER WORD: what it has heard of that one last
     disk "$victim" 'incoming read stall'
     wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot sent' "$(log_of "$lead")"
     put_many "$other" c/ 1 100
-    checkpoint "$other"
+    flushed "$other"
     disk "$victim" 'kv.2.db open stall'
     wait_until "$E2E_WAIT_SECONDS" lacks_file "$victim" kv.1.db
     disk "$victim" 'raft.db sync stall'
     wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot not needed' "$(log_of "$other")"
     put_many "$other" d/ 1 100
-    checkpoint "$other"
-    checkpoint "$lead"
+    flushed "$other"
+    flushed "$lead"
     run ! log_begins_behind "$other" "$first"
     run ! log_begins_behind "$lead" "$first"
     disk "$victim"
     same_everywhere
     [ "$(metric_of "$victim" raftkv_snapshots_installed_total)" -eq 1 ]
     [ "$(metric_of "$other" raftkv_snapshots_sent_total)" -eq 0 ]
-    wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$other" "$first"
-    wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$lead" "$first"
+    log_compacted "$other" "$first"
+    log_compacted "$lead" "$first"
 }
 
 @test "so does the log after one that is being installed, by a receiver that is silent meanwhile" {
@@ -311,7 +308,7 @@ is_told_of() { # NODE MEMBER WORD: what it has heard of that one last
     wait_until "$E2E_WAIT_SECONDS" is_told_of "$other" "$victim" silent
     wait_until "$E2E_WAIT_SECONDS" ctl leader transfer "$other"
     put_many "$other" c/ 1 100
-    checkpoint "$other"
+    flushed "$other"
     run ! wait_until 3 log_begins_behind "$other" "$first"
     disk "$victim"
     same_everywhere
@@ -333,7 +330,7 @@ is_told_of() { # NODE MEMBER WORD: what it has heard of that one last
     add_node node3 'incoming read stall'
     wait_until "$E2E_WAIT_SECONDS" has_whole_copy node3
     put_many node1 b/ 1 100
-    checkpoint node1
+    flushed node1
     kill_node node2
     wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot sent.*to=node3' "$(log_of node1)"
     run ! wait_until 2 log_begins_behind node1 "$first"
@@ -346,7 +343,7 @@ is_told_of() { # NODE MEMBER WORD: what it has heard of that one last
     wait_until "$E2E_WAIT_SECONDS" is_told_of "$other" "$victim" behind
     kill_node "$victim"
     put_many "$lead" b/ 1 100
-    checkpoint "$other"
+    flushed "$other"
     next=$other
     is_cut_after_a_turn() {
         ctl leader transfer "$next" >/dev/null || return 1

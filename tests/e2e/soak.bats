@@ -82,7 +82,7 @@ rotate() {
 
 is_renewed() { # LOCK: it has more time than at the last call
     local earlier=$remaining_ms
-    remaining_ms=$(lease_of "$1" | jq .remaining_ms)
+    remaining_ms=$(lease_of "$1" | field .remaining_ms)
     [ -n "$earlier" ] && [ "$remaining_ms" -gt "$earlier" ]
 }
 

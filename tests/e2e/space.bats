@@ -198,7 +198,7 @@ deleted_values() { # NODE COUNT
     http GET "$1" '/kv?keys_only&limit=1000'
     json_post "$1" /batch "$(jq -c '{ops: [.items[] | {op: "delete", key}]}' <<<"$http_body")"
     replied 200
-    checkpoint "$1"
+    flushed "$1"
 }
 
 @test "deleted values give way to a large write while small ones still fit" {
@@ -232,7 +232,7 @@ deleted_values() { # NODE COUNT
     "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" upgrade
     rolled() { put_done node1 && [ -e "$small/data/raft.db-segment-1" ]; }
     wait_until "$E2E_WAIT_SECONDS" rolled
-    wait_until "$E2E_WAIT_SECONDS" all_flushed
+    flushed --to-wal node1
     filled() { fallocate -l "$(($(free_mib) - 20))M" "$small/others"; } # a checkpoint may take space meanwhile
     wait_until "$E2E_WAIT_SECONDS" filled
     wait_until "$E2E_WAIT_SECONDS" test ! -e "$small/data/raft.db-segment-1"
@@ -250,7 +250,7 @@ deleted_values() { # NODE COUNT
         mount -o "remount,nr_inodes=$((used + spare))" "$small"
         run -0 --separate-stderr "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 \
             --value-size 1000000 -c 1 -n 12 --warmup 0s --timeout 30s -o json
-        assert_equal "$(jq .operations.all.answered <<<"$output")" 12
+        assert_equal "$(field .operations.all.answered <<<"$output")" 12
     done
     compgen -G "$small/data/raft.db-segment-*"
 }
@@ -261,7 +261,7 @@ deleted_values() { # NODE COUNT
     wait_ready
     run -0 --separate-stderr "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 --value-size 1000000 \
         -c 1 -n 150 --timeout 30s -o json
-    assert_equal "$(jq .operations.all.answered <<<"$output")" 150
+    assert_equal "$(field .operations.all.answered <<<"$output")" 150
     (($(metric_of node1 raftkv_history_cuts_total) > 0))
     wait_until "$E2E_WAIT_SECONDS" grep -q 'history shortened' "$(log_of node1)"
 }
@@ -279,11 +279,11 @@ deleted_values() { # NODE COUNT
     start_node node3 --cluster "${list#,}" --election-timeout 3s
     wait_ready
     [ "$(leader)" = node1 ] || wait_until "$E2E_WAIT_SECONDS" handed_over node2 '{"to":"node1"}'
-    term=$(ask node1 /status | jq .term)
+    term=$(ask node1 /status | field .term)
     run -0 --separate-stderr "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 --value-size 1000000 \
         -c 8 -n 400 --warmup 0s --timeout 30s -o json
-    assert_equal "$(jq .operations.all.answered <<<"$output")" 400
-    assert_equal "$(ask node1 /status | jq .term)" "$term"
+    assert_equal "$(field .operations.all.answered <<<"$output")" 400
+    assert_equal "$(ask node1 /status | field .term)" "$term"
 }
 
 # bats test_tags=long
@@ -303,7 +303,7 @@ deleted_values() { # NODE COUNT
     stop_node node3
     wait_ready node1
     deleted_values "$(leader)" 1000
-    wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$(leader)" 100
+    log_compacted "$(leader)" 100
     restart_node node3
     same_everywhere
 }
@@ -323,13 +323,12 @@ deleted_values() { # NODE COUNT
             -H 'Content-Type: application/json' --data-binary @{} "$(url_of node1)/batch") | sort | uniq -c
     }
     batches 2500
-    flushed() { [ "$(metric_of node1 raftkv_overlay_rows)" = 0 ]; }
-    wait_until "$E2E_WAIT_SECONDS" flushed
+    flushed --to-wal node1
     fallocate -l "$(($(free_mib) - 90))M" "$small/others"
     batches 10
     deletes() { http DELETE node1 /kv/k1 && [ "$http_status" = 200 ]; }
     wait_until "$E2E_WAIT_SECONDS" deletes
-    wait_until "$E2E_WAIT_SECONDS" flushed
+    flushed --to-wal node1
     [ "$(metric_of node1 raftkv_flush_failing)" = 0 ]
     http DELETE node1 /kv/k2
     replied 200
@@ -339,10 +338,6 @@ long_keys() { # FIRST: sends a batch of 500 keys of 1 KiB, each of which takes a
     jq -nc --argjson at "$1" '{ops: [range(500) | {op: "put", key: ("k\($at + .)" + "x" * 1018), value: "v"}]}' \
         >"$BATS_TEST_TMPDIR/batch"
     http POST node1 /batch -H 'Content-Type: application/json' --data-binary "@$BATS_TEST_TMPDIR/batch"
-}
-
-all_flushed() {
-    [ "$(metric_of node1 raftkv_overlay_rows)" = 0 ]
 }
 
 @test "long keys are refused while their flush still fits, and the node starts again" {
@@ -355,7 +350,7 @@ all_flushed() {
     done
     refused 507 disk_full not_applied
     [ "$at" -ge 12000 ]
-    wait_until "$E2E_WAIT_SECONDS" all_flushed
+    flushed --to-wal node1
     [ "$(free_mib)" -ge 64 ]
     run -1 grep 'flush failed' "$(log_of node1)"
     kill_node node1
@@ -376,7 +371,7 @@ all_flushed() {
         long_keys "$at"
         replied 200
     done
-    checkpoint node1
+    flushed node1
     wal_is_small() { [ "$(stat -c %s "$small/data/kv.1.db-wal")" -lt 1000000 ]; }
     wait_until "$E2E_WAIT_SECONDS" wal_is_small
     fill_until_refused node1 45

@@ -110,7 +110,7 @@ lead() { # NAME
 
 # A node on $port must refuse to start, with this text.
 refused() { # TEXT FLAG…
-    run -2 timeout 10 "$RAFTKV_BIN/raftkv-node" --data-dir data --port "$port" "${@:2}"
-    assert_output --partial "$1"
+    run -2 timeout 10 "$RAFTKV_BIN/raftkv-node" --data-dir data --port "$port" "${@:2}" || return
+    assert_output --partial "$1" || return
     [ ! -e data ]
 }

@@ -103,7 +103,7 @@ again() { # WHO
     cat ca.crt other.crt >both.crt
     start_tls node1 "${member[@]}" --tls-client-ca both.crt --advertise localhost
     local who
-    local -A refusal=([-]='no certificate.*401$' [alice]='wrong usage.*403$' [named]='wrong usage.*403$'
+    local -A refusal=(['-']='no certificate.*401$' [alice]='wrong usage.*403$' [named]='wrong usage.*403$'
         [common]='wrong name.*[(]none[)].*403$' [stranger]='wrong authority.*--tls-ca .*401$'
         [far]='wrong name.*a.db.example.*--tls-member-names.*403$' [expired]='expired.*401$')
     for who in "${!refusal[@]}"; do
@@ -156,7 +156,7 @@ again() { # WHO
     openssl genrsa -traditional -out rsa.key 2048
     issue rsa middle "$server" "$here"
     cat middle.crt >>rsa.crt
-    { printf '\xef\xbb\xbf' && cat rsa.crt rsa.key | sed 's/$/\r/'; } >all.pem
+    { printf '\xef\xbb\xbf'; cat rsa.crt rsa.key | sed 's/$/\r/'; } >all.pem
     echo '{"tls-cert": "all.pem", "tls-key": "all.pem"}' >node.json
     RAFTKV_TLS_CA=middle.crt start_tls node1 --config node.json
     expect '200$' rsa node1 /raft/hello
@@ -228,7 +228,8 @@ presents() { handshake "$(port_of "$1")" | grep -qE "^subject=CN ?= ?$2$"; }
     run -0 doctor
     assert_equal "$(metric node1 raftkv_tls_expires_soon)" 0
 
-    ln -s second next && mv -T next live
+    ln -s second next
+    mv -T next live
     wait_until "$E2E_WAIT_SECONDS" presents node1 renewed
     assert_equal "$(metric node1 'raftkv_tls_expiry_timestamp_seconds{file="cert"}')" \
         "$(date +%s -d "$(openssl x509 -in live/node.crt -noout -enddate | cut -d= -f2)")"
@@ -242,13 +243,16 @@ presents() { handshake "$(port_of "$1")" | grep -qE "^subject=CN ?= ?$2$"; }
     assert_output --regexp 'node1: a certificate in --tls-cert expires at .*renew.*node1: the last reload failed'
     assert_equal "$(metric node1 raftkv_tls_reload_failing) $(metric node1 raftkv_tls_reload_failures_total)" '1 1'
 
-    cp expired.crt live/node.crt && cp expired.key live/node.key
+    cp expired.crt live/node.crt
+    cp expired.key live/node.key
     kill -HUP "$(pid_of node1)"
     logs node1 'tls.reload.failed.*has expired'
-    cp far.crt live/node.crt && cp far.key live/node.key
+    cp far.crt live/node.crt
+    cp far.key live/node.key
     kill -HUP "$(pid_of node1)"
     logs node1 'tls.reload.failed.*advertised host 127.0.0.1 is not'
-    { cat first/node.crt && printf -- '-----BEGIN CERT'; } >live/node.crt && cp first/node.key live
+    { cat first/node.crt; printf -- '-----BEGIN CERT'; } >live/node.crt
+    cp first/node.key live
     kill -HUP "$(pid_of node1)"
     logs node1 'tls.reload.failed.*damaged or incomplete'
     cp first/* live
@@ -367,15 +371,18 @@ is_connected() { # NAME NAME
         ready $name
     done
     writes
-    cp both.crt next && mv next members.crt
+    cp both.crt next
+    mv next members.crt
     everywhere_reloaded
-    cp renewed.crt next && mv next node.crt
+    cp renewed.crt next
+    mv next node.crt
     everywhere_reloaded
     # libcurl counts the age of a connection in whole seconds, so the old ones are reused for up to two more.
     for ((renewed_at = SECONDS; SECONDS < renewed_at + 3; )); do
         writes
     done
-    cp other.crt next && mv next members.crt
+    cp other.crt next
+    mv next members.crt
     everywhere_reloaded
     writes
 }
@@ -391,7 +398,8 @@ is_connected() { # NAME NAME
     ready node1
     lead node1
     soon '"fault_tolerance":1' - node1 /health
-    cp ca.crt next && mv next members.crt
+    cp ca.crt next
+    mv next members.crt
     soon 'TLS with node3 fails: [^"]*trusted authority' - node1 /health
     expect '"fault_tolerance":0' - node1 /health
 }

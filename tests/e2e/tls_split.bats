@@ -35,7 +35,7 @@ large_value() { seq -s - 15000; }
     curl -fsS "${identity[@]}" -d '{"key":"Yg=="}' "https://127.0.0.1:$etcd/v3/kv/range" |
         jq '{key: "c" | @base64, value: .kvs[0].value}' >put.json
     curl -fsS "${identity[@]}" -d @put.json "https://127.0.0.1:$etcd/v3/kv/put"
-    [ "$(curl -fsS "${identity[@]}" "$url/kv/c" | jq -r .value)" = "$value" ]
+    [ "$(curl -fsS "${identity[@]}" "$url/kv/c" | field .value)" = "$value" ]
     no_connection_failed
     /usr/bin/python3 -B "$REPO/tests/e2e/tls_lasting.py" "${url##*:}" "$grpc" "$etcd"
 }
@@ -48,17 +48,11 @@ large_value() { seq -s - 15000; }
     TOKEN=$(split_ctl auth enable) ENDPOINTS=$url CA=ca.crt "$RAFTKV_TEST_CLIENTS/library" coordination
 }
 
-is_compacted() { # NAME
-    local index
-    index=$(as - "$1" /node -w '' | jq .index.last)
-    as - "$1" "/node?digest_at=$index" -w '' | jq -e '.index.first > 5' >/dev/null
-}
-
 @test "a new member receives a snapshot and entries in parts" {
     start_split node1 "${member[@]}" --trailing-entries 1
     curl -fsS --cacert ca.crt -X PUT -d "$(large_value)" "$url/kv/k[1-5]"
     as - node1 '/kv/small[1-100]' -X PUT -d v >/dev/null # the log is not compacted for a few entries
-    wait_until "$E2E_WAIT_SECONDS" is_compacted node1
+    log_compacted node1 5
     start_split node2 "${member[@]}" --join "$url"
     logs node2 'snapshot.installed'
     split_ctl put later "$(large_value)"

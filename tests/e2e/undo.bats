@@ -12,7 +12,8 @@ load auth
 setup() {
     # shellcheck disable=SC2034 # read by the teardown of ctl_jobs.bash
     started=()
-    cd "$BATS_TEST_TMPDIR" && mkdir plans
+    cd "$BATS_TEST_TMPDIR"
+    mkdir plans
     export RAFTKV_ENDPOINTS RAFTKV_TIMEOUT=30s TMPDIR=$PWD/plans PATH=$RAFTKV_BIN:$PATH
 }
 
@@ -22,7 +23,7 @@ one_node() {
     RAFTKV_ENDPOINTS=$(site_urls a)
 }
 
-version() { raftkv-ctl -o json put mark x | jq .version; }
+version() { raftkv-ctl -o json put mark x | field .version; }
 time_of() { raftkv-ctl history "$1" | tail -n 1 | cut -f 2; } # KEY: of its last change
 later_than() { (($(date +%s%3N) > $(date -d "$1" +%s%3N) + 20)); }
 instant() { # a time after all writes so far, and before the next
@@ -67,7 +68,7 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     raftkv-ctl put cfg/new 1
     raftkv-ctl put cfg/db0 one
     assert_equal "$(raftkv-ctl history cfg/a | cut -f 3-)" $'put\tone\nput\ttwo\ndelete\nput\tthree'
-    assert_equal "$(raftkv-ctl history -o json cfg/db/host | jq -r .op)" $'put\ndelete'
+    assert_equal "$(raftkv-ctl history -o json cfg/db/host | field .op)" $'put\ndelete'
     run -1 raftkv-ctl history never
     for past in "$first" "$when"; do
         run -1 --separate-stderr raftkv-ctl diff --prefix cfg/ --from "$past"
@@ -110,7 +111,7 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     assert_equal "$(raftkv-ctl scan r/ | xargs)" 'r/edited old r/gone old r/held old r/lock new r/raced later r/timed new'
     assert_equal "$(raftkv-ctl scan -o json r/ | jq -r '.items[] | select(.lease) | .key' | xargs)" 'r/held r/lock r/timed'
     run -3 raftkv-ctl revert r/released --to "$past"
-    assert [ "$(raftkv-ctl get -o json r/gone | jq .version)" -gt "$past" ]
+    assert [ "$(raftkv-ctl get -o json r/gone | field .version)" -gt "$past" ]
     raftkv-ctl put larger 1
     run -0 raftkv-ctl revert large --to "$past"
     assert_equal "$(raftkv-ctl get large | wc -c) $(raftkv-ctl get larger)" '1000000 1'

@@ -6,7 +6,8 @@ load helper
 load etcd
 
 setup() {
-    cd "$BATS_TEST_TMPDIR" && mkdir plans
+    cd "$BATS_TEST_TMPDIR"
+    mkdir plans
     start_etcd_node node1
     wait_ready node1
     RAFTKV_ENDPOINTS=$(url_of node1)
@@ -15,7 +16,7 @@ setup() {
 
 last_write() { raftkv-ctl history --prefix "$1" | tail -n 1 | cut -f 1; } # PREFIX
 all() { raftkv-ctl scan "$@" | xargs; }
-lease_of() { raftkv-ctl get -o json "$1" | jq -r .lease; }
+lease_of() { raftkv-ctl get -o json "$1" | field .lease; }
 
 @test "undo reverses one write, and spares and names the keys that have changed since" {
     for key in n/again n/kept n/x other; do raftkv-ctl put "$key" old; done

@@ -91,7 +91,7 @@ founder_keeps_format() { # COMMIT FORMAT
     NODE_PROGRAM=$old_node start_node node2 --cluster "$list"
     wait_ready node1 node2
     ctl put a 1
-    ask node1 /kv/a # it has applied the log
+    applied node1
     [ "$(metric_of node1 raftkv_data_format)" = "$2" ] # /status is the leader's, which may not know the field
     http GET node1 '/kv/a?at=now'
     (($2 > 2)) || refused 409 upgrade_pending
@@ -134,8 +134,7 @@ founder_keeps_format() { # COMMIT FORMAT
     lease=$(the .lease) version=$(the .version)
     http PUT "$(leader)" "/kv/leased?lease=$lease" -d 2
     put_many "$(leader)" a/ 1 300
-    checkpoint "$(leader)"
-    wait_until "$E2E_WAIT_SECONDS" log_begins_behind "$(leader)" 100
+    log_compacted "$(leader)" 100
     restart_node "$away"
     same_everywhere
     grep -q 'snapshot installed' "$(log_of "$away")"

@@ -34,7 +34,7 @@ advance() { curl -sf "$(url_of "${1}1")/advance" --json "{\"version\":$2}"; }
 # Takes and releases a lock, and sets $token, which must be short and above all earlier ones.
 ascends() { # SITE [KEY]
     local before=${token:-0}
-    token=$(curl -sf -X PUT -d holder -H 'If-None-Match: *' "$(url_of "${1}1")/kv/${2:-lock}?ttl=1h" | jq .version)
+    token=$(curl -sf -X PUT -d holder -H 'If-None-Match: *' "$(url_of "${1}1")/kv/${2:-lock}?ttl=1h" | field .version)
     at "$1" delete "${2:-lock}"
     ((token > before && token < SHORT)) || fail_with "the token $token follows $before"
 }
@@ -60,7 +60,7 @@ is_sound() { # SITE
     "$RAFTKV_BIN/raftkv-check" data "$(data_dir_of "${1}1")"
 }
 
-log_ends_at() { [ "$(ask a1 /node | jq .index.last)" -ge "$1" ]; }
+log_ends_at() { [ "$(ask a1 /node | field .index.last)" -ge "$1" ]; }
 
 # Sends a request to a1, and waits until its entry is the one after $last. Its headers go to FILE.
 propose() { # FILE PATH CURL_ARGUMENT…
@@ -80,7 +80,7 @@ index_in() { # FILE STATUS
     start_standby follower
     at a member add follower "$(url_of follower)"
     kill_node follower
-    last=$(ask a1 /node | jq .index.last)
+    last=$(ask a1 /node | field .index.last)
     propose granted /leases "${grant[@]}"
     propose replayed /leases "${grant[@]}"
     propose refused /kv/k -X PUT -d v -H 'If-Match: "1"'

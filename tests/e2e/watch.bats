@@ -136,7 +136,7 @@ stalled_readers() { # MIB: the size of the large values
     local future
     put "$LEADER" line/old 1
     stream now "$FOLLOWER" prefix=line/
-    future=$(($(jq .next "$BATS_TEST_TMPDIR/now") + 20))
+    future=$(($(field .next "$BATS_TEST_TMPDIR/now") + 20))
     stream future "$FOLLOWER" "prefix=line/&from=$future"
     json_post "$LEADER" /txn '{"then":[{"op":"put","key":"line/z","value":"1"},{"op":"delete","key":"line/old"}]}'
     await now '(.[0] | keys == ["index", "next"]) and (.[1] | .version == $v and .next == $v + 1 and .timestamp > 0
@@ -213,7 +213,7 @@ stalled_readers() { # MIB: the size of the large values
     some_writes() {
         echo >"$BATS_TEST_TMPDIR/input"
         find_roles
-        wait_until "$E2E_WAIT_SECONDS" applied_on "$LEADER" $(($(ask "$LEADER" /node 2 | jq .index.applied) + 40))
+        wait_until "$E2E_WAIT_SECONDS" applied_on "$LEADER" $(($(ask "$LEADER" /node 2 | field .index.applied) + 40))
     }
     some_writes
     for name in "$LEADER:KILL" "$FOLLOWER:TERM"; do
@@ -239,8 +239,7 @@ stalled_readers() { # MIB: the size of the large values
     post "$behind" /faults '{"kind":"isolate"}'
     put_many "$lead" k 1 100
     put_many "$lead" k 1 100
-    compacted() { [ "$(ask "$lead" /node 2 | jq .index.first)" -gt 150 ]; }
-    wait_until "$E2E_WAIT_SECONDS" compacted
+    log_compacted "$lead" 150
     http DELETE "$behind" /faults
     put "$lead" k last
     await there 'map(select(.events)) | length == 201'

@@ -48,7 +48,7 @@ two_sites() {
     start_etcd_node b1 --data-format 2 "${PATIENT[@]}"
     wait_ready a1 b1
     version=$(at a put k/1 v)
-    assert_equal "$(at a -o json watch --from 1 --limit 1 | jq .version)" "$version"
+    assert_equal "$(at a -o json watch --from 1 --limit 1 | field .version)" "$version"
     assert_equal "$(etcd_outcome a1 k 1)" "[$version]"
     assert_equal "$(at a scan --count --at 1)" 0
     run -0 etcd_ctl_at a1 get k/1 --rev 1
@@ -85,8 +85,7 @@ two_sites() {
     from=$(($(at a put quiet/a 1) + 1))
     churn a
     put_many a1 filler 1 600
-    log_is_cut() { at a put other 2 && [ "$(ask a1 /node | jq .index.first)" -gt "$last" ]; }
-    await log_is_cut
+    log_compacted a1 "$last"
     start_etcd_node b1 --standby "${PATIENT[@]}"
     await ask b1 /livez
     at a member add --learner b1 "$(url_of b1)"

@@ -32,9 +32,11 @@ members_on_own_disks() { # MIB NAME…
     wait_healthy "${@:2}"
 }
 
-is_settled() { # NAME
-    [ "$(member_metric "$1" raftkv_overlay_rows)" = 0 ] &&
-        [ -z "$(find "$BATS_TEST_TMPDIR/disks/$1" -name 'kv.*-wal' -size +1M)" ]
+has_small_wal() { [ -z "$(find "$BATS_TEST_TMPDIR/disks/$1" -name 'kv.*-wal' -size +1M)" ]; }
+
+space_returned() { # NAME
+    flushed --to-wal "$1"
+    wait_until "$E2E_WAIT_SECONDS" has_small_wal "$1"
 }
 
 # Another program takes the rest of the disk.
@@ -79,7 +81,7 @@ no_flush_failed() {
     etcd_ctl put held v --lease "$lease"
     enable_authentication
     for name in m1 m2 m3; do
-        wait_until "$E2E_WAIT_SECONDS" is_settled "$name"
+        space_returned "$name"
     done
     for name in m1 m2 m3; do
         wait_until "$E2E_WAIT_SECONDS" is_full "$name" 4
@@ -95,7 +97,7 @@ no_flush_failed() {
     as_root lease revoke "$lease"
     run -0 as_root del --prefix small/
     assert_output 2000
-    revision=$(as_root del --prefix large/ -w json | jq .header.revision)
+    revision=$(as_root del --prefix large/ -w json | field .header.revision)
     as_root compact "$revision"
     as_root alarm disarm
     wait_until "$E2E_WAIT_SECONDS" as_root put k v
@@ -111,7 +113,7 @@ no_flush_failed() {
     load_keys small/ 1000 10
     load_keys wide/ 3000 400
     enable_authentication
-    wait_until "$E2E_WAIT_SECONDS" is_settled m1
+    space_returned m1
     as_root defrag
     kill_node m1
     rm "$BATS_TEST_TMPDIR/disks/m1/data/raftkv/raftkv.ballast"
@@ -137,7 +139,7 @@ no_flush_failed() {
     load_keys large/ 200 100000
     load_keys a/ 12000 10
     load_keys b/ 24000 400
-    wait_until "$E2E_WAIT_SECONDS" is_settled m1
+    space_returned m1
     wait_until "$E2E_WAIT_SECONDS" is_full m1 4
     ctl backup "$BATS_TEST_TMPDIR/backup.db"
     run -0 etcd_ctl del --prefix a/
@@ -161,9 +163,9 @@ no_flush_failed() {
     for name in m1 m2 m3; do
         [ "$(member_metric "$name" etcd_server_is_leader)" = 1 ] || full=$name
     done
-    revision=$(etcd_ctl put k old -w json | jq .header.revision)
+    revision=$(etcd_ctl put k old -w json | field .header.revision)
     etcd_ctl put k new
-    wait_until "$E2E_WAIT_SECONDS" is_settled "$full"
+    space_returned "$full"
     wait_until "$E2E_WAIT_SECONDS" is_full "$full" 1
     is_known() { etcd_ctl alarm list | grep NOSPACE; }
     wait_until "$E2E_WAIT_SECONDS" is_known
@@ -185,7 +187,7 @@ no_flush_failed() {
 @test "a snapshot sorts more names than a full disk could hold" {
     members_on_own_disks 200 m1
     load_keys "$(printf %04000d 0)" 2300 1
-    wait_until "$E2E_WAIT_SECONDS" is_settled m1
+    space_returned m1
     wait_until "$E2E_WAIT_SECONDS" is_full m1 1
     leave_free m1 1
     etcd_ctl snapshot save "$BATS_TEST_TMPDIR/saved.db"
@@ -204,8 +206,7 @@ load_at() { # SITE PREFIX COUNT VALUE_BYTES
 }
 
 fill_node() { # NAME MIB
-    is_flushed() { [ "$(metric_of "$1" raftkv_overlay_rows)" = 0 ]; }
-    wait_until "$E2E_WAIT_SECONDS" is_flushed "$1"
+    flushed --to-wal "$1"
     wait_until "$E2E_WAIT_SECONDS" is_full "$@"
 }
 
@@ -247,7 +248,7 @@ standby_has() { mirror_is b ".version >= $1"; }
 @test "a burst of inserts that each split a block is admitted only as far as it can be flushed" {
     members_on_own_disks 1000 m1
     load_keys k 540000 390
-    etcd_ctl --command-timeout 120s compact --physical "$(etcd_ctl put k v -w json | jq .header.revision)"
+    etcd_ctl --command-timeout 120s compact --physical "$(etcd_ctl put k v -w json | field .header.revision)"
     etcd_ctl --command-timeout 120s defrag
     wait_until "$E2E_WAIT_SECONDS" is_full m1 10 # the log gives up its tail
     has_short_log() { (($(du -cm "$BATS_TEST_TMPDIR"/disks/m1/data/raftkv/raft.db* | tail -n 1 | cut -f 1) < 50)); }
@@ -256,7 +257,7 @@ standby_has() { mirror_is b ".version >= $1"; }
     leave_free m1 430
     wait_until "$E2E_WAIT_SECONDS" etcd_ctl put k v
     seq -f "{\"key\":\"k%06gx\",\"value\":\"$(printf %0390d 0)\"}" 1 18 540000 | shuf | ctl --timeout 60s load -
-    wait_until "$E2E_WAIT_SECONDS" is_settled m1
+    space_returned m1
     etcd_ctl put k v
     no_flush_failed m1
 }
