@@ -85,9 +85,22 @@ soak:
 		build '$(build_usual_programs) $(call all_units,san)' \
 		$(foreach seed,$(soak_seeds),seed-$(seed) 'RAFTKV_SEED=$(seed) bash -c "$$SOAK_ROUND"')
 
+# The end-to-end tests that differ from the commit SINCE, whatever their tier, or with ALL=1 those of `make e2e`.
+touched = $(BUILD)/touched.tsv
+# The arguments are the default number of rounds, and the command of one.
+steady_rounds = PARTS= tests/loaded.sh $(BUILD) tests/runner/parts.py \
+	$(foreach n,$(shell seq $(or $(ROUNDS),$(1))),round-$(n) 'unset REPEATS && $(2)')
 steady:
+ifdef ALL
 	+@$(build_usual_programs)
-	@PARTS= tests/loaded.sh $(BUILD) tests/runner/parts.py $(foreach n,$(shell seq $(or $(ROUNDS),5)),round-$(n) '$(all_e2e)')
+	@$(call steady_rounds,5,$(all_e2e))
+else
+	@mkdir -p $(BUILD) && tests/runner/touched.py $(SINCE) >$(touched)
+	@echo "steady: the change has touched $$(wc -l <$(touched)) end-to-end tests" && cat $(touched)
+	+@test ! -s $(touched) || { $(build_usual_programs); }
+	@test ! -s $(touched) || $(call steady_rounds,20,$(call \
+		run_e2e,TITLES=$(touched) $(usual_programs),,$(E2E_JOBS),$$(cut -f1 $(touched) | uniq)))
+endif
 
 bench-bounds: export TIMINGS = $(abspath $(BUILD))/bench/bounds.txt
 bench-bounds:

@@ -4,7 +4,7 @@
 load helper
 
 setup() {
-    unset SKIPPED COSTS PARTS BUDGET MAKEFLAGS MAKELEVEL VARIANT WERROR SUBJECT
+    unset SKIPPED COSTS REPEATS TITLES PARTS BUDGET MAKEFLAGS MAKELEVEL VARIANT WERROR SUBJECT
     mkdir -p "$BATS_TEST_TMPDIR"/tree/{build,man,tests/{e2e,lint,unit},lib/{base,raft,net}}
     cd "$BATS_TEST_TMPDIR/tree" || return
     cp -r "$REPO"/tests/{files.sh,runner} tests
@@ -101,6 +101,58 @@ commit_all() {
     assert_line 'not ok 2 breaks'
     assert_line --regexp '^a\.tap .*Failed: 1'
     refute_output --partial holds
+}
+
+@test "a test that fails is repeated five times if the time allows, and the run still fails" {
+    printf '%s\n' '@test "holds" { echo >>held; }' \
+        '@test "a \"race\" (rare)" { echo >>runs; (($(wc -l <runs) > 3)); }' >a.bats
+    run -1 tests/runner/parts.py one 'prove -e "tests/runner/tap.py bats --tap" a.bats'
+    assert_line 'failed 2 of 5 repetitions: a.bats: a "race" (rare)'
+    assert_equal "$(wc -l <held)" 1
+    run -1 tests/runner/parts.py one 'tests/runner/tap.py false'
+    assert_line 'failed 5 of 5 repetitions: false'
+    REPEAT_SECONDS=0 run -1 tests/runner/parts.py one 'tests/runner/tap.py false'
+    assert_line 'no time for a repetition: false'
+}
+
+@test "a change touches the tests whose code, functions or scripts it alters, and only those run" {
+    printf '%s\n' 'load shared' '@test "a" {' '    true' '}' '@test "b: (b)" {' '    outer' '}' >tests/e2e/a.bats
+    printf '%s\n' 'outer() { inner; }' 'inner() {' '    true calls.py' '}' 'unused() { true; }' >tests/e2e/shared.bash
+    echo pass >tests/e2e/calls.py
+    commit_all
+    sed -i '1i # a comment' tests/e2e/a.bats
+    sed -i '/unused/s/true/false/' tests/e2e/shared.bash
+    run -0 tests/runner/touched.py
+    assert_output ''
+    for file in shared.bash calls.py; do
+        sed -i 's/true calls/: calls/; s/pass/print()/' tests/e2e/$file
+        tests/runner/touched.py >build/titles
+        assert_equal "$(<build/titles)" $'tests/e2e/a.bats\tb: (b)'
+        git checkout .
+    done
+    TITLES=build/titles run -0 tests/runner/tap.py bats --tap tests/e2e/a.bats
+    assert_output $'1..1\nok 1 b: (b)'
+    echo 'setup() { true; }' >>tests/e2e/a.bats
+    run -0 tests/runner/touched.py
+    assert_equal "${#lines[@]}" 2
+}
+
+@test "lint refuses each form of a check that cannot fail" {
+    cp "$REPO/tests/lint/assertions.py" tests/lint
+    cat >tests/e2e/shared.bash <<'END'
+sound() { ! a || return; a && return; [ -e a ] || return; a && ! b; }
+mute() { a && b; c; } # refused
+negated() { ! a; b; } # refused
+looped() { for a in b c; do a && b; done; } # refused
+grouped() { { a && b; } >c; d; } # refused
+discarded() { [ -e a ] || true; } # refused
+polled() { [ -e a ]; b; } # refused
+read_field() { a=$(jq -r .index.commit); } # refused
+END
+    printf '%s\n' '@test "a" {' 'wait_until 1 sound && wait_until 1 polled' 'a && b' '}' >tests/e2e/a.bats
+    run -1 tests/lint/assertions.py
+    assert_equal "$(cut -d: -f1,2 <<<"$output" | xargs)" \
+        "tests/e2e/a.bats:2 $(grep -nH refused tests/e2e/shared.bash | cut -d: -f1,2 | xargs)"
 }
 
 @test "a run ends with the ten tests that took the most CPU time" {

@@ -11,7 +11,7 @@ not stop the others, unless it is "build", which runs before any other part. The
     REPORT=FILE          writes the summary there too, with the commit
 
 The exit status is 0 if every part has passed, 1 if one has failed, 2 for a wrong setting, and 3 if parts remain to be
-run. Tests report to the files $SKIPPED and $COSTS; see tap.py.
+run. Tests report to the files $SKIPPED, $COSTS and $REPEATS; see tap.py.
 """
 import os
 import re
@@ -41,6 +41,7 @@ class Part:
     skipped: list[str] = field(default_factory=list)
     failures: list[str] = field(default_factory=list)
     costs: list[str] = field(default_factory=list)
+    repeats: list[str] = field(default_factory=list)
 
     def urgency(self) -> tuple[bool, float]:
         """Parts that failed come first, then those that have never run, then the oldest passes."""
@@ -63,10 +64,11 @@ def budget_seconds(text: str) -> float:
 def run(part: Part) -> None:
     print(f"=== {part.name}", flush=True)
     began, totals, tests, files = time.monotonic(), [], [], []
-    with tempfile.NamedTemporaryFile("r") as skipped, tempfile.NamedTemporaryFile("r") as costs:
+    with (tempfile.NamedTemporaryFile("r") as skipped, tempfile.NamedTemporaryFile("r") as costs,
+          tempfile.NamedTemporaryFile("r") as repeats):
         # The descriptors of make's job server must stay open.
         with subprocess.Popen(["bash", "-c", part.command], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                              env=os.environ | {"SKIPPED": skipped.name, "COSTS": costs.name},
+                              env=os.environ | {"SKIPPED": skipped.name, "COSTS": costs.name, "REPEATS": repeats.name},
                               close_fds=False) as process:
             assert process.stdout
             for data in process.stdout:
@@ -80,6 +82,7 @@ def run(part: Part) -> None:
                 elif "(Wstat: " in line:
                     files.append(" ".join(line.split()))
         part.skipped, part.costs = skipped.read().splitlines(), costs.read().splitlines()
+        part.repeats = [verdict for line in repeats.read().splitlines() if (verdict := line.partition("\t")[2])]
     part.seconds, part.remark = time.monotonic() - began, " ".join(totals)
     part.state = "ok" if process.returncode == 0 else "FAILED"
     part.failures = tests[:20] + files if process.returncode else []
@@ -133,6 +136,9 @@ def summary(parts: list[Part], total: Part) -> list[str]:
     failures = [line for part in parts for line in part.failures]
     if failures:
         lines += ["=== failed tests (at most 20 of each part) and their files", *failures]
+    repeats = [line for part in parts for line in part.repeats[:20]]
+    if repeats:
+        lines += ["=== repetitions of the failed tests", *repeats]
     width = max(10, *(len(part.name) for part in parts))
     lines += ["=== parts", *(f"{part.name:{width}} {part.state:7} {part.seconds:4.0f} s  {part.remark}".rstrip()
                              for part in [*parts, total])]
@@ -171,7 +177,8 @@ def main() -> int:
                  skipped=sorted({line for part in parts for line in part.skipped}))
     if status == 3:
         total.remark = f"the same command continues with the remaining parts ({states.count('to run')})"
-    for variable, lines in ("SKIPPED", total.skipped), ("COSTS", [line for part in parts for line in part.costs]):
+    for variable, lines in (("SKIPPED", total.skipped), ("COSTS", [line for part in parts for line in part.costs]),
+                            ("REPEATS", [f"0\t{line}" for part in parts for line in part.repeats])):
         with open(os.environ.get(variable) or os.devnull, "a", encoding="utf-8") as outer:
             outer.writelines(line + "\n" for line in lines)
     print(*summary(parts, total), sep="\n")
