@@ -267,7 +267,7 @@ help:
 	@echo 'make test-ci      what .ci/run adds besides lint: sanitizers, and the other ordinary end-to-end tests'
 	@echo 'make test-changed those of both that concern the changes since SINCE, by default the upstream branch'
 	@echo 'make test-all     the longest tests; continues where it stopped; BUDGET=60m, or PARTS="clang museum-*" for some'
-	@echo 'make steady       the end-to-end tests beside a load on CPU and disk, ROUNDS=5 times'
+	@echo 'make steady       the end-to-end tests that a change has touched, ROUNDS=20 times beside a load'
 	@echo 'make sim          the simulator for SIM_TIME=60s, in a profile-guided build of its own'
 	@echo 'make bench        raftkv-bench on one node and three, BENCH_TIME=10s each; figures in $(BUILD)/bench'
 	@echo 'make bench-peers  RaftKV, etcd 3.5 and Redis in turn (ROUNDS=3), then the load of Kubernetes (PODS=150000)'

@@ -18,12 +18,11 @@ for_first_tier=(
 for_tests=(
     "${for_first_tier[@]}" g++ patch sqlite3 git xz-utils strace chromium chromium-driver python3-selenium
     protobuf-compiler-grpc python3-h11 nghttp2-client python3-jsonschema bash-completion zsh fish python3-pexpect systemd
-    clang-format clang-tidy cppcheck # for the tests of lint's record
-    libmicrohttpd-dev # for the earlier releases that the upgrade tests build
+    clang-format clang-tidy cppcheck shfmt # for the tests of lint
 )
 for_go=(golang-go golang-etcd-server-dev)
 for_lint=(
-    "${for_unit[@]}" clang-format clang-tidy cppcheck shellcheck zsh fish mawk flake8 eslint node-typescript git patch man-db
+    "${for_unit[@]}" clang-format clang-tidy cppcheck shellcheck shfmt zsh fish mawk flake8 eslint node-typescript git patch man-db
     "${for_go[@]}"
 )
 for_fuzz=(clang libclang-rt-dev)

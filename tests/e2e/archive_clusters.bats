@@ -30,8 +30,8 @@ await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $
     archive_is '.lines | length == 1'
 }
 
-@test "a follower of the last release may be the first endpoint" {
-    build_release "$LAST_RELEASE"
+archives_through() { # COMMIT
+    build_release "$1"
     NODE_PROGRAM=$old_node start_cluster 2
     upgrade_node node2
     wait_ready
@@ -40,6 +40,15 @@ await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $
     archived_endpoints=$(url_of node1),$(url_of node2)
     start_archiver
     await_version "$(ctl put key 1)"
+}
+
+@test "a follower of the last release may be the first endpoint" {
+    archives_through "$LAST_RELEASE"
+}
+
+# bats test_tags=full
+@test "a follower of 0.3.0 may be the first endpoint" {
+    archives_through e07e91d6
 }
 
 @test "a wiped cluster is not taken for the lost one, and its restore is archived" {

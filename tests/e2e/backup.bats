@@ -305,21 +305,6 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
     assert_equal "$(ls)" b.db
 }
 
-# bats test_tags=full
-@test "backup: members of the last release confirm one, and say that they send none" {
-    build_release c87eca1
-    NODE_PROGRAM=$old_node start_cluster 3
-    put_many node1 k 1 20
-    run -4 ctl backup b.db
-    assert_output --partial 'runs an earlier release, which cannot make backups'
-    stop_node node3
-    sed -zi "1s|.*|$RAFTKV_BIN/raftkv-node|" "$(node_dir node3)/command"
-    restart_node node3
-    wait_ready
-    run -0 ctl backup b.db
-    assert_output --regexp '20 keys .* from node3'
-}
-
 @test "backup: a disk that is full, or fails, leaves the older file as it was" {
     local call error exit
     one_node --max-value-size 16MiB

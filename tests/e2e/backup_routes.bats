@@ -63,13 +63,11 @@ balancer() { start_proxy balancer.py "$1" "$(port_of node1)" "$(port_of node2)" 
 }
 
 # bats test_tags=full
-@test "backup: through a tunnel to a damaged member, it comes from another, which may run 727ee6e" {
-    build_release 727ee6e
+@test "backup: through a tunnel to a damaged member, it comes from another, which may run the last release" {
+    build_release "$LAST_RELEASE"
     NODE_PROGRAM=$old_node start_cluster 3
     three_pieces
     tunnel_to "$(port_of node1)"
-    run -4 backup_from "$via" b.db
-    assert_output --partial 'earlier release, which cannot relay'
     ctl backup direct.db
     stop_node node1
     "$RAFTKV_TEST_TOOLS/kv-sql" "$(data_dir_of node1)/kv.1.db" "UPDATE kv SET value=x'58'"

@@ -19,12 +19,3 @@ check_run() {
     jq -e '.shards == 2 and .moves >= 5' report/moves/report.json
     [ -s report/switches/report.html ]
 }
-
-# bats test_tags=long
-@test "run --moves: names the range that an election leaves without an owner in 0.2.0" {
-    build_release ceb4eeb6
-    run check_run --moves 300 --switches 100 --seed 5 --node-program "$old_node"
-    assert_failure 9
-    assert_line --regexp "^result +VIOLATED: move [0-9]+ is stuck: .* given.*; the range that begins at '.*' has no owner$"
-    assert_line --regexp '^overall +VIOLATED after [0-9]+ of 300 moves and 0 of 100 switches$'
-}

@@ -257,23 +257,3 @@ has_shrunk() { curl -sf "$(url_of node1)/metrics" | grep -x "raftkv_shrinks_tota
     assert_equal "$(sqlite3 -readonly "$(data_dir_of node1)/kv.1.db" 'SELECT count(*) FROM kv')" 0
     "$RAFTKV_BIN/raftkv-check" data "$(data_dir_of node1)"
 }
-
-# bats test_tags=full
-@test "release 0.2.0 accepts the snapshot of a file that has shrunk, and opens the file" {
-    local deleted
-    build_release ceb4eeb6
-    start_etcd_cluster 1 --history-time 1s --data-format 3
-    megabytes 4
-    one put kept yes
-    deleted=$(etcd_field Revision one del --prefix bulk/)
-    wait_until "$E2E_WAIT_SECONDS" is_compacted "$deleted"
-    one defrag
-    NODE_PROGRAM=$old_node start_standby late
-    post node1 /members "{\"name\":\"late\",\"url\":\"$(url_of late)\"}"
-    wait_until "$E2E_WAIT_SECONDS" has_logged late 'snapshot installed'
-    stop_node node1
-    NODE_PROGRAM=$old_node start_node node1
-    wait_ready node1 late
-    ctl put more yes
-    assert_equal "$(ctl get kept)" yes
-}

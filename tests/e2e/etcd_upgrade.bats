@@ -1,4 +1,4 @@
-# Members of raftkv-etcd 0.3.0 beside ours, and the switch of their cluster to the latest data format.
+# Members of earlier releases of raftkv-etcd beside ours, and the switch of their cluster to the latest data format.
 # shellcheck disable=SC2030,SC2031,SC2154,SC2317
 load helper
 load etcd
@@ -11,9 +11,30 @@ has_format() { [ "$(member_metric "$1" raftkv_data_format)" = "$2" ]; }
 upgrade() { "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of m1)" upgrade --yes; }
 start_old() { MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_member "$@"; }
 
+@test "a member of the last release founds a cluster with ours, leads it, and is upgraded" {
+    local cluster revision
+    build_release "$LAST_RELEASE"
+    cluster=--initial-cluster=$(initial_cluster m1 m2)
+    start_old m2 "$cluster"
+    start_member m1 "$cluster"
+    wait_healthy m1 m2
+    eventually ctl leader transfer m2
+    revision=$(at m1 put -w json key first | field .header.revision)
+    has_format m1 5
+    eventually ctl leader transfer m1
+    at m2 put key second
+
+    stop_node m2
+    start_member m2 "$cluster"
+    wait_healthy m1 m2
+    assert_equal "$(at m2 put -w json key third | field .header.revision)" $((revision + 2))
+    assert_equal "$(value m2 key --rev "$revision")" first
+}
+
+# bats test_tags=full
 @test "a cluster with a founder of 0.3.0 keeps format 4 until that is replaced, and then keeps its history" {
     local cluster revision latest
-    build_release "$LAST_RELEASE"
+    build_release e07e91d6
     cluster=--initial-cluster=$(initial_cluster m1 m2)
     start_old m2 "$cluster" --election-timeout=5000 # so that ours chooses the format
     start_member m1 "$cluster"
@@ -37,9 +58,10 @@ start_old() { MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_member "$@"; }
     assert_equal "$(value m1 key)" third
 }
 
+# bats test_tags=full
 @test "a node of 0.3.0 gets no vote in a cluster of format 5, and joins with our program" {
     local flags
-    build_release "$LAST_RELEASE"
+    build_release e07e91d6
     start_members 1
     at m1 put key 1
     has_format m1 5

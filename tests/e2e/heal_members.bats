@@ -138,8 +138,9 @@ replaced() {
     wait_until "$E2E_WAIT_SECONDS" roster_is node2 'node2:voter node3:voter spare:voter'
 }
 
-@test "a leader of the last release replaces nobody, and the node says why" {
-    build_release "$LAST_RELEASE"
+# bats test_tags=full
+@test "a leader of 0.3.0 replaces nobody, and the node says why" {
+    build_release e07e91d6
     NODE_PROGRAM=$old_node start_cluster 3
     upgrade_node node3
     stop_node node3

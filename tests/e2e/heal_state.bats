@@ -526,8 +526,8 @@ only_voter_damaged() { # [LEARNER]
     metric_is node2 raftkv_repairs_total 0
 }
 
-@test "a state is fetched from members of the last release" {
-    build_release "$LAST_RELEASE"
+fetches_from() { # COMMIT
+    build_release "$1"
     NODE_PROGRAM=$old_node start_cluster 3
     fill node1
     upgrade_node node3
@@ -538,6 +538,15 @@ only_voter_damaged() { # [LEARNER]
     repaired node3
     has_cold node3
     same_everywhere
+}
+
+@test "a state is fetched from members of the last release" {
+    fetches_from "$LAST_RELEASE"
+}
+
+# bats test_tags=full
+@test "a state is fetched from members of 0.3.0" {
+    fetches_from e07e91d6
 }
 
 @test "a roll leaves a log with a damaged header behind" {
@@ -563,8 +572,9 @@ only_voter_damaged() { # [LEARNER]
     has_cold node2
 }
 
-@test "under a leader of the last release, damaged members report that themselves, and take turns" {
-    build_release "$LAST_RELEASE"
+# bats test_tags=full
+@test "under a leader of 0.3.0, damaged members report that themselves, and take turns" {
+    build_release e07e91d6
     NODE_PROGRAM=$old_node start_cluster 3
     fill node1
     local name at=()

@@ -136,9 +136,6 @@ node_file() { # NAME FILE [TEXT_BEFORE]: what is in it
 build_release() { # COMMIT
     local bin status=0
     [[ ${E2E_RELEASES:-$1} == "$1" ]] || fail_with "this tier does not build $1; give the test the tag \"full\"" || return
-    if [ "$1" = c87eca1 ] && pkg-config --atleast-version=1 libmicrohttpd; then
-        skip "the release $1 crashes at its first request with libmicrohttpd 1"
-    fi
     bin=$("$REPO/tests/compat/release.sh" "$1" "$REPO/build/releases") || status=$?
     [ "$status" -ne 3 ] || skip "this clone does not have $1"
     [ "$status" -eq 0 ] || fail_with "the release $1 could not be built" || return

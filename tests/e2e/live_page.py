@@ -190,11 +190,6 @@ def coordination():
     console_keys.lookups()
 
 
-def upgrade():
-    leader()
-    sees("#members", r"term \d.*an earlier release")
-
-
 def zones():
     sees("#members", r"zone east \(preferred\)")
 
@@ -315,5 +310,5 @@ def behind():
     sees("#planned .bad", "leader|in time|majority")
 
 
-run({visit.__name__: visit for visit in (learner, operator, coordination, upgrade, zones, proxied, logins, standby,
+run({visit.__name__: visit for visit in (learner, operator, coordination, zones, proxied, logins, standby,
                                          shards, behind, editing)}[sys.argv[1]])

@@ -213,8 +213,9 @@ churn() {
     ctl put key after
 }
 
-@test "hold: a member of the last release follows and leads beside it" {
-    build_release "$LAST_RELEASE"
+# bats test_tags=full
+@test "hold: a member of 0.3.0 follows and leads beside it" {
+    build_release e07e91d6
     NODE_PROGRAM=$old_node start_cluster 2 --trailing-entries 10
     upgrade_node node1
     wait_ready

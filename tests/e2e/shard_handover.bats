@@ -48,22 +48,18 @@ wait_for_lock() {
 
 # bats test_tags=full
 @test "a range without an owner fails /health, and returns to its source once the target says that it has dropped it" {
-    build_release ceb4eeb6
-    NODE_PROGRAM=$old_node start_site a 1 --enable-faults
+    start_site a 1 --enable-faults
     start_site b 1
     wait_ready a1 b1
     lease=$(at a lease grant 8s plum)
     at a put --lease "$lease" plum 1
     crash_after_give
     drop_copy
-    restart_node a1
-    await health_is b1 503
-    grep 'has no owner' health.json
-
     stop_node b1
-    upgrade_node a1
-    await health_is a1 503
-    has_metric a1 'raftkv_shard_range_without_owner 1'
+    restart_node a1
+    await has_metric a1 'raftkv_shard_range_without_owner 1'
+    health_is a1 503
+    grep 'has no owner' health.json
 
     restart_node b1
     await shard_is a '.move.state == "idle"'

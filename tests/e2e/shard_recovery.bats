@@ -51,7 +51,7 @@ recovery() { /usr/bin/python3 -B "$REPO/tests/e2e/shard_recovery.py" "$RAFTKV_BI
 }
 
 # bats test_tags=long
-@test "so they do if some shards run 0.2.0" {
-    build_release ceb4eeb6
+@test "so they do if some shards run the last release" {
+    build_release "$LAST_RELEASE"
     recovery random --format 3,4,5 --old "$(dirname "${old_node:?}")"
 }

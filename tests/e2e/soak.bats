@@ -90,7 +90,7 @@ is_renewed() { # LOCK: it has more time than at the last call
 @test "locks and watches last through rotations, new addresses, restarts and an upgrade" {
     local cycle lock remaining_ms
     export E2E_WAIT_SECONDS=90
-    build_release ceb4eeb6
+    build_release "$LAST_RELEASE"
     NODE_PROGRAM=$old_node start_store 3
     plan_addresses
     start_programs

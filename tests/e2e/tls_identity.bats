@@ -155,9 +155,9 @@ serves() { # NAME
 }
 
 # bats test_tags=full
-@test "a cluster of 0.2.0 upgrades, renews its certificates and requires their subject, one member at a time" {
+@test "a cluster of the last release upgrades, renews its certificates and requires their subject, one member at a time" {
     local name cluster=''
-    build_release ceb4eeb6
+    build_release "$LAST_RELEASE"
     issue_clients
     for name in a1 a2 a3; do
         issue $name ca "$server,clientAuth" "$here"
@@ -165,7 +165,8 @@ serves() { # NAME
         cluster+=${cluster:+,}$name=$(https_of $name)
     done
     for name in a1 a2 a3; do
-        NODE_PROGRAM=$old_node start_node $name "${mutual[@]}" --tls-cert $name.crt --tls-key $name.key --cluster "$cluster"
+        NODE_PROGRAM=$old_node start_node $name "${mutual[@]}" --tls-cert $name.crt --tls-key $name.key --cluster "$cluster" \
+            --data-format 3
     done
     await admin a doctor
     admin a auth enable
@@ -188,9 +189,9 @@ serves() { # NAME
     serves a1
 }
 
-# Site a runs 0.2.0, and site b requires the subjects of both.
+# Site a runs the last release, and site b requires the subjects of both.
 mixed_sites() {
-    build_release ceb4eeb6
+    build_release "$LAST_RELEASE"
     certs --dir . --node b
     NODE_PROGRAM=$old_node start_tls a1 "${mutual[@]}"
     start_tls b1 "${mutual[@]}" --tls-cert b.crt --tls-key b.key --tls-member-subjects CN=node,CN=b
@@ -198,7 +199,7 @@ mixed_sites() {
 }
 
 # bats test_tags=full
-@test "a shard that requires subjects serves with one of 0.2.0" {
+@test "a shard that requires subjects serves with one of the last release" {
     mixed_sites
     admin a shard move --start m --to "$(site_urls b)" --wait "${E2E_WAIT_SECONDS}s"
     soon 'ripe.*200$' alice a1 /kv/pear
@@ -206,15 +207,15 @@ mixed_sites() {
 }
 
 # bats test_tags=full
-@test "a standby that requires subjects mirrors a cluster of 0.2.0" {
+@test "a standby that requires subjects mirrors a cluster of the last release" {
     mixed_sites
     admin a mirror start --to "$(site_urls b)" --wait "${E2E_WAIT_SECONDS}s"
     soon 'ripe.*200$' alice b1 '/kv/pear?consistency=stale'
 }
 
 # bats test_tags=full
-@test "a member of 0.2.0 serves with the authority of this release" {
-    build_release ceb4eeb6
+@test "a member of the last release serves with the authority of this release" {
+    build_release "$LAST_RELEASE"
     use_own_authority
     NODE_PROGRAM=$old_node start_tls node1 "${mutual[@]}"
     start_tls node2 "${mutual[@]}" --join "$(https_of node1)"

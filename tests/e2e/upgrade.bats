@@ -15,27 +15,20 @@ compat=$BATS_TEST_DIRNAME/../compat
     /usr/bin/python3 "$compat/surface.py" "$RAFTKV_BIN"
 }
 
-start_release() { # COMMIT
-    build_release "$1"
-    NODE_PROGRAM=$old_node start_cluster 3
-}
-
-upgrade_is_refused_for() { # NAME FORMAT
+upgrade_is_refused_for() { # NAME
     run -4 "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of "$1")" upgrade
     assert_output --partial 'earlier release'
-    post node1 "/upgrade?format=$(($2 + 1))" '{}'
+    post node1 '/upgrade?format=5' '{}'
     refused 409 conflict not_applied
     holds '.error.message | contains($name + " runs an earlier release")' --arg name "$1"
-    (($2 == 2)) || return 0
-    http POST node1 '/kv/old?add=1'
-    refused 409 upgrade_pending not_applied
 }
 
 # Replaced one by one under load: no write fails, and what clients saw was linearizable.
 # Then the cluster is switched to the latest format, still under load.
 upgrade_from() { # COMMIT FORMAT
     local name check
-    start_release "$1"
+    build_release "$1"
+    NODE_PROGRAM=$old_node start_cluster 3 --data-format "$2"
     ctl put old 1
     begin_load -s
     "$RAFTKV_BIN/raftkv-check" run --endpoints "$(endpoints)" --faults none --rate 300 --clients 4 --time 12s \
@@ -43,7 +36,7 @@ upgrade_from() { # COMMIT FORMAT
     check=$!
     for name in node1 node2 node3; do
         await_acks 300
-        [[ $name != node3 ]] || upgrade_is_refused_for node3 "$2"
+        [[ $name != node3 || $1 == "$LAST_RELEASE" ]] || upgrade_is_refused_for node3
         upgrade_node "$name"
         await_acks 300
     done
@@ -62,26 +55,26 @@ upgrade_from() { # COMMIT FORMAT
     same_everywhere
 }
 
-@test "a rolling upgrade from 0.3.0, the last release, under load" {
-    upgrade_from "$LAST_RELEASE" 4
+@test "a rolling upgrade from 0.4.0, the last release, under load" {
+    upgrade_from "$LAST_RELEASE" 5
 }
 
 # bats test_tags=full
-@test "a rolling upgrade from ceb4eeb6 under load" {
-    upgrade_from ceb4eeb6 3
+@test "a rolling upgrade from the last release in format 2 under load" {
+    upgrade_from "$LAST_RELEASE" 2
 }
 
 # bats test_tags=full
-@test "a rolling upgrade from 727ee6e under load" {
-    upgrade_from 727ee6e 2
+@test "a rolling upgrade from the last release in format 3 under load" {
+    upgrade_from "$LAST_RELEASE" 3
 }
 
-# bats test_tags=long
-@test "a rolling upgrade from c87eca1 under load" {
-    upgrade_from c87eca1 2
+# bats test_tags=full
+@test "a rolling upgrade from 0.3.0 under load" {
+    upgrade_from e07e91d6 4
 }
 
-founder_keeps_format() { # COMMIT FORMAT
+found_with() { # COMMIT FORMAT
     local list
     build_release "$1"
     prepare_node node1
@@ -92,30 +85,33 @@ founder_keeps_format() { # COMMIT FORMAT
     wait_ready node1 node2
     ctl put a 1
     applied node1
-    [ "$(metric_of node1 raftkv_data_format)" = "$2" ] # /status is the leader's, which may not know the field
+    [ "$(metric_of node1 raftkv_data_format)" = "$2" ]
     http GET node1 '/kv/a?at=now'
-    (($2 > 2)) || refused 409 upgrade_pending
+    replied 200
+}
 
+# Asks a new cluster of ours to add a node of the earlier release.
+add_old_node() {
     start_node alone
     wait_ready alone
+    put alone b 2
     NODE_PROGRAM=$old_node start_standby late
-    http POST alone /members -H 'Content-Type: application/json' -d "{\"name\":\"late\",\"url\":\"$(url_of late)\"}"
+    post alone /members "{\"name\":\"late\",\"url\":\"$(url_of late)\"}"
+}
+
+@test "a node of the last release founds a cluster of format 5 with ours, and joins one" {
+    found_with "$LAST_RELEASE" 5
+    add_old_node
+    replied 200
+    same_everywhere alone late
+}
+
+# bats test_tags=full
+@test "a cluster with a founder of 0.3.0 stays in format 4, and a later one refuses such a node" {
+    found_with e07e91d6 4
+    add_old_node
     refused 409 conflict not_applied
     holds '.error.message | contains("runs an earlier release")'
-}
-
-@test "a cluster with a founder of 0.3.0 stays in format 4, and a later one refuses such a node" {
-    founder_keeps_format "$LAST_RELEASE" 4
-}
-
-# bats test_tags=full
-@test "a cluster with a founder of 727ee6e stays in format 2, and a later one refuses such a node" {
-    founder_keeps_format 727ee6e 2
-}
-
-# bats test_tags=full
-@test "a cluster with a founder of ceb4eeb6 stays in format 3, and a later one refuses such a node" {
-    founder_keeps_format ceb4eeb6 3
 }
 
 @test "the switch from format 2 needs every member, and a snapshot then carries leases and history" {
@@ -142,12 +138,4 @@ founder_keeps_format() { # COMMIT FORMAT
     holds '.value == "1" and .lease == $lease' --arg lease "$lease"
     post "$away" /upgrade '{}'
     holds '.format == 5'
-}
-
-# bats test_tags=full
-@test "doctor and the console understand members of c87eca1" {
-    start_release c87eca1
-    wait_until "$E2E_WAIT_SECONDS" "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" doctor
-    upgrade_node node1
-    visit upgrade node1
 }

@@ -54,24 +54,24 @@ mirror_switches() {
     members_agree
 }
 
-@test "ranges move to and from a shard with members of 0.3.0, whichever release leads it" {
+@test "ranges move to and from a shard with members of 0.4.0, whichever release leads it" {
     mixed_sites "$LAST_RELEASE"
     ranges_move
 }
 
-@test "a mirror switches to and from a site with members of 0.3.0, whichever release leads it" {
+@test "a mirror switches to and from a site with members of 0.4.0, whichever release leads it" {
     mixed_sites "$LAST_RELEASE"
     mirror_switches
 }
 
 # bats test_tags=full
-@test "ranges move to and from a shard with members of 0.2.0, whichever release leads it" {
-    mixed_sites ceb4eeb6
+@test "ranges move to and from a shard with members of 0.3.0, whichever release leads it" {
+    mixed_sites e07e91d6
     ranges_move
 }
 
 # bats test_tags=full
-@test "a mirror switches to and from a site with members of 0.2.0, whichever release leads it" {
-    mixed_sites ceb4eeb6
+@test "a mirror switches to and from a site with members of 0.3.0, whichever release leads it" {
+    mixed_sites e07e91d6
     mirror_switches
 }

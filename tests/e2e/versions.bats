@@ -329,7 +329,7 @@ moves_after_restore() { # FORMAT_OF_SOURCE FORMAT_OF_TARGET
 @test "a backup from before a restore by 0.2.0 gets a warning, whose bound keeps the versions ascending" {
     local last
     build_release ceb4eeb6
-    NODE_PROGRAM=$old_node new_site a
+    new_site a --data-format 3
     at a backup a.db
     prepare_node b1
     "$old_node" restore --data-dir "$(data_dir_of b1)" a.db

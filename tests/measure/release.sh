@@ -3,14 +3,14 @@
 # from second to second, so two clusters take turns of 50 ms, each stopped with its load in between. Two clusters of one
 # program differ for as long as they live, so each round has new ones; the error printed is the standard error over rounds.
 # Usage: tests/measure/release.sh [NODES [WORK]...]; WORK: GET, PUT, or POST for batches (all three); ROUNDS (5);
-# RELEASE: a commit (727ee6e); RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh.
+# RELEASE: a commit (the last release); RAFTKV_BIN, RAFTKV_PORT: as with tests/measure/figures.sh.
 set -eu
 
 count=${1:-3} works=("${@:2}")
 [ ${#works[@]} -gt 0 ] || works=(GET PUT POST)
 # shellcheck source=tests/measure/nodes.bash
 . "$(dirname "$0")/nodes.bash" 0
-released=$("$(dirname "$0")/../compat/release.sh" "${RELEASE:-727ee6e}" "$bin/../releases" 2)
+released=$("$(dirname "$0")/../compat/release.sh" "${RELEASE:-$(<"$(dirname "$0")/../compat/last-release")}" "$bin/../releases" 2)
 bins=("$released" "$bin") urls=() # a side is 0 or 1; its load has the number before its nodes
 
 seq -f "key%g" 0 99999 | awk -v dir="$dir" -v value="$(printf %0100d 0)" '{

@@ -80,7 +80,7 @@ spec:
       initContainers:
         # The volume of a removed member survives if the StatefulSet grows again at once. That member cannot return.
         - name: discard-removed
-          image: "raftkv:0.4.0"
+          image: "raftkv:0.5.0"
           workingDir: /var/lib/raftkv
           resources:
             limits:
@@ -97,7 +97,7 @@ spec:
             - {name: data, mountPath: /var/lib/raftkv}
       containers:
         - name: raftkv
-          image: "raftkv:0.4.0"
+          image: "raftkv:0.5.0"
           workingDir: /var/lib/raftkv
           resources:
             limits:
