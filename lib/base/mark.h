@@ -30,6 +30,9 @@
     X(ROLLED_BACK_JOINT, "a joint configuration is rolled back")                                   \
     X(CONFIGURATIONS_FULL, "the table of configurations is full, and the oldest is forgotten")     \
     X(APPEND_CUT, "an append is cut short for having too many terms or configurations")            \
+    X(APPEND_TO_FORMER, "a leader appends to a member that left before this leader's start")       \
+    X(LEAVING_BLOCKED, "a leader that is removing itself cannot take writes")                      \
+    X(LEADER_LIMIT_EXCUSES, "a write may fail, because the leader's limit on values is lower")     \
     /* reads */                                                                                    \
     X(READ_JOINT, "a round of reads is confirmed by both majorities of a joint configuration")     \
     X(READ_LEASE_JOINT, "a read lease is used in a joint configuration")                           \

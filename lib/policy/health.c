@@ -1,5 +1,7 @@
 #include "lib/policy/health.h"
 
+#include "lib/base/mark.h"
+
 void health_init(struct health_view *h, const struct replica *replica, raft_id id,
                  uint64_t election_timeout_us)
 {
@@ -146,8 +148,10 @@ bool health_poll(struct health_view *h, uint64_t now_us)
     }
     h->troubles = found;
     /* A leader that is removing itself is not among the members. */
-    if (h->obstacle != REPLICA_NO_OBSTACLE && !raft_configuration_find(members(h), h->id))
+    if (h->obstacle != REPLICA_NO_OBSTACLE && !raft_configuration_find(members(h), h->id)) {
+        MARK(LEAVING_BLOCKED);
         report_blocked(h);
+    }
     if (confirms(h, h->id) && !can_commit(h) && member_lacks_configuration(h, views, count))
         report_blocked(h);
     return true;

@@ -344,7 +344,7 @@ CASES
     # The fault also fails the writes that the ballast would admit, so no tick may be due to trim the history.
     has_no_history() { [ "$(metric_of node1 raftkv_history_bytes)" = 0 ]; }
     wait_until "$E2E_WAIT_SECONDS" has_no_history
-    flushed node1
+    flushed --to-wal node1
     ctl fault add disk-full
     wait_until "$E2E_WAIT_SECONDS" grep -q 'backup given up' "$(log_of node1)"
     go_on

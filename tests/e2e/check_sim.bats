@@ -17,24 +17,27 @@ check() {
     assert_line 'no violation'
 }
 
-@test "sim: no false alarm for a member that left before its leader's start, and is added again" {
-    run check sim --seed 57791 --without shards
-    assert_success
+# A change of the simulator can give a seed another run, so the next seeds follow until one reaches the mark.
+passes_situation() { # SEED SENTENCE_OF_THE_MARK
+    local seed
+    for ((seed = $1; seed < $1 + 1000; seed++)); do
+        run check sim --seeds "$seed..$seed" --coverage
+        assert_line 'no violation'
+        [[ $output != *" 1  $2"* ]] || return 0
+    done
+    fail_with "no seed has reached this situation: $2"
 }
 
-@test "sim: an append that fails after its peer was forgotten is no news" {
-    run check sim --seed 75518 --without indexes
-    assert_success
+@test "sim: no false alarm for a member that left before its leader's start" {
+    passes_situation 38 "a leader appends to a member that left before this leader's start"
 }
 
 @test "sim: no false alarm where a client's values are too large for its leader" {
-    run check sim --seed 213068
-    assert_success
+    passes_situation 5 "a write may fail, because the leader's limit on values is lower"
 }
 
 @test "sim: a leader that is removing itself does not call itself writable" {
-    run check sim --seed 7710 --without indexes
-    assert_success
+    passes_situation 2 'a leader that is removing itself cannot take writes'
 }
 
 @test "sim: a configuration counts once, and a fault only if it happens" {

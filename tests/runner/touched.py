@@ -7,6 +7,7 @@ through others. The commit is the same as for subjects.py.
 import re
 import subprocess
 import sys
+from functools import cache
 from pathlib import Path
 
 import subjects
@@ -18,6 +19,7 @@ DEFINITION = re.compile(r'^(?:(@test ".*") \{$|(\w+)\(\) \{)(.*\}(?: +#.*)?$|(?s
 COMMON = {"", "setup", "setup_file", "teardown", "teardown_file"}
 
 
+@cache
 def definitions(text: str) -> dict[str, str]:
     code = re.sub(r"^\s*#.*\n", "", text, flags=re.M)
     found = {test or function: body for test, function, body in DEFINITION.findall(code)}
@@ -32,16 +34,21 @@ def changed_definitions(name: str, commit: str) -> set[str]:
     return {key for key, body in definitions(tree.text_of(name)).items() if body != before.get(key)}
 
 
-def used_by(test_file: str, files: set[str]) -> set[str]:
+@cache
+def named_in(name: str, files: frozenset[str]) -> set[str]:
+    return tree.named_by(tree.code_of(name), set(files))
+
+
+def used_by(test_file: str, files: frozenset[str]) -> set[str]:
     """Returns the file, and those that it loads or runs."""
     used, added = set(), {test_file}
     while added:
         used |= added
-        added = tree.named_by("\n".join(map(tree.code_of, added)), files - used)
+        added = set().union(*(named_in(name, files) for name in added)) - used
     return used
 
 
-def touched_in(test_file: str, files: set[str], changes: dict[str, set[str]]) -> list[str]:
+def touched_in(test_file: str, files: frozenset[str], changes: dict[str, set[str]]) -> list[str]:
     used = used_by(test_file, files)
     if used.isdisjoint(changes):
         return []
@@ -65,7 +72,7 @@ def main() -> int:
     except LookupError as error:
         print(f"cannot tell which files have changed: {error}", file=sys.stderr)
         return 2
-    files = {name for name in tree.files() if name.startswith("tests/e2e/")}
+    files = frozenset(name for name in tree.files() if name.startswith("tests/e2e/"))
     changes = {name: changed_definitions(name, commit) for name in changed & files}
     test_files = {name for name in files if name.endswith(".bats")}
     for test_file in sorted(test_files):

@@ -53,6 +53,15 @@ static void io_membership(void *self, const struct membership *latest)
     n->memberships++;
 }
 
+static void io_stepped(void *self, const struct raft_event *event, const struct raft_update *update,
+                       int status)
+{
+    struct rig_node *n = self;
+    (void)update;
+    (void)status;
+    n->unreachables += event->type == RAFT_UNREACHABLE;
+}
+
 static void io_state_changed(void *self)
 {
     ((struct rig_node *)self)->state_changes++;
@@ -384,6 +393,7 @@ void rig_start(struct rig *r, raft_id id)
         .answer = io_answer,
         .membership = io_membership,
         .state_changed = io_state_changed,
+        .stepped = io_stepped,
     };
     struct replica_options options = r->options;
     struct raft_run *runs = mem_calloc(n->disk.count + 1, sizeof *runs);

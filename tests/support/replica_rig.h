@@ -174,6 +174,7 @@ struct rig_node {
     unsigned compactions;
     raft_index compacted;
     unsigned state_changes, memberships;
+    unsigned unreachables; /* failures of requests that the core has heard of */
     bool known[RIG_NODES]; /* whose address it was told */
 };
 

@@ -679,6 +679,22 @@ static void members_come_and_go(void)
     }
 }
 
+/* A peer without a place has no stream, so the append belongs to one that has ended. */
+static void append_fails_after_its_peer_is_forgotten(void)
+{
+    struct rig *r = rig_new((struct rig_plan){.alone = true, .spares = 1});
+    struct peer_request_info asked = {.to = 4, .type = RAFT_APPEND, .stream = 1, .seq = 1};
+
+    rig_lead(r);
+    asked.term = raft_term_current(rig_core(r, 1));
+    replica_peer_failed(rig_replica(r, 1), &asked, r->now_us);
+    CHECK_EQ(r->nodes[1].unreachables, 0);
+    asked.type = RAFT_HEARTBEAT;
+    replica_peer_failed(rig_replica(r, 1), &asked, r->now_us);
+    CHECK_EQ(r->nodes[1].unreachables, 1);
+    rig_free(r);
+}
+
 /* ---- in ---- */
 
 /* `entries` of leader 2's term 5 behind entry 1. */
@@ -1249,6 +1265,7 @@ static const struct test_case cases[] = {
     {"out: the disk's answer comes too late", disk_read_comes_too_late},
     {"out: the wire over a change of leadership", wire_over_a_change_of_leadership},
     {"out: members come and go", members_come_and_go},
+    {"out: an append fails after its peer is forgotten", append_fails_after_its_peer_is_forgotten},
     {"in: any order within the window", any_order},
     {"in: what is on its way is waited for", gap_is_waited_for},
     {"in: a restarted follower resumes the stream at once", stream_is_resumed},

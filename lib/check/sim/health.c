@@ -95,9 +95,12 @@ static bool is_excused(const struct sim_node *n)
 {
     raft_id id = raft_leader(replica_raft(n->replica));
     const struct sim_node *leader = &n->sim->nodes[id];
-    return id != 0 &&
-           ((leader->ledger.space > 0 && leader->ledger.space < UINT64_MAX) ||
-            leader->value_bytes_max < n->value_bytes_max || n->cut_until_us[id] > n->sim->now_us);
+    if (id != 0 && leader->value_bytes_max < n->value_bytes_max) {
+        MARK(LEADER_LIMIT_EXCUSES);
+        return true;
+    }
+    return id != 0 && ((leader->ledger.space > 0 && leader->ledger.space < UINT64_MAX) ||
+                       n->cut_until_us[id] > n->sim->now_us);
 }
 
 /* Counts writes only at intervals, because simultaneous writes may all fail for one transient

@@ -46,6 +46,8 @@ void audit_sent(struct sim_node *n, const struct peer_message *m)
         return;
     uint64_t bytes = check_entries(n, m);
     /* The receiver may have left the cluster before this node started. */
+    if (witness_bit(m->message.to) & ~n->witness.sets.members & ~n->ledger.left)
+        MARK(APPEND_TO_FORMER);
     n->ledger.left |= witness_bit(m->message.to) & ~n->witness.sets.members;
     if (m->stream > p->stream) {
         p->stream = m->stream;
