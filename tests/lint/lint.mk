@@ -9,7 +9,7 @@ lint_cflags = -std=c11 $(DEFINES) -DRAFTKV_TEST_VFS $(filter-out -Werror,$(WARNI
 verdicts = LINT_CFLAGS='$(lint_cflags)' LINT_OUT=$(BUILD)/lint LINT_SAMPLE=$(LINT_SAMPLE) JOBS=$(JOBS) tests/lint/verdicts.py
 
 linters := $(addprefix lint-,layers pure words links conformance man museum tiers)
-file_linters := $(addprefix lint-,format shell python scripts go vet cppcheck tidy)
+file_linters := $(addprefix lint-,format shell assertions python scripts go vet cppcheck tidy)
 .PHONY: lint lint-all $(linters) $(file_linters)
 lint:
 	+@$(submake) -k $(linters); status=$$?; $(verdicts) && exit $$status

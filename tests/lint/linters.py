@@ -52,6 +52,10 @@ def with_siblings(name: str) -> frozenset[str]:
     return frozenset(matching(f"{Path(name).parent}/*{Path(name).suffix}"))
 
 
+def with_shared_functions(name: str) -> frozenset[str]:
+    return frozenset([name, *matching("tests/e2e/*.bash")])
+
+
 @dataclass(frozen=True)
 class Linter:
     name: str
@@ -93,6 +97,8 @@ LINTERS = [
            ".clang-format", batch=50, recorded=False),
     Linter("shell", "*.sh *.bash *.bats .ci/run debian/*rm debian/*inst", "shellcheck -x {}", "shellcheck --version",
            ".shellcheckrc", with_includes),
+    Linter("assertions", "tests/e2e/*.bats", "tests/lint/assertions.py {}", "shfmt --version",
+           "tests/lint/assertions.py", with_shared_functions, batch=sys.maxsize),
     Linter("zsh", "*.zsh", "zsh -n {}", recorded=False),
     Linter("fish", "*.fish", "fish --no-config -n {}", recorded=False),
     Linter("awk", "*.awk", "mawk -W dump -f {} >/dev/null", recorded=False),
