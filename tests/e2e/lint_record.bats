@@ -35,8 +35,7 @@ ci() { # [VARIABLE=VALUE…]
 # Names the commit and the new contents in every way that a hand can, and gives each file the verdicts of the other.
 move_record() {
     sed -i 's/one\.c/x/; s/two\.c/one.c/; s/^lib\/x/lib\/two.c/' tests/lint/passed
-    { git rev-parse HEAD 'HEAD^{tree}' && git hash-object lib/* && sha256sum lib/*
-    cat build/lint/passed; } >>tests/lint/passed
+    { git rev-parse HEAD 'HEAD^{tree}'; git hash-object lib/*; sha256sum lib/*; cat build/lint/passed; } >>tests/lint/passed
     commit
 }
 

@@ -28,7 +28,7 @@ TAG_LINE = re.compile(r"^\s*#\s*bats\s+(file|test)_tags=(.*)\n(@test )?", re.M)
 def unreached(commands: str, files: list[str]) -> set[str]:
     tests = {name for name in files if name.startswith("tests/") and name.endswith(PROGRAMS)
              and not any(tree.matches(name, pattern) for pattern in NOT_TESTS)}
-    paths = set(re.findall(r"tests/[\w./-]+", commands))
+    paths = set(re.findall(r"(?<![\w-])tests/[\w./-]+", commands))
     added = {name for name in tests if BY_WILDCARD.fullmatch(name) or paths & {name, name.removesuffix(".c")}}
     added |= tree.named_by(re.sub(r"\S*/\S*", "", commands), tests)  # the arguments of tests/etcd/run.sh
     while added:
