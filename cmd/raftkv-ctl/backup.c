@@ -6,6 +6,7 @@
 
 #include "cmd/raftkv-ctl/interruption.h"
 #include "cmd/raftkv-ctl/shard/shard.h"
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/json/api.h"
@@ -126,8 +127,8 @@ void backup_report(const struct ctl *c, const struct backup_options *how,
 static int status_of(struct ctl *c, int code, struct err *err)
 {
     /* The refusal concerns the first step, and would suggest that a lesser right is enough. */
-    if (code == ERR_FORBIDDEN && strstr(err->text, "role"))
-        err_set(err, code, "a backup needs the role admin");
+    if (code == ERR_FORBIDDEN && err->cause == CAUSE_LACKS_RIGHT)
+        err_caused(err, code, CAUSE_LACKS_RIGHT, "a backup needs the role admin");
     return code ? ctl_failed(c, code, err, NULL) : EXIT_DONE;
 }
 

@@ -250,7 +250,7 @@ static int run(const char *source, const char *file, struct err *err)
                      : write_file(e, file, directory, err);
     }
     if (code == 0 && incomplete.code != 0)
-        code = err_set(err, incomplete.code, "%s", incomplete.text);
+        code = err_copy(err, incomplete.code, &incomplete);
     export_free(e);
     kv_view_close(view);
     mem_free(copy);

@@ -19,8 +19,7 @@ const char *malloc_conf = "background_thread:true,dirty_decay_ms:2000,narenas:1"
 
 static int failed(const struct err *err)
 {
-    /* The salvage cannot read etcd's own files. */
-    const char *advice = strstr(err->text, "/member/") ? NULL : member_damage_advice(err);
+    const char *advice = member_damage_advice(err);
     fprintf(stderr, "raftkv-etcd: %s%s%s\n", err->text, advice ? "; " : "", advice ? advice : "");
     return err_exit_status(err->code);
 }

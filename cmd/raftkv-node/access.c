@@ -70,7 +70,7 @@ static bool advise_on_entries(const char *data_dir, const struct err *failure, s
 bool access_advise(const struct opt_set *set, const char *data_dir, const struct err *failure,
                    struct err *advice)
 {
-    const bool denied = strstr(failure->text, strerror(EACCES)) != NULL;
+    const bool denied = failure->errnum == EACCES;
     for (size_t i = 0; denied && i < set->option_count; i++) {
         const struct opt *o = &set->options[i];
         if (o->type != OPT_STRING || strcmp(o->argument, "FILE") != 0)

@@ -392,7 +392,7 @@ static int read_config(const bool *seen, struct err *err)
         return 0;
     int code = text_file_whole(set.config, CONFIG_BYTES_MAX, &text, &detail);
     if (code != 0) {
-        code = err_set(err, ERR_USAGE, "--config: %s", detail.text);
+        code = err_reword(err, ERR_USAGE, &detail, "--config: %s", detail.text);
     } else if (text.len == 0 || strspn((const char *)text.data, " \t\r\n") == text.len) {
         code = err_set(err, ERR_USAGE,
                        "--config %s: the file is empty; it must hold a JSON object, which is {} "
@@ -402,9 +402,9 @@ static int read_config(const bool *seen, struct err *err)
         code = json_config_object(slice_of(text.data, text.len), may_be_list, assign,
                                   (void *)(uintptr_t)seen, &detail);
         if (code != 0) {
-            code = detail.code == ERR_USAGE
-                       ? err_set(err, ERR_USAGE, "%s", detail.text)
-                       : err_set(err, ERR_USAGE, "--config %s: %s", set.config, detail.text);
+            code = detail.code == ERR_USAGE ? err_copy(err, ERR_USAGE, &detail)
+                                            : err_reword(err, ERR_USAGE, &detail, "--config %s: %s",
+                                                         set.config, detail.text);
         }
     }
     buf_release(&text);

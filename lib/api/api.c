@@ -4,12 +4,15 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "lib/base/cause.h"
+#include "lib/base/last_release.h"
+
 const char *const api_timing_names[API_TIMINGS] = {"queue", "persist", "replicate", "commit",
                                                    "apply", "read",    "forward"};
 
 int api_error_from(struct api_error *e, const struct err *err, enum outcome outcome)
 {
-    *e = (struct api_error){.code = err->code, .outcome = outcome};
+    *e = (struct api_error){.code = err->code, .outcome = outcome, .cause = err->cause};
     e->retryable = err->code == ERR_NO_LEADER || err->code == ERR_OVERLOADED ||
                    err->code == ERR_AGAIN || err->code == ERR_CONFLICT ||
                    err->code == ERR_SHUTTING_DOWN || err->code == ERR_STANDBY ||
@@ -26,6 +29,11 @@ int api_error_set(struct api_error *e, int code, enum outcome outcome, const cha
     err_vset(&err, code, fmt, ap);
     va_end(ap);
     return api_error_from(e, &err, outcome);
+}
+
+void api_error_take_cause(struct api_error *e, const char *header)
+{
+    e->cause = last_release_cause(cause_by_name(header), e->code, e->message, NULL);
 }
 
 int api_error_too_large(struct api_error *e, enum outcome outcome, uint64_t limit, uint64_t actual,
@@ -69,6 +77,13 @@ void api_refuse_err(struct api_call *call, const struct err *err)
     struct api_error e;
     api_error_from(&e, err, call->refused_outcome);
     api_finish_error(call, &e);
+}
+
+void api_refuse_as(struct api_call *call, const struct api_error *e)
+{
+    struct err err;
+    err_caused(&err, e->code, e->cause, "%s", e->message);
+    api_refuse_err(call, &err);
 }
 
 void api_refuse(struct api_call *call, int code, const char *fmt, ...)

@@ -432,6 +432,8 @@ void api_finish(struct api_call *call, struct api_response *response);
 void api_finish_error(struct api_call *call, const struct api_error *e);
 /* These report that the request had no effect. */
 void api_refuse_err(struct api_call *call, const struct err *err);
+/* Refuses it with the code, cause and message of another call's error. */
+void api_refuse_as(struct api_call *call, const struct api_error *e);
 void api_refuse(struct api_call *call, int code, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
 

@@ -69,12 +69,15 @@ struct api_error {
     const struct api_owner
         *owner;            /* for wrong_shard; it is borrowed, may be NULL, and is not decoded */
     unsigned auth_refusal; /* enum auth_refusal, for API_AUTH_READ and API_AUTH_CHANGE; 0: none */
+    int cause;             /* enum err_cause; it travels in CAUSE_HEADER, and not in the body */
 };
 
 /* Fills `e` from `err`, marks it retryable if its code is a transient one, and returns the code. */
 int api_error_from(struct api_error *e, const struct err *err, enum outcome outcome);
 int api_error_set(struct api_error *e, int code, enum outcome outcome, const char *fmt, ...)
     __attribute__((format(printf, 4, 5)));
+/* Sets the cause of an error that another node has sent. `header` is its CAUSE_HEADER, or NULL. */
+void api_error_take_cause(struct api_error *e, const char *header);
 /* Like api_error_set, for ERR_TOO_LARGE with its numbers. */
 int api_error_too_large(struct api_error *e, enum outcome outcome, uint64_t limit, uint64_t actual,
                         const char *fmt, ...) __attribute__((format(printf, 5, 6)));
@@ -220,6 +223,7 @@ struct api_mirror {
     uint64_t lag_ms;
     bool broken;                  /* the mirror cannot go on without an operator */
     char problem[ERR_TEXT_BYTES]; /* why it does not advance; "" if it does */
+    int cause;                    /* of that problem, or CAUSE_NONE; it travels in CAUSE_HEADER */
 };
 
 /* A page of the writes that a deposed cluster has and its partner lacks. */
@@ -232,12 +236,13 @@ struct api_lost {
 
 /* ---- health ---- */
 
+struct problems; /* see problems.h */
+
 struct api_readiness {
     bool ready;
-    int code; /* the error code to report if the node is not ready */
-    /* One line for each check: "[+]NAME ok" or "[-]NAME REASON". Lines that begin with "[!]" describe
-     * other members, and do not affect `ready`. */
-    const char *checks;
+    int code;                      /* the error code to report if the node is not ready */
+    const struct problems *checks; /* one has failed unless the node is ready */
+    const char *causes;            /* the value of CAUSE_HEADER for them, or NULL */
 };
 
 struct api_health {
@@ -246,8 +251,7 @@ struct api_health {
     char leader[LIMIT_NAME_BYTES + 1]; /* "": none */
     int fault_tolerance;
     uint32_t member_count;
-    struct slice problems; /* sentences, each terminated by a NUL */
-    const char *warning;   /* lines with risks that do not affect the status, or NULL */
+    const struct problems *problems; /* with the warnings, which do not affect the status */
 };
 
 /* One series of a metric. The series of a metric follow each other. */

@@ -1,6 +1,7 @@
 /* etcd's HTTP routes for monitoring: /health, /livez, /readyz, /metrics and /version. */
 #include <string.h>
 
+#include "lib/api/problems.h"
 #include "lib/api_etcd/gateway_internal.h"
 #include "lib/api_etcd/transcode.h"
 #include "lib/api_http/http_api.h"
@@ -31,30 +32,27 @@ static void reply_health(struct http_request *r, struct slice reason)
 
 /* ---- the etcd port of raftkv-node ---- */
 
-/* Returns whether the node is ready. Initialises `checks` with the lines of struct api_readiness. */
-static bool is_ready(const struct etcd_api *api, struct buf *checks)
+static bool is_ready(const struct etcd_api *api, struct problems *checks)
 {
     const struct api_caller anybody = {0};
     struct api_error e;
-    buf_init(checks, CHECKS_BYTES);
     if (server_admit(api->server, server_access(API_READY), &anybody, &e) != 0) {
-        buf_printf(checks, "[-]node %s\n", e.message);
+        problems_add_check(checks, PROBLEM_FAILURE, e.cause, "node", "%s", e.message);
         return false;
     }
     if (!server_ready(api->server, checks))
         return false;
     if (!server_upgraded(api->server))
-        buf_append_str(checks,
-                       "[-]format etcd's API needs data format 3; run raftkv-ctl upgrade\n");
+        problems_add_check(checks, PROBLEM_FAILURE, CAUSE_OLD_FORMAT, "format",
+                           "etcd's API needs data format 3; run raftkv-ctl upgrade");
     return server_upgraded(api->server);
 }
 
-/* Returns the explanation of the first check that has failed, without the name of the check. */
-static struct slice first_failed(const struct buf *checks)
+/* Returns the explanation of the first check that has failed, which is never empty. */
+static struct slice first_failed(const struct problems *checks)
 {
-    const char *line = checks->len ? strstr((const char *)checks->data, "[-]") : NULL;
-    const char *why = line ? strchr(line, ' ') : NULL;
-    return why ? slice_of(why + 1, strcspn(why + 1, "\n")) : slice_str("not ready");
+    const struct problem *failed = problems_first(checks, PROBLEM_FAILURE);
+    return slice_str(failed && failed->text[0] ? failed->text : "not ready");
 }
 
 /* It says whether a linearizable read would be served. With serializable=true it is a liveness probe,
@@ -62,19 +60,23 @@ static struct slice first_failed(const struct buf *checks)
 static void serve_health(struct etcd_api *api, struct http_request *r)
 {
     static const char alone[] = "serializable=true";
-    struct buf checks;
+    struct problems checks = {0};
     bool good = (is_ready(api, &checks) && server_primary(api->server, &checks)) ||
                 (r->query.len > 0 && memmem(r->query.data, r->query.len, alone, sizeof(alone) - 1));
     reply_health(r, good ? slice_str("") : first_failed(&checks));
-    buf_release(&checks);
+    problems_release(&checks);
 }
 
 static void serve_readyz(struct etcd_api *api, struct http_request *r)
 {
-    struct buf checks;
+    struct problems checks = {0};
     bool good = is_ready(api, &checks);
-    reply_with(r, good, PLAIN, good ? slice_str("ok\n") : slice_of(checks.data, checks.len));
-    buf_release(&checks);
+    struct buf lines;
+    buf_init(&lines, CHECKS_BYTES);
+    problems_write_lines(&checks, &lines);
+    reply_with(r, good, PLAIN, good ? slice_str("ok\n") : slice_of(lines.data, lines.len));
+    buf_release(&lines);
+    problems_release(&checks);
 }
 
 static void serve_livez(struct etcd_api *api, struct http_request *r)
@@ -115,10 +117,11 @@ static bool has_parameter(const struct http_request *r, const char *name, const 
 }
 
 /* A check returns why it has failed, or an empty text. The reason may point into `scratch`. */
-typedef struct slice check_fn(struct server *s, const struct api_node *node, struct buf *scratch);
+typedef struct slice check_fn(struct server *s, const struct api_node *node,
+                              struct problems *scratch);
 
 static struct slice check_serializable(struct server *s, const struct api_node *node,
-                                       struct buf *scratch)
+                                       struct problems *scratch)
 {
     (void)node, (void)scratch;
     return slice_str(server_reads_hang(s) ? "a read from the disk hangs" : "");
@@ -126,7 +129,7 @@ static struct slice check_serializable(struct server *s, const struct api_node *
 
 /* A member that repairs its files is alive, and must not be restarted for that. */
 static struct slice check_readable(struct server *s, const struct api_node *node,
-                                   struct buf *scratch)
+                                   struct problems *scratch)
 {
     return node->repairing ? slice_str("this member is repairing its files")
                            : check_serializable(s, node, scratch);
@@ -134,19 +137,18 @@ static struct slice check_readable(struct server *s, const struct api_node *node
 
 /* It answers at once from what the member knows, where etcd would wait for a read to time out. */
 static struct slice check_linearizable(struct server *s, const struct api_node *node,
-                                       struct buf *scratch)
+                                       struct problems *scratch)
 {
     (void)node;
     if (server_serves(s))
         return slice_str("");
     server_ready(s, scratch);
-    const struct slice why = first_failed(scratch);
-    return why.len > 0 ? why : slice_str("not ready");
+    return first_failed(scratch);
 }
 
 /* The other members go on serving when one has diverged, so only its own alarm counts. */
 static struct slice check_corruption(struct server *s, const struct api_node *node,
-                                     struct buf *scratch)
+                                     struct problems *scratch)
 {
     (void)s, (void)scratch;
     for (uint32_t i = 0; i < node->alarm_count; i++)
@@ -155,7 +157,8 @@ static struct slice check_corruption(struct server *s, const struct api_node *no
     return slice_str("");
 }
 
-static struct slice check_voter(struct server *s, const struct api_node *node, struct buf *scratch)
+static struct slice check_voter(struct server *s, const struct api_node *node,
+                                struct problems *scratch)
 {
     (void)s, (void)scratch;
     return slice_str(node->learner ? "not supported for learner" : "");
@@ -177,11 +180,11 @@ enum { CHECK_COUNT = sizeof(checks_of_etcd) / sizeof(checks_of_etcd[0]) };
 static void serve_checks(struct etcd_api *api, struct http_request *r)
 {
     struct api_node node;
-    struct buf lines, scratch;
+    struct problems scratch = {0};
+    struct buf lines;
     bool good = true;
     server_describe(api->server, &node);
     buf_init(&lines, CHECKS_BYTES);
-    buf_init(&scratch, CHECKS_BYTES);
     for (const struct check *c = checks_of_etcd; c < checks_of_etcd + CHECK_COUNT; c++) {
         const char *name = strrchr(c->path, '/') + 1;
         bool below = slice_compare(r->path, slice_of(c->path, (size_t)(name - c->path) - 1)) == 0;
@@ -199,11 +202,12 @@ static void serve_checks(struct etcd_api *api, struct http_request *r)
         buf_clear(&lines);
     buf_append_str(&lines, good ? "ok\n" : "");
     reply_with(r, good, PLAIN, slice_of(lines.data, lines.len));
-    buf_release(&scratch);
+    problems_release(&scratch);
     buf_release(&lines);
 }
 
-static struct slice sickness(struct server *s, const struct http_request *r, struct buf *scratch)
+static struct slice sickness(struct server *s, const struct http_request *r,
+                             struct problems *scratch)
 {
     struct api_node node;
     server_describe(s, &node);
@@ -221,13 +225,12 @@ static struct slice sickness(struct server *s, const struct http_request *r, str
 
 static void serve_health_with_alarms(struct etcd_api *api, struct http_request *r)
 {
-    struct buf scratch;
-    buf_init(&scratch, CHECKS_BYTES);
+    struct problems scratch = {0};
     const struct slice reason = sickness(api->server, r, &scratch);
     api->health_successes += reason.len == 0;
     api->health_failures += reason.len > 0;
     reply_health(r, reason);
-    buf_release(&scratch);
+    problems_release(&scratch);
 }
 
 static void encode_samples(void *out, const struct api_sample *samples, size_t count)

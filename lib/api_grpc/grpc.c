@@ -5,6 +5,7 @@
 
 #include "lib/api_grpc/grpc_internal.h"
 #include "lib/api_grpc/reflection.h"
+#include "lib/base/cause.h"
 #include "lib/base/mem.h"
 
 enum {
@@ -87,12 +88,14 @@ static void answer_error(struct grpc_call *call, enum api_op op, const struct ap
 {
     static const char *const outcomes[] = {
         [OUTCOME_NOT_APPLIED] = "not_applied", [OUTCOME_UNKNOWN] = "unknown"};
-    struct grpc_trailer trailers[7] = {{"raftkv-error", err_name(e->code)}};
+    struct grpc_trailer trailers[8] = {{"raftkv-error", err_name(e->code)}};
     struct grpc_answer a = {
         .status = status_of(e), .message = e->message, .trailers = trailers, .trailer_count = 1};
     char version[24], oldest[24], owner[HEX128_BYTES], found[GRPC_MISSES_SHOWN * GRPC_MISS_BYTES];
     if (e->outcome != OUTCOME_NONE)
         trailers[a.trailer_count++] = (struct grpc_trailer){"raftkv-outcome", outcomes[e->outcome]};
+    if (e->cause != CAUSE_NONE)
+        trailers[a.trailer_count++] = (struct grpc_trailer){"raftkv-cause", cause_name(e->cause)};
     if (e->has_version) {
         snprintf(version, sizeof(version), "%" PRIu64, e->version);
         trailers[a.trailer_count++] = (struct grpc_trailer){"raftkv-version", version};

@@ -1,7 +1,7 @@
 /* Encodes the responses about the cluster and the node. */
 #include <inttypes.h>
-#include <string.h>
 
+#include "lib/api/problems.h"
 #include "lib/api_http/http_internal.h"
 #include "lib/json/api_faults.h"
 
@@ -44,23 +44,64 @@ void encode_leader(const struct http_exchange *x, const struct api_response *res
                leader->name, hex64(leader->id, id), leader->url, response->leader->term);
 }
 
+/* Appends a field with the texts of the problems of one kind. */
+static void put_texts(const char *field, const struct problems *p, enum problem_kind kind,
+                      struct buf *out)
+{
+    const char *comma = "";
+    buf_printf(out, ",\"%s\":[", field);
+    for (size_t i = 0; i < p->count; i++) {
+        if (p->list[i].kind != kind)
+            continue;
+        buf_append_str(out, comma);
+        json_quote(slice_str(p->list[i].text), out);
+        comma = ",";
+    }
+    buf_append_byte(out, ']');
+}
+
+/* The same for their causes. These omit the texts, which the doctor of 0.4.0 would report twice. */
+static void put_causes(const char *field, const struct problems *p, enum problem_kind kind,
+                       struct buf *out)
+{
+    const char *comma = "";
+    buf_printf(out, ",\"%s\":[", field);
+    for (size_t i = 0; i < p->count; i++) {
+        const struct problem *one = &p->list[i];
+        if (one->kind != kind)
+            continue;
+        buf_printf(out, "%s{\"cause\":\"%s\"", comma, cause_name(one->cause));
+        if (one->member[0]) {
+            buf_append_str(out, ",\"member\":");
+            json_quote(slice_str(one->member), out);
+        }
+        buf_append_byte(out, '}');
+        comma = ",";
+    }
+    buf_append_byte(out, ']');
+}
+
 void encode_ready(const struct http_exchange *x, const struct api_response *response,
                   struct reply *reply)
 {
     const struct api_readiness *r = response->readiness;
+    if (r->causes)
+        reply_header(reply, CAUSE_HEADER, r->causes);
     if (x->verbose) {
         reply->status = r->ready ? 200 : 503;
         reply->content_type = "text/plain; charset=utf-8";
-        buf_append_str(reply->body, r->checks);
+        problems_write_lines(r->checks, reply->body);
     } else if (r->ready) {
         buf_append_str(reply->body, "{\"status\":\"ready\"}");
     } else {
-        const char *failed = strstr(r->checks, "[-]") + 3;
+        const struct problem *failed = problems_first(r->checks, PROBLEM_FAILURE);
         struct api_error e;
-        api_error_set(&e, r->code, OUTCOME_NONE, "not ready: %.*s", (int)strcspn(failed, "\n"),
-                      failed);
+        api_error_set(&e, r->code, OUTCOME_NONE, "not ready: %s %s", failed->check, failed->text);
         reply->status = err_http_status(e.code);
-        api_error_encode(&e, reply->body);
+        if (api_error_encode(&e, reply->body) == 0)
+            reply->body->len--; /* reopens the outer object */
+        put_causes("causes", r->checks, PROBLEM_FAILURE, reply->body);
+        buf_append_byte(reply->body, '}');
     }
 }
 
@@ -77,19 +118,14 @@ void encode_health(const struct http_exchange *x, const struct api_response *res
         json_quote(slice_str(h->leader), out);
     else
         buf_append_str(out, "null");
-    buf_printf(out, ",\"fault_tolerance\":%d,\"members\":%u,\"problems\":[", h->fault_tolerance,
-               h->member_count);
-    for (size_t at = 0; at < h->problems.len;) {
-        struct slice problem = slice_str((const char *)h->problems.data + at);
-        buf_append_str(out, at > 0 ? "," : "");
-        json_quote(problem, out);
-        at += problem.len + 1;
+    buf_printf(out, ",\"fault_tolerance\":%d,\"members\":%u", h->fault_tolerance, h->member_count);
+    put_texts("problems", h->problems, PROBLEM_FAILURE, out);
+    put_causes("causes", h->problems, PROBLEM_FAILURE, out);
+    if (problems_first(h->problems, PROBLEM_WARNING)) {
+        put_texts("warnings", h->problems, PROBLEM_WARNING, out);
+        put_causes("warning_causes", h->problems, PROBLEM_WARNING, out);
     }
-    for (const char *at = h->warning, *end; at && (end = strchr(at, '\n')) != NULL; at = end + 1) {
-        buf_append_str(out, at == h->warning ? "],\"warnings\":[" : ",");
-        json_quote(slice_of(at, (size_t)(end - at)), out);
-    }
-    buf_append_str(out, "]}");
+    buf_append_byte(out, '}');
 }
 
 void encode_backup(const struct http_exchange *x, const struct api_response *response,

@@ -9,6 +9,8 @@
 #include <string.h>
 
 #include "lib/api_http/http_internal.h"
+#include "lib/base/cause.h"
+#include "lib/base/last_release.h"
 #include "lib/base/version.h"
 #include "lib/json/api_mirror.h"
 
@@ -92,6 +94,7 @@ static int decode_response(const struct server_attempt *attempt, const struct li
 {
     const struct api_request *q = attempt->request;
     const char *index = link_reply_header(reply, "RaftKV-Index");
+    const char *causes = link_reply_header(reply, CAUSE_HEADER);
     const char *timings = q->timings ? link_reply_header(reply, "Server-Timing") : NULL;
     struct err err;
     d->response = (struct api_response){.index = index ? strtoull(index, NULL, 10) : 0,
@@ -104,6 +107,8 @@ static int decode_response(const struct server_attempt *attempt, const struct li
     if (reply->status != 200) {
         d->response.error = &d->error;
         int code = api_error_decode(reply->body, &d->error, &err);
+        if (code == 0)
+            api_error_take_cause(&d->error, causes);
         if (code == 0 && (d->error.code == ERR_NOT_FOUND ||
                           (d->error.code == ERR_BAD_REQUEST && q->op == API_UPGRADE)))
             explain_missing_route(attempt, &d->error);
@@ -115,7 +120,11 @@ static int decode_response(const struct server_attempt *attempt, const struct li
     }
     if (is_for_mirror(q)) {
         d->response.mirror = &d->mirror;
-        return api_mirror_decode(reply->body, &d->mirror, &err);
+        int code = api_mirror_decode(reply->body, &d->mirror, &err);
+        if (code == 0)
+            d->mirror.cause =
+                last_release_cause(cause_by_name(causes), TEXT_OF_MIRROR, d->mirror.problem, NULL);
+        return code;
     }
     if (q->op == API_COMMAND || q->op == API_BUNDLE || q->op == API_CLOCK)
         return forwarded_reply_decode(q, reply->body, &d->written, &d->response);

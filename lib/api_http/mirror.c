@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "lib/api_http/decode_internal.h"
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/json/api_mirror.h"
 #include "lib/net/url.h"
@@ -58,6 +59,8 @@ static void encode_mirror(const struct http_exchange *x, const struct api_respon
 {
     (void)x;
     api_mirror_encode(response->mirror, reply->body);
+    if (response->mirror->cause != CAUSE_NONE)
+        reply_header(reply, CAUSE_HEADER, cause_name(response->mirror->cause));
 }
 
 static int decode_lost(struct http_exchange *x, struct slice argument, struct err *err)

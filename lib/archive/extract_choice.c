@@ -127,10 +127,10 @@ static int refuse_lost(const struct line *l, uint64_t at, struct err *err)
     const struct window *w = window_before(l, at);
     char point[POINT_BYTES];
     if (!w)
-        return err_set(err, l->damage.code, "%s", l->damage.text);
-    return err_set(err, l->damage.code,
-                   "%s; the last state that can be reached is %s, which --or-earlier takes",
-                   l->damage.text, describe_point(w->last_version, w->until_ms, point));
+        return err_copy(err, l->damage.code, &l->damage);
+    return err_reword(err, l->damage.code, &l->damage,
+                      "%s; the last state that can be reached is %s, which --or-earlier takes",
+                      l->damage.text, describe_point(w->last_version, w->until_ms, point));
 }
 
 /* ---- all lines ---- */

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "lib/base/buf.h"
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/limits.h"
@@ -472,13 +473,14 @@ static int take_long(struct parser *p, const char *arg, bool *help)
     }
     if (!o && opt_find(p->set, "token-file") && len < sizeof(name) &&
         (strcmp(name, "token") == 0 || strstr(name, "password")))
-        return err_set(p->err, ERR_USAGE,
-                       "unknown option '--%s': a secret cannot be an argument; use --token-file or "
-                       "--password-file",
-                       name);
+        return err_caused(
+            p->err, ERR_USAGE, CAUSE_UNKNOWN_OPTION,
+            "unknown option '--%s': a secret cannot be an argument; use --token-file or "
+            "--password-file",
+            name);
     if (!o)
-        return err_set(p->err, ERR_USAGE, "unknown option '%s' (see %s --help)", shown(arg, text),
-                       p->set->program);
+        return err_caused(p->err, ERR_USAGE, CAUSE_UNKNOWN_OPTION,
+                          "unknown option '%s' (see %s --help)", shown(arg, text), p->set->program);
     memcpy(as, "--", 2);
     memcpy(as + 2, name, len + 1);
     return take_option(p, o, arg[2 + len] == '=' ? arg + 2 + len + 1 : NULL, as);
@@ -505,11 +507,12 @@ static int take_letters(struct parser *p, const char *arg, bool *help)
         if (!o) {
             char text[SHOWN_BYTES + 8];
             if (isdigit((unsigned char)arg[1]))
-                return err_set(p->err, ERR_USAGE,
-                               "unknown option '%s'; if this is a value, put -- before it",
-                               shown(arg, text));
-            return err_set(p->err, ERR_USAGE, "unknown option '%s' (see %s --help)",
-                           at == arg + 1 && at[1] ? shown(arg, text) : as, p->set->program);
+                return err_caused(p->err, ERR_USAGE, CAUSE_UNKNOWN_OPTION,
+                                  "unknown option '%s'; if this is a value, put -- before it",
+                                  shown(arg, text));
+            return err_caused(p->err, ERR_USAGE, CAUSE_UNKNOWN_OPTION,
+                              "unknown option '%s' (see %s --help)",
+                              at == arg + 1 && at[1] ? shown(arg, text) : as, p->set->program);
         }
         if (opt_takes_value(o))
             return take_option(p, o, at[1] ? at + 1 : NULL, as);

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "lib/base/buf.h"
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/complete.h"
 #include "lib/base/mem.h"
@@ -112,10 +113,9 @@ static const char *meant_by(const char *name, size_t len)
 
 static int complain(const struct err *err)
 {
-    static const char unknown[] = "unknown option '";
-    const char *option = err->text + strlen(unknown), *advice = NULL;
-    if (strncmp(err->text, unknown, strlen(unknown)) == 0)
-        advice = meant_by(option, strcspn(option, "='"));
+    /* Such a message quotes the option before anything else. */
+    const char *quote = err->cause == CAUSE_UNKNOWN_OPTION ? strchr(err->text, '\'') : NULL;
+    const char *advice = quote ? meant_by(quote + 1, strcspn(quote + 1, "='")) : NULL;
     fprintf(stderr, "%s: %s%s%s\n", running->name, err->text, advice ? "; " : "",
             advice ? advice : "");
     return err_exit_status(err->code);

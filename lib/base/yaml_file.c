@@ -182,7 +182,8 @@ static int read_setting(struct reader *r, const char *section, const struct node
     struct yaml_setting s = {.section = section, .key = text_of(key), .flaw = read_value(r, value)};
     s.value = r->value.len > 0 && !s.flaw ? (const char *)r->value.data : "";
     int code = r->each(r->self, &s, &detail);
-    return code ? err_set(err, code, "line %zu: %s", key->event.start_mark.line + 1, detail.text)
+    return code ? err_reword(err, code, &detail, "line %zu: %s", key->event.start_mark.line + 1,
+                             detail.text)
                 : 0;
 }
 

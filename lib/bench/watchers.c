@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/bench/bench_internal.h"
@@ -82,7 +83,9 @@ static void on_end(void *owner, const struct channel_reply *reply)
         snprintf(e.message, sizeof(e.message), "%s",
                  reply->sent ? "there was no valid response"
                              : "cannot connect; check the endpoints, and ulimit -n");
-    err_set(watcher->failure, e.code, "a watch could not begin: %s", e.message);
+    /* A channel keeps no headers, but it sends no Origin, so only a right can be lacking. */
+    err_caused(watcher->failure, e.code, e.code == ERR_FORBIDDEN ? CAUSE_LACKS_RIGHT : CAUSE_NONE,
+               "a watch could not begin: %s", e.message);
 }
 
 int watchers_start(struct worker *w, unsigned count, struct err *err)
@@ -111,7 +114,7 @@ int watchers_start(struct worker *w, unsigned count, struct err *err)
         watcher->failure = NULL;
     }
     buf_release(&space);
-    return failure.code ? err_set(err, failure.code, "%s", failure.text) : 0;
+    return failure.code ? err_copy(err, failure.code, &failure) : 0;
 }
 
 static bool events_are_due(const struct worker *w)

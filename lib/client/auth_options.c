@@ -8,6 +8,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/secret.h"
 #include "lib/net/url.h"
 
@@ -158,11 +159,10 @@ void auth_options_advise(int code, struct err *err)
     const struct credentials *c = &credentials_usual;
     const struct err told = *err;
     const char *advice = NULL;
-    if (code == ERR_FORBIDDEN && (strstr(told.text, "role") || strstr(told.text, "right") ||
-                                  strstr(told.text, "permission")))
+    if (code == ERR_FORBIDDEN && told.cause == CAUSE_LACKS_RIGHT)
         advice = "'raftkv-ctl auth status' shows your rights, and an administrator can grant more";
-    else if (code != ERR_UNAUTHENTICATED || strstr(told.text, "try again") ||
-             (strstr(told.text, "certificate") && !strstr(told.text, "user")))
+    else if (code != ERR_UNAUTHENTICATED || told.cause == CAUSE_CREDENTIALS_TOO_NEW ||
+             told.cause == CAUSE_TLS_FAILED)
         return;
     else if (c->user[0])
         advice = "check --user and its password";
@@ -170,7 +170,7 @@ void auth_options_advise(int code, struct err *err)
         advice = "an administrator can make a new token with 'raftkv-ctl token create'";
     else
         advice = "use --token-file, RAFTKV_TOKEN or --user";
-    err_set(err, told.code, "%s; %s", told.text, advice);
+    err_reword(err, told.code, &told, "%s; %s", told.text, advice);
 }
 
 /* A child can read a regular file again, from any directory. Any other secret is passed by its value. */

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/hash.h"
@@ -222,6 +223,7 @@ static void take_reply(struct retry *t, const struct wire_reply *wire)
     reply->node[0] = reply->leader[0] = reply->cluster[0] = reply->partner[0] = '\0';
     reply->has_version = reply->has_index = false;
     reply->shut_out = wire->exchange.tls_failed;
+    memcpy(reply->causes, wire->causes, sizeof(reply->causes));
     buf_clear(&reply->body);
     if (wire->exchange.end != EXCHANGE_REPLIED)
         return;
@@ -498,9 +500,12 @@ static int tell(const struct retry *t, struct err *err)
     const struct failure *first = is_answer ? &last : &t->telling;
     const struct failure *second = first->verdict.code != last.verdict.code ? &last : &t->other;
     if (is_answer || !second->endpoint || (second != &last && second->endpoint == first->endpoint))
-        return err_set(err, last.verdict.code, "%s (%s)", first->verdict.text, first->endpoint);
-    return err_set(err, last.verdict.code, "%s (%s); also: %s (%s)", first->verdict.text,
-                   first->endpoint, second->verdict.text, second->endpoint);
+        return err_caused(err, last.verdict.code, first->verdict.cause, "%s (%s)",
+                          first->verdict.text, first->endpoint);
+    const int cause =
+        first->verdict.cause != CAUSE_NONE ? first->verdict.cause : second->verdict.cause;
+    return err_caused(err, last.verdict.code, cause, "%s (%s); also: %s (%s)", first->verdict.text,
+                      first->endpoint, second->verdict.text, second->endpoint);
 }
 
 static int conclude(struct retry *t, struct err *err)

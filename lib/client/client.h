@@ -99,6 +99,8 @@ struct client_options {
     void *argument;
 };
 
+enum { CLIENT_CAUSES_MAX = 64 };
+
 /* The result of a call. The caller owns the buffer and frees it with client_reply_release. */
 struct client_reply {
     int status;           /* HTTP status of the last reply; 0 if none arrived */
@@ -123,6 +125,7 @@ struct client_reply {
     char leader[LIMIT_NAME_BYTES + 1]; /* the leader according to that node, or "" */
     char cluster[HEX128_BYTES];        /* that node's cluster id, or "" */
     char partner[HEX128_BYTES];        /* the id of the other cluster of its mirror, or "" */
+    uint8_t causes[CLIENT_CAUSES_MAX]; /* enum err_cause, from RaftKV-Cause; the rest is 0 */
     const char *endpoint; /* the last endpoint tried, or NULL; valid as long as the client */
     unsigned sends;       /* number of requests actually sent */
     /* TLS failed, or the node refused with 400 to 403. A retry at that endpoint cannot succeed. */

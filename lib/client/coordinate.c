@@ -178,7 +178,7 @@ int client_lock(struct client *c, struct slice key, struct slice value, struct c
         bool again = code == ERR_PRECONDITION_FAILED ? !reply_fence_failed(reply_body(reply))
                                                      : came_and_went(life, reply);
         if (!again || passed_ms >= wait_ms)
-            return err_set(err, code, "%s", why.text);
+            return err_copy(err, code, &why);
         left_ms = wait_ms - passed_ms;
     }
 }

@@ -77,7 +77,7 @@ int secret_from_file(enum secret_kind kind, const char *path,
                        "into a file or into RAFTKV_TOKEN");
     int code = text_file_whole(path, (size_t)2 * CREDENTIALS_SECRET_BYTES, &text, &why);
     if (code != 0)
-        code = err_set(err, ERR_USAGE, "%s", why.text);
+        code = err_copy(err, ERR_USAGE, &why);
     else
         code = secret_from_text(kind, slice_of(text.data, text.len),
                                 strcmp(path, "-") == 0 ? "standard input" : path, out, err);

@@ -105,6 +105,7 @@ static struct row row_of(const struct etcd_key_value *kv)
 static bool tell_error(const struct api_error *e, struct wire_reply *reply, struct buf *json)
 {
     reply->exchange.status = err_http_status(e->code);
+    reply->exchange.cause = e->cause;
     return api_error_encode(e, json) == 0;
 }
 

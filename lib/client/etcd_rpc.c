@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/client/grpc_internal.h"
 #include "lib/kv/state.h"
@@ -213,6 +214,7 @@ void etcd_rpc_error(int status, const char *text, struct api_error *e)
         }
     }
     *e = (struct api_error){.code = row.code,
+                            .cause = row.code == ERR_FORBIDDEN ? CAUSE_LACKS_RIGHT : CAUSE_NONE,
                             .retryable = row.retryable,
                             .outcome = row.refused ? OUTCOME_NOT_APPLIED : OUTCOME_UNKNOWN};
     snprintf(e->message, sizeof(e->message), "%s", text);

@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
+#include "lib/base/last_release.h"
 #include "lib/json/api_mirror.h"
 
 enum { RETRY_AFTER_MAX_MS = 3600 * 1000 };
@@ -17,6 +19,7 @@ static void set_text(struct verdict *v, const char *text)
 static void of_silence(const struct exchange *x, struct verdict *v)
 {
     set_text(v, x->detail);
+    v->cause = x->tls_failed ? CAUSE_TLS_FAILED : CAUSE_NONE;
     switch (x->end) {
     case EXCHANGE_NOT_SENT:
         v->kind = VERDICT_UNREACHABLE;
@@ -103,21 +106,30 @@ static void name_primary(struct slice body, struct verdict *v)
         snprintf(v->text + len, sizeof(v->text) - len, "; the primary is at %.300s", urls);
 }
 
+/* Appends the two numbers, unless the message has both already. */
+static void state_limit(const struct api_error *e, struct verdict *v)
+{
+    char actual[24], limit[24];
+    size_t len = strlen(v->text);
+    snprintf(actual, sizeof(actual), "%" PRIu64, e->actual);
+    snprintf(limit, sizeof(limit), "%" PRIu64, e->limit);
+    if (!strstr(v->text, actual) || !strstr(v->text, limit))
+        snprintf(v->text + len, sizeof(v->text) - len, " (%s bytes, limit %s)", actual, limit);
+}
+
 static void of_error(const struct exchange *x, const struct api_error *e, bool write,
                      struct verdict *v)
 {
     v->answered = true;
     v->code = e->code;
+    v->cause = last_release_cause(x->cause, e->code, e->message, NULL);
     v->evaluated = is_evaluated(e);
     v->oldest = e->oldest;
     v->has_version = e->has_version;
     v->version = e->version;
     set_text(v, e->message[0] ? e->message : err_name(e->code));
-    if (e->code == ERR_TOO_LARGE && e->has_limit && !strstr(v->text, "limit")) {
-        size_t len = strlen(v->text);
-        snprintf(v->text + len, sizeof(v->text) - len, " (%" PRIu64 " bytes, limit %" PRIu64 ")",
-                 e->actual, e->limit);
-    }
+    if (e->code == ERR_TOO_LARGE && e->has_limit)
+        state_limit(e, v);
     if (e->code == ERR_STANDBY)
         name_primary(x->body, v);
     if (e->retry_after_ms > 0)

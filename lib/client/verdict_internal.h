@@ -26,6 +26,7 @@ struct exchange {
     bool tls_failed;    /* the handshake failed, as it will until a setting is changed */
     int status;
     bool from_node; /* the reply has RaftKV-Node, as every success from a node does */
+    int cause;      /* the first in RaftKV-Cause, or CAUSE_NONE */
     struct slice body;
     uint32_t retry_after_s; /* the Retry-After header; 0 if absent */
 };
@@ -40,7 +41,8 @@ enum verdict_kind {
 
 struct verdict {
     enum verdict_kind kind;
-    int code; /* enum err_code; 0 on success */
+    int code;  /* enum err_code; 0 on success */
+    int cause; /* enum err_cause */
     /* the state machine answered; with a session, that settles earlier attempts too */
     bool evaluated;
     /* the reply came from a member of the cluster, not from another node or program */

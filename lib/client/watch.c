@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
@@ -447,8 +448,9 @@ static int read_line(struct client_watch *w, uint64_t until_us, struct client_re
     if (events->error.retryable || outdated || code == ERR_TIMEOUT ||
         err_http_status(code) == err_http_status(ERR_NO_LEADER))
         code = ERR_AGAIN;
-    else
-        err_set(err, code, "%s (%s)", events->error.message, reply->endpoint);
+    else /* a stream has no headers at its end, and only the loss of a right forbids it to go on */
+        err_caused(err, code, code == ERR_FORBIDDEN ? CAUSE_LACKS_RIGHT : CAUSE_NONE, "%s (%s)",
+                   events->error.message, reply->endpoint);
     reply_events_release(events);
     return code;
 }

@@ -11,6 +11,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
@@ -142,13 +143,15 @@ static size_t on_header(char *line, size_t size, size_t count, void *argument)
     struct wire *w = argument;
     struct wire_reply *reply = w->reply;
     size_t len = size * count;
-    char value[WIRE_HEADER_BYTES];
+    char value[WIRE_HEADER_BYTES], causes[32 * CLIENT_CAUSES_MAX];
     uint64_t number;
     if (len > 5 && memcmp(line, "HTTP/", 5) == 0) {
         /* A new response begins, so discard the headers of any 1xx response before it. */
         reply->has_version = reply->has_index = reply->replayed = false;
         reply->leader[0] = reply->node[0] = reply->cluster[0] = reply->partner[0] = '\0';
         reply->exchange.retry_after_s = 0;
+        reply->exchange.cause = CAUSE_NONE;
+        memset(reply->causes, CAUSE_NONE, sizeof(reply->causes));
     } else if (header_value(line, len, "RaftKV-Leader", reply->leader, sizeof(reply->leader))) {
         return len;
     } else if (header_value(line, len, "RaftKV-Node", reply->node, sizeof(reply->node))) {
@@ -166,6 +169,10 @@ static size_t on_header(char *line, size_t size, size_t count, void *argument)
     } else if (header_value(line, len, "Retry-After", value, sizeof(value))) {
         if (opt_parse_uint(value, &number) == 0)
             reply->exchange.retry_after_s = number < 86400 ? (uint32_t)number : 86400;
+    } else if (header_value(line, len, CAUSE_HEADER, causes,
+                            sizeof(causes))) { /* or gRPC's trailer */
+        cause_read_list(causes, reply->causes, CLIENT_CAUSES_MAX);
+        reply->exchange.cause = reply->causes[0];
     } else if (w->request->grpc) {
         grpc_trailer(line, len, &reply->grpc);
     }

@@ -25,6 +25,7 @@
 #include "lib/base/err.h"
 #include "lib/base/hash.h"
 #include "lib/base/limits.h"
+#include "lib/client/client.h"
 #include "lib/client/verdict_internal.h"
 
 enum {
@@ -79,6 +80,7 @@ struct wire_reply {
     bool replayed;
     char node[LIMIT_NAME_BYTES + 1], leader[LIMIT_NAME_BYTES + 1]; /* "" if absent */
     char cluster[HEX128_BYTES], partner[HEX128_BYTES];             /* "" if absent */
+    uint8_t causes[CLIENT_CAUSES_MAX];
     struct wire_grpc grpc;
 };
 

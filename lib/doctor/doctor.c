@@ -9,34 +9,15 @@
 #include "lib/base/mem.h"
 #include "lib/client/auth.h"
 #include "lib/client/indexes.h"
-#include "lib/json/walk.h"
 #include "lib/kv/version_jump.h"
 #include "lib/net/url.h"
 
 enum { TEXT_BYTES = 4096 };
 
-/* Problems in the leader's /health that may duplicate a finding about a member, recognized by
- * the text before and after the member's name. These fragments must match lib/member/availability.c. */
-static const struct {
-    const char *before, *after;
-    unsigned topics;
-} repetitions[] = {
-    {"", " ", TOPIC_ABSENT},
-    {"", " does not answer", TOPIC_UNHEARD},
-    {"", " refuses connections", TOPIC_UNHEARD},
-    {"", " cannot be reached", TOPIC_UNHEARD},
-    {"", " fails the TLS handshake", TOPIC_UNHEARD},
-    {"", " waits for a copy", TOPIC_SNAPSHOT},
-    {"the disk of ", " is nearly full", TOPIC_SPACE},
-    {"the disk of ", " does not answer", TOPIC_DISK},
-    {"", " cannot bring its kv.db", TOPIC_DISK},
-    {"the state of ", " differs", TOPIC_DIGEST},
-    {"the files of ", " are damaged", TOPIC_DAMAGE},
-};
-
 /* ---- findings ---- */
 
-void doctor_find(struct doctor *d, const char *about, const char *what, const char *advice)
+void doctor_find(struct doctor *d, int cause, const char *about, const char *what,
+                 const char *advice)
 {
     struct buf todo;
     buf_init(&todo, TEXT_BYTES);
@@ -58,116 +39,10 @@ void doctor_find(struct doctor *d, const char *about, const char *what, const ch
         json_quote(slice_str(what), d->report);
         buf_append_str(d->report, ",\"do\":");
         json_quote(slice_str(text), d->report);
-        buf_append_str(d->report, "}");
+        buf_printf(d->report, ",\"cause\":\"%s\"}", cause_name(cause));
     }
     d->count++;
     buf_release(&todo);
-}
-
-/* ---- problems that the leader reports ---- */
-
-bool doctor_take_archive(struct leader_health *h, struct slice text, const char *shard_url)
-{
-    const struct slice lead = slice_str("the archive ");
-    if (text.len <= lead.len || memcmp(text.data, lead.data, lead.len) != 0)
-        return false;
-    if (h->archive_count < DOCTOR_ARCHIVE_LINES)
-        err_set(&h->archives[h->archive_count++], 0, "%.*s%s%s", (int)text.len,
-                (const char *)text.data, shard_url ? "; this concerns the shard at " : "",
-                shard_url ? shard_url : "");
-    return true;
-}
-
-static int take_health(void *health, const char *path, struct slice text)
-{
-    struct leader_health *h = health;
-    if (strcmp(path, "status") == 0) {
-        h->ok = slice_compare(text, slice_str("ok")) == 0;
-    } else if (strcmp(path, "writable") == 0) {
-        h->unwritable = slice_compare(text, slice_str("true")) != 0;
-    } else if (doctor_take_archive(h, text, NULL)) {
-        h->lacks_archive |= strncmp(path, "problems[", 9) == 0;
-    } else if (strcmp(path, "warnings[0]") == 0) {
-        err_set(&h->warning, ERR_CONFLICT, "%.*s", (int)text.len, (const char *)text.data);
-    } else if (strncmp(path, "problems[", 9) == 0 && h->problem_count < DOCTOR_PROBLEMS_MAX) {
-        char *problem = mem_zalloc(text.len + 1);
-        memcpy(problem, text.data, text.len);
-        h->problems[h->problem_count++] = problem;
-    }
-    return 0;
-}
-
-static void ask_leader(struct doctor *d)
-{
-    struct err err;
-    for (uint32_t i = 0; i < d->status.member_count && !d->health.leader; i++) {
-        const struct sighting *s = doctor_locate(d, i);
-        if (!s || strcmp(d->status.members[i].name, d->status.leader) != 0)
-            continue;
-        if (s->relayed)
-            doctor_find(d, d->status.leader,
-                        "is the leader, but can be reached only through another member, so its "
-                        "health report cannot be read",
-                        "run doctor with an endpoint that leads to @");
-        else if (doctor_ask(d, s, client_read_from, "/health", &err) == 0 &&
-                 json_walk(slice_of(d->reply.body.data, d->reply.body.len), take_health, &d->health,
-                           &err) == 0)
-            d->health.leader = s;
-    }
-    d->health.version = d->health.leader ? d->reply.index : 0;
-}
-
-bool doctor_has_command(const char *problem)
-{
-    return strstr(problem, "raftkv-ctl ") || strstr(problem, "raftkv-node --");
-}
-
-static bool is_repetition(const struct doctor *d, const char *problem)
-{
-    char words[LIMIT_NAME_BYTES + 64];
-    if (strstr(problem, "came from another cluster"))
-        return d->other_cluster_told;
-    if (strncmp(problem, "the mirror ", strlen("the mirror ")) == 0)
-        return d->mirror.problem[0] != '\0'; /* doctor_examine_mirror reports it */
-    if (strcmp(problem, shard_refusal_texts[SHARD_DETACHED]) == 0)
-        return doctor_is_detached(d); /* doctor_examine_shards reports it */
-    if (doctor_has_command(problem))
-        return false;
-    for (uint32_t i = 0; i < d->status.member_count; i++) {
-        for (size_t k = 0; k < sizeof(repetitions) / sizeof(repetitions[0]); k++) {
-            snprintf(words, sizeof(words), "%s%s%s", repetitions[k].before,
-                     d->status.members[i].name, repetitions[k].after);
-            if ((d->told[i] & repetitions[k].topics) && strncmp(problem, words, strlen(words)) == 0)
-                return true;
-        }
-    }
-    return false;
-}
-
-/* Reports the leader's problems, except duplicates. Returns whether one of those reported says
- * that writes do not commit. */
-static bool report_problems(struct doctor *d)
-{
-    bool said = false;
-    for (size_t i = 0; i < d->health.problem_count; i++) {
-        const char *problem = d->health.problems[i];
-        if (is_repetition(d, problem))
-            continue;
-        if (strstr(problem, "came from another cluster")) {
-            doctor_find(d, "cluster",
-                        "within the last minute, the leader has refused a message that came from "
-                        "another cluster, but none of the nodes that doctor contacted belongs to "
-                        "another cluster",
-                        "if the members of a former cluster were just stopped, this finding clears "
-                        "within a minute; otherwise find the sender in the leader's log, add its "
-                        "URL to the endpoints, and run doctor again");
-            continue;
-        }
-        said |= strstr(problem, "commit") != NULL || strcmp(problem, SHARD_LACKS_USERS) == 0;
-        doctor_find(d, "cluster", problem,
-                    doctor_has_command(problem) ? "" : "see the leader's log for details");
-    }
-    return said;
 }
 
 /* ---- whether writes commit ---- */
@@ -177,7 +52,7 @@ static bool report_problems(struct doctor *d)
  * itself as writable even then. */
 static int verify_progress(struct doctor *d, struct err *err)
 {
-    const struct sighting *s = d->health.leader;
+    const struct sighting *s = d->leader;
     struct slice key = slice_str("raftkv-probe");
     if (d->options.inside || !doctor_choose_key(d, &key))
         return 0;
@@ -197,11 +72,12 @@ static int verify_progress(struct doctor *d, struct err *err)
  * says that it is writable. */
 static bool examine_writes(struct doctor *d)
 {
-    bool said = report_problems(d);
+    bool said = doctor_report_problems(d);
     struct err err;
-    if (!d->health.leader) {
+    if (!d->leader) {
         if (d->count == 0)
-            doctor_find(d, "cluster", "no leader has confirmed that writes can commit",
+            doctor_find(d, CAUSE_NO_LEADER, "cluster",
+                        "no leader has confirmed that writes can commit",
                         "an election may be in progress: run doctor again");
         return false;
     }
@@ -213,7 +89,7 @@ static bool examine_writes(struct doctor *d)
         return true;
     err_prefix(&err, "writes cannot commit");
     if (!d->health.unwritable || !said)
-        doctor_find(d, "cluster", err.text,
+        doctor_find(d, CAUSE_WRITES_BLOCKED, "cluster", err.text,
                     "a majority of the voters must be connected and able to write to their "
                     "disks: see the other findings, and the logs of the members");
     return false;
@@ -236,7 +112,7 @@ static void examine_change(struct doctor *d, bool commits)
                 "a membership change (%s%s%s) is stuck: it needs a majority of both the old and "
                 "the new voters, and so does every write",
                 change->kind, m ? " " : "", m ? m->name : "");
-        doctor_find(d, "cluster", what.text,
+        doctor_find(d, CAUSE_CHANGE_STUCK, "cluster", what.text,
                     "the change cannot be cancelled, so bring back the members named above; if "
                     "they are permanently lost, stop the others, then run: raftkv-check recover");
     } else if (strcmp(change->phase, "catching_up") == 0 && m && d->status.leader[0] &&
@@ -247,7 +123,7 @@ static void examine_change(struct doctor *d, bool commits)
         err_set(&advice, 0,
                 "bring that node back, or cancel the change with: raftkv-ctl member remove %s",
                 hex64(m->id, id));
-        doctor_find(d, "cluster", what.text, advice.text);
+        doctor_find(d, CAUSE_CHANGE_STUCK, "cluster", what.text, advice.text);
     }
 }
 
@@ -289,7 +165,7 @@ static bool examine_identity(struct doctor *d, struct err *note)
             (const char *)names.data);
     buf_release(&names);
     if (format_has(d->status.format, FEATURE_MEMBER_IDENTITY) && authenticates(d)) {
-        doctor_find(d, "cluster", what.text, identity_advice);
+        doctor_find(d, CAUSE_MEMBERS_BY_HOST, "cluster", what.text, identity_advice);
         return false;
     }
     err_set(note, 0, "%s; %s", what.text, identity_advice);
@@ -311,7 +187,7 @@ static void examine_encryption(struct doctor *d)
                 "has no TLS at %s although authentication is enabled, so whoever can reach it or "
                 "read its traffic can bypass the users' rights",
                 m->url);
-        doctor_find(d, m->name, what.text,
+        doctor_find(d, CAUSE_UNSECURED, m->name, what.text,
                     "restart it with --tls-cert, --tls-key, --tls-ca and an https address, and "
                     "then replace the tokens and passwords that were sent to it");
     }
@@ -344,7 +220,7 @@ static void examine_timeouts(struct doctor *d)
         differ |= n->election_timeout_ms != first_ms;
     }
     if (differ)
-        doctor_find(d, "cluster", (const char *)what.data,
+        doctor_find(d, CAUSE_TIMEOUTS_DIFFER, "cluster", (const char *)what.data,
                     "restart the members one at a time with the same --election-timeout");
     buf_release(&what);
 }
@@ -356,7 +232,7 @@ static void examine_setup(struct doctor *d)
 {
     uint32_t voters = voters_of(&d->status);
     if (voters > 2 && d->status.fault_tolerance == 0) {
-        doctor_find(d, "cluster",
+        doctor_find(d, CAUSE_NO_FAULT_TOLERANCE, "cluster",
                     "all members answer, but a voter is missing some writes, so the cluster cannot "
                     "tolerate a failure",
                     "to find that voter and the cause, see the leader's log and the \"problems\" "
@@ -364,26 +240,27 @@ static void examine_setup(struct doctor *d)
         return;
     }
     if (!d->health.ok && !d->health.lacks_archive && (voters > 2 || d->status.member_count == 1)) {
-        doctor_find(d, "cluster", "the status in the leader's /health is not ok",
+        doctor_find(d, CAUSE_NOT_OK, "cluster", "the status in the leader's /health is not ok",
                     "see the leader's log for details");
         return;
     }
     if (voters == 2)
-        doctor_find(d, "cluster",
+        doctor_find(d, CAUSE_TWO_VOTERS, "cluster",
                     "only two members vote, so the cluster stops if either of them fails",
                     "start a third node with --standby, then run: raftkv-ctl member add NAME URL");
     examine_timeouts(d);
     doctor_examine_zones(d);
 }
 
+/* What follows the first semicolon is the advice. */
 static void report_archives(struct doctor *d)
 {
-    for (size_t i = 0; i < d->health.archive_count; i++) {
-        struct err what = d->health.archives[i];
-        char *advice = strstr(what.text, "; ");
-        if (advice)
-            *advice = '\0';
-        doctor_find(d, "cluster", what.text, advice ? advice + 2 : "");
+    for (size_t i = 0; i < d->archives.count; i++) {
+        const struct problem *p = &d->archives.list[i];
+        const size_t len = strcspn(p->text, ";");
+        struct err what;
+        err_set(&what, 0, "%.*s", (int)len, p->text);
+        doctor_find(d, p->cause, "cluster", what.text, p->text + len + strspn(p->text + len, "; "));
     }
 }
 
@@ -392,18 +269,18 @@ static void report_repairs(struct doctor *d)
 {
     for (uint32_t i = 0; i < d->status.member_count; i++)
         if (d->repairs[i].text[0])
-            doctor_find(d, d->status.members[i].name, d->repairs[i].text,
+            doctor_find(d, CAUSE_REPAIRED, d->status.members[i].name, d->repairs[i].text,
                         "nothing is lost, and this finding clears after a day; look for disk "
                         "errors in the system log");
 }
 
-static void note_repairs(const struct doctor *d, unsigned *count)
+static void note_repairs(struct doctor *d)
 {
     struct err text;
     for (uint32_t i = 0; i < d->status.member_count; i++) {
         err_set(&text, 0, "%s: %s", d->status.members[i].name, d->repairs[i].text);
         if (d->repairs[i].text[0])
-            doctor_note(d, count, text.text);
+            doctor_note(d, CAUSE_REPAIRED, text.text);
     }
 }
 
@@ -425,23 +302,35 @@ static const char write_note[] =
     "not checked: whether a write commits; the leader says so, but the trial needs the rights to "
     "read and write the key raftkv-probe, or the lowest key of a shard that does not own that";
 
-void doctor_note(const struct doctor *d, unsigned *count, const char *text)
+void doctor_note(struct doctor *d, int cause, const char *text)
 {
-    if (d->options.json) {
-        buf_append_str(d->report, *count ? "," : ",\"notes\":[");
-        json_quote(slice_str(text), d->report);
-    } else {
-        buf_printf(d->report, "note: %s\n", text);
+    problems_add(&d->notes, PROBLEM_WARNING, cause, NULL, "%s", text);
+}
+
+static void write_notes(const struct doctor *d)
+{
+    const struct problems *notes = &d->notes;
+    if (!d->options.json) {
+        for (size_t i = 0; i < notes->count; i++)
+            buf_printf(d->report, "note: %s\n", notes->list[i].text);
+        return;
     }
-    ++*count;
+    for (size_t i = 0; i < notes->count; i++) {
+        buf_append_str(d->report, i > 0 ? "," : ",\"notes\":[");
+        json_quote(slice_str(notes->list[i].text), d->report);
+    }
+    for (size_t i = 0; i < notes->count; i++)
+        buf_printf(d->report, "%s{\"cause\":\"%s\"}", i > 0 ? "," : "],\"note_causes\":[",
+                   cause_name(notes->list[i].cause));
+    buf_append_str(d->report, notes->count > 0 ? "]}" : "}");
 }
 
 /* An index is no reason to stop a rolling restart, because the next leader continues to build it. */
-static void note_indexes(struct doctor *d, unsigned *count)
+static void note_indexes(struct doctor *d)
 {
     struct reply_indexes all;
     struct err text;
-    if (doctor_ask(d, d->health.leader, client_fetch_from, "/indexes", &text) != 0 ||
+    if (doctor_ask(d, d->leader, client_fetch_from, "/indexes", &text) != 0 ||
         reply_indexes_decode(slice_of(d->reply.body.data, d->reply.body.len), false, &all, NULL) !=
             0)
         return;
@@ -458,18 +347,19 @@ static void note_indexes(struct doctor *d, unsigned *count)
                     index->name, INDEX_ELEMENTS_MAX, index->name);
         else
             continue;
-        doctor_note(d, count, text.text);
+        doctor_note(d,
+                    index->state == INDEX_BUILDING ? CAUSE_INDEX_BUILDING : CAUSE_INDEX_TRUNCATED,
+                    text.text);
     }
     reply_indexes_release(&all);
 }
 
 static void examine(struct doctor *d)
 {
-    unsigned notes = 0;
     struct err role, identity;
     if (d->options.json)
         buf_append_str(d->report, "{\"findings\":[");
-    ask_leader(d);
+    doctor_ask_leader(d);
     doctor_survey_mirror(d);
     doctor_survey_shards(d);
     doctor_examine_members(d);
@@ -496,26 +386,26 @@ static void examine(struct doctor *d)
                    d->status.leader, d->status.member_count, d->status.fault_tolerance);
     if (d->status.member_count > 0 && d->status.format >= STATE_FORMAT_2 &&
         d->status.format < STATE_FORMAT_LATEST)
-        doctor_note(d, &notes, upgrade_notes[d->status.format]);
+        doctor_note(d, CAUSE_OLD_FORMAT, upgrade_notes[d->status.format]);
     if (note_identity)
-        doctor_note(d, &notes, identity.text);
-    for (size_t i = 0; as_notes && i < d->health.archive_count; i++)
-        doctor_note(d, &notes, d->health.archives[i].text);
+        doctor_note(d, CAUSE_MEMBERS_BY_HOST, identity.text);
+    for (size_t i = 0; as_notes && i < d->archives.count; i++)
+        doctor_note(d, d->archives.list[i].cause, d->archives.list[i].text);
     if (as_notes)
-        note_repairs(d, &notes);
-    if (d->health.warning.code != 0)
-        doctor_note(d, &notes, d->health.warning.text);
-    if (d->health.version >= JUMP_LONG_VERSION)
-        doctor_note(d, &notes, long_note);
-    doctor_note_zones(d, &notes);
+        note_repairs(d);
+    const struct problem *warning = problems_first(&d->health.problems, PROBLEM_WARNING);
+    if (warning)
+        doctor_note(d, warning->cause, warning->text);
+    if (d->version >= JUMP_LONG_VERSION)
+        doctor_note(d, CAUSE_LONG_VERSIONS, long_note);
+    doctor_note_zones(d);
     if (d->write_denied)
-        doctor_note(d, &notes, write_note);
+        doctor_note(d, CAUSE_WRITE_UNCHECKED, write_note);
     if (doctor_describe_mirror(d, &role))
-        doctor_note(d, &notes, role.text);
+        doctor_note(d, CAUSE_MIRROR_ROLE, role.text);
     if (commits && format_has(d->status.format, FEATURE_SYSTEM_TABLE) && !d->options.inside)
-        note_indexes(d, &notes);
-    if (d->options.json)
-        buf_printf(d->report, "%s}", notes > 0 ? "]" : "");
+        note_indexes(d);
+    write_notes(d);
 }
 
 int doctor_run(const struct doctor_options *options, struct buf *report, unsigned *findings,
@@ -529,8 +419,9 @@ int doctor_run(const struct doctor_options *options, struct buf *report, unsigne
     if (code == 0)
         examine(d);
     *findings = d->count;
-    for (size_t i = 0; i < d->health.problem_count; i++)
-        mem_free(d->health.problems[i]);
+    problems_release(&d->health.problems);
+    problems_release(&d->archives);
+    problems_release(&d->notes);
     survey_free(d->shards);
     client_free(d->member_client);
     client_reply_release(&d->reply);

@@ -2,21 +2,23 @@
  * Declarations shared by the parts of doctor.
  *
  *   doctor.c          the report, and the checks of the cluster as a whole
+ *   doctor_health.c   the problems in the leader's /health
  *   doctor_nodes.c    the checks of each endpoint and each member
  *   doctor_zones.c    the checks of how the voters are spread over zones
  *   doctor_mirror.c   the checks of a mirror
  *   doctor_shards.c   the checks of a sharded store
  *
- * A finding is one reported problem: its subject, a description, and advice.
+ * A finding is one reported problem: its cause, its subject, a description, and advice.
  */
 #ifndef RAFTKV_DOCTOR_DOCTOR_INTERNAL_H
 #define RAFTKV_DOCTOR_DOCTOR_INTERNAL_H
 
+#include "lib/api/problems.h"
 #include "lib/doctor/doctor.h"
 #include "lib/doctor/reports.h"
 #include "lib/doctor/survey.h"
 
-enum { DOCTOR_PROBLEMS_MAX = 4 * RAFT_MEMBERS_MAX, DOCTOR_ARCHIVE_LINES = 16 };
+enum { DOCTOR_PROBLEMS_MAX = 6 * RAFT_MEMBERS_MAX, DOCTOR_ARCHIVE_LINES = 16 };
 
 /* The result of querying one URL. */
 struct sighting {
@@ -44,19 +46,12 @@ enum topic {
     TOPIC_DAMAGE = 64,
 };
 
-/* The leader's answer to GET /health. */
-struct leader_health {
-    const struct sighting *leader; /* NULL if there is no leader or it did not answer */
+/* A node's answer to GET /health. */
+struct health_report {
     bool ok;
-    bool unwritable; /* the first release does not say */
-    struct err warning;
-    uint64_t version; /* the one that the leader has applied */
-    size_t problem_count;
-    char *problems[DOCTOR_PROBLEMS_MAX];
-    /* The problems and warnings about archives are kept apart. */
-    struct err archives[DOCTOR_ARCHIVE_LINES];
-    size_t archive_count;
-    bool lacks_archive; /* one of them is a problem, which explains why the status is not ok */
+    bool unwritable;    /* the first release does not say */
+    bool lacks_archive; /* an archive has a problem, which explains why the status is not ok */
+    struct problems problems; /* and warnings, except those about archives */
 };
 
 struct doctor {
@@ -70,13 +65,17 @@ struct doctor {
     char cluster[HEX128_BYTES];
     struct client *member_client;
     struct sighting members[RAFT_MEMBERS_MAX]; /* in the same order as status.members */
-    struct leader_health health;
-    struct api_mirror mirror;       /* its role is MIRROR_NONE if it is not known */
+    const struct sighting *leader;             /* NULL if there is no leader or it did not answer */
+    struct health_report health;               /* the leader's */
+    uint64_t version;                          /* the one that the leader has applied */
+    struct problems archives;                  /* what all shards report about their archives */
+    struct api_mirror mirror;                  /* its role is MIRROR_NONE if it is not known */
     const struct sighting *partner; /* an endpoint of the mirror's other cluster, or NULL */
     struct survey *shards;          /* NULL unless the store is sharded */
     struct err no_map;              /* set if it is not known whether the store is sharded */
 
     struct buf *report;
+    struct problems notes;
     unsigned count;                       /* of findings */
     unsigned told[RAFT_MEMBERS_MAX];      /* for each member, the reported topics as a bit set */
     bool write_denied;                    /* the user may not make the trial write */
@@ -88,13 +87,22 @@ struct doctor {
 /* ---- doctor.c ---- */
 
 /* Reports a finding. `advice` may be empty; each '@' in it is replaced with `about`. */
-void doctor_find(struct doctor *d, const char *about, const char *what, const char *advice);
+void doctor_find(struct doctor *d, int cause, const char *about, const char *what,
+                 const char *advice);
 /* A note does not count as a finding. */
-void doctor_note(const struct doctor *d, unsigned *count, const char *text);
-/* Whether a problem in the leader's /health already includes a command that fixes it. */
-bool doctor_has_command(const char *problem);
-/* Keeps a sentence of /health, and returns true, if it is about an archive. `shard_url` is NULL for the examined cluster. */
-bool doctor_take_archive(struct leader_health *h, struct slice text, const char *shard_url);
+void doctor_note(struct doctor *d, int cause, const char *text);
+
+/* ---- doctor_health.c ---- */
+
+/* Returns false if the reply is invalid. What it says about archives goes to d->archives. `shard_url` is NULL for the
+ * examined cluster. The caller releases out->problems. */
+bool doctor_read_health(struct doctor *d, const struct client_reply *reply, const char *shard_url,
+                        struct health_report *out);
+void doctor_ask_leader(struct doctor *d);
+bool doctor_leader_says(const struct doctor *d, const char *member, int cause);
+/* Reports the leader's problems, except duplicates. Returns whether one of those reported says that writes do not
+ * commit. */
+bool doctor_report_problems(struct doctor *d);
 
 /* ---- doctor_mirror.c ---- */
 
@@ -134,6 +142,6 @@ void doctor_examine_shards(struct doctor *d);
 /* ---- doctor_zones.c ---- */
 
 void doctor_examine_zones(struct doctor *d);
-void doctor_note_zones(const struct doctor *d, unsigned *count);
+void doctor_note_zones(struct doctor *d);
 
 #endif

@@ -15,13 +15,13 @@ static bool ask_mirror(struct doctor *d, const struct sighting *s, struct api_mi
 
 void doctor_survey_mirror(struct doctor *d)
 {
-    for (uint32_t i = 0; !d->health.leader && i < d->status.member_count; i++) {
+    for (uint32_t i = 0; !d->leader && i < d->status.member_count; i++) {
         const struct sighting *s = doctor_locate(d, i);
         if (s && s->partner[0] && ask_mirror(d, s, &d->mirror))
             return;
     }
-    if (d->health.leader && d->health.leader->partner[0])
-        ask_mirror(d, d->health.leader, &d->mirror);
+    if (d->leader && d->leader->partner[0])
+        ask_mirror(d, d->leader, &d->mirror);
 }
 
 static bool lists(const char *urls, const char *url)
@@ -51,7 +51,7 @@ bool doctor_examine_partner(struct doctor *d, const struct sighting *s)
     }
     if (s->answers || !lists(d->mirror.urls, url))
         return false;
-    doctor_find(d, url, s->trouble.text,
+    doctor_find(d, CAUSE_NODE_SILENT, url, s->trouble.text,
                 "this is an address of the mirror's other cluster; run doctor with only the "
                 "endpoints of that site");
     return true;
@@ -65,12 +65,12 @@ static bool report_standstill(struct doctor *d, const struct api_mirror *m)
     hex128(m->cluster, id);
     if (m->side.role == MIRROR_DEPOSED) {
         err_set(&what, 0, "cluster %s serves no keys, because its standby was promoted", id);
-        doctor_find(d, "mirror", what.text,
+        doctor_find(d, CAUSE_MIRROR_DEPOSED, "mirror", what.text,
                     "save the output of raftkv-ctl mirror lost, and then replace that cluster by "
                     "an empty one; see raftkv-sites(7)");
     } else if (m->broken) {
         err_set(&what, 0, "cannot go on: %s", m->problem);
-        doctor_find(d, "mirror", what.text,
+        doctor_find(d, CAUSE_MIRROR_BROKEN, "mirror", what.text,
                     "the standby keeps its last consistent state; to get a new one, run raftkv-ctl "
                     "mirror stop, and then raftkv-ctl mirror start with an empty cluster");
     }
@@ -88,10 +88,10 @@ void doctor_examine_mirror(struct doctor *d)
     if (report_standstill(d, m) ||
         (d->partner && ask_mirror(d, d->partner, &theirs) && report_standstill(d, &theirs)))
         return;
-    if (m->side.role == MIRROR_NONE || !d->health.leader)
+    if (m->side.role == MIRROR_NONE || !d->leader)
         return;
     if (m->side.role == MIRROR_PROMOTED) {
-        doctor_find(d, "mirror",
+        doctor_find(d, CAUSE_MIRROR_PROMOTED, "mirror",
                     "this cluster was promoted, and the former primary has not learned of it, so "
                     "that one may still take writes",
                     "let the two clusters reach each other; if the former primary is permanently "
@@ -102,13 +102,13 @@ void doctor_examine_mirror(struct doctor *d)
         return;
     err_set(&what, 0, "the standby's lag is %s%s%s", mirror_lag(m, lag), m->problem[0] ? ": " : "",
             m->problem);
-    if (strstr(m->problem, "nearly full"))
-        doctor_find(d, "mirror", what.text,
+    if (m->cause == CAUSE_MIRROR_DISK_FULL)
+        doctor_find(d, CAUSE_MIRROR_DISK_FULL, "mirror", what.text,
                     "free space on the standby's disks, or replace the standby; see A FULL DISK in "
                     "raftkv-operations(7)");
     else
         doctor_find(
-            d, "mirror", what.text,
+            d, m->problem[0] ? CAUSE_MIRROR_STALLED : CAUSE_MIRROR_LAGS, "mirror", what.text,
             "check that both clusters have a leader and can reach each other at the URLs that "
             "raftkv-ctl mirror status shows; the mirror then continues by itself; if those "
             "URLs are out of date, repeat raftkv-ctl mirror start with the present ones; "

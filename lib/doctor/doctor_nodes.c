@@ -18,89 +18,109 @@ enum {
     RETRY_US = 500000, /* time limit on those attempts, so a hung node is asked only once */
 };
 
-/* Advice for each failed check of /readyz, and its notes on TLS. The first matching row is used. */
+static const char add_advice[] =
+    "if it was just added, wait; if it has lost its data directory, run: "
+    "raftkv-ctl member replace @ @ URL";
+static const char replace_advice[] = "run that command if this node should replace the member";
+static const char stop_advice[] = "the node is shutting down; start it again after it has stopped";
+static const char catch_up_advice[] =
+    "it is catching up; wait, and do not stop any other member until it has finished";
+static const char entries_advice[] = "wait until it has received its first entries from the leader";
+static const char hang_advice[] =
+    "its disk is not responding; look for disk errors in the system log";
+static const char move_advice[] = "move the member to another disk";
+static const char heal_advice[] =
+    "it repairs itself, unless it runs with --heal off; start the members that are down, and "
+    "look for disk errors in the system log";
+static const char renew_advice[] =
+    "renew the certificate, or remove it from the file if it is an authority that is no longer "
+    "used; the node reloads the file by itself";
+
+/* Advice for each failed check of /readyz. A warning there is a finding only if it has a row. */
 static const struct check_advice {
-    const char *check, *text; /* the check's name, and a fragment of its line ("" matches any) */
     const char *advice;
     enum topic topic;
-} advices[] = {
-    {"cluster", "raftkv-ctl ", "run that command if this node should replace the member",
-     TOPIC_ABSENT},
-    {"cluster", "asking to replace it",
-     "wait; if this persists, its log says why the leader refuses", TOPIC_ABSENT},
-    {"cluster", "",
-     "if it was just added, wait; if it has lost its data directory, run: "
-     "raftkv-ctl member replace @ @ URL",
-     TOPIC_ABSENT},
-    {"running", "", "the node is shutting down; start it again after it has stopped",
-     TOPIC_UNHEARD},
-    {"repair", "no majority says which is right",
-     "start the members that are down. If that does not decide it, list the differing keys with "
-     "raftkv-check replicas at only those two; it cannot tell which is right. Then see REPAIRS in "
-     "raftkv-operations(7)",
-     TOPIC_ABSENT},
-    {"repair", "",
-     "wait, and do not stop any other member until it has finished; if it finds no source, start "
-     "the other members, or name them in its --join; see REPAIRS in raftkv-operations(7)",
-     TOPIC_ABSENT},
-    {"damage", "repairs have stopped", "move the member to another disk", TOPIC_DAMAGE},
-    {"damage", "cannot be fetched",
-     "take a backup from another member if there is one; see REPAIRS in raftkv-operations(7)",
-     TOPIC_DAMAGE},
-    {"damage", "no majority without",
-     "add voters until there are three; or stop this node, which pauses the cluster, move its "
-     "files kv.* away and keep them, and start it again; if it finds no state to fetch, stop it "
-     "and move the files back",
-     TOPIC_DAMAGE},
-    {"damage", "",
-     "it repairs itself, unless it runs with --heal off; start the members that are down, and "
-     "look for disk errors in the system log",
-     TOPIC_DAMAGE},
-    {"member", "awaits its promotion",
-     "it is catching up; wait, and do not stop any other member until it has finished",
-     TOPIC_SNAPSHOT},
-    {"member", "",
-     "stop the node; to add it back, start it with a new --data-dir and --standby, then run: "
-     "raftkv-ctl member add @ URL",
-     TOPIC_ABSENT},
-    {"leader", "does not reach it",
-     "restart the leader with an --advertise URL that all members can reach, or repair the "
-     "network; with TLS, first see whether the leader's log says that it refuses this member's "
-     "certificate",
-     TOPIC_UNHEARD},
-    {"leader", "", "start the members that do not answer, or repair the network between them",
-     TOPIC_UNHEARD},
-    {"state", "", "wait until it has received its first entries from the leader", 0},
-    {"snapshot", "disk space",
-     "free space on its file system, or stop it and move its data directory to a larger one",
-     TOPIC_SNAPSHOT},
-    {"snapshot", "",
-     "it is catching up; wait, and do not stop any other member until it has finished",
-     TOPIC_SNAPSHOT},
-    {"digest", "",
-     "its data differs from the majority's, and it fetches theirs as soon as the cluster can spare "
-     "it. With --heal off or release 0.3.0: while the other members have a leader, stop it, move "
-     "its data directory away and keep it, start it with --standby, then run: raftkv-ctl member "
-     "replace @ @ URL",
-     TOPIC_DIGEST},
-    {"disk", "", "its disk is not responding; look for disk errors in the system log", TOPIC_DISK},
-    {"space", "",
-     "free space on its file system or give it a larger one. While deletes are still accepted, "
-     "deleting keys (raftkv-ctl delete KEY) also helps",
-     TOPIC_SPACE},
-    {"tls", "reload failed",
-     "correct the file; until then the node uses its former certificates, but it may not start "
-     "again",
-     0},
-    {"tls", "--tls-transition",
-     "once all members and clients use https, restart the members one at a time without that "
-     "option",
-     0},
-    {"tls", "not valid until", "correct the clock of its machine, or replace the certificate", 0},
-    {"tls", "",
-     "renew the certificate, or remove it from the file if it is an authority that is no longer "
-     "used; the node reloads the file by itself",
-     0},
+} advices[CAUSES] = {
+    [CAUSE_STARTING] = {add_advice, TOPIC_ABSENT},
+    [CAUSE_AWAITS_ADDITION] = {add_advice, TOPIC_ABSENT},
+    [CAUSE_JOINING] = {add_advice, TOPIC_ABSENT},
+    [CAUSE_NOT_OPEN] = {add_advice, TOPIC_ABSENT},
+    [CAUSE_AWAITS_REPLACEMENT] = {replace_advice, TOPIC_ABSENT},
+    [CAUSE_REPLACING] = {"wait; if this persists, its log says why the leader refuses",
+                         TOPIC_ABSENT},
+    [CAUSE_PAUSED] = {stop_advice, TOPIC_UNHEARD},
+    [CAUSE_STOPPING] = {stop_advice, TOPIC_UNHEARD},
+    [CAUSE_STATES_DISPUTED] = {"start the members that are down. If that does not decide it, list "
+                               "the differing keys with "
+                               "raftkv-check replicas at only those two; it cannot tell which is "
+                               "right. Then see REPAIRS in "
+                               "raftkv-operations(7)",
+                               TOPIC_ABSENT},
+    [CAUSE_REPAIRING] =
+        {"wait, and do not stop any other member until it has finished; if it finds no source, "
+         "start "
+         "the other members, or name them in its --join; see REPAIRS in raftkv-operations(7)",
+         TOPIC_ABSENT},
+    [CAUSE_STATE_REPAIRS_STOPPED] = {move_advice, TOPIC_DAMAGE},
+    [CAUSE_STATE_WITHOUT_SOURCE] =
+        {"take a backup from another member if there is one; see REPAIRS in raftkv-operations(7)",
+         TOPIC_DAMAGE},
+    [CAUSE_STATE_WITHOUT_MAJORITY] =
+        {"add voters until there are three; or stop this node, which pauses the cluster, move its "
+         "files kv.* away and keep them, and start it again; if it finds no state to fetch, stop "
+         "it "
+         "and move the files back",
+         TOPIC_DAMAGE},
+    [CAUSE_STATE_DAMAGED] = {heal_advice, TOPIC_DAMAGE},
+    [CAUSE_LOG_DAMAGED] = {heal_advice, TOPIC_DAMAGE},
+    [CAUSE_REPAIRS_STOPPED] = {move_advice, 0},
+    [CAUSE_AWAITS_PROMOTION] = {catch_up_advice, TOPIC_SNAPSHOT},
+    [CAUSE_REMOVED] =
+        {"stop the node; to add it back, start it with a new --data-dir and --standby, then run: "
+         "raftkv-ctl member add @ URL",
+         TOPIC_ABSENT},
+    [CAUSE_LEADER_UNREACHABLE] =
+        {"restart the leader with an --advertise URL that all members can reach, or repair the "
+         "network; with TLS, first see whether the leader's log says that it refuses this member's "
+         "certificate",
+         TOPIC_UNHEARD},
+    [CAUSE_NO_LEADER] = {"start the members that do not answer, or repair the network between them",
+                         TOPIC_UNHEARD},
+    [CAUSE_NOTHING_APPLIED] = {entries_advice, 0},
+    [CAUSE_OLD_FORMAT] = {entries_advice, 0},
+    [CAUSE_NO_SPACE_FOR_SNAPSHOT] =
+        {"free space on its file system, or stop it and move its data directory to a larger one",
+         TOPIC_SNAPSHOT},
+    [CAUSE_INSTALLING_SNAPSHOT] = {catch_up_advice, TOPIC_SNAPSHOT},
+    [CAUSE_AWAITS_SNAPSHOT] = {catch_up_advice, TOPIC_SNAPSHOT},
+    [CAUSE_DIVERGED] = {"its data differs from the majority's, and it fetches theirs as soon as "
+                        "the cluster can spare "
+                        "it. With --heal off or release 0.3.0: while the other members have a "
+                        "leader, stop it, move "
+                        "its data directory away and keep it, start it with --standby, then run: "
+                        "raftkv-ctl member "
+                        "replace @ @ URL",
+                        TOPIC_DIGEST},
+    [CAUSE_WRITE_HANGS] = {hang_advice, TOPIC_DISK},
+    [CAUSE_FLUSH_HANGS] = {hang_advice, TOPIC_DISK},
+    [CAUSE_READ_HANGS] = {hang_advice, TOPIC_DISK},
+    [CAUSE_DISK_FULL] =
+        {"free space on its file system or give it a larger one. While deletes are still accepted, "
+         "deleting keys (raftkv-ctl delete KEY) also helps",
+         TOPIC_SPACE},
+    [CAUSE_TLS_RELOAD_FAILED] =
+        {"correct the file; until then the node uses its former certificates, but it may not start "
+         "again",
+         0},
+    [CAUSE_TLS_TRANSITION] =
+        {"once all members and clients use https, restart the members one at a time without that "
+         "option",
+         0},
+    [CAUSE_TLS_INCOMPLETE] = {"restart it with --tls-ca", 0},
+    [CAUSE_CERTIFICATE_NOT_YET_VALID] =
+        {"correct the clock of its machine, or replace the certificate", 0},
+    [CAUSE_CERTIFICATE_EXPIRING] = {renew_advice, 0},
+    [CAUSE_CERTIFICATE_EXPIRED] = {renew_advice, 0},
 };
 
 static const char two_clusters_advice[] =
@@ -255,7 +275,8 @@ static int denial(const struct doctor *d, struct err *err)
         if (s->answers)
             return 0;
         if (s->denied && code == 0)
-            code = err_set(err, s->trouble.code, "nothing could be checked: %s", s->trouble.text);
+            code = err_reword(err, s->trouble.code, &s->trouble, "nothing could be checked: %s",
+                              s->trouble.text);
     }
     return code;
 }
@@ -311,143 +332,120 @@ const struct sighting *doctor_locate(const struct doctor *d, uint32_t member)
 
 /* ---- readiness ---- */
 
-/* Returns the lines of /readyz?verbose, which are valid until the next request. If the node does
- * not answer, returns NULL and sets `err`. */
-static const char *ask_checks(struct doctor *d, const struct sighting *s, struct err *err)
+/* Adds the failures and warnings of /readyz?verbose. Returns false, and sets `err`, if the node does not answer. */
+static bool ask_checks(struct doctor *d, const struct sighting *s, struct problems *checks,
+                       struct err *err)
 {
     if (doctor_ask(d, s, client_text_from, "/readyz?verbose", err) != 0)
-        return NULL;
-    return d->reply.body.len > 0 ? (const char *)d->reply.body.data : "";
-}
-
-/* Copies the next line that begins with `start`, such as "[-]", into `line` as "NAME REASON", and
- * advances `*rest` past it. */
-static bool next_line(const char **rest, const char *start, struct err *line)
-{
-    const char *at = strstr(*rest, start);
-    if (!at)
         return false;
-    size_t len = strcspn(at + 3, "\n");
-    err_set(line, 0, "%.*s", (int)len, at + 3);
-    *rest = at + 3 + len;
+    if (d->reply.body.len > 0)
+        problems_read_lines(checks, (const char *)d->reply.body.data, d->reply.causes,
+                            CLIENT_CAUSES_MAX);
     return true;
 }
 
-static const char *detail_of(const char *line)
+static void report_check(struct doctor *d, const char *name, const struct problem *p)
 {
-    line += strcspn(line, " ");
-    return line + strspn(line, " ");
+    const char *advice = advices[p->cause].advice;
+    doctor_find(d, p->cause, name, p->text, advice ? advice : "see its log for details");
 }
 
-static const struct check_advice *advice_for(const char *line)
+static const struct problem *failure_of(const struct problems *checks, const char *check)
 {
-    static const struct check_advice unknown = {"", "", "see its log for details", 0};
-    for (size_t i = 0; i < sizeof(advices) / sizeof(advices[0]); i++) {
-        size_t len = strlen(advices[i].check);
-        if (strncmp(line, advices[i].check, len) == 0 && line[len] == ' ' &&
-            strstr(line, advices[i].text))
-            return &advices[i];
-    }
-    return &unknown;
+    for (size_t i = 0; i < checks->count; i++)
+        if (checks->list[i].kind == PROBLEM_FAILURE && strcmp(checks->list[i].check, check) == 0)
+            return &checks->list[i];
+    return NULL;
 }
 
-/* Whether one of the leader's problems names the member and contains `text`. If `text` is NULL,
- * the problem must contain a command instead. */
-static bool leader_says(const struct doctor *d, const char *name, const char *text)
+static bool needs_help(const struct doctor *d, const char *name)
 {
-    size_t len = strlen(name);
-    for (size_t i = 0; i < d->health.problem_count; i++) {
-        const char *problem = d->health.problems[i];
-        for (const char *at = problem; (at = strstr(at, name)) != NULL; at++)
-            if ((at == problem || at[-1] == ' ') && strchr(" :,", at[len]) &&
-                (text ? strstr(problem, text) != NULL : doctor_has_command(problem)))
-                return true;
-    }
-    return false;
+    return doctor_leader_says(d, name, CAUSE_MEMBER_NO_SPACE_FOR_SNAPSHOT);
 }
 
 /* Whether a failed check is only a consequence of a problem that is reported elsewhere. Such a
  * check is suppressed, because advice to wait would mislead when the leader knows that waiting
  * will not help. */
-static bool is_consequence(const struct doctor *d, const char *name, const struct check_advice *a,
-                           const char *checks)
+static bool is_consequence(const struct doctor *d, const char *name, int cause,
+                           const struct problems *checks)
 {
-    bool needs_help = leader_says(d, name, NULL);
-    if (a->topic == TOPIC_SNAPSHOT && !a->text[0] && leader_says(d, name, "needs a snapshot, but"))
-        return true;
-    if (strcmp(a->check, "state") == 0) {
-        return needs_help || strstr(checks, "[-]snapshot") || strstr(checks, "[-]leader") ||
-               leader_says(d, name, "waits for a copy");
+    switch (cause) {
+    case CAUSE_INSTALLING_SNAPSHOT:
+    case CAUSE_AWAITS_SNAPSHOT:
+        return needs_help(d, name) ||
+               doctor_leader_says(d, name, CAUSE_LEADER_NO_SPACE_FOR_SNAPSHOT);
+    case CAUSE_NOTHING_APPLIED:
+    case CAUSE_OLD_FORMAT:
+        return needs_help(d, name) || failure_of(checks, "snapshot") ||
+               failure_of(checks, "leader") ||
+               doctor_leader_says(d, name, CAUSE_MEMBER_AWAITS_SNAPSHOT);
+    case CAUSE_NO_LEADER:
+    case CAUSE_LEADER_UNREACHABLE: return failure_of(checks, "member") != NULL;
+    case CAUSE_AWAITS_PROMOTION:
+    case CAUSE_NO_SPACE_FOR_SNAPSHOT:
+    case CAUSE_DISK_FULL: return needs_help(d, name);
+    default: return false;
     }
-    if (strcmp(a->check, "leader") == 0 && strstr(checks, "[-]member"))
-        return true;
-    return (a->topic == TOPIC_SNAPSHOT || a->topic == TOPIC_SPACE) && needs_help;
 }
 
-/* Returns whether any check has failed. */
-static bool report_checks(struct doctor *d, uint32_t member, const char *checks)
+static void report_failures(struct doctor *d, uint32_t member, const struct problems *checks)
 {
-    const char *name = d->status.members[member].name, *rest = checks;
-    struct err line;
-    while (next_line(&rest, "[-]", &line)) {
-        const struct check_advice *a = advice_for(line.text);
+    const char *name = d->status.members[member].name;
+    for (size_t i = 0; i < checks->count; i++) {
+        const struct problem *p = &checks->list[i];
+        if (p->kind != PROBLEM_FAILURE)
+            continue;
         /* Without a leader, every member fails this check, so it is reported only once. */
-        bool leaderless = strcmp(a->check, "leader") == 0 && !a->text[0] && !d->status.leader[0];
-        d->told[member] |= a->topic;
-        if (is_consequence(d, name, a, checks) || (leaderless && d->leaderless_told))
+        bool leaderless = p->cause == CAUSE_NO_LEADER && !d->status.leader[0];
+        d->told[member] |= advices[p->cause].topic;
+        if (is_consequence(d, name, p->cause, checks) || (leaderless && d->leaderless_told))
             continue;
         d->leaderless_told |= leaderless;
-        if (is_member(d, &d->members[member], member) && strstr(line.text, "until member add"))
-            doctor_find(d, name, "was added, but has not entered the cluster yet",
+        if (p->cause == CAUSE_AWAITS_ADDITION && is_member(d, &d->members[member], member))
+            doctor_find(d, CAUSE_NOT_ENTERED, name,
+                        "was added, but has not entered the cluster yet",
                         "if this persists, its disk is hanging or the leader cannot reach it; see "
                         "its log and the system log");
         else
-            doctor_find(d, name, detail_of(line.text), a->advice);
+            report_check(d, name, p);
     }
-    return rest != checks;
 }
 
-/* These lines do not make a node unready. A member that is itself named "tls" may be the subject of
- * other notes, which the leader reports. */
-static void report_tls(struct doctor *d, const char *name, const char *checks)
+/* The warnings about other members have no advice, because the leader reports those. */
+static void report_warnings(struct doctor *d, uint32_t member, const struct problems *checks)
 {
-    struct err line;
-    while (next_line(&checks, "[!]tls ", &line))
-        if (strstr(line.text, "--tls-") || strstr(line.text, "reload failed"))
-            doctor_find(d, name, detail_of(line.text), advice_for(line.text)->advice);
-}
-
-/* Nor do these. */
-static void report_damage(struct doctor *d, uint32_t member, const char *checks)
-{
-    const char *name = d->status.members[member].name, *rest = checks;
-    struct err line;
-    while (next_line(&rest, "[!]damage its ", &line)) {
-        d->told[member] |= TOPIC_DAMAGE;
-        doctor_find(d, name, detail_of(line.text), advice_for(line.text)->advice);
+    for (size_t i = 0; i < checks->count; i++) {
+        const struct problem *p = &checks->list[i];
+        if (p->kind != PROBLEM_WARNING)
+            continue;
+        d->told[member] |= advices[p->cause].topic;
+        d->by_host[member] |= p->cause == CAUSE_MEMBERS_BY_HOST;
+        if (p->cause == CAUSE_REPAIRED)
+            err_set(&d->repairs[member], 0, "%s", p->text);
+        else if (advices[p->cause].advice)
+            report_check(d, d->status.members[member].name, p);
     }
-    if (!next_line(&checks, "[!]repair it has been ", &line))
-        return;
-    if (strstr(line.text, "repairs have stopped"))
-        doctor_find(d, name, detail_of(line.text), "move the member to another disk");
-    else
-        err_set(&d->repairs[member], 0, "%s", detail_of(line.text));
 }
 
 /* ---- members ---- */
 
 /* A node that has failed the TLS handshake or denied access is running, and `why` names the cure. */
-static const char *unless_refused(const struct sighting *s, const char *why, const char *advice)
+static void report_unanswered(struct doctor *d, const struct sighting *s, const char *about,
+                              const struct err *why, const char *advice)
 {
-    if (strstr(why, "certificate") || strstr(why, "TLS"))
-        return "correct the certificates or the TLS options; see 'TLS failures' in "
-               "raftkv-security(7)";
-    return s->denied ? "this node runs, but could not be checked; if the others accept these "
-                       "credentials, it may be cut off from them or belong to another cluster"
-                     : advice;
+    if (why->cause == CAUSE_TLS_FAILED || why->cause == CAUSE_CERTIFICATE_WITHOUT_USER)
+        doctor_find(d, why->cause, about, why->text,
+                    "correct the certificates or the TLS options; see 'TLS failures' in "
+                    "raftkv-security(7)");
+    else if (s->denied)
+        doctor_find(d, CAUSE_ACCESS_DENIED, about, why->text,
+                    "this node runs, but could not be checked; if the others accept these "
+                    "credentials, it may be cut off from them or belong to another cluster");
+    else
+        doctor_find(d, CAUSE_NODE_SILENT, about, why->text, advice);
 }
 
-static void report_silent(struct doctor *d, uint32_t member, const char *why)
+static void report_silent(struct doctor *d, uint32_t member, const struct err *why)
 {
     const struct api_member *m = &d->status.members[member];
     const char *advice = "start it again; if its machine is permanently lost, start a new node "
@@ -460,7 +458,7 @@ static void report_silent(struct doctor *d, uint32_t member, const char *why)
         advice = "the cluster can reach this member, but this machine cannot; run doctor from a "
                  "machine that can reach its address";
     d->told[member] |= TOPIC_ABSENT;
-    doctor_find(d, m->name, why, unless_refused(&d->members[member], why, advice));
+    report_unanswered(d, &d->members[member], m->name, why, advice);
 }
 
 static void report_foreign(struct doctor *d, const char *about, const struct sighting *s,
@@ -470,7 +468,7 @@ static void report_foreign(struct doctor *d, const char *about, const struct sig
     err_set(&what, 0, "the node %s at %s belongs to a different cluster, %s, and not to %s",
             s->node.name, url_of(s), s->cluster, d->cluster);
     d->other_cluster_told = true;
-    doctor_find(d, about, what.text, advice);
+    doctor_find(d, CAUSE_OTHER_CLUSTER, about, what.text, advice);
 }
 
 /* Reports that a different node, which belongs to a cluster, answers at the member's URL. */
@@ -493,7 +491,7 @@ static void report_impostor(struct doctor *d, uint32_t member)
     }
     err_set(&what, 0, "another node answers at %s: %s, with member id %s", m->url, s->node.name,
             hex64(s->node.id, id));
-    doctor_find(d, m->name, what.text,
+    doctor_find(d, CAUSE_OTHER_NODE, m->name, what.text,
                 "if that node is replacing this member, wait; otherwise start @ again, at an "
                 "address of its own");
 }
@@ -514,31 +512,28 @@ static void examine_member(struct doctor *d, uint32_t member)
         report_impostor(d, member);
         return;
     }
-    const char *checks = s->relayed ? "" : s->answers ? ask_checks(d, s, &err) : NULL;
-    if (checks) {
-        report_tls(d, m->name, checks);
-        report_damage(d, member, checks);
-    }
-    d->by_host[member] = checks && strstr(checks, "[!]tls members are recognized by host name");
-    if (!checks) {
-        report_silent(d, member, err.text);
+    struct problems checks = {0};
+    const bool answers = s->relayed || (s->answers && ask_checks(d, s, &checks, &err));
+    report_warnings(d, member, &checks);
+    if (!answers) {
+        report_silent(d, member, &err);
     } else if (s->relayed && !s->node.ready) {
-        doctor_find(d, m->name, "is not ready, and can be reached only through another member",
+        doctor_find(d, CAUSE_ONLY_RELAYED, m->name,
+                    "is not ready, and can be reached only through another member",
                     "to see why, run doctor with an endpoint that leads to @");
-    } else if (report_checks(d, member, checks)) {
-        return;
+    } else if (problems_first(&checks, PROBLEM_FAILURE)) {
+        report_failures(d, member, &checks);
     } else if (d->status.leader[0] && !m->reachable) {
         d->told[member] |= TOPIC_UNHEARD;
         doctor_find(
-            d, m->name, "answers doctor, but does not answer the leader",
+            d, CAUSE_MEMBER_SILENT, m->name, "answers doctor, but does not answer the leader",
             "check the network between them, and whether the other members can reach the address "
             "that raftkv-ctl member list shows for @");
-    } else if (is_behind(d, m) && !leader_says(d, m->name, NULL)) {
+    } else if (is_behind(d, m) && !needs_help(d, m->name)) {
         err_set(&err, 0, "lacks %" PRIu64 " entries of the log", d->status.commit - m->match);
-        doctor_find(
-            d, m->name, err.text,
-            "it is catching up; wait, and do not stop any other member until it has finished");
+        doctor_find(d, CAUSE_MEMBER_LAGS, m->name, err.text, catch_up_advice);
     }
+    problems_release(&checks);
 }
 
 void doctor_examine_members(struct doctor *d)
@@ -560,24 +555,24 @@ static bool is_covered(const struct doctor *d, const struct sighting *s)
 
 static void report_outsider(struct doctor *d, const struct sighting *s)
 {
-    struct err line, what;
-    const char *checks = ask_checks(d, s, &line);
-    const char *why = line.text;
+    struct problems checks = {0};
+    struct err silence, what;
+    const char *why =
+        ask_checks(d, s, &checks, &silence) ? "the leader does not list it" : silence.text;
+    const struct problem *failed = problems_first(&checks, PROBLEM_FAILURE);
     const char *advice =
         "start the nodes that it is waiting for; to add it to an existing cluster, run: "
         "raftkv-ctl --endpoints URL-OF-A-MEMBER member add NAME @";
-    if (checks)
-        why =
-            next_line(&checks, "[-]", &line) ? detail_of(line.text) : "the leader does not list it";
-    if (strstr(why, "raftkv-ctl "))
-        advice = "run that command if this node should replace the member";
+    if (failed && failed->cause == CAUSE_AWAITS_REPLACEMENT)
+        advice = replace_advice;
     else if (strcmp(s->node.state, "removed") == 0)
         advice = "stop it, and remove it from the list of endpoints";
     else if (s->cluster[0])
         advice = "if it was just added, run doctor again; if it was removed, stop it and remove it "
                  "from the list of endpoints; otherwise see its log for details";
-    err_set(&what, 0, "%s is not a member: %s", s->node.name, why);
-    doctor_find(d, url_of(s), what.text, advice);
+    err_set(&what, 0, "%s is not a member: %s", s->node.name, failed ? failed->text : why);
+    doctor_find(d, CAUSE_NOT_A_MEMBER, url_of(s), what.text, advice);
+    problems_release(&checks);
 }
 
 /* Reports a node that has the ids of a member but another name, and returns whether it is one. */
@@ -592,7 +587,7 @@ static bool report_clone(struct doctor *d, const struct sighting *s)
         err_set(&what, 0,
                 "%s and %s have the same member id, %s: they run on copies of one data directory",
                 s->node.name, m->name, hex64(m->id, id));
-        doctor_find(d, url_of(s), what.text,
+        doctor_find(d, CAUSE_CLONED_DIRECTORY, url_of(s), what.text,
                     "each copy may take writes of its own, so keep all data directories. Decide "
                     "which node to keep; stop the others, move their data directories away, and "
                     "start them with --join and the URL of that node");
@@ -611,15 +606,18 @@ static bool membership_is_unknown(const struct doctor *d, const struct sighting 
 static void report_without_status(struct doctor *d, const struct sighting *s)
 {
     struct err what;
-    const char *checks = ask_checks(d, s, &what);
-    if (checks && next_line(&checks, "[-]repair ", &what)) {
-        doctor_find(d, s->node.name, detail_of(what.text), advice_for(what.text)->advice);
-        return;
+    struct problems checks = {0};
+    ask_checks(d, s, &checks, &what);
+    const struct problem *repair = failure_of(&checks, "repair");
+    if (repair) {
+        report_check(d, s->node.name, repair);
+    } else {
+        err_set(&what, 0, "%s answers, but the list of members could not be read: %s", s->node.name,
+                s->trouble.text[0] ? s->trouble.text : "it does not know any members yet");
+        doctor_find(d, CAUSE_NO_STATUS, url_of(s), what.text,
+                    "run doctor again, with the members' own URLs as endpoints");
     }
-    err_set(&what, 0, "%s answers, but the list of members could not be read: %s", s->node.name,
-            s->trouble.text[0] ? s->trouble.text : "it does not know any members yet");
-    doctor_find(d, url_of(s), what.text,
-                "run doctor again, with the members' own URLs as endpoints");
+    problems_release(&checks);
 }
 
 /* A node's endpoints after its own are members that it remembers, and nobody's mistake. */
@@ -631,13 +629,11 @@ void doctor_examine_endpoints(struct doctor *d)
             doctor_examine_partner(d, s) || doctor_is_other_shard(d, s))
             continue;
         if (!s->answers)
-            doctor_find(d, url_of(s), s->trouble.text,
-                        unless_refused(
-                            s, s->trouble.text,
-                            d->status.member_count > 0
-                                ? "no member has this address: correct the list of endpoints, or "
-                                  "start the node that should answer there"
-                                : "start it, or correct the list of endpoints"));
+            report_unanswered(d, s, url_of(s), &s->trouble,
+                              d->status.member_count > 0
+                                  ? "no member has this address: correct the list of endpoints, or "
+                                    "start the node that should answer there"
+                                  : "start it, or correct the list of endpoints");
         else if (membership_is_unknown(d, s))
             report_without_status(d, s);
         else if (is_foreign(d, s))

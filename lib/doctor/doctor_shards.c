@@ -4,7 +4,6 @@
 
 #include "lib/base/clock.h"
 #include "lib/doctor/doctor_internal.h"
-#include "lib/json/walk.h"
 #include "lib/kv/formats.h"
 
 enum {
@@ -58,31 +57,20 @@ bool doctor_choose_key(const struct doctor *d, struct slice *key)
     return true;
 }
 
-struct shard_health {
-    struct doctor *doctor;
-    const char *url;
-    struct err problem;
-};
-
-static int take_problem(void *health, const char *path, struct slice text)
-{
-    struct shard_health *h = health;
-    if (!doctor_take_archive(&h->doctor->health, text, h->url) && strcmp(path, "problems[0]") == 0)
-        err_set(&h->problem, ERR_CONFLICT, "%.*s", (int)text.len, (const char *)text.data);
-    return 0;
-}
-
 static void examine_health(struct doctor *d, struct shard *s)
 {
-    struct shard_health h = {.doctor = d, .url = shard_url(s)};
-    struct err ignored;
-    if (client_read_from(s->client, s->at, "/health", &s->reply, &ignored) != 0 ||
-        json_walk(slice_of(s->reply.body.data, s->reply.body.len), take_problem, &h, &ignored) !=
-            0 ||
-        h.problem.code == 0)
+    struct health_report h;
+    struct err what;
+    if (client_read_from(s->client, s->at, "/health", &s->reply, &what) != 0 ||
+        !doctor_read_health(d, &s->reply, shard_url(s), &h))
         return;
-    err_prefix(&h.problem, "the shard at %s reports", h.url);
-    doctor_find(d, "shards", h.problem.text, "run doctor with the endpoints of that shard");
+    const struct problem *p = problems_first(&h.problems, PROBLEM_FAILURE);
+    if (p) {
+        err_set(&what, 0, "the shard at %s reports: %s", shard_url(s), p->text);
+        doctor_find(d, p->cause, "shards", what.text,
+                    "run doctor with the endpoints of that shard");
+    }
+    problems_release(&h.problems);
 }
 
 #define CHECK_LINK                                                                                 \
@@ -95,13 +83,13 @@ static void examine_move(struct doctor *d, const struct shard *s, const char *do
     struct err what;
     if (s->report.trouble[0]) {
         err_set(&what, 0, "%s, but makes no progress: %s", doing, s->report.trouble);
-        doctor_find(d, "shards", what.text,
+        doctor_find(d, CAUSE_MOVE_STALLED, "shards", what.text,
                     move->outcome == MOVE_OPEN ? CHECK_LINK ", or run: raftkv-ctl shard cancel"
                                                : CHECK_LINK);
     } else if (move->state == MOVE_OFFERED && s->report.crossings > 0 && !move->forced) {
         err_set(&what, 0, "%s, but %" PRIu64 " writes had keys on both sides of the new border",
                 doing, s->report.crossings);
-        doctor_find(d, "shards", what.text,
+        doctor_find(d, CAUSE_MOVE_CROSSED, "shards", what.text,
                     "repeat raftkv-ctl shard move with --force, or run: raftkv-ctl shard cancel");
     }
 }
@@ -119,7 +107,8 @@ static void examine_catalog(struct doctor *d, struct shard *s, struct shard *fir
             "the shard at %s has the users, roles, tokens and indexes of version %" PRIu64
             ", but the first shard has those of version %" PRIu64,
             shard_url(s), s->report.catalog, first->report.catalog);
-    doctor_find(d, "shards", what.text, "check that the two shards can reach each other");
+    doctor_find(d, CAUSE_CATALOG_BEHIND, "shards", what.text,
+                "check that the two shards can reach each other");
 }
 
 static void find_other_store(struct doctor *d, const struct shard *s)
@@ -127,7 +116,7 @@ static void find_other_store(struct doctor *d, const struct shard *s)
     struct err what;
     err_set(&what, 0, "the map names the cluster at %s, which belongs to another store",
             shard_url(s));
-    doctor_find(d, "shards", what.text,
+    doctor_find(d, CAUSE_OTHER_STORE, "shards", what.text,
                 "if the two were restored from one backup, restore all its files again, and adopt "
                 "them with one command");
 }
@@ -210,7 +199,7 @@ static void examine_range(struct doctor *d, const struct shard_row *row, uint64_
         (is_absent(owner) ? explain_absent : explain_disclaimed)(v, owner, row, &what);
     err_prefix(&what, "no shard %sclaims %s", owner->answers ? "" : "that answers ",
                shown_range(shard_row_range(v->view, row), range));
-    doctor_find(d, "shards", what.text, advice);
+    doctor_find(d, CAUSE_RANGE_UNOWNED, "shards", what.text, advice);
 }
 
 static void examine_ranges(struct doctor *d)
@@ -234,13 +223,17 @@ static void examine_shard(struct doctor *d, struct shard *s, uint64_t deadline_u
     if (s->answers && s->has_leader && !s->map->detached && !is_own)
         examine_health(d, s);
     if (shard_describe_adoption(s, &what))
-        doctor_find(d, "shards", what.text,
+        doctor_find(d, CAUSE_ADOPTION_UNFINISHED, "shards", what.text,
                     "with the endpoints of that shard, run: raftkv-ctl shard adopt");
     const bool special = shard_describe(v, s, &what);
     if (!s->answers || !s->has_leader)
-        doctor_find(d, "shards", what.text, "run doctor with the endpoints of that shard");
+        doctor_find(d,
+                    s->answers                       ? CAUSE_NO_LEADER
+                    : client_denied(s->trouble.code) ? CAUSE_ACCESS_DENIED
+                                                     : CAUSE_SHARD_SILENT,
+                    "shards", what.text, "run doctor with the endpoints of that shard");
     else if (s->map->detached)
-        doctor_find(d, "shards", what.text,
+        doctor_find(d, CAUSE_DETACHED, "shards", what.text,
                     shard_is_restored(s) ? ADOPT_ADVICE
                                          : "remove it from the endpoints, and stop its nodes");
     else if (s->map->revision > 0 && !survey_has_store_of(v, s))
@@ -270,7 +263,6 @@ static void examine_archives(struct doctor *d)
 {
     const struct survey *v = d->shards;
     bool any = false, lacks[SURVEY_MAX] = {false};
-    struct err what;
     for (size_t i = 0; i < v->count; i++) {
         struct shard *s = v->list[i];
         bool archived = false;
@@ -280,13 +272,12 @@ static void examine_archives(struct doctor *d)
         any |= archived;
     }
     for (size_t i = 0; any && i < v->count; i++) {
-        if (!lacks[i])
-            continue;
-        err_set(&what, 0,
+        if (lacks[i])
+            problems_add(
+                &d->archives, PROBLEM_FAILURE, CAUSE_ARCHIVE_MISSING, NULL,
                 "the archive lacks the shard at %s, which owns keys; check that the endpoints of "
                 "raftkv-ctl archive run lead to a shard that serves, and read its log",
                 shard_url(v->list[i]));
-        doctor_take_archive(&d->health, slice_str(what.text), NULL);
     }
 }
 
@@ -295,11 +286,12 @@ void doctor_examine_shards(struct doctor *d)
     struct survey *v = d->shards;
     struct err what;
     if (d->no_map.code != 0 && d->count == 0) /* any other finding probably names the cause */
-        doctor_find(d, "shards", d->no_map.text, "run raftkv-ctl doctor again");
+        doctor_find(d, CAUSE_NO_SHARD_MAP, "shards", d->no_map.text, "run raftkv-ctl doctor again");
     if (!v)
         return;
     if (survey_check_view(v, &what) != 0)
-        doctor_find(d, "shards", what.text, "join ranges with raftkv-ctl shard move");
+        doctor_find(d, CAUSE_TOO_MANY_RANGES, "shards", what.text,
+                    "join ranges with raftkv-ctl shard move");
     examine_ranges(d);
     const uint64_t deadline_us = clock_now_us() + CATALOG_US;
     for (size_t i = 0; i < v->count; i++)

@@ -41,7 +41,7 @@ void doctor_examine_zones(struct doctor *d)
         err_set(&what, 0,
                 "the zone %s has %u of the %u voters, so losing that zone loses the majority", zone,
                 there, all);
-        doctor_find(d, "cluster", what.text,
+        doctor_find(d, CAUSE_ZONE_HAS_MAJORITY, "cluster", what.text,
                     "spread the voters over at least three zones, so that each has fewer than half "
                     "of them; with only two sites, keep the voters in one and run a standby "
                     "cluster in the other");
@@ -49,12 +49,12 @@ void doctor_examine_zones(struct doctor *d)
     if (s->preferred_zone[0] && voters_in(s, s->preferred_zone) == 0) {
         err_set(&what, 0, "the preferred zone %s has no voter, so the leader cannot move there",
                 s->preferred_zone);
-        doctor_find(d, "cluster", what.text,
+        doctor_find(d, CAUSE_ZONE_WITHOUT_VOTER, "cluster", what.text,
                     "start a voter with that --zone, or run: raftkv-ctl leader prefer --clear");
     }
 }
 
-void doctor_note_zones(const struct doctor *d, unsigned *count)
+void doctor_note_zones(struct doctor *d)
 {
     const struct api_status *s = &d->status;
     const struct api_member *leader = status_leader(s);
@@ -77,12 +77,16 @@ void doctor_note_zones(const struct doctor *d, unsigned *count)
                 "%u voters that a majority needs",
                 leader->zone, near, majority_of(s));
     if (unknown > 0 || near == all || near < majority_of(s))
-        doctor_note(d, count, text.text);
+        doctor_note(d,
+                    unknown > 0   ? CAUSE_ZONES_UNKNOWN
+                    : near == all ? CAUSE_SINGLE_ZONE
+                                  : CAUSE_COMMITS_CROSS_ZONES,
+                    text.text);
     if (leader_is_outside_zone(s) && voters_in(s, s->preferred_zone) > 0) {
         err_set(&text, 0,
                 "the leader %s is outside the preferred zone %s; it hands over once a voter there "
                 "has been healthy for long enough",
                 leader->name, s->preferred_zone);
-        doctor_note(d, count, text.text);
+        doctor_note(d, CAUSE_LEADER_OUTSIDE_ZONE, text.text);
     }
 }

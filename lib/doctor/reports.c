@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/last_release.h"
 
 enum { POLL_MS = 50 };
 
@@ -39,8 +40,12 @@ int mirror_decode(int code, const struct client_reply *reply, struct api_mirror 
                        "%s runs an earlier release, which has no mirrors; install this release on "
                        "every member, and then run raftkv-ctl upgrade",
                        reply->endpoint);
-    if (code != 0 || api_mirror_decode(slice_of(reply->body.data, reply->body.len), m, err) == 0)
+    if (code != 0)
         return code;
+    if (api_mirror_decode(slice_of(reply->body.data, reply->body.len), m, err) == 0) {
+        m->cause = last_release_cause(reply->causes[0], TEXT_OF_MIRROR, m->problem, NULL);
+        return 0;
+    }
     err_prefix(err, "invalid reply from %s", reply->endpoint);
     return err->code = ERR_INTERNAL;
 }

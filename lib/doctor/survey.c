@@ -61,9 +61,9 @@ const char *shard_url(const struct shard *s)
 
 int shard_silent(const struct shard *s, struct err *err)
 {
-    return err_set(err, s->trouble.code, "the shard at %s %s: %s", shard_url(s),
-                   client_denied(s->trouble.code) ? "denies access" : "does not answer",
-                   s->trouble.text);
+    return err_reword(err, s->trouble.code, &s->trouble, "the shard at %s %s: %s", shard_url(s),
+                      client_denied(s->trouble.code) ? "denies access" : "does not answer",
+                      s->trouble.text);
 }
 
 int shard_take_report(struct shard *s, const struct client_reply *reply, struct err *err)
@@ -122,7 +122,7 @@ bool shard_ask(struct shard *s)
         struct err err;
         int code = ask_at(s, (first + i) % count, &err);
         if (code != 0 && (s->trouble.code == 0 || client_denied(code)))
-            err_set(&s->trouble, client_denied(code) ? code : ERR_UNREACHABLE, "%s", err.text);
+            err_copy(&s->trouble, client_denied(code) ? code : ERR_UNREACHABLE, &err);
     }
     return s->answers;
 }
@@ -371,7 +371,7 @@ struct survey *survey_of_store(const struct client_options *how, struct client *
     struct err why;
     int code = survey_add_first(v, endpoints, &first, &why);
     if (code != 0 && code != ERR_UPGRADE_PENDING)
-        err_set(err, code, "cannot tell whether the store is sharded: %s", why.text);
+        err_reword(err, code, &why, "cannot tell whether the store is sharded: %s", why.text);
     if (code != 0 || v->list[0]->map->revision == 0) {
         survey_free(v);
         return NULL;

@@ -121,8 +121,7 @@ static int use_known_database(struct etcd_dir *d, const struct dir_file *f, stru
     struct err why;
     int code = use_database(d, f, err);
     int known = d->bolt ? release_load(d->bolt, f, &d->version, &why) : 0;
-    return known != 0 && (code == 0 || known == ERR_TOO_LARGE) ? err_set(err, known, "%s", why.text)
-                                                               : code;
+    return known != 0 && (code == 0 || known == ERR_TOO_LARGE) ? err_copy(err, known, &why) : code;
 }
 
 static int choose_database(struct etcd_dir *d, struct err *err)
@@ -151,7 +150,7 @@ static int open_db(struct etcd_dir *d, bool lock, struct err *err)
     struct err why;
     int code = dir_file_open(&d->db, d->snap_dir, "db", &why);
     if (code != 0)
-        return code == ERR_NOT_FOUND ? 0 : err_set(err, code, "%s", why.text);
+        return code == ERR_NOT_FOUND ? 0 : err_copy(err, code, &why);
     if (!lock || flock(d->db.fd, LOCK_SH | LOCK_NB) == 0)
         return 0;
     if (errno == EWOULDBLOCK)
@@ -184,7 +183,7 @@ static int choose_snapshot(struct etcd_dir *d, struct dir_members *members, stru
             dir_members_release(members);
             code = 0;
         } else {
-            err_set(err, code, "%s", why.text);
+            err_copy(err, code, &why);
         }
     }
     mem_free(names);
@@ -277,7 +276,7 @@ static int read_dir(struct etcd_dir *d, struct err *err)
     if (code == 0) {
         code = find_end(d, err);
         if (code != 0 && skipped.code != 0)
-            code = err_set(err, skipped.code, "%s", skipped.text);
+            code = err_copy(err, skipped.code, &skipped);
     }
     if (code == 0 && d->log.v2_index > d->snapshot.index)
         code = err_set(err, ERR_TOO_LARGE,
@@ -313,7 +312,7 @@ static int blame_release(struct etcd_dir *d, struct err *err)
     if (!d->db.path)
         open_db(d, false, &why);
     if (d->db.path && use_known_database(d, &d->db, &why) == ERR_TOO_LARGE)
-        return err_set(err, ERR_TOO_LARGE, "%s", why.text);
+        return err_copy(err, ERR_TOO_LARGE, &why);
     return ERR_CORRUPT;
 }
 
@@ -372,7 +371,7 @@ static int hash_wal(const struct etcd_dir *d, const char *name, uint64_t *hash, 
     *hash = hash64(end, sizeof(end), hash64(name, strlen(name), *hash));
     wal_read_release(&reader);
     dir_file_close(&f);
-    return code == ERR_IO ? err_set(err, code, "%s", why.text) : 0;
+    return code == ERR_IO ? err_copy(err, code, &why) : 0;
 }
 
 /* Each transaction changes a meta page. Two restored databases may agree in those, so more is sampled. */

@@ -132,7 +132,7 @@ void scratch_close(struct scratch *s)
 
 int scratch_status(const struct scratch *s, struct err *err)
 {
-    return s->err.code == 0 ? 0 : err_set(err, s->err.code, "%s", s->err.text);
+    return s->err.code == 0 ? 0 : err_copy(err, s->err.code, &s->err);
 }
 
 uint64_t scratch_bytes(struct scratch *s)

@@ -20,6 +20,7 @@ struct batch {
     struct api_error *error;
     struct buf bytes; /* the decoded form of base64 and of strings with escapes */
     bool has_ops;
+    bool is_one_op; /* its caller says which operation a message concerns */
     uint32_t count;
     size_t total; /* bytes of keys and values */
     struct command_write writes[LIMIT_BATCH_WRITES];
@@ -65,8 +66,18 @@ static bool too_large(struct batch *b, size_t limit, size_t actual, const char *
     return fail(b, ERR_TOO_LARGE, "%s", what);
 }
 
-static bool op_fail(struct op *op, int code, const char *what)
+static bool op_fail(struct op *op, int code, const char *fmt, ...)
+    __attribute__((format(printf, 3, 4)));
+
+static bool op_fail(struct op *op, int code, const char *fmt, ...)
 {
+    char what[ERR_TEXT_BYTES];
+    va_list ap;
+    va_start(ap, fmt);
+    vsnprintf(what, sizeof(what), fmt, ap);
+    va_end(ap);
+    if (op->batch->is_one_op)
+        return fail(op->batch, code, "%s", what);
     return fail(op->batch, code, "ops[%u]: %s", op->batch->count, what);
 }
 
@@ -93,10 +104,8 @@ static bool take_string(struct op *op, struct json_text *t, int member, struct s
         return true;
     bool opened = memchr(from, '"', (size_t)(t->at - from)) != NULL;
     if (!opened && t->at < t->end)
-        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: field '%s' must be a string",
-                    op->batch->count, member_names[member]);
-    return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: field '%s': %s", op->batch->count,
-                member_names[member], t->why);
+        return op_fail(op, ERR_BAD_REQUEST, "field '%s' must be a string", member_names[member]);
+    return op_fail(op, ERR_BAD_REQUEST, "field '%s': %s", member_names[member], t->why);
 }
 
 static bool take_base64(struct op *op, struct json_text *t, int member, struct slice *out)
@@ -108,8 +117,8 @@ static bool take_base64(struct op *op, struct json_text *t, int member, struct s
         return false;
     if (text.len > 0 && (text.len < 4 || base64_decode(bytes->data + bytes->len, &len,
                                                        (const char *)text.data, text.len) != 0))
-        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: field '%s' must be base64 with padding",
-                    op->batch->count, member_names[member]);
+        return op_fail(op, ERR_BAD_REQUEST, "field '%s' must be base64 with padding",
+                       member_names[member]);
     *out = slice_of(bytes->data + bytes->len, len);
     bytes->len += len;
     return true;
@@ -125,8 +134,8 @@ static bool take_op(struct op *op, struct json_text *t)
     else if (json_text_is(word, "delete"))
         op->write.op = COMMAND_DELETE;
     else
-        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: op '%.*s' must be put or delete",
-                    op->batch->count, word.len < 40 ? (int)word.len : 40, (const char *)word.data);
+        return op_fail(op, ERR_BAD_REQUEST, "op '%.*s' must be put or delete",
+                       word.len < 40 ? (int)word.len : 40, (const char *)word.data);
     return true;
 }
 
@@ -138,11 +147,10 @@ static bool op_member(void *argument, struct json_text *t, struct slice name)
     while (i < MEMBERS && !json_text_is(name, member_names[i]))
         i++;
     if (i == MEMBERS)
-        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: field '%.*s' is unknown",
-                    op->batch->count, name.len < 64 ? (int)name.len : 64, (const char *)name.data);
+        return op_fail(op, ERR_BAD_REQUEST, "field '%.*s' is unknown",
+                       name.len < 64 ? (int)name.len : 64, (const char *)name.data);
     if (op->seen[i])
-        return fail(op->batch, ERR_BAD_REQUEST, "ops[%u]: field '%s' is given twice",
-                    op->batch->count, member_names[i]);
+        return op_fail(op, ERR_BAD_REQUEST, "field '%s' is given twice", member_names[i]);
     op->seen[i] = true;
     switch ((enum member)i) {
     case MEMBER_OP: return take_op(op, t);
@@ -314,6 +322,7 @@ int api_batch_decode(struct slice body, size_t value_bytes_max, struct buf *writ
     b->body = body;
     b->value_bytes_max = value_bytes_max;
     b->error = e;
+    b->is_one_op = false;
     b->has_ops = false;
     b->count = 0;
     b->total = 0;
@@ -331,10 +340,9 @@ int api_batch_op_check(struct slice text, struct err *err)
     b->body = text;
     b->value_bytes_max = LIMIT_VALUE_BYTES_CEILING; /* the node checks its own limit later */
     b->error = &e;
+    b->is_one_op = true;
     read_text(b, take_one);
     buf_release(&b->bytes);
     mem_free(b);
-    /* Remove the operation's index, because the caller identifies it by its line number. */
-    const char *what = strncmp(e.message, "ops[0]: ", 8) == 0 ? e.message + 8 : e.message;
-    return e.code ? err_set(err, e.code, "%s", what) : 0;
+    return e.code ? err_set(err, e.code, "%s", e.message) : 0;
 }

@@ -318,7 +318,7 @@ static int apply_noop(struct state *s, const struct entry *e, struct err *err)
 int apply_entry(struct state *s, struct entry *e, struct apply_result *result, struct err *err)
 {
     if (!entry_intact(e))
-        return err_set(err, ERR_CORRUPT, "checksum mismatch");
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "checksum mismatch");
     switch (e->kind) {
     case RAFT_NORMAL: return apply_command(s, e, result, err);
     case RAFT_CONFIGURATION: return apply_configuration(s, e, err);

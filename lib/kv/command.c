@@ -495,7 +495,8 @@ int command_decode(struct slice in, struct command *c, struct err *err)
         return err_caused(err, ERR_CORRUPT, CAUSE_OTHER_RELEASE, "command: unknown format %u",
                           format);
     if (r.failed)
-        return err_set(err, ERR_CORRUPT, "command: truncated at %zu bytes", in.len);
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "command: truncated at %zu bytes",
+                          in.len);
     if (((format - COMMAND_FORMAT) & WITH_DELETE_LIMIT) && c->delete_limit == 0)
         return err_set(err, ERR_CORRUPT, "command: its ceiling is 0");
     bool unnamed = ((format - COMMAND_FORMAT) & WITH_IDENTITY) && c->who.user == 0;

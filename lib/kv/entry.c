@@ -12,6 +12,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/compress.h"
 #include "lib/base/hash.h"
@@ -179,9 +180,9 @@ static struct entry *verified(struct entry *e, raft_index index, raft_term term,
     entry_place(e, index, term);
     if (e->crc == crc)
         return e;
-    err_set(err, ERR_CORRUPT,
-            "entry %" PRIu64 ": checksum mismatch: computed %08" PRIx32 ", stored %08" PRIx32,
-            index, e->crc, crc);
+    err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED,
+               "entry %" PRIu64 ": checksum mismatch: computed %08" PRIx32 ", stored %08" PRIx32,
+               index, e->crc, crc);
     entry_unref(e);
     return NULL;
 }
@@ -217,7 +218,8 @@ static struct entry *restore_framed(enum raft_entry_kind kind, raft_index index,
     memcpy(e->data + at + len, r.at + at, r.left - at);
     if (decompress_value(frame, e->data + at, len))
         return verified(e, index, term, crc, err);
-    err_set(err, ERR_CORRUPT, "entry %" PRIu64 ": its compressed part is damaged", index);
+    err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "entry %" PRIu64 ": its compressed part is damaged",
+               index);
     entry_unref(e);
     return NULL;
 }
@@ -292,8 +294,8 @@ int entries_decode(struct slice in, raft_index first, struct entry ***entries, s
 {
     size_t want = entries_count(in);
     if (want == 0 && in.len > 0)
-        return err_set(err, ERR_CORRUPT, "encoded entries from index %" PRIu64 " are truncated",
-                       first);
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED,
+                          "encoded entries from index %" PRIu64 " are truncated", first);
     struct entry **found = want > 0 ? mem_calloc(want, sizeof(*found)) : NULL;
     size_t done = 0, allowance = LIMIT_ENTRY_BYTES;
     int code = 0;

@@ -1,6 +1,6 @@
 /*
  * Describes the members that are down or impaired: in the log, in /health and /readyz, and in
- * the errors of clients that find no leader. raftkv-ctl doctor matches parts of these texts.
+ * the errors of clients that find no leader. 
  *
  * The verdicts come from lib/policy/health.h. This file supplies it with the node's facts, and
  * puts the troubles that a leader finds into its heartbeats.
@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/api/problems.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/member/member_internal.h"
@@ -163,21 +164,40 @@ static void describe_one(const struct member *me, raft_id id, enum peer_trouble 
         snprintf(out, bytes, "%s does not answer the leader", name);
 }
 
-void availability_describe(const struct member *me, void (*line)(void *argument, const char *text),
-                           void *argument)
+static int cause_of(const struct member *me, raft_id id, enum peer_trouble what)
+{
+    static const int causes[PEER_TROUBLE_KINDS] = {
+        [PEER_SILENT] = CAUSE_MEMBER_SILENT,          [PEER_FULL] = CAUSE_MEMBER_DISK_FULL,
+        [PEER_BEHIND] = CAUSE_MEMBER_AWAITS_SNAPSHOT, [PEER_STALLED] = CAUSE_MEMBER_DISK_HANGS,
+        [PEER_SLOW] = CAUSE_MEMBER_FLUSH_HANGS,       [PEER_LAGS] = CAUSE_MEMBER_DISK_SLOW,
+        [PEER_DIFFERS] = CAUSE_MEMBER_DIVERGED,       [PEER_FLAWED] = CAUSE_MEMBER_DAMAGED,
+        [PEER_BLOCKED] = CAUSE_WRITES_BLOCKED,
+    };
+    if (what != PEER_SILENT || raft_state(replica_raft(me->replica)) != RAFT_LEADER)
+        return causes[what];
+    const int absence = absence_of(me, id);
+    return absence == REPAIRING      ? CAUSE_MEMBER_REPAIRING
+           : absence == HTTP_NO_NAME ? CAUSE_MEMBER_UNRESOLVED
+                                     : CAUSE_MEMBER_SILENT;
+}
+
+static void add_one(const struct member *me, raft_id id, enum peer_trouble what, bool warns,
+                    struct problems *problems)
+{
+    char text[AVAILABILITY_TEXT_BYTES];
+    describe_one(me, id, what, text, sizeof(text));
+    problems_add(problems, warns ? PROBLEM_WARNING : PROBLEM_FAILURE, cause_of(me, id, what),
+                 member_name_of(me, id), "%s", text);
+}
+
+void availability_describe(const struct member *me, bool warns, struct problems *problems)
 {
     const struct peer_troubles *t = &me->availability.health.troubles;
-    char text[AVAILABILITY_TEXT_BYTES];
-    for (uint32_t i = 0; i < t->count && raft_leader(replica_raft(me->replica)) != 0; i++) {
-        if (raft_configuration_find(members(me), t->of[i].id)) {
-            describe_one(me, t->of[i].id, t->of[i].what, text, sizeof(text));
-            line(argument, text);
-        }
-    }
-    if (me->replica && health_omits_damage(&me->availability.health, clock_now_us())) {
-        describe_one(me, me->id, PEER_FLAWED, text, sizeof(text));
-        line(argument, text);
-    }
+    for (uint32_t i = 0; i < t->count && raft_leader(replica_raft(me->replica)) != 0; i++)
+        if (raft_configuration_find(members(me), t->of[i].id))
+            add_one(me, t->of[i].id, t->of[i].what, warns, problems);
+    if (me->replica && health_omits_damage(&me->availability.health, clock_now_us()))
+        add_one(me, me->id, PEER_FLAWED, warns, problems);
 }
 
 /* Lists the unreachable voters, as in "n2, n3 refuse connections; n4 does not answer". */

@@ -13,6 +13,7 @@
 #include <inttypes.h>
 #include <stddef.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/tuning.h"
@@ -266,8 +267,10 @@ void member_backup_read(struct member *me, struct api_call *call)
     if (replica_removed(me->replica)) {
         api_refuse(call, ERR_REMOVED, "this node was removed from the cluster");
     } else if (replica_diverged(me->replica)) {
-        api_refuse(call, ERR_NO_LEADER,
+        struct err err;
+        err_caused(&err, ERR_NO_LEADER, CAUSE_DIVERGED,
                    "this node's state differs from that of a majority; use another member");
+        api_refuse_err(call, &err);
     } else {
         serve(me, call, q->backup.index, q->backup.piece, q->backup.offset);
     }

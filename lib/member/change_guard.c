@@ -15,6 +15,7 @@
 
 #include <stdio.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
@@ -146,7 +147,8 @@ static bool needs_check(const struct member *me, const struct raft_change *chang
 
 static void refuse(const struct held_change *h, const char *reason)
 {
-    struct api_error e = {.code = ERR_CONFLICT, .outcome = OUTCOME_NOT_APPLIED};
+    struct api_error e = {
+        .code = ERR_CONFLICT, .outcome = OUTCOME_NOT_APPLIED, .cause = CAUSE_NEEDS_FORCE};
     char quoted[2 * sizeof(e.message)];
     snprintf(e.message, sizeof(e.message),
              "refused: %s; --force (?force over HTTP) overrides this check", reason);

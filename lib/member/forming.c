@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
@@ -52,6 +53,7 @@ struct forming {
     /* The message for a node whose name or address belongs to a member with another data
      * directory. */
     char lost[4 * LIMIT_URL_BYTES + 800];
+    int lost_cause;
 };
 
 static const struct digest no_view;
@@ -227,6 +229,7 @@ static void replace_former_self(struct forming *f, const char *url,
              "the cluster has a member %s at %s with another data directory. This node is asking "
              "to replace it",
              place->name, place->url);
+    f->lost_cause = CAUSE_REPLACING;
     if (first)
         log_warn("replacing", "what=\"%s\"", f->lost);
     if (place->id != me->id)
@@ -259,6 +262,7 @@ bool forming_stand_by(struct member *me, const char *url, const struct hello *h)
             : "If that member is running, give this node another --node-id. If it is "
               "permanently lost, this node can replace it, and waits to be added",
         url, place->name, me->options.name, me->options.advertise);
+    f->lost_cause = CAUSE_AWAITS_REPLACEMENT;
     if (strcmp(f->lost, before) != 0)
         log_error("stands by", "what=\"%s\"", f->lost);
     return true;
@@ -395,28 +399,26 @@ bool forming_waits(const struct member *me)
     return me->forming && !me->forming->writing;
 }
 
-void forming_describe(struct member *me, struct buf *out)
+int forming_describe(struct member *me, struct buf *out)
 {
     const struct forming *f = me->forming;
     bool any = false;
-    if (heal_holds(me)) {
-        heal_describe_task(me, out);
-        return;
-    }
+    if (heal_holds(me))
+        return heal_describe_task(me, out);
     if (!f) {
         buf_append_str(out, me->dropin ? dropin_describe(me) : "starting");
-        return;
+        return me->dropin ? CAUSE_NOT_OPEN : CAUSE_STARTING;
     }
     switch (f->mode) {
     case FORMING_SOLO: buf_append_str(out, "starting"); break;
     case FORMING_STANDBY:
         buf_append_str(out,
                        f->lost[0] ? f->lost : "this node waits until member add is run for it");
-        break;
+        return f->lost[0] ? f->lost_cause : CAUSE_AWAITS_ADDITION;
     case FORMING_JOIN:
         buf_printf(out, "this node is asking to join: %s",
                    me->joining.why[0] ? me->joining.why : "no answer yet");
-        break;
+        return CAUSE_JOINING;
     case FORMING_TOGETHER:
         for (uint32_t i = 0; i < f->peer_count; i++) {
             const struct forming_peer *p = &f->peers[i];
@@ -431,6 +433,7 @@ void forming_describe(struct member *me, struct buf *out)
             buf_append_str(out, "all nodes have answered; bootstrapping the cluster");
         break;
     }
+    return CAUSE_STARTING;
 }
 
 void forming_hello(const struct member *me, struct hello *h)

@@ -3,6 +3,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "lib/api/problems.h"
 #include "lib/base/clock.h"
 #include "lib/member/joining.h"
 #include "lib/member/member_internal.h"
@@ -61,16 +62,30 @@ bool member_explain(const struct member *me, const struct api_error *e, struct a
 
 /* ---- readiness ---- */
 
-/* Returns why this node serves no clients yet, or NULL. A node without a cluster has its own checks. */
-static const char *not_open(const struct member *me)
+struct failure {
+    int cause; /* CAUSE_NONE if the check has passed */
+    const char *text;
+};
+
+static struct failure failure_if(bool fails, int cause, const char *text)
+{
+    return fails ? (struct failure){cause, text} : (struct failure){CAUSE_NONE, NULL};
+}
+
+/* Returns why this node serves no clients yet. A node without a cluster has its own checks. */
+static struct failure not_open(const struct member *me)
 {
     if (heal_holds(me))
-        return MEMBER_REPAIRING;
+        return (struct failure){CAUSE_REPAIRING, MEMBER_REPAIRING};
     if (dropin_closed(me))
-        return dropin_describe(me);
-    return me->replica && joining_lacks_users(me)
-               ? "this node is joining, and has not applied its own addition yet"
-               : NULL;
+        return (struct failure){CAUSE_NOT_OPEN, dropin_describe(me)};
+    return failure_if(me->replica && joining_lacks_users(me), CAUSE_JOINING,
+                      "this node is joining, and has not applied its own addition yet");
+}
+
+static bool is_open(const struct member *me)
+{
+    return not_open(me).cause == CAUSE_NONE;
 }
 
 /* A rollout that took such a learner for ready could stop a voter too early. etcd's tools have their own checks. */
@@ -85,13 +100,15 @@ static bool awaits_promotion(const struct member *me)
 
 static bool is_ready(const struct member *me, const struct health_verdict *v)
 {
-    return v->ready && !upgrade_awaited(me) && !not_open(me) && !awaits_promotion(me);
+    return v->ready && !upgrade_awaited(me) && is_open(me) && !awaits_promotion(me);
 }
 
-/* `failure` is NULL if the check has passed. */
-static void check_line(struct buf *out, const char *check, const char *failure)
+static void add_check(struct problems *out, const char *check, struct failure f)
 {
-    buf_printf(out, "[%c]%s %s\n", failure ? '-' : '+', check, failure ? failure : "ok");
+    if (f.cause == CAUSE_NONE)
+        problems_add_check(out, PROBLEM_NONE, CAUSE_NONE, check, "ok");
+    else
+        problems_add_check(out, PROBLEM_FAILURE, f.cause, check, "%s", f.text);
 }
 
 /* Returns the text of the failed "leader" check, or NULL if a leader is known and reachable. */
@@ -118,67 +135,70 @@ static const char *leader_missing(const struct member *me, const struct health_v
     return out;
 }
 
-/* Returns the text of the first failure in the range `first` to `last` that the node has, or
- * NULL. raftkv-ctl doctor matches parts of these texts. */
-static const char *first_failure(const struct health_verdict *v, int first, int last)
+/* Returns the first failure in the range `first` to `last` that the node has. */
+static struct failure first_failure(const struct health_verdict *v, int first, int last)
 {
-    static const char *const words[HEALTH_FAILURES] = {
-        [HEALTH_PAUSED] = "this node is stopped by a fault",
-        [HEALTH_STOPPING] = "this node is shutting down",
-        [HEALTH_REMOVED] = "this node was removed",
-        [HEALTH_NOTHING_APPLIED] = "no log entry has been applied yet",
-        [HEALTH_INSTALLING] = "a snapshot is being installed",
-        [HEALTH_LACKS_SPACE] = "this node needs a snapshot, and lacks the disk space for it",
-        [HEALTH_LACKS_STATE] = "this node waits for a copy of the state (a snapshot)",
-        [HEALTH_DIVERGED] = "this node's state differs from that of a majority",
-        [HEALTH_WRITE_HANGS] = "a write to the disk hangs",
-        [HEALTH_FLUSH_HANGS] = "the write buffer is full, and its flush to kv.db hangs",
-        [HEALTH_READ_HANGS] = "a read from the disk hangs",
+    static const struct failure failures[HEALTH_FAILURES] = {
+        [HEALTH_PAUSED] = {CAUSE_PAUSED, "this node is stopped by a fault"},
+        [HEALTH_STOPPING] = {CAUSE_STOPPING, "this node is shutting down"},
+        [HEALTH_REMOVED] = {CAUSE_REMOVED, "this node was removed"},
+        [HEALTH_NOTHING_APPLIED] = {CAUSE_NOTHING_APPLIED, "no log entry has been applied yet"},
+        [HEALTH_INSTALLING] = {CAUSE_INSTALLING_SNAPSHOT, "a snapshot is being installed"},
+        [HEALTH_LACKS_SPACE] = {CAUSE_NO_SPACE_FOR_SNAPSHOT,
+                                "this node needs a snapshot, and lacks the disk space for it"},
+        [HEALTH_LACKS_STATE] = {CAUSE_AWAITS_SNAPSHOT,
+                                "this node waits for a copy of the state (a snapshot)"},
+        [HEALTH_DIVERGED] = {CAUSE_DIVERGED, "this node's state differs from that of a majority"},
+        [HEALTH_WRITE_HANGS] = {CAUSE_WRITE_HANGS, "a write to the disk hangs"},
+        [HEALTH_FLUSH_HANGS] = {CAUSE_FLUSH_HANGS,
+                                "the write buffer is full, and its flush to kv.db hangs"},
+        [HEALTH_READ_HANGS] = {CAUSE_READ_HANGS, "a read from the disk hangs"},
     };
     for (int i = first; i <= last; i++)
         if (v->fails[i])
-            return words[i];
-    return NULL;
+            return failures[i];
+    return (struct failure){CAUSE_NONE, NULL};
 }
 
-/* Adds a "[!]" line, which reports a problem in the cluster and does not make this node unready. */
-static void note_line(void *out, const char *text)
-{
-    buf_printf(out, "[!]%s\n", text);
-}
-
-static void describe_checks(struct member *me, const struct health_verdict *v, struct buf *out)
+static void describe_checks(struct member *me, const struct health_verdict *v, struct problems *out)
 {
     char why[LIMIT_URL_BYTES + 600];
     struct buf forming;
     if (!me->replica) {
         buf_init(&forming, API_REPORT_BYTES);
-        forming_describe(me, &forming);
-        check_line(out, heal_holds(me) ? "repair" : "cluster",
-                   forming.data ? (const char *)forming.data : "");
+        const int cause = forming_describe(me, &forming);
+        problems_add_check(out, PROBLEM_FAILURE, cause, heal_holds(me) ? "repair" : "cluster", "%s",
+                           forming.data ? (const char *)forming.data : "");
         buf_release(&forming);
         return;
     }
-    check_line(out, "cluster", not_open(me));
-    check_line(out, "running", first_failure(v, HEALTH_PAUSED, HEALTH_STOPPING));
-    check_line(out, "member",
-               awaits_promotion(me) && !v->fails[HEALTH_REMOVED]
-                   ? "this node is a learner that awaits its promotion"
-                   : first_failure(v, HEALTH_REMOVED, HEALTH_REMOVED));
-    check_line(out, "leader", leader_missing(me, v, why, sizeof(why)));
-    check_line(out, "state",
-               !v->fails[HEALTH_NOTHING_APPLIED] && upgrade_awaited(me)
-                   ? "the new cluster has not switched to data format 3 yet"
-                   : first_failure(v, HEALTH_NOTHING_APPLIED, HEALTH_NOTHING_APPLIED));
-    check_line(out, "snapshot", first_failure(v, HEALTH_INSTALLING, HEALTH_LACKS_STATE));
-    check_line(out, "digest", first_failure(v, HEALTH_DIVERGED, HEALTH_DIVERGED));
-    check_line(out, "disk", first_failure(v, HEALTH_WRITE_HANGS, HEALTH_READ_HANGS));
-    check_line(out, "space", v->full ? "the disk is nearly full" : NULL);
-    availability_describe(me, note_line, out);
-    heal_describe(me, note_line, out);
+    const char *no_leader = leader_missing(me, v, why, sizeof(why));
+    add_check(out, "cluster", not_open(me));
+    add_check(out, "running", first_failure(v, HEALTH_PAUSED, HEALTH_STOPPING));
+    add_check(out, "member",
+              v->fails[HEALTH_REMOVED]
+                  ? first_failure(v, HEALTH_REMOVED, HEALTH_REMOVED)
+                  : failure_if(awaits_promotion(me), CAUSE_AWAITS_PROMOTION,
+                               "this node is a learner that awaits its promotion"));
+    add_check(
+        out, "leader",
+        failure_if(no_leader != NULL,
+                   v->fails[HEALTH_LEADER_MISSED] ? CAUSE_LEADER_UNREACHABLE : CAUSE_NO_LEADER,
+                   no_leader));
+    add_check(out, "state",
+              v->fails[HEALTH_NOTHING_APPLIED]
+                  ? first_failure(v, HEALTH_NOTHING_APPLIED, HEALTH_NOTHING_APPLIED)
+                  : failure_if(upgrade_awaited(me), CAUSE_OLD_FORMAT,
+                               "the new cluster has not switched to data format 3 yet"));
+    add_check(out, "snapshot", first_failure(v, HEALTH_INSTALLING, HEALTH_LACKS_STATE));
+    add_check(out, "digest", first_failure(v, HEALTH_DIVERGED, HEALTH_DIVERGED));
+    add_check(out, "disk", first_failure(v, HEALTH_WRITE_HANGS, HEALTH_READ_HANGS));
+    add_check(out, "space", failure_if(v->full, CAUSE_DISK_FULL, "the disk is nearly full"));
+    availability_describe(me, true, out);
+    heal_describe(me, out);
 }
 
-bool member_ready(struct member *me, struct buf *out)
+bool member_ready(struct member *me, struct problems *out)
 {
     struct health_verdict v = availability_judge(me, false);
     if (out)
@@ -188,37 +208,32 @@ bool member_ready(struct member *me, struct buf *out)
 
 /* ---- health ---- */
 
-static void add_problem(void *problems, const char *text)
-{
-    buf_append(problems, text, strlen(text) + 1);
-}
-
-void member_health(struct member *me, struct api_health *out, struct buf *problems)
+void member_health(struct member *me, struct api_health *out, struct problems *problems)
 {
     static const char *const statuses[] = {
         [HEALTH_UNAVAILABLE] = "unavailable", [HEALTH_DEGRADED] = "degraded", [HEALTH_OK] = "ok"};
     char why[512];
     availability_poll(me, clock_now_us());
-    struct health_verdict v =
-        availability_judge(me, peer_errors_describe(me, add_problem, problems));
-    if (not_open(me)) {
+    struct health_verdict v = availability_judge(me, peer_errors_describe(me, problems));
+    const struct failure closed = not_open(me);
+    if (closed.cause != CAUSE_NONE) {
         v.status = HEALTH_UNAVAILABLE;
-        add_problem(problems, not_open(me));
+        problems_add(problems, PROBLEM_FAILURE, closed.cause, NULL, "%s", closed.text);
     }
-    v.writable &= !not_open(me) && !(me->replica && replica_header(me->replica)->over_quota);
+    v.writable &=
+        closed.cause == CAUSE_NONE && !(me->replica && replica_header(me->replica)->over_quota);
     *out = (struct api_health){.status = statuses[v.status],
                                .serves = v.status != HEALTH_UNAVAILABLE,
                                .ready = is_ready(me, &v),
                                .writable = v.writable,
                                .fault_tolerance = v.fault_tolerance};
     if (me->replica) {
-        availability_describe(me, add_problem, problems);
-        snapshots_describe(me, v.writable, add_problem, problems);
+        availability_describe(me, false, problems);
+        snapshots_describe(me, v.writable, problems);
         if (availability_majority_missing(me, why, sizeof(why)))
-            add_problem(problems, why);
+            problems_add(problems, PROBLEM_FAILURE, CAUSE_NO_MAJORITY, NULL, "%s", why);
         snprintf(out->leader, sizeof(out->leader), "%s",
                  member_name_of(me, raft_leader(replica_raft(me->replica))));
         out->member_count = replica_membership(me->replica)->configuration.count;
     }
-    out->problems = slice_of(problems->data, problems->len);
 }

@@ -14,6 +14,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/member/member_internal.h"
@@ -67,7 +68,7 @@ static void ask_hello(struct member *me, http_done *done)
 /* A node cannot follow the advice for clients, which is to give a token. */
 static const char *reason_of(const struct member *me, const struct api_error *e)
 {
-    if (e->code != ERR_UNAUTHENTICATED || !strstr(e->message, "token"))
+    if (e->cause != CAUSE_NO_CREDENTIALS)
         return e->message;
     if (me->options.tls_members && url_is_tls(asked_last(me)))
         return "authentication is enabled, and this node's certificate is not recognised as a "
@@ -94,7 +95,7 @@ static void answered(void *member, const struct http_result *result)
     } else if (result->status == 200) {
         j->added = true;
         snprintf(why, sizeof(why), "added; waiting for the leader's first message");
-    } else if (api_error_decode(result->body, &e, NULL) == 0) {
+    } else if (link_error_decode(result, &e)) {
         snprintf(why, sizeof(why), "refused: %.200s", reason_of(me, &e));
         if (e.code == ERR_BAD_REQUEST && !me->replica)
             ask_hello(me, judged);

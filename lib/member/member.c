@@ -3,6 +3,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
@@ -16,17 +17,15 @@ enum { MEMBER_SECOND_US = 1000000 };
 
 /* ---- fatal errors ---- */
 
-/* ERR_CORRUPT also stands for files that are intact but belong elsewhere, whose messages have other remedies. */
+/* ERR_CORRUPT also stands for files that are intact but belong elsewhere, and for etcd's own files, which the salvage
+ * cannot read. Those have other causes, or none. */
 const char *member_damage_advice(const struct err *err)
 {
-    static const char *const signs[] = {"damaged",    "malformed", "truncated",
-                                        "checksum",   "CRC",       "not a database",
-                                        "is missing", "Page ",     "page "};
-    for (size_t i = 0; err->code == ERR_CORRUPT && i < sizeof(signs) / sizeof(signs[0]); i++)
-        if (strstr(err->text, signs[i]))
-            return "if no other member has the data, 'raftkv-check recover --salvage' or "
-                   "'raftkv-etcd export --salvage' saves all that is readable";
-    return NULL;
+    if (err->code != ERR_CORRUPT ||
+        (err->cause != CAUSE_DAMAGED && err->cause != CAUSE_WRONG_CHECKSUM))
+        return NULL;
+    return "if no other member has the data, 'raftkv-check recover --salvage' or "
+           "'raftkv-etcd export --salvage' saves all that is readable";
 }
 
 static void end_process(struct member *me, const struct err *err,

@@ -210,12 +210,12 @@ bool member_explain(const struct member *me, const struct api_error *e, struct a
 void member_status(const struct member *me, struct api_status *out);
 /* Fills all fields but `ready`. See `digest_at` in struct api_request. */
 void member_describe(struct member *me, raft_index digest_at, struct api_node *out);
-/* If `checks` is not NULL, it receives the lines of struct api_readiness. */
-bool member_ready(struct member *me, struct buf *checks);
+/* If `checks` is not NULL, the result of each check is added to it. */
+bool member_ready(struct member *me, struct problems *checks);
 /* Returns whether this is raftkv-etcd, and its cluster serves no clients yet. */
 bool dropin_closed(const struct member *me);
-/* `problems` receives the text that out->problems refers to. */
-void member_health(struct member *me, struct api_health *out, struct buf *problems);
+/* Fills all fields but `problems`, and adds the problems to the list. */
+void member_health(struct member *me, struct api_health *out, struct problems *problems);
 
 struct member_stats {
     struct hist persist; /* durations of batches of log writes */

@@ -78,6 +78,7 @@ struct refusal {
     raft_index needed; /* the refusal ends when the member has this entry */
     uint64_t said_us;  /* when it was last logged */
     uint64_t last_us;
+    int cause; /* with which /health reports it */
     char what[400];
 };
 
@@ -275,15 +276,14 @@ void peer_errors_answered(struct member *me, const struct raft_message *reply);
  * entries. */
 bool peer_errors_last(const struct member *me, raft_id by);
 /* Records that this node has refused a peer's message as too large, malformed or foreign. */
-void peer_errors_own(struct member *me, const char *why);
+void peer_errors_own(struct member *me, int cause, const char *why);
 /* Logs that a member of another cluster has contacted this node, or has answered at the address
  * of one of this cluster's members. */
 void peer_errors_stranger(struct member *me, raft_id id, const char *what);
 void peer_errors_turn(struct member *me); /* logs whether this node's disk was rolled back */
-/* Calls `line` for each persistent refusal. Returns true if a member accepts no writes or has
+/* Adds each persistent refusal. Returns true if a member accepts no writes or has
  * lost acknowledged entries, or if another cluster has recently contacted this node. */
-bool peer_errors_describe(const struct member *me, void (*line)(void *argument, const char *text),
-                          void *argument);
+bool peer_errors_describe(const struct member *me, struct problems *problems);
 void peer_errors_forget(struct member *me); /* called when this node is not the leader */
 
 /* ---- availability.c ---- */
@@ -304,9 +304,8 @@ bool availability_counts(const struct member *me, raft_id id);
 /* Returns the verdict of lib/policy/health.h. `refusals` is the result of peer_errors_describe();
  * it only affects the choice between "ok" and "degraded". */
 struct health_verdict availability_judge(const struct member *me, bool refusals);
-/* Calls `line` with a description of each member that is down or impaired. */
-void availability_describe(const struct member *me, void (*line)(void *argument, const char *text),
-                           void *argument);
+/* Adds a problem for each member that is down or impaired. It is a warning if `warns` is set. */
+void availability_describe(const struct member *me, bool warns, struct problems *problems);
 /* If there is no leader because too few voters answer, returns true and writes the explanation
  * to `out`: "1 of 3 voters answers, 2 are needed: …". */
 bool availability_majority_missing(const struct member *me, char *out, size_t bytes);
@@ -321,8 +320,8 @@ struct entry *forming_entry(const struct membership *m, raft_index index, raft_t
 /* Posts `c`, which has its callback, to the disk thread. `first` is NULL if entry 1 will come from a leader. */
 void forming_write(struct member *me, struct disk_cluster *c, struct digest cluster_id,
                    const struct membership *first);
-/* Appends what this node is waiting for, as /readyz reports it. */
-void forming_describe(struct member *me, struct buf *out);
+/* Appends what this node is waiting for, as /readyz reports it, and returns the cause. */
+int forming_describe(struct member *me, struct buf *out);
 void forming_hello(const struct member *me, struct hello *h);
 /* Called when a leader addresses this node by its member id. A node that is waiting for a
  * cluster enters the leader's. Returns true if the node is entering a cluster. */
@@ -423,10 +422,9 @@ void snapshots_send(void *member, raft_id peer, raft_index index); /* replica_io
 /* Deletes unused snapshot copies, serves the followers that wait for one, and drops an incoming
  * snapshot that the log has overtaken. */
 void snapshots_poll(struct member *me, uint64_t now_us);
-/* On a leader, calls `line` for each member that gets no snapshot for lack of disk space.
+/* On a leader, adds a problem for each member that gets no snapshot for lack of disk space.
  * `spare` is true if the cluster can commit without these members. */
-void snapshots_describe(const struct member *me, bool spare,
-                        void (*line)(void *argument, const char *text), void *argument);
+void snapshots_describe(const struct member *me, bool spare, struct problems *problems);
 
 /* ---- snapshots_source.c ---- */
 void snapshots_flushed(struct member *me); /* called after each flush */

@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/api/problems.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/member/member_internal.h"
@@ -85,6 +86,8 @@ void peer_errors_heard(struct member *me, raft_id by, int code, const struct pee
         (f = find_or_make(me, me->refusals, by)) == NULL)
         return;
     f->lasts = true;
+    /* No response has ERR_CORRUPT; it comes from look_for_contradiction. */
+    f->cause = code == ERR_CORRUPT ? CAUSE_MEMBER_CONTRADICTS_LEADER : CAUSE_MEMBER_REJECTS_ENTRIES;
     f->needed = match < raft_last_index(raft) ? match + 1 : match;
     snprintf(what, sizeof(what), "%s rejects the leader's log entries, so no write reaches it: %s",
              member_name_of(me, by), refusal ? refusal->message : err_name(code));
@@ -219,11 +222,12 @@ bool peer_errors_last(const struct member *me, raft_id by)
 
 /* ---- as a receiver ---- */
 
-void peer_errors_own(struct member *me, const char *why)
+void peer_errors_own(struct member *me, int cause, const char *why)
 {
     struct refusal *f = &me->refused_here;
     char what[sizeof(f->what)], quoted[2 * sizeof(what)];
     f->last_us = clock_now_us();
+    f->cause = cause;
     snprintf(what, sizeof(what), "this node refused a message from a peer: %s", why);
     if (to_be_said(f, what, f->last_us))
         log_warn("peer refused", "what=%s", log_quote(what, quoted, sizeof(quoted)));
@@ -262,16 +266,7 @@ void peer_errors_turn(struct member *me)
 
 /* ---- in either role ---- */
 
-static void describe_older(const char *name, void (*line)(void *argument, const char *text),
-                           void *argument)
-{
-    char what[sizeof(older_words) + LIMIT_NAME_BYTES + 8];
-    snprintf(what, sizeof(what), "%s: %s", name, older_words);
-    line(argument, what);
-}
-
-bool peer_errors_describe(const struct member *me, void (*line)(void *argument, const char *text),
-                          void *argument)
+bool peer_errors_describe(const struct member *me, struct problems *problems)
 {
     const struct refusal *own = &me->refused_here;
     const struct raft *raft = me->replica ? replica_raft(me->replica) : NULL;
@@ -279,7 +274,8 @@ bool peer_errors_describe(const struct member *me, void (*line)(void *argument, 
     for (size_t i = 0; raft && raft_state(raft) == RAFT_LEADER && i < RAFT_MEMBERS_MAX; i++) {
         const struct refusal *f = &me->refusals[i];
         if (f->lasts && raft_configuration_find(raft_configuration_latest(raft), f->by)) {
-            line(argument, f->what);
+            problems_add(problems, PROBLEM_FAILURE, f->cause, member_name_of(me, f->by), "%s",
+                         f->what);
             any = true;
         }
     }
@@ -287,18 +283,22 @@ bool peer_errors_describe(const struct member *me, void (*line)(void *argument, 
         const struct refusal *f = &me->tls_failures[i];
         if (f->lasts && clock_now_us() - f->last_us < PEER_ERRORS_TLS_US &&
             raft_configuration_find(raft_configuration_latest(raft), f->by))
-            line(argument, f->what);
+            problems_add(problems, PROBLEM_FAILURE, CAUSE_MEMBER_TLS_FAILED,
+                         member_name_of(me, f->by), "%s", f->what);
     }
     for (uint32_t i = 0; raft && i < me->older_count; i++) {
         if (raft_configuration_find(raft_configuration_latest(raft), me->older[i])) {
-            describe_older(member_name_of(me, me->older[i]), line, argument);
+            const char *name = member_name_of(me, me->older[i]);
+            problems_add(problems, PROBLEM_FAILURE, CAUSE_MEMBER_ROLLED_BACK, name, "%s: %s", name,
+                         older_words);
             any = true;
         }
     }
     if (me->older_here > 0)
-        describe_older("this node", line, argument);
+        problems_add(problems, PROBLEM_FAILURE, CAUSE_MEMBER_ROLLED_BACK, me->options.name,
+                     "this node: %s", older_words);
     if (own->last_us > 0 && clock_now_us() - own->last_us < PEER_ERRORS_AGAIN_US) {
-        line(argument, own->what);
+        problems_add(problems, PROBLEM_FAILURE, own->cause, NULL, "%s", own->what);
         /* One bad message does not degrade the health status, but two clusters that claim the
          * same node do. */
         any |= me->stranger_us > 0 && clock_now_us() - me->stranger_us < PEER_ERRORS_AGAIN_US;

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
@@ -95,7 +96,7 @@ static void refuse_stranger(struct member *me, struct http_request *r, const str
              len > 0 && len <= LIMIT_NAME_BYTES ? name + 1 : "a node", hex64(m->message.from, id),
              cluster);
     peer_errors_stranger(me, m->message.from, what);
-    peer_errors_own(me,
+    peer_errors_own(me, CAUSE_OTHER_CLUSTER,
                     "it came from another cluster, which lists this node's address as that of one "
                     "of its members; run raftkv-ctl doctor with the URLs of all nodes");
     refuse(me, r, ERR_WRONG_CLUSTER, 0, "this is a member of cluster %s (%s), not of %s",
@@ -173,7 +174,7 @@ static void serve_message(void *member, struct http_request *r, struct slice non
     int code = peer_message_decode(r->body, &m, &err);
     http_request_drop_body(r); /* free it now, because the reply to an append waits for the disk */
     if (code != 0) {
-        peer_errors_own(me, err.text);
+        peer_errors_own(me, CAUSE_MESSAGE_REFUSED, err.text);
         refuse(me, r, ERR_BAD_REQUEST, 0, "%s", err.text);
         return;
     }
@@ -296,7 +297,7 @@ static void message_arriving(void *member)
 
 static void message_too_large(void *member, const char *why)
 {
-    peer_errors_own(member, why);
+    peer_errors_own(member, CAUSE_MESSAGE_REFUSED, why);
 }
 
 void member_routes(struct member *me, struct http_routes *out)

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/api/problems.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
@@ -547,8 +548,7 @@ static void describe_no_space(const struct snapshot_send *send, bool spare, stru
     }
 }
 
-void snapshots_describe(const struct member *me, bool spare,
-                        void (*line)(void *argument, const char *text), void *argument)
+void snapshots_describe(const struct member *me, bool spare, struct problems *problems)
 {
     const struct raft *raft = replica_raft(me->replica);
     for (size_t i = 0; me->snapshots && i < RAFT_MEMBERS_MAX; i++) {
@@ -569,8 +569,10 @@ void snapshots_describe(const struct member *me, bool spare,
                        member_name_of(me, send->peer), me->options.name,
                        mib_above(snapshots_space_to_free(me->snapshots)), me->options.name);
         }
-        buf_append(&text, "", 1);
-        line(argument, (const char *)text.data);
+        problems_add(problems, PROBLEM_FAILURE,
+                     send->refused_bytes > 0 ? CAUSE_MEMBER_NO_SPACE_FOR_SNAPSHOT
+                                             : CAUSE_LEADER_NO_SPACE_FOR_SNAPSHOT,
+                     member_name_of(me, send->peer), "%s", (const char *)text.data);
         buf_release(&text);
     }
 }

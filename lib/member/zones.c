@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
@@ -75,6 +76,7 @@ static void refuse_zone(struct api_call *call, struct slice zone)
         "--force (?force over HTTP) overrides this check",
         (int)zone.len, (const char *)zone.data);
     e.retryable = false;
+    e.cause = CAUSE_NEEDS_FORCE;
     api_finish_error(call, &e);
 }
 

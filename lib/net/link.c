@@ -5,6 +5,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/json/api.h"
 #include "lib/net/http/http_client.h"
@@ -118,6 +119,14 @@ const char *link_reply_header(const struct link_reply *reply, const char *name)
     return http_result_header(reply->opaque, name);
 }
 
+bool link_error_decode(const struct http_result *result, struct api_error *e)
+{
+    if (api_error_decode(result->body, e, NULL) != 0)
+        return false;
+    api_error_take_cause(e, http_result_header(result, CAUSE_HEADER));
+    return true;
+}
+
 bool link_served(const struct link_reply *reply, struct api_error *e)
 {
     const struct http_result *result = reply->opaque;
@@ -127,7 +136,7 @@ bool link_served(const struct link_reply *reply, struct api_error *e)
                       "%s", reply->why);
     else if (reply->status == 200)
         return true;
-    else if (api_error_decode(reply->body, e, NULL) != 0)
+    else if (!link_error_decode(result, e))
         api_error_set(e, ERR_UNKNOWN, OUTCOME_UNKNOWN, "the reply has status %d", reply->status);
     else if (e->outcome != OUTCOME_NOT_APPLIED || result->resent)
         e->outcome = OUTCOME_UNKNOWN;

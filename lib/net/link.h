@@ -101,6 +101,9 @@ const char *link_reply_header(const struct link_reply *reply, const char *name);
 /* Returns true if the reply is an answer with status 200. Otherwise it describes the failure or the
  * node's refusal in `e`, whose outcome is either OUTCOME_NOT_APPLIED or OUTCOME_UNKNOWN. */
 bool link_served(const struct link_reply *reply, struct api_error *e);
+struct http_result;
+/* Decodes the error in a node's response, with its cause. Returns false if the body has none. */
+bool link_error_decode(const struct http_result *result, struct api_error *e);
 
 /* ---- the addresses of a cluster, which are URLs separated by commas ---- */
 

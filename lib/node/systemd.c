@@ -7,6 +7,7 @@
 #include <string.h>
 #include <systemd/sd-daemon.h>
 
+#include "lib/api/problems.h"
 #include "lib/member/member.h"
 #include "lib/server/server.h"
 
@@ -63,19 +64,15 @@ static bool start_teller(void)
  * /readyz?verbose. */
 static void describe(const struct member *member, struct server *server, char out[STATUS_BYTES])
 {
-    struct buf checks;
-    buf_init(&checks, API_REPORT_BYTES);
+    struct problems checks = {0};
     bool ready = server_ready(server, &checks);
-    const char *line = strstr((const char *)checks.data, ready ? "[!]" : "[-]");
-    const char *why = line ? line + 3 : "";
-    if (!ready)
-        why += strcspn(why, " "); /* skip the name of the check */
-    why += strspn(why, " ");
-    snprintf(out, STATUS_BYTES, "%s%s%.*s",
+    const struct problem *p = problems_first(&checks, ready ? PROBLEM_WARNING : PROBLEM_FAILURE);
+    const char *check = p && ready ? p->check : "";
+    snprintf(out, STATUS_BYTES, "%s%s%s%s%s",
              ready ? raft_state_name(raft_state(replica_raft(member_replica(member))))
                    : "not ready",
-             *why ? ": " : "", (int)strcspn(why, "\r\n"), why);
-    buf_release(&checks);
+             p ? ": " : "", check, check[0] ? " " : "", p ? p->text : "");
+    problems_release(&checks);
 }
 
 /* sd_watchdog_enabled(3) recommends half of the timeout. A third stays within that half even if

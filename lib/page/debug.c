@@ -5,6 +5,7 @@
  */
 #include <inttypes.h>
 
+#include "lib/api/problems.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/txn/txn.h"
@@ -337,9 +338,12 @@ static void put_waits(const struct live_page *page, bool reads, struct buf *out)
 /* Appends the checks of /readyz, and the active faults if fault injection is enabled. */
 static void put_troubles(struct live_page *page, struct buf *out)
 {
+    struct problems problems = {0};
     struct buf checks;
     buf_init(&checks, API_REPORT_BYTES);
-    server_ready(page->server, &checks);
+    server_ready(page->server, &problems);
+    problems_write_lines(&problems, &checks);
+    problems_release(&problems);
     buf_append_byte(out, ',');
     json_bytes_member("checks", slice_of(checks.data, checks.len), out);
     buf_release(&checks);

@@ -7,15 +7,21 @@ function stateOf(m) {
     return m.view.state === 'follower' && m.role === 'learner' ? 'learner' : m.view.state.replace('_', '-');
 }
 
-/** Returns the failed checks of /readyz, which keep the member from serving.
- * @param {Member} m */
-const troublesOf = m => m.view.checks.split('\n')
-    .filter(line => /^\[-\](?!leader no leader|running .* by a fault)/.test(line))
-    .map(line => line.slice(3).replace(' ', ': '));
+/** Returns the lines of /readyz?verbose that have this mark, as the name of a check and its text.
+ * @param {Member} m @param {string} mark */
+const checksOf = (m, mark) => m.view.checks.split('\n').filter(line => line.startsWith(`[${mark}]`))
+    .map(line => ({check: line.slice(3).split(' ')[0], text: line.slice(line.indexOf(' ') + 1)}));
 
-/** Returns what a member that still serves has found damaged, without the details.
+/** Returns the failed checks that keep the member from serving. The page shows a pause and an election in other ways.
  * @param {Member} m */
-const damageOf = m => m.view.checks.match(/(?<=^\[!\]damage )its \w+ is damaged/gm) || [];
+const troublesOf = m => checksOf(m, '-')
+    .filter(({check}) => !(check === 'leader' && !m.view.leader) && !(check === 'running' && suffers(m, 'pause')))
+    .map(({check, text}) => `${check}: ${text}`);
+
+/** Returns what a member that still serves has found damaged, without the details in parentheses.
+ * @param {Member} m */
+const damageOf = m => checksOf(m, '!').filter(({check, text}) => check === 'damage' && text.includes(' ('))
+    .map(({text}) => text.split(' (')[0]);
 
 /** Returns whether the leader has recently heard from this member.
  * @param {Member} leader @param {Member} m */

@@ -151,8 +151,8 @@ int handle_recover(raftkv *kv)
     client_reply_release(&kv->reply);
     if (!kv->writing)
         return kv->err.code;
-    return err_set(&kv->err, RAFTKV_UNKNOWN_OUTCOME,
-                   "outcome unknown, it may have been applied: %s", kv->err.text);
+    return err_reword(&kv->err, RAFTKV_UNKNOWN_OUTCOME, &kv->err,
+                      "outcome unknown, it may have been applied: %s", kv->err.text);
 }
 
 const char *raftkv_message(const raftkv *kv)

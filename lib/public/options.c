@@ -201,7 +201,8 @@ bool options_have(const raftkv_options *o, int option)
 int options_check(const raftkv_options *o, uint32_t allowed, struct err *err)
 {
     if (o && o->failure.code != 0)
-        return err_set(err, o->failure.code, "an option could not be set: %s", o->failure.text);
+        return err_reword(err, o->failure.code, &o->failure, "an option could not be set: %s",
+                          o->failure.text);
     for (int option = 0; option < OPTIONS; option++)
         if (options_have(o, option) && !(allowed >> option & 1))
             return err_set(err, RAFTKV_INVALID, "this call does not take %s", rules[option].name);

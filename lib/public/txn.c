@@ -164,8 +164,8 @@ static int commit(raftkv *kv, const raftkv_txn *txn, const raftkv_options *o,
     if (!txn)
         return check_given("transaction", txn, &kv->err);
     if (txn->failure.code != 0)
-        return err_set(&kv->err, txn->failure.code, "the transaction could not be built: %s",
-                       txn->failure.text);
+        return err_reword(&kv->err, txn->failure.code, &txn->failure,
+                          "the transaction could not be built: %s", txn->failure.text);
     int code = options_check(o, txn->writes ? FENCES : 0, &kv->err);
     if (code != 0)
         return code;

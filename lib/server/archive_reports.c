@@ -1,6 +1,7 @@
-/* doctor recognizes these sentences by their first two words, and takes what follows the semicolon as its advice. */
+/* Reports on the archives. Doctor shows what follows the first semicolon of a sentence as its advice. */
 #include <inttypes.h>
 
+#include "lib/api/problems.h"
 #include "lib/member/archives.h"
 #include "lib/server/archive_reports_internal.h"
 
@@ -30,36 +31,42 @@ static void describe_age(const struct archive_record *r, uint64_t now_ms, struct
                r->id, ARCHIVE_WITHDRAWN);
 }
 
-static const char *trouble_text(uint64_t trouble)
+static void add_trouble(const struct archive_record *r, struct problems *problems)
 {
-    switch (trouble) {
-    case ARCHIVE_UNVERIFIED:
-        return "has failed a verification; read the archiver's log, and run: raftkv-ctl archive "
+    const char *text = "needs attention; see the archiver's log";
+    int cause = CAUSE_ARCHIVE_TROUBLE;
+    if (r->trouble == ARCHIVE_UNVERIFIED) {
+        text = "has failed a verification; read the archiver's log, and run: raftkv-ctl archive "
                "verify";
-    case ARCHIVE_BASE_FAILS:
-        return "gets no new base, because none can be taken; see the archiver's log";
-    default: return "needs attention; see the archiver's log";
+        cause = CAUSE_ARCHIVE_UNVERIFIED;
+    } else if (r->trouble == ARCHIVE_BASE_FAILS) {
+        text = "gets no new base, because none can be taken; see the archiver's log";
+        cause = CAUSE_ARCHIVE_BASE_FAILS;
     }
+    problems_add(problems, PROBLEM_WARNING, cause, NULL, THE_ARCHIVE "%s", r->id, text);
 }
 
-bool archive_reports_health(const struct server *s, struct buf *problems, struct buf *warnings)
+bool archive_reports_health(const struct server *s, struct problems *problems)
 {
-    static const char missing[] = "the archive that this node expects is missing; start raftkv-ctl "
-                                  "archive run, or read its log";
     const struct archives_view v = archives_view(s->member);
     const bool overdue = archive_table_overdue(&v.table, v.expectation);
     for (size_t i = 0; i < v.table.count; i++) {
         const struct archive_record *r = &v.table.list[i];
         if (overdue || archive_is_stale(r, v.expectation)) {
-            struct buf *out = overdue ? problems : warnings;
-            describe_age(r, v.expectation.now_ms, out);
-            buf_append_byte(out, overdue ? '\0' : '\n');
+            struct buf text;
+            buf_init(&text, API_REPORT_BYTES);
+            describe_age(r, v.expectation.now_ms, &text);
+            problems_add(problems, overdue ? PROBLEM_FAILURE : PROBLEM_WARNING,
+                         CAUSE_ARCHIVE_BEHIND, NULL, "%s", (const char *)text.data);
+            buf_release(&text);
         }
         if (r->trouble != ARCHIVE_WELL)
-            buf_printf(warnings, THE_ARCHIVE "%s\n", r->id, trouble_text(r->trouble));
+            add_trouble(r, problems);
     }
     if (overdue && v.table.count == 0)
-        buf_append(problems, missing, sizeof(missing));
+        problems_add(problems, PROBLEM_FAILURE, CAUSE_ARCHIVE_MISSING, NULL,
+                     "the archive that this node expects is missing; start raftkv-ctl archive run, "
+                     "or read its log");
     return overdue;
 }
 

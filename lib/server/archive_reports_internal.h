@@ -4,8 +4,8 @@
 
 #include "lib/server/metrics_internal.h"
 
-/* Appends sentences in the forms of struct api_health. Returns whether one of them is a problem. */
-bool archive_reports_health(const struct server *s, struct buf *problems, struct buf *warnings);
+/* Adds the problems and warnings of the archives. Returns whether one of them affects the status. */
+bool archive_reports_health(const struct server *s, struct problems *problems);
 void archive_reports_metrics(const struct server *s, struct samples *out);
 
 #endif

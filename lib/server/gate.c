@@ -16,6 +16,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "lib/api/problems.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/net/tls/tls.h"
@@ -31,13 +32,13 @@ enum {
 static int refuse_name(const struct server *s, const struct tls_description *d, struct err *err)
 {
     if (member_options(s->member)->member_name_count > 0) {
-        return err_set(err, ERR_FORBIDDEN,
-                       "wrong name: no alternative name of the certificate (%s) matches "
-                       "--tls-member-names of %s",
-                       d->names, s->site->name);
+        return err_caused(err, ERR_FORBIDDEN, CAUSE_TLS_FAILED,
+                          "wrong name: no alternative name of the certificate (%s) matches "
+                          "--tls-member-names of %s",
+                          d->names, s->site->name);
     }
-    return err_set(
-        err, ERR_FORBIDDEN,
+    return err_caused(
+        err, ERR_FORBIDDEN, CAUSE_TLS_FAILED,
         "wrong name: no alternative name of the certificate (%s) is the host of a member "
         "that %s knows; if it belongs to a new or moved member, list all members' names "
         "in --tls-member-names",
@@ -51,62 +52,65 @@ static int refuse_certificate(const struct server *s, const struct tls *tls,
     const char *option = tls_option(tls, as_member ? TLS_CA : TLS_CLIENT_CA), *node = s->site->name;
     struct tls_description d;
     if (verdict == TLS_NO_CERTIFICATE) {
-        return err_set(err, ERR_UNAUTHENTICATED, "no certificate was presented: %s",
-                       as_member
-                           ? "only members may send this request"
-                           : "this node requires one of every client; give it with --tls-cert "
-                             "and --tls-key, or with curl's --cert and --key");
+        return err_caused(
+            err, ERR_UNAUTHENTICATED, CAUSE_TLS_FAILED, "no certificate was presented: %s",
+            as_member ? "only members may send this request"
+                      : "this node requires one of every client; give it with --tls-cert "
+                        "and --tls-key, or with curl's --cert and --key");
     }
     tls_peer_describe(peer, &d);
     switch (verdict) {
     case TLS_WRONG_NAME: return refuse_name(s, &d, err);
     case TLS_WRONG_SUBJECT:
-        return err_set(err, ERR_FORBIDDEN,
-                       "wrong subject: the certificate of '%s' is not a member's; %s accepts these "
-                       "subjects (--tls-member-subjects): %.200s",
-                       d.subject, node, tls_member_subjects(member_options(s->member)->tls));
+        return err_caused(
+            err, ERR_FORBIDDEN, CAUSE_TLS_FAILED,
+            "wrong subject: the certificate of '%s' is not a member's; %s accepts these "
+            "subjects (--tls-member-subjects): %.200s",
+            d.subject, node, tls_member_subjects(member_options(s->member)->tls));
     case TLS_WRONG_USAGE:
-        return err_set(err, ERR_FORBIDDEN,
-                       "wrong usage: the certificate of '%s' is not valid for %s", d.subject,
-                       as_member ? "server authentication, so it is not a member's"
-                                 : "client authentication");
+        return err_caused(err, ERR_FORBIDDEN, CAUSE_TLS_FAILED,
+                          "wrong usage: the certificate of '%s' is not valid for %s", d.subject,
+                          as_member ? "server authentication, so it is not a member's"
+                                    : "client authentication");
     case TLS_WRONG_AUTHORITY:
-        return err_set(err, ERR_UNAUTHENTICATED,
-                       "wrong authority: the certificate of '%s' was issued by '%s', which is not "
-                       "an authority in %s of %s",
-                       d.subject, d.issuer, option, node);
+        return err_caused(
+            err, ERR_UNAUTHENTICATED, CAUSE_TLS_FAILED,
+            "wrong authority: the certificate of '%s' was issued by '%s', which is not "
+            "an authority in %s of %s",
+            d.subject, d.issuer, option, node);
     case TLS_EXPIRED:
-        return err_set(err, ERR_UNAUTHENTICATED,
-                       "expired: by the clock of %s, the certificate of '%s' or its authority has "
-                       "expired; renew it",
-                       node, d.subject);
+        return err_caused(
+            err, ERR_UNAUTHENTICATED, CAUSE_TLS_FAILED,
+            "expired: by the clock of %s, the certificate of '%s' or its authority has "
+            "expired; renew it",
+            node, d.subject);
     case TLS_REVOKED:
-        return err_set(
-            err, ERR_UNAUTHENTICATED,
+        return err_caused(
+            err, ERR_UNAUTHENTICATED, CAUSE_TLS_FAILED,
             "revoked: the certificate of '%s' or its authority is in the revocation list "
             "of %s; issue a new one",
             d.subject, node);
     case TLS_REVOCATIONS_UNKNOWN:
-        return err_set(err, ERR_UNAUTHENTICATED,
-                       "%s cannot read its revocation list, and so accepts no new connection; "
-                       "repair the file that its log names",
-                       node);
+        return err_caused(err, ERR_UNAUTHENTICATED, CAUSE_TLS_FAILED,
+                          "%s cannot read its revocation list, and so accepts no new connection; "
+                          "repair the file that its log names",
+                          node);
     case TLS_NOT_YET_VALID:
-        return err_set(
-            err, ERR_UNAUTHENTICATED,
+        return err_caused(
+            err, ERR_UNAUTHENTICATED, CAUSE_TLS_FAILED,
             "not yet valid: by the clock of %s, the certificate of '%s' or its authority "
             "is not valid yet; check the clocks",
             node, d.subject);
     default:
-        return err_set(err, ERR_UNAUTHENTICATED, "the certificate of '%s' is not acceptable: %s",
-                       d.subject, d.flaw);
+        return err_caused(err, ERR_UNAUTHENTICATED, CAUSE_TLS_FAILED,
+                          "the certificate of '%s' is not acceptable: %s", d.subject, d.flaw);
     }
 }
 
 static int refuse_plain(struct err *err)
 {
-    return err_set(err, ERR_BAD_REQUEST,
-                   "this port requires TLS, but the request was sent without it; use https://");
+    return err_caused(err, ERR_BAD_REQUEST, CAUSE_TLS_FAILED,
+                      "this port requires TLS, but the request was sent without it; use https://");
 }
 
 static int judge_at_port(const struct server *s, const struct server_visitor *v, struct err *err)
@@ -119,16 +123,17 @@ static int judge_at_port(const struct server *s, const struct server_visitor *v,
         return refuse_certificate(s, v->port->tls, v->peer, verdict, v->as_member, err);
     tls_peer_describe(v->peer, &d);
     if (verdict == TLS_WRONG_NAME) {
-        return err_set(err, ERR_FORBIDDEN,
-                       "wrong name: the connection comes from none of the addresses in the "
-                       "certificate (%s), and %s resolves none of its host names to that address; "
-                       "add the address to the certificate, or correct the name service",
-                       d.names, s->site->name);
+        return err_caused(
+            err, ERR_FORBIDDEN, CAUSE_TLS_FAILED,
+            "wrong name: the connection comes from none of the addresses in the "
+            "certificate (%s), and %s resolves none of its host names to that address; "
+            "add the address to the certificate, or correct the name service",
+            d.names, s->site->name);
     }
-    return err_set(err, ERR_FORBIDDEN,
-                   "wrong subject: %s does not list the certificate of '%s' in "
-                   "--%s-cert-allowed-cn or -hostname",
-                   s->site->name, d.subject, v->as_member ? "peer" : "client");
+    return err_caused(err, ERR_FORBIDDEN, CAUSE_TLS_FAILED,
+                      "wrong subject: %s does not list the certificate of '%s' in "
+                      "--%s-cert-allowed-cn or -hostname",
+                      s->site->name, d.subject, v->as_member ? "peer" : "client");
 }
 
 static int gate_port(const struct server *s, const struct server_visitor *v, struct err *err)
@@ -151,18 +156,19 @@ int server_gate(const struct server *s, const struct server_visitor *v, struct e
                        : err_set(err, ERR_FORBIDDEN, "no rule allows this request");
     if (v->as_member && !v->encrypted && (!o->tls || o->tls_transition) &&
         auth_enabled(member_auth(s->member))) {
-        return err_set(err, ERR_FORBIDDEN,
-                       "authentication is enabled, so %s accepts a member's request only over TLS "
-                       "and with a member's certificate",
-                       s->site->name);
+        return err_caused(
+            err, ERR_FORBIDDEN, CAUSE_TLS_FAILED,
+            "authentication is enabled, so %s accepts a member's request only over TLS "
+            "and with a member's certificate",
+            s->site->name);
     }
     if (!o->tls || (!v->encrypted && o->tls_transition))
         return 0;
     if (!v->encrypted)
         return refuse_plain(err);
     if (v->as_member && !o->tls_members) {
-        return err_set(err, ERR_FORBIDDEN, "%s has no --tls-ca, so it recognises no other members",
-                       s->site->name);
+        return err_caused(err, ERR_FORBIDDEN, CAUSE_TLS_FAILED,
+                          "%s has no --tls-ca, so it recognises no other members", s->site->name);
     }
     if (!v->as_member && (!s->options.client_certificates ||
                           (s->options.open_health && (v->access & API_OPEN_HEALTH))))
@@ -265,8 +271,7 @@ bool gate_expires_soon(const struct tls_validity *v)
            (third_s < GATE_EXPIRY_WARNING_S ? third_s : GATE_EXPIRY_WARNING_S);
 }
 
-/* raftkv-ctl doctor matches parts of these texts. */
-static void describe_files(struct tls *tls, bool transition, struct buf *checks)
+static void describe_files(struct tls *tls, bool transition, struct problems *checks)
 {
     struct tls_status status;
     char when[TLS_TIME_BYTES];
@@ -275,26 +280,42 @@ static void describe_files(struct tls *tls, bool transition, struct buf *checks)
     for (enum tls_file file = 0; file < (enum tls_file)TLS_CERTIFICATE_FILES; file++) {
         const struct tls_validity *v = &status.validity[file];
         if (now_s < v->from_s) {
-            buf_printf(checks, "[!]tls a certificate in %s is not valid until %s\n",
-                       tls_option(tls, file), tls_time(v->from_s, when));
+            problems_add_check(checks, PROBLEM_WARNING, CAUSE_CERTIFICATE_NOT_YET_VALID, "tls",
+                               "a certificate in %s is not valid until %s", tls_option(tls, file),
+                               tls_time(v->from_s, when));
         } else if (v->until_s != 0 && gate_expires_soon(v)) {
-            buf_printf(checks, "[!]tls a certificate in %s %s at %s\n", tls_option(tls, file),
-                       now_s < v->until_s ? "expires" : "expired", tls_time(v->until_s, when));
+            problems_add_check(
+                checks, PROBLEM_WARNING,
+                now_s < v->until_s ? CAUSE_CERTIFICATE_EXPIRING : CAUSE_CERTIFICATE_EXPIRED, "tls",
+                "a certificate in %s %s at %s", tls_option(tls, file),
+                now_s < v->until_s ? "expires" : "expired", tls_time(v->until_s, when));
         }
     }
     if (status.failure.code != 0)
-        buf_printf(checks, "[!]tls the last reload failed: %s\n", status.failure.text);
+        problems_add_check(checks, PROBLEM_WARNING, CAUSE_TLS_RELOAD_FAILED, "tls",
+                           "the last reload failed: %s", status.failure.text);
     if (transition)
-        buf_append_str(checks, "[!]tls --tls-transition admits any connection without TLS\n");
+        problems_add_check(checks, PROBLEM_WARNING, CAUSE_TLS_TRANSITION, "tls",
+                           "--tls-transition admits any connection without TLS");
     /* This names no option, because the doctor of 0.2.0 would then stop a rolling upgrade. */
     if (status.any_subject)
-        buf_append_str(checks, "[!]tls members are recognized by host name alone\n");
+        problems_add_check(checks, PROBLEM_WARNING, CAUSE_MEMBERS_BY_HOST, "tls",
+                           "members are recognized by host name alone");
 }
 
-void gate_describe(const struct server *s, struct buf *checks)
+static int cause_of_unsecured(const struct server *s)
+{
+    const struct member_options *o = member_options(s->member);
+    if (server_replaces_etcd(s) || !o->tls)
+        return CAUSE_UNSECURED;
+    return o->tls_transition ? CAUSE_TLS_TRANSITION : CAUSE_TLS_INCOMPLETE;
+}
+
+void gate_describe(const struct server *s, struct problems *checks)
 {
     if (unsecured(s))
-        buf_printf(checks, "[!]tls " UNSECURED "; %s\n", unsecured(s), consequence(s));
+        problems_add_check(checks, PROBLEM_WARNING, cause_of_unsecured(s), "tls", UNSECURED "; %s",
+                           unsecured(s), consequence(s));
     for (size_t i = 0; i < SERVER_TLS_MAX && s->options.tls[i]; i++)
         describe_files(s->options.tls[i], member_options(s->member)->tls_transition, checks);
 }

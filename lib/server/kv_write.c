@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "lib/api/steps.h"
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
@@ -240,6 +241,7 @@ void describe_refusal(const struct api_request *q, const struct apply_result *re
         snprintf(e->message, sizeof(e->message), "the credentials are no longer valid");
         break;
     case ERR_FORBIDDEN:
+        e->cause = CAUSE_LACKS_RIGHT;
         snprintf(e->message, sizeof(e->message),
                  "the user has no right to this write, or to a lease that it names; using a lease "
                  "needs the right to write all of its keys");

@@ -33,7 +33,7 @@ static void export_caught_up(void *server, struct api_call *inner, struct api_re
 {
     struct api_call *call = ((struct inner_call *)inner)->outer;
     if (response->error)
-        api_refuse(call, response->error->code, "%s", response->error->message);
+        api_refuse_as(call, response->error);
     else
         member_export(((struct server *)server)->member, call, 0, 0, authorize_export);
     mem_free(inner);

@@ -284,6 +284,8 @@ void read_evaluate(struct replica_request *request, struct state *state)
     struct kv_read *r = (struct kv_read *)request;
     struct err err;
     err.text[0] = '\0';
+    err.cause = err.errnum = 0;
+    err.page = 0;
     r->index = state_applied(state);
     r->rest = READ_DONE;
     r->code = evaluate(r, state, &err);

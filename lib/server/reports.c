@@ -1,4 +1,5 @@
 /* Reports on this node: its status, its readiness once or as a stream, and its health. */
+#include "lib/api/problems.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/version_jump.h"
@@ -10,7 +11,7 @@ enum {
     HEALTH_MIRROR_MS = 500, /* a disk that hangs must not keep the report from saying so */
 };
 
-bool server_ready(struct server *s, struct buf *checks)
+bool server_ready(struct server *s, struct problems *checks)
 {
     bool ready = member_ready(s->member, checks);
     if (checks)
@@ -38,25 +39,30 @@ static bool is_detached(const struct server *s)
     return replica && replica_header(replica)->detached;
 }
 
-/* Returns why this shard serves no keys, or NULL. */
-static const char *shard_problem(const struct server *s)
+/* Returns why this shard serves no keys, or CAUSE_NONE. */
+static int shard_cause(const struct server *s)
 {
     if (is_detached(s))
-        return shard_refusal_texts[SHARD_DETACHED];
-    return shards_lack_users(s) ? SHARD_LACKS_USERS : NULL;
+        return CAUSE_DETACHED;
+    return shards_lack_users(s) ? CAUSE_LACKS_USERS : CAUSE_NONE;
 }
 
-bool server_primary(const struct server *s, struct buf *checks)
+static const char *shard_text(int cause)
+{
+    return cause == CAUSE_DETACHED ? shard_refusal_texts[SHARD_DETACHED] : SHARD_LACKS_USERS;
+}
+
+bool server_primary(const struct server *s, struct problems *checks)
 {
     enum mirror_role role = role_of(s);
-    const char *problem = shard_problem(s);
-    if (checks && problem)
-        buf_printf(checks, "[-]primary %s\n", problem);
+    const int cause = shard_cause(s);
+    if (checks && cause != CAUSE_NONE)
+        problems_add_check(checks, PROBLEM_FAILURE, cause, "primary", "%s", shard_text(cause));
     if (checks && !mirror_owns(role))
-        buf_printf(checks,
-                   "[-]primary another cluster owns the keys, and the role of this one is %s\n",
-                   mirror_role_names[role]);
-    return mirror_owns(role) && !problem;
+        problems_add_check(checks, PROBLEM_FAILURE, CAUSE_STANDBY, "primary",
+                           "another cluster owns the keys, and the role of this one is %s",
+                           mirror_role_names[role]);
+    return mirror_owns(role) && cause == CAUSE_NONE;
 }
 
 /* ---- health ---- */
@@ -72,47 +78,46 @@ uint64_t server_versions_ahead_ms(const struct server *s)
     return version > clock ? (version - clock) / JUMP_VERSIONS_PER_MS : 0;
 }
 
+/* The leader of an earlier release sends no cause. */
+static int mirror_cause(const struct api_mirror *mirror)
+{
+    if (mirror->broken)
+        return CAUSE_MIRROR_BROKEN;
+    return mirror->cause != CAUSE_NONE ? mirror->cause : CAUSE_MIRROR_STALLED;
+}
+
 /* `mirror` is NULL if there is none. */
 static void finish_health(struct server *s, struct api_call *call, const struct api_mirror *mirror)
 {
-    const char *problem = shard_problem(s);
+    const int cause = shard_cause(s);
     struct api_health health;
-    struct buf problems, warnings;
-    buf_init(&warnings, API_REPORT_BYTES);
-    buf_init(&problems, API_REPORT_BYTES);
+    struct problems problems = {0};
     member_health(s->member, &health, &problems);
-    health.writable &= mirror_takes_writes(role_of(s)) && !problem;
-    if (problem) {
-        buf_append_str(&problems, problem);
-        buf_append_byte(&problems, '\0');
-        health.status = health.serves ? "degraded" : health.status;
-    }
-    if (mirror && mirror->problem[0]) {
-        buf_printf(&problems, "the mirror %s: %s",
-                   mirror->broken ? "is broken" : "does not advance", mirror->problem);
-        buf_append_byte(&problems, '\0');
-        health.status = health.serves ? "degraded" : health.status;
-    }
+    const size_t of_member = problems.count;
+    health.writable &= mirror_takes_writes(role_of(s)) && cause == CAUSE_NONE;
+    if (cause != CAUSE_NONE)
+        problems_add(&problems, PROBLEM_FAILURE, cause, NULL, "%s", shard_text(cause));
+    if (mirror && mirror->problem[0])
+        problems_add(&problems, PROBLEM_FAILURE, mirror_cause(mirror), NULL, "the mirror %s: %s",
+                     mirror->broken ? "is broken" : "does not advance", mirror->problem);
     if (shards_have_orphan(s)) {
-        buf_append_str(&problems, SHARD_ORPHAN);
-        buf_append_byte(&problems, '\0');
+        problems_add(&problems, PROBLEM_FAILURE, CAUSE_RANGE_UNOWNED, NULL, SHARD_ORPHAN);
         health.status = "unavailable";
         health.serves = false;
     } else if (shards_miss_owner(s)) {
-        buf_append(&problems, SHARD_OWNER_SILENT, sizeof(SHARD_OWNER_SILENT));
-        health.status = health.serves ? "degraded" : health.status;
+        problems_add(&problems, PROBLEM_FAILURE, CAUSE_RANGE_OWNER_SILENT, NULL,
+                     SHARD_OWNER_SILENT);
     }
+    const bool degraded = problems.count > of_member;
     if (server_versions_ahead_ms(s) > CLOCK_SKEW_MS)
-        buf_append_str(&warnings,
-                       "the versions are ahead of this node's version clock, so a recovery needs "
-                       "--above-version; see VERSIONS AFTER A RECOVERY in raftkv-operations(7)\n");
-    if (archive_reports_health(s, &problems, &warnings))
-        health.status = health.serves ? "degraded" : health.status;
-    health.warning = (const char *)warnings.data;
-    health.problems = slice_of(problems.data, problems.len);
+        problems_add(&problems, PROBLEM_WARNING, CAUSE_VERSIONS_AHEAD, NULL,
+                     "the versions are ahead of this node's version clock, so a recovery needs "
+                     "--above-version; see VERSIONS AFTER A RECOVERY in raftkv-operations(7)");
+    if ((archive_reports_health(s, &problems) || degraded) && health.serves)
+        health.status = "degraded";
+    health.problems = &problems;
     api_finish(call, &(struct api_response){.health = &health});
-    buf_release(&problems);
-    buf_release(&warnings);
+    problems_release(&problems);
 }
 
 static void mirror_known(void *server, struct api_call *call, struct api_response *response)
@@ -149,26 +154,29 @@ static int not_ready_code(const struct server *s)
 }
 
 /* The result refers to `checks`, which the caller releases. */
-static struct api_readiness readiness_now(struct server *s, struct buf *checks)
+static struct api_readiness readiness_now(struct server *s, struct problems *checks)
 {
-    buf_init(checks, API_REPORT_BYTES);
     bool ready = server_ready(s, checks);
-    return (struct api_readiness){.ready = ready,
-                                  .code = ready ? 0 : not_ready_code(s),
-                                  .checks = (const char *)checks->data};
+    return (struct api_readiness){
+        .ready = ready, .code = ready ? 0 : not_ready_code(s), .checks = checks};
 }
 
 void report_ready(struct server *s, struct api_call *call)
 {
-    struct buf checks;
+    struct problems checks = {0};
     struct api_readiness readiness = readiness_now(s, &checks);
     if (call->request.primary && readiness.ready && !server_primary(s, &checks))
         readiness = (struct api_readiness){.code = is_detached(s)         ? ERR_REMOVED
                                                    : shards_lack_users(s) ? ERR_MOVING
                                                                           : ERR_STANDBY,
-                                           .checks = (const char *)checks.data};
+                                           .checks = &checks};
+    struct buf causes;
+    buf_init(&causes, API_REPORT_BYTES);
+    problems_write_causes(&checks, &causes);
+    readiness.causes = (const char *)causes.data;
     api_finish(call, &(struct api_response){.readiness = &readiness});
-    buf_release(&checks);
+    buf_release(&causes);
+    problems_release(&checks);
 }
 
 /* A stream with one event at its start, and one for each change of readiness. */
@@ -199,7 +207,7 @@ static void poll_watches(void *server)
 {
     struct server *s = server;
     struct ready_watch *next;
-    struct buf checks;
+    struct problems checks = {0};
     const struct api_readiness readiness = readiness_now(s, &checks);
     for (struct ready_watch *w = TAILQ_FIRST(&s->ready_watches); w; w = next) {
         next = TAILQ_NEXT(w, link);
@@ -208,7 +216,7 @@ static void poll_watches(void *server)
         else
             deliver(s, w, readiness);
     }
-    buf_release(&checks);
+    problems_release(&checks);
     if (!TAILQ_EMPTY(&s->ready_watches))
         loop_timer_at(s->ready_timer, clock_now_us() + READY_POLL_US);
 }
@@ -220,14 +228,14 @@ void report_ready_changes(struct server *s, struct api_call *call)
         return;
     }
     struct ready_watch *w = mem_zalloc(sizeof(*w));
-    struct buf checks;
+    struct problems checks = {0};
     const struct api_readiness readiness = readiness_now(s, &checks);
     if (TAILQ_EMPTY(&s->ready_watches))
         loop_timer_at(s->ready_timer, clock_now_us() + READY_POLL_US);
     w->call = call;
     TAILQ_INSERT_TAIL(&s->ready_watches, w, link);
     deliver(s, w, readiness);
-    buf_release(&checks);
+    problems_release(&checks);
 }
 
 void reports_start(struct server *s)

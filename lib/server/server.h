@@ -118,9 +118,9 @@ bool server_stopping(const struct server *s);
 bool server_upgraded(const struct server *s); /* this node's state is in format 3 */
 uint64_t server_format(
     const struct server *s); /* the data format, as far as this node has applied */
-/* Returns whether the cluster owns its keys, as far as this node knows. Otherwise it appends a line about that
- * to `checks`, as in struct api_readiness, unless that is NULL. */
-bool server_primary(const struct server *s, struct buf *checks);
+/* Returns whether the cluster owns its keys, as far as this node knows. Otherwise it adds a failure to `checks`,
+ * unless that is NULL. */
+bool server_primary(const struct server *s, struct problems *checks);
 /* Returns this node's copy of the map of the shards, which may be stale, and changes between two loop iterations. Its
  * revision is 0 in a store of one cluster. */
 const struct shard_map *server_shards(const struct server *s);
@@ -144,8 +144,8 @@ const char *server_logged_url(const struct server *s);
  * belong to a cluster. */
 int server_find_member(const struct server *s, struct slice name, struct member_address *out,
                        bool *self, struct err *err);
-/* If `checks` is not NULL, it receives the lines of struct api_readiness. */
-bool server_ready(struct server *s, struct buf *checks);
+/* If `checks` is not NULL, the result of each check is added to it. */
+bool server_ready(struct server *s, struct problems *checks);
 /* Like server_ready, but a lack of disk space does not count, because reads and deletes are still served. */
 bool server_serves(struct server *s);
 bool server_reads_hang(const struct server *s);               /* the disk does not answer them */

@@ -467,8 +467,8 @@ struct tls_validity;
 void gate_turn(struct server *s); /* warns once if authentication lacks the TLS that it requires */
 /* Returns whether at most 30 days are left, and at most a third of the certificate's lifetime. */
 bool gate_expires_soon(const struct tls_validity *v);
-/* Appends a "[!]tls" line for each problem. None of them makes the node unready. */
-void gate_describe(const struct server *s, struct buf *checks);
+/* Adds a warning for each problem of TLS. */
+void gate_describe(const struct server *s, struct problems *checks);
 
 /* ---- reports.c ---- */
 void reports_start(struct server *s);

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/kv/index/index_verify.h"
@@ -61,7 +62,7 @@ static void pages_look(struct look *l)
 /* Reports a read error, unless it is a wrong checksum and those were reported already. */
 static void read_failed(const struct look *l, const struct err *err)
 {
-    if (l->wrong_pages == 0 || !strstr(err->text, PAGE_SUM_WRONG))
+    if (l->wrong_pages == 0 || err->cause != CAUSE_WRONG_CHECKSUM)
         inspect_tell_failure(l->in, err);
 }
 

@@ -9,6 +9,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
+#include "lib/base/last_release.h"
 #include "lib/verify/replicas_internal.h"
 
 /* A balancer that chooses randomly among three nodes misses a given node in all of these tries
@@ -45,10 +47,10 @@ static int send_once(struct replicas *r, const struct replica *to, enum replicas
 /* Whether the relaying node runs a release that lacks the relay route. */
 static bool cannot_relay(const struct replicas *r)
 {
-    static const char no_route[] = "nothing at /members/";
     struct api_error said = {0};
     return r->reply.status == 404 && api_error_decode(body_of(r), &said, NULL) == 0 &&
-           strncmp(said.message, no_route, sizeof(no_route) - 1) == 0;
+           last_release_cause(r->reply.causes[0], said.code, said.message, NULL) ==
+               CAUSE_UNKNOWN_ROUTE;
 }
 
 static bool is_from_another(const struct replicas *r, const struct replica *to)
@@ -98,7 +100,7 @@ int replicas_send(struct replicas *r, const struct replica *to, enum replicas_re
             break;
         }
     }
-    return code ? err_set(err, code, "%s", why.text) : 0;
+    return code ? err_copy(err, code, &why) : 0;
 }
 
 int replicas_get(struct replicas *r, const struct replica *from, const char *target,
@@ -111,7 +113,9 @@ int replicas_get(struct replicas *r, const struct replica *from, const char *tar
     if (api_error_decode(body_of(r), &said, NULL) != 0)
         return err_set(err, ERR_UNREACHABLE, "%s: unexpected HTTP status %d", from->url,
                        r->reply.status);
-    return err_set(err, said.code ? said.code : ERR_UNREACHABLE, "%s: %s", from->url, said.message);
+    return err_caused(err, said.code ? said.code : ERR_UNREACHABLE,
+                      last_release_cause(r->reply.causes[0], said.code, said.message, NULL),
+                      "%s: %s", from->url, said.message);
 }
 
 /* The node is checked by id, because a name can be reused in another cluster or by a member's

@@ -19,7 +19,9 @@ load auth
     assert_line --regexp "^$(url_of node3): node3 is not a member: this node waits until member add"
     assert_line --regexp "^$(url_of node4): Failed to connect"
     run -4 ctl -o json doctor
-    assert_equal "$(jq '.findings | length' <<<"$output")" 3
+    assert_equal "$(jq -c '[.findings[].cause]' <<<"$output")" '["other_cluster","not_a_member","node_silent"]'
+    http GET node3 /readyz
+    assert_equal "$(http_header RaftKV-Cause) $(jq -c .causes <<<"$http_body")" 'awaits_addition [{"cause":"awaits_addition"}]'
     run -4 ctl --endpoints "$(url_of node4)" doctor
     assert_line --regexp "^$(url_of node4): Failed to connect"
 }
@@ -90,6 +92,11 @@ load auth
     wait_until "$E2E_WAIT_SECONDS" problem_named "$left" '1 of 3 voters'
     http GET "$left" /readyz
     assert_equal "$(grep -o 'are needed' <<<"$http_body" | wc -l)" 1
+    assert_equal "$(jq -c .causes <<<"$http_body")" '[{"cause":"no_leader"}]'
+    http GET "$left" /health
+    assert_equal "$(jq -c .causes <<<"$http_body")" '[{"cause":"no_majority"}]'
+    run -4 ctl -o json doctor
+    assert_equal "$(jq -c '[.findings[].cause] | sort' <<<"$output")" '["no_leader","node_silent","node_silent"]'
     run -4 ctl doctor
     assert_equal "$(grep -o 'are needed' <<<"$output" | wc -l)" 1
     run -4 ctl --endpoints "$(url_of "$left"),$(endpoints)" --timeout 500ms get a
@@ -178,6 +185,11 @@ played_doctor() {
     printf '{"status":"degraded","writable":true,"problems":["%s","%s"]}' "$waits" "$lacks" >"$play/node1/health"
     run -4 played_doctor
     assert_output "cluster: $lacks"
+    # With causes, the wording does not matter.
+    echo '{"status":"degraded","writable":true,"problems":["one","two"],"causes":[
+        {"cause":"member_awaits_snapshot","member":"node2"},{"cause":"member_no_space_for_snapshot","member":"node2"}]}' >"$play/node1/health"
+    run -4 played_doctor
+    assert_output 'cluster: two'
 }
 
 @test "doctor makes no claim about membership without a status" {
@@ -198,4 +210,11 @@ played_doctor() {
     run -4 played_doctor
     assert_line --index 0 'node2: was added, but has not entered the cluster yet'
     assert_line --index 1 --partial 'its disk is hanging'
+}
+
+@test "the manual explains every cause that a node or doctor can report" {
+    local documented
+    documented=$(sed -n '/^## CAUSES/,/^## ADMINISTRATION/p' "$REPO/man/raftkv-http.7.md" | grep '^- ' | grep -o '[a-z_]\+')
+    assert_equal "$(printf '%s\n' "$documented" unknown_{field,option,route} | sort)" \
+        "$(sed -n 's/^ *X([A-Z_]*, "\([a-z_]*\)").*/\1/p' "$REPO/lib/base/cause.h" | sort)"
 }

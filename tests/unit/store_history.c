@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/mem.h"
 #include "lib/store/state/kv_writer_internal.h"
 #include "tests/unit/store_proof.h"
@@ -155,7 +156,7 @@ static void copy_step(struct run *r)
     /* After a report of damage, the copy takes only the live data. */
     if (!before.asked && prng_chance(&r->prng, 1, 2))
         must(kv_store_outlives(r->file.dir,
-                               &(struct err){.code = ERR_CORRUPT, .text = PAGE_SUM_WRONG}));
+                               &(struct err){.code = ERR_CORRUPT, .cause = CAUSE_WRONG_CHECKSUM}));
     if (!before.asked)
         kv_writer_shrink(r->file.writer);
     r->file.writer->shrink.step_bytes = 1 + prng_below(&r->prng, 6000);

@@ -79,7 +79,7 @@ int archive_log(struct archive_access *a, struct inventory *v, struct err *err)
     }
     buf_release(&p.json);
     if (code == 0 && damage)
-        return err_set(err, damage->code, "changes may be missing: %s", damage->text);
+        return err_reword(err, damage->code, damage, "changes may be missing: %s", damage->text);
     if (code == 0 && windows == 0)
         return err_set(err, ERR_COMPACTED,
                        "the archive has no log of that period; see 'raftkv-ctl archive status'");

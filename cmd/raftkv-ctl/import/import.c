@@ -348,8 +348,9 @@ static int failed(const struct import *im, int code)
     struct err told;
     if (!im->source.denied)
         return ctl_failed(im->c, code, &im->err, NULL);
-    err_set(&told, code, "%s; give --source-user or --source-cert for a user with etcd's role root",
-            im->err.text);
+    err_reword(&told, code, &im->err,
+               "%s; give --source-user or --source-cert for a user with etcd's role root",
+               im->err.text);
     return command_failed(im->c->command, &told);
 }
 

@@ -142,7 +142,7 @@ int import_renewer_start(struct import *im)
 
 int import_renewer_check(const struct import_renewer *k, struct err *err)
 {
-    return k && k->failed ? err_set(err, k->err.code, "%s", k->err.text) : 0;
+    return k && k->failed ? err_copy(err, k->err.code, &k->err) : 0;
 }
 
 int import_renewer_stop(struct import *im, int code)

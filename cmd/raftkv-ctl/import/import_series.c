@@ -104,7 +104,7 @@ static int take_failure(struct sender *s, size_t i, const struct grpc_answer *an
         return deliver(s, i, NULL, err);
     etcd_rpc_error(answer->status, answer->text, &e);
     if (!e.retryable && e.code != ERR_UNAUTHENTICATED)
-        return err_set(err, e.code, "%s", e.message);
+        return err_caused(err, e.code, e.cause, "%s", e.message);
     err_set(&s->trouble, e.code, "%s", e.message);
     return 0;
 }
@@ -155,7 +155,7 @@ static int prepare_retry(struct sender *s, struct err *err)
     if (s->failing_us == 0)
         s->failing_us = clock_now_us();
     else if (clock_now_us() - s->failing_us > (uint64_t)s->side->timeout_ms * 1000)
-        return s->trouble.code ? err_set(err, s->trouble.code, "%s", s->trouble.text)
+        return s->trouble.code ? err_copy(err, s->trouble.code, &s->trouble)
                                : err_set(err, ERR_CONFLICT, "it has lost a write of the import");
     if (s->trouble.code != 0)
         usleep(PAUSE_US);

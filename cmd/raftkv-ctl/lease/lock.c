@@ -196,7 +196,7 @@ static int prepare(struct locker *h, struct err *err)
         return 0;
     c->reply.outcome = OUTCOME_NOT_APPLIED;
     if (client_denied(code))
-        return err_set(err, why.code, "%s", why.text);
+        return err_copy(err, why.code, &why);
     return err_set(
         err, ERR_UNREACHABLE,
         "the lock was acquired, but could not be renewed in time, so the command was not "

@@ -96,7 +96,8 @@ static int change(struct ctl *c, const struct site *site, enum client_change how
         ctl_print_body(c);
     if (code == 0 || c->reply.outcome != OUTCOME_UNKNOWN)
         return code;
-    return err_set(err, code, "%s; see raftkv-ctl mirror status before you repeat it", err->text);
+    return err_reword(err, code, err, "%s; see raftkv-ctl mirror status before you repeat it",
+                      err->text);
 }
 
 /* ---- switch and stop ---- */

@@ -84,7 +84,7 @@ int sites_find(struct ctl *c, struct sites *s, struct err *err)
         code = client_new(&options, &site->client, err);
     }
     if (code == 0 && s->count == 0)
-        return err_set(err, s->trouble.code, "%s", s->trouble.text);
+        return err_copy(err, s->trouble.code, &s->trouble);
     return code;
 }
 
@@ -110,9 +110,10 @@ static int refuse_choice(const struct sites *s, const char *what, struct err *er
         if (m->side.role != MIRROR_NONE && s->count == 1)
             buf_printf(&found, ", and its partner is at %.200s", m->urls);
     }
-    int code = err_set(err, client_denied(s->trouble.code) ? s->trouble.code : ERR_CONFLICT,
-                       "no endpoint leads to %s%s%s%s", what, (const char *)found.data,
-                       s->trouble.code ? "; also: " : "", s->trouble.text);
+    int code =
+        err_reword(err, client_denied(s->trouble.code) ? s->trouble.code : ERR_CONFLICT,
+                   &s->trouble, "no endpoint leads to %s%s%s%s", what, (const char *)found.data,
+                   s->trouble.code ? "; also: " : "", s->trouble.text);
     buf_release(&found);
     return code;
 }

@@ -71,10 +71,10 @@ static int ask_target(struct start *s, struct err *err)
 static int target_failed(int code, struct err *err)
 {
     const struct err why = *err;
-    return err_set(err, code, "the standby: %s%s", why.text,
-                   code == ERR_UNAUTHENTICATED
-                       ? "; if it has users of its own, give --to-token-file or --to-user"
-                       : "");
+    return err_reword(err, code, &why, "the standby: %s%s", why.text,
+                      code == ERR_UNAUTHENTICATED
+                          ? "; if it has users of its own, give --to-token-file or --to-user"
+                          : "");
 }
 
 /* ---- the two steps ---- */
@@ -85,7 +85,8 @@ static int choose_source(struct start *s, struct sites *sites, struct err *err)
         if (strcmp(site->id, s->target_id) != 0)
             continue;
         if (sites->count == 1 && sites->trouble.code != 0)
-            return err_set(err, sites->trouble.code, "the primary: %s", sites->trouble.text);
+            return err_reword(err, sites->trouble.code, &sites->trouble, "the primary: %s",
+                              sites->trouble.text);
         if (sites->count == 1)
             return err_set(err, ERR_USAGE, "--to and --endpoints lead to the same cluster, %s",
                            site->id);
@@ -108,7 +109,7 @@ static int check_source(const struct start *s, struct err *err)
     char id[HEX128_BYTES];
     survey_free(shards);
     if (why.code != 0)
-        return err_set(err, why.code, "the primary: %s", why.text);
+        return err_reword(err, why.code, &why, "the primary: %s", why.text);
     if (sharded)
         return err_set(err, ERR_CONFLICT,
                        "the primary is or has been a shard, and cannot have a standby");

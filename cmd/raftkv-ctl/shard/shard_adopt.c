@@ -156,7 +156,7 @@ static int introduce(struct survey *v, struct shard *adopted, struct err *err)
         struct err why;
         if (s != adopted && !(s->adopted && adopted->adopted) &&
             takes_part(s, adopted->map->store) && send_map(v, s, adopted->map, TELL, &why) != 0)
-            code = err_set(err, why.code, "%s", why.text);
+            code = err_copy(err, why.code, &why);
     }
     if (code == 0 && adopted->report.adoption == ADOPTION_BEGUN)
         code = send_map(v, adopted, adopted->map, END, err);

@@ -183,7 +183,7 @@ int adopt_check_others(const struct survey *v, const struct shard *lost, struct 
         else
             shard_silent(s, &why);
         if (s->given || client_denied(why.code))
-            return err_set(err, why.code, "%s", why.text);
+            return err_copy(err, why.code, &why);
         ctl_note("shard adopt: %s", why.text);
         code = why.code;
     }

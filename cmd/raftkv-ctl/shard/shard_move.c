@@ -38,10 +38,11 @@ static struct key_range range_of(const struct move *m)
 static int target_failed(int code, struct err *err)
 {
     const struct err why = *err;
-    return err_set(err, code, "the target: %s%s", why.text,
-                   client_denied(code) ? "; it must accept the same credentials as the store, or "
-                                         "have authentication disabled"
-                                       : "");
+    return err_reword(err, code, &why, "the target: %s%s", why.text,
+                      client_denied(code)
+                          ? "; it must accept the same credentials as the store, or "
+                            "have authentication disabled"
+                          : "");
 }
 
 static bool wait_for(struct move *m, const char *reason)
@@ -174,7 +175,7 @@ static int check_free(const struct move *m, const struct shard *s, struct err *e
     if (move->state == MOVE_PURGING ||
         (source && source->answers &&
          (source->map->move.id != move->id || source->map->move.outcome != MOVE_OPEN)))
-        return err_set(err, ERR_AGAIN, "%s", what.text);
+        return err_copy(err, ERR_AGAIN, &what);
     return err_set(err, ERR_CONFLICT,
                    "%s, and can take part in only one move at a time; wait for that one, or run "
                    "raftkv-ctl shard cancel",

@@ -3,6 +3,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
+
 #include "cmd/raftkv-ctl/shard/shard.h"
 
 struct survey *survey_new(struct ctl *c)
@@ -49,7 +51,7 @@ int shard_change_as_read(struct ctl *c, struct shard *s, enum client_change how,
     if (code == ERR_BAD_REQUEST && s->report.adoption == ADOPTION_UNRECORDED)
         code = has_changed(s, revision) ? ERR_AGAIN : shard_change(c, s, how, path, body, err);
     if (code == ERR_AGAIN ||
-        (code == ERR_CONFLICT && (strstr(err->text, outdated) || has_changed(s, revision))))
+        (code == ERR_CONFLICT && (err->cause == CAUSE_MAP_OUTDATED || has_changed(s, revision))))
         return err_set(err, ERR_AGAIN, "%s; repeat the command", outdated);
     return code;
 }
@@ -82,7 +84,7 @@ int survey_add_all(struct survey *v, struct err *err)
         if (client_denied(code))
             return code;
         if (code != 0)
-            err_set(&v->failures[i], ERR_UNREACHABLE, "%s", err->text);
+            err_copy(&v->failures[i], ERR_UNREACHABLE, err);
     }
     return v->count > 0 ? 0 : code;
 }

@@ -295,7 +295,8 @@ static int compare_stores(const struct backup_rows *b, bool *same, struct err *e
     survey_free(v);
     if (code == 0 || code == ERR_UPGRADE_PENDING) /* an earlier release has no shards */
         return 0;
-    return err_set(err, code, "cannot tell whether the backup is of this store: %s", why.text);
+    return err_reword(err, code, &why, "cannot tell whether the backup is of this store: %s",
+                      why.text);
 }
 
 int backup_rows_origin(const struct backup_rows *b, enum backup_origin *origin, struct err *err)

@@ -247,7 +247,7 @@ int archiver_run(const struct archiver_options *options, struct err *err)
         archiver_unlock(&a);
         pthread_join(base_taker, NULL);
         const struct err *failure = a.fatal.code ? &a.fatal : &a.incomplete;
-        code = failure->code ? err_set(err, failure->code, "%s", failure->text) : 0;
+        code = failure->code ? err_copy(err, failure->code, failure) : 0;
     }
     client_free(d.endpoints);
     client_reply_release(&d.reply);

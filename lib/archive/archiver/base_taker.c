@@ -180,12 +180,12 @@ static int verify(struct attempt *t, struct err *err)
         return code;
     const struct line *l = &t->inventory.lines[t->inventory.line_count - 1];
     struct rebuild r = {.archive = t->archive, .line = l};
-    code = l->damage.code ? err_set(&why, l->damage.code, "%s", l->damage.text)
+    code = l->damage.code ? err_copy(&why, l->damage.code, &l->damage)
                           : rebuild_open(&r, line_last_base(l), &why);
     code = code ? code : rebuild_compare(&r, &t->base, t->manifest.digest, &why);
     rebuild_close(&r);
     if (code != 0 && !archive_is_at_fault(code))
-        return err_set(err, code, "%s", why.text);
+        return err_copy(err, code, &why);
     t->base.verdict = code == 0 ? BASE_VERIFIED : BASE_FAILED;
     code = list_again(t, err);
     if (code == 0 && t->base.verdict == BASE_FAILED)

@@ -28,7 +28,7 @@ static int continue_line(struct copier *c, const struct inventory *v, struct err
                        v->line_count > 0 ? "the last line has failed its verification"
                                          : "the archive has no line of this cluster");
     const struct line *l = &v->lines[v->line_count - 1];
-    int code = l->damage.code ? err_set(err, ERR_CORRUPT, "%s", l->damage.text)
+    int code = l->damage.code ? err_copy(err, ERR_CORRUPT, &l->damage)
                               : log_read_end(&c->archive, l, &end, err);
     if (code == ERR_CORRUPT) {
         archiver_lock(c->archiver);

@@ -34,7 +34,7 @@ static int send_for_object(struct bucket *b, const char *action, const char *nam
     int code = s3_request_send(s->client, &request, &why);
     if (code == ERR_NOT_FOUND && request.method != S3_GET)
         code = request.method == S3_DELETE ? 0 : ERR_UNREACHABLE;
-    return code ? err_set(err, code, "cannot %s %.240s: %s", action, url, why.text) : 0;
+    return code ? err_reword(err, code, &why, "cannot %s %.240s: %s", action, url, why.text) : 0;
 }
 
 static int s3_put(struct bucket *b, const char *name, struct slice data, struct err *err)
@@ -144,8 +144,8 @@ static int s3_list(struct bucket *b, const char *folder, bucket_visitor *visit, 
     buf_release(&l.reply);
     if (l.visitor_code)
         return err_copy(err, l.visitor_code, &why);
-    return code ? err_set(err, code, "cannot list %.120s/%.120s: %s", l.s3->config.url, l.prefix,
-                          why.text)
+    return code ? err_reword(err, code, &why, "cannot list %.120s/%.120s: %s", l.s3->config.url,
+                             l.prefix, why.text)
                 : 0;
 }
 

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/client/etcd.h"
 #include "lib/client/etcd_rpc.h"
@@ -62,7 +63,7 @@ static int change_members(struct fleet *c, unsigned site, enum client_change wha
 {
     char forced[PATH_BYTES + sizeof("?force")];
     int code = change(c, site, what, path, body, err);
-    if (code != ERR_CONFLICT || !strstr(err->text, "?force"))
+    if (code != ERR_CONFLICT || err->cause != CAUSE_NEEDS_FORCE)
         return code;
     snprintf(forced, sizeof(forced), "%s?force", path);
     return change(c, site, what, forced, body, err);

@@ -125,7 +125,7 @@ int bootstrap_start(struct dropin *d, struct err *err)
     d->origin.tip = (struct log_tip){0};
     d->origin.opened = 0;
     if (code == 0 && d->former_id != 0 && !can_join)
-        code = err_set(err, d->emptied.code, "%s", d->emptied.text);
+        code = err_copy(err, d->emptied.code, &d->emptied);
     else if (code == 0 && found.lost && (found.fingerprint != 0 || !can_join))
         code = directory_refuse_lost(o->data_dir, &found, err);
     else if (code == 0 && d->origin.fingerprint != 0)

@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/hash.h"
 #include "lib/base/log.h"
@@ -134,7 +135,7 @@ int origin_load(const char *data_dir, struct origin *o, bool *found, struct err 
            &o->opened);
     record_format(o, again);
     if (code == 0 && strcmp(text, again) != 0)
-        return err_set(err, ERR_CORRUPT, "%s is damaged", path);
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s is damaged", path);
     return code;
 }
 
@@ -275,7 +276,7 @@ int origin_verify(struct dropin *d, struct err *err)
         return 0;
     }
     if (code != 0)
-        return err_set(err, code, "%s", why.text);
+        return err_copy(err, code, &why);
     if (found.fingerprint == 0 || d->origin.opened)
         d->origin.tip = (struct log_tip){0}; /* it can no longer supply that log */
     if (d->origin.opened) {

@@ -81,5 +81,5 @@ int preflight_judge(const struct preflight *p, struct err *err)
     judge_settings(&v);
     judge_quota(&v);
     judge_space(&v);
-    return v.first.code ? err_set(err, v.first.code, "%s", v.first.text) : 0;
+    return v.first.code ? err_copy(err, v.first.code, &v.first) : 0;
 }

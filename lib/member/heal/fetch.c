@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/prng.h"
 #include "lib/member/heal/heal_internal.h"
@@ -95,7 +96,8 @@ static int preview_piece(struct fetch *f, struct err *err)
         memcpy(f->page + filled, f->piece.data + at, len);
         if (filled + len == PAGE_BYTES && number != PAGE_NEVER_WRITTEN &&
             !page_sum_is_right(f->page, number))
-            return err_set(err, ERR_CORRUPT, "page %" PRIu64 " is damaged", number);
+            return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "page %" PRIu64 " is damaged",
+                              number);
     }
     return 0;
 }

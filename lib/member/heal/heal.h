@@ -48,15 +48,14 @@ void heal_join_through_founders(struct member *me);
 
 /* ---- reports ---- */
 
-void heal_describe_task(const struct member *me, struct buf *out); /* if heal_holds */
-void heal_state_damaged(struct member *me, const char *cause);     /* records a finding */
+int heal_describe_task(const struct member *me, struct buf *out); /* if heal_holds */
+void heal_state_damaged(struct member *me, const char *cause);    /* records a finding */
 bool heal_state_is_damaged(const struct member *me);
 void heal_snapshot_failed(struct member *me); /* the member could not take one from its state */
 /* Returns whether the member goes on when its known damage prevents a snapshot. */
 bool heal_serves_despite_damage(const struct member *me);
-/* Calls `line` with a note of /readyz for each finding, and for the repairs of the last day. */
-void heal_describe(const struct member *me, void (*line)(void *argument, const char *text),
-                   void *argument);
+/* Adds a warning of /readyz for each finding, and for the repairs of the last day. */
+void heal_describe(const struct member *me, struct problems *checks);
 void heal_stats(const struct member *me, struct member_stats *out);
 
 /* ---- the stop, in the order of the calls ---- */

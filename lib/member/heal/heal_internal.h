@@ -127,6 +127,7 @@ struct healing {
     struct loop_timer *timer; /* of the task */
     uint64_t began_us;
     char doing[2 * ERR_TEXT_BYTES], said[2 * ERR_TEXT_BYTES];
+    int doing_cause;       /* with which /readyz reports `doing` */
     struct worker *worker; /* NULL until there is work */
     struct heal_job job;
     struct snapshot_cancel cancel;

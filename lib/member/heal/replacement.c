@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/member/heal/heal_internal.h"
 
@@ -27,10 +28,9 @@ static void answered(void *healing, const struct http_result *result)
         r->accepted = r->replaced;
         return;
     }
-    if (result->code != 0 || api_error_decode(result->body, &e, NULL) != 0)
+    if (result->code != 0 || !link_error_decode(result, &e))
         snprintf(e.message, sizeof(e.message), "the request got no answer from a member");
-    /* 0.3.0 names an unknown field only in its message. This affects nothing but the log. */
-    const char *why = e.code == ERR_BAD_REQUEST && strstr(e.message, "if_silent")
+    const char *why = e.cause == CAUSE_UNKNOWN_FIELD
                           ? "a member of an earlier release cannot check that the other is silent"
                           : e.message;
     if (strncmp(why, r->refusal, sizeof(r->refusal) - 1) != 0)

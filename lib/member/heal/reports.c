@@ -1,8 +1,9 @@
-/* The texts and figures of self-healing. raftkv-ctl doctor matches parts of these texts. */
+/* The texts and figures of self-healing. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/api/problems.h"
 #include "lib/base/clock.h"
 #include "lib/member/heal/heal_internal.h"
 
@@ -22,17 +23,19 @@ void heal_say(struct healing *h, bool progress, const char *fmt, ...)
     va_start(ap, fmt);
     vsnprintf(h->doing, sizeof(h->doing), fmt, ap);
     va_end(ap);
+    h->doing_cause = CAUSE_NONE;
     if (!progress && strcmp(h->doing, h->said) != 0) {
         memcpy(h->said, h->doing, sizeof(h->said));
         heal_log(LOG_WARN, "repair waits", h->doing, NULL);
     }
 }
 
-void heal_describe_task(const struct member *me, struct buf *out)
+int heal_describe_task(const struct member *me, struct buf *out)
 {
     const struct healing *h = me->healing;
     buf_printf(out, "this node is repairing its %s: %s", h->task == TASK_FETCH ? "state" : "log",
                h->doing);
+    return h->doing_cause != CAUSE_NONE ? h->doing_cause : CAUSE_REPAIRING;
 }
 
 bool heal_state_is_damaged(const struct member *me)
@@ -74,44 +77,50 @@ static bool is_at_limit(const struct member *me)
            repair_record_today(&me->healing->record, clock_wall_ms()) >= me->options.heal_limit;
 }
 
-static const char *prospect_of(const struct member *me)
+static int prospect_of(const struct member *me)
 {
     const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
     const struct raft_member *m = raft_configuration_find(c, me->id);
     const uint32_t others = heal_other_voters(me, c);
     if (is_at_limit(me))
-        return "it is not repaired, because the repairs have stopped";
+        return CAUSE_STATE_REPAIRS_STOPPED;
     if (!me->healing->possible || (others == 0 && !heal_has_source(me)))
-        return "it cannot be fetched from another member";
+        return CAUSE_STATE_WITHOUT_SOURCE;
     if (m && (m->flags & RAFT_VOTER) && others < 2 && heal_has_source(me))
-        return "it is not repaired yet, because the cluster has no majority without this member";
-    return "it is repaired as soon as the cluster can spare this member, and another has a sound "
-           "one";
+        return CAUSE_STATE_WITHOUT_MAJORITY;
+    return CAUSE_STATE_DAMAGED;
 }
 
-void heal_describe(const struct member *me, void (*line)(void *argument, const char *text),
-                   void *argument)
+static const char *const prospects[CAUSES] = {
+    [CAUSE_STATE_REPAIRS_STOPPED] = "it is not repaired, because the repairs have stopped",
+    [CAUSE_STATE_WITHOUT_SOURCE] = "it cannot be fetched from another member",
+    [CAUSE_STATE_WITHOUT_MAJORITY] =
+        "it is not repaired yet, because the cluster has no majority without this member",
+    [CAUSE_STATE_DAMAGED] =
+        "it is repaired as soon as the cluster can spare this member, and another has a sound one",
+};
+
+void heal_describe(const struct member *me, struct problems *checks)
 {
     const struct healing *h = me->healing;
     const uint64_t today = repair_record_today(&h->record, clock_wall_ms());
-    char text[LINE_BYTES], device[DAMAGED_DEVICE_BYTES];
+    char device[DAMAGED_DEVICE_BYTES];
     if (me->replica && heal_state_is_damaged(me)) {
-        snprintf(text, sizeof(text), "damage its state is damaged (%s); %s", h->record.cause,
-                 prospect_of(me));
-        line(argument, text);
+        const int prospect = prospect_of(me);
+        problems_add_check(checks, PROBLEM_WARNING, prospect, "damage",
+                           "its state is damaged (%s); %s", h->record.cause, prospects[prospect]);
     }
-    if (h->log_damaged_to > 0) {
-        snprintf(text, sizeof(text), "damage its log is damaged (%s)", h->log_cause);
-        line(argument, text);
-    }
+    if (h->log_damaged_to > 0)
+        problems_add_check(checks, PROBLEM_WARNING, CAUSE_LOG_DAMAGED, "damage",
+                           "its log is damaged (%s)", h->log_cause);
     if (today > 0) {
-        snprintf(text, sizeof(text),
-                 "repair it has been repaired %" PRIu64 " time%s within a day%s; "
-                 "its disk is %s, and the last cause was: %s",
-                 today, today == 1 ? "" : "s",
-                 is_at_limit(me) ? ", so the repairs have stopped" : "",
-                 damaged_device(me->dir, device), h->record.cause);
-        line(argument, text);
+        const bool stopped = is_at_limit(me);
+        problems_add_check(
+            checks, PROBLEM_WARNING, stopped ? CAUSE_REPAIRS_STOPPED : CAUSE_REPAIRED, "repair",
+            "it has been repaired %" PRIu64 " time%s within a day%s; "
+            "its disk is %s, and the last cause was: %s",
+            today, today == 1 ? "" : "s", stopped ? ", so the repairs have stopped" : "",
+            damaged_device(me->dir, device), h->record.cause);
     }
 }
 

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
@@ -172,6 +173,7 @@ static void report_dispute(struct healing *h)
     }
     heal_say(h, false, "the states of %s and %s differ, and no majority says which is right%s",
              names[0], names[1], silent ? "; one of them is silent" : "");
+    h->doing_cause = CAUSE_STATES_DISPUTED;
 }
 
 static enum verdict judge(struct healing *h, uint64_t now_us)
@@ -263,8 +265,7 @@ static void stage_came(void *healing, const struct link_reply *reply)
         drop_as_missed(h);
         return;
     }
-    /* Release 0.3.0 reports its quarantine only with this text. */
-    s->contact->quarantined = e.code == ERR_NO_LEADER && strstr(e.message, "state differs");
+    s->contact->quarantined = e.cause == CAUSE_DIVERGED;
     heal_say(h, false, "%s cannot supply its state now: %s", s->contact->node.name, e.message);
     source_drop(h, e.code == ERR_OVERLOADED ? SOURCE_STALL_US : SOURCE_AVOID_US);
 }

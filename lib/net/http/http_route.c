@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 #include "lib/json/api.h"
@@ -125,6 +126,8 @@ bool reply_send_error(struct api_site *site, struct http_request *r, struct repl
         out.status = err_http_status(e->code);
     if (e->code == ERR_OVERLOADED)
         reply_header(&out, "Retry-After", "1");
+    if (e->cause != CAUSE_NONE)
+        reply_header(&out, CAUSE_HEADER, cause_name(e->cause));
     return reply_send(site, r, &out);
 }
 

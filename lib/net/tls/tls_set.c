@@ -37,7 +37,7 @@ static int read_file(const struct tls *t, enum tls_file file, const struct tls_s
         return buf_append(out, before->text[file].data, before->text[file].len);
     }
     if (text_file_whole(path, TLS_FILE_BYTES_MAX, out, &detail) != 0)
-        return err_set(err, ERR_USAGE, "%s: %s", tls_option(t, file), detail.text);
+        return err_reword(err, ERR_USAGE, &detail, "%s: %s", tls_option(t, file), detail.text);
     return out->len > 0 ? 0 : refuse(t, file, "the file is empty", err);
 }
 

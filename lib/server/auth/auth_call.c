@@ -263,7 +263,8 @@ static void enabler_caught_up(void *server, struct api_call *inner, struct api_r
     struct change_call *c = (struct change_call *)inner;
     struct err err;
     if (barrier->error) {
-        err_set(&err, barrier->error->code, "%s", barrier->error->message);
+        err_caused(&err, barrier->error->code, barrier->error->cause, "%s",
+                   barrier->error->message);
         change_refuse(c, &err);
     } else if (!server_upgraded(s)) {
         server_upgrade_pending(&err);

@@ -5,6 +5,7 @@
 
 #include "lib/api/steps.h"
 #include "lib/api/watch.h"
+#include "lib/base/cause.h"
 #include "lib/server/server_internal.h"
 
 bool server_administers(enum api_op op)
@@ -193,5 +194,6 @@ int authorize(const struct authority *a, const struct api_request *q, struct err
     if (code == 0)
         return 0;
     const struct auth_user *user = auth_user(a->auth, q->caller.who.user);
-    return err_set(err, code, "'%s' is not allowed: %s", user ? user->name : "", lack_of(q));
+    return err_caused(err, code, CAUSE_LACKS_RIGHT, "'%s' is not allowed: %s",
+                      user ? user->name : "", lack_of(q));
 }

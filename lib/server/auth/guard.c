@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "lib/api/watch.h"
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/secret.h"
@@ -270,13 +271,13 @@ static int identify(struct server *s, struct api_call *call, struct err *err)
         u = auth_user_named(auth, slice_str(caller->credentials.name));
         caller->who.user = u ? u->id : 0;
         return u ? 0
-                 : err_set(err, ERR_UNAUTHENTICATED,
-                           "no user has the common name of the certificate, '%s'",
-                           caller->credentials.name);
+                 : err_caused(err, ERR_UNAUTHENTICATED, CAUSE_CERTIFICATE_WITHOUT_USER,
+                              "no user has the common name of the certificate, '%s'",
+                              caller->credentials.name);
     case API_NO_PROOF:
-        return err_set(err, ERR_UNAUTHENTICATED,
-                       "authentication is enabled: give a token, a user name and password, or a "
-                       "client certificate");
+        return err_caused(err, ERR_UNAUTHENTICATED, CAUSE_NO_CREDENTIALS,
+                          "authentication is enabled: give a token, a user name and password, or a "
+                          "client certificate");
     case API_ASSERTED:
     case API_MALFORMED: break;
     }
@@ -397,6 +398,7 @@ static void refuse(struct server *s, struct api_call *call, const struct err *er
                       call->refused_outcome,
                       "the credentials are newer than what this shard knows, and it has not been "
                       "able to fetch the latest users; try again");
+        e.cause = CAUSE_CREDENTIALS_TOO_NEW;
         e.retryable = true;
     } else if (err->code == ERR_UNAUTHENTICATED && !call->guard.current && c->proof == API_TOKEN &&
                call->guard.verdict != ERR_NOT_FOUND && c->token > applied_serial(s)) {

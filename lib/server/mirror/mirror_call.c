@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/net/url.h"
 #include "lib/server/mirror/mirror_internal.h"
@@ -65,6 +66,10 @@ static void describe_problem(const struct mover *m, struct api_mirror *out)
                  "start' again");
     else if (follows && out->lag_ms >= MIRROR_SILENT_US / 1000)
         snprintf(out->problem, sizeof(out->problem), "%s", w->trouble);
+    if (out->problem[0])
+        out->cause = broken                                 ? CAUSE_MIRROR_BROKEN
+                     : w->trouble[0] && w->trouble_is_space ? CAUSE_MIRROR_DISK_FULL
+                                                            : CAUSE_MIRROR_STALLED;
 }
 
 static void describe_partner(const struct mover *m, struct api_mirror *out)

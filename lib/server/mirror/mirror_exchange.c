@@ -172,6 +172,7 @@ void mirror_exchange_serve(struct server *s, struct api_call *call)
 static void failed(struct mover *m, const char *why)
 {
     snprintf(m->watch.trouble, sizeof(m->watch.trouble), "%s: %.240s", m->partner.url, why);
+    m->watch.trouble_is_space = false;
     link_give_up(&m->partner, m->partner.url);
     m->ask_us = clock_now_us() + PAUSE_FAILED_US;
 }
@@ -191,9 +192,11 @@ static void imported(struct mover *m, int code, const struct api_error *e, uint6
             code != 0 || (m->watch.lacks_space && !has_space(member_replica(m->server->member)));
     if (code == ERR_BAD_REQUEST)
         m->watch.refusal = code;
-    if (e)
+    if (e) {
         snprintf(m->watch.trouble, sizeof(m->watch.trouble), "a page could not be stored: %.400s",
                  e->message);
+        m->watch.trouble_is_space = e->code == ERR_DISK_FULL;
+    }
     if (code != 0 && code != ERR_CONFLICT)
         m->ask_us = clock_now_us() + (code == ERR_OVERLOADED ? PAUSE_FAILED_US : PAUSE_US);
 }

@@ -30,6 +30,7 @@ struct mover_watch {
     int refusal;        /* the error with which the last page was withheld or refused */
     bool lacks_space;   /* a page was refused for that, so pages are measured */
     char trouble[ERR_TEXT_BYTES]; /* why the last request or import failed; "" if it did not */
+    bool trouble_is_space;        /* that was for lack of disk space */
 };
 
 /* The change that an operator has asked for. There is one at a time. */

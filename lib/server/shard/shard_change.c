@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/mem.h"
 #include "lib/net/url.h"
 #include "lib/server/shard/shard_internal.h"
@@ -121,6 +122,7 @@ static void taken(struct shards *h, enum shard_refusal refusal, const struct api
     api_error_set(&refused, ERR_CONFLICT, call->refused_outcome, "%s",
                   shard_refusal_texts[refusal]);
     refused.retryable = refusal == SHARD_BUSY;
+    refused.cause = refusal == SHARD_OUTDATED ? CAUSE_MAP_OUTDATED : CAUSE_NONE;
     if (e || refusal != SHARD_TAKEN)
         api_finish_error(call, e ? e : &refused);
     else

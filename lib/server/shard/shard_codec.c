@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "lib/api/steps.h"
+#include "lib/base/cause.h"
 #include "lib/base/mem.h"
 #include "lib/server/shard/shard_internal.h"
 
@@ -326,6 +327,9 @@ static void error(struct codec *c, struct api_error *e)
         NUMBER(c, *numbers[i]);
     }
     FIELD(c, e->auth_refusal, AUTH_REFUSALS - 1);
+    /* This form has no cause. It holds the result of a request that was let in, so only a right can have been lacking. */
+    if (!c->out && e->code == ERR_FORBIDDEN)
+        e->cause = CAUSE_LACKS_RIGHT;
     struct api_found *found = list(c, e->found, &e->found_count, sizeof(*found));
     for (size_t i = 0; i < e->found_count; i++) {
         string(c, &found[i].key, SPAN_BOUND_BYTES);

@@ -249,7 +249,7 @@ static void map_read(void *argument, const struct api_response *response, struct
     const struct api_error *e = response->error;
     (void)owner;
     if (e)
-        api_refuse(call, e->code, "%s", e->message);
+        api_refuse_as(call, e);
     else
         server_execute(call->server, call);
 }

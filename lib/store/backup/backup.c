@@ -9,6 +9,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/mem.h"
 #include "lib/kv/mirror/mirror.h"
 #include "lib/kv/shard/shard.h"
@@ -151,7 +152,8 @@ int backup_read_shards(const char *path, struct shard_map *map, struct err *err)
     struct kv_rows *c = kv_rows_new(db, KV_TABLE_SYSTEM);
     code = code ? code : kv_rows_get(c, slice_of(key, sizeof(key)), KV_PARTS_VALUE, &s, err);
     if (code == ERR_NOT_FOUND || (code == 0 && !shard_map_decode(s.row.value, map)))
-        code = err_set(err, ERR_CORRUPT, "%s: the map of the shards is missing or malformed", path);
+        code = err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED,
+                          "%s: the map of the shards is missing or malformed", path);
     if (code == 0)
         map->detached = facts.header.detached > 0;
     kv_rows_free(c);

@@ -9,6 +9,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/store/backup/backup_internal.h"
 
 enum {
@@ -73,8 +74,7 @@ static bool has_small_damage(const uint8_t found[PAGE_BYTES])
 
 int backup_page_damaged(const char *name, uint64_t number, struct err *err)
 {
-    return err_set(err, ERR_CORRUPT, "%s: page %" PRIu64 " is damaged: " PAGE_SUM_WRONG, name,
-                   number);
+    return page_sum_fail(name, number, err);
 }
 
 bool backup_is_of_etcd(struct slice beginning)
@@ -97,9 +97,10 @@ int backup_header_read(const char *name, const uint8_t page[PAGE_BYTES], size_t 
             "from a file that is not compressed",
             name);
     if (len < sizeof(magic) || memcmp(page, magic, sizeof(magic)) != 0)
-        return err_set(err, ERR_CORRUPT, "%s: not a database", name);
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s: not a database", name);
     if (len < PAGE_BYTES)
-        return err_set(err, ERR_CORRUPT, "%s: the file is truncated within its first page", name);
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED,
+                          "%s: the file is truncated within its first page", name);
     *out = (struct backup_header){.bytes = (uint64_t)field(page, AT_PAGE_COUNT) * PAGE_BYTES,
                                   .wal_mode = page[AT_WRITE_VERSION] == WRITE_VERSION_WAL,
                                   .sqlite_copy = !page_sum_is_right(page, 1)};

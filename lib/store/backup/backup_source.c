@@ -51,8 +51,7 @@ static int check_block(const struct backup_source *s, const uint8_t *block, uint
     for (size_t i = 0; i < len; i += PAGE_BYTES) {
         uint64_t number = (at + i) / PAGE_BYTES + 1;
         if (number != PAGE_NEVER_WRITTEN && !page_sum_is_current(s->db, block + i, number))
-            return err_set(err, ERR_CORRUPT, "%s: page %" PRIu64 " is damaged: " PAGE_SUM_WRONG,
-                           sqlite3_db_filename(s->db, "main"), number);
+            return page_sum_fail(sqlite3_db_filename(s->db, "main"), number, err);
     }
     return 0;
 }

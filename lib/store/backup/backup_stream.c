@@ -17,6 +17,7 @@
 #include <unistd.h>
 #include <zlib.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/store/backup/backup_internal.h"
@@ -110,8 +111,11 @@ static int read_block(struct backup_stream *s, unsigned wanted, struct err *err)
     case Z_OK: return 0;
     case Z_MEM_ERROR: check_failed("out of memory", __FILE__, __LINE__);
     case Z_ERRNO: return err_errno(err, ERR_IO, errnum, "%s: cannot read", s->name);
-    case Z_BUF_ERROR: return err_set(err, ERR_CORRUPT, "%s: its gzip data is truncated", s->name);
-    default: return err_set(err, ERR_CORRUPT, "%s: its gzip data is damaged", s->name);
+    case Z_BUF_ERROR:
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s: its gzip data is truncated",
+                          s->name);
+    default:
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s: its gzip data is damaged", s->name);
     }
 }
 

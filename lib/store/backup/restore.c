@@ -406,8 +406,8 @@ static int plan(const struct proved *file, struct restored *out, struct err *err
                                    above > file->above ? above : file->above, &out->begins, &why);
     if (code == 0)
         return 0;
-    return err_set(err, code == ERR_CONFLICT ? ERR_USAGE : code, "%s: %s",
-                   backup_input_name(file->path), why.text);
+    return err_reword(err, code == ERR_CONFLICT ? ERR_USAGE : code, &why, "%s: %s",
+                      backup_input_name(file->path), why.text);
 }
 
 static int fill(struct proved *file, struct data_dir *dir, struct log_store *log, raft_id id,

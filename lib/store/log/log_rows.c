@@ -3,6 +3,7 @@
 #include <bsd/sys/endian.h>
 #include <inttypes.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/base/tuning.h"
@@ -53,7 +54,8 @@ void log_row_release(struct log_row *row)
 
 static int missing(raft_index index, struct err *err)
 {
-    return err_set(err, ERR_CORRUPT, "row %" PRIu64 " of the log is missing", index);
+    return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "row %" PRIu64 " of the log is missing",
+                      index);
 }
 
 static bool has_passed(const struct log_walk *walk, raft_index last)

@@ -214,11 +214,11 @@ static int reader_open(const struct log_segments *g, struct log_segment_reader *
     if (code == 0 && !empty)
         code = sq_format_check(r->db, &log_format, &empty, err);
     if (code == 0 && empty)
-        code =
-            err_set(err, ERR_CORRUPT,
-                    "%s: this part of the log is missing or empty. If raft.db is a symbolic link, "
-                    "move all segments to the directory of its target",
-                    path);
+        code = err_caused(
+            err, ERR_CORRUPT, CAUSE_DAMAGED,
+            "%s: this part of the log is missing or empty. If raft.db is a symbolic link, "
+            "move all segments to the directory of its target",
+            path);
     if (code == 0)
         code = owner_check(r->db, g->member_id, err);
     mem_free(path);

@@ -66,8 +66,8 @@ static int refuse_orphans(struct log_store *s, struct err *err)
     char name[NAME_MAX + 1];
     int code = data_dir_each(s->dir, refuse_state_file, name, err);
     if (code == ERR_CORRUPT)
-        return err_set(err, code, "%s: raft.db is missing or empty, but %s exists", s->dir->path,
-                       name);
+        return err_caused(err, code, CAUSE_DAMAGED,
+                          "%s: raft.db is missing or empty, but %s exists", s->dir->path, name);
     if (code == 0)
         code = data_dir_each(s->dir, refuse_left_over, name, err);
     if (code == ERR_CORRUPT)
@@ -75,8 +75,9 @@ static int refuse_orphans(struct log_store *s, struct err *err)
     if (code == 0)
         code = data_dir_each(&s->home.dir, refuse_segment, &s->home, err);
     if (code == ERR_CORRUPT)
-        return err_set(err, code, "%s: %s is missing or empty, but its segments exist",
-                       s->home.dir.path, s->home.name);
+        return err_caused(err, code, CAUSE_DAMAGED,
+                          "%s: %s is missing or empty, but its segments exist", s->home.dir.path,
+                          s->home.name);
     return code;
 }
 
@@ -91,8 +92,8 @@ static int refuse_missing(struct log_store *s, struct err *err)
         code = file_stat(s->dir->fd, wal, 0, &st, err);
     mem_free(wal);
     if (st.st_size > 0)
-        return err_set(err, ERR_CORRUPT, "%s: raft.db is missing or empty, but raft.db-wal exists",
-                       s->dir->path);
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED,
+                          "%s: raft.db is missing or empty, but raft.db-wal exists", s->dir->path);
     return code ? code : refuse_orphans(s, err);
 }
 
@@ -203,7 +204,8 @@ static int structure_check(struct log_store *s, struct err *err)
     char result[256];
     int code = sq_text(s->db, "PRAGMA quick_check(1)", result, sizeof(result), err);
     if (code == 0 && strcmp(result, "ok") != 0)
-        code = err_set(err, ERR_CORRUPT, "%s: %s", sqlite3_db_filename(s->db, "main"), result);
+        code = err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s: %s",
+                          sqlite3_db_filename(s->db, "main"), result);
     return code;
 }
 
@@ -448,8 +450,8 @@ static int end_check(struct log_store *s, const struct log_store_state *state, s
                  lost);
     else
         snprintf(what, sizeof(what), "lacks the vote of term %" PRIu64, vote);
-    return err_set(
-        err, ERR_CORRUPT,
+    return err_caused(
+        err, ERR_CORRUPT, CAUSE_DAMAGED,
         "%s-wal is missing, cut short or damaged, or raft.db is an older copy: the log %s. "
         "Restore both files, or replace this member. If it is the only one, and is to go on "
         "without what is lost, delete %s/%s and start again",

@@ -83,7 +83,7 @@ int repair_record_read(struct data_dir *dir, struct repair_record *out, struct e
     plain_close(&f);
     if (code == 0 && len == RECORD_BYTES)
         decode(bytes, out);
-    return code == 0 || code == ERR_NOT_FOUND ? 0 : err_set(err, code, "%s", why.text);
+    return code == 0 || code == ERR_NOT_FOUND ? 0 : err_copy(err, code, &why);
 }
 
 static int replace(struct data_dir *dir, const uint8_t bytes[RECORD_BYTES], struct err *err)

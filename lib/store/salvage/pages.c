@@ -131,7 +131,7 @@ int pages_open(struct pages *p, struct data_dir *dir, const char *name, bool sum
     int code = p->wal.fd >= 0 ? wal_scan(p->wal.path, p->page_bytes, &scan, &why) : 0;
     p->wal_damaged = code == ERR_CORRUPT;
     if (code != 0 && !p->wal_damaged)
-        p->code = err_set(err, code, "%s", why.text);
+        p->code = err_copy(err, code, &why);
     wal_index(p, scan.committed,
               p->wal_damaged && use == WAL_ALL ? bytes / frame_bytes(p) : scan.committed);
     return p->code;

@@ -24,7 +24,7 @@ struct salvage_stage *stage_new(struct data_dir *dir, const char *name, const ch
 
 int stage_result(const struct salvage_stage *s, int code, struct err *err)
 {
-    return code != 0 || !s || s->code == 0 ? code : err_set(err, s->code, "%s", s->err.text);
+    return code != 0 || !s || s->code == 0 ? code : err_copy(err, s->code, &s->err);
 }
 
 void stage_free(struct salvage_stage *s)

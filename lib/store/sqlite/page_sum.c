@@ -2,8 +2,10 @@
 #include "lib/store/sqlite/page_sum.h"
 
 #include <bsd/sys/endian.h>
+#include <inttypes.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
@@ -34,6 +36,15 @@ static void sum_of(const uint8_t *page, uint64_t number, uint8_t out[PAGE_SUM_BY
     uint64_t sum = digest_bytes(page, SUMMED_BYTES, number).lo;
     for (int i = 0; i < PAGE_SUM_BYTES; i++)
         out[i] = (uint8_t)(sum >> (8 * i));
+}
+
+int page_sum_fail(const char *path, uint64_t number, struct err *err)
+{
+    err_caused(err, ERR_CORRUPT, CAUSE_WRONG_CHECKSUM,
+               "%s: page %" PRIu64 " is damaged: " PAGE_SUM_WRONG, path, number);
+    if (err)
+        err->page = (uint32_t)number;
+    return ERR_CORRUPT;
 }
 
 void page_sum_set(uint8_t page[PAGE_BYTES], uint64_t number)

@@ -26,6 +26,8 @@
 enum { PAGE_BYTES = 4096, PAGE_SUM_BYTES = 8 };
 
 #define PAGE_SUM_WRONG "wrong checksum" /* appears in the error message */
+/* Fails with ERR_CORRUPT and CAUSE_WRONG_CHECKSUM, for this page of that file. */
+int page_sum_fail(const char *path, uint64_t number, struct err *err);
 
 /* The page that holds SQLite's locks, in a file that is large enough. It has no checksum. */
 enum { PAGE_NEVER_WRITTEN = 0x40000000 / PAGE_BYTES + 1 };

@@ -88,11 +88,13 @@ int sq_format_probe(const char *path, const struct sq_format *format, bool *empt
     if (*empty)
         return 0;
     if (n < HEADER || memcmp(header, "SQLite format 3", 16) != 0)
-        return journal_exists(path) ? 0 : err_set(err, ERR_CORRUPT, "%s: not a database", path);
+        return journal_exists(path)
+                   ? 0
+                   : err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s: not a database", path);
     /* With invalid version bytes, SQLite might still open the file, but read-only. */
     if (header[AT_WRITING] != header[AT_WRITING + 1] || header[AT_WRITING] < 1 ||
         header[AT_WRITING] > 2)
-        return err_set(err, ERR_CORRUPT, "%s: its header is damaged", path);
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s: its header is damaged", path);
     uint32_t application_id = get_be32(header + AT_APPLICATION);
     uint32_t version = get_be32(header + AT_VERSION);
     /* Both are 0 if the file has no contents yet, or has them only in its WAL. */

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/store/fault/fault_internal.h"
@@ -46,17 +47,17 @@ int sq_fail(sqlite3 *db, int rc, struct err *err)
     }
     const char *path = db ? sqlite3_db_filename(db, "main") : NULL;
     if (rc == SQLITE_IOERR_DATA)
-        return err_set(err, ERR_CORRUPT, "%s: page %" PRIu64 " is damaged: " PAGE_SUM_WRONG,
-                       path ? path : "database", page_sum_wrong_page());
+        return page_sum_fail(path ? path : "database", page_sum_wrong_page(), err);
     if (rc == WAL_SUMS_WRONG)
-        return err_set(err, ERR_CORRUPT, "%s-wal: a frame is damaged", path ? path : "database");
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s-wal: a frame is damaged",
+                          path ? path : "database");
     const char *text = db && sqlite3_errcode(db) != SQLITE_OK ? sqlite3_errmsg(db) : NULL;
     int errnum = db ? sqlite3_system_errno(db) : 0;
     if ((rc & 0xff) == SQLITE_IOERR && errnum)
         return err_errno(err, code, errnum, "%s: %s (%d)", path ? path : "database",
                          sqlite3_errstr(rc), rc);
-    return err_set(err, code, "%s: %s (%d)", path ? path : "database",
-                   text ? text : sqlite3_errstr(rc), rc);
+    return err_caused(err, code, code == ERR_CORRUPT ? CAUSE_DAMAGED : CAUSE_NONE, "%s: %s (%d)",
+                      path ? path : "database", text ? text : sqlite3_errstr(rc), rc);
 }
 
 static int open_with(const char *name, const char *path, int flags, const char *vfs, sqlite3 **db,

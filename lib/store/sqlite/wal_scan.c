@@ -9,6 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/mem.h"
 #include "lib/store/sqlite/wal_seal.h"
 
@@ -325,7 +326,8 @@ static int header_check(struct scan *s, const uint8_t *header, uint32_t page_byt
     static const uint8_t zeros[FRAME_HEADER_BYTES];
     while (frame_next(s)) {
         if (memcmp(s->frame, zeros, sizeof(zeros)) != 0)
-            return err_set(err, ERR_CORRUPT, "%s: the header is damaged", s->path);
+            return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s: the header is damaged",
+                              s->path);
     }
     return 0;
 }
@@ -353,7 +355,8 @@ int wal_scan(const char *path, uint32_t page_bytes, struct wal_scan *out, struct
         if (!frame_good(&s, before) && !rot_undo(&s, before, out)) {
             out->torn = frame_of_generation(&s) || sum_goes_on(&s, before);
             if (commit_synced_behind(&s, out->frames, before))
-                code = err_set(err, ERR_CORRUPT,
+                code =
+                    err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED,
                                "%s: frame %" PRIu64 " is damaged, and committed frames follow it: "
                                "acknowledged log entries are lost",
                                path, out->frames + 1);

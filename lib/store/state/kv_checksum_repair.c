@@ -26,6 +26,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/mem.h"
 #include "lib/store/sqlite/wal_seal.h"
 #include "lib/store/state/kv_file_internal.h"
@@ -176,24 +177,28 @@ static int prove(const char *path, struct err *err)
 
 static int not_whole(const struct reseal *r, const struct err *why, struct err *err)
 {
+    struct err damage = *why;
+    if (damage.cause == CAUSE_NONE)
+        damage.cause = CAUSE_DAMAGED;
     if (r->wrong == 0 && !r->lacks_wal)
         return err_reword(
-            err, ERR_CORRUPT, why,
-            "%s: the disk has lost a write, and the database is inconsistent without it "
+            err, ERR_CORRUPT, &damage,
+            "%s:  the disk has lost a write, and the database is inconsistent without it "
             "(%s). Put back a copy of the whole data directory, or replace this member",
             r->file.path, why->text);
     if (r->wrong == 0)
         return err_reword(
-            err, ERR_CORRUPT, why,
-            "%s: its -wal file is missing, and the database is inconsistent without it "
+            err, ERR_CORRUPT, &damage,
+            "%s:  its -wal file is missing, and the database is inconsistent without it "
             "(%s). Put both files back as they were, or replace this member",
             r->file.path, why->text);
+    struct err wrong;
+    page_sum_fail(r->file.path, r->first_wrong, &wrong);
     return err_reword(
-        err, ERR_CORRUPT, why,
-        "%s: page %" PRIu64 " is damaged: " PAGE_SUM_WRONG
-        ". Another program has written to this file, or the disk has corrupted it (%s). "
+        err, ERR_CORRUPT, cause_is_misfit(why->cause) ? why : &wrong,
+        "%s. Another program has written to this file, or the disk has corrupted it (%s). "
         "Put back a copy of the whole data directory, or replace this member",
-        r->file.path, r->first_wrong, why->text);
+        wrong.text, why->text);
 }
 
 static int delete_list(struct data_dir *dir, const char *name, struct err *err)

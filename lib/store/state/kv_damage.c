@@ -12,6 +12,7 @@
  */
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/store/state/kv_writer_internal.h"
@@ -20,7 +21,7 @@ enum { RETRY_US = 60000000 };
 
 static bool is_page_damage(const struct err *err)
 {
-    return err && err->code == ERR_CORRUPT && strstr(err->text, PAGE_SUM_WRONG);
+    return err && err->code == ERR_CORRUPT && err->cause == CAUSE_WRONG_CHECKSUM;
 }
 
 bool kv_store_outlives(struct data_dir *dir, const struct err *err)

@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
@@ -49,13 +50,14 @@ int kv_session_read(sqlite3_stmt *st, struct session *s, struct err *err)
     const char *path = sqlite3_db_filename(sqlite3_db_handle(st), "main");
     struct slice client = sq_column_bytes(st, 0);
     if (client.len < 1 || client.len > COMMAND_CLIENT_BYTES)
-        return err_set(err, ERR_CORRUPT, "%s: a session is damaged: its client id has %zu bytes",
-                       path, client.len);
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED,
+                          "%s: a session is damaged: its client id has %zu bytes", path,
+                          client.len);
     struct slice batch = sq_column_bytes(st, 5);
     if (batch.len > sizeof(s->batch_existed))
-        return err_set(err, ERR_CORRUPT,
-                       "%s: a session is damaged: it records a batch of more than %d writes", path,
-                       LIMIT_BATCH_WRITES);
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED,
+                          "%s: a session is damaged: it records a batch of more than %d writes",
+                          path, LIMIT_BATCH_WRITES);
     *s = (struct session){
         .seq = sq_column_u64(st, 1),
         .fingerprint = sq_column_u64(st, 2),
@@ -70,8 +72,8 @@ int kv_session_read(sqlite3_stmt *st, struct session *s, struct err *err)
     if (batch.len > 0)
         memcpy(s->batch_existed, batch.data, batch.len);
     if (kv_session_crc(s) != sq_column_u64(st, 10))
-        return err_set(err, ERR_CORRUPT, "%s: the session of client '%s' is damaged: wrong CRC",
-                       path, s->client);
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED,
+                          "%s: the session of client '%s' is damaged: wrong CRC", path, s->client);
     return 0;
 }
 
@@ -337,7 +339,8 @@ int kv_store_ready(struct data_dir *dir, uint64_t generation, bool may_create, s
     if (code != 0 || found)
         return code;
     if (!may_create)
-        return err_set(err, ERR_CORRUPT, "%s/%s: the state file is missing", dir->path, name);
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s/%s: the state file is missing",
+                          dir->path, name);
     /* A leftover WAL must be deleted first, or SQLite would apply it to the new file. */
     code = kv_store_clean(dir, generation, NULL, err);
     if (code == 0)

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/tuning.h"
 #include "lib/store/state/kv_file_internal.h"
 
@@ -113,14 +114,14 @@ int kv_file_switch(sqlite3 *db, uint64_t from, uint64_t to, struct err *err)
 
 int kv_damaged(sqlite3 *db, const char *table, const char *what, struct err *err)
 {
-    return err_set(err, ERR_CORRUPT, "%s: table %s is damaged: %s", sqlite3_db_filename(db, "main"),
-                   table, what);
+    return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s: table %s is damaged: %s",
+                      sqlite3_db_filename(db, "main"), table, what);
 }
 
 int kv_value_missing(sqlite3 *db, uint64_t id, struct err *err)
 {
     struct err what;
-    err_set(&what, ERR_CORRUPT, "value %" PRIu64 " is missing", id);
+    err_caused(&what, ERR_CORRUPT, CAUSE_DAMAGED, "value %" PRIu64 " is missing", id);
     return kv_damaged(db, "large", what.text, err);
 }
 

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/mem.h"
 #include "lib/store/state/kv_writer_internal.h"
 
@@ -25,7 +26,7 @@ void writer_scrub_close(struct kv_writer *w)
 static int file_open(struct kv_writer *w, const char *path, struct err *err)
 {
     if (faccessat(w->dir->fd, w->name, F_OK, 0) != 0 && errno == ENOENT)
-        return err_set(err, ERR_CORRUPT, "%s: the state file is missing", path);
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s: the state file is missing", path);
     if (w->scrub_fd < 0)
         w->scrub_fd = openat(w->dir->fd, w->name, O_RDONLY | O_CLOEXEC);
     if (w->scrub_fd < 0) /* descriptors are short, or the file's mode has been changed */
@@ -69,8 +70,7 @@ static int pages_check(struct kv_writer *w, const char *path, uint64_t first, ui
                                        "%s: cannot read the pages from %" PRIu64, path, first + 1);
     for (uint64_t i = 0; code == 0 && i < count; i++)
         if (!page_is_sound(w, pages + i * PAGE_BYTES, first + i + 1))
-            code = err_set(err, ERR_CORRUPT, "%s: page %" PRIu64 " is damaged: " PAGE_SUM_WRONG,
-                           path, first + i + 1);
+            code = page_sum_fail(path, first + i + 1, err);
     mem_free(space);
     return code;
 }

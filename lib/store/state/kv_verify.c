@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/mem.h"
 #include "lib/store/state/kv_audit.h"
 #include "lib/store/state/kv_walk.h"
@@ -66,7 +67,8 @@ int kv_file_verify(sqlite3 *db, struct kv_head *head, struct err *err)
     if (code == 0)
         code = sq_text(db, "PRAGMA integrity_check(1)", result, sizeof(result), err);
     if (code == 0 && strcmp(result, "ok") != 0)
-        code = err_set(err, ERR_CORRUPT, "%s: %s", sqlite3_db_filename(db, "main"), result);
+        code = err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s: %s",
+                          sqlite3_db_filename(db, "main"), result);
     if (code == 0)
         code = sq_meta_open(&meta, db, err);
     if (code == 0)

@@ -162,9 +162,9 @@ static int length_check(struct kv_writer *w, struct err *err)
     int code = sq_integer(w->db, "PRAGMA page_count", &pages, err);
     if (code || w->wal_frames > 0 || bytes >= (uint64_t)pages * PAGE_BYTES)
         return code;
-    return err_set(err, ERR_CORRUPT,
-                   "%s: the file is truncated: it has %" PRIu64 " of %" PRId64 " bytes",
-                   sqlite3_db_filename(w->db, "main"), bytes, pages * PAGE_BYTES);
+    return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED,
+                      "%s: the file is truncated: it has %" PRIu64 " of %" PRId64 " bytes",
+                      sqlite3_db_filename(w->db, "main"), bytes, pages * PAGE_BYTES);
 }
 
 static int writer_open(struct kv_writer *w, const struct digest *cluster_id, struct err *err)
@@ -357,9 +357,9 @@ int writer_failed(struct kv_writer *w, int code, struct err *err)
     if (code != ERR_IO || !err)
         return code;
     struct err why = *err;
-    return err_set(err, code,
-                   "%s; at its next start the node brings the file up to date from the log",
-                   why.text);
+    return err_reword(err, code, &why,
+                      "%s; at its next start the node brings the file up to date from the log",
+                      why.text);
 }
 
 /* ---- metadata ---- */
@@ -396,7 +396,7 @@ int writer_finish(struct kv_writer *w, int code, struct err *err)
         sq_rollback(w->db);
         writer_shrink_interrupt(w, code);
         if (code == ERR_CORRUPT && writer_outlives(w, err))
-            return err_set(err, ERR_AGAIN, "%s", err->text);
+            return err_copy(err, ERR_AGAIN, err);
         return writer_failed(w, code, err);
     }
     atomic_fetch_add(&w->dir->kv_epoch, 1);

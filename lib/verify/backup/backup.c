@@ -259,7 +259,7 @@ static int choose_index(struct fetch *f, struct err *err)
         r->all[i].silent = false;
     f->index = replicas_digests(r);
     if (f->index == 0)
-        return err_set(err, r->why.code ? r->why.code : ERR_TIMEOUT, "%s", r->why.text);
+        return err_copy(err, r->why.code ? r->why.code : ERR_TIMEOUT, &r->why);
     return take_agreement(f, err);
 }
 

@@ -276,7 +276,7 @@ int backup_members_find(struct backup_members *m, struct err *err)
     if (are_enough(m))
         return 0;
     if (m->options->alone)
-        return err_set(err, ERR_UNREACHABLE, "%s", r->why.text);
+        return err_copy(err, ERR_UNREACHABLE, &r->why);
     size_t found = voters_found(m);
     return err_set(err, ERR_NO_LEADER,
                    "%zu of %zu voting members answer%s, so no majority can confirm a backup: %s; "

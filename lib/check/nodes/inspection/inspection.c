@@ -218,9 +218,9 @@ static const char *outage_wrong(const struct node *n)
     const char *count = text("%d of %d voters answer", s.voters_up, s.voters);
     const struct exchange list[] = {
         REPORT("GET /health", 503,
-               "'unavailable','ready':false,'writable':false,'leader':null|%s|%s", count,
-               s.down->host->name),
-        REPORT("GET /readyz", 503, "'no_leader'|%s", count),
+               "'unavailable','ready':false,'writable':false,'leader':null|%s|%s|'no_majority'",
+               count, s.down->host->name),
+        REPORT("GET /readyz", 503, "'no_leader'|%s|'cause':'no_leader'", count),
         REPORT("GET /leader", 503, "'no_leader'|%s", count),
         REPORT("GET /status", 200, "'leader':null|'url':'%s','zone':'%s'", s.down->url,
                node_zone(s.down)),

@@ -374,6 +374,13 @@ static void check_health(const struct call *call)
             "the two statuses disagree");
     require(call, !says(q, "status", "ok") || (has(q, "leader") && !has(q, "problems")),
             "a cluster with a problem counts as healthy");
+    require(call,
+            json_array_size(json_object_get(q, "causes")) ==
+                json_array_size(json_object_get(q, "problems")),
+            "a problem lacks its cause");
+    for (size_t i = 0; i < json_array_size(json_object_get(q, "causes")); i++)
+        require(call, !says(json_array_get(json_object_get(q, "causes"), i), "cause", "unknown"),
+                "the cause of a problem is unknown");
     require(call, !has(q, "writable") || has(q, "leader"), "it takes writes without a leader");
     require(call, !has(q, "leader") || node_named(call, string_of(q, "leader")),
             "the leader is no node of the cluster");

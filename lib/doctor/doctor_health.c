@@ -1,0 +1,176 @@
+/* The part of doctor that reads /health, and reports the problems in the leader's. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "lib/base/last_release.h"
+#include "lib/doctor/doctor_internal.h"
+#include "lib/json/walk.h"
+
+/* The kinds of finding about a member after which a problem of that member would say the same again. */
+static const unsigned repeats[CAUSES] = {
+    [CAUSE_MEMBER_SILENT] = TOPIC_ABSENT | TOPIC_UNHEARD,
+    [CAUSE_MEMBER_UNRESOLVED] = TOPIC_ABSENT,
+    [CAUSE_MEMBER_REPAIRING] = TOPIC_ABSENT,
+    [CAUSE_MEMBER_REJECTS_ENTRIES] = TOPIC_ABSENT,
+    [CAUSE_MEMBER_CONTRADICTS_LEADER] = TOPIC_ABSENT,
+    [CAUSE_LEADER_NO_SPACE_FOR_SNAPSHOT] = TOPIC_ABSENT,
+    [CAUSE_MEMBER_AWAITS_SNAPSHOT] = TOPIC_ABSENT | TOPIC_SNAPSHOT,
+    [CAUSE_MEMBER_DISK_FULL] = TOPIC_SPACE,
+    [CAUSE_MEMBER_DISK_HANGS] = TOPIC_DISK,
+    [CAUSE_MEMBER_FLUSH_HANGS] = TOPIC_ABSENT | TOPIC_DISK,
+    [CAUSE_MEMBER_DIVERGED] = TOPIC_DIGEST,
+    [CAUSE_MEMBER_DAMAGED] = TOPIC_DAMAGE,
+};
+
+/* ---- reading ---- */
+
+/* Returns the problem that a path such as "causes[2].member" concerns, if it is that field of that array. */
+static struct problem *problem_at(const struct problems *p, enum problem_kind kind,
+                                  const char *path, const char *array, const char *field)
+{
+    char *end;
+    if (strncmp(path, array, strlen(array)) != 0)
+        return NULL;
+    unsigned long position = strtoul(path + strlen(array), &end, 10);
+    for (size_t i = 0; strcmp(end, field) == 0 && i < p->count; i++)
+        if (p->list[i].kind == kind && position-- == 0)
+            return &p->list[i];
+    return NULL;
+}
+
+static int take_field(void *report, const char *path, struct slice value)
+{
+    struct health_report *h = report;
+    const bool is_failure = strncmp(path, "problems[", strlen("problems[")) == 0;
+    char word[LIMIT_NAME_BYTES + 1] = "";
+    struct problem *p;
+    if (value.len > 0 && value.len < sizeof(word))
+        memcpy(word, value.data, value.len);
+    if (strcmp(path, "status") == 0) {
+        h->ok = strcmp(word, "ok") == 0;
+    } else if (strcmp(path, "writable") == 0) {
+        h->unwritable = strcmp(word, "true") != 0;
+    } else if (is_failure || strncmp(path, "warnings[", strlen("warnings[")) == 0) {
+        if (h->problems.count < DOCTOR_PROBLEMS_MAX)
+            problems_add(&h->problems, is_failure ? PROBLEM_FAILURE : PROBLEM_WARNING, CAUSE_NONE,
+                         NULL, "%.*s", (int)value.len, (const char *)value.data);
+    } else if ((p = problem_at(&h->problems, PROBLEM_FAILURE, path, "causes[", "].cause")) ||
+               (p = problem_at(&h->problems, PROBLEM_WARNING, path, "warning_causes[",
+                               "].cause"))) {
+        p->cause = cause_by_name(word);
+    } else if ((p = problem_at(&h->problems, PROBLEM_FAILURE, path, "causes[", "].member"))) {
+        memcpy(p->member, word, sizeof(p->member));
+    }
+    return 0;
+}
+
+static bool concerns_archive(int cause)
+{
+    return cause == CAUSE_ARCHIVE_BEHIND || cause == CAUSE_ARCHIVE_MISSING ||
+           cause == CAUSE_ARCHIVE_UNVERIFIED || cause == CAUSE_ARCHIVE_BASE_FAILS ||
+           cause == CAUSE_ARCHIVE_TROUBLE;
+}
+
+bool doctor_read_health(struct doctor *d, const struct client_reply *reply, const char *shard_url,
+                        struct health_report *out)
+{
+    struct health_report all = {0};
+    struct err ignored;
+    const bool valid =
+        json_walk(slice_of(reply->body.data, reply->body.len), take_field, &all, &ignored) == 0;
+    *out = (struct health_report){.ok = all.ok, .unwritable = all.unwritable};
+    for (size_t i = 0; valid && i < all.problems.count; i++) {
+        struct problem *p = &all.problems.list[i];
+        const int cause = last_release_cause(p->cause, TEXT_OF_HEALTH, p->text, p->member);
+        if (!concerns_archive(cause)) {
+            problems_add(&out->problems, p->kind, cause, p->member, "%s", p->text);
+            continue;
+        }
+        out->lacks_archive |= p->kind == PROBLEM_FAILURE;
+        if (d->archives.count < DOCTOR_ARCHIVE_LINES)
+            problems_add(&d->archives, p->kind, cause, NULL, "%s%s%s", p->text,
+                         shard_url ? "; this concerns the shard at " : "",
+                         shard_url ? shard_url : "");
+    }
+    problems_release(&all.problems);
+    return valid;
+}
+
+/* ---- the leader's problems ---- */
+
+void doctor_ask_leader(struct doctor *d)
+{
+    struct err err;
+    for (uint32_t i = 0; i < d->status.member_count && !d->leader; i++) {
+        const struct sighting *s = doctor_locate(d, i);
+        if (!s || strcmp(d->status.members[i].name, d->status.leader) != 0)
+            continue;
+        if (s->relayed)
+            doctor_find(d, CAUSE_ONLY_RELAYED, d->status.leader,
+                        "is the leader, but can be reached only through another member, so its "
+                        "health report cannot be read",
+                        "run doctor with an endpoint that leads to @");
+        else if (doctor_ask(d, s, client_read_from, "/health", &err) == 0 &&
+                 doctor_read_health(d, &d->reply, NULL, &d->health))
+            d->leader = s;
+    }
+    d->version = d->leader ? d->reply.index : 0;
+}
+
+bool doctor_leader_says(const struct doctor *d, const char *member, int cause)
+{
+    for (size_t i = 0; i < d->health.problems.count; i++) {
+        const struct problem *p = &d->health.problems.list[i];
+        if (p->cause == cause && strcmp(p->member, member) == 0)
+            return true;
+    }
+    return false;
+}
+
+static bool is_repetition(const struct doctor *d, const struct problem *p)
+{
+    switch (p->cause) {
+    case CAUSE_OTHER_CLUSTER: return d->other_cluster_told;
+    case CAUSE_MIRROR_BROKEN:
+    case CAUSE_MIRROR_STALLED:
+    case CAUSE_MIRROR_DISK_FULL:
+        return d->mirror.problem[0] != '\0';           /* see doctor_examine_mirror */
+    case CAUSE_DETACHED: return doctor_is_detached(d); /* see doctor_examine_shards */
+    default: break;
+    }
+    for (uint32_t i = 0; i < d->status.member_count; i++)
+        if ((d->told[i] & repeats[p->cause]) && strcmp(d->status.members[i].name, p->member) == 0)
+            return true;
+    return false;
+}
+
+/* Whether the problem's own text says what to do. */
+static bool has_remedy(int cause)
+{
+    return cause == CAUSE_MEMBER_NO_SPACE_FOR_SNAPSHOT || cause == CAUSE_RANGE_UNOWNED ||
+           cause == CAUSE_RANGE_OWNER_SILENT;
+}
+
+bool doctor_report_problems(struct doctor *d)
+{
+    bool said = false;
+    for (size_t i = 0; i < d->health.problems.count; i++) {
+        const struct problem *p = &d->health.problems.list[i];
+        if (p->kind != PROBLEM_FAILURE || is_repetition(d, p))
+            continue;
+        if (p->cause == CAUSE_OTHER_CLUSTER) {
+            doctor_find(d, p->cause, "cluster",
+                        "within the last minute, the leader has refused a message that came from "
+                        "another cluster, but none of the nodes that doctor contacted belongs to "
+                        "another cluster",
+                        "if the members of a former cluster were just stopped, this finding clears "
+                        "within a minute; otherwise find the sender in the leader's log, add its "
+                        "URL to the endpoints, and run doctor again");
+            continue;
+        }
+        said |= p->cause == CAUSE_WRITES_BLOCKED || p->cause == CAUSE_LACKS_USERS;
+        doctor_find(d, p->cause, "cluster", p->text,
+                    has_remedy(p->cause) ? "" : "see the leader's log for details");
+    }
+    return said;
+}
