@@ -173,7 +173,7 @@ void report_ready(struct server *s, struct api_call *call)
     struct buf causes;
     buf_init(&causes, API_REPORT_BYTES);
     problems_write_causes(&checks, &causes);
-    readiness.causes = (const char *)causes.data;
+    readiness.causes = causes.len > 0 ? (const char *)causes.data : NULL;
     api_finish(call, &(struct api_response){.readiness = &readiness});
     buf_release(&causes);
     problems_release(&checks);

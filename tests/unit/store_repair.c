@@ -123,7 +123,7 @@ static void test_misfits(void)
         uint64_t byte; /* of SQLite's header */
         int cause;
         const char *what;
-    } cases[] = {{0, CAUSE_NONE, "damage is damage, whatever words the path has"},
+    } cases[] = {{0, CAUSE_DAMAGED, "damage is damage, whatever words the path has"},
                  {62, CAUSE_OTHER_RELEASE, "a newer format is none"},
                  {68, CAUSE_OTHER_PROGRAM, "nor is another program's database"}};
     const char *path = store_fresh_path("unknown format");
@@ -139,8 +139,8 @@ static void test_misfits(void)
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         store_flip_bit(path, "raft.db", cases[i].byte * 8);
         const struct err err = log_refusal(dir, "n");
-        ok(err.cause == cases[i].cause && damage_is_meant(&err) == (err.cause == CAUSE_NONE), "%s",
-           cases[i].what);
+        ok(err.cause == cases[i].cause && damage_is_meant(&err) == (err.cause == CAUSE_DAMAGED),
+           "%s", cases[i].what);
         store_flip_bit(path, "raft.db", cases[i].byte * 8);
     }
     data_dir_close(dir);
