@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
 #include "lib/store/sqlite/page_sum.h"
@@ -137,6 +138,7 @@ static void test_moved(void)
            "it is not read");
     snprintf(text, sizeof(text), "page %" PRIu64 " is damaged: wrong checksum", place);
     ok(strstr(err.text, "moved.db") && strstr(err.text, text), "and named (%s)", err.text);
+    ok(err.cause == CAUSE_WRONG_CHECKSUM && err.page == place, "the error carries its number");
     sq_close(db);
     mem_free(path);
 }

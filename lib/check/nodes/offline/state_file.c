@@ -108,7 +108,7 @@ static void change_space(struct state_file *f)
 /* No page is really damaged, so the copy of the live data must succeed. */
 static void report_damage(struct state_file *f)
 {
-    err_set(&offline_err, ERR_CORRUPT, "page 2 is damaged: wrong checksum");
+    page_sum_fail("kv.db", 2, &offline_err);
     REQUIRE(kv_store_outlives(f->dir, &offline_err), "a damaged page counts as lasting");
     clean_up(f);
 }
