@@ -3,6 +3,7 @@
 
 #include <time.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/client/coordinate.h"
 #include "lib/client/retry_internal.h"
@@ -149,7 +150,8 @@ void lock_holder_keep_renewing(struct lock_holder *h, struct client *c, struct c
     while (!h->taken && !h->denied && lock_holder_sleep_until(h, at_us)) {
         int code = lock_holder_renew(h, c, reply, &err);
         if (code == 0 || !h->over)
-            err_set(&h->trouble, code, "%s", code == 0 ? "" : err.text);
+            err_caused(&h->trouble, code, code == 0 ? CAUSE_NONE : err.cause, "%s",
+                       code == 0 ? "" : err.text);
         uint64_t retry_us = client_denied(code) ? REFUSED_RETRY_US : RETRY_US;
         at_us = code == 0 ? h->renewed_us + third_ms * 1000 : clock_now_us() + retry_us;
         h->changed(h->argument);

@@ -105,7 +105,7 @@ static int take_failure(struct sender *s, size_t i, const struct grpc_answer *an
     etcd_rpc_error(answer->status, answer->text, &e);
     if (!e.retryable && e.code != ERR_UNAUTHENTICATED)
         return err_caused(err, e.code, e.cause, "%s", e.message);
-    err_set(&s->trouble, e.code, "%s", e.message);
+    err_caused(&s->trouble, e.code, e.cause, "%s", e.message);
     return 0;
 }
 

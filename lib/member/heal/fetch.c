@@ -95,9 +95,11 @@ static int preview_piece(struct fetch *f, struct err *err)
         len = PAGE_BYTES - filled < f->piece.len - at ? PAGE_BYTES - filled : f->piece.len - at;
         memcpy(f->page + filled, f->piece.data + at, len);
         if (filled + len == PAGE_BYTES && number != PAGE_NEVER_WRITTEN &&
-            !page_sum_is_right(f->page, number))
-            return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "page %" PRIu64 " is damaged",
-                              number);
+            !page_sum_is_right(f->page, number)) {
+            struct err wrong;
+            page_sum_fail("", number, &wrong);
+            return err_reword(err, ERR_CORRUPT, &wrong, "page %" PRIu64 " is damaged", number);
+        }
     }
     return 0;
 }
