@@ -190,14 +190,14 @@ void shard_misdirected(const struct shards *h, const struct shard_row *row, enum
 /* ---- shard_walk.c, shard_index.c; each of these ends the call, now or later ---- */
 
 void walk_count(struct shards *h, struct api_call *call);
-void walk_delete_range(struct shards *h, struct api_call *call, bool uncertain);
-void walk_lease(struct shards *h, struct api_call *call, bool uncertain); /* renew, revoke, show */
+void walk_delete_range(struct shards *h, struct api_call *call);
+void walk_lease(struct shards *h, struct api_call *call); /* renew, revoke, show */
 void walk_lease_grant(struct shards *h,
                       struct api_call *call); /* with an id that the client has chosen */
 void walk_lease_list(struct shards *h, struct api_call *call);
 void walk_lookup(struct shards *h, struct api_call *call);
 void walk_index_list(struct shards *h, struct api_call *call);
-void walk_catalog_change(struct shards *h, struct api_call *call, bool uncertain);
+void walk_catalog_change(struct shards *h, struct api_call *call);
 /* Ends a write whose lease its shard does not know with ERR_CROSS_SHARD if another has it, and otherwise with `e`. */
 void walk_unknown_lease(struct shards *h, struct api_call *call, uint64_t lease,
                         const struct api_error *e);

@@ -171,34 +171,33 @@ static void arrived(void *argument, const struct api_response *response, struct 
         trip_relay(call, response, owner);
 }
 
-static void walk(struct shards *h, struct api_call *call, bool uncertain)
+static void walk(struct shards *h, struct api_call *call)
 {
     enum shard_walk kind = operations[operation_of(&call->request)].shard.walk;
     ASSERT(kind > WALK_NONE);
     switch (kind) {
     case WALK_NONE: break;
     case WALK_COUNT: walk_count(h, call); break;
-    case WALK_DELETE_RANGE: walk_delete_range(h, call, uncertain); break;
-    case WALK_LEASE: walk_lease(h, call, uncertain); break;
+    case WALK_DELETE_RANGE: walk_delete_range(h, call); break;
+    case WALK_LEASE: walk_lease(h, call); break;
     case WALK_LEASE_GRANT: walk_lease_grant(h, call); break;
     case WALK_LEASE_LIST: walk_lease_list(h, call); break;
     case WALK_LOOKUP: walk_lookup(h, call); break;
     case WALK_INDEX_LIST: walk_index_list(h, call); break;
-    case WALK_CATALOG_CHANGE: walk_catalog_change(h, call, uncertain); break;
+    case WALK_CATALOG_CHANGE: walk_catalog_change(h, call); break;
     }
 }
 
-static void refuse_misdirected(struct shards *h, struct api_call *call, const struct shard_row *row,
-                               enum outcome outcome)
+static void refuse_misdirected(struct shards *h, struct api_call *call, const struct shard_row *row)
 {
     struct api_owner owner;
     struct api_error e;
-    shard_misdirected(h, row, outcome, &owner, &e);
+    shard_misdirected(h, row, call->refused_outcome, &owner, &e);
     api_finish_error(call, &e);
 }
 
 /* The node that has the client does all the waiting, so another shard's call ends at once. */
-static void take_over(struct shards *h, struct api_call *call, struct route *r, bool uncertain)
+static void take_over(struct shards *h, struct api_call *call, struct route *r)
 {
     const struct api_request *q = &call->request;
     call->routed = true;
@@ -206,16 +205,14 @@ static void take_over(struct shards *h, struct api_call *call, struct route *r, 
     if (q->read.monotonic) /* another node does not know what this one has shown */
         call->request.read.consistency = server_strong_consistency(h->server);
     r->plan.direct = q->caller.direct;
-    r->plan.uncertain = uncertain;
     if (r->way == WAY_REFUSED)
         api_refuse(call, ERR_CROSS_SHARD, SHARD_PAST_SPANS);
     else if (q->caller.shard)
-        refuse_misdirected(h, call, row_of(h->map, &r->plan),
-                           uncertain ? OUTCOME_UNKNOWN : call->refused_outcome);
-    else if (h->trip_count >= MEMBER_PENDING_WRITES && !uncertain)
+        refuse_misdirected(h, call, row_of(h->map, &r->plan));
+    else if (h->trip_count >= MEMBER_PENDING_WRITES)
         api_refuse(call, ERR_OVERLOADED, "too many requests are waiting for other shards");
     else if (r->way == WAY_WALK)
-        walk(h, call, uncertain);
+        walk(h, call);
     else
         trip_begin(h, call, q, &r->plan, arrived, call);
 }
@@ -320,7 +317,7 @@ bool shards_route(struct server *s, struct api_call *call)
     else if (early)
         api_refuse(call, ERR_MOVING, SHARD_IS_JOINING);
     else if (leaves)
-        take_over(s->shards, call, &r, false);
+        take_over(s->shards, call, &r);
     buf_release(&r.steps);
     return leaves || early;
 }
@@ -366,14 +363,14 @@ bool shards_take_back(struct server *s, struct api_call *call, const struct api_
         return true;
     }
     struct route r = {.way = WAY_HERE};
-    if (moves && !(uncertain && q->session.seq == 0))
+    if (moves && !uncertain)
         r.way = route_of(s, q, &r);
     /* A count that the map took for one shard's has met a border. */
     if (r.way == WAY_KEY && operation_of(q) == API_COUNT && !q->caller.shard && !q->caller.direct &&
         !api_reads_version(&q->read))
         r.way = WAY_WALK;
     if (r.way != WAY_HERE)
-        take_over(s->shards, call, &r, uncertain);
+        take_over(s->shards, call, &r);
     buf_release(&r.steps);
     return r.way != WAY_HERE;
 }

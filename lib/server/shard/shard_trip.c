@@ -8,6 +8,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
+#include "lib/base/mark.h"
 #include "lib/base/mem.h"
 #include "lib/server/shard/shard_internal.h"
 
@@ -127,12 +128,10 @@ static void take_response(struct trip *t, const struct api_response *response)
 {
     const struct api_error *e = response->error;
     bool moves = e && (e->code == ERR_MOVING || (e->code == ERR_WRONG_SHARD && !t->plan.once));
-    bool unknown = e && e->outcome == OUTCOME_UNKNOWN;
-    if (!moves || (unknown && t->request.session.seq == 0)) {
+    if (!moves || e->outcome == OUTCOME_UNKNOWN) {
         conclude(t, response);
         return;
     }
-    t->plan.uncertain |= unknown;
     if (e->owner && e->owner->epoch > t->epoch) {
         aim(t, e->owner);
         schedule(t, 0);
@@ -188,7 +187,10 @@ static void take_failure(struct trip *t, const struct api_error *e)
 {
     bool unknown = writes(t) && e->outcome == OUTCOME_UNKNOWN;
     char why[ERR_TEXT_BYTES];
-    t->plan.uncertain |= unknown;
+    if (unknown) {
+        MARK(SHARD_REPLY_LOST);
+        t->plan.uncertain = true;
+    }
     if (!(unknown && t->request.session.seq == 0) && tries_another(t) &&
         clock_now_us() < t->deadline_us)
         return;

@@ -34,12 +34,11 @@ struct walk {
                   const struct buf *home); /* `home` is NULL if no shard has the lease */
 };
 
-static struct walk *walk_new(struct shards *h, struct api_call *call, bool uncertain)
+static struct walk *walk_new(struct shards *h, struct api_call *call)
 {
     struct walk *w = mem_zalloc(sizeof(*w));
     w->shards = h;
     w->call = call;
-    w->uncertain = uncertain;
     w->lease = call->request.lease;
     buf_init(&w->kept, SHARD_CALL_BYTES_MAX);
     return w;
@@ -127,7 +126,7 @@ static void count_next(struct walk *w)
 
 void walk_count(struct shards *h, struct api_call *call)
 {
-    struct walk *w = walk_new(h, call, false);
+    struct walk *w = walk_new(h, call);
     shard_bounds_of(h->server, &call->request, &w->bounds);
     count_next(w);
 }
@@ -152,7 +151,7 @@ static void probe_next(struct walk *w);
 static void probed(void *walk, const struct api_response *response, struct digest owner)
 {
     struct walk *w = walk;
-    struct trip_plan plan = {.key = position(w), .uncertain = w->uncertain};
+    struct trip_plan plan = {.key = position(w)};
     struct api_page_end page;
     struct slice rows = {NULL, 0};
     if (response->error) {
@@ -178,9 +177,9 @@ static void probe_next(struct walk *w)
     ask(w, q, 0, probed);
 }
 
-void walk_delete_range(struct shards *h, struct api_call *call, bool uncertain)
+void walk_delete_range(struct shards *h, struct api_call *call)
 {
-    struct walk *w = walk_new(h, call, uncertain);
+    struct walk *w = walk_new(h, call);
     shard_bounds_of(h->server, &call->request, &w->bounds);
     probe_next(w);
 }
@@ -291,9 +290,9 @@ static void serve_lease(struct walk *w, const struct buf *home)
         end_unknown(w);
 }
 
-void walk_lease(struct shards *h, struct api_call *call, bool uncertain)
+void walk_lease(struct shards *h, struct api_call *call)
 {
-    struct walk *w = walk_new(h, call, uncertain);
+    struct walk *w = walk_new(h, call);
     w->found = serve_lease;
     find(w, 0);
 }
@@ -314,7 +313,8 @@ static void explain_lease(struct walk *w, const struct buf *home)
 void walk_unknown_lease(struct shards *h, struct api_call *call, uint64_t lease,
                         const struct api_error *e)
 {
-    struct walk *w = walk_new(h, call, e->outcome == OUTCOME_UNKNOWN);
+    struct walk *w = walk_new(h, call);
+    w->uncertain = e->outcome == OUTCOME_UNKNOWN;
     w->lease = lease;
     w->found = explain_lease;
     find(w, 0);
@@ -334,7 +334,7 @@ static void grant_lease(struct walk *w, const struct buf *home)
 
 void walk_lease_grant(struct shards *h, struct api_call *call)
 {
-    struct walk *w = walk_new(h, call, false);
+    struct walk *w = walk_new(h, call);
     w->found = grant_lease;
     find(w, 0);
 }
@@ -394,7 +394,7 @@ static void listed_leases(void *walk, const struct api_response *response, struc
 
 void walk_lease_list(struct shards *h, struct api_call *call)
 {
-    struct walk *w = walk_new(h, call, false);
+    struct walk *w = walk_new(h, call);
     w->count = UINT64_MAX;
     ask(w, call->request, 0, listed_leases);
 }
@@ -455,8 +455,7 @@ static void changed(void *walk, const struct api_response *response, struct dige
     sync_next(w);
 }
 
-void walk_catalog_change(struct shards *h, struct api_call *call, bool uncertain)
+void walk_catalog_change(struct shards *h, struct api_call *call)
 {
-    trip_begin(h, call, &call->request, &(struct trip_plan){.uncertain = uncertain}, changed,
-               walk_new(h, call, uncertain));
+    trip_begin(h, call, &call->request, &(struct trip_plan){0}, changed, walk_new(h, call));
 }
