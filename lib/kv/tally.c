@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "lib/base/mark.h"
 #include "lib/base/mem.h"
 #include "lib/base/tuning.h"
 #include "lib/kv/state_internal.h"
@@ -166,7 +167,7 @@ static uint64_t distance(kv_version a, kv_version b)
 static bool is_correctable(const struct tally *t, const struct state_header *h, kv_version to)
 {
     return t->shard_revision == h->shard_revision && t->begun == h->history_start &&
-           t->version >= h->floor && (t->version < to || h->shard_revision == 0) &&
+           (t->version < to || h->shard_revision == 0) &&
            distance(t->version, to) <= EFFORT_PER_KEY * sum_from(t, 0);
 }
 
@@ -279,8 +280,10 @@ int counter_prepare(struct counter *c, struct state *s, struct err *err)
     const struct event_reader reader = {c, wants, correct, tuning_default.tally_events};
     if (!c->at)
         return 0;
-    bool possible = c->at->version > s->header.floor &&
-                    c->draft->begun == s->header.history_start &&
+    const bool trimmed = c->at->version <= s->header.floor;
+    if (trimmed)
+        MARK(TALLY_TRIMMED);
+    bool possible = !trimmed && c->draft->begun == s->header.history_start &&
                     c->draft->shard_revision == s->header.shard_revision;
     int code = possible ? state_events(s, c->at, &reader, err) : 0;
     if (code != 0)

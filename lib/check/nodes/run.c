@@ -309,8 +309,10 @@ void run_seed(void)
     if (world.plan.archives)
         archive_catch_up();
     const bool inspects = world.plan.unattended ? healing_finish(&prober) : !world.plan.archives;
-    if (inspects)
+    if (inspects) {
         prove_progress();
+        scripted_client_lists_across_compaction();
+    }
     world.ending = true;
     if (inspects) {
         operator_inspect();

@@ -9,7 +9,7 @@
 
 enum { LEAD_MS = 300, HELD_MS = 3000, WAIT_MS = 6000, BURST_MAX = 30 };
 enum { LOOK_MS = 50, LOSS_MS = 100, LOST_REPLIES = 12, COUNTS = 15, COUNTED_WRITES = 60 };
-enum { LISTS = 12, PAGES = 3 };
+enum { LISTS = 12, PAGES = 3, LISTED_KEYS = 4, TRIM_MS = 1000 };
 
 #define LATE_RETRY        "a retry after a long pause or a change of owner is recognized"
 #define UNKNOWN_ELSEWHERE "a shard reports that the outcome in another one is unknown"
@@ -284,6 +284,36 @@ static void list_in_pages(void *scripted)
     }
     stream_close(&c->stream);
     thread_ends();
+}
+
+static void put_listed_keys(struct client *c)
+{
+    for (int key = 0; key < LISTED_KEYS; key++)
+        call_simply(c, "put", put_request(c, key), true);
+}
+
+/* The second list finds the counts of the first, but not the events that would correct them. */
+void scripted_client_lists_across_compaction(void)
+{
+    struct prng p = random_stream("compacted list", 0);
+    const struct cluster *owner = owner_of(0);
+    if (!limit_is_small("tally_stride") || world.plan.layout == LAYOUT_SHARDS || !owner ||
+        !one_in(&p, 2))
+        return;
+    struct client *c = &scripted_client_new(&p, 0)->client;
+    struct node *n = node_among(&p, owner);
+    put_listed_keys(c);
+    list_page(c, n, 0, &(uint64_t){0});
+    const uint64_t listed = cluster_latest(owner)->version;
+    put_listed_keys(c);
+    json_t *request = json_object();
+    set_number(request, "revision", cluster_latest(owner)->version);
+    call_simply(c, "etcd compaction", request, true);
+    for (uint64_t until = os_now() + TRIM_MS * OS_MS;
+         os_now() < until && cluster_latest(owner)->after->facts->header.floor <= listed;)
+        os_sleep(LOOK_MS * OS_MS);
+    list_page(c, n, 0, &(uint64_t){0});
+    stream_close(&c->stream);
 }
 
 /* ---- leases that a border may separate from their keys ---- */
