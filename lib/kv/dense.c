@@ -2,6 +2,7 @@
  * Dense versions. Each entry runs with the next version, and gives it back if nothing bears it afterwards. README.md
  * has the reasons.
  */
+#include "lib/base/mark.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/txn/txn_internal.h"
 #include "lib/kv/watch/history.h"
@@ -42,7 +43,11 @@ void dense_settle(struct draft *d, struct apply_result *result)
 {
     if (!gives_version_back(d))
         return;
-    result->version -= result->version == d->version;
+    /* A write gets here if the session that it displaces has left the floor below this version after all. */
+    if (result->version == d->version) {
+        MARK(RESULT_SETTLED);
+        result->version--;
+    }
     d->version--;
     d->header.unversioned++;
 }

@@ -113,6 +113,19 @@ static void displacing_a_session_takes_a_version(void)
     kv_rig_release(&rig);
 }
 
+/* The displaced session is at the present version, but no write at that version can be taken for its retry. */
+static void a_session_of_format_4_costs_no_version(void)
+{
+    struct kv_rig rig;
+    begin(&rig, STATE_FORMAT_4, 1);
+    const kv_version written = kv_pair_write(&rig, GRANT).version;
+    kv_rig_apply(&rig, (struct command){.op = COMMAND_UPGRADE, .format = STATE_FORMAT_5});
+    const struct apply_result other = kv_pair_write(&rig, "unset a client=y seq=1");
+    CHECK_EQ(other.present, written);
+    CHECK_EQ(other.version, written);
+    kv_rig_release(&rig);
+}
+
 /* Only a floor below the present version lets a watch begin at that version. */
 static void a_compaction_is_measured(void)
 {
@@ -160,6 +173,7 @@ static const struct test_case cases[] = {
     {"a cluster of raftkv-node keeps its gaps", other_clusters_have_gaps},
     {"a session stays until the version has moved on", a_session_outlasts_its_version},
     {"displacing such a session takes a version", displacing_a_session_takes_a_version},
+    {"displacing one from before the upgrade takes none", a_session_of_format_4_costs_no_version},
     {"a compaction is large if its own version has replaced much", a_compaction_is_measured},
     {"a mirror returns to the serial numbers", a_mirror_returns_to_serial_numbers},
 };

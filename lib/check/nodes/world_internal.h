@@ -292,7 +292,7 @@ void floods_start(void);
 
 /* ---- scripted_clients.c ---- */
 void scripted_clients_register(void);
-void scripted_clients_start(void); /* those that run beside the ordinary clients */
+void scripted_clients_start(void);                  /* those that run beside the ordinary clients */
 void scripted_client_lists_across_compaction(void); /* runs in the caller's thread */
 
 /* ---- read_back.c ---- */

@@ -2,13 +2,23 @@
  * Does to one raft.db what the disk thread does, in any order, and compares it with a model. No client could notice that
  * compacted rows or segments stay, that a WAL keeps growing, or that the sizes which a node starts with are wrong.
  */
+#include <fcntl.h>
 #include <string.h>
+#include <unistd.h>
 
+#include "lib/base/mark.h"
 #include "lib/base/mem.h"
+#include "lib/base/program.h"
 #include "lib/base/tuning.h"
 #include "lib/check/nodes/offline/offline_internal.h"
 
-enum { STEPS = 40, APPEND_MAX = 12, SLICES_MAX = 1000, PAGE = 4096 };
+enum {
+    STEPS = 40,
+    APPEND_MAX = 12,
+    SLICES_MAX = 1000,
+    PAGE = 4096,
+    SPARE_SEGMENT_BYTES = 48 << 10
+};
 
 struct log_file {
     struct prng *p;
@@ -21,6 +31,7 @@ struct log_file {
     raft_term base_term;
     uint64_t generation, entry_bytes, segment_bytes;
     uint64_t format;
+    bool has_space; /* space is never scarce, so spares are kept */
 };
 
 /* ---- writing ---- */
@@ -69,7 +80,7 @@ static void append(struct log_file *f)
             f->format == STATE_FORMAT_4 || one_in(f->p, 2) ? STATE_FORMAT_5 : STATE_FORMAT_4;
     struct log_write w = {.format = f->format};
     struct log_store_stats stats;
-    const bool scarce = one_in(f->p, 3);
+    const bool scarce = one_in(f->p, 3) && !f->has_space;
     if (f->hard.term == 0 || one_in(f->p, 4))
         draw_hard_state(f, &w);
     w.entries = &f->entries[f->last + 1];
@@ -186,15 +197,19 @@ static void check_start(const struct log_file *f, const struct log_store_state *
             "raft.db starts with terms or memberships of entries that it does not have");
 }
 
-static void restart(struct log_file *f)
+static void start(struct log_file *f, bool is_new)
 {
     struct log_store_state *state = mem_alloc(sizeof(*state));
-    const bool is_new = !f->store;
-    MUST(log_store_close(f->store, &offline_err));
     MUST(log_store_open(f->dir, "only", &f->store, state, &offline_err));
     REQUIRE(state->created == is_new && !state->unnamed, "raft.db is wrong about its origin");
     check_start(f, state);
     mem_free(state);
+}
+
+static void restart(struct log_file *f)
+{
+    MUST(log_store_close(f->store, &offline_err));
+    start(f, false);
 }
 
 static void refuse_finding(void *unused, enum finding kind, const char *line)
@@ -230,11 +245,50 @@ void log_file_exercise(struct prng *p)
     f->members = offline_membership();
     f->entry_bytes = ONE_OF(p, 50, 1000, 20000);
     f->segment_bytes = ONE_OF(p, 128 << 10, 8 << 20);
-    restart(f);
+    start(f, true);
     append(f);
     for (int i = 1; i < STEPS; i++)
         steps[prng_below(p, COUNT(steps))](f);
     restart(f);
     inspect(f);
     data_dir_close(f->dir);
+}
+
+/* ---- a power loss after a roll ---- */
+
+/* Until the first write after such a roll, only the new header keeps the spare's frames from being replayed. */
+static struct log_file reusing; /* it outlasts its process */
+
+void log_file_reuse_wal(void)
+{
+    static struct prng p;
+    struct log_file *f = &reusing;
+    const uint64_t reused = mark_counts[MARK_WAL_REUSED];
+    p = random_stream("spare", 0);
+    *f = (struct log_file){.p = &p,
+                           .members = offline_membership(),
+                           .generation = 1,
+                           .entry_bytes = SPARE_SEGMENT_BYTES / APPEND_MAX,
+                           .segment_bytes = SPARE_SEGMENT_BYTES,
+                           .format = STATE_FORMAT_5,
+                           .has_space = true};
+    MUST(data_dir_open(OFFLINE_HOST, &f->dir, &offline_err));
+    start(f, true);
+    for (int i = 0; i < STEPS && mark_counts[MARK_WAL_REUSED] == reused; i++) {
+        compact(f);
+        append(f);
+    }
+    /* A file system may store the new name at any time, and that is the dangerous case. */
+    const int directory = open(OFFLINE_HOST, O_RDONLY | O_DIRECTORY);
+    REQUIRE(directory >= 0 && fsync(directory) == 0, "the directory of a log cannot be synced");
+    close(directory);
+    _exit(EXIT_DONE);
+}
+
+void log_file_recover(void)
+{
+    MUST(data_dir_open(OFFLINE_HOST, &reusing.dir, &offline_err));
+    start(&reusing, false);
+    MUST(log_store_close(reusing.store, &offline_err));
+    data_dir_close(reusing.dir);
 }

@@ -1,4 +1,4 @@
-/* Runs the checks of files: on the directory of one member, on a log, and on a state with many and long keys. */
+/* Runs the checks of files: on the directory of one member, and on logs and states that they make themselves. */
 #include <fcntl.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -15,6 +15,8 @@ static const char *const compared = "offline: a directory's state is compared wi
 
 struct err offline_err;
 static const struct node *examined;
+static struct os_host *host;
+static void (*task)(void); /* of the present process */
 static bool may_fail;
 
 void offline_register(void)
@@ -148,21 +150,27 @@ static void examine_directory(struct prng *p)
         recoveries_try_directory(p, directory, c);
 }
 
-/* ---- the process ---- */
+/* ---- the processes ---- */
 
-static int offline_main(int argc, char **argv)
+static void check_files(void)
 {
     struct prng p = random_stream("offline", 0);
-    (void)argc;
-    (void)argv;
     mkdir(SCRATCH, 0700);
     if (examined)
         examine_directory(&p);
     p = random_stream("offline", 1);
     if (one_in(&p, 2)) /* the two take a sixth of the time of a run */
-        return EXIT_DONE;
+        return;
     log_file_exercise(&p);
     state_file_exercise(&p);
+}
+
+static int offline_main(int argc, char **argv)
+{
+    (void)argc;
+    (void)argv;
+    may_fail = false;
+    task();
     return EXIT_DONE;
 }
 
@@ -175,17 +183,37 @@ static void on_output(void *owner, int fd, const char *line)
     tell("check", "%s", line);
 }
 
-/* A restore takes its versions from the clock, which must have passed those of all other hosts. */
-void offline_run(const struct node *n)
+/* The disk records the writes only of a process that has an owner. */
+static void run_process(void (*run)(void), bool loses_power)
 {
     static struct os_program program = {.main = offline_main};
     static const char *const arguments[] = {"offline", NULL};
-    struct os_host *host = os_host_new("offline");
-    host->wall_shift_ms = 2 * (int64_t)WALL_SHIFT_MS;
-    examined = n;
-    os_program_init(&program);
-    struct os_process *p = os_spawn(&(struct os_command){
-        .host = host, .program = &program, .arguments = arguments, .output = on_output});
+    if (!task)
+        os_program_init(&program);
+    task = run;
+    struct os_process *p = os_spawn(&(struct os_command){.host = host,
+                                                         .program = &program,
+                                                         .arguments = arguments,
+                                                         .owner = loses_power ? host : NULL,
+                                                         .output = on_output});
     if (os_wait(p, os_now() + 3600 * OS_S) != EXIT_DONE)
         violated(PROMISE_CRASH, ALL_KEYS, "the checks of the files do not end in order");
+    if (loses_power)
+        os_power_loss(p, 0);
+}
+
+/* A restore takes its versions from the clock, which must have passed those of all other hosts. */
+void offline_run(const struct node *n)
+{
+    struct prng p = random_stream("offline", 2);
+    host = os_host_new(OFFLINE_HOST);
+    host->wall_shift_ms = 2 * (int64_t)WALL_SHIFT_MS;
+    examined = n;
+    run_process(check_files, false);
+    if (one_in(&p, 2))
+        run_process(dense_state_exercise, false);
+    if (world.plan.os.power_fails && one_in(&p, 2)) {
+        run_process(log_file_reuse_wal, true);
+        run_process(log_file_recover, false);
+    }
 }

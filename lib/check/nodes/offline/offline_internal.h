@@ -1,5 +1,5 @@
 /*
- * The checks of files that follow a run. They use the product's store as its offline tools do, in a process of their
+ * The checks of files that follow a run. They use the product's store as its offline tools do, in processes of their
  * own, and change only copies.
  */
 #ifndef RAFTKV_NODES_OFFLINE_INTERNAL_H
@@ -8,7 +8,8 @@
 #include "lib/check/nodes/fault/faults_internal.h"
 #include "lib/store/inspect.h"
 
-#define SCRATCH "scratch"
+#define SCRATCH      "scratch"
+#define OFFLINE_HOST "offline" /* also the directory in which a power loss can strike */
 
 #define REQUIRE(condition, ...)                                                                    \
     ((condition) ? (void)0 : offline_fail(PROMISE_LINEARIZABILITY, text(__VA_ARGS__)))
@@ -88,5 +89,12 @@ void state_file_exercise(struct prng *p); /* it ends with offline_allow_failure 
 /* ---- log_file.c ---- */
 
 void log_file_exercise(struct prng *p);
+/* The first ends its process just after a roll has taken the WAL of a spare. The second follows the power loss. */
+void log_file_reuse_wal(void);
+void log_file_recover(void);
+
+/* ---- dense_state.c ---- */
+
+void dense_state_exercise(void);
 
 #endif
