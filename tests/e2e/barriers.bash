@@ -6,6 +6,8 @@
 #   log_compacted NODE INDEX      its log begins behind that index
 #   members_settled [VOTER…]      no change of members is under way, and these are the members, if any are named
 #
+# A node with TLS is asked with its own certificate. For one that has users but no TLS, set BARRIER_USER=NAME:PASSWORD.
+#
 # These only look, so that a test can assert that something has not happened:
 #
 #   applied_on NODE INDEX, log_begins_behind NODE INDEX, last_index NODE
@@ -36,6 +38,8 @@ ask_member() { # NODE PATH
     node_runs "$1" && ! process_stopped "$(<"$dir/pid")" || return
     if find_identity "$1"; then
         reply=$(curl -sf --insecure --max-time 2 "${identity[@]}" "https://127.0.0.1:$(<"$dir/port")$2")
+    elif [ -n "${BARRIER_USER:-}" ]; then
+        reply=$(curl -sf --max-time 2 --user "$BARRIER_USER" "$(url_of "$1")$2")
     else
         send_get "$1" "$2" 2 && [ "$code" = 200 ]
     fi

@@ -81,7 +81,7 @@ no_flush_failed() {
     etcd_ctl put held v --lease "$lease"
     enable_authentication
     for name in m1 m2 m3; do
-        space_returned "$name"
+        BARRIER_USER=root:secret space_returned "$name"
     done
     for name in m1 m2 m3; do
         wait_until "$E2E_WAIT_SECONDS" is_full "$name" 4
@@ -113,7 +113,7 @@ no_flush_failed() {
     load_keys small/ 1000 10
     load_keys wide/ 3000 400
     enable_authentication
-    space_returned m1
+    BARRIER_USER=root:secret space_returned m1
     as_root defrag
     kill_node m1
     rm "$BATS_TEST_TMPDIR/disks/m1/data/raftkv/raftkv.ballast"
