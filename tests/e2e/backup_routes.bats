@@ -65,7 +65,7 @@ balancer() { start_proxy balancer.py "$1" "$(port_of node1)" "$(port_of node2)" 
 # bats test_tags=full
 @test "backup: through a tunnel to a damaged member, it comes from another, which may run the last release" {
     build_release "$LAST_RELEASE"
-    NODE_PROGRAM=$old_node start_cluster 3
+    NODE_PROGRAM=$old_node start_cluster 3 --data-format 2
     three_pieces
     tunnel_to "$(port_of node1)"
     ctl backup direct.db
