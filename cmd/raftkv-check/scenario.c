@@ -14,6 +14,7 @@
 
 #include "cmd/raftkv-check/check.h"
 #include "lib/base/buf.h"
+#include "lib/base/durable_file.h"
 #include "lib/base/err.h"
 #include "lib/base/text_file.h"
 #include "lib/check/scenario/page.h"
@@ -87,20 +88,15 @@ static int replace_file(const char *path, const struct buf *text, struct err *er
     if (fd < 0)
         return err_errno(err, ERR_USAGE, errno, "cannot rewrite %s: cannot create %s", path,
                          beside);
-    int failed = write_all(fd, text) != 0 || fchmod(fd, old.st_mode & 07777) != 0;
-    int why = errno;
-    if (close(fd) != 0 && !failed) {
-        failed = 1;
-        why = errno;
+    if (fchmod(fd, old.st_mode & 07777) != 0) {
+        int code = err_errno(err, ERR_USAGE, errno, "cannot rewrite %s", path);
+        close(fd);
+        unlink(beside);
+        return code;
     }
-    if (!failed && rename(beside, file) != 0) {
-        failed = 1;
-        why = errno;
-    }
-    if (!failed)
-        return 0;
-    unlink(beside);
-    return err_errno(err, ERR_USAGE, why, "cannot rewrite %s", path);
+    return durable_publish(fd, slice_of(text->data, text->len), beside, file)
+               ? 0
+               : err_errno(err, ERR_USAGE, errno, "cannot rewrite %s", path);
 }
 
 /* ---- one script ---- */

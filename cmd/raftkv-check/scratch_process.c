@@ -6,6 +6,7 @@
 #include "cmd/raftkv-check/scratch_process.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,8 +16,7 @@
 #include <unistd.h>
 
 #include "cmd/raftkv-check/findings.h"
-#include "lib/base/mem.h"
-#include "lib/verify/verify.h"
+#include "lib/base/temp_dir.h"
 
 struct job {
     const struct program_command *command;
@@ -77,26 +77,12 @@ static int exit_status_of(const struct program_command *command, int status)
     return EXIT_INTERNAL;
 }
 
-static char *scratch_make(const char *parent, struct err *err)
-{
-    const char *tmp = getenv("TMPDIR");
-    if (!parent)
-        parent = tmp && *tmp ? tmp : "/tmp";
-    size_t space = strlen(parent) + 32;
-    char *path = mem_alloc(space);
-    snprintf(path, space, "%s/raftkv-check-XXXXXX", parent);
-    if (mkdtemp(path))
-        return path;
-    err_errno(err, ERR_IO, errno, "cannot create a temporary directory in %s", parent);
-    mem_free(path);
-    return NULL;
-}
-
 int scratch_process_run(const struct program_command *command, const char *parent,
                         scratch_process_work *work, int operand_count, const char *const *operands)
 {
     static const int signals[] = {SIGCHLD, SIGINT, SIGTERM, SIGHUP};
     const struct job job = {command, work, operands, (size_t)operand_count};
+    char scratch[PATH_MAX];
     sigset_t waited, before;
     struct err err = {0};
     int status = 0, ending = 0;
@@ -105,8 +91,7 @@ int scratch_process_run(const struct program_command *command, const char *paren
         sigaddset(&waited, signals[i]);
     signal(SIGCHLD, SIG_DFL); /* if inherited as ignored, SIGCHLD would never arrive */
     sigprocmask(SIG_BLOCK, &waited, &before);
-    char *scratch = scratch_make(parent, &err);
-    if (!scratch) {
+    if (temp_dir_make(parent, "raftkv-check-", scratch, sizeof(scratch), &err) != 0) {
         command_failed(command, &err);
         return EXIT_INCONCLUSIVE;
     }
@@ -118,9 +103,8 @@ int scratch_process_run(const struct program_command *command, const char *paren
         ending = await(pid, &waited, &status);
     else
         err_errno(&err, ERR_IO, errno, "cannot start the checking process");
-    if (verify_scratch_erase(scratch, pid > 0 ? &err : NULL) != 0 || pid < 0)
+    if (temp_dir_erase(scratch, pid > 0 ? &err : NULL) != 0 || pid < 0)
         command_failed(command, &err);
-    mem_free(scratch);
     if (ending) {
         signal(ending, SIG_DFL);
         raise(ending);

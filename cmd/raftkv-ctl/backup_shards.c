@@ -15,6 +15,7 @@
 
 #include "cmd/raftkv-ctl/shard/shard.h"
 #include "lib/base/clock.h"
+#include "lib/base/durable_file.h"
 #include "lib/base/mem.h"
 #include "lib/json/manifest.h"
 #include "lib/verify/backup/backup.h"
@@ -23,7 +24,6 @@ enum { TRIES = 5 };
 
 struct set {
     const struct backup_options *how;
-    int directory;
     size_t count;
     struct backup_result files[SURVEY_MAX];
     struct shard_map *maps[SURVEY_MAX]; /* as the files have them */
@@ -129,19 +129,14 @@ static void put_manifest(const struct set *set, struct buf *out)
 
 static int write_manifest(const struct set *set, const struct buf *text, struct err *err)
 {
-    static const char part[] = MANIFEST ".raftkv-part";
-    const int dir = set->directory;
-    int fd = openat(dir, part, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
-    bool done = fd >= 0 && write(fd, text->data, text->len) == (ssize_t)text->len &&
-                fsync(fd) == 0 && renameat(dir, part, dir, MANIFEST) == 0 &&
-                (fsync(dir) == 0 || errno == EINVAL);
-    int code = done ? 0 : fail(set->how->path, "write the manifest", err);
-    if (fd >= 0)
-        close(fd);
-    if (!done) {
-        unlinkat(dir, part, 0);
-        unlinkat(dir, MANIFEST, 0);
-    }
+    char path[PATH_MAX + 32], part[PATH_MAX + 64];
+    snprintf(path, sizeof(path), "%s" MANIFEST, set->how->path);
+    snprintf(part, sizeof(part), "%s.raftkv-part", path);
+    int fd = open(part, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (durable_publish(fd, slice_of(text->data, text->len), part, path))
+        return 0;
+    int code = fail(set->how->path, "write the manifest", err);
+    unlink(path);
     return code;
 }
 
@@ -149,13 +144,9 @@ int backup_shards_finish(const char *directory, const struct backup_result *file
                          struct shard_map *const *maps, size_t count, struct err *err)
 {
     const struct backup_options how = {.path = directory};
-    const int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0)
-        return fail(directory, "open the directory", err);
     struct set *set = mem_zalloc(sizeof(*set));
     struct buf manifest;
     set->how = &how;
-    set->directory = fd;
     for (; set->count < count; set->count++) {
         set->files[set->count] = files[set->count];
         set->maps[set->count] = maps[set->count];
@@ -166,7 +157,6 @@ int backup_shards_finish(const char *directory, const struct backup_result *file
     code = code ? code : write_manifest(set, &manifest, err);
     buf_release(&manifest);
     mem_free(set);
-    close(fd);
     return code;
 }
 
@@ -198,20 +188,19 @@ static int fill(struct set *set, struct survey *v, struct err *err)
 static int write_set(struct survey *v, const struct backup_options *how, struct err *err)
 {
     struct set *set = mem_zalloc(sizeof(*set));
-    const bool made = mkdir(how->path, 0700) == 0;
+    char manifest[PATH_MAX + 32];
+    struct stat st;
     int code;
     set->how = how;
-    set->directory =
-        made || errno == EEXIST ? open(how->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
-    if (set->directory < 0)
+    snprintf(manifest, sizeof(manifest), "%s" MANIFEST, how->path);
+    const bool made = durable_mkdir(how->path, 0700);
+    if (!made && (errno != EEXIST || stat(how->path, &st) != 0))
         code = fail(how->path, "create the directory", err);
-    else if (faccessat(set->directory, MANIFEST, F_OK, AT_SYMLINK_NOFOLLOW) == 0)
+    else if (lstat(manifest, &st) == 0)
         code = err_set(err, ERR_USAGE, "%s has a backup already; give a new directory", how->path);
     else
         code = fill(set, v, err);
     forget_files(set, code != 0);
-    if (set->directory >= 0)
-        close(set->directory);
     if (code != 0 && made)
         rmdir(how->path);
     mem_free(set);
@@ -302,7 +291,7 @@ static int write_and_keep(struct survey *v, const struct backup_options *how, ui
     char name[BACKUP_NAME_BYTES], path[PATH_MAX];
     if (strlen(how->path) + 2 * sizeof(name) > sizeof(path))
         return err_set(err, ERR_USAGE, "the name of the directory is too long");
-    int count = mkdir(how->path, 0700) == 0 || errno == EEXIST
+    int count = durable_mkdir(how->path, 0700) || errno == EEXIST
                     ? scandir(how->path, &older, is_set, newest_first)
                     : -1;
     if (count < 0)

@@ -4,6 +4,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,6 +13,7 @@
 
 #include "cmd/raftkv-ctl/ctl.h"
 #include "lib/base/complete.h"
+#include "lib/base/durable_file.h"
 #include "lib/base/path.h"
 #include "lib/base/secret.h"
 #include "lib/client/auth_options.h"
@@ -78,19 +80,19 @@ static int take_options(struct context *x, struct err *err)
     return code;
 }
 
-static int write_new(const char *name, char path[PATH_MAX], const struct buf *text, struct err *err)
+static int write_new(const char *name, const char *path, const struct buf *text, struct err *err)
 {
-    for (char *slash = strchr(path + 1, '/'); slash; slash = strchr(slash + 1, '/')) {
-        *slash = '\0';
-        mkdir(path, 0700); /* if it fails, so does the open */
-        *slash = '/';
-    }
-    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600), code = 0;
+    char directory[PATH_MAX];
+    snprintf(directory, sizeof(directory), "%s", path);
+    int code = 0, fd = durable_mkdir_all(dirname(directory))
+                           ? open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600)
+                           : -1;
     if (fd < 0 && errno == EEXIST)
         return err_set(err, ERR_USAGE, "the context '%s' exists already; remove it first", name);
     if (fd < 0)
         return err_errno(err, ERR_USAGE, errno, "cannot create %s", path);
-    if (dprintf(fd, "{%s}\n", (const char *)text->data) < 0 || fdatasync(fd) != 0) {
+    if (dprintf(fd, "{%s}", (const char *)text->data) < 0 || !durable_write(fd, slice_str("\n")) ||
+        !durable_sync_name(path)) {
         code = err_errno(err, ERR_IO, errno, "cannot write %s", path);
         unlink(path);
     }
@@ -130,7 +132,8 @@ static int use(const struct ctl *c, const char *name, struct err *err)
     if (code != 0)
         return code;
     unlink(fresh);
-    if (symlink(strrchr(file, '/') + 1, fresh) != 0 || rename(fresh, link) != 0)
+    if (symlink(strrchr(file, '/') + 1, fresh) != 0 ||
+        !durable_rename(AT_FDCWD, fresh, link, true) || !durable_sync_name(link))
         return err_errno(err, ERR_IO, errno, "cannot write %s", link);
     if (context_variable_is_set("RAFTKV_ENDPOINTS") || context_variable_is_set("RAFTKV_CONTEXT"))
         ctl_note("context: this has no effect while RAFTKV_%s is set",

@@ -15,6 +15,7 @@
 #include "cmd/raftkv-etcd/configure.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
+#include "lib/base/temp_dir.h"
 #include "lib/member/etcd/directory.h"
 #include "lib/member/etcd/preflight.h"
 
@@ -90,26 +91,18 @@ static bool may_be_overwritten(const struct findings *f, int code)
     return f->running && (code == ERR_CORRUPT || code == ERR_NOT_FOUND);
 }
 
-static const char *scratch_parent(void)
-{
-    const char *above = temp_dir ? temp_dir : getenv("TMPDIR");
-    return above && *above ? above : "/tmp";
-}
-
 static int examine(const char *data_dir, struct findings *f, struct err *err)
 {
-    const char *above = scratch_parent();
     char scratch[PATH_MAX];
-    snprintf(scratch, sizeof(scratch), "%s/raftkv-etcd-check-XXXXXX", above);
     signal(SIGINT, on_signal);
     signal(SIGTERM, on_signal);
-    if (!mkdtemp(scratch))
-        return err_errno(err, ERR_IO, errno, "cannot create a directory in %s; see --temp-dir",
-                         above);
-    int code = examine_once(data_dir, scratch, f, err);
+    int code = temp_dir_make(temp_dir, "raftkv-etcd-check-", scratch, sizeof(scratch), err);
+    if (code != 0)
+        return err_reword(err, code, err, "%s; see --temp-dir", err->text);
+    code = examine_once(data_dir, scratch, f, err);
     for (int attempt = 1; attempt < LIVE_ATTEMPTS && may_be_overwritten(f, code); attempt++)
         code = examine_once(data_dir, scratch, f, err);
-    rmdir(scratch);
+    temp_dir_erase(scratch, NULL);
     if (!may_be_overwritten(f, code))
         return code;
     err_prefix(err, "etcd is running, and may have overwritten what was being read; check again "
@@ -264,7 +257,7 @@ static int check_directory(const struct flags *flags, const struct member_etcd *
     if (kind == DIRECTORY_RAFTKV || kind == DIRECTORY_CONVERTING)
         print_warnings(&flags->narrowed);
     if (kind == DIRECTORY_RAFTKV)
-        return check_converted(member->data_dir, scratch_parent(), err);
+        return check_converted(member->data_dir, temp_dir_parent(temp_dir), err);
     code = examine(member->data_dir, &f, err);
     if (code != 0)
         return code;

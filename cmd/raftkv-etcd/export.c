@@ -17,8 +17,10 @@
 #include <unistd.h>
 
 #include "cmd/raftkv-etcd/state_copy.h"
+#include "lib/base/durable_file.h"
 #include "lib/base/mem.h"
 #include "lib/base/program.h"
+#include "lib/base/temp_dir.h"
 #include "lib/etcd_files/export.h"
 #include "lib/member/etcd/directory.h"
 #include "lib/member/member.h"
@@ -180,17 +182,8 @@ static int write_all(struct export *e, int fd, const char *name, struct err *err
     return 0;
 }
 
-static int sync_directory(const char *directory, struct err *err)
-{
-    int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int code = fd >= 0 && fsync(fd) == 0 ? 0 : write_failed(directory, err);
-    if (fd >= 0)
-        close(fd);
-    return code;
-}
-
 /* Like etcdctl, it gives the file its name only once that is complete. */
-static int write_file(struct export *e, const char *file, const char *directory, struct err *err)
+static int write_file(struct export *e, const char *file, struct err *err)
 {
     char part[PATH_MAX + 32];
     snprintf(part, sizeof(part), "%s.part-XXXXXX", file);
@@ -198,12 +191,11 @@ static int write_file(struct export *e, const char *file, const char *directory,
     if (fd < 0)
         return write_failed(file, err);
     int code = write_all(e, fd, file, err);
-    if (code == 0 && (fsync(fd) != 0 || rename(part, file) != 0))
-        code = write_failed(file, err);
+    if (code == 0)
+        return durable_publish(fd, slice_of(NULL, 0), part, file) ? 0 : write_failed(file, err);
     close(fd);
-    if (code)
-        unlink(part);
-    return code ? code : sync_directory(directory, err);
+    unlink(part);
+    return code;
 }
 
 /* ---- the command ---- */
@@ -229,13 +221,11 @@ static void say_position(const struct state *state)
 static int run(const char *source, const char *file, struct err *err)
 {
     bool piped = strcmp(file, "-") == 0;
-    const char *tmp = getenv("TMPDIR");
     char *copy = mem_strdup(file);
-    const char *directory = dirname(copy);
     struct kv_view *view = NULL;
     struct export *e = NULL;
     if (!temp_dir)
-        temp_dir = !piped ? directory : tmp && *tmp ? tmp : "/tmp";
+        temp_dir = piped ? temp_dir_parent(NULL) : dirname(copy);
     int code = salvage_options_check(&salvage, err);
     if (code == 0)
         code = refuse_output(file, err);
@@ -246,8 +236,8 @@ static int run(const char *source, const char *file, struct err *err)
     if (code == 0) {
         say_position(view->state);
         export_losses(e, warn, NULL);
-        code = piped ? write_all(e, STDOUT_FILENO, "standard output", err)
-                     : write_file(e, file, directory, err);
+        code =
+            piped ? write_all(e, STDOUT_FILENO, "standard output", err) : write_file(e, file, err);
     }
     if (code == 0 && incomplete.code != 0)
         code = err_copy(err, incomplete.code, &incomplete);

@@ -1,17 +1,14 @@
 /* Reads the latest state of a stopped member; see state_copy.h. */
 #include "cmd/raftkv-etcd/state_copy.h"
 
-#include <errno.h>
 #include <limits.h>
 #include <signal.h>
-#include <stdio.h>
-#include <stdlib.h>
 
 #include "lib/base/mem.h"
+#include "lib/base/temp_dir.h"
 
 struct scratch {
-    char path[PATH_MAX + 32];
-    bool made;
+    char path[PATH_MAX]; /* "" if it could not be made */
     sigset_t before;
 };
 
@@ -23,9 +20,7 @@ static int scratch_begin(struct scratch *s, const char *temp_dir, struct err *er
     sigaddset(&ending, SIGTERM);
     sigaddset(&ending, SIGHUP);
     sigprocmask(SIG_BLOCK, &ending, &s->before);
-    snprintf(s->path, sizeof(s->path), "%s/raftkv-export-XXXXXX", temp_dir);
-    s->made = mkdtemp(s->path) != NULL;
-    return s->made ? 0 : err_errno(err, ERR_IO, errno, "cannot create a directory in %s", temp_dir);
+    return temp_dir_make(temp_dir, "raftkv-export-", s->path, sizeof(s->path), err);
 }
 
 /* Opens `file` unless `code` is an error, and frees its name. */
@@ -34,7 +29,7 @@ static int scratch_end(struct scratch *s, int code, char *file, struct kv_view *
 {
     if (code == 0)
         code = kv_view_open_file(file, true, view, err);
-    if (s->made && verify_scratch_erase(s->path, code ? NULL : err) != 0 && code == 0)
+    if (s->path[0] && temp_dir_erase(s->path, code ? NULL : err) != 0 && code == 0)
         code = ERR_IO;
     sigprocmask(SIG_SETMASK, &s->before, NULL);
     mem_free(file);

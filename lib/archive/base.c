@@ -8,6 +8,7 @@
 
 #include "lib/archive/workspace.h"
 #include "lib/base/clock.h"
+#include "lib/base/durable_file.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
 #include "lib/store/sqlite/write_pace.h"
@@ -132,7 +133,7 @@ static int download_parts(struct archive *a, struct object *base, uint64_t bytes
         buf_release(&contents);
         code = code ? code : archive_progress(a, "downloading a base", offset, bytes, err);
     }
-    if (code == 0 && fsync(fd) != 0)
+    if (code == 0 && !durable_sync_file(fd))
         code = file_failed(path, "sync", errno, err);
     close(fd);
     return code;

@@ -2,15 +2,13 @@
 
 #include <dirent.h>
 #include <errno.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "lib/base/prng.h"
+#include "lib/base/temp_dir.h"
 #include "lib/base/text_file.h"
-#include "lib/store/inspect.h"
 #include "lib/store/state/kv_store.h"
 
 #define WORKSPACE_PREFIX ".raftkv-archive."
@@ -27,7 +25,7 @@ static void delete_if_abandoned(const char *parent, const char *name)
     if (lstat(path, &st) != 0 || !S_ISDIR(st.st_mode) || st.st_uid != geteuid() ||
         !text_file_filled(lock) || data_dir_open(path, &dir, &ignored) != 0)
         return;
-    data_dir_erase(path, &ignored);
+    temp_dir_erase(path, &ignored);
     data_dir_close(dir);
 }
 
@@ -45,26 +43,23 @@ static void delete_abandoned(const char *parent)
 int workspace_open(struct workspace *w, const char *parent, struct err *err)
 {
     char path[PATH_MAX - NAME_MAX];
+    struct err why;
     w->dir = NULL;
-    if (snprintf(path, sizeof(path), "%s/" WORKSPACE_PREFIX "%016" PRIx64, parent, random_id()) >=
-        (int)sizeof(path))
-        return err_set(err, ERR_USAGE, "the name of the directory is too long");
     delete_abandoned(parent);
-    if (mkdir(path, 0700) != 0) {
-        const int code = errno == ENOSPC || errno == EDQUOT ? ERR_DISK_FULL : ERR_USAGE;
-        return err_errno(err, code, errno, "%s: cannot create a temporary directory there", parent);
-    }
+    if (temp_dir_make(parent, WORKSPACE_PREFIX, path, sizeof(path), &why) != 0)
+        return err_copy(
+            err, why.errnum == ENOSPC || why.errnum == EDQUOT ? ERR_DISK_FULL : ERR_USAGE, &why);
     snprintf(w->state, sizeof(w->state), "%s/kv.%d.db", path, WORKSPACE_GENERATION);
     int code = data_dir_open(path, &w->dir, err);
     if (code != 0)
-        data_dir_erase(path, NULL);
+        temp_dir_erase(path, NULL);
     return code;
 }
 
 void workspace_close(struct workspace *w)
 {
     if (w->dir)
-        data_dir_erase(data_dir_path(w->dir), NULL);
+        temp_dir_erase(data_dir_path(w->dir), NULL);
     data_dir_close(w->dir);
     w->dir = NULL;
 }

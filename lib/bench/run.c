@@ -7,9 +7,9 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/base/temp_dir.h"
 #include "lib/base/text_file.h"
 #include "lib/bench/bench_internal.h"
-#include "lib/check/run/directory.h"
 
 enum {
     FORM_MS = 30000,
@@ -94,7 +94,7 @@ static int begin(struct bench *b, struct err *err)
     if (code == 0 && o->history && text_file_is_pipe(o->history))
         code = open_history(b, err);
     if (code == 0 && !o->endpoints)
-        code = directory_make_temporary("raftkv-bench", b->dir, sizeof(b->dir), err);
+        code = temp_dir_make(NULL, "raftkv-bench-", b->dir, sizeof(b->dir), err);
     if (code != 0) {
         b->dir[0] = '\0';
         return code;
@@ -321,7 +321,7 @@ int bench_execute(const struct bench_options *options, struct bench_report *repo
         fleet_release(&b->fleet);
     }
     if (b->dir[0])
-        directory_erase(b->dir);
+        temp_dir_erase(b->dir, NULL);
     keys_release(&b->keys);
     mem_free(b);
     signal(SIGPIPE, on_pipe);

@@ -1,14 +1,12 @@
 #include "lib/etcd_files/snapshot_keys.h"
 
-#include <errno.h>
 #include <limits.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "lib/base/mem.h"
 #include "lib/base/sha256.h"
+#include "lib/base/temp_dir.h"
 #include "lib/etcd_files/key_row.h"
 
 enum { SECTOR_BYTES = 512, PIECE_BYTES = 1 << 20 };
@@ -57,14 +55,12 @@ static int take_row(void *keys, const struct bolt_row *row, struct err *err)
 /* The temporary file loses its name at once, so that no signal leaves it behind. */
 static int open_scratch(struct snapshot_keys *s, const char *temp_dir, struct err *err)
 {
-    char directory[PATH_MAX], path[PATH_MAX + sizeof("/" SCRATCH_NAME)];
-    snprintf(directory, sizeof(directory), "%s/raftkv-backup-XXXXXX", temp_dir);
-    if (!mkdtemp(directory))
-        return err_errno(err, ERR_IO, errno, "cannot create a directory in %s", temp_dir);
-    int code = scratch_open(directory, LAST_REVISION, &s->scratch, err);
-    snprintf(path, sizeof(path), "%s/" SCRATCH_NAME, directory);
-    unlink(path);
-    rmdir(directory);
+    char directory[PATH_MAX];
+    int code = temp_dir_make(temp_dir, "raftkv-backup-", directory, sizeof(directory), err);
+    if (code != 0)
+        return code;
+    code = scratch_open(directory, LAST_REVISION, &s->scratch, err);
+    temp_dir_erase(directory, NULL);
     return code;
 }
 

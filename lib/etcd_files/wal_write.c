@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "lib/base/check.h"
+#include "lib/base/durable_file.h"
 #include "lib/etcd_files/bolt_read.h"
 
 enum { FILE_BYTES_MAX = 1 << 30, PAGE_BYTES = 4096, HEAD_BYTES = 16, ELEMENT_BYTES = 16 };
@@ -50,15 +51,13 @@ static void save(struct writer *w, const char *directory, const char *name)
 {
     if (w->code != 0)
         return;
-    int dir = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int fd = dir < 0 ? -1 : openat(dir, name, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    if (fd < 0 || pwrite(fd, w->file.data, w->file.len, 0) != (ssize_t)w->file.len ||
-        fsync(fd) != 0 || fsync(dir) != 0)
-        w->code = err_errno(w->err, ERR_IO, errno, "%s/%s: cannot write", directory, name);
+    char path[PATH_MAX + NAME_MAX];
+    snprintf(path, sizeof(path), "%s/%s", directory, name);
+    int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    if (fd < 0 || !durable_write(fd, contents(&w->file)) || !durable_sync_name(path))
+        w->code = err_errno(w->err, ERR_IO, errno, "%s: cannot write", path);
     if (fd >= 0)
         close(fd);
-    if (dir >= 0)
-        close(dir);
     buf_clear(&w->file);
 }
 

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/durable_file.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/member/member_internal.h"
@@ -53,30 +54,14 @@ const char *members_file_read(struct members_file *f)
     return f->text;
 }
 
-static int sync_directory(struct members_file *f)
-{
-    const char *path = data_dir_path(f->member->dir);
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    bool synced = fd >= 0 && fsync(fd) == 0;
-    int code = synced ? 0 : err_errno(&f->err, ERR_IO, errno, "cannot sync %s", path);
-    if (fd >= 0)
-        close(fd);
-    return code;
-}
-
 static int replace(struct members_file *f)
 {
     char path[PATH_MAX], next[PATH_MAX];
-    size_t len = strlen(f->text);
     unlink(path_of(f, ".new", next));
     int fd = open(next, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    errno = fd >= 0 ? ENOSPC : errno; /* the cause of a short write */
-    bool stored = fd >= 0 && write(fd, f->text, len) == (ssize_t)len && fsync(fd) == 0 &&
-                  rename(next, path_of(f, "", path)) == 0;
-    int code = stored ? 0 : err_errno(&f->err, ERR_IO, errno, "cannot write %s", next);
-    if (fd >= 0)
-        close(fd);
-    return code ? code : sync_directory(f);
+    return durable_publish(fd, slice_str(f->text), next, path_of(f, "", path))
+               ? 0
+               : err_errno(&f->err, ERR_IO, errno, "cannot write %s", next);
 }
 
 static bool run(void *members_file, struct work_list *list)

@@ -19,6 +19,7 @@
 
 #include "lib/base/cause.h"
 #include "lib/base/check.h"
+#include "lib/base/durable_file.h"
 #include "lib/base/mem.h"
 #include "lib/store/fault/fault_vfs.h"
 #include "lib/store/inspect.h"
@@ -34,21 +35,11 @@ static int code_of(int errnum)
 
 static int parent_sync(const char *path, struct err *err)
 {
-    char *copy = mem_strdup(path);
-    char *slash = strrchr(copy, '/');
-    ASSERT(slash); /* the path is absolute */
-    slash[slash == copy ? 1 : 0] = '\0';
     int errnum = fault_directory_sync();
-    int fd = open(copy, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (!errnum && (fd < 0 || fsync(fd) != 0))
+    if (!errnum && !durable_sync_name(path))
         errnum = errno;
-    int code = 0;
-    if (errnum)
-        code = err_errno(err, ERR_IO, errnum, "%s: cannot sync the directory", copy);
-    if (fd >= 0)
-        close(fd);
-    mem_free(copy);
-    return code;
+    return errnum ? err_errno(err, ERR_IO, errnum, "%s: cannot sync the directory above it", path)
+                  : 0;
 }
 
 /* If the directory is readable by its group and closed to others, its owner evidently wants the

@@ -311,31 +311,6 @@ int data_dir_copy(const char *from, const char *to, struct data_dir **copy, stru
     return 0;
 }
 
-static int erase_one(void *argument, const char *name)
-{
-    struct copying *c = argument;
-    if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0)
-        return 0;
-    if (unlinkat(c->from->fd, name, 0) != 0 && errno != ENOENT)
-        return err_errno(c->err, ERR_IO, errno, "%s/%s: cannot delete", c->from->path, name);
-    return 0;
-}
-
-int data_dir_erase(const char *path, struct err *err)
-{
-    struct data_dir d;
-    struct copying c = {.from = &d, .err = err};
-    int code = source_open(path, &d, err);
-    if (code == 0)
-        code = data_dir_each(&d, erase_one, &c, err);
-    source_close(&d);
-    if (code == ERR_NOT_FOUND)
-        return 0;
-    if (code == 0 && rmdir(path) != 0)
-        code = err_errno(err, ERR_IO, errno, "%s: cannot delete", path);
-    return code;
-}
-
 /* ---- findings ---- */
 
 void inspect_show_key(struct slice key, struct buf *out)

@@ -51,7 +51,7 @@ int data_dir_refuse_foreign(const char *dir, int code, struct err *err);
 /*
  * Copies raft.db, its segments and the state files, with their -wal and -journal files, and the finished
  * snapshot files into the new directory `to`, and opens that directory. The caller releases it
- * with data_dir_close and then data_dir_erase. After an error, `to` may exist and must be erased
+ * with data_dir_close and then temp_dir_erase. After an error, `to` may exist and must be erased
  * too.
  *
  * Errors: ERR_LOCKED (the message names the process that uses `from`), ERR_DISK_FULL (it gives
@@ -61,8 +61,6 @@ int data_dir_copy(const char *from, const char *to, struct data_dir **copy, stru
 /* Copies a state file or a snapshot, with its -wal file if it has one, into `to` as
  * kv.<generation>.db. Errors: ERR_NOT_FOUND, ERR_IO, ERR_DISK_FULL. */
 int state_file_copy(const char *from, struct data_dir *to, uint64_t generation, struct err *err);
-/* Deletes a directory and the files in it. A missing directory is not an error. */
-int data_dir_erase(const char *path, struct err *err);
 
 /* ---- raft.db ---- */
 

@@ -9,6 +9,7 @@
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
+#include "lib/base/temp_dir.h"
 #include "lib/kv/cluster_id.h"
 #include "lib/kv/mirror/mirror_verify.h"
 #include "lib/store/state/kv_store.h"
@@ -410,7 +411,7 @@ void data_directory_look(struct data_directory *d, const char *path, const char 
         data_dir_close(d->in.copy);
         d->in.copy = NULL;
     }
-    if (data_dir_erase(to, &err) != 0)
+    if (temp_dir_erase(to, &err) != 0)
         sink->tell(sink->self, FINDING_NOTE, err.text);
     mem_free(to);
 }

@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "lib/base/mem.h"
+#include "lib/base/temp_dir.h"
 #include "lib/store/backup/restore.h"
 #include "lib/store/log/log_end.h"
 #include "lib/verify/data_internal.h"
@@ -333,7 +334,7 @@ static int copy_and_found(const char *from, const char *to, kv_version above, co
     int code = verify_latest_state(from, scratch, &latest, err);
     if (code == 0)
         code = restore_state_above(latest.file, to, above, restored, err);
-    if (data_dir_erase(path, code ? NULL : err) != 0 && code == 0)
+    if (temp_dir_erase(path, code ? NULL : err) != 0 && code == 0)
         code = ERR_IO;
     mem_free(latest.file);
     mem_free(path);

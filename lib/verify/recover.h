@@ -38,7 +38,7 @@ struct latest_state {
     bool lacks_wal;  /* raft.db-wal is missing, so any number of entries may be lost */
 };
 /* Builds that state from a copy of the directory in `scratch`, which the caller erases with
- * verify_scratch_erase. The errors are those of data_dir_copy, and ERR_CORRUPT. */
+ * temp_dir_erase. The errors are those of data_dir_copy, and ERR_CORRUPT. */
 int verify_latest_state(const char *path, const char *scratch, struct latest_state *out,
                         struct err *err);
 

@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
+#include "lib/base/temp_dir.h"
 #include "lib/verify/replay_internal.h"
 #include "lib/verify/scratch_internal.h"
 
@@ -222,7 +223,7 @@ int replay_run(const struct replay_inputs *inputs, const char *scratch,
     else if (code)
         tell_failure(&p, &why);
     release(&p);
-    if (data_dir_erase(copy, &why) != 0 || data_dir_erase(built, &why) != 0)
+    if (temp_dir_erase(copy, &why) != 0 || temp_dir_erase(built, &why) != 0)
         sink->tell(sink->self, FINDING_NOTE, why.text);
     mem_free(copy);
     mem_free(built);

@@ -37,7 +37,7 @@ struct salvaged {
 
 /*
  * Builds the latest state that can be had from a copy of `path` in `scratch`, which the caller erases with
- * verify_scratch_erase. The sink receives the damage as FINDING_NOTE, and what is dropped as FINDING_FACT.
+ * temp_dir_erase. The sink receives the damage as FINDING_NOTE, and what is dropped as FINDING_FACT.
  * The errors are those of data_dir_copy, ERR_USAGE, and ERR_CORRUPT if nothing can be saved.
  */
 int verify_salvage(const char *path, const char *scratch, const struct salvage_options *options,

@@ -55,7 +55,4 @@ int verify_replay(const char *path, const char *from, const char *scratch,
 enum { VERIFY_FORMAT_BYTES = 392 };
 const char *verify_format(const struct state_header *h, char out[VERIFY_FORMAT_BYTES]);
 
-/* Deletes a scratch directory, including anything that an interrupted check left in it. */
-int verify_scratch_erase(const char *scratch, struct err *err);
-
 #endif

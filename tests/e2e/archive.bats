@@ -60,6 +60,33 @@ load archive
     assert_output --partial "at version $version,"
 }
 
+@test "in a directory that may be written but not listed, a command succeeds only after it has synced the file system" {
+    local as=() command
+    [ "$(id -u)" -ne 0 ] || as=(setpriv '--bounding-set=-dac_override,-dac_read_search' --inh-caps=-all)
+    mkdir -m 300 drop
+    "${as[@]}" test ! -r drop -a -x "$RAFTKV_BIN/raftkv-ctl" || skip "root cannot give up its rights here"
+    start_cluster 1
+    use_archive
+    ctl put a 1
+    start_archiver
+    stop_archiver
+    ctl backup b.db
+    export ASAN_OPTIONS=${ASAN_OPTIONS:-}:detect_leaks=0 RAFTKV_ENDPOINTS
+    RAFTKV_ENDPOINTS=$(endpoints)
+    for command in 'raftkv-ctl backup' 'raftkv-ctl archive get' 'raftkv-etcd export b.db'; do
+        # shellcheck disable=SC2086
+        run -0 strace -f -o calls -e trace=syncfs -e inject=syncfs:retval=0 "${as[@]}" $command drop/file
+        grep -q 'syncfs(.*INJECTED' calls
+        rm drop/file
+        # shellcheck disable=SC2086
+        run -70 strace -f -o calls -e trace=syncfs -e inject=syncfs:error=EIO "${as[@]}" $command drop/file
+        assert_output --partial 'Input/output error'
+        rm drop/file
+    done
+    chmod 700 drop
+    assert_equal "$(ls -A drop)" ''
+}
+
 @test "log lists only what has changed, and diff and revert take their earlier state from the archive" {
     local first time
     start_cluster 1

@@ -9,7 +9,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "lib/check/run/directory.h"
+#include "lib/base/temp_dir.h"
 #include "lib/net/http/curl_setup.h"
 #include "lib/net/http/http_client.h"
 #include "lib/net/tls/certs.h"
@@ -34,7 +34,7 @@ static void make_tls(void)
     char cert[PATH_BYTES], key[PATH_BYTES], ca[PATH_BYTES];
     const struct certs_subject node = {.name = "n", .hosts = "127.0.0.1"};
     struct certs_result made;
-    CHECK_EQ(directory_make_temporary("raftkv-tls", f.dir, sizeof(f.dir), NULL), 0);
+    CHECK_EQ(temp_dir_make(NULL, "raftkv-tls-", f.dir, sizeof(f.dir), NULL), 0);
     const struct certs_options options = {
         .dir = f.dir, .subjects = &node, .subject_count = 1, .days = 1};
     CHECK_EQ(certs_write(&options, &made, NULL), 0);
@@ -92,7 +92,7 @@ static void end(void)
     loop_free(f.loop);
     curl_setup_tls(NULL);
     tls_free(f.tls);
-    directory_erase(f.dir);
+    temp_dir_erase(f.dir, NULL);
 }
 
 static void on_done(void *unused, const struct http_result *result)

@@ -9,7 +9,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "lib/check/run/directory.h"
+#include "lib/base/temp_dir.h"
 #include "lib/net/http/curl_setup.h"
 #include "lib/net/io_threads.h"
 #include "lib/net/net_internal.h"
@@ -70,13 +70,13 @@ static void make_tls(void)
     const struct certs_options options = {
         .dir = f.dir, .subjects = &node, .subject_count = 1, .days = 1};
     struct certs_result made;
-    REQUIRE(directory_make_temporary("raftkv-tls", f.dir, sizeof(f.dir), NULL) == 0);
+    REQUIRE(temp_dir_make(NULL, "raftkv-tls-", f.dir, sizeof(f.dir), NULL) == 0);
     REQUIRE(certs_write(&options, &made, NULL) == 0);
     snprintf(cert, sizeof(cert), "%s/n.crt", f.dir);
     snprintf(key, sizeof(key), "%s/n.key", f.dir);
     snprintf(ca, sizeof(ca), "%s/ca.crt", f.dir);
     CHECK_EQ(tls_new(&(struct tls_files){.cert = cert, .key = key, .ca = ca}, &f.tls, NULL), 0);
-    directory_erase(f.dir);
+    temp_dir_erase(f.dir, NULL);
 }
 
 static void begin(unsigned threads, unsigned connections_max)

@@ -5,7 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/check/run/directory.h"
+#include "lib/base/temp_dir.h"
 #include "lib/store/sqlite/page_sum.h"
 #include "tests/support/cases.h"
 
@@ -37,7 +37,7 @@ static void each_kind_of_damage_makes_a_state_unsound(void)
 {
     char text[DAMAGE_TEXT_BYTES];
     struct prng p;
-    REQUIRE(directory_make_temporary("raftkv-damage", dir, sizeof(dir), NULL) == 0);
+    REQUIRE(temp_dir_make(NULL, "raftkv-damage-", dir, sizeof(dir), NULL) == 0);
     for (enum damage_kind kind = DAMAGE_BIT; kind <= DAMAGE_DELETED; kind++)
         for (uint64_t seed = 1; seed <= SEEDS; seed++) {
             case_row("kind %d, seed %d", (int)kind, (int)seed);
@@ -51,7 +51,7 @@ static void each_kind_of_damage_makes_a_state_unsound(void)
     write_pages("kv.1.db", PAGES);
     CHECK(truncate(path_of("kv.1.db"), (PAGES - 1) * PAGE_BYTES) == 0);
     CHECK(!damage_state_is_sound(dir, "kv.1.db"));
-    directory_erase(dir);
+    temp_dir_erase(dir, NULL);
 }
 
 static void only_the_latest_state_and_the_files_of_the_log_are_chosen(void)
@@ -62,7 +62,7 @@ static void only_the_latest_state_and_the_files_of_the_log_are_chosen(void)
     unsigned logs = 0, wals = 0;
     struct prng p;
     prng_seed(&p, 1);
-    REQUIRE(directory_make_temporary("raftkv-damage", dir, sizeof(dir), NULL) == 0);
+    REQUIRE(temp_dir_make(NULL, "raftkv-damage-", dir, sizeof(dir), NULL) == 0);
     CHECK(!damage_state_file(dir, name) && !damage_log_file(dir, &p, name));
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         write_pages(names[i], 1);
@@ -77,7 +77,7 @@ static void only_the_latest_state_and_the_files_of_the_log_are_chosen(void)
     CHECK(logs > 0 && wals > 0 && logs + wals == SEEDS);
     CHECK_EQ(damage_file(dir, "kv.12.db", DAMAGE_BIT, &p, text, NULL), ERR_IO);
     CHECK(damage_state_is_sound(dir, "kv.9.db"));
-    directory_erase(dir);
+    temp_dir_erase(dir, NULL);
 }
 
 static const struct test_case cases[] = {

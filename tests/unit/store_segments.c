@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/temp_dir.h"
 #include "lib/store/fault/test_vfs.h"
 #include "lib/store/inspect.h"
 #include "lib/store/log/log_dir.h"
@@ -106,7 +107,7 @@ static struct log_facts inspect(const char *path)
     must(data_dir_copy(path, scratch, &copy.copy, NULL) == 0);
     log_inspect(&copy, NULL, NULL, &facts);
     data_dir_close(copy.copy);
-    must(data_dir_erase(scratch, NULL) == 0);
+    must(temp_dir_erase(scratch, NULL) == 0);
     return facts;
 }
 

@@ -11,6 +11,7 @@
 #include "cmd/raftkv-ctl/archive/subcommands.h"
 #include "cmd/raftkv-ctl/shard/shard.h"
 #include "lib/archive/extract.h"
+#include "lib/base/durable_file.h"
 #include "lib/base/mem.h"
 #include "lib/base/path.h"
 #include "lib/base/text_file.h"
@@ -33,7 +34,7 @@ static int prepare_directory(struct destination *d, const char *path, struct err
                        "each shard has its own versions; give a time, or --line and a file");
     if (access(d->file, F_OK) == 0)
         return err_set(err, ERR_USAGE, "%s has a backup already; give a new directory", path);
-    d->made = mkdir(path, 0700) == 0;
+    d->made = durable_mkdir(path, 0700);
     if (!d->made && errno != EEXIST)
         return err_errno(err, ERR_USAGE, errno, "%s: cannot create the directory", path);
     return 0;
@@ -55,20 +56,10 @@ static int prepare_file(struct destination *d, const char *path, struct err *err
     return backup_refuse_name(d->file, err);
 }
 
-static bool sync_path(const char *path)
+static int deliver(const struct extracted *s, const char *path, struct err *err)
 {
-    const int fd = open(path, O_RDONLY | O_CLOEXEC);
-    const bool synced = fd >= 0 && (fsync(fd) == 0 || errno == EINVAL);
-    if (fd >= 0)
-        close(fd);
-    return synced;
-}
-
-static int deliver(const struct destination *d, const struct extracted *s, const char *path,
-                   struct err *err)
-{
-    if (sync_path(s->workspace.state) && rename(s->workspace.state, path) == 0 &&
-        sync_path(d->directory))
+    const char *state = s->workspace.state;
+    if (durable_publish(open(state, O_RDONLY | O_CLOEXEC), slice_of(NULL, 0), state, path))
         return 0;
     return err_errno(err, ERR_IO, errno, "%s: cannot write", path);
 }
@@ -100,7 +91,7 @@ static int deliver_file(const struct ctl *c, const struct destination *d, const 
                 err, ERR_USAGE,
                 "the store was sharded, so one file cannot hold it; give a new directory "
                 "with a slash at its end, or --line for only one shard");
-    int code = deliver(d, s, d->file, err);
+    int code = deliver(s, d->file, err);
     if (code == 0)
         print_state(c, s, reading_options.path);
     return code;
@@ -121,7 +112,7 @@ static int deliver_shards(const struct ctl *c, const struct destination *d,
         snprintf(path, sizeof(path), "%sshard%zu.db", d->directory, i + 1);
         files[i] = (struct backup_result){.path = mem_strdup(path), .facts = x->states[i].facts};
         maps[i] = x->states[i].map;
-        code = deliver(d, &x->states[i], path, err);
+        code = deliver(&x->states[i], path, err);
     }
     code = code ? code : backup_shards_finish(d->directory, files, maps, x->count, err);
     for (size_t i = 0; i < x->count && files[i].path; i++) {

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "lib/base/check.h"
+#include "lib/base/durable_file.h"
 #include "lib/kv/range.h"
 
 static const char magic[] = "RKVplan2", short_magic[] = "RKVplan1";
@@ -136,7 +137,7 @@ int plan_keep(struct plan *p, struct err *err)
     unkept = NULL;
     kept = p->path;
     catch_signals();
-    return fdatasync(p->fd) == 0
+    return durable_sync_file(p->fd) && durable_sync_name(p->path)
                ? 0
                : err_errno(err, ERR_IO, errno, "cannot write the plan %s", p->path);
 }

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "lib/base/durable_file.h"
 #include "lib/base/mem.h"
 #include "lib/base/path.h"
 #include "lib/base/text_file.h"
@@ -196,26 +197,23 @@ static int end_line(struct buf *text, struct slice key)
 }
 
 /* With `watched`, it writes the lines of an origin file. */
-static bool put_lines(int fd, const struct cursor *c, const struct client_watch_options *watched)
+static int put_lines(struct buf *text, const struct cursor *c,
+                     const struct client_watch_options *watched)
 {
-    struct buf text;
-    buf_init(&text, FILE_BYTES);
     int code = 0;
     if (watched) {
-        code = buf_append_str(&text, watched->key.data ? "key" : "prefix");
-        code = code ? code : end_line(&text, key_or_prefix(watched));
+        code = buf_append_str(text, watched->key.data ? "key" : "prefix");
+        code = code ? code : end_line(text, key_or_prefix(watched));
     }
     for (size_t i = 0; i < c->count && code == 0; i++) {
         const struct cursor_range *r = &c->ranges[i];
-        code = watched ? buf_printf(&text, "%s ", r->origin.ids) : 0;
+        code = watched ? buf_printf(text, "%s ", r->origin.ids) : 0;
         if (code == 0)
-            code = r->position == CLIENT_NOW ? buf_append_str(&text, "now")
-                                             : buf_printf(&text, "%" PRIu64, r->position);
-        code = code ? code : end_line(&text, shard_key(&r->start));
+            code = r->position == CLIENT_NOW ? buf_append_str(text, "now")
+                                             : buf_printf(text, "%" PRIu64, r->position);
+        code = code ? code : end_line(text, shard_key(&r->start));
     }
-    bool written = code == 0 && dprintf(fd, "%s", (const char *)text.data) >= 0;
-    buf_release(&text);
-    return written;
+    return code;
 }
 
 static int replace(const char *path, const struct cursor *c,
@@ -226,14 +224,15 @@ static int replace(const char *path, const struct cursor *c,
     code = code ? code : name_beside(path, watched ? ORIGIN_SUFFIX "~" : ".partial", partial, err);
     if (code != 0)
         return code;
-    int fd = open(partial, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0666);
-    if (fd < 0)
-        return err_errno(err, ERR_USAGE, errno, "cannot create %s", partial);
-    if (!put_lines(fd, c, watched) || fdatasync(fd) != 0 || rename(partial, final) != 0) {
-        code = err_errno(err, ERR_IO, errno, "cannot write %s", final);
-        unlink(partial);
-    }
-    close(fd);
+    struct buf text;
+    buf_init(&text, FILE_BYTES);
+    const bool fits = put_lines(&text, c, watched) == 0;
+    int fd = fits ? open(partial, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0666) : -1;
+    if (fits && fd < 0)
+        code = err_errno(err, ERR_USAGE, errno, "cannot create %s", partial);
+    else if (!durable_publish(fd, slice_of(text.data, text.len), partial, final))
+        code = err_errno(err, ERR_IO, fits ? errno : EFBIG, "cannot write %s", final);
+    buf_release(&text);
     return code;
 }
 

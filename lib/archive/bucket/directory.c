@@ -15,6 +15,7 @@
 
 #include "lib/archive/bucket/bucket_internal.h"
 #include "lib/base/clock.h"
+#include "lib/base/durable_file.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
 
@@ -54,13 +55,10 @@ static void format_path(const struct directory *d, const char *name, char out[PA
     snprintf(out, PATH_MAX, "%s/%.*s", d->root, BUCKET_NAME_BYTES + NAME_MAX, name);
 }
 
-/* Removes the last component of a path below the root. Returns false if the path is the root. */
-static bool to_parent(const struct directory *d, char *path)
+/* Removes the last component of a path below the root. */
+static void to_parent(char *path)
 {
-    char *slash = strrchr(path + strlen(d->root), '/');
-    if (slash)
-        *slash = '\0';
-    return slash != NULL;
+    *strrchr(path, '/') = '\0';
 }
 
 static bool is_mount_point(const struct directory *d)
@@ -86,16 +84,12 @@ static int check_root(const struct directory *d, struct err *err)
     return 0;
 }
 
-/* Another process may have emptied and removed the folder. Some network file systems answer EINVAL, because their
- * servers sync each change of a folder. */
-static int sync_folder(const char *path, struct err *err)
+/* Another process may have emptied and removed the folder. */
+static int sync_name(const char *path, struct err *err)
 {
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0)
-        return errno == ENOENT ? 0 : report_errno("open", path, err);
-    int code = fsync(fd) == 0 || errno == EINVAL ? 0 : report_errno("sync", path, err);
-    close(fd);
-    return code;
+    return durable_sync_name(path) || errno == ENOENT
+               ? 0
+               : report_errno("sync the folder of", path, err);
 }
 
 /* ---- writing ---- */
@@ -136,7 +130,7 @@ static bool write_and_sync(int fd, struct slice data)
         if (n > 0)
             done += (size_t)n;
     }
-    return fsync(fd) == 0;
+    return durable_sync_file(fd);
 }
 
 static int directory_put(struct bucket *b, const char *name, struct slice data, struct err *err)
@@ -155,13 +149,13 @@ static int directory_put(struct bucket *b, const char *name, struct slice data, 
         code = report_errno("write", path, err);
     if (close(fd) != 0 && !code)
         code = report_errno("write", path, err);
-    if (!code && rename(temporary, path) != 0)
+    if (!code && !durable_rename(AT_FDCWD, temporary, path, true))
         code = report_errno("create", path, err);
     if (code)
         unlink(temporary);
     /* Existing folders are synced too, because the process that made them may have been killed before its sync. */
-    while (!code && to_parent(d, path))
-        code = sync_folder(path, err);
+    for (; !code && strcmp(path, d->root) != 0; to_parent(path))
+        code = sync_name(path, err);
     return code ? code : check_root(d, err);
 }
 
@@ -175,10 +169,11 @@ static int directory_delete(struct bucket *b, const char *name, struct err *err)
     format_path(d, name, path);
     if (unlink(path) != 0 && errno != ENOENT)
         return report_errno("delete", path, err);
-    to_parent(d, path);
-    code = sync_folder(path, err);
+    to_parent(path);
+    if (!durable_sync_directory(path) && errno != ENOENT)
+        code = report_errno("sync", path, err);
     while (!code && strcmp(path, d->root) != 0 && unlinkat(AT_FDCWD, path, AT_REMOVEDIR) == 0)
-        to_parent(d, path);
+        to_parent(path);
     return code;
 }
 
@@ -287,17 +282,15 @@ static void directory_close(struct bucket *b)
 
 static int create_root(const struct directory *d, struct err *err)
 {
-    char parent[PATH_MAX];
-    format_path(d, "..", parent);
-    if (mkdir(d->root, 0700) == 0)
-        return sync_folder(parent, err);
+    if (durable_mkdir(d->root, 0700))
+        return 0;
     if (errno == ENOENT || errno == ENOTDIR)
         return err_set(err, ERR_USAGE, "cannot create %s: its parent directory does not exist",
                        d->root);
     if (errno != EEXIST)
         return report_errno("create", d->root, err);
-    /* Its creator may have been killed before the sync. The parent of an existing root need not be readable. */
-    sync_folder(parent, NULL);
+    /* Its creator may have been killed before the sync. */
+    (void)durable_sync_name(d->root);
     return 0;
 }
 

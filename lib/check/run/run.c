@@ -7,8 +7,8 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/base/temp_dir.h"
 #include "lib/check/run/admin.h"
-#include "lib/check/run/directory.h"
 
 enum {
     FORM_MS = 30000,
@@ -47,7 +47,7 @@ void run_report_release(struct run_report *r)
 static int make_directory(struct run *r, struct err *err)
 {
     if (!r->options->report) {
-        int code = directory_make_temporary("raftkv-run", r->dir, sizeof(r->dir), err);
+        int code = temp_dir_make(NULL, "raftkv-run-", r->dir, sizeof(r->dir), err);
         r->temporary = code == 0;
         if (code != 0)
             return code;
@@ -334,7 +334,7 @@ static void judge_all(struct run *r, bool whole)
 static void leave_directory(struct run *r)
 {
     if (r->temporary && r->report->verdict != RUN_VIOLATED)
-        directory_erase(r->dir);
+        temp_dir_erase(r->dir, NULL);
     else
         snprintf(r->report->dir, sizeof(r->report->dir), "%s", r->dir);
 }
@@ -383,7 +383,7 @@ int run_execute(const struct run_options *options, struct run_report *report, st
     load_release(&r->load);
     schedule_release(&r->schedule);
     if (code != 0 && r->temporary)
-        directory_erase(r->dir);
+        temp_dir_erase(r->dir, NULL);
     else
         leave_directory(r);
     mem_free(r->backups);

@@ -9,8 +9,8 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/base/temp_dir.h"
 #include "lib/check/run/committed.h"
-#include "lib/check/run/directory.h"
 #include "lib/check/run/run_internal.h"
 #include "lib/store/backup/restore.h"
 #include "lib/verify/backup/backup.h"
@@ -195,7 +195,7 @@ static int restore_and_judge(struct run *r, const struct taken *t, const char *p
     }
     kv_writer_close(writer);
     data_dir_close(dir);
-    directory_erase(path);
+    temp_dir_erase(path, NULL);
     return code;
 }
 

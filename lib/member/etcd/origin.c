@@ -14,6 +14,7 @@
 
 #include "lib/base/cause.h"
 #include "lib/base/clock.h"
+#include "lib/base/durable_file.h"
 #include "lib/base/hash.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
@@ -38,34 +39,16 @@ static int failure(struct err *err, const char *path, const char *what)
                      "%s: cannot %s", path, what);
 }
 
-static int sync_path(const char *path, struct err *err)
+static int sync_folder(const char *path, struct err *err)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    int code = fd >= 0 && fsync(fd) == 0 ? 0 : failure(err, path, "sync");
-    if (fd >= 0)
-        close(fd);
-    return code;
+    return durable_sync_directory(path) ? 0 : failure(err, path, "sync");
 }
 
-/* Creates the directory and those above it, durably. */
 static int make_directory(const char *path, struct err *err)
 {
-    char parent[PATH_MAX];
-    struct stat st;
-    if (stat(path, &st) == 0)
-        return 0;
-    size_t len = (size_t)snprintf(parent, sizeof(parent), "%s", path);
-    if (len >= sizeof(parent))
+    if (strlen(path) >= PATH_MAX)
         return err_set(err, ERR_USAGE, "the path of --data-dir is too long");
-    while (len > 1 && parent[len - 1] == '/')
-        len--;
-    while (len > 0 && parent[len - 1] != '/')
-        len--;
-    snprintf(parent + len, sizeof(parent) - len, "%s", len > 0 ? "" : ".");
-    int code = strcmp(parent, path) != 0 ? make_directory(parent, err) : 0;
-    if (code == 0 && mkdir(path, 0700) != 0 && errno != EEXIST)
-        code = failure(err, path, "create the directory");
-    return code ? code : sync_path(parent, err);
+    return durable_mkdir_all(path) ? 0 : failure(err, path, "create the directory");
 }
 
 /* Supervisors take a member without these folders for empty, and restore a backup over it. */
@@ -77,27 +60,21 @@ static int make_folders(const struct dropin *d, struct err *err)
     return code ? code : make_directory(path_of(d, FENCE, path), err);
 }
 
-static int write_text(const char *path, int flags, const char *text, struct err *err)
+static int overwrite(const char *path, const char *text, struct err *err)
 {
-    int code = 0, fd = open(path, O_WRONLY | O_CLOEXEC | flags, 0600);
-    errno = fd >= 0 ? ENOSPC : errno; /* the cause of a short write */
-    if (fd < 0 || write(fd, text, strlen(text)) != (ssize_t)strlen(text) || fsync(fd) != 0)
-        code = failure(err, path, "write");
+    int fd = open(path, O_WRONLY | O_CLOEXEC);
+    int code = fd >= 0 && durable_write(fd, slice_str(text)) ? 0 : failure(err, path, "write");
     if (fd >= 0)
         close(fd);
     return code;
 }
 
-/* Replaces the file `name`, which is in `folder`, atomically and durably. */
-static int replace_file(const struct dropin *d, const char *folder, const char *name,
-                        const char *text, struct err *err)
+static int replace_file(const struct dropin *d, const char *name, const char *text, struct err *err)
 {
     char path[PATH_MAX], next[PATH_MAX + sizeof(".new")];
     snprintf(next, sizeof(next), "%s.new", path_of(d, name, path));
-    int code = write_text(next, O_CREAT | O_TRUNC, text, err);
-    if (code == 0 && rename(next, path) != 0)
-        code = failure(err, path, "replace");
-    return code ? code : sync_path(path_of(d, folder, path), err);
+    int fd = open(next, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    return durable_publish(fd, slice_str(text), next, path) ? 0 : failure(err, next, "write");
 }
 
 static int delete_file(const struct dropin *d, const char *folder, const char *name,
@@ -106,7 +83,7 @@ static int delete_file(const struct dropin *d, const char *folder, const char *n
     char path[PATH_MAX];
     if (unlink(path_of(d, name, path)) != 0)
         return errno == ENOENT ? 0 : failure(err, path, "delete");
-    return sync_path(path_of(d, folder, path), err);
+    return sync_folder(path_of(d, folder, path), err);
 }
 
 /* ---- the record ---- */
@@ -144,12 +121,12 @@ int origin_store(const struct dropin *d, struct err *err)
     char text[RECORD_BYTES];
     record_format(&d->origin, text);
     int code = make_folders(d, err);
-    code = code ? code : replace_file(d, FENCE, RECORD, text, err);
+    code = code ? code : replace_file(d, RECORD, text, err);
     if (!d->origin.opened) { /* a seal would be that of a former member */
         code = code ? code : delete_file(d, FENCE, SEAL_COPY, err);
         code = code ? code : delete_file(d, WAL_FOLDER, SEAL, err);
     }
-    return code ? code : sync_path(d->options->data_dir, err);
+    return code ? code : sync_folder(d->options->data_dir, err);
 }
 
 /* ---- the seal ---- */
@@ -158,7 +135,9 @@ static int retire_file(const char *folder, const char *name, struct err *err)
 {
     char path[PATH_MAX], retired[PATH_MAX + sizeof(RETIRED)];
     snprintf(retired, sizeof(retired), "%s" RETIRED, directory_path(folder, name, path));
-    return rename(path, retired) == 0 || errno == ENOENT ? 0 : failure(err, path, "rename");
+    return durable_rename(AT_FDCWD, path, retired, true) || errno == ENOENT
+               ? 0
+               : failure(err, path, "rename");
 }
 
 static int retire_all(const char *folder, const char *suffix, struct err *err)
@@ -169,7 +148,7 @@ static int retire_all(const char *folder, const char *suffix, struct err *err)
     for (size_t i = 0; code == 0 && i < count; i++)
         code = retire_file(folder, names[i].text, err);
     mem_free(names);
-    return code || count == 0 ? code : sync_path(folder, err);
+    return code || count == 0 ? code : sync_folder(folder, err);
 }
 
 /* The files stay in their folders, because each of those may be a volume of its own. */
@@ -178,7 +157,7 @@ static int retire_files(const struct dropin *d, struct err *err)
     char snap[PATH_MAX], wal[PATH_MAX];
     path_of(d, SNAP_FOLDER, snap);
     int code = retire_file(snap, "db", err);
-    code = code ? code : sync_path(snap, err);
+    code = code ? code : sync_folder(snap, err);
     code = code ? code : retire_all(snap, ".snap.db", err);
     code = code ? code : retire_all(snap, ".snap", err);
     directory_wal_path(d->options->data_dir, d->options->wal_dir, wal);
@@ -191,9 +170,9 @@ static int seal(const struct dropin *d, struct err *err)
     char text[SEAL_BYTES];
     directory_seal_text(clock_wall_ms(), text);
     int code = origin_store(d, err);
-    code = code ? code : replace_file(d, WAL_FOLDER, SEAL, text, err);
+    code = code ? code : replace_file(d, SEAL, text, err);
     code = code ? code : retire_files(d, err);
-    code = code ? code : replace_file(d, FENCE, SEAL_COPY, text, err);
+    code = code ? code : replace_file(d, SEAL_COPY, text, err);
     if (code == 0 && d->origin.fingerprint != 0)
         log_info("etcd's files retired",
                  "what=\"their names now end in " RETIRED ", and they may be deleted\"");
@@ -207,8 +186,8 @@ static int renew_seal(const struct dropin *d, uint64_t serial, struct err *err)
     char path[PATH_MAX], text[SEAL_BYTES];
     uint64_t fingerprint;
     directory_seal_text(serial + 1, text);
-    int code = write_text(path_of(d, SEAL, path), 0, text, err);
-    code = code ? code : write_text(path_of(d, SEAL_COPY, path), 0, text, err);
+    int code = overwrite(path_of(d, SEAL, path), text, err);
+    code = code ? code : overwrite(path_of(d, SEAL_COPY, path), text, err);
     if (code == 0)
         code = etcd_dir_fingerprint(d->options->data_dir, d->options->wal_dir, &fingerprint, err);
     return code || fingerprint != 0 ? code : delete_file(d, SNAP_FOLDER, SNAP_FOLDER "/db", err);
@@ -244,13 +223,14 @@ static int wipe(struct dropin *d, struct err *err)
         char file[PATH_MAX];
         directory_path(path, e->d_name, file);
         if (ours &&
-            (keeps ? rename(file, directory_path(former, e->d_name, moved)) : unlink(file)) != 0)
+            !(keeps ? durable_rename(AT_FDCWD, file, directory_path(former, e->d_name, moved), true)
+                    : unlink(file) == 0))
             code = failure(err, file, keeps ? "move it aside" : "delete it");
     }
     if (dir) {
         closedir(dir);
-        code = code || !keeps ? code : sync_path(former, err);
-        code = code ? code : sync_path(path, err);
+        code = code || !keeps ? code : sync_folder(former, err);
+        code = code ? code : sync_folder(path, err);
     }
     d->origin.wipes = 0;
     return code ? code : origin_store(d, err);

@@ -12,6 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "lib/base/durable_file.h"
 #include "lib/base/owner.h"
 #include "lib/base/prng.h"
 #include "lib/net/tls/certs_internal.h"
@@ -65,15 +66,8 @@ static bool write_part(int dir, const char *file, const struct certs_pair *pair,
     }
     int written = part == PART_KEY ? PEM_write_PrivateKey(out, pair->key, NULL, NULL, 0, NULL, NULL)
                                    : PEM_write_X509(out, pair->certificate);
-    bool good = written == 1 && fflush(out) == 0 && fsync(fd) == 0;
+    bool good = written == 1 && fflush(out) == 0 && durable_sync_file(fd);
     return fclose(out) == 0 && good;
-}
-
-static bool publish(int dir, const char *from, const char *to, bool replace)
-{
-    /* Some network file systems lack the flag. There, the earlier check has to be enough. */
-    return renameat2(dir, from, dir, to, replace ? 0 : RENAME_NOREPLACE) == 0 ||
-           (errno == EINVAL && renameat(dir, from, dir, to) == 0);
 }
 
 /* Both files are complete before the first is renamed, so that a full disk leaves an old pair
@@ -90,7 +84,7 @@ static int write_files(const struct directory *d, const char *const files[PARTS]
             code = failed(d, "write", files[part], err);
     }
     for (enum part part = 0; part < PARTS; part++) {
-        if (code == 0 && !publish(d->fd, temporary[part], files[part], replace))
+        if (code == 0 && !durable_rename(d->fd, temporary[part], files[part], replace))
             code = failed(d, "write", files[part], err);
         if (code != 0)
             unlinkat(d->fd, temporary[part], 0);
@@ -250,7 +244,7 @@ int certs_write(const struct certs_options *options, struct certs_result *result
     int code = check_subjects(options, err);
     if (code != 0)
         return code;
-    const bool made = mkdir(d.path, 0755) == 0;
+    const bool made = durable_mkdir(d.path, 0755);
     if (!made && errno != EEXIST)
         return failed(&d, "create the directory", "", err);
     d.fd = open(d.path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -262,7 +256,7 @@ int certs_write(const struct certs_options *options, struct certs_result *result
     code = options->replace ? check_no_links(&d, options, err) : check_absent(&d, options, err);
     if (code == 0)
         code = write_all(&d, options, result, err);
-    if (code == 0 && fsync(d.fd) != 0 && errno != EINVAL)
+    if (code == 0 && !durable_sync_directory(d.path))
         code = failed(&d, "sync", "", err);
     close(d.fd);
     return code;
@@ -270,38 +264,15 @@ int certs_write(const struct certs_options *options, struct certs_result *result
 
 /* ---- self-signed certificates ---- */
 
-/* The first directory that this creates may be a member's data directory, so its entry is synced. */
-static int make_directories(const struct directory *d, struct err *err)
-{
-    char path[PATH_MAX], parent[PATH_MAX + sizeof("/..")];
-    for (size_t len = 0; d->path[len] != '\0';) {
-        len += 1 + strcspn(d->path + len + 1, "/");
-        snprintf(path, sizeof(path), "%.*s", (int)len, d->path);
-        if (access(path, F_OK) == 0)
-            continue;
-        if (mkdir(path, 0700) != 0 && errno != EEXIST)
-            return failed(d, "create the directory", "", err);
-        snprintf(parent, sizeof(parent), "%s/..", path);
-        int fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC), code = 0;
-        if (fd < 0 || (fsync(fd) != 0 && errno != EINVAL))
-            code = failed(d, "sync a parent of", "", err);
-        if (fd >= 0)
-            close(fd);
-        if (code != 0)
-            return code;
-    }
-    return 0;
-}
-
 int certs_self_sign(const char *dir, const char *hosts, unsigned days, struct err *err)
 {
     static const char *const files[PARTS] = {CERTS_SELF_KEY, CERTS_SELF_CERT};
     const struct certs_subject subject = {.name = "raftkv-etcd", .hosts = hosts};
     struct directory d = {.path = dir};
     struct certs_pair pair = {0};
-    int code = make_directories(&d, err);
-    if (code != 0)
-        return code;
+    int code = 0;
+    if (!durable_mkdir_all(dir))
+        return failed(&d, "create the directory", "", err);
     d.fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (d.fd < 0)
         return failed(&d, "open the directory", "", err);
@@ -311,7 +282,7 @@ int certs_self_sign(const char *dir, const char *hosts, unsigned days, struct er
         unlinkat(d.fd, CERTS_SELF_CERT, 0); /* a crash must not leave it beside the new key */
         code = certs_issue(&pair, &subject, time(NULL) + (int64_t)days * 24 * 3600, &pair, err);
         code = code ? code : write_files(&d, files, &pair, true, err);
-        if (code == 0 && fsync(d.fd) != 0 && errno != EINVAL)
+        if (code == 0 && !durable_sync_directory(d.path))
             code = failed(&d, "sync", "", err);
     }
     certs_pair_release(&pair);

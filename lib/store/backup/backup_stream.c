@@ -20,6 +20,7 @@
 #include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/base/temp_dir.h"
 #include "lib/store/backup/backup_internal.h"
 #include "lib/store/backup/view.h"
 #include "lib/store/inspect.h"
@@ -288,10 +289,10 @@ int backup_view(const char *path, const char *temp_dir, struct backup_facts *fac
         int code = backup_prove(path, facts, err);
         return code ? code : kv_view_open_file(path, !facts->sqlite_copy, view, err);
     }
-    snprintf(scratch, sizeof(scratch), "%s/raftkv-backup-XXXXXX", temp_dir);
-    if (!mkdtemp(scratch))
-        return err_errno(err, ERR_IO, errno, "cannot create a directory in %s", temp_dir);
-    int code = unpack(path, scratch, facts, view, err);
-    data_dir_erase(scratch, NULL);
+    int code = temp_dir_make(temp_dir, "raftkv-backup-", scratch, sizeof(scratch), err);
+    if (code != 0)
+        return code;
+    code = unpack(path, scratch, facts, view, err);
+    temp_dir_erase(scratch, NULL);
     return code;
 }

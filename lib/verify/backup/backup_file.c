@@ -1,7 +1,6 @@
 /* The file that a backup is written to before it is delivered; see backup_internal.h. */
 #include <errno.h>
 #include <fcntl.h>
-#include <libgen.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,7 +10,9 @@
 #include <unistd.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/durable_file.h"
 #include "lib/base/mem.h"
+#include "lib/base/temp_dir.h"
 #include "lib/verify/backup/backup_internal.h"
 #include "lib/verify/backup/write_behind_internal.h"
 #include "lib/verify/scratch_internal.h"
@@ -123,23 +124,6 @@ static int fail_path(const char *path, const char *what, struct err *err)
     return err_errno(err, code, errno, "%s: cannot %s", path, what);
 }
 
-/* Some network and FUSE file systems cannot sync a directory, and a drop box cannot be opened for
- * reading. The file itself is synced, and nothing more can be done there. */
-static int sync_directory_of(const char *path, struct err *err)
-{
-    char *copy = mem_strdup(path);
-    int fd = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int errnum = fd >= 0 && fsync(fd) == 0 ? 0 : errno;
-    bool cannot =
-        fd < 0 ? errnum == EACCES : errnum == EINVAL || errnum == EOPNOTSUPP || errnum == ENOSYS;
-    if (fd >= 0)
-        close(fd);
-    mem_free(copy);
-    if (errnum == 0 || cannot)
-        return 0;
-    return err_errno(err, ERR_IO, errnum, "%s: cannot sync its directory", path);
-}
-
 /* A link such as /proc/self/fd/3 stands for an open file, which may have no name any more. */
 static bool is_descriptor(const char *link)
 {
@@ -235,25 +219,20 @@ static int open_for_directory(struct backup_file *f, const char *path, struct er
     struct stat st;
     if (strcmp(path, "-") == 0)
         return err_set(err, ERR_USAGE, "--keep needs a directory, not standard output");
-    f->made_directory = mkdir(path, 0700) == 0;
+    f->made_directory = durable_mkdir(path, 0700);
     if (!f->made_directory && errno != EEXIST)
         return fail_path(path, "create the directory", err);
     if (stat(path, &st) != 0)
         return fail_path(path, "access the path", err);
     if (!S_ISDIR(st.st_mode))
         return err_set(err, ERR_USAGE, "%s: not a directory", path);
-    int code = f->made_directory ? sync_directory_of(path, err) : 0;
-    if (code)
-        return code;
     f->path = concatenate(path, "/backup" PART);
     return create_locked(f, err);
 }
 
 static int open_for_stream(struct backup_file *f, const char *path, struct err *err)
 {
-    const char *directory = f->options->temp_dir ? f->options->temp_dir : getenv("TMPDIR");
-    if (!directory || !*directory)
-        directory = "/tmp";
+    const char *directory = temp_dir_parent(f->options->temp_dir);
     int code = backup_output_open(path, &f->stream, err);
     if (code)
         return code;
@@ -309,7 +288,7 @@ int backup_file_write(struct backup_file *f, struct buf *bytes, struct err *err)
 int backup_file_sync(struct backup_file *f, struct err *err)
 {
     int code = end_writer(f, err);
-    return code || fsync(f->fd) == 0 ? code : fail(f, "sync", err);
+    return code || durable_sync_file(f->fd) ? code : fail(f, "sync", err);
 }
 
 /* ---- delivering ---- */
@@ -344,12 +323,16 @@ int backup_file_finish(struct backup_file *f, const struct backup_facts *facts, 
         choose_name(f, facts);
     if (!is_still_there(f->fd, f->path))
         return err_set(err, ERR_IO, "%s: another process has removed or replaced it", f->path);
-    if (to_stream ? unlink(f->path) : rename(f->path, f->final))
+    if (to_stream ? unlink(f->path) != 0 : !durable_rename(AT_FDCWD, f->path, f->final, true))
         return fail(f, to_stream ? "delete" : "rename", err);
     mem_free(f->path);
     f->path = NULL;
     f->made_directory = false;
-    return to_stream ? backup_output_copy(f, err) : sync_directory_of(f->final, err);
+    if (to_stream)
+        return backup_output_copy(f, err);
+    return durable_sync_name(f->final)
+               ? 0
+               : err_errno(err, ERR_IO, errno, "%s: cannot sync its directory", f->final);
 }
 
 void backup_file_close(struct backup_file *f)

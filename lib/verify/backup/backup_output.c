@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/durable_file.h"
 #include "lib/base/mem.h"
 #include "lib/verify/backup/backup_internal.h"
 
@@ -94,7 +95,7 @@ static int close_stream(struct backup_file *f)
 {
     struct stat st;
     bool on_disk = fstat(f->stream, &st) == 0 && (S_ISREG(st.st_mode) || S_ISBLK(st.st_mode));
-    int errnum = on_disk && fsync(f->stream) != 0 ? errno : 0;
+    int errnum = on_disk && !durable_sync_file(f->stream) ? errno : 0;
     if (close(f->stream) != 0 && errnum == 0)
         errnum = errno;
     f->stream = -1;

@@ -6,6 +6,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/program.h"
+#include "lib/base/temp_dir.h"
 #include "lib/check/nodes/judge/truth_internal.h"
 #include "lib/check/nodes/offline/offline_internal.h"
 #include "lib/kv/mirror/mirror.h"
@@ -58,7 +59,7 @@ struct membership offline_membership(void)
 const char *offline_path(const char *name)
 {
     const char *path = text(SCRATCH "/%s", name);
-    MUST(data_dir_erase(path, &offline_err));
+    MUST(temp_dir_erase(path, &offline_err));
     return path;
 }
 

@@ -9,8 +9,8 @@
 #include <string.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/temp_dir.h"
 #include "lib/check/run/admin.h"
-#include "lib/check/run/directory.h"
 #include "lib/check/run/fault/fault.h"
 #include "lib/check/run/fault/filler.h"
 #include "lib/kv/state.h"
@@ -185,7 +185,7 @@ static void begin_wipe(struct fault_run *f)
     if (!m)
         return;
     take_down(f, m, false);
-    directory_erase(f->damage.dir);
+    temp_dir_erase(f->damage.dir, NULL);
     struck(f, "data directory deleted", &err);
 }
 
@@ -224,7 +224,7 @@ static void begin_lost_machine(struct fault_run *f)
         return;
     }
     fleet_member_gone(f->fleet, m);
-    directory_erase(d->dir);
+    temp_dir_erase(d->dir, NULL);
     fleet_data_dir(f->fleet, d->heir, d->dir);
     d->voters ^= 1U << m->place | 1U << d->heir->place;
     snprintf(what, sizeof(what), "lost, with %s as a spare", d->heir->name);
